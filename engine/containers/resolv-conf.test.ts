@@ -22,7 +22,20 @@ const OVERLAY = 'nameserver 127.0.0.11\nsearch lan\noptions ndots:0\n'
 test.each<[Partial<DnsConfig>, string]>([
   [{ nameservers: ['1.1.1.1'] }, OVERLAY],
   [{ options: ['rotate'] }, 'options rotate ndots:0\nnameserver 127.0.0.11\nsearch lan\n'],
-  [{ options: ['ndots:2'] }, 'options ndots:2\nnameserver 127.0.0.11\nsearch lan\n'],
+  [
+    { options: ['ndots:2'] },
+    'options ndots:2\nnameserver 127.0.0.11\nsearch tsswarm.internal lan\n',
+  ],
 ])('the overlay network’s resolver is kept with %j', (dns, text) => {
   expect(withDns(OVERLAY, { ...emptyDnsConfig, ...dns })).toBe(text)
+})
+
+test.each([
+  ['search a b\noptions edns0 ndots:5\n', 'search tsswarm.internal a b\noptions edns0 ndots:5\n'],
+  ['domain a\noptions ndots:1\n', 'search tsswarm.internal a\noptions ndots:1\n'],
+  ['options ndots:5\n', 'options ndots:5\n'],
+])('names on the networks come first although the host has %j', (inherited, expected) => {
+  const resolver = 'nameserver 127.0.0.11\n'
+
+  expect(withDns(resolver + inherited, undefined)).toBe(resolver + expected)
 })

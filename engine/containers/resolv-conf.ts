@@ -5,6 +5,7 @@
  * name servers.
  */
 import type { DnsConfig } from '../../proto/gen/specs.ts'
+import { SEARCH_DOMAIN } from '../../rules/search-domain.ts'
 
 const OVERLAY_RESOLVER = /^nameserver 127\.0\.0\.11$/m
 /**
@@ -14,7 +15,20 @@ const OVERLAY_RESOLVER = /^nameserver 127\.0\.0\.11$/m
 const NO_DOTS = 'ndots:0'
 
 export function withDns(resolvConf: string, dns: DnsConfig | undefined): string {
-  if (dns === undefined) return resolvConf
+  return withOwnNamesFirst(dns === undefined ? resolvConf : withSettings(resolvConf, dns))
+}
+
+/**
+ * With `ndots` above 0, a container tries `web.example.org` before `web`, and an outside server may
+ * know that name. So the resolver's own domain becomes the first search domain.
+ */
+function withOwnNamesFirst(resolvConf: string): string {
+  const isSearchedFirst = /^options\s.*\bndots:0*[1-9]/m.test(resolvConf)
+  if (!isSearchedFirst || !OVERLAY_RESOLVER.test(resolvConf)) return resolvConf
+  return resolvConf.replace(/^(?:search|domain)\b/gm, `search ${SEARCH_DOMAIN}`)
+}
+
+function withSettings(resolvConf: string, dns: DnsConfig): string {
   const isOnOverlay = OVERLAY_RESOLVER.test(resolvConf)
   const servers = isOnOverlay ? [] : dns.nameservers
   const needsNoDots = isOnOverlay && !dns.options.some((option) => option.startsWith('ndots:'))

@@ -10,6 +10,7 @@
 import { withoutPrefixLength } from '../../lib/cidr.ts'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { isEqual } from '../../lib/equal.ts'
+import { SwarmError } from '../../lib/errors.ts'
 import type { Endpoint, NetworkService, NodePath } from '../../proto/gen/dispatcher.ts'
 import type {
   Attachment,
@@ -19,8 +20,11 @@ import type {
   Service,
   Task,
 } from '../../proto/gen/objects.ts'
+import { emptyContainerSpec } from '../../proto/gen/specs.ts'
+import { emptyPlatform } from '../../proto/gen/types.ts'
 import { compareTaskState } from '../../proto/task-state.ts'
 import { isEncrypted } from '../../rules/encryption.ts'
+import { expandContainer } from '../../rules/task-template.ts'
 import { formatTaskName } from '../model/naming.ts'
 import {
   findIngress,
@@ -305,7 +309,26 @@ function endpointOf(
     // a message to every node on the network.
     starting: isMeantToRun && getState(task) === 'starting' && hasHealthCheck(task),
     lost: isDown && task.desiredState !== 'running',
+    // Unrelated services share the ingress network, and a host name could hide an outside name.
+    hostname: network.spec?.ingress ? '' : hostnameOf(task, node),
     path: pathOf(node, network),
+  }
+}
+
+/** Returns the host name that the task's spec gives it on this node, or an empty string. */
+function hostnameOf(task: Task, { description }: Node): string {
+  const hostname = task.spec?.container?.hostname ?? ''
+  if (hostname === '') return ''
+  const host = {
+    hostname: description?.hostname ?? '',
+    platform: description?.platform ?? emptyPlatform,
+  }
+  try {
+    return expandContainer({ ...emptyContainerSpec, hostname }, task, host).hostname
+  } catch (error) {
+    // The agent rejects such a task and reports the reason.
+    if (error instanceof SwarmError) return ''
+    throw error
   }
 }
 
@@ -338,6 +361,7 @@ function nodeEndpointOf(
     serving: false,
     starting: false,
     lost: false,
+    hostname: '',
     path: pathOf(node, network),
   }
 }
@@ -362,6 +386,7 @@ function standaloneEndpointOf(
     serving: node.status?.state !== 'down',
     starting: false,
     lost: false,
+    hostname: '',
     path: pathOf(node, network),
   }
 }

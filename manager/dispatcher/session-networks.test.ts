@@ -194,6 +194,23 @@ test.each<[string, readonly string[], boolean]>([
   expect([found?.serving, found?.starting]).toEqual([false, starting])
 })
 
+test.each([
+  ['mq-{{.Task.Slot}}.{{.Node.Hostname}}', 'mq-3.alpha'],
+  ['{{.Node.Hostname}} is invalid', ''],
+  ['', ''],
+])('the host name %j is sent as %j, but not on the ingress network', (hostname, expected) => {
+  const store = storeWith({
+    networks: NETWORKS,
+    nodes: [at('n1', { description: { hostname: 'alpha' } })],
+    tasks: [on('t1', ['front', 'in'], { spec: { container: { hostname } } })],
+  })
+
+  const { known } = new Desk(store, 'n1')
+
+  expect(known.get('front')?.endpoints.get('t1')?.hostname).toBe(expected)
+  expect(known.get('in')?.endpoints.get('t1')?.hostname).toBe('')
+})
+
 test.each<[TaskState, NodeState, boolean]>([
   ['shutdown', 'down', true],
   ['remove', 'down', true],

@@ -228,6 +228,12 @@ test('127.0.0.11 resolves the names of a task’s networks over UDP and TCP', as
   expect(lookUp(task, 'web')).toContain('10.9.0.200')
   expect(lookUp(task, 't2')).toContain('10.9.0.2')
   expect(() => lookUp(stranger, 't2')).toThrow()
+  told.members = told.members.map((member) => ({
+    ...member,
+    endpoint: { ...member.endpoint, hostname: 'Mq-1.shop' },
+  }))
+  await tell()
+  expect(lookUp(task, 'mq-1.shop')).toContain('10.9.0.2')
   // A TCP DNS query for `web`, in hex: a length prefix and the message. The response must end with
   // that service's address.
   const question = '0015000101000001000000000000037765620000010001'

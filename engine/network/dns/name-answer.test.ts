@@ -250,6 +250,58 @@ test('members of a cluster find each other before they are healthy, but other ta
   expect(askText('A', 'started.peer.front', '172.28.0.3', known)).toBe('10.0.1.3 10.0.1.4')
 })
 
+const hosts = newNames(
+  planNames(
+    [
+      table('my.net', '10.0.1.0/24', {
+        services: [
+          {
+            id: 'mq',
+            name: 'mq',
+            stack: 'one',
+            virtualIps: ['10.0.1.2'],
+            aliases: ['MQ', 'Live-Dev.Shop'],
+          },
+          { id: 'rival', name: 'rival', stack: 'two' },
+        ],
+        tasks: [
+          { ...task('a', 'mq', '10.0.1.3'), hostname: 'mq-1' },
+          { ...task('b', 'mq', '10.0.1.4', false), hostname: 'mq-1', starting: true },
+          { ...task('c', 'mq', '10.0.1.5', false), hostname: 'mq-2', lost: true },
+          { ...task('d', 'mq', '10.0.1.6', false), hostname: 'mq-2' },
+          { ...task('e', 'mq', '10.0.1.7', false), hostname: 'mq-3', lost: true },
+          { ...task('f', 'mq', '10.0.1.8'), hostname: 'Mail.Example.org' },
+          { ...task('g', 'rival', '10.0.1.9'), hostname: 'mq-1' },
+          { ...task('h', 'mq', '10.0.1.10'), hostname: 'rival' },
+          { ...task('i', 'mq', '10.0.1.11'), hostname: 'tasks.rival' },
+          { ...task('j', 'mq', '10.0.1.12', false), hostname: 'mq-4' },
+          { ...task('k', 'mq', '10.0.1.13', false), hostname: 'mq-4', starting: true },
+        ],
+      }),
+    ],
+    [named('a', '172.28.0.2', ['my.net-id'])],
+  ),
+)
+
+test.each([
+  ['a host name means the serving task of the own stack', 'mq-1', '10.0.1.3'],
+  ['a host name means a replacement before it serves', 'mq-2', '10.0.1.6'],
+  ['a host name prefers a starting task to a stopping one', 'mq-4', '10.0.1.13'],
+  ['the host name of a lost task is not forwarded', 'mq-3', ''],
+  ['a host name may have dots and capitals', 'mail.example.ORG', '10.0.1.8'],
+  ['an alias may have dots and capitals', 'live-dev.shop', '10.0.1.2'],
+  ['the name of a network may have dots', 'mq-2.my.net', '10.0.1.6'],
+  ['a name that is given twice has each address once', 'mq', '10.0.1.2'],
+  ['a host name does not hide a service', 'rival', '10.0.1.9'],
+  ['a host name does not hide the tasks of a service', 'tasks.rival', '10.0.1.9'],
+  ['the search domain has the services', 'mq.tsswarm.internal', '10.0.1.2'],
+  ['the search domain has the tasks', 'tasks.rival.tsswarm.internal', '10.0.1.9'],
+  ['the search domain is never forwarded', 'intranet.tsswarm.internal', 'nxdomain'],
+  ['a name in another domain is forwarded', 'mq.corp.example', 'forward'],
+])('answerName(): %s', (_what, name, expected) => {
+  expect(askText('A', name, '172.28.0.2', hosts)).toBe(expected)
+})
+
 test('answerName() refuses external names for a task without external access', () => {
   expect(askText('A', 'example.org', '172.28.0.3')).toBe('refused')
   expect(askText('A', 'db', '172.28.0.3')).toBe('10.0.2.2')

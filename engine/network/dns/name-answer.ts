@@ -13,6 +13,7 @@ import {
   type Subnet,
 } from '../../../lib/cidr.ts'
 import type { Random } from '../../../lib/random.ts'
+import { SEARCH_DOMAIN } from '../../../rules/search-domain.ts'
 import type { DnsClient, NameTable, NetworkNames, ServiceNames, TaskNames } from './name-table.ts'
 
 export type Question = {
@@ -56,6 +57,8 @@ type NamedNetwork = {
    * that stack's tasks look up (see `inStack`).
    */
   readonly addresses: ReadonlyMap<string, readonly AddressRecord[]>
+  /** Like `addresses`, but for the host names of tasks. */
+  readonly hostnames: ReadonlyMap<string, readonly AddressRecord[]>
   readonly services: ReadonlyMap<string, readonly ServiceNames[]>
   /** The tasks that accept connections, by service id. */
   readonly serving: ReadonlyMap<string, readonly TaskNames[]>
@@ -64,6 +67,7 @@ type NamedNetwork = {
   readonly names: ReadonlyMap<string, string>
 }
 
+type NameKind = 'addresses' | 'hostnames' | 'services'
 type Found = { readonly network: NamedNetwork; readonly name: string }
 
 /**
@@ -99,13 +103,17 @@ export function answerName(
   const networks = asker.networkIds
     .map((id) => names.networks.get(id))
     .filter((network) => network !== undefined)
-  const name = question.name.toLowerCase()
+  const searched = withoutDomain(question.name.toLowerCase(), SEARCH_DOMAIN)
+  const name = searched ?? question.name.toLowerCase()
   const known =
     answerHost(networks, asker, name, question.type) ??
     answerTasks(networks, asker, name, question.type) ??
     answerService(networks, asker, name, question.type) ??
-    answerReverse(networks, name, question.type)
+    answerReverse(networks, name, question.type) ??
+    // Host names come last, so that a task cannot attract the traffic of another service.
+    answerHostname(networks, asker, name, question.type)
   if (known?.kind === 'records') return { ...known, records: shuffle(known.records, random) }
+  if (searched !== undefined) return known ?? { kind: 'nxdomain' }
   return known ?? { kind: asker.isInternal ? 'refused' : 'forward' }
 }
 
@@ -122,6 +130,17 @@ function answerHost(
   if (found === undefined) return undefined
   const addresses = found.network.addresses.get(found.name) ?? []
   return { kind: 'records', records: addresses.filter((record) => record.type === type) }
+}
+
+function answerHostname(
+  networks: readonly NamedNetwork[],
+  asker: DnsClient,
+  name: string,
+  type: Question['type'],
+): NameAnswer | undefined {
+  const found = findOwnFirst(networks, asker, name, 'hostnames')
+  const records = found?.network.hostnames.get(found.name)
+  return records && { kind: 'records', records: records.filter((record) => record.type === type) }
 }
 
 /**
@@ -211,7 +230,7 @@ function findOwnFirst(
   networks: readonly NamedNetwork[],
   { stack }: DnsClient,
   name: string,
-  kind: 'addresses' | 'services',
+  kind: NameKind,
 ): Found | undefined {
   const own = stack === '' ? undefined : findIn(networks, inStack(stack, name), kind)
   return own ?? findIn(networks, name, kind)
@@ -226,24 +245,31 @@ function inStack(stack: string, name: string): string {
 }
 
 /**
- * Finds the first of `networks` that defines a DNS name. If none does, the part after the last dot
- * is taken to be a network. For example, `web.front` then resolves to the entry `web` in the
+ * Finds the first of `networks` that defines a DNS name. If none does, the end of the name is
+ * taken to be a network. For example, `web.front` then resolves to the entry `web` in the
  * network `front`.
  */
 function findIn(
   networks: readonly NamedNetwork[],
   name: string,
-  kind: 'addresses' | 'services',
+  kind: NameKind,
 ): Found | undefined {
   const network = networks.find((each) => each[kind].has(name))
   if (network !== undefined) return { network, name }
-  const dot = name.lastIndexOf('.')
-  const [host, suffix] = [name.slice(0, dot), name.slice(dot + 1)]
-  const named = networks.find((each) => each.name.toLowerCase() === suffix)
-  return dot > 0 && named?.[kind].has(host) ? { network: named, name: host } : undefined
+  for (const each of networks) {
+    const host = withoutDomain(name, each.name.toLowerCase())
+    if (host !== undefined && each[kind].has(host)) return { network: each, name: host }
+  }
+  return undefined
 }
 
-function indexNetwork({ name, subnets, services, tasks }: NetworkNames): NamedNetwork {
+/** Returns the part of a name before the domain, or undefined if the name is not in the domain. */
+function withoutDomain(name: string, domain: string): string | undefined {
+  return name.endsWith(`.${domain}`) ? name.slice(0, -domain.length - 1) : undefined
+}
+
+function indexNetwork(network: NetworkNames): NamedNetwork {
+  const { name, subnets, services, tasks } = network
   const addresses = new Map<string, AddressRecord[]>()
   const byName = new Map<string, ServiceNames[]>()
   const serving = new Map<string, TaskNames[]>()
@@ -263,18 +289,30 @@ function indexNetwork({ name, subnets, services, tasks }: NetworkNames): NamedNe
   for (const service of services) {
     const ofTasks = servingAddresses.get(service.id) ?? []
     const own = service.virtualIps.length > 0 ? service.virtualIps.map(newRecord) : ofTasks
-    const { stack } = service
-    for (const each of service.names)
-      for (const key of stack === '' ? [each] : [each, inStack(stack, each)]) {
-        append(byName, key, [service])
-        append(addresses, key, own)
-      }
+    for (const key of listKeys(service.names, service.stack)) {
+      append(byName, key, [service])
+      append(addresses, key, own)
+    }
     for (const address of service.virtualIps) {
       names.set(keyOf(address), fullName(service.names, name))
     }
   }
   const found = subnets.map(findSubnet).filter((subnet) => subnet !== undefined)
-  return { name, subnets: found, addresses, services: byName, serving, started, names }
+  const hostnames = indexHostnames(network)
+  return { name, subnets: found, addresses, hostnames, services: byName, serving, started, names }
+}
+
+function indexHostnames({ hostnames = [] }: NetworkNames): NamedNetwork['hostnames'] {
+  const index = new Map<string, AddressRecord[]>()
+  for (const { name, stack, addresses } of hostnames)
+    for (const key of listKeys([name], stack)) append(index, key, addresses.map(newRecord))
+  return index
+}
+
+/** Returns the lookup keys for some names in a stack, without duplicates. */
+function listKeys(names: readonly string[], stack: string): readonly string[] {
+  const keys = [...new Set(names.map((name) => name.toLowerCase()))]
+  return stack === '' ? keys : [...keys, ...keys.map((key) => inStack(stack, key))]
 }
 
 function newRecord(address: string): AddressRecord {

@@ -6,7 +6,7 @@
  */
 
 import { SHORT_ID_LENGTH } from '../../../lib/docker/short-id.ts'
-import type { NetworkService } from '../../../proto/gen/dispatcher.ts'
+import type { Endpoint, NetworkService } from '../../../proto/gen/dispatcher.ts'
 import type { PortProtocol } from '../../../proto/gen/types.ts'
 import type { NetworkTable } from '../swarm/network-table.ts'
 
@@ -51,6 +51,15 @@ export type NetworkNames = {
   readonly subnets: readonly string[]
   readonly services: readonly ServiceNames[]
   readonly tasks: readonly TaskNames[]
+  /** Absent if no task has a host name of its own. */
+  readonly hostnames?: readonly Hostname[]
+}
+
+/** A host name that tasks of one service have. */
+export type Hostname = {
+  readonly name: string
+  readonly stack: string
+  readonly addresses: readonly string[]
 }
 
 export type ServiceNames = {
@@ -126,9 +135,11 @@ function findService(
 }
 
 function toNetworkNames(
-  { network, services, endpoints }: NetworkTable,
+  table: NetworkTable,
   ports: ReadonlyMap<string, readonly NamedPort[]>,
 ): NetworkNames {
+  const { network, services, endpoints } = table
+  const hostnames = listHostnames(table)
   return {
     id: network.id,
     name: network.spec?.annotations?.name ?? '',
@@ -151,7 +162,28 @@ function toNetworkNames(
         isServing: serving,
         isStarted: serving || starting,
       })),
+    ...(hostnames.length > 0 && { hostnames }),
   }
+}
+
+function listHostnames({ services, endpoints }: NetworkTable): readonly Hostname[] {
+  const named = [...endpoints.values()].filter(({ hostname }) => hostname !== '')
+  return [...Map.groupBy(named, ({ serviceId }) => serviceId)].flatMap(([serviceId, tasks]) =>
+    [...Map.groupBy(tasks, ({ hostname }) => hostname)].map(([name, namesakes]) => ({
+      name,
+      stack: services.get(serviceId)?.stack ?? '',
+      addresses: listMostReady(namesakes).flatMap(({ addresses }) => addresses),
+    })),
+  )
+}
+
+/**
+ * Chooses among tasks with the same host name, such as a task and its replacement. A task need not
+ * be serving, because the members of a cluster must find each other before they become healthy.
+ */
+function listMostReady(tasks: readonly Endpoint[]): readonly Endpoint[] {
+  const ranks = [tasks.filter(({ serving }) => serving), tasks.filter(({ starting }) => starting)]
+  return ranks.find(({ length }) => length > 0) ?? tasks.filter(({ lost }) => !lost)
 }
 
 /**

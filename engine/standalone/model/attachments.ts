@@ -8,6 +8,7 @@ import { findAddress, findSubnet, isInSubnet } from '../../../lib/cidr.ts'
 import type { Attachment, Network, NetworkAddress, Task } from '../../../proto/gen/objects.ts'
 import type { StandaloneContainer } from '../../../proto/gen/standalone.ts'
 import type { NetworkTable } from '../../network/swarm/network-table.ts'
+import { listAliases } from './aliases.ts'
 
 export function isOnSwarm({ endpoints }: StandaloneContainer): boolean {
   return endpoints.some(({ ofSwarm }) => ofSwarm)
@@ -17,15 +18,12 @@ export function isOnSwarm({ endpoints }: StandaloneContainer): boolean {
  * Returns the container's name, aliases and address on each swarm network that the container uses.
  * The node reports this data to the managers.
  */
-export function listAttachments({
-  id: containerId,
-  name,
-  endpoints,
-}: StandaloneContainer): readonly Attachment[] {
+export function listAttachments(container: StandaloneContainer): readonly Attachment[] {
+  const { id: containerId, name, endpoints } = container
   return endpoints
     .filter(({ ofSwarm }) => ofSwarm)
-    .map(({ networkId: network, aliases, address }) => {
-      return { containerId, network, name, aliases, address }
+    .map(({ networkId: network, address }) => {
+      return { containerId, network, name, aliases: listAliases(container, network), address }
     })
 }
 

@@ -13,7 +13,8 @@ import {
   type StandaloneContainer,
   type StandaloneState,
 } from '../../../proto/gen/standalone.ts'
-import { network } from '../../../test/build.ts'
+import { network, task } from '../../../test/build.ts'
+import { listAttachments } from './attachments.ts'
 import { newBridgeAddresses, newBridgeIpams, planBridgeTables } from './bridge-rules.ts'
 
 const ipam = { ...emptyIpamConfig, subnet: '172.20.0.0/29', gateway: '172.20.0.1' }
@@ -76,6 +77,16 @@ test('a container gets a free address of the network', () => {
   expect(() => give('172.20.1.4')).toThrow('no configured subnet contains')
   const all = [2, 3, 4, 5, 6].map((last) => container(`c${last}`, last, 'running'))
   expect(() => give('', all)).toThrow('are taken')
+})
+
+test('a host name is an alias on local networks and on those of the swarm', () => {
+  const plain = container('a', 2, 'running')
+  const spec = { container: { hostname: 'Foo.bar' } }
+  const named = { ...plain, task: task({ networks: plain.task?.networks ?? [], spec }) }
+  const endpoints = [{ ...emptyStandaloneEndpoint, ofSwarm: true }]
+
+  expect(planBridgeTables([app], [named])[0]?.services.get('a')?.aliases).toContain('Foo.bar')
+  expect(listAttachments({ ...named, endpoints })).toMatchObject([{ aliases: ['Foo.bar'] }])
 })
 
 test('names resolve only to running containers', () => {

@@ -22,6 +22,7 @@ import { emptyTask, type Network, type NetworkAddress } from '../../../proto/gen
 import { emptyIpamConfig, type IpamConfig, type NetworkSpec } from '../../../proto/gen/specs.ts'
 import type { StandaloneContainer, StandaloneEndpoint } from '../../../proto/gen/standalone.ts'
 import type { NetworkTable } from '../../network/swarm/network-table.ts'
+import { listAliases } from './aliases.ts'
 import { isAlive, statusOf } from './container-state.ts'
 
 /**
@@ -232,8 +233,7 @@ export function planBridgeTables(
         serviceId: id,
         serving: isOn,
       })
-      const endpoint = container.endpoints.find(({ networkId }) => networkId === network.id)
-      const [first, ...aliases] = endpoint?.aliases ?? []
+      const [first, ...aliases] = listAliases(container, network.id)
       if (first !== undefined && isOn)
         services.set(id, { id, name: first, aliases, virtualIps: [], ports: [], stack: '' })
     }

@@ -23,6 +23,8 @@ export type ExchangeOptions = {
   readonly port: number
   /** Called with the address of a name server that timed out. */
   readonly onSilence: (server: string) => void
+  /** Ends the exchange without an answer. */
+  readonly signal: AbortSignal
 }
 
 /**
@@ -77,6 +79,7 @@ export function exchange(
         }),
       )
     }
+    options.signal.addEventListener('abort', () => end(undefined))
     askNext()
   })
 }

@@ -1,14 +1,15 @@
 /**
  * Resolves names outside the cluster by querying external name servers, and caches the answers.
  * Concurrent identical queries share one request. In-flight queries are limited, both in total and
- * per client, and queries over the limit fail immediately.
+ * per client. At a limit, an old query fails in favor of the new one, because the old one probably
+ * hangs.
  */
 import type { Random } from '../../../lib/random.ts'
 import { AnswerCache } from './answer-cache.ts'
 import { exchange, type Transport } from './exchange.ts'
 
 const IN_FLIGHT_MAX = 512
-const IN_FLIGHT_PER_CLIENT_MAX = 64
+const IN_FLIGHT_PER_CLIENT_MAX = 256
 /**
  * A name server that fails to answer is moved to the end of the server list for this many
  * milliseconds.
@@ -30,6 +31,19 @@ export type Forwarding = {
   readonly transport: Transport
 }
 
+/** An in-flight request to name servers, with the queries that wait for its answer. */
+type Request = {
+  readonly key: string
+  readonly waiters: Set<Waiter>
+  readonly controller: AbortController
+}
+
+type Waiter = {
+  readonly asker: string
+  readonly request: Request
+  readonly resolve: (answer: Buffer | undefined) => void
+}
+
 export class Forwarder {
   readonly #options: ForwarderOptions
   readonly #cache = new AnswerCache()
@@ -37,9 +51,9 @@ export class Forwarder {
    * The in-flight requests to name servers. Identical queries to the same servers share one
    * request.
    */
-  readonly #exchanges: Map<string, Promise<Buffer | undefined>> = new Map()
-  /** The number of unanswered queries per client. */
-  readonly #waiting: Map<string, number> = new Map()
+  readonly #requests: Map<string, Request> = new Map()
+  /** The unanswered queries of each client, oldest first. */
+  readonly #waiting: Map<string, Set<Waiter>> = new Map()
   /**
    * The name servers that recently failed to answer. Each value is the time until which other
    * servers are tried first.
@@ -51,8 +65,8 @@ export class Forwarder {
   }
 
   /**
-   * Returns the answer for the client's query. Returns undefined if no server answers or too many
-   * queries are running.
+   * Returns the answer for the client's query. Returns undefined if no server answers, or if the
+   * query had to make room for a newer one.
    */
   async forward(query: Buffer, forwarding: Forwarding): Promise<Buffer | undefined> {
     const { asker, servers, transport } = forwarding
@@ -61,41 +75,53 @@ export class Forwarder {
     const key = `${transport} ${servers.join()} ${query.toString('latin1', 2)}`
     const known = this.#cache.find(key, query, this.#options.nowMs())
     if (known !== undefined) return known
-    const waiting = this.#waiting.get(asker) ?? 0
-    if (waiting >= IN_FLIGHT_PER_CLIENT_MAX) return undefined
-    const asked = this.#exchanges.get(key) ?? this.#ask(key, query, forwarding)
-    if (asked === undefined) return undefined
-    this.#waiting.set(asker, waiting + 1)
-    const answer = await asked
-    this.#release(asker)
+    this.#makeRoom(asker, key)
+    const request = this.#requests.get(key) ?? this.#ask(key, query, forwarding)
+    const answer = await new Promise<Buffer | undefined>((resolve) => {
+      const waiter = { asker, request, resolve }
+      request.waiters.add(waiter)
+      this.#waiting.set(asker, (this.#waiting.get(asker) ?? new Set<Waiter>()).add(waiter))
+    })
     if (answer === undefined) return undefined
     const own = Buffer.from(answer)
     query.copy(own, 0, 0, 2)
     return own
   }
 
-  #ask(
-    key: string,
-    query: Buffer,
-    { servers, transport }: Forwarding,
-  ): Promise<Buffer | undefined> | undefined {
-    if (this.#exchanges.size >= IN_FLIGHT_MAX) return undefined
+  #makeRoom(asker: string, key: string): void {
+    const own = this.#waiting.get(asker)
+    if (own !== undefined && own.size >= IN_FLIGHT_PER_CLIENT_MAX) this.#failOldest(own)
+    while (this.#requests.size >= IN_FLIGHT_MAX && !this.#requests.has(key)) {
+      const busiest = [...this.#waiting.values()].reduce((a, b) => (b.size > a.size ? b : a))
+      this.#failOldest(busiest)
+    }
+  }
+
+  #failOldest([oldest]: ReadonlySet<Waiter>): void {
+    if (oldest === undefined) return
+    this.#finish(oldest, undefined)
+    if (oldest.request.waiters.size === 0) oldest.request.controller.abort()
+  }
+
+  #ask(key: string, query: Buffer, { servers, transport }: Forwarding): Request {
     const { nowMs, port, random } = this.#options
     // Give the upstream query a new random id. The task that sent the query does not know this id,
     // so it cannot forge an answer.
     const own = Buffer.from(query)
     own.writeUInt16BE(random.integer(0x1_00_00))
-    const exchanged = exchange(own, this.#inOrder(servers), {
+    const request: Request = { key, waiters: new Set(), controller: new AbortController() }
+    void exchange(own, this.#inOrder(servers), {
       transport,
       port,
+      signal: request.controller.signal,
       onSilence: (server) => this.#avoidUntilMs.set(server, nowMs() + AVOID_MS),
     }).then((answer) => {
-      this.#exchanges.delete(key)
+      for (const waiter of request.waiters) this.#finish(waiter, answer)
       if (answer !== undefined) this.#cache.put(key, answer, nowMs())
       return answer
     })
-    this.#exchanges.set(key, exchanged)
-    return exchanged
+    this.#requests.set(key, request)
+    return request
   }
 
   #inOrder(servers: readonly string[]): readonly string[] {
@@ -108,9 +134,13 @@ export class Forwarder {
     ]
   }
 
-  #release(asker: string): void {
-    const waiting = (this.#waiting.get(asker) ?? 1) - 1
-    if (waiting > 0) this.#waiting.set(asker, waiting)
-    else this.#waiting.delete(asker)
+  #finish(waiter: Waiter, answer: Buffer | undefined): void {
+    const { asker, request, resolve } = waiter
+    const own = this.#waiting.get(asker)
+    own?.delete(waiter)
+    if (own?.size === 0) this.#waiting.delete(asker)
+    request.waiters.delete(waiter)
+    if (request.waiters.size === 0) this.#requests.delete(request.key)
+    resolve(answer)
   }
 }

@@ -239,18 +239,40 @@ test('a name server to which this host has no route fails one query, and no othe
   expect(addresses(await ask('web'))).toEqual(['10.0.1.2'])
 })
 
-test('the queries of a single task are limited', async () => {
-  await startServer(() => [])
-  const socket = await bind(TASK)
-  const refused: Buffer[] = []
-  socket.on('message', (bytes) => refused.push(bytes))
+test.each([
+  ['a task', [260], [0, 1, 2, 3, 4].map((at) => `hang${at}.task0`)],
+  ['the node', [12, 256, 244], ['hang0.task1']],
+])(
+  'at the limit of %s, the oldest queries of the busiest task make room',
+  async (_, counts, expected) => {
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] })
+    await startServer(() => [], reply('192.0.2.2'))
+    const forwarder = new Forwarder({
+      random: newSeededRandom(1),
+      nowMs: () => 0,
+      port: upstreamPort,
+    })
+    const forward = (name: string, asker: string, servers: readonly string[]) =>
+      forwarder.forward(newQuery(name), { asker, servers, transport: 'udp' })
+    const failed: string[] = []
+    const hanging = counts.flatMap((length, task) =>
+      Array.from({ length }, async (_, at) => {
+        const name = `hang${at}.task${task}`
+        await forward(name, `task${task}`, UPSTREAMS.slice(0, 1))
+        failed.push(name)
+      }),
+    )
 
-  for (let i = 0; i < 70; i++) socket.send(newQuery(`${i}.example.org`), port, TASK)
+    const answer = await forward('example.org', 'task0', UPSTREAMS.slice(1))
 
-  await vi.waitUntil(() => refused.length === 6)
-  expect(refused.map((each) => decode(each).questions?.[0]?.name)).toContain('69.example.org')
-  expect(addresses(await ask('web'))).toEqual(['10.0.1.2'])
-})
+    expect(answer && addresses(decode(answer))).toEqual(['192.0.2.2'])
+    expect(failed).toEqual(expected)
+    // Each request that is still open has one timer.
+    expect(vi.getTimerCount()).toBe(hanging.length - failed.length)
+    vi.runAllTimers()
+    await Promise.all(hanging)
+  },
+)
 
 test('a port that is taken for TCP is not used for UDP either', async () => {
   const other = createServer()

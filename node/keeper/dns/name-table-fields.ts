@@ -4,6 +4,7 @@
  */
 import type {
   DnsClient,
+  Hostname,
   NamedPort,
   NameTable,
   NetworkNames,
@@ -43,6 +44,15 @@ function readNetwork(fields: Fields): NetworkNames {
     subnets: fields.texts('subnets'),
     services: fields.objects('services', readService),
     tasks: fields.objects('tasks', readTask),
+    ...(fields.has('hostnames') && { hostnames: fields.objects('hostnames', readHostname) }),
+  }
+}
+
+function readHostname(fields: Fields): Hostname {
+  return {
+    name: fields.text('name'),
+    stack: fields.text('stack'),
+    addresses: fields.texts('addresses'),
   }
 }
 
