@@ -124,7 +124,7 @@ const updateCommand: CommandSpec = {
 
 const rollbackCommand: CommandSpec = {
   name: 'rollback',
-  summary: "Restore a service's settings from before its last update",
+  summary: 'Return a service to the last version that worked',
   args: '<service>',
   flags: WAIT_FLAGS,
   examples: ['tsswarm service rollback web'],

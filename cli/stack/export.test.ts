@@ -1,12 +1,14 @@
 /** Tests that an exported Compose file describes the running stack completely. */
+
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import { SMALL_WORLD, TestBackend } from '../../test/backend.ts'
 import { network } from '../../test/build.ts'
 import { CliSwarm } from '../../test/cli-world.ts'
+import { StackSwarm } from '../../test/stack-swarm.ts'
 
 const NOTES = `note: web: security_opt.label has no effect: containers run without SELinux labels
 note: volume shop_data is separate on each node, because shop_web has 3 replicas
@@ -73,4 +75,17 @@ test('deploying an exported stack changes nothing', async () => {
     await swarm.close()
     rmSync(folder, { recursive: true })
   }
+})
+
+test('a key with dots, a container name and the owner of a tmpfs survive an export', async () => {
+  const own = await StackSwarm.start()
+  onTestFinished(() => own.close())
+  await own.deploy(
+    'services: { a.b: { image: x, container_name: cc, tmpfs: "/d:uid=5,gid=6,ro" } }',
+  )
+
+  const { out } = await own.cli.run('stack', 'export', 'shop')
+
+  expect(out).toContain('/d:uid=5,gid=6,ro')
+  expect((await own.deploy(out)).out).toContain('nothing has changed')
 })

@@ -186,7 +186,8 @@ services:
     <<: *quick
     image: ${IMAGE}
     ports: ["8084:80"]
-    tmpfs: /scratch
+    tmpfs: /scratch:uid=1009,gid=7
+    container_name: front.shop
     shm_size: 5m
     configs: [{ source: page, target: /www/about.html }]
     secrets: [key]
@@ -211,7 +212,8 @@ secrets: { key: { file: ./key.txt, name: key } }
   expect(await stack('deploy', 'files')).toEqual([0, containing('files_once: converged')])
   const inside = (task: string, script: string): Promise<string> =>
     mustTsswarm(first, 'task', 'exec', task, 'sh', '-c', script)
-  expect(await inside('files_web.1', 'cat /proc/mounts')).toMatch(/\/scratch tmpfs/)
+  expect(await inside('files_web.1', 'cat /proc/mounts')).toMatch(/\/scratch tmpfs.*uid=1009,gid=7/)
+  await expect.poll(() => inside('files_web.1', 'wget -qO- front.shop/about.html')).toBe('one')
   expect(await inside('files_web.1', 'grep /dev/shm /proc/mounts')).toContain('size=5120k')
   expect(existsSync(missing)).toBe(true)
 
