@@ -1,8 +1,9 @@
 /** Tests what users learn about the old node of a host that was reinstalled and joined again. */
 import { expect, test } from 'vitest'
 import type { Node } from '../../proto/gen/objects.ts'
+import { ApiClient } from '../../test/api-client.ts'
+import { TestBackend } from '../../test/backend.ts'
 import { node, type Part, storeWith } from '../../test/build.ts'
-import { findNode } from '../routes/swarm/nodes.ts'
 import { findReplacedFinding, warnOfReplaced } from './replaced-nodes.ts'
 
 const MANAGER = { spec: { role: 'manager' }, member: { raftAddr: '10.0.0.2:7946' } } as const
@@ -47,8 +48,14 @@ test.each<[string, Part<Node>, Part<Node>, string | undefined]>([
   expect(findReplacedFinding(view, old)?.advice.split(': ').at(-1)).toBe(command)
 })
 
-test('the error for a name of two nodes tells them apart', () => {
-  expect(() => findNode(newSwarm(DOWN, {}).view, 'h2')).toThrow(
-    'node h2 is ambiguous (2 matches found): use one of the IDs new (ready), old (down)',
-  )
+test('the error for a name of two nodes tells them apart', async () => {
+  const [old, next] = ['o'.repeat(25), 'n'.repeat(25)]
+  const description = { hostname: 'h2' }
+  const nodes = [node({ id: old, description, ...DOWN }), node({ id: next, description })]
+
+  const { body } = await new ApiClient(new TestBackend({ nodes })).ask('GET /nodes/h2')
+
+  expect(body).toEqual({
+    message: `node h2 is ambiguous (2 matches found): use the ID of the node that is down (${old}) or ready (${next})`,
+  })
 })

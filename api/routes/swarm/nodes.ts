@@ -46,10 +46,11 @@ export function findNode(view: View, reference: string): Node {
   const named = get(reference) ? [] : list().filter((node) => hasName(node, reference))
   if (named.length < 2 || reference === '')
     return findObject({ kind: 'node', get, list, hasName }, reference)
-  // A reinstalled host has the name of its old node.
-  const choices = named.map(({ id, status }) => `${id} (${status?.state ?? 'unknown'})`).sort()
+  // A reinstalled host has the name of its old node. Only IDs in parentheses reach the user
+  // (`named-ids.ts`).
+  const choices = named.map(({ id, status }) => `${status?.state ?? 'unknown'} (${id})`).sort()
   throw refusal(
-    `node ${reference} is ambiguous (${named.length} matches found): use one of the IDs ${choices.join(', ')}`,
+    `node ${reference} is ambiguous (${named.length} matches found): use the ID of the node that is ${choices.join(' or ')}`,
   )
 }
 
