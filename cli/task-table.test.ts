@@ -36,6 +36,14 @@ test.each([
   ],
   ['dockerexec: unhealthy container', 'unhealthy'],
   ['task: non-zero exit (137): OOM killed, limit 8 MiB', 'OOM killed, limit 8 MiB (exit 137)'],
+  [
+    'failed to create shim task: OCI runtime create failed: runc create failed: unable to start container process: exec: "serve": executable file not found in $PATH',
+    '"serve" not found in $PATH',
+  ],
+  [
+    'invalid mount config for type "bind": bind source path does not exist: /a',
+    'bind source path does not exist: /a',
+  ],
   ['task: non-zero exit (1)', 'task: non-zero exit (1)'],
 ])('withCauseFirst("%s") is "%s"', (error, text) => {
   expect(withCauseFirst(error)).toBe(text)

@@ -22,6 +22,9 @@ export const TASK_LIST_FLAGS: readonly FlagSpec[] = [
 ]
 
 const ERROR_LENGTH_MAX = 30
+/** Matches what containerd, runc and the node put before the reason why a container cannot start. */
+const WRAPPERS =
+  /^(?:(?:failed to create shim(?: task)?|OCI runtime create failed|runc create failed|unable to start container process|error during container init|invalid mount config for type "\w+"): )+/
 const HEADINGS = {
   ID: 'ID',
   Name: 'NAME',
@@ -180,6 +183,8 @@ export function withCauseFirst(error: string): string {
   return error
     .replace(/^task: non-zero exit \((\d+)\): (.+)/s, '$2 (exit $1)')
     .replace(/^dockerexec: unhealthy container/, 'unhealthy')
+    .replace(WRAPPERS, '')
+    .replace(/^exec: ("[^"]*"): executable file not found/, '$1 not found')
 }
 
 /**
