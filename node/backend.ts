@@ -114,6 +114,7 @@ const noImages: LocalImages = {
       `cannot look up ${image} in a registry: this node does not pull images`,
     )
   },
+  resolveOwn: async () => undefined,
   findVolumes: async () => undefined,
   login: async () => refuseImages(),
   measure: async () => 0,

@@ -659,6 +659,8 @@ export class Node {
       identity: latest,
       log: log.child({ component: 'images' }),
       listManagers: () => this.#managersToAsk(latest()),
+      findLeaderView: () =>
+        this.manager?.shell.status().isLeading ? this.manager.shell.view() : undefined,
       addOthers: (server, { clusterId, readClaims }) => {
         if (volumeSharing !== undefined)
           addVolumeService(server, { clusterId, readClaims, sharing: volumeSharing, log })

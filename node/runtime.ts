@@ -16,7 +16,6 @@ import type { Log } from '../lib/log.ts'
 import { CLUSTER_VERSION } from '../manager/model/cluster-version.ts'
 import { emptyNodeDescription, type NodeDescription } from '../proto/gen/objects.ts'
 import type { Resources } from '../proto/gen/types.ts'
-import { LOADED_IMAGES_MAX } from '../rules/node-reports.ts'
 import { isStandaloneId } from '../rules/standalone-id.ts'
 import { CONTROL_PORT, DATA_PATH_PORT, RAFT_PORT } from '../rules/swarm-ports.ts'
 import { openKeeperHost } from './host/host.ts'
@@ -141,10 +140,10 @@ export async function describeNode(
   { rootPem, certificatePem, record }: Pick<Identity, 'rootPem' | 'certificatePem' | 'record'>,
 ): Promise<NodeDescription> {
   const sharing = config.exchangesImages ? runtime.sharing : undefined
-  const [described, diskFull, loadedImages = []] = await Promise.all([
+  const [described, diskFull, held] = await Promise.all([
     runtime.describe(),
     isDiskFull(config.stateDirectory),
-    sharing?.listLoaded(),
+    sharing?.listHeld(),
   ])
   const { port } = parseAddress(record.advertiseAddr, CONTROL_PORT)
   return {
@@ -165,7 +164,8 @@ export async function describeNode(
     trustRootPem: issuerFirst(certificatePem, rootPem),
     dataPathAddr: record.dataPathAddr,
     imagePort: sharing === undefined ? 0 : port,
-    loadedImages: loadedImages.slice(0, LOADED_IMAGES_MAX),
+    loadedImages: held?.loadedImages ?? [],
+    imageCopies: held?.imageCopies ?? [],
     volumeSupport: described.volumeSupport,
     version: CLUSTER_VERSION,
   }

@@ -6,6 +6,10 @@ export const HEARTBEAT_PERIOD_MS = 2_000
 export const CLOSED_PORTS_MAX = 64
 /** A node reports at most this many imported images (`docker load`). */
 export const LOADED_IMAGES_MAX = 64
+/** A node reports at most this many built or loaded images that it has without a tag. */
+export const IMAGE_COPIES_MAX = 256
+/** A node reads and reports at most this many platforms of one image. */
+export const IMAGE_VARIANTS_MAX = 32
 /** The maximum number of named volumes that a node reports. */
 export const NODE_VOLUMES_MAX = 1_000
 /** A node asks about at most this many images, and as many volumes, in one call before a clean-up. */

@@ -15,6 +15,7 @@ import {
   type ImportRequest,
   listImagesToSave,
   type NodeImage,
+  type OwnImage,
   type PullEvent,
   type PullRequest,
   type PushEvent,
@@ -30,6 +31,8 @@ export class TestImages implements LocalImages {
   known: readonly NodeImage[] = []
   /** Maps each image name to the result of its registry lookup: an image or an error. */
   readonly registry: Map<string, ResolvedImage | SwarmError> = new Map()
+  /** The images that were built or loaded on this node, by name. */
+  readonly own: Map<string, OwnImage> = new Map()
   /**
    * Returns whether the registry refuses a request's credentials. Tests may override this function.
    */
@@ -129,6 +132,10 @@ export class TestImages implements LocalImages {
     const resolved = this.registry.get(image)
     if (resolved !== undefined && !(resolved instanceof SwarmError)) return resolved
     throw resolved ?? new SwarmError('already-exists', `image ${image} was loaded here`)
+  }
+
+  async resolveOwn(image: string): Promise<OwnImage | undefined> {
+    return this.own.get(image)
   }
 
   async findVolumes(image: string): Promise<readonly string[] | undefined> {

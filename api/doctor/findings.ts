@@ -21,6 +21,7 @@ export type Check =
   | 'firewall'
   | 'clock'
   | 'disk'
+  | 'images'
   | 'managers'
   | 'tables'
   | 'network'

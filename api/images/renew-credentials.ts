@@ -12,6 +12,7 @@ import { parseReference } from '../../lib/docker/image-reference.ts'
 import { type Credentials, parseRegistryAuth } from '../../lib/docker/registry-auth.ts'
 import { isEqual } from '../../lib/equal.ts'
 import { SwarmError } from '../../lib/errors.ts'
+import { ImageHolders } from '../../manager/model/images/holders.ts'
 import { type Copy, listCopies } from '../../manager/requests/registry-auth.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
 import { toHttpError } from '../errors.ts'
@@ -64,6 +65,7 @@ async function renew({ backend }: Api, { registry, registryAuth, given }: Login)
   const view = await backend.read('linearizable')
   const [cluster] = view.clusters.list()
   if ((cluster?.clusterVersion ?? 0) < VERSION) return
+  const holders = new ImageHolders(view)
   const others = listCopies(view, registry).filter((copy) => !isEqual(findOwner(copy), given))
   if (others.length === 0) return
   // Test the new credentials once, before trying them for each image. A wrong password would fail
@@ -73,6 +75,8 @@ async function renew({ backend }: Api, { registry, registryAuth, given }: Login)
     others.map(async (copy) => {
       const username = findOwner(copy)?.username ?? ''
       const isSameUser = username !== '' && username === given.username
+      // The name of an image that was built in the swarm is not sent to Docker Hub.
+      if (holders.isPrivate(parseReference(copy.image))) return isSameUser ? [copy] : []
       if (!isSameUser && !(await isRefused(backend, copy))) return []
       return (await isRefused(backend, { ...copy, registryAuth })) ? [] : [copy]
     }),
@@ -95,7 +99,8 @@ async function isRefused(
   { image, registryAuth }: Copy,
 ): Promise<boolean> {
   try {
-    await images.resolve({ image, registryAuth })
+    if ((await images.resolveOwn(image)) === undefined)
+      await images.resolve({ image, registryAuth })
     return false
   } catch (error) {
     if (!(error instanceof SwarmError)) throw error

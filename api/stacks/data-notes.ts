@@ -4,9 +4,10 @@
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { SECOND_MS } from '../../lib/clock.ts'
+import { parseReference } from '../../lib/docker/image-reference.ts'
 import { PLANNED_DIGEST } from '../../lib/stack/mapping.ts'
 import { may } from '../../manager/model/access/access.ts'
-import { findLoadedImage } from '../../manager/model/image-peers.ts'
+import { ImageHolders } from '../../manager/model/images/holders.ts'
 import { isJob } from '../../manager/model/mode.ts'
 import { isWaiting } from '../../manager/model/start-order.ts'
 import { listTaskVolumes, mounterOf } from '../../manager/model/volumes/homes.ts'
@@ -63,7 +64,7 @@ async function findPaths(backend: Backend, given: string): Promise<readonly stri
   const image = given.replace(`@${PLANNED_DIGEST}`, '')
   const here = await backend.images.findVolumes(image)
   if (here !== undefined) return here
-  const loaded = findLoadedImage(await backend.read('stale'), image)
+  const loaded = new ImageHolders(await backend.read('stale')).find(parseReference(image))
   return typeof loaded === 'object' ? loaded.image.volumes : undefined
 }
 

@@ -73,7 +73,7 @@ export const STOP_SIGNAL_LABEL = 'io.containerd.image.config.stop-signal'
  * node never contacts a registry for it.
  */
 export const AIRGAP_LABEL = 'io.tsswarm.airgap'
-/** Marks an image that `docker build`, `commit` or `import` created on this node. */
+/** Marks an image that `docker build`, `commit` or `import` created, and copies of one. */
 export const BUILT_LABEL = 'io.tsswarm.built'
 /**
  * Marks an image that was pulled without credentials, so other nodes can fetch it without

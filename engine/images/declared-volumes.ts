@@ -87,7 +87,7 @@ export class DeclaredVolumes {
 }
 
 /** Reads the paths of a stored image. Returns undefined if a part of the image is missing. */
-export async function readDeclaredVolumes(
+async function readDeclaredVolumes(
   images: Store,
   name: string,
   target: Pick<Descriptor, 'digest' | 'mediaType'>,

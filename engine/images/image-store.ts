@@ -34,6 +34,7 @@ import {
   type ImportRequest,
   listImagesToSave,
   type NodeImage,
+  type OwnImage,
   type PullEvent,
   type PullRequest,
   type PushEvent,
@@ -337,9 +338,13 @@ export class ContainerdImageStore implements LocalImages {
     return this.#options.registry.listTags({ reference, credentials, signal })
   }
 
+  resolveOwn(image: string): Promise<OwnImage | undefined> {
+    return this.#images.resolveOwn(image)
+  }
+
   async resolve(request: PullRequest): Promise<ResolvedImage> {
     const resolved = await this.#images.resolve(request)
-    if (resolved.isLoaded !== true) this.#volumes.noteResolved(request, resolved.digest)
+    this.#volumes.noteResolved(request, resolved.digest)
     return resolved
   }
 

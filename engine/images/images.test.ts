@@ -86,7 +86,7 @@ function newImages(records: readonly ImageRecord[], freeRatioMin = 0) {
 test('without image exchange, a loaded image cannot be resolved to a digest', async () => {
   const { images } = newImages([record('docker.io/library/shop:7', OLD, AIRGAP_LABEL)])
 
-  await expect(images.resolve({ image: 'shop:7', registryAuth: '' })).rejects.toMatchObject({
+  await expect(images.resolveOwn('shop:7')).rejects.toMatchObject({
     code: 'already-exists',
     message: expect.stringContaining('shop:7'),
   })

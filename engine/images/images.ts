@@ -45,6 +45,7 @@ import type { ImagePeers, ListNeeded } from '../runtime/image-sharing.ts'
 import {
   type ImageConfig,
   type LayerProgress,
+  type OwnImage,
   type PullRequest,
   type ResolvedImage,
   UNNAMED,
@@ -57,12 +58,14 @@ import {
   type ImageDocument,
   isIndexType,
   listChainIds,
+  listImageEntries,
   type Manifest,
   matchesDigest,
   parseImageConfig,
   parseIndex,
   parseManifest,
 } from './format/manifest.ts'
+import { changedMsOf } from './held-images.ts'
 import type { Pruner } from './pruner.ts'
 import { Content } from './pull/content.ts'
 import { type Download, Downloads } from './pull/downloads.ts'
@@ -148,9 +151,10 @@ const PUBLIC: ReadonlyMap<string, string> = new Map([[PUBLIC_LABEL, 'yes']])
 type Ensured = { readonly image: Image; readonly failure?: unknown }
 type ImageRecord = {
   readonly target: Descriptor
+  readonly changedMs: number
   readonly isAirgap: boolean
   readonly isPublic: boolean
-  readonly isPushed: boolean
+  readonly labels: ReadonlyMap<string, string>
 }
 type Target = Pick<Descriptor, 'digest' | 'mediaType'>
 type ImageFetch = SharedFetch & Pick<PullRequest, 'platform'>
@@ -193,7 +197,7 @@ export class Images {
     this.#peers = peers
   }
 
-  /** Registers a callback that is awaited whenever a tag is created, moved or removed. */
+  /** Registers a callback for changes of tags and of copies. It must not fail. */
   watchTags(onChange: () => Promise<void>): void {
     this.#onTagged = onChange
   }
@@ -223,6 +227,8 @@ export class Images {
       // A digest may name an index, and another source may have the variant for this node.
       if (reference.digest === undefined) this.#requirePlatform(name, settled.config)
     }
+    const digest = reference.digest === undefined && (await peers?.locate(signal))?.digest
+    if (digest) return this.ensure({ ...request, image: `${request.image}@${digest}` }, signal)
     const telling = setInterval(() => {
       const layers = this.findProgress(request.image)
       if (layers !== undefined) request.onPull?.(sumProgress(layers))
@@ -237,6 +243,21 @@ export class Images {
     } finally {
       clearInterval(telling)
     }
+  }
+
+  /** Fetches an image from other nodes, and marks it so that clean-ups ask the managers about it. */
+  async keepCopy(image: string, signal: AbortSignal): Promise<void> {
+    const reference = parseReference(image)
+    if (reference.digest === undefined)
+      throw new SwarmError('invalid-argument', `image ${image} needs a digest to be copied`)
+    const name = formatReference(reference)
+    const { pruner, log } = this.#options
+    const peers = this.#peers && new PeerReader(this.#peers, image, log)
+    const fetch = { reference, credentials: undefined, signal, peers, isCopy: true }
+    await pruner.markUsed(name, undefined)
+    if ((await this.#findCached(fetch)) === undefined) await this.#ensureOnce(fetch)
+    await this.#mark(name, [UNPUBLISHED_LABEL])
+    await this.tagsChanged()
   }
 
   /**
@@ -271,27 +292,34 @@ export class Images {
   }
 
   /**
-   * Resolves an image name to its digest and platforms in the registry.
+   * Resolves the name of an image that was built or loaded on this node and never pushed. Returns
+   * undefined for any other name.
    *
-   * An image that was built or loaded on this node and never pushed is in no registry. If image
-   * sharing between nodes is on, the method returns the digest of the local copy. If sharing is
-   * off, other nodes could not fetch the image by that digest. The method then throws SwarmError
-   * `already-exists`, which here means that the image exists only locally.
+   * If image sharing is off, other nodes could not fetch the image by its digest. The method then
+   * throws SwarmError `already-exists`, which here means that the image exists only locally.
    */
-  async resolve({ image, registryAuth }: PullRequest): Promise<ResolvedImage> {
-    const reference = parseReference(image)
-    const name = formatReference(reference)
+  async resolveOwn(image: string): Promise<OwnImage | undefined> {
+    const name = formatReference(parseReference(image))
     await this.#options.takeFromEngine?.(name, AbortSignal.timeout(ENGINE_TIMEOUT_MS))
     const record = await this.#findRecord(name)
-    const isOnlyHere = record?.isAirgap === true && !record.isPushed
-    if (isOnlyHere && this.#peers === undefined)
+    if (record?.isAirgap !== true || record.labels.has(PUSHED_LABEL)) return undefined
+    if (this.#peers === undefined)
       throw new SwarmError(
         'already-exists',
         `image ${image} was loaded on this node, so it is not looked up in a registry`,
       )
-    const loaded = isOnlyHere ? await this.#findPulled(record.target, name) : undefined
-    if (record !== undefined && loaded !== undefined)
-      return { ...record.target, platforms: [loaded.config.platform], isLoaded: true }
+    const platforms = (await listVariants(this, name, record.target)).map(
+      ({ platform }) => platform,
+    )
+    return platforms.length === 0
+      ? undefined
+      : { ...record.target, platforms, taggedMs: record.changedMs }
+  }
+
+  /** Resolves an image name to its digest and platforms in the registry. */
+  async resolve({ image, registryAuth }: PullRequest): Promise<ResolvedImage> {
+    const reference = parseReference(image)
+    const name = formatReference(reference)
     const signal = AbortSignal.timeout(RESOLVE_TIMEOUT_MS)
     const credentials = parseRegistryAuth(registryAuth)
     const fetch = { reference, credentials, signal, limits: RESOLVE_LIMITS }
@@ -426,7 +454,7 @@ export class Images {
     // for each name of an image. Some names, such as references by digest, lack the label that
     // records the origin. So check all of the names.
     const same = await this.#listByDigest(record.target.digest)
-    if (same.some(isOwnImage)) {
+    if (same.some((each) => isOwnImage(each) || each.labels.has(BUILT_LABEL))) {
       labels.set(AIRGAP_LABEL, to)
       if (!same.some(isLoadedImage)) labels.set(BUILT_LABEL, 'yes')
     }
@@ -439,9 +467,14 @@ export class Images {
    * digests differ if the push compressed any layers.
    */
   async notePushed(image: string): Promise<void> {
-    const name = formatReference(parseReference(image))
-    const record = { ...emptyImage, name, labels: new Map([[PUSHED_LABEL, 'yes']]) }
-    const updateMask = { paths: [`labels.${PUSHED_LABEL}`] }
+    await this.#mark(formatReference(parseReference(image)), [PUSHED_LABEL])
+    await this.tagsChanged()
+  }
+
+  /** Adds labels to an image's record, if that exists. */
+  async #mark(name: string, labels: readonly string[]): Promise<void> {
+    const record = { ...emptyImage, name, labels: new Map(labels.map((label) => [label, 'yes'])) }
+    const updateMask = { paths: labels.map((label) => `labels.${label}`) }
     await this.#client.images
       .update({ image: record, updateMask }, inNamespace())
       .catch(ignoreNotFound)
@@ -525,7 +558,13 @@ export class Images {
     if (target === undefined) return undefined
     const { mediaType, size: sizeBytes } = target
     const image = await this.#findUnpacked(name, { mediaType, digest, sizeBytes })
-    const labels = labelsOfCopy(isPublic, images.some(isUnpublishedImage))
+    const labels = labelsOfCopy({
+      isPublic,
+      isUnpublished: images.some(isUnpublishedImage),
+      isBuilt:
+        images.some((each) => each.labels.has(BUILT_LABEL)) &&
+        !images.some((each) => each.labels.has(PUSHED_LABEL)),
+    })
     if (image !== undefined) await this.addRecord(name, { mediaType, digest, sizeBytes }, labels)
     return image
   }
@@ -583,7 +622,7 @@ export class Images {
     requireSize(name, manifest, this.#options.limits)
     await this.#downloads.fetchBlob(manifest.config, { fetch, leaseId })
     const config = await this.#readConfig(manifest.config, name)
-    this.#requirePlatform(name, config, fetch.platform)
+    if (!fetch.isCopy) this.#requirePlatform(name, config, fetch.platform)
     await this.#options.pruner.pruneIfDiskLow()
     const image = await runWithLimitCheck(
       () => findDiskFullError(name, this.#options.directory, this.#options.limits),
@@ -602,11 +641,11 @@ export class Images {
       const labels = indexReferences([chosen])
       await this.#content.writeBytes(target, top.bytes, { leaseId, signal, labels })
     }
-    await this.addRecord(
-      name,
-      target,
-      labelsOfCopy(fetch.credentials === undefined, top.isUnpublished === true),
-    )
+    const isUnpublished = top.isUnpublished === true
+    const isBuilt = isUnpublished && (await fetch.peers?.locate(signal))?.isPrivate === true
+    // No registry guards an image that was built in the swarm, whatever credentials the task has.
+    const isPublic = isBuilt || fetch.credentials === undefined
+    await this.addRecord(name, target, labelsOfCopy({ isPublic, isUnpublished, isBuilt }))
     this.#options.log.info({ image: name, digest: target.digest }, 'image pulled')
     return image
   }
@@ -616,8 +655,13 @@ export class Images {
     return { ...entry, sizeBytes: bytes.length, bytes }
   }
 
-  #choose(name: string, index: Uint8Array, { platform = this.platform }: ImageFetch): Descriptor {
-    const entry = findManifest(parseIndex(index, `the index of ${name}`), platform)
+  #choose(
+    name: string,
+    index: Uint8Array,
+    { platform = this.platform, isCopy }: ImageFetch,
+  ): Descriptor {
+    const entries = parseIndex(index, `the index of ${name}`)
+    const entry = isCopy ? listImageEntries(entries, platform)[0] : findManifest(entries, platform)
     if (entry !== undefined) return entry
     const message = `no matching manifest for ${formatPlatform(platform)} in the manifest list entries`
     throw new SwarmError('not-found', `${message} of ${name}`, { facts: { image: name } })
@@ -752,9 +796,10 @@ export class Images {
     const { mediaType, digest, size } = image.target
     return {
       target: { mediaType, digest, sizeBytes: size },
+      changedMs: changedMsOf(image),
       isAirgap: image.labels.has(AIRGAP_LABEL),
       isPublic: isPublicImage(image),
-      isPushed: image.labels.has(PUSHED_LABEL),
+      labels: image.labels,
     }
   }
 
@@ -770,11 +815,14 @@ export class Images {
     // The tag is moving to a new image, so keep the old image as `repository@digest`. If the old
     // image did not come from a registry, `UNNAMED` replaces the repository part.
     const repositoryOf = isAirgap ? UNNAMED : `${registry}/${repository}`
-    if ((await this.#listByDigest(target.digest)).length > 1) return
-    const labels = isPublic ? PUBLIC : NO_LABELS
     const kept = `${repositoryOf}@${target.digest}`
-    await this.addRecord(kept, target, labels)
-    await this.#options.pruner.markUnused(kept)
+    if ((await this.#listByDigest(target.digest)).length <= 1) {
+      await this.addRecord(kept, target, isPublic ? PUBLIC : NO_LABELS)
+      await this.#options.pruner.markUnused(kept)
+    }
+    // A service may still be pinned to the old image, so the node goes on reporting it.
+    const origin = [BUILT_LABEL, PUSHED_LABEL].filter((label) => previous.labels.has(label))
+    if (isAirgap) await this.#mark(kept, [UNPUBLISHED_LABEL, ...origin])
   }
 
   /**
@@ -801,20 +849,28 @@ export class Images {
       await this.#client.images.update({ image, updateMask: undefined }, inNamespace())
     }
     if (!name.includes('@')) await this.tagsChanged()
+    // A task does not wait until its copy is reported.
+    else if (labels.has(UNPUBLISHED_LABEL)) void this.tagsChanged()
   }
 }
 
-function labelsOfCopy(isPublic: boolean, isUnpublished: boolean): ReadonlyMap<string, string> {
-  const labels = isPublic ? PUBLIC : NO_LABELS
-  return isUnpublished ? new Map([...labels, [UNPUBLISHED_LABEL, 'yes']]) : labels
+function labelsOfCopy(copy: {
+  readonly isPublic: boolean
+  readonly isUnpublished: boolean
+  readonly isBuilt: boolean
+}): ReadonlyMap<string, string> {
+  const labels = new Map(copy.isPublic ? PUBLIC : NO_LABELS)
+  if (copy.isUnpublished) labels.set(UNPUBLISHED_LABEL, 'yes')
+  if (copy.isBuilt) labels.set(BUILT_LABEL, 'yes')
+  return labels
 }
 
 /**
  * Returns the deduplication key for concurrent pulls. The key includes the credentials, so that a
  * user without access cannot get an image through another user's pull.
  */
-function newKey({ reference, credentials, platform }: ImageFetch): string {
-  return hash('sha256', JSON.stringify([formatReference(reference), credentials, platform]))
+function newKey({ reference, credentials, platform, isCopy }: ImageFetch): string {
+  return hash('sha256', JSON.stringify([formatReference(reference), credentials, platform, isCopy]))
 }
 
 function sumProgress(layers: readonly LayerProgress[]): PullProgress {

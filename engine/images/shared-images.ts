@@ -1,24 +1,22 @@
 /**
  * Serves this node's images to other nodes. If an image is still being pulled, its blobs are
  * relayed as they arrive. Only blobs of the requested image are served. The caller must first check
- * that the requesting node has a task that uses the image.
+ * that the requesting node needs the image.
  */
 import { setTimeout as delay } from 'node:timers/promises'
-import { formatReference, isFullName, parseReference } from '../../lib/docker/image-reference.ts'
+import { formatReference, parseReference } from '../../lib/docker/image-reference.ts'
 import { SwarmError } from '../../lib/errors.ts'
-import type { Image } from '../../proto/gen/containerd/images.ts'
-import { emptyLoadedImage, type LoadedImage } from '../../proto/gen/objects.ts'
 import { type ContainerdClient, inNamespace } from '../containerd/client.ts'
-import { AIRGAP_LABEL, isPublicImage, isUnpublishedImage } from '../containerd/labels.ts'
+import { isPublicImage, isUnpublishedImage } from '../containerd/labels.ts'
 import type {
+  HeldImageLists,
   ImagePartEvent,
   ImagePartRequest,
   ImagePeers,
   ImageSharing,
   ListNeeded,
 } from '../runtime/image-sharing.ts'
-import { readDeclaredVolumes } from './declared-volumes.ts'
-import { MANIFEST_TYPES } from './format/manifest.ts'
+import { HeldImages } from './held-images.ts'
 import type { Images } from './images.ts'
 
 type Options = { readonly hasCredentials: boolean; readonly signal: AbortSignal }
@@ -42,8 +40,7 @@ export class SharedImages implements ImageSharing {
   readonly #client: ContainerdClient
   readonly #images: Images
   readonly #store: string
-  /** The `VOLUME` paths of the images in the last list, by digest. */
-  #volumes: ReadonlyMap<string, readonly string[]> = new Map()
+  readonly #held: HeldImages
 
   /**
    * `store` is the folder with containerd's blobs. It lets this node serve blobs that are still
@@ -53,6 +50,7 @@ export class SharedImages implements ImageSharing {
     this.#client = client
     this.#images = images
     this.#store = store
+    this.#held = new HeldImages(images)
   }
 
   connect(peers: ImagePeers | undefined): void {
@@ -86,33 +84,12 @@ export class SharedImages implements ImageSharing {
     }
   }
 
-  async listLoaded(): Promise<readonly LoadedImage[]> {
-    const { images } = await this.#client.images.list({ filters: [] }, inNamespace())
-    const changedMs = ({ updatedAt }: Image): number =>
-      (updatedAt?.seconds ?? 0) * 1_000 + (updatedAt?.nanos ?? 0) / 1e6
-    const loaded = images
-      .toSorted((a, b) => changedMs(b) - changedMs(a))
-      .flatMap(({ name, labels, target }) => {
-        const isUsable = isFullName(name) && MANIFEST_TYPES.includes(target?.mediaType ?? '')
-        if (!labels.has(AIRGAP_LABEL) || target === undefined || !isUsable) return []
-        return [
-          { name, digest: target.digest, mediaType: target.mediaType, sizeBytes: target.size },
-        ]
-      })
-    const volumes = new Map<string, readonly string[]>()
-    for (const image of loaded) {
-      // A damaged image must not keep the node from describing itself.
-      const paths =
-        this.#volumes.get(image.digest) ??
-        (await readDeclaredVolumes(this.#images, image.name, image).catch(() => undefined))
-      if (paths !== undefined) volumes.set(image.digest, paths)
-    }
-    this.#volumes = volumes
-    return loaded.map((image) => ({
-      ...emptyLoadedImage,
-      ...image,
-      volumes: volumes.get(image.digest) ?? [],
-    }))
+  async listHeld(): Promise<HeldImageLists> {
+    return this.#held.list((await this.#client.images.list({ filters: [] }, inNamespace())).images)
+  }
+
+  keepCopy(image: string, signal: AbortSignal): Promise<void> {
+    return this.#images.keepCopy(image, signal)
   }
 
   watchLoaded(onChange: () => Promise<void>): void {

@@ -17,7 +17,10 @@ import {
 } from './format/manifest.ts'
 import type { Content } from './pull/content.ts'
 
-type Store = { readonly content: Pick<Content, 'find'>; readonly platform: ImagePlatform }
+export type VariantStore = {
+  readonly content: Pick<Content, 'find'>
+  readonly platform: ImagePlatform
+}
 type Target = Pick<Descriptor, 'digest' | 'mediaType'>
 
 export type StoredManifest = Descriptor & {
@@ -31,7 +34,7 @@ export type StoredVariant = StoredManifest & ImageVariant
 
 /** Yields the image's manifests that are in the store, with the best for this node first. */
 export async function* readManifests(
-  store: Store,
+  store: VariantStore,
   name: string,
   target: Target,
 ): AsyncGenerator<StoredManifest, void> {
@@ -51,7 +54,7 @@ export async function* readManifests(
 
 /** Returns the image's variants, with the best for this node first. */
 export async function listVariants(
-  store: Store,
+  store: VariantStore,
   name: string,
   target: Target,
 ): Promise<readonly StoredVariant[]> {

@@ -4,16 +4,28 @@
  * `ImageSharing`. The code in `node/` connects both to the network and checks who may read an
  * image.
  */
-import type { LoadedImage } from '../../proto/gen/objects.ts'
+import type { NodeDescription } from '../../proto/gen/objects.ts'
 import type { ImageName } from './node-image.ts'
 
 export interface ImagePeers {
-  /**
-   * Returns the nodes that may have a task's image, best first. Returns an empty list if there are
-   * none or if no manager can be reached.
-   */
-  find(image: string, signal: AbortSignal): Promise<readonly ImagePeer[]>
+  /** Asks the managers where an image is. */
+  find(image: string, signal: AbortSignal): Promise<ImageLocation>
 }
+
+export type ImageLocation = {
+  /** The nodes that may have the image, best first. */
+  readonly peers: readonly ImagePeer[]
+  /** For a tag that means a built or loaded image: the digest of that image. */
+  readonly digest?: string
+  /** Whether the image was built in the swarm, so that its name must not be sent to Docker Hub. */
+  readonly isPrivate?: boolean
+  /** For a built or loaded image: which nodes have it, such as `only on h3, and h3 is down`. */
+  readonly whereabouts?: string
+  /** Set if no manager answered. */
+  readonly isUnknown?: boolean
+}
+
+export type HeldImageLists = Pick<NodeDescription, 'loadedImages' | 'imageCopies'>
 
 export interface ImagePeer {
   readonly nodeId: string
@@ -89,8 +101,10 @@ export interface ImageSharing {
     part: ImagePartRequest,
     options: { readonly hasCredentials: boolean; readonly signal: AbortSignal },
   ): AsyncIterable<ImagePartEvent>
-  /** Returns the images that were built or loaded on this node, most recently tagged first. */
-  listLoaded(): Promise<readonly LoadedImage[]>
+  /** Returns this node's images that were built or loaded in the swarm, the newest first. */
+  listHeld(): Promise<HeldImageLists>
+  /** Fetches a built or loaded image from other nodes as a second copy. `image` has a digest. */
+  keepCopy(image: string, signal: AbortSignal): Promise<void>
   /**
    * Calls `onChange` whenever the list of locally built or loaded images may have changed. A build
    * or load waits for the callback before it finishes. This lets the agent report the image to the

@@ -128,15 +128,16 @@ export type PullRequest = {
   readonly platform?: ImagePlatform | undefined
 }
 
-/** The image that a name currently resolves to in its registry. */
+/** The image that a name currently resolves to. */
 export type ResolvedImage = {
   readonly mediaType: string
   readonly digest: string
   readonly sizeBytes: number
   readonly platforms: readonly ImageDetails['platform'][]
-  /** True if the registry lookup was skipped because the image was built or loaded locally. */
-  readonly isLoaded?: boolean
 }
+
+/** An image that was built or loaded on this node, with the wall-clock time when it got its tag. */
+export type OwnImage = ResolvedImage & { readonly taggedMs: number }
 
 export type LayerProgress = {
   readonly digest: string

@@ -12,6 +12,7 @@ import type {
   ImageVariant,
   ImportRequest,
   NodeImage,
+  OwnImage,
   PullEvent,
   PullRequest,
   PushEvent,
@@ -118,6 +119,11 @@ export interface LocalImages {
    * not answer.
    */
   resolve(request: PullRequest): Promise<ResolvedImage>
+  /**
+   * Returns the image with this name if it was built or loaded on this node, and not pushed. Throws
+   * `already-exists` if the node has such an image but does not share its images.
+   */
+  resolveOwn(image: string): Promise<OwnImage | undefined>
   /**
    * Returns the paths that an image declares with `VOLUME`. Returns undefined unless this node has
    * the image or has resolved its digest.

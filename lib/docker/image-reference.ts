@@ -105,9 +105,15 @@ function refusal(text: string, reason: string): SwarmError {
 
 /** Returns whether `name` is a valid reference in the form that `formatReference` writes. */
 export function isFullName(name: string): boolean {
+  const reference = findReference(name)
+  return reference !== undefined && formatReference(reference) === name
+}
+
+/** Like `parseReference`, but returns undefined if the string is invalid. */
+export function findReference(text: string): ImageReference | undefined {
   try {
-    return formatReference(parseReference(name)) === name
+    return parseReference(text)
   } catch {
-    return false
+    return undefined
   }
 }

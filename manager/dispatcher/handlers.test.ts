@@ -166,6 +166,32 @@ test.each([
   ])
 })
 
+test('copies and origins of images are checked, and stored from version 4 on', () => {
+  const platforms = [{ os: 'linux', architecture: 'amd64' }]
+  const origin = { taggedMs: 5, built: true, pushed: false, platforms }
+  const odd = { ...origin, platforms: [...platforms, { os: 'a\nb', architecture: '' }] }
+  const register = (clusterVersion: number, name = '') => {
+    const images = {
+      loadedImages: [{ ...LOADED, origin: odd }],
+      imageCopies: [{ ...LOADED, name }],
+    }
+    const description = { ...emptyNodeDescription, hostname: 'h1', ...images }
+    const view = storeWith({
+      nodes: [node({ id: 'n1' })],
+      clusters: [cluster({ clusterVersion })],
+    }).view()
+    return handleNodeRegister(view, { ...REGISTER, description }, CONTEXT).changes
+  }
+
+  expect(register(3)).toMatchObject([
+    { object: { description: { loadedImages: [{ origin: undefined }], imageCopies: [] } } },
+  ])
+  expect(register(4)).toMatchObject([
+    { object: { description: { loadedImages: [{ origin }], imageCopies: [{ name: '' }] } } },
+  ])
+  expect(() => register(4, LOADED.name)).toThrow('image_copies')
+})
+
 test('fields that managers of version 2 do not know are stored when all speak version 3', () => {
   const closedPorts = [{ protocol: 'tcp', publishedPort: 80, reason: 'x'.repeat(2_000) }] as const
   const exchange = { imagePort: 2_377, loadedImages: [LOADED] }

@@ -25,7 +25,12 @@ import type {
 import type { TaskState } from '../../proto/gen/types.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { compareTaskState, isTerminal } from '../../proto/task-state.ts'
-import { CLOSED_PORTS_MAX, LOADED_IMAGES_MAX } from '../../rules/node-reports.ts'
+import {
+  CLOSED_PORTS_MAX,
+  IMAGE_COPIES_MAX,
+  IMAGE_VARIANTS_MAX,
+  LOADED_IMAGES_MAX,
+} from '../../rules/node-reports.ts'
 import { supportsVersion, VOLUMES_SINCE } from '../model/cluster-version.ts'
 import { revoke } from '../model/keys/revocation.ts'
 import { withNodeStatus } from '../model/node.ts'
@@ -81,7 +86,8 @@ export const handleNodeRegister: Handle<NodeRegister> = (view, request, context)
     ...reported,
     warnings: reported.warnings.slice(0, WARNINGS_MAX).map(shortenText),
     closedPorts: reported.closedPorts.slice(0, CLOSED_PORTS_MAX).map(shortenReason),
-    loadedImages: reported.loadedImages.slice(0, LOADED_IMAGES_MAX).map(shortenVolumes),
+    loadedImages: reported.loadedImages.slice(0, LOADED_IMAGES_MAX).map(shortenImage),
+    imageCopies: reported.imageCopies.slice(0, IMAGE_COPIES_MAX).map(shortenImage),
   }
   if (description !== undefined && !isEqual(description, node.description))
     checkDescription(node.id, description, view.nodes.list())
@@ -210,15 +216,25 @@ function toSupported(
   description: NodeDescription | undefined,
 ): NodeDescription | undefined {
   if (description === undefined || supportsVersion(view, VOLUMES_SINCE)) return description
-  const loadedImages = description.loadedImages.map((image) => ({ ...image, volumes: [] }))
-  const older = { ...description, loadedImages, volumeSupport: undefined }
+  const loadedImages = description.loadedImages.map((image) => ({
+    ...image,
+    volumes: [],
+    origin: undefined,
+  }))
+  const older = { ...description, loadedImages, imageCopies: [], volumeSupport: undefined }
   return supportsVersion3(view) ? older : { ...older, ...BEFORE_VERSION_3 }
 }
 
-/** The paths are shown to users, and a node must not fill the store with them. */
-function shortenVolumes(image: LoadedImage): LoadedImage {
+/** Paths and platforms are shown to users, and a node must not fill the store with them. */
+function shortenImage(image: LoadedImage): LoadedImage {
   const volumes = image.volumes.filter((path) => /^\P{Cc}{1,200}$/u.test(path))
-  return { ...image, volumes: volumes.slice(0, IMAGE_VOLUMES_MAX) }
+  const origin = image.origin && {
+    ...image.origin,
+    platforms: image.origin.platforms
+      .filter(({ os, architecture }) => /^[\w.-]{0,64}$/.test(os + architecture))
+      .slice(0, IMAGE_VARIANTS_MAX),
+  }
+  return { ...image, origin, volumes: volumes.slice(0, IMAGE_VOLUMES_MAX) }
 }
 
 function toSupportedStatus(view: View, status: TaskStatus): TaskStatus {

@@ -10,7 +10,7 @@ import { findAddress, findHostAddress, findSubnet, formatSubnet } from '../../li
 import { DIGEST, isFullName } from '../../lib/docker/image-reference.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { PORT_MAX } from '../../lib/port.ts'
-import type { Node, NodeDescription } from '../../proto/gen/objects.ts'
+import type { LoadedImage, Node, NodeDescription } from '../../proto/gen/objects.ts'
 import { isPathKey } from '../../rules/encryption.ts'
 import { NODE_VOLUMES_MAX } from '../../rules/node-reports.ts'
 import { isStandaloneId } from '../../rules/standalone-id.ts'
@@ -104,12 +104,13 @@ function checkText(field: string, text: string): void {
  * Validates the images that a node reports as loaded locally. Each must have a fully qualified name
  * and a digest, because services are pinned to an image by these two values.
  */
-function checkImages({ imagePort, loadedImages }: NodeDescription): void {
+function checkImages({ imagePort, loadedImages, imageCopies }: NodeDescription): void {
   if (imagePort > PORT_MAX) throw refusal('image_port', `${imagePort} is not a port`)
-  const wrong = loadedImages.find(
-    ({ name, digest, mediaType }) =>
-      !isFullName(name) || !DIGEST.test(digest) || !MEDIA_TYPE.test(mediaType),
-  )
+  const isDescribed = ({ digest, mediaType }: LoadedImage): boolean =>
+    DIGEST.test(digest) && MEDIA_TYPE.test(mediaType)
+  if (!imageCopies.every((image) => image.name === '' && isDescribed(image)))
+    throw refusal('image_copies', 'must have digests and no names')
+  const wrong = loadedImages.find((image) => !isFullName(image.name) || !isDescribed(image))
   if (wrong !== undefined)
     throw refusal('loaded_images', `${JSON.stringify(wrong.name)} is not an image with its digest`)
 }

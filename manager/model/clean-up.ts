@@ -2,7 +2,7 @@
  * Says which of a node's images and volumes a clean-up must spare, because a service names them. It
  * does not matter whether the service has a task, or where.
  */
-import { formatReference, parseReference } from '../../lib/docker/image-reference.ts'
+import { formatReference } from '../../lib/docker/image-reference.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { CleanUpCandidates, NeededObjects } from '../../proto/gen/images.ts'
 import { emptyTask, type Node, type Service } from '../../proto/gen/objects.ts'
@@ -11,6 +11,8 @@ import { emptyPlatform } from '../../proto/gen/types.ts'
 import { CLEAN_UP_CANDIDATES_MAX } from '../../rules/node-reports.ts'
 import { expandContainer } from '../../rules/task-template.ts'
 import type { View } from '../store/view.ts'
+import { listUsedImages } from './images/copies.ts'
+import { ImageHolders } from './images/holders.ts'
 import { isGlobal } from './mode.ts'
 
 /** Stands for every slot in a name, because a service that was scaled down may grow again. */
@@ -31,7 +33,7 @@ export function findNeeded(
       `a node may ask about at most ${CLEAN_UP_CANDIDATES_MAX} images or volumes at once`,
     )
   const services = [...view.services.list()]
-  const keys = new Set(images.length === 0 ? [] : services.flatMap(listImageKeys))
+  const keys = new Set(images.length === 0 ? [] : listImageKeys(view))
   const mounted = new Set(
     volumes.length === 0 ? [] : services.flatMap((each) => listVolumeNames(each, node)),
   )
@@ -48,14 +50,12 @@ export function findNeeded(
   }
 }
 
-/** Returns the digests or full names of the images that the service runs, or would roll back to. */
-function listImageKeys({ spec, previousSpec }: Service): readonly string[] {
-  return [spec, previousSpec].flatMap((each) =>
-    orNone(() => {
-      const reference = parseReference(each?.task?.container?.image ?? '')
-      return [reference.digest ?? formatReference(reference)]
-    }),
-  )
+/** Returns the digests or full names of the images that services run, or would roll back to. */
+function listImageKeys(view: View): readonly string[] {
+  const holders = new ImageHolders(view)
+  return listUsedImages(view)
+    .flatMap((reference) => [reference, holders.pin(reference)])
+    .map((reference) => reference.digest ?? formatReference(reference))
 }
 
 /** Returns the names that the service's tasks would mount on the node. */

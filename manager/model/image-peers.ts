@@ -8,18 +8,16 @@
  * A parent always precedes its children, so the nodes cannot deadlock.
  */
 import { crc32c } from '../../lib/crc32c.ts'
-import {
-  formatReference,
-  type ImageReference,
-  parseReference,
-} from '../../lib/docker/image-reference.ts'
+import { findReference, parseReference } from '../../lib/docker/image-reference.ts'
 import { parseRegistryAuth } from '../../lib/docker/registry-auth.ts'
-import type { ImagePeer, ImageReader } from '../../proto/gen/images.ts'
-import type { LoadedImage, Node, Task } from '../../proto/gen/objects.ts'
+import type { ImagePeer, ImagePeerList, ImageReader } from '../../proto/gen/images.ts'
+import type { Node, Task } from '../../proto/gen/objects.ts'
 import { compareTaskState, isTerminal } from '../../proto/task-state.ts'
 import { imageKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
-import { getPeerAddr } from './node.ts'
+import { listScarceImages } from './images/copies.ts'
+import { canServe, describeHolders, ImageHolders } from './images/holders.ts'
+import { getPeerAddr, matchesPlatform } from './node.ts'
 import { getState } from './task.ts'
 import { listVolumeImages } from './volumes/orders.ts'
 
@@ -33,6 +31,26 @@ const PEERS_MAX = 8
 const SPARE_MAX = 3
 
 type Ranked = { readonly node: Node; readonly rank: number }
+
+/** Tells a node where it gets an image from. */
+export function locateImage(view: View, nodeId: string, image: string): ImagePeerList {
+  const all = new ImageHolders(view)
+  const reference = parseReference(image)
+  const pinned = all.pin(reference)
+  const holders = all.listNodes(pinned)
+  const isPrivate = all.isPrivate(pinned)
+  const node = view.nodes.get(nodeId)
+  const { platforms = [] } = all.findPreferred(reference)?.image.origin ?? {}
+  // A registry may have the tag too, so it takes over if the nodes' image is of no use here.
+  const isUsable =
+    holders.some(canServe) && platforms.some((each) => node && matchesPlatform(node, each))
+  return {
+    peers: listImagePeers(view, nodeId, image),
+    digest: reference.digest === undefined && (isPrivate || isUsable) ? (pinned.digest ?? '') : '',
+    isPrivate,
+    whereabouts: holders.length === 0 ? '' : describeHolders(holders),
+  }
+}
 
 /** Returns the nodes that `nodeId` can fetch the image from, best first. */
 export function listImagePeers(view: View, nodeId: string, image: string): readonly ImagePeer[] {
@@ -48,9 +66,8 @@ export function listImagePeers(view: View, nodeId: string, image: string): reado
     if (task.nodeId !== '' && task.nodeId !== nodeId)
       if (hasImage(task)) add(holders, task.nodeId)
       else if (!isTerminal(getState(task))) add(wanting, task.nodeId)
-  const reference = parseReference(image)
-  for (const node of view.nodes.list())
-    if (node.id !== nodeId && findLoaded(node, reference) !== undefined) add(holders, node.id)
+  for (const node of new ImageHolders(view).listNodes(parseReference(image)))
+    if (node.id !== nodeId) add(holders, node.id)
   add(wanting, nodeId)
   const first = [...holders.values()].sort(byRank)
   const others = [...wanting.values()].filter(({ node }) => !holders.has(node.id)).sort(byRank)
@@ -65,7 +82,8 @@ export function listImagePeers(view: View, nodeId: string, image: string): reado
 
 /**
  * Returns a node's right to fetch an image from other nodes:
- * - `allowed`: true if one of the node's tasks uses the image, or would after a volume's move.
+ * - `allowed`: true if one of the node's tasks uses the image, or would after a volume's move. It is
+ *   also true if the node may take the image's second copy.
  * - `credentials`: true if such a task has registry credentials. Private images require them.
  */
 export function findImageReader(view: View, nodeId: string, image: string): ImageReader {
@@ -74,10 +92,19 @@ export function findImageReader(view: View, nodeId: string, image: string): Imag
   const ofTasks = [...(isMember ? view.tasks.by('node', nodeId) : [])]
     .filter((task) => !isTerminal(getState(task)))
     .flatMap(({ spec }) => spec?.container ?? [])
-  const own = [...ofTasks, ...(isMember ? listVolumeImages(view, nodeId) : [])].filter(
-    (each) => imageKey(each.image) === key,
-  )
-  return { allowed: own.length > 0, credentials: own.some(hasCredentials) }
+  const wanted = [...ofTasks, ...(isMember ? listVolumeImages(view, nodeId) : [])]
+  const own = wanted.filter((each) => imageKey(each.image) === key)
+  if (own.length > 0 || !isMember)
+    return { allowed: own.length > 0, credentials: own.some(hasCredentials) }
+  const all = new ImageHolders(view)
+  const allowed =
+    wanted
+      .flatMap((each) => findReference(each.image) ?? [])
+      .some((each) => all.pin(each).digest === key) ||
+    listScarceImages(view).some(
+      ({ reference, takers }) => reference.digest === key && takers.some(({ id }) => id === nodeId),
+    )
+  return { allowed, credentials: false }
 }
 
 /**
@@ -90,26 +117,6 @@ function hasCredentials({ registryAuth }: { readonly registryAuth: string }): bo
   } catch {
     return false
   }
-}
-
-/**
- * Finds an image with this name that was loaded onto a node from an archive. Such an image needs no
- * registry. Images on managers take precedence over those on workers. Returns undefined if no node
- * has the image, and 'ambiguous' if the nodes have different images with this name.
- */
-export function findLoadedImage(
-  view: View,
-  name: string,
-): { readonly image: LoadedImage; readonly node: Node } | 'ambiguous' | undefined {
-  const reference = parseReference(name)
-  const found = [...view.nodes.list()].flatMap((node) => {
-    const image = canServe(node) ? findLoaded(node, reference) : undefined
-    return image === undefined ? [] : [{ image, node }]
-  })
-  const ofManagers = found.filter(({ node }) => node.member !== undefined)
-  const [first, ...others] = ofManagers.length > 0 ? ofManagers : found
-  const isSame = others.every(({ image }) => image.digest === first?.image.digest)
-  return isSame ? first : 'ambiguous'
 }
 
 /**
@@ -143,19 +150,6 @@ function hasImage(task: Task): boolean {
   const state = getState(task)
   if (isTerminal(state)) return task.status?.container !== undefined
   return compareTaskState(state, 'ready') >= 0
-}
-
-function findLoaded({ description }: Node, reference: ImageReference): LoadedImage | undefined {
-  const loaded = description?.loadedImages ?? []
-  if (loaded.length === 0) return undefined
-  if (reference.digest !== undefined)
-    return loaded.find(({ digest }) => digest === reference.digest)
-  const wanted = formatReference(reference)
-  return loaded.find(({ name }) => name === wanted)
-}
-
-function canServe({ status, description }: Node): boolean {
-  return status?.state === 'ready' && status.addr !== '' && (description?.imagePort ?? 0) > 0
 }
 
 function toPeer(node: Node, holder: boolean): ImagePeer {

@@ -8,8 +8,12 @@ import { afterEach, expect, test } from 'vitest'
 import type { ImagePartEvent, ImagePartRequest } from '../../engine/runtime/image-sharing.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { silentLog } from '../../lib/log.ts'
-import { imagePeersService } from '../../proto/gen/images.ts'
-import { addService } from '../../proto/grpc.ts'
+import {
+  emptyImagePeerList,
+  imageContentService,
+  imagePeersService,
+} from '../../proto/gen/images.ts'
+import { addService, newClient } from '../../proto/grpc.ts'
 import { readClaims } from '../io/certificate.ts'
 import { Listener } from '../io/listener.ts'
 import type { TransportIdentity } from '../io/node-tls.ts'
@@ -18,7 +22,7 @@ import { newSigner } from '../io/signer.ts'
 import type { KeyAndCertificate } from '../io/signing.ts'
 import { ImageExchange, type ImageExchangeOptions } from './image-exchange.ts'
 import { ImagePort } from './image-port.ts'
-import { ImageReader, type ImageReaderOptions } from './image-reader.ts'
+import { ImageReader, type ImageReaderOptions, openImageChannel } from './image-reader.ts'
 import { ImageServer } from './image-server.ts'
 
 /** Each test process has its own loopback address, so that several can run on one machine. */
@@ -54,10 +58,10 @@ type Read = (request: ImagePartRequest) => AsyncIterable<ImagePartEvent>
  * Starts node `w1`, which serves images. The fake manager lets only node `w2` download, and only
  * the image `shop:7`.
  */
-async function serve(read: Read): Promise<void> {
+async function serve(read: Read, kept: string[] = []): Promise<void> {
   const server = new ImageServer({
     clusterId: 'c1',
-    sharing: { read },
+    sharing: { read, keepCopy: async (image) => void kept.push(image) },
     readClaims,
     log: silentLog,
     checkReader: async (nodeId, image) => ({
@@ -87,9 +91,9 @@ async function findPeer(
   addr = `${HOST}:${PORT}`,
   timeouts: ImageReaderOptions['timeouts'] = {},
 ) {
-  const [peer] = await withReader(identity, addr, timeouts, (reader) =>
-    reader.find('shop:7', signal),
-  )
+  const {
+    peers: [peer],
+  } = await withReader(identity, addr, timeouts, (reader) => reader.find('shop:7', signal))
   if (peer === undefined) throw new Error('the manager names a peer')
   return peer
 }
@@ -116,7 +120,7 @@ async function withReader<T>(
     listener.members,
     imagePeersService,
     {
-      find: async () => ({ peers: [{ nodeId: 'w1', addr, holder: false }] }),
+      find: async () => ({ ...emptyImagePeerList, peers: [{ nodeId: 'w1', addr, holder: false }] }),
       checkReader: async () => ({ allowed: false, credentials: false }),
       findNeeded: async () => ({ images: [], volumes: [] }),
     },
@@ -212,11 +216,13 @@ test('a node gives up if the connection breaks or the other node is gone', async
 test('an unreachable node is marked as silent in later image lookups', async () => {
   const identity = await identityOf('w2', root)
   await withReader(identity, '127.0.0.1:1', {}, async (reader) => {
-    const [peer] = await reader.find('shop:7', signal)
+    const [peer] = (await reader.find('shop:7', signal)).peers
     expect(peer?.isSilent).toBe(false)
     await expect(peer?.read(part, signal)).rejects.toMatchObject({ code: 'unavailable' })
 
-    expect(await reader.find('shop:7', signal)).toMatchObject([{ nodeId: 'w1', isSilent: true }])
+    expect((await reader.find('shop:7', signal)).peers).toMatchObject([
+      { nodeId: 'w1', isSilent: true },
+    ])
   })
 })
 
@@ -242,8 +248,24 @@ test('nodes without a task for the image and nodes of other swarms are refused',
       log: silentLog,
     }).find('shop:7', signal)
   })
-  expect(foreign).toEqual([])
+  expect(foreign).toEqual({ peers: [], isUnknown: true })
   expect(isRead).toBe(false)
+})
+
+test('only a manager can make a node keep a copy', async () => {
+  const kept: string[] = []
+  await serve(async function* () {}, kept)
+  const keep = (identity: TransportIdentity, image: string): Promise<unknown> => {
+    const channel = openImageChannel(identity, { nodeId: 'w1', addr: `${HOST}:${PORT}` })
+    return newClient(channel, imageContentService)
+      .keep({ image }, { signal })
+      .finally(() => channel.close())
+  }
+
+  await keep(manager, 'wanted')
+
+  await expect(keep(worker, 'other')).rejects.toMatchObject({ code: 'permission-denied' })
+  expect(kept).toEqual(['wanted'])
 })
 
 function newExchange(): ImageExchange {
@@ -257,13 +279,17 @@ function newExchange(): ImageExchange {
     identity: () => identity,
     log: silentLog,
     listManagers: () => [],
+    findLeaderView: () => undefined,
   }
   return new ImageExchange(options as unknown as ImageExchangeOptions)
 }
 
 test('a worker knows that another program uses its port for images', async () => {
   const [first, second] = [newExchange(), newExchange()]
-  ends.push(() => first.close())
+  ends.push(
+    () => first.close(),
+    () => second.close(),
+  )
   await first.open()
   await second.open()
 

@@ -5,13 +5,15 @@
  */
 import type { ImageSharing } from '../../engine/runtime/image-sharing.ts'
 import type { Log } from '../../lib/log.ts'
-import { imagePeersService } from '../../proto/gen/images.ts'
+import { getPeerAddr } from '../../manager/model/node.ts'
+import { imageContentService, imagePeersService } from '../../proto/gen/images.ts'
 import { newClient } from '../../proto/grpc.ts'
 import { type Identity, transportOf } from '../identity/identity.ts'
 import { askManagers } from '../io/ask-managers.ts'
 import { readClaims } from '../io/certificate.ts'
+import { ImageCopier, type ImageCopierOptions } from './image-copier.ts'
 import { ImagePort } from './image-port.ts'
-import { ImageReader } from './image-reader.ts'
+import { ImageReader, openImageChannel } from './image-reader.ts'
 import { ImageServer, type ImageServerOptions } from './image-server.ts'
 
 export type ImageExchangeOptions = {
@@ -22,16 +24,20 @@ export type ImageExchangeOptions = {
    * image.
    */
   readonly listManagers: () => readonly string[]
+  readonly findLeaderView: ImageCopierOptions['findLeaderView']
   readonly addOthers?: ImageServerOptions['addOthers']
   readonly log: Log
 }
 
 const CHECK_MS = 5_000
+/** A copy that takes longer is tried again later. */
+const COPY_MS: number = 2 * 3_600_000
 
 export class ImageExchange {
   readonly server: ImageServer
   readonly #options: ImageExchangeOptions
   readonly #port: ImagePort
+  readonly #copier: ImageCopier
 
   constructor(options: ImageExchangeOptions) {
     const { sharing, listManagers, log } = options
@@ -61,6 +67,16 @@ export class ImageExchange {
       readClaims,
       log,
       server: this.server,
+    })
+    this.#copier = new ImageCopier({
+      findLeaderView: options.findLeaderView,
+      log,
+      copyTo: async (node, image, signal) => {
+        const channel = openImageChannel(identity(), { nodeId: node.id, addr: getPeerAddr(node) })
+        await newClient(channel, imageContentService)
+          .keep({ image }, { signal, deadlineMs: COPY_MS })
+          .finally(() => channel.close())
+      },
     })
     sharing.connect(new ImageReader({ identity, listManagers, log }))
   }
@@ -98,6 +114,7 @@ export class ImageExchange {
   }
 
   async close(): Promise<void> {
+    this.#copier.close()
     this.#options.sharing.connect(undefined)
     // `yield()` closes the image-sharing port and makes it ignore `open()` calls.
     await this.#port.yield()

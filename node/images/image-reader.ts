@@ -4,12 +4,13 @@
  * that the manager named.
  */
 import type {
+  ImageLocation,
   ImagePartRequest,
   ImagePartStream,
-  ImagePeer,
   ImagePeers,
 } from '../../engine/runtime/image-sharing.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
+import { SingleFlight } from '../../lib/io/single-flight.ts'
 import { withTimeout } from '../../lib/io/timeout.ts'
 import type { Log } from '../../lib/log.ts'
 import {
@@ -18,7 +19,7 @@ import {
   imageContentService,
   imagePeersService,
 } from '../../proto/gen/images.ts'
-import { newChannel, newClient } from '../../proto/grpc.ts'
+import { type Channel, newChannel, newClient } from '../../proto/grpc.ts'
 import { askManagers } from '../io/ask-managers.ts'
 import { credentialsOf, type TransportIdentity } from '../io/node-tls.ts'
 
@@ -64,35 +65,40 @@ export class ImageReader implements ImagePeers {
    * source.
    */
   readonly #avoidUntilMs = new Map<string, number>()
+  /** Tasks that start together share one question to the managers. */
+  readonly #finds = new SingleFlight<ImageLocation>()
 
   constructor(options: ImageReaderOptions) {
     this.#options = options
     this.#timeouts = { ...TIMEOUTS, ...options.timeouts }
   }
 
-  async find(image: string, signal: AbortSignal): Promise<readonly ImagePeer[]> {
+  find(image: string, signal: AbortSignal): Promise<ImageLocation> {
+    return this.#finds.join(image, signal, (shared) => this.#find(image, shared))
+  }
+
+  async #find(image: string, signal: AbortSignal): Promise<ImageLocation> {
     const { identity, listManagers, log } = this.#options
-    // Ask the managers which nodes can provide the image. One timeout covers all managers together.
-    // If none answers in time, the image is pulled from its registry.
-    const limited = AbortSignal.any([signal, AbortSignal.timeout(FIND_MS)])
     try {
-      const { peers } = await askManagers(listManagers(), identity(), (channel) =>
-        newClient(channel, imagePeersService).find({ image }, { signal: limited }),
+      const found = await askManagers(listManagers(), identity(), (channel) =>
+        newClient(channel, imagePeersService).find({ image }, { signal, deadlineMs: FIND_MS }),
       )
-      return peers.map((peer) => ({
-        nodeId: peer.nodeId,
-        isSilent: performance.now() < (this.#avoidUntilMs.get(peer.nodeId) ?? 0),
-        read: (part, each) => this.#read(peer, part, each),
-      }))
+      return {
+        ...found,
+        peers: found.peers.map((peer) => ({
+          nodeId: peer.nodeId,
+          isSilent: performance.now() < (this.#avoidUntilMs.get(peer.nodeId) ?? 0),
+          read: (part, each) => this.#read(peer, part, each),
+        })),
+      }
     } catch (error) {
       if (signal.aborted) throw error
-      // Managers running an older version cannot say which nodes have an image, so fall back to the
-      // registry.
       log.debug(
         { image, error: String(error) },
         'could not ask a manager which nodes have the image',
       )
-      return []
+      // With managers of an older version, images come only from registries.
+      return { peers: [], isUnknown: !isCode(error, 'unimplemented') }
     }
   }
 
@@ -101,12 +107,7 @@ export class ImageReader implements ImagePeers {
     part: ImagePartRequest,
     signal: AbortSignal,
   ): Promise<ImagePartStream> {
-    const channel = newChannel(addr, {
-      credentials: credentialsOf(this.#options.identity(), nodeId),
-      keepaliveTimeMs: KEEPALIVE_MS,
-      keepaliveTimeoutMs: KEEPALIVE_MS,
-      windowBytes: WINDOW_BYTES,
-    })
+    const channel = openImageChannel(this.#options.identity(), { nodeId, addr })
     try {
       const { isRefused: refused, ...request } = part
       const stream = newClient(channel, imageContentService).read(
@@ -166,6 +167,19 @@ export class ImageReader implements ImagePeers {
       close()
     }
   }
+}
+
+/** Opens a channel to the port on which a node serves images. The caller closes it. */
+export function openImageChannel(
+  identity: TransportIdentity,
+  { nodeId, addr }: Omit<FoundPeer, 'holder'>,
+): Channel {
+  return newChannel(addr, {
+    credentials: credentialsOf(identity, nodeId),
+    keepaliveTimeMs: KEEPALIVE_MS,
+    keepaliveTimeoutMs: KEEPALIVE_MS,
+    windowBytes: WINDOW_BYTES,
+  })
 }
 
 /**

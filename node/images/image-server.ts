@@ -1,13 +1,14 @@
 /**
  * ImageServer sends this node's images to other nodes. The requesting node must have a certificate
- * from this swarm. A manager must also confirm that one of that node's tasks uses the image.
- * Concurrent transfers are limited, because each needs memory.
+ * from this swarm. A manager must also confirm that that node needs the image. Concurrent
+ * transfers are limited, because each needs memory. It also takes the leader's requests for copies.
  */
 import type { ImagePartEvent, ImageSharing } from '../../engine/runtime/image-sharing.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import {
   emptyImagePart,
+  type ImageKept,
   type ImagePart,
   type ImageReader,
   imageContentService,
@@ -18,7 +19,7 @@ import type { CallContext, ServerStream } from '../../proto/rpc.ts'
 import { getPeerId, type PeerCheck } from '../io/peer-caller.ts'
 
 export type ImageServerOptions = PeerCheck & {
-  readonly sharing: Pick<ImageSharing, 'read'>
+  readonly sharing: Pick<ImageSharing, 'read' | 'keepCopy'>
   /** Asks a manager whether the node `nodeId` is allowed to download the image from this node. */
   readonly checkReader: (nodeId: string, image: string) => Promise<ImageReader>
   /** Adds the services that share the port with the images. */
@@ -55,12 +56,23 @@ export class ImageServer {
     addService(
       server,
       imageContentService,
-      { read: (request, stream, call) => this.#read(request, stream, call) },
+      {
+        read: (request, stream, call) => this.#read(request, stream, call),
+        keep: ({ image }, call) => this.#keep(image, call),
+      },
       {
         admit: (_, call) => void getPeerId(call, this.#options),
         onError: (error) => log.error({ error }, 'could not send an image because of a bug'),
       },
     )
+  }
+
+  async #keep(image: string, { certificate, signal }: CallContext): Promise<ImageKept> {
+    const { readClaims, sharing } = this.#options
+    if (certificate === undefined || readClaims(certificate).role !== 'manager')
+      throw new SwarmError('permission-denied', 'only a manager may ask for a copy of an image')
+    await sharing.keepCopy(image, signal)
+    return {}
   }
 
   async #read(

@@ -12,7 +12,7 @@ import { getCluster, getRootCa, planJoin, planRenewal } from '../../manager/ca/c
 import { certificateLife } from '../../manager/ca/certificate-life.ts'
 import type { CertificateClaims } from '../../manager/ca/claims.ts'
 import { findNeeded } from '../../manager/model/clean-up.ts'
-import { findImageReader, listImagePeers } from '../../manager/model/image-peers.ts'
+import { findImageReader, locateImage } from '../../manager/model/image-peers.ts'
 import { listSigners, signingRoot, trustedRoots } from '../../manager/model/keys/root-ca.ts'
 import type { View } from '../../manager/store/view.ts'
 import { planRelease } from '../../manager/volumes/release.ts'
@@ -221,7 +221,7 @@ export function addMemberServices(server: RpcServer, host: RpcHost): void {
         const view = await host.read()
         if (!findImageReader(view, nodeId, image).allowed)
           throw new SwarmError('permission-denied', `node ${nodeId} has no task with ${image}`)
-        return { peers: listImagePeers(view, nodeId, image) }
+        return locateImage(view, nodeId, image)
       },
       checkReader: async ({ nodeId, image }) => findImageReader(await host.read(), nodeId, image),
       findNeeded: async (candidates, call) => {

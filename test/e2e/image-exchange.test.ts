@@ -1,6 +1,7 @@
 /**
  * Tests image sharing among three hosts. The registry runs on the first host.
  * - An image built or loaded on one host runs on all of them.
+ * - The newest build of a tag wins, and an image in use outlives the node that built it.
  * - The registry serves each image only once.
  * - While the registry is down, tasks start with images from other hosts.
  * - A manager builds, lists, pushes and removes the images of other nodes.
@@ -156,6 +157,24 @@ test('images that were loaded or built on a worker run on all nodes without a re
   expect(countNodes(await cluster.untilRunning(first, 'built', 3))).toBe(3)
   await expect(docker(holder, 'rmi', built)).rejects.toThrow('(must force) - container')
 
+  // The manager has an older build of this tag. No task brings the newer ones to a second node.
+  const rebuild = (host: Host, version: string): Promise<string> =>
+    docker(host, 'build', '-q', '-t', 'only:1', writeContext(version))
+  const findDigest = async (host: Host, image: string): Promise<string | undefined> =>
+    (await docker(host, 'inspect', '-f', '{{index .RepoDigests 0}}', image)).split('@')[1]
+  const resolve = async (): Promise<unknown> =>
+    asJson(asJson(await cluster.call(first, 'GET', '/distribution/only:1/json'))['Descriptor'])[
+      'digest'
+    ]
+  await rebuild(first, 'old')
+  const newest = await rebuild(holder, 'new')
+  await expect.poll(resolve).toBe(await findDigest(holder, newest))
+  await create('only', 'only:1', '--replicas', '0', '--constraint', 'node.hostname==h3')
+  // No service uses this build before its node is lost, so it gets no copy.
+  const unused = await rebuild(holder, 'unused')
+  await expect.poll(resolve).toBe(await findDigest(holder, unused))
+  await waitFor('the second copy', WAIT_MS, () => findDigest(first, newest).catch(() => undefined))
+
   // Power off the host where the image was loaded. The last node must then get the image from
   // another node that has a copy.
   cluster.cutPower(holder)
@@ -171,8 +190,19 @@ test('images that were loaded or built on a worker run on all nodes without a re
   const lost = await cluster.nodeOf(first, holder)
   expect(countNodes(await cluster.untilRunningElsewhere(first, 'built', 3, lost.id))).toBe(2)
   await cluster.call(first, 'DELETE', '/services/built')
+  await docker(first, 'service', 'scale', '-d', 'only=1')
+  await create('late', 'only:1', '--no-resolve-image', '--constraint', 'node.hostname==h3')
+  await cluster.untilRunning(first, 'only', 1)
+  await expect
+    .poll(async () => (await cluster.listTasks(first, 'late'))[0]?.error)
+    .toContain('is only on h2, and h2 is down; no node sent it')
   await cluster.start(holder)
   await cluster.untilReady(first, 3)
+  await cluster.untilRunning(first, 'late', 1)
+  // A build from the cache makes the manager's image the newest again.
+  const old = await rebuild(first, 'old')
+  expect(await resolve()).toBe(await findDigest(first, old))
+  for (const each of ['only', 'late']) await cluster.call(first, 'DELETE', `/services/${each}`)
   await cluster.call(first, 'DELETE', '/services/shop')
 })
 

@@ -221,7 +221,7 @@ test('clean-ups spare a copy of a built image while a service may name it', asyn
     const image = newImage(name, name)
     const pinned = `${registry.address}/${name}@${image.manifest.digest}`
     const task = host.newTask(pinned)
-    runtime.sharing.connect({ find: async () => [newPeer(image, isBuilt)] })
+    runtime.sharing.connect({ find: async () => ({ peers: [newPeer(image, isBuilt)] }) })
     await runtime.prepare(task, forever)
     await runtime.remove(task.id)
     return pinned

@@ -163,7 +163,7 @@ function newVariant(architecture: string, name: string) {
   return { ...built, mediaType: MEDIA_TYPES.ociManifest, digest, sizeBytes: bytes.length, platform }
 }
 
-test('an image for another platform is loaded, tagged and pushed, but not pulled', async () => {
+test('an image for another platform is loaded, tagged and pushed, but not run or pulled', async () => {
   const file = join(cluster.state.place.folder, 'foreign.tar')
   const foreign = newVariant('s390x', 'foreign:1')
   const name = `127.0.0.1:${PORT}/foreign:1`
@@ -172,6 +172,16 @@ test('an image for another platform is loaded, tagged and pushed, but not pulled
   expect(await docker('load', '-i', file)).toBe('Loaded image: foreign:1')
   await docker('tag', 'foreign:1', name)
   expect(await docker('push', name)).toContain(foreign.digest)
+  const TaskTemplate = {
+    ContainerSpec: { Image: 'foreign:1' },
+    RestartPolicy: { Condition: 'none' },
+    Placement: { Constraints: ['node.role==worker'] },
+  }
+  await cluster.call(leader, 'POST', '/services/create', { Name: 'foreign', TaskTemplate })
+  await expect
+    .poll(async () => (await cluster.listTasks(leader, 'foreign'))[0]?.error)
+    .toContain('is for linux/s390x')
+  await cluster.call(leader, 'DELETE', '/services/foreign')
   await docker('rmi', 'foreign:1', name)
 
   await expect(docker('pull', name)).rejects.toThrow('is for linux/s390x, but this node is linux/')

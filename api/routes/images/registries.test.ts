@@ -1,11 +1,12 @@
 /** Tests the registry routes, which resolve image digests and verify login credentials. */
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { SwarmError } from '../../../lib/errors.ts'
 import { emptyLoadedImage, type Node } from '../../../proto/gen/objects.ts'
 import { ApiClient, member } from '../../../test/api-client.ts'
 import { SMALL_WORLD, TestBackend } from '../../../test/backend.ts'
 import { node } from '../../../test/build.ts'
 import { EngineDefinition } from '../../../test/engine-definition.ts'
+import { buildOf, digestOfBuild, holder } from '../../../test/held-images.ts'
 
 const definition = EngineDefinition.find()
 /** A node whose version cannot fetch images from other nodes. */
@@ -102,7 +103,7 @@ test('a loaded image is pinned only if other nodes can get it from this node', a
     )
     const nodes = [...own, ...others]
     const client = new ApiClient(new TestBackend({ ...SMALL_WORLD, nodes }))
-    client.backend.images.registry.set('shop:7', { ...image, platforms: [], isLoaded: true })
+    client.backend.images.own.set('shop:7', { ...image, platforms: [], taggedMs: 1 })
     return client.ask('GET /distribution/shop:7/json')
   }
 
@@ -113,6 +114,33 @@ test('a loaded image is pinned only if other nodes can get it from this node', a
   expect(await ask(2_377, RELEASED)).toMatchObject({ status: 409 })
   const gone = node({ id: 'old', status: { state: 'down' }, description: { version: 2 } })
   expect(await ask(2_377, gone)).toMatchObject({ status: 200 })
+})
+
+test.each([
+  ['an older build', [buildOf(1)]],
+  ['no build', []],
+])('the newest build wins through a manager with %s, and no registry is asked', async (_, own) => {
+  const nodes = [holder(new TestBackend().local().nodeId, own), holder('w1', [buildOf(2)])]
+  const client = new ApiClient(new TestBackend({ ...SMALL_WORLD, nodes }))
+  const { images } = client.backend
+  for (const image of own) images.own.set('shop:7', { ...image, platforms: [], taggedMs: 1 })
+  const resolve = vi.spyOn(images, 'resolve')
+
+  const { body } = await client.ask('GET /distribution/shop:7/json')
+
+  expect(body).toMatchObject({ Descriptor: { digest: digestOfBuild(2) } })
+  expect(resolve).not.toHaveBeenCalled()
+})
+
+test('a pull of a name that another node has built names that node', async () => {
+  const nodes = [...(SMALL_WORLD.nodes ?? []), holder('w1', [buildOf(1)])]
+  const client = new ApiClient(new TestBackend({ ...SMALL_WORLD, nodes }))
+
+  expect(await client.ask('POST /images/create?fromImage=shop&tag=7')).toMatchObject({
+    status: 404,
+    body: { message: expect.stringContaining('was built in the swarm and is only on w1') },
+  })
+  expect(client.backend.images.pulls).toEqual([])
 })
 
 test.each([

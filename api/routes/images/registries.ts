@@ -7,19 +7,14 @@
  * For both, this node contacts the registry the same way as for a pull.
  */
 
-import type { PullRequest, ResolvedImage } from '../../../engine/runtime/node-image.ts'
 import { DOCKER_HUB, formatFamiliar, parseReference } from '../../../lib/docker/image-reference.ts'
-import { normalizePlatform } from '../../../lib/docker/platform.ts'
 import { isCode, refusal, SwarmError } from '../../../lib/errors.ts'
-import { findLoadedImage } from '../../../manager/model/image-peers.ts'
-import type { View } from '../../../manager/store/view.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
-import type { Backend } from '../../backend.ts'
+import { resolveName } from '../../images/resolve-name.ts'
 import type { ApiRequest } from '../../request.ts'
 import { type Answer, type Api, json, type Route } from '../../route.ts'
 import { platformToJson } from '../../shape/image.ts'
 import { fieldsOf, object, type Shape, text } from '../../shape/shape.ts'
-import { untilState } from '../../swarm/await-state.ts'
 
 type Login = {
   readonly username: string
@@ -63,13 +58,6 @@ const HUB_ADDRESSES = ['', 'index.docker.io', 'registry-1.docker.io', DOCKER_HUB
  * service.
  */
 const PINNING_VERSION = 130
-/**
- * How long an image lookup waits for an image that was just loaded on this node to appear in the
- * cluster state, in milliseconds.
- */
-const ADVERTISE_WAIT_MS = 3_000
-/** The first version in which a node can find a loaded image by its digest, here or on a peer. */
-const EXCHANGE_SINCE = 3
 
 export const registryRoutes: readonly Route[] = [
   // This request has no timeout, because the node might first have to copy the whole image from a
@@ -133,70 +121,6 @@ async function resolveImage({ backend }: Api, ask: ApiRequest): Promise<Answer> 
     Descriptor: { mediaType, digest, size: sizeBytes },
     Platforms: platforms.map(platformToJson),
   })
-}
-
-/**
- * Resolves an image name. Looks first at images loaded directly onto this node, then at the
- * registry, and finally at images loaded onto other nodes.
- */
-async function resolveName(backend: Backend, request: PullRequest): Promise<ResolvedImage> {
-  try {
-    const image = await backend.images.resolve(request)
-    if (image.isLoaded === true) await untilAdvertised(backend, request.image, image.digest)
-    return image
-  } catch (error) {
-    // This error code means that this node has the image but cannot share it. Rethrow, so that the
-    // caller does not pin a service to a digest that other nodes cannot fetch.
-    if (isCode(error, 'already-exists')) throw error
-    // Look for the image among those loaded onto other nodes. A worker skips this step, because it
-    // cannot read the cluster state.
-    const view = await backend.read('stale').catch(() => undefined)
-    const found = view && findLoadedImage(view, request.image)
-    if (view === undefined || found === undefined) throw error
-    checkExchange(view, request.image)
-    if (found === 'ambiguous')
-      throw new SwarmError(
-        'failed-precondition',
-        `different images were loaded into the nodes as ${request.image}: give one of them another tag`,
-        { cause: error },
-      )
-    const { os = '', architecture = '' } = found.node.description?.platform ?? {}
-    const platform = normalizePlatform({ os, architecture })
-    return { ...found.image, platforms: [platform] }
-  }
-}
-
-/**
- * Waits until the cluster state shows that this node has the image, so that other nodes can fetch
- * the image from here. Throws SwarmError `already-exists` if the image exists only here and this
- * node cannot serve it, for example while a manager runs an older version.
- */
-async function untilAdvertised(backend: Backend, name: string, digest: string): Promise<void> {
-  const view = await backend.read('stale').catch(() => undefined)
-  if (view === undefined) return
-  checkExchange(view, name)
-  const { nodeId } = backend.local()
-  if ((view.nodes.get(nodeId)?.description?.imagePort ?? 0) === 0)
-    throw new SwarmError(
-      'already-exists',
-      `image ${name} was loaded on this node, so it is not looked up in a registry`,
-    )
-  const isOffered = ({ nodes }: View): boolean =>
-    nodes.get(nodeId)?.description?.loadedImages.some((image) => image.digest === digest) === true
-  await untilState(backend, isOffered, ADVERTISE_WAIT_MS)
-}
-
-/**
- * Throws SwarmError `already-exists` during an upgrade, so that a loaded image is not pinned. An
- * older node would look for the digest in a registry, even if it has the image.
- */
-function checkExchange({ nodes }: View, name: string): void {
-  for (const { status, description } of nodes.list())
-    if (status?.state !== 'down' && (description?.version ?? EXCHANGE_SINCE) < EXCHANGE_SINCE)
-      throw new SwarmError(
-        'already-exists',
-        `image ${name} was loaded on a node, and it is not shared until all nodes are upgraded`,
-      )
 }
 
 async function checkLogin({ backend }: Api, ask: ApiRequest): Promise<Answer> {

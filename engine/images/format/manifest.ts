@@ -20,6 +20,7 @@ import {
   textsAt,
 } from '../../../lib/json/json.ts'
 import type { Healthcheck } from '../../../proto/gen/specs.ts'
+import { IMAGE_VARIANTS_MAX } from '../../../rules/node-reports.ts'
 import type { ImageConfig } from '../../runtime/node-image.ts'
 
 export const MEDIA_TYPES = {
@@ -68,8 +69,6 @@ export type Manifest = { readonly config: Descriptor; readonly layers: readonly 
 
 /** The maximum number of layers that overlayfs supports. */
 const LAYERS_MAX = 500
-/** Bounds the memory and the calls that reading one image takes. */
-const VARIANTS_MAX = 32
 
 export function isIndexType(mediaType: string): boolean {
   return mediaType === MEDIA_TYPES.ociIndex || mediaType === MEDIA_TYPES.dockerList
@@ -240,7 +239,7 @@ export function listImageEntries(
   const images = entries.filter(({ platform }) =>
     platform === undefined ? entries.length === 1 : platform.os === host.os,
   )
-  return [...new Set([...listRunnable(entries, host), ...images])].slice(0, VARIANTS_MAX)
+  return [...new Set([...listRunnable(entries, host), ...images])].slice(0, IMAGE_VARIANTS_MAX)
 }
 
 function readPlatform(object: JsonObject): ImagePlatform {

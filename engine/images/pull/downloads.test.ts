@@ -40,7 +40,7 @@ test('layers are downloaded from the registry if a peer sends corrupt data', asy
   }
   const client = { leases: { addResource: async () => ({}) } } as unknown as ContainerdClient
   const downloads = new Downloads(client, new ImageSources(registry), content)
-  const peers = new PeerReader({ find: async () => [peer] }, 'shop:7', silentLog)
+  const peers = new PeerReader({ find: async () => ({ peers: [peer] }) }, 'shop:7', silentLog)
   const { signal } = new AbortController()
   const fetch = { reference: parseReference('shop:7'), credentials: undefined, signal, peers }
 

@@ -6,7 +6,7 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { parseReference } from '../../../lib/docker/image-reference.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import { silentLog } from '../../../lib/log.ts'
-import type { ImagePeer } from '../../runtime/image-sharing.ts'
+import type { ImageLocation, ImagePeer } from '../../runtime/image-sharing.ts'
 import { digestOf, MEDIA_TYPES } from '../format/manifest.ts'
 import type { Registry } from '../registry/registry.ts'
 import { ImageSources, PeerReader } from './sources.ts'
@@ -53,8 +53,8 @@ class World {
     })
   }
 
-  fetch(image: string) {
-    const find = async () => this.peers
+  fetch(image: string, location: Partial<ImageLocation> = {}) {
+    const find = async () => ({ ...location, peers: this.peers })
     const peers = new PeerReader({ find }, image, silentLog)
     return { reference: parseReference(image), credentials: undefined, signal, peers }
   }
@@ -170,4 +170,33 @@ test('nodes that do not answer delay the registry only shortly, and are asked if
   expect(world.asked.splice(0)).toEqual(['n2', 'n3', 'registry', ...names, 'n5 0'])
   await world.sources.openBlob(world.fetch(`shop@${DIGEST}`), DIGEST, 0)
   expect(world.asked).toEqual(['n2', 'n3', 'registry', ...names, 'n5 0'])
+})
+
+const LOST = { whereabouts: 'only on h3, and h3 is down' }
+
+test.each([
+  ['was built in the swarm', { ...LOST, isPrivate: true }, 'is only on h3, and h3 is down'],
+  ['no manager speaks about', { isUnknown: true }, 'Docker Hub is not asked yet'],
+])('Docker Hub is not asked for an image that %s', async (_, location, message) => {
+  const world = new World()
+  world.add('n1', 'wrong data')
+  const credentials = { username: 'u', password: 'p', identityToken: '', registryToken: '' }
+  const fetch = { ...world.fetch(`shop@${DIGEST}`, location), credentials }
+  const error = { retriable: true, message: expect.stringContaining(message) }
+
+  await expect(world.sources.fetchManifest(fetch)).rejects.toMatchObject(error)
+  await expect(world.sources.openBlob(fetch, DIGEST, 0)).rejects.toMatchObject(error)
+  expect(world.asked).toEqual(['n1 0'])
+})
+
+test('a named registry is asked without the managers, and its error names the holder', async () => {
+  const world = new World()
+  const image = `r.example/shop@${DIGEST}`
+
+  await world.sources.fetchManifest(world.fetch(image, { isUnknown: true }))
+  world.isRegistryDown = true
+
+  await expect(world.sources.fetchManifest(world.fetch(image, LOST))).rejects.toThrow(
+    'h3 is down; the registry is down',
+  )
 })

@@ -8,21 +8,30 @@
  * - The pull uses credentials. Only the registry can validate them.
  *
  * If requests to a few nodes hang and then fail, the download turns to the registry early, to avoid
- * more delay.
+ * more delay. Docker Hub is never asked for an image that was built in the swarm.
  */
 
-import { referenceTarget } from '../../../lib/docker/image-reference.ts'
+import { DOCKER_HUB, formatFamiliar, referenceTarget } from '../../../lib/docker/image-reference.ts'
 import { isCode, SwarmError } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
 import { readDocument } from '../../files/document.ts'
-import type { ImagePartStream, ImagePeer, ImagePeers } from '../../runtime/image-sharing.ts'
+import type {
+  ImageLocation,
+  ImagePartStream,
+  ImagePeer,
+  ImagePeers,
+} from '../../runtime/image-sharing.ts'
 import { matchesDigest, mediaTypeOf } from '../format/manifest.ts'
 import type { BlobStream, Fetch, FetchedManifest, Registry } from '../registry/registry.ts'
 
 /**
  * A request for an image's data. `peers` lets other nodes supply the data in place of the registry.
  */
-export type SharedFetch = Fetch & { readonly peers?: PeerReader | undefined }
+export type SharedFetch = Fetch & {
+  readonly peers?: PeerReader | undefined
+  /** Set for a second copy. It comes only from other nodes, and may be for any platform. */
+  readonly isCopy?: boolean
+}
 
 /** The time in milliseconds after which a request to another node for image data counts as slow. */
 const SLOW_MS = 2_000
@@ -53,6 +62,7 @@ export class ImageSources {
     const found = isRegistryFirst ? undefined : await peers?.readDocument(digest, signal)
     if (found !== undefined) return found
     try {
+      await requireRegistry(fetch)
       return await this.#registry.fetchManifest(fetch, target)
     } catch (error) {
       if (signal.aborted) throw error
@@ -60,7 +70,7 @@ export class ImageSources {
       // image in the meantime.
       peers?.reset(isCode(error, 'permission-denied'))
       const late = await peers?.readDocument(digest, signal)
-      if (late === undefined) throw error
+      if (late === undefined) throw await withWhereabouts(error, fetch)
       return late
     }
   }
@@ -74,15 +84,39 @@ export class ImageSources {
     const part = await peers?.open(digest, offset, signal)
     if (part !== undefined) return { offset, chunks: part.chunks }
     try {
+      await requireRegistry(fetch)
       return await this.#registry.openBlob(fetch, digest, offset)
     } catch (error) {
-      if (signal.aborted || peers?.hasSkipped !== true) throw error
+      if (signal.aborted) throw error
+      if (peers?.hasSkipped !== true) throw await withWhereabouts(error, fetch)
       peers.reset(isCode(error, 'permission-denied'))
       const late = await peers.open(digest, offset, signal)
-      if (late === undefined) throw error
+      if (late === undefined) throw await withWhereabouts(error, fetch)
       return { offset, chunks: late.chunks }
     }
   }
+}
+
+/** Throws if the image's registry must not be asked for it. */
+async function requireRegistry({ reference, peers, isCopy, signal }: SharedFetch): Promise<void> {
+  const location = reference.registry === DOCKER_HUB ? await peers?.locate(signal) : undefined
+  if (!(isCopy || location?.isPrivate || location?.isUnknown)) return
+  const message = location?.isUnknown
+    ? `no manager says whether image ${formatFamiliar(reference)} was built in the swarm, so Docker Hub is not asked yet`
+    : 'no node sent it: check the nodes with tsswarm doctor, or build and deploy it again'
+  throw new SwarmError('unavailable', message, { retriable: true })
+}
+
+/** Names the nodes that have a built or loaded image in the error of its download. */
+async function withWhereabouts(
+  cause: unknown,
+  { reference, peers, signal }: SharedFetch,
+): Promise<unknown> {
+  const whereabouts = (await peers?.locate(signal))?.whereabouts
+  if (!whereabouts || !(cause instanceof SwarmError)) return cause
+  const { code, retriable, facts } = cause
+  const message = `image ${formatFamiliar(reference)} is ${whereabouts}; ${cause.message}`
+  return new SwarmError(code, message, { cause, retriable, facts })
 }
 
 /** Reads one image's blobs from other nodes. A node that fails is not used again for this image. */
@@ -91,7 +125,8 @@ export class PeerReader {
   readonly #image: string
   readonly #log: Log
   readonly #failed = new Set<string>()
-  #found: Promise<readonly ImagePeer[]> | undefined
+  #found: Promise<ImageLocation> | undefined
+  #isDistrusted = false
   /**
    * Whether any data of this image came from another node, and so might be corrupt. The flag stays
    * set after a switch to the registry, because a partly downloaded layer can still contain such
@@ -131,6 +166,12 @@ export class PeerReader {
     return this.#hasSkipped
   }
 
+  /** Returns the managers' answer about the image. They are asked again only after `reset`. */
+  locate(signal: AbortSignal): Promise<ImageLocation> {
+    this.#found ??= this.#peers.find(this.#image, signal)
+    return this.#found
+  }
+
   /**
    * Returns an image blob from the first node that has it. Returns undefined if none does, and the
    * caller then tries the registry. To save time, the search skips recently unreachable nodes. It
@@ -141,8 +182,8 @@ export class PeerReader {
     offset: number,
     signal: AbortSignal,
   ): Promise<ImagePartStream | undefined> {
-    this.#found ??= this.#peers.find(this.#image, signal)
-    for (const peer of await this.#found) {
+    if (this.#isDistrusted) return undefined
+    for (const peer of (await this.locate(signal)).peers) {
       if (this.#failed.has(peer.nodeId)) continue
       if (!this.#triesAllPeers && (peer.isSilent === true || this.#slowCount >= SLOW_MAX)) {
         this.#hasSkipped = true
@@ -197,7 +238,7 @@ export class PeerReader {
   /** Stops using other nodes for this image, because one of them sent bad data. */
   distrust(): void {
     this.#log.warn({ image: this.#image }, 'another node sent invalid data for an image')
-    this.#found = Promise.resolve([])
+    this.#isDistrusted = true
     this.#hasSkipped = false
   }
 
@@ -211,6 +252,7 @@ export class PeerReader {
   reset(isRefused: boolean): void {
     this.#isRefused = isRefused
     this.#found = undefined
+    this.#isDistrusted = false
     this.#failed.clear()
     this.#triesAllPeers = true
     this.#hasSkipped = false

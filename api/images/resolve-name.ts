@@ -1,0 +1,138 @@
+/**
+ * Resolves the name of a service's image to a digest. The image may be in a registry, or may have
+ * been built or loaded on any node. `manager/model/images/holders.ts` chooses among the nodes'
+ * images, so every manager gives the same answer.
+ */
+import type { OwnImage, PullRequest, ResolvedImage } from '../../engine/runtime/node-image.ts'
+import {
+  formatFamiliar,
+  formatReference,
+  parseReference,
+} from '../../lib/docker/image-reference.ts'
+import { normalizePlatform } from '../../lib/docker/platform.ts'
+import { isCode, SwarmError } from '../../lib/errors.ts'
+import {
+  describeHolders,
+  type HeldImage,
+  ImageHolders,
+  isPlainName,
+} from '../../manager/model/images/holders.ts'
+import type { View } from '../../manager/store/view.ts'
+import type { LoadedImage } from '../../proto/gen/objects.ts'
+import type { Backend } from '../backend.ts'
+import { untilState } from '../swarm/await-state.ts'
+
+/**
+ * How long an image lookup waits for an image that was just loaded on this node to appear in the
+ * cluster state, in milliseconds.
+ */
+const ADVERTISE_WAIT_MS = 3_000
+/** The first version in which a node can find a loaded image by its digest, here or on a peer. */
+const EXCHANGE_SINCE = 3
+
+/**
+ * Returns the image that a service with this name should run. Throws SwarmError `already-exists` if
+ * it is on a node but cannot be shared, so that the caller does not pin the service to its digest.
+ */
+export async function resolveName(backend: Backend, request: PullRequest): Promise<ResolvedImage> {
+  const { image: name } = request
+  const own = await backend.images.resolveOwn(name)
+  // A worker cannot read the swarm's state.
+  const stale = await backend.read('stale').catch(() => undefined)
+  if (stale === undefined) return own ?? backend.images.resolve(request)
+  const isAdvertised = own && (await untilAdvertised(backend, stale, { ...own, name }))
+  const view = await backend.read('linearizable').catch(() => stale)
+  const reference = parseReference(name)
+  const holders = new ImageHolders(view)
+  const newest = holders.find(reference)
+  const isDated = typeof newest === 'object' && newest.image.origin !== undefined
+  if (own !== undefined && !(isAdvertised && isDated)) return own
+  const preferred = holders.findPreferred(reference)
+  if (preferred !== undefined) return toResolved(view, name, preferred)
+  try {
+    return await backend.images.resolve(request)
+  } catch (cause) {
+    if (isCode(cause, 'already-exists')) throw cause
+    const found = new ImageHolders(await backend.read('stale')).find(reference)
+    if (found === undefined) throw cause
+    if (found !== 'ambiguous') return toResolved(view, name, found)
+    checkExchange(view, name)
+    throw new SwarmError(
+      'failed-precondition',
+      `different images were loaded into the nodes as ${name}: give one of them another tag`,
+      { cause },
+    )
+  }
+}
+
+/**
+ * Throws instead of a pull of a plain name that was built on another node. `docker run` pulls a
+ * missing image without being asked, and would send that name to Docker Hub.
+ */
+export async function refusePrivatePull(backend: Backend, name: string): Promise<void> {
+  const reference = parseReference(name)
+  const view = await backend.read('stale').catch(() => undefined)
+  if (view === undefined || !isPlainName(reference)) return
+  const holders = new ImageHolders(view)
+  const tagged = holders.listNodes(reference)
+  const { nodeId } = backend.local()
+  if (
+    tagged.length === 0 ||
+    tagged.some(({ id }) => id === nodeId) ||
+    !holders.isPrivate(reference)
+  )
+    return
+  throw new SwarmError(
+    'not-found',
+    `image ${formatFamiliar(reference)} was built in the swarm and is ${describeHolders(tagged)}: use it there or in a service, or remove it there to pull that name from Docker Hub`,
+  )
+}
+
+function toResolved(view: View, name: string, { image, node }: HeldImage): ResolvedImage {
+  checkExchange(view, name)
+  const { mediaType, digest, sizeBytes, origin } = image
+  const platforms = origin?.platforms ?? [node.description?.platform ?? []].flat()
+  return { mediaType, digest, sizeBytes, platforms: platforms.map(normalizePlatform) }
+}
+
+/**
+ * Waits until the cluster state shows that this node has the image, so that other nodes can fetch
+ * the image from here, and returns whether it does. Throws SwarmError `already-exists` if this
+ * node cannot serve it, for example while a manager runs an older version.
+ */
+async function untilAdvertised(
+  backend: Backend,
+  view: View,
+  { name, digest, taggedMs }: OwnImage & { readonly name: string },
+): Promise<boolean> {
+  checkExchange(view, name)
+  const { nodeId } = backend.local()
+  if ((view.nodes.get(nodeId)?.description?.imagePort ?? 0) === 0)
+    throw new SwarmError(
+      'already-exists',
+      `image ${name} was loaded on this node, so it is not looked up in a registry`,
+    )
+  const fullName = formatReference(parseReference(name))
+  // A build from the cache changes only the time of the tag.
+  const isCurrent = (image: LoadedImage): boolean =>
+    image.name === fullName &&
+    image.digest === digest &&
+    (image.origin?.taggedMs ?? taggedMs) >= taggedMs
+  const isOffered = ({ nodes }: View): boolean =>
+    nodes.get(nodeId)?.description?.loadedImages.some(isCurrent) === true
+  await untilState(backend, isOffered, ADVERTISE_WAIT_MS)
+  return isOffered(await backend.read('stale'))
+}
+
+/**
+ * Throws SwarmError `already-exists` during an upgrade, so that a loaded image is not pinned. An
+ * older node would look for the digest in a registry, even if it has the image.
+ */
+function checkExchange({ nodes }: View, name: string): void {
+  for (const { status, description } of nodes.list())
+    if (status?.state !== 'down' && (description?.version ?? EXCHANGE_SINCE) < EXCHANGE_SINCE)
+      throw new SwarmError(
+        'already-exists',
+        `image ${name} was loaded on a node, and it is not shared until all nodes are upgraded`,
+      )
+}

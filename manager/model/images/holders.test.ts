@@ -1,0 +1,87 @@
+/** Tests which build a tag means, and which names stay away from Docker Hub. */
+import { expect, test } from 'vitest'
+import { parseReference } from '../../../lib/docker/image-reference.ts'
+import { storeWith, task, type World } from '../../../test/build.ts'
+import { buildOf, digestOfBuild, holder, userOf } from '../../../test/held-images.ts'
+import { findImageReader, locateImage } from '../image-peers.ts'
+import { ImageHolders } from './holders.ts'
+
+const DOWN = { status: { state: 'down' } } as const
+const OLD = holder('m1', [buildOf(1)])
+const COPY = holder('w1', [buildOf(2, { name: '' })])
+
+test.each<[string, World, number | undefined]>([
+  ['the newer build of another manager', { nodes: [OLD, holder('m2', [buildOf(2)])] }, 2],
+  ['the newer build of a worker', { nodes: [holder('w1', [buildOf(2)]), OLD] }, 2],
+  ['the build of a node that is down', { nodes: [OLD, holder('m2', [buildOf(2)], DOWN)] }, 2],
+  [
+    'an old build that was tagged again',
+    { nodes: [holder('m1', [buildOf(1, { taggedMs: 9 })]), COPY], services: [userOf(2)] },
+    1,
+  ],
+  ['the deployed build of a removed node', { nodes: [OLD, COPY], services: [userOf(2)] }, 2],
+  ['no copy that is not deployed', { nodes: [OLD, COPY] }, 1],
+  [
+    'the registry after a push',
+    { nodes: [OLD, holder('m2', [buildOf(2, { pushed: true })])] },
+    undefined,
+  ],
+  [
+    'the registry if only a worker loaded it',
+    { nodes: [holder('w1', [buildOf(1, { built: false })])] },
+    undefined,
+  ],
+  [
+    'the registry if a service came from there',
+    { nodes: [holder('w1', [buildOf(1)])], services: [userOf(9)] },
+    undefined,
+  ],
+])('a tag means %s', (_, world, build) => {
+  const { digest } = new ImageHolders(storeWith(world).view()).pin(parseReference('shop:7'))
+
+  expect(digest).toBe(build && digestOfBuild(build))
+})
+
+test.each([
+  ['shop', {}, true],
+  ['shop', { name: '' }, true],
+  ['shop', { pushed: true }, true],
+  ['shop', { built: false }, false],
+  ['me/shop', {}, true],
+  ['me/shop', { pushed: true }, false],
+  ['r.example/shop', {}, false],
+])('the name %s of a build with %j stays away from its registry: %s', (name, origin, isPrivate) => {
+  const view = storeWith({ nodes: [holder('w1', [buildOf(1, origin)], DOWN), holder('w2')] }).view()
+
+  expect(locateImage(view, 'w2', `${name}@${digestOfBuild(1)}`)).toEqual({
+    peers: [],
+    digest: '',
+    isPrivate,
+    whereabouts: 'only on w1, and w1 is down',
+  })
+})
+
+test('a task that names only a tag may fetch the newest build, also from a copy', () => {
+  const view = storeWith({
+    nodes: [OLD, holder('m2', [buildOf(2)], DOWN), COPY, holder('w2')],
+    tasks: [task({ nodeId: 'w2', spec: { container: { image: 'shop:7' } } })],
+  }).view()
+  const pinned = `shop:7@${locateImage(view, 'w2', 'shop:7').digest}`
+
+  expect(locateImage(view, 'w2', pinned).peers).toMatchObject([{ nodeId: 'w1' }])
+  expect(findImageReader(view, 'w2', pinned).allowed).toBe(true)
+  expect(findImageReader(view, 'w2', `shop@${digestOfBuild(1)}`).allowed).toBe(false)
+})
+
+test.each([
+  ['gets that image', {}, 'x86_64', digestOfBuild(1)],
+  ['asks the registry if the holder is down', DOWN, 'x86_64', ''],
+  ['asks the registry on another platform', {}, 'aarch64', ''],
+])('a task that names only the tag of a loaded image %s', (_, state, architecture, digest) => {
+  const nodes = [
+    holder('m1', [buildOf(1, { built: false })], state),
+    holder('w1', [], { description: { platform: { architecture } } }),
+  ]
+
+  expect(locateImage(storeWith({ nodes }).view(), 'w1', 'shop:7').digest).toBe(digest)
+})

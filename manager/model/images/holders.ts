@@ -1,0 +1,164 @@
+/**
+ * Knows the images that were built or loaded in the swarm: which nodes have one, which build a tag
+ * means, and whether a registry is asked about it. It reads the descriptions of all nodes, also of
+ * those that are down. `copies.ts` decides where such images are copied to.
+ */
+import {
+  DOCKER_HUB,
+  findReference,
+  formatReference,
+  type ImageReference,
+} from '../../../lib/docker/image-reference.ts'
+import type { LoadedImage, Node } from '../../../proto/gen/objects.ts'
+import type { ServiceSpec } from '../../../proto/gen/specs.ts'
+import type { View } from '../../store/view.ts'
+import { nameOfNode } from '../node.ts'
+
+export type HeldImage = { readonly node: Node; readonly image: LoadedImage }
+
+const NAMED_NODES_MAX = 4
+
+export class ImageHolders {
+  readonly #view: View
+  readonly #byDigest: ReadonlyMap<string, readonly HeldImage[]>
+  readonly #byName: ReadonlyMap<string, readonly HeldImage[]>
+  #deployed: ReadonlyMap<string, readonly ImageReference[]> | undefined
+
+  constructor(view: View) {
+    const all = [...view.nodes.list()].flatMap((node) => {
+      const { loadedImages = [], imageCopies = [] } = node.description ?? {}
+      return [...loadedImages, ...imageCopies].map((image) => ({ node, image }))
+    })
+    this.#view = view
+    this.#byDigest = Map.groupBy(all, ({ image }) => image.digest)
+    this.#byName = Map.groupBy(all, ({ image }) => image.name)
+  }
+
+  get isEmpty(): boolean {
+    return this.#byDigest.size === 0
+  }
+
+  /** Returns the nodes that have the reference's digest, or its tag if it has no digest. */
+  listNodes(reference: ImageReference): readonly Node[] {
+    return [...new Set(this.#list(reference).map(({ node }) => node))]
+  }
+
+  /**
+   * Returns the image that a reference means among the nodes' images. The tag that was set last
+   * wins. Older nodes report no times, so their tags can be `ambiguous`.
+   */
+  find(reference: ImageReference): HeldImage | 'ambiguous' | undefined {
+    const held = this.#list(reference)
+    if (reference.digest !== undefined) return held[0]
+    const served = held.filter(({ node }) => canServe(node))
+    if (served.some(({ image }) => image.origin === undefined)) return findAgreed(served)
+    return [...held, ...this.#listOrphans(reference)]
+      .filter(({ image }) => image.origin !== undefined)
+      .sort(newestFirst)[0]
+  }
+
+  /**
+   * Returns the image that a reference means whatever its registry has. Managers are trusted with
+   * every name. A worker alone decides only about a name that must stay away from Docker Hub, and
+   * never replaces an image that a service got from there.
+   */
+  findPreferred(reference: ImageReference): HeldImage | undefined {
+    const found = this.find(reference)
+    if (typeof found !== 'object' || found.image.origin === undefined) return undefined
+    if (reference.digest !== undefined) return this.isPrivate(reference) ? found : undefined
+    if (found.image.name !== '' && found.image.origin.pushed) return undefined
+    const isOfManager = ({ node, image }: HeldImage): boolean =>
+      node.member !== undefined && image.origin?.pushed === false
+    if (this.#list(reference).some(isOfManager)) return found
+    const isFromHub = this.#listDeployed(reference).some((each) => this.#list(each).length === 0)
+    return reference.registry === DOCKER_HUB && found.image.origin.built && !isFromHub
+      ? found
+      : undefined
+  }
+
+  /** Adds the digest to a tag that means one of the nodes' images. */
+  pin(reference: ImageReference): ImageReference {
+    return { ...reference, digest: reference.digest ?? this.findPreferred(reference)?.image.digest }
+  }
+
+  /** Whether the name points to Docker Hub, although the image was built here and is not there. */
+  isPrivate(reference: ImageReference): boolean {
+    const pinned = this.pin(reference)
+    if (pinned.registry !== DOCKER_HUB || pinned.digest === undefined) return false
+    const origins = this.#list(pinned).flatMap(({ image }) => image.origin ?? [])
+    const mayBeThere = !isPlainName(pinned) && origins.some(({ pushed }) => pushed)
+    return origins.some(({ built }) => built) && !mayBeThere
+  }
+
+  #list(reference: ImageReference): readonly HeldImage[] {
+    const { digest } = reference
+    return (
+      (digest === undefined
+        ? this.#byName.get(formatReference(reference))
+        : this.#byDigest.get(digest)) ?? []
+    )
+  }
+
+  /**
+   * Returns the builds that services run under a tag that no node has for them. The tag leaves the
+   * swarm with the node that built the image, and must not fall back to an older build then.
+   */
+  #listOrphans(reference: ImageReference): readonly HeldImage[] {
+    if (!isPlainName(reference) || !this.#byName.has('')) return []
+    return this.#listDeployed(reference)
+      .map((each) => this.#list(each))
+      .filter((held) => held.every(({ image }) => image.name === ''))
+      .flatMap((held) => held.filter(({ image }) => image.origin?.built === true))
+  }
+
+  /** Returns the digests to which services have pinned a tag. */
+  #listDeployed(reference: ImageReference): readonly ImageReference[] {
+    this.#deployed ??= Map.groupBy(
+      listReferences([...this.#view.services.list()].map(({ spec }) => spec)).filter(
+        ({ tag, digest }) => tag && digest,
+      ),
+      (each) => formatReference({ ...each, digest: undefined }),
+    )
+    return this.#deployed.get(formatReference(reference)) ?? []
+  }
+}
+
+/** Returns the images of the specs, each once. An invalid name is left out. */
+export function listReferences(
+  specs: readonly (ServiceSpec | undefined)[],
+): readonly ImageReference[] {
+  const images = new Set(specs.map((spec) => spec?.task?.container?.image ?? ''))
+  return [...images].flatMap((image) => findReference(image) ?? [])
+}
+
+/** Whether the name has neither a registry nor a user, such as `shop:7`. No user can push it. */
+export function isPlainName({ registry, repository }: ImageReference): boolean {
+  return registry === DOCKER_HUB && repository.startsWith('library/')
+}
+
+/** Whether other nodes can fetch images from the node now. */
+export function canServe({ status, description }: Node): boolean {
+  return status?.state === 'ready' && status.addr !== '' && (description?.imagePort ?? 0) > 0
+}
+
+/** Says where an image is, for example `only on h3, and h3 is down`. */
+export function describeHolders(nodes: readonly Node[]): string {
+  const named = nodes.slice(0, NAMED_NODES_MAX)
+  const more = nodes.length > named.length ? ` and ${nodes.length - named.length} more` : ''
+  const down = named.filter(({ status }) => status?.state === 'down')
+  return [
+    `only on ${named.map(nameOfNode).join(', ')}${more}`,
+    ...down.map((node) => `${nameOfNode(node)} is down`),
+  ].join(', and ')
+}
+
+/** Images on managers take precedence over those on workers. */
+function findAgreed(held: readonly HeldImage[]): HeldImage | 'ambiguous' | undefined {
+  const ofManagers = held.filter(({ node }) => node.member !== undefined)
+  const [first, ...others] = ofManagers.length > 0 ? ofManagers : held
+  return others.every(({ image }) => image.digest === first?.image.digest) ? first : 'ambiguous'
+}
+
+function newestFirst({ image: a }: HeldImage, { image: b }: HeldImage): number {
+  return (b.origin?.taggedMs ?? 0) - (a.origin?.taggedMs ?? 0) || (a.digest < b.digest ? -1 : 1)
+}
