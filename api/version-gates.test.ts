@@ -14,7 +14,8 @@ const VERSIONS = Array.from(
   { length: API_VERSION_MAX - API_VERSION_MIN + 1 },
   (_, at) => API_VERSION_MIN + at,
 )
-const isRefused = ({ status }: Reply): boolean => status === 400 || status === 501
+const isRefused = ({ status }: Reply): boolean => status === 501
+const isInvalid = ({ status }: Reply): boolean => status === 400
 const sizesOnce = (reply: Reply): boolean => !has('Images.0.VirtualSize')(reply)
 const sizesShared = ({ body }: Reply): boolean => member(body, '0.SharedSize') !== -1
 const has =
@@ -28,10 +29,10 @@ test.each<[string, string, (reply: Reply) => boolean, number]>([
   ['one size alone in the disk usage', 'GET /system/df', sizesOnce, 144],
   ['names by filters alone', 'GET /images/json?filter=used', has('1'), 141],
   ['shared sizes', 'GET /images/json?shared-size=1', sizesShared, 142],
-  ['platforms of a history', 'GET /images/web:1/history?platform={}', isRefused, 148],
-  ['platforms of what is saved', 'GET /images/web:1/get?platform={}', isRefused, 148],
+  ['platforms of a history', 'GET /images/web:1/history?platform={}', isInvalid, 148],
+  ['platforms of what is saved', 'GET /images/web:1/get?platform={}', isInvalid, 148],
   ['platforms of what is removed', 'DELETE /images/web:1?platforms={}', isRefused, 150],
-  ['platforms of a pull', 'POST /images/create?fromImage=web:1&platform=x', isRefused, 132],
+  ['platforms of a pull', 'POST /images/create?fromImage=web:1&platform=x', isInvalid, 132],
   ['disk usage by type', 'GET /system/df?type=image', (reply) => !has('Volumes')(reply), 142],
   ['no sum of builds', 'GET /system/df', (reply) => !has('BuilderSize')(reply), 142],
 ])('there are %s (%s)', async (_, operation, isThere, since) => {

@@ -4,6 +4,7 @@
  * local copy of the state.
  */
 
+import { normalizeArchitecture } from '../../lib/docker/platform.ts'
 import { isCode } from '../../lib/errors.ts'
 import type { View } from '../../manager/store/view.ts'
 import { LOG_DRIVERS } from '../../rules/log-driver.ts'
@@ -65,7 +66,7 @@ async function showVersion({ backend, versionMin }: Api): Promise<Answer> {
     ApiVersion: formatApiVersion(API_VERSION_MAX),
     MinAPIVersion: formatApiVersion(versionMin),
     Os: local.platform.os,
-    Arch: goArchitecture(local.platform.architecture),
+    Arch: normalizeArchitecture(local.platform.architecture),
     KernelVersion: local.kernelVersion,
   }
   return json({
@@ -184,13 +185,4 @@ async function showMetrics({ backend }: Api): Promise<Answer> {
 function countManagers(view: View): number {
   const managers = [...view.nodes.by('manager', 'manager')]
   return managers.filter(({ spec }) => spec?.role === 'manager').length
-}
-
-/** Converts a Linux CPU architecture name to Docker's name for it, such as `x86_64` to `amd64`. */
-export function goArchitecture(architecture: string): string {
-  const names = new Map([
-    ['x86_64', 'amd64'],
-    ['aarch64', 'arm64'],
-  ])
-  return names.get(architecture) ?? architecture
 }

@@ -136,13 +136,7 @@ const tmpfsOptions: Field<Mount> = {
   read: (given, json, path) =>
     list(list(text))
       .read(json, path)
-      .reduce((read, words) => {
-        const option = words.join('=')
-        if (/^(?:no)?exec$/.test(option)) return { ...read, tmpfsExec: option === 'exec' }
-        if (!/^[ug]id=\d+$/.test(option)) throw refusal(`${path}: invalid option: ${option}`)
-        const id = count32.read(Number(option.slice('uid='.length)), path)
-        return option.startsWith('uid') ? { ...read, tmpfsUid: id } : { ...read, tmpfsGid: id }
-      }, given),
+      .reduce((read, words) => withTmpfsOption(read, words.join('='), path), given),
   write: ({ tmpfsExec, tmpfsUid, tmpfsGid }) => {
     const options = [
       ...(tmpfsExec ? [['exec']] : []),
@@ -151,6 +145,13 @@ const tmpfsOptions: Field<Mount> = {
     ]
     return options.length === 0 ? undefined : options
   },
+}
+
+function withTmpfsOption(given: Mount, option: string, path: string): Mount {
+  if (/^(?:no)?exec$/.test(option)) return { ...given, tmpfsExec: option === 'exec' }
+  if (!/^[ug]id=\d+$/.test(option)) throw refusal(`${path}: invalid option: ${option}`)
+  const id = count32.read(Number(option.slice('uid='.length)), path)
+  return option.startsWith('uid') ? { ...given, tmpfsUid: id } : { ...given, tmpfsGid: id }
 }
 
 const ofMount = fieldsOf<Mount>()

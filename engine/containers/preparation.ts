@@ -184,7 +184,8 @@ export class Preparation {
     const { hostname } = wanted.network
     const mounts = planMounts(
       container.mounts,
-      image.config.volumes,
+      // A standalone container lists the image's volumes itself, and a build step may have none.
+      wanted.standalone === undefined ? image.config.volumes : [],
       wanted.standalone?.imageMounts,
     )
     // Reject an invalid stop signal before creating the container. A container with such a signal

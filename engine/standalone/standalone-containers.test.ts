@@ -8,6 +8,7 @@ import {
   emptyAnnotations,
   emptyContainerSpec,
   emptyDnsConfig,
+  emptyHealthcheck,
   emptyMount,
   emptyNetworkSpec,
   emptyTaskSpec,
@@ -413,6 +414,22 @@ test('an unhealthy container keeps running', async () => {
   )
   expect(stateOf(id)).toBe('running')
   containers.close()
+})
+
+test('the log of a healthy container has its latest checks, also after it stops', async () => {
+  const spec = wanted('web')
+  const healthcheck = { ...emptyHealthcheck, test: ['CMD', 'check'], intervalMs: 1 }
+  const container = { ...emptyContainerSpec, healthcheck }
+  const { id } = await containers.create({ ...spec, spec: { ...spec.spec, container } })
+  const readLatest = () => containers.list()[0]?.status?.health?.results.at(-1)?.output
+  await containers.start(id)
+
+  for (const output of ['first', 'second']) {
+    runtime.health = { kind: 'exited', exitCode: 0, output }
+    await expect.poll(readLatest).toBe(output)
+  }
+  await containers.stop(id, STOP)
+  expect(readLatest()).toBe('second')
 })
 
 function raise(): never {

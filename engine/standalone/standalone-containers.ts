@@ -108,7 +108,7 @@ export class NodeStandalone implements StandaloneContainers {
   }
 
   list(): readonly StandaloneContainer[] {
-    return this.#machine.list()
+    return this.#machine.listShown()
   }
 
   async create(wanted: WantedStandalone): Promise<StandaloneContainer> {

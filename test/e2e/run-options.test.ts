@@ -81,7 +81,7 @@ test('a mounted image is read-only, has working programs, and outlives its name'
   await mustTsswarm(host, ...words, '/t/bin/busybox cat /x/c; touch /t/a 2>&1; true')
   const seen = 'red\ntouch: /t/a: Read-only file system'
 
-  expect(await docker('start -a user')).toBe(seen)
+  await expect(docker('rmi tools')).rejects.toThrow('is using its referenced image')
   await docker('rmi -f tools')
   expect(await docker('start -a user')).toBe(seen)
   expect(readFileSync('/proc/mounts', 'utf8')).not.toContain(

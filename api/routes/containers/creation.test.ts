@@ -105,6 +105,17 @@ describe('a network', () => {
     },
   )
 
+  test('shows all names of a container', async () => {
+    await client.ask('POST /networks/create', { Name: 'app' })
+    await create({ NetworkMode: 'app' }, { Hostname: 'www' })
+
+    expect(await show('NetworkSettings.Networks.app.DNSNames')).toEqual([
+      'web',
+      'www',
+      String(await show('Id')).slice(0, 12),
+    ])
+  })
+
   test('counts its used and free addresses', async () => {
     const Config = [
       { Subnet: '10.9.0.0/24', IPRange: '10.9.0.128/25', AuxiliaryAddresses: { a: '10.9.0.7' } },

@@ -4,6 +4,7 @@
  */
 
 import { DEFAULT_NETWORK } from '../../../engine/runtime/container-interface.ts'
+import { listAliases } from '../../../engine/standalone/model/aliases.ts'
 import { SHORT_ID_LENGTH } from '../../../lib/docker/short-id.ts'
 import { isObject } from '../../../lib/json/json.ts'
 import { bridgeMacOf, macOf } from '../../../lib/mac.ts'
@@ -216,7 +217,7 @@ function endpointToJson(container: StandaloneContainer, network: ContainerNetwor
     Links: links.length === 0 ? null : links,
     Aliases: [...new Set([...aliases, shortId])],
     DriverOpts: null,
-    DNSNames: [...new Set([...aliases, shortId])],
+    DNSNames: [...new Set([container.name, ...listAliases(container, network.id), shortId])],
     MacAddress: showMac(container, network.id, address),
     NetworkID: network.id,
     EndpointID: status.pid > 0 ? id : '',

@@ -6,6 +6,7 @@
 
 import { emptyTask } from '../../../proto/gen/objects.ts'
 import type { Healthcheck } from '../../../proto/gen/specs.ts'
+import type { StandaloneContainer } from '../../../proto/gen/standalone.ts'
 import {
   beginProbe,
   endProbe,
@@ -31,7 +32,18 @@ export function watchHealth(table: Table, entry: Entry): void {
     entry.monitor = schedule(newHealthMonitor(check, health), startedMs, table.now)
 }
 
+/** Returns the record with the latest results. A success that changes nothing is not saved at once. */
+export function withLatestChecks({ container, monitor }: Entry): StandaloneContainer {
+  const { status } = container
+  if (monitor === undefined || status?.health === undefined) return container
+  const { results } = monitor.health
+  if (results === status.health.results) return container
+  return { ...container, status: { ...status, health: { ...status.health, results } } }
+}
+
 export function stopChecks(table: Table, entry: Entry): void {
+  const latest = withLatestChecks(entry)
+  if (latest !== entry.container) table.change(entry, latest)
   const probeId = entry.monitor?.probe?.id
   if (probeId !== undefined) table.effects.push({ kind: 'cancel-probe', probeId })
   entry.monitor = undefined

@@ -16,7 +16,13 @@ import {
 import type { Now } from '../../runtime/health.ts'
 import type { Exit } from '../../runtime/runtime.ts'
 import type { Entry } from './entry.ts'
-import { findProbeMs, finishProbe, probeIfDue, stopChecks } from './health-checks.ts'
+import {
+  findProbeMs,
+  finishProbe,
+  probeIfDue,
+  stopChecks,
+  withLatestChecks,
+} from './health-checks.ts'
 import { act, advance, finishCall, inTurn, type Job, type Plan } from './job.ts'
 import type { Effect, Input, Request } from './messages.ts'
 import { removeNetwork } from './networks.ts'
@@ -73,6 +79,11 @@ export class ContainerMachine {
 
   list(): readonly StandaloneContainer[] {
     return this.#table.list()
+  }
+
+  /** Returns the containers as clients see them. */
+  listShown(): readonly StandaloneContainer[] {
+    return this.#table.listEntries().map(withLatestChecks)
   }
 
   /** Returns all containers that have a name and addresses, including those being created. */
