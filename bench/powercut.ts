@@ -11,8 +11,9 @@
  */
 import { parseArgs } from 'node:util'
 import { mustTsswarm, usesContainers, waitFor } from '../deploy/quickstart/cluster.ts'
+import { withoutPrefixLength } from '../lib/cidr.ts'
 import { asList, type Cluster, openCluster, segmentOf, type TaskView } from '../test/e2e/cluster.ts'
-import { outputIn } from '../test/e2e/namespaces.ts'
+import { listBackends } from '../test/e2e/namespaces.ts'
 import { printFigures } from './report.ts'
 
 const CLUSTER = 5
@@ -80,7 +81,7 @@ async function measure(cluster: Cluster): Promise<Measured> {
     )
     .then(() => performance.now() - cutMs)
   const forgotten = waitFor('tables without its tasks', WAIT_MS, async () => {
-    const tables = segments.map((name) => outputIn(name, 'nft', 'list', 'ruleset'))
+    const tables = segments.map(listBackends)
     return tables.some((table) => lost.some((address) => table.includes(address)))
       ? undefined
       : true
@@ -109,7 +110,7 @@ async function listAddresses(cluster: Cluster, nodeId: string): Promise<readonly
   const tasks = asList(await cluster.call(cluster.host(1), 'GET', `/tasks?filters=${filters}`))
   return tasks.flatMap((task) =>
     asList(task['NetworksAttachments']).flatMap(({ Addresses }) =>
-      Array.isArray(Addresses) ? Addresses.map((each) => ` ${String(each).split('/')[0]}`) : [],
+      Array.isArray(Addresses) ? Addresses.map((each) => withoutPrefixLength(String(each))) : [],
     ),
   )
 }

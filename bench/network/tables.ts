@@ -9,7 +9,7 @@ import type { NetworkTable } from '../../engine/network/swarm/network-table.ts'
 import { emptyNetworkService } from '../../proto/gen/dispatcher.ts'
 import { emptyIpamConfig } from '../../proto/gen/specs.ts'
 import { network } from '../../test/build.ts'
-import { outputIn } from '../../test/e2e/namespaces.ts'
+import { listBackends } from '../../test/e2e/namespaces.ts'
 import {
   attach,
   type Member,
@@ -97,6 +97,6 @@ function newNetworkTable(
 }
 
 function mustLeadElsewhere(namespace: string, address: string): void {
-  if (outputIn(namespace, 'nft', 'list', 'ruleset').includes(address))
+  if (listBackends(namespace).includes(address))
     throw new Error(`${namespace}: connections still go to ${address}`)
 }

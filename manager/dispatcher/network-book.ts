@@ -308,7 +308,8 @@ function endpointOf(
     // Only tasks with a health check are announced as starting. Others start too quickly to justify
     // a message to every node on the network.
     starting: isMeantToRun && getState(task) === 'starting' && hasHealthCheck(task),
-    lost: isDown && task.desiredState !== 'running',
+    // A replaced task is still meant to run for as long as it can be reinstated.
+    lost: isDown && (task.lostClusterMs > 0 || task.desiredState !== 'running'),
     // Unrelated services share the ingress network, and a host name could hide an outside name.
     hostname: network.spec?.ingress ? '' : hostnameOf(task, node),
     path: pathOf(node, network),

@@ -211,23 +211,21 @@ test.each([
   expect(known.get('in')?.endpoints.get('t1')?.hostname).toBe('')
 })
 
-test.each<[TaskState, NodeState, boolean]>([
-  ['shutdown', 'down', true],
-  ['remove', 'down', true],
-  ['running', 'down', false],
-  ['shutdown', 'ready', false],
-])(
-  'a task with the desired state %s on a node that is %s is lost: %s',
-  (desiredState, state, lost) => {
-    const store = storeWith({
-      networks: NETWORKS,
-      nodes: [at('n1'), at('n2', { status: { state, addr: '192.0.2.2' } })],
-      tasks: [on('t1', ['front']), on('t2', ['front'], { nodeId: 'n2', desiredState })],
-    })
+test.each<[Part<Task>, NodeState, boolean]>([
+  [{ lostClusterMs: 1 }, 'down', true],
+  [{ desiredState: 'shutdown' }, 'down', true],
+  [{ desiredState: 'running' }, 'down', false],
+  [{ lostClusterMs: 1 }, 'ready', false],
+  [{ desiredState: 'shutdown' }, 'ready', false],
+])('a task with %j on a node that is %s is lost: %s', (part, state, lost) => {
+  const store = storeWith({
+    networks: NETWORKS,
+    nodes: [at('n1'), at('n2', { status: { state, addr: '192.0.2.2' } })],
+    tasks: [on('t1', ['front']), on('t2', ['front'], { ...part, nodeId: 'n2' })],
+  })
 
-    expect(new Desk(store, 'n1').known.get('front')?.endpoints.get('t2')?.lost).toBe(lost)
-  },
-)
+  expect(new Desk(store, 'n1').known.get('front')?.endpoints.get('t2')?.lost).toBe(lost)
+})
 
 test.each<[string, Part<Task>, Part<Node>, boolean]>([
   ['runs', {}, {}, true],

@@ -5,6 +5,7 @@
  */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
+import { readVirtualIps } from '../../engine/network/diagnosis/comparison.ts'
 import { silentLog } from '../../lib/log.ts'
 import { KeeperClient } from '../../node/keeper/client/keeper-client.ts'
 import type { HostPaths } from '../../node/keeper/host-paths.ts'
@@ -32,6 +33,11 @@ export function inNamespace(name: string, ...argv: readonly string[]): ChildProc
 
 export function outputIn(name: string, ...argv: readonly string[]): string {
   return execFileSync('nsenter', [`--net=/run/netns/${name}`, '--', ...argv], { encoding: 'utf8' })
+}
+
+/** Returns the addresses to which the virtual IPs of a network's namespace lead. */
+export function listBackends(segment: string): readonly string[] {
+  return [...readVirtualIps(outputIn(segment, 'nft', 'list', 'ruleset')).values()].flat()
 }
 
 /**

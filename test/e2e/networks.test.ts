@@ -210,6 +210,7 @@ test('connections, names and virtual IPs outlive all daemons, and a dead host af
   if (lost === undefined) throw new Error('there are five hosts')
   const asked = cluster.hosts.find((host) => host !== lost) ?? first
   const gone = ip4Of(places.find(({ host }) => host === lost)?.namespace ?? '')
+  const talkToLost = await hold(own, gone, 7)
   cluster.cutPower(lost)
   await cluster.untilReady(asked, 4)
   const segment = await segmentOf(cluster, cluster.host(4), 'front')
@@ -218,6 +219,7 @@ test('connections, names and virtual IPs outlive all daemons, and a dead host af
   )
   expect(await callAll()).toEqual([])
   expect(await talk()).toBe(answer)
+  expect(await talkToLost()).toBe('ECONNRESET')
 })
 
 function ip4Of(namespace: string): string {
