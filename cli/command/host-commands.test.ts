@@ -23,6 +23,7 @@ const REPLIES: Readonly<Record<string, Told['body']>> = {
   '/containers/prune': { ContainersDeleted: ['old'], SpaceReclaimed: 2_000 },
   '/commit': { Id: 'sha256:1' },
   '/images/create': { status: 'sha256:2' },
+  '/images/json': [{ Id: ID, RepoTags: ['a:1'] }],
   '/images/get': Buffer.from('tar\n'),
   '/images/load': { stream: 'Loaded image: a:1\n' },
   '/images/a:1/history': [{ Id: `sha256:${ID}`, Created, CreatedBy: 'RUN\ta', Size: 5_000 }],
@@ -45,7 +46,7 @@ let daemon: ScriptedDaemon
 
 beforeEach(async () => {
   daemon = await ScriptedDaemon.start(({ call }) => {
-    if (call.includes('broken')) return { body: { error: 'not a tar archive' } }
+    if (call.includes('broken')) return { body: { error: "run 'docker login'" } }
     const body = REPLIES[call.split(/[ ?]/)[1] ?? '']
     return body === undefined ? { status: 404, body: { message: 'No such container' } } : { body }
   })
@@ -143,11 +144,26 @@ test.each([
   ['export web', 125, 'specify the archive with --output'],
   ['import /nowhere.tar', 125, '/nowhere.tar cannot be read: no such file'],
   ['load -i /', 125, '/ cannot be read: it is a folder'],
-  ['import - broken', 1, 'not a tar archive'],
+  ['import - broken', 1, "run 'tsswarm login'"],
   ['system df -v --format json', 125, 'use --json'],
 ])('"%s" fails on a terminal', async (line, code, message) => {
   expect(await daemon.run(line.split(' '), { columns: 80 })).toMatchObject({
     code,
     err: expect.stringContaining(message),
   })
+})
+
+test.each([
+  ['pull --platform p a:1', 'POST /images/create?fromImage=a:1&platform=p'],
+  ['create --pull always --platform p a:1', 'POST /images/create?fromImage=a:1&platform=p'],
+  ['push --platform p a:1', 'POST /images/a/push?tag=1&platform=p'],
+  ['import --platform p -', 'POST /images/create?fromSrc=-&platform=p'],
+  ['history --platform p a:1', 'GET /images/a:1/history?platform=p'],
+  ['image inspect --platform p a:1', 'GET /images/a:1/json?platform=p'],
+  ['save --platform p,q a:1', 'GET /images/get?names=a:1&platform=p&platform=q'],
+  ['load --platform p --platform q', 'POST /images/load?platform=p&platform=q'],
+])('"%s" passes the platform on', async (line, call) => {
+  await daemon.run(line.split(' '))
+
+  expect(daemon.calls).toContain(call)
 })

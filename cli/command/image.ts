@@ -13,6 +13,7 @@ import { filterFlag, pruneFilterFlag, readFilters } from '../filters.ts'
 import { ARCHIVE_UPLOAD, downloadArchive, OUTPUT_FLAG, openArchive } from '../image/archive.ts'
 import { importCommand } from '../image/create.ts'
 import { historyCommand } from '../image/history.ts'
+import { PLATFORM_FLAG, PLATFORMS_FLAG, readPlatforms } from '../image/platform-flag.ts'
 import { formatRemoved, removeEverywhere } from '../image/remove.ts'
 import {
   addCopyNodes,
@@ -59,7 +60,10 @@ const lsCommand: CommandSpec = {
     { flags: '--no-trunc', help: 'Do not truncate IDs' },
     QUIET_IDS_FLAG,
   ],
-  refused: { all: 'the images of build steps are left out', tree: 'an image has one platform' },
+  refused: {
+    all: 'the images of build steps are left out',
+    tree: 'the list has one row for each image',
+  },
   examples: ['tsswarm image ls', 'tsswarm --node h2 image ls --filter dangling=true'],
   run: async ({ args, flags, world, client }) => {
     const [name] = args
@@ -128,11 +132,11 @@ const pullCommand: CommandSpec = {
   args: '<name>',
   flags: [
     { flags: '-a, --all-tags', help: 'Pull all tags in the repository' },
+    PLATFORM_FLAG,
     { flags: '-q, --quiet', help: 'Only display the image name' },
   ],
   refused: {
     'disable-content-trust': 'signatures are not checked',
-    platform: 'a node only pulls images for its own platform',
   },
   examples: ['tsswarm image pull nginx:alpine', 'tsswarm --node h2 image pull nginx:alpine'],
   run: async (invocation) => {
@@ -140,7 +144,10 @@ const pullCommand: CommandSpec = {
     const [name = ''] = args
     const isAll = flags.has('all-tags')
     if (isAll && hasTagOrDigest(name)) throw usageError('--all-tags needs a name without a tag')
-    const query = isAll ? { fromImage: name } : pullQuery(name)
+    const query = {
+      ...(isAll ? { fromImage: name } : pullQuery(name)),
+      platform: flags.text('platform'),
+    }
     await transfer(newTransfer(invocation, client), '/images/create', { query, name })
     if (flags.has('quiet')) world.print(name)
   },
@@ -152,11 +159,11 @@ const pushCommand: CommandSpec = {
   args: '<name>',
   flags: [
     { flags: '-a, --all-tags', help: 'Push all tags in the repository' },
+    PLATFORM_FLAG,
     { flags: '-q, --quiet', help: 'Only display the image name' },
   ],
   refused: {
     'disable-content-trust': 'images are not signed',
-    platform: 'a node only has images for its own platform',
   },
   examples: ['tsswarm image push registry.example.org/shop:7'],
   run: async (invocation) => {
@@ -169,7 +176,10 @@ const pushCommand: CommandSpec = {
     const tag = hasTag ? name.slice(colon + 1) : flags.has('all-tags') ? '' : 'latest'
     const wanted = tag === '' ? repository : `${repository}:${tag}`
     const to = newTransfer(invocation, await findNodeWithImage(client, wanted, world))
-    await transfer(to, `/images/${encodeURI(repository)}/push`, { query: { tag }, name })
+    await transfer(to, `/images/${encodeURI(repository)}/push`, {
+      query: { tag, platform: flags.text('platform') },
+      name,
+    })
     if (flags.has('quiet')) world.print(name)
   },
 }
@@ -182,7 +192,7 @@ const rmCommand: CommandSpec = {
   flags: [{ flags: '-f, --force', help: 'Remove images even if stopped containers use them' }],
   refused: {
     'no-prune': 'the images of build steps are removed too',
-    platform: 'a node only has images for its own platform',
+    platform: 'single variants cannot be removed',
   },
   examples: ['tsswarm image rm shop:6', 'tsswarm --node h2 image rm shop:6'],
   run: async (invocation) => {
@@ -197,16 +207,17 @@ const loadCommand: CommandSpec = {
   args: '',
   flags: [
     { flags: '-i, --input <FILE>', help: 'Read the archive from a file instead of standard input' },
+    PLATFORMS_FLAG,
     { flags: '-q, --quiet', help: 'Suppress output' },
   ],
-  refused: { platform: 'a node only has images for its own platform' },
   examples: ['tsswarm image load -i shop.tar', 'docker save shop:7 | tsswarm image load'],
   run: async ({ flags, world, client }) => {
     const path = flags.text('input')
     if (path === undefined && world.isStdinTty)
       throw usageError('specify the archive with --input, or redirect it to standard input')
     const source = path === undefined ? world.stdin : openArchive(path)
-    const text = await client.upload('/images/load', ARCHIVE_UPLOAD, source)
+    const query = { platform: readPlatforms(flags) }
+    const text = await client.upload('/images/load', { ...ARCHIVE_UPLOAD, query }, source)
     if (flags.has('json')) world.print(text.trim())
     else if (!flags.has('quiet'))
       for (const line of readJsonLines(text)) world.print(textAt(line, 'stream').trimEnd())
@@ -217,25 +228,29 @@ const saveCommand: CommandSpec = {
   name: 'save',
   summary: 'Save images from this node to an archive',
   args: '<image...>',
-  flags: [OUTPUT_FLAG],
-  refused: { platform: 'a node only has images for its own platform' },
+  flags: [OUTPUT_FLAG, PLATFORMS_FLAG],
   examples: [
     'tsswarm image save -o shop.tar shop:7',
     'tsswarm image save shop:7 | tsswarm image load --node h2',
   ],
-  run: (invocation) => downloadArchive(invocation, '/images/get', { names: invocation.args }),
+  run: (invocation) =>
+    downloadArchive(invocation, '/images/get', {
+      names: invocation.args,
+      platform: readPlatforms(invocation.flags),
+    }),
 }
 
 const inspectCommand: CommandSpec = {
   name: 'inspect',
   summary: 'Show details of images on this node',
   args: '<image...>',
-  flags: [INSPECT_FORMAT_FLAG],
+  flags: [INSPECT_FORMAT_FLAG, PLATFORM_FLAG],
   examples: ["tsswarm image inspect -f '{{.Config.Cmd}}' shop:7"],
   run: ({ args, flags, world, client }) =>
     inspect(world, flags, {
       refs: args,
-      find: (name) => client.get(`/images/${encodeURI(name)}/json`),
+      find: (name) =>
+        client.get(`/images/${encodeURI(name)}/json`, { platform: flags.text('platform') }),
     }),
 }
 

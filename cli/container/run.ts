@@ -61,7 +61,7 @@ async function create(invocation: Invocation, isDetached: boolean): Promise<Json
   const print = flags.has('quiet') ? undefined : world.warn
   const pull = (): Promise<void> =>
     transfer({ client, env: world.env, print, warn: world.warn }, '/images/create', {
-      query: pullQuery(name),
+      query: { ...pullQuery(name), platform: query.platform },
       name,
     })
   if (policy === 'always') await pull()

@@ -3,6 +3,7 @@ import { textAt } from '../../lib/json/json.ts'
 import type { CommandSpec, FlagSpec } from '../command.ts'
 import { findContainer } from '../task/relay-stdio.ts'
 import { ARCHIVE_UPLOAD, openArchive } from './archive.ts'
+import { PLATFORM_FLAG } from './platform-flag.ts'
 import { printStatuses } from './transfer.ts'
 
 const IMAGE_FLAGS: readonly FlagSpec[] = [
@@ -43,7 +44,7 @@ export const importCommand: CommandSpec = {
   name: 'import',
   summary: 'Create an image from an archive of files',
   args: '<file> [name]',
-  flags: [...IMAGE_FLAGS, { flags: '--platform <PLATFORM>', help: 'Platform of the image' }],
+  flags: [...IMAGE_FLAGS, PLATFORM_FLAG],
   examples: [
     'tsswarm import rootfs.tar.gz base:1',
     'tsswarm import https://example.org/rootfs.tar base:1',

@@ -6,6 +6,7 @@ import { formatAgo } from '../text/ago.ts'
 import { FORMAT_FLAG, NO_TRUNC_FLAG, printListing, QUIET_IDS_FLAG } from '../text/list.ts'
 import { ellipsis, shortId } from '../text/table.ts'
 import type { TemplateObject } from '../text/template.ts'
+import { PLATFORM_FLAG } from './platform-flag.ts'
 
 const HEADINGS = {
   ID: 'IMAGE',
@@ -25,13 +26,14 @@ export const historyCommand: CommandSpec = {
     FORMAT_FLAG,
     { flags: '-H, --human', help: 'Show sizes with units, and times as ages (default true)' },
     NO_TRUNC_FLAG,
+    PLATFORM_FLAG,
     QUIET_IDS_FLAG,
   ],
-  refused: { platform: 'an image has one platform' },
   examples: ['tsswarm history shop:7', 'tsswarm history --node h2 --no-trunc shop:7'],
   run: async (invocation) => {
     const { args, flags, world, client } = invocation
-    const steps = listAt(await client.get(`/images/${encodeURI(args[0] ?? '')}/history`))
+    const query = { platform: flags.text('platform') }
+    const steps = listAt(await client.get(`/images/${encodeURI(args[0] ?? '')}/history`, query))
     printListing(world, flags, {
       rows: steps.map((step) => toRow(step, invocation)),
       headings: HEADINGS,

@@ -1,7 +1,7 @@
 /** Pulls and pushes images with the user's stored credentials, and prints the daemon's progress. */
 import { SwarmError } from '../../lib/errors.ts'
 import { type Json, numberAt, parseJson, textAt } from '../../lib/json/json.ts'
-import type { Client, Query } from '../client.ts'
+import { type Client, type Query, rewriteDockerCommands } from '../client.ts'
 import type { World } from '../command.ts'
 import { readLines } from '../frames.ts'
 import { findRegistryAuth } from '../service/registry-auth.ts'
@@ -52,7 +52,7 @@ export async function printStatuses(
   for await (const { data } of readLines(reply)) {
     for (const line of readJsonLines(data.toString())) {
       const error = textAt(line, 'error')
-      if (error !== '') throw new SwarmError('unknown', error)
+      if (error !== '') throw new SwarmError('unknown', rewriteDockerCommands(error))
       const text = isJson === true ? JSON.stringify(line) : formatStatus(line)
       if (text !== '') print?.(text)
     }
