@@ -30,6 +30,7 @@ import {
   newQuorumFinding,
 } from '../doctor/findings.ts'
 import { readHeldNetworks } from '../doctor/held-networks.ts'
+import { checkImages } from '../doctor/image-findings.ts'
 import { checkPorts } from '../doctor/port-findings.ts'
 import { checkQuotas } from '../doctor/quota-findings.ts'
 import { checkServices } from '../doctor/service-findings.ts'
@@ -202,6 +203,7 @@ async function* examine(api: Api, signal: AbortSignal): AsyncGenerator<Uint8Arra
       ...checkSubnets(view),
       ...volumes.findings,
       ...checkServices(view, volumes.waits),
+      ...checkImages(view),
       ...checkQuotas(view, wallMs),
     ],
   })
