@@ -4,9 +4,14 @@
  */
 import { execFile } from 'node:child_process'
 import { hash } from 'node:crypto'
+import { once } from 'node:events'
+import { createServer, type RequestListener } from 'node:http'
+import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
+import { onTestFinished } from 'vitest'
 import { newStepContainer } from '../api/shape/standalone/standalone-step.ts'
 import type { HostPrograms } from '../engine/builds/context.ts'
+import type { BuildKitInputs, BuildRequest } from '../engine/builds/local-builds.ts'
 import { NodeBuilds } from '../engine/builds/node-builds.ts'
 import { newestSteps, STEP_LABEL } from '../engine/images/build-images.ts'
 import type {
@@ -46,7 +51,9 @@ function idOf(text: string): string {
  * creating any files.
  */
 export class TestBuilding implements ImageBuilding, ImageBuild {
-  readonly platform: ImagePlatform = PLATFORM
+  platform: ImagePlatform = PLATFORM
+  /** If set, steps such as COPY really change the files in this folder. */
+  changedRoot: string | undefined
   readonly steps: (BuildStep & BuildImage)[] = []
   /** The IDs of images that were removed during a build. */
   readonly removed: Set<string> = new Set()
@@ -93,6 +100,8 @@ export class TestBuilding implements ImageBuilding, ImageBuild {
   }
 
   async add(step: BuildStep): Promise<BuildImage> {
+    if (step.files.kind === 'change' && this.changedRoot !== undefined)
+      await step.files.change(this.changedRoot)
     const id = idOf(String(this.steps.length))
     const image = { id, name: `unnamed.invalid/image@${id}` }
     this.steps.push({ ...step, ...image })
@@ -144,4 +153,43 @@ export async function openTestBuilder(
     },
   })
   return { ...parts, builds }
+}
+
+/** Returns a request for the classic builder, with these options. */
+export function newBuildRequest(options: Partial<BuildRequest>): BuildRequest {
+  return {
+    context: undefined,
+    dockerfile: 'Dockerfile',
+    names: [],
+    args: new Map(),
+    labels: new Map(),
+    target: '',
+    platform: '',
+    usesCache: true,
+    pulls: false,
+    removal: 'after-success',
+    hostConfig: {},
+    findAuth: async () => '',
+    buildKit: undefined,
+    cacheSources: [],
+    ...options,
+  }
+}
+
+/** Returns the inputs of a build that follows BuildKit's rules and has these secrets. */
+export function newBuildKitInputs(secrets: Readonly<Record<string, string>> = {}): BuildKitInputs {
+  return {
+    dockerfileFolder: undefined,
+    contexts: new Map(),
+    mayOfferSsh: false,
+    findSecret: async (id) => (secrets[id] === undefined ? undefined : Buffer.from(secrets[id])),
+  }
+}
+
+/** Starts a web server for one test, and returns its URL. */
+export async function serve(answer: RequestListener): Promise<string> {
+  const server = createServer(answer).listen(0, '127.0.0.1')
+  onTestFinished(() => server.close().closeAllConnections())
+  await once(server, 'listening')
+  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`
 }

@@ -3,7 +3,14 @@
  * `.dockerignore` excludes are left out, except for the Dockerfile, which the daemon always needs.
  */
 import type { Hash } from 'node:crypto'
-import { createReadStream, existsSync, lstatSync, readFileSync } from 'node:fs'
+import {
+  createReadStream,
+  existsSync,
+  lstatSync,
+  readFileSync,
+  realpathSync,
+  statSync,
+} from 'node:fs'
 import { readdir, readlink } from 'node:fs/promises'
 import { join, relative } from 'node:path'
 import { type IgnoreRules, parseIgnoreRules } from '../../lib/dockerfile/ignore.ts'
@@ -22,6 +29,15 @@ export type ContextFiles = {
    * The daemon can read this file, but does not copy it into the image.
    */
   readonly extra?: ExtraFile
+  /** The text of a file such as `Dockerfile.dockerignore`, which replaces `.dockerignore`. */
+  readonly ownRules?: string | undefined
+}
+
+/** Returns the path of a Dockerfile if it exists. The default name can also be in lower case. */
+export function findDockerfile(path: string): string | undefined {
+  return [path, path.replace(/(?<=^|\/)Dockerfile$/, 'dockerfile')].find(
+    (each) => existsSync(each) && !statSync(each).isDirectory(),
+  )
 }
 
 /**
@@ -32,14 +48,25 @@ export function locateDockerfile(
   folder: string,
   source: { readonly path: string } | { readonly text: string },
 ): ContextFiles {
-  if ('path' in source && !relative(folder, source.path).startsWith('../'))
-    return { dockerfile: relative(folder, source.path) }
+  const ownRules = 'path' in source ? findText(`${source.path}.dockerignore`) : undefined
+  if ('path' in source && isInside(folder, source.path))
+    return { dockerfile: relative(folder, source.path), ownRules }
   // A Dockerfile from outside the build context is added to the archive under an unused name. The
   // name must be the same in every build, because a new name would invalidate the build cache.
   let name = '.dockerfile.outside'
   while (existsSync(join(folder, name))) name += '.1'
   const text = 'text' in source ? source.text : readText(source.path, source.path)
-  return { dockerfile: name, extra: { name, text } }
+  return { dockerfile: name, extra: { name, text }, ownRules }
+}
+
+/** Whether a file is in the folder, and no link leads to it. The target of a link may not be sent. */
+function isInside(folder: string, path: string): boolean {
+  const name = relative(folder, path)
+  return !name.startsWith('../') && realpathSync(path) === join(realpathSync(folder), name)
+}
+
+function findText(path: string): string | undefined {
+  return existsSync(path) ? readText(path, path) : undefined
 }
 
 /** Returns the build context as a tar stream. */
@@ -73,16 +100,16 @@ export function hashContext(hash: Hash, folder: string, files: ContextFiles): Pr
 async function addFiles(
   writer: TarWriter,
   folder: string,
-  { dockerfile, extra }: ContextFiles,
+  { dockerfile, extra, ownRules }: ContextFiles,
 ): Promise<void> {
-  const path = join(folder, '.dockerignore')
-  const ignored = existsSync(path) ? readText(path, path) : undefined
-  const needed = [dockerfile, '.dockerignore']
+  const name = ownRules === undefined ? '.dockerignore' : `${dockerfile}.dockerignore`
+  const ignored = ownRules ?? findText(join(folder, name))
+  const needed = [dockerfile, name]
   const selection = { folder, rules: parseIgnoreRules(ignored ?? ''), needed }
   if (extra === undefined) return packFolder(writer, { ...selection, omitted: '' }, '')
-  const lines = [ignored ?? '.dockerignore', extra.name, '']
-  await addText(writer, { name: '.dockerignore', text: lines.join('\n') })
-  await packFolder(writer, { ...selection, omitted: '.dockerignore' }, '')
+  const lines = [ignored ?? name, extra.name, ownRules === undefined ? '' : name]
+  await addText(writer, { name, text: lines.join('\n') })
+  await packFolder(writer, { ...selection, omitted: name }, '')
   await addText(writer, extra)
 }
 

@@ -1,5 +1,10 @@
 /** Sends a build to the daemon with the user's stored credentials, and reads its output. */
-import { SwarmError } from '../../lib/errors.ts'
+import {
+  type BuildInputs,
+  formatBuildInputs,
+  INPUTS_REMOTE,
+} from '../../lib/dockerfile/build-inputs.ts'
+import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { type Json, numberAt, objectAt, parseJson, textAt } from '../../lib/json/json.ts'
 import type { Invocation, World } from '../command.ts'
 import { readDockerConfig } from '../docker-config.ts'
@@ -7,11 +12,41 @@ import { readLines } from '../frames.ts'
 import { findRegistryAuth } from '../service/registry-auth.ts'
 import { escapeLine } from '../text/control-characters.ts'
 
-/** Yields the build's output as parsed JSON lines. Throws if the build fails. */
+type Body = AsyncIterable<Uint8Array | string>
+
+/**
+ * Builds with BuildKit's rules, and yields the output as parsed JSON lines. Throws if the build
+ * fails.
+ */
 export async function* requestBuild(
+  invocation: Pick<Invocation, 'world' | 'client'>,
+  options: URLSearchParams,
+  body: Body,
+  secrets: BuildInputs['secrets'],
+): AsyncGenerator<Json> {
+  const query = new URLSearchParams([...options, ['version', '2']])
+  if (secrets.size === 0) return yield* send(invocation, query, body)
+  const inputs = formatBuildInputs({ secrets, remote: query.get('remote') ?? '' })
+  query.set('remote', INPUTS_REMOTE)
+  try {
+    yield* send(invocation, query, prepend(inputs, body))
+  } catch (cause) {
+    if (!messageOf(cause).includes(`"${INPUTS_REMOTE}" is not the URL`)) throw cause
+    throw new SwarmError('unimplemented', 'this node is too old for build secrets: upgrade it', {
+      cause,
+    })
+  }
+}
+
+async function* prepend(line: string, body: Body): Body {
+  yield Buffer.from(line)
+  yield* body
+}
+
+async function* send(
   { world, client }: Pick<Invocation, 'world' | 'client'>,
   query: URLSearchParams,
-  body: AsyncIterable<Uint8Array | string>,
+  body: Body,
 ): AsyncGenerator<Json> {
   const headers = {
     'Content-Type': 'application/x-tar',

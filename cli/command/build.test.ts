@@ -7,6 +7,7 @@ import { readTar } from '../../lib/io/tar.ts'
 import { type Asked, ScriptedDaemon, type Told } from '../../test/cli-world.ts'
 import { packContext } from '../build/pack-context.ts'
 import { formatBuildLine } from '../build/request-build.ts'
+import { readSecretFlag } from '../build/secret-flag.ts'
 
 let folder: string
 
@@ -59,4 +60,26 @@ test("a layer's status is printed, but its download progress is not", () => {
   expect(formatBuildLine({ status: 'Pull complete', id: 'a', progressDetail: {} })).toBe(
     'a: Pull complete\n',
   )
+})
+
+test.each([
+  ['id=A', 'value'],
+  ['id=x,env=A', 'value'],
+  ['type=env,id=x,src=A', 'value'],
+  ['id=A,source=FILE', 'a.log'],
+  ['id=FILE', 'a.log'],
+])('--secret %s', (text, expected) => {
+  const [, data] = readSecretFlag(text.replace('FILE', join(folder, 'a.log')), { A: 'value' })
+
+  expect(String(data)).toBe(expected)
+})
+
+test.each([
+  ['src=a', 'the id is missing'],
+  ['id=a,scr=b', 'invalid field "scr"'],
+  ['id=a,type=ssh', 'invalid type'],
+  ['id=a,env=B', 'the variable B is not set'],
+  ['id=A,type=file', 'A cannot be read'],
+])('--secret %s is refused', (text, reason) => {
+  expect(() => readSecretFlag(text, { A: 'value' })).toThrow(reason)
 })

@@ -4,14 +4,18 @@
  */
 import { existsSync, statSync } from 'node:fs'
 import { join } from 'node:path'
+import { buffer } from 'node:stream/consumers'
 import { findBytes } from '../../lib/amount.ts'
+import { BUILDKIT_HINT } from '../../lib/dockerfile/needs-buildkit.ts'
+import { decodeText } from '../../lib/text-file.ts'
 import { splitVariable } from '../../lib/variable.ts'
-import { locateDockerfile, packContext } from '../build/pack-context.ts'
+import { findDockerfile, locateDockerfile, packContext } from '../build/pack-context.ts'
 import { formatBuildLine, requestBuild } from '../build/request-build.ts'
+import { readSecretFlag } from '../build/secret-flag.ts'
 import type { CommandSpec, Flags, World } from '../command.ts'
 import { usageError } from '../usage-error.ts'
 
-const BUILDKIT = 'it needs BuildKit, which is not part of tsswarm'
+const BUILDKIT = `it needs a real BuildKit: ${BUILDKIT_HINT}`
 
 export const buildCommand: CommandSpec = {
   name: 'build',
@@ -34,46 +38,57 @@ export const buildCommand: CommandSpec = {
     { flags: '--platform <OS/ARCH>', help: "Image platform (must match the node's)" },
     { flags: '--pull', help: 'Pull newer versions of the base images' },
     { flags: '-q, --quiet', help: 'Only display the image ID' },
+    {
+      flags: '--secret <SECRET>',
+      help: 'Secret for RUN --mount: id=NAME,src=FILE or id=NAME,env=VARIABLE',
+      isList: true,
+    },
     { flags: '--shm-size <BYTES>', help: 'Size of /dev/shm' },
     { flags: '-t, --tag <NAME>', help: 'Name and optional tag for the image', isList: true },
     { flags: '--target <STAGE>', help: 'Build only up to this stage' },
   ],
   refused: {
+    'build-context': 'use "docker build" with the plugin buildx',
     output: BUILDKIT,
-    secret: BUILDKIT,
     squash: 'it is only an experimental feature of Docker Engine',
     ssh: BUILDKIT,
   },
   examples: ['tsswarm build -t shop:7 .', 'tsswarm --node h2 build -t shop:7 - <shop.tar'],
   run: async ({ args, flags, world, client }) => {
     const [path = ''] = args
-    const { body, dockerfile } = openContext(path, flags, world)
+    const secrets = new Map(flags.list('secret').map((text) => readSecretFlag(text, world.env)))
+    const { body, dockerfile } = await openContext(path, flags, world)
     const query = new URLSearchParams({ dockerfile, ...readOptions(flags, world) })
     for (const name of flags.list('tag')) query.append('t', name)
     for (const host of flags.list('add-host')) query.append('extrahosts', host)
     if (/^https?:\/\//.test(path)) query.set('remote', path)
-    for await (const line of requestBuild({ world, client }, query, body))
+    for await (const line of requestBuild({ world, client }, query, body, secrets))
       if (flags.has('json')) world.print(JSON.stringify(line))
       else await world.writeBytes('stdout', Buffer.from(formatBuildLine(line)))
   },
 }
 
-function openContext(
+async function openContext(
   path: string,
   flags: Flags,
   { stdin, isStdinTty }: World,
-): { readonly body: AsyncIterable<Uint8Array | string>; readonly dockerfile: string } {
+): Promise<{ readonly body: AsyncIterable<Uint8Array | string>; readonly dockerfile: string }> {
   const file = flags.text('file')
   if (/^https?:\/\//.test(path)) return { body: none(), dockerfile: file ?? 'Dockerfile' }
   if (path === '-') {
-    if (isStdinTty) throw usageError('redirect an archive to standard input, or specify a folder')
+    if (isStdinTty)
+      throw usageError('redirect an archive or a Dockerfile to standard input, or specify a folder')
     return { body: stdin, dockerfile: file ?? 'Dockerfile' }
   }
   if (!existsSync(path) || !statSync(path).isDirectory())
     throw usageError(`${path} is not a folder: specify the folder that contains the build context`)
-  const dockerfile = file ?? join(path, 'Dockerfile')
-  if (!existsSync(dockerfile)) throw usageError(`${file ?? 'Dockerfile'} does not exist`)
-  const files = locateDockerfile(path, { path: dockerfile })
+  const dockerfile = file === '-' ? file : findDockerfile(file ?? join(path, 'Dockerfile'))
+  if (dockerfile === undefined) throw usageError(`${file ?? 'Dockerfile'} does not exist`)
+  const source =
+    file === '-'
+      ? { text: decodeText(await buffer(stdin), 'standard input') }
+      : { path: dockerfile }
+  const files = locateDockerfile(path, source)
   return { body: packContext(path, files), dockerfile: files.dockerfile }
 }
 

@@ -71,6 +71,7 @@ test('all users of an image get its digest, and only changed files cause another
       names: ['docker.io/library/shop-web:latest'],
       args: new Map([['A', '1']]),
       target: 'last',
+      buildKit: expect.anything(),
       hostConfig: { ExtraHosts: ['db:10.0.0.1'] },
     },
   ])
@@ -114,7 +115,47 @@ test('a failed build shows its output even in quiet mode, and changes nothing', 
   expect(err).toMatch(/^compiling\n.*compose\.yaml:3: .*could not be built: syntax error\n$/)
 })
 
+async function readSecret(id: string): Promise<string | undefined> {
+  const data = await requests.at(-1)?.buildKit?.findSecret(id)
+  return data && Buffer.from(data).toString()
+}
+
+test('a build gets its secrets, and the swarm stores only those that a service uses', async () => {
+  const file = `services:
+  web:
+    build: { context: app, secrets: [both, { source: token, target: npm, uid: "1" }] }
+    secrets: [both]
+secrets: { both: { file: both }, token: { environment: TOKEN } }`
+  write({ 'compose.yaml': file, both: 'b'.repeat(100_000), '.env': 'TOKEN=t' })
+
+  expect(await deploy()).toMatchObject({
+    code: 0,
+    err: expect.stringContaining('set it in RUN --mount'),
+  })
+  expect([await readSecret('both'), await readSecret('npm')]).toEqual(['b'.repeat(100_000), 't'])
+  expect([...swarm.backend.store.view().secrets.list()]).toHaveLength(1)
+  write({ '.env': 'TOKEN=new' })
+  expect((await deploy()).out).toContain('nothing has changed')
+  write({ '.env': '' })
+  expect(await deploy('--no-build')).toMatchObject({ code: 0 })
+  expect((await deploy('--rebuild')).err).toContain('TOKEN')
+})
+
+test('tsswarm build sends secrets too, and keeps no container that had them', async () => {
+  write({ key: 'k\r\n', large: 'x'.repeat(512_001) })
+  const build = (secret: string) => swarm.run('build', '--secret', secret, join(folder, 'app'))
+
+  expect(await build(`id=a,src=${join(folder, 'key')}`)).toMatchObject({ code: 0 })
+  expect([await readSecret('a'), await readSecret('b')]).toEqual(['k\r\n', undefined])
+  expect(requests[0]?.removal).toBe('always')
+  expect((await build(`id=a,src=${join(folder, 'large')}`)).err).toContain('larger than 512000')
+})
+
 test.each([
+  [
+    'secrets: [a]\nsecrets: { a: { external: true } }',
+    ':4: services.web.build.secrets: a is external',
+  ],
   ['context: none', ':4: services.web.build.context: there is no folder'],
   ['context: https://example.com/a.git', ':4: services.web.build.context: only a folder'],
   ['dockerfile: none', ':4: services.web.build.dockerfile: there is no file'],

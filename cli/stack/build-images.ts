@@ -17,6 +17,7 @@ import { fullNameOf, type ServiceBuild } from '../../lib/stack/map-build.ts'
 import { BUILD_LABEL, PLANNED_DIGEST } from '../../lib/stack/mapping.ts'
 import {
   type ContextFiles,
+  findDockerfile,
   hashContext,
   locateDockerfile,
   packContext,
@@ -52,6 +53,8 @@ export async function buildImages(
   const changed: ServiceBuild[] = []
   for (const { build, files } of sources) {
     const hash = createHash('sha256').update(JSON.stringify([build.query, files.dockerfile]))
+    // The label is public, so the hash must not depend on the values of secrets.
+    hash.update([...build.secrets.keys()].join())
     await hashContext(hash, build.folder, files)
     const fingerprint = hash.digest('hex').slice(0, 32)
     const known = deployed.find((spec) => readLabel(spec).fingerprint === fingerprint)
@@ -73,9 +76,9 @@ function locateFiles({ folder, dockerfile, inline, refuse }: ServiceBuild): Cont
     throw refuse('context', `there is no folder ${folder}`)
   if (inline !== undefined) return locateDockerfile(folder, { text: inline })
   const path = resolve(folder, dockerfile)
-  if (statSync(path, { throwIfNoEntry: false })?.isFile() !== true)
-    throw refuse('dockerfile', `there is no file ${path}`)
-  return locateDockerfile(folder, { path })
+  const found = findDockerfile(path)
+  if (found === undefined) throw refuse('dockerfile', `there is no file ${path}`)
+  return locateDockerfile(folder, { path: found })
 }
 
 /**
@@ -114,6 +117,7 @@ async function buildImage(
 ): Promise<Json> {
   const { flags, world } = given
   const isQuiet = flags.has('quiet') || flags.has('json')
+  const secrets = new Map([...build.secrets].map(([id, read]) => [id, read()]))
   const query = new URLSearchParams({ dockerfile: files.dockerfile, forcerm: '1' })
   for (const [name, value] of build.query) query.append(name, value)
   if (!isQuiet) world.print(`image ${build.image}: building`)
@@ -121,7 +125,7 @@ async function buildImage(
   if (isQuiet) query.set('q', '1')
   const held: string[] = []
   try {
-    for await (const line of requestBuild(given, query, packContext(build.folder, files)))
+    for await (const line of requestBuild(given, query, packContext(build.folder, files), secrets))
       if (isQuiet) held.push(formatBuildLine(line))
       else await world.writeBytes('stdout', Buffer.from(formatBuildLine(line)))
   } catch (error) {

@@ -2,24 +2,29 @@
  * Tests complete builds against simulated containers and a simulated image store. The real store is
  * tested in `test/e2e/standalone.test.ts`.
  */
-import { once } from 'node:events'
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { lstat, readdir, readFile, symlink } from 'node:fs/promises'
-import { createServer, type RequestListener } from 'node:http'
-import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { gzipSync } from 'node:zlib'
-import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest'
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { packContext } from '../../cli/build/pack-context.ts'
 import { formatTar, imageFile } from '../../deploy/quickstart/image.ts'
 import { KeyedLock } from '../../lib/io/keyed-lock.ts'
 import type { JsonObject } from '../../lib/json/json.ts'
-import { host, openTestBuilder, type TestBuilder } from '../../test/builder.ts'
+import {
+  host,
+  newBuildKitInputs,
+  newBuildRequest,
+  openTestBuilder,
+  serve,
+  type TestBuilder,
+} from '../../test/builder.ts'
 import { newNodeImage } from '../../test/images.ts'
-import { copySources, findSources } from './copy.ts'
+import { copySources } from './copy.ts'
 import type { BuildEvent, BuildRequest } from './local-builds.ts'
 import { withMounts } from './run-mounts.ts'
+import { findSources } from './sources.ts'
 
 let folder: string
 let builder: TestBuilder
@@ -53,23 +58,10 @@ async function build(
   text: string,
   { files = {}, leaving = new AbortController(), last, ...options }: Options = {},
 ): Promise<string> {
-  const request: BuildRequest = {
+  const request = newBuildRequest({
     context: packContext(write({ ...files, Dockerfile: text }), { dockerfile: 'Dockerfile' }),
-    dockerfile: 'Dockerfile',
-    names: [],
-    args: new Map(),
-    labels: new Map(),
-    target: '',
-    platform: '',
-    usesCache: true,
-    pulls: false,
-    removal: 'after-success',
-    hostConfig: {},
-    findAuth: async () => '',
-    buildx: undefined,
-    cacheSources: [],
     ...options,
-  }
+  })
   let output = ''
   const report = async (event: BuildEvent) => {
     if (event.kind === 'cached') output += 'Using cache'
@@ -78,14 +70,6 @@ async function build(
   }
   await builder.builds.build(request, report, leaving.signal)
   return output
-}
-
-/** Starts a web server for one test, and returns its URL. */
-async function serve(answer: RequestListener): Promise<string> {
-  const server = createServer(answer).listen(0, '127.0.0.1')
-  onTestFinished(() => server.close().closeAllConnections())
-  await once(server, 'listening')
-  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`
 }
 
 test.each([
@@ -126,6 +110,21 @@ test('a Dockerfile outside of the context is not copied and does not change the 
 
   const again = { context: pack(`${text}\nLABEL a=b`), dockerfile: '.other' }
   expect(await build('', again)).toContain('Using cache')
+})
+
+test('a command gets the declared arguments, and the others are reported', async () => {
+  const args = new Map(Object.entries({ A: '1', OLD: '2', HTTP_PROXY: 'p' }))
+  const text = 'ARG V=7\nFROM base$A\nENV V=own\nARG A=default V TARGETARCH\nRUN x'
+
+  expect(await build(text, { args })).toContain('build-args [OLD] were not consumed')
+  expect(builder.building.steps.at(-1)?.createdBy).toBe('|2 A=1 TARGETARCH=amd64 /bin/sh -c x')
+})
+
+test.each([
+  ['COPY ../a /', 'forbidden path'],
+  ['COPY a a /d', 'must be a directory and end with a /'],
+])('the classic builder refuses %s', async (line, reason) => {
+  await expect(build(`FROM base\n${line}`, { files: { a: '' } })).rejects.toThrow(reason)
 })
 
 test('settings follow the rules of Docker', async () => {
@@ -217,8 +216,8 @@ test('buildx builds a stage that only a trigger of the base image uses', async (
   await build('FROM base\nONBUILD COPY --from=tools /a /a')
   const parent = builder.building.steps.at(-1)?.name
   const text = `FROM base AS tools\nRUN used\nFROM base\nRUN unused\nFROM ${parent}`
-  const findSecret = async () => undefined
-  await build(text, { buildx: { dockerfileFolder: undefined, contexts: new Map(), findSecret } })
+  writeFileSync(join(folder, 'a'), '')
+  await build(text, { buildKit: newBuildKitInputs() })
 
   expect(builder.building.steps.slice(1).map(({ createdBy }) => createdBy)).toEqual([
     '/bin/sh -c used',
@@ -242,7 +241,7 @@ test('a command can mount the same locked cache twice', async () => {
 test('a pipe is not copied, because reading it might never end', async () => {
   await host.run(['mkfifo', join(folder, 'pipe')])
 
-  await expect(findSources(folder, 'pipe', { isAdded: true, name: 'ADD' })).rejects.toThrow(
+  await expect(findSources(folder, 'pipe', { unpacks: true, name: 'ADD' })).rejects.toThrow(
     'pipe is not a file or folder',
   )
 })
@@ -252,9 +251,15 @@ test('files of an image keep their owner, mode and name', async () => {
   const root = write({ 'bin/old': 'old' })
   await host.run(['chmod', '4755', join(from, '-a b')])
   await symlink('/etc/passwd', join(root, 'bin', '-a b'))
-  const target = { path: '/bin/', directory: '/', owner: undefined, mode: undefined }
-  const sources = await findSources(from, '*', { isAdded: false, name: 'COPY' })
-  await copySources(root, sources, { ...target, isOfImage: true }, { host, folder })
+  const target = {
+    path: '/bin/',
+    directory: '/',
+    owner: undefined,
+    mode: undefined,
+    rules: 'classic',
+  } as const
+  const sources = await findSources(from, '*', { name: 'COPY' })
+  await copySources(root, sources, { ...target, isOfImage: true }, { host, folder, warn: vi.fn() })
 
   expect((await readdir(join(root, 'bin'))).toSorted()).toEqual(['-a b', 'c', 'old'])
   const copied = await lstat(join(root, 'bin', '-a b'))
@@ -274,10 +279,18 @@ test.each([
   const root = write({})
   await symlink('/nowhere', join(root, 'gone'))
   await symlink('loop', join(root, 'loop'))
-  const sources = await findSources(write({ a: '' }), 'a', { isAdded: false, name: 'COPY' })
-  const target = { path, directory: '/', owner: undefined, mode: undefined }
+  const sources = await findSources(write({ a: '' }), 'a', { name: 'COPY' })
+  const target = {
+    path,
+    directory: '/',
+    owner: undefined,
+    mode: undefined,
+    rules: 'classic',
+  } as const
 
-  await expect(copySources(root, sources, target, { host, folder })).rejects.toMatchObject({
+  await expect(
+    copySources(root, sources, target, { host, folder, warn: vi.fn() }),
+  ).rejects.toMatchObject({
     code: 'invalid-argument',
     message: expect.stringContaining(reason),
   })

@@ -5,29 +5,27 @@
  */
 import { hash } from 'node:crypto'
 import { formatReference, parseReference } from '../../lib/docker/image-reference.ts'
+import { formatPlatform, isSamePlatform, parsePlatform } from '../../lib/docker/platform.ts'
 import { SHORT_ID_LENGTH } from '../../lib/docker/short-id.ts'
 import { checkInstructionCount, HISTORY_LENGTH_MAX } from '../../lib/dockerfile/limits.ts'
-import {
-  formatWithHeredocs,
-  type Instruction,
-  parseArray,
-  parseTriggers,
-} from '../../lib/dockerfile/parse.ts'
-import { applySetting, isSetting, parseCommand, shellOf } from '../../lib/dockerfile/settings.ts'
-import { type Expansion, expandWord, newExpansion, splitWords } from '../../lib/dockerfile/words.ts'
+import { BUILDKIT_HINT, needsBuildKit } from '../../lib/dockerfile/needs-buildkit.ts'
+import { type Instruction, parseTriggers } from '../../lib/dockerfile/parse.ts'
+import { applySetting, isSetting, shellOf } from '../../lib/dockerfile/settings.ts'
+import { expandWord, newExpansion } from '../../lib/dockerfile/words.ts'
 import { isCode, refusal, SwarmError } from '../../lib/errors.ts'
 import type { KeyedLock } from '../../lib/io/keyed-lock.ts'
 import { systemRandom } from '../../lib/io/random.ts'
 import { textAt, textsAt } from '../../lib/json/json.ts'
 import { parseSignal } from '../../rules/signal.ts'
+import { findInRoot } from '../containerd/rootfs.ts'
 import type { BuildImage, ImageBuild, ImageBuilding, StepFiles } from '../runtime/image-building.ts'
 import type { LocalImages, LocalVolumes } from '../runtime/node-stores.ts'
 import { newHexId } from '../standalone/new-container.ts'
 import { BuildArgs } from './build-args.ts'
 import type { Files } from './client-files.ts'
 import type { Context, HostPrograms } from './context.ts'
-import { makeFolder, ROOT } from './copy.ts'
-import { findOwner, type Origin, planCopy } from './copy-step.ts'
+import { makeFolder, ROOT, resolveLinks } from './copy.ts'
+import { findOwner, planCopy } from './copy-step.ts'
 import { type BuildEvent, BuildFailure, type BuildRequest } from './local-builds.ts'
 import {
   countSteps,
@@ -36,9 +34,12 @@ import {
   type PlannedStage,
   withoutUnusedStages,
 } from './plan.ts'
-import { planMount, type RunMount, withMounts } from './run-mounts.ts'
-import { formatScript, type RunTools, runStep } from './run-step.ts'
-import { envOf, expansionOf, newStage, type Stage } from './stage.ts'
+import { planRun } from './run-command.ts'
+import { type MountParts, withMounts } from './run-mounts.ts'
+import { type RunTools, runStep } from './run-step.ts'
+import type { ImageDigests } from './source-digests.ts'
+import type { Origin } from './sources.ts'
+import { newStage, type Stage } from './stage.ts'
 
 export type BuildTools = RunTools & {
   readonly building: ImageBuilding
@@ -65,7 +66,10 @@ export type BuildParts = {
   /** The additional build contexts (`--build-context`) that are folders, keyed by name. */
   readonly folders: ReadonlyMap<string, Files>
   readonly images: ImageBuild
+  readonly digests: ImageDigests
   readonly plan: Plan
+  /** Whether the build follows the classic builder's rules instead of BuildKit's. */
+  readonly isClassic: boolean
 }
 
 /**
@@ -98,26 +102,29 @@ export class Build {
   constructor(options: BuildTools, parts: BuildParts) {
     this.#options = options
     this.#parts = parts
-    this.#args = new BuildArgs(parts.request.args, options.building.platform)
+    this.#args = new BuildArgs({
+      given: parts.request.args,
+      platform: options.building.platform,
+      target: parts.plan.stages.at(-1)?.name ?? '',
+      isClassic: parts.isClassic,
+    })
   }
 
   async run(): Promise<string> {
-    const { images, request, report } = this.#parts
+    const { images, request, report, isClassic } = this.#parts
     this.#checkPlatform(request.platform)
     if (request.usesCache) this.#steps = await this.#listSteps()
     const find = (key: string): string | undefined => this.#args.findGlobal(key)
     const expansion = newExpansion(find, this.#parts.plan.escapeChar)
-    for (const instruction of this.#parts.plan.globals)
-      for (const [name, value] of this.#listArgs(instruction, expansion))
-        this.#args.declareGlobal(name, value)
-    const plan =
-      request.buildx === undefined ? this.#parts.plan : withoutUnusedStages(this.#parts.plan, find)
+    for (const { text } of this.#parts.plan.globals) this.#args.declare(text, expansion)
+    const plan = isClassic ? this.#parts.plan : withoutUnusedStages(this.#parts.plan, find)
     this.#count = plan.count
     for (const instruction of plan.globals) await this.#begin(instruction)
     let stage: Stage | undefined
     try {
       for (const planned of plan.stages) {
         stage = await this.#runStage(planned)
+        if (!isClassic && planned === plan.stages.at(-1)) await this.#ensureImage(stage)
         if (stage.image !== undefined) await report({ kind: 'image', id: stage.image.id })
       }
     } catch (error) {
@@ -128,9 +135,13 @@ export class Build {
       throw error
     }
     const unused = this.#args.listUnused()
-    if (unused.length > 0)
+    if (isClassic && unused.length > 0)
       await this.#print(
         `[Warning] One or more build-args [${unused.join(' ')}] were not consumed\n`,
+      )
+    if (!isClassic && (request.args.get('SOURCE_DATE_EPOCH') ?? find('SOURCE_DATE_EPOCH')))
+      await this.#warn(
+        `SOURCE_DATE_EPOCH does not change the times in the image: for that, ${BUILDKIT_HINT}`,
       )
     const image = stage?.image
     if (image === undefined)
@@ -158,24 +169,27 @@ export class Build {
   }
 
   async #runStage(planned: PlannedStage): Promise<Stage> {
-    const { from, base, name, instructions, position } = planned
+    const { from, base, instructions, position } = planned
     const { escapeChar } = this.#parts.plan
     await this.#begin(from)
     const find = (key: string): string | undefined => this.#args.findGlobal(key)
     const expansion = newExpansion(find, escapeChar)
-    for (const flag of from.flags) {
-      if (flag.name !== 'platform') throw refusal(`unknown flag: ${flag.name}`)
-      this.#checkPlatform(expandWord(flag.value ?? '', expansion))
-    }
+    for (const { value = '' } of from.flags) this.#checkPlatform(expandWord(value, expansion))
     const reference = expandWord(base, expansion)
     if (reference === '') throw refusal(`base name (${base}) should not be blank`)
-    const image = reference === 'scratch' ? undefined : await this.#findBase(reference)
+    const parent = this.#findStage(reference, position)
+    const image = parent === undefined ? await this.#findBase(reference) : parent.image
     const document = image === undefined ? {} : await this.#parts.images.read(image)
-    const stage = newStage(name, image, document)
+    const stage = newStage(
+      position,
+      image,
+      document,
+      this.#parts.isClassic ? undefined : parent?.args,
+    )
     const triggers = parseTriggers(textsAt(document, 'config', 'OnBuild'), escapeChar)
     this.#triggerCount += triggers.length
     checkInstructionCount(this.#count + this.#triggerCount)
-    // With buildx, unused build stages are skipped. But the base image's ONBUILD triggers can refer
+    // BuildKit skips unused build stages. But the base image's ONBUILD triggers can refer
     // to a skipped stage. The triggers are known now, so run any such stage.
     const used = listUsedStages(this.#parts.plan, { ...planned, instructions: triggers }, find)
     for (const other of used) {
@@ -190,7 +204,6 @@ export class Build {
       await this.#run(stage, instruction)
       await this.#showImage(stage)
     }
-    this.#args.endStage()
     this.#stages.set(position, stage)
     return stage
   }
@@ -207,8 +220,19 @@ export class Build {
   /** Executes one instruction and makes its result the stage's current image. */
   async #run(stage: Stage, instruction: Instruction): Promise<void> {
     this.#parts.signal.throwIfAborted()
-    const outcome = await this.#execute(stage, instruction)
-    const { images } = this.#parts
+    await this.#store(stage, await this.#execute(stage, instruction))
+  }
+
+  /** Returns the stage's image. Right after `FROM scratch`, it first creates an empty one. */
+  async #ensureImage(stage: Stage): Promise<BuildImage> {
+    return (
+      stage.image ??
+      this.#store(stage, { createdBy: 'FROM scratch', files: async () => ({ kind: 'none' }) })
+    )
+  }
+
+  async #store(stage: Stage, outcome: Outcome): Promise<BuildImage> {
+    const { images, isClassic } = this.#parts
     const { image: parent, config, author } = stage
     const { createdBy } = outcome
     // The history holds every expanded value, so this limit also bounds the sum of all variables.
@@ -217,42 +241,42 @@ export class Build {
       throw refusal(
         `the instructions expand to more than ${HISTORY_LENGTH_MAX} characters in total: keep large data in files`,
       )
-    const parts = [parent?.id ?? '', createdBy, author, config, outcome.sources]
+    const parts = [parent?.id ?? '', createdBy, author, config, outcome.sources, isClassic]
     const key = hash('sha256', JSON.stringify(parts))
     const stored = this.#steps.get(key)
     if (stored !== undefined && (await images.keep(stored))) {
       await this.#parts.report({ kind: 'cached' })
       stage.image = stored
-      return
+      return stored
     }
     const files = await outcome.files()
     stage.image = await images.add({ parent, key, config, author, createdBy, files })
     await outcome.finish?.()
+    return stage.image
   }
 
   async #execute(stage: Stage, instruction: Instruction): Promise<Outcome> {
     const { name } = instruction
-    if (name === 'RUN') return this.#runCommand(stage, instruction)
-    const { escapeChar } = this.#parts.plan
-    const expansion = expansionOf(stage, this.#args, escapeChar)
+    const { plan, isClassic } = this.#parts
+    const expansion = newExpansion(this.#args.newFinder(stage), plan.escapeChar)
+    const parts: MountParts = {
+      ...this.#options,
+      ...this.#parts,
+      expansion,
+      directory: textAt(stage.config, 'WorkingDir'),
+      findOrigin: (from) => this.#findOrigin(from, stage),
+      warn: (text) => this.#warn(text),
+    }
+    if (name === 'RUN') return this.#runCommand(stage, instruction, parts)
     const note = (text: string, space = '  '): string =>
       `${shellOf(stage.config).join(' ')} #(nop)${space}${text}`
     if (name === 'COPY' || name === 'ADD') {
-      const copy = await planCopy({
-        ...this.#parts,
-        host: this.#options.host,
-        instruction,
-        expansion,
-        directory: textAt(stage.config, 'WorkingDir'),
-        findOrigin: (from) => this.#findOrigin(from),
-      })
-      return { createdBy: note(copy.note, ' '), files: async () => copy.files }
+      const copy = await planCopy(instruction, parts)
+      return { createdBy: note(copy.note, ' '), sources: [copy.key], files: async () => copy.files }
     }
     if (name === 'ARG') {
-      const args = this.#listArgs(instruction, expansion)
-      for (const [key, value] of args) this.#args.declare(key, value)
-      const shown = args.map(([key, value]) => (value === undefined ? key : `${key}=${value}`))
-      return this.#newMetadataOutcome(note(`ARG ${shown.join(' ')}`))
+      const shown = this.#args.declare(instruction.text, expansion, stage)
+      return this.#newMetadataOutcome(note(`ARG ${shown}`))
     }
     if (name === 'MAINTAINER') {
       stage.author = instruction.text
@@ -261,6 +285,7 @@ export class Build {
     if (!isSetting(name)) throw refusal(`${name} is not allowed here`)
     const applied = applySetting(stage.config, instruction, expansion)
     stage.config = applied.config
+    for (const variable of applied.variables ?? []) stage.args.delete(variable)
     if (name === 'STOPSIGNAL') parseSignal(textAt(stage.config, 'StopSignal'))
     if (name === 'CMD') stage.hasCommand = true
     // A new ENTRYPOINT removes the inherited CMD, because that CMD was written for the base image's
@@ -270,14 +295,15 @@ export class Build {
     const path = textAt(stage.config, 'WorkingDir')
     // Choose the owner of a folder that WORKDIR creates. With BuildKit it is the current USER, and
     // with the classic builder it is root.
-    const user = this.#parts.request.buildx === undefined ? '' : textAt(stage.config, 'User')
-    const outcome = this.#newMetadataOutcome(note(applied.note, ' '), {
+    const user = isClassic ? '' : textAt(stage.config, 'User')
+    return this.#newMetadataOutcome(note(applied.note, ' '), {
       kind: 'change',
       change: async (root) => {
-        await makeFolder(root, path, { owner: user === '' ? ROOT : await findOwner(root, user) })
+        if ((await findInRoot(root, `${path}/`)) !== undefined) return
+        const owner = user === '' ? ROOT : await findOwner(root, user)
+        await makeFolder(root, isClassic ? path : await resolveLinks(root, path), { owner })
       },
     })
-    return user === '' ? outcome : { ...outcome, sources: [user] }
   }
 
   /**
@@ -299,51 +325,29 @@ export class Build {
     }
   }
 
-  async #runCommand(stage: Stage, { text, flags, documents }: Instruction): Promise<Outcome> {
-    const { image, config } = stage
-    if (image === undefined)
+  async #runCommand(stage: Stage, instruction: Instruction, parts: MountParts): Promise<Outcome> {
+    const { request, report, signal, isClassic } = this.#parts
+    if (stage.image === undefined && isClassic)
       throw refusal('Please provide a source image with `from` prior to commit')
-    const expansion = expansionOf(stage, this.#args, this.#parts.plan.escapeChar)
-    const mounts: RunMount[] = []
-    const options: string[] = []
-    let network = ''
-    for (const { name, value = '' } of flags) {
-      const option = expandWord(value, expansion)
-      options.push(`${name}=${option}`)
-      if (name === 'network' && ['default', 'host', 'none'].includes(option)) network = option
-      else if (name === 'mount')
-        mounts.push(
-          await planMount(option, {
-            ...this.#options,
-            ...this.#parts,
-            directory: textAt(config, 'WorkingDir'),
-            findOrigin: (from) => this.#findOrigin(from),
-            findSecret: this.#parts.request.buildx?.findSecret,
-          }),
-        )
-      else throw refusal(`RUN --${name}=${option} is not supported`)
-    }
-    const [document] = documents
-    const isScript = document !== undefined && /^<<-?["']?[\w.-]+["']?$/.test(text)
-    const line = isScript ? formatScript(document.content) : formatWithHeredocs({ text, documents })
-    const command = parseArray(text) ?? parseCommand(config, line)
-    const { all, keyed } = this.#args.listFor(envOf(stage))
-    // Use JSON for the command in the cache key. The image history's format joins arguments with
-    // spaces, so two different commands could get the same key.
-    const exact = JSON.stringify([keyed, command])
-    const sources = [exact, ...options, ...mounts.map((mount) => mount.key)]
-    const prefix = keyed.length === 0 ? [] : [`|${keyed.length}`, ...keyed]
-    const env = [...textsAt(config, 'Env'), ...all, ...mounts.flatMap((mount) => mount.env ?? [])]
-    const { request, report, signal } = this.#parts
+    const image = await this.#ensureImage(stage)
+    const { config } = stage
+    const { command, mounts, network, key } = await planRun(instruction, shellOf(config), parts)
+    const args = formatVariables(stage.args).toSorted()
+    const prefix = args.length === 0 ? [] : [`|${args.length}`, ...args]
+    const secrets = mounts.flatMap((mount) => mount.env ?? [])
+    const env = formatVariables(new Map([...this.#args.listEnv(stage), ...secrets]))
+    const hostname = findHostname(request, network)
     return {
       createdBy: [...prefix, ...command].join(' '),
-      sources,
+      sources: [key, hostname ?? '', ...args],
       files: async () => {
         const hostConfig = {
           ...request.hostConfig,
           ...(network === '' ? {} : { NetworkMode: network }),
         }
-        const document = { ...(await this.#parts.images.read(image)), config }
+        // Only the classic builder mounts the image's volumes, and so loses what is written there.
+        const used = isClassic ? config : { ...config, Volumes: null }
+        const document = { ...(await this.#parts.images.read(image)), config: used }
         const runReport = {
           begun: async (id: string): Promise<void> => {
             this.#containers.push(id)
@@ -357,7 +361,7 @@ export class Build {
           this.#options.locks,
           (Mounts) => {
             const settings = Mounts.length === 0 ? hostConfig : { ...hostConfig, Mounts }
-            const wish = { image, document, command, env, hostConfig: settings }
+            const wish = { image, document, command, env, hostname, hostConfig: settings }
             return runStep(this.#options, wish, runReport, signal)
           },
         )
@@ -375,17 +379,13 @@ export class Build {
     }
   }
 
-  /**
-   * Resolves the base image of a FROM instruction, which is either an earlier build stage or an
-   * image. Pulls the image if this node does not have it.
-   */
-  async #findBase(given: string): Promise<BuildImage> {
+  /** Resolves the name of an image, and pulls the image if this node does not have it. */
+  async #findBase(given: string): Promise<BuildImage | undefined> {
+    if (given === 'scratch') return undefined
     const { images } = this.#options
     const { request, signal, report } = this.#parts
-    const named = request.buildx?.contexts.get(given.replace(/:latest$/, ''))
-    if (named?.kind === 'folder') throw refusal(`the context ${given} is a folder, not an image`)
-    const stage = named === undefined ? this.#findStage(given) : undefined
-    if (stage?.image !== undefined) return stage.image
+    const named = request.buildKit?.contexts.get(toContextName(given))
+    if (named?.kind === 'folder') throw needsBuildKit(`FROM with the folder ${given}`)
     const reference = named?.reference ?? given
     const pulls = request.pulls && !isImageId(reference)
     const known = pulls ? undefined : await this.#findStored(reference)
@@ -418,23 +418,33 @@ export class Build {
     }
   }
 
-  #findStage(reference: string): Stage | undefined {
-    return [...this.#stages.values()].find(
-      ({ name }) => name !== '' && name === reference.toLowerCase(),
-    )
+  /** Returns the nearest stage before `position` that has this name and that no folder replaces. */
+  #findStage(reference: string, position: number): Stage | undefined {
+    const { plan, folders } = this.#parts
+    const name = reference.toLowerCase()
+    if (folders.has(name)) return undefined
+    return this.#stages.get(plan.names.slice(0, position).lastIndexOf(name))
   }
 
   /**
    * Resolves `--from` to a build stage, image or folder. Without the flag, returns the build
    * context.
    */
-  async #findOrigin(reference: string | undefined): Promise<Origin> {
-    if (reference === undefined) return { kind: 'files', files: this.#parts.files }
-    const files = this.#parts.folders.get(reference)
+  async #findOrigin(reference: string, { position }: Stage): Promise<Origin> {
+    const { plan, folders, isClassic } = this.#parts
+    const isNumber = /^\d{1,9}$/.test(reference)
+    const name = (isNumber && plan.names[Number(reference)]) || toContextName(reference)
+    const files = reference === '' ? this.#parts.files : folders.get(name)
     if (files !== undefined) return { kind: 'files', files }
-    const numbered = /^\d+$/.test(reference) ? this.#stages.get(Number(reference)) : undefined
+    const stage = isNumber
+      ? this.#stages.get(Number(reference))
+      : this.#findStage(reference, position)
+    if (stage !== undefined) return { kind: 'image', image: stage.image }
     try {
-      return { kind: 'image', image: numbered?.image ?? (await this.#findBase(reference)) }
+      if (isNumber) throw refusal('no earlier stage has this number')
+      if (!isClassic && plan.names.includes(reference.toLowerCase()))
+        throw refusal('this stage is not built yet: move it above the stage that uses it')
+      return { kind: 'image', image: await this.#findBase(reference) }
     } catch (error) {
       if (!(error instanceof SwarmError)) throw error
       throw new SwarmError(error.code, `invalid from flag value ${reference}: ${error.message}`, {
@@ -443,26 +453,11 @@ export class Build {
     }
   }
 
-  #checkPlatform(platform: string): void {
-    const { os, architecture, variant } = this.#options.building.platform
-    const own = [`${os}/${architecture}`, `${os}/${architecture}/${variant}`, architecture, os, '']
-    if (own.includes(platform)) return
-    throw new SwarmError(
-      'unimplemented',
-      `platform ${platform} is not supported: this node builds images for ${os}/${architecture}`,
-    )
-  }
-
-  #listArgs(
-    { text }: Instruction,
-    expansion: Expansion,
-  ): readonly (readonly [string, string | undefined])[] {
-    return splitWords(text, expansion.escapeChar).map((word) => {
-      const at = word.indexOf('=')
-      if (at === 0) throw refusal('ARG names can not be blank')
-      if (at < 0) return [word, undefined]
-      return [word.slice(0, at), expandWord(word.slice(at + 1), expansion)]
-    })
+  #checkPlatform(text: string): void {
+    const own = this.#options.building.platform
+    for (const platform of text === '' ? [] : text.split(','))
+      if (!isSamePlatform(parsePlatform(platform, own), own))
+        throw needsBuildKit(`the platform ${platform}, only ${formatPlatform(own)}`)
   }
 
   async #removeContainers(): Promise<void> {
@@ -493,6 +488,10 @@ export class Build {
     await this.#print(` ---> ${id}\n`)
   }
 
+  #warn(text: string): Promise<void> {
+    return this.#parts.report({ kind: 'warning', text })
+  }
+
   #print(text: string): Promise<void> {
     return this.#parts.report({ kind: 'text', text })
   }
@@ -500,4 +499,23 @@ export class Build {
 
 function isImageId(reference: string): boolean {
   return /^(?:sha256:)?[0-9a-f]{64}$/.test(reference)
+}
+
+/** Returns the short form of an image's name, which buildx uses for `--build-context`. */
+function toContextName(reference: string): string {
+  return reference.replace(/^(?:docker\.io\/)?(?:library\/)?|:latest$/g, '')
+}
+
+/** Returns BuildKit's host name for commands. In a shared network, that name would not resolve. */
+function findHostname(
+  { buildKit, args, hostConfig }: BuildRequest,
+  network: string,
+): string | undefined {
+  if (buildKit === undefined) return undefined
+  const isShared = /^(?:host$|container:)/.test(network || textAt(hostConfig, 'NetworkMode'))
+  return args.get('BUILDKIT_SANDBOX_HOSTNAME') || (isShared ? undefined : 'buildkitsandbox')
+}
+
+function formatVariables(variables: ReadonlyMap<string, string>): readonly string[] {
+  return [...variables].map(([name, value]) => `${name}=${value}`)
 }

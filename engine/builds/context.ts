@@ -2,13 +2,16 @@
  * The build context, which is the set of files that a client sends for a `docker build`. They are
  * unpacked into a folder on this node and kept until the build ends.
  */
-import { createWriteStream } from 'node:fs'
+import { createReadStream, createWriteStream } from 'node:fs'
 import { copyFile, mkdir, mkdtemp, open, rm, stat } from 'node:fs/promises'
-import { join } from 'node:path'
+import { basename, dirname, join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { isIgnored } from '../../lib/dockerfile/ignore.ts'
+import { joinPath } from '../../lib/dockerfile/settings.ts'
 import { SwarmError } from '../../lib/errors.ts'
+import { readTar, writeTar } from '../../lib/io/tar.ts'
 import { findInRoot } from '../containerd/rootfs.ts'
+import { decompress } from '../files/compression.ts'
 import { downloadFile } from '../images/registry/download.ts'
 import { findText } from './client-files.ts'
 
@@ -31,7 +34,7 @@ export class Context {
   /** The folder for all temporary files of the build. */
   readonly #folder: string
   readonly #host: HostPrograms
-  /** Whether the context is a downloaded Dockerfile. As in Docker, `--file` then has no meaning. */
+  /** Whether the context is only a Dockerfile. As in Docker, `--file` then has no meaning. */
   #isOneFile = false
 
   private constructor(folder: string, host: HostPrograms) {
@@ -46,6 +49,8 @@ export class Context {
       readonly host: HostPrograms
       readonly directory: string
       readonly signal: AbortSignal
+      /** Whether the client can send a Dockerfile instead of an archive. */
+      readonly mayBeDockerfile?: boolean
     },
   ): Promise<Context> {
     const { directory, host, signal } = options
@@ -56,9 +61,8 @@ export class Context {
       const path = join(context.#folder, 'context.tar')
       const chunks = source instanceof URL ? downloadFile(source, signal) : (source ?? [])
       await pipeline(chunks, createWriteStream(path, { mode: 0o600 }), { signal })
-      if (await isArchive(path)) await context.#unpack(path)
-      // If the download is not an archive, treat it as a single Dockerfile.
-      else if (source instanceof URL) {
+      if (await isArchive(path)) await context.#unpack(path, signal)
+      else if (source instanceof URL || (options.mayBeDockerfile && (await isText(path)))) {
         await copyFile(path, join(context.root, 'Dockerfile'))
         context.#isOneFile = true
       } else if ((await stat(path)).size > 0)
@@ -82,37 +86,77 @@ export class Context {
 
   async readDockerfile(given: string): Promise<string> {
     const name = this.#isOneFile ? 'Dockerfile' : given
-    return checkDockerfile(name, await findText(this.root, name))
+    let text: string | undefined
+    for (const each of listSpellings(name)) text ??= await findText(this.root, each)
+    return checkDockerfile(name, text)
   }
 
   /**
    * Removes the Dockerfile and `.dockerignore` from the build context if the ignore rules match
    * them. Clients send these two files even when they are ignored, because the builder needs to
-   * read them.
+   * read them. With `hasOwnRules`, a file such as `Dockerfile.dockerignore` takes precedence.
    */
-  async removeIgnored(dockerfile: string): Promise<void> {
-    const text = (await findText(this.root, '.dockerignore')) ?? ''
-    for (const name of [dockerfile, '.dockerignore'])
-      if (isIgnored(text, name.replace(/^(?:\.?\/)+/, ''))) {
-        const file = await findInRoot(this.root, name)
-        if (file !== undefined) await rm(file)
-      }
+  async removeIgnored(dockerfile: string, { hasOwnRules = false } = {}): Promise<void> {
+    const own = `${dockerfile}.dockerignore`
+    const ownText = hasOwnRules ? await findText(this.root, own) : undefined
+    const text = ownText ?? (await findText(this.root, '.dockerignore')) ?? ''
+    for (const name of [dockerfile, ownText === undefined ? '.dockerignore' : own]) {
+      const path = joinPath('/', name)
+      if (!isIgnored(text, path.slice(1)) || (await findText(this.root, path)) === undefined)
+        continue
+      // If the file is a link, its target must stay.
+      const folder = await findInRoot(this.root, dirname(path))
+      if (folder !== undefined) await rm(join(folder, basename(path)))
+    }
   }
 
   async close(): Promise<void> {
     await rm(this.#folder, { recursive: true, force: true })
   }
 
-  async #unpack(path: string): Promise<void> {
-    const command = ['tar', '--extract', `--file=${path}`, `--directory=${this.root}`]
-    const { exitCode, stderr } = await this.#host.run(
-      [...command, '--same-permissions', '--no-same-owner'],
-      { timeoutMs: FILES_MS },
-    )
-    if (exitCode === 0) return
-    const [reason = ''] = stderr.trim().split('\n')
+  async #unpack(path: string, signal: AbortSignal): Promise<void> {
+    const host = this.#host
+    const options = [`--directory=${this.root}`, '--same-permissions', '--no-same-owner']
+    const extract = (file: string) =>
+      host.run(['tar', '--extract', `--file=${file}`, ...options], { timeoutMs: FILES_MS })
+    let result = await extract(path)
+    // `tar` refuses a name that contains `..`, but Docker cleans it.
+    if (result.exitCode !== 0 && result.stderr.includes('..')) {
+      const [plain, clean] = [`${path}.plain`, `${path}.clean`]
+      const given = (await decompress(path, plain, { host, signal })) ? plain : path
+      await pipeline(createReadStream(given), cleanNames, createWriteStream(clean), { signal })
+      // Start with an empty folder, because `tar` would follow the links of the first attempt.
+      await rm(this.root, { recursive: true })
+      await mkdir(this.root)
+      result = await extract(clean)
+    }
+    if (result.exitCode === 0) return
+    const [reason = ''] = result.stderr.trim().split('\n')
     throw new SwarmError('invalid-argument', `the build context cannot be unpacked: ${reason}`)
   }
+}
+
+/** Whether the file starts with a character. An empty archive has only zero bytes. */
+async function isText(path: string): Promise<boolean> {
+  await using file = await open(path, 'r')
+  return (await file.read(Buffer.alloc(1))).buffer[0] !== 0
+}
+
+/** Returns the archive with names that cannot lead out of its folder: `../a` becomes `a`. */
+function cleanNames(archive: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
+  const clean = (name: string): string => joinPath('/', name).slice(1)
+  return writeTar(async (writer) => {
+    for await (const { entry, data } of readTar(archive)) {
+      const name = clean(entry.name)
+      const target = entry.kind === 'same' ? clean(entry.target) : entry.target
+      if (name !== '' && entry.kind !== 'other') await writer.add({ ...entry, name, target }, data)
+    }
+  })
+}
+
+/** Returns the file names to try for a Dockerfile. The default name can also be in lower case. */
+export function listSpellings(name: string): readonly string[] {
+  return name === 'Dockerfile' ? [name, 'dockerfile'] : [name]
 }
 
 /** Returns the text of a Dockerfile. Throws if the file is missing or empty. */

@@ -1,47 +1,38 @@
 /** Prepares COPY and ADD instructions by resolving their flags, sources and build cache key. */
-import { hash } from 'node:crypto'
-import { utimes } from 'node:fs/promises'
+import { basename } from 'node:path'
+import { parseModeChange } from '../../lib/dockerfile/file-mode.ts'
+import { findMark, splitArguments } from '../../lib/dockerfile/heredoc-marks.ts'
+import { parseFlagRules } from '../../lib/dockerfile/ignore.ts'
+import { needsBuildKit } from '../../lib/dockerfile/needs-buildkit.ts'
 import { type Instruction, parseArray } from '../../lib/dockerfile/parse.ts'
-import { type Expansion, expandText, expandWord, splitWords } from '../../lib/dockerfile/words.ts'
+import { joinPath } from '../../lib/dockerfile/settings.ts'
+import { type Expansion, expandText, expandWord } from '../../lib/dockerfile/words.ts'
 import { refusal } from '../../lib/errors.ts'
 import { readFileInRoot } from '../containerd/rootfs.ts'
 import { resolveUser } from '../containerd/spec/user.ts'
-import { openDownload } from '../images/registry/download.ts'
-import type { BuildImage, ImageBuild, StepFiles } from '../runtime/image-building.ts'
-import type { Files } from './client-files.ts'
+import type { ImageBuild, StepFiles } from '../runtime/image-building.ts'
 import type { Context, HostPrograms } from './context.ts'
-import {
-  copySources,
-  digestSources,
-  findSources,
-  isFolderPath,
-  newSource,
-  type Owner,
-  ROOT,
-  type Source,
-} from './copy.ts'
+import { type CopyTarget, copySources, isFolderPath, type Owner } from './copy.ts'
+import { downloadSource } from './download-source.ts'
 import type { BuildRequest } from './local-builds.ts'
+import { digestSources, type ImageDigests } from './source-digests.ts'
+import { findSources, newSource, type Origin, type Source } from './sources.ts'
 
-/** The source of a COPY or ADD instruction's files, such as the build context or an image. */
-export type Origin =
-  | { readonly kind: 'files'; readonly files: Files }
-  | { readonly kind: 'image'; readonly image: BuildImage }
-
-export type CopyParts = {
-  readonly request: Pick<BuildRequest, 'buildx'>
-  readonly instruction: Instruction
+/** What an instruction needs to use files. */
+export type StepParts = {
+  readonly request: Pick<BuildRequest, 'buildKit' | 'args'>
+  readonly isClassic: boolean
   readonly expansion: Expansion
   /** The directory in the image that relative paths are resolved against. */
   readonly directory: string
   readonly context: Context
   readonly images: ImageBuild
+  readonly digests: ImageDigests
   readonly host: HostPrograms
   readonly signal: AbortSignal
-  /**
-   * Resolves the `--from` flag to a source of files. Without the flag, the source is the build
-   * context.
-   */
-  readonly findOrigin: (from: string | undefined) => Promise<Origin>
+  /** Resolves the value of `--from`. An empty value stands for the build context. */
+  readonly findOrigin: (from: string) => Promise<Origin>
+  readonly warn: (text: string) => Promise<void>
 }
 
 export type PlannedCopy = {
@@ -50,148 +41,173 @@ export type PlannedCopy = {
    * of the source files.
    */
   readonly note: string
+  /** What the cache key needs apart from the note. */
+  readonly key: string
   readonly files: StepFiles
 }
 
-const FLAGS = ['chown', 'chmod', 'link']
-/** Matches strings that are not valid as a file's base name. */
-const NO_NAME = /^\.{0,2}$|[/\0]/
-
-export async function planCopy(parts: CopyParts): Promise<PlannedCopy> {
-  const { instruction, expansion, directory, images } = parts
-  const { name, text, line } = instruction
-  const words = parseArray(text) ?? splitWords(text, expansion.escapeChar)
-  const given = words.map((word) => expandWord(word, expansion))
-  const path = given.at(-1) ?? ''
-  if (given.length < 2)
-    throw refusal(`dockerfile parse error line ${line}: ${name} requires at least two arguments`)
-  const flags = readFlags(instruction, expansion)
-  const mode = flags.get('chmod')
-  if (mode !== undefined && !/^[0-7]{1,4}$/.test(mode))
-    throw refusal(
-      `invalid chmod parameter: '${mode}'. it should be octal string and between 0 and 07777`,
-    )
-  const origin = await parts.findOrigin(flags.get('from'))
-  const isOfImage = origin.kind === 'image'
-  const folder = await parts.context.newFolder()
-  const owner = flags.get('chown') ?? ''
-  const copy = async (sources: readonly Source[], root: string): Promise<void> => {
-    // Without `--chown`, files from another image keep their owner, and files from the build
-    // context are owned by root.
-    const pair = owner.includes(':') ? owner : `${owner}:${owner}`
-    const known = owner !== '' ? await findOwner(root, pair) : isOfImage ? undefined : ROOT
-    const target = { path, directory, mode, owner: known, isOfImage }
-    await copySources(root, sources, target, { host: parts.host, folder })
-  }
-  const note = (digest: string): string => {
-    const shown = [...flags].map(([key, value]) => `--${key}=${value} `).join('')
-    return `${name} ${shown}${digest} in ${path} `
-  }
-  const find = (root: string): Promise<readonly Source[]> =>
-    listSources(parts, { given, root, folder })
-  if (origin.kind === 'files') {
-    const paths = given.slice(0, -1).filter((each) => !/^(?:<<|https?:\/\/)/.test(each))
-    const sources = await find(await origin.files.fetch(paths))
-    const change = (root: string): Promise<void> => copy(sources, root)
-    return { note: note(await digestSources(sources)), files: { kind: 'change', change } }
-  }
-  // Images are immutable, so the cache key needs only the source image's ID and no digest of its
-  // files.
-  const { image } = origin
-  const digest = hash('sha256', JSON.stringify([image.id, given]))
-  const change = (root: string): Promise<void> =>
-    images.withImageRoot(image, async (source) => copy(await find(source), root))
-  return { note: note(`file:${digest}`), files: { kind: 'change', change } }
+/** A COPY or ADD instruction with its variables expanded. */
+type Copy = {
+  readonly name: string
+  readonly paths: readonly string[]
+  readonly documents: readonly { readonly name: string; readonly text: string }[]
+  readonly target: string
+  /** The flags as the image's history shows them. */
+  readonly shownFlags: string
+  readonly from: string
+  readonly chown: string
+  readonly chmod: string
+  readonly checksum: string
+  readonly excludes: readonly string[]
+  readonly isLinked: boolean
+  readonly keepsParents: boolean
+  readonly unpacks: boolean | undefined
 }
 
-function readFlags({ name, flags }: Instruction, expansion: Expansion): Map<string, string> {
-  const known = name === 'COPY' ? ['from', ...FLAGS] : FLAGS
-  const values = new Map<string, string>()
-  for (const { name: flag, value = '' } of flags) {
-    if (!known.includes(flag)) throw refusal(`${name} --${flag} is not supported yet`)
-    // Ignore the `--link` flag of COPY and ADD. The flag asks for a layer that is independent of
-    // earlier layers. This builder always creates such layers.
-    if (flag !== 'link') values.set(flag, expandWord(value, expansion))
+const WEB_ADDRESS = /^https?:\/\//
+const GIT_ADDRESS = /^(?:(?:git|ssh):\/\/|git@[^/]+:|https?:\/\/[^?#]*\.git(?:[?#]|$))/
+const CHECKSUM = /^(?:sha256:[\da-f]{64}|sha384:[\da-f]{96}|sha512:[\da-f]{128})$/
+
+/** Finds the files of an instruction. They are copied only if the step is not in the cache. */
+export async function planCopy(instruction: Instruction, parts: StepParts): Promise<PlannedCopy> {
+  const { directory, images, isClassic, host, warn } = parts
+  const copy = readCopy(instruction, parts.expansion)
+  checkPaths(copy, isClassic)
+  const { paths, chown, chmod, checksum } = copy
+  const origin = await parts.findOrigin(copy.from)
+  const folder = await parts.context.newFolder()
+  const target: Omit<CopyTarget, 'owner'> = {
+    path: copy.target,
+    directory,
+    mode: chmod === '' ? undefined : parseModeChange(chmod),
+    // BuildKit ignores `--link` if there is `--chmod`.
+    rules: isClassic ? 'classic' : copy.isLinked && chmod === '' ? 'link' : 'buildkit',
+    isOfImage: origin.kind === 'image',
+    hasExcludes: copy.excludes.length > 0,
   }
-  return values
+  const inline: Source[] = []
+  for (const { name, text } of copy.documents)
+    inline.push(await newSource(folder, name, text, 0o644))
+  const find = (root: string): Promise<readonly Source[]> => listSources(copy, root, folder, parts)
+  const write = async (sources: readonly Source[], root: string): Promise<void> => {
+    // In the classic builder, a lone name also names the group.
+    const pair = isClassic && !chown.includes(':') ? `${chown}:${chown}` : chown
+    const owner = chown === '' ? undefined : await findOwner(root, pair)
+    await copySources(root, [...sources, ...inline], { ...target, owner }, { host, folder, warn })
+  }
+  const plan = (
+    digest: string,
+    key: string,
+    change: (root: string) => Promise<void>,
+  ): PlannedCopy => ({
+    note: `${copy.name} ${copy.shownFlags}${digest} in ${copy.target} `,
+    key,
+    files: { kind: 'change', change },
+  })
+  const key = JSON.stringify([copy, isClassic])
+  // The checksum identifies the file, so a cached step needs no download.
+  if (checksum !== '') return plan(checksum, key, async (root) => write(await find(folder), root))
+  if (origin.kind === 'files') {
+    const sources = await find(
+      await origin.files.fetch(paths.filter((path) => !WEB_ADDRESS.test(path))),
+    )
+    const digest = await digestSources([...sources, ...inline])
+    return plan(digest, sources.map(({ kind }) => kind).join(), (root) => write(sources, root))
+  }
+  const { image } = origin
+  return plan(await parts.digests.get({ images, image, find, key, folder }), key, (root) =>
+    images.withImageRoot(image, async (source) => write(await find(source), root)),
+  )
+}
+
+function readCopy({ name, text, line, flags, documents }: Instruction, expansion: Expansion): Copy {
+  const words = parseArray(text) ?? splitArguments(text, expansion.escapeChar)
+  const isDocument = (word: string): boolean => documents.length > 0 && findMark(word) !== undefined
+  const where = `dockerfile parse error line ${line}`
+  if (words.length < 2) throw refusal(`${where}: ${name} requires at least two arguments`)
+  if (isDocument(words.at(-1) ?? ''))
+    throw refusal(`${where}: the destination of ${name} cannot be a here-document`)
+  const given = words.filter((word) => !isDocument(word)).map((word) => expandWord(word, expansion))
+  // As in BuildKit, the patterns of `--exclude` are taken literally.
+  const pairs = flags.map(
+    ({ name: flag, value = 'true' }) =>
+      [flag, flag === 'exclude' ? value : expandWord(value, expansion)] as const,
+  )
+  const values = new Map(pairs)
+  if (values.get('from') === '')
+    throw refusal(`${where}: --from is empty: name a stage or an image`)
+  const isOn = (flag: string): boolean => values.get(flag)?.toLowerCase() === 'true'
+  return {
+    name,
+    paths: given.slice(0, -1),
+    documents: documents.map(({ name: mark, content, isExpanded }) => ({
+      name: basename(joinPath('/', mark)) || '__unnamed__',
+      text: isExpanded ? expandText(content, expansion) : content,
+    })),
+    target: given.at(-1) ?? '',
+    shownFlags: pairs.map(([flag, value]) => `--${flag}=${value} `).join(''),
+    from: values.get('from') ?? '',
+    chown: values.get('chown') ?? '',
+    chmod: values.get('chmod') ?? '',
+    checksum: values.get('checksum') ?? '',
+    excludes: pairs.filter(([flag]) => flag === 'exclude').map(([, value]) => value),
+    isLinked: isOn('link'),
+    keepsParents: isOn('parents'),
+    unpacks: values.has('unpack') ? isOn('unpack') : undefined,
+  }
+}
+
+function checkPaths({ name, paths, checksum }: Copy, isClassic: boolean): void {
+  for (const path of paths) {
+    if (GIT_ADDRESS.test(path)) throw needsBuildKit(`${name} of a Git repository`)
+    if (name === 'COPY' && WEB_ADDRESS.test(path))
+      throw refusal(`COPY cannot download ${path}: use ADD`)
+    if (isClassic && /^\/*(?:\.\/)*\.\.(?:\/|$)/.test(path))
+      throw refusal(`${name} failed: forbidden path outside the build context: ${path} ()`)
+  }
+  if (checksum === '') return
+  if (paths.length !== 1 || !WEB_ADDRESS.test(paths.join()))
+    throw refusal('ADD --checksum needs exactly one URL as its source')
+  if (!CHECKSUM.test(checksum))
+    throw refusal(
+      `invalid checksum "${checksum}": write sha256: and 64 lowercase hexadecimal digits`,
+    )
 }
 
 async function listSources(
-  { instruction, expansion, signal, request }: CopyParts,
-  place: { readonly given: readonly string[]; readonly root: string; readonly folder: string },
+  copy: Copy,
+  root: string,
+  folder: string,
+  { request: { buildKit }, isClassic, signal }: StepParts,
 ): Promise<readonly Source[]> {
-  const { name, documents } = instruction
-  const { given, root, folder } = place
-  const target = given.at(-1) ?? ''
+  const { name, from, target, checksum, keepsParents, unpacks } = copy
+  const excluded = parseFlagRules(copy.excludes, '--exclude')
+  const selection = { name, from, keepsParents, excluded, unpacks: unpacks ?? name === 'ADD' }
   const sources: Source[] = []
-  for (const each of given.slice(0, -1)) {
-    const document = documents.find(({ name: mark }) => each.replace(/^<<-?/, '') === mark)
-    if (document !== undefined) {
-      const { content, isExpanded } = document
-      const text = isExpanded ? expandText(content, expansion) : content
-      sources.push(await newSource(folder, document.name, text, 0o644))
-    } else if (name === 'ADD' && /^https?:\/\//.test(each))
-      sources.push(await download(each, { target, folder, signal }))
-    else
-      for (const found of await findSources(root, each, { isAdded: name === 'ADD', name }))
-        sources.push(found)
+  for (const path of copy.paths) {
+    if (WEB_ADDRESS.test(path)) {
+      const source = await downloadSource(path, { target, folder, checksum, buildKit, signal })
+      sources.push({ ...source, kind: unpacks ? 'archive' : 'file' })
+    } else for (const found of await findSources(root, path, selection)) sources.push(found)
   }
-  if (sources.length === 0 && request.buildx === undefined)
-    throw refusal(`${name} failed: no source files were specified`)
-  if (sources.length > 1 && !isFolderPath(target))
+  if (!isClassic) return sources
+  const count = sources.length + copy.documents.length
+  if (count === 0) throw refusal(`${name} failed: no source files were specified`)
+  if (count > 1 && !isFolderPath(target))
     throw refusal(
       `When using ${name} with more than one source file, the destination must be a directory and end with a /`,
     )
   return sources
 }
 
-async function download(
-  address: string,
-  place: { readonly target: string; readonly folder: string; readonly signal: AbortSignal },
-): Promise<Source> {
-  const url = URL.parse(address)
-  if (url === null) throw refusal(`ADD failed: ${address} is not a valid URL`)
-  const { headers, chunks, close } = await openDownload(url, place.signal)
-  try {
-    const name = nameOf(url) || findOfferedName(headers['content-disposition'] ?? '')
-    if (name === '' && isFolderPath(place.target))
-      throw refusal(`ADD failed: cannot determine filename from url: ${address}`)
-    const source = await newSource(place.folder, name === '' ? 'download' : name, chunks, 0o600)
-    // As in Docker, the downloaded file's modification time comes from the Last-Modified header.
-    // Without that header, it is the start of 1970.
-    const modified = new Date(Date.parse(headers['last-modified'] ?? '') || 0)
-    await utimes(source.path, modified, modified)
-    return source
-  } finally {
-    close()
-  }
-}
-
-/** Returns the file name at the end of a URL's path, or an empty string if there is none. */
-function nameOf({ pathname }: URL): string {
-  const last = pathname.split('/').at(-1) ?? ''
-  try {
-    const name = decodeURIComponent(last)
-    return NO_NAME.test(name) ? '' : name
-  } catch {
-    // The URL has a malformed percent escape, so use the name without decoding it.
-    return last
-  }
-}
-
-/** Returns the file name in a Content-Disposition header, or an empty string if there is none. */
-function findOfferedName(header: string): string {
-  const [, quoted, plain] = /;\s*filename=(?:"([^"]*)"|([^;\s]+))/i.exec(header) ?? []
-  const name = (quoted ?? plain ?? '').split('/').at(-1) ?? ''
-  return NO_NAME.test(name) ? '' : name
-}
-
 /**
- * Resolves `USER` or `USER:GROUP` to a uid and gid. Names are looked up in the image's
- * `/etc/passwd` and `/etc/group`.
+ * Resolves `USER` or `USER:GROUP` to a uid and gid. Names other than `root` are looked up in the
+ * image. A lone name gets the user's primary group, and a lone number is also the gid.
  */
 export async function findOwner(root: string, owner: string): Promise<Owner> {
+  const [user = '', group] = owner.split(':').map((name) => (name === 'root' ? '0' : name))
   const passwd = await readFileInRoot(root, '/etc/passwd')
   const files = { passwd, group: await readFileInRoot(root, '/etc/group') }
-  return resolveUser(owner, files)
+  const { uid, gid } = resolveUser(`${user}:${group || (/^\d+$/.test(user) ? user : '')}`, files)
+  return { uid, gid }
 }

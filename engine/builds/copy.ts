@@ -1,9 +1,9 @@
 /**
- * Copies files into an image for COPY and ADD. It follows Docker's rules for which files a pattern
- * selects, where they go, and what the build cache compares.
+ * Copies files into an image for COPY and ADD. It follows Docker's rules for where they go, and for
+ * what they may replace. `sources.ts` selects the files.
  */
-import { createHash, randomUUID } from 'node:crypto'
-import { createReadStream, createWriteStream, lstatSync, readFileSync } from 'node:fs'
+import { randomUUID } from 'node:crypto'
+import { createReadStream } from 'node:fs'
 import {
   chmod,
   chown,
@@ -12,39 +12,36 @@ import {
   lutimes,
   mkdir,
   mkdtemp,
-  opendir,
   readdir,
   readlink,
   rename,
   rm,
   stat,
-  writeFile,
 } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
-import { pipeline } from 'node:stream/promises'
-import { setImmediate } from 'node:timers/promises'
-import { matchesPattern } from '../../lib/docker/name-pattern.ts'
+import { FOLDER_MODE, type ModeChange } from '../../lib/dockerfile/file-mode.ts'
 import { joinPath } from '../../lib/dockerfile/settings.ts'
-import { SwarmError } from '../../lib/errors.ts'
+import { refusal, SwarmError } from '../../lib/errors.ts'
 import { systemCodeOf } from '../../lib/system-error.ts'
 import { findInRoot } from '../containerd/rootfs.ts'
 import { decompress } from '../files/compression.ts'
-import { checkPath, newDanglingLink, toRefusal } from '../files/open-in-root.ts'
+import { checkPath, namesOf, newDanglingLink, toRefusal } from '../files/open-in-root.ts'
 import { unpack } from '../files/unpack.ts'
 import { FILES_MS, type HostPrograms, isArchive } from './context.ts'
-
-export type Source = {
-  /** The path of the file or folder on this node, with all symbolic links resolved. */
-  readonly path: string
-  /** The file name to use if the destination is a folder. */
-  readonly name: string
-  readonly kind: 'file' | 'folder' | 'archive'
-}
+import {
+  decodeName,
+  type Entry,
+  encodeName,
+  newPackCommand,
+  pathOf,
+  type Source,
+} from './sources.ts'
 
 export type CopyTools = {
   readonly host: HostPrograms
   /** A folder for temporary files. */
   readonly folder: string
+  readonly warn: (text: string) => Promise<void>
 }
 
 export type Owner = { readonly uid: number; readonly gid: number }
@@ -56,52 +53,27 @@ export type CopyTarget = {
    */
   readonly path: string
   readonly directory: string
-  /** The owner to give all copied files. If undefined, each keeps its original owner. */
+  /**
+   * The owner to give all copied files. If undefined, files from another image keep their owner,
+   * and all others are owned by root.
+   */
   readonly owner: Owner | undefined
   /** The mode for all copied files. Undefined if they keep their mode. */
-  readonly mode: string | undefined
+  readonly mode: ModeChange | undefined
+  /**
+   * BuildKit writes through a link at the destination, and never replaces a folder with a file or
+   * the reverse. The classic builder and `--link` replace what is in the way.
+   */
+  readonly rules: 'classic' | 'buildkit' | 'link'
+  /** Whether the instruction has `--exclude`. */
+  readonly hasExcludes?: boolean
   /** Whether the files come from another image rather than the build context. */
   readonly isOfImage?: boolean
 }
 
 export const ROOT: Owner = { uid: 0, gid: 0 }
 const EXECUTABLE = 0o111
-/** Files up to this size are read in one call, which costs far less than a stream. */
-const SMALL_FILE_BYTES = 65_536
-
-/**
- * Returns the files and folders in `root` that match a source path or pattern of COPY or ADD. Set
- * `isAdded` to true for ADD, to mark archives for unpacking.
- */
-export async function findSources(
-  root: string,
-  given: string,
-  { isAdded, name }: { readonly isAdded: boolean; readonly name: string },
-): Promise<readonly Source[]> {
-  const refuse = (reason: string): never => {
-    throw new SwarmError('invalid-argument', `${name} failed: ${reason}`)
-  }
-  if (/^(?:\.\.$|\.\.\/)/.test(given.replace(/^\/+/, '').replace(/^(?:\.\/)+/, '')))
-    refuse(`forbidden path outside the build context: ${given} ()`)
-  const clean = joinPath('/', given)
-  const hasPattern = /[*?[]/.test(clean)
-  const paths = hasPattern ? await listMatches(root, clean.slice(1)) : [clean]
-  const sources: Source[] = []
-  for (const each of paths) {
-    const path = await findInRoot(root, each)
-    if (path === undefined)
-      return refuse(
-        `file not found in build context or excluded by .dockerignore: stat ${each.replace(/^\//, '')}: file does not exist`,
-      )
-    const info = await stat(path)
-    const isFolder = info.isDirectory()
-    // Refuse special files, because reading a device or a pipe might block forever.
-    if (!isFolder && !info.isFile()) refuse(`${each.replace(/^\//, '')} is not a file or folder`)
-    const kind = isFolder ? 'folder' : isAdded && (await isArchive(path)) ? 'archive' : 'file'
-    sources.push({ path, name: basename(each), kind })
-  }
-  return sources
-}
+const LINKS_MAX = 40
 
 /**
  * Whether the path's syntax alone marks it as a folder: it is empty, ends with a slash, or has `.`
@@ -109,24 +81,6 @@ export async function findSources(
  */
 export function isFolderPath(path: string): boolean {
   return /(?:^|\/)\.{0,2}$/.test(path)
-}
-
-/**
- * Returns the string that identifies the source files in the image history, such as `file:DIGEST`
- * or `dir:DIGEST`. The digest covers their names, modes and contents. A source folder's own name is
- * left out, because only its contents are copied.
- */
-export async function digestSources(sources: readonly Source[]): Promise<string> {
-  const digests: string[] = []
-  for (const source of sources) {
-    const hash = createHash('sha256')
-    await addToHash(hash, source.path, source.kind === 'folder' ? '' : source.name)
-    const digest = hash.digest('hex')
-    digests.push(`${source.kind === 'folder' ? 'dir' : 'file'}:${digest}`)
-  }
-  const [first = '', ...others] = digests
-  if (others.length === 0) return first
-  return `multi:${createHash('sha256').update(digests.join(',')).digest('hex')}`
 }
 
 /**
@@ -139,24 +93,55 @@ export async function copySources(
   target: CopyTarget,
   tools: CopyTools,
 ): Promise<void> {
-  const path = joinPath(target.directory, target.path)
-  for (const source of sources) {
-    if (source.kind === 'folder') {
-      const folder = await makeFolder(root, path, target)
-      await copyFolder(source.path, folder, target, tools)
-    } else if (source.kind === 'archive' && (await addArchive(root, path, source, target, tools)))
-      continue
-    else {
-      const there = await findInRoot(root, path)
-      const isFolder =
-        isFolderPath(target.path) || (there !== undefined && (await stat(there)).isDirectory())
-      const folder = await makeFolder(root, isFolder ? path : dirname(path), target)
-      const to = join(folder, isFolder ? source.name : basename(path))
-      await copyOne(source.path, to, target, tools).catch((error: unknown) => {
-        throw toRefusal(error, path)
-      })
-    }
+  const { rules, owner } = target
+  const given = joinPath(target.directory, target.path)
+  const path = rules === 'classic' ? given : await resolveLinks(root, given)
+  const open = async (place: string): Promise<string> => {
+    const folder = await makeFolder(root, place, target)
+    // With `--link`, BuildKit creates the folder anew, and Dockerfiles rely on its new owner.
+    if (rules === 'link' && owner !== undefined && place !== '/')
+      await chown(folder, owner.uid, owner.gid)
+    return folder
   }
+  for (const [at, source] of sources.entries()) {
+    if (source.kind === 'folder') {
+      const folder = await open(path)
+      const entries = await makeRoom(folder, source.entries, { rules, path })
+      await copyEntries(source.path, folder, entries, target, tools)
+      continue
+    }
+    if (source.kind === 'archive' && (await addArchive(root, path, source, target, tools))) continue
+    const isFolder = isFolderPath(target.path) || (await findInRoot(root, `${path}/`)) !== undefined
+    if (!isFolder && at === 1)
+      await tools.warn(
+        `${given} is no folder, so only the last source is kept: add a / to copy all`,
+      )
+    const file = isFolder ? join(path, source.name) : rules === 'link' ? given : path
+    const to = join(await open(dirname(file)), basename(file))
+    await copyOne(source.path, to, target, tools).catch((error: unknown) => {
+      throw toRefusal(error, path)
+    })
+  }
+}
+
+/** Returns where a path leads in the image. The path and the targets of links need not exist. */
+export async function resolveLinks(root: string, path: string): Promise<string> {
+  let resolved = '/'
+  let links = 0
+  const waiting = [...namesOf(path)]
+  for (let name = waiting.shift(); name !== undefined; name = waiting.shift()) {
+    const next = join(resolved, name)
+    const target = await readlink(join(root, next)).catch(() => undefined)
+    if (target === undefined) {
+      resolved = next
+      continue
+    }
+    links += 1
+    if (links > LINKS_MAX) throw refusal(`${path}: too many links`)
+    if (target.startsWith('/')) resolved = '/'
+    waiting.unshift(...namesOf(target))
+  }
+  return resolved
 }
 
 /**
@@ -166,7 +151,7 @@ export async function copySources(
 export async function makeFolder(
   root: string,
   path: string,
-  { owner = ROOT }: Pick<CopyTarget, 'owner'>,
+  { owner = ROOT, mode }: Partial<Pick<CopyTarget, 'owner' | 'mode'>>,
 ): Promise<string> {
   checkPath(path)
   const found = await findInRoot(root, path)
@@ -174,12 +159,12 @@ export async function makeFolder(
     if ((await stat(found)).isDirectory()) return found
     throw new SwarmError('invalid-argument', `cannot copy to non-directory: ${path}`)
   }
-  const folder = join(await makeFolder(root, dirname(path), { owner }), basename(path))
+  const folder = join(await makeFolder(root, dirname(path), { owner, mode }), basename(path))
   await mkdir(folder).catch((error: unknown) => {
     // The name exists but was not found, so it is a link that leads nowhere or in a circle.
     throw systemCodeOf(error) === 'EEXIST' ? newDanglingLink(path) : toRefusal(error, path)
   })
-  await chmod(folder, 0o755)
+  await chmod(folder, mode?.folderMode ?? FOLDER_MODE)
   await chown(folder, owner.uid, owner.gid)
   return folder
 }
@@ -190,7 +175,7 @@ async function copyOne(
   target: CopyTarget,
   tools: CopyTools,
 ): Promise<void> {
-  const { owner, mode, isOfImage } = target
+  const { mode, isOfImage, owner = isOfImage ? undefined : ROOT } = target
   const { mode: ownMode, atimeMs, mtimeMs, uid, gid } = await stat(from)
   if ((await lstat(to).catch(() => undefined))?.isDirectory() === true)
     throw new SwarmError(
@@ -203,7 +188,8 @@ async function copyOne(
   if (isOfImage === true && (ownMode & EXECUTABLE) !== 0) {
     const part = await mkdtemp(join(dirname(to), '.copy-'))
     try {
-      await copyEntries(dirname(from), part, { ...target, name: basename(from) }, tools)
+      const entry = { name: encodeName(basename(from)), kind: 'file' } as const
+      await copyEntries(dirname(from), part, [entry], target, tools)
       await rename(join(part, basename(from)), to)
     } finally {
       await rm(part, { recursive: true, force: true })
@@ -212,49 +198,83 @@ async function copyOne(
   }
   await copyFile(from, to)
   await chown(to, owner?.uid ?? uid, owner?.gid ?? gid)
-  await chmod(to, mode === undefined ? ownMode & 0o7777 : Number.parseInt(mode, 8))
+  await chmod(to, mode?.apply(ownMode, false) ?? ownMode & 0o7777)
   await lutimes(to, atimeMs / 1_000, mtimeMs / 1_000)
 }
 
-async function copyFolder(
-  from: string,
-  to: string,
-  target: CopyTarget,
-  tools: CopyTools,
-): Promise<void> {
-  if ((await readdir(from)).length > 0) await copyEntries(from, to, { ...target, name: '' }, tools)
+/**
+ * Handles the entries that exist in the destination as another kind of file, and returns the
+ * entries to copy. A parent folder that exists is left out, so that it keeps its owner and mode.
+ */
+async function makeRoom(
+  folder: string,
+  entries: readonly Entry[],
+  { rules, path }: Pick<CopyTarget, 'rules' | 'path'>,
+): Promise<readonly Entry[]> {
+  // Only real folders are searched, so that no link leads out of the image.
+  const existing = new Set(['.'])
+  for (const { name, kind } of entries) {
+    if (!existing.has(dirname(name))) continue
+    const there = await lstat(pathOf(folder, name)).catch(() => undefined)
+    if (there === undefined) continue
+    const isFolder = kind === 'folder' || kind === 'parent'
+    if (isFolder && there.isDirectory()) existing.add(name)
+    if (isFolder === there.isDirectory()) continue
+    const place = join(path, decodeName(name))
+    if (rules !== 'buildkit') await rm(pathOf(folder, name), { recursive: true })
+    else if (!isFolder)
+      throw refusal(`cannot replace the folder ${place} with a file: remove it first`)
+    else {
+      const hint = there.isSymbolicLink() ? 'a link: copy to its target' : 'a file: remove it first'
+      throw refusal(`cannot copy to non-directory: ${place} is ${hint}`)
+    }
+  }
+  return entries.filter(({ name, kind }) => kind !== 'parent' || !existing.has(name))
 }
 
-/**
- * Copies the entry `name` from the folder `from`, or all entries if `name` is empty. It uses `tar`,
- * which preserves symlinks, hard links and file capabilities. If the destination is a symlink,
- * `tar` replaces it instead of following it.
- */
+/** Copies entries with `tar`, which preserves symlinks, hard links and file capabilities. */
 async function copyEntries(
   from: string,
   to: string,
-  { owner, mode, name }: Pick<CopyTarget, 'owner' | 'mode'> & { readonly name: string },
+  entries: readonly Entry[],
+  target: CopyTarget,
   { host, folder }: CopyTools,
 ): Promise<void> {
-  const attributes = '--xattrs --xattrs-include=security.capability'
-  const script = `
-set -e
-cd "$1"
-if [ -n "$7" ]; then printf '%s\\0' "./$7"; else find . -mindepth 1 -maxdepth 1 -print0; fi |
-  tar --create --file="$3" --format=pax --null --verbatim-files-from --files-from=- ${attributes} \\
-    --numeric-owner \${4:+--owner="$4"} \${5:+--group="$5"} \${6:+--mode="$6"} \\
-    --warning=no-file-ignored
-tar --extract --file="$3" --directory="$2" --same-owner --same-permissions --numeric-owner ${attributes}`
-  const place = join(folder, `copy-${randomUUID()}.tar`)
+  if (entries.length === 0) return
+  const { mode, isOfImage, owner = isOfImage ? undefined : ROOT } = target
+  const archive = join(folder, `copy-${randomUUID()}.tar`)
+  const pack = await newPackCommand(
+    from,
+    entries.map(({ name }) => name),
+    folder,
+  )
+  const ids = owner === undefined ? [] : [`--owner=+${owner.uid}`, `--group=+${owner.gid}`]
   try {
-    const ids = owner === undefined ? ['', ''] : [String(owner.uid), String(owner.gid)]
-    const command = ['sh', '-c', script, 'sh', from, to, place, ...ids, mode ?? '', name]
-    const { exitCode, stderr } = await host.run(command, { timeoutMs: FILES_MS })
-    if (exitCode === 0) return
-    throw new SwarmError('invalid-argument', `files could not be copied: ${stderr.trim()}`)
+    await runTar([...pack, ...ids, `--file=${archive}`], host)
+    await extract(archive, to, host)
   } finally {
-    await rm(place, { force: true })
+    await rm(archive, { force: true })
   }
+  if (mode === undefined) return
+  for (const { name, kind } of entries) {
+    if (kind === 'link') continue
+    const own = await lstat(pathOf(from, name))
+    await chmod(pathOf(to, name), mode.apply(own.mode, own.isDirectory()))
+  }
+}
+
+function extract(archive: string, folder: string, host: HostPrograms): Promise<void> {
+  const command = [
+    ...['tar', '--extract', `--file=${archive}`, '--no-unquote', `--directory=${folder}`],
+    ...['--same-owner', '--same-permissions', '--numeric-owner'],
+    ...['--xattrs', '--xattrs-include=security.capability'],
+  ]
+  return runTar(command, host)
+}
+
+async function runTar(command: readonly string[], host: HostPrograms): Promise<void> {
+  const { exitCode, stderr } = await host.run(command, { timeoutMs: FILES_MS })
+  if (exitCode !== 0) throw refusal(`files could not be copied: ${stderr.trim()}`)
 }
 
 /**
@@ -269,83 +289,33 @@ async function addArchive(
   tools: CopyTools,
 ): Promise<boolean> {
   const { host } = tools
+  if (!(await isArchive(source.path))) return false
   const test = await host.run(['tar', '--list', `--file=${source.path}`], { timeoutMs: FILES_MS })
-  if (test.exitCode !== 0) return false
+  // `tar` reports no error for a compressed file that is shorter than one header.
+  if (test.exitCode !== 0 || test.stdout === '') return false
+  if (target.mode !== undefined || target.hasExcludes)
+    await tools.warn(
+      `--chmod and --exclude do not apply to the files in the archive ${source.name}`,
+    )
+  const owner = target.rules === 'classic' ? undefined : target.owner
   // The `tar` program extracts faster than our `unpack` function, but it could follow an existing
   // symlink out of the image's folder. So use `tar` only if the image is still empty.
   const isEmpty = (await readdir(root)).length === 0
-  const folder = await makeFolder(root, path, target)
-  if (isEmpty) {
-    const options = ['--same-owner', '--same-permissions', '--numeric-owner', '--xattrs']
-    const { exitCode, stderr } = await host.run(
-      [
-        ...['tar', '--extract', `--file=${source.path}`, `--directory=${folder}`, ...options],
-        '--xattrs-include=security.capability',
-      ],
-      { timeoutMs: FILES_MS },
-    )
-    if (exitCode === 0) return true
-    throw new SwarmError('invalid-argument', `${source.name}: ${stderr.trim()}`)
+  const folder = await makeFolder(root, path, { owner: target.owner })
+  if (isEmpty && owner === undefined) {
+    await extract(source.path, folder, host)
+    return true
   }
   const plain = join(tools.folder, `plain-${randomUUID()}.tar`)
   try {
     const { signal } = new AbortController()
     const isPacked = await decompress(source.path, plain, { host, signal })
-    await unpack(root, path, createReadStream(isPacked ? plain : source.path))
+    await unpack(root, path, createReadStream(isPacked ? plain : source.path), {
+      owner,
+      replacesKinds: true,
+    })
     return true
   } finally {
     await rm(plain, { force: true })
   }
-}
-
-/** Returns the paths in `root` that match a pattern, in alphabetical order. */
-async function listMatches(root: string, pattern: string): Promise<readonly string[]> {
-  const depth = pattern.split('/').length
-  const found: string[] = []
-  const visit = async (folder: string, level: number): Promise<void> => {
-    const parts = pattern.split('/').slice(0, level).join('/')
-    // Read a few entries at a time, so that matching a large folder does not block the thread.
-    for await (const entry of await opendir(join(root, folder), { bufferSize: 8 })) {
-      const path = folder === '' ? entry.name : `${folder}/${entry.name}`
-      if (!matchesPattern(parts, path)) continue
-      if (level === depth) found.push(path)
-      else if (entry.isDirectory()) await visit(path, level + 1)
-    }
-  }
-  await visit('', 1)
-  return found.toSorted()
-}
-
-async function addToHash(
-  hash: ReturnType<typeof createHash>,
-  path: string,
-  name: string,
-): Promise<void> {
-  // The calls for a small file block, so other work gets a turn before each file.
-  await setImmediate()
-  const info = lstatSync(path)
-  const kind = info.isDirectory() ? 'd' : info.isSymbolicLink() ? 'l' : 'f'
-  hash.update(`${kind}\0${name}\0${info.mode & 0o7777}\0${kind === 'f' ? info.size : 0}\0`)
-  if (kind === 'l') hash.update(await readlink(path))
-  else if (kind === 'd')
-    for (const child of (await readdir(path)).toSorted())
-      await addToHash(hash, join(path, child), `${name}/${child}`)
-  else if (info.isFile() && info.size <= SMALL_FILE_BYTES) hash.update(readFileSync(path))
-  else if (info.isFile()) for await (const chunk of createReadStream(path)) hash.update(chunk)
-}
-
-/**
- * Stores the text of a here-document or a downloaded file, so that it can be copied into an image.
- */
-export async function newSource(
-  folder: string,
-  name: string,
-  content: string | AsyncIterable<Uint8Array>,
-  mode: number,
-): Promise<Source> {
-  const path = join(folder, name)
-  if (typeof content === 'string') await writeFile(path, content)
-  else await pipeline(content, createWriteStream(path))
-  await chmod(path, mode)
-  return { path, name, kind: 'file' }
 }

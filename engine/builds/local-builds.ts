@@ -22,10 +22,13 @@ export interface LocalBuilds {
   ): Promise<string>
   /**
    * Opens the BuildKit API for clients such as buildx. The method is missing if the node's runtime
-   * cannot build images.
+   * cannot build images. Later calls return the same API, with the first call's `onBuilt`.
    */
-  openBuildKit?(): Promise<BuildKitApi>
+  openBuildKit?(onBuilt: OnBuilt): Promise<BuildKitApi>
 }
+
+/** Is called with the ID and the names of the image when a build has succeeded. */
+export type OnBuilt = (id: string, names: readonly string[]) => void
 
 /** A function that copies selected files from a folder on the client's machine to this node. */
 export type ClientFolder = (wanted: WantedFiles) => Promise<void>
@@ -43,14 +46,16 @@ export type NamedContext =
   | { readonly kind: 'image'; readonly reference: string }
   | { readonly kind: 'folder'; readonly folder: ClientFolder }
 
-/** Additional build inputs. Only BuildKit clients such as buildx can provide them. */
-export type BuildxInputs = {
+/** The additional inputs of a build that follows BuildKit's rules. */
+export type BuildKitInputs = {
   /**
    * The client folder that supplies the Dockerfile. If undefined, the build context supplies it.
    */
   readonly dockerfileFolder: ClientFolder | undefined
   /** The contexts given with `--build-context`, keyed by name. */
   readonly contexts: ReadonlyMap<string, NamedContext>
+  /** Whether the client has `--ssh`. The node cannot tell if the user has given that flag. */
+  readonly mayOfferSsh: boolean
   readonly findSecret: (id: string) => Promise<Uint8Array | undefined>
 }
 
@@ -83,11 +88,8 @@ export type BuildRequest = {
   readonly hostConfig: JsonObject
   /** Returns the credentials for an image, in the format of the HTTP header X-Registry-Auth. */
   readonly findAuth: (image: string) => Promise<string>
-  /**
-   * The extra inputs from a BuildKit client such as buildx, or undefined for other clients. If set,
-   * the Dockerfile is interpreted with BuildKit semantics.
-   */
-  readonly buildx: BuildxInputs | undefined
+  /** If set, the build follows BuildKit's rules. Otherwise it follows the classic builder's. */
+  readonly buildKit: BuildKitInputs | undefined
 }
 
 export type BuildEvent =
@@ -101,6 +103,7 @@ export type BuildEvent =
   | { readonly kind: 'cached' }
   /** A status message from the builder, worded as in Docker's classic builder. */
   | { readonly kind: 'text'; readonly text: string }
+  | { readonly kind: 'warning'; readonly text: string }
   | { readonly kind: 'output'; readonly text: string; readonly isError: boolean }
   /** Reports that the image for one Dockerfile stage is complete. */
   | { readonly kind: 'image'; readonly id: string }

@@ -1,14 +1,15 @@
 /**
- * Builds images on this node (`docker build`), matching the rules, output and build cache of
- * Docker's classic builder. This file prepares a build, and `build.ts` runs it. The code in
- * `buildkit` lets Docker's buildx plugin use the same builder.
+ * Builds images on this node (`docker build`), with the rules of BuildKit or of Docker's classic
+ * builder. This file prepares a build, and `build.ts` runs it. The code in `buildkit` lets Docker's
+ * buildx plugin use the same builder.
  */
 import { parseDockerfile } from '../../lib/dockerfile/parse.ts'
 import { Build, type BuildParts, type BuildTools } from './build.ts'
 import { ClientFiles, type Files } from './client-files.ts'
-import { Context, checkDockerfile } from './context.ts'
+import { Context, checkDockerfile, listSpellings } from './context.ts'
 import type { BuildEvent, BuildRequest, ClientFolder, LocalBuilds } from './local-builds.ts'
-import { planStages } from './plan.ts'
+import { planStages, withoutReplacedStages } from './plan.ts'
+import { ImageDigests } from './source-digests.ts'
 
 export type NodeBuildsOptions = BuildTools & {
   /** The folder for the temporary files of builds in progress. */
@@ -17,9 +18,11 @@ export type NodeBuildsOptions = BuildTools & {
 
 export class NodeBuilds implements LocalBuilds {
   readonly #options: NodeBuildsOptions
+  readonly #digests: ImageDigests
 
   constructor(options: NodeBuildsOptions) {
     this.#options = options
+    this.#digests = new ImageDigests(options.host)
   }
 
   async build(
@@ -29,10 +32,17 @@ export class NodeBuilds implements LocalBuilds {
   ): Promise<string> {
     const { host, directory, building } = this.#options
     const source = typeof request.context === 'function' ? undefined : request.context
-    const context = await Context.open(source, { host, directory, signal })
+    const isClassic = request.buildKit === undefined
+    const context = await Context.open(source, {
+      host,
+      directory,
+      signal,
+      mayBeDockerfile: !isClassic,
+    })
     try {
       const { text, ...inputs } = await readInputs(request, context)
-      const plan = planStages(parseDockerfile(text), request)
+      const stages = planStages(parseDockerfile(text), request)
+      const plan = withoutReplacedStages(stages, request.buildKit?.contexts ?? new Map())
       const images = building.open(signal)
       try {
         const build = new Build(this.#options, {
@@ -43,6 +53,8 @@ export class NodeBuilds implements LocalBuilds {
           context,
           images,
           plan,
+          isClassic,
+          digests: this.#digests,
         })
         return await build.run()
       } finally {
@@ -55,22 +67,23 @@ export class NodeBuilds implements LocalBuilds {
 }
 
 async function readInputs(
-  { context: source, dockerfile, buildx }: BuildRequest,
+  { context: source, dockerfile, buildKit }: BuildRequest,
   context: Context,
 ): Promise<Pick<BuildParts, 'files' | 'folders'> & { readonly text: string }> {
   const open = (folder: ClientFolder, ignored?: string): ClientFiles =>
     new ClientFiles(folder, () => context.newFolder(), ignored)
   const folders = new Map<string, Files>()
-  for (const [name, named] of buildx?.contexts ?? [])
+  for (const [name, named] of buildKit?.contexts ?? [])
     if (named.kind === 'folder') folders.set(name, open(named.folder))
   const unpacked = { fetch: async () => context.root }
-  if (buildx?.dockerfileFolder === undefined) {
+  if (buildKit?.dockerfileFolder === undefined) {
     const text = await context.readDockerfile(dockerfile)
-    await context.removeIgnored(dockerfile)
+    await context.removeIgnored(dockerfile, { hasOwnRules: buildKit !== undefined })
     return { text, files: unpacked, folders }
   }
-  const names = [dockerfile, `${dockerfile}.dockerignore`]
-  const [text, ignored] = await open(buildx.dockerfileFolder).findTexts(names)
+  const names = [`${dockerfile}.dockerignore`, ...listSpellings(dockerfile)]
+  const [ignored, ...texts] = await open(buildKit.dockerfileFolder).findTexts(names)
+  const text = texts.find((each) => each !== undefined)
   const files = typeof source === 'function' ? open(source, ignored) : unpacked
   return { text: checkDockerfile(dockerfile, text), files, folders }
 }

@@ -1,11 +1,9 @@
-/** Tests how Dockerfiles are split into stages and how build arguments get their values. */
+/** Tests how Dockerfiles are split into stages. */
 import { expect, test } from 'vitest'
 import { parseDockerfile } from '../../lib/dockerfile/parse.ts'
-import { BuildArgs } from './build-args.ts'
 import { planStages, withoutUnusedStages } from './plan.ts'
 
 const TEXT = 'ARG V=1\nFROM a AS One\nRUN x\nFROM b\nRUN y\nRUN z'
-const PLATFORM = { os: 'linux', architecture: 'amd64', variant: '' }
 
 function plan(text: string, target = '', labels: ReadonlyMap<string, string> = new Map()) {
   return planStages(parseDockerfile(text), { target, labels })
@@ -47,32 +45,4 @@ test.each([
   ['FROM a AS 1', '', 'invalid name for build stage: "1"'],
 ])('%j with the target "%s" is refused', (text, target, reason) => {
   expect(() => plan(text, target)).toThrow(reason)
-})
-
-test('arguments are known in the stage that declares them', () => {
-  const args = new BuildArgs(
-    new Map([
-      ['A', '1'],
-      ['OLD', '2'],
-      ['HTTP_PROXY', 'p'],
-    ]),
-    PLATFORM,
-  )
-  args.declareGlobal('V', '7')
-
-  expect([args.findGlobal('V'), args.findGlobal('A'), args.find('A')]).toEqual([
-    '7',
-    undefined,
-    undefined,
-  ])
-  args.declare('A', 'default')
-  args.declare('V', undefined)
-  args.declare('TARGETARCH', undefined)
-  expect(args.listFor(new Map([['V', 'own']]))).toEqual({
-    all: ['A=1', 'HTTP_PROXY=p', 'TARGETARCH=amd64'],
-    keyed: ['A=1', 'TARGETARCH=amd64'],
-  })
-  args.endStage()
-  expect(args.find('A')).toBeUndefined()
-  expect(args.listUnused()).toEqual(['OLD'])
 })

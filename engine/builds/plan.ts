@@ -1,16 +1,21 @@
 /**
  * Splits a Dockerfile into build stages. As in Docker's classic builder, the stages after the
- * target stage are dropped. For buildx, the stages that the target does not depend on are dropped
- * too.
+ * target stage are dropped. With BuildKit's rules, the stages that the target does not depend on
+ * are dropped too.
  */
+
+import { splitMountOptions } from '../../lib/dockerfile/mount-options.ts'
 import { type Dockerfile, type Instruction, parseInstruction } from '../../lib/dockerfile/parse.ts'
 import { expandWord, newExpansion } from '../../lib/dockerfile/words.ts'
 import { refusal } from '../../lib/errors.ts'
+import type { NamedContext } from './local-builds.ts'
 
 export type Plan = {
   /** The ARG instructions before the first FROM. */
   readonly globals: readonly Instruction[]
   readonly stages: readonly PlannedStage[]
+  /** The names of all stages in the Dockerfile, including the dropped ones. */
+  readonly names: readonly string[]
   readonly escapeChar: string
   /** The total number of instructions in all stages, such as the 9 in `Step 1/9`. */
   readonly count: number
@@ -57,7 +62,13 @@ export function planStages(
     ...stages.slice(0, wanted),
     { ...last, instructions: [...last.instructions, ...added] },
   ]
-  return { globals, stages: kept, escapeChar, count: countSteps(globals, kept) }
+  return {
+    globals,
+    stages: kept,
+    names: stages.map(({ name }) => name),
+    escapeChar,
+    count: countSteps(globals, kept),
+  }
 }
 
 /**
@@ -71,7 +82,8 @@ export function withoutUnusedStages(plan: Plan, find: (name: string) => string |
   const expansion = newExpansion(find, escapeChar)
   let needsAll = false
   for (const stage of plan.stages.toReversed()) {
-    const isUsed = used.has(stage.name) || used.has(String(stage.position))
+    // Of several stages with one name, only the nearest is meant.
+    const isUsed = used.delete(stage.name) || used.has(String(stage.position))
     if (!isUsed && !needsAll && stages.length > 0) continue
     stages.unshift(stage)
     const origins = stage.instructions.flatMap(listOrigins)
@@ -82,6 +94,21 @@ export function withoutUnusedStages(plan: Plan, find: (name: string) => string |
       if (name !== '') used.add(name.toLowerCase())
   }
   return { ...plan, stages, count: countSteps(globals, stages) }
+}
+
+/** Empties the stages that a `--build-context` of the same name replaces. */
+export function withoutReplacedStages(
+  plan: Plan,
+  contexts: ReadonlyMap<string, NamedContext>,
+): Plan {
+  const stages = plan.stages.map((stage) => {
+    const named = contexts.get(stage.name)
+    if (named === undefined) return stage
+    // The user's labels are not in the file, so they have no line.
+    const instructions = stage.instructions.filter(({ line }) => line === 0)
+    return { ...stage, base: named.kind === 'image' ? named.reference : 'scratch', instructions }
+  })
+  return { ...plan, stages, count: countSteps(plan.globals, stages) }
 }
 
 /** Returns the earlier stages of the plan that `stage` depends on, directly or through others. */
@@ -102,7 +129,7 @@ function listOrigins(instruction: Instruction): readonly string[] {
   const { flags } = name === 'ONBUILD' ? parseInstruction(text, line, '\\') : instruction
   return flags.flatMap(({ name: flag, value = '' }) => {
     if (flag === 'from') return [value]
-    return flag === 'mount' ? (/(?:^|,)from=([^,]*)/.exec(value)?.slice(1) ?? []) : []
+    return flag === 'mount' ? (splitMountOptions(value).get('from') ?? []) : []
   })
 }
 
@@ -116,7 +143,7 @@ export function countSteps(
 
 function findStage(stages: readonly PlannedStage[], target: string): number {
   if (target === '') return stages.length - 1
-  const named = stages.findIndex(({ name }) => name === target.toLowerCase())
+  const named = stages.findLastIndex(({ name }) => name === target.toLowerCase())
   return named < 0 && /^\d+$/.test(target) ? Number(target) : named
 }
 

@@ -1,20 +1,23 @@
 /**
- * Parses `RUN --mount=…` flags into mounts for the container that runs the command. Cache mounts
+ * Turns `RUN --mount=…` flags into mounts for the container that runs the command. Cache mounts
  * are backed by volumes on this node, so they outlive the build.
  */
 import { hash, randomUUID } from 'node:crypto'
-import { chmod, chown, mkdir, rm, writeFile } from 'node:fs/promises'
+import { chmod, chown, mkdir, readdir, rm, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
+import { FOLDER_MODE } from '../../lib/dockerfile/file-mode.ts'
+import type { MountOptions } from '../../lib/dockerfile/mount-options.ts'
+import { BUILDKIT_HINT, needsBuildKit } from '../../lib/dockerfile/needs-buildkit.ts'
 import { joinPath } from '../../lib/dockerfile/settings.ts'
 import { refusal } from '../../lib/errors.ts'
 import type { KeyedLock } from '../../lib/io/keyed-lock.ts'
 import type { JsonObject } from '../../lib/json/json.ts'
-import type { ImageBuild } from '../runtime/image-building.ts'
 import type { LocalVolumes } from '../runtime/node-stores.ts'
-import { type Context, FILES_MS, type HostPrograms } from './context.ts'
-import { digestSources, findSources, type Owner, type Source } from './copy.ts'
-import type { Origin } from './copy-step.ts'
-import type { BuildxInputs } from './local-builds.ts'
+import { FILES_MS } from './context.ts'
+import type { Owner } from './copy.ts'
+import type { StepParts } from './copy-step.ts'
+import { digestSources } from './source-digests.ts'
+import { findSources, newSource, type Source } from './sources.ts'
 
 export type RunMount = {
   /**
@@ -24,8 +27,8 @@ export type RunMount = {
   readonly key: string
   /** For a cache mount with exclusive access, the name of its lock. Empty for other mounts. */
   readonly lock: string
-  /** Environment variables for the command, as `NAME=value`. */
-  readonly env?: readonly string[]
+  /** The names and values of environment variables for the command. */
+  readonly env?: readonly (readonly [string, string])[]
   /**
    * Prepares the mount, and passes it to the callback in Docker's `HostConfig.Mounts` format. The
    * files exist until the callback resolves. The callback gets undefined if a secret is missing or
@@ -34,56 +37,55 @@ export type RunMount = {
   readonly use: <T>(run: (mount: JsonObject | undefined) => Promise<T>) => Promise<T>
 }
 
-export type MountParts = {
-  /** The directory in the image that relative paths are resolved against. */
-  readonly directory: string
-  readonly context: Context
-  readonly images: ImageBuild
-  readonly host: HostPrograms
+export type MountParts = StepParts & {
   readonly volumes: LocalVolumes
+  readonly locks: KeyedLock
   readonly secretDirectory: string
-  readonly findOrigin: (from: string | undefined) => Promise<Origin>
-  /** Fetches a secret from the client. This field is unset if the client cannot send any. */
-  readonly findSecret: BuildxInputs['findSecret'] | undefined
 }
 
-type Options = ReadonlyMap<string, string>
-
-const OPTIONS: Readonly<Record<string, readonly string[]>> = {
-  bind: ['from', 'source', 'target', 'ro', 'rw'],
-  cache: ['id', 'sharing', 'target', 'ro', 'rw', 'uid', 'gid', 'mode'],
-  secret: ['id', 'target', 'env', 'required', 'uid', 'gid', 'mode'],
-  tmpfs: ['target'],
+/** The file or folder that the options `from` and `source` select. */
+type MountSource = {
+  readonly digest: string
+  readonly use: <T>(run: (path: string) => Promise<T>) => Promise<T>
 }
-const SYNONYMS: Options = new Map([
-  ['dst', 'target'],
-  ['destination', 'target'],
-  ['src', 'source'],
-  ['readonly', 'ro'],
-  ['readwrite', 'rw'],
-])
 
-export async function planMount(text: string, parts: MountParts): Promise<RunMount> {
-  const options = new Map(
-    text.split(',').map((option): [string, string] => {
-      const [name = '', ...value] = option.split('=')
-      return [SYNONYMS.get(name) ?? name, value.join('=')]
-    }),
-  )
-  const type = options.get('type') ?? 'bind'
-  const known = Object.hasOwn(OPTIONS, type) ? (OPTIONS[type] ?? []) : undefined
-  if (known === undefined)
-    throw refusal(`RUN --mount=type=${type} needs BuildKit, which is not a part of tsswarm`)
-  const other = [...options.keys()].find((name) => name !== 'type' && !known.includes(name))
-  if (other !== undefined)
-    throw refusal(`RUN --mount=type=${type}: the option ${other} is not supported`)
+const NO_MOUNT: RunMount = { key: '', lock: '', use: (run) => run(undefined) }
+
+/** Prepares the mount of a `--mount` flag. */
+export async function planMount(options: MountOptions, parts: MountParts): Promise<RunMount> {
+  const { type, isReadOnly, sizeBytes } = options
   if (type === 'secret') return planSecret(options, parts)
-  const given = options.get('target') ?? ''
-  if (given === '') throw refusal(`RUN --mount=${text}: the option target is missing`)
-  const target = joinPath(parts.directory, given)
-  if (type === 'tmpfs')
-    return { key: '', lock: '', use: (run) => run({ Type: 'tmpfs', Target: target }) }
-  return type === 'cache' ? planCache(target, options, parts) : planBind(target, options, parts)
+  if (type === 'ssh') {
+    if (options.isRequired || parts.request.buildKit?.mayOfferSsh)
+      throw needsBuildKit('RUN --mount=type=ssh')
+    await parts.warn(`the command gets no SSH agent: if it needs one, ${BUILDKIT_HINT}`)
+    return NO_MOUNT
+  }
+  if (options.target === '') throw refusal(`RUN --mount=type=${type}: the option target is missing`)
+  const target = joinPath(parts.directory, options.target)
+  if (target === '/')
+    throw refusal(
+      'RUN --mount: the target cannot be the root folder: set a WORKDIR, or use another target',
+    )
+  if (type === 'cache') return planCache(target, options, parts)
+  if (type === 'bind') return planBind(target, options, parts)
+  const TmpfsOptions = { SizeBytes: sizeBytes, Options: [['exec']] }
+  return {
+    ...NO_MOUNT,
+    use: (run) => run({ Type: 'tmpfs', Target: target, ReadOnly: isReadOnly, TmpfsOptions }),
+  }
+}
+
+/** Prepares a mount that provides a script as a program at `target`. */
+export function planScript(target: string, script: string, { context }: MountParts): RunMount {
+  return {
+    key: script,
+    lock: '',
+    use: async (run) => {
+      const { path } = await newSource(await context.newFolder(), '', script, 0o755)
+      return run({ Type: 'bind', Source: path, Target: target, ReadOnly: true })
+    },
+  }
 }
 
 /** Acquires the locks for all exclusive cache mounts, and then calls `run` with all mounts. */
@@ -108,95 +110,136 @@ export function withMounts<T>(
   return all([])
 }
 
-function planCache(target: string, options: Options, { volumes }: MountParts): RunMount {
-  const { uid, gid, mode } = readAccess(options, 0o755)
-  const isPlain = uid === 0 && gid === 0 && mode === 0o755
-  // As in BuildKit, cache mounts are shared only if their owner and file mode match.
-  const id = `${options.get('id') || target}${isPlain ? '' : ` ${uid} ${gid} ${mode}`}`
-  const name = `build-cache-${hash('sha256', id).slice(0, 16)}`
+async function planCache(
+  target: string,
+  options: MountOptions,
+  parts: MountParts,
+): Promise<RunMount> {
+  const { volumes, locks, request } = parts
+  const { uid, gid, mode = FOLDER_MODE } = options
+  const isPlain = uid === 0 && gid === 0 && mode === FOLDER_MODE
+  const seed = options.from === '' ? undefined : await findMountSource(options, parts)
+  // As in BuildKit, cache mounts are shared only if their owner, mode and first files match.
+  const id = [
+    request.args.get('BUILDKIT_CACHE_MOUNT_NS') ?? '',
+    options.id || target,
+    isPlain ? '' : `${uid} ${gid} ${mode}`,
+    seed?.digest ?? options.source,
+  ].filter((part) => part !== '')
+  const name = `build-cache-${hash('sha256', id.join(' ')).slice(0, 16)}`
   const mount = { Type: 'volume', Source: name, Target: target, VolumeOptions: { NoCopy: true } }
+  const prepare = async (): Promise<void> => {
+    const { mountpoint } = await volumes.create({
+      name,
+      options: new Map(),
+      labels: new Map(),
+    })
+    if (seed !== undefined && (await readdir(mountpoint)).length === 0)
+      await seed
+        .use((path) => copyAll(path, mountpoint, parts))
+        .catch(async (error: unknown) => {
+          // The next build must not take a part of the files for a filled cache.
+          await volumes.remove(name).catch(() => undefined)
+          throw error
+        })
+    if (!isPlain) await setAccess(mountpoint, { uid, gid, mode })
+  }
   return {
-    key: '',
-    lock: (options.get('sharing') ?? 'shared') === 'shared' ? '' : name,
+    key: seed?.digest ?? '',
+    lock: options.isShared ? '' : name,
     use: async (run) => {
-      if (!isPlain) {
-        const wanted = { name, driver: '', options: new Map(), labels: new Map() }
-        const { mountpoint } = await volumes.create(wanted)
-        await setAccess(mountpoint, { uid, gid, mode })
-      }
-      return run({ ...mount, ReadOnly: !isWritable(options, true) })
+      if (!isPlain || seed !== undefined) await locks.run(`prepare ${name}`, prepare)
+      return run({ ...mount, ReadOnly: options.isReadOnly })
     },
   }
 }
 
-async function planBind(target: string, options: Options, parts: MountParts): Promise<RunMount> {
-  const source = options.get('source') ?? '/'
-  const find = (root: string): Promise<readonly Source[]> =>
-    findSources(root, source, { isAdded: false, name: 'RUN --mount' })
-  const mountOf = async ([found]: readonly Source[]): Promise<JsonObject> => {
-    if (found === undefined) throw refusal(`RUN --mount failed: no file matches ${source}`)
-    const ReadOnly = !isWritable(options, false)
-    const path = ReadOnly ? found.path : await copyForWriting(found.path, parts)
-    return { Type: 'bind', Source: path, Target: target, ReadOnly }
-  }
-  const origin = await parts.findOrigin(options.get('from'))
-  if (origin.kind === 'files') {
-    const sources = await find(await origin.files.fetch([source]))
-    const key = await digestSources(sources)
-    return { key, lock: '', use: async (run) => run(await mountOf(sources)) }
-  }
-  const { image } = origin
+async function planBind(
+  target: string,
+  options: MountOptions,
+  parts: MountParts,
+): Promise<RunMount> {
+  const { isReadOnly } = options
+  const source = await findMountSource(options, parts)
   return {
-    key: image.id,
+    key: source.digest,
     lock: '',
     use: (run) =>
-      parts.images.withImageRoot(image, async (root) => run(await mountOf(await find(root)))),
+      source.use(async (original) => {
+        // A writable mount gets a copy, so that the original stays unchanged.
+        const path = isReadOnly ? original : join(await parts.context.newFolder(), 'copy')
+        if (!isReadOnly) await copyAll(original, path, parts)
+        return run({ Type: 'bind', Source: path, Target: target, ReadOnly: isReadOnly })
+      }),
   }
 }
 
-/**
- * Copies the source of a writable `RUN --mount`. The copy is mounted, so the original stays
- * unchanged.
- */
-async function copyForWriting(path: string, { context, host }: MountParts): Promise<string> {
-  const copy = join(await context.newFolder(), 'copy')
-  const command = ['cp', '--archive', '--reflink=auto', path, copy]
+async function findMountSource(
+  { from, source }: MountOptions,
+  parts: MountParts,
+): Promise<MountSource> {
+  const { images, digests, context } = parts
+  const find = async (root: string): Promise<readonly [Source]> => {
+    const [found] = await findSources(root, source, { name: 'RUN --mount', from })
+    if (found === undefined) throw refusal(`RUN --mount failed: no file matches ${source}`)
+    return [found]
+  }
+  const origin = await parts.findOrigin(from)
+  if (origin.kind === 'files') {
+    const sources = await find(await origin.files.fetch([source]))
+    return { digest: await digestSources(sources), use: (run) => run(sources[0].path) }
+  }
+  const { image } = origin
+  const folder = await context.newFolder()
+  return {
+    digest: await digests.get({ images, image, find, key: `mount ${source}`, folder }),
+    use: (run) => images.withImageRoot(image, async (root) => run((await find(root))[0].path)),
+  }
+}
+
+async function copyAll(from: string, to: string, { host }: MountParts): Promise<void> {
+  const command = ['cp', '--archive', '--reflink=auto', '--no-target-directory', from, to]
   const { exitCode, stderr } = await host.run(command, { timeoutMs: FILES_MS })
   if (exitCode !== 0) throw refusal(`RUN --mount failed: ${stderr.trim()}`)
-  return copy
 }
 
 /**
  * Prepares a secret mount. The secret's value is neither part of the cache key nor stored in an
  * image.
  */
-async function planSecret(options: Options, parts: MountParts): Promise<RunMount> {
-  const { directory, findSecret, secretDirectory } = parts
-  if (findSecret === undefined)
-    throw refusal('RUN --mount=type=secret needs "docker build" with the plugin buildx')
-  const variable = options.get('env')
-  const given = options.get('target')
-  const id = options.get('id') || basename(given ?? '')
+async function planSecret(options: MountOptions, parts: MountParts): Promise<RunMount> {
+  const { directory, request, secretDirectory } = parts
+  if (request.buildKit === undefined)
+    throw refusal(
+      'RUN --mount=type=secret needs "tsswarm build", or "docker build" with the plugin buildx',
+    )
+  const { env: variable, target: given, uid, gid, mode = 0o400 } = options
+  if (options.id !== '' && options.source !== '')
+    throw refusal('RUN --mount=type=secret: id and source both name the secret: remove one')
+  const id = options.id || options.source || basename(given)
   if (id === '') throw refusal('RUN --mount=type=secret: the option id is missing')
-  const access = readAccess(options, 0o400)
-  const data = await findSecret(id)
-  if (data === undefined && isOn(options.get('required')))
-    throw refusal(`secret ${id}: not found, add the flag --secret id=${id},src=FILE`)
-  const none = { key: '', lock: '', use: (run) => run(undefined) } satisfies RunMount
-  if (data === undefined) return none
-  const env = variable === undefined ? [] : [`${variable || id}=${Buffer.from(data).toString()}`]
-  if (variable !== undefined && given === undefined) return { ...none, env }
-  const target = joinPath(directory, given ?? `/run/secrets/${id}`)
+  const data = await request.buildKit.findSecret(id)
+  if (data === undefined && options.isRequired)
+    throw refusal(
+      `secret ${id}: not found, add the flag --secret id=${id},src=FILE, or build.secrets in a Compose file`,
+    )
+  if (data === undefined) return NO_MOUNT
+  if (variable !== undefined && data.includes(0))
+    throw refusal(`secret ${id} has a zero byte, so it cannot be a variable: mount it as a file`)
+  const env =
+    variable === undefined ? [] : [[variable || id, Buffer.from(data).toString()] as const]
+  // The result of a command that had to do without the secret must not be reused.
+  const present = { ...NO_MOUNT, key: 'present', env }
+  if (variable !== undefined && given === '') return present
+  const target = joinPath(directory, given || `/run/secrets/${basename(id)}`)
   return {
-    key: '',
-    lock: '',
-    env,
+    ...present,
     use: async (run) => {
       await mkdir(secretDirectory, { recursive: true, mode: 0o700 })
       const path = join(secretDirectory, randomUUID())
       try {
         await writeFile(path, data, { mode: 0o400 })
-        await setAccess(path, access)
+        await setAccess(path, { uid, gid, mode })
         return await run({ Type: 'bind', Source: path, Target: target, ReadOnly: true })
       } finally {
         await rm(path, { force: true })
@@ -207,31 +250,7 @@ async function planSecret(options: Options, parts: MountParts): Promise<RunMount
 
 type Access = Owner & { readonly mode: number }
 
-function readAccess(options: Options, mode: number): Access {
-  const read = (name: string, pattern: RegExp, radix: number): number | undefined => {
-    const text = options.get(name)
-    if (text === undefined) return undefined
-    if (!pattern.test(text)) throw refusal(`RUN --mount: invalid value "${text}" for ${name}`)
-    return Number.parseInt(text, radix)
-  }
-  return {
-    uid: read('uid', /^\d{1,9}$/, 10) ?? 0,
-    gid: read('gid', /^\d{1,9}$/, 10) ?? 0,
-    mode: read('mode', /^0?[0-7]{1,4}$/, 8) ?? mode,
-  }
-}
-
 async function setAccess(path: string, { uid, gid, mode }: Access): Promise<void> {
   await chown(path, uid, gid)
   await chmod(path, mode)
-}
-
-function isWritable(options: Options, byDefault: boolean): boolean {
-  if (options.has('rw')) return isOn(options.get('rw'))
-  return options.has('ro') ? !isOn(options.get('ro')) : byDefault
-}
-
-/** Parses a boolean mount option. An option without a value counts as true. */
-function isOn(value: string | undefined): boolean {
-  return value !== undefined && /^(?:|1|t|true)$/i.test(value)
 }

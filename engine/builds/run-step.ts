@@ -73,13 +73,3 @@ export async function runStep(
     signal.removeEventListener('abort', kill)
   }
 }
-
-/**
- * Returns the shell command that runs a here-document script. A script with a shebang line is
- * written to a temporary file and executed from there.
- */
-export function formatScript(script: string): string {
-  if (!script.startsWith('#!')) return script
-  const end = 'END-OF-SCRIPT'
-  return `f=$(mktemp) && cat >"$f" <<'${end}' && chmod +x "$f" && "$f"; c=$?; rm -f "$f"; exit $c\n${script}${end}`
-}

@@ -5,51 +5,48 @@
 
 import { DEFAULT_PATH } from '../../lib/docker/defaults.ts'
 import { withEnv } from '../../lib/dockerfile/settings.ts'
-import { type Expansion, newExpansion } from '../../lib/dockerfile/words.ts'
 import { type JsonObject, objectAt, textAt, textsAt } from '../../lib/json/json.ts'
 import { splitVariable } from '../../lib/variable.ts'
 import type { BuildImage } from '../runtime/image-building.ts'
-import type { BuildArgs } from './build-args.ts'
 
 export type Stage = {
-  /**
-   * The name that follows AS in the FROM instruction, in lower case. Empty if the stage has no
-   * name.
-   */
-  readonly name: string
+  /** The stage's zero-based index in the Dockerfile. */
+  readonly position: number
   /**
    * The current image of the build stage. Undefined after `FROM scratch`, until the first
    * instruction has created an image.
    */
   image: BuildImage | undefined
   config: JsonObject
+  /** The build arguments in scope. Each one hides a variable of the same name in `config`. */
+  readonly args: Map<string, string>
   author: string
   /** Whether the stage has set its own CMD. A later ENTRYPOINT clears only an inherited CMD. */
   hasCommand: boolean
 }
 
-/** Creates a build stage from its base image. `document` is the image's JSON configuration. */
-export function newStage(name: string, image: BuildImage | undefined, document: JsonObject): Stage {
+/**
+ * Creates a build stage from its base image. `document` is the image's JSON configuration. The
+ * stage inherits those `args` for which the image has no variable.
+ */
+export function newStage(
+  position: number,
+  image: BuildImage | undefined,
+  document: JsonObject,
+  args: ReadonlyMap<string, string> = new Map(),
+): Stage {
   const config = { ...objectAt(document, 'config'), OnBuild: null }
-  const hasPath = textsAt(config, 'Env').some((each) => each.startsWith('PATH='))
+  const env = envOf({ config })
   return {
-    name,
+    position,
     image,
     hasCommand: false,
-    config: hasPath ? config : withEnv(config, [['PATH', DEFAULT_PATH]]),
+    args: new Map([...args].filter(([key]) => !env.has(key))),
+    config: env.has('PATH') ? config : withEnv(config, [['PATH', DEFAULT_PATH]]),
     author: textAt(document, 'author'),
   }
 }
 
-export function envOf({ config }: Stage): ReadonlyMap<string, string> {
+export function envOf({ config }: Pick<Stage, 'config'>): ReadonlyMap<string, string> {
   return new Map(textsAt(config, 'Env').map(splitVariable))
-}
-
-/**
- * Returns the variable lookup used to expand a stage's instructions. An ENV variable takes
- * precedence over a build argument of the same name.
- */
-export function expansionOf(stage: Stage, args: BuildArgs, escapeChar: string): Expansion {
-  const env = envOf(stage)
-  return newExpansion((name) => env.get(name) ?? args.find(name), escapeChar)
 }

@@ -18,6 +18,8 @@ test.each<[string, readonly string[]]>([
   ['src/**/c.log', ['src/sub/c.log']],
   ['src/?.ts\n[t]mp', ['src/b.ts', 'tmp/x/y']],
   ['./a', ['a']],
+  ['../a\n../../src', []],
+  ['/../a\u00A0', ['a']],
 ])('%j', (text, excluded) => {
   expect(FILES.filter(parseIgnoreRules(text).excludes)).toEqual(excluded)
 })
@@ -30,11 +32,19 @@ test('an excluded folder is only searched if a file in it may be included', () =
 })
 
 test('an invalid pattern is refused', () => {
-  expect(() => parseIgnoreRules('a\n[z-a]')).toThrow('syntax error in the pattern "[z-a]"')
+  expect(() => parseIgnoreRules('a\n[z-a]')).toThrow('line 2: syntax error in the pattern "[z-a]"')
 })
 
 test('a pattern with many stars does not block the thread', () => {
   const { excludes } = parseIgnoreRules(`**/${'*a'.repeat(20)}b`)
 
   expect(['a'.repeat(200), `x\n/${'a'.repeat(20)}b`].map(excludes)).toEqual([false, true])
+})
+
+test('a no-break space in a pattern also matches a space', () => {
+  expect(['a b', 'a\u00A0b', 'ab'].map(parseIgnoreRules('a\u00A0b').excludes)).toEqual([
+    true,
+    true,
+    false,
+  ])
 })

@@ -6,7 +6,10 @@
  */
 import { refusal } from '../errors.ts'
 import { parseJson } from '../json/json.ts'
+import { type Flag, findFlagFault, splitFlags } from './flags.ts'
+import { isOnlyMark, listMarks } from './heredoc-marks.ts'
 import { checkFileSize, checkInstructionCount } from './limits.ts'
+import { checkSpaces, ODD_SPACES } from './odd-spaces.ts'
 
 export type Instruction = {
   /** The instruction's name in uppercase, such as `RUN`. */
@@ -21,8 +24,6 @@ export type Instruction = {
   readonly line: number
   readonly documents: readonly HereDocument[]
 }
-
-export type Flag = { readonly name: string; readonly value: string | undefined }
 
 /** A here-document in a Dockerfile: the lines between `<<NAME` and `NAME`. */
 export type HereDocument = {
@@ -45,11 +46,11 @@ const NAMES: ReadonlySet<string> = new Set([
   ...['MAINTAINER', 'ONBUILD', 'RUN', 'SHELL', 'STOPSIGNAL', 'USER', 'VOLUME', 'WORKDIR'],
 ])
 const HEREDOC_INSTRUCTIONS = ['ADD', 'COPY', 'RUN']
-const FLAGS_MAX = 500
+const COMMANDS = ['CMD', 'ENTRYPOINT', 'HEALTHCHECK', 'RUN', 'SHELL']
+const PATH_LISTS = ['ADD', 'COPY', 'VOLUME']
 /** COPY stores a here-document in a file of the same name, and Linux limits file names. */
 const HEREDOC_NAME_LENGTH_MAX = 255
-const DIRECTIVE = /^#\s*([a-zA-Z][\w.-]*)\s*=\s*(\S.*)$/
-const HEREDOC = /(?<=^|\s)\d*<<(-?)(["']?)([a-zA-Z_][\w.-]*)\2(?=\s|$)/g
+const DIRECTIVE = /^#\s*(syntax|escape|check)\s*=\s*(\S.*)$/i
 
 /**
  * Parses a Dockerfile. If it is invalid, throws a SwarmError `invalid-argument` with the offending
@@ -65,7 +66,7 @@ export function parseDockerfile(given: string): Dockerfile {
   const instructions: Instruction[] = []
   for (let at = 0; at < lines.length; ) {
     const first = at
-    const { text, next } = joinLines(lines, at, escapeChar)
+    const { text, next, lineOf } = joinLines(lines, at, escapeChar)
     at = next
     if (text === '') continue
     const instruction = parseInstruction(text, first + 1, escapeChar)
@@ -73,13 +74,27 @@ export function parseDockerfile(given: string): Dockerfile {
     const inner = isTrigger
       ? parseInstruction(instruction.text, first + 1, escapeChar)
       : instruction
+    if (
+      COMMANDS.includes(inner.name) ||
+      (PATH_LISTS.includes(inner.name) && inner.text.startsWith('['))
+    )
+      checkSpaces(inner.text, (position) => lineOf(text.length - inner.text.length + position))
     const { documents, end } = readHeredocs(lines, at, inner)
+    const script = inner.name === 'RUN' ? findScript({ ...inner, documents })?.content : undefined
+    // A script in another language, or with here-documents of its own, has text without quotes.
+    if (script !== undefined && !/^#!|<</.test(script))
+      checkSpaces(script, (position) => next + script.slice(0, position).split('\n').length)
     at = end
     instructions.push({ ...instruction, documents })
     checkInstructionCount(instructions.length)
   }
   if (instructions.length === 0) throw refusal('file with no instructions')
   return { instructions, escapeChar }
+}
+
+/** Returns the here-document of an instruction such as `RUN <<EOF`, which has no other command. */
+export function findScript({ text, documents }: Instruction): HereDocument | undefined {
+  return documents.length === 1 && isOnlyMark(text) ? documents[0] : undefined
 }
 
 /** Returns the text of an instruction, followed by its here-documents. */
@@ -122,7 +137,18 @@ export function parseInstruction(given: string, line: number, escapeChar: string
   const { flags, text } = splitFlags(rest, escapeChar)
   if (text === '' && name !== 'RUN' && name !== 'CMD' && name !== 'ENTRYPOINT')
     throw refusal(`${where}: ${name} requires ${ARGUMENTS[name] ?? 'at least one argument'}`)
+  const fault = findFlagFault(name, flags) ?? findArrayFault(name, text)
+  if (fault !== undefined) throw refusal(`${where}: ${fault}`)
   return { name, flags, text, source, line, documents: [] }
+}
+
+/** Finds the mistakes that would silently turn a JSON array into a shell command or a path. */
+function findArrayFault(name: string, given: string): string | undefined {
+  const text = name === 'HEALTHCHECK' ? given.replace(/^\S+\s*/, '') : given
+  if (!text.startsWith('[') || ![...COMMANDS, ...PATH_LISTS].includes(name)) return undefined
+  if (/^\[\s*[“”„]/.test(text)) return 'the array has typographic quotes: use " instead'
+  const isMixed = Array.isArray(parseJson(text)) && parseArray(text) === undefined
+  return isMixed ? 'a JSON array can contain only strings: put each item in quotes' : undefined
 }
 
 const ARGUMENTS: Readonly<Record<string, string>> = {
@@ -147,39 +173,51 @@ export function parseArray(text: string): readonly string[] | undefined {
  * at the very top of the Dockerfile.
  */
 function findEscape(lines: readonly string[]): string {
-  for (const line of lines) {
-    const [, name = '', value = ''] = DIRECTIVE.exec(line.trim()) ?? []
-    if (name === '') return '\\'
-    if (name.toLowerCase() !== 'escape') continue
-    if (value === '\\' || value === '`') return value
-    throw refusal(`invalid escape token '${value}' does not match ${'`'} or \\`)
+  const values = new Map<string, string>()
+  for (const [at, line] of lines.entries()) {
+    const [, word, value = ''] = DIRECTIVE.exec(line.trim()) ?? []
+    if (word === undefined) break
+    const name = word.toLowerCase()
+    const where = `dockerfile parse error line ${at + 1}`
+    if (values.has(name)) throw refusal(`${where}: only one ${name} directive can be used`)
+    if (name === 'escape' && value !== '\\' && value !== '`')
+      throw refusal(`${where}: invalid escape token '${value}' does not match ${'`'} or \\`)
+    values.set(name, value)
   }
-  return '\\'
+  return values.get('escape') ?? '\\'
 }
 
 /**
  * Joins the line at `start` with its continuation lines. As in Docker, comments and blank lines in
  * between are skipped. Returns empty text if the line at `start` is itself a comment or blank.
+ * `lineOf` returns the line number for a position in the text.
  */
 function joinLines(
   lines: readonly string[],
   start: number,
   escapeChar: string,
-): { readonly text: string; readonly next: number } {
+): { readonly text: string; readonly next: number; readonly lineOf: (position: number) => number } {
   // An escape character at the end of a line continues the line, unless it is doubled.
-  const end = escapeChar === '\\' ? /(?<!\\)\\[ \t]*$/ : /(?<!`)`[ \t]*$/
+  const end = escapeChar === '\\' ? /(?<!\\)\\\s*$/ : /(?<!`)`\s*$/
   const first = (lines[start] ?? '').trim()
-  if (first === '' || first.startsWith('#')) return { text: '', next: start + 1 }
-  const parts: string[] = []
+  if (first === '' || first.startsWith('#'))
+    return { text: '', next: start + 1, lineOf: () => start + 1 }
+  let text = ''
+  const starts: { readonly position: number; readonly line: number }[] = []
   let next = start
   while (next < lines.length) {
     const line = lines[next] ?? ''
     next += 1
-    parts.push(line.replace(end, ''))
+    starts.push({ position: text.length, line: next })
+    text += line
+      .replace(end, '')
+      .replace(/^\s+/, (indent) => (text === '' ? '' : indent.replace(ODD_SPACES, ' ')))
     if (!end.test(line)) break
     while (next < lines.length && /^\s*(?:#.*)?$/.test(lines[next] ?? '')) next += 1
   }
-  return { text: parts.join('').trim(), next }
+  const lineOf = (at: number): number =>
+    starts.findLast(({ position }) => position <= at)?.line ?? next
+  return { text: text.trimEnd(), next, lineOf }
 }
 
 function readHeredocs(
@@ -190,8 +228,8 @@ function readHeredocs(
   const documents: HereDocument[] = []
   let end = start
   const isArray = parseArray(text) !== undefined
-  const marks = HEREDOC_INSTRUCTIONS.includes(name) && !isArray ? [...text.matchAll(HEREDOC)] : []
-  for (const [, dash = '', quote = '', mark = ''] of marks) {
+  const marks = HEREDOC_INSTRUCTIONS.includes(name) && !isArray ? listMarks(text) : []
+  for (const { name: mark, isExpanded, isIndented } of marks) {
     if (mark.length > HEREDOC_NAME_LENGTH_MAX)
       throw refusal(
         `dockerfile parse error line ${line}: the name of a heredoc can have at most ${HEREDOC_NAME_LENGTH_MAX} characters`,
@@ -200,47 +238,15 @@ function readHeredocs(
     for (;;) {
       const next = lines[end]
       if (next === undefined)
-        throw refusal(`dockerfile parse error line ${line}: unterminated heredoc`)
+        throw refusal(
+          `dockerfile parse error line ${line}: unterminated heredoc: end it with a line that contains only ${mark}`,
+        )
       end += 1
-      const shown = dash === '' ? next : next.replace(/^\t+/, '')
+      const shown = isIndented ? next.replace(/^\t+/, '') : next
       if (shown === mark) break
       content.push(`${shown}\n`)
     }
-    documents.push({ name: mark, content: content.join(''), isExpanded: quote === '' })
+    documents.push({ name: mark, content: content.join(''), isExpanded })
   }
   return { documents, end }
-}
-
-/**
- * Splits the leading flags (`--…`) from the arguments of an instruction. Quotes and escapes in the
- * flags are resolved.
- */
-function splitFlags(
-  given: string,
-  escapeChar: string,
-): { readonly flags: readonly Flag[]; readonly text: string } {
-  const flags: Flag[] = []
-  let rest = given.trimStart()
-  while (rest.startsWith('--')) {
-    let word = ''
-    let quote = ''
-    let at = 0
-    for (; at < rest.length; at += 1) {
-      const char = rest.charAt(at)
-      if (char === escapeChar && quote !== "'" && at + 1 < rest.length) {
-        at += 1
-        word += rest.charAt(at)
-      } else if (quote === '' && /\s/.test(char)) break
-      else if (quote === '' && (char === '"' || char === "'")) quote = char
-      else if (char === quote) quote = ''
-      else word += char
-    }
-    rest = rest.slice(at).trimStart()
-    if (word === '--') break
-    const [, name = '', value] = /^--([^=]*)(?:=(.*))?$/s.exec(word) ?? []
-    flags.push({ name, value })
-    if (flags.length > FLAGS_MAX)
-      throw refusal(`an instruction has more than ${FLAGS_MAX} flags: split it into several`)
-  }
-  return { flags, text: rest.trim() }
 }

@@ -17,6 +17,8 @@ export type Applied = {
   readonly config: JsonObject
   /** The text for the image's history: the instruction with its variables expanded. */
   readonly note: string
+  /** The names of the variables that ENV has set. */
+  readonly variables?: readonly string[]
 }
 
 type Apply = (config: JsonObject, instruction: Instruction, expansion: Expansion) => Applied
@@ -35,6 +37,8 @@ const COLLECTIONS: Readonly<Record<string, string>> = {
   LABEL: 'Labels',
   VOLUME: 'Volumes',
 }
+/** The start of `8080:80` or `127.0.0.1:8080:80`. Docker allows it in EXPOSE, and ignores it. */
+const HOST_PART = /^(?:(?:[\d.]*|\[[\da-f:.]+\]):)?(?:\d+(?:-\d+)?)?:/i
 /** Linux limits the length of a path, and of each name in it. */
 const PATH_LENGTH_MAX = 4_095
 const NAME_LENGTH_MAX = 255
@@ -58,9 +62,6 @@ export function applySetting(
 ): Applied {
   const apply = SETTINGS[instruction.name]
   if (apply === undefined) throw refusal(`${instruction.name} does not change settings`)
-  const [flag] = instruction.flags
-  if (flag !== undefined && instruction.name !== 'HEALTHCHECK')
-    throw refusal(`unknown flag: ${flag.name}`)
   const collection = config[COLLECTIONS[instruction.name] ?? '']
   if (typeof collection === 'object')
     expansion.budget.spendEntries(Object.keys(collection ?? {}).length)
@@ -120,10 +121,14 @@ const SETTINGS: Readonly<Record<string, Apply>> = {
   },
   ENV: (config, instruction, expansion) => {
     const pairs = parsePairs(instruction, expansion)
-    return { config: withEnv(config, pairs), note: `ENV ${formatPairs(pairs)}` }
+    return {
+      config: withEnv(config, pairs),
+      note: `ENV ${formatPairs(pairs)}`,
+      variables: pairs.map(([name]) => name),
+    }
   },
   EXPOSE: (config, { text }, expansion) => {
-    const words = expandWords(text, expansion)
+    const words = expandWords(text, expansion).filter((word) => word !== '')
     const ports = words.flatMap((word) => parsePorts(word, expansion))
     return {
       config: { ...config, ExposedPorts: { ...objectAt(config, 'ExposedPorts'), ...setOf(ports) } },
@@ -209,7 +214,9 @@ export function joinPath(base: string, path: string): string {
 
 /** Parses the ports of an EXPOSE instruction, such as `80`, `80/udp` and `8000-8010/tcp`. */
 function parsePorts(text: string, { budget }: Expansion): readonly string[] {
-  const match = /^(\d{1,5})(?:-(\d{1,5}))?(?:\/(tcp|udp|sctp))?$/i.exec(text)
+  const match = /^(\d{1,5})(?:-(\d{1,5}))?(?:\/(tcp|udp|sctp)?)?$/i.exec(
+    text.replace(HOST_PART, ''),
+  )
   const first = Number(match?.[1])
   const last = Number(match?.[2] ?? match?.[1])
   if (match === null || last < first || last > PORT_MAX)
@@ -222,6 +229,7 @@ function parsePorts(text: string, { budget }: Expansion): readonly string[] {
 function parseHealthcheck({ flags, text }: Instruction): JsonObject {
   const check: Record<string, Json> = {}
   for (const { name, value = '' } of flags) {
+    if (value === '') continue
     const member = Object.hasOwn(HEALTHCHECK_FLAGS, name) ? HEALTHCHECK_FLAGS[name] : undefined
     if (name === 'retries' && /^\d+$/.test(value)) check['Retries'] = Number(value)
     else if (member !== undefined) check[member] = parseNanoseconds(name, value)
@@ -232,17 +240,20 @@ function parseHealthcheck({ flags, text }: Instruction): JsonObject {
     if (command === '') return { Test: ['NONE'] }
     throw refusal('HEALTHCHECK NONE takes no arguments')
   }
-  if (kind.toUpperCase() !== 'CMD' || command === '')
-    throw refusal(`HEALTHCHECK needs NONE or CMD and a command, not "${text}"`)
   const array = parseArray(command)
+  if (kind.toUpperCase() !== 'CMD' || (array ?? command).length === 0)
+    throw refusal(`HEALTHCHECK needs NONE or CMD and a command, not "${text}"`)
   const test = array === undefined ? ['CMD-SHELL', command] : ['CMD', ...array]
   return { ...check, Test: test }
 }
 
 function parseNanoseconds(flag: string, text: string): number {
   const nanoseconds = findDuration(text)
-  if (nanoseconds !== undefined) return nanoseconds
-  throw refusal(`HEALTHCHECK: --${flag}: "${text}" is not a duration like 30s`)
+  if (nanoseconds === undefined)
+    throw refusal(`HEALTHCHECK: --${flag}: "${text}" is not a duration like 30s`)
+  if (nanoseconds !== 0 && nanoseconds < SECOND_NS / 1_000)
+    throw refusal(`HEALTHCHECK: --${flag} cannot be less than 1ms`)
+  return nanoseconds
 }
 
 function formatHealthcheck(check: JsonObject): string {

@@ -1,12 +1,16 @@
 /**
  * Expands variables and removes quotes in Dockerfile arguments, like a shell. The syntax matches
  * Docker's own lexer: `$NAME`, `${NAME}`, and `${NAME:-word}` with the operators `-`, `+` and `?`.
+ * `value-pattern.ts` applies the operators `#`, `%` and `/`.
  */
 import { refusal } from '../errors.ts'
 import { Budget } from './limits.ts'
+import { applyPattern } from './value-pattern.ts'
 
 /** The maximum depth of defaults such as `${A:-${B:-x}}`. The lexer is recursive. */
 const DEPTH_MAX = 50
+const NAME = /\p{Nd}+|[\p{L}_][\p{L}\p{Nd}_]*|[@*#?$!-]/uy
+const OPERATOR = /\}|:?[-+?]|##?|%%?|\/\/?/y
 
 export type Expansion = {
   readonly find: (name: string) => string | undefined
@@ -37,12 +41,7 @@ export function expandWords(text: string, expansion: Expansion): readonly string
  * backslash escapes the next character and is removed.
  */
 export function expandText(text: string, expansion: Expansion): string {
-  const parts = text.match(/\\.|[^\\]+|\\/gs) ?? []
-  return parts
-    .map((part) =>
-      part.startsWith('\\') ? part.slice(1) : new Lexer(part, expansion).replaceAll(),
-    )
-    .join('')
+  return new Lexer(text, { ...expansion, escapeChar: '\\' }).replaceAll()
 }
 
 /** Splits at spaces outside of quotes. The words keep their quotes and escapes. */
@@ -74,6 +73,7 @@ class Lexer {
   readonly #expansion: Expansion
   #at = 0
   #depth = 0
+  #hasQuotes = true
   #result = ''
   #words: string[] = []
   #word: string | undefined
@@ -93,12 +93,8 @@ class Lexer {
    * Returns the text with all variables expanded. Quote marks are treated as ordinary characters.
    */
   replaceAll(): string {
-    let text = ''
-    while (this.#at < this.#text.length) {
-      const char = this.#take()
-      text += char === '$' ? this.#variable() : char
-    }
-    return text
+    this.#hasQuotes = false
+    return this.#readUntil('')
   }
 
   #step(): void {
@@ -148,43 +144,53 @@ class Lexer {
   }
 
   #readVariable(): string {
-    const rest = this.#text.slice(this.#at)
-    if (!rest.startsWith('{')) {
-      const [name = ''] = /^(?:[a-zA-Z_]\w*|\d|[@*#?\-$!])/.exec(rest) ?? []
-      this.#at += name.length
-      return name === '' ? '$' : (this.#expansion.find(name) ?? '')
-    }
-    const [head = '', name = '', operator = ''] =
-      /^\{([a-zA-Z_]\w*|\d+|[@*#?\-$!])(:?[-+?]|\})/.exec(rest) ?? []
-    if (name === '') throw refusal(`unsupported modifier or bad substitution in "$${rest}"`)
-    this.#at += head.length
-    const value = this.#expansion.find(name)
+    const { find, budget } = this.#expansion
+    const start = this.#at
+    const hasBraces = this.#takeMatch(/\{/y) !== ''
+    const name = this.#takeMatch(NAME)
+    if (!hasBraces) return name === '' ? '$' : (find(name) ?? '')
+    const operator = this.#takeMatch(OPERATOR)
+    if (name === '' || operator === '')
+      throw refusal(
+        `unsupported modifier or bad substitution in "$${this.#text.slice(start, start + 80)}"`,
+      )
+    const value = find(name)
     if (operator === '}') return value ?? ''
-    const other = this.#readUntilBrace()
+    if (/[#%/]/.test(operator)) {
+      const isReplacing = operator.startsWith('/')
+      const pattern = this.#readUntil(isReplacing ? '/' : '}', { keepsEscapes: true })
+      const replacement = isReplacing ? this.#readUntil('}', { keepsEscapes: true }) : ''
+      return applyPattern(value ?? '', { operator, pattern, replacement }, budget)
+    }
+    const other = this.#readUntil('}')
     const isThere = value !== undefined && (value !== '' || !operator.startsWith(':'))
     if (operator.endsWith('+')) return isThere ? other : ''
     if (isThere) return value
     if (operator.endsWith('-')) return other
-    throw refusal(`${name}: ${other === '' ? 'not allowed to be unset' : other}`)
+    throw refusal(`${name}: ${other || `is not allowed to be ${value === '' ? 'empty' : 'unset'}`}`)
   }
 
-  /**
-   * Reads the word after an operator such as `:-`, up to the closing brace, and replaces its
-   * variables.
-   */
-  #readUntilBrace(): string {
+  /** Reads up to the character `end`, or everything if it is empty, and replaces the variables. */
+  #readUntil(end: string, { keepsEscapes = false } = {}): string {
     const { escapeChar } = this.#expansion
     let text = ''
-    while (this.#at < this.#text.length) {
-      const char = this.#take()
-      if (char === '}') return text
+    for (let char = this.#take(); char !== end; char = this.#take()) {
+      if (char === '')
+        throw refusal(`unexpected end of statement while looking for matching ${end}`)
       if (char === '$') text += this.#variable()
-      else if (char === "'") text += this.#readSingleQuoted()
-      else if (char === '"') text += this.#readDoubleQuoted()
-      else if (char === escapeChar) text += this.#take()
+      else if (char === "'" && this.#hasQuotes) text += this.#readSingleQuoted()
+      else if (char === '"' && this.#hasQuotes) text += this.#readDoubleQuoted()
+      else if (char === escapeChar) text += (keepsEscapes ? char : '') + this.#take()
       else text += char
     }
-    throw refusal('unexpected end of statement while looking for matching }')
+    return text
+  }
+
+  #takeMatch(sticky: RegExp): string {
+    sticky.lastIndex = this.#at
+    const [text = ''] = sticky.exec(this.#text) ?? []
+    this.#at += text.length
+    return text
   }
 
   #take(): string {

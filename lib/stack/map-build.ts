@@ -5,9 +5,11 @@
  */
 import { isAbsolute } from '../compose/host-path.ts'
 import { formatReference, parseReference } from '../docker/image-reference.ts'
+import { BUILDKIT_HINT } from '../dockerfile/needs-buildkit.ts'
 import { isEqual } from '../equal.ts'
 import type { SwarmError } from '../errors.ts'
 import { at, type Json, listAt, objectAt, textAt, textsAt } from '../json/json.ts'
+import { readData } from './file-data.ts'
 import { note, type StackContext, toUlimits } from './mapping.ts'
 
 export type Build = {
@@ -31,14 +33,16 @@ export type Build = {
 }
 
 export type ServiceBuild = Build & {
+  /** The function that reads each secret, by ID. A secret need only exist if the image is built. */
+  readonly secrets: ReadonlyMap<string, () => Uint8Array>
   /** Returns an error that points to the line of the given key in the service's `build` section. */
   readonly refuse: (key: string, reason: string) => SwarmError
 }
 
-const OTHER_TOOL_HINT = 'build the image with another tool, and deploy with --no-build'
+const OTHER_TOOL_HINT = `${BUILDKIT_HINT}, then deploy with --no-build`
 const REFUSED = [
   ...['additional_contexts', 'entitlements', 'no_cache_filter', 'privileged'],
-  ...['provenance', 'sbom', 'secrets', 'ssh'],
+  ...['provenance', 'sbom', 'ssh'],
 ]
 const WITHOUT_EFFECT = ['cache_from', 'cache_to']
 
@@ -52,7 +56,10 @@ export function imageOf(stack: string, name: string, service: Json): string {
 
 /** Returns one build for each image. Services with the same image must have the same `build`. */
 export function listBuilds(context: StackContext): readonly ServiceBuild[] {
-  const builds = new Map<string, Build & { readonly name: string }>()
+  const builds = new Map<
+    string,
+    Build & { readonly name: string; readonly references: readonly Json[] }
+  >()
   const refuseKey = (name: string, key: string, reason: string): SwarmError =>
     context.project.refuse(['services', name, 'build', ...(key === '' ? [] : [key])], reason)
   for (const [name, service] of Object.entries(objectAt(context.project.model, 'services'))) {
@@ -60,7 +67,11 @@ export function listBuilds(context: StackContext): readonly ServiceBuild[] {
     checkKeys(at(service, 'build'), (key, reason) => refuseKey(name, key, reason))
     for (const key of WITHOUT_EFFECT.filter((each) => at(service, 'build', each) !== undefined))
       note({ ...context, name }, `build.${key}`, 'has no effect: the node uses its own cache')
-    const build = toBuild(imageOf(context.stack, name, service), service)
+    const references = listAt(service, 'build', 'secrets')
+    for (const key of ['uid', 'gid', 'mode'])
+      if (references.some((each) => at(each, key) !== undefined))
+        note({ ...context, name }, `build.secrets.${key}`, 'has no effect: set it in RUN --mount')
+    const build = { ...toBuild(imageOf(context.stack, name, service), service), references }
     if (build.image.includes('@'))
       throw refuseKey(name, '', 'the image of a build cannot have a digest: use a tag')
     const other = builds.get(fullNameOf(build.image))
@@ -68,10 +79,45 @@ export function listBuilds(context: StackContext): readonly ServiceBuild[] {
     else if (!isEqual(other, { ...build, name: other.name }))
       throw refuseKey(name, '', `service ${other.name} builds ${build.image} with other settings`)
   }
-  return [...builds.values()].map(({ name, ...build }) => ({
+  return [...builds.values()].map(({ name, references, ...build }) => ({
     ...build,
+    secrets: new Map(
+      references.map((each) =>
+        mapSecret(each, context, (reason) => refuseKey(name, 'secrets', reason)),
+      ),
+    ),
     refuse: (key, reason) => refuseKey(name, key, reason),
   }))
+}
+
+/** Returns the keys of the secrets that only builds use. The swarm does not store them. */
+export function listBuildOnlySecrets(model: Json): ReadonlySet<string> {
+  const sourcesAt = (...path: readonly string[]): readonly string[] =>
+    Object.values(objectAt(model, 'services')).flatMap((service) =>
+      listAt(service, ...path).map((each) => textAt(each, 'source')),
+    )
+  const ofBackups = Object.values(objectAt(model, 'volumes')).flatMap((volume) =>
+    ['password_secret', 'credentials_secret'].map((key) =>
+      textAt(volume, 'x-tsswarm', 'backup', key),
+    ),
+  )
+  const stored = new Set([...sourcesAt('secrets'), ...ofBackups])
+  return new Set(sourcesAt('build', 'secrets').filter((key) => !stored.has(key)))
+}
+
+function mapSecret(
+  reference: Json,
+  context: StackContext,
+  refuse: (reason: string) => SwarmError,
+): readonly [string, () => Uint8Array] {
+  const source = textAt(reference, 'source')
+  const secret = at(context.project.model, 'secrets', source)
+  if (at(secret, 'external') === true || at(secret, 'driver') !== undefined)
+    throw refuse(`${source} is external, so its data cannot be read: use file or environment`)
+  return [
+    textAt(reference, 'target') || source,
+    () => readData(['secrets', source], secret, context),
+  ]
 }
 
 /**

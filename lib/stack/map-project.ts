@@ -3,13 +3,12 @@
  * External objects are only referenced, not created.
  */
 
-import { findNode, findText } from '../compose/node.ts'
-import { VALUE_KEY } from '../compose/resolve-environment.ts'
 import { STACK_LABEL } from '../docker/labels.ts'
 import { CONFIG_BYTES_MAX, SECRET_BYTES_MAX } from '../docker/limits.ts'
 import { SwarmError } from '../errors.ts'
 import { at, compact, type Json, type JsonObject, listAt, objectAt, textAt } from '../json/json.ts'
-import { imageOf } from './map-build.ts'
+import { readData } from './file-data.ts'
+import { imageOf, listBuildOnlySecrets } from './map-build.ts'
 import { listAwaited } from './map-deploy.ts'
 import { mapWithHooks } from './map-hooks.ts'
 import { noteUnmounted } from './map-volumes.ts'
@@ -38,9 +37,12 @@ export function mapProject(context: StackContext): StackObjects {
     )
   noteUnmounted(context)
   const awaited = listAwaited(project.model)
+  const buildOnly = listBuildOnlySecrets(project.model)
   return {
     Networks: own('networks').map(([key, network]) => mapNetwork(key, network, context)),
-    Secrets: own('secrets').map(([key, secret]) => mapFile('secrets', key, secret, context)),
+    Secrets: own('secrets')
+      .filter(([key]) => !buildOnly.has(key))
+      .map(([key, secret]) => mapFile('secrets', key, secret, context)),
     Configs: own('configs').map(([key, config]) => mapFile('configs', key, config, context)),
     Services: Object.entries(objectAt(project.model, 'services')).flatMap(([name, service]) => {
       const complete = { ...objectAt(service), image: imageOf(context.stack, name, service) }
@@ -117,27 +119,4 @@ function mapFile(
     Data: Buffer.from(data).toString('base64'),
     Templating: template === '' ? undefined : { Name: template },
   })
-}
-
-/**
- * Returns the data of a secret or config. It comes from a file, an environment variable, or the
- * Compose file itself.
- */
-function readData(
-  path: readonly string[],
-  object: Json,
-  { project, read }: StackContext,
-): Uint8Array {
-  const file = textAt(object, 'file')
-  if (file !== '') {
-    const bytes = read(file)
-    if (bytes === undefined) throw project.refuse([...path, 'file'], `there is no file ${file}`)
-    return bytes
-  }
-  const variable = textAt(object, 'environment')
-  if (variable === '') return Buffer.from(textAt(object, 'content'))
-  const value = findText(findNode(project.source, ...path, VALUE_KEY))
-  if (value === undefined)
-    throw project.refuse([...path, 'environment'], `the variable ${variable} is not set`)
-  return Buffer.from(value)
 }

@@ -8,7 +8,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { type Host, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { type Host, mustTsswarm, waitFor } from '../../deploy/quickstart/cluster.ts'
 import { WebSocketClient } from '../websocket-client.ts'
 import { type Cluster, IMAGE, openCluster } from './cluster.ts'
 import { makeNewerTree } from './newer-tree.ts'
@@ -158,6 +158,32 @@ test('docker build creates an image from stages, files and commands, and uses it
   expect(await docker(worker, build)).toMatchObject({ code: 3 })
   await must(worker, 'rmi', 'made:1')
   await must(worker, 'container', 'prune', '-f')
+})
+
+test("tsswarm build follows BuildKit's rules, and sends its secrets to another node", async () => {
+  const context = mkdtempSync(join(folder, 'rules-'))
+  const dockerfile = `FROM ${IMAGE} AS base
+ARG MODE=inherited
+VOLUME /data
+RUN mkdir -p /data /app && echo seed > /data/seed && echo app:x:7:8::/: >> /etc/passwd
+FROM base
+COPY --chown=app --chmod=u=rwx,go= key /named
+COPY --link --chown=7 key /app
+COPY --from=base --parents /d*/seed /app
+RUN --mount=type=secret,id=key --mount=type=tmpfs,dst=/t \\
+    --mount=type=cache,dst=/c,from=base,src=/data << END
+#!/bin/sh -e
+cp /bin/echo /t
+/t/echo $MODE $(cat /run/secrets/key /c/seed /app/data/seed; stat -c %u:%g:%a /named /app)
+END`
+  writeFileSync(join(context, 'Dockerfile'), dockerfile)
+  writeFileSync(join(context, 'key'), 'word\n')
+  const flags = ['--node', worker.name, '-t', 'rules:1', '--secret', `id=key,src=${context}/key`]
+
+  expect(await mustTsswarm(manager, 'build', ...flags, context)).toContain(
+    'inherited word seed seed 7:8:700 7:7:755',
+  )
+  await must(worker, 'rmi', 'rules:1')
 })
 
 test('a container keeps its files and logs when it is started again', async () => {

@@ -12,6 +12,7 @@ import {
   type BuildRequest,
   parseBuildName,
 } from '../../../engine/builds/local-builds.ts'
+import { joined } from '../../../engine/files/unpack.ts'
 import {
   DOCKER_HUB,
   DOCKER_HUB_KEY,
@@ -19,6 +20,13 @@ import {
   parseReference,
 } from '../../../lib/docker/image-reference.ts'
 import { SHORT_ID_LENGTH } from '../../../lib/docker/short-id.ts'
+import {
+  type BuildInputs,
+  checkInputsSize,
+  INPUTS_REMOTE,
+  parseBuildInputs,
+} from '../../../lib/dockerfile/build-inputs.ts'
+import { needsBuildKit } from '../../../lib/dockerfile/needs-buildkit.ts'
 import { refusal, SwarmError } from '../../../lib/errors.ts'
 import {
   isObject,
@@ -26,7 +34,9 @@ import {
   type JsonObject as Settings,
   textsAt,
 } from '../../../lib/json/json.ts'
+import { NEWLINE } from '../../../lib/lines.ts'
 import { isBytes } from '../../body.ts'
+import { emitObjectEvent } from '../../containers/emit-event.ts'
 import { toHttpError } from '../../errors.ts'
 import { PullReport } from '../../images/pull-report.ts'
 import { getFilters, isSet } from '../../query.ts'
@@ -93,7 +103,8 @@ export const buildTakeovers: readonly TakeoverRoute[] = [
  */
 async function build(api: Api, ask: ApiRequest): Promise<Answer> {
   const leaving = new AbortController()
-  const request = await withBuildKit(api, ask, readRequest(ask), leaving.signal)
+  const upload = await readUpload(ask)
+  const request = await withBuildKit(api, ask, upload, leaving.signal)
   const isQuiet = isSet(ask.query, 'q')
   const lines = new LineQueue()
   leaving.signal.addEventListener('abort', () => lines.close(), { once: true })
@@ -114,6 +125,7 @@ async function build(api: Api, ask: ApiRequest): Promise<Answer> {
   }
   const work = async (): Promise<void> => {
     const id = await api.backend.builds.build(request, report, leaving.signal)
+    emitBuilt(api, id, request.names)
     const tagged = request.names.map(
       (name) => `Successfully tagged ${formatFamiliar(parseReference(name))}\n`,
     )
@@ -157,28 +169,65 @@ async function prune({ backend, wallMs }: Api, { query }: ApiRequest): Promise<A
   })
 }
 
+function emitBuilt(api: Api, id: string, names: readonly string[]): void {
+  emitObjectEvent(api, 'image', { action: 'create', id, attributes: { name: id } })
+  for (const name of names.map((each) => formatFamiliar(parseReference(each))))
+    emitObjectEvent(api, 'image', { action: 'tag', id, attributes: { name } })
+}
+
+type Upload = BuildInputs & { readonly archive: AsyncIterable<Uint8Array> | undefined }
+
+/** Separates the archive from the secrets that `tsswarm` can send before it. */
+async function readUpload({ query, body }: ApiRequest): Promise<Upload> {
+  const remote = query.get('remote') ?? ''
+  const archive = isBytes(body) ? body : undefined
+  if (remote !== INPUTS_REMOTE) return { remote, archive, secrets: new Map() }
+  if (query.get('version') !== '2' || archive === undefined)
+    throw refusal(`remote=${remote} needs version=2 and a body`)
+  const pieces = archive[Symbol.asyncIterator]()
+  const line: Uint8Array[] = []
+  let sizeBytes = 0
+  for (let next = await pieces.next(); next.done !== true; next = await pieces.next()) {
+    const end = next.value.indexOf(NEWLINE)
+    const part = end < 0 ? next.value : next.value.subarray(0, end)
+    sizeBytes += part.length
+    checkInputsSize(sizeBytes)
+    line.push(part)
+    if (end < 0) continue
+    const inputs = parseBuildInputs(Buffer.concat(line).toString())
+    return { ...inputs, archive: joined(next.value.subarray(end + 1), pieces) }
+  }
+  throw refusal(`with remote=${remote}, the body must start with a line of JSON`)
+}
+
 /**
- * Adds the BuildKit options to a build request if the client asked for BuildKit with `version=2`.
- * Libraries such as dockerode do this. They upload the build context as an ordinary archive, but
- * provide credentials and secrets through a BuildKit session.
+ * Returns the build request, with BuildKit's rules if the client asked for them with `version=2`.
+ * `tsswarm` and libraries such as dockerode do this. They upload the build context as an ordinary
+ * archive. The libraries provide credentials and secrets through a BuildKit session.
  */
 async function withBuildKit(
   api: Api,
-  { query }: ApiRequest,
-  request: BuildRequest,
+  ask: ApiRequest,
+  upload: Upload,
   signal: AbortSignal,
 ): Promise<BuildRequest> {
+  const { query } = ask
+  const { secrets } = upload
+  const request = readRequest(ask, upload)
   if (query.get('version') !== '2') return request
   const id = query.get('session') ?? ''
   const session = id === '' ? undefined : await (await openBuildKit(api)).getSession(id, signal)
   return {
     ...request,
+    // The settings of a kept container would show the secrets in its environment.
+    removal: secrets.size > 0 || session !== undefined ? 'always' : request.removal,
     findAuth: async (image) =>
       (await request.findAuth(image)) || ((await session?.findAuth(image, signal)) ?? ''),
-    buildx: {
+    buildKit: {
       dockerfileFolder: undefined,
       contexts: new Map(),
-      findSecret: async (name) => session?.findSecret(name, signal),
+      mayOfferSsh: session !== undefined,
+      findSecret: async (name) => secrets.get(name) ?? session?.findSecret(name, signal),
     },
   }
 }
@@ -195,8 +244,10 @@ async function upgradeSession(api: Api, { headers }: ApiRequest): Promise<Takeov
   return { ...GRPC, run: (connection) => buildKit.serveSession(id, connection) }
 }
 
-function openBuildKit({ backend }: Api): Promise<BuildKitApi> {
-  if (backend.builds.openBuildKit !== undefined) return backend.builds.openBuildKit()
+function openBuildKit(api: Api): Promise<BuildKitApi> {
+  const { builds } = api.backend
+  if (builds.openBuildKit !== undefined)
+    return builds.openBuildKit((id, names) => emitBuilt(api, id, names))
   throw new SwarmError('unimplemented', 'this node cannot build images: use the runtime containerd')
 }
 
@@ -284,6 +335,8 @@ function formatEvent(event: BuildEvent, reports: Map<string, PullReport>): strin
   switch (event.kind) {
     case 'text':
       return lineOf({ stream: event.text })
+    case 'warning':
+      return lineOf({ stream: `[Warning] ${event.text}\n` })
     case 'step':
       return [`Step ${event.number}/${event.count} : ${event.source}`, '\n']
         .map((stream) => lineOf({ stream }))
@@ -305,11 +358,11 @@ function formatEvent(event: BuildEvent, reports: Map<string, PullReport>): strin
   }
 }
 
-function readRequest({ query, headers, body }: ApiRequest): BuildRequest {
+function readRequest({ query, headers }: ApiRequest, { remote, archive }: Upload): BuildRequest {
   const refused = REFUSED.find((name) => !NOTHING.includes(query.get(name) ?? ''))
+  if (refused === 'outputs') throw needsBuildKit(refused)
   if (refused !== undefined)
     throw new SwarmError('unimplemented', `${refused} is not supported by this builder`)
-  const remote = query.get('remote') ?? ''
   if (OLD_BUILDKIT_CONTEXTS.includes(remote))
     throw new SwarmError(
       'unimplemented',
@@ -324,7 +377,7 @@ function readRequest({ query, headers, body }: ApiRequest): BuildRequest {
     throw refusal(`remote: "${remote}" is not a valid URL`)
   const platform = query.get('platform') ?? ''
   return {
-    context: remote === '' ? (isBytes(body) ? body : undefined) : new URL(remote),
+    context: remote === '' ? archive : new URL(remote),
     dockerfile: query.get('dockerfile') || 'Dockerfile',
     names: query
       .getAll('t')
@@ -344,7 +397,7 @@ function readRequest({ query, headers, body }: ApiRequest): BuildRequest {
         : 'never',
     hostConfig: readHostConfig(query),
     findAuth: newAuthFinder(String(headers['x-registry-config'] ?? '')),
-    buildx: undefined,
+    buildKit: undefined,
   }
 }
 

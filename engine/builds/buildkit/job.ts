@@ -10,7 +10,13 @@ import { CODES, SwarmError } from '../../../lib/errors.ts'
 import type { SolveRequest, StatusResponse } from '../../../proto/gen/buildkit/control.ts'
 import type { FrontendRequest, ReturnedError } from '../../../proto/gen/buildkit/gateway.ts'
 import type { ServerStream } from '../../../proto/rpc.ts'
-import type { BuildRequest, ClientFolder, LocalBuilds, NamedContext } from '../local-builds.ts'
+import type {
+  BuildRequest,
+  ClientFolder,
+  LocalBuilds,
+  NamedContext,
+  OnBuilt,
+} from '../local-builds.ts'
 import { listWarnings, readContexts, readNames, readSettings } from './options.ts'
 import { Progress } from './progress.ts'
 import type { Rendezvous } from './rendezvous.ts'
@@ -24,6 +30,7 @@ const UPLOAD_HOST = 'buildkit-session'
 
 export type JobTools = {
   readonly build: LocalBuilds['build']
+  readonly onBuilt: OnBuilt
   readonly sessions: Rendezvous<Session>
 }
 
@@ -77,6 +84,7 @@ export class Job {
       await progress.begin(`[internal] load build definition from ${request.dockerfile}`)
       for (const warning of listWarnings(this.#request, frontend)) await progress.warn(warning)
       const id = await this.#tools.build(request, (event) => progress.report(event), signal)
+      this.#tools.onBuilt(id, request.names)
       await progress.begin('exporting to image')
       await progress.note(`writing image ${id}`)
       for (const name of request.names) await progress.note(`naming to ${name}`)
@@ -130,9 +138,10 @@ export class Job {
       removal: 'always',
       cacheSources: [],
       findAuth: (image) => session.findAuth(image, signal),
-      buildx: {
+      buildKit: {
         dockerfileFolder: hasOwnDockerfile ? folderOf('dockerfile') : undefined,
         contexts: new Map(contexts),
+        mayOfferSsh: true,
         findSecret: (id) => session.findSecret(id, signal),
       },
     }

@@ -2,6 +2,7 @@
  * Converts buildx's build options to settings for this node's builder. Options that need a real
  * BuildKit are refused with an error that names the option.
  */
+import { needsBuildKit } from '../../../lib/dockerfile/needs-buildkit.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import type { JsonObject } from '../../../lib/json/json.ts'
 import type { SolveRequest } from '../../../proto/gen/buildkit/control.ts'
@@ -137,11 +138,4 @@ function withPrefix(options: Options, prefix: string): Options {
 
 function splitList(text = ''): readonly string[] {
   return text.split(',').filter((item) => item !== '')
-}
-
-function needsBuildKit(what: string): SwarmError {
-  return new SwarmError(
-    'unimplemented',
-    `the builder of this node does not support ${what}: run BuildKit with "docker buildx create --use", see docs/builds.md`,
-  )
 }

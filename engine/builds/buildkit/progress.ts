@@ -44,6 +44,8 @@ export class Progress {
         const log = { vertex: this.#digest, timestamp: now(), stream: event.isError ? 2 : 1 }
         return this.#send({ logs: [{ ...log, msg: Buffer.from(event.text) }] })
       }
+      case 'warning':
+        return this.warn(event.text)
       case 'pull':
         return this.#showPull(event.event)
       // Ignore the events about intermediate containers and images, which buildx does not show.

@@ -39,14 +39,18 @@ beforeEach(async () => {
   onRun = () => undefined
   builder = await openTestBuilder(folder, (id) => onRun(id))
   const backend = new TestBackend()
-  const buildKit = new BuildKitServer({
-    images: builder.images,
-    log: silentLog,
-    platform: builder.building.platform,
-    gateway: builder.standalone.bridge.gateway,
-    build: (...call) => builder.builds.build(...call),
-  })
-  backend.builds.openBuildKit = async () => buildKit
+  let buildKit: BuildKitServer | undefined
+  backend.builds.openBuildKit = async (onBuilt) => {
+    buildKit ??= new BuildKitServer({
+      onBuilt,
+      images: builder.images,
+      log: silentLog,
+      platform: builder.building.platform,
+      gateway: builder.standalone.bridge.gateway,
+      build: (...call) => builder.builds.build(...call),
+    })
+    return buildKit
+  }
   backend.build = (...call) => builder.builds.build(...call)
   api = newApi({ backend, log: silentLog })
   const path = join(folder, 'api.sock')
@@ -97,6 +101,50 @@ test.each([false, true])('a build shows its steps and names its image', async (i
   expect(results.get('containerimage.config.digest')).toBe(id)
   expect(builder.building.names).toEqual(new Map([['docker.io/library/shop:7', id]]))
   expect(readdirSync(join(folder, 'loading'))).toEqual([])
+})
+
+test('a build sends events through either API', async () => {
+  await build('FROM base', [], exporting('moby', { name: 'shop:7' }))
+  const headers = { 'content-type': 'application/x-tar' }
+  await api.inject({
+    method: 'POST',
+    url: '/build?version=2',
+    headers,
+    payload: Buffer.from('FROM base'),
+  })
+  const { body } = await api.inject({
+    method: 'GET',
+    url: `/events?since=1&until=${((Date.now() + 1) / 1_000).toFixed(3)}`,
+  })
+
+  expect(
+    body
+      .trim()
+      .split('\n')
+      .map((line) => JSON.parse(line)),
+  ).toMatchObject([
+    { Type: 'image', Action: 'create' },
+    { Type: 'image', Action: 'tag', Actor: { Attributes: { name: 'shop:7' } } },
+    { Type: 'image', Action: 'create' },
+  ])
+})
+
+test.each([
+  ['no line', 'FROM base', 'a line of JSON'],
+  ['no secrets', '{}\n', 'a line of JSON'],
+  ['a wrong type', '{"Secrets":{"a":1}}\n', 'base64'],
+  ['a long line', 'x'.repeat(5_000_000), 'larger than'],
+])('a body that announces secrets and has %s is refused', async (_, text, reason) => {
+  const headers = { 'content-type': 'application/x-tar' }
+  const url = '/build?version=2&remote=tsswarm-inputs'
+
+  expect(
+    await api.inject({ method: 'POST', url, headers, payload: Buffer.from(text) }),
+  ).toMatchObject({ statusCode: 400, body: expect.stringContaining(reason) })
+})
+
+test('an SSH mount is refused, because buildx may have been given an agent', async () => {
+  await expect(build('FROM base\nRUN --mount=type=ssh x')).rejects.toThrow('docker buildx create')
 })
 
 test('only the files that instructions use are sent, and each of them once', async () => {

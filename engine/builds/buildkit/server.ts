@@ -20,7 +20,7 @@ import type { ImagePlatform } from '../../runtime/node-image.ts'
 import type { LocalImages } from '../../runtime/node-stores.ts'
 import { type CachedStep, listCache, pruneCache } from '../build-cache.ts'
 import { type BuildKitApi, SESSION_HEADER } from '../buildkit-api.ts'
-import type { LocalBuilds } from '../local-builds.ts'
+import type { LocalBuilds, OnBuilt } from '../local-builds.ts'
 import { newDefinition } from './definition.ts'
 import { Job } from './job.ts'
 import { toTimestamp } from './progress.ts'
@@ -48,6 +48,7 @@ const GATEWAY_LABEL = 'org.mobyproject.buildkit.worker.moby.host-gateway-ip'
 
 export type BuildKitOptions = {
   readonly build: LocalBuilds['build']
+  readonly onBuilt: OnBuilt
   readonly images: LocalImages
   readonly platform: ImagePlatform
   /** The host's IP address on the default bridge network. */
@@ -96,10 +97,10 @@ export class BuildKitServer implements BuildKitApi {
   }
 
   #newControl(): Handlers<typeof controlService> {
-    const { build, images, platform, gateway } = this.#options
+    const { build, onBuilt, images, platform, gateway } = this.#options
     return {
       solve: async (request, { signal }) => {
-        const job = new Job({ build, sessions: this.#sessions }, request, signal)
+        const job = new Job({ build, onBuilt, sessions: this.#sessions }, request, signal)
         return { exporterResponse: await this.#jobs.offer(request.ref, job, () => job.wait()) }
       },
       status: async ({ ref }, stream, { signal }) =>

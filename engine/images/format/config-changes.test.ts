@@ -62,7 +62,7 @@ test.each([
   ['EXPOSE 70000', 'invalid containerPort: 70000'],
   ['HEALTHCHECK curl', 'HEALTHCHECK needs NONE or CMD'],
   ['HEALTHCHECK --interval=soon CMD x', 'is not a duration'],
-  ['HEALTHCHECK --constructor=1 CMD x', 'invalid flag'],
+  ['HEALTHCHECK --constructor=1 CMD x', 'unknown flag: --constructor'],
   ['STOPSIGNAL SIGNONE', 'SIGNONE'],
   ['ONBUILD FROM x', "FROM isn't allowed"],
 ])('%s is refused', (change, reason) => {

@@ -24,8 +24,15 @@ export async function* downloadFile(
   yield* (await openDownload(url, signal)).chunks
 }
 
-/** Starts a download. The caller must read `chunks` to the end, or call `close`. */
-export async function openDownload(url: URL, signal: AbortSignal): Promise<Download> {
+/**
+ * Starts a download. The caller must read `chunks` to the end, or call `close`. The headers in
+ * `credentials` do not follow a redirect to another server.
+ */
+export async function openDownload(
+  url: URL,
+  signal: AbortSignal,
+  credentials: Readonly<Record<string, string>> = {},
+): Promise<Download> {
   const response = await fetchHttp({
     url,
     method: 'GET',
@@ -33,7 +40,7 @@ export async function openDownload(url: URL, signal: AbortSignal): Promise<Downl
     body: '',
     dialMs: undefined,
     signal,
-    hostHeaders: () => ({}),
+    hostHeaders: ({ origin }) => (origin === url.origin ? credentials : {}),
     agent: (to) => {
       const proxy = findProxy(to, process.env)
       if (to.protocol !== 'https:') return plainAgent(proxy)
