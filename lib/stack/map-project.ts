@@ -5,6 +5,7 @@
 
 import { STACK_LABEL } from '../docker/labels.ts'
 import { CONFIG_BYTES_MAX, SECRET_BYTES_MAX } from '../docker/limits.ts'
+import { formatServiceName } from '../docker/names.ts'
 import { SwarmError } from '../errors.ts'
 import { at, compact, type Json, type JsonObject, listAt, objectAt, textAt } from '../json/json.ts'
 import { readData } from './file-data.ts'
@@ -35,6 +36,7 @@ export function mapProject(context: StackContext): StackObjects {
     Object.entries(objectAt(project.model, section)).filter(
       ([, object]) => at(object, 'external') !== true,
     )
+  checkNames(context)
   noteUnmounted(context)
   const awaited = listAwaited(project.model)
   const buildOnly = listBuildOnlySecrets(project.model)
@@ -48,6 +50,20 @@ export function mapProject(context: StackContext): StackObjects {
       const complete = { ...objectAt(service), image: imageOf(context.stack, name, service) }
       return mapWithHooks({ ...context, name, service: complete, awaited })
     }),
+  }
+}
+
+/** Refuses keys such as `a.b` and `a-b`, which would result in one service. */
+function checkNames({ project, stack }: StackContext): void {
+  const taken = new Set<string>()
+  for (const key of Object.keys(objectAt(project.model, 'services'))) {
+    const name = formatServiceName(stack, key)
+    if (taken.has(name.toLowerCase()))
+      throw project.refuse(
+        ['services', key],
+        `another service has the name ${name} too: rename one of them`,
+      )
+    taken.add(name.toLowerCase())
   }
 }
 
