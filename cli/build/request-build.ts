@@ -5,11 +5,10 @@ import {
   INPUTS_REMOTE,
 } from '../../lib/dockerfile/build-inputs.ts'
 import { messageOf, SwarmError } from '../../lib/errors.ts'
-import { type Json, numberAt, objectAt, parseJson, textAt } from '../../lib/json/json.ts'
-import type { Invocation, World } from '../command.ts'
-import { readDockerConfig } from '../docker-config.ts'
+import { type Json, numberAt, parseJson, textAt } from '../../lib/json/json.ts'
+import type { Invocation } from '../command.ts'
 import { readLines } from '../frames.ts'
-import { findRegistryAuth } from '../service/registry-auth.ts'
+import { newRegistryConfig } from '../service/registry-auth.ts'
 import { escapeLine } from '../text/control-characters.ts'
 
 type Body = AsyncIterable<Uint8Array | string>
@@ -69,19 +68,6 @@ export function formatBuildLine(line: Json): string {
   if (textAt(line, 'status') === '' || numberAt(line, 'progressDetail', 'total') > 0) return ''
   const parts = [textAt(line, 'id'), textAt(line, 'status')].filter((part) => part !== '')
   return `${escapeLine(parts.join(': '))}\n`
-}
-
-/** Returns the stored credentials of all registries, because the daemon may need any of them. */
-function newRegistryConfig({ env }: World): string {
-  const servers = Object.keys(objectAt(readDockerConfig(env), 'auths'))
-  const known = servers.flatMap((server) => {
-    const isHub = server.includes('index.docker.io')
-    const registry = server.replace(/^https?:\/\//, '').replace(/\/.*$/, '')
-    const auth = findRegistryAuth(isHub ? 'image' : `${registry}/image`, env)
-    const value = parseJson(Buffer.from(auth, 'base64url').toString())
-    return value === undefined ? [] : [[server, value] as const]
-  })
-  return Buffer.from(JSON.stringify(Object.fromEntries(known))).toString('base64')
 }
 
 /**
