@@ -86,6 +86,9 @@ type Outcome = {
   readonly finish?: () => Promise<void>
 }
 
+/** The image without files. It belongs to no instruction, so the output does not mention it. */
+const EMPTY: Outcome = { createdBy: 'FROM scratch', files: async () => ({ kind: 'none' }) }
+
 export class Build {
   readonly #options: BuildTools
   readonly #parts: BuildParts
@@ -225,10 +228,7 @@ export class Build {
 
   /** Returns the stage's image. Right after `FROM scratch`, it first creates an empty one. */
   async #ensureImage(stage: Stage): Promise<BuildImage> {
-    return (
-      stage.image ??
-      this.#store(stage, { createdBy: 'FROM scratch', files: async () => ({ kind: 'none' }) })
-    )
+    return stage.image ?? this.#store(stage, EMPTY)
   }
 
   async #store(stage: Stage, outcome: Outcome): Promise<BuildImage> {
@@ -245,7 +245,7 @@ export class Build {
     const key = hash('sha256', JSON.stringify(parts))
     const stored = this.#steps.get(key)
     if (stored !== undefined && (await images.keep(stored))) {
-      await this.#parts.report({ kind: 'cached' })
+      if (outcome !== EMPTY) await this.#parts.report({ kind: 'cached' })
       stage.image = stored
       return stored
     }

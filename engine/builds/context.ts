@@ -96,7 +96,10 @@ export class Context {
    * them. Clients send these two files even when they are ignored, because the builder needs to
    * read them. With `hasOwnRules`, a file such as `Dockerfile.dockerignore` takes precedence.
    */
-  async removeIgnored(dockerfile: string, { hasOwnRules = false }: { readonly hasOwnRules?: boolean } = {}): Promise<void> {
+  async removeIgnored(
+    dockerfile: string,
+    { hasOwnRules = false }: { readonly hasOwnRules?: boolean } = {},
+  ): Promise<void> {
     const own = `${dockerfile}.dockerignore`
     const ownText = hasOwnRules ? await findText(this.root, own) : undefined
     const text = ownText ?? (await findText(this.root, '.dockerignore')) ?? ''

@@ -83,7 +83,7 @@ export function planScript(target: string, script: string, { context }: MountPar
     lock: '',
     use: async (run) => {
       const { path } = await newSource(await context.newFolder(), '', script, 0o755)
-      return run({ Type: 'bind', Source: path, Target: target, ReadOnly: true })
+      return run(newProgramMount(path, target))
     },
   }
 }
@@ -169,8 +169,26 @@ async function planBind(
         // A writable mount gets a copy, so that the original stays unchanged.
         const path = isReadOnly ? original : join(await parts.context.newFolder(), 'copy')
         if (!isReadOnly) await copyAll(original, path, parts)
-        return run({ Type: 'bind', Source: path, Target: target, ReadOnly: isReadOnly })
+        return run(
+          isReadOnly
+            ? newProgramMount(path, target)
+            : { Type: 'bind', Source: path, Target: target },
+        )
       }),
+  }
+}
+
+/**
+ * Returns a read-only mount whose programs can run. The node mounts images with `noexec`, and runc
+ * drops that flag only if the read-only option is not recursive.
+ */
+function newProgramMount(Source: string, Target: string): JsonObject {
+  return {
+    Type: 'bind',
+    Source,
+    Target,
+    ReadOnly: true,
+    BindOptions: { ReadOnlyNonRecursive: true },
   }
 }
 

@@ -170,10 +170,10 @@ FROM base
 COPY --chown=app --chmod=u=rwx,go= key /named
 COPY --link --chown=7 key /app
 COPY --from=base --parents /d*/seed /app
-RUN --mount=type=secret,id=key --mount=type=tmpfs,dst=/t \\
+RUN --mount=type=secret,id=key --mount=type=tmpfs,dst=/t --mount=from=base,src=/bin,dst=/b \\
     --mount=type=cache,dst=/c,from=base,src=/data << END
 #!/bin/sh -e
-cp /bin/echo /t
+/b/busybox cp /bin/echo /t
 /t/echo $MODE $(cat /run/secrets/key /c/seed /app/data/seed; stat -c %u:%g:%a /named /app)
 END`
   writeFileSync(join(context, 'Dockerfile'), dockerfile)
