@@ -20,8 +20,8 @@ import type {
   ImageBuild,
   ImageBuilding,
 } from '../engine/runtime/image-building.ts'
-import type { ImagePlatform } from '../engine/runtime/node-image.ts'
 import type { NodeStandalone } from '../engine/standalone/standalone-containers.ts'
+import type { ImagePlatform } from '../lib/docker/platform.ts'
 import { KeyedLock } from '../lib/io/keyed-lock.ts'
 import type { JsonObject } from '../lib/json/json.ts'
 import { TestImages } from './images.ts'

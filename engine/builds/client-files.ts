@@ -2,7 +2,7 @@
  * ClientFiles represents a folder on the buildx client's machine. The node fetches only the files
  * that the Dockerfile uses, and fetches each one once.
  */
-import { readFile, stat } from 'node:fs/promises'
+import { chmod, readFile, stat } from 'node:fs/promises'
 import { listIgnorePatterns } from '../../lib/dockerfile/ignore.ts'
 import { checkFileSize } from '../../lib/dockerfile/limits.ts'
 import { joinPath } from '../../lib/dockerfile/settings.ts'
@@ -34,6 +34,8 @@ export class ClientFiles implements Files {
       const [text = ''] =
         this.#ignored === undefined ? await this.findTexts(['.dockerignore']) : [this.#ignored]
       this.#place = { root: await this.#newFolder(), excludes: listIgnorePatterns(text) }
+      // A command that mounts the whole context may run as any user.
+      await chmod(this.#place.root, 0o755)
     }
     if (paths.length > 0) await this.#folder({ ...this.#place, paths: paths.map(toRelative) })
     return this.#place.root

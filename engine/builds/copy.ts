@@ -248,7 +248,7 @@ async function copyEntries(
     entries.map(({ name }) => name),
     folder,
   )
-  const ids = owner === undefined ? [] : [`--owner=+${owner.uid}`, `--group=+${owner.gid}`]
+  const ids = owner === undefined ? [] : [`--owner=:${owner.uid}`, `--group=:${owner.gid}`]
   try {
     await runTar([...pack, ...ids, `--file=${archive}`], host)
     await extract(archive, to, host)

@@ -2,8 +2,9 @@
  * The `ImageBuilding` interface stores the result of each `docker build` step as an image. The
  * containerd runtime implements it, and `engine/builds` runs the steps.
  */
+
+import type { ImagePlatform } from '../../lib/docker/platform.ts'
 import type { JsonObject } from '../../lib/json/json.ts'
-import type { ImagePlatform } from './node-image.ts'
 
 export interface ImageBuilding {
   readonly platform: ImagePlatform

@@ -143,6 +143,16 @@ test.each([
   ).toMatchObject({ statusCode: 400, body: expect.stringContaining(reason) })
 })
 
+test('every user can read a mounted context', async () => {
+  let mode = 0
+  onRun = (id) => {
+    mode = lstatSync(listMounts(id).get('/m') ?? '').mode & 0o777
+  }
+  await build('FROM base\nRUN --mount=target=/m x')
+
+  expect(mode).toBe(0o755)
+})
+
 test('an SSH mount is refused, because buildx may have been given an agent', async () => {
   await expect(build('FROM base\nRUN --mount=type=ssh x')).rejects.toThrow('docker buildx create')
 })

@@ -5,6 +5,7 @@
  * BuildKit's low-level LLB format.
  */
 import { Duplex, Readable, Writable } from 'node:stream'
+import type { ImagePlatform } from '../../../lib/docker/platform.ts'
 import { SHORT_ID_LENGTH } from '../../../lib/docker/short-id.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
@@ -16,7 +17,6 @@ import {
 import { lLBBridgeService as gatewayService } from '../../../proto/gen/buildkit/gateway.ts'
 import { addService, newInjectedServer } from '../../../proto/grpc.ts'
 import type { BidiStream, CallContext, Handlers, ServiceOptions } from '../../../proto/rpc.ts'
-import type { ImagePlatform } from '../../runtime/node-image.ts'
 import type { LocalImages } from '../../runtime/node-stores.ts'
 import { type CachedStep, listCache, pruneCache } from '../build-cache.ts'
 import { type BuildKitApi, SESSION_HEADER } from '../buildkit-api.ts'
