@@ -126,3 +126,14 @@ test.each([
   expect(err).toContain(message)
   expect(daemon.asked).toHaveLength(requests)
 })
+
+test('push warns if another node has a different image under the name', async () => {
+  const daemon = await ScriptedDaemon.start((asked) => {
+    if (!asked.call.startsWith('GET /images/json')) return answer(asked)
+    return { body: [newImage(asked.headers['tsswarm-node'] === 'id-h2' ? OTHER : ID, 'web:1')] }
+  })
+  const { err } = await daemon.run(['push', 'web:1'])
+  await daemon.close()
+
+  expect(err).toContain('web:1 is a different image on h2: this pushes the one on this node')
+})

@@ -295,18 +295,30 @@ const tagCommand: CommandSpec = {
   },
 }
 
+/**
+ * Returns a client for a node that has the image, and prefers the connected node. Warns if another
+ * node has a different image under the same name.
+ */
 async function findNodeWithImage(client: Client, name: string, world: World): Promise<Client> {
-  const filters = encodeFilters({ reference: [name] })
-  const hasIt = async (each: Client): Promise<boolean> =>
-    (await listSwarmImages(world, [{ name: '', client: each }], { filters })).some(({ image }) =>
-      hasTags(image),
+  const query = { filters: encodeFilters({ reference: [name] }) }
+  const own = listAt(await client.get('/images/json', query)).filter(hasTags)
+  const nodes = await listImageNodes(client).catch((error: unknown) => {
+    // A token may have the right to push, but not to list nodes.
+    if (own.length === 0) throw error
+    return []
+  })
+  const all = await listSwarmImages(world, nodes, query)
+  const tagged = all.filter(({ image }) => hasTags(image))
+  const source =
+    own.length > 0 ? undefined : nodes.find((node) => node.name === tagged[0]?.nodes[0])
+  const id = textAt(own[0] ?? tagged[0]?.image, 'Id')
+  const other = tagged.find(({ image }) => textAt(image, 'Id') !== id)
+  if (other !== undefined && hasTagOrDigest(name))
+    world.warn(
+      `WARNING: ${name} is a different image on ${other.nodes.join(', ')}: this pushes the one on ${source?.name ?? 'this node'}, choose another with --node`,
     )
-  if (await hasIt(client)) return client
-  for (const node of await listImageNodes(client))
-    if (await hasIt(node.client).catch(() => false)) return node.client
-  // No node has the image. Send the request anyway, to the daemon that the CLI is connected to.
-  // That daemon returns an error that names the image.
-  return client
+  // If no node has the image, the connected daemon returns an error that names it.
+  return source?.client ?? client
 }
 
 function newTransfer({ flags, world }: Invocation, client: Client): Transfer {
