@@ -56,8 +56,6 @@ export type ImageLayer = { readonly chainId: string; readonly sizeBytes: number 
 
 export type ImageContainer = { readonly taskId: string; readonly isRunning: boolean }
 
-export type { ImagePlatform }
-
 /** The part of an image that is for one platform. The first three fields describe its manifest. */
 export type ImageVariant = {
   readonly mediaType: string

@@ -228,6 +228,7 @@ describe('images', () => {
     ['POST /images/none/tag?repo=a', 404, 'No such image: none:latest'],
     ['POST /images/db/tag?repo=A', 400, 'must be lowercase'],
     [`POST /images/db/tag?repo=a@${DIGEST_A}`, 400, 'refusing to create a tag with a digest'],
+    ['POST /images/db/tag?repo=sha256&tag=a', 400, 'refusing to create an ambiguous tag'],
     ['DELETE /images/none', 404, 'No such image: none:latest'],
     ['DELETE /images/a0a', 409, '(must be forced) - image is referenced in multiple repositories'],
     ['DELETE /images/db?platforms={}', 501, 'single variants cannot be removed'],

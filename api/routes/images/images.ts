@@ -158,6 +158,9 @@ async function tagImage(api: Api, ask: ApiRequest, name: string): Promise<Answer
   const { repo, tag = '' } = Object.fromEntries(ask.query)
   const wanted = parseReference(repo ?? '')
   if (wanted.digest !== undefined) throw refusal('refusing to create a tag with a digest reference')
+  // `sha256:TAG` would look like an image's ID.
+  if (/^sha256:[^/]*$/.test(formatFamiliar(wanted)))
+    throw refusal('refusing to create an ambiguous tag using digest algorithm as name')
   const given = tag === '' ? formatReference(wanted) : withTag(repo ?? '', tag)
   await api.backend.images.tag(name, given)
   const { image } = await api.backend.images.get(given)
