@@ -3,7 +3,10 @@
  * - A port is in use.
  * - A node is removed while it is down.
  * - A manager is promoted again right after its demotion.
+ * - A reinstalled manager joins with its old name and address.
  */
+import { readdirSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { connect } from 'node:tls'
 import { afterAll, beforeAll, expect, test } from 'vitest'
@@ -149,4 +152,25 @@ test('a manager that was removed while it was down is refused, and explains how 
   const body = { RemoteAddrs: [first.address], JoinToken: worker }
   await cluster.call(other, 'POST', '/swarm/join', body)
   await cluster.untilReady(first, 4)
+})
+
+test('a reinstalled manager is told how to remove its old node', async () => {
+  const [first, other] = [cluster.host(1), cluster.host(2)]
+  const { id } = await cluster.nodeOf(first, other)
+  const { manager } = await joinTokens(cluster, first)
+  cluster.cutPower(other)
+  for (const name of readdirSync(other.stateDirectory))
+    rmSync(join(other.stateDirectory, name), { recursive: true })
+  await cluster.start(other)
+  await cluster.insist(first, 'GET', '/nodes')
+
+  const { stderr } = await tsswarm(other, ['join', '--token', manager, first.address])
+
+  expect(stderr).toContain(`tsswarm node demote ${id} && tsswarm node rm --force ${id}`)
+  await cluster.untilLogged(first, `is node ${id}, not`)
+  await cluster.updateNode(first, id, { Role: 'worker' })
+  await cluster.insist(first, 'DELETE', `/nodes/${id}?force=true`)
+  await untilManager(other, other.name)
+  expect((await tsswarm(other, ['info'])).stderr).not.toContain(id)
+  expect(cluster.readLog(first).split(`is node ${id}, not`)).toHaveLength(2)
 })
