@@ -367,3 +367,9 @@ test('a service with dots in its key gets a valid name, and keeps the key as its
     { Name: 'shop_web', Dependencies: [{ Service: 'shop_a-db' }] },
   ])
 })
+
+test('two keys that result in one service are refused', () => {
+  expect(() => map('services:\n  a.db: { image: x }\n  A-db: { image: x }')).toThrow(
+    'compose.yaml:2: services.a.db: another service has the name shop_a-db too',
+  )
+})
