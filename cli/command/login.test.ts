@@ -145,6 +145,18 @@ test.each([
   expect(await run('pull reg.test/app')).toMatchObject({ code: 0, err })
 })
 
+test('a build gets the credentials of each helper that works', async () => {
+  useHelper(`echo '{"Username":"<token>","Secret":"s"}'`, {
+    credHelpers: { 'reg.test': 'mock', 'other.test': 'missing' },
+  })
+  writeFileSync(join(folder, 'Dockerfile'), 'FROM reg.test/app\n')
+
+  expect((await run(`build ${folder}`)).err).toContain('docker-credential-missing failed')
+  expect(readSent('x-registry-config')).toEqual({
+    'reg.test': { identitytoken: 's', serveraddress: 'reg.test' },
+  })
+})
+
 test.each([
   ['http://reg.test', 'reg.test/app', 'me'],
   ['https://reg.test/v2/', 'reg.test/app', 'me'],
