@@ -35,7 +35,7 @@ function readTime(text: string): number {
  */
 export function newUntilTest(filters: Filters, nowMs: number): (createdMs: number) => boolean {
   const limits = filters.get('until')?.map((text) => parseUntil(text, nowMs))
-  return (createdMs) => limits?.some((limitMs) => createdMs < limitMs) ?? true
+  return (createdMs) => limits?.every((limitMs) => createdMs < limitMs) ?? true
 }
 
 /**

@@ -89,6 +89,7 @@ const STATUSES_BESIDE: Readonly<Record<string, readonly number[]>> = {
   'POST /containers/{id}/resize': [409],
   'POST /containers/{id}/start': [403, 409],
   'POST /containers/{id}/restart': [403],
+  'POST /containers/{id}/update': [409],
   'POST /containers/{id}/wait': [409],
   'POST /exec/{id}/resize': [409],
   'POST /networks/create': [409],

@@ -15,8 +15,10 @@ import {
   newNameTest,
 } from '../../rules/log-attributes.ts'
 import { isUnreadable } from '../../rules/log-driver.ts'
+import { isStandaloneId } from '../../rules/standalone-id.ts'
 import type { LogEvent, LogsRequest } from '../backend.ts'
 import { frame, streamType, writeHeader } from '../containers/frame.ts'
+import { findStandalone } from '../containers/standalone-task.ts'
 import { isSet } from '../query.ts'
 import type { ApiRequest } from '../request.ts'
 import { type Answer, type Api, type Route, readView } from '../route.ts'
@@ -109,7 +111,10 @@ function showLogs(
     taskIds: listReadable(tasks),
     serviceId,
     untilMs,
-    follow: isSet(query, 'follow') && (untilMs === 0 || untilMs > api.wallMs()),
+    follow:
+      isSet(query, 'follow') &&
+      !tasks.some((task) => isStandaloneId(task.id) && isDown(api, task)) &&
+      (untilMs === 0 || untilMs > api.wallMs()),
     stdout: isSet(query, 'stdout'),
     stderr: isSet(query, 'stderr'),
     tail: parseTail(query.get('tail') ?? '', ownerId === undefined),
@@ -319,4 +324,11 @@ function parseTail(text: string, isOfContainer: boolean): number {
   if (/^\d+$/.test(text) && Number.isSafeInteger(lines)) return lines
   if (text === '' || text === 'all' || isOfContainer) return -1
   throw refusal('tail value must be a positive integer or "all"')
+}
+
+/** Whether this is a standalone container that writes nothing until a user starts it. */
+function isDown(api: Api, task: Task): boolean {
+  const container = findStandalone(api, task)
+  const state = container && (container.status?.state ?? 'created')
+  return state === 'created' || state === 'exited'
 }

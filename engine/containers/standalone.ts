@@ -186,12 +186,15 @@ export class ContainerdStandalone implements StandaloneRuntime {
   async update(task: Task, standalone: StandaloneOptions): Promise<void> {
     const { client, specHost: host, lifecycle } = this.#options
     const limits = newLimits({ task: task.spec ?? emptyTaskSpec, host, standalone })
+    // runc keeps a limit that an update does not name. -1 removes it.
+    const { pids } = specOf(await this.#getRecord(task.id)).linux.resources
+    const live = pids === undefined ? limits : { pids: { limit: -1 }, ...limits }
     await this.#changeSpec(task.id, (spec) => {
       const { devices } = spec.linux.resources
       return { ...spec, linux: { ...spec.linux, resources: { devices, ...limits } } }
     })
     if ((await lifecycle.findProcess(task.id)) === undefined) return
-    const resources = { ...emptyAny, typeUrl: LIMITS_TYPE, value: encodeLimits(limits) }
+    const resources = { ...emptyAny, typeUrl: LIMITS_TYPE, value: encodeLimits(live) }
     await client.tasks.update({ containerId: task.id, resources }, inNamespace())
   }
 

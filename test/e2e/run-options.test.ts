@@ -72,6 +72,18 @@ test('a detached command has a terminal, and an unknown user is refused at once'
   await docker('rm -f shell')
 })
 
+test('logs end before the first start, and an update removes the limit for processes', async () => {
+  await docker(`create --name few --pids-limit 32 ${IMAGE} sleep 1000`)
+  expect(await docker('logs -f few')).toBe('')
+
+  await docker('start few')
+  await docker('update --pids-limit -1 few')
+
+  const look = 'cd /sys/fs/cgroup; cat pids.max || cat pids/pids.max'
+  expect(await docker('exec few sh -c', look)).toBe('max')
+  await docker('rm -f few')
+})
+
 test('a mounted image is read-only, has working programs, and outlives its name', async () => {
   await docker(`run --name maker ${IMAGE} sh -c`, 'echo red > /colour')
   await docker('commit maker tools')

@@ -247,3 +247,36 @@ test('an image for another processor causes a warning', async () => {
     Warnings: [expect.stringContaining('is for linux/s390x')],
   })
 })
+
+test('the working directory gets its shortest form', async () => {
+  await create({}, { WorkingDir: '/tmp//a/' })
+
+  expect(await show('Config.WorkingDir')).toBe('/tmp/a')
+})
+
+test.each([
+  ['1.39', 0, 32],
+  ['1.40', 0, 0],
+  ['1.40', -1, 0],
+  ['1.40', null, 32],
+])('in version %s, an update with the PidsLimit %s leaves %d', async (version, PidsLimit, left) => {
+  await create({ PidsLimit: 32 })
+  await client.ask(`POST /v${version}/containers/web/update`, { PidsLimit })
+
+  expect(await show('HostConfig.PidsLimit')).toBe(left)
+})
+
+test('a container with AutoRemove cannot get a restart policy later', async () => {
+  await create({ AutoRemove: true })
+
+  expect(
+    (await client.ask('POST /containers/web/update', { RestartPolicy: { Name: 'always' } })).status,
+  ).toBe(409)
+})
+
+test('a prune with several times keeps what is newer than one of them', async () => {
+  await create({})
+  await client.ask(`POST /containers/prune?${filters({ until: ['1', '9999999999'] })}`)
+
+  expect(client.backend.standalone.list()).toHaveLength(1)
+})

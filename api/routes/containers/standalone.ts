@@ -180,10 +180,12 @@ async function renameContainer(api: Api, { params, query }: ApiRequest): Promise
 async function updateContainer(api: Api, { params, body, version }: ApiRequest): Promise<Answer> {
   const container = await getStandalone(api, params)
   const { hostConfig, request } = updateHostConfig(container.hostConfig, body ?? {}, version)
-  const { restart, restartsMax, resources } = newOptions({
-    ...request,
-    options: { ...request.options, autoRemove: container.options?.autoRemove ?? false },
-  })
+  if (container.options?.autoRemove && request.options.restart !== 'no')
+    throw new SwarmError(
+      'already-exists',
+      'Restart policy cannot be updated because AutoRemove is enabled for the container',
+    )
+  const { restart, restartsMax, resources } = newOptions(request)
   await api.backend.standalone.update(container.id, {
     hostConfig,
     resources: newRequirements(request),

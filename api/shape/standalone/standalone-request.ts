@@ -4,6 +4,7 @@
  * refused with an error that names them. `standalone-spec.ts` then adds the settings of the image.
  */
 
+import { posix } from 'node:path'
 import type { WantedEndpoint } from '../../../engine/standalone/model/requests.ts'
 import { messageOf, refusal } from '../../../lib/errors.ts'
 import { isObject } from '../../../lib/json/json.ts'
@@ -199,6 +200,15 @@ function mapOf<T>(shape: Shape<T>, absent: T): Shape<ReadonlyMap<string, T>> {
   }
 }
 
+/** A working directory in its shortest form. A relative one is refused later. */
+const directory: Shape<string> = {
+  ...text,
+  read: (json, path) => {
+    const given = text.read(json, path)
+    return given.startsWith('/') ? posix.resolve(given) : given
+  },
+}
+
 const configFields: Fields<ContainerRequest> = {
   Hostname: into('container', ofContainer.some('hostname', text)),
   Domainname: into('options', ofOptions.some('domainname', text)),
@@ -216,7 +226,7 @@ const configFields: Fields<ContainerRequest> = {
   ArgsEscaped: unsupported(),
   Image: into('container', ofContainer.some('image', text)),
   Volumes: of.some('volumes', names),
-  WorkingDir: into('container', ofContainer.some('dir', text)),
+  WorkingDir: into('container', ofContainer.some('dir', directory)),
   Entrypoint: of.some('entrypoint', maybe(words)),
   NetworkDisabled: of.some('isNetworkDisabled', flag),
   MacAddress: of.some('macAddress', macAddress),

@@ -8,6 +8,8 @@ import { findMember, isBlank } from '../shape.ts'
 import { type ContainerRequest, containerRequest, updateRequest } from './standalone-request.ts'
 import { mergeHostConfig } from './standalone-spec.ts'
 
+/** From this version on, 0 removes the limit for processes. Older clients send 0 in every update. */
+const API_VERSION_CLEARS_PIDS = 140
 /** From this version on, an empty list removes the limits for single disks. */
 const API_VERSION_CLEARS_LIMITS = 155
 const DISK_LIMITS = [
@@ -46,7 +48,11 @@ export function updateHostConfig(
     (name) => version >= API_VERSION_CLEARS_LIMITS && isEqual(findMember(json, name), []),
   )
   const kept = { ...JSON.parse(before), ...Object.fromEntries(cleared.map((name) => [name, []])) }
-  const hostConfig = mergeHostConfig(JSON.stringify(kept), json)
+  const merged = JSON.parse(mergeHostConfig(JSON.stringify(kept), json))
+  const pids = findMember(json, 'PidsLimit')
+  const isUnlimited =
+    typeof pids === 'number' && (pids < 0 || (pids === 0 && version >= API_VERSION_CLEARS_PIDS))
+  const hostConfig = JSON.stringify(isUnlimited ? { ...merged, PidsLimit: 0 } : merged)
   return { hostConfig, request: parseHostConfig(hostConfig) }
 }
 
