@@ -11,7 +11,7 @@ import { afterEach, beforeEach, expect, test } from 'vitest'
 import { newApi } from '../../../api/server/server.ts'
 import { packContext } from '../../../cli/build/pack-context.ts'
 import { silentLog } from '../../../lib/log.ts'
-import { emptyPruneRequest } from '../../../proto/gen/buildkit/control.ts'
+import { emptyPruneRequest, emptySolveRequest } from '../../../proto/gen/buildkit/control.ts'
 import { TestBackend } from '../../../test/backend.ts'
 import { openTestBuilder, type TestBuilder } from '../../../test/builder.ts'
 import { type BuildxBuild, BuildxClient, type ClientFile } from '../../../test/buildx-client.ts'
@@ -298,4 +298,10 @@ test('the node describes its platform, and refuses a filter for the cache', asyn
 
   expect(record).toMatchObject([{ platforms: [{ os: 'linux', architecture: 'amd64' }] }])
   await expect(pruning[Symbol.asyncIterator]().next()).rejects.toThrow('use the filter until')
+})
+
+test('a build that is sent as LLB is refused', async () => {
+  const request = { ...emptySolveRequest, ref: 'llb', definition: {} }
+
+  await expect(client.control.solve(request)).rejects.toThrow('does not support LLB')
 })

@@ -7,6 +7,7 @@
 import { Duplex, Readable, Writable } from 'node:stream'
 import type { ImagePlatform } from '../../../lib/docker/platform.ts'
 import { SHORT_ID_LENGTH } from '../../../lib/docker/short-id.ts'
+import { needsBuildKit } from '../../../lib/dockerfile/needs-buildkit.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
 import {
@@ -100,6 +101,7 @@ export class BuildKitServer implements BuildKitApi {
     const { build, onBuilt, images, platform, gateway } = this.#options
     return {
       solve: async (request, { signal }) => {
+        if (request.definition !== undefined) throw needsBuildKit('LLB')
         const job = new Job({ build, onBuilt, sessions: this.#sessions }, request, signal)
         return { exporterResponse: await this.#jobs.offer(request.ref, job, () => job.wait()) }
       },
