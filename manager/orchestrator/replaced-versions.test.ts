@@ -81,6 +81,8 @@ test('tasks are replaced one after the other, and the former version is kept for
   expect(idsInUse()).toEqual([newer, newer, newer])
   expect(versions()).toEqual(['k0', newer])
 
+  // A version becomes the target of a rollback only after its monitoring period.
+  world.advance(5_000)
   const newest = replace('newest')
   for (let step = 0; step < 6; step++) comeUp()
   expect(versions()).toEqual([newer, newest])

@@ -133,7 +133,7 @@ describe('invalid settings are refused by name', () => {
     [['--audit-log-driver', 'gelf'], /gelf-address/],
     [['--audit-log-opt', 'tag=a'], /needs --audit-log-driver/],
     [['--api-tls-ca', 'ca.pem'], /must be used together/],
-    [['--min-api-version', '1.23'], /--min-api-version "1\.23" must be one of 1\.24 to 1\.50/],
+    [['--min-api-version', '1.23'], /--min-api-version "1\.23" must be one of 1\.24 to 1\.55/],
     [['--label', '=a'], /--label "=a" has no key/],
     [['--label', 'a=b\nc'], /--label "a" has a line break or NUL/],
     [['--node-generic-resource', 'GPU'], /--node-generic-resource: generic resource "GPU"/],

@@ -85,7 +85,11 @@ describe.runIf(client)('tsswarm prints the same output as docker', () => {
     const expected = await docker(`docker ${command}`)
     const { out: stdout, err: stderr, code: status } = await runCli(swarm.host, wordsOf(command))
 
-    expect(newOutput({ stdout, stderr, status }, '0.1.0')).toEqual(newOutput(expected, '0.1.0'))
+    // Only version 29 of docker asks for a network's address usage.
+    const [own, theirs] = [{ stdout, stderr, status }, expected].map((finished) =>
+      newOutput(finished, '0.1.0').filter((line) => !line.startsWith('  0.Status.IPAM.')),
+    )
+    expect(own).toEqual(theirs)
   })
 })
 

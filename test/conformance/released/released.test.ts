@@ -148,6 +148,11 @@ describe.each(releases)('%s', (release) => {
     const expected = listExpected(release, 'containers')
       .filter(({ Labels }) => !Object.hasOwn(Object(Labels), 'com.docker.swarm.task.id'))
       .map(({ Status, ImageID, ...rest }) => rest)
+    // The release left a container's own name out of this list, unlike Docker.
+    for (const container of expected) {
+      const names = member(container, 'NetworkSettings.Networks.mine.DNSNames')
+      if (Array.isArray(names)) names.unshift('solo')
+    }
 
     expect(expected).toHaveLength(2)
     expect(byId(await get('h1', '/containers/json?all=1'))).toMatchObject(moved(byId(expected)))
