@@ -14,7 +14,7 @@ import { TaskStateNumber } from '../../../proto/gen/types.ts'
 import { slotOf } from './slots.ts'
 import type { Step, StepChecker } from './step.ts'
 import { isWanted, stateOf } from './task-facts.ts'
-import { mustFollow } from './volume-facts.ts'
+import { hasFailingClaim, listBound, mustFollow } from './volume-facts.ts'
 
 /**
  * The time limit for the leader to shut down the old tasks when a job is rerun. A stalled leader
@@ -88,6 +88,7 @@ export class JobChecker implements StepChecker {
     const old = before.tasks.get(task.replaces) ?? after.tasks.get(task.replaces)
     const isUnbegun = old !== undefined && TaskStateNumber[stateOf(old)] < TaskStateNumber.starting
     if (isUnbegun && mustFollow({ before, after }, old)) return
+    if (isUnbegun && listBound(after, old).some(hasFailingClaim)) return
     const { condition = 'any', maxAttempts = 0, windowMs = 0 } = task.spec?.restart ?? {}
     if (condition !== 'none' && !hasFailedBefore([after, before], task)) return
     const count = this.#count(task)

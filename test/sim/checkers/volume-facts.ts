@@ -42,6 +42,10 @@ export function isClosed({ operation }: SwarmVolume): boolean {
   return operation !== undefined && operation.phase !== 'preparing'
 }
 
+export function hasFailingClaim({ claim, failures }: SwarmVolume): boolean {
+  return claim !== undefined && failures.some(({ kind }) => kind === 'claim')
+}
+
 /** Whether the task must end because of one of its volumes, at some point in the log entry. */
 export function mustFollow({ before, after }: Pick<Step, 'before' | 'after'>, task: Task): boolean {
   return [before, after].some((view) =>
@@ -90,7 +94,7 @@ export function suitsVolumes(view: View, task: Task, node: Node): boolean {
   const isBlocked = (volume: SwarmVolume): boolean =>
     isClosed(volume) ||
     volume.needsRestore ||
-    (volume.claim !== undefined && volume.failures.some(({ kind }) => kind === 'claim')) ||
+    hasFailingClaim(volume) ||
     (isLost(view, volume.nodeId) && waits(view, volume))
   const isElsewhere = ({ nodeId }: SwarmVolume): boolean =>
     nodeId !== '' && nodeId !== node.id && !isLost(view, nodeId)
