@@ -98,7 +98,8 @@ test('syslog over TCP: buffered lines are delivered after a server outage', asyn
   }
   const end = (): void => {
     server.close()
-    for (const socket of sockets) socket.destroy()
+    // Syslog has no acknowledgements, so the server must still read a line that is on its way.
+    for (const socket of sockets) socket.end()
   }
   onTestFinished(end)
   const port = await listen(0)
