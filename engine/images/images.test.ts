@@ -18,6 +18,7 @@ import type { Registry } from './registry/registry.ts'
 const HOUR_MS = 3_600_000
 const OLD = `sha256:${'0a'.repeat(32)}`
 const NEW = `sha256:${'0b'.repeat(32)}`
+const PLATFORM = { os: 'linux', architecture: 'amd64', variant: '' }
 
 type ImageRecord = {
   readonly name: string
@@ -61,6 +62,8 @@ function newImages(records: readonly ImageRecord[], freeRatioMin = 0) {
       update: async ({ image }: { readonly image: ImageRecord }) => known.set(image.name, image),
       delete: async ({ name }: ImageRecord) => known.delete(name),
     },
+    leases: { create: vi.fn(async () => ({})), delete: vi.fn(async () => ({})) },
+    content: { info: async () => ({ info: { size: 1 } }), update: vi.fn() },
     containers: { listStream: async function* () {} },
   } as unknown as ContainerdClient
   const stateDirectory = mkdtempSync(join(tmpdir(), 'tsswarm-images-'))
@@ -79,8 +82,14 @@ function newImages(records: readonly ImageRecord[], freeRatioMin = 0) {
     pruner.close()
     rmSync(stateDirectory, { recursive: true })
   })
-  const options = { pruner, log: silentLog } as unknown as ImagesOptions
-  return { images: new Images(client, {} as unknown as Registry, options), pruner, known }
+  const unpacker = { has: async () => false, unpack: vi.fn() }
+  const options = {
+    pruner,
+    unpacker,
+    platform: PLATFORM,
+    log: silentLog,
+  } as unknown as ImagesOptions
+  return { images: new Images(client, {} as unknown as Registry, options), pruner, known, unpacker }
 }
 
 test('without image exchange, a loaded image cannot be resolved to a digest', async () => {
@@ -111,6 +120,28 @@ test('tasks that start together share one check of their image, unless its tag h
   await Promise.all([...early, late])
 
   expect(find.mock.calls.map(([digest]) => digest)).toEqual([OLD, NEW])
+})
+
+test('a digest that no registry has is unpacked from the stored image of another name', async () => {
+  const { images, unpacker } = newImages([record('docker.io/library/shop:7', OLD, AIRGAP_LABEL)])
+  const blob = (type: string) => ({
+    mediaType: `application/vnd.oci.image.${type}`,
+    digest: NEW,
+    size: 1,
+  })
+  const manifest = {
+    schemaVersion: 2,
+    config: blob('config.v1+json'),
+    layers: [blob('layer.v1.tar')],
+  }
+  const config = { ...PLATFORM, rootfs: { type: 'layers', diff_ids: [NEW] } }
+  vi.spyOn(images.content, 'find').mockImplementation(async (digest) =>
+    Buffer.from(JSON.stringify(digest === OLD ? manifest : config)),
+  )
+  const request = { image: `shop@${OLD}`, registryAuth: '', serviceId: 'web' }
+
+  expect(await images.ensure(request, new AbortController().signal)).toMatchObject({ chainId: NEW })
+  expect(unpacker.unpack).toHaveBeenCalledOnce()
 })
 
 test('an imported image that gets its first name is kept like a loaded one', async () => {

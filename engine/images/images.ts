@@ -557,7 +557,11 @@ export class Images {
     const target = images.find((image) => image.target?.digest === digest)?.target
     if (target === undefined) return undefined
     const { mediaType, size: sizeBytes } = target
-    const image = await this.#findUnpacked(name, { mediaType, digest, sizeBytes })
+    const stored = { mediaType, digest, sizeBytes }
+    const image = await this.#findUnpacked(name, stored)
+    // An image that is not unpacked gets the name too, so that a failed pull can fall back to it.
+    if (image === undefined && (await this.#findPulled(stored, name)) === undefined)
+      return undefined
     const labels = labelsOfCopy({
       isPublic,
       isUnpublished: images.some(isUnpublishedImage),
@@ -565,7 +569,7 @@ export class Images {
         images.some((each) => each.labels.has(BUILT_LABEL)) &&
         !images.some((each) => each.labels.has(PUSHED_LABEL)),
     })
-    if (image !== undefined) await this.addRecord(name, { mediaType, digest, sizeBytes }, labels)
+    await this.addRecord(name, stored, labels)
     return image
   }
 
