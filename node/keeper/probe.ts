@@ -5,7 +5,15 @@
  *
  * This module also raises the host's inotify limit. It makes no other lasting change.
  */
-import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statfsSync,
+  writeFileSync,
+} from 'node:fs'
 import { extname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { NO_TASK_NETWORK } from '../../engine/network/test-network-warning.ts'
@@ -27,6 +35,8 @@ const TEST_NETWORK_WORKER = fileURLToPath(
  */
 const INOTIFY_INSTANCES = 8_192
 const INOTIFY_PATH = '/proc/sys/fs/inotify/max_user_instances'
+/** The test of overlayfs is only reliable with this much free space. */
+const PROBE_BYTES = 2 ** 20
 
 export type ProbeResult = {
   readonly snapshotter: 'overlayfs' | 'native'
@@ -49,8 +59,8 @@ export async function probeHost(paths: HostPaths, commands: CommandRunner): Prom
     return { snapshotter: 'native', cgroupDriver, hasWireGuard: false, warnings: [] }
   const warnings = [...raiseInotifyLimit(), ...findSelinux(), ...(await tryNetwork(attempt))]
   const hasWireGuard = await tryWireGuard(attempt, paths)
-  const overlay = await tryOverlay(attempt, paths)
-  if (overlay.exitCode === 0)
+  const overlay = keepsOverlay(paths) ? undefined : await tryOverlay(attempt, paths)
+  if (overlay === undefined || overlay.exitCode === 0)
     return { snapshotter: 'overlayfs', cgroupDriver, hasWireGuard, warnings }
   const warning =
     `overlayfs does not work in ${paths.stateDirectory} (${firstLine(overlay.stderr)}): images are ` +
@@ -74,6 +84,17 @@ function raiseInotifyLimit(): readonly string[] {
       `fs.inotify.max_user_instances cannot be raised: only about 128 tasks can run; set it to ${INOTIFY_INSTANCES}`,
     ]
   }
+}
+
+/**
+ * Whether the host has used overlayfs, and its disk is now too full for a test. Another snapshotter
+ * would not find the files of the host's images and containers.
+ */
+function keepsOverlay({ containerdRoot }: HostPaths): boolean {
+  const snapshots = join(containerdRoot, 'io.containerd.snapshotter.v1.overlayfs', 'snapshots')
+  if (!existsSync(snapshots)) return false
+  const { bavail, bsize } = statfsSync(snapshots)
+  return bavail * bsize < PROBE_BYTES && readdirSync(snapshots).length > 0
 }
 
 /**

@@ -3,7 +3,7 @@
  * this one node, so the node must recover without help from other managers.
  */
 import { execFileSync, spawnSync } from 'node:child_process'
-import { statfsSync } from 'node:fs'
+import { readFileSync, statfsSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { type Host, tsswarm } from '../../deploy/quickstart/cluster.ts'
@@ -90,4 +90,6 @@ test('a host that boots with a full disk runs its tasks when there is space agai
     },
     { timeout: 60_000, interval: 500 },
   )
+  const log = readFileSync(join(cluster.state.place.folder, 'h1.log'), 'utf8')
+  expect(log).not.toContain('overlayfs does not work')
 })
