@@ -316,6 +316,10 @@ export function describeKernel(system: System): void {
       // A restarted daemon writes rules and routes again, but it keeps every link.
       const kinds = new Set(journal.changes.slice(before).map(({ kind }) => kind))
       expect(kinds).toEqual(new Set(['set-table', 'set-host-timeout', 'open-sandbox']))
+
+      // The later tests go on with the first daemon, whose ports the second one did not know.
+      await first.network.repair()
+      expect(await fetchFrom('', '198.18.0.1:8080')).toBe('webh2')
     })
 
     test('`doctor` can read the virtual IPs and the rules of another firewall', async () => {
