@@ -18,7 +18,7 @@ import type { BuildRequest } from './local-builds.ts'
 import { digestSources, type ImageDigests } from './source-digests.ts'
 import { findSources, newSource, type Origin, type Source } from './sources.ts'
 
-/** What an instruction needs to use files. */
+/** An instruction needs these values to use files. */
 export type StepParts = {
   readonly request: Pick<BuildRequest, 'buildKit' | 'args'>
   readonly isClassic: boolean
@@ -41,7 +41,7 @@ export type PlannedCopy = {
    * of the source files.
    */
   readonly note: string
-  /** What the cache key needs apart from the note. */
+  /** The cache key includes this, in addition to the note. */
   readonly key: string
   readonly files: StepFiles
 }

@@ -82,7 +82,7 @@ export function withoutUnusedStages(plan: Plan, find: (name: string) => string |
   const expansion = newExpansion(find, escapeChar)
   let needsAll = false
   for (const stage of plan.stages.toReversed()) {
-    // Of several stages with one name, only the nearest is meant.
+    // If several stages have one name, the name means the nearest.
     const isUsed = used.delete(stage.name) || used.has(String(stage.position))
     if (!isUsed && !needsAll && stages.length > 0) continue
     stages.unshift(stage)

@@ -16,7 +16,7 @@ export type PlannedRun = {
   readonly mounts: readonly RunMount[]
   /** Empty for the network of the build. */
   readonly network: string
-  /** What the cache key needs of the instruction. */
+  /** The cache key includes this part of the instruction. */
   readonly key: string
 }
 

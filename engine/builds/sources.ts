@@ -14,7 +14,7 @@ import { findInRoot } from '../containerd/rootfs.ts'
 import type { BuildImage } from '../runtime/image-building.ts'
 import type { Files } from './client-files.ts'
 
-/** Where an instruction takes its files from. An empty stage has no image. */
+/** An instruction takes its files from this source. An empty stage has no image. */
 export type Origin =
   | { readonly kind: 'files'; readonly files: Files }
   | { readonly kind: 'image'; readonly image: BuildImage | undefined }

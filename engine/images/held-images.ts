@@ -32,7 +32,7 @@ const REPLACED_MAX = 16
 
 export class HeldImages {
   readonly #store: VariantStore
-  /** What was read for the last lists. A new load can add variants, so the key includes the time. */
+  /** Caches the reads of recent lists. A new load can add variants, so the key includes the time. */
   #facts: ReadonlyMap<string, Facts> = new Map()
 
   constructor(store: VariantStore) {

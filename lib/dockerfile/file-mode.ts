@@ -23,7 +23,7 @@ const RIGHTS: Readonly<Record<string, number>> = {
 export function parseModeChange(text: string): ModeChange {
   if (/^0*[0-7]{1,4}$/.test(text)) {
     const mode = Number.parseInt(text, 8)
-    // Whoever may read the files must also be able to enter their new folder.
+    // A user who may read the files must also be able to enter their new folder.
     return { apply: () => mode, folderMode: mode | ((mode & 0o444) >> 2) }
   }
   const clauses = text.split(',')
