@@ -92,6 +92,7 @@ export type ContainerOptions = {
   readonly args: readonly string[]
   readonly flags: Flags
   readonly environment: Environment
+  readonly warn: (line: string) => void
   /** Whether the container starts in the background, without a client attached to its stdin. */
   readonly isDetached: boolean
 }
@@ -104,10 +105,12 @@ export function newContainerRequest({
   args,
   flags,
   environment,
+  warn,
   isDetached,
 }: ContainerOptions): JsonObject {
   const [image = '', ...command] = args
-  const env = readEnv({ files: flags.list('env-file'), entries: flags.list('env'), environment })
+  const [files, entries] = [flags.list('env-file'), flags.list('env')]
+  const env = readEnv({ files, entries, environment, warn })
   const bindings = readBindings(flags)
   const exposed = [...Object.keys(bindings), ...flags.list('expose').flatMap(parseExposed)]
   const networks = [...flags.list('network'), ...flags.list('net')]

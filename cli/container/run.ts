@@ -49,7 +49,8 @@ export async function runContainer(invocation: Invocation): Promise<void> {
 async function create(invocation: Invocation, isDetached: boolean): Promise<Json> {
   const { args, flags, world, client } = invocation
   const [name = ''] = args
-  const request = newContainerRequest({ args, flags, environment: world.env, isDetached })
+  const { env: environment, warn } = world
+  const request = newContainerRequest({ args, flags, environment, warn, isDetached })
   const policy = parseChoice(flags.text('pull') ?? 'missing', 'pull', [
     'always',
     'missing',

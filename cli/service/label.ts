@@ -38,7 +38,7 @@ export function readEnv(given: {
   readonly files: readonly string[]
   readonly entries: readonly string[]
   readonly environment: Environment
-  readonly warn?: (line: string) => void
+  readonly warn: (line: string) => void
 }): readonly string[] {
   const lines = [...given.files.flatMap((path) => readEnvFile(path, given.warn)), ...given.entries]
   return mergeEnv(
@@ -47,7 +47,7 @@ export function readEnv(given: {
   )
 }
 
-function readEnvFile(path: string, warn?: (line: string) => void): readonly string[] {
+function readEnvFile(path: string, warn: (line: string) => void): readonly string[] {
   return readText(path, `--env-file ${path}`)
     .split('\n')
     .flatMap((text, at) => {
@@ -68,7 +68,7 @@ function readEnvFile(path: string, warn?: (line: string) => void): readonly stri
         )
       const surprise = findUnstrippedPart(value ?? '')
       if (surprise !== undefined)
-        warn?.(`WARNING: ${place}: the value of ${key} includes ${surprise}, as in Docker`)
+        warn(`WARNING: ${place}: the value of ${key} includes ${surprise}, as in Docker`)
       return [line]
     })
 }

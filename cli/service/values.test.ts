@@ -241,13 +241,15 @@ describe('labels and environment', () => {
     const file = join(folder, 'env')
     writeFileSync(file, '\uFEFF# remark\n\n  A=from file\r\nB=2\nHOME\nGONE\n')
 
-    const env = readEnv({ files: [file], entries: ['A=x=y', 'C='], environment: { HOME: '/h' } })
+    const read = (entries: readonly string[] = [], environment = {}) =>
+      readEnv({ files: [file], entries, environment, warn: () => undefined })
+    const env = read(['A=x=y', 'C='], { HOME: '/h' })
 
     expect(env).toEqual(['A=x=y', 'B=2', 'HOME=/h', 'C='])
     writeFileSync(file, 'a b=1\n')
-    expect(() => readEnv({ files: [file], entries: [], environment: {} })).toThrow(/"a b"/)
+    expect(() => read()).toThrow(/"a b"/)
     rmSync(folder, { recursive: true })
-    expect(() => readEnv({ files: [file], entries: [], environment: {} })).toThrow(/cannot be read/)
+    expect(() => read()).toThrow(/cannot be read/)
   })
 
   test('editEnv() changes entries in their place', () => {

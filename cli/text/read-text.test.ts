@@ -106,6 +106,18 @@ test.each([
 })
 
 test.each([
+  ['service create', SERVICE],
+  ['create', ['create']],
+  ['run', ['run', '--detach']],
+])('%s warns of spaces that --env-file keeps in a value', async (_, command) => {
+  writeFileSync(join(folder, 'env'), 'A=1 \n')
+
+  const { err } = await daemon.run([...command, '--env-file', join(folder, 'env'), 'img'])
+
+  expect(err).toContain('line 1: the value of A includes the spaces at its start or end')
+})
+
+test.each([
   ['\u00A0export\u00A0B\u00A0=\u00A0two\u00A0', 'B: two\n'],
   ['B=2\u00A0# note', 'line 2: a no-break space (U+00A0) comes before "#"'],
   ['\u200BB=2', 'line 2: the variable name contains an invisible character (U+200B)'],
