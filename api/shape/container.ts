@@ -19,7 +19,7 @@ import { bridgeMacOf, macOf } from '../../lib/mac.ts'
 import { formatTaskName } from '../../manager/model/naming.ts'
 import type { Health, Task } from '../../proto/gen/objects.ts'
 import { type ContainerSpec, emptyContainerSpec, type Mount } from '../../proto/gen/specs.ts'
-import type { StandaloneContainer } from '../../proto/gen/standalone.ts'
+import { emptyStandaloneOptions, type StandaloneContainer } from '../../proto/gen/standalone.ts'
 import type { PortConfig } from '../../proto/gen/types.ts'
 import { isTerminal } from '../../proto/task-state.ts'
 import { isStandaloneId } from '../../rules/standalone-id.ts'
@@ -319,12 +319,17 @@ function bindingsToJson(ports: readonly PortConfig[]): JsonObject {
 
 /**
  * Returns the networks to display for a container. A container without a swarm network is shown on
- * either `host` or the node's default network, `bridge`.
+ * either `host` or the node's default network, `bridge`. A standalone container may have neither.
  */
 export function listShownNetworks(
   task: Task,
-  { networks, place, bridge }: ContainerFacts,
+  { networks, place, bridge, standalone }: ContainerFacts,
 ): readonly ContainerNetwork[] {
+  if (standalone !== undefined) {
+    const { network, onBridge } = standalone.options ?? emptyStandaloneOptions
+    if (network === 'container' || (network === 'bridge' && !onBridge)) return networks
+    return [{ id: network, name: network, gateway: '', addresses: [] }, ...networks]
+  }
   if (networks.length > 0) return networks
   const name = networkMode(task) === 'host' ? 'host' : 'bridge'
   if (!place?.address || bridge === undefined)

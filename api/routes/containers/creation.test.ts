@@ -105,6 +105,32 @@ describe('a network', () => {
     },
   )
 
+  test.each([
+    ['bridge', '', ['bridge']],
+    ['bridge', 'bridge/disconnect', []],
+    ['bridge', 'app/connect', ['bridge', 'app']],
+    ['app', '', ['app']],
+    ['app', 'app/disconnect', []],
+    ['none', '', ['none']],
+    ['host', '', ['host']],
+    ['container:db', '', []],
+  ])(
+    'filter finds a container with the mode "%s" after "%s" on %j',
+    async (NetworkMode, step, on) => {
+      await client.ask('POST /networks/create', { Name: 'app' })
+      await client.ask('POST /containers/create?name=db', { Image: 'hello:1' })
+      await create({ NetworkMode })
+      if (step !== '') expect(await change(step)).toBe(200)
+
+      for (const name of ['bridge', 'app', 'none', 'host']) {
+        const { text } = await client.ask(
+          `GET /containers/json?all=1&${filters({ network: [name] })}`,
+        )
+        expect(text.includes('"/web"'), name).toBe(on.some((each) => each === name))
+      }
+    },
+  )
+
   test('shows all names of a container', async () => {
     await client.ask('POST /networks/create', { Name: 'app' })
     await create({ NetworkMode: 'app' }, { Hostname: 'www' })
