@@ -268,6 +268,9 @@ test('a tar archive is imported as an image, and reusing its tag leaves it dangl
   expect(await docker('rmi', name)).toContain(`Deleted: ${second}`)
   writeFileSync(join(folder, 'text.tar'), 'no archive at all, but a text'.repeat(100))
   await expect(docker('import', join(folder, 'text.tar'))).rejects.toThrow('not a tar archive')
+  // Docker accepts empty input too, and scripts use it to create an image without files.
+  const empty = await docker('import', '/dev/null')
+  expect(await docker('rmi', empty)).toContain(`Deleted: ${empty}`)
 })
 
 test('digests and logins use the registry, and the disk usage is measured', async () => {
