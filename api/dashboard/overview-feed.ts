@@ -16,7 +16,8 @@ import type { View } from '../../manager/store/view.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import type { FileKind } from '../../rules/file-target.ts'
 import type { Backend, LocalNode } from '../backend.ts'
-import type { TaskRow } from './overview.ts'
+import { checkImages } from '../doctor/image-findings.ts'
+import type { ImageWarningRow, TaskRow } from './overview.ts'
 import {
   fileToRow,
   isPresent,
@@ -91,6 +92,8 @@ class SentRows {
 export class OverviewFeed {
   readonly #history: string
   #rows = newTables()
+  #imageRows = new SentRows()
+  #imageWarnings: ReadonlyMap<string, ImageWarningRow> = new Map()
   /**
    * The IDs of services that changed. Their task rows must be recomputed, because the tasks may no
    * longer match the spec.
@@ -143,6 +146,18 @@ export class OverviewFeed {
   #markEverything(view: View): void {
     this.#rows = newTables()
     for (const table of TABLES) this.#rows[table].markAll(view[table].list())
+    this.#imageRows = new SentRows()
+    this.#markImages(view)
+  }
+
+  #markImages(view: View): void {
+    this.#imageWarnings = new Map(
+      checkImages(view).map(({ message, advice, causeId = '' }) => [
+        message,
+        { Message: message, Advice: advice, DownNode: causeId },
+      ]),
+    )
+    this.#imageRows.markAll([...this.#imageWarnings.keys()].map((id) => ({ id })))
   }
 
   /**
@@ -186,6 +201,8 @@ export class OverviewFeed {
     this.#explainedMs = wallMs
     // The problems of a volume depend on the time and on its tasks.
     volumes.markAll(view.volumes.list())
+    // The copies of an image depend on all nodes, services and tasks.
+    this.#markImages(view)
     for (const id of this.#pendingTasks) {
       tasks.stale.add(id)
       services.stale.add(view.tasks.get(id)?.serviceId ?? '')
@@ -226,6 +243,7 @@ export class OverviewFeed {
         const volume = view.volumes.get(id)
         return volume?.isForgotten === false ? volumeToRow(view, volume, wallMs) : undefined
       }),
+      ImageWarnings: this.#imageRows.take((id) => this.#imageWarnings.get(id)),
     }
   }
 

@@ -23,6 +23,8 @@ export type OverviewLine = {
   readonly Secrets: RowChanges<FileRow>
   readonly Configs: RowChanges<FileRow>
   readonly Volumes: RowChanges<VolumeRow>
+  /** The warnings about images that have only one copy. The key is the message. */
+  readonly ImageWarnings: RowChanges<ImageWarningRow>
 }
 
 type Labels = Readonly<Record<string, string>>
@@ -203,4 +205,11 @@ export type VolumeProblemRow = {
   readonly StopsTasks: boolean
   readonly Message: string
   readonly Advice: string
+}
+
+export type ImageWarningRow = {
+  readonly Message: string
+  readonly Advice: string
+  /** The ID of a node that has the image and is down. Empty if there is none. */
+  readonly DownNode: string
 }

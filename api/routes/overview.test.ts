@@ -12,7 +12,8 @@ import { emptyEndpointSpec } from '../../proto/gen/specs.ts'
 import { emptyPortConfig } from '../../proto/gen/types.ts'
 import { ApiClient, member } from '../../test/api-client.ts'
 import { SMALL_WORLD, TestBackend } from '../../test/backend.ts'
-import { node, secret, service, task } from '../../test/build.ts'
+import { cluster, node, secret, service, task } from '../../test/build.ts'
+import { buildOf, holder, userOf } from '../../test/held-images.ts'
 import { MEASURED_VOLUME } from '../../test/leader-metrics.ts'
 import { TokenWorld } from '../../test/token-world.ts'
 import type { OverviewLine } from '../dashboard/overview.ts'
@@ -211,4 +212,16 @@ test('the row of a service follows a port that is taken on a node without its ta
 
   backend.commit([{ kind: 'update', table: 'nodes', object: node({ id: 'n7' }) }])
   expect(take()?.Services['web']?.ClosedPorts).toEqual([])
+})
+
+test('the warning about an image with one copy ends when a second node has it', () => {
+  const nodes = [holder('w1', [buildOf(1)]), holder('w2')]
+  const clusters = [cluster({ clusterVersion: 4 })]
+  const backend = new TestBackend({ clusters, nodes, services: [userOf(1)] })
+  const take = follow(backend)
+  const Message = `image shop@${buildOf(1).digest} is only on w1`
+
+  expect(take()?.ImageWarnings).toMatchObject({ [Message]: { Message, DownNode: '' } })
+  backend.commit([{ kind: 'create', table: 'nodes', object: holder('w3', [buildOf(1)]) }])
+  expect(take(5_000)?.ImageWarnings).toEqual({ [Message]: null })
 })

@@ -34,6 +34,7 @@ const tables = {
   Secrets: rows,
   Configs: rows,
   Volumes: rows,
+  ImageWarnings: rows,
 }
 
 export const overviewRoutes: readonly Route[] = [

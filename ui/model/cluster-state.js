@@ -22,6 +22,7 @@
  * @property {ReadonlyMap<string, File>} secrets
  * @property {ReadonlyMap<string, File>} configs
  * @property {ReadonlyMap<string, Volume>} volumes
+ * @property {ReadonlyMap<string, Rows.ImageWarningRow & { ID: string }>} imageWarnings
  */
 
 export const STACK_LABEL = 'com.docker.stack.namespace'
@@ -48,6 +49,7 @@ export function applyLine(state, line, history) {
     secrets: applyRows(before?.secrets, line.Secrets),
     configs: applyRows(before?.configs, line.Configs),
     volumes: applyRows(before?.volumes, line.Volumes),
+    imageWarnings: applyRows(before?.imageWarnings, line.ImageWarnings),
   }
   const old = Object.values(before ?? {})
   return before && Object.values(after).every((part, at) => part === old[at]) ? before : after

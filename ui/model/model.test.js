@@ -29,6 +29,7 @@ const LINE = {
   Secrets: {},
   Configs: {},
   Volumes: {},
+  ImageWarnings: {},
 }
 /** @type {NodeRow} */
 const NODE = {
@@ -163,6 +164,19 @@ describe('problems', () => {
     expect(
       listProblems(stateWith({ Services: { s: service } }), [], 10).map(({ title }) => title),
     ).toEqual(titles)
+  })
+
+  test('include an image with one copy once, also after a run of doctor', () => {
+    const Message = `image shop@sha256:${'1'.repeat(64)} is only on h2, and h2 is down`
+    const state = stateWith({ ImageWarnings: { a: { Message, Advice: '', DownNode: 'n2' } } })
+    const finding = { Node: 'n1', Check: 'images', Result: 'warning', Message, Advice: '' }
+
+    expect(listProblems(state, [finding], 0)).toMatchObject([
+      {
+        title: 'image shop@sha256:111111111111 is only on h2, and h2 is down',
+        path: ['nodes', 'n2'],
+      },
+    ])
   })
 
   test('of nodes come before warnings, and equal warnings are one problem', () => {

@@ -43,6 +43,7 @@ export function listProblems(state, findings, nowMs) {
     ...services.flatMap((service) => judgePorts(state, service)),
     ...services.flatMap((service) => judgeRollback(service, nowMs)),
     ...judgeNetworks(state),
+    ...judgeImages(state),
     ...judgeWarnings(nodes, services),
     ...findings
       .filter(({ Message }) => !ofVolumes.has(Message))
@@ -179,12 +180,23 @@ function judgeNetworks({ networks }) {
     }))
 }
 
+/** @param {ClusterState} state @returns {Problem[]} */
+function judgeImages({ imageWarnings }) {
+  return [...imageWarnings.values()].map(({ Message, Advice, DownNode }) => ({
+    tone: 'waiting',
+    // A full digest would push the names of the nodes out of sight.
+    title: Message.replace(/(@sha256:\w{12})\w+/, '$1'),
+    detail: Advice,
+    path: DownNode === '' ? ['nodes'] : ['nodes', DownNode],
+  }))
+}
+
 /** @param {ClusterState} state @param {Finding} finding @returns {Problem[]} */
 function judgeFinding(state, { Node, Check, Result, Message, Advice }) {
-  // Skip `tsswarm doctor` findings about services, down nodes and node warnings. The dashboard
-  // already derives those problems from the live cluster state.
+  // Skip `tsswarm doctor` findings about services, images, down nodes and node warnings. The
+  // dashboard already derives those problems from the live cluster state.
   const node = state.nodes.get(Node)
-  if (Check === 'services' || node?.State === 'down') return []
+  if (Check === 'services' || Check === 'images' || node?.State === 'down') return []
   if (node?.Warnings.some((warning) => Message.includes(warning))) return []
   if (Result !== 'problem' && Result !== 'warning') return []
   const title = `${nameOfNode(state, Node)}: ${Message}`
