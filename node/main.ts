@@ -106,6 +106,7 @@ async function main(config: Config, log: Log): Promise<void> {
   runtime.sharing?.askBeforeCleanUp(
     async (images) => (await node.findNeeded({ images, volumes: [] })).images,
   )
+  runtime.sharing?.askBeforePull((name) => node.findBuiltName(name))
   const backend = new NodeBackend({
     node,
     config,

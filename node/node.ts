@@ -17,8 +17,9 @@ import type { Log } from '../lib/log.ts'
 import type { MemberState } from '../manager/consensus/consensus-interface.ts'
 import { localCaller } from '../manager/manager.ts'
 import { newRaftId } from '../manager/member-join.ts'
+import { findBuiltName } from '../manager/model/image-peers.ts'
 import type { ManagerAddress } from '../proto/gen/dispatcher.ts'
-import type { CleanUpCandidates, NeededObjects } from '../proto/gen/images.ts'
+import type { BuiltName, CleanUpCandidates, HubName, NeededObjects } from '../proto/gen/images.ts'
 import type { NextRoot, NodeDescription, RootCa, Task } from '../proto/gen/objects.ts'
 import { isStandaloneId } from '../rules/standalone-id.ts'
 import { CONTROL_PORT } from '../rules/swarm-ports.ts'
@@ -36,6 +37,7 @@ import {
 } from './identity/identity.ts'
 import { KeyVault } from './identity/key-vault.ts'
 import { OwnIdentity } from './identity/own-identity.ts'
+import { askForBuiltName } from './images/built-names.ts'
 import { ImageExchange } from './images/image-exchange.ts'
 import { formatAddress, parseAddress, parseManagerAddress } from './io/address.ts'
 import { readClaims } from './io/certificate.ts'
@@ -676,6 +678,16 @@ export class Node {
     if (this.#state === 'locked') throw new SwarmError('unavailable', LOCKED)
     if (identity === undefined || this.isRemoved) return { images: [], volumes: [] }
     return askForNeeded(candidates, this.#managersToAsk(identity), transportOf(identity))
+  }
+
+  /** Returns where a name's image is if it was built in the swarm. Throws if that is not known. */
+  async findBuiltName(name: HubName): Promise<BuiltName> {
+    await this.#membershipKnown.promise
+    const { identity, manager } = this
+    if (this.#state === 'locked') throw new SwarmError('unavailable', LOCKED)
+    if (identity === undefined || this.isRemoved) return { whereabouts: '' }
+    if (manager !== undefined) return findBuiltName(manager.shell.view(), name)
+    return askForBuiltName(name, this.#managersToAsk(identity), transportOf(identity))
   }
 
   /** Throws if the swarm may still need this node's volume of this name. */

@@ -4,19 +4,10 @@
  * images, so every manager gives the same answer.
  */
 import type { OwnImage, PullRequest, ResolvedImage } from '../../engine/runtime/node-image.ts'
-import {
-  formatFamiliar,
-  formatReference,
-  parseReference,
-} from '../../lib/docker/image-reference.ts'
+import { formatReference, parseReference } from '../../lib/docker/image-reference.ts'
 import { normalizePlatform } from '../../lib/docker/platform.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
-import {
-  describeHolders,
-  type HeldImage,
-  ImageHolders,
-  isPlainName,
-} from '../../manager/model/images/holders.ts'
+import { type HeldImage, ImageHolders } from '../../manager/model/images/holders.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { LoadedImage } from '../../proto/gen/objects.ts'
 import type { Backend } from '../backend.ts'
@@ -63,29 +54,6 @@ export async function resolveName(backend: Backend, request: PullRequest): Promi
       { cause },
     )
   }
-}
-
-/**
- * Throws instead of a pull of a plain name that was built on another node. `docker run` pulls a
- * missing image without being asked, and would send that name to Docker Hub.
- */
-export async function refusePrivatePull(backend: Backend, name: string): Promise<void> {
-  const reference = parseReference(name)
-  const view = await backend.read('stale').catch(() => undefined)
-  if (view === undefined || !isPlainName(reference)) return
-  const holders = new ImageHolders(view)
-  const tagged = holders.listNodes(reference)
-  const { nodeId } = backend.local()
-  if (
-    tagged.length === 0 ||
-    tagged.some(({ id }) => id === nodeId) ||
-    !holders.isPrivate(reference)
-  )
-    return
-  throw new SwarmError(
-    'not-found',
-    `image ${formatFamiliar(reference)} was built in the swarm and is ${describeHolders(tagged)}: use it there or in a service, or remove it there to pull that name from Docker Hub`,
-  )
 }
 
 function toResolved(view: View, name: string, { image, node }: HeldImage): ResolvedImage {

@@ -332,9 +332,13 @@ export class ContainerdImageStore implements LocalImages {
     return searchImages(this.#options.registry, request)
   }
 
-  listTags({ image, registryAuth }: PullRequest, signal: AbortSignal): Promise<readonly string[]> {
+  async listTags(
+    { image, registryAuth }: PullRequest,
+    signal: AbortSignal,
+  ): Promise<readonly string[]> {
     const reference = parseReference(image)
     const credentials = parseRegistryAuth(registryAuth)
+    await this.#images.hub.check(reference, { allTags: true })
     return this.#options.registry.listTags({ reference, credentials, signal })
   }
 

@@ -5,16 +5,19 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterEach, expect, test, vi } from 'vitest'
+import { afterEach, describe, expect, test, vi } from 'vitest'
 import { SwarmError } from '../../lib/errors.ts'
 import { silentLog } from '../../lib/log.ts'
 import type { ContainerdClient } from '../containerd/client.ts'
 import { AIRGAP_LABEL, BUILT_LABEL } from '../containerd/labels.ts'
+import type { FindBuiltName } from '../runtime/image-sharing.ts'
 import { UNNAMED } from '../runtime/node-image.ts'
-import { Images, type ImagesOptions } from './images.ts'
+import { ContainerdImageStore, type ImageStoreOptions } from './image-store.ts'
+import { type ImageRequest, Images, type ImagesOptions } from './images.ts'
 import { Pruner } from './pruner.ts'
 import type { Registry } from './registry/registry.ts'
 
+const { signal } = new AbortController()
 const HOUR_MS = 3_600_000
 const OLD = `sha256:${'0a'.repeat(32)}`
 const NEW = `sha256:${'0b'.repeat(32)}`
@@ -89,7 +92,11 @@ function newImages(records: readonly ImageRecord[], freeRatioMin = 0) {
     platform: PLATFORM,
     log: silentLog,
   } as unknown as ImagesOptions
-  return { images: new Images(client, {} as unknown as Registry, options), pruner, known, unpacker }
+  const ask = vi.fn(() => Promise.reject(new SwarmError('not-found', 'the registry lacks it')))
+  const registry = { fetchManifest: ask, listTags: ask } as unknown as Registry
+  const images = new Images(client, registry, options)
+  const store = new ContainerdImageStore(client, images, { registry } as ImageStoreOptions)
+  return { images, store, ask, pruner, known, unpacker }
 }
 
 test('without image exchange, a loaded image cannot be resolved to a digest', async () => {
@@ -186,4 +193,35 @@ test.each([
 
   expect(known.get('docker.io/library/web:1')?.target.digest).toBe(NEW)
   expect(known.has(`docker.io/library/web@${OLD}`)).toBe(isKept)
+})
+
+describe.each<
+  [string, (parts: ReturnType<typeof newImages>, request: ImageRequest) => Promise<unknown>]
+>([
+  ['a pull', ({ images }, request) => images.pull(request, signal)],
+  ['a lookup of the digest', ({ images }, request) => images.resolve(request)],
+  ['a list of the tags', ({ store }, request) => store.listTags(request, signal)],
+  ['a task without image exchange', ({ images }, request) => images.ensure(request, signal)],
+])('%s', (_, run) => {
+  const built: FindBuiltName = async () => ({ whereabouts: 'only on h2' })
+  const unknown: FindBuiltName = () => Promise.reject(new SwarmError('unavailable', 'no answer'))
+
+  test.each<[string, string, FindBuiltName, string, number]>([
+    ['names the node of a build', 'shop:7', built, 'built in the swarm and is only on h2', 0],
+    ['needs the answer of a manager', 'shop:7', unknown, 'no manager says whether', 0],
+    ['asks Docker Hub for other names', 'web', async () => ({ whereabouts: '' }), 'lacks it', 1],
+    [
+      'needs no manager for other registries',
+      'registry-1.docker.io/library/web',
+      unknown,
+      'lacks it',
+      1,
+    ],
+  ])('%s', async (_, image, findBuiltName, message, requests) => {
+    const parts = newImages([])
+    parts.images.hub.askWith(findBuiltName)
+
+    await expect(run(parts, { image, registryAuth: '', serviceId: 'web' })).rejects.toThrow(message)
+    expect(parts.ask).toHaveBeenCalledTimes(requests)
+  })
 })

@@ -69,6 +69,7 @@ import { changedMsOf } from './held-images.ts'
 import type { Pruner } from './pruner.ts'
 import { Content } from './pull/content.ts'
 import { type Download, Downloads } from './pull/downloads.ts'
+import { HubGuard } from './pull/hub-guard.ts'
 import { findDiskFullError, type ImageLimits, runWithLimitCheck } from './pull/limits.ts'
 import type { RunningBlob } from './pull/running-blob.ts'
 import { type RunningPull, RunningPulls } from './pull/running-pulls.ts'
@@ -167,6 +168,7 @@ type PullOptions = {
 type Pulled = { readonly manifest: Manifest; readonly config: ImageConfig }
 
 export class Images {
+  readonly hub: HubGuard = new HubGuard()
   readonly #client: ContainerdClient
   readonly #registry: Registry
   readonly #options: ImagesOptions
@@ -320,6 +322,7 @@ export class Images {
   async resolve({ image, registryAuth }: PullRequest): Promise<ResolvedImage> {
     const reference = parseReference(image)
     const name = formatReference(reference)
+    await this.hub.check(reference)
     const signal = AbortSignal.timeout(RESOLVE_TIMEOUT_MS)
     const credentials = parseRegistryAuth(registryAuth)
     const fetch = { reference, credentials, signal, limits: RESOLVE_LIMITS }
@@ -577,6 +580,7 @@ export class Images {
     const name = formatReference(fetch.reference)
     const record = await this.#findRecord(name)
     try {
+      if (fetch.peers === undefined) await this.hub.check(fetch.reference)
       const image = await this.#pulls.run(name, fetch.credentials !== undefined, (pull) =>
         this.#pull(name, fetch, { leaseId, known: record, pull }),
       )

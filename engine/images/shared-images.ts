@@ -9,6 +9,7 @@ import { SwarmError } from '../../lib/errors.ts'
 import { type ContainerdClient, inNamespace } from '../containerd/client.ts'
 import { isPublicImage, isUnpublishedImage } from '../containerd/labels.ts'
 import type {
+  FindBuiltName,
   HeldImageLists,
   ImagePartEvent,
   ImagePartRequest,
@@ -98,6 +99,10 @@ export class SharedImages implements ImageSharing {
 
   askBeforeCleanUp(listNeeded: ListNeeded): void {
     this.#images.askBeforeCleanUp(listNeeded)
+  }
+
+  askBeforePull(findBuiltName: FindBuiltName): void {
+    this.#images.hub.askWith(findBuiltName)
   }
 
   /**

@@ -4,6 +4,7 @@
  * `ImageSharing`. The code in `node/` connects both to the network and checks who may read an
  * image.
  */
+import type { BuiltName, HubName } from '../../proto/gen/images.ts'
 import type { NodeDescription } from '../../proto/gen/objects.ts'
 import type { ImageName } from './node-image.ts'
 
@@ -84,6 +85,9 @@ export type ImagePartEvent =
 /** Returns the names of those images that a service names. Throws if that is not known. */
 export type ListNeeded = (images: readonly ImageName[]) => Promise<readonly string[]>
 
+/** Returns where a name's image is if it was built in the swarm. Throws if that is not known. */
+export type FindBuiltName = (name: HubName) => Promise<BuiltName>
+
 /** Offers the images of this node to other nodes. */
 export interface ImageSharing {
   /**
@@ -113,4 +117,6 @@ export interface ImageSharing {
   watchLoaded(onChange: () => Promise<void>): void
   /** Sets the question that each clean-up asks about the images that may be in no registry. */
   askBeforeCleanUp(listNeeded: ListNeeded): void
+  /** Sets the question that is asked before a name is sent to Docker Hub. */
+  askBeforePull(findBuiltName: FindBuiltName): void
 }

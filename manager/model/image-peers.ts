@@ -10,7 +10,13 @@
 import { crc32c } from '../../lib/crc32c.ts'
 import { findReference, parseReference } from '../../lib/docker/image-reference.ts'
 import { parseRegistryAuth } from '../../lib/docker/registry-auth.ts'
-import type { ImagePeer, ImagePeerList, ImageReader } from '../../proto/gen/images.ts'
+import type {
+  BuiltName,
+  HubName,
+  ImagePeer,
+  ImagePeerList,
+  ImageReader,
+} from '../../proto/gen/images.ts'
 import type { Node, Task } from '../../proto/gen/objects.ts'
 import { compareTaskState, isTerminal } from '../../proto/task-state.ts'
 import { imageKey } from '../store/schema.ts'
@@ -50,6 +56,20 @@ export function locateImage(view: View, nodeId: string, image: string): ImagePee
     isPrivate,
     whereabouts: holders.length === 0 ? '' : describeHolders(holders),
   }
+}
+
+/** Tells a node where the image is if its name must stay away from Docker Hub. */
+export function findBuiltName(view: View, { image, allTags }: HubName): BuiltName {
+  const all = new ImageHolders(view)
+  const reference = parseReference(image)
+  const nodes = (allTags ? all.listTags(reference) : [reference])
+    .filter((each) => all.isPrivate(each))
+    .flatMap((each) => {
+      const tagged = all.listNodes(each)
+      // Only copies without a tag are left once the node that built the image is removed.
+      return tagged.length > 0 ? tagged : all.listNodes(all.pin(each))
+    })
+  return { whereabouts: nodes.length === 0 ? '' : describeHolders([...new Set(nodes)]) }
 }
 
 /** Returns the nodes that `nodeId` can fetch the image from, best first. */

@@ -122,6 +122,7 @@ async function withReader<T>(
     {
       find: async () => ({ ...emptyImagePeerList, peers: [{ nodeId: 'w1', addr, holder: false }] }),
       checkReader: async () => ({ allowed: false, credentials: false }),
+      findBuilt: async () => ({ whereabouts: '' }),
       findNeeded: async () => ({ images: [], volumes: [] }),
     },
     { admit: () => undefined, onError: () => undefined },

@@ -12,7 +12,7 @@ import { getCluster, getRootCa, planJoin, planRenewal } from '../../manager/ca/c
 import { certificateLife } from '../../manager/ca/certificate-life.ts'
 import type { CertificateClaims } from '../../manager/ca/claims.ts'
 import { findNeeded } from '../../manager/model/clean-up.ts'
-import { findImageReader, locateImage } from '../../manager/model/image-peers.ts'
+import { findBuiltName, findImageReader, locateImage } from '../../manager/model/image-peers.ts'
 import { listSigners, signingRoot, trustedRoots } from '../../manager/model/keys/root-ca.ts'
 import type { View } from '../../manager/store/view.ts'
 import { planRelease } from '../../manager/volumes/release.ts'
@@ -224,6 +224,7 @@ export function addMemberServices(server: RpcServer, host: RpcHost): void {
         return locateImage(view, nodeId, image)
       },
       checkReader: async ({ nodeId, image }) => findImageReader(await host.read(), nodeId, image),
+      findBuilt: async (name) => findBuiltName(host.view(), name),
       findNeeded: async (candidates, call) => {
         const { nodeId } = callerOf(call, anyRole)
         return findNeeded(await host.read(), nodeId, candidates)

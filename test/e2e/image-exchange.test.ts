@@ -2,6 +2,7 @@
  * Tests image sharing among three hosts. The registry runs on the first host.
  * - An image built or loaded on one host runs on all of them.
  * - The newest build of a tag wins, and an image in use outlives the node that built it.
+ * - The name of a built image does not reach Docker Hub's mirror.
  * - The registry serves each image only once.
  * - While the registry is down, tasks start with images from other hosts.
  * - A manager builds, lists, pushes and removes the images of other nodes.
@@ -29,6 +30,7 @@ import { REGISTRY_USER } from './image-host.ts'
 const PORT = 5_000
 const PRIVATE_PORT = 5_001
 const EXPIRING_PORT = 5_002
+const MIRROR_PORT = 5_003
 const WAIT_MS = 60_000
 const run = promisify(execFile)
 
@@ -43,7 +45,10 @@ beforeAll(async () => {
     managers: 1,
     // The test's registries have no TLS. This flag allows such registries in an address range that
     // covers the host on which they run.
-    flags: ['--insecure-registry', '198.18.0.0/15'],
+    flags: [
+      ...['--insecure-registry', '198.18.0.0/15'],
+      ...['--registry-mirror', `http://127.0.0.1:${MIRROR_PORT}`],
+    ],
   })
   first = cluster.host(1)
   workers = [cluster.host(2), cluster.host(3)]
@@ -55,9 +60,12 @@ afterAll(() => {
 })
 
 /** Starts a registry that logs its responses. Returns a function that reads the log. */
-async function startRegistry(port: number, settings = ''): Promise<() => string> {
+async function startRegistry(port: number, settings = '', host = first): Promise<() => string> {
   const { folder } = cluster.state.place
-  const [config, log] = [join(folder, `registry-${port}.yml`), join(folder, `registry-${port}.log`)]
+  const [config, log] = [
+    join(folder, `registry-${port}.yml`),
+    join(folder, `registry-${port}-${host.name}.log`),
+  ]
   writeFileSync(
     config,
     `version: 0.1
@@ -68,10 +76,10 @@ ${settings}
 `,
   )
   const command = `exec docker-registry serve ${config} >${log} 2>&1`
-  const args = [`--net=/run/netns/${first.netns}`, '--', 'sh', '-c', command]
+  const args = [`--net=/run/netns/${host.netns}`, '--', 'sh', '-c', command]
   registries.push(spawn('nsenter', args, { stdio: 'ignore' }))
   await waitFor('the registry', WAIT_MS, async () => {
-    const answer = await fetch(`http://${first.address}:${port}/v2/`).catch(() => undefined)
+    const answer = await fetch(`http://${host.address}:${port}/v2/`).catch(() => undefined)
     return answer === undefined ? undefined : true
   })
   return () => readFileSync(log, 'utf8')
@@ -204,6 +212,41 @@ test('images that were loaded or built on a worker run on all nodes without a re
   expect(await resolve()).toBe(await findDigest(first, old))
   for (const each of ['only', 'late']) await cluster.call(first, 'DELETE', `/services/${each}`)
   await cluster.call(first, 'DELETE', '/services/shop')
+})
+
+test('pulls, runs and builds name the node of a built image, and leave Docker Hub alone', async () => {
+  const [builder, worker] = [cluster.host(2), cluster.host(3)]
+  const logs = []
+  for (const host of cluster.hosts) logs.push(await startRegistry(MIRROR_PORT, '', host))
+  // The mirrors share their storage. They have each name, so no request goes on to Docker Hub.
+  for (const name of ['library/cafe:1', 'library/open:1'])
+    await pushImage(`http://${first.address}:${MIRROR_PORT}`, newImage(name))
+  await build(builder, 'cafe:1')
+  // A node reports its tags in order, and a lookup of this one does not reach the mirror.
+  const later = `${first.address}:4999/cafe:1`
+  await docker(builder, 'tag', 'cafe:1', later)
+  await waitFor('the managers to know the image', WAIT_MS, () =>
+    cluster.call(first, 'GET', `/distribution/${later}/json`).catch(() => undefined),
+  )
+  const buildFrom = (host: Host, steps: string, ...flags: readonly string[]): Promise<string> => {
+    const folder = writeContext('')
+    writeFileSync(join(folder, 'Dockerfile'), steps)
+    return docker(host, 'build', '-q', ...flags, folder)
+  }
+
+  for (const attempt of [
+    () => docker(worker, 'pull', 'cafe:1'),
+    () => docker(worker, 'run', '--rm', 'cafe:1', 'true'),
+    () => cluster.call(worker, 'GET', '/distribution/cafe:1/json'),
+    () => buildFrom(worker, `FROM ${IMAGE}\nCOPY --from=cafe:1 /version /`),
+    () => buildFrom(first, 'FROM cafe:1'),
+    () => buildFrom(builder, 'FROM cafe:1', '--pull'),
+  ])
+    await expect(attempt()).rejects.toThrow('cafe:1 was built in the swarm and is only on h2')
+
+  expect(await docker(worker, 'pull', 'open:1')).toContain('Downloaded newer image')
+  expect(logs.map((read) => read()).join('')).not.toMatch(/(GET|HEAD) \/v2\/library\/cafe/)
+  for (const child of registries.splice(0)) child.kill('SIGKILL')
 })
 
 test('a registry sends an image once, and is not needed after that', async () => {

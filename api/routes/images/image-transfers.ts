@@ -16,7 +16,6 @@ import { toHttpError } from '../../errors.ts'
 import { listPlatforms } from '../../images/platform-query.ts'
 import { PullReport } from '../../images/pull-report.ts'
 import { beginPush, PushReport } from '../../images/push-report.ts'
-import { refusePrivatePull } from '../../images/resolve-name.ts'
 import { findFlag, getFilters } from '../../query.ts'
 import type { ApiRequest } from '../../request.ts'
 import { type Answer, type Api, json, type Route, streamed } from '../../route.ts'
@@ -46,7 +45,6 @@ async function pullImage(api: Api, ask: ApiRequest): Promise<Answer> {
   const [platform] = listPlatforms(api, ask, 'create')
   const request = { image, registryAuth: getAuth(ask), platform }
   if (!hasTarget(image)) return pullAll(api, request)
-  await refusePrivatePull(api.backend, image)
   const leaving = new AbortController()
   const events = api.backend.images.pull(request, leaving.signal)
   const pulling = events[Symbol.asyncIterator]()

@@ -132,17 +132,6 @@ test.each([
   expect(resolve).not.toHaveBeenCalled()
 })
 
-test('a pull of a name that another node has built names that node', async () => {
-  const nodes = [...(SMALL_WORLD.nodes ?? []), holder('w1', [buildOf(1)])]
-  const client = new ApiClient(new TestBackend({ ...SMALL_WORLD, nodes }))
-
-  expect(await client.ask('POST /images/create?fromImage=shop&tag=7')).toMatchObject({
-    status: 404,
-    body: { message: expect.stringContaining('was built in the swarm and is only on w1') },
-  })
-  expect(client.backend.images.pulls).toEqual([])
-})
-
 test.each([
   ['https://index.docker.io/v1/', 'docker.io'],
   ['', 'docker.io'],

@@ -3,10 +3,11 @@ import { expect, test } from 'vitest'
 import { parseReference } from '../../../lib/docker/image-reference.ts'
 import { storeWith, task, type World } from '../../../test/build.ts'
 import { buildOf, digestOfBuild, holder, userOf } from '../../../test/held-images.ts'
-import { findImageReader, locateImage } from '../image-peers.ts'
+import { findBuiltName, findImageReader, locateImage } from '../image-peers.ts'
 import { ImageHolders } from './holders.ts'
 
 const DOWN = { status: { state: 'down' } } as const
+const MINE = 'docker.io/me/shop:7'
 const OLD = holder('m1', [buildOf(1)])
 const COPY = holder('w1', [buildOf(2, { name: '' })])
 
@@ -85,3 +86,25 @@ test.each([
 
   expect(locateImage(storeWith({ nodes }).view(), 'w1', 'shop:7').digest).toBe(digest)
 })
+
+test.each<[string, boolean, World, string]>([
+  [
+    'shop:7',
+    false,
+    { nodes: [OLD, holder('w1', [buildOf(2)], DOWN)] },
+    'only on m1, w1, and w1 is down',
+  ],
+  [`shop@${digestOfBuild(1)}`, false, { nodes: [OLD] }, 'only on m1'],
+  ['shop:7', false, { nodes: [COPY], services: [userOf(2)] }, 'only on w1'],
+  ['shop:8', false, { nodes: [OLD] }, ''],
+  ['shop', true, { nodes: [OLD] }, 'only on m1'],
+  ['sho', true, { nodes: [OLD] }, ''],
+  ['shop:7', false, { nodes: [holder('m1', [buildOf(1, { built: false })])] }, ''],
+  ['me/shop:7', false, { nodes: [holder('m1', [buildOf(1, { name: MINE })])] }, 'only on m1'],
+  ['me/shop:7', false, { nodes: [holder('m1', [buildOf(1, { name: MINE, pushed: true })])] }, ''],
+])(
+  'a pull of %s (all tags: %s) learns where a build is: %#',
+  (image, allTags, world, whereabouts) => {
+    expect(findBuiltName(storeWith(world).view(), { image, allTags })).toEqual({ whereabouts })
+  },
+)

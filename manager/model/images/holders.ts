@@ -90,6 +90,14 @@ export class ImageHolders {
     return origins.some(({ built }) => built) && !mayBeThere
   }
 
+  /** Returns the tags that nodes have for the reference's repository. */
+  listTags(reference: ImageReference): readonly ImageReference[] {
+    const start = `${reference.registry}/${reference.repository}:`
+    return [...this.#byName.keys()]
+      .filter((name) => name.startsWith(start))
+      .flatMap((name) => findReference(name) ?? [])
+  }
+
   #list(reference: ImageReference): readonly HeldImage[] {
     const { digest } = reference
     return (
@@ -132,7 +140,7 @@ export function listReferences(
 }
 
 /** Whether the name has neither a registry nor a user, such as `shop:7`. No user can push it. */
-export function isPlainName({ registry, repository }: ImageReference): boolean {
+function isPlainName({ registry, repository }: ImageReference): boolean {
   return registry === DOCKER_HUB && repository.startsWith('library/')
 }
 

@@ -1,0 +1,22 @@
+/** Asks the managers whether a name belongs to an image that was built in the swarm. */
+import { isCode } from '../../lib/errors.ts'
+import { type BuiltName, type HubName, imagePeersService } from '../../proto/gen/images.ts'
+import { newClient } from '../../proto/grpc.ts'
+import { askManagers, CALL_MS } from '../io/ask-managers.ts'
+import type { TransportIdentity } from '../io/node-tls.ts'
+
+/** Throws if no manager answers. Managers of an older version know of no such names. */
+export async function askForBuiltName(
+  name: HubName,
+  managers: readonly string[],
+  identity: TransportIdentity,
+): Promise<BuiltName> {
+  try {
+    return await askManagers(managers, identity, (channel) =>
+      newClient(channel, imagePeersService).findBuilt(name, { deadlineMs: CALL_MS }),
+    )
+  } catch (error) {
+    if (isCode(error, 'unimplemented')) return { whereabouts: '' }
+    throw error
+  }
+}
