@@ -37,7 +37,7 @@ export const host: HostPrograms = {
   run: ([program = '', ...args]) =>
     new Promise((resolve) => {
       execFile(program, args, (error, stdout, stderr) =>
-        resolve({ exitCode: error === null ? 0 : 2, stdout, stderr }),
+        resolve({ exitCode: error === null ? 0 : Number(error.code) || 2, stdout, stderr }),
       )
     }),
 }

@@ -16,14 +16,15 @@ import {
   utimesSync,
   writeFileSync,
 } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { tmpdir, userInfo } from 'node:os'
 import { dirname, join } from 'node:path'
 import { Readable } from 'node:stream'
-import { gzipSync } from 'node:zlib'
-import { afterEach, beforeEach, expect, test } from 'vitest'
+import { gzipSync, zstdCompressSync } from 'node:zlib'
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { locateDockerfile, packContext } from '../../cli/build/pack-context.ts'
-import { formatTar, imageFile } from '../../deploy/quickstart/image.ts'
+import { formatTar, imageFile, imageFolder, imageLink } from '../../deploy/quickstart/image.ts'
 import {
+  host,
   newBuildKitInputs,
   newBuildRequest,
   openTestBuilder,
@@ -60,7 +61,10 @@ beforeEach(async () => {
   })
 })
 
-afterEach(() => rmSync(folder, { recursive: true }))
+afterEach(() => {
+  vi.restoreAllMocks()
+  rmSync(folder, { recursive: true })
+})
 
 function write(tree: Tree, root = mkdtempSync(join(folder, 'files-'))): string {
   for (const [name, data] of Object.entries(tree)) {
@@ -366,6 +370,70 @@ test('ADD unpacks only archives, and --unpack overrides the default', async () =
   expect(await add('--unpack=false a.tgz')).toBe('a.tgz')
   expect(await add(`--unpack ${url}/a.tgz`)).toBe('packed')
   expect(await add(`${url} ${url}/folder/`)).toBe('__unnamed__,folder')
+})
+
+test('ADD keeps the links to folders in the image, and follows them inside of it', async () => {
+  const archive = formatTar([
+    imageFolder('bin'),
+    imageFile('bin/a', 'a'),
+    imageFile('out/sub/b', 'b'),
+    imageFile('file/c', 'c'),
+    imageLink('old', 'bin'),
+  ])
+  const image = { bin: '->usr/bin', 'usr/bin/sh': '', out: '->../up', file: '', 'old/x': '' }
+
+  expect(list(await copy('ADD a.tar /', image, { files: { 'a.tar': archive } }))).toBe(
+    'bin->usr/bin file/c=c old->bin out->../up up/sub/b=b usr/bin/a=a usr/bin/sh=',
+  )
+})
+
+test('ADD sets the mode of the folders in the archive, but not of the others', async () => {
+  const archive = formatTar([
+    imageFolder('.', 0o700),
+    imageFolder('./a', 0o750),
+    imageFile('./b/c', ''),
+  ])
+  const root = write({ 'a/x': '', 'b/x': '' })
+  for (const name of ['', 'a', 'b']) chmodSync(join(root, name), 0o711)
+  builder.building.changedRoot = root
+  await build(withOwner('ADD a.tar /'), { files: { 'a.tar': archive } })
+
+  expect(['', 'a', 'b'].map((name) => lstatSync(join(root, name)).mode & 0o777)).toEqual([
+    0o711, 0o750, 0o711,
+  ])
+})
+
+test('ADD into an empty image leaves the mode of the destination', async () => {
+  const entry = { ...imageFolder('.', 0o700), uid: userInfo().uid, gid: userInfo().gid }
+  const root = write({})
+  chmodSync(root, 0o755)
+  builder.building.changedRoot = root
+  await build('FROM scratch\nADD a.tar /', { files: { 'a.tar': formatTar([entry]) } })
+
+  expect(lstatSync(root).mode & 0o777).toBe(0o755)
+})
+
+test('ADD fails if an archive is cut off', async () => {
+  const archive = formatTar([imageFile('a', new Uint8Array(50_000))]).subarray(0, 20_480)
+
+  await expect(copy('ADD a.tar /', {}, { files: { 'a.tar': archive } })).rejects.toThrow(
+    'the archive a.tar is damaged',
+  )
+})
+
+test('ADD never copies an archive as a file because the node lacks a program', async () => {
+  const { run } = host
+  const programs = write({})
+  for (const name of ['tar', 'sh', 'mkfifo'])
+    symlinkSync((await run(['sh', '-c', `command -v ${name}`])).stdout.trim(), join(programs, name))
+  vi.spyOn(host, 'run').mockImplementation((argv) => run(['env', `PATH=${programs}`, ...argv]))
+  const files = {
+    'a.zst': zstdCompressSync(formatTar([imageFile('packed', 'p')])),
+    'a.xz': Buffer.from('fd377a585a00', 'hex'),
+  }
+
+  expect(list(await copy('ADD a.zst /', {}, { files }))).toBe('packed=p')
+  await expect(copy('ADD a.xz /', {}, { files })).rejects.toThrow('install the package xz-utils')
 })
 
 test('ADD --checksum checks the download, and needs none for a cached step', async () => {

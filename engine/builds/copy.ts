@@ -3,7 +3,6 @@
  * what they may replace. `sources.ts` selects the files.
  */
 import { randomUUID } from 'node:crypto'
-import { createReadStream } from 'node:fs'
 import {
   chmod,
   chown,
@@ -24,14 +23,14 @@ import { joinPath } from '../../lib/dockerfile/settings.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
 import { systemCodeOf } from '../../lib/system-error.ts'
 import { findInRoot } from '../containerd/rootfs.ts'
-import { decompress } from '../files/compression.ts'
 import { checkPath, namesOf, newDanglingLink, toRefusal } from '../files/open-in-root.ts'
-import { unpack } from '../files/unpack.ts'
-import { FILES_MS, type HostPrograms, isArchive } from './context.ts'
+import { type AddedArchive, findArchive } from './added-archive.ts'
+import { FILES_MS, type HostPrograms } from './context.ts'
 import {
   decodeName,
   type Entry,
   encodeName,
+  listEntries,
   newPackCommand,
   pathOf,
   type Source,
@@ -263,10 +262,10 @@ async function copyEntries(
   }
 }
 
-function extract(archive: string, folder: string, host: HostPrograms): Promise<void> {
+function extract(archive: string, folder: string, host: HostPrograms, owners = '--same-owner'): Promise<void> {
   const command = [
     ...['tar', '--extract', `--file=${archive}`, '--no-unquote', `--directory=${folder}`],
-    ...['--same-owner', '--same-permissions', '--numeric-owner'],
+    ...[owners, '--same-permissions', '--numeric-owner'],
     ...['--xattrs', '--xattrs-include=security.capability'],
   ]
   return runTar(command, host)
@@ -277,10 +276,7 @@ async function runTar(command: readonly string[], host: HostPrograms): Promise<v
   if (exitCode !== 0) throw refusal(`files could not be copied: ${stderr.trim()}`)
 }
 
-/**
- * Unpacks the file `source` into a folder in the image. Returns false if `tar` cannot read the
- * file, for example because it is a compressed file that holds no archive.
- */
+/** Unpacks the file `source` into a folder in the image. Returns false if it is no archive. */
 async function addArchive(
   root: string,
   path: string,
@@ -289,33 +285,74 @@ async function addArchive(
   tools: CopyTools,
 ): Promise<boolean> {
   const { host } = tools
-  if (!(await isArchive(source.path))) return false
-  const test = await host.run(['tar', '--list', `--file=${source.path}`], { timeoutMs: FILES_MS })
-  // `tar` reports no error for a compressed file that is shorter than one header.
-  if (test.exitCode !== 0 || test.stdout === '') return false
+  const archive = await findArchive(source, host, tools.folder)
+  if (archive === undefined) return false
   if (target.mode !== undefined || target.hasExcludes)
     await tools.warn(
       `--chmod and --exclude do not apply to the files in the archive ${source.name}`,
     )
   const owner = target.rules === 'classic' ? undefined : target.owner
-  // The `tar` program extracts faster than our `unpack` function, but it could follow an existing
-  // symlink out of the image's folder. So use `tar` only if the image is still empty.
   const isEmpty = (await readdir(root)).length === 0
   const folder = await makeFolder(root, path, { owner: target.owner })
+  // `tar` could follow an existing symlink out of the image's folder, so it unpacks an archive only
+  // into an empty folder.
   if (isEmpty && owner === undefined) {
-    await extract(source.path, folder, host)
+    const { uid, gid, mode } = await stat(folder)
+    await extract(archive.path, folder, host)
+    // An entry for `.` must not change the destination.
+    await chown(folder, uid, gid)
+    await chmod(folder, mode)
     return true
   }
-  const plain = join(tools.folder, `plain-${randomUUID()}.tar`)
+  const unpacked = await mkdtemp(join(tools.folder, 'unpacked-'))
   try {
-    const { signal } = new AbortController()
-    const isPacked = await decompress(source.path, plain, { host, signal })
-    await unpack(root, path, createReadStream(isPacked ? plain : source.path), {
-      owner,
-      replacesKinds: true,
-    })
+    await extract(archive.path, unpacked, host, owner && '--no-same-owner')
+    const entries = await listUnpacked(unpacked, archive)
+    const merging = { ...target, path, owner, mode: undefined, isOfImage: true }
+    await mergeUnpacked(root, unpacked, entries, merging, tools)
     return true
   } finally {
-    await rm(plain, { force: true })
+    await rm(unpacked, { recursive: true, force: true })
+  }
+}
+
+/** Lists an unpacked archive. A folder without an entry in the archive is only a parent. */
+async function listUnpacked(folder: string, { names }: AddedArchive): Promise<readonly Entry[]> {
+  return (await listEntries(folder)).map(({ name, kind }) => ({
+    name,
+    kind: kind === 'folder' && !names.has(name) ? 'parent' : kind,
+  }))
+}
+
+/**
+ * Copies an unpacked archive into the image. If the image has a link in the place of a folder, such
+ * as `/bin`, the link stays and its target gets the files.
+ */
+async function mergeUnpacked(
+  root: string,
+  from: string,
+  entries: readonly Entry[],
+  target: CopyTarget,
+  tools: CopyTools,
+): Promise<void> {
+  const path = await resolveLinks(root, target.path)
+  const folder = await makeFolder(root, path, { owner: target.owner })
+  const direct: Entry[] = []
+  const links: { readonly name: string; readonly entries: Entry[] }[] = []
+  for (const { name, kind } of entries) {
+    const link = links.at(-1)
+    const isFolder = kind === 'folder' || kind === 'parent'
+    if (link !== undefined && name.startsWith(`${link.name}/`))
+      link.entries.push({ name: name.slice(link.name.length + 1), kind })
+    else if (isFolder && (await readlink(pathOf(folder, name)).catch(() => '')) !== '')
+      links.push({ name, entries: [] })
+    else direct.push({ name, kind })
+  }
+  const copied = await makeRoom(folder, direct, { rules: 'classic', path })
+  await copyEntries(from, folder, copied, target, tools)
+  for (const link of links) {
+    const name = decodeName(link.name)
+    const below = { ...target, path: join(path, name) }
+    await mergeUnpacked(root, join(from, name), link.entries, below, tools)
   }
 }

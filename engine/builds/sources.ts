@@ -158,10 +158,11 @@ function newInclusion(pattern: string): Inclusion {
   }
 }
 
-async function listEntries(
+/** Returns the selected contents of a folder. Each folder comes right before its own contents. */
+export async function listEntries(
   root: string,
-  included: Inclusion | undefined,
-  excluded: IgnoreRules | undefined,
+  included?: Inclusion,
+  excluded?: IgnoreRules,
 ): Promise<readonly Entry[]> {
   const entries: Entry[] = []
   const visit = async (prefix: string): Promise<void> => {

@@ -4,11 +4,12 @@
  */
 import { execFile, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { type Host, mustTsswarm, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { formatCapableTar, listCapable } from '../file-capabilities.ts'
 import { WebSocketClient } from '../websocket-client.ts'
 import { type Cluster, IMAGE, openCluster } from './cluster.ts'
 import { makeNewerTree } from './newer-tree.ts'
@@ -166,10 +167,15 @@ test("tsswarm build follows BuildKit's rules, and sends its secrets to another n
 ARG MODE=inherited
 VOLUME /data
 RUN mkdir -p /data /app && echo seed > /data/seed && echo app:x:7:8::/: >> /etc/passwd
+FROM scratch AS unpacked
+ADD able.tar /
 FROM base
 COPY --chown=app --chmod=u=rwx,go= key /named
 COPY --link --chown=7 key /app
 COPY --from=base --parents /d*/seed /app
+ADD able.tar /added
+ADD --chown=app able.tar /owned
+COPY --from=unpacked --chown=7 /able /copied
 RUN --mount=type=secret,id=key --mount=type=tmpfs,dst=/t --mount=from=base,src=/bin,dst=/b \\
     --mount=type=cache,dst=/c,from=base,src=/data << END
 #!/bin/sh -e
@@ -178,11 +184,19 @@ RUN --mount=type=secret,id=key --mount=type=tmpfs,dst=/t --mount=from=base,src=/
 END`
   writeFileSync(join(context, 'Dockerfile'), dockerfile)
   writeFileSync(join(context, 'key'), 'word\n')
+  writeFileSync(join(context, 'able.tar'), formatCapableTar('able', 'program'))
   const flags = ['--node', worker.name, '-t', 'rules:1', '--secret', `id=key,src=${context}/key`]
 
   expect(await mustTsswarm(manager, 'build', ...flags, context)).toContain(
     'inherited word seed seed 7:8:700 7:7:755',
   )
+  const saved = join(context, 'saved')
+  await must(worker, 'save', '-o', saved, 'rules:1')
+  execFileSync('tar', ['-xf', saved, '-C', context])
+  const capable = readdirSync(join(context, 'blobs/sha256')).flatMap((name) =>
+    listCapable(join(context, 'blobs/sha256', name)),
+  )
+  expect(capable.toSorted()).toEqual(['added/able', 'copied', 'owned/able'])
   await must(worker, 'rmi', 'rules:1')
 })
 
