@@ -163,15 +163,20 @@ function compile(path: string, place: string, starsMax: number): Pattern['expres
 
 /**
  * In a pattern, `**` matches any number of folders, `*` matches any text without a slash, and `?`
- * matches one character.
+ * matches one character. As in Docker, `**` also matches a part of a name if it ends the pattern,
+ * or if it starts a pattern that has no other wildcards.
  */
 function toExpression(path: string): string {
-  return path.replace(/\*\*\/?|\*|\?|\[(?:\\.|[^\]\\])*\]?|\\.|[^*?[\\]|[[\\]/gs, (part) => {
-    if (part === '**/') return '(?:[^]*/)?'
-    if (part === '**') return '[^]*'
-    if (part === '*') return '[^/]*'
-    if (part === '?') return '[^/]'
-    if (part.length > 1) return part
-    return part.replace(/[.+^${}()|[\]\\]/, '\\$&')
-  })
+  const isSuffix = /^\*\*[^*?[\]\\]*$/.test(path)
+  return path.replace(
+    /\*\*\/?|\*|\?|\[(?:\\.|[^\]\\])*\]?|\\.|[^*?[\\]|[[\\]/gs,
+    (part, at: number) => {
+      if (part === '**' && (isSuffix || at === path.length - 2)) return '[^]*'
+      if (part.startsWith('**')) return '(?:[^]*/)?'
+      if (part === '*') return '[^/]*'
+      if (part === '?') return '[^/]'
+      if (part.length > 1) return part
+      return part.replace(/[.+^${}()|[\]\\]/, '\\$&')
+    },
+  )
 }
