@@ -259,7 +259,12 @@ test('files of an image keep their owner, mode and name', async () => {
     rules: 'classic',
   } as const
   const sources = await findSources(from, '*', { name: 'COPY' })
-  await copySources(root, sources, { ...target, isOfImage: true }, { host, folder, warn: vi.fn() })
+  await copySources(
+    root,
+    sources,
+    { ...target, isOfImage: true, mayHaveCapabilities: true },
+    { host, folder, warn: vi.fn() },
+  )
 
   expect((await readdir(join(root, 'bin'))).toSorted()).toEqual(['-a b', 'c', 'old'])
   const copied = await lstat(join(root, 'bin', '-a b'))

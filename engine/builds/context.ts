@@ -5,6 +5,7 @@
 import { createReadStream, createWriteStream } from 'node:fs'
 import { copyFile, mkdir, mkdtemp, open, rm, stat } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
+import { createInterface } from 'node:readline'
 import { pipeline } from 'node:stream/promises'
 import { isIgnored } from '../../lib/dockerfile/ignore.ts'
 import { joinPath } from '../../lib/dockerfile/settings.ts'
@@ -13,7 +14,7 @@ import { readTar, writeTar } from '../../lib/io/tar.ts'
 import { findInRoot } from '../containerd/rootfs.ts'
 import { decompress } from '../files/compression.ts'
 import { downloadFile } from '../images/registry/download.ts'
-import { findText } from './client-files.ts'
+import { findText } from './find-text.ts'
 
 export type HostPrograms = {
   run(
@@ -26,6 +27,13 @@ export type ContextSource = AsyncIterable<Uint8Array> | URL | undefined
 
 /** The timeout for copying or unpacking files, which can take a long time on a slow disk. */
 export const FILES_MS: number = 6 * 3_600_000
+/** File capabilities are the only extended attribute that the layers of a build store. */
+export const CAPABILITY_ATTRIBUTE = 'security.capability'
+/** These flags make `tar` pack and unpack file capabilities. */
+export const CAPABILITY_FLAGS: readonly string[] = [
+  '--xattrs',
+  `--xattrs-include=${CAPABILITY_ATTRIBUTE}`,
+]
 const HEAD_BYTES = 512
 /** The magic bytes of gzip, bzip2, xz and zstd files. */
 const COMPRESSION_MAGICS = ['1f8b', '425a68', 'fd377a585a00', '28b52ffd']
@@ -36,6 +44,7 @@ export class Context {
   readonly #host: HostPrograms
   /** Whether the context is only a Dockerfile. As in Docker, `--file` then has no meaning. */
   #isOneFile = false
+  #hasCapabilities = false
 
   private constructor(folder: string, host: HostPrograms) {
     this.#folder = folder
@@ -79,6 +88,11 @@ export class Context {
     return join(this.#folder, 'context')
   }
 
+  /** Whether a file in the context has capabilities. */
+  get hasCapabilities(): boolean {
+    return this.#hasCapabilities
+  }
+
   /** Returns the path of a new folder that is removed at the end of the build. */
   newFolder(): Promise<string> {
     return mkdtemp(join(this.#folder, 'part-'))
@@ -119,7 +133,11 @@ export class Context {
 
   async #unpack(path: string, signal: AbortSignal): Promise<void> {
     const host = this.#host
-    const options = [`--directory=${this.root}`, '--same-permissions', '--no-same-owner']
+    const index = `${path}.index`
+    const options = [
+      ...[`--directory=${this.root}`, '--same-permissions', '--no-same-owner'],
+      ...[...CAPABILITY_FLAGS, '--verbose', '--verbose', `--index-file=${index}`],
+    ]
     const extract = (file: string) =>
       host.run(['tar', '--extract', `--file=${file}`, ...options], { timeoutMs: FILES_MS })
     let result = await extract(path)
@@ -133,7 +151,12 @@ export class Context {
       await mkdir(this.root)
       result = await extract(clean)
     }
-    if (result.exitCode === 0) return
+    if (result.exitCode === 0) {
+      // The list has a star after the mode of each file with extended attributes.
+      for await (const line of createInterface(createReadStream(index)))
+        this.#hasCapabilities ||= /^.{10}\*/.test(line)
+      return
+    }
     const [reason = ''] = result.stderr.trim().split('\n')
     throw new SwarmError('invalid-argument', `the build context cannot be unpacked: ${reason}`)
   }

@@ -1,5 +1,5 @@
 /** Prepares COPY and ADD instructions by resolving their flags, sources and build cache key. */
-import { basename } from 'node:path'
+import { basename, dirname } from 'node:path'
 import { parseModeChange } from '../../lib/dockerfile/file-mode.ts'
 import { findMark, splitArguments } from '../../lib/dockerfile/heredoc-marks.ts'
 import { parseFlagRules } from '../../lib/dockerfile/ignore.ts'
@@ -93,7 +93,13 @@ export async function planCopy(instruction: Instruction, parts: StepParts): Prom
     // In the classic builder, a lone name also names the group.
     const pair = isClassic && !chown.includes(':') ? `${chown}:${chown}` : chown
     const owner = chown === '' ? undefined : await findOwner(root, pair)
-    await copySources(root, [...sources, ...inline], { ...target, owner }, { host, folder, warn })
+    const mayHaveCapabilities = origin.kind === 'image' || origin.files.hasCapabilities
+    await copySources(
+      root,
+      [...sources, ...inline],
+      { ...target, owner, mayHaveCapabilities },
+      { host, folder, warn },
+    )
   }
   const plan = (
     digest: string,
@@ -108,11 +114,17 @@ export async function planCopy(instruction: Instruction, parts: StepParts): Prom
   // The checksum identifies the file, so a cached step needs no download.
   if (checksum !== '') return plan(checksum, key, async (root) => write(await find(folder), root))
   if (origin.kind === 'files') {
-    const sources = await find(
-      await origin.files.fetch(paths.filter((path) => !WEB_ADDRESS.test(path))),
-    )
+    const fetched = await origin.files.fetch(paths.filter((path) => !WEB_ADDRESS.test(path)))
+    const sources = await find(fetched)
     const digest = await digestSources([...sources, ...inline])
-    return plan(digest, sources.map(({ kind }) => kind).join(), (root) => write(sources, root))
+    // Downloads are in `folder`, under random names.
+    const sent = sources.filter(({ path }) => dirname(path) !== folder)
+    const more = origin.files.hasCapabilities
+      ? await parts.digests.compute(fetched, sent, folder)
+      : ''
+    return plan(digest, sources.map(({ kind }) => kind).join() + more, (root) =>
+      write(sources, root),
+    )
   }
   const { image } = origin
   return plan(await parts.digests.get({ images, image, find, key, folder }), key, (root) =>

@@ -25,7 +25,7 @@ import { systemCodeOf } from '../../lib/system-error.ts'
 import { findInRoot } from '../containerd/rootfs.ts'
 import { checkPath, namesOf, newDanglingLink, toRefusal } from '../files/open-in-root.ts'
 import { type AddedArchive, findArchive } from './added-archive.ts'
-import { FILES_MS, type HostPrograms } from './context.ts'
+import { CAPABILITY_FLAGS, FILES_MS, type HostPrograms } from './context.ts'
 import {
   decodeName,
   type Entry,
@@ -68,6 +68,7 @@ export type CopyTarget = {
   readonly hasExcludes?: boolean
   /** Whether the files come from another image rather than the build context. */
   readonly isOfImage?: boolean
+  readonly mayHaveCapabilities?: boolean
 }
 
 export const ROOT: Owner = { uid: 0, gid: 0 }
@@ -182,9 +183,9 @@ async function copyOne(
       `cannot replace the folder ${basename(to)} with a file`,
     )
   await rm(to, { force: true })
-  // Use `tar` to copy an executable that comes from another image. A plain copy would lose the
-  // executable's file capabilities.
-  if (isOfImage === true && (ownMode & EXECUTABLE) !== 0) {
+  const newMode = mode?.apply(ownMode, false) ?? ownMode & 0o7777
+  // A plain copy would lose the file capabilities of a program.
+  if (target.mayHaveCapabilities === true && ((ownMode | newMode) & EXECUTABLE) !== 0) {
     const part = await mkdtemp(join(dirname(to), '.copy-'))
     try {
       const entry = { name: encodeName(basename(from)), kind: 'file' } as const
@@ -197,7 +198,7 @@ async function copyOne(
   }
   await copyFile(from, to)
   await chown(to, owner?.uid ?? uid, owner?.gid ?? gid)
-  await chmod(to, mode?.apply(ownMode, false) ?? ownMode & 0o7777)
+  await chmod(to, newMode)
   await lutimes(to, atimeMs / 1_000, mtimeMs / 1_000)
 }
 
@@ -262,11 +263,16 @@ async function copyEntries(
   }
 }
 
-function extract(archive: string, folder: string, host: HostPrograms, owners = '--same-owner'): Promise<void> {
+function extract(
+  archive: string,
+  folder: string,
+  host: HostPrograms,
+  owners = '--same-owner',
+): Promise<void> {
   const command = [
     ...['tar', '--extract', `--file=${archive}`, '--no-unquote', `--directory=${folder}`],
     ...[owners, '--same-permissions', '--numeric-owner'],
-    ...['--xattrs', '--xattrs-include=security.capability'],
+    ...CAPABILITY_FLAGS,
   ]
   return runTar(command, host)
 }

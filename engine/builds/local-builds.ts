@@ -31,7 +31,10 @@ export interface LocalBuilds {
 export type OnBuilt = (id: string, names: readonly string[]) => void
 
 /** A function that copies selected files from a folder on the client's machine to this node. */
-export type ClientFolder = (wanted: WantedFiles) => Promise<void>
+export type ClientFolder = (wanted: WantedFiles) => Promise<FileCapabilities>
+
+/** The capabilities that the caller must give to the new files, by relative path. */
+export type FileCapabilities = ReadonlyMap<string, Uint8Array>
 
 export type WantedFiles = {
   /** The destination folder on this node. Files already in it are not copied again. */

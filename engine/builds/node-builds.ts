@@ -6,7 +6,7 @@
 import { parseDockerfile } from '../../lib/dockerfile/parse.ts'
 import { Build, type BuildParts, type BuildTools } from './build.ts'
 import { ClientFiles, type Files } from './client-files.ts'
-import { Context, checkDockerfile, listSpellings } from './context.ts'
+import { Context, checkDockerfile, type HostPrograms, listSpellings } from './context.ts'
 import type { BuildEvent, BuildRequest, ClientFolder, LocalBuilds } from './local-builds.ts'
 import { planStages, withoutReplacedStages } from './plan.ts'
 import { ImageDigests } from './source-digests.ts'
@@ -40,7 +40,7 @@ export class NodeBuilds implements LocalBuilds {
       mayBeDockerfile: !isClassic,
     })
     try {
-      const { text, ...inputs } = await readInputs(request, context)
+      const { text, ...inputs } = await readInputs(request, context, host)
       const stages = planStages(parseDockerfile(text), request)
       const plan = withoutReplacedStages(stages, request.buildKit?.contexts ?? new Map())
       const images = building.open(signal)
@@ -69,13 +69,14 @@ export class NodeBuilds implements LocalBuilds {
 async function readInputs(
   { context: source, dockerfile, buildKit }: BuildRequest,
   context: Context,
+  host: HostPrograms,
 ): Promise<Pick<BuildParts, 'files' | 'folders'> & { readonly text: string }> {
   const open = (folder: ClientFolder, ignored?: string): ClientFiles =>
-    new ClientFiles(folder, () => context.newFolder(), ignored)
+    new ClientFiles(folder, host, () => context.newFolder(), ignored)
   const folders = new Map<string, Files>()
   for (const [name, named] of buildKit?.contexts ?? [])
     if (named.kind === 'folder') folders.set(name, open(named.folder))
-  const unpacked = { fetch: async () => context.root }
+  const unpacked = { fetch: async () => context.root, hasCapabilities: context.hasCapabilities }
   if (buildKit?.dockerfileFolder === undefined) {
     const text = await context.readDockerfile(dockerfile)
     await context.removeIgnored(dockerfile, { hasOwnRules: buildKit !== undefined })

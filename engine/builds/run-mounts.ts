@@ -204,8 +204,12 @@ async function findMountSource(
   }
   const origin = await parts.findOrigin(from)
   if (origin.kind === 'files') {
-    const sources = await find(await origin.files.fetch([source]))
-    return { digest: await digestSources(sources), use: (run) => run(sources[0].path) }
+    const root = await origin.files.fetch([source])
+    const sources = await find(root)
+    const digest = origin.files.hasCapabilities
+      ? await digests.compute(root, sources, await context.newFolder())
+      : await digestSources(sources)
+    return { digest, use: (run) => run(sources[0].path) }
   }
   const { image } = origin
   const folder = await context.newFolder()

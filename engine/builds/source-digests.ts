@@ -75,14 +75,15 @@ export class ImageDigests {
     const digest =
       this.#known.get(id) ??
       (await images.withImageRoot(image, async (root) =>
-        this.#compute(root, await find(root), folder),
+        this.compute(root, await find(root), folder),
       ))
     if (this.#known.size >= KNOWN_MAX) this.#known.clear()
     this.#known.set(id, digest)
     return digest
   }
 
-  async #compute(root: string, sources: readonly Source[], folder: string): Promise<string> {
+  /** Computes the digest of files in any folder. The result is not remembered. */
+  async compute(root: string, sources: readonly Source[], folder: string): Promise<string> {
     const names = sources.flatMap(({ path, entries }) => {
       const base = encodeName(relative(root, path))
       return [base, ...entries.map(({ name }) => join(base, name))]

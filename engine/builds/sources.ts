@@ -13,6 +13,7 @@ import { refusal, type SwarmError } from '../../lib/errors.ts'
 import { findInRoot } from '../containerd/rootfs.ts'
 import type { BuildImage } from '../runtime/image-building.ts'
 import type { Files } from './client-files.ts'
+import { CAPABILITY_FLAGS } from './context.ts'
 
 /** An instruction takes its files from this source. An empty stage has no image. */
 export type Origin =
@@ -116,7 +117,7 @@ export async function newPackCommand(
       '--no-unquote',
       `--directory=${root}`,
     ],
-    ...['--xattrs', '--xattrs-include=security.capability', '--no-recursion', '--null'],
+    ...[...CAPABILITY_FLAGS, '--no-recursion', '--null'],
     ...['--verbatim-files-from', `--files-from=${list}`],
   ]
 }

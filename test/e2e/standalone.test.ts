@@ -9,6 +9,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { type Host, mustTsswarm, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { formatTar, imageFile } from '../../deploy/quickstart/image.ts'
 import { formatCapableTar, listCapable } from '../file-capabilities.ts'
 import { WebSocketClient } from '../websocket-client.ts'
 import { type Cluster, IMAGE, openCluster } from './cluster.ts'
@@ -190,15 +191,32 @@ END`
   expect(await mustTsswarm(manager, 'build', ...flags, context)).toContain(
     'inherited word seed seed 7:8:700 7:7:755',
   )
-  const saved = join(context, 'saved')
-  await must(worker, 'save', '-o', saved, 'rules:1')
-  execFileSync('tar', ['-xf', saved, '-C', context])
-  const capable = readdirSync(join(context, 'blobs/sha256')).flatMap((name) =>
-    listCapable(join(context, 'blobs/sha256', name)),
-  )
-  expect(capable.toSorted()).toEqual(['added/able', 'copied', 'owned/able'])
+  expect(await listCapableIn('rules:1')).toEqual(['added/able', 'copied', 'owned/able'])
   await must(worker, 'rmi', 'rules:1')
+
+  // The second context differs only in a capability, which the cache must notice.
+  const copying = formatTar([imageFile('Dockerfile', 'FROM scratch\nCOPY able /one')])
+  const archives = [formatTar([imageFile('able', 'a', 0o755)]), formatCapableTar('able', 'a')]
+  for (const [at, archive] of archives.entries()) {
+    const input = Buffer.concat([archive.subarray(0, -1_024), copying])
+    execFileSync('docker', ['-H', `unix://${worker.socket}`, 'build', '-t', `able:${at}`, '-'], {
+      input,
+    })
+    expect(await listCapableIn(`able:${at}`)).toEqual(at === 0 ? [] : ['one'])
+  }
+  await must(worker, 'rmi', 'able:0', 'able:1')
 })
+
+/** Returns the files in the layers of an image on the worker that have capabilities. */
+async function listCapableIn(image: string): Promise<readonly string[]> {
+  const saved = mkdtempSync(join(folder, 'saved-'))
+  await must(worker, 'save', '-o', join(saved, 'archive'), image)
+  execFileSync('tar', ['-xf', 'archive'], { cwd: saved })
+  const blobs = join(saved, 'blobs/sha256')
+  return readdirSync(blobs)
+    .flatMap((name) => listCapable(join(blobs, name)))
+    .toSorted()
+}
 
 test('a container keeps its files and logs when it is started again', async () => {
   const script = 'echo run >> /runs; cat /runs; exec sleep 1000'

@@ -121,7 +121,7 @@ export class Job {
       async (wanted) => {
         const id = options.get(`local-sessionid:${name}`)
         const own = id === undefined ? session : await sessions.get(id, signal)
-        await own.receive(name, wanted, { signal, count })
+        return own.receive(name, wanted, { signal, count })
       }
     const contexts = [...readContexts(frontend)].map(
       ([key, { kind, name }]): [string, NamedContext] => [

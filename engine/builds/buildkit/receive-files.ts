@@ -7,6 +7,8 @@ import { chmod, type FileHandle, lstat, lutimes, mkdir, open, symlink } from 'no
 import { join, posix } from 'node:path'
 import { SwarmError } from '../../../lib/errors.ts'
 import { emptyPacket, type FileStat, type Packet } from '../../../proto/gen/buildkit/filesync.ts'
+import { CAPABILITY_ATTRIBUTE } from '../context.ts'
+import type { FileCapabilities } from '../local-builds.ts'
 import type { ReverseCall } from './reverse-channel.ts'
 
 /**
@@ -36,7 +38,8 @@ export async function receiveFiles(
   call: ReverseCall<Packet, Packet>,
   root: string,
   count: (bytes: number) => void,
-): Promise<void> {
+): Promise<FileCapabilities> {
+  const capabilities = new Map<string, Uint8Array>()
   const folders = new Map<string, FileStat>()
   const wanted = new Map<number, PendingFile>()
   let described = 0
@@ -49,6 +52,8 @@ export async function receiveFiles(
       else if (type === 'stat' && stat !== undefined) {
         if (await addEntry(root, stat, folders)) {
           wanted.set(described, { stat })
+          const value = stat.xattrs.get(CAPABILITY_ATTRIBUTE)
+          if (value !== undefined) capabilities.set(stat.path, value)
           call.send({ ...emptyPacket, type: 'request', id: described })
         }
         described += 1
@@ -71,6 +76,7 @@ export async function receiveFiles(
   if (!isFinished) throw refusal('the transfer ended unexpectedly')
   // Set folder modification times last, because creating a file updates its folder's time.
   for (const [path, stat] of folders) await setTime(join(root, path), stat)
+  return capabilities
 }
 
 /**

@@ -7,14 +7,15 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import { finished } from 'node:stream/promises'
-import { afterEach, beforeEach, expect, test } from 'vitest'
+import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest'
 import { newApi } from '../../../api/server/server.ts'
 import { packContext } from '../../../cli/build/pack-context.ts'
 import { silentLog } from '../../../lib/log.ts'
 import { emptyPruneRequest, emptySolveRequest } from '../../../proto/gen/buildkit/control.ts'
 import { TestBackend } from '../../../test/backend.ts'
-import { openTestBuilder, type TestBuilder } from '../../../test/builder.ts'
+import { host, openTestBuilder, type TestBuilder } from '../../../test/builder.ts'
 import { type BuildxBuild, BuildxClient, type ClientFile } from '../../../test/buildx-client.ts'
+import { listCapable, NET_RAW } from '../../../test/file-capabilities.ts'
 import { newNodeImage } from '../../../test/images.ts'
 import { SESSION_HEADER } from '../buildkit-api.ts'
 import { BuildKitServer } from './server.ts'
@@ -186,6 +187,27 @@ test.each<readonly ClientFile[][]>([
   [[{ path: 'up', mode: LINK, linkname: '..' }, { path: 'up/out' }]],
 ])('files outside of the context are refused: %j', async (files) => {
   await expect(build('FROM base\nCOPY . /', files)).rejects.toThrow('invalid path')
+})
+
+test('a file from the client gets its capabilities, and keeps its data, mode and time', async () => {
+  // Only root can set capabilities, so the test looks at the archive that `tar` gets.
+  const { run } = host
+  const seen: unknown[] = []
+  const spy = vi.spyOn(host, 'run').mockImplementation((argv) => {
+    if (argv[1] === '--extract') seen.push(...listCapable(argv[2]?.slice('--file='.length) ?? ''))
+    return run(argv)
+  })
+  onTestFinished(() => spy.mockRestore())
+  onRun = (id) => {
+    const path = listMounts(id).get('/a') ?? ''
+    seen.push(readFileSync(path, 'utf8'), lstatSync(path).mode & 0o777, lstatSync(path).mtimeMs)
+  }
+  const xattrs = new Map([['security.capability', NET_RAW]])
+  await build('FROM base\nRUN --mount=src=a,dst=/a x', [
+    { path: 'a', text: 'program', mode: 0o750, xattrs, $unknown: TIME },
+  ])
+
+  expect(seen).toEqual(['file', 'program', 0o750, 1_700_000_000_000])
 })
 
 test('a secret exists only while its command runs', async () => {

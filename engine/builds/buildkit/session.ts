@@ -9,7 +9,7 @@ import { authService, fileSyncService } from '../../../proto/gen/buildkit/filesy
 import { secretsService } from '../../../proto/gen/buildkit/secrets.ts'
 import { uploadService } from '../../../proto/gen/buildkit/upload.ts'
 import type { ClientSession } from '../buildkit-api.ts'
-import type { WantedFiles } from '../local-builds.ts'
+import type { FileCapabilities, WantedFiles } from '../local-builds.ts'
 import { receiveFiles } from './receive-files.ts'
 import { type Metadata, ReverseChannel } from './reverse-channel.ts'
 
@@ -34,7 +34,7 @@ export class Session implements ClientSession {
     name: string,
     { root, paths, excludes }: WantedFiles,
     { signal, count }: { readonly signal: AbortSignal; readonly count: (bytes: number) => void },
-  ): Promise<void> {
+  ): Promise<FileCapabilities> {
     const metadata = {
       ...toMetadata('dir-name', [name]),
       ...toMetadata('followpaths', paths.includes('') ? [] : paths),
