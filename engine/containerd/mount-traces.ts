@@ -3,8 +3,9 @@
  * root, such as /etc/hosts. Otherwise they would end up in images created from the container.
  */
 import type { Stats } from 'node:fs'
-import { lstat, readdir, rm, rmdir } from 'node:fs/promises'
+import { lstat, readdir, readlink, rm, rmdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { LINKS_MAX, namesOf } from '../files/open-in-root.ts'
 
 /**
  * Removes empty mount points from a container's writable layer (`written`), unless they also exist
@@ -16,7 +17,12 @@ export async function removeMountTraces(
   layers: readonly string[],
   mountPoints: readonly string[],
 ): Promise<void> {
-  const deepestFirst = [...mountPoints].sort((a, b) => b.length - a.length)
+  const resolved = await Promise.all(
+    mountPoints.map((point) => resolve([written, ...layers], point)),
+  )
+  const deepestFirst = resolved
+    .filter((point) => point !== undefined)
+    .sort((a, b) => b.length - a.length)
   for (const point of deepestFirst) {
     const path = join(written, point)
     const stat = await find(path)
@@ -25,6 +31,38 @@ export async function removeMountTraces(
     else if (!stat.isDirectory() || !(await removeIfEmpty(path))) continue
     await removeCopiedFolders(written, layers, dirname(point))
   }
+}
+
+/**
+ * Returns where a path leads for the container, such as `/run` for `/var/run`. Returns undefined if
+ * its links form a circle.
+ */
+async function resolve(layers: readonly string[], path: string): Promise<string | undefined> {
+  let resolved = '/'
+  let links = 0
+  const waiting = [...namesOf(path)]
+  for (let name = waiting.shift(); name !== undefined; name = waiting.shift()) {
+    const next = join(resolved, name)
+    const target = await findTarget(layers, next)
+    if (target === undefined) {
+      resolved = next
+      continue
+    }
+    links += 1
+    if (links > LINKS_MAX) return undefined
+    if (target.startsWith('/')) resolved = '/'
+    waiting.unshift(...namesOf(target))
+  }
+  return resolved
+}
+
+/** Returns the target of the path if it is a link in the topmost layer that has it. */
+async function findTarget(layers: readonly string[], path: string): Promise<string | undefined> {
+  for (const layer of layers) {
+    const stat = await find(join(layer, path))
+    if (stat !== undefined) return stat.isSymbolicLink() ? readlink(join(layer, path)) : undefined
+  }
+  return undefined
 }
 
 /**

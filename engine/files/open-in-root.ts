@@ -15,7 +15,7 @@ import { systemCodeOf } from '../../lib/system-error.ts'
  * O_PATH handle only identifies a file, and cannot read or write it.
  */
 export const O_PATH = 0o10000000
-const LINKS_MAX = 40
+export const LINKS_MAX = 40
 
 export type OpenedFile = {
   /**
