@@ -14,7 +14,7 @@ import {
 import { readdir, readlink } from 'node:fs/promises'
 import { join, relative } from 'node:path'
 import { type IgnoreRules, parseIgnoreRules } from '../../lib/dockerfile/ignore.ts'
-import { type TarWriter, writeTar } from '../../lib/io/tar.ts'
+import { type TarEntry, type TarWriter, writeTar } from '../../lib/io/tar.ts'
 import { readText } from '../text/read-text.ts'
 
 const CHUNK_BYTES = 65_536
@@ -136,6 +136,18 @@ const ENTRY_DEFAULTS = { uid: 0, gid: 0, target: '', sizeBytes: 0 }
 /** Files up to this size are read in one call, which costs far less than a stream. */
 const SMALL_FILE_BYTES = 65_536
 
+/** Returns a writer that adds an ignored folder before the first file that is included from it. */
+function withParent(writer: TarWriter, parent: TarEntry): TarWriter {
+  let isAdded = false
+  return {
+    add: async (entry, data) => {
+      if (!isAdded) await writer.add(parent)
+      isAdded = true
+      await writer.add(entry, data)
+    },
+  }
+}
+
 async function packFolder(writer: TarWriter, selection: Selection, folder: string): Promise<void> {
   const { rules, needed, omitted } = selection
   for (const child of (await readdir(join(selection.folder, folder))).toSorted()) {
@@ -153,7 +165,9 @@ async function packFolder(writer: TarWriter, selection: Selection, folder: strin
     if (stat.isDirectory()) {
       if (!isOut) await writer.add({ ...common, kind: 'folder' })
       const isNeeded = needed.some((each) => each.startsWith(`${name}/`))
-      if (!isOut || isNeeded || rules.mayInclude(name)) await packFolder(writer, selection, name)
+      if (!isOut) await packFolder(writer, selection, name)
+      else if (isNeeded || rules.mayInclude(name))
+        await packFolder(withParent(writer, { ...common, kind: 'folder' }), selection, name)
     } else if (isOut) continue
     else if (stat.isSymbolicLink())
       await writer.add({ ...common, kind: 'link', target: await readlink(path) })

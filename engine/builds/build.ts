@@ -12,7 +12,7 @@ import { BUILDKIT_HINT, needsBuildKit } from '../../lib/dockerfile/needs-buildki
 import { type Instruction, parseTriggers } from '../../lib/dockerfile/parse.ts'
 import { applySetting, isSetting, shellOf } from '../../lib/dockerfile/settings.ts'
 import { expandWord, newExpansion } from '../../lib/dockerfile/words.ts'
-import { isCode, refusal, SwarmError } from '../../lib/errors.ts'
+import { isCode, messageOf, refusal, SwarmError } from '../../lib/errors.ts'
 import type { KeyedLock } from '../../lib/io/keyed-lock.ts'
 import { systemRandom } from '../../lib/io/random.ts'
 import { textAt, textsAt } from '../../lib/json/json.ts'
@@ -24,7 +24,7 @@ import { newHexId } from '../standalone/new-container.ts'
 import { BuildArgs } from './build-args.ts'
 import type { Files } from './client-files.ts'
 import type { Context, HostPrograms } from './context.ts'
-import { makeFolder, ROOT, resolveLinks } from './copy.ts'
+import { makeFolder, type Owner, ROOT, resolveLinks } from './copy.ts'
 import { findOwner, planCopy } from './copy-step.ts'
 import { type BuildEvent, BuildFailure, type BuildRequest } from './local-builds.ts'
 import {
@@ -300,10 +300,21 @@ export class Build {
       kind: 'change',
       change: async (root) => {
         if ((await findInRoot(root, `${path}/`)) !== undefined) return
-        const owner = user === '' ? ROOT : await findOwner(root, user)
+        const owner = user === '' ? ROOT : await this.#findFolderOwner(root, user)
         await makeFolder(root, isClassic ? path : await resolveLinks(root, path), { owner })
       },
     })
+  }
+
+  /** As in BuildKit, root stands in for a user whom the image does not have yet. */
+  async #findFolderOwner(root: string, user: string): Promise<Owner> {
+    try {
+      return await findOwner(root, user)
+    } catch (error) {
+      if (!isCode(error, 'invalid-argument')) throw error
+      await this.#warn(`the new folder belongs to root: ${messageOf(error)}`)
+      return ROOT
+    }
   }
 
   /**

@@ -486,6 +486,19 @@ test.each(['app/D', 'D'])('%s.dockerignore replaces .dockerignore', async (name)
   expect(list(await copy('', {}, options))).toBe('.dockerignore=a a=1')
 })
 
+test('an ignored folder keeps its mode if a file in it is included, and is otherwise left out', async () => {
+  const root = write({
+    '.dockerignore': '*\n!keys/a',
+    'docker/app/D': withOwner('COPY . /'),
+    'keys/a': '1',
+  })
+  chmodSync(join(root, 'keys'), 0o700)
+  const dockerfile = 'docker/app/D'
+  const image = await copy('', {}, { context: packContext(root, { dockerfile }), dockerfile })
+
+  expect([list(image), lstatSync(join(image, 'keys')).mode & 0o777]).toEqual(['keys/a=1', 0o700])
+})
+
 test.each([
   ['alone', Buffer.from('FROM base\nUSER a')],
   ['with a lowercase name', formatTar([imageFile('dockerfile', 'FROM base\nUSER a')])],

@@ -3,7 +3,7 @@
  * unpacked into a folder on this node and kept until the build ends.
  */
 import { createReadStream, createWriteStream } from 'node:fs'
-import { copyFile, mkdir, mkdtemp, open, rm, stat } from 'node:fs/promises'
+import { copyFile, mkdir, mkdtemp, open, readdir, rm, rmdir, stat } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { pipeline } from 'node:stream/promises'
@@ -124,6 +124,20 @@ export class Context {
       // If the file is a link, its target must stay.
       const folder = await findInRoot(this.root, dirname(path))
       if (folder !== undefined) await rm(join(folder, basename(path)))
+      await this.#removeIgnoredFolders(dirname(path), text)
+    }
+  }
+
+  /** Removes the ignored folders that were sent only to hold a removed file. */
+  async #removeIgnoredFolders(path: string, rules: string): Promise<void> {
+    for (
+      let place = path;
+      place !== '/' && isIgnored(rules, place.slice(1));
+      place = dirname(place)
+    ) {
+      const folder = await findInRoot(this.root, place)
+      if (folder === undefined || folder === this.root || (await readdir(folder)).length > 0) return
+      await rmdir(folder)
     }
   }
 

@@ -23,7 +23,7 @@ import { joinPath } from '../../lib/dockerfile/settings.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
 import { systemCodeOf } from '../../lib/system-error.ts'
 import { findInRoot } from '../containerd/rootfs.ts'
-import { checkPath, namesOf, newDanglingLink, toRefusal } from '../files/open-in-root.ts'
+import { checkPath, LINKS_MAX, namesOf, newDanglingLink, toRefusal } from '../files/open-in-root.ts'
 import { type AddedArchive, findArchive } from './added-archive.ts'
 import { CAPABILITY_FLAGS, FILES_MS, type HostPrograms } from './context.ts'
 import {
@@ -73,7 +73,6 @@ export type CopyTarget = {
 
 export const ROOT: Owner = { uid: 0, gid: 0 }
 const EXECUTABLE = 0o111
-const LINKS_MAX = 40
 
 /**
  * Whether the path's syntax alone marks it as a folder: it is empty, ends with a slash, or has `.`

@@ -170,6 +170,8 @@ VOLUME /data
 RUN mkdir -p /data /app && echo seed > /data/seed && echo app:x:7:8::/: >> /etc/passwd
 FROM scratch AS unpacked
 ADD able.tar /
+USER later
+WORKDIR /early
 FROM base
 COPY --chown=app --chmod=u=rwx,go= key /named
 COPY --link --chown=7 key /app
@@ -198,7 +200,7 @@ END`
   const copying = formatTar([imageFile('Dockerfile', 'FROM scratch\nCOPY able /one')])
   const archives = [formatTar([imageFile('able', 'a', 0o755)]), formatCapableTar('able', 'a')]
   for (const [at, archive] of archives.entries()) {
-    const input = Buffer.concat([archive.subarray(0, -1_024), copying])
+    const input = Buffer.concat([copying.subarray(0, -1_024), archive])
     execFileSync('docker', ['-H', `unix://${worker.socket}`, 'build', '-t', `able:${at}`, '-'], {
       input,
     })
