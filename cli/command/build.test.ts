@@ -27,7 +27,7 @@ test('the archive contains the Dockerfile and the files that are not ignored', a
   for await (const { entry } of readTar(packContext(folder, { dockerfile: 'Dockerfile', extra })))
     names.push(entry.name)
 
-  expect(names).toEqual(['.dockerignore', 'Dockerfile', 'src/sub', 'src/sub/b', 'other'])
+  expect(names).toEqual(['.dockerignore', 'Dockerfile', 'src', 'src/sub', 'src/sub/b', 'other'])
 })
 
 test('the output is printed, and an error ends the command', async () => {
