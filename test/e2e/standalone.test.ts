@@ -4,11 +4,13 @@
  */
 import { execFile, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { type Host, mustTsswarm, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { formatTar, imageFile } from '../../deploy/quickstart/image.ts'
+import { formatCapableTar, listCapable } from '../file-capabilities.ts'
 import { WebSocketClient } from '../websocket-client.ts'
 import { type Cluster, IMAGE, openCluster } from './cluster.ts'
 import { makeNewerTree } from './newer-tree.ts'
@@ -166,10 +168,17 @@ test("tsswarm build follows BuildKit's rules, and sends its secrets to another n
 ARG MODE=inherited
 VOLUME /data
 RUN mkdir -p /data /app && echo seed > /data/seed && echo app:x:7:8::/: >> /etc/passwd
+FROM scratch AS unpacked
+ADD able.tar /
+USER later
+WORKDIR /early
 FROM base
 COPY --chown=app --chmod=u=rwx,go= key /named
 COPY --link --chown=7 key /app
 COPY --from=base --parents /d*/seed /app
+ADD able.tar /added
+ADD --chown=app able.tar /owned
+COPY --from=unpacked --chown=7 /able /copied
 RUN --mount=type=secret,id=key --mount=type=tmpfs,dst=/t --mount=from=base,src=/bin,dst=/b \\
     --mount=type=cache,dst=/c,from=base,src=/data << END
 #!/bin/sh -e
@@ -178,13 +187,38 @@ RUN --mount=type=secret,id=key --mount=type=tmpfs,dst=/t --mount=from=base,src=/
 END`
   writeFileSync(join(context, 'Dockerfile'), dockerfile)
   writeFileSync(join(context, 'key'), 'word\n')
+  writeFileSync(join(context, 'able.tar'), formatCapableTar('able', 'program'))
   const flags = ['--node', worker.name, '-t', 'rules:1', '--secret', `id=key,src=${context}/key`]
 
   expect(await mustTsswarm(manager, 'build', ...flags, context)).toContain(
     'inherited word seed seed 7:8:700 7:7:755',
   )
+  expect(await listCapableIn('rules:1')).toEqual(['added/able', 'copied', 'owned/able'])
   await must(worker, 'rmi', 'rules:1')
+
+  // The second context differs only in a capability, which the cache must notice.
+  const copying = formatTar([imageFile('Dockerfile', 'FROM scratch\nCOPY able /one')])
+  const archives = [formatTar([imageFile('able', 'a', 0o755)]), formatCapableTar('able', 'a')]
+  for (const [at, archive] of archives.entries()) {
+    const input = Buffer.concat([copying.subarray(0, -1_024), archive])
+    execFileSync('docker', ['-H', `unix://${worker.socket}`, 'build', '-t', `able:${at}`, '-'], {
+      input,
+    })
+    expect(await listCapableIn(`able:${at}`)).toEqual(at === 0 ? [] : ['one'])
+  }
+  await must(worker, 'rmi', 'able:0', 'able:1')
 })
+
+/** Returns the files in the layers of an image on the worker that have capabilities. */
+async function listCapableIn(image: string): Promise<readonly string[]> {
+  const saved = mkdtempSync(join(folder, 'saved-'))
+  await must(worker, 'save', '-o', join(saved, 'archive'), image)
+  execFileSync('tar', ['-xf', 'archive'], { cwd: saved })
+  const blobs = join(saved, 'blobs/sha256')
+  return readdirSync(blobs)
+    .flatMap((name) => listCapable(join(blobs, name)))
+    .toSorted()
+}
 
 test('a container keeps its files and logs when it is started again', async () => {
   const script = 'echo run >> /runs; cat /runs; exec sleep 1000'
