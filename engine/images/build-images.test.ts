@@ -1,12 +1,12 @@
 /**
  * Tests which kernel settings allow an overlayfs upper directory to be used directly as an image
- * layer.
+ * layer, and which files of the runtime stay out of a layer.
  */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { isWholeInUpper } from './build-images.ts'
+import { isWholeInUpper, removeRuntimeFiles } from './build-images.ts'
 
 test.each([
   ['N', 'N', true],
@@ -20,4 +20,18 @@ test.each([
   expect(await isWholeInUpper(folder)).toBe(expected)
   rmSync(folder, { recursive: true })
   expect(await isWholeInUpper(folder)).toBe(true)
+})
+
+test.each([
+  ['', ['result']],
+  ['written by the step', ['.dockerenv', 'result']],
+])('a /.dockerenv with the content %j leaves %j in the layer', async (content, expected) => {
+  const written = mkdtempSync(join(tmpdir(), 'written-'))
+  writeFileSync(join(written, '.dockerenv'), content)
+  writeFileSync(join(written, 'point'), '')
+  writeFileSync(join(written, 'result'), '')
+  await removeRuntimeFiles(written, [], ['/point'])
+
+  expect(readdirSync(written).sort()).toEqual(expected)
+  rmSync(written, { recursive: true })
 })

@@ -287,7 +287,7 @@ class Build implements ImageBuild {
       .filter((option) => option.startsWith('lowerdir='))
       .flatMap((option) => option.slice('lowerdir='.length).split(':'))
     const points = mounts.map(({ destination }) => destination)
-    await removeMountTraces(written, layers, points)
+    await removeRuntimeFiles(written, layers, points)
   }
 
   /** Stores the snapshot's files as a layer. Returns undefined if no file has changed. */
@@ -372,6 +372,18 @@ export function newestSteps(
   })
   const ordered = steps.toSorted((a, b) => a.createdMs - b.createdMs)
   return new Map(ordered.map(({ key, image }) => [key, image]))
+}
+
+/**
+ * Removes what the runtime has added to the files of a `RUN` step: the mount points, and the empty
+ * `/.dockerenv` that every container gets.
+ */
+export function removeRuntimeFiles(
+  written: string,
+  layers: readonly string[],
+  mountPoints: readonly string[],
+): Promise<void> {
+  return removeMountTraces(written, layers, [...mountPoints, '/.dockerenv'])
 }
 
 function listDiffIds(image: Contents | undefined): readonly string[] {
