@@ -43,6 +43,7 @@ import { failedExit, type Lifecycle } from './lifecycle.ts'
 import { readLogOrigin } from './log-origin.ts'
 import type { Preparation } from './preparation.ts'
 import type { SecretFiles } from './secret-files.ts'
+import { explainStartError } from './start-error.ts'
 
 export type ProcessesOptions = {
   readonly client: ContainerdClient
@@ -111,7 +112,8 @@ export class Processes {
         const { imageCheck } = parseImageCheck(record)
         const networks = parseNetworks(record.labels)
         return { containerId: task.id, pid, hostPorts, networks, imageCheck }
-      } catch (error) {
+      } catch (cause) {
+        const error = explainStartError(cause, task)
         await this.#failStart(task.id, error)
         throw error
       }

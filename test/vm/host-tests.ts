@@ -7,7 +7,9 @@ import { test } from 'vitest'
 import type { Server } from './server.ts'
 
 const EAT_MEMORY = 'x=a; while :; do x=$x$x; done'
-const SMALL = ['--memory', '16m', '--memory-swap', '16m']
+/** With 16 MB, the kernel sometimes kills runc 1.1.15 before the container's program starts. */
+const LIMIT = '32m'
+const SMALL = ['--memory', LIMIT, '--memory-swap', LIMIT]
 
 export function testHost(getServer: () => Server): void {
   const docker = async (...args: readonly string[]): Promise<string> =>
@@ -95,7 +97,7 @@ export function testHost(getServer: () => Server): void {
     const name = `greedy-${getServer().name}`
     await docker(
       ...['service', 'create', '--detach', '--no-resolve-image', '--name', name],
-      ...['--limit-memory', '16m', '--restart-condition', 'none'],
+      ...['--limit-memory', LIMIT, '--restart-condition', 'none'],
       ...['--constraint', `node.hostname==${getServer().name}`, 'nginx:1', 'sh', '-c', EAT_MEMORY],
     )
 
