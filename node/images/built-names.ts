@@ -2,7 +2,7 @@
 import { isCode } from '../../lib/errors.ts'
 import { type BuiltName, type HubName, imagePeersService } from '../../proto/gen/images.ts'
 import { newClient } from '../../proto/grpc.ts'
-import { askManagers, CALL_MS } from '../io/ask-managers.ts'
+import { askManagersPatiently } from '../io/ask-managers.ts'
 import type { TransportIdentity } from '../io/node-tls.ts'
 
 /** Throws if no manager answers. Managers of an older version know of no such names. */
@@ -12,8 +12,8 @@ export async function askForBuiltName(
   identity: TransportIdentity,
 ): Promise<BuiltName> {
   try {
-    return await askManagers(managers, identity, (channel) =>
-      newClient(channel, imagePeersService).findBuilt(name, { deadlineMs: CALL_MS }),
+    return await askManagersPatiently(managers, identity, (channel, deadlineMs) =>
+      newClient(channel, imagePeersService).findBuilt(name, { deadlineMs }),
     )
   } catch (error) {
     if (isCode(error, 'unimplemented')) return { whereabouts: '' }

@@ -9,7 +9,7 @@ import { getPeerAddr } from '../../manager/model/node.ts'
 import { imageContentService, imagePeersService } from '../../proto/gen/images.ts'
 import { newClient } from '../../proto/grpc.ts'
 import { type Identity, transportOf } from '../identity/identity.ts'
-import { askManagers } from '../io/ask-managers.ts'
+import { askManagersPatiently } from '../io/ask-managers.ts'
 import { readClaims } from '../io/certificate.ts'
 import { ImageCopier, type ImageCopierOptions } from './image-copier.ts'
 import { ImagePort } from './image-port.ts'
@@ -29,7 +29,6 @@ export type ImageExchangeOptions = {
   readonly log: Log
 }
 
-const CHECK_MS = 5_000
 /** A copy that takes longer is tried again later. */
 const COPY_MS: number = 2 * 3_600_000
 
@@ -52,10 +51,10 @@ export class ImageExchange {
       log,
       addOthers: options.addOthers,
       checkReader: (reader, image) =>
-        askManagers(listManagers(), identity(), (channel) =>
+        askManagersPatiently(listManagers(), identity(), (channel, deadlineMs) =>
           newClient(channel, imagePeersService).checkReader(
             { nodeId: reader, image },
-            { deadlineMs: CHECK_MS },
+            { deadlineMs },
           ),
         ),
     })

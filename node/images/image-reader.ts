@@ -20,7 +20,7 @@ import {
   imagePeersService,
 } from '../../proto/gen/images.ts'
 import { type Channel, newChannel, newClient } from '../../proto/grpc.ts'
-import { askManagers } from '../io/ask-managers.ts'
+import { askManagersPatiently } from '../io/ask-managers.ts'
 import { credentialsOf, type TransportIdentity } from '../io/node-tls.ts'
 
 export type ImageReaderOptions = {
@@ -43,7 +43,6 @@ type Timeouts = {
 }
 
 const TIMEOUTS: Timeouts = { answerMs: 5_000, silenceMs: 20_000, stallMs: 15_000 }
-const FIND_MS = 5_000
 /**
  * The flow-control window for receiving an image from another node. It is large enough to sustain 1
  * Gbit/s at a latency of 30 ms.
@@ -80,8 +79,8 @@ export class ImageReader implements ImagePeers {
   async #find(image: string, signal: AbortSignal): Promise<ImageLocation> {
     const { identity, listManagers, log } = this.#options
     try {
-      const found = await askManagers(listManagers(), identity(), (channel) =>
-        newClient(channel, imagePeersService).find({ image }, { signal, deadlineMs: FIND_MS }),
+      const found = await askManagersPatiently(listManagers(), identity(), (channel, deadlineMs) =>
+        newClient(channel, imagePeersService).find({ image }, { signal, deadlineMs }),
       )
       return {
         ...found,

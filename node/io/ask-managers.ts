@@ -1,5 +1,5 @@
 /** Makes a call that any manager can answer, by trying one manager after the other. */
-import { SwarmError } from '../../lib/errors.ts'
+import { isCode, SwarmError } from '../../lib/errors.ts'
 import { caService } from '../../proto/gen/ca.ts'
 import { type Channel, newChannel, newClient } from '../../proto/grpc.ts'
 import type { Client } from '../../proto/rpc.ts'
@@ -27,6 +27,23 @@ export function askManagers<T>(
     },
     neverFinal,
   )
+}
+
+/**
+ * Like `askManagers`, for work that fails without an answer. Each manager gets a short time, so that
+ * a dead one is skipped soon. If time ran out, the first manager may be slow, and gets a longer one.
+ */
+export async function askManagersPatiently<T>(
+  managers: readonly string[],
+  identity: TransportIdentity,
+  call: (channel: Channel, deadlineMs: number) => Promise<T>,
+): Promise<T> {
+  try {
+    return await askManagers(managers, identity, (channel) => call(channel, CALL_MS))
+  } catch (error) {
+    if (!(error instanceof SwarmError && isCode(error.cause, 'deadline-exceeded'))) throw error
+    return askManagers(managers.slice(0, 1), identity, (channel) => call(channel, SLOW_CALL_MS))
+  }
 }
 
 export function withCa<T>(
@@ -84,3 +101,4 @@ export async function firstOf<T>(
 }
 
 export const CALL_MS = 5_000
+const SLOW_CALL_MS = 30_000
