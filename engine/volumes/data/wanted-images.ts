@@ -1,6 +1,7 @@
 /** Pulls the images that a node needs to take over a volume's tasks. */
-import { MINUTE_MS } from '../../../lib/clock.ts'
-import { messageOf, refusal } from '../../../lib/errors.ts'
+import { setTimeout as delay } from 'node:timers/promises'
+import { MINUTE_MS, SECOND_MS } from '../../../lib/clock.ts'
+import { messageOf, refusal, SwarmError } from '../../../lib/errors.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { VolumeOrder, WantedImage } from '../../../proto/gen/volumes.ts'
 
@@ -12,7 +13,12 @@ export type WantedImagesOptions = {
     signal: AbortSignal,
   ) => Promise<void>
   readonly log: Log
+  /** The pause after a temporary failure. Only tests set it. */
+  readonly pauseMs?: number
 }
+
+const PULLS_MAX = 4
+const PAUSE_MS = 2 * SECOND_MS
 
 export class WantedImages {
   readonly #options: WantedImagesOptions
@@ -28,15 +34,26 @@ export class WantedImages {
   async provide(order: VolumeOrder, signal: AbortSignal): Promise<void> {
     for (const wanted of order.images)
       if (!order.needsImages) this.#provideLater(wanted, order)
-      else
-        await this.#options.provideImage(wanted, order.volumeId, signal).catch((error: unknown) => {
-          const reason = `the image ${wanted.image} cannot be pulled: ${messageOf(error)}`
-          throw refusal(reason, 'failed-precondition')
-        })
+      else await this.#provideNow(wanted, order, signal)
   }
 
   close(): void {
     this.#closing.abort()
+  }
+
+  /** Repeats a pull after a temporary failure, because the order fails without the image. */
+  async #provideNow(wanted: WantedImage, order: VolumeOrder, signal: AbortSignal): Promise<void> {
+    const { provideImage, pauseMs = PAUSE_MS } = this.#options
+    for (let pulls = 1; ; pulls++) {
+      try {
+        return await provideImage(wanted, order.volumeId, signal)
+      } catch (error) {
+        const isTemporary = error instanceof SwarmError && error.retriable && !signal.aborted
+        const reason = `the image ${wanted.image} cannot be pulled: ${messageOf(error)}`
+        if (!isTemporary || pulls === PULLS_MAX) throw refusal(reason, 'failed-precondition')
+      }
+      await delay(pauseMs)
+    }
   }
 
   /** A slow or failing pull must not make a standby's copy older. */
