@@ -4,7 +4,7 @@
  */
 
 import { parseReference } from '../../lib/docker/image-reference.ts'
-import { SwarmError } from '../../lib/errors.ts'
+import { refusal, SwarmError } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
 import type { Random } from '../../lib/random.ts'
 import { stripStack } from '../../lib/stack/export-names.ts'
@@ -42,6 +42,26 @@ import { withRegistryAuth } from './merge-spec.ts'
 export const REVISIONS_MAX = 10
 /** The maximum size of a revision. It must fit into one log entry. */
 const REVISION_BYTES_MAX = 900_000
+
+export function checkStackSize(stack: Stack): void {
+  if (encodeStack(stack).length > REVISION_BYTES_MAX)
+    throw new SwarmError(
+      'resource-exhausted',
+      `the services of stack ${stack.name} are too large together: the limit is ${REVISION_BYTES_MAX} bytes`,
+    )
+}
+
+/** Refuses a deployment whose services cannot form a revision, before any of them is planned. */
+export function checkServiceList(name: string, services: readonly ServiceSpec[]): void {
+  checkStackSize({ ...emptyStack, name, services })
+  const seen = new Set<string>()
+  for (const spec of services) {
+    const service = spec.annotations?.name ?? ''
+    if (service !== '' && seen.has(nameKey(service)))
+      throw refusal(`stack ${name} lists service ${service} twice: remove or rename one of them`)
+    seen.add(nameKey(service))
+  }
+}
 
 /**
  * Stores the changes that were made outside of deployments as a revision, with the time and author
@@ -90,11 +110,7 @@ export function addRevision(
   if (isSame) return
   const revision = getLastNumber(view, name) + 1
   const stack: Stack = { ...emptyStack, id: newId(random), name, revision, services }
-  if (encodeStack(stack).length > REVISION_BYTES_MAX)
-    throw new SwarmError(
-      'resource-exhausted',
-      `the services of stack ${name} are too large together: the limit is ${REVISION_BYTES_MAX} bytes`,
-    )
+  checkStackSize(stack)
   const earlier = listStackHistory(at, name)
   const good = findLastGood(earlier)
   const kept = earlier.filter((each, index) => index < REVISIONS_MAX - 1 || each === good)

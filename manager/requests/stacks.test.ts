@@ -98,6 +98,18 @@ describe('handleStackDeploy()', () => {
     expect(deploy(store, [job])).toMatchObject([{ name: 'migrate', action }])
   })
 
+  test('refuses a service that is listed twice', () => {
+    const twice = [specOf('web', []), specOf('web', [])]
+
+    expect(() => deploy(storeWith(), twice)).toThrow('stack shop lists service web twice')
+  })
+
+  test('refuses a stack that is too large before it plans a service', () => {
+    const many = Array.from({ length: 20_000 }, (_, at) => specOf(`web${at}`, ['missing']))
+
+    expect(() => deploy(storeWith(), many)).toThrow('too large together')
+  })
+
   test('keeps no revisions of a stack without services', () => {
     const store = storeWith()
     const request = { ...emptyStackDeploy, name: 'shop', prune: true }

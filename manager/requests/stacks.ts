@@ -43,6 +43,7 @@ import { putVersion } from './secrets.ts'
 import { changeSpec, createService, referToVersions } from './services.ts'
 import {
   addRevision,
+  checkServiceList,
   finishRollback,
   listFormerSpecs,
   saveOtherChanges,
@@ -58,6 +59,7 @@ export const handleStackDeploy: Handle<StackDeploy> = (view, request, context) =
     throw refusal(`invalid stack name "${name}": use letters, digits, - and _, up to 62`)
   const [current] = listRevisions(view, name)
   checkExpected(name, current, request.expectedRevision)
+  checkServiceList(name, request.services)
   const draft = new Draft(view)
   // Other clients may have changed the stack since its last deployment. Save the current state as a
   // separate revision first, so that rolling back this deployment restores those changes too.
