@@ -22,6 +22,7 @@ export async function findArchive(
   { path, name }: Pick<Source, 'path' | 'name'>,
   host: HostPrograms,
   folder: string,
+  isDecompressed = false,
 ): Promise<AddedArchive | undefined> {
   if (!(await isArchive(path))) return undefined
   const index = join(folder, randomUUID())
@@ -30,13 +31,13 @@ export async function findArchive(
     { timeoutMs: FILES_MS },
   )
   // The node lacks the program for this format. `decompress` needs none for zstd, and names the
-  // missing package for the other formats.
-  if (stderr.includes('Cannot exec')) {
+  // missing package for the other formats. It runs once, because a file can decompress to itself.
+  if (!isDecompressed && stderr.includes('Cannot exec')) {
     const plain = `${index}.tar`
     try {
       const { signal } = new AbortController()
       if (await decompress(path, plain, { host, signal }))
-        return await findArchive({ path: plain, name }, host, folder)
+        return await findArchive({ path: plain, name }, host, folder, true)
     } catch (error) {
       if (!isCode(error, 'invalid-argument')) throw error
     }

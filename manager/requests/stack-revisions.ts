@@ -43,7 +43,7 @@ export const REVISIONS_MAX = 10
 /** The maximum size of a revision. It must fit into one log entry. */
 const REVISION_BYTES_MAX = 900_000
 
-export function checkStackSize(stack: Stack): void {
+function checkStackSize(stack: Stack): void {
   if (encodeStack(stack).length > REVISION_BYTES_MAX)
     throw new SwarmError(
       'resource-exhausted',
