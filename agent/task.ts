@@ -607,10 +607,10 @@ function afterStart(record: TaskRecord, started: Started | undefined, wallMs: nu
   const running =
     check === undefined ? asRunning(found, wallMs) : withHealthMonitor(found, check, wallMs)
   if (started === undefined || isTerminal(record.status.state)) return running
-  const { containerId, pid, hostPorts, networks = [] } = started
+  const { containerId, pid, hostPorts, networks = [], exposedPorts = [] } = started
   // A container adopted after a daemon restart keeps its original start time.
   const startedMs = record.status.container?.startedMs || wallMs
-  const container = { containerId, pid, exitCode: 0, startedMs }
+  const container = { containerId, pid, exitCode: 0, startedMs, exposedPorts }
   return { ...running, status: { ...running.status, container, hostPorts, networks } }
 }
 

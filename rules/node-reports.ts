@@ -14,3 +14,5 @@ export const IMAGE_VARIANTS_MAX = 32
 export const NODE_VOLUMES_MAX = 1_000
 /** A node asks about at most this many images, and as many volumes, in one call before a clean-up. */
 export const CLEAN_UP_CANDIDATES_MAX = 1_000
+/** The most exposed ports that a node reports for a task. */
+export const EXPOSED_PORTS_MAX = 16

@@ -191,6 +191,10 @@ export function storeWith(world: World = {}): Store {
   for (const object of world.tokens ?? []) changes.push({ kind: 'create', table: 'tokens', object })
   for (const object of world.roles ?? []) changes.push({ kind: 'create', table: 'roles', object })
   for (const object of world.apiCas ?? []) changes.push({ kind: 'create', table: 'apiCas', object })
+  for (const object of world.routings ?? [])
+    changes.push({ kind: 'create', table: 'routings', object })
+  for (const object of world.certificates ?? [])
+    changes.push({ kind: 'create', table: 'certificates', object })
   for (const object of world.volumes ?? [])
     changes.push({ kind: 'create', table: 'volumes', object })
 

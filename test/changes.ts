@@ -8,7 +8,7 @@
  */
 import fc from 'fast-check'
 import type { Change } from '../manager/store/change.ts'
-import type { AccessTableName, TableName, Tables, View } from '../manager/store/view.ts'
+import type { TableName, Tables, UnwatchedTableName, View } from '../manager/store/view.ts'
 import type { TaskState } from '../proto/gen/types.ts'
 import { config, network, node, secret, service, stack, task } from './build.ts'
 
@@ -17,7 +17,7 @@ import { config, network, node, secret, service, stack, task } from './build.ts'
  * store change.
  */
 export type Wish = {
-  readonly table: Exclude<TableName, 'clusters' | 'volumes' | AccessTableName>
+  readonly table: Exclude<TableName, 'clusters' | 'volumes' | UnwatchedTableName>
   readonly id: number
   readonly remove: boolean
   readonly variant: number
@@ -59,6 +59,8 @@ export function modelOf(view: View): Model {
     roles: byId(view.roles.list()),
     apiCas: byId(view.apiCas.list()),
     volumes: byId(view.volumes.list()),
+    routings: byId(view.routings.list()),
+    certificates: byId(view.certificates.list()),
   }
 }
 

@@ -115,6 +115,8 @@ export class EventTranslator {
       case 'tokens':
       case 'roles':
       case 'apiCas':
+      case 'routings':
+      case 'certificates':
       // A change to a stack emits no event. The changes to its services emit their own events.
       case 'stacks':
         return undefined

@@ -3,6 +3,7 @@
  * around any field that contains a comma. It also splits `--entrypoint` and `--args` values into
  * words, as a shell does.
  */
+import { findFields } from '../../lib/csv.ts'
 import { usageError } from '../usage-error.ts'
 import { splitPair } from './label.ts'
 
@@ -11,14 +12,9 @@ export function parseFields(
   text: string,
   flag: string,
 ): readonly (readonly [string, string | undefined])[] {
-  const fields: string[] = []
-  const field = /\s*(?:"((?:[^"]|"")*)"|([^,"]*))\s*(,|$)/y
-  for (let isMore = true; isMore; ) {
-    const match = field.exec(text)
-    if (match === null) throw usageError(`invalid argument "${text}" for "--${flag}": bad quotes`)
-    fields.push((match[1]?.replaceAll('""', '"') ?? match[2] ?? '').trim())
-    isMore = match[3] === ','
-  }
+  const fields = findFields(text)
+  if (fields === undefined)
+    throw usageError(`invalid argument "${text}" for "--${flag}": bad quotes`)
   return fields.map((entry) => {
     const [key, value] = splitPair(entry)
     if (key === '') throw usageError(`invalid field "${entry}" in "--${flag} ${text}"`)

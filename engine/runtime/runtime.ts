@@ -35,6 +35,7 @@ import type { LinkOptions } from '../../rules/link-options.ts'
 import type { LogPiece } from '../logs/log-file.ts'
 import type { LogOptions } from '../logs/log-files.ts'
 import type { NetworkTable } from '../network/swarm/network-table.ts'
+import type { RouteTable } from '../network/swarm/route-table.ts'
 import type { ImageBuilding } from './image-building.ts'
 import type { ImageSharing } from './image-sharing.ts'
 import type { ContainerHostInfo, LocalImages, LocalVolumes } from './node-stores.ts'
@@ -279,6 +280,8 @@ export type DesiredNetworks = {
    * services.
    */
   readonly tables: readonly NetworkTable[]
+  /** What the node routes. Absent if it is no router. It has keys, so it is never stored on disk. */
+  readonly routes?: RouteTable | undefined
   /** This node's ID. It is needed to look up this node's address on the ingress network. */
   readonly nodeId: string
   /**
@@ -343,6 +346,8 @@ export type Container = {
   readonly networks?: readonly NetworkAddress[]
   /** The health check of the image, if it has one. */
   readonly imageCheck?: Healthcheck
+  /** The TCP ports that the image exposes. */
+  readonly exposedPorts?: readonly number[]
 }
 
 /** The progress of an image download, summed over all layers. */
@@ -363,6 +368,8 @@ export type Started = {
   readonly networks?: readonly NetworkAddress[]
   /** The health check of the image, if it has one. */
   readonly imageCheck?: Healthcheck
+  /** The TCP ports that the image exposes. */
+  readonly exposedPorts?: readonly number[]
 }
 
 export type StandaloneStarted = Started & {

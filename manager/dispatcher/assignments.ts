@@ -150,7 +150,7 @@ export class AssignmentSet {
     if (volumes === undefined && parts.every((part) => part.length === 0)) return undefined
     const base = this.#mark
     this.#mark = mark
-    return { mark, full: false, base, ...tasks, ...news, volumes }
+    return { mark, full: false, base, ...tasks, ...news, volumes, router: undefined }
   }
 
   #full(view: View, mark: AssignmentMark): Assignments {

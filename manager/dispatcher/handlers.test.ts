@@ -349,7 +349,7 @@ test('a status with the same state is stored only if something else has changed'
 test('a delayed status with the same state does not remove the container’s data', () => {
   // A task with a health check reports the state `starting` twice: first without a container, and
   // then with one.
-  const container = { containerId: 'c1', pid: 7, exitCode: 0, startedMs: 0 }
+  const container = { containerId: 'c1', pid: 7, exitCode: 0, startedMs: 0, exposedPorts: [] }
   const view = storeWith({
     nodes: [node({ id: 'n1' })],
     tasks: [task({ id: 't1', nodeId: 'n1', status: { state: 'starting', container } })],

@@ -11,6 +11,7 @@
 import { findHostAddress, findSubnet } from '../../lib/cidr.ts'
 import { isEqual } from '../../lib/equal.ts'
 import { SwarmError } from '../../lib/errors.ts'
+import { PORT_MAX } from '../../lib/port.ts'
 import type { NodeLeave, NodeRegister, StatusReport } from '../../proto/gen/control.ts'
 import type {
   ClosedPort,
@@ -27,11 +28,12 @@ import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { compareTaskState, isTerminal } from '../../proto/task-state.ts'
 import {
   CLOSED_PORTS_MAX,
+  EXPOSED_PORTS_MAX,
   IMAGE_COPIES_MAX,
   IMAGE_VARIANTS_MAX,
   LOADED_IMAGES_MAX,
 } from '../../rules/node-reports.ts'
-import { supportsVersion, VOLUMES_SINCE } from '../model/cluster-version.ts'
+import { ROUTES_SINCE, supportsVersion, VOLUMES_SINCE } from '../model/cluster-version.ts'
 import { revoke } from '../model/keys/revocation.ts'
 import { withNodeStatus } from '../model/node.ts'
 import { canAdvance, getState, withStatus } from '../model/task.ts'
@@ -221,7 +223,13 @@ function toSupported(
     volumes: [],
     origin: undefined,
   }))
-  const older = { ...description, loadedImages, imageCopies: [], volumeSupport: undefined }
+  const older = {
+    ...description,
+    loadedImages,
+    imageCopies: [],
+    volumeSupport: undefined,
+    router: undefined,
+  }
   return supportsVersion3(view) ? older : { ...older, ...BEFORE_VERSION_3 }
 }
 
@@ -239,8 +247,12 @@ function shortenImage(image: LoadedImage): LoadedImage {
 
 function toSupportedStatus(view: View, status: TaskStatus): TaskStatus {
   const { container } = status
-  if (container === undefined || container.startedMs === 0 || supportsVersion3(view)) return status
-  return { ...status, container: { ...container, startedMs: 0 } }
+  if (container === undefined) return status
+  const startedMs = supportsVersion3(view) ? container.startedMs : 0
+  const exposedPorts = supportsVersion(view, ROUTES_SINCE)
+    ? container.exposedPorts.filter((port) => port <= PORT_MAX).slice(0, EXPOSED_PORTS_MAX)
+    : []
+  return { ...status, container: { ...container, startedMs, exposedPorts } }
 }
 
 /**

@@ -36,6 +36,7 @@ import {
   listTaskAddresses,
 } from '../model/networks.ts'
 import { getDataPathAddr } from '../model/node.ts'
+import { getExposedPort } from '../model/routes/routes.ts'
 import { getState } from '../model/task.ts'
 import { type Change, changedId } from '../store/change.ts'
 import type { View } from '../store/view.ts'
@@ -312,6 +313,8 @@ function endpointOf(
     lost: isDown && (task.lostClusterMs > 0 || task.desiredState !== 'running'),
     // Unrelated services share the ingress network, and a host name could hide an outside name.
     hostname: network.spec?.ingress ? '' : hostnameOf(task, node),
+    exposedPort: network.spec?.ingress ? getExposedPort(task) : 0,
+    canary: false,
     path: pathOf(node, network),
   }
 }
@@ -363,6 +366,8 @@ function nodeEndpointOf(
     starting: false,
     lost: false,
     hostname: '',
+    exposedPort: 0,
+    canary: false,
     path: pathOf(node, network),
   }
 }
@@ -388,6 +393,8 @@ function standaloneEndpointOf(
     starting: false,
     lost: false,
     hostname: '',
+    exposedPort: 0,
+    canary: false,
     path: pathOf(node, network),
   }
 }

@@ -11,6 +11,8 @@ export const CLUSTER_VERSION = 4
 export const VOLUMES_SINCE = 4
 /** The cluster version from which the managers store the histories of services and stacks. */
 export const HISTORY_SINCE = 4
+/** The cluster version from which services can have routes. */
+export const ROUTES_SINCE = 4
 
 /** Returns whether all managers can read the data that `version` introduced. */
 export function supportsVersion(view: View, version: number): boolean {

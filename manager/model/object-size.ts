@@ -34,6 +34,8 @@ const OBJECT_BYTES_MAX: Readonly<Record<TableName, number>> = {
   roles: CHANGES_BYTES_MAX,
   apiCas: CHANGES_BYTES_MAX,
   volumes: CHANGES_BYTES_MAX,
+  routings: CHANGES_BYTES_MAX,
+  certificates: CHANGES_BYTES_MAX,
 }
 
 /** Throws SwarmError `invalid-argument` if one of the changes stores an object that is too large. */

@@ -41,6 +41,7 @@ describe('a service with dependencies', () => {
           pid: 1,
           exitCode: 0,
           startedMs: 1,
+          exposedPorts: [],
         },
       })
 

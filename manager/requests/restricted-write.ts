@@ -195,6 +195,10 @@ function checkChange(write: Write, change: Change): void {
     case 'apiCas':
       checkAdmin(caller, 'change access control')
       return
+    case 'routings':
+    case 'certificates':
+      checkAdmin(caller, 'change the settings or certificates of routes')
+      return
     default:
       change satisfies never
   }

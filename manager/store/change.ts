@@ -142,6 +142,10 @@ function unwrap(stored: StoreChange): Row {
       return { table: 'roles', object: body.role }
     case 'apiCa':
       return { table: 'apiCas', object: body.apiCa }
+    case 'routing':
+      return { table: 'routings', object: body.routing }
+    case 'certificate':
+      return { table: 'certificates', object: body.certificate }
     case 'volume':
       return { table: 'volumes', object: body.volume }
     case undefined:

@@ -6,7 +6,7 @@
  */
 import type { Random } from '../../lib/random.ts'
 import type { Change } from './change.ts'
-import type { AccessTableName, TableName, View } from './view.ts'
+import type { TableName, UnwatchedTableName, View } from './view.ts'
 
 export type Round = {
   readonly view: View
@@ -33,7 +33,7 @@ export type Changed = {
    * leader.
    */
   readonly all: boolean
-  readonly ids: { readonly [K in Exclude<TableName, AccessTableName>]: ReadonlySet<string> }
+  readonly ids: { readonly [K in Exclude<TableName, UnwatchedTableName>]: ReadonlySet<string> }
 }
 
 export type Outcome = {

@@ -35,9 +35,16 @@ import {
   type Secret,
   type Task,
 } from '../../proto/gen/objects.ts'
+import {
+  emptyHostCertificate,
+  emptyRouting,
+  encodeHostCertificate,
+  encodeRouting,
+} from '../../proto/gen/routes.ts'
 import type { Annotations } from '../../proto/gen/specs.ts'
 import type { StoreChange } from '../../proto/gen/store.ts'
 import { emptySwarmVolume, encodeSwarmVolume } from '../../proto/gen/volumes.ts'
+import { isRouted } from '../../rules/routes/service-routes.ts'
 import type { TableName, Tables } from './view.ts'
 
 export type Index<T> = {
@@ -101,6 +108,7 @@ export const SCHEMA: Schema = {
       index('restarts', ({ spec }) =>
         spec?.dependencies.some(({ restart }) => restart) ? 'restarts' : undefined,
       ),
+      index('routed', ({ spec }) => (isRouted(spec?.annotations?.labels) ? 'routed' : undefined)),
     ],
     empty: emptyService,
     encode: encodeService,
@@ -199,6 +207,20 @@ export const SCHEMA: Schema = {
     encode: encodeSwarmVolume,
     wrap: (volume) => ({ kind: 'volume', volume }),
   },
+  routings: {
+    name: 'routings',
+    indexes: [],
+    empty: emptyRouting,
+    encode: encodeRouting,
+    wrap: (routing) => ({ kind: 'routing', routing }),
+  },
+  certificates: {
+    name: 'certificates',
+    indexes: [index('name', ({ name }) => name)],
+    empty: emptyHostCertificate,
+    encode: encodeHostCertificate,
+    wrap: (certificate) => ({ kind: 'certificate', certificate }),
+  },
 }
 
 function isManager({ spec, member }: Node): boolean {
@@ -219,6 +241,8 @@ export const TABLE_NAMES: readonly TableName[] = [
   'roles',
   'apiCas',
   'volumes',
+  'routings',
+  'certificates',
 ]
 
 /** Returns the lookup key for a name. Name indexes are case-insensitive. */

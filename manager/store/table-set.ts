@@ -23,6 +23,8 @@ export function newTableSet(): TableSet {
     roles: new Table(SCHEMA.roles),
     apiCas: new Table(SCHEMA.apiCas),
     volumes: new Table(SCHEMA.volumes),
+    routings: new Table(SCHEMA.routings),
+    certificates: new Table(SCHEMA.certificates),
   }
 }
 
@@ -41,6 +43,8 @@ export function forkTableSet(tables: TableSet): TableSet {
     roles: tables.roles.fork(),
     apiCas: tables.apiCas.fork(),
     volumes: tables.volumes.fork(),
+    routings: tables.routings.fork(),
+    certificates: tables.certificates.fork(),
   }
 }
 
@@ -67,6 +71,8 @@ export function tablesOf(view: View): TableSet {
     roles: tableOf(view, 'roles'),
     apiCas: tableOf(view, 'apiCas'),
     volumes: tableOf(view, 'volumes'),
+    routings: tableOf(view, 'routings'),
+    certificates: tableOf(view, 'certificates'),
   }
 }
 

@@ -14,6 +14,7 @@ import type {
   Stack,
   Task,
 } from '../../proto/gen/objects.ts'
+import type { HostCertificate, Routing } from '../../proto/gen/routes.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 
 /** The type of the objects in each table. `schema.ts` lists the tables with their indexes. */
@@ -30,11 +31,13 @@ export type Tables = {
   readonly roles: Role
   readonly apiCas: ApiCa
   readonly volumes: SwarmVolume
+  readonly routings: Routing
+  readonly certificates: HostCertificate
 }
 
 export type TableName = keyof Tables
-/** The access control tables. No reconciler reads them. */
-export type AccessTableName = 'tokens' | 'roles' | 'apiCas'
+/** The tables that no reconciler reads. */
+export type UnwatchedTableName = 'tokens' | 'roles' | 'apiCas' | 'routings' | 'certificates'
 
 /** One table of the replicated state, as of one log entry. */
 export interface TableView<T> {

@@ -60,6 +60,8 @@ export class Working {
       roles: pending.roles.table,
       apiCas: pending.apiCas.table,
       volumes: pending.volumes.table,
+      routings: pending.routings.table,
+      certificates: pending.certificates.table,
     }
     this.view = view
     this.#head = view
@@ -163,6 +165,8 @@ function newPendingSet(base: TableSet): PendingSet {
     roles: new PendingTable(base.roles),
     apiCas: new PendingTable(base.apiCas),
     volumes: new PendingTable(base.volumes),
+    routings: new PendingTable(base.routings),
+    certificates: new PendingTable(base.certificates),
   }
 }
 

@@ -1,0 +1,81 @@
+/**
+ * Reads a route as users write it: `HOST[/PATH][:PORT]`, followed by options (docs/routes.md).
+ * `route-options.ts` reads the options.
+ */
+import { findAddress } from '../../lib/cidr.ts'
+import { findFields } from '../../lib/csv.ts'
+import { refusal } from '../../lib/errors.ts'
+import { PORT_MAX } from '../../lib/port.ts'
+import { emptyRoute, type Route } from '../../proto/gen/routes.ts'
+import { isStream, isWildcard } from './route.ts'
+import { applyOptions, type Middlewares, parsePath } from './route-options.ts'
+
+const ROUTE_LENGTH_MAX = 8_192
+const HOST_LENGTH_MAX = 253
+const HOST_LABEL = /^[a-z\d](?:[a-z\d-]{0,61}[a-z\d])?$/
+
+/** Throws SwarmError `invalid-argument` if the route is not valid. */
+export function parseRoute(text: string, middlewares: Middlewares): Route {
+  const [target = '', ...options] = parseRouteFields(text)
+  const route = applyOptions(parseTarget(target), options, middlewares)
+  if (isStream(route)) checkStream(route)
+  // Without a path, a prefix matches the whole host too. Each route has only one spelling.
+  if (route.path === '' && route.match !== 'exact') return { ...route, match: 'segments' }
+  const isWhole = route.match !== 'segments' && /\/(?::\d+)?$/.test(target)
+  return { ...route, path: isWhole || route.path === '' ? `${route.path}/` : route.path }
+}
+
+export function parseRouteFields(text: string): readonly string[] {
+  if (text.length > ROUTE_LENGTH_MAX)
+    throw refusal(`a route may have at most ${ROUTE_LENGTH_MAX} characters`)
+  const fields = findFields(text)
+  if (fields === undefined)
+    throw refusal('the quotes are wrong: put them around a whole option, and double a quote in it')
+  return fields
+}
+
+/** Reads `HOST[/PATH][:PORT]`. */
+export function parseTarget(text: string): Route {
+  if (text.includes('://')) throw refusal('write the host without http:// or https://')
+  const [, place = text, port] = /^(.*):(\d+)$/s.exec(text) ?? []
+  if (port !== undefined && !(Number(port) >= 1 && Number(port) <= PORT_MAX))
+    throw refusal(`the container's port must be between 1 and ${PORT_MAX}`)
+  const slash = place.includes('/') ? place.indexOf('/') : place.length
+  if (/:\d+$/.test(place.slice(0, slash)))
+    throw refusal("the container's port comes last: write HOST/PATH:PORT")
+  const path = slash < place.length ? parsePath(place.slice(slash)).replace(/\/$/, '') : ''
+  return { ...emptyRoute, host: parseHost(place.slice(0, slash)), path, port: Number(port ?? 0) }
+}
+
+/** Returns a host name or a wildcard in lower case and without a final dot. */
+export function parseHost(text: string): string {
+  if (/[^\x20-\x7e]/.test(text))
+    throw refusal(`host ${JSON.stringify(text)} is not ASCII: write it in Punycode (xn--…)`)
+  const host = text.toLowerCase().replace(/\.$/, '')
+  if (findAddress(host) !== undefined || /(?:^|\.)\d+$/.test(host))
+    throw refusal(`${JSON.stringify(text)} is an address: name a host, or publish a port instead`)
+  const labels = host.slice(isWildcard(host) ? 2 : 0).split('.')
+  if (host.length > HOST_LENGTH_MAX || !labels.every((label) => HOST_LABEL.test(label)))
+    throw refusal(
+      `${JSON.stringify(text)} is not a host name such as shop.example.com or *.example.com`,
+    )
+  if (isWildcard(host) && labels.length < 2)
+    throw refusal(`no certificate can cover ${host}: put the wildcard below a domain`)
+  return host
+}
+
+function checkStream(route: Route): void {
+  const used = Object.entries({
+    'a path': route.path !== '' || route.match !== 'segments',
+    http: route.plainHttp !== 'redirect',
+    strip: route.stripPrefixes.length > 0,
+    redirect: route.redirect !== undefined,
+    compress: route.compress,
+    sticky: route.stickyCookie !== '',
+    headers: route.requestHeaders.size + route.responseHeaders.size > 0,
+    user: route.users.size > 0,
+    'max-body': route.maxBodyBytes > 0,
+  }).find(([, isUsed]) => isUsed)
+  if (used !== undefined)
+    throw refusal(`scheme=${route.scheme} does not read HTTP, so it cannot have ${used[0]}`)
+}

@@ -1,0 +1,64 @@
+/** Answers questions about one route: its name, the hosts that it matches, and its certificate. */
+import type { Route } from '../../proto/gen/routes.ts'
+
+export const HTTP_PORT = 80
+export const HTTPS_PORT = 443
+
+/** No public authority issues certificates for names under these domains. */
+export const LOCAL_DOMAINS: readonly string[] = ['test', 'localhost', 'internal']
+
+/**
+ * Returns the route's name, such as `shop.example.com/api`. Only one route in a swarm can have it.
+ * `*` ends the name of a route that matches any continuation, and `$` that of an exact one.
+ */
+export function getRouteKey({ host, path, match }: Route): string {
+  return `${host}${path}${{ segments: '', prefix: '*', exact: '$' }[match]}`
+}
+
+/** Returns whether the router passes connections on without reading HTTP. */
+export function isStream({ scheme }: Route): boolean {
+  return scheme === 'tcp' || scheme === 'tls'
+}
+
+export function needsCertificate({ scheme, plainHttp }: Route): boolean {
+  return scheme !== 'tls' && plainHttp !== 'only'
+}
+
+/** Returns whether the route reaches a port that only the task's image names. */
+export function needsExposedPort({ port, redirect }: Route): boolean {
+  return port === 0 && redirect === undefined
+}
+
+export function isWildcard(host: string): boolean {
+  return host.startsWith('*.')
+}
+
+/** Returns the wildcard that matches this host. For a wildcard, that is the host itself. */
+export function getWildcard(host: string): string {
+  return `*${host.slice(host.includes('.') ? host.indexOf('.') : host.length)}`
+}
+
+export function isLocalHost(host: string): boolean {
+  return LOCAL_DOMAINS.includes(host.slice(host.lastIndexOf('.') + 1))
+}
+
+/** Returns whether the route's path matches the path of a request. */
+export function matchesPath({ path, match }: Route, requested: string): boolean {
+  if (match === 'exact') return requested === path
+  return match === 'prefix' ? requested.startsWith(path) : `${requested}/`.startsWith(`${path}/`)
+}
+
+/**
+ * Orders routes as a router tries them: a named host before a wildcard, then an exact path, then
+ * the longer path.
+ */
+export function compareRoutes(left: Route, right: Route): number {
+  const rank = (route: Route): number => ['exact', 'segments', 'prefix'].indexOf(route.match)
+  return (
+    Number(isWildcard(left.host)) - Number(isWildcard(right.host)) ||
+    Number(right.match === 'exact') - Number(left.match === 'exact') ||
+    right.path.length - left.path.length ||
+    rank(left) - rank(right) ||
+    Number(getRouteKey(left) > getRouteKey(right)) - Number(getRouteKey(left) < getRouteKey(right))
+  )
+}
