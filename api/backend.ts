@@ -20,6 +20,7 @@ import type { LogLine } from '../proto/gen/logs.ts'
 import type { Health, Network, NextRoot, RootCa, Service, Task } from '../proto/gen/objects.ts'
 import type { BackupDestination, ClusterSpec } from '../proto/gen/specs.ts'
 import type { Availability } from '../proto/gen/types.ts'
+import type { RouteFigures } from './route-usage.ts'
 import type { UsageHistory } from './usage-history.ts'
 
 export interface Backend {
@@ -134,6 +135,11 @@ export interface Backend {
    * `unavailable` if this node is not a manager.
    */
   usage(): { readonly history: UsageHistory; readonly nowMs: number }
+  /**
+   * Returns the requests of each route and version, as this manager has counted them. Throws
+   * `unavailable` if this node is not a manager.
+   */
+  routeUsage(): readonly RouteFigures[]
   /** Returns this node's metrics in the Prometheus text format. */
   metrics(): string
 }

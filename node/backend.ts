@@ -318,6 +318,10 @@ export class NodeBackend implements Backend {
     return { history: this.#manager().usage.history, nowMs: systemClock.monotonicMs() }
   }
 
+  routeUsage(): ReturnType<Backend['routeUsage']> {
+    return this.#manager().routeUsage.book.list(systemClock.monotonicMs())
+  }
+
   metrics(): string {
     const { node, loopDelayMs } = this.#options
     return formatMetrics({

@@ -16,6 +16,7 @@ import type {
   LogEvent,
   LogsRequest,
 } from '../api/backend.ts'
+import { RouteUsageBook } from '../api/route-usage.ts'
 import { listStoredBackups } from '../api/swarm/stored-backups.ts'
 import { UsageHistory } from '../api/usage-history.ts'
 import type { LocalBuilds } from '../engine/builds/local-builds.ts'
@@ -129,6 +130,7 @@ export class TestBackend implements Backend {
   /** The health of each container on the local node, keyed by task id. */
   readonly health: Map<string, Health> = new Map()
   readonly usageHistory: UsageHistory = new UsageHistory()
+  readonly routeUsageBook: RouteUsageBook = new RouteUsageBook()
   usageNowMs = 0
   readonly volumes: TestVolumes = new TestVolumes()
   readonly places: Map<string, ContainerHostInfo> = new Map()
@@ -285,6 +287,10 @@ export class TestBackend implements Backend {
 
   usage(): ReturnType<Backend['usage']> {
     return { history: this.usageHistory, nowMs: this.usageNowMs }
+  }
+
+  routeUsage(): ReturnType<Backend['routeUsage']> {
+    return this.routeUsageBook.list(this.usageNowMs)
   }
 
   metrics(): string {

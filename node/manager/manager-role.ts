@@ -3,6 +3,7 @@
  * manager's state machine, and the gRPC listener for other nodes. It also runs the brokers that
  * collect logs, collect resource usage, and connect users to containers.
  */
+
 import { setTimeout as delay } from 'node:timers/promises'
 import { systemRandom } from '../../lib/io/random.ts'
 import type { Log } from '../../lib/log.ts'
@@ -20,6 +21,7 @@ import type { MainLoop } from '../io/main-loop.ts'
 import type { TransportIdentity } from '../io/node-tls.ts'
 import type { Signer } from '../io/signing.ts'
 import { LogBroker } from '../logs/log-broker.ts'
+import { RouteCollector } from '../usage/route-collector.ts'
 import { UsageCollector } from '../usage/usage-collector.ts'
 import { ConsensusPort } from './consensus-port.ts'
 import {
@@ -72,6 +74,7 @@ export class ManagerRole {
   readonly logs: LogBroker
   readonly streams: StreamBroker
   readonly usage: UsageCollector
+  readonly routeUsage: RouteCollector
   #options: ManagerRoleOptions
   #listener: Listener
   readonly #host: RpcHost
@@ -108,12 +111,14 @@ export class ManagerRole {
       addr: options.advertise,
       command: (nodeId, command) => this.shell.command(nodeId, command),
     })
-    this.usage = new UsageCollector({
+    const collecting = {
       view: () => this.shell.view(),
-      open: (nodeId) => this.streams.open(nodeId),
+      open: (nodeId: string) => this.streams.open(nodeId),
       random: systemRandom,
       log,
-    })
+    }
+    this.usage = new UsageCollector(collecting)
+    this.routeUsage = new RouteCollector(collecting)
     this.#listener = new Listener({
       nodeId: options.nodeId,
       listen: options.listen,
@@ -181,7 +186,9 @@ export class ManagerRole {
     options.loop.add(this.logs)
     await port.listening
     await this.#listener.listen()
-    if (!this.#isClosed) options.loop.add(this.usage)
+    if (this.#isClosed) return
+    options.loop.add(this.usage)
+    options.loop.add(this.routeUsage)
   }
 
   /**
@@ -262,6 +269,8 @@ export class ManagerRole {
     this.logs.close()
     this.#options.loop.remove(this.usage)
     this.usage.close()
+    this.#options.loop.remove(this.routeUsage)
+    this.routeUsage.close()
     this.streams.close()
     await this.#listener.close()
   }

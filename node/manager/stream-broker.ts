@@ -12,7 +12,7 @@ import { systemRandom } from '../../lib/io/random.ts'
 import type { FromContainer, ToContainer } from '../../proto/gen/container-streams.ts'
 import type { AgentCommand } from '../../proto/gen/dispatcher.ts'
 import type { BidiStream } from '../../proto/rpc.ts'
-import { FOLLOWED_NODES_MAX } from '../usage/usage-collector.ts'
+import { FOLLOWED_NODES_MAX } from '../usage/node-followers.ts'
 
 /**
  * How long a manager waits for an agent to connect back after asking it to open a stream, in
@@ -22,10 +22,10 @@ const CONNECT_BACK_MS = 10_000
 const RETRY_MS = 200
 /**
  * The maximum number of open streams between this manager and agents. It allows 5,000 streams for
- * user requests, which is more than one caller may have, plus one for each node that reports its
- * resource usage.
+ * user requests, which is more than one caller may have, plus two for each node, on which it
+ * reports its resource usage and its requests.
  */
-const STREAMS_MAX = 5_000 + FOLLOWED_NODES_MAX
+const STREAMS_MAX = 5_000 + 2 * FOLLOWED_NODES_MAX
 
 export type StreamBrokerOptions = {
   readonly addr: () => string

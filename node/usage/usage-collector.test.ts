@@ -12,7 +12,8 @@ import type { Node } from '../../proto/gen/objects.ts'
 import type { ClientStream } from '../../proto/rpc.ts'
 import { node, storeWith } from '../../test/build.ts'
 import { newStreamPair } from '../io/stream-pair.ts'
-import { OPENING_MAX, UsageCollector } from './usage-collector.ts'
+import { OPENING_MAX } from './node-followers.ts'
+import { UsageCollector } from './usage-collector.ts'
 
 const ready = (id: string): Node => node({ id, description: { version: 3 } })
 
