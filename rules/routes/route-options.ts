@@ -19,11 +19,11 @@ const VALUE_LENGTH_MAX = 4_096
 const OPTIONS_MAX = 200
 const RATE_MAX = 1_000_000
 const TOKEN = /^[\w.-]{1,64}$/
-/** These headers frame a message or name its target, so a router must keep control of them. */
+/** These headers frame a message, so a router must keep control of them. */
 const FRAMING_HEADERS = ['connection', 'content-length', 'te', 'transfer-encoding', 'upgrade']
 /** The forms of bcrypt, SHA-256, SHA-512 and MD5 that crypt(3) verifies. */
 const HASH =
-  /^\$(?:2[aby]\$(\d\d)\$[./A-Za-z\d]{53}|[156]\$[./A-Za-z\d]{1,16}\$[./A-Za-z\d]{22,86})$/
+  /^\$(?:2[aby]\$(0[4-9]|[1-3]\d)\$[./a-zA-Z\d]{53}|1\$[./a-zA-Z\d]{1,8}\$[./a-zA-Z\d]{22}|5\$[./a-zA-Z\d]{1,16}\$[./a-zA-Z\d]{43}|6\$[./a-zA-Z\d]{1,16}\$[./a-zA-Z\d]{86})$/
 /** A router computes the hash for each request, and serves no other request on that thread. */
 const BCRYPT_COST_MAX = 10
 
@@ -76,9 +76,13 @@ export function applyOptions(
   options: readonly string[],
   middlewares: Middlewares,
 ): Route {
-  const lists = options.map((option) => expand(option, middlewares))
-  if (lists.flat().length > OPTIONS_MAX)
-    throw refusal(`a route may have at most ${OPTIONS_MAX} options`)
+  let count = 0
+  const lists = options.map((option) => {
+    const list = expand(option, middlewares)
+    count += list.length
+    if (count > OPTIONS_MAX) throw refusal(`a route may have at most ${OPTIONS_MAX} options`)
+    return list
+  })
   const own = lists.filter((_, at) => findMiddleware(options[at] ?? '') === undefined).flat()
   // Traefik lets a client pass only if every list has it. Merged lists would let more in.
   for (const name of ['allow', 'user']) {
@@ -115,6 +119,7 @@ function split(option: string): readonly [string, string | undefined] {
 
 function applyOption(route: Route, option: string): Route {
   const [name, value] = split(option)
+  if (name === 'use') throw refusal('a middleware cannot use another one: copy its options')
   const flag = Object.hasOwn(FLAGS, name) ? FLAGS[name] : undefined
   const parse = Object.hasOwn(OPTIONS, name) ? OPTIONS[name] : undefined
   if (flag === undefined && parse === undefined) {
@@ -176,7 +181,9 @@ function parseHeader(text: string): readonly [string, string] {
   if (at < 0) throw refusal('write NAME:VALUE, or NAME: to remove the header')
   const name = parseToken(text.slice(0, at).trim(), 'header').toLowerCase()
   if (FRAMING_HEADERS.includes(name)) throw refusal(`the router sets ${name} itself`)
-  return [name, text.slice(at + 1).trim()]
+  const value = text.slice(at + 1).trim()
+  if (name === 'host' && value === '') throw refusal('a request needs the header host')
+  return [name, value]
 }
 
 function parseUser(text: string): readonly [string, string] {

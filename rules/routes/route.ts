@@ -3,6 +3,7 @@ import type { Route } from '../../proto/gen/routes.ts'
 
 export const HTTP_PORT = 80
 export const HTTPS_PORT = 443
+export const SERVICE_ROUTES_MAX = 100
 
 /** No public authority issues certificates for names under these domains. */
 export const LOCAL_DOMAINS: readonly string[] = ['test', 'localhost', 'internal']
@@ -43,7 +44,10 @@ export function isLocalHost(host: string): boolean {
 }
 
 /** Returns whether the route's path matches the path of a request. */
-export function matchesPath({ path, match }: Route, requested: string): boolean {
+export function matchesPath(
+  { path, match }: Pick<Route, 'path' | 'match'>,
+  requested: string,
+): boolean {
   if (match === 'exact') return requested === path
   return match === 'prefix' ? requested.startsWith(path) : `${requested}/`.startsWith(`${path}/`)
 }

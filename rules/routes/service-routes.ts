@@ -3,12 +3,12 @@ import { refusal, withErrorContext } from '../../lib/errors.ts'
 import { isRouteLabel, TRAEFIK_LABEL } from '../../lib/route-labels.ts'
 import type { Route } from '../../proto/gen/routes.ts'
 import { parseRoute } from './parse-route.ts'
-import { getRouteKey } from './route.ts'
+import { getRouteKey, SERVICE_ROUTES_MAX } from './route.ts'
 import type { Middlewares } from './route-options.ts'
+import { isDisabled } from './traefik/labels.ts'
+import { translateTraefik } from './traefik/translate.ts'
 
 type Labels = ReadonlyMap<string, string>
-
-export const SERVICE_ROUTES_MAX = 100
 
 /**
  * Returns whether the labels ask for routes. It does not read them, so it is cheap and needs no
@@ -16,12 +16,16 @@ export const SERVICE_ROUTES_MAX = 100
  */
 export function isRouted(labels: Labels | undefined): boolean {
   for (const key of labels?.keys() ?? []) if (isRouteLabel(key)) return true
-  return labels?.get(TRAEFIK_LABEL) === 'true'
+  return (
+    labels !== undefined &&
+    (labels.get(TRAEFIK_LABEL) ?? 'false') !== 'false' &&
+    !isDisabled(labels)
+  )
 }
 
 /** Throws SwarmError `invalid-argument` if any route is not valid. */
 export function parseServiceRoutes(labels: Labels, middlewares: Middlewares): readonly Route[] {
-  const texts = listRouteTexts(labels)
+  const texts = listRouteTexts(labels, middlewares)
   if (texts.length > SERVICE_ROUTES_MAX)
     throw refusal(`a service may have at most ${SERVICE_ROUTES_MAX} routes`)
   const routes = texts.map((text) =>
@@ -35,9 +39,13 @@ export function parseServiceRoutes(labels: Labels, middlewares: Middlewares): re
   return routes
 }
 
-function listRouteTexts(labels: Labels): readonly string[] {
-  return [...labels.keys()]
+function listRouteTexts(labels: Labels, middlewares: Middlewares): readonly string[] {
+  const traefik = labels.get(TRAEFIK_LABEL) ?? 'false'
+  if (traefik !== 'true' && traefik !== 'false')
+    throw refusal(`label "${TRAEFIK_LABEL}" must be true or false`)
+  const own = [...labels.keys()]
     .filter(isRouteLabel)
     .sort()
     .map((key) => labels.get(key) ?? '')
+  return traefik === 'true' ? [...own, ...translateTraefik(labels, middlewares)] : own
 }
