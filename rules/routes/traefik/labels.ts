@@ -9,6 +9,7 @@ type Kind = 'routers' | 'services' | 'middlewares'
 
 const LABELS_MAX = 1_000
 const LABEL_LENGTH_MAX = 8_192
+const TOTAL_LENGTH_MAX = 100_000
 const PART_LABEL = /^traefik\.(http|tcp)\.(routers|services|middlewares)\.([^.]+)\.(.+)$/
 /** These labels choose an instance of Traefik, or its way to the tasks. */
 const HARMLESS_LABEL = /^traefik\.(?:(?:docker|swarm)\.(?:network|lbswarm)|constraint(?:-label)?)$/
@@ -101,10 +102,14 @@ export function parseParts(labels: ReadonlyMap<string, string>): readonly Part[]
   if (keys.length > LABELS_MAX)
     throw refusal(`a service may have at most ${LABELS_MAX} Traefik labels`)
   const parts = new Map<string, Part>()
+  let length = 0
   for (const key of keys.sort()) {
     const value = labels.get(key) ?? ''
     if (key.length + value.length > LABEL_LENGTH_MAX)
       throw refusal(`${describe(key)}: it may have at most ${LABEL_LENGTH_MAX} characters`)
+    length += key.length + value.length
+    if (length > TOTAL_LENGTH_MAX)
+      throw refusal(`a service's Traefik labels may have at most ${TOTAL_LENGTH_MAX} characters`)
     const lowerKey = key.toLowerCase()
     const [, protocol, kind, name = '', option = ''] = PART_LABEL.exec(lowerKey) ?? []
     if (kind === 'routers' || kind === 'services' || kind === 'middlewares') {

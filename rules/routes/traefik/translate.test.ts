@@ -444,6 +444,7 @@ describe('bounds', () => {
   test.each<[string, readonly string[]]>([
     ['at most 1000 Traefik labels', range(1_001).map((at) => `R.r${at}.tls=true`)],
     ['at most 8192 characters', [RULE + ' '.repeat(8_192)]],
+    ['at most 100000 characters', range(13).map((at) => `R.r${at}.rule=${' '.repeat(8_000)}`)],
     ['at most 100 routes', ['a', 'b', 'c'].map(hosts)],
     [
       'at most 32 middlewares',
