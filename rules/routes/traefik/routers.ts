@@ -16,6 +16,7 @@ import { parseRule, type Target } from './rule.ts'
 /** What one router does with one host and path, either with or without TLS. */
 export type Handler = {
   readonly router: Part
+  readonly service: Part | undefined
   readonly priority: number
   readonly isSecure: boolean
   /** Whether the labels leave open if the router has TLS. It then has a handler of each kind. */
@@ -31,6 +32,7 @@ export type Handler = {
  */
 const PLAIN_ENTRY_POINT = /^(?:web|http|(?:web[-_]?)?insecure)$/i
 const SECURE_ENTRY_POINT = /^(?:https|(?:web[-_]?)?secured?)$/i
+export const SECURE_COOKIE = 'loadbalancer.sticky.cookie.secure'
 /** A route usually comes from two routers, one of which redirects. */
 const TARGETS_MAX = 2 * SERVICE_ROUTES_MAX
 /** Many hosts can share long middlewares, so short labels could cause much work on the leader. */
@@ -76,7 +78,7 @@ export function listHandlers(parts: readonly Part[], named: Middlewares): readon
           )
         const fields = [...formatTarget(target, port), ...options]
         const route = readRoute(router, fields, named)
-        return { router, priority, isSecure, isGuessed, fields, route }
+        return { router, service, priority, isSecure, isGuessed, fields, route }
       }),
     )
   })
@@ -200,9 +202,9 @@ function readSticky(service: Part): readonly string[] {
   const cookie = 'loadbalancer.sticky.cookie'
   const hasOptions = service.listOptions(`${cookie}.`).length > 0
   if (!(service.readBoolean(cookie) ?? hasOptions)) return []
-  // A router sets these attributes itself.
+  // The cookie is always HttpOnly. It is Secure unless the route serves plain HTTP.
   service.readBoolean(`${cookie}.httponly`)
-  service.readBoolean(`${cookie}.secure`)
+  service.readBoolean(SECURE_COOKIE)
   const name = service.read(`${cookie}.name`) ?? ''
   const options = [name === '' ? 'sticky' : `sticky=${name}`]
   service.explain(`${cookie}.name`, () => applyOptions(emptyRoute, options, new Map()))

@@ -119,6 +119,7 @@ describe('routers and services', () => {
       'a.test:81',
       'b.test:82',
     ],
+    ['a secure cookie', [RULE, 'S.x.loadbalancer.sticky.cookie.secure=true'], 'a.test,sticky'],
     ['a sticky cookie', [RULE, 'S.x.loadbalancer.sticky.cookie=true'], 'a.test,sticky'],
     [
       'a named cookie',
@@ -238,6 +239,7 @@ describe('routers and services', () => {
     [[RULE, 'S.x.loadbalancer.passhostheader=false'], 'always pass the host'],
     [[RULE, 'S.x.loadbalancer.healthcheck.path=/'], 'own health check'],
     [[RULE, 'S.x.loadbalancer.sticky.cookie.name=a b'], 'cookie.name": option sticky'],
+    [[...PAIR, 'S.x.loadbalancer.sticky.cookie.secure=true'], 'serves plain HTTP too'],
     [['T.routers.t.rule=HostSNI(`*`)'], 'publish a port'],
     [['T.routers.t.rule=HostSNI(`a.test`)'], 'needs TLS'],
     [[...TCP, 'T.routers.t.entrypoints=web'], 'write websecure'],

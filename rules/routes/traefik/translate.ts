@@ -8,7 +8,7 @@ import type { Route } from '../../../proto/gen/routes.ts'
 import { compareRoutes, getRouteKey, getWildcard, isStream, matchesPath } from '../route.ts'
 import type { Middlewares } from '../route-options.ts'
 import { isDisabled, parseParts, quote } from './labels.ts'
-import { type Handler, isEmptyService, listHandlers } from './routers.ts'
+import { type Handler, isEmptyService, listHandlers, SECURE_COOKIE } from './routers.ts'
 
 type Resolved = Handler & {
   readonly key: string
@@ -107,6 +107,9 @@ function merge(key: string, handlers: readonly Resolved[]): readonly string[] {
   const serving = plains.find(({ treatment }) => treatment !== TO_HTTPS)
   const chosen = secure ?? serving
   if (chosen === undefined) return []
+  for (const { service } of serving === undefined ? [] : own)
+    if (service?.readBoolean(SECURE_COOKIE))
+      throw service.refusal(SECURE_COOKIE, `${key} serves plain HTTP too: redirect that to HTTPS`)
   const http = secure === undefined ? 'only' : serving === undefined ? 'redirect' : 'allow'
   return [formatFields([...chosen.fields, `http=${http}`])]
 }
