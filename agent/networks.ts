@@ -6,6 +6,7 @@
  * from the managers.
  */
 
+import { changeRouteTable, type RouteTable } from '../engine/network/swarm/route-table.ts'
 import type { NetworkTable } from '../engine/network/swarm/network-table.ts'
 import { changeTable } from '../engine/network/swarm/table-changes.ts'
 import type { DesiredNetworks } from '../engine/runtime/runtime.ts'
@@ -23,6 +24,7 @@ export type NetworkUpdate = { readonly told: DesiredNetworks; readonly mark: Ass
 export class Networks {
   readonly #nodeId: string
   #tables: ReadonlyMap<string, NetworkTable> = new Map()
+  #routes: RouteTable | undefined
   /**
    * The sequence number of the last manager message that changed a network. Undefined once the
    * change is handed to the runtime.
@@ -33,9 +35,11 @@ export class Networks {
     this.#nodeId = nodeId
   }
 
-  /** Applies the network changes that the managers sent along with the node's tasks. */
-  accept({ full, networks, removedNetworkIds, mark = ZERO_MARK }: Assignments): void {
-    if (!full && networks.length + removedNetworkIds.length === 0) return
+  /** Applies the changes of networks and routes that the managers sent along with the node's tasks. */
+  accept({ full, networks, removedNetworkIds, router, mark = ZERO_MARK }: Assignments): void {
+    if (!full && router === undefined && networks.length + removedNetworkIds.length === 0) return
+    if (full) this.#routes = undefined
+    if (router !== undefined) this.#routes = changeRouteTable(this.#routes, router)
     const tables = new Map(full ? [] : this.#tables)
     for (const id of removedNetworkIds) tables.delete(id)
     for (const change of networks) {
@@ -52,6 +56,7 @@ export class Networks {
 
   leave(): void {
     this.#tables = new Map()
+    this.#routes = undefined
     this.#pendingMark = ZERO_MARK
   }
 
@@ -77,6 +82,6 @@ export class Networks {
         )
     }
     const tables = [...this.#tables.values()]
-    return { told: { tables, nodeId: this.#nodeId, nameServers, linkOptions }, mark }
+    return { told: { tables, routes: this.#routes, nodeId: this.#nodeId, nameServers, linkOptions }, mark }
   }
 }

@@ -79,6 +79,16 @@ export const ENTRIES: readonly Entry[] = [
     load: async () => (await import('./command/stack.ts')).stackCommands,
   },
   {
+    name: 'route',
+    summary: 'List the routes from domains to services, and change their settings',
+    load: async () => (await import('./command/route.ts')).routeCommands,
+  },
+  {
+    name: 'cert',
+    summary: 'Manage the certificates of routes',
+    load: async () => (await import('./command/cert.ts')).certCommands,
+  },
+  {
     name: 'task',
     summary: 'Run commands and copy files in task containers',
     load: async () => (await import('./command/task.ts')).taskCommands,

@@ -3,6 +3,7 @@
  * handlers and reconcilers must be added here.
  */
 
+import { handleRoutingChange } from './requests/routing.ts'
 import { SwarmError } from '../lib/errors.ts'
 import type { WriteRequest } from '../proto/gen/control.ts'
 import { newAllocator } from './allocator/allocator.ts'
@@ -159,6 +160,8 @@ function dispatch(view: View, request: WriteRequest, context: HandlerContext): H
       return handleApiCaPut(view, body.apiCaPut, context)
     case 'volumeChange':
       return handleVolumeChange(view, body.volumeChange, context)
+    case 'routingChange':
+      return handleRoutingChange(view, body.routingChange, context)
     case 'memberJoin':
       throw new SwarmError('internal', 'membership is changed through Raft, not through the store')
     case undefined:

@@ -6,7 +6,7 @@
  */
 import { SwarmError } from '../lib/errors.ts'
 import type { WriteRequest } from '../proto/gen/control.ts'
-import { CLUSTER_VERSION, VOLUMES_SINCE } from './model/cluster-version.ts'
+import { CLUSTER_VERSION, ROUTES_SINCE, VOLUMES_SINCE } from './model/cluster-version.ts'
 import { findUnsupported, refuseNewFeature, type Spec } from './model/spec-versions.ts'
 import type { Outcome, Round } from './store/round.ts'
 import type { View } from './store/view.ts'
@@ -75,6 +75,8 @@ export function refuseUnsupported(view: View, { body }: WriteRequest): SwarmErro
     return refuseNewFeature(view, { name: 'pausing an update', since: 3 })
   if (body?.kind === 'volumeChange')
     return refuseNewFeature(view, { name: 'managing volumes', since: VOLUMES_SINCE })
+  if (body?.kind === 'routingChange')
+    return refuseNewFeature(view, { name: 'routing', since: ROUTES_SINCE })
   const spec = findSpec(body)
   return spec && findUnsupported(view, spec)
 }

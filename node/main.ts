@@ -86,6 +86,7 @@ async function main(config: Config, log: Log): Promise<void> {
     log,
     signer: lazySigner,
     runtime,
+    keeper,
     leases: new FenceLeases({
       files: new FenceFiles(openHostPaths(config.stateDirectory).runDirectory),
       runtime,

@@ -6,6 +6,7 @@
  * `membership/local-manager.ts` starts and stops the manager. `membership/role-changes.ts` carries
  * out promotions and demotions.
  */
+
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { InitRequest, JoinRequest, KnownManager } from '../api/backend.ts'
@@ -51,6 +52,7 @@ import { resolveAdvertise, resolveDataPath } from './membership/advertise.ts'
 import { createCluster } from './membership/cluster-creation.ts'
 import { GroupMember, raftAddrOf } from './membership/group-member.ts'
 import { notifyLeave } from './membership/join.ts'
+import type { LocalManagerOptions } from './membership/local-manager.ts'
 import { LocalManager, type Watcher } from './membership/local-manager.ts'
 import { ManagerSearch } from './membership/manager-search.ts'
 import { listManagersToAsk } from './membership/managers-to-ask.ts'
@@ -91,6 +93,7 @@ export type NodeOptions = {
   readonly log: Log
   readonly signer: Signer
   readonly runtime: Runtime
+  readonly keeper: LocalManagerOptions['keeper']
   readonly leases: FenceLeases
   readonly describe: (identity: Identity) => Promise<NodeDescription>
   readonly progress: SharedArrayBuffer
@@ -161,6 +164,7 @@ export class Node {
       ...own,
       vault: this.#vault,
       signer,
+      keeper: options.keeper,
       progress,
       onFatal,
       listManagers,

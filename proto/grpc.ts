@@ -25,6 +25,8 @@ import { CALL_ENDED, RpcStream } from './rpc-stream.ts'
 import type { Method, Service } from './wire.ts'
 
 const MESSAGE_BYTES_MAX = 4 * 1024 * 1024
+/** The first message of a router's session has all routes and certificates. */
+export const SESSION_BYTES_MAX: number = 64 * 1024 * 1024
 /**
  * The maximum length of an error message. gRPC sends it in one header, and HTTP/2 accepts at most
  * 64 KiB of headers.
@@ -36,6 +38,8 @@ const RECONNECT_MAX_MS = 2_000
 
 export interface ServerOptions {
   readonly messageBytesMax?: number
+  /** A separate limit for the messages that the server sends. */
+  readonly sentBytesMax?: number
   /** The maximum number of simultaneous calls on each connection. */
   readonly streamsMax?: number
   readonly keepaliveTimeMs?: number
@@ -544,7 +548,7 @@ function commonOptions(options: ServerOptions | ChannelOptions): grpc.ChannelOpt
   const { messageBytesMax = MESSAGE_BYTES_MAX, keepaliveTimeMs, keepaliveTimeoutMs } = options
   return {
     'grpc.enable_channelz': 0,
-    'grpc.max_send_message_length': messageBytesMax,
+    'grpc.max_send_message_length': ('sentBytesMax' in options && options.sentBytesMax) || messageBytesMax,
     'grpc.max_receive_message_length': messageBytesMax,
     ...(keepaliveTimeMs === undefined ? {} : { 'grpc.keepalive_time_ms': keepaliveTimeMs }),
     ...(keepaliveTimeoutMs === undefined

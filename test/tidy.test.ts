@@ -23,6 +23,7 @@ const HOMES: Readonly<Record<string, readonly string[]>> = {
   fastify: ['api/server/server.ts'],
   ws: ['api/server/websocket.ts', 'test/websocket-client.ts'],
   commander: ['cli/'],
+  'acme-client': ['node/certificates/acme.ts'],
   pino: ['node/io/log.ts'],
   '@peculiar/x509': ['node/io/signer.ts', 'test/', 'proto/grpc.test.ts'],
   'reflect-metadata': ['node/io/signer.ts', 'test/', 'proto/grpc.test.ts'],

@@ -27,10 +27,12 @@ import { logRoutes } from './logs.ts'
 import { networkRoutes } from './networks.ts'
 import { newOpenApiRoute } from './openapi.ts'
 import { overviewRoutes } from './overview.ts'
+import { certificateRoutes } from './swarm/certificates.ts'
 import { clusterUsageRoutes } from './swarm/cluster-usage.ts'
 import { historyRoutes } from './swarm/histories.ts'
 import { nodeRoutes } from './swarm/nodes.ts'
 import { reservationRoutes } from './swarm/reservations.ts'
+import { routingRoutes } from './swarm/routing.ts'
 import { secretRoutes } from './swarm/secrets.ts'
 import { servicePauseRoutes } from './swarm/service-pauses.ts'
 import { servicePlanRoutes } from './swarm/service-plans.ts'
@@ -82,6 +84,8 @@ const DESCRIBED_ROUTES: readonly Route[] = [
   ...servicePlanRoutes,
   ...servicePauseRoutes,
   ...historyRoutes,
+  ...routingRoutes,
+  ...certificateRoutes,
   ...dashboardRoutes,
   ...overviewRoutes,
 ]

@@ -31,6 +31,7 @@ const WAIT_FLAGS: readonly FlagSpec[] = [
 const DEPLOY_FLAGS: readonly FlagSpec[] = [
   { flags: '--rebuild', help: 'Build images even if their files have not changed' },
   { flags: '--no-build', help: 'Use existing images instead of building' },
+  { flags: '--traefik', help: 'Turn Traefik labels into routes' },
   { flags: '--prune', help: 'Remove services that are no longer in the Compose files' },
   {
     flags: '--expect <REVISION>',

@@ -7,6 +7,7 @@ import { chooseCapabilities } from '../../lib/docker/capability-lists.ts'
 import { compact, type Json, type JsonObject } from '../../lib/json/json.ts'
 import { unlessEmpty } from '../../lib/stack/mapping.ts'
 import { type Flags, nameOfFlag, type World } from '../command.ts'
+import { applyRoutes } from '../route/route-flags.ts'
 import { parseChoice, parseCount } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
 import { SETTING_FLAGS } from './flags.ts'
@@ -34,7 +35,11 @@ export function createSpec(
     Mode: modeOf(flags),
     EndpointSpec: endpointOf(flags),
   })
-  const declared = applyDeclarations(spec, flags.list('mount'), 'mount')
+  const declared = applyDeclarations(
+    applyRoutes(spec, flags, 'create'),
+    flags.list('mount'),
+    'mount',
+  )
   const placed = applyPlacement(applySettings(declared, flags), flags, 'create')
   return applyHostOptions(placed, flags, 'create')
 }

@@ -3,7 +3,7 @@
  * around any field that contains a comma. It also splits `--entrypoint` and `--args` values into
  * words, as a shell does.
  */
-import { findFields } from '../../lib/csv.ts'
+import { findFields } from '../../lib/docker/csv.ts'
 import { usageError } from '../usage-error.ts'
 import { splitPair } from './label.ts'
 

@@ -182,6 +182,7 @@ export const CREATE_FLAGS: readonly FlagSpec[] = [
   ...SETTING_FLAGS,
   { flags: '-e, --env <KEY=VALUE>', help: 'Set an environment variable', isList: true },
   { flags: '--env-file <FILE>', help: 'Read environment variables from a file', isList: true },
+  { flags: '--route <ROUTE>', help: 'Serve HOST[/PATH][:PORT][,OPTION…] over HTTPS', isList: true },
   { flags: '-l, --label <KEY=VALUE>', help: 'Set a label on the service', isList: true },
   {
     flags: '--container-label <KEY=VALUE>',
@@ -261,6 +262,8 @@ export const UPDATE_FLAGS: readonly FlagSpec[] = [
   ...SETTING_FLAGS,
   { flags: '--env-add <KEY=VALUE>', help: 'Add or change an environment variable', isList: true },
   { flags: '--env-rm <KEY>', help: 'Remove an environment variable', isList: true },
+  { flags: '--route-add <ROUTE>', help: 'Add or change a route', isList: true },
+  { flags: '--route-rm <HOST[/PATH]>', help: 'Remove a route', isList: true },
   { flags: '--label-add <KEY=VALUE>', help: 'Add or change a label', isList: true },
   { flags: '--label-rm <KEY>', help: 'Remove a label', isList: true },
   {

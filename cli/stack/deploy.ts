@@ -32,6 +32,7 @@ import { withProjectFiles } from './bind-mounts.ts'
 import { type BuiltImages, buildImages } from './build-images.ts'
 import { changeStack } from './change-stack.ts'
 import { readProject } from './project-flags.ts'
+import { withTraefik } from './traefik-flag.ts'
 
 type CommandContext = Pick<Invocation, 'args' | 'flags' | 'world' | 'client'>
 
@@ -51,7 +52,8 @@ export async function deployStack(
   const stack = args[0] ?? project.name
   const notes: Notes = new Map()
   const context = { project, stack, notes, read }
-  const mapped = mapProject(context)
+  const plain = mapProject(context)
+  const mapped = flags.has('traefik') ? { ...plain, Services: withTraefik(plain.Services) } : plain
   if (flags.has('rebuild') && flags.has('no-build'))
     throw usageError('--rebuild and --no-build cannot be used together')
   const builds = flags.has('no-build') ? [] : listBuilds(context)

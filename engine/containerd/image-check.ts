@@ -1,8 +1,10 @@
 /**
- * Copies the image's health check and shell into the container's record, because the image can be
- * removed or retagged while the container runs. The shell is needed for shell-form health checks.
+ * Copies the image's health check, shell and exposed ports into the container's record, because the
+ * image can be removed or retagged while the container runs. Shell-form health checks need the
+ * shell, and routes the ports.
  */
 
+import { listTcpPorts } from '../../rules/routes/exposed-port.ts'
 import { parseJsonObject, textAt, textsAt } from '../../lib/json/json.ts'
 import type { Container as ContainerRecord } from '../../proto/gen/containerd/containers.ts'
 import { type Any, emptyAny } from '../../proto/gen/google/protobuf/any.ts'
@@ -16,17 +18,17 @@ import type { ImageConfig } from '../runtime/node-image.ts'
 
 export const IMAGE_CHECK_EXTENSION = 'io.tsswarm.image-check'
 
-export type ImageCheck = { readonly shell: readonly string[]; readonly imageCheck: Healthcheck }
+export type ImageCheck = { readonly shell: readonly string[]; readonly imageCheck: Healthcheck; readonly exposedPorts: readonly number[] }
 
-const NO_CHECK: ImageCheck = { shell: ['/bin/sh', '-c'], imageCheck: emptyHealthcheck }
+const NO_CHECK: ImageCheck = { shell: ['/bin/sh', '-c'], imageCheck: emptyHealthcheck, exposedPorts: [] }
 
 /**
  * Encodes the image's HEALTHCHECK and SHELL settings for storage in containerd's record of the
  * container.
  */
-export function formatImageCheck({ shell, healthcheck }: ImageConfig): Any {
+export function formatImageCheck({ shell, healthcheck, ports }: ImageConfig): Any {
   const check = Buffer.from(encodeHealthcheck(healthcheck ?? emptyHealthcheck)).toString('base64')
-  const value = new TextEncoder().encode(JSON.stringify({ shell, check }))
+  const value = new TextEncoder().encode(JSON.stringify({ shell, check, ports }))
   return { ...emptyAny, typeUrl: IMAGE_CHECK_EXTENSION, value }
 }
 
@@ -49,6 +51,7 @@ export function findImageCheck(record: ContainerRecord): ImageCheck | undefined 
     return {
       shell: shell.length === 0 ? NO_CHECK.shell : shell,
       imageCheck: decodeHealthcheck(Buffer.from(textAt(json, 'check'), 'base64')),
+      exposedPorts: listTcpPorts(textsAt(json, 'ports')),
     }
   } catch {
     return undefined

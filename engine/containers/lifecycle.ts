@@ -240,13 +240,15 @@ export class Lifecycle {
 
   async #inspect(record: ContainerRecord, process: Process | undefined): Promise<Container> {
     const { id, labels } = record
+    const { imageCheck, exposedPorts } = parseImageCheck(record)
     const known = {
       taskId: id,
       containerId: id,
       pid: process?.pid ?? 0,
       hostPorts: parsePorts(labels.get(PORTS_LABEL) ?? ''),
       networks: parseNetworks(labels),
-      imageCheck: parseImageCheck(record).imageCheck,
+      imageCheck,
+      exposedPorts,
     }
     if (process !== undefined && isAlive(process)) {
       this.#markRunning(id)

@@ -5,6 +5,7 @@
  * reused.
  */
 
+import { checkExposedPorts, listTcpPorts } from '../../rules/routes/exposed-port.ts'
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'
 import { SHORT_ID_LENGTH } from '../../lib/docker/short-id.ts'
@@ -116,6 +117,7 @@ export class Preparation {
     images.claim(task.id, container.image)
     try {
       const image = await images.ensure(request, signal)
+      checkExposedPorts(task.serviceAnnotations?.labels, listTcpPorts(image.config.ports))
       const mounted = await Promise.all(
         (standalone?.imageMounts ?? []).map(async ({ imageName, imageId }) => {
           const { chainId } = await images.ensure({ ...request, image: imageName }, signal)

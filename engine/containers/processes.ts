@@ -109,9 +109,9 @@ export class Processes {
           { containerId: task.id, execId: '' },
           inNamespace({ deadlineMs: CREATE_TIMEOUT_MS }),
         )
-        const { imageCheck } = parseImageCheck(record)
+        const { imageCheck, exposedPorts } = parseImageCheck(record)
         const networks = parseNetworks(record.labels)
-        return { containerId: task.id, pid, hostPorts, networks, imageCheck }
+        return { containerId: task.id, pid, hostPorts, networks, imageCheck, exposedPorts }
       } catch (cause) {
         const error = explainStartError(cause, task)
         await this.#failStart(task.id, error)

@@ -76,6 +76,8 @@ export type ImageConfig = {
   readonly directory: string
   readonly user: string
   readonly volumes: readonly string[]
+  /** The exposed ports, such as `80/tcp`. */
+  readonly ports: readonly string[]
   readonly stopSignal: string
   /** The shell for commands in shell form (Dockerfile's SHELL). If empty, it is `/bin/sh -c`. */
   readonly shell: readonly string[]
@@ -102,7 +104,6 @@ export type ImageDetails = ImageConfig & {
     readonly image: string
     readonly imageId: string
   }
-  readonly ports: readonly string[]
   readonly onBuild: readonly string[]
   /** The build steps that created the image, oldest first. */
   readonly history: readonly ImageStep[]

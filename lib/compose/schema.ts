@@ -290,6 +290,7 @@ const extensionKeys = object(
     ),
     preserve_source: flag({ types: ['boolean'] }),
     restart_max_delay: duration(),
+    routes: texts,
   },
   { isClosed: true },
 )

@@ -10,6 +10,7 @@ import { chooseCapabilities } from '../docker/capability-lists.ts'
 import { STACK_IMAGE_LABEL, STACK_LABEL } from '../docker/labels.ts'
 import { formatServiceName, SERVICE_NAME } from '../docker/names.ts'
 import { parsePlatform } from '../docker/platform.ts'
+import { newRouteLabels } from '../docker/route-labels.ts'
 import { CONTAINER, RESOURCES, RESTART } from '../docker/spec-paths.ts'
 import { messageOf } from '../errors.ts'
 import {
@@ -270,8 +271,12 @@ export function mapService(context: ServiceContext): Json {
     [...path, 'Labels'],
     { ...objectAt(spec, ...path, 'Labels'), ...more, [STACK_LABEL]: stack },
   ]
+  const routes = newRouteLabels(
+    textsAt(service, 'x-tsswarm', 'routes'),
+    (key) => at(spec, 'Labels', key) !== undefined,
+  )
   return applyAll(spec, [
-    withLabels([], { [STACK_IMAGE_LABEL]: textAt(service, 'image') }),
+    withLabels([], { ...routes, [STACK_IMAGE_LABEL]: textAt(service, 'image') }),
     withLabels(CONTAINER, {}),
   ])
 }

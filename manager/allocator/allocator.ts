@@ -27,6 +27,7 @@ import {
   isAllocated,
   isAutoAssigned,
   isIngressPublished,
+  usesIngress,
   isMacvlan,
   listAttachments,
 } from '../model/networks.ts'
@@ -280,7 +281,7 @@ function takeAddresses(
   const attachments = listAttachments(task.spec).map(
     (each) => [each.target, each.addresses] as const,
   )
-  if (isIngressPublished(task.endpoint)) {
+  if (usesIngress(task.serviceAnnotations, task.endpoint)) {
     if (ingress === undefined)
       return 'the swarm has no ingress network: create one with "network create --ingress"'
     if (ports.isRefused(task.serviceId))

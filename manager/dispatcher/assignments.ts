@@ -10,6 +10,8 @@
  * because only its own node gets it. `dependencies.ts` selects secrets and configs, and
  * `session-networks.ts` selects network data.
  */
+import type { RouterChange } from '../../proto/gen/routes.ts'
+import type { RouteBook, RouterTable } from './route-book.ts'
 import { assert } from '../../lib/assert.ts'
 import { isEqual } from '../../lib/equal.ts'
 import { compareMarks } from '../../proto/assignment-mark.ts'
@@ -48,12 +50,16 @@ export class AssignmentSet {
   readonly #touchedVolumes = new Set<string>()
   readonly #dependencies = new Dependencies()
   readonly #networks: SessionNetworks
+  readonly #routes: RouteBook | undefined
+  /** What the node was last told to route. */
+  #routed: RouterTable | undefined
 
   /**
    * Starts tracking the assignments of one node. `book` holds the addresses in all networks, and
-   * the caller must keep it up to date.
+   * `routes` what routers serve. The caller must keep both up to date.
    */
-  constructor(nodeId: string, book: NetworkBook) {
+  constructor(nodeId: string, book: NetworkBook, routes?: RouteBook) {
+    this.#routes = routes
     this.#nodeId = nodeId
     this.#networks = new SessionNetworks(nodeId, book)
   }
@@ -147,10 +153,11 @@ export class AssignmentSet {
     const parts = [...Object.values(tasks), networks, removedNetworkIds]
     // The orders come from the same state as the tasks, so no task finds outdated ones.
     const volumes = this.#areOrdersTouched ? this.#takeOrders(view) : undefined
-    if (volumes === undefined && parts.every((part) => part.length === 0)) return undefined
+    const router = this.#takeRoutes(view)
+    if ((volumes ?? router) === undefined && parts.every((part) => part.length === 0)) return undefined
     const base = this.#mark
     this.#mark = mark
-    return { mark, full: false, base, ...tasks, ...news, volumes, router: undefined }
+    return { mark, full: false, base, ...tasks, ...news, volumes, router }
   }
 
   #full(view: View, mark: AssignmentMark): Assignments {
@@ -166,7 +173,19 @@ export class AssignmentSet {
     const { networks } = this.#networks.next(updates)
     this.#touchAllOrders(view)
     const volumes = this.#takeOrders(view)
-    return { ...emptyAssignments, mark, full: true, updates, dependencyIds, networks, volumes }
+    const router = this.#takeRoutes(view)
+    return { ...emptyAssignments, mark, full: true, updates, dependencyIds, networks, volumes, router }
+  }
+
+  /** Returns whether the node routes something else than it should. */
+  hasOldRoutes(view: View): boolean {
+    return this.#routes?.find(view, this.#nodeId) !== this.#routed
+  }
+
+  #takeRoutes(view: View): RouterChange | undefined {
+    const sent = this.#routed
+    this.#routed = this.#routes?.find(view, this.#nodeId)
+    return this.#routes?.diff(sent, this.#routed)
   }
 
   #touchAllOrders(view: View): void {

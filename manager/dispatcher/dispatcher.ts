@@ -303,7 +303,7 @@ export class Dispatcher {
     const refusal = this.#openRefusal()
     if (refusal !== undefined)
       this.#outbox.push({ kind: 'close', session: opened.session, reason: refusal })
-    else this.#sessions.set(opened.session, newSession(opened, this.#nowMs, this.#updates.networks))
+    else this.#sessions.set(opened.session, newSession(opened, this.#nowMs, this.#updates))
   }
 
   #openRefusal(): SwarmError | undefined {

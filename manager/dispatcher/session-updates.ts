@@ -5,6 +5,7 @@
  * Messages do not pile up on a slow connection. Only the difference between the last state sent and
  * the newest state is kept. Memory use therefore depends only on how many tasks the node has.
  */
+import { RouteBook } from './route-book.ts'
 import type { Code } from '../../lib/errors.ts'
 import type { Assignments, ManagerAddress, SessionMessage } from '../../proto/gen/dispatcher.ts'
 import { isWanted } from '../../proto/task-state.ts'
@@ -43,6 +44,7 @@ export class SessionUpdates {
   readonly #close: SessionUpdatesOptions['close']
   #view: View
   readonly networks: NetworkBook
+  readonly routes: RouteBook
   readonly convergence: NetworkConvergence = new NetworkConvergence()
   #managers: readonly ManagerAddress[]
   #sessions = new Map<string, Session>()
@@ -57,6 +59,7 @@ export class SessionUpdates {
     this.#close = close
     this.#view = view
     this.networks = new NetworkBook(view)
+    this.routes = new RouteBook(view)
     this.#managers = listManagers(view)
   }
 
@@ -95,6 +98,7 @@ export class SessionUpdates {
   apply(view: View, changes: readonly Change[], nowMs: number): void {
     const before = this.#view
     this.#view = view
+    const areRoutesChanged = this.routes.apply(view, changes)
     let isForAll = false
     const touched = new Set<Session>()
     const touchOrders = (nodeId: string, volumeId?: string): void => {
@@ -112,6 +116,7 @@ export class SessionUpdates {
       } else if (change.table === 'nodes') {
         isForAll ||= isMember(before, id) || isMember(view, id)
         const session = this.#sessions.get(id)
+        if (session?.assignments.hasOldRoutes(view)) touched.add(session)
         if (session !== undefined) this.#notify(session)
         // The node may have been upgraded, and carries out orders from now on.
         if ([...view.volumes.by('home', id)].length > 0) touchOrders(id)
@@ -128,6 +133,9 @@ export class SessionUpdates {
           this.convergence.noteChange(session, view.index)
         }
     }
+    if (areRoutesChanged)
+      for (const session of this.#sessions.values())
+        if (session.assignments.hasOldRoutes(view)) touched.add(session)
     if (isForAll || heartbeatPeriodOf(before) !== heartbeatPeriodOf(view)) this.#notifyAll()
     for (const session of touched) {
       this.#due.add(session)
@@ -142,6 +150,7 @@ export class SessionUpdates {
   reset(view: View, nowMs: number): void {
     this.#view = view
     this.networks.reset(view)
+    this.routes.reset(view)
     this.#notifyAll()
     for (const session of [...this.#sessions.values()]) {
       session.assignments.touchAll(view)

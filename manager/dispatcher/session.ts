@@ -4,6 +4,7 @@
  * docs/contributing/sessions.md describes the phases of a session, and `dispatcher.ts` moves
  * sessions between them.
  */
+import type { RouteBook } from './route-book.ts'
 import type {
   Hello,
   ManagerAddress,
@@ -99,7 +100,7 @@ export type Session = {
 export function newSession(
   opened: { readonly session: number; readonly nodeId: string; readonly peerAddr: string },
   nowMs: number,
-  networks: NetworkBook,
+  { networks, routes }: { readonly networks: NetworkBook; readonly routes: RouteBook },
 ): Session {
   return {
     id: opened.session,
@@ -112,7 +113,7 @@ export function newSession(
     phaseMs: nowMs,
     registeredIndex: 0,
     heardMs: nowMs,
-    assignments: new AssignmentSet(opened.nodeId, networks),
+    assignments: new AssignmentSet(opened.nodeId, networks, routes),
     assignedMs: Number.NEGATIVE_INFINITY,
     blockedMs: undefined,
     reporting: undefined,

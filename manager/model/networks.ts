@@ -1,9 +1,11 @@
 /**
  * Determines which networks a service or a task uses (see docs/overlay.md). A service uses the
- * networks in its spec. If it publishes a port in ingress mode, it also uses the ingress network.
+ * networks in its spec. With a route or a port in ingress mode, it also uses the ingress network.
  * The special network "host", which is the node's own network, is never included.
  */
 
+import type { Annotations } from '../../proto/gen/specs.ts'
+import { isRouted } from '../../rules/routes/service-routes.ts'
 import { MTU_OPTION } from '../../lib/docker/network-options.ts'
 import type { Network, NetworkAddress, Service, Task } from '../../proto/gen/objects.ts'
 import type {
@@ -79,6 +81,14 @@ export function listTaskAddresses({ networks, status }: Task): readonly NetworkA
 /** Returns whether the service publishes a port on all nodes. */
 export function isIngressPublished(endpoint: EndpointSpec | undefined): boolean {
   return endpoint?.ports.some((port) => port.publishMode === 'ingress') ?? false
+}
+
+/** Returns whether the tasks of a service with this name, labels and ports need the ingress network. */
+export function usesIngress(
+  annotations: Annotations | undefined,
+  endpoint: EndpointSpec | undefined,
+): boolean {
+  return isIngressPublished(endpoint) || isRouted(annotations?.labels)
 }
 
 /**

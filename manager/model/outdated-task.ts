@@ -7,6 +7,7 @@
  * still satisfies the constraints. A change of registry credentials does not affect a task whose
  * node already has the image.
  */
+import { usesIngress } from './networks.ts'
 import { isEqual } from '../../lib/equal.ts'
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
 import { emptyTaskSpec, type TaskSpec } from '../../proto/gen/specs.ts'
@@ -33,8 +34,16 @@ function compareSpecs(task: Task, service: Service): SpecDifference {
     placement: !isEqual(old.placement, wanted.placement),
     registryAuth: old.container?.registryAuth !== wanted.container?.registryAuth,
     more:
-      !isEqual(task.endpoint, service.spec?.endpoint) || !isEqual(getRest(old), getRest(wanted)),
+      !isEqual(task.endpoint, service.spec?.endpoint) || !isEqual(getRest(old), getRest(wanted)) || lacksIngress(task, service),
   }
+}
+
+/** A service's first route is the only label that needs new tasks, because routers must reach them. */
+function lacksIngress(task: Task, { spec }: Service): boolean {
+  return (
+    usesIngress(spec?.annotations, spec?.endpoint) &&
+    !usesIngress(task.serviceAnnotations, task.endpoint)
+  )
 }
 
 function getRest({ container, ...spec }: TaskSpec): TaskSpec {

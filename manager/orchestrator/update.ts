@@ -11,6 +11,7 @@
  * rollback is not rolled back again. A paused update changes no tasks.
  */
 
+import { findRouteObstacle } from '../model/routes/claims.ts'
 import { isEqual } from '../../lib/equal.ts'
 import {
   emptyUpdateStatus,
@@ -419,8 +420,9 @@ function findReason({ view }: Round, taskId: string): string {
  */
 function findRollbackBlocker(
   { view }: Round,
-  { id, spec, previousSpec }: Service,
+  service: Service,
 ): string | undefined {
+  const { id, spec, previousSpec } = service
   if (previousSpec === undefined) return undefined
   // Refuse a rollback that would change neither the tasks nor the published ports. It would only
   // undo an unrelated change, such as scaling.
@@ -430,6 +432,8 @@ function findRollbackBlocker(
     listMissingReferences(view, kind, previousSpec).map((name) => `${kind} "${name}"`),
   )
   if (missing.length > 0) return `refers to ${missing.join(', ')}, which no longer exists`
+  const route = findRouteObstacle(view, service)
+  if (route !== undefined) return route
   const taken = findTakenPort(view, previousSpec.endpoint, id)
   if (taken === undefined) return undefined
   const { protocol, publishedPort } = taken.port

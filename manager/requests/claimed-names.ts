@@ -1,9 +1,12 @@
 /**
  * Keeps a caller with a scope from taking or blocking names that belong to others (docs/access.md).
  * A caller claims a name by creating an object, by giving a service an alias on a shared network,
- * or by naming a service in an affinity. `restricted-write.ts` calls these checks.
+ * by naming a service in an affinity, or by adding a route. `restricted-write.ts` calls these checks.
  */
 
+import type { Route } from '../../proto/gen/routes.ts'
+import { compareRoutes, getRouteKey, matchesPath } from '../../rules/routes/route.ts'
+import { type Claim, listAddedRoutes, newNeighbourFinder } from '../model/routes/claims.ts'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { isEqual } from '../../lib/equal.ts'
 import type { WriteRequest } from '../../proto/gen/control.ts'
@@ -47,11 +50,34 @@ export function checkName(
   checkGrants(caller, [`${kind}=${name}`], action)
 }
 
-/** Refuses the new affinities and aliases of a service if they reach into another scope. */
+/** Refuses the new affinities, aliases and routes of a service if they reach into another scope. */
 export function checkMentions(write: Write, was: ServiceSpec | undefined, is: ServiceSpec): void {
   if (!isScoped(write.caller)) return
   checkAffinities(write, was, is)
   checkAliases(write, was, is)
+  checkHosts(write, was, is)
+}
+
+/**
+ * A route on another scope's host would take a part of its requests, with its cookies. If an
+ * administrator has divided a host, a caller may still add routes below its own paths.
+ */
+function checkHosts({ caller, before }: Write, was: ServiceSpec | undefined, is: ServiceSpec): void {
+  const added = listAddedRoutes(before, was, is)
+  if (added.length === 0) return
+  const listNeighbours = newNeighbourFinder(before)
+  const isOwn = ({ service }: Claim): boolean => isInScope(caller, labelsOf(service.spec))
+  for (const route of added) {
+    const neighbours = listNeighbours(route.host)
+    const sameHost = neighbours.filter((claim) => claim.route.host === route.host)
+    // This route would get the requests today.
+    const [current] = sameHost
+      .filter((claim) => covers(claim.route, route))
+      .sort((left, right) => compareRoutes(left.route, right.route))
+    const isBelowOwn = current !== undefined && isOwn(current)
+    if (!isBelowOwn && !neighbours.every(isOwn))
+      throw newDenial(caller, `may not add route ${getRouteKey(route)}: a service outside its scope uses that host, so an administrator must add it`)
+  }
 }
 
 /**
@@ -102,4 +128,10 @@ function checkAliases(
       .map((name) => `service=${name}`)
     checkGrants(caller, needed, 'use the name of a service outside its scope as an alias')
   }
+}
+
+/** Returns whether `outer` matches every path that `inner` matches. */
+function covers(outer: Route, inner: Route): boolean {
+  const paths = { exact: [''], segments: ['', '/'], prefix: ['', '/', 'x'] }[inner.match]
+  return paths.every((rest) => matchesPath(outer, `${inner.path}${rest}`))
 }

@@ -21,7 +21,7 @@ import { checkNetworkName, formatTaskName } from '../model/naming.ts'
 import {
   findIngress,
   hasLeftNetworks,
-  isIngressPublished,
+  usesIngress,
   listAttachments,
 } from '../model/networks.ts'
 import { isUnderWay } from '../model/update-status.ts'
@@ -79,7 +79,7 @@ export const handleNetworkRemove: Handle<NetworkRemove> = (view, { id }) => {
     // During an update, the networks in the service's previous spec count as in use too, because
     // the update may be rolled back.
     const before = isUnderWay(updateStatus) ? previousSpec : undefined
-    if (network.spec?.ingress === true && isIngressPublished(spec?.endpoint))
+    if (network.spec?.ingress === true && usesIngress(spec?.annotations, spec?.endpoint))
       throw new ConflictError('failed-precondition', {
         named: `ingress network cannot be removed because service ${service} depends on it`,
         unnamed: 'ingress network cannot be removed because a service depends on it',

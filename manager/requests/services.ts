@@ -7,6 +7,7 @@
  *   them in order to resend them.
  */
 
+import { checkRoutes } from './validate-routes.ts'
 import { newRandomName } from '../../lib/docker/random-name.ts'
 import { isEqual } from '../../lib/equal.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -62,6 +63,7 @@ export const handleServiceCreate: Handle<ServiceCreate> = (view, request, contex
   const draft = new Draft(view)
   draft.apply(created.changes)
   checkNoCycle(draft.view, listChanged(created.changes))
+  checkRoutes(view, draft.view, listChanged(created.changes))
   return created
 }
 
@@ -112,7 +114,8 @@ export const handleServiceUpdate: Handle<ServiceUpdate> = (view, request, contex
 
 /**
  * Returns `changes` plus the restarts that they trigger: a service can be set to restart when a
- * service that it depends on is updated. Throws if the dependencies form a cycle.
+ * service that it depends on is updated. Throws if the dependencies form a cycle, or if a route
+ * cannot work.
  */
 export function withDependents(
   view: View,
@@ -122,6 +125,7 @@ export function withDependents(
   const draft = new Draft(view)
   draft.apply(changes)
   checkNoCycle(draft.view, listChanged(changes))
+  checkRoutes(view, draft.view, listChanged(changes))
   draft.apply(restartDependents(view, draft, now))
   draft.apply(forgetRemoved(view, draft))
   return draft.changes

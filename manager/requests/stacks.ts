@@ -5,6 +5,7 @@
  * deployment is stored as a revision that users can roll back to.
  */
 
+import { checkRoutes } from './validate-routes.ts'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { isEqual } from '../../lib/equal.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
@@ -91,7 +92,8 @@ function keepScales(view: View, { services, keepsScale }: StackDeploy): readonly
 }
 
 /**
- * Runs at the end of a deployment. Throws if the dependencies between services form a cycle.
+ * Runs at the end of a deployment. Throws if the dependencies between services form a cycle, or if
+ * a route cannot work.
  * Restarts each service that is configured to restart when one of its dependencies changes.
  *
  * Returns `outcomes`, the list of results shown to the user, with the restarted services added.
@@ -104,6 +106,7 @@ function applyDependencies(
   now: number,
 ): readonly ObjectChange[] {
   checkNoCycle(draft.view, listChanged(draft.changes))
+  checkRoutes(view, draft.view, listChanged(draft.changes))
   const restarts = restartDependents(view, draft, now)
   draft.apply(restarts)
   draft.apply(forgetRemoved(view, draft))

@@ -24,7 +24,7 @@ import {
   type SessionMessage,
 } from '../../proto/gen/dispatcher.ts'
 import type { Health, Network, NodeDescription, Task } from '../../proto/gen/objects.ts'
-import { type Channel, newChannel, newClient } from '../../proto/grpc.ts'
+import { type Channel, newChannel, newClient, SESSION_BYTES_MAX } from '../../proto/grpc.ts'
 import type { ClientStream } from '../../proto/rpc.ts'
 import { isStandaloneId } from '../../rules/standalone-id.ts'
 import { isNoSpace } from '../io/disk-space.ts'
@@ -302,6 +302,7 @@ export class AgentShell implements LoopPart {
 
   #dialChannel(addr: string): Channel {
     return newChannel(addr, {
+      messageBytesMax: SESSION_BYTES_MAX,
       credentials: this.#findCredentials(),
       keepaliveTimeMs: KEEPALIVE_MS,
       keepaliveTimeoutMs: KEEPALIVE_MS,

@@ -12,7 +12,7 @@ import { createServer, type Server, type TLSSocket } from 'node:tls'
 import type { Log } from '../../lib/log.ts'
 import type { CertificateClaims } from '../../manager/ca/claims.ts'
 import type { NodeRole } from '../../proto/gen/types.ts'
-import { newInjectedServer, type RpcServer } from '../../proto/grpc.ts'
+import { newInjectedServer, type RpcServer, SESSION_BYTES_MAX } from '../../proto/grpc.ts'
 import { parseAddress } from './address.ts'
 import { MANAGER_SERVER_NAME, type TransportIdentity, tlsOptionsOf } from './node-tls.ts'
 import { TlsGate } from './tls-gate.ts'
@@ -73,6 +73,7 @@ export class Listener {
     this.#options = options
     const members = newInjectedServer({
       streamsMax: STREAMS_MAX,
+      sentBytesMax: SESSION_BYTES_MAX,
       keepaliveTimeMs: 10_000,
       keepaliveTimeoutMs: 5_000,
     })

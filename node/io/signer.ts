@@ -45,7 +45,36 @@ function createRoot(nowMs: number): Promise<KeyAndCertificate> {
   return createAuthority('CN=swarm-ca', nowMs)
 }
 
-async function createAuthority(name: string, nowMs: number): Promise<KeyAndCertificate> {
+/**
+ * Creates the CA for local host names. People add it to their browsers, so its name constraints
+ * (RFC 5280, 4.2.1.10) allow only these domains, and no address.
+ */
+export function createLocalCa(
+  domains: readonly string[],
+  nowMs: number,
+): Promise<KeyAndCertificate> {
+  // Each value is shorter than 128 bytes, so one byte holds its length.
+  const encode = (tag: number, ...parts: readonly Buffer[]): Buffer =>
+    Buffer.concat([Buffer.of(tag, Buffer.concat(parts).length), ...parts])
+  const permitted = domains.map((domain) => encode(0x30, encode(0x82, Buffer.from(domain))))
+  const excluded = [8, 32].map((bytes) => encode(0x30, encode(0x87, Buffer.alloc(bytes))))
+  const constraints = encode(0x30, encode(0xa0, ...permitted), encode(0xa1, ...excluded))
+  // Browsers confuse two authorities with the same name.
+  const name = `CN=tsswarm local CA ${randomBytes(4).toString('hex')}`
+  return createAuthority(name, nowMs, [new x509.Extension('2.5.29.30', true, constraints)])
+}
+
+/** Returns a certificate's identifier in RFC 9773, or an empty string if it cannot have one. */
+export function readAriId(certificatePem: string): string {
+  const certificate = new x509.X509Certificate(certificatePem)
+  const keyId = certificate.getExtension(x509.AuthorityKeyIdentifierExtension)?.keyId
+  if (keyId === undefined) return ''
+  // The identifier has the serial number as DER encodes it, with a zero byte before a high bit.
+  const serial = certificate.serialNumber.replace(/^(?=[89a-f])/i, '00')
+  return [keyId, serial].map((hex) => Buffer.from(hex, 'hex').toString('base64url')).join('.')
+}
+
+async function createAuthority(name: string, nowMs: number, more: readonly x509.Extension[] = []): Promise<KeyAndCertificate> {
   const keys = await webcrypto.subtle.generateKey(ALGORITHM, true, ['sign', 'verify'])
   const certificate = await x509.X509CertificateGenerator.createSelfSigned({
     serialNumber: newSerial(),
@@ -61,6 +90,7 @@ async function createAuthority(name: string, nowMs: number): Promise<KeyAndCerti
         true,
       ),
       await x509.SubjectKeyIdentifierExtension.create(keys.publicKey),
+      ...more,
     ],
   })
   return { keyPem: await exportKey(keys.privateKey), certificatePem: certificate.toString('pem') }

@@ -1,7 +1,8 @@
 /**
  * ManagerRole starts and stops the components that run only on managers: the consensus thread, the
  * manager's state machine, and the gRPC listener for other nodes. It also runs the brokers that
- * collect logs, collect resource usage, and connect users to containers.
+ * collect logs, collect resource usage, and connect users to containers, and it gets the
+ * certificates of routes.
  */
 
 import { setTimeout as delay } from 'node:timers/promises'
@@ -9,10 +10,12 @@ import { systemRandom } from '../../lib/io/random.ts'
 import type { Log } from '../../lib/log.ts'
 import { barredUntilMs, findRole } from '../../manager/ca/authorize.ts'
 import type { MemberState } from '../../manager/consensus/consensus-interface.ts'
+import { localCaller } from '../../manager/manager.ts'
 import { changedId } from '../../manager/store/change.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { DataKeys } from '../../manager/wal/seal.ts'
 import type { CertificateReply } from '../../proto/gen/ca.ts'
+import { IssuerShell, type IssuerShellOptions } from '../certificates/issuer-shell.ts'
 import type { ImageServer } from '../images/image-server.ts'
 import { readClaims } from '../io/certificate.ts'
 import { newExternalSigner } from '../io/external-ca.ts'
@@ -60,6 +63,7 @@ export type ManagerRoleOptions = {
   readonly loop: MainLoop
   readonly log: Log
   readonly signer: Signer
+  readonly keeper: IssuerShellOptions['keeper']
   readonly progress: SharedArrayBuffer
   readonly isDebug: boolean
   readonly onFatal: (error: unknown) => void
@@ -75,6 +79,7 @@ export class ManagerRole {
   readonly streams: StreamBroker
   readonly usage: UsageCollector
   readonly routeUsage: RouteCollector
+  readonly #issuer: IssuerShell
   #options: ManagerRoleOptions
   #listener: Listener
   readonly #host: RpcHost
@@ -119,6 +124,14 @@ export class ManagerRole {
     }
     this.usage = new UsageCollector(collecting)
     this.routeUsage = new RouteCollector(collecting)
+    this.#issuer = new IssuerShell({
+      view: () => this.shell.view(),
+      isLeading: () => this.shell.status().isLeading,
+      write: (routingChange) =>
+        this.shell.write({ caller: localCaller, body: { kind: 'routingChange', routingChange } }),
+      keeper: options.keeper,
+      log: options.log.child({ component: 'certificates' }),
+    })
     this.#listener = new Listener({
       nodeId: options.nodeId,
       listen: options.listen,
@@ -166,6 +179,7 @@ export class ManagerRole {
     shell.attach(port)
     shell.watch((changes, view) => {
       this.logs.applied(changes, view)
+      this.#issuer.applied(changes)
       // The cluster object lists the removed nodes. If that object might have changed, check again
       // that each connected node is still allowed to connect.
       if (changes === undefined || changes.some(({ table }) => table === 'clusters')) {
@@ -184,6 +198,7 @@ export class ManagerRole {
       }
     })
     options.loop.add(this.logs)
+    options.loop.add(this.#issuer)
     await port.listening
     await this.#listener.listen()
     if (this.#isClosed) return
@@ -267,6 +282,8 @@ export class ManagerRole {
     this.#isClosed = true
     this.#options.loop.remove(this.logs)
     this.logs.close()
+    this.#options.loop.remove(this.#issuer)
+    this.#issuer.close()
     this.#options.loop.remove(this.usage)
     this.usage.close()
     this.#options.loop.remove(this.routeUsage)

@@ -20,7 +20,7 @@ import { parseAddress } from '../io/address.ts'
 import type { MainLoop } from '../io/main-loop.ts'
 import { requirePorts } from '../io/ports.ts'
 import type { Signer } from '../io/signing.ts'
-import { ManagerRole } from '../manager/manager-role.ts'
+import { ManagerRole, type ManagerRoleOptions } from '../manager/manager-role.ts'
 import type { Config } from '../settings/config.ts'
 import type { GroupMember } from './group-member.ts'
 import { LockFollower } from './lock-follower.ts'
@@ -47,6 +47,7 @@ export type LocalManagerOptions = {
   readonly loop: MainLoop
   readonly log: Log
   readonly signer: Signer
+  readonly keeper: ManagerRoleOptions['keeper']
   readonly progress: SharedArrayBuffer
   /** Returns the addresses of the managers that this node knows. */
   readonly listManagers: (identity: Identity) => readonly string[]
@@ -135,6 +136,7 @@ export class LocalManager {
       loop,
       log,
       signer,
+      keeper: rest.keeper,
       progress: rest.progress,
       onFatal: rest.onFatal,
       isDebug: config.logLevel === 'debug' || config.logLevel === 'trace',

@@ -1,7 +1,7 @@
 /** Tests reading a route's host, path and port, and that no text causes anything but a refusal. */
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { formatFields } from '../../lib/csv.ts'
+import { formatFields } from '../../lib/docker/csv.ts'
 import { isCode } from '../../lib/errors.ts'
 import { emptyRoute, type Route } from '../../proto/gen/routes.ts'
 import { parseRoute } from './parse-route.ts'

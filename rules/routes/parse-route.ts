@@ -3,7 +3,7 @@
  * `route-options.ts` reads the options.
  */
 import { findAddress } from '../../lib/cidr.ts'
-import { findFields } from '../../lib/csv.ts'
+import { findFields } from '../../lib/docker/csv.ts'
 import { refusal } from '../../lib/errors.ts'
 import { PORT_MAX } from '../../lib/port.ts'
 import { emptyRoute, type Route } from '../../proto/gen/routes.ts'

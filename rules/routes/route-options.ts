@@ -5,7 +5,7 @@
 import { findBytes, findDuration } from '../../lib/amount.ts'
 import { findAddress, findSubnet, formatAddress, formatSubnet } from '../../lib/cidr.ts'
 import { HOUR_MS, SECOND_MS } from '../../lib/clock.ts'
-import { findFields } from '../../lib/csv.ts'
+import { findFields } from '../../lib/docker/csv.ts'
 import { refusal, withErrorContext } from '../../lib/errors.ts'
 import type { Redirect, Route } from '../../proto/gen/routes.ts'
 

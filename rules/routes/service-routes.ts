@@ -1,6 +1,7 @@
-/** Reads all routes of a service from its labels (`lib/route-labels.ts`). */
+/** Reads all routes of a service from its labels (`lib/docker/route-labels.ts`). */
+
+import { isRouteLabel, TRAEFIK_LABEL } from '../../lib/docker/route-labels.ts'
 import { refusal, withErrorContext } from '../../lib/errors.ts'
-import { isRouteLabel, TRAEFIK_LABEL } from '../../lib/route-labels.ts'
 import type { Route } from '../../proto/gen/routes.ts'
 import { parseRoute } from './parse-route.ts'
 import { getRouteKey, SERVICE_ROUTES_MAX } from './route.ts'

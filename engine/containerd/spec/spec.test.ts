@@ -27,6 +27,7 @@ const image: ImageConfig = {
   directory: '/srv',
   user: '',
   volumes: [],
+  ports: [],
   stopSignal: '',
   shell: [],
   healthcheck: undefined,

@@ -35,7 +35,6 @@ export function parseImageDetails(bytes: Uint8Array, what: string): ParsedDetail
     comment: textAt(document, 'comment'),
     dockerVersion: textAt(document, 'docker_version'),
     ...(containerId === '' ? {} : { origin }),
-    ports: Object.keys(objectAt(config, 'ExposedPorts')).sort(),
     onBuild: textsAt(config, 'OnBuild'),
     history: objectsAt(document, 'history').map((step) => ({
       createdMs: parseTime(textAt(step, 'created')),

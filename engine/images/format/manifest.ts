@@ -173,6 +173,7 @@ export function parseImageConfig(bytes: Uint8Array, what: string): ImageConfig {
     directory: textAt(config, 'WorkingDir'),
     user: textAt(config, 'User'),
     volumes: Object.keys(objectAt(config, 'Volumes')).sort(),
+    ports: Object.keys(objectAt(config, 'ExposedPorts')).sort(),
     stopSignal: textAt(config, 'StopSignal'),
     shell: textsAt(config, 'Shell'),
     healthcheck: parseHealthcheck(objectAt(config, 'Healthcheck')),

@@ -2,7 +2,7 @@
  * Reads each Traefik router with its service and middlewares, and lists what it does with each host
  * and path. `translate.ts` turns that list into routes.
  */
-import { formatFields } from '../../../lib/csv.ts'
+import { formatFields } from '../../../lib/docker/csv.ts'
 import { refusal } from '../../../lib/errors.ts'
 import { PORT_MAX } from '../../../lib/port.ts'
 import { emptyRoute, type Route } from '../../../proto/gen/routes.ts'

@@ -3,7 +3,7 @@
  * for HTTP and HTTPS, and tries them by priority. A route serves both, and the closest match wins.
  * So the routers are merged, and refused wherever a request would get different treatment.
  */
-import { formatFields } from '../../../lib/csv.ts'
+import { formatFields } from '../../../lib/docker/csv.ts'
 import type { Route } from '../../../proto/gen/routes.ts'
 import { compareRoutes, getRouteKey, getWildcard, isStream, matchesPath } from '../route.ts'
 import type { Middlewares } from '../route-options.ts'

@@ -1,0 +1,65 @@
+/** `tsswarm route` lists the routes of services, and changes their settings (docs/routes.md). */
+import { at, listAt, numberAt, textAt, textsAt } from '../../lib/json/json.ts'
+import type { CommandSpec, Invocation } from '../command.ts'
+import { formatCertificate, listCertificateWarnings } from '../route/certificate-cell.ts'
+import { settingsCommand } from '../route/settings.ts'
+import { FORMAT_FLAG, NO_TRUNC_FLAG, printListing, QUIET_NAMES_FLAG } from '../text/list.ts'
+
+export const routeCommands: readonly CommandSpec[] = [
+  {
+    name: 'ls',
+    aliases: ['list'],
+    summary: 'List routes with their services, healthy tasks and certificates',
+    args: '',
+    flags: [FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_NAMES_FLAG],
+    examples: ['tsswarm route ls'],
+    run: listRoutes,
+  },
+  settingsCommand,
+]
+
+async function listRoutes({ flags, world, client }: Invocation): Promise<void> {
+  const reply = await client.get('/tsswarm/v1/routes')
+  const routes = listAt(reply, 'Routes')
+  const nowMs = world.nowMs()
+  printListing(world, flags, {
+    rows: routes.map((route) => {
+      const [port, redirect] = [numberAt(route, 'Port'), textAt(route, 'Redirect')]
+      return {
+        Name: textAt(route, 'Name'),
+        URL: textAt(route, 'URL'),
+        Service: `${textAt(route, 'Service')}${port > 0 ? `:${port}` : ''}`,
+        Healthy: redirect
+          ? 'redirect'
+          : `${numberAt(route, 'HealthyTasks')}/${numberAt(route, 'DesiredTasks')}`,
+        Certificate: formatCertificate(at(route, 'Certificate'), nowMs),
+        Issuer: textAt(route, 'Certificate', 'Issuer'),
+      }
+    }),
+    headings: {
+      Name: 'ROUTE',
+      URL: 'URL',
+      Service: 'SERVICE',
+      Healthy: 'HEALTHY',
+      Certificate: 'CERTIFICATE',
+      Issuer: 'ISSUER',
+    },
+    columns: [
+      { cell: '{{.Name}}', weight: 5 },
+      { cell: '{{.Service}}', weight: 4 },
+      { cell: '{{.Healthy}}', weight: 3 },
+      { cell: '{{.Certificate}}', weight: 2 },
+      { cell: '{{.Issuer}}', weight: 1 },
+    ],
+    quiet: '{{.Name}}',
+    raw: { name: 'Name', service: 'Service', healthy: 'Healthy', certificate: 'Certificate' },
+    configKey: 'routesFormat',
+    objects: routes,
+  })
+  const warnings = routes.flatMap((route) => [
+    textAt(route, 'Problem'),
+    ...listCertificateWarnings(textAt(route, 'Host'), at(route, 'Certificate'), nowMs),
+  ])
+  for (const warning of new Set([...textsAt(reply, 'Warnings'), ...warnings]))
+    if (warning !== '') world.warn(`warning: ${warning}`)
+}

@@ -1,0 +1,206 @@
+/** `tsswarm route settings` shows and changes the settings of the routers and of ACME. */
+
+import { at, type Json, labelsAt, numberAt, setAt, textsAt } from '../../lib/json/json.ts'
+import { parseClients } from '../../rules/routes/route-options.ts'
+import type { CommandSpec, Flags, Invocation } from '../command.ts'
+import { editLabels } from '../service/label.ts'
+import { readListEdit } from '../service/list-edit.ts'
+import { readPem, readText } from '../text/read-text.ts'
+import { parseCount } from '../text/units.ts'
+import { usageError } from '../usage-error.ts'
+
+const ROUTING = '/tsswarm/v1/routing'
+const DIRECTORIES: Readonly<Record<string, string>> = {
+  letsencrypt: '',
+  'letsencrypt-staging': 'https://acme-staging-v02.api.letsencrypt.org/directory',
+}
+
+type Setting = {
+  readonly name: string
+  /** The name of the flag's value in the help. A setting without one is on or off. */
+  readonly value?: string
+  readonly help: string
+  readonly path: readonly string[]
+  /** What is shown while the setting is empty. */
+  readonly unset: string
+  readonly parse?: (text: string, name: string) => Json
+  readonly isHidden?: boolean
+}
+
+const SETTINGS: readonly Setting[] = [
+  {
+    name: 'node-label',
+    value: 'KEY[=VALUE]',
+    help: 'Route only on the nodes with this label',
+    path: ['NodeLabel'],
+    unset: '(all nodes)',
+  },
+  {
+    name: 'http-port',
+    value: 'PORT',
+    help: 'Port for HTTP',
+    path: ['HTTPPort'],
+    unset: '80',
+    parse: parseCount,
+  },
+  {
+    name: 'https-port',
+    value: 'PORT',
+    help: 'Port for HTTPS',
+    path: ['HTTPSPort'],
+    unset: '443',
+    parse: parseCount,
+  },
+  {
+    name: 'proxy-protocol',
+    help: 'Expect the PROXY protocol from trusted proxies',
+    path: ['ProxyProtocol'],
+    unset: 'false',
+  },
+  {
+    name: 'access-log',
+    help: 'Log each request on its router',
+    path: ['AccessLog'],
+    unset: 'false',
+  },
+  {
+    name: 'acme-directory',
+    value: 'URL',
+    help: 'Directory of the authority, or letsencrypt or letsencrypt-staging',
+    path: ['ACME', 'Directory'],
+    unset: 'letsencrypt',
+    parse: (text) => (Object.hasOwn(DIRECTORIES, text) ? DIRECTORIES[text] : text),
+  },
+  {
+    name: 'acme-email',
+    value: 'ADDRESS',
+    help: 'Contact for the authority',
+    path: ['ACME', 'Email'],
+    unset: '',
+  },
+  {
+    name: 'acme-profile',
+    value: 'NAME',
+    help: 'Profile to order, such as shortlived',
+    path: ['ACME', 'Profile'],
+    unset: '',
+  },
+  {
+    name: 'acme-eab-id',
+    value: 'ID',
+    help: 'Key ID of an external account binding',
+    path: ['ACME', 'EABID'],
+    unset: '',
+  },
+  {
+    name: 'acme-eab-key',
+    value: 'FILE',
+    help: 'File with the key of that binding',
+    path: ['ACME', 'EABKey'],
+    unset: '',
+    parse: (path, name) => readText(path, `--${name} ${path}`).trim(),
+    isHidden: true,
+  },
+  {
+    name: 'acme-root',
+    value: 'FILE',
+    help: "Root certificate of a private authority's server",
+    path: ['ACME', 'Root'],
+    unset: '',
+    parse: (path, name) => readPem(path, `--${name} ${path}`),
+    isHidden: true,
+  },
+  {
+    name: 'acme-dns-hook',
+    value: 'PROGRAM',
+    help: 'Program on the managers that sets TXT records, for wildcards',
+    path: ['ACME', 'DNSHook'],
+    unset: '',
+  },
+  {
+    name: 'acme-resolver',
+    value: 'IP[:PORT]',
+    help: 'Name server for the checks before an order',
+    path: ['ACME', 'Resolver'],
+    unset: '',
+  },
+]
+
+export const settingsCommand: CommandSpec = {
+  name: 'settings',
+  summary: 'Show or change the settings of routers and certificates; an empty value resets one',
+  args: '',
+  flags: [
+    ...SETTINGS.map(({ name, value, help }) => ({
+      flags: value ? `--${name} <${value}>` : `--${name}`,
+      help,
+    })),
+    {
+      flags: '--trusted-proxy-add <SUBNET>',
+      help: "Believe this load balancer about a client's address",
+      isList: true,
+    },
+    { flags: '--trusted-proxy-rm <SUBNET>', help: 'Remove a trusted load balancer', isList: true },
+    {
+      flags: '--middleware-add <NAME=OPTIONS>',
+      help: 'Name a list of route options, for use=NAME',
+      isList: true,
+    },
+    { flags: '--middleware-rm <NAME>', help: 'Remove a middleware', isList: true },
+  ],
+  examples: [
+    'tsswarm route settings --acme-email ops@example.com --node-label edge',
+    'tsswarm route settings --middleware-add office=allow=192.0.2.0/24',
+  ],
+  run: changeSettings,
+}
+
+async function changeSettings({ flags, world, client }: Invocation): Promise<void> {
+  let routing = await client.get(ROUTING)
+  const body = editSettings(at(routing, 'Spec'), flags)
+  if (body !== at(routing, 'Spec')) {
+    await client.post(ROUTING, {
+      body,
+      query: { version: String(numberAt(routing, 'Version', 'Index')) },
+    })
+    routing = await client.get(ROUTING)
+  }
+  if (flags.has('json')) return world.print(JSON.stringify(routing))
+  const spec = at(routing, 'Spec')
+  const rows = [
+    ...SETTINGS.map(({ name, path, unset, isHidden }) => {
+      const value = at(spec, ...path)
+      return [name, value === undefined ? unset : isHidden ? '(set)' : String(value)]
+    }),
+    ...textsAt(spec, 'TrustedProxies').map((subnet) => ['trusted-proxy', subnet]),
+    ...[...labelsAt(spec, 'Middlewares')].map(([name, options]) => [
+      'middleware',
+      `${name}=${options}`,
+    ]),
+  ]
+  for (const [name, value] of rows)
+    if (value !== '') world.print(`${`${name}:`.padEnd(16)}${value}`)
+}
+
+function editSettings(before: Json, flags: Flags): Json {
+  let spec = before
+  for (const { name, value, path, parse } of SETTINGS.filter(({ name }) => flags.isGiven(name))) {
+    const text = value === undefined ? '' : (flags.text(name) ?? '')
+    const given = text === '' ? undefined : (parse?.(text, name) ?? text)
+    spec = setAt(spec, path, value === undefined ? flags.has(name) : given)
+  }
+  const proxies = readListEdit(flags, 'update', 'trusted-proxy')
+  let subnets = textsAt(spec, 'TrustedProxies')
+  for (const text of proxies.remove) {
+    const kept = subnets.filter((subnet) => subnet !== parseClients(text))
+    if (kept.length === subnets.length) throw usageError(`${text} is not a trusted proxy`)
+    subnets = kept
+  }
+  if (proxies.add.length + proxies.remove.length > 0)
+    spec = setAt(spec, ['TrustedProxies'], [...subnets, ...proxies.add])
+  const middlewares = readListEdit(flags, 'update', 'middleware')
+  const unknown = middlewares.remove.find((name) => at(spec, 'Middlewares', name) === undefined)
+  if (unknown !== undefined) throw usageError(`there is no middleware ${unknown}`)
+  if (middlewares.add.length + middlewares.remove.length === 0) return spec
+  return setAt(spec, ['Middlewares'], editLabels(at(spec, 'Middlewares'), middlewares))
+}

@@ -1,0 +1,25 @@
+/** `stack deploy --traefik` asks the managers to translate the services' Traefik labels. */
+
+import { TRAEFIK_LABEL } from '../../lib/docker/route-labels.ts'
+import { type Json, labelsAt, setAt, textAt } from '../../lib/json/json.ts'
+import { usageError } from '../usage-error.ts'
+
+export function withTraefik(services: readonly Json[]): readonly Json[] {
+  const marked = services.map((spec) => {
+    if (isForTraefik(spec, 'Labels')) return setAt(spec, ['Labels', TRAEFIK_LABEL], 'true')
+    if (!isForTraefik(spec, 'TaskTemplate', 'ContainerSpec', 'Labels')) return spec
+    throw usageError(
+      `service ${textAt(spec, 'Name')} has its Traefik labels on its containers: move them to deploy.labels`,
+    )
+  })
+  if (marked.every((spec, at) => spec === services[at]))
+    throw usageError('--traefik is given, but no service has Traefik labels')
+  return marked
+}
+
+function isForTraefik(spec: Json, ...path: readonly string[]): boolean {
+  const labels = [...labelsAt(spec, ...path)].filter(([key]) => /^traefik\./i.test(key))
+  const isOff = ([key, value]: readonly [string, string]): boolean =>
+    key.toLowerCase() === 'traefik.enable' && /^(?:false|f|0)$/i.test(value)
+  return labels.length > 0 && !labels.some(isOff)
+}

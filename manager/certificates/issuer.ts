@@ -1,0 +1,76 @@
+/**
+ * Issuer is the state machine that gets and renews certificates while its manager leads. It runs
+ * the steps of `steps.ts`, a few hosts at a time. It remembers only what is under way and what
+ * waits, so a new leader needs nothing from it.
+ */
+import { SECOND_MS } from '../../lib/clock.ts'
+import type { Random } from '../../lib/random.ts'
+import type { RoutingChange } from '../../proto/gen/routes.ts'
+import type { View } from '../store/view.ts'
+import type { Call, Result, Step } from './calls.ts'
+import { listWork, type Work } from './steps.ts'
+
+/** The caller reports a call's result to `answer`, and the end of a write to `written`. */
+export type IssuerEffect =
+  | { readonly kind: 'call'; readonly key: string; readonly call: Call }
+  | { readonly kind: 'write'; readonly key: string; readonly change: RoutingChange }
+
+const RUNNING_MAX = 8
+const REFUSED_WRITE_MS = SECOND_MS
+
+export class Issuer {
+  readonly #random: Random
+  readonly #leadingMs: number
+  readonly #running = new Map<string, Step>()
+  readonly #waitingUntilMs = new Map<string, number>()
+  /** Sorted by the time at which it is due. Undefined if the store has changed since. */
+  #work: readonly Work[] | undefined
+
+  constructor(random: Random, wallMs: number) {
+    this.#random = random
+    this.#leadingMs = wallMs
+  }
+
+  /** Notes that services, certificates or settings have changed. */
+  invalidate(): void {
+    this.#work = undefined
+  }
+
+  /** Begins the work that is due. */
+  tick(view: View, wallMs: number): readonly IssuerEffect[] {
+    for (const [key, untilMs] of this.#waitingUntilMs)
+      if (untilMs <= wallMs) this.#waitingUntilMs.delete(key)
+    this.#work ??= listWork(view).toSorted((left, right) => left.dueMs - right.dueMs)
+    const effects: IssuerEffect[] = []
+    for (const { key, certificate, dueMs, begin } of this.#work) {
+      if (dueMs > wallMs || this.#running.size >= RUNNING_MAX) break
+      if (this.#running.has(key) || this.#waitingUntilMs.has(key)) continue
+      const attempt = { view, certificate, wallMs, leadingMs: this.#leadingMs, random: this.#random }
+      effects.push(...this.#run(key, begin(attempt)))
+    }
+    return effects
+  }
+
+  answer(key: string, result: Result, wallMs: number): readonly IssuerEffect[] {
+    const step = this.#running.get(key)
+    return step?.kind === 'call' ? this.#run(key, step.next(result, wallMs)) : []
+  }
+
+  /** A write is refused if a user has changed the object since. Its step is then planned again. */
+  written(key: string, isStored: boolean, wallMs: number): void {
+    this.#running.delete(key)
+    this.#work = undefined
+    if (!isStored) this.#waitingUntilMs.set(key, wallMs + REFUSED_WRITE_MS)
+  }
+
+  #run(key: string, step: Step): readonly IssuerEffect[] {
+    if (step.kind === 'wait') {
+      this.#running.delete(key)
+      this.#waitingUntilMs.set(key, step.untilMs)
+      return []
+    }
+    this.#running.set(key, step)
+    if (step.kind === 'call') return [{ kind: 'call', key, call: step.call }]
+    return [{ kind: 'write', key, change: step.change }]
+  }
+}

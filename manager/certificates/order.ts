@@ -1,0 +1,225 @@
+/**
+ * The steps of one ACME order (RFC 8555). Each step begins with what is stored, and reads the
+ * order's state from the authority. A new leader therefore resumes an order like any other step.
+ */
+import { HOUR_MS, MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
+import {
+  type CertificateOrder,
+  emptyCertificateOrder,
+  type HostCertificate,
+} from '../../proto/gen/routes.ts'
+import { HTTP_PORT, isWildcard } from '../../rules/routes/route.ts'
+import { getRoutingSpec } from '../model/routes/routes.ts'
+import { forgetAccount } from './account.ts'
+import { type Attempt, ask, fail, newProblem, store } from './attempt.ts'
+import type { Authority, Call, Challenge, OrderState, ProbeAnswer, Problem, Step } from './calls.ts'
+import { newFailure, SLOW, withRefusal, withRenewal } from './schedule.ts'
+
+const POLL_MS = SECOND_MS
+const ORDER_MAX_MS = HOUR_MS
+/** How long a new host may fail its check before that counts. Routers need time to start. */
+const ROUTERS_START_MS = 15 * SECOND_MS
+const PROPAGATION_MAX_MS = 10 * MINUTE_MS
+
+type Ordering = Attempt & { readonly authority: Authority; readonly order: CertificateOrder }
+
+/** Checks that the authority will reach this swarm, and stores the key of a new order. */
+export function beginOrder(attempt: Attempt, authority: Authority): Step {
+  const { view, certificate } = attempt
+  const { directory, dnsHook, resolver } = authority.spec
+  const begin = (checked: Attempt): Step =>
+    ask(checked, [{ kind: 'create-key' }, 'key'], ({ keyPem }, { wallMs }) =>
+      store(checked, { order: { ...emptyCertificateOrder, keyPem, directory, startedMs: wallMs } }),
+    )
+  if (isWildcard(certificate.name)) {
+    if (dnsHook !== '') return begin(attempt)
+    const reason =
+      'a wildcard needs a DNS hook ("tsswarm route settings --acme-dns-hook"), or your own certificate ("tsswarm cert add")'
+    return fail(attempt, newProblem(reason, false))
+  }
+  const nodeAddresses = new Set([...view.nodes.list()].map(({ status }) => status?.addr ?? ''))
+  const probe: Call = {
+    kind: 'probe',
+    host: certificate.name,
+    resolver,
+    thumbprint: authority.account.thumbprint,
+    nodeAddresses,
+    httpPort: getRoutingSpec(view).httpPort || HTTP_PORT,
+  }
+  return ask(attempt, [probe, 'probed'], ({ answers }, later) => {
+    const reason = findObstacle(certificate.name, answers, nodeAddresses)
+    if (reason === undefined) return begin(later)
+    const isEarly = later.wallMs < (certificate.meta?.updatedMs ?? 0) + ROUTERS_START_MS
+    if (isEarly && answers.length > 0 && certificate.failure === undefined)
+      return { kind: 'wait', untilMs: later.wallMs + POLL_MS }
+    return fail(later, newProblem(reason, true))
+  })
+}
+
+/**
+ * Returns why the authority's validation would fail. Silence from an address that is no node's does
+ * not count, because many networks cannot reach their own public address.
+ */
+function findObstacle(
+  host: string,
+  answers: readonly ProbeAnswer[],
+  nodeAddresses: ReadonlySet<string>,
+): string | undefined {
+  if (answers.length === 0)
+    return `${host} has no address in DNS: add an A or AAAA record that points to a router`
+  const other = answers.find(({ answer }) => answer === 'other')
+  if (other !== undefined)
+    return `${host} points to ${other.address}, where another server answers: point it to a router of this swarm`
+  const silent = answers.filter(
+    ({ answer, address }) => answer === 'unknown' && nodeAddresses.has(address),
+  )
+  // An authority tries another address if one is dead, so a node that is down stops no renewal.
+  if (silent.length < answers.length) return undefined
+  return `${host} points to ${silent[0]?.address}, where no router answers on the HTTP port: see "tsswarm doctor"`
+}
+
+export function continueOrder(
+  attempt: Attempt,
+  authority: Authority,
+  order: CertificateOrder,
+): Step {
+  const ordering = { ...attempt, authority, order }
+  if (order.url === '') return createOrder(ordering, attempt.certificate.issued)
+  const read: Call = { kind: 'read-order', authority, url: order.url }
+  return ask(
+    attempt,
+    [read, 'order'],
+    ({ order: state }, { wallMs }) => advance({ ...ordering, wallMs }, state),
+    (later, problem) => failOrder({ ...ordering, wallMs: later.wallMs }, problem),
+  )
+}
+
+function createOrder(ordering: Ordering, replaced: HostCertificate['issued']): Step {
+  const { authority, certificate, order, leadingMs } = ordering
+  const replaces = replaced?.directory === order.directory ? replaced.ariId : ''
+  const mayExist = order.startedMs < leadingMs || certificate.failure !== undefined
+  const call: Call = { kind: 'create-order', authority, host: certificate.name, replaces, mayExist }
+  return ask(
+    ordering,
+    [call, 'url'],
+    ({ url }, { wallMs }) => store(ordering, { order: { ...order, url, startedMs: wallMs } }),
+    ({ wallMs }, problem) =>
+      // The authority refuses `replaces` if another order has replaced the certificate already.
+      replaces !== '' && !problem.isTemporary && problem.type !== 'rateLimited'
+        ? createOrder({ ...ordering, wallMs }, undefined)
+        : failOrder({ ...ordering, wallMs }, problem),
+  )
+}
+
+function advance(ordering: Ordering, state: OrderState): Step {
+  const { authority, certificate, order, wallMs } = ordering
+  const { keyPem } = order
+  if (state.status === 'valid') return download(ordering, state.certificateUrl)
+  if (state.status === 'invalid') return refuse(ordering, state.error)
+  if (wallMs > order.startedMs + ORDER_MAX_MS)
+    return failOrder(
+      ordering,
+      newProblem('the authority did not finish the order in an hour', false),
+    )
+  if (state.status === 'ready')
+    return callAndPoll(ordering, {
+      kind: 'finalize',
+      authority,
+      url: state.finalizeUrl,
+      host: certificate.name,
+      keyPem,
+    })
+  const type = isWildcard(certificate.name) ? 'dns-01' : 'http-01'
+  const challenge = state.challenges.find((each) => each.type === type)
+  if (state.status !== 'pending' || state.isAuthorized || challenge?.status === 'processing')
+    return poll(ordering, state.retryAfterMs)
+  if (challenge === undefined)
+    return failOrder(
+      ordering,
+      newProblem(`the authority does not offer the challenge ${type}`, false),
+    )
+  if (type === 'dns-01') return answerInDns(ordering, challenge)
+  return callAndPoll(ordering, { kind: 'answer-challenge', authority, url: challenge.url })
+}
+
+/** Sets the TXT record unless it is there, and answers once the name servers have it. */
+function answerInDns(ordering: Ordering, { url, txtValue }: Challenge): Step {
+  const { authority, order, wallMs } = ordering
+  if (order.txtValue !== txtValue)
+    return ask(ordering, [newHookCall(ordering, 'present', txtValue), 'done'], (_, later) =>
+      store(ordering, { order: { ...order, txtValue, startedMs: later.wallMs } }),
+    )
+  const name = getTxtName(ordering)
+  const read: Call = { kind: 'read-txt', name, resolver: authority.spec.resolver }
+  return ask(ordering, [read, 'txt'], ({ values }) => {
+    if (values.includes(txtValue))
+      return callAndPoll(ordering, { kind: 'answer-challenge', authority, url })
+    if (wallMs < order.startedMs + PROPAGATION_MAX_MS) return poll(ordering, 0)
+    const reason = `the TXT record ${name} did not appear in ten minutes: check the DNS hook`
+    return failOrder(ordering, newProblem(reason, false))
+  })
+}
+
+function getTxtName({ certificate }: Attempt): string {
+  return `_acme-challenge.${certificate.name.slice('*.'.length)}`
+}
+
+/** The hook gets the same arguments as the `exec` provider of lego, so such scripts work. */
+function newHookCall(ordering: Ordering, action: 'present' | 'cleanup', value: string): Call {
+  const argv = [ordering.authority.spec.dnsHook, action, `${getTxtName(ordering)}.`, value]
+  return { kind: 'run-hook', argv }
+}
+
+/** Removes the order's TXT record before its last step. A record that stays does no harm. */
+function cleanUp(ordering: Ordering, last: Step): Step {
+  const { txtValue } = ordering.order
+  if (txtValue === '') return last
+  return ask(
+    ordering,
+    [newHookCall(ordering, 'cleanup', txtValue), 'done'],
+    () => last,
+    () => last,
+  )
+}
+
+function callAndPoll(ordering: Ordering, call: Call): Step {
+  return ask(
+    ordering,
+    [call, 'done'],
+    (_, { wallMs }) => poll({ ...ordering, wallMs }, 0),
+    // The last leader's call may have arrived in the meantime, so the order is read again.
+    (later, problem) => fail(later, { ...problem, isTemporary: problem.type !== 'rateLimited' }),
+  )
+}
+
+/** Waits longer the older the order is. */
+function poll({ order, wallMs }: Ordering, retryAfterMs: number): Step {
+  const waitMs = Math.max(POLL_MS, (wallMs - order.startedMs) / 10, retryAfterMs)
+  return { kind: 'wait', untilMs: wallMs + Math.min(waitMs, MINUTE_MS) }
+}
+
+function download(ordering: Ordering, url: string): Step {
+  const { authority, order } = ordering
+  const call: Call = { kind: 'download', authority, url, keyPem: order.keyPem }
+  return ask(ordering, [call, 'issued'], (result, { wallMs }) => {
+    const issued = withRenewal({ ...result.issued, directory: order.directory }, wallMs)
+    return cleanUp(
+      ordering,
+      store(ordering, { issued, order: undefined, failure: undefined, refusedMs: [] }),
+    )
+  })
+}
+
+function refuse(ordering: Ordering, error: string): Step {
+  const { certificate, wallMs } = ordering
+  const reason = `the authority refused to validate ${certificate.name}: ${error || 'it gave no reason'}`
+  const failure = newFailure(certificate.failure, reason, { wallMs, pace: SLOW })
+  const refusedMs = withRefusal(certificate, wallMs)
+  return cleanUp(ordering, store(ordering, { order: undefined, failure, refusedMs }))
+}
+
+function failOrder(ordering: Ordering, problem: Problem): Step {
+  if (problem.type === 'accountDoesNotExist')
+    return forgetAccount(ordering, ordering.authority, problem)
+  return problem.isTemporary ? fail(ordering, problem) : cleanUp(ordering, fail(ordering, problem))
+}

@@ -1,0 +1,142 @@
+/**
+ * Decides what the leader must do next so that each host has a certificate
+ * (docs/contributing/routes.md#certificates). The decision depends only on the stored state and the
+ * time. `issuer.ts` runs the steps.
+ */
+import { HOUR_MS } from '../../lib/clock.ts'
+import { emptyHostCertificate, type HostCertificate } from '../../proto/gen/routes.ts'
+import { isLocalHost } from '../../rules/routes/route.ts'
+import { ROUTES_SINCE, supportsVersion } from '../model/cluster-version.ts'
+import { findAccount, getAcmeSpec, getNextOrderMs } from '../model/routes/acme.ts'
+import { listCertifiedHosts, newCertificateFinder } from '../model/routes/certificates.ts'
+import { findRouting } from '../model/routes/routes.ts'
+import type { View } from '../store/view.ts'
+import { createAccountKey, createLocalCa, register } from './account.ts'
+import { type Attempt, ask, store } from './attempt.ts'
+import type { Authority, Step } from './calls.ts'
+import { beginOrder, continueOrder } from './order.ts'
+import {
+  getNextValidationMs,
+  getRetryMs,
+  withAdvice,
+  withoutAdvice,
+  withRenewal,
+} from './schedule.ts'
+
+/** The next work for one host. */
+export type Work = {
+  /** Two pieces of work with the same key never run at once. */
+  readonly key: string
+  readonly certificate: HostCertificate
+  /** The wall-clock time from which the work is due. */
+  readonly dueMs: number
+  readonly begin: (attempt: Attempt) => Step
+}
+
+type Plan = Pick<Work, 'dueMs' | 'begin'> & { readonly key?: string }
+
+/** Lists the next work for every host and for every certificate that no route needs. */
+export function listWork(view: View): readonly Work[] {
+  if (!supportsVersion(view, ROUTES_SINCE)) return []
+  const findCertificate = newCertificateFinder(view)
+  const needed = listCertifiedHosts(view)
+    .map((host) => findCertificate(host) ?? newCertificate(host))
+    .filter(({ source }) => source !== 'user')
+  const names = new Set(needed.map(({ name }) => name))
+  const unused = [...view.certificates.list()].filter(
+    ({ source, name }) => source !== 'user' && !names.has(name),
+  )
+  const toWork = (certificate: HostCertificate, plan: Plan): Work => ({
+    key: certificate.name,
+    certificate,
+    ...plan,
+  })
+  return [
+    ...needed.map((each) =>
+      toWork(each, each.source === 'local' ? planLocal(view, each) : planAcme(view, each)),
+    ),
+    ...unused.map((each) => toWork(each, planRemoval(each))),
+  ]
+}
+
+function newCertificate(name: string): HostCertificate {
+  return { ...emptyHostCertificate, name, source: isLocalHost(name) ? 'local' : 'acme' }
+}
+
+function planLocal(view: View, { name: host, issued, failure }: HostCertificate): Plan {
+  const ca = findRouting(view)?.localCa
+  const retryMs = failure?.retryMs ?? 0
+  if (ca === undefined) return { key: 'the local CA', dueMs: retryMs, begin: createLocalCa }
+  return {
+    dueMs: Math.max(issued?.renewMs ?? 0, retryMs),
+    begin: (attempt) =>
+      ask(attempt, [{ kind: 'issue-local', host, ca }, 'issued'], (result, { wallMs }) =>
+        store(attempt, { issued: withRenewal(result.issued, wallMs), failure: undefined }),
+      ),
+  }
+}
+
+function planAcme(view: View, certificate: HostCertificate): Plan {
+  if (certificate.id === '') return { dueMs: 0, begin: (attempt) => store(attempt, {}) }
+  const [spec, account] = [getAcmeSpec(view), findAccount(view)]
+  const changedMs = findRouting(view)?.acmeChangedMs ?? 0
+  const key = 'the account'
+  const retryMs = getRetryMs(certificate.failure, changedMs)
+  if (account === undefined) return { key, dueMs: retryMs, begin: createAccountKey }
+  const authority = { spec, account }
+  const accountMs = getRetryMs(account.failure, changedMs)
+  const registration = { key, dueMs: accountMs, begin: (at: Attempt) => register(at, authority) }
+  if (account.url === '') return registration
+  const plan = planOrder(certificate, authority, retryMs)
+  // A contact that the authority refuses must not hold up a renewal.
+  return account.email !== spec.email && accountMs <= plan.dueMs ? registration : plan
+}
+
+function planOrder(certificate: HostCertificate, authority: Authority, retryMs: number): Plan {
+  const { issued, order } = certificate
+  const { directory } = authority.spec
+  if (order !== undefined && order.directory !== directory)
+    return { dueMs: 0, begin: (attempt) => store(attempt, { order: undefined }) }
+  if (order !== undefined)
+    return { dueMs: retryMs, begin: (attempt) => continueOrder(attempt, authority, order) }
+  const current = issued?.directory === directory ? issued : undefined
+  const dueMs = Math.max(
+    current?.renewMs ?? 0,
+    retryMs,
+    getNextValidationMs(certificate),
+    getNextOrderMs(authority.account, issued !== undefined),
+  )
+  if (current === undefined || current.askMs === 0 || dueMs <= current.askMs)
+    return { dueMs, begin: (attempt) => beginOrder(attempt, authority) }
+  return {
+    dueMs: current.askMs,
+    begin: (attempt) =>
+      ask(
+        attempt,
+        [{ kind: 'read-advice', authority, ariId: current.ariId }, 'advice'],
+        ({ advice }, { wallMs, random }) =>
+          store(attempt, {
+            issued: withAdvice(current, advice, {
+              wallMs,
+              fraction: random.integer(1_000) / 1_000,
+            }),
+          }),
+        ({ wallMs }) => store(attempt, { issued: withoutAdvice(current, wallMs) }),
+      ),
+  }
+}
+
+/**
+ * An authority's certificate is kept until it expires, so a stack that is removed and deployed
+ * again needs no order. An open order and refused validations are remembered for an hour.
+ */
+function planRemoval({ id, source, issued, order, refusedMs }: HostCertificate): Plan {
+  const keptMs = [...refusedMs, ...(order ? [order.startedMs] : [])].map((ms) => ms + HOUR_MS)
+  return {
+    dueMs: source === 'local' ? 0 : Math.max(issued?.expiresMs ?? 0, ...keptMs),
+    begin: () => ({
+      kind: 'write',
+      change: { body: { kind: 'removeCertificateId', removeCertificateId: id } },
+    }),
+  }
+}

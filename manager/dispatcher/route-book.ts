@@ -1,0 +1,144 @@
+/**
+ * RouteBook holds what every router serves: the routes, the certificates that they use, and the
+ * settings (docs/contributing/routes.md). All of a manager's sessions share it. A session remembers
+ * the table that it sent last, and asks for the difference.
+ */
+import { isEqual } from '../../lib/equal.ts'
+import {
+  emptyRouterChange,
+  type RoutedService,
+  type RouterCertificate,
+  type RouterChange,
+  type RouterSettings,
+} from '../../proto/gen/routes.ts'
+import { HTTP_PORT, HTTPS_PORT } from '../../rules/routes/route.ts'
+import { isRouted } from '../../rules/routes/service-routes.ts'
+import { listCertifiedHosts, newCertificateFinder } from '../model/routes/certificates.ts'
+import {
+  findRouting,
+  getRoutingSpec,
+  isRouter,
+  listRoutedServices,
+  listRoutes,
+} from '../model/routes/routes.ts'
+import { type Change, changedId } from '../store/change.ts'
+import type { View } from '../store/view.ts'
+
+/** An immutable table. An entry that has not changed keeps its identity in the next one. */
+export type RouterTable = {
+  readonly settings: RouterSettings
+  readonly services: ReadonlyMap<string, RoutedService>
+  readonly certificates: ReadonlyMap<string, RouterCertificate>
+}
+
+export class RouteBook {
+  /** Undefined while the swarm has no routes. */
+  #table: RouterTable | undefined
+  /** The differences to the current table. Most sessions ask for the same one. */
+  #differences = new WeakMap<RouterTable, RouterChange>()
+
+  constructor(view: View) {
+    this.reset(view)
+  }
+
+  reset(view: View): void {
+    const table = buildTable(view, this.#table)
+    if (table !== this.#table) this.#differences = new WeakMap()
+    this.#table = table
+  }
+
+  /** Returns whether the changes may alter what some node routes. */
+  apply(view: View, changes: readonly Change[]): boolean {
+    if (!changes.some((change) => this.#isAffectedBy(change))) return false
+    const before = this.#table
+    this.reset(view)
+    return this.#table !== before || changes.some(({ table }) => table === 'routings')
+  }
+
+  /** Returns what this node should route, or undefined for nothing. */
+  find(view: View, nodeId: string): RouterTable | undefined {
+    const node = this.#table && view.nodes.get(nodeId)
+    return node !== undefined && isRouter(getRoutingSpec(view), node) ? this.#table : undefined
+  }
+
+  /** Returns the message for a node that has `sent`. `wanted` must be the result of `find`. */
+  diff(sent: RouterTable | undefined, wanted: RouterTable | undefined): RouterChange | undefined {
+    if (sent === wanted) return undefined
+    if (wanted === undefined) return { ...emptyRouterChange, full: true }
+    if (sent === undefined) return diffTables(undefined, wanted)
+    const change = this.#differences.get(sent) ?? diffTables(sent, wanted)
+    this.#differences.set(sent, change)
+    return change
+  }
+
+  #isAffectedBy(change: Change): boolean {
+    if (change.table !== 'services')
+      return change.table === 'routings' || change.table === 'certificates'
+    return (
+      this.#table?.services.has(changedId(change)) === true ||
+      (change.kind !== 'remove' && isRouted(change.object.spec?.annotations?.labels))
+    )
+  }
+}
+
+function buildTable(view: View, before: RouterTable | undefined): RouterTable | undefined {
+  const routed = [...listRoutedServices(view)]
+    .map(({ id, spec }) => ({
+      id,
+      name: spec?.annotations?.name ?? '',
+      routes: listRoutes(view, spec),
+      canaryPercent: 0,
+    }))
+    .filter(({ routes }) => routes.length > 0)
+  if (routed.length === 0) return undefined
+  const { httpPort, httpsPort, trustedProxies, proxyProtocol, accessLog } = getRoutingSpec(view)
+  const settings = {
+    httpPort: httpPort || HTTP_PORT,
+    httpsPort: httpsPort || HTTPS_PORT,
+    trustedProxies,
+    proxyProtocol,
+    accessLog,
+    thumbprint: findRouting(view)?.account?.thumbprint ?? '',
+  }
+  const services = keepEqual(before?.services, routed)
+  const certificates = keepEqual(before?.certificates, listCertificates(view))
+  const isSame = services === before?.services && certificates === before.certificates
+  return isSame && isEqual(settings, before.settings) ? before : { settings, services, certificates }
+}
+
+/** Returns the issued certificates that routes use. No other key leaves the managers. */
+function listCertificates(view: View): readonly RouterCertificate[] {
+  const used = Map.groupBy(listCertifiedHosts(view), newCertificateFinder(view))
+  return [...used].flatMap(([certificate, hosts]) => {
+    if (certificate?.issued === undefined) return []
+    const { chainPem, keyPem } = certificate.issued
+    return { id: certificate.id, hosts, chainPem, keyPem }
+  })
+}
+
+function keepEqual<T extends { readonly id: string }>(
+  before: ReadonlyMap<string, T> | undefined,
+  entries: readonly T[],
+): ReadonlyMap<string, T> {
+  const kept = entries.map((entry) => {
+    const known = before?.get(entry.id)
+    return known !== undefined && isEqual(known, entry) ? known : entry
+  })
+  const isSame = before?.size === kept.length && kept.every((each) => before.get(each.id) === each)
+  return isSame ? before : new Map(kept.map((entry) => [entry.id, entry]))
+}
+
+function diffTables(sent: RouterTable | undefined, wanted: RouterTable): RouterChange {
+  const { settings, services, certificates } = wanted
+  return {
+    full: sent === undefined,
+    settings,
+    services: [...services.values()].filter((each) => sent?.services.get(each.id) !== each),
+    certificates: [...certificates.values()].filter(
+      (each) => sent?.certificates.get(each.id) !== each,
+    ),
+    removedIds: [...(sent?.services.keys() ?? []), ...(sent?.certificates.keys() ?? [])].filter(
+      (id) => !services.has(id) && !certificates.has(id),
+    ),
+  }
+}

@@ -1,0 +1,30 @@
+/** The defaults of the ACME settings, and the limits that keep a swarm within an authority's own. */
+import { HOUR_MS } from '../../../lib/clock.ts'
+import { type AcmeAccount, type AcmeSpec, emptyAcmeSpec } from '../../../proto/gen/routes.ts'
+import type { View } from '../../store/view.ts'
+import { findRouting } from './routes.ts'
+
+export const LETS_ENCRYPT = 'https://acme-v02.api.letsencrypt.org/directory'
+
+/** Let's Encrypt allows an account 300 orders in three hours. */
+export const ORDERS_PERIOD_MS: number = 3 * HOUR_MS
+const ORDERS_MAX = 300
+/** New hosts leave this many orders for renewals. */
+const RENEWALS_RESERVED = 50
+
+export function getAcmeSpec(view: View): AcmeSpec {
+  const acme = findRouting(view)?.spec?.acme ?? emptyAcmeSpec
+  return { ...acme, directory: acme.directory || LETS_ENCRYPT }
+}
+
+/** Returns the account at the directory that the settings name. */
+export function findAccount(view: View): AcmeAccount | undefined {
+  const account = findRouting(view)?.account
+  return account?.directory === getAcmeSpec(view).directory ? account : undefined
+}
+
+/** Returns the wall-clock time from which the account may begin another order. */
+export function getNextOrderMs(account: AcmeAccount | undefined, isRenewal: boolean): number {
+  const oldestMs = account?.orderedMs.at(isRenewal ? -ORDERS_MAX : RENEWALS_RESERVED - ORDERS_MAX)
+  return oldestMs === undefined ? 0 : oldestMs + ORDERS_PERIOD_MS
+}

@@ -1,0 +1,35 @@
+/** Decides which stored certificate serves a host, and which hosts need one from the leader. */
+import type { HostCertificate } from '../../../proto/gen/routes.ts'
+import { getWildcard, needsCertificate } from '../../../rules/routes/route.ts'
+import type { View } from '../../store/view.ts'
+import { listRoutedServices, listRoutes } from './routes.ts'
+
+/** Returns the hosts whose routes need a certificate, sorted. */
+export function listCertifiedHosts(view: View): readonly string[] {
+  const routes = [...listRoutedServices(view)].flatMap(({ spec }) => listRoutes(view, spec))
+  return [...new Set(routes.filter(needsCertificate).map(({ host }) => host))].sort()
+}
+
+/**
+ * Returns a function that finds the certificate of a host. A user's certificate comes first, even
+ * after it has expired, so that no name is sent to an authority by surprise. Among several, the one
+ * that lasts longest is chosen.
+ */
+export function newCertificateFinder(view: View): (host: string) => HostCertificate | undefined {
+  const own = new Map<string, HostCertificate>()
+  const managed = new Map<string, HostCertificate>()
+  for (const certificate of view.certificates.list()) {
+    if (certificate.source !== 'user') managed.set(certificate.name, certificate)
+    else
+      for (const host of certificate.issued?.hosts ?? [])
+        own.set(host, chooseLonger(own.get(host), certificate) ?? certificate)
+  }
+  return (host) => chooseLonger(own.get(host), own.get(getWildcard(host))) ?? managed.get(host)
+}
+
+function chooseLonger(
+  first: HostCertificate | undefined,
+  second: HostCertificate | undefined,
+): HostCertificate | undefined {
+  return (second?.issued?.expiresMs ?? 0) > (first?.issued?.expiresMs ?? 0) ? second : first
+}

@@ -1,0 +1,187 @@
+/**
+ * Describes each route for people: its tasks, its certificate, and what keeps it from working.
+ * `route ls`, `doctor`, the dashboard and the metrics all show this.
+ */
+import { DAY_MS } from '../../../lib/clock.ts'
+import type { Service, Task } from '../../../proto/gen/objects.ts'
+import type { Failure, HostCertificate, Route } from '../../../proto/gen/routes.ts'
+import { findPortProblem } from '../../../rules/routes/exposed-port.ts'
+import {
+  getRouteKey,
+  HTTP_PORT,
+  HTTPS_PORT,
+  isStream,
+  needsCertificate,
+} from '../../../rules/routes/route.ts'
+import type { View } from '../../store/view.ts'
+import { usesIngress } from '../networks.ts'
+import { nameOfNode } from '../node.ts'
+import { getState } from '../task.ts'
+import { findAccount, getNextOrderMs } from './acme.ts'
+import { newCertificateFinder } from './certificates.ts'
+import { getRoutingSpec, isChosenRouter, listRoutedServices, readRoutes } from './routes.ts'
+
+export const CERTIFICATE_STATES = ['pending', 'failed', 'valid', 'expiring', 'expired'] as const
+
+export type CertificateStatus = {
+  /** Undefined until the leader has begun with the host. */
+  readonly certificate: HostCertificate | undefined
+  /** `pending` and `failed` mean that the host has no certificate yet. */
+  readonly state: (typeof CERTIFICATE_STATES)[number]
+  /** The cause and the next step. A valid certificate has one if its renewal has failed. */
+  readonly problem: string
+  /** The wall-clock time of the next attempt after a failure, or 0. */
+  readonly retryMs: number
+}
+
+export type RouteStatus = {
+  readonly key: string
+  readonly url: string
+  readonly route: Route
+  readonly service: Service
+  /** The tasks that get requests, and those that are meant to run. */
+  readonly healthy: number
+  readonly wanted: number
+  /** Undefined if the route needs no certificate from the swarm. */
+  readonly certificate: CertificateStatus | undefined
+  /** Why the routers cannot reach the service's tasks, or an empty string. */
+  readonly problem: string
+}
+
+/** A problem that affects more than one route. */
+export type RoutingProblem = {
+  readonly isError: boolean
+  /** The service or the node that the message is about. Both are empty for the whole swarm. */
+  readonly serviceId: string
+  readonly nodeId: string
+  readonly message: string
+}
+
+/** A user's certificate counts as expiring this early. Any other does once its renewal is late. */
+const EXPIRING_MS = 21 * DAY_MS
+
+/** Returns all routes, sorted by their keys. */
+export function listRouteStatuses(view: View, wallMs: number): readonly RouteStatus[] {
+  const { middlewares } = getRoutingSpec(view)
+  const findCertificate = newCertificateFinder(view)
+  const statuses = [...listRoutedServices(view)].flatMap((service) => {
+    const tasks = [...view.tasks.by('service', service.id)].filter(
+      (task) => task.desiredState === 'running',
+    )
+    const serving = tasks.filter((task) => isServing(view, task))
+    const mode = service.spec?.mode
+    const replicas = mode?.kind === 'replicated' ? mode.replicated.replicas : tasks.length
+    return readRoutes(service.spec, middlewares).routes.map((route) => {
+      const problems = serving.map(({ status }) =>
+        findPortProblem(route, status?.container?.exposedPorts ?? []),
+      )
+      return {
+        key: getRouteKey(route),
+        url: getUrl(view, route),
+        route,
+        service,
+        healthy: problems.filter((problem) => problem === undefined).length,
+        wanted: replicas,
+        certificate: needsCertificate(route)
+          ? getCertificateStatus(view, findCertificate(route.host), wallMs)
+          : undefined,
+        problem: problems.find((problem) => problem !== undefined) ?? '',
+      }
+    })
+  })
+  return statuses.sort((left, right) => (left.key < right.key ? -1 : 1))
+}
+
+function isServing(view: View, task: Task): boolean {
+  return (
+    getState(task) === 'running' &&
+    view.nodes.get(task.nodeId)?.status?.state !== 'down' &&
+    usesIngress(task.serviceAnnotations, task.endpoint)
+  )
+}
+
+function getUrl(view: View, route: Route): string {
+  const { httpPort, httpsPort } = getRoutingSpec(view)
+  if (isStream(route)) return `tls://${route.host}:${httpsPort || HTTPS_PORT}`
+  const [scheme, port, usual] =
+    route.plainHttp === 'only' ? ['http', httpPort, HTTP_PORT] : ['https', httpsPort, HTTPS_PORT]
+  return `${scheme}://${route.host}${port === 0 || port === usual ? '' : `:${port}`}${route.path}`
+}
+
+export function getCertificateStatus(
+  view: View,
+  certificate: HostCertificate | undefined,
+  wallMs: number,
+): CertificateStatus {
+  const failure = certificate && findFailure(view, certificate, wallMs)
+  const { reason = '', retryMs = 0 } = failure ?? {}
+  const issued = certificate?.issued
+  if (certificate === undefined || issued === undefined)
+    return { certificate, state: failure ? 'failed' : 'pending', problem: reason, retryMs }
+  const leftMs = issued.expiresMs - wallMs
+  const lifeMs = issued.expiresMs - issued.validFromMs
+  const isOwn = certificate.source === 'user'
+  if (leftMs > (isOwn ? Math.min(EXPIRING_MS, lifeMs / 3) : lifeMs / 6))
+    return {
+      certificate,
+      state: 'valid',
+      problem: reason && `its renewal has failed: ${reason}`,
+      retryMs,
+    }
+  const days = Math.floor(leftMs / DAY_MS)
+  const soon = days < 2 ? 'in less than two days' : `in ${days} days`
+  const next = isOwn
+    ? 'add a new one with "tsswarm cert add", or remove it to get one from the swarm'
+    : reason || 'the leader has not renewed it yet'
+  const problem = `the certificate ${leftMs > 0 ? `expires ${soon}` : 'has expired'}: ${next}`
+  return { certificate, state: leftMs > 0 ? 'expiring' : 'expired', problem, retryMs }
+}
+
+function findFailure(
+  view: View,
+  { source, failure, issued, order }: HostCertificate,
+  wallMs: number,
+): Pick<Failure, 'reason' | 'retryMs'> | undefined {
+  if (failure !== undefined || source !== 'acme' || wallMs < (issued?.renewMs ?? 0)) return failure
+  const account = findAccount(view)
+  const retryMs = getNextOrderMs(account, issued !== undefined)
+  if (order === undefined && retryMs > wallMs)
+    return {
+      reason: 'the swarm has used up the orders that an authority allows in three hours',
+      retryMs,
+    }
+  return account?.failure
+}
+
+/** Lists the services whose routes cannot be read, and the routers that do not work. */
+export function listRoutingProblems(view: View): readonly RoutingProblem[] {
+  const spec = getRoutingSpec(view)
+  const read = [...listRoutedServices(view)].map((service) => ({
+    service,
+    ...readRoutes(service.spec, spec.middlewares),
+  }))
+  const problems = read
+    .filter(({ error }) => error !== '')
+    .map(({ service, error }) => {
+      const message = `service ${service.spec?.annotations?.name} is not routed: ${error}`
+      return { isError: true, serviceId: service.id, nodeId: '', message }
+    })
+  // A caller who may not read nodes sees none.
+  if (view.nodes.size === 0 || read.every(({ routes }) => routes.length === 0)) return problems
+  const chosen = [...view.nodes.list()].filter(
+    (node) => isChosenRouter(spec, node) && node.status?.state !== 'down',
+  )
+  const failing = chosen.flatMap((node) => {
+    if (node.description === undefined) return []
+    const error =
+      node.description.router?.error ?? 'it needs a newer tsswarm and the runtime containerd'
+    return error === ''
+      ? []
+      : { nodeId: node.id, message: `node ${nameOfNode(node)} does not route: ${error}` }
+  })
+  const isError = failing.length === chosen.length
+  problems.push(...failing.map((each) => ({ isError, serviceId: '', ...each })))
+  if (chosen.length > 0) return problems
+  const message = `no node answers for routes: add the label with "tsswarm node update --label-add ${spec.nodeLabel} NODE"`
+  return [...problems, { isError, serviceId: '', nodeId: '', message }]
+}

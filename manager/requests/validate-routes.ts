@@ -1,0 +1,119 @@
+/**
+ * Checks the routes of services against the rest of the swarm (docs/routes.md). The checks look at
+ * the state after a whole request, so one deployment can move a route between two services.
+ */
+import { formatBytes, MIB } from '../../lib/amount.ts'
+import { isEqual } from '../../lib/equal.ts'
+import { refusal, withErrorContext } from '../../lib/errors.ts'
+import type { Service } from '../../proto/gen/objects.ts'
+import { encodeRoute, type Route } from '../../proto/gen/routes.ts'
+import { getRouteKey, HTTP_PORT, HTTPS_PORT, isStream } from '../../rules/routes/route.ts'
+import { isRouted } from '../../rules/routes/service-routes.ts'
+import { ROUTES_SINCE } from '../model/cluster-version.ts'
+import { isJob } from '../model/mode.ts'
+import { findIngress, HOST_NETWORK, listPorts } from '../model/networks.ts'
+import { type Claim, newNeighbourFinder } from '../model/routes/claims.ts'
+import { getRoutingSpec, listRoutedServices, listRoutes, readRoutes } from '../model/routes/routes.ts'
+import { refuseNewFeature } from '../model/spec-versions.ts'
+import type { View } from '../store/view.ts'
+import { ConflictError } from './hidden-services.ts'
+
+export const ROUTES_MAX = 2_000
+/** The size of all routes together, with their middlewares. Each router gets all of them. */
+const ROUTES_BYTES_MAX = 4 * MIB
+
+/** Throws if one of the changed services has routes that cannot work, or takes the routers' ports. */
+export function checkRoutes(before: View, after: View, changed: readonly Service[]): void {
+  // A deployment can change a service twice, and only the result counts.
+  const edited = changed.flatMap(({ id }) => after.services.get(id) ?? []).filter(({ id, spec }) => {
+    const was = before.services.get(id)?.spec
+    const parts = (of: typeof spec) => [of?.annotations, of?.endpoint, of?.task?.networks]
+    return !isEqual(parts(was), parts(spec))
+  })
+  const routed = edited.filter(({ spec }) => isRouted(spec?.annotations?.labels))
+  for (const service of routed)
+    withErrorContext(`service ${nameOf(service)}`, () => checkService(after, service))
+  if (routed.length > 0) checkClaims(after, routed)
+  checkRouterPorts(after, hasRoutes(before) ? edited : after.services.list())
+}
+
+function checkService(view: View, service: Service): void {
+  const unsupported = refuseNewFeature(view, { name: 'a route', since: ROUTES_SINCE })
+  if (unsupported !== undefined) throw unsupported
+  const { error } = readRoutes(service.spec, getRoutingSpec(view).middlewares)
+  if (error !== '') throw refusal(error)
+  if (isJob(service)) throw refusal('a job cannot have routes, because its tasks end')
+  if (service.spec?.task?.networks.some(({ target }) => target === HOST_NETWORK))
+    throw refusal('routers cannot reach tasks on the network "host": use another network, or none')
+  if (findIngress(view) === undefined)
+    throw refusal(
+      'routes need an ingress network: create one with "tsswarm network create --ingress ingress"',
+      'failed-precondition',
+    )
+}
+
+/** Throws if a route of these services collides with another route, or if there are too many. */
+export function checkClaims(view: View, services: Iterable<Service>): void {
+  const all = [...listRoutedServices(view)].flatMap(({ spec }) => listRoutes(view, spec))
+  if (all.length > ROUTES_MAX)
+    throw refusal(`a swarm may have at most ${ROUTES_MAX} routes: a wildcard can replace many`)
+  if (all.reduce((sum, route) => sum + encodeRoute(route).length, 0) > ROUTES_BYTES_MAX)
+    throw refusal(`the options of all routes may have at most ${formatBytes(ROUTES_BYTES_MAX)}`)
+  const listNeighbours = newNeighbourFinder(view)
+  for (const service of services)
+    for (const route of listRoutes(view, service.spec))
+      for (const other of listNeighbours(route.host)) checkClaim({ route, service }, other)
+}
+
+function checkClaim({ route, service }: Claim, other: Claim): void {
+  if (other.route === route || other.route.host !== route.host) return
+  const reason = findCollision(route, other.route)
+  if (reason === undefined) return
+  const say = (who: string): string =>
+    `route ${getRouteKey(route)} of service ${nameOf(service)} ${reason} ${who}`
+  throw new ConflictError('already-exists', {
+    named: say(`service ${nameOf(other.service)}`),
+    unnamed: say('another service'),
+    services: [other.service.spec?.annotations],
+  })
+}
+
+function findCollision(route: Route, other: Route): string | undefined {
+  if (getRouteKey(route) === getRouteKey(other)) return 'already belongs to'
+  if (isStream(route) || isStream(other))
+    return 'cannot share its host, because a TCP route takes all of it: the host is also used by'
+  return undefined
+}
+
+/** Throws if the swarm has routes, and one of these services publishes a port of the routers. */
+export function checkRouterPorts(view: View, services: Iterable<Service>): void {
+  if (!hasRoutes(view)) return
+  const { httpPort, httpsPort, nodeLabel } = getRoutingSpec(view)
+  const ports = [httpPort || HTTP_PORT, httpsPort || HTTPS_PORT]
+  for (const service of services) {
+    const port = listPorts(service).find(
+      ({ protocol, publishedPort, publishMode }) =>
+        protocol === 'tcp' &&
+        ports.includes(publishedPort) &&
+        // A port in host mode may be on a node that is no router.
+        (publishMode === 'ingress' || nodeLabel === ''),
+    )
+    if (port === undefined) continue
+    const say = (who: string): string =>
+      `routes need port ${port.publishedPort}, and ${who} publishes it: give that service a route instead, or choose other ports with "tsswarm route settings"`
+    throw new ConflictError('invalid-argument', {
+      named: say(`service ${nameOf(service)}`),
+      unnamed: say('another service'),
+      services: [service.spec?.annotations],
+    })
+  }
+}
+
+function hasRoutes(view: View): boolean {
+  for (const { spec } of listRoutedServices(view)) if (listRoutes(view, spec).length > 0) return true
+  return false
+}
+
+function nameOf({ spec }: Service): string {
+  return spec?.annotations?.name ?? ''
+}

@@ -1,0 +1,73 @@
+/** Checks the swarm's settings for routes (docs/routes.md#settings). */
+import { findAddress } from '../../lib/cidr.ts'
+import { refusal, withErrorContext } from '../../lib/errors.ts'
+import { PORT_MAX } from '../../lib/port.ts'
+import { type AcmeSpec, emptyRoute, type RoutingSpec } from '../../proto/gen/routes.ts'
+import { parseRouteFields } from './parse-route.ts'
+import { HTTP_PORT, HTTPS_PORT } from './route.ts'
+import { applyOptions, findMiddleware, parseClients } from './route-options.ts'
+
+const PROXIES_MAX = 100
+const MIDDLEWARES_MAX = 64
+const TEXT_LENGTH_MAX = 1_024
+const ROOT_LENGTH_MAX = 65_536
+
+/** Returns the settings as they are stored. Throws SwarmError `invalid-argument` for a bad one. */
+export function parseRoutingSpec(spec: RoutingSpec): RoutingSpec {
+  const { nodeLabel, httpPort, httpsPort, trustedProxies, middlewares, acme } = spec
+  if (!/^(?:[^=\s\p{Cc}]+(?:=\P{Cc}*)?)?$/u.test(nodeLabel) || nodeLabel.length > TEXT_LENGTH_MAX)
+    throw refusal('the node label must be KEY or KEY=VALUE')
+  if (Math.max(httpPort, httpsPort) > PORT_MAX) throw refusal(`a port must be at most ${PORT_MAX}`)
+  if ((httpPort || HTTP_PORT) === (httpsPort || HTTPS_PORT))
+    throw refusal('the ports for HTTP and HTTPS must differ')
+  if (trustedProxies.length > PROXIES_MAX)
+    throw refusal(`there may be at most ${PROXIES_MAX} trusted proxies`)
+  if (spec.proxyProtocol && trustedProxies.length === 0)
+    throw refusal('the PROXY protocol is accepted only from trusted proxies: name at least one')
+  if (middlewares.size > MIDDLEWARES_MAX)
+    throw refusal(`there may be at most ${MIDDLEWARES_MAX} middlewares`)
+  for (const [name, options] of middlewares)
+    withErrorContext(`middleware ${JSON.stringify(name.slice(0, 64))}`, () =>
+      checkMiddleware(name, options),
+    )
+  if (acme !== undefined) checkAcme(acme)
+  const subnets = withErrorContext('trusted proxies', () => trustedProxies.map(parseClients))
+  return { ...spec, trustedProxies: [...new Set(subnets)] }
+}
+
+function checkMiddleware(name: string, text: string): void {
+  if (!/^[\w.-]{1,64}$/.test(name))
+    throw refusal('its name must have 1 to 64 letters, digits and "._-"')
+  const options = parseRouteFields(text)
+  if (options.some((option) => findMiddleware(option) !== undefined))
+    throw refusal('it cannot use another middleware')
+  // `strip` needs a path, and only the route that uses the middleware has one.
+  applyOptions({ ...emptyRoute, path: '/path' }, options, new Map())
+}
+
+function checkAcme({ rootPem, ...acme }: AcmeSpec): void {
+  const { directory, email, profile, eabId, eabKey, dnsHook, resolver } = acme
+  const isText = (text: string): boolean => text.length <= TEXT_LENGTH_MAX && !/\p{Cc}/u.test(text)
+  if (![directory, email, profile, eabId, eabKey, dnsHook, resolver].every(isText))
+    throw refusal(`an ACME setting must be one line of at most ${TEXT_LENGTH_MAX} characters`)
+  if (directory !== '' && !(directory.startsWith('https://') && URL.canParse(directory)))
+    throw refusal('the ACME directory must be an https:// URL')
+  if (!/^(?:[^\s@,?]+@[^\s@,?]+)?$/.test(email))
+    throw refusal(`${JSON.stringify(email)} is not an e-mail address`)
+  if ((eabId === '') !== (eabKey === ''))
+    throw refusal('an external account binding needs both its ID and its key')
+  if (!/^[\w+/-]*={0,2}$/.test(eabKey))
+    throw refusal('the key of the external account binding must be in base64, as it was issued')
+  if (dnsHook !== '' && !dnsHook.startsWith('/'))
+    throw refusal('the DNS hook must be the absolute path of a program on the managers')
+  if (resolver !== '' && !isServer(resolver))
+    throw refusal('the resolver must be an IP address, with or without a port')
+  if (rootPem.length > ROOT_LENGTH_MAX || (rootPem !== '' && !rootPem.includes('BEGIN CERTIFICATE')))
+    throw refusal("the ACME server's root must be certificates in PEM format, of at most 64 KiB")
+}
+
+function isServer(text: string): boolean {
+  const [, v6, v4, port = '53'] = /^(?:\[(.+)\]|([\d.]+)):(\d+)$/.exec(text) ?? []
+  const isPort = Number(port) >= 1 && Number(port) <= PORT_MAX
+  return isPort && findAddress(v6 ?? v4 ?? text) !== undefined
+}
