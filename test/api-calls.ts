@@ -8,11 +8,13 @@ import type { PullEvent, PullRequest } from '../engine/runtime/node-image.ts'
 import { SwarmError } from '../lib/errors.ts'
 import { writeTar } from '../lib/io/tar.ts'
 import { formatUnlockKey } from '../manager/model/keys/unlock-key.ts'
+import { lazyApiSigner } from '../node/io/lazy-signer.ts'
 import { emptyRole, emptyToken } from '../proto/gen/access.ts'
+import { emptyFailure, emptyHostCertificate, emptyRouting } from '../proto/gen/routes.ts'
 import { emptyContainerSpec, emptyNetworkSpec, emptyTaskSpec } from '../proto/gen/specs.ts'
 import { emptyStandaloneOptions } from '../proto/gen/standalone.ts'
 import { type ApiClient, member } from './api-client.ts'
-import { SMALL_WORLD, TestBackend } from './backend.ts'
+import { SMALL_WORLD, TestBackend, WALL_MS } from './backend.ts'
 import { cluster, config, network, secret, service, stack, task } from './build.ts'
 import { TestContainers } from './container-processes.ts'
 import { newNodeImage } from './images.ts'
@@ -38,6 +40,10 @@ const WORLD = {
   roles: [{ ...emptyRole, id: 'role1', name: 'own' }],
   secrets: [secret({ id: 'key', ...named('key') })],
   configs: [config({ id: 'key', ...named('key') })],
+  certificates: [
+    { ...emptyHostCertificate, id: 'cert1', name: 'a.example.com', failure: emptyFailure },
+    { ...emptyHostCertificate, id: 'cert2', name: 'b.example.com' },
+  ],
   tasks: [
     task({ id: 'here', nodeId: 'node1', serviceId: 'web', status: running }),
     task({ id: 'ended', nodeId: 'node1', slot: 2, status: ended }),
@@ -71,6 +77,8 @@ export type Call = {
   readonly keys?: number
   /** Whether the swarm has the volumes of `volume-world.ts`. */
   readonly hasVolumes?: boolean
+  /** Whether the swarm has no settings for routes, and no local CA. */
+  readonly lacksRouting?: boolean
 }
 /**
  * The sample requests for one API operation. The main request succeeds. `also` holds one request
@@ -93,6 +101,17 @@ const RESOLVED = {
 }
 /** An empty tar archive, and one with an empty file `a`. */
 const NO_FILES = Buffer.alloc(1_024)
+const ROUTING = { ...emptyRouting, id: 'routing', localCa: await lazyApiSigner.createCa(WALL_MS) }
+const SERVER = await lazyApiSigner.issue(
+  {
+    usage: 'server',
+    commonName: 'shop',
+    hosts: ['shop.example.com'],
+    nowMs: WALL_MS,
+    notAfterMs: Date.UTC(2099, 0),
+  },
+  ROUTING.localCa,
+)
 const ONE_FILE = await newArchive('a')
 
 export const CALLS: Readonly<Record<string, Calls>> = {
@@ -290,6 +309,21 @@ export const CALLS: Readonly<Record<string, Calls>> = {
   'POST /tsswarm/v1/roles': { body: { Name: 'new', ...ROLE }, also: { 400: { body: {} } } },
   'POST /tsswarm/v1/roles/{name}': { id: 'own', body: ROLE, also: { 400: { id: 'view' } } },
   'DELETE /tsswarm/v1/roles/{name}': { id: 'own', also: { 400: { id: 'view' } } },
+  'GET /tsswarm/v1/routes': {},
+  'GET /tsswarm/v1/routing': {},
+  'POST /tsswarm/v1/routing': {
+    query: 'version=1',
+    body: { ACME: { Email: 'ops@example.com' }, Middlewares: { office: 'allow=192.0.2.0/24' } },
+    also: { 400: { body: { HTTPPort: 443 } } },
+  },
+  'GET /tsswarm/v1/routing/ca': { also: { 404: { lacksRouting: true } } },
+  'GET /tsswarm/v1/certificates': {},
+  'POST /tsswarm/v1/certificates': {
+    body: { Certificate: SERVER.certificatePem, Key: SERVER.keyPem },
+    also: { 400: { body: {} } },
+  },
+  'DELETE /tsswarm/v1/certificates/{id}': { id: 'cert1', also: { 400: { id: 'cert' } } },
+  'POST /tsswarm/v1/certificates/{id}/retry': { id: 'cert1', also: { 400: { id: 'cert2' } } },
   'POST /tsswarm/v1/ui/links': { also: { 400: { query: 'role=none' } } },
   'DELETE /tsswarm/v1/ui/links/{id}': { id: 'link' },
   'POST /tsswarm/v1/ui/sessions': { code: 'code', also: { 401: { code: 'wrong' } } },
@@ -427,9 +461,10 @@ export async function newCallBackend({
   root = import.meta.dirname,
   keys = 0,
   hasVolumes = false,
+  lacksRouting = false,
 }: Call = {}): Promise<TestBackend> {
   const front = network({ id: 'front', keyGeneration: keys, ...named('front') })
-  const world = { ...WORLD, networks: [front] }
+  const world = { ...WORLD, networks: [front], routings: lacksRouting ? [] : [ROUTING] }
   const backend = new TestBackend(hasVolumes ? withVolumes(world) : world)
   const users = [{ taskId: 'here', isRunning: true }]
   backend.images.known = [

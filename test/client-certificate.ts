@@ -2,7 +2,9 @@
  * Issues certificates for the HTTP API's TLS tests. A test can choose any subject. Each certificate
  * is valid for both servers and clients on loopback. A test CA signs them, not the cluster's CA.
  */
+
 import { webcrypto } from 'node:crypto'
+import { isIP } from 'node:net'
 import 'reflect-metadata'
 import * as x509 from '@peculiar/x509'
 
@@ -34,7 +36,7 @@ export class TestAuthority {
 
   /**
    * Issues a certificate for a subject such as `OU=swarm-worker, CN=n1`, valid for a server at
-   * `address`.
+   * `address`, which may be a host name.
    */
   async issue(subject: string, address = '127.0.0.1'): Promise<TestCertificate> {
     const keys = await newKeys()
@@ -45,7 +47,11 @@ export class TestAuthority {
       signingAlgorithm: ALGORITHM,
       publicKey: keys.publicKey,
       signingKey: this.#keys.privateKey,
-      extensions: [new x509.SubjectAlternativeNameExtension([{ type: 'ip', value: address }])],
+      extensions: [
+        new x509.SubjectAlternativeNameExtension([
+          { type: isIP(address) ? 'ip' : 'dns', value: address },
+        ]),
+      ],
     })
     const der = await webcrypto.subtle.exportKey('pkcs8', keys.privateKey)
     return {

@@ -40,7 +40,10 @@ export class IssuerShell implements LoopPart {
     this.#wallMs = wallMs
     if (monotonicMs - this.#tickedMs < TICK_MS) return
     this.#tickedMs = monotonicMs
-    if (!this.#options.isLeading()) return this.close()
+    if (!this.#options.isLeading()) {
+      this.close()
+      return
+    }
     this.#issuer ??= new Issuer(systemRandom, wallMs)
     this.#start(this.#issuer, this.#issuer.tick(this.#options.view(), wallMs))
   }
