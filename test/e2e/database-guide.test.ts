@@ -2,53 +2,26 @@
  * Follows docs/run-a-database.md word for word: it saves each file and runs each command of the
  * page. Between the sections, it does only what the text assumes or tells the reader to wait for.
  */
-import { execFile } from 'node:child_process'
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
-import { dirname, join } from 'node:path'
-import { promisify } from 'node:util'
+
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { mustTsswarm, TSSWARM } from '../../deploy/quickstart/cluster.ts'
+import { mustTsswarm } from '../../deploy/quickstart/cluster.ts'
 import { asJson, asList, type Cluster, openCluster } from './cluster.ts'
 import { loadPostgres, untilCopied, untilVolume } from './database.ts'
+import { Guide } from './guide.ts'
 
 const GUIDE = readFileSync(join(import.meta.dirname, '../../docs/run-a-database.md'), 'utf8')
-const unread = GUIDE.split(/^## /m).slice(1)
 let cluster: Cluster
-let folder: string
+let guide: Guide
 
 beforeAll(async () => {
   cluster = await openCluster(52, { hosts: 3, managers: 3 })
   await loadPostgres(cluster)
-  folder = join(cluster.state.place.folder, 'reader')
-  mkdirSync(folder)
+  guide = new Guide(GUIDE, cluster, { BACKUPS: join(cluster.state.place.folder, 'backups') })
 })
 
 afterAll(() => cluster.close())
-
-/** Follows the next section, and returns the output of its commands. */
-async function follow(title: string): Promise<string> {
-  const section = unread.shift() ?? ''
-  expect(section.split('\n')[0]).toBe(title)
-  const env = {
-    PATH: `${dirname(TSSWARM)}:${process.env['PATH']}`,
-    TSSWARM_HOST: `unix://${cluster.host(1).socket}`,
-    BACKUPS: join(cluster.state.place.folder, 'backups'),
-  }
-  let output = ''
-  for (const { 1: language, 2: text = '', index } of section.matchAll(/^```(\w+)\n(.*?)^```/gms)) {
-    const [, name = ''] = /.*Save this as `(\S+)`/s.exec(section.slice(0, index)) ?? []
-    if (language === 'yaml') writeFileSync(join(folder, name), text)
-    else {
-      const run = promisify(execFile)('sh', ['-ec', `exec </dev/null 2>&1\n${text}`], {
-        cwd: folder,
-        env,
-      })
-      output += (await run.catch((error) => Promise.reject(new Error(`${error}${error.stdout}`))))
-        .stdout
-    }
-  }
-  return output
-}
 
 async function setOthers(availability: string): Promise<void> {
   for (const name of ['h2', 'h3'])
@@ -57,22 +30,22 @@ async function setOthers(availability: string): Promise<void> {
 
 test('Deploy it', async ({ task }) => {
   await setOthers('pause')
-  expect(await follow(task.name)).toMatch(/^shop_data .*\bh1\b.*shop_db/m)
+  expect(await guide.follow(task.name)).toMatch(/^shop_data .*\bh1\b.*shop_db/m)
   await setOthers('active')
 })
 
 test('Move it', async ({ task }) => {
-  expect(await follow(task.name)).toMatch(/^ tea$/m)
+  expect(await guide.follow(task.name)).toMatch(/^ tea$/m)
   expect((await cluster.listContainers(cluster.host(2))).size).toBe(1)
 })
 
 test('Add a standby and backups', async ({ task }) => {
-  await follow(task.name)
+  await guide.follow(task.name)
   expect(await untilCopied(cluster, 'shop_data')).toMatch(/^h[13]$/)
 })
 
 test('Test the backup', async ({ task }) => {
-  const output = await follow(task.name)
+  const output = await guide.follow(task.name)
   const { Backups } = await untilVolume(cluster, 'shop_data', 'to be known', Boolean)
   const { Mountpoint } = asJson(await cluster.call(cluster.host(3), 'GET', '/volumes/shop_trial'))
 
@@ -81,7 +54,7 @@ test('Test the backup', async ({ task }) => {
 })
 
 test('Undo a mistake', async ({ task }) => {
-  expect(await follow(task.name)).toMatch(/^DROP TABLE$.*^ tea$/ms)
+  expect(await guide.follow(task.name)).toMatch(/^DROP TABLE$.*^ tea$/ms)
   await untilVolume(cluster, 'shop_data', 'to have one copy', ({ Copies }) => !asList(Copies)[0])
 })
 
@@ -97,6 +70,6 @@ test('When the home dies', async ({ task }) => {
   )
   await cluster.untilRunningElsewhere(cluster.host(1), 'shop_db', 1, id)
 
-  expect(await follow(task.name)).toMatch(/^ tea$/m)
-  expect(unread).toEqual([])
+  expect(await guide.follow(task.name)).toMatch(/^ tea$/m)
+  expect(guide.unread).toEqual([])
 })

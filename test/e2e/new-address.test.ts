@@ -3,8 +3,10 @@
  * The hosts use loopback addresses, so they send no broadcasts and need the operator's help.
  * `renumbered-lan.test.ts` tests hosts on one subnet.
  */
+
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { tsswarm } from '../../deploy/quickstart/cluster.ts'
+import { HOUR_MS } from '../../lib/clock.ts'
 import { asJson, asList } from './cluster.ts'
 import { type ManagerView, ProcessCluster, type ProcessHost } from './process-cluster.ts'
 
@@ -26,7 +28,12 @@ beforeAll(async () => {
   const service = {
     Name: 'sleep',
     Mode: { Replicated: { Replicas: 4 } },
-    TaskTemplate: { ContainerSpec: { Image: 'process', Command: ['/bin/sleep', '100000'] } },
+    TaskTemplate: {
+      ContainerSpec: { Image: 'process', Command: ['/bin/sleep', '100000'] },
+      // On a busy machine, a killed daemon needs more than five heartbeats to start again. Its node
+      // is then down for a moment, and would get a replacement beside its task.
+      Disconnect: { LostAfter: HOUR_MS * 1e6 },
+    },
   }
   await cluster.call(hostAt(0), 'POST', '/services/create', service)
 })

@@ -1,0 +1,49 @@
+/** Follows a guide in `docs/` word for word: it saves each file and runs each command of the page. */
+import { execFile } from 'node:child_process'
+import { mkdirSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { promisify } from 'node:util'
+import { expect } from 'vitest'
+import { TSSWARM } from '../../deploy/quickstart/cluster.ts'
+import type { Cluster } from './cluster.ts'
+
+export class Guide {
+  /** The sections that have not been followed yet. */
+  readonly unread: string[]
+  /** The reader's folder. */
+  readonly folder: string
+  readonly #env: Readonly<Record<string, string>>
+
+  /** The reader works on the cluster's first host, with these further variables. */
+  constructor(page: string, cluster: Cluster, variables: Readonly<Record<string, string>>) {
+    this.unread = page.split(/^## /m).slice(1)
+    this.folder = join(cluster.state.place.folder, 'reader')
+    mkdirSync(this.folder)
+    this.#env = {
+      PATH: `${dirname(TSSWARM)}:${process.env['PATH']}`,
+      TSSWARM_HOST: `unix://${cluster.host(1).socket}`,
+      ...variables,
+    }
+  }
+
+  /** Follows the next section, and returns the output of its commands. */
+  async follow(title: string): Promise<string> {
+    const section = this.unread.shift() ?? ''
+    expect(section.split('\n')[0]).toBe(title)
+    let output = ''
+    for (const { 1: language, 2: text = '', index } of section.matchAll(
+      /^```(\w+)\n(.*?)^```/gms,
+    )) {
+      const [, name = ''] = /.*Save this as `(\S+)`/s.exec(section.slice(0, index)) ?? []
+      if (language === 'sh') output += await this.#run(text)
+      else writeFileSync(join(this.folder, name), text)
+    }
+    return output
+  }
+
+  async #run(script: string): Promise<string> {
+    const options = { cwd: this.folder, env: this.#env }
+    const run = promisify(execFile)('sh', ['-ec', `exec </dev/null 2>&1\n${script}`], options)
+    return (await run.catch((error) => Promise.reject(new Error(`${error}${error.stdout}`)))).stdout
+  }
+}
