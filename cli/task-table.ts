@@ -7,6 +7,7 @@
 import { at, type Json, listAt, numberAt, objectAt, textAt, timeAt } from '../lib/json/json.ts'
 import type { Client } from './client.ts'
 import type { FlagSpec, Flags, World } from './command.ts'
+import { describeCanary } from './service/canary-progress.ts'
 import { colourOfState } from './service/task-progress.ts'
 import { describeWaits } from './service/waits.ts'
 import { formatAgo } from './text/ago.ts'
@@ -62,7 +63,7 @@ export type Names = {
   readonly nodes: ReadonlyMap<string, string>
   /**
    * Maps the ID of each service that is waiting for a dependency to a message such as `waits for
-   * shop_db to be healthy`.
+   * shop_db to be healthy`. A service with a canary has the canary's state.
    */
   readonly waits: ReadonlyMap<string, string>
 }
@@ -76,7 +77,7 @@ export async function fetchNames(client: Client): Promise<Names> {
     nodes: new Map(listAt(nodes).map((item) => [textAt(item, 'ID'), nodeName(item)])),
     waits: new Map(
       listAt(services)
-        .map((item) => [textAt(item, 'ID'), describeWaits(item)] as const)
+        .map((item) => [textAt(item, 'ID'), describeWaits(item) || describeCanary(item)] as const)
         .filter(([, text]) => text !== ''),
     ),
   }
@@ -84,7 +85,7 @@ export async function fetchNames(client: Client): Promise<Names> {
 
 /**
  * Prints a line for each service that is waiting for other services, because the task table does
- * not show dependencies.
+ * not show dependencies. Does the same for each canary.
  */
 export function warnOfWaits(world: World, tasks: readonly Json[], names: Names): void {
   const ids = new Set(tasks.map((task) => textAt(task, 'ServiceID')))
@@ -118,7 +119,10 @@ export function printTasks(
     ? { services: new Map(), nodes: new Map() }
     : given.names
   const tasks = given.tasks
-    .map((task) => ({ task, name: taskName(task, names.services) }))
+    .map((task) => ({
+      task,
+      name: `${taskName(task, names.services)}${at(task, 'Canary') === true ? ' (canary)' : ''}`,
+    }))
     .sort(
       (a, b) =>
         compareNatural(a.name, b.name) ||

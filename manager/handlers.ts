@@ -12,6 +12,7 @@ import type { Loop } from './control-loops.ts'
 import { handleNodeLeave, handleNodeRegister, handleStatusReport } from './dispatcher/handlers.ts'
 import { occasionOf, withRevision } from './model/history/service-history.ts'
 import { checkObjectSizes } from './model/object-size.ts'
+import { newCanaryReconciler } from './orchestrator/canary.ts'
 import { newDrainReconciler } from './orchestrator/drain.ts'
 import { newEnforcer } from './orchestrator/enforcer.ts'
 import { newGlobalReconciler } from './orchestrator/global.ts'
@@ -24,6 +25,7 @@ import { newRestartReconciler } from './orchestrator/restart.ts'
 import { newStartOrderReconciler } from './orchestrator/start-order.ts'
 import { newTrialReconciler } from './orchestrator/trials.ts'
 import { newUpdateReconciler } from './orchestrator/update.ts'
+import { handleCanaryVerdict, handleServicePromote } from './requests/canary.ts'
 import {
   handleNetworkCreate,
   handleNetworkRemove,
@@ -94,6 +96,10 @@ function dispatch(view: View, request: WriteRequest, context: HandlerContext): H
       return handleServiceUpdate(view, body.serviceUpdate, context)
     case 'servicePause':
       return handleServicePause(view, body.servicePause, context)
+    case 'servicePromote':
+      return handleServicePromote(view, body.servicePromote, context)
+    case 'canaryVerdict':
+      return handleCanaryVerdict(view, body.canaryVerdict, context)
     case 'serviceRemove':
       return handleServiceRemove(view, body.serviceRemove, context)
     case 'registryAuthRenew':
@@ -181,6 +187,8 @@ export function newLoops(): readonly Loop[] {
       reconcile: newStartOrderReconciler(),
       tables: ['services', 'tasks', 'nodes'],
     },
+    // This loop comes before those that would restart a failed canary, or overlook a promoted one.
+    { name: 'canary', reconcile: newCanaryReconciler(), tables: ['services', 'tasks'] },
     { name: 'replicated', reconcile: newReplicatedReconciler() },
     { name: 'global', reconcile: newGlobalReconciler() },
     { name: 'jobs', reconcile: newJobReconciler() },

@@ -1,7 +1,8 @@
 /**
  * Predicts where the tasks of changed services would run, for the dry run of a deployment. It runs
  * the leader's control loops on a temporary copy of the cluster state. In that copy, updates take
- * no time: outdated tasks free their resources immediately, and no service waits for another.
+ * no time: outdated tasks free their resources immediately, and no service waits for another or
+ * for the promotion of its canary.
  */
 import { newSeededRandom } from '../lib/random.ts'
 import type { Service } from '../proto/gen/objects.ts'
@@ -85,7 +86,7 @@ function listOutdated(view: View, serviceIds: ReadonlySet<string>): readonly Cha
     for (const task of view.tasks.by('service', id))
       if (service === undefined || isDirty === undefined) remove(task.id)
       else if (isOfOldIteration(task, service)) remove(task.id)
-      else if (isWanted(task.desiredState) && isDirty(task)) remove(task.id)
+      else if (isWanted(task.desiredState) && (task.canary || isDirty(task))) remove(task.id)
   }
   return changes
 }
@@ -93,7 +94,8 @@ function listOutdated(view: View, serviceIds: ReadonlySet<string>): readonly Cha
 function listWaiting(view: View, serviceIds: ReadonlySet<string>): readonly Change[] {
   return [...serviceIds].flatMap((id): readonly Change[] => {
     const service = view.services.get(id)
-    if (service === undefined || !isWaiting(service)) return []
-    return [{ kind: 'update', table: 'services', object: { ...service, waitsFor: [] } }]
+    if (service === undefined || !(isWaiting(service) || service.canary)) return []
+    const object = { ...service, waitsFor: [], canary: undefined }
+    return [{ kind: 'update', table: 'services', object }]
   })
 }

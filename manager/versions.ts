@@ -78,7 +78,12 @@ export function refuseUnsupported(view: View, { body }: WriteRequest): SwarmErro
   if (body?.kind === 'routingChange')
     return refuseNewFeature(view, { name: 'routing', since: ROUTES_SINCE })
   const spec = findSpec(body)
-  return spec && findUnsupported(view, spec)
+  const isAboutCanary =
+    body?.kind === 'servicePromote' || (body?.kind === 'serviceUpdate' && body.serviceUpdate.canary)
+  const unsupported = isAboutCanary
+    ? refuseNewFeature(view, { name: 'a canary', since: ROUTES_SINCE })
+    : undefined
+  return unsupported ?? (spec && findUnsupported(view, spec))
 }
 
 function isAboutStacks(body: WriteRequest['body']): boolean {

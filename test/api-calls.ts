@@ -34,7 +34,11 @@ const deployed = web.spec === undefined ? [] : [web.spec]
 const WORLD = {
   ...SMALL_WORLD,
   clusters: [cluster({ rootCa: {}, spec: { autolockManagers: true }, unlockKey: UNLOCK_KEY })],
-  services: [web, service({ id: 'stuck', updateStatus: { state: 'paused' } })],
+  services: [
+    web,
+    service({ id: 'stuck', updateStatus: { state: 'paused' } }),
+    service({ id: 'tried', canary: { isReady: true } }),
+  ],
   stacks: [1, 2].map((revision) => stack({ id: `r${revision}`, revision, services: deployed })),
   tokens: [{ ...emptyToken, id: 'token1', name: 'ci', role: 'view' }],
   roles: [{ ...emptyRole, id: 'role1', name: 'own' }],
@@ -395,6 +399,7 @@ export const CALLS: Readonly<Record<string, Calls>> = {
   'GET /tsswarm/v1/overview': { query: 'history=web' },
   'POST /tsswarm/v1/services/{id}/pause': { id: 'stuck', also: { 400: { id: 'web' } } },
   'POST /tsswarm/v1/services/{id}/resume': { id: 'stuck', also: { 400: { id: 'web' } } },
+  'POST /tsswarm/v1/services/{id}/promote': { id: 'tried', also: { 400: { id: 'web' } } },
   'POST /tsswarm/v1/services/plan': {
     body: { Spec: { Name: 'new', TaskTemplate: IMAGE } },
     also: { 400: { body: {} }, 404: { body: { ID: 'none', Spec: { TaskTemplate: IMAGE } } } },

@@ -54,6 +54,7 @@ const BESIDE: readonly RegExp[] = [
   /\.DisruptionBudget$/,
   /\.Dependencies$/,
   /^GET \/services.*\.WaitsFor$/,
+  /^GET \/(?:services|tasks).*\.Canary$/,
   /\.DrainDeadline$/,
   /\.WaitForVolumes$/,
   /\.ContainerSpec\.Privileged$/,

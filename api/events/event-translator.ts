@@ -4,9 +4,11 @@
  * the same events. Changes that do not matter to users produce no event. A task event also records
  * what happened to the task's container, so that clients can be sent Docker's container events.
  */
+
 import { isEqual } from '../../lib/equal.ts'
 import { nameOfNode } from '../../manager/model/node.ts'
 import { isNewest } from '../../manager/model/references.ts'
+import { getCanaryStage } from '../../manager/model/routes/canary.ts'
 import { nameKey } from '../../manager/store/schema.ts'
 import type { TableName, View } from '../../manager/store/view.ts'
 import type { StoreEvent } from '../../manager/store/watch.ts'
@@ -40,11 +42,15 @@ type EventDescriptor<T> = {
 const SERVICES: EventDescriptor<Service> = {
   type: 'service',
   name: specName,
-  facts: ({ spec, updateStatus }) => ({
-    image: spec?.task?.container?.image ?? '',
-    replicas: spec?.mode?.kind === 'replicated' ? String(spec.mode.replicated.replicas) : '',
-    updatestate: updateStatus?.state.replaceAll('-', '_') ?? '',
-  }),
+  facts: (service) => {
+    const { spec, updateStatus } = service
+    return {
+      image: spec?.task?.container?.image ?? '',
+      replicas: spec?.mode?.kind === 'replicated' ? String(spec.mode.replicated.replicas) : '',
+      updatestate: updateStatus?.state.replaceAll('-', '_') ?? '',
+      canary: getCanaryStage(service),
+    }
+  },
 }
 
 const NODES: EventDescriptor<Node> = {

@@ -36,6 +36,7 @@ import { routingRoutes } from './swarm/routing.ts'
 import { secretRoutes } from './swarm/secrets.ts'
 import { servicePauseRoutes } from './swarm/service-pauses.ts'
 import { servicePlanRoutes } from './swarm/service-plans.ts'
+import { servicePromotionRoutes } from './swarm/service-promotions.ts'
 import { serviceRoutes } from './swarm/services.ts'
 import { stackRoutes } from './swarm/stacks.ts'
 import { swarmRoutes } from './swarm/swarm.ts'
@@ -83,6 +84,7 @@ const DESCRIBED_ROUTES: readonly Route[] = [
   ...stackRoutes,
   ...servicePlanRoutes,
   ...servicePauseRoutes,
+  ...servicePromotionRoutes,
   ...historyRoutes,
   ...routingRoutes,
   ...certificateRoutes,

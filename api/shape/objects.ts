@@ -6,6 +6,7 @@
 
 import { signingRoot } from '../../manager/model/keys/root-ca.ts'
 import { DEFAULT_POOLS, DEFAULT_SUBNET_SIZE, listPorts } from '../../manager/model/networks.ts'
+import { countCanaryTasks, describeCanary } from '../../manager/model/routes/canary.ts'
 import { isWaiting, listAwaited } from '../../manager/model/start-order.ts'
 import { isJobTask } from '../../manager/model/task.ts'
 import type {
@@ -73,6 +74,24 @@ function serviceWith(service: Service, spec: unknown): JsonObject {
     UpdateStatus: updateStatusToJson(service),
     JobStatus: service.jobStatus && jobStatusToJson(service.jobStatus),
     WaitsFor: isWaiting(service) ? listAwaited(service).map(awaitedToJson) : undefined,
+    Canary: canaryToJson(service),
+  }
+}
+
+/** Returns undefined if the service has no canary. */
+export function canaryToJson(service: Service): JsonObject | undefined {
+  const { canary } = service
+  if (canary?.settings === undefined) return undefined
+  const { percent, isAutomatic, observeMs, requests } = canary.settings
+  return {
+    Percent: percent,
+    ServingPercent: canary.servingPercent,
+    Promote: isAutomatic ? 'auto' : 'manual',
+    Observe: isAutomatic ? observeMs * 1e6 : undefined,
+    Requests: isAutomatic ? requests : undefined,
+    Tasks: countCanaryTasks(service),
+    Ready: canary.isReady,
+    Message: describeCanary(canary),
   }
 }
 
@@ -110,6 +129,7 @@ export function taskToJson(task: Task): JsonObject {
           : { Ports: ports.write(status.hostPorts) },
     },
     DesiredState: shownDesiredState(task),
+    Canary: task.canary || undefined,
     JobIteration: isJobTask(task) ? { Index: task.jobIteration - 1 } : undefined,
     GenericResources: genericResourcesToJson(task.assignedGeneric),
   }

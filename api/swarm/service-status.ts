@@ -1,6 +1,7 @@
 /**
  * Builds the `ServiceStatus` field of a service's JSON: the number of running tasks, desired tasks
- * and, for a job, completed tasks. The counts are recomputed for each request.
+ * and, for a job, completed tasks. The counts are recomputed for each request. They leave out the
+ * tasks of a canary, which are no replicas yet.
  */
 
 import { getState, isOfOldIteration } from '../../manager/model/task.ts'
@@ -29,7 +30,7 @@ export function countTasks(
   // poll all services several times a second.
   for (const task of view.tasks.by('service', service.id)) {
     const state = getState(task)
-    if (state === 'running' && !isReplaced(view, task)) running++
+    if (state === 'running' && !task.canary && !isReplaced(view, task)) running++
     if (isOfOldIteration(task, service)) continue
     if (replicas === undefined && isDesired(service, task, state)) desired.add(task.nodeId)
     // Count completed slots (or nodes, for a global job) rather than completed tasks. A slot can

@@ -3,6 +3,7 @@
  * specs, shows progress and prints logs is in separate files, which are loaded on demand.
  */
 
+import { formatCanaryParts } from '../../lib/canary-label.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import { at, type Json, labelsAt, listAt, numberAt, textAt } from '../../lib/json/json.ts'
 import { type Client, encodeFilters, retryOnConflict } from '../client.ts'
@@ -84,6 +85,7 @@ const updateCommand: CommandSpec = {
   refused: REFUSED,
   examples: [
     'tsswarm service update --image nginx:1.28 web',
+    'tsswarm service update --canary 10% --promote auto --image shop:2 shop',
     'tsswarm service update --replicas 5 --env-add LOG=debug web',
     'tsswarm service update --update-parallelism 2 --update-delay 10s --force web',
     'tsswarm service update --secret-rm key-1 --secret-add source=key-2,target=key web',
@@ -111,12 +113,13 @@ const updateCommand: CommandSpec = {
         headers,
       }
     }
+    const query = readCanary(flags)
     if (flags.has('plan')) {
       const service = await getService(client, ref)
       const { spec } = await edit(at(service, 'Spec'))
-      return planService({ flags, world, client }, { ID: textAt(service, 'ID'), Spec: spec })
+      return planService({ flags, world, client }, { ID: textAt(service, 'ID'), Spec: spec }, query)
     }
-    const { id, reply } = await updateService(client, ref, edit)
+    const { id, reply } = await updateService(client, ref, edit, query)
     printNotes(world, reply, '')
     await finish({ flags, world, client }, { id, ref, output: { ID: id } })
   },
@@ -129,6 +132,20 @@ const rollbackCommand: CommandSpec = {
   flags: WAIT_FLAGS,
   examples: ['tsswarm service rollback web'],
   run: ({ args, flags, world, client }) => rollBack({ flags, world, client }, args[0] ?? ''),
+}
+
+const promoteCommand: CommandSpec = {
+  name: 'promote',
+  summary: "Give a canary's version all tasks and requests",
+  args: '<service>',
+  flags: WAIT_FLAGS,
+  examples: ['tsswarm service promote shop'],
+  run: async ({ args, flags, world, client }) => {
+    const ref = args[0] ?? ''
+    const id = textAt(await getService(client, ref), 'ID')
+    await client.post(`/tsswarm/v1/services/${encodeURIComponent(id)}/promote`, {})
+    await finish({ flags, world, client }, { id, ref, output: { ID: id } })
+  },
 }
 
 const scaleCommand: CommandSpec = {
@@ -234,11 +251,12 @@ function rowOf(service: Json, isFull: boolean, { columns }: World): TemplateObje
   const image = textAt(service, 'Spec', 'TaskTemplate', 'ContainerSpec', 'Image')
   const running = numberAt(service, 'ServiceStatus', 'RunningTasks')
   const desired = numberAt(service, 'ServiceStatus', 'DesiredTasks')
+  const canaries = numberAt(service, 'Canary', 'Tasks')
   return {
     ID: isFull ? textAt(service, 'ID') : shortId(textAt(service, 'ID')),
     Name: textAt(service, 'Spec', 'Name'),
     Mode: modeName(service),
-    Replicas: `${running}/${desired}${max > 0 ? ` (max ${max} per node)` : ''}${completions(service)}`,
+    Replicas: `${running}/${desired}${max > 0 ? ` (max ${max} per node)` : ''}${completions(service)}${canaries > 0 ? ` (+${canaries} canary)` : ''}`,
     Image: isFull ? image : withoutDigest(image),
     Ports: withClosedNote(ports, service, columns !== undefined),
     ...labelFields(labelsAt(service, 'Spec', 'Labels')),
@@ -384,6 +402,7 @@ export const serviceCommands: readonly CommandSpec[] = [
   logsCommand,
   lsCommand,
   pauseCommand,
+  promoteCommand,
   psCommand,
   resumeCommand,
   rmCommand,
@@ -409,12 +428,9 @@ async function rollBack(
   { flags, world, client }: Pick<Invocation, 'flags' | 'world' | 'client'>,
   ref: string,
 ): Promise<void> {
-  const { id, reply } = await updateService(
-    client,
-    ref,
-    async (spec) => ({ spec, headers: {} }),
-    'previous',
-  )
+  const { id, reply } = await updateService(client, ref, async (spec) => ({ spec, headers: {} }), {
+    rollback: 'previous',
+  })
   printNotes(world, reply, '')
   await finish({ flags, world, client }, { id, ref, output: { ID: id }, isRollback: true })
 }
@@ -458,10 +474,26 @@ async function findService(client: Client, ref: string): Promise<Json> {
 async function planService(
   { flags, world, client }: Pick<Invocation, 'flags' | 'world' | 'client'>,
   body: Json,
+  query: Query = {},
 ): Promise<void> {
   const { printPlan } = await import('../stack/print-plan.ts')
-  const plan = await client.post('/tsswarm/v1/services/plan', { body })
+  const plan = await client.post('/tsswarm/v1/services/plan', { body, query })
   printPlan({ flags, world }, plan, 'service')
+}
+
+type Query = Readonly<Record<string, string>>
+
+/** Returns the query that asks for a canary, or changes one. The managers check the values. */
+function readCanary(flags: Flags): Query {
+  const parts = {
+    share: flags.text('canary'),
+    promote: flags.text('promote'),
+    observe: flags.text('promote-after'),
+    requests: flags.text('promote-requests'),
+  }
+  if (parts.share === '') throw usageError('--canary needs a share of the requests, such as 10%')
+  const canary = formatCanaryParts(parts)
+  return canary === '' ? {} : { canary }
 }
 
 type Edit = (spec: Json) => Promise<{
@@ -473,7 +505,7 @@ function updateService(
   client: Client,
   ref: string,
   edit: Edit,
-  rollback: 'none' | 'previous' = 'none',
+  query: Query = {},
 ): Promise<{ readonly id: string; readonly reply: Json }> {
   return retryOnConflict(async () => {
     const service = await getService(client, ref)
@@ -483,7 +515,7 @@ function updateService(
       query: {
         version: String(numberAt(service, 'Version', 'Index')),
         registryAuthFrom: 'spec',
-        ...(rollback === 'none' ? {} : { rollback }),
+        ...query,
       },
       headers,
       body: spec,

@@ -27,6 +27,7 @@ export function formatService(service: Json, networks: ReadonlyMap<string, strin
     ['Labels', labelLines(labelsAt(spec, 'Labels'))],
     ...modeLines(at(spec, 'Mode')),
     ['UpdateStatus', updateStatusLines(at(service, 'UpdateStatus'))],
+    ['Canary', canaryLines(at(service, 'Canary'))],
     ['Placement', placementLines(at(task, 'Placement'))],
     ['Max Unavailable', countAt(spec, 'DisruptionBudget', 'MaxUnavailable')],
     ['UpdateConfig', updateConfigLines(at(spec, 'UpdateConfig'), 'Update order')],
@@ -82,6 +83,18 @@ function updateStatusLines(status: Json): readonly Line[] {
     ['Started', textAt(status, 'StartedAt')],
     ['Completed', textAt(status, 'CompletedAt')],
     ['Message', textAt(status, 'Message')],
+  ]
+}
+
+function canaryLines(canary: Json): readonly Line[] {
+  if (canary === undefined) return []
+  const observe = numberAt(canary, 'Observe')
+  return [
+    ['Share', `${numberAt(canary, 'Percent')}%`],
+    ['Tasks', countAt(canary, 'Tasks')],
+    ['Promotion', textAt(canary, 'Promote')],
+    ['Observation', observe === 0 ? '' : formatDuration(observe)],
+    ['Requests', countAt(canary, 'Requests')],
   ]
 }
 

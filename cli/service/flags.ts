@@ -259,6 +259,19 @@ export const UPDATE_FLAGS: readonly FlagSpec[] = [
   { flags: '--args <ARGS>', help: "Arguments for the container's command" },
   { flags: '--force', help: 'Restart all tasks even if nothing changed' },
   { flags: '--rollback', help: 'Restore the previous settings, like service rollback' },
+  {
+    flags: '--canary <SHARE>',
+    help: 'Run the new version beside the old with this share of the requests: 10%, 0% for blue/green, or off',
+  },
+  { flags: '--promote <HOW>', help: 'Who ends a canary: manual (default), or auto by its errors' },
+  {
+    flags: '--promote-after <DURATION>',
+    help: 'How long --promote auto observes a canary (default 1m)',
+  },
+  {
+    flags: '--promote-requests <COUNT>',
+    help: 'Requests to each version that --promote auto needs (default 200)',
+  },
   ...SETTING_FLAGS,
   { flags: '--env-add <KEY=VALUE>', help: 'Add or change an environment variable', isList: true },
   { flags: '--env-rm <KEY>', help: 'Remove an environment variable', isList: true },

@@ -16,6 +16,7 @@ import {
   noAttempts,
   observeAttempts,
 } from './attempts.ts'
+import { canaryProgressOf } from './canary-progress.ts'
 import { jobProgressOf } from './job-progress.ts'
 import type { PollResult } from './poll.ts'
 import {
@@ -53,6 +54,8 @@ export function progressOf(watch: WatchState, sight: PollResult, ref: string): P
   if (waits !== '' && status !== 'paused')
     return { watch, lines: new Map([['overall', waits]]), end: undefined }
   if (at(sight.service, 'JobStatus') !== undefined) return jobProgressOf(watch, sight)
+  if (at(sight.service, 'Canary') !== undefined && status !== 'paused')
+    return canaryProgressOf(watch, sight, monitorOf(sight.service))
   const attempts = observeAttempts(watch.attempts, sight, (task) => isDone(task, sight.service))
   const count = countTasks({ ...watch, attempts }, sight)
   const paused = /^(?:rollback_)?paused$/.test(status)
@@ -76,11 +79,16 @@ export function progressOf(watch: WatchState, sight: PollResult, ref: string): P
   }
   const lines = new Map(count.lines)
   const reason = textAt(sight.service, 'UpdateStatus', 'Message')
+  if (reason.startsWith('canary promoted')) lines.set('canary', reason)
   if (status.startsWith('rollback_')) lines.set('rollback', `rollback: ${reason}`)
+  // No task's error explains why a canary was reverted for its requests.
+  const message = reason.includes('canary')
+    ? `${ROLLED_BACK} (${reason.replace(/^.*? because /, '')})`
+    : ROLLED_BACK
   if (status === 'rollback_completed')
     return watch.wantsRollback
       ? converged(next, lines, ref)
-      : { watch: next, lines, end: { kind: 'failed', message: ROLLED_BACK } }
+      : { watch: next, lines, end: { kind: 'failed', message } }
   // An update with the failure action `continue` reaches `completed` even if all tasks fail. So
   // after a task failure, keep waiting until all tasks run.
   //

@@ -4,6 +4,7 @@
  * the service. The API is polled five times per second. `progress.ts` computes the lines and
  * decides when the wait ends.
  */
+
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import { type Json, listAt, setAt, textAt } from '../../lib/json/json.ts'
 import { type Client, encodeFilters } from '../client.ts'
@@ -11,6 +12,7 @@ import type { World } from '../command.ts'
 import { canRedraw, newPaint } from '../text/colour.ts'
 import { escapeLine } from '../text/control-characters.ts'
 import { findLastError } from './attempts.ts'
+import { formatNextSteps } from './canary-progress.ts'
 import { listClosedWarnings } from './closed-ports.ts'
 import type { PollResult } from './poll.ts'
 import { newWatch, progressOf } from './progress.ts'
@@ -52,7 +54,8 @@ export async function waitForService(
   const { signal } = interrupted
   try {
     const watched = { ...wait, first, show, signal }
-    const { name, hasConverged } = await watchService(world, client, watched)
+    const { name, hasConverged, hasCanary } = await watchService(world, client, watched)
+    if (hasCanary && !wait.isQuiet) world.print(formatNextSteps(name))
     if (hasConverged) return
     world.print(
       `Operation continuing in background.\nUse \`tsswarm service ps ${name}\` to check progress.`,
@@ -64,6 +67,7 @@ export async function waitForService(
 
 /**
  * Polls the service until it converges or the signal is aborted, and returns the service's name.
+ * `hasCanary` says that the wait ended with a canary that waits for the user.
  * Throws `failed-precondition` if the service fails.
  */
 export async function watchService(
@@ -86,7 +90,11 @@ export async function watchService(
     readonly isRestart?: boolean
     readonly onTasks?: (tasks: readonly Json[]) => void
   },
-): Promise<{ readonly name: string; readonly hasConverged: boolean }> {
+): Promise<{
+  readonly name: string
+  readonly hasConverged: boolean
+  readonly hasCanary?: boolean
+}> {
   const look = newPoller(world, client, wait.id)
   let name = wait.ref
   for (let watch = wait.first; !wait.signal.aborted; ) {
@@ -104,7 +112,8 @@ export async function watchService(
       wait.show(new Map([...progress.lines, ...listClosedWarnings(sight.service)]))
       if (progress.end?.kind === 'failed')
         throw await explainFailure(client, { ...wait, message: progress.end.message, sight })
-      if (progress.end !== undefined) return { name, hasConverged: true }
+      if (progress.end !== undefined)
+        return { name, hasConverged: true, hasCanary: progress.end.kind === 'canary' }
       watch = progress.watch
     }
     await world.sleep(POLL_INTERVAL_MS, wait.signal)

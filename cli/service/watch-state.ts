@@ -13,6 +13,8 @@ export type Progress = {
   readonly lines: ReadonlyMap<string, string>
   readonly end:
     | { readonly kind: 'converged' }
+    /** A canary serves, and the user must promote it or roll it back. */
+    | { readonly kind: 'canary' }
     | { readonly kind: 'failed'; readonly message: string }
     | undefined
 }

@@ -3,10 +3,12 @@
  * the command keeps watching the others until they converge or fail. The final error lists every
  * failed service.
  */
+
 import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { at, type Json, listAt, numberAt, textAt } from '../../lib/json/json.ts'
 import type { Client } from '../client.ts'
 import type { World } from '../command.ts'
+import { formatNextSteps } from '../service/canary-progress.ts'
 import { newWatch } from '../service/progress.ts'
 import { newDisplay, watchService } from '../service/wait.ts'
 import { listAwaitedNames } from '../service/waits.ts'
@@ -38,6 +40,8 @@ export async function waitForStack(
   const display = isQuiet ? () => undefined : newDisplay(world)
   const lines = new Map(changes.map((change) => [textAt(change, 'Name'), '']))
   const failures: string[] = []
+  const canaries = new Set<string>()
+  const undecided = new Set<string>()
   const failed = new Set<string>()
   const show = (name: string, line: string): void => {
     lines.set(name, `${name}: ${line}`)
@@ -47,13 +51,18 @@ export async function waitForStack(
   const watch = async (change: Json): Promise<void> => {
     const name = textAt(change, 'Name')
     let isBlocked = false
+    let isPostponed = false
     const wait = {
       id: textAt(change, 'ID'),
       ref: name,
       signal: ended.signal,
       first: firstWatch(change),
       show: (progress: ReadonlyMap<string, string>) => show(name, summaryOf(progress)),
-      isOver: (service: Json) => isRollback && at(service, 'JobStatus') !== undefined,
+      isOver: (service: Json) => {
+        // A service that waits for a canary's version starts only after the user has promoted it.
+        isPostponed = listAwaitedNames(service).some((each) => undecided.has(each))
+        return isPostponed || (isRollback && at(service, 'JobStatus') !== undefined)
+      },
       findObstacle: (service: Json) => {
         const other = listAwaitedNames(service).find((each) => failed.has(each))
         isBlocked = other !== undefined
@@ -61,7 +70,10 @@ export async function waitForStack(
       },
     }
     try {
-      if ((await watchService(world, client, wait)).hasConverged) show(name, 'converged')
+      const { hasConverged, hasCanary } = await watchService(world, client, wait)
+      if (hasCanary) canaries.add(name)
+      if (hasCanary || isPostponed) undecided.add(name)
+      else if (hasConverged) show(name, 'converged')
       else if (ended.signal.reason === 'timeout') failures.push(`${name} did not converge in time`)
     } catch (error) {
       const written = isBlocked ? [] : await readLastLines(client, wait.id)
@@ -77,6 +89,7 @@ export async function waitForStack(
   } finally {
     release()
   }
+  for (const name of isQuiet ? [] : canaries) world.print(formatNextSteps(name))
   if (failures.length > 0) throw new SwarmError('failed-precondition', failures.join('\n'))
   if (ended.signal.reason === 'interrupt') world.print('Operation continuing in background.')
 }
@@ -125,7 +138,7 @@ function summaryOf(progress: ReadonlyMap<string, string>): string {
   const overall = (progress.get('overall') ?? progress.get('job') ?? '')
     .replace(/^(?:overall|job) progress: /, '')
     .replace(/ \[[=> ]*\]$/, '')
-  const others = ['rollback', 'verify'].flatMap((key) => progress.get(key) ?? [])
+  const others = ['canary', 'rollback', 'verify'].flatMap((key) => progress.get(key) ?? [])
   const explaining = others.filter((line) => !line.endsWith('converged'))
   return [overall, ...explaining.map((line) => line.replace(/^verify: /, ''))].join(', ')
 }

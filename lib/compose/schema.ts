@@ -275,6 +275,15 @@ const hidden = (shape: Shape): Shape => ({ ...shape, print: () => undefined })
 /** tsswarm's extensions to the Compose Specification. */
 const extensionKeys = object(
   {
+    canary: object(
+      {
+        share: text(),
+        promote: text({ oneOf: ['manual', 'auto'] }),
+        observe: duration({ keepsZero: true }),
+        requests: number({ types: ['integer'], min: 1 }),
+      },
+      { isClosed: true, required: ['share'] },
+    ),
     disconnect: object(
       {
         lost_after: duration(),

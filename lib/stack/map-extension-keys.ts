@@ -2,10 +2,11 @@
  * Converts a Compose service's `x-tsswarm` section, which holds settings that Docker does not have.
  */
 
+import { CANARY_LABEL, formatCanaryParts } from '../canary-label.ts'
 import { formatServiceName } from '../docker/names.ts'
 import { PLACEMENT } from '../docker/spec-paths.ts'
-import { at, compact, type Json, textsAt } from '../json/json.ts'
-import { nanoseconds, type Rule, type ServiceContext, unlessEmpty } from './mapping.ts'
+import { at, compact, type Json, type JsonObject, textsAt } from '../json/json.ts'
+import { nanoseconds, type Rule, refuse, type ServiceContext, unlessEmpty } from './mapping.ts'
 
 export const mapExtensionKeys: Rule = (value, context) => {
   const disconnect = compact({
@@ -25,6 +26,26 @@ export const mapExtensionKeys: Rule = (value, context) => {
     [[...PLACEMENT, 'Affinities'], unlessEmpty(affinities)],
     [['TaskTemplate', 'RestartPolicy', 'MaxDelay'], nanoseconds(at(value, 'restart_max_delay'))],
   ]
+}
+
+/** Returns the label for `x-tsswarm.canary`, if the service has that key. */
+export function mapCanary(context: ServiceContext): JsonObject {
+  const canary = at(context.service, 'x-tsswarm', 'canary')
+  if (canary === undefined) return {}
+  if (at(context.service, 'deploy', 'labels', CANARY_LABEL) !== undefined)
+    throw refuse(
+      context,
+      ['x-tsswarm', 'canary'],
+      `the label ${CANARY_LABEL} says the same: remove one of them`,
+    )
+  const read = (key: string): string | undefined => at(canary, key)?.toString()
+  const parts = {
+    share: read('share'),
+    promote: read('promote'),
+    observe: read('observe'),
+    requests: read('requests'),
+  }
+  return { [CANARY_LABEL]: formatCanaryParts(parts) }
 }
 
 /**

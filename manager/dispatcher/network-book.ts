@@ -299,22 +299,23 @@ function endpointOf(
   if (node === undefined || nodeAddr === '') return undefined
   const isDown = node.status?.state === 'down'
   const isMeantToRun = task.desiredState === 'running' && !isDown
+  const isUp = isMeantToRun && getState(task) === 'running'
   return {
     id: task.id,
     nodeAddr,
     addresses: on.addresses.map(withoutPrefixLength),
     serviceId: task.serviceId,
     name: formatTaskName(task),
-    serving: isMeantToRun && getState(task) === 'running',
+    serving: isUp && !task.canary,
     // Only tasks with a health check are announced as starting. Others start too quickly to justify
     // a message to every node on the network.
-    starting: isMeantToRun && getState(task) === 'starting' && hasHealthCheck(task),
+    starting: isMeantToRun && !task.canary && getState(task) === 'starting' && hasHealthCheck(task),
     // A replaced task is still meant to run for as long as it can be reinstated.
     lost: isDown && (task.lostClusterMs > 0 || task.desiredState !== 'running'),
     // Unrelated services share the ingress network, and a host name could hide an outside name.
     hostname: network.spec?.ingress ? '' : hostnameOf(task, node),
     exposedPort: network.spec?.ingress ? getExposedPort(task) : 0,
-    canary: false,
+    canary: isUp && task.canary,
     path: pathOf(node, network),
   }
 }

@@ -85,6 +85,7 @@ export function newTask(
     replaces: origin.replaces?.id ?? '',
     restartsInRow: origin.restartsInRow ?? 0,
     madeByUpdate: origin.madeByUpdate ?? false,
+    canary: origin.replaces?.canary ?? false,
     jobIteration: service.jobStatus?.iteration ?? 0,
     logDriver: service.spec?.task?.logDriver === undefined ? cluster?.spec?.logDriver : undefined,
   }

@@ -71,6 +71,7 @@ export function rollBack(
     previousSpec: undefined,
     specVersion,
     previousSpecVersion: 0,
+    canary: undefined,
     // A rollback waits for the service's dependencies only if the service has never started.
     waitsFor: service.startedSpecVersion === 0 ? service.waitsFor : [],
     updateStatus: {

@@ -50,6 +50,7 @@ function mayReadLabels(view: View, spec: ServiceSpec): boolean {
  */
 export function findFallback(service: Service): ServiceSpec | undefined {
   const { spec, previousSpec } = service
+  if (service.canary !== undefined) return previousSpec
   if (spec?.update?.failureAction !== 'rollback' || isJob(service)) return undefined
   const status = findCurrentStatus(service)
   if (status?.state === 'completed' || isRollback(status)) return undefined

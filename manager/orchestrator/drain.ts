@@ -9,8 +9,10 @@
  * If a drain is cancelled midway, a slot can be left with two tasks. This reconciler then stops the
  * surplus task.
  */
+
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import { isTaskDirty } from '../model/outdated-task.ts'
+import { toStable, type Version } from '../model/routes/canary.ts'
 import { isHeldBack, versionFor } from '../model/start-order.ts'
 import { newTask } from '../model/task.ts'
 import { isResuming, waitsForOperation } from '../model/volumes/placement.ts'
@@ -92,7 +94,15 @@ type Drain = {
 function reconcileKey(round: Round, serviceId: string): KeyOutcome {
   const service = round.view.services.get(serviceId)
   if (service === undefined || !isMovable(service)) return NOTHING
-  const slots = listSlots(round.view, service).map((slot) => ({
+  const stable = reconcileVersion(round, toStable(service), 'stable')
+  const canary = service.canary && reconcileVersion(round, service, 'canary')
+  if (canary === undefined || canary === NOTHING) return stable
+  const changes = [...stable.changes, ...canary.changes]
+  return { changes, nextMs: earlier(stable.nextMs, canary.nextMs) }
+}
+
+function reconcileVersion(round: Round, service: Service, version: Version): KeyOutcome {
+  const slots = listSlots(round.view, service, version).map((slot) => ({
     slot,
     ...partitionTasks(round.view, service, slot),
   }))

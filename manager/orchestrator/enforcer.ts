@@ -8,6 +8,7 @@
  * can start before the old container has exited. If the two must never overlap (fencing), the
  * enforcer stops and replaces the task itself.
  */
+
 import { defined } from '../../lib/assert.ts'
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
 import { emptyResources } from '../../proto/gen/types.ts'
@@ -17,6 +18,7 @@ import { isGlobal } from '../model/mode.ts'
 import { isMisplaced } from '../model/outdated-task.ts'
 import { fitsResources, subtractResources } from '../model/resources.ts'
 import { getNeeds } from '../model/room.ts'
+import { toVersionOf } from '../model/routes/canary.ts'
 import { compareAge, ENFORCED_MESSAGE, getState, withManagerState } from '../model/task.ts'
 import type { Change } from '../store/change.ts'
 import type { Reconcile, Round } from '../store/round.ts'
@@ -144,7 +146,11 @@ function end(round: Round, task: Task): readonly Change[] {
   if (service === undefined || key === undefined || isGlobal(service))
     return endTasks([task], 'shutdown', round.now)
   const tasks = listSlotTasks(round.view, key)
-  return replaceTask(round, { service, tasks }, { task, loss: 'drained' })
+  return replaceTask(
+    round,
+    { service: toVersionOf(service, task), tasks },
+    { task, loss: 'drained' },
+  )
 }
 
 function reject({ now, wallMs }: Round, task: Task): Change {

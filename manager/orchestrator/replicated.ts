@@ -8,10 +8,13 @@
  * Other control loops do the rest:
  * - The restart reconciler replaces tasks that failed or lost their node.
  * - The update reconciler replaces outdated tasks.
+ * - The canary reconciler runs the extra tasks of a canary.
  * - The reaper deletes the tasks of removed services.
  */
+
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import { isWanted } from '../../proto/task-state.ts'
+import { toStable } from '../model/routes/canary.ts'
 import { getState, newTask } from '../model/task.ts'
 import { mustLeaveVolume } from '../model/volumes/homes.ts'
 import type { Change } from '../store/change.ts'
@@ -45,7 +48,8 @@ function mayNeedTask(view: View, task: Task): boolean {
 }
 
 function reconcileKey(round: Round, serviceId: string): KeyOutcome {
-  const service = round.view.services.get(serviceId)
+  const stored = round.view.services.get(serviceId)
+  const service = stored && toStable(stored)
   const mode = service?.spec?.mode
   if (service === undefined || mode?.kind !== 'replicated') return NOTHING
   const replicas = mode.replicated.replicas

@@ -17,6 +17,7 @@
  * moves tasks off a drained node, if possible without an interruption. `global.ts` handles the
  * tasks of global services on lost or drained nodes.
  */
+
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import { compareTaskState, isTerminal } from '../../proto/task-state.ts'
 import { isKept, wasFenced } from '../model/disconnect.ts'
@@ -24,6 +25,7 @@ import { isGlobal } from '../model/mode.ts'
 import { isTaskDirty } from '../model/outdated-task.ts'
 import { countRestarts, getRestartDelayMs } from '../model/restart-delay.ts'
 import { listAbsences } from '../model/returning-dependencies.ts'
+import { toVersionOf } from '../model/routes/canary.ts'
 import { isHeldBack, isWaiting, mayHaveAbandonedTasks, versionFor } from '../model/start-order.ts'
 import {
   getState,
@@ -169,8 +171,9 @@ function needsCheck(view: View, task: Task): boolean {
 
 function reconcileSlot(round: Round, key: string): SlotOutcome {
   const tasks = listSlotTasks(round.view, key)
-  const service = round.view.services.get(tasks[0]?.serviceId ?? '')
-  if (service === undefined) return NOTHING
+  const stored = round.view.services.get(tasks[0]?.serviceId ?? '')
+  if (stored === undefined) return NOTHING
+  const service = toVersionOf(stored, tasks[0])
   const slot = { service, tasks }
   let nextMs: number | undefined
   const changes: Change[] = []

@@ -5,10 +5,12 @@
  * whether a slot needs a new task, and when another task may run in it. At most one task per slot
  * has the desired state `running`, except during start-first updates.
  */
+
 import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import { compareTaskState, isWanted } from '../../proto/task-state.ts'
 import { getStopGraceMs, isFenced, STOP_MARGIN_MS } from '../model/disconnect.ts'
+import { getVersion, type Version } from '../model/routes/canary.ts'
 import { isWaiting } from '../model/start-order.ts'
 import { compareAge, getState, isDead, withDesired } from '../model/task.ts'
 import type { Change } from '../store/change.ts'
@@ -42,13 +44,17 @@ export type Slot = {
 
 /**
  * Returns the service's slots that have at least one task. They are sorted by slot number, or by
- * node id for a global service.
+ * node id for a global service. The slots of a canary are listed only on request.
  */
-export function listSlots(view: View, service: Service): readonly Slot[] {
+export function listSlots(
+  view: View,
+  service: Service,
+  version: Version = 'stable',
+): readonly Slot[] {
   const slots = new Map<string, Task[]>()
   for (const task of view.tasks.by('service', service.id)) {
     const key = slotKey(task)
-    if (key === undefined) continue
+    if (key === undefined || getVersion(task) !== version) continue
     const tasks = slots.get(key)
     if (tasks === undefined) slots.set(key, [task])
     else tasks.push(task)

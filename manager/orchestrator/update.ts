@@ -8,7 +8,8 @@
  * unavailable replicas (`update-stall.ts`) or by other services (`update-dependencies.ts`).
  *
  * A rollback is an update to the previous spec, using that spec's rollback config. A failed
- * rollback is not rolled back again. A paused update changes no tasks.
+ * rollback is not rolled back again. A paused update changes no tasks, and neither does one
+ * whose canary runs (`canary.ts`).
  */
 
 import { findRouteObstacle } from '../model/routes/claims.ts'
@@ -28,6 +29,7 @@ import { isJob } from '../model/mode.ts'
 import { findTakenPort } from '../model/networks.ts'
 import { isTaskDirty, newDirtyTest } from '../model/outdated-task.ts'
 import { listMissingReferences } from '../model/references.ts'
+import { describeCanary } from '../model/routes/canary.ts'
 import { isHeldBack, isWaiting } from '../model/start-order.ts'
 import { getState } from '../model/task.ts'
 import {
@@ -132,6 +134,10 @@ function reconcileKey(round: Round, serviceId: string, { waiting, handovers }: M
     waiting.add(serviceId)
     return reconcileWaiting(round, update)
   }
+  if (service.canary !== undefined)
+    return {
+      changes: statusChanges(service, { ...running, message: describeCanary(service.canary) }),
+    }
   const stuck = isGoing ? findStuckStop(round, update) : undefined
   if (stuck !== undefined && stuck.atMs <= round.now)
     return abortUpdate(round, update, { status: running, cause: `because ${stuck.reason}` })
@@ -158,6 +164,7 @@ function reconcileWaiting(round: Round, update: Update): KeyOutcome {
   const { service, status, works } = update
   const idle = works.filter(
     ({ kind, old, isOldUp }) =>
+      service.canary === undefined &&
       kind === 'due' &&
       !isOldUp &&
       old.length > 0 &&

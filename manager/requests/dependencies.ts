@@ -16,6 +16,7 @@ import type { Change, Put } from '../store/change.ts'
 import type { Draft } from '../store/draft.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
+import { continueCanary } from './canary.ts'
 import { ConflictError } from './hidden-services.ts'
 
 const DEPENDENCIES_MAX = 100
@@ -122,7 +123,8 @@ function restart(at: Moment, old: Service, service: Service): Service {
     specVersion: old.specVersion + 1,
     updateStatus: undefined,
   }
-  return { ...next, ...previousSpecOf(at, old, next), ...startOf(old, next) }
+  const after = { ...next, ...previousSpecOf(at, old, next), ...startOf(old, next) }
+  return { ...after, canary: continueCanary(service, after) }
 }
 
 /**

@@ -58,6 +58,7 @@ const PERMISSIONS: Readonly<Partial<Record<Body['kind'], Permission>>> = {
   serviceCreate: 'service:create',
   serviceUpdate: 'service:update',
   servicePause: 'service:update',
+  servicePromote: 'service:update',
   serviceRemove: 'service:delete',
   registryAuthRenew: 'service:update',
   secretCreate: 'secret:create',

@@ -23,6 +23,11 @@ export const handleServicePause: Handle<ServicePause> = (view, request) => {
       'invalid-argument',
       `service ${service.spec?.annotations?.name} has no unfinished update or rollback`,
     )
+  if (service.canary !== undefined && request.isPaused)
+    throw new SwarmError(
+      'invalid-argument',
+      `service ${service.spec?.annotations?.name} has a canary, which replaces no task: to keep it as it is, update the service with --promote manual`,
+    )
   const reply = { id: service.id }
   if (isPaused(status) === request.isPaused) return { changes: [], reply }
   const updateStatus = request.isPaused ? pause(status) : resume(status)

@@ -45,9 +45,11 @@ import { Draft } from '../store/draft.ts'
 import type { Handle, HandlerContext } from '../store/handler.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
+import { chooseCanary, continueCanary } from './canary.ts'
 import { checkNoCycle, forgetRemoved, listChanged, restartDependents } from './dependencies.ts'
 import { withRegistryAuth } from './merge-spec.ts'
 import { checkServiceSpec } from './validate.ts'
+import { readCanaryLabel } from './validate-canary.ts'
 import { checkStopAfter } from './validate-disconnect.ts'
 import { checkPublished, resolveNetworks } from './validate-networks.ts'
 import { checkReferenced } from './validate-references.ts'
@@ -74,6 +76,7 @@ export const createService: Handle<ServiceCreate> = (view, request, { random, wa
   const named = isNamed ? asked : withName(asked, newRandomName(random, isTaken))
   checkServiceSpec(named)
   const spec = checkAgainst(view, named, '')
+  readCanaryLabel(view, spec)
   const name = nameOf(spec)
   if (isTaken(name))
     throw new SwarmError(
@@ -107,8 +110,8 @@ export const handleServiceUpdate: Handle<ServiceUpdate> = (view, request, contex
   const service = getService(view, request.id)
   requireVersion(service, request.version)
   if (request.rollback) return rollBackManually(view, service, context)
-  const { spec = emptyServiceSpec, registryAuthFrom } = request
-  const changes = changeSpec(view, { service, spec, registryAuthFrom }, context)
+  const { spec = emptyServiceSpec, registryAuthFrom, canary = '' } = request
+  const changes = changeSpec(view, { service, spec, registryAuthFrom, canary }, context)
   return { changes: withDependents(view, changes, context.now), reply: { id: service.id } }
 }
 
@@ -145,10 +148,12 @@ export function changeSpec(
     readonly keepsJob?: boolean
     /** If true, a spec without registry credentials does not get the stored ones. */
     readonly hasCredentials?: boolean
+    /** What the request says about a canary (`rules/canary.ts`). */
+    readonly canary?: string
   },
   context: HandlerContext,
 ): readonly Change[] {
-  const { service, registryAuthFrom = 0, keepsJob = false } = change
+  const { service, registryAuthFrom = 0, keepsJob = false, canary = '' } = change
   const before = service.spec ?? emptyServiceSpec
   const given = withoutUnmounted(before, change.spec)
   checkServiceSpec(given)
@@ -161,7 +166,14 @@ export function changeSpec(
   const complete = withRegistryAuth(asked, stored)
   const isOfStack = findStackName(service) !== undefined
   const spec = isOfStack ? keepEquivalent(before, complete) : complete
-  if (isEqual(spec, before) && isSettled(service, keepsJob)) return []
+  const withCanary = (after: Service): Service => ({
+    ...after,
+    canary: chooseCanary(view, { before: service, after, asked: canary }),
+  })
+  if (isEqual(spec, before) && isSettled(service, keepsJob)) {
+    const object = canary === '' ? service : withCanary(service)
+    return object.canary === service.canary ? [] : [{ kind: 'update', table: 'services', object }]
+  }
   // If `keepsJob` is set, do not rerun a job just for new registry credentials, new settings of its
   // volumes or a new `tsswarm.build` label. That label only records which source files the image was
   // built from. The new values are still stored.
@@ -171,7 +183,7 @@ export function changeSpec(
     ? service.jobStatus
     : nextJobStatus(asked, service.jobStatus, context.wallMs)
   const updated = { ...withSpec({ view, now: context.now }, service, spec), jobStatus }
-  const object = { ...updated, ...startOf(service, updated) }
+  const object = withCanary({ ...updated, ...startOf(service, updated) })
   return [{ kind: 'update', table: 'services', object }]
 }
 
@@ -250,17 +262,19 @@ export function referToVersions(
  */
 function withSpec(at: Moment, service: Service, spec: ServiceSpec): Service {
   const updated: Service = { ...service, spec, specVersion: service.specVersion + 1 }
-  return {
+  const after = {
     ...updated,
     ...previousSpecOf(at, service, updated),
     ...startOf(service, updated),
     updateStatus: statusOf(service, updated),
   }
+  return { ...after, canary: continueCanary(service, after) }
 }
 
 /**
  * Rolls the service back to its previous spec at the user's request. The current spec becomes the
- * previous one, so a second rollback undoes the first. A failed spec is dropped instead.
+ * previous one, so a second rollback undoes the first. A failed spec is dropped instead, and so is
+ * that of a canary, which must not reach all users without a promotion.
  */
 function rollBackManually(
   view: View,
@@ -275,11 +289,12 @@ function rollBackManually(
     )
   if (rolledBack.spec !== undefined) checkAgainst(view, rolledBack.spec, service.id)
   const jobStatus = nextJobStatus(rolledBack.spec, service.jobStatus, wallMs)
-  const hasFailed = judgeService({ view, now }, service) === 'failed'
+  const isDropped =
+    service.canary !== undefined || judgeService({ view, now }, service) === 'failed'
   const object: Service = {
     ...rolledBack,
-    previousSpec: hasFailed ? service.previousSpec : service.spec,
-    previousSpecVersion: hasFailed ? service.previousSpecVersion : service.specVersion,
+    previousSpec: isDropped ? service.previousSpec : service.spec,
+    previousSpecVersion: isDropped ? service.previousSpecVersion : service.specVersion,
     jobStatus,
     // Jobs have no update status, because they do not get rolling updates. The whole job reruns
     // instead.

@@ -24,6 +24,7 @@ import {
   type SecretSpec,
   type ServiceSpec,
 } from '../../proto/gen/specs.ts'
+import { NO_CANARY } from '../../rules/canary.ts'
 import type { FileKind } from '../../rules/file-target.ts'
 import { hasJobFailed } from '../model/history/result.ts'
 import { occasionOf } from '../model/history/service-history.ts'
@@ -195,7 +196,7 @@ export const handleStackRollback: Handle<StackRollback> = (view, request, contex
   // Other clients might have changed the stack since its last deployment. Save the current state as
   // a revision before rolling back, so that those changes can be restored later.
   const saved = saveOtherChanges(draft, name, context)
-  const stack = { name, services: listFormerSpecs(view, wanted), hasCredentials: true }
+  const stack = { name, services: listFormerSpecs(view, wanted), isRollback: true }
   if (stack.services.length === 0)
     throw new SwarmError(
       'failed-precondition',
@@ -376,8 +377,8 @@ function withReferences({ view }: Draft, spec: ServiceSpec): ServiceSpec {
 type StackServices = {
   readonly name: string
   readonly services: readonly ServiceSpec[]
-  /** If true, a spec without registry credentials does not get those of the existing service. */
-  readonly hasCredentials?: boolean
+  /** A rollback begins no canary, and its specs do not get the present registry credentials. */
+  readonly isRollback?: boolean
 }
 
 /**
@@ -388,7 +389,7 @@ type StackServices = {
  */
 function deployServices(
   draft: Draft,
-  { name: stack, services, hasCredentials = false }: StackServices,
+  { name: stack, services, isRollback = false }: StackServices,
   context: HandlerContext,
 ): readonly ObjectChange[] {
   const checked = new Draft(draft.view)
@@ -398,7 +399,7 @@ function deployServices(
     for (const known of draft.view.services.by('name', nameKey(nameOf(spec))))
       if (findStackName(known) === stack) replace(withoutPorts(known))
   return services.map((spec) => {
-    const wanted = { stack, spec, hasCredentials }
+    const wanted = { stack, spec, isRollback }
     const { changes, outcome } = deployService(draft.view, checked.view, wanted, context)
     draft.apply(changes)
     if (outcome.action === 'create') checked.apply(changes)
@@ -430,8 +431,8 @@ function deployService(
   {
     stack,
     spec,
-    hasCredentials,
-  }: { readonly stack: string; readonly spec: ServiceSpec; readonly hasCredentials: boolean },
+    isRollback,
+  }: { readonly stack: string; readonly spec: ServiceSpec; readonly isRollback: boolean },
   context: HandlerContext,
 ): { readonly changes: readonly Change[]; readonly outcome: ObjectChange } {
   const name = nameOf(spec)
@@ -446,7 +447,8 @@ function deployService(
       throw new SwarmError('already-exists', 'a service with this name belongs to somebody else')
     const kept = keepForceUpdate(known, keepDigest(known, spec))
     const keepsJob = !hasJobFailed(view, known)
-    const change = { service: known, spec: kept, keepsJob, hasCredentials }
+    const canary = isRollback ? NO_CANARY : ''
+    const change = { service: known, spec: kept, keepsJob, hasCredentials: isRollback, canary }
     const changes = changeSpec(others, change, context)
     const action = changes.length === 0 ? 'none' : 'update'
     return { changes, outcome: outcomeOf('service', name, known.id, action) }

@@ -73,7 +73,12 @@ export function checkReferenced(view: View, spec: Pick<ServiceSpec, 'task'>): vo
  */
 export function checkUnused(view: View, kind: FileKind, ids: readonly string[]): void {
   const users = [...view.services.list()]
-    .filter(({ spec }) => listReferences(spec, kind).some(({ id }) => ids.includes(id)))
+    .filter(({ spec, previousSpec, canary }) =>
+      // During a canary, the previous spec still gets new tasks.
+      [spec, canary && previousSpec]
+        .flatMap((each) => listReferences(each, kind))
+        .some(({ id }) => ids.includes(id)),
+    )
     .map(({ spec }) => spec?.annotations)
   if (users.length === 0) return
   const id = ids[0] ?? ''

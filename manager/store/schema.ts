@@ -260,11 +260,14 @@ export function imageKey(image: string): string | undefined {
 
 /**
  * Returns the task's key in the `slot` index. The key contains the slot number for a replicated
- * service, or the node for a global service. Returns undefined if the task has neither.
+ * service, or the node for a global service. Returns undefined if the task has neither. The
+ * tasks of a canary have slots of their own.
  */
-export function slotKey(task: Pick<Task, 'serviceId' | 'slot' | 'nodeId'>): string | undefined {
+export function slotKey(
+  task: Pick<Task, 'serviceId' | 'slot' | 'nodeId' | 'canary'>,
+): string | undefined {
   if (task.serviceId === '') return undefined
-  if (task.slot > 0) return `${task.serviceId}/${task.slot}`
+  if (task.slot > 0) return `${task.serviceId}/${task.slot}${task.canary ? '/canary' : ''}`
   return task.nodeId === '' ? undefined : `${task.serviceId}/${task.nodeId}`
 }
 
@@ -272,6 +275,7 @@ function isSameSlot(before: Task, after: Task): boolean {
   return (
     before.serviceId === after.serviceId &&
     before.slot === after.slot &&
+    before.canary === after.canary &&
     (after.slot > 0 || before.nodeId === after.nodeId)
   )
 }

@@ -123,7 +123,15 @@ export class ManagerRole {
       log,
     }
     this.usage = new UsageCollector(collecting)
-    this.routeUsage = new RouteCollector(collecting)
+    this.routeUsage = new RouteCollector({
+      ...collecting,
+      isLeading: () => this.shell.status().isLeading,
+      write: (canaryVerdict) =>
+        this.shell.write({
+          caller: localCaller,
+          body: { kind: 'canaryVerdict', canaryVerdict },
+        }),
+    })
     this.#issuer = new IssuerShell({
       view: () => this.shell.view(),
       isLeading: () => this.shell.status().isLeading,

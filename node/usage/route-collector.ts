@@ -1,24 +1,35 @@
 /**
  * Runs on a manager and collects the routers' counts of requests, while the swarm has routes. Each
- * router sends a report every 2 s, and `api/route-usage.ts` stores them.
+ * router sends a report every 2 s, and `api/route-usage.ts` stores them. `manager/canary-judge.ts`
+ * gets them too, and this file writes its verdicts.
  */
 
 import { RouteUsageBook } from '../../api/route-usage.ts'
+import { CanaryJudge } from '../../manager/canary-judge.ts'
 import { listCheckedCounts } from '../../manager/model/routes/route-counts.ts'
 import { getRoutingSpec, isRouter, listRoutedServices } from '../../manager/model/routes/routes.ts'
 import type { View } from '../../manager/store/view.ts'
+import type { CanaryVerdict } from '../../proto/gen/control.ts'
 import type { Node } from '../../proto/gen/objects.ts'
 import { type CollectorOptions, NodeFollowers } from './node-followers.ts'
 
 const PRUNE_MS = 10_000
+const JUDGE_MS = 1_000
+
+export type RouteCollectorOptions = CollectorOptions & {
+  readonly isLeading: () => boolean
+  readonly write: (verdict: CanaryVerdict) => Promise<unknown>
+}
 
 export class RouteCollector {
   readonly book: RouteUsageBook = new RouteUsageBook()
-  readonly #options: CollectorOptions
+  readonly #options: RouteCollectorOptions
   readonly #followers: NodeFollowers
+  readonly #judge = new CanaryJudge()
+  #judgedMs = -Infinity
   #prunedMs = -Infinity
 
-  constructor(options: CollectorOptions) {
+  constructor(options: RouteCollectorOptions) {
     this.#options = options
     this.#followers = new NodeFollowers(options, {
       name: 'route usage',
@@ -31,6 +42,7 @@ export class RouteCollector {
         if (body.kind !== 'routeUsage') return false
         const counts = listCheckedCounts(options.view(), body.routeUsage)
         this.book.add(counts, nowMs)
+        this.#judge.add(counts)
         return true
       },
     })
@@ -38,6 +50,7 @@ export class RouteCollector {
 
   round({ monotonicMs }: { readonly monotonicMs: number }): void {
     this.#followers.round(monotonicMs)
+    if (monotonicMs - this.#judgedMs >= JUDGE_MS) this.#judgeCanaries(monotonicMs)
     if (monotonicMs - this.#prunedMs < PRUNE_MS) return
     this.#prunedMs = monotonicMs
     this.book.prune(this.#options.view())
@@ -45,6 +58,17 @@ export class RouteCollector {
 
   close(): void {
     this.#followers.close()
+  }
+
+  #judgeCanaries(nowMs: number): void {
+    const { view, isLeading, write, log } = this.#options
+    this.#judgedMs = nowMs
+    const verdicts = this.#judge.judge(view(), nowMs)
+    // A verdict that is lost comes again in the next round.
+    for (const verdict of isLeading() ? verdicts : [])
+      write(verdict).catch((error: unknown) =>
+        log.debug({ service: verdict.id, error: String(error) }, 'could not judge a canary'),
+      )
   }
 }
 

@@ -267,6 +267,7 @@ export class Workload {
             spec: fitted({ ...given, annotations: withLabel(spec.annotations, to) }),
             registryAuthFrom: 0,
             rollback: false,
+            canary: undefined,
           },
         },
         seen: { id: service.id, version },

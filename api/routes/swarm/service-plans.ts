@@ -73,6 +73,7 @@ async function planService(api: Api, ask: ApiRequest): Promise<Answer> {
             id: service.id,
             version: service.meta?.version ?? 0,
             spec,
+            canary: ask.query.get('canary') || undefined,
           },
           context,
         )

@@ -152,11 +152,13 @@ async function updateService(api: Api, ask: ApiRequest): Promise<Answer> {
   if (registryAuthFrom === undefined)
     throw refusal('registryAuthFrom: use one of spec and previous-spec')
   const rollback = readRollback(ask)
+  const canary = ask.query.get('canary') || undefined
+  if (rollback && canary !== undefined) throw refusal('canary: a rollback cannot have one')
   const service = findService(await readView(api, ask), ask.params['id'] ?? '')
   const { id } = service
   if (rollback) {
     // A rollback ignores the spec in the request and uses the previous spec stored by the managers.
-    const request = { id, version, spec: undefined, registryAuthFrom, rollback }
+    const request = { id, version, spec: undefined, registryAuthFrom, rollback, canary }
     const written = await api.backend.write({ kind: 'serviceUpdate', serviceUpdate: request })
     return json({ Warnings: warningsToJson(written.warnings) })
   }
@@ -171,7 +173,7 @@ async function updateService(api: Api, ask: ApiRequest): Promise<Answer> {
     service.spec && withoutCredentials(service.spec).task,
   )
   const subjects = lookUpImages(api.backend, isSameTask ? [] : [asked])
-  const written = await writeMerged(api, { id, version, read, asked, registryAuthFrom })
+  const written = await writeMerged(api, { id, version, read, asked, registryAuthFrom, canary })
   const own = [...warnings, ...listSpecWarnings(asked), ...(await renewCredentials(api, asked))]
   return json(
     await describeWritten(api, ask, {
@@ -233,13 +235,14 @@ async function writeMerged(
     readonly read: ServiceSpec | undefined
     readonly asked: ServiceSpec
     readonly registryAuthFrom: number
+    readonly canary: string | undefined
   },
 ): Promise<WriteReply> {
-  const { id, read, asked, registryAuthFrom } = update
+  const { id, read, asked, registryAuthFrom, canary } = update
   const write = (version: number, spec: ServiceSpec): Promise<WriteReply> =>
     api.backend.write({
       kind: 'serviceUpdate',
-      serviceUpdate: { id, version, spec, registryAuthFrom, rollback: false },
+      serviceUpdate: { id, version, spec, registryAuthFrom, rollback: false, canary },
     })
   if (read === undefined) return write(update.version, asked)
   let { version } = update

@@ -3,6 +3,7 @@
  * (docs/access.md). The usage is computed from the services, so nothing is stored for it, and it
  * does not matter who created a service.
  */
+
 import type { Quota } from '../../../proto/gen/access.ts'
 import type { Service } from '../../../proto/gen/objects.ts'
 import type { ServiceSpec, TaskSpec } from '../../../proto/gen/specs.ts'
@@ -10,6 +11,7 @@ import { isActive } from '../../../proto/task-state.ts'
 import { formatQuota } from '../../../rules/quota.ts'
 import type { View } from '../../store/view.ts'
 import { matchesConstraints, parseConstraints } from '../constraint.ts'
+import { countCanaryTasks } from '../routes/canary.ts'
 import { getState } from '../task.ts'
 import { findFallback } from '../workload.ts'
 import { type ApiCaller, isInScope, newDenial, type Scope } from './access.ts'
@@ -98,6 +100,7 @@ function listServices(view: View, scope: Scope): readonly Service[] {
 /**
  * Returns how much of a resource the services' specs ask for, and how much the services hold. They
  * hold more while larger tasks still run, or while a failure could roll them back to a larger spec.
+ * The tasks of a canary come on top.
  */
 function sum(
   view: View,
@@ -116,8 +119,9 @@ function sum(
       .sort((left, right) => right - left)
       .slice(0, count)
       .reduce((total, amount) => total + amount, 0)
-    asked += wanted
-    held += Math.max(wanted, restored, running)
+    const beside = countCanaryTasks(service) * amountOf(service.spec?.task, resource)
+    asked += wanted + beside
+    held += Math.max(wanted, restored, running) + beside
   }
   return { asked, held }
 }

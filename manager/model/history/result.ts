@@ -44,6 +44,7 @@ type Evidence = {
 /** Returns the result that the service's current version has at this moment. */
 export function judgeService({ view, now }: Moment, service: Service): RevisionResult {
   if (isWaiting(service)) return hasFailedUpdate(service) ? 'failed' : 'unfinished'
+  if (service.canary !== undefined) return service.canary.failure === '' ? 'unfinished' : 'failed'
   if (isJob(service)) return judgeJob(view, service)
   if (service.trial?.result === 'succeeded') return 'succeeded'
   const { hasFailures, steadyMs, hasStarted } = gatherEvidence(view, service)

@@ -57,6 +57,7 @@ export function previousSpecOf(
 }
 
 function keepsTarget(at: Moment, before: Service, after: Service): boolean {
+  if (before.canary !== undefined) return true
   if (isWaiting(before)) return before.startedSpecVersion > 0
   // A target with the same tasks is no better, and would undo more than the last change.
   if (!isJob(before) && !replacesTasks({ ...before, spec: before.previousSpec }, before))
@@ -80,6 +81,7 @@ export function withRevision(at: Occasion, after: Service, known?: RevisionResul
   if (before?.specVersion === after.specVersion || !supportsVersion(at.view, HISTORY_SINCE))
     return after
   const reason = isRollback(findCurrentStatus(after)) ? ['rollback'] : []
+  if (after.canary?.specVersion === after.specVersion) reason.push('canary')
   const entry: Revision = {
     ...emptyRevision,
     number: after.specVersion,

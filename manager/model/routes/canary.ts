@@ -6,6 +6,9 @@
  */
 import type { Canary, Service, Task } from '../../../proto/gen/objects.ts'
 
+/** Begins the message of an update whose canary was promoted, until the update ends. */
+export const PROMOTED = 'canary promoted'
+
 /** The version of a service that a task belongs to. Without a canary, every task is stable. */
 export type Version = 'stable' | 'canary'
 
@@ -51,4 +54,10 @@ export function describeCanary({ settings, isReady, servingPercent, awaited }: C
       : `${servingPercent}% of the requests`
   if (settings?.isAutomatic !== true) return `canary gets ${share} and waits for promotion`
   return `canary gets ${share} and ${awaited === '' ? 'is being observed' : `waits for ${awaited}`}`
+}
+
+/** Returns `starting`, a share such as `10%`, `promoted`, or '' if no canary is part of the update. */
+export function getCanaryStage({ canary, updateStatus }: Service): string {
+  if (canary === undefined) return updateStatus?.message.startsWith(PROMOTED) ? 'promoted' : ''
+  return canary.isReady || canary.servingPercent > 0 ? `${canary.servingPercent}%` : 'starting'
 }

@@ -1,0 +1,149 @@
+/** Tests the tasks of a canary, from its start to its promotion or rollback. */
+import { expect, test } from 'vitest'
+import { defined } from '../../lib/assert.ts'
+import { node } from '../../test/build.ts'
+import { CanaryWorld } from '../../test/canary-world.ts'
+import { NetworkBook } from '../dispatcher/network-book.ts'
+import { listServiceHistory } from '../model/history/service-history.ts'
+import { getCanaryPercent } from '../model/routes/canary.ts'
+
+const listIds = (shop: CanaryWorld) => shop.listUp().map(({ id }) => id)
+const findUp = (shop: CanaryWorld, isCanary: boolean) =>
+  defined(shop.listUp().find(({ canary }) => canary === isCanary), 'a task')
+const listHistory = ({ world, web }: CanaryWorld) =>
+  listServiceHistory(world, web).map(({ result, changes }) => `${result}: ${changes[0]}`)
+
+test.each([
+  ['1%', 1],
+  ['50%', 2],
+  ['51%', 3],
+  ['100%', 4],
+  ['0%', 4],
+])('a canary with %s runs %i tasks beside all old ones, also under a new leader', (share, tasks) => {
+  const shop = new CanaryWorld()
+  const old = listIds(shop)
+
+  shop.update('new', share)
+  expect([getCanaryPercent(shop.web), shop.message]).toEqual([0, 'canary is starting'])
+  shop.run(2).world.changeLeader()
+  shop.world.advance(3_600_000)
+
+  expect(shop.count()).toEqual({ old: 4, 'new?': tasks })
+  expect(listIds(shop)).toEqual(expect.arrayContaining(old))
+  expect(`${getCanaryPercent(shop.web)}%`).toBe(share)
+  expect(shop.web.updateStatus?.state).toBe('updating')
+})
+
+test('a larger share waits for its tasks, and a smaller one applies at once', () => {
+  const shop = new CanaryWorld().update('new', '10%').run(2)
+
+  expect(getCanaryPercent(shop.update('new', '75%').web)).toBe(10)
+  expect(getCanaryPercent(shop.run(2).web)).toBe(75)
+  expect(shop.count()).toEqual({ old: 4, 'new?': 3 })
+  expect(getCanaryPercent(shop.update('new', '5%').web)).toBe(5)
+  expect(shop.count()).toEqual({ old: 4, 'new?': 1 })
+})
+
+test('a promotion keeps the tasks of the canary, and replaces the others', () => {
+  const shop = new CanaryWorld().update('new', '10%').run(2)
+  const { id } = findUp(shop, true)
+
+  expect(shop.promote().count()).toMatchObject({ new: 1 })
+
+  expect(shop.run(30).count()).toEqual({ new: 4 })
+  expect(listIds(shop)).toContain(id)
+  expect(shop.web.updateStatus?.state).toBe('completed')
+  expect(listHistory(shop)[0]).toBe('succeeded: promoted by admin')
+  expect(shop.rollBack().run(30).count()).toEqual({ old: 4 })
+})
+
+test.each([4, 2])('blue/green switches all endpoints in one change, with %i replicas', (replicas) => {
+  const shop = new CanaryWorld().update('new', '0%').run(2)
+  shop.update('new', undefined, { replicas }).run(2)
+  const seen = new Set<string>()
+  const look = (): void => {
+    const { view } = shop.world
+    const endpoints = [...(new NetworkBook(view).find('ingress')?.endpoints.values() ?? [])]
+    const list = (key: 'serving' | 'canary') =>
+      endpoints.filter((each) => each[key]).map(({ id }) => view.tasks.get(id)?.spec?.container?.image)
+    seen.add(`${list('serving')} | ${list('canary')}`)
+  }
+  shop.world.watch = look
+  look()
+
+  shop.promote().run(10)
+
+  const all = (image: string) => Array(replicas).fill(image)
+  expect([...seen]).toEqual([`${all('old')} | ${all('new')}`, `${all('new')} | `])
+})
+
+test('a rollback removes only the canary, and a second one does not bring it back', () => {
+  const shop = new CanaryWorld()
+  const old = listIds(shop)
+
+  shop.update('new', '50%').run(2).rollBack().run(10)
+  expect(shop.web.updateStatus?.state).toBe('rollback-completed')
+  shop.rollBack().run(30)
+
+  expect(listIds(shop)).toEqual(old)
+})
+
+test.each([
+  ['crash', {}, 15, /because canary task \w+ failed: exit 1$/],
+  ['hang', {}, 610, /did not start: it is starting$/],
+  ['new', { placement: { constraints: ['node.id==none'] } }, 40, /did not start: no suitable node$/],
+])('a canary with the image %s and %j is rolled back', (image, task, seconds, reason) => {
+  const shop = new CanaryWorld()
+  const old = listIds(shop)
+
+  shop.update(image, '10%', { task }).run(seconds)
+
+  expect(shop.web.updateStatus?.state).toBe('rollback-completed')
+  expect(shop.message).toMatch(reason)
+  expect(listIds(shop)).toEqual(old)
+  expect(listHistory(shop)[1]).toBe('failed: canary')
+})
+
+test('stable tasks that fail or are added get the old version', () => {
+  const shop = new CanaryWorld().update('new', '25%').run(2)
+
+  shop.world.report(findUp(shop, false).id, 'failed')
+  shop.update('new', undefined, { replicas: 8 }).run(10)
+
+  expect(shop.count()).toEqual({ old: 8, 'new?': 2 })
+  expect(shop.rollBack().run(10).count()).toEqual({ old: 8 })
+})
+
+test.each([true, false])('a drain moves a task without a gap (canary: %s)', (isCanary) => {
+  const shop = new CanaryWorld({ replicas: 1 }).update('new', '10%').run(2)
+  const { nodeId: id } = findUp(shop, isCanary)
+  shop.world.watch = () => expect(Object.keys(shop.count()).sort()).toEqual(['new?', 'old'])
+
+  shop.world.setNode(node({ id, spec: { availability: 'drain' }, drainUntilMs: 1e9 }))
+
+  expect(shop.run(5).count()).toEqual({ old: 1, 'new?': 1 })
+  expect(findUp(shop, isCanary).nodeId).not.toBe(id)
+})
+
+test('a canary whose node is lost gets another task', () => {
+  const shop = new CanaryWorld().update('new', '10%').run(2)
+  const { nodeId } = findUp(shop, true)
+
+  shop.world.turnNode(nodeId, 'down')
+
+  expect(shop.run(120).count()).toEqual({ old: 4, 'new?': 1 })
+  expect(findUp(shop, true).nodeId).not.toBe(nodeId)
+})
+
+test('a canary starts only after the dependencies of its service', () => {
+  const shop = new CanaryWorld()
+  const db = (image: string) => ({ ...shop.specOf(image), annotations: { name: 'db', labels: new Map() } })
+  shop.send({ kind: 'serviceCreate', serviceCreate: { spec: db('hang') } })
+  const [{ id = '' } = {}] = shop.world.view.services.by('name', 'db')
+
+  shop.update('new', '10%', { spec: { dependencies: [{ service: 'db', condition: 'healthy' }] } })
+  expect(shop.run(10).count()).toEqual({ old: 4 })
+  shop.world.setSpec(id, db('good'))
+
+  expect(shop.run(60).count()).toEqual({ old: 4, 'new?': 1 })
+})
