@@ -37,8 +37,10 @@ export class CanaryWorld {
     this.#release = release
     this.world = new Orchestration({
       clusters: [cluster({ clusterVersion: CLUSTER_VERSION, spec: { taskHistoryLimit: 5 } })],
-      nodes: ['n1', 'n2', 'n3'].map((id) => node({ id })),
-      networks: [network({ id: 'ingress', spec: { annotations: { name: 'ingress' }, ingress: true } })],
+      nodes: ['n1', 'n2', 'n3'].map((id) => node({ id, status: { addr: `192.0.2.${id.at(-1)}` } })),
+      networks: [
+        network({ id: 'ingress', spec: { annotations: { name: 'ingress' }, ingress: true } }),
+      ],
       ...more,
     })
     this.deploy('old').run(10)
@@ -106,7 +108,9 @@ export class CanaryWorld {
     this.#release = { ...this.#release, ...release }
     const { replicas = 4, labels, task, spec } = this.#release
     const all = Object.entries({ [STACK_LABEL]: 'shop', [ROUTE_LABEL]: `${ROUTE}:80`, ...labels })
-    const given = all.flatMap(([key, value]) => (value === undefined ? [] : [[key, value] as const]))
+    const given = all.flatMap(([key, value]) =>
+      value === undefined ? [] : [[key, value] as const],
+    )
     const made = service({
       spec: {
         annotations: { name: 'shop_web', labels: new Map(given) },

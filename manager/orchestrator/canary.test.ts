@@ -1,15 +1,22 @@
 /** Tests the tasks of a canary, from its start to its promotion or rollback. */
+
+import { emptyPortConfig } from '../../proto/gen/types.ts'
 import { expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
+import { emptyServiceDependency } from '../../proto/gen/specs.ts'
 import { node } from '../../test/build.ts'
 import { CanaryWorld } from '../../test/canary-world.ts'
 import { NetworkBook } from '../dispatcher/network-book.ts'
+import { ADMIN } from '../model/access/access.ts'
 import { listServiceHistory } from '../model/history/service-history.ts'
 import { getCanaryPercent } from '../model/routes/canary.ts'
 
 const listIds = (shop: CanaryWorld) => shop.listUp().map(({ id }) => id)
 const findUp = (shop: CanaryWorld, isCanary: boolean) =>
-  defined(shop.listUp().find(({ canary }) => canary === isCanary), 'a task')
+  defined(
+    shop.listUp().find(({ canary }) => canary === isCanary),
+    'a task',
+  )
 const listHistory = ({ world, web }: CanaryWorld) =>
   listServiceHistory(world, web).map(({ result, changes }) => `${result}: ${changes[0]}`)
 
@@ -19,20 +26,23 @@ test.each([
   ['51%', 3],
   ['100%', 4],
   ['0%', 4],
-])('a canary with %s runs %i tasks beside all old ones, also under a new leader', (share, tasks) => {
-  const shop = new CanaryWorld()
-  const old = listIds(shop)
+])(
+  'a canary with %s runs %i tasks beside all old ones, also under a new leader',
+  (share, tasks) => {
+    const shop = new CanaryWorld()
+    const old = listIds(shop)
 
-  shop.update('new', share)
-  expect([getCanaryPercent(shop.web), shop.message]).toEqual([0, 'canary is starting'])
-  shop.run(2).world.changeLeader()
-  shop.world.advance(3_600_000)
+    shop.update('new', share)
+    expect([getCanaryPercent(shop.web), shop.message]).toEqual([0, 'canary is starting'])
+    shop.run(2).world.changeLeader()
+    shop.world.advance(3_600_000)
 
-  expect(shop.count()).toEqual({ old: 4, 'new?': tasks })
-  expect(listIds(shop)).toEqual(expect.arrayContaining(old))
-  expect(`${getCanaryPercent(shop.web)}%`).toBe(share)
-  expect(shop.web.updateStatus?.state).toBe('updating')
-})
+    expect(shop.count()).toEqual({ old: 4, 'new?': tasks })
+    expect(listIds(shop)).toEqual(expect.arrayContaining(old))
+    expect(`${getCanaryPercent(shop.web)}%`).toBe(share)
+    expect(shop.web.updateStatus?.state).toBe('updating')
+  },
+)
 
 test('a larger share waits for its tasks, and a smaller one applies at once', () => {
   const shop = new CanaryWorld().update('new', '10%').run(2)
@@ -53,29 +63,35 @@ test('a promotion keeps the tasks of the canary, and replaces the others', () =>
   expect(shop.run(30).count()).toEqual({ new: 4 })
   expect(listIds(shop)).toContain(id)
   expect(shop.web.updateStatus?.state).toBe('completed')
-  expect(listHistory(shop)[0]).toBe('succeeded: promoted by admin')
+  expect(listHistory(shop)[0]).toBe(`succeeded: promoted by ${ADMIN.name}`)
   expect(shop.rollBack().run(30).count()).toEqual({ old: 4 })
 })
 
-test.each([4, 2])('blue/green switches all endpoints in one change, with %i replicas', (replicas) => {
-  const shop = new CanaryWorld().update('new', '0%').run(2)
-  shop.update('new', undefined, { replicas }).run(2)
-  const seen = new Set<string>()
-  const look = (): void => {
-    const { view } = shop.world
-    const endpoints = [...(new NetworkBook(view).find('ingress')?.endpoints.values() ?? [])]
-    const list = (key: 'serving' | 'canary') =>
-      endpoints.filter((each) => each[key]).map(({ id }) => view.tasks.get(id)?.spec?.container?.image)
-    seen.add(`${list('serving')} | ${list('canary')}`)
-  }
-  shop.world.watch = look
-  look()
+test.each([4, 2])(
+  'blue/green switches all endpoints in one change, with %i replicas',
+  (replicas) => {
+    const endpoint = { ports: [{ ...emptyPortConfig, targetPort: 80 }] }
+    const shop = new CanaryWorld({ spec: { endpoint } }).update('new', '0%').run(2)
+    shop.update('new', undefined, { replicas }).run(2)
+    const seen = new Set<string>()
+    const look = (): void => {
+      const { view } = shop.world
+      const endpoints = [...(new NetworkBook(view).find('ingress')?.endpoints.values() ?? [])]
+      const list = (key: 'serving' | 'canary') =>
+        endpoints
+          .filter((each) => each[key])
+          .map(({ id }) => view.tasks.get(id)?.spec?.container?.image)
+      seen.add(`${list('serving')} | ${list('canary')}`)
+    }
+    shop.world.watch = look
+    look()
 
-  shop.promote().run(10)
+    shop.promote().run(10)
 
-  const all = (image: string) => Array(replicas).fill(image)
-  expect([...seen]).toEqual([`${all('old')} | ${all('new')}`, `${all('new')} | `])
-})
+    const all = (image: string) => Array(replicas).fill(image)
+    expect([...seen]).toEqual([`${all('old')} | ${all('new')}`, `${all('new')} | `])
+  },
+)
 
 test('a rollback removes only the canary, and a second one does not bring it back', () => {
   const shop = new CanaryWorld()
@@ -91,7 +107,12 @@ test('a rollback removes only the canary, and a second one does not bring it bac
 test.each([
   ['crash', {}, 15, /because canary task \w+ failed: exit 1$/],
   ['hang', {}, 610, /did not start: it is starting$/],
-  ['new', { placement: { constraints: ['node.id==none'] } }, 40, /did not start: no suitable node$/],
+  [
+    'new',
+    { placement: { constraints: ['node.id==none'] } },
+    40,
+    /did not start: no suitable node$/,
+  ],
 ])('a canary with the image %s and %j is rolled back', (image, task, seconds, reason) => {
   const shop = new CanaryWorld()
   const old = listIds(shop)
@@ -137,11 +158,16 @@ test('a canary whose node is lost gets another task', () => {
 
 test('a canary starts only after the dependencies of its service', () => {
   const shop = new CanaryWorld()
-  const db = (image: string) => ({ ...shop.specOf(image), annotations: { name: 'db', labels: new Map() } })
+  const db = (image: string) => ({
+    ...shop.specOf(image),
+    annotations: { name: 'db', labels: new Map() },
+  })
   shop.send({ kind: 'serviceCreate', serviceCreate: { spec: db('hang') } })
   const [{ id = '' } = {}] = shop.world.view.services.by('name', 'db')
 
-  shop.update('new', '10%', { spec: { dependencies: [{ service: 'db', condition: 'healthy' }] } })
+  shop.update('new', '10%', {
+    spec: { dependencies: [{ ...emptyServiceDependency, service: 'db', condition: 'healthy' }] },
+  })
   expect(shop.run(10).count()).toEqual({ old: 4 })
   shop.world.setSpec(id, db('good'))
 

@@ -1,9 +1,12 @@
 /** Tests which requests begin, keep, change and end a canary, and which are refused. */
+
+import { emptyPortConfig } from '../../proto/gen/types.ts'
 import { describe, expect, test } from 'vitest'
 import { CANARY_LABEL } from '../../lib/canary-label.ts'
 import { ROUTE_LABEL } from '../../lib/route-labels.ts'
 import { emptyToken } from '../../proto/gen/access.ts'
 import { emptyCanaryVerdict, emptyStackRollback } from '../../proto/gen/control.ts'
+import { emptyFileReference, emptyMount } from '../../proto/gen/specs.ts'
 import { cluster, secret } from '../../test/build.ts'
 import { CanaryWorld, type Release } from '../../test/canary-world.ts'
 import { ADMIN } from '../model/access/access.ts'
@@ -11,7 +14,9 @@ import { checkQuota } from '../model/access/quota.ts'
 
 const labelled = (text: string): Release => ({ labels: { [CANARY_LABEL]: text } })
 const mounting = (source: string, readOnly = false): Release => ({
-  task: { container: { mounts: [{ type: 'volume', source, target: '/data', readOnly }] } },
+  task: {
+    container: { mounts: [{ ...emptyMount, type: 'volume', source, target: '/data', readOnly }] },
+  },
 })
 const newCanary = (text = '10%'): CanaryWorld => new CanaryWorld().update('new', text).run(2)
 
@@ -63,7 +68,7 @@ describe('the label', () => {
 
   test('begins no canary for "off", or for the rollback of a stack', () => {
     const shop = new CanaryWorld(labelled('25%'))
-    const stackRollback = { ...emptyStackRollback, name: 'shop' }
+    const stackRollback = { ...emptyStackRollback, name: 'shop', revision: 1 }
 
     expect(shop.update('new', 'off').run(30).count()).toEqual({ new: 4 })
     expect(shop.send({ kind: 'stackRollback', stackRollback }).run(30).count()).toEqual({ old: 4 })
@@ -86,7 +91,11 @@ test.each<[string, Release, Release]>([
   ['one task is the only writer of data', { replicas: 1, ...mounting('data') }, {}],
   ['one task is the only writer of data{{.Task.Slot}}', mounting('data{{.Task.Slot}}'), {}],
   ['--disconnect-stop-after', {}, { task: { disconnect: { stopAfterMs: 60_000 } } }],
-  ['the update changes its published ports', {}, { spec: { endpoint: { ports: [{ targetPort: 80 }] } } }],
+  [
+    'the update changes its published ports',
+    {},
+    { spec: { endpoint: { ports: [{ ...emptyPortConfig, targetPort: 80 }] } } },
+  ],
   ['the update changes the port or scheme', {}, { labels: { [ROUTE_LABEL]: 'shop.test:81' } }],
 ])('a canary is refused because %s', (cause, before, after) => {
   const shop = new CanaryWorld(before)
@@ -120,7 +129,9 @@ test('a canary needs cluster version 4', () => {
 
 test('a secret of the old version cannot be removed during a canary', () => {
   const key = secret({ id: 'key', spec: { annotations: { name: 'key' } } })
-  const task = { container: { secrets: [{ id: 'key', name: 'key', target: 'key' }] } }
+  const task = {
+    container: { secrets: [{ ...emptyFileReference, id: 'key', name: 'key', target: 'key' }] },
+  }
   const shop = new CanaryWorld({ task }, { secrets: [key] }).update('new', '10%', { task: {} })
 
   expect(() => shop.send({ kind: 'secretRemove', secretRemove: { id: 'key' } })).toThrow('in use')
@@ -150,5 +161,5 @@ test('a quota counts the tasks of a canary', () => {
   }
 
   expect(ask('25%')).not.toThrow()
-  expect(ask('50%')).toThrow('would use tasks=6')
+  expect(ask('50%')).toThrow('would use 6 tasks')
 })

@@ -33,6 +33,8 @@ export const LANDMARKS = [
   'events continued elsewhere',
   'tasks shared a network',
   'stacks deployed',
+  'canaries promoted',
+  'canaries judged',
   'volumes moved',
   'volumes drained',
   'volumes failed over',

@@ -4,6 +4,7 @@
  * label, promote, demote and remove nodes. They also manage secrets and configs, and list the
  * objects that they wrote. Every request is recorded (`checkers/history.ts`).
  */
+
 import type { SeededRandom } from '../../lib/random.ts'
 import { localCaller } from '../../manager/manager.ts'
 import { listVersions } from '../../manager/model/references.ts'
@@ -20,6 +21,7 @@ import {
 import type { Kind } from './checkers/history.ts'
 import { bringIn } from './operator.ts'
 import type { SimNode } from './sim-node.ts'
+import { CanaryWorkload } from './workload/canaries.ts'
 import { Client, newCreation } from './workload/client.ts'
 import { withOptions } from './workload/containers.ts'
 import { fitted, withDisconnect } from './workload/disconnect.ts'
@@ -76,6 +78,7 @@ export class Workload {
   #networkRandom: SeededRandom
   #client: Client
   #stacks: StackWorkload
+  #canaries: CanaryWorkload
   #volumeRandom: SeededRandom
   #volumes: VolumeRequests
   #isAboutVolumes: boolean
@@ -119,6 +122,7 @@ export class Workload {
     this.#networkRandom = world.random.split('networks')
     this.#client = new Client(world)
     this.#stacks = new StackWorkload(world)
+    this.#canaries = new CanaryWorkload(world)
     this.#volumeRandom = world.random.split('volumes')
     this.#volumes = new VolumeRequests(world)
     this.#isAboutVolumes = isAboutVolumes
@@ -133,8 +137,11 @@ export class Workload {
    * managers.
    */
   next(): void {
-    if (!this.#isAboutVolumes) this.#stacks.next()
-    else this.#volumes.next()
+    if (this.#isAboutVolumes) this.#volumes.next()
+    else {
+      this.#stacks.next()
+      this.#canaries.next()
+    }
     const seen = this.#world.anyManager()
     const view = seen?.manager?.view()
     if (seen === undefined || view === undefined) return
@@ -153,6 +160,7 @@ export class Workload {
   settle(): void {
     this.#isOver = true
     this.#stacks.settle()
+    this.#canaries.settle()
     this.#volumes.settle()
     for (const { id } of this.#world.checkers.reference.view().nodes.list())
       if (this.#isAway(id)) this.#activate(id)

@@ -203,7 +203,7 @@ function lineOf(
     .filter((on) => on?.networkId === network.id)
     .flatMap((on) => on?.addresses.map((address) => address.split('/')[0]) ?? [])
   const isMeant =
-    task !== undefined && stateOf(task) === 'running' && task.desiredState === 'running'
+    task?.canary === false && stateOf(task) === 'running' && task.desiredState === 'running'
   const isServing = isMeant && node !== undefined && node.status?.state !== 'down'
   return `${id} ${node?.status?.addr ?? ''} ${addresses} ${isServing}`
 }

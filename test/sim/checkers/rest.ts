@@ -278,6 +278,8 @@ function findLongHistory({ view, slots }: Survey, service: Service): string | un
  */
 function findUnsettled(view: View, task: Task): string | undefined {
   const state = stateOf(task)
+  if (task.canary && view.services.get(task.serviceId) !== undefined)
+    return `L3: task ${task.id} still belongs to a canary`
   if (isWanted(task)) {
     const node = view.nodes.get(task.nodeId)
     if (isMissing(task) && node?.status?.state === 'ready')

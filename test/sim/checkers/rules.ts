@@ -2,7 +2,9 @@
  * Lists the checkers whose only input is the sequence of committed changes. They check the rules
  * for tasks, services and placement.
  */
+
 import { BudgetChecker } from './budgets.ts'
+import { CanaryChecker } from './canaries.ts'
 import { DelayChecker } from './delays.ts'
 import { ReplacedChecker } from './dependencies.ts'
 import { DisconnectChecker } from './disconnect.ts'
@@ -29,6 +31,7 @@ export function newRules(): readonly StepChecker[] {
     new JobChecker(),
     new DisconnectChecker(),
     new UpdateChecker(),
+    new CanaryChecker(),
     new ReplacedChecker(),
     new AddressChecker(),
     new StackChecker(),

@@ -139,7 +139,7 @@ function isServed(view: View, task: Task): boolean {
  * - marks the existing `task` as part of the update
  */
 function isTaker({ before, after }: Step, was: Task | undefined, task: Task): boolean {
-  if (!task.madeByUpdate || was?.madeByUpdate === true) return false
+  if (task.canary || !task.madeByUpdate || was?.madeByUpdate === true) return false
   const replaced = before.tasks.get(task.replaces) ?? after.tasks.get(task.replaces)
   if (was !== undefined || replaced === undefined) return true
   if (standsIn({ before, after }, task)) return false
@@ -253,6 +253,7 @@ function configOf({ spec, updateStatus }: Service): UpdateConfig | undefined {
 
 /** Returns the store's key for the task's slot. */
 export function slotOf(task: Task): string {
+  if (task.canary) return `${task.serviceId}/${task.slot}/canary`
   return task.slot > 0 ? `${task.serviceId}/${task.slot}` : `${task.serviceId}/${task.nodeId}`
 }
 
