@@ -4,7 +4,7 @@
  */
 import { defined } from '../lib/assert.ts'
 import { STACK_LABEL } from '../lib/docker/labels.ts'
-import { ROUTE_LABEL } from '../lib/route-labels.ts'
+import { ROUTE_LABEL } from '../lib/docker/route-labels.ts'
 import { handleWrite } from '../manager/handlers.ts'
 import { CLUSTER_VERSION } from '../manager/model/cluster-version.ts'
 import { getState } from '../manager/model/task.ts'

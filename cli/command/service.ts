@@ -3,7 +3,7 @@
  * specs, shows progress and prints logs is in separate files, which are loaded on demand.
  */
 
-import { formatCanaryParts } from '../../lib/canary-label.ts'
+import { formatCanaryParts } from '../../lib/docker/canary-label.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import { at, type Json, labelsAt, listAt, numberAt, textAt } from '../../lib/json/json.ts'
 import { type Client, encodeFilters, retryOnConflict } from '../client.ts'

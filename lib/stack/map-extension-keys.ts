@@ -2,7 +2,7 @@
  * Converts a Compose service's `x-tsswarm` section, which holds settings that Docker does not have.
  */
 
-import { CANARY_LABEL, formatCanaryParts } from '../canary-label.ts'
+import { CANARY_LABEL, formatCanaryParts } from '../docker/canary-label.ts'
 import { formatServiceName } from '../docker/names.ts'
 import { PLACEMENT } from '../docker/spec-paths.ts'
 import { at, compact, type Json, type JsonObject, textsAt } from '../json/json.ts'

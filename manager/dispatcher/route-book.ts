@@ -3,6 +3,7 @@
  * settings (docs/contributing/routes.md). All of a manager's sessions share it. A session remembers
  * the table that it sent last, and asks for the difference.
  */
+import { getCanaryPercent } from '../model/routes/canary.ts'
 import { isEqual } from '../../lib/equal.ts'
 import {
   emptyRouterChange,
@@ -83,11 +84,11 @@ export class RouteBook {
 
 function buildTable(view: View, before: RouterTable | undefined): RouterTable | undefined {
   const routed = [...listRoutedServices(view)]
-    .map(({ id, spec }) => ({
-      id,
-      name: spec?.annotations?.name ?? '',
-      routes: listRoutes(view, spec),
-      canaryPercent: 0,
+    .map((service) => ({
+      id: service.id,
+      name: service.spec?.annotations?.name ?? '',
+      routes: listRoutes(view, service.spec),
+      canaryPercent: getCanaryPercent(service),
     }))
     .filter(({ routes }) => routes.length > 0)
   if (routed.length === 0) return undefined

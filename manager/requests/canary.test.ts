@@ -2,8 +2,8 @@
 
 import { emptyPortConfig } from '../../proto/gen/types.ts'
 import { describe, expect, test } from 'vitest'
-import { CANARY_LABEL } from '../../lib/canary-label.ts'
-import { ROUTE_LABEL } from '../../lib/route-labels.ts'
+import { CANARY_LABEL } from '../../lib/docker/canary-label.ts'
+import { ROUTE_LABEL } from '../../lib/docker/route-labels.ts'
 import { emptyToken } from '../../proto/gen/access.ts'
 import { emptyCanaryVerdict, emptyStackRollback } from '../../proto/gen/control.ts'
 import { emptyFileReference, emptyMount } from '../../proto/gen/specs.ts'

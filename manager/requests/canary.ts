@@ -4,7 +4,7 @@
  * `orchestrator/canary.ts` looks after the tasks.
  */
 
-import { CANARY_LABEL } from '../../lib/canary-label.ts'
+import { CANARY_LABEL } from '../../lib/docker/canary-label.ts'
 import { isEqual } from '../../lib/equal.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
 import type { CanaryVerdict, ServicePromote } from '../../proto/gen/control.ts'

@@ -1,5 +1,5 @@
 /** Refuses a canary where it cannot work, with the cause. `canary.ts` begins the others. */
-import { CANARY_LABEL } from '../../lib/canary-label.ts'
+import { CANARY_LABEL } from '../../lib/docker/canary-label.ts'
 import { isEqual } from '../../lib/equal.ts'
 import { refusal, withErrorContext } from '../../lib/errors.ts'
 import type { CanarySettings, Service } from '../../proto/gen/objects.ts'

@@ -3,11 +3,11 @@
  * Each manager has the real judge, which gets invented counts of requests. The service is a stack of
  * its own, so that the other simulated clients leave it alone. `checkers/canaries.ts` has the rules.
  */
-import { CANARY_LABEL } from '../../../lib/canary-label.ts'
+import { CANARY_LABEL } from '../../../lib/docker/canary-label.ts'
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import type { SeededRandom } from '../../../lib/random.ts'
-import { ROUTE_LABEL } from '../../../lib/route-labels.ts'
+import { ROUTE_LABEL } from '../../../lib/docker/route-labels.ts'
 import { CanaryJudge } from '../../../manager/canary-judge.ts'
 import { localCaller, type Manager } from '../../../manager/manager.ts'
 import { listCheckedCounts } from '../../../manager/model/routes/route-counts.ts'
