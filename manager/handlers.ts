@@ -3,7 +3,6 @@
  * handlers and reconcilers must be added here.
  */
 
-import { handleRoutingChange } from './requests/routing.ts'
 import { SwarmError } from '../lib/errors.ts'
 import type { WriteRequest } from '../proto/gen/control.ts'
 import { newAllocator } from './allocator/allocator.ts'
@@ -34,6 +33,7 @@ import {
 import { handleNodeRemove, handleNodeUpdate } from './requests/nodes.ts'
 import { handleRegistryAuthRenew } from './requests/registry-auth.ts'
 import { handleRestricted } from './requests/restricted-write.ts'
+import { handleRoutingChange } from './requests/routing.ts'
 import {
   handleConfigCreate,
   handleConfigRemove,

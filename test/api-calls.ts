@@ -37,7 +37,7 @@ const WORLD = {
   services: [
     web,
     service({ id: 'stuck', updateStatus: { state: 'paused' } }),
-    service({ id: 'tried', canary: { isReady: true } }),
+    service({ id: 'tried', spec: { mode: { kind: 'replicated', replicated: { replicas: 0 } } }, canary: { isReady: true } }),
   ],
   stacks: [1, 2].map((revision) => stack({ id: `r${revision}`, revision, services: deployed })),
   tokens: [{ ...emptyToken, id: 'token1', name: 'ci', role: 'view' }],

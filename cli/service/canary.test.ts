@@ -46,9 +46,15 @@ test('update returns when a manual canary serves, and promote finishes the relea
   expect((await update(swarm, '--canary 50%')).out).toContain('canary gets 50%')
   expect((await read('inspect --pretty shop_web')).out).toMatch(/Canary:\s+Share:\s+50%/)
   expect((await read('promote shop_web')).out).toContain('converged')
-  expect((await read('history shop_web')).out).toMatch(/succeeded +promoted by local; canary; image/)
+  expect((await read('history shop_web')).out).toMatch(
+    /succeeded +promoted by local; canary; image/,
+  )
   const events = await swarm.cli.run('events', '--since', '0', '--until', '0s')
-  expect(events.out.match(/(?<=canary\.new=)[\w%]+/g)?.slice(-3)).toEqual(['10%', '50%', 'promoted'])
+  expect(events.out.match(/(?<=canary\.new=)[\w%]+/g)?.slice(-3)).toEqual([
+    '10%',
+    '50%',
+    'promoted',
+  ])
 })
 
 test.each([

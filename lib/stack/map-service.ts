@@ -276,7 +276,11 @@ export function mapService(context: ServiceContext): Json {
     (key) => at(spec, 'Labels', key) !== undefined,
   )
   return applyAll(spec, [
-    withLabels([], { ...routes, ...mapCanary(context), [STACK_IMAGE_LABEL]: textAt(service, 'image') }),
+    withLabels([], {
+      ...routes,
+      ...mapCanary(context),
+      [STACK_IMAGE_LABEL]: textAt(service, 'image'),
+    }),
     withLabels(CONTAINER, {}),
   ])
 }

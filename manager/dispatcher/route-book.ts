@@ -3,7 +3,7 @@
  * settings (docs/contributing/routes.md). All of a manager's sessions share it. A session remembers
  * the table that it sent last, and asks for the difference.
  */
-import { getCanaryPercent } from '../model/routes/canary.ts'
+
 import { isEqual } from '../../lib/equal.ts'
 import {
   emptyRouterChange,
@@ -14,6 +14,7 @@ import {
 } from '../../proto/gen/routes.ts'
 import { HTTP_PORT, HTTPS_PORT } from '../../rules/routes/route.ts'
 import { isRouted } from '../../rules/routes/service-routes.ts'
+import { getCanaryPercent } from '../model/routes/canary.ts'
 import { listCertifiedHosts, newCertificateFinder } from '../model/routes/certificates.ts'
 import {
   findRouting,
@@ -104,7 +105,9 @@ function buildTable(view: View, before: RouterTable | undefined): RouterTable | 
   const services = keepEqual(before?.services, routed)
   const certificates = keepEqual(before?.certificates, listCertificates(view))
   const isSame = services === before?.services && certificates === before.certificates
-  return isSame && isEqual(settings, before.settings) ? before : { settings, services, certificates }
+  return isSame && isEqual(settings, before.settings)
+    ? before
+    : { settings, services, certificates }
 }
 
 /** Returns the issued certificates that routes use. No other key leaves the managers. */

@@ -1,9 +1,10 @@
 /** Tests the tasks of a canary, from its start to its promotion or rollback. */
 
-import { emptyPortConfig } from '../../proto/gen/types.ts'
 import { expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
+import { ROUTE_LABEL } from '../../lib/docker/route-labels.ts'
 import { emptyServiceDependency } from '../../proto/gen/specs.ts'
+import { emptyPortConfig } from '../../proto/gen/types.ts'
 import { node } from '../../test/build.ts'
 import { CanaryWorld } from '../../test/canary-world.ts'
 import { NetworkBook } from '../dispatcher/network-book.ts'
@@ -172,4 +173,16 @@ test('a canary starts only after the dependencies of its service', () => {
   shop.world.setSpec(id, db('good'))
 
   expect(shop.run(60).count()).toEqual({ old: 4, 'new?': 1 })
+})
+
+test('a failed canary is rolled back without a route that another service has taken', () => {
+  const shop = new CanaryWorld()
+  const labels = new Map([[ROUTE_LABEL, 'shop.test:80']])
+  const spec = { ...shop.specOf('other'), annotations: { name: 'other', labels } }
+
+  shop.update('crash', '10%', { labels: { [ROUTE_LABEL]: 'new.test:80' } })
+  shop.send({ kind: 'serviceCreate', serviceCreate: { spec } })
+
+  expect(shop.run(15).count()).toEqual({ old: 4 })
+  expect(shop.web.spec?.annotations?.labels.get(ROUTE_LABEL)).toBe('new.test:80')
 })

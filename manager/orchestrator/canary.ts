@@ -1,12 +1,13 @@
 /**
  * The canary reconciler runs the tasks of a service's canary (`model/routes/canary.ts`), and tells
  * the routers their share once they all run. It rolls the service back if one of them fails, or if
- * the leader has found too many errors (`manager/canary-judge.ts`). `restart.ts` and `drain.ts`
+ * the leader has found too many errors (`canary-judge.ts`). `restart.ts` and `drain.ts`
  * replace a canary's task that loses its node, as they do in any slot.
  *
  * When the canary is over, its tasks join the stable slots. After a promotion, each of them takes
  * the place of an old task in the same change, and `update.ts` replaces the rest. Otherwise they end.
  */
+
 import { defined } from '../../lib/assert.ts'
 import { isEqual } from '../../lib/equal.ts'
 import type { Canary, Service, Task } from '../../proto/gen/objects.ts'
@@ -15,6 +16,7 @@ import { isOwnFailure } from '../model/history/result.ts'
 import { withRevision } from '../model/history/service-history.ts'
 import { newDirtyTest } from '../model/outdated-task.ts'
 import { countCanaryTasks } from '../model/routes/canary.ts'
+import { findRouteObstacle } from '../model/routes/claims.ts'
 import { isWaiting } from '../model/start-order.ts'
 import { getState, newTask, withDesired } from '../model/task.ts'
 import { findCurrentStatus, isPaused, rollBack } from '../model/update-status.ts'
@@ -132,8 +134,12 @@ function findFailure({ now }: Round, { tasks }: Slot): string {
 
 function revert({ view, now, wallMs }: Round, service: Service, failure: string): KeyOutcome {
   const message = `update rolled back because ${failure.slice(0, REASON_LENGTH_MAX)}`
+  // A bad canary must end even if the old routes cannot return. The service then keeps its labels.
+  const isBlocked = findRouteObstacle(view, service) !== undefined
+  const { spec, previousSpec: old } = service
+  const previousSpec = old && isBlocked ? { ...old, annotations: spec?.annotations } : old
   const rolledBack = defined(
-    rollBack(service, { now, wallMs, message }),
+    rollBack({ ...service, previousSpec }, { now, wallMs, message }),
     'a canary has a stable spec',
   )
   const object = withRevision({ view, now, wallMs, author: '' }, rolledBack, 'failed')

@@ -243,7 +243,8 @@ function editSpec(world: Orchestration, part: Partial<ServiceSpec>): void {
   const request = {
     id: 'web',
     version: meta?.version ?? 0,
-    registryAuthFrom: 0, canary: undefined,
+    registryAuthFrom: 0,
+    canary: undefined,
     rollback: false,
     spec: { ...defined(spec, 'web has a spec'), ...part },
   }

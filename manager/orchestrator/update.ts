@@ -12,7 +12,6 @@
  * whose canary runs (`canary.ts`).
  */
 
-import { findRouteObstacle } from '../model/routes/claims.ts'
 import { isEqual } from '../../lib/equal.ts'
 import {
   emptyUpdateStatus,
@@ -30,6 +29,7 @@ import { findTakenPort } from '../model/networks.ts'
 import { isTaskDirty, newDirtyTest } from '../model/outdated-task.ts'
 import { listMissingReferences } from '../model/references.ts'
 import { describeCanary } from '../model/routes/canary.ts'
+import { findRouteObstacle } from '../model/routes/claims.ts'
 import { isHeldBack, isWaiting } from '../model/start-order.ts'
 import { getState } from '../model/task.ts'
 import {
@@ -425,10 +425,7 @@ function findReason({ view }: Round, taskId: string): string {
  * example, a secret may no longer exist, or another service may have published the same port in the
  * meantime.
  */
-function findRollbackBlocker(
-  { view }: Round,
-  service: Service,
-): string | undefined {
+function findRollbackBlocker({ view }: Round, service: Service): string | undefined {
   const { id, spec, previousSpec } = service
   if (previousSpec === undefined) return undefined
   // Refuse a rollback that would change neither the tasks nor the published ports. It would only

@@ -1,12 +1,12 @@
 /** Tests which requests begin, keep, change and end a canary, and which are refused. */
 
-import { emptyPortConfig } from '../../proto/gen/types.ts'
 import { describe, expect, test } from 'vitest'
 import { CANARY_LABEL } from '../../lib/docker/canary-label.ts'
 import { ROUTE_LABEL } from '../../lib/docker/route-labels.ts'
 import { emptyToken } from '../../proto/gen/access.ts'
 import { emptyCanaryVerdict, emptyStackRollback } from '../../proto/gen/control.ts'
 import { emptyFileReference, emptyMount } from '../../proto/gen/specs.ts'
+import { emptyPortConfig } from '../../proto/gen/types.ts'
 import { cluster, secret } from '../../test/build.ts'
 import { CanaryWorld, type Release } from '../../test/canary-world.ts'
 import { ADMIN } from '../model/access/access.ts'
@@ -86,7 +86,14 @@ test.each<[string, Release, Release]>([
   ['no route sends requests', { labels: { [ROUTE_LABEL]: undefined } }, {}],
   ['its running version has no route', { labels: { [ROUTE_LABEL]: undefined } }, { labels: {} }],
   ['it is global', { spec: { mode: { kind: 'global', global: {} } } }, {}],
-  ['it is a job', { spec: { mode: { kind: 'globalJob', globalJob: {} }, update: undefined } }, {}],
+  [
+    'it is a job',
+    {
+      labels: { [ROUTE_LABEL]: undefined },
+      spec: { mode: { kind: 'globalJob', globalJob: {} }, update: undefined },
+    },
+    {},
+  ],
   ['it has no running version', { replicas: 0 }, { replicas: 2 }],
   ['one task is the only writer of data', { replicas: 1, ...mounting('data') }, {}],
   ['one task is the only writer of data{{.Task.Slot}}', mounting('data{{.Task.Slot}}'), {}],

@@ -1,6 +1,6 @@
 /**
  * Begins, changes and promotes the canary of a service (docs/releases.md). Only the stored service
- * changes here. `validate-canary.ts` refuses a canary that cannot work, and
+ * changes here. `canary-obstacles.ts` refuses a canary that cannot work, and
  * `orchestrator/canary.ts` looks after the tasks.
  */
 
@@ -17,7 +17,7 @@ import { replacesTasks } from '../model/start-order.ts'
 import { findCurrentStatus } from '../model/update-status.ts'
 import type { Handle, Handled } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
-import { checkCanary, findNeedlessness, readCanaryLabel } from './validate-canary.ts'
+import { checkCanary, findNeedlessness, readCanaryLabel } from '../model/routes/canary-obstacles.ts'
 
 /**
  * Returns what becomes of a running canary when the service's spec changes. A change that replaces

@@ -7,7 +7,6 @@
  *   them in order to resend them.
  */
 
-import { checkRoutes } from './validate-routes.ts'
 import { newRandomName } from '../../lib/docker/random-name.ts'
 import { isEqual } from '../../lib/equal.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -49,10 +48,11 @@ import { chooseCanary, continueCanary } from './canary.ts'
 import { checkNoCycle, forgetRemoved, listChanged, restartDependents } from './dependencies.ts'
 import { withRegistryAuth } from './merge-spec.ts'
 import { checkServiceSpec } from './validate.ts'
-import { readCanaryLabel } from './validate-canary.ts'
+import { readCanaryLabel } from '../model/routes/canary-obstacles.ts'
 import { checkStopAfter } from './validate-disconnect.ts'
 import { checkPublished, resolveNetworks } from './validate-networks.ts'
 import { checkReferenced } from './validate-references.ts'
+import { checkRoutes } from './validate-routes.ts'
 import { checkBackupSecrets, withoutUnmounted } from './validate-volumes.ts'
 
 /**

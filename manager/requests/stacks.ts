@@ -5,7 +5,6 @@
  * deployment is stored as a revision that users can roll back to.
  */
 
-import { checkRoutes } from './validate-routes.ts'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { isEqual } from '../../lib/equal.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
@@ -51,6 +50,7 @@ import {
   saveOtherChanges,
 } from './stack-revisions.ts'
 import { checkUnused } from './validate-references.ts'
+import { checkRoutes } from './validate-routes.ts'
 import { checkExternalVolumes, checkUnusedByBackups } from './validate-volumes.ts'
 
 const STACK_NAME = /^[a-z0-9A-Z][a-zA-Z0-9_-]{0,61}$/

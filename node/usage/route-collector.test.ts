@@ -72,8 +72,16 @@ test('totals stay, and rates cover the last 30 s', async () => {
   }
 
   expect(collector.book.list(60_000)).toMatchObject([
-    { version: 'stable', total: { requests: 2_100 }, recent: { requestsPerSecond: 20, latencyMs: 6 } },
-    { version: 'canary', total: { errors: 60, latencySumMs: 6_000 }, recent: { errorsPerSecond: 1 } },
+    {
+      version: 'stable',
+      total: { requests: 2_100 },
+      recent: { requestsPerSecond: 20, latencyMs: 6 },
+    },
+    {
+      version: 'canary',
+      total: { errors: 60, latencySumMs: 6_000 },
+      recent: { errorsPerSecond: 1 },
+    },
   ])
   expect(collector.book.list(90_000)[1]).toMatchObject({
     total: { requests: 120 },

@@ -1,11 +1,11 @@
 /**
  * Runs on a manager and collects the routers' counts of requests, while the swarm has routes. Each
- * router sends a report every 2 s, and `api/route-usage.ts` stores them. `manager/canary-judge.ts`
+ * router sends a report every 2 s, and `api/route-usage.ts` stores them. `canary-judge.ts`
  * gets them too, and this file writes its verdicts.
  */
 
 import { RouteUsageBook } from '../../api/route-usage.ts'
-import { CanaryJudge } from '../../manager/canary-judge.ts'
+import { CanaryJudge } from '../../manager/model/routes/canary-judge.ts'
 import { listCheckedCounts } from '../../manager/model/routes/route-counts.ts'
 import { getRoutingSpec, isRouter, listRoutedServices } from '../../manager/model/routes/routes.ts'
 import type { View } from '../../manager/store/view.ts'

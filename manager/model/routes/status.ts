@@ -66,7 +66,7 @@ export function listRouteStatuses(view: View, wallMs: number): readonly RouteSta
   const findCertificate = newCertificateFinder(view)
   const statuses = [...listRoutedServices(view)].flatMap((service) => {
     const tasks = [...view.tasks.by('service', service.id)].filter(
-      (task) => task.desiredState === 'running',
+      (task) => task.desiredState === 'running' && !task.canary,
     )
     const serving = tasks.filter((task) => isServing(view, task))
     const mode = service.spec?.mode

@@ -33,8 +33,8 @@ export const networkMutants: readonly Mutant[] = [
   {
     name: 'endpoint-before-running',
     file: 'manager/dispatcher/network-book.ts',
-    search: "serving: isMeantToRun && getState(task) === 'running'",
-    replacement: 'serving: isMeantToRun',
+    search: "const isUp = isMeantToRun && getState(task) === 'running'",
+    replacement: 'const isUp = isMeantToRun',
     caughtBy: 'W3, W4',
     why: 'a task gets connections before it listens',
   },

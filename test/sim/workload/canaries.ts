@@ -5,10 +5,10 @@
  */
 import { CANARY_LABEL } from '../../../lib/docker/canary-label.ts'
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
+import { ROUTE_LABEL } from '../../../lib/docker/route-labels.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import type { SeededRandom } from '../../../lib/random.ts'
-import { ROUTE_LABEL } from '../../../lib/docker/route-labels.ts'
-import { CanaryJudge } from '../../../manager/canary-judge.ts'
+import { CanaryJudge } from '../../../manager/model/routes/canary-judge.ts'
 import { localCaller, type Manager } from '../../../manager/manager.ts'
 import { listCheckedCounts } from '../../../manager/model/routes/route-counts.ts'
 import type { View } from '../../../manager/store/view.ts'

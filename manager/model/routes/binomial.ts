@@ -1,4 +1,4 @@
-/** Computes how likely a number of hits is by chance. `manager/canary-judge.ts` uses it. */
+/** Computes how likely a number of hits is by chance. `canary-judge.ts` uses it. */
 
 /**
  * Returns the probability of at least `hits` hits in `trials` trials, if each is a hit with the

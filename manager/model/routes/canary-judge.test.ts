@@ -1,17 +1,18 @@
 /** Tests the verdicts on canaries with simulated traffic, which a router reports every 2 s. */
 import { expect, test } from 'vitest'
-import { newSeededRandom } from '../lib/random.ts'
-import type { CanaryVerdict } from '../proto/gen/control.ts'
-import { emptyRouteCount } from '../proto/gen/routes.ts'
-import { CanaryWorld, ROUTE } from '../test/canary-world.ts'
+import { newSeededRandom } from '../../../lib/random.ts'
+import type { CanaryVerdict } from '../../../proto/gen/control.ts'
+import { emptyRouteCount } from '../../../proto/gen/routes.ts'
+import { CanaryWorld, ROUTE } from '../../../test/canary-world.ts'
 import { CanaryJudge } from './canary-judge.ts'
-import { listCheckedCounts } from './model/routes/route-counts.ts'
+import { listCheckedCounts } from './route-counts.ts'
 
 const RUNS = 200
 
 type Traffic = { readonly perSecond?: number; readonly stable: number; readonly canary: number }
 
-const newShop = (text = '10%,promote=auto'): CanaryWorld => new CanaryWorld().update('new', text).run(2)
+const newShop = (text = '10%,promote=auto'): CanaryWorld =>
+  new CanaryWorld().update('new', text).run(2)
 
 /** Sends requests until the judge has a verdict that ends the canary, and returns the last verdict. */
 function observe(shop: CanaryWorld, traffic: Traffic, { seed = 1, seconds = 300 } = {}) {
