@@ -10,6 +10,7 @@ import { writeTar } from '../lib/io/tar.ts'
 import { formatUnlockKey } from '../manager/model/keys/unlock-key.ts'
 import { lazyApiSigner } from '../node/io/lazy-signer.ts'
 import { emptyRole, emptyToken } from '../proto/gen/access.ts'
+import { emptyCanary } from '../proto/gen/objects.ts'
 import { emptyFailure, emptyHostCertificate, emptyRouting } from '../proto/gen/routes.ts'
 import { emptyContainerSpec, emptyNetworkSpec, emptyTaskSpec } from '../proto/gen/specs.ts'
 import { emptyStandaloneOptions } from '../proto/gen/standalone.ts'
@@ -37,7 +38,11 @@ const WORLD = {
   services: [
     web,
     service({ id: 'stuck', updateStatus: { state: 'paused' } }),
-    service({ id: 'tried', spec: { mode: { kind: 'replicated', replicated: { replicas: 0 } } }, canary: { isReady: true } }),
+    service({
+      id: 'tried',
+      spec: { mode: { kind: 'replicated', replicated: { replicas: 0 } } },
+      canary: { ...emptyCanary, isReady: true },
+    }),
   ],
   stacks: [1, 2].map((revision) => stack({ id: `r${revision}`, revision, services: deployed })),
   tokens: [{ ...emptyToken, id: 'token1', name: 'ci', role: 'view' }],

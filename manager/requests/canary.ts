@@ -13,11 +13,11 @@ import { NO_CANARY, parseCanary } from '../../rules/canary.ts'
 import { limitChanges } from '../model/history/changes.ts'
 import { occasionOf } from '../model/history/service-history.ts'
 import { PROMOTED } from '../model/routes/canary.ts'
+import { checkCanary, findNeedlessness, readCanaryLabel } from '../model/routes/canary-obstacles.ts'
 import { replacesTasks } from '../model/start-order.ts'
 import { findCurrentStatus } from '../model/update-status.ts'
 import type { Handle, Handled } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
-import { checkCanary, findNeedlessness, readCanaryLabel } from '../model/routes/canary-obstacles.ts'
 
 /**
  * Returns what becomes of a running canary when the service's spec changes. A change that replaces

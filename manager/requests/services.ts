@@ -30,6 +30,7 @@ import { keepEquivalent } from '../model/equivalent-specs.ts'
 import { judgeService, type Moment } from '../model/history/result.ts'
 import { previousSpecOf } from '../model/history/service-history.ts'
 import { listVersions } from '../model/references.ts'
+import { readCanaryLabel } from '../model/routes/canary-obstacles.ts'
 import {
   endRevisions,
   findStackName,
@@ -48,7 +49,6 @@ import { chooseCanary, continueCanary } from './canary.ts'
 import { checkNoCycle, forgetRemoved, listChanged, restartDependents } from './dependencies.ts'
 import { withRegistryAuth } from './merge-spec.ts'
 import { checkServiceSpec } from './validate.ts'
-import { readCanaryLabel } from '../model/routes/canary-obstacles.ts'
 import { checkStopAfter } from './validate-disconnect.ts'
 import { checkPublished, resolveNetworks } from './validate-networks.ts'
 import { checkReferenced } from './validate-references.ts'

@@ -7,13 +7,14 @@
  * both have. If both are equally good, each error is the canary's with a probability that equals its
  * share of the requests. The canary is bad if chance can hardly explain how many of them it has.
  */
-import { getBinomialTail } from './binomial.ts'
+
 import { type CanaryVerdict, emptyCanaryVerdict } from '../../../proto/gen/control.ts'
 import type { Canary, CanarySettings } from '../../../proto/gen/objects.ts'
+import type { View } from '../../store/view.ts'
+import { getBinomialTail } from './binomial.ts'
 import type { Version } from './canary.ts'
 import type { CheckedCount } from './route-counts.ts'
 import { listRoutedServices } from './routes.ts'
-import type { View } from '../../store/view.ts'
 
 const ERRORS_MIN = 5
 const SIGNIFICANCE = 0.001

@@ -9,15 +9,15 @@ import { parseCanary } from '../../../rules/canary.ts'
 import { getRouteKey } from '../../../rules/routes/route.ts'
 import { isRouted } from '../../../rules/routes/service-routes.ts'
 import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
+import type { View } from '../../store/view.ts'
 import { ROUTES_SINCE } from '../cluster-version.ts'
 import { listAttachments } from '../networks.ts'
 import { listMissingReferences } from '../references.ts'
-import { listRoutes } from './routes.ts'
 import { refuseNewFeature } from '../spec-versions.ts'
 import { withoutCredentials } from '../stacks.ts'
 import { isWaiting } from '../start-order.ts'
 import { mounterOf } from '../volumes/homes.ts'
-import type { View } from '../../store/view.ts'
+import { listRoutes } from './routes.ts'
 
 /** Returns the settings in the spec's label. Throws if such a service can never have a canary. */
 export function readCanaryLabel(
