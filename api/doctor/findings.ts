@@ -28,6 +28,7 @@ export type Check =
   | 'ports'
   | 'quorum'
   | 'quotas'
+  | 'routes'
   | 'services'
   | 'subnets'
   | 'volumes'

@@ -15,10 +15,14 @@ import { isWanted } from '../../proto/task-state.ts'
 import { PendingTasks } from '../swarm/pending.ts'
 import type { Finding } from './findings.ts'
 
-/** `waits` says why a volume keeps the tasks of a service from running, by the service's ID. */
+/**
+ * `waits` says why a volume keeps the tasks of a service from running, and `effects` what their lack
+ * means for its routes. The keys are the IDs of services.
+ */
 export function checkServices(
   view: View,
   waits: ReadonlyMap<string, string> = new Map(),
+  effects: ReadonlyMap<string, string> = new Map(),
 ): readonly Finding[] {
   const pending = new PendingTasks(view)
   const down = [...view.nodes.list()].filter(({ status }) => status?.state === 'down')
@@ -27,7 +31,8 @@ export function checkServices(
     const tasks = [...view.tasks.by('service', service.id)].map((task) => pending.explain(task))
     const wait =
       waits.get(service.id) ?? tasks.map((task) => describeTaskWait(view, task)).find(Boolean)
-    return [...checkUpdate(service, name), ...checkTasks(service, { name, tasks, down, wait })]
+    const found = { name, tasks, down, wait, effect: effects.get(service.id) }
+    return [...checkUpdate(service, name), ...checkTasks(service, found)]
   })
   if (findings.length > 0) return findings
   return [{ check: 'services', result: 'ok', message: 'all services have their tasks', advice: '' }]
@@ -53,14 +58,17 @@ function checkTasks(
     readonly tasks: readonly Task[]
     readonly down: readonly Node[]
     readonly wait: string | undefined
+    readonly effect: string | undefined
   },
 ): readonly Finding[] {
   if (isJob(service)) return []
-  const { name, tasks, down, wait } = found
+  const { name, tasks, down, wait, effect } = found
   const mode = service.spec?.mode
-  // Exclude tasks on lost nodes, because they may or may not still be running.
+  // Exclude tasks on lost nodes, because they may or may not still be running. The tasks of
+  // a canary are no replicas yet.
   const wanted = tasks.filter(
-    ({ desiredState, lostClusterMs }) => isWanted(desiredState) && lostClusterMs === 0,
+    ({ desiredState, lostClusterMs, canary }) =>
+      isWanted(desiredState) && lostClusterMs === 0 && !canary,
   )
   const running = wanted.filter(({ status }) => status?.state === 'running').length
   const nodeIds = new Set(wanted.map(({ nodeId }) => nodeId))
@@ -68,7 +76,8 @@ function checkTasks(
   if (running >= count) return []
   const { status } = findTaskWithError(tasks) ?? {}
   const error = wait ?? status?.error ?? ''
-  const message = `"${name}" has ${running} of ${count} tasks running${error === '' ? '' : `: ${error}`}`
+  const so = effect === undefined ? '' : `, so ${effect}`
+  const message = `"${name}" has ${running} of ${count} tasks running${so}${error === '' ? '' : `: ${error}`}`
   // The service has too few running tasks. If no task reports an error, the other tasks might still
   // be starting, so report only a warning.
   if (error === '' || wait !== undefined)

@@ -9,6 +9,7 @@
 import { SwarmError } from '../../lib/errors.ts'
 import { checkUnscoped } from '../../manager/model/access/access.ts'
 import { getDataPathAddr, hasNetworkDriver, nameOfNode } from '../../manager/model/node.ts'
+import { listRouteStatuses } from '../../manager/model/routes/status.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { HostReport, ProbedPeer, ProbeMember } from '../../proto/gen/container-streams.ts'
 import type { Node } from '../../proto/gen/objects.ts'
@@ -33,6 +34,7 @@ import { readHeldNetworks } from '../doctor/held-networks.ts'
 import { checkImages } from '../doctor/image-findings.ts'
 import { checkPorts } from '../doctor/port-findings.ts'
 import { checkQuotas } from '../doctor/quota-findings.ts'
+import { checkRoutes } from '../doctor/route-findings.ts'
 import { checkServices } from '../doctor/service-findings.ts'
 import { checkSubnets } from '../doctor/subnet-findings.ts'
 import { checkVolumes } from '../doctor/volume-findings.ts'
@@ -197,12 +199,14 @@ async function* examine(api: Api, signal: AbortSignal): AsyncGenerator<Uint8Arra
   const probed = probeNetwork(api, view, { nodes: [...answering], signal })
   for await (const findings of asCompleted(probed)) yield formatFindings(findings)
   const volumes = checkVolumes(view, wallMs)
+  const routes = checkRoutes(view, listRouteStatuses(view, wallMs))
   yield formatFindings({
     id: local.nodeId,
     findings: [
       ...checkSubnets(view),
       ...volumes.findings,
-      ...checkServices(view, volumes.waits),
+      ...checkServices(view, volumes.waits, routes.effects),
+      ...routes.findings,
       ...checkImages(view),
       ...checkQuotas(view, wallMs),
     ],

@@ -51,7 +51,7 @@ export type RouteStatus = {
 /** A problem that affects more than one route. */
 export type RoutingProblem = {
   readonly isError: boolean
-  /** The service or the node that the message is about. Both are empty for the whole swarm. */
+  /** The service or the first node that the message is about. Both are empty for the whole swarm. */
   readonly serviceId: string
   readonly nodeId: string
   readonly message: string
@@ -59,6 +59,8 @@ export type RoutingProblem = {
 
 /** A user's certificate counts as expiring this early. Any other does once its renewal is late. */
 const EXPIRING_MS = 21 * DAY_MS
+/** A message names at most this many nodes or hosts. */
+export const NAMED_MAX = 3
 
 /** Returns all routes, sorted by their keys. */
 export function listRouteStatuses(view: View, wallMs: number): readonly RouteStatus[] {
@@ -153,7 +155,16 @@ function findFailure(
   return account?.failure
 }
 
-/** Lists the services whose routes cannot be read, and the routers that do not work. */
+/** Returns the first few names, and how many others there are. */
+export function formatNames(names: readonly string[]): string {
+  const more = names.length - NAMED_MAX
+  return `${names.slice(0, NAMED_MAX).join(', ')}${more > 0 ? ` and ${more} more` : ''}`
+}
+
+/**
+ * Lists the services whose routes cannot be read, and the routers that do not work. Routers with the
+ * same error are one problem.
+ */
 export function listRoutingProblems(view: View): readonly RoutingProblem[] {
   const spec = getRoutingSpec(view)
   const read = [...listRoutedServices(view)].map((service) => ({
@@ -174,13 +185,15 @@ export function listRoutingProblems(view: View): readonly RoutingProblem[] {
   const failing = chosen.flatMap((node) => {
     if (node.description === undefined) return []
     const error =
-      node.description.router?.error ?? 'it needs a newer tsswarm and the runtime containerd'
-    return error === ''
-      ? []
-      : { nodeId: node.id, message: `node ${nameOfNode(node)} does not route: ${error}` }
+      node.description.router?.error ?? 'a router needs a newer tsswarm and the runtime containerd'
+    return error === '' ? [] : { node, error }
   })
   const isError = failing.length === chosen.length
-  problems.push(...failing.map((each) => ({ isError, serviceId: '', ...each })))
+  for (const [error, group] of Map.groupBy(failing, (each) => each.error)) {
+    const names = formatNames(group.map(({ node }) => nameOfNode(node)).sort())
+    const message = `${group.length === 1 ? `node ${names} does` : `nodes ${names} do`} not route: ${error}`
+    problems.push({ isError, serviceId: '', nodeId: group[0]?.node.id ?? '', message })
+  }
   if (chosen.length > 0) return problems
   const message = `no node answers for routes: add the label with "tsswarm node update --label-add ${spec.nodeLabel} NODE"`
   return [...problems, { isError, serviceId: '', nodeId: '', message }]
