@@ -1,7 +1,15 @@
-/** Tests the per-node and per-service metrics. */
+/** Tests the metrics of nodes, services, volumes and routes. */
 import { expect, test } from 'vitest'
+import { DAY_MS } from '../lib/clock.ts'
 import { node, service, storeWith, task } from '../test/build.ts'
 import { MEASURED_VOLUME, newLeaderMetrics } from '../test/leader-metrics.ts'
+import {
+  failedCertificate,
+  issuedCertificate,
+  routedService,
+  routerNode,
+  runningTask,
+} from '../test/routed-objects.ts'
 import { formatMetrics } from './metrics.ts'
 
 const labels = new Map([['com.docker.stack.namespace', 'shop']])
@@ -64,6 +72,43 @@ test('the leader reports volumes', () => {
     'tsswarm_volume_backup_failed{} 1',
     'tsswarm_volume_backup_overdue{} 0',
     'tsswarm_volume_operation{,kind="backup"} 1',
+  ])
+})
+
+test('only the leader reports routers, routes and their certificates', () => {
+  const web = routedService('web', 'a.example.com:80', { canary: {} })
+  const routed = storeWith({
+    nodes: [routerNode('n1'), routerNode('n2', 'port 80 is taken')],
+    services: [web, routedService('old', 'b.example.com,redirect=https://example.com')],
+    tasks: [runningTask(web)],
+    certificates: [
+      issuedCertificate('a.example.com', DAY_MS),
+      failedCertificate('b.example.com', 'no address'),
+    ],
+  }).view()
+  const list = (isLeading: boolean): readonly string[] =>
+    formatMetrics(newLeaderMetrics(routed, isLeading))
+      .split('\n')
+      .filter((line) => line.startsWith('tsswarm_route'))
+      .map((line) => line.replace(/^tsswarm_|swarm_id="cluster1",|,stack=""|\.example\.com/g, ''))
+
+  expect(list(false)).toEqual([])
+  expect(list(true)).toEqual([
+    'router_up{node_id="n1",node="n1"} 1',
+    'router_up{node_id="n2",node="n2"} 0',
+    'route_tasks_healthy{route="a",service="web"} 1',
+    ...Object.entries({ requests: 20, errors: 4, latency_seconds: 0.6 }).flatMap(
+      ([name, value]) => [
+        `route_${name}_total{route="a",service="web",version="stable"} ${value}`,
+        `route_${name}_total{route="a",service="web",version="canary"} 0`,
+        `route_${name}_total{route="b",service="old",version="stable"} ${value}`,
+      ],
+    ),
+    'route_certificate_expiry_timestamp_seconds{host="a"} 86400',
+    'route_certificate_expiring{host="a"} 1',
+    'route_certificate_expiring{host="b"} 0',
+    'route_certificate_order_failed{host="a"} 0',
+    'route_certificate_order_failed{host="b"} 1',
   ])
 })
 

@@ -3,11 +3,15 @@
  * keep their SwarmKit names. Values are computed on each scrape.
  */
 
+import type { Requests, RouteUsageBook } from '../api/route-usage.ts'
 import { countTasks } from '../api/swarm/service-status.ts'
 import { toLoad, type UsageHistory } from '../api/usage-history.ts'
 import { STACK_LABEL } from '../lib/docker/labels.ts'
 import { getLifetimeMs, type Validity } from '../manager/ca/certificate-life.ts'
 import { nameOfNode } from '../manager/model/node.ts'
+import type { Version } from '../manager/model/routes/canary.ts'
+import { getRoutingSpec, isChosenRouter } from '../manager/model/routes/routes.ts'
+import { listRouteStatuses, type RouteStatus } from '../manager/model/routes/status.ts'
 import { isBackupOverdue } from '../manager/model/volumes/backups.ts'
 import { isNodeUp, nameOfNodeId } from '../manager/model/volumes/homes.ts'
 import { hasFailedBackup } from '../manager/model/volumes/problems.ts'
@@ -27,7 +31,11 @@ export type MetricsSource = {
   /** The validity period of the node's certificate. Undefined outside a swarm. */
   readonly certificate: Validity | undefined
   readonly manager:
-    | { readonly shell: ManagerSource; readonly usage: { readonly history: UsageHistory } }
+    | {
+        readonly shell: ManagerSource
+        readonly usage: { readonly history: UsageHistory }
+        readonly routeUsage: { readonly book: RouteUsageBook }
+      }
     | undefined
   readonly agent: Pick<AgentShell, 'status'> | undefined
   readonly loopDelayMs: number
@@ -117,8 +125,8 @@ function managerFamilies(manager: ManagerSource | undefined): readonly Family[] 
 }
 
 /**
- * Returns the metrics of nodes, services and volumes. Only the leader exports them, so that a sum
- * over all managers counts each object once.
+ * Returns the metrics of nodes, services, volumes and routes. Only the leader exports them, so that
+ * a sum over all managers counts each object once.
  */
 function clusterFamilies({
   manager,
@@ -130,6 +138,7 @@ function clusterFamilies({
   if (manager === undefined || status?.isLeading !== true) return []
   const voters = status.members.filter(({ isVoter }) => isVoter)
   const cluster = { view: manager.shell.view(), history: manager.usage.history, monotonicMs }
+  const routes = listRouteStatuses(cluster.view, wallMs)
   const families = [
     gauge('tsswarm_managers', 'Managers that vote', [{ value: voters.length }]),
     gauge('tsswarm_managers_reachable', 'Voting managers that the leader can reach', [
@@ -138,6 +147,9 @@ function clusterFamilies({
     ...perNodeFamilies(cluster),
     ...perServiceFamilies(cluster),
     ...perVolumeFamilies(cluster.view, wallMs),
+    ...perRouteFamilies(cluster.view, routes),
+    ...requestFamilies(routes, manager.routeUsage.book, monotonicMs),
+    ...perHostFamilies(routes),
   ]
   return families.map((family) => ({
     ...family,
@@ -152,10 +164,7 @@ type Cluster = { readonly view: View; readonly history: UsageHistory; readonly m
 
 function perNodeFamilies({ view, history, monotonicMs }: Cluster): readonly Family[] {
   const usage = history.listNodes(monotonicMs)
-  const each = newSampler([...view.nodes.list()], (node: Node) => ({
-    node_id: node.id,
-    node: nameOfNode(node),
-  }))
+  const each = newSampler([...view.nodes.list()], labelsOfNode)
   const used = (read: (usage: NodeUsage) => number): readonly Sample[] =>
     each(({ id }) => {
       const found = usage.get(id)
@@ -202,10 +211,7 @@ function perServiceFamilies({ view, history, monotonicMs }: Cluster): readonly F
   // says nothing about its health.
   const lasting = services.filter(({ jobStatus }) => jobStatus === undefined)
   const counts = new Map(lasting.map((service) => [service.id, countTasks(view, service)]))
-  const each = newSampler(services, ({ id, spec }: Service) => ({
-    service: spec?.annotations?.name ?? id,
-    stack: spec?.annotations?.labels.get(STACK_LABEL) ?? '',
-  }))
+  const each = newSampler(services, labelsOfService)
   return [
     gauge(
       'tsswarm_service_tasks_running',
@@ -331,6 +337,106 @@ function perVolumeFamilies(view: View, wallMs: number): readonly Family[] {
       ),
     ),
   ]
+}
+
+function perRouteFamilies(view: View, routes: readonly RouteStatus[]): readonly Family[] {
+  const spec = getRoutingSpec(view)
+  // A node that is down has its own metric, and a swarm without routes needs no router.
+  const routers = [...view.nodes.list()].filter(
+    (node) => routes.length > 0 && isChosenRouter(spec, node) && node.status?.state !== 'down',
+  )
+  const eachRouter = newSampler(routers, labelsOfNode)
+  const each = newSampler(routes, labelsOfRoute)
+  return [
+    gauge(
+      'tsswarm_router_up',
+      'Whether the node serves all routes',
+      eachRouter(({ description }) => description && Number(description.router?.error === '')),
+    ),
+    gauge(
+      'tsswarm_route_tasks_healthy',
+      'Tasks that get the requests of the route',
+      each(({ route, healthy }) => (route.redirect === undefined ? healthy : undefined)),
+    ),
+  ]
+}
+
+/** The counters begin at 0, because Prometheus would miss the first requests of a new series. */
+function requestFamilies(
+  routes: readonly RouteStatus[],
+  book: RouteUsageBook,
+  monotonicMs: number,
+): readonly Family[] {
+  const totals = new Map(
+    book.list(monotonicMs).map((each) => [`${each.serviceId} ${each.version} ${each.route}`, each]),
+  )
+  const series = routes.flatMap((status) =>
+    (['stable', 'canary'] satisfies Version[]).flatMap((version) => {
+      const total = totals.get(`${status.service.id} ${version} ${status.key}`)?.total
+      const exists = version === 'stable' || status.service.canary !== undefined || total
+      return exists ? { labels: { ...labelsOfRoute(status), version }, total } : []
+    }),
+  )
+  const count = (name: string, help: string, read: (total: Requests) => number): Family => ({
+    name,
+    help,
+    type: 'counter',
+    samples: series.map(({ labels, total }) => ({ labels, value: total ? read(total) : 0 })),
+  })
+  return [
+    count('tsswarm_route_requests_total', 'Requests on all routers', (total) => total.requests),
+    count(
+      'tsswarm_route_errors_total',
+      'Requests that got a status of 500 or more, or no answer',
+      (total) => total.errors,
+    ),
+    count(
+      'tsswarm_route_latency_seconds_total',
+      'Sum of the times until the responses began',
+      (total) => total.latencySumMs / 1_000,
+    ),
+  ]
+}
+
+function perHostFamilies(routes: readonly RouteStatus[]): readonly Family[] {
+  const hosts = new Map(
+    routes.flatMap(({ route, certificate }) => (certificate ? [[route.host, certificate]] : [])),
+  )
+  const each = newSampler([...hosts], ([host]) => ({ host }))
+  return [
+    gauge(
+      'tsswarm_route_certificate_expiry_timestamp_seconds',
+      'Unix time at which the certificate of the host expires',
+      each(([, { certificate }]) => certificate?.issued && certificate.issued.expiresMs / 1_000),
+    ),
+    gauge(
+      'tsswarm_route_certificate_expiring',
+      'Whether the certificate of the host should have been replaced by now',
+      each(([, { state }]) => Number(state === 'expiring' || state === 'expired')),
+    ),
+    gauge(
+      'tsswarm_route_certificate_order_failed',
+      'Whether the last attempt to get or renew the certificate of the host has failed',
+      each(([, { state, certificate, retryMs }]) =>
+        Number(state === 'failed' || certificate?.failure !== undefined || retryMs > 0),
+      ),
+    ),
+  ]
+}
+
+function labelsOfNode(node: Node): Readonly<Record<string, string>> {
+  return { node_id: node.id, node: nameOfNode(node) }
+}
+
+function labelsOfService({ id, spec }: Service): Readonly<Record<string, string>> {
+  return {
+    service: spec?.annotations?.name ?? id,
+    stack: spec?.annotations?.labels.get(STACK_LABEL) ?? '',
+  }
+}
+
+function labelsOfRoute({ key, service }: RouteStatus): Readonly<Record<string, string>> {
+  return { route: key, ...labelsOfService(service) }
 }
 
 /**

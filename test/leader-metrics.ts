@@ -1,5 +1,7 @@
 /** Creates test data for a leader's metrics, as if every node had reported its resource usage. */
+import { RouteUsageBook } from '../api/route-usage.ts'
 import { UsageHistory } from '../api/usage-history.ts'
+import { listRouteStatuses } from '../manager/model/routes/status.ts'
 import type { View } from '../manager/store/view.ts'
 import type { MetricsSource } from '../node/metrics.ts'
 import { emptyVolumeSettings } from '../proto/gen/specs.ts'
@@ -12,6 +14,7 @@ import {
   emptyVolumeUsage,
   type SwarmVolume,
 } from '../proto/gen/volumes.ts'
+import { countOf } from './routed-objects.ts'
 
 /** A volume on the node `n1` that has a value for every metric. */
 export const MEASURED_VOLUME: SwarmVolume = {
@@ -29,7 +32,10 @@ export const MEASURED_VOLUME: SwarmVolume = {
   operation: { ...emptyVolumeOperation, kind: 'backup' },
 }
 
-/** Each node uses half a core, and each service uses a tenth of a core on each node. */
+/**
+ * Each node uses half a core, and each service uses a tenth of a core on each node. The stable
+ * version of each route has had requests.
+ */
 export function newLeaderMetrics(view: View, isLeading = true): MetricsSource {
   const history = new UsageHistory()
   const services = [...view.services.list()].map(({ id }) => ({
@@ -46,6 +52,11 @@ export function newLeaderMetrics(view: View, isLeading = true): MetricsSource {
     services,
   }
   for (const { id } of view.nodes.list()) history.report(id, usage, 0)
+  const book = new RouteUsageBook()
+  book.add(
+    listRouteStatuses(view, 0).map(({ service, key }) => countOf(service.id, key)),
+    0,
+  )
   const members = [true, true, false].map((isConnected) => ({
     ...emptyMember,
     isVoter: true,
@@ -63,7 +74,7 @@ export function newLeaderMetrics(view: View, isLeading = true): MetricsSource {
     monotonicMs: 0,
     wallMs: 10_000,
     certificate: { notBeforeMs: 1_000_000, notAfterMs: 9_000_000 },
-    manager: { shell, usage: { history } },
+    manager: { shell, usage: { history }, routeUsage: { book } },
     agent: undefined,
   }
 }

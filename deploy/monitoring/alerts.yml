@@ -1,6 +1,6 @@
 # Alert rules for Prometheus (docs/metrics.md).
-# Only the leader has the metrics of nodes and services. Their rules drop the label `instance`, so
-# that an alert continues when another manager becomes the leader.
+# Only the leader has the metrics of nodes, services and routes. Their rules drop the label
+# `instance`, so that an alert continues when another manager becomes the leader.
 groups:
   - name: tsswarm
     rules:
@@ -70,6 +70,53 @@ groups:
         annotations:
           summary: The update of service {{ $labels.service }} has failed and is paused.
           description: Correct the service, or run "tsswarm service rollback {{ $labels.service }}".
+
+      - alert: TsswarmRouterDown
+        expr: max by (swarm_id, node) (tsswarm_router_up) == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: Node {{ $labels.node }} does not serve all routes.
+          description: Run "tsswarm doctor" to see the reason.
+
+      # TsswarmServiceDown reports a service that has no running task.
+      - alert: TsswarmRouteDown
+        expr: >-
+          min by (swarm_id, service) (tsswarm_route_tasks_healthy) == 0
+          and max by (swarm_id, service) (tsswarm_service_tasks_running) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: Service {{ $labels.service }} runs, but one of its routes reaches no task.
+          description: Run "tsswarm doctor" to see the reason.
+
+      - alert: TsswarmRouteErrors
+        expr: >-
+          sum by (swarm_id, service, route, version) (rate(tsswarm_route_errors_total[5m]))
+          / (sum by (swarm_id, service, route, version) (rate(tsswarm_route_requests_total[5m])) > 0.1)
+          > 0.05
+          unless on (swarm_id, route) tsswarm_route_tasks_healthy == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the requests for {{ $labels.route }} ({{ $labels.version }}) fail."
+          description: Run "tsswarm service logs {{ $labels.service }}" to see the reason.
+
+      - alert: TsswarmRouteCertificateOrderFailed
+        expr: max by (swarm_id, host) (tsswarm_route_certificate_order_failed) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: The swarm cannot get or renew the certificate for {{ $labels.host }}.
+          description: Run "tsswarm doctor" to see the reason.
+
+      - alert: TsswarmRouteCertificateExpiresSoon
+        expr: max by (swarm_id, host) (tsswarm_route_certificate_expiring) == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: The certificate for {{ $labels.host }} expires soon, or has expired.
+          description: Run "tsswarm doctor" to see the reason.
 
       - alert: TsswarmVolumeHomeDown
         expr: >-

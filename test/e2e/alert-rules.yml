@@ -18,6 +18,15 @@ tests:
       - { series: 'tsswarm_service_tasks_desired{service="off"}', values: 0x30 }
       - { series: 'tsswarm_service_tasks_running{service="off"}', values: 0x30 }
       - { series: 'tsswarm_service_update_paused{service="web"}', values: 0x30 }
+      - { series: 'tsswarm_router_up{node="w1"}', values: 1x9 0 1x20 }
+      - { series: 'tsswarm_route_tasks_healthy{service="web",route="a"}', values: 0 2x29 }
+      - { series: 'tsswarm_route_tasks_healthy{service="off",route="b"}', values: 0x30 }
+      - { series: 'tsswarm_route_requests_total{service="web",route="a"}', values: 0+600x30 }
+      - { series: 'tsswarm_route_errors_total{service="web",route="a"}', values: 0+6x30 }
+      - { series: 'tsswarm_route_requests_total{service="web",route="rare"}', values: 0+1x30 }
+      - { series: 'tsswarm_route_errors_total{service="web",route="rare"}', values: 0+1x30 }
+      - { series: 'tsswarm_route_certificate_order_failed{host="a"}', values: 1x10 0x19 }
+      - { series: 'tsswarm_route_certificate_expiring{host="a"}', values: 0x30 }
       - { series: 'tsswarm_volume_home_up{volume="db"}', values: 1x9 0 1x20 }
       - { series: 'tsswarm_volume_users{volume="db"}', values: 1x30 }
       - { series: 'tsswarm_volume_home_up{volume="unused"}', values: 0x30 }
@@ -59,6 +68,17 @@ tests:
       - { series: 'tsswarm_service_tasks_desired{service="db"}', values: 1x20 }
       - { series: 'tsswarm_service_tasks_running{service="db"}', values: 0x20 }
       - { series: 'tsswarm_service_update_paused{service="web"}', values: 1x20 }
+      - { series: 'tsswarm_router_up{node="w2"}', values: 0x20 }
+      - { series: 'tsswarm_route_tasks_healthy{service="web",route="portless"}', values: 0x20 }
+      - { series: 'tsswarm_route_tasks_healthy{service="db",route="b"}', values: 0x20 }
+      - { series: 'tsswarm_route_requests_total{service="db",route="b"}', values: 0+600x20 }
+      - { series: 'tsswarm_route_errors_total{service="db",route="b"}', values: 0+600x20 }
+      - { series: 'tsswarm_route_requests_total{service="web",route="a",instance="m2"}', values: 0+600x16 stale }
+      - { series: 'tsswarm_route_errors_total{service="web",route="a",instance="m2"}', values: 0+60x16 stale }
+      - { series: 'tsswarm_route_requests_total{service="web",route="a",instance="m1"}', values: _x17 90000+600x3 }
+      - { series: 'tsswarm_route_errors_total{service="web",route="a",instance="m1"}', values: _x17 900+60x3 }
+      - { series: 'tsswarm_route_certificate_order_failed{host="a"}', values: 1x20 }
+      - { series: 'tsswarm_route_certificate_expiring{host="a"}', values: 1x20 }
       - { series: 'tsswarm_volume_home_up{volume="db"}', values: 0x20 }
       - { series: 'tsswarm_volume_users{volume="db"}', values: 1x20 }
       - { series: 'tsswarm_volume_data_left_behind{volume="db"}', values: 1x20 }
@@ -91,6 +111,11 @@ tests:
           - { labels: '{alertname="TsswarmServiceDown",service="db"}', value: 1 }
           - { labels: '{alertname="TsswarmServiceDegraded",service="web"}', value: 1 }
           - { labels: '{alertname="TsswarmUpdatePaused",service="web"}', value: 1 }
+          - { labels: '{alertname="TsswarmRouterDown"}', value: 1 }
+          - { labels: '{alertname="TsswarmRouteDown",service="web"}', value: 1 }
+          - { labels: '{alertname="TsswarmRouteErrors",service="web"}', value: 1 }
+          - { labels: '{alertname="TsswarmRouteCertificateOrderFailed"}', value: 1 }
+          - { labels: '{alertname="TsswarmRouteCertificateExpiresSoon"}', value: 1 }
           - { labels: '{alertname="TsswarmVolumeHomeDown"}', value: 1 }
           - { labels: '{alertname="TsswarmVolumeDataLeftBehind"}', value: 1 }
           - { labels: '{alertname="TsswarmVolumeAlmostFull"}', value: 1 }

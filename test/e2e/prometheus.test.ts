@@ -21,6 +21,7 @@ import { emptyIpamConfig } from '../../proto/gen/specs.ts'
 import { SMALL_WORLD, TestBackend } from '../backend.ts'
 import { network, storeWith } from '../build.ts'
 import { MEASURED_VOLUME, newLeaderMetrics } from '../leader-metrics.ts'
+import { issuedCertificate, routedService } from '../routed-objects.ts'
 import { asJson, asList } from './cluster.ts'
 
 const ROLES = ['nodes', 'services', 'tasks'] as const
@@ -62,11 +63,18 @@ beforeAll(async () => {
     EndpointSpec: { Ports: [{ Name: 'http', TargetPort: 80, PublishedPort: 8080 }] },
   })
   const target = await findPort()
-  // The control loops of the backend would drop the volume's standbys, whose nodes it lacks.
-  const { volumes } = storeWith({ volumes: [MEASURED_VOLUME] }).view()
+  // The control loops of the backend would drop the volume's standbys, whose nodes it lacks. The
+  // routed service is there only for the metrics.
+  const { volumes, services, certificates } = storeWith({
+    volumes: [MEASURED_VOLUME],
+    services: [routedService('shop', 'shop.example.com:80')],
+    certificates: [issuedCertificate('shop.example.com', Date.now())],
+  }).view()
   metrics = createHttpServer((_request, response) => {
     response.writeHead(200, { 'content-type': 'text/plain; version=0.0.4' })
-    response.end(formatMetrics(newLeaderMetrics({ ...backend.store.view(), volumes })))
+    response.end(
+      formatMetrics(newLeaderMetrics({ ...backend.store.view(), volumes, services, certificates })),
+    )
   }).listen(target, '127.0.0.1')
   await once(metrics, 'listening')
   address = `127.0.0.1:${await findPort()}`
