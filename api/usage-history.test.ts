@@ -100,6 +100,7 @@ test('the API sums a service over the nodes, and ignores services that do not ex
   expect(now.body).toEqual({
     Nodes: { n1: expect.objectContaining({ Cpu: 0.25, Memory: 1_000 }), n2: expect.anything() },
     Services: { s1: { Cpu: 0.75, Memory: 200 } },
+    Routes: [],
   })
   const seconds = Math.round(WALL_MS / 1_000)
   expect(past.body).toEqual({

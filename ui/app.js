@@ -21,6 +21,7 @@ const Service = lazy(async () => (await import('./screens/service.js')).ServiceS
 const Jobs = lazy(async () => (await import('./screens/services.js')).JobsScreen)
 const Stacks = lazy(async () => (await import('./screens/stacks.js')).StacksScreen)
 const Stack = lazy(async () => (await import('./screens/stack.js')).StackScreen)
+const Routes = lazy(async () => (await import('./screens/routes.js')).RoutesScreen)
 const Nodes = lazy(async () => (await import('./screens/nodes.js')).NodesScreen)
 const Node = lazy(async () => (await import('./screens/node.js')).NodeScreen)
 const Volumes = lazy(async () => (await import('./screens/volume.js')).VolumesScreen)
@@ -36,6 +37,7 @@ const SECTIONS = [
   { path: 'cluster', label: 'Cluster', list: ClusterScreen, item: ClusterScreen },
   { path: 'services', label: 'Services', list: Services, item: Service, needs: 'service:read' },
   { path: 'stacks', label: 'Stacks', list: Stacks, item: Stack, needs: 'stack:read' },
+  { path: 'routes', label: 'Routes', list: Routes, item: Routes, needs: 'service:read' },
   { path: 'jobs', label: 'Jobs', list: Jobs, item: Service, needs: 'service:read' },
   { path: 'nodes', label: 'Nodes', list: Nodes, item: Node, needs: 'node:read' },
   { path: 'volumes', label: 'Volumes', list: Volumes, item: Volume, needs: 'data:read' },

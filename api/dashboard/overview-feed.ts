@@ -15,9 +15,10 @@ import { isReplacement } from '../../manager/model/volumes/replaced-data.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import type { FileKind } from '../../rules/file-target.ts'
+import { isRouted } from '../../rules/routes/service-routes.ts'
 import type { Backend, LocalNode } from '../backend.ts'
 import { checkImages } from '../doctor/image-findings.ts'
-import type { ImageWarningRow, TaskRow } from './overview.ts'
+import type { TaskRow } from './overview.ts'
 import {
   fileToRow,
   isPresent,
@@ -28,6 +29,7 @@ import {
   serviceToRow,
   taskToRow,
 } from './overview-rows.ts'
+import { listRouteRows } from './route-rows.ts'
 import { volumeToRow } from './volume-rows.ts'
 
 type Deliveries = Parameters<Parameters<Backend['watch']>[0]>[0]
@@ -89,11 +91,28 @@ class SentRows {
   }
 }
 
+/** A dashboard table whose rows are no stored objects, and are all computed at once. */
+class ComputedRows {
+  readonly #sent = new SentRows()
+  #rows: ReadonlyMap<string, object> = new Map()
+
+  set(rows: ReadonlyMap<string, object>): void {
+    this.#rows = rows
+    this.#sent.markAll([...rows.keys()].map((id) => ({ id })))
+  }
+
+  take(): string {
+    return this.#sent.take((id) => this.#rows.get(id))
+  }
+}
+
 export class OverviewFeed {
   readonly #history: string
   #rows = newTables()
-  #imageRows = new SentRows()
-  #imageWarnings: ReadonlyMap<string, ImageWarningRow> = new Map()
+  #imageWarnings = new ComputedRows()
+  #routes = new ComputedRows()
+  #routeProblems = new ComputedRows()
+  #hasStaleRoutes = true
   /**
    * The IDs of services that changed. Their task rows must be recomputed, because the tasks may no
    * longer match the spec.
@@ -127,6 +146,7 @@ export class OverviewFeed {
     this.#isReset = false
     if (isComplete) this.#markEverything(context.view)
     this.#markDependents(context.view, local, wallMs)
+    if (this.#hasStaleRoutes) this.#markRoutes(context.view, wallMs)
     const changes = Object.entries(this.#takeChanges(context, local, wallMs))
     const isQuiet = !isComplete && changes.every(([, members]) => members === '')
     if (isQuiet && Math.abs(wallMs - this.#sentMs) < HEARTBEAT_MS) return undefined
@@ -140,24 +160,35 @@ export class OverviewFeed {
     if (event.table === 'tasks')
       this.#rows.services.stale.add((event.after ?? event.before).serviceId)
     if (table === 'services') this.#changedServices.add(id)
+    this.#hasStaleRoutes ||= affectsRoutes(event)
     if (isShown(table)) this.#rows[table].stale.add(id)
   }
 
   #markEverything(view: View): void {
     this.#rows = newTables()
     for (const table of TABLES) this.#rows[table].markAll(view[table].list())
-    this.#imageRows = new SentRows()
+    this.#imageWarnings = new ComputedRows()
     this.#markImages(view)
+    this.#routes = new ComputedRows()
+    this.#routeProblems = new ComputedRows()
+    this.#hasStaleRoutes = true
+  }
+
+  #markRoutes(view: View, wallMs: number): void {
+    const { routes, problems } = listRouteRows(view, wallMs)
+    this.#routes.set(routes)
+    this.#routeProblems.set(problems)
+    this.#hasStaleRoutes = false
   }
 
   #markImages(view: View): void {
-    this.#imageWarnings = new Map(
+    const warnings = new Map(
       checkImages(view).map(({ message, advice, causeId = '' }) => [
         message,
         { Message: message, Advice: advice, DownNode: causeId },
       ]),
     )
-    this.#imageRows.markAll([...this.#imageWarnings.keys()].map((id) => ({ id })))
+    this.#imageWarnings.set(warnings)
   }
 
   /**
@@ -203,6 +234,8 @@ export class OverviewFeed {
     volumes.markAll(view.volumes.list())
     // The copies of an image depend on all nodes, services and tasks.
     this.#markImages(view)
+    // Certificates expire, and only an administrator's watch reports their changes.
+    this.#hasStaleRoutes = true
     for (const id of this.#pendingTasks) {
       tasks.stale.add(id)
       services.stale.add(view.tasks.get(id)?.serviceId ?? '')
@@ -243,7 +276,9 @@ export class OverviewFeed {
         const volume = view.volumes.get(id)
         return volume?.isForgotten === false ? volumeToRow(view, volume, wallMs) : undefined
       }),
-      ImageWarnings: this.#imageRows.take((id) => this.#imageWarnings.get(id)),
+      ImageWarnings: this.#imageWarnings.take(),
+      Routes: this.#routes.take(),
+      RouteProblems: this.#routeProblems.take(),
     }
   }
 
@@ -276,6 +311,12 @@ function newTables(): Readonly<Record<Table, SentRows>> {
     configs: new SentRows(),
     volumes: new SentRows(),
   }
+}
+
+function affectsRoutes(event: StoreEvent): boolean {
+  if (event.table === 'tasks')
+    return isRouted((event.after ?? event.before).serviceAnnotations?.labels)
+  return ['services', 'nodes', 'certificates', 'routings'].includes(event.table)
 }
 
 function isShown(table: string): table is Table {

@@ -10,6 +10,7 @@ import { nameOfNode } from '../../manager/model/node.ts'
 import { newDirtyTest } from '../../manager/model/outdated-task.ts'
 import { listReferences } from '../../manager/model/references.ts'
 import { getReservations } from '../../manager/model/resources.ts'
+import { countCanaryTasks } from '../../manager/model/routes/canary.ts'
 import { getState, isOfOldIteration } from '../../manager/model/task.ts'
 import { findCurrentStatus } from '../../manager/model/update-status.ts'
 import type { View } from '../../manager/store/view.ts'
@@ -82,7 +83,7 @@ export function serviceToRow(
   { view, explain }: RowContext,
   closed: readonly PortClosedOn[],
 ): ServiceRow {
-  const { spec, previousSpec, meta } = service
+  const { spec, previousSpec, meta, canary } = service
   const tasks = [...view.tasks.by('service', service.id)].filter(
     (task) => !isOfOldIteration(task, service),
   )
@@ -106,6 +107,12 @@ export function serviceToRow(
     Active: active.length,
     Err: findError(active, tasks, explain),
     Rollout: findRollout(view, service, active),
+    Canary: canary && {
+      Percent: canary.servingPercent,
+      Running: active.filter((task) => task.canary && getState(task) === 'running').length,
+      Desired: countCanaryTasks(service),
+      IsReady: canary.isReady && canary.failure === '',
+    },
     PreviousImage: previousSpec?.task?.container?.image ?? '',
     Ports: listPorts(service).map((port) => ({
       Published: port.publishedPort,
@@ -194,6 +201,7 @@ export function taskToRow(
     ...(nanoCpus > 0 && { Cpus: nanoCpus / NANO_CPUS_PER_CPU }),
     ...(memoryBytes > 0 && { Memory: memoryBytes }),
     ...(isOld && { IsOld: true }),
+    ...(task.canary && { IsCanary: true }),
     ...(hasDetails && { Details: detailsOf(task) }),
   }
 }

@@ -25,6 +25,9 @@ export type OverviewLine = {
   readonly Volumes: RowChanges<VolumeRow>
   /** The warnings about images that have only one copy. The key is the message. */
   readonly ImageWarnings: RowChanges<ImageWarningRow>
+  readonly Routes: RowChanges<RouteRow>
+  /** The problems of routers, routes, certificates and canaries. The key is the message. */
+  readonly RouteProblems: RowChanges<RouteProblemRow>
 }
 
 type Labels = Readonly<Record<string, string>>
@@ -69,6 +72,8 @@ export type ServiceRow = {
    */
   readonly Err: { readonly Text: string; readonly Since: number } | undefined
   readonly Rollout: Rollout | undefined
+  /** During a canary, `Running` and `Desired` above count only the stable tasks. */
+  readonly Canary: CanaryRow | undefined
   /** The image of the previous spec. Empty if the service cannot be rolled back. */
   readonly PreviousImage: string
   readonly Ports: readonly PortRow[]
@@ -89,6 +94,15 @@ export type Rollout = {
   readonly Completed: number
   /** The number of running tasks that use the current spec. */
   readonly UpToDate: number
+}
+
+export type CanaryRow = {
+  /** The share of the requests that the canary gets now. */
+  readonly Percent: number
+  readonly Running: number
+  readonly Desired: number
+  /** Whether the canary can be promoted. */
+  readonly IsReady: boolean
 }
 
 export type PortRow = {
@@ -114,6 +128,7 @@ export type TaskRow = {
   readonly Memory?: number
   /** Set if the task's spec is outdated, because its service now has a different spec. */
   readonly IsOld?: true
+  readonly IsCanary?: true
   /**
    * Additional task details. Present only for tasks of the service named in the request's `history`
    * parameter.
@@ -205,6 +220,37 @@ export type VolumeProblemRow = {
   readonly StopsTasks: boolean
   readonly Message: string
   readonly Advice: string
+}
+
+export type RouteRow = {
+  readonly Name: string
+  readonly URL: string
+  /** The ID of the service. */
+  readonly Service: string
+  /** The address to which the route redirects. Empty if its requests reach the service. */
+  readonly Redirect: string
+  readonly Healthy: number
+  readonly Desired: number
+  /** Why routers cannot reach the tasks. */
+  readonly Err: string
+  /** Undefined if the route needs no certificate from the swarm. */
+  readonly Certificate: CertificateRow | undefined
+}
+
+export type CertificateRow = {
+  readonly State: 'pending' | 'failed' | 'valid' | 'expiring' | 'expired'
+  readonly Issuer: string
+  /** 0 until the host has a certificate. */
+  readonly Expires: number
+  readonly Err: string
+}
+
+export type RouteProblemRow = {
+  readonly IsWarning: boolean
+  readonly Message: string
+  readonly Advice: string
+  /** The ID of the service. Empty unless the problem is about one service. */
+  readonly Service: string
 }
 
 export type ImageWarningRow = {

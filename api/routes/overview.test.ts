@@ -6,7 +6,9 @@ import { Readable } from 'node:stream'
 import { createGunzip } from 'node:zlib'
 import { describe, expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
+import { DAY_MS } from '../../lib/clock.ts'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
+import { ROUTE_LABEL } from '../../lib/docker/route-labels.ts'
 import { silentLog } from '../../lib/log.ts'
 import { emptyEndpointSpec } from '../../proto/gen/specs.ts'
 import { emptyPortConfig } from '../../proto/gen/types.ts'
@@ -15,6 +17,13 @@ import { SMALL_WORLD, TestBackend } from '../../test/backend.ts'
 import { cluster, node, secret, service, task } from '../../test/build.ts'
 import { buildOf, holder, userOf } from '../../test/held-images.ts'
 import { MEASURED_VOLUME } from '../../test/leader-metrics.ts'
+import {
+  countOf,
+  failedCertificate,
+  issuedCertificate,
+  routedService,
+  routerNode,
+} from '../../test/routed-objects.ts'
 import { TokenWorld } from '../../test/token-world.ts'
 import type { OverviewLine } from '../dashboard/overview.ts'
 import { OverviewFeed } from '../dashboard/overview-feed.ts'
@@ -105,6 +114,48 @@ describe('the first line', () => {
     })
     expect(text).toMatch(/"Message":"volume shop_db: it cannot get snapshots/)
     expect(text).not.toContain('blog')
+  })
+
+  test('has only the routes in the scope of the caller, and so has the usage', async () => {
+    const world = new TokenWorld()
+    for (const stack of ['shop', 'blog']) {
+      const host = `${stack}.example.com`
+      const labels = new Map([
+        [STACK_LABEL, stack],
+        [ROUTE_LABEL, `${host}:80`],
+      ])
+      const object = service({ id: stack, spec: { annotations: { name: stack, labels } } })
+      world.backend.commit([
+        { kind: 'create', table: 'services', object },
+        { kind: 'create', table: 'certificates', object: failedCertificate(host, 'no address') },
+      ])
+      world.backend.routeUsageBook.add([countOf(stack, host)], 0)
+    }
+    const ask = await world.asNew({ Role: 'view', Stacks: ['shop'] })
+
+    const { body, text } = await ask('GET /tsswarm/v1/overview')
+    const usage = await ask('GET /tsswarm/v1/usage')
+
+    expect(body).toMatchObject({
+      Routes: {
+        'shop shop.example.com': {
+          URL: 'https://shop.example.com',
+          Certificate: { State: 'failed', Err: 'no address' },
+        },
+      },
+      RouteProblems: { 'no certificate for shop.example.com: no address': { IsWarning: false } },
+    })
+    expect(text).not.toContain('blog')
+    expect(member(usage.body, 'Routes')).toEqual([
+      {
+        Service: 'shop',
+        Route: 'shop.example.com',
+        Version: 'stable',
+        Requests: 10,
+        Errors: 2,
+        Latency: 30,
+      },
+    ])
   })
 
   test('has the ended tasks of the service in `history`', async () => {
@@ -212,6 +263,25 @@ test('the row of a service follows a port that is taken on a node without its ta
 
   backend.commit([{ kind: 'update', table: 'nodes', object: node({ id: 'n7' }) }])
   expect(take()?.Services['web']?.ClosedPorts).toEqual([])
+})
+
+test('the row of a route follows its certificate, the time and its service', () => {
+  const web = routedService('web', 'shop.example.com:80')
+  const backend = new TestBackend({ ...SMALL_WORLD, nodes: [routerNode('n1')], services: [web] })
+  const take = follow(backend)
+  const id = 'web shop.example.com'
+  expect(take()?.Routes[id]).toMatchObject({ Certificate: { State: 'pending' } })
+
+  const object = issuedCertificate('shop.example.com', 90 * DAY_MS)
+  backend.commit([{ kind: 'create', table: 'certificates', object }])
+  expect(take()?.Routes[id]?.Certificate).toMatchObject({ State: 'valid', Issuer: 'Test CA' })
+  expect(take(5_000)?.Routes).toEqual({})
+  expect(take(80 * DAY_MS)?.Routes[id]?.Certificate?.State).toBe('expiring')
+
+  backend.commit([{ kind: 'remove', table: 'services', id: 'web' }])
+  const line = take(80 * DAY_MS)
+  expect(line?.Routes).toEqual({ [id]: null })
+  expect(Object.values(line?.RouteProblems ?? {})).toEqual([null])
 })
 
 test('the warning about an image with one copy ends when a second node has it', () => {

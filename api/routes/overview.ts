@@ -35,6 +35,8 @@ const tables = {
   Configs: rows,
   Volumes: rows,
   ImageWarnings: rows,
+  Routes: rows,
+  RouteProblems: rows,
 }
 
 export const overviewRoutes: readonly Route[] = [

@@ -306,13 +306,18 @@ test('an administrator sees how much of its quota a token uses', async () => {
   await expectText(page.getByRole('table', { name: 'Tokens' }), row)
 })
 
-test('a user creates, scales and removes a service', async () => {
+test('a user creates a service with a route, scales it and removes it', async () => {
   await visit('services')
   await button('New service').click()
   await page.getByLabel('Name', { exact: true }).fill('extra')
   await page.getByLabel('Image').fill(QUICK_IMAGE)
+  await page.getByLabel('Route').fill('extra.test:80')
   await confirm('Create')
   await expectText(page.getByRole('main'), '1 of 1 running')
+  await visit('routes')
+  const routes = page.getByRole('table', { name: 'Routes' })
+  await expectText(routes, /extra\.test\s+extra\s+1 of 1\s+valid for/)
+  await routes.getByRole('link', { name: 'extra', exact: true }).click()
 
   await button('Scale').click()
   await page.getByLabel('Replicas').fill('0')
@@ -383,6 +388,7 @@ test('every screen fits a phone', async () => {
     ['services/api', 'up to date'],
     ['services/web/logs', 'tick'],
     ['stacks/shop/file', 'Show plan'],
+    ['routes', 'No routes'],
     ['jobs', 'No jobs'],
     ['nodes', 'leader'],
     ['resources/networks', 'shop_default'],

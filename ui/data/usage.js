@@ -1,12 +1,13 @@
-/** Polls how much CPU and memory the nodes and services use. */
+/** Polls how much CPU and memory the nodes and services use, and the requests of routes. */
 import { signal } from '@preact/signals'
 import { poll } from './activity.js'
 import { ask } from './api.js'
 
+/** @import { RouteUsage } from '../model/routes.js' */
 /** @typedef {Record<string, { Cpu: number, Memory: number }>} UsageById */
 
-/** @type {{ Nodes: UsageById, Services: UsageById }} */
-const UNKNOWN = { Nodes: {}, Services: {} }
+/** @type {{ Nodes: UsageById, Services: UsageById, Routes: RouteUsage[] }} */
+const UNKNOWN = { Nodes: {}, Services: {}, Routes: [] }
 
 export const usage = signal(UNKNOWN)
 

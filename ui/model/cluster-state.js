@@ -11,6 +11,7 @@
  * @typedef {Rows.NetworkRow & { ID: string }} Network
  * @typedef {Rows.FileRow & { ID: string }} File
  * @typedef {Rows.VolumeRow & { ID: string }} Volume
+ * @typedef {Rows.RouteRow & { ID: string }} Route
  *
  * @typedef {object} ClusterState
  * @property {string} manager the ID of the node that serves this page
@@ -23,6 +24,8 @@
  * @property {ReadonlyMap<string, File>} configs
  * @property {ReadonlyMap<string, Volume>} volumes
  * @property {ReadonlyMap<string, Rows.ImageWarningRow & { ID: string }>} imageWarnings
+ * @property {ReadonlyMap<string, Route>} routes
+ * @property {ReadonlyMap<string, Rows.RouteProblemRow & { ID: string }>} routeProblems
  */
 
 export const STACK_LABEL = 'com.docker.stack.namespace'
@@ -50,6 +53,8 @@ export function applyLine(state, line, history) {
     configs: applyRows(before?.configs, line.Configs),
     volumes: applyRows(before?.volumes, line.Volumes),
     imageWarnings: applyRows(before?.imageWarnings, line.ImageWarnings),
+    routes: applyRows(before?.routes, line.Routes),
+    routeProblems: applyRows(before?.routeProblems, line.RouteProblems),
   }
   const old = Object.values(before ?? {})
   return before && Object.values(after).every((part, at) => part === old[at]) ? before : after

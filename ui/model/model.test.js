@@ -6,6 +6,13 @@ import { describeEvent } from './events.js'
 import { escapeControls, formatBytes, formatCommand } from './format.js'
 import { LINES_MAX, mergeLines, newLogParser } from './log-lines.js'
 import { listProblems } from './problems.js'
+import {
+  findAddress,
+  formatFigure,
+  statusOfCertificate,
+  statusOfRoute,
+  sumTraffic,
+} from './routes.js'
 import { search } from './search.js'
 import { editEnv, formatSetting, hideVariables } from './settings.js'
 import { statusOfService } from './status.js'
@@ -30,6 +37,8 @@ const LINE = {
   Configs: {},
   Volumes: {},
   ImageWarnings: {},
+  Routes: {},
+  RouteProblems: {},
 }
 /** @type {NodeRow} */
 const NODE = {
@@ -64,6 +73,7 @@ const SERVICE = {
   Active: 2,
   Err: undefined,
   Rollout: undefined,
+  Canary: undefined,
   Ports: [],
   ClosedPorts: [],
   Networks: [],
@@ -73,6 +83,7 @@ const SERVICE = {
 }
 const Err = { Text: 'exit 3', Since: 5 }
 const ROLLOUT = { State: 'updating', Message: '', Started: 1, Completed: 0, UpToDate: 0 }
+const Canary = { Percent: 10, Running: 1, Desired: 1, IsReady: true }
 const ROLLED_BACK = { ...ROLLOUT, State: 'rollback-completed', Completed: 2 }
 
 /** @param {Partial<OverviewLine>} rows */
@@ -141,6 +152,108 @@ describe('a volume', () => {
   })
 })
 
+describe('a route', () => {
+  const route = {
+    ID: 's shop.test',
+    Name: 'shop.test',
+    URL: 'https://shop.test',
+    Service: 's',
+    Redirect: '',
+    Healthy: 2,
+    Desired: 2,
+    Err: '',
+    Certificate: undefined,
+  }
+
+  test.each([
+    [{}, 'running', '2 of 2'],
+    [{ Healthy: 1 }, 'waiting', '1 of 2'],
+    [{ Healthy: 0 }, 'failed', '0 of 2'],
+    [{ Healthy: 0, Desired: 0 }, 'stopped', '0 of 0'],
+    [{ Healthy: 0, Redirect: 'https://example.com' }, 'running', 'redirect'],
+  ])('with %j is %s', (part, tone, word) => {
+    expect(statusOfRoute({ ...route, ...part })).toEqual({ tone, word })
+  })
+
+  test.each(
+    /** @type {const} */ ([
+      ['valid', '', 'running', 'valid for 3 days'],
+      ['valid', 'its renewal has failed', 'waiting', 'valid for 3 days'],
+      ['expiring', 'no address', 'failed', 'expires in 3 days'],
+      ['pending', '', 'starting', 'pending'],
+      ['failed', 'no address', 'failed', 'failed'],
+    ]),
+  )('with a certificate that is %s and has the error "%s" is %s', (State, Err, tone, word) => {
+    const certificate = { State, Err, Issuer: '', Expires: 4 * 86_400_000 }
+
+    expect(statusOfCertificate(certificate, 86_400_000)).toEqual({ tone, word })
+  })
+
+  test('is a link only if a browser can open it', () => {
+    const urls = ['https://shop.test:8443/a', 'https://*.shop.test', 'tls://db.test:443']
+
+    expect(urls.map((URL) => findAddress({ ...route, URL }))).toEqual([
+      urls[0],
+      undefined,
+      undefined,
+    ])
+  })
+
+  test('has the requests of both versions, each with its weight', () => {
+    const stable = {
+      Service: 's',
+      Route: 'a',
+      Version: 'stable',
+      Requests: 9,
+      Errors: 0,
+      Latency: 10,
+    }
+    const canary = { ...stable, Version: 'canary', Requests: 1, Errors: 0.5, Latency: 110 }
+    const idle = { ...stable, Route: 'b', Requests: 0 }
+
+    expect([...sumTraffic([stable, canary, idle], ({ Route }) => Route)]).toEqual([
+      ['a', { perSecond: 10, errorShare: 0.05, latencyMs: 20 }],
+    ])
+    expect([0, 0.0333, 2.46, 1234.5].map(formatFigure)).toEqual(['0', '0.033', '2.5', '1,235'])
+  })
+
+  test('can be searched for', () => {
+    expect(search(stateWith({ Routes: { r: route } }), 'shop')).toMatchObject([
+      { kind: 'route', path: ['routes'], find: 'shop.test' },
+    ])
+  })
+
+  test('has its problems in the list once, also after doctor has run', () => {
+    const Message = 'no certificate for shop.test: no address: add one'
+    const RouteProblems = {
+      a: {
+        IsWarning: true,
+        Message: '"web": its canary waits',
+        Advice: 'promote it',
+        Service: 's',
+      },
+      b: { IsWarning: false, Message, Advice: 'retry', Service: '' },
+    }
+    const state = stateWith({ Services: { s: SERVICE }, RouteProblems })
+    const finding = { Node: 'n1', Check: 'routes', Result: 'problem', Message, Advice: '' }
+
+    expect(listProblems(state, [finding], 0)).toEqual([
+      {
+        tone: 'failed',
+        title: 'no certificate for shop.test',
+        detail: 'no address: add one; retry',
+        path: ['routes'],
+      },
+      {
+        tone: 'waiting',
+        title: '"web": its canary waits',
+        detail: 'promote it',
+        path: ['services', 'web'],
+      },
+    ])
+  })
+})
+
 describe('problems', () => {
   /** @type {[Partial<ServiceRow>, string, string[]][]} */
   const cases = [
@@ -151,6 +264,8 @@ describe('problems', () => {
     [{ Running: 0, Active: 0 }, 'down', ['web: 0 of 2 running']],
     [{ Running: 1, Err, Rollout: ROLLOUT }, 'updating', []],
     [{ Running: 0, Err, Rollout: ROLLOUT }, 'updating', ['web: 0 of 2 running']],
+    [{ Canary, Rollout: ROLLOUT }, 'canary', []],
+    [{ Canary, Rollout: ROLLOUT, Running: 1, Err }, 'degraded', ['web: 1 of 2 running']],
     [{ Rollout: { ...ROLLOUT, State: 'paused' } }, 'update paused', ['web: update paused']],
     [{ Rollout: ROLLED_BACK }, 'running', ['web: an update failed and was rolled back']],
     [{ Rollout: ROLLED_BACK, PreviousImage: 'web:2' }, 'running', []],

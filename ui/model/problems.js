@@ -42,6 +42,7 @@ export function listProblems(state, findings, nowMs) {
     ...services.filter(({ ID }) => !waiting.includes(ID)).flatMap(judgeService),
     ...services.flatMap((service) => judgePorts(state, service)),
     ...services.flatMap((service) => judgeRollback(service, nowMs)),
+    ...judgeRoutes(state),
     ...judgeNetworks(state),
     ...judgeImages(state),
     ...judgeWarnings(nodes, services),
@@ -161,11 +162,27 @@ function judgeRollback(service, nowMs) {
     {
       tone: 'waiting',
       title,
-      detail: Err?.Text ?? '',
+      // A canary can be rolled back for its errors, although none of its tasks has failed.
+      detail: Err?.Text ?? Rollout.Message,
       path: pathOf(service),
       sinceMs: Rollout.Started,
     },
   ]
+}
+
+/** @param {ClusterState} state @returns {Problem[]} */
+function judgeRoutes({ routeProblems, services }) {
+  return [...routeProblems.values()].map(({ IsWarning, Message, Advice, Service }) => {
+    const service = services.get(Service)
+    // A message names its subject first. Its cause can be too long for a title.
+    const [title = '', ...cause] = Message.split(/(?<!^"[^"]*"): /)
+    return {
+      tone: IsWarning ? 'waiting' : 'failed',
+      title,
+      detail: [cause.join(': '), Advice].filter(Boolean).join('; '),
+      path: service ? pathOf(service) : ['routes'],
+    }
+  })
 }
 
 /** @param {ClusterState} state @returns {Problem[]} */
@@ -193,10 +210,10 @@ function judgeImages({ imageWarnings }) {
 
 /** @param {ClusterState} state @param {Finding} finding @returns {Problem[]} */
 function judgeFinding(state, { Node, Check, Result, Message, Advice }) {
-  // Skip `tsswarm doctor` findings about services, images, down nodes and node warnings. The
-  // dashboard already derives those problems from the live cluster state.
+  // Skip `tsswarm doctor` findings about services, routes, images, down nodes and node warnings.
+  // The dashboard already derives those problems from the live cluster state.
   const node = state.nodes.get(Node)
-  if (Check === 'services' || Check === 'images' || node?.State === 'down') return []
+  if (['services', 'routes', 'images'].includes(Check) || node?.State === 'down') return []
   if (node?.Warnings.some((warning) => Message.includes(warning))) return []
   if (Result !== 'problem' && Result !== 'warning') return []
   const title = `${nameOfNode(state, Node)}: ${Message}`

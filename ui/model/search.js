@@ -60,6 +60,13 @@ function listObjects(state) {
       path: ['stacks', ID],
     })),
     ...[...nodes.values()].map(({ ID, Name }) => ({ kind: 'node', ID, Name, path: ['nodes', ID] })),
+    ...[...state.routes.values()].map(({ Name }) => ({
+      kind: 'route',
+      ID: '',
+      Name,
+      path: ['routes'],
+      find: Name,
+    })),
     ...resources('secret', secrets.values()),
     ...resources('config', configs.values()),
     ...resources('network', networks.values()),

@@ -67,13 +67,16 @@ export function statusOfRollout({ State }) {
 
 /** @param {Service} service @returns {Status} */
 export function statusOfService(service) {
-  const { Running, Desired, Completed, Active, Err, Rollout } = service
+  const { Running, Desired, Completed, Active, Err, Rollout, Canary } = service
   if (isJob(service)) {
     if (Completed >= Desired) return { tone: 'running', word: 'completed' }
     if (Running > 0 || !Err) return { tone: 'starting', word: 'running' }
     return Active > 0 ? { tone: 'waiting', word: 'waiting' } : { tone: 'failed', word: 'failed' }
   }
-  if (Rollout && Rollout.Completed === 0) return statusOfRollout(Rollout)
+  // A canary can last for days, so it must not hide that stable tasks are missing.
+  const hasCanary = Canary !== undefined && Rollout?.State === 'updating'
+  if (hasCanary && Running >= Desired) return { tone: 'starting', word: 'canary' }
+  if (Rollout?.Completed === 0 && !hasCanary) return statusOfRollout(Rollout)
   if (Desired === 0) return { tone: 'stopped', word: 'stopped' }
   if (Running >= Desired && service.ClosedPorts.length > 0)
     return { tone: 'waiting', word: 'port not open' }

@@ -13,8 +13,15 @@ import { ServicePlan } from '../widgets/plan.js'
 
 /** @param {{ onClose: () => void }} props */
 export function NewServiceDialog({ onClose }) {
-  const [form, setForm] = useState({ name: '', image: '', replicas: '1', ports: '', env: '' })
-  const [name, image] = [form.name.trim(), form.image.trim()]
+  const [form, setForm] = useState({
+    name: '',
+    image: '',
+    replicas: '1',
+    ports: '',
+    route: '',
+    env: '',
+  })
+  const [name, image, route] = [form.name.trim(), form.image.trim(), form.route.trim()]
   const ports = form.ports.split(' ').filter(Boolean)
   const Env = form.env.split('\n').filter((line) => line.trim() !== '')
   const Ports = ports.map((port) => {
@@ -23,6 +30,7 @@ export function NewServiceDialog({ onClose }) {
   })
   const Spec = {
     Name: name,
+    Labels: route === '' ? {} : { 'tsswarm.route': route },
     Mode: { Replicated: { Replicas: Number(form.replicas) } },
     TaskTemplate: { ContainerSpec: { Image: image, Env } },
     EndpointSpec: { Ports },
@@ -30,6 +38,7 @@ export function NewServiceDialog({ onClose }) {
   const words = [
     ...['service', 'create', '--name', name || 'NAME', '--replicas', form.replicas],
     ...ports.flatMap((port) => ['--publish', port]),
+    ...(route === '' ? [] : ['--route', route]),
     ...Env.flatMap((entry) => ['--env', entry]),
     image || 'IMAGE',
   ]
@@ -53,6 +62,7 @@ export function NewServiceDialog({ onClose }) {
         <${Field} label="Replicas" required type="number" min="0" ...${bind('replicas')} />
         <${Field} label="Ports" hint="published:container" placeholder="8080:80 8443:443" pattern="( *[0-9]+:[0-9]+)* *" ...${bind('ports')} />
       </div>
+      <${Field} label="Route" hint="host[/path][:container port], served with HTTPS" placeholder="shop.example.com" ...${bind('route')} />
       <${Field} label="Variables" hint="one NAME=value per line" rows=${2} ...${bind('env')} />
       ${name && image && html`<${ServicePlan} words=${words} request=${async () => ({ Spec })} />`}
     <//>`

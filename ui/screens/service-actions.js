@@ -22,16 +22,17 @@ import { ServicePlan } from '../widgets/plan.js'
 
 /** @param {{ service: Service }} props */
 export function ServiceActions({ service }) {
-  const { Labels, Mode, PreviousImage, Rollout } = service
+  const { Labels, Mode, PreviousImage, Rollout, Canary } = service
   /** @type {(label: string, dialog: unknown, look?: string) => unknown} */
   const button = (label, dialog, look) =>
     html`<${DialogButton} key=${label} ...${{ label, dialog, look, service }} />`
-  const isUnfinished = Rollout?.Completed === 0
   const isPaused = Rollout?.State.endsWith('paused')
+  // A canary has its own buttons (`canary.js`).
+  const isUnfinished = Rollout?.Completed === 0 && (isPaused || !Canary)
   return [
     may('service:update', Labels) && [
       isUnfinished && button(isPaused ? 'Resume rollout' : 'Pause rollout', PauseDialog),
-      PreviousImage !== '' && !isJob(service) && button('Roll back', RollbackDialog),
+      PreviousImage !== '' && !isJob(service) && !Canary && button('Roll back', RollbackDialog),
       Mode === 'replicated' && button('Scale', ScaleDialog),
       button(isJob(service) ? 'Run again' : 'Restart', RestartDialog),
       button('Update', UpdateDialog, 'primary'),
@@ -142,7 +143,7 @@ function RestartDialog(props) {
 }
 
 /** @param {DialogProps} props */
-function RollbackDialog(props) {
+export function RollbackDialog(props) {
   return html`<${SpecDialog} ...${props} verb="Roll back" edit=${() => undefined} words=${['service', 'rollback', props.service.Name]} />`
 }
 

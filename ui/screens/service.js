@@ -10,8 +10,10 @@ import { Facts, labelTags, portLinks, Section, Tabs } from '../widgets/details.j
 import { QueryCheckbox } from '../widgets/fields.js'
 import { LoadCharts } from '../widgets/load-charts.js'
 import { lazy } from '../widgets/loading.js'
+import { Canary } from './canary.js'
 import { RecentErrors } from './recent-errors.js'
 import { Rollout } from './rollout.js'
+import { RouteSection } from './routes.js'
 import { ServiceActions } from './service-actions.js'
 import { TaskTable } from './task-table.js'
 import { VolumeSection } from './volume-table.js'
@@ -68,7 +70,8 @@ function Overview({ state, service, tasks }) {
     ${isAiling && html`<p class="box ${tone}"><strong>${tone === 'failed' ? 'Why it is not running:' : 'Last error:'}</strong> ${service.Err?.Text}</p>`}
     ${service.ClosedPorts.map(({ Node, Warning }) => html`<p class="box failed">On <a href=${href('nodes', Node)}>${nameOfNode(state, Node)}</a>, ${Warning}</p>`)}
     <${Facts} facts=${listFacts(state, service)} />
-    <${Rollout} ...${{ state, service, tasks }} />
+    ${service.Canary ? html`<${Canary} service=${service} canary=${service.Canary} />` : html`<${Rollout} ...${{ state, service, tasks }} />`}
+    <${RouteSection} state=${state} service=${service} />
     <${RecentErrors} ...${{ state, service, tasks }} />
     <${Section} title="Tasks" tools=${!isOver && html`<${QueryCheckbox} name="ended" label="Show ended tasks" />`}>
       <${TaskTable} state=${state} tasks=${hasHistory ? tasks : tasks.filter(isPresent)} on="service" />

@@ -71,7 +71,8 @@ function showName(state, task, on) {
   return html`
     ${on === 'node' && service ? html`<a href=${href(...pathOf(service))}>${name}</a>` : name}
     ${' '}<code class="muted" title=${task.ID}>${task.ID.slice(0, 12)}</code>
-    ${task.IsOld && html` <span class="tag">old</span>`}`
+    ${task.IsOld && html` <span class="tag">${service?.Canary ? 'stable' : 'old'}</span>`}
+    ${task.IsCanary && html` <span class="tag">canary</span>`}`
 }
 
 /** @param {ClusterState} state @param {Task} task */

@@ -6,6 +6,7 @@ const PATHS = {
   cluster: 'M4 4h6v16H4zM14 4h6v6h-6zM14 14h6v6h-6z',
   services: 'M12 3l8 4.5v9L12 21l-8-4.5v-9zM4 7.5l8 4.5 8-4.5M12 12v9',
   stacks: 'M12 4l9 4-9 4-9-4zM3 12l9 4 9-4M3 16l9 4 9-4',
+  routes: 'M3 12h6l4-6h8M9 12l4 6h8M18 3l3 3-3 3M18 15l3 3-3 3',
   jobs: 'M4 6l2 2 3-4M4 16l2 2 3-4M13 7h7M13 17h7',
   nodes: 'M4 4h16v6H4zM4 14h16v6H4zM8 7h.01M8 17h.01',
   resources: 'M4 6c0-4 16-4 16 0s-16 4-16 0v12c0 4 16 4 16 0V6M4 12c0 4 16 4 16 0',

@@ -1,11 +1,13 @@
 /**
  * Returns the CPU and memory usage of nodes and services: the current figures, and their history
- * of up to 24 hours. `api/routes/containers/usage.ts` returns the usage of single containers.
+ * of up to 24 hours. The current figures include the requests of routes.
+ * `api/routes/containers/usage.ts` returns the usage of single containers.
  */
 import { refusal } from '../../../lib/errors.ts'
 import type { View } from '../../../manager/store/view.ts'
 import type { ApiRequest } from '../../request.ts'
 import { type Answer, type Api, json, type Route } from '../../route.ts'
+import { RECENT_MS, type RouteFigures } from '../../route-usage.ts'
 import type { JsonObject } from '../../shape/shape.ts'
 import { HISTORY_MS, type Load, type Subject, toLoad } from '../../usage-history.ts'
 import { findNode } from './nodes.ts'
@@ -23,12 +25,29 @@ const byId = (properties: JsonObject): JsonObject => ({
   type: 'object',
   additionalProperties: { type: 'object', required: Object.keys(properties), properties },
 })
+const REQUESTS_PROPERTIES = {
+  Service: { type: 'string', description: 'the id of the service' },
+  Route: { type: 'string' },
+  Version: { enum: ['stable', 'canary'] },
+  Requests: { type: 'number', description: 'per second' },
+  Errors: { type: 'number', description: 'per second' },
+  Latency: { type: 'number', description: 'the mean milliseconds until a response began' },
+}
 const USAGE_SCHEMA: JsonObject = {
   type: 'object',
-  required: ['Nodes', 'Services'],
+  required: ['Nodes', 'Services', 'Routes'],
   properties: {
     Nodes: byId({ ...LOAD_PROPERTIES, MemoryTotal: bytes, DiskFree: bytes, DiskTotal: bytes }),
     Services: byId(LOAD_PROPERTIES),
+    Routes: {
+      type: 'array',
+      description: `the routes and versions that had requests in the last ${RECENT_MS / 1_000} s`,
+      items: {
+        type: 'object',
+        required: Object.keys(REQUESTS_PROPERTIES),
+        properties: REQUESTS_PROPERTIES,
+      },
+    },
   },
 }
 const values = { type: 'array', items: { type: ['number', 'null'] } }
@@ -50,7 +69,7 @@ export const clusterUsageRoutes: readonly Route[] = [
     answer: showUsage,
     operation: {
       id: 'showUsage',
-      summary: 'Returns the current CPU and memory usage of nodes and services',
+      summary: 'Returns the current CPU and memory usage, and the requests of routes',
       success: {
         status: 200,
         description: 'the usage by id',
@@ -109,7 +128,26 @@ async function showUsage(api: Api): Promise<Answer> {
     id,
     loadToJson(load),
   ])
-  return json({ Nodes: Object.fromEntries(nodes), Services: Object.fromEntries(services) })
+  const routes = api.backend
+    .routeUsage()
+    .filter(({ serviceId, recent }) => recent.requestsPerSecond > 0 && view.services.get(serviceId))
+  return json({
+    Nodes: Object.fromEntries(nodes),
+    Services: Object.fromEntries(services),
+    Routes: routes.map(requestsToJson),
+  })
+}
+
+function requestsToJson({ serviceId, route, version, recent }: RouteFigures): JsonObject {
+  const round = (amount: number): number => Math.round(amount * 1_000) / 1_000
+  return {
+    Service: serviceId,
+    Route: route,
+    Version: version,
+    Requests: round(recent.requestsPerSecond),
+    Errors: round(recent.errorsPerSecond),
+    Latency: round(recent.latencyMs ?? 0),
+  }
 }
 
 async function showHistory(api: Api, { query }: ApiRequest): Promise<Answer> {

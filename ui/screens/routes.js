@@ -1,0 +1,131 @@
+/** The list of all routes, and the table of routes on the screen of a service. */
+import { nowMs } from '../data/cluster.js'
+import { usage } from '../data/usage.js'
+import { html } from '../html.js'
+import { sortByName } from '../model/cluster-state.js'
+import { plural } from '../model/format.js'
+import {
+  findAddress,
+  formatFigure,
+  statusOfCertificate,
+  statusOfRoute,
+  sumTraffic,
+} from '../model/routes.js'
+import { Badge, Empty, Heading } from '../widgets/basics.js'
+import { Section, serviceLink } from '../widgets/details.js'
+import { table } from '../widgets/table.js'
+
+/** @import { ClusterState, Route, Service } from '../model/cluster-state.js' */
+/** @import { Traffic } from '../model/routes.js' */
+/** @import { Column } from '../widgets/table.js' */
+
+/** @param {{ state: ClusterState }} props */
+export function RoutesScreen({ state }) {
+  const routes = sortByName(state.routes)
+  const problems = [...state.routeProblems.values()].sort(
+    (a, b) => Number(a.IsWarning) - Number(b.IsWarning),
+  )
+  const words = ['service', 'create', '--name', 'web', '--route', 'web.localhost', 'nginx:alpine']
+  return html`
+    <${Heading} title="Routes" summary=${plural(routes.length, 'route')} />
+    ${problems.map(
+      ({ IsWarning, Message, Advice }) =>
+        html`<p class="box ${IsWarning ? 'waiting' : 'failed'}">${Message}${Advice && html`<br /><span class="muted">${Advice}</span>`}</p>`,
+    )}
+    ${
+      routes.length > 0
+        ? routeTable(state, routes, 'routes')
+        : html`<${Empty} title="No routes" words=${words}>A route sends the requests for a host name to a service, and gets its certificate.<//>`
+    }`
+}
+
+/** Shows nothing if the service has no routes. @param {{ state: ClusterState, service: Service }} props */
+export function RouteSection({ state, service }) {
+  const routes = sortByName(state.routes).filter(({ Service }) => Service === service.ID)
+  if (routes.length === 0) return undefined
+  return html`<${Section} title="Routes">${routeTable(state, routes, 'service')}<//>`
+}
+
+/** @param {ClusterState} state @param {Route[]} rows @param {'routes' | 'service'} on */
+function routeTable({ services }, rows, on) {
+  const traffic = sumTraffic(usage.value.Routes, ({ Service, Route }) => `${Service} ${Route}`)
+  /** @type {Column<Route>} */
+  const serviceColumn = {
+    title: 'Service',
+    width: 13,
+    value: ({ Service }) => services.get(Service)?.Name ?? '',
+    show: ({ Service }) => {
+      const service = services.get(Service)
+      return service && serviceLink(service)
+    },
+  }
+  return table({
+    label: 'Routes',
+    rows,
+    hasFilter: on === 'routes',
+    columns: [
+      { title: 'Route', value: ({ Name }) => Name, show: showRoute },
+      ...(on === 'routes' ? [serviceColumn] : []),
+      {
+        title: 'Healthy tasks',
+        width: 11,
+        value: ({ Healthy }) => Healthy,
+        show: (route) => html`<${Badge} ...${statusOfRoute(route)} />`,
+      },
+      {
+        title: 'Certificate',
+        value: ({ Certificate }) => Certificate?.State ?? 'none',
+        show: showCertificate,
+      },
+      ...trafficColumns((/** @type {Route} */ { Service, Name }) =>
+        traffic.get(`${Service} ${Name}`),
+      ),
+    ],
+  })
+}
+
+/**
+ * Returns the columns for the requests per second, the share of errors and the latency.
+ * @template T
+ * @param {(row: T) => Traffic | undefined} find
+ * @returns {Column<T>[]}
+ */
+export function trafficColumns(find) {
+  /** @type {(title: string, read: (traffic: Traffic) => number, unit: string) => Column<T>} */
+  const column = (title, read, unit) => ({
+    title,
+    width: 9,
+    value: (row) => {
+      const traffic = find(row)
+      return traffic ? read(traffic) : -1
+    },
+    show: (row) => {
+      const traffic = find(row)
+      return traffic && html`<span class="number">${formatFigure(read(traffic))}${unit}</span>`
+    },
+  })
+  return [
+    column('Requests', ({ perSecond }) => perSecond, '/s'),
+    column('Errors', ({ errorShare }) => 100 * errorShare, '%'),
+    column('Latency', ({ latencyMs }) => latencyMs, ' ms'),
+  ]
+}
+
+/** @param {Route} route */
+function showRoute(route) {
+  const { Name, Redirect, Err } = route
+  const address = findAddress(route)
+  const note = Err || (Redirect && `→ ${Redirect}`)
+  return html`
+    ${address ? html`<a href=${address} target="_blank" rel="noreferrer">${Name}</a>` : Name}
+    ${note && html`<p class="muted">${note}</p>`}`
+}
+
+/** @param {Route} route */
+function showCertificate({ Certificate }) {
+  if (Certificate === undefined) return html`<span class="muted">none</span>`
+  const note = Certificate.Err || Certificate.Issuer
+  return html`
+    <${Badge} ...${statusOfCertificate(Certificate, nowMs.value)} />
+    ${note && html`<p class="muted">${note}</p>`}`
+}
