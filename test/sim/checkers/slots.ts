@@ -209,6 +209,8 @@ function* checkLetRun({ before, after }: Step, task: Task): Iterable<string> {
     const isMoved = mustLeave(before, other) || mustLeave(after, other)
     if ((isBeside || isMoved) && !isFenced(other)) continue
     if (other.id === task.id || isMissing(other)) continue
+    // The other task may have joined the slot later in the same log entry.
+    if (before.tasks.get(other.id)?.canary === true && !task.canary) continue
     if (isFenced(other)) {
       if (![before, after].some((view) => isOver(view, other, after.timeMs)))
         yield `D3: task ${task.id} is let run while ${other.id} of its slot ${slotOf(task)}, which is fenced, may run`

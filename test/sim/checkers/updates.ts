@@ -169,6 +169,8 @@ function* checkEnd(
  */
 function* checkCounted({ before, after }: Step, { before: was, after: task }: TaskStep) {
   if (was === undefined || task === undefined || !isWanted(was) || isWanted(task)) return
+  // The failure of a canary's task is not counted, because it ends the update at once.
+  if (was.canary) return
   const services = [before, after].map((view) => view.services.get(task.serviceId))
   const [earlier, service] = services
   if (earlier === undefined || service === undefined || !isOfUpdate(task, earlier)) return

@@ -17,6 +17,14 @@ export const updateMutants: readonly Mutant[] = [
     why: 'a service alternates between two specs that both fail',
   },
   {
+    name: 'canary-spreads-by-scaling',
+    file: 'manager/orchestrator/replicated.ts',
+    search: 'stored && toStable(stored)',
+    replacement: 'stored',
+    caughtBy: 'Z1',
+    why: 'a replica that is added during a canary gets the version that is still being tried',
+  },
+  {
     name: 'monitor-window-cut-short',
     file: FAILURES,
     search: ': config.monitorMs\n',
