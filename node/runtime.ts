@@ -167,6 +167,7 @@ export async function describeNode(
     loadedImages: held?.loadedImages ?? [],
     imageCopies: held?.imageCopies ?? [],
     volumeSupport: described.volumeSupport,
+    router: described.router,
     version: CLUSTER_VERSION,
   }
 }

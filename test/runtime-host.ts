@@ -43,6 +43,8 @@ export function newHost(calls: Partial<Host> = {}): Host {
     watchNetworks: () => undefined,
     describePaths: () => ({ keys: [], warnings: [] }),
     listClosedPorts: () => [],
+    describeRouter: () => ({ error: '' }),
+    followRouteUsage: async function* () {},
     readSiteRoutes: () => Promise.resolve([]),
     detachNetwork: refuse,
     openPorts: refuse,

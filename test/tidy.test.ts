@@ -104,6 +104,7 @@ const PURE = [
   'manager/',
   'agent/',
   'engine/network/',
+  'engine/router/',
   'engine/runtime/health.ts',
   'engine/standalone/model/',
   'engine/standalone/lifecycle/',

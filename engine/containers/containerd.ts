@@ -295,6 +295,7 @@ export class ContainerdRuntime implements Runtime {
     this.networks = {
       set: (told) => host.setNetworks(told),
       watch: (onChange) => host.watchNetworks(onChange),
+      followRouteUsage: (signal) => host.followRouteUsage(signal),
     }
     this.diagnosis = host.diagnosis
     this.#options = options
@@ -404,6 +405,7 @@ export class ContainerdRuntime implements Runtime {
       pathKeys: paths.keys,
       ...(this.volumeData && { volumeSupport: await this.#volumeSupport.describe() }),
       closedPorts: host.listClosedPorts(),
+      router: host.describeRouter(),
       warnings: [
         ...host.facts.warnings,
         ...paths.warnings,

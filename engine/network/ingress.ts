@@ -48,13 +48,14 @@ export type IngressPort = Pick<PublishedPort, 'protocol' | 'publishedPort' | 'ta
 /**
  * Returns the plan for the ingress sandbox, the namespace that forwards published ports. Returns
  * undefined if there is no ingress network, if this node has no address on it, or if no port is
- * published. An existing sandbox (`isOpen`) stays until the network's last task has ended, because
- * stopping tasks still have connections through it.
+ * published and the node is no router. An existing sandbox (`isOpen`) stays until the network's last
+ * task has ended, because stopping tasks still have connections through it.
  */
 export function planIngress(
   tables: readonly NetworkTable[],
   nodeId: string,
   isOpen = false,
+  isRouter = false,
 ): Ingress | undefined {
   const table = tables.find(({ network }) => network.spec?.ingress === true)
   const own = table?.endpoints.get(nodeId)
@@ -68,7 +69,7 @@ export function planIngress(
       backends: listAddresses(serving),
     }))
   const isInUse = isOpen && [...table.endpoints.values()].some(({ serviceId }) => serviceId !== '')
-  if (ports.length === 0 && !isInUse) return undefined
+  if (ports.length === 0 && !isInUse && !isRouter) return undefined
   const addresses = own.addresses.map((address) => withPrefix(address, table.network))
   return { end: { networkId: table.network.id, addresses }, ports }
 }
@@ -107,6 +108,36 @@ export function planIngressPorts(
   )
 }
 
+/**
+ * Returns the router's ports as published ports that lead to the sandbox, where the router listens.
+ * They then pass the host's firewall as all published ports do.
+ */
+export function planRouterPorts(
+  ports: readonly number[],
+  sandbox: string | undefined,
+): readonly PublishedPort[] {
+  return (sandbox === undefined ? [] : ports).map((port) => ({
+    protocol: 'tcp',
+    publishedPort: port,
+    targetPort: port,
+    backends: [sandbox ?? ''],
+    hostAddress: '',
+    hostInterface: '',
+    openOn: undefined,
+    preserveSource: false,
+  }))
+}
+
+/** A service that publishes one of the router's ports must not get the router's connections. */
+export function withoutRouterPorts(
+  ports: readonly IngressPort[],
+  routerPorts: readonly number[],
+): readonly IngressPort[] {
+  return ports.filter(
+    (port) => port.protocol !== 'tcp' || !routerPorts.includes(port.publishedPort),
+  )
+}
+
 export function isIngressPortId(taskId: string): boolean {
   return taskId.startsWith(`${SANDBOX}-`)
 }
@@ -138,6 +169,14 @@ export function newSandboxTable(ports: readonly IngressPort[]): NftTable {
     // Tasks can reply to clients through this namespace (the ingress sandbox), but cannot open new
     // connections through it.
     formatHook('forward', 'filter hook forward', [`iifname ${INSIDE} ct state new drop`]),
+    // The router answers through the host too, and tasks reach it only through the host.
+    formatChain('answer', [
+      'type route hook output priority mangle; policy accept;',
+      `ct mark ${MARK} meta mark set ${MARK}`,
+    ]),
+    formatHook('input', 'filter hook input', [
+      `iifname ${INSIDE} meta l4proto tcp ct state new drop`,
+    ]),
   ]
   return newNftTable(NAMESPACE_TABLE, body.join(''))
 }

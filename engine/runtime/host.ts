@@ -9,7 +9,8 @@
  * keeper uses the task ID to recognize work that is already done.
  */
 
-import type { ClosedPort, NetworkAddress, PathKey } from '../../proto/gen/objects.ts'
+import type { ClosedPort, NetworkAddress, PathKey, RouterStatus } from '../../proto/gen/objects.ts'
+import type { RouteUsage } from '../../proto/gen/routes.ts'
 import type { PortConfig } from '../../proto/gen/types.ts'
 import type { LogLimits } from '../../rules/log-driver.ts'
 import type { ContainerInterface } from './container-interface.ts'
@@ -57,6 +58,7 @@ export interface Host {
    * Registers a callback that runs when any of the following changes:
    * - The node's WireGuard keys (`describePaths`).
    * - The published ports that could not be opened (`listClosedPorts`).
+   * - The router's error (`describeRouter`).
    * - The host's routes (`readSiteRoutes`).
    */
   watchNetworks(onChange: () => void): void
@@ -64,6 +66,9 @@ export interface Host {
   describePaths(): PathsDescription
   /** Returns the swarm's published ports that could not be opened here, each with the reason. */
   listClosedPorts(): readonly ClosedPort[]
+  describeRouter(): RouterStatus
+  /** Yields what the router has counted every 2 s, until the signal aborts. */
+  followRouteUsage(signal: AbortSignal): AsyncIterable<RouteUsage>
   /**
    * Reads the kernel's routing table and returns the IPv4 destination subnets, excluding the
    * default route.

@@ -24,9 +24,11 @@ import type {
   NetworkAddress,
   PathKey,
   Plugin,
+  RouterStatus,
   Task,
   VolumeSupport,
 } from '../../proto/gen/objects.ts'
+import type { RouteUsage } from '../../proto/gen/routes.ts'
 import type { Healthcheck } from '../../proto/gen/specs.ts'
 import type { StandaloneOptions } from '../../proto/gen/standalone.ts'
 import type { Platform, PortConfig, Resources } from '../../proto/gen/types.ts'
@@ -237,6 +239,8 @@ export interface Networks {
    * `Runtime.describe` returns the new keys, which other nodes need.
    */
   watch(onChange: () => void): void
+  /** Yields what the router has counted every 2 s. Absent if the runtime has no router. */
+  readonly followRouteUsage?: (signal: AbortSignal) => AsyncIterable<RouteUsage>
 }
 
 /** The methods for diagnosing network problems on this node, such as blocked traffic. */
@@ -323,6 +327,8 @@ export type RuntimeDescription = {
   readonly pathKeys?: readonly PathKey[]
   /** The swarm's published ports that this host could not open. */
   readonly closedPorts?: readonly ClosedPort[]
+  /** Absent if the runtime cannot route. */
+  readonly router?: RouterStatus
   /** Absent if the runtime has no volumes. */
   readonly volumeSupport?: VolumeSupport
   readonly warnings: readonly string[]

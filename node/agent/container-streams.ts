@@ -33,7 +33,7 @@ import { connectApi } from './api-connection.ts'
 import { type ExamineOptions, examine } from './examinations.ts'
 
 export type ContainerStreamsOptions = ExamineOptions & {
-  readonly runtime: Pick<Runtime, 'exec' | 'inspection' | 'listBackups'>
+  readonly runtime: Pick<Runtime, 'exec' | 'inspection' | 'listBackups' | 'networks'>
   readonly log: Log
   readonly dial: (addr: string) => Channel
   /** The unix socket of this node's HTTP API. Undefined if the API has no unix socket. */
@@ -137,6 +137,7 @@ export class ContainerStreams {
     if (wanted?.kind === 'exec') return this.#exec(wanted.exec, stream, messages)
     if (wanted?.kind === 'connectApi') return connectApi(this.#options.apiSocket, stream, messages)
     if (wanted?.kind === 'followNodeUsage') return this.#reportUsage(stream)
+    if (wanted?.kind === 'followRouteUsage') return this.#reportRouteUsage(stream)
     if (wanted?.kind === 'listBackups') return this.#listBackups(wanted.listBackups, stream)
     if (await examine(wanted, this.#options, { stream, messages })) return
     const { inspection } = this.#options.runtime
@@ -209,6 +210,14 @@ export class ContainerStreams {
       await stream.send({ body: { kind: 'nodeUsage', nodeUsage: await this.#meter.measure() } })
       await delay(REPORT_MS, undefined, { signal: stream.signal })
     }
+  }
+
+  async #reportRouteUsage(stream: Stream): Promise<void> {
+    const reports = this.#options.runtime.networks?.followRouteUsage?.(stream.signal)
+    if (reports === undefined)
+      throw new SwarmError('unimplemented', 'this node has no router: use the containerd runtime')
+    for await (const routeUsage of reports)
+      await stream.send({ body: { kind: 'routeUsage', routeUsage } })
   }
 
   async #listBackups({ name, access }: ListBackups, stream: Stream): Promise<void> {

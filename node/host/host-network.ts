@@ -18,7 +18,9 @@ import {
   isIngressPortId,
   planIngress,
   planIngressPorts,
+  planRouterPorts,
   SANDBOX,
+  withoutRouterPorts,
 } from '../../engine/network/ingress.ts'
 import type { FailedChange, Kernel, KernelView } from '../../engine/network/kernel.ts'
 import { isOnLan, listLans, matchesConfig } from '../../engine/network/lan.ts'
@@ -56,6 +58,8 @@ export type HostNetworkOptions = {
   readonly stateDirectory: string
   /** The published ports that the daemon's helper process (the keeper) holds open for each task. */
   readonly published: ReadonlyMap<string, readonly PublishedPort[]>
+  /** The ports of the HAProxy that the keeper runs. */
+  readonly routerPorts?: readonly number[]
   /**
    * Starts the DNS resolver on this node's `gateway` address, and returns the resolver's port. The
    * resolver runs in the keeper, the daemon's helper process.
@@ -146,6 +150,7 @@ export class HostNetwork {
    * Undefined until the daemon knows which tasks are running, and nothing is removed before then.
    */
   #live: Set<string> | undefined
+  #routerPorts: readonly number[]
   #lastAddress: string | undefined
   #dnsPort: number | undefined
   #probePort: number | undefined
@@ -166,6 +171,7 @@ export class HostNetwork {
     this.#stored = stored
     this.#links = new Map(withNetworks(view).map((link) => [link.taskId, link]))
     this.#ports = new Map(published)
+    this.#routerPorts = options.routerPorts ?? []
     this.#lans = new HostLans(findConfig)
     this.#kernel = new KernelCache(kernel, view, { hash, gateway: this.gateway })
     this.#segments = view.segments
@@ -289,6 +295,16 @@ export class HostNetwork {
     throwFirst(await this.reconcile(), [''])
   }
 
+  get routerPorts(): readonly number[] {
+    return this.#routerPorts
+  }
+
+  /** Forwards these ports to the router, which listens in the ingress sandbox. */
+  async setRouterPorts(ports: readonly number[]): Promise<void> {
+    this.#routerPorts = ports
+    throwFirst(await this.reconcile(), [''])
+  }
+
   async unpublish(taskId: string): Promise<void> {
     if (!this.#ports.delete(taskId)) return
     throwFirst(await this.reconcile(), [''])
@@ -296,13 +312,15 @@ export class HostNetwork {
 
   /**
    * Configures the swarm networks that local tasks use. `told` is the list of networks received
-   * from the managers. `nodeId` identifies this node's own endpoint in the ingress network. Throws
-   * a SwarmError if anything cannot be created. The next call tries again.
+   * from the managers. `nodeId` identifies this node's own endpoint in the ingress network. A router
+   * always has an ingress sandbox. Throws a SwarmError if anything cannot be created. The next call
+   * tries again.
    */
   async setTables(
     told: readonly NetworkTable[],
     nodeId: string,
     linkOptions: DesiredNetworks['linkOptions'] = new Map(),
+    isRouter = false,
   ): Promise<void> {
     const tables = told.map(sanitizeTable)
     const before = new Map(this.#desired?.tables.map((table) => [table.network.id, table]))
@@ -313,7 +331,7 @@ export class HostNetwork {
         return [id, known ?? planVirtualIps(table)]
       }),
     )
-    const ingress = planIngress(tables, nodeId, this.#links.has(SANDBOX))
+    const ingress = planIngress(tables, nodeId, this.#links.has(SANDBOX), isRouter)
     this.#desired = { tables, nodeId, linkOptions, virtualIps, ingress }
     this.#setSandbox(ingress)
     throwFirst(await this.reconcile())
@@ -536,10 +554,13 @@ export class HostNetwork {
       links,
       segments: this.#segments,
       vxlanPort,
-      ports: [...this.#ports.values()].flat(),
+      ports: [
+        ...[...this.#ports.values()].flat(),
+        ...planRouterPorts(this.#routerPorts, this.findLinkAddress(SANDBOX)),
+      ],
       droppingFirewalls: view.droppingFirewalls,
       virtualIps: told?.virtualIps ?? new Map(),
-      ingressPorts: told && (told.ingress?.ports ?? []),
+      ingressPorts: told && withoutRouterPorts(told.ingress?.ports ?? [], this.#routerPorts),
       dnsPort: this.#dnsPort,
       probePort: this.#probePort,
     }

@@ -8,7 +8,8 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { skipUnreachable } from '../../engine/network/diagnosis/probe-plan.ts'
 import { PATH_PORT_FIRST } from '../../engine/network/encryption.ts'
-import { isIngressPortId } from '../../engine/network/ingress.ts'
+import { isIngressPortId, SANDBOX } from '../../engine/network/ingress.ts'
+import { namespaceName } from '../../engine/network/names.ts'
 import type { PublishedPort } from '../../engine/network/published.ts'
 import { planNamedResolvConf, planResolvConf } from '../../engine/network/resolver.ts'
 import type { NetworkTable } from '../../engine/network/swarm/network-table.ts'
@@ -30,7 +31,8 @@ import { CoalescedRuns } from '../../lib/io/coalesced-runs.ts'
 import { readText } from '../../lib/io/read-text.ts'
 import { RESOLV_CONF } from '../../lib/linux-paths.ts'
 import type { Log } from '../../lib/log.ts'
-import type { ClosedPort, NetworkAddress } from '../../proto/gen/objects.ts'
+import type { ClosedPort, NetworkAddress, RouterStatus } from '../../proto/gen/objects.ts'
+import type { RouteUsage } from '../../proto/gen/routes.ts'
 import type { PortConfig } from '../../proto/gen/types.ts'
 import type { LogLimits } from '../../rules/log-driver.ts'
 import type { KeeperClient } from '../keeper/client/keeper-client.ts'
@@ -43,8 +45,9 @@ import { type Attached, type HostNetwork, openHostNetwork } from './host-network
 import { HostPorts, toPublished } from './host-ports.ts'
 import { IngressPorts } from './ingress-ports.ts'
 import { newKernel } from './kernel.ts'
-import { withPortUser } from './port-users.ts'
+import { findListener, withPortUser } from './port-users.ts'
 import { DataPathProbes } from './probes/data-path-probes.ts'
+import { Router } from './router/router.ts'
 import { installRuncProgram } from './runc-program.ts'
 
 /** On hosts with systemd-resolved, this file lists the real name servers. */
@@ -81,9 +84,10 @@ export type KeeperHostOptions = {
  */
 export async function openKeeperHost(options: KeeperHostOptions): Promise<KeeperHost> {
   const { keeper, paths } = options
-  const [probe, taskPorts, runtimeProgram] = await Promise.all([
+  const [probe, taskPorts, routerPorts, runtimeProgram] = await Promise.all([
     keeper.probe(),
     keeper.listPorts(),
+    keeper.listRouterPorts(),
     installRuncProgram(paths, keeper),
     options.containerd === undefined ? keeper.ensureContainerd() : undefined,
   ])
@@ -99,6 +103,7 @@ export async function openKeeperHost(options: KeeperHostOptions): Promise<Keeper
     hash: paths.hash,
     stateDirectory: paths.stateDirectory,
     published: new Map(taskPorts.map((each) => [each.taskId, toPublished(each)])),
+    routerPorts,
     openResolver: (gateway) => keeper.openResolver(gateway),
     findConfig: (name) => configNetworks.find(name),
   })
@@ -141,6 +146,8 @@ export class KeeperHost implements Host {
   readonly #ingressPorts: IngressPorts
   readonly #names: HostNames
   readonly #probes: DataPathProbes
+  readonly #router: Router
+  readonly #hash: string
   readonly #log: Log
   readonly #featureTests: CoalescedRuns<void> = new CoalescedRuns(() => this.#testFeatures())
   /** The latest description of the swarm's networks received from a manager. */
@@ -190,6 +197,16 @@ export class KeeperHost implements Host {
     this.#names = new HostNames({ keeper, network })
     this.#ports = new HostPorts({ ...options, network })
     this.#ingressPorts = new IngressPorts({ keeper, network, ports: this.#ports, log })
+    this.#router = new Router({
+      paths: options.paths,
+      keeper,
+      ports: network.routerPorts,
+      findPortUser: (port) => this.#findPortUser(port),
+      onPorts: (ports) => network.setRouterPorts(ports),
+      onChange: () => this.#onChange(),
+      log,
+    })
+    this.#hash = hash
     this.#log = log
     this.#probes = new DataPathProbes({
       keeper,
@@ -283,16 +300,51 @@ export class KeeperHost implements Host {
   }
 
   /**
-   * Updates the virtual IPs, published ports and DNS names, so that new connections go only to
+   * Updates the virtual IPs, published ports, DNS names and routes, so that new connections go only to
    * tasks on reachable nodes.
    */
   async #updateBackends(told: DesiredNetworks): Promise<void> {
     const tables = skipUnreachable(told.tables, this.#probes.unreachable)
-    await this.#network.setTables(tables, told.nodeId, told.linkOptions)
-    await this.#names.setNetworks({ ...told, tables })
-    this.#tables = tables
-    await this.#ingressPorts.reconcile()
-    this.#network.flushRemovedBackends()
+    const isRouter = told.routes !== undefined
+    const update = async (): Promise<void> => {
+      await this.#network.setTables(tables, told.nodeId, told.linkOptions, isRouter)
+      await this.#names.setNetworks({ ...told, tables })
+      this.#tables = tables
+      await this.#ingressPorts.reconcile()
+      this.#network.flushRemovedBackends()
+    }
+    // The router must drop a stopping task even if the kernel has refused another change.
+    await update().finally(() => this.#updateRouter())
+  }
+
+  #updateRouter(): Promise<void> {
+    const { routes: table, tables = [] } = this.#desired ?? {}
+    if (table === undefined) return this.#router.set(undefined)
+    const ingress = tables.filter(({ network }) => network.spec?.ingress === true)
+    const [reached] = skipUnreachable(ingress, this.#probes.unreachable)
+    const hasSandbox = this.#network.findLinkAddress(SANDBOX) !== undefined
+    return this.#router.set({
+      table,
+      endpoints: [...(reached?.endpoints.values() ?? [])],
+      namespace: hasSandbox ? namespaceName(this.#hash, SANDBOX) : undefined,
+    })
+  }
+
+  #findPortUser(port: number): Promise<string | undefined> {
+    const isPublished = [...this.#network.published.values()]
+      .flat()
+      .some(({ protocol, publishedPort }) => protocol === 'tcp' && publishedPort === port)
+    return isPublished
+      ? Promise.resolve('a service or container that publishes it')
+      : findListener(this.#keeper, port)
+  }
+
+  describeRouter(): RouterStatus {
+    return { error: this.#router.error }
+  }
+
+  followRouteUsage(signal: AbortSignal): AsyncIterable<RouteUsage> {
+    return this.#router.followUsage(signal)
   }
 
   #skipUnreachable(): void {
@@ -347,6 +399,7 @@ export class KeeperHost implements Host {
       // for example when a VPN connects.
       const { mtu, siteRoutes: routes } = this.#network
       this.#changeFacts({ mtu, routes })
+      this.#router.repair()
     }
     await this.#names.reconcile()
     await this.#ports.followAddresses()
@@ -426,6 +479,7 @@ export class KeeperHost implements Host {
     this.#desired = undefined
     this.#tables = []
     this.#probes.follow(undefined, [])
+    await this.#router.set(undefined)
     for (const taskId of this.#network.published.keys())
       if (isIngressPortId(taskId)) await this.closePorts(taskId)
     if (kept.size > 0) {

@@ -3,8 +3,11 @@
  * stop it or pick another port. It runs `ss` from iproute2, which lists the process behind each
  * socket.
  */
+import { once } from 'node:events'
+import { createServer } from 'node:net'
 import type { PublishedPort } from '../../engine/network/published.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
+import { systemCodeOf } from '../../lib/system-error.ts'
 import type { ClosedPort } from '../../proto/gen/objects.ts'
 import type { KeeperClient } from '../keeper/client/keeper-client.ts'
 
@@ -56,6 +59,23 @@ export async function withPortUser(
   return user === undefined
     ? error
     : new SwarmError(error.code, `${error.message}: ${user} uses it`, { cause: error })
+}
+
+/** Returns the program that listens on a TCP port, or undefined if the port is free. */
+export async function findListener(
+  keeper: Pick<KeeperClient, 'run'>,
+  publishedPort: number,
+): Promise<string | undefined> {
+  const server = createServer().listen(publishedPort)
+  try {
+    await once(server, 'listening')
+    server.close()
+    return undefined
+  } catch (error) {
+    if (systemCodeOf(error) !== 'EADDRINUSE') throw error
+    const [user] = (await findUsers(keeper, [{ protocol: 'tcp', publishedPort }])).values()
+    return user ?? 'another program'
+  }
 }
 
 /**

@@ -50,6 +50,12 @@ export type HostPaths = {
   readonly pipeDirectory: string
   /** The folder for tasks that run as plain processes. It has a subfolder for each task. */
   readonly processDirectory: string
+  /** The folder for HAProxy's configuration, certificates and sockets. */
+  readonly routerDirectory: string
+  /** HAProxy's own messages. */
+  readonly routerLog: string
+  /** The requests that the router has served, if the swarm has turned the access log on. */
+  readonly accessLog: string
 }
 
 /**
@@ -87,6 +93,9 @@ export function openHostPaths(stateDirectory: string, runDirectory?: string): Ho
     logDirectory: join(state, 'logs'),
     pipeDirectory: join(run, 'pipes'),
     processDirectory: join(run, 'processes'),
+    routerDirectory: join(run, 'router'),
+    routerLog: join(state, 'router.log'),
+    accessLog: join(state, 'access.log'),
   }
 }
 

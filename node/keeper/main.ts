@@ -1,8 +1,8 @@
 /**
  * The keeper is a small helper process, one per host, that stays up while the daemon restarts. It
  * leaves all decisions to the daemon. It supervises the node's containerd, collects container
- * output, reserves published ports and answers DNS queries. It also starts plain-process tasks and
- * runs host commands. It keeps its state in files, so it can be restarted too
+ * output, reserves published ports and answers DNS queries. It also runs the router's HAProxy,
+ * plain-process tasks and host commands. It keeps its state in files, so it can be restarted too
  * (`docs/contributing/keeper.md`). `launch.ts` or systemd starts it.
  */
 import { rmdirSync, rmSync } from 'node:fs'
@@ -18,6 +18,7 @@ import { findContainer } from './container-processes.ts'
 import { Containerd } from './containerd.ts'
 import { Resolver } from './dns/resolver.ts'
 import { Fence } from './fence.ts'
+import { Haproxy } from './haproxy.ts'
 import { type HostPaths, openHostPaths } from './host-paths.ts'
 import { type ExitReason, IdleWatch } from './idle-watch.ts'
 import { newKeeperLog } from './keeper-log.ts'
@@ -84,6 +85,7 @@ async function runKeeper(paths: HostPaths): Promise<void> {
   const ports = new PortHolder(join(paths.runDirectory, 'ports'), log)
   const resolver = new Resolver(join(paths.runDirectory, 'names'), log)
   const relay = new ApiRelay(paths.apiRelay, log)
+  const haproxy = new Haproxy(paths, log)
   const test = async (): Promise<ProbeResult & { readonly durationMs: number }> => {
     const sinceMs = performance.now()
     const result = await probeHost(paths, commands)
@@ -95,7 +97,7 @@ async function runKeeper(paths: HostPaths): Promise<void> {
     isUnit: !values.supervised,
     isConnected: () => server.isConnected,
     hasProcess: () => processes.isAnyRunning,
-    hasPort: () => ports.list().length > 0,
+    hasPort: () => ports.list().length + haproxy.ports.length > 0,
     hasContainerd: () => containerd.isWanted(),
     onUseless: (why) => void endUseless(why),
   })
@@ -168,6 +170,14 @@ async function runKeeper(paths: HostPaths): Promise<void> {
       case 'watch-leases':
         fence.watch()
         return {}
+      case 'start-router':
+        await haproxy.start(request)
+        return {}
+      case 'stop-router':
+        await haproxy.stop()
+        return {}
+      case 'list-router-ports':
+        return { ports: haproxy.ports.map((port) => ({ port })) }
       case 'end':
         setImmediate(() => void end(request.forget))
         return {}
@@ -196,6 +206,7 @@ async function runKeeper(paths: HostPaths): Promise<void> {
     probes.endAll()
     if (forget) {
       processes.killAll()
+      await haproxy.stop()
       await containerd.stop()
       removeRunFiles(paths)
       for (const pid of ownPids) leaveCgroup(pid)

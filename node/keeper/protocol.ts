@@ -20,7 +20,7 @@ import type { LogLimits } from '../../rules/log-driver.ts'
  * replaces a running keeper only if their versions differ. The version must therefore be increased
  * whenever the meaning of a message changes, and whenever a bug fix must reach running keepers.
  */
-export const PROTOCOL_VERSION = 9
+export const PROTOCOL_VERSION = 10
 /**
  * The maximum size of a frame between the daemon and the keeper. A larger frame closes the
  * connection. For comparison, an `nft` script for 1,000 tasks is 200 KiB.
@@ -83,6 +83,10 @@ export type KeeperRequest =
   | { readonly kind: 'list-processes' }
   /** Says that the daemon has written new leases for fenced tasks (`fence.ts`). */
   | { readonly kind: 'watch-leases' }
+  /** Runs HAProxy with the files in the router's directory until `stop-router` (`haproxy.ts`). */
+  | ({ readonly kind: 'start-router' } & RouterPlace)
+  | { readonly kind: 'stop-router' }
+  | { readonly kind: 'list-router-ports' }
   /**
    * Shuts down the keeper (the daemon's helper process). If `forget` is true, also stops containerd
    * and the task processes, and removes the keeper's data.
@@ -105,6 +109,13 @@ export type StartProgramRequest = {
   readonly directory: string
   /** The path of the socket on which the daemon waits for the program's connections. */
   readonly socket: string
+}
+
+export type RouterPlace = {
+  /** The network namespace in which HAProxy runs. Empty for the host's. */
+  readonly namespace: string
+  readonly httpPort: number
+  readonly httpsPort: number
 }
 
 export type OpenPortsRequest = TaskPorts & { readonly kind: 'open-ports' }
@@ -215,7 +226,11 @@ export function decodeRequest(fields: Fields): KeeperRequest {
     case 'list-ports':
     case 'list-processes':
     case 'watch-leases':
+    case 'stop-router':
+    case 'list-router-ports':
       return { kind }
+    case 'start-router':
+      return { kind, ...readRouterPlace(fields) }
     case 'run':
       return {
         kind,
@@ -279,6 +294,14 @@ export function decodeRequest(fields: Fields): KeeperRequest {
 
 export function readLogLimits(fields: Fields): LogLimits {
   return { fileBytes: fields.integer('fileBytes'), fileCount: fields.integer('fileCount') }
+}
+
+export function readRouterPlace(fields: Fields): RouterPlace {
+  return {
+    namespace: fields.text('namespace'),
+    httpPort: fields.integer('httpPort'),
+    httpsPort: fields.integer('httpsPort'),
+  }
 }
 
 export function readTaskPorts(fields: Fields): TaskPorts {

@@ -62,7 +62,7 @@ const PARTS: readonly RegExp[] = [
 /** Patterns for valid lines that are not rules, such as table and chain declarations. */
 const DECLARATIONS: readonly RegExp[] = [
   'comment "[0-9a-f]+"',
-  'type (?:nat|filter) hook (?:prerouting|input|forward|output|postrouting) priority [a-z0-9-]+; policy (?:accept|drop);',
+  'type (?:nat|filter|route) hook (?:prerouting|input|forward|output|postrouting) priority [a-z0-9-]+; policy (?:accept|drop);',
   'type [a-z0-9_]+(?: [.:] [a-z0-9_]+)*',
   `size ${NUMBER}`,
   'flags [a-z]+(?:,[a-z]+)*',

@@ -92,12 +92,12 @@ function listPeers(
 ): ReadonlyMap<string, string> {
   const peers = new Map<string, string>()
   for (const endpoint of endpoints.values()) {
-    const { nodeAddr, serving, lost } = endpoint
+    const { nodeAddr, serving, canary, lost } = endpoint
     if (nodeAddr === '' || peers.has(nodeAddr)) continue
     const address = findNodeAddr(network, endpoint)
     if (address === own) continue
     nodes.add(nodeAddr)
-    if (serving || lost) peers.set(nodeAddr, address)
+    if (serving || canary || lost) peers.set(nodeAddr, address)
   }
   return peers
 }
@@ -165,7 +165,8 @@ export function skipUnreachable(
     )
     const changed = all.flatMap((each): readonly Endpoint[] => {
       if (!isSilent(each)) return each.lost ? [{ ...each, lost: false }] : []
-      return each.serving && reached.has(each.serviceId) ? [{ ...each, serving: false }] : []
+      const isSkipped = (each.serving || each.canary) && reached.has(each.serviceId)
+      return isSkipped ? [{ ...each, serving: false, canary: false }] : []
     })
     if (changed.length === 0) return table
     return { ...table, endpoints: new Map([...all, ...changed].map((each) => [each.id, each])) }

@@ -13,6 +13,7 @@ import {
   type CommandResult,
   type HostPort,
   PROTOCOL_VERSION,
+  type RouterPlace,
   readHostPort,
   readProbeOutcome,
   readProcessStatus,
@@ -191,6 +192,21 @@ export class KeeperClient {
    */
   async setNames(table: NameTable): Promise<void> {
     await this.#connection.call({ kind: 'set-names', names: JSON.stringify(table) })
+  }
+
+  /** Starts the router's HAProxy, unless it runs in this place. The keeper keeps it running. */
+  async startRouter(place: RouterPlace): Promise<void> {
+    await this.#connection.call({ kind: 'start-router', ...place })
+  }
+
+  /** Ends the router's HAProxy, and removes the router's directory. */
+  async stopRouter(): Promise<void> {
+    await this.#connection.call({ kind: 'stop-router' })
+  }
+
+  async listRouterPorts(): Promise<readonly number[]> {
+    const result = await this.#connection.call({ kind: 'list-router-ports' })
+    return result.objects('ports', (fields) => fields.integer('port'))
   }
 
   /** Starts the task's process, unless it has already been started. */

@@ -1,0 +1,178 @@
+/**
+ * Generates the HAProxy backend of one route. All of a route's options are rules of its backend, so
+ * a request never passes the rules of another route. `frontends.ts` chooses the backend.
+ */
+import type { Route, RouterSettings } from '../../proto/gen/routes.ts'
+import { HTTPS_PORT, isStream } from '../../rules/routes/route.ts'
+import { REFUSE_DOT_SEGMENTS } from './path-guard.ts'
+import type { PlannedRoute } from './route-plan.ts'
+import { HOLD_MS } from './script.ts'
+import { formatServer, type Server } from './servers.ts'
+import { formatAnswer, formatClients, formatSection, quote, quoteFormat, when } from './syntax.ts'
+
+export const NOT_FOUND: string = formatAnswer(404, 'no route has this host and path')
+
+/** Server-sent events are left out, because a compressor may hold them back. */
+const COMPRESSED_TYPES = [
+  ...['html', 'plain', 'css', 'javascript', 'xml', 'csv', 'markdown'].map((type) => `text/${type}`),
+  ...['json', 'javascript', 'xml', 'wasm', 'xhtml+xml', 'rss+xml', 'atom+xml', 'ld+json'].map(
+    (type) => `application/${type}`,
+  ),
+  'image/svg+xml',
+]
+export const IS_HTTPS = '{ var(txn.proto) -m str https }'
+export const IS_CANARY = '{ var(txn.canary) -m found }'
+
+export function formatBackend(
+  planned: PlannedRoute,
+  servers: readonly Server[],
+  settings: RouterSettings,
+): string {
+  const { name, route } = planned
+  const users = [...route.users].map(([user, hash]) => `user ${user} password ${quote(hash)}`)
+  const backend = formatSection(`backend ${name} from ${isStream(route) ? 'tcp' : 'http'}`, [
+    ...formatRules(planned, settings),
+    ...servers.map((server) => `server ${server.taskId} ${formatServer(route, server)}`),
+  ])
+  const hasUsers = users.length > 0 && planned.fault === undefined
+  return backend + (hasUsers ? formatSection(`userlist ${name}`, users) : '')
+}
+
+function formatRules(planned: PlannedRoute, settings: RouterSettings): readonly string[] {
+  const { route, fault } = planned
+  if (fault === undefined)
+    return isStream(route) ? formatStream(route) : formatWeb(planned, settings)
+  return isStream(route)
+    ? ['tcp-request content reject']
+    : [`http-request ${formatAnswer(503, 'the route is not valid')}`]
+}
+
+function formatStream(route: Route): readonly string[] {
+  const actions = [
+    ...formatAddressCheck(route, 'reject'),
+    ...formatRateCheck(route, 'reject'),
+    'lua.hold if { nbsrv eq 0 }',
+  ]
+  return [
+    ...formatClientData(route),
+    `tcp-request inspect-delay ${2 * HOLD_MS}ms`,
+    ...actions.map((action) => `tcp-request content ${action}`),
+  ]
+}
+
+function formatWeb(planned: PlannedRoute, { httpsPort }: RouterSettings): readonly string[] {
+  const { name, route } = planned
+  const { plainHttp, maxBodyBytes, responseHeaders, requestHeaders } = route
+  const port = httpsPort === HTTPS_PORT ? '' : `:${httpsPort}`
+  const actions = [
+    ...when(plainHttp === 'only', `${NOT_FOUND} if { ssl_fc }`),
+    ...formatAddressCheck(route, formatAnswer(403, 'this address is not allowed')),
+    ...when(
+      plainHttp === 'redirect',
+      `redirect location https://%[var(txn.host)]${port}%[pathq] code 308 unless ${IS_HTTPS}`,
+    ),
+    // The rate limit comes first, so that it also limits the guessing of passwords.
+    ...formatRateCheck(route, formatAnswer(429, 'too many requests')),
+    ...when(route.users.size > 0, `auth realm restricted unless { http_auth(${name}) }`),
+    ...when(
+      maxBodyBytes > 0,
+      `${formatAnswer(413, 'the body is too large')} if { req.hdr_val(content-length) gt ${maxBodyBytes} }`,
+      `set-var(txn.limit) int(${maxBodyBytes}) unless { req.hdr(content-length) -m found }`,
+    ),
+    ...formatStripping(route),
+    ...formatHeaders(requestHeaders),
+    'disable-l7-retry unless { method GET HEAD OPTIONS PUT DELETE }',
+    ...formatRedirect(route),
+  ]
+  return [
+    ...formatClientData(route),
+    ...when(
+      maxBodyBytes > 0,
+      'filter lua.limit',
+      'http-error status 400',
+      'http-after-response set-status 413 if { var(txn.oversized) -m found }',
+    ),
+    ...when(
+      route.compress,
+      'filter compression',
+      'compression algo gzip',
+      `compression type ${COMPRESSED_TYPES.join(' ')}`,
+    ),
+    ...actions.map((action) => `http-request ${action}`),
+    ...formatHeaders(responseHeaders).map((action) => `http-after-response ${action}`),
+    ...formatSticky(planned),
+    `use-server %[var(txn.canary)] if ${IS_CANARY}`,
+  ]
+}
+
+/** Returns the address lists, and the table that counts each client's requests. */
+function formatClientData({ allowed, denied, rate, ratePeriodMs }: Route): readonly string[] {
+  return [
+    ...formatClients('allowed', allowed),
+    ...formatClients('denied', denied),
+    ...when(
+      rate > 0,
+      `stick-table type ipv6 size 100k expire ${2 * ratePeriodMs}ms store gpc0_rate(${ratePeriodMs}ms)`,
+    ),
+  ]
+}
+
+function formatAddressCheck({ allowed, denied }: Route, refuse: string): readonly string[] {
+  return [
+    ...when(denied.length > 0, `${refuse} if denied`),
+    ...when(allowed.length > 0, `${refuse} unless allowed`),
+  ]
+}
+
+/** Refused requests do not count, so a client that sends too fast still gets its share. */
+function formatRateCheck({ rate }: Route, refuse: string): readonly string[] {
+  return when(
+    rate > 0,
+    'track-sc0 src',
+    `${refuse} if { sc0_gpc0_rate ge ${rate} }`,
+    'sc-inc-gpc0(0)',
+  )
+}
+
+function formatStripping({ stripPrefixes }: Route): readonly string[] {
+  const isStripped = '{ var(req.prefix) -m found }'
+  return [
+    ...[...new Set(stripPrefixes)].flatMap((prefix) => [
+      `set-var(req.prefix) str(${prefix}) if !${isStripped} { path_beg ${prefix} }`,
+      `replace-path ^.{${prefix.length}}/?(.*) /\\1 if { var(req.prefix) -m str ${prefix} }`,
+    ]),
+    ...when(
+      stripPrefixes.length > 0,
+      `set-header x-forwarded-prefix %[var(req.prefix)] if ${isStripped}`,
+      REFUSE_DOT_SEGMENTS,
+    ),
+  ]
+}
+
+function formatRedirect({ redirect }: Route): readonly string[] {
+  if (redirect === undefined) return []
+  const { url, keepsPath, status } = redirect
+  return [`redirect location ${quoteFormat(url)}${keepsPath ? '%[pathq]' : ''} code ${status}`]
+}
+
+function formatHeaders(headers: ReadonlyMap<string, string>): readonly string[] {
+  return [...headers].map(([name, value]) =>
+    value === '' ? `del-header ${name}` : `set-header ${name} ${quoteFormat(value)}`,
+  )
+}
+
+/** The cookie's value is a digest of the task's address, so it is the same on every router. */
+function formatSticky({ serviceId, route }: PlannedRoute): readonly string[] {
+  const { stickyCookie, plainHttp, match, path } = route
+  const attributes = [
+    ...when(plainHttp === 'redirect', 'secure'),
+    // Without this, two services on one host would overwrite each other's cookie.
+    ...when(path !== '' && match !== 'prefix', `attr Path=${path}`),
+  ]
+  return when(
+    stickyCookie !== '',
+    [`cookie ${stickyCookie} insert indirect nocache dynamic httponly`, ...attributes].join(' '),
+    `dynamic-cookie-key ${serviceId}`,
+    `ignore-persist if ${IS_CANARY}`,
+  )
+}

@@ -1,0 +1,110 @@
+/**
+ * Generates HAProxy's configuration, with the maps and the script that it refers to. The result
+ * works with HAProxy 2.6 and later. All paths are relative to the router's directory.
+ *
+ * The configuration carries a version: a digest of all that only a reload can change. Tasks,
+ * weights and certificates are not part of it.
+ */
+import { digestVersion } from '../network/nft-table.ts'
+import { formatBackend } from './backend.ts'
+import { CERTIFICATE_LIST } from './certificates.ts'
+import { formatFrontends } from './frontends.ts'
+import { formatMap, formatMaps } from './maps.ts'
+import { CONFIG_FILE } from './process.ts'
+import type { RoutePlan } from './route-plan.ts'
+import { SCRIPT, SCRIPT_FILE } from './script.ts'
+import { LIVE_MAP, type ServerPlan } from './servers.ts'
+import { formatSection } from './syntax.ts'
+
+export const WORKER_SOCKET = 'worker.sock'
+/** The empty folder that is the workers' root directory. */
+export const JAIL = 'empty'
+/** The user and group `nobody`. */
+const NOBODY = 65_534
+
+export type RouterConfig = {
+  readonly plan: RoutePlan
+  readonly version: string
+  /** The sections before the routes' backends. */
+  readonly head: string
+  /** The maps and the script, by file name. */
+  readonly files: ReadonlyMap<string, string>
+}
+
+const GLOBAL = [
+  `uid ${NOBODY}`,
+  `gid ${NOBODY}`,
+  `chroot ${JAIL}`,
+  `stats socket unix@${WORKER_SOCKET} mode 600 level user`,
+  'fd-hard-limit 200000',
+  // An old worker keeps its WebSockets for this long after a reload.
+  'hard-stop-after 24h',
+  // The headers of a request may take 24 KiB, and a route may add 8 KiB.
+  'tune.bufsize 32768',
+  'tune.maxrewrite 8192',
+  'ssl-default-bind-options ssl-min-ver TLSv1.2',
+  'ssl-default-bind-ciphers ECDHE+AESGCM:ECDHE+CHACHA20',
+  'ssl-load-extra-files none',
+  `lua-load-per-thread ${SCRIPT_FILE}`,
+]
+
+const COMMON = [
+  'balance roundrobin',
+  'retries 4',
+  'option redispatch 1',
+  'option clitcpka',
+  'timeout connect 2s',
+  'timeout client 60s',
+  'timeout client-fin 30s',
+  'timeout server 1h',
+  'timeout tunnel 24h',
+]
+
+const DEFAULTS = [
+  formatSection('defaults tcp', ['mode tcp', ...COMMON]),
+  formatSection('defaults http', [
+    'mode http',
+    ...COMMON,
+    'retry-on conn-failure empty-response',
+    'timeout http-request 10s',
+    'timeout http-keep-alive 65s',
+  ]),
+].join('')
+
+/** A configuration that only reads the certificates, for a check. */
+export const CERTIFICATES_CONFIG: string = [
+  formatSection('global', ['ssl-load-extra-files none']),
+  formatSection('frontend check', [
+    `bind :1 ssl crt-list ${CERTIFICATE_LIST}`,
+    'timeout client 1s',
+  ]),
+].join('')
+
+/** `id` is a short word that no other router on this machine has. */
+export function newConfig(plan: RoutePlan, id: string): RouterConfig {
+  const files = new Map([...formatMaps(plan), [SCRIPT_FILE, SCRIPT]])
+  const sections = DEFAULTS + formatFrontends(plan, id)
+  const version = digestVersion(
+    JSON.stringify([GLOBAL, sections, formatBackends(plan, undefined), ...files]),
+  )
+  const head = formatSection('global', [`description ${version}`, ...GLOBAL]) + sections
+  return { plan, version, head, files }
+}
+
+/** Returns the files from which a new worker starts, apart from the certificates. */
+export function formatFiles(
+  config: RouterConfig,
+  servers: ServerPlan,
+): ReadonlyMap<string, string> {
+  return new Map([
+    ...config.files,
+    [LIVE_MAP, formatMap(servers.values)],
+    [CONFIG_FILE, config.head + formatBackends(config.plan, servers)],
+  ])
+}
+
+function formatBackends({ routes, settings }: RoutePlan, servers: ServerPlan | undefined): string {
+  return routes
+    .map((each) => formatBackend(each, servers?.backends.get(each.name)?.servers ?? [], settings))
+    .join('')
+}

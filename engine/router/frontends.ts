@@ -1,0 +1,171 @@
+/**
+ * Generates HAProxy's frontends, which find the client's address and choose the backend of a route.
+ *
+ * Normally the frontend `web` listens on both ports. If a route has the scheme `tcp` or `tls`, the
+ * frontend `sni` takes the HTTPS port instead. It reads the name in the TLS handshake, and passes the
+ * connection to a task, or over a local socket to one of the frontends that end TLS.
+ *
+ * After a reload, the old worker still gets one request on each open connection. It accepts no more
+ * changes of its tasks, so it passes these requests on to the current worker.
+ */
+import type { RouterSettings } from '../../proto/gen/routes.ts'
+import { isStream } from '../../rules/routes/route.ts'
+import { IS_CANARY, IS_HTTPS, NOT_FOUND } from './backend.ts'
+import { CERTIFICATE_LIST } from './certificates.ts'
+import { formatLookup, MAPS, MISDIRECTED, TO_TCP, TO_WEB, UNKNOWN } from './maps.ts'
+import { formatPathGuard } from './path-guard.ts'
+import { LISTENERS } from './process.ts'
+import type { RoutePlan } from './route-plan.ts'
+import { CANARY_SLOTS, LIVE_MAP } from './servers.ts'
+import { formatAnswer, formatClients, formatSection, quote, when } from './syntax.ts'
+
+const TLS = `ssl crt-list ${CERTIFICATE_LIST}`
+const HOST = quote(String.raw`^[\w.-]+(:\d+)?$`)
+const CHALLENGE = quote(String.raw`^/[.]well-known/acme-challenge/[\w-]+$`)
+/** CGI and its descendants read `_` in a header's name as `-`. */
+const FORWARDING_HEADERS = quote(
+  '^(x[-_]forwarded[-_](for|proto|host|port|prefix|scheme|ssl)|x[-_]real[-_]ip|forwarded)$',
+)
+/** The most trusted proxies that a request may pass in a row. */
+const PROXIES_MAX = 3
+
+const PROTOCOLS = ['http', 'https']
+const HAND_OVER = [
+  `set-var(req.holds) var(txn.route),map_str(${MAPS.holds}) if { var(txn.route),nbsrv eq 0 } !${IS_CANARY}`,
+  `lua.hold if { var(req.holds) -m str both } || { var(req.holds) -m str https } ${IS_HTTPS}`,
+  'set-var(txn.route) str(successor-),concat(,txn.proto) if { stopping }',
+]
+
+const LOGGED = '"time":"%[date,utime(%Y-%m-%dT%H:%M:%SZ)]","client":"%ci"'
+const LOGGED_HOST = '"host":"%[var(txn.host),json(utf8s)]"'
+/** The query is left out, because it often has secrets. */
+const LOGGED_REQUEST =
+  '"method":"%[capture.req.method,json(utf8s)]","path":"%[var(txn.path),bytes(0,512),json(utf8s)]","status":%ST'
+
+/** `id` keeps the local sockets of two routers in one network namespace apart. */
+export function formatFrontends(plan: RoutePlan, id: string): string {
+  const { settings } = plan
+  const hasStreams = plan.routes.some(({ route }) => isStream(route))
+  const https = hasStreams ? `abns@${id}-${TO_WEB} accept-proxy` : `"$${LISTENERS.https}"`
+  const actions = [...formatForwarding(settings), ...formatRouting(plan), ...HAND_OVER]
+  return [
+    formatSection('frontend web from http', [
+      `bind "$${LISTENERS.http}"`,
+      `bind ${https} ${TLS} alpn h2,http/1.1`,
+      ...PROTOCOLS.map((each) => `bind abns@${id}-${each} accept-proxy name ${each}`),
+      'option idle-close-on-response',
+      ...formatTrust(settings),
+      ...formatLog(settings, `${LOGGED_REQUEST},"ms":%Ta`),
+      ...actions.map((action) => `http-request ${action}`),
+      'use_backend %[var(txn.route)]',
+      `default_backend ${UNKNOWN}`,
+    ]),
+    ...PROTOCOLS.map((each) =>
+      formatSection(`backend successor-${each} from http`, [
+        'retry-on conn-failure',
+        'http-request set-log-level silent',
+        `server local abns@${id}-${each} send-proxy-v2`,
+      ]),
+    ),
+    formatSection(`backend ${UNKNOWN} from http`, [`http-request ${NOT_FOUND}`]),
+    // A browser may reuse a connection for every name in its certificate. 421 asks for a new one.
+    formatSection(`backend ${MISDIRECTED} from http`, [
+      `http-request ${formatAnswer(421, 'this host needs its own connection')} if { ssl_fc }`,
+      `http-request ${NOT_FOUND}`,
+    ]),
+    ...(hasStreams ? formatStreamFrontends(plan, id) : []),
+  ].join('')
+}
+
+function formatTrust({ trustedProxies, proxyProtocol }: RouterSettings): readonly string[] {
+  return [
+    ...formatClients('trusted', trustedProxies),
+    ...when(
+      proxyProtocol && trustedProxies.length > 0,
+      'tcp-request connection expect-proxy layer4 if trusted',
+    ),
+  ]
+}
+
+function formatLog({ accessLog }: RouterSettings, fields: string): readonly string[] {
+  return when(
+    accessLog,
+    'log stdout len 4096 format raw local0 info info',
+    'option dontlognull',
+    `error-log-format '{${LOGGED},"error":"%[fc_err_str]"}'`,
+    `log-format '{${LOGGED},${LOGGED_HOST},${fields},"bytes":%B,"task":"%s"}'`,
+  )
+}
+
+/** Returns the actions that replace all that a client claims about itself. */
+function formatForwarding({ trustedProxies, proxyProtocol }: RouterSettings): readonly string[] {
+  const hop = (back: number): string => `req.hdr_ip(x-forwarded-for,-${back})`
+  // Each proxy appends its client. The search ends at the first address that is not trusted.
+  const hops = Array.from({ length: PROXIES_MAX }, (_, at) => {
+    const passed = Array.from({ length: at }, (_, before) => ` { ${hop(before + 1)} -m found }`)
+    return `set-src ${hop(at + 1)} if trusted${passed.join('')}`
+  })
+  return [
+    'set-var(txn.proto) ssl_fc,iif(https,http)',
+    'set-var(txn.proto) str(https) if { so_name https }',
+    ...when(
+      trustedProxies.length > 0 && !proxyProtocol,
+      'set-var(txn.proto) str(https) if trusted { req.hdr(x-forwarded-proto,-1) -m str -i https }',
+      ...hops,
+    ),
+    `del-header ${FORWARDING_HEADERS} -m reg`,
+    'add-header x-forwarded-for %[src]',
+    'add-header x-real-ip %[src]',
+    'add-header x-forwarded-proto %[var(txn.proto)]',
+    'add-header x-forwarded-host %[req.fhdr(host)]',
+  ]
+}
+
+function formatRouting(plan: RoutePlan): readonly string[] {
+  const isChallenge = '{ var(req.thumbprint) -m found }'
+  return [
+    'set-var(txn.path) path',
+    // A slash in the host would otherwise count as a part of the path.
+    `${NOT_FOUND} unless { req.fhdr(host) -m reg ${HOST} }`,
+    'set-var(txn.host) req.fhdr(host),field(1,:),lower,rtrim(.)',
+    `set-var(req.thumbprint) str(thumbprint),map_str(${LIVE_MAP}) if !${IS_HTTPS} { path -m reg ${CHALLENGE} }`,
+    // An unknown host gets an answer too, because its order may come before the next reload.
+    ...formatLookup(plan, { into: 'req.orderer', map: MAPS.hosts, condition: isChallenge }),
+    `return status 200 content-type text/plain lf-string %[path,field(4,/)].%[var(req.thumbprint)] if ${isChallenge} !{ var(req.orderer) -m str task }`,
+    ...formatLookup(plan, { into: 'txn.route', map: MAPS.routes, path: 'txn.path' }),
+    ...formatPathGuard(plan),
+    `set-var(req.slot) rand(${CANARY_SLOTS}) if { req.hdr(tsswarm-canary) -m str 1 }`,
+    `set-var(txn.canary) var(txn.route),field(1,_),concat(/,req.slot),map_str(${LIVE_MAP}) if { var(req.slot) -m found }`,
+  ]
+}
+
+function formatStreamFrontends(plan: RoutePlan, id: string): readonly string[] {
+  const { settings } = plan
+  const choose = (name: string, map: string): readonly string[] => [
+    ...[`set-var(txn.host) ${name},lower`, ...formatLookup(plan, { into: 'txn.route', map })].map(
+      (action) => `tcp-request content ${action}`,
+    ),
+    ...formatLog(settings, '"ms":%Tt'),
+    `use_backend %[var(txn.route)] unless { var(txn.route) -m str ${UNKNOWN} }`,
+  ]
+  return [
+    formatSection('frontend sni from tcp', [
+      `bind "$${LISTENERS.https}"`,
+      ...formatTrust(settings),
+      'tcp-request inspect-delay 10s',
+      'tcp-request content reject unless { req.ssl_hello_type 1 }',
+      ...choose('req.ssl_sni', MAPS.sni),
+      `default_backend ${TO_WEB}`,
+    ]),
+    formatSection('frontend ended from tcp', [
+      `bind abns@${id}-${TO_TCP} accept-proxy ${TLS}`,
+      ...choose('ssl_fc_sni', MAPS.tcp),
+    ]),
+    ...[TO_WEB, TO_TCP].map((name) =>
+      formatSection(`backend ${name} from tcp`, [
+        'tcp-request content set-log-level silent',
+        `server local abns@${id}-${name} send-proxy-v2`,
+      ]),
+    ),
+  ]
+}

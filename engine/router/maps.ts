@@ -1,0 +1,104 @@
+/**
+ * Generates the maps in which HAProxy finds a request's route, and the rules that look it up. HAProxy
+ * keeps each map in a tree, so a lookup does not get slower with the number of routes.
+ *
+ * A request's key is its host, its path and `?`, which no path contains. The longest entry that the
+ * key begins with wins, which gives the order of `compareRoutes`.
+ */
+import { isStream, isWildcard, needsCertificate } from '../../rules/routes/route.ts'
+import { isGuarded, type PlannedRoute, type RoutePlan } from './route-plan.ts'
+import { when } from './syntax.ts'
+
+export const MAPS = {
+  routes: 'routes.map',
+  /** The routes in lower case. Only those that keep clients out have their name as the value. */
+  guards: 'guards.map',
+  /** Whether the swarm gets the host's certificate (`swarm`), or leaves that to the task (`task`). */
+  hosts: 'hosts.map',
+  /** The routes whose requests go to a task, with the protocols for which that holds. */
+  holds: 'holds.map',
+  /** The backend that takes a TLS connection. */
+  sni: 'sni.map',
+  /** The backend that takes a connection after the router has ended TLS. */
+  tcp: 'tcp.map',
+} as const
+
+/** The backends that are not routes. */
+export const [UNKNOWN, TO_WEB, TO_TCP, MISDIRECTED] = [
+  'unknown',
+  'to-web',
+  'to-tcp',
+  'misdirected',
+] as const
+
+type Entry = readonly [key: string, value: string]
+
+/** Returns the contents of the maps by file name. */
+export function formatMaps({ routes }: RoutePlan): ReadonlyMap<string, string> {
+  const streams = routes.filter(({ route }) => isStream(route))
+  const certified = routes.filter(({ route }) => needsCertificate(route))
+  const byPath = (getValue: (route: PlannedRoute) => string): readonly Entry[] =>
+    routes.flatMap((each) => listKeys(each).map((key): Entry => [key, getValue(each)]))
+  const guards = byPath((each) => (isGuarded(each) && !isStream(each.route) ? each.name : 'open'))
+  const maps: readonly (readonly [string, readonly Entry[]])[] = [
+    [MAPS.routes, byPath(({ route, name }) => (isStream(route) ? MISDIRECTED : name))],
+    [MAPS.guards, guards.map(([key, value]) => [key.toLowerCase(), value])],
+    [MAPS.hosts, [...byHost(certified, () => 'swarm'), ...byHost(routes, () => 'task')]],
+    [
+      MAPS.sni,
+      [
+        ...byHost(streams, ({ route, name }) => (route.scheme === 'tls' ? name : TO_TCP)),
+        ...byHost(certified, () => TO_WEB),
+      ],
+    ],
+    [
+      MAPS.holds,
+      routes
+        .filter(({ route, fault }) => route.redirect === undefined && fault === undefined)
+        .map(({ name, route }) => [name, route.plainHttp === 'redirect' ? 'https' : 'both']),
+    ],
+    [MAPS.tcp, byHost(streams, ({ name }) => name)],
+  ]
+  return new Map(maps.map(([file, entries]) => [file, formatMap(entries)]))
+}
+
+/** If several entries have the same key, the first one counts. */
+export function formatMap(entries: Iterable<Entry>): string {
+  const lines = new Map<string, string>()
+  for (const [key, value] of entries) if (!lines.has(key)) lines.set(key, `${key} ${value}\n`)
+  return [...lines.values()].join('')
+}
+
+export type Lookup = {
+  /** The variable for the result, which is `UNKNOWN` if nothing matches. */
+  readonly into: string
+  readonly map: string
+  /** The variable with the path. Without it, only the host is looked up. */
+  readonly path?: string
+  readonly condition?: string
+}
+
+/** Returns the actions that look up `txn.host`, and then the wildcard that covers it. */
+export function formatLookup(plan: RoutePlan, lookup: Lookup): readonly string[] {
+  const { into, map, path, condition } = lookup
+  const find = `${path === undefined ? 'map_str' : `concat(,${path},?),map_beg`}(${map},${UNKNOWN})`
+  return [
+    `set-var(${into}) var(txn.host),${find}${condition === undefined ? '' : ` if ${condition}`}`,
+    ...when(
+      plan.routes.some(({ route }) => isWildcard(route.host)),
+      `set-var(${into}) var(txn.host),regsub(^[^.]+,*),${find} if { var(${into}) -m str ${UNKNOWN} }`,
+    ),
+  ]
+}
+
+function listKeys({ route: { host, path, match } }: PlannedRoute): readonly string[] {
+  if (path === '') return [`${host}/`]
+  return { exact: ['?'], segments: ['/', '?'], prefix: [''] }[match].map((end) => host + path + end)
+}
+
+function byHost(
+  routes: readonly PlannedRoute[],
+  getValue: (route: PlannedRoute) => string,
+): readonly Entry[] {
+  return routes.map((each) => [each.route.host, getValue(each)])
+}

@@ -1,0 +1,6 @@
+/** The names on which the keeper, which starts HAProxy, and the daemon, which configures it, agree. */
+
+export const CONFIG_FILE = 'haproxy.cfg'
+export const MASTER_SOCKET = 'master.sock'
+/** The environment variables in which HAProxy gets the sockets to listen on. */
+export const LISTENERS = { http: 'ROUTER_HTTP', https: 'ROUTER_HTTPS' } as const

@@ -1,0 +1,123 @@
+/**
+ * Selects the routes that a router serves, and names their HAProxy backends. A router checks every
+ * value again, because one bad route must not affect the others. A route with a bad option answers
+ * 503. If it were left out, its requests would go to a shorter route, which may be unprotected.
+ */
+import { findSubnet } from '../../lib/cidr.ts'
+import { PORT_MAX } from '../../lib/port.ts'
+import type { Route, RouterSettings } from '../../proto/gen/routes.ts'
+import { compareRoutes, getRouteKey, HTTP_PORT, HTTPS_PORT } from '../../rules/routes/route.ts'
+import { digestVersion } from '../network/nft-table.ts'
+import type { RouteTable } from '../network/swarm/route-table.ts'
+
+export type PlannedRoute = {
+  /** The backend's name: the service's ID, `_`, and a digest of the route's key, scheme and port. */
+  readonly name: string
+  readonly serviceId: string
+  readonly key: string
+  readonly route: Route
+  /** Why the route cannot be served. */
+  readonly fault: string | undefined
+}
+
+export type RoutePlan = {
+  /** The ports are never 0. */
+  readonly settings: RouterSettings
+  /** In the order in which a router tries them. */
+  readonly routes: readonly PlannedRoute[]
+  readonly faults: readonly string[]
+}
+
+const ID = /^[A-Za-z\d-]{1,64}$/
+const HOST = /^(?:\*\.)?[a-z\d][a-z\d.-]{0,252}$/
+const PATH = /^\/[\w.~/@+-]{0,256}$/
+const TOKEN = /^[\w.-]{1,64}$/
+const USER = /^[\w.@+-]{1,64}$/
+const HASH = /^\$[$./A-Za-z\d=]{1,200}$/
+/** A line break in a value would start another header. */
+const TEXT = /^\P{Cc}{0,4096}$/u
+const REDIRECT_STATUSES = [301, 302, 303, 307, 308]
+const COUNT_MAX = 2 ** 31 - 1
+
+/** `refused` has HAProxy's reason for each route that it has refused. */
+export function planRoutes(
+  { settings, services }: Pick<RouteTable, 'settings' | 'services'>,
+  refused: Pick<ReadonlyMap<Route, string>, 'get'> = new Map(),
+): RoutePlan {
+  const all = [...services.values()]
+    .sort((a, b) => (a.id < b.id ? -1 : 1))
+    .flatMap(({ id, routes }) => routes.map((route) => ({ serviceId: id, route })))
+    .sort((a, b) => compareRoutes(a.route, b.route))
+  const routes = new Map<string, PlannedRoute>()
+  const faults: string[] = []
+  for (const { serviceId, route } of all) {
+    const key = getRouteKey(route)
+    const unplaced = routes.has(key) ? 'another service has it' : findPlaceFault(serviceId, route)
+    const fault = unplaced ?? findOptionFault(route) ?? refused.get(route)
+    if (fault !== undefined) faults.push(`route ${JSON.stringify(key)} is not served: ${fault}`)
+    if (unplaced !== undefined) continue
+    const name = `${serviceId}_${digestVersion(`${key} ${route.scheme} ${route.port}`)}`
+    routes.set(key, { name, serviceId, key, route, fault })
+  }
+  return {
+    settings: {
+      ...settings,
+      httpPort: settings.httpPort || HTTP_PORT,
+      httpsPort: settings.httpsPort || HTTPS_PORT,
+      trustedProxies: settings.trustedProxies.filter(isSubnet),
+    },
+    routes: [...routes.values()],
+    faults,
+  }
+}
+
+/** Returns whether the ID of a service or task can be part of a name in HAProxy. */
+export function isPlainId(id: string): boolean {
+  return ID.test(id)
+}
+
+export function isPlainHost(host: string): boolean {
+  return HOST.test(host)
+}
+
+/** Returns whether the route keeps some clients out. */
+export function isGuarded({ route, fault }: PlannedRoute): boolean {
+  return fault !== undefined || route.users.size + route.allowed.length + route.denied.length > 0
+}
+
+function findPlaceFault(serviceId: string, { host, path }: Route): string | undefined {
+  return findInvalid({
+    service: isPlainId(serviceId),
+    host: isPlainHost(host),
+    path: path === '' || PATH.test(path),
+  })
+}
+
+function findOptionFault(route: Route): string | undefined {
+  const { redirect, rate, ratePeriodMs } = route
+  const headers = [...route.requestHeaders, ...route.responseHeaders]
+  return findInvalid({
+    port: route.port <= PORT_MAX,
+    'prefix to strip': route.stripPrefixes.every((prefix) => PATH.test(prefix)),
+    redirect:
+      redirect === undefined ||
+      (redirect.url !== '' &&
+        TEXT.test(redirect.url) &&
+        REDIRECT_STATUSES.includes(redirect.status)),
+    cookie: route.stickyCookie === '' || TOKEN.test(route.stickyCookie),
+    header: headers.every(([name, value]) => TOKEN.test(name) && TEXT.test(value)),
+    user: [...route.users].every(([name, hash]) => USER.test(name) && HASH.test(hash)),
+    'address list': [...route.allowed, ...route.denied].every(isSubnet),
+    'body limit': Number.isSafeInteger(route.maxBodyBytes),
+    rate: rate === 0 || (rate <= COUNT_MAX && ratePeriodMs > 0 && 2 * ratePeriodMs <= COUNT_MAX),
+  })
+}
+
+function findInvalid(checks: Readonly<Record<string, boolean>>): string | undefined {
+  const [part] = Object.entries(checks).find(([, isValid]) => !isValid) ?? []
+  return part && `its ${part} is not valid, so correct the route`
+}
+
+function isSubnet(text: string): boolean {
+  return findSubnet(text) !== undefined
+}

@@ -1,0 +1,47 @@
+/**
+ * The Lua script for the two things that HAProxy's rules cannot do. Ordinary requests never run it.
+ * - `hold` delays a request until its route has a task again, or a newer worker takes over.
+ * - `limit` ends a request whose body grows past the limit, if no header has announced its length.
+ */
+
+export const SCRIPT_FILE = 'router.lua'
+/** How long a request waits for a route that has no task. */
+export const HOLD_MS = 20_000
+const PAUSE_MS = 50
+
+export const SCRIPT: string = `
+core.register_action('hold', { 'http-req', 'tcp-req' }, function(txn)
+  local backend = txn:get_var('txn.route')
+  for _ = 1, ${HOLD_MS / PAUSE_MS} do
+    core.msleep(${PAUSE_MS})
+    if txn.c:nbsrv(backend) > 0 or txn.sf:stopping() == '1' then return end
+  end
+end)
+
+local Limit = { id = 'limit', flags = filter.FLT_CFG_FL_HTX }
+Limit.__index = Limit
+
+function Limit:new()
+  return setmetatable({}, Limit)
+end
+
+function Limit:http_headers(txn, message)
+  if not message:is_resp() then
+    self.left = txn:get_var('txn.limit')
+    if self.left then filter.register_data_filter(self, message.channel) end
+  elseif message:get_stline().code == '101' then
+    -- The bytes of a WebSocket are no body.
+    self.left = math.huge
+  end
+end
+
+function Limit:http_payload(txn, message)
+  self.left = self.left - #(message:body() or '')
+  if self.left >= 0 then return end
+  -- Only an error stops the body. HAProxy answers it with 400, and a rule turns that into 413.
+  txn:set_var('txn.oversized', true)
+  error('the body of a request is over its limit')
+end
+
+core.register_filter('limit', Limit, function(class) return class end)
+`

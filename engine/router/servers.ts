@@ -1,0 +1,109 @@
+/**
+ * Computes the part of a router's state that changes without a reload: the tasks behind each route
+ * with their weights, and a small map of other values. `runtime-commands.ts` applies it.
+ */
+import { findAddress } from '../../lib/cidr.ts'
+import { PORT_MAX } from '../../lib/port.ts'
+import type { Endpoint } from '../../proto/gen/dispatcher.ts'
+import type { Route } from '../../proto/gen/routes.ts'
+import type { RouteTable } from '../network/swarm/route-table.ts'
+import { isPlainId, type PlannedRoute, type RoutePlan } from './route-plan.ts'
+
+export const LIVE_MAP = 'live.map'
+/** A request that asks for the canary picks one of this many entries, which name its tasks. */
+export const CANARY_SLOTS = 8
+const WEIGHT_MAX = 256
+
+/** A task behind a route. Its name in HAProxy is the task's ID. */
+export type Server = {
+  readonly taskId: string
+  /** With the port. */
+  readonly address: string
+  readonly weight: number
+}
+
+export type ServerPlan = {
+  /** By the name of the backend. */
+  readonly backends: ReadonlyMap<string, Backend>
+  /** All tasks that may get requests. */
+  readonly taskIds: ReadonlySet<string>
+  /** The entries of `LIVE_MAP`. */
+  readonly values: ReadonlyMap<string, string>
+}
+
+export type Backend = { readonly route: Route; readonly servers: readonly Server[] }
+
+export function planServers(
+  plan: RoutePlan,
+  { settings, services }: Pick<RouteTable, 'settings' | 'services'>,
+  endpoints: Iterable<Endpoint>,
+): ServerPlan {
+  const ready = [...endpoints]
+    .filter(({ id, serving, canary }) => (serving || canary) && isPlainId(id))
+    .sort((a, b) => (a.id < b.id ? -1 : 1))
+  const byService = Map.groupBy(ready, ({ serviceId }) => serviceId)
+  const values = new Map<string, string>()
+  if (/^[\w-]+$/.test(settings.thumbprint)) values.set('thumbprint', settings.thumbprint)
+  const backends = new Map<string, Backend>()
+  for (const planned of plan.routes) {
+    const { name, serviceId, route } = planned
+    const tasks = byService.get(serviceId) ?? []
+    const percent = Math.min(services.get(serviceId)?.canaryPercent ?? 0, 100)
+    backends.set(name, { route, servers: listServers(planned, tasks, percent) })
+    const canaries = tasks.filter(({ canary }) => canary)
+    for (let slot = 0; slot < CANARY_SLOTS && canaries.length > 0; slot++)
+      values.set(`${serviceId}/${slot}`, canaries[slot % canaries.length]?.id ?? '')
+  }
+  return { backends, taskIds: new Set(ready.map(({ id }) => id)), values }
+}
+
+/** Returns what follows a server's name, both in the configuration and in `add server`. */
+export function formatServer({ scheme }: Route, { address, weight }: Server): string {
+  // An idle connection closes before most applications would close it, which could cost a request.
+  const pool = ' pool-max-conn -1 pool-purge-delay 1s'
+  const options = {
+    http: pool,
+    https: `${pool} ssl verify none sni var(txn.host) alpn h2,http/1.1`,
+    h2c: `${pool} proto h2`,
+    tcp: '',
+    tls: '',
+  }
+  return `${address} weight ${weight}${options[scheme]}`
+}
+
+function listServers(
+  { route, fault }: PlannedRoute,
+  tasks: readonly Endpoint[],
+  percent: number,
+): readonly Server[] {
+  if (fault !== undefined || route.redirect !== undefined) return []
+  const reached = tasks.flatMap(({ id, addresses, exposedPort, canary }) => {
+    const address = addresses.find((each) => findAddress(each)?.bits === 32)
+    const port = route.port || exposedPort
+    const isKnown = address !== undefined && port > 0 && port <= PORT_MAX
+    return isKnown ? [{ taskId: id, address: `${address}:${port}`, canary }] : []
+  })
+  const stable = reached.filter(({ canary }) => !canary)
+  const canaries = reached.filter(({ canary }) => canary)
+  const [stableSum, canarySum] = splitWeight(stable.length, canaries.length, percent)
+  return [...spread(stable, stableSum), ...spread(canaries, canarySum)]
+}
+
+/**
+ * Returns the sums of the weights of the old tasks and of the canary's. If one side has no task, the
+ * other side gets all requests. A canary at 0 % stays hidden even then.
+ */
+function splitWeight(stable: number, canaries: number, percent: number): readonly [number, number] {
+  if (canaries === 0 || percent === 0) return [stable * WEIGHT_MAX, 0]
+  if (stable === 0 || percent === 100) return [0, canaries * WEIGHT_MAX]
+  const unit = Math.floor(WEIGHT_MAX * Math.min(stable / (100 - percent), canaries / percent))
+  return [unit * (100 - percent), unit * percent]
+}
+
+function spread(tasks: readonly Omit<Server, 'weight'>[], sum: number): readonly Server[] {
+  return tasks.map(({ taskId, address }, at) => ({
+    taskId,
+    address,
+    weight: Math.floor(sum / tasks.length) + Number(at < sum % tasks.length),
+  }))
+}

@@ -1,0 +1,101 @@
+/**
+ * Lets HAProxy check new routes and certificates before the router uses them. A route or certificate
+ * that HAProxy refuses is set aside, so that all others are served. Certificates are checked apart
+ * from routes and only once, because HAProxy reads them slowly.
+ */
+import type { RouteTable } from '../../../engine/network/swarm/route-table.ts'
+import { listRefusedBackends, parseRefusal } from '../../../engine/router/answers.ts'
+import { type CertificateFile, planCertificates } from '../../../engine/router/certificates.ts'
+import {
+  CERTIFICATES_CONFIG,
+  formatFiles,
+  newConfig,
+  type RouterConfig,
+} from '../../../engine/router/config.ts'
+import { CONFIG_FILE } from '../../../engine/router/process.ts'
+import { planRoutes } from '../../../engine/router/route-plan.ts'
+import { planServers } from '../../../engine/router/servers.ts'
+import { SwarmError } from '../../../lib/errors.ts'
+import type { Route } from '../../../proto/gen/routes.ts'
+import type { RouterFiles } from './router-files.ts'
+
+export type CheckedCertificates = {
+  readonly files: readonly CertificateFile[]
+  readonly faults: readonly string[]
+}
+
+export class CheckedPlans {
+  readonly #files: RouterFiles
+  readonly #id: string
+  readonly #refusedRoutes = new WeakMap<Route, string>()
+  /** HAProxy's reason for refusing each certificate file, or '' if it has accepted the file. */
+  #verdicts = new Map<string, string>()
+  #planned: { readonly table: RouteTable; readonly config: RouterConfig } | undefined
+  #checkedVersion = ''
+
+  constructor(files: RouterFiles, id: string) {
+    this.#files = files
+    this.#id = id
+  }
+
+  /** Returns the configuration for the table, which may not have been checked yet. */
+  plan(table: RouteTable): RouterConfig {
+    if (this.#planned?.table !== table)
+      this.#planned = { table, config: newConfig(planRoutes(table, this.#refusedRoutes), this.#id) }
+    return this.#planned.config
+  }
+
+  /** Returns a configuration that HAProxy accepts. Throws a SwarmError if there is none. */
+  async checkRoutes(table: RouteTable): Promise<RouterConfig> {
+    const config = this.plan(table)
+    if (config.version === this.#checkedVersion) return config
+    const files = formatFiles(config, planServers(config.plan, table, []))
+    const output = await this.#files.check(files, [])
+    if (output === undefined) {
+      this.#checkedVersion = config.version
+      return config
+    }
+    const names = listRefusedBackends(output, files.get(CONFIG_FILE) ?? '')
+    const refused = config.plan.routes.filter(({ name, fault }) => !fault && names.includes(name))
+    if (refused.length === 0) throw newRefusal(output)
+    for (const { route } of refused)
+      this.#refusedRoutes.set(route, `HAProxy refuses it (${parseRefusal(output)})`)
+    this.#planned = undefined
+    return this.checkRoutes(table)
+  }
+
+  /** `loaded` names the files that a running HAProxy has, which need no check. */
+  async checkCertificates(
+    table: RouteTable,
+    loaded: ReadonlySet<string>,
+  ): Promise<CheckedCertificates> {
+    const all = planCertificates(table.certificates.values())
+    let open = all.filter(({ name }) => !loaded.has(name) && !this.#verdicts.has(name))
+    while (open.length > 0) {
+      const output = await this.#files.check(new Map([[CONFIG_FILE, CERTIFICATES_CONFIG]]), open)
+      if (output === undefined) break
+      // HAProxy stops at the first file that it refuses.
+      const at = open.findIndex(({ name }) => output.includes(name))
+      if (at < 0) throw newRefusal(output)
+      this.#verdicts.set(open[at]?.name ?? '', parseRefusal(output))
+      open = open.slice(at + 1)
+    }
+    this.#verdicts = new Map(all.map(({ name }) => [name, this.#verdicts.get(name) ?? '']))
+    return {
+      files: all.filter(({ name }) => !this.#verdicts.get(name)),
+      faults: all.flatMap(({ name, hosts }) => {
+        const reason = this.#verdicts.get(name)
+        return reason
+          ? `HAProxy refuses the certificate of ${hosts[0]}: replace it (${reason})`
+          : []
+      }),
+    }
+  }
+}
+
+function newRefusal(output: string): SwarmError {
+  return new SwarmError(
+    'failed-precondition',
+    `HAProxy refuses the configuration, so changes of routes have no effect: ${parseRefusal(output)}`,
+  )
+}
