@@ -61,13 +61,13 @@ function planSegmentTables(
   last: NetworkPlan | undefined,
 ): ReadonlyMap<string, NftTable> {
   return new Map(
-    segments.flatMap(({ networkId, subnets, endpoints }) => {
+    segments.flatMap(({ networkId, subnets, endpoints, source }) => {
       const own = virtualIps.get(networkId)
       if (own === undefined) return []
       const known =
         last?.virtualIps.get(networkId) === own ? last.segmentTables.get(networkId) : undefined
       const gateways = subnets.map(({ gateway }) => gateway).filter((gateway) => gateway !== '')
-      return [[networkId, known ?? newSegmentTable(own, gateways, endpoints)]]
+      return [[networkId, known ?? newSegmentTable(own, gateways, endpoints, source?.table)]]
     }),
   )
 }

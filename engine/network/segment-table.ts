@@ -56,6 +56,7 @@ export function newSegmentTable(
   virtualIps: readonly VirtualIp[],
   gateways: readonly string[],
   endpoints: readonly Endpoint[] = [],
+  table?: NetworkTable,
 ): NftTable {
   const served = virtualIps.filter((each) => each.backends.length > 0)
   const body = [
@@ -74,9 +75,38 @@ export function newSegmentTable(
       ...byFamily(virtualIps, '', (each) => each.address).map((match) => `${match} jump refuse`),
     ]),
     formatChain('refuse', REFUSE),
+    table?.network.spec?.ingress === true ? formatRouteGuard(table) : '',
     ...(['ip', 'ip6'] as const).map((family) => formatResets(family, endpoints)),
   ].join('')
   return newNftTable(NAMESPACE_TABLE, body)
+}
+
+/**
+ * Returns the rules that let only nodes connect to the tasks of routed services on the ingress
+ * network. Another task could otherwise bypass the authentication of their routes. The table lists
+ * only the services that publish ports, so the tasks of all other services are there for a route.
+ */
+function formatRouteGuard({ endpoints, services }: NetworkTable): string {
+  const all = [...endpoints.values()]
+  const nodes = all.filter(({ serviceId }) => serviceId === '')
+  const routed = all.filter(
+    ({ serviceId }) => serviceId !== '' && (services.get(serviceId)?.routed ?? true),
+  )
+  const rules = (['ip', 'ip6'] as const).flatMap((family) => {
+    const [from, to] = [nodes, routed].map((list) => formatSet(listAddresses(list, family)))
+    const others = from === undefined ? '' : `${family} saddr != ${from} `
+    return to === undefined ? [] : `${family} daddr ${to} ${others}ct state new jump refuse`
+  })
+  if (rules.length === 0) return ''
+  return formatChain('routed', [
+    'type filter hook forward priority filter; policy accept;',
+    ...rules,
+  ])
+}
+
+function listAddresses(endpoints: readonly Endpoint[], family: 'ip' | 'ip6'): readonly string[] {
+  const addresses = new Set(endpoints.flatMap((endpoint) => endpoint.addresses))
+  return [...addresses].filter((each) => familyOf(each) === family).sort()
 }
 
 /**
@@ -87,10 +117,8 @@ export function newSegmentTable(
  * connections that were once marked as known are reset.
  */
 function formatResets(family: 'ip' | 'ip6', endpoints: readonly Endpoint[]): string {
-  const addresses = endpoints.flatMap(({ lost, addresses }) => (lost ? [] : addresses))
-  const present = formatSet(
-    [...new Set(addresses)].filter((each) => familyOf(each) === family).sort(),
-  )
+  const kept = endpoints.filter(({ lost }) => !lost)
+  const present = formatSet(listAddresses(kept, family))
   if (present === undefined) return ''
   const set = `present-${family}`
   return `  set ${set} {

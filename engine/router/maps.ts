@@ -24,12 +24,10 @@ export const MAPS = {
 } as const
 
 /** The backends that are not routes. */
-export const [UNKNOWN, TO_WEB, TO_TCP, MISDIRECTED] = [
-  'unknown',
-  'to-web',
-  'to-tcp',
-  'misdirected',
-] as const
+export const UNKNOWN = 'unknown'
+export const MISDIRECTED = 'misdirected'
+export const TO_WEB = 'to-web'
+export const TO_TCP = 'to-tcp'
 
 type Entry = readonly [key: string, value: string]
 

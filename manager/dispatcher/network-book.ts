@@ -24,6 +24,7 @@ import { emptyContainerSpec } from '../../proto/gen/specs.ts'
 import { emptyPlatform } from '../../proto/gen/types.ts'
 import { compareTaskState } from '../../proto/task-state.ts'
 import { isEncrypted } from '../../rules/encryption.ts'
+import { isRouted } from '../../rules/routes/service-routes.ts'
 import { expandContainer } from '../../rules/task-template.ts'
 import { formatTaskName } from '../model/naming.ts'
 import {
@@ -407,7 +408,7 @@ function standaloneEndpointOf(
 function aliasesOf(node: Node, id: string, network: Network): NetworkService | undefined {
   const [name, ...aliases] = findAttachment(node, id, network)?.aliases ?? []
   if (name === undefined) return undefined
-  return { id: aliasId(id), name, aliases, virtualIps: [], ports: [], stack: '' }
+  return { id: aliasId(id), name, aliases, virtualIps: [], ports: [], stack: '', routed: false }
 }
 
 function aliasId(containerId: string): string {
@@ -452,5 +453,6 @@ function serviceOf(service: Service, { networkId, addresses }: NetworkAddress): 
     virtualIps: addresses.map(withoutPrefixLength),
     ports: listPorts(service),
     stack: service.spec?.annotations?.labels.get(STACK_LABEL) ?? '',
+    routed: isRouted(service.spec?.annotations?.labels),
   }
 }

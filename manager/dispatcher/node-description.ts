@@ -83,6 +83,7 @@ function listTexts(
     ['os', platform?.os ?? ''],
     ['engine_version', engineVersion],
     ['runtime', runtime],
+    ['router', description.router?.error ?? ''],
     ...[...engineLabels].flat().map((text) => ['engine_labels', text] as const),
     ...attachments
       .flatMap(({ network, name, aliases }) => [network, name, ...aliases])

@@ -235,7 +235,15 @@ export function planBridgeTables(
       })
       const [first, ...aliases] = listAliases(container, network.id)
       if (first !== undefined && isOn)
-        services.set(id, { id, name: first, aliases, virtualIps: [], ports: [], stack: '' })
+        services.set(id, {
+          id,
+          name: first,
+          aliases,
+          virtualIps: [],
+          ports: [],
+          stack: '',
+          routed: false,
+        })
     }
     return { network, endpoints, services }
   })

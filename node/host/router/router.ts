@@ -7,6 +7,7 @@
  */
 import type { RouteTable } from '../../../engine/network/swarm/route-table.ts'
 import { findProgramFault, type Processes } from '../../../engine/router/answers.ts'
+import type { CertificateFile } from '../../../engine/router/certificates.ts'
 import { formatFiles, type RouterConfig } from '../../../engine/router/config.ts'
 import { planServers, type ServerPlan } from '../../../engine/router/servers.ts'
 import { isCode, messageOf, SwarmError } from '../../../lib/errors.ts'
@@ -18,11 +19,10 @@ import type { RouteUsage } from '../../../proto/gen/routes.ts'
 import type { KeeperClient } from '../../keeper/client/keeper-client.ts'
 import type { HostPaths } from '../../keeper/host-paths.ts'
 import { CheckedPlans } from './checked-plans.ts'
+import { CurrentWorker } from './current-worker.ts'
 import { MasterSocket } from './master-socket.ts'
 import { RouteMeter } from './route-meter.ts'
 import { RouterFiles } from './router-files.ts'
-import { CurrentWorker } from './current-worker.ts'
-import type { CertificateFile } from '../../../engine/router/certificates.ts'
 
 /** The shortest time between two reloads. Each one leaves an old worker behind for a while. */
 const RELOAD_PAUSE_MS = 2_000
@@ -30,6 +30,7 @@ const RELOAD_PAUSE_MS = 2_000
 const WAIT_MS_MAX = 5_000
 /** Each old worker holds a copy of all certificates in memory. */
 const OLD_WORKERS_MAX = 32
+const ERROR_LENGTH_MAX = 900
 const NO_SANDBOX =
   'the node has no address on an ingress network: create one with "tsswarm network create --ingress", or give it a larger subnet'
 
@@ -233,7 +234,9 @@ export class Router {
   }
 
   #report([first = '', ...others]: readonly string[]): void {
-    const error = others.length === 0 ? first : `${first} (and ${others.length} more)`
+    // The managers refuse a description with a long text or with control characters.
+    const reason = first.replace(/\p{Cc}+/gu, ' ').slice(0, ERROR_LENGTH_MAX)
+    const error = others.length === 0 ? reason : `${reason} (and ${others.length} more)`
     if (error === this.#error) return
     this.#error = error
     if (error !== '') this.#options.log.warn({ error }, 'the router does not serve all routes')
