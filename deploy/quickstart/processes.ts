@@ -9,8 +9,8 @@ import { existsSync, readdirSync, readFileSync, rmdirSync, rmSync } from 'node:f
 
 type Process = { readonly pid: number; readonly parent: number; readonly args: readonly string[] }
 
-/** The flags that give a folder to the daemon and keeper, containerd, a shim, runc and dockerd. */
-const FOLDER_FLAGS = ['--state-dir', '--config', '-address', '--root', '--data-root']
+/** The flags that name a folder to the daemon, keeper, containerd, a shim, runc, dockerd and HAProxy. */
+const FOLDER_FLAGS = ['--state-dir', '--config', '-address', '--root', '--data-root', '-S']
 
 /** Returns the PIDs of all processes that work in one of the folders, and of their descendants. */
 export function findProcesses(folders: readonly string[]): readonly number[] {
