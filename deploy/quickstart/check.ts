@@ -4,6 +4,7 @@
  * - a daemon can be killed and restarted without affecting containers
  * - a host can lose power and come back
  * - the service stays reachable throughout
+ * - each host answers for the service's route afterwards
  */
 import {
   cutPower,
@@ -16,6 +17,7 @@ import {
   waitFor,
 } from './cluster.ts'
 import { isRunningTask, listGreetings, listTasks, REPLICAS } from './hello.ts'
+import { fetchRoute } from './https.ts'
 
 /**
  * After a host loses power, its replicas must be replaced on other hosts within this time. The
@@ -65,6 +67,10 @@ export async function checkCluster(state: State, step: (text: string) => void): 
   )
   await listGreetings(state)
   step('the host returned and every replica answers')
+  if (state.kind === 'containers') {
+    for (const host of state.hosts) await fetchRoute(state, host)
+    step('every host answers for the route')
+  }
   const leftover = await mustTsswarm(first, 'service', 'ls', '--format', '{{.Replicas}}')
   expect(leftover.trim() === `${REPLICAS}/${REPLICAS}`, `service ls shows ${leftover.trim()}`)
 }

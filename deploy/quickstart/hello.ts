@@ -1,9 +1,10 @@
 /**
  * Creates and checks the quickstart's service, which has three replicas. As root on Linux, each
- * replica is a small web server, normally on port 8080 of its own simulated host. Otherwise, each
- * replica is a plain process that writes a greeting to its log.
+ * replica is a small web server, normally on port 8080 of its own simulated host, and the
+ * service has a route. Otherwise, each replica is a plain process that writes a greeting to its log.
  */
 import { type Host, IMAGE, mustTsswarm, PORT, type State, tsswarm, waitFor } from './cluster.ts'
+import { ROUTE_HOST } from './https.ts'
 
 export const REPLICAS = 3
 const CONVERGE_TIMEOUT_MS = 60_000
@@ -28,7 +29,8 @@ export async function createHello(state: State): Promise<void> {
     // free port.
     const published = state.hosts.length >= REPLICAS ? `,published=${PORT}` : ''
     const publish = ['--publish', `mode=host,target=80${published}`]
-    await mustTsswarm(first, ...create, ...publish, '--update-monitor', '1s', IMAGE)
+    const route = ['--route', `${ROUTE_HOST}:80`]
+    await mustTsswarm(first, ...create, ...publish, ...route, '--update-monitor', '1s', IMAGE)
   } else {
     const script = 'echo "hello from $(hostname), process $$"; exec sleep 1000000'
     await mustTsswarm(first, ...create, '--update-monitor', '1s', 'hello', 'sh', '-c', script)

@@ -22,6 +22,7 @@ import {
   usesContainers,
 } from './cluster.ts'
 import { createHello, listGreetings } from './hello.ts'
+import { fetchRoute, formatCurl, ROUTE_HOST } from './https.ts'
 
 const HELP = `Usage: ./quickstart [--hosts N] [--managers M]   form a cluster and run a service on it
        ./quickstart status [--json]              show the hosts and their daemons
@@ -106,6 +107,11 @@ async function up(hosts: number, managers: number): Promise<State> {
   say('')
   say(`Continue with: export TSSWARM_HOST=unix://${first.socket}; cli/tsswarm service ls`)
   say('Remove it with: ./quickstart down')
+  say('')
+  if (usesContainers) {
+    say(`https://${ROUTE_HOST}/ answers: ${await fetchRoute(state, first)}`)
+    say(`Try it with: ${formatCurl(state, first)}`)
+  } else say('There is no HTTPS address, because routes need containers, which need root on Linux.')
   return state
 }
 
