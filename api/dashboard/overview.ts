@@ -247,6 +247,8 @@ export type CertificateRow = {
 
 export type RouteProblemRow = {
   readonly IsWarning: boolean
+  /** Whether the problem is one of routers or of labels, which no route's row shows. */
+  readonly IsGeneral: boolean
   readonly Message: string
   readonly Advice: string
   /** The ID of the service. Empty unless the problem is about one service. */

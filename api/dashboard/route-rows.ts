@@ -15,9 +15,15 @@ export function listRouteRows(view: View, wallMs: number): RouteRows {
   return {
     routes: new Map(statuses.map((each) => [`${each.service.id} ${each.key}`, routeToRow(each)])),
     problems: new Map(
-      findings.map(({ result, message, advice, serviceId }) => [
+      findings.map(({ result, message, advice, serviceId, isGeneral = false }) => [
         message,
-        { IsWarning: result === 'warning', Message: message, Advice: advice, Service: serviceId },
+        {
+          IsWarning: result === 'warning',
+          IsGeneral: isGeneral,
+          Message: message,
+          Advice: advice,
+          Service: serviceId,
+        },
       ]),
     ),
   }

@@ -69,12 +69,16 @@ describe('a certificate', () => {
     [
       'was not renewed',
       { ...lasting(25), failure: failed.failure },
-      [`warning certificate for ${HOST}: its renewal has failed: no address | ${RETRY} ${HOST}`],
+      [`warning the renewal for ${HOST} has failed: no address | ${RETRY} ${HOST}`],
     ],
     [
       'expires soon',
       { ...lasting(10), failure: failed.failure },
-      [expect.stringMatching(/^problem .* expires in 10 days: no address .* cert retry shop/)],
+      [
+        expect.stringMatching(
+          /^problem the certificate for \S+ expires in 10 days: no address .* cert retry shop/,
+        ),
+      ],
     ],
     [
       'of a user has expired',

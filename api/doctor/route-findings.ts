@@ -25,8 +25,12 @@ import { isWildcard } from '../../rules/routes/route.ts'
 import { countTasks } from '../swarm/service-status.ts'
 import type { Finding } from './findings.ts'
 
-/** `serviceId` is empty unless the finding is about one service. */
-export type RouteFinding = Finding & { readonly serviceId: string }
+export type RouteFinding = Finding & {
+  /** Empty unless the finding is about one service. */
+  readonly serviceId: string
+  /** Set for the problems of routers and of labels, which the status of a route does not show. */
+  readonly isGeneral?: true
+}
 
 export type RouteFindings = {
   /** Empty if the swarm has no routes. */
@@ -45,7 +49,7 @@ export function checkRoutes(view: View, statuses: readonly RouteStatus[]): Route
   const hasRouterProblem = problems.some(({ serviceId }) => serviceId === '')
   const { findings: ofTasks, effects } = checkTasks(view, statuses)
   const findings = [
-    ...problems.map((problem) => toFinding(view, problem)),
+    ...problems.map((problem): RouteFinding => ({ ...toFinding(view, problem), isGeneral: true })),
     ...checkCertificates(view, statuses, hasRouterProblem),
     ...ofTasks,
     ...[...listRoutedServices(view)].flatMap(checkCanary),
@@ -91,13 +95,18 @@ function checkCertificates(
     const [first] = group
     if (first === undefined) return []
     const names = formatNames(group.map(({ host }) => host))
-    const subject = first.state === 'failed' ? 'no certificate for' : 'certificate for'
     return newFinding(
       first.state === 'valid' ? 'warning' : 'problem',
-      `${subject} ${names}: ${first.problem}`,
+      describeProblem(first, names),
       adviseRetry(view, first, group),
     )
   })
+}
+
+function describeProblem({ state, problem }: HostStatus, names: string): string {
+  if (state === 'failed') return `no certificate for ${names}: ${problem}`
+  if (state === 'valid') return `the renewal for ${names} ${problem.replace(/^its renewal /, '')}`
+  return `the certificate for ${names} ${problem.replace(/^the certificate /, '')}`
 }
 
 /** Returns a problem without what differs from host to host: names, tokens, times and numbers. */

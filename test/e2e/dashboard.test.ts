@@ -6,7 +6,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Browser, Locator, Page } from 'playwright-core'
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
-import type { Host } from '../../deploy/quickstart/cluster.ts'
+import { type Host, mustTsswarm } from '../../deploy/quickstart/cluster.ts'
 import { buildImage, busyboxLayer, formatOciArchive } from '../../deploy/quickstart/image.ts'
 import { type DashboardLink, launchBrowser, openLink } from '../browser.ts'
 import { asJson, type Cluster, IMAGE, openCluster, serviceSpec } from './cluster.ts'
@@ -306,7 +306,7 @@ test('an administrator sees how much of its quota a token uses', async () => {
   await expectText(page.getByRole('table', { name: 'Tokens' }), row)
 })
 
-test('a user creates a service with a route, scales it and removes it', async () => {
+test('a user creates a service with a route, promotes its canary, scales it and removes it', async () => {
   await visit('services')
   await button('New service').click()
   await page.getByLabel('Name', { exact: true }).fill('extra')
@@ -318,6 +318,20 @@ test('a user creates a service with a route, scales it and removes it', async ()
   const routes = page.getByRole('table', { name: 'Routes' })
   await expectText(routes, /extra\.test\s+extra\s+1 of 1\s+valid for/)
   await routes.getByRole('link', { name: 'extra', exact: true }).click()
+  await mustTsswarm(
+    cluster.host(1),
+    'service',
+    'update',
+    '-d',
+    '--force',
+    '--canary',
+    '10%',
+    'extra',
+  )
+  await expectText(page.getByRole('table', { name: 'Versions' }), /canary\s+\S+\s+1 of 1\s+10%/)
+  await button('Promote').click()
+  await confirm('Promote')
+  await expectText(page.getByRole('region', { name: 'Rollout' }), '1 of 1 up to date')
 
   await button('Scale').click()
   await page.getByLabel('Replicas').fill('0')

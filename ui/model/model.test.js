@@ -228,11 +228,12 @@ describe('a route', () => {
     const RouteProblems = {
       a: {
         IsWarning: true,
+        IsGeneral: false,
         Message: '"web": its canary waits',
         Advice: 'promote it',
         Service: 's',
       },
-      b: { IsWarning: false, Message, Advice: 'retry', Service: '' },
+      b: { IsWarning: false, IsGeneral: false, Message, Advice: 'retry', Service: '' },
     }
     const state = stateWith({ Services: { s: SERVICE }, RouteProblems })
     const finding = { Node: 'n1', Check: 'routes', Result: 'problem', Message, Advice: '' }

@@ -22,9 +22,7 @@ import { table } from '../widgets/table.js'
 /** @param {{ state: ClusterState }} props */
 export function RoutesScreen({ state }) {
   const routes = sortByName(state.routes)
-  const problems = [...state.routeProblems.values()].sort(
-    (a, b) => Number(a.IsWarning) - Number(b.IsWarning),
-  )
+  const problems = [...state.routeProblems.values()].filter(({ IsGeneral }) => IsGeneral)
   const words = ['service', 'create', '--name', 'web', '--route', 'web.localhost', 'nginx:alpine']
   return html`
     <${Heading} title="Routes" summary=${plural(routes.length, 'route')} />
