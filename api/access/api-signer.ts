@@ -22,6 +22,8 @@ export type WantedCertificate = {
   readonly hosts: readonly string[]
   /** The time at which the certificate is issued, in wall-clock milliseconds. */
   readonly nowMs: number
+  /** When the certificate becomes valid. Defaults to years before `nowMs`. */
+  readonly notBeforeMs?: number
   /** When the certificate expires. Defaults to the expiry of its CA. */
   readonly notAfterMs: number | undefined
 }

@@ -11,6 +11,7 @@ import { connect, createServer as createTlsServer } from 'node:tls'
 import { afterAll, assert, expect, test } from 'vitest'
 import { type Json, parseJson } from '../../lib/json/json.ts'
 import type { Authority, Call, Result } from '../../manager/certificates/calls.ts'
+import { withRenewal } from '../../manager/certificates/schedule.ts'
 import { emptyAcmeAccount, emptyAcmeSpec } from '../../proto/gen/routes.ts'
 import { TestAuthority } from '../../test/client-certificate.ts'
 import { readAriId } from '../io/signer.ts'
@@ -130,6 +131,7 @@ test.each([
   await once(socket, 'secureConnect')
 
   expect(socket.authorized).toBe(isAccepted)
+  expect(withRenewal(result.issued, Date.now()).renewMs).toBeLessThan(result.issued.expiresMs)
   const serial = Buffer.from(readAriId(cert).split('.')[1] ?? '', 'base64url').toString('hex')
   expect(serial).toBe(new X509Certificate(cert).serialNumber.toLowerCase())
   socket.destroy()

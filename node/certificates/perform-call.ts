@@ -16,9 +16,14 @@ import { probeHost, readTxt } from './name-checks.ts'
 export type RunHook = (argv: readonly string[]) => Promise<void>
 
 const LOCAL_LIFE_MS = 90 * DAY_MS
+/** This allows for slow clocks. It is short, because the renewal is timed by the whole life. */
+const LOCAL_BACKDATE_MS = DAY_MS
 
 export function performCall(call: Call, runHook: RunHook, wallMs: number): Promise<Result> {
-  return perform(call, runHook, wallMs).catch((error) => ({ kind: 'failed', problem: problemOf(error) }))
+  return perform(call, runHook, wallMs).catch((error) => ({
+    kind: 'failed',
+    problem: problemOf(error),
+  }))
 }
 
 async function perform(call: Call, runHook: RunHook, wallMs: number): Promise<Result> {
@@ -44,16 +49,32 @@ async function perform(call: Call, runHook: RunHook, wallMs: number): Promise<Re
 async function issueLocal(host: string, ca: LocalCa, nowMs: number): Promise<Result> {
   // A common name may have only 64 characters, and clients read the alternative names anyway.
   const { certificatePem, keyPem } = await newApiSigner().issue(
-    { usage: 'server', commonName: 'tsswarm route', hosts: [host], nowMs, notAfterMs: nowMs + LOCAL_LIFE_MS },
+    {
+      usage: 'server',
+      commonName: 'tsswarm route',
+      hosts: [host],
+      nowMs,
+      notBeforeMs: nowMs - LOCAL_BACKDATE_MS,
+      notAfterMs: nowMs + LOCAL_LIFE_MS,
+    },
     ca,
   )
-  return { kind: 'issued', issued: { ...emptyIssuedCertificate, ...parseServerCertificate(certificatePem, keyPem) } }
+  return {
+    kind: 'issued',
+    issued: { ...emptyIssuedCertificate, ...parseServerCertificate(certificatePem, keyPem) },
+  }
 }
 
 function createKey(): Result {
   const { privateKey, publicKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' })
   // RFC 7638 hashes exactly these members, in this order.
   const { crv, kty, x, y } = publicKey.export({ format: 'jwk' })
-  const thumbprint = createHash('sha256').update(JSON.stringify({ crv, kty, x, y })).digest('base64url')
-  return { kind: 'key', keyPem: String(privateKey.export({ type: 'pkcs8', format: 'pem' })), thumbprint }
+  const thumbprint = createHash('sha256')
+    .update(JSON.stringify({ crv, kty, x, y }))
+    .digest('base64url')
+  return {
+    kind: 'key',
+    keyPem: String(privateKey.export({ type: 'pkcs8', format: 'pem' })),
+    thumbprint,
+  }
 }

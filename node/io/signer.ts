@@ -74,7 +74,11 @@ export function readAriId(certificatePem: string): string {
   return [keyId, serial].map((hex) => Buffer.from(hex, 'hex').toString('base64url')).join('.')
 }
 
-async function createAuthority(name: string, nowMs: number, more: readonly x509.Extension[] = []): Promise<KeyAndCertificate> {
+async function createAuthority(
+  name: string,
+  nowMs: number,
+  more: readonly x509.Extension[] = [],
+): Promise<KeyAndCertificate> {
   const keys = await webcrypto.subtle.generateKey(ALGORITHM, true, ['sign', 'verify'])
   const certificate = await x509.X509CertificateGenerator.createSelfSigned({
     serialNumber: newSerial(),
@@ -256,7 +260,7 @@ async function sign(
 }
 
 async function issue(
-  { usage, commonName, hosts, nowMs, notAfterMs }: WantedCertificate,
+  { usage, commonName, hosts, nowMs, notBeforeMs, notAfterMs }: WantedCertificate,
   ca: KeyAndCertificate,
 ): Promise<KeyAndCertificate> {
   const keys = await webcrypto.subtle.generateKey(ALGORITHM, true, ['sign', 'verify'])
@@ -266,7 +270,7 @@ async function issue(
     serialNumber: newSerial(),
     subject: [{ CN: [commonName] }],
     issuer: issuer.subject,
-    notBefore: new Date(nowMs - BACKDATE_MS),
+    notBefore: new Date(notBeforeMs ?? nowMs - BACKDATE_MS),
     notAfter: notAfterMs === undefined ? issuer.notAfter : new Date(notAfterMs),
     publicKey: keys.publicKey,
     ...(await signingParamsOf(issuer, ca.keyPem)),
