@@ -5,6 +5,7 @@ import { node, service, storeWith, task } from '../test/build.ts'
 import { MEASURED_VOLUME, newLeaderMetrics } from '../test/leader-metrics.ts'
 import {
   failedCertificate,
+  INGRESS,
   issuedCertificate,
   routedService,
   routerNode,
@@ -80,6 +81,7 @@ test('only the leader reports routers, routes and their certificates', () => {
   const routed = storeWith({
     nodes: [routerNode('n1'), routerNode('n2', 'port 80 is taken')],
     services: [web, routedService('old', 'b.example.com,redirect=https://example.com')],
+    networks: [INGRESS],
     tasks: [runningTask(web)],
     certificates: [
       issuedCertificate('a.example.com', DAY_MS),

@@ -2,14 +2,22 @@
 import { DAY_MS } from '../lib/clock.ts'
 import { ROUTE_LABEL } from '../lib/docker/route-labels.ts'
 import type { CheckedCount } from '../manager/model/routes/route-counts.ts'
-import type { Node, Service, Task } from '../proto/gen/objects.ts'
+import {
+  emptyNetworkAddress,
+  type Network,
+  type Node,
+  type Service,
+  type Task,
+} from '../proto/gen/objects.ts'
 import {
   emptyFailure,
   emptyHostCertificate,
   emptyIssuedCertificate,
   type HostCertificate,
 } from '../proto/gen/routes.ts'
-import { node, type Part, service, task } from './build.ts'
+import { network, node, type Part, service, task } from './build.ts'
+
+export const INGRESS: Network = network({ id: 'ingress', spec: { ingress: true } })
 
 export function routedService(id: string, route: string, part: Part<Service> = {}): Service {
   const annotations = { name: id, labels: new Map([[ROUTE_LABEL, route]]) }
@@ -23,6 +31,7 @@ export function runningTask({ id, spec }: Service, part: Part<Task> = {}): Task 
     serviceId: id,
     nodeId: 'n1',
     ...(spec?.annotations && { serviceAnnotations: spec.annotations }),
+    networks: [{ ...emptyNetworkAddress, networkId: INGRESS.id }],
     status: { state: 'running' },
     ...part,
   })

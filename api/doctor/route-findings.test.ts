@@ -6,13 +6,16 @@ import { type Canary, emptyCanary, emptyCanarySettings } from '../../proto/gen/o
 import {
   emptyAcmeAccount,
   emptyAcmeSpec,
+  emptyRoute,
   emptyRouting,
   emptyRoutingSpec,
   type HostCertificate,
 } from '../../proto/gen/routes.ts'
+import { findPortProblem } from '../../rules/routes/exposed-port.ts'
 import { node, storeWith, type World } from '../../test/build.ts'
 import {
   failedCertificate,
+  INGRESS,
   issuedCertificate,
   routedService,
   routerNode,
@@ -25,6 +28,7 @@ import { checkServices } from './service-findings.ts'
 const NOW_MS = 1_000 * DAY_MS
 const HOST = 'shop.example.com'
 const WEB = routedService('web', `${HOST}:80`)
+const BASE = { nodes: [routerNode('n1')], networks: [INGRESS] }
 const RETRY = 'the leader tries again by itself; to try now: tsswarm cert retry'
 const HOSTS = Array.from({ length: 1_000 }, (_, at) => `s${1_000 + at}.example.com`)
 const MANY = HOSTS.map((host, at) => routedService(`s${at}`, `${host}:80`))
@@ -34,7 +38,7 @@ const NAMES = 's1000.example.com, s1001.example.com, s1002.example.com and 997 m
 function examine(world: World): readonly Finding[] {
   const services = world.services ?? [WEB]
   const tasks = services.map((each) => runningTask(each))
-  const view = storeWith({ nodes: [routerNode('n1')], services, tasks, ...world }).view()
+  const view = storeWith({ ...BASE, services, tasks, ...world }).view()
   const { findings, effects } = checkRoutes(view, listRouteStatuses(view, NOW_MS))
   return [...checkServices(view, new Map(), effects), ...findings].filter(
     ({ result }) => result !== 'ok',
@@ -47,7 +51,7 @@ function judge(world: World): readonly string[] {
 
 test('a swarm without routes has no finding about them, and a good one has an ok', () => {
   const check = (world: World): readonly string[] => {
-    const view = storeWith({ nodes: [routerNode('n1')], ...world }).view()
+    const view = storeWith({ ...BASE, ...world }).view()
     return checkRoutes(view, listRouteStatuses(view, NOW_MS)).findings.map(({ result }) => result)
   }
 
@@ -196,8 +200,18 @@ describe('a route without a healthy task', () => {
     ])
   })
 
+  test('has the same advice if its node has rejected the task for that reason', () => {
+    const web = routedService('web', HOST)
+    const error = findPortProblem({ ...emptyRoute, host: HOST }, []) ?? ''
+    const tasks = [runningTask(web, { status: { state: 'rejected', error } })]
+
+    expect(judge({ services: [web], tasks })).toEqual([
+      expect.stringMatching(/^problem "web" has 0 of 1 .* --route-add shop.example.com:PORT web$/),
+    ])
+  })
+
   test('is a warning while the tasks are not on the ingress network', () => {
-    const tasks = [runningTask(WEB, { serviceAnnotations: { name: 'web' } })]
+    const tasks = [runningTask(WEB, { serviceAnnotations: { name: 'web' }, networks: [] })]
 
     expect(judge({ tasks })).toEqual([expect.stringMatching(/^warning .* routers can reach/)])
   })

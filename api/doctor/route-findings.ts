@@ -39,7 +39,13 @@ export type RouteFindings = {
    * What it means for its routes that a service lacks tasks, by the service's ID. The check of the
    * services reports the cause.
    */
-  readonly effects: ReadonlyMap<string, string>
+  readonly effects: ReadonlyMap<string, RouteEffect>
+}
+
+export type RouteEffect = {
+  readonly text: string
+  /** Returns advice if a route is the cause of this error of a task. */
+  readonly findAdvice: (error: string) => string | undefined
 }
 
 type HostStatus = CertificateStatus & { readonly host: string }
@@ -131,18 +137,16 @@ function checkTasks(view: View, statuses: readonly RouteStatus[]): RouteFindings
     ({ route, healthy, problem }) => route.redirect === undefined && (healthy === 0 || problem),
   )
   const findings: RouteFinding[] = []
-  const effects = new Map<string, string>()
+  const effects = new Map<string, RouteEffect>()
   const stopped: RouteStatus[] = []
   for (const [service, own] of Map.groupBy(ailing, (status) => status.service)) {
     const name = nameOf(service)
     const { running, desired } = countTasks(view, service)
     const portless = own.find(({ problem }) => problem !== '')
     if (portless !== undefined) {
-      const { host, path } = portless.route
-      const target = isWildcard(host) ? `'${host}${path}:PORT'` : `${host}${path}:PORT`
-      const advice = `replace the route, and repeat its options if it has any: tsswarm service update --route-add ${target} ${name}`
+      const advice = advisePort(portless)
       findings.push(newFinding('problem', `"${name}": ${portless.problem}`, advice, service.id))
-    } else if (running < desired) effects.set(service.id, describeUnserved(own))
+    } else if (running < desired) effects.set(service.id, newEffect(own))
     else if (desired === 0 && service.spec?.mode?.kind === 'replicated') stopped.push(...own)
     else {
       const message = `${describeUnserved(own)}: "${name}" has no task that routers can reach`
@@ -151,6 +155,22 @@ function checkTasks(view: View, statuses: readonly RouteStatus[]): RouteFindings
     }
   }
   return { findings: [...findings, ...checkStopped(stopped)], effects }
+}
+
+function newEffect(statuses: readonly RouteStatus[]): RouteEffect {
+  return {
+    text: describeUnserved(statuses),
+    findAdvice: (error) => {
+      // A node rejects the task if a route names no port, and the image does not settle it.
+      const portless = statuses.find(({ key }) => error.includes(`route ${key} names no port`))
+      return portless && advisePort(portless)
+    },
+  }
+}
+
+function advisePort({ route: { host, path }, service }: RouteStatus): string {
+  const target = isWildcard(host) ? `'${host}${path}:PORT'` : `${host}${path}:PORT`
+  return `replace the route, and repeat its options if it has any: tsswarm service update --route-add ${target} ${nameOf(service)}`
 }
 
 function checkStopped(statuses: readonly RouteStatus[]): readonly RouteFinding[] {

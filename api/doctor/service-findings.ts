@@ -14,6 +14,7 @@ import type { Node, Service, Task } from '../../proto/gen/objects.ts'
 import { isWanted } from '../../proto/task-state.ts'
 import { PendingTasks } from '../swarm/pending.ts'
 import type { Finding } from './findings.ts'
+import type { RouteEffect } from './route-findings.ts'
 
 /**
  * `waits` says why a volume keeps the tasks of a service from running, and `effects` what their lack
@@ -22,7 +23,7 @@ import type { Finding } from './findings.ts'
 export function checkServices(
   view: View,
   waits: ReadonlyMap<string, string> = new Map(),
-  effects: ReadonlyMap<string, string> = new Map(),
+  effects: ReadonlyMap<string, RouteEffect> = new Map(),
 ): readonly Finding[] {
   const pending = new PendingTasks(view)
   const down = [...view.nodes.list()].filter(({ status }) => status?.state === 'down')
@@ -58,7 +59,7 @@ function checkTasks(
     readonly tasks: readonly Task[]
     readonly down: readonly Node[]
     readonly wait: string | undefined
-    readonly effect: string | undefined
+    readonly effect: RouteEffect | undefined
   },
 ): readonly Finding[] {
   if (isJob(service)) return []
@@ -76,7 +77,7 @@ function checkTasks(
   if (running >= count) return []
   const { status } = findTaskWithError(tasks) ?? {}
   const error = wait ?? status?.error ?? ''
-  const so = effect === undefined ? '' : `, so ${effect}`
+  const so = effect === undefined ? '' : `, so ${effect.text}`
   const message = `"${name}" has ${running} of ${count} tasks running${so}${error === '' ? '' : `: ${error}`}`
   // The service has too few running tasks. If no task reports an error, the other tasks might still
   // be starting, so report only a warning.
@@ -86,7 +87,7 @@ function checkTasks(
   if (cause !== undefined)
     return [{ check: 'services', result: 'warning', message, advice: '', causeId: cause.id }]
   const logs = status?.container?.startedMs ? `, and its output: tsswarm service logs ${name}` : ''
-  const advice = `see tsswarm service ps --no-trunc ${name}${logs}`
+  const advice = effect?.findAdvice(error) ?? `see tsswarm service ps --no-trunc ${name}${logs}`
   return [{ check: 'services', result: 'problem', message, advice }]
 }
 
