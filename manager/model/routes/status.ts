@@ -14,7 +14,6 @@ import {
   needsCertificate,
 } from '../../../rules/routes/route.ts'
 import type { View } from '../../store/view.ts'
-import { usesIngress } from '../networks.ts'
 import { nameOfNode } from '../node.ts'
 import { getState } from '../task.ts'
 import { findAccount, getNextOrderMs } from './acme.ts'
@@ -98,7 +97,7 @@ function isServing(view: View, task: Task): boolean {
   return (
     getState(task) === 'running' &&
     view.nodes.get(task.nodeId)?.status?.state !== 'down' &&
-    usesIngress(task.serviceAnnotations, task.endpoint)
+    task.networks.some(({ networkId }) => view.networks.get(networkId)?.spec?.ingress === true)
   )
 }
 
