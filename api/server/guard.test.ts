@@ -124,9 +124,14 @@ function bearer(column: string): Headers {
 
 function open(method: string, path: string, options: RequestOptions): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
-    httpsRequest({ host: '127.0.0.1', port, ca, agent, method, path, ...options }, resolve)
+    const target = { host: '127.0.0.1', port, ca, agent, method, path, ...options }
+    const request = httpsRequest(target, resolve)
+    request
       .on('upgrade', (reply, socket) => resolve(socket.destroy() && reply))
-      .on('error', reject)
+      // The server closes a connection without credentials after 15 s, even as it is used again.
+      .on('error', (error) =>
+        request.reusedSocket ? resolve(open(method, path, options)) : reject(error),
+      )
       .end()
   })
 }
