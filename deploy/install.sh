@@ -78,6 +78,17 @@ end_containerd() {
   done
 }
 
+# Stops the HAProxy of a keeper that has ended, and removes its files, which include keys.
+end_router() {
+  for folder in /run/tsswarm/*/; do
+    [ -e "${folder}router/started.json" ] || continue
+    flock --wait 2 "$folder/keeper.lock" true || continue
+    id=$(sed 's/.*"pid": *\([0-9]*\).*/\1/' "${folder}router/started.json")
+    case $(read_command "$id") in *haproxy*"${folder}router"*) end_processes "$id" ;; esac
+    rm -rf "${folder}router"
+  done
+}
+
 # Unmounts the loop files of volumes with snapshots. Each loop device ends with its last mount.
 unmount_pools() {
   for root in /var/lib/tsswarm/volumes/pools/*/loop-*/root; do
@@ -179,6 +190,7 @@ if [ "$uninstall" = yes ]; then
     # shellcheck disable=SC2046
     end_processes $(find_processes $kind)
   done
+  end_router
   has_containers=no
   end_containerd
   [ $has_containers = yes ] || unmount_pools
@@ -219,14 +231,17 @@ version=$("$here/bin/node" -p 'require(process.argv[1]).version' "$here/package.
   "$here/deploy/packages.sh" container-init:tini-static ||
   say 'Without such a program this host rejects tasks of services with "init: true".'
 
-# One run of apt is much faster than five. If it fails, the calls below install what they can.
+# One run of apt is much faster than six. If it fails, the calls below install what they can.
 if command -v apt-get >/dev/null 2>&1; then
   "$here/deploy/packages.sh" wg:wireguard-tools rsync:rsync btrfs:btrfs-progs restic:restic \
-    ssh:openssh-client || true
+    ssh:openssh-client haproxy:haproxy || true
 fi
 
 "$here/deploy/packages.sh" wg:wireguard-tools ||
   say 'Without wg this host runs no tasks on encrypted networks.'
+
+"$here/deploy/packages.sh" haproxy:haproxy ||
+  say 'Without HAProxy 2.6 or later this host serves no routes.'
 
 "$here/deploy/packages.sh" rsync:rsync ||
   say 'Without rsync this host cannot move volumes or keep standbys of them.'

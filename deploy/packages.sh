@@ -84,6 +84,13 @@ if ! command -v apt-get >/dev/null 2>&1; then
 fi
 [ "$(id -u)" = 0 ] || fail 1 "missing: $missing" "as root: $by_hand"
 
+# tsswarm runs HAProxy itself, so the unit of a new package is turned off. A unit that existed before
+# is the user's.
+new_unit=
+case " $missing " in
+  *' haproxy '*) systemctl cat haproxy.service >/dev/null 2>&1 || new_unit=haproxy.service ;;
+esac
+
 printf 'installing %s\n' "$missing" >&2
 apt-get update -qq || printf 'apt-get update failed, going on with the lists that are there\n' >&2
 # shellcheck disable=SC2086
@@ -95,6 +102,10 @@ removals=$(printf '%s\n' "$plan" | sed -n 's/^Remv //p')
 # shellcheck disable=SC2086
 RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \
   --no-remove -o Dpkg::Use-Pty=0 $missing >&2 || fail 1 "installing failed; try: $by_hand"
+if [ -n "$new_unit" ]; then
+  systemctl disable "$new_unit" >/dev/null 2>&1 || true
+  systemctl stop "$new_unit" >/dev/null 2>&1 || true
+fi
 for pair in "$@"; do
   has "${pair%%:*}" || fail 1 "package ${pair#*:} is installed, but ${pair%%:*} cannot be found"
 done

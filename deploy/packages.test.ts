@@ -78,6 +78,18 @@ test('packages.sh installs only missing packages, each once', () => {
   expect(lines[2]).toMatch(/^install -y .*--no-install-recommends --no-remove .* p-x-two$/)
 })
 
+test.each([
+  ['turns off the unit of a new HAProxy', 1, ['disable haproxy.service', 'stop haproxy.service']],
+  ['leaves a unit of HAProxy alone that existed before', 0, []],
+])('packages.sh %s', (_, catStatus, calls) => {
+  apt('')
+  command('systemctl', `[ $1 != cat ] || exit ${catStatus}; echo "$*" >> ${bin}/log`)
+
+  const { log } = run('x-one:p-x-one', 'x-one:haproxy')
+
+  expect(log.split('\n').filter((line) => line.endsWith('.service'))).toEqual(calls)
+})
+
 test('packages.sh stops if apt would remove a package, and explains the choice', () => {
   apt('Remv theirs [1.0]')
 

@@ -65,6 +65,7 @@ const E2E_COMMANDS = [
   'setpriv:util-linux',
   'xz:xz-utils',
   'bzip2:bzip2',
+  'haproxy:haproxy',
   'pebble:pebble',
   'rsync:rsync',
   'restic:restic',

@@ -142,7 +142,8 @@ export function describeKernel(system: System): void {
       const tables = NETWORKS.map((each) => {
         const ports = each.id === 'ingress' ? PORTS : []
         const virtualIps = listAddresses(each, 200)
-        const web = { ...emptyNetworkService, id: 'web', name: 'web', virtualIps, ports }
+        const routed = each.id === 'ingress'
+        const web = { ...emptyNetworkService, id: 'web', name: 'web', virtualIps, ports, routed }
         const endpoints = [first, second].flatMap(({ name, address, encryption }, at) => {
           const path = { nodeId: name, keys: encryption.describe().keys }
           const node = { ...emptyEndpoint, nodeAddr: address, path }

@@ -37,7 +37,7 @@ export const DEBIAN_12: System = {
   name: 'debian-12',
   suite: 'bookworm',
   packages: [...BOOT, ...SERVER, 'iproute2', 'ufw'],
-  downloads: [...RUNTIME, ...NETWORK_TOOLS, ...VOLUME_TOOLS],
+  downloads: [...RUNTIME, ...NETWORK_TOOLS, ...VOLUME_TOOLS, 'haproxy'],
 }
 
 export const DEBIAN_13: System = {
@@ -52,7 +52,7 @@ export const DEBIAN_13: System = {
     'firewalld',
     'nfs-kernel-server',
   ],
-  downloads: [],
+  downloads: ['haproxy'],
 }
 
 /** The newest kernel and tools, with containerd 2 and runc 1.3. */
