@@ -87,14 +87,26 @@ function formatTraefik(pem: string, tasks: readonly string[]): string {
 }
 
 function getAddress(namespace: string, link: string): string {
-  return /[\d.]+(?=\/)/.exec(outputIn(namespace, 'ip', '-4', '-brief', 'address', 'show', link))?.[0] ?? ''
+  return (
+    /[\d.]+(?=\/)/.exec(outputIn(namespace, 'ip', '-4', '-brief', 'address', 'show', link))?.[0] ??
+    ''
+  )
 }
 
 function getTraefik(): string {
   if (spawnSync('traefik', ['version']).status === 0) return 'traefik'
   const home = join(ROOT, '.cache', `traefik-${TRAEFIK_VERSION}`)
   const program = join(home, 'bin', 'traefik')
-  const args = ['create', '-q', '-y', '-p', home, '-c', 'conda-forge', `traefik==${TRAEFIK_VERSION}`]
+  const args = [
+    'create',
+    '-q',
+    '-y',
+    '-p',
+    home,
+    '-c',
+    'conda-forge',
+    `traefik==${TRAEFIK_VERSION}`,
+  ]
   if (!existsSync(program) && spawnSync('micromamba', args, { stdio: 'inherit' }).status !== 0)
     throw new Error('the benchmark needs Traefik: put traefik on PATH, or install micromamba')
   return program

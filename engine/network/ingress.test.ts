@@ -8,6 +8,7 @@ import { emptyIpamConfig } from '../../proto/gen/specs.ts'
 import { emptyPortConfig, type PortConfig } from '../../proto/gen/types.ts'
 import { network } from '../../test/build.ts'
 import { newSandboxTable, planIngress, planIngressPorts } from './ingress.ts'
+import { newSegmentTable } from './segment-table.ts'
 import type { NetworkTable } from './swarm/network-table.ts'
 
 function table(ports: readonly Partial<PortConfig>[], isIngress = true): NetworkTable {
@@ -45,6 +46,24 @@ test('planIngress() returns this node’s endpoint and the ports with their back
       { protocol: 'tcp', publishedPort: 8_080, targetPort: 80, backends },
     ],
   })
+})
+
+test('a router has a sandbox without a published port', () => {
+  expect(planIngress([table([])], 'n1')).toBeUndefined()
+  expect(planIngress([table([])], 'n1', false, true)).toMatchObject({ ports: [] })
+})
+
+test('only nodes may connect to the tasks of a routed service', () => {
+  const published = table([{ publishedPort: 8_080 }])
+  const rulesOf = (part: Partial<NetworkTable>): string =>
+    newSegmentTable([], [], [], { ...published, ...part }).text
+  const rule = 'ip daddr { 10.0.0.5, 10.0.0.6, 10.0.0.7 } ip saddr != { 10.0.0.2 } ct state new'
+  const routed = { ...emptyNetworkService, id: 'web', routed: true }
+
+  expect(rulesOf({})).not.toContain('ct state new')
+  expect(rulesOf({ services: new Map([['web', routed]]) })).toContain(rule)
+  expect(rulesOf({ services: new Map() })).toContain(rule)
+  expect(rulesOf({ ...table([], false), services: new Map() })).not.toContain('ct state new')
 })
 
 test('planIngressPorts() forwards to the sandbox, or to local tasks if the client address is preserved', () => {

@@ -34,7 +34,9 @@ function plan(world: RouteWorld, tasks: readonly Endpoint[]): ServerPlan {
 /** Returns the state of a worker that has started with this plan. */
 function workerOf({ backends, values }: ServerPlan): WorkerState {
   const states = [...backends].map(([name, { servers }]) => {
-    const entries = servers.map(({ taskId, weight }) => [taskId, { weight, isReady: true }] as const)
+    const entries = servers.map(
+      ({ taskId, weight }) => [taskId, { weight, isReady: true }] as const,
+    )
     return [name, new Map(entries)] as const
   })
   return { version: 'v', isBeforeVersion3: true, backends: new Map(states), values }
@@ -81,7 +83,9 @@ describe('routes', () => {
   })
 
   test('of two services with the same route, every router chooses the same', () => {
-    const { routes, faults } = planRoutes(routeTable({ services: { b: ['a.test'], a: ['a.test'] } }))
+    const { routes, faults } = planRoutes(
+      routeTable({ services: { b: ['a.test'], a: ['a.test'] } }),
+    )
 
     expect(routes.map(({ serviceId }) => serviceId)).toEqual(['a'])
     expect(faults).toHaveLength(1)
@@ -174,13 +178,16 @@ describe('tasks', () => {
     ['https', true, true],
     ['grpc', false, false],
     ['http', true, false],
-  ])('with scheme=%s and HAProxy 2 (%s), a new task needs a reload: %s', (scheme, isOld, wanted) => {
-    const world = { services: { web: [`a.test,scheme=${scheme}`] } }
-    const worker = { ...workerOf(plan(world, [])), isBeforeVersion3: isOld }
-    const commands = listTaskCommands(worker, plan(world, [endpoint('web-1')]))
+  ])(
+    'with scheme=%s and HAProxy 2 (%s), a new task needs a reload: %s',
+    (scheme, isOld, wanted) => {
+      const world = { services: { web: [`a.test,scheme=${scheme}`] } }
+      const worker = { ...workerOf(plan(world, [])), isBeforeVersion3: isOld }
+      const commands = listTaskCommands(worker, plan(world, [endpoint('web-1')]))
 
-    expect(slowsHttp2(worker, commands)).toBe(wanted)
-  })
+      expect(slowsHttp2(worker, commands)).toBe(wanted)
+    },
+  )
 
   test('a reload clears the servers of many removed tasks', () => {
     const withRetired = (length: number): WorkerState => {
@@ -189,7 +196,10 @@ describe('tasks', () => {
       return { ...workerOf(plan({ services: {} }, [])), backends: new Map([['web_1', servers]]) }
     }
 
-    expect([1_000, 1_001].map((count) => needsReload(withRetired(count), 'v'))).toEqual([false, true])
+    expect([1_000, 1_001].map((count) => needsReload(withRetired(count), 'v'))).toEqual([
+      false,
+      true,
+    ])
   })
 })
 
@@ -207,7 +217,9 @@ describe('certificates', () => {
 
   test('a renewal adds before it removes, and many changes are left to a reload', () => {
     const files = planCertificates([certificate])
-    const verbs = listCertificateCommands(new Set(['old.pem']), files)?.map((each) => each.slice(0, 3))
+    const verbs = listCertificateCommands(new Set(['old.pem']), files)?.map((each) =>
+      each.slice(0, 3),
+    )
     const many = new Set(Array.from({ length: 21 }, (_, at) => `${at}.pem`))
 
     expect(verbs).toEqual(['new', 'set', 'com', 'add', 'del', 'del'])

@@ -83,8 +83,13 @@ sh /run/restart
 wait
 tsswarm daemon --state-dir ${STATE} >/run/log 2>&1 &
 until_true tsswarm info
+router=/run/tsswarm/routing/router
+mkdir -p $router
+bash -c "exec -a 'haproxy -C $router' sleep 1000" &
+echo "{\\"master\\":{\\"pid\\":$!}}" >$router/started.json
 echo ====
 $install --uninstall
+if [ -e $router ] || readlink /proc/$!/exe; then echo 'the router is left'; fi
 list_programs
 ls /usr/local/bin /opt
 `).split('====\n')

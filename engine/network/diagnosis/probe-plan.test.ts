@@ -118,6 +118,14 @@ test('tasks on unreachable nodes are skipped if the service has other serving ta
   expect(listServing(table('vxlan', places), { vxlan: new Set([FAR]) })).toEqual(['t0', 't2'])
 })
 
+test('the node of a canary is probed, and skipped if it does not answer', () => {
+  const given = table('vxlan', [{ nodeAddr: OWN }, { nodeAddr: FAR, serving: false, canary: true }])
+  const silent = { vxlan: new Set([FAR]), wireguard: new Set<string>(), lan: new Set<string>() }
+
+  expect([...plan([given]).vxlan.keys()]).toEqual([FAR])
+  expect(skipUnreachable([given], silent)[0]?.endpoints.get('t1')?.canary).toBe(false)
+})
+
 test('a node is skipped however its IPv6 address is written', () => {
   const places = [{ nodeAddr: '2001:db8::1' }, { nodeAddr: '2001:DB8:0::3' }]
 

@@ -25,7 +25,7 @@ export type CheckedCertificates = {
 }
 
 export class CheckedPlans {
-  readonly #files: RouterFiles
+  readonly #files: Pick<RouterFiles, 'check'>
   readonly #id: string
   readonly #refusedRoutes = new WeakMap<Route, string>()
   /** HAProxy's reason for refusing each certificate file, or '' if it has accepted the file. */
@@ -33,7 +33,7 @@ export class CheckedPlans {
   #planned: { readonly table: RouteTable; readonly config: RouterConfig } | undefined
   #checkedVersion = ''
 
-  constructor(files: RouterFiles, id: string) {
+  constructor(files: Pick<RouterFiles, 'check'>, id: string) {
     this.#files = files
     this.#id = id
   }

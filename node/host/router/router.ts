@@ -95,7 +95,10 @@ export class Router {
    */
   async set(input: RouterInput | undefined): Promise<void> {
     this.#wanted = { input }
-    await raceTimeout(this.#passes.request(), WAIT_MS_MAX)
+    const pass = this.#passes.request()
+    // An HAProxy that cannot start sends no requests, so nothing needs to wait for it.
+    const isBroken = input !== undefined && this.#error !== '' && this.#worker === undefined
+    if (!isBroken) await raceTimeout(pass, WAIT_MS_MAX)
   }
 
   /** Tries again whatever has failed, and notices what has changed in HAProxy. */
@@ -179,8 +182,8 @@ export class Router {
 
   #findWorker(processes: Processes | undefined): CurrentWorker | undefined {
     const pid = processes?.current
-    if (pid === undefined) return undefined
-    if (this.#worker?.pid !== pid)
+    if (pid === undefined) this.#worker = undefined
+    else if (this.#worker?.pid !== pid)
       this.#worker = new CurrentWorker(pid, this.#master, this.#options.log)
     return this.#worker
   }
