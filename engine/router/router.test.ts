@@ -276,6 +276,21 @@ describe('usage', () => {
     ])
   })
 
+  test('a broken connection is an error only if it has cost a request', () => {
+    const retried = read(
+      's,http,3,0,0,0,3,3,3',
+      't,http,3,3,0,0,0,0,0',
+      'BACKEND,http,3,3,0,0,3,3,3',
+    )
+    const first = compareCounters(new Map(), retried, routes)
+    const lost = read('s,http,3,0,0,0,3,3,3', 't,http,4,3,0,0,2,0,0', 'BACKEND,http,4,3,1,0,5,3,3')
+
+    expect(first.counts).toMatchObject([{ taskId: 't', requests: 3, errors: 0 }])
+    expect(compareCounters(first.next, lost, routes).counts).toMatchObject([
+      { taskId: 't', requests: 1, errors: 1 },
+    ])
+  })
+
   test('a TCP connection that was retried counts only for the task that took it', () => {
     const rows = ['s,tcp,1,,,0,0,0,1', 't,tcp,1,,,0,0,0,0', 'BACKEND,tcp,1,,,0,0,0,1']
 

@@ -2,9 +2,10 @@
  * Turns the counters of HAProxy's workers into the requests and errors of each route and task. Each
  * worker counts from zero, so the counters are compared per worker.
  *
- * A server counts a request when its response begins, or when the last attempt has failed. A retry
- * that succeeds is therefore no error. A backend counts a request when it ends. What the backend has
- * counted and its servers have not, the router has answered itself.
+ * A server counts a response when it begins, and a connection when its last attempt has failed. It
+ * also counts each broken connection, even if a retry then succeeds. A backend counts each request
+ * once, when it ends. Only the backend therefore shows how many broken connections cost a request.
+ * What else the backend has counted and its servers have not, the router has answered itself.
  */
 import type { RouteCount } from '../../proto/gen/routes.ts'
 import type { PlannedRoute } from './route-plan.ts'
@@ -13,9 +14,20 @@ import type { PlannedRoute } from './route-plan.ts'
 export const STAT_COMMAND = 'show stat -1 6 -1'
 const BACKEND = 'BACKEND'
 
-type Count = Pick<RouteCount, 'requests' | 'errors' | 'latencyMs'>
-/** The counts by backend and then by task. The router's own answers have the task ID ''. */
-export type Counters = ReadonlyMap<string, ReadonlyMap<string, Count>>
+type Count = {
+  readonly requests: number
+  readonly errors: number
+  /** A server's broken connections, or a backend's requests that ended without a status. */
+  readonly broken: number
+  readonly latencyMs: number
+}
+type TaskCount = Omit<RouteCount, 'serviceId' | 'route'>
+/** The counts of a backend's servers by task ID, and its own as `BACKEND`. */
+type Rows = ReadonlyMap<string, Count>
+/** By the name of the backend. */
+export type Counters = ReadonlyMap<string, Rows>
+
+const ZERO: Count = { requests: 0, errors: 0, broken: 0, latencyMs: 0 }
 
 /** Reads the answer to `STAT_COMMAND`. Returns undefined if the worker has not answered. */
 export function findCounters(answer: string): Counters | undefined {
@@ -29,20 +41,14 @@ export function findCounters(answer: string): Counters | undefined {
     const sum = (...names: readonly string[]): number =>
       names.reduce((total, name) => total + Number(fields[columns.get(name) ?? -1] ?? 0), 0)
     if (fields.length < columns.size || sum('stot') === 0) continue
-    const tasks = counters.get(backend) ?? new Map<string, Count>()
-    counters.set(backend, tasks)
     const isHttp = fields[columns.get('mode') ?? -1] === 'http'
     const count = { ...(isHttp ? countHttp : countTcp)(server, sum), latencyMs: sum('rtime') }
-    if (server === BACKEND) tasks.set('', withoutServers(count, [...tasks.values()]))
-    else tasks.set(server, count)
+    counters.set(backend, (counters.get(backend) ?? new Map<string, Count>()).set(server, count))
   }
   return counters
 }
 
-/**
- * Returns what a worker has counted since `before`, and the counters for the next comparison. Those
- * never fall, although the router's own count is too low while responses are under way.
- */
+/** Returns what a worker has counted since `before`, and the counters for the next comparison. */
 export function compareCounters(
   before: Counters,
   now: Counters,
@@ -50,22 +56,15 @@ export function compareCounters(
 ): { readonly counts: readonly RouteCount[]; readonly next: Counters } {
   const counts: RouteCount[] = []
   const next = new Map(before)
-  for (const [backend, tasks] of now) {
-    const highest = new Map<string, Count>()
-    next.set(backend, highest)
-    for (const [taskId, { latencyMs, ...count }] of tasks) {
-      const last = before.get(backend)?.get(taskId) ?? { requests: 0, errors: 0 }
-      const requests = Math.max(0, count.requests - last.requests)
-      const errors = Math.min(requests, Math.max(0, count.errors - last.errors))
-      highest.set(taskId, {
-        requests: last.requests + requests,
-        errors: last.errors + errors,
-        latencyMs,
-      })
-      const { serviceId, key } = routes.get(backend) ?? {}
-      if (requests > 0 && serviceId !== undefined && key !== undefined)
-        counts.push({ serviceId, route: key, taskId, requests, errors, latencyMs })
-    }
+  for (const [backend, rows] of now) {
+    // An answer that was cut off may lack the backend's row, which comes last.
+    if (!rows.has(BACKEND)) continue
+    const compared = compareRows(before.get(backend) ?? new Map(), rows)
+    next.set(backend, compared.next)
+    const { serviceId, key } = routes.get(backend) ?? {}
+    if (serviceId === undefined || key === undefined) continue
+    for (const count of compared.counts)
+      if (count.requests > 0) counts.push({ serviceId, route: key, ...count })
   }
   return { counts, next }
 }
@@ -84,26 +83,62 @@ export function mergeCounts(counts: readonly RouteCount[]): readonly RouteCount[
   return [...merged.values()]
 }
 
+function compareRows(
+  before: Rows,
+  now: Rows,
+): { readonly counts: readonly TaskCount[]; readonly next: Rows } {
+  const grown = (name: string): Count => subtract(now.get(name) ?? ZERO, before.get(name) ?? ZERO)
+  const tasks = [...now.keys()]
+    .filter((name) => name !== BACKEND)
+    .map((taskId) => ({ taskId, ...grown(taskId) }))
+  const rest = tasks.reduce<Count>(subtract, grown(BACKEND))
+  let broken = tasks.reduce((sum, task) => sum + Math.max(0, task.broken), 0)
+  const lost = Math.min(broken, Math.max(0, rest.errors) + grown(BACKEND).broken)
+  let left = lost
+  const counts = tasks.map(({ taskId, requests, errors, latencyMs, ...task }) => {
+    const share = task.broken > 0 ? Math.round((left * task.broken) / broken) : 0
+    left -= share
+    broken -= Math.max(0, task.broken)
+    return { taskId, requests: requests + share, errors: errors + share, latencyMs }
+  })
+  const explained = Math.min(lost, Math.max(0, rest.errors))
+  const own = subtract(rest, { ...ZERO, requests: explained, errors: explained })
+  const requests = Math.max(0, own.requests)
+  const errors = Math.min(requests, Math.max(0, own.errors))
+  // The backend is behind its servers while responses are under way. The next reading settles that.
+  const unsettled = { ...ZERO, requests: own.requests - requests, errors: own.errors - errors }
+  return {
+    counts: [...counts, { taskId: '', requests, errors, latencyMs: 0 }],
+    next: new Map(now).set(BACKEND, subtract(now.get(BACKEND) ?? ZERO, unsettled)),
+  }
+}
+
+function subtract(from: Count, { requests, errors, broken }: Count): Count {
+  return {
+    requests: from.requests - requests,
+    errors: from.errors - errors,
+    broken: from.broken - broken,
+    latencyMs: from.latencyMs,
+  }
+}
+
 type Sum = (...names: readonly string[]) => number
 
 function countHttp(server: string, sum: Sum): Omit<Count, 'latencyMs'> {
   const answers = sum('hrsp_2xx', 'hrsp_3xx', 'hrsp_4xx', 'hrsp_5xx')
   // A server's 1xx may precede another status. The backend's is a WebSocket.
-  if (server === BACKEND) return { requests: answers + sum('hrsp_1xx'), errors: sum('hrsp_5xx') }
-  // `eresp` includes the responses that broke off, which have been counted by their status.
-  const unanswered = sum('econ') + Math.max(0, sum('eresp') - sum('srv_abrt'))
-  return { requests: answers + unanswered, errors: sum('hrsp_5xx') + unanswered }
+  if (server === BACKEND)
+    return {
+      requests: answers + sum('hrsp_1xx'),
+      errors: sum('hrsp_5xx'),
+      broken: sum('hrsp_other'),
+    }
+  // `srv_abrt` counts the responses that broke off after their status.
+  const broken = sum('eresp') - sum('srv_abrt')
+  return { requests: answers + sum('econ'), errors: sum('hrsp_5xx', 'econ'), broken }
 }
 
 function countTcp(server: string, sum: Sum): Omit<Count, 'latencyMs'> {
   const retries = server === BACKEND ? 0 : sum('wretr', 'wredis')
-  return { requests: sum('stot') - retries, errors: sum('econ') }
-}
-
-function withoutServers(backend: Count, servers: readonly Count[]): Count {
-  return {
-    requests: servers.reduce((rest, { requests }) => rest - requests, backend.requests),
-    errors: servers.reduce((rest, { errors }) => rest - errors, backend.errors),
-    latencyMs: 0,
-  }
+  return { requests: sum('stot') - retries, errors: sum('econ'), broken: 0 }
 }

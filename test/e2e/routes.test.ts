@@ -172,7 +172,6 @@ test('if a node loses power, only the POST requests that were sent to it fail', 
   await load.untilMore(2 * REQUESTS_PER_SECOND)
 
   const failures = await load.stop()
-  console.log(noticedMs, failures, performance.now())
   expect(failures.filter(({ method, sentMs }) => method === 'GET' || sentMs > noticedMs)).toEqual(
     [],
   )

@@ -170,7 +170,8 @@ export class Router {
     await worker.setCertificates(certificates)
     if (!(await worker.needsReload(config.version))) return
     if (!mayReload) {
-      this.#timer = setTimeout(() => this.repair(), this.#reloadDueMs - performance.now())
+      const waitMs = Math.max(0, this.#reloadDueMs - performance.now())
+      this.#timer = setTimeout(() => this.repair(), waitMs)
       return
     }
     const after = await this.#master.reload(processes, () => this.#meter.read())
