@@ -6,8 +6,8 @@
  * from the managers.
  */
 
-import { changeRouteTable, type RouteTable } from '../engine/network/swarm/route-table.ts'
 import type { NetworkTable } from '../engine/network/swarm/network-table.ts'
+import { changeRouteTable, type RouteTable } from '../engine/network/swarm/route-table.ts'
 import { changeTable } from '../engine/network/swarm/table-changes.ts'
 import type { DesiredNetworks } from '../engine/runtime/runtime.ts'
 import { ZERO_MARK } from '../proto/assignment-mark.ts'
@@ -82,6 +82,9 @@ export class Networks {
         )
     }
     const tables = [...this.#tables.values()]
-    return { told: { tables, routes: this.#routes, nodeId: this.#nodeId, nameServers, linkOptions }, mark }
+    return {
+      told: { tables, routes: this.#routes, nodeId: this.#nodeId, nameServers, linkOptions },
+      mark,
+    }
   }
 }

@@ -548,7 +548,8 @@ function commonOptions(options: ServerOptions | ChannelOptions): grpc.ChannelOpt
   const { messageBytesMax = MESSAGE_BYTES_MAX, keepaliveTimeMs, keepaliveTimeoutMs } = options
   return {
     'grpc.enable_channelz': 0,
-    'grpc.max_send_message_length': ('sentBytesMax' in options && options.sentBytesMax) || messageBytesMax,
+    'grpc.max_send_message_length':
+      ('sentBytesMax' in options && options.sentBytesMax) || messageBytesMax,
     'grpc.max_receive_message_length': messageBytesMax,
     ...(keepaliveTimeMs === undefined ? {} : { 'grpc.keepalive_time_ms': keepaliveTimeMs }),
     ...(keepaliveTimeoutMs === undefined

@@ -4,7 +4,6 @@
  * shell, and routes the ports.
  */
 
-import { listTcpPorts } from '../../rules/routes/exposed-port.ts'
 import { parseJsonObject, textAt, textsAt } from '../../lib/json/json.ts'
 import type { Container as ContainerRecord } from '../../proto/gen/containerd/containers.ts'
 import { type Any, emptyAny } from '../../proto/gen/google/protobuf/any.ts'
@@ -14,13 +13,22 @@ import {
   encodeHealthcheck,
   type Healthcheck,
 } from '../../proto/gen/specs.ts'
+import { listTcpPorts } from '../../rules/routes/exposed-port.ts'
 import type { ImageConfig } from '../runtime/node-image.ts'
 
 export const IMAGE_CHECK_EXTENSION = 'io.tsswarm.image-check'
 
-export type ImageCheck = { readonly shell: readonly string[]; readonly imageCheck: Healthcheck; readonly exposedPorts: readonly number[] }
+export type ImageCheck = {
+  readonly shell: readonly string[]
+  readonly imageCheck: Healthcheck
+  readonly exposedPorts: readonly number[]
+}
 
-const NO_CHECK: ImageCheck = { shell: ['/bin/sh', '-c'], imageCheck: emptyHealthcheck, exposedPorts: [] }
+const NO_CHECK: ImageCheck = {
+  shell: ['/bin/sh', '-c'],
+  imageCheck: emptyHealthcheck,
+  exposedPorts: [],
+}
 
 /**
  * Encodes the image's HEALTHCHECK and SHELL settings for storage in containerd's record of the

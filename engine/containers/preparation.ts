@@ -5,7 +5,6 @@
  * reused.
  */
 
-import { checkExposedPorts, listTcpPorts } from '../../rules/routes/exposed-port.ts'
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'
 import { SHORT_ID_LENGTH } from '../../lib/docker/short-id.ts'
@@ -20,6 +19,7 @@ import type { Task } from '../../proto/gen/objects.ts'
 import { type ContainerSpec, emptyTaskSpec, type TaskSpec } from '../../proto/gen/specs.ts'
 import type { StandaloneOptions } from '../../proto/gen/standalone.ts'
 import { findCpuList } from '../../rules/cpu-list.ts'
+import { checkExposedPorts, listTcpPorts } from '../../rules/routes/exposed-port.ts'
 import { parseSignal } from '../../rules/signal.ts'
 import { type ContainerdClient, ignoreExisting, inNamespace } from '../containerd/client.ts'
 import { findRecord } from '../containerd/container-records.ts'

@@ -22,14 +22,20 @@ const CURVES = ['prime256v1', 'secp384r1', 'secp521r1']
 export function parseServerCertificate(chainText: string, keyText: string): ServerCertificate {
   const certificates = listBlocks(chainText, 'CERTIFICATE').map(parseCertificate)
   if (certificates.length === 0)
-    throw refusal('there is no certificate in PEM format: convert it with "openssl x509 -inform der"')
+    throw refusal(
+      'there is no certificate in PEM format: convert it with "openssl x509 -inform der"',
+    )
   const key = parseKey(keyText)
   const leaf = certificates.find((each) => each.checkPrivateKey(key))
   if (leaf === undefined) throw refusal('the key does not belong to the certificate')
   const chain = [leaf]
   // The loop also visits each issuer that it adds.
   for (const issued of chain)
-    chain.push(...certificates.filter((each) => !chain.includes(each) && issued.checkIssued(each)).slice(0, 1))
+    chain.push(
+      ...certificates
+        .filter((each) => !chain.includes(each) && issued.checkIssued(each))
+        .slice(0, 1),
+    )
   const chainPem = chain.map(String).join('')
   if (chainPem.length > CHAIN_LENGTH_MAX)
     throw refusal(`the certificate and its chain may have at most ${CHAIN_LENGTH_MAX} characters`)
@@ -38,21 +44,25 @@ export function parseServerCertificate(chainText: string, keyText: string): Serv
     .split(', ')
     .flatMap((name) => /^DNS:([\w*.-]+)$/.exec(name)?.[1]?.toLowerCase() ?? [])
   if (hosts.length === 0)
-    throw refusal('the certificate has no host in its subject alternative names, so browsers reject it')
+    throw refusal(
+      'the certificate has no host in its subject alternative names, so browsers reject it',
+    )
   return {
     chainPem,
     keyPem: String(key.export({ type: 'pkcs8', format: 'pem' })),
     hosts: [...new Set(hosts)],
     validFromMs: Math.max(0, leaf.validFromDate.getTime()),
     expiresMs: Math.max(0, leaf.validToDate.getTime()),
-    issuer: (/^O=(.*)$/m.exec(leaf.issuer) ?? /^CN=(.*)$/m.exec(leaf.issuer))?.[1]?.slice(0, 100) ?? '',
+    issuer:
+      (/^O=(.*)$/m.exec(leaf.issuer) ?? /^CN=(.*)$/m.exec(leaf.issuer))?.[1]?.slice(0, 100) ?? '',
   }
 }
 
 function listBlocks(text: string, label: string): readonly string[] {
   const pattern = new RegExp(`-----BEGIN (${label})-----([^-]*)-----END \\1-----`, 'g')
   return [...text.matchAll(pattern)].map(
-    ([, name, body = '']) => `-----BEGIN ${name}-----\n${body.trim().replace(/\s+/g, '\n')}\n-----END ${name}-----\n`,
+    ([, name, body = '']) =>
+      `-----BEGIN ${name}-----\n${body.trim().replace(/\s+/g, '\n')}\n-----END ${name}-----\n`,
   )
 }
 

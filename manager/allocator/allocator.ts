@@ -27,9 +27,9 @@ import {
   isAllocated,
   isAutoAssigned,
   isIngressPublished,
-  usesIngress,
   isMacvlan,
   listAttachments,
+  usesIngress,
 } from '../model/networks.ts'
 import { getState, withManagerState } from '../model/task.ts'
 import type { Change, Put } from '../store/change.ts'

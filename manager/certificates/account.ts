@@ -1,5 +1,10 @@
 /** The steps that create the swarm's ACME account and its local CA. All hosts share both. */
-import { type AcmeAccount, emptyAcmeAccount, emptyRouting, type Routing } from '../../proto/gen/routes.ts'
+import {
+  type AcmeAccount,
+  emptyAcmeAccount,
+  emptyRouting,
+  type Routing,
+} from '../../proto/gen/routes.ts'
 import { getAcmeSpec } from '../model/routes/acme.ts'
 import { findRouting } from '../model/routes/routes.ts'
 import { type Attempt, ask } from './attempt.ts'
@@ -7,7 +12,9 @@ import type { Authority, Problem, Step } from './calls.ts'
 import { newFailure, QUICK, SLOW } from './schedule.ts'
 
 export function createLocalCa(attempt: Attempt): Step {
-  return ask(attempt, [{ kind: 'create-ca' }, 'ca'], ({ ca }) => storeKeys(attempt, { localCa: ca }))
+  return ask(attempt, [{ kind: 'create-ca' }, 'ca'], ({ ca }) =>
+    storeKeys(attempt, { localCa: ca }),
+  )
 }
 
 /** The key is stored before the authority learns of it, so a swarm never has two accounts. */
@@ -40,11 +47,15 @@ export function forgetAccount(attempt: Attempt, { account }: Authority, problem:
 
 function failAccount(attempt: Attempt, account: AcmeAccount, problem: Problem): Step {
   const { message, isTemporary, retryAfterMs } = problem
-  const failure = newFailure(account.failure, `could not register at ${account.directory}: ${message}`, {
-    wallMs: attempt.wallMs,
-    pace: isTemporary ? QUICK : SLOW,
-    retryAfterMs,
-  })
+  const failure = newFailure(
+    account.failure,
+    `could not register at ${account.directory}: ${message}`,
+    {
+      wallMs: attempt.wallMs,
+      pace: isTemporary ? QUICK : SLOW,
+      retryAfterMs,
+    },
+  )
   return storeKeys(attempt, { account: { ...account, failure } })
 }
 

@@ -24,7 +24,12 @@ export type AcmeCall = { readonly authority: Authority } & (
     }
   | { readonly kind: 'read-order'; readonly url: string }
   | { readonly kind: 'answer-challenge'; readonly url: string }
-  | { readonly kind: 'finalize'; readonly url: string; readonly host: string; readonly keyPem: string }
+  | {
+      readonly kind: 'finalize'
+      readonly url: string
+      readonly host: string
+      readonly keyPem: string
+    }
   | { readonly kind: 'download'; readonly url: string; readonly keyPem: string }
   | { readonly kind: 'read-advice'; readonly ariId: string }
 )
@@ -102,6 +107,10 @@ export type Problem = {
 
 /** What the leader does next for one host. */
 export type Step =
-  | { readonly kind: 'call'; readonly call: Call; readonly next: (result: Result, wallMs: number) => Step }
+  | {
+      readonly kind: 'call'
+      readonly call: Call
+      readonly next: (result: Result, wallMs: number) => Step
+    }
   | { readonly kind: 'write'; readonly change: RoutingChange }
   | { readonly kind: 'wait'; readonly untilMs: number }

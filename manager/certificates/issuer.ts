@@ -45,7 +45,13 @@ export class Issuer {
     for (const { key, certificate, dueMs, begin } of this.#work) {
       if (dueMs > wallMs || this.#running.size >= RUNNING_MAX) break
       if (this.#running.has(key) || this.#waitingUntilMs.has(key)) continue
-      const attempt = { view, certificate, wallMs, leadingMs: this.#leadingMs, random: this.#random }
+      const attempt = {
+        view,
+        certificate,
+        wallMs,
+        leadingMs: this.#leadingMs,
+        random: this.#random,
+      }
       effects.push(...this.#run(key, begin(attempt)))
     }
     return effects

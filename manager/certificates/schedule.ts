@@ -71,10 +71,14 @@ export function withAdvice(
   if (advice === undefined) return { ...issued, askMs: 0 }
   const askMs = wallMs + Math.min(Math.max(advice.retryAfterMs || ASK_MS, MINUTE_MS), DAY_MS)
   // A window must leave time for retries before the certificate expires.
-  const endMs = Math.min(advice.endMs, issued.expiresMs - (issued.expiresMs - issued.validFromMs) / 10)
+  const endMs = Math.min(
+    advice.endMs,
+    issued.expiresMs - (issued.expiresMs - issued.validFromMs) / 10,
+  )
   const { startMs } = advice
   const isUsable = startMs > 0 && startMs < endMs
-  if (!isUsable || (issued.renewMs >= startMs && issued.renewMs <= endMs)) return { ...issued, askMs }
+  if (!isUsable || (issued.renewMs >= startMs && issued.renewMs <= endMs))
+    return { ...issued, askMs }
   return { ...issued, askMs, renewMs: Math.floor(startMs + fraction * (endMs - startMs)) }
 }
 

@@ -10,8 +10,7 @@
  * because only its own node gets it. `dependencies.ts` selects secrets and configs, and
  * `session-networks.ts` selects network data.
  */
-import type { RouterChange } from '../../proto/gen/routes.ts'
-import type { RouteBook, RouterTable } from './route-book.ts'
+
 import { assert } from '../../lib/assert.ts'
 import { isEqual } from '../../lib/equal.ts'
 import { compareMarks } from '../../proto/assignment-mark.ts'
@@ -21,6 +20,7 @@ import {
   emptyAssignments,
 } from '../../proto/gen/dispatcher.ts'
 import type { Task } from '../../proto/gen/objects.ts'
+import type { RouterChange } from '../../proto/gen/routes.ts'
 import { emptyVolumeOrders, type VolumeOrders } from '../../proto/gen/volumes.ts'
 import { compareTaskState } from '../../proto/task-state.ts'
 import { getState } from '../model/task.ts'
@@ -28,6 +28,7 @@ import { listOrders } from '../model/volumes/orders.ts'
 import type { View } from '../store/view.ts'
 import { Dependencies } from './dependencies.ts'
 import type { NetworkBook, Touched } from './network-book.ts'
+import type { RouteBook, RouterTable } from './route-book.ts'
 import { SessionNetworks } from './session-networks.ts'
 
 export class AssignmentSet {
@@ -154,7 +155,8 @@ export class AssignmentSet {
     // The orders come from the same state as the tasks, so no task finds outdated ones.
     const volumes = this.#areOrdersTouched ? this.#takeOrders(view) : undefined
     const router = this.#takeRoutes(view)
-    if ((volumes ?? router) === undefined && parts.every((part) => part.length === 0)) return undefined
+    if ((volumes ?? router) === undefined && parts.every((part) => part.length === 0))
+      return undefined
     const base = this.#mark
     this.#mark = mark
     return { mark, full: false, base, ...tasks, ...news, volumes, router }
@@ -174,7 +176,16 @@ export class AssignmentSet {
     this.#touchAllOrders(view)
     const volumes = this.#takeOrders(view)
     const router = this.#takeRoutes(view)
-    return { ...emptyAssignments, mark, full: true, updates, dependencyIds, networks, volumes, router }
+    return {
+      ...emptyAssignments,
+      mark,
+      full: true,
+      updates,
+      dependencyIds,
+      networks,
+      volumes,
+      router,
+    }
   }
 
   /** Returns whether the node routes something else than it should. */

@@ -5,7 +5,7 @@
  * Messages do not pile up on a slow connection. Only the difference between the last state sent and
  * the newest state is kept. Memory use therefore depends only on how many tasks the node has.
  */
-import { RouteBook } from './route-book.ts'
+
 import type { Code } from '../../lib/errors.ts'
 import type { Assignments, ManagerAddress, SessionMessage } from '../../proto/gen/dispatcher.ts'
 import { isWanted } from '../../proto/task-state.ts'
@@ -16,6 +16,7 @@ import type { View } from '../store/view.ts'
 import { listDependencies } from './dependencies.ts'
 import { NetworkBook } from './network-book.ts'
 import { NetworkConvergence } from './network-convergence.ts'
+import { RouteBook } from './route-book.ts'
 import { listManagers, type Session, takeUpdates } from './session.ts'
 
 /**

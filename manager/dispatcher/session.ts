@@ -4,7 +4,7 @@
  * docs/contributing/sessions.md describes the phases of a session, and `dispatcher.ts` moves
  * sessions between them.
  */
-import type { RouteBook } from './route-book.ts'
+
 import type {
   Hello,
   ManagerAddress,
@@ -17,6 +17,7 @@ import { isCertifiedBy, signingRoot, trustedRoots } from '../model/keys/root-ca.
 import type { View } from '../store/view.ts'
 import { AssignmentSet } from './assignments.ts'
 import type { NetworkBook } from './network-book.ts'
+import type { RouteBook } from './route-book.ts'
 
 /**
  * The time allotted to each node's certificate renewal during a root CA rotation, in milliseconds.

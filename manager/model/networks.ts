@@ -4,11 +4,10 @@
  * The special network "host", which is the node's own network, is never included.
  */
 
-import type { Annotations } from '../../proto/gen/specs.ts'
-import { isRouted } from '../../rules/routes/service-routes.ts'
 import { MTU_OPTION } from '../../lib/docker/network-options.ts'
 import type { Network, NetworkAddress, Service, Task } from '../../proto/gen/objects.ts'
 import type {
+  Annotations,
   EndpointSpec,
   NetworkAttachment,
   NetworkSpec,
@@ -16,6 +15,7 @@ import type {
 } from '../../proto/gen/specs.ts'
 import type { PortConfig } from '../../proto/gen/types.ts'
 import { isTerminal } from '../../proto/task-state.ts'
+import { isRouted } from '../../rules/routes/service-routes.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { getState, wasEnforced } from './task.ts'

@@ -7,12 +7,13 @@
  * still satisfies the constraints. A change of registry credentials does not affect a task whose
  * node already has the image.
  */
-import { usesIngress } from './networks.ts'
+
 import { isEqual } from '../../lib/equal.ts'
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
 import { emptyTaskSpec, type TaskSpec } from '../../proto/gen/specs.ts'
 import { compareTaskState } from '../../proto/task-state.ts'
 import { matchesConstraints, parseConstraints } from './constraint.ts'
+import { usesIngress } from './networks.ts'
 import { getState } from './task.ts'
 
 type SpecDifference = {
@@ -34,7 +35,9 @@ function compareSpecs(task: Task, service: Service): SpecDifference {
     placement: !isEqual(old.placement, wanted.placement),
     registryAuth: old.container?.registryAuth !== wanted.container?.registryAuth,
     more:
-      !isEqual(task.endpoint, service.spec?.endpoint) || !isEqual(getRest(old), getRest(wanted)) || lacksIngress(task, service),
+      !isEqual(task.endpoint, service.spec?.endpoint) ||
+      !isEqual(getRest(old), getRest(wanted)) ||
+      lacksIngress(task, service),
   }
 }
 

@@ -4,15 +4,15 @@
  * by naming a service in an affinity, or by adding a route. `restricted-write.ts` calls these checks.
  */
 
-import type { Route } from '../../proto/gen/routes.ts'
-import { compareRoutes, getRouteKey, matchesPath } from '../../rules/routes/route.ts'
-import { type Claim, listAddedRoutes, newNeighbourFinder } from '../model/routes/claims.ts'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { isEqual } from '../../lib/equal.ts'
 import type { WriteRequest } from '../../proto/gen/control.ts'
+import type { Route } from '../../proto/gen/routes.ts'
 import type { Annotations, ServiceSpec } from '../../proto/gen/specs.ts'
+import { compareRoutes, getRouteKey, matchesPath } from '../../rules/routes/route.ts'
 import { type ApiCaller, isInScope, isScoped, newDenial } from '../model/access/access.ts'
 import { checkGrants, isOwnName, newForeignStackFinder } from '../model/access/grants.ts'
+import { type Claim, listAddedRoutes, newNeighbourFinder } from '../model/routes/claims.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { labelsOf } from './scoped-view.ts'
@@ -62,7 +62,11 @@ export function checkMentions(write: Write, was: ServiceSpec | undefined, is: Se
  * A route on another scope's host would take a part of its requests, with its cookies. If an
  * administrator has divided a host, a caller may still add routes below its own paths.
  */
-function checkHosts({ caller, before }: Write, was: ServiceSpec | undefined, is: ServiceSpec): void {
+function checkHosts(
+  { caller, before }: Write,
+  was: ServiceSpec | undefined,
+  is: ServiceSpec,
+): void {
   const added = listAddedRoutes(before, was, is)
   if (added.length === 0) return
   const listNeighbours = newNeighbourFinder(before)
@@ -76,7 +80,10 @@ function checkHosts({ caller, before }: Write, was: ServiceSpec | undefined, is:
       .sort((left, right) => compareRoutes(left.route, right.route))
     const isBelowOwn = current !== undefined && isOwn(current)
     if (!isBelowOwn && !neighbours.every(isOwn))
-      throw newDenial(caller, `may not add route ${getRouteKey(route)}: a service outside its scope uses that host, so an administrator must add it`)
+      throw newDenial(
+        caller,
+        `may not add route ${getRouteKey(route)}: a service outside its scope uses that host, so an administrator must add it`,
+      )
   }
 }
 

@@ -18,12 +18,7 @@ import {
 import { ENCRYPTED_OPTION } from '../../rules/encryption.ts'
 import { rotateKeys } from '../model/keys/network-keys.ts'
 import { checkNetworkName, formatTaskName } from '../model/naming.ts'
-import {
-  findIngress,
-  hasLeftNetworks,
-  usesIngress,
-  listAttachments,
-} from '../model/networks.ts'
+import { findIngress, hasLeftNetworks, listAttachments, usesIngress } from '../model/networks.ts'
 import { isUnderWay } from '../model/update-status.ts'
 import type { Handle } from '../store/handler.ts'
 import { nameKey } from '../store/schema.ts'

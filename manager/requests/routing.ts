@@ -17,7 +17,12 @@ import {
 } from '../../proto/gen/routes.ts'
 import { parseRoutingSpec } from '../../rules/routes/routing-spec.ts'
 import { findAccount, getNextOrderMs, ORDERS_PERIOD_MS } from '../model/routes/acme.ts'
-import { findRouting, getRoutingSpec, listRoutedServices, readRoutes } from '../model/routes/routes.ts'
+import {
+  findRouting,
+  getRoutingSpec,
+  listRoutedServices,
+  readRoutes,
+} from '../model/routes/routes.ts'
 import type { Change } from '../store/change.ts'
 import { Draft } from '../store/draft.ts'
 import type { Handle, Handled, HandlerContext } from '../store/handler.ts'

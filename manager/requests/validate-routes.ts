@@ -13,7 +13,12 @@ import { ROUTES_SINCE } from '../model/cluster-version.ts'
 import { isJob } from '../model/mode.ts'
 import { findIngress, HOST_NETWORK, listPorts } from '../model/networks.ts'
 import { type Claim, newNeighbourFinder } from '../model/routes/claims.ts'
-import { getRoutingSpec, listRoutedServices, listRoutes, readRoutes } from '../model/routes/routes.ts'
+import {
+  getRoutingSpec,
+  listRoutedServices,
+  listRoutes,
+  readRoutes,
+} from '../model/routes/routes.ts'
 import { refuseNewFeature } from '../model/spec-versions.ts'
 import type { View } from '../store/view.ts'
 import { ConflictError } from './hidden-services.ts'
@@ -25,11 +30,13 @@ const ROUTES_BYTES_MAX = 4 * MIB
 /** Throws if one of the changed services has routes that cannot work, or takes the routers' ports. */
 export function checkRoutes(before: View, after: View, changed: readonly Service[]): void {
   // A deployment can change a service twice, and only the result counts.
-  const edited = changed.flatMap(({ id }) => after.services.get(id) ?? []).filter(({ id, spec }) => {
-    const was = before.services.get(id)?.spec
-    const parts = (of: typeof spec) => [of?.annotations, of?.endpoint, of?.task?.networks]
-    return !isEqual(parts(was), parts(spec))
-  })
+  const edited = changed
+    .flatMap(({ id }) => after.services.get(id) ?? [])
+    .filter(({ id, spec }) => {
+      const was = before.services.get(id)?.spec
+      const parts = (of: typeof spec) => [of?.annotations, of?.endpoint, of?.task?.networks]
+      return !isEqual(parts(was), parts(spec))
+    })
   const routed = edited.filter(({ spec }) => isRouted(spec?.annotations?.labels))
   for (const service of routed)
     withErrorContext(`service ${nameOf(service)}`, () => checkService(after, service))
@@ -110,7 +117,8 @@ export function checkRouterPorts(view: View, services: Iterable<Service>): void 
 }
 
 function hasRoutes(view: View): boolean {
-  for (const { spec } of listRoutedServices(view)) if (listRoutes(view, spec).length > 0) return true
+  for (const { spec } of listRoutedServices(view))
+    if (listRoutes(view, spec).length > 0) return true
   return false
 }
 

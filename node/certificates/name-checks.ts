@@ -19,7 +19,9 @@ export async function probeHost(probe: Probe): Promise<readonly ProbeAnswer[]> {
     resolver.resolve6(probe.host).catch(asEmpty),
   ])
   const addresses = lists.flatMap((list) => list.slice(0, ADDRESSES_MAX))
-  return Promise.all(addresses.map(async (address) => ({ address, answer: await ask(probe, address) })))
+  return Promise.all(
+    addresses.map(async (address) => ({ address, answer: await ask(probe, address) })),
+  )
 }
 
 function ask(probe: Probe, address: string): Promise<ProbeAnswer['answer']> {
@@ -61,7 +63,9 @@ export async function readTxt(name: string, server: string): Promise<readonly st
   const [target = name] = await cache.resolveCname(name).catch(asEmpty)
   const servers = await listNameServers(cache, target)
   const replies = await Promise.allSettled(servers.map((each) => read(newResolver(each), target)))
-  const [first, ...others] = replies.flatMap((each) => (each.status === 'fulfilled' ? [each.value] : []))
+  const [first, ...others] = replies.flatMap((each) =>
+    each.status === 'fulfilled' ? [each.value] : [],
+  )
   if (first === undefined) return read(cache, name)
   return first.filter((value) => others.every((values) => values.includes(value)))
 }

@@ -62,7 +62,10 @@ function checkAcme({ rootPem, ...acme }: AcmeSpec): void {
     throw refusal('the DNS hook must be the absolute path of a program on the managers')
   if (resolver !== '' && !isServer(resolver))
     throw refusal('the resolver must be an IP address, with or without a port')
-  if (rootPem.length > ROOT_LENGTH_MAX || (rootPem !== '' && !rootPem.includes('BEGIN CERTIFICATE')))
+  if (
+    rootPem.length > ROOT_LENGTH_MAX ||
+    (rootPem !== '' && !rootPem.includes('BEGIN CERTIFICATE'))
+  )
     throw refusal("the ACME server's root must be certificates in PEM format, of at most 64 KiB")
 }
 

@@ -278,7 +278,14 @@ describe('the options of routes', () => {
     expect(String(await once(call, 'data'))).toBe('ping')
     expect((await once(call.end(), 'trailers'))[0]).toMatchObject({ 'grpc-status': '0' })
     const large = session.request({ ':method': 'POST' }).end('x'.repeat(2_000))
-    expect((await once(large.on('error', () => undefined), 'response'))[0]).toMatchObject({ ':status': 413 })
+    expect(
+      (
+        await once(
+          large.on('error', () => undefined),
+          'response',
+        )
+      )[0],
+    ).toMatchObject({ ':status': 413 })
     const other = session.request({ ':authority': 'pass.test' })
     expect((await once(other, 'response'))[0]).toMatchObject({ ':status': 421 })
   })
@@ -532,7 +539,12 @@ function newUpgrader(): http.Server {
 }
 
 async function upgrade(host: string): Promise<net.Socket> {
-  const headers = { host, connection: 'upgrade', upgrade: 'websocket', 'sec-websocket-key': 'A'.repeat(22).concat('==') }
+  const headers = {
+    host,
+    connection: 'upgrade',
+    upgrade: 'websocket',
+    'sec-websocket-key': 'A'.repeat(22).concat('=='),
+  }
   const [, socket] = await once(https.get({ ...tlsTo(host), headers, agent: false }), 'upgrade')
   onTestFinished(() => socket.destroy())
   return socket

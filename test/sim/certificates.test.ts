@@ -13,7 +13,7 @@ const HOSTS = ['shop.example.com', 'blog.example.com', '*.apps.example.com']
 test.each(SEEDS)(
   'seed %i: each host is ordered once and renewed in time, despite faults',
   (seed) => {
-    const world = new CertificateWorld(seed, { faultPercent: 15 })
+    const world = new CertificateWorld(seed, 15)
     world.route([...HOSTS, 'shop.test'])
 
     world.run(2 * HOUR_MS)

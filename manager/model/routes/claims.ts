@@ -1,13 +1,11 @@
 /** Finds the routes of other services that a service's new routes would collide with. */
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
-import { isStream } from '../../../rules/routes/route.ts'
-import { getRoutingSpec, readRoutes } from './routes.ts'
 import type { Service } from '../../../proto/gen/objects.ts'
 import type { Route } from '../../../proto/gen/routes.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
-import { getRouteKey, getWildcard, isWildcard } from '../../../rules/routes/route.ts'
+import { getRouteKey, getWildcard, isStream, isWildcard } from '../../../rules/routes/route.ts'
 import type { View } from '../../store/view.ts'
-import { listRoutedServices, listRoutes } from './routes.ts'
+import { getRoutingSpec, listRoutedServices, listRoutes, readRoutes } from './routes.ts'
 
 export type Claim = { readonly route: Route; readonly service: Service }
 
@@ -41,7 +39,10 @@ export function newNeighbourFinder(view: View): (host: string) => readonly Claim
  * Returns why the routes of a service's previous spec cannot return in an automatic rollback. The
  * text names no other service, because its readers may not be allowed to see that one.
  */
-export function findRouteObstacle(view: View, { id, spec, previousSpec }: Service): string | undefined {
+export function findRouteObstacle(
+  view: View,
+  { id, spec, previousSpec }: Service,
+): string | undefined {
   const { error } = readRoutes(previousSpec, getRoutingSpec(view).middlewares)
   if (error !== '') return `has a route that no longer works: ${error}`
   const added = listAddedRoutes(view, spec, previousSpec)
@@ -52,7 +53,11 @@ export function findRouteObstacle(view: View, { id, spec, previousSpec }: Servic
     service.id !== id &&
     (stack === undefined ||
       stack !== service.spec?.annotations?.labels.get(STACK_LABEL) ||
-      getRouteKey(route) === getRouteKey(other) || isStream(route) || isStream(other))
-  const taken = added.find((route) => listNeighbours(route.host).some((each) => isInTheWay(route, each)))
+      getRouteKey(route) === getRouteKey(other) ||
+      isStream(route) ||
+      isStream(other))
+  const taken = added.find((route) =>
+    listNeighbours(route.host).some((each) => isInTheWay(route, each)),
+  )
   return taken && `has route ${getRouteKey(taken)}, whose host another service now uses`
 }

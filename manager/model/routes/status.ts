@@ -2,6 +2,7 @@
  * Describes each route for people: its tasks, its certificate, and what keeps it from working.
  * `route ls`, `doctor`, the dashboard and the metrics all show this.
  */
+
 import { DAY_MS } from '../../../lib/clock.ts'
 import type { Service, Task } from '../../../proto/gen/objects.ts'
 import type { Failure, HostCertificate, Route } from '../../../proto/gen/routes.ts'
@@ -14,11 +15,18 @@ import {
   needsCertificate,
 } from '../../../rules/routes/route.ts'
 import type { View } from '../../store/view.ts'
+import { listAttachments } from '../networks.ts'
 import { nameOfNode } from '../node.ts'
 import { getState } from '../task.ts'
-import { findAccount, getNextOrderMs } from './acme.ts'
+import { findAccount, getAcmeSpec, getNextOrderMs } from './acme.ts'
 import { newCertificateFinder } from './certificates.ts'
-import { getRoutingSpec, isChosenRouter, listRoutedServices, readRoutes } from './routes.ts'
+import {
+  findRouting,
+  getRoutingSpec,
+  isChosenRouter,
+  listRoutedServices,
+  readRoutes,
+} from './routes.ts'
 
 export const CERTIFICATE_STATES = ['pending', 'failed', 'valid', 'expiring', 'expired'] as const
 
@@ -97,7 +105,8 @@ function isServing(view: View, task: Task): boolean {
   return (
     getState(task) === 'running' &&
     view.nodes.get(task.nodeId)?.status?.state !== 'down' &&
-    task.networks.some(({ networkId }) => view.networks.get(networkId)?.spec?.ingress === true)
+    // The caller may not see the ingress network, but it is the only one that no spec names.
+    task.networks.length > listAttachments(task.spec).length
   )
 }
 
@@ -143,15 +152,18 @@ function findFailure(
   { source, failure, issued, order }: HostCertificate,
   wallMs: number,
 ): Pick<Failure, 'reason' | 'retryMs'> | undefined {
-  if (failure !== undefined || source !== 'acme' || wallMs < (issued?.renewMs ?? 0)) return failure
+  if (source !== 'acme') return failure
+  const isDue = issued?.directory !== getAcmeSpec(view).directory || wallMs >= issued.renewMs
+  if (!isDue && order === undefined) return undefined
   const account = findAccount(view)
+  if (account?.url === '' && account.failure !== undefined) return account.failure
+  // What failed under other settings is being tried again.
+  if (failure !== undefined && failure.failedMs >= (findRouting(view)?.acmeChangedMs ?? 0))
+    return failure
   const retryMs = getNextOrderMs(account, issued !== undefined)
-  if (order === undefined && retryMs > wallMs)
-    return {
-      reason: 'the swarm has used up the orders that an authority allows in three hours',
-      retryMs,
-    }
-  return account?.failure
+  if (order !== undefined || retryMs <= wallMs) return undefined
+  const reason = 'the swarm has used up the orders that an authority allows in three hours'
+  return { reason, retryMs }
 }
 
 /** Returns the first few names, and how many others there are. */
@@ -176,6 +188,12 @@ export function listRoutingProblems(view: View): readonly RoutingProblem[] {
       const message = `service ${service.spec?.annotations?.name} is not routed: ${error}`
       return { isError: true, serviceId: service.id, nodeId: '', message }
     })
+  // Orders go on while the authority refuses a new contact, so no certificate shows that failure.
+  const { url, email, failure } = findAccount(view) ?? {}
+  if (url && failure !== undefined && email !== spec.acme?.email) {
+    const message = `${failure.reason}: change it with "tsswarm route settings --acme-email"`
+    problems.push({ isError: false, serviceId: '', nodeId: '', message })
+  }
   // A caller who may not read nodes sees none.
   if (view.nodes.size === 0 || read.every(({ routes }) => routes.length === 0)) return problems
   const chosen = [...view.nodes.list()].filter(
@@ -194,6 +212,7 @@ export function listRoutingProblems(view: View): readonly RoutingProblem[] {
     problems.push({ isError, serviceId: '', nodeId: group[0]?.node.id ?? '', message })
   }
   if (chosen.length > 0) return problems
-  const message = `no node answers for routes: add the label with "tsswarm node update --label-add ${spec.nodeLabel} NODE"`
+  const isDown = [...view.nodes.list()].some((node) => isChosenRouter(spec, node))
+  const message = `no node answers for routes: ${isDown ? 'all routers are down, so start one, or ' : ''}add the label with "tsswarm node update --label-add ${spec.nodeLabel} NODE"`
   return [...problems, { isError, serviceId: '', nodeId: '', message }]
 }

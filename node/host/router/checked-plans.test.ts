@@ -10,7 +10,9 @@ const TABLE = routeTable({ services: { web: ['a.test', 'b.test,compress'] } })
 function refusing(word: string): CheckedPlans {
   const check = async (files: ReadonlyMap<string, string>): Promise<string | undefined> => {
     const at = (files.get(CONFIG_FILE) ?? '').split('\n').findIndex((line) => line.includes(word))
-    return at < 0 ? undefined : `[ALERT] (1) : config : parsing [${CONFIG_FILE}:${at + 1}] : no ${word}.`
+    return at < 0
+      ? undefined
+      : `[ALERT] (1) : config : parsing [${CONFIG_FILE}:${at + 1}] : no ${word}.`
   }
   return new CheckedPlans({ check }, 'id')
 }

@@ -36,7 +36,7 @@ export class CertificateWorld {
   readonly #faultPercent: number
   #issuer: Issuer
 
-  constructor(seed: number, { faultPercent = 0 } = {}) {
+  constructor(seed: number, faultPercent = 0) {
     this.#random = newSeededRandom(seed)
     this.#faultPercent = faultPercent
     this.#issuer = new Issuer(this.#random, this.wallMs)
