@@ -30,7 +30,7 @@ test('docs/settings.md has every setting of the daemon', () => {
 })
 
 test('docs/metrics.md has every metric', () => {
-  const calls = read('node/metrics.ts').matchAll(/(?:gauge|counter)\(\s*'(\w+)'/g)
+  const calls = read('node/metrics.ts').matchAll(/\b(?:gauge|counter|count)\(\s*'(\w+)'/g)
   const metrics = [...calls].map(([, name = '']) => name)
 
   expect(metrics).toContain('swarm_manager_leader')

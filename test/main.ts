@@ -1,9 +1,9 @@
 /**
  * `npm test` runs all tests in three phases:
- * 1. Biome, the compiler and the unit tests, including conformance tests, which need no privileges.
- * 2. End-to-end tests, which need network namespaces and containerd. The simulator runs in
- *    parallel, with 30 random seeds.
- * 3. The kernel test, which runs the network commands in a virtual machine.
+ * 1. Biome and the compiler.
+ * 2. Most end-to-end tests, which need network namespaces and containerd, beside the simulator.
+ * 3. The end-to-end tests that allow no second cluster, and then the kernel test in a virtual
+ *    machine. They leave one core idle, on which the unit and conformance tests run.
  *
  * On Debian, it installs any packages that the end-to-end tests need. If those tests cannot run
  * here, the output says why.
@@ -20,7 +20,6 @@ import {
   openSync,
   readFileSync,
   rmSync,
-  statSync,
   writeFileSync,
 } from 'node:fs'
 import { join } from 'node:path'
@@ -89,11 +88,7 @@ const WHEN_IDLE =
 async function main(patterns: readonly string[]): Promise<number> {
   if (patterns.length > 0) return run([...VITEST, ...patterns])
   mkdirSync(REPORTS, { recursive: true })
-  const counts = [
-    ...[BIOME, ...TYPES].map(runTool),
-    runProject('unit', 'unit*'),
-    ...(await runE2eAndSimulator()),
-  ]
+  const counts = [...[BIOME, ...TYPES].map(runTool), ...(await runTests())]
   const { passed, failed } = sumUp(counts)
   writeFileSync(join(REPORTS, 'counts.json'), `${JSON.stringify({ passed, failed, counts })}\n`)
   say(formatSummary(counts, performance.now()))
@@ -113,16 +108,30 @@ function runTool({ name, command }: Step): Phase {
   return { name, passed: 0, failed: 1, tookMs, failures }
 }
 
-/** Runs the tests of vitest's projects. A file that cannot be loaded counts as a failed test. */
-function runProject(name: string, projects = name): Phase {
+/**
+ * Runs the tests of the vitest projects whose names match. A file that cannot be loaded counts as a
+ * failed test. With `isBeside`, they get one worker, and their output is printed at their end.
+ */
+async function runProject(
+  name: string,
+  { pattern = name, isBeside = false }: { pattern?: string; isBeside?: boolean } = {},
+): Promise<Phase> {
   const path = join(REPORTS, `${name}.json`)
   rmSync(path, { force: true })
-  const startMs = performance.now()
-  const status = run([
-    ...[...VITEST, '--project', projects],
+  const [program = '', ...args] = [
+    ...[...VITEST, '--project', pattern],
     ...['--reporter=default', `--reporter=${REPORTER}`, `--outputFile=${path}`],
-  ])
+  ]
+  const log = join(REPORTS, `${name}.log`)
+  if (isBeside) say(`${name} runs beside the next tests, and writes its progress to ${log}`)
+  const output = isBeside ? openSync(log, 'w') : 'inherit'
+  const env = isBeside ? { ...process.env, VITEST_MAX_WORKERS: '1' } : process.env
+  const startMs = performance.now()
+  const child = spawn(program, args, { cwd: ROOT, env, stdio: ['ignore', output, output] })
+  if (output !== 'inherit') closeSync(output)
+  const [status] = await once(child, 'exit')
   const tookMs = performance.now() - startMs
+  if (isBeside) process.stdout.write(readFileSync(log))
   if (!existsSync(path)) return { name, passed: 0, failed: 1, tookMs }
   const report: Report = JSON.parse(readFileSync(path, 'utf8'))
   const isWhole = status === 0 && report.passed > 0
@@ -139,7 +148,7 @@ async function runSimulator(isIdle: boolean): Promise<Phase> {
   const main = [process.execPath, join(ROOT, 'test', 'sim', 'main.ts'), '--seeds', String(SEEDS)]
   const [command = '', ...args] = isIdle ? ['sh', '-c', WHEN_IDLE, 'sh', ...main] : main
   const output = openSync(log, 'w')
-  const startedMs = Date.now()
+  const startMs = performance.now()
   const child = spawn(command, args, {
     cwd: ROOT,
     detached: isIdle,
@@ -156,44 +165,41 @@ async function runSimulator(isIdle: boolean): Promise<Phase> {
     name: 'sim',
     passed: Number(passed),
     failed: isWhole ? Number(failed) : Math.max(1, Number(failed)),
-    // The other phases block this thread, so it learns of the exit too late to read the clock.
-    tookMs: statSync(log).mtimeMs - startedMs,
+    tookMs: performance.now() - startMs,
   }
 }
 
 /**
- * Runs the simulator and the end-to-end tests at the same time. The end-to-end tests are often
- * idle, so the simulator can use the spare CPU time. They are skipped if the machine lacks what
- * they need, such as root access.
+ * Runs the simulator and the unit tests in the CPU time that the end-to-end tests leave. Those are
+ * not selected if the machine lacks what they need, such as root access.
  */
-async function runE2eAndSimulator(): Promise<readonly Phase[]> {
+async function runTests(): Promise<readonly Phase[]> {
+  const runWithoutE2e = async (): Promise<readonly Phase[]> => [
+    await runProject('unit', { pattern: 'unit*' }),
+    await runSimulator(false),
+  ]
   const why = findObstacle()
-  if (why !== undefined) {
-    say(`e2e is not selected: ${why}`)
-    return [await runSimulator(false)]
-  }
-  const status = run([PACKAGES, ...E2E_COMMANDS])
+  const status = why === undefined ? run([PACKAGES, ...E2E_COMMANDS]) : NO_APT_STATUS
   if (status === NO_APT_STATUS) {
-    say('e2e is not selected: commands that it needs are missing (see above)')
-    return [await runSimulator(false)]
+    say(`e2e is not selected: ${why ?? 'commands that it needs are missing (see above)'}`)
+    return runWithoutE2e()
   }
   if (status !== 0)
-    return [await runSimulator(false), { name: 'e2e', passed: 0, failed: 1, tookMs: 0 }]
+    return [...(await runWithoutE2e()), { name: 'e2e', passed: 0, failed: 1, tookMs: 0 }]
   // The tests that need the server fail with the same words, and all others still run.
   const s3Obstacle = installS3Server()
   if (s3Obstacle !== undefined) say(s3Obstacle)
   const simulator = runSimulator(true)
-  const counts = [
-    ...['e2e', 'e2e-waiting', 'e2e-alone'].map((name) => runProject(name)),
-    ...runKernelTest(),
-  ]
-  return [await simulator, ...counts]
+  const shared = [await runProject('e2e'), await runProject('e2e-waiting')]
+  const unit = runProject('unit', { pattern: 'unit*', isBeside: true })
+  const alone = [await runProject('e2e-alone'), ...(await runKernelTest())]
+  return [await unit, await simulator, ...shared, ...alone]
 }
 
-function runKernelTest(): readonly Phase[] {
+async function runKernelTest(): Promise<readonly Phase[]> {
   const why = findVmObstacle()
   const status = why === undefined ? run([PACKAGES, ...VM_COMMANDS]) : NO_APT_STATUS
-  if (status === 0) return [runProject('kernel')]
+  if (status === 0) return [await runProject('kernel')]
   if (status !== NO_APT_STATUS) return [{ name: 'kernel', passed: 0, failed: 1, tookMs: 0 }]
   say(`kernel is not selected: ${why ?? 'commands that it needs are missing (see above)'}`)
   return []
