@@ -12,7 +12,7 @@ const LONGEST: readonly string[] = [
   'test/sim/machine.test.ts',
   ...[
     ...['database', 'transcripts', 'database-standby', 'database-guide', 'restic', 'install'],
-    ...['networks', 'cluster', 'stack', 'standalone', 'keeper', 'doctor', 'health'],
+    ...['certificates', 'networks', 'cluster', 'stack', 'standalone', 'keeper', 'doctor', 'health'],
     ...['image-exchange', 'kill', 'disaster', 'joining', 'disconnect', 'wrong-clock'],
   ].map((name) => `test/e2e/${name}.test.ts`),
 ]

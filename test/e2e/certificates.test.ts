@@ -119,7 +119,7 @@ test('Change it', async ({ task }) => {
 test('another authority needs a binding, issues a wildcard, and renews without closing a connection', async () => {
   pebble.signal('SIGKILL')
   pebble = await Pebble.start(cluster, dns, 14_002, {
-    certificateValidityPeriod: 45,
+    certificateValidityPeriod: 60,
     externalAccountBindingRequired: true,
     externalAccountMACKeys: { kid: EAB_KEY },
   })
