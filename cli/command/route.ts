@@ -1,7 +1,9 @@
 /** `tsswarm route` lists the routes of services, and changes their settings (docs/routes.md). */
-import { at, listAt, numberAt, textAt, textsAt } from '../../lib/json/json.ts'
+
+import { at, listAt, numberAt, textAt } from '../../lib/json/json.ts'
 import type { CommandSpec, Invocation } from '../command.ts'
-import { formatCertificate, listCertificateWarnings } from '../route/certificate-cell.ts'
+import { listRouteWarnings } from '../route/announce.ts'
+import { formatCertificate } from '../route/certificate-cell.ts'
 import { settingsCommand } from '../route/settings.ts'
 import { FORMAT_FLAG, NO_TRUNC_FLAG, printListing, QUIET_NAMES_FLAG } from '../text/list.ts'
 
@@ -56,10 +58,5 @@ async function listRoutes({ flags, world, client }: Invocation): Promise<void> {
     configKey: 'routesFormat',
     objects: routes,
   })
-  const warnings = routes.flatMap((route) => [
-    textAt(route, 'Problem'),
-    ...listCertificateWarnings(textAt(route, 'Host'), at(route, 'Certificate'), nowMs),
-  ])
-  for (const warning of new Set([...textsAt(reply, 'Warnings'), ...warnings]))
-    if (warning !== '') world.warn(`warning: ${warning}`)
+  for (const warning of listRouteWarnings(reply, routes, nowMs)) world.warn(warning)
 }

@@ -18,6 +18,7 @@ import {
 import { filterFlag, readFilters } from '../filters.ts'
 import { INSPECT_FLAGS, inspect } from '../inspect.ts'
 import { LOG_FLAGS } from '../log-flags.ts'
+import { announceRoutes } from '../route/announce.ts'
 import { withClosedNote } from '../service/closed-ports.ts'
 import { CREATE_FLAGS, REFUSED, UPDATE_FLAGS, WAIT_FLAGS } from '../service/flags.ts'
 import { newHistoryCommand } from '../service/history.ts'
@@ -73,7 +74,10 @@ const createCommand: CommandSpec = {
     const reply = await client.post('/services/create', { body: spec, headers })
     const id = textAt(reply, 'ID')
     printNotes(world, reply, '')
-    await finish({ flags, world, client }, { id, ref: id, output: reply })
+    await finish(
+      { flags, world, client },
+      { id, ref: id, output: reply, hasNewRoutes: flags.isGiven('route') },
+    )
   },
 }
 
@@ -121,7 +125,10 @@ const updateCommand: CommandSpec = {
     }
     const { id, reply } = await updateService(client, ref, edit, query)
     printNotes(world, reply, '')
-    await finish({ flags, world, client }, { id, ref, output: { ID: id } })
+    await finish(
+      { flags, world, client },
+      { id, ref, output: { ID: id }, hasNewRoutes: flags.isGiven('route-add') },
+    )
   },
 }
 
@@ -443,6 +450,7 @@ async function finish(
     readonly ref: string
     readonly output: Json
     readonly isRollback?: boolean
+    readonly hasNewRoutes?: boolean
   },
 ): Promise<void> {
   world.print(flags.has('json') ? JSON.stringify(done.output) : done.ref)
@@ -451,6 +459,7 @@ async function finish(
   const isQuiet = flags.has('quiet') || flags.has('json')
   const { id, ref, isRollback = false } = done
   await waitForService(world, client, { id, ref, isQuiet, isRollback })
+  if (done.hasNewRoutes) await announceRoutes({ flags, world, client }, [id])
 }
 
 function getService(client: Client, ref: string): Promise<Json> {

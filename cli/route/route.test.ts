@@ -79,6 +79,16 @@ test('--route-add replaces the route with the same host and path, and --route-rm
   expect(unknown).toMatchObject({ code: 125, err: expect.stringContaining('has no route b.test') })
 })
 
+test('a new route is announced with its address', async () => {
+  const flags = ['--no-resolve-image', '--route', 'a.test/api:80', '--route', 'b.test:80,http=only']
+
+  const { out } = await swarm.run('service', 'create', ...flags, 'web:1')
+
+  expect(out).toMatch(
+    /\nhttps:\/\/a.test\/api \(its certificate is being ordered\)\nhttp:\/\/b.test\n$/,
+  )
+})
+
 test('a Compose file has routes, or Traefik labels on request', async () => {
   const file = save(
     'compose.yaml',

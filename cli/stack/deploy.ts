@@ -12,6 +12,7 @@ import {
   compact,
   type Json,
   type JsonObject,
+  labelsAt,
   listAt,
   objectAt,
   parseJson,
@@ -22,8 +23,10 @@ import { locateError } from '../../lib/stack/locate-error.ts'
 import { fullNameOf, listBuilds } from '../../lib/stack/map-build.ts'
 import { mapProject, type StackObjects } from '../../lib/stack/map-project.ts'
 import { BUILD_LABEL, formatNotes, type Notes, PLANNED_DIGEST } from '../../lib/stack/mapping.ts'
+import { isRouted } from '../../rules/routes/service-routes.ts'
 import type { Client, Query } from '../client.ts'
 import type { Invocation } from '../command.ts'
+import { announceRoutes } from '../route/announce.ts'
 import { pinImage } from '../service/image-digest.ts'
 import { findRegistryAuth } from '../service/registry-auth.ts'
 import { parseChoice, parseCount } from '../text/units.ts'
@@ -78,13 +81,19 @@ export async function deployStack(
     client.post(path, { body, query }).catch((error: unknown) => {
       throw locateError(error, { project, stack, services: objects.Services })
     })
-  if (!isPlan && flags.has('atomic')) {
-    const { deployAtomically } = await import('./deploy-atomically.ts')
-    return deployAtomically(given, { stack, send })
+  if (isPlan) {
+    const { printPlan } = await import('./print-plan.ts')
+    return printPlan(given, withBuilds(await send({ plan: '1' }), built))
   }
-  if (!isPlan) return changeStack(given, send)
-  const { printPlan } = await import('./print-plan.ts')
-  printPlan(given, withBuilds(await send({ plan: '1' }), built))
+  if (flags.has('atomic')) {
+    const { deployAtomically } = await import('./deploy-atomically.ts')
+    await deployAtomically(given, { stack, send })
+  } else await changeStack(given, send)
+  const routed = objects.Services.filter((spec) => isRouted(labelsAt(spec, 'Labels')))
+  await announceRoutes(
+    given,
+    routed.map((spec) => textAt(spec, 'Name')),
+  )
 }
 
 /**

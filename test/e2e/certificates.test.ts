@@ -111,7 +111,7 @@ test('Visit it', async ({ task }) => {
 })
 
 test('Change it', async ({ task }) => {
-  expect(await guide.follow(task.name)).toMatch(/^We are open\.\n$/m)
+  expect(await guide.follow(task.name)).toMatch(/^https:\/\/www.example.com\nWe are open\.$/m)
   expect(guide.unread).toEqual([])
   expect(pebble.orders).toBe(2)
 })
