@@ -7,6 +7,7 @@ import { once } from 'node:events'
 import { existsSync } from 'node:fs'
 import { Agent, get, request } from 'node:https'
 import { text } from 'node:stream/consumers'
+import { createSecureContext, type SecureContext } from 'node:tls'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { type Host, mustTsswarm } from '../../deploy/quickstart/cluster.ts'
 import { openHostPaths } from '../../node/keeper/host-paths.ts'
@@ -15,6 +16,8 @@ import { call, outputIn } from './namespaces.ts'
 import { enableUfw } from './ufw.ts'
 
 const REQUESTS_PER_SECOND = 200
+/** Without this limit for each host, TLS handshakes would overload a slow machine. */
+const CONNECTIONS_MAX = 30
 const PATIENCE_MS = 90_000
 const SOCKET_KEY = 'A'.repeat(22).concat('==')
 const SOCKET_ACCEPT = hash('sha1', `${SOCKET_KEY}258EAFA5-E914-47DA-95CA-C5AB0DC85B11`, 'base64')
@@ -42,7 +45,8 @@ const HEALTH = [
 type Failure = { readonly method: string; readonly sentMs: number; readonly reason: string }
 
 let cluster: Cluster
-let ca: string
+/** Trusts the swarm's own CA. */
+let secureContext: SecureContext
 
 const run = (...args: readonly string[]): Promise<string> => mustTsswarm(cluster.host(1), ...args)
 
@@ -57,7 +61,7 @@ beforeAll(async () => {
       ...[...NODE, ...HEALTH, '--update-monitor', '1ms', IMAGE, '/node', '-e', SERVER],
     )
   await Promise.all([create('shop'), create('chat', '--constraint', 'node.hostname==h1')])
-  ca = await vi.waitFor(() => run('cert', 'ca'))
+  secureContext = createSecureContext({ ca: await vi.waitFor(() => run('cert', 'ca')) })
   for (const name of ['shop.test', 'chat.test']) await untilAnswered(name)
 })
 
@@ -71,10 +75,13 @@ function ask(
 ): Promise<string> {
   return new Promise((resolve, reject) => {
     const signal = AbortSignal.timeout(PATIENCE_MS)
-    request({ host: to.address, headers: { host }, method, ca, agent, signal }, (response) => {
-      if (response.statusCode === 200) resolve(text(response))
-      else reject(new Error(`status ${response.resume().statusCode}`))
-    })
+    request(
+      { host: to.address, headers: { host }, method, secureContext, agent, signal },
+      (response) => {
+        if (response.statusCode === 200) resolve(text(response))
+        else reject(new Error(`status ${response.resume().statusCode}`))
+      },
+    )
       .on('error', reject)
       .end(method === 'POST' ? 'an order' : undefined)
   })
@@ -88,19 +95,18 @@ function startLoad(hosts: readonly Host[]): {
   untilMore(count: number): Promise<void>
   stop(): Promise<readonly Failure[]>
 } {
-  const agent = new Agent({ keepAlive: true })
+  const agent = new Agent({ keepAlive: true, maxSockets: CONNECTIONS_MAX })
   const failures: Failure[] = []
   const sent: Promise<unknown>[] = []
-  const sinceMs = performance.now()
   const timer = setInterval(() => {
-    while (sent.length < ((performance.now() - sinceMs) * REQUESTS_PER_SECOND) / 1_000) {
-      const [method, sentMs] = [sent.length % 2 === 0 ? 'GET' : 'POST', performance.now()]
+    for (const method of ['GET', 'POST', 'GET', 'POST']) {
+      const sentMs = performance.now()
       const host = hosts[(sent.length >> 1) % hosts.length] ?? cluster.host(1)
       const fail = (error: unknown): number =>
         failures.push({ method, sentMs, reason: `${host.name}: ${error}` })
       sent.push(ask(host, 'shop.test', method, agent).catch(fail))
     }
-  }, 5)
+  }, 4_000 / REQUESTS_PER_SECOND)
   onTestFinished(() => {
     clearInterval(timer)
     agent.destroy()
@@ -132,7 +138,7 @@ test('no request fails during an update, scaling, a drain, new routes and a rest
   const second = cluster.host(2)
   const upgrade = { connection: 'upgrade', upgrade: 'websocket', 'sec-websocket-key': SOCKET_KEY }
   const headers = { host: 'chat.test', ...upgrade }
-  const [, socket] = await once(get({ host: second.address, headers, ca }), 'upgrade')
+  const [, socket] = await once(get({ host: second.address, headers, secureContext }), 'upgrade')
   onTestFinished(() => socket.destroy())
   const load = startLoad(cluster.hosts)
 
@@ -166,9 +172,11 @@ test('if a node loses power, only the POST requests that were sent to it fail', 
   await load.untilMore(REQUESTS_PER_SECOND)
   const logged = [first, second].map((host) => [host, cluster.readLog(host).length] as const)
 
-  cluster.cutPower(third)
+  // `cutPower` blocks this thread, and with it the requests. To the others, a lost link is the same.
+  cluster.setLink(third, false)
   for (const [host, length] of logged) await cluster.untilLogged(host, 'skip nodes', length)
   const noticedMs = performance.now()
+  cluster.cutPower(third)
   await load.untilMore(2 * REQUESTS_PER_SECOND)
 
   const failures = await load.stop()
@@ -176,7 +184,7 @@ test('if a node loses power, only the POST requests that were sent to it fail', 
     [],
   )
   // Only the few connections that were open to the node can swallow a request.
-  expect(failures.length).toBeLessThan(20)
+  expect(failures.length).toBeLessThan(CONNECTIONS_MAX)
 })
 
 test('a node closes the ports and forgets the keys when the last route is gone', async () => {
