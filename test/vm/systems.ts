@@ -40,6 +40,14 @@ export const DEBIAN_12: System = {
   downloads: [...RUNTIME, ...NETWORK_TOOLS, ...VOLUME_TOOLS, 'haproxy'],
 }
 
+/** apt takes many minutes in an emulator, and `three-hosts.test.ts` tests that the installer runs it. */
+export const PREPARED_12: System = {
+  ...DEBIAN_12,
+  name: 'debian-12-prepared',
+  packages: [...DEBIAN_12.packages, ...DEBIAN_12.downloads],
+  downloads: [],
+}
+
 export const DEBIAN_13: System = {
   name: 'debian-13',
   suite: 'trixie',

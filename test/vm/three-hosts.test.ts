@@ -3,21 +3,16 @@
  * servers, one of them with firewalld. The tests build on each other, because each step takes
  * minutes on emulated machines.
  */
-import { get } from 'node:https'
-import { text } from 'node:stream/consumers'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { testHost } from './host-tests.ts'
 import { API_PORT, fetchPage, type Server, useServers } from './server.ts'
 import { DEBIAN_12, DEBIAN_13 } from './systems.ts'
 
-/** The ports that the README tells users to open. Published ports and routes need no rule. */
+/** The ports that the README tells users to open. Published ports need no rule. */
 const PORTS = ['2377/tcp', '7946/tcp', '4789/udp', '51820/udp', '51821/udp', `${API_PORT}/tcp`]
 
 /** At the normal rate, three emulated managers on two cores miss Raft's fixed timeouts. */
 const CLOCK_RATE = 0.25
-
-const HOST = 'web.test'
-const ROUTE_MS = 30_000
 
 const bootServer = useServers({ prefix: 'tsvm', number: 73 }, CLOCK_RATE)
 let servers: readonly [Server, Server, Server]
@@ -48,19 +43,6 @@ async function expectAllTasks(server: Server, version: number): Promise<void> {
     return pages.size
   }
   await expect.poll(ask, { message: `tasks that answer on ${server.name}` }).toBe(3)
-}
-
-/** Requests the route over HTTPS, with the swarm's own CA, until a task of the version answers. */
-async function expectRoute({ name, address }: Server, version: number): Promise<void> {
-  const ask = async (): Promise<string> => {
-    const ca = await tsswarm('cert ca')
-    const options = { host: address, headers: { host: HOST }, ca, agent: false }
-    return new Promise((resolve, reject) => {
-      const signal = AbortSignal.timeout(ROUTE_MS)
-      get({ ...options, signal }, (response) => resolve(text(response))).on('error', reject)
-    })
-  }
-  await expect.poll(ask, { message: `the route on ${name}` }).toMatch(new RegExp(`^${version} `))
 }
 
 /** Runs a script in the server's task of a service. */
@@ -102,10 +84,6 @@ test('the installer adds the missing packages, and returns when the API answers'
     expect(output).toContain('The daemon runs')
     expect(output).not.toContain('WARNING')
   }
-  for (const { machine } of servers)
-    expect(await machine.sh('systemctl show --value -p ActiveState -p UnitFileState haproxy')).toBe(
-      'inactive\ndisabled',
-    )
 })
 
 test('three managers form a swarm', async () => {
@@ -119,16 +97,10 @@ test('three managers form a swarm', async () => {
 
 test('every host answers from all three tasks of a service with a local image', async () => {
   await tsswarm('image load --input nginx-1.tar')
-  await tsswarm(
-    `service create --name web --replicas 3 --publish 8080:80 --route ${HOST}:80 nginx:1`,
-  )
+  await tsswarm('service create --name web --replicas 3 --publish 8080:80 nginx:1')
 
   expect(await listNodes('web')).toEqual(['h1', 'h2', 'h3'])
   for (const server of servers) await expectAllTasks(server, 1)
-})
-
-test('a route answers with each system’s HAProxy', async () => {
-  for (const server of servers) await expectRoute(server, 1)
 })
 
 describe.each([
@@ -182,21 +154,19 @@ test('tasks on two hosts share an NFS volume', async () => {
   await tsswarm('service rm writer')
 })
 
-test('published ports and routes work again after the firewalls reload their rules', async () => {
+test('published ports work again after the firewalls reload their rules', async () => {
   await servers[0].machine.sh('ufw reload')
   await servers[1].machine.sh('firewall-cmd --reload')
 
   for (const server of servers) await expectAllTasks(server, 2)
-  for (const server of servers) await expectRoute(server, 2)
 })
 
-test('rebooted hosts return with their ports and routes', async () => {
+test('rebooted hosts return with their ports', async () => {
   for (const server of [servers[0], servers[1]]) {
     await server.machine.reboot()
     await setClock(server)
 
     await expectAllTasks(server, 2)
-    await expectRoute(server, 2)
     expect(await server.machine.sh('systemctl show --property NRestarts tsswarm')).toBe(
       'NRestarts=0',
     )

@@ -4,15 +4,8 @@
  */
 import { beforeAll, expect, test } from 'vitest'
 import { type Server, useServers } from './server.ts'
-import { DEBIAN_12, DEBIAN_13, type System } from './systems.ts'
+import { DEBIAN_13, PREPARED_12 } from './systems.ts'
 
-/** apt takes many minutes in an emulator, and `three-hosts.test.ts` tests that the installer runs it. */
-const PREPARED_12: System = {
-  ...DEBIAN_12,
-  name: 'debian-12-prepared',
-  packages: [...DEBIAN_12.packages, ...DEBIAN_12.downloads],
-  downloads: [],
-}
 const DESTINATION = '/srv/backups --password-secret password'
 const LIST = `find . ! -name starts -printf '%p %y %U:%G %m\\n' | sort
   stat -c %h file; sha1sum file sparse`
