@@ -11,7 +11,7 @@ import { CERTIFICATE_LIST } from './certificates.ts'
 import { formatFrontends } from './frontends.ts'
 import { formatMap, formatMaps } from './maps.ts'
 import { CONFIG_FILE } from './process.ts'
-import type { RoutePlan } from './route-plan.ts'
+import { countHeaderBytes, type RoutePlan } from './route-plan.ts'
 import { SCRIPT, SCRIPT_FILE } from './script.ts'
 import { LIVE_MAP, type ServerPlan } from './servers.ts'
 import { formatSection } from './syntax.ts'
@@ -21,6 +21,9 @@ export const WORKER_SOCKET = 'worker.sock'
 export const JAIL = 'empty'
 /** The user and group `nobody`. */
 const NOBODY = 65_534
+const KIB = 1_024
+/** The room for the headers of a request or response. */
+const HEADER_BYTES_MAX = 16 * KIB
 
 export type RouterConfig = {
   readonly plan: RoutePlan
@@ -39,9 +42,6 @@ const GLOBAL = [
   'fd-hard-limit 200000',
   // An old worker keeps its WebSockets for this long after a reload.
   'hard-stop-after 24h',
-  // The headers of a request may take 24 KiB, and a route may add 8 KiB.
-  'tune.bufsize 32768',
-  'tune.maxrewrite 8192',
   'ssl-default-bind-options ssl-min-ver TLSv1.2',
   'ssl-default-bind-ciphers ECDHE+AESGCM:ECDHE+CHACHA20',
   'ssl-load-extra-files none',
@@ -83,11 +83,12 @@ export const CERTIFICATES_CONFIG: string = [
 /** `id` is a short word that no other router on this machine has. */
 export function newConfig(plan: RoutePlan, id: string): RouterConfig {
   const files = new Map([...formatMaps(plan), [SCRIPT_FILE, SCRIPT]])
+  const global = [...GLOBAL, ...formatBuffers(plan)]
   const sections = DEFAULTS + formatFrontends(plan, id)
   const version = digestVersion(
-    JSON.stringify([GLOBAL, sections, formatBackends(plan, undefined), ...files]),
+    JSON.stringify([global, sections, formatBackends(plan, undefined), ...files]),
   )
-  const head = formatSection('global', [`description ${version}`, ...GLOBAL]) + sections
+  const head = formatSection('global', [`description ${version}`, ...global]) + sections
   return { plan, version, head, files }
 }
 
@@ -101,6 +102,15 @@ export function formatFiles(
     [LIVE_MAP, formatMap(servers.values)],
     [CONFIG_FILE, config.head + formatBackends(config.plan, servers)],
   ])
+}
+
+/** The buffers are as small as the routes allow, because each repeatable request copies one. */
+function formatBuffers({ routes }: RoutePlan): readonly string[] {
+  const added = routes.map(({ route, fault }) =>
+    fault === undefined ? countHeaderBytes(route) : 0,
+  )
+  const spare = KIB * (1 + Math.ceil(Math.max(0, ...added) / KIB))
+  return [`tune.bufsize ${HEADER_BYTES_MAX + spare}`, `tune.maxrewrite ${spare}`]
 }
 
 function formatBackends({ routes, settings }: RoutePlan, servers: ServerPlan | undefined): string {

@@ -13,7 +13,7 @@ import { isStream } from '../../rules/routes/route.ts'
 import { IS_CANARY, IS_HTTPS, NOT_FOUND } from './backend.ts'
 import { CERTIFICATE_LIST } from './certificates.ts'
 import { formatLookup, MAPS, MISDIRECTED, TO_TCP, TO_WEB, UNKNOWN } from './maps.ts'
-import { formatPathGuard } from './path-guard.ts'
+import { formatCaseGuard, formatPathGuard, IS_UNUSUAL } from './path-guard.ts'
 import { LISTENERS } from './process.ts'
 import type { RoutePlan } from './route-plan.ts'
 import { CANARY_SLOTS, LIVE_MAP } from './servers.ts'
@@ -29,9 +29,12 @@ const FORWARDING_HEADERS = quote(
 /** The most trusted proxies that a request may pass in a row. */
 const PROXIES_MAX = 3
 
+const ASKS_FOR_CANARY = '{ req.hdr(tsswarm-canary) -m str 1 }'
+const HAS_NO_TASK = '{ var(txn.route),nbsrv eq 0 }'
+/** Each socket is named after the protocol that its clients have used. */
 const PROTOCOLS = ['http', 'https']
 const HAND_OVER = [
-  `set-var(req.holds) var(txn.route),map_str(${MAPS.holds}) if { var(txn.route),nbsrv eq 0 } !${IS_CANARY}`,
+  `set-var(req.holds) var(txn.route),map_str(${MAPS.holds}) if ${HAS_NO_TASK} !${IS_CANARY}`,
   `lua.hold if { var(req.holds) -m str both } || { var(req.holds) -m str https } ${IS_HTTPS}`,
   'set-var(txn.route) str(successor-),concat(,txn.proto) if { stopping }',
 ]
@@ -50,8 +53,8 @@ export function formatFrontends(plan: RoutePlan, id: string): string {
   const actions = [...formatForwarding(settings), ...formatRouting(plan), ...HAND_OVER]
   return [
     formatSection('frontend web from http', [
-      `bind "$${LISTENERS.http}"`,
-      `bind ${https} ${TLS} alpn h2,http/1.1`,
+      `bind "$${LISTENERS.http}" name http`,
+      `bind ${https} ${TLS} alpn h2,http/1.1 name https`,
       ...PROTOCOLS.map((each) => `bind abns@${id}-${each} accept-proxy name ${each}`),
       'option idle-close-on-response',
       ...formatTrust(settings),
@@ -106,8 +109,7 @@ function formatForwarding({ trustedProxies, proxyProtocol }: RouterSettings): re
     return `set-src ${hop(at + 1)} if trusted${passed.join('')}`
   })
   return [
-    'set-var(txn.proto) ssl_fc,iif(https,http)',
-    'set-var(txn.proto) str(https) if { so_name https }',
+    'set-var(txn.proto) so_name',
     ...when(
       trustedProxies.length > 0 && !proxyProtocol,
       'set-var(txn.proto) str(https) if trusted { req.hdr(x-forwarded-proto,-1) -m str -i https }',
@@ -128,13 +130,16 @@ function formatRouting(plan: RoutePlan): readonly string[] {
     // A slash in the host would otherwise count as a part of the path.
     `${NOT_FOUND} unless { req.fhdr(host) -m reg ${HOST} }`,
     'set-var(txn.host) req.fhdr(host),field(1,:),lower,rtrim(.)',
+    ...formatLookup(plan, { into: 'txn.route', map: MAPS.routes, path: 'txn.path' }),
+    ...formatCaseGuard(plan, 'txn.path'),
+    // Most requests need none of the remaining rules. The path of a challenge is unusual too.
+    `allow unless ${[IS_UNUSUAL, ASKS_FOR_CANARY, HAS_NO_TASK, '{ stopping }'].join(' || ')}`,
     `set-var(req.thumbprint) str(thumbprint),map_str(${LIVE_MAP}) if !${IS_HTTPS} { path -m reg ${CHALLENGE} }`,
     // An unknown host gets an answer too, because its order may come before the next reload.
     ...formatLookup(plan, { into: 'req.orderer', map: MAPS.hosts, condition: isChallenge }),
     `return status 200 content-type text/plain lf-string %[path,field(4,/)].%[var(req.thumbprint)] if ${isChallenge} !{ var(req.orderer) -m str task }`,
-    ...formatLookup(plan, { into: 'txn.route', map: MAPS.routes, path: 'txn.path' }),
     ...formatPathGuard(plan),
-    `set-var(req.slot) rand(${CANARY_SLOTS}) if { req.hdr(tsswarm-canary) -m str 1 }`,
+    `set-var(req.slot) rand(${CANARY_SLOTS}) if ${ASKS_FOR_CANARY}`,
     `set-var(txn.canary) var(txn.route),field(1,_),concat(/,req.slot),map_str(${LIVE_MAP}) if { var(req.slot) -m found }`,
   ]
 }

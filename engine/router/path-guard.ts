@@ -14,7 +14,7 @@ const SLASH = String.raw`/|\x5c|%(25)*(2f|5c)`
 const DOT_SEGMENT = `(${SLASH})([.]|%(25)*2e){1,2}(${SLASH}|;|%(25)*(3b|3f|23|20|09)|$)`
 const FORBIDDEN = quote(`${DOT_SEGMENT}|%00|[#[:space:][:cntrl:]]`)
 /** Only a path that matches this needs the slower checks. */
-const UNUSUAL = quote(String.raw`[%;#\x5c[:space:][:cntrl:]]|/[/.]`)
+export const IS_UNUSUAL: string = `{ path -m reg ${quote(String.raw`[%;#\x5c[:space:][:cntrl:]]|/[/.]`)} }`
 
 const REFUSE = formatAnswer(400, 'the path is ambiguous')
 const DECODE = String.raw`url_dec,regsub(\x5c,/,g)`
@@ -25,14 +25,13 @@ const READINGS = [`${DECODE},${DROP_PARAMETERS}`, `${DROP_PARAMETERS},${DECODE}`
 /** The action for a path that a route has changed. */
 export const REFUSE_DOT_SEGMENTS: string = `${REFUSE} if { path -m reg -i ${FORBIDDEN} }`
 
-/** Returns the actions for a request whose route is in `txn.route`. */
+/** Returns the actions for an unusual path whose route is in `txn.route`. */
 export function formatPathGuard(plan: RoutePlan): readonly string[] {
   const isUnusual = '{ var(req.unusual) -m found }'
   return [
-    `set-var(req.unusual) path if { path -m reg ${UNUSUAL} }`,
+    `set-var(req.unusual) path if ${IS_UNUSUAL}`,
     `${REFUSE} if { var(req.unusual) -m reg -i ${FORBIDDEN} }`,
     `${REFUSE} if ${isUnusual} !{ var(req.unusual),url_dec -m found }`,
-    ...formatCaseGuard(plan, 'txn.path'),
     ...READINGS.flatMap((reading, at) => {
       const [path, into] = [`req.reading${at}`, `req.route${at}`]
       return [
@@ -45,8 +44,11 @@ export function formatPathGuard(plan: RoutePlan): readonly string[] {
   ]
 }
 
-/** Many frameworks, such as Express, ignore the case of a path. */
-function formatCaseGuard(plan: RoutePlan, path: string): readonly string[] {
+/**
+ * Returns the actions that check the case of the path in the variable `path`. Many frameworks, such
+ * as Express, ignore it.
+ */
+export function formatCaseGuard(plan: RoutePlan, path: string): readonly string[] {
   const [lower, into] = [`${path}_lower`, `${path}_guard`]
   const condition = `{ var(${lower}) -m found }`
   return when(

@@ -37,6 +37,10 @@ const HASH = /^\$[$./A-Za-z\d=]{1,200}$/
 /** A line break in a value would start another header. */
 const TEXT = /^\P{Cc}{0,4096}$/u
 const REDIRECT_STATUSES = [301, 302, 303, 307, 308]
+/** HAProxy reserves at most half of a buffer for added headers. */
+const ADDED_BYTES_MAX = 15 * 1_024
+/** The size of HAProxy's own record of a header. */
+const HEADER_RECORD_BYTES = 8
 const COUNT_MAX = 2 ** 31 - 1
 
 /** `refused` has HAProxy's reason for each route that it has refused. */
@@ -85,6 +89,13 @@ export function isGuarded({ route, fault }: PlannedRoute): boolean {
   return fault !== undefined || route.users.size + route.allowed.length + route.denied.length > 0
 }
 
+/** Returns the most bytes that the route adds to a request or to a response. */
+export function countHeaderBytes({ requestHeaders, responseHeaders }: Route): number {
+  const count = (headers: ReadonlyMap<string, string>): number =>
+    Buffer.byteLength([...headers].flat().join('')) + HEADER_RECORD_BYTES * headers.size
+  return Math.max(count(requestHeaders), count(responseHeaders))
+}
+
 function findPlaceFault(serviceId: string, { host, path }: Route): string | undefined {
   return findInvalid({
     service: isPlainId(serviceId),
@@ -106,6 +117,7 @@ function findOptionFault(route: Route): string | undefined {
         REDIRECT_STATUSES.includes(redirect.status)),
     cookie: route.stickyCookie === '' || TOKEN.test(route.stickyCookie),
     header: headers.every(([name, value]) => TOKEN.test(name) && TEXT.test(value)),
+    'size of headers': countHeaderBytes(route) <= ADDED_BYTES_MAX,
     user: [...route.users].every(([name, hash]) => USER.test(name) && HASH.test(hash)),
     'address list': [...route.allowed, ...route.denied].every(isSubnet),
     'body limit': Number.isSafeInteger(route.maxBodyBytes),

@@ -75,6 +75,7 @@ describe('the options of routes', () => {
         'www.shop.test,redirect=https://shop.test,response-header=x-kept:1',
         'old.test,redirect-to=/a%20b?c,redirect-status=302',
         'headers.test,request-header=x-new:1,request-header=x-old:,response-header=server:',
+        `large.test,request-header=x-large:${'x'.repeat(4_000)}`,
         'small.test,max-body=100k',
         'rate.test,rate=3/1h',
         'zip.test,compress',
@@ -236,6 +237,14 @@ describe('the options of routes', () => {
     expect((await world.ask('https://text.test/go')).headers.location).toBe(HOSTILE)
   })
 
+  test('a large header is added to a request that fills the buffer', async () => {
+    const seen = await world.see('https://large.test/', {
+      method: 'POST',
+      body: 'x'.repeat(200_000),
+    })
+    expect(seen.headers['x-large']).toHaveLength(4_000)
+  })
+
   test('a body over the limit is refused, with or without a length', async () => {
     const post = (body: string | readonly string[]): Asked => ({ method: 'POST', body })
     const full = Array.from({ length: 100 }, () => 'x'.repeat(1024))
@@ -333,7 +342,7 @@ describe('the options of routes', () => {
   })
 
   test('oversized and slow headers are cut off', async () => {
-    const big = `GET / HTTP/1.1\r\nhost: both.test\r\nx: ${'x'.repeat(25_000)}\r\n\r\n`
+    const big = `GET / HTTP/1.1\r\nhost: both.test\r\nx: ${'x'.repeat(20_000)}\r\n\r\n`
     expect(await world.sendRaw(big)).toMatch(/^HTTP\/1.1 4(00|31)/)
     expect(await slowHeaders).toMatch(/^HTTP\/1.1 408/)
   })

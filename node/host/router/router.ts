@@ -24,7 +24,7 @@ import { MasterSocket } from './master-socket.ts'
 import { RouteMeter } from './route-meter.ts'
 import { RouterFiles } from './router-files.ts'
 
-/** The shortest time between two reloads. Each one leaves an old worker behind for a while. */
+/** The shortest time between the starts of two reloads. Each one leaves an old worker behind. */
 const RELOAD_PAUSE_MS = 2_000
 /** An HAProxy that hangs delays the node's networks for no longer than this. */
 const WAIT_MS_MAX = 5_000
@@ -174,8 +174,8 @@ export class Router {
       this.#timer = setTimeout(() => this.repair(), waitMs)
       return
     }
-    const after = await this.#master.reload(processes, () => this.#meter.read())
     this.#reloadDueMs = performance.now() + RELOAD_PAUSE_MS
+    const after = await this.#master.reload(processes, () => this.#meter.read())
     if (after === undefined || after.current === worker.pid)
       throw this.#newFailure('could not reload')
     for (const pid of after.old.slice(OLD_WORKERS_MAX)) this.#endOldWorker(pid)
