@@ -75,7 +75,8 @@ export function parseRefusal(output: string): string {
   return alert
     .replace(/^parsing \[.*?\] ?: /, '')
     .replace(/[^\x20-\x7e]+/g, ' ')
-    .replace(/[. ]+$/, '')
+    .trimEnd()
+    .replace(/\.$/, '')
     .slice(0, 300)
 }
 

@@ -71,17 +71,14 @@ function ask(
   to: Host,
   host: string,
   method = 'GET',
-  agent: Agent | false = false,
+  agent = new Agent({ secureContext }),
 ): Promise<string> {
   return new Promise((resolve, reject) => {
     const signal = AbortSignal.timeout(PATIENCE_MS)
-    request(
-      { host: to.address, headers: { host }, method, secureContext, agent, signal },
-      (response) => {
-        if (response.statusCode === 200) resolve(text(response))
-        else reject(new Error(`status ${response.resume().statusCode}`))
-      },
-    )
+    request({ host: to.address, headers: { host }, method, agent, signal }, (response) => {
+      if (response.statusCode === 200) resolve(text(response))
+      else reject(new Error(`status ${response.resume().statusCode}`))
+    })
       .on('error', reject)
       .end(method === 'POST' ? 'an order' : undefined)
   })
@@ -95,7 +92,7 @@ function startLoad(hosts: readonly Host[]): {
   untilMore(count: number): Promise<void>
   stop(): Promise<readonly Failure[]>
 } {
-  const agent = new Agent({ keepAlive: true, maxSockets: CONNECTIONS_MAX })
+  const agent = new Agent({ secureContext, keepAlive: true, maxSockets: CONNECTIONS_MAX })
   const failures: Failure[] = []
   const sent: Promise<unknown>[] = []
   const timer = setInterval(() => {
@@ -138,7 +135,8 @@ test('no request fails during an update, scaling, a drain, new routes and a rest
   const second = cluster.host(2)
   const upgrade = { connection: 'upgrade', upgrade: 'websocket', 'sec-websocket-key': SOCKET_KEY }
   const headers = { host: 'chat.test', ...upgrade }
-  const [, socket] = await once(get({ host: second.address, headers, secureContext }), 'upgrade')
+  const agent = new Agent({ secureContext })
+  const [, socket] = await once(get({ host: second.address, headers, agent }), 'upgrade')
   onTestFinished(() => socket.destroy())
   const load = startLoad(cluster.hosts)
 
