@@ -4,6 +4,7 @@
  */
 import { type ChildProcess, spawnSync } from 'node:child_process'
 import { existsSync, writeFileSync } from 'node:fs'
+import { getPriority } from 'node:os'
 import { join } from 'node:path'
 import { waitFor } from '../../deploy/quickstart/cluster.ts'
 import { SANDBOX } from '../../engine/network/ingress.ts'
@@ -39,15 +40,24 @@ export async function startRivals(cluster: Cluster): Promise<readonly ChildProce
   const forward = `tcp dport { ${RIVALS.map(({ port }) => port)} } dnat to ${getAddress(sandbox, 'eth1')}`
   const table = `table ip rivals { chain in { type nat hook prerouting priority -90; ${forward}; }; }`
   outputIn(host.netns, 'nft', table)
+  // The router has the normal priority, whatever priority the benchmark has.
+  const normal = ['nice', '-n', String(-getPriority())]
   const rivals = [
     inNamespace(
       sandbox,
+      ...normal,
       getTraefik(),
       `--entrypoints.web.address=:${TRAEFIK_PORT}`,
       `--providers.file.filename=${write('traefik.yml', formatTraefik(pem, tasks))}`,
       '--global.checknewversion=false',
     ),
-    inNamespace(sandbox, 'haproxy', '-f', write('haproxy.cfg', formatHaproxy(pem, tasks))),
+    inNamespace(
+      sandbox,
+      ...normal,
+      'haproxy',
+      '-f',
+      write('haproxy.cfg', formatHaproxy(pem, tasks)),
+    ),
   ]
   for (const { name, port } of RIVALS) {
     const url = `https://${host.address}:${port}/`
