@@ -92,7 +92,7 @@ function checkCertificates(
   const isRoutersFault = ({ state, problem }: HostStatus): boolean =>
     hasRouterProblem &&
     (state === 'failed' || state === 'valid') &&
-    addresses.has(/ points to ([^,]+),/.exec(problem)?.[1] ?? 'nothing')
+    addresses.has(/ points to ([\da-f.:]{2,45}),/.exec(problem)?.[1] ?? 'nothing')
   const expiryOf = ({ certificate }: HostStatus): number => certificate?.issued?.expiresMs ?? 0
   const listed = [...hosts.values()]
     .filter((each) => !isRoutersFault(each))
