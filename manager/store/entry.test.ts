@@ -47,9 +47,9 @@ test('changes of every table survive encoding and decoding, without meta', () =>
 test('an unknown kind of change or object is refused with advice to upgrade', () => {
   // Hand-written protobuf bytes for two log entries from a future version of tsswarm. `newerKind`
   // contains a change whose kind has the unknown value 9. `newerObject` contains a change with the
-  // unknown field 15, which stands for a new object type.
+  // unknown field 100, which stands for a new object type.
   const newerKind = new Uint8Array([0x1a, 2, 0x08, 9])
-  const newerObject = new Uint8Array([0x1a, 2, 0x7a, 0])
+  const newerObject = new Uint8Array([0x1a, 3, 0xa2, 0x06, 0])
 
   expect(() => decodeEntry(newerKind)).toThrow(/unknown value 9 of ChangeKind: upgrade/)
   expect(() => decodeEntry(newerObject).changes.map(fromStoreChange)).toThrow(
