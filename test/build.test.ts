@@ -14,6 +14,7 @@ test('a builder merges parts at any depth and fills in defaults', () => {
   expect(made.status?.container).toEqual({
     containerId: '',
     pid: 4,
+    exposedPorts: [],
     exitCode: 0,
     startedMs: 0,
   })
