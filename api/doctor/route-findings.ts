@@ -36,8 +36,8 @@ export type RouteFindings = {
   /** Empty if the swarm has no routes. */
   readonly findings: readonly RouteFinding[]
   /**
-   * What it means for its routes that a service lacks tasks, by the service's ID. The check of the
-   * services reports the cause.
+   * Maps the ID of a service that lacks tasks to the effect on its routes. The check of the
+   * services reports why the tasks are missing.
    */
   readonly effects: ReadonlyMap<string, RouteEffect>
 }

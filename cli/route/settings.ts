@@ -21,7 +21,7 @@ type Setting = {
   readonly value?: string
   readonly help: string
   readonly path: readonly string[]
-  /** What is shown while the setting is empty. */
+  /** The command prints this text if the setting is empty. */
   readonly unset: string
   readonly parse?: (text: string, name: string) => Json
   readonly isHidden?: boolean

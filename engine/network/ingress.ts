@@ -109,8 +109,8 @@ export function planIngressPorts(
 }
 
 /**
- * Returns the router's ports as published ports that lead to the sandbox, where the router listens.
- * They then pass the host's firewall as all published ports do.
+ * Returns a published port for each port of the router. The host forwards these ports to the
+ * ingress sandbox, where HAProxy listens, so they pass its firewall like any published port.
  */
 export function planRouterPorts(
   ports: readonly number[],

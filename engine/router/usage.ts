@@ -5,7 +5,7 @@
  * A server counts a response when it begins, and a connection when its last attempt has failed. It
  * also counts each broken connection, even if a retry then succeeds. A backend counts each request
  * once, when it ends. Only the backend therefore shows how many broken connections cost a request.
- * What else the backend has counted and its servers have not, the router has answered itself.
+ * The router itself has answered any other request that the backend counts and no server does.
  */
 import type { RouteCount } from '../../proto/gen/routes.ts'
 import type { PlannedRoute } from './route-plan.ts'

@@ -284,7 +284,7 @@ export type DesiredNetworks = {
    * services.
    */
   readonly tables: readonly NetworkTable[]
-  /** What the node routes. Absent if it is no router. It has keys, so it is never stored on disk. */
+  /** A router's routes and certificates. The table has private keys, so it is never saved to disk. */
   readonly routes?: RouteTable | undefined
   /** This node's ID. It is needed to look up this node's address on the ingress network. */
   readonly nodeId: string

@@ -63,7 +63,7 @@ export type Result =
   | { readonly kind: 'advice'; readonly advice: Advice | undefined }
   | { readonly kind: 'failed'; readonly problem: Problem }
 
-/** What one address of a host answered to a made-up challenge. A redirect is `unknown`. */
+/** The result of a test challenge at one address. A redirect or no reply counts as `unknown`. */
 export type ProbeAnswer = {
   readonly address: string
   readonly answer: 'ours' | 'other' | 'unknown'
@@ -105,7 +105,7 @@ export type Problem = {
   readonly retryAfterMs: number
 }
 
-/** What the leader does next for one host. */
+/** The leader's next action for one host's certificate: a call, a write or a wait. */
 export type Step =
   | {
       readonly kind: 'call'

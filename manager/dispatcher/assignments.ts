@@ -52,7 +52,7 @@ export class AssignmentSet {
   readonly #dependencies = new Dependencies()
   readonly #networks: SessionNetworks
   readonly #routes: RouteBook | undefined
-  /** What the node was last told to route. */
+  /** The table of routes that this session last sent to the node. */
   #routed: RouterTable | undefined
 
   /**

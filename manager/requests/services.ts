@@ -148,7 +148,7 @@ export function changeSpec(
     readonly keepsJob?: boolean
     /** If true, a spec without registry credentials does not get the stored ones. */
     readonly hasCredentials?: boolean
-    /** What the request says about a canary (`rules/canary.ts`). */
+    /** The request's settings for a canary (`rules/canary.ts`). */
     readonly canary?: string
   },
   context: HandlerContext,

@@ -29,7 +29,7 @@ export type CollectorOptions = {
 }
 
 export type Subject = {
-  /** What the reports are about, for the log. */
+  /** The log uses this name for the reports. */
   readonly name: string
   readonly request: ToContainer['body']
   /** A stream without a report for this long is replaced. */

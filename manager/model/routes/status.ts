@@ -157,7 +157,7 @@ function findFailure(
   if (!isDue && order === undefined) return undefined
   const account = findAccount(view)
   if (account?.url === '' && account.failure !== undefined) return account.failure
-  // What failed under other settings is being tried again.
+  // The leader retries at once after the settings change, so an older failure is not shown.
   if (failure !== undefined && failure.failedMs >= (findRouting(view)?.acmeChangedMs ?? 0))
     return failure
   const retryMs = getNextOrderMs(account, issued !== undefined)

@@ -18,7 +18,7 @@ import type { MasterSocket } from './master-socket.ts'
 
 const REPORT_MS = 2_000
 
-/** What a manager has not been told yet. */
+/** The counts that this router has not yet reported to a manager. */
 type Follower = { counts: readonly RouteCount[] }
 
 export class RouteMeter {
