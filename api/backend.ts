@@ -20,6 +20,7 @@ import type { LogLine } from '../proto/gen/logs.ts'
 import type { Health, Network, NextRoot, RootCa, Service, Task } from '../proto/gen/objects.ts'
 import type { BackupDestination, ClusterSpec } from '../proto/gen/specs.ts'
 import type { Availability } from '../proto/gen/types.ts'
+import type { SwarmBackups } from './backup/swarm-backups.ts'
 import type { RouteFigures } from './route-usage.ts'
 import type { UsageHistory } from './usage-history.ts'
 
@@ -32,6 +33,8 @@ export interface Backend {
   readonly images: LocalImages
   readonly standalone: StandaloneContainers
   readonly builds: LocalBuilds
+  /** The backup files of the whole swarm. Only administrators may use them. */
+  readonly backups: SwarmBackups
   /**
    * Returns this node's current state. It uses only local data, so it works even if the cluster has
    * no leader.

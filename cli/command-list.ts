@@ -69,6 +69,11 @@ export const ENTRIES: readonly Entry[] = [
     load: async () => (await import('./machine/commands.ts')).machineCommands,
   },
   {
+    name: 'backup',
+    summary: 'Back up the whole swarm',
+    load: async () => (await import('./backup/commands.ts')).backupCommands,
+  },
+  {
     name: 'node',
     summary: 'Manage swarm nodes',
     load: async () => (await import('./command/node.ts')).nodeCommands,

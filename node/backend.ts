@@ -36,6 +36,7 @@ import type { NetworkChange } from '../proto/gen/dispatcher.ts'
 import type { Health, Network, Service, Task } from '../proto/gen/objects.ts'
 import { isStandaloneId } from '../rules/standalone-id.ts'
 import { ContainerStreams } from './agent/container-streams.ts'
+import { NodeBackups } from './backup/node-backups.ts'
 import { parseAddress } from './io/address.ts'
 import { isUnified } from './keeper/cgroup.ts'
 import type { ManagerRole } from './manager/manager-role.ts'
@@ -173,6 +174,7 @@ export class NodeBackend implements Backend {
   readonly images: LocalImages
   readonly standalone: StandaloneContainers
   readonly builds: LocalBuilds
+  readonly backups: NodeBackups
   #options: BackendOptions
   readonly #osName = readOsName()
 
@@ -183,6 +185,8 @@ export class NodeBackend implements Backend {
     this.images = options.runtime.images ?? noImages
     this.standalone = options.standalone ?? noStandalone
     this.builds = options.builds ?? noBuilds
+    const { node, runtime, log } = options
+    this.backups = new NodeBackups({ node, runtime, log, read: () => this.read('linearizable') })
   }
 
   local(): LocalNode {

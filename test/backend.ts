@@ -25,6 +25,7 @@ import type { NodeStandalone } from '../engine/standalone/standalone-containers.
 import { assert } from '../lib/assert.ts'
 import { isEqual } from '../lib/equal.ts'
 import { SwarmError } from '../lib/errors.ts'
+import { silentLog } from '../lib/log.ts'
 import { newSeededRandom } from '../lib/random.ts'
 import { parseJoinToken } from '../manager/ca/join-token.ts'
 import { reconcileRoot } from '../manager/ca/root-rotation.ts'
@@ -40,6 +41,7 @@ import type { Change } from '../manager/store/change.ts'
 import type { Handled } from '../manager/store/handler.ts'
 import { Store } from '../manager/store/store.ts'
 import type { View } from '../manager/store/view.ts'
+import { NodeBackups } from '../node/backup/node-backups.ts'
 import { digestOf } from '../node/io/certificate.ts'
 import { newSigner } from '../node/io/signer.ts'
 import {
@@ -145,6 +147,12 @@ export class TestBackend implements Backend {
     return `sha256:${'1'.repeat(64)}`
   }
   readonly builds: LocalBuilds = { build: (...call) => this.build(...call) }
+  backups: Backend['backups'] = new NodeBackups({
+    read: () => this.read('linearizable'),
+    node: { identity: undefined },
+    runtime: {},
+    log: silentLog,
+  })
   readonly #random = newSeededRandom('backend')
   readonly #watchers = new Set<() => void>()
   readonly #loops = new ControlLoops(newLoops())

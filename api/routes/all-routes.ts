@@ -40,6 +40,7 @@ import { servicePromotionRoutes } from './swarm/service-promotions.ts'
 import { serviceRoutes } from './swarm/services.ts'
 import { stackRoutes } from './swarm/stacks.ts'
 import { swarmRoutes } from './swarm/swarm.ts'
+import { swarmBackupRoutes } from './swarm/swarm-backups.ts'
 import { taskRoutes } from './swarm/tasks.ts'
 import { volumeBackupRoutes } from './swarm/volume-backups.ts'
 import { volumeChangeRoutes } from './swarm/volume-changes.ts'
@@ -53,6 +54,7 @@ const DESCRIBED_ROUTES: readonly Route[] = [
   ...tokenRoutes,
   auditRoute,
   ...swarmRoutes,
+  ...swarmBackupRoutes,
   ...nodeRoutes,
   ...serviceRoutes,
   ...taskRoutes,

@@ -19,6 +19,11 @@ const REFUSED = [
     path: '/swarm/unlockkey',
     hint: 'read the unlock key: run "tsswarm swarm unlock-key"',
   },
+  {
+    method: 'POST',
+    path: '/tsswarm/v1/backup',
+    hint: 'read all secrets in a backup: run "tsswarm backup create"',
+  },
 ]
 
 /**

@@ -13,14 +13,13 @@ import { SwarmError } from '../../lib/errors.ts'
 import {
   decodeStoreChange,
   decodeStoreSnapshotHead,
-  emptyStoreSnapshotHead,
   encodeStoreChange,
   encodeStoreSnapshotHead,
   type StoreSnapshotHead,
 } from '../../proto/gen/store.ts'
 import { EMPTY_BYTES } from '../../proto/wire.ts'
 import { fromStoreChange, type Put } from './change.ts'
-import { Digest, type DigestRequest } from './digest.ts'
+import { type Body, Digest, type DigestRequest } from './digest.ts'
 import { SCHEMA, TABLE_NAMES } from './schema.ts'
 import { Store } from './store.ts'
 import { newTableSet, type TableSet } from './table-set.ts'
@@ -53,6 +52,24 @@ export function saveSnapshot(store: Store): Generator<Uint8Array, undefined> {
   return stepsOf(store, store.view(), store.requestDigest())
 }
 
+/** Like `saveSnapshot`, for a state whose store is not at hand. It hashes every object. */
+export function* saveView(view: View): Generator<Uint8Array, undefined> {
+  const digest = new Digest()
+  let count = 0
+  for (const name of TABLE_NAMES)
+    for (const { id, body } of bodiesOf(view, name)) {
+      digest.add(name, id, body)
+      count += 1
+      if (count % HASHES_PER_STEP === 0) yield EMPTY_BYTES
+    }
+  yield* chunksOf(
+    recordsOf(
+      view,
+      digest.bytes(() => undefined),
+    ),
+  )
+}
+
 /**
  * Yields the chunks of a snapshot. The snapshot's header contains a digest of all objects, which
  * takes several steps to compute. Each of those steps yields an empty chunk, so that the caller can
@@ -63,14 +80,7 @@ function* stepsOf(store: Store, view: View, cut: DigestRequest): Generator<Uint8
     store.hashSome(HASHES_PER_STEP)
     yield EMPTY_BYTES
   }
-  const head = {
-    ...emptyStoreSnapshotHead,
-    index: view.index,
-    timeMs: view.timeMs,
-    digest: cut.digest,
-    objectCount: countObjects(view),
-  }
-  yield* chunksOf(recordsOf(view, head))
+  yield* chunksOf(recordsOf(view, cut.digest))
 }
 
 export class SnapshotReader {
@@ -139,18 +149,20 @@ function countObjects(view: View): number {
   return TABLE_NAMES.reduce((count, name) => count + view[name].size, 0)
 }
 
-function* recordsOf(view: View, head: StoreSnapshotHead): Generator<Uint8Array, undefined> {
-  yield encodeStoreSnapshotHead(head)
-  for (const name of TABLE_NAMES) yield* objectsOf(view, name)
+function* recordsOf(view: View, digest: Uint8Array): Generator<Uint8Array, undefined> {
+  const { index, timeMs } = view
+  yield encodeStoreSnapshotHead({ index, timeMs, digest, objectCount: countObjects(view) })
+  for (const name of TABLE_NAMES)
+    for (const { body } of bodiesOf(view, name))
+      yield encodeStoreChange({ kind: 'create', object: body })
 }
 
-function* objectsOf<K extends TableName>(
+function* bodiesOf<K extends TableName>(
   tables: { readonly [P in TableName]: TableView<Tables[P]> },
   name: K,
-): Generator<Uint8Array, undefined> {
+): Generator<{ readonly id: string; readonly body: NonNullable<Body> }, undefined> {
   const { wrap } = SCHEMA[name]
-  for (const object of tables[name].list())
-    yield encodeStoreChange({ kind: 'create', object: wrap(object) })
+  for (const object of tables[name].list()) yield { id: object.id, body: wrap(object) }
 }
 
 /**

@@ -87,7 +87,7 @@ export class ImageReader implements ImagePeers {
         peers: found.peers.map((peer) => ({
           nodeId: peer.nodeId,
           isSilent: performance.now() < (this.#avoidUntilMs.get(peer.nodeId) ?? 0),
-          read: (part, each) => this.#read(peer, part, each),
+          read: (part, each) => this.read(peer, part, each),
         })),
       }
     } catch (error) {
@@ -101,7 +101,8 @@ export class ImageReader implements ImagePeers {
     }
   }
 
-  async #read(
+  /** Opens a blob on the given node. */
+  async read(
     { nodeId, addr, holder }: FoundPeer,
     part: ImagePartRequest,
     signal: AbortSignal,

@@ -13,6 +13,7 @@ import { certificateLife } from '../../manager/ca/certificate-life.ts'
 import type { CertificateClaims } from '../../manager/ca/claims.ts'
 import { findNeeded } from '../../manager/model/clean-up.ts'
 import { findBuiltName, findImageReader, locateImage } from '../../manager/model/image-peers.ts'
+import { findBackupReader } from '../../manager/model/images/unpublished.ts'
 import { listSigners, signingRoot, trustedRoots } from '../../manager/model/keys/root-ca.ts'
 import type { View } from '../../manager/store/view.ts'
 import { planRelease } from '../../manager/volumes/release.ts'
@@ -223,7 +224,10 @@ export function addMemberServices(server: RpcServer, host: RpcHost): void {
           throw new SwarmError('permission-denied', `node ${nodeId} has no task with ${image}`)
         return locateImage(view, nodeId, image)
       },
-      checkReader: async ({ nodeId, image }) => findImageReader(await host.read(), nodeId, image),
+      checkReader: async ({ nodeId, image }) => {
+        const view = await host.read()
+        return findBackupReader(view, nodeId, image) ?? findImageReader(view, nodeId, image)
+      },
       findBuilt: async (name) => findBuiltName(host.view(), name),
       findNeeded: async (candidates, call) => {
         const { nodeId } = callerOf(call, anyRole)

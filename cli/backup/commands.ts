@@ -1,0 +1,16 @@
+/** Declares the commands of `tsswarm backup`, which saves the whole swarm. */
+import type { CommandSpec } from '../command.ts'
+
+const createCommand: CommandSpec = {
+  name: 'create',
+  summary: "Save the swarm's state, secrets and built images in an encrypted file",
+  args: '<file>',
+  flags: [],
+  examples: [
+    'tsswarm backup create swarm.backup',
+    'TSSWARM_BACKUP_PASSWORD=$(cat password.txt) tsswarm backup create swarm.backup',
+  ],
+  run: async (given) => (await import('./create.ts')).createBackup(given),
+}
+
+export const backupCommands: readonly CommandSpec[] = [createCommand]

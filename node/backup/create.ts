@@ -1,0 +1,58 @@
+/** Makes the backup file of one state of the swarm, as a stream. */
+import { setImmediate as pause } from 'node:timers/promises'
+import type { NewBackup } from '../../api/backup/swarm-backups.ts'
+import { refusal } from '../../lib/errors.ts'
+import { getCluster } from '../../manager/ca/ca.ts'
+import { supportsVersion, VOLUMES_SINCE } from '../../manager/model/cluster-version.ts'
+import { listUnpublishedImages } from '../../manager/model/images/unpublished.ts'
+import { saveView } from '../../manager/store/snapshot.ts'
+import type { View } from '../../manager/store/view.ts'
+import { VERSION } from '../version.ts'
+import { encodeCatalog } from './contents.ts'
+import { type Cost, getSealedBytes, seal } from './envelope.ts'
+import { ImageBlobs, type OpenPart } from './image-blobs.ts'
+
+export type CreateOptions = {
+  readonly password: Uint8Array
+  readonly openPart: OpenPart
+  readonly wallMs: number
+  readonly signal: AbortSignal
+  readonly cost?: Cost
+}
+
+export async function createBackup(view: View, options: CreateOptions): Promise<NewBackup> {
+  // Before this version the store does not know the volumes, so a restore could not wait for them.
+  if (!supportsVersion(view, VOLUMES_SINCE))
+    throw refusal(
+      'the swarm has a manager with an older version: upgrade all managers first',
+      'failed-precondition',
+    )
+  const store: Uint8Array[] = []
+  for (const chunk of saveView(view)) {
+    store.push(chunk)
+    await pause()
+  }
+  const found = new ImageBlobs(options.openPart, options.signal)
+  for (const image of listUnpublishedImages(view)) await found.add(image)
+  const catalog = {
+    version: VERSION,
+    clusterVersion: getCluster(view).clusterVersion,
+    createdMs: Math.floor(options.wallMs),
+    storeBytes: store.reduce((sum, { length }) => sum + length, 0),
+    images: found.images,
+    missingImages: found.missing,
+    blobs: found.blobs,
+  }
+  const start = encodeCatalog(catalog)
+  async function* readContents(): AsyncGenerator<Uint8Array, void> {
+    yield start
+    yield* store
+    yield* found.read()
+  }
+  const blobBytes = catalog.blobs.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0)
+  return {
+    catalog,
+    sizeBytes: getSealedBytes(start.length + catalog.storeBytes + blobBytes),
+    file: seal(readContents(), options.password, options.cost),
+  }
+}
