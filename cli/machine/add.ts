@@ -12,6 +12,7 @@ import {
   objectAt,
   textAt,
 } from '../../lib/json/json.ts'
+import { quote } from '../../lib/shell/quote.ts'
 import type { Invocation, World } from '../command.ts'
 import { findSetting } from '../context/choice.ts'
 import { type Context, findContext, saveContext, useContext } from '../context/store.ts'
@@ -20,7 +21,7 @@ import { formatSshAddress, parseSshAddress } from '../ssh/address.ts'
 import { chooseAddress, findOwnNode, judgeHosts } from './checks.ts'
 import { FACTS_SCRIPT, parseFacts } from './facts.ts'
 import { printMachines } from './list.ts'
-import { type Login, quote } from './login.ts'
+import type { Login } from './login.ts'
 import { Logins } from './logins.ts'
 import { listPorts } from './port-checks.ts'
 import { forAll, type Host, type NewHost, prepareHosts, refuse } from './prepare.ts'

@@ -155,11 +155,6 @@ export function nameOf(address: SshAddress): string {
   return formatSshAddress(address).replace(/^ssh:\/\//, '')
 }
 
-/** Quotes a text as one word of a shell script. */
-export function quote(text: string): string {
-  return `'${text.replaceAll("'", "'\\''")}'`
-}
-
 /**
  * Returns the options that depend on the user's configuration of `ssh`. If it accepts unknown host
  * keys without asking, it is overruled. If it sets no time limit for connecting, it gets one.

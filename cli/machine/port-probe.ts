@@ -6,7 +6,8 @@
 import { once } from 'node:events'
 import { createInterface } from 'node:readline'
 import { SwarmError } from '../../lib/errors.ts'
-import { type Login, quote } from './login.ts'
+import { quote } from '../../lib/shell/quote.ts'
+import type { Login } from './login.ts'
 import type { Path, Peer } from './port-checks.ts'
 
 /** How long the paths are tried after all hosts listen. */

@@ -12,10 +12,11 @@ import {
   parseJson,
   textAt,
 } from '../../lib/json/json.ts'
+import { quote } from '../../lib/shell/quote.ts'
 import { API_SOCKET } from '../../rules/api-socket.ts'
 import { retryOnConflict, rewriteDockerCommands } from '../client.ts'
 import type { World } from '../command.ts'
-import { type Login, quote } from './login.ts'
+import type { Login } from './login.ts'
 
 const POLL_MS = 500
 const WAIT_MS = 180_000

@@ -8,6 +8,7 @@ import { get } from 'node:https'
 import { resolve } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { messageOf } from '../../lib/errors.ts'
+import { quote } from '../../lib/shell/quote.ts'
 import { type Host, type State, tsswarm, waitFor } from './cluster.ts'
 
 /** The swarm's own CA signs the certificates of names under `.test`. */
@@ -44,7 +45,7 @@ export function formatCurl(state: State, { address }: Host): string {
     ...(process.env['SUDO_USER'] === undefined ? [] : ['sudo']),
     'curl',
     ...(hasProxy ? ['--noproxy', ROUTE_HOST] : []),
-    ...['--cacert', /^[\w./-]+$/.test(path) ? path : `'${path.replaceAll("'", "'\\''")}'`],
+    ...['--cacert', /^[\w./-]+$/.test(path) ? path : quote(path)],
     ...['--resolve', `${ROUTE_HOST}:443:${address}`, `https://${ROUTE_HOST}/`],
   ].join(' ')
 }

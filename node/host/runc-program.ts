@@ -7,6 +7,7 @@
 import { chmodSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { readText } from '../../lib/io/read-text.ts'
+import { quote } from '../../lib/shell/quote.ts'
 import { isNoSpace } from '../io/disk-space.ts'
 import type { KeeperClient } from '../keeper/client/keeper-client.ts'
 import type { HostPaths } from '../keeper/host-paths.ts'
@@ -42,8 +43,7 @@ export async function installRuncProgram(
 ): Promise<string | undefined> {
   // Put the runc wrapper script in the state directory, because Debian mounts /run with `noexec`.
   const path = join(paths.stateDirectory, 'runc')
-  const pipes = `'${paths.pipeDirectory.replaceAll("'", `'\\''`)}'`
-  const program = PROGRAM.replace('$PIPES', () => pipes)
+  const program = PROGRAM.replace('$PIPES', () => quote(paths.pipeDirectory))
   if (readText(path) !== program && !write(path, program)) return undefined
   const answer = await keeper.run([path, '--version']).catch(() => undefined)
   return answer?.exitCode === 0 ? path : undefined

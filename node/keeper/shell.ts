@@ -13,6 +13,7 @@ import { accessSync, constants } from 'node:fs'
 import { join } from 'node:path'
 import { DEFAULT_PATH } from '../../lib/docker/defaults.ts'
 import { SwarmError } from '../../lib/errors.ts'
+import { quote } from '../../lib/shell/quote.ts'
 import type { CommandRequest, CommandResult } from './protocol.ts'
 
 const OUTPUT_BYTES_MAX: number = 4 * 1024 * 1024
@@ -175,12 +176,6 @@ function isProgram(path: string): boolean {
   } catch {
     return false
   }
-}
-
-function quote(word: string): string {
-  if (word.includes('\0'))
-    throw new SwarmError('invalid-argument', 'a command argument must not contain a zero byte')
-  return `'${word.replaceAll("'", `'\\''`)}'`
 }
 
 function newTimeout(argv: readonly string[], timeoutMs: number): SwarmError {
