@@ -11,6 +11,7 @@ import type { LocalBuilds } from '../engine/builds/local-builds.ts'
 import type { ConfigNetwork, ConfigNetworkSpec } from '../engine/network/config-network.ts'
 import type { ContainerHostInfo, LocalImages, LocalVolumes } from '../engine/runtime/node-stores.ts'
 import type { StandaloneContainers } from '../engine/standalone/local-containers.ts'
+import type { StoredSwarmBackups } from '../engine/volumes/backup/backups.ts'
 import type { View } from '../manager/store/view.ts'
 import type { Delivery } from '../manager/store/watch.ts'
 import type { FromContainer, StoredBackup, ToContainer } from '../proto/gen/container-streams.ts'
@@ -119,6 +120,8 @@ export interface Backend {
   openContainer(nodeId: string): Promise<ContainerStream>
   /** Has a node read the backups of a volume from a repository (`swarm/stored-backups.ts`). */
   listBackups(request: BackupsRequest): Promise<BackupListing>
+  /** Reads the backups of swarms from a repository, with this node's restic. It checks no rights. */
+  readonly storedBackups: Omit<StoredSwarmBackups, 'backUpSwarm'>
   /**
    * Returns a function that computes the network tables that a node should have. A network table
    * lists the addresses of the tasks and services on one network. `tsswarm doctor` compares the

@@ -6,6 +6,7 @@
 import { SwarmError } from '../lib/errors.ts'
 import type { WriteRequest } from '../proto/gen/control.ts'
 import { newAllocator } from './allocator/allocator.ts'
+import { handleBackupScheduleChange } from './backups/requests.ts'
 import { handleCertificateIssue } from './ca/ca.ts'
 import type { Loop } from './control-loops.ts'
 import { handleNodeLeave, handleNodeRegister, handleStatusReport } from './dispatcher/handlers.ts'
@@ -168,6 +169,8 @@ function dispatch(view: View, request: WriteRequest, context: HandlerContext): H
       return handleVolumeChange(view, body.volumeChange, context)
     case 'routingChange':
       return handleRoutingChange(view, body.routingChange, context)
+    case 'backupScheduleChange':
+      return handleBackupScheduleChange(view, body.backupScheduleChange, context)
     case 'memberJoin':
       throw new SwarmError('internal', 'membership is changed through Raft, not through the store')
     case undefined:

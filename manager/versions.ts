@@ -77,6 +77,8 @@ export function refuseUnsupported(view: View, { body }: WriteRequest): SwarmErro
     return refuseNewFeature(view, { name: 'managing volumes', since: VOLUMES_SINCE })
   if (body?.kind === 'routingChange')
     return refuseNewFeature(view, { name: 'routing', since: ROUTES_SINCE })
+  if (body?.kind === 'backupScheduleChange')
+    return refuseNewFeature(view, { name: 'a schedule for backups', since: 4 })
   const spec = findSpec(body)
   const isAboutCanary =
     body?.kind === 'servicePromote' || (body?.kind === 'serviceUpdate' && body.serviceUpdate.canary)

@@ -65,6 +65,7 @@ export type BackendOptions = {
   readonly standalone: StandaloneContainers | undefined
   /** The image builder. Undefined if this node cannot build images. */
   readonly builds: LocalBuilds | undefined
+  readonly storedBackups: Backend['storedBackups']
   /**
    * Returns the recent lag of the daemon's main loop, in milliseconds. A high lag means that the
    * daemon is overloaded.
@@ -175,6 +176,7 @@ export class NodeBackend implements Backend {
   readonly standalone: StandaloneContainers
   readonly builds: LocalBuilds
   readonly backups: NodeBackups
+  readonly storedBackups: Backend['storedBackups']
   #options: BackendOptions
   readonly #osName = readOsName()
 
@@ -187,6 +189,7 @@ export class NodeBackend implements Backend {
     this.builds = options.builds ?? noBuilds
     const { node, runtime, log } = options
     this.backups = new NodeBackups({ node, runtime, log, read: () => this.read('linearizable') })
+    this.storedBackups = options.storedBackups
   }
 
   local(): LocalNode {

@@ -18,6 +18,7 @@ import { FenceLeases } from './agent/fence-leases.ts'
 import { listenerOf } from './api-listener.ts'
 import { AuditFiles } from './audit/audit-files.ts'
 import { NodeBackend } from './backend.ts'
+import { RunnerShell } from './backup/runner-shell.ts'
 import { isHostShuttingDown } from './host-shutdown.ts'
 import type { Identity } from './identity/identity.ts'
 import { watchIdleMemory } from './idle-memory.ts'
@@ -63,10 +64,8 @@ async function main(config: Config, log: Log): Promise<void> {
     },
   })
   loop.start()
-  const { runtime, networks, keeper, logShipping, listHostWarnings, clean } = await openRuntime(
-    config,
-    log,
-  )
+  const { runtime, networks, keeper, logShipping, backups, listHostWarnings, clean } =
+    await openRuntime(config, log)
   // This call only validates the settings: it throws if the operator has reserved so much CPU or
   // memory that none is left for tasks. Otherwise the error would appear only later, each time the
   // node reports its resources.
@@ -115,10 +114,23 @@ async function main(config: Config, log: Log): Promise<void> {
     networks,
     standalone,
     builds,
+    storedBackups: backups,
     log,
     loopDelayMs: () => loopDelayMs,
     listHostWarnings,
   })
+  loop.add(
+    new RunnerShell({
+      findManager: () => {
+        const { manager, identity, state } = node
+        if (manager === undefined || identity === undefined || state !== 'active') return undefined
+        return { nodeId: identity.claims.nodeId, shell: manager.shell }
+      },
+      files: backend.backups,
+      repositories: backups,
+      log: log.child({ component: 'backups' }),
+    }),
+  )
   const auditFolder = join(config.stateDirectory, 'audit')
   const audit = new AuditFiles(auditFolder, config.audit, log.child({ component: 'audit' }))
   const issuer = { backend, signer: lazyApiSigner, wallMs: Date.now, log }

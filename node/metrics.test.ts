@@ -1,8 +1,10 @@
 /** Tests the metrics of nodes, services, volumes and routes. */
 import { expect, test } from 'vitest'
 import { DAY_MS } from '../lib/clock.ts'
-import { node, service, storeWith, task } from '../test/build.ts'
-import { MEASURED_VOLUME, newLeaderMetrics } from '../test/leader-metrics.ts'
+import { toRestoredSchedule } from '../manager/model/backup-schedule.ts'
+import type { BackupSchedule } from '../proto/gen/backup-schedule.ts'
+import { cluster, node, service, storeWith, task } from '../test/build.ts'
+import { MEASURED_SCHEDULE, MEASURED_VOLUME, newLeaderMetrics } from '../test/leader-metrics.ts'
 import {
   failedCertificate,
   INGRESS,
@@ -51,6 +53,25 @@ test('the leader reports managers, nodes and services', () => {
       'tsswarm_certificate_lifetime_seconds 8000',
     ]),
   )
+})
+
+test("the leader reports the swarm's backups if they are set up, and paused ones as overdue", () => {
+  const list = (backupSchedule: BackupSchedule | undefined): readonly string[] => {
+    const clusters = [{ ...cluster(), backupSchedule }]
+    const lines = formatMetrics(newLeaderMetrics(storeWith({ clusters }).view())).split('\n')
+    return lines.filter((line) => line.startsWith('tsswarm_backup_'))
+  }
+
+  expect(list(undefined)).toEqual([])
+  expect(list(MEASURED_SCHEDULE)).toEqual([
+    'tsswarm_backup_success_timestamp_seconds{swarm_id="cluster1"} 4',
+    'tsswarm_backup_failed{swarm_id="cluster1"} 1',
+    'tsswarm_backup_overdue{swarm_id="cluster1"} 0',
+  ])
+  expect(list(toRestoredSchedule(MEASURED_SCHEDULE))).toEqual([
+    'tsswarm_backup_failed{swarm_id="cluster1"} 0',
+    'tsswarm_backup_overdue{swarm_id="cluster1"} 1',
+  ])
 })
 
 test('the leader reports volumes', () => {

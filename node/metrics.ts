@@ -8,6 +8,7 @@ import { countTasks } from '../api/swarm/service-status.ts'
 import { toLoad, type UsageHistory } from '../api/usage-history.ts'
 import { STACK_LABEL } from '../lib/docker/labels.ts'
 import { getLifetimeMs, type Validity } from '../manager/ca/certificate-life.ts'
+import { getBackupSchedule, isScheduleOverdue } from '../manager/model/backup-schedule.ts'
 import { nameOfNode } from '../manager/model/node.ts'
 import type { Version } from '../manager/model/routes/canary.ts'
 import { getRoutingSpec, isChosenRouter } from '../manager/model/routes/routes.ts'
@@ -147,6 +148,7 @@ function clusterFamilies({
     ...perNodeFamilies(cluster),
     ...perServiceFamilies(cluster),
     ...perVolumeFamilies(cluster.view, wallMs),
+    ...backupFamilies(cluster.view, wallMs),
     ...perRouteFamilies(cluster.view, routes),
     ...requestFamilies(routes, manager.routeUsage.book, monotonicMs),
     ...perHostFamilies(routes),
@@ -335,6 +337,30 @@ function perVolumeFamilies(view: View, wallMs: number): readonly Family[] {
           ? []
           : [{ labels: { ...labelsOf(volume), kind: volume.operation.kind }, value: 1 }],
       ),
+    ),
+  ]
+}
+
+function backupFamilies(view: View, wallMs: number): readonly Family[] {
+  const schedule = getBackupSchedule(view)
+  const { settings, succeeded, failed, isPaused } = schedule
+  const ifSet = (value: number | undefined): readonly Sample[] =>
+    settings === undefined || value === undefined ? [] : [{ value }]
+  return [
+    gauge(
+      'tsswarm_backup_success_timestamp_seconds',
+      'Unix time at which the last successful backup of the swarm began',
+      ifSet(succeeded && succeeded.startedWallMs / 1_000),
+    ),
+    gauge(
+      'tsswarm_backup_failed',
+      'Whether the last backup of the swarm has failed, or lacks images',
+      ifSet(Number(failed !== undefined || Boolean(succeeded?.result?.missingImages))),
+    ),
+    gauge(
+      'tsswarm_backup_overdue',
+      'Whether a scheduled backup of the swarm is overdue, or a restore has paused the backups',
+      ifSet(Number(isPaused || isScheduleOverdue(schedule, wallMs))),
     ),
   ]
 }

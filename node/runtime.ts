@@ -10,6 +10,7 @@ import { openContainerd } from '../engine/containers/containerd.ts'
 import { NodeLogShipping } from '../engine/logs/drivers/log-shipping.ts'
 import { openProcessRuntime } from '../engine/process/process.ts'
 import type { Runtime } from '../engine/runtime/runtime.ts'
+import type { StoredSwarmBackups } from '../engine/volumes/backup/backups.ts'
 import { ResticBackups } from '../engine/volumes/backup/restic-backups.ts'
 import { SwarmError } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
@@ -40,6 +41,7 @@ export type OpenedRuntime = {
   readonly networks: LocalNetworks | undefined
   readonly keeper: KeeperClient
   readonly logShipping: NodeLogShipping
+  readonly backups: StoredSwarmBackups
   /** Returns the warnings from the last test of the host's features. */
   readonly listHostWarnings: () => readonly string[]
   /** Removes the networks of all tasks from the host after the node has left its cluster. */
@@ -55,12 +57,21 @@ export async function openRuntime(config: Config, log: Log): Promise<OpenedRunti
   const keeper = new KeeperClient({ paths, log: log.child({ component: 'keeper' }) })
   const logShipping = new NodeLogShipping(paths.logDirectory, log.child({ component: 'logs' }))
   await reportWait(log, { program: 'keeper', socket: paths.keeperSocket }, keeper.pid())
+  const { stateDirectory, runDirectory } = paths
+  const programs = newPrograms(keeper, runDirectory)
+  const backups = new ResticBackups({
+    programs,
+    stateDirectory,
+    runDirectory,
+    log: log.child({ component: 'backups' }),
+  })
   if (config.runtime === 'process')
     return {
       runtime: await openProcessRuntime({ keeper, paths, log, logShipping }),
       networks: undefined,
       keeper,
       logShipping,
+      backups,
       listHostWarnings: () => [],
       clean: () => Promise.resolve(),
     }
@@ -77,14 +88,6 @@ export async function openRuntime(config: Config, log: Log): Promise<OpenedRunti
   // Containers reach the API through a relay socket. Create that socket before the runtime opens,
   // because a task that mounts the socket may start before the API is listening.
   if (target !== undefined) await keeper.relayApi(target)
-  const { stateDirectory, runDirectory } = paths
-  const programs = newPrograms(keeper, runDirectory)
-  const backups = new ResticBackups({
-    programs,
-    stateDirectory,
-    runDirectory,
-    log: log.child({ component: 'backups' }),
-  })
   const runtime = await openContainerd({
     host,
     volumeTools: { programs, backups },
@@ -113,6 +116,7 @@ export async function openRuntime(config: Config, log: Log): Promise<OpenedRunti
     networks,
     keeper,
     logShipping,
+    backups,
     listHostWarnings: () => host.facts.warnings,
     clean,
   }

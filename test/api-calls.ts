@@ -19,6 +19,7 @@ import { SMALL_WORLD, TestBackend, WALL_MS } from './backend.ts'
 import { cluster, config, network, secret, service, stack, task } from './build.ts'
 import { TestContainers } from './container-processes.ts'
 import { newNodeImage } from './images.ts'
+import { MEASURED_SCHEDULE } from './leader-metrics.ts'
 import { withVolumes } from './volume-world.ts'
 
 const running = { state: 'running', container: { containerId: 'here', pid: 7 } } as const
@@ -88,6 +89,8 @@ export type Call = {
   readonly hasVolumes?: boolean
   /** Whether the swarm has no settings for routes, and no local CA. */
   readonly lacksRouting?: boolean
+  /** Whether the swarm has a destination for its own backups. */
+  readonly hasSchedule?: boolean
 }
 /**
  * The sample requests for one API operation. The main request succeeds. `also` holds one request
@@ -401,6 +404,26 @@ export const CALLS: Readonly<Record<string, Calls>> = {
       },
     ]),
   ),
+  'GET /tsswarm/v1/backup-schedule': {},
+  'POST /tsswarm/v1/backup-schedule': {
+    query: 'version=1',
+    body: { Settings: { ...BACKUP, Every: 6e10, At: 6e10, Keep: { Last: 1 } }, Resume: true },
+    also: { 400: { body: { Settings: { ...BACKUP, Stop: true } } } },
+  },
+  'DELETE /tsswarm/v1/backup-schedule': { query: 'version=1', also: { 400: { query: '' } } },
+  'POST /tsswarm/v1/backup-schedule/run': {
+    hasSchedule: true,
+    also: { 400: { hasSchedule: false } },
+  },
+  ...Object.fromEntries(
+    ['list', 'fetch'].map((action): [string, Calls] => [
+      `POST /tsswarm/v1/stored-backups/${action}`,
+      {
+        body: { From: { Repository: '/backups', Password: 'eA==' } },
+        also: { 400: { body: {} }, 404: { body: { From: { Repository: '/none' } } } },
+      },
+    ]),
+  ),
   'GET /tsswarm/v1/overview': { query: 'history=web' },
   'POST /tsswarm/v1/services/{id}/pause': { id: 'stuck', also: { 400: { id: 'web' } } },
   'POST /tsswarm/v1/services/{id}/resume': { id: 'stuck', also: { 400: { id: 'web' } } },
@@ -472,9 +495,12 @@ export async function newCallBackend({
   keys = 0,
   hasVolumes = false,
   lacksRouting = false,
+  hasSchedule = false,
 }: Call = {}): Promise<TestBackend> {
   const front = network({ id: 'front', keyGeneration: keys, ...named('front') })
-  const world = { ...WORLD, networks: [front], routings: lacksRouting ? [] : [ROUTING] }
+  const backupSchedule = hasSchedule ? MEASURED_SCHEDULE : undefined
+  const clusters = WORLD.clusters.map((each) => ({ ...each, backupSchedule }))
+  const world = { ...WORLD, clusters, networks: [front], routings: lacksRouting ? [] : [ROUTING] }
   const backend = new TestBackend(hasVolumes ? withVolumes(world) : world)
   const users = [{ taskId: 'here', isRunning: true }]
   backend.images.known = [

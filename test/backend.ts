@@ -67,6 +67,7 @@ import { TestConfigNetworks } from './config-networks.ts'
 import { TestImages } from './images.ts'
 import { lookAtAll } from './orchestration.ts'
 import { newTestStandalone, TestStandaloneRuntime } from './standalone-runtime.ts'
+import { TestStoredBackups } from './stored-backups.ts'
 import { TestVolumes } from './volumes.ts'
 
 export const WALL_MS = 1_700_000_000_000
@@ -154,6 +155,7 @@ export class TestBackend implements Backend {
     log: silentLog,
   })
   readonly #random = newSeededRandom('backend')
+  readonly storedBackups: TestStoredBackups = new TestStoredBackups()
   readonly #watchers = new Set<() => void>()
   readonly #loops = new ControlLoops(newLoops())
   #now = 1_000

@@ -4,7 +4,12 @@ import { UsageHistory } from '../api/usage-history.ts'
 import { listRouteStatuses } from '../manager/model/routes/status.ts'
 import type { View } from '../manager/store/view.ts'
 import type { MetricsSource } from '../node/metrics.ts'
-import { emptyVolumeSettings } from '../proto/gen/specs.ts'
+import {
+  type BackupSchedule,
+  emptyBackupRun,
+  emptyBackupSchedule,
+} from '../proto/gen/backup-schedule.ts'
+import { emptyBackupSettings, emptyVolumeSettings } from '../proto/gen/specs.ts'
 import { emptyMember } from '../proto/gen/types.ts'
 import {
   emptyBackupStatus,
@@ -30,6 +35,14 @@ export const MEASURED_VOLUME: SwarmVolume = {
   usage: { ...emptyVolumeUsage, usedBytes: 300, capacityBytes: 1_000, measuredWallMs: 1 },
   backups: { ...emptyBackupStatus, succeededWallMs: 2_000, failedWallMs: 3_000, error: 'no space' },
   operation: { ...emptyVolumeOperation, kind: 'backup' },
+}
+
+/** The swarm's own backups, with a value for every metric. */
+export const MEASURED_SCHEDULE: BackupSchedule = {
+  ...emptyBackupSchedule,
+  settings: emptyBackupSettings,
+  succeeded: { ...emptyBackupRun, startedWallMs: 4_000 },
+  failed: emptyBackupRun,
 }
 
 /**

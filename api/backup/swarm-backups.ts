@@ -5,7 +5,15 @@
 
 export interface SwarmBackups {
   /** Reads the swarm's state, and finds its images. Throws unless this node is a manager. */
-  create(password: Uint8Array, signal: AbortSignal): Promise<NewBackup>
+  create(password: Uint8Array, signal: AbortSignal, form?: BackupForm): Promise<NewBackup>
+}
+
+export type BackupForm = {
+  /**
+   * Leaves the images unencrypted, for a repository that encrypts them itself and can then store
+   * each of them once. Their digests in the encrypted catalog still protect them from changes.
+   */
+  readonly hasPlainImages?: boolean
 }
 
 export type NewBackup = {

@@ -18,6 +18,7 @@ import type { FileKind } from '../../rules/file-target.ts'
 import { isRouted } from '../../rules/routes/service-routes.ts'
 import type { Backend, LocalNode } from '../backend.ts'
 import { checkImages } from '../doctor/image-findings.ts'
+import { listBackupRows } from './backup-rows.ts'
 import type { TaskRow } from './overview.ts'
 import {
   fileToRow,
@@ -112,6 +113,7 @@ export class OverviewFeed {
   #imageWarnings = new ComputedRows()
   #routes = new ComputedRows()
   #routeProblems = new ComputedRows()
+  #backups = new ComputedRows()
   #hasStaleRoutes = true
   /**
    * The IDs of services that changed. Their task rows must be recomputed, because the tasks may no
@@ -147,6 +149,7 @@ export class OverviewFeed {
     if (isComplete) this.#markEverything(context.view)
     this.#markDependents(context.view, local, wallMs)
     if (this.#hasStaleRoutes) this.#markRoutes(context.view, wallMs)
+    this.#backups.set(listBackupRows(context.view, wallMs))
     const changes = Object.entries(this.#takeChanges(context, local, wallMs))
     const isQuiet = !isComplete && changes.every(([, members]) => members === '')
     if (isQuiet && Math.abs(wallMs - this.#sentMs) < HEARTBEAT_MS) return undefined
@@ -171,6 +174,7 @@ export class OverviewFeed {
     this.#markImages(view)
     this.#routes = new ComputedRows()
     this.#routeProblems = new ComputedRows()
+    this.#backups = new ComputedRows()
     this.#hasStaleRoutes = true
   }
 
@@ -279,6 +283,7 @@ export class OverviewFeed {
       ImageWarnings: this.#imageWarnings.take(),
       Routes: this.#routes.take(),
       RouteProblems: this.#routeProblems.take(),
+      Backups: this.#backups.take(),
     }
   }
 

@@ -28,6 +28,8 @@ export type OverviewLine = {
   readonly Routes: RowChanges<RouteRow>
   /** The problems of routers, routes, certificates and canaries. The key is the message. */
   readonly RouteProblems: RowChanges<RouteProblemRow>
+  /** The backups of the swarm itself. The only row exists while they have a destination. */
+  readonly Backups: RowChanges<BackupRow>
 }
 
 type Labels = Readonly<Record<string, string>>
@@ -260,4 +262,12 @@ export type ImageWarningRow = {
   readonly Advice: string
   /** The ID of a node that has the image and is down. Empty if there is none. */
   readonly DownNode: string
+}
+
+export type BackupRow = {
+  readonly Repository: string
+  /** The time of the last successful backup, or 0. */
+  readonly BackedUp: number
+  readonly IsRunning: boolean
+  readonly Problems: readonly Omit<VolumeProblemRow, 'StopsTasks'>[]
 }

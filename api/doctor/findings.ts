@@ -17,6 +17,7 @@ import { VXLAN_BYTES } from '../../rules/vxlan.ts'
 
 export type Check =
   | 'node'
+  | 'backups'
   | 'kernel'
   | 'firewall'
   | 'clock'

@@ -1,6 +1,6 @@
 /**
  * EventTranslator converts cluster state changes into user-facing events: Docker Swarm's events, plus
- * task and data events. An event depends only on the object's old and new versions, so all managers report
+ * task, data and backup events. An event depends only on the object's old and new versions, so all managers report
  * the same events. Changes that do not matter to users produce no event. A task event also records
  * what happened to the task's container, so that clients can be sent Docker's container events.
  */
@@ -14,6 +14,7 @@ import type { TableName, View } from '../../manager/store/view.ts'
 import type { StoreEvent } from '../../manager/store/watch.ts'
 import type { Config, Network, Node, Secret, Service } from '../../proto/gen/objects.ts'
 import type { Annotations } from '../../proto/gen/specs.ts'
+import { listBackupEvents } from './backup-events.ts'
 import { type Attributes, listChanged, NO_FACTS, NO_LABELS, type SwarmEvent } from './event.ts'
 import { type CompactTaskEvent, TaskEventBuilder } from './task-events.ts'
 import { listVolumeEvents } from './volume-events.ts'
@@ -77,6 +78,7 @@ export class EventTranslator {
 
   /** The hostname of each node, by its ID. */
   #hostnames = new Map<string, string>()
+  readonly #nameOf = (nodeId: string): string => this.#hostnames.get(nodeId) ?? nodeId
 
   /** Sets the baseline state for detecting later changes. Emits no events. */
   reset(view: View): void {
@@ -93,14 +95,14 @@ export class EventTranslator {
    * are returned in a compact form, and are expanded only when a client reads them.
    */
   toEvents(event: StoreEvent): readonly (SwarmEvent | CompactTaskEvent)[] {
-    if (event.table === 'volumes')
-      return listVolumeEvents(event.before, event.after, (id) => this.#hostnames.get(id) ?? id)
+    if (event.table === 'volumes') return listVolumeEvents(event.before, event.after, this.#nameOf)
+    if (event.table === 'clusters') return listBackupEvents(event.before, event.after, this.#nameOf)
     const news = this.#toEvent(event)
     return news === undefined ? [] : [news]
   }
 
   #toEvent(
-    event: StoreEvent<Exclude<TableName, 'volumes'>>,
+    event: StoreEvent<Exclude<TableName, 'volumes' | 'clusters'>>,
   ): SwarmEvent | CompactTaskEvent | undefined {
     switch (event.table) {
       case 'services':
@@ -117,7 +119,6 @@ export class EventTranslator {
         return toEvent(NETWORKS, stepOf(event))
       case 'tasks':
         return this.#tasks.note(event.kind, event.before, event.after)
-      case 'clusters':
       case 'tokens':
       case 'roles':
       case 'apiCas':

@@ -1,13 +1,14 @@
 /**
  * SwarmEvent is an event about one change in the swarm, with the same data as Docker's events.
- * `event-translator.ts`, `task-events.ts` and `volume-events.ts` decide which changes create events.
+ * `event-translator.ts`, `task-events.ts`, `volume-events.ts` and `backup-events.ts` decide which
+ * changes create events.
  */
 import type { OperationKind } from '../../proto/gen/volumes.ts'
 
 type DataAction = 'home' | 'diverge' | `${OperationKind}: ${'started' | 'succeeded' | 'failed'}`
 
 export type SwarmEvent = {
-  readonly type: 'service' | 'node' | 'secret' | 'config' | 'network' | 'task' | 'data'
+  readonly type: 'service' | 'node' | 'secret' | 'config' | 'network' | 'task' | 'data' | 'cluster'
   readonly action: 'create' | 'update' | 'remove' | DataAction
   readonly id: string
   readonly attributes: Attributes

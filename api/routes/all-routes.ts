@@ -27,6 +27,7 @@ import { logRoutes } from './logs.ts'
 import { networkRoutes } from './networks.ts'
 import { newOpenApiRoute } from './openapi.ts'
 import { overviewRoutes } from './overview.ts'
+import { backupScheduleRoutes } from './swarm/backup-schedule.ts'
 import { certificateRoutes } from './swarm/certificates.ts'
 import { clusterUsageRoutes } from './swarm/cluster-usage.ts'
 import { historyRoutes } from './swarm/histories.ts'
@@ -39,6 +40,7 @@ import { servicePlanRoutes } from './swarm/service-plans.ts'
 import { servicePromotionRoutes } from './swarm/service-promotions.ts'
 import { serviceRoutes } from './swarm/services.ts'
 import { stackRoutes } from './swarm/stacks.ts'
+import { storedSwarmBackupRoutes } from './swarm/stored-swarm-backups.ts'
 import { swarmRoutes } from './swarm/swarm.ts'
 import { swarmBackupRoutes } from './swarm/swarm-backups.ts'
 import { taskRoutes } from './swarm/tasks.ts'
@@ -90,6 +92,8 @@ const DESCRIBED_ROUTES: readonly Route[] = [
   ...historyRoutes,
   ...routingRoutes,
   ...certificateRoutes,
+  ...backupScheduleRoutes,
+  ...storedSwarmBackupRoutes,
   ...dashboardRoutes,
   ...overviewRoutes,
 ]

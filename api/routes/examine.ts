@@ -16,6 +16,7 @@ import type { Node } from '../../proto/gen/objects.ts'
 import { DATA_PATH_PORT } from '../../rules/swarm-ports.ts'
 import { nextMessage } from '../containers/container-messages.ts'
 import { type Timeouts, withNodeStream } from '../containers/node-stream.ts'
+import { checkBackups } from '../doctor/backup-findings.ts'
 import {
   type Check,
   checkClock,
@@ -208,6 +209,7 @@ async function* examine(api: Api, signal: AbortSignal): AsyncGenerator<Uint8Arra
       ...checkServices(view, volumes.waits, routes.effects),
       ...routes.findings,
       ...checkImages(view),
+      ...checkBackups(view, wallMs),
       ...checkQuotas(view, wallMs),
     ],
   })

@@ -37,6 +37,7 @@ const tables = {
   ImageWarnings: rows,
   Routes: rows,
   RouteProblems: rows,
+  Backups: rows,
 }
 
 export const overviewRoutes: readonly Route[] = [

@@ -8,6 +8,16 @@ import { SwarmError } from '../../lib/errors.ts'
 import type { Guarded } from '../access/permissions.ts'
 
 const REFUSED = [
+  {
+    method: 'POST',
+    path: '/tsswarm/v1/backup-schedule',
+    hint: 'send all secrets to a destination: run "tsswarm backup"',
+  },
+  {
+    method: 'POST',
+    path: '/tsswarm/v1/stored-backups',
+    hint: 'read backups of the swarm: run "tsswarm backup"',
+  },
   { method: 'POST', path: '/tsswarm/v1/ui/links', hint: 'create links: run "tsswarm ui"' },
   {
     method: 'POST',

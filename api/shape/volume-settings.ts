@@ -44,13 +44,24 @@ const retention: Shape<BackupRetention> = object(emptyBackupRetention, {
 })
 
 const ofBackup = fieldsOf<BackupSettings>()
+const SCHEDULE_FIELDS = {
+  Destination: ofBackup.some('destination', maybe(backupDestination)),
+  Every: ofBackup.some('everyMs', durationMs),
+  At: ofBackup.some('atMs', durationMs),
+  Keep: ofBackup.some('keep', maybe(retention)),
+}
+/** The settings that the backups of the swarm share with those of volumes. */
+export const scheduleSettings: Shape<BackupSettings> = object(
+  emptyBackupSettings,
+  SCHEDULE_FIELDS,
+  {
+    required: ['Destination'],
+  },
+)
 export const backupSettings: Shape<BackupSettings> = object(
   emptyBackupSettings,
   {
-    Destination: ofBackup.some('destination', maybe(backupDestination)),
-    Every: ofBackup.some('everyMs', durationMs),
-    At: ofBackup.some('atMs', durationMs),
-    Keep: ofBackup.some('keep', maybe(retention)),
+    ...SCHEDULE_FIELDS,
     Command: ofBackup.some('command', list(text)),
     Service: ofBackup.some('service', text),
     Stop: ofBackup.some('stop', flag),

@@ -1,5 +1,6 @@
 /** Declares the commands of `tsswarm backup`, which saves the whole swarm. */
 import type { CommandSpec } from '../command.ts'
+import { scheduleCommands } from './schedule-commands.ts'
 
 const createCommand: CommandSpec = {
   name: 'create',
@@ -13,4 +14,4 @@ const createCommand: CommandSpec = {
   run: async (given) => (await import('./create.ts')).createBackup(given),
 }
 
-export const backupCommands: readonly CommandSpec[] = [createCommand]
+export const backupCommands: readonly CommandSpec[] = [createCommand, ...scheduleCommands]

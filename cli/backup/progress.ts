@@ -5,7 +5,7 @@ import type { Invocation } from '../command.ts'
 const FIRST_REPORT_MS = 1_000
 const REPORT_MS = 5_000
 
-/** Passes the bytes on. `getTotal` may learn the size only with the first piece. */
+/** Passes the bytes on. `getTotal` may learn the size only with the first piece, or never. */
 export async function* withProgress(
   { world, flags }: Pick<Invocation, 'world' | 'flags'>,
   pieces: AsyncIterable<Uint8Array>,
@@ -16,7 +16,8 @@ export async function* withProgress(
   for await (const piece of pieces) {
     bytes += piece.length
     if (world.nowMs() >= nextMs && !flags.has('json')) {
-      world.warn(`${verb}: ${formatBytes(bytes)} of ${formatBytes(getTotal())}`)
+      const total = getTotal() > 0 ? ` of ${formatBytes(getTotal())}` : ''
+      world.warn(`${verb}: ${formatBytes(bytes)}${total}`)
       nextMs = world.nowMs() + REPORT_MS
     }
     yield piece

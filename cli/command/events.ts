@@ -18,7 +18,7 @@ import { expandEscapes } from '../text/list.ts'
 import { compileTemplate } from '../text/template.ts'
 import { parseTimestamp } from '../text/units.ts'
 
-const TYPES = ['config', 'data', 'node', 'secret', 'service', 'task']
+const TYPES = ['cluster', 'config', 'data', 'node', 'secret', 'service', 'task']
 const RETRY_DELAY_MS = 1_000
 
 export const eventsCommand: CommandSpec = {
@@ -129,8 +129,8 @@ class Managers {
 }
 
 /**
- * Limits the output to the default event types: config, data, node, secret, service and task. This
- * limit is not added if the user filters by type or container.
+ * Limits the output to the default event types: cluster, config, data, node, secret, service and
+ * task. This limit is not added if the user filters by type or container.
  */
 function withTypes(filters: Filters): Filters {
   const isOpen = filters['type'] === undefined && filters['container'] === undefined

@@ -7,15 +7,21 @@ import { YES_FLAG } from '../confirm.ts'
 import { FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_IDS_FLAG, QUIET_NAMES_FLAG } from '../text/list.ts'
 
 const DETACH_FLAG: FlagSpec = { flags: '-d, --detach', help: 'Do not wait for the operation' }
-const WAIT_FLAGS: readonly FlagSpec[] = [
+export const WAIT_FLAGS: readonly FlagSpec[] = [
   DETACH_FLAG,
   { flags: '-q, --quiet', help: 'Do not show progress' },
 ]
-const SECRET_FLAGS: readonly FlagSpec[] = [
+export const SECRET_FLAGS: readonly FlagSpec[] = [
   { flags: '--password-secret <SECRET>', help: 'Secret with the password of the repository' },
   { flags: '--credentials-secret <SECRET>', help: 'Secret with the keys for S3 or SFTP' },
 ]
-const REPOSITORIES = '/PATH, sftp:USER@HOST:PATH or s3:HOST/BUCKET'
+export const KEEP_FLAGS: readonly FlagSpec[] = [
+  { flags: '--keep-last <COUNT>', help: 'Keep this many of the newest backups' },
+  { flags: '--keep-daily <COUNT>', help: 'Keep one backup a day for this many days' },
+  { flags: '--keep-weekly <COUNT>', help: 'Keep one backup a week for this many weeks' },
+  { flags: '--keep-monthly <COUNT>', help: 'Keep one backup a month for this many months' },
+]
+export const REPOSITORIES = '/PATH, sftp:USER@HOST:PATH or s3:HOST/BUCKET'
 
 const statusCommand: CommandSpec = {
   name: 'status',
@@ -46,10 +52,7 @@ const setCommand: CommandSpec = {
     ...SECRET_FLAGS,
     { flags: '--backup-every <DURATION>', help: 'Time between backups (0 for no schedule)' },
     { flags: '--backup-at <HH:MM>', help: 'Time of day from which the schedule counts, in UTC' },
-    { flags: '--keep-last <COUNT>', help: 'Keep this many of the newest backups' },
-    { flags: '--keep-daily <COUNT>', help: 'Keep one backup a day for this many days' },
-    { flags: '--keep-weekly <COUNT>', help: 'Keep one backup a week for this many weeks' },
-    { flags: '--keep-monthly <COUNT>', help: 'Keep one backup a month for this many months' },
+    ...KEEP_FLAGS,
     {
       flags: '--backup-command <COMMAND>',
       help: "Run this in a task before a backup ('' for none)",

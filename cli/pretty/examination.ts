@@ -59,7 +59,7 @@ export function formatExamination(
     // If the swarm has no leader, `tsswarm doctor` examines only the node that received the
     // request. The other nodes have no check results at all, so the report omits them.
     ...hosts.filter(({ findings }) => nodes.length === 1 || findings.length > 0).map(format),
-    ...swarm('subnets', 'volumes', 'services', 'routes', 'images', 'quotas'),
+    ...swarm('subnets', 'volumes', 'services', 'routes', 'images', 'backups', 'quotas'),
     ...(note === undefined ? [] : [wrap(note, columns).join('\n')]),
     end,
   ].join('\n\n')
@@ -102,9 +102,16 @@ function isUnreachable({ findings }: ExaminedNode): boolean {
  * swarm. The API lists both kinds under a node, so the check's name decides.
  */
 function isNodeFinding(finding: Json): boolean {
-  return !['quorum', 'subnets', 'volumes', 'services', 'routes', 'images', 'quotas'].includes(
-    checkOf(finding),
-  )
+  return ![
+    'quorum',
+    'subnets',
+    'volumes',
+    'services',
+    'routes',
+    'images',
+    'backups',
+    'quotas',
+  ].includes(checkOf(finding))
 }
 
 export function countProblems(nodes: readonly ExaminedNode[]): number {

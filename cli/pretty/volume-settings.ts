@@ -5,35 +5,35 @@ import { at, flagAt, type Json, objectAt, textAt, textsAt } from '../../lib/json
 import type { Line } from './lines.ts'
 
 export function listSettingLines(settings: Json): readonly Line[] {
-  const show = (format: (value: number) => string, ...path: readonly string[]): string => {
-    const value = at(settings, ...path)
-    return typeof value === 'number' ? format(value) : ''
-  }
-  const backup = at(settings, 'Backup')
-  const keep = Object.entries(objectAt(backup, 'Keep'))
   return [
     ['Per node', flagAt(settings, 'PerNode') ? 'true' : ''],
     ['Snapshots', flagAt(settings, 'Snapshots') ? 'true' : ''],
-    ['Size', show(formatBytes, 'Size')],
-    ['Standbys', show(String, 'Standbys')],
-    ['Interval', show(formatDuration, 'Interval')],
-    ['Max loss', show(formatDuration, 'MaxLoss')],
-    ['Keep old', show(formatDuration, 'KeepOld')],
-    [
-      'Backup',
-      [
-        ['To', textAt(backup, 'Destination', 'Repository')],
-        ['Password secret', textAt(backup, 'Destination', 'PasswordSecret')],
-        ['Credentials secret', textAt(backup, 'Destination', 'CredentialsSecret')],
-        ['Every', show(formatDuration, 'Backup', 'Every')],
-        ['At', show(formatTimeOfDay, 'Backup', 'At')],
-        ['Keep', keep.map(([rule, count]) => `${rule.toLowerCase()} ${count}`).join(', ')],
-        ['Command', textsAt(backup, 'Command').join(' ')],
-        ['Service', textAt(backup, 'Service')],
-        ['Stop', flagAt(backup, 'Stop') ? 'true' : ''],
-      ],
-    ],
+    ['Size', show(formatBytes, at(settings, 'Size'))],
+    ['Standbys', show(String, at(settings, 'Standbys'))],
+    ['Interval', show(formatDuration, at(settings, 'Interval'))],
+    ['Max loss', show(formatDuration, at(settings, 'MaxLoss'))],
+    ['Keep old', show(formatDuration, at(settings, 'KeepOld'))],
+    ['Backup', listBackupLines(at(settings, 'Backup'))],
   ]
+}
+
+export function listBackupLines(backup: Json): readonly Line[] {
+  const keep = Object.entries(objectAt(backup, 'Keep'))
+  return [
+    ['To', textAt(backup, 'Destination', 'Repository')],
+    ['Password secret', textAt(backup, 'Destination', 'PasswordSecret')],
+    ['Credentials secret', textAt(backup, 'Destination', 'CredentialsSecret')],
+    ['Every', show(formatDuration, at(backup, 'Every'))],
+    ['At', show(formatTimeOfDay, at(backup, 'At'))],
+    ['Keep', keep.map(([rule, count]) => `${rule.toLowerCase()} ${count}`).join(', ')],
+    ['Command', textsAt(backup, 'Command').join(' ')],
+    ['Service', textAt(backup, 'Service')],
+    ['Stop', flagAt(backup, 'Stop') ? 'true' : ''],
+  ]
+}
+
+function show(format: (value: number) => string, value: Json): string {
+  return typeof value === 'number' ? format(value) : ''
 }
 
 function formatTimeOfDay(nanoseconds: number): string {

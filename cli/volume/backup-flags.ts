@@ -1,7 +1,24 @@
-/** Reads the flags that say where a backup is stored, and how it gets a consistent copy. */
-import { type Json, type JsonObject, parseJson, textAt } from '../../lib/json/json.ts'
+/** Reads the flags that say where and when a backup is stored, and how it gets a consistent copy. */
+import { DAY_UNITS, findDuration } from '../../lib/amount.ts'
+import { MILLISECOND_NS, MINUTE_MS } from '../../lib/clock.ts'
+import {
+  compact,
+  type Json,
+  type JsonObject,
+  objectAt,
+  parseJson,
+  textAt,
+} from '../../lib/json/json.ts'
 import type { Flags } from '../command.ts'
+import { parseCount } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
+
+export const KEEP_NAMES: readonly string[] = [
+  'keep-last',
+  'keep-daily',
+  'keep-weekly',
+  'keep-monthly',
+]
 
 /**
  * Returns `stored` with the changes that the flags ask for. `flag` names the repository. The result
@@ -51,4 +68,52 @@ export function withMethod(stored: JsonObject, flags: Flags, names: MethodFlags)
 function parseCommand(text: string): readonly Json[] {
   const words = parseJson(text)
   return Array.isArray(words) && words.length > 0 ? words : ['/bin/sh', '-c', text]
+}
+
+/** Returns `stored` with the times and the retention that the flags name. */
+export function withSchedule(
+  stored: JsonObject,
+  flags: Flags,
+  names: Readonly<Record<'every' | 'at', string>>,
+): JsonObject {
+  const keep = {
+    ...objectAt(stored, 'Keep'),
+    ...compact({
+      Last: readFlag(flags, 'keep-last', parseCount),
+      Daily: readFlag(flags, 'keep-daily', parseCount),
+      Weekly: readFlag(flags, 'keep-weekly', parseCount),
+      Monthly: readFlag(flags, 'keep-monthly', parseCount),
+    }),
+  }
+  const every = readFlag(flags, names.every, parseLongDuration) ?? stored['Every']
+  return {
+    ...stored,
+    Every: every,
+    At: readFlag(flags, names.at, parseTimeOfDay) ?? (every ? stored['At'] : undefined),
+    Keep: Object.values(keep).some(Boolean) ? keep : undefined,
+  }
+}
+
+export function readFlag(
+  flags: Flags,
+  flag: string,
+  parse: (text: string, flag: string) => Json,
+): Json {
+  const text = flags.text(flag)
+  return text === undefined ? undefined : parse(text, flag)
+}
+
+export function parseLongDuration(text: string, flag: string): number {
+  const nanoseconds = findDuration(text, DAY_UNITS)
+  if (nanoseconds !== undefined && Number.isSafeInteger(nanoseconds)) return nanoseconds
+  throw usageError(
+    `invalid argument "${text}" for "--${flag}": must be a duration like 30s, 12h or 7d, of at most 100 days`,
+  )
+}
+
+function parseTimeOfDay(text: string, flag: string): number {
+  const [, hours, minutes] = /^([01]?\d|2[0-3]):([0-5]\d)$/.exec(text) ?? []
+  if (hours === undefined)
+    throw usageError(`invalid argument "${text}" for "--${flag}": must be a time like 03:00`)
+  return (Number(hours) * 60 + Number(minutes)) * MINUTE_MS * MILLISECOND_NS
 }

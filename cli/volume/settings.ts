@@ -1,6 +1,4 @@
 /** `volume set` changes the settings that its flags name, and drops those that depend on them. */
-import { DAY_UNITS, findDuration } from '../../lib/amount.ts'
-import { MILLISECOND_NS, MINUTE_MS } from '../../lib/clock.ts'
 import {
   at,
   compact,
@@ -15,15 +13,20 @@ import { retryOnConflict } from '../client.ts'
 import type { Flags, Invocation } from '../command.ts'
 import { parseBytes, parseCount } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
-import { readDestination, withMethod } from './backup-flags.ts'
+import {
+  KEEP_NAMES,
+  parseLongDuration,
+  readDestination,
+  readFlag,
+  withMethod,
+  withSchedule,
+} from './backup-flags.ts'
 import { findVolume, sendChange } from './calls.ts'
-
-type Parse = (text: string, flag: string) => Json
 
 const METHOD_FLAGS = { command: 'backup-command', service: 'backup-service', stop: 'backup-stop' }
 const BACKUP_FLAGS = [
   ...['backup-to', 'password-secret', 'credentials-secret', 'backup-every', 'backup-at'],
-  ...['keep-last', 'keep-daily', 'keep-weekly', 'keep-monthly', ...Object.values(METHOD_FLAGS)],
+  ...[...KEEP_NAMES, ...Object.values(METHOD_FLAGS)],
 ]
 const OTHER_FLAGS = [
   ...['per-node', 'snapshots', 'size', 'standbys', 'interval', 'max-loss', 'keep-old', 'no-backup'],
@@ -59,11 +62,11 @@ function editSettings(stored: JsonObject, flags: Flags): JsonObject {
   const named = compact({
     PerNode: flags.choice('per-node'),
     Snapshots: flags.choice('snapshots'),
-    Size: read(flags, 'size', parseBytes),
-    Standbys: read(flags, 'standbys', parseCount),
-    Interval: read(flags, 'interval', parseLongDuration),
-    MaxLoss: read(flags, 'max-loss', parseLongDuration),
-    KeepOld: read(flags, 'keep-old', parseLongDuration),
+    Size: readFlag(flags, 'size', parseBytes),
+    Standbys: readFlag(flags, 'standbys', parseCount),
+    Interval: readFlag(flags, 'interval', parseLongDuration),
+    MaxLoss: readFlag(flags, 'max-loss', parseLongDuration),
+    KeepOld: readFlag(flags, 'keep-old', parseLongDuration),
   })
   const { Snapshots, Standbys } = { ...stored, ...named }
   return compact({
@@ -84,41 +87,6 @@ function editBackup(stored: JsonObject, flags: Flags): JsonObject | undefined {
   if (destination === undefined && first !== undefined)
     throw usageError(`--${first} needs a destination for backups: add --backup-to`)
   if (destination === undefined) return undefined
-  const keep = {
-    ...objectAt(stored, 'Keep'),
-    ...compact({
-      Last: read(flags, 'keep-last', parseCount),
-      Daily: read(flags, 'keep-daily', parseCount),
-      Weekly: read(flags, 'keep-weekly', parseCount),
-      Monthly: read(flags, 'keep-monthly', parseCount),
-    }),
-  }
-  const every = read(flags, 'backup-every', parseLongDuration) ?? stored['Every']
-  return {
-    ...withMethod(stored, flags, METHOD_FLAGS),
-    Destination: destination,
-    Every: every,
-    At: read(flags, 'backup-at', parseTimeOfDay) ?? (every ? stored['At'] : undefined),
-    Keep: Object.values(keep).some(Boolean) ? keep : undefined,
-  }
-}
-
-function read(flags: Flags, flag: string, parse: Parse): Json {
-  const text = flags.text(flag)
-  return text === undefined ? undefined : parse(text, flag)
-}
-
-function parseLongDuration(text: string, flag: string): number {
-  const nanoseconds = findDuration(text, DAY_UNITS)
-  if (nanoseconds !== undefined && Number.isSafeInteger(nanoseconds)) return nanoseconds
-  throw usageError(
-    `invalid argument "${text}" for "--${flag}": must be a duration like 30s, 12h or 7d, of at most 100 days`,
-  )
-}
-
-function parseTimeOfDay(text: string, flag: string): number {
-  const [, hours, minutes] = /^([01]?\d|2[0-3]):([0-5]\d)$/.exec(text) ?? []
-  if (hours === undefined)
-    throw usageError(`invalid argument "${text}" for "--${flag}": must be a time like 03:00`)
-  return (Number(hours) * 60 + Number(minutes)) * MINUTE_MS * MILLISECOND_NS
+  const scheduled = withSchedule(stored, flags, { every: 'backup-every', at: 'backup-at' })
+  return { ...withMethod(scheduled, flags, METHOD_FLAGS), Destination: destination }
 }

@@ -175,6 +175,14 @@ groups:
           summary: The backup of volume {{ $labels.volume }} has failed or is overdue.
           description: Run "tsswarm doctor" to see the reason.
 
+      - alert: TsswarmSwarmBackupFailed
+        expr: max by (swarm_id) (tsswarm_backup_failed + tsswarm_backup_overdue) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: The backup of the swarm has failed, is overdue or is paused.
+          description: Run "tsswarm doctor" to see the reason.
+
       - alert: TsswarmDiskAlmostFull
         expr: >-
           max by (swarm_id, node) (tsswarm_node_disk_free_bytes / tsswarm_node_disk_total_bytes) < 0.1

@@ -30,7 +30,8 @@ import {
   listNetworkGrants,
 } from '../model/access/grants.ts'
 import { checkQuota } from '../model/access/quota.ts'
-import { listVersions, REFERENCE_TABLES } from '../model/references.ts'
+import { isBackupSecret } from '../model/backup-schedule.ts'
+import { listReferences, listVersions, REFERENCE_TABLES } from '../model/references.ts'
 import { listStackServices } from '../model/stacks.ts'
 import { findFallback, isSameWorkload } from '../model/workload.ts'
 import { type Change, changedId } from '../store/change.ts'
@@ -157,6 +158,7 @@ function checkChange(write: Write, change: Change): void {
       // a new version requires the permission to update the previous version.
       const was = before[change.table].get(id) ?? listVersions(before, kind, nameOf(is)).at(-1)
       checkObject(write, kind, was?.spec, is)
+      if (kind === 'secret') checkBackupSecret(write, 'change', nameOf(was?.spec))
       return
     }
     case 'networks': {
@@ -227,6 +229,13 @@ function checkSpec(write: Write, was: ServiceSpec | undefined, is: ServiceSpec):
   // need no grants.
   if (was !== undefined && isSameWorkload(after, was, is)) return
   checkGrants(caller, listNeededGrants(after, caller, is.task), `deploy service ${nameOf(is)}`)
+  for (const { name } of listReferences(is, 'secret')) checkBackupSecret(write, 'use', name)
+}
+
+/** The swarm's backups hold every key, so whoever can open them can become an administrator. */
+function checkBackupSecret({ caller, before }: Write, verb: string, name: string): void {
+  if (isBackupSecret(before, name))
+    checkAdmin(caller, `${verb} secret ${name}, which protects the backups of the swarm`)
 }
 
 /**

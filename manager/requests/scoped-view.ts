@@ -87,7 +87,7 @@ export function scopeView(view: View, caller: ApiCaller): View {
   return {
     index: view.index,
     timeMs: view.timeMs,
-    clusters: new FilteredTable(view.clusters, withoutKeys),
+    clusters: new FilteredTable(view.clusters, (cluster) => showCluster(caller, cluster)),
     nodes: may(caller, 'node:read') ? view.nodes : scope('nodes', view.nodes),
     services: isWhole ? view.services : scope('services', view.services),
     tasks: isWhole ? view.tasks : scope('tasks', view.tasks),
@@ -118,7 +118,11 @@ export function scopeDelivery(delivery: Delivery, caller: ApiCaller): Delivery {
     if (!was && !is) continue
     if (event.table !== 'clusters') events.push(event)
     else if (event.kind === 'update')
-      events.push({ ...event, before: withoutKeys(event.before), after: withoutKeys(event.after) })
+      events.push({
+        ...event,
+        before: showCluster(caller, event.before),
+        after: showCluster(caller, event.after),
+      })
   }
   return { ...delivery, events }
 }
@@ -141,9 +145,10 @@ function showSecret(caller: ApiCaller, secret: Secret): Secret | undefined {
   return { ...secret, spec: { ...spec, data: new Uint8Array() } }
 }
 
-function withoutKeys({ rootCa, ...cluster }: Cluster): Cluster {
+function showCluster(caller: ApiCaller, { rootCa, ...cluster }: Cluster): Cluster {
   return {
     ...cluster,
+    backupSchedule: may(caller, 'cluster:read', NO_LABELS) ? cluster.backupSchedule : undefined,
     unlockKey: emptyCluster.unlockKey,
     dataKeySeed: emptyCluster.dataKeySeed,
     rootCa: rootCa && {

@@ -4,6 +4,7 @@ import { refusal, withErrorContext } from '../../lib/errors.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
 import { listVolumeMounts } from '../../rules/volume-mounts.ts'
 import { checkVolumeSettings, listSecretNames, needsHome } from '../../rules/volume-settings.ts'
+import { isBackupSecret } from '../model/backup-schedule.ts'
 import { listVersions } from '../model/references.ts'
 import { findMissingVolume } from '../model/volumes/external.ts'
 import { mounterOf } from '../model/volumes/homes.ts'
@@ -61,8 +62,10 @@ export function checkBackupSecrets(view: View, spec: ServiceSpec): void {
   if (missing.length > 0) throw refusal(`secret for backups not found: ${missing.join(', ')}`)
 }
 
-/** Throws if the backups of a volume that a service mounts need the secret. */
+/** Throws if the backups of the swarm, or of a volume that a service mounts, need the secret. */
 export function checkUnusedByBackups(view: View, secretName: string): void {
+  if (isBackupSecret(view, secretName))
+    throw refusal(`secret '${secretName}' is in use by the backups of the swarm`)
   for (const { name, settings, users } of view.volumes.list()) {
     const names = listSecretNames(settings?.backup?.destination).map((each) => each.toLowerCase())
     const isMounted = users.some(({ serviceId }) => view.services.get(serviceId) !== undefined)

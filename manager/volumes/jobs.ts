@@ -15,6 +15,7 @@ import {
   type VolumeJobKind,
 } from '../../proto/gen/volumes.ts'
 import { getIntervalMs } from '../../rules/volume-settings.ts'
+import { findRepositoryInCreation, getBackupSchedule } from '../model/backup-schedule.ts'
 import { isClosed, isNodeUp, nameOfNodeId } from '../model/volumes/homes.ts'
 import { hasEnded } from '../model/volumes/orders.ts'
 import { earlier } from '../orchestrator/timers.ts'
@@ -119,11 +120,12 @@ function listWishes(view: View, volume: SwarmVolume): readonly Wish[] {
 
 /**
  * A first backup creates its repository, and two nodes that do so at once leave it unreadable. So
- * first backups take turns, until one has begun to store files.
+ * first backups take turns, until one has begun to store files. The swarm's own takes part too.
  */
 function waitsForRepository(view: View, volume: SwarmVolume): boolean {
   const repository = findUnknownRepository(volume)
   if (repository === undefined) return false
+  if (findRepositoryInCreation(getBackupSchedule(view)) === repository) return true
   const others = ['preparing', 'finishing']
     .flatMap((phase) => [...view.volumes.by('phase', phase)])
     .filter(

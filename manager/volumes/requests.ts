@@ -25,6 +25,7 @@ import {
   wantsSnapshots,
 } from '../../rules/volume-settings.ts'
 import { nameOfNode } from '../model/node.ts'
+import { findMissingSecret } from '../model/volumes/backups.ts'
 import { withUntidy } from '../model/volumes/home-change.ts'
 import {
   findVolume,
@@ -41,7 +42,7 @@ import type { View } from '../store/view.ts'
 import { beginPromotion, findUnfenced, listUnended, planPromotion } from './failover.ts'
 import { beginMove, listTargets, planMove } from './moves.ts'
 import { beginOperation } from './operations.ts'
-import { findMissingSecret, planBackup } from './schedule.ts'
+import { planBackup } from './schedule.ts'
 import type { Moment } from './step.ts'
 import { findMissingTool, findUnfitness } from './targets.ts'
 

@@ -1,9 +1,11 @@
 /** Tests backups, their schedule, and restores. */
 import { describe, expect, test } from 'vitest'
 import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
+import { type BackupScheduleChange, emptyBackupRunResult } from '../../proto/gen/backup-schedule.ts'
 import type { BackupSettings } from '../../proto/gen/specs.ts'
 import type { VolumeRestore } from '../../proto/gen/volumes.ts'
 import { backupTo, VolumeSwarm, type Wanted } from '../../test/volume-swarm.ts'
+import { getCluster } from '../ca/ca.ts'
 import { isBackupOverdue } from '../model/volumes/backups.ts'
 
 const KEEP = { last: 3, daily: 7, weekly: 0, monthly: 0 }
@@ -55,6 +57,29 @@ describe('a backup', () => {
     })
 
     expect(counts).toEqual([1, 2])
+  })
+
+  test('takes turns with the first backup of the swarm to the same repository', () => {
+    const swarm = withDatabase({ on: 'n1', settings: { snapshots: true } })
+    const send = (body: BackupScheduleChange['body']): string =>
+      swarm.send({ kind: 'backupScheduleChange', backupScheduleChange: { body } }).id ?? ''
+    const begin = (): string => send({ kind: 'begin', begin: { nodeId: 'n2', runnerId: 'r' } })
+    const isOrdered = (): boolean => swarm.orders('n1').orders.some(({ kind }) => kind === 'backup')
+    const version = getCluster(swarm.view).meta?.version ?? 0
+    send({ kind: 'update', update: { settings: backupTo(), version, resume: false } })
+    send({ kind: 'request', request: {} })
+    const id = begin()
+    swarm.held.add('backup')
+
+    backUp(swarm)
+    expect(isOrdered()).toBe(false)
+
+    send({ kind: 'end', end: { id, result: { ...emptyBackupRunResult, error: 'full' } } })
+    expect(isOrdered()).toBe(true)
+    send({ kind: 'request', request: {} })
+    expect(begin).toThrow('no backup can begin now')
+    swarm.release()
+    expect(begin).not.toThrow()
   })
 
   test('with a command names the task of the chosen service', () => {

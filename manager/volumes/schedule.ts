@@ -3,9 +3,8 @@ import { MINUTE_MS } from '../../lib/clock.ts'
 import type { BackupSettings } from '../../proto/gen/specs.ts'
 import { emptyBackupStatus, type SwarmVolume } from '../../proto/gen/volumes.ts'
 import { listSecretNames } from '../../rules/volume-settings.ts'
-import { listVersions } from '../model/references.ts'
 import { isHolding } from '../model/reservations.ts'
-import { findAttemptWallMs, findCommandTask } from '../model/volumes/backups.ts'
+import { findAttemptWallMs, findCommandTask, findMissingSecret } from '../model/volumes/backups.ts'
 import { listVolumeTasks } from '../model/volumes/homes.ts'
 import type { View } from '../store/view.ts'
 import { beginOperation } from './operations.ts'
@@ -64,9 +63,4 @@ export function planBackup(
   // Nothing is stopped here, but no task may start while the files are read.
   if (!isUsed && volume.otherServiceIds.length === 0) return { ...plan, stopsTasks: true }
   return `tasks write to volume ${name}, so its files would not be from one moment: use --stop, give a --command that writes a dump, or turn on snapshots with 'tsswarm volume set ${name} --snapshots'`
-}
-
-export function findMissingSecret(view: View, names: readonly string[]): string | undefined {
-  const missing = names.find((name) => listVersions(view, 'secret', name).length === 0)
-  return missing && `secret ${missing} does not exist`
 }

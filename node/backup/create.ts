@@ -1,6 +1,6 @@
 /** Makes the backup file of one state of the swarm, as a stream. */
 import { setImmediate as pause } from 'node:timers/promises'
-import type { NewBackup } from '../../api/backup/swarm-backups.ts'
+import type { BackupForm, NewBackup } from '../../api/backup/swarm-backups.ts'
 import { refusal } from '../../lib/errors.ts'
 import { getCluster } from '../../manager/ca/ca.ts'
 import { supportsVersion, VOLUMES_SINCE } from '../../manager/model/cluster-version.ts'
@@ -12,7 +12,7 @@ import { encodeCatalog } from './contents.ts'
 import { type Cost, getSealedBytes, seal } from './envelope.ts'
 import { ImageBlobs, type OpenPart } from './image-blobs.ts'
 
-export type CreateOptions = {
+export type CreateOptions = BackupForm & {
   readonly password: Uint8Array
   readonly openPart: OpenPart
   readonly wallMs: number
@@ -44,15 +44,17 @@ export async function createBackup(view: View, options: CreateOptions): Promise<
     blobs: found.blobs,
   }
   const start = encodeCatalog(catalog)
+  const blobBytes = catalog.blobs.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0)
+  const plainBytes = options.hasPlainImages ? blobBytes : 0
   async function* readContents(): AsyncGenerator<Uint8Array, void> {
     yield start
     yield* store
-    yield* found.read()
+    if (plainBytes === 0) yield* found.read()
   }
-  const blobBytes = catalog.blobs.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0)
-  return {
-    catalog,
-    sizeBytes: getSealedBytes(start.length + catalog.storeBytes + blobBytes),
-    file: seal(readContents(), options.password, options.cost),
+  async function* readFile(): AsyncGenerator<Uint8Array, void> {
+    yield* seal(readContents(), options.password, options.cost, plainBytes)
+    if (plainBytes > 0) yield* found.read()
   }
+  const sealedBytes = getSealedBytes(start.length + catalog.storeBytes + blobBytes - plainBytes)
+  return { catalog, sizeBytes: sealedBytes + plainBytes, file: readFile() }
 }

@@ -104,3 +104,14 @@ test.each([
 test('another kind of file is named as such', async () => {
   await expect(open(Buffer.from('services: {}\n'))).rejects.toThrow('not a tsswarm backup')
 })
+
+test('an appendix follows the contents, and must have the size that the header names', async () => {
+  const start = await buffer(seal(Readable.from([Buffer.from('sealed ')]), PASSWORD, CHEAP, 5))
+  const openWith = (appendix: string): Promise<Buffer> =>
+    open(Buffer.concat([start, Buffer.from(appendix)]))
+
+  expect(String(await openWith('plain'))).toBe('sealed plain')
+  await expect(openWith('plai')).rejects.toThrow('truncated')
+  await expect(openWith('plains')).rejects.toThrow('other data follows its end')
+  await expect(open(withFields({ appendixBytes: 1 }))).rejects.toThrow('damaged')
+})

@@ -43,10 +43,12 @@ export function getSealedBytes(plainBytes: number): number {
   return HEADER_BYTES + (Math.floor(plainBytes / DATA_BYTES) + 1) * CHUNK_BYTES
 }
 
+/** The caller must append `appendixBytes` bytes, which are neither encrypted nor authenticated. */
 export async function* seal(
   plain: AsyncIterable<Uint8Array>,
   password: Uint8Array,
   cost: Cost = COST,
+  appendixBytes = 0,
 ): AsyncGenerator<Uint8Array, void> {
   const salt = randomBytes(KEY_BYTES).toString('hex')
   const { key, check } = await deriveKeys(password, salt, cost)
@@ -55,6 +57,7 @@ export async function* seal(
     version: VERSION,
     scrypt: { ...cost, salt },
     check: check.toString('hex'),
+    ...(appendixBytes > 0 && { appendixBytes }),
   })
   yield header
   const reader = new ByteReader(plain)
@@ -72,7 +75,10 @@ export async function* seal(
   }
 }
 
-/** Yields only authenticated bytes. The file is complete only if the stream ends without an error. */
+/**
+ * Yields only authenticated bytes, and then the appendix, which the caller must check against them.
+ * The file is complete only if the stream ends without an error.
+ */
 export async function* unseal(
   file: AsyncIterable<Uint8Array>,
   password: Uint8Array,
@@ -80,7 +86,9 @@ export async function* unseal(
   const reader = new ByteReader(file)
   try {
     const header = await reader.take(HEADER_BYTES)
-    const key = await unlock(decodeHeader(header), password)
+    const fields = decodeHeader(header)
+    const key = await unlock(fields, password)
+    let endBytes = HEADER_BYTES
     for (let number = 0, length = DATA_BYTES; length === DATA_BYTES; number += 1) {
       const offset = HEADER_BYTES + number * CHUNK_BYTES
       const chunk = await reader.take(CHUNK_BYTES)
@@ -96,7 +104,14 @@ export async function* unseal(
       }
       length = block.readUInt32BE()
       yield block.subarray(LENGTH_BYTES, LENGTH_BYTES + length)
+      endBytes += CHUNK_BYTES
     }
+    const sizeBytes = endBytes + integerAt(fields, 'appendixBytes')
+    for await (const piece of reader.stream(sizeBytes - endBytes)) {
+      endBytes += piece.length
+      yield piece
+    }
+    if (endBytes < sizeBytes) throw newTruncation(endBytes)
     if ((await reader.take(1)).length > 0) throw newDamage('other data follows its end')
   } finally {
     await reader.close()

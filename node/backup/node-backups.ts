@@ -1,5 +1,5 @@
 /** Connects the backups of the swarm to this node: to its manager, and to the images of all nodes. */
-import type { NewBackup, SwarmBackups } from '../../api/backup/swarm-backups.ts'
+import type { BackupForm, NewBackup, SwarmBackups } from '../../api/backup/swarm-backups.ts'
 import type { ImagePartRequest, ImagePartStream } from '../../engine/runtime/image-sharing.ts'
 import type { Runtime } from '../../engine/runtime/runtime.ts'
 import { defined } from '../../lib/assert.ts'
@@ -28,7 +28,11 @@ export class NodeBackups implements SwarmBackups {
     this.#options = options
   }
 
-  async create(password: Uint8Array, signal: AbortSignal): Promise<NewBackup> {
+  async create(
+    password: Uint8Array,
+    signal: AbortSignal,
+    form: BackupForm = {},
+  ): Promise<NewBackup> {
     const { read, node, log } = this.#options
     const view = await read()
     const peers = new ImageReader({
@@ -46,7 +50,7 @@ export class NodeBackups implements SwarmBackups {
       )
     }
     const { createBackup } = await import('./create.ts')
-    return createBackup(view, { password, openPart, signal, wallMs: systemClock.wallMs() })
+    return createBackup(view, { ...form, password, openPart, signal, wallMs: systemClock.wallMs() })
   }
 
   async #openOwn(part: ImagePartRequest, signal: AbortSignal): Promise<ImagePartStream> {

@@ -40,6 +40,8 @@ tests:
       - { series: 'tsswarm_volume_standby_interval_seconds{volume="db"}', values: 60x30 }
       - { series: 'tsswarm_volume_backup_failed{volume="db"}', values: 0x9 1x10 0x10 }
       - { series: 'tsswarm_volume_backup_overdue{volume="db"}', values: 0x30 }
+      - { series: tsswarm_backup_failed, values: 0x9 1x10 0x10 }
+      - { series: tsswarm_backup_overdue, values: 0x30 }
       - { series: 'tsswarm_node_disk_free_bytes{node="w1"}', values: 20x30 }
       - { series: 'tsswarm_node_disk_total_bytes{node="w1"}', values: 100x30 }
       - { series: 'tsswarm_node_memory_bytes{node="w1"}', values: 90x30 }
@@ -92,6 +94,8 @@ tests:
       - { series: 'tsswarm_volume_backup_overdue{volume="db"}', values: 0x20 }
       - { series: 'tsswarm_volume_backup_failed{volume="logs"}', values: 0x20 }
       - { series: 'tsswarm_volume_backup_overdue{volume="logs"}', values: 1x20 }
+      - { series: tsswarm_backup_failed, values: 0x20 }
+      - { series: tsswarm_backup_overdue, values: 1x20 }
       - { series: 'tsswarm_node_disk_free_bytes{node="w2"}', values: 5x20 }
       - { series: 'tsswarm_node_disk_total_bytes{node="w2"}', values: 100x20 }
       - { series: 'tsswarm_node_memory_bytes{node="w2"}', values: 99x20 }
@@ -122,6 +126,7 @@ tests:
           - { labels: '{alertname="TsswarmStandbyMissing"}', value: 1 }
           - { labels: '{alertname="TsswarmStandbyBehind"}', value: 1 }
           - { labels: '{alertname="TsswarmBackupFailed"}', value: 2 }
+          - { labels: '{alertname="TsswarmSwarmBackupFailed"}', value: 1 }
           - { labels: '{alertname="TsswarmDiskAlmostFull"}', value: 1 }
           - { labels: '{alertname="TsswarmMemoryAlmostFull"}', value: 1 }
           - { labels: '{alertname="TsswarmCertificateExpiresSoon"}', value: 1 }

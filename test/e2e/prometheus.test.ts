@@ -19,8 +19,8 @@ import { silentLog } from '../../lib/log.ts'
 import { formatMetrics } from '../../node/metrics.ts'
 import { emptyIpamConfig } from '../../proto/gen/specs.ts'
 import { SMALL_WORLD, TestBackend } from '../backend.ts'
-import { network, storeWith } from '../build.ts'
-import { MEASURED_VOLUME, newLeaderMetrics } from '../leader-metrics.ts'
+import { cluster, network, storeWith } from '../build.ts'
+import { MEASURED_SCHEDULE, MEASURED_VOLUME, newLeaderMetrics } from '../leader-metrics.ts'
 import { issuedCertificate, routedService } from '../routed-objects.ts'
 import { asJson, asList } from './cluster.ts'
 
@@ -65,7 +65,8 @@ beforeAll(async () => {
   const target = await findPort()
   // The control loops of the backend would drop the volume's standbys, whose nodes it lacks. The
   // routed service is there only for the metrics.
-  const { volumes, services, certificates } = storeWith({
+  const { clusters, volumes, services, certificates } = storeWith({
+    clusters: [{ ...cluster(), backupSchedule: MEASURED_SCHEDULE }],
     volumes: [MEASURED_VOLUME],
     services: [routedService('shop', 'shop.example.com:80')],
     certificates: [issuedCertificate('shop.example.com', Date.now())],
@@ -73,7 +74,9 @@ beforeAll(async () => {
   metrics = createHttpServer((_request, response) => {
     response.writeHead(200, { 'content-type': 'text/plain; version=0.0.4' })
     response.end(
-      formatMetrics(newLeaderMetrics({ ...backend.store.view(), volumes, services, certificates })),
+      formatMetrics(
+        newLeaderMetrics({ ...backend.store.view(), clusters, volumes, services, certificates }),
+      ),
     )
   }).listen(target, '127.0.0.1')
   await once(metrics, 'listening')

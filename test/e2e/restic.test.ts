@@ -1,12 +1,29 @@
-/** Tests backups with the real restic, to a folder, an SFTP server and an S3 server on one host. */
+/**
+ * Tests the backups of volumes and swarms with the real restic, to a folder, an SFTP server and an
+ * S3 server on one host.
+ */
 import { execFileSync, spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
-import { existsSync, mkdtempSync, readdirSync, rmSync, statfsSync, writeFileSync } from 'node:fs'
+import {
+  existsSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statfsSync,
+  writeFileSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { type Duplex, Readable } from 'node:stream'
+import { buffer } from 'node:stream/consumers'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
-import type { BackupRequest, BackupResult } from '../../engine/volumes/backup/backups.ts'
+import type {
+  BackupRequest,
+  BackupResult,
+  SwarmBackupRequest,
+} from '../../engine/volumes/backup/backups.ts'
 import { ResticBackups } from '../../engine/volumes/backup/restic-backups.ts'
 import type { Programs } from '../../engine/volumes/programs.ts'
 import { MIB } from '../../lib/amount.ts'
@@ -20,6 +37,7 @@ import { newKeyPair } from './ssh-server.ts'
 
 const PASSWORD = 'correct horse'
 const KEEP_ONE = { ...emptyBackupRetention, last: 1 }
+const FILE = randomBytes(3 * MIB)
 const FILL = `
 mkdir sub; echo rows >sub/table; ln sub/table link; ln -s sub/table symlink; mkfifo pipe
 echo odd >"$(printf 'n\\377me')"; echo dash >./-x; truncate -s 3M sparse; echo end >>sparse
@@ -93,9 +111,35 @@ async function listIds(access: BackupAccess, name = 'db'): Promise<readonly stri
   return (await backups.list({ access, name }, options.signal)).map(({ id }) => id)
 }
 
+function swarmRequest(
+  access: BackupAccess,
+  more: Partial<SwarmBackupRequest> = {},
+): SwarmBackupRequest {
+  const open = (): Readable => Readable.from([FILE])
+  return { access, swarmId: 'db', series: 'first', findRetention: () => undefined, open, ...more }
+}
+
+async function backUpSwarm(
+  access: BackupAccess,
+  more: Partial<SwarmBackupRequest> = {},
+): Promise<string> {
+  return (await backups.backUpSwarm(swarmRequest(access, more), options.signal)).snapshot
+}
+
+async function listSwarmIds(access: BackupAccess): Promise<readonly string[]> {
+  return (await backups.listSwarmBackups(access, options.signal)).map(({ id }) => id)
+}
+
+async function expectSwarmFile(access: BackupAccess, id: string): Promise<void> {
+  expect((await buffer(backups.readSwarmBackup(access, id, options.signal))).equals(FILE)).toBe(
+    true,
+  )
+}
+
 async function expectRoundTrip(access: BackupAccess): Promise<void> {
   await backUp(access)
   expect(sh(await restore(access), DESCRIBE)).toBe(sh(source, DESCRIBE))
+  await expectSwarmFile(access, await backUpSwarm(access))
 }
 
 describe('a folder', () => {
@@ -204,6 +248,75 @@ describe('a folder', () => {
     await expect(restore(access, '', newSmallDisk())).rejects.toThrow(
       'there is no space left for the restored files',
     )
+  })
+})
+
+describe('the file of a swarm', () => {
+  const path = join(root, 'swarms')
+  const access = to(path)
+  const findRetention = () => KEEP_ONE
+
+  test('expires only its own series, and neither it nor a volume sees the other', async () => {
+    const volume = await backUp(access, { folder: newFolder() })
+    const others = [
+      await backUpSwarm(access, { series: 'original' }),
+      await backUpSwarm(access, { swarmId: 'other' }),
+    ]
+    await backUpSwarm(access)
+
+    const made = await backUpSwarm(access, { findRetention })
+    await backups.settle()
+
+    expect(await listIds(access)).toEqual([volume.snapshot])
+    await backUp(access, { folder: newFolder(), keep: KEEP_ONE })
+    await backups.settle()
+    expect(await listSwarmIds(access)).toEqual([...others, made])
+    await expectSwarmFile(access, made)
+    const byHand = `restic --no-cache -r ${path} dump --tag tsswarm-swarm latest /swarm.backup`
+    sh(root, `RESTIC_PASSWORD='${PASSWORD}' ${byHand} >by-hand`)
+    expect(readFileSync(join(root, 'by-hand')).equals(FILE)).toBe(true)
+  })
+
+  test('that breaks off is not stored, even if its end reaches restic before the kill', async () => {
+    const before = await listSwarmIds(access)
+    let io: Duplex | undefined
+    const programs: Programs = {
+      start: async (argv, options) => {
+        const program = await local.start(argv, options)
+        io = program.io
+        return program
+      },
+    }
+    const dying = new ResticBackups({
+      programs,
+      stateDirectory: root,
+      runDirectory: root,
+      log: silentLog,
+    })
+    async function* fail(): AsyncGenerator<Uint8Array> {
+      yield FILE
+      throw new Error('an image broke off')
+    }
+    // A daemon that dies closes the program's input like this.
+    async function* die(signal: AbortSignal): AsyncGenerator<Uint8Array> {
+      yield FILE
+      io?.end()
+      await once(signal, 'abort')
+    }
+
+    await expect(backUpSwarm(access, { open: fail, findRetention })).rejects.toThrow('broke off')
+    await expect(
+      dying.backUpSwarm(swarmRequest(access, { open: die, findRetention }), options.signal),
+    ).rejects.toThrow('it was killed')
+
+    expect(await listSwarmIds(access)).toEqual(before)
+  })
+
+  test('names a full disk, and a backup that is gone', async () => {
+    const disk = newSmallDisk()
+
+    await expect(backUpSwarm(to(disk))).rejects.toThrow(`there is no space left for ${disk}`)
+    await expect(expectSwarmFile(access, 'abcdef01')).rejects.toThrow('cannot be used')
   })
 })
 

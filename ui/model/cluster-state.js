@@ -26,6 +26,7 @@
  * @property {ReadonlyMap<string, Rows.ImageWarningRow & { ID: string }>} imageWarnings
  * @property {ReadonlyMap<string, Route>} routes
  * @property {ReadonlyMap<string, Rows.RouteProblemRow & { ID: string }>} routeProblems
+ * @property {ReadonlyMap<string, Rows.BackupRow & { ID: string }>} backups
  */
 
 export const STACK_LABEL = 'com.docker.stack.namespace'
@@ -55,6 +56,7 @@ export function applyLine(state, line, history) {
     imageWarnings: applyRows(before?.imageWarnings, line.ImageWarnings),
     routes: applyRows(before?.routes, line.Routes),
     routeProblems: applyRows(before?.routeProblems, line.RouteProblems),
+    backups: applyRows(before?.backups, line.Backups),
   }
   const old = Object.values(before ?? {})
   return before && Object.values(after).every((part, at) => part === old[at]) ? before : after

@@ -39,6 +39,7 @@ const LINE = {
   ImageWarnings: {},
   Routes: {},
   RouteProblems: {},
+  Backups: {},
 }
 /** @type {NodeRow} */
 const NODE = {
@@ -493,4 +494,14 @@ test('the values of variables in a Compose file are hidden, also over several li
 `
 
   expect(hideVariables(file.replace(/[<>]/g, ''))).toBe(file.replace(/<.*>/g, '••••••'))
+})
+
+test('a failed backup of the swarm is in the list of problems once, also after doctor has run', () => {
+  const problem = { IsWarning: false, Message: 'the last backup failed', Advice: 'retry' }
+  const swarm = { Repository: '/backups', BackedUp: 0, IsRunning: false, Problems: [problem] }
+  const finding = { ...problem, Node: 'n1', Check: 'backups', Result: 'problem' }
+
+  expect(listProblems(stateWith({ Backups: { swarm } }), [finding], 0)).toMatchObject([
+    { tone: 'failed', title: problem.Message, detail: 'retry' },
+  ])
 })

@@ -45,6 +45,7 @@ export function listProblems(state, findings, nowMs) {
     ...judgeRoutes(state),
     ...judgeNetworks(state),
     ...judgeImages(state),
+    ...judgeBackups(state),
     ...judgeWarnings(nodes, services),
     ...findings
       .filter(({ Message }) => !ofVolumes.has(Message))
@@ -208,12 +209,25 @@ function judgeImages({ imageWarnings }) {
   }))
 }
 
+/** @param {ClusterState} state @returns {Problem[]} */
+function judgeBackups({ backups }) {
+  return [...backups.values()].flatMap(({ Problems }) =>
+    Problems.map(({ IsWarning, Message, Advice }) => ({
+      tone: IsWarning ? 'waiting' : 'failed',
+      title: Message,
+      detail: Advice,
+      path: ['events'],
+    })),
+  )
+}
+
 /** @param {ClusterState} state @param {Finding} finding @returns {Problem[]} */
 function judgeFinding(state, { Node, Check, Result, Message, Advice }) {
-  // Skip `tsswarm doctor` findings about services, routes, images, down nodes and node warnings.
-  // The dashboard already derives those problems from the live cluster state.
+  // Skip `tsswarm doctor` findings about services, routes, images, backups, down nodes and node
+  // warnings. The dashboard already derives those problems from the live cluster state.
   const node = state.nodes.get(Node)
-  if (['services', 'routes', 'images'].includes(Check) || node?.State === 'down') return []
+  if (['services', 'routes', 'images', 'backups'].includes(Check) || node?.State === 'down')
+    return []
   if (node?.Warnings.some((warning) => Message.includes(warning))) return []
   if (Result !== 'problem' && Result !== 'warning') return []
   const title = `${nameOfNode(state, Node)}: ${Message}`

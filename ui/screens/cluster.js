@@ -31,6 +31,7 @@ export function ClusterScreen({ state }) {
     <${ErrorBox} error=${doctor.value.error} />
     <${Problems} />
     <${Totals} state=${state} />
+    <${Backups} state=${state} />
     <${NodeMap} state=${state} />`
 }
 
@@ -40,6 +41,16 @@ export function DoctorButton() {
   return html`<button title="tsswarm doctor" aria-disabled=${isRunning} onClick=${isRunning ? undefined : runDoctor}>
     ${isRunning ? 'Doctor is checking…' : 'Run doctor'}
   </button>`
+}
+
+/** @param {{ state: ClusterState }} props */
+function Backups({ state }) {
+  const [backups] = state.backups.values()
+  if (backups === undefined) return undefined
+  const { Repository, BackedUp, IsRunning } = backups
+  return html`<p class="muted">
+    Last backup of the swarm to ${Repository}: ${BackedUp > 0 ? html`<${Ago} ms=${BackedUp} />` : 'none yet'}.${IsRunning && ' A backup is under way.'}
+  </p>`
 }
 
 function Problems() {

@@ -4,8 +4,9 @@
  */
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { Readable } from 'node:stream'
+import type { Readable, Writable } from 'node:stream'
 import { text } from 'node:stream/consumers'
+import { pipeline } from 'node:stream/promises'
 import { setTimeout as delay } from 'node:timers/promises'
 import { formatMilliseconds, MIB } from '../../../lib/amount.ts'
 import { isCode, refusal, SwarmError } from '../../../lib/errors.ts'
@@ -16,6 +17,7 @@ import type { Programs } from '../programs.ts'
 import { parsePassword, parseS3Credentials, parseSftpCredentials } from './credentials.ts'
 import { findCause, hasCause, newFailure } from './failures.ts'
 import { withSsh } from './ssh-access.ts'
+import { GAVE_UP, newWholeInput, type OpenInput } from './whole-input.ts'
 
 const OLDEST_MINOR = 11
 const LINE_LENGTH_MAX: number = 32 * MIB
@@ -23,6 +25,7 @@ const COMPLAINTS_MAX = 100
 const PROBE_RETRIES_MAX = 3
 /** A request may fail for this many times `answerMs`. */
 const RETRY_ANSWERS = 3
+const CLEAN_CACHE = '--cleanup-cache'
 const PROXY_VARIABLES = /^(?:https?|no)_proxy$/i
 
 export type ResticHost = {
@@ -43,6 +46,8 @@ export type RunOptions = {
   readonly onText?: (line: string) => void
   /** An exit code that is no failure. */
   readonly allowedCode?: number
+  /** What restic reads from its input. If the stream throws, restic is ended before it saves. */
+  readonly input?: OpenInput
 }
 
 type Session = {
@@ -77,8 +82,7 @@ export async function withRepository<T>(
   const credentials = kind === 'sftp' ? parseSftpCredentials(access.credentials) : undefined
   const minor = await readMinorVersion(programs, signal)
   await mkdir(env.TMPDIR, { recursive: true, mode: 0o700 })
-  const cache =
-    kind === 'folder' ? ['--no-cache'] : [`--cache-dir=${cacheDirectory}`, '--cleanup-cache']
+  const cache = kind === 'folder' ? ['--no-cache'] : [`--cache-dir=${cacheDirectory}`, CLEAN_CACHE]
   const open = (flags: readonly string[]): Promise<T> =>
     use(new Repository({ host, address, minor, flags: [...cache, ...flags], env, signal }))
   if (credentials === undefined) return open([])
@@ -121,18 +125,23 @@ export class Repository {
   }
 
   /** Runs a command of restic, and returns its exit code. A failure throws its cause. */
-  async run(args: readonly string[], options: RunOptions = {}): Promise<number> {
-    const { address, signal } = this.#session
-    if (findRepositoryKind(address) !== 's3') return this.#run(args, options, signal)
-    const over = new AbortController()
-    const both = AbortSignal.any([signal, over.signal])
-    const watching = this.#watchServer(both).catch((error) => over.abort(error))
-    try {
-      return await this.#run(args, options, both)
-    } finally {
-      over.abort()
-      await watching
-    }
+  run(args: readonly string[], options: RunOptions = {}): Promise<number> {
+    return this.#watch((signal) => this.#run(args, options, signal))
+  }
+
+  /** Runs a command that prints a file, and copies the file to `output` without ending it. */
+  copy(args: readonly string[], output: Writable): Promise<void> {
+    const { host, address, flags, env } = this.#session
+    // Old versions print a line into the file when they clean up their cache.
+    const argv = ['restic', ...flags.filter((flag) => flag !== CLEAN_CACHE), '--quiet', ...args]
+    return this.#watch(async (signal) => {
+      const { io, ended } = await host.programs.start(argv, { signal, env })
+      const copied = pipeline(io.end(), output, { end: false, signal })
+      const [{ code, stderr }] = await Promise.all([ended, copied]).finally(() =>
+        signal.throwIfAborted(),
+      )
+      if (code !== 0) throw newFailure(address, stderr.split('\n').filter(Boolean))
+    })
   }
 
   /** Like `run`, but tries again after it has removed the locks of restics that are dead. */
@@ -144,6 +153,21 @@ export class Repository {
     }
     await this.run(['unlock'])
     return this.run(args, options)
+  }
+
+  /** Calls `use` with a signal that is aborted if an S3 server falls silent meanwhile. */
+  async #watch<T>(use: (signal: AbortSignal) => Promise<T>): Promise<T> {
+    const { address, signal } = this.#session
+    if (findRepositoryKind(address) !== 's3') return use(signal)
+    const over = new AbortController()
+    const both = AbortSignal.any([signal, over.signal])
+    const watching = this.#watchServer(both).catch((error) => over.abort(error))
+    try {
+      return await use(both)
+    } finally {
+      over.abort()
+      await watching
+    }
   }
 
   /** Throws when the server has missed two checks in a row. ssh does the same by itself. */
@@ -163,17 +187,22 @@ export class Repository {
     const { host, address, flags, env } = this.#session
     const { cwd = '/', onJson, onText, allowedCode = 0 } = options
     const over = new AbortController()
-    const argv = ['sh', '-c', 'exec restic "$@" 2>&1', 'restic', ...flags, ...args]
+    const input = options.input && newWholeInput(join(host.cacheDirectory, 'tmp'), options.input)
+    const shell = input?.argv ?? ['sh', '-c', 'exec restic "$@" 2>&1', 'restic']
+    const argv = [...shell, ...flags, ...args]
     const both = AbortSignal.any([signal, over.signal])
     const { io, ended } = await host.programs.start(argv, { signal: both, env, cwd })
+    if (input === undefined) io.end()
+    input?.feed(io, both).catch((error) => over.abort(error))
     const complaints: string[] = []
     const isOverdue = newRetryLimit(RETRY_ANSWERS * host.answerMs)
     try {
-      for await (const line of readLines(io.end())) {
+      for await (const line of readLines(io)) {
         const json = /^[[{]/.test(line) ? parseJson(line) : undefined
         if (json !== undefined) onJson?.(json)
         const complaint = json === undefined ? line : findComplaint(json)
         if (complaint === '') continue
+        if (complaint === GAVE_UP) throw newFailure(address, complaints)
         onText?.(complaint)
         if (complaints.push(complaint) > COMPLAINTS_MAX) complaints.shift()
         if (isHopeless(complaint) || isOverdue(complaint)) throw newFailure(address, [complaint])
@@ -182,7 +211,10 @@ export class Repository {
       over.abort(error)
     }
     const { code } = await ended
+    await input?.clean()
     both.throwIfAborted()
+    // The stream may still be open if restic was killed.
+    over.abort()
     if (code === 0 || code === allowedCode) return code
     throw newFailure(address, complaints)
   }

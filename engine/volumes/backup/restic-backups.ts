@@ -2,9 +2,11 @@
  * Backs up and restores folders with restic (docs/backups.md). A backup has the volume's name as
  * its host, and a tag with the volume's id. A restore goes by the name, because the volume may be
  * gone. Retention goes by the id too, so a new volume never expires the backups of a former one.
+ * `swarm-files.ts` has what differs for the backups of swarms.
  */
 import { readdir, realpath, rm } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
+import { PassThrough } from 'node:stream'
 import { MINUTE_MS } from '../../../lib/clock.ts'
 import { refusal, SwarmError } from '../../../lib/errors.ts'
 import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
@@ -20,12 +22,16 @@ import type {
   Backups,
   ListRequest,
   RestoreRequest,
+  StoredSwarmBackup,
+  StoredSwarmBackups,
+  SwarmBackupRequest,
 } from './backups.ts'
 import { hasCause, toDetail } from './failures.ts'
 import { whileLocked } from './locks.ts'
 import { Removals } from './removals.ts'
 import { type Repository, type ResticHost, withRepository } from './repository.ts'
 import { restoreInto } from './restore.ts'
+import { copySwarmFile, listSeriesFlags, SWARM_TAG, saveSwarmFile } from './swarm-files.ts'
 
 const TAG = 'tsswarm'
 const ID_LENGTH = 8
@@ -41,7 +47,7 @@ export type ResticOptions = {
   readonly answerMs?: number
 }
 
-export class ResticBackups implements Backups {
+export class ResticBackups implements Backups, StoredSwarmBackups {
   readonly #host: ResticHost
   readonly #removals: Removals
   readonly #creations = new KeyedLock()
@@ -62,22 +68,17 @@ export class ResticBackups implements Backups {
   list({ access, name }: ListRequest, signal: AbortSignal): Promise<readonly StoredBackup[]> {
     return this.#use(access, signal, async (repository) => {
       const backups = await listBackups(repository, name)
-      return backups.map((backup) => ({ ...backup, id: backup.id.slice(0, ID_LENGTH) }))
+      return backups.map(({ id, wallMs, bytes }) => ({ id: id.slice(0, ID_LENGTH), wallMs, bytes }))
     })
   }
 
   backUp(request: BackupRequest, options: JobOptions): Promise<BackupResult> {
-    const { access, name, volumeId, keep } = request
+    const { access, name, volumeId } = request
     const { signal } = options
     const own = [`--host=${name}`, `--tag=${TAG},volume=${volumeId}`]
     return this.#use(access, signal, async (repository) => {
-      await this.#createIfMissing(repository)
       const save = (): Promise<Saved> => saveFolder(repository, request, options)
-      const { snapshot, bytes, problem } = await whileLocked(save, signal).catch((error) => {
-        // What the failed backup has stored would keep the disk full.
-        if (hasCause(error, 'full', 'sftp-failure')) this.#removals.prune(access)
-        throw error
-      })
+      const { snapshot, bytes, problem } = await this.#save(repository, access, save, signal)
       if (problem !== undefined) {
         await this.#removals.forget(repository, access, snapshot, [snapshot])
         throw new SwarmError(
@@ -85,15 +86,7 @@ export class ResticBackups implements Backups {
           `a file could not be read, so the backup was discarded: ${problem}; if tasks delete files meanwhile, turn on snapshots or stop the tasks for the backup`,
         )
       }
-      const rules = Object.entries(keep ?? {}).filter(([, count]) => count > 0)
-      const policy = rules.map(([period, count]) => `--keep-${period}=${count}`)
-      if (policy.length > 0)
-        await this.#removals.forget(repository, access, volumeId, [
-          ...own,
-          '--group-by=host',
-          ...policy,
-        ])
-      else this.#removals.repeatFailed(access)
+      await this.#expire(repository, request, volumeId, own)
       return { snapshot, bytes }
     })
   }
@@ -105,6 +98,53 @@ export class ResticBackups implements Backups {
       const bytes = await restoreInto(this.#host.programs, repository, { id, folder }, options)
       return { snapshot: id.slice(0, ID_LENGTH), bytes }
     })
+  }
+
+  backUpSwarm(request: SwarmBackupRequest, signal: AbortSignal): Promise<BackupResult> {
+    const { access, series } = request
+    return this.#use(access, signal, async (repository) => {
+      const save = (): Promise<BackupResult> => saveSwarmFile(repository, request)
+      const { snapshot, bytes } = await this.#save(repository, access, save, signal)
+      const keep = request.findRetention()
+      await this.#expire(repository, { access, keep }, series, listSeriesFlags(request))
+      return { snapshot: snapshot.slice(0, ID_LENGTH), bytes }
+    })
+  }
+
+  listSwarmBackups(
+    access: BackupAccess,
+    signal: AbortSignal,
+  ): Promise<readonly StoredSwarmBackup[]> {
+    return this.#use(access, signal, async (repository) => {
+      const backups = await listSnapshots(repository, [`--tag=${SWARM_TAG}`])
+      return backups.map(({ id, host, ...rest }) => ({
+        ...rest,
+        id: id.slice(0, ID_LENGTH),
+        swarmId: host,
+      }))
+    })
+  }
+
+  async *readSwarmBackup(
+    access: BackupAccess,
+    id: string,
+    signal: AbortSignal,
+  ): AsyncGenerator<Uint8Array> {
+    const file = new PassThrough()
+    const over = new AbortController()
+    const both = AbortSignal.any([signal, over.signal])
+    const copied = this.#use(access, both, (repository) =>
+      copySwarmFile(repository, id, file),
+    ).then(
+      () => file.end(),
+      (error) => file.destroy(error),
+    )
+    try {
+      yield* file
+    } finally {
+      over.abort()
+      await copied
+    }
   }
 
   listWarnings(): readonly string[] {
@@ -125,6 +165,33 @@ export class ResticBackups implements Backups {
     this.#cleaned ??= rm(this.#host.sshDirectory, { recursive: true, force: true })
     await this.#cleaned
     return withRepository(this.#host, access, signal, use)
+  }
+
+  async #save<T>(
+    repository: Repository,
+    access: BackupAccess,
+    save: () => Promise<T>,
+    signal: AbortSignal,
+  ): Promise<T> {
+    await this.#createIfMissing(repository)
+    return whileLocked(save, signal).catch((error) => {
+      // What the failed backup has stored would keep the disk full.
+      if (hasCause(error, 'full', 'sftp-failure')) this.#removals.prune(access)
+      throw error
+    })
+  }
+
+  /** Applies the retention to the backups that the flags in `own` select. */
+  async #expire(
+    repository: Repository,
+    { access, keep }: Pick<BackupRequest, 'access' | 'keep'>,
+    subject: string,
+    own: readonly string[],
+  ): Promise<void> {
+    const rules = Object.entries(keep ?? {}).filter(([, count]) => count > 0)
+    const policy = rules.map(([period, count]) => `--keep-${period}=${count}`)
+    if (policy.length === 0) return this.#removals.repeatFailed(access)
+    await this.#removals.forget(repository, access, subject, [...own, '--group-by=host', ...policy])
   }
 
   async #createIfMissing(repository: Repository): Promise<void> {
@@ -190,19 +257,28 @@ async function saveFolder(
   return { snapshot, bytes, problem: code === INCOMPLETE ? toDetail(problem) : undefined }
 }
 
-/** Returns the backups with their full ids, oldest first. */
-async function listBackups(repository: Repository, name: string): Promise<readonly StoredBackup[]> {
+type Snapshot = StoredBackup & { readonly host: string }
+
+function listBackups(repository: Repository, name: string): Promise<readonly Snapshot[]> {
+  return listSnapshots(repository, [`--host=${name}`, `--tag=${TAG}`])
+}
+
+/** Returns the backups that the flags select, with their full ids, oldest first. */
+async function listSnapshots(
+  repository: Repository,
+  flags: readonly string[],
+): Promise<readonly Snapshot[]> {
   await repository.probe()
-  let backups: readonly StoredBackup[] = []
+  let backups: readonly Snapshot[] = []
   const onJson = (json: Json): void => {
     backups = objectsAt(json).map((each) => ({
       id: textAt(each, 'id'),
+      host: textAt(each, 'hostname'),
       wallMs: timeAt(each, 'time') ?? 0,
       bytes: numberAt(each, 'summary', 'total_bytes_processed'),
     }))
   }
-  const args = ['snapshots', '--json', '--no-lock', `--host=${name}`, `--tag=${TAG}`]
-  await repository.run(args, { onJson })
+  await repository.run(['snapshots', '--json', '--no-lock', ...flags], { onJson })
   return backups.toSorted((one, other) => one.wallMs - other.wallMs)
 }
 

@@ -2,7 +2,7 @@
 import { HOUR_MS, MINUTE_MS } from '../../../lib/clock.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
 import type { BackupDestination, BackupSettings } from '../../../proto/gen/specs.ts'
-import type { BackupAccess, SwarmVolume } from '../../../proto/gen/volumes.ts'
+import type { BackupAccess, BackupStatus, SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { nameKey } from '../../store/schema.ts'
 import type { View } from '../../store/view.ts'
 import { listVersions } from '../references.ts'
@@ -12,11 +12,17 @@ import { listVolumeTasks } from './homes.ts'
 const RETRY_MS = 10 * MINUTE_MS
 const LATE_MS = HOUR_MS
 
+/** What decides the time of the next backup. A volume has this form. */
+export type Scheduled = {
+  readonly settings: { readonly backup: BackupSettings | undefined } | undefined
+  readonly backups: Pick<BackupStatus, `${'scheduled' | 'succeeded' | 'failed'}WallMs`> | undefined
+}
+
 /**
  * Returns the wall-clock time of the first scheduled backup that has not succeeded. A volume that no
  * service mounts does not change, so its schedule rests.
  */
-export function findDueWallMs(volume: SwarmVolume): number | undefined {
+export function findDueWallMs(volume: Scheduled): number | undefined {
   const { everyMs = 0, atMs = 0 } = volume.settings?.backup ?? {}
   const { scheduledWallMs = 0, succeededWallMs = 0 } = volume.backups ?? {}
   if (everyMs === 0 || scheduledWallMs === 0) return undefined
@@ -25,14 +31,14 @@ export function findDueWallMs(volume: SwarmVolume): number | undefined {
 }
 
 /** Returns the wall-clock time of the next attempt, which is later after a failure. */
-export function findAttemptWallMs(volume: SwarmVolume): number | undefined {
+export function findAttemptWallMs(volume: Scheduled): number | undefined {
   const dueMs = findDueWallMs(volume)
   const pauseMs = Math.min(volume.settings?.backup?.everyMs ?? 0, RETRY_MS)
   return dueMs && Math.max(dueMs, (volume.backups?.failedWallMs ?? 0) + pauseMs)
 }
 
 /** Returns whether a scheduled backup is late by its period, or by an hour if that is less. */
-export function isBackupOverdue(volume: SwarmVolume, wallMs: number): boolean {
+export function isBackupOverdue(volume: Scheduled, wallMs: number): boolean {
   const dueMs = findDueWallMs(volume)
   const everyMs = volume.settings?.backup?.everyMs ?? 0
   return dueMs !== undefined && wallMs > dueMs + Math.min(everyMs, LATE_MS)
@@ -64,4 +70,21 @@ export function getBackupAccess(view: View, destination: BackupDestination): Bac
     password: read(destination.passwordSecret),
     credentials: read(destination.credentialsSecret),
   }
+}
+
+export function findMissingSecret(view: View, names: readonly string[]): string | undefined {
+  const missing = names.find((name) => listVersions(view, 'secret', name).length === 0)
+  return missing && `secret ${missing} does not exist`
+}
+
+/** Returns whether the first backup of a volume may be creating this repository right now. */
+export function isCreating(view: View, repository: string): boolean {
+  return ['preparing', 'finishing']
+    .flatMap((phase) => [...view.volumes.by('phase', phase)])
+    .some(
+      ({ operation, backups, jobs }) =>
+        operation?.backup?.destination?.repository === repository &&
+        backups?.repository !== repository &&
+        jobs.some(({ kind, report }) => kind === 'backup' && !report?.bytes),
+    )
 }

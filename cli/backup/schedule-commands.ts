@@ -1,0 +1,75 @@
+/**
+ * Declares the `tsswarm backup` commands for scheduled backups of the swarm (docs/backups.md). Their
+ * code loads only when one of them runs.
+ */
+import { KEEP_FLAGS, REPOSITORIES, SECRET_FLAGS, WAIT_FLAGS } from '../command/volume-data.ts'
+import type { CommandSpec, FlagSpec } from '../command.ts'
+import { FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_IDS_FLAG } from '../text/list.ts'
+
+const SOURCE_FLAGS: readonly FlagSpec[] = [
+  { flags: '--from <REPOSITORY>', help: `Another repository than the swarm's: ${REPOSITORIES}` },
+  { flags: '--credentials-file <FILE>', help: 'File with the keys for S3 or SFTP, for --from' },
+  { flags: '--node <NODE>', help: 'Node that reads the repository' },
+]
+
+const scheduleCommand: CommandSpec = {
+  name: 'schedule',
+  summary: 'Show or change the schedule, destination and retention of backups',
+  args: '',
+  flags: [
+    { flags: '--to <REPOSITORY>', help: `Destination of backups: ${REPOSITORIES}` },
+    ...SECRET_FLAGS,
+    { flags: '--every <DURATION>', help: 'Time between backups (default 24h, 0 for no schedule)' },
+    { flags: '--at <HH:MM>', help: 'Time of day from which the schedule counts, in UTC' },
+    ...KEEP_FLAGS,
+    { flags: '--resume', help: 'Go on with the backups of a restored swarm' },
+    { flags: '--off', help: 'Remove all settings; existing backups stay' },
+  ],
+  examples: [
+    'tsswarm backup schedule --to /mnt/backups --password-secret pw --at 03:00 --keep-daily 7',
+    'tsswarm backup schedule',
+    'tsswarm backup schedule --off',
+  ],
+  run: async (given) => (await import('./schedule.ts')).schedule(given),
+}
+
+const nowCommand: CommandSpec = {
+  name: 'now',
+  summary: "Back up the swarm to the schedule's destination now",
+  args: '',
+  flags: WAIT_FLAGS,
+  examples: ['tsswarm backup now'],
+  run: async (given) => (await import('./schedule.ts')).backUpNow(given),
+}
+
+const listCommand: CommandSpec = {
+  name: 'ls',
+  aliases: ['list'],
+  summary: 'List the backups at the destination',
+  args: '',
+  flags: [...SOURCE_FLAGS, FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_IDS_FLAG],
+  examples: ['tsswarm backup ls', 'tsswarm backup ls --from /mnt/backups'],
+  run: async (given) => (await import('./stored.ts')).listStored(given),
+}
+
+const fetchCommand: CommandSpec = {
+  name: 'fetch',
+  summary: 'Copy a backup from the destination into a file, also without a swarm',
+  args: '<file>',
+  flags: [
+    ...SOURCE_FLAGS,
+    { flags: '--backup <ID>', help: 'Backup to fetch (default: the newest)' },
+  ],
+  examples: [
+    'tsswarm backup fetch swarm.backup --from /mnt/backups',
+    'tsswarm backup fetch swarm.backup --from s3:s3.example.com/backups --credentials-file s3.env',
+  ],
+  run: async (given) => (await import('./stored.ts')).fetchStored(given),
+}
+
+export const scheduleCommands: readonly CommandSpec[] = [
+  scheduleCommand,
+  nowCommand,
+  listCommand,
+  fetchCommand,
+]

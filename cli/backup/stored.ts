@@ -1,0 +1,114 @@
+/**
+ * `backup ls` and `backup fetch` have a daemon read the swarm's backups from a repository. With
+ * `--from`, they send the password and the keys along, so the daemon needs no swarm.
+ */
+import { readFileSync } from 'node:fs'
+import { formatBytes } from '../../lib/amount.ts'
+import { at, type JsonObject, listAt, numberAt, textAt, timeAt } from '../../lib/json/json.ts'
+import { describeReadError } from '../../lib/text-file.ts'
+import { findRepositoryKind } from '../../rules/volume-settings.ts'
+import type { Client } from '../client.ts'
+import type { Invocation } from '../command.ts'
+import { Prompt } from '../prompt.ts'
+import { formatAgo } from '../text/ago.ts'
+import { printListing } from '../text/list.ts'
+import { usageError } from '../usage-error.ts'
+import { formatMinute } from '../volume/phrases.ts'
+import { download } from './download.ts'
+import { readPassword } from './password.ts'
+import { SCHEDULE_PATH } from './schedule.ts'
+
+const PATH = '/tsswarm/v1/stored-backups'
+
+export async function listStored(given: Invocation): Promise<void> {
+  const { flags, world } = given
+  const { client, body } = await readSource(given)
+  const backups = listAt(await client.post(`${PATH}/list`, { body }))
+  printListing(world, flags, {
+    rows: backups.map((backup) => ({
+      ID: textAt(backup, 'ID'),
+      Time: formatMinute(backup, 'CreatedAt'),
+      Age: formatAgo(timeAt(backup, 'CreatedAt'), world.nowMs()),
+      Size: at(backup, 'Size') === undefined ? '' : formatBytes(numberAt(backup, 'Size')),
+      Swarm: textAt(backup, 'SwarmID'),
+      Node: textAt(backup, 'Node'),
+    })),
+    headings: {
+      ID: 'ID',
+      Time: 'TIME',
+      Age: 'CREATED',
+      Size: 'SIZE',
+      Swarm: 'SWARM',
+      Node: 'READ BY',
+    },
+    columns: [
+      { cell: '{{.ID}}', weight: 8 },
+      { cell: '{{.Time}}', weight: 7 },
+      { cell: '{{.Age}}', weight: 1 },
+      { cell: '{{.Size}}', weight: 2 },
+      { cell: '{{.Swarm}}', weight: 4, widthMin: 8, cut: 'middle' },
+      { cell: '{{.Node}}', weight: 3, widthMin: 10, cut: 'middle' },
+    ],
+    quiet: '{{.ID}}',
+    raw: { id: 'ID', time: 'Time', size: 'Size', swarm: 'Swarm', node: 'Node' },
+    configKey: 'backupsFormat',
+    objects: backups,
+  })
+}
+
+export async function fetchStored(given: Invocation): Promise<void> {
+  const { args, flags, world } = given
+  const [path = ''] = args
+  const id = flags.text('backup')
+  if (id === '') throw usageError('--backup must not be empty')
+  const { client, body } = await readSource(given)
+  const request = { route: `${PATH}/fetch`, call: { body: { ...body, Backup: id } }, path }
+  const { headers, bytes } = await download({ flags, world, client }, request)
+  const fetched = {
+    File: path,
+    ID: headers.get('tsswarm-backup') ?? '',
+    CreatedAt: new Date(headers.get('last-modified') ?? 0).toISOString(),
+    Size: bytes,
+  }
+  world.print(
+    flags.has('json')
+      ? JSON.stringify(fetched)
+      : `Saved backup ${fetched.ID} of ${formatMinute(fetched, 'CreatedAt')} in ${path} (${formatBytes(bytes)}).`,
+  )
+}
+
+type Source = { readonly client: Client; readonly body: JsonObject }
+
+async function readSource({ flags, world, client }: Invocation): Promise<Source> {
+  const [from, file, node] = ['from', 'credentials-file', 'node'].map(flags.text)
+  if (node === '') throw usageError('--node must not be empty')
+  const named = node === undefined ? client : client.atNode(node)
+  if (from === undefined && file !== undefined) throw usageError('--credentials-file needs --from')
+  if (from === undefined)
+    return { client: named.node === undefined ? await findReader(client) : named, body: {} }
+  const Credentials = file === undefined ? '' : readCredentials(file)
+  const Password = Buffer.from(await readPassword(world, new Prompt(world))).toString('base64')
+  return { client: named, body: { From: { Repository: from, Password, Credentials } } }
+}
+
+/** A folder may exist only on the manager that has made the last backup. */
+async function findReader(client: Client): Promise<Client> {
+  const schedule = await client.get(SCHEDULE_PATH)
+  const repository = textAt(schedule, 'Settings', 'Destination', 'Repository')
+  const isThere =
+    findRepositoryKind(repository) === 'folder' &&
+    textAt(schedule, 'Succeeded', 'Repository') === repository
+  if (!isThere) return client
+  const nodes = listAt(await client.get('/nodes'))
+  const id = textAt(schedule, 'Succeeded', 'NodeID')
+  const maker = nodes.find((each) => textAt(each, 'ID') === id)
+  return textAt(maker, 'ManagerStatus', 'Reachability') === 'reachable' ? client.atNode(id) : client
+}
+
+function readCredentials(path: string): string {
+  try {
+    return readFileSync(path).toString('base64')
+  } catch (error) {
+    throw usageError(`${path} cannot be read: ${describeReadError(error)}`)
+  }
+}

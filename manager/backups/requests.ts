@@ -1,0 +1,139 @@
+/**
+ * Handles the writes to the schedule of the swarm's own backups. Administrators change the settings
+ * and ask for backups. The leader's `runner.ts` records that a backup begins and ends.
+ */
+import { isEqual } from '../../lib/equal.ts'
+import { refusal } from '../../lib/errors.ts'
+import { newId } from '../../lib/id.ts'
+import {
+  type BackupRunBegin,
+  type BackupRunEnd,
+  type BackupSchedule,
+  type BackupScheduleChange,
+  type BackupScheduleUpdate,
+  emptyBackupRun,
+  emptyBackupRunResult,
+} from '../../proto/gen/backup-schedule.ts'
+import { checkBackupSettings, listSecretNames } from '../../rules/volume-settings.ts'
+import { getBackupSchedule, toScheduled } from '../model/backup-schedule.ts'
+import { findAttemptWallMs, findMissingSecret, isCreating } from '../model/volumes/backups.ts'
+import type { Handle, HandlerContext } from '../store/handler.ts'
+import type { View } from '../store/view.ts'
+
+const TEXT_LENGTH_MAX = 2_000
+
+export const handleBackupScheduleChange: Handle<BackupScheduleChange> = (view, change, context) => {
+  const [cluster] = view.clusters.list()
+  if (cluster === undefined) throw refusal('the swarm is not ready yet', 'unavailable')
+  const { body } = change
+  if (body?.kind === 'update' && body.update.version !== cluster.meta?.version)
+    throw refusal('update out of sequence: read the schedule again', 'aborted')
+  const backupSchedule = apply(view, change, context)
+  return {
+    changes: [{ kind: 'update', table: 'clusters', object: { ...cluster, backupSchedule } }],
+    reply: { id: backupSchedule.run?.id ?? '' },
+  }
+}
+
+/** Returns whether a backup that was asked for, or is due, can begin now. */
+export function canBegin(view: View, wallMs: number): boolean {
+  const schedule = getBackupSchedule(view)
+  const { run, settings } = schedule
+  const attemptWallMs = findAttemptWallMs(toScheduled(schedule)) ?? Number.POSITIVE_INFINITY
+  const isWanted = run === undefined ? attemptWallMs <= wallMs : run.nodeId === ''
+  // Two nodes that create one repository at once leave it unreadable.
+  return isWanted && !isCreating(view, settings?.destination?.repository ?? '')
+}
+
+function apply(
+  view: View,
+  { body }: BackupScheduleChange,
+  context: HandlerContext,
+): BackupSchedule {
+  switch (body?.kind) {
+    case 'update':
+      return update(view, body.update, context)
+    case 'request':
+      return request(getBackupSchedule(view), context)
+    case 'begin':
+      return begin(view, body.begin, context)
+    case 'end':
+      return end(getBackupSchedule(view), body.end, context)
+    case undefined:
+      throw refusal('this version does not know the type of the request')
+    default:
+      return body satisfies never
+  }
+}
+
+function update(
+  view: View,
+  { settings, resume }: BackupScheduleUpdate,
+  context: HandlerContext,
+): BackupSchedule {
+  const stored = getBackupSchedule(view)
+  if (settings !== undefined) checkBackupSettings(settings)
+  const missing = findMissingSecret(view, listSecretNames(settings?.destination))
+  if (missing !== undefined) throw refusal(`${missing}: create it with 'tsswarm secret create'`)
+  const isPaused = stored.isPaused && !resume && settings !== undefined
+  const isScheduled = !isPaused && Boolean(settings?.everyMs)
+  const changed = {
+    ...stored,
+    settings,
+    series: stored.series || newId(context.random),
+    isPaused,
+    scheduledWallMs: isScheduled ? stored.scheduledWallMs || Math.max(context.wallMs, 1) : 0,
+  }
+  // A backup under way would still write to the former destination, and apply the former retention.
+  const isSame =
+    isEqual(settings?.destination, stored.settings?.destination) &&
+    isEqual(settings?.keep, stored.settings?.keep)
+  if (isSame || stored.run === undefined) return changed
+  const error = 'it was cancelled, because the settings were changed'
+  return end(changed, { id: stored.run.id, result: { ...emptyBackupRunResult, error } }, context)
+}
+
+function request(schedule: BackupSchedule, { random }: HandlerContext): BackupSchedule {
+  const refuse = (message: string): Error => refusal(message, 'failed-precondition')
+  if (schedule.settings === undefined)
+    throw refuse("the swarm has no destination for backups: set one with 'tsswarm backup schedule'")
+  if (schedule.isPaused)
+    throw refuse(
+      "the backups are paused, because this swarm was restored: if it replaces the original, run 'tsswarm backup schedule --resume'",
+    )
+  // A backup that is under way may lack the user's latest changes, so it is no answer.
+  if (schedule.run?.nodeId)
+    throw refuse("a backup of the swarm is under way: see 'tsswarm backup schedule'")
+  const run = schedule.run ?? { ...emptyBackupRun, id: newId(random), isRequested: true }
+  return { ...schedule, run }
+}
+
+function begin(
+  view: View,
+  { nodeId, runnerId }: BackupRunBegin,
+  { wallMs, random }: HandlerContext,
+): BackupSchedule {
+  if (!canBegin(view, wallMs)) throw refusal('no backup can begin now', 'failed-precondition')
+  const schedule = getBackupSchedule(view)
+  const { run = { ...emptyBackupRun, id: newId(random) }, settings } = schedule
+  const repository = settings?.destination?.repository ?? ''
+  return { ...schedule, run: { ...run, nodeId, runnerId, repository, startedWallMs: wallMs } }
+}
+
+function end(
+  schedule: BackupSchedule,
+  { id, result = emptyBackupRunResult }: BackupRunEnd,
+  { wallMs }: HandlerContext,
+): BackupSchedule {
+  if (schedule.run?.id !== id) throw refusal('that backup has ended', 'failed-precondition')
+  const error = result.error.slice(0, TEXT_LENGTH_MAX)
+  const missingImages = result.missingImages.slice(0, TEXT_LENGTH_MAX)
+  const ended = {
+    ...schedule.run,
+    endedWallMs: wallMs,
+    result: { ...result, error, missingImages },
+  }
+  return error === ''
+    ? { ...schedule, run: undefined, succeeded: ended, failed: undefined }
+    : { ...schedule, run: undefined, failed: ended }
+}

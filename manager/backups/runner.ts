@@ -1,0 +1,82 @@
+/**
+ * BackupRunner is the state machine that makes the swarm's own backups while its manager leads. It
+ * compares the stored run with its own job at each tick, so a write that is lost is simply sent
+ * again. `requests.ts` refuses the writes that an outdated view causes.
+ *
+ * A run that another runner began counts as failed, and waits for the usual retry. If the next
+ * leader repeated it at once, a backup that ends its daemon could end one manager after the other.
+ */
+import {
+  type BackupRunResult,
+  type BackupScheduleChange,
+  emptyBackupRunResult,
+} from '../../proto/gen/backup-schedule.ts'
+import type { BackupRetention } from '../../proto/gen/specs.ts'
+import type { BackupAccess } from '../../proto/gen/volumes.ts'
+import { getBackupSchedule } from '../model/backup-schedule.ts'
+import { getBackupAccess } from '../model/volumes/backups.ts'
+import type { View } from '../store/view.ts'
+import { canBegin } from './requests.ts'
+
+export type BackupOrder = {
+  readonly runId: string
+  readonly swarmId: string
+  readonly series: string
+  readonly access: BackupAccess
+  readonly keep: BackupRetention | undefined
+}
+
+/** The caller reports the end of what `start` began to `ended`, unless it got `abort` first. */
+export type RunnerEffect =
+  | { readonly kind: 'write'; readonly change: BackupScheduleChange }
+  | { readonly kind: 'start'; readonly order: BackupOrder }
+  | { readonly kind: 'abort' }
+
+const INTERRUPTED: BackupRunResult = {
+  ...emptyBackupRunResult,
+  error: 'it was interrupted, because the leader changed or restarted',
+}
+
+export class BackupRunner {
+  readonly #nodeId: string
+  readonly #runnerId: string
+  #job: { readonly runId: string; readonly result?: BackupRunResult } | undefined
+
+  constructor(nodeId: string, runnerId: string) {
+    this.#nodeId = nodeId
+    this.#runnerId = runnerId
+  }
+
+  /** Returns the next thing to do, if there is one. */
+  tick(view: View, isLeading: boolean, wallMs: number): RunnerEffect | undefined {
+    const { run, series, settings } = getBackupSchedule(view)
+    const job = this.#job
+    if (job !== undefined && job.runId === run?.id) {
+      if (job.result !== undefined) return newEnd(run.id, job.result)
+      if (isLeading) return undefined
+    }
+    this.#job = undefined
+    if (job !== undefined && job.result === undefined) return { kind: 'abort' }
+    if (!isLeading) return undefined
+    if (canBegin(view, wallMs)) {
+      const begin = { nodeId: this.#nodeId, runnerId: this.#runnerId }
+      return { kind: 'write', change: { body: { kind: 'begin', begin } } }
+    }
+    const [cluster] = view.clusters.list()
+    if (!run?.nodeId || cluster === undefined || settings?.destination === undefined)
+      return undefined
+    if (run.runnerId !== this.#runnerId) return newEnd(run.id, INTERRUPTED)
+    this.#job = { runId: run.id }
+    const access = getBackupAccess(view, settings.destination)
+    const order = { runId: run.id, swarmId: cluster.id, series, access, keep: settings.keep }
+    return { kind: 'start', order }
+  }
+
+  ended(runId: string, result: BackupRunResult): void {
+    if (this.#job?.runId === runId) this.#job = { runId, result }
+  }
+}
+
+function newEnd(id: string, result: BackupRunResult): RunnerEffect {
+  return { kind: 'write', change: { body: { kind: 'end', end: { id, result } } } }
+}

@@ -1,0 +1,49 @@
+/**
+ * Reads the state of the swarm's own scheduled backups (docs/backups.md). `manager/backups` changes
+ * it. The times follow the same rules as for volumes.
+ */
+import { type BackupSchedule, emptyBackupSchedule } from '../../proto/gen/backup-schedule.ts'
+import { listSecretNames } from '../../rules/volume-settings.ts'
+import { nameKey } from '../store/schema.ts'
+import type { View } from '../store/view.ts'
+import { isBackupOverdue, type Scheduled } from './volumes/backups.ts'
+
+export function getBackupSchedule(view: View): BackupSchedule {
+  const [cluster] = view.clusters.list()
+  return cluster?.backupSchedule ?? emptyBackupSchedule
+}
+
+/** Returns the schedule in the form that `volumes/backups.ts` reads. */
+export function toScheduled(schedule: BackupSchedule): Scheduled {
+  const { settings, scheduledWallMs, succeeded, failed } = schedule
+  return {
+    settings: { backup: settings },
+    backups: {
+      scheduledWallMs,
+      succeededWallMs: succeeded?.startedWallMs ?? 0,
+      failedWallMs: failed?.endedWallMs ?? 0,
+    },
+  }
+}
+
+export function isScheduleOverdue(schedule: BackupSchedule, wallMs: number): boolean {
+  return isBackupOverdue(toScheduled(schedule), wallMs)
+}
+
+export function isBackupSecret(view: View, name: string): boolean {
+  const names = listSecretNames(getBackupSchedule(view).settings?.destination)
+  return names.some((each) => nameKey(each) === nameKey(name))
+}
+
+/** Returns the repository that the backup under way may be creating. */
+export function findRepositoryInCreation({ run, succeeded }: BackupSchedule): string | undefined {
+  return run?.nodeId && run.repository !== succeeded?.repository ? run.repository : undefined
+}
+
+/**
+ * Returns the schedule for a restored swarm. That swarm may be a drill beside the original, so it
+ * must neither make the newest backup nor expire the original's.
+ */
+export function toRestoredSchedule({ settings }: BackupSchedule): BackupSchedule {
+  return { ...emptyBackupSchedule, settings, isPaused: settings !== undefined }
+}
