@@ -215,7 +215,7 @@ describe('backup ls and fetch', () => {
     expect((await fetch()).out).toContain('Saved backup bbbb2222 of 2023-11-14 19:26 UTC in ')
 
     expect(readFetched()).toBe('file bbbb2222')
-    expect(String(storedBackups.asked[0]?.password)).toBe('a password')
+    expect(new TextDecoder().decode(storedBackups.asked[0]?.password)).toBe('a password')
   })
 
   test('need no swarm with --from, and do not guess between swarms', async () => {
@@ -223,7 +223,7 @@ describe('backup ls and fetch', () => {
     await world.backend.leave({ force: true })
     await fetch('--from', '/backups')
     expect(readFetched()).toBe('file bbbb2222')
-    expect(String(storedBackups.asked[0]?.password)).toBe('typed')
+    expect(new TextDecoder().decode(storedBackups.asked[0]?.password)).toBe('typed')
 
     storedBackups.backups = [...storedBackups.backups, other]
     expect((await fetch('--from', '/backups')).err).toContain('backups of several swarms')

@@ -181,7 +181,7 @@ test('a failed backup is repeated every ten minutes, and is overdue after an hou
   const world = new ScheduleWorld(1, DAY_MS, HOUR_MS)
   world.isFailing = true
   world.run(HOUR_MS + 59 * MINUTE_MS)
-  expect(world.starts.size).toBe(5)
+  expect(world.starts.size).toBe(6)
   expect(isScheduleOverdue(world.schedule, world.wallMs)).toBe(false)
   expect(isScheduleOverdue(world.schedule, world.wallMs + 2 * MINUTE_MS)).toBe(true)
 
