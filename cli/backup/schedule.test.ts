@@ -221,6 +221,7 @@ describe('backup ls and fetch', () => {
   test('need no swarm with --from, and do not guess between swarms', async () => {
     const { storedBackups } = world.backend
     await world.backend.leave({ force: true })
+    expect((await fetch()).err).toContain('knows no destination: name one with --from')
     await fetch('--from', '/backups')
     expect(readFetched()).toBe('file bbbb2222')
     expect(new TextDecoder().decode(storedBackups.asked[0]?.password)).toBe('typed')

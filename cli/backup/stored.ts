@@ -4,6 +4,7 @@
  */
 import { readFileSync } from 'node:fs'
 import { formatBytes } from '../../lib/amount.ts'
+import { messageOf } from '../../lib/errors.ts'
 import { at, type JsonObject, listAt, numberAt, textAt, timeAt } from '../../lib/json/json.ts'
 import { describeReadError } from '../../lib/text-file.ts'
 import { findRepositoryKind } from '../../rules/volume-settings.ts'
@@ -93,7 +94,11 @@ async function readSource({ flags, world, client }: Invocation): Promise<Source>
 
 /** A folder may exist only on the manager that has made the last backup. */
 async function findReader(client: Client): Promise<Client> {
-  const schedule = await client.get(SCHEDULE_PATH)
+  const schedule = await client.get(SCHEDULE_PATH).catch((error: unknown) => {
+    // The daemon's own advice is to create a swarm, which would stand in the way of a restore.
+    if (!messageOf(error).includes('This node is not a swarm manager')) throw error
+    throw usageError('this node is no manager, so it knows no destination: name one with --from')
+  })
   const repository = textAt(schedule, 'Settings', 'Destination', 'Repository')
   const isThere =
     findRepositoryKind(repository) === 'folder' &&

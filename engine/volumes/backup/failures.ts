@@ -34,7 +34,7 @@ const RULES: readonly Rule[] = [
     'password',
     /wrong password or no key found/,
     'permission-denied',
-    'the password of REPOSITORY is wrong: name the secret with which the first backup there was made',
+    'the password of REPOSITORY is wrong: use the one with which the first backup there was made',
   ],
   [
     'too-new',
