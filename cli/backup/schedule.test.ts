@@ -179,6 +179,14 @@ describe('backup now', () => {
     expect(findings()).toEqual([expect.stringMatching(/^ok/)])
   })
 
+  test('does not count for another destination', async () => {
+    await backUpNow(SUCCESS)
+
+    await schedule('--to', '/other')
+
+    expect(findings()).toEqual(['warning: the swarm has no backup yet'])
+  })
+
   test('causes one event for its start and one for its end', async () => {
     const events: string[] = []
     let before = getCluster(world.backend.store.view())

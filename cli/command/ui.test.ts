@@ -79,6 +79,13 @@ test('the port serves the page, but no data without a session', async () => {
     expect([path, await status(path)]).toEqual([path, 401])
 })
 
+test('a session can neither send the secrets to a destination nor read a backup', async () => {
+  const { ask } = await signIn(await start())
+
+  for (const path of ['backup-schedule', 'stored-backups/fetch'])
+    expect(await (await ask(`POST /tsswarm/v1/${path}`)).text()).toContain('a session cannot')
+})
+
 test('a link works once, and its session cannot create more links', async () => {
   const link = await start()
   const { ask } = await signIn(link)

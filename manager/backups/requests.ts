@@ -71,7 +71,7 @@ function update(
   { settings, resume }: BackupScheduleUpdate,
   context: HandlerContext,
 ): BackupSchedule {
-  const stored = getBackupSchedule(view)
+  const stored = forRepository(getBackupSchedule(view), settings?.destination?.repository)
   if (settings !== undefined) checkBackupSettings(settings)
   const missing = findMissingSecret(view, listSecretNames(settings?.destination))
   if (missing !== undefined) throw refusal(`${missing}: create it with 'tsswarm secret create'`)
@@ -91,6 +91,13 @@ function update(
   if (isSame || stored.run === undefined) return changed
   const error = 'it was cancelled, because the settings were changed'
   return end(changed, { id: stored.run.id, result: { ...emptyBackupRunResult, error } }, context)
+}
+
+/** A backup in the former repository says nothing about a new one, so the schedule begins anew. */
+function forRepository(schedule: BackupSchedule, repository: string | undefined): BackupSchedule {
+  const former = schedule.succeeded?.repository
+  if (repository === undefined || former === undefined || former === repository) return schedule
+  return { ...schedule, succeeded: undefined, scheduledWallMs: 0 }
 }
 
 function request(schedule: BackupSchedule, { random }: HandlerContext): BackupSchedule {
