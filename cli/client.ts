@@ -25,7 +25,12 @@ const CODES: ReadonlyMap<number, Code> = new Map([
 const EXPECTATION_FAILED = 417
 
 /** The requests that change the membership of whichever node receives them. */
-const MEMBERSHIP_PATHS = ['/swarm/init', '/swarm/join', '/swarm/leave']
+const MEMBERSHIP_PATHS = [
+  '/swarm/init',
+  '/swarm/join',
+  '/swarm/leave',
+  '/tsswarm/v1/backup/restore',
+]
 
 /** The parameters of a request. A list repeats its parameter. */
 export type Query = Readonly<Record<string, string | readonly string[] | undefined>>

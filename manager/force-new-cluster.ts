@@ -58,17 +58,19 @@ export function planNewGroup(log: SurvivingLog, member: Member, wallMs: number):
   const term = Math.max(log.hardState.term, lastTerm) + 1
   return {
     hardState: { term, vote: NONE, commit: index + 1 },
-    snapshot: {
-      index: index + 1,
-      term,
-      confState: { ...emptyConfState, voters: [member.raftId] },
-      data: encodeSnapshotPayload({
-        members: [member],
-        store: joinBytes([...saveSnapshot(store)]),
-      }),
-    },
+    snapshot: newGroupSnapshot(store, member, term),
     epoch,
     uncommitted: log.entries.filter((entry) => entry.index > log.hardState.commit).length,
+  }
+}
+
+/** Returns the snapshot with which a Raft group of one member begins, if it has a state already. */
+export function newGroupSnapshot(store: Store, member: Member, term: number): Snapshot {
+  return {
+    index: store.view().index,
+    term,
+    confState: { ...emptyConfState, voters: [member.raftId] },
+    data: encodeSnapshotPayload({ members: [member], store: joinBytes([...saveSnapshot(store)]) }),
   }
 }
 

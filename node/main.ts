@@ -20,7 +20,6 @@ import { AuditFiles } from './audit/audit-files.ts'
 import { NodeBackend } from './backend.ts'
 import { RunnerShell } from './backup/runner-shell.ts'
 import { isHostShuttingDown } from './host-shutdown.ts'
-import type { Identity } from './identity/identity.ts'
 import { watchIdleMemory } from './idle-memory.ts'
 import { parseAddress } from './io/address.ts'
 import { isDiskFull } from './io/disk-space.ts'
@@ -29,14 +28,14 @@ import { lazyApiSigner, lazySigner } from './io/lazy-signer.ts'
 import { newLog } from './io/log.ts'
 import { MainLoop, ROUND_MS } from './io/main-loop.ts'
 import { lockStateDirectory } from './io/state-lock.ts'
+import { VERSION } from './io/version.ts'
 import { openHostPaths } from './keeper/host-paths.ts'
 import { protectFromOomKiller } from './keeper/oom-score.ts'
-import { Node } from './node.ts'
+import { Node, type NodeOptions } from './node.ts'
 import { openBuilds } from './open-builds.ts'
 import { openStandalone } from './open-standalone.ts'
 import { describeNode, findApiSocket, offered, openRuntime } from './runtime.ts'
 import { type Config, readConfigOrExit } from './settings/config.ts'
-import { VERSION } from './version.ts'
 
 /** How often the daemon sends the node's current description to the cluster. */
 const DESCRIBE_MS = 20_000
@@ -71,7 +70,7 @@ async function main(config: Config, log: Log): Promise<void> {
   // node reports its resources.
   offered((await runtime.describe()).resources, config)
   const standalone = await openStandalone({ runtime, config, log })
-  const describe = async (identity: Identity) => {
+  const describe: NodeOptions['describe'] = async (identity) => {
     const description = await describeNode(runtime, config, identity)
     return {
       ...description,

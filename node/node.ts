@@ -1,6 +1,6 @@
 /**
- * The Node class manages a node's life cycle: starting, creating or joining a cluster, unlocking,
- * leaving and stopping. In a cluster, it runs the agent. It also runs a manager while the node's
+ * The Node class manages a node's life cycle: starting, creating, restoring or joining a cluster,
+ * unlocking, leaving and stopping. In a cluster, it runs the agent. It also runs a manager while the node's
  * certificate has the manager role, and changes roles without a restart. The node's identity is
  * saved on disk before other nodes can rely on it (`identity/own-identity.ts`).
  * `membership/local-manager.ts` starts and stops the manager. `membership/role-changes.ts` carries
@@ -10,18 +10,27 @@
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { InitRequest, JoinRequest, KnownManager } from '../api/backend.ts'
+import type { HostRequest } from '../api/backup/swarm-backups.ts'
 import type { Runtime } from '../engine/runtime/runtime.ts'
 import { defined } from '../lib/assert.ts'
 import { SwarmError } from '../lib/errors.ts'
 import { systemRandom } from '../lib/io/random.ts'
 import type { Log } from '../lib/log.ts'
+import { getCluster, newNode } from '../manager/ca/ca.ts'
 import type { MemberState } from '../manager/consensus/consensus-interface.ts'
 import { localCaller } from '../manager/manager.ts'
 import { newRaftId } from '../manager/member-join.ts'
 import { findBuiltName } from '../manager/model/image-peers.ts'
+import type { Store } from '../manager/store/store.ts'
 import type { ManagerAddress } from '../proto/gen/dispatcher.ts'
 import type { BuiltName, CleanUpCandidates, HubName, NeededObjects } from '../proto/gen/images.ts'
-import type { NextRoot, NodeDescription, RootCa, Task } from '../proto/gen/objects.ts'
+import type {
+  NextRoot,
+  NodeDescription,
+  Node as NodeObject,
+  RootCa,
+  Task,
+} from '../proto/gen/objects.ts'
 import { isStandaloneId } from '../rules/standalone-id.ts'
 import { CONTROL_PORT } from '../rules/swarm-ports.ts'
 import { AgentShell } from './agent/agent-shell.ts'
@@ -49,7 +58,7 @@ import { newStateFile } from './io/state-file.ts'
 import { newStateSeal } from './io/state-seal.ts'
 import type { ManagerRole } from './manager/manager-role.ts'
 import { resolveAdvertise, resolveDataPath } from './membership/advertise.ts'
-import { createCluster } from './membership/cluster-creation.ts'
+import { createCluster, type RestoredCluster } from './membership/cluster-creation.ts'
 import { GroupMember, raftAddrOf } from './membership/group-member.ts'
 import { notifyLeave } from './membership/join.ts'
 import type { LocalManagerOptions } from './membership/local-manager.ts'
@@ -87,6 +96,8 @@ const LISTEN_DEFAULT = `0.0.0.0:${CONTROL_PORT}`
 const SESSION_MS = 3_000
 const POLL_MS = 20
 
+type Described = Pick<Identity, 'certificatePem' | 'rootPem' | 'record'>
+
 export type NodeOptions = {
   readonly config: Config
   readonly loop: MainLoop
@@ -95,7 +106,7 @@ export type NodeOptions = {
   readonly runtime: Runtime
   readonly keeper: LocalManagerOptions['keeper']
   readonly leases: FenceLeases
-  readonly describe: (identity: Identity) => Promise<NodeDescription>
+  readonly describe: (identity: Described) => Promise<NodeDescription>
   readonly progress: SharedArrayBuffer
   readonly onFatal: (error: unknown) => void
   /**
@@ -314,32 +325,78 @@ export class Node {
       signer,
       wallMs: loop.now().wallMs,
     })
-    const raftId = newRaftId({ members: [], random: systemRandom })
-    const managers = [record.advertiseAddr]
-    const identity = { ...certificates, record: { ...record, raftId, managers } }
     // Describe the node now, without waiting for its agent. The ingress network is created at once,
     // and its subnet and MTU depend on the node's routes, link and address family.
-    const description = await this.#options.describe(identity)
-    const addr = parseAddress(record.advertiseAddr).host
-    const first = { ...node, description, status: node.status && { ...node.status, addr } }
-    this.#identity.remove()
-    this.#member.bootstrap(cluster.id, {
-      raftId,
-      nodeId: node.id,
-      raftAddr: raftAddrOf(record),
-      addr: record.advertiseAddr,
-    })
-    this.#identity.save(identity)
-    await this.#manager.start(identity)
+    const first = await this.#describeFirst(node, { ...certificates, record })
+    await this.#startFirstManager({ ...certificates, record })
     await this.manager?.shell.write({
       caller: localCaller,
       body: { kind: 'clusterCreate', clusterCreate: { cluster, node: first } },
     })
+    await this.#activateFirst()
+    return node.id
+  }
+
+  /** Returns this host as the manager of a restored cluster, without an id or a certificate yet. */
+  async planRestore(request: HostRequest): Promise<NodeObject> {
+    await this.#membershipKnown.promise
+    this.#refuseIfMember()
+    const { availability } = request
+    const node = newNode('', 'manager', { availability, certificatePem: '', expiresMs: 0 })
+    const record = this.#newRecord(request, [])
+    return this.#describeFirst(node, { certificatePem: '', rootPem: '', record })
+  }
+
+  /**
+   * Becomes the only manager of the cluster that `read` gets from a backup. Returns the node's id.
+   * The node is in that cluster once its identity is saved, and in none after a crash before that.
+   */
+  async restore(
+    request: HostRequest,
+    read: (host: NodeObject) => Promise<RestoredCluster>,
+  ): Promise<string> {
+    const host = await this.planRestore(request)
+    this.#refuseIfMember()
+    const record = this.#newRecord(request, [])
+    this.#state = 'pending'
+    const { store, certificates } = await read(host).catch((error: unknown) => {
+      this.#state = 'inactive'
+      throw error
+    })
+    try {
+      const { epoch } = getCluster(store.view())
+      await this.#startFirstManager({ ...certificates, record: { ...record, epoch } }, store)
+      await this.#activateFirst()
+      return certificates.claims.nodeId
+    } catch (error) {
+      await this.#abandon()
+      throw error
+    }
+  }
+
+  async #describeFirst(node: NodeObject, identity: Described): Promise<NodeObject> {
+    const description = await this.#options.describe(identity)
+    const addr = parseAddress(identity.record.advertiseAddr).host
+    return { ...node, description, status: node.status && { ...node.status, addr } }
+  }
+
+  /** Saves the identity and a Raft log whose only member is this node, and starts the manager. */
+  async #startFirstManager({ record, ...certificates }: Identity, store?: Store): Promise<void> {
+    const { nodeId, clusterId } = certificates.claims
+    const { advertiseAddr: addr } = record
+    const raftId = newRaftId({ members: [], random: systemRandom })
+    const identity = { ...certificates, record: { ...record, raftId, managers: [addr] } }
+    this.#identity.remove()
+    this.#member.bootstrap(clusterId, { raftId, nodeId, raftAddr: raftAddrOf(record), addr }, store)
+    this.#identity.save(identity)
+    await this.#manager.start(identity)
+  }
+
+  async #activateFirst(): Promise<void> {
     await this.#manager.followLock()
     await this.#startAgent()
     this.#state = 'active'
     await this.#untilSession()
-    return node.id
   }
 
   async join(request: JoinRequest): Promise<void> {
@@ -583,10 +640,7 @@ export class Node {
     )
   }
 
-  #newRecord(
-    request: Pick<JoinRequest, 'listenAddr' | 'advertiseAddr' | 'dataPathAddr'>,
-    managers: readonly string[],
-  ): NodeRecord {
+  #newRecord(request: HostRequest, managers: readonly string[]): NodeRecord {
     const { config } = this.#options
     // Docker clients send a default listen address when the user specifies none. That default must
     // not override the address in the daemon's settings.

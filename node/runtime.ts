@@ -25,12 +25,12 @@ import type { Identity } from './identity/identity.ts'
 import { parseAddress } from './io/address.ts'
 import { issuerFirst } from './io/certificate.ts'
 import { isDiskFull } from './io/disk-space.ts'
+import { VERSION } from './io/version.ts'
 import { KeeperClient } from './keeper/client/keeper-client.ts'
 import { openHostPaths } from './keeper/host-paths.ts'
 import { pauseSince, reportWait } from './keeper/waiting.ts'
 import { newPrograms } from './programs.ts'
 import type { Config } from './settings/config.ts'
-import { VERSION } from './version.ts'
 
 export type OpenedRuntime = {
   readonly runtime: Runtime

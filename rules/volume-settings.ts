@@ -122,3 +122,9 @@ function checkDuration(what: string, ms: number, minMs: number): void {
   if (ms < minMs) throw refusal(`${what} must be at least ${formatMilliseconds(minMs)}`)
   if (ms > DURATION_MAX_MS) throw refusal(`${what} must be at most 100 days`)
 }
+
+/**
+ * Stands for whichever snapshot a standby has received last. Managers that were restored from a
+ * backup do not know its name.
+ */
+export const NEWEST_SNAPSHOT = 'newest'

@@ -75,6 +75,7 @@ export type Call = {
   readonly id?: string
   readonly query?: string
   readonly body?: unknown
+  readonly headers?: Readonly<Record<string, string>>
   /** The sign-in code from a dashboard link, which is sent as the request's body. */
   readonly code?: string
   readonly node?: keyof typeof NODES
@@ -125,6 +126,11 @@ const SERVER = await lazyApiSigner.issue(
   ROUTING.localCa,
 )
 const ONE_FILE = await newArchive('a')
+
+const WITH_PASSWORD: Calls = {
+  headers: { 'tsswarm-backup-password': btoa('a password') },
+  also: { 400: { headers: {} } },
+}
 
 export const CALLS: Readonly<Record<string, Calls>> = {
   'GET /containers/json': { also: { 400: BAD_FILTER } },
@@ -404,6 +410,9 @@ export const CALLS: Readonly<Record<string, Calls>> = {
       },
     ]),
   ),
+  'POST /tsswarm/v1/backup/create': WITH_PASSWORD,
+  'POST /tsswarm/v1/backup/verify': { ...WITH_PASSWORD, body: Buffer.from('x') },
+  'POST /tsswarm/v1/backup/restore': { ...WITH_PASSWORD, body: Buffer.from('x'), node: 'outside' },
   'GET /tsswarm/v1/backup-schedule': {},
   'POST /tsswarm/v1/backup-schedule': {
     query: 'version=1',
@@ -486,7 +495,7 @@ export function toRequest(operation: string, call: Call, ids: Ids): Parameters<A
   const [method] = operation.split(' ')
   const headers = call.body instanceof Buffer ? { 'content-type': 'application/x-tar' } : {}
   const body = call.code === undefined ? call.body : { Code: ids.get(call.code) ?? call.code }
-  return [`${method} ${toUrl(operation, call, ids)}`, body, headers]
+  return [`${method} ${toUrl(operation, call, ids)}`, body, { ...headers, ...call.headers }]
 }
 
 /** Returns a simulated node that has objects of every kind. One of its two volumes is in use. */

@@ -25,7 +25,6 @@ import type { NodeStandalone } from '../engine/standalone/standalone-containers.
 import { assert } from '../lib/assert.ts'
 import { isEqual } from '../lib/equal.ts'
 import { SwarmError } from '../lib/errors.ts'
-import { silentLog } from '../lib/log.ts'
 import { newSeededRandom } from '../lib/random.ts'
 import { parseJoinToken } from '../manager/ca/join-token.ts'
 import { reconcileRoot } from '../manager/ca/root-rotation.ts'
@@ -41,7 +40,6 @@ import type { Change } from '../manager/store/change.ts'
 import type { Handled } from '../manager/store/handler.ts'
 import { Store } from '../manager/store/store.ts'
 import type { View } from '../manager/store/view.ts'
-import { NodeBackups } from '../node/backup/node-backups.ts'
 import { digestOf } from '../node/io/certificate.ts'
 import { newSigner } from '../node/io/signer.ts'
 import {
@@ -68,6 +66,7 @@ import { TestImages } from './images.ts'
 import { lookAtAll } from './orchestration.ts'
 import { newTestStandalone, TestStandaloneRuntime } from './standalone-runtime.ts'
 import { TestStoredBackups } from './stored-backups.ts'
+import { newTestBackups } from './swarm-backups.ts'
 import { TestVolumes } from './volumes.ts'
 
 export const WALL_MS = 1_700_000_000_000
@@ -148,12 +147,7 @@ export class TestBackend implements Backend {
     return `sha256:${'1'.repeat(64)}`
   }
   readonly builds: LocalBuilds = { build: (...call) => this.build(...call) }
-  backups: Backend['backups'] = new NodeBackups({
-    read: () => this.read('linearizable'),
-    node: { identity: undefined },
-    runtime: {},
-    log: silentLog,
-  })
+  backups: Backend['backups'] = newTestBackups(this)
   readonly #random = newSeededRandom('backend')
   readonly storedBackups: TestStoredBackups = new TestStoredBackups()
   readonly #watchers = new Set<() => void>()

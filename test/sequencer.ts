@@ -12,7 +12,15 @@ const LONGEST: readonly string[] = [
   'test/sim/machine.test.ts',
   ...[
     'machine',
-    ...['database', 'transcripts', 'database-standby', 'database-guide', 'restic', 'install'],
+    ...[
+      'database',
+      'transcripts',
+      'database-standby',
+      'database-guide',
+      'restore',
+      'restic',
+      'install',
+    ],
     ...['certificates', 'networks', 'cluster', 'stack', 'standalone', 'keeper', 'doctor', 'health'],
     ...['image-exchange', 'kill', 'disaster', 'joining', 'disconnect', 'wrong-clock'],
   ].map((name) => `test/e2e/${name}.test.ts`),

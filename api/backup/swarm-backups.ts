@@ -1,11 +1,43 @@
 /**
- * The interface through which routes make backup files of the whole swarm
+ * The interface through which routes make, verify and restore backup files of the whole swarm
  * (docs/backup-and-restore.md). `node/backup` implements it.
  */
+
+import type { Forecast } from '../../manager/restore/forecast.ts'
+import type { Availability } from '../../proto/gen/types.ts'
 
 export interface SwarmBackups {
   /** Reads the swarm's state, and finds its images. Throws unless this node is a manager. */
   create(password: Uint8Array, signal: AbortSignal, form?: BackupForm): Promise<NewBackup>
+  /**
+   * Reads a whole file, and says what its restore would do. Without `host`, it assumes a new host
+   * about which nothing is known. With `host`, it means this one, which must be in no swarm.
+   */
+  check(upload: BackupUpload, host: HostRequest | undefined): Promise<BackupReport>
+  /** Makes this node the only manager of the swarm in the file. Returns the node's id. */
+  restore(upload: BackupUpload, host: HostRequest): Promise<string>
+}
+
+export type BackupUpload = {
+  readonly file: AsyncIterable<Uint8Array>
+  readonly password: Uint8Array
+  /** The names or ids of the nodes that still exist, or `*`. */
+  readonly survivors: readonly string[]
+}
+
+/** The settings of the host that becomes the manager. They mean the same as for `init`. */
+export type HostRequest = {
+  readonly listenAddr: string
+  readonly advertiseAddr: string
+  readonly dataPathAddr: string
+  readonly availability: Availability
+}
+
+export type BackupReport = {
+  readonly catalog: BackupCatalog
+  readonly clusterId: string
+  readonly counts: Readonly<Record<'secrets' | 'configs' | 'tokens' | 'certificates', number>>
+  readonly forecast: Forecast
 }
 
 export type BackupForm = {

@@ -31,7 +31,7 @@ const REFUSED = [
   },
   {
     method: 'POST',
-    path: '/tsswarm/v1/backup',
+    path: '/tsswarm/v1/backup/create',
     hint: 'read all secrets in a backup: run "tsswarm backup create"',
   },
 ]

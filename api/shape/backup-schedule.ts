@@ -13,14 +13,10 @@ import { bytes, fieldsOf, flag, type JsonObject, maybe, object, type Shape, text
 import { scheduleSettings } from './volume-settings.ts'
 
 const ofUpdate = fieldsOf<BackupScheduleUpdate>()
-export const scheduleUpdate: Shape<BackupScheduleUpdate> = object(
-  emptyBackupScheduleUpdate,
-  {
-    Settings: ofUpdate.some('settings', maybe(scheduleSettings)),
-    Resume: ofUpdate.some('resume', flag),
-  },
-  { required: ['Settings'] },
-)
+export const scheduleUpdate: Shape<BackupScheduleUpdate> = object(emptyBackupScheduleUpdate, {
+  Settings: ofUpdate.some('settings', maybe(scheduleSettings)),
+  Resume: ofUpdate.some('resume', flag),
+})
 
 /** `from` is undefined for the schedule's destination. `id` is empty for the newest backup. */
 export type StoredRequest = { readonly from: BackupAccess | undefined; readonly id: string }

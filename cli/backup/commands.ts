@@ -14,4 +14,17 @@ const createCommand: CommandSpec = {
   run: async (given) => (await import('./create.ts')).createBackup(given),
 }
 
-export const backupCommands: readonly CommandSpec[] = [createCommand, ...scheduleCommands]
+const verifyCommand: CommandSpec = {
+  name: 'verify',
+  summary: 'Check that a backup file can be restored, and list what a restore would do',
+  args: '<file>',
+  flags: [],
+  examples: ['tsswarm backup verify swarm.backup'],
+  run: async (given) => (await import('./verify.ts')).verifyBackup(given),
+}
+
+export const backupCommands: readonly CommandSpec[] = [
+  createCommand,
+  verifyCommand,
+  ...scheduleCommands,
+]

@@ -12,7 +12,11 @@ export async function createBackup(given: Invocation): Promise<void> {
   const [path = ''] = args
   const password = await readNewPassword(world, new Prompt(world))
   const call = { headers: toPasswordHeader(password) }
-  const { headers, bytes } = await download(given, { route: '/tsswarm/v1/backup', call, path })
+  const { headers, bytes } = await download(given, {
+    route: '/tsswarm/v1/backup/create',
+    call,
+    path,
+  })
   const encoded = headers.get(MISSING_IMAGES_HEADER.toLowerCase()) ?? ''
   const missing = listAt(parseJson(Buffer.from(encoded, 'base64').toString()))
   world.print(

@@ -38,7 +38,9 @@ export async function schedule({ flags, world, client }: Invocation): Promise<vo
       const stored = await client.get(SCHEDULE_PATH)
       const query = { version: String(numberAt(stored, 'Version', 'Index')) }
       if (first === undefined) return client.delete(SCHEDULE_PATH, query)
-      const Settings = editSettings(objectAt(stored, 'Settings'), flags, first)
+      // The backups of volumes can be paused in a swarm that has none of its own.
+      const isBare = first === 'resume' && flagAt(stored, 'Paused')
+      const Settings = isBare ? undefined : editSettings(objectAt(stored, 'Settings'), flags, first)
       return client.post(SCHEDULE_PATH, { query, body: { Settings, Resume: flags.has('resume') } })
     })
   const shown = await client.get(SCHEDULE_PATH)

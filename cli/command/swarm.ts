@@ -102,11 +102,35 @@ export const initCommand: CommandSpec = {
       flags: '--force-new-cluster',
       help: 'Recover from a permanent loss of quorum, with this node as the only manager',
     },
+    {
+      flags: '--restore <FILE>',
+      help: 'Restore the swarm in a backup file, with this node as the only manager',
+    },
+    {
+      flags: '--survivor <NODE>',
+      help: "With --restore: a node that still exists and keeps its volumes, or '*' for all",
+      isList: true,
+    },
+    { ...YES_FLAG, help: 'With --restore: do not ask for confirmation' },
   ],
-  examples: ['tsswarm init', 'tsswarm init --advertise-addr 192.168.1.10'],
-  run: async ({ flags, world, client }) => {
+  examples: [
+    'tsswarm init',
+    'tsswarm init --advertise-addr 192.168.1.10',
+    'tsswarm init --restore swarm.backup --survivor h3',
+  ],
+  run: async (given) => {
+    const { flags, world, client } = given
+    const backup = flags.text('restore')
+    if (backup !== undefined) {
+      if (flags.has('force-new-cluster'))
+        throw usageError('--force-new-cluster cannot be used with --restore')
+      refuseSettings(flags, 'restore')
+      return (await import('../backup/restore.ts')).restoreSwarm(given, backup, addressBody(flags))
+    }
+    const stray = ['survivor', 'yes'].find(flags.isGiven)
+    if (stray !== undefined) throw usageError(`--${stray} can only be used with --restore`)
     const isForced = flags.has('force-new-cluster')
-    if (isForced) refuseSettings(flags)
+    if (isForced) refuseSettings(flags, 'force-new-cluster', [AVAILABILITY_FLAG, LISTEN_FLAG])
     const nodeId = await client.post('/swarm/init', {
       body: {
         ...addressBody(flags),
@@ -165,16 +189,15 @@ function networkBody(flags: Flags): JsonObject {
 }
 
 /**
- * Throws a usage error if `--force-new-cluster` is used with a configuration flag, such as
- * `--autolock` or `--availability`. The new cluster inherits the old swarm's settings and this
- * node's availability.
+ * Throws a usage error if the flag `cause` is used with a setting of the swarm, such as
+ * `--autolock`, or with one of `others`. The recovered swarm inherits these from the old one.
  */
-function refuseSettings(flags: Flags): void {
-  const refused = [...SETTING_FLAGS, ...NETWORK_FLAGS, AVAILABILITY_FLAG, LISTEN_FLAG]
+function refuseSettings(flags: Flags, cause: string, others: readonly FlagSpec[] = []): void {
+  const refused = [...SETTING_FLAGS, ...NETWORK_FLAGS, ...others]
   for (const name of refused.map(({ flags: spelling }) => nameOfFlag(spelling)))
     if (flags.isGiven(name))
       throw usageError(
-        `--${name} cannot be used with --force-new-cluster: the swarm keeps its settings, change them afterwards`,
+        `--${name} cannot be used with --${cause}: the swarm keeps its settings, change them afterwards`,
       )
 }
 
@@ -360,7 +383,7 @@ export const swarmCommands: readonly CommandSpec[] = [
   reconnectCommand,
 ]
 
-function addressBody(flags: Flags): JsonObject {
+function addressBody(flags: Flags): Readonly<Record<string, string>> {
   return {
     ListenAddr: flags.text('listen-addr') ?? '',
     AdvertiseAddr: flags.text('advertise-addr') ?? '',

@@ -12,7 +12,7 @@ import { formatReference, parseReference } from '../../lib/docker/image-referenc
 import { formatPlatform, type ImagePlatform } from '../../lib/docker/platform.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { parseJson, textAt, textsAt } from '../../lib/json/json.ts'
-import { NO_LABELS } from '../containerd/labels.ts'
+import { BUILT_LABEL, NO_LABELS } from '../containerd/labels.ts'
 import { type DecompressOptions, decompress } from '../files/compression.ts'
 import { DOCUMENT_BYTES_MAX } from '../files/document.ts'
 import {
@@ -32,12 +32,14 @@ import {
 } from './format/manifest.ts'
 import { indexTar, readAt, type TarIndex, type TarRange } from './format/tar.ts'
 import type { Images } from './images.ts'
-import { indexReferences, manifestReferences } from './images.ts'
+import { indexReferences, labelsOfCopy, manifestReferences } from './images.ts'
 import { selectVariants } from './stored-variants.ts'
 
 export type ImportOptions = DecompressOptions & {
   readonly leaseId: string
   readonly labels: ReadonlyMap<string, string>
+  /** Set for the archive of a backup. It names the images that were built in the swarm. */
+  readonly builtNames?: readonly string[] | undefined
   /** The scratch folder for decompressing archives. */
   readonly directory: string
   /** If set, the image is imported under this full name instead of the names in the archive. */
@@ -144,7 +146,18 @@ async function importImage(archive: Archive, name: string, top: ImageDocument): 
     const labels = indexReferences(variants)
     await images.content.writeBytes(top, top.bytes, { leaseId, signal, labels })
   }
-  await images.adopt(name, top, options)
+  await images.adopt(name, top, { ...options, labels: chooseLabels(name, options) })
+}
+
+/** An image from a backup gets the labels that it had, as a tag or as a copy without one. */
+function chooseLabels(
+  name: string,
+  { labels, builtNames }: ImportOptions,
+): ImportOptions['labels'] {
+  if (builtNames === undefined) return labels
+  const isBuilt = builtNames.includes(name)
+  if (name.includes('@')) return labelsOfCopy({ isPublic: true, isUnpublished: true, isBuilt })
+  return isBuilt ? new Map([...labels, [BUILT_LABEL, 'yes']]) : labels
 }
 
 /** Docker saves a whole index, but only the blobs of the variants that it has pulled. */

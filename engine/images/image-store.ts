@@ -232,7 +232,7 @@ export class ContainerdImageStore implements LocalImages {
   async load(
     archive: AsyncIterable<Uint8Array>,
     signal: AbortSignal,
-    options: Partial<Pick<ImportOptions, 'name' | 'labels' | 'platforms'>> = {},
+    options: Partial<Pick<ImportOptions, 'name' | 'labels' | 'platforms' | 'builtNames'>> = {},
   ): Promise<readonly string[]> {
     const { limits, directory, host } = this.#options
     const baseName = `loaded-${randomUUID().slice(0, 8)}`
@@ -252,6 +252,7 @@ export class ContainerdImageStore implements LocalImages {
           signal: watched,
           name: options.name,
           platforms: options.platforms,
+          builtNames: options.builtNames,
         })
       })
     } finally {

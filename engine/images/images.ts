@@ -862,7 +862,8 @@ export class Images {
   }
 }
 
-function labelsOfCopy(copy: {
+/** Returns the labels for an image that has come from another node. */
+export function labelsOfCopy(copy: {
   readonly isPublic: boolean
   readonly isUnpublished: boolean
   readonly isBuilt: boolean

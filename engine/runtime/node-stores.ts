@@ -107,12 +107,16 @@ export interface LocalImages {
   ): Promise<AsyncIterable<Uint8Array>>
   /**
    * Reads images from an archive and returns their names. The images stay on the node until a user
-   * removes them. Without `platforms`, all variants are loaded.
+   * removes them. Without `platforms`, all variants are loaded. `builtNames` is for the archive of a
+   * backup: it names the images that were built in the swarm, and a name may be a digest.
    */
   load(
     archive: AsyncIterable<Uint8Array>,
     signal: AbortSignal,
-    options?: { readonly platforms: readonly ImagePlatform[] },
+    options?: {
+      readonly platforms?: readonly ImagePlatform[]
+      readonly builtNames?: readonly string[]
+    },
   ): Promise<readonly string[]>
   /**
    * Asks the registry which image a name currently refers to. Fails quickly if the registry does

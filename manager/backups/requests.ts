@@ -15,7 +15,7 @@ import {
   emptyBackupRunResult,
 } from '../../proto/gen/backup-schedule.ts'
 import { checkBackupSettings, listSecretNames } from '../../rules/volume-settings.ts'
-import { getBackupSchedule, toScheduled } from '../model/backup-schedule.ts'
+import { getBackupSchedule, hasScheduledVolume, toScheduled } from '../model/backup-schedule.ts'
 import { findAttemptWallMs, findMissingSecret, isCreating } from '../model/volumes/backups.ts'
 import type { Handle, HandlerContext } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
@@ -68,14 +68,16 @@ function apply(
 
 function update(
   view: View,
-  { settings, resume }: BackupScheduleUpdate,
+  request: BackupScheduleUpdate,
   context: HandlerContext,
 ): BackupSchedule {
+  const { resume, settings = resume ? getBackupSchedule(view).settings : undefined } = request
   const stored = forRepository(getBackupSchedule(view), settings?.destination?.repository)
   if (settings !== undefined) checkBackupSettings(settings)
   const missing = findMissingSecret(view, listSecretNames(settings?.destination))
   if (missing !== undefined) throw refusal(`${missing}: create it with 'tsswarm secret create'`)
-  const isPaused = stored.isPaused && !resume && settings !== undefined
+  const isPaused =
+    stored.isPaused && !resume && (settings !== undefined || hasScheduledVolume(view))
   const isScheduled = !isPaused && Boolean(settings?.everyMs)
   const changed = {
     ...stored,

@@ -40,10 +40,18 @@ export function findRepositoryInCreation({ run, succeeded }: BackupSchedule): st
   return run?.nodeId && run.repository !== succeeded?.repository ? run.repository : undefined
 }
 
+/** Returns whether any volume is backed up on a schedule. A pause holds those backups too. */
+export function hasScheduledVolume(view: View): boolean {
+  return [...view.volumes.list()].some(({ settings }) => settings?.backup?.everyMs)
+}
+
 /**
  * Returns the schedule for a restored swarm. That swarm may be a drill beside the original, so it
  * must neither make the newest backup nor expire the original's.
  */
-export function toRestoredSchedule({ settings }: BackupSchedule): BackupSchedule {
-  return { ...emptyBackupSchedule, settings, isPaused: settings !== undefined }
+export function toRestoredSchedule(
+  { settings }: BackupSchedule,
+  hasVolumes = false,
+): BackupSchedule {
+  return { ...emptyBackupSchedule, settings, isPaused: settings !== undefined || hasVolumes }
 }

@@ -32,6 +32,8 @@ import type { Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
 import type { Moment, Step, StepResult } from './step.ts'
 
+/** The error of an operation that a user has ended. */
+export const CANCELLED = 'it was cancelled'
 const OUTCOMES_MAX = 8
 /** An operation fails if a task on a node that is up outlasts its grace period by this much. */
 const STOP_LATE_MS = MINUTE_MS

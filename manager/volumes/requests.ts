@@ -22,7 +22,6 @@ import {
   checkDestination,
   checkVolumeSettings,
   listSecretNames,
-  wantsSnapshots,
 } from '../../rules/volume-settings.ts'
 import { nameOfNode } from '../model/node.ts'
 import { findMissingSecret } from '../model/volumes/backups.ts'
@@ -40,8 +39,9 @@ import { requireVersion } from '../store/change.ts'
 import type { Handle, Handled } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
 import { beginPromotion, findUnfenced, listUnended, planPromotion } from './failover.ts'
-import { beginMove, listTargets, planMove } from './moves.ts'
-import { beginOperation } from './operations.ts'
+import { beginMove, planMove } from './moves.ts'
+import { beginOperation, CANCELLED } from './operations.ts'
+import { chooseRestoreNode, listRestoreNodes } from './restores.ts'
 import { planBackup } from './schedule.ts'
 import type { Moment } from './step.ts'
 import { findMissingTool, findUnfitness } from './targets.ts'
@@ -179,19 +179,11 @@ function restore(moment: Moment, volume: SwarmVolume, request: VolumeRestore): H
       `volume ${volume.name} exists: restore into a new name, or add --replace, which keeps the present data aside`,
       'already-exists',
     )
-  const tools = wantsSnapshots(volume.settings)
-    ? (['restic', 'btrfs'] as const)
-    : (['restic'] as const)
-  const findObstacle = (node: Node): string | undefined =>
-    findUnfitness(view, [volume], node) ?? findMissingTool(node, tools)
   const nodes =
     request.nodeId === '' ? listRestoreNodes(view, volume, source) : [getNode(view, request.nodeId)]
-  const target = nodes.find((node) => findObstacle(node) === undefined)
-  if (target === undefined)
-    throw refusal(
-      `volume ${volume.name} cannot be restored: ${nodes.map(findObstacle)[0]}`,
-      'failed-precondition',
-    )
+  const target = chooseRestoreNode(view, volume, nodes)
+  if (typeof target === 'string')
+    throw refusal(`volume ${volume.name} cannot be restored: ${target}`, 'failed-precondition')
   const labels = volume.labels.size === 0 ? (source?.labels ?? volume.labels) : volume.labels
   const backup = { ...emptyBackupSettings, destination }
   const plan = { kind: 'restore', cause: 'request', nodeId: target.id } as const
@@ -203,21 +195,10 @@ function restore(moment: Moment, volume: SwarmVolume, request: VolumeRestore): H
   return store(view, begun, warnOfWriters(view, volume))
 }
 
-/** A backup to a folder is most likely to be found on the node that made it. */
-function listRestoreNodes(
-  view: View,
-  volume: SwarmVolume,
-  source: SwarmVolume | undefined,
-): readonly Node[] {
-  const group = listGroup(view, volume)
-  const homes = [...group, source].flatMap((each) => view.nodes.get(each?.nodeId ?? '') ?? [])
-  return [...homes, ...listTargets(view, group)]
-}
-
 function cancel(volume: SwarmVolume): SwarmVolume {
   if (volume.operation === undefined)
     throw refusal(`no operation on volume ${volume.name} is under way`, 'failed-precondition')
-  return { ...volume, operation: { ...volume.operation, error: 'it was cancelled' } }
+  return { ...volume, operation: { ...volume.operation, error: CANCELLED } }
 }
 
 function discard({ view, now }: Moment, volume: SwarmVolume, nodeId: string): SwarmVolume {

@@ -3,9 +3,10 @@ import { MINUTE_MS } from '../../lib/clock.ts'
 import type { BackupSettings } from '../../proto/gen/specs.ts'
 import { emptyBackupStatus, type SwarmVolume } from '../../proto/gen/volumes.ts'
 import { listSecretNames } from '../../rules/volume-settings.ts'
+import { getBackupSchedule } from '../model/backup-schedule.ts'
 import { isHolding } from '../model/reservations.ts'
 import { findAttemptWallMs, findCommandTask, findMissingSecret } from '../model/volumes/backups.ts'
-import { listVolumeTasks } from '../model/volumes/homes.ts'
+import { isNodeUp, listVolumeTasks } from '../model/volumes/homes.ts'
 import type { View } from '../store/view.ts'
 import { beginOperation } from './operations.ts'
 import type { Step } from './step.ts'
@@ -13,6 +14,8 @@ import { findMissingTool, findSourceObstacle } from './targets.ts'
 
 /** The wall clock may jump, so the schedule is checked at least this often. */
 const RECHECK_MS = 10 * MINUTE_MS
+const PAUSED =
+  "its scheduled backups are paused, because the swarm was restored: if it replaces the original, run 'tsswarm backup schedule --resume'"
 
 export const backUpIfDue: Step = (round, volume) => {
   const { view, now, wallMs } = round
@@ -23,6 +26,8 @@ export const backUpIfDue: Step = (round, volume) => {
     const scheduledWallMs = isScheduled ? Math.max(wallMs, 1) : 0
     return { volumes: [{ ...volume, backups: { ...backups, scheduledWallMs } }] }
   }
+  if (isScheduled && getBackupSchedule(view).isPaused)
+    return { hindrance: isNodeUp(view, volume.nodeId) ? PAUSED : undefined }
   const attemptWallMs = findAttemptWallMs(volume)
   if (backup === undefined || attemptWallMs === undefined || volume.operation) return {}
   if (wallMs < attemptWallMs) return { nextMs: now + Math.min(attemptWallMs - wallMs, RECHECK_MS) }

@@ -34,6 +34,10 @@ export function findMissingTool(node: Node, tools: readonly Tool[]): string | un
   return missing && `${nameOfNode(node)} lacks ${PACKAGES[missing]}`
 }
 
+export function listRestoreTools({ settings }: SwarmVolume): readonly Tool[] {
+  return wantsSnapshots(settings) ? ['restic', 'btrfs'] : ['restic']
+}
+
 /** Returns why no new operation can read the volume at its home. */
 export function findSourceObstacle(view: View, volume: SwarmVolume): string | undefined {
   const { name, nodeId, operation, claim } = volume

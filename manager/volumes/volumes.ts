@@ -16,6 +16,7 @@ import { issueJobs, takeReports } from './jobs.ts'
 import { MountIndex } from './mount-index.ts'
 import { moveIfDue } from './moves.ts'
 import { advanceOperation, waitsForTasks } from './operations.ts'
+import { restoreIfDue } from './restores.ts'
 import { backUpIfDue } from './schedule.ts'
 import { chooseStandbys } from './standbys.ts'
 import { type Step, updateVolume } from './step.ts'
@@ -25,6 +26,7 @@ const STEPS: readonly Step[] = [
   takeReports,
   advanceOperation,
   adoptCopy,
+  restoreIfDue,
   failOver,
   moveIfDue,
   backUpIfDue,

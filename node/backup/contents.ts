@@ -5,19 +5,20 @@
 import { createHash } from 'node:crypto'
 import { setImmediate as pause } from 'node:timers/promises'
 import type { BackupCatalog, SavedBlob } from '../../api/backup/swarm-backups.ts'
-import { messageOf } from '../../lib/errors.ts'
+import { messageOf, refusal } from '../../lib/errors.ts'
 import { flagAt, integerAt, type Json, objectsAt, parseJson, textAt } from '../../lib/json/json.ts'
 import { CLUSTER_VERSION } from '../../manager/model/cluster-version.ts'
 import { SnapshotReader } from '../../manager/store/snapshot.ts'
 import type { Store } from '../../manager/store/store.ts'
+import type { KeyAndCertificate } from '../io/signing.ts'
 import { ByteReader } from './byte-reader.ts'
 import { newDamage, newTooNew, unseal } from './envelope.ts'
 
 const LENGTH_BYTES = 4
 const CATALOG_BYTES_MAX: number = 64 * 2 ** 20
 
-export function encodeCatalog(catalog: BackupCatalog): Uint8Array {
-  const text = Buffer.from(JSON.stringify(catalog))
+export function encodeCatalog(catalog: BackupCatalog, managerKey?: KeyAndCertificate): Uint8Array {
+  const text = Buffer.from(JSON.stringify({ ...catalog, managerKey }))
   const length = Buffer.alloc(LENGTH_BYTES)
   length.writeUInt32BE(text.length)
   return Buffer.concat([length, text])
@@ -26,6 +27,8 @@ export function encodeCatalog(catalog: BackupCatalog): Uint8Array {
 export type OpenBackup = {
   readonly catalog: BackupCatalog
   readonly store: Store
+  /** Lets a new manager call the swarm's external authority. Empty if the store has the root key. */
+  readonly managerKey: KeyAndCertificate
   /**
    * Hands each blob to `take`, which must read all of it. Resolves only if the whole file is intact.
    */
@@ -42,15 +45,20 @@ export async function withBackup<T>(
 ): Promise<T> {
   const reader = new ByteReader(unseal(file, password))
   try {
-    const catalog = await readCatalog(reader)
+    const json = await readCatalog(reader)
+    const catalog = parseCatalog(json)
+    const managerKey = {
+      keyPem: textAt(json, 'managerKey', 'keyPem'),
+      certificatePem: textAt(json, 'managerKey', 'certificatePem'),
+    }
     if (catalog.clusterVersion > CLUSTER_VERSION) throw newTooNew(catalog.version)
-    const store = await readStore(reader.stream(catalog.storeBytes))
+    const store = await readStore(reader.stream(catalog.storeBytes), catalog.version)
     const readBlobs: OpenBackup['readBlobs'] = async (take) => {
       for (const blob of catalog.blobs)
         await take(blob, checkBlob(blob, reader.stream(blob.sizeBytes), newDamage))
       if ((await reader.take(1)).length > 0) throw newDamage('it holds more than its catalog lists')
     }
-    return await use({ catalog, store, readBlobs })
+    return await use({ catalog, store, managerKey, readBlobs })
   } finally {
     await reader.close()
   }
@@ -75,12 +83,16 @@ export async function* checkBlob(
     throw newError(`the part ${digest} of an image does not match its digest`)
 }
 
-async function readCatalog(reader: ByteReader): Promise<BackupCatalog> {
+async function readCatalog(reader: ByteReader): Promise<Json> {
   const start = await reader.take(LENGTH_BYTES)
   const length = start.length === LENGTH_BYTES ? start.readUInt32BE() : 0
   const json =
     length > CATALOG_BYTES_MAX ? undefined : parseJson((await reader.take(length)).toString())
   if (json === undefined) throw newDamage('it has no catalog')
+  return json
+}
+
+function parseCatalog(json: Json): BackupCatalog {
   return {
     version: textAt(json, 'version'),
     clusterVersion: integerAt(json, 'clusterVersion'),
@@ -104,13 +116,16 @@ function parseBlob(json: Json): SavedBlob {
   return { digest: textAt(json, 'digest'), sizeBytes: integerAt(json, 'sizeBytes') }
 }
 
-async function readStore(pieces: AsyncIterable<Uint8Array>): Promise<Store> {
+/** The bytes are authenticated, so a failure means that this version does not understand them. */
+async function readStore(pieces: AsyncIterable<Uint8Array>, version: string): Promise<Store> {
   const snapshot = new SnapshotReader()
   const decode = <T>(step: () => T): T => {
     try {
       return step()
     } catch (error) {
-      throw newDamage(messageOf(error))
+      throw refusal(
+        `this version cannot read the state in the backup (${messageOf(error)}): install tsswarm ${version}, which made it`,
+      )
     }
   }
   for await (const piece of pieces) {

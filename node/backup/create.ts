@@ -2,12 +2,14 @@
 import { setImmediate as pause } from 'node:timers/promises'
 import type { BackupForm, NewBackup } from '../../api/backup/swarm-backups.ts'
 import { refusal } from '../../lib/errors.ts'
-import { getCluster } from '../../manager/ca/ca.ts'
+import { getCluster, getRootCa } from '../../manager/ca/ca.ts'
 import { supportsVersion, VOLUMES_SINCE } from '../../manager/model/cluster-version.ts'
 import { listUnpublishedImages } from '../../manager/model/images/unpublished.ts'
+import { signingRoot } from '../../manager/model/keys/root-ca.ts'
 import { saveView } from '../../manager/store/snapshot.ts'
 import type { View } from '../../manager/store/view.ts'
-import { VERSION } from '../version.ts'
+import type { KeyAndCertificate } from '../io/signing.ts'
+import { VERSION } from '../io/version.ts'
 import { encodeCatalog } from './contents.ts'
 import { type Cost, getSealedBytes, seal } from './envelope.ts'
 import { ImageBlobs, type OpenPart } from './image-blobs.ts'
@@ -15,6 +17,7 @@ import { ImageBlobs, type OpenPart } from './image-blobs.ts'
 export type CreateOptions = BackupForm & {
   readonly password: Uint8Array
   readonly openPart: OpenPart
+  readonly identity: KeyAndCertificate | undefined
   readonly wallMs: number
   readonly signal: AbortSignal
   readonly cost?: Cost
@@ -43,7 +46,9 @@ export async function createBackup(view: View, options: CreateOptions): Promise<
     missingImages: found.missing,
     blobs: found.blobs,
   }
-  const start = encodeCatalog(catalog)
+  const { keyPem = '', certificatePem = '' } = options.identity ?? {}
+  const hasRootKey = signingRoot(getRootCa(view)).keyPem !== ''
+  const start = encodeCatalog(catalog, hasRootKey ? undefined : { keyPem, certificatePem })
   const blobBytes = catalog.blobs.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0)
   const plainBytes = options.hasPlainImages ? blobBytes : 0
   async function* readContents(): AsyncGenerator<Uint8Array, void> {

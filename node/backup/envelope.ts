@@ -14,7 +14,7 @@ import {
 } from 'node:crypto'
 import { refusal, type SwarmError } from '../../lib/errors.ts'
 import { integerAt, type Json, parseJson, textAt } from '../../lib/json/json.ts'
-import { VERSION } from '../version.ts'
+import { VERSION } from '../io/version.ts'
 import { ByteReader } from './byte-reader.ts'
 
 const FORMAT = 1

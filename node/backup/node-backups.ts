@@ -1,5 +1,12 @@
 /** Connects the backups of the swarm to this node: to its manager, and to the images of all nodes. */
-import type { BackupForm, NewBackup, SwarmBackups } from '../../api/backup/swarm-backups.ts'
+import type {
+  BackupForm,
+  BackupReport,
+  BackupUpload,
+  HostRequest,
+  NewBackup,
+  SwarmBackups,
+} from '../../api/backup/swarm-backups.ts'
 import type { ImagePartRequest, ImagePartStream } from '../../engine/runtime/image-sharing.ts'
 import type { Runtime } from '../../engine/runtime/runtime.ts'
 import { defined } from '../../lib/assert.ts'
@@ -12,12 +19,18 @@ import type { View } from '../../manager/store/view.ts'
 import type { Node } from '../../proto/gen/objects.ts'
 import { type Identity, transportOf } from '../identity/identity.ts'
 import { ImageReader } from '../images/image-reader.ts'
+import { lazySigner } from '../io/lazy-signer.ts'
+import type { RestoredCluster } from '../membership/cluster-creation.ts'
 
 export type NodeBackupsOptions = {
   /** Returns the state with all acknowledged changes. Throws unless this node is a manager. */
   readonly read: () => Promise<View>
-  readonly node: { readonly identity: Identity | undefined }
-  readonly runtime: Pick<Runtime, 'sharing'>
+  readonly node: {
+    readonly identity: Identity | undefined
+    planRestore(request: HostRequest): Promise<Node>
+    restore(request: HostRequest, read: (host: Node) => Promise<RestoredCluster>): Promise<string>
+  }
+  readonly runtime: Pick<Runtime, 'sharing' | 'images'>
   readonly log: Log
 }
 
@@ -50,7 +63,28 @@ export class NodeBackups implements SwarmBackups {
       )
     }
     const { createBackup } = await import('./create.ts')
-    return createBackup(view, { ...form, password, openPart, signal, wallMs: systemClock.wallMs() })
+    return createBackup(view, {
+      ...form,
+      password,
+      openPart,
+      identity: node.identity,
+      signal,
+      wallMs: systemClock.wallMs(),
+    })
+  }
+
+  async check(upload: BackupUpload, request: HostRequest | undefined): Promise<BackupReport> {
+    const host = request && (await this.#options.node.planRestore(request))
+    return (await import('./restore.ts')).checkBackup(upload, host)
+  }
+
+  async restore(upload: BackupUpload, request: HostRequest): Promise<string> {
+    const { node, runtime, log } = this.#options
+    const { prepareRestore } = await import('./restore.ts')
+    const options = { images: runtime.images, signer: lazySigner, log }
+    const nodeId = await node.restore(request, (host) => prepareRestore(upload, host, options))
+    log.warn({ survivors: upload.survivors }, 'the swarm was restored from a backup')
+    return nodeId
   }
 
   async #openOwn(part: ImagePartRequest, signal: AbortSignal): Promise<ImagePartStream> {

@@ -9,12 +9,11 @@ import type { Log } from '../../lib/log.ts'
 import type { Random } from '../../lib/random.ts'
 import { authorize } from '../../manager/ca/authorize.ts'
 import { getCluster, getRootCa, planJoin, planRenewal } from '../../manager/ca/ca.ts'
-import { certificateLife } from '../../manager/ca/certificate-life.ts'
 import type { CertificateClaims } from '../../manager/ca/claims.ts'
 import { findNeeded } from '../../manager/model/clean-up.ts'
 import { findBuiltName, findImageReader, locateImage } from '../../manager/model/image-peers.ts'
 import { findBackupReader } from '../../manager/model/images/unpublished.ts'
-import { listSigners, signingRoot, trustedRoots } from '../../manager/model/keys/root-ca.ts'
+import { signingRoot, trustedRoots } from '../../manager/model/keys/root-ca.ts'
 import type { View } from '../../manager/store/view.ts'
 import { planRelease } from '../../manager/volumes/release.ts'
 import { bootstrapService, type CertificateReply, caService } from '../../proto/gen/ca.ts'
@@ -42,12 +41,12 @@ import {
 } from '../../proto/gen/dispatcher.ts'
 import { imagePeersService } from '../../proto/gen/images.ts'
 import { type LogMessage, logsService } from '../../proto/gen/logs.ts'
-import { type Cluster, emptyRootCa } from '../../proto/gen/objects.ts'
 import type { Member, NodeRole } from '../../proto/gen/types.ts'
 import { volumeHomesService } from '../../proto/gen/volume-streams.ts'
 import { addService, type RpcServer } from '../../proto/grpc.ts'
 import type { BidiStream, CallContext } from '../../proto/rpc.ts'
 import type { ExternalSigner, Signer } from '../io/signing.ts'
+import { signCertificate } from './sign-certificate.ts'
 
 /** The daemon functions that the gRPC services call. */
 export type RpcHost = {
@@ -298,15 +297,10 @@ async function issue(host: RpcHost, csrPem: string, wanted: Issue): Promise<Cert
   const view = host.view()
   const cluster = getCluster(view)
   const root = getRootCa(view)
-  const { notBeforeMs, notAfterMs } = certificateLife(cluster, host.wallMs())
   const signing = signingRoot(root)
   const { nodeId, role } = wanted
-  const claims = { nodeId, role, clusterId: cluster.id, notBeforeMs, notAfterMs }
-  const signed = await sign(host, cluster, { csrPem, claims })
-  const expiresMs = host.readClaims(signed).notAfterMs
-  // During a root rotation, some nodes do not trust the new root yet. The cross-signed certificate
-  // is appended so that they can still verify the issued certificate.
-  const certificatePem = `${signed.trimEnd()}\n${root.next?.crossSignedPem ?? ''}`
+  const certificatePem = await signCertificate(host, cluster, { csrPem, nodeId, role })
+  const expiresMs = host.readClaims(certificatePem).notAfterMs
   await host.write({
     caller: wanted.caller,
     body: {
@@ -331,31 +325,6 @@ async function issue(host: RpcHost, csrPem: string, wanted: Issue): Promise<Cert
     expiresMs,
     managerAddrs: host.listMembers().map(({ addr }) => addr),
   }
-}
-
-/**
- * Asks each external CA in turn to sign the certificate. If none does, this manager signs the
- * certificate, provided that it has the root key.
- */
-async function sign(
-  host: RpcHost,
-  { spec, rootCa = emptyRootCa }: Cluster,
-  { csrPem, claims }: { readonly csrPem: string; readonly claims: CertificateClaims },
-): Promise<string> {
-  const root = signingRoot(rootCa)
-  const urls = spec === undefined ? [] : listSigners(spec, root)
-  for (const url of urls)
-    try {
-      return await host.externalSigner.sign(url, csrPem, { claims, rootPem: root.certificatePem })
-    } catch (error) {
-      host.log.warn({ url, node: claims.nodeId, error: String(error) }, 'external CA did not sign')
-    }
-  if (root.keyPem !== '') return host.signer.sign(csrPem, claims, root)
-  throw new SwarmError(
-    'unavailable',
-    `no external authority of the swarm has signed the certificate: ${urls.join(', ')}`,
-    { retriable: true },
-  )
 }
 
 function logBug(host: RpcHost, error: unknown): void {

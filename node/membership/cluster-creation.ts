@@ -8,6 +8,7 @@ import { newId } from '../../lib/id.ts'
 import { systemRandom } from '../../lib/io/random.ts'
 import { newCluster, newNode } from '../../manager/ca/ca.ts'
 import { certificateLife } from '../../manager/ca/certificate-life.ts'
+import type { Store } from '../../manager/store/store.ts'
 import type { Cluster, Node } from '../../proto/gen/objects.ts'
 import type { Identity } from '../identity/identity.ts'
 import { digestOf } from '../io/certificate.ts'
@@ -19,6 +20,9 @@ export type CreatedCluster = {
   readonly node: Node
   readonly certificates: Omit<Identity, 'record'>
 }
+
+/** The state from a backup, in which this node is the only manager. */
+export type RestoredCluster = Pick<CreatedCluster, 'certificates'> & { readonly store: Store }
 
 export async function createCluster(
   request: InitRequest,

@@ -11,7 +11,10 @@ import { systemRandom } from '../../lib/io/random.ts'
 import type { Log } from '../../lib/log.ts'
 import { persistAll } from '../../manager/consensus/persist.ts'
 import { newBootstrapSnapshot } from '../../manager/consensus/raft-config.ts'
+import { newGroupSnapshot } from '../../manager/force-new-cluster.ts'
+import type { Store } from '../../manager/store/store.ts'
 import { openWal } from '../../manager/wal/wal.ts'
+import type { Member } from '../../proto/gen/types.ts'
 import { RAFT_PORT } from '../../rules/swarm-ports.ts'
 import { loadDataKeys } from '../identity/data-keys.ts'
 import { type Identity, type NodeRecord, transportOf } from '../identity/identity.ts'
@@ -68,11 +71,12 @@ export class GroupMember {
   }
 
   /**
-   * Creates the Raft log of a new cluster. This node is its only voter, and the cluster has no
-   * objects yet.
+   * Creates the Raft log of a new cluster. This node is its only voter. The cluster has no
+   * objects yet, unless `store` holds those of a backup.
    */
-  bootstrap(clusterId: string, member: Parameters<typeof newBootstrapSnapshot>[0]): void {
+  bootstrap(clusterId: string, member: Member, store?: Store): void {
     const { stateDirectory, vault } = this.#options
+    const snapshot = store ? newGroupSnapshot(store, member, 1) : newBootstrapSnapshot(member)
     // Removes any Raft log left behind by an interrupted `swarm init`.
     this.removeLog()
     using disk = new NodeDisk(stateDirectory)
@@ -84,9 +88,9 @@ export class GroupMember {
     persistAll(wal, [
       {
         sequence: 1,
-        hardState: { term: 1, vote: 0, commit: 1 },
+        hardState: { term: 1, vote: 0, commit: snapshot.index },
         entries: [],
-        snapshot: newBootstrapSnapshot(member),
+        snapshot,
         compaction: undefined,
         mustSync: true,
       },

@@ -215,7 +215,7 @@ export class LocalManager {
     const { epoch = 0, shutOutBy = 0 } = this.#options.identity.present?.record ?? {}
     if (shutOutBy === 0) return undefined
     return (
-      `this manager belongs to epoch ${epoch} of the swarm, which force-new-cluster ended, and the swarm is in epoch ${shutOutBy}: ` +
+      `this manager belongs to epoch ${epoch} of the swarm, which force-new-cluster or a restore ended, and the swarm is in epoch ${shutOutBy}: ` +
       'start the daemon once with --rebuild to join it as a manager again, or leave with --force'
     )
   }

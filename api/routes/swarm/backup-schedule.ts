@@ -3,6 +3,7 @@
  * may change it, because the destination receives every secret. `stored-swarm-backups.ts` reads the
  * backups.
  */
+import { refusal } from '../../../lib/errors.ts'
 import { checkUnscoped } from '../../../manager/model/access/access.ts'
 import {
   type BackupScheduleChange,
@@ -40,6 +41,7 @@ export const backupScheduleRoutes: readonly Route[] = [
     permission: 'admin',
     answer: async (api, { body, query }) => {
       const update = { ...readStrictly(scheduleUpdate, body), version: getVersion(query) }
+      if (update.settings === undefined && !update.resume) throw refusal('Settings is required')
       await write(api, { kind: 'update', update })
       return done(204)
     },

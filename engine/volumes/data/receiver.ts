@@ -14,6 +14,7 @@ import {
   type VolumeWish,
 } from '../../../proto/gen/volume-streams.ts'
 import type { VolumeOrder } from '../../../proto/gen/volumes.ts'
+import { NEWEST_SNAPSHOT } from '../../../rules/volume-settings.ts'
 import type { JobOptions, JobResult } from '../../runtime/volume-data.ts'
 import type { VolumeExchange } from '../../runtime/volume-sharing.ts'
 import type { Programs } from '../programs.ts'
@@ -75,7 +76,9 @@ export class Receiver {
     const { copies, pools } = this.#options
     if (await copies.isMade(order)) return {}
     const snapshots = await listSnapshots(await pools.listMounted(order.name), order.volumeId)
-    const snapshot = snapshots.find(({ jobId }) => jobId === order.snapshot)
+    const snapshot = snapshots.find(({ jobId }) =>
+      [jobId, NEWEST_SNAPSHOT].includes(order.snapshot),
+    )
     if (snapshot === undefined)
       throw refusal(
         `the standby copy of volume ${order.name} is missing on this node: promote another standby, or run 'tsswarm volume restore ${order.name} --replace'`,

@@ -56,6 +56,7 @@ export function withNextHome(volume: SwarmVolume, next: NextHome, stamp: Stamp):
       failures: [],
       usage: volume.usage && { ...volume.usage, nextMs: 0 },
       needsRestore: false,
+      isRestoreDue: false,
     },
     [volume.nodeId, ...littered],
   )

@@ -139,6 +139,8 @@ function findWait(view: View, volume: SwarmVolume): string | undefined {
   const { name, operation, needsRestore, nodeId } = volume
   if (operation !== undefined && (isClosed(volume) || nodeId === ''))
     return `volume ${name} is ${UNDER_WAY[operation.kind]}`
+  if (volume.isRestoreDue)
+    return `volume ${name} waits for its data${volume.hindrance && `; ${volume.hindrance}`}`
   if (needsRestore)
     return `the restore of volume ${name} failed: repeat it, or begin without data with 'tsswarm volume adopt ${name} NODE --empty'`
   if (nodeId === '') return findFirstCopy(view, volume) && `volume ${name} is being set up`

@@ -158,8 +158,9 @@ const checkCopy: Check = (view, volume) => {
   ]
 }
 
-const checkRestore: Check = (_view, { name, needsRestore, operation, outcomes }) => {
-  if (!needsRestore || operation !== undefined) return []
+const checkRestore: Check = (_view, volume) => {
+  const { name, needsRestore, isRestoreDue, operation, outcomes } = volume
+  if (!needsRestore || isRestoreDue || operation !== undefined) return []
   return [
     stoppage(
       `the restore of volume ${name} failed: ${outcomes.at(-1)?.error}`,
@@ -218,7 +219,7 @@ const checkHindrance: Check = (_view, { name, hindrance, operation }) => {
 const checkAutomatic: Check = (view, volume) => {
   const last = volume.outcomes.findLast(({ kind }) => kind !== 'backup')
   if (last === undefined || last.error === '' || !isStillDue(view, volume, last)) return []
-  const what = last.kind === 'move' ? 'automatic move' : 'failover'
+  const what = last.kind === 'promote' ? 'failover' : `automatic ${last.kind}`
   return [
     problem(
       `the ${what} of volume ${volume.name} to ${nameOfNodeId(view, last.toNodeId)} failed: ${last.error}`,

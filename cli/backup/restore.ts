@@ -1,0 +1,135 @@
+/**
+ * `tsswarm init --restore` sends the file twice: once to list what a restore would do, and after the
+ * user's answer to restore it. The daemon keeps nothing in between. It then waits for the volumes.
+ */
+import { SECOND_MS } from '../../lib/clock.ts'
+import { isCode } from '../../lib/errors.ts'
+import { at, type Json, listAt, textAt } from '../../lib/json/json.ts'
+import type { Query } from '../client.ts'
+import type { Invocation } from '../command.ts'
+import { untilInterrupted } from '../interrupt.ts'
+import { Prompt } from '../prompt.ts'
+import { newDisplay } from '../service/wait.ts'
+import { canRedraw } from '../text/colour.ts'
+import { usageError } from '../usage-error.ts'
+import { VOLUMES_PATH } from '../volume/calls.ts'
+import { describeBytes, describeStep, describeSuccess } from '../volume/phrases.ts'
+import { readPassword } from './password.ts'
+import { printReport, upload } from './report.ts'
+
+const POLL_INTERVAL_MS = 250
+/** A volume that has a reason to wait for this long needs the user. */
+const HINDERED_MS = 45 * SECOND_MS
+
+/** `addresses` are the parameters for this host's addresses and availability. */
+export async function restoreSwarm(
+  given: Invocation,
+  path: string,
+  addresses: Query,
+): Promise<void> {
+  const { flags, world, client } = given
+  const isJson = flags.has('json')
+  if (isJson && !flags.has('yes')) throw usageError('--json cannot ask for confirmation: add --yes')
+  const prompt = new Prompt(world)
+  const password = await readPassword(world, prompt)
+  const query = { ...addresses, survivor: flags.list('survivor') }
+  const sent = { path, password, action: 'restore' } as const
+  const plan = await upload(given, { ...sent, query: { ...query, plan: '1' }, verb: 'Reading' })
+  if (!isJson) printReport(world, plan)
+  if (!flags.has('yes')) await confirmRestore(given, prompt)
+  if (!isJson) world.print('\nLoading the images and starting the manager.')
+  const nodeId = textAt(await upload(given, { ...sent, query, verb: 'Sending' }), 'NodeID')
+  if (isJson) world.print(JSON.stringify({ NodeID: nodeId, Plan: plan }))
+  else {
+    world.print(`Swarm restored: current node (${nodeId}) is now its only manager.`)
+    const [own] = listAt(await client.get('/info'), 'Swarm', 'RemoteManagers')
+    const survivors = listNames(plan, 'Nodes', 'survives').join(', ')
+    if (survivors !== '')
+      world.print(`Run this on ${survivors}: tsswarm swarm reconnect ${textAt(own, 'Addr')}`)
+    const key = textAt(await client.get('/swarm/unlockkey'), 'UnlockKey')
+    if (key !== '') world.print(`After a restart, this manager needs the unlock key ${key}`)
+  }
+  await untilInterrupted(world, (signal) =>
+    waitForVolumes(given, listNames(plan, 'Volumes', 'backup'), signal),
+  )
+  if (!isJson)
+    world.print("The services are starting: see 'tsswarm service ls' and 'tsswarm doctor'.")
+}
+
+async function confirmRestore({ world }: Invocation, prompt: Prompt): Promise<void> {
+  if (!world.isStdinTty)
+    throw usageError('nothing was changed, because there is no terminal to ask: add --yes')
+  world.print(
+    '\nThe volumes of a lost node go back to their backups. If it still exists, name it with --survivor.',
+  )
+  if (!/^\s*y(?:es)?\s*$/i.test(await prompt.ask('Restore the swarm on this host? [y/N] ')))
+    throw new Error('the restore has been cancelled, and nothing was changed')
+}
+
+function listNames(plan: Json, kind: string, fate: string): readonly string[] {
+  return listAt(plan, kind)
+    .filter((row) => textAt(row, 'Fate') === fate)
+    .map((row) => textAt(row, 'Name'))
+}
+
+/** Waits until each volume is back, has failed once, or cannot begin. Throws unless all are back. */
+async function waitForVolumes(
+  { flags, world, client }: Invocation,
+  names: readonly string[],
+  signal: AbortSignal,
+): Promise<void> {
+  const show = flags.has('json') ? () => undefined : newDisplay(world)
+  const sinceMs = world.nowMs()
+  const failures: string[] = []
+  for (const open = new Set(names); open.size > 0; await world.sleep(POLL_INTERVAL_MS, signal)) {
+    const volumes = await client.get(VOLUMES_PATH).then(listAt, (error: unknown) => {
+      if (!isCode(error, 'unavailable')) throw error
+      return undefined
+    })
+    const lines = new Map<string, string>()
+    const ends: string[] = []
+    for (const name of volumes === undefined ? [] : open) {
+      const volume = volumes?.find((each) => textAt(each, 'Name') === name)
+      const end = findEnd(volume, world.nowMs() - sinceMs > HINDERED_MS)
+      if (end === undefined) {
+        const step =
+          at(volume, 'Operation') === undefined
+            ? textAt(volume, 'Hindrance') || 'waiting'
+            : describeStep(volume)
+        lines.set(
+          name,
+          [name, step, canRedraw(world) && describeBytes(volume)].filter(Boolean).join(': '),
+        )
+        continue
+      }
+      open.delete(name)
+      if (end.isFailure) failures.push(`  ${name}: ${end.text}`)
+      else if (end.text !== '' && !flags.has('json')) ends.push(`Volume ${name} ${end.text}.`)
+    }
+    show(ends.length > 0 ? new Map() : lines)
+    for (const line of ends) world.print(line)
+  }
+  if (failures.length > 0)
+    throw new Error(
+      [
+        "the swarm is restored, but these volumes are not, and their services wait. Remove the cause, and the manager tries again. See 'tsswarm volume status'",
+        ...failures,
+      ].join('\n'),
+    )
+}
+
+function findEnd(
+  volume: Json,
+  isLate: boolean,
+): { readonly isFailure: boolean; readonly text: string } | undefined {
+  const outcome = listAt(volume, 'Outcomes').at(-1)
+  const error = textAt(outcome, 'Error')
+  const hindrance = textAt(volume, 'Hindrance')
+  if (listAt(volume, 'Users').length === 0) return { isFailure: false, text: '' }
+  if (outcome !== undefined && error === '')
+    return { isFailure: false, text: describeSuccess(outcome) }
+  if (['ready', 'setting-up'].includes(textAt(volume, 'State')))
+    return { isFailure: false, text: `stays on ${textAt(volume, 'Home', 'Node')}, which is back` }
+  const isHindered = isLate && at(volume, 'Operation') === undefined
+  return error !== '' || isHindered ? { isFailure: true, text: error || hindrance } : undefined
+}

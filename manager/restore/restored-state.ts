@@ -1,0 +1,173 @@
+/**
+ * Turns the state in a backup into that of a swarm whose only manager is a new host
+ * (docs/backup-and-restore.md). The result looks like the swarm after a power cut: all other nodes
+ * are down, and the usual control loops do the rest. `../volumes/restores.ts` brings volumes back.
+ */
+import { SECOND_MS } from '../../lib/clock.ts'
+import { emptyNodeStatus, emptyTaskStatus, type Node, type Task } from '../../proto/gen/objects.ts'
+import type { SwarmVolume } from '../../proto/gen/volumes.ts'
+import { compareTaskState, isTerminal, isWanted } from '../../proto/task-state.ts'
+import { NEWEST_SNAPSHOT } from '../../rules/volume-settings.ts'
+import { getCluster } from '../ca/ca.ts'
+import {
+  getBackupSchedule,
+  hasScheduledVolume,
+  toRestoredSchedule,
+} from '../model/backup-schedule.ts'
+import { revoke } from '../model/keys/revocation.ts'
+import { getState, isJobTask, withStatus } from '../model/task.ts'
+import { findNodeVolume } from '../model/volumes/homes.ts'
+import type { Change } from '../store/change.ts'
+import { slotKey } from '../store/schema.ts'
+import type { View } from '../store/view.ts'
+import type { OldNodes } from './old-nodes.ts'
+
+const RESTORED = 'the swarm was restored from a backup'
+
+/** `host` is the new manager. It has the id of `old.self`, if there is such a node. */
+export function listRestoreChanges(
+  view: View,
+  host: Node,
+  old: OldNodes,
+  wallMs: number,
+): readonly Change[] {
+  return [
+    changeCluster(view, old, wallMs),
+    ...changeNodes(view, host, old),
+    ...changeTasks(view, old),
+    ...[...view.volumes.list()].map((volume) => changeVolume(volume, { host, old, wallMs })),
+  ]
+}
+
+function changeCluster(view: View, { replaced }: OldNodes, wallMs: number): Change {
+  const stored = getCluster(view)
+  const object = {
+    ...(replaced === undefined ? stored : revoke(stored, replaced, wallMs)),
+    epoch: getUnusedEpoch(stored.epoch, wallMs),
+    // Otherwise a task would start on an empty volume, since its home is down.
+    spec: stored.spec && { ...stored.spec, waitsForVolumes: true },
+    backupSchedule: toRestoredSchedule(getBackupSchedule(view), hasScheduledVolume(view)),
+  }
+  return { kind: 'update', table: 'clusters', object }
+}
+
+/**
+ * The old swarm, or an earlier restore of the same backup, may have given out further epochs, and
+ * nodes remember them. The time in seconds is higher than all of those.
+ */
+function getUnusedEpoch(last: number, wallMs: number): number {
+  return Math.max(last + 1, Math.floor(wallMs / SECOND_MS))
+}
+
+/** An old manager keeps its role. If it returns, it is shut out, and keeps its newer log. */
+function changeNodes(view: View, host: Node, { self, replaced }: OldNodes): readonly Change[] {
+  const others = [...view.nodes.list()].filter((node) => node !== self)
+  const before = self ?? replaced
+  const annotations = before?.spec?.annotations ?? host.spec?.annotations
+  const own = {
+    ...host,
+    spec: host.spec && { ...host.spec, annotations },
+    ingressAddress: self?.ingressAddress,
+    attachedAddresses: self?.attachedAddresses ?? [],
+    certificateExpiresMs: Math.max(host.certificateExpiresMs, self?.certificateExpiresMs ?? 0),
+  }
+  return [
+    { kind: self === undefined ? 'create' : 'update', table: 'nodes', object: own },
+    ...others.map((node): Change => {
+      if (node === replaced) return { kind: 'remove', table: 'nodes', id: node.id }
+      const status = {
+        ...emptyNodeStatus,
+        ...node.status,
+        state: 'down',
+        message: RESTORED,
+      } as const
+      const stateSinceMs = node.status?.state === 'down' ? node.stateSinceMs : view.timeMs
+      const object = { ...node, status, stateSinceMs, returnUntilMs: 0, member: undefined }
+      return { kind: 'update', table: 'nodes', object }
+    }),
+  ]
+}
+
+/** The tasks of lost nodes have ended with their hosts, so nothing waits for them or their fences. */
+function changeTasks(view: View, { survivorIds }: OldNodes): readonly Change[] {
+  const lost = [...view.tasks.list()].filter(
+    (task) =>
+      !survivorIds.has(task.nodeId) &&
+      compareTaskState(getState(task), 'assigned') >= 0 &&
+      !isTerminal(getState(task)),
+  )
+  // A service that is never restarted would stay down, so its slots begin anew.
+  const removed = new Set(
+    lost
+      .filter(isNeverRestarted)
+      .flatMap((task) => [...view.tasks.by('slot', slotKey(task) ?? '')]),
+  )
+  const end = (task: Task): Change => {
+    const error = `its node was lost, and ${RESTORED}`
+    const status = {
+      ...emptyTaskStatus,
+      ...task.status,
+      state: 'failed',
+      error,
+      unseen: true,
+    } as const
+    return { kind: 'update', table: 'tasks', object: withStatus(task, status, view.timeMs) }
+  }
+  return [
+    ...lost.filter((task) => !removed.has(task)).map(end),
+    ...[...removed].map(({ id }): Change => ({ kind: 'remove', table: 'tasks', id })),
+  ]
+}
+
+function isNeverRestarted(task: Task): boolean {
+  return task.spec?.restart?.condition === 'none' && isWanted(task.desiredState) && !isJobTask(task)
+}
+
+/**
+ * The nodes may have gone on for days after the backup. So no order from before is carried out, and
+ * no copy expires. The volume keeps its lost home, whose data is then kept if it returns after all.
+ */
+function changeVolume(
+  volume: SwarmVolume,
+  { host, old, wallMs }: { readonly host: Node; readonly old: OldNodes; readonly wallMs: number },
+): Change {
+  if (volume.isForgotten) return { kind: 'remove', table: 'volumes', id: volume.id }
+  const { survivorIds, replaced } = old
+  const { name, nodeId, epoch, lastEpoch, settings, backups } = volume
+  // The snapshot that a standby had then has long been replaced.
+  const standbys = volume.standbys
+    .filter((standby) => survivorIds.has(standby.nodeId) && standby.snapshot !== '')
+    .map((standby) => ({ ...standby, snapshot: NEWEST_SNAPSHOT }))
+  const hasSource = standbys.length > 0 || settings?.backup?.destination !== undefined
+  const isRestoreDue = hasSource && !survivorIds.has(nodeId) && !settings?.perNode
+  const copies = volume.copies
+    .filter(({ reason }) => reason !== 'unfinished')
+    .map((copy) => ({ ...copy, untilMs: undefined }))
+  // A host that has taken the place of the home may still have its files.
+  if (nodeId === replaced?.id && findNodeVolume(host, name) !== undefined)
+    copies.push({
+      nodeId: host.id,
+      epoch,
+      reason: 'diverged',
+      sinceWallMs: wallMs,
+      untilMs: undefined,
+    })
+  const object: SwarmVolume = {
+    ...volume,
+    lastEpoch: lastEpoch > 0 || isRestoreDue ? getUnusedEpoch(lastEpoch, wallMs) : 0,
+    isRestoreDue,
+    // Without a home, it may have got its first data after the backup of the swarm.
+    needsRestore: volume.needsRestore || (isRestoreDue && nodeId === ''),
+    claim: volume.claim && { ...volume.claim, isFirstUse: false },
+    standbys,
+    copies,
+    untidyNodeIds: [],
+    operation: undefined,
+    outcomes: [],
+    jobs: [],
+    failures: [],
+    hindrance: '',
+    backups: backups && { ...backups, scheduledWallMs: 0, failedWallMs: 0, error: '' },
+  }
+  return { kind: 'update', table: 'volumes', object }
+}

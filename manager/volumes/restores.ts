@@ -1,0 +1,92 @@
+/**
+ * Chooses the node for the restore of a volume, and begins the restores that are due after the whole
+ * swarm was restored (`../restore/restored-state.ts`). Tasks wait meanwhile, as the home is lost.
+ */
+import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
+import type { Node } from '../../proto/gen/objects.ts'
+import { emptyBackupSettings } from '../../proto/gen/specs.ts'
+import type { SwarmVolume } from '../../proto/gen/volumes.ts'
+import { listSecretNames } from '../../rules/volume-settings.ts'
+import { findMissingSecret } from '../model/volumes/backups.ts'
+import { isHomeLost, listGroup } from '../model/volumes/homes.ts'
+import type { View } from '../store/view.ts'
+import { beginPromotion, planPromotion } from './failover.ts'
+import { listTargets } from './moves.ts'
+import { beginOperation, CANCELLED } from './operations.ts'
+import type { Moment, Step } from './step.ts'
+import { findMissingTool, findUnfitness, listRestoreTools } from './targets.ts'
+
+const RECHECK_MS = 5 * SECOND_MS
+const RETRY_MS = 5 * SECOND_MS
+const RETRY_MAX_MS = 10 * MINUTE_MS
+
+export const restoreIfDue: Step = (round, volume) => {
+  const { view, now } = round
+  const { outcomes, nodeId } = volume
+  if (!volume.isRestoreDue || volume.operation !== undefined) return {}
+  const last = outcomes.at(-1)
+  // A user who has chosen other data, or has cancelled, must not get the latest backup after all.
+  const isTakenOver = last !== undefined && (last.cause !== 'lost-home' || last.error === CANCELLED)
+  if (isTakenOver || (nodeId !== '' && !isHomeLost(view, volume)))
+    return { volumes: [{ ...volume, isRestoreDue: false }] }
+  if (volume.users.length === 0) return {}
+  const pauseMs = Math.min(RETRY_MS * 2 ** (outcomes.length - 1), RETRY_MAX_MS)
+  if (last !== undefined && now < last.endedMs + pauseMs) {
+    const hindrance = `its restore failed and will be repeated: ${last.error}`
+    return { hindrance, nextMs: last.endedMs + pauseMs }
+  }
+  const begun = begin(round, volume)
+  return typeof begun === 'string'
+    ? { hindrance: `it is not restored yet, because ${begun}`, nextMs: now + RECHECK_MS }
+    : { volumes: begun }
+}
+
+/** A standby that has survived is newer than any backup. */
+function begin(moment: Moment, volume: SwarmVolume): readonly SwarmVolume[] | string {
+  const { view } = moment
+  if (volume.standbys.length > 0) {
+    const plan = planPromotion(moment, [volume], {})
+    return typeof plan === 'string' ? plan : beginPromotion(moment, plan, 'lost-home')
+  }
+  const destination = volume.settings?.backup?.destination
+  if (destination === undefined) return 'it has no destination for backups'
+  const nodes = listRestoreNodes(view, volume, undefined).toSorted(
+    (a, b) => Number(isDown(a)) - Number(isDown(b)),
+  )
+  const target =
+    findMissingSecret(view, listSecretNames(destination)) ?? chooseRestoreNode(view, volume, nodes)
+  if (typeof target === 'string') return target
+  const backup = { ...emptyBackupSettings, destination }
+  const plan = { kind: 'restore', cause: 'lost-home', nodeId: target.id } as const
+  return beginOperation(moment, [volume], () => ({ ...plan, backup, sourceName: volume.name }))
+}
+
+function isDown({ status }: Node): boolean {
+  return status?.state === 'down'
+}
+
+/** Returns the first of the nodes that can restore the volume, or why the first one cannot. */
+export function chooseRestoreNode(
+  view: View,
+  volume: SwarmVolume,
+  nodes: readonly Node[],
+): Node | string {
+  const findObstacle = (node: Node): string | undefined =>
+    findUnfitness(view, [volume], node) ?? findMissingTool(node, listRestoreTools(volume))
+  return (
+    nodes.find((node) => findObstacle(node) === undefined) ??
+    (nodes[0] && findObstacle(nodes[0])) ??
+    'there is no node'
+  )
+}
+
+/** A backup to a folder is most likely to be found on the node that made it. */
+export function listRestoreNodes(
+  view: View,
+  volume: SwarmVolume,
+  source: SwarmVolume | undefined,
+): readonly Node[] {
+  const group = listGroup(view, volume)
+  const homes = [...group, source].flatMap((each) => view.nodes.get(each?.nodeId ?? '') ?? [])
+  return [...homes, ...listTargets(view, group)]
+}
