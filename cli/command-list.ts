@@ -74,6 +74,11 @@ export const ENTRIES: readonly Entry[] = [
     load: async () => (await import('./backup/commands.ts')).backupCommands,
   },
   {
+    name: 'upgrade',
+    summary: 'Upgrade the nodes of the current context over SSH, one after the other',
+    load: async () => (await import('./upgrade/command.ts')).upgradeCommand,
+  },
+  {
     name: 'node',
     summary: 'Manage swarm nodes',
     load: async () => (await import('./command/node.ts')).nodeCommands,

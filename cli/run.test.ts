@@ -40,6 +40,7 @@ describe('command line', () => {
     ...['init', 'join', 'leave', 'join-token', 'update'].map((name) => `swarm ${name}`),
     ...['create', 'ls', 'use', 'inspect', 'rm'].map((name) => `context ${name}`),
     'system dial-stdio',
+    'upgrade',
     ...['ca', 'unlock-key', 'unlock', 'reconnect'].map((name) => `swarm ${name}`),
     ...['ls', 'inspect', 'ps', 'update', 'promote', 'demote', 'rm'].map((name) => `node ${name}`),
     ...['create', 'ls', 'inspect', 'ps', 'scale', 'rm', 'logs', 'update'].map(

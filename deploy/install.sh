@@ -201,6 +201,14 @@ remove_old_versions() {
   done
 }
 
+# Starts a name server that answers for the keeper until this script has ended and a keeper is back.
+start_stand_in() {
+  set -- /run/tsswarm/*/names
+  [ -d "$1" ] || return 0
+  { "$target/bin/node" "$target/node/keeper/stand-in/main.js" $$ "$@" </dev/null 2>&1 & } |
+    timeout 30 head -n 1 | grep . || true
+}
+
 fail_start() {
   say 'The journal of the daemon ends with:' >&2
   journalctl --unit tsswarm.service --lines 15 --output cat --no-pager >&2 || true
@@ -356,6 +364,7 @@ if has_systemd; then
     # The two units must be separate arguments, so they are not quoted.
     # shellcheck disable=SC2086
     systemctl enable $units >/dev/null 2>&1
+    start_stand_in
     # Containers continue during the restart, because the new keeper takes over their pipes and
     # ports (docs/contributing/keeper.md).
     # shellcheck disable=SC2086

@@ -19,6 +19,7 @@ import { listenerOf } from './api-listener.ts'
 import { AuditFiles } from './audit/audit-files.ts'
 import { NodeBackend } from './backend.ts'
 import { RunnerShell } from './backup/runner-shell.ts'
+import { watchHeldVersion } from './held-version.ts'
 import { isHostShuttingDown } from './host-shutdown.ts'
 import { watchIdleMemory } from './idle-memory.ts'
 import { parseAddress } from './io/address.ts'
@@ -170,6 +171,7 @@ async function main(config: Config, log: Log): Promise<void> {
   standalone?.watchAttachments(tryRefresh)
   node.watch((deliveries, view) => logReplacedData(log, deliveries, view))
   watchDisk(config.stateDirectory, tryRefresh)
+  watchHeldVersion(tryRefresh)
   const stop = async (): Promise<void> => {
     if (isStopping) return
     isStopping = true

@@ -14,11 +14,11 @@ import type { StoredSwarmBackups } from '../engine/volumes/backup/backups.ts'
 import { ResticBackups } from '../engine/volumes/backup/restic-backups.ts'
 import { SwarmError } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
-import { CLUSTER_VERSION } from '../manager/model/cluster-version.ts'
 import { emptyNodeDescription, type NodeDescription } from '../proto/gen/objects.ts'
 import type { Resources } from '../proto/gen/types.ts'
 import { isStandaloneId } from '../rules/standalone-id.ts'
 import { CONTROL_PORT, DATA_PATH_PORT, RAFT_PORT } from '../rules/swarm-ports.ts'
+import { readReportedVersion } from './held-version.ts'
 import { openKeeperHost } from './host/host.ts'
 import { startRepairLoop } from './host/repair-loop.ts'
 import type { Identity } from './identity/identity.ts'
@@ -172,7 +172,7 @@ export async function describeNode(
     imageCopies: held?.imageCopies ?? [],
     volumeSupport: described.volumeSupport,
     router: described.router,
-    version: CLUSTER_VERSION,
+    version: readReportedVersion(),
   }
 }
 

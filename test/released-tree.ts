@@ -39,3 +39,16 @@ export function makeReleasedTree(commit: string, root: string = ROOT): string {
   renameSync(part, folder)
   return launcher
 }
+
+/** Returns the path to the archive that a released version's own builder makes for this machine. */
+export function makeReleasedArchive(commit: string): string {
+  const folder = join(makeReleasedTree(commit), '..', '..')
+  const archive = join(folder, 'archive.tar.gz')
+  if (existsSync(archive)) return archive
+  const built = execFileSync(process.execPath, ['--no-warnings', 'deploy/release.ts'], {
+    cwd: folder,
+    encoding: 'utf8',
+  })
+  renameSync(join(folder, built.split(' ')[0] ?? ''), archive)
+  return archive
+}

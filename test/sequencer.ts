@@ -11,6 +11,7 @@ const LONGEST: readonly string[] = [
   'test/sim/solo/solo.test.ts',
   'test/sim/machine.test.ts',
   ...[
+    'upgrade-guide',
     'machine',
     ...[
       'database',

@@ -19,7 +19,7 @@ import { type Context, findContext, saveContext, useContext } from '../context/s
 import { parseLabels } from '../service/label.ts'
 import { formatSshAddress, parseSshAddress } from '../ssh/address.ts'
 import { chooseAddress, findOwnNode, judgeHosts } from './checks.ts'
-import { FACTS_SCRIPT, parseFacts } from './facts.ts'
+import { readFacts } from './facts.ts'
 import { printMachines } from './list.ts'
 import type { Login } from './login.ts'
 import { Logins } from './logins.ts'
@@ -27,7 +27,7 @@ import { listPorts } from './port-checks.ts'
 import { forAll, type Host, type NewHost, prepareHosts, refuse } from './prepare.ts'
 import { Progress } from './progress.ts'
 import { readGivenReleases } from './release.ts'
-import { awaitNode, callDaemon, listNodes, socketOf, updateNode } from './remote-daemon.ts'
+import { awaitNode, callDaemon, listNodes, updateNode } from './remote-daemon.ts'
 import { chooseContextToAddTo, withMachine } from './saved-machines.ts'
 import { becomeRoot } from './sudo.ts'
 
@@ -82,10 +82,7 @@ export async function addMachines(given: Invocation): Promise<void> {
 }
 
 async function examine(login: Login, world: World, progress: Progress): Promise<Host> {
-  const script = `socket=${quote(socketOf(login))}${FACTS_SCRIPT}`
-  const fromMs = world.nowMs()
-  const output = await progress.during(login.name, 'checking', () => login.run('the check', script))
-  const facts = parseFacts(output, { fromMs, untilMs: world.nowMs() })
+  const facts = await progress.during(login.name, 'checking', () => readFacts(login, world))
   return { name: login.name, login, facts, serverIp: login.user.serverIp }
 }
 

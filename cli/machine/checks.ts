@@ -64,7 +64,7 @@ export function judgeHosts(hosts: readonly Candidate[], plan: Plan): readonly Pr
   })
 }
 
-function* judgeSystem(facts: Facts): Generator<Finding> {
+export function* judgeSystem(facts: Facts): Generator<Finding> {
   const otherSystem = 'install a current Debian, Ubuntu, Fedora or Rocky Linux'
   if (findArchitecture(facts) === undefined)
     yield { cause: `its processor is ${facts.processor}`, fix: 'use a 64-bit x86 or ARM system' }
@@ -95,7 +95,7 @@ function* judgeClock({ clockAheadMs }: Facts): Generator<Finding> {
   }
 }
 
-function* judgeDisks({ disks }: Facts): Generator<Finding> {
+export function* judgeDisks({ disks }: Facts): Generator<Finding> {
   for (const { folder, freeBytes } of disks)
     if (freeBytes < FREE_BYTES_MIN)
       yield {

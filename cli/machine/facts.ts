@@ -3,6 +3,10 @@
  * its output. The script changes nothing, and needs only a POSIX shell and the basic tools.
  */
 import { type Json, parseJson } from '../../lib/json/json.ts'
+import { quote } from '../../lib/shell/quote.ts'
+import type { World } from '../command.ts'
+import type { Login } from './login.ts'
+import { socketOf } from './remote-daemon.ts'
 
 /** Prints one `key=value` for each fact, as root. `$socket` is the path of the daemon's socket. */
 export const FACTS_SCRIPT: string = String.raw`
@@ -58,12 +62,26 @@ export type Facts = {
   readonly info: Json
 }
 
-/** Parses the script's output. The script ran between the two times of this computer's clock. */
-export function parseFacts(output: string, ran: { fromMs: number; untilMs: number }): Facts {
+export async function readFacts(login: Login, world: World): Promise<Facts> {
+  const fromMs = world.nowMs()
+  const output = await login.run('the check', `socket=${quote(socketOf(login))}${FACTS_SCRIPT}`)
+  return parseFacts(output, { fromMs, untilMs: world.nowMs() })
+}
+
+/** Reads lines of the form `key=value`. `one` returns a key's last value, or an empty text. */
+export function readKeys(output: string): {
+  readonly all: (key: string) => readonly string[]
+  readonly one: (key: string) => string
+} {
   const lines = output.split('\n')
   const all = (key: string): readonly string[] =>
     lines.filter((line) => line.startsWith(`${key}=`)).map((line) => line.slice(key.length + 1))
-  const one = (key: string): string => all(key).at(-1) ?? ''
+  return { all, one: (key) => all(key).at(-1) ?? '' }
+}
+
+/** Parses the script's output. The script ran between the two times of this computer's clock. */
+export function parseFacts(output: string, ran: { fromMs: number; untilMs: number }): Facts {
+  const { all, one } = readKeys(output)
   const hostMs = Number(one('seconds')) * 1_000
   return {
     system: one('system'),

@@ -55,6 +55,7 @@ export async function upload(
   login: Login,
   { path }: Release,
   setDetail: (text: string) => void,
+  folder: string = UPLOAD,
 ): Promise<void> {
   const { size } = await stat(path)
   async function* read(): AsyncGenerator<Buffer> {
@@ -66,10 +67,10 @@ export async function upload(
     }
   }
   const script = `set -e
-rm -rf ${UPLOAD}
-mkdir -p ${UPLOAD}
-tar -xzf - --no-same-owner --strip-components=1 -C ${UPLOAD}
-${UPLOAD}/bin/node --version`
+rm -rf ${folder}
+mkdir -p ${folder}
+tar -xzf - --no-same-owner --strip-components=1 -C ${folder}
+${folder}/bin/node --version`
   await login.run(`unpacking ${path}`, script, read())
 }
 
@@ -79,6 +80,6 @@ export async function install(login: Login): Promise<readonly string[]> {
   return output.split('\n').filter((line) => /^(?:WARNING: |Without )/.test(line))
 }
 
-export async function removeUpload(login: Login): Promise<void> {
-  await login.run('removing the upload', `rm -rf ${UPLOAD}`)
+export async function removeUpload(login: Login, folder: string = UPLOAD): Promise<void> {
+  await login.run('removing the upload', `rm -rf ${folder}`)
 }

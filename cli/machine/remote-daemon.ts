@@ -20,6 +20,7 @@ import type { Login } from './login.ts'
 
 const POLL_MS = 500
 const WAIT_MS = 180_000
+const ANSWER_MS = 7_000
 
 /** Shell code that sets `$node` to the Node.js with which the host's tsswarm runs. */
 export const FIND_INSTALLED_NODE: string = `
@@ -30,7 +31,8 @@ for node in "$root/bin/node" "$root/node_modules/.bin/node" node; do [ ! -x "$no
 const PROGRAM = `
 const { text } = require('stream/consumers')
 text(process.stdin).then((input) => {
-  const { body, ...options } = JSON.parse(input)
+  const { body, timeoutMs, ...options } = JSON.parse(input)
+  if (timeoutMs) options.signal = AbortSignal.timeout(timeoutMs)
   const headers = { 'User-Agent': 'tsswarm', 'Content-Type': 'application/json' }
   require('http').request({ ...options, headers, agent: false }, async (reply) =>
     console.log('\\n' + JSON.stringify({ status: reply.statusCode, body: await text(reply) })),
@@ -45,13 +47,26 @@ export function socketOf(login: Login): string {
 }
 
 /** Sends a request, and returns the reply. Throws if the daemon refuses it. */
-export async function callDaemon(
+export function callDaemon(
   login: Login,
   method: 'GET' | 'POST' | 'DELETE',
   path: string,
   body?: JsonObject,
 ): Promise<Json> {
-  const request = { socketPath: socketOf(login), method, path, body: JSON.stringify(body) }
+  return send(login, { method, path, body: JSON.stringify(body) })
+}
+
+/** Reads from a daemon that may hang. Throws if it refuses, or does not answer soon. */
+export function askDaemon(login: Login, path: string): Promise<Json> {
+  return send(login, { method: 'GET', path, timeoutMs: ANSWER_MS })
+}
+
+async function send(
+  login: Login,
+  call: { method: string; path: string; body?: string; timeoutMs?: number },
+): Promise<Json> {
+  const { method, path } = call
+  const request = { ...call, socketPath: socketOf(login) }
   const script = `${FIND_INSTALLED_NODE}\nexec "$node" -e ${quote(PROGRAM)}`
   const output = await login.run(`${method} ${path}`, script, JSON.stringify(request))
   const reply = parseJson(output.trimEnd().split('\n').at(-1) ?? '')

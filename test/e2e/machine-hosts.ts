@@ -21,7 +21,7 @@ import { newCgroup, removeCgroupTree, SYSTEMD_HOST } from './systemd-host.ts'
 export const PASSWORD = ` it's "$(secret)" \\n`
 /** `gate` is the jump host for `c`, and has no systemd. */
 const NAMES = ['a', 'b', 'c', 'gate'] as const
-type Name = (typeof NAMES)[number]
+export type Name = (typeof NAMES)[number] | 'd' | 'e'
 
 const PRIVATE_ETC = `
 set -eu
@@ -99,6 +99,7 @@ export class BareHosts {
   readonly folder: string = mkdtempSync('/var/tmp/tsswarm-machines-')
   readonly home: string = join(this.folder, 'home')
   readonly #net: Net
+  readonly #names: readonly Name[]
   readonly #holders = new Map<string, ChildProcess>()
   readonly #cgroups = new Map<Name, string>()
   readonly #env = {
@@ -108,32 +109,35 @@ export class BareHosts {
     SSH_AUTH_SOCK: '/run/agent',
   }
 
-  constructor(net: Net) {
+  /** Without `gate`, all hosts are reached directly. */
+  constructor(net: Net, names: readonly Name[] = NAMES) {
     this.#net = net
+    this.#names = names
   }
 
   async start(): Promise<void> {
-    const hosts = [...NAMES, 'computer'].map((name, index) => ({
-      name: `h${name}`,
+    const hosts = [...this.#names, 'computer'].map((name, index) => ({
+      name: `h-${name}`,
       address: addressOf(this.#net, index + 1),
     }))
     removeHosts(this.#net)
     makeHosts(this.#net, hosts)
-    const lines = NAMES.map((name) => `${this.addressOf(name)} ${name}.example.com ${name}\n`)
+    const lines = this.#names.map((name) => `${this.addressOf(name)} ${name}.example.com ${name}\n`)
     writeFileSync(join(this.folder, 'hosts'), `127.0.0.1 localhost\n${lines.join('')}`)
     mkdirSync(join(this.home, '.ssh'), { recursive: true })
-    writeFileSync(join(this.home, '.ssh', 'config'), SSH_CONFIG, { mode: 0o600 })
+    const hasGate = this.#names.includes('gate')
+    writeFileSync(join(this.home, '.ssh', 'config'), hasGate ? SSH_CONFIG : '', { mode: 0o600 })
     execFileSync('ssh-keygen', ['-q', '-t', 'ed25519', '-N', '', '-f', join(this.folder, 'key')])
-    for (const name of NAMES) this.#cgroups.set(name, newCgroup())
+    for (const name of this.#names) this.#cgroups.set(name, newCgroup())
     await Promise.all([
       this.#hold('computer', COMPUTER, this.#env),
-      ...NAMES.map((name) =>
+      ...this.#names.map((name) =>
         this.#hold(name, HOST, {
           PATH: '/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin',
           FOLDER: this.folder,
           NAME: name,
           CGROUP: this.#cgroups.get(name),
-          USERS: name === 'c' ? `*@${this.addressOf('gate')}` : '*',
+          USERS: hasGate && name === 'c' ? `*@${this.addressOf('gate')}` : '*',
           PASSWORD,
         }),
       ),
@@ -141,15 +145,20 @@ export class BareHosts {
   }
 
   addressOf(name: Name): string {
-    return addressOf(this.#net, NAMES.indexOf(name) + 1)
+    return addressOf(this.#net, this.#names.indexOf(name) + 1)
   }
 
   /** Runs a script as root on a host with systemd, without SSH. */
   runOn(name: Name, script: string): string {
-    const pid = readFileSync(`${this.#cgroups.get(name)}/init.scope/cgroup.procs`, 'utf8').trim()
+    const pid = this.#findSystemd(name)
     const args = ['--target', pid, '--mount', '--pid', '--uts', '--net', 'sh', '-ec', script]
     const env = { PATH: '/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin' }
     return execFileSync('nsenter', args, { encoding: 'utf8', env })
+  }
+
+  /** Returns the path of the network namespace of a process on a host. */
+  findNetwork(name: Name, pid: number): string {
+    return `/proc/${this.#findSystemd(name)}/root/proc/${pid}/ns/net`
   }
 
   countLogins(name: Name): number {
@@ -186,6 +195,10 @@ export class BareHosts {
     rmSync(this.folder, { recursive: true })
   }
 
+  #findSystemd(name: Name): string {
+    return readFileSync(`${this.#cgroups.get(name)}/init.scope/cgroup.procs`, 'utf8').trim()
+  }
+
   async #onComputer(
     command: readonly string[],
     type: (child: ChildProcess) => void,
@@ -211,7 +224,7 @@ export class BareHosts {
   /** Starts the first process of a computer. All others end with it, and it ends with its input. */
   async #hold(name: string, script: string, env: NodeJS.ProcessEnv): Promise<void> {
     const args = [
-      `--net=/run/netns/${netnsOf(this.#net, `h${name}`)}`,
+      `--net=/run/netns/${netnsOf(this.#net, `h-${name}`)}`,
       ...['unshare', '--mount', '--pid', '--uts', '--fork', '--mount-proc', '--kill-child'],
       ...['sh', '-c', script],
     ]

@@ -44,8 +44,8 @@ const EDITS: readonly Edit[] = [
   },
   {
     path: 'node/runtime.ts',
-    from: '    version: CLUSTER_VERSION,\n',
-    to: "    version: CLUSTER_VERSION,\n    motd: 'newer',\n",
+    from: '    version: readReportedVersion(),\n',
+    to: "    version: readReportedVersion(),\n    motd: 'newer',\n",
   },
   {
     path: 'api/shape/objects.ts',

@@ -1,20 +1,12 @@
 /**
- * Tests a rolling upgrade from each released version, host by host, and a downgrade of one host. No
- * task may be replaced, and DNS names, published ports, secrets and logs must work on all hosts at
- * every step.
+ * Tests a rolling upgrade from the first released version, host by host, and a downgrade of one
+ * host. No task may be replaced, and DNS names, published ports, secrets and logs must work on all
+ * hosts at every step. `upgrade-guide.test.ts` starts from the latest released version.
  */
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
-import {
-  type CliResult,
-  type Host,
-  mustTsswarm,
-  sleep,
-  tsswarm,
-  waitFor,
-} from '../../deploy/quickstart/cluster.ts'
-import { member } from '../api-client.ts'
+import { type Host, mustTsswarm, sleep, waitFor } from '../../deploy/quickstart/cluster.ts'
 import { makeReleasedTree } from '../released-tree.ts'
 import { type Cluster, IMAGE, openCluster } from './cluster.ts'
 import { findWebFailure } from './web-load.ts'
@@ -211,59 +203,6 @@ describe('from 1e3fb36', () => {
     expect(failures).toEqual([])
     // Nodes of the released version answer the probes of upgraded nodes.
     for (const host of cluster.hosts) expect(cluster.readLog(host)).not.toContain('skip nodes')
-  })
-
-  test('new tasks work on the networks that the released version has created', expectNewTasksToWork)
-})
-
-describe('from 8ae8887', () => {
-  let token = ''
-  let soloPid: unknown
-  const readSoloPid = async (): Promise<unknown> =>
-    member(await cluster.call(cluster.host(1), 'GET', '/containers/solo/json'), 'State.Pid')
-
-  /** Uses the token on every host, so that its requests pass between the two versions. */
-  async function expectTokenToWork(): Promise<void> {
-    for (const host of cluster.hosts) {
-      const update = (name: string): Promise<CliResult> =>
-        tsswarm(host, ['service', 'update', '--detach', '--label-add', `by=${++steps}`, name], {
-          TSSWARM_TOKEN: token,
-        })
-      const [own, other] = await Promise.all([update('shop_idle'), update('web')])
-      expect(own).toMatchObject({ exitCode: 0, stderr: '' })
-      expect(other.stderr).toMatch(/not found|no such/i)
-    }
-  }
-
-  beforeAll(async () => {
-    await openReleased('8ae8887')
-    const first = cluster.host(1)
-    const idle = ['--name', 'shop_idle', '--label', 'com.docker.stack.namespace=shop']
-    await mustTsswarm(first, 'service', 'create', '--detach', '--replicas', '0', ...idle, IMAGE)
-    const rights = ['--role', 'deploy', '--stack', 'shop']
-    token = (await mustTsswarm(first, 'token', 'create', 'ci', ...rights)).trim()
-    await mustTsswarm(first, 'run', '--detach', '--name', 'solo', IMAGE)
-    soloPid = await readSoloPid()
-    expect(soloPid).toBeGreaterThan(0)
-  })
-  afterAll(close)
-
-  test('all hosts are upgraded in turn, and the first one is downgraded in between', async () => {
-    const first = cluster.host(1)
-    for (const [host, program] of [
-      [first],
-      [cluster.host(2)],
-      [first, released],
-      [cluster.host(3)],
-      [first],
-    ] as const) {
-      await changeTo(host, program)
-      await expectTokenToWork()
-    }
-    await endLoad()
-
-    expect(failures).toEqual([])
-    expect(await readSoloPid()).toBe(soloPid)
   })
 
   test('new tasks work on the networks that the released version has created', expectNewTasksToWork)

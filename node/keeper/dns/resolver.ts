@@ -17,7 +17,11 @@ import { startThread } from '../../../lib/io/thread.ts'
 import type { Log } from '../../../lib/log.ts'
 
 const RESTART_MS = 1_000
+const PLACE_FILE = 'place.json'
+const NAMES_FILE = 'names.json'
 const NO_NAMES = '{"networks":[],"askers":[]}'
+
+export type Place = { readonly address: string; readonly port: number }
 
 export type ResolverStart = {
   readonly address: string
@@ -55,10 +59,7 @@ export class Resolver {
 
   /** Reopens the resolver on its previous address and port after a keeper restart. */
   reopen(): void {
-    const place = findJsonFile(this.#endpointPath, (fields) => ({
-      address: fields.text('address'),
-      port: fields.integer('port'),
-    }))
+    const place = findPlace(this.#directory)
     if (place !== undefined) void this.#start(place.address, place.port)
   }
 
@@ -151,12 +152,25 @@ export class Resolver {
   }
 
   get #endpointPath(): string {
-    return join(this.#directory, 'place.json')
+    return join(this.#directory, PLACE_FILE)
   }
 
   get #namesPath(): string {
-    return join(this.#directory, 'names.json')
+    return join(this.#directory, NAMES_FILE)
   }
+}
+
+/** Returns where the resolver with this directory has listened last. */
+export function findPlace(directory: string): Place | undefined {
+  return findJsonFile(join(directory, PLACE_FILE), (fields) => ({
+    address: fields.text('address'),
+    port: fields.integer('port'),
+  }))
+}
+
+/** Returns the name table that the resolver with this directory has saved. */
+export function readNames(directory: string): string {
+  return readText(join(directory, NAMES_FILE))
 }
 
 function newEnded(address: string): SwarmError {

@@ -1,0 +1,55 @@
+/** Reads the swarm during an upgrade, through whichever manager answers. */
+import { messageOf, SwarmError } from '../../lib/errors.ts'
+import { type Json, listAt } from '../../lib/json/json.ts'
+import type { World } from '../command.ts'
+import { formatProblems } from '../machine/checks.ts'
+import type { Login } from '../machine/login.ts'
+import { askDaemon } from '../machine/remote-daemon.ts'
+import { judgeSwarm, type Plan } from './plan.ts'
+
+const POLL_MS = 500
+const HEALTHY_WAIT_MS = 60_000
+
+export class Managers {
+  readonly #world: World
+  #logins: readonly Login[]
+
+  constructor(logins: readonly Login[], world: World) {
+    this.#logins = [...new Set(logins)]
+    this.#world = world
+  }
+
+  /** Asks one manager after the other, and `last` only if no other one answers. */
+  async get(path: string, last?: Login): Promise<Json> {
+    const failures: string[] = []
+    for (const login of this.#logins.toSorted((a, b) => Number(a === last) - Number(b === last)))
+      try {
+        return await askDaemon(login, path)
+      } catch (error) {
+        failures.push(messageOf(error))
+        this.#logins = [...this.#logins.filter((each) => each !== login), login]
+      }
+    throw new SwarmError('unavailable', failures.join('\n'))
+  }
+
+  /** Returns the nodes once one of them may be restarted. Throws if that does not happen soon. */
+  async awaitHealthy(plan: Plan): Promise<readonly Json[]> {
+    const untilMs = this.#world.nowMs() + HEALTHY_WAIT_MS
+    for (;;) {
+      try {
+        const nodes = listAt(await this.get('/nodes'))
+        const problems = judgeSwarm(nodes, plan)
+        if (problems.length === 0) return nodes
+        throw new SwarmError('failed-precondition', formatProblems(problems))
+      } catch (error) {
+        if (this.#world.nowMs() >= untilMs) throw error
+      }
+      await pause(this.#world)
+    }
+  }
+}
+
+/** Waits between two looks at a host or at the swarm. */
+export function pause(world: World): Promise<void> {
+  return world.sleep(POLL_MS, new AbortController().signal)
+}

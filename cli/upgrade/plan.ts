@@ -1,0 +1,131 @@
+/**
+ * Decides whether a swarm and its hosts are fit for an upgrade, and which node comes next. Each
+ * problem names its fix. `health.ts` judges a node after its restart.
+ */
+import { at, flagAt, type Json, textAt } from '../../lib/json/json.ts'
+import type { Machine } from '../context/store.ts'
+import { findArchitecture, judgeDisks, judgeSystem, type Problem } from '../machine/checks.ts'
+import type { Facts } from '../machine/facts.ts'
+import { nameOfNode } from '../machine/removal-checks.ts'
+import { compareNatural } from '../text/table.ts'
+import { usageError } from '../usage-error.ts'
+import type { Target } from './archives.ts'
+import type { HostState } from './trial-script.ts'
+
+export type Plan = {
+  readonly target: Target
+  /** The IDs of the nodes that `--skip` names. */
+  readonly skipped: ReadonlySet<string>
+}
+
+export type Examined = { readonly node: Json; readonly facts: Facts; readonly state: HostState }
+
+export function versionOf(node: Json): string {
+  return textAt(node, 'Description', 'Engine', 'EngineVersion')
+}
+
+/** A manager counts from the start of its promotion to the end of its demotion. */
+export function isManager(node: Json): boolean {
+  return textAt(node, 'Spec', 'Role') === 'manager' || at(node, 'ManagerStatus') !== undefined
+}
+
+export function isReachable(node: Json): boolean {
+  return textAt(node, 'ManagerStatus', 'Reachability') === 'reachable'
+}
+
+/** Returns the IDs of the nodes with these host names or IDs. Throws for an unknown one. */
+export function findSkipped(refs: readonly string[], nodes: readonly Json[]): ReadonlySet<string> {
+  const ids = refs.flatMap((ref) => {
+    const named = nodes.filter((node) => [textAt(node, 'ID'), nameOfNode(node)].includes(ref))
+    if (named.length > 0) return named.map((node) => textAt(node, 'ID'))
+    throw usageError(`--skip ${ref}: the swarm has no such node. 'tsswarm node ls' lists them`)
+  })
+  return new Set(ids)
+}
+
+export function listIncluded(nodes: readonly Json[], { skipped }: Plan): readonly Json[] {
+  return nodes.filter((node) => !skipped.has(textAt(node, 'ID')))
+}
+
+/**
+ * Returns the nodes that lack the version, in the order of their upgrade. Workers come first,
+ * because a broken version does the least harm there. The leader comes last.
+ */
+export function listPending(nodes: readonly Json[], plan: Plan): readonly Json[] {
+  const rankOf = (node: Json): number =>
+    Number(isManager(node)) + Number(flagAt(node, 'ManagerStatus', 'Leader'))
+  return listIncluded(nodes, plan)
+    .filter((node) => versionOf(node) !== plan.target.version)
+    .toSorted((a, b) => rankOf(a) - rankOf(b) || compareNatural(nameOfNode(a), nameOfNode(b)))
+}
+
+/** Returns the nodes that are down, or whose SSH address is unknown. No wait cures these. */
+export function judgeAccess(
+  nodes: readonly Json[],
+  machines: readonly Machine[],
+  plan: Plan,
+): readonly Problem[] {
+  return listIncluded(nodes, plan).flatMap((node) => {
+    if (textAt(node, 'Status', 'State') === 'down')
+      return problemOf(node, 'it is down', 'start or remove it')
+    if (machines.some(({ nodeId }) => nodeId === textAt(node, 'ID'))) return []
+    const save = "save it with 'tsswarm machine add USER@HOST'"
+    return problemOf(node, 'its SSH address is unknown', save)
+  })
+}
+
+/** Returns why no node may be restarted now. */
+export function judgeSwarm(nodes: readonly Json[], plan: Plan): readonly Problem[] {
+  const problems = listIncluded(nodes, plan).flatMap((node) => {
+    const state = textAt(node, 'Status', 'State')
+    const repair = "repair it with the help of 'tsswarm doctor'"
+    if (state !== 'ready') return problemOf(node, `it is ${state}`, repair)
+    if (!isManager(node) || isReachable(node)) return []
+    return problemOf(node, 'it is an unreachable manager', repair)
+  })
+  const managers = nodes.filter(isManager)
+  const lost = managers.filter((node) => !isReachable(node))
+  const next = listPending(nodes, plan).find((node) => isManager(node) && isReachable(node))
+  // One or two managers never keep their quorum during a restart. They regain it with the daemon.
+  if (next === undefined || lost.length === 0 || lost.length + 1 < managers.length / 2)
+    return problems
+  const cause = `the ${managers.length} managers would lose their quorum while it restarts`
+  const fix = `first repair or demote ${lost.map(nameOfNode).join(', ')}`
+  return [...problems, { host: nameOfNode(next), cause, fix }]
+}
+
+/** Returns what keeps the release from the hosts, which the logins have reached for these nodes. */
+export function judgeHosts(hosts: readonly Examined[], { target }: Plan): readonly Problem[] {
+  const problems = hosts.flatMap((host) => [...judgeHost(host, target)])
+  const managers = hosts.filter(({ node }) => isManager(node))
+  // The store has the format of the oldest manager. A manager that is left out can only be older.
+  const isTooOld = managers.every(({ state }) => state.clusterVersion > target.clusterVersion)
+  if (managers.length === 0 || !isTooOld) return problems
+  const cause = 'it is older than all managers, and cannot read their store'
+  const fix = 'choose a newer release, or restore a backup that the older one has made'
+  return [...problems, { host: `tsswarm ${target.version}`, cause, fix }]
+}
+
+function* judgeHost({ node, facts, state }: Examined, target: Target): Generator<Problem> {
+  if (textAt(facts.info, 'Swarm', 'NodeID') !== textAt(node, 'ID')) {
+    const cause = `its SSH address leads to the host ${facts.hostname}, where this node does not answer`
+    yield problemOf(node, cause, "save the right address with 'tsswarm machine add USER@HOST'")
+    return
+  }
+  if (versionOf(node) === target.version) return
+  if (state.clusterVersion === 0) {
+    const cause = 'its daemon is not a release in /opt/tsswarm that the unit tsswarm runs'
+    yield problemOf(node, cause, 'upgrade it by hand')
+    return
+  }
+  const host = nameOfNode(node)
+  for (const finding of [...judgeSystem(facts), ...judgeDisks(facts)]) yield { host, ...finding }
+  const architecture = findArchitecture(facts)
+  if (architecture !== undefined && !target.paths.has(architecture))
+    yield problemOf(node, `it needs a release for ${architecture}`, 'add that archive')
+}
+
+function problemOf(node: Json, cause: string, fix: string): Problem {
+  const host = nameOfNode(node)
+  return { host, cause, fix: `${fix}, or leave it out with --skip ${host}` }
+}

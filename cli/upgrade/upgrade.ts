@@ -1,0 +1,158 @@
+/**
+ * `tsswarm upgrade` logs in to all nodes, judges them (`plan.ts`) and uploads the release. Only then
+ * does it upgrade one node after the other (`trial.ts`). It keeps no record, because the nodes tell
+ * their versions. A second run therefore continues where the first one has ended.
+ */
+import { randomUUID } from 'node:crypto'
+import { defined } from '../../lib/assert.ts'
+import { messageOf, SwarmError } from '../../lib/errors.ts'
+import { type Json, textAt } from '../../lib/json/json.ts'
+import type { Flags, Invocation } from '../command.ts'
+import type { Context } from '../context/store.ts'
+import { findArchitecture } from '../machine/checks.ts'
+import { readFacts } from '../machine/facts.ts'
+import { printMachines } from '../machine/list.ts'
+import type { Login } from '../machine/login.ts'
+import { Logins } from '../machine/logins.ts'
+import { forAll, refuse } from '../machine/prepare.ts'
+import { Progress } from '../machine/progress.ts'
+import { removeUpload, upload } from '../machine/release.ts'
+import { nameOfNode } from '../machine/removal-checks.ts'
+import { getChosenContext } from '../machine/saved-machines.ts'
+import { becomeRoot } from '../machine/sudo.ts'
+import { parseSshAddress } from '../ssh/address.ts'
+import { parseDuration } from '../text/units.ts'
+import { usageError } from '../usage-error.ts'
+import { readTarget } from './archives.ts'
+import { Managers, pause } from './managers.ts'
+import {
+  findSkipped,
+  isManager,
+  judgeAccess,
+  judgeHosts,
+  listIncluded,
+  listPending,
+  versionOf,
+} from './plan.ts'
+import { readHostState, Trial, type Upgrade } from './trial.ts'
+import { formatVerdict, TAKE_OVER_SCRIPT, UPLOAD_PREFIX } from './trial-script.ts'
+
+const STOPPED =
+  'The upgrade has stopped. A host puts its previous version back unless the new one was confirmed. To continue, run the command again.'
+const DEBIAN_NOTE =
+  'dpkg will still list the earlier Debian package. Reinstalling that package would put its version back'
+
+type Host = { readonly id: string; readonly name: string; readonly login: Login }
+
+export async function upgradeSwarm(given: Invocation): Promise<void> {
+  const { args, flags, world } = given
+  // The managers wait for a minute, in which the previous version must be back too.
+  const timeoutMs = readMs(flags, 'timeout', '40s')
+  const monitorMs = readMs(flags, 'monitor', '10s')
+  const context = getChosenContext(given)
+  const progress = new Progress(world, flags)
+  const target = await progress.during('release', 'reading', () => readTarget(args))
+  const logins = new Logins(world, progress)
+  try {
+    const { manager, nodes } = await logins.openManager(context.name, context.addresses)
+    const plan = { target, skipped: findSkipped(flags.list('skip'), nodes) }
+    refuse(judgeAccess(nodes, context.machines, plan))
+    const hosts: Host[] = []
+    const managerLogins = [manager]
+    for (const node of listIncluded(nodes, plan)) {
+      const host = await logIn(node, context, logins)
+      hosts.push(host)
+      if (isManager(node)) managerLogins.push(host.login)
+    }
+    await becomeRoot([...new Set(hosts.map(({ login }) => login))], world)
+
+    const managers = new Managers(managerLogins, world)
+    const folder = UPLOAD_PREFIX + randomUUID()
+    const job = { ...plan, world, progress, managers, upload: folder, timeoutMs, monitorMs }
+    try {
+      await prepare(hosts, job)
+      printMachines(world, flags, context, await upgradeNodes(hosts, job))
+    } finally {
+      await Promise.allSettled(hosts.map(({ login }) => removeUpload(login, folder)))
+    }
+  } finally {
+    await logins.close()
+  }
+}
+
+function readMs(flags: Flags, name: string, fallback: string): number {
+  const ms = parseDuration(flags.text(name) ?? fallback, name) / 1e6
+  if (ms < 1_000) throw usageError(`--${name} ${flags.text(name)} is too short: give at least 1s`)
+  return ms
+}
+
+async function logIn(node: Json, { machines }: Context, logins: Logins): Promise<Host> {
+  const id = textAt(node, 'ID')
+  const machine = machines.find(({ nodeId }) => nodeId === id)
+  const { address } = defined(machine, 'the addresses have been checked')
+  return { id, name: nameOfNode(node), login: await logins.open(parseSshAddress(address)) }
+}
+
+/** Checks all hosts, and uploads the release to those that lack it. */
+async function prepare(hosts: readonly Host[], job: Upgrade): Promise<void> {
+  const { world, progress, target } = job
+  await endOtherTrials(hosts, job)
+  const nodes = await progress.during('swarm', 'checking', () => job.managers.awaitHealthy(job))
+  const examined = await forAll(hosts, async (host) => ({
+    ...host,
+    node: nodes.find((node) => textAt(node, 'ID') === host.id),
+    facts: await readFacts(host.login, world),
+    state: await readHostState(host.login),
+  }))
+  refuse(judgeHosts(examined, job))
+  await forAll(examined, async ({ name, login, node, facts, state }) => {
+    await login.run('removing earlier uploads', TAKE_OVER_SCRIPT)
+    if (versionOf(node) === target.version) return progress.say(name, 'has this version already')
+    if (state.hasDebianPackage) progress.say(name, DEBIAN_NOTE)
+    const architecture = defined(findArchitecture(facts), 'the processor has been checked')
+    const path = defined(target.paths.get(architecture), 'the archives have been checked')
+    await progress.during(name, 'uploading the release', (tell) =>
+      upload(login, { path }, tell, job.upload),
+    )
+  })
+  // Another run cannot begin a further node now, but it may have begun one meanwhile.
+  await endOtherTrials(hosts, job)
+}
+
+/** Has each host take back a release that an earlier run has not confirmed. */
+async function endOtherTrials(hosts: readonly Host[], job: Upgrade): Promise<void> {
+  await forAll(hosts, async ({ name, login }) => {
+    if (!(await readHostState(login)).isBusy) return
+    await job.progress.during(name, 'ending an earlier upgrade', async () => {
+      await login.run('ending the upgrade', formatVerdict('another upgrade has taken over'))
+      while ((await readHostState(login)).isBusy) await pause(job.world)
+    })
+  })
+}
+
+/** Returns the nodes at the end. The order is chosen anew for each node, because leaders change. */
+async function upgradeNodes(hosts: readonly Host[], job: Upgrade): Promise<readonly Json[]> {
+  // Ctrl-C also ends the logins, so the hosts have to finish on their own.
+  const release = job.world.onInterrupt(() => {
+    job.progress.say('swarm', STOPPED)
+    release()
+    process.kill(process.pid, 'SIGINT')
+  })
+  try {
+    for (;;) {
+      const nodes = await job.progress.during('swarm', 'checking', () =>
+        job.managers.awaitHealthy(job),
+      )
+      const [node, ...later] = listPending(nodes, job)
+      if (node === undefined) return nodes
+      const host = hosts.find(({ id }) => id === textAt(node, 'ID'))
+      if (host === undefined) throw new Error(`${nameOfNode(node)} has joined during the upgrade`)
+      job.progress.say(host.name, `is next, with ${later.length} more to come`)
+      await new Trial(host.login, node, job).run()
+    }
+  } catch (cause) {
+    throw new SwarmError('failed-precondition', `${messageOf(cause)}\n${STOPPED}`, { cause })
+  } finally {
+    release()
+  }
+}
