@@ -9,12 +9,16 @@ const RETRY: Backoff = { baseMs: SECOND_MS, maxMs: 20 * SECOND_MS }
 /** The attempts last for about two minutes, because a volume's tasks may be stopped meanwhile. */
 const ATTEMPTS_MAX = 10
 
-export async function whileLocked<T>(run: () => Promise<T>, signal: AbortSignal): Promise<T> {
+export async function whileLocked<T>(
+  run: () => Promise<T>,
+  signal: AbortSignal,
+  attempts: number = ATTEMPTS_MAX,
+): Promise<T> {
   for (let attempt = 1; ; attempt++) {
     try {
       return await run()
     } catch (error) {
-      if (!hasCause(error, 'locked') || attempt === ATTEMPTS_MAX) throw error
+      if (!hasCause(error, 'locked') || attempt === attempts) throw error
     }
     await delay(backoffMs(attempt, systemRandom, RETRY), undefined, { signal })
   }

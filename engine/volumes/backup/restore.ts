@@ -10,6 +10,9 @@ import { findCause, hasCause, toDetail } from './failures.ts'
 import { whileLocked } from './locks.ts'
 import type { Repository } from './repository.ts'
 
+/** A node that is lost may have left a lock, and its services are down until the restore ends. */
+const LOCK_ATTEMPTS = 2
+
 /** Restores the backup into the empty `folder`, and returns the size of its files. */
 export async function restoreInto(
   programs: Programs,
@@ -71,7 +74,8 @@ async function runRestore(
     if (type === 'error') throw newFileError(textAt(json, 'error', 'message'))
   }
   try {
-    await whileLocked(() => repository.runUnlocking(args, { onText, onJson }), signal)
+    const run = (): Promise<number> => repository.runUnlocking(args, { onText, onJson })
+    await whileLocked(run, signal, LOCK_ATTEMPTS)
   } catch (error) {
     // The lock only keeps a prune from failing the restore. A repository that is full, read-only
     // or locked by a dead node must still give its backups back.
