@@ -4,7 +4,7 @@
  */
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:https'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -304,6 +304,15 @@ describe('init --restore', () => {
 
     expect(out).toContain(`needs the external authority ${url}`)
     expect(restored?.certificates.claims.role).toBe('manager')
+  })
+
+  test('gives its reason for a file that is far larger than what the daemon has to read', async () => {
+    await run('backup create FILE')
+    truncateSync(file, 80 * 2 ** 20)
+
+    const { err } = await run('init --restore FILE', { env: { TSSWARM_BACKUP_PASSWORD: 'wrong' } })
+
+    expect(err).toContain('the password of the backup is wrong')
   })
 
   test('refuses the state of a newer version', async () => {

@@ -105,7 +105,7 @@ test('the workers run an image that the manager does not have', async () => {
   await Promise.all([2, 3].map((number) => run(number, 'load', '--input', archive)))
   const mount = ['--mount', 'source=notes,target=/notes', '--constraint', 'node.hostname==h3']
   await run(1, 'service', 'create', '--detach', '--name', 'notes', ...mount, ...SLEEP)
-  await run(1, 'token', 'create', 'ci', '--role', 'viewer')
+  await run(1, 'token', 'create', 'ci', '--role', 'view')
   await cluster.untilRunning(cluster.host(1), 'notes', 1)
 
   await expect(cluster.call(cluster.host(1), 'GET', '/images/notes:1/json')).rejects.toThrow('404')

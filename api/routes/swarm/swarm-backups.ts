@@ -1,5 +1,6 @@
 /** Sends, verifies and restores backup files of the whole swarm (docs/backup-and-restore.md). */
 import { Readable } from 'node:stream'
+import { finished } from 'node:stream/promises'
 import { messageOf, refusal } from '../../../lib/errors.ts'
 import {
   BACKUP_PASSWORD_HEADER,
@@ -51,8 +52,7 @@ export const swarmBackupRoutes: readonly Route[] = [
     permission: 'admin',
     isPatient: true,
     isStreamed: true,
-    answer: async (api, ask) =>
-      json(reportToJson(await api.backend.backups.check(readUpload(ask, {}), undefined))),
+    answer: withWholeBody(verifyBackup),
     operation: {
       id: 'verifyBackup',
       summary: `Reads the backup in the body, with the password in ${BACKUP_PASSWORD_HEADER}. It needs no swarm.`,
@@ -71,7 +71,7 @@ export const swarmBackupRoutes: readonly Route[] = [
     permission: 'admin',
     isPatient: true,
     isStreamed: true,
-    answer: restoreBackup,
+    answer: withWholeBody(restoreBackup),
     operation: {
       id: 'restoreBackup',
       summary: 'Makes this node the only manager of the swarm whose backup is in the body',
@@ -114,6 +114,10 @@ async function createBackup(api: Api, ask: ApiRequest): Promise<Answer> {
   }
 }
 
+async function verifyBackup({ backend }: Api, ask: ApiRequest): Promise<Answer> {
+  return json(reportToJson(await backend.backups.check(readUpload(ask, {}), undefined)))
+}
+
 async function restoreBackup({ backend }: Api, ask: ApiRequest): Promise<Answer> {
   const upload = readUpload(ask, RESTORE_QUERY)
   const { plan: _plan, survivor: _survivor, ...settings } = Object.fromEntries(ask.query)
@@ -131,7 +135,19 @@ function readUpload(ask: ApiRequest, parameters: object): BackupUpload {
   return { file: readBody(body), password: getPassword(ask), survivors: query.getAll('survivor') }
 }
 
-/** The request must outlive a refusal in the middle of its body, or the client gets no reason. */
+/**
+ * Reads the rest of a refused file. The server would cut a long upload off, and the client would
+ * then see a broken connection instead of, say, a wrong password.
+ */
+function withWholeBody(answer: Route['answer']): Route['answer'] {
+  return (api, ask) =>
+    answer(api, ask).catch(async (error: unknown) => {
+      if (ask.body instanceof Readable) await finished(ask.body.resume()).catch(() => undefined)
+      throw error
+    })
+}
+
+/** The request must outlive a reader that stops early. */
 async function* readBody(body: Readable): AsyncGenerator<Uint8Array, void> {
   try {
     yield* body.iterator({ destroyOnReturn: false })
