@@ -143,11 +143,12 @@ async function upgradeNodes(hosts: readonly Host[], job: Upgrade): Promise<reado
       const nodes = await job.progress.during('swarm', 'checking', () =>
         job.managers.awaitHealthy(job),
       )
-      const [node, ...later] = listPending(nodes, job)
+      const pending = listPending(nodes, job)
+      const [node] = pending
       if (node === undefined) return nodes
       const host = hosts.find(({ id }) => id === textAt(node, 'ID'))
       if (host === undefined) throw new Error(`${nameOfNode(node)} has joined during the upgrade`)
-      job.progress.say(host.name, `is next, with ${later.length} more to come`)
+      job.progress.say(host.name, `is next (nodes left: ${pending.length})`)
       await new Trial(host.login, node, job).run()
     }
   } catch (cause) {

@@ -219,23 +219,6 @@ test('After the upgrade', async ({ task }) => {
   expect(unread).toEqual([])
 })
 
-test('the old version does not get the newer store, and refuses it if it is put back by hand', async () => {
-  expect(await run('tsswarm upgrade old.tar.gz', 1)).toContain('cannot read their store')
-
-  const unlock = `until echo ${unlockKey} | tsswarm swarm unlock; do sleep 0.5; done 2>&1`
-  hosts.runOn(
-    'c',
-    `/opt/tsswarm/previous/deploy/install.sh --no-start; systemctl restart tsswarm
-    until journalctl -u tsswarm | grep -E 'upgrade first|the cluster needs version'; do
-      echo ${unlockKey} | tsswarm swarm unlock 2>&1 || sleep 0.5
-    done`,
-  )
-  hosts.runOn('c', `/opt/tsswarm/${version}/deploy/install.sh 2>&1; ${unlock}`)
-
-  await expect.poll(listVersions).toEqual([version, version, version, version, version])
-  expect(hosts.runOn('c', 'tsswarm secret ls')).toContain('token')
-})
-
 test('new tasks work with the old ones, no line of output is lost, and nothing is left', async () => {
   const look = 'cat /run/secrets/token; wget -qO- web'
   const flags = '--mode global-job --restart-condition none --network front --secret token'
@@ -254,4 +237,22 @@ test('new tasks work with the old ones, no line of output is lost, and nothing i
   await Promise.all(clients.map((client) => once(client, 'close')))
   const counts = failures.splice(-clients.length)
   expect(counts).toEqual(clients.map(() => expect.stringMatching(/^calls \d{3,}$/)))
+})
+
+// The load has ended, because the old installer has no stand-in for the name server.
+test('the old version does not get the newer store, and refuses it if it is put back by hand', async () => {
+  expect(await run('tsswarm upgrade old.tar.gz', 1)).toContain('cannot read their store')
+
+  const unlock = `until echo ${unlockKey} | tsswarm swarm unlock; do sleep 0.5; done 2>&1`
+  hosts.runOn(
+    'c',
+    `/opt/tsswarm/previous/deploy/install.sh --no-start; systemctl restart tsswarm
+    until journalctl -u tsswarm | grep -E 'upgrade first|the cluster needs version'; do
+      echo ${unlockKey} | tsswarm swarm unlock 2>&1 || sleep 0.5
+    done`,
+  )
+  hosts.runOn('c', `/opt/tsswarm/${version}/deploy/install.sh 2>&1; ${unlock}`)
+
+  await expect.poll(listVersions).toEqual([version, version, version, version, version])
+  expect(hosts.runOn('c', 'tsswarm secret ls')).toContain('token')
 })
