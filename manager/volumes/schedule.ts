@@ -27,7 +27,7 @@ export const backUpIfDue: Step = (round, volume) => {
     return { volumes: [{ ...volume, backups: { ...backups, scheduledWallMs } }] }
   }
   if (isScheduled && getBackupSchedule(view).isPaused)
-    return { hindrance: isNodeUp(view, volume.nodeId) ? PAUSED : undefined }
+    return { hindrance: isNodeUp(view, volume.nodeId) && !volume.operation ? PAUSED : undefined }
   const attemptWallMs = findAttemptWallMs(volume)
   if (backup === undefined || attemptWallMs === undefined || volume.operation) return {}
   if (wallMs < attemptWallMs) return { nextMs: now + Math.min(attemptWallMs - wallMs, RECHECK_MS) }
