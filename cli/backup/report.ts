@@ -1,6 +1,14 @@
 /** Uploads a backup file, and prints the daemon's report of what its restore would do. */
 import { statSync } from 'node:fs'
-import { type Json, listAt, numberAt, parseJson, textAt, textsAt, timeAt } from '../../lib/json/json.ts'
+import {
+  type Json,
+  listAt,
+  numberAt,
+  parseJson,
+  textAt,
+  textsAt,
+  timeAt,
+} from '../../lib/json/json.ts'
 import type { Query } from '../client.ts'
 import type { Invocation, World } from '../command.ts'
 import { openArchive } from '../image/archive.ts'
@@ -31,7 +39,8 @@ export async function upload(given: Invocation, sent: Upload): Promise<Json> {
 
 export function printReport(world: World, report: Json): void {
   const age = formatAgo(timeAt(report, 'CreatedAt'), world.nowMs()).toLowerCase()
-  const count = (number: number, noun: string): string => `${number} ${noun}${number === 1 ? '' : 's'}`
+  const count = (number: number, noun: string): string =>
+    `${number} ${noun}${number === 1 ? '' : 's'}`
   const held = [
     count(numberAt(report, 'Secrets'), 'secret'),
     count(numberAt(report, 'Configs'), 'config'),

@@ -9,7 +9,13 @@ export async function verifyBackup(given: Invocation): Promise<void> {
   const { args, flags, world } = given
   const [path = ''] = args
   const password = await readPassword(world, new Prompt(world))
-  const report = await upload(given, { path, password, action: 'verify', query: {}, verb: 'Reading' })
+  const report = await upload(given, {
+    path,
+    password,
+    action: 'verify',
+    query: {},
+    verb: 'Reading',
+  })
   if (flags.has('json')) world.print(JSON.stringify(report))
   else printReport(world, report)
   if (listAt(report, 'MissingImages').length > 0)

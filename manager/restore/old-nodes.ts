@@ -20,7 +20,9 @@ const NAMES_MAX = 20
 
 /** `survivors` are hostnames, ids or `*`. Throws if one names no node, or several. */
 export function sortOldNodes(view: View, host: Node, survivors: readonly string[]): OldNodes {
-  const survivorIds = new Set(survivors.flatMap((name) => listNamed(view, name)).map(({ id }) => id))
+  const survivorIds = new Set(
+    survivors.flatMap((name) => listNamed(view, name)).map(({ id }) => id),
+  )
   const namesakes = [...view.nodes.by('hostname', host.description?.hostname ?? '')]
   // Hosts may share a name such as `debian`, and two hosts must never share an id.
   const self = namesakes.find(
