@@ -125,6 +125,18 @@ test('an unpacked file has its path, mode and time, and is packed unchanged', as
   ).toBe(true)
 })
 
+test('new folders and links get their times, and a folder that exists keeps its own', async () => {
+  const folders = ['data', 'data/new'].map((name) => ({
+    name,
+    kind: 'folder' as const,
+    mode: 0o700,
+  }))
+  await unpack(root, '/', archive(...folders, { name: 'data/new/l', kind: 'link', target: 'x' }))
+
+  const isOld = (path: string): boolean => lstatSync(join(root, path)).mtimeMs === 1_000
+  expect(['data', 'data/new', 'data/new/l'].map(isOld)).toEqual([false, true, true])
+})
+
 test('links are resolved as the container sees them', async () => {
   symlinkSync('../../outside', join(root, 'relative'))
   symlinkSync(outside, join(root, 'absolute'))

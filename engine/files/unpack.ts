@@ -9,15 +9,25 @@ import {
   lchown,
   link,
   lstat,
+  lutimes,
   mkdir,
   open,
   symlink,
   unlink,
+  utimes,
 } from 'node:fs/promises'
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import { readTar, type TarEntry } from '../../lib/io/tar.ts'
 import { systemCodeOf } from '../../lib/system-error.ts'
-import { entryOf, namesOf, newDanglingLink, O_PATH, openInRoot, toRefusal } from './open-in-root.ts'
+import {
+  entryOf,
+  fdPathOf,
+  namesOf,
+  newDanglingLink,
+  O_PATH,
+  openInRoot,
+  toRefusal,
+} from './open-in-root.ts'
 import { removeTree } from './remove-tree.ts'
 
 const { O_CREAT, O_EXCL, O_NOFOLLOW, O_WRONLY } = constants
@@ -51,14 +61,17 @@ export async function unpack(
   const pieces = archive[Symbol.asyncIterator]()
   const first = await pieces.next()
   if (first.done === true) return
+  const made: TarEntry[] = []
   try {
     for await (const { entry: given, data } of readTar(joined(first.value, pieces))) {
       const entry = { ...given, ...owner }
-      await using file = await make(root, folder, entry, replacesKinds)
+      await using file = await make(root, folder, entry, { replacesKinds, made })
       if (file === undefined) continue
       for await (const piece of data) await file.appendFile(piece)
       await setAttributes(file, entry)
     }
+    // Each new entry changes the time of its folder, so the folders get theirs last.
+    for (const entry of made) await setFolderTime(root, folder, entry)
   } catch (error) {
     throw toRefusal(error, folder)
   }
@@ -66,13 +79,13 @@ export async function unpack(
 
 /**
  * Creates the file, folder or link that an archive entry describes. For a file, returns a handle
- * for writing its data.
+ * for writing its data. A new folder is added to `made`.
  */
 async function make(
   root: string,
   folder: string,
   entry: TarEntry,
-  replacesKinds: boolean,
+  { replacesKinds, made }: { readonly replacesKinds: boolean; readonly made: TarEntry[] },
 ): Promise<FileHandle | undefined> {
   const names = splitArchivePath(entry.name)
   const name = names.at(-1)
@@ -84,7 +97,8 @@ async function make(
     if (replacesKinds) await removeOtherKind(parent, name, entry)
     switch (entry.kind) {
       case 'folder':
-        return await makeFolder(path, entry)
+        if (await makeFolder(path, entry)) made.push(entry)
+        return undefined
       case 'file':
         await removeExisting(path, entry)
         return await open(path, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW, 0o600)
@@ -92,6 +106,7 @@ async function make(
         await removeExisting(path, entry)
         await symlink(entry.target, path)
         await lchown(path, entry.uid, entry.gid)
+        await lutimes(path, entry.modifiedMs / 1_000, entry.modifiedMs / 1_000)
         return undefined
       case 'same':
         await removeExisting(path, entry)
@@ -144,7 +159,8 @@ async function openFolder(root: string, names: readonly string[]): Promise<FileH
   return (await openInRoot(root, names.join('/'), { isLastFollowed: true })).handle
 }
 
-async function makeFolder(path: string, entry: TarEntry): Promise<undefined> {
+/** Returns whether the folder is new. */
+async function makeFolder(path: string, entry: TarEntry): Promise<boolean> {
   try {
     await mkdir(path, FOLDER_MODE)
   } catch (error) {
@@ -153,13 +169,23 @@ async function makeFolder(path: string, entry: TarEntry): Promise<undefined> {
     const stat = await there.stat()
     // If the folder already exists, leave its owner and contents unchanged. Treat an existing
     // symbolic link the same way, because it may point to a folder.
-    if (stat.isDirectory() || stat.isSymbolicLink()) return
+    if (stat.isDirectory() || stat.isSymbolicLink()) return false
     const message = `cannot overwrite non-directory "${entry.name}" with directory`
     throw new SwarmError('invalid-argument', message, { cause: error })
   }
   await using handle = await open(path, constants.O_DIRECTORY | O_NOFOLLOW)
   await handle.chown(entry.uid, entry.gid)
   await handle.chmod(entry.mode)
+  return true
+}
+
+/** The container or a later entry may have removed the folder, which is no error. */
+async function setFolderTime(root: string, folder: string, entry: TarEntry): Promise<void> {
+  const path = `${folder}/${entry.name}/`
+  const found = await openInRoot(root, path, { isLastFollowed: true }).catch(() => undefined)
+  if (found === undefined) return
+  await using handle = found.handle
+  await utimes(fdPathOf(handle), entry.modifiedMs / 1_000, entry.modifiedMs / 1_000)
 }
 
 /**
