@@ -94,6 +94,11 @@ export const ENTRIES: readonly Entry[] = [
     load: async () => (await import('./command/stack.ts')).stackCommands,
   },
   {
+    name: 'migrate',
+    summary: 'Move stacks from Docker Swarm',
+    load: async () => (await import('./migrate/command.ts')).migrateCommand,
+  },
+  {
     name: 'route',
     summary: 'List the routes from domains to services, and change their settings',
     load: async () => (await import('./command/route.ts')).routeCommands,

@@ -41,6 +41,7 @@ describe('command line', () => {
     ...['create', 'ls', 'use', 'inspect', 'rm'].map((name) => `context ${name}`),
     'system dial-stdio',
     'upgrade',
+    'migrate',
     ...['ca', 'unlock-key', 'unlock', 'reconnect'].map((name) => `swarm ${name}`),
     ...['ls', 'inspect', 'ps', 'update', 'promote', 'demote', 'rm'].map((name) => `node ${name}`),
     ...['create', 'ls', 'inspect', 'ps', 'scale', 'rm', 'logs', 'update'].map(

@@ -154,7 +154,12 @@ export class ScriptedDaemon {
     this.host = `unix://${join(this.#folder, 'api.sock')}`
     const onRequest: RequestListener = async (request, response) => {
       const chunks: Buffer[] = []
-      for await (const chunk of request) chunks.push(chunk)
+      try {
+        for await (const chunk of request) chunks.push(chunk)
+      } catch {
+        // The client has broken off its upload.
+        return
+      }
       const asked: Asked = {
         call: `${request.method} ${decodeURIComponent(request.url ?? '')}`,
         headers: request.headers,

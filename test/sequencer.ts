@@ -22,6 +22,7 @@ const LONGEST: readonly string[] = [
       'restic',
       'install',
     ],
+    'migrate',
     ...['certificates', 'networks', 'cluster', 'stack', 'standalone', 'keeper', 'doctor', 'health'],
     ...['image-exchange', 'kill', 'disaster', 'joining', 'disconnect', 'wrong-clock'],
   ].map((name) => `test/e2e/${name}.test.ts`),

@@ -17,7 +17,8 @@ export function withTraefik(services: readonly Json[]): readonly Json[] {
   return marked
 }
 
-function isForTraefik(spec: Json, ...path: readonly string[]): boolean {
+/** Returns whether the labels at the path ask Traefik to serve the service. */
+export function isForTraefik(spec: Json, ...path: readonly string[]): boolean {
   const labels = [...labelsAt(spec, ...path)].filter(([key]) => /^traefik\./i.test(key))
   const isOff = ([key, value]: readonly [string, string]): boolean =>
     key.toLowerCase() === 'traefik.enable' && /^(?:false|f|0)$/i.test(value)
