@@ -164,6 +164,8 @@ need() { "$here/deploy/packages.sh" $package_mode "$@"; }
 
 installs_with_apt() { [ $package_mode != --check ] && command -v apt-get >/dev/null 2>&1; }
 
+has_old_haproxy() { PATH=$PATH:/usr/sbin haproxy -v | grep -Eq '^HA-?Proxy version (1\.|2\.[0-5][.-])'; }
+
 # Points the link $2 at $1, without a moment in which the link is missing.
 put_link() {
   ln -sfn "$1" "$2.new"
@@ -301,7 +303,7 @@ fi
 need wg:wireguard-tools ||
   say 'Without wg this host runs no tasks on encrypted networks.'
 
-need haproxy:haproxy ||
+{ need haproxy:haproxy && ! has_old_haproxy; } ||
   say 'Without HAProxy 2.6 or later this host serves no routes.'
 
 need rsync:rsync ||

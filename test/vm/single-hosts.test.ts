@@ -1,5 +1,5 @@
 /**
- * Installs the release on the oldest and on the newest system, and runs the README's first service
+ * Installs the release on the oldest and on the newest system, and runs a published service
  * and the host tests there. `three-hosts.test.ts` covers the two systems in between.
  */
 import { beforeAll, describe, test } from 'vitest'
@@ -11,9 +11,9 @@ const bootServer = useServers({ prefix: 'tsvs', number: 75 })
 
 // The two machines run at the same time, but each one runs its tests in order.
 describe.concurrent.each([
-  { system: DEBIAN_11, number: 4 },
-  { system: UNSTABLE, number: 5 },
-])('a single host with $system.name', ({ system, number }) => {
+  { system: DEBIAN_11, number: 4, warnings: ['Without HAProxy 2.6 or later this host serves no routes.'] },
+  { system: UNSTABLE, number: 5, warnings: [] },
+])('a single host with $system.name', ({ system, number, warnings }) => {
   describe('in order', { concurrent: false }, () => {
     let server: Server
 
@@ -21,12 +21,12 @@ describe.concurrent.each([
       server = await bootServer(system, number)
     })
 
-    test('the installer returns when the API answers, and has no warnings', async ({ expect }) => {
+    test('the installer returns when the API answers, and warns only of an old HAProxy', async ({ expect }) => {
       const output = await server.install()
 
       await server.docker('version')
       expect(output).toContain('The daemon runs')
-      expect(output).not.toMatch(/WARNING|Without/)
+      expect(output.match(/(?:WARNING|Without).*/g) ?? []).toEqual(warnings)
     })
 
     test('a service answers on its published port', async ({ expect }) => {

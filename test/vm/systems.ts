@@ -28,7 +28,7 @@ export const KERNEL_ONLY: System = {
 export const DEBIAN_11: System = {
   name: 'debian-11',
   suite: 'bullseye',
-  packages: [...BOOT, ...NETWORK_TOOLS, ...SERVER, ...RUNTIME, ...VOLUME_TOOLS],
+  packages: [...BOOT, ...NETWORK_TOOLS, ...SERVER, ...RUNTIME, ...VOLUME_TOOLS, 'haproxy'],
   downloads: [],
 }
 
@@ -63,10 +63,21 @@ export const DEBIAN_13: System = {
   downloads: ['haproxy'],
 }
 
+/** A server as a provider hands it over: with an SSH server and sudo, and without HAProxy. */
+export const SSH_13: System = {
+  name: 'debian-13-ssh',
+  suite: 'trixie',
+  packages: [
+    ...[...BOOT, ...NETWORK_TOOLS, ...SERVER, ...RUNTIME, ...VOLUME_TOOLS],
+    ...['openssh-server', 'sudo'],
+  ],
+  downloads: ['haproxy'],
+}
+
 /** The newest kernel and tools, with containerd 2 and runc 1.3. */
 export const UNSTABLE: System = {
   name: 'debian-unstable',
   suite: 'unstable',
-  packages: [...BOOT, ...NETWORK_TOOLS, ...SERVER, ...RUNTIME, ...VOLUME_TOOLS],
+  packages: [...BOOT, ...NETWORK_TOOLS, ...SERVER, ...RUNTIME, ...VOLUME_TOOLS, 'haproxy'],
   downloads: ['passwd', 'mount', 'tini-static'],
 }
