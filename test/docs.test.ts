@@ -45,3 +45,16 @@ test('docs/README.md lists every page', () => {
 
   expect(pages.filter((name) => !text.includes(`(${name})`))).toEqual([])
 })
+
+test('the first commands of the README are those of the first hour, which tests follow', () => {
+  const [, block = ''] = /^```sh\n(.*?)\n```/ms.exec(read('README.md')) ?? []
+  const commands = block.split('\n')
+
+  expect(commands.length).toBeGreaterThan(2)
+  expect(
+    read('docs/first-hour.md')
+      .split('\n')
+      .filter((line) => commands.includes(line)),
+  ).toEqual(commands)
+  expect(read('docs/machines.md')).toContain(`\n${commands[1]}\n`)
+})

@@ -73,6 +73,7 @@ const E2E_COMMANDS = [
   'ssh:openssh-client',
   'sshd:openssh-server',
   'sudo:sudo',
+  'mmdebstrap:mmdebstrap',
   'setfattr:attr',
   'pg_ctlcluster:postgresql',
 ]

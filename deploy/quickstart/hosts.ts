@@ -31,6 +31,11 @@ export function addressOf(net: Net, number: number): string {
   return `${subnetOf(net.number)}.${10 + number}`
 }
 
+/** Returns the real machine's address on its link to the hosts. */
+export function uplinkAddressOf(net: Net): string {
+  return `${subnetOf(net.number - 1)}.1`
+}
+
 /**
  * Creates the bridge, plus a namespace and network link for each host, unless they already exist.
  */

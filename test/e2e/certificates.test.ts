@@ -26,8 +26,8 @@ beforeAll(async () => {
   cluster = await openCluster(62, { hosts: 3, managers: 3 })
   const { folder } = cluster.state.place
   const { address } = cluster.host(3)
-  dns = new TestDns(cluster, address)
-  pebble = await Pebble.start(cluster, dns, 14_000)
+  dns = new TestDns(cluster.state.place, address)
+  pebble = await Pebble.start(cluster.state.place, dns, 14_000)
   writeFileSync(join(folder, 'trusted.pem'), pebble.root)
   const resolved = NAMES.flatMap((name) =>
     [80, 443].map((port) => `resolve ${name}:${port}:${address}`),
@@ -118,7 +118,7 @@ test('Change it', async ({ task }) => {
 
 test('another authority needs a binding, issues a wildcard, and renews without closing a connection', async () => {
   pebble.signal('SIGKILL')
-  pebble = await Pebble.start(cluster, dns, 14_002, {
+  pebble = await Pebble.start(cluster.state.place, dns, 14_002, {
     certificateValidityPeriod: 60,
     externalAccountBindingRequired: true,
     externalAccountMACKeys: { kid: EAB_KEY },

@@ -4,18 +4,20 @@
  */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { testFirstHour } from './first-hour.ts'
 import { followSection } from './guide.ts'
 import { BareHosts, PASSWORD } from './machine-hosts.ts'
 
 const GUIDE = readFileSync(join(import.meta.dirname, '../../docs/machines.md'), 'utf8')
 const ADD = /^tsswarm machine add --manager .*$/m.exec(GUIDE)?.[0] ?? ''
+const NET = { prefix: 'machines', number: 254 }
 const NODES = ['a', 'b', 'c'] as const
 const unread = GUIDE.split(/^## /m).slice(1)
 let hosts: BareHosts
 
 beforeAll(() => {
-  hosts = new BareHosts({ prefix: 'machines', number: 254 })
+  hosts = new BareHosts(NET)
   return hosts.start()
 })
 
@@ -120,6 +122,8 @@ test('a member of one swarm does not join another', async () => {
     await fail('tsswarm machine add --context other deploy@gate.example.com root@a.example.com'),
   ).toMatch(/^root@a.example.com: it belongs to another swarm/m)
 })
+
+describe('the first hour', () => testFirstHour(() => hosts, NET))
 
 test('Log in to a machine', async ({ task }) => {
   expect(await follow(task.name)).toMatch(/% \/var\/lib$/m)

@@ -5,17 +5,15 @@ import { get } from 'node:https'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { waitFor } from '../../deploy/quickstart/cluster.ts'
+import { type Net, uplinkAddressOf } from '../../deploy/quickstart/hosts.ts'
 import { TestAuthority } from '../client-certificate.ts'
-import type { Cluster } from './cluster.ts'
 
 const START_MS = 60_000
 const DNS_PORT = 8_053
 const DNS_API_PORT = 8_055
 
-/** Returns this machine's address on its link to the cluster's hosts. */
-function addressOf({ state }: Cluster): string {
-  return `${state.hosts[0]?.address.split('.', 2).join('.')}.${state.place.net.number - 1}.1`
-}
+/** The network of the hosts, and a folder for the servers' files. */
+type Place = { readonly net: Net; readonly folder: string }
 
 function start(program: string, args: readonly string[], env: object = {}): ChildProcess {
   return spawn('setpriv', ['--pdeathsig', 'KILL', program, ...args], {
@@ -30,11 +28,11 @@ export class TestDns {
   readonly hook: string
   readonly #process: ChildProcess
 
-  constructor(cluster: Cluster, answer: string) {
-    const address = addressOf(cluster)
+  constructor(place: Place, answer: string) {
+    const address = uplinkAddressOf(place.net)
     const api = `${address}:${DNS_API_PORT}`
     this.server = `${address}:${DNS_PORT}`
-    this.hook = join(cluster.state.place.folder, 'dns-hook')
+    this.hook = join(place.folder, 'dns-hook')
     const script = `#!/bin/sh
 [ "$1" = present ] && action=set || action=clear
 echo "$1 $2" >>"$0.log"
@@ -75,14 +73,14 @@ export class Pebble {
 
   /** `settings` are added to pebble's configuration. */
   static async start(
-    cluster: Cluster,
+    place: Place,
     dns: TestDns,
     port: number,
     settings: object = {},
   ): Promise<Pebble> {
-    const address = addressOf(cluster)
+    const address = uplinkAddressOf(place.net)
     const save = (name: string, data: string): string => {
-      const path = join(cluster.state.place.folder, `pebble-${port}-${name}`)
+      const path = join(place.folder, `pebble-${port}-${name}`)
       writeFileSync(path, data)
       return path
     }

@@ -13,6 +13,7 @@ const SERVER_COMMANDS = [
   'faketime:faketime',
   'ip:iproute2',
   'nsenter:util-linux',
+  'ssh:openssh-client',
 ]
 
 function run(command: string, args: readonly string[]): void {

@@ -25,6 +25,23 @@ const LOADER = '/lib/x86_64-linux-gnu/ld-linux-x86-64.so.2'
  * server answers with its version and its container's hostname.
  */
 export function writeNginxImages(folder: string): void {
+  for (const version of [1, 2]) {
+    const settings = newSettingsFile(`return 200 "${version} $hostname"`)
+    writeImage(join(folder, `nginx-${version}.tar`), `nginx:${version}`, [settings], {})
+  }
+}
+
+/** Writes a stand-in for `nginx:alpine`, with the same folder for pages, port and stop signal. */
+export function writeOfficialNginxImage(path: string): void {
+  const pages = 'usr/share/nginx/html'
+  const files = [
+    newSettingsFile(`root /${pages}`),
+    imageFile(`${pages}/index.html`, 'Welcome to nginx!\n'),
+  ]
+  writeImage(path, 'nginx:alpine', files, { ExposedPorts: { '80/tcp': {} }, StopSignal: 'SIGQUIT' })
+}
+
+function writeImage(path: string, name: string, files: readonly ImageFile[], config: object): void {
   const root = getCached('nginx', PACKAGES, (into) =>
     bootstrap('bookworm', into, ['--variant=extract', `--include=${PACKAGES.join()}`]),
   )
@@ -33,14 +50,12 @@ export function writeNginxImages(folder: string): void {
     ...listProgramFiles(root),
     imageFolder('var/lib/nginx'),
   ]
-  for (const version of [1, 2]) {
-    const image = buildImage({
-      name: `nginx:${version}`,
-      layers: [base, [imageFile('etc/nginx/nginx.conf', formatSettings(version))]],
-      config: { Cmd: ['nginx', '-e', 'stderr'], Env: ['PATH=/usr/sbin:/usr/bin:/bin'] },
-    })
-    writeFileSync(join(folder, `nginx-${version}.tar`), formatDockerArchive(image))
-  }
+  const image = buildImage({
+    name,
+    layers: [base, files],
+    config: { Cmd: ['nginx', '-e', 'stderr'], Env: ['PATH=/usr/sbin:/usr/bin:/bin'], ...config },
+  })
+  writeFileSync(path, formatDockerArchive(image))
 }
 
 function listProgramFiles(root: string): readonly ImageFile[] {
@@ -56,8 +71,8 @@ function listProgramFiles(root: string): readonly ImageFile[] {
   })
 }
 
-function formatSettings(version: number): string {
-  return `daemon off;
+function newSettingsFile(answer: string): ImageFile {
+  const text = `daemon off;
 user web www;
 pid /tmp/nginx.pid;
 events {}
@@ -65,8 +80,9 @@ http {
   access_log /dev/stdout;
   server {
     listen 80;
-    return 200 "${version} $hostname";
+    ${answer};
   }
 }
 `
+  return imageFile('etc/nginx/nginx.conf', text)
 }

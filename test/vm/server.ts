@@ -30,7 +30,7 @@ export type Server = {
   readonly name: string
   readonly address: string
   readonly machine: Machine
-  /** Runs the two installation commands of the README, and returns all of their output. */
+  /** Runs the two installation commands of deploy/README.md, and returns all of their output. */
   readonly install: () => Promise<string>
   /** Runs `docker` against the server. Throws if the command fails. */
   readonly docker: (...args: readonly string[]) => Promise<{ stdout: string; stderr: string }>

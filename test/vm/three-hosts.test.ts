@@ -1,5 +1,5 @@
 /**
- * Follows the README's "Install it on three hosts" on one Debian 12 server with ufw and two Debian 13
+ * Follows deploy/three-hosts.md on one Debian 12 server with ufw and two Debian 13
  * servers, one of them with firewalld. The tests build on each other, because each step takes
  * minutes on emulated machines.
  */
