@@ -24,7 +24,7 @@ export function testFirstHour(getHosts: () => BareHosts, net: Net): void {
 
   async function run(script: string): Promise<string> {
     const variables = `export BROWSER=${hosts.folder}/browser TSSWARM_BACKUP_PASSWORD=first-hour`
-    const { status, output } = await hosts.runScript(`cd ${folder}; ${variables}\n${script}`)
+    const { status, output } = await hosts.runInTerminal(`cd ${folder}; ${variables}\n${script}`)
     expect(status, output).toBe(0)
     return output
   }
