@@ -125,7 +125,7 @@ function* judgeOccupants(facts: Facts, { ports }: Plan): Generator<Finding> {
   else if (facts.isInDockerSwarm)
     yield {
       cause: 'it belongs to a Docker swarm, which uses the same ports',
-      fix: "run 'docker swarm leave' on the host",
+      fix: "move its stacks and volumes to other hosts with 'tsswarm migrate', and then run 'docker swarm leave' on it",
     }
   else
     for (const port of ports.filter((each) => facts.usedPorts.includes(each)))
