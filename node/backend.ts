@@ -40,12 +40,12 @@ import { NodeBackups } from './backup/node-backups.ts'
 import { parseAddress } from './io/address.ts'
 import { VERSION } from './io/version.ts'
 import { isUnified } from './keeper/cgroup.ts'
+import { readLocalLogs } from './local-logs.ts'
 import type { ManagerRole } from './manager/manager-role.ts'
 import { formatMetrics } from './metrics.ts'
 import { LOCKED, type Node } from './node.ts'
 import { findApiSocket, machineResources } from './runtime.ts'
 import type { Config } from './settings/config.ts'
-import { readStandaloneLogs } from './standalone-logs.ts'
 
 const NOT_IN_SWARM =
   'This node is not a swarm manager. Use "docker swarm init" or "docker swarm join" to connect this node to swarm and try again.'
@@ -263,7 +263,10 @@ export class NodeBackend implements Backend {
 
   logs(request: LogsRequest): AsyncIterable<LogEvent> {
     const [id = ''] = request.taskIds
-    if (isStandaloneId(id)) return readStandaloneLogs(this.#options.runtime, id, request)
+    const { node, runtime } = this.#options
+    // A worker finds only its own containers, and no services.
+    const isLocal = isStandaloneId(id) || (node.manager === undefined && request.serviceId === '')
+    if (isLocal) return readLocalLogs(runtime, id, request)
     return this.#manager().logs.subscribe(request)
   }
 

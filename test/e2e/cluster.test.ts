@@ -176,6 +176,10 @@ test('no line of a container is lost while daemon and keeper are killed', async 
   expect(numbers.length).toBeGreaterThan(30_000)
   expect(numbers).toEqual(numbers.map((_, at) => at))
   expect(containerdPid(worker)).toBe(containerd)
+  // The worker reads the log of its own task without a manager.
+  expect(await mustTsswarm(worker, 'logs', '--tail=1', task?.containerId ?? '')).toMatch(
+    /^line \d+ /,
+  )
   // On a busy machine, the node may briefly be marked as down. Its tasks then get temporary
   // replacements, so the test waits until those are gone.
   await vi.waitFor(async () => expect(await cluster.listContainers(worker)).toEqual(before), {

@@ -1,6 +1,6 @@
 /**
- * Reads the log of a `docker run` container on this node. Service task logs go through the managers
- * instead.
+ * Reads the log of a container on this node: one from `docker run`, or a worker's own task. A manager
+ * collects the logs of tasks from all nodes instead (`logs/log-broker.ts`).
  */
 
 import type { LogEvent, LogsRequest } from '../api/backend.ts'
@@ -8,7 +8,7 @@ import type { Runtime } from '../engine/runtime/runtime.ts'
 import { SwarmError } from '../lib/errors.ts'
 import { emptyLogLine } from '../proto/gen/logs.ts'
 
-export async function* readStandaloneLogs(
+export async function* readLocalLogs(
   runtime: Pick<Runtime, 'logs'>,
   id: string,
   request: LogsRequest,
