@@ -51,6 +51,7 @@ const KERNEL = 'test/vm/kernel.test.ts'
 const ALONE = [
   ...['blocked-path', 'cluster-failover', 'dashboard', 'idle-connections', 'no-gap'],
   ...['released-upgrade', 'rolling-update', 'routes', 'short-outage', 'silent-node'],
+  'upgrade-guide',
 ].map((name) => `test/e2e/${name}.test.ts`)
 /** Tests whose daemons run no containers, and that spend most of their time waiting for timeouts. */
 const WAITING = [

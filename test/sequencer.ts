@@ -11,7 +11,7 @@ const LONGEST: readonly string[] = [
   'test/sim/solo/solo.test.ts',
   'test/sim/machine.test.ts',
   ...[
-    ...['upgrade-guide', 'database', 'machine', 'transcripts', 'database-standby', 'restore'],
+    ...['database', 'machine', 'transcripts', 'database-standby', 'restore'],
     ...['migrate', 'database-guide', 'restic', 'install'],
     ...['certificates', 'networks', 'cluster', 'stack', 'standalone', 'keeper', 'doctor', 'health'],
     ...['image-exchange', 'kill', 'disaster', 'joining', 'disconnect', 'wrong-clock'],

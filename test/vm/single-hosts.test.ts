@@ -11,7 +11,11 @@ const bootServer = useServers({ prefix: 'tsvs', number: 75 })
 
 // The two machines run at the same time, but each one runs its tests in order.
 describe.concurrent.each([
-  { system: DEBIAN_11, number: 4, warnings: ['Without HAProxy 2.6 or later this host serves no routes.'] },
+  {
+    system: DEBIAN_11,
+    number: 4,
+    warnings: ['Without HAProxy 2.6 or later this host serves no routes.'],
+  },
   { system: UNSTABLE, number: 5, warnings: [] },
 ])('a single host with $system.name', ({ system, number, warnings }) => {
   describe('in order', { concurrent: false }, () => {
@@ -21,7 +25,9 @@ describe.concurrent.each([
       server = await bootServer(system, number)
     })
 
-    test('the installer returns when the API answers, and warns only of an old HAProxy', async ({ expect }) => {
+    test('the installer returns when the API answers, and warns only of an old HAProxy', async ({
+      expect,
+    }) => {
       const output = await server.install()
 
       await server.docker('version')
