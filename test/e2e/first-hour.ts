@@ -58,7 +58,7 @@ export function testFirstHour(getHosts: () => BareHosts, net: Net): void {
   })
 
   test('Create the swarm', async ({ task }) => {
-    expect((await follow(task.name)).match(/ Manager +Ready /g)).toHaveLength(3)
+    expect((await follow(task.name)).match(/ (?:Leader|Manager) +Ready /g)).toHaveLength(3)
   })
 
   test('Put a website online', async ({ task }) => {

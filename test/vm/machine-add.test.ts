@@ -76,7 +76,7 @@ test('machine add makes the server a manager, and a second run changes nothing',
 
   const output = await run(add)
 
-  expect(output).toMatch(/^h6 +admin@\S+ +[\d.]+ +Manager +Ready /m)
+  expect(output).toMatch(/^h6 +admin@\S+ +[\d.]+ +Leader +Ready /m)
   expect(output).not.toMatch(/WARNING|Without/)
   const daemon = await readDaemon()
   expect(await run(add)).toContain('is in the swarm already')
