@@ -10,6 +10,7 @@ import { writeOfficialNginxImage } from '../vm/nginx-image.ts'
 import { followSection } from './guide.ts'
 import type { BareHosts } from './machine-hosts.ts'
 import { Pebble, TestDns } from './pebble.ts'
+import { NEXT_VERSION, writeNextArchive } from './release-archive.ts'
 
 const GUIDE = readFileSync(join(import.meta.dirname, '../../docs/first-hour.md'), 'utf8')
 /** This browser prints the page of the link, and then its user presses Ctrl-C. */
@@ -97,5 +98,17 @@ export function testFirstHour(getHosts: () => BareHosts, net: Net): void {
     await follow(task.name)
 
     expect(unread.join('')).not.toContain('```')
+  })
+
+  // The released version from which `upgrade-guide.test.ts` starts has no routes.
+  test('the route answers all the time while its router is upgraded', async () => {
+    await writeNextArchive(join(folder, 'next.tar.gz'))
+    const visit = `curl --connect-to ::${hosts.addressOf('a')}: https://www.example.com`
+
+    await run(`while [ ! -e upgraded ]; do ${visit} || true; sleep 0.1; done >visits 2>&1 &
+      tsswarm upgrade --skip b --skip c --monitor 1s next.tar.gz; touch upgraded; wait`)
+
+    expect(hosts.runOn('a', 'tsswarm --version')).toContain(NEXT_VERSION)
+    expect(readFileSync(join(folder, 'visits'), 'utf8')).toMatch(/^(?:Welcome to nginx!\n){10,}$/)
   })
 }

@@ -14,6 +14,8 @@ import { SANDBOX } from '../../engine/network/ingress.ts'
 import { namespaceName, pathsName, segmentName } from '../../engine/network/names.ts'
 import type { NetworkTable } from '../../engine/network/swarm/network-table.ts'
 import { readChains } from '../../node/host/ruleset.ts'
+import { runOrThrow } from '../../node/keeper/client/command-failure.ts'
+import { formatLease, formatRemoval, formatRules } from '../../node/keeper/stand-in/diversion.ts'
 import { emptyEndpoint, emptyNetworkService } from '../../proto/gen/dispatcher.ts'
 import type { Network } from '../../proto/gen/objects.ts'
 import { emptyIpamConfig, type NetworkSpec } from '../../proto/gen/specs.ts'
@@ -282,6 +284,22 @@ export function describeKernel(system: System): void {
 
       expect(await fetchFrom(taskOf(first), '127.0.0.11:53')).toBe('resolver')
       expect(await fetchFrom(taskOf(second), '198.18.0.254')).toBe('resolver')
+    })
+
+    test('a stand-in gets the queries for the resolver only while it has a lease', async () => {
+      const diversion = { address: first.network.gateway, keeperPort: DNS_PORT, ownPort: 5_354 }
+      const askAfter = async (command: string): Promise<string> => {
+        await runOrThrow(first.commands, ['nft', command])
+        return fetchFrom(taskOf(first), '127.0.0.11:53')
+      }
+      await serve(first.name, 'stand-in', diversion.ownPort)
+
+      expect(await askAfter(formatRules(diversion))).toBe('resolver')
+      const lease = formatLease(diversion, 'all')
+      // A slow machine may let the lease run out before the request.
+      await expect.poll(() => askAfter(lease)).toBe('stand-in')
+      expect(await askAfter(formatLease(diversion, 'answers'))).toBe('resolver')
+      expect(await askAfter(formatRemoval(diversion))).toBe('resolver')
     })
 
     test('containers use the default network and a VLAN, and leave an overlay network', async () => {

@@ -10,7 +10,7 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { followSection } from '../e2e/guide.ts'
-import { buildOwnArchive } from '../e2e/release-archive.ts'
+import { NEXT_VERSION, writeNextArchive } from '../e2e/release-archive.ts'
 import { ROOT } from '../tools.ts'
 import { fetchPage, type Server, useServers } from './server.ts'
 import { SSH_13 } from './systems.ts'
@@ -93,9 +93,7 @@ test('a service from the saved context answers on its published port', async () 
 })
 
 test('an upgrade keeps the container, and its name resolves all the time', async () => {
-  const { path, version } = await buildOwnArchive()
-  await run(`mkdir next; tar -xzf ${path} -C next; cd next
-    sed -i 's/${version}/0.1.0+next/' */package.json; tar -c * | gzip -1 >../next.tar.gz`)
+  await writeNextArchive(join(folder, 'next.tar.gz'))
   const page = await fetchPage(server, 8080)
   const loop =
     'while :; do nslookup -type=a web. >/dev/null && echo found || echo lost; sleep 1; done'
@@ -103,7 +101,7 @@ test('an upgrade keeps the container, and its name resolves all the time', async
 
   await run(`echo '${PASSWORD}' | tsswarm upgrade --timeout 10m next.tar.gz`)
 
-  expect(await run("tsswarm node ls --format '{{.EngineVersion}}'")).toBe('0.1.0+next\n')
+  expect(await run("tsswarm node ls --format '{{.EngineVersion}}'")).toBe(`${NEXT_VERSION}\n`)
   expect(await fetchPage(server, 8080)).toBe(page)
   expect(await run('tsswarm service logs --raw asker')).toMatch(/^(?:found\n)+$/)
 })
