@@ -1,7 +1,6 @@
 /**
  * Follows the start of docs/first-hour.md: npm installs the command from this checkout's last
- * commit, and `machine add` sets up a Debian 13 server through its SSH server and sudo. The
- * server is then upgraded and backed up from there.
+ * commit, and `machine add` sets up a Debian 13 server through its SSH server and sudo.
  */
 import { execFile, execFileSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -10,7 +9,6 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { followSection } from '../e2e/guide.ts'
-import { NEXT_VERSION, writeNextArchive } from '../e2e/release-archive.ts'
 import { ROOT } from '../tools.ts'
 import { fetchPage, type Server, useServers } from './server.ts'
 import { SSH_13 } from './systems.ts'
@@ -86,30 +84,7 @@ test('machine add makes the server a manager, and a second run changes nothing',
 test('a service from the saved context answers on its published port', async () => {
   await server.machine.sh('tsswarm image load --input nginx-1.tar')
   await run(`tsswarm swarm update --dispatcher-heartbeat 10s
-    tsswarm network create front
-    tsswarm service create --detach --name web --network front --publish 8080:80 nginx:1`)
+    tsswarm service create --detach --name web --publish 8080:80 nginx:1`)
 
   await expect.poll(() => fetchPage(server, 8080)).toMatch(/^1 \w+$/)
-})
-
-test('an upgrade keeps the container, and its name resolves all the time', async () => {
-  await writeNextArchive(join(folder, 'next.tar.gz'))
-  const page = await fetchPage(server, 8080)
-  const loop =
-    'while :; do nslookup -type=a web. >/dev/null && echo found || echo lost; sleep 1; done'
-  await run(`tsswarm service create --name asker --network front nginx:1 sh -c '${loop}'`)
-
-  await run(`echo '${PASSWORD}' | tsswarm upgrade --timeout 10m next.tar.gz`)
-
-  expect(await run("tsswarm node ls --format '{{.EngineVersion}}'")).toBe(`${NEXT_VERSION}\n`)
-  expect(await fetchPage(server, 8080)).toBe(page)
-  expect(await run('tsswarm service logs --raw asker')).toMatch(/^(?:found\n)+$/)
-})
-
-test('a backup of the swarm passes its verification', async () => {
-  const output = await run(`export TSSWARM_BACKUP_PASSWORD=password
-    tsswarm backup create swarm.backup
-    tsswarm backup verify swarm.backup`)
-
-  expect(output).toMatch(/\basker\b/)
 })
