@@ -3,6 +3,7 @@ import { describe, expect, test, vi } from 'vitest'
 import type { VolumeExchange } from '../../engine/runtime/volume-sharing.ts'
 import { MIB } from '../../lib/amount.ts'
 import { refusal } from '../../lib/errors.ts'
+import { NEWEST_SNAPSHOT } from '../../rules/volume-settings.ts'
 import { NAME, SIZE_BYTES, sh, VolumeNode } from './volume-nodes.ts'
 
 /** An ACL that lets user 1234 read. */
@@ -204,6 +205,21 @@ describe('a standby', () => {
     await a.open(3)
     expect(a.sh('sha256sum *')).toBe(b.sh('sha256sum *'))
     expect(sh(a.directory, 'cat copies/v1.1/_data/file')).toBe('unconfirmed')
+  })
+
+  test('keeps its newest snapshot for a restored swarm, which does not know the name', async () => {
+    const a = await new VolumeNode('a').create(true, 'echo 1 > file')
+    const b = new VolumeNode('b')
+    await b.copy(a, round('s1'))
+    a.sh('echo 2 > file')
+    await b.copy(a, round('s2', 's1'))
+
+    await b.run({ kind: 'tidy', keepSnapshots: [NEWEST_SNAPSHOT] })
+
+    expect(b.list(SNAPSHOTS)).toHaveLength(1)
+    await b.run({ kind: 'promote', epoch: 2, snapshot: NEWEST_SNAPSHOT, wantsSnapshots: true })
+    await b.open(2, true)
+    expect(b.sh('cat file')).toBe('2')
   })
 
   test('loses its parent when the home is nearly full, and then gets a full copy', async () => {

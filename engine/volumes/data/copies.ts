@@ -10,11 +10,12 @@ import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
 import type { Log } from '../../../lib/log.ts'
 import { ignoreMissing } from '../../../lib/system-error.ts'
 import type { VolumeOrder } from '../../../proto/gen/volumes.ts'
+import { NEWEST_SNAPSHOT } from '../../../rules/volume-settings.ts'
 import { type VolumeRecord, writeRecord } from '../volume-record.ts'
 import { type Commands, listEntries, runCommand, syncFileSystem, syncFolders } from './commands.ts'
 import { findMarker, writeMarker } from './marker.ts'
 import { exists, type Pool, type Pools, type Subvolume } from './pools.ts'
-import { deleteSnapshots, deleteSubvolume, findSnapshotNamed } from './snapshots.ts'
+import { deleteSnapshots, deleteSubvolume, findSnapshotNamed, listSnapshots } from './snapshots.ts'
 
 export type CopiesOptions = {
   readonly host: Commands
@@ -136,11 +137,14 @@ export class Copies {
   ): Promise<readonly Pool[]> {
     const { host, pools } = this.#options
     const mounted = await pools.listMounted(name)
+    const [newest] = await listSnapshots(mounted, volumeId)
+    const isKept = (jobId: string): boolean =>
+      listKept().includes(jobId) ||
+      (jobId === newest?.jobId && listKept().includes(NEWEST_SNAPSHOT))
     const remaining: Pool[] = []
     for (const pool of await pools.list(name)) {
       const isSpare = (each: string): boolean =>
-        each.startsWith(`${volumeId}.`) &&
-        !listKept().includes(findSnapshotNamed(pool, each)?.jobId ?? '')
+        each.startsWith(`${volumeId}.`) && !isKept(findSnapshotNamed(pool, each)?.jobId ?? '')
       if (mounted.some(({ folder }) => folder === pool.folder)) {
         await deleteSnapshots(host, pool, isSpare)
         if (!(await pools.removeIfEmpty(pool))) remaining.push(pool)
