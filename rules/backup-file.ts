@@ -1,4 +1,4 @@
-/** What clients and daemons must agree on to exchange a backup file of the swarm. */
+/** Defines the rules by which clients and daemons exchange a backup file of the swarm. */
 import { refusal } from '../lib/errors.ts'
 
 /** The request header with the password in base64. No log records it. */

@@ -25,7 +25,7 @@ const NOWHERE = 'node.id==moved-to-tsswarm'
 export const PHASES = ['stopped', 'starting', 'moved', 'returning'] as const
 export type Phase = (typeof PHASES)[number]
 
-/** Where a task runs. The slot of a global service's task is 0. */
+/** The node and the slot of a task. The slot of a global service's task is 0. */
 export type Place = { readonly slot: number; readonly nodeId: string }
 
 export type Running = {

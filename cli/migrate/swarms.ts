@@ -24,7 +24,7 @@ export type Swarm = {
   readonly configs: readonly Json[]
 }
 
-/** What only the socket of a Docker node can tell. */
+/** Only the socket of a Docker node reports these facts. */
 export type Engine = {
   readonly containers: readonly Json[]
   readonly volumes: readonly Json[]

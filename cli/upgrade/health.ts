@@ -4,7 +4,7 @@ import { shortId } from '../text/table.ts'
 import { isManager, isReachable, versionOf } from './plan.ts'
 import type { HostState } from './trial-script.ts'
 
-/** What the host and the managers say about a node at one moment. */
+/** The reports of the host and of the managers about a node at one moment. */
 export type Sight =
   | { readonly kind: 'silent'; readonly reason: string }
   | { readonly kind: 'unseen'; readonly reason: string }

@@ -29,7 +29,7 @@ const unread = GUIDE.split(/^## /m).slice(1)
 let cluster: Cluster
 let docker: DockerSwarm
 let specs: string
-/** What each task of these services has in its volume. */
+/** Each task of these services has this content in its volume. */
 const files = new Map<string, readonly string[]>()
 
 beforeAll(async () => {

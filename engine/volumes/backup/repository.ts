@@ -46,7 +46,7 @@ export type RunOptions = {
   readonly onText?: (line: string) => void
   /** An exit code that is no failure. */
   readonly allowedCode?: number
-  /** What restic reads from its input. If the stream throws, restic is ended before it saves. */
+  /** Opens restic's input. If the stream throws, restic is ended before it saves. */
   readonly input?: OpenInput
 }
 

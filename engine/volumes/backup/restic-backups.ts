@@ -175,7 +175,7 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
   ): Promise<T> {
     await this.#createIfMissing(repository)
     return whileLocked(save, signal).catch((error) => {
-      // What the failed backup has stored would keep the disk full.
+      // The data of the failed backup would keep the disk full.
       if (hasCause(error, 'full', 'sftp-failure')) this.#removals.prune(access)
       throw error
     })

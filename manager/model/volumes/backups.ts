@@ -12,7 +12,7 @@ import { listVolumeTasks } from './homes.ts'
 const RETRY_MS = 10 * MINUTE_MS
 const LATE_MS = HOUR_MS
 
-/** What decides the time of the next backup. A volume has this form. */
+/** These fields decide the time of the next backup. A volume has this form. */
 export type Scheduled = {
   readonly settings: { readonly backup: BackupSettings | undefined } | undefined
   readonly backups: Pick<BackupStatus, `${'scheduled' | 'succeeded' | 'failed'}WallMs`> | undefined
