@@ -330,6 +330,8 @@ if [ "$here" != "$target" ]; then
   rm -rf "$target.new" "$target.old"
   cp -R "$here" "$target.new"
   chown -R root:root "$target.new"
+  # Otherwise a power cut in the next half minute leaves the command linked to empty files.
+  sync -f "$target.new"
   [ ! -e "$target" ] || mv "$target" "$target.old"
   mv "$target.new" "$target"
   rm -rf "$target.old"
@@ -359,6 +361,8 @@ remove_old_versions
 if has_systemd; then
   for unit in $units tsswarm.slice; do
     install -m 0644 "$here/deploy/systemd/$unit" "/etc/systemd/system/$unit"
+    # After a power cut, systemd would take an empty file for a masked unit.
+    sync "/etc/systemd/system/$unit"
   done
   systemctl daemon-reload
   udevadm control --reload 2>/dev/null || true

@@ -1,12 +1,20 @@
 /**
- * Tests that install.sh refuses unsuitable hosts before it changes anything. The programs that the
- * script calls are replaced by fakes.
+ * Tests that install.sh refuses unsuitable hosts before it changes anything, and that its files
+ * survive a power cut. The programs that the script calls are replaced by fakes.
  */
 import { spawnSync } from 'node:child_process'
-import { chmodSync, cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import {
+  chmodSync,
+  cpSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterEach, beforeEach, expect, test } from 'vitest'
+import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest'
 
 let folder: string
 
@@ -51,4 +59,43 @@ test.each([
 
   expect(status).toBe(1)
   expect(stderr).toContain(reason)
+})
+
+test('install.sh writes the release to the disk before it links it, and the units afterwards', () => {
+  const root = mkdtempSync(join(tmpdir(), 'tsswarm-root-'))
+  onTestFinished(() => rmSync(root, { recursive: true }))
+  const script = join(folder, 'deploy', 'install.sh')
+  const hostFolder = /(?<=[ ="])\/(?=(?:opt|usr|etc|var|run)\b)/g
+  writeFileSync(script, readFileSync(script, 'utf8').replace(hostFolder, `${root}/`))
+  for (const name of ['host', 'systemd'])
+    cpSync(join(import.meta.dirname, name), join(folder, 'deploy', name), { recursive: true })
+  for (const path of [
+    `${root}/run/systemd/system`,
+    `${root}/etc/systemd/system`,
+    `${folder}/share/man/man1`,
+  ])
+    mkdirSync(path, { recursive: true })
+  for (const name of ['chown', 'getent', 'haproxy', 'restorecon', 'systemctl', 'udevadm'])
+    program(`programs/${name}`, '')
+  for (const path of ['bin/tsswarm', 'deploy/packages.sh', 'share/man/man1/tsswarm.1'])
+    program(path, '')
+  program('bin/node', 'echo 1.0.0')
+  program(
+    'programs/sync',
+    `[ -L ${root}/usr/local/bin/tsswarm ] && echo "after: $*" || echo "before: $*"`,
+  )
+  const env = { PATH: `${join(folder, 'programs')}:${process.env['PATH']}`, KERNEL: '6.1.0' }
+
+  const { status, stdout, stderr } = spawnSync('sh', [script, '--no-start'], {
+    env,
+    encoding: 'utf8',
+  })
+
+  expect(status, stderr).toBe(0)
+  expect(stdout.replaceAll(root, '').match(/^(?:before|after): .*/gm)).toEqual([
+    'before: -f /opt/tsswarm/1.0.0.new',
+    'after: /etc/systemd/system/tsswarm-keeper.service',
+    'after: /etc/systemd/system/tsswarm.service',
+    'after: /etc/systemd/system/tsswarm.slice',
+  ])
 })
