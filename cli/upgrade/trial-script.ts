@@ -64,8 +64,8 @@ restart() {
   stop tsswarm-keeper 5
   for id in $(list_keepers); do kill $id; done
   systemctl reset-failed $units
-  timeout 20 systemctl start $units
   is_locked=$key
+  timeout 20 systemctl start $units
 }
 
 unlock() {

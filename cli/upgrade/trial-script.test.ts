@@ -1,0 +1,61 @@
+/**
+ * Runs the script of a trial in a temporary folder. The two releases and the programs of the host
+ * are replaced by fakes.
+ */
+import { execFileSync } from 'node:child_process'
+import { mkdirSync, mkdtempSync, readFileSync, readlinkSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { dirname, join } from 'node:path'
+import { afterEach, beforeEach, expect, test } from 'vitest'
+import { CLUSTER_VERSION_FILE } from './archives.ts'
+import { formatStart, formatWord, UPLOAD_PREFIX } from './trial-script.ts'
+
+const OLD = '/opt/tsswarm/1.0.0'
+const UPLOAD = `${UPLOAD_PREFIX}test`
+
+let root: string
+
+beforeEach(() => {
+  root = mkdtempSync(join(tmpdir(), 'tsswarm-trial-'))
+  for (const path of ['/run', '/usr/local/bin', '/etc/systemd/system'])
+    mkdirSync(root + path, { recursive: true })
+  program(`${OLD}/${CLUSTER_VERSION_FILE}`, 'export const CLUSTER_VERSION = 3')
+  program(`${OLD}/deploy/systemd/tsswarm.service`, '')
+  program(`${OLD}/deploy/install.sh`, '')
+  program(`${UPLOAD}/deploy/install.sh`, formatWord('go'))
+  program(
+    '/programs/readlink',
+    `case $1 in */7/exe) echo ${OLD}/bin/node ;; *) command -p readlink "$@" ;; esac`,
+  )
+  program('/programs/journalctl', '')
+  // The trial runs in the foreground.
+  program('/programs/setsid', 'shift 4; exec "$@"')
+})
+
+afterEach(() => rmSync(root, { recursive: true }))
+
+/** Moves all paths that a script changes, and the host's processes, into the temporary folder. */
+function relocate(script: string): string {
+  return script.replace(/(?<![\w/])\/(?=(?:opt|usr|etc|run)\/|proc\/(?!uptime))/g, `${root}/`)
+}
+
+function program(path: string, body: string): void {
+  mkdirSync(dirname(root + path), { recursive: true })
+  writeFileSync(root + path, `#!/bin/sh\n${relocate(body)}\n`, { mode: 0o755 })
+}
+
+test.each([
+  [0, 'the node is not healthy after 1 s'],
+  [1, 'systemd cannot start the units'],
+])('if systemctl start exits with %i, a release is taken back because %s', (status, reason) => {
+  program('/programs/systemctl', `case $1 in show) echo 7 ;; start) exit ${status} ;; esac`)
+  const times = { timeoutMs: 1_000, monitorMs: 1_000 }
+  const script = formatStart({ ...times, upload: UPLOAD, version: '2.0.0', socket: 'none' })
+  const env = { PATH: `${root}/programs:${process.env['PATH']}` }
+
+  execFileSync('sh', ['-c', relocate(script)], { env, input: '\n' })
+
+  expect(readlinkSync(`${root}/run/tsswarm-upgrade/verdict`)).toBe(reason)
+  expect(readFileSync(`${root}/run/tsswarm-upgrade/phases`, 'utf8')).toMatch(/\ntaken-back\n$/)
+  expect(readlinkSync(`${root}/usr/local/bin/tsswarm`)).toBe(`${root}${OLD}/bin/tsswarm`)
+})
