@@ -25,7 +25,7 @@ beforeEach(() => {
   program(`${UPLOAD}/deploy/install.sh`, formatWord('go'))
   program(
     '/programs/readlink',
-    `case $1 in */7/exe) echo ${OLD}/bin/node ;; *) command -p readlink "$@" ;; esac`,
+    `case $1 in */7/exe) echo ${OLD}/bin/node ;; */8/exe) echo /opt/tsswarm/2.0.0/bin/node ;; *) command -p readlink "$@" ;; esac`,
   )
   program('/programs/journalctl', '')
   // The trial runs in the foreground.
@@ -44,18 +44,39 @@ function program(path: string, body: string): void {
   writeFileSync(root + path, `#!/bin/sh\n${relocate(body)}\n`, { mode: 0o755 })
 }
 
+function runTrial(): void {
+  const times = { timeoutMs: 1_000, monitorMs: 1_000 }
+  const script = formatStart({ ...times, upload: UPLOAD, version: '2.0.0', socket: 'none' })
+  const env = { PATH: `${root}/programs:${process.env['PATH']}` }
+  execFileSync('sh', ['-c', relocate(script)], { env, input: '\n' })
+}
+
 test.each([
   [0, 'the node is not healthy after 1 s'],
   [1, 'systemd cannot start the units'],
 ])('if systemctl start exits with %i, a release is taken back because %s', (status, reason) => {
   program('/programs/systemctl', `case $1 in show) echo 7 ;; start) exit ${status} ;; esac`)
-  const times = { timeoutMs: 1_000, monitorMs: 1_000 }
-  const script = formatStart({ ...times, upload: UPLOAD, version: '2.0.0', socket: 'none' })
-  const env = { PATH: `${root}/programs:${process.env['PATH']}` }
 
-  execFileSync('sh', ['-c', relocate(script)], { env, input: '\n' })
+  runTrial()
 
   expect(readlinkSync(`${root}/run/tsswarm-upgrade/verdict`)).toBe(reason)
   expect(readFileSync(`${root}/run/tsswarm-upgrade/phases`, 'utf8')).toMatch(/\ntaken-back\n$/)
   expect(readlinkSync(`${root}/usr/local/bin/tsswarm`)).toBe(`${root}${OLD}/bin/tsswarm`)
+})
+
+test.each([
+  ['is left alone', '', ''],
+  ['is restarted if systemd has started the new release meanwhile', 'touch /run/new', 'start\n'],
+])('after a failure before the restart, the daemon %s', (_what, event, starts) => {
+  program(`${UPLOAD}/deploy/install.sh`, `${event}\nexit 1`)
+  program(
+    '/programs/systemctl',
+    'case $1 in show) [ -e /run/new ] && echo 8 || echo 7 ;; start) echo start >>/run/starts ;; esac',
+  )
+  writeFileSync(`${root}/run/starts`, '')
+
+  runTrial()
+
+  expect(readlinkSync(`${root}/run/tsswarm-upgrade/verdict`)).toBe('its installer has failed')
+  expect(readFileSync(`${root}/run/starts`, 'utf8')).toBe(starts)
 })

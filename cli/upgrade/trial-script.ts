@@ -78,7 +78,8 @@ put_old_back() {
   ln -sfn "$old/bin/tsswarm" $command.new && mv -fT $command.new $command
   install -m 0644 "$old"/deploy/systemd/* /etc/systemd/system
   systemctl daemon-reload
-  if [ -n "$began" ]; then
+  # If the daemon has exited since the installation, systemd has started the new release.
+  if [ -n "$began" ] || [ "$(find_release)" != "$old" ]; then
     restart 5
     limit=$(($(now) + 120))
     while unlock; [ -n "$is_locked" ] && [ $(now) -lt $limit ]; do sleep 0.2; done
