@@ -4,7 +4,7 @@
  */
 import { findReference, formatFamiliar } from '../../lib/docker/image-reference.ts'
 import { IMAGE, PLATFORMS } from '../../lib/docker/spec-paths.ts'
-import { SwarmError } from '../../lib/errors.ts'
+import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { at, type Json, numberAt, setAt, textAt, textsAt } from '../../lib/json/json.ts'
 import { ARCHIVE_UPLOAD } from '../image/archive.ts'
 import { printStatuses, pullQuery, readJsonLines } from '../image/transfer.ts'
@@ -13,16 +13,20 @@ import { findRegistryAuth } from '../service/registry-auth.ts'
 import { type Finding, note, warning } from './finding.ts'
 import { ignoreMissing, type Run, reasonOf } from './run.ts'
 import type { OldService } from './stacks.ts'
-import { idOf, nameOfNode, type Source } from './swarms.ts'
+import { idOf, nameOfNode, type Source, unique } from './swarms.ts'
 
 export type ImagePlan = {
   /** The name by which the new service refers to the image. */
   readonly name: string
   readonly findings: readonly Finding[]
 } & (
-  | { readonly kind: 'pull' | 'missing' }
-  | { readonly kind: 'copy'; readonly nodeId: string; readonly id: string }
+  | { readonly kind: 'missing' }
+  | { readonly kind: 'pull'; readonly spare: Held | undefined }
+  | ({ readonly kind: 'copy' } & Held)
 )
+
+/** A Docker node, and the ID of an image that it has. */
+type Held = { readonly nodeId: string; readonly id: string }
 
 export async function planImage(run: Run, service: OldService, source: Source): Promise<ImagePlan> {
   const name = textAt(service.spec, ...IMAGE)
@@ -33,8 +37,13 @@ export async function planImage(run: Run, service: OldService, source: Source): 
     (await run.client
       .get(`/distribution/${encodeURI(pinned)}/json`, {}, authOf(run, pinned))
       .then(() => '', reasonOf))
-  if (pinned !== undefined && refused === '')
-    return { kind: 'pull', name: pinned, findings: [note(`image ${pinned} is pulled`)] }
+  if (pinned !== undefined && refused === '') {
+    // In Docker's containerd store, the ID is the digest, and a copy keeps it. So tsswarm may know
+    // the digest only from the copy of an earlier move, and then no registry has the image.
+    const id = idOf(held?.image)
+    const spare = held && pinned.endsWith(`@${id}`) ? { nodeId: held.nodeId, id } : undefined
+    return { kind: 'pull', name: pinned, spare, findings: [note(`image ${pinned} is pulled`)] }
+  }
   const findings = refused
     ? [warning(`tsswarm cannot pull ${name}, perhaps for lack of --with-registry-auth: ${refused}`)]
     : []
@@ -73,18 +82,26 @@ export async function bringImage(
   spec: Json,
   plan: ImagePlan,
   nodeIds: readonly string[],
+  managerId: string,
 ): Promise<Json> {
-  const { client, signal } = run
   const named = setAt(spec, IMAGE, plan.name)
-  for (const nodeId of nodeIds) {
-    if (plan.kind === 'copy') await copyImage(run, plan, nodeId)
-    if (plan.kind !== 'pull') continue
-    const call = { query: pullQuery(plan.name), headers: authOf(run, plan.name), signal }
-    const reply = client.atNode(nodeId).stream('/images/create', { ...call, method: 'POST' })
-    await printStatuses(reply, undefined, false)
-  }
-  if (plan.kind !== 'copy') return named
-  // A copy has one platform, and another digest than the registry's image.
+  if (plan.kind === 'missing') return named
+  if (plan.kind === 'pull')
+    try {
+      for (const nodeId of nodeIds) await pullImage(run, plan.name, nodeId)
+      return named
+    } catch (error) {
+      if (plan.spare === undefined || run.signal.aborted) throw error
+      const name = withoutDigest(plan.name)
+      run.world.warn(
+        `warning: image ${name} is copied from Docker, because its pull has failed: ${messageOf(error)}`,
+      )
+      const copy: ImagePlan = { ...plan.spare, kind: 'copy', name, findings: [] }
+      return bringImage(run, spec, copy, nodeIds, managerId)
+    }
+  // The tag of a copied image counts for the whole swarm only if a manager has it.
+  for (const nodeId of unique([...nodeIds, managerId])) await copyImage(run, plan, nodeId)
+  // A copy has one platform, and may have another digest than the registry's image.
   return pinImage(run, at(named, ...PLATFORMS) ? setAt(named, PLATFORMS, undefined) : named, {})
 }
 
@@ -104,6 +121,12 @@ async function findHeld(
     if (image !== undefined) return { nodeId, image }
   }
   return undefined
+}
+
+function pullImage(run: Run, name: string, nodeId: string): Promise<void> {
+  const call = { query: pullQuery(name), headers: authOf(run, name), signal: run.signal }
+  const reply = run.client.atNode(nodeId).stream('/images/create', { ...call, method: 'POST' })
+  return printStatuses(reply, undefined, false)
 }
 
 /** The image is saved by its ID, because its tag may mean a newer one by now. */

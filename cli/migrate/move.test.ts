@@ -8,10 +8,12 @@ import { pipeline } from 'node:stream'
 import { createServer } from 'node:tls'
 import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
+import { SwarmError } from '../../lib/errors.ts'
 import type { Json } from '../../lib/json/json.ts'
 import { type CliResult, runCli, ScriptedDaemon } from '../../test/cli-world.ts'
 import { TestAuthority } from '../../test/client-certificate.ts'
 import { TestContainers } from '../../test/container-processes.ts'
+import { newNodeImage } from '../../test/images.ts'
 import { StackSwarm } from '../../test/stack-swarm.ts'
 
 const DIGEST = `sha256:${'1'.repeat(64)}`
@@ -49,6 +51,7 @@ async function startDocker(Labels: Json = { [STACK_LABEL]: 'shop' }): Promise<vo
     'GET /info': { Swarm: { NodeID: 'a', LocalNodeState: 'active', ControlAvailable: true } },
     'GET /nodes': [{ ID: 'a', Spec: { Availability: 'active' }, Status: { State: 'ready' } }],
     'GET /services': [{ ID: 'web', Spec }],
+    [`GET /images/${DIGEST}/get`]: Buffer.from('loaded:1'),
     'GET /images/example.test/app:1/json': {
       Id: DIGEST,
       RepoDigests: [`example.test/app@${DIGEST}`],
@@ -81,6 +84,20 @@ test.each([
   expect(Buffer.from(registryAuth, 'base64url').toString()).toContain('"password":"pass"')
   expect(images.pulls).toMatchObject([{ image, registryAuth }])
   expect(JSON.stringify(docker.asked)).not.toContain(registryAuth)
+})
+
+test('an image whose digest only an earlier copy has is copied again', async () => {
+  await startDocker()
+  const { images } = swarm.cli.backend
+  images.known = [newNodeImage('a', ['docker.io/library/loaded:1'])]
+  images.pullEvents = () => {
+    throw new SwarmError('not-found', 'the registry has no such image')
+  }
+  const { code, err } = await migrate(docker.host)
+
+  expect(code, err).toBe(0)
+  expect(err).toMatch(/warning: .* is copied from Docker.*no such image/)
+  expect(images.known.flatMap(({ names }) => names)).toMatchObject([{ name: 'example.test/app:1' }])
 })
 
 test('--from-certs shows a certificate to Docker, and checks that of Docker', async () => {

@@ -103,11 +103,9 @@ async function prepare(
   for (const service of stack.services) {
     const image = move.images.get(service.name)
     if (image === undefined) continue
-    // The tag of a copied image counts for the whole swarm only if a manager has it.
-    const manager = image.kind === 'copy' ? [ownNodeOf(target)] : []
-    const nodeIds = unique([...(move.forecast.get(service.name) ?? []), ...manager])
+    const nodeIds = unique(move.forecast.get(service.name) ?? [])
     const spec = await progress.during(stack.name, `fetching the image of ${service.name}`, () =>
-      bringImage(run, translateService(service, situation), image, nodeIds),
+      bringImage(run, translateService(service, situation), image, nodeIds, ownNodeOf(target)),
     )
     if (service.isOneOff) continue
     specs.push(spec)
