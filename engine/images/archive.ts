@@ -87,7 +87,10 @@ export async function importArchive(
 async function importEntries(archive: Archive, baseName: string): Promise<readonly string[]> {
   const index = archive.entries.get('index.json')
   if (index !== undefined) {
-    const found = parseIndex(await readDocument(archive, index), archive.what)
+    // Docker 29 also lists the signatures of the images, each with the digest of its subject.
+    const found = parseIndex(await readDocument(archive, index), archive.what).filter(
+      (entry) => hasName(entry) || !entry.annotations.has('io.containerd.manifest.subject'),
+    )
     const named = found.map((entry) => ({
       entry,
       name: archive.options.name ?? nameOf(entry, baseName),

@@ -197,8 +197,16 @@ test('an archive keeps all platforms of an image, or the chosen ones', async () 
   const { bytes, sizeBytes: size, ...index } = newIndex([newVariant('ppc64le', ''), ...variants])
   const annotations = { 'io.containerd.image.name': 'many:1' }
   const blobs = new Map(variants.flatMap((each) => [...each.blobs])).set(index.digest, bytes)
+  // Docker 29 lists a signature in this way. It is no image, so its blob is not read.
+  const signature = {
+    ...index,
+    size,
+    digest: `sha256:${'0'.repeat(64)}`,
+    annotations: { 'io.containerd.manifest.subject': index.digest },
+  }
+  const manifests = [{ ...index, size, annotations }, signature]
   const whole = formatTar([
-    imageFile('index.json', JSON.stringify({ manifests: [{ ...index, size, annotations }] })),
+    imageFile('index.json', JSON.stringify({ manifests })),
     ...[...blobs].map(([digest, data]) => imageFile(`blobs/${digest.replace(':', '/')}`, data)),
   ])
   const ask = (path: string, input?: Uint8Array): Buffer => {
