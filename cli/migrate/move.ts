@@ -12,13 +12,13 @@ import { bringImage } from './images.ts'
 import { deployNew, removeNew, untilHealthy } from './new-stack.ts'
 import { markOld, startOld, stopOld } from './old-stack.ts'
 import { readTrial } from './plan.ts'
-import type { Run } from './run.ts'
+import { ignoreMissing, type Run } from './run.ts'
 import { translateService } from './services.ts'
 import type { Situation } from './situation.ts'
 import { listStacks, type OldStack, titleOf } from './stacks.ts'
 import { type Move, tryDeployment } from './survey.ts'
 import { nameOfNode, ownNodeOf, type Source, swarmIdOf, unique } from './swarms.ts'
-import { withExternalVolumes } from './volumes.ts'
+import { type VolumeCopy, withExternalVolumes } from './volumes.ts'
 
 /** Moves the stack, and returns for how long it was down. After a failure it runs in Docker again. */
 export async function moveStack(
@@ -32,6 +32,7 @@ export async function moveStack(
   const swarmId = swarmIdOf(target)
   let reached: 'prepared' | 'stopped' | 'deployed' = stack.mark ? 'stopped' : 'prepared'
   let stoppedMs = 0
+  const created: VolumeCopy[] = []
   try {
     await interruptibly(given, async (run) => {
       const specs = await prepare(run, stack, move, situation)
@@ -43,6 +44,10 @@ export async function moveStack(
       )
       for (const copy of move.volumes.copies) {
         const step = `copying volume ${copy.name} to ${nameOfNode(target, copy.toId)}`
+        // The managers may not list a volume that the node has, and an undo must leave it alone.
+        const path = `/volumes/${copy.name}`
+        const known = await run.client.atNode(copy.toId).get(path).catch(ignoreMissing)
+        if (known === undefined) created.push(copy)
         await progress.during(stack.name, step, (show) => copyVolume(run, copy, show))
       }
       await untilReported(run, move.volumes.copies)
@@ -56,7 +61,7 @@ export async function moveStack(
     })
   } catch (cause) {
     progress.say(stack.name, 'the move has failed')
-    const outcome = await undo(given, { stack, move, source, swarmId, reached })
+    const outcome = await undo(given, { stack, created, source, swarmId, reached })
     throw new SwarmError('aborted', `${messageOf(cause)}\n${titleOf(stack)} ${outcome}`, { cause })
   }
   await markOld(given, stack, { phase: 'moved', swarmId })
@@ -139,23 +144,23 @@ async function undo(
   run: Run,
   failed: {
     readonly stack: OldStack
-    readonly move: Move
+    readonly created: readonly VolumeCopy[]
     readonly source: Source
     readonly swarmId: string
     readonly reached: 'prepared' | 'stopped' | 'deployed'
   },
 ): Promise<string> {
-  const { stack, move, source, swarmId, reached } = failed
+  const { stack, created, source, swarmId, reached } = failed
   if (reached === 'prepared') return 'was not stopped, and runs in Docker'
   try {
     await goBack(run, stack, { source, swarmId, isDeployed: reached === 'deployed' })
   } catch (error) {
     return `could not be started in Docker again (${messageOf(error)}): repeat that with --back ${stack.name}`
   }
-  const names = unique(move.volumes.copies.map(({ name }) => name))
+  const names = unique(created.map(({ name }) => name))
   // Only copies that no task has used are removed. If that fails, the next plan names them.
   if (reached === 'stopped')
-    for (const { name, toId } of move.volumes.copies)
+    for (const { name, toId } of created)
       await run.client
         .atNode(toId)
         .delete(`/volumes/${name}`)
