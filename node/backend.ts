@@ -253,12 +253,13 @@ export class NodeBackend implements Backend {
 
   async leave({ force }: { readonly force: boolean }): Promise<void> {
     const { node } = this.#options
-    if (node.state === 'inactive')
-      throw new SwarmError('unavailable', 'This node is not part of a swarm')
-    if (node.state === 'locked' && !force) throw new SwarmError('unavailable', LOCKED)
-    if (node.manager !== undefined && !force)
-      throw new SwarmError('unavailable', this.#leaveWarning())
-    await node.leave()
+    await node.leave(() => {
+      if (node.state === 'inactive')
+        throw new SwarmError('unavailable', 'This node is not part of a swarm')
+      if (node.state === 'locked' && !force) throw new SwarmError('unavailable', LOCKED)
+      if (node.manager !== undefined && !force)
+        throw new SwarmError('unavailable', this.#leaveWarning())
+    })
   }
 
   logs(request: LogsRequest): AsyncIterable<LogEvent> {

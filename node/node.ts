@@ -305,9 +305,8 @@ export class Node {
   /** Creates a cluster with this node as its only manager. Returns the node's id. */
   async init(request: InitRequest): Promise<string> {
     await this.#membershipKnown.promise
-    const { identity } = this
-    if (request.forceNewCluster && identity !== undefined)
-      return this.#forceNewCluster(identity, request)
+    if (request.forceNewCluster && this.identity !== undefined)
+      return this.#roles.exclusively(() => this.#forceNewCluster(request))
     this.#refuseIfMember()
     const record = this.#newRecord(request, [])
     this.#state = 'pending'
@@ -480,18 +479,17 @@ export class Node {
    * Creates a new Raft group that contains only this manager. The data in the manager's existing
    * log is preserved. Returns the node's id.
    */
-  async #forceNewCluster(identity: Identity, request: InitRequest): Promise<string> {
+  async #forceNewCluster(request: InitRequest): Promise<string> {
+    const identity = this.#getIdentity()
     this.#checkCanForce(identity)
-    await this.#roles.exclusively(async () => {
-      const { advertiseAddr, listenAddr } = identity.record
-      const addr =
-        request.advertiseAddr === ''
-          ? advertiseAddr
-          : resolveAdvertise(request.advertiseAddr, parseAddress(listenAddr, 0))
-      if (request.advertiseAddr !== '')
-        this.#identity.record({ overriddenSetting: this.#options.config.advertiseAddr })
-      await this.#manager.force(identity, addr)
-    })
+    const { advertiseAddr, listenAddr } = identity.record
+    const addr =
+      request.advertiseAddr === ''
+        ? advertiseAddr
+        : resolveAdvertise(request.advertiseAddr, parseAddress(listenAddr, 0))
+    if (request.advertiseAddr !== '')
+      this.#identity.record({ overriddenSetting: this.#options.config.advertiseAddr })
+    await this.#manager.force(identity, addr)
     return identity.claims.nodeId
   }
 
@@ -503,8 +501,8 @@ export class Node {
     if (this.#manager.isShutOut) throw new SwarmError('failed-precondition', this.error)
     if (claims.role !== 'manager' || record.raftId === 0)
       throw new SwarmError('unavailable', 'This node is not participating as a swarm manager')
-    if (this.#state !== 'active' || this.#roles.isChanging)
-      throw new SwarmError('unavailable', 'this node is starting or changing its role, try again', {
+    if (this.#state !== 'active')
+      throw new SwarmError('unavailable', 'this node is starting, try again', {
         retriable: true,
       })
     const status = this.manager?.shell.status()
@@ -518,21 +516,18 @@ export class Node {
 
   /**
    * Leaves the cluster: stops all tasks, notifies the managers, and deletes all cluster data from
-   * disk.
+   * disk. A role change ends first, so `check` sees the role with which the node would leave.
    */
-  async leave(): Promise<void> {
-    if (this.#state === 'locked') {
-      await this.#leaveLocked()
-      return
-    }
-    const { identity } = this
-    if (identity === undefined)
-      throw new SwarmError('unavailable', 'This node is not part of a swarm')
-    if (this.#roles.isChanging)
-      throw new SwarmError('unavailable', 'this node is changing its role, try again later', {
-        retriable: true,
-      })
-    await this.#roles.exclusively(() => this.#leave(identity))
+  leave(check: () => void): Promise<void> {
+    return this.#roles.exclusively(() => {
+      check()
+      return this.#state === 'locked' ? this.#leaveLocked() : this.#leave(this.#getIdentity())
+    })
+  }
+
+  #getIdentity(): Identity {
+    if (this.identity !== undefined) return this.identity
+    throw new SwarmError('unavailable', 'This node is not part of a swarm')
   }
 
   /**

@@ -7,6 +7,7 @@
  * run one at a time, and `role-follower.ts` chooses the next one.
  */
 import { SwarmError } from '../../lib/errors.ts'
+import { KeyedLock } from '../../lib/io/keyed-lock.ts'
 import { systemRandom } from '../../lib/io/random.ts'
 import type { Log } from '../../lib/log.ts'
 import type { CertificateClaims } from '../../manager/ca/claims.ts'
@@ -38,20 +39,14 @@ export type RoleChangesOptions = {
 export class RoleChanges {
   readonly #options: RoleChangesOptions
   readonly #announcer: AddressAnnouncer
+  readonly #lock = new KeyedLock()
   #follower = new RoleFollower()
-  #isChanging = false
+  /** The number of changes that run or wait. */
+  #changeCount = 0
 
   constructor(options: RoleChangesOptions) {
     this.#options = options
     this.#announcer = new AddressAnnouncer(options)
-  }
-
-  /**
-   * Whether a role change is in progress. Certificate renewals, `force-new-cluster` and leaving the
-   * cluster count as role changes too. Only one role change can run at a time.
-   */
-  get isChanging(): boolean {
-    return this.#isChanging
   }
 
   setCertificate(claims: CertificateClaims): void {
@@ -67,13 +62,16 @@ export class RoleChanges {
     this.#follower = new RoleFollower()
   }
 
-  /** Runs `change`, and blocks all other role changes until it finishes. */
+  /**
+   * Runs `change` once the earlier role changes have ended, which each do within their deadlines.
+   * Certificate renewals, `force-new-cluster` and leaving the cluster count as role changes too.
+   */
   async exclusively<T>(change: () => Promise<T>): Promise<T> {
-    this.#isChanging = true
+    this.#changeCount += 1
     try {
-      return await change()
+      return await this.#lock.run('role', change)
     } finally {
-      this.#isChanging = false
+      this.#changeCount -= 1
     }
   }
 
@@ -94,7 +92,7 @@ export class RoleChanges {
     // ignored, because this method runs periodically and will try again.
     manager.followLock().catch(() => undefined)
     this.#askIfMember()
-    if (this.#isChanging || this.nextStep() === undefined) return
+    if (this.#changeCount > 0 || this.nextStep() === undefined) return
     await this.exclusively(async () => {
       try {
         for (let step = this.nextStep(); step !== undefined; step = this.nextStep())

@@ -1200,7 +1200,7 @@ export class SimNode {
 
   /**
    * Makes the node leave the cluster. Its tasks are stopped and removed, then `left` is called.
-   * Returns false if the node refuses to leave because a role change is in progress.
+   * Returns false if the node has to wait, because a role change is in progress.
    */
   leave(left: () => void): boolean {
     const daemon = this.#daemon
