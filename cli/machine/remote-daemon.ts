@@ -67,7 +67,14 @@ async function send(
 ): Promise<Json> {
   const { method, path } = call
   const request = { ...call, socketPath: socketOf(login) }
-  const script = `${FIND_INSTALLED_NODE}\nexec "$node" -e ${quote(PROGRAM)}`
+  const socket = quote(socketOf(login))
+  // On a slow host, one start of Node.js after another would starve a daemon that is starting.
+  const script = `${FIND_INSTALLED_NODE}
+if [ $(id -u) = 0 ] && [ ! -e ${socket} ]; then
+  echo 'the daemon does not answer (its socket is missing): see "systemctl status tsswarm"' >&2
+  exit 1
+fi
+exec "$node" -e ${quote(PROGRAM)}`
   const output = await login.run(`${method} ${path}`, script, JSON.stringify(request))
   const reply = parseJson(output.trimEnd().split('\n').at(-1) ?? '')
   const json = parseJson(textAt(reply, 'body'))

@@ -8,6 +8,7 @@ import { askDaemon } from '../machine/remote-daemon.ts'
 import { judgeSwarm, type Plan } from './plan.ts'
 
 const POLL_MS = 500
+const POLL_MAX_MS = 10_000
 const HEALTHY_WAIT_MS = 60_000
 
 export class Managers {
@@ -49,7 +50,11 @@ export class Managers {
   }
 }
 
-/** Waits between two looks at a host or at the swarm. */
-export function pause(world: World): Promise<void> {
-  return world.sleep(POLL_MS, new AbortController().signal)
+/**
+ * Waits between two looks at a host or at the swarm. `lookMs` is the time that the host needed for
+ * the last look. A slow host gets longer pauses, so that its daemon has the processor.
+ */
+export function pause(world: World, lookMs = 0): Promise<void> {
+  const pauseMs = Math.min(Math.max(POLL_MS, 2 * lookMs), POLL_MAX_MS)
+  return world.sleep(pauseMs, new AbortController().signal)
 }

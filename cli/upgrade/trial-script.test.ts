@@ -17,7 +17,7 @@ let root: string
 
 beforeEach(() => {
   root = mkdtempSync(join(tmpdir(), 'tsswarm-trial-'))
-  for (const path of ['/run', '/usr/local/bin', '/etc/systemd/system'])
+  for (const path of ['/run', '/proc/7', '/usr/local/bin', '/etc/systemd/system'])
     mkdirSync(root + path, { recursive: true })
   program(`${OLD}/${CLUSTER_VERSION_FILE}`, 'export const CLUSTER_VERSION = 3')
   program(`${OLD}/deploy/systemd/tsswarm.service`, '')
@@ -62,6 +62,31 @@ test.each([
   expect(readlinkSync(`${root}/run/tsswarm-upgrade/verdict`)).toBe(reason)
   expect(readFileSync(`${root}/run/tsswarm-upgrade/phases`, 'utf8')).toMatch(/\ntaken-back\n$/)
   expect(readlinkSync(`${root}/usr/local/bin/tsswarm`)).toBe(`${root}${OLD}/bin/tsswarm`)
+})
+
+test.each([
+  [
+    'its daemon has exited',
+    'case $3$5 in MainPIDtsswarm) [ -e /run/began ] && echo 9 || echo 7 ;; *) echo 7 ;; esac',
+  ],
+  ['its keeper has exited', 'case $3$5 in MainPIDtsswarm) echo 7 ;; *) echo $$ ;; esac'],
+])('a release is taken back because %s', (reason, show) => {
+  program('/programs/systemctl', `case $1 in show) ${show} ;; start) touch /run/began ;; esac`)
+
+  runTrial()
+
+  expect(readlinkSync(`${root}/run/tsswarm-upgrade/verdict`)).toBe(reason)
+})
+
+test('an installer that hangs is ended', () => {
+  program(`${UPLOAD}/deploy/install.sh`, 'exec sleep 600')
+  program('/programs/systemctl', 'echo 7')
+  program('/programs/timeout', 'shift 2; command -p timeout 1 "$@"')
+
+  runTrial()
+
+  expect(readlinkSync(`${root}/run/tsswarm-upgrade/verdict`)).toMatch(/installer has not ended/)
+  expect(readFileSync(`${root}/run/tsswarm-upgrade/phases`, 'utf8')).toMatch(/\ntaken-back\n$/)
 })
 
 test.each([

@@ -17,6 +17,8 @@ const LOCK = `${FOLDER}.lock`
 /** Each run of the command appends its own ID. A trial moves the upload to a folder of its own. */
 export const UPLOAD_PREFIX = '/opt/.tsswarm-upgrade-'
 const KEEP = 'keep'
+/** How long an installer may take. It may have to fetch packages. */
+const INSTALL_MINUTES = 30
 /** How long an installed release waits for `go`. */
 const GO_SECONDS = 180
 /** How much longer than the time of monitoring a healthy node waits for its verdict. */
@@ -41,8 +43,9 @@ units='tsswarm-keeper.service tsswarm.service'
 command=/usr/local/bin/tsswarm
 stand_in=node/keeper/stand-in/main.js
 enter() { echo "$1" >>$folder/phases; }
-now() { cut -d . -f 1 /proc/uptime; }
+now() { IFS=. read -r seconds _ </proc/uptime; echo $seconds; }
 is_open() { [ ! -L $folder/verdict ]; }
+run_installer() { timeout --kill-after=1m ${INSTALL_MINUTES}m "$1/deploy/install.sh" --no-start; }
 
 # A daemon starts a keeper of its own if that of the unit is late.
 list_keepers() {
@@ -69,7 +72,7 @@ restart() {
 }
 
 unlock() {
-  [ -z "$is_locked" ] ||
+  [ -z "$is_locked" ] || [ ! -e "$socket" ] ||
     ! echo "$key" | timeout 10 "$old/bin/tsswarm" --host "unix://$socket" swarm unlock >/dev/null 2>&1 ||
     is_locked=
 }
@@ -85,7 +88,7 @@ put_old_back() {
     while unlock; [ -n "$is_locked" ] && [ $(now) -lt $limit ]; do sleep 0.2; done
   fi
   # The installer restores the rest. It comes last, because it may take long.
-  "$old/deploy/install.sh" --no-start >/dev/null
+  run_installer "$old" >/dev/null
   case $(readlink /opt/tsswarm/previous) in "$old" | "$new") rm /opt/tsswarm/previous ;; esac
   case $(readlink /usr/local/bin/docker) in "$new"/*) rm /usr/local/bin/docker ;; esac
 }
@@ -103,12 +106,15 @@ try_new() {
   began=$(now)
   restart 20 || decide 'systemd cannot start the units'
   daemon=$(show MainPID tsswarm)
+  keeper=$(show MainPID tsswarm-keeper)
   restarts=$(show NRestarts tsswarm-keeper)
   enter trying
+  # This loop avoids systemctl, which would take most of a slow host's time.
   while is_open; do
     unlock
-    [ $daemon != 0 ] && [ $(show MainPID tsswarm) = $daemon ] || decide 'its daemon has exited'
-    [ $(show NRestarts tsswarm-keeper) = $restarts ] || decide 'its keeper has exited'
+    [ -d /proc/$daemon ] || decide 'its daemon has exited'
+    [ -d /proc/$keeper ] || [ $(show NRestarts tsswarm-keeper) = $restarts ] ||
+      decide 'its keeper has exited'
     waited=$(($(now) - began))
     if [ ! -e $folder/healthy ]; then
       [ $waited -le $timeout ] || decide "the node is not healthy after $timeout s"
@@ -121,7 +127,7 @@ try_new() {
 
 began=
 read_cluster_version "$old" | tr -cd 0-9 >${HELD_VERSION_FILE}
-if "$unpacked/deploy/install.sh" --no-start >$folder/details 2>&1; then
+if run_installer "$unpacked" >$folder/details 2>&1; then
   grep '^Without ' $folder/details
   : >$folder/details
   enter installed
@@ -132,6 +138,7 @@ if "$unpacked/deploy/install.sh" --no-start >$folder/details 2>&1; then
   done
   ! is_open || try_new
 else
+  [ $? != 124 ] || decide 'its installer has not ended after ${INSTALL_MINUTES} minutes'
   decide 'its installer has failed'
 fi
 if [ "$(readlink $folder/verdict)" = ${KEEP} ]; then

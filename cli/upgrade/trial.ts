@@ -42,6 +42,7 @@ export class Trial {
   readonly #node: Json
   readonly #name: string
   readonly #job: Upgrade
+  #lookMs = 0
 
   constructor(login: Login, node: Json, job: Upgrade) {
     this.#login = login
@@ -92,8 +93,8 @@ export class Trial {
     let wasHealthy = false
     let sinceMs: number | undefined
     let lack = ''
-    for (; ; await pause(world)) {
-      const state = await readHostState(this.#login, tasks.map(pidOf))
+    for (; ; await pause(world, this.#lookMs)) {
+      const state = await this.#readState(tasks.map(pidOf))
       if (!state.isBusy || state.reason !== '') return lack
       if (state.phase !== 'trying') continue
       const sight = await this.#look(state)
@@ -159,8 +160,8 @@ export class Trial {
     const wanted = { version: versionOf(this.#node), tasks: [], wasHealthy: false }
     const untilMs = world.nowMs() + PREVIOUS_WAIT_MS
     let healthyPid: number | undefined
-    for (let sinceMs = 0; ; await pause(world)) {
-      const state = await readHostState(this.#login)
+    for (let sinceMs = 0; ; await pause(world, this.#lookMs)) {
+      const state = await this.#readState()
       const health = judgeHealth(await this.#look(state), wanted)
       const nowMs = world.nowMs()
       const isSteady = health.kind === 'healthy' && state.daemonPid === healthyPid
@@ -173,10 +174,18 @@ export class Trial {
 
   /** Returns the host's state once it is as wanted, or once the trial has ended in any way. */
   async #awaitState(isReached: (state: HostState) => boolean): Promise<HostState> {
-    for (; ; await pause(this.#job.world)) {
-      const state = await readHostState(this.#login)
+    for (; ; await pause(this.#job.world, this.#lookMs)) {
+      const state = await this.#readState()
       if (!state.isBusy || isReached(state)) return state
     }
+  }
+
+  async #readState(pids: readonly number[] = []): Promise<HostState> {
+    const { world } = this.#job
+    const startMs = world.nowMs()
+    const state = await readHostState(this.#login, pids)
+    this.#lookMs = world.nowMs() - startMs
+    return state
   }
 
   async #readDetails(): Promise<readonly string[]> {
