@@ -141,6 +141,15 @@ describe('backup schedule', () => {
     expect((await schedule('--resume')).out).toContain('Next backup:     2023-11-14 23:00 UTC')
     expect(['', series]).not.toContain(stored().series)
   })
+
+  test('shows the pause of a restored swarm in which only volumes have backups', async () => {
+    const backupSchedule = toRestoredSchedule(stored(), true)
+    const object = { ...getCluster(world.backend.store.view()), backupSchedule }
+    world.backend.commit([{ kind: 'update', table: 'clusters', object }])
+
+    expect((await schedule()).out).toContain('The backups of volumes are paused')
+    expect((await schedule('--resume')).out).not.toContain('paused')
+  })
 })
 
 describe('backup now', () => {

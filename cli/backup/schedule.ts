@@ -27,6 +27,8 @@ import { formatMinute } from '../volume/phrases.ts'
 export const SCHEDULE_PATH = '/tsswarm/v1/backup-schedule'
 const SETTING_FLAGS = ['to', 'password-secret', 'credentials-secret', 'every', 'at', ...KEEP_NAMES]
 const DAILY = { Every: DAY_MS * MILLISECOND_NS }
+const PAUSED =
+  "this swarm was restored: if it replaces the original, run 'tsswarm backup schedule --resume'"
 const POLL_INTERVAL_MS = 250
 
 export async function schedule({ flags, world, client }: Invocation): Promise<void> {
@@ -57,13 +59,18 @@ function editSettings(stored: JsonObject, flags: Flags, first: string): JsonObje
 
 function formatSchedule(schedule: Json, nowMs: number): string {
   if (at(schedule, 'Settings') === undefined)
-    return "The swarm has no scheduled backups. Set them up with 'tsswarm backup schedule --to …'."
+    return [
+      "The swarm has no scheduled backups. Set them up with 'tsswarm backup schedule --to …'.",
+      ...(flagAt(schedule, 'Paused')
+        ? [`The backups of volumes are paused, because ${PAUSED}.`]
+        : []),
+    ].join('\n')
   const [running, succeeded, failed] = ['Running', 'Succeeded', 'Failed'].map((key) =>
     at(schedule, key),
   )
   const ago = (run: Json, key: string): string => formatAgo(timeAt(run, key), nowMs)
   const next = flagAt(schedule, 'Paused')
-    ? "none, because this swarm was restored: if it replaces the original, run 'tsswarm backup schedule --resume'"
+    ? `none, because ${PAUSED}`
     : running !== undefined
       ? describeRunning(running)
       : at(schedule, 'NextAt') === undefined
