@@ -33,7 +33,10 @@ beforeEach(async () => {
 
 afterEach(() => Promise.all([swarm.close(), docker.close()]))
 
-async function startDocker(Labels: Json = { [STACK_LABEL]: 'shop' }): Promise<void> {
+async function startDocker(
+  Labels: Json = { [STACK_LABEL]: 'shop' },
+  more: Readonly<Record<string, Json>> = {},
+): Promise<void> {
   const ContainerSpec = {
     Image: 'example.test/app:1',
     Mounts: [{ Type: 'volume', Source: 'data', Target: '/data' }],
@@ -56,6 +59,7 @@ async function startDocker(Labels: Json = { [STACK_LABEL]: 'shop' }): Promise<vo
       Id: DIGEST,
       RepoDigests: [`example.test/app@${DIGEST}`],
     },
+    ...more,
   }
   docker = await ScriptedDaemon.start(({ call }) => ({ body: replies[call] ?? [] }))
 }
@@ -98,6 +102,19 @@ test('an image whose digest only an earlier copy has is copied again', async () 
   expect(code, err).toBe(0)
   expect(err).toMatch(/warning: .* is copied from Docker.*no such image/)
   expect(images.known.flatMap(({ names }) => names)).toMatchObject([{ name: 'example.test/app:1' }])
+})
+
+test.each([
+  ['removes the volume that it has created', []],
+  ['keeps a volume that the node had before the managers knew it', ['data']],
+])('a copy that fails %s', async (_what, names) => {
+  await startDocker(undefined, { 'GET /volumes': { Volumes: [{ Name: 'data', Driver: 'local' }] } })
+  for (const name of names) await swarm.cli.run('volume', 'create', name)
+
+  const { err } = await migrate(docker.host)
+
+  expect(err).toMatch(/copying volume data.*runs in Docker again/s)
+  expect((await swarm.cli.run('volume', 'ls', '-q')).out.split('\n')).toEqual([...names, ''])
 })
 
 test('--from-certs shows a certificate to Docker, and checks that of Docker', async () => {

@@ -5,7 +5,7 @@
 import { execFile, spawn } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import { once } from 'node:events'
-import { readFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
@@ -215,8 +215,11 @@ test('Docker runs nothing, and neither side keeps a helper or a readable secret'
   }
   const folders = [dirname(dirname(docker.socketOf('alpha'))), cluster.state.place.folder]
   const only = ['--include=*log', '--include=*.json', '--include=*.jsonl']
+  // grep also fails if a file vanishes, so these files show that it has searched.
+  const planted = folders.map((folder) => join(folder, 'planted.log'))
+  for (const path of planted) writeFileSync(path, PASSWORD)
   const search = promisify(execFile)('grep', ['-rlsF', ...only, PASSWORD, ...folders])
-  expect((await search.catch((error) => error)).stdout).toBe('')
+  expect((await search.catch((error) => error)).stdout).toBe(`${planted.join('\n')}\n`)
   expect((await migrate('--yes')).text).toContain('Nothing is left to move.')
 })
 
