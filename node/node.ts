@@ -298,8 +298,10 @@ export class Node {
   /** Looks for the cluster's managers at new addresses, and returns those that it finds. */
   async reconnect(addrs: readonly string[]): Promise<readonly ManagerAddress[]> {
     const parsed = [...new Set(addrs.map(parseManagerAddress))]
-    const found = await Promise.all(parsed.map((addr) => this.#search.tryAddr(addr)))
-    return found.filter((manager) => manager !== undefined)
+    const tried = await Promise.all(parsed.map((addr) => this.#search.tryAddr(addr)))
+    const found = tried.filter((manager) => manager !== undefined)
+    for (const { addr } of found) void this.#roles.yieldToNewer(addr)
+    return found
   }
 
   /** Creates a cluster with this node as its only manager. Returns the node's id. */

@@ -119,6 +119,23 @@ export class RoleChanges {
       log.info({ before: before?.advertiseAddr, addr }, 'this node has a new address')
   }
 
+  /**
+   * Stops this manager if the one at `addr` belongs to a newer epoch. A manager that has a leader,
+   * such as the only one of a swarm that was restored elsewhere, would never ask by itself.
+   */
+  async yieldToNewer(addr: string): Promise<void> {
+    const { identity, manager, member, log } = this.#options
+    const asking = identity.present
+    if (asking === undefined || !manager.role?.shell.status().leaderId) return
+    try {
+      const answer = await member.ask(asking, addr)
+      const { record } = identity.present ?? {}
+      if (record && checkMembership(record, answer) === 'shut-out') manager.shutOut(answer.epoch)
+    } catch (error) {
+      log.warn({ addr, error: String(error) }, 'could not ask a manager for its epoch')
+    }
+  }
+
   nextStep(): RoleStep | undefined {
     const { identity, manager, member, loop } = this.#options
     if (identity.present === undefined) return undefined

@@ -7,7 +7,7 @@
 import { cpSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { mustTsswarm, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { mustTsswarm, tsswarm, waitFor } from '../../deploy/quickstart/cluster.ts'
 import { messageOf } from './cluster.ts'
 import { ProcessCluster, type ProcessHost } from './process-cluster.ts'
 
@@ -178,4 +178,28 @@ test('managers that never return can be removed', async () => {
   }
   expect(await cluster.listNodes(survivor)).toMatchObject([{ isLeader: true, isManager: true }])
   expect(await cluster.listConfigs(survivor)).toEqual(written)
+})
+
+test('a former only manager stops leading when it is reconnected to its restored swarm', async () => {
+  const [spare = survivor] = gone
+  const file = join(cluster.folder, 'swarm.backup')
+  const run = async (host: ProcessHost, ...args: readonly string[]): Promise<void> => {
+    const { exitCode, stderr } = await tsswarm(host, args, { TSSWARM_BACKUP_PASSWORD: 'password' })
+    expect(exitCode, stderr).toBe(0)
+  }
+  await run(survivor, 'backup', 'create', file)
+  for (const name of ['raft', 'identity'])
+    rmSync(join(spare.stateDirectory, name), { recursive: true })
+  await cluster.start(spare)
+  await run(spare, 'init', '--restore', file, '--survivor', '*', '--yes')
+
+  await run(survivor, 'swarm', 'reconnect', spare.address)
+
+  await cluster.untilInfo(survivor, 'to be shut out', (info) => info['ControlAvailable'] === false)
+  await cluster.untilNodes(
+    spare,
+    'two ready nodes',
+    (nodes) => nodes.filter((node) => node.state === 'ready').length === 2,
+  )
+  expect(await cluster.listConfigs(spare)).toEqual(written)
 })
