@@ -2,7 +2,7 @@
  * Calls the API of a host's daemon through a login. The Node.js of the installed release makes the
  * request and reads it from standard input, so a join token is never an argument of a process.
  */
-import { SwarmError } from '../../lib/errors.ts'
+import { messageOf, SwarmError } from '../../lib/errors.ts'
 import {
   type Json,
   type JsonObject,
@@ -20,6 +20,7 @@ import type { Login } from './login.ts'
 
 const POLL_MS = 500
 const WAIT_MS = 180_000
+const DEMOTION_MS = 60_000
 const ANSWER_MS = 7_000
 
 /** Shell code that sets `$node` to the Node.js with which the host's tsswarm runs. */
@@ -80,7 +81,8 @@ exec "$node" -e ${quote(PROGRAM)}`
   const json = parseJson(textAt(reply, 'body'))
   if (numberAt(reply, 'status') < 300) return json
   const message = rewriteDockerCommands(textAt(json, 'message') || textAt(reply, 'body'))
-  throw new SwarmError('failed-precondition', `${login.name}: ${message}`)
+  const retriable = numberAt(reply, 'status') === 503
+  throw new SwarmError('failed-precondition', `${login.name}: ${message}`, { retriable })
 }
 
 export async function listNodes(manager: Login): Promise<readonly Json[]> {
@@ -102,6 +104,38 @@ export function updateNode(
     await callDaemon(manager, 'POST', `/nodes/${id}/update?version=${version}`, edited)
     return true
   })
+}
+
+export function demoteNode(manager: Login, world: World, id: string): Promise<boolean> {
+  return retryDuringDemotion(world, () =>
+    updateNode(manager, id, (spec) => ({ ...spec, Role: 'worker' })),
+  )
+}
+
+/** Removes a worker. If it is gone, an attempt whose answer was lost has removed it. */
+export function deleteNode(manager: Login, world: World, id: string): Promise<Json> {
+  return retryDuringDemotion(world, () =>
+    callDaemon(manager, 'DELETE', `/nodes/${id}?force=1`).catch((error: unknown) => {
+      if (!messageOf(error).includes(`${id} not found`)) throw error
+      return undefined
+    }),
+  )
+}
+
+/** A demotion can change the leader, and the store learns of it a moment after the Raft group. */
+async function retryDuringDemotion<T>(world: World, call: () => Promise<T>): Promise<T> {
+  const untilMs = world.nowMs() + DEMOTION_MS
+  for (;;) {
+    try {
+      return await call()
+    } catch (error) {
+      const isPassing =
+        error instanceof SwarmError &&
+        (error.retriable || error.message.includes('must be demoted'))
+      if (!isPassing || world.nowMs() >= untilMs) throw error
+    }
+    await world.sleep(POLL_MS, new AbortController().signal)
+  }
 }
 
 /** Waits until a node is as wanted, and returns it. `what` completes "the node is not …". */

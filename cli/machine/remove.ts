@@ -12,13 +12,10 @@ import { formatProblems, type Problem } from './checks.ts'
 import type { Login } from './login.ts'
 import { Logins } from './logins.ts'
 import { Progress } from './progress.ts'
-import { awaitNode, callDaemon, updateNode } from './remote-daemon.ts'
+import { awaitNode, callDaemon, deleteNode, demoteNode } from './remote-daemon.ts'
 import { judgeQuorum, judgeVolumes, nameOfNode } from './removal-checks.ts'
 import { findMachine, getChosenContext, unknownMachine, withoutMachine } from './saved-machines.ts'
 import { becomeRoot } from './sudo.ts'
-
-const DEMOTION_MS = 60_000
-const RETRY_MS = 500
 
 /** A node that has joined in another way has no machine, and a removed machine has no node. */
 type Target = {
@@ -124,26 +121,13 @@ async function removeNode(
 ): Promise<void> {
   if (textAt(node, 'Spec', 'Role') === 'manager' || !isWorker(node))
     await progress.during(name, 'becoming a worker', async () => {
-      await updateNode(manager, id, (spec) => ({ ...spec, Role: 'worker' }))
+      await demoteNode(manager, world, id)
       await awaitNode(manager, world, { id, name, what: 'a worker', isReached: isWorker })
     })
   const reply = await progress.during(name, 'moving its tasks to other nodes', () =>
-    deleteNode(id, manager, world),
+    deleteNode(manager, world, id),
   )
   for (const warning of textsAt(reply, 'Warnings')) progress.say(name, warning)
-}
-
-/** The store learns of a demotion a moment after the Raft group, so that refusal is retried. */
-async function deleteNode(id: string, manager: Login, world: World): Promise<Json> {
-  const untilMs = world.nowMs() + DEMOTION_MS
-  for (;;) {
-    try {
-      return await callDaemon(manager, 'DELETE', `/nodes/${id}?force=1`)
-    } catch (error) {
-      if (!messageOf(error).includes('must be demoted') || world.nowMs() >= untilMs) throw error
-    }
-    await world.sleep(RETRY_MS, new AbortController().signal)
-  }
 }
 
 /** Returns whether the daemon answers. One that has joined another swarm meanwhile is left alone. */
