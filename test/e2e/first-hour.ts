@@ -4,7 +4,7 @@
  */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import type { Net } from '../../deploy/quickstart/hosts.ts'
 import { writeOfficialNginxImage } from '../vm/nginx-image.ts'
 import { followSection } from './guide.ts'
@@ -81,13 +81,19 @@ export function testFirstHour(getHosts: () => BareHosts, net: Net): void {
   })
 
   test('Take a host away', async ({ task }) => {
-    const output = await follow(task.name)
+    const list = "tsswarm service ps --format '{{.Node}} {{.CurrentState}}' web"
+    const runAndWait = async (script: string): Promise<string> => {
+      const output = await run(script)
+      await vi.waitFor(async () => {
+        const tasks = await run(list)
+        expect(tasks.match(/^\w(?= Running)/gm)?.join(''), tasks).toMatch(/^[ab]{3}$/)
+      })
+      return output
+    }
+
+    const output = await followSection(unread, task.name, { folder, run: runAndWait })
 
     expect(output).toContain('Welcome to nginx!')
-    const list = "tsswarm service ps --format '{{.Node}} {{.CurrentState}}' web"
-    await expect
-      .poll(async () => (await run(list)).match(/^\w(?= Running)/gm)?.join(''))
-      .toMatch(/^[ab]{3}$/)
   })
 
   test('Back up the swarm', async ({ task }) => {

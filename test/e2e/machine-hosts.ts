@@ -218,7 +218,9 @@ export class BareHosts {
     })
     type(child)
     const [status] = await once(child, 'close')
-    return { status, output: output.replaceAll('\r', '') }
+    // After a slow login, the terminal erases this line.
+    const shown = output.replaceAll('\r', '').replaceAll(/connecting to .*\n.\[A.\[2K/gm, '')
+    return { status, output: shown }
   }
 
   /** Starts the first process of a computer. All others end with it, and it ends with its input. */
