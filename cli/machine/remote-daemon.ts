@@ -106,13 +106,14 @@ export function updateNode(
   })
 }
 
+/** Gives a node the role of a worker. Returns false if it has that role already. */
 export function demoteNode(manager: Login, world: World, id: string): Promise<boolean> {
   return retryDuringDemotion(world, () =>
     updateNode(manager, id, (spec) => ({ ...spec, Role: 'worker' })),
   )
 }
 
-/** Removes a worker. If it is gone, an attempt whose answer was lost has removed it. */
+/** Removes a worker. A missing node is no error, because an earlier attempt may have removed it. */
 export function deleteNode(manager: Login, world: World, id: string): Promise<Json> {
   return retryDuringDemotion(world, () =>
     callDaemon(manager, 'DELETE', `/nodes/${id}?force=1`).catch((error: unknown) => {
@@ -129,10 +130,10 @@ async function retryDuringDemotion<T>(world: World, call: () => Promise<T>): Pro
     try {
       return await call()
     } catch (error) {
-      const isPassing =
+      const isTemporary =
         error instanceof SwarmError &&
         (error.retriable || error.message.includes('must be demoted'))
-      if (!isPassing || world.nowMs() >= untilMs) throw error
+      if (!isTemporary || world.nowMs() >= untilMs) throw error
     }
     await world.sleep(POLL_MS, new AbortController().signal)
   }

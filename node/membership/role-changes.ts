@@ -63,7 +63,7 @@ export class RoleChanges {
   }
 
   /**
-   * Runs `change` once the earlier role changes have ended, which each do within their deadlines.
+   * Runs `change` after the earlier role changes. The wait ends, because each step has a deadline.
    * Certificate renewals, `force-new-cluster` and leaving the cluster count as role changes too.
    */
   async exclusively<T>(change: () => Promise<T>): Promise<T> {

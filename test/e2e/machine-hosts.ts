@@ -218,7 +218,7 @@ export class BareHosts {
     })
     type(child)
     const [status] = await once(child, 'close')
-    // After a slow login, the terminal erases this line.
+    // After a quick login the command erases this line, so a user would not see it.
     const shown = output.replaceAll('\r', '').replaceAll(/connecting to .*\n.\[A.\[2K/gm, '')
     return { status, output: shown }
   }
