@@ -202,6 +202,12 @@ const FIXES: readonly (readonly [string, Part<Task>, string, Part<Node>?])[] = [
   ['dockerexec: unhealthy container', {}, 'tsswarm service update --no-healthcheck web'],
   ["bind source path does not exist: /a b'c", { nodeId: 'h1' }, "on h1: mkdir -p '/a b'\\''c';"],
   ['no such image: x: manifest unknown', {}, '--image IMAGE web'],
+  ['exec: "x": executable file not found in $PATH', {}, '--args COMMAND web'],
+  [
+    'exec: "/x": stat /x: no such file or directory',
+    { spec: { container: { command: ['/x'] } } },
+    '--entrypoint COMMAND web',
+  ],
   [
     'no suitable node',
     { spec: { placement: { constraints: ['node.labels.gpu == yes'] } } },

@@ -32,6 +32,10 @@ export function adviseOnTask(view: View, service: Service, task: Task): string {
     return `log in with a user who may pull the image: ${formatLoginCommand(view, service)}; or correct its name: ${update('--image IMAGE')}`
   if (/no such image|cannot reach https?:/i.test(error))
     return `check the registry and the login, or correct the name of the image: ${update('--image IMAGE')}`
+  if (error.includes('exec: "') && /executable file not found|no such file/.test(error)) {
+    const flag = task.spec?.container?.command.length ? '--entrypoint' : '--args'
+    return `name a program that the image has: ${update(`${flag} COMMAND`)}`
+  }
   const placement = error.startsWith('no suitable node') && adviseOnPlacement(view, task, update)
   if (placement) return placement
   const output = container?.startedMs ? `, and its output: ${logs}` : ''
