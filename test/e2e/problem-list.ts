@@ -1,6 +1,6 @@
 /**
  * Watches a cluster's list of problems as the dashboard gets it, receives the notifications, and runs
- * the commands of a fix. `doctor.test.ts` uses it.
+ * the commands of a fix. `planted-faults.ts` uses it.
  */
 import { execFile } from 'node:child_process'
 import { once } from 'node:events'
@@ -70,27 +70,19 @@ export class ProblemObserver {
 
   /**
    * Waits until each pattern matches one entry, and the list has no others. Returns the entries in the
-   * order of the patterns. Logs how long each one took, for people who measure on an idle machine.
+   * order of the patterns.
    */
-  async untilListed(patterns: readonly RegExp[]): Promise<readonly Entry[]> {
-    const startMs = performance.now()
-    const seconds = new Map<string, number>()
+  untilListed(patterns: readonly RegExp[]): Promise<readonly Entry[]> {
     let last: readonly Entry[] = []
-    const found = await waitFor(`the problems ${patterns.join(' ')}`, WAIT_MS, async () => {
+    return waitFor(`the problems ${patterns.join(' ')}`, WAIT_MS, async () => {
       last = await this.list()
       const entries = patterns.flatMap((each) => last.find(({ text }) => each.test(text)) ?? [])
-      for (const { key, name } of entries) {
-        const label = `${key.split(' ')[0]} ${name}`
-        seconds.set(label, seconds.get(label) ?? Math.round((performance.now() - startMs) / 1_000))
-      }
       return entries.length === patterns.length && last.length === entries.length
         ? entries
         : undefined
     }).catch((error: unknown) => {
       throw new Error(`${String(error)}\n${JSON.stringify(last, undefined, 2)}`)
     })
-    console.info('seconds until listed:', Object.fromEntries(seconds))
-    return found
   }
 
   /** Waits for the one message about each new entry. No message so far may be about anything else. */
@@ -104,7 +96,8 @@ export class ProblemObserver {
               .includes(name || key)
           : [key, `problem/${key}`].includes(String(each['Key'])),
       ).length
-    await expect.poll(() => entries.map(count), { timeout: WAIT_MS }).toEqual(entries.map(() => 1))
+    await waitFor('the messages', WAIT_MS, async () => entries.every(count) || undefined)
+    expect(entries.map(count)).toEqual(entries.map(() => 1))
     this.#expectedCount += entries.length
     expect(this.#failures.map((each) => each['Title'])).toHaveLength(this.#expectedCount)
   }
