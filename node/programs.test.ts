@@ -87,3 +87,16 @@ test('a program dies when both the daemon and the keeper are killed', async () =
 
   await expect.poll(() => isAlive(child)).toBe(false)
 })
+
+test('a program leaves no connection open', async () => {
+  const count = (): number =>
+    process.getActiveResourcesInfo().filter((kind) => kind === 'PipeWrap').length
+  const before = count()
+
+  for (let round = 0; round < 5; round++) {
+    const { io, ended } = await programs.start(['sh', '-c', 'echo out; echo bad >&2'], { signal })
+    await Promise.all([text(io), ended])
+  }
+
+  await expect.poll(count, { timeout: 5_000 }).toBeLessThanOrEqual(before)
+})

@@ -73,5 +73,7 @@ async function readTail(socket: Socket): Promise<string> {
   } catch {
     // A reset connection has ended too.
   }
+  // The loop leaves the other direction of the connection open.
+  socket.destroy()
   return tail
 }
