@@ -2,6 +2,7 @@
  * The CLI entry point. It connects the commands to the real process's streams, terminal, signals
  * and exit code. A closed output pipe (`tsswarm node ls | head -1`) is not an error.
  */
+import '../lib/io/module-pack.ts'
 import { setTimeout } from 'node:timers/promises'
 import type { Terminal, World } from './command.ts'
 import { run } from './run.ts'
@@ -74,3 +75,5 @@ process.stdout.on('error', (error) => {
 process.exitCode = await run(process.argv.slice(2), world)
 // Close stdin, or the process would keep waiting for input and never exit.
 if (isReading) process.stdin.destroy()
+// Node.js would first free its memory piece by piece.
+process.once('beforeExit', () => process.exit())

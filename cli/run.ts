@@ -33,7 +33,7 @@ export async function run(args: readonly string[], given: World): Promise<number
     spec = found && findSpec(found, asked)
     if (found !== undefined)
       path = ['tsswarm', found.entry.name, ...(found.isGroup && spec ? [spec.name] : [])].join(' ')
-    const program = newProgram(found, world)
+    const program = newProgram(found, world, found?.entry.name === asked[0])
     await program.parseAsync([...normalizeSwitches(program, asked)], { from: 'user' })
     return 0
   } catch (error) {
@@ -79,7 +79,8 @@ function findOperand(args: readonly string[], from: number): number {
   return position
 }
 
-function newProgram(found: Loaded | undefined, world: World): Command {
+/** If the command comes first, no flag can ask for the list of the others, so they are left out. */
+function newProgram(found: Loaded | undefined, world: World, isFirst: boolean): Command {
   const program = new Command('tsswarm')
     .description('Run and manage services on a swarm of container hosts')
     .version(`tsswarm version ${manifest.version}`, '-v, --version', 'Show the version')
@@ -97,7 +98,8 @@ function newProgram(found: Loaded | undefined, world: World): Command {
     'after',
     "\nRun 'tsswarm COMMAND --help' for details. A command's flags go after its name.",
   )
-  for (const entry of ENTRIES) addEntry(program, entry, entry === found?.entry ? found : undefined)
+  for (const entry of found && isFirst ? [found.entry] : ENTRIES)
+    addEntry(program, entry, entry === found?.entry ? found : undefined)
   return program
 
   function addEntry(parent: Command, entry: Entry, loaded: Loaded | undefined): void {

@@ -86,11 +86,13 @@ describe('start-up cache', () => {
         .split('\n')
         .map((line) => line.replaceAll(/ +/g, ' ').trim()),
     ).toEqual([
-      '',
-      "import { b } from '../b.js'",
-      "const url = new URL('./worker.js', import.meta.url)",
-      "const c = await import('./c.js')",
+      "'use strict';(async () => {",
+      'const { b } = require("../b.js");',
+      "const url = new URL('./worker.js', require('node:url').pathToFileURL(__filename).href)",
+      'const c = await Promise.resolve().then(() => require("./c.js"))',
       "const name = 'x.ts'",
+      '})()',
+      '',
     ])
   })
 
@@ -151,6 +153,7 @@ describe('start-up cache', () => {
       })
       for (const path of [
         'cli/start-cache.ts',
+        'cli/release/common-js.ts',
         'cli/release/program-files.ts',
         'proto/generate.ts',
         'proto/emit.ts',
@@ -158,7 +161,6 @@ describe('start-up cache', () => {
         put(path, readFileSync(join(CHECKOUT, path), 'utf8'))
       put('proto/proto-file.ts', readFileSync(join(CHECKOUT, 'proto/proto-file.ts'), 'utf8'))
       put('proto/wire.ts', 'export {}')
-      put('node/preload.ts', readFileSync(join(CHECKOUT, 'node/preload.ts'), 'utf8'))
       symlinkSync(join(CHECKOUT, 'node_modules'), join(root, 'node_modules'))
     })
 
@@ -181,7 +183,7 @@ describe('start-up cache', () => {
       put('lib/greeting.ts', 'export const greeting: string = "changed"')
       expect(run()).toBe('changed 1.2.3\n')
       put('lib/name.ts', 'export const name: string = "new"')
-      put('lib/greeting.ts', "export { name as greeting } from './name.ts'")
+      put('lib/greeting.ts', "import { name } from './name.ts'\nexport const greeting = name")
       expect(run()).toBe('new 1.2.3\n')
       rmSync(join(root, 'lib/name.ts'))
 

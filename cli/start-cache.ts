@@ -26,13 +26,14 @@ import {
 } from 'node:fs'
 import { stripTypeScriptTypes } from 'node:module'
 import { basename, dirname, join, relative } from 'node:path'
+import { toCommonJs } from './release/common-js.ts'
 import { findVersion, type ProgramFile, readProgram } from './release/program-files.ts'
 
 /**
  * The version of the cache format. Increment it whenever you change how this file converts
  * TypeScript to JavaScript, so that old cache folders are not reused.
  */
-const FORMAT = 1
+const FORMAT = 2
 /**
  * How far, in milliseconds, the modification time of a newly written file can lag behind the system
  * clock.
@@ -54,7 +55,8 @@ export function stripSources(sources: readonly ProgramFile[]): readonly ProgramF
     if (path.endsWith('.proto')) return []
     if (path.endsWith('.ts')) return { path: toJsPath(path), text: stripFile(path, text) }
     if (path !== 'package.json') return { path, text }
-    return { path, text: `${JSON.stringify({ ...JSON.parse(text), version }, undefined, 2)}\n` }
+    const manifest = { ...JSON.parse(text), version, type: 'commonjs' }
+    return { path, text: `${JSON.stringify(manifest, undefined, 2)}\n` }
   })
 }
 
@@ -67,14 +69,14 @@ function stripFile(path: string, text: string): string {
 }
 
 /**
- * Converts TypeScript to JavaScript by stripping the types. Line numbers are preserved, and imports
- * are rewritten to `.js`.
+ * Converts TypeScript to CommonJS. Line numbers are preserved, and imports are rewritten to `.js`.
  */
 export function stripSource(text: string): string {
-  return stripTypeScriptTypes(text).replace(
+  const stripped = stripTypeScriptTypes(text).replace(
     /(['"])(\.\.?\/[^'"\n]*)\.ts\1/g,
     (_, quote: string, path: string) => `${quote}${path}.js${quote}`,
   )
+  return toCommonJs(stripped)
 }
 
 /**

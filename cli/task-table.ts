@@ -6,7 +6,7 @@
 
 import { at, type Json, listAt, numberAt, objectAt, textAt, timeAt } from '../lib/json/json.ts'
 import type { Client } from './client.ts'
-import type { FlagSpec, Flags, World } from './command.ts'
+import type { Flags, World } from './command.ts'
 import { describeFollowedTag } from './follow/tag-lines.ts'
 import { describeSchedule } from './schedule/status.ts'
 import { describeAutoscaling } from './service/autoscale.ts'
@@ -14,16 +14,9 @@ import { describeCanary } from './service/canary-progress.ts'
 import { colourOfState } from './service/task-progress.ts'
 import { describeWaits } from './service/waits.ts'
 import { formatAgo } from './text/ago.ts'
-import { FORMAT_FLAG, type ListColumn, printListing, QUIET_IDS_FLAG } from './text/list.ts'
-import { compareNatural, ellipsis, shortId } from './text/table.ts'
+import { type ListColumn, printListing } from './text/list.ts'
+import { capitalize, compareNatural, ellipsis, shortId } from './text/table.ts'
 import type { TemplateObject } from './text/template.ts'
-
-export const TASK_LIST_FLAGS: readonly FlagSpec[] = [
-  FORMAT_FLAG,
-  { flags: '--no-resolve', help: 'Show IDs instead of names' },
-  { flags: '--no-trunc', help: 'Do not truncate IDs, images and errors' },
-  QUIET_IDS_FLAG,
-]
 
 const ERROR_LENGTH_MAX = 30
 /** Matches what containerd, runc and the node put before the reason why a container cannot start. */
@@ -295,10 +288,6 @@ function bindingOf(port: Json): { readonly host: string; readonly protocol: stri
 export function withoutDigest(image: string): string {
   const at = image.indexOf('@sha256:')
   return at > 0 && image.slice(0, at).includes(':') ? image.slice(0, at) : image
-}
-
-export function capitalize(text: string): string {
-  return text.slice(0, 1).toUpperCase() + text.slice(1)
 }
 
 function isWanted(task: Json): boolean {

@@ -5,6 +5,7 @@
  * and exits, and systemd or another supervisor restarts it.
  */
 
+import '../lib/io/module-pack.ts'
 import { mkdirSync } from 'node:fs'
 import { createServer } from 'node:http'
 import { join } from 'node:path'

@@ -24,6 +24,7 @@ const HOMES: Readonly<Record<string, readonly string[]>> = {
   ws: ['api/server/websocket.ts', 'test/websocket-client.ts'],
   croner: ['manager/model/schedules/cron.ts'],
   commander: ['cli/'],
+  'es-module-lexer': ['cli/release/common-js.ts'],
   'acme-client': ['node/certificates/acme.ts'],
   nodemailer: ['node/notify/email.ts'],
   'smtp-server': ['*.test.ts'],
@@ -129,7 +130,7 @@ const NAMES_FORBIDDEN = /^(?:utils?|types|index|helpers|common|misc)\.ts$/
 
 /** Entry points: files that are run as programs rather than imported. */
 const ENTRY =
-  /^proto\/wire\.ts$|^node\/preload\.ts$|\.test\.ts$|(?:^|\/)main\.ts$|^bench\/|^deploy\/|^proto\/generate\.ts$|-thread\.ts$|-worker\.ts$|\.config\.ts$|^test\/(?:patience|seeded-fast-check|sequencer|shared-process|summary-reporter)\.ts$|^test\/sim\/mutants\//
+  /^proto\/wire\.ts$|\.test\.ts$|(?:^|\/)main\.ts$|^bench\/|^deploy\/|^proto\/generate\.ts$|-thread\.ts$|-worker\.ts$|\.config\.ts$|^test\/(?:patience|seeded-fast-check|sequencer|shared-process|summary-reporter)\.ts$|^test\/sim\/mutants\//
 
 describe('house rules', () => {
   const sources = listSources()

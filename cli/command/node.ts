@@ -18,7 +18,6 @@ import { type CommandSpec, forEachArgument, type World } from '../command.ts'
 import { filterFlag, readFilters } from '../filters.ts'
 import { INSPECT_FLAGS, inspect } from '../inspect.ts'
 import { editLabels } from '../service/label.ts'
-import { capitalize, fetchNames, printTasks, TASK_LIST_FLAGS } from '../task-table.ts'
 import type { Colour } from '../text/colour.ts'
 import {
   FORMAT_FLAG,
@@ -26,7 +25,9 @@ import {
   printListing,
   QUIET_IDS_FLAG,
   sortByName,
+  TASK_LIST_FLAGS,
 } from '../text/list.ts'
+import { capitalize } from '../text/table.ts'
 import type { TemplateObject } from '../text/template.ts'
 import { parseChoice, parseDuration } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
@@ -164,6 +165,7 @@ const psCommand: CommandSpec = {
         tasks.push(...listAt(await client.get('/tasks', query)))
       })
     } finally {
+      const { fetchNames, printTasks } = await import('../task-table.ts')
       if (hasFound) printTasks(world, flags, { tasks, names: await fetchNames(client) })
     }
   },

@@ -31,7 +31,6 @@ import {
   fetchNames,
   formatPortRanges,
   printTasks,
-  TASK_LIST_FLAGS,
   warnOfWaits,
   withoutDigest,
 } from '../task-table.ts'
@@ -43,6 +42,7 @@ import {
   printListing,
   QUIET_IDS_FLAG,
   sortByName,
+  TASK_LIST_FLAGS,
 } from '../text/list.ts'
 import { shortId } from '../text/table.ts'
 import type { TemplateObject, TemplateValue } from '../text/template.ts'

@@ -13,7 +13,7 @@ import { stackFollowCommand } from '../git/command.ts'
 import { LOG_FLAGS } from '../log-flags.ts'
 import { newHistoryCommand } from '../service/history.ts'
 import { PROJECT_FLAGS, readProject } from '../stack/project-flags.ts'
-import { fetchNames, printTasks, TASK_LIST_FLAGS, warnOfWaits } from '../task-table.ts'
+import { fetchNames, printTasks, warnOfWaits } from '../task-table.ts'
 import {
   FORMAT_FLAG,
   NO_TRUNC_FLAG,
@@ -21,6 +21,7 @@ import {
   QUIET_IDS_FLAG,
   QUIET_NAMES_FLAG,
   sortByName,
+  TASK_LIST_FLAGS,
 } from '../text/list.ts'
 import { usageError } from '../usage-error.ts'
 

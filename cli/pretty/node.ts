@@ -2,7 +2,7 @@
 
 import { formatBytes } from '../../lib/amount.ts'
 import { flagAt, type Json, labelsAt, listAt, numberAt, textAt } from '../../lib/json/json.ts'
-import { capitalize } from '../task-table.ts'
+import { capitalize } from '../text/table.ts'
 import { formatLines, type Line, labelLines } from './lines.ts'
 
 export function formatNode(node: Json): string {

@@ -27,6 +27,12 @@ export const NO_TRUNC_FLAG: FlagSpec = {
 
 export const QUIET_IDS_FLAG: FlagSpec = { flags: '-q, --quiet', help: 'Only display IDs' }
 export const QUIET_NAMES_FLAG: FlagSpec = { flags: '-q, --quiet', help: 'Only display names' }
+export const TASK_LIST_FLAGS: readonly FlagSpec[] = [
+  FORMAT_FLAG,
+  { flags: '--no-resolve', help: 'Show IDs instead of names' },
+  { flags: '--no-trunc', help: 'Do not truncate IDs, images and errors' },
+  QUIET_IDS_FLAG,
+]
 
 export type ListColumn = TableColumn & {
   /** The template that produces the column's cells from a row. */

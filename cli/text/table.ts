@@ -76,3 +76,7 @@ export function ellipsis(text: string, max: number): string {
 export function widthOf(text: string): number {
   return [...text].length
 }
+
+export function capitalize(text: string): string {
+  return text.slice(0, 1).toUpperCase() + text.slice(1)
+}

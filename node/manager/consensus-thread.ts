@@ -9,6 +9,7 @@
  * 2. It appends all pending data to the log, with one write and one sync.
  * 3. It runs the actions that require this data to be on disk.
  */
+import '../../lib/io/module-pack.ts'
 import { writeSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
 import { parentPort, workerData } from 'node:worker_threads'

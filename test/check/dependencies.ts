@@ -21,7 +21,7 @@ const URL_PATH = /new URL\(\s*['`]([^$`']*)[^,;]*,\s*import\.meta\.url/g
 /** The launcher is a shell script, so its text does not show what it runs. */
 const LAUNCHER = {
   paths: ['cli', 'cli/tsswarm'],
-  runs: ['cli/main.ts', 'cli/start-cache.ts', 'node/preload.ts'],
+  runs: ['cli/main.ts', 'cli/start-cache.ts'],
 }
 
 /** Returns the dependencies of the file at `path`. All paths are relative to the repository. */
