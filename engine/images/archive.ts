@@ -253,8 +253,8 @@ async function importLayer(archive: Archive, place: TarRange): Promise<Descripto
   const mediaType = isGzip(magic) ? MEDIA_TYPES.ociLayerGzip : MEDIA_TYPES.ociLayer
   const chunks = readRange(archive.file, place, 0)
   const ref = `import-${randomUUID()}`
-  const digest = await archive.images.content.writeUnknown(ref, chunks, { leaseId, signal })
-  return { mediaType, digest, sizeBytes: place.sizeBytes }
+  const blob = await archive.images.content.writeUnknown(ref, chunks, { leaseId, signal })
+  return { mediaType, ...blob }
 }
 
 async function writeManifest(

@@ -4,11 +4,11 @@
  * That snapshot is reused as the unpacked form of the image's top layer.
  */
 import { randomUUID } from 'node:crypto'
-import { createReadStream } from 'node:fs'
-import { mkdir, mkdtemp, readdir, readFile, rm } from 'node:fs/promises'
+import { mkdir, mkdtemp, open, readdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { baselineOf, type ImagePlatform } from '../../lib/docker/platform.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
+import { readGrowingFile } from '../../lib/io/growing-file.ts'
 import { type JsonObject, parseJsonObject, textsAt } from '../../lib/json/json.ts'
 import type { Mount } from '../../proto/gen/containerd/types.ts'
 import { type ContainerdClient, ignoreNotFound, inNamespace } from '../containerd/client.ts'
@@ -327,20 +327,21 @@ class Build implements ImageBuild {
     const path = join(directory, `layer-${randomUUID()}.tar`)
     try {
       const command = [
-        ...['tar', '--create', `--file=${path}`, `--directory=${folder}`, '--format=pax'],
+        // `tar` would truncate the file, and ext4 writes a truncated file to disk when it is closed.
+        ...['sh', '-c', 'exec "$@" >>"$0"', path],
+        ...['tar', '--create', '--file=-', `--directory=${folder}`, '--format=pax'],
         ...['--pax-option=delete=atime,delete=ctime,delete=mtime', '--numeric-owner', '--xattrs'],
         ...['--xattrs-include=security.capability', '--xattrs-include=trusted.overlay.opaque'],
         ...['--transform=flags=rh;s,^\\./,,', '--sort=name', '--warning=no-file-ignored', '.'],
       ]
-      const { exitCode, stderr } = await host.run(command, { timeoutMs: PACK_TIMEOUT_MS })
+      await using file = await open(path, 'wx+', 0o600)
+      const packing = host.run(command, { timeoutMs: PACK_TIMEOUT_MS })
+      const storing = writeLayer(images, toLayer(readGrowingFile(file, packing)), work)
+      await Promise.allSettled([packing, storing])
+      const { exitCode, stderr } = await packing
       if (exitCode > TAR_FILE_CHANGED)
         throw new SwarmError('internal', `the layer could not be packed: ${stderr.trim()}`)
-      const file = createReadStream(path, { highWaterMark: 1 << 20 })
-      try {
-        return await writeLayer(images, toLayer(file), work)
-      } finally {
-        file.destroy()
-      }
+      return await storing
     } finally {
       await rm(path, { force: true })
     }

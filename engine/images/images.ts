@@ -739,14 +739,8 @@ export class Images {
     )
     const chainId = chainIds.at(-1) ?? ''
     const key = `containerd.io/gc.ref.snapshot.${this.#options.snapshotter}`
-    if (chainId !== '') await this.#labelContent(manifest.config.digest, key, chainId)
+    if (chainId !== '') await this.#content.label(manifest.config.digest, new Map([[key, chainId]]))
     return { name, config, chainId }
-  }
-
-  async #labelContent(digest: string, key: string, value: string): Promise<void> {
-    const info = { digest, size: 0, labels: new Map([[key, value]]) }
-    const updateMask = { paths: [`labels.${key}`] }
-    await this.#client.content.update({ info, updateMask }, inNamespace())
   }
 
   async #findUnpacked(name: string, target: Descriptor): Promise<Image | undefined> {

@@ -1,15 +1,12 @@
 /**
  * Creates images on this node from a root file system archive (`docker import`) or from a new layer
- * (`docker commit`). The layer is compressed as it is stored. `images.ts` unpacks the image and
- * creates its record.
+ * (`docker commit`). `images.ts` unpacks the image and creates its record.
  */
-import { createHash, randomUUID } from 'node:crypto'
+import { randomUUID } from 'node:crypto'
 import { createReadStream, createWriteStream } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
-import { constants, createGzip } from 'node:zlib'
 import { baselineOf } from '../../lib/docker/platform.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import type { JsonObject } from '../../lib/json/json.ts'
@@ -19,7 +16,6 @@ import { type ImportRequest, UNNAMED } from '../runtime/node-image.ts'
 import { applyChanges } from './format/config-changes.ts'
 import { type Descriptor, digestOf, MEDIA_TYPES, newManifest } from './format/manifest.ts'
 import { type Images, manifestReferences } from './images.ts'
-import { UNCOMPRESSED_LABEL } from './pull/unpack.ts'
 
 export type NewLayer = Descriptor & {
   /** The digest of the uncompressed layer. */
@@ -94,39 +90,17 @@ async function writeArchive(
   }
 }
 
-/** Compresses and stores a layer. */
+/**
+ * Stores a layer as a plain tar archive. Compressing it would take several times as long, and most
+ * layers of a build never leave the node. Pushes and transfers to other nodes compress it.
+ */
 export async function writeLayer(
   images: Images,
   chunks: AsyncIterable<Uint8Array>,
   work: ImageContext,
 ): Promise<NewLayer> {
-  const hash = createHash('sha256')
-  let sizeBytes = 0
-  const pack = async function* (): AsyncGenerator<Uint8Array, void> {
-    const source = Readable.from(
-      (async function* () {
-        for await (const chunk of chunks) {
-          hash.update(chunk)
-          yield chunk
-        }
-      })(),
-    )
-    const gzip = createGzip({ level: constants.Z_BEST_SPEED })
-    source.on('error', (error) => gzip.destroy(error))
-    for await (const chunk of source.pipe(gzip)) {
-      sizeBytes += chunk.length
-      yield chunk
-    }
-  }
-  let diffId = ''
-  const digest = await images.content.writeUnknown(`layer-${randomUUID()}`, pack(), {
-    ...work,
-    newLabels: () => {
-      diffId = `sha256:${hash.digest('hex')}`
-      return new Map([[UNCOMPRESSED_LABEL, diffId]])
-    },
-  })
-  return { mediaType: MEDIA_TYPES.ociLayerGzip, digest, sizeBytes, diffId }
+  const blob = await images.content.writeUnknown(`layer-${randomUUID()}`, chunks, work)
+  return { ...blob, mediaType: MEDIA_TYPES.ociLayer, diffId: blob.digest }
 }
 
 /**

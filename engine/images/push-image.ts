@@ -28,10 +28,13 @@ import {
   parseImageConfig,
 } from './format/manifest.ts'
 import type { Images } from './images.ts'
+import { type Content, PIECE_BYTES } from './pull/content.ts'
+import { UNCOMPRESSED_LABEL } from './pull/unpack.ts'
 import { type PushedImage, Pusher } from './push.ts'
 import type { Registry } from './registry/registry.ts'
 import { selectVariants } from './stored-variants.ts'
 
+type Blobs = Pick<Content, 'read' | 'writeUnknown' | 'findReferenced' | 'label'>
 type PushContext = { readonly leaseId: string; readonly signal: AbortSignal }
 
 /** How often the progress of a pull or push is reported, in milliseconds. */
@@ -42,6 +45,8 @@ export const PROGRESS_MS = 200
  * to examine.
  */
 const OTHERS_MAX = 100
+/** This label keeps the compressed form of a layer for the next push, as long as the layer exists. */
+const GZIP_LABEL = 'containerd.io/gc.ref.content.gzip'
 
 export async function* pushImage(
   {
@@ -105,7 +110,7 @@ async function readImage(
   const bytes = await images.content.find(manifest.config.digest, DOCUMENT_BYTES_MAX)
   if (bytes === undefined) throw new SwarmError('data-loss', `the config of ${name} is missing`)
   const { diffIds } = parseImageConfig(bytes, `the config of ${name}`)
-  const packed = await compress(images, manifest, work)
+  const packed = await compressLayers(images.content, manifest, work)
   if (packed === manifest && !mixesTypes(found.mediaType, manifest)) return { ...found, diffIds }
   return { ...newManifest(packed), manifest: packed, diffIds }
 }
@@ -114,29 +119,34 @@ async function readImage(
  * Compresses and stores any uncompressed layers, as Docker does, and returns a manifest that refers
  * to the results. If all layers are already compressed, returns the manifest unchanged.
  */
-async function compress(images: Images, manifest: Manifest, work: PushContext): Promise<Manifest> {
+export async function compressLayers(
+  content: Blobs,
+  manifest: Manifest,
+  work: PushContext,
+): Promise<Manifest> {
   const plain: readonly string[] = [MEDIA_TYPES.ociLayer, MEDIA_TYPES.dockerLayer]
   if (!manifest.layers.some(({ mediaType }) => plain.includes(mediaType))) return manifest
   const layers: Descriptor[] = []
-  for (const layer of manifest.layers) {
-    if (!plain.includes(layer.mediaType)) {
-      layers.push(layer)
-      continue
-    }
-    let sizeBytes = 0
-    const count = async function* (): AsyncGenerator<Uint8Array, void> {
-      const source = Readable.from(images.content.read(layer.digest, work.signal))
-      const gzip = createGzip()
-      source.on('error', (error) => gzip.destroy(error))
-      for await (const chunk of source.pipe(gzip)) {
-        sizeBytes += chunk.length
-        yield chunk
-      }
-    }
-    const digest = await images.content.writeUnknown(`push-${randomUUID()}`, count(), work)
-    layers.push({ mediaType: MEDIA_TYPES.ociLayerGzip, digest, sizeBytes })
-  }
+  for (const layer of manifest.layers)
+    layers.push(plain.includes(layer.mediaType) ? await compressLayer(content, layer, work) : layer)
   return { ...manifest, layers }
+}
+
+async function compressLayer(
+  content: Blobs,
+  { digest }: Descriptor,
+  work: PushContext,
+): Promise<Descriptor> {
+  const mediaType = MEDIA_TYPES.ociLayerGzip
+  const known = await content.findReferenced(digest, GZIP_LABEL)
+  if (known !== undefined) return { ...known, mediaType }
+  const source = Readable.from(content.read(digest, work.signal))
+  const gzip = createGzip({ chunkSize: PIECE_BYTES })
+  source.on('error', (error) => gzip.destroy(error))
+  const blob = await content.writeUnknown(`push-${randomUUID()}`, source.pipe(gzip), work)
+  await content.label(blob.digest, new Map([[UNCOMPRESSED_LABEL, digest]]))
+  await content.label(digest, new Map([[GZIP_LABEL, blob.digest]]))
+  return { ...blob, mediaType }
 }
 
 /**

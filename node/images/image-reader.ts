@@ -22,6 +22,7 @@ import {
 import { type Channel, newChannel, newClient } from '../../proto/grpc.ts'
 import { askManagersPatiently } from '../io/ask-managers.ts'
 import { credentialsOf, type TransportIdentity } from '../io/node-tls.ts'
+import { decompressPart } from './compressed-parts.ts'
 
 export type ImageReaderOptions = {
   readonly identity: () => TransportIdentity
@@ -111,7 +112,7 @@ export class ImageReader implements ImagePeers {
     try {
       const { isRefused: refused, ...request } = part
       const stream = newClient(channel, imageContentService).read(
-        { ...request, refused, holder },
+        { ...request, refused, holder, acceptsZstd: true },
         { signal },
       )
       const messages = stream[Symbol.asyncIterator]()
@@ -162,7 +163,7 @@ export class ImageReader implements ImagePeers {
         message !== undefined;
         message = await next(messages, this.#timeouts.silenceMs)
       )
-        if (message.data.length > 0) yield message.data
+        if (message.data.length > 0) yield await decompressPart(message)
     } finally {
       close()
     }

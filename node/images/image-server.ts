@@ -17,6 +17,7 @@ import {
 import { addService, type RpcServer } from '../../proto/grpc.ts'
 import type { CallContext, ServerStream } from '../../proto/rpc.ts'
 import { getPeerId, type PeerCheck } from '../io/peer-caller.ts'
+import { compressParts } from './compressed-parts.ts'
 
 export type ImageServerOptions = PeerCheck & {
   readonly sharing: Pick<ImageSharing, 'read' | 'keepCopy'>
@@ -90,11 +91,11 @@ export class ImageServer {
         'permission-denied',
         `node ${nodeId} has no task with the image ${request.image}`,
       )
-    const { refused: isRefused, holder: isHolder, ...others } = request
+    const { refused: isRefused, holder: isHolder, acceptsZstd, ...others } = request
     const part = { ...others, isRefused, isHolder }
     const options = { hasCredentials: credentials && !isRefused, signal: call.signal }
     for await (const event of this.#options.sharing.read(part, options))
-      if (event.kind === 'found') await this.#send(event, stream)
+      if (event.kind === 'found') await this.#send(event, stream, acceptsZstd)
       else await stream.send({ ...emptyImagePart, progress: event.progress })
   }
 
@@ -106,6 +107,7 @@ export class ImageServer {
       isUnpublished = false,
     }: Extract<ImagePartEvent, { readonly kind: 'found' }>,
     stream: ServerStream<ImagePart>,
+    acceptsZstd: boolean,
   ): Promise<void> {
     if (this.#transfers >= TRANSFERS_MAX) {
       // Close the `chunks` generator so that it closes the image file.
@@ -121,7 +123,7 @@ export class ImageServer {
     this.#transfers += 1
     try {
       await stream.send({ ...emptyImagePart, digest, mediaType, unpublished: isUnpublished })
-      for await (const data of chunks) await stream.send({ ...emptyImagePart, data })
+      for await (const part of compressParts(chunks, acceptsZstd)) await stream.send(part)
     } finally {
       this.#transfers -= 1
       await chunks.return()

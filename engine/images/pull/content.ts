@@ -6,6 +6,7 @@
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { isCode, SwarmError } from '../../../lib/errors.ts'
+import { noteStreamed } from '../../../lib/io/buffer-garbage.ts'
 import {
   emptyWriteContentRequest,
   type WriteContentRequest,
@@ -39,9 +40,10 @@ type Writer = ClientStream<WriteContentResponse, WriteContentRequest>
 export const PIECE_BYTES: number = 512 * 1024
 /**
  * The maximum number of unacknowledged write requests to containerd. Waiting for each
- * acknowledgement would slow down the transfer on a busy host.
+ * acknowledgement would slow down the transfer on a busy host, and more requests would defeat
+ * `noteStreamed`.
  */
-const WRITES_AHEAD = 4
+const WRITES_AHEAD = 2
 /** The maximum number of consecutive download attempts that make no progress. */
 const ATTEMPTS_MAX = 5
 const BACKOFF_MS = 300
@@ -75,7 +77,10 @@ export class Content {
   async *read(digest: string, signal: AbortSignal, offset = 0): AsyncGenerator<Uint8Array, void> {
     const request = { digest, offset, size: 0 }
     const options = inNamespace({ signal, deadlineMs: Infinity })
-    for await (const { data } of this.#client.content.read(request, options)) yield data
+    for await (const { data } of this.#client.content.read(request, options)) {
+      noteStreamed(data.length)
+      yield data
+    }
   }
 
   async has(digest: string): Promise<boolean> {
@@ -93,7 +98,7 @@ export class Content {
       const { digest, sizeBytes } = blob.descriptor
       const found = await this.#findSize(digest)
       if (found !== undefined && found !== sizeBytes) throw wrongSize(blob.descriptor, found)
-      await this.#label(blob)
+      await this.label(digest, blob.labels)
     }
   }
 
@@ -109,36 +114,45 @@ export class Content {
     })
   }
 
-  /**
-   * Stores a stream whose digest is not known in advance, and returns the digest. `ref` is a unique
-   * name for this upload.
-   */
+  /** Stores a stream whose digest is not known in advance. `ref` is a unique name for this upload. */
   async writeUnknown(
     ref: string,
     chunks: AsyncIterable<Uint8Array>,
-    options: {
-      readonly leaseId: string
-      readonly signal: AbortSignal
-      /** Returns the new blob's labels. Called after all of the blob's data is written. */
-      readonly newLabels?: () => ReadonlyMap<string, string>
-    },
-  ): Promise<string> {
+    options: { readonly leaseId: string; readonly signal: AbortSignal },
+  ): Promise<BlobWrite['descriptor']> {
     using session = new WriteSession(this.#client, ref, options)
     await session.begin({ sizeBytes: 0, digest: '' })
     for await (const piece of coalesceChunks(chunks)) await session.write(piece)
     await session.settle()
     const { signal, leaseId } = options
+    const sizeBytes = session.offset
     try {
-      const labels = options.newLabels?.() ?? new Map<string, string>()
-      return await session.commit({ sizeBytes: session.offset, digest: '' }, labels)
+      return { digest: await session.commit({ sizeBytes, digest: '' }, new Map()), sizeBytes }
     } catch (error) {
       if (!isCode(error, 'already-exists')) throw error
       const digest = /sha256:[0-9a-f]{64}/.exec(error.message)?.[0]
       if (digest === undefined) throw error
       const resource = { id: digest, type: 'content' }
       await this.#client.leases.addResource({ id: leaseId, resource }, inNamespace({ signal }))
-      return digest
+      return { digest, sizeBytes }
     }
+  }
+
+  /** Returns the blob to which a label of the blob `digest` refers, if both exist. */
+  async findReferenced(digest: string, key: string): Promise<BlobWrite['descriptor'] | undefined> {
+    const found = await this.#client.content.info({ digest }, inNamespace()).catch(ignoreNotFound)
+    const other = found?.info?.labels.get(key)
+    if (other === undefined) return undefined
+    const sizeBytes = await this.#findSize(other)
+    return sizeBytes === undefined ? undefined : { digest: other, sizeBytes }
+  }
+
+  /** Adds labels to a stored blob. */
+  async label(digest: string, labels: ReadonlyMap<string, string>): Promise<void> {
+    if (labels.size === 0) return
+    const info = { digest, size: 0, labels }
+    const paths = [...labels.keys()].map((key) => `labels.${key}`)
+    await this.#client.content.update({ info, updateMask: { paths } }, inNamespace())
   }
 
   /**
@@ -190,13 +204,6 @@ export class Content {
         await delay(BACKOFF_MS * 2 ** fruitless, undefined, { signal: blob.signal })
       }
     }
-  }
-
-  async #label(blob: BlobWrite): Promise<void> {
-    if (blob.labels.size === 0) return
-    const info = { digest: blob.descriptor.digest, size: 0, labels: blob.labels }
-    const paths = [...blob.labels.keys()].map((key) => `labels.${key}`)
-    await this.#client.content.update({ info, updateMask: { paths } }, inNamespace(blob))
   }
 
   async #findSize(digest: string): Promise<number | undefined> {
@@ -257,6 +264,7 @@ class WriteSession {
     write.catch(() => undefined)
     this.#end += data.length
     this.#writes.push(write)
+    noteStreamed(data.length)
   }
 
   /** Resolves when containerd has acknowledged all writes. */
@@ -334,25 +342,25 @@ class WriteSession {
 
 /**
  * Merges small chunks into larger ones, because each write request to containerd has an overhead.
+ * The next piece overwrites the previous one.
  */
 async function* coalesceChunks(
   chunks: AsyncIterable<Uint8Array>,
 ): AsyncGenerator<Uint8Array, void> {
-  let waiting: Uint8Array[] = []
+  const piece = Buffer.allocUnsafeSlow(PIECE_BYTES)
   let length = 0
   for await (const chunk of chunks) {
-    if (length === 0 && chunk.length >= PIECE_BYTES) {
-      yield chunk
-      continue
+    if (length > 0 && length + chunk.length > PIECE_BYTES) {
+      yield piece.subarray(0, length)
+      length = 0
     }
-    waiting.push(chunk)
-    length += chunk.length
-    if (length < PIECE_BYTES) continue
-    yield Buffer.concat(waiting)
-    waiting = []
-    length = 0
+    if (chunk.length >= PIECE_BYTES) yield chunk
+    else {
+      piece.set(chunk, length)
+      length += chunk.length
+    }
   }
-  if (length > 0) yield Buffer.concat(waiting)
+  if (length > 0) yield piece.subarray(0, length)
 }
 
 async function* pieces(bytes: Uint8Array): AsyncGenerator<Uint8Array, void> {
