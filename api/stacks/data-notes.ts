@@ -2,9 +2,9 @@
  * Tells users what a plan or a deployment does to their data (docs/stacks.md#data).
  * `volume-notes.ts` and `mount-warnings.ts` write the texts, and this file gathers their inputs.
  */
-import { setTimeout as delay } from 'node:timers/promises'
 import { SECOND_MS } from '../../lib/clock.ts'
 import { parseReference } from '../../lib/docker/image-reference.ts'
+import { raceTimeout } from '../../lib/io/timeout.ts'
 import { PLANNED_DIGEST } from '../../lib/stack/mapping.ts'
 import { may } from '../../manager/model/access/access.ts'
 import { ImageHolders } from '../../manager/model/images/holders.ts'
@@ -48,8 +48,6 @@ export async function lookUpImages(
   backend: Backend,
   specs: readonly ServiceSpec[],
 ): Promise<Subjects> {
-  const done = new AbortController()
-  const late = delay(LOOKUP_MS, undefined, { signal: done.signal }).catch(() => undefined)
   const found = new Map<string, Promise<readonly string[] | undefined>>()
   const entries = specs.map(async (spec) => {
     const name = spec.annotations?.name ?? ''
@@ -58,9 +56,9 @@ export async function lookUpImages(
     const image = spec.task?.container?.image ?? ''
     const paths = found.get(image) ?? findPaths(backend, image).catch(() => undefined)
     found.set(image, paths)
-    return [name, (await Promise.race([paths, late])) ?? []] as const
+    return [name, (await raceTimeout(paths, LOOKUP_MS)) ?? []] as const
   })
-  return new Map(await Promise.all(entries).finally(() => done.abort()))
+  return new Map(await Promise.all(entries))
 }
 
 async function findPaths(backend: Backend, given: string): Promise<readonly string[] | undefined> {

@@ -89,9 +89,10 @@ export function refuseNewFeature(view: View, { name, since }: SpecFeature): Swar
  */
 export function findTooNew({ kind, spec }: Spec, version: number): SpecFeature | undefined {
   for (const [key, part] of Object.entries(NEW_FIELDS)) {
+    if (part.since <= version) continue
     const [path = '', word] = key.split('=')
     const [root, ...names] = path.split('.')
-    if (root !== kind || part.since <= version) continue
+    if (root !== kind) continue
     const values = names.reduce<readonly unknown[]>(listMembers, [spec])
     if (values.some((value) => (word === undefined ? isUsed(value) : value === word))) return part
   }

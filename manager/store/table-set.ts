@@ -58,7 +58,28 @@ export function forkTableSet(tables: TableSet): TableSet {
 
 /** Returns a read-only copy of the tables, labeled with the given log index and cluster time. */
 export function viewOf(tables: TableSet, index: number, timeMs: number): View {
-  return Object.freeze({ index, timeMs, ...forkTableSet(tables) })
+  return Object.freeze({
+    index,
+    timeMs,
+    clusters: tables.clusters.freeze(),
+    nodes: tables.nodes.freeze(),
+    services: tables.services.freeze(),
+    tasks: tables.tasks.freeze(),
+    secrets: tables.secrets.freeze(),
+    configs: tables.configs.freeze(),
+    networks: tables.networks.freeze(),
+    stacks: tables.stacks.freeze(),
+    branches: tables.branches.freeze(),
+    tokens: tables.tokens.freeze(),
+    roles: tables.roles.freeze(),
+    apiCas: tables.apiCas.freeze(),
+    destinations: tables.destinations.freeze(),
+    reports: tables.reports.freeze(),
+    logins: tables.logins.freeze(),
+    volumes: tables.volumes.freeze(),
+    routings: tables.routings.freeze(),
+    certificates: tables.certificates.freeze(),
+  })
 }
 
 /**

@@ -33,10 +33,23 @@ import {
 } from './tree.ts'
 import type { TableName, Tables, TableView } from './view.ts'
 
+/** V8 creates an instance much faster than an object literal with a symbol as its key. */
+class Walk<T> implements Iterable<T> {
+  readonly #begin: () => Iterator<T>
+
+  constructor(begin: () => Iterator<T>) {
+    this.#begin = begin
+  }
+
+  [Symbol.iterator](): Iterator<T> {
+    return this.#begin()
+  }
+}
+
 export class Table<K extends TableName> implements TableView<Tables[K]> {
   readonly schema: TableSchema<K>
   #size = 0
-  #rows: Node<Tables[K]> = newTree()
+  #rows: Node<Tables[K]>
   /**
    * A lookup cache of every object read or written since `enableCache` was called, keyed by id. It
    * makes lookups about ten times faster. Undefined until `enableCache` turns it on.
@@ -64,11 +77,24 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
    */
   #edit: Edit = newEdit()
 
-  constructor(schema: TableSchema<K>) {
+  /** The last result of `freeze`, until the table changes. */
+  #frozen: Table<K> | undefined
+
+  /** Only `fork` passes `original`. */
+  constructor(schema: TableSchema<K>, original?: Table<K>) {
     this.schema = schema
-    this.#trees = schema.indexes.map(() => newTree())
-    this.#lazy = schema.indexes.map(({ isLate }) => (isLate ? newLazyIndex() : undefined))
-    this.#uniques = schema.indexes.flatMap((index, i) => (index.unique ? [i] : []))
+    if (original === undefined) {
+      this.#rows = newTree()
+      this.#trees = schema.indexes.map(() => newTree())
+      this.#lazy = schema.indexes.map(({ isLate }) => (isLate ? newLazyIndex() : undefined))
+      this.#uniques = schema.indexes.flatMap((index, i) => (index.unique ? [i] : []))
+    } else {
+      this.#size = original.#size
+      this.#rows = original.#rows
+      this.#trees = original.#trees.slice()
+      this.#lazy = original.#lazy.slice()
+      this.#uniques = original.#uniques
+    }
   }
 
   get size(): number {
@@ -86,7 +112,7 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
   list(): Iterable<Tables[K]> {
     this.#share()
     const rows = this.#rows
-    return { [Symbol.iterator]: () => walkValues(rows) }
+    return new Walk(() => walkValues(rows))
   }
 
   by(index: string, key: string): Iterable<Tables[K]> {
@@ -96,7 +122,7 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
     if (ids === undefined) return []
     this.#share()
     const rows = this.#rows
-    return { [Symbol.iterator]: () => this.#walk(rows, ids) }
+    return new Walk(() => this.#walk(rows, ids))
   }
 
   /** Converts an object to the form that it has in log entries and snapshots. */
@@ -107,11 +133,13 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
   /** Returns an independent copy of the table. Changing either one does not affect the other. */
   fork(): Table<K> {
     this.#share()
-    const copy = new Table(this.schema)
-    copy.#size = this.#size
-    copy.#rows = this.#rows
-    copy.#adoptIndexes(this)
-    return copy
+    return new Table(this.schema, this)
+  }
+
+  /** Returns a copy that nobody may change. A log entry leaves most tables and their copies alone. */
+  freeze(): Table<K> {
+    this.#frozen ??= this.fork()
+    return this.#frozen
   }
 
   /**
@@ -127,6 +155,7 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
    * only in the contents of the objects listed in `ids`.
    */
   adopt(other: Table<K>, ids: readonly string[]): void {
+    this.#frozen = undefined
     other.#share()
     this.#share()
     this.#size = other.#size
@@ -140,6 +169,7 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
 
   /** Adds an object with a new id. If an assertion fails, the table does not change. */
   create(object: Tables[K]): void {
+    this.#frozen = undefined
     this.#assertUnique(object)
     const id = orderedKey(object.id)
     this.#rows = insertValue(this.#rows, id, object, this.#edit)
@@ -163,6 +193,7 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
     id: string,
     make: (before: Tables[K]) => Tables[K],
   ): { readonly before: Tables[K]; readonly after: Tables[K] } {
+    this.#frozen = undefined
     const key = orderedKey(id)
     const at = ownPosition(this.#rows, key, this.#edit)
     const before = defined(at.leaf.values[at.position], 'a row has an object')
@@ -185,6 +216,7 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
   }
 
   remove(id: string): Tables[K] {
+    this.#frozen = undefined
     const key = orderedKey(id)
     const before = this.#getExisting(id)
     this.#rows = removeValue(this.#rows, key, this.#edit)
