@@ -1,11 +1,12 @@
 /**
  * Measures an idle three-manager cluster: the memory usage of each host's daemon and keeper (the
- * daemon's helper process), and how long `tsswarm node ls` takes, including startup. As root on
+ * daemon's helper process), and how long an installed `tsswarm node ls` takes beside `node -e 0`. As root on
  * Linux, the hosts run containerd. Otherwise, tasks are plain processes and there is no keeper.
  * Options: `--runs N --settle SECONDS --nice=-10`.
  */
 import { execFileSync } from 'node:child_process'
-import { readFileSync } from 'node:fs'
+import { mkdirSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import {
   type Host,
@@ -18,9 +19,11 @@ import {
   usesContainers,
 } from '../deploy/quickstart/cluster.ts'
 import { findProcesses } from '../deploy/quickstart/processes.ts'
+import { unpackOwnArchive } from '../test/e2e/release-archive.ts'
 import { form, newBenchFolder, startLoopback, stopLoopback } from './cluster/loopback.ts'
 import { raisePriority } from './cluster/priority.ts'
-import { elapsedMs, printFigures } from './report.ts'
+import { residentMb } from './cluster/processes.ts'
+import { elapsedMs, type Figure, printFigures } from './report.ts'
 
 const MANAGERS = 3
 
@@ -46,13 +49,15 @@ export async function run(args: readonly string[]): Promise<void> {
     await sleep(Number(values.settle) * 1_000)
     const daemons = state.hosts.map((host) => residentMb(host.pid))
     const keepers = listKeepers(state).map(residentMb)
+    const together = daemons.map((each, at) => each + (keepers[at] ?? 0))
     raisePriority(Number(values.nice), [process.pid, ...state.hosts.map((host) => host.pid)])
     const [first] = state.hosts
-    const lists = first === undefined ? [] : timeNodeLs(first, Number(values.runs))
+    const lists = first === undefined ? [] : await timeNodeLs(first, folder, Number(values.runs))
     printFigures('three managers with nothing to do', [
       { name: 'daemon, resident', unit: 'MB', samples: daemons },
       ...(keepers.length === 0 ? [] : [{ name: 'keeper, resident', unit: 'MB', samples: keepers }]),
-      { name: 'tsswarm node ls', unit: 'ms', samples: lists },
+      { name: 'both, with shared pages twice', unit: 'MB', samples: together },
+      ...lists,
     ])
   } finally {
     if (usesContainers) removeAll(place)
@@ -60,13 +65,23 @@ export async function run(args: readonly string[]): Promise<void> {
   }
 }
 
-function timeNodeLs(host: Host, runs: number): readonly number[] {
+/** A checkout's launcher also looks for changed sources, so it is timed apart from a release. */
+async function timeNodeLs(host: Host, folder: string, runs: number): Promise<readonly Figure[]> {
+  const release = await unpackOwnArchive(folder)
+  mkdirSync(join(release, 'compiled'))
   const env = { ...process.env, TSSWARM_HOST: `unix://${host.socket}` }
-  const list = (): void => {
-    execFileSync(TSSWARM, ['node', 'ls'], { env, stdio: ['ignore', 'ignore', 'inherit'] })
-  }
-  list()
-  return Array.from({ length: runs }, () => elapsedMs(list))
+  const time = (program: string, ...args: readonly string[]): number =>
+    elapsedMs(() => execFileSync(program, args, { env }))
+  const rounds = Array.from({ length: runs + 1 }, () => ({
+    node: time(join(release, 'bin', 'node'), '-e', '0'),
+    installed: time(join(release, 'bin', 'tsswarm'), 'node', 'ls'),
+    checkout: time(TSSWARM, 'node', 'ls'),
+  })).slice(1)
+  return (['installed', 'checkout'] as const).map((name) => ({
+    name: `node ls, ${name}, beside node -e 0`,
+    unit: '× as long',
+    samples: rounds.map((round) => round[name] / round.node),
+  }))
 }
 
 /**
@@ -86,9 +101,4 @@ function commandOf(pid: number): readonly string[] {
   } catch {
     return []
   }
-}
-
-function residentMb(pid: number): number {
-  const status = readFileSync(`/proc/${pid}/status`, 'utf8')
-  return Number(/^VmRSS:\s+(\d+) kB$/m.exec(status)?.[1] ?? Number.NaN) / 1024
 }

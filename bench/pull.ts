@@ -1,29 +1,33 @@
 /**
- * Measures how long it takes to pull and unpack an image from a local registry. tsswarm's runtime
- * is compared with containerd's own client. Both start with an empty containerd.
+ * Measures how long a daemon takes to pull and unpack an image from a registry on its own host,
+ * beside containerd's client `ctr`. They take turns, and each pull starts with an empty store. The CPU
+ * time is that of the client and containerd together.
  *
- * A second test kills the registry in the middle of a layer and restarts it a few seconds later.
- * The pull must resume without downloading any data twice.
- *
- * The benchmark needs root on Linux. Options: `--mb MEGABYTES --layers LAYERS --nice=-15`. `--nice`
- * helps on a busy machine.
+ * The benchmark needs root on Linux. Options: `--mb MEGABYTES --layers N --rounds N`.
  */
 import { execFile } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
-import { readFileSync } from 'node:fs'
+import { readdirSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs, promisify } from 'node:util'
-import { sleep, usesContainers } from '../deploy/quickstart/cluster.ts'
+import { callApi } from '../deploy/quickstart/api.ts'
+import { type Host, usesContainers, waitFor } from '../deploy/quickstart/cluster.ts'
 import { buildImage, busyboxLayer, imageFile, pushImage } from '../deploy/quickstart/image.ts'
-import { type ImageHost, openImageHost } from '../test/e2e/image-host.ts'
-import { raisePriority } from './cluster/priority.ts'
-import { printFigures } from './report.ts'
+import { findContainerdPid } from '../node/keeper/containerd.ts'
+import { openHostPaths } from '../node/keeper/host-paths.ts'
+import { type Cluster, openCluster } from '../test/e2e/cluster.ts'
+import { inNamespace } from '../test/e2e/namespaces.ts'
+import { cpuTimeOf, peakMb, resetPeak, residentMb, waitedCpuMs } from './cluster/processes.ts'
+import { medianOf, printFigures } from './report.ts'
 
-const IMAGE = 'pull:1'
-const KILLED_AT = 0.6
-const AWAY_MS = 2_000
-const forever = new AbortController().signal
+const CLUSTER = 7
+const PORT = 5_000
+const IMAGE = `127.0.0.1:${PORT}/pull:1`
+const WAIT_MS = 120_000
 const execute = promisify(execFile)
+
+/** Both times are in milliseconds. */
+type Cost = { readonly time: number; readonly 'CPU time': number }
 
 export async function run(args: readonly string[]): Promise<void> {
   const { values } = parseArgs({
@@ -31,121 +35,102 @@ export async function run(args: readonly string[]): Promise<void> {
     options: {
       mb: { type: 'string', default: '500' },
       layers: { type: 'string', default: '4' },
-      nice: { type: 'string', default: '0' },
-      /**
-       * An internal option for the benchmark's child process, which only pushes the image. The push
-       * runs in a separate process so that it does not affect the memory measurement.
-       */
-      'push-to': { type: 'string' },
+      rounds: { type: 'string', default: '5' },
     },
   })
-  const pushTo = values['push-to']
-  if (pushTo !== undefined) {
-    process.stdout.write(String(await push(pushTo, Number(values.mb), Number(values.layers))))
-    return
-  }
   if (!usesContainers) throw new Error('containers need root on Linux')
-  const nice = Number(values.nice)
-  const host = await openImageHost()
+  const cluster = await openCluster(CLUSTER, { hosts: 1, managers: 1 })
+  const host = cluster.host(1)
+  const registry = inNamespace(host.netns, 'docker-registry', 'serve', writeConfig(cluster))
   try {
-    const registry = await host.startRegistry('bench')
-    const pushing = ['pull', ...args, '--push-to', registry.address]
-    const main = `${import.meta.dirname}/main.ts`
-    const pushed = await execute(process.execPath, [main, ...pushing])
-    const sizeBytes = Number(pushed.stdout)
-    const client = await inNewHost(nice, (each) =>
-      timeOf(() => pullByClient(each, registry.address)),
-    )
-    const memory = watchMemory()
-    const own = await inNewHost(nice, (each) => timeOf(() => prepare(each, registry.address)))
-    const peakBytes = memory.end()
-    let sentBytes = 0
-    let restarted: Promise<void> | undefined
-    const counted = await host.startCounter(registry.address, (bytes) => {
-      sentBytes = bytes
-      if (bytes < sizeBytes * KILLED_AT || restarted !== undefined) return
-      registry.kill()
-      restarted = sleep(AWAY_MS).then(() => registry.restart())
-    })
-    const resumed = await inNewHost(nice, (each) => timeOf(() => prepare(each, counted)))
-    if (restarted === undefined) throw new Error('the registry was not killed')
-    printFigures(`an image of ${values.mb} MB in ${values.layers} layers, pulled and unpacked`, [
-      { name: 'tsswarm', unit: 'ms', samples: [own], reference: client },
-      { name: 'killed at 60 %, away for 2 s', unit: 'ms', samples: [resumed] },
-      {
-        name: 'bytes fetched despite the interruption',
-        unit: '%',
-        samples: [(sentBytes / sizeBytes) * 100],
-      },
-      { name: 'memory growth of the puller', unit: 'MB', samples: [peakBytes / 1e6] },
+    await push(`http://${host.address}:${PORT}`, Number(values.mb), Number(values.layers))
+    const { containerdSocket } = openHostPaths(host.stateDirectory)
+    // `ctr` prints its progress over and over, which could exceed the default limit of the output.
+    const ctr = (...words: readonly string[]): Promise<unknown> =>
+      execute(
+        'nsenter',
+        [
+          `--net=/run/netns/${host.netns}`,
+          'ctr',
+          '--address',
+          containerdSocket,
+          'images',
+          ...words,
+        ],
+        { maxBuffer: Infinity },
+      )
+    const [peer, own]: [Cost[], Cost[]] = [[], []]
+    const idleMb = residentMb(host.pid)
+    resetPeak(host.pid)
+    for (let round = 0; round < Number(values.rounds); round++) {
+      peer.push(await measure(host, process.pid, () => ctr('pull', '--plain-http', IMAGE)))
+      await ctr('rm', '--sync', IMAGE)
+      own.push(await measure(host, host.pid, () => pull(cluster, host)))
+      await cluster.call(host, 'DELETE', `/images/${IMAGE}`)
+    }
+    printFigures(`${values.mb} MB in ${values.layers} layers, with ctr as the reference`, [
+      ...(['time', 'CPU time'] as const).map((name) => ({
+        name,
+        unit: 'ms',
+        samples: own.map((cost) => cost[name]),
+        reference: medianOf(peer.map((cost) => cost[name])),
+      })),
+      { name: 'growth of the daemon', unit: 'MB', samples: [peakMb(host.pid) - idleMb] },
     ])
   } finally {
-    await host.close()
+    registry.kill()
+    cluster.close()
   }
 }
 
-/** Pushes an image filled with incompressible random data. Returns its download size in bytes. */
-async function push(registry: string, megabytes: number, layers: number): Promise<number> {
+function writeConfig({ state }: Cluster): string {
+  const path = join(state.place.folder, 'registry.yml')
+  const config = {
+    version: '0.1',
+    log: { level: 'error', accesslog: { disabled: true } },
+    storage: { filesystem: { rootdirectory: join(state.place.folder, 'registry') } },
+    http: { addr: `:${PORT}`, secret: 'bench' },
+  }
+  writeFileSync(path, JSON.stringify(config))
+  return path
+}
+
+/** Pushes an image of random data, which no compression makes smaller. */
+async function push(registry: string, megabytes: number, layers: number): Promise<void> {
   const noise = Array.from({ length: layers }, (_, at) => [
     imageFile(`noise-${at}`, randomBytes((megabytes * 1e6) / layers)),
   ])
-  const image = buildImage({
-    name: IMAGE,
-    layers: [busyboxLayer(), ...noise],
-    config: { Cmd: ['true'] },
-  })
-  await pushImage(`http://${registry}`, image)
-  return [...image.blobs.values()].reduce((sum, blob) => sum + blob.length, 0)
+  await waitFor('the registry', WAIT_MS, () => fetch(`${registry}/v2/`).catch(() => undefined))
+  const config = { Cmd: ['true'] }
+  await pushImage(
+    registry,
+    buildImage({ name: 'pull:1', layers: [busyboxLayer(), ...noise], config }),
+  )
 }
 
-async function inNewHost<T>(nice: number, use: (host: ImageHost) => Promise<T>): Promise<T> {
-  const host = await openImageHost()
-  const { keeper, paths } = host.world
-  const containerd = JSON.parse(readFileSync(join(paths.runDirectory, 'containerd.json'), 'utf8'))
-  raisePriority(nice, [process.pid, await keeper.pid(), Number(containerd.pid)])
-  try {
-    return await use(host)
-  } finally {
-    await host.close()
-  }
+async function pull(cluster: Cluster, host: Host): Promise<void> {
+  const path = `/images/create?fromImage=${IMAGE}`
+  await callApi({ socket: host.socket, method: 'POST', path, timeoutMs: WAIT_MS })
+  await cluster.call(host, 'GET', `/images/${IMAGE}/json`)
 }
 
-function prepare(host: ImageHost, registry: string): Promise<void> {
-  return host.withRuntime({}, async (runtime) => {
-    const task = host.newTask(`${registry}/${IMAGE}`)
-    await runtime.prepare(task, forever)
-    await runtime.remove(task.id)
-  })
-}
-
-async function pullByClient(host: ImageHost, registry: string): Promise<void> {
-  const address = ['--address', host.world.paths.containerdSocket]
-  const pull = ['images', 'pull', '--plain-http', `${registry}/${IMAGE}`]
-  // `ctr` prints its progress over and over, which could exceed the default output limit. The limit
-  // is therefore turned off.
-  await execute('ctr', [...address, '--namespace', 'tsswarm', ...pull], { maxBuffer: Infinity })
-}
-
-async function timeOf(work: () => Promise<void>): Promise<number> {
-  const start = performance.now()
+/** `client` is the process that pulls, or whose child does. */
+async function measure(host: Host, client: number, work: () => Promise<unknown>): Promise<Cost> {
+  const paths = openHostPaths(host.stateDirectory)
+  const blobs = join(paths.containerdRoot, 'io.containerd.content.v1.content/blobs/sha256')
+  const isLarge = (name: string): boolean =>
+    (statSync(join(blobs, name), { throwIfNoEntry: false })?.size ?? 0) > 5e6
+  await waitFor(
+    'an empty store',
+    WAIT_MS,
+    async () => !readdirSync(blobs).some(isLarge) || undefined,
+  )
+  // The writes of one side must not slow down the other.
+  await execute('sync')
+  const pids = [client, findContainerdPid(paths)]
+  const readCpuMs = (): number =>
+    pids.reduce((sum, pid) => sum + cpuTimeOf(pid).allMs + waitedCpuMs(pid), 0)
+  const [startMs, cpuMs] = [performance.now(), readCpuMs()]
   await work()
-  return performance.now() - start
-}
-
-/**
- * Starts sampling this process's memory use. `end` returns the peak growth since the start, in
- * bytes. Modules that are loaded in between count too.
- */
-function watchMemory(): { end(): number } {
-  const before = process.memoryUsage.rss()
-  let peak = before
-  const timer = setInterval(() => {
-    peak = Math.max(peak, process.memoryUsage.rss())
-  }, 20)
-  return {
-    end: () => {
-      clearInterval(timer)
-      return peak - before
-    },
-  }
+  return { time: performance.now() - startMs, 'CPU time': readCpuMs() - cpuMs }
 }

@@ -21,6 +21,11 @@ export function cpuTimeOf(pid: number): CpuTime {
   }
 }
 
+/** Returns the CPU time of the process's children that have ended. */
+export function waitedCpuMs(pid: number): number {
+  return readTicks(`/proc/${pid}/stat`, 13)
+}
+
 export function cpuSince(pid: number, before: CpuTime): CpuTime {
   const now = cpuTimeOf(pid)
   return { allMs: now.allMs - before.allMs, mainMs: now.mainMs - before.mainMs }
@@ -89,10 +94,11 @@ export function quantile(samples: readonly number[], share: number): number {
   return sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * share))] ?? Number.NaN
 }
 
-function readTicks(path: string): number {
+/** Adds up the user time in the field `at` and the system time that follows it. */
+function readTicks(path: string, at = 11): number {
   if (!existsSync(path)) return 0
   // The process name in /proc/PID/stat is in parentheses and may contain any character, so only the
   // fields after the last parenthesis are parsed.
   const fields = readFileSync(path, 'utf8').split(') ').at(-1)?.split(' ') ?? []
-  return (Number(fields[11]) + Number(fields[12])) * TICK_MS
+  return (Number(fields[at]) + Number(fields[at + 1])) * TICK_MS
 }
