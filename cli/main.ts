@@ -75,5 +75,5 @@ process.stdout.on('error', (error) => {
 process.exitCode = await run(process.argv.slice(2), world)
 // Close stdin, or the process would keep waiting for input and never exit.
 if (isReading) process.stdin.destroy()
-// Node.js would first free its memory piece by piece.
+// An explicit exit is faster, because Node.js then skips freeing its memory.
 process.once('beforeExit', () => process.exit())

@@ -79,7 +79,10 @@ function findOperand(args: readonly string[], from: number): number {
   return position
 }
 
-/** If the command comes first, no flag can ask for the list of the others, so they are left out. */
+/**
+ * Registers the commands. If a command is the first argument, only that one is registered, because the
+ * list of all commands is only shown for a `--help` before it.
+ */
 function newProgram(found: Loaded | undefined, world: World, isFirst: boolean): Command {
   const program = new Command('tsswarm')
     .description('Run and manage services on a swarm of container hosts')

@@ -40,8 +40,8 @@ type Writer = ClientStream<WriteContentResponse, WriteContentRequest>
 export const PIECE_BYTES: number = 512 * 1024
 /**
  * The maximum number of unacknowledged write requests to containerd. Waiting for each
- * acknowledgement would slow down the transfer on a busy host, and more requests would defeat
- * `noteStreamed`.
+ * acknowledgement would slow down the transfer on a busy host. With more requests, their buffers would
+ * live too long for `noteStreamed` to free them.
  */
 const WRITES_AHEAD = 2
 /** The maximum number of consecutive download attempts that make no progress. */
