@@ -60,6 +60,10 @@ const COMMON = [
   'retries 4',
   'option redispatch 1',
   'option clitcpka',
+  // A task that is gone resets a connection only when it gets a packet, and a waiting request sends none.
+  'option srvtcpka',
+  'srvtcpka-idle 10s',
+  'srvtcpka-intvl 10s',
   'timeout connect 2s',
   'timeout client 60s',
   'timeout client-fin 30s',

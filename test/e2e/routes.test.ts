@@ -23,11 +23,13 @@ const SOCKET_KEY = 'A'.repeat(22).concat('==')
 const SOCKET_ACCEPT = hash('sha1', `${SOCKET_KEY}258EAFA5-E914-47DA-95CA-C5AB0DC85B11`, 'base64')
 /**
  * A server that keeps connections open, and answers with the client's address. It exits at once on
- * SIGTERM, so a request fails if a router has not dropped the task by then.
+ * SIGTERM, so a request fails if a router has not dropped the task by then. It never answers a
+ * request for the path with its node's name.
  */
 const SERVER = `
 process.on('SIGTERM', () => process.exit())
 require('http').createServer((request, response) => {
+  if (request.url === '/' + process.env.HOST) return
   request.resume().on('end', () => response.end('client ' + request.headers['x-real-ip']))
 }).on('upgrade', (request, socket) => {
   socket.write('HTTP/1.1 101 OK\\r\\nconnection: upgrade\\r\\nupgrade: websocket\\r\\nsec-websocket-accept: ${SOCKET_ACCEPT}\\r\\n\\r\\n')
@@ -58,6 +60,7 @@ beforeAll(async () => {
   const create = (name: string, ...flags: readonly string[]): Promise<string> =>
     run(
       ...['service', 'create', '--name', name, '--route', `${name}.test:80`, ...flags],
+      ...['--env', 'HOST={{.Node.Hostname}}'],
       ...[...NODE, ...HEALTH, '--update-monitor', '1ms', IMAGE, '/node', '-e', SERVER],
     )
   await Promise.all([create('shop'), create('chat', '--constraint', 'node.hostname==h1')])
@@ -70,12 +73,11 @@ afterAll(() => cluster?.close())
 function ask(
   to: Host,
   host: string,
-  method = 'GET',
-  agent = new Agent({ secureContext }),
+  { method = 'GET', path = '/', agent = new Agent({ secureContext }) } = {},
 ): Promise<string> {
   return new Promise((resolve, reject) => {
     const signal = AbortSignal.timeout(PATIENCE_MS)
-    request({ host: to.address, headers: { host }, method, agent, signal }, (response) => {
+    request({ host: to.address, headers: { host }, method, path, agent, signal }, (response) => {
       if (response.statusCode === 200) resolve(text(response))
       else reject(new Error(`status ${response.resume().statusCode}`))
     })
@@ -104,7 +106,7 @@ function startLoad(hosts: readonly Host[]): {
       const host = hosts[(sent.length >> 1) % hosts.length] ?? cluster.host(1)
       const fail = (error: unknown): number =>
         failures.push({ method, sentMs, reason: `${host.name}: ${error}` })
-      sent.push(ask(host, 'shop.test', method, agent).catch(fail))
+      sent.push(ask(host, 'shop.test', { method, agent }).catch(fail))
     }
   }, 20)
   onTestFinished(() => {
@@ -169,8 +171,14 @@ test('if a node loses power, only the POST requests that were sent to it fail', 
   const [first, second, third] = [cluster.host(1), cluster.host(2), cluster.host(3)]
   await run('service', 'scale', 'shop=4')
   expect((await placesOf(cluster, first, 'shop')).map(({ host }) => host)).toContain(third)
+  // The router takes the tasks in turn, so some of these requests wait for a task on the third host.
+  const waiting = new Set(
+    Array.from({ length: 8 }, () => ask(first, 'shop.test', { path: '/h3' }).catch(String)),
+  )
+  for (const answer of waiting) void answer.then(() => waiting.delete(answer))
   const load = startLoad([first, second])
   await load.untilMore(REQUESTS_PER_SECOND)
+  const held = [...waiting]
   const logged = [first, second].map((host) => [host, cluster.readLog(host).length] as const)
 
   // `cutPower` blocks this thread, and with it the requests. To the others, a lost link is the same.
@@ -186,6 +194,8 @@ test('if a node loses power, only the POST requests that were sent to it fail', 
   )
   // Only the few connections that were open to the node can swallow a request.
   expect(failures.length).toBeLessThan(CONNECTIONS_MAX)
+  expect(held).not.toEqual([])
+  for (const answer of await Promise.all(held)) expect(answer).toMatch(/^client /)
 })
 
 test('a node closes the ports and forgets the keys when the last route is gone', async () => {
