@@ -26,3 +26,10 @@ export const SECOND_NS: number = SECOND_MS * MILLISECOND_NS
 
 /** The longest delay of a Node.js timer, about 24 days. A longer timer fires immediately. */
 export const TIMER_MS_MAX: number = 2 ** 31 - 1
+
+/**
+ * Says how to correct a host's clock. A minimal server has no NTP service, and every supported system
+ * has a package `chrony`.
+ */
+export const NTP_FIX =
+  'timedatectl set-ntp true (if NTP is not supported, install the package chrony first)'

@@ -3,6 +3,7 @@
  * `api/routes/examine.ts` collects them, and `listed-findings.ts` adds the swarm's problems.
  */
 
+import { NTP_FIX } from '../../lib/clock.ts'
 import type { SwarmError } from '../../lib/errors.ts'
 import {
   type Advice,
@@ -107,7 +108,7 @@ export function checkClock(aheadMs: number, errorMs: number, manager: string): F
   return problem(
     'clock',
     `the clock is ${seconds} s ${aheadMs > 0 ? 'ahead of' : 'behind'} that of ${manager} (${error})`,
-    'enable NTP on both nodes: timedatectl set-ntp true',
+    `enable NTP on both nodes: ${NTP_FIX}`,
   )
 }
 

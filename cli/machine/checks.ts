@@ -4,6 +4,7 @@
  */
 import { BlockList, isIPv4 } from 'node:net'
 import { formatBytes } from '../../lib/amount.ts'
+import { NTP_FIX } from '../../lib/clock.ts'
 import { type Json, textAt } from '../../lib/json/json.ts'
 import type { Architecture } from '../release/archive.ts'
 import type { Facts } from './facts.ts'
@@ -91,7 +92,7 @@ function* judgeClock({ clockAheadMs }: Facts): Generator<Finding> {
   const seconds = Math.round(Math.abs(clockAheadMs) / 1_000)
   yield {
     cause: `its clock is ${seconds} s ${clockAheadMs > 0 ? 'ahead of' : 'behind'} this computer's`,
-    fix: "run 'timedatectl set-ntp true' on the host, or correct this computer's clock",
+    fix: `correct this computer's clock, or enable NTP on the host: ${NTP_FIX}`,
   }
 }
 

@@ -2,6 +2,8 @@
  * Finds the problems of single nodes: a node that is down, its firewall, containerd, disk, kernel and
  * clock. `managers.ts` and `overlay.ts` judge the connections between nodes.
  */
+
+import { NTP_FIX } from '../../lib/clock.ts'
 import type { Node } from '../../proto/gen/objects.ts'
 import { NO_TASK_NETWORK } from '../../rules/test-network-warning.ts'
 import { nameOfNode } from '../model/node.ts'
@@ -151,7 +153,7 @@ function findSkew(nodes: readonly Node[], { reports }: Facts): readonly Problem[
       key: 'clock',
       title: `${nameOfNode(node)}: the clock is ${skew} those of the other nodes`,
       cause: more && `it is also wrong on ${more}`,
-      fix: 'enable NTP there: timedatectl set-ntp true',
+      fix: `enable NTP there: ${NTP_FIX}`,
       delayMs: CLOCK.delayMs,
     },
   ]

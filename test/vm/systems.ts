@@ -60,7 +60,7 @@ export const DEBIAN_13: System = {
     'firewalld',
     'nfs-kernel-server',
   ],
-  downloads: ['haproxy'],
+  downloads: ['haproxy', 'chrony'],
 }
 
 /** A server as a provider hands it over: with an SSH server and sudo, and without HAProxy. */

@@ -52,6 +52,26 @@ async function runInTask(server: Server, service: string, script: string): Promi
   return (await server.docker('exec', id, 'sh', '-c', `exec 2>&1; ${script}; true`)).stdout.trim()
 }
 
+type Problem = Readonly<Record<'Severity' | 'Title' | 'Fix', string>>
+
+/** Returns the problems that the dashboard shows, without warnings. */
+async function listProblems(): Promise<readonly Problem[]> {
+  const response = await fetch(`http://${servers[0].address}:${API_PORT}/tsswarm/v1/overview`)
+  const { Problems } = (await response.json()) as { Problems: Record<string, Problem> }
+  return Object.values(Problems).filter(({ Severity }) => Severity === 'problem')
+}
+
+/** Waits for a problem, and returns its fix. */
+async function untilFix(title: RegExp): Promise<string> {
+  let problems: readonly Problem[] = []
+  const listTitles = async (): Promise<readonly string[]> => {
+    problems = await listProblems()
+    return problems.map(({ Title }) => Title)
+  }
+  await expect.poll(listTitles).toContainEqual(expect.stringMatching(title))
+  return problems.find(({ Title }) => title.test(Title))?.Fix ?? ''
+}
+
 beforeAll(async () => {
   servers = await Promise.all([
     bootServer(DEBIAN_12, 1),
@@ -180,6 +200,31 @@ test('`doctor` finds no problem', async () => {
   }
 
   await expect.poll(examine).toBe('')
+})
+
+test('the printed fix brings a stopped daemon back', async () => {
+  await servers[1].machine.sh('systemctl stop tsswarm')
+
+  const fix = await untilFix(/^node h2 /)
+  await servers[1].machine.sh(/\((systemctl .*?)\)/.exec(fix)?.[1] ?? 'false')
+
+  await expect.poll(listProblems).toEqual([])
+})
+
+test('the printed fix corrects a clock on a host without an NTP service', async () => {
+  const install = 'apt-get install --yes --no-install-recommends chrony'
+  // The third server stands in for the public time servers.
+  const timeServer = servers[2].machine.sh(`mkdir -p /etc/chrony/conf.d
+    printf 'local stratum 8\\nallow\\n' >/etc/chrony/conf.d/lan.conf; ${install}`)
+  await servers[1].machine.sh(`echo ${servers[2].address} 2.debian.pool.ntp.org >>/etc/hosts
+    date --set='+1 minute'`)
+
+  const fix = await untilFix(/^h2: the clock is \d+ s ahead/)
+  const [, command = 'false'] = /: (.*) \(if NTP is not supported, .* chrony/.exec(fix) ?? []
+  await expect(servers[1].machine.sh(command)).rejects.toThrow('NTP not supported')
+  await Promise.all([timeServer, servers[1].machine.sh(`${install}; ${command}`)])
+
+  await expect.poll(listProblems).toEqual([])
 })
 
 describe.concurrent.each([
