@@ -1,5 +1,5 @@
 /**
- * Runs the programs that copy and back up volumes. The keeper starts each one with connections to
+ * Runs programs that move much data, such as rsync. The keeper starts each one with connections to
  * a socket of the daemon (`keeper/start-program.ts`), and has no further part in it. A program
  * therefore lives exactly as long as the job that watches it, even if the keeper is restarted.
  */
@@ -8,7 +8,7 @@ import { once } from 'node:events'
 import { createServer, type Socket } from 'node:net'
 import { constants } from 'node:os'
 import { join } from 'node:path'
-import type { Program, ProgramExit, ProgramOptions, Programs } from '../engine/volumes/programs.ts'
+import type { Program, ProgramExit, ProgramOptions, Programs } from '../engine/runtime/programs.ts'
 import { assert } from '../lib/assert.ts'
 import type { KeeperClient } from './keeper/client/keeper-client.ts'
 import { PROGRAM_CONNECTIONS } from './keeper/protocol.ts'

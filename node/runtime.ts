@@ -10,10 +10,10 @@ import { untilContainerdAnswers } from '../engine/containerd/client.ts'
 import { openContainerd } from '../engine/containers/containerd.ts'
 import { NodeLogShipping } from '../engine/logs/drivers/log-shipping.ts'
 import { openProcessRuntime } from '../engine/process/process.ts'
+import type { Programs } from '../engine/runtime/programs.ts'
 import type { Runtime } from '../engine/runtime/runtime.ts'
 import type { StoredSwarmBackups } from '../engine/volumes/backup/backups.ts'
 import { ResticBackups } from '../engine/volumes/backup/restic-backups.ts'
-import type { Programs } from '../engine/volumes/programs.ts'
 import { SwarmError } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
 import { emptyNodeDescription, type NodeDescription } from '../proto/gen/objects.ts'
@@ -94,7 +94,8 @@ export async function openRuntime(config: Config, log: Log): Promise<OpenedRunti
   if (target !== undefined) await keeper.relayApi(target)
   const runtime = await openContainerd({
     host,
-    volumeTools: { programs, backups },
+    programs,
+    backups,
     logShipping,
     stateDirectory,
     log: log.child({ component: 'containerd' }),

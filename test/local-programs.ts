@@ -1,5 +1,5 @@
 /** Gives tests the real `Programs` without a keeper: the test's own process starts them. */
-import type { Programs } from '../engine/volumes/programs.ts'
+import type { Programs } from '../engine/runtime/programs.ts'
 import { startProgram } from '../node/keeper/start-program.ts'
 import { newPrograms } from '../node/programs.ts'
 

@@ -45,6 +45,7 @@ import type { Host } from '../runtime/host.ts'
 import type { ImageBuilding } from '../runtime/image-building.ts'
 import type { ImageSharing } from '../runtime/image-sharing.ts'
 import type { ContainerHostInfo, LocalImages } from '../runtime/node-stores.ts'
+import type { Programs } from '../runtime/programs.ts'
 import type {
   Container,
   ContainerInspection,
@@ -67,7 +68,6 @@ import { NodeVolumeData } from '../volumes/data/node-volume-data.ts'
 import { Pools } from '../volumes/data/pools.ts'
 import { Support } from '../volumes/data/support.ts'
 import { readMountHost } from '../volumes/mount-host.ts'
-import type { Programs } from '../volumes/programs.ts'
 import { Subpaths } from '../volumes/subpaths.ts'
 import { VolumeStore } from '../volumes/volume-store.ts'
 import { listVolumeUsers } from '../volumes/volume-users.ts'
@@ -121,8 +121,9 @@ export type ContainerdOptions = {
   readonly imageRetention?: Partial<Retention>
   /** Sends logs to log servers. If absent, logs are only written to files. */
   readonly logShipping?: LogShipping
+  readonly programs: Programs
   /** Without these, no volume can have its home on this node. */
-  readonly volumeTools?: { readonly programs: Programs; readonly backups: Backups }
+  readonly backups?: Backups
 }
 
 const IMAGE_LIMITS: ImageLimits = {
@@ -236,11 +237,12 @@ export class ContainerdRuntime implements Runtime {
       listUsers: () => listVolumeUsers(client),
       engine,
     })
-    if (options.volumeTools !== undefined) {
-      const { backups } = options.volumeTools
+    const { programs, backups } = options
+    if (backups !== undefined) {
       this.listBackups = (request, signal) => backups.list(request, signal)
       this.volumeData = new NodeVolumeData({
-        ...options.volumeTools,
+        programs,
+        backups,
         host,
         directory,
         store,
@@ -285,7 +287,7 @@ export class ContainerdRuntime implements Runtime {
       client,
       images,
       rootfs,
-      host,
+      programs,
       lifecycle,
       snapshotter,
       limits,
@@ -425,7 +427,7 @@ export class ContainerdRuntime implements Runtime {
   }
 
   async listVolumeWarnings(): Promise<readonly string[]> {
-    const ofBackups = this.#options.volumeTools?.backups.listWarnings() ?? []
+    const ofBackups = this.#options.backups?.listWarnings() ?? []
     return [...((await this.volumeData?.listWarnings()) ?? []), ...ofBackups]
   }
 

@@ -66,7 +66,12 @@ test('a missing AppArmor profile is loaded before the start', async () => {
     events: { subscribe: async function* () {} },
     close: () => undefined,
   } as unknown as ContainerdClient
-  const options: ContainerdOptions = { host: newHost(), stateDirectory: '/nowhere', log: silentLog }
+  const options: ContainerdOptions = {
+    host: newHost(),
+    programs: { start: () => Promise.reject(new Error('no program runs')) },
+    stateDirectory: '/nowhere',
+    log: silentLog,
+  }
   const ensure = () => Promise.reject(new Error('the profile is loaded'))
   const runtime = new ContainerdRuntime(options, client, {
     apparmor: { profile: 'x', warnings: [], ensure },

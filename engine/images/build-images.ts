@@ -4,11 +4,10 @@
  * That snapshot is reused as the unpacked form of the image's top layer.
  */
 import { randomUUID } from 'node:crypto'
-import { mkdir, mkdtemp, open, readdir, readFile, rm } from 'node:fs/promises'
+import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { baselineOf, type ImagePlatform } from '../../lib/docker/platform.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
-import { readGrowingFile } from '../../lib/io/growing-file.ts'
 import { type JsonObject, parseJsonObject, textsAt } from '../../lib/json/json.ts'
 import type { Mount } from '../../proto/gen/containerd/types.ts'
 import { type ContainerdClient, ignoreNotFound, inNamespace } from '../containerd/client.ts'
@@ -16,9 +15,9 @@ import { removeMountTraces } from '../containerd/mount-traces.ts'
 import { findUpperDir, type Rootfs } from '../containerd/rootfs.ts'
 import { decodeSpec } from '../containerd/spec/oci.ts'
 import { DOCUMENT_BYTES_MAX } from '../files/document.ts'
-import type { Host } from '../runtime/host.ts'
 import type { BuildImage, BuildStep, ImageBuild, ImageBuilding } from '../runtime/image-building.ts'
 import { UNNAMED } from '../runtime/node-image.ts'
+import type { Programs } from '../runtime/programs.ts'
 import { compareWithParent } from './commit.ts'
 import {
   type Descriptor,
@@ -36,11 +35,11 @@ export type BuildImagesOptions = {
   readonly client: ContainerdClient
   readonly images: Images
   readonly rootfs: Rootfs
-  readonly host: Pick<Host, 'run'>
+  readonly programs: Programs
   readonly lifecycle: { settle(containerId: string): Promise<void> }
   readonly snapshotter: string
   readonly limits: ImageLimits
-  /** The scratch folder for packing layers. None of its files is needed after a restart. */
+  /** The scratch folder of builds. None of its files is needed after a restart. */
   readonly directory: string
 }
 
@@ -51,10 +50,6 @@ export type BuildImagesOptions = {
 export const STEP_LABEL = 'io.tsswarm.build.key'
 /** The image label that holds the ID of a build step's parent image. */
 export const PARENT_LABEL = 'io.tsswarm.build.parent'
-/**
- * The time limit for packing a layer, in milliseconds. It is long, because the disk may be slow.
- */
-const PACK_TIMEOUT_MS = 6 * 3_600_000
 /** The exit code that `tar` returns if a file changed while it was being read. */
 const TAR_FILE_CHANGED = 1
 /** The sysfs folder with the parameters of the overlayfs kernel module. */
@@ -322,28 +317,23 @@ class Build implements ImageBuild {
 
   async #packFolder(folder: string, work: ImageContext): Promise<NewLayer | undefined> {
     if ((await readdir(folder)).length === 0) return undefined
-    const { host, images, directory } = this.#options
-    await mkdir(directory, { recursive: true, mode: 0o700 })
-    const path = join(directory, `layer-${randomUUID()}.tar`)
+    const { programs, images } = this.#options
+    const command = [
+      ...['tar', '--create', '--file=-', `--directory=${folder}`, '--format=pax'],
+      ...['--pax-option=delete=atime,delete=ctime,delete=mtime', '--numeric-owner', '--xattrs'],
+      ...['--xattrs-include=security.capability', '--xattrs-include=trusted.overlay.opaque'],
+      ...['--transform=flags=rh;s,^\\./,,', '--sort=name', '--warning=no-file-ignored'],
+      ...['--record-size=64K', '.'],
+    ]
+    const { io, ended } = await programs.start(command, work)
     try {
-      const command = [
-        // `tar` would truncate the file, and ext4 writes a truncated file to disk when it is closed.
-        ...['sh', '-c', 'exec "$@" >>"$0"', path],
-        ...['tar', '--create', '--file=-', `--directory=${folder}`, '--format=pax'],
-        ...['--pax-option=delete=atime,delete=ctime,delete=mtime', '--numeric-owner', '--xattrs'],
-        ...['--xattrs-include=security.capability', '--xattrs-include=trusted.overlay.opaque'],
-        ...['--transform=flags=rh;s,^\\./,,', '--sort=name', '--warning=no-file-ignored', '.'],
-      ]
-      await using file = await open(path, 'wx+', 0o600)
-      const packing = host.run(command, { timeoutMs: PACK_TIMEOUT_MS })
-      const storing = writeLayer(images, toLayer(readGrowingFile(file, packing)), work)
-      await Promise.allSettled([packing, storing])
-      const { exitCode, stderr } = await packing
-      if (exitCode > TAR_FILE_CHANGED)
+      const layer = await writeLayer(images, toLayer(io), work)
+      const { code, stderr } = await ended
+      if (code > TAR_FILE_CHANGED)
         throw new SwarmError('internal', `the layer could not be packed: ${stderr.trim()}`)
-      return await storing
+      return layer
     } finally {
-      await rm(path, { force: true })
+      io.destroy()
     }
   }
 }

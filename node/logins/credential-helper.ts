@@ -1,6 +1,6 @@
 /** Runs a credential helper on this host, through the keeper (docs/registries.md). */
 import { userInfo } from 'node:os'
-import type { Programs } from '../../engine/volumes/programs.ts'
+import type { Programs } from '../../engine/runtime/programs.ts'
 import { SECOND_MS } from '../../lib/clock.ts'
 import { parseHelperAnswer, toServerName } from '../../lib/docker/credential-helper.ts'
 import { messageOf, refusal } from '../../lib/errors.ts'

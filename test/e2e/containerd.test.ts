@@ -3,6 +3,7 @@
  * images contain only busybox and are loaded from files. `registry.test.ts` covers pulls. Each test
  * creates its own containers and waits for conditions, never for a fixed time.
  */
+
 import {
   existsSync,
   mkdirSync,
@@ -55,6 +56,7 @@ import {
 } from '../../proto/gen/specs.ts'
 import { emptyPortConfig, emptyResources } from '../../proto/gen/types.ts'
 import { network } from '../build.ts'
+import { newLocalPrograms } from '../local-programs.ts'
 import { textOf } from '../log-pieces.ts'
 import { openTestHost, type TestHost } from './keeper-host.ts'
 
@@ -102,6 +104,7 @@ afterAll(async () => {
 async function openRuntime(): Promise<ContainerdRuntime> {
   const opened = await openContainerd({
     host: world.host,
+    programs: newLocalPrograms(world.paths.runDirectory),
     stateDirectory: world.paths.stateDirectory,
     imagesDirectory: images,
     log: silentLog,

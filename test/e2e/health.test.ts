@@ -2,6 +2,7 @@
  * Tests health checks on real hosts: how a check runs and ends in its container, and how a cluster
  * reacts to the results. Unit tests: `engine/runtime/health.test.ts`.
  */
+
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
@@ -17,6 +18,7 @@ import {
   emptyHealthcheck,
   emptyTaskSpec,
 } from '../../proto/gen/specs.ts'
+import { newLocalPrograms } from '../local-programs.ts'
 import { asJson, asList, type Cluster, openCluster, serviceSpec } from './cluster.ts'
 import { openTestHost, type TestHost } from './keeper-host.ts'
 
@@ -62,6 +64,7 @@ describe('a check in a container', () => {
     const { stateDirectory } = world.paths
     return openContainerd({
       host: world.host,
+      programs: newLocalPrograms(world.paths.runDirectory),
       stateDirectory,
       imagesDirectory: images,
       log: silentLog,

@@ -2,6 +2,7 @@
  * A host for image tests. It runs registries on loopback and starts containers from the images in
  * those registries. Proxies can tamper with the registry traffic.
  */
+
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -28,6 +29,7 @@ import {
 import { silentLog } from '../../lib/log.ts'
 import { emptyTask, type Task } from '../../proto/gen/objects.ts'
 import { type ContainerSpec, emptyContainerSpec, emptyTaskSpec } from '../../proto/gen/specs.ts'
+import { newLocalPrograms } from '../local-programs.ts'
 import { openTestHost, type TestHost } from './keeper-host.ts'
 
 /**
@@ -159,6 +161,7 @@ ${extra}
   ): Promise<T> {
     const runtime = await openContainerd({
       host: this.world.host,
+      programs: newLocalPrograms(this.world.paths.runDirectory),
       stateDirectory: this.world.paths.stateDirectory,
       log: silentLog,
       ...options,

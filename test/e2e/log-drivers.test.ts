@@ -3,6 +3,7 @@
  * servers receive each line with the container's image and service. While a server is down, the
  * containers keep running, and the server receives the missed lines when it comes back.
  */
+
 import { createSocket } from 'node:dgram'
 import { once } from 'node:events'
 import { existsSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
@@ -17,6 +18,7 @@ import type { LogPiece } from '../../engine/logs/log-file.ts'
 import { silentLog } from '../../lib/log.ts'
 import { emptyTask, type Task } from '../../proto/gen/objects.ts'
 import { emptyAnnotations, emptyContainerSpec, emptyTaskSpec } from '../../proto/gen/specs.ts'
+import { newLocalPrograms } from '../local-programs.ts'
 import { textOf } from '../log-pieces.ts'
 import { openTestHost, type TestHost } from './keeper-host.ts'
 
@@ -37,6 +39,7 @@ beforeAll(async () => {
   shipping = new NodeLogShipping(world.paths.logDirectory, silentLog)
   runtime = await openContainerd({
     host: world.host,
+    programs: newLocalPrograms(world.paths.runDirectory),
     imagesDirectory: images,
     log: silentLog,
     logShipping: shipping,

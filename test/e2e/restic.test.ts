@@ -19,13 +19,13 @@ import { join } from 'node:path'
 import { type Duplex, Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
+import type { Programs } from '../../engine/runtime/programs.ts'
 import type {
   BackupRequest,
   BackupResult,
   SwarmBackupRequest,
 } from '../../engine/volumes/backup/backups.ts'
 import { ResticBackups } from '../../engine/volumes/backup/restic-backups.ts'
-import type { Programs } from '../../engine/volumes/programs.ts'
 import { MIB } from '../../lib/amount.ts'
 import { silentLog } from '../../lib/log.ts'
 import { emptyBackupRetention } from '../../proto/gen/specs.ts'

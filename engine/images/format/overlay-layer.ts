@@ -55,6 +55,8 @@ export async function* toLayer(
     }
     records = []
   }
+  // `tar` fills its last record with zeros, and exits only when they have been read.
+  await source.take(Number.POSITIVE_INFINITY)
   yield encodeEnd()
 }
 

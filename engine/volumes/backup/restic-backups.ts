@@ -14,8 +14,8 @@ import { type Json, numberAt, objectsAt, textAt, timeAt } from '../../../lib/jso
 import type { Log } from '../../../lib/log.ts'
 import type { StoredBackup } from '../../../proto/gen/container-streams.ts'
 import type { BackupAccess } from '../../../proto/gen/volumes.ts'
+import type { Programs } from '../../runtime/programs.ts'
 import type { JobOptions } from '../../runtime/volume-data.ts'
-import type { Programs } from '../programs.ts'
 import type {
   BackupRequest,
   BackupResult,

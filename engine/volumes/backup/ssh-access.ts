@@ -6,7 +6,7 @@ import { once } from 'node:events'
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { refusal } from '../../../lib/errors.ts'
-import type { ProgramExit, ProgramOptions, Programs } from '../programs.ts'
+import type { ProgramExit, ProgramOptions, Programs } from '../../runtime/programs.ts'
 import type { SshCredentials } from './credentials.ts'
 import { newFailure, toDetail } from './failures.ts'
 

@@ -7,9 +7,9 @@ import {
   type VolumeRead,
   type VolumeWish,
 } from '../../../proto/gen/volume-streams.ts'
+import type { Program, ProgramExit, Programs } from '../../runtime/programs.ts'
 import type { JobOptions } from '../../runtime/volume-data.ts'
 import type { VolumeExchange } from '../../runtime/volume-sharing.ts'
-import type { Program, ProgramExit, Programs } from '../programs.ts'
 import { newFailure } from './commands.ts'
 import { feed } from './transfer-programs.ts'
 

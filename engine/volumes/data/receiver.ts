@@ -15,9 +15,9 @@ import {
 } from '../../../proto/gen/volume-streams.ts'
 import type { VolumeOrder } from '../../../proto/gen/volumes.ts'
 import { NEWEST_SNAPSHOT } from '../../../rules/volume-settings.ts'
+import type { Programs } from '../../runtime/programs.ts'
 import type { JobOptions, JobResult } from '../../runtime/volume-data.ts'
 import type { VolumeExchange } from '../../runtime/volume-sharing.ts'
-import type { Programs } from '../programs.ts'
 import {
   findShownRecord,
   newBlankRecord,

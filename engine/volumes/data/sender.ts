@@ -16,7 +16,7 @@ import {
   type VolumeWish,
 } from '../../../proto/gen/volume-streams.ts'
 import type { VolumeHome } from '../../../proto/gen/volumes.ts'
-import type { Program, Programs } from '../programs.ts'
+import type { Program, Programs } from '../../runtime/programs.ts'
 import { findShownRecord, newBlankRecord } from '../volume-record.ts'
 import type { VolumeStore } from '../volume-store.ts'
 import { type Commands, measureDiskUse, newFailure, readSpace, syncFileSystem } from './commands.ts'

@@ -3,7 +3,7 @@
  * Each node builds its own command line, so no argument comes from the other node.
  */
 import type { Writable } from 'node:stream'
-import type { ProgramExit } from '../programs.ts'
+import type { ProgramExit } from '../../runtime/programs.ts'
 
 /** rsync's exit codes for files that could not be read, and for files that have vanished. */
 const PARTIAL = 23

@@ -1,6 +1,6 @@
 /**
- * How the engine runs the programs that copy and back up volumes. The keeper starts them, because
- * a fork would block the daemon. Their data does not pass through the keeper.
+ * How the engine runs programs that move much data, such as rsync, restic and tar. The keeper starts
+ * them, because a fork would block the daemon. Their data does not pass through the keeper.
  */
 import type { Duplex } from 'node:stream'
 
