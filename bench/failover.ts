@@ -2,7 +2,7 @@
  * Measures how long writes are interrupted when a cluster of three managers loses its leader. The
  * benchmark writes through a follower. It measures the time from the loss until a newly sent write
  * is acknowledged. At the end, all acknowledged writes must exist. There are three scenarios:
- * - The leader's daemon is killed.
+ * - The leader's daemon is killed. Three etcd members take turns with the managers in this scenario.
  * - The leader's host is cut off from the network (needs root on Linux).
  * - The leader's main thread is blocked for 20 s (needs root on Linux).
  *
@@ -10,6 +10,8 @@
  * connections to the control port and the Raft port of each manager (needs root on Linux).
  */
 import { type ChildProcess, spawn } from 'node:child_process'
+import { mkdtempSync } from 'node:fs'
+import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { callApi } from '../deploy/quickstart/api.ts'
 import {
@@ -25,8 +27,10 @@ import {
 } from '../deploy/quickstart/cluster.ts'
 import { setLink } from '../deploy/quickstart/hosts.ts'
 import { kill } from '../deploy/quickstart/processes.ts'
+import { defined } from '../lib/assert.ts'
 import { formatIdleCommand } from '../test/e2e/idle-sockets.ts'
 import { firstLine } from '../test/e2e/namespaces.ts'
+import { putKey, startEtcd } from './cluster/etcd.ts'
 import {
   findLeader,
   form,
@@ -36,7 +40,7 @@ import {
   stopLoopback,
 } from './cluster/loopback.ts'
 import { raisePriority } from './cluster/priority.ts'
-import { printFigures } from './report.ts'
+import { medianOf, printFigures } from './report.ts'
 
 const MANAGERS = 3
 const WRITE_EVERY_MS = 20
@@ -95,12 +99,18 @@ export async function run(args: readonly string[]): Promise<void> {
       restore: () => sleep(STALL_MS),
     }
     const rounds = { state, acknowledged, nice }
-    const kills = await measure(death, Number(values.kills), rounds)
+    const kills: number[] = []
+    const etcdKills: number[] = []
+    for (let round = 0; round < Number(values.kills); round++) {
+      kills.push(...(await measure(death, 1, rounds)))
+      etcdKills.push(...(await measureEtcd(folder)))
+    }
+    const reference = etcdKills.length === 0 ? undefined : medianOf(etcdKills)
     const cuts = usesContainers ? await measure(cut, Number(values.cuts), rounds) : []
     const stalls = usesContainers ? await measure(stall, Number(values.stalls), rounds) : []
     const missing = await countMissing(state, acknowledged)
-    printFigures('from the loss of the leader to the next write', [
-      { name: 'daemon killed', unit: 'ms', samples: kills },
+    printFigures('from the loss of the leader to the next write, with etcd as the reference', [
+      { name: 'daemon killed', unit: 'ms', samples: kills, reference },
       ...(cuts.length === 0 ? [] : [{ name: 'host cut off', unit: 'ms', samples: cuts }]),
       ...(stalls.length === 0
         ? []
@@ -135,7 +145,14 @@ async function measure(loss: Loss, count: number, rounds: Rounds): Promise<reado
     const leader = await waitFor('all managers', WAIT_MS, () => findSettledLeader(state))
     await sleep(SETTLE_MS)
     const asked = state.hosts[(state.hosts.indexOf(leader) + 1) % state.hosts.length] ?? leader
-    const writer = new Writer(asked, `${loss.name}${round}`, acknowledged)
+    const prefix = `${loss.name}${acknowledged.length}`
+    const writer = new Writer(async (number) => {
+      const body = { Name: `${prefix}-${number}`, Labels: {}, Data: 'eA==' }
+      const { socket } = asked
+      const { status } = await callApi({ socket, method: 'POST', path: '/configs/create', body })
+      if (status === 201) acknowledged.push(body.Name)
+      return status === 201
+    })
     await writer.untilWritten(performance.now())
     const lostMs = performance.now()
     await loss.lose(state, leader)
@@ -144,6 +161,26 @@ async function measure(loss: Loss, count: number, rounds: Rounds): Promise<reado
     await loss.restore(state, leader)
   }
   return samples
+}
+
+/** Kills the leader of a new etcd cluster. Returns one sample, or none if etcd is not installed. */
+async function measureEtcd(folder: string): Promise<readonly number[]> {
+  const etcd = await startEtcd(mkdtempSync(join(folder, 'etcd-')), MANAGERS)
+  if (etcd === undefined) return []
+  let writer: Writer | undefined
+  try {
+    await sleep(SETTLE_MS)
+    const leader = etcd.ports.indexOf(await etcd.findLeader())
+    const asked = defined(etcd.ports[(leader + 1) % MANAGERS], 'a follower')
+    writer = new Writer((number) => putKey(asked, String(number)))
+    await writer.untilWritten(performance.now())
+    const lostMs = performance.now()
+    kill(defined(etcd.pids[leader], 'the leader'), 'SIGKILL')
+    return [(await writer.untilWritten(lostMs)) - lostMs]
+  } finally {
+    etcd.stop()
+    await writer?.stop()
+  }
 }
 
 /** Returns the leader, or undefined if any manager is unreachable. */
@@ -157,22 +194,17 @@ async function findSettledLeader(state: State): Promise<Host | undefined> {
   return first === undefined ? undefined : findLeader(state, first)
 }
 
-/**
- * Sends writes to one manager at a constant rate, even if earlier writes have not been answered.
- */
+/** Sends writes at a constant rate, even if earlier writes have not been answered. */
 class Writer {
-  readonly #host: Host
-  readonly #prefix: string
-  readonly #acknowledged: string[]
+  readonly #send: (number: number) => Promise<boolean>
   #timer: NodeJS.Timeout
   #pending = new Set<Promise<void>>()
   #count = 0
   #onWritten: (sentMs: number, doneMs: number) => void = () => undefined
 
-  constructor(host: Host, prefix: string, acknowledged: string[]) {
-    this.#host = host
-    this.#prefix = prefix
-    this.#acknowledged = acknowledged
+  /** `send` makes one write, and returns whether it was acknowledged. */
+  constructor(send: (number: number) => Promise<boolean>) {
+    this.#send = send
     this.#timer = setInterval(() => this.#write(), WRITE_EVERY_MS)
   }
 
@@ -197,19 +229,10 @@ class Writer {
   }
 
   #write(): void {
-    const name = `${this.#prefix}-${this.#count++}`
     const sentMs = performance.now()
-    const body = { Name: name, Labels: {}, Data: 'eA==' }
-    const writing = callApi({
-      socket: this.#host.socket,
-      method: 'POST',
-      path: '/configs/create',
-      body,
-    })
-      .then(({ status }) => {
-        if (status !== 201) return
-        this.#acknowledged.push(name)
-        this.#onWritten(sentMs, performance.now())
+    const writing = this.#send(this.#count++)
+      .then((isWritten) => {
+        if (isWritten) this.#onWritten(sentMs, performance.now())
       })
       // Writes that fail while there is no leader are expected, and are ignored.
       .catch(() => undefined)

@@ -14,6 +14,8 @@ const START_MS = 20_000
 
 export type Etcd = {
   readonly pids: readonly number[]
+  /** The client ports of the members, in the order of `pids`. */
+  readonly ports: readonly number[]
   /** Returns the leader's client port. */
   findLeader(): Promise<number>
   stop(): void
@@ -69,7 +71,13 @@ export async function startEtcd(folder: string, members: number): Promise<Etcd |
   const stop = (): void => {
     for (const child of children) child.kill('SIGKILL')
   }
-  return { pids: children.map((child) => child.pid ?? 0), findLeader, stop }
+  return { pids: children.map((child) => child.pid ?? 0), ports: clientPorts, findLeader, stop }
+}
+
+/** Writes a key through the member on `port`. Returns whether the write was acknowledged. */
+export async function putKey(port: number, key: string): Promise<boolean> {
+  const body = JSON.stringify({ key: Buffer.from(key).toString('base64'), value: 'eA==' })
+  return 'header' in Object(await ask(port, '/v3/kv/put', body))
 }
 
 function ask(port: number, path: string, body: string): Promise<unknown> {
