@@ -9,7 +9,13 @@ import { NO_TASK_NETWORK } from '../../rules/test-network-warning.ts'
 import { nameOfNode } from '../model/node.ts'
 import { compareNames, formatNodes } from './broken-links.ts'
 import type { Facts, Host } from './facts.ts'
-import { adviseOnBarrier, adviseOnDisk, adviseOnRuntime, DISK_FIX } from './host-advice.ts'
+import {
+  type Advice,
+  adviseOnBarrier,
+  adviseOnDisk,
+  adviseOnRuntime,
+  DISK_FIX,
+} from './host-advice.ts'
 import {
   hashText,
   keyOfNode,
@@ -19,7 +25,7 @@ import {
   splitMessage,
   subjectOfNode,
 } from './problem.ts'
-import { findReplacedAdvice } from './replaced-nodes.ts'
+import { listReplacedAdvice } from './replaced-nodes.ts'
 
 /** An upgrade restarts a daemon within this time. */
 const RESTART_MS = 25_000
@@ -33,8 +39,9 @@ const CLOCK = { skewMsMax: 5_000, delayMs: 12_000 } as const
 export function findNodeProblems(facts: Facts): readonly Problem[] {
   const nodes = [...facts.view.nodes.list()]
   const up = nodes.filter(({ status }) => status?.state !== 'down')
+  const replaced = listReplacedAdvice(nodes)
   return [
-    ...nodes.flatMap((node) => findAbsence(facts, node)),
+    ...nodes.flatMap((node) => findAbsence(node, replaced.get(node.id))),
     ...up.flatMap((node) => {
       const host = facts.reports?.hosts.get(node.id)
       return [...findFullDisk(node, host), ...(host ? findHostProblems(node, host) : [])]
@@ -44,7 +51,7 @@ export function findNodeProblems(facts: Facts): readonly Problem[] {
   ]
 }
 
-function findAbsence({ view }: Facts, node: Node): readonly Problem[] {
+function findAbsence(node: Node, replaced: Advice | undefined): readonly Problem[] {
   const { id, status, member } = node
   if (status?.state !== 'down' && status?.state !== 'disconnected') return []
   const name = nameOfNode(node)
@@ -58,7 +65,6 @@ function findAbsence({ view }: Facts, node: Node): readonly Problem[] {
     const cause = 'its daemon was stopped, and its tasks are replaced unless it returns soon'
     return [{ ...problem, title: `node ${name} is away`, cause, fix: start, delayMs: RESTART_MS }]
   }
-  const replaced = findReplacedAdvice(view, node)
   if (replaced !== undefined)
     return [{ ...problem, title: `node ${name} ${replaced.message}`, fix: replaced.fix }]
   const demote = member === undefined ? '' : `tsswarm node demote ${id} && `

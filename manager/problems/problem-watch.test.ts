@@ -8,7 +8,9 @@ import { HEALTHY_HOST } from '../../test/problems.ts'
 import { ADMIN, type ApiCaller, getLocalCaller } from '../model/access/access.ts'
 import type { Change } from '../store/change.ts'
 import type { View } from '../store/view.ts'
+import { newFacts } from './facts.ts'
 import { ProblemWatch } from './problem-watch.ts'
+import { findProblems } from './sources.ts'
 
 const at = (ms: number) => ({ monotonicMs: ms, wallMs: ms })
 
@@ -141,4 +143,31 @@ test('a node cannot put its own commands into a fix', () => {
     barriers: [{ table: 'fw' }],
     nameServers: [],
   })
+})
+
+test('a search after an outage does not compare each node with all others', () => {
+  const search = (count: number): { readonly reads: number; readonly causes: number } => {
+    const lost = inStack('s', '')
+    const { nodes, ...rest } = storeWith({
+      nodes: Array.from({ length: count }, (_, at) =>
+        node({ id: `h${at}`, status: { state: 'down' } }),
+      ),
+      services: [lost.service],
+      tasks: [pending(lost, 'no suitable node')],
+    }).view()
+    let reads = 0
+    const spy: View['nodes'] = {
+      size: nodes.size,
+      get: (id) => nodes.get(id),
+      list: () => [...nodes.list()].filter(() => ++reads),
+      by: (index, key) => nodes.by(index, key),
+    }
+    const found = findProblems(newFacts({ ...rest, nodes: spy }, 0))
+    return { reads, causes: found.find(({ key }) => key === 'tasks s')?.follows?.length ?? 0 }
+  }
+  const [small, large] = [search(100), search(1_000)]
+
+  expect(large.reads).toBe(10 * small.reads)
+  expect(small.causes).toBeGreaterThan(0)
+  expect(large.causes).toBe(small.causes)
 })

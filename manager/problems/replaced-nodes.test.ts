@@ -4,7 +4,7 @@ import type { Node } from '../../proto/gen/objects.ts'
 import { ApiClient } from '../../test/api-client.ts'
 import { TestBackend } from '../../test/backend.ts'
 import { node, type Part, storeWith } from '../../test/build.ts'
-import { findReplacedAdvice, warnOfReplaced } from './replaced-nodes.ts'
+import { listReplacedAdvice, warnOfReplaced } from './replaced-nodes.ts'
 
 const MANAGER = { spec: { role: 'manager' }, member: { raftAddr: '10.0.0.2:7946' } } as const
 const DOWN = { status: { state: 'down', addr: '10.0.0.2' } } as const
@@ -44,8 +44,9 @@ test.each<[string, Part<Node>, Part<Node>, string | undefined]>([
   ['two nodes that are down', {}, DOWN, undefined],
 ])('doctor gives the right command for %s', (_, before, after, command) => {
   const { view, old } = newSwarm({ ...before, ...DOWN }, after)
+  const advice = listReplacedAdvice([...view.nodes.list()]).get(old.id)
 
-  expect(findReplacedAdvice(view, old)?.fix.split(': ').at(-1)).toBe(command)
+  expect(advice?.fix.split(': ').at(-1)).toBe(command)
 })
 
 test('the error for a name of two nodes tells them apart', async () => {

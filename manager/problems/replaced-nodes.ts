@@ -20,17 +20,27 @@ export function warnOfReplaced(view: View | undefined, nodeId: string): readonly
     )
 }
 
-/** Returns what to say about a node that is down, if another is in its place. */
-export function findReplacedAdvice(view: View, old: Node): Advice | undefined {
-  const isSameHost = (node: Node): boolean =>
-    hasSameRaftAddr(old, node) ||
-    (nameOfNode(node) === nameOfNode(old) && getPeerAddr(node) === getPeerAddr(old))
-  const next = [...view.nodes.list()].find(
-    (node) => node.status?.state === 'ready' && isSameHost(node),
-  )
-  if (next === undefined) return undefined
-  const message = `is down, and the node ${next.id} has its address now`
-  return { message, fix: adviseRemoval(old) }
+/** Returns what to say about each node that is down and has another in its place, by node ID. */
+export function listReplacedAdvice(nodes: readonly Node[]): ReadonlyMap<string, Advice> {
+  const advice = new Map<string, Advice>()
+  const down = nodes.filter(({ status }) => status?.state === 'down')
+  if (down.length === 0) return advice
+  const ready = new Map<string, Node>()
+  for (const node of nodes.filter(({ status }) => status?.state === 'ready'))
+    for (const key of listHostKeys(node)) if (!ready.has(key)) ready.set(key, node)
+  for (const old of down) {
+    const [next] = listHostKeys(old).flatMap((key) => ready.get(key) ?? [])
+    if (next === undefined) continue
+    const message = `is down, and the node ${next.id} has its address now`
+    advice.set(old.id, { message, fix: adviseRemoval(old) })
+  }
+  return advice
+}
+
+/** Two nodes that share one of these keys are on the same host. */
+function listHostKeys(node: Node): readonly string[] {
+  const named = `host ${getPeerAddr(node)} ${nameOfNode(node)}`
+  return node.member === undefined ? [named] : [`raft ${node.member.raftAddr}`, named]
 }
 
 function hasSameRaftAddr(a: Node, b: Node): boolean {

@@ -41,6 +41,8 @@ const DELAYS_MS = {
   /** Without an error, tasks are probably pulling a large image or starting slowly. */
   starting: 5 * MINUTE_MS,
 } as const
+/** One cause explains a service. After an outage, each service would otherwise list every node. */
+const BLOCKING_NODES_MAX = 100
 
 type Context = Facts & {
   readonly pending: PendingTasks
@@ -213,9 +215,13 @@ function listOutsideCauses(
 function listBlockingNodes({ ailing }: Context, task: Task): readonly Node[] {
   if (getState(task) !== 'pending') return []
   const constraints = parseConstraints(task.spec?.placement)
-  return ailing.filter(
-    (node) => [node.id, ''].includes(task.nodeId) && matchesConstraints(constraints, node),
-  )
+  const blocking: Node[] = []
+  for (const node of ailing) {
+    if (blocking.length === BLOCKING_NODES_MAX) break
+    if ([node.id, ''].includes(task.nodeId) && matchesConstraints(constraints, node))
+      blocking.push(node)
+  }
+  return blocking
 }
 
 function listTaskKeys(view: View, serviceName: string): readonly string[] {

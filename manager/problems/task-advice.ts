@@ -1,6 +1,6 @@
 /** Says what to do about the error of a task, with commands that work as they are printed. */
 import { quote } from '../../lib/shell/quote.ts'
-import type { Service, Task } from '../../proto/gen/objects.ts'
+import type { Node, Service, Task } from '../../proto/gen/objects.ts'
 import { matchesConstraints, parseConstraint } from '../model/constraint.ts'
 import { isNodeReady, nameOfNode } from '../model/node.ts'
 import { nameOfNodeId } from '../model/volumes/homes.ts'
@@ -48,21 +48,26 @@ function adviseOnPlacement(
   update: (flags: string) => string,
 ): string | undefined {
   const texts = spec?.placement?.constraints ?? []
-  const nodes = [...view.nodes.list()].sort(compareNames)
-  const listMatching = (these: readonly string[]) =>
-    nodes.filter((node) => matchesConstraints(these.map(parseConstraint), node))
+  const nodes = [...view.nodes.list()]
+  const listMatching = (these: readonly string[]): readonly Node[] => {
+    const constraints = these.map(parseConstraint)
+    return nodes.filter((node) => matchesConstraints(constraints, node))
+  }
   const allowed = listMatching(texts)
   // A caller who may not read nodes sees none.
   const unmet = nodes.length > 0 && texts.find((text) => listMatching([text]).length === 0)
   if (unmet) {
     const { key, operator, value } = parseConstraint(unmet)
     const remove = `remove the constraint: ${update(`--constraint-rm ${toWord(unmet)}`)}`
-    const node = listMatching(texts.filter((text) => text !== unmet)).find(isNodeReady)
+    const others = texts.filter((text) => text !== unmet)
+    const [node] = listMatching(others).filter(isNodeReady).sort(compareNames)
     if (!key.startsWith(NODE_LABELS) || operator !== '==' || node === undefined) return remove
     const label = toWord(`${key.slice(NODE_LABELS.length)}=${value}`)
     return `label a node: tsswarm node update --label-add ${label} ${toWord(nameOfNode(node))}; or ${remove}`
   }
-  const resting = allowed.find((node) => node.status?.state === 'ready' && !isNodeReady(node))
+  const [resting] = allowed
+    .filter((node) => node.status?.state === 'ready' && !isNodeReady(node))
+    .sort(compareNames)
   if (resting !== undefined && !allowed.some(isNodeReady))
     return `let a node take tasks: tsswarm node update --availability active ${toWord(nameOfNode(resting))}`
   const flags = [
