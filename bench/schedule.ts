@@ -7,7 +7,8 @@
  * other work, such as encoding and decoding log entries. Hashing the state is timed separately.
  *
  * Each sample runs in its own process, after a warm-up run that is reported separately. The
- * SwarmKit baselines were measured the same way (docs/performance.md).
+ * references are stored times of SwarmKit's own benchmarks. A fair ratio needs both programs in one
+ * sitting, as in docs/performance.md.
  */
 import { spawnSync } from 'node:child_process'
 import { newId } from '../lib/id.ts'
