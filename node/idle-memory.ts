@@ -9,7 +9,7 @@
  */
 
 import { MIB } from '../lib/amount.ts'
-import { systemClock } from '../lib/io/clock.ts'
+import { readThreadCpuMs, systemClock } from '../lib/io/clock.ts'
 
 const CHECK_INTERVAL_MS = 5_000
 /**
@@ -93,10 +93,9 @@ export function watchIdleMemory(): void {
     gc({ type: 'major', execution: 'sync', flavor: 'last-resort' })
   })
   const read = (): MemoryReading => {
-    const { user, system } = process.threadCpuUsage()
     const { heapTotal: heldBytes, heapUsed: usedBytes } = process.memoryUsage()
     const atMs = systemClock.monotonicMs()
-    return { atMs, cpuMs: (user + system) / 1_000, heldBytes, usedBytes }
+    return { atMs, cpuMs: readThreadCpuMs(), heldBytes, usedBytes }
   }
   setInterval(() => memory.check(read), CHECK_INTERVAL_MS).unref()
 }

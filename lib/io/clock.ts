@@ -20,6 +20,12 @@ export const systemClock: Clock = {
   wallMs: () => Date.now(),
 }
 
+/** Returns the processor time that the calling thread has used. */
+export function readThreadCpuMs(): number {
+  const { user, system } = process.threadCpuUsage()
+  return (user + system) / 1_000
+}
+
 /**
  * How long the host's uptime is cached. A read takes 0.08 ms, and a busy agent needs thousands per
  * second.

@@ -80,6 +80,14 @@ test('a manager searches less often if nothing changes, or if a search is expens
   expect(findPauseMs()).toBe(1_000)
 })
 
+test('searches take at most a twentieth of the time, however expensive they are', () => {
+  const watch = new ProblemWatch()
+  watch.search(storeWith({}).view(), at(0))
+  watch.applied([])
+  watch.noteCost(1_000)
+  expect([19_999, 20_000].map((ms) => watch.isDue(ms))).toEqual([false, true])
+})
+
 test('a limited caller sees only its own problems, in words that name nothing else', () => {
   const resources = { reservations: { memoryBytes: 800 } }
   const [shop, blog] = [

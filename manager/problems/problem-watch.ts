@@ -20,6 +20,8 @@ const PAUSES = {
   /** Without a change, only the time can bring a problem, such as an overdue backup. */
   idle: { factor: 2_000, minMs: 5_000, maxMs: 60_000 },
 } as const
+/** Whatever the limits say, the pause is this many times the cost, so that requests have the rest. */
+const FACTOR_MIN = 20
 /** After this time, a manager that has just started has found the problems that the others list. */
 export const WARM_UP_MS = 40_000
 
@@ -89,7 +91,8 @@ export class ProblemWatch {
 
   isDue(monotonicMs: number): boolean {
     const { factor, minMs, maxMs } = PAUSES[this.#hasChanged ? 'changing' : 'idle']
-    return monotonicMs - this.#searchedMs >= Math.min(maxMs, Math.max(minMs, factor * this.#costMs))
+    const pauseMs = Math.min(maxMs, Math.max(minMs, factor * this.#costMs))
+    return monotonicMs - this.#searchedMs >= Math.max(pauseMs, FACTOR_MIN * this.#costMs)
   }
 
   search(view: View, time: ListTime): void {

@@ -1,5 +1,5 @@
 /** Runs a manager's search for problems (`manager/problems/problem-watch.ts`) in the main loop. */
-import { systemClock } from '../../lib/io/clock.ts'
+import { readThreadCpuMs, systemClock } from '../../lib/io/clock.ts'
 import { LivedTime } from '../../lib/lived-time.ts'
 import type { Reports } from '../../manager/problems/facts.ts'
 import type { ListTime } from '../../manager/problems/problem-list.ts'
@@ -42,9 +42,10 @@ export class ProblemShell {
     const time = this.#now()
     this.watch.noteRaft(this.#options.readRaft())
     if (!this.watch.isDue(time.monotonicMs)) return
-    const startMs = systemClock.monotonicMs()
+    // The elapsed time could include a suspension, which would then delay the next search.
+    const startMs = readThreadCpuMs()
     this.watch.search(this.#options.view(), time)
-    this.watch.noteCost(systemClock.monotonicMs() - startMs)
+    this.watch.noteCost(readThreadCpuMs() - startMs)
   }
 
   #now(): ListTime {
