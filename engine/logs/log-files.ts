@@ -11,6 +11,7 @@ import { join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { createGunzip } from 'node:zlib'
 import { SwarmError } from '../../lib/errors.ts'
+import { noteStreamed } from '../../lib/io/buffer-garbage.ts'
 import { NEWLINE } from '../../lib/lines.ts'
 import { ignoreMissing } from '../../lib/system-error.ts'
 import {
@@ -107,6 +108,7 @@ export class LogFiles {
   async #readPieces(file: FileHandle): Promise<readonly LogPiece[]> {
     const { pieces, length } = parsePieces(await readAt(file, this.#offset, READ_BYTES))
     this.#offset += length
+    noteStreamed(length)
     const [first, ...others] = pieces
     if (first === undefined || this.#skipBytes === 0) return pieces
     const text = first.text.subarray(this.#skipBytes)

@@ -7,6 +7,7 @@
 
 import type { LogEvent, LogsRequest } from '../../api/backend.ts'
 import { newId } from '../../lib/id.ts'
+import { noteStreamed } from '../../lib/io/buffer-garbage.ts'
 import { systemRandom } from '../../lib/io/random.ts'
 import {
   Logs,
@@ -83,6 +84,7 @@ export class LogBroker implements LoopPart {
         if (body?.kind === 'lines' && taskIds.has(body.lines.taskId)) {
           const { taskId, lines } = body.lines
           for (const line of lines) {
+            noteStreamed(line.text.length)
             if (reader.positions.isDuplicate(taskId, line)) continue
             reader.positions.note(taskId, line)
             await reader.push(ask, { kind: 'line', nodeId, taskId, line })
