@@ -1,12 +1,13 @@
 /**
  * Benchmarks overlay networks with the production code on two simulated hosts, in two parts:
- * 1. It compares four paths to a task: the service's virtual IP, the task's own address, a plain
- *    VXLAN link and a published port. It measures TCP throughput, round trips and new connections.
- *    The runs are interleaved, so that background load affects all paths equally.
+ * 1. It compares five paths to a task: the service's virtual IP, the task's own address, an
+ *    encrypted network, a plain VXLAN link and a published port. It measures TCP throughput, round
+ *    trips and new connections. The runs are interleaved, so that background load affects all paths
+ *    equally.
  * 2. It changes one task on the second host, and measures how long the first host takes to apply
  *    the change. The first host has 200 tasks on 10 networks.
  *
- * It needs root on Linux, iperf3 and python3. Options: `--rounds N` (measurements per path),
+ * It needs root on Linux, iperf3, python3 and WireGuard. Options: `--rounds N` (measurements per path),
  * `--seconds S` (duration of each part of a measurement), `--changes N` (task changes),
  * `--nice=-15`.
  */
@@ -61,9 +62,9 @@ export async function run(args: readonly string[]): Promise<void> {
 }
 
 async function comparePaths(paths: Paths, rounds: number, seconds: number): Promise<void> {
-  const { virtual, direct, plain, published } = paths
+  const { virtual, direct, encrypted, plain, published } = paths
   const samples = new Map<Path, Sample[]>(
-    [virtual, direct, plain, published].map((path) => [path, []]),
+    [virtual, direct, encrypted, plain, published].map((path) => [path, []]),
   )
   const servers = (await Promise.all(paths.servers.map(serveLoad))).flat()
   try {

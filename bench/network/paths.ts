@@ -1,27 +1,38 @@
 /**
- * Sets up four network paths to a server on another host:
+ * Sets up five network paths to a server on another host:
  * - through the service's virtual IP
  * - through the task's own address
+ * - through the task's own address on an encrypted network
  * - through a plain VXLAN link without a bridge or firewall rules, as the baseline
  * - through a published port. This client is outside the cluster, and connects through the ingress
  *   network on a host that does not run the server.
  */
 import { execFileSync } from 'node:child_process'
 import { type Net, netnsOf } from '../../deploy/quickstart/hosts.ts'
+import type { NetworkTable } from '../../engine/network/swarm/network-table.ts'
 import { emptyNetworkService } from '../../proto/gen/dispatcher.ts'
 import { emptyIpamConfig } from '../../proto/gen/specs.ts'
 import { emptyPortConfig } from '../../proto/gen/types.ts'
 import { network } from '../../test/build.ts'
-import { attach, newMember, newTable, setTables, type ToldHost } from '../../test/e2e/told-hosts.ts'
+import {
+  attach,
+  type Member,
+  newMember,
+  newTable,
+  setTables,
+  type ToldHost,
+} from '../../test/e2e/told-hosts.ts'
 import { ECHO_PORT, type Path, THROUGHPUT_PORT } from './load.ts'
 
 const MTU = 1_450
+const ENCRYPTED_MTU = 1_370
 const VXLAN_PORT = 4_789
 const PLAIN_VNI = 1_049_100
 
 export type Paths = {
   readonly virtual: Path
   readonly direct: Path
+  readonly encrypted: Path
   readonly plain: Path
   readonly published: Path
   /** The network namespaces where the benchmark must start servers. */
@@ -60,14 +71,38 @@ export async function openPaths(
   ]
   await Promise.all([near, far].map((host) => setTables(host, tables)))
   const [from = '', ...servers] = await Promise.all([caller, server, published].map(attach))
+  const [secretFrom = '', secretServer = ''] = await openEncrypted([near, far], tables)
   const [plainFrom, plainServer] = makePlainTunnel(net, [near, far])
   return {
     virtual: { name: 'virtual IP', from, address: '10.9.0.200' },
     direct: { name: 'direct address', from, address: '10.9.0.3' },
+    encrypted: { name: 'encrypted network', from: secretFrom, address: '10.9.3.3' },
     plain: { name: 'VXLAN without a bridge', from: plainFrom, address: '10.9.2.2' },
     published: { name: 'published port', from: netnsOf(net, 'net'), address: near.address },
-    servers: [...servers, plainServer],
+    servers: [...servers, secretServer, plainServer],
   }
+}
+
+/** Adds an encrypted network with a task on each host, and returns the tasks' namespaces. */
+async function openEncrypted(
+  hosts: readonly ToldHost[],
+  others: readonly NetworkTable[],
+): Promise<readonly string[]> {
+  const secret = { ...newNetwork('secret', 3), mtu: ENCRYPTED_MTU, keyGeneration: 1 }
+  const tell = async (): Promise<readonly Member[]> => {
+    const members = hosts.map((host, at) => {
+      const task = { id: `secret${at}`, addresses: [`10.9.3.${2 + at}`], serviceId: '' }
+      const member = newMember({ host, networkId: secret.id }, task)
+      const path = { nodeId: host.address, keys: host.host.describePaths().keys }
+      return { ...member, endpoint: { ...member.endpoint, path } }
+    })
+    const tables = [...others, newTable(secret, members, [])]
+    await Promise.all(hosts.map((host) => setTables(host, tables)))
+    return members
+  }
+  // A host makes its keys when it first gets the network. The second table passes them on.
+  await tell()
+  return Promise.all((await tell()).map(attach))
 }
 
 function newNetwork(id: string, number: number): ReturnType<typeof network> {
@@ -77,7 +112,10 @@ function newNetwork(id: string, number: number): ReturnType<typeof network> {
     vni: 1_048_600 + number,
     mtu: MTU,
     ipam,
-    spec: { ingress: id === 'ingress' },
+    spec: {
+      ingress: id === 'ingress',
+      options: new Map(id === 'secret' ? [['encrypted', '']] : []),
+    },
   })
 }
 
