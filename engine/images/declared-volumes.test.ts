@@ -2,7 +2,7 @@
 import { Readable } from 'node:stream'
 import { expect, test } from 'vitest'
 import { DeclaredVolumes } from './declared-volumes.ts'
-import { digestOf, MEDIA_TYPES, newManifest } from './format/manifest.ts'
+import { type Descriptor, digestOf, MEDIA_TYPES, newManifest } from './format/manifest.ts'
 
 const PLATFORM = { os: 'linux', architecture: 'amd64', variant: '' }
 const CONFIG = Buffer.from('{"config":{"Volumes":{"/data":{}}}}')
@@ -19,12 +19,19 @@ const REQUEST = { image: 'db:1', registryAuth: '' }
 
 function begin({ storedName = '', isBroken = false } = {}) {
   const asked: string[] = []
+  const read: string[] = []
+  const stored = new Map<string, Descriptor>([[storedName, MANIFEST]])
   const volumes = new DeclaredVolumes(
     {
       platform: PLATFORM,
-      findStored: async (name) =>
-        name === storedName ? { target: MANIFEST, manifest: PARTS } : undefined,
-      findManifest: async () => PARTS,
+      findTarget: async (name) => {
+        read.push('record')
+        return stored.get(name)
+      },
+      findManifest: async () => {
+        read.push('manifest')
+        return PARTS
+      },
       content: { find: async () => CONFIG },
     },
     {
@@ -43,7 +50,7 @@ function begin({ storedName = '', isBroken = false } = {}) {
       }),
     },
   )
-  return { volumes, asked }
+  return { volumes, asked, read, stored }
 }
 
 test('a stored image is read, unless its tag has another digest', async () => {
@@ -53,6 +60,30 @@ test('a stored image is read, unless its tag has another digest', async () => {
   expect(await volumes.find(`db:1@${MANIFEST.digest}`)).toEqual(['/data'])
   expect(await volumes.find(`db:1@${DIGEST}`)).toBeUndefined()
   expect(asked).toEqual([])
+})
+
+test('a stored image is read once, and after that only a tag is looked up', async () => {
+  const { volumes, read, stored } = begin({ storedName: 'docker.io/library/db:1' })
+  await volumes.find('db:1')
+  read.length = 0
+
+  expect(await volumes.find(`db:1@${MANIFEST.digest}`)).toEqual(['/data'])
+  expect(read).toEqual([])
+  expect(await volumes.find('db:1')).toEqual(['/data'])
+  expect(read).toEqual(['record'])
+  stored.set('docker.io/library/db:1', { ...MANIFEST, digest: DIGEST })
+  await volumes.find('db:1')
+  expect(read).toEqual(['record', 'record', 'manifest'])
+})
+
+test('an image that was stored after a failed lookup is read', async () => {
+  const { volumes, stored } = begin({ isBroken: true })
+  volumes.noteResolved(REQUEST, DIGEST)
+  expect(await volumes.find(`db:1@${DIGEST}`)).toBeUndefined()
+
+  stored.set('docker.io/library/db:1', { ...MANIFEST, digest: DIGEST })
+
+  expect(await volumes.find(`db:1@${DIGEST}`)).toEqual(['/data'])
 })
 
 test.each([

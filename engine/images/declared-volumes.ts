@@ -20,7 +20,7 @@ import type { Images } from './images.ts'
 import type { Registry } from './registry/registry.ts'
 
 type Paths = readonly string[] | undefined
-type Store = Pick<Images, 'findStored' | 'findManifest' | 'platform'> & {
+type Store = Pick<Images, 'findTarget' | 'findManifest' | 'platform'> & {
   readonly content: Pick<Images['content'], 'find'>
 }
 type Lookup = { readonly request: PullRequest } | { readonly paths: Promise<Paths> }
@@ -33,6 +33,8 @@ export class DeclaredVolumes {
   readonly #registry: Pick<Registry, 'fetchManifest' | 'openBlob'>
   /** By digest. A failed lookup is kept too, so that it costs its time only once. */
   readonly #lookups = new Map<string, Lookup>()
+  /** The paths of stored images, by digest. Reading them takes longer than the rest of a request. */
+  readonly #stored = new Map<string, readonly string[]>()
 
   constructor(images: Store, registry: Pick<Registry, 'fetchManifest' | 'openBlob'>) {
     this.#images = images
@@ -51,12 +53,15 @@ export class DeclaredVolumes {
   async find(image: string): Promise<Paths> {
     const reference = parseReference(image)
     const { digest } = reference
+    const known = this.#stored.get(digest ?? '')
+    if (known !== undefined) return known
     for (const name of new Set(
       [reference, { ...reference, digest: undefined }].map(formatReference),
     )) {
-      const target = (await this.#images.findStored(name))?.target
-      if (target !== undefined && target.digest === (digest ?? target.digest))
-        return readDeclaredVolumes(this.#images, name, target)
+      const target = await this.#images.findTarget(name)
+      if (target === undefined || target.digest !== (digest ?? target.digest)) continue
+      const paths = this.#stored.get(target.digest) ?? (await this.#read(name, target))
+      if (paths !== undefined) return paths
     }
     const lookup = this.#lookups.get(digest ?? '')
     if (digest === undefined || lookup === undefined) return undefined
@@ -64,6 +69,18 @@ export class DeclaredVolumes {
     const paths = this.#fetch(lookup.request, digest).catch(() => undefined)
     this.#lookups.set(digest, { paths })
     return paths
+  }
+
+  /** Reads the paths of a stored image. Returns undefined if a part of the image is missing. */
+  async #read(name: string, target: Descriptor): Promise<Paths> {
+    const manifest = await this.#images.findManifest(name, target)
+    const bytes =
+      manifest && (await this.#images.content.find(manifest.config.digest, DOCUMENT_BYTES_MAX))
+    if (bytes === undefined) return undefined
+    const { volumes } = parseImageConfig(bytes, `the config of ${name}`)
+    if (this.#stored.size >= LOOKUPS_MAX) this.#stored.clear()
+    this.#stored.set(target.digest, volumes)
+    return volumes
   }
 
   async #fetch({ image, registryAuth }: PullRequest, digest: string): Promise<Paths> {
@@ -84,15 +101,4 @@ export class DeclaredVolumes {
     const what = `the config of ${image}`
     return parseImageConfig(await readDocument(chunks, what), what).volumes
   }
-}
-
-/** Reads the paths of a stored image. Returns undefined if a part of the image is missing. */
-async function readDeclaredVolumes(
-  images: Store,
-  name: string,
-  target: Pick<Descriptor, 'digest' | 'mediaType'>,
-): Promise<Paths> {
-  const manifest = await images.findManifest(name, target)
-  const bytes = manifest && (await images.content.find(manifest.config.digest, DOCUMENT_BYTES_MAX))
-  return bytes && parseImageConfig(bytes, `the config of ${name}`).volumes
 }

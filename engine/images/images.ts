@@ -488,6 +488,11 @@ export class Images {
     return (await this.#client.images.list({ filters }, inNamespace())).images
   }
 
+  /** Returns the manifest or index to which exactly this name points, without reading it. */
+  async findTarget(name: string): Promise<Descriptor | undefined> {
+    return (await this.#findRecord(name))?.target
+  }
+
   /**
    * Returns the manifest of the stored image with exactly this name, or undefined if there is none.
    * The returned `target` is the descriptor that the name points to. It describes either the
