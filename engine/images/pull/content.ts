@@ -60,18 +60,17 @@ export class Content {
    * `bytesMax`.
    */
   async find(digest: string, bytesMax: number): Promise<Uint8Array | undefined> {
-    const size = await this.#findSize(digest)
-    if (size === undefined || size > bytesMax) return undefined
-    const request = { digest, offset: 0, size: 0 }
+    // containerd stops at the blob's end, so one byte more reveals a blob that is too large.
+    const request = { digest, offset: 0, size: bytesMax + 1 }
     const pieces: Uint8Array[] = []
     try {
       for await (const { data } of this.#client.content.read(request, inNamespace()))
         pieces.push(data)
     } catch (error) {
-      // The blob's image can be removed between the two calls.
       return ignoreNotFound(error)
     }
-    return Buffer.concat(pieces)
+    const bytes = Buffer.concat(pieces)
+    return bytes.length > bytesMax ? undefined : bytes
   }
 
   async *read(digest: string, signal: AbortSignal, offset = 0): AsyncGenerator<Uint8Array, void> {
