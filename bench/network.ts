@@ -7,8 +7,8 @@
  * 2. It changes one task on the second host, and measures how long the first host takes to apply
  *    the change. The first host has 200 tasks on 10 networks.
  *
- * It needs root on Linux, iperf3, python3 and WireGuard. Options: `--rounds N` (measurements per path),
- * `--seconds S` (duration of each part of a measurement), `--changes N` (task changes),
+ * It needs root on Linux, iperf3, python3 and WireGuard. Options: `--rounds N` (measurements per
+ * path), `--seconds S` (duration of each part of a measurement), `--changes N` (task changes),
  * `--nice=-15`.
  */
 import { rmSync } from 'node:fs'

@@ -20,7 +20,7 @@ const PAUSES = {
   /** Without a change, only the time can bring a problem, such as an overdue backup. */
   idle: { factor: 2_000, minMs: 5_000, maxMs: 60_000 },
 } as const
-/** Whatever the limits say, the pause is this many times the cost, so that requests have the rest. */
+/** A pause is at least this many times the cost, even beyond `maxMs`, to leave time for requests. */
 const FACTOR_MIN = 20
 /** After this time, a manager that has just started has found the problems that the others list. */
 export const WARM_UP_MS = 40_000
