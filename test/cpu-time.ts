@@ -1,7 +1,5 @@
 /** Measures processor time for tests. Unlike the clock, it ignores the load of other processes. */
+import { readThreadCpuMs } from '../lib/io/clock.ts'
 
-/** Returns the processor time that this thread has used so far. */
-export function readCpuMs(): number {
-  const { user, system } = process.threadCpuUsage()
-  return (user + system) / 1_000
-}
+/** Tests import it from here, because `unit-files.ts` then gives them a process of their own. */
+export const readCpuMs: () => number = readThreadCpuMs

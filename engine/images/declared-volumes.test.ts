@@ -17,7 +17,7 @@ const INDEX = Buffer.from(
 const DIGEST = digestOf(INDEX)
 const REQUEST = { image: 'db:1', registryAuth: '' }
 
-function begin({ storedName = '', isBroken = false } = {}) {
+function begin({ storedName = '', isBroken = false, config = CONFIG } = {}) {
   const asked: string[] = []
   const read: string[] = []
   const stored = new Map<string, Descriptor>([[storedName, MANIFEST]])
@@ -32,7 +32,7 @@ function begin({ storedName = '', isBroken = false } = {}) {
         read.push('manifest')
         return PARTS
       },
-      content: { find: async () => CONFIG },
+      content: { find: async () => config },
     },
     {
       fetchManifest: async (_, digest = '') => {
@@ -45,7 +45,7 @@ function begin({ storedName = '', isBroken = false } = {}) {
       openBlob: async () => ({
         offset: 0,
         chunks: (async function* () {
-          yield* Readable.from([CONFIG])
+          yield* Readable.from([config])
         })(),
       }),
     },
@@ -84,6 +84,21 @@ test('an image that was stored after a failed lookup is read', async () => {
   stored.set('docker.io/library/db:1', { ...MANIFEST, digest: DIGEST })
 
   expect(await volumes.find(`db:1@${DIGEST}`)).toEqual(['/data'])
+})
+
+test('very long paths are returned but not kept, so that images cannot fill the memory', async () => {
+  const path = `/${'x'.repeat(100_000)}`
+  const config = Buffer.from(JSON.stringify({ config: { Volumes: { [path]: {} } } }))
+  const { volumes, read, asked } = begin({ storedName: 'docker.io/library/db:1', config })
+
+  for (let deployment = 0; deployment < 2; deployment++) {
+    volumes.noteResolved(REQUEST, DIGEST)
+    expect(await volumes.find('db:1')).toEqual([path])
+    expect(await volumes.find(`db:1@${DIGEST}`)).toEqual([path])
+  }
+
+  expect(read.filter((part) => part === 'manifest')).toHaveLength(2)
+  expect(asked.filter((digest) => digest === DIGEST)).toHaveLength(2)
 })
 
 test.each([

@@ -27,6 +27,8 @@ type Lookup = { readonly request: PullRequest } | { readonly paths: Promise<Path
 
 const FETCH_TIMEOUT_MS = 2 * SECOND_MS
 const LOOKUPS_MAX = 500
+/** An image can declare megabytes of paths. Lists with more characters than this are not kept. */
+const KEPT_LENGTH_MAX = 4_096
 
 export class DeclaredVolumes {
   readonly #images: Store
@@ -68,6 +70,7 @@ export class DeclaredVolumes {
     if ('paths' in lookup) return lookup.paths
     const paths = this.#fetch(lookup.request, digest).catch(() => undefined)
     this.#lookups.set(digest, { paths })
+    if (isTooLong((await paths) ?? [])) this.#lookups.delete(digest)
     return paths
   }
 
@@ -78,6 +81,7 @@ export class DeclaredVolumes {
       manifest && (await this.#images.content.find(manifest.config.digest, DOCUMENT_BYTES_MAX))
     if (bytes === undefined) return undefined
     const { volumes } = parseImageConfig(bytes, `the config of ${name}`)
+    if (isTooLong(volumes)) return volumes
     if (this.#stored.size >= LOOKUPS_MAX) this.#stored.clear()
     this.#stored.set(target.digest, volumes)
     return volumes
@@ -101,4 +105,8 @@ export class DeclaredVolumes {
     const what = `the config of ${image}`
     return parseImageConfig(await readDocument(chunks, what), what).volumes
   }
+}
+
+function isTooLong(paths: readonly string[]): boolean {
+  return paths.join().length > KEPT_LENGTH_MAX
 }

@@ -2,7 +2,8 @@
  * Implements `Clock` with the process's monotonic clock and the host's wall clock, which may jump.
  * This file also provides two more clocks. One is a high-resolution wall clock for log line
  * timestamps, where ordering within a millisecond matters. The other is the time since boot, which
- * is the same for all processes and keeps running while the host is suspended.
+ * is the same for all processes and keeps running while the host is suspended. It also
+ * reads a thread's processor time.
  */
 import { uptime } from 'node:os'
 import { performance } from 'node:perf_hooks'
