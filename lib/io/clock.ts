@@ -49,13 +49,16 @@ export function readBootMs(): number {
  * Returns a wall clock in milliseconds, with about microsecond resolution. It goes backwards only
  * if the host's clock is set back.
  */
-export function newFineWallClock(): () => number {
-  let offsetMs = Date.now() - performance.now()
+export function newFineWallClock(clock: Clock = systemClock): () => number {
+  let offsetMs = clock.wallMs() - clock.monotonicMs()
   return () => {
-    const fine = performance.now() + offsetMs
-    const coarse = Date.now()
-    if (Math.abs(fine - coarse) <= JUMP_MS) return fine
-    offsetMs += coarse - fine
-    return coarse
+    // The process may be preempted between two reads. The wall clock is read on both sides, so that
+    // such a pause does not look like a jump.
+    const beforeMs = clock.wallMs()
+    const monotonicMs = clock.monotonicMs()
+    const fineMs = monotonicMs + offsetMs
+    if (fineMs >= beforeMs - JUMP_MS && fineMs <= clock.wallMs() + JUMP_MS) return fineMs
+    offsetMs = beforeMs - monotonicMs
+    return beforeMs
   }
 }
