@@ -4,6 +4,7 @@
  */
 import '../lib/io/module-pack.ts'
 import { setTimeout } from 'node:timers/promises'
+import { exitNow } from '../lib/io/exit.ts'
 import type { Terminal, World } from './command.ts'
 import { run } from './run.ts'
 
@@ -70,10 +71,8 @@ const terminal: Terminal = {
 }
 
 process.stdout.on('error', (error) => {
-  process.exit('code' in error && error.code === 'EPIPE' ? 0 : 1)
+  exitNow('code' in error && error.code === 'EPIPE' ? 0 : 1)
 })
 process.exitCode = await run(process.argv.slice(2), world)
 // Close stdin, or the process would keep waiting for input and never exit.
 if (isReading) process.stdin.destroy()
-// An explicit exit is faster, because Node.js then skips freeing its memory.
-process.once('beforeExit', () => process.exit())

@@ -14,6 +14,7 @@ import { logReplacedData } from '../api/swarm/replaced-data.ts'
 import { SwarmError } from '../lib/errors.ts'
 import { systemClock } from '../lib/io/clock.ts'
 import { CoalescedRuns } from '../lib/io/coalesced-runs.ts'
+import { exitNow } from '../lib/io/exit.ts'
 import type { Log } from '../lib/log.ts'
 import { FenceLeases } from './agent/fence-leases.ts'
 import { listenerOf } from './api-listener.ts'
@@ -54,7 +55,7 @@ async function main(config: Config, log: Log): Promise<void> {
   let isStopping = false
   const fatal = (error: unknown): void => {
     log.error({ error }, 'the daemon is exiting after a fatal error')
-    process.exit(1)
+    exitNow(1)
   }
   process.on('uncaughtException', fatal)
   process.on('unhandledRejection', fatal)
@@ -219,7 +220,7 @@ async function main(config: Config, log: Log): Promise<void> {
     await runtime.close()
     await Promise.all([logShipping.close(), audit.close()])
     log.info({}, 'stopped')
-    process.exit(0)
+    exitNow(0)
   }
   addStallHook(log)
   watchIdleMemory()
@@ -291,5 +292,5 @@ main(config, log).catch((error: unknown) => {
   // what to fix, so it is logged without its stack.
   const fields = error instanceof SwarmError ? { ...error.facts, reason: error.message } : { error }
   log.error(fields, 'the daemon could not start')
-  process.exit(1)
+  exitNow(1)
 })

@@ -6,10 +6,11 @@
  *     main.js PID SECONDS
  */
 import { once } from 'node:events'
-import { readdirSync, readFileSync, readlinkSync } from 'node:fs'
+import { readdirSync, readFileSync, readlinkSync, writeSync } from 'node:fs'
 import { get, type IncomingMessage } from 'node:http'
 import { connect } from 'node:net'
 import { text } from 'node:stream/consumers'
+import { exitNow } from '../../lib/io/exit.ts'
 import { parseJson, textsAt } from '../../lib/json/json.ts'
 import { parseAddress } from '../io/address.ts'
 import { identityOf, isAlive } from '../keeper/process-identity.ts'
@@ -21,18 +22,18 @@ const PROGRESS_MS = 10_000
 const [pid = 0, secondsMax = 0] = process.argv.slice(2).map(Number)
 const daemon = identityOf(pid)
 const sinceMs = performance.now()
-setTimeout(() => process.exit(2), secondsMax * 1_000)
+setTimeout(() => exitNow(2), secondsMax * 1_000)
 setInterval(() => {
   const seconds = Math.round((performance.now() - sinceMs) / 1_000)
-  process.stdout.write(`The daemon is still starting (${seconds} s).\n`)
+  writeSync(1, `The daemon is still starting (${seconds} s).\n`)
 }, PROGRESS_MS)
 
 while (pid > 0 && isAlive(daemon)) {
   // Reading a process's files fails if the process exits or closes a descriptor meanwhile.
-  if (await isAnswering().catch(() => false)) process.exit(0)
+  if (await isAnswering().catch(() => false)) exitNow(0)
   await pauseSince(sinceMs)
 }
-process.exit(1)
+exitNow(1)
 
 async function isAnswering(): Promise<boolean> {
   if (!hasStateLock()) return false
@@ -50,7 +51,7 @@ async function isAnswering(): Promise<boolean> {
     get({ socketPath: place, path: '/info', agent: false }, resolve).on('error', reject),
   )
   const info = parseJson(await text(response))
-  for (const warning of textsAt(info, 'Warnings')) process.stderr.write(`WARNING: ${warning}\n`)
+  for (const warning of textsAt(info, 'Warnings')) writeSync(2, `WARNING: ${warning}\n`)
   return response.statusCode === 200
 }
 
