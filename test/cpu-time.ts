@@ -1,5 +1,8 @@
 /** Measures processor time for tests. Unlike the clock, it ignores the load of other processes. */
 import { readThreadCpuMs } from '../lib/io/clock.ts'
 
-/** Tests import it from here, because `unit-files.ts` then gives them a process of their own. */
+/**
+ * Returns the processor time of this thread. `unit-files.ts` gives each test that imports this file a
+ * process of its own.
+ */
 export const readCpuMs: () => number = readThreadCpuMs

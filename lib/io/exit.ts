@@ -1,13 +1,15 @@
 /**
  * Ends a busy process. `process.exit` waits for V8's helper threads, and one of them may be waiting
- * for a garbage collection that only the main thread can run. The process then hangs forever
- * (https://github.com/nodejs/node/issues/54918).
+ * for a garbage collection that only the main thread can run. The process then hangs forever.
  */
 
 /**
- * Runs the listeners of the `exit` event, and then ends all threads without waiting for them. A pipe
- * that `process.stdout` or its siblings have opened stays non-blocking for the programs that share
- * it. So prefer to let a program end by itself.
+ * Runs the listeners of the `exit` event, and then replaces the process with a shell that exits. The
+ * kernel thereby ends all other threads at once.
+ *
+ * Node.js makes a pipe non-blocking when `process.stdin`, `stdout` or `stderr` uses it, and this exit
+ * does not undo that. Other programs on the pipe can then fail, so prefer to let a program end by
+ * itself.
  */
 export function exitNow(status: number): never {
   process.once('exit', () => process.execve?.('/bin/sh', ['sh', '-c', `exit ${status}`], {}))

@@ -25,6 +25,7 @@ const sinceMs = performance.now()
 setTimeout(() => exitNow(2), secondsMax * 1_000)
 setInterval(() => {
   const seconds = Math.round((performance.now() - sinceMs) / 1_000)
+  // With `process.stdout`, `exitNow` would leave the installer's output pipe non-blocking.
   writeSync(1, `The daemon is still starting (${seconds} s).\n`)
 }, PROGRESS_MS)
 
