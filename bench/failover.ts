@@ -2,9 +2,12 @@
  * Measures how long writes are interrupted when a cluster of three managers loses its leader. The
  * benchmark writes through a follower. It measures the time from the loss until a newly sent write
  * is acknowledged. At the end, all acknowledged writes must exist. There are three scenarios:
- * - The leader's daemon is killed. Three etcd members take turns with the managers in this scenario.
+ * - The leader's daemon is killed.
  * - The leader's host is cut off from the network (needs root on Linux).
  * - The leader's main thread is blocked for 20 s (needs root on Linux).
+ *
+ * Three etcd members take turns with the managers. Their leader is killed in the first scenario. In
+ * the other two, it is stopped with SIGSTOP, so that it falls silent with its connections open.
  *
  * Options: `--kills N --cuts N --stalls N --nice=-10`. With `--idle N`, another process holds N idle
  * connections to the control port and the Raft port of each manager (needs root on Linux).
@@ -40,7 +43,7 @@ import {
   stopLoopback,
 } from './cluster/loopback.ts'
 import { raisePriority } from './cluster/priority.ts'
-import { medianOf, printFigures } from './report.ts'
+import { type Figure, medianOf, printFigures } from './report.ts'
 
 const MANAGERS = 3
 const WRITE_EVERY_MS = 20
@@ -87,35 +90,44 @@ export async function run(args: readonly string[]): Promise<void> {
     }
     raisePriority(nice, [process.pid])
     const acknowledged: string[] = []
-    const death = { name: 'kill', lose: stopDaemon, restore: startDaemon }
-    const cut = {
-      name: 'cut',
-      lose: async (_: State, host: Host) => setLink(place.net, host.name, false),
-      restore: async (_: State, host: Host) => setLink(place.net, host.name, true),
+    const losses: readonly Loss[] = [
+      {
+        name: 'daemon killed',
+        rounds: Number(values.kills),
+        etcdSignal: 'SIGKILL',
+        lose: stopDaemon,
+        restore: startDaemon,
+      },
+      {
+        name: 'host cut off',
+        rounds: usesContainers ? Number(values.cuts) : 0,
+        etcdSignal: 'SIGSTOP',
+        lose: async (_, host) => setLink(place.net, host.name, false),
+        restore: async (_, host) => setLink(place.net, host.name, true),
+      },
+      {
+        name: 'main thread stalled',
+        rounds: usesContainers ? Number(values.stalls) : 0,
+        etcdSignal: 'SIGSTOP',
+        lose: async (_, host) => kill(host.pid, 'SIGUSR2'),
+        restore: () => sleep(STALL_MS),
+      },
+    ]
+    const figures: Figure[] = []
+    for (const loss of losses.filter(({ rounds }) => rounds > 0)) {
+      const [samples, references]: [number[], number[]] = [[], []]
+      for (let round = 0; round < loss.rounds; round++) {
+        samples.push(await measure(loss, { state, acknowledged, nice }))
+        references.push(...(await measureEtcd(folder, loss.etcdSignal)))
+      }
+      const reference = references.length === 0 ? undefined : medianOf(references)
+      figures.push({ name: loss.name, unit: 'ms', samples, reference })
     }
-    const stall = {
-      name: 'stall',
-      lose: async (_: State, host: Host) => kill(host.pid, 'SIGUSR2'),
-      restore: () => sleep(STALL_MS),
-    }
-    const rounds = { state, acknowledged, nice }
-    const kills: number[] = []
-    const etcdKills: number[] = []
-    for (let round = 0; round < Number(values.kills); round++) {
-      kills.push(...(await measure(death, 1, rounds)))
-      etcdKills.push(...(await measureEtcd(folder)))
-    }
-    const reference = etcdKills.length === 0 ? undefined : medianOf(etcdKills)
-    const cuts = usesContainers ? await measure(cut, Number(values.cuts), rounds) : []
-    const stalls = usesContainers ? await measure(stall, Number(values.stalls), rounds) : []
     const missing = await countMissing(state, acknowledged)
-    printFigures('from the loss of the leader to the next write, with etcd as the reference', [
-      { name: 'daemon killed', unit: 'ms', samples: kills, reference },
-      ...(cuts.length === 0 ? [] : [{ name: 'host cut off', unit: 'ms', samples: cuts }]),
-      ...(stalls.length === 0
-        ? []
-        : [{ name: 'main thread stalled', unit: 'ms', samples: stalls }]),
-    ])
+    printFigures(
+      'from the loss of the leader to the next write, with etcd as the reference',
+      figures,
+    )
     process.stdout.write(`${acknowledged.length} writes acknowledged, ${missing} missing\n`)
     if (!usesContainers) process.stdout.write('skipped cuts and stalls: they need root on Linux\n')
     if (missing > 0) process.exitCode = 1
@@ -128,43 +140,41 @@ export async function run(args: readonly string[]): Promise<void> {
 
 type Loss = {
   readonly name: string
+  readonly rounds: number
+  readonly etcdSignal: NodeJS.Signals
   readonly lose: (state: State, host: Host) => Promise<void>
   readonly restore: (state: State, host: Host) => Promise<void>
 }
 
 type Rounds = { readonly state: State; readonly acknowledged: string[]; readonly nice: number }
 
-async function measure(loss: Loss, count: number, rounds: Rounds): Promise<readonly number[]> {
-  const { state, acknowledged, nice } = rounds
-  const samples: number[] = []
-  for (let round = 0; round < count; round++) {
-    raisePriority(
-      nice,
-      state.hosts.map((host) => host.pid),
-    )
-    const leader = await waitFor('all managers', WAIT_MS, () => findSettledLeader(state))
-    await sleep(SETTLE_MS)
-    const asked = state.hosts[(state.hosts.indexOf(leader) + 1) % state.hosts.length] ?? leader
-    const prefix = `${loss.name}${acknowledged.length}`
-    const writer = new Writer(async (number) => {
-      const body = { Name: `${prefix}-${number}`, Labels: {}, Data: 'eA==' }
-      const { socket } = asked
-      const { status } = await callApi({ socket, method: 'POST', path: '/configs/create', body })
-      if (status === 201) acknowledged.push(body.Name)
-      return status === 201
-    })
-    await writer.untilWritten(performance.now())
-    const lostMs = performance.now()
-    await loss.lose(state, leader)
-    samples.push((await writer.untilWritten(lostMs)) - lostMs)
-    await writer.stop()
-    await loss.restore(state, leader)
-  }
-  return samples
+async function measure(loss: Loss, { state, acknowledged, nice }: Rounds): Promise<number> {
+  raisePriority(
+    nice,
+    state.hosts.map((host) => host.pid),
+  )
+  const leader = await waitFor('all managers', WAIT_MS, () => findSettledLeader(state))
+  await sleep(SETTLE_MS)
+  const asked = state.hosts[(state.hosts.indexOf(leader) + 1) % state.hosts.length] ?? leader
+  const prefix = `write${acknowledged.length}`
+  const writer = new Writer(async (number) => {
+    const body = { Name: `${prefix}-${number}`, Labels: {}, Data: 'eA==' }
+    const { socket } = asked
+    const { status } = await callApi({ socket, method: 'POST', path: '/configs/create', body })
+    if (status === 201) acknowledged.push(body.Name)
+    return status === 201
+  })
+  await writer.untilWritten(performance.now())
+  const lostMs = performance.now()
+  await loss.lose(state, leader)
+  const writtenMs = await writer.untilWritten(lostMs)
+  await writer.stop()
+  await loss.restore(state, leader)
+  return writtenMs - lostMs
 }
 
-/** Kills the leader of a new etcd cluster. Returns one sample, or none if etcd is not installed. */
-async function measureEtcd(folder: string): Promise<readonly number[]> {
+/** Signals the leader of a new etcd cluster. Returns one sample, or none if etcd is not installed. */
+async function measureEtcd(folder: string, signal: NodeJS.Signals): Promise<readonly number[]> {
   const etcd = await startEtcd(mkdtempSync(join(folder, 'etcd-')), MANAGERS)
   if (etcd === undefined) return []
   let writer: Writer | undefined
@@ -175,7 +185,7 @@ async function measureEtcd(folder: string): Promise<readonly number[]> {
     writer = new Writer((number) => putKey(asked, String(number)))
     await writer.untilWritten(performance.now())
     const lostMs = performance.now()
-    kill(defined(etcd.pids[leader], 'the leader'), 'SIGKILL')
+    kill(defined(etcd.pids[leader], 'the leader'), signal)
     return [(await writer.untilWritten(lostMs)) - lostMs]
   } finally {
     etcd.stop()

@@ -6,15 +6,18 @@
  *
  * Then the worker is powered on again, and each replica slot must have exactly one running task.
  *
- * The cluster has three managers and one worker, and uses containers and default settings. It needs
- * root on Linux. Option: `--rounds N`.
+ * The cluster has three managers and one worker, and uses containers and default settings. A Docker
+ * swarm of one manager and one worker takes turns with it. It needs root on Linux. Option: `--rounds N`.
  */
 import { parseArgs } from 'node:util'
+import { callApi } from '../deploy/quickstart/api.ts'
 import { mustTsswarm, usesContainers, waitFor } from '../deploy/quickstart/cluster.ts'
 import { withoutPrefixLength } from '../lib/cidr.ts'
+import { Engines } from '../test/docker/engines.ts'
 import { asList, type Cluster, openCluster, segmentOf, type TaskView } from '../test/e2e/cluster.ts'
 import { listBackends } from '../test/e2e/namespaces.ts'
-import { printFigures } from './report.ts'
+import { IMAGE, timeDocker } from './cluster/docker-peer.ts'
+import { medianOf, printFigures } from './report.ts'
 
 const CLUSTER = 5
 const REPLICAS = 8
@@ -35,12 +38,16 @@ export async function run(args: readonly string[]): Promise<void> {
     const web = { name: 'web', replicas: REPLICAS, networks: [NETWORK] }
     await cluster.createService(cluster.host(1), web)
     const rounds: Measured[] = []
-    for (let round = 0; round < Number(values.rounds); round++) rounds.push(await measure(cluster))
+    const dockerMs: number[] = []
+    for (let round = 0; round < Number(values.rounds); round++) {
+      rounds.push(await measure(cluster))
+      dockerMs.push(await measureDocker())
+    }
     const replacedMs = rounds.map((round) => round.replacedMs)
     const forgottenMs = rounds.map((round) => Math.max(0, round.forgottenMs - round.downMs))
-    printFigures('from the power cut of a worker', [
+    printFigures('from the power cut of a worker, with a Docker swarm as the reference', [
       { name: 'node is down', unit: 'ms', samples: rounds.map((round) => round.downMs) },
-      { name: 'replacements run', unit: 'ms', samples: replacedMs, reference: MUST_MS },
+      { name: 'replacements run', unit: 'ms', samples: replacedMs, reference: medianOf(dockerMs) },
     ])
     printFigures('from when the node is down', [
       {
@@ -97,6 +104,33 @@ async function measure(cluster: Cluster): Promise<Measured> {
   const slots = new Set(tasks.map((task) => task.slot))
   const twice = (await cluster.listAllContainers()).size - slots.size
   return { downMs, forgottenMs, replacedMs, twice }
+}
+
+/**
+ * Returns how long a Docker swarm takes to replace the tasks of a lost worker. Only the worker's link
+ * goes down, which looks like a power cut to the manager. Both swarms lose two tasks.
+ */
+async function measureDocker(): Promise<number> {
+  const replicas = 4
+  const engines = await Engines.open()
+  const untilRunning = (socket: string, count: number): Promise<true> =>
+    waitFor(`${count} containers of Docker`, WAIT_MS, async () => {
+      const { body } = await callApi({ socket, path: '/containers/json' })
+      return asList(body).length === count ? true : undefined
+    })
+  try {
+    await engines.beginSwarm()
+    const flags = `--detach --no-resolve-image --stop-grace-period 1s --replicas ${replicas}`
+    await timeDocker(engines.socket, ['service', 'create', ...flags.split(' '), IMAGE])
+    for (const socket of [engines.socket, engines.peerSocket])
+      await untilRunning(socket, replicas / 2)
+    const cutMs = performance.now()
+    engines.cutLink()
+    await untilRunning(engines.socket, replicas)
+    return performance.now() - cutMs
+  } finally {
+    await engines.close()
+  }
 }
 
 /**

@@ -3,6 +3,7 @@
  * 1. HTTPS throughput and latency, beside a hand-configured HAProxy and Traefik. All three run in the
  *    same network namespace, get their connections in the same way, and use the same two tasks.
  * 2. How long a new route and a new task take with `--routes N` routes and their certificates.
+ *    Traefik gets each change afterwards, in its file, with the certificate that tsswarm has issued.
  *
  * `--rounds N` and `--seconds N` size the first part. It needs root on Linux, and `wrk`.
  */
@@ -15,13 +16,15 @@ import { mustTsswarm, sleep, usesContainers, waitFor } from '../deploy/quickstar
 import { SERVICE_ROUTES_MAX } from '../rules/routes/route.ts'
 import { asJson, type Cluster, IMAGE, openCluster } from '../test/e2e/cluster.ts'
 import { formatNumber, medianOf, printFigures } from './report.ts'
-import { HOST, RIVALS, startRivals } from './route/rivals.ts'
+import { configureTraefik, HOST, RIVALS, startRivals, TRAEFIK_PORT } from './route/rivals.ts'
 
 const CLUSTER = 6
 const WAIT_MS = 600_000
 const CONNECTIONS = 32
 const CHANGES = 5
 const POLL_MS = 20
+/** By default, Traefik delays a change that comes within two seconds of the last one. */
+const THROTTLE_MS = 2_000
 /** The tasks are HAProxy too, because it answers with little CPU time. An answer has 1 KB. */
 const SERVER = `global
   nbthread 1
@@ -60,10 +63,9 @@ export async function run(args: readonly string[]): Promise<void> {
       mustTsswarm(cluster.host(1), 'cert', 'ca').catch(() => undefined),
     )
     await untilAnswered(cluster, ca, HOST)
-    if (Number(values.rounds) > 0) {
-      rivals.push(...(await startRivals(cluster)))
+    rivals.push(...(await startRivals(cluster)))
+    if (Number(values.rounds) > 0)
       await compare(cluster, Number(values.rounds), Number(values.seconds))
-    }
     if (Number(values.routes) > 0) await change(cluster, ca, Number(values.routes))
   } finally {
     for (const rival of rivals) rival.kill('SIGKILL')
@@ -89,8 +91,9 @@ async function untilAnswered(
   ca: string,
   host: string,
   taskId = '',
+  port = 443,
 ): Promise<void> {
-  const options = { host: cluster.host(1).address, headers: { host }, ca, agent: false }
+  const options = { host: cluster.host(1).address, port, headers: { host }, ca, agent: false }
   const ask = (): Promise<boolean> =>
     new Promise((resolve) => {
       get(options, async (response) => {
@@ -145,12 +148,17 @@ async function load(url: string, seconds: number): Promise<Round> {
 async function change(cluster: Cluster, ca: string, count: number): Promise<void> {
   const first = cluster.host(1)
   const hosts = Array.from({ length: count }, (_, at) => `host-${at}.test`)
-  const allMs = await measure(async () => {
-    for (let at = 0; at < count; at += SERVICE_ROUTES_MAX)
-      await create(cluster, `many-${at}`, hosts.slice(at, at + SERVICE_ROUTES_MAX), 1)
-    for (const host of hosts) await untilAnswered(cluster, ca, host)
-  })
-  const [routeMs, taskMs]: [number[], number[]] = [[], []]
+  for (let at = 0; at < count; at += SERVICE_ROUTES_MAX)
+    await create(cluster, `many-${at}`, hosts.slice(at, at + SERVICE_ROUTES_MAX), 1)
+  for (const host of hosts) await untilAnswered(cluster, ca, host)
+  const measureTraefik = async (host: string, taskId = ''): Promise<number> => {
+    await sleep(THROTTLE_MS)
+    await configureTraefik(cluster, 'many-0')
+    return measure(() => untilAnswered(cluster, ca, host, taskId, TRAEFIK_PORT))
+  }
+  await measureTraefik(hosts[0] ?? '')
+  const [routeMs, traefikRouteMs]: [number[], number[]] = [[], []]
+  const [taskMs, traefikTaskMs]: [number[], number[]] = [[], []]
   for (let at = 0; at < CHANGES; at++) {
     const host = `new-${at}.test`
     const add = async (): Promise<void> => {
@@ -161,17 +169,28 @@ async function change(cluster: Cluster, ca: string, count: number): Promise<void
       await untilAnswered(cluster, ca, host)
     }
     routeMs.push(await measure(add))
+    traefikRouteMs.push(await measureTraefik(host))
   }
   for (let replicas = 2; replicas < 2 + CHANGES; replicas++) {
     await cluster.scale(first, 'many-0', replicas)
     const taskId = await untilStarted(cluster, replicas)
     const host = hosts[Math.min(count, SERVICE_ROUTES_MAX) - 1] ?? ''
     taskMs.push(await measure(() => untilAnswered(cluster, ca, host, taskId)))
+    traefikTaskMs.push(await measureTraefik(host, taskId))
   }
-  printFigures(`\n${count} routes with their certificates`, [
-    { name: 'create and visit all of them', unit: 'ms', samples: [allMs] },
-    { name: 'a new route answers', unit: 'ms', samples: routeMs },
-    { name: 'a running task answers', unit: 'ms', samples: taskMs },
+  printFigures(`\n${count} routes with their certificates, with Traefik as the reference`, [
+    {
+      name: 'a new route answers',
+      unit: 'ms',
+      samples: routeMs,
+      reference: medianOf(traefikRouteMs),
+    },
+    {
+      name: 'a running task answers',
+      unit: 'ms',
+      samples: taskMs,
+      reference: medianOf(traefikTaskMs),
+    },
   ])
 }
 

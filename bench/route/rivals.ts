@@ -3,20 +3,21 @@
  * for one site. If Traefik is not on PATH, micromamba installs it from conda-forge into `.cache`.
  */
 import { type ChildProcess, spawnSync } from 'node:child_process'
-import { existsSync, writeFileSync } from 'node:fs'
+import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { getPriority } from 'node:os'
 import { join } from 'node:path'
 import { waitFor } from '../../deploy/quickstart/cluster.ts'
 import { SANDBOX } from '../../engine/network/ingress.ts'
 import { namespaceName } from '../../engine/network/names.ts'
-import { FALLBACK_FILE } from '../../engine/router/certificates.ts'
+import { CERTIFICATE_LIST, FALLBACK_FILE } from '../../engine/router/certificates.ts'
 import { openHostPaths } from '../../node/keeper/host-paths.ts'
 import { type Cluster, placesOf } from '../../test/e2e/cluster.ts'
 import { inNamespace, outputIn } from '../../test/e2e/namespaces.ts'
 import { ROOT } from '../../test/tools.ts'
 
 export const HOST = 'site.test'
-const [HAPROXY_PORT, TRAEFIK_PORT] = [8_443, 9_443] as const
+const HAPROXY_PORT = 8_443
+export const TRAEFIK_PORT: number = 9_443
 export const RIVALS: readonly { readonly name: string; readonly port: number }[] = [
   { name: 'HAProxy', port: HAPROXY_PORT },
   { name: 'Traefik', port: TRAEFIK_PORT },
@@ -30,13 +31,8 @@ export async function startRivals(cluster: Cluster): Promise<readonly ChildProce
   const host = cluster.host(1)
   const { hash, routerDirectory } = openHostPaths(host.stateDirectory)
   const sandbox = namespaceName(hash, SANDBOX)
-  const places = await placesOf(cluster, host, 'site')
-  const tasks = places.map(({ namespace }) => getAddress(namespace, 'eth0'))
-  const pem = join(routerDirectory, FALLBACK_FILE)
-  const write = (name: string, text: string): string => {
-    writeFileSync(join(cluster.state.place.folder, name), text)
-    return join(cluster.state.place.folder, name)
-  }
+  const tasks = await listAddresses(cluster, 'site')
+  const haproxy = formatHaproxy(join(routerDirectory, FALLBACK_FILE), tasks)
   const forward = `tcp dport { ${RIVALS.map(({ port }) => port)} } dnat to ${getAddress(sandbox, 'eth1')}`
   const table = `table ip rivals { chain in { type nat hook prerouting priority -90; ${forward}; }; }`
   outputIn(host.netns, 'nft', table)
@@ -48,16 +44,10 @@ export async function startRivals(cluster: Cluster): Promise<readonly ChildProce
       ...normal,
       getTraefik(),
       `--entrypoints.web.address=:${TRAEFIK_PORT}`,
-      `--providers.file.filename=${write('traefik.yml', formatTraefik(pem, tasks))}`,
+      `--providers.file.filename=${await configureTraefik(cluster, 'site')}`,
       '--global.checknewversion=false',
     ),
-    inNamespace(
-      sandbox,
-      ...normal,
-      'haproxy',
-      '-f',
-      write('haproxy.cfg', formatHaproxy(pem, tasks)),
-    ),
+    inNamespace(sandbox, ...normal, 'haproxy', '-f', write(cluster, 'haproxy.cfg', haproxy)),
   ]
   for (const { name, port } of RIVALS) {
     const url = `https://${host.address}:${port}/`
@@ -85,15 +75,41 @@ backend site
 ${tasks.map((address, at) => `  server task${at} ${address}:80\n`).join('')}`
 }
 
-function formatTraefik(pem: string, tasks: readonly string[]): string {
+/**
+ * Gives Traefik the hosts and certificates that the router has now, and sends them all to the tasks
+ * of `service`. Returns the path of the file, which Traefik watches.
+ */
+export async function configureTraefik(cluster: Cluster, service: string): Promise<string> {
+  const { routerDirectory } = openHostPaths(cluster.host(1).stateDirectory)
+  const lines = readFileSync(join(routerDirectory, CERTIFICATE_LIST), 'utf8').trim().split('\n')
+  const entries = lines.map((line) => line.split(' '))
+  const certificates = entries
+    .map(([name = '']) => join(routerDirectory, name))
+    .map((pem) => ({ certFile: pem, keyFile: pem }))
+  const routers = entries
+    .flatMap(([, ...hosts]) => hosts)
+    .map((host, at) => [`route-${at}`, { rule: `Host(\`${host}\`)`, service, tls: {} }])
+  const tasks = await listAddresses(cluster, service)
   const servers = tasks.map((address) => ({ url: `http://${address}` }))
-  return JSON.stringify({
-    http: {
-      routers: { site: { rule: `Host(\`${HOST}\`)`, service: 'site', tls: {} } },
-      services: { site: { loadBalancer: { servers } } },
-    },
-    tls: { stores: { default: { defaultCertificate: { certFile: pem, keyFile: pem } } } },
-  })
+  const http = {
+    routers: Object.fromEntries(routers),
+    services: { [service]: { loadBalancer: { servers } } },
+  }
+  const stores = { default: { defaultCertificate: certificates[0] } }
+  return write(cluster, 'traefik.yml', JSON.stringify({ http, tls: { certificates, stores } }))
+}
+
+/** Replaces the file in one step, so that no proxy reads half of it. Returns its path. */
+function write(cluster: Cluster, name: string, text: string): string {
+  const path = join(cluster.state.place.folder, name)
+  writeFileSync(`${path}.new`, text)
+  renameSync(`${path}.new`, path)
+  return path
+}
+
+async function listAddresses(cluster: Cluster, service: string): Promise<readonly string[]> {
+  const places = await placesOf(cluster, cluster.host(1), service)
+  return places.map(({ namespace }) => getAddress(namespace, 'eth0'))
 }
 
 function getAddress(namespace: string, link: string): string {

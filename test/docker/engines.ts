@@ -98,6 +98,12 @@ export class Engines {
     })
   }
 
+  /** Takes the link between the two Engines down for good. */
+  cutLink(): void {
+    const alpha = `--net=/proc/${this.#process.pid}/ns/net`
+    execFileSync('nsenter', [alpha, 'ip', 'link', 'set', 'eth0', 'down'])
+  }
+
   async close(): Promise<void> {
     const ended = once(this.#process, 'close')
     this.#process.stdin?.end()
