@@ -58,9 +58,15 @@ done
 
 /**
  * Node.js flags that reduce the memory use of the keeper (the daemon's helper process). The heap is
- * small, so that garbage is collected early. V8 gets one helper thread instead of four.
+ * small, so that garbage is collected early. V8 gets one helper thread instead of four. `watchIdleMemory`
+ * needs `--expose-gc`.
  */
-const NODE_FLAGS = ['--max-semi-space-size=1', '--max-old-space-size=96', '--v8-pool-size=1']
+const NODE_FLAGS = [
+  '--max-semi-space-size=1',
+  '--max-old-space-size=96',
+  '--v8-pool-size=1',
+  '--expose-gc',
+]
 
 /**
  * Node.js flags that turn off the JIT compiler and the startup snapshot. The flags save memory, but

@@ -10,6 +10,7 @@ import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { newFineWallClock, readBootMs } from '../../lib/io/clock.ts'
 import { FenceFiles } from '../io/fence-files.ts'
+import { watchIdleMemory } from '../io/idle-memory.ts'
 import { tryConnect } from '../io/try-connect.ts'
 import { ApiRelay } from './api-relay.ts'
 import { enterCgroup, leaveCgroup, removeCgroup } from './cgroup.ts'
@@ -109,6 +110,7 @@ async function runKeeper(paths: HostPaths): Promise<void> {
   await relay.reopen()
   if (containerd.isWanted()) containerd.keepRunning()
   idle.start()
+  watchIdleMemory()
   log.info({ hash: paths.hash, protocol: PROTOCOL_VERSION }, 'keeper started')
 
   async function handle(request: KeeperRequest): Promise<object> {

@@ -29,6 +29,7 @@ import { type OpenedWal, openWal } from '../../manager/wal/wal.ts'
 import { LOG_MARK } from '../identity/identity.ts'
 import { readClaims } from '../io/certificate.ts'
 import { NodeDisk } from '../io/disk.ts'
+import { watchIdleMemory } from '../io/idle-memory.ts'
 import { LOG_FOLDER } from '../io/log-folder.ts'
 import { RaftTransport } from '../io/raft-transport.ts'
 import type { ConsensusStart, FromThread, ToThread } from './consensus-port.ts'
@@ -363,6 +364,7 @@ const listenPort = await transport.listen()
 transport.setMembers(consensus.listMembers())
 post({ kind: 'listening', port: listenPort })
 feed(() => undefined)
+watchIdleMemory()
 
 /**
  * Opens the Raft log. Opening creates a new file, so if the disk is full, this function waits for
