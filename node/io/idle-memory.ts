@@ -1,7 +1,7 @@
 /**
  * Collects the garbage of an idle thread, in two cases in which V8 would keep it for long:
- * - V8 starts a full collection only when the heap has doubled. Under a light load, that takes up to
- *   an hour, and `malloc` then keeps what the dead buffers took. An ordinary collection prevents this.
+ * - V8 starts a full collection only when the heap has doubled. Under a light load, that takes many
+ *   minutes, and `malloc` then keeps what the dead buffers took. An ordinary collection prevents this.
  * - V8 never shrinks the large young generation of a daemon, so an idle daemon would waste about
  *   40 MB. Only a thorough collection returns this memory to the operating system.
  *

@@ -1,7 +1,7 @@
 /**
  * The consensus thread runs Raft, its log on disk, and the connections to the other managers. It is
- * separate from the main thread, so that API requests, scheduling and garbage collection cannot
- * delay a heartbeat. If the log fails, the process ends.
+ * separate from the main thread, so that API requests, scheduling and the collection of their
+ * garbage cannot delay a heartbeat. If the log fails, the process ends.
  *
  * The thread feeds clock ticks, Raft messages and the main thread's inputs into the `Consensus`
  * state machine. It then carries out the resulting actions in this order:
