@@ -36,7 +36,8 @@ test.each([
   ['the thread is idle for one check', repeat(2, roomy), 0],
   ['the thread is busy in between', [roomy, roomy, { ...roomy, cpuMs: 5_000 }, roomy], 0],
   ['little of the heap is unused', repeat(3, { ...roomy, held: 37 }), 0],
-  ['the heap is large', repeat(3, { ...roomy, held: 99, used: 65 }), 0],
+  ['the heap is that of a leader after an hour', repeat(3, { ...roomy, held: 99, used: 80 }), 1],
+  ['the heap is large', repeat(3, { ...roomy, held: 130, used: 97 }), 0],
   ['the heap grows again within five minutes', repeat(8, roomy), 1],
   ['the heap has grown again after five minutes', repeat(9, roomy), 2],
 ])('thorough collections: %s', (_what, checks, count) => {

@@ -20,7 +20,8 @@ const CHECK_INTERVAL_MS = 5_000
 const IDLE_CPU_SHARE = 0.1
 /** A thread must be idle for this many consecutive checks before it collects its garbage. */
 const IDLE_CHECKS_MIN = 2
-const USED_MAX_BYTES = 64 * MIB
+/** The leader of a small cluster has about 70 MiB in use after an hour of deployments. */
+const USED_MAX_BYTES = 96 * MIB
 /** An ordinary collection runs if objects and buffers have grown by this factor since the last one. */
 const GROWTH_MIN = 1.15
 const ORDINARY_INTERVAL_MS = 60_000
