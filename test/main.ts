@@ -3,7 +3,8 @@
  * 1. Biome and the compiler.
  * 2. Most end-to-end tests, which need network namespaces and containerd, beside the simulator.
  * 3. The end-to-end tests that allow no second cluster, and then the kernel test in a virtual
- *    machine. They leave one core idle, on which the unit and conformance tests run.
+ *    machine. They leave one core idle. On it, the unit and conformance tests run, and then the
+ *    end-to-end tests that mostly wait.
  *
  * On Debian, it installs any packages that the end-to-end tests need. If those tests cannot run
  * here, the output says why.
@@ -88,6 +89,12 @@ const NO_APT_STATUS = 2
 const WHEN_IDLE =
   '{ echo 19 >/proc/self/autogroup; } 2>/dev/null; exec setpriv --pdeathsig KILL nice -n 19 "$@"'
 
+type ProjectOptions = {
+  readonly pattern?: string
+  readonly isBeside?: boolean
+  readonly workers?: number
+}
+
 async function main(patterns: readonly string[]): Promise<number> {
   if (patterns.length > 0) return run([...VITEST, ...patterns])
   mkdirSync(REPORTS, { recursive: true })
@@ -113,11 +120,11 @@ function runTool({ name, command }: Step): Phase {
 
 /**
  * Runs the tests of the vitest projects whose names match. A file that cannot be loaded counts as a
- * failed test. With `isBeside`, they get one worker, and their output is printed at their end.
+ * failed test. With `isBeside`, their output is printed at their end.
  */
 async function runProject(
   name: string,
-  { pattern = name, isBeside = false }: { pattern?: string; isBeside?: boolean } = {},
+  { pattern = name, isBeside = false, workers }: ProjectOptions = {},
 ): Promise<Phase> {
   const path = join(REPORTS, `${name}.json`)
   rmSync(path, { force: true })
@@ -128,7 +135,10 @@ async function runProject(
   const log = join(REPORTS, `${name}.log`)
   if (isBeside) say(`${name} runs beside the next tests, and writes its progress to ${log}`)
   const output = isBeside ? openSync(log, 'w') : 'inherit'
-  const env = isBeside ? { ...process.env, VITEST_MAX_WORKERS: '1' } : process.env
+  const env = {
+    ...process.env,
+    ...(workers !== undefined && { VITEST_MAX_WORKERS: String(workers) }),
+  }
   const startMs = performance.now()
   const child = spawn(program, args, { cwd: ROOT, env, stdio: ['ignore', output, output] })
   if (output !== 'inherit') closeSync(output)
@@ -193,10 +203,12 @@ async function runTests(): Promise<readonly Phase[]> {
   const s3Obstacle = installS3Server()
   if (s3Obstacle !== undefined) say(s3Obstacle)
   const simulator = runSimulator(true)
-  const shared = [await runProject('e2e'), await runProject('e2e-waiting')]
-  const unit = runProject('unit', { pattern: 'unit*', isBeside: true })
-  const alone = [await runProject('e2e-alone'), ...(await runKernelTest())]
-  return [await unit, await simulator, ...shared, ...alone]
+  const shared = await runProject('e2e')
+  const unit = runProject('unit', { pattern: 'unit*', isBeside: true, workers: 1 })
+  const alone = await runProject('e2e-alone')
+  const waiting = unit.then(() => runProject('e2e-waiting', { isBeside: true }))
+  const kernel = await runKernelTest()
+  return [await unit, await simulator, shared, await waiting, alone, ...kernel]
 }
 
 async function runKernelTest(): Promise<readonly Phase[]> {
