@@ -143,24 +143,34 @@ test('a node is down after five missed periods, and remains so until it register
   expect([before, after, leader.state()]).toEqual(['ready', 'down: heartbeat failure', 'ready'])
 })
 
-test('nodes that become silent together get additional time to return', () => {
+/**
+ * Lets 1,001 nodes miss their timeout together, 12 s after the election. In each second, the first
+ * `countHeard` nodes send a heartbeat. Returns when nodes are first marked down, and how many.
+ */
+function findFirstDown(countHeard: (second: number) => number): { second: number; down: number } {
   const ids = Array.from({ length: 1_001 }, (_, at) => `n${at}`)
   const leader = new Leader(ids.map((id) => node({ id })))
-  const countDown = (): number =>
-    ids.filter((id) => leader.store.view().nodes.get(id)?.status?.state === 'down').length
-  leader.round(ELECTED_MS)
-  const downAt = (nowMs: number): number => {
-    leader.round(ELECTED_MS + nowMs)
-    return countDown()
+  for (let second = 0; ; second++) {
+    leader.wait(ELECTED_MS + second * 1_000)
+    const heartbeats = ids
+      .slice(0, Math.max(0, countHeard(second)))
+      .map((nodeId) => ({ nodeId, instance: 'i1', sessionEnded: false }))
+    leader.status.relay(leader.store.view(), { holder: 1, heartbeats, settledIndex: 0 })
+    leader.round(ELECTED_MS + second * 1_000)
+    const nodes = [...leader.store.view().nodes.list()]
+    const down = nodes.filter(({ status }) => status?.state === 'down').length
+    if (down > 0) return { second, down }
   }
+}
 
-  const [together, before] = [downAt(12_000), downAt(16_900)]
-  // The more nodes are silent, the longer the leader waits before it marks them as down. Here one
-  // node sends a heartbeat again. The wait for the other nodes must not get shorter as a result.
-  leader.beat(ELECTED_MS + 16_950, 'i1')
-  const [early, late] = [downAt(16_999), downAt(17_000)]
-
-  expect([together, before, early, late]).toEqual([0, 0, 0, 1_000])
+test.each<[string, (second: number) => number, number, number]>([
+  ['none returns', () => 0, 17, 1_001],
+  ['the others never stopped', () => 200, 16, 801],
+  ['one returns', (second) => (second < 16 ? 0 : 1), 26, 1_000],
+  ['20 return in each second', (second) => Math.min(1_000, (second - 12) * 20), 72, 1],
+  ['one returns in each second', (second) => second - 12, 112, 901],
+])('nodes that become silent together get more time: %s', (_what, countHeard, second, down) => {
+  expect(findFirstDown(countHeard)).toEqual({ second, down })
 })
 
 test('a node that is down learns that it is not ready, until its registration is seen', () => {

@@ -30,6 +30,12 @@ import {
  * reconnect one by one.
  */
 const GRACE_PER_NODE_MS = 5
+/**
+ * While overdue nodes keep returning, the grace period may grow to this many milliseconds for each
+ * silent node. The others are then probably queued at busy managers. If the leader replaced their
+ * tasks, it would add to that load.
+ */
+const RETURNING_GRACE_PER_NODE_MS = 100
 
 /**
  * Each manager reports how far the agents connected to it have updated their network tables. The
@@ -92,6 +98,8 @@ export class NodeStatus {
    * no node is overdue.
    */
   #overdueMax = 0
+  /** When the leader last heard from a node whose heartbeat was overdue. */
+  #returnedMs = Number.NEGATIVE_INFINITY
 
   constructor(options: NodeStatusOptions) {
     this.#term = options.term
@@ -201,7 +209,9 @@ export class NodeStatus {
     const heard = this.#heartbeats.get(nodeId) ?? newCloneDetection(this.#nowMs)
     this.#heartbeats.set(nodeId, heard)
     const before = heard.refused?.instance
+    const wasOverdue = this.#nowMs >= heard.heardMs + MISSED_PERIODS_MAX * heartbeat.periodMs
     const reason = noteHeartbeat(heard, { ...heartbeat, nowMs: this.#nowMs })
+    if (wasOverdue && reason === undefined) this.#returnedMs = this.#nowMs
     if (heard.refused !== undefined && heard.refused.instance !== before) {
       this.#toCheck.add(nodeId)
       const refused = heard.refused.instance
@@ -273,12 +283,21 @@ export class NodeStatus {
     }
     if (status.state !== 'ready') return undefined
     const overdueMs = heard.heardMs + MISSED_PERIODS_MAX * time.periodMs
-    const downMs = overdueMs + Math.max(0, this.#overdueMax - 1) * GRACE_PER_NODE_MS
+    const downMs = this.#getGraceEndMs(overdueMs, time.periodMs)
     if (this.#nowMs >= downMs) return down('heartbeat failure')
     // Check the node twice: when its heartbeat becomes overdue, and when its grace period ends. The
     // first check finds the number of silent nodes, which sets the length of the grace period.
     this.#scanBy(this.#nowMs < overdueMs ? overdueMs : downMs)
     return this.#reportClones(node, heard)
+  }
+
+  #getGraceEndMs(overdueMs: number, periodMs: number): number {
+    const others = Math.max(0, this.#overdueMax - 1)
+    const returningUntilMs = Math.min(
+      this.#returnedMs + MISSED_PERIODS_MAX * periodMs,
+      overdueMs + others * RETURNING_GRACE_PER_NODE_MS,
+    )
+    return Math.max(overdueMs + others * GRACE_PER_NODE_MS, returningUntilMs)
   }
 
   #reportClones(node: Node, heard: CloneDetection): Node | undefined {
