@@ -7,9 +7,13 @@
  * it kills the leader, so the agents connected to it must reconnect to the other managers. No
  * agent's node may be marked down during the failover or for some time afterward.
  *
+ * With `--starve SECONDS`, the leader lives. Instead, busy loops take nearly all CPU time for that
+ * long, so that the agents lose their sessions. A few of the loops keep running during the recovery.
+ *
  * Options: `--agents N --tasks N --services N --processes N --steady SECONDS --after SECONDS
- * --nice=-10`.
+ * --starve SECONDS --nice=-10`.
  */
+import { type ChildProcess, spawn } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { parseArgs } from 'node:util'
 import { callApi } from '../deploy/quickstart/api.ts'
@@ -47,6 +51,8 @@ const RUNNING_POLL_MS = 2_000
 const ROUND_MS = 500
 const MUST_CORES = 0.5
 const MUST_MB = 1_024
+const STARVING_LOOPS = 60
+const LASTING_LOOPS = 3
 
 export async function run(args: readonly string[]): Promise<void> {
   const { values } = parseArgs({
@@ -58,6 +64,7 @@ export async function run(args: readonly string[]): Promise<void> {
       processes: { type: 'string', default: '4' },
       steady: { type: 'string', default: '60' },
       after: { type: 'string', default: '60' },
+      starve: { type: 'string' },
       nice: { type: 'string', default: '0' },
     },
   })
@@ -69,6 +76,7 @@ export async function run(args: readonly string[]): Promise<void> {
   const folder = newBenchFolder('agents')
   const state = await startLoopback(folder, MANAGERS)
   let agents: SimulatedAgents | undefined
+  let loops: readonly ChildProcess[] = []
   try {
     await drainManagers(state)
     raisePriority(Number(values.nice), [process.pid, ...state.hosts.map(({ pid }) => pid)])
@@ -108,22 +116,40 @@ export async function run(args: readonly string[]): Promise<void> {
         { name: 'agents, resident', unit: 'MB', samples: [agents.total().rssMb] },
       ],
     )
-    const before = agents.total().losses
-    await stopDaemon(state, leader)
+    const { losses: before, started } = agents.total()
+    const isKill = values.starve === undefined
+    if (isKill) await stopDaemon(state, leader)
+    else loops = await starve(Number(values.starve))
     const others = state.hosts.filter((host) => host !== leader)
     const loss = await watchLoss(others, agents, { count, afterMs: Number(values.after) * 1_000 })
-    printFigures('the leader was killed; must: none down', [
+    printFigures(`${isKill ? 'the leader was killed' : 'the CPU was taken'}; must: none down`, [
       { name: 'all agents have a session again', unit: 's', samples: [loss.backMs / 1_000] },
       { name: 'most simulated nodes down at any look', unit: '', samples: [loss.downMax] },
+      { name: 'tasks replaced', unit: '', samples: [agents.total().started - started] },
       { name: 'looks', unit: '', samples: [loss.looks] },
     ])
     for (const [reason, count] of Object.entries(agents.total().losses))
       process.stdout.write(`${count - (before[reason] ?? 0)} sessions lost: ${reason}\n`)
     if (loss.downMax > 0) process.exitCode = 1
   } finally {
+    for (const loop of loops) loop.kill()
     agents?.stop()
     stopLoopback(state)
   }
+}
+
+/** Runs busy loops for this many seconds, and returns those that keep running. */
+async function starve(seconds: number): Promise<readonly ChildProcess[]> {
+  // Linux divides CPU time among sessions, so each loop gets its own. It ends with this process.
+  const loops = Array.from({ length: STARVING_LOOPS }, () =>
+    spawn('setpriv', ['--pdeathsig', 'KILL', 'sh', '-c', 'while :; do :; done'], {
+      detached: true,
+      stdio: 'ignore',
+    }),
+  )
+  await sleep(seconds * 1_000)
+  for (const loop of loops.splice(LASTING_LOOPS)) loop.kill()
+  return loops
 }
 
 async function measureSteady(
@@ -143,7 +169,7 @@ async function measureSteady(
 type Watch = { readonly count: number; readonly afterMs: number }
 
 /**
- * Polls the node list after the benchmark has killed the leader. Returns once all agents have
+ * Polls the node list after the benchmark has caused its fault. Returns once all agents have
  * reconnected, but not before `afterMs` milliseconds have passed.
  */
 async function watchLoss(
