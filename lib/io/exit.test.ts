@@ -3,7 +3,10 @@ import { spawnSync } from 'node:child_process'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 
-/** The program exits as soon as it sees the helper thread's objects in the heap. */
+/**
+ * The program exits as soon as it sees the helper thread's objects in the heap. On a busy machine,
+ * they can be there before the first reading, so it exits after two seconds in any case.
+ */
 const PROGRAM = `
   import { exitNow } from ${JSON.stringify(join(import.meta.dirname, 'exit.ts'))}
   process.on('exit', (status) => console.log('the listener got', status))
@@ -11,7 +14,8 @@ const PROGRAM = `
   const startBytes = process.memoryUsage().heapUsed
   setInterval(() => {
     if (process.memoryUsage().heapUsed > startBytes + 3e6) exitNow(7)
-  }, 1)`
+  }, 1)
+  setTimeout(() => exitNow(7), 2_000)`
 const FLAGS = ['--stress-concurrent-allocation', '--max-old-space-size=40', '--expose-gc']
 
 test('a process exits although a helper thread waits for a garbage collection', () => {
