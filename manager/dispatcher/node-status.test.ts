@@ -143,6 +143,24 @@ test('a node is down after five missed periods, and remains so until it register
   expect([before, after, leader.state()]).toEqual(['ready', 'down: heartbeat failure', 'ready'])
 })
 
+test.each([
+  ['no node returns', undefined, 17_000, 1_001],
+  ['one node returns', 16_950, 26_950, 1_000],
+])('the grace period ends at its exact time if %s', (_what, returnMs, endMs, down) => {
+  const ids = Array.from({ length: 1_001 }, (_, at) => `n${at}`)
+  const leader = new Leader(ids.map((id) => node({ id })))
+  const downAt = (nowMs: number): number => {
+    leader.round(ELECTED_MS + nowMs)
+    return ids.filter((id) => leader.store.view().nodes.get(id)?.status?.state === 'down').length
+  }
+
+  const before = [0, 12_000, 16_900].map(downAt)
+  if (returnMs !== undefined)
+    for (const afterMs of [0, 50]) leader.beat(ELECTED_MS + returnMs + afterMs, 'i1')
+
+  expect([...before, downAt(endMs - 1), downAt(endMs)]).toEqual([0, 0, 0, 0, down])
+})
+
 /**
  * Lets 1,001 nodes miss their timeout together, 12 s after the election. In each second, the first
  * `countHeard` nodes send a heartbeat. Returns when nodes are first marked down, and how many.
@@ -164,9 +182,7 @@ function findFirstDown(countHeard: (second: number) => number): { second: number
 }
 
 test.each<[string, (second: number) => number, number, number]>([
-  ['none returns', () => 0, 17, 1_001],
   ['the others never stopped', () => 200, 16, 801],
-  ['one returns', (second) => (second < 16 ? 0 : 1), 26, 1_000],
   ['20 return in each second', (second) => Math.min(1_000, (second - 12) * 20), 72, 1],
   ['one returns in each second', (second) => second - 12, 112, 901],
 ])('nodes that become silent together get more time: %s', (_what, countHeard, second, down) => {

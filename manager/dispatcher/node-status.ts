@@ -64,6 +64,11 @@ export type NodeStatusOptions = {
  */
 const SCAN_INTERVAL_MIN_MS = 250
 
+/** Returns the time from which a node's heartbeat is overdue. */
+function getOverdueMs({ heardMs }: CloneDetection, periodMs: number): number {
+  return heardMs + MISSED_PERIODS_MAX * periodMs
+}
+
 export class NodeStatus {
   readonly #term: number
   readonly #electedMs: number
@@ -209,7 +214,7 @@ export class NodeStatus {
     const heard = this.#heartbeats.get(nodeId) ?? newCloneDetection(this.#nowMs)
     this.#heartbeats.set(nodeId, heard)
     const before = heard.refused?.instance
-    const wasOverdue = this.#nowMs >= heard.heardMs + MISSED_PERIODS_MAX * heartbeat.periodMs
+    const wasOverdue = this.#nowMs >= getOverdueMs(heard, heartbeat.periodMs)
     const reason = noteHeartbeat(heard, { ...heartbeat, nowMs: this.#nowMs })
     if (wasOverdue && reason === undefined) this.#returnedMs = this.#nowMs
     if (heard.refused !== undefined && heard.refused.instance !== before) {
@@ -254,7 +259,7 @@ export class NodeStatus {
     for (const node of view.nodes.list())
       if (
         node.status?.state === 'ready' &&
-        this.#nowMs >= this.#heartbeatOf(node, periodMs).heardMs + MISSED_PERIODS_MAX * periodMs
+        this.#nowMs >= getOverdueMs(this.#heartbeatOf(node, periodMs), periodMs)
       )
         count += 1
     this.#overdueMax = count === 0 ? 0 : Math.max(this.#overdueMax, count)
@@ -282,11 +287,11 @@ export class NodeStatus {
       return undefined
     }
     if (status.state !== 'ready') return undefined
-    const overdueMs = heard.heardMs + MISSED_PERIODS_MAX * time.periodMs
+    const overdueMs = getOverdueMs(heard, time.periodMs)
     const downMs = this.#getGraceEndMs(overdueMs, time.periodMs)
     if (this.#nowMs >= downMs) return down('heartbeat failure')
-    // Check the node twice: when its heartbeat becomes overdue, and when its grace period ends. The
-    // first check finds the number of silent nodes, which sets the length of the grace period.
+    // Check the node when its heartbeat becomes overdue, and again when its grace period is due to
+    // end. The first check finds the number of silent nodes, which sets the length of the grace period.
     this.#scanBy(this.#nowMs < overdueMs ? overdueMs : downMs)
     return this.#reportClones(node, heard)
   }
