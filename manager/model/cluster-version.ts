@@ -6,13 +6,15 @@
 import type { View } from '../store/view.ts'
 
 /** The newest cluster version whose data this build can read and write. */
-export const CLUSTER_VERSION = 4
+export const CLUSTER_VERSION = 5
 /** The cluster version from which the managers store volumes. */
 export const VOLUMES_SINCE = 4
 /** The cluster version from which the managers store the histories of services and stacks. */
 export const HISTORY_SINCE = 4
 /** The cluster version from which services can have routes. */
 export const ROUTES_SINCE = 4
+/** The cluster version from which the managers know all copies of volumes, and bound each loss. */
+export const DATA_SAFETY_SINCE = 5
 
 /** Returns whether all managers can read the data that `version` introduced. */
 export function supportsVersion(view: View, version: number): boolean {
