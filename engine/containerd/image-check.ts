@@ -1,7 +1,7 @@
 /**
- * Copies the image's health check, shell and exposed ports into the container's record, because the
- * image can be removed or retagged while the container runs. Shell-form health checks need the
- * shell, and routes the ports.
+ * Copies the image's health check, shell, exposed ports and volumes into the container's record,
+ * because the image can be removed or retagged while the container runs. Shell-form health checks
+ * need the shell, routes the ports, and `doctor` the volumes.
  */
 
 import { parseJsonObject, textAt, textsAt } from '../../lib/json/json.ts'
@@ -22,21 +22,23 @@ export type ImageCheck = {
   readonly shell: readonly string[]
   readonly imageCheck: Healthcheck
   readonly exposedPorts: readonly number[]
+  readonly imageVolumes: readonly string[]
 }
 
 const NO_CHECK: ImageCheck = {
   shell: ['/bin/sh', '-c'],
   imageCheck: emptyHealthcheck,
   exposedPorts: [],
+  imageVolumes: [],
 }
 
 /**
  * Encodes the image's HEALTHCHECK and SHELL settings for storage in containerd's record of the
  * container.
  */
-export function formatImageCheck({ shell, healthcheck, ports }: ImageConfig): Any {
+export function formatImageCheck({ shell, healthcheck, ports, volumes }: ImageConfig): Any {
   const check = Buffer.from(encodeHealthcheck(healthcheck ?? emptyHealthcheck)).toString('base64')
-  const value = new TextEncoder().encode(JSON.stringify({ shell, check, ports }))
+  const value = new TextEncoder().encode(JSON.stringify({ shell, check, ports, volumes }))
   return { ...emptyAny, typeUrl: IMAGE_CHECK_EXTENSION, value }
 }
 
@@ -60,6 +62,7 @@ export function findImageCheck(record: ContainerRecord): ImageCheck | undefined 
       shell: shell.length === 0 ? NO_CHECK.shell : shell,
       imageCheck: decodeHealthcheck(Buffer.from(textAt(json, 'check'), 'base64')),
       exposedPorts: listTcpPorts(textsAt(json, 'ports')),
+      imageVolumes: textsAt(json, 'volumes'),
     }
   } catch {
     return undefined

@@ -240,7 +240,7 @@ export class Lifecycle {
 
   async #inspect(record: ContainerRecord, process: Process | undefined): Promise<Container> {
     const { id, labels } = record
-    const { imageCheck, exposedPorts } = parseImageCheck(record)
+    const { imageCheck, exposedPorts, imageVolumes } = parseImageCheck(record)
     const known = {
       taskId: id,
       containerId: id,
@@ -249,6 +249,7 @@ export class Lifecycle {
       networks: parseNetworks(labels),
       imageCheck,
       exposedPorts,
+      imageVolumes,
     }
     if (process !== undefined && isAlive(process)) {
       this.#markRunning(id)

@@ -109,9 +109,17 @@ export class Processes {
           { containerId: task.id, execId: '' },
           inNamespace({ deadlineMs: CREATE_TIMEOUT_MS }),
         )
-        const { imageCheck, exposedPorts } = parseImageCheck(record)
+        const { imageCheck, exposedPorts, imageVolumes } = parseImageCheck(record)
         const networks = parseNetworks(record.labels)
-        return { containerId: task.id, pid, hostPorts, networks, imageCheck, exposedPorts }
+        return {
+          containerId: task.id,
+          pid,
+          hostPorts,
+          networks,
+          imageCheck,
+          exposedPorts,
+          imageVolumes,
+        }
       } catch (cause) {
         const error = explainStartError(cause, task)
         await this.#failStart(task.id, error)

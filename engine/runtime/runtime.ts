@@ -361,6 +361,8 @@ export type Container = {
   readonly imageCheck?: Healthcheck
   /** The TCP ports that the image exposes. */
   readonly exposedPorts?: readonly number[]
+  /** The paths that the image declares with `VOLUME`. */
+  readonly imageVolumes?: readonly string[]
 }
 
 /** The progress of an image download, summed over all layers. */
@@ -383,6 +385,8 @@ export type Started = {
   readonly imageCheck?: Healthcheck
   /** The TCP ports that the image exposes. */
   readonly exposedPorts?: readonly number[]
+  /** The paths that the image declares with `VOLUME`. */
+  readonly imageVolumes?: readonly string[]
 }
 
 export type StandaloneStarted = Started & {
