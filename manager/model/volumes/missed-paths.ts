@@ -1,0 +1,68 @@
+/**
+ * Finds data that a user would expect in a volume, but that is in an anonymous volume, because the
+ * mount misses a `VOLUME` of the image. No standby or backup has such data. `problems.ts` reports it.
+ */
+import type { Task } from '../../../proto/gen/objects.ts'
+import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
+import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
+import type { View } from '../../store/view.ts'
+import { listUserTasks } from './homes.ts'
+
+export type MissedPath = {
+  /** A path below the mount is a problem. A program may have been told to use a mount elsewhere. */
+  readonly severity: 'problem' | 'warning'
+  readonly path: string
+  readonly message: string
+  readonly advice: string
+  readonly stopsTasks: false
+}
+
+export function listMissedPaths(view: View, volume: SwarmVolume): readonly MissedPath[] {
+  return volume.users.flatMap((user) => {
+    // Only a task that has started knows its image. A job's last task counts until the next run.
+    let last: Task | undefined
+    for (const task of listUserTasks(view, user))
+      if (startOf(task) > (last ? startOf(last) : 0)) last = task
+    return last?.status?.container?.imageVolumes.length ? checkTask(last, volume.name) : []
+  })
+}
+
+function checkTask(task: Task, name: string): readonly MissedPath[] {
+  const mounts = task.spec?.container?.mounts ?? []
+  const targets = mounts.map(({ target }) => clean(target))
+  const sources = listVolumeMounts(task).flatMap((each) => (each.name === name ? each.source : []))
+  const own = mounts
+    .filter(
+      ({ type, source, readOnly }) => type === 'volume' && !readOnly && sources.includes(source),
+    )
+    .map(({ target }) => clean(target))
+  const declared = [...new Set(task.status?.container?.imageVolumes.map(clean))]
+  const missed = declared.filter((path) => !targets.includes(path))
+  return missed.flatMap((path): readonly MissedPath[] => {
+    const above = own.find((target) => path.startsWith(`${target}/`))
+    // Whoever has covered one path of the image has probably left out the others on purpose.
+    const target = above ?? (missed.length === declared.length ? own[0] : undefined)
+    if (target === undefined) return []
+    return [
+      {
+        severity: above === undefined ? 'warning' : 'problem',
+        path,
+        message: `volume ${name} does not hold ${path} of service ${task.serviceAnnotations?.name}: it is mounted at ${target}, and the image has a VOLUME at ${path}, whose files are lost whenever a task is replaced`,
+        advice: `first save those files from the running task, and then mount the volume at ${path}; if they are not needed, mount an anonymous volume there`,
+        stopsTasks: false,
+      },
+    ]
+  })
+}
+
+function startOf({ status }: Task): number {
+  return status?.container?.startedMs ?? 0
+}
+
+function clean(path: string): string {
+  const parts: string[] = []
+  for (const part of path.split('/'))
+    if (part === '..') parts.pop()
+    else if (part !== '' && part !== '.') parts.push(part)
+  return `/${parts.join('/')}`
+}
