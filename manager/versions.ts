@@ -6,9 +6,20 @@
  */
 import { SwarmError } from '../lib/errors.ts'
 import type { WriteRequest } from '../proto/gen/control.ts'
-import { CLUSTER_VERSION, ROUTES_SINCE, VOLUMES_SINCE } from './model/cluster-version.ts'
+import type { VolumeSettings } from '../proto/gen/specs.ts'
+import {
+  CLUSTER_VERSION,
+  ROUTES_SINCE,
+  supportsVersion,
+  VOLUMES_SINCE,
+} from './model/cluster-version.ts'
 import { FOLLOWING_SINCE } from './model/following/state.ts'
-import { findUnsupported, refuseNewFeature, type Spec } from './model/spec-versions.ts'
+import {
+  findNewSetting,
+  findUnsupported,
+  refuseNewFeature,
+  type Spec,
+} from './model/spec-versions.ts'
 import type { Outcome, Round } from './store/round.ts'
 import type { View } from './store/view.ts'
 
@@ -59,7 +70,13 @@ export function findDowngrade(view: View, version: number = CLUSTER_VERSION): st
  * support yet (see `model/spec-versions.ts`).
  */
 export function refuseUnsupported(view: View, { body }: WriteRequest): SwarmError | undefined {
-  if (body?.kind === 'stackDeploy' && body.stackDeploy.services.some(({ volumes }) => volumes[0]))
+  const setting = findNewSetting(findSettings(body))
+  if (setting !== undefined) return refuseNewFeature(view, setting)
+  if (
+    body?.kind === 'stackDeploy' &&
+    !supportsVersion(view, VOLUMES_SINCE) &&
+    body.stackDeploy.services.some(({ volumes }) => volumes[0])
+  )
     return refuseNewFeature(view, { name: 'x-tsswarm on a volume', since: VOLUMES_SINCE })
   if (isAboutStacks(body))
     return (
@@ -107,6 +124,15 @@ function isAboutStacks(body: WriteRequest['body']): boolean {
 
 function isAboutAccess(body: WriteRequest['body']): boolean {
   return ['tokenCreate', 'rolePut', 'apiCaPut'].includes(body?.kind ?? '')
+}
+
+function findSettings(body: WriteRequest['body']): Partial<VolumeSettings> | undefined {
+  const schedule =
+    body?.kind === 'backupScheduleChange' ? body.backupScheduleChange.body : undefined
+  if (schedule?.kind === 'update') return { backup: schedule.update.settings }
+  const action = body?.kind === 'volumeChange' ? body.volumeChange.action : undefined
+  if (action?.kind === 'backup') return { backup: action.backup.settings }
+  return action?.kind === 'set' ? action.set : undefined
 }
 
 function findSpec(body: WriteRequest['body']): Spec | undefined {

@@ -14,6 +14,7 @@ const BACKUP_EVERY_MIN_MS = MINUTE_MS
 /** The API counts nanoseconds, and a JSON number holds only 104 days of them exactly. */
 const DURATION_MAX_MS = 100 * DAY_MS
 const TEXT_LENGTH_MAX = 4_096
+const EXCLUDE_MAX = 64
 
 export type RepositoryKind = 'folder' | 'sftp' | 's3'
 
@@ -79,11 +80,15 @@ export function checkVolumeSettings(settings: VolumeSettings): void {
 }
 
 export function checkBackupSettings(backup: BackupSettings): void {
-  const { everyMs, atMs, keep, command, service, stop } = backup
+  const { everyMs, atMs, keep, command, service, stop, timezone, timeoutMs, checkEveryMs } = backup
   checkDestination(backup.destination)
   if (everyMs > 0) checkDuration('the time between backups', everyMs, BACKUP_EVERY_MIN_MS)
   if (atMs > 0 && everyMs === 0) throw refusal('a time of day needs a schedule: add "every"')
   if (atMs >= DAY_MS) throw refusal('the time of day must be before 24:00')
+  if (timezone !== '' && everyMs === 0) throw refusal('a time zone needs a schedule: add "every"')
+  if (timeoutMs > 0) checkDuration('the timeout of a backup', timeoutMs, SECOND_MS)
+  if (checkEveryMs) checkDuration('the time between checks', checkEveryMs, BACKUP_EVERY_MIN_MS)
+  checkExclude(backup.exclude)
   if (keep !== undefined && keep.last + keep.daily + keep.weekly + keep.monthly === 0)
     throw refusal('the retention would keep no backup: raise one of its numbers, or leave it out')
   if (stop && command.length > 0)
@@ -94,6 +99,16 @@ export function checkBackupSettings(backup: BackupSettings): void {
     throw refusal(
       `the command must name a program, and have no zero byte and at most ${TEXT_LENGTH_MAX} characters`,
     )
+}
+
+function checkExclude(patterns: readonly string[]): void {
+  if (patterns.length > EXCLUDE_MAX || patterns.join('').length > TEXT_LENGTH_MAX)
+    throw refusal(
+      `exclude takes at most ${EXCLUDE_MAX} patterns, with ${TEXT_LENGTH_MAX} characters in all`,
+    )
+  const bad = patterns.find((each) => each.trim() === '' || /\p{Cc}/u.test(each))
+  if (bad !== undefined)
+    throw refusal(`exclude: the pattern ${JSON.stringify(bad)} is empty or has a control character`)
 }
 
 export function checkDestination(destination: BackupDestination | undefined): void {

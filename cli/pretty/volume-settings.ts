@@ -13,22 +13,30 @@ export function listSettingLines(settings: Json): readonly Line[] {
     ['Interval', show(formatDuration, at(settings, 'Interval'))],
     ['Max loss', show(formatDuration, at(settings, 'MaxLoss'))],
     ['Keep old', show(formatDuration, at(settings, 'KeepOld'))],
+    ['Single writer', String(at(settings, 'SingleWriter') ?? '')],
     ['Backup', listBackupLines(at(settings, 'Backup'))],
   ]
 }
 
 export function listBackupLines(backup: Json): readonly Line[] {
+  const zone = textAt(backup, 'Timezone')
   const keep = Object.entries(objectAt(backup, 'Keep'))
   return [
     ['To', textAt(backup, 'Destination', 'Repository')],
     ['Password secret', textAt(backup, 'Destination', 'PasswordSecret')],
     ['Credentials secret', textAt(backup, 'Destination', 'CredentialsSecret')],
     ['Every', show(formatDuration, at(backup, 'Every'))],
-    ['At', show(formatTimeOfDay, at(backup, 'At'))],
+    [
+      'At',
+      show((time) => `${formatTimeOfDay(time)} ${zone || 'UTC'}`, at(backup, 'At') ?? (zone && 0)),
+    ],
     ['Keep', keep.map(([rule, count]) => `${rule.toLowerCase()} ${count}`).join(', ')],
     ['Command', textsAt(backup, 'Command').join(' ')],
     ['Service', textAt(backup, 'Service')],
     ['Stop', flagAt(backup, 'Stop') ? 'true' : ''],
+    ['Timeout', show(formatDuration, at(backup, 'Timeout'))],
+    ['Exclude', textsAt(backup, 'Exclude').join(', ')],
+    ['Check every', show(formatDuration, at(backup, 'CheckEvery'))],
   ]
 }
 
@@ -37,5 +45,5 @@ function show(format: (value: number) => string, value: Json): string {
 }
 
 function formatTimeOfDay(nanoseconds: number): string {
-  return `${new Date(nanoseconds / MILLISECOND_NS).toISOString().slice(11, 16)} UTC`
+  return new Date(nanoseconds / MILLISECOND_NS).toISOString().slice(11, 16)
 }

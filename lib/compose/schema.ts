@@ -357,6 +357,10 @@ const backupKeys = object(
     command: { check: command.check, print: command.print },
     service: text(),
     stop: flag(),
+    timezone: text(),
+    timeout: duration(),
+    exclude: texts,
+    check_every: duration({ keepsZero: true }),
   },
   { required: ['to', 'password_secret'], isClosed: true },
 )
@@ -371,6 +375,7 @@ const volumeExtensionKeys = object(
     max_loss: duration(),
     keep_old: duration({ keepsZero: true }),
     backup: backupKeys,
+    single_writer: flag({}),
   },
   { isClosed: true },
 )

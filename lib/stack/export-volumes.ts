@@ -26,6 +26,7 @@ export function exportVolumeSettings(settings: Json, names: Names): JsonObject |
       max_loss: exportDuration(at(settings, 'MaxLoss')),
       keep_old: exportDuration(at(settings, 'KeepOld')),
       backup: exportBackup(at(settings, 'Backup'), names),
+      single_writer: at(settings, 'SingleWriter'),
     }),
   )
 }
@@ -55,6 +56,10 @@ function exportBackup(backup: Json, { stack, services, keyOf }: Names): JsonObje
     // A service outside the stack would make the Compose file invalid.
     service: services.has(service) ? stripStack(service, stack) : undefined,
     stop: at(backup, 'Stop'),
+    timezone: at(backup, 'Timezone'),
+    timeout: exportDuration(at(backup, 'Timeout')),
+    exclude: at(backup, 'Exclude'),
+    check_every: exportDuration(at(backup, 'CheckEvery')),
   })
 }
 

@@ -59,6 +59,7 @@ function declare(key: string, context: StackContext): readonly JsonObject[] {
     MaxLoss: nanoseconds(at(given, 'max_loss')),
     KeepOld: nanoseconds(at(given, 'keep_old')),
     Backup: mapBackup(key, at(given, 'backup'), context),
+    SingleWriter: at(given, 'single_writer'),
   })
   const declared = compact({ External: at(volume, 'external'), Settings: unlessEmpty(settings) })
   const Source = nameOfObject(context, 'volumes', key)
@@ -103,5 +104,9 @@ function mapBackup(key: string, backup: Json, context: StackContext): JsonObject
     Command: unlessEmpty(listAt(backup, 'command')),
     Service: service === '' ? undefined : formatServiceName(stack, service),
     Stop: at(backup, 'stop'),
+    Timezone: at(backup, 'timezone'),
+    Timeout: nanoseconds(at(backup, 'timeout')),
+    Exclude: at(backup, 'exclude'),
+    CheckEvery: nanoseconds(at(backup, 'check_every')),
   })
 }

@@ -8,10 +8,16 @@
  */
 import { SwarmError } from '../../lib/errors.ts'
 import { isObject } from '../../lib/json/json.ts'
-import type { ClusterSpec, LogDriver, NodeSpec, ServiceSpec } from '../../proto/gen/specs.ts'
+import type {
+  ClusterSpec,
+  LogDriver,
+  NodeSpec,
+  ServiceSpec,
+  VolumeSettings,
+} from '../../proto/gen/specs.ts'
 import { findNewerFeature } from '../../rules/log-driver.ts'
 import type { View } from '../store/view.ts'
-import { VOLUMES_SINCE } from './cluster-version.ts'
+import { DATA_SAFETY_SINCE, VOLUMES_SINCE } from './cluster-version.ts'
 
 /**
  * A spec field or value that older versions of tsswarm do not know. `since` is the cluster version
@@ -96,11 +102,29 @@ export function findTooNew({ kind, spec }: Spec, version: number): SpecFeature |
     const values = names.reduce<readonly unknown[]>(listMembers, [spec])
     if (values.some((value) => (word === undefined ? isUsed(value) : value === word))) return part
   }
+  for (const { settings } of kind === 'ServiceSpec' ? spec.volumes : []) {
+    const setting = findNewSetting(settings)
+    if (setting !== undefined && setting.since > version) return setting
+  }
   if (version >= LOG_DRIVERS_SINCE || kind === 'NodeSpec') return undefined
   const logDriver: LogDriver | undefined =
     kind === 'ServiceSpec' ? spec.task?.logDriver : spec.logDriver
   const name = logDriver && findNewerFeature(logDriver)
   return name === undefined ? undefined : { name, since: LOG_DRIVERS_SINCE }
+}
+
+/** Returns a setting that the first managers with volumes lack. For some, `false` and 0 count too. */
+export function findNewSetting({
+  singleWriter,
+  backup,
+}: Partial<VolumeSettings> = {}): SpecFeature | undefined {
+  const name =
+    (singleWriter !== undefined && 'single-writer') ||
+    (backup?.timezone && 'the time zone of a backup') ||
+    (backup?.timeoutMs && 'the timeout of a backup') ||
+    (backup?.exclude.length && 'excluding files from a backup') ||
+    (backup?.checkEveryMs !== undefined && 'checking backups')
+  return name ? since(DATA_SAFETY_SINCE, name) : undefined
 }
 
 function listMembers(values: readonly unknown[], name: string): readonly unknown[] {

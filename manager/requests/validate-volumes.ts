@@ -6,6 +6,7 @@ import { listVolumeMounts } from '../../rules/volume-mounts.ts'
 import { checkVolumeSettings, listSecretNames, needsHome } from '../../rules/volume-settings.ts'
 import { isBackupSecret } from '../model/backup-schedule.ts'
 import { listVersions } from '../model/references.ts'
+import { checkTimezone } from '../model/schedules/cron.ts'
 import { findMissingVolume } from '../model/volumes/external.ts'
 import { mounterOf } from '../model/volumes/homes.ts'
 import type { View } from '../store/view.ts'
@@ -21,6 +22,7 @@ export function checkDeclarations(spec: ServiceSpec): void {
       if (seen.has(source)) throw refusal('it is declared twice')
       seen.add(source)
       if (settings !== undefined) checkVolumeSettings(settings)
+      checkTimezone(settings?.backup?.timezone)
       if (needsHome(settings) && !mount.isMovable)
         throw refusal(
           'snapshots, standbys and backups need a home, and a volume has none if it has driver options or a name per node or task',

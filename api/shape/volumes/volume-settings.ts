@@ -48,6 +48,7 @@ const SCHEDULE_FIELDS = {
   Destination: ofBackup.some('destination', maybe(backupDestination)),
   Every: ofBackup.some('everyMs', durationMs),
   At: ofBackup.some('atMs', durationMs),
+  Timezone: ofBackup.some('timezone', text),
   Keep: ofBackup.some('keep', maybe(retention)),
 }
 /** The settings that the backups of the swarm share with those of volumes. */
@@ -65,6 +66,9 @@ export const backupSettings: Shape<BackupSettings> = object(
     Command: ofBackup.some('command', list(text)),
     Service: ofBackup.some('service', text),
     Stop: ofBackup.some('stop', flag),
+    Timeout: ofBackup.some('timeoutMs', durationMs),
+    Exclude: ofBackup.some('exclude', list(text)),
+    CheckEvery: ofBackup.some('checkEveryMs', maybe(durationMs)),
   },
   { required: ['Destination'] },
 )
@@ -79,6 +83,7 @@ export const volumeSettings: Shape<VolumeSettings> = object(emptyVolumeSettings,
   MaxLoss: ofSettings.some('maxLossMs', durationMs),
   KeepOld: ofSettings.always('keepOldMs', maybe(durationMs)),
   Backup: ofSettings.some('backup', maybe(backupSettings)),
+  SingleWriter: ofSettings.some('singleWriter', maybe(flag)),
 })
 
 const ofDeclaration = fieldsOf<VolumeDeclaration>()

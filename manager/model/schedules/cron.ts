@@ -59,12 +59,17 @@ function askCroner(cron: string, timezone: string): Timetable {
   }
 }
 
-/** Throws SwarmError `invalid-argument` unless the expression and the zone give times. */
-export function checkTimetable({ cron, timezone }: JobSchedule): void {
+/** Throws SwarmError `invalid-argument` unless the zone is known or empty. */
+export function checkTimezone(timezone = '', field = 'timezone'): void {
   if (timezone !== '' && !(ZONE.test(timezone) && hasTimes('@daily', timezone)))
     throw refusal(
-      `Schedule.Timezone: unknown time zone ${JSON.stringify(timezone.slice(0, 64))}: use a name such as Europe/Berlin or UTC`,
+      `${field}: unknown time zone ${JSON.stringify(timezone.slice(0, 64))}: use a name such as Europe/Berlin or UTC`,
     )
+}
+
+/** Throws SwarmError `invalid-argument` unless the expression and the zone give times. */
+export function checkTimetable({ cron, timezone }: JobSchedule): void {
+  checkTimezone(timezone, 'Schedule.Timezone')
   const fault = findCronFault(cron, timezone)
   if (fault !== undefined)
     throw refusal(
