@@ -42,6 +42,7 @@ const setCommand: CommandSpec = {
   args: '<volume>',
   flags: [
     { flags: '--per-node', help: 'Let each node keep its own copy, as Docker does' },
+    { flags: '--single-writer', help: 'Let only one task write (the default for databases)' },
     { flags: '--snapshots', help: 'Store the volume on btrfs, for short moves and live backups' },
     { flags: '--size <BYTES>', help: 'Size of the btrfs file system (0 for the default, 10g)' },
     { flags: '--standbys <COUNT>', help: 'Number of other nodes that keep a copy' },

@@ -2,6 +2,7 @@
  * Finds data that a user would expect in a volume, but that is in an anonymous volume, because the
  * mount misses a `VOLUME` of the image. No standby or backup has such data. `problems.ts` reports it.
  */
+import { cleanPath } from '../../../lib/compose/host-path.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
@@ -60,9 +61,5 @@ function startOf({ status }: Task): number {
 }
 
 function clean(path: string): string {
-  const parts: string[] = []
-  for (const part of path.split('/'))
-    if (part === '..') parts.pop()
-    else if (part !== '' && part !== '.') parts.push(part)
-  return `/${parts.join('/')}`
+  return cleanPath(`/${path}`)
 }
