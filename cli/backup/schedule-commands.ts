@@ -5,6 +5,7 @@
 import { KEEP_FLAGS, REPOSITORIES, SECRET_FLAGS, WAIT_FLAGS } from '../command/volume-data.ts'
 import type { CommandSpec, FlagSpec } from '../command.ts'
 import { FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_IDS_FLAG } from '../text/list.ts'
+import { newTimeoutFlag, SCHEDULE_FLAGS } from '../volume/backup-flag-specs.ts'
 
 const SOURCE_FLAGS: readonly FlagSpec[] = [
   { flags: '--from <REPOSITORY>', help: `Another repository than the swarm's: ${REPOSITORIES}` },
@@ -20,7 +21,9 @@ const scheduleCommand: CommandSpec = {
     { flags: '--to <REPOSITORY>', help: `Destination of backups: ${REPOSITORIES}` },
     ...SECRET_FLAGS,
     { flags: '--every <DURATION>', help: 'Time between backups (default 24h, 0 for no schedule)' },
-    { flags: '--at <HH:MM>', help: 'Time of day from which the schedule counts, in UTC' },
+    { flags: '--at <HH:MM>', help: 'Time of day from which the schedule counts' },
+    ...SCHEDULE_FLAGS,
+    newTimeoutFlag('timeout'),
     ...KEEP_FLAGS,
     { flags: '--resume', help: 'Go on with the backups of a restored swarm' },
     { flags: '--off', help: 'Remove all settings; existing backups stay' },

@@ -21,11 +21,14 @@ import { newDisplay, UNAVAILABLE_MAX_MS } from '../service/wait.ts'
 import { formatAgo } from '../text/ago.ts'
 import { canRedraw } from '../text/colour.ts'
 import { usageError } from '../usage-error.ts'
-import { KEEP_NAMES, readDestination, withSchedule } from '../volume/backup-flags.ts'
+import { KEEP_NAMES, readDestination, readLimits, withSchedule } from '../volume/backup-flags.ts'
 import { formatMinute } from '../volume/phrases.ts'
 
 export const SCHEDULE_PATH = '/tsswarm/v1/backup-schedule'
-const SETTING_FLAGS = ['to', 'password-secret', 'credentials-secret', 'every', 'at', ...KEEP_NAMES]
+const SETTING_FLAGS = [
+  ...['to', 'password-secret', 'credentials-secret', 'every', 'at'],
+  ...['timezone', 'timeout', 'check-every', ...KEEP_NAMES],
+]
 const DAILY = { Every: DAY_MS * MILLISECOND_NS }
 const PAUSED =
   "this swarm was restored: if it replaces the original, run 'tsswarm backup schedule --resume'"
@@ -54,7 +57,11 @@ function editSettings(stored: JsonObject, flags: Flags, first: string): JsonObje
   if (Destination === undefined)
     throw usageError(`--${first} needs a destination for backups: add --to`)
   const base = stored['Destination'] === undefined ? DAILY : stored
-  return { ...withSchedule(base, flags, { every: 'every', at: 'at' }), Destination }
+  return {
+    ...withSchedule(base, flags, { every: 'every', at: 'at' }),
+    ...readLimits(flags, { timeout: 'timeout' }),
+    Destination,
+  }
 }
 
 function formatSchedule(schedule: Json, nowMs: number): string {

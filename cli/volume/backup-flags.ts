@@ -90,8 +90,21 @@ export function withSchedule(
     ...stored,
     Every: every,
     At: readFlag(flags, names.at, parseTimeOfDay) ?? (every ? stored['At'] : undefined),
+    Timezone: (flags.text('timezone') ?? (every ? stored['Timezone'] : '')) || undefined,
+    CheckEvery: readFlag(flags, 'check-every', parseLongDuration) ?? stored['CheckEvery'],
     Keep: Object.values(keep).some(Boolean) ? keep : undefined,
   }
+}
+
+/** Returns the time limit and the patterns of files to leave out, if the flags name them. */
+export function readLimits(
+  flags: Flags,
+  { timeout, exclude }: { readonly timeout: string; readonly exclude?: string },
+): JsonObject {
+  return compact({
+    Timeout: readFlag(flags, timeout, parseLongDuration),
+    Exclude: exclude && flags.isGiven(exclude) ? flags.list(exclude).filter(Boolean) : undefined,
+  })
 }
 
 export function readFlag(
@@ -114,6 +127,8 @@ export function parseLongDuration(text: string, flag: string): number {
 function parseTimeOfDay(text: string, flag: string): number {
   const [, hours, minutes] = /^([01]?\d|2[0-3]):([0-5]\d)$/.exec(text) ?? []
   if (hours === undefined)
-    throw usageError(`invalid argument "${text}" for "--${flag}": must be a time like 03:00`)
+    throw usageError(
+      `invalid argument "${text}" for "--${flag}": must be a time like 03:00${/\d ?[+A-Z-]/.test(text) ? ', with its zone in --timezone' : ''}`,
+    )
   return (Number(hours) * 60 + Number(minutes)) * MINUTE_MS * MILLISECOND_NS
 }

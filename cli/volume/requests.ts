@@ -5,7 +5,7 @@ import type { Invocation } from '../command.ts'
 import { confirmIfInteractive } from '../confirm.ts'
 import { parseCount } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
-import { readDestination, withMethod } from './backup-flags.ts'
+import { readDestination, readLimits, withMethod } from './backup-flags.ts'
 import { findVolume, getNodeId, getVolume, sendChange } from './calls.ts'
 import { runOperation, waitForEnd } from './wait.ts'
 
@@ -27,6 +27,7 @@ export async function backUp(given: Invocation): Promise<void> {
   const isOwn = destination['Repository'] === at(own, 'Destination', 'Repository')
   const settings = {
     ...withMethod(own, flags, { command: 'command', service: 'service', stop: 'stop' }),
+    ...readLimits(flags, { timeout: 'timeout', exclude: 'exclude' }),
     Destination: destination,
     Keep: isOwn ? own['Keep'] : undefined,
   }
@@ -44,6 +45,7 @@ export async function restore(given: Invocation): Promise<void> {
     Backup: readName(flags.text('backup'), '--backup'),
     Node: readName(flags.text('node'), '--node'),
     Replace: flags.has('replace'),
+    AllowInconsistent: flags.has('allow-inconsistent') || undefined,
   })
 }
 
@@ -94,15 +96,17 @@ export async function discard(given: Invocation): Promise<void> {
   const [name = '', ref] = args
   const node =
     readName(ref, 'the node') === undefined ? undefined : await getNodeId(client, ref ?? '')
-  const copies = listAt(await getVolume(client, name), 'Copies').filter(
-    (copy) => node === undefined || textAt(copy, 'NodeID') === node,
-  )
-  if (copies.length === 0)
-    throw new SwarmError('not-found', `volume ${name} has no kept copy${ref ? ` on ${ref}` : ''}`)
+  const number = flags.text('copy')
+  const epoch = number === undefined ? undefined : parseCount(number, 'copy')
+  const copies = listAt(await getVolume(client, name), 'Copies')
+    .filter((copy) => node === undefined || textAt(copy, 'NodeID') === node)
+    .filter((copy) => epoch === undefined || numberAt(copy, 'Epoch') === epoch)
+  const which = ['kept copy', number, ref && `on ${ref}`].filter(Boolean).join(' ')
+  if (copies.length === 0) throw new SwarmError('not-found', `volume ${name} has no ${which}`)
   const what = `the kept ${copies.length === 1 ? 'copy' : 'copies'} of volume ${name} on ${listNodes(copies)}`
   const warning = `This will delete ${what}.`
   await confirmIfInteractive(world, flags, { command: 'volume discard', warning })
-  await sendChange(given, name, 'discard', { Node: node })
+  await sendChange(given, name, 'discard', { Node: node, Epoch: epoch })
   report(given, { Name: name, Copies: copies }, `Deleting ${what}.`)
 }
 

@@ -64,12 +64,15 @@ export const restoreRequest: Shape<VolumeRestore> = object(emptyVolumeRestore, {
   Backup: ofRestore.some('snapshot', text),
   Node: ofRestore.some('nodeId', text),
   Replace: ofRestore.some('replace', flag),
+  AllowInconsistent: ofRestore.some('allowInconsistent', flag),
 })
 
 export const cancelRequest: Shape<Record<string, never>> = object({}, {})
 
+const ofDiscard = fieldsOf<VolumeDiscard>()
 export const discardRequest: Shape<VolumeDiscard> = object(emptyVolumeDiscard, {
-  Node: fieldsOf<VolumeDiscard>().some('nodeId', text),
+  Node: ofDiscard.some('nodeId', text),
+  Epoch: ofDiscard.some('epoch', count),
 })
 
 export const forgetRequest: Shape<VolumeForget> = object(emptyVolumeForget, {

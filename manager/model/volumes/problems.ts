@@ -25,6 +25,7 @@ import {
   nameOfNodeId,
   waitsForHome,
 } from './homes.ts'
+import { listMissedPaths } from './missed-paths.ts'
 import { adviseOnLostData, adviseOnLostHome, describeHome, UNDER_WAY } from './placement.ts'
 import { describeOutcome, findReplacement } from './replaced-data.ts'
 
@@ -74,13 +75,21 @@ export function listVolumeTopics(
     failover: checkFailover,
     standbys: checkStandbys,
     [hasFailedBackup(volume, wallMs) ? 'failed-backup' : 'overdue-backup']: checkBackups,
+    mounts: listMissedPaths,
     space: checkSpace,
     diverged: checkDiverged,
     services: checkOtherServices,
   }
   // Every swarm has a node. A caller who may read none must not take them for removed.
   const [anyNode] = view.nodes.list()
-  const withoutNodes = [checkCopy, checkRestore, checkHindrance, checkBackups, checkSpace]
+  const withoutNodes = [
+    checkCopy,
+    checkRestore,
+    checkHindrance,
+    checkBackups,
+    listMissedPaths,
+    checkSpace,
+  ]
   return Object.entries(checks)
     .filter(([, check]) => anyNode !== undefined || withoutNodes.includes(check))
     .map(([topic, check]) => [topic, check(view, volume, wallMs)])

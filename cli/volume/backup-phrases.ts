@@ -1,0 +1,24 @@
+/** Says what a backup holds, for the result of a backup or a restore. */
+import { flagAt, type Json, textAt } from '../../lib/json/json.ts'
+
+const METHODS: Readonly<Record<string, string>> = {
+  snapshot: 'from a snapshot',
+  stopped: 'while no task ran',
+  live: 'from files that could change',
+}
+const ORIGINS: Readonly<Record<string, string>> = {
+  'replaced-data': 'of data that was replaced',
+  'other-volume': 'of another volume of this name',
+  'other-swarm': 'by another swarm',
+}
+
+/** Returns the words that follow the id of a restored backup. An older node reports no facts. */
+export function describeRestored(facts: Json, time: string): string {
+  if (facts === undefined) return ''
+  const parts = [`made ${time}`, METHODS[textAt(facts, 'Method')], ORIGINS[textAt(facts, 'Origin')]]
+  return ` (${parts.filter(Boolean).join(', ')})${describeEmptiness(facts)}`
+}
+
+export function describeEmptiness(facts: Json): string {
+  return flagAt(facts, 'Empty') ? ', which holds no data' : ''
+}

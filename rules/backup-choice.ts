@@ -1,0 +1,118 @@
+/**
+ * Chooses the backup that a restore takes (docs/backups.md). Volumes of several swarms and times can
+ * have one name, so the newest backup may be the wrong one. In doubt, the user must name an id.
+ */
+import {
+  type BackupMarks,
+  type BackupOrigin,
+  type BackupOwner,
+  emptyBackupOwner,
+  type RestoreTerms,
+} from '../proto/gen/backups.ts'
+
+export type MarkedBackup = BackupMarks & { readonly id: string; readonly owner: BackupOwner }
+
+export type BackupWish = {
+  readonly repository: string
+  readonly name: string
+  /** The id of a backup or its beginning, or empty for the newest backup. */
+  readonly snapshot: string
+  /** Older managers send none. They could not pass on a user's consent either. */
+  readonly terms: RestoreTerms | undefined
+}
+
+export const BACKUP_ID_LENGTH = 8
+
+const ORIGINS: Readonly<Record<BackupOrigin, string>> = {
+  'this-volume': 'the present data',
+  'replaced-data': 'other data of this volume',
+  'other-volume': 'another volume of this name',
+  'other-swarm': 'another swarm',
+}
+
+/** `backups` are those of the name, oldest first. Returns one of them, or why none is taken. */
+export function chooseBackup<T extends MarkedBackup>(
+  backups: readonly T[],
+  wish: BackupWish,
+): T | string {
+  const { name, snapshot, terms } = wish
+  const chosen = snapshot === '' ? chooseNewest(backups, wish) : chooseById(backups, wish)
+  if (typeof chosen === 'string' || terms === undefined || terms.allowsLive) return chosen
+  const isLive = chosen.method === 'live' || (chosen.method === 'unknown' && terms.assumesLive)
+  return isLive ? describeLiveRefusal(`backup ${shorten(chosen)}`, name) : chosen
+}
+
+export function describeLiveRefusal(subject: string, name: string): string {
+  return `${subject} holds files that were read while tasks could change them, so a database may be corrupt on them: get the dump with 'tsswarm volume restore ${name} --as ${name}_dump --allow-inconsistent' and load it, or let tasks use the files with 'tsswarm volume restore ${name} --replace --allow-inconsistent'`
+}
+
+/** Says how the owner of a backup relates to the volume `own`. */
+export function getOrigin(owner: BackupOwner, own: BackupOwner): BackupOrigin {
+  if (owner.volumeId === own.volumeId)
+    return owner.series === own.series ? 'this-volume' : 'replaced-data'
+  return owner.swarmId === '' || owner.swarmId === own.swarmId ? 'other-volume' : 'other-swarm'
+}
+
+function chooseById<T extends MarkedBackup>(
+  backups: readonly T[],
+  { repository, name, snapshot }: BackupWish,
+): T | string {
+  const matches = backups.filter(({ id }) => id.startsWith(snapshot))
+  if (matches.length > 1)
+    return `the ids of ${matches.length} backups begin with ${snapshot}: give more of the id`
+  return (
+    matches[0] ??
+    `${repository} has no backup ${snapshot} of volume ${name}: see 'tsswarm volume backups ${name}'`
+  )
+}
+
+function chooseNewest<T extends MarkedBackup>(
+  backups: readonly T[],
+  { repository, name, terms }: BackupWish,
+): T | string {
+  const own = terms?.owner ?? emptyBackupOwner
+  const newestOwn = backups.findLast(({ owner }) => owner.volumeId === own.volumeId)
+  const newest = newestOwn ?? backups.at(-1)
+  if (newest === undefined)
+    return `${repository} has no backup of volume ${name}${terms?.isAutomatic ? '' : ": check the volume's name"}`
+  if (terms === undefined) return newest
+  const describe = (backup: T): string =>
+    `${shorten(backup)} is ${backup.isEmpty ? 'empty' : `of ${ORIGINS[getOrigin(backup.owner, own)]}`}`
+  const advice = `see 'tsswarm volume backups ${name}', and restore one with --backup ID`
+  if (newestOwn === undefined && !terms.allowsForeign)
+    return `volume ${name} has no backup of its own in ${repository}, and ${describe(newest)}: ${advice}`
+  const rival = findRival(backups, newest, terms)
+  if (rival === undefined) return newest
+  return `it is not clear which backup of volume ${name} is meant, because ${describe(newest)}, and ${describe(rival)}: ${advice}`
+}
+
+/** Returns a backup that the user may want instead of `newest`. */
+function findRival<T extends MarkedBackup>(
+  backups: readonly T[],
+  newest: T,
+  { owner: own = emptyBackupOwner, isAutomatic }: RestoreTerms,
+): T | undefined {
+  const { volumeId, series, isContinued } = newest.owner
+  const isOfSeries = ({ owner }: T): boolean => getOrigin(owner, newest.owner) === 'this-volume'
+  const newestAt = backups.indexOf(newest)
+  const earlier = backups.slice(0, backups.findIndex(isOfSeries))
+  const earlierIds = new Set(earlier.map(({ owner }) => owner.volumeId))
+  return backups.findLast((other, at) => {
+    if (other.isEmpty) return false
+    const isSameVolume = other.owner.volumeId === volumeId
+    if (isSameVolume && newest.isEmpty) return true
+    if (isOfSeries(other)) return false
+    if (!isSameVolume && volumeId !== own.volumeId) return true
+    // The volume was created again after the backup from which the swarm was restored.
+    if (at > newestAt && other.owner.swarmId === own.swarmId) return true
+    // The managers do not know a later series. It is from a drill, or from after their own backup.
+    const isLater = isSameVolume && volumeId === own.volumeId && series > own.series
+    if (isAutomatic) return isLater && !isContinued
+    // A database fills a new volume at once, so its backup does not look empty.
+    return isLater || (!isContinued && earlierIds.has(other.owner.volumeId))
+  })
+}
+
+function shorten({ id }: MarkedBackup): string {
+  return id.slice(0, BACKUP_ID_LENGTH)
+}

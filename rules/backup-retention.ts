@@ -1,0 +1,39 @@
+/** Decides which backups of a volume its retention gives up (docs/backups.md). */
+import { DAY_MS } from '../lib/clock.ts'
+import type { BackupRetention } from '../proto/gen/specs.ts'
+import { getOrigin, type MarkedBackup } from './backup-choice.ts'
+
+export type DatedBackup = MarkedBackup & {
+  /** The midnight in UTC of the date that the backup's node had. */
+  readonly dayMs: number
+  /** The year and month of that date. */
+  readonly month: string
+}
+
+/** The first day of 1970 was a Thursday, and a week begins on Monday. */
+const WEEK_OFFSET_DAYS = 3
+
+/**
+ * Returns the backups that `made` displaces. `backups` include it, oldest first. A backup displaces
+ * only those of its own series, and an empty one displaces only empty ones.
+ */
+export function listExpired<T extends DatedBackup>(
+  backups: readonly T[],
+  made: T,
+  keep: BackupRetention | undefined,
+): readonly T[] {
+  if (keep === undefined || keep.last + keep.daily + keep.weekly + keep.monthly === 0) return []
+  const series = backups.filter(({ owner }) => getOrigin(owner, made.owner) === 'this-volume')
+  const alike = series.filter(({ isEmpty }) => isEmpty === made.isEmpty)
+  const listLast = (count: number, getPeriod: (backup: T) => string | number): readonly T[] =>
+    [...new Map(alike.map((each) => [getPeriod(each), each])).values()].reverse().slice(0, count)
+  const kept = new Set([
+    // With a clock that was set back, the new backup is not the last one.
+    made,
+    ...listLast(keep.last, ({ id }) => id),
+    ...listLast(keep.daily, ({ dayMs }) => dayMs),
+    ...listLast(keep.weekly, ({ dayMs }) => Math.floor((dayMs / DAY_MS + WEEK_OFFSET_DAYS) / 7)),
+    ...listLast(keep.monthly, ({ month }) => month),
+  ])
+  return (made.isEmpty ? alike : series).filter((each) => !kept.has(each))
+}
