@@ -117,7 +117,10 @@ export class Leadership {
     const from = findInstance(request)
     const refusal = from === undefined ? undefined : this.#nodeStatus.findRefusal(view, from)
     if (refusal !== undefined) throw new SwarmError('failed-precondition', refusal)
-    return this.#config.handle(view, request, context)
+    const handled = this.#config.handle(view, request, context)
+    if (request.body?.kind === 'nodeRegister')
+      this.#nodeStatus.noteRegistration(request.body.nodeRegister.nodeId)
+    return handled
   }
 
   #reconcileRoles({ view, now }: Round): Outcome {

@@ -15,6 +15,7 @@ test('a builder merges parts at any depth and fills in defaults', () => {
     containerId: '',
     pid: 4,
     exposedPorts: [],
+    imageVolumes: [],
     exitCode: 0,
     startedMs: 0,
   })

@@ -25,7 +25,7 @@ import { emptyVolumeOrders, type VolumeOrders } from '../../proto/gen/volumes.ts
 import { compareTaskState } from '../../proto/task-state.ts'
 import { mayPull, withLogin } from '../model/logins/logins.ts'
 import { getState } from '../model/task.ts'
-import { listOrders } from '../model/volumes/orders.ts'
+import { listConcerned, listOrders } from '../model/volumes/orders.ts'
 import type { View } from '../store/view.ts'
 import { Dependencies } from './dependencies.ts'
 import type { NetworkBook, Touched } from './network-book.ts'
@@ -48,8 +48,8 @@ export class AssignmentSet {
   /** The orders about volumes that the agent has, and whether they may be outdated. */
   #orders: VolumeOrders = emptyVolumeOrders
   #areOrdersTouched = false
-  /** The ids of the volumes that may have new jobs for the node. */
-  readonly #touchedVolumes = new Set<string>()
+  /** The ids of the volumes on which the node's orders may depend. */
+  readonly #volumeIds = new Set<string>()
   readonly #dependencies = new Dependencies()
   readonly #networks: SessionNetworks
   readonly #routes: RouteBook | undefined
@@ -85,7 +85,12 @@ export class AssignmentSet {
 
   touchOrders(volumeId?: string): void {
     this.#areOrdersTouched = true
-    if (volumeId !== undefined) this.#touchedVolumes.add(volumeId)
+    if (volumeId !== undefined) this.#volumeIds.add(volumeId)
+  }
+
+  /** Returns whether the node is the home or a standby of a volume, or has a job for one. */
+  get hasVolumes(): boolean {
+    return this.#volumeIds.size > 0
   }
 
   /** Marks all that a change of a login may concern. Returns whether there is anything. */
@@ -212,16 +217,17 @@ export class AssignmentSet {
 
   #touchAllOrders(view: View): void {
     this.touchOrders()
-    for (const { id, jobs } of view.volumes.by('busy', 'busy'))
-      if (jobs.some(({ nodeId }) => nodeId === this.#nodeId)) this.touchOrders(id)
+    for (const volume of view.volumes.list())
+      if (listConcerned(volume).includes(this.#nodeId)) this.touchOrders(volume.id)
   }
 
   /** Returns the orders if they differ from those that the agent has. */
   #takeOrders(view: View): VolumeOrders | undefined {
-    for (const { volumeId } of this.#orders.orders) this.#touchedVolumes.add(volumeId)
-    const busy = [...this.#touchedVolumes].sort().flatMap((id) => view.volumes.get(id) ?? [])
+    const busy = [...this.#volumeIds].sort().flatMap((id) => view.volumes.get(id) ?? [])
     const orders = listOrders(view, this.#nodeId, busy)
-    this.#touchedVolumes.clear()
+    this.#volumeIds.clear()
+    for (const volume of busy)
+      if (listConcerned(volume).includes(this.#nodeId)) this.#volumeIds.add(volume.id)
     this.#areOrdersTouched = false
     if (isEqual(orders, this.#orders)) return undefined
     this.#orders = orders

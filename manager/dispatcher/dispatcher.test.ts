@@ -16,6 +16,7 @@ import { Dispatcher, type DispatcherInput, type DispatcherOutput } from './dispa
 import { NodeStatus } from './node-status.ts'
 
 const HELLO: Hello = {
+  bootMs: 0,
   bootId: 'b',
   instance: 'i1',
   description: emptyNodeDescription,

@@ -24,7 +24,6 @@ import type {
   StatusBatch,
 } from '../../proto/gen/dispatcher.ts'
 import type { NodeDescription } from '../../proto/gen/objects.ts'
-import { supportsVersion, VOLUMES_SINCE } from '../model/cluster-version.ts'
 import { heartbeatPeriodOf } from '../model/heartbeat.ts'
 import type { Change } from '../store/change.ts'
 import type { View } from '../store/view.ts'
@@ -37,6 +36,7 @@ import { ReadIndexRequests } from './read-index-requests.ts'
 import { newSession, type Session } from './session.ts'
 import { SessionUpdates } from './session-updates.ts'
 import { SessionWrites, type WriteOutcome } from './session-writes.ts'
+import { canStoreMore } from './volume-support.ts'
 
 /**
  * The maximum number of sessions. Further agents are refused with the code `resource-exhausted`.
@@ -485,7 +485,7 @@ export class Dispatcher {
     }
     this.#shedIfLagging(silentMs)
     this.#endLeaderless()
-    for (const session of this.#writes.giveUp(this.#nowMs)) this.#end(session, undefined)
+    for (const session of this.#writes.giveUp(this.#nowMs)) this.#end(session, noLeader())
   }
 
   /**
@@ -548,10 +548,9 @@ export class Dispatcher {
     const { view } = this.#updates
     const node = view.nodes.get(session.nodeId)
     if (node === undefined) return false
-    const isDropped =
-      session.description?.volumeSupport !== undefined &&
-      node.description?.volumeSupport === undefined
-    return node.status?.state !== 'ready' || (isDropped && supportsVersion(view, VOLUMES_SINCE))
+    return (
+      node.status?.state !== 'ready' || canStoreMore(view, session.description, node.description)
+    )
   }
 
   #relayHeartbeats(): void {

@@ -34,6 +34,7 @@ const REGISTER = {
   nodeId: 'n1',
   instance: 'i1',
   bootId: 'b1',
+  bootMs: 0,
   description: { ...emptyNodeDescription, hostname: 'host1' },
   addr: '10.0.0.7',
   holder: 1,
@@ -140,8 +141,8 @@ test('a node that left and joined again takes its standalone containers along', 
 })
 
 test.each([
-  [{ announceReturn: true, returnMs: 60_000 }, 1],
-  [{ announceReturn: false, returnMs: 0 }, 0],
+  [{ announceReturn: true, returnMs: 60_000, isShutdown: false }, 1],
+  [{ announceReturn: false, returnMs: 0, isShutdown: false }, 0],
 ])('after a leave with %o, %i containers keep their attachments', (leave, count) => {
   const description = { ...emptyNodeDescription, attachments: [GUEST] }
   const view = storeWith({ nodes: [node({ id: 'n1', description })] }).view()
@@ -262,7 +263,7 @@ test.each([
 
 test('a node can write only for itself, and only while it is in the swarm', () => {
   const view = storeWith({ nodes: [node({ id: 'n1' }), node({ id: 'n2' })] }).view()
-  const leave = { nodeId: 'n2', announceReturn: false, returnMs: 0 }
+  const leave = { nodeId: 'n2', announceReturn: false, returnMs: 0, isShutdown: false }
 
   expect(() => handleNodeRegister(view, { ...REGISTER, nodeId: 'n2' }, CONTEXT)).toThrow(
     'node n1 may not act for n2',
@@ -349,7 +350,14 @@ test('a status with the same state is stored only if something else has changed'
 test('a delayed status with the same state does not remove the container’s data', () => {
   // A task with a health check reports the state `starting` twice: first without a container, and
   // then with one.
-  const container = { containerId: 'c1', pid: 7, exitCode: 0, startedMs: 0, exposedPorts: [] }
+  const container = {
+    containerId: 'c1',
+    pid: 7,
+    exitCode: 0,
+    startedMs: 0,
+    exposedPorts: [],
+    imageVolumes: [],
+  }
   const view = storeWith({
     nodes: [node({ id: 'n1' })],
     tasks: [task({ id: 't1', nodeId: 'n1', status: { state: 'starting', container } })],
@@ -381,7 +389,7 @@ const unheard = { ...node({ id: 'n1' }), description: undefined }
 
 test('a node that never had a session is deleted and revoked', () => {
   const view = storeWith({ clusters: [cluster({ id: 'c1' })], nodes: [unheard] }).view()
-  const leave = { nodeId: 'n1', announceReturn: false, returnMs: 0 }
+  const leave = { nodeId: 'n1', announceReturn: false, returnMs: 0, isShutdown: false }
 
   const { changes } = handleNodeLeave(view, leave, CONTEXT)
 
@@ -392,9 +400,13 @@ test('a node that never had a session is deleted and revoked', () => {
 })
 
 test.each([
-  [{ announceReturn: true, returnMs: 60_000 }, 'disconnected', 65_000],
-  [{ announceReturn: true, returnMs: 1e12 }, 'disconnected', 5_000 + RETURN_MAX_MS],
-  [{ announceReturn: false, returnMs: 0 }, 'down', 0],
+  [{ announceReturn: true, returnMs: 60_000, isShutdown: false }, 'disconnected', 65_000],
+  [
+    { announceReturn: true, returnMs: 1e12, isShutdown: false },
+    'disconnected',
+    5_000 + RETURN_MAX_MS,
+  ],
+  [{ announceReturn: false, returnMs: 0, isShutdown: false }, 'down', 0],
 ])('a node that leaves with %o is %s', (leave, state, returnUntilMs) => {
   const view = storeWith({ nodes: [node({ id: 'n1' })] }).view()
 

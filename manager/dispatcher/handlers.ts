@@ -16,6 +16,7 @@ import type { NodeLeave, NodeRegister, StatusReport } from '../../proto/gen/cont
 import type {
   ClosedPort,
   Health,
+  HelloTime,
   LoadedImage,
   Node,
   NodeDescription,
@@ -33,7 +34,13 @@ import {
   IMAGE_VARIANTS_MAX,
   LOADED_IMAGES_MAX,
 } from '../../rules/node-reports.ts'
-import { ROUTES_SINCE, supportsVersion, VOLUMES_SINCE } from '../model/cluster-version.ts'
+import { SHUT_DOWN, toDownNode } from '../model/absence.ts'
+import {
+  DATA_SAFETY_SINCE,
+  ROUTES_SINCE,
+  supportsVersion,
+  VOLUMES_SINCE,
+} from '../model/cluster-version.ts'
 import { revoke } from '../model/keys/revocation.ts'
 import { withNodeStatus } from '../model/node.ts'
 import { canAdvance, getState, withStatus } from '../model/task.ts'
@@ -42,6 +49,7 @@ import type { Change } from '../store/change.ts'
 import type { Handle, HandlerContext } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
 import { checkDescription } from './node-description.ts'
+import { toStoredSupport } from './volume-support.ts'
 
 /**
  * The maximum number of task statuses in one report. The limit ensures that the report fits into a
@@ -83,9 +91,16 @@ export const RETURN_MAX_MS: number = 60 * 60_000
  */
 export const handleNodeRegister: Handle<NodeRegister> = (view, request, context) => {
   const node = getCallersNode(view, request.nodeId, context)
+  if (hasSaidGoodbye(node, request))
+    throw new SwarmError(
+      'failed-precondition',
+      `node ${node.id} has ended this session: open a new one`,
+    )
   const reported = toSupported(view, request.description)
   const description = reported && {
     ...reported,
+    volumeSupport: reported.volumeSupport && toStoredSupport(view, reported.volumeSupport),
+    isShuttingDown: reported.isShuttingDown && supportsVersion(view, DATA_SAFETY_SINCE),
     warnings: reported.warnings.slice(0, WARNINGS_MAX).map(shortenText),
     closedPorts: reported.closedPorts.slice(0, CLOSED_PORTS_MAX).map(shortenReason),
     loadedImages: reported.loadedImages.slice(0, LOADED_IMAGES_MAX).map(shortenImage),
@@ -98,6 +113,9 @@ export const handleNodeRegister: Handle<NodeRegister> = (view, request, context)
     ...withNodeStatus(node, status, context.now),
     description: description ?? node.description,
     returnUntilMs: 0,
+    lastContact: undefined,
+    endedHello: undefined,
+    isAbsencePlanned: false,
   }
   if (isEqual(node, registered)) return { changes: [], reply: {} }
   const nodes = [...listPreviousOwners(view, registered), registered]
@@ -105,6 +123,12 @@ export const handleNodeRegister: Handle<NodeRegister> = (view, request, context)
     changes: nodes.map((object) => ({ kind: 'update', table: 'nodes', object })),
     reply: {},
   }
+}
+
+/** A late registration must not cut short the time that the node was promised for its return. */
+function hasSaidGoodbye({ status, endedHello }: Node, { bootId, bootMs }: HelloTime): boolean {
+  if (status?.state !== 'disconnected' || endedHello?.bootId !== bootId) return false
+  return bootMs > 0 && bootMs <= endedHello.bootMs
 }
 
 /**
@@ -183,7 +207,8 @@ function storeVolumeReports(
 export const handleNodeLeave: Handle<NodeLeave> = (view, request, context) => {
   const node = getCallersNode(view, request.nodeId, context)
   const [cluster] = view.clusters.list()
-  if (node.description === undefined && !request.announceReturn && cluster !== undefined)
+  const isPlanned = request.announceReturn || request.isShutdown
+  if (node.description === undefined && !isPlanned && cluster !== undefined)
     return {
       changes: [
         { kind: 'remove', table: 'nodes', id: node.id },
@@ -191,22 +216,29 @@ export const handleNodeLeave: Handle<NodeLeave> = (view, request, context) => {
       ],
       reply: {},
     }
-  const addr = node.status?.addr ?? ''
-  const status: NodeStatus = request.announceReturn
-    ? { state: 'disconnected', message: 'announced its return', addr }
-    : { state: 'down', message: 'left the swarm', addr }
-  const description =
-    request.announceReturn || node.description === undefined
-      ? node.description
-      : { ...node.description, attachments: [] }
-  const object: Node = {
-    ...withNodeStatus(node, status, context.now),
-    description,
-    returnUntilMs: request.announceReturn
-      ? context.now + Math.min(request.returnMs, RETURN_MAX_MS)
-      : 0,
-  }
+  // A node that has failed may already be replaced, and a late goodbye does not undo that.
+  if (isPlanned && node.status?.state === 'down')
+    throw new SwarmError('failed-precondition', `node ${node.id} is already down`)
+  const object = toAbsentNode(view, node, request, context)
   return { changes: [{ kind: 'update', table: 'nodes', object }], reply: {} }
+}
+
+function toAbsentNode(view: View, node: Node, request: NodeLeave, context: HandlerContext): Node {
+  const { now, wallMs } = context
+  if (!request.announceReturn)
+    return {
+      ...toDownNode({ view, now, wallMs }, node, request.isShutdown ? SHUT_DOWN : 'left the swarm'),
+      description: node.description && { ...node.description, attachments: [] },
+    }
+  const addr = node.status?.addr ?? ''
+  const isSupported = supportsVersion(view, DATA_SAFETY_SINCE)
+  const hello = request.hello && { ...request.hello, bootId: shortenText(request.hello.bootId) }
+  return {
+    ...withNodeStatus(node, { state: 'disconnected', message: 'announced its return', addr }, now),
+    returnUntilMs: Math.max(node.returnUntilMs, now + Math.min(request.returnMs, RETURN_MAX_MS)),
+    isAbsencePlanned: isSupported,
+    endedHello: isSupported && hello && !hasSaidGoodbye(node, hello) ? hello : node.endedHello,
+  }
 }
 
 /**
@@ -235,14 +267,17 @@ function toSupported(
 
 /** Paths and platforms are shown to users, and a node must not fill the store with them. */
 function shortenImage(image: LoadedImage): LoadedImage {
-  const volumes = image.volumes.filter((path) => /^\P{Cc}{1,200}$/u.test(path))
   const origin = image.origin && {
     ...image.origin,
     platforms: image.origin.platforms
       .filter(({ os, architecture }) => /^[\w.-]{0,64}$/.test(os + architecture))
       .slice(0, IMAGE_VARIANTS_MAX),
   }
-  return { ...image, origin, volumes: volumes.slice(0, IMAGE_VOLUMES_MAX) }
+  return { ...image, origin, volumes: shortenPaths(image.volumes) }
+}
+
+function shortenPaths(paths: readonly string[]): readonly string[] {
+  return paths.filter((path) => /^\P{Cc}{1,200}$/u.test(path)).slice(0, IMAGE_VOLUMES_MAX)
 }
 
 function toSupportedStatus(view: View, status: TaskStatus): TaskStatus {
@@ -252,7 +287,10 @@ function toSupportedStatus(view: View, status: TaskStatus): TaskStatus {
   const exposedPorts = supportsVersion(view, ROUTES_SINCE)
     ? container.exposedPorts.filter((port) => port <= PORT_MAX).slice(0, EXPOSED_PORTS_MAX)
     : []
-  return { ...status, container: { ...container, startedMs, exposedPorts } }
+  const imageVolumes = supportsVersion(view, DATA_SAFETY_SINCE)
+    ? shortenPaths(container.imageVolumes)
+    : []
+  return { ...status, container: { ...container, startedMs, exposedPorts, imageVolumes } }
 }
 
 /**

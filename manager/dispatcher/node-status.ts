@@ -12,8 +12,8 @@ import { LivedTime } from '../../lib/lived-time.ts'
 import type { Log } from '../../lib/log.ts'
 import type { HeartbeatRefusal, RelayReply, RelayRequest } from '../../proto/gen/control.ts'
 import { emptyNodeStatus, type Node } from '../../proto/gen/objects.ts'
+import { NOT_RETURNED, SHUT_DOWN, toDownNode } from '../model/absence.ts'
 import { heartbeatPeriodOf, MISSED_PERIODS_MAX } from '../model/heartbeat.ts'
-import { withNodeStatus } from '../model/node.ts'
 import type { Change } from '../store/change.ts'
 import type { Outcome, Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
@@ -23,6 +23,7 @@ import {
   noteHeartbeat,
   refusalOf,
 } from './clone-detection.ts'
+import { LastContacts } from './last-contacts.ts'
 
 /**
  * The grace period before a node is marked as down grows by this many milliseconds for each silent
@@ -74,6 +75,7 @@ export class NodeStatus {
   readonly #electedMs: number
   readonly #log: Log
   readonly #time: LivedTime
+  readonly #contacts: LastContacts
   /**
    * The current time, in milliseconds. All times in this class come from LivedTime, a monotonic
    * clock that stops while this process is suspended.
@@ -112,6 +114,7 @@ export class NodeStatus {
     this.#log = options.log
     this.#nowMs = options.electedMs
     this.#time = new LivedTime(options.electedMs)
+    this.#contacts = new LastContacts(options.electedMs)
     this.#nextScanMs = options.electedMs
   }
 
@@ -129,7 +132,13 @@ export class NodeStatus {
    * loop.
    */
   tick(nowMs: number): void {
+    this.#contacts.tick(nowMs)
     if (!this.#isPaused) this.#nowMs = this.#time.at(nowMs)
+  }
+
+  /** An agent counts its registration as contact, even if none of its heartbeats arrives. */
+  noteRegistration(nodeId: string): void {
+    this.#contacts.note(nodeId)
   }
 
   /**
@@ -145,6 +154,7 @@ export class NodeStatus {
       const reason = this.#receive(view, { ...heartbeat, holder: request.holder, periodMs })
       if (reason !== undefined) refusals.push({ nodeId, instance, reason })
       else if (!this.#isReady(view, nodeId)) notReadyNodeIds.push(nodeId)
+      else this.#contacts.note(nodeId)
     }
     const settledIndex = this.#noteSettled(request, periodMs)
     return { term: this.#term, refusals, appliedIndex: view.index, notReadyNodeIds, settledIndex }
@@ -196,11 +206,14 @@ export class NodeStatus {
     const periodMs = heartbeatPeriodOf(round.view)
     const changes: Change[] = []
     for (const node of this.#nodesToCheck(round, periodMs)) {
-      const change = this.#checkNode(node, { now: round.now, periodMs })
+      const change = this.#checkNode(node, round, periodMs)
       if (change !== undefined) changes.push({ kind: 'update', table: 'nodes', object: change })
     }
     for (const nodeId of round.changed.ids.nodes)
-      if (round.view.nodes.get(nodeId) === undefined) this.#heartbeats.delete(nodeId)
+      if (round.view.nodes.get(nodeId) === undefined) {
+        this.#heartbeats.delete(nodeId)
+        this.#contacts.forget(nodeId)
+      }
     const nextMs = round.now + Math.max(SCAN_INTERVAL_MIN_MS, this.#nextScanMs - this.#nowMs)
     return { changes, nextMs: Number.isFinite(nextMs) ? nextMs : undefined }
   }
@@ -265,15 +278,14 @@ export class NodeStatus {
     this.#overdueMax = count === 0 ? 0 : Math.max(this.#overdueMax, count)
   }
 
-  #checkNode(node: Node, time: { now: number; periodMs: number }): Node | undefined {
-    const heard = this.#heartbeatOf(node, time.periodMs)
+  #checkNode(node: Node, round: Round, periodMs: number): Node | undefined {
+    const heard = this.#heartbeatOf(node, periodMs)
     const status = node.status ?? emptyNodeStatus
     heard.wasReady = status.state === 'ready'
     const down = (message: string): Node => {
       heard.wasReady = false
       this.#log.info({ node: node.id, reason: message }, 'node marked as down')
-      const turned = withNodeStatus(node, { ...status, state: 'down', message }, time.now)
-      return { ...turned, returnUntilMs: 0 }
+      return toDownNode(round, node, message, this.#contacts.getSilentMs(node.id))
     }
     if (status.state === 'disconnected') {
       // Heartbeats cannot reach this leader at the moment, so a silent node may well be alive. The
@@ -282,14 +294,15 @@ export class NodeStatus {
         this.#scanBy(this.#nowMs + SCAN_INTERVAL_MIN_MS)
         return undefined
       }
-      if (time.now >= node.returnUntilMs) return down('did not return in time')
-      this.#scanBy(this.#nowMs + node.returnUntilMs - time.now)
+      if (round.now >= node.returnUntilMs) return down(NOT_RETURNED)
+      this.#scanBy(this.#nowMs + node.returnUntilMs - round.now)
       return undefined
     }
     if (status.state !== 'ready') return undefined
-    const overdueMs = getOverdueMs(heard, time.periodMs)
-    const downMs = this.#getGraceEndMs(overdueMs, time.periodMs)
-    if (this.#nowMs >= downMs) return down('heartbeat failure')
+    const overdueMs = getOverdueMs(heard, periodMs)
+    const downMs = this.#getGraceEndMs(overdueMs, periodMs)
+    if (this.#nowMs >= downMs)
+      return down(node.description?.isShuttingDown ? SHUT_DOWN : 'heartbeat failure')
     // Check the node when its heartbeat becomes overdue, and again when its grace period is due to
     // end. The first check finds the number of silent nodes, which sets the length of the grace period.
     this.#scanBy(this.#nowMs < overdueMs ? overdueMs : downMs)

@@ -51,6 +51,8 @@ export class SessionUpdates {
   #sessions = new Map<string, Session>()
   /** Sessions with unsent assignments. */
   #due = new Set<Session>()
+  /** The connected nodes that wait for leave to shut down. Any change can give it to them. */
+  readonly #shuttingDown = new Set<string>()
   #intervalMs = INTERVAL_MIN_MS
   /** Maps each session to the number of bytes of secrets and configs that are in flight to it. */
   #inFlightBytes = new Map<Session, number>()
@@ -84,6 +86,7 @@ export class SessionUpdates {
    */
   begin(session: Session, nowMs: number): void {
     this.#sessions.set(session.nodeId, session)
+    this.#noteShutdown(session.nodeId)
     this.#notify(session)
     this.#due.add(session)
     this.sendAssignments(session, nowMs)
@@ -91,6 +94,7 @@ export class SessionUpdates {
 
   forget(session: Session): void {
     if (this.#sessions.get(session.nodeId) === session) this.#sessions.delete(session.nodeId)
+    this.#noteShutdown(session.nodeId)
     this.#due.delete(session)
     this.#inFlightBytes.delete(session)
     this.convergence.forget(session)
@@ -119,13 +123,17 @@ export class SessionUpdates {
         const session = this.#sessions.get(id)
         if (session?.assignments.hasOldRoutes(view)) touched.add(session)
         if (session !== undefined) this.#notify(session)
-        // The node may have been upgraded, and carries out orders from now on.
-        if ([...view.volumes.by('home', id)].length > 0) touchOrders(id)
+        // Orders depend on the node's version and shutdown, and on the address of a volume's home.
+        if (session?.assignments.hasVolumes || this.#shuttingDown.has(id)) touchOrders(id)
+        this.#noteShutdown(id)
+        for (const volume of view.volumes.by('home', id))
+          for (const nodeId of listConcerned(volume)) touchOrders(nodeId, volume.id)
       } else if (change.table === 'volumes') {
         for (const each of [before, view])
           for (const nodeId of listConcerned(each.volumes.get(id))) touchOrders(nodeId, id)
       } else if (change.table === 'clusters') isForAll = true
     }
+    for (const nodeId of this.#shuttingDown) touchOrders(nodeId)
     for (const [networkId, ids] of this.networks.apply(view, changes)) {
       this.convergence.changed(view.index)
       for (const session of this.#sessions.values())
@@ -157,6 +165,7 @@ export class SessionUpdates {
     this.routes.reset(view)
     this.#notifyAll()
     for (const session of [...this.#sessions.values()]) {
+      this.#noteShutdown(session.nodeId)
       session.assignments.touchAll(view)
       this.#due.add(session)
       this.sendAssignments(session, nowMs)
@@ -197,6 +206,12 @@ export class SessionUpdates {
     for (const dependency of listDependencies(this.#view, message.dependencyIds))
       this.#send(session, { kind: 'dependency', dependency })
     this.#send(session, { kind: 'assignments', assignments: message })
+  }
+
+  #noteShutdown(nodeId: string): void {
+    if (this.#sessions.has(nodeId) && this.#view.nodes.get(nodeId)?.description?.isShuttingDown)
+      this.#shuttingDown.add(nodeId)
+    else this.#shuttingDown.delete(nodeId)
   }
 
   #noteNetworks(session: Session, message: Assignments): void {

@@ -12,6 +12,7 @@ import type { SwarmError } from '../../lib/errors.ts'
 import type { NodeLeave, WriteReply, WriteRequest } from '../../proto/gen/control.ts'
 import type { StatusBatch } from '../../proto/gen/dispatcher.ts'
 import type { NodeDescription } from '../../proto/gen/objects.ts'
+import { DATA_SAFETY_SINCE } from '../model/cluster-version.ts'
 import { PacedQueue } from './paced-queue.ts'
 import type { Session } from './session.ts'
 
@@ -100,7 +101,15 @@ export class SessionWrites {
    */
   leave(session: Session, returnMs: number, nowMs: number): void {
     this.forget(session)
-    const body = { nodeId: session.nodeId, announceReturn: returnMs > 0, returnMs }
+    const isShutdown = returnMs === 0 && isShuttingDown(session)
+    const hello = session.hello && { bootId: session.hello.bootId, bootMs: session.hello.bootMs }
+    const body = {
+      nodeId: session.nodeId,
+      announceReturn: returnMs > 0,
+      returnMs,
+      isShutdown,
+      hello,
+    }
     const leave = { session, body, untilMs: nowMs + LEAVE_TIMEOUT_MS }
     this.#leaves.add(leave)
     this.#goodbyes.add(leave)
@@ -183,8 +192,16 @@ export class SessionWrites {
     switch (job.kind) {
       case 'register': {
         const { description } = job
-        const bootId = hello?.bootId ?? ''
-        const node = { nodeId, instance, bootId, description, addr: peerAddr, holder: this.#holder }
+        const { bootId = '', bootMs = 0 } = hello ?? {}
+        const node = {
+          nodeId,
+          instance,
+          bootId,
+          bootMs,
+          description,
+          addr: peerAddr,
+          holder: this.#holder,
+        }
         return { kind: 'nodeRegister', nodeRegister: node }
       }
       case 'report': {
@@ -239,8 +256,17 @@ export class SessionWrites {
     if (outcome.kind === 'refused' && retry(this.#goodbyes, leave, nowMs, outcome.error))
       return undefined
     this.#leaves.delete(leave)
-    return { kind: 'left', session: leave.session }
+    const { session } = leave
+    return outcome.kind === 'refused'
+      ? { kind: 'refused', session, error: outcome.error }
+      : { kind: 'left', session }
   }
+}
+
+/** An older agent does not say why it goes. If it leaves the swarm, a separate call follows. */
+function isShuttingDown({ description }: Session): boolean {
+  if (description === undefined) return false
+  return description.isShuttingDown || description.version < DATA_SAFETY_SINCE
 }
 
 function isOpen(session: Session): boolean {

@@ -42,6 +42,7 @@ describe('a service with dependencies', () => {
           exitCode: 0,
           startedMs: 1,
           exposedPorts: [],
+          imageVolumes: [],
         },
       })
 

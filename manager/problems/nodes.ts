@@ -6,6 +6,7 @@
 import { NTP_FIX } from '../../lib/clock.ts'
 import type { Node } from '../../proto/gen/objects.ts'
 import { NO_TASK_NETWORK } from '../../rules/test-network-warning.ts'
+import { SHUT_DOWN } from '../model/absence.ts'
 import { nameOfNode } from '../model/node.ts'
 import { compareNames, formatNodes } from './broken-links.ts'
 import type { Facts, Host } from './facts.ts'
@@ -67,6 +68,10 @@ function findAbsence(node: Node, replaced: Advice | undefined): readonly Problem
   }
   if (replaced !== undefined)
     return [{ ...problem, title: `node ${name} ${replaced.message}`, fix: replaced.fix }]
+  if (status.message === SHUT_DOWN) {
+    const fix = 'if it does not come back by itself, switch it on'
+    return [{ ...problem, title: `node ${name} was shut down or is rebooting`, fix }]
+  }
   const demote = member === undefined ? '' : `tsswarm node demote ${id} && `
   const fix = `${start}, or take it out of the swarm: ${demote}tsswarm node rm --force ${id}`
   return [{ ...problem, title: `node ${name} is down`, cause: status.message, fix }]

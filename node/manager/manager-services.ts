@@ -170,7 +170,12 @@ export function addMemberServices(server: RpcServer, host: RpcHost): void {
           caller,
           body: {
             kind: 'nodeLeave',
-            nodeLeave: { nodeId: caller.nodeId, announceReturn: false, returnMs: 0 },
+            nodeLeave: {
+              nodeId: caller.nodeId,
+              announceReturn: false,
+              returnMs: 0,
+              isShutdown: false,
+            },
           },
         })
         return {}

@@ -1,0 +1,53 @@
+/** Decides how much of a node's list of volumes and copies the managers store. */
+import {
+  encodeNodeCopy,
+  type NodeCopy,
+  type NodeDescription,
+  type VolumeSupport,
+} from '../../proto/gen/objects.ts'
+import { VOLUME_NAME } from '../../rules/volume-options.ts'
+import { DATA_SAFETY_SINCE, supportsVersion, VOLUMES_SINCE } from '../model/cluster-version.ts'
+import type { View } from '../store/view.ts'
+
+/** A node must fit into one log entry, also with the most volumes and the longest names. */
+const COPIES_BYTES_MAX = 300_000
+
+/** A copy that cannot be stored makes the list partial. A refusal would lock its node out. */
+export function toStoredSupport(view: View, support: VolumeSupport): VolumeSupport {
+  const isSupported = supportsVersion(view, DATA_SAFETY_SINCE)
+  const volumes = support.volumes.map((volume) =>
+    isSupported && /^[ -~]{0,64}$/.test(volume.database) ? volume : { ...volume, database: '' },
+  )
+  if (!isSupported) return { ...support, volumes, listsCopies: false, copies: [] }
+  const copies = takeFitting(support.copies.filter(isPrintable))
+  const isPartial = support.isPartial || copies.length < support.copies.length
+  return { ...support, volumes, copies, isPartial }
+}
+
+/** Returns whether the swarm can now store what an earlier cluster version has dropped. */
+export function canStoreMore(
+  view: View,
+  said?: NodeDescription,
+  stored?: NodeDescription,
+): boolean {
+  if (said?.volumeSupport === undefined) return false
+  if (stored?.volumeSupport === undefined) return supportsVersion(view, VOLUMES_SINCE)
+  const isDropped = said.volumeSupport.listsCopies && !stored.volumeSupport.listsCopies
+  return isDropped && supportsVersion(view, DATA_SAFETY_SINCE)
+}
+
+function isPrintable({ name, volumeId, key }: NodeCopy): boolean {
+  return (name === '' || VOLUME_NAME.test(name)) && /^\P{Cc}{0,512}$/u.test(volumeId + key)
+}
+
+/** Live copies come first, because they decide which data is the newest. */
+function takeFitting(copies: readonly NodeCopy[]): readonly NodeCopy[] {
+  let bytes = 0
+  return copies
+    .toSorted((a, b) => Number(b.kind === 'live') - Number(a.kind === 'live'))
+    .filter((copy) => {
+      // Each entry of a list also takes a tag and a length.
+      bytes += encodeNodeCopy(copy).length + 3
+      return bytes <= COPIES_BYTES_MAX
+    })
+}
