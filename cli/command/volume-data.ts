@@ -5,6 +5,7 @@
 import type { CommandSpec, FlagSpec } from '../command.ts'
 import { YES_FLAG } from '../confirm.ts'
 import { FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_IDS_FLAG, QUIET_NAMES_FLAG } from '../text/list.ts'
+import { newExcludeFlag, newTimeoutFlag, SCHEDULE_FLAGS } from '../volume/backup-flag-specs.ts'
 
 const DETACH_FLAG: FlagSpec = { flags: '-d, --detach', help: 'Do not wait for the operation' }
 export const WAIT_FLAGS: readonly FlagSpec[] = [
@@ -47,12 +48,15 @@ const setCommand: CommandSpec = {
     { flags: '--size <BYTES>', help: 'Size of the btrfs file system (0 for the default, 10g)' },
     { flags: '--standbys <COUNT>', help: 'Number of other nodes that keep a copy' },
     { flags: '--interval <DURATION>', help: 'Time between copies (0 for the default, 1m)' },
-    { flags: '--max-loss <DURATION>', help: 'Fail over to a copy at most this old (0 for never)' },
+    { flags: '--max-loss <DURATION>', help: 'Fail over if at most this is lost (0 for never)' },
     { flags: '--keep-old <DURATION>', help: 'How long a move keeps the old copy (default 24h)' },
     { flags: '--backup-to <REPOSITORY>', help: `Destination of backups: ${REPOSITORIES}` },
     ...SECRET_FLAGS,
     { flags: '--backup-every <DURATION>', help: 'Time between backups (0 for no schedule)' },
-    { flags: '--backup-at <HH:MM>', help: 'Time of day from which the schedule counts, in UTC' },
+    { flags: '--backup-at <HH:MM>', help: 'Time of day from which the schedule counts' },
+    ...SCHEDULE_FLAGS,
+    newTimeoutFlag('backup-timeout'),
+    newExcludeFlag('backup-exclude'),
     ...KEEP_FLAGS,
     {
       flags: '--backup-command <COMMAND>',
@@ -102,6 +106,8 @@ const backupCommand: CommandSpec = {
     { flags: '--stop', help: 'Stop the tasks during the backup' },
     { flags: '--command <COMMAND>', help: 'Run this in a task first, for example to write a dump' },
     { flags: '--service <SERVICE>', help: 'Service in whose task the command runs' },
+    newTimeoutFlag('timeout'),
+    newExcludeFlag('exclude'),
     ...WAIT_FLAGS,
   ],
   examples: [
@@ -139,6 +145,7 @@ const restoreCommand: CommandSpec = {
     { flags: '--backup <ID>', help: 'Backup to restore (default: the newest)' },
     { flags: '--node <NODE>', help: 'Node that becomes the home' },
     { flags: '--replace', help: 'Restore into a volume that has data, and keep that data aside' },
+    { flags: '--allow-inconsistent', help: 'Accept files that were changing during the backup' },
     ...WAIT_FLAGS,
   ],
   examples: [
@@ -178,8 +185,11 @@ const discardCommand: CommandSpec = {
   name: 'discard',
   summary: 'Delete the old and diverged copies of a volume',
   args: '<volume> [node]',
-  flags: [YES_FLAG],
-  examples: ['tsswarm volume discard shop_data node1'],
+  flags: [
+    { flags: '--copy <NUMBER>', help: "Only copy to delete, as 'volume status' numbers it" },
+    YES_FLAG,
+  ],
+  examples: ['tsswarm volume discard shop_data node1', 'tsswarm volume discard shop_data --copy 3'],
   run: async (given) => (await import('../volume/requests.ts')).discard(given),
 }
 
