@@ -11,11 +11,13 @@ import {
   cancelProbe,
   endProbe,
   findCheck,
+  getProbe,
   type HealthMonitor,
   isDue,
   newHealthMonitor,
   type ProbeResult,
   schedule,
+  scheduleForTask,
   shouldReport,
   toReported,
 } from './health.ts'
@@ -156,6 +158,60 @@ test.for<[string, Partial<Healthcheck>, readonly ProbeResult[], number]>([
 
   expect(isDue(watch, dueMs - 1)).toBe(false)
   expect(isDue(watch, dueMs)).toBe(true)
+})
+
+/** Runs all checks of a new container until it has `state`. A late check takes its whole timeout. */
+function runUntil(
+  state: Health['state'],
+  part: Partial<Healthcheck>,
+  answer: (nowMs: number) => ProbeResult,
+  begin = scheduleForTask,
+): { readonly nowMs: number; readonly health: Health; readonly count: number } {
+  let watch = begin(newHealthMonitor(check(part)), 1_000_000, at(0))
+  let [nowMs, count] = [0, 0]
+  while (watch.health.state !== state && nowMs < 1_000_000) {
+    while (!isDue(watch, nowMs)) nowMs += 10
+    const [result, running] = [answer(nowMs), beginProbe(watch, ++count, at(nowMs))]
+    nowMs += result === LATE ? getProbe(watch, nowMs).timeoutMs : 10
+    watch = endProbe(running, result, at(nowMs))
+  }
+  return { nowMs, health: watch.health, count }
+}
+
+test.for([
+  [0, 210],
+  [700, 920],
+  [4_000, 5_020],
+  [40_000, 50_020],
+] as const)('a task that works after %i ms is healthy within %i ms', ([readyMs, latestMs]) => {
+  const { nowMs, count } = runUntil('healthy', {}, (ms) => (ms >= readyMs ? OK : BAD))
+
+  expect(nowMs).toBeLessThanOrEqual(latestMs)
+  expect(count).toBeLessThan(25)
+})
+
+test.for<[string, (nowMs: number) => ProbeResult]>([
+  ['always fails', () => BAD],
+  ['hangs', () => LATE],
+  ['works only for its first second', (ms) => (ms < 1_000 ? OK : BAD)],
+  ['works for twelve seconds', (ms) => (ms < 12_000 ? OK : BAD)],
+])('extra checks do not change when a task that %s becomes unhealthy', ([, answer]) => {
+  for (const part of [{}, { retries: 1 }, { intervalMs: 10_000, startPeriodMs: 60_000 }]) {
+    const regular = runUntil('unhealthy', part, answer, schedule)
+    const extra = runUntil('unhealthy', part, answer)
+
+    expect(extra.count).toBeGreaterThan(regular.count)
+    expect(extra.nowMs).toBe(regular.nowMs)
+    expect(extra.health.results.filter(({ exitCode }) => exitCode !== 0)).toEqual(
+      regular.health.results.filter(({ exitCode }) => exitCode !== 0),
+    )
+  }
+})
+
+test('a healthy task gets no extra check after a restart of the process', () => {
+  const known = newHealthMonitor(check(), { ...emptyHealth, state: 'healthy' })
+
+  expect(isDue(scheduleForTask(known, 1_000_000, at(0)), 20_000)).toBe(false)
 })
 
 test('no check is due while another one runs, or before the container is first observed', () => {

@@ -3,7 +3,7 @@
  * here determine which check a container has, when it is next due, and how a result changes the
  * container's health. They are pure and take the time as an argument. Rules and messages match
  * Docker's (HealthConfig in the Engine API). The container runtime runs the checks, and
- * `agent/task.ts` decides what happens to the task.
+ * `agent/task.ts` decides what happens to the task. Unlike in Docker, tasks also get extra checks.
  *
  *                 success                  retries failures in a row
  *   starting ───────────────▶ healthy ────────────────────────────────▶ unhealthy
@@ -15,12 +15,17 @@ import { TIMER_MS_MAX } from '../../lib/clock.ts'
 import type { SwarmError } from '../../lib/errors.ts'
 import { emptyHealth, type Health, type HealthResult } from '../../proto/gen/objects.ts'
 import { emptyHealthcheck, type Healthcheck } from '../../proto/gen/specs.ts'
-import type { ProbeOutcome } from './runtime.ts'
+import type { Probe, ProbeOutcome } from './runtime.ts'
 
 const INTERVAL_MS = 30_000
 const TIMEOUT_MS = 30_000
 const RETRIES = 3
 const START_INTERVAL_MS = 5_000
+/** The pause before an extra check is this share of the container's age, so a slow start gets few. */
+const EXTRA_PAUSE_SHARE = 0.25
+const EXTRA_PAUSE_MS_MIN = 200
+/** An extra check must end before the next regular one, and does not begin with less time. */
+const EXTRA_TIMEOUT_MS_MIN = 1_000
 const RESULTS_MAX = 5
 /**
  * The output of a health check is truncated to this many characters before it is reported to the
@@ -43,7 +48,14 @@ export type HealthMonitor = {
  * When the container started and when its next health check is due, in milliseconds on the
  * monotonic clock.
  */
-type Schedule = { readonly startedMs: number; readonly nextMs: number }
+type Schedule = {
+  readonly startedMs: number
+  readonly nextMs: number
+  /** When the next extra check is due, if the container gets any. */
+  readonly extraMs?: number
+  /** Whether only an extra check has succeeded so far. That does not end the start period. */
+  readonly isHealthyEarly?: boolean
+}
 
 type RunningProbe = {
   readonly id: number
@@ -111,8 +123,38 @@ export function schedule(watch: HealthMonitor, startedWallMs: number, now: Now):
   return scheduleNext({ ...watch, schedule: { startedMs, nextMs: now.nowMs } }, now.nowMs)
 }
 
-export function isDue({ schedule: times, probe }: HealthMonitor, nowMs: number): boolean {
-  return times !== undefined && probe === undefined && nowMs >= times.nextMs
+/**
+ * Schedules the regular checks, and extra ones until the first success, because a task gets no
+ * connections before that. An extra check never counts as a failure, and moves no regular check.
+ */
+export function scheduleForTask(
+  watch: HealthMonitor,
+  startedWallMs: number,
+  now: Now,
+): HealthMonitor {
+  return scheduleExtra(schedule(watch, startedWallMs, now), now.nowMs)
+}
+
+export function isDue(watch: HealthMonitor, nowMs: number): boolean {
+  const { schedule: times, probe } = watch
+  if (times === undefined || probe !== undefined) return false
+  return nowMs >= times.nextMs || findExtraTimeMs(watch, nowMs) !== undefined
+}
+
+/** Returns the command and the timeout of the check that is due. */
+export function getProbe(watch: HealthMonitor, nowMs: number): Probe {
+  const { test, timeoutMs } = watch.check
+  return { test, timeoutMs: Math.min(timeoutMs, findExtraTimeMs(watch, nowMs) ?? timeoutMs) }
+}
+
+/** Returns how long an extra check may take, if one is due at `atMs`. */
+function findExtraTimeMs(
+  { health, schedule: times }: HealthMonitor,
+  atMs: number,
+): number | undefined {
+  if (health.state !== 'starting' || times?.extraMs === undefined) return undefined
+  const leftMs = Math.floor(times.nextMs - atMs)
+  return atMs >= times.extraMs && leftMs >= EXTRA_TIMEOUT_MS_MIN ? leftMs : undefined
 }
 
 export function beginProbe(watch: HealthMonitor, id: number, now: Now): HealthMonitor {
@@ -133,24 +175,30 @@ export function endProbe(watch: HealthMonitor, result: ProbeResult, now: Now): H
   // If the container runtime was unavailable, the failed check says nothing about the container's
   // health.
   const isAway = result.kind === 'failed' && result.error.retriable
-  if (probe === undefined || probe.isCancelled || isAway) return scheduleNext(idle, now.nowMs)
   const { exitCode, output } = describe(result, check)
+  const isExtra = probe !== undefined && findExtraTimeMs(watch, probe.startedMs) !== undefined
+  if (isExtra && (probe.isCancelled || exitCode !== 0)) return scheduleExtra(idle, now.nowMs)
+  if (probe === undefined || probe.isCancelled || isAway) return scheduleNext(idle, now.nowMs)
   const { startedWallMs: startMs } = probe
   const newest: HealthResult = { startMs, endMs: now.wallMs, exitCode, output }
   const results = [...health.results, newest].slice(-RESULTS_MAX)
   const judged = exitCode === 0 ? HEALTHY : countFailure(watch, probe.startedMs)
-  return scheduleNext({ ...idle, health: { ...health, ...judged, results } }, now.nowMs)
+  const times =
+    exitCode === 0 && idle.schedule ? { ...idle.schedule, isHealthyEarly: isExtra } : idle.schedule
+  const ended = { ...idle, health: { ...health, ...judged, results }, schedule: times }
+  return isExtra ? ended : scheduleNext(ended, now.nowMs)
 }
 
 const HEALTHY: Pick<Health, 'state' | 'failingStreak'> = { state: 'healthy', failingStreak: 0 }
 
 function countFailure(
-  { check, health, schedule: times }: HealthMonitor,
+  watch: HealthMonitor,
   probedMs: number,
 ): Pick<Health, 'state' | 'failingStreak'> {
+  const { check, health, schedule: times } = watch
   const { state, failingStreak } = health
   const ageMs = probedMs - (times?.startedMs ?? probedMs)
-  if (state === 'starting' && ageMs < check.startPeriodMs) return { state, failingStreak }
+  if (isUnproven(watch) && ageMs < check.startPeriodMs) return { state, failingStreak }
   const streak = failingStreak + 1
   return { state: streak >= check.retries ? 'unhealthy' : state, failingStreak: streak }
 }
@@ -160,12 +208,25 @@ function countFailure(
  * interval is used instead, and the check is due no later than the end of the start period.
  */
 function scheduleNext(watch: HealthMonitor, nowMs: number): HealthMonitor {
-  const { check, health, schedule: times } = watch
+  const { check, schedule: times } = watch
   if (times === undefined) return watch
   const leftMs = check.startPeriodMs - (nowMs - times.startedMs)
-  const isStarting = health.state === 'starting' && leftMs > 0
+  const isStarting = isUnproven(watch) && leftMs > 0
   const pauseMs = isStarting ? Math.min(check.startIntervalMs, leftMs) : check.intervalMs
-  return { ...watch, schedule: { ...times, nextMs: nowMs + pauseMs } }
+  const next = { ...watch, schedule: { ...times, nextMs: nowMs + pauseMs } }
+  return times.extraMs === undefined ? next : scheduleExtra(next, nowMs)
+}
+
+function scheduleExtra(watch: HealthMonitor, nowMs: number): HealthMonitor {
+  const { schedule: times } = watch
+  if (times === undefined) return watch
+  const pauseMs = Math.max(EXTRA_PAUSE_MS_MIN, (nowMs - times.startedMs) * EXTRA_PAUSE_SHARE)
+  return { ...watch, schedule: { ...times, extraMs: nowMs + pauseMs } }
+}
+
+/** Whether no regular check has succeeded yet, so that the start period still applies. */
+function isUnproven({ health, schedule: times }: HealthMonitor): boolean {
+  return health.state === 'starting' || times?.isHealthyEarly === true
 }
 
 function describe(
