@@ -14,9 +14,17 @@ import {
   emptyBackupRun,
   emptyBackupRunResult,
 } from '../../proto/gen/backup-schedule.ts'
+import type { BackupDestination } from '../../proto/gen/specs.ts'
 import { checkBackupSettings, listSecretNames } from '../../rules/volume-settings.ts'
 import { getBackupSchedule, hasScheduledVolume, toScheduled } from '../model/backup-schedule.ts'
-import { findAttemptWallMs, findMissingSecret, isCreating } from '../model/volumes/backups.ts'
+import { DATA_SAFETY_SINCE, supportsVersion } from '../model/cluster-version.ts'
+import { checkTimezone } from '../model/schedules/cron.ts'
+import {
+  findAttemptWallMs,
+  findMissingSecret,
+  isCreating,
+  isFirstBackupDue,
+} from '../model/volumes/backups.ts'
 import type { Handle, HandlerContext } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
 
@@ -58,7 +66,7 @@ function apply(
     case 'begin':
       return begin(view, body.begin, context)
     case 'end':
-      return end(getBackupSchedule(view), body.end, context)
+      return takeResult(view, body.end, context)
     case undefined:
       throw refusal('this version does not know the type of the request')
     default:
@@ -72,8 +80,9 @@ function update(
   context: HandlerContext,
 ): BackupSchedule {
   const { resume, settings = resume ? getBackupSchedule(view).settings : undefined } = request
-  const stored = forRepository(getBackupSchedule(view), settings?.destination?.repository)
+  const stored = forDestination(getBackupSchedule(view), settings?.destination)
   if (settings !== undefined) checkBackupSettings(settings)
+  checkTimezone(settings?.timezone)
   const missing = findMissingSecret(view, listSecretNames(settings?.destination))
   if (missing !== undefined) throw refusal(`${missing}: create it with 'tsswarm secret create'`)
   const isPaused =
@@ -96,10 +105,14 @@ function update(
 }
 
 /** A backup in the former repository says nothing about a new one, so the schedule begins anew. */
-function forRepository(schedule: BackupSchedule, repository: string | undefined): BackupSchedule {
-  const former = schedule.succeeded?.repository
-  if (repository === undefined || former === undefined || former === repository) return schedule
-  return { ...schedule, succeeded: undefined, scheduledWallMs: 0 }
+function forDestination(
+  schedule: BackupSchedule,
+  next: BackupDestination | undefined,
+): BackupSchedule {
+  if (next === undefined || isEqual(next, schedule.settings?.destination)) return schedule
+  const begun = { ...schedule, scheduledWallMs: 0, failures: 0 }
+  if (schedule.succeeded?.repository === next.repository) return begun
+  return { ...begun, succeeded: undefined, checkedWallMs: 0 }
 }
 
 function request(schedule: BackupSchedule, { random }: HandlerContext): BackupSchedule {
@@ -110,10 +123,13 @@ function request(schedule: BackupSchedule, { random }: HandlerContext): BackupSc
     throw refuse(
       "the backups are paused, because this swarm was restored: if it replaces the original, run 'tsswarm backup schedule --resume'",
     )
-  // A backup that is under way may lack the user's latest changes, so it is no answer.
-  if (schedule.run?.nodeId)
+  // A backup that is under way may lack the user's latest changes, so it is no answer. The first
+  // one of a schedule gives way, because scripts ask for a backup right after they have set one.
+  const givesWay = schedule.run?.isRequested === false && isFirstBackupDue(toScheduled(schedule))
+  const other = givesWay ? undefined : schedule.run
+  if (other?.nodeId)
     throw refuse("a backup of the swarm is under way: see 'tsswarm backup schedule'")
-  const run = schedule.run ?? { ...emptyBackupRun, id: newId(random), isRequested: true }
+  const run = other ?? { ...emptyBackupRun, id: newId(random), isRequested: true }
   return { ...schedule, run }
 }
 
@@ -127,6 +143,16 @@ function begin(
   const { run = { ...emptyBackupRun, id: newId(random) }, settings } = schedule
   const repository = settings?.destination?.repository ?? ''
   return { ...schedule, run: { ...run, nodeId, runnerId, repository, startedWallMs: wallMs } }
+}
+
+function takeResult(view: View, said: BackupRunEnd, context: HandlerContext): BackupSchedule {
+  const { id, result = emptyBackupRunResult } = said
+  const schedule = getBackupSchedule(view)
+  if (!supportsVersion(view, DATA_SAFETY_SINCE))
+    return end(schedule, { id, result: { ...result, isChecked: false, place: 'remote' } }, context)
+  const failures = result.error === '' ? 0 : schedule.failures + 1
+  const checkedWallMs = result.isChecked ? context.wallMs : schedule.checkedWallMs
+  return end({ ...schedule, failures, checkedWallMs }, said, context)
 }
 
 function end(

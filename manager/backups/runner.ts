@@ -6,15 +6,17 @@
  * A run that another runner began counts as failed, and waits for the usual retry. If the next
  * leader repeated it at once, a backup that ends its daemon could end one manager after the other.
  */
+import { formatMilliseconds } from '../../lib/amount.ts'
 import {
+  type BackupRun,
   type BackupRunResult,
   type BackupScheduleChange,
   emptyBackupRunResult,
 } from '../../proto/gen/backup-schedule.ts'
-import type { BackupRetention } from '../../proto/gen/specs.ts'
+import type { BackupRetention, BackupSettings } from '../../proto/gen/specs.ts'
 import type { BackupAccess } from '../../proto/gen/volumes.ts'
 import { getBackupSchedule } from '../model/backup-schedule.ts'
-import { getBackupAccess } from '../model/volumes/backups.ts'
+import { getBackupAccess, getCheckEveryMs, getTimeoutMs } from '../model/volumes/backups.ts'
 import type { View } from '../store/view.ts'
 import { canBegin } from './requests.ts'
 
@@ -24,6 +26,8 @@ export type BackupOrder = {
   readonly series: string
   readonly access: BackupAccess
   readonly keep: BackupRetention | undefined
+  /** Whether the backup counts only after the repository was checked, and the file was read back. */
+  readonly checks: boolean
 }
 
 /** The caller reports the end of what `start` began to `ended`, unless it got `abort` first. */
@@ -49,11 +53,11 @@ export class BackupRunner {
 
   /** Returns the next thing to do, if there is one. */
   tick(view: View, isLeading: boolean, wallMs: number): RunnerEffect | undefined {
-    const { run, series, settings } = getBackupSchedule(view)
+    const { run, series, settings, checkedWallMs } = getBackupSchedule(view)
     const job = this.#job
     if (job !== undefined && job.runId === run?.id) {
       if (job.result !== undefined) return newEnd(run.id, job.result)
-      if (isLeading) return undefined
+      if (isLeading) return findTimeout(run, settings, wallMs)
     }
     this.#job = undefined
     if (job !== undefined && job.result === undefined) return { kind: 'abort' }
@@ -68,13 +72,34 @@ export class BackupRunner {
     if (run.runnerId !== this.#runnerId) return newEnd(run.id, INTERRUPTED)
     this.#job = { runId: run.id }
     const access = getBackupAccess(view, settings.destination)
-    const order = { runId: run.id, swarmId: cluster.id, series, access, keep: settings.keep }
+    const everyMs = getCheckEveryMs(settings)
+    const checks = everyMs > 0 && (checkedWallMs === 0 || wallMs >= checkedWallMs + everyMs)
+    const order = {
+      runId: run.id,
+      swarmId: cluster.id,
+      series,
+      access,
+      keep: settings.keep,
+      checks,
+    }
     return { kind: 'start', order }
   }
 
   ended(runId: string, result: BackupRunResult): void {
     if (this.#job?.runId === runId) this.#job = { runId, result }
   }
+}
+
+/** The job is aborted at the tick after the run has ended. */
+function findTimeout(
+  run: BackupRun,
+  settings: BackupSettings | undefined,
+  wallMs: number,
+): RunnerEffect | undefined {
+  const limitMs = getTimeoutMs(settings, true)
+  if (wallMs < run.startedWallMs + limitMs) return undefined
+  const error = `it did not end within ${formatMilliseconds(limitMs)}: check its destination, or raise --timeout`
+  return newEnd(run.id, { ...emptyBackupRunResult, error })
 }
 
 function newEnd(id: string, result: BackupRunResult): RunnerEffect {

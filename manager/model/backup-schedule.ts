@@ -21,7 +21,11 @@ export function toScheduled(schedule: BackupSchedule): Scheduled {
     backups: {
       scheduledWallMs,
       succeededWallMs: succeeded?.startedWallMs ?? 0,
-      failedWallMs: failed?.endedWallMs ?? 0,
+      // A failure from before the schedule began, as at another destination, delays nothing.
+      failedWallMs: failed && failed.endedWallMs > scheduledWallMs ? failed.endedWallMs : 0,
+      repository: succeeded?.repository ?? '',
+      failures: schedule.failures,
+      isEmpty: false,
     },
   }
 }

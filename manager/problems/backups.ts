@@ -1,5 +1,6 @@
 /** Finds the problems of the scheduled backups of the swarm itself. */
 import { getBackupSchedule, isScheduleOverdue } from '../model/backup-schedule.ts'
+import { listMisplaced } from '../model/volumes/backup-problems.ts'
 import { nameOfNodeId } from '../model/volumes/homes.ts'
 import type { Facts } from './facts.ts'
 import { type Problem, SWARM, splitMessage, WARNING_DELAY_MS } from './problem.ts'
@@ -45,7 +46,12 @@ export function findBackupProblems({ view, wallMs }: Facts): readonly Problem[] 
         "start their nodes or build them again, and run 'tsswarm backup now'",
       ),
     ]
-  if (succeeded !== undefined) return []
+  if (succeeded !== undefined)
+    return listMisplaced(
+      'the swarm',
+      succeeded.repository,
+      succeeded.result?.place ?? 'remote',
+    ).map(({ severity, message, advice }) => ({ ...find('misplaced', message, advice), severity }))
   const none = find(
     'none',
     'the swarm has no backup yet',

@@ -16,11 +16,15 @@ import {
 } from '../../proto/gen/volumes.ts'
 import { getIntervalMs } from '../../rules/volume-settings.ts'
 import { findRepositoryInCreation, getBackupSchedule } from '../model/backup-schedule.ts'
+import { findCheckWallMs } from '../model/volumes/backup-checks.ts'
+import { knowsBackupMarks } from '../model/volumes/backup-series.ts'
+import { getCreatingJob } from '../model/volumes/backups.ts'
 import { isClosed, isNodeUp, nameOfNodeId } from '../model/volumes/homes.ts'
 import { hasEnded } from '../model/volumes/orders.ts'
 import { earlier } from '../orchestrator/timers.ts'
 import type { Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
+import { withCheckResult } from './backup-results.ts'
 import { findOperationJob } from './operations.ts'
 import type { Step } from './step.ts'
 
@@ -52,7 +56,9 @@ export const takeReports: Step = (round, volume) => ({
 export const issueJobs: Step = (round, stored) => {
   const { view, now, wallMs, random } = round
   const volume = withoutRemovedNodes(view, stored)
-  const wishes = listWishes(view, volume).filter(({ nodeId }) => takesOrders(view, nodeId))
+  const wishes = withCheck(round, volume, listWishes(view, volume)).filter(({ nodeId }) =>
+    takesOrders(view, nodeId),
+  )
   const isFor = (job: VolumeJob, wish: Wish): boolean =>
     job.nodeId === wish.nodeId &&
     job.kind === wish.kind &&
@@ -64,7 +70,10 @@ export const issueJobs: Step = (round, stored) => {
     if (jobs.some((job) => job.nodeId === nodeId)) continue
     const failure = volume.failures.find((each) => each.nodeId === nodeId && each.kind === kind)
     const dueMs = isOfOperation ? 0 : Math.max(wish.atMs, failure?.retryMs ?? 0)
-    const atMs = kind === 'backup' && waitsForRepository(view, volume) ? now + SECOND_MS : dueMs
+    const atMs =
+      kind === getCreatingJob(volume.operation) && waitsForRepository(view, volume)
+        ? now + SECOND_MS
+        : dueMs
     if (atMs > now) {
       nextMs = earlier(nextMs, atMs)
       continue
@@ -118,6 +127,19 @@ function listWishes(view: View, volume: SwarmVolume): readonly Wish[] {
   ]
 }
 
+/** A check can take long, so it gives way to each job at the home except a routine measurement. */
+function withCheck(round: Round, volume: SwarmVolume, wishes: readonly Wish[]): readonly Wish[] {
+  const { view, now, wallMs } = round
+  const { nodeId } = volume
+  const dueWallMs = findCheckWallMs(view, volume)
+  if (dueWallMs === undefined || !knowsBackupMarks(view, nodeId)) return wishes
+  const atHome = wishes.filter((wish) => wish.nodeId === nodeId)
+  const isRoutine = ({ kind, atMs }: Wish): boolean => kind === 'measure' && atMs > 0
+  const isIdle =
+    atHome.some(isRoutine) && atHome.every((each) => isRoutine(each) || each.atMs > now)
+  return isIdle ? [...wishes, { nodeId, kind: 'check', atMs: now + dueWallMs - wallMs }] : wishes
+}
+
 /**
  * A first backup creates its repository, and two nodes that do so at once leave it unreadable. So
  * first backups take turns, until one has begun to store files. The swarm's own takes part too.
@@ -131,8 +153,8 @@ function waitsForRepository(view: View, volume: SwarmVolume): boolean {
     .filter(
       (other) => other.nodeId !== volume.nodeId && findUnknownRepository(other) === repository,
     )
-  const findJob = ({ jobs }: SwarmVolume): VolumeJob | undefined =>
-    jobs.find(({ kind }) => kind === 'backup')
+  const findJob = ({ jobs, operation }: SwarmVolume): VolumeJob | undefined =>
+    jobs.find(({ kind }) => kind === getCreatingJob(operation))
   if (others.some((other) => findJob(other)?.report?.bytes)) return false
   // Jobs that are issued in one round do not know of each other, so the ids set the order.
   return others.some((other) => findJob(other) !== undefined || other.id < volume.id)
@@ -140,7 +162,8 @@ function waitsForRepository(view: View, volume: SwarmVolume): boolean {
 
 /** Returns where the volume is to be backed up now, unless it is known that the repository exists. */
 function findUnknownRepository({ operation, backups }: SwarmVolume): string | undefined {
-  const isDue = operation?.isStepDone === false && findOperationJob(operation) === 'backup'
+  const isDue =
+    operation?.isStepDone === false && findOperationJob(operation) === getCreatingJob(operation)
   const repository = isDue ? operation.backup?.destination?.repository : undefined
   return repository === backups?.repository ? undefined : repository
 }
@@ -177,6 +200,7 @@ function takeReport(round: Round, stored: SwarmVolume, job: VolumeJob): SwarmVol
     failures: stored.failures.filter((each) => each !== last),
   }
   if (job.isOfOperation) return takeOperationReport(round, volume, job)
+  if (kind === 'check') return withCheckResult(round.wallMs, volume, report)
   if (report.state === 'done') return takeSuccess(round, volume, job)
   const count = (last?.count ?? 0) + 1
   const retryMs = round.now + backoffMs(count, round.random, RETRY)
@@ -207,6 +231,7 @@ function takeOperationReport(
       isStepDone: !isRound || rounds >= ROUNDS_MAX || now - job.startedMs <= SHORT_ROUND_MS,
       snapshot: copied || report.snapshot || operation.snapshot,
       bytes: operation.bytes + report.bytes,
+      facts: knowsBackupMarks(view, job.nodeId) ? report.facts : undefined,
     },
   }
 }
@@ -251,6 +276,8 @@ function takeSuccess({ now, wallMs }: Round, volume: SwarmVolume, job: VolumeJob
     }
     case 'promote':
     case 'backup':
+    case 'probe':
+    case 'check':
     case 'restore':
       return volume
     default:

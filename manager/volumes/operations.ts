@@ -11,7 +11,6 @@ import { MINUTE_MS } from '../../lib/clock.ts'
 import { newId } from '../../lib/id.ts'
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import {
-  emptyBackupStatus,
   emptyVolumeOperation,
   type SwarmVolume,
   type VolumeJobKind,
@@ -30,10 +29,12 @@ import { isDrainOver } from '../orchestrator/draining-tasks.ts'
 import { getFencedUntilMs } from '../orchestrator/lost-tasks.ts'
 import type { Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
+import { withBackupResult, withSeriesAfter } from './backup-results.ts'
 import type { Moment, Step, StepResult } from './step.ts'
 
 /** The error of an operation that a user has ended. */
 export const CANCELLED = 'it was cancelled'
+const ABANDONED = 'it gave way to another operation'
 const OUTCOMES_MAX = 8
 /** An operation fails if a task on a node that is up outlasts its grace period by this much. */
 const STOP_LATE_MS = MINUTE_MS
@@ -70,6 +71,7 @@ export function findOperationJob(operation: VolumeOperation): VolumeJobKind | un
   const { kind, phase, stopsTasks } = operation
   if (phase === 'stopping' || kind === 'adopt') return undefined
   if (kind === 'move') return 'copy'
+  if (operation.probes && phase === 'preparing') return 'probe'
   const isLate = kind === 'backup' && stopsTasks
   return isLate === (phase === 'finishing') ? kind : undefined
 }
@@ -98,6 +100,14 @@ export const advanceOperation: Step = (round, { operation }) => {
   const hindrance = members.map((member) => findReasonToWait(round, member)).find(Boolean)
   if (hindrance !== undefined) return { hindrance, nextMs: round.now + MINUTE_MS }
   return { volumes: members.map((member) => withPhase(member, 'stopping', round.now)) }
+}
+
+/** Ends an automatic operation in favour of another one. A backup does not count as failed. */
+export function abandonOperation(moment: Moment, volume: SwarmVolume): SwarmVolume {
+  if (!isMember(volume)) return volume
+  if (volume.operation.kind !== 'backup') return fail(moment, volume, ABANDONED)
+  const ended = end(moment, volume, ABANDONED)
+  return volume.operation.stoppedMs > 0 ? ended : { ...ended, outcomes: volume.outcomes }
 }
 
 function isMember(volume: SwarmVolume): volume is Member {
@@ -181,22 +191,10 @@ function withPhase(member: Member, phase: VolumeOperation['phase'], now: number)
 }
 
 function commit(round: Round, member: Member): SwarmVolume {
-  const { operation, backups = emptyBackupStatus } = member
+  const { operation } = member
   const ended = end(round, member, '')
-  if (operation.kind !== 'backup') return withNextHome(ended, getNextHome(member), round)
-  if (!isScheduledKind(member)) return ended
-  const { startedWallMs: succeededWallMs, snapshot } = operation
-  const repository = operation.backup?.destination?.repository ?? ''
-  return {
-    ...ended,
-    backups: { ...backups, succeededWallMs, snapshot, repository, failedWallMs: 0, error: '' },
-  }
-}
-
-/** A backup to some other place says nothing about the volume's own backups. */
-function isScheduledKind({ settings, operation }: Member): boolean {
-  const own = settings?.backup?.destination?.repository
-  return own === undefined || own === operation.backup?.destination?.repository
+  if (operation.kind === 'backup') return withBackupResult(round, ended, operation, '')
+  return withSeriesAfter(round.view, member, withNextHome(ended, getNextHome(member), round))
 }
 
 function getNextHome(member: Member): NextHome {
@@ -217,20 +215,17 @@ function getNextHome(member: Member): NextHome {
   return { ...home, baseSnapshot, standbys, former: isSameFiles ? undefined : 'diverged' }
 }
 
-function fail(round: Round, member: Member, error: string): SwarmVolume {
+function fail(round: Moment, member: Member, error: string): SwarmVolume {
   const { now, wallMs } = round
   const { kind, nodeId, epoch } = member.operation
   const ended = end(round, member, error)
   if (kind === 'adopt') return ended
-  if (kind === 'backup') {
-    const backups = { ...(member.backups ?? emptyBackupStatus), failedWallMs: wallMs, error }
-    return isScheduledKind(member) ? { ...ended, backups } : ended
-  }
+  if (kind === 'backup') return withBackupResult(round, ended, member.operation, error)
   const left = { nodeId, epoch, reason: 'unfinished' as const, sinceWallMs: wallMs, untilMs: now }
   return withUntidy({ ...ended, copies: [...ended.copies, left] }, [nodeId, member.nodeId])
 }
 
-function end({ now, wallMs }: Round, member: Member, error: string): SwarmVolume {
+function end({ now, wallMs }: Moment, member: Member, error: string): SwarmVolume {
   const { id, kind, cause, nodeId, startedWallMs, stoppedMs, snapshot, bytes, ageMs } =
     member.operation
   const jobs = member.jobs.filter(({ isOfOperation }) => !isOfOperation)
@@ -248,6 +243,7 @@ function end({ now, wallMs }: Round, member: Member, error: string): SwarmVolume
       endedMs: now,
       stoppedForMs: stoppedMs === 0 ? 0 : now - stoppedMs,
       snapshot: kind === 'backup' || kind === 'restore' ? snapshot : '',
+      facts: member.operation.facts,
       bytes,
       ageMs,
     },

@@ -24,6 +24,8 @@ import {
   listSecretNames,
 } from '../../rules/volume-settings.ts'
 import { nameOfNode } from '../model/node.ts'
+import { checkTimezone } from '../model/schedules/cron.ts'
+import { planRestoreTerms } from '../model/volumes/backup-series.ts'
 import { findMissingSecret } from '../model/volumes/backups.ts'
 import { withUntidy } from '../model/volumes/home-change.ts'
 import {
@@ -41,21 +43,26 @@ import type { View } from '../store/view.ts'
 import { beginPromotion, findUnfenced, listUnended, planPromotion } from './failover.ts'
 import { beginMove, planMove } from './moves.ts'
 import { beginOperation, CANCELLED } from './operations.ts'
-import { chooseRestoreNode, listRestoreNodes } from './restores.ts'
+import { chooseRestoreNode, listRestoreNodes, warnOfPartners } from './restores.ts'
 import { planBackup } from './schedule.ts'
 import type { Moment } from './step.ts'
+import { withTakeover } from './takeover.ts'
 import { findMissingTool, findUnfitness } from './targets.ts'
 
 /** The id of a backup, or enough of its beginning. */
 const BACKUP_ID = /^(?:[\da-f]{4,64})?$/
 
 export const handleVolumeChange: Handle<VolumeChange> = (view, request, context) => {
-  const { name, action, version } = request
-  const moment = { ...context, view }
+  const { name, version } = request
   checkVolume({ name, labels: new Map(), options: new Map() })
   const stored = findVolume(view, name)
   if (version !== undefined && (stored !== undefined || version !== 0))
     requireVersion(stored ?? emptySwarmVolume, version)
+  return withTakeover({ ...context, view }, request, (moment) => handleAction(moment, request))
+}
+
+function handleAction(moment: Moment, { name, action }: VolumeChange): Handled {
+  const { view } = moment
   switch (action?.kind) {
     case 'set':
       return store(view, [set(moment, name, action.set)])
@@ -86,6 +93,7 @@ function set(moment: Moment, name: string, settings: VolumeSettings): SwarmVolum
   const { view } = moment
   const volume = findOrMake(moment, name)
   checkVolumeSettings(settings)
+  checkTimezone(settings.backup?.timezone)
   refuseIf(findMissingSecret(view, listSecretNames(settings.backup?.destination)))
   if (settings.perNode) refuseBusy(volume)
   const unfenced = listUnfencedUsers(view, [volume])[0]?.spec?.annotations?.name
@@ -157,6 +165,7 @@ function backUp(
   if (backup === undefined)
     throw refusal(`volume ${volume.name} has no destination for backups: name one with --to`)
   checkBackupSettings(backup)
+  checkTimezone(backup.timezone)
   const plan = planBackup(moment.view, volume, backup)
   if (typeof plan === 'string') throw refusal(plan, 'failed-precondition')
   return beginOperation(moment, [volume], () => ({ ...plan, cause: 'request' }))
@@ -184,15 +193,22 @@ function restore(moment: Moment, volume: SwarmVolume, request: VolumeRestore): H
   const target = chooseRestoreNode(view, volume, nodes)
   if (typeof target === 'string')
     throw refusal(`volume ${volume.name} cannot be restored: ${target}`, 'failed-precondition')
+  const terms = planRestoreTerms(view, source, target.id, {
+    isAutomatic: false,
+    allowsForeign: request.destination !== undefined || !source?.nodeId,
+    allowsLive: request.allowInconsistent,
+  })
+  if (typeof terms === 'string')
+    throw refusal(`volume ${volume.name} cannot be restored: ${terms}`, 'failed-precondition')
   const labels = volume.labels.size === 0 ? (source?.labels ?? volume.labels) : volume.labels
   const backup = { ...emptyBackupSettings, destination }
   const plan = { kind: 'restore', cause: 'request', nodeId: target.id } as const
   const begun = beginOperation(
     moment,
     [{ ...volume, labels, needsRestore: volume.nodeId === '' }],
-    () => ({ ...plan, backup, sourceName, snapshot }),
+    () => ({ ...plan, backup, sourceName, snapshot, terms }),
   )
-  return store(view, begun, warnOfWriters(view, volume))
+  return store(view, begun, [...warnOfWriters(view, volume), ...warnOfPartners(view, volume)])
 }
 
 function cancel(volume: SwarmVolume): SwarmVolume {

@@ -7,6 +7,7 @@ import type { Node } from '../../proto/gen/objects.ts'
 import { emptyBackupSettings } from '../../proto/gen/specs.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { listSecretNames } from '../../rules/volume-settings.ts'
+import { planRestoreTerms } from '../model/volumes/backup-series.ts'
 import { findMissingSecret } from '../model/volumes/backups.ts'
 import { isHomeLost, listGroup } from '../model/volumes/homes.ts'
 import type { View } from '../store/view.ts'
@@ -32,7 +33,7 @@ export const restoreIfDue: Step = (round, volume) => {
   if (volume.users.length === 0) return {}
   const pauseMs = Math.min(RETRY_MS * 2 ** (outcomes.length - 1), RETRY_MAX_MS)
   if (last !== undefined && now < last.endedMs + pauseMs) {
-    const hindrance = `its restore failed and will be repeated: ${last.error}`
+    const hindrance = `its restore failed and will be repeated: ${last.error}; to begin without data instead, run 'tsswarm volume adopt ${volume.name} NODE --empty'`
     return { hindrance, nextMs: last.endedMs + pauseMs }
   }
   const begun = begin(round, volume)
@@ -56,8 +57,11 @@ function begin(moment: Moment, volume: SwarmVolume): readonly SwarmVolume[] | st
   const target =
     findMissingSecret(view, listSecretNames(destination)) ?? chooseRestoreNode(view, volume, nodes)
   if (typeof target === 'string') return target
+  const consent = { isAutomatic: true, allowsForeign: false, allowsLive: false }
+  const terms = planRestoreTerms(view, volume, target.id, consent)
+  if (typeof terms === 'string') return terms
   const backup = { ...emptyBackupSettings, destination }
-  const plan = { kind: 'restore', cause: 'lost-home', nodeId: target.id } as const
+  const plan = { kind: 'restore', cause: 'lost-home', nodeId: target.id, terms } as const
   return beginOperation(moment, [volume], () => ({ ...plan, backup, sourceName: volume.name }))
 }
 
@@ -89,4 +93,13 @@ export function listRestoreNodes(
   const group = listGroup(view, volume)
   const homes = [...group, source].flatMap((each) => view.nodes.get(each?.nodeId ?? '') ?? [])
   return [...homes, ...listTargets(view, group)]
+}
+
+/** Warns that the other volumes of the same tasks do not go back in time with this one. */
+export function warnOfPartners(view: View, volume: SwarmVolume): readonly string[] {
+  const names = listGroup(view, volume).flatMap(({ id, name }) => (id === volume.id ? [] : [name]))
+  if (names.length === 0) return []
+  return [
+    `this restores only volume ${volume.name}, but its tasks also use ${names.join(', ')}: if the data belongs together, scale the services to 0 and restore each volume`,
+  ]
 }

@@ -1,40 +1,121 @@
-/** Begins backups, by the schedule or for a request, and decides how each gets a consistent copy. */
-import { MINUTE_MS } from '../../lib/clock.ts'
+/**
+ * Begins backups, by the schedule or for a request, and decides how each gets a consistent copy. It
+ * also ends the backups and checks that take too long.
+ */
+import { formatMilliseconds } from '../../lib/amount.ts'
+import { DAY_MS, MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
+import { isEqual } from '../../lib/equal.ts'
 import type { BackupSettings } from '../../proto/gen/specs.ts'
-import { emptyBackupStatus, type SwarmVolume } from '../../proto/gen/volumes.ts'
+import { type BackupStatus, emptyBackupStatus, type SwarmVolume } from '../../proto/gen/volumes.ts'
+import { isWanted } from '../../proto/task-state.ts'
 import { listSecretNames } from '../../rules/volume-settings.ts'
 import { getBackupSchedule } from '../model/backup-schedule.ts'
+import { DATA_SAFETY_SINCE, supportsVersion } from '../model/cluster-version.ts'
 import { isHolding } from '../model/reservations.ts'
-import { findAttemptWallMs, findCommandTask, findMissingSecret } from '../model/volumes/backups.ts'
-import { isNodeUp, listVolumeTasks } from '../model/volumes/homes.ts'
+import { getState, isDead } from '../model/task.ts'
+import { getCheckDelayDays } from '../model/volumes/backup-checks.ts'
+import { knowsBackupMarks } from '../model/volumes/backup-series.ts'
+import {
+  findAttemptWallMs,
+  findCommandTask,
+  findMissingSecret,
+  getTimeoutMs,
+  isFirstBackupDue,
+} from '../model/volumes/backups.ts'
+import { isNodeUp, listUserTasks, listVolumeTasks, nameOfNodeId } from '../model/volumes/homes.ts'
+import { earlier } from '../orchestrator/timers.ts'
 import type { View } from '../store/view.ts'
+import { withCheckResult } from './backup-results.ts'
 import { beginOperation } from './operations.ts'
-import type { Step } from './step.ts'
+import type { Moment, Step } from './step.ts'
 import { findMissingTool, findSourceObstacle } from './targets.ts'
 
 /** The wall clock may jump, so the schedule is checked at least this often. */
 const RECHECK_MS = 10 * MINUTE_MS
+/**
+ * The first backup waits until the tasks have run this long, but no longer than `START_MAX_MS`. A
+ * database that is still creating its files can be neither dumped nor safely stopped.
+ */
+const SETTLE_MS = 30 * SECOND_MS
+const SETTLE_SNAPSHOT_MS = 5 * SECOND_MS
+const START_MAX_MS = 10 * MINUTE_MS
 const PAUSED =
   "its scheduled backups are paused, because the swarm was restored: if it replaces the original, run 'tsswarm backup schedule --resume'"
 
 export const backUpIfDue: Step = (round, volume) => {
-  const { view, now, wallMs } = round
-  const { backups = emptyBackupStatus, settings } = volume
-  const backup = settings?.backup
-  const isScheduled = Boolean(backup?.everyMs) && volume.nodeId !== '' && volume.users.length > 0
-  if (isScheduled !== backups.scheduledWallMs > 0) {
-    const scheduledWallMs = isScheduled ? Math.max(wallMs, 1) : 0
-    return { volumes: [{ ...volume, backups: { ...backups, scheduledWallMs } }] }
+  const limit = endIfLate(round, volume)
+  if (limit.volumes !== undefined) return limit
+  const result = beginIfDue(round, volume)
+  return { ...result, nextMs: earlier(result.nextMs, limit.nextMs) }
+}
+
+const endIfLate: Step = ({ now, wallMs }, volume) => {
+  const { operation, jobs } = volume
+  const job = jobs.find(({ kind }) => ['probe', 'backup', 'check'].includes(kind))
+  if (job === undefined) return {}
+  const isReading = Boolean(job.report?.bytes)
+  const limitMs = job.isOfOperation ? getTimeoutMs(operation?.backup, isReading) : DAY_MS
+  if (now < job.startedMs + limitMs) return { nextMs: job.startedMs + limitMs }
+  const late = `it did not end within ${formatMilliseconds(limitMs)}`
+  if (operation !== undefined && job.isOfOperation) {
+    const error = `${late}: check its ${operation.backup?.command.length && !isReading ? 'command' : 'destination'}, or raise --backup-timeout`
+    return { volumes: [{ ...volume, operation: { ...operation, error } }] }
   }
+  const ended = { ...volume, jobs: jobs.filter((each) => each !== job) }
+  const report = { state: 'failed', error: late, facts: undefined } as const
+  return { volumes: [withCheckResult(wallMs, ended, report)] }
+}
+
+const beginIfDue: Step = (round, volume) => {
+  const { view, now, wallMs } = round
+  const backup = volume.settings?.backup
+  const backups = getScheduledStatus(round, volume)
+  if (!isEqual(backups, volume.backups ?? emptyBackupStatus))
+    return { volumes: [{ ...volume, backups }] }
+  const isScheduled = backups.scheduledWallMs > 0
   if (isScheduled && getBackupSchedule(view).isPaused)
     return { hindrance: isNodeUp(view, volume.nodeId) && !volume.operation ? PAUSED : undefined }
   const attemptWallMs = findAttemptWallMs(volume)
   if (backup === undefined || attemptWallMs === undefined || volume.operation) return {}
   if (wallMs < attemptWallMs) return { nextMs: now + Math.min(attemptWallMs - wallMs, RECHECK_MS) }
+  if (isStarting(round, volume, backup)) return { nextMs: now + SECOND_MS }
+  // A backup ends a check, so a check that takes longer than the period would never succeed.
+  const isChecking = volume.jobs.some(({ kind }) => kind === 'check')
+  if (isChecking && getCheckDelayDays(view, volume, wallMs) > 1) return {}
   const plan = planBackup(view, volume, backup)
   if (typeof plan === 'string')
     return { volumes: [{ ...volume, backups: { ...backups, failedWallMs: wallMs, error: plan } }] }
   return { volumes: beginOperation(round, [volume], () => ({ ...plan, cause: 'schedule' })) }
+}
+
+/** The schedule begins anew with another destination, whose first backup tests it at once. */
+function getScheduledStatus({ view, wallMs }: Moment, volume: SwarmVolume): BackupStatus {
+  const { backups = emptyBackupStatus, settings, nodeId, users } = volume
+  const backup = settings?.backup
+  if (!backup?.everyMs || nodeId === '' || users.length === 0)
+    return { ...backups, scheduledWallMs: 0 }
+  const destination = supportsVersion(view, DATA_SAFETY_SINCE) ? backup.destination : undefined
+  const isSame = isEqual(backups.destination ?? destination, destination)
+  if (isSame && backups.scheduledWallMs > 0) return { ...backups, destination }
+  const begun = { ...backups, destination, scheduledWallMs: Math.max(wallMs, 1) }
+  return isSame ? begun : { ...begun, failedWallMs: 0, error: '', failures: 0 }
+}
+
+function isStarting(moment: Moment, volume: SwarmVolume, backup: BackupSettings): boolean {
+  const { view, now, wallMs } = moment
+  const waitedMs = wallMs - (volume.backups?.scheduledWallMs ?? 0)
+  if (!isFirstBackupDue(volume) || waitedMs >= Math.min(START_MAX_MS, backup.everyMs)) return false
+  const settleMs = backup.stop || backup.command.length > 0 ? SETTLE_MS : SETTLE_SNAPSHOT_MS
+  const tasks = volume.users.flatMap((user) => [...listUserTasks(view, user)])
+  return (
+    volume.claim !== undefined ||
+    volume.isOpening ||
+    // A deployment that has just added the schedule may be about to replace the tasks.
+    waitedMs < SECOND_MS ||
+    tasks
+      .filter((task) => isWanted(task.desiredState) && !isDead(task))
+      .some((task) => getState(task) !== 'running' || now < task.runningClusterMs + settleMs)
+  )
 }
 
 export type BackupPlan = {
@@ -42,6 +123,7 @@ export type BackupPlan = {
   readonly nodeId: string
   readonly backup: BackupSettings
   readonly stopsTasks: boolean
+  readonly probes?: boolean
 }
 
 /** Returns the operation for a backup, or why there can be none now. */
@@ -59,7 +141,10 @@ export function planBackup(
   if (obstacle !== undefined) return obstacle
   const plan = { kind: 'backup', nodeId, backup } as const
   const isUsed = listVolumeTasks(view, volume).some(isHolding)
-  if (backup.stop) return { ...plan, stopsTasks: true }
+  const isUpgraded = knowsBackupMarks(view, nodeId)
+  if (backup.exclude.length > 0 && !isUpgraded)
+    return `${nameOfNodeId(view, nodeId)} cannot leave files out of a backup: upgrade it`
+  if (backup.stop) return { ...plan, stopsTasks: true, probes: isUpgraded }
   if (backup.command.length > 0 && isUsed)
     return findCommandTask(view, volume, backup) === undefined
       ? `no task that uses volume ${name} is running${backup.service && ` in service ${backup.service}`}, so the command cannot run`

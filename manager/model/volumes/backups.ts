@@ -1,21 +1,37 @@
 /** Computes when a volume's next backup is due, and finds what a backup needs. */
-import { HOUR_MS, MINUTE_MS } from '../../../lib/clock.ts'
+import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../../lib/clock.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
 import type { BackupDestination, BackupSettings } from '../../../proto/gen/specs.ts'
-import type { BackupAccess, BackupStatus, SwarmVolume } from '../../../proto/gen/volumes.ts'
+import type {
+  BackupAccess,
+  BackupStatus,
+  SwarmVolume,
+  VolumeJobKind,
+  VolumeOperation,
+} from '../../../proto/gen/volumes.ts'
 import { nameKey } from '../../store/schema.ts'
 import type { View } from '../../store/view.ts'
 import { listVersions } from '../references.ts'
 import { getState } from '../task.ts'
+import { getNextBackupMs } from './backup-times.ts'
 import { listVolumeTasks } from './homes.ts'
 
 const RETRY_MS = 10 * MINUTE_MS
 const LATE_MS = HOUR_MS
+const CHECK_EVERY_MS = 7 * DAY_MS
+/** By default, a backup that has read nothing fails after its period, within these limits. */
+const SILENCE_MIN_MS = 10 * MINUTE_MS
+const SILENCE_MAX_MS = 6 * HOUR_MS
 
 /** These fields decide the time of the next backup. A volume has this form. */
 export type Scheduled = {
   readonly settings: { readonly backup: BackupSettings | undefined } | undefined
-  readonly backups: Pick<BackupStatus, `${'scheduled' | 'succeeded' | 'failed'}WallMs`> | undefined
+  readonly backups:
+    | Pick<
+        BackupStatus,
+        `${'scheduled' | 'succeeded' | 'failed'}WallMs` | 'repository' | 'failures' | 'isEmpty'
+      >
+    | undefined
 }
 
 /**
@@ -23,18 +39,50 @@ export type Scheduled = {
  * service mounts does not change, so its schedule rests.
  */
 export function findDueWallMs(volume: Scheduled): number | undefined {
-  const { everyMs = 0, atMs = 0 } = volume.settings?.backup ?? {}
-  const { scheduledWallMs = 0, succeededWallMs = 0 } = volume.backups ?? {}
-  if (everyMs === 0 || scheduledWallMs === 0) return undefined
-  const lastMs = Math.max(scheduledWallMs, succeededWallMs)
-  return (Math.floor((lastMs - atMs) / everyMs) + 1) * everyMs + atMs
+  const backup = volume.settings?.backup
+  const { scheduledWallMs = 0, succeededWallMs = 0, isEmpty } = volume.backups ?? {}
+  if (!backup?.everyMs || scheduledWallMs === 0) return undefined
+  if (!hasOwnBackup(volume)) return scheduledWallMs
+  const nextMs = Math.max(scheduledWallMs, getNextBackupMs(backup, succeededWallMs))
+  if (!isEmpty || backup.stop) return nextMs
+  // A new volume soon gets its first data. The pauses double while it stays empty.
+  const pauseMs = Math.max(RETRY_MS, succeededWallMs - scheduledWallMs)
+  return Math.min(nextMs, Math.max(scheduledWallMs, succeededWallMs + pauseMs))
 }
 
-/** Returns the wall-clock time of the next attempt, which is later after a failure. */
+/** Returns whether the last backup that succeeded is at the destination in the settings. */
+export function hasOwnBackup({ settings, backups }: Scheduled): boolean {
+  return backups !== undefined && backups.repository === settings?.backup?.destination?.repository
+}
+
+/** Returns whether the backup that is due is the one with which a schedule begins. */
+export function isFirstBackupDue(volume: Scheduled): boolean {
+  return findDueWallMs(volume) === (volume.backups?.scheduledWallMs ?? 0)
+}
+
+/** Returns the wall-clock time of the next attempt, which is later after each failure. */
 export function findAttemptWallMs(volume: Scheduled): number | undefined {
   const dueMs = findDueWallMs(volume)
-  const pauseMs = Math.min(volume.settings?.backup?.everyMs ?? 0, RETRY_MS)
-  return dueMs && Math.max(dueMs, (volume.backups?.failedWallMs ?? 0) + pauseMs)
+  const backup = volume.settings?.backup
+  const { failedWallMs = 0, failures = 0 } = volume.backups ?? {}
+  if (dueMs === undefined || backup === undefined || failedWallMs === 0) return dueMs
+  const retryMs = failedWallMs + getRetryPauseMs(failures)
+  const earliestMs = failedWallMs + Math.min(backup.everyMs, RETRY_MS)
+  return Math.max(dueMs, earliestMs, Math.min(retryMs, getNextBackupMs(backup, failedWallMs)))
+}
+
+export function getRetryPauseMs(failures: number): number {
+  return RETRY_MS * 2 ** Math.max(0, failures - 1)
+}
+
+/** Returns how long a backup may take. One that is reading files is not cut short by its period. */
+export function getTimeoutMs(backup: BackupSettings | undefined, isReading: boolean): number {
+  const silenceMs = Math.min(Math.max(backup?.everyMs || Infinity, SILENCE_MIN_MS), SILENCE_MAX_MS)
+  return backup?.timeoutMs || (isReading ? DAY_MS : silenceMs)
+}
+
+export function getCheckEveryMs(backup: BackupSettings | undefined): number {
+  return backup?.checkEveryMs ?? CHECK_EVERY_MS
 }
 
 /** Returns whether a scheduled backup is late by its period, or by an hour if that is less. */
@@ -85,6 +133,11 @@ export function isCreating(view: View, repository: string): boolean {
       ({ operation, backups, jobs }) =>
         operation?.backup?.destination?.repository === repository &&
         backups?.repository !== repository &&
-        jobs.some(({ kind, report }) => kind === 'backup' && !report?.bytes),
+        jobs.some(({ kind, report }) => kind === getCreatingJob(operation) && !report?.bytes),
     )
+}
+
+/** Returns the kind of job with which a backup creates its repository. */
+export function getCreatingJob(operation: VolumeOperation | undefined): VolumeJobKind {
+  return operation?.probes ? 'probe' : 'backup'
 }

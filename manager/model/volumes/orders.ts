@@ -13,6 +13,7 @@ import { getSizeBytes, wantsSnapshots } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
 import { findRegistryAuth, toImageUse } from '../logins/logins.ts'
 import { getPeerAddr } from '../node.ts'
+import { findRetention, getBackupOwner } from './backup-series.ts'
 import { findCommandTask, getBackupAccess } from './backups.ts'
 import { isClosed, listUserServices } from './homes.ts'
 
@@ -106,11 +107,25 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
     case 'promote':
       return { ...order, epoch, snapshot }
     case 'restore':
-      return { ...order, epoch, snapshot, sourceName, access }
+      return { ...order, epoch, snapshot, sourceName, access, terms: operation?.terms }
+    case 'probe':
+      return { ...order, access }
+    case 'check': {
+      const destination = settings?.backup?.destination
+      return { ...order, access: destination && getBackupAccess(view, destination) }
+    }
     case 'backup': {
       const command = backup === undefined || operation?.stopsTasks ? [] : backup.command
       const task = backup && command.length > 0 ? findCommandTask(view, volume, backup) : undefined
-      return { ...order, access, keep: backup?.keep, command, taskId: task?.id ?? '' }
+      return {
+        ...order,
+        access,
+        owner: getBackupOwner(view, volume),
+        keep: findRetention(view, volume),
+        exclude: backup?.exclude ?? [],
+        command,
+        taskId: task?.id ?? '',
+      }
     }
     default:
       return job.kind satisfies never

@@ -13,6 +13,7 @@ import { isJob } from '../mode.ts'
 import { nameOfNode } from '../node.ts'
 import { matchesPlacement } from '../outdated-task.ts'
 import { getState } from '../task.ts'
+import { BACKUP_CHECKS } from './backup-problems.ts'
 import { findDueWallMs, isBackupOverdue } from './backups.ts'
 import {
   findNodeVolume,
@@ -75,6 +76,7 @@ export function listVolumeTopics(
     failover: checkFailover,
     standbys: checkStandbys,
     [hasFailedBackup(volume, wallMs) ? 'failed-backup' : 'overdue-backup']: checkBackups,
+    ...BACKUP_CHECKS,
     mounts: listMissedPaths,
     space: checkSpace,
     diverged: checkDiverged,
@@ -83,6 +85,7 @@ export function listVolumeTopics(
   // Every swarm has a node. A caller who may read none must not take them for removed.
   const [anyNode] = view.nodes.list()
   const withoutNodes = [
+    ...Object.values(BACKUP_CHECKS),
     checkCopy,
     checkRestore,
     checkHindrance,
@@ -366,7 +369,10 @@ const checkBackups: Check = (_view, volume, wallMs) => {
     ]
   if (!isBackupOverdue(volume, wallMs)) return []
   const late = formatAge(wallMs - (findDueWallMs(volume) ?? wallMs))
-  const next = operation === undefined ? again : `the volume is still ${UNDER_WAY[operation.kind]}`
+  const next =
+    operation === undefined
+      ? again
+      : `the volume is still ${UNDER_WAY[operation.kind]}; if that hangs, run 'tsswarm volume cancel ${name}'`
   return [problem(`the backup of volume ${name} is ${late} overdue`, `${last}: ${next}`)]
 }
 

@@ -1,0 +1,91 @@
+/**
+ * Finds the backups of a volume that have not failed, but would not bring its data back.
+ * `problems.ts` reports them, beside the failed and the overdue ones.
+ */
+import { HOUR_MS } from '../../../lib/clock.ts'
+import type { RepositoryPlace } from '../../../proto/gen/backups.ts'
+import { emptyBackupStatus, type SwarmVolume } from '../../../proto/gen/volumes.ts'
+import type { View } from '../../store/view.ts'
+import { findCheckWallMs, getCheckDelayDays } from './backup-checks.ts'
+import { hasOwnBackup, isBackupOverdue } from './backups.ts'
+
+type Found = {
+  readonly severity: 'problem' | 'warning'
+  readonly message: string
+  readonly advice: string
+  readonly stopsTasks: false
+}
+type Check = (view: View, volume: SwarmVolume, wallMs: number) => readonly Found[]
+
+const CHECK_LATE_DAYS = 2
+
+/** A scheduled backup that hangs is reported as overdue. */
+const checkHanging: Check = (_view, volume, wallMs) => {
+  const { name, jobs, operation } = volume
+  const job = jobs.find(({ kind }) => kind === 'backup' || kind === 'probe')
+  if (job === undefined || wallMs < job.startedWallMs + HOUR_MS) return []
+  if (isBackupOverdue(volume, wallMs) || (job.report?.bytes && !operation?.stopsTasks)) return []
+  return [
+    problem(
+      `the backup of volume ${name} has ${job.report?.bytes ? 'kept its tasks stopped' : 'read nothing'} for over an hour`,
+      `if it hangs, end it with 'tsswarm volume cancel ${name}'`,
+    ),
+  ]
+}
+
+const checkEmpty: Check = (_view, volume) => {
+  const { name, backups } = volume
+  if (!hasOwnBackup(volume) || !backups?.isEmpty) return []
+  return [
+    problem(
+      `the last backup of volume ${name} holds no data`,
+      `check that the volume is mounted where its service writes; when it has data, run 'tsswarm volume backup ${name}'`,
+    ),
+  ]
+}
+
+const checkPlace: Check = (_view, volume) => {
+  const { repository, place } = volume.backups ?? emptyBackupStatus
+  return hasOwnBackup(volume) ? listMisplaced(`volume ${volume.name}`, repository, place) : []
+}
+
+const checkTrial: Check = (view, volume, wallMs) => {
+  const { name, backups } = volume
+  if (findCheckWallMs(view, volume) === undefined) return []
+  if (backups?.checkError)
+    return [
+      problem(
+        `the backups of volume ${name} failed their check: ${backups.checkError}`,
+        `no old backup is removed meanwhile: remove the cause, and run 'tsswarm volume backup ${name}', after which the check is repeated`,
+      ),
+    ]
+  if (getCheckDelayDays(view, volume, wallMs) < CHECK_LATE_DAYS) return []
+  const message = `the check of the backups of volume ${name} is overdue`
+  return [{ ...problem(message, 'check that its home is up and upgraded'), severity: 'warning' }]
+}
+
+export const BACKUP_CHECKS: Readonly<Record<string, Check>> = {
+  'hanging-backup': checkHanging,
+  'empty-backup': checkEmpty,
+  'misplaced-backup': checkPlace,
+  'backup-check': checkTrial,
+}
+
+/** Another disk may outlive its host, or be attached over the network, so it is only a warning. */
+export function listMisplaced(
+  subject: string,
+  repository: string,
+  place: RepositoryPlace,
+): readonly Found[] {
+  if (place === 'remote') return []
+  const isOwn = place === 'own-disk'
+  const found = problem(
+    `the last backup of ${subject} is on ${isOwn ? 'the' : 'another'} disk of the node that made it, in ${repository}, and ${isOwn ? 'would' : 'may'} be lost with that node`,
+    'mount a folder of another machine there, or use SFTP or S3, and make a new backup',
+  )
+  return [isOwn ? found : { ...found, severity: 'warning' }]
+}
+
+function problem(message: string, advice: string): Found {
+  return { severity: 'problem', message, advice, stopsTasks: false }
+}

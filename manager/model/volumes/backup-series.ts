@@ -1,0 +1,53 @@
+/**
+ * Says whose data a volume's backups hold, and which backups its restore may take. A new series
+ * begins when the data is replaced, so that retention spares the backups of the former data.
+ */
+import type { BackupOwner, RestoreTerms } from '../../../proto/gen/backups.ts'
+import type { BackupRetention } from '../../../proto/gen/specs.ts'
+import { emptyBackupStatus, type SwarmVolume } from '../../../proto/gen/volumes.ts'
+import { describeLiveRefusal } from '../../../rules/backup-choice.ts'
+import type { View } from '../../store/view.ts'
+import { DATA_SAFETY_SINCE, supportsVersion } from '../cluster-version.ts'
+
+type Consent = Pick<RestoreTerms, 'isAutomatic' | 'allowsForeign' | 'allowsLive'>
+
+/** Returns whether the node and all managers know the marks, probes and checks of backups. */
+export function knowsBackupMarks(view: View, nodeId: string): boolean {
+  const support = view.nodes.get(nodeId)?.description?.volumeSupport
+  return support?.listsCopies === true && supportsVersion(view, DATA_SAFETY_SINCE)
+}
+
+export function getBackupOwner(view: View, volume: SwarmVolume | undefined): BackupOwner {
+  const [cluster] = view.clusters.list()
+  const { series, isContinued } = volume?.backups ?? emptyBackupStatus
+  return { swarmId: cluster?.id ?? '', volumeId: volume?.id ?? '', series, isContinued }
+}
+
+/** Begins a series for a volume that has just got other data. */
+export function withNewSeries(view: View, volume: SwarmVolume, isContinued: boolean): SwarmVolume {
+  if (!supportsVersion(view, DATA_SAFETY_SINCE)) return volume
+  const { backups = emptyBackupStatus, epoch: series } = volume
+  return { ...volume, backups: { ...backups, series, isContinued } }
+}
+
+/** Returns the retention for the backup under way, unless it could remove the last good backups. */
+export function findRetention(view: View, volume: SwarmVolume): BackupRetention | undefined {
+  const { series, checkError } = volume.backups ?? emptyBackupStatus
+  const mixesSeries = series > 0 && !knowsBackupMarks(view, volume.nodeId)
+  return mixesSeries || checkError !== '' ? undefined : volume.operation?.backup?.keep
+}
+
+/** Returns the terms for a restore on the node, none if it would not obey them, or a refusal. */
+export function planRestoreTerms(
+  view: View,
+  source: SwarmVolume | undefined,
+  nodeId: string,
+  consent: Consent,
+): RestoreTerms | string | undefined {
+  const assumesLive = Boolean(source?.settings?.backup?.command.length) && !source?.hasSnapshots
+  if (knowsBackupMarks(view, nodeId))
+    return { ...consent, owner: getBackupOwner(view, source), assumesLive }
+  const isLive = assumesLive || source?.backups?.method === 'live'
+  if (source === undefined || !isLive || consent.allowsLive) return undefined
+  return describeLiveRefusal('its backup', source.name)
+}

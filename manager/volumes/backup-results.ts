@@ -1,0 +1,81 @@
+/** Writes the results of backups and of their checks into a volume's `BackupStatus`. */
+import { DAY_MS, SECOND_MS } from '../../lib/clock.ts'
+import { emptyBackupFacts } from '../../proto/gen/backups.ts'
+import {
+  emptyBackupStatus,
+  type SwarmVolume,
+  type VolumeOperation,
+  type VolumeReport,
+} from '../../proto/gen/volumes.ts'
+import { DATA_SAFETY_SINCE, supportsVersion } from '../model/cluster-version.ts'
+import { knowsBackupMarks, withNewSeries } from '../model/volumes/backup-series.ts'
+import { getCheckEveryMs, getRetryPauseMs } from '../model/volumes/backups.ts'
+import type { View } from '../store/view.ts'
+import type { Moment } from './step.ts'
+
+/** After a backup, its node frees the space of old ones, which would disturb a check. */
+const CHECK_DELAY_MS = 30 * SECOND_MS
+const UNCHECKED = { checkedWallMs: 0, checkDueWallMs: 0, checkError: '', checkFailures: 0 }
+
+/** `error` is empty if the backup has succeeded. */
+export function withBackupResult(
+  { view, wallMs }: Moment,
+  volume: SwarmVolume,
+  operation: VolumeOperation,
+  error: string,
+): SwarmVolume {
+  const { backups = emptyBackupStatus, settings } = volume
+  const repository = operation.backup?.destination?.repository ?? ''
+  // A backup to some other place says nothing about the volume's own backups.
+  if ((settings?.backup?.destination?.repository ?? repository) !== repository) return volume
+  if (error !== '') {
+    const failures = supportsVersion(view, DATA_SAFETY_SINCE) ? backups.failures + 1 : 0
+    return { ...volume, backups: { ...backups, failedWallMs: wallMs, error, failures } }
+  }
+  const { method, isEmpty, place, count, oldestWallMs } = operation.facts ?? emptyBackupFacts
+  // The trial restore of an empty backup says nothing about the first one with data.
+  const isNew = backups.repository !== repository || (backups.isEmpty && !isEmpty)
+  const before = isNew ? { ...backups, ...UNCHECKED } : backups
+  const isUnchecked = before.checkedWallMs + before.checkDueWallMs === 0
+  const isRepair = before.checkError !== '' && operation.cause === 'request'
+  const needsCheck = (isUnchecked || isRepair) && knowsBackupMarks(view, volume.nodeId)
+  const made = {
+    succeededWallMs: operation.startedWallMs,
+    snapshot: operation.snapshot,
+    repository,
+  }
+  const described = { method, isEmpty, place, count, oldestWallMs }
+  const checkDueWallMs = needsCheck ? wallMs + CHECK_DELAY_MS : before.checkDueWallMs
+  const cleared = { failedWallMs: 0, error: '', failures: 0 }
+  return { ...volume, backups: { ...before, ...made, ...described, ...cleared, checkDueWallMs } }
+}
+
+export function withCheckResult(
+  wallMs: number,
+  volume: SwarmVolume,
+  { state, error, facts }: Pick<VolumeReport, 'state' | 'error' | 'facts'>,
+): SwarmVolume {
+  const { backups = emptyBackupStatus, settings } = volume
+  if (state === 'done') {
+    const { count, oldestWallMs } = facts ?? backups
+    const checked = { ...backups, ...UNCHECKED, checkedWallMs: wallMs, count, oldestWallMs }
+    return { ...volume, backups: checked }
+  }
+  const checkFailures = backups.checkFailures + 1
+  const checkDueWallMs =
+    wallMs + Math.min(getRetryPauseMs(checkFailures), getCheckEveryMs(settings?.backup), DAY_MS)
+  return { ...volume, backups: { ...backups, checkError: error, checkFailures, checkDueWallMs } }
+}
+
+/** Begins a series of backups if the operation of `before` has replaced data that a backup holds. */
+export function withSeriesAfter(view: View, before: SwarmVolume, after: SwarmVolume): SwarmVolume {
+  const { operation, standbys, backups } = before
+  if (operation?.kind === 'restore') return withNewSeries(view, after, !operation.facts?.isEmpty)
+  if (operation?.kind === 'adopt')
+    return withNewSeries(view, after, operation.claim?.mode !== 'empty')
+  if (operation?.kind !== 'promote' || !backups?.succeededWallMs) return after
+  const takenWallMs = standbys.find(({ nodeId }) => nodeId === operation.nodeId)?.takenWallMs ?? 0
+  // Managers that were restored do not know the latest backups.
+  const isBehind = before.isRestoreDue || takenWallMs < backups.succeededWallMs
+  return isBehind ? withNewSeries(view, after, true) : after
+}

@@ -1,0 +1,41 @@
+/**
+ * Lets a user's request end an operation that would be in its way by surprise: the first backup of a
+ * schedule, which is made again afterwards, or a restore that the managers have begun by themselves.
+ */
+import type { SwarmVolume, VolumeChange } from '../../proto/gen/volumes.ts'
+import { isFirstBackupDue } from '../model/volumes/backups.ts'
+import { findVolume, listGroup } from '../model/volumes/homes.ts'
+import { Draft } from '../store/draft.ts'
+import type { Handled } from '../store/handler.ts'
+import { abandonOperation } from './operations.ts'
+import { type Moment, updateVolume } from './step.ts'
+
+type ActionKind = NonNullable<VolumeChange['action']>['kind']
+
+const ENDS_RESTORE: readonly ActionKind[] = ['adopt', 'restore', 'promote', 'forget']
+const ENDS_BACKUP: readonly ActionKind[] = [...ENDS_RESTORE, 'move', 'backup']
+
+/** Calls `handle` as if those operations had ended. If it refuses the request, they go on. */
+export function withTakeover(
+  moment: Moment,
+  { name, action }: VolumeChange,
+  handle: (moment: Moment) => Handled,
+): Handled {
+  const volume = findVolume(moment.view, name)
+  if (volume === undefined || action === undefined) return handle(moment)
+  const isOfGroup = action.kind === 'move' || action.kind === 'promote'
+  const ended = (isOfGroup ? listGroup(moment.view, volume) : [volume])
+    .filter((each) => givesWay(each, action.kind))
+    .map((each) => updateVolume(abandonOperation(moment, each)))
+  if (ended.length === 0) return handle(moment)
+  const draft = new Draft(moment.view)
+  draft.apply(ended)
+  // The handler's changes build on the draft. A volume that it leaves alone keeps its operation.
+  return handle({ ...moment, view: draft.view })
+}
+
+function givesWay(volume: SwarmVolume, action: ActionKind): boolean {
+  const { kind, cause } = volume.operation ?? {}
+  if (kind === 'restore') return cause === 'lost-home' && ENDS_RESTORE.includes(action)
+  return cause === 'schedule' && isFirstBackupDue(volume) && ENDS_BACKUP.includes(action)
+}
