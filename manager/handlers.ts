@@ -11,6 +11,7 @@ import { handleBackupScheduleChange } from './backups/requests.ts'
 import { handleCertificateIssue } from './ca/ca.ts'
 import type { Loop } from './control-loops.ts'
 import { handleNodeLeave, handleNodeRegister, handleStatusReport } from './dispatcher/handlers.ts'
+import { handleCloneReport } from './dispatcher/reported-clones.ts'
 import { handleBranchReport } from './git/reports.ts'
 import { handleBranchChange } from './git/requests.ts'
 import { deployStack, removeStack, rollBackStack, withServiceRollback } from './git/stack-writes.ts'
@@ -182,6 +183,8 @@ function dispatch(view: View, request: WriteRequest, context: HandlerContext): H
       return handleNodeRegister(view, body.nodeRegister, context)
     case 'statusReport':
       return handleStatusReport(view, body.statusReport, context)
+    case 'cloneReport':
+      return handleCloneReport(view, body.cloneReport, context)
     case 'nodeLeave':
       return handleNodeLeave(view, body.nodeLeave, context)
     case 'certificateIssue':

@@ -267,6 +267,7 @@ export class NodeBackend implements Backend {
       if (node.state === 'inactive')
         throw new SwarmError('unavailable', 'This node is not part of a swarm')
       if (node.state === 'locked' && !force) throw new SwarmError('unavailable', LOCKED)
+      if (node.state === 'error' && !force) throw new SwarmError('unavailable', node.error)
       if (node.manager !== undefined && !force)
         throw new SwarmError('unavailable', this.#leaveWarning())
     })

@@ -21,3 +21,7 @@ export const EXPOSED_PORTS_MAX = 16
 export const HEALTH_REPORT_MS = { worker: 10_000, manager: 4_000 } as const
 /** A report of a node's health names at most this many nodes that its packets do not reach. */
 export const LOST_PATHS_MAX = 64
+/** A clone of a host tells the managers this often that it exists. */
+export const CLONE_REPORT_MS = 10_000
+/** The status message of a node starts with this while the agents of two hosts claim it. */
+export const CLONED = 'cloned identity'

@@ -56,13 +56,14 @@ function formatInfo(info: Json): string {
 }
 
 function swarmLines(swarm: Json): readonly Line[] {
-  if (textAt(swarm, 'NodeID') === '') return []
+  const error: Line = ['Error', rewriteDockerCommands(textAt(swarm, 'Error'))]
+  if (textAt(swarm, 'NodeID') === '') return [error]
   const isManager = flagAt(swarm, 'ControlAvailable')
   const cluster = at(swarm, 'Cluster')
   const managers = listAt(swarm, 'RemoteManagers').map((manager) => textAt(manager, 'Addr'))
   return [
     ['NodeID', textAt(swarm, 'NodeID')],
-    ['Error', rewriteDockerCommands(textAt(swarm, 'Error'))],
+    error,
     ['Is Manager', String(isManager)],
     ['ClusterID', textAt(cluster, 'ID')],
     ['Managers', isManager ? String(numberAt(swarm, 'Managers')) : ''],

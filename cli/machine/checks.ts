@@ -111,6 +111,7 @@ function* judgeOccupants(facts: Facts, { ports }: Plan): Generator<Finding> {
   const leave = "run 'tsswarm leave --force' on the host, which ends its tasks"
   if (state === 'locked')
     yield { cause: 'it is a locked manager', fix: "run 'tsswarm swarm unlock' on the host" }
+  else if (state === 'error') yield { cause: 'it is a clone of a node', fix: leave }
   else if (state === 'pending')
     yield { cause: 'it is still joining a swarm', fix: `wait a minute, or ${leave}` }
   else if (state !== '' && state !== 'inactive')

@@ -2,7 +2,8 @@
  * Detects two hosts with the same node identity, for example after a disk was cloned. Each agent
  * process has its own instance ID. After a restart, a new instance appears and the old one goes
  * silent. If both instances keep sending heartbeats, there are two hosts. The newer instance is
- * then refused for as long as the older one is alive.
+ * then refused for as long as the older one is alive. This catches the clones that do not
+ * recognize themselves (`node/membership/clone-guard.ts`).
  *
  * A heartbeat from a dead process can arrive late, so one heartbeat does not prove that the older
  * instance is alive. Two are required. Heartbeats count only if they arrive more than one heartbeat

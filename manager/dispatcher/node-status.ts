@@ -12,6 +12,7 @@ import { LivedTime } from '../../lib/lived-time.ts'
 import type { Log } from '../../lib/log.ts'
 import type { HeartbeatRefusal, RelayReply, RelayRequest } from '../../proto/gen/control.ts'
 import { emptyNodeStatus, type Node } from '../../proto/gen/objects.ts'
+import { CLONED } from '../../rules/node-reports.ts'
 import { NOT_RETURNED, SHUT_DOWN, toDownNode } from '../model/absence.ts'
 import { heartbeatPeriodOf, MISSED_PERIODS_MAX } from '../model/heartbeat.ts'
 import type { Change } from '../store/change.ts'
@@ -24,6 +25,7 @@ import {
   refusalOf,
 } from './clone-detection.ts'
 import { LastContacts } from './last-contacts.ts'
+import { withoutSilentClones } from './reported-clones.ts'
 
 /**
  * The grace period before a node is marked as down grows by this many milliseconds for each silent
@@ -197,17 +199,19 @@ export class NodeStatus {
   }
 
   /**
-   * Updates the status of nodes in two ways:
+   * Updates the status of nodes in three ways:
    * - It marks a node as down if the node has sent no heartbeat for too long.
    * - If agents on two hosts use the same node ID, it sets the node's status message to a warning
    *   that names both agents.
+   * - It forgets the clones that no longer report themselves.
    */
   reconcile(round: Round): Outcome {
     const periodMs = heartbeatPeriodOf(round.view)
     const changes: Change[] = []
     for (const node of this.#nodesToCheck(round, periodMs)) {
-      const change = this.#checkNode(node, round, periodMs)
-      if (change !== undefined) changes.push({ kind: 'update', table: 'nodes', object: change })
+      const object = withoutSilentClones(this.#checkNode(node, round, periodMs) ?? node, round.now)
+      for (const { untilMs } of object.clones) this.#scanBy(this.#nowMs + untilMs - round.now)
+      if (object !== node) changes.push({ kind: 'update', table: 'nodes', object })
     }
     for (const nodeId of round.changed.ids.nodes)
       if (round.view.nodes.get(nodeId) === undefined) {
@@ -324,7 +328,7 @@ export class NodeStatus {
     const message =
       refused === undefined || refused.untilMs <= this.#nowMs
         ? ''
-        : `cloned identity: instance ${refused.instance} is refused, ${heard.instance} is in use`
+        : `${CLONED}: instance ${refused.instance} is refused, ${heard.instance} is in use`
     if (refused !== undefined && refused.untilMs > this.#nowMs) this.#scanBy(refused.untilMs)
     return status.message === message ? undefined : { ...node, status: { ...status, message } }
   }

@@ -6,6 +6,7 @@
 import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import { emptyReportUpdate, type ReportUpdate } from '../../proto/gen/notify.ts'
 import { surveyDeployments } from './deployments.ts'
+import { surveyFailovers } from './failovers.ts'
 import { surveyProblems } from './problems.ts'
 import { QUORUM_REPORT_ID } from './quorum.ts'
 import { surveyRuns } from './runs.ts'
@@ -62,7 +63,12 @@ export class Reporter {
 function listUpdates(survey: Survey): readonly ReportUpdate[] {
   const { view, destinations } = survey
   if (destinations.length === 0) return view.destinations.size > 0 ? [] : listRemovals(survey, [])
-  const all = [surveyDeployments(survey), surveyRuns(survey), surveyProblems(survey)]
+  const all = [
+    surveyFailovers(survey),
+    surveyDeployments(survey),
+    surveyRuns(survey),
+    surveyProblems(survey),
+  ]
   const neededIds = [QUORUM_REPORT_ID, ...all.flatMap((each) => each.neededIds)]
   // Results are stored first, because they can make the message about a problem needless.
   return all.find(({ updates }) => updates.length > 0)?.updates ?? listRemovals(survey, neededIds)

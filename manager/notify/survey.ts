@@ -1,6 +1,7 @@
 /**
  * Defines what the leader looks at when it decides on new messages, and who gets a message.
- * `deployments.ts`, `runs.ts` and `problems.ts` each compare one part with the stored reports.
+ * `deployments.ts`, `runs.ts`, `failovers.ts` and `problems.ts` each compare one part with the stored
+ * reports.
  */
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { NOTIFY_LABEL } from '../../lib/docker/notify-label.ts'

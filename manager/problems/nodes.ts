@@ -1,10 +1,11 @@
 /**
- * Finds the problems of single nodes: a node that is down, its firewall, containerd, disk, kernel and
- * clock. `managers.ts` and `overlay.ts` judge the connections between nodes.
+ * Finds the problems of single nodes: a node that is down or cloned, its firewall, containerd, disk,
+ * kernel and clock. `managers.ts` and `overlay.ts` judge the connections between nodes.
  */
 
 import { NTP_FIX } from '../../lib/clock.ts'
 import type { Node } from '../../proto/gen/objects.ts'
+import { CLONED } from '../../rules/node-reports.ts'
 import { NO_TASK_NETWORK } from '../../rules/test-network-warning.ts'
 import { SHUT_DOWN } from '../model/absence.ts'
 import { nameOfNode } from '../model/node.ts'
@@ -43,6 +44,7 @@ export function findNodeProblems(facts: Facts): readonly Problem[] {
   const replaced = listReplacedAdvice(nodes)
   return [
     ...nodes.flatMap((node) => findAbsence(node, replaced.get(node.id))),
+    ...nodes.flatMap(findClones),
     ...up.flatMap((node) => {
       const host = facts.reports?.hosts.get(node.id)
       return [...findFullDisk(node, host), ...(host ? findHostProblems(node, host) : [])]
@@ -75,6 +77,28 @@ function findAbsence(node: Node, replaced: Advice | undefined): readonly Problem
   const demote = member === undefined ? '' : `tsswarm node demote ${id} && `
   const fix = `${start}, or take it out of the swarm: ${demote}tsswarm node rm --force ${id}`
   return [{ ...problem, title: `node ${name} is down`, cause: status.message, fix }]
+}
+
+function findClones(node: Node): readonly Problem[] {
+  const isRival = node.status?.message.startsWith(CLONED) === true
+  if (!isRival && node.clones.length === 0) return []
+  const title = `node ${nameOfNode(node)} has a clone`
+  const problem = { ...newProblem(node, 'node'), key: `clone ${node.id}`, title }
+  if (isRival) {
+    const cause = `two hosts claim to be this node, and the one at ${node.status?.addr} is in use`
+    return [
+      {
+        ...problem,
+        cause,
+        fix: 'switch the clone off now, or it may take over with its older data',
+      },
+    ]
+  }
+  const hosts = node.clones.map(({ hostname, addr }) => `${hostname} (${addr})`).join(', ')
+  const cause = `a copy of its disk runs on ${hosts}, and is kept out of the swarm`
+  const fix =
+    'switch the clone off, or run there: tsswarm leave --force. If it is to replace the node, "tsswarm info" there says how'
+  return [{ ...problem, cause, fix }]
 }
 
 function findFullDisk(node: Node, host: Host | undefined): readonly Problem[] {

@@ -164,6 +164,12 @@ export function addMemberServices(server: RpcServer, host: RpcHost): void {
         const { member, members } = reply
         return { member, members, clusterId: host.clusterId, epoch: host.epoch }
       },
+      reportClone: async ({ hostname }, call) => {
+        const caller = callerOf(call, anyRole)
+        const cloneReport = { hostname, addr: hostOf(call.peerAddress) }
+        await host.write({ caller, body: { kind: 'cloneReport', cloneReport } })
+        return {}
+      },
       leave: async (_, call) => {
         const caller = callerOf(call, anyRole)
         await host.write({

@@ -93,7 +93,8 @@ function findAdvertised(record: NodeRecord, setting: string, interfaces: Interfa
   return next === undefined ? record.advertiseAddr : formatAddress({ host: next.address, port })
 }
 
-function linkOf(host: string, interfaces: Interfaces): string | undefined {
+/** Returns the name of the interface that has this IP address. */
+export function linkOf(host: string, interfaces: Interfaces): string | undefined {
   for (const [name, addresses] of Object.entries(interfaces))
     if (addresses?.some(({ address }) => address === host) === true) return name
   return undefined
