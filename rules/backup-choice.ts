@@ -50,7 +50,8 @@ export function describeLiveRefusal(subject: string, name: string): string {
 export function getOrigin(owner: BackupOwner, own: BackupOwner): BackupOrigin {
   if (owner.volumeId === own.volumeId)
     return owner.series === own.series ? 'this-volume' : 'replaced-data'
-  return owner.swarmId === '' || owner.swarmId === own.swarmId ? 'other-volume' : 'other-swarm'
+  const isKnown = owner.swarmId !== '' && own.swarmId !== ''
+  return isKnown && owner.swarmId !== own.swarmId ? 'other-swarm' : 'other-volume'
 }
 
 function chooseById<T extends MarkedBackup>(

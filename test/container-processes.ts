@@ -303,7 +303,9 @@ export class TestContainers {
       runtime: {
         exec: (_taskId, exec) => this.#exec(exec),
         inspection,
-        listBackups: async () => [{ id: '1a2b3c4d', wallMs: 1_700_000_000_000, bytes: 7 }],
+        listBackups: async () => [
+          { id: '1a2b3c4d', wallMs: 1_700_000_000_000, bytes: 7, marks: undefined },
+        ],
         describe: () => this.describe(),
         ...(diagnosis === undefined ? {} : { diagnosis }),
       },

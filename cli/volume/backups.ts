@@ -1,6 +1,6 @@
 /** `volume backups` lists the backups of a volume in a repository, oldest first. */
 import { formatBytes } from '../../lib/amount.ts'
-import { at, listAt, numberAt, textAt, timeAt } from '../../lib/json/json.ts'
+import { at, flagAt, type Json, listAt, numberAt, textAt, timeAt } from '../../lib/json/json.ts'
 import type { Invocation } from '../command.ts'
 import { formatAgo } from '../text/ago.ts'
 import { printListing } from '../text/list.ts'
@@ -28,20 +28,37 @@ export async function listBackups({ args, flags, world, client }: Invocation): P
       ID: textAt(backup, 'ID'),
       Time: formatMinute(backup, 'CreatedAt'),
       Age: formatAgo(timeAt(backup, 'CreatedAt'), world.nowMs()),
-      Size: at(backup, 'Size') === undefined ? '' : formatBytes(numberAt(backup, 'Size')),
+      Size: describeSize(backup),
+      Method: textAt(backup, 'Method'),
+      Origin: textAt(backup, 'Origin'),
       Node: textAt(backup, 'Node'),
     })),
-    headings: { ID: 'ID', Time: 'TIME', Age: 'CREATED', Size: 'SIZE', Node: 'READ BY' },
+    headings: {
+      ID: 'ID',
+      Time: 'TIME',
+      Age: 'CREATED',
+      Size: 'SIZE',
+      Node: 'READ BY',
+      Method: 'METHOD',
+      Origin: 'ORIGIN',
+    },
     columns: [
       { cell: '{{.ID}}', weight: 8 },
       { cell: '{{.Time}}', weight: 7 },
       { cell: '{{.Age}}', weight: 1 },
       { cell: '{{.Size}}', weight: 2 },
       { cell: '{{.Node}}', weight: 3, widthMin: 10, cut: 'middle' },
+      { cell: '{{.Method}}', weight: 5 },
+      { cell: '{{.Origin}}', weight: 6 },
     ],
     quiet: '{{.ID}}',
     raw: { id: 'ID', time: 'Time', size: 'Size', node: 'Node' },
     configKey: 'volumeBackupsFormat',
     objects: backups,
   })
+}
+
+function describeSize(backup: Json): string {
+  if (flagAt(backup, 'Empty')) return 'empty'
+  return at(backup, 'Size') === undefined ? '' : formatBytes(numberAt(backup, 'Size'))
 }

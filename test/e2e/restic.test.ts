@@ -23,11 +23,13 @@ import type { Programs } from '../../engine/runtime/programs.ts'
 import type {
   BackupRequest,
   BackupResult,
+  RestoreRequest,
   SwarmBackupRequest,
 } from '../../engine/volumes/backup/backups.ts'
 import { ResticBackups } from '../../engine/volumes/backup/restic-backups.ts'
 import { MIB } from '../../lib/amount.ts'
 import { silentLog } from '../../lib/log.ts'
+import { emptyRestoreTerms } from '../../proto/gen/backups.ts'
 import { emptyBackupRetention } from '../../proto/gen/specs.ts'
 import type { BackupAccess } from '../../proto/gen/volumes.ts'
 import { newLocalPrograms } from '../local-programs.ts'
@@ -37,6 +39,8 @@ import { newKeyPair } from './ssh-server.ts'
 
 const PASSWORD = 'correct horse'
 const KEEP_ONE = { ...emptyBackupRetention, last: 1 }
+const OWNER = { swarmId: 'ours', volumeId: 'first', series: 0, isContinued: false }
+const SECOND = { ...OWNER, volumeId: 'second' }
 const FILE = randomBytes(3 * MIB)
 const FILL = `
 mkdir sub; echo rows >sub/table; ln sub/table link; ln -s sub/table symlink; mkfifo pipe
@@ -95,7 +99,16 @@ function to(repository: string, credentials = '', password = `${PASSWORD}\r\n`):
 }
 
 function requestFor(access: BackupAccess, more: Partial<BackupRequest> = {}): BackupRequest {
-  return { access, name: 'db', volumeId: 'first', folder: source, keep: undefined, ...more }
+  return {
+    access,
+    name: 'db',
+    owner: OWNER,
+    method: 'stopped',
+    exclude: [],
+    folder: source,
+    keep: undefined,
+    ...more,
+  }
 }
 
 function backUp(access: BackupAccess, more: Partial<BackupRequest> = {}): Promise<BackupResult> {
@@ -103,7 +116,7 @@ function backUp(access: BackupAccess, more: Partial<BackupRequest> = {}): Promis
 }
 
 async function restore(access: BackupAccess, snapshot = '', folder = newFolder()): Promise<string> {
-  await backups.restore({ access, name: 'db', snapshot, folder }, options)
+  await backups.restore({ access, name: 'db', snapshot, folder, terms: undefined }, options)
   return folder
 }
 
@@ -116,7 +129,15 @@ function swarmRequest(
   more: Partial<SwarmBackupRequest> = {},
 ): SwarmBackupRequest {
   const open = (): Readable => Readable.from([FILE])
-  return { access, swarmId: 'db', series: 'first', findRetention: () => undefined, open, ...more }
+  return {
+    access,
+    swarmId: 'db',
+    series: 'first',
+    findRetention: () => undefined,
+    open,
+    checks: false,
+    ...more,
+  }
 }
 
 async function backUpSwarm(
@@ -184,7 +205,8 @@ describe('a folder', () => {
     const unprivileged = newBackups(['setpriv', '--bounding-set=-dac_override,-dac_read_search'])
     const folder = newFolder('touch fine secret; chmod 0 secret')
 
-    const result = unprivileged.backUp(requestFor(access, { name: 'partial', folder }), options)
+    const request = requestFor(access, { name: 'partial', folder, method: 'live' })
+    const result = unprivileged.backUp(request, options)
 
     await expect(result).rejects.toThrow(/a file could not be read.*secret/)
     await unprivileged.settle()
@@ -193,14 +215,14 @@ describe('a folder', () => {
 
   test('retention waits out the lock of a killed restic, and spares a former volume', async () => {
     const former = await listIds(access)
-    const old = await backUp(access, { volumeId: 'second', folder: newFolder('echo old >file') })
+    const old = await backUp(access, { owner: SECOND, folder: newFolder('echo old >file') })
     const other = spawn('restic', ['--no-cache', '-r', path, 'backup', '--stdin'], {
       env: { ...process.env, RESTIC_PASSWORD: PASSWORD },
     })
     const isLocked = (): boolean => readdirSync(join(path, 'locks')).some((id) => id.length === 64)
     await expect.poll(isLocked).toBe(true)
 
-    const made = await backUp(access, { volumeId: 'second', keep: KEEP_ONE })
+    const made = await backUp(access, { owner: SECOND, keep: KEEP_ONE })
 
     expect(await listIds(access)).toEqual([...former, old.snapshot, made.snapshot])
     other.kill('SIGKILL')
@@ -251,6 +273,81 @@ describe('a folder', () => {
   })
 })
 
+describe('whether a backup can be restored', () => {
+  const path = join(root, 'marks')
+  const access = to(path)
+  const terms = { ...emptyRestoreTerms, owner: OWNER }
+  const restic = `RESTIC_PASSWORD='${PASSWORD}' restic --no-cache -q -r ${path}`
+  const take = (name: string, more: Partial<RestoreRequest> = {}): Promise<BackupResult> =>
+    backups.restore({ access, name, snapshot: '', folder: newFolder(), terms, ...more }, options)
+  const check = (name: string, folder = newFolder()): Promise<unknown> =>
+    backups.check({ access, name, volumeId: OWNER.volumeId, folder }, options)
+
+  test('a probe creates the repository, and fails if it cannot write there', async () => {
+    await backups.probe(access, options.signal)
+    const readOnly = newFolder()
+    execFileSync('mount', ['-o', 'bind,ro', path, readOnly])
+    mounts.push(readOnly)
+
+    await expect(backups.probe(to(readOnly), options.signal)).rejects.toThrow('or written')
+  })
+
+  test("an empty backup displaces none of an older version, and is on the node's disk", async () => {
+    const marks = '--host=old --tag=tsswarm --tag=volume=first'
+    sh(newFolder('mkdir _data; echo rows >_data/table'), `${restic} backup ${marks} _data`)
+    expect(await take('old')).toMatchObject({ bytes: 5, facts: { method: 'unknown' } })
+
+    const made = await backUp(access, { name: 'old', folder: newFolder('mkdir a'), keep: KEEP_ONE })
+
+    expect(made.facts).toMatchObject({ isEmpty: true, count: 1, place: 'own-disk' })
+    await expect(take('old')).rejects.toThrow(`${made.snapshot} is empty, and`)
+  })
+
+  test('files may vanish after a command, and a restore of them needs consent', async () => {
+    const folder = newFolder('mkdir -p z sub/tmp; echo dump >dump; touch top sub/top sub/a.log')
+    const churn =
+      'i=0; while :; do i=$((i+1)); for j in $(seq 200); do echo >z/$i.$j; done; rm -f z/$((i-1)).*; done'
+    const task = spawn('sh', ['-c', churn], { cwd: folder })
+    const exclude = ['tmp', '*.log', '/top']
+
+    await backUp(access, { name: 'live', folder, method: 'live', exclude }).finally(() =>
+      task.kill(),
+    )
+
+    await expect(take('live')).rejects.toThrow('--allow-inconsistent')
+    const target = newFolder()
+    await take('live', { folder: target, terms: { ...terms, allowsLive: true } })
+    expect(sh(target, 'echo * sub/*')).toBe('dump sub z sub/top\n')
+  })
+
+  test('sparse files come back into a volume that is smaller than their size', async () => {
+    const [folder, spareFolder] = [newSmallDisk(), newFolder()]
+    const sparse = newFolder('echo x >file; truncate -s 8M file; ln file link; chown 70 . file')
+    const list = 'stat -c %u .; stat -c "%n %u %h %s %Y" *; md5sum *'
+    await backUp(access, { name: 'sparse', folder: sparse })
+
+    await take('sparse', { folder, spareFolder })
+
+    expect([sh(folder, list), readdirSync(spareFolder)]).toEqual([sh(sparse, list), []])
+  })
+
+  test('a check restores the newest backup, and finds changed and missing data', async () => {
+    const folder = newFolder()
+    writeFileSync(join(folder, 'noise'), randomBytes(MIB))
+    await backUp(access, { name: 'checked', folder })
+    const scratch = newFolder()
+    expect(await check('checked', scratch)).toMatchObject({ count: 1 })
+    expect(readdirSync(scratch)).toEqual(['noise'])
+    const pack = sh(path, 'ls -S data/*/* | head -1').trim()
+
+    sh(path, `dd if=/dev/zero of=${pack} bs=1k count=1 conv=notrunc status=none`)
+    await expect(check('checked', newSmallDisk())).rejects.toThrow('is damaged')
+
+    rmSync(join(path, pack))
+    await expect(check('checked')).rejects.toThrow(`${path} has lost data`)
+  })
+})
+
 describe('the file of a swarm', () => {
   const path = join(root, 'swarms')
   const access = to(path)
@@ -264,7 +361,7 @@ describe('the file of a swarm', () => {
     ]
     await backUpSwarm(access)
 
-    const made = await backUpSwarm(access, { findRetention })
+    const made = await backUpSwarm(access, { findRetention, checks: true })
     await backups.settle()
 
     expect(await listIds(access)).toEqual([volume.snapshot])

@@ -1,7 +1,11 @@
 /** Lists the backups of a volume. `../../swarm/stored-backups.ts` asks a node for them. */
 import { refusal } from '../../../lib/errors.ts'
+import { getBackupOwner } from '../../../manager/model/volumes/backup-series.ts'
+import { findVolume } from '../../../manager/model/volumes/homes.ts'
+import { getOrigin } from '../../../rules/backup-choice.ts'
 import type { ApiRequest } from '../../request.ts'
 import { type Answer, type Api, json, type Route } from '../../route.ts'
+import { BACKUP_FACTS_PROPERTIES, backupFactsToJson } from '../../shape/backup-facts.ts'
 import { findNode } from './nodes.ts'
 import { readWithNodes } from './volume-status.ts'
 
@@ -17,7 +21,9 @@ const BACKUP_SCHEMA = {
   required: ['ID', 'CreatedAt', 'Repository', 'NodeID', 'Node'],
   properties: {
     ID: TEXT,
-    CreatedAt: { type: 'string', format: 'date-time' },
+    ...BACKUP_FACTS_PROPERTIES,
+    SwarmID: TEXT,
+    VolumeID: TEXT,
     Size: { type: 'integer', description: 'of the files in bytes, if restic has recorded it' },
     Repository: TEXT,
     NodeID: { type: 'string', description: 'of the node that has read the repository' },
@@ -69,10 +75,15 @@ async function listBackups(api: Api, ask: ApiRequest): Promise<Answer> {
     nodeId: read('node') && findNode(view, read('node')).id,
   })
   const node = view.nodes.get(nodeId)
+  const own = getBackupOwner(view, findVolume(view, params['name'] ?? ''))
   return json(
-    backups.map(({ id, wallMs, bytes }) => ({
+    backups.map(({ id, wallMs, bytes, marks }) => ({
       ID: id,
       CreatedAt: new Date(wallMs).toISOString(),
+      ...(marks?.owner &&
+        backupFactsToJson({ ...marks, wallMs, origin: getOrigin(marks.owner, own) })),
+      SwarmID: marks?.owner?.swarmId || undefined,
+      VolumeID: marks?.owner?.volumeId,
       Size: bytes || undefined,
       Repository: repository,
       NodeID: nodeId,

@@ -2,6 +2,13 @@
  * The interfaces to the backups of volumes and of swarms (docs/backups.md). They know folders and
  * streams, but no homes and no managers.
  */
+import type {
+  BackupFacts,
+  BackupMethod,
+  BackupOwner,
+  RepositoryPlace,
+  RestoreTerms,
+} from '../../../proto/gen/backups.ts'
 import type { StoredBackup } from '../../../proto/gen/container-streams.ts'
 import type { BackupRetention } from '../../../proto/gen/specs.ts'
 import type { BackupAccess } from '../../../proto/gen/volumes.ts'
@@ -11,10 +18,13 @@ import type { OpenInput } from './whole-input.ts'
 export type BackupRequest = {
   readonly access: BackupAccess
   readonly name: string
-  readonly volumeId: string
+  readonly owner: BackupOwner
+  readonly method: BackupMethod
+  /** Patterns of the files to leave out. One that begins with a slash counts from `folder`. */
+  readonly exclude: readonly string[]
   /** The files to back up. A path that stays the same lets the next backup skip unchanged files. */
   readonly folder: string
-  /** Applies to this volume's backups after the new one has succeeded. Undefined keeps all. */
+  /** Applies to the owner's series after the new backup has succeeded. Undefined keeps all. */
   readonly keep: BackupRetention | undefined
 }
 
@@ -26,15 +36,33 @@ export type RestoreRequest = {
   readonly snapshot: string
   /** An empty folder. It gets the files, and the owner and mode of the volume's top folder. */
   readonly folder: string
+  /** A folder on a larger disk, if `folder` has a small one. A failure may leave files there. */
+  readonly spareFolder?: string | undefined
+  readonly terms: RestoreTerms | undefined
 }
 
-export type BackupResult = { readonly snapshot: string; readonly bytes: number }
+/** `folder` is for the trial restore. The caller deletes it. */
+export type CheckRequest = Pick<RestoreRequest, 'access' | 'name' | 'folder'> & {
+  readonly volumeId: string
+}
+
+export type BackupResult = {
+  readonly snapshot: string
+  readonly bytes: number
+  readonly facts?: BackupFacts
+}
+
+export type SwarmBackupResult = BackupResult & { readonly place: RepositoryPlace }
 
 export type ListRequest = Pick<RestoreRequest, 'access' | 'name'>
 
 export interface Backups {
   /** Lists the backups of all volumes that had this name, oldest first. */
   list(request: ListRequest, signal: AbortSignal): Promise<readonly StoredBackup[]>
+  /** Creates the repository if it is missing. Throws unless a backup could begin there. */
+  probe(access: BackupAccess, signal: AbortSignal): Promise<void>
+  /** Throws unless the repository is whole, and the volume's newest backup can be restored. */
+  check(request: CheckRequest, options: JobOptions): Promise<BackupFacts>
   backUp(request: BackupRequest, options: JobOptions): Promise<BackupResult>
   restore(request: RestoreRequest, options: JobOptions): Promise<BackupResult>
   /** Describes the removals of old backups that have failed after their jobs had ended. */
@@ -47,14 +75,16 @@ export type SwarmBackupRequest = {
   readonly series: string
   /** Is asked after the backup has succeeded. It applies only to the backups of this series. */
   readonly findRetention: () => BackupRetention | undefined
+  /** Whether to check the repository and read the file back, before the retention applies. */
+  readonly checks: boolean
   /** Opens the backup file. Each attempt calls it anew. */
   readonly open: OpenInput
 }
 
-export type StoredSwarmBackup = StoredBackup & { readonly swarmId: string }
+export type StoredSwarmBackup = Omit<StoredBackup, 'marks'> & { readonly swarmId: string }
 
 export interface StoredSwarmBackups {
-  backUpSwarm(request: SwarmBackupRequest, signal: AbortSignal): Promise<BackupResult>
+  backUpSwarm(request: SwarmBackupRequest, signal: AbortSignal): Promise<SwarmBackupResult>
   /** Lists the backups of all swarms in the repository, oldest first. */
   listSwarmBackups(access: BackupAccess, signal: AbortSignal): Promise<readonly StoredSwarmBackup[]>
   /** Returns the file of a listed backup. The stream throws unless the file is complete. */

@@ -49,6 +49,12 @@ const RULES: readonly Rule[] = [
     "REPOSITORY is damaged: examine it with 'restic check'",
   ],
   [
+    'damaged',
+    /repository contains errors/,
+    'data-loss',
+    "REPOSITORY has lost data: run 'restic rebuild-index', make a new backup, and remove the backups that 'restic check' still faults",
+  ],
+  [
     'locked',
     /repository is already locked/,
     'unavailable',

@@ -1,42 +1,48 @@
 /**
  * Backs up and restores folders with restic (docs/backups.md). A backup has the volume's name as
- * its host, and a tag with the volume's id. A restore goes by the name, because the volume may be
- * gone. Retention goes by the id too, so a new volume never expires the backups of a former one.
+ * its host, and its marks as tags (`listing.ts`). `rules/backup-choice.ts` chooses the backup for a
+ * restore, and `rules/backup-retention.ts` those that expire.
  * `swarm-files.ts` has what differs for the backups of swarms.
  */
-import { readdir, realpath, rm } from 'node:fs/promises'
-import { basename, dirname, join } from 'node:path'
+import { readdir, rm } from 'node:fs/promises'
+import { join } from 'node:path'
 import { PassThrough } from 'node:stream'
 import { MINUTE_MS } from '../../../lib/clock.ts'
 import { refusal, SwarmError } from '../../../lib/errors.ts'
 import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
-import { type Json, numberAt, objectsAt, textAt, timeAt } from '../../../lib/json/json.ts'
 import type { Log } from '../../../lib/log.ts'
+import { type BackupFacts, emptyBackupFacts } from '../../../proto/gen/backups.ts'
 import type { StoredBackup } from '../../../proto/gen/container-streams.ts'
 import type { BackupAccess } from '../../../proto/gen/volumes.ts'
+import { BACKUP_ID_LENGTH, chooseBackup, getOrigin } from '../../../rules/backup-choice.ts'
+import { listExpired } from '../../../rules/backup-retention.ts'
 import type { Programs } from '../../runtime/programs.ts'
 import type { JobOptions } from '../../runtime/volume-data.ts'
 import type {
   BackupRequest,
   BackupResult,
   Backups,
+  CheckRequest,
   ListRequest,
   RestoreRequest,
   StoredSwarmBackup,
   StoredSwarmBackups,
   SwarmBackupRequest,
+  SwarmBackupResult,
 } from './backups.ts'
-import { hasCause, toDetail } from './failures.ts'
+import { checkRepository, newSink, tryRestore } from './check.ts'
+import { hasCause } from './failures.ts'
+import { listBackups, listSnapshots, type Snapshot } from './listing.ts'
 import { whileLocked } from './locks.ts'
+import { readPlace } from './place.ts'
 import { Removals } from './removals.ts'
 import { type Repository, type ResticHost, withRepository } from './repository.ts'
-import { restoreInto } from './restore.ts'
+import { readTotalBytes, restoreInto } from './restore.ts'
+import { type Saved, saveFolder } from './save-folder.ts'
 import { copySwarmFile, listSeriesFlags, SWARM_TAG, saveSwarmFile } from './swarm-files.ts'
 
-const TAG = 'tsswarm'
-const ID_LENGTH = 8
-/** restic's exit code after it has saved a backup without the files that it could not read. */
-const INCOMPLETE = 3
+/** A command line has a limit. The next backups remove the rest. */
+const EXPIRED_MAX = 500
 
 export type ResticOptions = {
   readonly programs: Programs
@@ -67,47 +73,91 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
 
   list({ access, name }: ListRequest, signal: AbortSignal): Promise<readonly StoredBackup[]> {
     return this.#use(access, signal, async (repository) => {
+      await repository.probe()
       const backups = await listBackups(repository, name)
-      return backups.map(({ id, wallMs, bytes }) => ({ id: id.slice(0, ID_LENGTH), wallMs, bytes }))
+      return backups.map(({ id, wallMs, bytes, owner, method, isEmpty }) => ({
+        id: shorten(id),
+        wallMs,
+        bytes,
+        marks: { owner, method, isEmpty },
+      }))
+    })
+  }
+
+  probe(access: BackupAccess, signal: AbortSignal): Promise<void> {
+    return this.#use(access, signal, async (repository) => {
+      await this.#createIfMissing(repository, access)
+      // This command writes a lock, as a backup does.
+      await whileLocked(() => repository.runUnlocking(['list', 'keys']), signal)
     })
   }
 
   backUp(request: BackupRequest, options: JobOptions): Promise<BackupResult> {
-    const { access, name, volumeId } = request
+    const { access, name, owner, keep } = request
     const { signal } = options
-    const own = [`--host=${name}`, `--tag=${TAG},volume=${volumeId}`]
     return this.#use(access, signal, async (repository) => {
       const save = (): Promise<Saved> => saveFolder(repository, request, options)
-      const { snapshot, bytes, problem } = await this.#save(repository, access, save, signal)
-      if (problem !== undefined) {
+      const { snapshot, bytes, flaw } = await this.#save(repository, access, save, signal)
+      if (flaw !== undefined) {
         await this.#removals.forget(repository, access, snapshot, [snapshot])
-        throw new SwarmError(
-          'data-loss',
-          `a file could not be read, so the backup was discarded: ${problem}; if tasks delete files meanwhile, turn on snapshots or stop the tasks for the backup`,
-        )
+        throw new SwarmError('data-loss', flaw)
       }
-      await this.#expire(repository, request, volumeId, own)
-      return { snapshot, bytes }
+      const backups = await listBackups(repository, name)
+      const made = backups.findLast(({ id }) => id.startsWith(snapshot))
+      if (made === undefined)
+        throw new SwarmError('data-loss', `${access.repository} does not list the new backup`)
+      const expired = listExpired(backups, made, keep).slice(0, EXPIRED_MAX)
+      const ids = expired.map(({ id }) => id)
+      if (ids.length === 0) this.#removals.repeatFailed(access)
+      else await this.#removals.forget(repository, access, owner.volumeId, ids)
+      const left = backups.filter((each) => !expired.includes(each))
+      const place = await readPlace(access.repository, this.#host.cacheDirectory)
+      return { snapshot, bytes, facts: { ...toFacts(made, left), place } }
     })
   }
 
   restore(request: RestoreRequest, options: JobOptions): Promise<BackupResult> {
-    const { access, name, folder } = request
+    const { access, name, terms } = request
     return this.#use(access, options.signal, async (repository) => {
-      const id = chooseBackup(await listBackups(repository, name), request)
-      const bytes = await restoreInto(this.#host.programs, repository, { id, folder }, options)
-      return { snapshot: id.slice(0, ID_LENGTH), bytes }
+      await repository.probe()
+      const wish = { ...request, repository: access.repository }
+      const chosen = chooseBackup(await listBackups(repository, name), wish)
+      if (typeof chosen === 'string') throw refusal(chosen, 'failed-precondition')
+      const { id, owner } = chosen
+      const totalBytes = await readTotalBytes(repository, id)
+      await restoreInto(this.#host.programs, repository, { ...request, id, totalBytes }, options)
+      const origin = getOrigin(owner, terms?.owner ?? owner)
+      const facts = { ...toFacts(chosen, []), origin, isEmpty: totalBytes === 0 }
+      return { snapshot: shorten(id), bytes: totalBytes, facts }
     })
   }
 
-  backUpSwarm(request: SwarmBackupRequest, signal: AbortSignal): Promise<BackupResult> {
-    const { access, series } = request
+  check(request: CheckRequest, options: JobOptions): Promise<BackupFacts> {
+    const { access, name, volumeId, folder } = request
+    return this.#use(access, options.signal, async (repository) => {
+      await repository.probe()
+      const backups = await listBackups(repository, name)
+      const newest = backups.findLast(({ owner }) => owner.volumeId === volumeId)
+      if (newest === undefined)
+        throw new SwarmError('data-loss', `${access.repository} has no backup of volume ${name}`)
+      await checkRepository(repository, options.signal)
+      await tryRestore(this.#host.programs, repository, { ...newest, folder }, options)
+      return toFacts(newest, backups)
+    })
+  }
+
+  backUpSwarm(request: SwarmBackupRequest, signal: AbortSignal): Promise<SwarmBackupResult> {
+    const { access } = request
     return this.#use(access, signal, async (repository) => {
       const save = (): Promise<BackupResult> => saveSwarmFile(repository, request)
       const { snapshot, bytes } = await this.#save(repository, access, save, signal)
-      const keep = request.findRetention()
-      await this.#expire(repository, { access, keep }, series, listSeriesFlags(request))
-      return { snapshot: snapshot.slice(0, ID_LENGTH), bytes }
+      if (request.checks) {
+        await checkRepository(repository, signal)
+        await copySwarmFile(repository, snapshot, newSink())
+      }
+      await this.#expireSwarmFiles(repository, request)
+      const place = await readPlace(access.repository, this.#host.cacheDirectory)
+      return { snapshot: shorten(snapshot), bytes, place }
     })
   }
 
@@ -116,10 +166,12 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
     signal: AbortSignal,
   ): Promise<readonly StoredSwarmBackup[]> {
     return this.#use(access, signal, async (repository) => {
+      await repository.probe()
       const backups = await listSnapshots(repository, [`--tag=${SWARM_TAG}`])
-      return backups.map(({ id, host, ...rest }) => ({
-        ...rest,
-        id: id.slice(0, ID_LENGTH),
+      return backups.map(({ id, host, wallMs, bytes }) => ({
+        id: shorten(id),
+        wallMs,
+        bytes,
         swarmId: host,
       }))
     })
@@ -173,7 +225,7 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
     save: () => Promise<T>,
     signal: AbortSignal,
   ): Promise<T> {
-    await this.#createIfMissing(repository)
+    await this.#createIfMissing(repository, access)
     return whileLocked(save, signal).catch((error) => {
       // The data of the failed backup would keep the disk full.
       if (hasCause(error, 'full', 'sftp-failure')) this.#removals.prune(access)
@@ -181,27 +233,25 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
     })
   }
 
-  /** Applies the retention to the backups that the flags in `own` select. */
-  async #expire(
-    repository: Repository,
-    { access, keep }: Pick<BackupRequest, 'access' | 'keep'>,
-    subject: string,
-    own: readonly string[],
-  ): Promise<void> {
-    const rules = Object.entries(keep ?? {}).filter(([, count]) => count > 0)
+  async #expireSwarmFiles(repository: Repository, request: SwarmBackupRequest): Promise<void> {
+    const { access, series } = request
+    const rules = Object.entries(request.findRetention() ?? {}).filter(([, count]) => count > 0)
     const policy = rules.map(([period, count]) => `--keep-${period}=${count}`)
     if (policy.length === 0) return this.#removals.repeatFailed(access)
-    await this.#removals.forget(repository, access, subject, [...own, '--group-by=host', ...policy])
+    const choice = [...listSeriesFlags(request), '--group-by=host', ...policy]
+    await this.#removals.forget(repository, access, series, choice)
   }
 
-  async #createIfMissing(repository: Repository): Promise<void> {
+  async #createIfMissing(repository: Repository, access: BackupAccess): Promise<void> {
     if (await exists(repository)) return
     // Two restics that create one repository at once both succeed, and leave it unreadable. The
     // managers keep different nodes from doing that (`manager/volumes/jobs.ts`).
     await this.#creations.run(repository.address, async () => {
       if (await exists(repository)) return
       await checkNoBackups(repository.address)
-      await repository.run(['init'])
+      // A job that is cancelled halfway through this would leave a key without a repository.
+      const limit = AbortSignal.timeout(2 * this.#host.answerMs)
+      await this.#use(access, limit, (uncancelled) => uncancelled.run(['init']))
     })
   }
 }
@@ -227,75 +277,13 @@ async function checkNoBackups(address: string): Promise<void> {
     )
 }
 
-type Saved = BackupResult & { readonly problem: string | undefined }
-
-async function saveFolder(
-  repository: Repository,
-  { name, volumeId, folder }: BackupRequest,
-  { onProgress }: JobOptions,
-): Promise<Saved> {
-  let summary: Json
-  let problem = ''
-  const onJson = (json: Json): void => {
-    const type = textAt(json, 'message_type')
-    const item = textAt(json, 'item')
-    if (type === 'summary') summary = json
-    if (type === 'error') problem ||= textAt(json, 'error', 'message') || item
-    if (type === 'status')
-      onProgress({ bytes: numberAt(json, 'bytes_done'), totalBytes: numberAt(json, 'total_bytes') })
-  }
-  // restic stores the owner and the mode only of a folder that it is given by name.
-  const path = await realpath(folder)
-  const marks = [`--host=${name}`, `--tag=${TAG}`, `--tag=volume=${volumeId}`]
-  const args = ['backup', '--json', ...marks, '--', basename(path)]
-  const options = { cwd: dirname(path), onJson, allowedCode: INCOMPLETE }
-  const code = await repository.runUnlocking(args, options)
-  const snapshot = textAt(summary, 'snapshot_id').slice(0, ID_LENGTH)
-  if (snapshot === '') throw new SwarmError('unknown', 'restic did not name the new backup')
-  const bytes = numberAt(summary, 'total_bytes_processed')
-  onProgress({ bytes, totalBytes: bytes })
-  return { snapshot, bytes, problem: code === INCOMPLETE ? toDetail(problem) : undefined }
+function toFacts(backup: Snapshot, all: readonly Snapshot[]): BackupFacts {
+  const { wallMs, method, isEmpty, owner } = backup
+  const own = all.filter((each) => each.owner.volumeId === owner.volumeId && !each.isEmpty)
+  const oldestWallMs = own[0]?.wallMs ?? 0
+  return { ...emptyBackupFacts, wallMs, method, isEmpty, count: own.length, oldestWallMs }
 }
 
-type Snapshot = StoredBackup & { readonly host: string }
-
-function listBackups(repository: Repository, name: string): Promise<readonly Snapshot[]> {
-  return listSnapshots(repository, [`--host=${name}`, `--tag=${TAG}`])
-}
-
-/** Returns the backups that the flags select, with their full ids, oldest first. */
-async function listSnapshots(
-  repository: Repository,
-  flags: readonly string[],
-): Promise<readonly Snapshot[]> {
-  await repository.probe()
-  let backups: readonly Snapshot[] = []
-  const onJson = (json: Json): void => {
-    backups = objectsAt(json).map((each) => ({
-      id: textAt(each, 'id'),
-      host: textAt(each, 'hostname'),
-      wallMs: timeAt(each, 'time') ?? 0,
-      bytes: numberAt(each, 'summary', 'total_bytes_processed'),
-    }))
-  }
-  await repository.run(['snapshots', '--json', '--no-lock', ...flags], { onJson })
-  return backups.toSorted((one, other) => one.wallMs - other.wallMs)
-}
-
-function chooseBackup(backups: readonly StoredBackup[], request: RestoreRequest): string {
-  const { access, name, snapshot } = request
-  const matches = backups.filter(({ id }) => id.startsWith(snapshot))
-  const chosen = matches.at(-1)
-  if (chosen === undefined)
-    throw refusal(
-      snapshot === ''
-        ? `${access.repository} has no backup of volume ${name}: check the volume's name`
-        : `${access.repository} has no backup ${snapshot} of volume ${name}: see 'tsswarm volume backups ${name}'`,
-      'not-found',
-    )
-  if (snapshot !== '' && matches.length > 1)
-    throw refusal(
-      `the ids of ${matches.length} backups begin with ${snapshot}: give more of the id`,
-    )
-  return chosen.id
+function shorten(id: string): string {
+  return id.slice(0, BACKUP_ID_LENGTH)
 }

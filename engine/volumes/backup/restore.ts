@@ -1,5 +1,5 @@
 /** Restores one backup of a repository into a folder. */
-import { mkdtemp, readdir, rename, rmdir, statfs } from 'node:fs/promises'
+import { mkdtemp, readdir, rename, rm, statfs } from 'node:fs/promises'
 import { MIB } from '../../../lib/amount.ts'
 import { SECOND_MS } from '../../../lib/clock.ts'
 import { isCode, messageOf, SwarmError } from '../../../lib/errors.ts'
@@ -13,20 +13,66 @@ import type { Repository } from './repository.ts'
 /** A node that is lost may have left a lock, and its services are down until the restore ends. */
 const LOCK_ATTEMPTS = 2
 
-/** Restores the backup into the empty `folder`, and returns the size of its files. */
-export async function restoreInto(
-  programs: Programs,
-  repository: Repository,
-  { id, folder }: { readonly id: string; readonly folder: string },
-  options: JobOptions,
-): Promise<number> {
+/** Files that are needed only for a while leave at least this much room to the node's tasks. */
+const SPARE_BYTES = 256 * MIB
+
+export type RestorePlan = {
+  readonly id: string
+  readonly totalBytes: number
+  readonly folder: string
+  readonly spareFolder?: string | undefined
+}
+
+/** Returns the size of the backup's files, with the holes of sparse ones. */
+export async function readTotalBytes(repository: Repository, id: string): Promise<number> {
   let totalBytes = 0
   await repository.run(['stats', '--json', '--no-lock', id], {
     onJson: (json) => {
       totalBytes = numberAt(json, 'total_size')
     },
   })
-  const target = await mkdtemp(`${folder}/.restore-`)
+  return totalBytes
+}
+
+export function keepsHoles(repository: Repository): boolean {
+  return repository.isAtLeast(15)
+}
+
+/** Returns whether `bytes` would take less than half of the room that the disk can spare. */
+export async function hasSpareRoom(folder: string, bytes: number): Promise<boolean> {
+  const { bavail, bsize } = await statfs(folder)
+  return 2 * bytes + SPARE_BYTES <= bavail * bsize
+}
+
+/** Restores the backup into the empty `folder`. */
+export async function restoreInto(
+  programs: Programs,
+  repository: Repository,
+  plan: RestorePlan,
+  options: JobOptions,
+): Promise<void> {
+  const { folder, spareFolder, totalBytes } = plan
+  // An old restic fills the holes of sparse files. A copy from a larger disk brings them back.
+  const isDetour =
+    spareFolder !== undefined &&
+    !keepsHoles(repository) &&
+    2 * totalBytes > (await readFreeBytes(folder)) &&
+    (await hasSpareRoom(spareFolder, totalBytes))
+  const target = await mkdtemp(`${isDetour ? spareFolder : folder}/.restore-`)
+  await fetchFiles(repository, { ...plan, folder: target }, options).catch((cause: unknown) => {
+    if (keepsHoles(repository) || !isCode(cause, 'resource-exhausted')) throw cause
+    const message = `${messageOf(cause)}; if files are sparse, install restic 0.15 or later, which does not fill their holes`
+    throw new SwarmError('resource-exhausted', message, { cause })
+  })
+  await lift(programs, { target, folder, isDetour }, options.signal)
+  options.onProgress({ bytes: totalBytes, totalBytes })
+}
+
+async function fetchFiles(
+  repository: Repository,
+  { id, folder, totalBytes }: RestorePlan,
+  options: JobOptions,
+): Promise<void> {
   // Before version 0.16, restic reports no progress. The free space gives an estimate.
   const freeBytes = await readFreeBytes(folder)
   const report = (bytes: number): void =>
@@ -38,7 +84,7 @@ export async function restoreInto(
   let isEstimating = !repository.isAtLeast(16)
   const timer = setInterval(estimate, SECOND_MS)
   try {
-    await runRestore(repository, ['restore', id, `--target=${target}`], report, options.signal)
+    await runRestore(repository, ['restore', id, `--target=${folder}`], report, options.signal)
   } catch (error) {
     // Version 0.11 does not notice a full disk. It only finds afterwards that a file is too short.
     const isFull = isCode(error, 'data-loss') && (await readFreeBytes(folder)) < MIB
@@ -47,9 +93,6 @@ export async function restoreInto(
     isEstimating = false
     clearInterval(timer)
   }
-  await lift(programs, target, folder, options.signal)
-  report(totalBytes)
-  return totalBytes
 }
 
 async function runRestore(
@@ -62,7 +105,7 @@ async function runRestore(
     ...command,
     // Version 0.11 neither prints all errors nor fails because of them.
     ...(repository.isAtLeast(12) ? [] : ['--verify']),
-    ...(repository.isAtLeast(15) ? ['--sparse'] : []),
+    ...(keepsHoles(repository) ? ['--sparse'] : []),
     ...(repository.isAtLeast(16) ? ['--json'] : []),
   ]
   const onText = (line: string): void => {
@@ -97,8 +140,7 @@ function newFullError(text: string): SwarmError {
 /** A backup holds the volume's top folder. This gives its entries and its attributes to `folder`. */
 async function lift(
   programs: Programs,
-  target: string,
-  folder: string,
+  { target, folder, isDetour }: Record<'target' | 'folder', string> & { isDetour: boolean },
   signal: AbortSignal,
 ): Promise<void> {
   const [entry, ...others] = await readdir(target, { withFileTypes: true })
@@ -107,16 +149,16 @@ async function lift(
   const top = `${target}/${entry.name}`
   const within = (parent: string, name: Buffer): Buffer =>
     Buffer.concat([Buffer.from(`${parent}/`), name])
-  for (const name of await readdir(top, { encoding: 'buffer' }))
+  for (const name of isDetour ? [] : await readdir(top, { encoding: 'buffer' }))
     await rename(within(top, name), within(folder, name))
   // Node.js cannot copy extended attributes, which include access control lists.
-  const { io, ended } = await programs.start(['cp', '-aT', '--', top, folder], { signal })
+  const argv = ['cp', '-aT', '--sparse=always', '--', top, folder]
+  const { io, ended } = await programs.start(argv, { signal })
   io.resume()
   const { code, stderr } = await ended
   signal.throwIfAborted()
   if (code !== 0) throw newFileError(stderr)
-  await rmdir(top)
-  await rmdir(target)
+  await rm(target, { recursive: true })
 }
 
 async function readFreeBytes(folder: string): Promise<number> {

@@ -1,5 +1,6 @@
-/** Carries out `backup` and `restore` jobs. `../backup/backups.ts` reads and writes the repository. */
+/** Carries out the jobs about backups. `../backup/backups.ts` reads and writes the repository. */
 import { messageOf, refusal, SwarmError } from '../../../lib/errors.ts'
+import { emptyBackupOwner } from '../../../proto/gen/backups.ts'
 import type { BackupAccess, VolumeOrder } from '../../../proto/gen/volumes.ts'
 import type { Runtime } from '../../runtime/runtime.ts'
 import type { JobOptions, JobResult } from '../../runtime/volume-data.ts'
@@ -14,7 +15,7 @@ import { deleteSnapshots, takeSnapshot } from './snapshots.ts'
 
 export type BackupJobsOptions = {
   readonly host: Commands
-  readonly backups: Pick<Backups, 'backUp' | 'restore'>
+  readonly backups: Pick<Backups, 'probe' | 'backUp' | 'check' | 'restore'>
   readonly exec: Runtime['exec']
   readonly store: VolumeStore
   readonly copies: Copies
@@ -32,20 +33,52 @@ export class BackupJobs {
     this.#options = options
   }
 
+  async probe(order: VolumeOrder, { signal }: JobOptions): Promise<JobResult> {
+    await this.#options.backups.probe(getAccess(order), signal)
+    return {}
+  }
+
+  /** The scratch volume is a plain folder, because it would take the room of a volume's own file. */
+  async check(order: VolumeOrder, options: JobOptions): Promise<JobResult> {
+    const { backups, copies } = this.#options
+    const { volumeId, name } = order
+    const access = getAccess(order)
+    try {
+      const folder = await copies.stageEmpty({ ...order, wantsSnapshots: false })
+      using room = watchRoom(folder, refusal(FULL, 'resource-exhausted'))
+      const signal = AbortSignal.any([options.signal, room.signal])
+      // Nobody watches the progress, and each report is a write to the Raft log.
+      const quiet = { signal, onProgress: () => undefined }
+      return { facts: await backups.check({ access, name, volumeId, folder }, quiet) }
+    } finally {
+      await copies.discard(copies.folderOf(volumeId, 'staging'))
+    }
+  }
+
   async backUp(order: VolumeOrder, options: JobOptions): Promise<JobResult> {
     const { host, backups, store } = this.#options
-    const { volumeId, name, epoch, keep } = order
-    const request = { access: getAccess(order), name, volumeId, keep }
+    const {
+      volumeId,
+      name,
+      epoch,
+      keep,
+      exclude,
+      owner = { ...emptyBackupOwner, volumeId },
+    } = order
+    const request = { access: getAccess(order), name, owner, keep, exclude }
     await using live = await this.#options.live.read({ id: volumeId, name, epoch })
     const { data, subvolume } = live
     if (order.command.length > 0) await this.#runCommand(order, options.signal)
     // The managers have stopped the volume's tasks, but they cannot stop other containers.
     else if (subvolume === undefined) await refuseWriters(store, name)
-    if (subvolume === undefined) return await backups.backUp({ ...request, folder: data }, options)
+    if (subvolume === undefined) {
+      const method = order.command.length > 0 ? 'live' : 'stopped'
+      return await backups.backUp({ ...request, folder: data, method }, options)
+    }
     await this.#deleteSnapshot(volumeId, subvolume.pool)
     try {
       const folder = await takeSnapshot(host, subvolume, nameSnapshot(volumeId))
-      return await backups.backUp({ ...request, folder }, options)
+      return await backups.backUp({ ...request, folder, method: 'snapshot' }, options)
     } finally {
       await this.#deleteSnapshot(volumeId, subvolume.pool)
     }
@@ -58,7 +91,7 @@ export class BackupJobs {
 
   async restore(order: VolumeOrder, options: JobOptions): Promise<JobResult> {
     const { backups, copies, store } = this.#options
-    const { sourceName: name, snapshot } = order
+    const { sourceName: name, snapshot, terms } = order
     const access = getAccess(order)
     // The same job may have made a copy before a restart, but the id of its backup is lost.
     if (await copies.isMade(order))
@@ -68,8 +101,11 @@ export class BackupJobs {
     const full = refusal(FULL, 'resource-exhausted')
     using room = order.wantsSnapshots ? undefined : watchRoom(folder, full)
     const signal = AbortSignal.any([options.signal, room?.signal ?? options.signal])
+    const spareFolder = order.wantsSnapshots
+      ? copies.folderOf(order.volumeId, 'staging')
+      : undefined
     const result = await backups
-      .restore({ access, name, snapshot, folder }, { ...options, signal })
+      .restore({ access, name, snapshot, terms, folder, spareFolder }, { ...options, signal })
       .catch((error: unknown) => Promise.reject(room?.signal.aborted ? full : error))
     // A backup has no labels. The copy gets those of the volume that it replaces, and of its mount.
     const { labels = new Map() } = (await findShownRecord(store.folderOf(order.name))) ?? {}

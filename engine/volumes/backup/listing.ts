@@ -1,0 +1,80 @@
+/** Lists restic's snapshots, and converts between their tags and the marks of a volume's backup. */
+import { type Json, numberAt, objectsAt, textAt, textsAt, timeAt } from '../../../lib/json/json.ts'
+import {
+  type BackupMarks,
+  type BackupMethod,
+  emptyBackupOwner,
+} from '../../../proto/gen/backups.ts'
+import type { DatedBackup } from '../../../rules/backup-retention.ts'
+import type { Repository } from './repository.ts'
+
+const TAG = 'tsswarm'
+const METHODS: readonly BackupMethod[] = ['snapshot', 'stopped', 'live']
+
+export type Snapshot = DatedBackup & {
+  readonly host: string
+  /** The folder that was backed up. */
+  readonly path: string
+  readonly wallMs: number
+  readonly bytes: number
+}
+
+/** Returns restic's flags for a new backup of a volume. */
+export function listMarkFlags(name: string, marks: BackupMarks): readonly string[] {
+  const { owner = emptyBackupOwner, method, isEmpty } = marks
+  const tags = [
+    TAG,
+    `volume=${owner.volumeId}`,
+    owner.swarmId && `swarm=${owner.swarmId}`,
+    owner.series && `series=${owner.series}`,
+    owner.isContinued && 'continued',
+    `method=${method}`,
+    isEmpty && 'empty',
+  ]
+  return [`--host=${name}`, ...tags.filter(Boolean).map((tag) => `--tag=${tag}`)]
+}
+
+/** Returns the backups of all volumes that had this name. */
+export function listBackups(repository: Repository, name: string): Promise<readonly Snapshot[]> {
+  return listSnapshots(repository, [`--host=${name}`, `--tag=${TAG}`])
+}
+
+/** Returns the backups that the flags select, with their full ids, oldest first. */
+export async function listSnapshots(
+  repository: Repository,
+  flags: readonly string[],
+): Promise<readonly Snapshot[]> {
+  let backups: readonly Snapshot[] = []
+  const onJson = (json: Json): void => {
+    backups = objectsAt(json).map(toSnapshot)
+  }
+  await repository.run(['snapshots', '--json', '--no-lock', ...flags], { onJson })
+  return backups.toSorted((one, other) => one.wallMs - other.wallMs)
+}
+
+function toSnapshot(json: Json): Snapshot {
+  const tags = textsAt(json, 'tags')
+  const read = (key: string): string =>
+    tags.find((tag) => tag.startsWith(`${key}=`))?.slice(key.length + 1) ?? ''
+  const [path = ''] = textsAt(json, 'paths')
+  const [date = ''] = textAt(json, 'time').split('T')
+  // Older versions recorded no method, but the name of the folder shows a snapshot.
+  const guess = path.endsWith(`/${read('volume')}.backup`) ? 'snapshot' : 'unknown'
+  return {
+    id: textAt(json, 'id'),
+    host: textAt(json, 'hostname'),
+    path,
+    wallMs: timeAt(json, 'time') ?? 0,
+    dayMs: Date.parse(date),
+    month: date.slice(0, date.lastIndexOf('-')),
+    bytes: numberAt(json, 'summary', 'total_bytes_processed'),
+    owner: {
+      swarmId: read('swarm'),
+      volumeId: read('volume'),
+      series: /^\d{1,15}$/.test(read('series')) ? Number(read('series')) : 0,
+      isContinued: tags.includes('continued'),
+    },
+    method: METHODS.find((each) => each === read('method')) ?? guess,
+    isEmpty: tags.includes('empty'),
+  }
+}
