@@ -6,6 +6,7 @@ import type { TaskState } from '../proto/gen/types.ts'
 import {
   emptyVolumeHome,
   emptyVolumeOrder,
+  emptyVolumeOrders,
   type VolumeHome,
   type VolumeOrder,
 } from '../proto/gen/volumes.ts'
@@ -28,7 +29,7 @@ function order(jobId: string, part: Partial<VolumeOrder> = {}): VolumeOrder {
 }
 
 function message(orders: readonly VolumeOrder[], homes: readonly VolumeHome[] = []): Assignments {
-  return change(1, 2, { volumes: { orders, homes } })
+  return change(1, 2, { volumes: { ...emptyVolumeOrders, orders, homes } })
 }
 
 function user(id: string, desiredState: TaskState = 'running', mount = volumeMount('data')): Task {

@@ -1,6 +1,7 @@
 /**
  * The agent's part of volumes that have a home (docs/contributing/volumes.md). It runs the jobs that
  * the managers order, one at a time for each volume, and says whether a task may use its volumes.
+ * Without contact to the managers, a standby repeats its last copy by itself.
  * It saves nothing: a restarted agent starts no task before it has its orders again.
  */
 import { isEqual } from '../lib/equal.ts'
@@ -9,6 +10,7 @@ import type { Task } from '../proto/gen/objects.ts'
 import {
   emptyVolumeOrders,
   emptyVolumeReport,
+  type VolumeFollow,
   type VolumeHome,
   type VolumeOrder,
   type VolumeOrders,
@@ -21,7 +23,7 @@ const PROGRESS_MS = 1_000
 
 export type VolumeEffect =
   /** The caller must answer with a report that is not `running`, even for a cancelled job. */
-  | { readonly kind: 'volume-job'; readonly order: VolumeOrder }
+  | { readonly kind: 'volume-job'; readonly order: VolumeOrder; readonly round?: number }
   | { readonly kind: 'volume-cancel'; readonly jobId: string }
   /** The volumes whose home is this node. The list replaces the one before it. */
   | { readonly kind: 'volume-homes'; readonly homes: readonly VolumeHome[] }
@@ -29,7 +31,12 @@ export type VolumeEffect =
 /** A job's result or progress, without the ids. */
 export type JobReport = Partial<Omit<VolumeReport, 'volumeId' | 'jobId'>>
 
-type Running = { readonly order: VolumeOrder; isCancelled: boolean; reportedMs: number }
+type Running = {
+  readonly order: VolumeOrder
+  readonly isRepeat: boolean
+  isCancelled: boolean
+  reportedMs: number
+}
 
 export class Volumes {
   #orders: VolumeOrders = emptyVolumeOrders
@@ -40,6 +47,8 @@ export class Volumes {
   readonly #running = new Map<string, Running>()
   /** The last reports of jobs that are still ordered, by job id. */
   readonly #ended = new Map<string, VolumeReport>()
+  /** When the last copy of each followed volume began, by the volume's id. */
+  readonly #copiedMs = new Map<string, number>()
 
   /** Takes in the managers' message. Returns the results that they do not seem to have. */
   accept({ volumes, full }: Assignments): readonly VolumeReport[] {
@@ -58,13 +67,14 @@ export class Volumes {
     const job = [...this.#running.values()].find(({ order }) => order.jobId === jobId)
     if (job === undefined) return undefined
     const report = { ...emptyVolumeReport, ...said, volumeId: job.order.volumeId, jobId }
+    const isSilent = job.isCancelled || job.isRepeat
     if (report.state !== 'running') {
       this.#running.delete(job.order.volumeId)
       this.#isDue = true
-      if (!job.isCancelled) this.#ended.set(jobId, report)
+      if (!isSilent) this.#ended.set(jobId, report)
     } else if (nowMs - job.reportedMs < PROGRESS_MS) return undefined
     job.reportedMs = nowMs
-    return job.isCancelled ? undefined : report
+    return isSilent ? undefined : report
   }
 
   /** Returns the volumes that the task must find in place, or undefined if it has to wait. */
@@ -80,7 +90,13 @@ export class Volumes {
     return homes.every(isReady) ? homes : undefined
   }
 
-  pump(nowMs: number): readonly VolumeEffect[] {
+  /** `isCutOff` says that the node has no contact with a leader, and so gets no new jobs. */
+  pump(nowMs: number, isCutOff = false): readonly VolumeEffect[] {
+    const effects = this.#obey(nowMs)
+    return isCutOff ? [...effects, ...this.#repeat(nowMs)] : effects
+  }
+
+  #obey(nowMs: number): readonly VolumeEffect[] {
     if (!this.#isDue) return NO_EFFECTS
     this.#isDue = false
     const effects: VolumeEffect[] = []
@@ -89,22 +105,65 @@ export class Volumes {
     this.#told = homes
     for (const job of this.#running.values()) {
       const { jobId } = job.order
-      if (job.isCancelled || orders.some((order) => order.jobId === jobId)) continue
+      if (job.isCancelled || this.#isWanted(job)) continue
       job.isCancelled = true
       effects.push({ kind: 'volume-cancel', jobId })
     }
     for (const order of orders) {
       if (this.#running.has(order.volumeId) || this.#ended.has(order.jobId)) continue
-      this.#running.set(order.volumeId, { order, isCancelled: false, reportedMs: nowMs })
+      // A snapshot that arrived between the promotions of two volumes could give them two moments.
+      if (order.kind === 'promote' && [...this.#running.values()].some((job) => job.isRepeat))
+        continue
+      this.#begin(order, false, nowMs)
       effects.push({ kind: 'volume-job', order })
     }
     return effects
+  }
+
+  /** The copies from one home with one interval begin together, so that they can share a moment. */
+  #repeat(nowMs: number): readonly VolumeEffect[] {
+    const isDue = ({ order, intervalMs }: VolumeFollow): boolean =>
+      order !== undefined &&
+      !this.#running.has(order.volumeId) &&
+      nowMs - (this.#copiedMs.get(order.volumeId) ?? Number.NEGATIVE_INFINITY) >= intervalMs
+    const groups = Map.groupBy(
+      this.#listFollows(),
+      ({ order, intervalMs }) => `${order?.source?.nodeId} ${intervalMs}`,
+    )
+    const due = [...groups.values()].filter((group) => group.every(isDue)).flat()
+    const orders = due.flatMap(({ order }) => order ?? [])
+    for (const order of orders) this.#begin(order, true, nowMs)
+    return orders.map((order) => ({ kind: 'volume-job', order, round: Math.floor(nowMs) + 1 }))
+  }
+
+  #listFollows(): readonly VolumeFollow[] {
+    const { orders, follows } = this.#orders
+    const isPromoting = orders.some(
+      ({ kind, jobId }) => kind === 'promote' && !this.#ended.has(jobId),
+    )
+    // A repeat would change what a promotion or the last pass of a move has built on.
+    const taken = orders.filter(({ epoch }) => epoch !== 0).map(({ volumeId }) => volumeId)
+    return isPromoting ? [] : follows.filter(({ order }) => !taken.includes(order?.volumeId ?? ''))
+  }
+
+  #isWanted({ order: { jobId }, isRepeat }: Running): boolean {
+    return isRepeat
+      ? this.#listFollows().some(({ order }) => order?.jobId === jobId)
+      : this.#orders.orders.some((order) => order.jobId === jobId)
+  }
+
+  #begin(order: VolumeOrder, isRepeat: boolean, nowMs: number): void {
+    this.#running.set(order.volumeId, { order, isRepeat, isCancelled: false, reportedMs: nowMs })
+    if (order.kind === 'copy') this.#copiedMs.set(order.volumeId, nowMs)
   }
 
   #replace(orders: VolumeOrders): void {
     this.#orders = orders
     this.#homes = new Map(orders.homes.map((home) => [home.name, home]))
     this.#isDue = true
+    const all = [...orders.orders, ...orders.follows.map(({ order }) => order)]
+    const known = new Set(all.map((order) => order?.volumeId))
+    for (const id of this.#copiedMs.keys()) if (!known.has(id)) this.#copiedMs.delete(id)
     const ordered = new Set(orders.orders.map(({ jobId }) => jobId))
     for (const jobId of this.#ended.keys()) if (!ordered.has(jobId)) this.#ended.delete(jobId)
   }

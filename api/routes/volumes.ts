@@ -78,7 +78,7 @@ async function removeVolume(api: Api, ask: ApiRequest): Promise<Answer> {
 /**
  * Removes unused volumes. As in Docker, volumes with driver options are kept. Such a volume might
  * store its data elsewhere, so its removal might free no space here. Volumes that a service mounts
- * are kept too, even if it has no task here.
+ * are kept too, even if it has no task here, and so are those that have or had a home.
  */
 async function pruneVolumes(api: Api, ask: ApiRequest): Promise<Answer> {
   const { backend } = api
@@ -92,10 +92,14 @@ async function pruneVolumes(api: Api, ask: ApiRequest): Promise<Answer> {
       passesPruneLabels(filters, own),
   )
   const needed = await listNeeded(api, unused)
+  const kept: string[] = []
   const deleted: string[] = []
   let reclaimed = 0
   for (const { name } of unused) {
-    if (needed.has(name)) continue
+    if (needed.has(name) || (await backend.volumes.hadHome?.(name))) {
+      kept.push(name)
+      continue
+    }
     const bytes = await backend.volumes.measure(name).catch(ignoreRefusal)
     // Skip volumes that cannot be removed. A container may have started using one since they were
     // listed.
@@ -105,7 +109,9 @@ async function pruneVolumes(api: Api, ask: ApiRequest): Promise<Answer> {
     deleted.push(name)
     reclaimed += bytes ?? 0
   }
-  return json({ VolumesDeleted: deleted, SpaceReclaimed: reclaimed })
+  // Docker has no such field, and its clients ignore it.
+  const VolumesKept = kept.length === 0 ? undefined : kept
+  return json({ VolumesDeleted: deleted, SpaceReclaimed: reclaimed, VolumesKept })
 }
 
 async function listNeeded(

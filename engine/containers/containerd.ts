@@ -64,9 +64,10 @@ import type {
   Started,
 } from '../runtime/runtime.ts'
 import type { Backups } from '../volumes/backup/backups.ts'
+import { findMarker } from '../volumes/data/marker.ts'
 import { NodeVolumeData } from '../volumes/data/node-volume-data.ts'
 import { Pools } from '../volumes/data/pools.ts'
-import { Support } from '../volumes/data/support.ts'
+import { Freezer } from '../volumes/freezer.ts'
 import { readMountHost } from '../volumes/mount-host.ts'
 import { Subpaths } from '../volumes/subpaths.ts'
 import { VolumeStore } from '../volumes/volume-store.ts'
@@ -166,7 +167,7 @@ export class ContainerdRuntime implements Runtime {
   readonly inspection: ContainerInspection
   readonly #airgap: AirgapFolder | undefined
   readonly #pruner: Pruner
-  readonly #volumeSupport: Support
+  readonly #freezer: Freezer
 
   /**
    * Do not call this constructor directly. Use `openContainerd`, which first creates the necessary
@@ -174,12 +175,20 @@ export class ContainerdRuntime implements Runtime {
    */
   constructor(
     options: ContainerdOptions,
-    client: ContainerdClient,
+    connection: ContainerdClient,
     { apparmor, mountHost }: { readonly apparmor: AppArmor; readonly mountHost: MountHost },
   ) {
     const { host, stateDirectory, log, logShipping } = options
     const { snapshotter, cgroupDriver: driver, cgroupParent: parent } = host.facts
     const cgroups = new Cgroups({ root: CGROUP_ROOT, driver, parent })
+    const runDirectory = dirname(host.facts.runtimeRoot)
+    const freezer = new Freezer({
+      host,
+      directory: join(runDirectory, 'frozen'),
+      findSwitch: (id) => cgroups.findFreezer(id),
+    })
+    this.#freezer = freezer
+    const client = { ...connection, tasks: freezer.guard(connection.tasks) }
     const machine = readMachine(cgroups, apparmor.profile)
     const limits = { ...IMAGE_LIMITS, ...options.imageLimits }
     const unpacker = new Unpacker(client, { snapshotter, limits })
@@ -227,13 +236,15 @@ export class ContainerdRuntime implements Runtime {
       address: host.findLinkAddress(taskId) ?? '',
       files: listTaskFiles(join(taskDirectory, taskId)),
     })
-    const runDirectory = dirname(host.facts.runtimeRoot)
     const directory = join(stateDirectory, 'volumes')
     const pools = new Pools(host, directory, log)
     const store = new VolumeStore(host, {
       directory,
       attach: (folder) => pools.attach(folder),
       beforeRemove: async (name, folder) => this.volumeData?.beforeRemove(name, folder),
+      requireLocal: async (name) => this.volumeData?.requireLocal(name),
+      expectChange: (name) => this.volumeData?.expectChange(name),
+      isMarked: async (folder) => (await findMarker(folder)) !== undefined,
       listUsers: () => listVolumeUsers(client),
       engine,
     })
@@ -247,6 +258,8 @@ export class ContainerdRuntime implements Runtime {
         directory,
         store,
         pools,
+        engine,
+        freezer,
         log,
         exec: (taskId, exec) => this.exec(taskId, exec),
         provideImage: async (wanted, volumeId, signal) => {
@@ -259,7 +272,6 @@ export class ContainerdRuntime implements Runtime {
       })
       this.volumeSharing = this.volumeData
     }
-    this.#volumeSupport = new Support({ host, directory, engine })
     const subpaths = new Subpaths(host, join(runDirectory, 'subpaths'))
     const volumes = new ContainerVolumes({
       host,
@@ -345,6 +357,7 @@ export class ContainerdRuntime implements Runtime {
       client,
       host,
       lifecycle,
+      volumes,
       imageMountHost: { client, snapshotter, rootfs, subpaths },
       memory,
       taskDirectory,
@@ -405,7 +418,7 @@ export class ContainerdRuntime implements Runtime {
       dataPathMtu: host.facts.mtu,
       routes: await host.readSiteRoutes(),
       pathKeys: paths.keys,
-      ...(this.volumeData && { volumeSupport: await this.#volumeSupport.describe() }),
+      ...(this.volumeData && { volumeSupport: await this.volumeData.describe() }),
       closedPorts: host.listClosedPorts(),
       router: host.describeRouter(),
       warnings: [
@@ -472,8 +485,9 @@ export class ContainerdRuntime implements Runtime {
     })
   }
 
-  /** Kills `docker exec` processes that a previous run of the daemon left behind. */
+  /** Ends the pauses and the `docker exec` processes that a previous daemon left behind. */
   async endLeftovers(): Promise<void> {
+    await this.#freezer.clean()
     try {
       await this.#execs.endLeftovers()
     } catch (error) {

@@ -42,6 +42,7 @@ test.each<[string, string, readonly string[], boolean]>([
     client: { containers } as unknown as ContainerdClient,
     host: newHost(),
     lifecycle: { settle: async () => undefined },
+    volumes: { requireLocal: async () => undefined },
     processes: { start: async () => ({ containerId: '', pid: 1, hostPorts: [] }) },
     preparation: {
       renew: async () => {
@@ -113,6 +114,7 @@ test('a stored bind mount loses the option rw when its container starts', async 
   const standalone = new ContainerdStandalone({
     client: { containers },
     lifecycle: { settle: async () => undefined },
+    volumes: { requireLocal: async () => undefined },
     processes: { start: async () => ({ containerId: '', pid: 1, hostPorts: [] }) },
   } as unknown as ContainerdStandaloneOptions)
 

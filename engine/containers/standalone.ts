@@ -46,6 +46,7 @@ import type {
   StandaloneStarted,
 } from '../runtime/runtime.ts'
 import { type ImageMountHost, withImageMounts } from '../volumes/image-mounts.ts'
+import type { ContainerVolumes } from '../volumes/volumes.ts'
 import { inputOf } from './attachment.ts'
 import { readBlockLimits } from './host/block-limits.ts'
 import type { Lifecycle } from './lifecycle.ts'
@@ -66,6 +67,7 @@ export type ContainerdStandaloneOptions = {
   readonly processes: Pick<Processes, 'start'>
   readonly specHost: SpecHost
   readonly taskDirectory: string
+  readonly volumes: Pick<ContainerVolumes, 'requireLocal'>
 }
 
 const LIMITS_TYPE = 'types.containerd.io/opencontainers/runtime-spec/1/LinuxResources'
@@ -119,13 +121,16 @@ export class ContainerdStandalone implements StandaloneRuntime {
   }
 
   async prepare(task: Task, options: StandaloneOptions): Promise<void> {
+    await this.#options.volumes.requireLocal(task.spec?.container?.mounts ?? [])
     await this.#options.preparation.prepare(task, NEVER_ABORTED, {
       standalone: withoutInterfaces(options),
     })
   }
 
   async start(task: Task, options: StandaloneOptions): Promise<StandaloneStarted> {
-    const { host, lifecycle } = this.#options
+    const { host, lifecycle, volumes } = this.#options
+    // A volume may have moved away since the container was created.
+    await volumes.requireLocal(task.spec?.container?.mounts ?? [])
     // Wait until the container's previous run is cleaned up. Otherwise the cleanup would remove the
     // new run's network.
     await lifecycle.settle(task.id)

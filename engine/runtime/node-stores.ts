@@ -36,6 +36,8 @@ export interface LocalVolumes {
   remove(name: string): Promise<void>
   /** Returns the size of the volume's own files on disk, in bytes. */
   measure(name: string): Promise<number>
+  /** Returns whether the volume has or had a home. No prune removes such a volume. */
+  hadHome?(name: string): Promise<boolean>
   /** Calls `onChange` when a named volume has come or gone. `create` and `remove` wait for it. */
   watch?(onChange: () => Promise<void>): void
 }

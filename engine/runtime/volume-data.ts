@@ -9,6 +9,8 @@ export type JobResult = Partial<Omit<VolumeReport, 'volumeId' | 'jobId' | 'state
 
 export type JobOptions = {
   readonly signal: AbortSignal
+  /** Present if a standby repeats a `copy` job by itself (`VolumeWish.round`). */
+  readonly round?: number | undefined
   readonly onProgress: (progress: JobProgress) => void
 }
 

@@ -2,6 +2,7 @@
  * The interfaces between the volumes of a node and the rest of the swarm. The code in `node/volumes`
  * connects both to the network. `proto/volume-streams.proto` describes the messages.
  */
+import type { LookAtCopy } from '../../proto/gen/container-streams.ts'
 import type { VolumePart, VolumeRead } from '../../proto/gen/volume-streams.ts'
 import type { VolumeSource } from '../../proto/gen/volumes.ts'
 
@@ -16,10 +17,14 @@ export interface VolumePeers {
   reach(source: VolumeSource): VolumeExchange
   /** Throws a SwarmError unless the managers let this node remove its volume of this name. */
   release(name: string): Promise<void>
+  /** Names the volume's home if that is another node. Throws if no manager answers soon. */
+  findHome(name: string): Promise<string>
 }
 
 export interface VolumeSharing {
   connect(peers: VolumePeers): void
   /** Returns the exchange for a node whose certificate has this id. */
   serve(nodeId: string): VolumeExchange
+  /** Mounts a copy read-only, and yields what the request's mode asks for. */
+  look(wanted: LookAtCopy, signal: AbortSignal): AsyncIterable<Uint8Array>
 }

@@ -33,6 +33,13 @@ export function newBlankRecord(): VolumeRecord {
   return { labels: new Map(), options: new Map(), createdMs: Date.now(), awaitsLabels: true }
 }
 
+/** Returns where a volume's files are on the node's disk, unless options put them elsewhere. */
+export function findLocalFiles(folder: string, record: VolumeRecord): string | undefined {
+  if ((record.engineOptions ?? record.options).size === 0) return join(folder, '_data')
+  // A plain volume of a Docker Engine is a bind mount of the Engine's own folder.
+  return /^\/.*\/_data$/.exec(record.engineOptions?.get('device') ?? '')?.[0]
+}
+
 /** Describes the damage to a volume's record. Returns undefined if the record is intact. */
 export async function findRecordDamage(
   name: string,

@@ -69,6 +69,12 @@ export type VolumeStoreOptions = {
   readonly engine?: Pick<DockerEngine, 'findVolume'> | undefined
   /** Mounts the file system of a volume with snapshots. Does nothing for any other volume. */
   readonly attach?: (folder: string) => Promise<unknown>
+  /** Throws if the named volume has its home on another node. */
+  readonly requireLocal?: (name: string) => Promise<void>
+  /** Returns whether the volume in the folder has or had a home. */
+  readonly isMarked?: (folder: string) => Promise<boolean>
+  /** Called when a container starts with a named volume, or when its folder has come or gone. */
+  readonly expectChange?: (name: string) => void
   /** Called before an unused volume is removed. It may refuse, or delete the folder itself. */
   readonly beforeRemove?: (name: string, folder: string) => Promise<void>
 }
@@ -168,6 +174,20 @@ export class VolumeStore implements LocalVolumes {
     this.#onChange = onChange
   }
 
+  /** Has the node describe its volumes again. */
+  reportChange(): Promise<void> {
+    return this.#onChange()
+  }
+
+  /** Throws if a volume that no task asks for has its home on another node. */
+  async requireLocal({ name, labels }: Omit<VolumeRequest, 'options'>): Promise<void> {
+    if (!labels.has(ANONYMOUS_LABEL)) await this.#options.requireLocal?.(name)
+  }
+
+  async hadHome(name: string): Promise<boolean> {
+    return (await this.#options.isMarked?.(this.folderOf(name))) ?? false
+  }
+
   withLock<T>(name: string, work: (volume: LockedVolume) => Promise<T>): Promise<T> {
     const folder = this.folderOf(name)
     const adopt = async (): Promise<boolean> => {
@@ -179,7 +199,10 @@ export class VolumeStore implements LocalVolumes {
       return true
     }
     const unmount = (): Promise<void> => this.#unmount(folder)
-    const changed = (): void => void this.#onChange()
+    const changed = (): void => {
+      this.#options.expectChange?.(name)
+      void this.#onChange()
+    }
     return this.#lock.run(folder, () => work({ folder, adopt, unmount, changed }))
   }
 
@@ -216,6 +239,7 @@ export class VolumeStore implements LocalVolumes {
    * reboot.
    */
   async mountFor(taskId: string, names: readonly string[]): Promise<void> {
+    for (const name of names) this.#options.expectChange?.(name)
     const anonymous = await readFolders(join(this.#options.directory, 'anonymous', taskId))
     const folders = [
       ...names.map((name) => this.folderOf(name)),
@@ -266,8 +290,9 @@ export class VolumeStore implements LocalVolumes {
     await this.#delete(folder)
   }
 
-  async usersOf(folder: string): Promise<readonly VolumeUser[]> {
-    return (await this.#listUsers()).filter((user) => this.#refersTo(user, folder))
+  async usersOf(...folders: readonly string[]): Promise<readonly VolumeUser[]> {
+    const users = await this.#listUsers()
+    return users.filter((user) => folders.some((folder) => this.#refersTo(user, folder)))
   }
 
   async list(): Promise<readonly Volume[]> {
@@ -326,6 +351,7 @@ export class VolumeStore implements LocalVolumes {
   async create(wanted: VolumeRequest): Promise<Volume> {
     const { name } = wanted
     checkVolume(wanted)
+    await this.requireLocal(wanted)
     const folder = this.folderOf(name)
     await this.#lock.run(folder, () => this.#ensure(folder, wanted))
     await this.#onChange()
@@ -352,11 +378,12 @@ export class VolumeStore implements LocalVolumes {
     return measureFiles(this.#host, `${mountpoint}/`)
   }
 
-  /** Returns the mount points in volumes' folders. The pools of volumes with snapshots stay. */
+  /** Returns the mount points in volumes' folders. Pools and the mounts for looks stay. */
   async #listDevices(): Promise<readonly string[]> {
     const { directory } = this.#options
     const points = await listMountPoints(directory)
-    return points.filter((point) => !isWithin(point, join(directory, 'pools')))
+    const others = ['pools', 'looks'].map((name) => join(directory, name))
+    return points.filter((point) => !others.some((other) => isWithin(point, other)))
   }
 
   async #isUsed(folder: string): Promise<boolean> {

@@ -69,6 +69,16 @@ export class ContainerVolumes {
     return prepared
   }
 
+  /** Throws if a standalone container would get a volume whose home is another node. */
+  async requireLocal(mounts: readonly Mount[]): Promise<void> {
+    const checks = planMounts(mounts, []).map((mount) =>
+      mount.kind === 'volume' && mount.name !== undefined
+        ? this.#options.store.requireLocal({ name: mount.name, labels: mount.labels })
+        : undefined,
+    )
+    await Promise.all(checks)
+  }
+
   /**
    * Releases the reservation that protects a new container's volumes while the container is being
    * prepared. Call this when the preparation fails, or once containerd has a record of the

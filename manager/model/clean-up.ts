@@ -1,6 +1,6 @@
 /**
  * Says which of a node's images and volumes a clean-up must spare, because a service names them. It
- * does not matter whether the service has a task, or where.
+ * does not matter whether the service has a task, or where. A volume that has a home is spared too.
  */
 import { formatReference } from '../../lib/docker/image-reference.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -14,6 +14,7 @@ import type { View } from '../store/view.ts'
 import { listUsedImages } from './images/copies.ts'
 import { ImageHolders } from './images/holders.ts'
 import { isGlobal } from './mode.ts'
+import { findVolume } from './volumes/homes.ts'
 
 /** Stands for every slot in a name, because a service that was scaled down may grow again. */
 const ANY_SLOT = 987_654_321
@@ -45,7 +46,10 @@ export function findNeeded(
       .filter(({ name, digest }) => keys.has(name) || keys.has(digest))
       .map(({ name }) => name),
     volumes: volumes.filter(
-      (name) => mounted.has(name) || perSlot.some((parts) => hasSlot(name, parts)),
+      (name) =>
+        mounted.has(name) ||
+        (findVolume(view, name)?.nodeId ?? '') !== '' ||
+        perSlot.some((parts) => hasSlot(name, parts)),
     ),
   }
 }

@@ -1,9 +1,13 @@
-/** Carries out the agent's effects for volumes, and passes the results back to it. */
+/** Carries out the agent's effects for volumes, and the managers' requests to look at a copy. */
+
 import type { JobReport, VolumeEffect } from '../../agent/volumes.ts'
 import type { JobResult, VolumeData } from '../../engine/runtime/volume-data.ts'
+import type { VolumeSharing } from '../../engine/runtime/volume-sharing.ts'
 import { messageOf, SwarmError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
+import type { FromContainer, LookAtCopy, ToContainer } from '../../proto/gen/container-streams.ts'
 import type { VolumeOrder } from '../../proto/gen/volumes.ts'
+import type { BidiStream } from '../../proto/rpc.ts'
 
 export type VolumeJobsOptions = {
   readonly data: VolumeData | undefined
@@ -22,7 +26,7 @@ export class VolumeJobs {
   apply(effect: VolumeEffect): void {
     if (effect.kind === 'volume-homes') this.#options.data?.setHomes(effect.homes)
     else if (effect.kind === 'volume-cancel') this.#running.get(effect.jobId)?.abort()
-    else void this.#run(effect.order)
+    else void this.#run(effect.order, effect.round)
   }
 
   /** Ends all jobs. The managers order them again from the next daemon. */
@@ -30,14 +34,18 @@ export class VolumeJobs {
     for (const abort of this.#running.values()) abort.abort()
   }
 
-  async #run(order: VolumeOrder): Promise<void> {
+  async #run(order: VolumeOrder, round: number | undefined): Promise<void> {
     const { data, log, report } = this.#options
     const { jobId, name: volume, kind: job } = order
     const abort = new AbortController()
     this.#running.set(jobId, abort)
     const run = async (): Promise<JobResult> => {
       if (data === undefined) throw new SwarmError('unimplemented', 'this runtime has no volumes')
-      return data.run(order, { signal: abort.signal, onProgress: (made) => report(jobId, made) })
+      return data.run(order, {
+        signal: abort.signal,
+        round,
+        onProgress: (made) => report(jobId, made),
+      })
     }
     const result = await run().then(
       (done): JobReport => ({ ...done, state: 'done' }),
@@ -49,4 +57,16 @@ export class VolumeJobs {
     this.#running.delete(jobId)
     report(jobId, result)
   }
+}
+
+export async function lookAtCopy(
+  { volumeSharing }: { readonly volumeSharing?: Pick<VolumeSharing, 'look'> },
+  wanted: LookAtCopy,
+  stream: BidiStream<ToContainer, FromContainer>,
+): Promise<void> {
+  if (volumeSharing === undefined)
+    throw new SwarmError('unimplemented', 'this node has no volumes: use the containerd runtime')
+  for await (const data of volumeSharing.look(wanted, stream.signal))
+    await stream.send({ body: { kind: 'output', output: { kind: 'stdout', data } } })
+  await stream.send({ body: { kind: 'exit', exit: { exitCode: 0 } } })
 }

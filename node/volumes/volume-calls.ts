@@ -1,9 +1,13 @@
-/** This node's calls about volumes: it reads one from its home, or asks whether it may remove one. */
+/** This node's calls about volumes: it reads one from its home, or asks the managers about one. */
 import type { VolumeExchange } from '../../engine/runtime/volume-sharing.ts'
 import { MIB } from '../../lib/amount.ts'
 import { isCode, messageOf, SwarmError } from '../../lib/errors.ts'
 import { withTimeout } from '../../lib/io/timeout.ts'
-import { volumeContentService, volumeHomesService } from '../../proto/gen/volume-streams.ts'
+import {
+  volumeContentService,
+  volumeHomesService,
+  volumePlacesService,
+} from '../../proto/gen/volume-streams.ts'
 import type { VolumeSource } from '../../proto/gen/volumes.ts'
 import { newChannel, newClient } from '../../proto/grpc.ts'
 import type { ClientStream } from '../../proto/rpc.ts'
@@ -13,6 +17,8 @@ import { credentialsOf, type TransportIdentity } from '../io/node-tls.ts'
 /** The source may be silent for long while it reads files, so only pings show that it is alive. */
 const KEEPALIVE_MS = 10_000
 const ANSWER_MS = 10_000
+/** A standalone container waits this long for the managers, and then starts without their answer. */
+const FIND_MS = 3_000
 const WINDOW_BYTES = 4 * MIB
 
 /** Returns the exchange with a volume's home. The home's certificate must have the source's id. */
@@ -67,6 +73,21 @@ export async function releaseVolume(
       throw new SwarmError('already-exists', `remove ${name}: ${cause.message}`, { cause })
     throw newUnasked(name, messageOf(cause))
   }
+}
+
+/** Returns the name of the volume's home if that is another node, and otherwise an empty text. */
+export async function askForHome(
+  name: string,
+  managers: readonly string[],
+  identity: TransportIdentity,
+): Promise<string> {
+  // All are asked at once, so that dead ones cost no time.
+  const answers = managers.map((addr) =>
+    askManagers([addr], identity, (channel) =>
+      newClient(channel, volumePlacesService).findHome({ name }, { deadlineMs: FIND_MS }),
+    ),
+  )
+  return (await Promise.any(answers)).home
 }
 
 export function newUnasked(name: string, reason: string): SwarmError {

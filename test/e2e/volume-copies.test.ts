@@ -5,7 +5,6 @@ import { join } from 'node:path'
 import { describe, expect, test, vi } from 'vitest'
 import type { Session } from '../../engine/runtime/runtime.ts'
 import type { Backups } from '../../engine/volumes/backup/backups.ts'
-import { Support } from '../../engine/volumes/data/support.ts'
 import { MIB } from '../../lib/amount.ts'
 import { refusal } from '../../lib/errors.ts'
 import { emptyBackupAccess, type VolumeClaim } from '../../proto/gen/volumes.ts'
@@ -16,7 +15,7 @@ const MISSING = { retriable: true, message: expect.stringContaining('restore db 
 const NONE = new Map<string, string>()
 
 function claim(node: VolumeNode, epoch: number, how: Partial<VolumeClaim>, volumeId = 'v1') {
-  const all = { mode: 'existing', fromEpoch: 0, isFirstUse: false, ...how } as const
+  const all = { mode: 'existing', fromEpoch: 0, fromKey: '', isFirstUse: false, ...how } as const
   return node.run({ kind: 'claim', volumeId, epoch, claim: all })
 }
 
@@ -197,7 +196,7 @@ test('plain volumes are measured one at a time', async () => {
   await node.run({
     ...other,
     kind: 'claim',
-    claim: { mode: 'any', fromEpoch: 0, isFirstUse: true },
+    claim: { mode: 'any', fromEpoch: 0, fromKey: '', isFirstUse: true },
   })
 
   await Promise.all([
@@ -235,6 +234,9 @@ test('a loop file is preallocated, has direct I/O, grows, and must exist', async
   const sizeBytes = SIZE_BYTES + 64 * MIB
   const usage = await node.run({ kind: 'measure', epoch: 1, sizeBytes })
   expect(usage.capacityBytes).toBe(sizeBytes)
+  expect((await node.run({ kind: 'measure', epoch: 1, sizeBytes: 0 })).capacityBytes).toBe(
+    sizeBytes,
+  )
   expect(allocated()).toBeGreaterThanOrEqual(sizeBytes)
 
   sh('/', `rm ${image}`)
@@ -282,17 +284,20 @@ test("a Docker Engine's volume is claimed, measured and moved, and its files sta
 })
 
 test('the description lists programs and named volumes, and says if the list is partial', async () => {
-  const node = await new VolumeNode('a').create(false)
+  const listVolumes = vi.fn()
+  const node = await new VolumeNode('a', { listing: { listVolumes } }).create(false)
   const tmpfs = new Map(Object.entries({ type: 'tmpfs', device: 'tmpfs' }))
   const onChange = vi.fn(() => Promise.resolve())
   node.store.watch(onChange)
   await node.store.create({ name: 'shared', labels: NONE, options: tmpfs })
   expect(onChange).toHaveBeenCalled()
   const describeWith = (names: readonly string[] | undefined) => {
-    const listVolumes = async () =>
-      names?.map((name) => ({ name, labels: NONE, options: NONE })) ?? Promise.reject(new Error())
-    const { directory } = node
-    return new Support({ host: { run: runProgram }, directory, engine: { listVolumes } }).describe()
+    listVolumes.mockImplementation(
+      async () =>
+        names?.map((name) => ({ name, labels: NONE, options: NONE })) ??
+        Promise.reject(new Error()),
+    )
+    return node.data.describe()
   }
 
   expect(await describeWith(['old', 'shared'])).toEqual({
@@ -300,10 +305,12 @@ test('the description lists programs and named volumes, and says if the list is 
     btrfs: true,
     restic: true,
     isPartial: false,
+    listsCopies: true,
+    copies: [{ kind: 'live', name: NAME, volumeId: 'v1', epoch: 1, key: '', sinceWallMs: 0 }],
     volumes: [
-      { name: NAME, hasOptions: false },
-      { name: 'old', hasOptions: false },
-      { name: 'shared', hasOptions: true },
+      { name: NAME, hasOptions: false, database: '' },
+      { name: 'old', hasOptions: false, database: '' },
+      { name: 'shared', hasOptions: true, database: '' },
     ],
   })
   expect((await describeWith(undefined)).isPartial).toBe(true)

@@ -16,6 +16,7 @@ import {
   type NodeVolumeDataOptions,
 } from '../../engine/volumes/data/node-volume-data.ts'
 import { Pools } from '../../engine/volumes/data/pools.ts'
+import { Freezer } from '../../engine/volumes/freezer.ts'
 import {
   VolumeStore,
   type VolumeStoreOptions,
@@ -24,6 +25,7 @@ import {
 import { MIB } from '../../lib/amount.ts'
 import { silentLog } from '../../lib/log.ts'
 import {
+  emptyVolumeClaim,
   emptyVolumeHome,
   emptyVolumeOrder,
   type VolumeHome,
@@ -35,9 +37,11 @@ export const NAME = 'db'
 export const SIZE_BYTES: number = 256 * MIB
 
 export type NodeSetup = Partial<
-  Pick<NodeVolumeDataOptions, 'backups' | 'exec' | 'host' | 'provideImage'>
+  Pick<NodeVolumeDataOptions, 'exec' | 'host' | 'provideImage'>
 > &
   Pick<VolumeStoreOptions, 'engine'> & {
+    readonly backups?: Partial<NodeVolumeDataOptions['backups']>
+    readonly listing?: NodeVolumeDataOptions['engine']
     /** Gives the node a disk of its own with this file system. */
     readonly disk?: 'btrfs' | 'tmpfs'
   }
@@ -62,9 +66,10 @@ export class VolumeNode {
   home: VolumeHome = { ...emptyVolumeHome, id: 'v1', name: NAME, isClaimed: true }
   hasSnapshots = false
   release: (name: string) => Promise<void> = () => Promise.resolve()
-  #source: VolumeExchange | undefined
+  findHome: (name: string) => Promise<string> = () => Promise.resolve('')
+  source: VolumeExchange | undefined
 
-  constructor(id: string, { disk, engine, ...others }: NodeSetup = {}) {
+  constructor(id: string, { disk, engine, listing, backups, ...others }: NodeSetup = {}) {
     const root = mkdtempSync(join(tmpdir(), 'tsswarm-data-'))
     const directory = join(root, 'volumes')
     onTestFinished(() => {
@@ -89,6 +94,8 @@ export class VolumeNode {
       engine,
       listUsers: async () => this.users,
       attach: (folder) => pools.attach(folder),
+      requireLocal: (name) => this.data.requireLocal(name),
+      expectChange: (name) => this.data.expectChange(name),
       beforeRemove: (name, folder) => this.data.beforeRemove(name, folder),
     })
     this.data = new NodeVolumeData({
@@ -98,14 +105,22 @@ export class VolumeNode {
       store: this.store,
       programs: newLocalPrograms(root),
       log: silentLog,
+      engine: listing,
+      // The id of a test's container is the file that freezes it.
+      freezer: new Freezer({
+        host: { run },
+        directory: join(root, 'frozen'),
+        findSwitch: (file) => file,
+      }),
       readerWaitMs: 200,
-      backups: { backUp: unused, restore: unused },
+      backups: { backUp: unused, restore: unused, probe: unused, check: unused, ...backups },
       exec: unused,
       provideImage: unused,
       ...others,
     })
     this.data.connect({
-      reach: () => this.#source ?? this.data.serve(id),
+      reach: () => this.source ?? this.data.serve(id),
+      findHome: (name) => this.findHome(name),
       release: (name) => this.release(name),
     })
   }
@@ -121,7 +136,7 @@ export class VolumeNode {
 
   /** Claims a new volume with epoch 1, and runs a script in it. */
   async create(wantsSnapshots: boolean, script = 'echo one > file'): Promise<this> {
-    const claim = { mode: 'any', fromEpoch: 0, isFirstUse: true } as const
+    const claim = { ...emptyVolumeClaim, isFirstUse: true }
     await this.run({ kind: 'claim', epoch: 1, claim, wantsSnapshots })
     await this.open(1, wantsSnapshots)
     this.sh(script)
@@ -145,9 +160,12 @@ export class VolumeNode {
     jobs += 1
     const { jobId = `job${jobs}`, epoch = 0 } = order
     const keepSnapshots = [...(order.keepSnapshots ?? []), jobId]
-    from.setHome({ readers: [{ jobId, nodeId: this.id, isFinal: epoch !== 0 }], keepSnapshots })
+    from.setHome({
+      readers: [{ jobId, nodeId: this.id, isFinal: epoch !== 0, momentId: '' }],
+      keepSnapshots,
+    })
     const exchange = from.data.serve(this.id)
-    this.#source = through?.(exchange) ?? exchange
+    this.source = through?.(exchange) ?? exchange
     const { hasSnapshots } = from
     const source = { nodeId: from.id, addr: '', epoch: from.home.epoch, hasSnapshots }
     return this.run({ kind: 'copy', source, ...order, jobId, keepSnapshots }, options)

@@ -200,6 +200,18 @@ export class Cgroups {
     return folder === undefined ? '' : readText(join(folder, file))
   }
 
+  /** Returns the file that freezes a container, or undefined if it has no processes. */
+  findFreezer(taskId: string): string | undefined {
+    if (this.listPids(taskId).length === 0) return undefined
+    const [folder] = this.#folders(taskId, 'freezer')
+    if (folder !== undefined)
+      return join(folder, this.version === 2 ? 'cgroup.freeze' : 'freezer.state')
+    throw new SwarmError(
+      'failed-precondition',
+      `container ${taskId} cannot be paused: mount the cgroup controller freezer`,
+    )
+  }
+
   /**
    * Returns the existing folders of the container's cgroup. With cgroup v1, there is one per
    * controller.

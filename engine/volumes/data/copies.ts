@@ -6,16 +6,23 @@
 import { randomUUID } from 'node:crypto'
 import { mkdir, realpath, rename, symlink } from 'node:fs/promises'
 import { basename, dirname, join, relative } from 'node:path'
+import { isCode } from '../../../lib/errors.ts'
 import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
 import type { Log } from '../../../lib/log.ts'
 import { ignoreMissing } from '../../../lib/system-error.ts'
 import type { VolumeOrder } from '../../../proto/gen/volumes.ts'
 import { NEWEST_SNAPSHOT } from '../../../rules/volume-settings.ts'
-import { type VolumeRecord, writeRecord } from '../volume-record.ts'
+import {
+  findShownRecord,
+  newBlankRecord,
+  type VolumeRecord,
+  writeRecord,
+} from '../volume-record.ts'
 import { type Commands, listEntries, runCommand, syncFileSystem, syncFolders } from './commands.ts'
 import { findMarker, writeMarker } from './marker.ts'
 import { exists, type Pool, type Pools, type Subvolume } from './pools.ts'
 import { deleteSnapshots, deleteSubvolume, findSnapshotNamed, listSnapshots } from './snapshots.ts'
+import { chooseSnapshot } from './standby-snapshots.ts'
 
 export type CopiesOptions = {
   readonly host: Commands
@@ -28,14 +35,15 @@ export type CopiesOptions = {
 /** The beginnings of the names of folders that are being deleted, without and with snapshots. */
 const DISCARDED = '.discarded.'
 const REMOVED = '.removed.'
-/** Marks the name of a copy that no order will ever name. */
-const UNKNOWN = '.unknown.'
+/** Marks the name of a copy that no order can find by an id and an epoch. */
+export const UNKNOWN = '.unknown.'
 const NAME_LENGTH_MAX = 200
 
 export class Copies {
   readonly directory: string
   readonly #options: CopiesOptions
   readonly #erasing = new KeyedLock()
+  readonly #renaming = new KeyedLock()
 
   constructor(options: CopiesOptions) {
     this.#options = options
@@ -44,6 +52,15 @@ export class Copies {
 
   folderOf(volumeId: string, epoch: number | 'staging'): string {
     return join(this.directory, `${volumeId}.${epoch}`)
+  }
+
+  /** Runs `work` while no copy is renamed, so that a list of the copies can miss none. */
+  withoutRenames<T>(work: () => Promise<T>): Promise<T> {
+    return this.#renaming.run('all', work)
+  }
+
+  rename(from: string, to: string): Promise<void> {
+    return this.withoutRenames(() => rename(from, to))
   }
 
   /** Returns whether the job has made its copy already, before a restart. */
@@ -72,11 +89,13 @@ export class Copies {
     return realpath(data)
   }
 
-  /** Replaces the staging folder with a writable snapshot of a snapshot. */
-  async stageFrom(volumeId: string, snapshot: Subvolume): Promise<void> {
-    const path = await link(join(await this.#clearStaging(volumeId), '_data'), snapshot.pool)
+  /** Makes the copy with the order's epoch from a snapshot. */
+  async makeFrom(order: VolumeOrder, snapshot: Subvolume): Promise<void> {
+    const path = await link(join(await this.#clearStaging(order.volumeId), '_data'), snapshot.pool)
     // A received snapshot that is made writable would corrupt later sends, so it stays as it is.
     await runCommand(this.#options.host, ['btrfs', 'subvolume', 'snapshot', snapshot.path, path])
+    const record = (await findShownRecord(snapshot.pool.folder)) ?? newBlankRecord()
+    await this.seal({ ...order, wantsSnapshots: true }, record)
   }
 
   /** Makes the staging folder the copy with the order's epoch, for good. */
@@ -87,8 +106,14 @@ export class Copies {
     const isBare = !order.wantsSnapshots && order.kind === 'claim'
     await (isBare ? syncFolders(data) : syncFileSystem(this.#options.host, `${data}/`))
     await writeRecord(staging, record)
-    await writeMarker(staging, order)
-    await this.#moveTo(staging, this.folderOf(order.volumeId, order.epoch))
+    await this.assign(staging, order)
+  }
+
+  /** Makes a folder the copy with the order's epoch. */
+  async assign(folder: string, order: VolumeOrder): Promise<void> {
+    const to = this.folderOf(order.volumeId, order.epoch)
+    await writeMarker(folder, order)
+    if (folder !== to) await this.#moveTo(folder, to)
     await syncFolders(this.#options.directory)
   }
 
@@ -100,14 +125,11 @@ export class Copies {
       marker?.volumeId === volumeId
         ? this.folderOf(volumeId, marker.epoch)
         : join(this.directory, `${volume.slice(0, NAME_LENGTH_MAX)}${UNKNOWN}${Date.now()}`)
+    // The name is a help, and a full disk must not keep the copy in place for it.
+    if (marker?.name === '')
+      await writeMarker(folder, { ...marker, name: volume }).catch(() => undefined)
     await this.#moveTo(folder, to)
     this.#options.log.info({ volume, folder: to }, 'set a copy of a volume aside')
-  }
-
-  /** Returns the folders that were set aside, and that only the operator can delete. */
-  async listUnknown(): Promise<readonly string[]> {
-    const entries = (await listEntries(this.directory)).filter((each) => each.includes(UNKNOWN))
-    return entries.toSorted().map((entry) => join(this.directory, entry))
   }
 
   /** Deletes a copy, if it exists. */
@@ -132,36 +154,45 @@ export class Copies {
    * its empty pools. Returns the pools that remain and are mounted.
    */
   async pruneSnapshots(
-    { volumeId, name }: VolumeOrder,
-    listKept: () => readonly string[],
+    order: VolumeOrder,
+    listKept: () => readonly string[] | 'all',
   ): Promise<readonly Pool[]> {
     const { host, pools } = this.#options
-    const mounted = await pools.listMounted(name)
-    const [newest] = await listSnapshots(mounted, volumeId)
-    const isKept = (jobId: string): boolean =>
-      listKept().includes(jobId) ||
-      (jobId === newest?.jobId && listKept().includes(NEWEST_SNAPSHOT))
+    const mounted = await pools.listMounted(order.name)
+    const needed = await this.#listNeeded(order, mounted, listKept())
     const remaining: Pool[] = []
-    for (const pool of await pools.list(name)) {
-      const isSpare = (each: string): boolean =>
-        each.startsWith(`${volumeId}.`) && !isKept(findSnapshotNamed(pool, each)?.jobId ?? '')
+    for (const pool of await pools.list(order.name)) {
+      const isSpare = (name: string): boolean => {
+        const kept = listKept()
+        const jobId = findSnapshotNamed(pool, name)?.jobId
+        const isKept = jobId !== undefined && (kept === 'all' || kept.includes(jobId))
+        return name.startsWith(`${order.volumeId}.`) && !isKept && !needed.includes(name)
+      }
       if (mounted.some(({ folder }) => folder === pool.folder)) {
         await deleteSnapshots(host, pool, isSpare)
         if (!(await pools.removeIfEmpty(pool))) remaining.push(pool)
-      } else if (listKept().length === 0 || !(await exists(pool.image ?? pool.root)))
-        await this.#removeIfUnlinked(pool)
+      } else if (!(await exists(pool.image ?? pool.root))) await pools.removeIfEmpty(pool)
     }
     return remaining
   }
 
-  /** Removes a pool that cannot be mounted, unless a folder links to it. */
-  async #removeIfUnlinked(pool: Pool): Promise<void> {
-    const { pools, directory } = this.#options
-    const entries = (await listEntries(this.directory)).filter((each) => !each.startsWith('.'))
-    const folders = entries.map((entry) => join(this.directory, entry))
-    for (const folder of [join(directory, 'named', pool.name), ...folders])
-      if ((await pools.findSubvolume(folder))?.pool.folder === pool.folder) return
-    await pools.remove(pool)
+  /**
+   * Returns the names of the snapshots that promotions would take. The newest one stays too if it
+   * is of a later epoch than the managers know, or if a `copy` job would otherwise leave none.
+   */
+  async #listNeeded(
+    { volumeId, source, epoch }: VolumeOrder,
+    mounted: readonly Pool[],
+    kept: readonly string[] | 'all',
+  ): Promise<readonly string[]> {
+    if (kept === 'all') return []
+    const all = await listSnapshots(mounted, volumeId)
+    const knownEpoch = source?.epoch ?? epoch
+    const isAhead = knownEpoch !== 0 && all.some((each) => each.epoch > knownEpoch)
+    const isLast = source !== undefined && !all.some(({ jobId }) => kept.includes(jobId))
+    const ids = isAhead || isLast ? [...kept, NEWEST_SNAPSHOT] : kept
+    const chosen = await Promise.all(ids.map((id) => chooseSnapshot(this.#options.pools, all, id)))
+    return chosen.flatMap((each) => each?.name ?? [])
   }
 
   async #clearStaging(volumeId: string): Promise<string> {
@@ -175,8 +206,8 @@ export class Copies {
   async #moveTo(from: string, to: string): Promise<void> {
     await mkdir(this.directory, { recursive: true, mode: 0o700 })
     // Managers that were restored from a backup can give out an epoch for the second time.
-    if (await exists(to)) await rename(to, `${to}${UNKNOWN}${Date.now()}`)
-    await rename(from, to)
+    if (await exists(to)) await this.rename(to, `${to}${UNKNOWN}${Date.now()}`)
+    await this.rename(from, to)
     await syncFolders(...new Set([this.directory, dirname(from)]))
   }
 
@@ -191,17 +222,18 @@ export class Copies {
     const { host, pools } = this.#options
     return this.#erasing.run(folder, async () => {
       const subvolume = await pools.findSubvolume(folder)
-      if (subvolume !== undefined) await this.#eraseInPool(folder, subvolume)
+      if (subvolume !== undefined && !(await this.#eraseInPool(folder, subvolume))) return
       await runCommand(host, ['rm', '-rf', '--one-file-system', folder])
     })
   }
 
-  async #eraseInPool(folder: string, { pool, path }: Subvolume): Promise<void> {
+  /** Returns false if the pool cannot be mounted. It may hold other copies, so a sweep tries again. */
+  async #eraseInPool(folder: string, { pool, path }: Subvolume): Promise<boolean> {
     const { host, pools } = this.#options
     try {
       await pools.mount(pool)
-    } catch {
-      return this.#removeIfUnlinked(pool)
+    } catch (error) {
+      return isCode(error, 'not-found') && pools.removeIfEmpty(pool)
     }
     await deleteSubvolume(host, path)
     const marker = basename(folder).startsWith(REMOVED) ? await findMarker(folder) : undefined
@@ -215,6 +247,7 @@ export class Copies {
           (findSnapshotNamed(pool, name)?.epoch ?? 0) <= marker.epoch,
       )
     await pools.removeIfEmpty(pool)
+    return true
   }
 }
 

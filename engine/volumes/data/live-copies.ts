@@ -2,20 +2,20 @@
  * Decides which copy is the node's volume of a name, the live copy. A switch is two renames under
  * the volume's lock. After a crash between them, the next call finds the copy and finishes.
  */
-import { mkdir, rename } from 'node:fs/promises'
+import { mkdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { isCode, messageOf, SwarmError } from '../../../lib/errors.ts'
 import type { VolumeHome, VolumeOrder } from '../../../proto/gen/volumes.ts'
 import { newBlankRecord } from '../volume-record.ts'
 import type { LockedVolume, VolumeStore } from '../volume-store.ts'
-import { type Commands, syncFolders } from './commands.ts'
+import { syncFolders } from './commands.ts'
 import type { Copies } from './copies.ts'
+import type { Inventory } from './inventory.ts'
 import { findMarker, writeMarker } from './marker.ts'
 import { exists, type Pools, type Subvolume } from './pools.ts'
-import { deleteSnapshots } from './snapshots.ts'
 
 export type LiveCopiesOptions = {
-  readonly host: Commands
+  readonly inventory: Inventory
   readonly store: VolumeStore
   readonly copies: Copies
   readonly pools: Pools
@@ -68,21 +68,16 @@ export class LiveCopies {
 
   /** Carries out a `claim` job. Returns whether the copy can have snapshots. */
   claim(order: VolumeOrder): Promise<boolean> {
-    const { host, store, pools } = this.#options
+    const { inventory, store, pools } = this.#options
     const { volumeId: id, name, epoch } = order
     return store.withLock(name, async (volume) => {
       const { folder } = volume
       if (!(await holds(folder, { id, name, epoch }))) await this.#provide(volume, order)
       await this.#requireFiles(volume, name)
-      const before = await findMarker(folder)
       const subvolume = await pools.findSubvolume(folder)
-      // No job will ever come for the snapshots of a volume that the managers have forgotten.
-      if (subvolume !== undefined && before !== undefined && before.volumeId !== id)
-        await deleteSnapshots(host, subvolume.pool, (each) =>
-          each.startsWith(`${before.volumeId}.`),
-        )
       await writeMarker(folder, order)
       await syncFolders(dirname(folder), dirname(dirname(folder)))
+      if (subvolume !== undefined) await inventory.dropForeignSnapshots(subvolume.pool, id)
       return subvolume !== undefined
     })
   }
@@ -100,7 +95,8 @@ export class LiveCopies {
   async #provide(volume: LockedVolume, order: VolumeOrder): Promise<void> {
     const { copies, store } = this.#options
     const { volumeId: id, name, epoch, claim } = order
-    const { mode = 'existing', fromEpoch = 0 } = claim ?? {}
+    const { mode = 'existing', fromEpoch = 0, fromKey = '' } = claim ?? {}
+    if (fromKey !== '') return this.#takeByKey(volume, order, fromKey)
     if (fromEpoch !== 0) return this.#putInPlace(volume, { id, name, epoch: fromEpoch })
     if (mode !== 'empty' && (await volume.adopt())) return
     if (mode === 'existing') throw newMissing(name, 'it has no volume of this name')
@@ -109,6 +105,20 @@ export class LiveCopies {
       await refuseWriters(store, name)
       await copies.stageEmpty(order)
       await copies.seal(order, newBlankRecord())
+    }
+    await this.#putInPlace(volume, { id, name, epoch })
+  }
+
+  /** The copy gets its new epoch first, so that the job can find it again after a crash. */
+  async #takeByKey(volume: LockedVolume, order: VolumeOrder, key: string): Promise<void> {
+    const { copies, store, inventory, pools } = this.#options
+    const { volumeId: id, name, epoch } = order
+    await refuseWriters(store, name)
+    const found = await inventory.find(name, key)
+    if (found?.kind === 'snapshot') await copies.makeFrom(order, found.snapshot)
+    else if (found !== undefined) {
+      await pools.attach(found.folder)
+      await copies.assign(found.folder, order)
     }
     await this.#putInPlace(volume, { id, name, epoch })
   }
@@ -122,7 +132,7 @@ export class LiveCopies {
       throw newMissing(wanted.name, 'its disk may have been replaced')
     if (await exists(folder)) await this.#setAside(volume, wanted)
     await mkdir(dirname(folder), { recursive: true })
-    await rename(copy, folder)
+    await copies.rename(copy, folder)
     await syncFolders(dirname(folder), copies.directory)
     volume.changed()
   }

@@ -6,10 +6,13 @@ import { readFile, rename, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { integerAt, parseJson, textAt } from '../../../lib/json/json.ts'
 import { ignoreMissing } from '../../../lib/system-error.ts'
+import { VOLUME_NAME } from '../../../rules/volume-options.ts'
 import { syncFolders } from './commands.ts'
 
 export type Marker = {
   readonly volumeId: string
+  /** The volume's name. Older versions leave it empty. */
+  readonly name: string
   readonly epoch: number
   /** The job that made the copy. */
   readonly jobId: string
@@ -24,13 +27,14 @@ export async function findMarker(folder: string): Promise<Marker | undefined> {
   const json = parseJson((await readFile(join(folder, FILE), 'utf8').catch(ignoreMissing)) ?? '')
   const volumeId = textAt(json, 'volumeId')
   if (!ID.test(volumeId)) return undefined
-  return { volumeId, epoch: integerAt(json, 'epoch'), jobId: textAt(json, 'jobId') }
+  const name = VOLUME_NAME.exec(textAt(json, 'name'))?.[0] ?? ''
+  return { volumeId, name, epoch: integerAt(json, 'epoch'), jobId: textAt(json, 'jobId') }
 }
 
 export async function writeMarker(folder: string, marker: Marker): Promise<void> {
-  const { volumeId, epoch, jobId } = marker
+  const { volumeId, name, epoch, jobId } = marker
   const path = join(folder, FILE)
-  await writeFile(`${path}.new`, JSON.stringify({ volumeId, epoch, jobId }), { flush: true })
+  await writeFile(`${path}.new`, JSON.stringify({ volumeId, name, epoch, jobId }), { flush: true })
   await rename(`${path}.new`, path)
   await syncFolders(folder)
 }

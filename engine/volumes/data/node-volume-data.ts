@@ -2,9 +2,13 @@
  * The real `VolumeData` (docs/contributing/volume-data.md). It knows the homes that the managers
  * named, and hands each job to the part that carries it out.
  */
+
+import { setTimeout as delay } from 'node:timers/promises'
 import { refusal } from '../../../lib/errors.ts'
-import { CoalescedRuns } from '../../../lib/io/coalesced-runs.ts'
 import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
+import { raceTimeout } from '../../../lib/io/timeout.ts'
+import type { LookAtCopy } from '../../../proto/gen/container-streams.ts'
+import type { VolumeSupport } from '../../../proto/gen/objects.ts'
 import type { VolumeHome, VolumeOrder } from '../../../proto/gen/volumes.ts'
 import { VOLUME_NAME } from '../../../rules/volume-options.ts'
 import type { JobOptions, JobResult, VolumeData } from '../../runtime/volume-data.ts'
@@ -13,18 +17,25 @@ import { listMountPoints } from '../mount-table.ts'
 import { BackupJobs, type BackupJobsOptions } from './backup-jobs.ts'
 import { measureDiskUse, readSpace } from './commands.ts'
 import { Copies, type CopiesOptions } from './copies.ts'
+import { Databases } from './databases.ts'
+import { Inventory } from './inventory.ts'
 import { LiveCopies } from './live-copies.ts'
+import { Looks } from './looks.ts'
 import { findMarker, ID } from './marker.ts'
+import { exists } from './pools.ts'
 import { Receiver } from './receiver.ts'
 import { Sender, type SenderOptions } from './sender.ts'
+import { Support, type SupportOptions } from './support.ts'
 import { WantedImages, type WantedImagesOptions } from './wanted-images.ts'
 
 export type NodeVolumeDataOptions = Omit<
-  CopiesOptions & SenderOptions & BackupJobsOptions & WantedImagesOptions,
-  'copies' | 'live'
+  CopiesOptions & SenderOptions & BackupJobsOptions & WantedImagesOptions & SupportOptions,
+  'copies' | 'live' | 'inventory' | 'databases'
 >
 
-const RELIEF_MS = 5_000
+const RELIEF_MS = 250
+const RELIEF_RETRY_MS = 5_000
+const DESCRIBE_WAIT_MS = 5_000
 
 export class NodeVolumeData implements VolumeData, VolumeSharing {
   readonly #options: NodeVolumeDataOptions
@@ -34,7 +45,12 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
   readonly #receiver: Receiver
   readonly #backupJobs: BackupJobs
   readonly #images: WantedImages
-  readonly #relief = new CoalescedRuns(() => this.#relieveAll())
+  readonly #inventory: Inventory
+  readonly #databases: Databases
+  readonly #support: Support
+  readonly #looks: Looks
+  /** The checks for room that are under way. One slow volume must not delay the others. */
+  readonly #reliefs = new Map<string, Promise<void>>()
   /** A walk through a large volume takes long, and the keeper runs only a few commands at once. */
   readonly #walks = new KeyedLock()
   #reliefTimer: NodeJS.Timeout | undefined
@@ -43,11 +59,17 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
 
   constructor(options: NodeVolumeDataOptions) {
     const copies = new Copies(options)
-    const live = new LiveCopies({ ...options, copies })
+    const inventory = new Inventory({ ...options, copies })
+    const live = new LiveCopies({ ...options, copies, inventory })
+    const databases = new Databases(() => void options.store.reportChange())
+    this.#inventory = inventory
+    this.#databases = databases
+    this.#support = new Support({ ...options, inventory, databases })
+    this.#looks = new Looks({ ...options, inventory })
     this.#options = options
     this.#copies = copies
     this.#live = live
-    this.#sender = new Sender({ ...options, live })
+    this.#sender = new Sender({ ...options, live, inventory })
     this.#receiver = new Receiver({ ...options, copies })
     this.#backupJobs = new BackupJobs({ ...options, copies, live })
     this.#images = new WantedImages(options)
@@ -61,14 +83,36 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     return (messages, signal) => this.#sender.serve(nodeId, messages, signal)
   }
 
+  look(wanted: LookAtCopy, signal: AbortSignal): AsyncIterable<Uint8Array> {
+    checkNames(wanted.name, [])
+    return this.#looks.look(wanted, signal)
+  }
+
+  describe(): Promise<VolumeSupport> {
+    return this.#support.describe()
+  }
+
+  /** Says that a container starts with the volume, or that another copy has taken its place. */
+  expectChange(name: string): void {
+    this.#databases.expectChange(name)
+  }
+
   setHomes(homes: readonly VolumeHome[]): void {
     const before = this.#homes
     this.#homes = new Map(homes.map((home) => [home.id, home]))
     this.#sender.setHomes(homes)
     if (homes.some(({ keepSnapshots }) => keepSnapshots.length > 0))
-      this.#reliefTimer ??= setInterval(() => void this.relieve(), RELIEF_MS).unref()
+      this.#reliefTimer ??= setInterval(() => this.#checkRoom(), RELIEF_MS).unref()
     for (const home of homes) {
       const known = before.get(home.id)
+      const released = known?.keepSnapshots.filter((id) => !home.keepSnapshots.includes(id)) ?? []
+      // During the last pass of a move, a deletion would make the tasks wait longer.
+      if (released.length > 0 && home.isOpen)
+        this.#sender
+          .release(home, released)
+          .catch((error: unknown) =>
+            this.#options.log.warn({ volume: home.name, error }, 'could not delete a snapshot'),
+          )
       if (home.isClaimed && (known?.epoch !== home.epoch || !known.isClaimed))
         this.open(home).catch((error: unknown) =>
           this.#options.log.warn({ volume: home.name, error }, 'could not open a volume'),
@@ -83,6 +127,14 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
 
   async run(order: VolumeOrder, options: JobOptions): Promise<JobResult> {
     checkNames(order.name, [order.volumeId, order.jobId])
+    try {
+      return await this.#run(order, options)
+    } finally {
+      await this.#reportCopies(order)
+    }
+  }
+
+  async #run(order: VolumeOrder, options: JobOptions): Promise<JobResult> {
     switch (order.kind) {
       case 'claim':
         return { hasSnapshots: await this.#live.claim(order) }
@@ -101,14 +153,43 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
         return this.#backupJobs.backUp(order, options)
       case 'restore':
         return this.#backupJobs.restore(order, options)
+      case 'probe':
+        return this.#backupJobs.probe(order, options)
+      case 'check':
+        return this.#backupJobs.check(order, options)
       default:
         return order.kind satisfies never
     }
   }
 
-  /** Makes room in the volumes that snapshots are about to fill. A timer calls this regularly. */
-  relieve(): Promise<void> {
-    return this.#relief.request()
+  /** Makes room now in the volumes that snapshots are about to fill, as a timer does regularly. */
+  async relieve(): Promise<void> {
+    await Promise.all(this.#reliefs.values())
+    this.#checkRoom()
+    await Promise.all(this.#reliefs.values())
+  }
+
+  /**
+   * Refuses a volume whose home is another node, because its user would get no data or old data. A
+   * volume of the node's own that has the same name stays usable.
+   */
+  async requireLocal(name: string): Promise<void> {
+    const folder = this.#options.store.folderOf(name)
+    if ([...this.#homes.values()].some((home) => home.name === name)) return
+    const isThere = await exists(folder)
+    if (isThere && (await findMarker(folder)) === undefined) return
+    let home: string | undefined
+    try {
+      home = await this.#peers?.findHome(name)
+    } catch {
+      if (!isThere && (await this.#inventory.list(name)).some(({ copy }) => copy.name === name))
+        home = 'another node, and no manager can say which'
+    }
+    if (!home) return
+    throw refusal(
+      `volume ${name} has its home on ${home}: use it there, bring it here with 'tsswarm volume move ${name} NODE', or choose another name`,
+      'already-exists',
+    )
   }
 
   /** Deletes a volume that has or had its home here, if the managers allow it. */
@@ -121,15 +202,15 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
       await this.#copies.remove(folder)
   }
 
-  async listWarnings(): Promise<readonly string[]> {
-    return (await this.#copies.listUnknown()).map(
-      (folder) =>
-        `${folder} holds files that were in the way of a volume, and no task uses them: save what you need from its folder _data, and then delete it`,
-    )
+  listWarnings(): Promise<readonly string[]> {
+    return this.#inventory.listWarnings()
   }
 
-  /** Finishes the deletions that the last daemon began. */
+  /** Finishes the deletions and the looks that the last daemon began. */
   async clean(): Promise<void> {
+    await this.#looks.clean().catch((error: unknown) => {
+      this.#options.log.warn({ error }, 'could not unmount a copy of a volume')
+    })
     await this.#copies.sweep().catch((error: unknown) => {
       this.#options.log.warn({ error }, 'could not delete a copy of a volume')
     })
@@ -139,6 +220,18 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     clearInterval(this.#reliefTimer)
     this.#sender.setHomes([])
     this.#images.close()
+    this.#databases.close()
+  }
+
+  async #reportCopies({ kind, volumeId, epoch, source }: VolumeOrder): Promise<void> {
+    const isListed = this.#support.copies.some(
+      (copy) =>
+        copy.kind === 'standby' && copy.volumeId === volumeId && copy.epoch === source?.epoch,
+    )
+    if (kind === 'measure' || (kind === 'copy' && epoch === 0 && isListed)) return
+    const reporting = this.#options.store.reportChange()
+    // The managers would find a deleted or adopted copy again in an older list.
+    if (kind === 'tidy' || kind === 'claim') await raceTimeout(reporting, DESCRIBE_WAIT_MS)
   }
 
   async #copy(order: VolumeOrder, options: JobOptions): Promise<JobResult> {
@@ -174,6 +267,14 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
       epoch === order.epoch || epoch === this.#homes.get(volumeId)?.epoch
     // At the home, a newer copy means that the managers have gone back in time. `open` reports it.
     const isNewer = (epoch: number): boolean => order.epoch !== 0 && epoch > order.epoch
+    // Keys come first, because the live copy could get one of them when it is set aside.
+    for (const key of order.discardKeys) {
+      const found = await this.#inventory.find(order.name, key)
+      if (found === undefined || found.copy.kind === 'live') continue
+      const { kind, volumeId: id, epoch } = found.copy
+      if (kind === 'standby' || id !== volumeId || !isWanted(epoch))
+        await this.#inventory.discard(found, volumeId)
+    }
     await this.#live.retire(order, (epoch) => isWanted(epoch) || isNewer(epoch))
     for (const epoch of order.discardEpochs)
       if (!isWanted(epoch)) await copies.discard(copies.folderOf(volumeId, epoch))
@@ -191,12 +292,18 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     ])
   }
 
-  async #relieveAll(): Promise<void> {
-    for (const home of this.#homes.values())
-      if (home.keepSnapshots.length > 0)
-        await this.#sender.relieve(home).catch((error: unknown) => {
-          this.#options.log.warn({ volume: home.name, error }, 'could not make room in a volume')
-        })
+  #checkRoom(): void {
+    for (const home of this.#homes.values()) {
+      if (home.keepSnapshots.length === 0 || this.#reliefs.has(home.id)) continue
+      const relief = this.#sender.relieve(home).catch(async (error: unknown) => {
+        this.#options.log.warn({ volume: home.name, error }, 'could not make room in a volume')
+        await delay(RELIEF_RETRY_MS, undefined, { ref: false })
+      })
+      this.#reliefs.set(
+        home.id,
+        relief.finally(() => this.#reliefs.delete(home.id)),
+      )
+    }
   }
 }
 

@@ -54,6 +54,11 @@ export class Pools {
     this.#log = log
   }
 
+  /** Returns the names of the volumes that have pools. */
+  listNames(): Promise<readonly string[]> {
+    return listEntries(this.#directory)
+  }
+
   async list(name: string): Promise<readonly Pool[]> {
     const parent = join(this.#directory, name)
     return (await listEntries(parent)).map((entry) => toPool(join(parent, entry)))
@@ -65,7 +70,7 @@ export class Pools {
     for (const pool of await this.list(name))
       await this.mount(pool).then(
         () => mounted.push(pool),
-        (error: unknown) => this.#log.warn({ volume: name, error }, 'could not mount a pool'),
+        (error: unknown) => this.#log.debug({ volume: name, error }, 'could not mount a pool'),
       )
     return mounted
   }
@@ -143,13 +148,6 @@ export class Pools {
       }
       await this.#remove(pool)
       return true
-    })
-  }
-
-  /** Removes a loop file with all that it holds. It need not be possible to mount it. */
-  remove(pool: Pool): Promise<void> {
-    return this.#lock.run(pool.folder, async () => {
-      if (!this.#fresh.has(pool.folder)) await this.#remove(pool)
     })
   }
 

@@ -14,16 +14,10 @@ import {
   type VolumeWish,
 } from '../../../proto/gen/volume-streams.ts'
 import type { VolumeOrder } from '../../../proto/gen/volumes.ts'
-import { NEWEST_SNAPSHOT } from '../../../rules/volume-settings.ts'
 import type { Programs } from '../../runtime/programs.ts'
 import type { JobOptions, JobResult } from '../../runtime/volume-data.ts'
 import type { VolumeExchange } from '../../runtime/volume-sharing.ts'
-import {
-  findShownRecord,
-  newBlankRecord,
-  type VolumeRecord,
-  writeRecord,
-} from '../volume-record.ts'
+import { findShownRecord, type VolumeRecord, writeRecord } from '../volume-record.ts'
 import {
   type Commands,
   listEntries,
@@ -43,6 +37,7 @@ import {
   listSnapshots,
   type Snapshot,
 } from './snapshots.ts'
+import { chooseSnapshot, settleSnapshot, writeNotes } from './standby-snapshots.ts'
 import { btrfsReceiver, isRsyncDone, rsyncReceiver } from './transfer-programs.ts'
 
 export type ReceiverOptions = {
@@ -76,15 +71,13 @@ export class Receiver {
     const { copies, pools } = this.#options
     if (await copies.isMade(order)) return {}
     const snapshots = await listSnapshots(await pools.listMounted(order.name), order.volumeId)
-    const snapshot = snapshots.find(({ jobId }) =>
-      [jobId, NEWEST_SNAPSHOT].includes(order.snapshot),
-    )
+    const snapshot = await chooseSnapshot(pools, snapshots, order.snapshot)
     if (snapshot === undefined)
       throw refusal(
         `the standby copy of volume ${order.name} is missing on this node: promote another standby, or run 'tsswarm volume restore ${order.name} --replace'`,
         'failed-precondition',
       )
-    await this.#makeCopy(order, snapshot)
+    await copies.makeFrom(order, snapshot)
     return {}
   }
 
@@ -114,30 +107,35 @@ export class Receiver {
     from: VolumeExchange,
     options: JobOptions,
   ): Promise<number> {
-    const { pools, copies } = this.#options
+    const { host, pools, copies } = this.#options
     const { volumeId, name } = order
-    const remaining = await copies.pruneSnapshots(order, () => order.keepSnapshots)
+    const { round = 0 } = options
+    // The order of a repeat is old, and the managers may count on a snapshot that it does not list.
+    const remaining = await copies.pruneSnapshots(order, () =>
+      round === 0 ? order.keepSnapshots : 'all',
+    )
     const usable = remaining.filter(({ folder }) => !this.#full.delete(folder))
     const own = (await listSnapshots(usable, volumeId)).slice(0, OFFERED_MAX)
-    const wish = { ...toWish(order), snapshots: own.map((snapshot) => snapshot.name) }
+    const wish = { ...toWish(order), round, snapshots: own.map((snapshot) => snapshot.name) }
     await using download = new Download(from, wish, options)
     const offer = await download.readOffer()
     const sizeBytes = Math.max(order.sizeBytes, offer.capacityBytes)
     const receive = async (pool: Pool): Promise<Snapshot> => {
       await pools.grow(pool, sizeBytes)
-      return this.#receive(order, pool, offer, download)
+      return this.#receive({ ...order, round }, pool, offer, download)
     }
     const known =
       own.find((snapshot) => snapshot.name === offer.parent)?.pool ??
       (await findRoomy(usable, offer.totalBytes))
     if (known === undefined) await this.#requireRoom({ ...order, sizeBytes }, offer)
     const snapshot = await (known ? receive(known) : pools.withNew(name, sizeBytes, receive))
-    if (order.epoch !== 0) await this.#makeCopy(order, snapshot)
+    await settleSnapshot(host, pools, snapshot)
+    if (order.epoch !== 0) await copies.makeFrom(order, snapshot)
     return download.bytes
   }
 
   async #receive(
-    { volumeId, jobId }: VolumeOrder,
+    { volumeId, jobId, round }: VolumeOrder & { readonly round: number },
     pool: Pool,
     offer: VolumeOffer,
     download: Download,
@@ -146,6 +144,8 @@ export class Receiver {
     const snapshot = findSnapshotNamed(pool, offer.snapshot)
     if (snapshot?.volumeId !== volumeId || snapshot.jobId !== jobId)
       throw refusal(`the volume's home offers ${JSON.stringify(offer.snapshot)}, another snapshot`)
+    // A job that runs again after a restart gets the snapshot of the same moment.
+    if (await exists(snapshot.path)) return snapshot
     const partial = `${volumeId}.partial`
     const path = getSnapshotPath(pool, partial)
     try {
@@ -153,6 +153,7 @@ export class Receiver {
       const argv = btrfsReceiver(dirname(path))
       await download.pipe(programs, { name: 'btrfs', argv, isDone: ({ code }) => code === 0 })
       if (!(await exists(path))) throw refusal("the volume's home has sent no snapshot")
+      await writeNotes(path, offer.partners, round !== 0)
       // btrfs marks a snapshot as received before its data is on the disk.
       await syncFileSystem(host, pool.root)
     } catch (error) {
@@ -169,12 +170,6 @@ export class Receiver {
       await syncFolders(pool.folder)
     }
     return snapshot
-  }
-
-  async #makeCopy(order: VolumeOrder, snapshot: Snapshot): Promise<void> {
-    const { copies } = this.#options
-    await copies.stageFrom(order.volumeId, snapshot)
-    await copies.seal(order, (await findShownRecord(snapshot.pool.folder)) ?? newBlankRecord())
   }
 
   async #requireRoom(order: VolumeOrder, { totalBytes }: VolumeOffer): Promise<void> {

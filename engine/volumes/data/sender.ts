@@ -18,19 +18,27 @@ import {
 import type { VolumeHome } from '../../../proto/gen/volumes.ts'
 import type { Program, Programs } from '../../runtime/programs.ts'
 import { findShownRecord, newBlankRecord } from '../volume-record.ts'
-import type { VolumeStore } from '../volume-store.ts'
-import { type Commands, measureDiskUse, newFailure, readSpace, syncFileSystem } from './commands.ts'
-import { type LiveCopies, type LiveCopy, refuseWriters } from './live-copies.ts'
-import type { Pool, Pools } from './pools.ts'
-import { deleteSnapshots, listSnapshots, type Snapshot, takeSnapshot } from './snapshots.ts'
+import { measureDiskUse, newFailure, readSpace, syncFileSystem } from './commands.ts'
+import type { Inventory } from './inventory.ts'
+import { type LiveCopy, refuseWriters } from './live-copies.ts'
+import { Moments, type MomentsOptions, newLostMoment } from './moments.ts'
+import { exists, type Pool, type Pools } from './pools.ts'
+import { RoomWatch } from './room.ts'
+import {
+  chooseTakenMs,
+  deleteSnapshots,
+  getSnapshotPath,
+  listSnapshots,
+  nameSnapshot,
+  type Snapshot,
+  takeSnapshot,
+} from './snapshots.ts'
 import { btrfsSender, feed, isRsyncDone, rsyncSender } from './transfer-programs.ts'
 
-export type SenderOptions = {
-  readonly host: Commands
+export type SenderOptions = MomentsOptions & {
   readonly programs: Programs
-  readonly store: VolumeStore
   readonly pools: Pools
-  readonly live: LiveCopies
+  readonly inventory: Inventory
   readonly log: Log
   /** How long a reader waits for this node to get its orders too. */
   readonly readerWaitMs?: number
@@ -42,16 +50,15 @@ type Transfer = {
   readonly abort: AbortController
   /** The names of the snapshots that the transfer needs. */
   readonly snapshots: string[]
+  /** Why the home has ended the transfer. */
+  failure?: Error
 }
 
 type Plan = { readonly argv: readonly string[]; readonly offer: Partial<VolumeOffer> }
 
 const READER_WAIT_MS = 10_000
-/** With less free room than this, the snapshots that no transfer has used lately are deleted. */
-const LOW_RATIO = 0.1
+/** A snapshot is idle if no transfer has used it for this long. */
 const IDLE_MS = 2 * MINUTE_MS
-/** With less than this, all snapshots that no transfer uses now are deleted. */
-const CRITICAL_RATIO = 0.03
 
 export class Sender {
   readonly #options: SenderOptions
@@ -59,10 +66,13 @@ export class Sender {
   readonly #changes = new EventEmitter().setMaxListeners(0)
   /** When each snapshot was last sent, or first seen. */
   readonly #usedMs = new Map<string, number>()
+  readonly #moments: Moments
+  readonly #rooms = new Map<string, RoomWatch>()
   #homes: readonly VolumeHome[] = []
 
   constructor(options: SenderOptions) {
     this.#options = options
+    this.#moments = new Moments(options)
   }
 
   setHomes(homes: readonly VolumeHome[]): void {
@@ -71,6 +81,10 @@ export class Sender {
       if (this.#findHome(transfer) === undefined) transfer.abort.abort()
     const kept = homes.flatMap(({ keepSnapshots }) => keepSnapshots)
     for (const jobId of this.#usedMs.keys()) if (!kept.includes(jobId)) this.#usedMs.delete(jobId)
+    for (const id of this.#rooms.keys())
+      if (!homes.some((home) => home.id === id)) this.#rooms.delete(id)
+    for (const jobId of kept)
+      if (!this.#usedMs.has(jobId)) this.#usedMs.set(jobId, performance.now())
     this.#changes.emit('homes')
   }
 
@@ -91,6 +105,8 @@ export class Sender {
     this.#transfers.add(transfer)
     try {
       yield* this.#send(home, transfer, input, AbortSignal.any([signal, transfer.abort.signal]))
+    } catch (error) {
+      throw transfer.failure ?? error
     } finally {
       this.#transfers.delete(transfer)
       if (wish.wantsSnapshot) this.#usedMs.set(wish.jobId, performance.now())
@@ -101,20 +117,56 @@ export class Sender {
    * Deletes snapshots if the volume runs out of room. A snapshot holds on to deleted data, so a
    * standby that is away would fill its source. That standby gets a full copy when it returns.
    */
-  async relieve({ id, name }: VolumeHome): Promise<void> {
-    const { pools, store, log } = this.#options
+  async relieve(home: VolumeHome): Promise<void> {
+    const { pools, store, log, inventory } = this.#options
+    const { id, name, epoch } = home
     const pool = (await pools.findSubvolume(store.folderOf(name)))?.pool
-    const snapshots = pool === undefined ? [] : await listSnapshots([pool], id)
-    if (pool === undefined || snapshots.length === 0) return
-    const { freeBytes, totalBytes } = await readSpace(pool.root)
+    if (pool === undefined) return
+    const room = this.#rooms.get(id) ?? new RoomWatch()
+    this.#rooms.set(id, room)
+    const space = await readSpace(pool.root)
     const nowMs = performance.now()
-    const dropped = snapshots.filter(({ jobId }) => {
-      const usedMs = this.#usedMs.get(jobId) ?? nowMs
-      this.#usedMs.set(jobId, usedMs)
-      return freeBytes < totalBytes * (nowMs - usedMs > IDLE_MS ? LOW_RATIO : CRITICAL_RATIO)
-    })
-    if (await this.#drop(pool, dropped))
-      log.warn({ volume: name, freeBytes }, 'deleted snapshots, because the volume is nearly full')
+    const shortage = room.judge(space, nowMs)
+    if (shortage === 'none') return
+    if (shortage === 'all') this.#endTransfers(home)
+    const due = (await listSnapshots([pool], id)).filter(
+      ({ jobId }) => shortage !== 'idle' || nowMs - (this.#usedMs.get(jobId) ?? 0) > IDLE_MS,
+    )
+    // What this node has received as a standby may exist nowhere else.
+    const found = due.some((each) => each.epoch !== epoch) ? await inventory.list(name) : []
+    const spared = found.map((each) => each.kind === 'snapshot' && each.snapshot.name)
+    if (
+      await this.#drop(
+        pool,
+        due.filter((each) => !spared.includes(each.name)),
+      )
+    )
+      log.warn({ volume: name, ...space }, 'deleted snapshots, because the volume is nearly full')
+  }
+
+  /** Deletes the snapshots of these jobs, on which no copy builds any more. */
+  async release({ id, name, epoch }: VolumeHome, jobIds: readonly string[]): Promise<void> {
+    const { pools, store } = this.#options
+    const pool = (await pools.findSubvolume(store.folderOf(name)))?.pool
+    if (pool === undefined) return
+    const all = await listSnapshots([pool], id)
+    await this.#drop(
+      pool,
+      all.filter((each) => each.epoch === epoch && jobIds.includes(each.jobId)),
+    )
+  }
+
+  /** btrfs cannot delete a snapshot that is being sent. The next check finds it unused. */
+  #endTransfers({ id, name }: VolumeHome): void {
+    for (const transfer of this.#transfers) {
+      const { volumeId, wantsSnapshot, isFinal } = transfer.wish
+      if (volumeId !== id || !wantsSnapshot || isFinal) continue
+      transfer.failure = refusal(
+        `volume ${name} has no room for snapshots beside its task's writes: raise its size with 'tsswarm volume set ${name} --size SIZE'`,
+        'aborted',
+      )
+      transfer.abort.abort()
+    }
   }
 
   async *#send(
@@ -135,6 +187,8 @@ export class Sender {
     const whole = { ...emptyVolumeOffer, ...offer, labels, createdWallMs, awaitsLabels }
     yield { ...emptyVolumePart, offer: whole }
     const program = await programs.start(argv, { signal })
+    // A reader that has stalled must not keep the snapshots of a program that has ended.
+    void program.ended.then(() => transfer.snapshots.splice(0))
     try {
       // A broken stream also aborts the signal, and that ends the program.
       forward(input, program).catch(() => undefined)
@@ -172,21 +226,30 @@ export class Sender {
     if (subvolume === undefined)
       throw refusal(`volume ${home.name} has no snapshots at its home`, 'failed-precondition')
     const { pool } = subvolume
-    const all = await listSnapshots([pool], home.id)
+    const reader = home.readers.find(({ jobId }) => jobId === wish.jobId)
+    const partners = new Map(
+      reader && (await this.#moments.provide(() => this.#homes, reader, wish.round)),
+    )
+    const ofMoment = partners.get(home.name)
+    partners.delete(home.name)
+    const all = (await listSnapshots([pool], home.id)).filter(({ epoch }) => epoch <= home.epoch)
     // The list is read after the snapshots, so it knows every job that has taken one of them.
     const kept = this.#findHome(transfer)?.keepSnapshots
     const isKept = ({ jobId }: Snapshot): boolean => kept?.includes(jobId) ?? true
     const parent = all.find((each) => isKept(each) && wish.snapshots.includes(each.name))
-    const name = `${home.id}.${home.epoch}.${Date.now()}.${wish.jobId}`
+    const name = ofMoment ?? nameSnapshot(home, chooseTakenMs(all), wish.jobId)
     transfer.snapshots.push(name, parent?.name ?? '')
     if (wish.isFinal) await syncFileSystem(host, subvolume.path)
     else
       await this.#drop(
         pool,
-        all.filter((each) => !isKept(each)),
+        all.filter((each) => !isKept(each) || each.jobId === wish.jobId),
       )
-    const path = await takeSnapshot(host, subvolume, name)
+    const path = getSnapshotPath(pool, name)
+    if (ofMoment === undefined) await takeSnapshot(host, subvolume, name)
+    else if (!(await exists(path))) throw newLostMoment()
     const offer = {
+      partners,
       snapshot: name,
       parent: parent?.name ?? '',
       totalBytes: parent === undefined ? await measureDiskUse(host, path) : 0,
@@ -196,11 +259,14 @@ export class Sender {
   }
 
   /** Deletes the snapshots that no transfer uses. Returns whether there were any. */
-  async #drop(pool: Pool, snapshots: readonly Snapshot[]): Promise<boolean> {
-    const used = [...this.#transfers].flatMap((transfer) => transfer.snapshots)
-    const names = snapshots.map(({ name }) => name).filter((name) => !used.includes(name))
-    await deleteSnapshots(this.#options.host, pool, (name) => names.includes(name))
-    return names.length > 0
+  #drop(pool: Pool, snapshots: readonly Snapshot[]): Promise<boolean> {
+    const isUsed = (name: string): boolean =>
+      [...this.#transfers].some((transfer) => transfer.snapshots.includes(name))
+    return deleteSnapshots(
+      this.#options.host,
+      pool,
+      (name) => snapshots.some((each) => each.name === name) && !isUsed(name),
+    )
   }
 
   #findHome({ nodeId, wish }: Transfer): VolumeHome | undefined {

@@ -32,22 +32,51 @@ export function getSnapshotPath(pool: Pool, name: string): string {
   return join(pool.root, 'snapshots', name, 'data')
 }
 
-/** Returns the volume's complete snapshots in mounted pools, the newest first. */
+export function nameSnapshot(
+  copy: { readonly id: string; readonly epoch: number },
+  takenMs: number,
+  jobId: string,
+): string {
+  return `${copy.id}.${copy.epoch}.${takenMs}.${jobId}`
+}
+
+/** Returns the time for a new snapshot. It sorts after the others, even if the clock was set back. */
+export function chooseTakenMs(earlier: readonly Snapshot[]): number {
+  return Math.max(Date.now(), ...earlier.map(({ takenMs }) => takenMs + 1))
+}
+
+/** Sorts the newest first. */
+export function compareSnapshots(a: Snapshot, b: Snapshot): number {
+  return b.epoch - a.epoch || b.takenMs - a.takenMs
+}
+
+/** Returns the complete snapshots of one volume or of all in mounted pools, the newest first. */
 export async function listSnapshots(
   pools: readonly Pool[],
-  volumeId: string,
+  volumeId?: string,
 ): Promise<readonly Snapshot[]> {
   const found: Snapshot[] = []
   for (const pool of pools)
     for (const name of await listEntries(join(pool.root, 'snapshots'))) {
       const snapshot = findSnapshotNamed(pool, name)
-      if (snapshot?.volumeId === volumeId && (await exists(snapshot.path))) found.push(snapshot)
+      if (snapshot === undefined || (volumeId ?? snapshot.volumeId) !== snapshot.volumeId) continue
+      if (await exists(snapshot.path)) found.push(snapshot)
     }
-  return found.sort((a, b) => b.epoch - a.epoch || b.takenMs - a.takenMs)
+  return found.sort(compareSnapshots)
 }
 
 /** Takes a read-only snapshot of a copy, and returns its path. */
 export async function takeSnapshot(host: Commands, of: Subvolume, name: string): Promise<string> {
+  await runCommand(host, await prepareSnapshot(host, of, name))
+  return getSnapshotPath(of.pool, name)
+}
+
+/** Returns the command that takes a read-only snapshot of a copy. */
+export async function prepareSnapshot(
+  host: Commands,
+  of: Subvolume,
+  name: string,
+): Promise<readonly string[]> {
   const nested = await runCommand(host, ['btrfs', 'subvolume', 'list', '-o', of.path])
   if (nested.trim() !== '')
     throw new SwarmError(
@@ -56,22 +85,31 @@ export async function takeSnapshot(host: Commands, of: Subvolume, name: string):
     )
   const path = getSnapshotPath(of.pool, name)
   await mkdir(dirname(path), { recursive: true, mode: 0o700 })
-  await runCommand(host, ['btrfs', 'subvolume', 'snapshot', '-r', of.path, path])
-  return path
+  return ['btrfs', 'subvolume', 'snapshot', '-r', of.path, path]
 }
 
-/** Deletes the snapshots, complete or not, whose names `isMeant` accepts. */
+/** Deletes the snapshots, complete or not, whose names `isMeant` accepts. Says if there were any. */
 export async function deleteSnapshots(
   host: Commands,
   pool: Pool,
   isMeant: (name: string) => boolean,
-): Promise<void> {
+): Promise<boolean> {
+  let hasDeleted = false
   for (const name of await listEntries(join(pool.root, 'snapshots'))) {
     if (!isMeant(name)) continue
     const path = getSnapshotPath(pool, name)
     await deleteSubvolume(host, path)
     await rm(dirname(path), { recursive: true, force: true })
+    hasDeleted = true
   }
+  // This wakes btrfs's cleaner. Otherwise the room would stay taken for up to 30 s.
+  if (hasDeleted && pool.image !== undefined)
+    await runCommand(host, ['btrfs', 'filesystem', 'sync', pool.root])
+  return hasDeleted
+}
+
+export async function dropSnapshots(host: Commands, snapshots: readonly Snapshot[]): Promise<void> {
+  for (const { pool, name } of snapshots) await deleteSnapshots(host, pool, (each) => each === name)
 }
 
 export async function deleteSubvolume(host: Commands, path: string): Promise<void> {

@@ -1,47 +1,85 @@
-/** Finds out which programs for volumes the node has, and lists its volumes for the managers. */
+/** Finds out which programs for volumes the node has, and lists its volumes and copies. */
 import { access, constants, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { NodeVolume, VolumeSupport } from '../../../proto/gen/objects.ts'
+import type { Log } from '../../../lib/log.ts'
+import type { NodeCopy, NodeVolume, VolumeSupport } from '../../../proto/gen/objects.ts'
 import { NODE_VOLUMES_MAX } from '../../../rules/node-reports.ts'
 import { ANONYMOUS_LABEL, VOLUME_NAME } from '../../../rules/volume-options.ts'
 import type { DockerEngine } from '../../containerd/docker-engine.ts'
-import { findShownRecord } from '../volume-record.ts'
+import { findLocalFiles, findShownRecord } from '../volume-record.ts'
 import { type Commands, listEntries } from './commands.ts'
+import type { Databases } from './databases.ts'
+import type { Inventory } from './inventory.ts'
 import { exists, isOnBtrfs } from './pools.ts'
 
 export type SupportOptions = {
   readonly host: Commands
   readonly directory: string
+  readonly inventory: Inventory
+  readonly databases: Databases
+  readonly log: Log
   readonly engine?: Pick<DockerEngine, 'listVolumes'> | undefined
 }
 
-type Listed = { readonly name: string } & Record<'labels' | 'options', ReadonlyMap<string, string>>
+type Listed = { readonly name: string; readonly files?: string | undefined } & Record<
+  'labels' | 'options',
+  ReadonlyMap<string, string>
+>
 
 export class Support {
   readonly #options: SupportOptions
   /** Whether the kernel has a module for btrfs. That changes only with a reboot. */
   #hasModule: Promise<boolean> | undefined
+  #copies: readonly NodeCopy[] = []
 
   constructor(options: SupportOptions) {
     this.#options = options
   }
 
+  /** The copies in the last description. */
+  get copies(): readonly NodeCopy[] {
+    return this.#copies
+  }
+
   async describe(): Promise<VolumeSupport> {
-    const { engine } = this.#options
-    const [rsync, restic, btrfs, own, ofEngine] = await Promise.all([
+    const { engine, databases } = this.#options
+    const [rsync, restic, btrfs, isListed, own, ofEngine] = await Promise.all([
       isInstalled('rsync'),
       isInstalled('restic'),
       this.#hasBtrfs(),
+      this.#readCopies(),
       this.#listOwn(),
       engine === undefined ? [] : engine.listVolumes().catch(() => undefined),
     ])
     const names = new Set(own.map(({ name }) => name))
     const all = [...own, ...(ofEngine ?? []).filter(({ name }) => !names.has(name))]
       .filter(({ name, labels }) => VOLUME_NAME.test(name) && !labels.has(ANONYMOUS_LABEL))
-      .map(toNodeVolume)
       .sort((a, b) => (a.name < b.name ? -1 : 1))
-    const isPartial = ofEngine === undefined || all.length > NODE_VOLUMES_MAX
-    return { rsync, btrfs, restic, volumes: all.slice(0, NODE_VOLUMES_MAX), isPartial }
+    const listed = all.slice(0, NODE_VOLUMES_MAX)
+    await databases.update(
+      new Map(listed.flatMap(({ name, files }) => (files ? [[name, files]] : []))),
+    )
+    const volumes = listed.map((each) => toNodeVolume(each, databases.get(each.name)))
+    const copies = this.#copies.slice(0, NODE_VOLUMES_MAX)
+    const isPartial =
+      ofEngine === undefined ||
+      !isListed ||
+      Math.max(all.length, this.#copies.length) > NODE_VOLUMES_MAX
+    return { rsync, btrfs, restic, volumes, isPartial, listsCopies: true, copies }
+  }
+
+  /** Returns whether it has succeeded. A failing disk must not keep the node from registering. */
+  async #readCopies(): Promise<boolean> {
+    const { inventory, log } = this.#options
+    try {
+      // A pool can be removed while it is read.
+      const found = await inventory.list().catch(() => inventory.list())
+      this.#copies = found.map(({ copy }) => copy)
+      return true
+    } catch (error) {
+      log.warn({ error }, 'could not list the copies of volumes')
+      return false
+    }
   }
 
   async #listOwn(): Promise<readonly Listed[]> {
@@ -52,6 +90,7 @@ export class Support {
       if (record !== undefined)
         listed.push({
           name,
+          files: findLocalFiles(join(named, name), record),
           labels: record.labels,
           options: record.engineOptions ?? record.options,
         })
@@ -73,10 +112,10 @@ export class Support {
   }
 }
 
-function toNodeVolume({ name, options }: Listed): NodeVolume {
+function toNodeVolume({ name, options }: Listed, database: string): NodeVolume {
   // A plain volume of a Docker Engine is a bind mount of the Engine's own folder.
   const isOfEngine = options.get('device')?.endsWith(`/volumes/${name}/_data`) === true
-  return { name, hasOptions: options.size > 0 && !isOfEngine }
+  return { name, hasOptions: options.size > 0 && !isOfEngine, database }
 }
 
 async function isInstalled(program: string): Promise<boolean> {

@@ -1,0 +1,91 @@
+/**
+ * Chooses the snapshot that a promotion takes. A standby that repeats a job without the managers
+ * has several, and the volumes of one task must all get those of one moment. So a snapshot is whole
+ * only when its partners, the other volumes' snapshots of that moment, have arrived too.
+ */
+import { readFile, rm, writeFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { refusal } from '../../../lib/errors.ts'
+import { labelsAt, parseJson } from '../../../lib/json/json.ts'
+import { ignoreMissing } from '../../../lib/system-error.ts'
+import { VOLUME_NAME } from '../../../rules/volume-options.ts'
+import { NEWEST_SNAPSHOT } from '../../../rules/volume-settings.ts'
+import type { Commands } from './commands.ts'
+import { exists, type Pools } from './pools.ts'
+import { compareSnapshots, dropSnapshots, listSnapshots, type Snapshot } from './snapshots.ts'
+
+/** Names the partners of a snapshot, until they have all arrived. */
+const PARTNERS = 'partners.json'
+/** Marks a snapshot of which the managers are never told. */
+const REPEAT = 'repeat'
+
+/** Writes the notes beside a snapshot that is about to arrive at `path`. */
+export async function writeNotes(
+  path: string,
+  partners: ReadonlyMap<string, string>,
+  isRepeat: boolean,
+): Promise<void> {
+  if (![...partners.keys()].every((name) => VOLUME_NAME.test(name)))
+    throw refusal("the volume's home offers a snapshot of a volume with an invalid name")
+  if (partners.size > 0)
+    await writeFile(join(dirname(path), PARTNERS), JSON.stringify(Object.fromEntries(partners)))
+  if (isRepeat) await writeFile(join(dirname(path), REPEAT), '')
+}
+
+/**
+ * Returns the best of one volume's snapshots for a job's id, or for `NEWEST_SNAPSHOT`. Later repeats
+ * of other jobs count too, because the managers may have confirmed a job without the node knowing.
+ */
+export async function chooseSnapshot(
+  pools: Pools,
+  snapshots: readonly Snapshot[],
+  jobId: string,
+): Promise<Snapshot | undefined> {
+  const sorted = snapshots.toSorted(compareSnapshots)
+  const isAny = jobId === NEWEST_SNAPSHOT
+  const named = isAny ? sorted[0] : sorted.findLast((each) => each.jobId === jobId)
+  for (const each of sorted.filter(({ epoch }) => epoch === named?.epoch)) {
+    if (each === named && !isAny) break
+    const counts = isAny || each.jobId === jobId || (await exists(join(dirname(each.path), REPEAT)))
+    if (counts && (await findPartners(pools, each)) !== undefined) return each
+  }
+  return named
+}
+
+/** Records that a snapshot has made its moment whole, and deletes the repeats that it outdates. */
+export async function settleSnapshot(
+  host: Commands,
+  pools: Pools,
+  arrived: Snapshot,
+): Promise<void> {
+  const partners = await findPartners(pools, arrived)
+  const concerned = [arrived, ...(partners ?? [])]
+  if (partners !== undefined)
+    for (const { path } of concerned) await rm(join(dirname(path), PARTNERS), { force: true })
+  for (const { pool, volumeId, jobId } of concerned) {
+    const all = await listSnapshots(await pools.listMounted(pool.name), volumeId)
+    const ofJob = all.filter((each) => each.jobId === jobId)
+    const chosen = await chooseSnapshot(pools, ofJob, jobId)
+    // The next copy builds on the newest one.
+    await dropSnapshots(
+      host,
+      ofJob.slice(1).filter((each) => each !== chosen),
+    )
+  }
+}
+
+/** Returns the partners that a snapshot has waited for, or undefined if one is missing. */
+async function findPartners(
+  pools: Pools,
+  { path }: Snapshot,
+): Promise<readonly Snapshot[] | undefined> {
+  const text = await readFile(join(dirname(path), PARTNERS), 'utf8').catch(ignoreMissing)
+  const partners: Snapshot[] = []
+  for (const [volume, name] of labelsAt(parseJson(text ?? '{}'))) {
+    const all = await listSnapshots(await pools.listMounted(volume))
+    const partner = all.find((each) => each.name === name)
+    if (partner === undefined) return undefined
+    partners.push(partner)
+  }
+  return partners
+}
