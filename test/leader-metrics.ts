@@ -32,7 +32,7 @@ export const MEASURED_VOLUME: SwarmVolume = {
   nodeId: 'n1',
   settings: { ...emptyVolumeSettings, standbys: 2 },
   standbys: [
-    { nodeId: 'n2', snapshot: 's', takenMs: 1, takenWallMs: 7_500 },
+    { nodeId: 'n2', snapshot: 's', takenMs: 1, takenWallMs: 7_500, momentId: '' },
     { ...emptyStandby, nodeId: 'n3' },
   ],
   usage: { ...emptyVolumeUsage, usedBytes: 300, capacityBytes: 1_000, measuredWallMs: 1 },

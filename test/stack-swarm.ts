@@ -110,7 +110,7 @@ export class StackSwarm {
 }
 
 function newNode(id: string, names: readonly string[]): Node {
-  const volumes = names.map((name) => ({ name, hasOptions: false }))
+  const volumes = names.map((name) => ({ name, hasOptions: false, database: '' }))
   const volumeSupport = { rsync: true, btrfs: true, restic: true, isPartial: false, volumes }
   return node({ id, description: { hostname: id.replace('node', 'h'), volumeSupport } })
 }

@@ -1,5 +1,7 @@
 /** Gives the swarm of a TestBackend volumes, and plays the nodes' part in their jobs. */
+
 import { CLUSTER_VERSION } from '../manager/model/cluster-version.ts'
+import { newDivergedCopy } from '../manager/model/volumes/copies.ts'
 import { emptyVolumeSupport } from '../proto/gen/objects.ts'
 import {
   emptyBackupDestination,
@@ -38,7 +40,11 @@ export function withVolumeSupport(
       }),
     ),
     nodes: (world.nodes ?? []).map((each) => {
-      const volumes = (names[each.id] ?? []).map((name) => ({ name, hasOptions: false }))
+      const volumes = (names[each.id] ?? []).map((name) => ({
+        name,
+        hasOptions: false,
+        database: '',
+      }))
       const volumeSupport = {
         ...emptyVolumeSupport,
         rsync: true,
@@ -79,17 +85,15 @@ export function withVolumes(world: World): World {
         settings: { ...emptyVolumeSettings, standbys: 1, backup },
         hasSnapshots: true,
         standbys: [
-          { nodeId: 'node2', snapshot: 's1', takenMs: 1_000, takenWallMs: WALL_MS - 4_000 },
-        ],
-        copies: [
           {
             nodeId: 'node2',
-            epoch: 1,
-            reason: 'diverged',
-            sinceWallMs: WALL_MS,
-            untilMs: undefined,
+            snapshot: 's1',
+            takenMs: 1_000,
+            takenWallMs: WALL_MS - 4_000,
+            momentId: '',
           },
         ],
+        copies: [newDivergedCopy('node2', 1, WALL_MS)],
       },
       {
         ...base,

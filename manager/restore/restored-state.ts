@@ -6,7 +6,7 @@
 
 import { SECOND_MS } from '../../lib/clock.ts'
 import { emptyNodeStatus, emptyTaskStatus, type Node, type Task } from '../../proto/gen/objects.ts'
-import type { SwarmVolume } from '../../proto/gen/volumes.ts'
+import type { KeptCopy, SwarmVolume, VolumeSearch } from '../../proto/gen/volumes.ts'
 import { compareTaskState, isTerminal, isWanted } from '../../proto/task-state.ts'
 import { NEWEST_SNAPSHOT } from '../../rules/volume-settings.ts'
 import { getCluster } from '../ca/ca.ts'
@@ -22,6 +22,7 @@ import { revoke } from '../model/keys/revocation.ts'
 import { toRestoredDestination } from '../model/notify/destinations.ts'
 import { listScheduledJobs, toRestoredJob } from '../model/schedules/runs.ts'
 import { getState, isJobTask, withStatus } from '../model/task.ts'
+import { newDivergedCopy } from '../model/volumes/copies.ts'
 import { findNodeVolume } from '../model/volumes/homes.ts'
 import type { Change } from '../store/change.ts'
 import { slotKey } from '../store/schema.ts'
@@ -29,6 +30,15 @@ import type { View } from '../store/view.ts'
 import type { OldNodes } from './old-nodes.ts'
 
 const RESTORED = 'the swarm was restored from a backup'
+/** A node that runs finds its manager again within this time. */
+const RETURN_MS = 15 * SECOND_MS
+
+type Restore = {
+  readonly host: Node
+  readonly old: OldNodes
+  readonly wallMs: number
+  readonly search: VolumeSearch
+}
 
 /** `host` is the new manager. It has the id of `old.self`, if there is such a node. */
 export function listRestoreChanges(
@@ -37,6 +47,7 @@ export function listRestoreChanges(
   old: OldNodes,
   wallMs: number,
 ): readonly Change[] {
+  const search = planSearch(view, host, old)
   return [
     changeCluster(view, old, wallMs),
     ...changeNodes(view, host, old),
@@ -47,8 +58,27 @@ export function listRestoreChanges(
       (job): Change => ({ kind: 'update', table: 'services', object: toRestoredJob(job, wallMs) }),
     ),
     ...[...view.destinations.list()].map(toRestoredDestination),
-    ...[...view.volumes.list()].map((volume) => changeVolume(volume, { host, old, wallMs })),
+    ...[...view.volumes.list()].map((volume) =>
+      changeVolume(volume, { host, old, wallMs, search }),
+    ),
   ]
+}
+
+/** If the host has the address of an old manager, nodes that the user forgot to name return too. */
+function planSearch(
+  view: View,
+  host: Node,
+  { survivorIds, self, replaced }: OldNodes,
+): VolumeSearch {
+  const nodes = [...view.nodes.list()]
+  const isFindable = nodes.some(
+    ({ member, status }) => member && status?.addr === host.status?.addr,
+  )
+  const mayReturn = nodes.some((node) => !survivorIds.has(node.id) && node !== replaced)
+  return {
+    nodeIds: [...survivorIds].filter((id) => id !== self?.id),
+    untilMs: isFindable && mayReturn ? view.timeMs + RETURN_MS : 0,
+  }
 }
 
 function changeCluster(view: View, { replaced }: OldNodes, wallMs: number): Change {
@@ -104,7 +134,21 @@ function changeNodes(view: View, host: Node, { self, replaced }: OldNodes): read
         message: RESTORED,
       } as const
       const stateSinceMs = node.status?.state === 'down' ? node.stateSinceMs : view.timeMs
-      const object = { ...node, status, stateSinceMs, returnUntilMs: 0, member: undefined }
+      const support = node.description?.volumeSupport
+      const object = {
+        ...node,
+        status,
+        stateSinceMs,
+        returnUntilMs: 0,
+        member: undefined,
+        lastContact: undefined,
+        isAbsencePlanned: false,
+        // The list is as old as the backup.
+        description: node.description && {
+          ...node.description,
+          volumeSupport: support && { ...support, copies: [] },
+        },
+      }
       return { kind: 'update', table: 'nodes', object }
     }),
   ]
@@ -149,34 +193,30 @@ function isNeverRestarted(task: Task): boolean {
  * The nodes may have gone on for days after the backup. So no order from before is carried out, and
  * no copy expires. The volume keeps its lost home, whose data is then kept if it returns after all.
  */
-function changeVolume(
-  volume: SwarmVolume,
-  { host, old, wallMs }: { readonly host: Node; readonly old: OldNodes; readonly wallMs: number },
-): Change {
+function changeVolume(volume: SwarmVolume, { host, old, wallMs, search }: Restore): Change {
   if (volume.isForgotten) return { kind: 'remove', table: 'volumes', id: volume.id }
   const { survivorIds, replaced } = old
   const { name, nodeId, epoch, lastEpoch, settings, backups } = volume
   // The snapshot that a standby had then has long been replaced.
   const standbys = volume.standbys
     .filter((standby) => survivorIds.has(standby.nodeId) && standby.snapshot !== '')
-    .map((standby) => ({ ...standby, snapshot: NEWEST_SNAPSHOT }))
+    .map((standby) => ({ ...standby, snapshot: NEWEST_SNAPSHOT, momentId: '' }))
   const hasSource = standbys.length > 0 || settings?.backup?.destination !== undefined
   const isRestoreDue = hasSource && !survivorIds.has(nodeId) && !settings?.perNode
   const copies = volume.copies
     .filter(({ reason }) => reason !== 'unfinished')
-    .map((copy) => ({ ...copy, untilMs: undefined }))
+    .map((copy): KeptCopy => ({ ...copy, untilMs: undefined, isDiscarded: false }))
   // A host that has taken the place of the home may still have its files.
   if (nodeId === replaced?.id && findNodeVolume(host, name) !== undefined)
-    copies.push({
-      nodeId: host.id,
-      epoch,
-      reason: 'diverged',
-      sinceWallMs: wallMs,
-      untilMs: undefined,
-    })
+    copies.push(newDivergedCopy(host.id, epoch, wallMs))
+  const unusedEpoch = settings?.perNode && lastEpoch === 0 ? 0 : getUnusedEpoch(lastEpoch, wallMs)
   const object: SwarmVolume = {
     ...volume,
-    lastEpoch: lastEpoch > 0 || isRestoreDue ? getUnusedEpoch(lastEpoch, wallMs) : 0,
+    lastEpoch: unusedEpoch,
+    lostEpochsAfter: epoch,
+    lostEpochsUntil: unusedEpoch,
+    search: settings?.perNode ? undefined : search,
+    seenCopies: [],
     isRestoreDue,
     // Without a home, it may have got its first data after the backup of the swarm.
     needsRestore: volume.needsRestore || (isRestoreDue && nodeId === ''),

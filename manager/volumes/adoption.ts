@@ -5,9 +5,10 @@
  */
 
 import { newId } from '../../lib/id.ts'
-import { emptyVolumeOutcome, type SwarmVolume } from '../../proto/gen/volumes.ts'
+import { emptyVolumeClaim, emptyVolumeOutcome, type SwarmVolume } from '../../proto/gen/volumes.ts'
 import { isWanted } from '../../proto/task-state.ts'
 import { getState } from '../model/task.ts'
+import { withNewSeries } from '../model/volumes/backup-series.ts'
 import { findFirstCopy } from '../model/volumes/first-copy.ts'
 import { withFirstHome, withNextHome } from '../model/volumes/home-change.ts'
 import { isHomeLost, isNodeUp, listVolumeTasks, waitsForHome } from '../model/volumes/homes.ts'
@@ -15,6 +16,7 @@ import { isShared } from '../model/volumes/placement.ts'
 import type { Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
 import { withOutcome } from './operations.ts'
+import { withReplacedData } from './replaced-copies.ts'
 import type { Step } from './step.ts'
 
 export const adoptCopy: Step = (round, volume) => {
@@ -64,12 +66,13 @@ function followTask(round: Round, volume: SwarmVolume): SwarmVolume | undefined 
       isWanted(task.desiredState) && getState(task) === 'running' && isNodeUp(view, task.nodeId),
   )
   if (stray === undefined) return undefined
+  const replaced = withReplacedData(round, volume, {})
   const next = withNextHome(
-    volume,
+    replaced,
     {
       nodeId: stray.nodeId,
-      epoch: volume.lastEpoch + 1,
-      claim: { mode: 'existing', fromEpoch: 0, isFirstUse: false },
+      epoch: replaced.lastEpoch + 1,
+      claim: { ...emptyVolumeClaim, mode: 'existing' },
       hasSnapshots: false,
       baseSnapshot: '',
       standbys: [],
@@ -77,7 +80,7 @@ function followTask(round: Round, volume: SwarmVolume): SwarmVolume | undefined 
     },
     round,
   )
-  return withOutcome(next, {
+  return withOutcome(withNewSeries(view, next, false), {
     ...emptyVolumeOutcome,
     id: newId(random),
     kind: 'adopt',

@@ -32,7 +32,15 @@ const VIEW = storeWith({
       epoch: 1,
       lastEpoch: 1,
       hasSnapshots: true,
-      standbys: [{ nodeId: `n${(at + 1) % COUNT}`, snapshot: 's', takenMs: 1_000, takenWallMs: 1 }],
+      standbys: [
+        {
+          nodeId: `n${(at + 1) % COUNT}`,
+          snapshot: 's',
+          takenMs: 1_000,
+          takenWallMs: 1,
+          momentId: '',
+        },
+      ],
       usage: { ...emptyVolumeUsage, nextMs: 100_000 },
     }),
   ),

@@ -1,35 +1,27 @@
 /** Tests switches to a standby, by request and after the loss of the home. */
 import { describe, expect, test } from 'vitest'
 import { HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
-import { VolumeSwarm, type Wanted } from '../../test/volume-swarm.ts'
+import { ListingSwarm, SILENCE_MS } from '../../test/listing-swarm.ts'
+import type { Wanted } from '../../test/volume-swarm.ts'
 import { listVolumeProblems } from '../model/volumes/problems.ts'
 
 const MANUAL = { standbys: 1, intervalMs: 5_000 }
 const FENCED = { disconnect: { stopAfterMs: 10_000 } }
 const AUTOMATIC = { settings: { ...MANUAL, maxLossMs: 30_000 }, task: FENCED }
-/** Five heartbeats are missed before a node is marked as down. */
-const SILENCE_MS = 10_000
 const PROMOTE = { kind: 'promote', promote: { nodeId: '', force: false } } as const
 
-function withDatabase(wanted: Wanted = AUTOMATIC): VolumeSwarm {
-  const swarm = new VolumeSwarm()
+function withDatabase(wanted: Wanted = AUTOMATIC): ListingSwarm {
+  const swarm = new ListingSwarm()
   swarm.create('db', wanted)
   swarm.pass(MINUTE_MS + 4_000)
   return swarm
-}
-
-function cutPower(swarm: VolumeSwarm, id = 'n1'): void {
-  swarm.held.add('copy')
-  swarm.pass(SILENCE_MS)
-  swarm.turn(id, 'down')
-  swarm.release('copy')
 }
 
 describe('a failover', () => {
   test('starts the task on the standby when the fence is certain, 47 s after a power cut', () => {
     const swarm = withDatabase({ ...AUTOMATIC, task: { ...FENCED, restart: { delayMs: HOUR_MS } } })
     const snapshot = swarm.volume().standbys[0]?.snapshot
-    cutPower(swarm)
+    swarm.cutPower()
     swarm.pass(46_500 - SILENCE_MS)
     const early = [swarm.where('db'), swarm.volume().operation]
 
@@ -40,12 +32,13 @@ describe('a failover', () => {
       expect.objectContaining({ kind: 'promote', epoch: 2, snapshot }),
     )
     expect(swarm.volume().outcomes).toMatchObject([{ kind: 'promote', cause: 'lost-home' }])
-    expect(swarm.volume().outcomes[0]?.ageMs).toBeLessThanOrEqual(MANUAL.intervalMs)
+    // The copy was 4 s old, and a home that is only cut off writes on for 15 s of its own clock.
+    expect(swarm.volume().outcomes[0]?.ageMs).toBeCloseTo(4_000 + 16_667, -3)
   })
 
   test('keeps the diverged copy of the returning home, which becomes the standby', () => {
     const swarm = withDatabase()
-    cutPower(swarm)
+    swarm.cutPower()
     swarm.pass(MINUTE_MS)
     const { standbys } = swarm.volume()
 
@@ -73,7 +66,7 @@ describe('a failover', () => {
   ])('does not happen if the home returns %s', (_name, afterMs) => {
     const swarm = withDatabase()
     swarm.held.add('promote')
-    cutPower(swarm)
+    swarm.cutPower()
     swarm.pass(afterMs)
 
     swarm.turn('n1', 'ready')
@@ -85,7 +78,7 @@ describe('a failover', () => {
   test('goes on under new leaders', () => {
     const swarm = withDatabase()
     swarm.held.add('promote')
-    cutPower(swarm)
+    swarm.cutPower()
     swarm.changeLeader()
     swarm.pass(40_000)
 
@@ -98,7 +91,7 @@ describe('a failover', () => {
   test('tries another standby after a failure', () => {
     const swarm = withDatabase({ ...AUTOMATIC, settings: { ...AUTOMATIC.settings, standbys: 2 } })
     swarm.failing.set('promote', 'no such snapshot')
-    cutPower(swarm)
+    swarm.cutPower()
     swarm.pass(38_000)
 
     swarm.failing.clear()
@@ -110,14 +103,14 @@ describe('a failover', () => {
     ])
   })
 
-  test.each<[string, (swarm: VolumeSwarm) => void, RegExp]>([
+  test.each<[string, (swarm: ListingSwarm) => void, RegExp]>([
     [
       'an old copy',
       (swarm) => {
         swarm.held.add('copy')
         swarm.pass(MINUTE_MS)
       },
-      /on n2 was 1m\S* ?\S* old when the home was last seen, and max-loss is 30s/,
+      /on n2 may lack 1m2\ds of writes, and max-loss is 30s/,
     ],
     [
       'a user without a fence',
@@ -134,7 +127,7 @@ describe('a failover', () => {
     const swarm = withDatabase()
     prepare(swarm)
 
-    cutPower(swarm)
+    swarm.cutPower()
     swarm.pass(10 * MINUTE_MS)
 
     expect(swarm.volume()).toMatchObject({ nodeId: 'n1', hindrance: expect.stringMatching(reason) })
@@ -156,7 +149,7 @@ test('a second volume without max-loss is a problem while the home is still up',
 describe('a promotion', () => {
   test('is needed without max-loss, and warns of a task without a fence', () => {
     const swarm = withDatabase({ settings: MANUAL })
-    cutPower(swarm)
+    swarm.cutPower()
     swarm.pass(HOUR_MS)
     const reasons = swarm.reasons('db')
 
@@ -169,7 +162,7 @@ describe('a promotion', () => {
 
   test('ends a task that could have come back', () => {
     const swarm = withDatabase({ settings: MANUAL })
-    cutPower(swarm)
+    swarm.cutPower()
 
     swarm.ask(PROMOTE)
     swarm.turn('n1', 'ready')
@@ -178,7 +171,7 @@ describe('a promotion', () => {
     expect(swarm.where('db')).toEqual(['n2'])
   })
 
-  test.each<[string, (swarm: VolumeSwarm) => void]>([
+  test.each<[string, (swarm: ListingSwarm) => void]>([
     ['down', (swarm) => swarm.turn('n1', 'down')],
     ['removed', (swarm) => swarm.removeNode('n1')],
   ])('waits for the fence of a home that is %s', (_name, lose) => {
@@ -229,7 +222,7 @@ describe('a promotion', () => {
 
   test('can be undone by adopting the diverged copy', () => {
     const swarm = withDatabase()
-    cutPower(swarm)
+    swarm.cutPower()
     swarm.pass(MINUTE_MS)
     swarm.turn('n1', 'ready')
 

@@ -14,11 +14,13 @@ import {
   type VolumeJob,
   type VolumeJobKind,
 } from '../../proto/gen/volumes.ts'
-import { getIntervalMs } from '../../rules/volume-settings.ts'
+import { NEWEST_SNAPSHOT } from '../../rules/volume-settings.ts'
 import { findRepositoryInCreation, getBackupSchedule } from '../model/backup-schedule.ts'
 import { findCheckWallMs } from '../model/volumes/backup-checks.ts'
 import { knowsBackupMarks } from '../model/volumes/backup-series.ts'
 import { getCreatingJob } from '../model/volumes/backups.ts'
+import { isDiscarded, isInDoubt, listDoomedCopies } from '../model/volumes/copies.ts'
+import { withUntidy } from '../model/volumes/home-change.ts'
 import { isClosed, isNodeUp, nameOfNodeId } from '../model/volumes/homes.ts'
 import { hasEnded } from '../model/volumes/orders.ts'
 import { earlier } from '../orchestrator/timers.ts'
@@ -49,21 +51,32 @@ type Wish = {
 
 export const takeReports: Step = (round, volume) => ({
   volumes: [
-    volume.jobs.filter(hasEnded).reduce((each, job) => takeReport(round, each, job), volume),
+    volume.jobs
+      .filter((job) => hasEnded(job) && job.momentId === '')
+      .reduce((each, job) => takeReport(round, each, job), volume),
   ],
 })
 
 export const issueJobs: Step = (round, stored) => {
-  const { view, now, wallMs, random } = round
+  const { view, now } = round
   const volume = withoutRemovedNodes(view, stored)
   const wishes = withCheck(round, volume, listWishes(view, volume)).filter(({ nodeId }) =>
     takesOrders(view, nodeId),
   )
+  const listDoomedEpochs = (nodeId: string): readonly number[] =>
+    listDoomedCopies(view, volume)
+      .filter((copy) => copy.nodeId === nodeId)
+      .map(({ epoch }) => epoch)
   const isFor = (job: VolumeJob, wish: Wish): boolean =>
     job.nodeId === wish.nodeId &&
     job.kind === wish.kind &&
     job.isOfOperation === (wish.isOfOperation ?? false)
-  const jobs = volume.jobs.filter((job) => wishes.some((wish) => isFor(job, wish)))
+  const jobs = volume.jobs.filter((job) =>
+    job.kind === 'copy' && !job.isOfOperation
+      ? mayCopyTo(view, volume, job.nodeId)
+      : wishes.some((wish) => isFor(job, wish)) &&
+        job.discardEpochs.every((epoch) => listDoomedEpochs(job.nodeId).includes(epoch)),
+  )
   let nextMs: number | undefined
   for (const wish of wishes) {
     const { nodeId, kind, isOfOperation = false } = wish
@@ -78,40 +91,60 @@ export const issueJobs: Step = (round, stored) => {
       nextMs = earlier(nextMs, atMs)
       continue
     }
-    const expired = listExpiring(volume, nodeId).filter(({ untilMs = 0 }) => untilMs <= now)
-    jobs.push({
-      ...emptyVolumeJob,
-      id: newId(random),
-      nodeId,
-      kind,
-      isOfOperation,
-      startedMs: now,
-      startedWallMs: wallMs,
-      discardEpochs: kind === 'tidy' ? expired.map(({ epoch }) => epoch) : [],
-    })
+    const discardEpochs = kind === 'tidy' ? listDoomedEpochs(nodeId) : []
+    jobs.push({ ...newJob(round, nodeId, kind), isOfOperation, discardEpochs })
   }
   return { volumes: [{ ...volume, jobs }], nextMs }
 }
 
+export function newJob(
+  { now, wallMs, random }: Round,
+  nodeId: string,
+  kind: VolumeJobKind,
+): VolumeJob {
+  return {
+    ...emptyVolumeJob,
+    id: newId(random),
+    nodeId,
+    kind,
+    startedMs: now,
+    startedWallMs: wallMs,
+  }
+}
+
+/** Returns whether the node is a standby that can get a copy now. */
+export function mayCopyTo(view: View, volume: SwarmVolume, nodeId: string): boolean {
+  const { claim, hasSnapshots, operation, standbys, copies } = volume
+  return (
+    hasSnapshots &&
+    claim === undefined &&
+    !isClosed(volume) &&
+    !isInDoubt(volume) &&
+    operation?.nodeId !== nodeId &&
+    standbys.some((standby) => standby.nodeId === nodeId) &&
+    // A new snapshot would take the place of the one that is to be kept.
+    !copies.some((copy) => copy.nodeId === nodeId && copy.snapshot === NEWEST_SNAPSHOT) &&
+    isNodeUp(view, volume.nodeId) &&
+    takesOrders(view, nodeId)
+  )
+}
+
 /** Lists the jobs that the volume needs, the more urgent ones first. */
 function listWishes(view: View, volume: SwarmVolume): readonly Wish[] {
-  const { nodeId: homeId, claim, operation, standbys, usage, settings } = volume
+  const { nodeId: homeId, claim, operation, copies, search, settings } = volume
   const kind = operation?.isStepDone === false ? findOperationJob(operation) : undefined
   const isLive = homeId !== '' && claim === undefined && !volume.isForgotten
-  const isCopied = isLive && volume.hasSnapshots && !isClosed(volume) && isNodeUp(view, homeId)
-  const isResized = usage?.askedBytes !== (settings?.sizeBytes ?? 0)
   const check: Wish = volume.isOpening
     ? { nodeId: homeId, kind: 'open', atMs: 0 }
-    : { nodeId: homeId, kind: 'measure', atMs: isResized ? 0 : (usage?.nextMs ?? 0) }
+    : { nodeId: homeId, kind: 'measure', atMs: getMeasureMs(volume) }
   const chores: readonly Wish[] = [
+    ...copies
+      .filter(({ snapshot }) => snapshot !== '')
+      .map(({ nodeId }): Wish => ({ nodeId, kind: 'promote', atMs: 0 })),
     ...volume.untidyNodeIds.map((nodeId): Wish => ({ nodeId, kind: 'tidy', atMs: 0 })),
-    ...listExpiring(volume).map(
-      ({ nodeId, untilMs = 0 }): Wish => ({ nodeId, kind: 'tidy', atMs: untilMs }),
+    ...listDoomedCopies(view, volume).map(
+      ({ nodeId }): Wish => ({ nodeId, kind: 'tidy', atMs: 0 }),
     ),
-    ...(isCopied ? standbys : []).map(({ nodeId, snapshot, takenMs }): Wish => {
-      const atMs = snapshot === '' ? 0 : takenMs + getIntervalMs(settings)
-      return { nodeId, kind: 'copy', atMs }
-    }),
     ...(isLive && operation === undefined && !settings?.perNode ? [check] : []),
   ]
   // A chore would delete what the operation has copied so far, or the copy that is to be claimed.
@@ -120,10 +153,10 @@ function listWishes(view: View, volume: SwarmVolume): readonly Wish[] {
     ...(operation && kind
       ? [{ nodeId: operation.nodeId, kind, atMs: 0, isOfOperation: true } as const]
       : []),
-    ...(claim && operation === undefined && !settings?.perNode
+    ...(claim && !search && operation === undefined && !settings?.perNode
       ? [{ nodeId: homeId, kind: 'claim', atMs: 0 } as const]
       : []),
-    ...chores.filter(({ nodeId }) => !reserved.includes(nodeId)),
+    ...chores.filter(({ nodeId }) => !search && !reserved.includes(nodeId)),
   ]
 }
 
@@ -172,10 +205,11 @@ function takesOrders(view: View, nodeId: string): boolean {
   return isNodeUp(view, nodeId) && view.nodes.get(nodeId)?.description?.volumeSupport !== undefined
 }
 
-function listExpiring({ copies }: SwarmVolume, nodeId?: string): readonly KeptCopy[] {
-  return copies.filter(
-    (copy) => copy.untilMs !== undefined && (nodeId ?? copy.nodeId) === copy.nodeId,
-  )
+/** A measurement also shows that the home has its copy, which lets an old copy expire. */
+function getMeasureMs({ usage = emptyVolumeUsage, settings, copies }: SwarmVolume): number {
+  if (usage.askedBytes !== (settings?.sizeBytes ?? 0)) return 0
+  const expiries = copies.filter((copy) => !isDiscarded(copy)).map(({ untilMs = 0 }) => untilMs)
+  return Math.min(usage.nextMs, ...expiries.filter((ms) => ms > usage.confirmedMs))
 }
 
 function withoutRemovedNodes(view: View, volume: SwarmVolume): SwarmVolume {
@@ -191,7 +225,7 @@ function withoutRemovedNodes(view: View, volume: SwarmVolume): SwarmVolume {
   }
 }
 
-function takeReport(round: Round, stored: SwarmVolume, job: VolumeJob): SwarmVolume {
+export function takeReport(round: Round, stored: SwarmVolume, job: VolumeJob): SwarmVolume {
   const { nodeId, kind, report = emptyVolumeReport } = job
   const last = stored.failures.find((each) => each.nodeId === nodeId && each.kind === kind)
   const volume = {
@@ -254,9 +288,9 @@ function takeSuccess({ now, wallMs }: Round, volume: SwarmVolume, job: VolumeJob
     case 'open':
       return { ...volume, isOpening: false }
     case 'copy': {
-      const { id: snapshot, startedMs: takenMs, startedWallMs: takenWallMs } = job
+      const { id: snapshot, startedMs: takenMs, startedWallMs: takenWallMs, momentId } = job
       const standbys = volume.standbys.map((standby) =>
-        standby.nodeId === nodeId ? { nodeId, snapshot, takenMs, takenWallMs } : standby,
+        standby.nodeId === nodeId ? { nodeId, snapshot, takenMs, takenWallMs, momentId } : standby,
       )
       // A snapshot holds on to deleted data, so the base goes when no standby can need it.
       const isBaseNeeded = standbys.some((standby) => standby.snapshot === '')
@@ -271,10 +305,21 @@ function takeSuccess({ now, wallMs }: Round, volume: SwarmVolume, job: VolumeJob
     case 'measure': {
       const { usedBytes, capacityBytes } = report
       const nextMs = now + MEASURE_MS
-      const usage = { usedBytes, capacityBytes, measuredWallMs: wallMs, nextMs, askedBytes }
+      const usage = {
+        usedBytes,
+        capacityBytes,
+        measuredWallMs: wallMs,
+        nextMs,
+        askedBytes,
+        confirmedMs: job.startedMs,
+      }
       return { ...volume, usage }
     }
-    case 'promote':
+    case 'promote': {
+      const made = volume.copies.find((copy) => copy.nodeId === nodeId && copy.snapshot !== '')
+      const copies = volume.copies.map((copy) => (copy === made ? { ...copy, snapshot: '' } : copy))
+      return withUntidy({ ...volume, copies }, [nodeId])
+    }
     case 'backup':
     case 'probe':
     case 'check':

@@ -9,10 +9,15 @@ import type { OperationCause, SwarmVolume } from '../../proto/gen/volumes.ts'
 import { wantsSnapshots } from '../../rules/volume-settings.ts'
 import { matchesPlacement } from '../model/outdated-task.ts'
 import { isNodeUp, listGroup, listUserServices, waitsForHome } from '../model/volumes/homes.ts'
+import {
+  countTasks,
+  findCopyObstacle,
+  findSourceObstacle,
+  findUnfitness,
+} from '../model/volumes/targets.ts'
 import type { View } from '../store/view.ts'
 import { beginOperation } from './operations.ts'
 import type { Moment, Step } from './step.ts'
-import { countTasks, findCopyObstacle, findSourceObstacle, findUnfitness } from './targets.ts'
 
 /** What hinders a move may be any object, so the volume is checked again after this time. */
 const RECHECK_MS = 2 * SECOND_MS

@@ -12,6 +12,7 @@ import { newId } from '../../lib/id.ts'
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import {
   emptyVolumeOperation,
+  type KeptCopy,
   type SwarmVolume,
   type VolumeJobKind,
   type VolumeOperation,
@@ -22,14 +23,24 @@ import { wantsSnapshots } from '../../rules/volume-settings.ts'
 import { getStopGraceMs } from '../model/disconnect.ts'
 import { isHolding } from '../model/reservations.ts'
 import { getState, isDead, isJobTask } from '../model/task.ts'
-import { type NextHome, withNextHome, withUntidy } from '../model/volumes/home-change.ts'
-import { isNodeUp, listVolumeTasks, mustLeaveVolume, nameOfNodeId } from '../model/volumes/homes.ts'
+import { isInDoubt, newDivergedCopy } from '../model/volumes/copies.ts'
+import { withNextHome, withUntidy } from '../model/volumes/home-change.ts'
+import {
+  isNodeUp,
+  isShuttingDown,
+  listVolumeTasks,
+  mustLeaveVolume,
+  nameOfNodeId,
+} from '../model/volumes/homes.ts'
+import { getLossMs } from '../model/volumes/loss.ts'
+import { getStandby } from '../model/volumes/promotion.ts'
 import { countDisruptionsLeft, isServing } from '../orchestrator/disruption.ts'
 import { isDrainOver } from '../orchestrator/draining-tasks.ts'
 import { getFencedUntilMs } from '../orchestrator/lost-tasks.ts'
 import type { Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
 import { withBackupResult, withSeriesAfter } from './backup-results.ts'
+import { withReplacedData } from './replaced-copies.ts'
 import type { Moment, Step, StepResult } from './step.ts'
 
 /** The error of an operation that a user has ended. */
@@ -51,8 +62,12 @@ export function beginOperation(
   const id = newId(random)
   return volumes.map((volume) => {
     const plan = planFor(volume)
-    const epoch = plan.kind === 'backup' ? 0 : volume.lastEpoch + 1
-    const begun = { id, epoch, stopsTasks: true, startedWallMs: wallMs, phaseMs: now }
+    const replaced = ['promote', 'restore', 'adopt'].includes(plan.kind) ? volume.standbys : []
+    const spareEpochs = replaced
+      .filter(({ nodeId }) => plan.kind !== 'promote' || nodeId !== plan.nodeId)
+      .map((_standby, at) => volume.lastEpoch + 1 + at)
+    const epoch = plan.kind === 'backup' ? 0 : volume.lastEpoch + spareEpochs.length + 1
+    const begun = { id, epoch, spareEpochs, stopsTasks: true, startedWallMs: wallMs, phaseMs: now }
     return {
       ...volume,
       lastEpoch: Math.max(epoch, volume.lastEpoch),
@@ -89,6 +104,9 @@ export function withOutcome(volume: SwarmVolume, outcome: VolumeOutcome): SwarmV
 export const advanceOperation: Step = (round, { operation }) => {
   if (operation === undefined) return {}
   const members = [...round.view.volumes.by('operation', operation.id)].filter(isMember)
+  // The backup is made again after the shutdown, so it does not count as failed.
+  if (operation.kind === 'backup' && isShuttingDown(round.view, operation.nodeId))
+    return { volumes: members.map((member) => abandonOperation(round, member)) }
   const error = members.map((member) => findError(round.view, member)).find(Boolean)
   if (error !== undefined) return { volumes: members.map((each) => fail(round, each, error)) }
   if (operation.phase === 'stopping') return awaitStop(round, members)
@@ -114,16 +132,22 @@ function isMember(volume: SwarmVolume): volume is Member {
   return volume.operation !== undefined
 }
 
-function findError(view: View, { nodeId, operation }: Member): string | undefined {
+function findError(view: View, member: Member): string | undefined {
+  const { nodeId, operation } = member
   const { kind, cause, error } = operation
   if (error !== '') return error
   if (cause === 'lost-home' && isNodeUp(view, nodeId))
     return `${nameOfNodeId(view, nodeId)} has come back with newer data`
+  if ((cause === 'lost-home' || kind === 'move') && isInDoubt(member))
+    return 'a node has come back with newer data'
+  if (isShuttingDown(view, operation.nodeId))
+    return `${nameOfNodeId(view, operation.nodeId)} is shutting down`
   const needed = kind === 'move' ? [nodeId, operation.nodeId] : [operation.nodeId]
   const missing = needed.find((id) => !isNodeUp(view, id))
   if (missing !== undefined) return `${nameOfNodeId(view, missing)} is not available any more`
   const availability = view.nodes.get(operation.nodeId)?.spec?.availability
-  if (operation.nodeId === nodeId || availability === 'active') return undefined
+  if (operation.nodeId === nodeId || availability === 'active' || cause === 'newer-copy')
+    return undefined
   return `${nameOfNodeId(view, operation.nodeId)} has got the availability ${availability}`
 }
 
@@ -131,6 +155,8 @@ function findError(view: View, { nodeId, operation }: Member): string | undefine
 function findReasonToWait(round: Round, member: Member): string | undefined {
   const { view, now } = round
   if (member.operation.kind !== 'move' && member.operation.kind !== 'backup') return undefined
+  // The shutdown stops the tasks anyway.
+  if (isShuttingDown(view, member.nodeId)) return undefined
   for (const task of listVolumeTasks(view, member)) {
     const service = view.services.get(task.serviceId)
     if (service === undefined || isDrainOver(view, task, now)) continue
@@ -194,25 +220,21 @@ function commit(round: Round, member: Member): SwarmVolume {
   const { operation } = member
   const ended = end(round, member, '')
   if (operation.kind === 'backup') return withBackupResult(round, ended, operation, '')
-  return withSeriesAfter(round.view, member, withNextHome(ended, getNextHome(member), round))
+  return withSeriesAfter(round.view, member, changeHome(round, ended, operation))
 }
 
-function getNextHome(member: Member): NextHome {
-  const { nodeId, epoch, kind, claim, snapshot } = member.operation
-  const hasSnapshots = kind === 'promote' || (kind !== 'adopt' && member.operation.wantsSnapshots)
-  const home = { nodeId, epoch, claim, hasSnapshots }
+function changeHome(round: Round, volume: SwarmVolume, operation: VolumeOperation): SwarmVolume {
+  const { nodeId, epoch, kind, claim, snapshot, spareEpochs } = operation
+  const hasSnapshots = kind === 'promote' || (kind !== 'adopt' && operation.wantsSnapshots)
+  const baseSnapshot = kind === 'move' || kind === 'promote' ? snapshot : ''
+  const home = { nodeId, epoch, claim, hasSnapshots, baseSnapshot }
   if (kind === 'move')
-    return { ...home, baseSnapshot: snapshot, standbys: member.standbys, former: 'moved' }
-  // A standby whose copy has writes that the new home lacks must copy again before it counts.
-  const takenMs = member.standbys.find((each) => each.snapshot === snapshot)?.takenMs ?? -1
-  const standbys = member.standbys.map((standby) =>
-    kind === 'promote' && standby.takenMs < takenMs
-      ? standby
-      : { nodeId: standby.nodeId, snapshot: '', takenMs: 0, takenWallMs: 0 },
-  )
-  const isSameFiles = nodeId === member.nodeId && claim?.mode === 'existing' && !claim.fromEpoch
-  const baseSnapshot = kind === 'promote' ? snapshot : ''
-  return { ...home, baseSnapshot, standbys, former: isSameFiles ? undefined : 'diverged' }
+    return withNextHome(volume, { ...home, standbys: volume.standbys, former: 'moved' }, round)
+  const promoted = kind === 'promote' ? getStandby(volume, nodeId) : undefined
+  const replaced = withReplacedData(round, volume, { promoted, spareEpochs })
+  const isSameFiles = nodeId === volume.nodeId && claim?.mode === 'existing' && !claim.fromEpoch
+  const former = isSameFiles ? undefined : 'diverged'
+  return withNextHome(replaced, { ...home, standbys: replaced.standbys, former }, round)
 }
 
 function fail(round: Moment, member: Member, error: string): SwarmVolume {
@@ -221,11 +243,18 @@ function fail(round: Moment, member: Member, error: string): SwarmVolume {
   const ended = end(round, member, error)
   if (kind === 'adopt') return ended
   if (kind === 'backup') return withBackupResult(round, ended, member.operation, error)
-  const left = { nodeId, epoch, reason: 'unfinished' as const, sinceWallMs: wallMs, untilMs: now }
+  const left: KeptCopy = {
+    ...newDivergedCopy(nodeId, epoch, wallMs),
+    reason: 'unfinished',
+    untilMs: now,
+    // Only the last pass of a move can have left writes that no standby or backup has.
+    isDiscarded: kind !== 'move' || member.operation.phase !== 'finishing',
+  }
   return withUntidy({ ...ended, copies: [...ended.copies, left] }, [nodeId, member.nodeId])
 }
 
-function end({ now, wallMs }: Moment, member: Member, error: string): SwarmVolume {
+function end(round: Moment, member: Member, error: string): SwarmVolume {
+  const { view, now, wallMs } = round
   const { id, kind, cause, nodeId, startedWallMs, stoppedMs, snapshot, bytes, ageMs } =
     member.operation
   const jobs = member.jobs.filter(({ isOfOperation }) => !isOfOperation)
@@ -245,7 +274,12 @@ function end({ now, wallMs }: Moment, member: Member, error: string): SwarmVolum
       snapshot: kind === 'backup' || kind === 'restore' ? snapshot : '',
       facts: member.operation.facts,
       bytes,
-      ageMs,
+      // Unless they were fenced before, the tasks have written on since the operation began.
+      ageMs:
+        kind === 'promote' && cause === 'request' && error === ''
+          ? Math.max(ageMs, getLossMs(view, member, getStandby(member, nodeId), round))
+          : ageMs,
+      isBound: kind === 'promote',
     },
   )
 }

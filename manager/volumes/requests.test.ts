@@ -62,7 +62,7 @@ test.each<[string, Action]>([
   ['secret other does not exist', restore({ destination: UNKNOWN_SECRET })],
   ['bare lacks restic', restore({ nodeId: 'bare' })],
   ['no operation on volume data is under way', { kind: 'cancel', cancel: {} }],
-  ['volume data has no kept copy on n2', { kind: 'discard', discard: { nodeId: 'n2' } }],
+  ['volume data has no kept copy on n2', { kind: 'discard', discard: { nodeId: 'n2', epoch: 0 } }],
   ['a service mounts volume data', forget(true)],
   ['--disconnect-stop-after 10s db', set({ standbys: 1, maxLossMs: HOUR_MS })],
   ['secret other does not exist', set({ backup: backupTo({ destination: UNKNOWN_SECRET }) })],
@@ -120,7 +120,7 @@ test('an empty volume replaces a lost one, whose copy is kept until it is discar
   swarm.pass(25 * HOUR_MS)
   const { copies } = swarm.volume()
 
-  swarm.ask({ kind: 'discard', discard: { nodeId: '' } })
+  swarm.ask({ kind: 'discard', discard: { nodeId: '', epoch: 0 } })
 
   expect(swarm.answered[1]).toMatchObject({ nodeId: 'n2', claim: { mode: 'empty' } })
   expect(copies).toMatchObject([{ nodeId: 'n1', reason: 'diverged' }])

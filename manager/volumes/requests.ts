@@ -8,6 +8,7 @@ import type { Node } from '../../proto/gen/objects.ts'
 import { emptyBackupSettings, type VolumeSettings } from '../../proto/gen/specs.ts'
 import {
   emptySwarmVolume,
+  emptyVolumeClaim,
   type SwarmVolume,
   type VolumeAdopt,
   type VolumeBackup,
@@ -27,8 +28,9 @@ import { nameOfNode } from '../model/node.ts'
 import { checkTimezone } from '../model/schedules/cron.ts'
 import { planRestoreTerms } from '../model/volumes/backup-series.ts'
 import { findMissingSecret } from '../model/volumes/backups.ts'
-import { withUntidy } from '../model/volumes/home-change.ts'
+import { findListedCopy, listAdoptableCopies } from '../model/volumes/copies.ts'
 import {
+  findNodeVolume,
   findVolume,
   isNodeUp,
   listGroup,
@@ -36,18 +38,21 @@ import {
   mayHaveVolume,
   nameOfNodeId,
 } from '../model/volumes/homes.ts'
+import { listUnended } from '../model/volumes/loss.ts'
 import { UNDER_WAY } from '../model/volumes/placement.ts'
+import { findMixedMoments, listHomeGroup, planPromotion } from '../model/volumes/promotion.ts'
+import { findMissingTool, findUnfitness } from '../model/volumes/targets.ts'
 import { requireVersion } from '../store/change.ts'
 import type { Handle, Handled } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
-import { beginPromotion, findUnfenced, listUnended, planPromotion } from './failover.ts'
+import { discardCopies, forgetVolume } from './discards.ts'
+import { beginPromotion, findBusy, findUnfenced } from './failover.ts'
 import { beginMove, planMove } from './moves.ts'
 import { beginOperation, CANCELLED } from './operations.ts'
 import { chooseRestoreNode, listRestoreNodes, warnOfPartners } from './restores.ts'
 import { planBackup } from './schedule.ts'
 import type { Moment } from './step.ts'
 import { withTakeover } from './takeover.ts'
-import { findMissingTool, findUnfitness } from './targets.ts'
 
 /** The id of a backup, or enough of its beginning. */
 const BACKUP_ID = /^(?:[\da-f]{4,64})?$/
@@ -79,9 +84,10 @@ function handleAction(moment: Moment, { name, action }: VolumeChange): Handled {
     case 'cancel':
       return store(view, [cancel(getVolume(view, name))])
     case 'discard':
-      return store(view, [discard(moment, getVolume(view, name), action.discard.nodeId)])
+      return store(view, [discardCopies(moment, getVolume(view, name), action.discard)])
     case 'forget':
-      return store(view, [forget(moment, getVolume(view, name), action.forget.force)])
+      refuseBusy(getVolume(view, name))
+      return store(view, [forgetVolume(moment, getVolume(view, name), action.forget.force)])
     case undefined:
       throw refusal('this version does not know the request about a volume')
     default:
@@ -116,13 +122,15 @@ function move(moment: Moment, volume: SwarmVolume, target: Node): readonly Swarm
 function promote(moment: Moment, volume: SwarmVolume, request: VolumePromote): Handled {
   const { view } = moment
   const asked = request.nodeId === '' ? undefined : getNode(view, request.nodeId)
-  const group = listGroup(view, volume).filter(({ nodeId }) => nodeId === volume.nodeId)
-  const plan = planPromotion(moment, group, { nodeId: asked?.id })
+  const group = listHomeGroup(view, volume)
+  const plan = findBusy(group) ?? planPromotion(view, group, { nodeId: asked?.id })
   if (typeof plan === 'string')
     throw refusal(`volume ${volume.name} cannot be promoted: ${plan}`, 'failed-precondition')
   if (isNodeUp(view, volume.nodeId) && !request.force)
     return store(view, move(moment, volume, plan.target))
-  return store(view, beginPromotion(moment, plan, 'request'), warnOfWriters(view, volume))
+  const mixed = findMixedMoments(plan)
+  const warnings = [...warnOfWriters(view, volume), ...(mixed === undefined ? [] : [mixed])]
+  return store(view, beginPromotion(moment, plan, 'request'), warnings)
 }
 
 function adopt(moment: Moment, volume: SwarmVolume, request: VolumeAdopt): Handled {
@@ -130,7 +138,7 @@ function adopt(moment: Moment, volume: SwarmVolume, request: VolumeAdopt): Handl
   const node = getNode(view, request.nodeId)
   refuseBusy(volume)
   refuseIf(findMissingTool(node, []) ?? findUnfitness(view, [volume], node))
-  const claim = findClaim(volume, node, request)
+  const claim = findClaim(view, volume, node, request)
   if (claim === undefined)
     throw refusal(
       `${nameOfNode(node)} has no such copy of volume ${volume.name}: name a node that has one, or begin without data with --empty`,
@@ -144,15 +152,28 @@ function adopt(moment: Moment, volume: SwarmVolume, request: VolumeAdopt): Handl
   )
 }
 
-function findClaim(volume: SwarmVolume, node: Node, request: VolumeAdopt): VolumeClaim | undefined {
-  const claim = { mode: 'existing', fromEpoch: 0, isFirstUse: false } as const
+function findClaim(
+  view: View,
+  volume: SwarmVolume,
+  node: Node,
+  request: VolumeAdopt,
+): VolumeClaim | undefined {
+  const claim = { ...emptyVolumeClaim, mode: 'existing' } as const
   if (request.empty) return request.epoch === 0 ? { ...claim, mode: 'empty' } : undefined
-  const kept = volume.copies.findLast(
-    ({ nodeId, epoch, reason }) =>
-      nodeId === node.id && reason !== 'unfinished' && (request.epoch || epoch) === epoch,
-  )
-  const isOwnFolder = node.id === volume.nodeId && request.epoch === 0
-  if (kept !== undefined && !isOwnFolder) return { ...claim, fromEpoch: kept.epoch }
+  const isMeant = ({ nodeId, epoch }: Pick<SwarmVolume, 'nodeId' | 'epoch'>): boolean =>
+    nodeId === node.id && (request.epoch || epoch) === epoch
+  // After a restore of the swarm, the home may have set its copy aside.
+  if (volume.search && isMeant(volume) && findListedCopy(view, volume, volume)?.kind === 'kept')
+    return { ...claim, fromEpoch: volume.epoch }
+  const kept = listAdoptableCopies(view, volume).findLast(isMeant)
+  // A node that has joined again has its last data in place, and older copies beside it.
+  const isFormerHome = Boolean(kept?.key) && findNodeVolume(node, volume.name) !== undefined
+  const isOwnFolder = (node.id === volume.nodeId || isFormerHome) && request.epoch === 0
+  if (kept !== undefined && !isOwnFolder) {
+    if (kept.snapshot !== '')
+      refuseIf(`${nameOfNode(node)} is still setting copy ${kept.epoch} aside: try again shortly`)
+    return { ...claim, fromEpoch: kept.epoch, fromKey: kept.key }
+  }
   return request.epoch === 0 && mayHaveVolume(node, volume.name) ? claim : undefined
 }
 
@@ -215,41 +236,6 @@ function cancel(volume: SwarmVolume): SwarmVolume {
   if (volume.operation === undefined)
     throw refusal(`no operation on volume ${volume.name} is under way`, 'failed-precondition')
   return { ...volume, operation: { ...volume.operation, error: CANCELLED } }
-}
-
-function discard({ view, now }: Moment, volume: SwarmVolume, nodeId: string): SwarmVolume {
-  const isMeant = (copy: { readonly nodeId: string }): boolean =>
-    (nodeId || copy.nodeId) === copy.nodeId
-  const where = nodeId === '' ? '' : ` on ${nameOfNodeId(view, nodeId)}`
-  if (!volume.copies.some(isMeant)) refuseIf(`volume ${volume.name} has no kept copy${where}`)
-  const copies = volume.copies.map((copy) => (isMeant(copy) ? { ...copy, untilMs: now } : copy))
-  return { ...volume, copies }
-}
-
-function forget({ view, now }: Moment, volume: SwarmVolume, force: boolean): SwarmVolume {
-  const { name, nodeId, users, otherServiceIds, standbys, copies } = volume
-  const isMounted = [...users.map(({ serviceId }) => serviceId), ...otherServiceIds].some(
-    (id) => view.services.get(id) !== undefined,
-  )
-  if (isMounted) refuseIf(`a service mounts volume ${name}: remove or change the service first`)
-  refuseBusy(volume)
-  if (!force && !isNodeUp(view, nodeId) && standbys.length + copies.length > 0)
-    refuseIf(
-      `the home of volume ${name} is not up, so its other copies may be the last ones: add --force to delete them`,
-    )
-  const forgotten: SwarmVolume = {
-    ...volume,
-    isForgotten: true,
-    claim: undefined,
-    baseSnapshot: '',
-    standbys: [],
-    jobs: [],
-    copies: copies.map((copy) => ({ ...copy, untilMs: now })),
-  }
-  return withUntidy(
-    forgotten,
-    standbys.map((standby) => standby.nodeId),
-  )
 }
 
 function warnOfWriters(view: View, volume: SwarmVolume): readonly string[] {

@@ -9,13 +9,15 @@ import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { listSecretNames } from '../../rules/volume-settings.ts'
 import { planRestoreTerms } from '../model/volumes/backup-series.ts'
 import { findMissingSecret } from '../model/volumes/backups.ts'
+import { isInDoubt } from '../model/volumes/copies.ts'
 import { isHomeLost, listGroup } from '../model/volumes/homes.ts'
+import { planPromotion } from '../model/volumes/promotion.ts'
+import { findMissingTool, findUnfitness, listRestoreTools } from '../model/volumes/targets.ts'
 import type { View } from '../store/view.ts'
-import { beginPromotion, planPromotion } from './failover.ts'
+import { beginPromotion } from './failover.ts'
 import { listTargets } from './moves.ts'
 import { beginOperation, CANCELLED } from './operations.ts'
 import type { Moment, Step } from './step.ts'
-import { findMissingTool, findUnfitness, listRestoreTools } from './targets.ts'
 
 const RECHECK_MS = 5 * SECOND_MS
 const RETRY_MS = 5 * SECOND_MS
@@ -30,7 +32,7 @@ export const restoreIfDue: Step = (round, volume) => {
   const isTakenOver = last !== undefined && (last.cause !== 'lost-home' || last.error === CANCELLED)
   if (isTakenOver || (nodeId !== '' && !isHomeLost(view, volume)))
     return { volumes: [{ ...volume, isRestoreDue: false }] }
-  if (volume.users.length === 0) return {}
+  if (volume.users.length === 0 || isInDoubt(volume)) return {}
   const pauseMs = Math.min(RETRY_MS * 2 ** (outcomes.length - 1), RETRY_MAX_MS)
   if (last !== undefined && now < last.endedMs + pauseMs) {
     const hindrance = `its restore failed and will be repeated: ${last.error}; to begin without data instead, run 'tsswarm volume adopt ${volume.name} NODE --empty'`
@@ -46,7 +48,7 @@ export const restoreIfDue: Step = (round, volume) => {
 function begin(moment: Moment, volume: SwarmVolume): readonly SwarmVolume[] | string {
   const { view } = moment
   if (volume.standbys.length > 0) {
-    const plan = planPromotion(moment, [volume], {})
+    const plan = planPromotion(view, [volume])
     return typeof plan === 'string' ? plan : beginPromotion(moment, plan, 'lost-home')
   }
   const destination = volume.settings?.backup?.destination

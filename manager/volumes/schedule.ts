@@ -28,7 +28,7 @@ import type { View } from '../store/view.ts'
 import { withCheckResult } from './backup-results.ts'
 import { beginOperation } from './operations.ts'
 import type { Moment, Step } from './step.ts'
-import { findMissingTool, findSourceObstacle } from './targets.ts'
+import { findMissingTool, findSourceObstacle } from '../model/volumes/targets.ts'
 
 /** The wall clock may jump, so the schedule is checked at least this often. */
 const RECHECK_MS = 10 * MINUTE_MS

@@ -8,6 +8,7 @@ import type { Node } from '../../proto/gen/objects.ts'
 import { emptyStandby, type SwarmVolume } from '../../proto/gen/volumes.ts'
 import { isNodeReady } from '../model/node.ts'
 import { matchesPlacement } from '../model/outdated-task.ts'
+import { hasHomeCopy } from '../model/volumes/copies.ts'
 import { withUntidy } from '../model/volumes/home-change.ts'
 import { isNodeUp, listGroup, listUserServices } from '../model/volumes/homes.ts'
 import { earlier } from '../orchestrator/timers.ts'
@@ -28,7 +29,10 @@ export const chooseStandbys: Step = (round, volume) => {
   const wanted = chosen.map(
     ({ id }) => standbys.find(({ nodeId }) => nodeId === id) ?? { ...emptyStandby, nodeId: id },
   )
-  const isCovered = wanted.length === count && wanted.every(({ snapshot }) => snapshot !== '')
+  const isCovered =
+    hasHomeCopy(view, volume) &&
+    wanted.length === count &&
+    wanted.every(({ snapshot }) => snapshot !== '')
   const dropped = standbys.filter((each) => !wanted.includes(each) && (isCovered || !each.snapshot))
   const all = new Set([...standbys.filter((each) => !dropped.includes(each)), ...wanted])
   const next = { ...volume, standbys: [...all] }
@@ -69,7 +73,9 @@ function listCandidates({ view, now }: Round, volume: SwarmVolume, count: number
     isUsable(node) &&
     services.every((service) => matchesPlacement(service, node))
   // These nodes rank before all others, so a volume that has enough of them reads no other node.
-  const diverged = volume.copies.filter(({ reason }) => reason === 'diverged')
+  const diverged = volume.copies.filter(
+    ({ reason, isFound, isOfStandby }) => reason === 'diverged' && !isFound && !isOfStandby,
+  )
   const ids = [...volume.standbys, ...first.standbys, ...diverged].map(({ nodeId }) => nodeId)
   const known = [...new Set(ids)]
     .sort()
@@ -80,7 +86,7 @@ function listCandidates({ view, now }: Round, volume: SwarmVolume, count: number
     const kept = volume.copies.filter(({ nodeId }) => nodeId === node.id)
     return [
       // A former home takes its place as a standby when it returns.
-      Number(!kept.some(({ reason }) => reason === 'diverged')),
+      Number(!diverged.some(({ nodeId }) => nodeId === node.id)),
       // Volumes that share a task can fail over only to a node that has them all.
       Number(!isStandbyOf(first, node)),
       Number(!isStandbyOf(volume, node)),

@@ -2,6 +2,7 @@
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import type { Change } from '../store/change.ts'
 import type { Round } from '../store/round.ts'
+import type { ListedCopy } from './copy-index.ts'
 
 export type StepResult = {
   /** The volumes as they should be. Those that equal the stored ones cause no change. */
@@ -12,7 +13,8 @@ export type StepResult = {
   readonly hindrance?: string | undefined
 }
 
-export type Step = (round: Round, volume: SwarmVolume) => StepResult
+/** `listed` are the copies that the nodes have under the volume's name. */
+export type Step = (round: Round, volume: SwarmVolume, listed: readonly ListedCopy[]) => StepResult
 
 /** What handlers and the control loop both have. */
 export type Moment = Pick<Round, 'view' | 'now' | 'wallMs' | 'random'>

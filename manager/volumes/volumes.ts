@@ -6,25 +6,34 @@
 import { isEqual } from '../../lib/equal.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { supportsVersion, VOLUMES_SINCE } from '../model/cluster-version.ts'
-import { findVolume } from '../model/volumes/homes.ts'
+import { findVolume, isNodeUp, isShuttingDown } from '../model/volumes/homes.ts'
 import { type KeyOutcome, NOTHING, newReconciler } from '../orchestrator/reconciler.ts'
 import { earlier } from '../orchestrator/timers.ts'
 import type { Reconcile, Round } from '../store/round.ts'
 import { adoptCopy } from './adoption.ts'
-import { failOver } from './failover.ts'
+import { CopyIndex, type ListedCopy } from './copy-index.ts'
+import { failOver, orderMaxLoss } from './failover.ts'
+import { findCopies, findUnknownVolume } from './found-copies.ts'
+import { handOver } from './handover.ts'
 import { issueJobs, takeReports } from './jobs.ts'
 import { MountIndex } from './mount-index.ts'
 import { moveIfDue } from './moves.ts'
 import { advanceOperation, waitsForTasks } from './operations.ts'
 import { restoreIfDue } from './restores.ts'
 import { backUpIfDue } from './schedule.ts'
+import { searchNewest } from './search.ts'
+import { copyToStandbys, takeMoments } from './standby-copies.ts'
 import { chooseStandbys } from './standbys.ts'
 import { type Step, updateVolume } from './step.ts'
 import { reconcileUsers } from './users.ts'
 
 const STEPS: readonly Step[] = [
+  findCopies,
   takeReports,
+  takeMoments,
   advanceOperation,
+  orderMaxLoss,
+  handOver,
   adoptCopy,
   restoreIfDue,
   failOver,
@@ -32,23 +41,38 @@ const STEPS: readonly Step[] = [
   backUpIfDue,
   chooseStandbys,
   issueJobs,
+  copyToStandbys,
+]
+/** During a search, nothing else may choose data or change a copy. */
+const SEARCH_STEPS: readonly Step[] = [
+  findCopies,
+  takeReports,
+  advanceOperation,
+  searchNewest,
+  handOver,
+  issueJobs,
 ]
 /** Marks the key of a forgotten volume, whose name another volume may have taken. */
 const FORGOTTEN = '/'
 
 export function newVolumeReconciler(): Reconcile {
   const index = new MountIndex()
+  const copies = new CopyIndex()
   /** The last round that began a move or a stop. Two of one round would not know of each other. */
   let disruptedIn: Round | undefined
   return newReconciler({
-    listTouched: (round) => listTouched(round, index),
+    listTouched: (round) => listTouched(round, index, copies),
     reconcileKey: (round, key) => {
       if (key.startsWith(FORGOTTEN)) return reconcileForgotten(round, key.slice(FORGOTTEN.length))
       const volume = findVolume(round.view, key)
       const change = reconcileUsers(round, key, index.listUses(round.view, key))
       if (change !== undefined) return { changes: [change] }
-      if (volume === undefined) return NOTHING
-      const outcome = takeStep(round, volume, STEPS)
+      const listed = copies.list(key)
+      if (volume === undefined) {
+        const object = findUnknownVolume(round, key, listed)
+        return object ? { changes: [{ kind: 'create', table: 'volumes', object }] } : NOTHING
+      }
+      const outcome = takeStep(round, volume, listSteps(round, volume), listed)
       if (!isDisruptive(volume, outcome)) return outcome
       if (disruptedIn === round) return { changes: [], nextMs: round.now }
       disruptedIn = round
@@ -59,11 +83,19 @@ export function newVolumeReconciler(): Reconcile {
   })
 }
 
-function listTouched(round: Round, index: MountIndex): Iterable<string> {
+function listSteps({ view }: Round, { search, nodeId }: SwarmVolume): readonly Step[] {
+  if (search !== undefined) return SEARCH_STEPS
+  const isLeaving = isShuttingDown(view, nodeId) && isNodeUp(view, nodeId)
+  return isLeaving ? STEPS.filter((step) => step !== moveIfDue && step !== backUpIfDue) : STEPS
+}
+
+function listTouched(round: Round, index: MountIndex, copies: CopyIndex): Iterable<string> {
   const { view, changed } = round
   if (!supportsVersion(view, VOLUMES_SINCE)) return []
   const isAll = changed.all || changed.ids.clusters.size > 0
-  const keys = new Set(index.update(view, { ...changed, all: isAll }))
+  const keys = new Set(
+    [index, copies].flatMap((each) => [...each.update(view, { ...changed, all: isAll })]),
+  )
   const touch = (volume: SwarmVolume | undefined): void => {
     if (volume === undefined) return
     keys.add(volume.name)
@@ -89,17 +121,23 @@ function dependsOn(volume: SwarmVolume, nodeIds: ReadonlySet<string>): boolean {
   const isSettled = nodeId !== '' && hindrance === '' && operation === undefined
   return (
     !isSettled ||
+    volume.search !== undefined ||
     users.length + otherServiceIds.length > 1 ||
     [volume, ...standbys, ...copies].some((each) => nodeIds.has(each.nodeId)) ||
     volume.untidyNodeIds.some((id) => nodeIds.has(id))
   )
 }
 
-function takeStep(round: Round, volume: SwarmVolume, steps: readonly Step[]): KeyOutcome {
+function takeStep(
+  round: Round,
+  volume: SwarmVolume,
+  steps: readonly Step[],
+  listed: readonly ListedCopy[] = [],
+): KeyOutcome {
   let nextMs: number | undefined
   let hindrance = ''
   for (const step of steps) {
-    const result = step(round, volume)
+    const result = step(round, volume, listed)
     const changed = (result.volumes ?? []).filter(
       (each) => !isEqual(each, round.view.volumes.get(each.id)),
     )

@@ -2,7 +2,6 @@
 import { MILLISECOND_NS } from '../../../lib/clock.ts'
 import { findStackName } from '../../../manager/model/stacks.ts'
 import { findAttemptWallMs, isBackupOverdue } from '../../../manager/model/volumes/backups.ts'
-import { getCopyAgeMs } from '../../../manager/model/volumes/copy-age.ts'
 import {
   findNodeVolume,
   isHomeLost,
@@ -10,6 +9,7 @@ import {
   nameOfNodeId,
   waitsForHome,
 } from '../../../manager/model/volumes/homes.ts'
+import { getLossMs } from '../../../manager/model/volumes/loss.ts'
 import { adviseOnLostHome, describeHome } from '../../../manager/model/volumes/placement.ts'
 import { listVolumeProblems } from '../../../manager/model/volumes/problems.ts'
 import type { View } from '../../../manager/store/view.ts'
@@ -149,13 +149,14 @@ function usersToJson({ volume, services }: KnownVolume): readonly JsonObject[] {
 function standbyToJson(
   view: View,
   volume: SwarmVolume,
-  { nodeId, snapshot, takenMs, takenWallMs }: Standby,
+  standby: Standby,
   wallMs: number,
 ): JsonObject {
+  const { nodeId, snapshot, takenMs, takenWallMs } = standby
   if (snapshot === '') return placeToJson(view, nodeId)
   // The cluster time stands still without a leader, and the wall clocks of managers may differ.
   const ageMs = Math.max(0, wallMs - takenWallMs, view.timeMs - takenMs)
-  const lossMs = getCopyAgeMs(view, volume, takenMs, takenMs + ageMs)
+  const lossMs = getLossMs(view, volume, standby, { now: view.timeMs, wallMs })
   return {
     ...placeToJson(view, nodeId),
     TakenAt: formatTime(takenWallMs),

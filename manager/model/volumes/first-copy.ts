@@ -2,7 +2,7 @@
  * Finds the node that already has the data of a volume without a home. The control loop for volumes
  * makes that node the home, and the scheduler places no task of the volume until then.
  */
-import type { Task } from '../../../proto/gen/objects.ts'
+import type { Node, Task } from '../../../proto/gen/objects.ts'
 import type { ClaimMode, SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { isWanted } from '../../../proto/task-state.ts'
 import type { View } from '../../store/view.ts'
@@ -51,7 +51,14 @@ function findLastUser(view: View, volume: SwarmVolume, tasks: readonly Task[]): 
 
 function findHolder(view: View, volume: SwarmVolume): string | undefined {
   const services = listUserServices(view, [volume])
-  const holders = [...view.nodes.list()].filter((node) => findNodeVolume(node, volume.name))
+  const getEpoch = ({ description }: Node): number =>
+    description?.volumeSupport?.copies.find(
+      ({ kind, name }) => kind === 'live' && name === volume.name,
+    )?.epoch ?? 0
+  const all = [...view.nodes.list()].filter((node) => findNodeVolume(node, volume.name))
+  // Managers that were restored from a backup may not know the volume whose copies these are.
+  const newest = Math.max(...all.map(getEpoch))
+  const holders = all.filter((node) => getEpoch(node) === newest)
   const allowed = holders.filter((node) => services.every((each) => matchesPlacement(each, node)))
   return (allowed.find(({ id }) => isNodeUp(view, id)) ?? allowed[0] ?? holders[0])?.id
 }

@@ -1,8 +1,15 @@
 /** The two ways in which a volume gets a home. Both give the volume a new epoch. */
 
-import type { CopyReason, KeptCopy, SwarmVolume, VolumeClaim } from '../../../proto/gen/volumes.ts'
+import {
+  type CopyReason,
+  emptyVolumeClaim,
+  type KeptCopy,
+  type SwarmVolume,
+  type VolumeClaim,
+} from '../../../proto/gen/volumes.ts'
 import { getKeepOldMs } from '../../../rules/volume-settings.ts'
 import type { Stamp } from '../task.ts'
+import { newDivergedCopy } from './copies.ts'
 
 export function withFirstHome(
   volume: SwarmVolume,
@@ -10,7 +17,7 @@ export function withFirstHome(
   claim: Pick<VolumeClaim, 'mode' | 'isFirstUse'>,
 ): SwarmVolume {
   const epoch = volume.lastEpoch + 1
-  return { ...volume, nodeId, epoch, lastEpoch: epoch, claim: { ...claim, fromEpoch: 0 } }
+  return { ...volume, nodeId, epoch, lastEpoch: epoch, claim: { ...emptyVolumeClaim, ...claim } }
 }
 
 export type NextHome = Pick<
@@ -27,10 +34,8 @@ export function withNextHome(volume: SwarmVolume, next: NextHome, stamp: Stamp):
     former === undefined || volume.nodeId === ''
       ? []
       : epochs.map((epoch) => ({
-          nodeId: volume.nodeId,
-          epoch,
+          ...newDivergedCopy(volume.nodeId, epoch, stamp.wallMs),
           reason: former,
-          sinceWallMs: stamp.wallMs,
           untilMs: former === 'moved' ? stamp.now + getKeepOldMs(volume.settings) : undefined,
         }))
   const { claim, epoch, formerEpochs } = volume
@@ -54,9 +59,11 @@ export function withNextHome(volume: SwarmVolume, next: NextHome, stamp: Stamp):
       isOpening: home.claim === undefined,
       jobs: [],
       failures: [],
-      usage: volume.usage && { ...volume.usage, nextMs: 0 },
+      usage: volume.usage && { ...volume.usage, nextMs: 0, confirmedMs: 0 },
       needsRestore: false,
       isRestoreDue: false,
+      isStaying: false,
+      search: undefined,
     },
     [volume.nodeId, ...littered],
   )

@@ -75,6 +75,10 @@ export function isNodeUp(view: View, nodeId: string): boolean {
   return view.nodes.get(nodeId)?.status?.state === 'ready'
 }
 
+export function isShuttingDown(view: View, nodeId: string): boolean {
+  return view.nodes.get(nodeId)?.description?.isShuttingDown === true
+}
+
 /** Returns whether an operation needs all tasks of the volume to be stopped. */
 export function isClosed({ operation }: SwarmVolume): boolean {
   return operation !== undefined && operation.phase !== 'preparing'

@@ -1,6 +1,7 @@
 /** Turns the stored volumes into the orders for one node. */
 
 import {
+  emptyVolumeJob,
   emptyVolumeOrder,
   type SwarmVolume,
   type VolumeHome,
@@ -9,37 +10,57 @@ import {
   type VolumeOrders,
   type WantedImage,
 } from '../../../proto/gen/volumes.ts'
-import { getSizeBytes, wantsSnapshots } from '../../../rules/volume-settings.ts'
+import {
+  getIntervalMs,
+  getSizeBytes,
+  NEWEST_SNAPSHOT,
+  wantsSnapshots,
+} from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
 import { findRegistryAuth, toImageUse } from '../logins/logins.ts'
 import { getPeerAddr } from '../node.ts'
 import { findRetention, getBackupOwner } from './backup-series.ts'
 import { findCommandTask, getBackupAccess } from './backups.ts'
-import { isClosed, listUserServices } from './homes.ts'
+import { isInDoubt, isUpToDate } from './copies.ts'
+import { isClosed, isShuttingDown, listUserServices } from './homes.ts'
 
-/** `busy` must include the volumes that have a job for the node. */
+/** `busy` must include the volumes that have a job or a standby on the node. */
 export function listOrders(
   view: View,
   nodeId: string,
-  busy: Iterable<SwarmVolume> = view.volumes.by('busy', 'busy'),
+  busy: Iterable<SwarmVolume> = view.volumes.list(),
 ): VolumeOrders {
   const takesOrders = view.nodes.get(nodeId)?.description?.volumeSupport !== undefined
+  const homed = [...view.volumes.by('home', nodeId)]
+  const volumes = [...busy]
+  const isSettled = homed.every(({ isStaying }) => isStaying)
   return {
     // A node of an older version claims nothing, and runs its tasks as before.
-    homes: [...view.volumes.by('home', nodeId)]
+    homes: homed
       .filter(({ claim, settings }) => (!claim || takesOrders) && !settings?.perNode)
-      .map(toHome),
-    orders: [...busy].flatMap((volume) =>
+      .map((volume) => toHome(view, volume)),
+    orders: volumes.flatMap((volume) =>
       volume.jobs
         .filter((job) => job.nodeId === nodeId && !hasEnded(job))
         .map((job) => toOrder(view, volume, job)),
+    ),
+    mayShutDown: isShuttingDown(view, nodeId) && isSettled,
+    isHandingOver: isShuttingDown(view, nodeId) && !isSettled,
+    follows: volumes.flatMap((volume) =>
+      listRepeatableJobs(view, volume)
+        .filter((job) => job.nodeId === nodeId)
+        .map((job) => ({
+          order: { ...toOrder(view, volume, job), images: [] },
+          intervalMs: getIntervalMs(volume.settings),
+        })),
     ),
   }
 }
 
 /** Returns the nodes whose orders depend on the volume. */
 export function listConcerned(volume: SwarmVolume | undefined): readonly string[] {
-  return volume === undefined ? [] : [volume.nodeId, ...volume.jobs.map(({ nodeId }) => nodeId)]
+  if (volume === undefined) return []
+  return [volume, ...volume.jobs, ...volume.standbys].map(({ nodeId }) => nodeId)
 }
 
 export function hasEnded({ report }: VolumeJob): boolean {
@@ -54,17 +75,36 @@ export function listVolumeImages(view: View, nodeId: string): readonly WantedIma
     .flatMap((volume) => listImages(view, volume))
 }
 
-function toHome(volume: SwarmVolume): VolumeHome {
-  const { id, name, epoch, claim, jobs } = volume
+/** Returns the copies that standbys may repeat without a leader. Those of a group need the leader. */
+function listRepeatableJobs(view: View, volume: SwarmVolume): readonly VolumeJob[] {
+  const { standbys, operation, claim } = volume
+  const isChanging = (operation?.kind ?? 'backup') !== 'backup' || claim || isInDoubt(volume)
+  if (standbys.length === 0 || isChanging || !isUpToDate(view, volume.nodeId)) return []
+  return standbys
+    .filter(
+      ({ snapshot, momentId }) => momentId === '' && !['', NEWEST_SNAPSHOT].includes(snapshot),
+    )
+    .map(({ nodeId, snapshot }) => ({ ...emptyVolumeJob, id: snapshot, nodeId, kind: 'copy' }))
+}
+
+function toHome(view: View, volume: SwarmVolume): VolumeHome {
+  const { id, name, epoch, claim, jobs, search } = volume
   return {
     id,
     name,
     epoch,
-    isClaimed: claim === undefined,
-    isOpen: claim === undefined && !isClosed(volume),
-    readers: jobs
+    // During a search, the node must not put a copy back in place that it has set aside.
+    isClaimed: claim === undefined && search === undefined,
+    isOpen: claim === undefined && !isClosed(volume) && !isInDoubt(volume),
+    maxLossMs: volume.orderedMaxLossMs,
+    readers: [...jobs, ...listRepeatableJobs(view, volume)]
       .filter(({ kind }) => kind === 'copy')
-      .map((job) => ({ jobId: job.id, nodeId: job.nodeId, isFinal: isFinal(volume, job) })),
+      .map((job) => ({
+        jobId: job.id,
+        nodeId: job.nodeId,
+        isFinal: isFinal(volume, job),
+        momentId: job.momentId,
+      })),
     keepSnapshots: listKeptSnapshots(volume),
   }
 }
@@ -72,7 +112,9 @@ function toHome(volume: SwarmVolume): VolumeHome {
 function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
   const { settings, operation } = volume
   const isHome = job.nodeId === volume.nodeId
-  const holdsSnapshots = isHome || job.kind !== 'tidy' || volume.standbys.some(isOn(job))
+  const copies = volume.copies.filter(isOn(job))
+  const unmade = copies.find(({ snapshot }) => snapshot !== '')
+  const holdsSnapshots = isHome || job.kind !== 'tidy' || volume.standbys.some(isOn(job)) || unmade
   const order: VolumeOrder = {
     ...emptyVolumeOrder,
     jobId: job.id,
@@ -82,8 +124,8 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
     epoch: isHome ? volume.epoch : 0,
     wantsSnapshots: job.isOfOperation
       ? operation?.wantsSnapshots === true
-      : job.kind === 'copy' || wantsSnapshots(settings),
-    sizeBytes: getSizeBytes(settings),
+      : job.kind === 'copy' || job.kind === 'promote' || wantsSnapshots(settings),
+    sizeBytes: getOrderedBytes(volume, job),
     keepSnapshots: holdsSnapshots ? listKeptSnapshots(volume) : [],
   }
   const { epoch = 0, snapshot = '', backup, sourceName = '' } = operation ?? {}
@@ -95,7 +137,13 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
     case 'claim':
       return { ...order, claim: volume.claim }
     case 'tidy':
-      return { ...order, discardEpochs: job.discardEpochs }
+      return {
+        ...order,
+        discardEpochs: job.discardEpochs,
+        discardKeys: copies
+          .filter(({ key, epoch }) => key !== '' && job.discardEpochs.includes(epoch))
+          .map(({ key }) => key),
+      }
     case 'copy':
       return {
         ...order,
@@ -105,7 +153,9 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
         needsImages: job.isOfOperation,
       }
     case 'promote':
-      return { ...order, epoch, snapshot }
+      return job.isOfOperation || unmade === undefined
+        ? { ...order, epoch, snapshot }
+        : { ...order, epoch: unmade.epoch, snapshot: unmade.snapshot }
     case 'restore':
       return { ...order, epoch, snapshot, sourceName, access, terms: operation?.terms }
     case 'probe':
@@ -132,6 +182,12 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
   }
 }
 
+/** The default size is only for a volume's first file, and never grows one. */
+function getOrderedBytes({ settings, usage }: SwarmVolume, { kind }: VolumeJob): number {
+  if (settings?.sizeBytes || kind === 'measure') return settings?.sizeBytes ?? 0
+  return usage?.capacityBytes || usage?.askedBytes || getSizeBytes(settings)
+}
+
 function toSource(view: View, { nodeId, epoch, hasSnapshots }: SwarmVolume): VolumeOrder['source'] {
   const node = view.nodes.get(nodeId)
   return { nodeId, addr: node === undefined ? '' : getPeerAddr(node), epoch, hasSnapshots }
@@ -151,7 +207,7 @@ function listKeptSnapshots(volume: SwarmVolume): readonly string[] {
   const names = [
     baseSnapshot,
     isCopying ? operation.snapshot : '',
-    ...standbys.map(({ snapshot }) => snapshot),
+    ...[...standbys, ...volume.copies].map(({ snapshot }) => snapshot),
     ...jobs.filter(({ kind }) => kind === 'copy').map(({ id }) => id),
   ]
   return [...new Set(names)].filter((name) => name !== '')

@@ -6,6 +6,8 @@ import type { View } from '../../store/view.ts'
 import { supportsVersion, VOLUMES_SINCE } from '../cluster-version.ts'
 import { matchesPlacement } from '../outdated-task.ts'
 import { isJobTask } from '../task.ts'
+import { listAdoptableCopies } from './copies.ts'
+import { describeDoubt, formatAdoption } from './doubt.ts'
 import { findFirstCopy } from './first-copy.ts'
 import {
   findClaimError,
@@ -139,6 +141,8 @@ function findWait(view: View, volume: SwarmVolume): string | undefined {
   const { name, operation, needsRestore, nodeId } = volume
   if (operation !== undefined && (isClosed(volume) || nodeId === ''))
     return `volume ${name} is ${UNDER_WAY[operation.kind]}`
+  const doubt = describeDoubt(view, volume)
+  if (doubt !== undefined) return `${doubt.message}: ${doubt.advice}`
   if (volume.isRestoreDue)
     return `volume ${name} waits for its data${volume.hindrance && `; ${volume.hindrance}`}`
   if (needsRestore)
@@ -157,19 +161,22 @@ function findWait(view: View, volume: SwarmVolume): string | undefined {
 /** Says what a user can do about a volume whose home is down or was removed. */
 export function adviseOnLostHome(view: View, volume: SwarmVolume): string {
   const { name, nodeId } = volume
-  const command = adviseOnLostData(volume)
+  const command = adviseOnLostData(view, volume)
   return view.nodes.get(nodeId) === undefined
     ? `if the host has joined again, run 'tsswarm volume adopt ${name} NODE', or else ${command}`
     : `start that node, or ${command}`
 }
 
 /** Names the way out that loses least. `upHome` is the name of a home that is up without its copy. */
-export function adviseOnLostData(
-  { name, standbys, backups }: SwarmVolume,
-  upHome?: string,
-): string {
+export function adviseOnLostData(view: View, volume: SwarmVolume, upHome?: string): string {
+  const { name, standbys, backups } = volume
   if (standbys.some(({ snapshot }) => snapshot !== ''))
     return `switch to its standby with 'tsswarm volume promote ${name}${upHome ? ' --force' : ''}'`
+  const kept = listAdoptableCopies(view, volume).findLast(({ nodeId }) => isNodeUp(view, nodeId))
+  const isBetter =
+    kept?.reason !== 'diverged' && (kept?.sinceWallMs ?? 0) > (backups?.succeededWallMs ?? 0)
+  if (kept !== undefined && (isBetter || !backups?.snapshot))
+    return `go back to an older copy with ${formatAdoption(view, volume, kept)}`
   return backups?.snapshot
     ? `restore its backup with 'tsswarm volume restore ${name} --replace'`
     : `give up its data with 'tsswarm volume adopt ${name} ${upHome ?? 'NODE'} --empty'`

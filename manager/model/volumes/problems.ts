@@ -7,6 +7,7 @@ import { DAY_MS, MINUTE_MS, SECOND_MS } from '../../../lib/clock.ts'
 import type { Node, Task } from '../../../proto/gen/objects.ts'
 import type { Standby, SwarmVolume, VolumeOutcome } from '../../../proto/gen/volumes.ts'
 import { isWanted } from '../../../proto/task-state.ts'
+import { formatLoss } from '../../../rules/loss.ts'
 import { getIntervalMs, needsHome, wantsSnapshots } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
 import { isJob } from '../mode.ts'
@@ -15,6 +16,8 @@ import { matchesPlacement } from '../outdated-task.ts'
 import { getState } from '../task.ts'
 import { BACKUP_CHECKS } from './backup-problems.ts'
 import { findDueWallMs, isBackupOverdue } from './backups.ts'
+import { isInDoubt, isUpToDate } from './copies.ts'
+import { describeDoubt } from './doubt.ts'
 import {
   findNodeVolume,
   isHomeLost,
@@ -26,8 +29,10 @@ import {
   nameOfNodeId,
   waitsForHome,
 } from './homes.ts'
+import { findWritingMs } from './loss.ts'
 import { listMissedPaths } from './missed-paths.ts'
 import { adviseOnLostData, adviseOnLostHome, describeHome, UNDER_WAY } from './placement.ts'
+import { keepsQuorumWithout, planFailover } from './promotion.ts'
 import { describeOutcome, findReplacement } from './replaced-data.ts'
 
 export type VolumeProblem = {
@@ -66,6 +71,7 @@ export function listVolumeTopics(
 ): readonly (readonly [topic: string, problems: readonly VolumeProblem[]])[] {
   if (volume.isForgotten) return []
   const checks: Readonly<Record<string, Check>> = {
+    doubt: checkDoubt,
     home: checkHome,
     replacement: checkReplacement,
     copy: checkCopy,
@@ -110,9 +116,14 @@ export function findExternalProblem(task: Task): VolumeProblem | undefined {
   )
 }
 
+const checkDoubt: Check = (view, volume) => {
+  const doubt = describeDoubt(view, volume)
+  return doubt === undefined ? [] : [stoppage(doubt.message, doubt.advice)]
+}
+
 const checkHome: Check = (view, volume) => {
   const { name, nodeId, users, operation } = volume
-  if (!isHomeLost(view, volume)) return []
+  if (!isHomeLost(view, volume) || isInDoubt(volume)) return []
   const isRemoved = view.nodes.get(nodeId) === undefined
   const lost = `${describeHome(view, volume)}, which ${isRemoved ? 'was removed' : 'is down'}`
   if (users.length === 0) {
@@ -174,7 +185,7 @@ const checkCopy: Check = (view, volume) => {
       // The node's error may name the commands already.
       error.includes("'tsswarm ")
         ? ''
-        : `if a disk is missing there, mount it again, or else ${adviseOnLostData(volume, node)}`,
+        : `if a disk is missing there, mount it again, or else ${adviseOnLostData(view, volume, node)}`,
     ),
   ]
 }
@@ -225,8 +236,8 @@ const checkPrograms: Check = (view, volume) => {
   return found
 }
 
-const checkHindrance: Check = (_view, { name, hindrance, operation }) => {
-  if (hindrance === '') return []
+const checkHindrance: Check = (_view, { name, hindrance, operation, search }) => {
+  if (hindrance === '' || search !== undefined) return []
   if (operation === undefined) return [problem(`volume ${name}: ${hindrance}`, '')]
   return [
     warning(
@@ -267,6 +278,8 @@ function isStillDue(view: View, volume: SwarmVolume, { cause }: VolumeOutcome): 
     case 'lost-home':
       return isHomeLost(view, volume)
     case 'request':
+    case 'shutdown':
+    case 'newer-copy':
     case 'schedule':
       return false
     default:
@@ -275,11 +288,11 @@ function isStillDue(view: View, volume: SwarmVolume, { cause }: VolumeOutcome): 
 }
 
 /** Finds what would prevent a failover. Once the home is lost, the volume's hindrance says it. */
-const checkFailover: Check = (view, volume) => {
+const checkFailover: Check = (view, volume, wallMs) => {
   if (!volume.settings?.maxLossMs || isHomeLost(view, volume)) return []
   const group = listGroup(view, volume)
   const start = `volume ${volume.name} has max-loss, but would not fail over, because`
-  return [
+  const unset = [
     // A job is an obstacle only while it runs.
     ...listUnfencedUsers(view, group)
       .filter((service) => !isJob(service))
@@ -299,6 +312,26 @@ const checkFailover: Check = (view, volume) => {
         ),
       ),
   ]
+  // The check of the standbys reports one that is down or has no copy.
+  const hasCopy = volume.standbys.some(({ nodeId, snapshot }) => snapshot && isNodeUp(view, nodeId))
+  const isResting =
+    !isNodeUp(view, volume.nodeId) || (volume.operation?.kind ?? 'backup') !== 'backup'
+  if (unset.length > 0 || volume.users.length === 0 || !hasCopy || isResting) return unset
+  const writingMs = findWritingMs(view, volume, { takenMs: volume.orderedMaxLossSinceMs }) ?? 0
+  const intervalMs = getIntervalMs(volume.settings)
+  if (writingMs + intervalMs >= volume.settings.maxLossMs)
+    return [
+      problem(
+        `${start} a fence of ${formatLoss(writingMs)} and an interval of ${formatMilliseconds(intervalMs)} leave no room within ${formatMilliseconds(volume.settings.maxLossMs)}`,
+        `${isUpToDate(view, volume.nodeId) ? 'lower --disconnect-stop-after' : 'upgrade all nodes'}, or run 'tsswarm volume set ${volume.name} --max-loss ${formatLoss(2 * (writingMs + intervalMs))}'`,
+      ),
+    ]
+  const plan = planFailover(view, volume, { now: view.timeMs, wallMs })
+  if (typeof plan !== 'string') return []
+  const advice = keepsQuorumWithout(view, volume.nodeId)
+    ? 'let the standby take tasks, and check the disks and the network of both nodes'
+    : `run three managers, or move the volume to a worker with 'tsswarm volume move ${volume.name} NODE'`
+  return [problem(`${start} ${plan}`, advice)]
 }
 
 const checkStandbys: Check = (view, volume, wallMs) => {
@@ -334,15 +367,7 @@ function checkStandby(
     return [problem(`${subject} fails, and ${age}: ${failure.error}`, `see the log of ${node}`)]
   if (!hasCopy) return [warning(`${subject} has no copy yet`, '')]
   const intervalMs = getIntervalMs(settings)
-  const maxLossMs = settings?.maxLossMs ?? 0
   const advice = 'check the disks and the network of both nodes'
-  if (maxLossMs > 0 && ageMs > maxLossMs)
-    return [
-      problem(
-        `${subject} cannot take over by itself: ${age}, and max-loss is ${formatMilliseconds(maxLossMs)}`,
-        `${advice}, or raise max-loss`,
-      ),
-    ]
   if (ageMs <= Math.max(LATE_INTERVALS * intervalMs, intervalMs + LATE_MIN_MS)) return []
   return [
     problem(
@@ -399,7 +424,10 @@ const checkDiverged: Check = (view, volume, wallMs) => {
   const reportedId = findReplacement(view, volume, wallMs)?.fromNodeId
   const kept = new Set(
     copies
-      .filter(({ reason, untilMs }) => reason === 'diverged' && untilMs === undefined)
+      .filter(
+        ({ reason, untilMs, isNewer }) =>
+          reason === 'diverged' && untilMs === undefined && !isNewer,
+      )
       .map(({ nodeId }) => nodeId),
   )
   const adopt = (node: string): string => `switch to it with 'tsswarm volume adopt ${name} ${node}'`

@@ -1,22 +1,18 @@
 /** Says whether a node can become the home of a group of volumes, and why not. */
-import type { Node, Task } from '../../proto/gen/objects.ts'
-import type { SwarmVolume } from '../../proto/gen/volumes.ts'
-import { compareTaskState } from '../../proto/task-state.ts'
-import { listVolumeMounts } from '../../rules/volume-mounts.ts'
-import { wantsSnapshots } from '../../rules/volume-settings.ts'
-import { nameOfNode } from '../model/node.ts'
-import { matchesPlacement } from '../model/outdated-task.ts'
-import { isHolding } from '../model/reservations.ts'
-import { couldAllRunOn } from '../model/room.ts'
-import { getState } from '../model/task.ts'
-import {
-  isNodeUp,
-  listUserServices,
-  listVolumeTasks,
-  nameOfNodeId,
-} from '../model/volumes/homes.ts'
-import { UNDER_WAY } from '../model/volumes/placement.ts'
-import type { View } from '../store/view.ts'
+import type { Node, Task } from '../../../proto/gen/objects.ts'
+import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
+import { compareTaskState } from '../../../proto/task-state.ts'
+import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
+import { wantsSnapshots } from '../../../rules/volume-settings.ts'
+import type { View } from '../../store/view.ts'
+import { nameOfNode } from '../node.ts'
+import { matchesPlacement } from '../outdated-task.ts'
+import { isHolding } from '../reservations.ts'
+import { couldAllRunOn } from '../room.ts'
+import { getState } from '../task.ts'
+import { isInDoubt } from './copies.ts'
+import { isNodeUp, listUserServices, listVolumeTasks, nameOfNodeId } from './homes.ts'
+import { UNDER_WAY } from './placement.ts'
 
 type Tool = 'rsync' | 'btrfs' | 'restic'
 
@@ -46,6 +42,7 @@ export function findSourceObstacle(view: View, volume: SwarmVolume): string | un
   if (nodeId === '') return `volume ${name} has no home yet, because no task has used it`
   if (home === undefined || !isNodeUp(view, nodeId))
     return `the home of volume ${name}, ${nameOfNodeId(view, nodeId)}, is not up`
+  if (isInDoubt(volume)) return `another node may have newer data of volume ${name} than its home`
   if (claim === undefined) return undefined
   return findMissingTool(home, []) ?? `${nameOfNode(home)} has not set up volume ${name} yet`
 }
@@ -58,6 +55,7 @@ export function findUnfitness(
 ): string | undefined {
   const name = nameOfNode(node)
   if (!isNodeUp(view, node.id)) return `${name} is not up`
+  if (node.description?.isShuttingDown) return `${name} is shutting down`
   if (node.description?.diskFull) return `the disk of ${name} is full`
   // New data at the present home leaves the tasks where they are, so nothing about them refuses it.
   const isHome = volumes.every(({ nodeId }) => nodeId === node.id)

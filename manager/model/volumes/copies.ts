@@ -1,0 +1,76 @@
+/**
+ * Says which copies of a volume the nodes have, and when a copy may be deleted. Every deletion of a
+ * kept copy or a standby asks this file first (docs/volumes.md).
+ */
+import type { Node, NodeCopy } from '../../../proto/gen/objects.ts'
+import { emptyKeptCopy, type KeptCopy, type SwarmVolume } from '../../../proto/gen/volumes.ts'
+import type { View } from '../../store/view.ts'
+import { DATA_SAFETY_SINCE, supportsVersion } from '../cluster-version.ts'
+import { isNodeUp } from './homes.ts'
+
+/** Returns a copy that only a user deletes. */
+export function newDivergedCopy(nodeId: string, epoch: number, sinceWallMs: number): KeptCopy {
+  return { ...emptyKeptCopy, nodeId, epoch, reason: 'diverged', sinceWallMs }
+}
+
+/** Returns whether the node and all managers know shortened fences, moments and handovers. */
+export function isUpToDate(view: View, nodeId: string): boolean {
+  const support = view.nodes.get(nodeId)?.description?.volumeSupport
+  return support?.listsCopies === true && supportsVersion(view, DATA_SAFETY_SINCE)
+}
+
+export function listsAllCopies(node: Node | undefined): boolean {
+  const support = node?.description?.volumeSupport
+  return support?.listsCopies === true && !support.isPartial
+}
+
+/** Returns the copy with this epoch, if the node has listed it. */
+export function findListedCopy(
+  view: View,
+  { id }: SwarmVolume,
+  { nodeId, epoch }: Pick<KeptCopy, 'nodeId' | 'epoch'>,
+): NodeCopy | undefined {
+  const copies = view.nodes.get(nodeId)?.description?.volumeSupport?.copies
+  return copies?.find(
+    (copy) => copy.volumeId === id && copy.epoch === epoch && copy.kind !== 'standby',
+  )
+}
+
+/** Returns whether the home is up, and nothing suggests that it lacks the current copy. */
+export function hasHomeCopy(view: View, volume: SwarmVolume): boolean {
+  const { nodeId, claim, isOpening, failures } = volume
+  if (!isNodeUp(view, nodeId) || claim !== undefined || isOpening || isInDoubt(volume)) return false
+  return listsAllCopies(view.nodes.get(nodeId))
+    ? findListedCopy(view, volume, volume)?.kind === 'live'
+    : !failures.some((each) => each.nodeId === nodeId && each.kind === 'measure')
+}
+
+/** Returns whether some node may have newer data than the home. No task starts meanwhile. */
+export function isInDoubt({ search, copies }: SwarmVolume): boolean {
+  return search !== undefined || copies.some((copy) => copy.isNewer && !isDiscarded(copy))
+}
+
+/** Older versions mark a diverged copy that a user has discarded only with a time. */
+export function isDiscarded({ isDiscarded, reason, untilMs }: KeptCopy): boolean {
+  return isDiscarded || (reason === 'diverged' && untilMs !== undefined)
+}
+
+/**
+ * Returns the copies to delete now. A copy expires only if the home has shown since then that it
+ * has the current one, because a dead home counts as up for some seconds.
+ */
+export function listDoomedCopies(view: View, volume: SwarmVolume): readonly KeptCopy[] {
+  const { copies, usage, isForgotten } = volume
+  const hasExpired = ({ untilMs }: KeptCopy): boolean =>
+    untilMs !== undefined && untilMs <= (usage?.confirmedMs ?? 0) && hasHomeCopy(view, volume)
+  return copies.filter((copy) => isForgotten || isDiscarded(copy) || hasExpired(copy))
+}
+
+/** Returns the copies that a user can switch to, the newest last. */
+export function listAdoptableCopies(view: View, volume: SwarmVolume): readonly KeptCopy[] {
+  const isComplete = (copy: KeptCopy): boolean =>
+    copy.reason !== 'unfinished' || findListedCopy(view, volume, copy) !== undefined
+  return volume.copies
+    .filter((copy) => !isDiscarded(copy) && isComplete(copy))
+    .toSorted((a, b) => Number(a.isNewer) - Number(b.isNewer) || a.sinceWallMs - b.sinceWallMs)
+}

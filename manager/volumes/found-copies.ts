@@ -1,0 +1,133 @@
+/**
+ * Keeps a volume's kept copies in line with what the nodes list. A node has copies that the managers
+ * do not know after a restore of the swarm, or after it has left and joined again.
+ */
+import { newId } from '../../lib/id.ts'
+import { emptySwarmVolume, type KeptCopy, type SwarmVolume } from '../../proto/gen/volumes.ts'
+import { NEWEST_SNAPSHOT } from '../../rules/volume-settings.ts'
+import { listsAllCopies, newDivergedCopy } from '../model/volumes/copies.ts'
+import { withUntidy } from '../model/volumes/home-change.ts'
+import { isNodeUp } from '../model/volumes/homes.ts'
+import type { View } from '../store/view.ts'
+import type { ListedCopy } from './copy-index.ts'
+import type { Moment, Step } from './step.ts'
+
+/** A standby whose snapshot is not listed is given up after this many attempts to keep it. */
+const ATTEMPTS_MAX = 3
+/** No swarm counts this far. A higher epoch in a node's list would use up the numbers. */
+const EPOCH_MAX = 2 ** 40
+
+export const findCopies: Step = (round, volume, listed) => ({
+  volumes: [withFoundCopies(round, volume, listed)],
+})
+
+/** Returns a new volume without a home, if nodes keep copies under a name that is not stored. */
+export function findUnknownVolume(
+  moment: Moment,
+  name: string,
+  listed: readonly ListedCopy[],
+): SwarmVolume | undefined {
+  if (!listed.some((copy) => isForeign(moment.view, copy))) return undefined
+  return withFoundCopies(moment, { ...emptySwarmVolume, id: newId(moment.random), name }, listed)
+}
+
+/** Returns whether a swarm whose state was lost has given out this epoch after the current one. */
+export function isLaterEpoch(volume: SwarmVolume, epoch: number): boolean {
+  const { lostEpochsAfter, lostEpochsUntil, lastEpoch } = volume
+  const isLost = (epoch > lostEpochsAfter && epoch <= lostEpochsUntil) || epoch > lastEpoch
+  return isLost && epoch > volume.epoch
+}
+
+function withFoundCopies(
+  { view, wallMs }: Moment,
+  stored: SwarmVolume,
+  all: readonly ListedCopy[],
+): SwarmVolume {
+  // A search decides what becomes of the standbys.
+  const listed = all.filter((copy) =>
+    copy.volumeId === stored.id
+      ? copy.epoch < EPOCH_MAX && (copy.kind !== 'standby' || stored.search === undefined)
+      : isForeign(view, copy),
+  )
+  const seen = new Set(stored.seenCopies)
+  const found = listed.filter((copy) => !seen.has(identify(stored, copy)) && !isKnown(stored, copy))
+  const own = found.filter(({ volumeId }) => volumeId === stored.id)
+  let lastEpoch = Math.max(stored.lastEpoch, ...own.map(({ epoch }) => epoch))
+  const toKept = (copy: ListedCopy): KeptCopy => {
+    const isOwn = copy.volumeId === stored.id
+    const isOfStandby = copy.kind === 'standby'
+    const epoch = isOwn && !isOfStandby ? copy.epoch : ++lastEpoch
+    return {
+      ...newDivergedCopy(copy.nodeId, epoch, copy.sinceWallMs || wallMs),
+      isFound: true,
+      isOfStandby,
+      isNewer: isOwn && isLaterEpoch(stored, copy.epoch),
+      key: isOwn ? '' : copy.key,
+      snapshot: isOwn && isOfStandby ? NEWEST_SNAPSHOT : '',
+    }
+  }
+  const copies = [
+    ...stored.copies.filter((copy) => !isGone(view, stored, copy, all)),
+    ...found.map(toKept),
+  ]
+  // Without epochs, `users.ts` removes an object that existed only for its copies.
+  const isSpent =
+    stored.seenCopies.length > 0 &&
+    listed.length === 0 &&
+    stored.nodeId === '' &&
+    copies.length + stored.users.length + stored.outcomes.length === 0 &&
+    stored.operation === undefined
+  const seenCopies = listed.map((copy) => identify(stored, copy)).toSorted()
+  return withUntidy(
+    { ...stored, copies, seenCopies, lastEpoch: isSpent ? 0 : lastEpoch },
+    own.filter(({ kind }) => kind === 'live').map(({ nodeId }) => nodeId),
+  )
+}
+
+/** A live copy of an unknown volume is an ordinary volume of its node. */
+function isForeign(view: View, { kind, volumeId, key }: ListedCopy): boolean {
+  return kind !== 'live' && key !== '' && view.volumes.get(volumeId) === undefined
+}
+
+function identify({ id }: SwarmVolume, { nodeId, volumeId, kind, epoch, key }: ListedCopy): string {
+  if (volumeId !== id) return `${nodeId} key ${key}`
+  return kind === 'standby' ? `${nodeId} standby ${epoch}` : `${nodeId} ${epoch}`
+}
+
+function isKnown(volume: SwarmVolume, listed: ListedCopy): boolean {
+  const { nodeId, epoch, kind, volumeId } = listed
+  const { operation, standbys, untidyNodeIds, formerEpochs } = volume
+  if (volume.copies.some((copy) => isSame(volume, copy, listed))) return true
+  if (volumeId !== volume.id) return false
+  if (kind === 'standby') {
+    const holders = [volume, operation, ...standbys].map((each) => each?.nodeId)
+    return [...holders, ...untidyNodeIds].includes(nodeId) && !isLaterEpoch(volume, epoch)
+  }
+  if (operation?.nodeId === nodeId && operation.epoch === epoch) return true
+  return volume.nodeId === nodeId && [volume.epoch, ...formerEpochs].includes(epoch)
+}
+
+function isSame({ id }: SwarmVolume, copy: KeptCopy, listed: ListedCopy): boolean {
+  if (copy.nodeId !== listed.nodeId) return false
+  if (listed.volumeId !== id) return copy.key !== '' && copy.key === listed.key
+  return listed.kind === 'standby' ? copy.snapshot !== '' : copy.epoch === listed.epoch
+}
+
+/** A copy that the managers drop here by mistake is found again when its node lists it. */
+function isGone(
+  view: View,
+  volume: SwarmVolume,
+  copy: KeptCopy,
+  listed: readonly ListedCopy[],
+): boolean {
+  const { nodeId, epoch, snapshot, untilMs, isOfStandby, key } = copy
+  if (listed.some((each) => isSame(volume, copy, each)) || !isNodeUp(view, nodeId)) return false
+  if (snapshot !== '')
+    return volume.failures.some(
+      (each) => each.nodeId === nodeId && each.kind === 'promote' && each.count >= ATTEMPTS_MAX,
+    )
+  if (key !== '') return listsAllCopies(view.nodes.get(nodeId))
+  const isJustMade = isOfStandby && !volume.seenCopies.includes(`${nodeId} ${epoch}`)
+  const isChanging = untilMs !== undefined || isJustMade || volume.untidyNodeIds.includes(nodeId)
+  return !isChanging && listsAllCopies(view.nodes.get(nodeId))
+}

@@ -1,0 +1,103 @@
+/**
+ * Finds a volume's newest copy after a restore of the swarm. The old swarm may have moved the volume
+ * or failed over after the backup. The highest epoch wins, and in doubt a user must choose.
+ */
+import { SECOND_MS } from '../../lib/clock.ts'
+import { sortByRank } from '../../lib/sort-by-rank.ts'
+import {
+  emptyStandby,
+  emptyVolumeClaim,
+  type Standby,
+  type SwarmVolume,
+} from '../../proto/gen/volumes.ts'
+import { NEWEST_SNAPSHOT } from '../../rules/volume-settings.ts'
+import { isDiscarded, listsAllCopies } from '../model/volumes/copies.ts'
+import { formatAdoption } from '../model/volumes/doubt.ts'
+import { isHomeLost, isNodeUp, nameOfNodeId } from '../model/volumes/homes.ts'
+import type { View } from '../store/view.ts'
+import type { ListedCopy } from './copy-index.ts'
+import { beginPromotion } from './failover.ts'
+import { isLaterEpoch } from './found-copies.ts'
+import { beginOperation, CANCELLED } from './operations.ts'
+import type { Moment, Step, StepResult } from './step.ts'
+
+const RETRY_MS = 10 * SECOND_MS
+/** Within one epoch, a copy that tasks have used is newer than its snapshots. */
+const KINDS = ['live', 'kept', 'standby']
+
+export const searchNewest: Step = (round, volume, listed) => {
+  const { view, now } = round
+  const { search, operation } = volume
+  if (search === undefined || operation !== undefined) return {}
+  const nodeIds = search.nodeIds.filter((id) => view.nodes.get(id) && !isNodeUp(view, id))
+  if (search.nodeIds.length > 0) return { volumes: [{ ...volume, search: { ...search, nodeIds } }] }
+  if (now < search.untilMs) return { nextMs: search.untilMs }
+  const own = listed.filter((copy) => isCandidate(volume, copy))
+  const [newest] = sortByRank(own, ({ epoch, kind }) => [-epoch, KINDS.indexOf(kind)])
+  const next = { ...volume, standbys: listStandbys(view, volume, own, newest?.epoch ?? 0) }
+  if (newest !== undefined && !isExpected(volume, newest)) return switchTo(round, next, newest)
+  const isRestoreDue = volume.isRestoreDue || (isHomeLost(view, volume) && next.standbys.length > 0)
+  return { volumes: [{ ...next, isRestoreDue, search: undefined }] }
+}
+
+function isCandidate(volume: SwarmVolume, { volumeId, nodeId, epoch, kind }: ListedCopy): boolean {
+  if (volumeId !== volume.id) return false
+  if (kind === 'standby') return true
+  const known = volume.copies.find((copy) => copy.nodeId === nodeId && copy.epoch === epoch)
+  if (known === undefined) return epoch === volume.epoch
+  return !isDiscarded(known) && (known.isNewer || (known.isFound && epoch === volume.epoch))
+}
+
+/** A home that has set the current copy aside shows that the volume has gone on elsewhere. */
+function isExpected(volume: SwarmVolume, { nodeId, epoch, kind }: ListedCopy): boolean {
+  if (isLaterEpoch(volume, epoch)) return false
+  return kind === 'standby' || (nodeId === volume.nodeId && (kind === 'live' || volume.isOpening))
+}
+
+function switchTo(moment: Moment, volume: SwarmVolume, newest: ListedCopy): StepResult {
+  const { view, now } = moment
+  const { nodeId, epoch, kind } = newest
+  const node = nameOfNodeId(view, nodeId)
+  const target = view.nodes.get(nodeId)
+  const last = volume.outcomes.findLast(({ cause }) => cause === 'newer-copy')
+  const command =
+    kind === 'standby'
+      ? `'tsswarm volume promote ${volume.name} ${node} --force'`
+      : formatAdoption(view, volume, newest)
+  const choice = `take that copy with ${command}, or a backup with 'tsswarm volume restore ${volume.name} --replace'`
+  if (kind === 'kept')
+    return { hindrance: `its last home is missing, and ${node} has an earlier copy: ${choice}` }
+  if (target === undefined || !isNodeUp(view, nodeId))
+    return { hindrance: `${node} has that copy, and is not up` }
+  if (last !== undefined && (last.error === CANCELLED || now < last.endedMs + RETRY_MS)) {
+    const hindrance = `the switch to the copy on ${node} failed, because ${last.error}: ${choice}`
+    return { hindrance, nextMs: now + RETRY_MS }
+  }
+  if (kind === 'standby')
+    return { volumes: beginPromotion(moment, { volumes: [volume], target }, 'newer-copy') }
+  const claim = { ...emptyVolumeClaim, mode: 'existing', fromEpoch: epoch } as const
+  const plan = { kind: 'adopt', cause: 'newer-copy', nodeId, claim } as const
+  return { volumes: beginOperation(moment, [volume], () => plan) }
+}
+
+/** Returns the nodes with a snapshot of this epoch, and the former standbys that list nothing. */
+function listStandbys(
+  view: View,
+  volume: SwarmVolume,
+  listed: readonly ListedCopy[],
+  epoch: number,
+): readonly Standby[] {
+  const holders = listed
+    .filter((copy) => copy.kind === 'standby' && copy.epoch === epoch)
+    .map(({ nodeId }) => nodeId)
+    .filter((id) => id !== volume.nodeId || isLaterEpoch(volume, epoch))
+  const staying = volume.standbys.filter(
+    ({ nodeId }) => holders.includes(nodeId) || !listsAllCopies(view.nodes.get(nodeId)),
+  )
+  // Nobody knows when these snapshots were taken.
+  const takenWallMs = volume.meta?.createdMs ?? 0
+  const added = holders
+    .filter((id) => staying.every(({ nodeId }) => nodeId !== id))
+    .map((nodeId) => ({ ...emptyStandby, nodeId, snapshot: NEWEST_SNAPSHOT, takenWallMs }))
+  return [...staying, ...added]
+}

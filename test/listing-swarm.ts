@@ -1,0 +1,96 @@
+/**
+ * A `VolumeSwarm` whose nodes list their copies, as those of cluster version 5 do. Each job that
+ * succeeds changes its node's list.
+ */
+import { emptyNodeCopy, type NodeCopy, type NodeDescription } from '../proto/gen/objects.ts'
+import type { VolumeOrder, VolumeReport } from '../proto/gen/volumes.ts'
+import { node, type World } from './build.ts'
+import { VolumeSwarm, volumeNode } from './volume-swarm.ts'
+
+/** Five heartbeats are missed before a node is marked as down. */
+export const SILENCE_MS = 10_000
+
+export class ListingSwarm extends VolumeSwarm {
+  constructor(world: World = {}) {
+    const nodes = ['n1', 'n2', 'n3'].map((id) => volumeNode(id, { listsCopies: true }))
+    super({ nodes, ...world })
+  }
+
+  override finish(nodeId: string, order: VolumeOrder, said: Partial<VolumeReport> = {}): void {
+    const isDone = !this.failing.has(order.kind) && (said.state ?? 'done') === 'done'
+    // The list comes after the report, which is the harder order for the managers.
+    super.finish(nodeId, order, said)
+    if (isDone) this.list(nodeId, carryOut(this.copies(nodeId), order))
+  }
+
+  copies(nodeId: string): readonly NodeCopy[] {
+    return this.getNode(nodeId).description?.volumeSupport?.copies ?? []
+  }
+
+  list(nodeId: string, copies: readonly NodeCopy[]): void {
+    const support = this.getNode(nodeId).description?.volumeSupport
+    const volumes = copies
+      .filter(({ kind }) => kind === 'live')
+      .map(({ name }) => ({ name, hasOptions: false, database: '' }))
+    this.describe(nodeId, { volumeSupport: support && { ...support, copies, volumes } })
+  }
+
+  describe(nodeId: string, part: Partial<NodeDescription>): void {
+    const before = this.getNode(nodeId)
+    this.setNode(node({ ...before, description: { ...before.description, ...part } }))
+  }
+
+  /** `leaderlessMs` passes only on the wall clock, before the node is last heard. */
+  cutPower(nodeId = 'n1', leaderlessMs = 0): void {
+    const lastContact = { clusterMs: this.now, wallMs: this.wallMs + leaderlessMs }
+    this.held.add('copy').add('measure')
+    this.pass(SILENCE_MS)
+    this.turnNode(nodeId, 'down', { lastContact })
+    this.release('copy', 'measure')
+  }
+}
+
+function carryOut(all: readonly NodeCopy[], order: VolumeOrder): readonly NodeCopy[] {
+  const { volumeId, name, epoch, claim, source, discardEpochs, discardKeys } = order
+  const others = all.filter(
+    (copy) => copy.volumeId !== volumeId && ![claim?.fromKey, ...discardKeys].includes(copy.key),
+  )
+  const own = all.filter((copy) => copy.volumeId === volumeId)
+  const standbys = own.filter(({ kind }) => kind === 'standby')
+  const files = own.filter(({ kind }) => kind !== 'standby')
+  const make = (kind: NodeCopy['kind'], at = epoch): NodeCopy => ({
+    ...emptyNodeCopy,
+    kind,
+    name,
+    volumeId,
+    epoch: at,
+    key: `${volumeId}.${kind === 'standby' ? kind : at}`,
+  })
+  const place = (copy: NodeCopy): NodeCopy =>
+    make(copy.epoch === epoch ? 'live' : 'kept', copy.epoch)
+  switch (order.kind) {
+    case 'claim': {
+      const isTaken = (copy: NodeCopy): boolean =>
+        claim?.fromEpoch
+          ? copy.epoch === claim.fromEpoch
+          : claim?.mode !== 'empty' && copy.kind === 'live'
+      const rest = files.filter((copy) => !isTaken(copy)).map(place)
+      return [...others, ...standbys, ...rest, make('live')]
+    }
+    case 'open':
+      return [...others, ...standbys, ...files.map(place)]
+    case 'tidy': {
+      const rest = files.filter((copy) => !discardEpochs.includes(copy.epoch)).map(place)
+      return [...others, ...(order.keepSnapshots.length > 0 ? standbys : []), ...rest]
+    }
+    case 'copy':
+      if (epoch !== 0) return [...others, ...files, make('kept')]
+      return source?.hasSnapshots ? [...others, ...files, make('standby', source.epoch)] : all
+    case 'promote':
+      return [...others, ...files, make('kept')]
+    case 'restore':
+      return [...all, make('kept')]
+    default:
+      return all
+  }
+}
