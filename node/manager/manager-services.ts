@@ -14,6 +14,7 @@ import { findNeeded } from '../../manager/model/clean-up.ts'
 import { findBuiltName, findImageReader, locateImage } from '../../manager/model/image-peers.ts'
 import { findBackupReader } from '../../manager/model/images/unpublished.ts'
 import { signingRoot, trustedRoots } from '../../manager/model/keys/root-ca.ts'
+import { findOtherHome } from '../../manager/model/volumes/other-home.ts'
 import type { View } from '../../manager/store/view.ts'
 import { planRelease } from '../../manager/volumes/release.ts'
 import { bootstrapService, type CertificateReply, caService } from '../../proto/gen/ca.ts'
@@ -43,7 +44,7 @@ import { imagePeersService } from '../../proto/gen/images.ts'
 import { type LogMessage, logsService } from '../../proto/gen/logs.ts'
 import type { QuorumStatus } from '../../proto/gen/notify.ts'
 import type { Member, NodeRole } from '../../proto/gen/types.ts'
-import { volumeHomesService } from '../../proto/gen/volume-streams.ts'
+import { volumeHomesService, volumePlacesService } from '../../proto/gen/volume-streams.ts'
 import { addService, type RpcServer } from '../../proto/grpc.ts'
 import type { BidiStream, CallContext } from '../../proto/rpc.ts'
 import type { ExternalSigner, Signer } from '../io/signing.ts'
@@ -226,6 +227,15 @@ export function addMemberServices(server: RpcServer, host: RpcHost): void {
     server,
     containerStreamsService,
     { open: (stream, call) => host.acceptStream(callerOf(call, anyRole).nodeId, stream) },
+    options,
+  )
+  addService(
+    server,
+    volumePlacesService,
+    {
+      findHome: async ({ name }, call) =>
+        findOtherHome(host.view(), callerOf(call, anyRole).nodeId, name),
+    },
     options,
   )
   addService(
