@@ -76,6 +76,7 @@ export function withSeriesAfter(view: View, before: SwarmVolume, after: SwarmVol
   if (operation?.kind !== 'promote' || !backups?.succeededWallMs) return after
   const takenWallMs = standbys.find(({ nodeId }) => nodeId === operation.nodeId)?.takenWallMs ?? 0
   // Managers that were restored do not know the latest backups.
-  const isBehind = before.isRestoreDue || takenWallMs < backups.succeededWallMs
+  const isBehind =
+    before.isRestoreDue || before.search !== undefined || takenWallMs < backups.succeededWallMs
   return isBehind ? withNewSeries(view, after, true) : after
 }

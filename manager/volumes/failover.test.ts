@@ -1,6 +1,7 @@
 /** Tests switches to a standby, by request and after the loss of the home. */
 import { describe, expect, test } from 'vitest'
 import { HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
+import { emptyMember } from '../../proto/gen/types.ts'
 import { ListingSwarm, SILENCE_MS } from '../../test/listing-swarm.ts'
 import type { Wanted } from '../../test/volume-swarm.ts'
 import { listVolumeProblems } from '../model/volumes/problems.ts'
@@ -144,6 +145,39 @@ test('a second volume without max-loss is a problem while the home is still up',
   swarm.create('app', { mounts: ['data', 'files'], task: FENCED })
 
   expect(listMessages()).toEqual([expect.stringContaining('volume files, which has no max-loss')])
+})
+
+test('the time without a leader counts towards max-loss, and towards the stated loss', () => {
+  const swarm = withDatabase()
+  swarm.cutPower('n1', MINUTE_MS)
+  swarm.pass(10 * MINUTE_MS)
+  expect(swarm.volume().hindrance).toContain('may lack 1m21s of writes, and max-loss is 30s')
+
+  swarm.ask(PROMOTE)
+
+  expect(swarm.volume().outcomes[0]?.ageMs).toBeGreaterThan(MINUTE_MS + 19_000)
+})
+
+test.each<[string, (swarm: ListingSwarm) => void, string]>([
+  [
+    'the home is the only manager',
+    (swarm) => swarm.put({ ...swarm.getNode('n1'), member: { ...emptyMember, raftId: 1 } }),
+    'no quorum of managers without n1',
+  ],
+  ['the standby is paused', (swarm) => swarm.setAvailability('n2', 'pause'), 'availability pause'],
+  [
+    'the fence is longer than max-loss',
+    (swarm) => swarm.update('db', { ...AUTOMATIC, task: { disconnect: { stopAfterMs: 90_000 } } }),
+    'leave no room within 30s',
+  ],
+])('it is a problem that no failover could happen if %s', (_name, prepare, reason) => {
+  const swarm = withDatabase()
+
+  prepare(swarm)
+
+  expect(listVolumeProblems(swarm.view, swarm.volume(), swarm.wallMs)).toMatchObject([
+    { severity: 'problem', message: expect.stringContaining(reason) },
+  ])
 })
 
 describe('a promotion', () => {

@@ -23,12 +23,12 @@ import {
   isFirstBackupDue,
 } from '../model/volumes/backups.ts'
 import { isNodeUp, listUserTasks, listVolumeTasks, nameOfNodeId } from '../model/volumes/homes.ts'
+import { findMissingTool, findSourceObstacle } from '../model/volumes/targets.ts'
 import { earlier } from '../orchestrator/timers.ts'
 import type { View } from '../store/view.ts'
 import { withCheckResult } from './backup-results.ts'
 import { beginOperation } from './operations.ts'
 import type { Moment, Step } from './step.ts'
-import { findMissingTool, findSourceObstacle } from '../model/volumes/targets.ts'
 
 /** The wall clock may jump, so the schedule is checked at least this often. */
 const RECHECK_MS = 10 * MINUTE_MS

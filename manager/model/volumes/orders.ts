@@ -24,6 +24,9 @@ import { findCommandTask, getBackupAccess } from './backups.ts'
 import { isInDoubt, isUpToDate } from './copies.ts'
 import { isClosed, isShuttingDown, listUserServices } from './homes.ts'
 
+/** A node repeats copies together only if they have the same interval. */
+const GROUP_INTERVAL_MS = 5_000
+
 /** `busy` must include the volumes that have a job or a standby on the node. */
 export function listOrders(
   view: View,
@@ -51,7 +54,7 @@ export function listOrders(
         .filter((job) => job.nodeId === nodeId)
         .map((job) => ({
           order: { ...toOrder(view, volume, job), images: [] },
-          intervalMs: getIntervalMs(volume.settings),
+          intervalMs: job.momentId === '' ? getIntervalMs(volume.settings) : GROUP_INTERVAL_MS,
         })),
     ),
   }
@@ -75,16 +78,20 @@ export function listVolumeImages(view: View, nodeId: string): readonly WantedIma
     .flatMap((volume) => listImages(view, volume))
 }
 
-/** Returns the copies that standbys may repeat without a leader. Those of a group need the leader. */
+/** Returns the copies that standbys may repeat without a leader. */
 function listRepeatableJobs(view: View, volume: SwarmVolume): readonly VolumeJob[] {
   const { standbys, operation, claim } = volume
   const isChanging = (operation?.kind ?? 'backup') !== 'backup' || claim || isInDoubt(volume)
   if (standbys.length === 0 || isChanging || !isUpToDate(view, volume.nodeId)) return []
   return standbys
-    .filter(
-      ({ snapshot, momentId }) => momentId === '' && !['', NEWEST_SNAPSHOT].includes(snapshot),
-    )
-    .map(({ nodeId, snapshot }) => ({ ...emptyVolumeJob, id: snapshot, nodeId, kind: 'copy' }))
+    .filter(({ snapshot }) => snapshot !== '' && snapshot !== NEWEST_SNAPSHOT)
+    .map(({ nodeId, snapshot: id, momentId }) => ({
+      ...emptyVolumeJob,
+      id,
+      nodeId,
+      momentId,
+      kind: 'copy',
+    }))
 }
 
 function toHome(view: View, volume: SwarmVolume): VolumeHome {
