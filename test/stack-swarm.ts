@@ -111,6 +111,14 @@ export class StackSwarm {
 
 function newNode(id: string, names: readonly string[]): Node {
   const volumes = names.map((name) => ({ name, hasOptions: false, database: '' }))
-  const volumeSupport = { rsync: true, btrfs: true, restic: true, isPartial: false, volumes }
+  const volumeSupport = {
+    rsync: true,
+    btrfs: true,
+    restic: true,
+    isPartial: false,
+    volumes,
+    listsCopies: false,
+    copies: [],
+  }
   return node({ id, description: { hostname: id.replace('node', 'h'), volumeSupport } })
 }

@@ -63,7 +63,15 @@ const ANSWER_MS = 10
 
 /** Returns a node that has all programs. `support` is undefined for a node of an older version. */
 export function volumeNode(id: string, support: Partial<VolumeSupport> | 'none' = {}): Node {
-  const all = { rsync: true, btrfs: true, restic: true, volumes: [], isPartial: false }
+  const all = {
+    rsync: true,
+    btrfs: true,
+    restic: true,
+    volumes: [],
+    isPartial: false,
+    listsCopies: false,
+    copies: [],
+  }
   const volumeSupport = support === 'none' ? undefined : { ...all, ...support }
   return node({ id, description: { imagePort: 7_946, volumeSupport } })
 }

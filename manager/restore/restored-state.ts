@@ -49,7 +49,7 @@ export function listRestoreChanges(
 ): readonly Change[] {
   const search = planSearch(view, host, old)
   return [
-    changeCluster(view, old, wallMs),
+    changeCluster(view, host, old, wallMs),
     ...changeNodes(view, host, old),
     ...changeTasks(view, old),
     ...[...view.branches.list()].map(toRestoredBranch),
@@ -81,11 +81,13 @@ function planSearch(
   }
 }
 
-function changeCluster(view: View, { replaced }: OldNodes, wallMs: number): Change {
+function changeCluster(view: View, host: Node, { replaced }: OldNodes, wallMs: number): Change {
   const stored = getCluster(view)
   const object = {
     ...(replaced === undefined ? stored : revoke(stored, replaced, wallMs)),
     epoch: getUnusedEpoch(stored.epoch, wallMs),
+    // The old managers are shut out, so they must not hold the version back.
+    clusterVersion: Math.max(stored.clusterVersion, host.description?.version ?? 0),
     // Otherwise a task would start on an empty volume, since its home is down.
     spec: stored.spec && { ...stored.spec, waitsForVolumes: true },
     backupSchedule: toRestoredSchedule(getBackupSchedule(view), hasScheduledVolume(view)),

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
 import { HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
 import type { Cluster, Node } from '../../proto/gen/objects.ts'
-import { emptySwarmVolume } from '../../proto/gen/volumes.ts'
+import { emptySwarmVolume, emptyVolumeOrders } from '../../proto/gen/volumes.ts'
 import { cluster, service, storeWith, task } from '../../test/build.ts'
 import { holding, specOf, VolumeSwarm, volumeMount, volumeNode } from '../../test/volume-swarm.ts'
 import { findVolumeRule } from '../model/volumes/placement.ts'
@@ -172,7 +172,7 @@ test('a node of an older version keeps its tasks, and claims the volume after it
 
   swarm.put(volumeNode('n2', holding('data')))
 
-  expect(before).toEqual([['n2'], { homes: [], orders: [] }])
+  expect(before).toEqual([['n2'], emptyVolumeOrders])
   expect([swarm.volume().claim, swarm.running('db')]).toEqual([undefined, tasks])
 })
 
@@ -184,6 +184,6 @@ test('a volume loses its home when the node says that it has driver options', ()
   const orders = swarm.orders('n2')
   swarm.turn('n2', 'down')
 
-  expect([orders, swarm.answered]).toEqual([{ homes: [], orders: [] }, []])
+  expect([orders, swarm.answered]).toEqual([emptyVolumeOrders, []])
   expect(swarm.where('db')).toEqual(['n1'])
 })

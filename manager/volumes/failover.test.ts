@@ -263,7 +263,7 @@ describe('a promotion', () => {
     swarm.ask({ kind: 'adopt', adopt: { nodeId: 'n1', empty: false, epoch: 0 } })
 
     expect(swarm.answered.findLast(({ kind }) => kind === 'claim')).toMatchObject({
-      epoch: 3,
+      epoch: swarm.volume().epoch,
       claim: { fromEpoch: 1 },
     })
     expect(swarm.where('db')).toEqual(['n1'])

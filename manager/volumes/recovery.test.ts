@@ -32,15 +32,18 @@ test('a global task that waits for the data at the home does not prevent a new s
   expect(() => adoptEmpty(swarm, 'n1')).toThrow('a service that keeps a copy on each node uses')
 })
 
-test('a standby that becomes the home with other data deletes its snapshots', () => {
+test('a standby that becomes the home with other data deletes its snapshots once its copy is kept', () => {
   const swarm = new VolumeSwarm()
   swarm.create('db', { settings: { standbys: 1 } })
   const [{ nodeId = '', snapshot = '' } = {}] = swarm.volume().standbys
 
   adoptEmpty(swarm, nodeId)
 
+  expect(swarm.volume().copies).toContainEqual(
+    expect.objectContaining({ nodeId, epoch: 2, snapshot: '' }),
+  )
   const tidy = swarm.answered.find((order) => order.nodeId === nodeId && order.kind === 'tidy')
-  expect(tidy).toMatchObject({ epoch: 2, keepSnapshots: expect.not.arrayContaining([snapshot]) })
+  expect(tidy).toMatchObject({ epoch: 3, keepSnapshots: expect.not.arrayContaining([snapshot]) })
 })
 
 test('files whose claim was overtaken stay listed, under both epochs that they may have', () => {
@@ -68,7 +71,7 @@ test('a standby that is left over deletes its snapshots when the volume follows 
   swarm.set({})
   swarm.pass(60_000)
 
-  expect(swarm.volume()).toMatchObject({ epoch: 2, standbys: [] })
+  expect(swarm.volume()).toMatchObject({ epoch: 3, standbys: [] })
   expect(swarm.answered).toContainEqual(expect.objectContaining({ nodeId, kind: 'tidy' }))
 })
 

@@ -28,7 +28,7 @@ import { nameOfNode } from '../model/node.ts'
 import { checkTimezone } from '../model/schedules/cron.ts'
 import { planRestoreTerms } from '../model/volumes/backup-series.ts'
 import { findMissingSecret } from '../model/volumes/backups.ts'
-import { findListedCopy, listAdoptableCopies } from '../model/volumes/copies.ts'
+import { findListedCopy, hasHomeCopy, listAdoptableCopies } from '../model/volumes/copies.ts'
 import {
   findNodeVolume,
   findVolume,
@@ -148,7 +148,7 @@ function adopt(moment: Moment, volume: SwarmVolume, request: VolumeAdopt): Handl
   return store(
     view,
     beginOperation(moment, [volume], () => plan),
-    warnOfWriters(view, volume),
+    [...warnOfWriters(view, volume), ...warnOfStandby(view, volume)],
   )
 }
 
@@ -229,13 +229,27 @@ function restore(moment: Moment, volume: SwarmVolume, request: VolumeRestore): H
     [{ ...volume, labels, needsRestore: volume.nodeId === '' }],
     () => ({ ...plan, backup, sourceName, snapshot, terms }),
   )
-  return store(view, begun, [...warnOfWriters(view, volume), ...warnOfPartners(view, volume)])
+  return store(view, begun, [
+    ...warnOfWriters(view, volume),
+    ...warnOfStandby(view, volume),
+    ...warnOfPartners(view, volume),
+  ])
 }
 
 function cancel(volume: SwarmVolume): SwarmVolume {
   if (volume.operation === undefined)
     throw refusal(`no operation on volume ${volume.name} is under way`, 'failed-precondition')
   return { ...volume, operation: { ...volume.operation, error: CANCELLED } }
+}
+
+function warnOfStandby(view: View, volume: SwarmVolume): readonly string[] {
+  const { name, standbys } = volume
+  const standby = standbys.find(({ snapshot }) => snapshot !== '')
+  if (standby === undefined || hasHomeCopy(view, volume)) return []
+  const node = nameOfNodeId(view, standby.nodeId)
+  return [
+    `the standby on ${node} may have newer data, which 'tsswarm volume promote ${name}' would have used. It is kept aside: see 'tsswarm volume status ${name}' to switch to it`,
+  ]
 }
 
 function warnOfWriters(view: View, volume: SwarmVolume): readonly string[] {
