@@ -13,6 +13,7 @@ import { supportsVersion, VOLUMES_SINCE } from './model/cluster-version.ts'
 import { newDirtyTest } from './model/outdated-task.ts'
 import { isWaiting } from './model/start-order.ts'
 import { isOfOldIteration } from './model/task.ts'
+import { listMounted } from './model/volumes/homes.ts'
 import type { Change } from './store/change.ts'
 import { Draft } from './store/draft.ts'
 import type { View } from './store/view.ts'
@@ -64,12 +65,15 @@ export function forecastVolumes(view: View, services: readonly Service[]): View 
   const ids = new Set(services.map(({ id }) => id))
   const draft = new Draft(view)
   const round = { view, random: newSeededRandom(view.index) }
-  for (const name of new Set(
-    index.update(view, { all: true, ids: { services: none, tasks: none } }),
-  )) {
+  const former = new Set(
+    services.flatMap((service) => listMounted(view, service).map(({ volume }) => volume.name)),
+  )
+  const mounted = index.update(view, { all: true, ids: { services: none, tasks: none } })
+  for (const name of new Set([...mounted, ...former])) {
     const uses = index.listUses(view, name)
     const change =
-      uses.some(({ service }) => ids.has(service.id)) && reconcileUsers(round, name, uses)
+      (former.has(name) || uses.some(({ service }) => ids.has(service.id))) &&
+      reconcileUsers(round, name, uses)
     if (change) draft.apply([change])
   }
   return draft.view

@@ -27,6 +27,11 @@ export function needsHome(settings: VolumeSettings | undefined): boolean {
   return wantsSnapshots(settings) || settings?.backup !== undefined
 }
 
+/** Returns whether only a snapshot keeps the scheduled backups from reading files that change. */
+export function needsSnapshots(backup: BackupSettings | undefined): boolean {
+  return backup !== undefined && backup.everyMs > 0 && !backup.stop && backup.command.length === 0
+}
+
 export function getSizeBytes(settings: VolumeSettings | undefined): number {
   return settings?.sizeBytes || SIZE_BYTES
 }
@@ -68,12 +73,7 @@ export function checkVolumeSettings(settings: VolumeSettings): void {
   checkDuration('keep-old', keepOldMs, 0)
   if (backup === undefined) return
   checkBackupSettings(backup)
-  if (
-    backup.everyMs > 0 &&
-    !wantsSnapshots(settings) &&
-    !backup.stop &&
-    backup.command.length === 0
-  )
+  if (needsSnapshots(backup) && !wantsSnapshots(settings))
     throw refusal(
       'a scheduled backup would read files while they change: turn on snapshots, give a command that writes a dump, or let it stop the tasks',
     )

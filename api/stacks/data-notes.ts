@@ -1,6 +1,7 @@
 /**
  * Tells users what a plan or a deployment does to their data (docs/stacks.md#data).
- * `volume-notes.ts` and `mount-warnings.ts` write the texts, and this file gathers their inputs.
+ * `volume-notes.ts`, `protection-notes.ts` and `mount-warnings.ts` write the texts, and this file
+ * gathers their inputs.
  */
 import { SECOND_MS } from '../../lib/clock.ts'
 import { parseReference } from '../../lib/docker/image-reference.ts'
@@ -13,6 +14,7 @@ import { isWaiting } from '../../manager/model/start-order.ts'
 import { listTaskVolumes, mounterOf } from '../../manager/model/volumes/homes.ts'
 import { nameKey } from '../../manager/store/schema.ts'
 import type { View } from '../../manager/store/view.ts'
+import type { ObjectChange } from '../../proto/gen/control.ts'
 import type { Service } from '../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
 import { isWanted } from '../../proto/task-state.ts'
@@ -22,6 +24,7 @@ import type { ApiRequest } from '../request.ts'
 import type { JsonObject } from '../shape/shape.ts'
 import { untilState } from '../swarm/await-state.ts'
 import { listMountWarnings } from './mount-warnings.ts'
+import { listEndingProtection, listEndingRoutes, listKeptSettings } from './protection-notes.ts'
 import { listVolumeNotes } from './volume-notes.ts'
 
 /** `Warnings` name a danger to data. `Notes` are harmless, so Docker clients do not get them. */
@@ -70,17 +73,41 @@ async function findPaths(backend: Backend, given: string): Promise<readonly stri
   return typeof loaded === 'object' ? loaded.image.volumes : undefined
 }
 
-/** `later` is the state that the control loops will make of the request. */
+/** Adds the services that a change touches without naming them, such as those that it removes. */
+export function withChanged(
+  changes: readonly ObjectChange[],
+  subjects: Subjects = new Map(),
+): Subjects {
+  const names = changes.filter(({ kind }) => kind === 'service').map(({ name }) => name)
+  return new Map([...names.map((name) => [name, []] as const), ...subjects])
+}
+
+/**
+ * `later` is the state that the control loops will make of the request. `before` is the state without
+ * the request, if `now` has it already.
+ */
 export function describeData(
   { caller }: Pick<ApiRequest, 'caller'>,
-  views: { readonly now: View; readonly later: View },
+  views: { readonly before?: View; readonly now: View; readonly later: View },
   subjects: Subjects,
 ): DataNotes {
   const services = listServices(views.later, subjects)
-  const { Warnings, Notes } = listVolumeNotes(views, may(caller, 'data:read') ? services : [])
+  const seesData = may(caller, 'data:read')
+  const { Warnings, Notes } = listVolumeNotes(views, seesData ? services : [])
   const pathsOf = ({ spec }: Service): readonly string[] =>
     subjects.get(spec?.annotations?.name ?? '') ?? []
-  return { Warnings: [...Warnings, ...listMountWarnings(views.later, services, pathsOf)], Notes }
+  const view = views.before ?? views.now
+  const before = { view, services: listServices(view, subjects) }
+  const later = { view: views.later, services }
+  return {
+    Warnings: [
+      ...listEndingRoutes(before, later),
+      ...(seesData ? listEndingProtection(before, later) : []),
+      ...Warnings,
+      ...listMountWarnings(views.later, services, pathsOf),
+    ],
+    Notes: [...Notes, ...(seesData ? listKeptSettings(before, later) : [])],
+  }
 }
 
 /** Describes the services of a request that the managers have just stored. */
@@ -88,13 +115,13 @@ export async function describeStoredData(
   backend: Backend,
   ask: Pick<ApiRequest, 'caller'>,
   subjects: Subjects,
-  { wantsNotes }: { readonly wantsNotes: boolean },
+  { before, wantsNotes }: { readonly before: View; readonly wantsNotes: boolean },
 ): Promise<DataNotes> {
   const look = async (): Promise<{ readonly now: View; readonly later: View }> => {
     const now = await backend.read('stale')
-    const services = listServices(now, subjects).filter(
-      (service) => listVolumeMounts(mounterOf(service, 1)).length > 0,
-    )
+    const services = [now, before]
+      .flatMap((view) => listServices(view, subjects))
+      .filter((service) => listVolumeMounts(mounterOf(service, 1)).length > 0)
     return { now, later: services.length === 0 ? now : backend.forecastVolumes(now, services) }
   }
   let views = await look()
@@ -107,7 +134,7 @@ export async function describeStoredData(
     await untilState(backend, isDecided, HOME_MS)
     views = await look()
   }
-  return describeData(ask, views, subjects)
+  return describeData(ask, { ...views, before }, subjects)
 }
 
 /** Returns whether the service has a node, or gets none soon. */

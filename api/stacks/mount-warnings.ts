@@ -9,6 +9,7 @@ import { parseConstraints } from '../../manager/model/constraint.ts'
 import { isGlobal, isJob } from '../../manager/model/mode.ts'
 import { matchesPlacement } from '../../manager/model/outdated-task.ts'
 import { findStackName } from '../../manager/model/stacks.ts'
+import { findLimitedVolume } from '../../manager/model/volumes/databases.ts'
 import { isSoleUser, mounterOf } from '../../manager/model/volumes/homes.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { Service } from '../../proto/gen/objects.ts'
@@ -35,7 +36,7 @@ export function listMountWarnings(
   return [
     ...services.flatMap((service) => listUnkept(service, listImagePaths(service))),
     ...listStrayBinds(view, running),
-    ...running.flatMap(listOverlaps),
+    ...running.flatMap((service) => listOverlaps(view, service)),
   ]
 }
 
@@ -75,10 +76,15 @@ function isPinned(view: View, service: Service): boolean {
 }
 
 /** Replicas that share a mount write to it at once anyway, so the order adds no danger for them. */
-function listOverlaps(service: Service): readonly string[] {
+function listOverlaps(view: View, service: Service): readonly string[] {
   const { update, rollback, mode } = service.spec ?? {}
   const what = update?.order === 'start-first' ? 'an update' : 'a rollback'
   if (isJob(service) || ![update?.order, rollback?.order].includes('start-first')) return []
+  const limited = findLimitedVolume(view, mounterOf(service, 1))
+  if (limited !== undefined)
+    return [
+      `volume ${limited} allows only one writer, so ${what} of ${nameOf(service)} stops the old task first, despite start-first`,
+    ]
   const isAlone = mode?.kind !== 'replicated' || getMostReplicas(service.spec) === 1
   const volumes = listVolumeMounts(mounterOf(service, 1)).filter(
     (mount) =>

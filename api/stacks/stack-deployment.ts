@@ -34,7 +34,13 @@ import {
   text,
 } from '../shape/shape.ts'
 import { configSpec, secretSpec } from '../shape/specs.ts'
-import { describeData, describeStoredData, lookUpImages, NOTES_PROPERTIES } from './data-notes.ts'
+import {
+  describeData,
+  describeStoredData,
+  lookUpImages,
+  NOTES_PROPERTIES,
+  withChanged,
+} from './data-notes.ts'
 import { listOmittedScales } from './omitted-scale.ts'
 import { newPlanContext } from './plan-context.ts'
 import { describePlan, forecastPlan } from './stack-plan.ts'
@@ -235,10 +241,11 @@ export async function applyDeployment(
 ): Promise<JsonObject> {
   const { backend } = api
   const lookup = lookUpImages(backend, stackDeploy.services)
+  const before = await backend.read('stale')
   const reply = await backend.write({ kind: 'stackDeploy', stackDeploy })
   const changes = await describeReply(api, stackDeploy.name, reply)
-  const subjects = await lookup
-  const notes = await describeStoredData(backend, ask, subjects, { wantsNotes: true })
+  const subjects = withChanged(reply.objectChanges, await lookup)
+  const notes = await describeStoredData(backend, ask, subjects, { before, wantsNotes: true })
   return { ...changes, ...notes, Warnings: [...reply.warnings, ...notes.Warnings] }
 }
 
@@ -257,7 +264,7 @@ export async function describeDeployment(
     Revision: listRevisions(view, request.name)[0]?.revision ?? 0,
     ChangedSince: listChangedSince(view, request.name),
     Changes: describePlan(view, plan, later),
-    ...describeData(ask, { now: view, later }, subjects),
+    ...describeData(ask, { now: view, later }, withChanged(plan.outcomes, subjects)),
   }
 }
 

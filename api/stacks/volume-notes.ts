@@ -12,6 +12,7 @@ import {
   waitsForHome,
 } from '../../manager/model/volumes/homes.ts'
 import { isShared } from '../../manager/model/volumes/placement.ts'
+import { findSharedWriters } from '../../manager/model/volumes/shared-writers.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { Service } from '../../proto/gen/objects.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
@@ -30,7 +31,10 @@ export function listVolumeNotes(
 ): { readonly Warnings: readonly string[]; readonly Notes: readonly string[] } {
   const uses = Map.groupBy(services.flatMap(listUses), ({ mount }) => nameOfMount(mount))
   const notes = supportsVersion(views.now, VOLUMES_SINCE)
-    ? [...uses].flatMap(([name, each]) => describeVolume(views, name, each))
+    ? [...uses].flatMap(([name, each]) => [
+        ...describeVolume(views, name, each),
+        ...describeWriters(views.later, name),
+      ])
     : [...uses].map(() => ({ text: 'volumes get a home once all managers are upgraded' }))
   const textsOf = (isWarning: boolean): readonly string[] => [
     ...new Set(
@@ -124,6 +128,12 @@ function describeOthers(view: View, volume: SwarmVolume): readonly Note[] {
     const text = `${first} and ${nameOf(other)} do not share volume ${volume.name}, because their constraints keep them on different nodes: each gets separate data`
     return { text, isWarning: true }
   })
+}
+
+function describeWriters(view: View, name: string): readonly Note[] {
+  const volume = findVolume(view, name)
+  const found = volume && findSharedWriters(view, volume)
+  return found ? [{ text: `${found.cause}: ${found.fix}`, isWarning: true }] : []
 }
 
 function describeWait(view: View, volume: SwarmVolume): readonly Note[] {

@@ -1,20 +1,23 @@
 /** Formats the settings of a volume, for `volume status` and `service inspect --pretty`. */
 import { formatBytes, formatDuration } from '../../lib/amount.ts'
 import { MILLISECOND_NS } from '../../lib/clock.ts'
-import { at, flagAt, type Json, objectAt, textAt, textsAt } from '../../lib/json/json.ts'
+import { at, type Json, objectAt, textAt, textsAt } from '../../lib/json/json.ts'
 import type { Line } from './lines.ts'
 
 export function listSettingLines(settings: Json): readonly Line[] {
   return [
-    ['Per node', flagAt(settings, 'PerNode') ? 'true' : ''],
-    ['Snapshots', flagAt(settings, 'Snapshots') ? 'true' : ''],
+    ['Per node', String(at(settings, 'PerNode') ?? '')],
+    ['Snapshots', String(at(settings, 'Snapshots') ?? '')],
     ['Size', show(formatBytes, at(settings, 'Size'))],
     ['Standbys', show(String, at(settings, 'Standbys'))],
     ['Interval', show(formatDuration, at(settings, 'Interval'))],
     ['Max loss', show(formatDuration, at(settings, 'MaxLoss'))],
     ['Keep old', show(formatDuration, at(settings, 'KeepOld'))],
     ['Single writer', String(at(settings, 'SingleWriter') ?? '')],
-    ['Backup', listBackupLines(at(settings, 'Backup'))],
+    [
+      'Backup',
+      at(settings, 'Backup') === false ? 'false' : listBackupLines(at(settings, 'Backup')),
+    ],
   ]
 }
 
@@ -30,10 +33,15 @@ export function listBackupLines(backup: Json): readonly Line[] {
       'At',
       show((time) => `${formatTimeOfDay(time)} ${zone || 'UTC'}`, at(backup, 'At') ?? (zone && 0)),
     ],
-    ['Keep', keep.map(([rule, count]) => `${rule.toLowerCase()} ${count}`).join(', ')],
+    [
+      'Keep',
+      at(backup, 'Keep') === false
+        ? 'all'
+        : keep.map(([rule, count]) => `${rule.toLowerCase()} ${count}`).join(', '),
+    ],
     ['Command', textsAt(backup, 'Command').join(' ')],
     ['Service', textAt(backup, 'Service')],
-    ['Stop', flagAt(backup, 'Stop') ? 'true' : ''],
+    ['Stop', String(at(backup, 'Stop') ?? '')],
     ['Timeout', show(formatDuration, at(backup, 'Timeout'))],
     ['Exclude', textsAt(backup, 'Exclude').join(', ')],
     ['Check every', show(formatDuration, at(backup, 'CheckEvery'))],

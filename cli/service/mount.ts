@@ -101,7 +101,7 @@ export function applyDeclarations(spec: Json, mounts: readonly string[], flag: s
   for (const text of mounts) {
     const values = readValues(text, flag)
     const read = (key: string, stored: Json): Json =>
-      values.has(key) ? readSwitch(values, key) || undefined : stored
+      values.has(key) ? readSwitch(values, key) : stored
     if (!values.has('volume-per-node') && !values.has('volume-external')) continue
     const source = values.get('source')
     if (!source)
@@ -111,7 +111,7 @@ export function applyDeclarations(spec: Json, mounts: readonly string[], flag: s
     const stored = objectAt(declared.get(source))
     const settings = objectAt(stored, 'Settings')
     const declaration = unlessEmpty({
-      External: read('volume-external', stored['External']),
+      External: read('volume-external', stored['External']) || undefined,
       Settings: unlessEmpty({ ...settings, PerNode: read('volume-per-node', settings['PerNode']) }),
     })
     if (declaration === undefined) declared.delete(source)

@@ -1,6 +1,8 @@
 /** Prints the changes that a deployment would make. The exit code is 2 if there are any. */
 import { at, type Json, listAt, numberAt, textAt, textsAt } from '../../lib/json/json.ts'
 import type { Invocation } from '../command.ts'
+import type { Line } from '../pretty/lines.ts'
+import { listSettingLines } from '../pretty/volume-settings.ts'
 import { exitWith } from '../usage-error.ts'
 import { printNotes } from './print-notes.ts'
 
@@ -42,12 +44,29 @@ function describeChange(change: Json): readonly string[] {
   const tasks = count === 0 ? '' : ` (${verb} ${countOf(count)})`
   return [
     `${sign} ${textAt(change, 'Kind')} ${textAt(change, 'Name')}${tasks}`,
-    ...listAt(change, 'Fields').map(
-      (field) =>
-        `    ${textAt(field, 'Path')}: ${show(at(field, 'Before'))} -> ${show(at(field, 'After'))}`,
-    ),
+    ...listAt(change, 'Fields').map((field) => `    ${describeField(field)}`),
     ...describePlacement(change),
   ]
+}
+
+function describeField(field: Json): string {
+  const [path, before, after] = [textAt(field, 'Path'), at(field, 'Before'), at(field, 'After')]
+  const declaration = after ?? before
+  const source = path === 'Volumes' ? textAt(declaration, 'Source') : ''
+  if (source === '') return `${path}: ${show(before)} -> ${show(after)}`
+  const external: Line = ['External', at(declaration, 'External') ? 'true' : '']
+  const words = joinLines([external, ...listSettingLines(at(declaration, 'Settings'))])
+  return `volume ${source} ${after === undefined ? 'was' : 'is now'} declared with ${words || 'nothing'}`
+}
+
+function joinLines(lines: readonly Line[]): string {
+  return lines
+    .filter(([, value]) => (typeof value === 'string' ? value : joinLines(value)) !== '')
+    .map(
+      ([name, value]) =>
+        `${name.toLowerCase()} ${typeof value === 'string' ? value : `(${joinLines(value)})`}`,
+    )
+    .join(', ')
 }
 
 function describePlacement(change: Json): readonly string[] {

@@ -30,6 +30,7 @@ const BACKUP_FLAGS = [
 ]
 const OTHER_FLAGS = [
   ...['per-node', 'snapshots', 'size', 'standbys', 'interval', 'max-loss', 'keep-old', 'no-backup'],
+  'single-writer',
 ]
 
 export async function changeSettings(given: Invocation): Promise<void> {
@@ -48,7 +49,7 @@ export async function changeSettings(given: Invocation): Promise<void> {
     world.warn(`WARNING: volume ${name} does not exist yet: the settings apply from its first use`)
   if (at(volume, 'Declared') !== undefined && listAt(volume, 'Users').length > 0)
     world.warn(
-      `WARNING: ${describeDeclarer(volume)} declares the settings of volume ${name}: when that declaration changes, it replaces these settings`,
+      `WARNING: ${describeDeclarer(volume)} declares the settings of volume ${name}: when that declaration changes, it replaces the settings that it names`,
     )
   world.print(flags.has('json') ? JSON.stringify({ Name: name, Settings: settings }) : name)
 }
@@ -61,6 +62,7 @@ function describeDeclarer(volume: Json): string {
 function editSettings(stored: JsonObject, flags: Flags): JsonObject {
   const named = compact({
     PerNode: flags.choice('per-node'),
+    SingleWriter: flags.choice('single-writer'),
     Snapshots: flags.choice('snapshots'),
     Size: readFlag(flags, 'size', parseBytes),
     Standbys: readFlag(flags, 'standbys', parseCount),

@@ -15,6 +15,7 @@ import {
   timeOfDay,
   ulimit,
 } from './attribute-shapes.ts'
+import { durationOrZero, keepEmpty, orFalse } from './off-shapes.ts'
 import {
   command,
   duration,
@@ -348,33 +349,32 @@ const backupKeys = object(
     to: text(),
     password_secret: text(),
     credentials_secret: text(),
-    every: duration(),
+    every: durationOrZero,
     at: timeOfDay,
-    keep: object(
-      { last: copies, daily: copies, weekly: copies, monthly: copies },
-      { isClosed: true },
+    keep: orFalse(
+      object({ last: copies, daily: copies, weekly: copies, monthly: copies }, { isClosed: true }),
     ),
     command: { check: command.check, print: command.print },
     service: text(),
-    stop: flag(),
+    stop: flag({}),
     timezone: text(),
-    timeout: duration(),
-    exclude: texts,
-    check_every: duration({ keepsZero: true }),
+    timeout: durationOrZero,
+    exclude: keepEmpty(texts, []),
+    check_every: durationOrZero,
   },
   { required: ['to', 'password_secret'], isClosed: true },
 )
 
 const volumeExtensionKeys = object(
   {
-    per_node: flag(),
-    snapshots: flag(),
-    size: size({ types: ['integer', 'string'], min: 0 }),
-    standbys: copies,
-    interval: duration(),
-    max_loss: duration(),
-    keep_old: duration({ keepsZero: true }),
-    backup: backupKeys,
+    per_node: flag({}),
+    snapshots: flag({}),
+    size: keepEmpty(size({ types: ['integer', 'string'], min: 0 }), '0'),
+    standbys: integer({ min: 0, keepsZero: true }),
+    interval: durationOrZero,
+    max_loss: durationOrZero,
+    keep_old: durationOrZero,
+    backup: orFalse(backupKeys),
     single_writer: flag({}),
   },
   { isClosed: true },

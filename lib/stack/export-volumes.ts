@@ -31,8 +31,8 @@ export function exportVolumeSettings(settings: Json, names: Names): JsonObject |
   )
 }
 
-function exportBackup(backup: Json, { stack, services, keyOf }: Names): JsonObject | undefined {
-  if (backup === undefined) return undefined
+function exportBackup(backup: Json, { stack, services, keyOf }: Names): Json {
+  if (backup === undefined || backup === false) return backup
   const secretOf = (member: string): string | undefined =>
     keyOf(textAt(backup, 'Destination', member)) || undefined
   const service = textAt(backup, 'Service')
@@ -43,15 +43,17 @@ function exportBackup(backup: Json, { stack, services, keyOf }: Names): JsonObje
     password_secret: secretOf('PasswordSecret'),
     credentials_secret: secretOf('CredentialsSecret'),
     every: exportDuration(at(backup, 'Every')),
-    at: minutes === 0 ? undefined : time.join(':'),
-    keep: unlessEmpty(
-      compact({
-        last: at(backup, 'Keep', 'Last'),
-        daily: at(backup, 'Keep', 'Daily'),
-        weekly: at(backup, 'Keep', 'Weekly'),
-        monthly: at(backup, 'Keep', 'Monthly'),
-      }),
-    ),
+    at: at(backup, 'At') === undefined ? undefined : time.join(':'),
+    keep:
+      at(backup, 'Keep') &&
+      unlessEmpty(
+        compact({
+          last: at(backup, 'Keep', 'Last'),
+          daily: at(backup, 'Keep', 'Daily'),
+          weekly: at(backup, 'Keep', 'Weekly'),
+          monthly: at(backup, 'Keep', 'Monthly'),
+        }),
+      ),
     command: at(backup, 'Command'),
     // A service outside the stack would make the Compose file invalid.
     service: services.has(service) ? stripStack(service, stack) : undefined,

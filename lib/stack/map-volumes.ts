@@ -26,7 +26,7 @@ export function withVolumes(spec: Json, context: ServiceContext): Json {
   const bySource = new Map<string, JsonObject>()
   for (const each of declarations)
     bySource.set(textAt(each, 'Source'), { ...bySource.get(textAt(each, 'Source')), ...each })
-  const failsOver = declarations.some((each) => at(each, 'Settings', 'MaxLoss') !== undefined)
+  const failsOver = declarations.some((each) => at(each, 'Settings', 'MaxLoss'))
   const stopAfter = at(context.service, 'x-tsswarm', 'disconnect', 'stop_after') ?? STOP_AFTER
   return applyAll(spec, [
     [['Volumes'], unlessEmpty(context.project.budget.spendJson([...bySource.values()]))],
@@ -66,8 +66,8 @@ function declare(key: string, context: StackContext): readonly JsonObject[] {
   return unlessEmpty(declared) === undefined ? [] : [{ Source, ...declared }]
 }
 
-function mapBackup(key: string, backup: Json, context: StackContext): JsonObject | undefined {
-  if (backup === undefined) return undefined
+function mapBackup(key: string, backup: Json, context: StackContext): Json {
+  if (backup === undefined || backup === false) return backup
   const { project, stack } = context
   const path = ['volumes', key, 'x-tsswarm', 'backup']
   const secretOf = (member: string): string | undefined => {
@@ -101,7 +101,7 @@ function mapBackup(key: string, backup: Json, context: StackContext): JsonObject
         Weekly: keep['weekly'],
         Monthly: keep['monthly'],
       }),
-    Command: unlessEmpty(listAt(backup, 'command')),
+    Command: at(backup, 'command') ?? undefined,
     Service: service === '' ? undefined : formatServiceName(stack, service),
     Stop: at(backup, 'stop'),
     Timezone: at(backup, 'timezone'),

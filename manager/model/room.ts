@@ -61,7 +61,8 @@ export function couldRunOn(view: View, node: Node, task: Task): boolean {
  * platform. Does not check that the node has enough free resources.
  */
 export function isEligible(view: View, node: Node, task: Task): boolean {
-  return isNodeReady(node) && node.description?.diskFull !== true && meetsDemands(view, node, task)
+  const { diskFull, isShuttingDown } = node.description ?? {}
+  return isNodeReady(node) && !diskFull && !isShuttingDown && meetsDemands(view, node, task)
 }
 
 function meetsDemands(view: View, node: Node, { spec, networks }: Task): boolean {

@@ -17,6 +17,7 @@ import { isMisplaced, isSameProgram, matchesPlacement } from '../model/outdated-
 import { hostPortsOf } from '../model/reservations.ts'
 import { getState } from '../model/task.ts'
 import { findUpdateConfig } from '../model/update-status.ts'
+import { findLimitedVolume } from '../model/volumes/databases.ts'
 import type { View } from '../store/view.ts'
 import { shareHostNetwork } from './overlap.ts'
 
@@ -60,6 +61,7 @@ function countReplicas(view: View, service: Service, nodeId: string): number {
  * matching rule applies:
  * - No, if either task must never overlap with another (fencing).
  * - No, if both use the same node's host network.
+ * - No, if the new task writes to a volume that allows only one writer.
  * - Yes, if the service uses start-first updates.
  * - Yes, if only the node changes, unless the service has a single replica with writable storage.
  * - Otherwise no.
@@ -70,6 +72,7 @@ export function mayRunBeside(
   { before, after }: { readonly before: Task; readonly after: Task },
 ): boolean {
   if (isFenced(before) || isFenced(after) || shareHostNetwork(before, after)) return false
+  if (findLimitedVolume(view, after) !== undefined) return false
   const isMove = isLeaving(view, service, before) || isSameProgram(before, service)
   return startsFirst(service) || (isMove && !hasOwnData(service))
 }

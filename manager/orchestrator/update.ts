@@ -41,6 +41,7 @@ import {
   isUnderWay,
   rollBack,
 } from '../model/update-status.ts'
+import { withKeptFence } from '../model/volumes/kept-fence.ts'
 import type { Change } from '../store/change.ts'
 import type { Reconcile, Round } from '../store/round.ts'
 import { countDisruptionsLeft } from './disruption.ts'
@@ -408,7 +409,12 @@ function abortUpdate(
   if (obstacle !== undefined)
     return pause('paused', `update paused ${cause}: the previous spec ${obstacle}`)
   const { now, wallMs } = round
-  const rolledBack = rollBack(service, { now, wallMs, message: `${ROLLED_BACK} ${cause}` })
+  const previousSpec =
+    service.previousSpec && withKeptFence(round.view, service, service.previousSpec)
+  const rolledBack = rollBack(
+    { ...service, previousSpec },
+    { now, wallMs, message: `${ROLLED_BACK} ${cause}` },
+  )
   if (rolledBack === undefined)
     return pause('paused', `update paused ${cause}: there is no previous spec to roll back to`)
   const object = withRevision({ view: round.view, now, wallMs, author: '' }, rolledBack, 'failed')

@@ -77,6 +77,8 @@ export function checkDeclared(
     )
     if (isEqual(before, after)) continue
     checkMay(caller, 'data:update')
+    if (after?.off.some((key) => key.startsWith('backup') && !before?.off.includes(key)))
+      checkMay(caller, 'data:backup')
     const reach = findDeclaredReach(view, is, source)
     checkUnshared(caller, reach)
     checkBackup(view, caller, reach, { was: before?.backup, is: after?.backup })

@@ -6,6 +6,7 @@
  * - Missing registry credentials are copied from the previous spec, because clients cannot read
  *   them in order to resend them.
  * - An autoscaled service keeps the number of replicas in its spec.
+ * - A service keeps the fence that the `max-loss` of its volumes needs.
  */
 
 import { newRandomName } from '../../lib/docker/random-name.ts'
@@ -61,7 +62,7 @@ import { checkStopAfter } from './validate-disconnect.ts'
 import { checkPublished, resolveNetworks } from './validate-networks.ts'
 import { checkReferenced } from './validate-references.ts'
 import { checkRoutes } from './validate-routes.ts'
-import { checkBackupSecrets, withoutUnmounted } from './validate-volumes.ts'
+import { checkBackupSecrets, keepProtection, withoutUnmounted } from './validate-volumes.ts'
 
 /**
  * Creates the service. A service can wait for other services before it starts, and the request is
@@ -83,7 +84,7 @@ export const createService: Handle<ServiceCreate> = (view, request, { random, wa
   const isNamed = (asked.annotations?.name ?? '') !== ''
   const named = isNamed ? asked : withName(asked, newRandomName(random, isTaken))
   checkServiceSpec(named)
-  const spec = checkAgainst(view, named, '')
+  const spec = checkAgainst(view, keepProtection(view, undefined, named), '')
   readCanaryLabel(view, spec)
   const name = nameOf(spec)
   if (isTaken(name))
@@ -168,7 +169,7 @@ export function changeSpec(
   const before = service.spec ?? emptyServiceSpec
   const given = withoutUnmounted(before, change.spec)
   checkServiceSpec(given)
-  const asked = checkAgainst(view, given, service.id)
+  const asked = checkAgainst(view, keepProtection(view, service, given), service.id)
   if (nameOf(asked) !== nameOf(before))
     throw new SwarmError('unimplemented', 'renaming services is not supported')
   checkScheduleKept(before, asked)
@@ -297,10 +298,11 @@ function rollBackManually(
   revision: number,
   { now, wallMs }: HandlerContext,
 ): ReturnType<Handle<ServiceUpdate>> {
-  const { spec: previousSpec, warnings } =
+  const { spec: former, warnings } =
     revision === 0
       ? { spec: service.previousSpec, warnings: [] }
       : getFormerSpec(view, service, revision)
+  const previousSpec = former && keepProtection(view, service, former)
   const message = 'manually requested rollback'
   const rolledBack = rollBack({ ...service, previousSpec }, { now, wallMs, message })
   if (rolledBack === undefined)

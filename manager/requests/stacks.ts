@@ -54,7 +54,11 @@ import {
 } from './stack-revisions.ts'
 import { checkUnused } from './validate-references.ts'
 import { checkRoutes } from './validate-routes.ts'
-import { checkExternalVolumes, checkUnusedByBackups } from './validate-volumes.ts'
+import {
+  checkExternalVolumes,
+  checkUnusedByBackups,
+  findBackedUpVolume,
+} from './validate-volumes.ts'
 
 export function checkStackName(name: string): void {
   if (!STACK_NAME.test(name))
@@ -240,6 +244,7 @@ export const handleStackRemove: Handle<StackRemove> = (view, { name, expectedRev
   checkExpected(name, listRevisions(view, name)[0], expectedRevision)
   const draft = new Draft(view)
   const outcomes: ObjectChange[] = []
+  const warnings = new Set<string>()
   for (const service of listStackServices(view, name)) {
     draft.apply([{ kind: 'remove', table: 'services', id: service.id }])
     outcomes.push(outcomeOf('service', nameOf(service.spec), service.id, 'remove'))
@@ -249,6 +254,13 @@ export const handleStackRemove: Handle<StackRemove> = (view, { name, expectedRev
       if (spec?.annotations?.labels.get(STACK_LABEL) !== name) continue
       checkUnused(draft.view, kind, [id])
       if (kind === 'secret') checkUnusedByBackups(draft.view, nameOf(spec))
+      const volume = kind === 'secret' ? findBackedUpVolume(view, nameOf(spec)) : undefined
+      if (volume !== undefined) {
+        warnings.add(
+          `secret ${nameOf(spec)} stays, because the backups of volume ${volume} need it: remove it with "tsswarm secret rm ${nameOf(spec)}"`,
+        )
+        continue
+      }
       draft.apply([{ kind: 'remove', table: TABLES[kind], id }])
       const isListed = outcomes.some((each) => each.kind === kind && each.name === nameOf(spec))
       // All versions of a secret or config share a name, so list that name only once in the result.
@@ -256,7 +268,10 @@ export const handleStackRemove: Handle<StackRemove> = (view, { name, expectedRev
     }
   draft.apply(endRevisions(view, name))
   checkNetworksUnused(draft.view, name)
-  return { changes: draft.changes, reply: { id: name, objectChanges: outcomes } }
+  return {
+    changes: draft.changes,
+    reply: { id: name, objectChanges: outcomes, warnings: [...warnings] },
+  }
 }
 
 /**

@@ -1,14 +1,17 @@
 /** Validates what a service declares about its volumes. */
 import { isEqual } from '../../lib/equal.ts'
 import { refusal, withErrorContext } from '../../lib/errors.ts'
+import type { Service } from '../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
 import { listVolumeMounts } from '../../rules/volume-mounts.ts'
 import { checkVolumeSettings, listSecretNames, needsHome } from '../../rules/volume-settings.ts'
 import { isBackupSecret } from '../model/backup-schedule.ts'
 import { listVersions } from '../model/references.ts'
 import { checkTimezone } from '../model/schedules/cron.ts'
+import { findContradiction, listLeftOut } from '../model/volumes/declared-settings.ts'
 import { findMissingVolume } from '../model/volumes/external.ts'
-import { mounterOf } from '../model/volumes/homes.ts'
+import { listMounted, mounterOf } from '../model/volumes/homes.ts'
+import { findUnfencedVolume, withKeptFence } from '../model/volumes/kept-fence.ts'
 import type { View } from '../store/view.ts'
 
 export function checkDeclarations(spec: ServiceSpec): void {
@@ -42,6 +45,47 @@ export function withoutUnmounted(before: ServiceSpec, spec: ServiceSpec): Servic
     (each) => sources.has(each.source) || !before.volumes.some((old) => isEqual(old, each)),
   )
   return volumes.length === spec.volumes.length ? spec : { ...spec, volumes }
+}
+
+/**
+ * Returns the spec with the fence that the kept settings of its volumes need. Throws if it
+ * contradicts these settings. `before` is undefined for a new service.
+ */
+export function keepProtection(
+  view: View,
+  before: Service | undefined,
+  asked: ServiceSpec,
+): ServiceSpec {
+  const isDeclaredAnew = !isEqual(before?.spec?.volumes ?? [], asked.volumes)
+  for (const { volume, declared } of isDeclaredAnew
+    ? listMounted(view, { id: before?.id ?? '', spec: asked })
+    : []) {
+    const reason = findContradiction(volume, declared)
+    if (reason === undefined) continue
+    const ends = listLeftOut({ ...volume, declared }).map(({ end }) => `"${end}"`)
+    throw refusal(
+      `volume ${volume.name}: ${reason}; settings that are left out stay in force until you end them with ${ends.join(', ')} or 'tsswarm volume set'`,
+    )
+  }
+  const spec = withKeptFence(view, before, asked)
+  const name = findUnfencedVolume(view, before, spec)?.name
+  if (name !== undefined)
+    throw refusal(
+      `volume ${name}: its max-loss stays in force and needs a fence, which start-first or the service's disconnect settings exclude: change those, or end it with "max_loss: 0" or 'tsswarm volume set ${name} --max-loss 0'`,
+    )
+  return spec
+}
+
+/** Returns a volume with data whose backups need the secret, even if no service mounts it now. */
+export function findBackedUpVolume(view: View, secretName: string): string | undefined {
+  return [...view.volumes.list()].find(
+    ({ settings, nodeId, isForgotten }) =>
+      nodeId !== '' &&
+      !isForgotten &&
+      listSecretNames(settings?.backup?.destination).some(
+        (each) => each.toLowerCase() === secretName.toLowerCase(),
+      ),
+  )?.name
 }
 
 export function checkExternalVolumes(view: View, spec: ServiceSpec): void {

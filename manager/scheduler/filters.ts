@@ -111,7 +111,7 @@ export function findReason(
   info: NodeInfo,
   fixed: Reason | undefined,
 ): Reason | undefined {
-  if (!isNodeReady(info.node)) return 'not-ready'
+  if (!isNodeReady(info.node) || info.node.description?.isShuttingDown) return 'not-ready'
   if (!hasRoom(wanted, info)) return 'resources'
   if (info.node.description?.diskFull === true) return 'disk'
   if (fixed !== undefined) return fixed

@@ -10,6 +10,7 @@
  * notified of them (`Loop.knowsOwn`).
  */
 import { messageOf } from '../../lib/errors.ts'
+import { isWanted } from '../../proto/task-state.ts'
 import { listVolumeMounts } from '../../rules/volume-mounts.ts'
 import type { Outcome, Problem, Round } from '../store/round.ts'
 import { ClusterIndex } from './cluster-index.ts'
@@ -89,7 +90,15 @@ export class Scheduler {
   #observe({ view, changed }: Round): State {
     if (this.#state !== undefined && !changed.all) {
       this.#state.index.observe(view, changed)
-      const { volumes, clusters, services } = changed.ids
+      const { volumes, clusters, services, tasks } = changed.ids
+      // A task without a node can have the next turn to write to a volume.
+      const givesUpTurn = (id: string): boolean => {
+        const task = view.tasks.get(id)
+        return (
+          task === undefined || (!isWanted(task.desiredState) && listVolumeMounts(task).length > 0)
+        )
+      }
+      if (this.#mounting.length > 0 && [...tasks].some(givesUpTurn)) this.#retryMounting()
       if (volumes.size + clusters.size + services.size > 0) this.#retryMounting()
       return this.#state
     }

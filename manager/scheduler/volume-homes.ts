@@ -24,6 +24,7 @@ import {
   isResuming,
   type VolumeRule,
 } from '../model/volumes/placement.ts'
+import { Writers } from '../model/volumes/writers.ts'
 import type { Change } from '../store/change.ts'
 import type { Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
@@ -45,6 +46,7 @@ export class VolumeHomes {
   readonly #now: number
   readonly #nodes: Nodes
   readonly #changes: Change[]
+  readonly #writers: Writers
   /** The volumes that got their home in this run, by id. */
   readonly #homed = new Map<string, SwarmVolume>()
 
@@ -53,25 +55,28 @@ export class VolumeHomes {
     this.#view = view
     this.#nodes = nodes
     this.#changes = changes
+    this.#writers = new Writers(view)
   }
 
   /** Returns whether volumes may restrict this task, or another one with its spec. */
   concerns(task: Task): boolean {
     const mounts = listVolumeMounts(task)
     if (mounts.length === 0 || !supportsVersion(this.#view, VOLUMES_SINCE)) return false
-    if (mounts.some(({ isPerSlot }) => isPerSlot)) return true
+    if (mounts.some(({ isPerSlot }) => isPerSlot) || this.#writers.concerns(task)) return true
     const rule = this.#findRule(task)
     return rule.kind === 'wait' || !!rule.bound || rule.homeless.length + rule.external.length > 0
   }
 
-  /** Returns why a task cannot run on the node that it was created for. */
+  /** Returns why a task cannot run on the node that it was created for. Otherwise the caller must assign it. */
   findRefusal(task: Task, { node }: NodeInfo): string | undefined {
     const rule = this.#findRule(task)
     const missing =
       rule.kind === 'place' && rule.external.find((name) => !mayHaveVolume(node, name))
-    return missing
-      ? refusalOf(`the external volume ${missing} does not exist on its node`)
-      : undefined
+    const reason = missing
+      ? `the external volume ${missing} does not exist on its node`
+      : this.#writers.newTest(task)(node.id)
+    if (reason === undefined) this.#writers.place(task, node.id)
+    return reason && refusalOf(reason)
   }
 
   /** The caller must assign the task to the node that it gets. */
@@ -83,6 +88,7 @@ export class VolumeHomes {
         ? this.#chooseFirst(task, rule, candidates)
         : this.#confirmHome(task, rule.bound, rule, candidates)
     if (typeof choice === 'string') return choice
+    this.#writers.place(task, choice.node.id)
     for (const volume of rule.homeless) {
       const mode = rule.external.includes(volume.name) ? 'existing' : 'any'
       const isFirstUse = !mayHaveVolume(choice.node, volume.name)
@@ -109,6 +115,8 @@ export class VolumeHomes {
     const missing = external.find((name) => !mayHaveVolume(info.node, name))
     if (missing !== undefined)
       return refusalOf(`${home}, which lacks the external volume ${missing}`)
+    const taken = this.#writers.newTest(task)(volume.nodeId)
+    if (taken !== undefined) return refusalOf(taken)
     const reason = candidates.pool.reasonOf(info) ?? candidates.reasonOf(info)
     if (reason === undefined || (reason === 'not-ready' && this.#mayResume(task, info))) return info
     const isMoving = volume.operation?.kind === 'move'
@@ -117,8 +125,8 @@ export class VolumeHomes {
     const hindrance =
       volume.hindrance && `; ${isMoving ? 'its move waits, because ' : ''}${volume.hindrance}`
     const { availability } = info.node.spec ?? {}
-    const state =
-      availability === 'active' ? 'is not ready' : `has the availability ${availability}`
+    const unready = info.node.description?.isShuttingDown ? 'is shutting down' : 'is not ready'
+    const state = availability === 'active' ? unready : `has the availability ${availability}`
     const why = reason === 'not-ready' ? `, which ${state}` : `; ${explainReason(reason, 1)}`
     return refusalOf(`${home}${why}${hindrance}`)
   }
@@ -143,8 +151,13 @@ export class VolumeHomes {
       ).next()
     if (pick() === undefined) return candidates.explain()
     const hasExternal: Admits = ({ node }) => external.every((name) => mayHaveVolume(node, name))
-    if (pick(hasExternal) === undefined)
+    const best = pick(hasExternal)
+    if (best === undefined)
       return refusalOf(`no usable node has the external volume ${external.join(' and ')}`)
+    const findWriter = this.#writers.newTest(task)
+    const isFree: Admits = (info) => hasExternal(info) && findWriter(info.node.id) === undefined
+    const taken = findWriter(best.node.id)
+    if (taken !== undefined && pick(isFree) === undefined) return refusalOf(taken)
     const picky = homeless.find(({ settings }) => wantsSnapshots(settings))
     const hasTools: Admits = ({ node }) => !picky || node.description?.volumeSupport?.btrfs === true
     // The other users must follow this task, so their needs count too, as far as a node meets them.
@@ -154,9 +167,9 @@ export class VolumeHomes {
     const tasks = services.length < 2 ? [] : group.flatMap((each) => listVolumeTasks(view, each))
     const hasRoom: Admits = ({ node }) => tasks.length === 0 || couldAllRunOn(view, node, tasks)
     return (
-      pick(hasExternal, hasTools, suitsAll, hasRoom) ??
-      pick(hasExternal, hasTools, suitsAll) ??
-      pick(hasExternal, hasTools) ??
+      pick(isFree, hasTools, suitsAll, hasRoom) ??
+      pick(isFree, hasTools, suitsAll) ??
+      pick(isFree, hasTools) ??
       refusalOf(`volume ${picky?.name} needs snapshots, and no usable node has btrfs`)
     )
   }

@@ -10,13 +10,25 @@ import { sortByRank } from '../../lib/sort-by-rank.ts'
 import type { Node, Service } from '../../proto/gen/objects.ts'
 import type { VolumeSettings } from '../../proto/gen/specs.ts'
 import { emptySwarmVolume, type SwarmVolume } from '../../proto/gen/volumes.ts'
+import { listVolumeMounts } from '../../rules/volume-mounts.ts'
 import { needsHome } from '../../rules/volume-settings.ts'
 import { getMostReplicas } from '../model/autoscaling/replicas.ts'
+import { DATA_SAFETY_SINCE, supportsVersion } from '../model/cluster-version.ts'
 import { isGlobal, isJob } from '../model/mode.ts'
 import { matchesPlacement } from '../model/outdated-task.ts'
-import { hostPortsOf } from '../model/reservations.ts'
+import { hostPortsOf, isHolding } from '../model/reservations.ts'
 import { findStackName, listStackServices } from '../model/stacks.ts'
-import { findDeclaration, findVolume, isSoleUser, waitsForHome } from '../model/volumes/homes.ts'
+import { findReportedDatabase, findWriterLimit } from '../model/volumes/databases.ts'
+import { applyDeclared } from '../model/volumes/declared-settings.ts'
+import {
+  findDeclaration,
+  findNodeVolume,
+  findVolume,
+  isSoleUser,
+  listUserTasks,
+  mounterOf,
+  waitsForHome,
+} from '../model/volumes/homes.ts'
 import { isShared } from '../model/volumes/placement.ts'
 import type { Change } from '../store/change.ts'
 import type { Round } from '../store/round.ts'
@@ -35,12 +47,15 @@ export function reconcileUsers(
   const known = stored ?? { ...emptySwarmVolume, name }
   const uses = sortUses(known, mounted)
   const declared = uses.length === 0 ? known.declared : findDeclared(uses)
-  const settings = isEqual(declared, known.declared) ? known.settings : declared
-  const bound = listBound(view, { ...known, settings }, uses)
+  const settings = applyDeclared(known, declared)
+  const database = findDatabase(view, known)
+  const next = { ...known, declared, settings, database }
+  const tasks = uses.map(({ service, slot }) => mounterOf(service, slot || 1))
+  const isLimited = findWriterLimit(view, name, tasks, next) !== undefined
+  const isOneCopy = (isLimited || settings?.singleWriter === false) && canStayOne(view, next, uses)
+  const bound = listBound(view, next, uses, isOneCopy)
   const volume: SwarmVolume = {
-    ...known,
-    declared,
-    settings,
+    ...next,
     labels: (uses[0] && findLabels(view, known, uses[0].service)) ?? known.labels,
     users: bound.map(({ service, slot }) => ({ serviceId: service.id, slot })),
     otherServiceIds: uses.filter((use) => !bound.includes(use)).map(({ service }) => service.id),
@@ -48,7 +63,8 @@ export function reconcileUsers(
   const isNeeded =
     bound.length > 0 ||
     volume.lastEpoch > 0 ||
-    !isEqual(settings, declared) ||
+    !isEqual(settings, applyDeclared(emptySwarmVolume, declared)) ||
+    (isLimited && uses.length > 0 && !isShared(view, name, '')) ||
     (uses.length > 0 && settings !== undefined)
   if (stored === undefined)
     return isNeeded
@@ -56,6 +72,38 @@ export function reconcileUsers(
       : undefined
   if (!isNeeded) return { kind: 'remove', table: 'volumes', id: stored.id }
   return isEqual(volume, stored) ? undefined : updateVolume(volume)
+}
+
+/** A new home reports its files late, and a second writer must not start meanwhile. */
+function findDatabase(view: View, { name, nodeId, database }: SwarmVolume): string {
+  const isStored = nodeId !== '' && supportsVersion(view, DATA_SAFETY_SINCE)
+  return (isStored && findReportedDatabase(view, name, nodeId)) || database
+}
+
+/**
+ * Returns whether replicas can be bound to one home. Those that have, or ask for, data of their own
+ * on several nodes may be a database that replicates itself.
+ */
+function canStayOne(
+  view: View,
+  { name, nodeId, users }: SwarmVolume,
+  uses: readonly Use[],
+): boolean {
+  if (nodeId !== '' && users.length > 0) return true
+  if (uses.some(isSpread)) return false
+  const tasks = uses.flatMap(({ service, slot }) => [
+    ...listUserTasks(view, { serviceId: service.id, slot }),
+  ])
+  const nodeIds = [
+    nodeId,
+    ...tasks
+      .filter(
+        (task) => isHolding(task) && listVolumeMounts(task).some((mount) => mount.name === name),
+      )
+      .map((task) => task.nodeId),
+    ...[...view.nodes.list()].filter((node) => findNodeVolume(node, name)).map(({ id }) => id),
+  ]
+  return new Set(nodeIds.filter(Boolean)).size <= 1
 }
 
 /** A service that borrows a volume with another stack's prefix does not take it into its scope. */
@@ -105,10 +153,17 @@ function findDeclared(uses: readonly Use[]): VolumeSettings | undefined {
  * Returns the uses that are bound to the home. A service is left out if its constraints allow no
  * node that the services before it allow, or if its replicas cannot share a node.
  */
-function listBound(view: View, volume: SwarmVolume, uses: readonly Use[]): readonly Use[] {
+function listBound(
+  view: View,
+  volume: SwarmVolume,
+  uses: readonly Use[],
+  isOneCopy: boolean,
+): readonly Use[] {
   const { name, nodeId, settings } = volume
   const replicated = uses.filter(({ service }) => !isGlobal(service))
-  const together = replicated.filter((use) => !isSpread(use))
+  const staysBound = ({ service }: Use): boolean =>
+    isOneCopy && volume.users[0]?.serviceId === service.id
+  const together = replicated.filter((use) => !isSpread(use) || staysBound(use))
   const home = view.nodes.get(nodeId)
   const isAway = ({ service }: Use): boolean =>
     home !== undefined && !matchesPlacement(service, home)
@@ -119,7 +174,7 @@ function listBound(view: View, volume: SwarmVolume, uses: readonly Use[]): reado
   const first = eligible.find((use) => !hasOwnCopy(use))
   if (first === undefined || settings?.perNode) return []
   const others = eligible.filter((use) => use !== first && (isAway(first) || !hasOwnCopy(use)))
-  const isOwned = needsHome(settings) || uses.some((use) => isOwner(volume, use))
+  const isOwned = isOneCopy || needsHome(settings) || uses.some((use) => isOwner(volume, use))
   if (!isOwned || isShared(view, name, nodeId)) return []
   const bound = [first]
   let nodes: readonly Node[] | undefined

@@ -12,7 +12,12 @@ import type { ApiRequest } from '../../request.ts'
 import { type Answer, type Api, json, type Route } from '../../route.ts'
 import { serviceSpec } from '../../shape/service-spec.ts'
 import { fieldsOf, type JsonObject, maybe, object, type Shape, text } from '../../shape/shape.ts'
-import { describeData, lookUpImages, NOTES_PROPERTIES } from '../../stacks/data-notes.ts'
+import {
+  describeData,
+  lookUpImages,
+  NOTES_PROPERTIES,
+  withChanged,
+} from '../../stacks/data-notes.ts'
 import { newPlanContext } from '../../stacks/plan-context.ts'
 import { parseRevision } from '../../stacks/revision-number.ts'
 import { describePlan, forecastPlan } from '../../stacks/stack-plan.ts'
@@ -90,10 +95,13 @@ async function planRollback(api: Api, ask: ApiRequest): Promise<Answer> {
   }
   const { changes, reply } = handleServiceUpdate(view, request, newPlanContext(view, api.wallMs()))
   const plan = planServices(view, changes)
+  const later = forecastPlan(api.backend, plan)
+  const { Warnings, Notes } = describeData(ask, { now: view, later }, withChanged(plan.outcomes))
   return json({
     Name: spec?.annotations?.name ?? '',
-    Changes: describePlan(view, plan, forecastPlan(api.backend, plan)),
-    Warnings: reply.warnings,
+    Changes: describePlan(view, plan, later),
+    Warnings: [...(reply.warnings ?? []), ...Warnings],
+    Notes,
   })
 }
 

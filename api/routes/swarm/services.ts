@@ -16,6 +16,7 @@ import { isLabelKey } from '../../../manager/model/constraint.ts'
 import { findServiceLogin } from '../../../manager/model/logins/logins.ts'
 import { findNamedService } from '../../../manager/model/named-service.ts'
 import { listAttachments } from '../../../manager/model/networks.ts'
+import { listRoutes } from '../../../manager/model/routes/routes.ts'
 import { findSiteOverlaps, formatSiteOverlaps } from '../../../manager/model/site-overlaps.ts'
 import { refuseNewFeature } from '../../../manager/model/spec-versions.ts'
 import { findStackName, withoutCredentials } from '../../../manager/model/stacks.ts'
@@ -147,6 +148,7 @@ async function inspectService(api: Api, ask: ApiRequest): Promise<Answer> {
 async function createService(api: Api, ask: ApiRequest): Promise<Answer> {
   const { spec, warnings } = await pinImage(api, ask, await readSpec(api, ask))
   const subjects = lookUpImages(api.backend, [spec])
+  const before = await api.backend.read('stale')
   const written = await api.backend.write({ kind: 'serviceCreate', serviceCreate: { spec } })
   const own = [
     ...warnings,
@@ -156,6 +158,7 @@ async function createService(api: Api, ask: ApiRequest): Promise<Answer> {
   ]
   const notes = await describeWritten(api, ask, {
     id: written.id,
+    before,
     spec,
     subjects,
     own: [...own, ...written.warnings],
@@ -182,7 +185,7 @@ async function updateService(api: Api, ask: ApiRequest): Promise<Answer> {
     // A rollback ignores the spec in the request and uses one that the managers have stored.
     const request = { ...emptyServiceUpdate, id, version, registryAuthFrom, rollback, revision }
     const written = await writeRollback(api, request)
-    return json({ Warnings: warningsToJson(written.warnings) })
+    return json(await describeWritten(api, ask, { id, before: view, own: written.warnings }))
   }
   const read = api.specs.find(service, version)
   const known = read === undefined ? ask : { ...ask, body: withUnknown(ask, read) }
@@ -203,6 +206,7 @@ async function updateService(api: Api, ask: ApiRequest): Promise<Answer> {
   return json(
     await describeWritten(api, ask, {
       id,
+      before: view,
       spec: asked,
       subjects,
       own: [...own, ...kept, ...written.warnings],
@@ -242,24 +246,33 @@ async function describeWritten(
   ask: ApiRequest,
   written: {
     readonly id: string
-    readonly spec: ServiceSpec
-    readonly subjects: Promise<Subjects>
+    readonly before: View
+    /** Absent for a rollback. */
+    readonly spec?: ServiceSpec
+    readonly subjects?: Promise<Subjects>
     readonly own: readonly string[]
   },
 ): Promise<JsonObject> {
-  const { id, spec, own } = written
-  const [paths = []] = (await written.subjects).values()
-  if (paths.length === 0 && !spec.task?.container?.mounts[0])
+  const { id, before, spec, own } = written
+  const [paths = []] = (await written.subjects)?.values() ?? []
+  const former = before.services.get(id)?.spec
+  const hasMounts = [spec, former].some((each) => each?.task?.container?.mounts[0])
+  if (paths.length === 0 && !hasMounts && listRoutes(before, former).length === 0)
     return { Warnings: warningsToJson(own) }
   // The service is stored, so the request must not fail if this manager now loses its leader.
   const view = await backend.read('linearizable').catch(() => backend.read('stale'))
-  const name = view.services.get(id)?.spec?.annotations?.name ?? ''
+  const stored = view.services.get(id)?.spec
+  const name = stored?.annotations?.name ?? ''
+  const keepsFence =
+    spec && !spec.task?.disconnect?.stopAfterMs && stored?.task?.disconnect?.stopAfterMs
+  const fence = `${name} keeps --disconnect-stop-after, because the max-loss of a volume needs it: end that first with "tsswarm volume set VOLUME --max-loss 0"`
   const wantsNotes = getKnownVersion(ask) === OWN
   const { Warnings, Notes } = await describeStoredData(backend, ask, new Map([[name, paths]]), {
+    before,
     wantsNotes,
   })
   return {
-    Warnings: warningsToJson([...own, ...Warnings]),
+    Warnings: warningsToJson([...own, ...(keepsFence ? [fence] : []), ...Warnings]),
     Notes: wantsNotes && Notes.length > 0 ? Notes : undefined,
   }
 }

@@ -20,6 +20,7 @@ import type { ApiRequest } from '../../request.ts'
 import { type Answer, type Api, json, type Route, readView } from '../../route.ts'
 import { formatTime } from '../../shape/objects.ts'
 import type { JsonObject } from '../../shape/shape.ts'
+import { describeData, describeStoredData, withChanged } from '../../stacks/data-notes.ts'
 import { prepareVolumes } from '../../stacks/external-volumes.ts'
 import { newPlanContext } from '../../stacks/plan-context.ts'
 import { parseRevision } from '../../stacks/revision-number.ts'
@@ -201,18 +202,27 @@ async function deployStack(api: Api, ask: ApiRequest): Promise<Answer> {
 }
 
 async function rollBackStack(api: Api, ask: ApiRequest): Promise<Answer> {
+  const before = await api.backend.read('stale')
   const reply = await api.backend.write({ kind: 'stackRollback', stackRollback: readRollback(ask) })
-  return json(await describeReply(api, nameOf(ask), reply))
+  const changes = await describeReply(api, nameOf(ask), reply)
+  const subjects = withChanged(reply.objectChanges)
+  const { Warnings, Notes } = await describeStoredData(api.backend, ask, subjects, {
+    before,
+    wantsNotes: true,
+  })
+  return json({ ...changes, Notes, Warnings: [...reply.warnings, ...Warnings] })
 }
 
 async function planStackRollback(api: Api, ask: ApiRequest): Promise<Answer> {
   const request = readRollback(ask)
   const view = await api.backend.read('linearizable')
   const plan = planRollback(view, request, newPlanContext(view, api.wallMs()))
+  const later = forecastPlan(api.backend, plan)
   return json({
     Name: request.name,
     Revision: listRevisions(view, request.name)[0]?.revision ?? 0,
-    Changes: describePlan(view, plan, forecastPlan(api.backend, plan)),
+    Changes: describePlan(view, plan, later),
+    ...describeData(ask, { now: view, later }, withChanged(plan.outcomes)),
   })
 }
 
@@ -238,7 +248,10 @@ async function removeStack(api: Api, ask: ApiRequest): Promise<Answer> {
     ({ spec }) => spec?.annotations?.labels.get(STACK_LABEL) === name,
   )
   const reply = await api.backend.write({ kind: 'stackRemove', stackRemove })
-  if (reply.objectChanges.length + networks.length === 0 && !findBranch(before, name))
+  if (
+    reply.objectChanges.length + reply.warnings.length + networks.length === 0 &&
+    !findBranch(before, name)
+  )
     throw new SwarmError('not-found', `nothing found in stack: ${name}`)
   const removed: ObjectChange[] = [...reply.objectChanges]
   for (const { id, spec } of networks) {
@@ -246,7 +259,12 @@ async function removeStack(api: Api, ask: ApiRequest): Promise<Answer> {
     await api.backend.write({ kind: 'networkRemove', networkRemove: { id } })
     removed.push({ kind: 'network', name: spec?.annotations?.name ?? '', id, action: 'remove' })
   }
-  return json({ Name: name, Revision: 0, Changes: removed.map(changeToJson) })
+  return json({
+    Name: name,
+    Revision: 0,
+    Changes: removed.map(changeToJson),
+    Warnings: reply.warnings.length > 0 ? reply.warnings : undefined,
+  })
 }
 
 function nameOf(ask: ApiRequest): string {

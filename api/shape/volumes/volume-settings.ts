@@ -1,4 +1,7 @@
 /** Converts the settings of volumes to and from JSON. They are a tsswarm extension. */
+
+import { isEqual } from '../../../lib/equal.ts'
+import { type Json, setAt } from '../../../lib/json/json.ts'
 import {
   type BackupDestination,
   type BackupRetention,
@@ -16,6 +19,7 @@ import {
   count32,
   durationMs,
   fieldsOf,
+  findMember,
   flag,
   list,
   maybe,
@@ -49,7 +53,7 @@ const SCHEDULE_FIELDS = {
   Every: ofBackup.some('everyMs', durationMs),
   At: ofBackup.some('atMs', durationMs),
   Timezone: ofBackup.some('timezone', text),
-  Keep: ofBackup.some('keep', maybe(retention)),
+  Keep: ofBackup.some('keep', orFalse(retention)),
 }
 /** The settings that the backups of the swarm share with those of volumes. */
 export const scheduleSettings: Shape<BackupSettings> = object(
@@ -82,9 +86,48 @@ export const volumeSettings: Shape<VolumeSettings> = object(emptyVolumeSettings,
   Interval: ofSettings.some('intervalMs', durationMs),
   MaxLoss: ofSettings.some('maxLossMs', durationMs),
   KeepOld: ofSettings.always('keepOldMs', maybe(durationMs)),
-  Backup: ofSettings.some('backup', maybe(backupSettings)),
+  Backup: ofSettings.some('backup', orFalse(backupSettings)),
   SingleWriter: ofSettings.some('singleWriter', maybe(flag)),
 })
+
+/** For each key that a declaration can turn off: its place in JSON, and the value that does so. */
+const OFF: readonly (readonly [key: string, path: readonly string[], value: Json])[] = [
+  ['per_node', ['PerNode'], false],
+  ['snapshots', ['Snapshots'], false],
+  ['size', ['Size'], 0],
+  ['standbys', ['Standbys'], 0],
+  ['interval', ['Interval'], 0],
+  ['max_loss', ['MaxLoss'], 0],
+  ['backup', ['Backup'], false],
+  ['backup.every', ['Backup', 'Every'], 0],
+  ['backup.at', ['Backup', 'At'], 0],
+  ['backup.keep', ['Backup', 'Keep'], false],
+  ['backup.command', ['Backup', 'Command'], []],
+  ['backup.stop', ['Backup', 'Stop'], false],
+  ['backup.timeout', ['Backup', 'Timeout'], 0],
+  ['backup.exclude', ['Backup', 'Exclude'], []],
+]
+
+/** In a declaration, a field that is 0, false or empty differs from one that is absent. */
+const declaredSettings: Shape<VolumeSettings> = {
+  ...volumeSettings,
+  read: (json, path) => {
+    const off = OFF.filter(([, names, value]) => isEqual(names.reduce(findMember, json), value))
+    return { ...volumeSettings.read(json, path), off: off.map(([key]) => key) }
+  },
+  write: (settings) =>
+    OFF.filter(([key]) => settings.off.includes(key)).reduce<Json>(
+      (json, [, names, value]) => setAt(json, names, value),
+      volumeSettings.write(settings),
+    ),
+}
+
+function orFalse<T>(shape: Shape<T>): Shape<T | undefined> {
+  return {
+    ...maybe(shape),
+    read: (json, path) => (json === false ? undefined : shape.read(json, path)),
+  }
+}
 
 const ofDeclaration = fieldsOf<VolumeDeclaration>()
 export const volumeDeclaration: Shape<VolumeDeclaration> = object(
@@ -92,7 +135,7 @@ export const volumeDeclaration: Shape<VolumeDeclaration> = object(
   {
     Source: ofDeclaration.always('source', text),
     External: ofDeclaration.some('external', flag),
-    Settings: ofDeclaration.some('settings', maybe(volumeSettings)),
+    Settings: ofDeclaration.some('settings', maybe(declaredSettings)),
   },
   { required: ['Source'] },
 )

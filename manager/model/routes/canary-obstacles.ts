@@ -18,6 +18,7 @@ import { listMissingReferences } from '../references.ts'
 import { refuseNewFeature } from '../spec-versions.ts'
 import { withoutCredentials } from '../stacks.ts'
 import { getState } from '../task.ts'
+import { findLimitedVolume } from '../volumes/databases.ts'
 import { mounterOf } from '../volumes/homes.ts'
 import { listRoutes } from './routes.ts'
 
@@ -62,6 +63,7 @@ export function checkCanary(view: View, service: Service, needless: string | und
     needless ??
     findSoleRight({ id, spec }) ??
     findSoleRight({ id, spec: previousSpec && { ...previousSpec, mode: spec?.mode } }) ??
+    findSingleWriter(view, service) ??
     findConflict(view, previousSpec ?? emptyServiceSpec, spec ?? emptyServiceSpec)
   if (cause !== undefined)
     throw refusal(`service ${spec?.annotations?.name} cannot have a canary, because ${cause}`)
@@ -90,6 +92,11 @@ function findSoleRight(service: Pick<Service, 'id' | 'spec'>): string | undefine
   return (
     shared && `one task is the only writer of ${shared.source}: mount it read-only, or ${advice}`
   )
+}
+
+function findSingleWriter(view: View, service: Service): string | undefined {
+  const name = findLimitedVolume(view, mounterOf(service, 1))
+  return name && `volume ${name} allows only one writer: update it without a canary`
 }
 
 /** Returns why the stable tasks cannot go on serving under the new spec. */

@@ -10,7 +10,7 @@ import type {
   Service,
   Task,
 } from '../../../proto/gen/objects.ts'
-import type { VolumeDeclaration } from '../../../proto/gen/specs.ts'
+import type { VolumeDeclaration, VolumeSettings } from '../../../proto/gen/specs.ts'
 import type { SwarmVolume, VolumeUser } from '../../../proto/gen/volumes.ts'
 import { compareTaskState } from '../../../proto/task-state.ts'
 import { listVolumeMounts, type Mounter, type VolumeMount } from '../../../rules/volume-mounts.ts'
@@ -49,6 +49,23 @@ export function findDeclaration(
   { source }: VolumeMount,
 ): VolumeDeclaration | undefined {
   return service?.spec?.volumes.find((each) => each.source === source)
+}
+
+/** Returns the stored volumes that the service mounts, each with what the service declares about it. */
+export function listMounted(
+  view: View,
+  service: Pick<Service, 'id' | 'spec'>,
+): readonly { readonly volume: SwarmVolume; readonly declared: VolumeSettings | undefined }[] {
+  const mounts = [...listVolumeMounts(mounterOf(service, 1))]
+  const slots = mounts.some(({ isPerSlot }) => isPerSlot)
+    ? Math.min(getMostReplicas(service.spec), view.volumes.size)
+    : 1
+  for (let slot = 2; slot <= slots; slot++)
+    mounts.push(...listVolumeMounts(mounterOf(service, slot)).filter(({ isPerSlot }) => isPerSlot))
+  return mounts.flatMap((mount) => {
+    const volume = mount.isMovable ? findVolume(view, mount.name) : undefined
+    return volume ? [{ volume, declared: findDeclaration(service, mount)?.settings }] : []
+  })
 }
 
 /** Returns whether at most one task of the service uses the volume, which gives it a home. */

@@ -8,6 +8,7 @@ import { matchesPlacement } from '../outdated-task.ts'
 import { isJobTask } from '../task.ts'
 import { listAdoptableCopies } from './copies.ts'
 import { describeDoubt, formatAdoption } from './doubt.ts'
+import { findDatabaseByPath } from './databases.ts'
 import { findFirstCopy } from './first-copy.ts'
 import {
   findClaimError,
@@ -25,6 +26,7 @@ import {
   nameOfNodeId,
   waitsForHome,
 } from './homes.ts'
+import { Writers } from './writers.ts'
 
 export type VolumeRule =
   /** No node may get the task now. `reason` is for users. */
@@ -82,7 +84,8 @@ export function mayUseVolumes(view: View, task: Task, node: Node): boolean {
   return (
     rule.kind === 'place' &&
     (rule.bound?.nodeId ?? node.id) === node.id &&
-    rule.external.every((name) => mayHaveVolume(node, name))
+    rule.external.every((name) => mayHaveVolume(node, name)) &&
+    new Writers(view).newTest(task)(node.id) === undefined
   )
 }
 
@@ -130,8 +133,10 @@ function findUnknown(view: View, task: Task): string | undefined {
   const unknown = listVolumeMounts(mounterOf(service, task.slot)).find(
     (mount) =>
       mount.isMovable &&
-      isSoleUser(service, mount) &&
       findVolume(view, mount.name) === undefined &&
+      (isSoleUser(service, mount) ||
+        findDatabaseByPath(mounterOf(service, task.slot), mount.name) ||
+        findDeclaration(service, mount)?.settings?.singleWriter !== undefined) &&
       !isShared(view, mount.name, ''),
   )
   return unknown && `volume ${unknown.name} is being set up`

@@ -1,0 +1,120 @@
+/** Says which routes, copies and backups a change ends, and which settings stay although it omits them. */
+import { isEqual } from '../../lib/equal.ts'
+import { listRoutes } from '../../manager/model/routes/routes.ts'
+import { findStackName } from '../../manager/model/stacks.ts'
+import { findMissingSecret } from '../../manager/model/volumes/backups.ts'
+import { listLeftOut } from '../../manager/model/volumes/declared-settings.ts'
+import {
+  findVolume,
+  listMounted,
+  listUnfencedUsers,
+  listUserServices,
+  nameOfNodeId,
+} from '../../manager/model/volumes/homes.ts'
+import type { View } from '../../manager/store/view.ts'
+import type { Service } from '../../proto/gen/objects.ts'
+import { type BackupSettings, emptyVolumeSettings } from '../../proto/gen/specs.ts'
+import type { SwarmVolume } from '../../proto/gen/volumes.ts'
+import { getRouteKey } from '../../rules/routes/route.ts'
+import { listSecretNames, wantsSnapshots } from '../../rules/volume-settings.ts'
+
+/** A state of the swarm, and the services of the request in that state. */
+export type Side = { readonly view: View; readonly services: readonly Service[] }
+
+/** A route that passes to another service of the request does not end. */
+export function listEndingRoutes(before: Side, later: Side): readonly string[] {
+  const kept = new Set(
+    later.services.flatMap(({ spec }) => listRoutes(later.view, spec).map(getRouteKey)),
+  )
+  return before.services.flatMap(({ spec }) =>
+    listRoutes(before.view, spec)
+      .map(getRouteKey)
+      .filter((key) => !kept.has(key))
+      .map((key) => `route ${key} ends: ${spec?.annotations?.name} no longer gets its requests`),
+  )
+}
+
+export function listEndingProtection(before: Side, later: Side): readonly string[] {
+  const names = new Set([before, later].flatMap(listVolumes).map(({ name }) => name))
+  return [...names].flatMap((name) => {
+    const [was, is] = [before, later].map(({ view }) => findVolume(view, name))
+    if (was === undefined || is === undefined || was.nodeId === '') return []
+    const texts = [
+      ...describeSettings(later.view, was, is),
+      ...describeBackups(was.settings?.backup, is.settings?.backup),
+      ...describeNeeds(before.view, later.view, was, is),
+    ]
+    return texts.flatMap((text) => (text ? [`volume ${name}: ${text}`] : []))
+  })
+}
+
+/** An update of one service says nothing about settings that only `volume set` has ever made. */
+export function listKeptSettings(before: Side, later: Side): readonly string[] {
+  const isOfStack = later.services.some((service) => findStackName(service) !== undefined)
+  return listVolumes(later).flatMap((volume) => {
+    const kept = listLeftOut(volume)
+    const isChanged = !isEqual(findVolume(before.view, volume.name)?.declared, volume.declared)
+    if (kept.length === 0 || !(isOfStack || isChanged)) return []
+    const keys = kept.map(({ key }) => (key === 'max_loss' ? 'max_loss with its fence' : key))
+    const ends = kept.map(({ end }) => `"${end}"`)
+    return `volume ${volume.name} keeps the settings that this deployment leaves out (${keys.join(', ')}): to end them, write ${ends.join(', ')} in its x-tsswarm, or use "tsswarm volume set"`
+  })
+}
+
+type Texts = readonly (string | false | undefined)[]
+
+function describeSettings(view: View, before: SwarmVolume, after: SwarmVolume): Texts {
+  const [was = emptyVolumeSettings, is = emptyVolumeSettings] = [before.settings, after.settings]
+  const nodes = before.standbys.map(({ nodeId }) => nameOfNodeId(view, nodeId)).join(' and ')
+  const fewer =
+    is.standbys > 0
+      ? `its standbys go from ${was.standbys} to ${is.standbys}`
+      : `copying to its standby${nodes && ` on ${nodes}`} ends`
+  return [
+    is.standbys < was.standbys && `${fewer}, and the copies that are left over are deleted`,
+    was.maxLossMs > 0 && is.maxLossMs === 0 && 'its automatic failover ends',
+    wantsSnapshots(was) && !wantsSnapshots(is) && 'its snapshots end',
+    was.singleWriter === true && !is.singleWriter && 'its limit of one writer ends',
+    !was.perNode && is.perNode && 'its tasks no longer stay with its data',
+  ]
+}
+
+function describeBackups(was: BackupSettings | undefined, is: BackupSettings | undefined): Texts {
+  if (was === undefined) return []
+  const place = was.destination?.repository
+  if (is === undefined) return [`its backups to ${place} end; those that exist stay there`]
+  return [
+    is.destination?.repository !== place &&
+      `its backups to ${place} end, and new ones go to ${is.destination?.repository}`,
+    was.everyMs > 0 && is.everyMs === 0 && 'its scheduled backups end',
+    was.checkEveryMs !== 0 && is.checkEveryMs === 0 && 'the checks of its backups end',
+  ]
+}
+
+/** Describes the settings that stay, but lack something that they need. */
+function describeNeeds(before: View, later: View, was: SwarmVolume, is: SwarmVolume): Texts {
+  const { backup, maxLossMs } = is.settings ?? emptyVolumeSettings
+  if (listUserServices(later, [is]).length === 0)
+    return [
+      was.users.length > 0 &&
+        !!backup?.everyMs &&
+        'its scheduled backups end until a service mounts it again',
+    ]
+  const unfenced = listUnfencedUsers(later, [is])[0]?.spec?.annotations?.name
+  // The caller may be unable to see a secret, so only a volume that comes back into use is checked.
+  const missing =
+    listUserServices(before, [was]).length === 0 &&
+    findMissingSecret(later, listSecretNames(backup?.destination))
+  return [
+    maxLossMs > 0 &&
+      unfenced &&
+      `it cannot fail over while ${unfenced} has no fence: run "tsswarm service update --disconnect-stop-after 10s ${unfenced}"`,
+    missing && `its backups cannot run: ${missing}`,
+  ]
+}
+
+function listVolumes({ view, services }: Side): readonly SwarmVolume[] {
+  return [
+    ...new Set(services.flatMap((each) => listMounted(view, each).map(({ volume }) => volume))),
+  ]
+}

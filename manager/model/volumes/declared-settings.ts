@@ -1,0 +1,131 @@
+/**
+ * Applies what a service declares to the settings of a volume. A key that the declaration leaves out
+ * stays in force. Only a key in `VolumeSettings.off` ends, together with those that depend on it.
+ */
+import { isEqual } from '../../../lib/equal.ts'
+import { SwarmError } from '../../../lib/errors.ts'
+import {
+  type BackupSettings,
+  emptyVolumeSettings,
+  type VolumeSettings,
+} from '../../../proto/gen/specs.ts'
+import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
+import { checkVolumeSettings, needsHome, needsSnapshots } from '../../../rules/volume-settings.ts'
+
+type Stored = Pick<SwarmVolume, 'settings' | 'declared'>
+
+/**
+ * Returns the settings that the volume has under this declaration. Requests that contradict the kept
+ * settings are refused, but an automatic rollback can still do so. It then changes nothing.
+ */
+export function applyDeclared(
+  volume: Stored,
+  declared: VolumeSettings | undefined,
+): VolumeSettings | undefined {
+  return findContradiction(volume, declared) === undefined
+    ? merge(volume, declared)
+    : volume.settings
+}
+
+/** Returns why the declaration does not fit the settings that it leaves out. */
+export function findContradiction(
+  volume: Stored,
+  declared: VolumeSettings | undefined,
+): string | undefined {
+  const settings = merge(volume, declared)
+  try {
+    if (volume.settings && settings && settings !== volume.settings) checkVolumeSettings(settings)
+    return undefined
+  } catch (error) {
+    if (error instanceof SwarmError) return error.message
+    throw error
+  }
+}
+
+function merge(volume: Stored, declared: VolumeSettings | undefined): VolumeSettings | undefined {
+  if (declared === undefined || isEqual(declared, volume.declared)) return volume.settings
+  const { off } = declared
+  const was = volume.settings ?? emptyVolumeSettings
+  const kept = (key: string): VolumeSettings => (off.includes(key) ? emptyVolumeSettings : was)
+  const standbys = declared.standbys || kept('standbys').standbys
+  const backup = mergeBackup(kept('backup').backup, declared.backup, off)
+  // The standbys that end may have implied the snapshots that the backups read.
+  const staysForBackups =
+    standbys === 0 && was.standbys > 0 && needsSnapshots(backup) && !off.includes('snapshots')
+  const snapshots = declared.snapshots || kept('snapshots').snapshots || staysForBackups
+  const settings: VolumeSettings = {
+    perNode: declared.perNode || (kept('per_node').perNode && !needsHome(declared)),
+    snapshots,
+    sizeBytes: snapshots || standbys > 0 ? declared.sizeBytes || kept('size').sizeBytes : 0,
+    standbys,
+    intervalMs: standbys && (declared.intervalMs || kept('interval').intervalMs),
+    maxLossMs: standbys && (declared.maxLossMs || kept('max_loss').maxLossMs),
+    keepOldMs: declared.keepOldMs ?? was.keepOldMs,
+    backup,
+    singleWriter: declared.singleWriter ?? was.singleWriter,
+    off: [],
+  }
+  return isEqual(settings, emptyVolumeSettings) ? undefined : settings
+}
+
+function mergeBackup(
+  was: BackupSettings | undefined,
+  declared: BackupSettings | undefined,
+  off: readonly string[],
+): BackupSettings | undefined {
+  if (was === undefined || declared === undefined) return declared ?? was
+  const kept = (key: string): BackupSettings => (off.includes(`backup.${key}`) ? declared : was)
+  const everyMs = declared.everyMs || kept('every').everyMs
+  const hasMethod = declared.stop || declared.command.length > 0
+  const { command, service } = hasMethod ? declared : kept('command')
+  // A retention deletes backups, so it does not pass to a repository that it was not meant for.
+  const isSamePlace = declared.destination?.repository === was.destination?.repository
+  return {
+    destination: declared.destination,
+    everyMs,
+    atMs: everyMs && (declared.atMs || kept('at').atMs),
+    timezone: everyMs > 0 ? declared.timezone || was.timezone : '',
+    keep: declared.keep ?? (isSamePlace ? kept('keep').keep : undefined),
+    command,
+    service,
+    stop: (hasMethod ? declared : kept('stop')).stop,
+    timeoutMs: declared.timeoutMs || kept('timeout').timeoutMs,
+    exclude: (declared.exclude.length > 0 ? declared : kept('exclude')).exclude,
+    checkEveryMs: declared.checkEveryMs ?? was.checkEveryMs,
+  }
+}
+
+/** For each key: its value, and what a Compose file says to end it or to return to the default. */
+const KEYS: readonly (readonly [string, (settings: VolumeSettings) => unknown, string])[] = [
+  ['per_node', (each) => each.perNode, 'false'],
+  ['snapshots', (each) => each.snapshots, 'false'],
+  ['size', (each) => each.sizeBytes, '0'],
+  ['standbys', (each) => each.standbys, '0'],
+  ['interval', (each) => each.intervalMs, '0'],
+  ['max_loss', (each) => each.maxLossMs, '0'],
+  ['keep_old', (each) => each.keepOldMs !== undefined, '24h'],
+  ['single_writer', (each) => each.singleWriter === true, 'false'],
+  ['single_writer', (each) => each.singleWriter === false, 'true'],
+  ['backup', (each) => each.backup, 'false'],
+  ['backup.every', ({ backup }) => backup?.everyMs, '0'],
+  ['backup.at', ({ backup }) => backup?.atMs, '00:00'],
+  ['backup.timezone', ({ backup }) => backup?.timezone, 'UTC'],
+  ['backup.keep', ({ backup }) => backup?.keep, 'false'],
+  ['backup.command', ({ backup }) => backup?.command.length, '[]'],
+  ['backup.stop', ({ backup }) => backup?.stop, 'false'],
+  ['backup.timeout', ({ backup }) => backup?.timeoutMs, '0'],
+  ['backup.exclude', ({ backup }) => backup?.exclude.length, '[]'],
+  ['backup.check_every', ({ backup }) => backup?.checkEveryMs, '0'],
+]
+
+/** Returns the keys that are in force although the declaration leaves them out. */
+export function listLeftOut({
+  settings = emptyVolumeSettings,
+  declared = emptyVolumeSettings,
+}: Stored): readonly { readonly key: string; readonly end: string }[] {
+  return KEYS.filter(
+    ([key, read]) => read(settings) && !read(declared) && !declared.off.includes(key),
+  )
+    .filter(([key]) => declared.backup !== undefined || !key.startsWith('backup.'))
+    .map(([key, , value]) => ({ key, end: `${key}: ${value}` }))
+}

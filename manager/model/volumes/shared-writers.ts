@@ -1,0 +1,80 @@
+/** Describes a volume that several tasks want to write to, for deployments and for `doctor`. */
+import type { Service } from '../../../proto/gen/objects.ts'
+import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
+import type { Mounter } from '../../../rules/volume-mounts.ts'
+import type { View } from '../../store/view.ts'
+import { getMostReplicas } from '../autoscaling/replicas.ts'
+import { isGlobal } from '../mode.ts'
+import { getState } from '../task.ts'
+import { DECLARED, findWriterLimit, listMounters } from './databases.ts'
+import { listUserTasks, mounterOf } from './homes.ts'
+import { adviseOnWriters, areOrdered, listWritten, nameOfSlot, shareFiles } from './writers.ts'
+
+export type SharedWriters = {
+  /**
+   * `writing`: the volume allows one writer, but several began before that applied.
+   * `waiting`: it allows one, and the others wait. `undeclared`: nobody has said that sharing is safe.
+   */
+  readonly kind: 'writing' | 'waiting' | 'undeclared'
+  readonly cause: string
+  readonly fix: string
+}
+
+export function findSharedWriters(view: View, volume: SwarmVolume): SharedWriters | undefined {
+  const { name, settings, users } = volume
+  if (settings?.singleWriter === false) return undefined
+  const limit = findWriterLimit(view, name, [], volume)
+  const findPair = (all: readonly Mounter[]): string | undefined => {
+    const tasks = all.filter((task) => listWritten(task).includes(name))
+    for (const a of tasks)
+      for (const b of tasks)
+        if (a !== b && !areOrdered(view, a, b) && (limit === DECLARED || shareFiles(name, a, b)))
+          return [a, b].map(nameOfSlot).sort().join(' and ')
+    return undefined
+  }
+  const mounters = listMounters(view, volume)
+  const running = (limit === undefined ? [] : mounters)
+    .flatMap(({ service, slot }) => [...listUserTasks(view, { serviceId: service.id, slot })])
+    .filter((task) => getState(task) === 'running' && task.desiredState === 'running')
+  const writing = [...Map.groupBy(running, ({ nodeId }) => nodeId).values()]
+    .map(findPair)
+    .find(Boolean)
+  const fix = adviseOnWriters(name)
+  if (writing !== undefined)
+    return {
+      kind: 'writing',
+      cause: `volume ${name} ${limit}, but ${writing} both write to it, which can destroy its data`,
+      fix,
+    }
+  const pair = findPair(
+    mounters
+      .filter(({ service }) =>
+        users.some(({ serviceId }) => serviceId === service.id || isGlobal(service)),
+      )
+      .flatMap(({ service, slot }) =>
+        (slot > 0 ? [slot] : [1, 2].slice(0, countAtOnce(service))).map((each) =>
+          mounterOf(service, each),
+        ),
+      ),
+  )
+  if (pair === undefined) return undefined
+  if (limit !== undefined)
+    return {
+      kind: 'waiting',
+      cause: `volume ${name} ${limit}, so one of ${pair} waits while the other runs`,
+      fix,
+    }
+  return {
+    kind: 'undeclared',
+    cause: `${pair} can write to volume ${name} at once, which damages a database`,
+    fix: `allow one writer with 'tsswarm volume set ${name} --single-writer', or confirm the sharing with --single-writer=false`,
+  }
+}
+
+/** Returns how many tasks of the service can run on one node. */
+function countAtOnce({ spec }: Service): number {
+  const { mode } = spec ?? {}
+  if (mode?.kind === 'replicated') return getMostReplicas(spec)
+  if (mode?.kind !== 'replicatedJob') return 1
+  return Math.min(mode.replicatedJob.maxConcurrent, mode.replicatedJob.totalCompletions)
+}

@@ -1,0 +1,258 @@
+/**
+ * Chooses the one task that may write to a volume with a single writer (`databases.ts`). The others
+ * get no node. A task that has a node is never stopped for this rule.
+ *
+ * The right belongs to a slot. A successor may therefore be prepared beside its predecessor, and
+ * `mayRunBeside` keeps it from starting before that one has ended.
+ */
+import { sortByRank } from '../../../lib/sort-by-rank.ts'
+import type { Service, Task } from '../../../proto/gen/objects.ts'
+import type { Mount } from '../../../proto/gen/specs.ts'
+import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
+import { isWanted } from '../../../proto/task-state.ts'
+import { listVolumeMounts, type Mounter } from '../../../rules/volume-mounts.ts'
+import { nameKey, slotKey } from '../../store/schema.ts'
+import type { View } from '../../store/view.ts'
+import { isHolding } from '../reservations.ts'
+import { isHeldBack } from '../start-order.ts'
+import { isDead, isJobTask } from '../task.ts'
+import { DECLARED, findDatabaseByPath, findWriterLimit, listMounters } from './databases.ts'
+import { findNodeVolume, findVolume, isNodeUp, listUserTasks, mounterOf } from './homes.ts'
+
+/** The tasks that want to write to one volume. */
+type Contest = {
+  readonly name: string
+  readonly volume: SwarmVolume | undefined
+  /** The tasks that have a node. */
+  readonly holders: Task[]
+  /** The tasks that are bound to the home and wait for their turn, the first one first. */
+  readonly queue: readonly Task[]
+}
+
+/** Answers for one state of the store, and for the tasks that the caller has placed since. */
+export class Writers {
+  readonly #view: View
+  readonly #contests = new Map<string, Contest>()
+  readonly #limits = new Map<string, string | undefined>()
+  readonly #placed: Task[] = []
+
+  constructor(view: View) {
+    this.#view = view
+  }
+
+  concerns(task: Task): boolean {
+    return listWritten(task).some((name) => this.#findLimit(task, name) !== undefined)
+  }
+
+  /** Returns a function that says why the task must not go to a node. */
+  newTest(task: Task): (nodeId: string) => string | undefined {
+    const tests = listWritten(task).flatMap((name) => {
+      const limit = this.#findLimit(task, name)
+      return limit === undefined ? [] : [newTest(this.#view, this.#getContest(name), task, limit)]
+    })
+    return (nodeId) => tests.map((test) => test(nodeId)).find(Boolean)
+  }
+
+  place(task: Task, nodeId: string): void {
+    const placed = { ...task, nodeId }
+    this.#placed.push(placed)
+    for (const name of listWritten(task)) this.#contests.get(name)?.holders.push(placed)
+  }
+
+  #findLimit(task: Task, name: string): string | undefined {
+    const view = this.#view
+    const key = `${task.serviceId}/${task.specVersion}/${name}`
+    if (!this.#limits.has(key)) {
+      // No stored object knows the other users of a volume with driver options.
+      const hasOptions = listMounts(task, name).some(({ volumeOptions }) => volumeOptions.size > 0)
+      const others = hasOptions ? searchServices(view, name).map((each) => mounterOf(each, 1)) : []
+      this.#limits.set(key, findWriterLimit(view, name, [task, ...others]))
+    }
+    return this.#limits.get(key)
+  }
+
+  #getContest(name: string): Contest {
+    const contest = this.#contests.get(name) ?? newContest(this.#view, name, this.#placed)
+    this.#contests.set(name, contest)
+    return contest
+  }
+}
+
+function newContest(view: View, name: string, placed: readonly Task[]): Contest {
+  const volume = findVolume(view, name)
+  const users = volume
+    ? listMounters(view, volume)
+    : searchServices(view, name).map((service) => ({ service, slot: 0 }))
+  const all = new Set([
+    ...users.flatMap(({ service, slot }) => [
+      ...listUserTasks(view, { serviceId: service.id, slot }),
+    ]),
+    ...(volume?.nodeId ? view.tasks.by('node', volume.nodeId) : []),
+  ])
+  const writes = (task: Task): boolean => listWritten(task).includes(name)
+  const tasks = [...all].filter(writes)
+  const holders = tasks.filter(
+    (task) => isHolding(task) && (isWanted(task.desiredState) || isNodeUp(view, task.nodeId)),
+  )
+  // A task that has just failed keeps the turn of its slot until its successor exists.
+  const waiting = tasks.filter(
+    (task) =>
+      isBound(volume, task) &&
+      isWanted(task.desiredState) &&
+      !isHolding(task) &&
+      !(isJobTask(task) && isDead(task)),
+  )
+  const ran = new Set(
+    tasks.filter((task) => task.runningClusterMs > 0 && !isJobTask(task)).map(slotKey),
+  )
+  const rankOf = (task: Task): readonly number[] => {
+    const service = view.services.get(task.serviceId)
+    return [
+      Number(service !== undefined && isHeldBack(service, task)),
+      Number(!ran.has(slotKey(task))),
+      // A job ends, so the others get their turn after it.
+      Number(!isJobTask(task)),
+      // Two volumes must agree on the order of their tasks, or each task would wait for the other.
+      Number(!listWritten(task).some((each) => findDatabaseByPath(task, each))),
+      task.createdClusterMs,
+      task.slot,
+    ]
+  }
+  const queue = sortByRank(
+    waiting.toSorted((a, b) => (a.id < b.id ? -1 : 1)),
+    rankOf,
+  )
+  return { name, volume, holders: [...holders, ...placed.filter(writes)], queue }
+}
+
+function newTest(
+  view: View,
+  { name, volume, holders, queue }: Contest,
+  task: Task,
+  limit: string,
+): (nodeId: string) => string | undefined {
+  const isOwn = (other: Task): boolean => slotKey(other) === slotKey(task)
+  const isRival = (other: Task): boolean =>
+    !isOwn(other) &&
+    !areOrdered(view, task, other) &&
+    (limit === DECLARED || (shareFiles(name, task, other) && !ranBeside(view, task, other)))
+  const isOneCopy = (other: Task): boolean => {
+    const node = view.nodes.get(other.nodeId)
+    return (
+      (isBound(volume, task) && other.serviceId === task.serviceId) ||
+      isOnServer(task, name) ||
+      (limit === DECLARED && node !== undefined && findNodeVolume(node, name)?.hasOptions === true)
+    )
+  }
+  const rivals = holders.filter(isRival)
+  const byNode = new Map(rivals.map((other) => [other.nodeId, other]))
+  const anywhere = rivals.find(isOneCopy)
+  const first = holders.some(isOwn)
+    ? undefined
+    : queue.find((other) => isOwn(other) || isRival(other))
+  // A task that waits for a writer has no turn that it could keep for itself.
+  const ahead =
+    first &&
+    !isOwn(first) &&
+    !holders.some(
+      (other) =>
+        slotKey(other) !== slotKey(first) && !isRival(other) && !areOrdered(view, first, other),
+    )
+      ? first
+      : undefined
+  return (nodeId) => {
+    const isAtHome = isBound(volume, task) || nodeId === volume?.nodeId
+    const writer = anywhere ?? byNode.get(nodeId) ?? (isAtHome ? ahead : undefined)
+    return (
+      writer &&
+      `volume ${name} ${limit}, and ${nameOfSlot(writer)} is its one writer: ${adviseOnWriters(name)}`
+    )
+  }
+}
+
+export function adviseOnWriters(name: string): string {
+  return `run one task, mount it read-only in the others, or share it with 'tsswarm volume set ${name} --single-writer=false'`
+}
+
+/** Returns the names of the volumes that the task can write to. */
+export function listWritten(task: Mounter): readonly string[] {
+  return [
+    ...new Set(
+      listVolumeMounts(task).flatMap(({ name, isWritable }) => (isWritable ? [name] : [])),
+    ),
+  ]
+}
+
+/** Returns whether all nodes reach the same files under this name. */
+export function isOnServer(task: Mounter, name: string): boolean {
+  return listMounts(task, name).some(({ volumeOptions }) =>
+    /^(?:nfs|cifs|smb|ceph|glusterfs)/.test(volumeOptions.get('type') ?? ''),
+  )
+}
+
+/** Returns false if the tasks write to separate folders of the volume. */
+export function shareFiles(name: string, left: Mounter, right: Mounter): boolean {
+  const foldersOf = (task: Mounter): readonly string[] =>
+    listMounts(task, name).map(({ volumeSubpath }) =>
+      `/${volumeSubpath}/`.replace(/\/(?:\.?\/)+/g, '/'),
+    )
+  return foldersOf(left).some((a) =>
+    foldersOf(right).some((b) => a.startsWith(b) || b.startsWith(a)),
+  )
+}
+
+/**
+ * Returns whether one task's service starts only after the other has completed, as after a hook. The
+ * old task runs until then, so the hook cannot wait for it.
+ */
+export function areOrdered(view: View, left: Mounter, right: Mounter): boolean {
+  const awaits = (from: Mounter, to: Mounter): boolean => {
+    const ids = new Set([from.serviceId])
+    // The loop also visits the services that it adds.
+    for (const id of ids)
+      for (const { service, condition } of view.services.get(id)?.spec?.dependencies ?? [])
+        if (condition === 'completed')
+          for (const each of view.services.by('name', nameKey(service))) ids.add(each.id)
+    return ids.has(to.serviceId)
+  }
+  return left.serviceId !== right.serviceId && (awaits(left, right) || awaits(right, left))
+}
+
+/**
+ * A helper may have run beside the database since before the rule applied. It must not keep the
+ * database from restarting.
+ */
+function ranBeside(view: View, task: Task, other: Task): boolean {
+  if (task.serviceId === other.serviceId || other.runningClusterMs === 0 || isDead(other))
+    return false
+  return [...view.tasks.by('slot', slotKey(task) ?? '')].some(
+    (former) =>
+      former.nodeId === other.nodeId &&
+      former.runningClusterMs > 0 &&
+      (isHolding(former) || former.endedClusterMs > other.runningClusterMs) &&
+      listWritten(task).every(
+        (name) => listWritten(former).includes(name) || !listWritten(other).includes(name),
+      ),
+  )
+}
+
+function searchServices(view: View, name: string): readonly Service[] {
+  return [...view.services.list()].filter((each) => listWritten(mounterOf(each, 1)).includes(name))
+}
+
+function listMounts(task: Mounter, name: string): readonly Mount[] {
+  const sources = listVolumeMounts(task).flatMap((each) =>
+    each.name === name ? [each.source] : [],
+  )
+  return (task.spec?.container?.mounts ?? []).filter(
+    ({ source, readOnly }) => sources.includes(source) && !readOnly,
+  )
+}
+
+function isBound(volume: SwarmVolume | undefined, task: Task): boolean {
+  return volume?.users.some(({ serviceId }) => serviceId === task.serviceId) === true
+}
+
+export function nameOfSlot({ serviceAnnotations, slot }: Mounter): string {
+  return `${serviceAnnotations?.name}${slot === 0 ? '' : `.${slot}`}`
+}
