@@ -12,6 +12,7 @@ import { noteBranches } from '../git/branches.ts'
 import { stackFollowCommand } from '../git/command.ts'
 import { LOG_FLAGS } from '../log-flags.ts'
 import { newHistoryCommand } from '../service/history.ts'
+import { printNotes } from '../stack/print-notes.ts'
 import { PROJECT_FLAGS, readProject } from '../stack/project-flags.ts'
 import { fetchNames, printTasks, warnOfWaits } from '../task-table.ts'
 import {
@@ -245,6 +246,7 @@ const rmCommand: CommandSpec = {
   run: ({ args, flags, world, client }) =>
     forEachArgument(args, async (name) => {
       const reply = await client.delete(`/tsswarm/v1/stacks/${encodeURIComponent(name)}`)
+      printNotes(world, reply)
       if (flags.has('json')) return world.print(JSON.stringify(reply))
       for (const change of listAt(reply, 'Changes'))
         world.print(`${textAt(change, 'Kind')} ${textAt(change, 'Name')}: removed`)

@@ -16,9 +16,10 @@ function withSettings(settings: string): string {
 }
 
 describe('x-tsswarm on a volume', () => {
-  const ALL = `snapshots: true, size: 2g, standbys: 1, interval: 5s, max_loss: 30s, keep_old: 0s,
+  const ALL = `snapshots: true, size: 2g, standbys: 1, interval: 5s, max_loss: 30s, keep_old: 0s, single_writer: true,
       backup: { to: "s3:host/bucket", password_secret: key, credentials_secret: login, every: 1d,
-        at: 03:30, keep: { last: 1, daily: 2, weekly: 3, monthly: 4 }, command: dump -f /d/all, service: db }`
+        at: 03:30, keep: { last: 1, daily: 2, weekly: 3, monthly: 4 }, command: dump -f /d/all, service: db,
+        timezone: Europe/Berlin, timeout: 2h, exclude: [tmp], check_every: 0 }`
 
   test('reaches the service, its hook and the volume, and comes back in an export', async () => {
     swarm = await StackSwarm.start({ files: { key: 'a' } })
@@ -35,6 +36,8 @@ describe('x-tsswarm on a volume', () => {
       intervalMs: 5_000,
       maxLossMs: 30_000,
       keepOldMs: 0,
+      singleWriter: true,
+      off: [],
       backup: {
         destination: {
           repository: 's3:host/bucket',
@@ -47,6 +50,10 @@ describe('x-tsswarm on a volume', () => {
         command: ['dump', '-f', '/d/all'],
         service: 'shop_db',
         stop: false,
+        timezone: 'Europe/Berlin',
+        timeoutMs: 7_200_000,
+        exclude: ['tmp'],
+        checkEveryMs: 0,
       },
     }
     for (const name of ['db', 'db-pre-start-1'])
@@ -92,6 +99,14 @@ describe('x-tsswarm on a volume', () => {
       `backup: { ${BACKUP}, keep: { last: 0 } }`,
       'volumes.data: the retention would keep no backup',
     ],
+    ['backup: true', 'must be a mapping, or false'],
+    [
+      `backup: { ${BACKUP}, stop: true, every: 1d, timezone: Mars/Base }`,
+      'unknown time zone "Mars/Base"',
+    ],
+    [`backup: { ${BACKUP}, timezone: UTC }`, 'a time zone needs a schedule'],
+    [`backup: { ${BACKUP}, check_every: 1s }`, 'the time between checks must be at least'],
+    [`backup: { ${BACKUP}, exclude: [" "] }`, 'is empty or has a control character'],
     ['standbys: 9', 'volumes.data: standbys must be at most 4'],
   ])('refuses %s', async (settings, message) => {
     swarm = await StackSwarm.start({ files: { key: 'a' } })
@@ -111,7 +126,7 @@ describe('x-tsswarm on a volume', () => {
     )
   })
 
-  test('a backup secret has versions, survives a rollback and goes with the stack', async () => {
+  test('a backup secret has versions, and survives a rollback and the stack', async () => {
     swarm = await StackSwarm.start({ files: { key: 'a' } })
     const run = swarm.cli.run.bind(swarm.cli)
     await swarm.deploy(withSettings(`backup: { ${BACKUP} }`))
@@ -122,7 +137,7 @@ describe('x-tsswarm on a volume', () => {
       'secret shop_key: updated\nstack shop: revision 1\n',
     )
     expect((await run('secret', 'rm', 'shop_key')).err).toContain('in use by the backups')
-    await swarm.deploy(withSettings('keep_old: 1h'), '--prune')
+    await swarm.deploy(withSettings('backup: false'), '--prune')
     expect(findVolume(swarm.view(), 'shop_data')?.settings?.backup).toBeUndefined()
     expect(await run('stack', 'rollback', '--detach', 'shop')).toMatchObject({ code: 0 })
     expect(findVolume(swarm.view(), 'shop_data')?.settings?.backup).toBeDefined()
@@ -131,7 +146,11 @@ describe('x-tsswarm on a volume', () => {
     await run('service', 'create', '-d', '--name', 'other', '--mount', 'src=shop_data,dst=/d', 'x')
     expect((await run('stack', 'rm', 'shop')).err).toContain('in use by the backups')
     await run('service', 'rm', 'other')
-    expect(await run('stack', 'rm', 'shop')).toMatchObject({ code: 0 })
+    expect(await run('stack', 'rm', 'shop')).toMatchObject({
+      code: 0,
+      err: expect.stringContaining('secret shop_key stays'),
+    })
+    expect(await run('secret', 'rm', 'shop_key')).toMatchObject({ code: 0 })
     expect(swarm.view().secrets.size).toBe(0)
   })
 })

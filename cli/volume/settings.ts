@@ -18,6 +18,7 @@ import {
   parseLongDuration,
   readDestination,
   readFlag,
+  readLimits,
   withMethod,
   withSchedule,
 } from './backup-flags.ts'
@@ -26,6 +27,7 @@ import { findVolume, sendChange } from './calls.ts'
 const METHOD_FLAGS = { command: 'backup-command', service: 'backup-service', stop: 'backup-stop' }
 const BACKUP_FLAGS = [
   ...['backup-to', 'password-secret', 'credentials-secret', 'backup-every', 'backup-at'],
+  ...['timezone', 'check-every', 'backup-timeout', 'backup-exclude'],
   ...[...KEEP_NAMES, ...Object.values(METHOD_FLAGS)],
 ]
 const OTHER_FLAGS = [
@@ -90,5 +92,9 @@ function editBackup(stored: JsonObject, flags: Flags): JsonObject | undefined {
     throw usageError(`--${first} needs a destination for backups: add --backup-to`)
   if (destination === undefined) return undefined
   const scheduled = withSchedule(stored, flags, { every: 'backup-every', at: 'backup-at' })
-  return { ...withMethod(scheduled, flags, METHOD_FLAGS), Destination: destination }
+  return {
+    ...withMethod(scheduled, flags, METHOD_FLAGS),
+    ...readLimits(flags, { timeout: 'backup-timeout', exclude: 'backup-exclude' }),
+    Destination: destination,
+  }
 }

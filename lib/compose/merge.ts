@@ -29,7 +29,10 @@ const MERGERS = newPathTable<Merger>({
   'networks.*.ipam.config': mergePools,
   'networks.*.labels': joinPairs,
   'volumes.*.labels': joinPairs,
+  'volumes.*.x-tsswarm.backup': mergeUnlessOff,
   'volumes.*.x-tsswarm.backup.command': replace,
+  'volumes.*.x-tsswarm.backup.exclude': replace,
+  'volumes.*.x-tsswarm.backup.keep': mergeUnlessOff,
   'services.*.annotations': joinPairs,
   'services.*.build': mergeBuild,
   'services.*.build.additional_contexts': joinPairs,
@@ -97,6 +100,12 @@ function mergeMaps(earlier: MapNode, later: MapNode, path: Path): MapNode {
 
 function replace(_earlier: Node, later: Node): Node {
   return later
+}
+
+/** Either file can have `false` in place of the map. */
+function mergeUnlessOff(earlier: Node, later: Node, path: Path): Node {
+  if (isNull(later)) return earlier
+  return earlier.kind === 'map' && later.kind === 'map' ? mergeMaps(earlier, later, path) : later
 }
 
 function joinPairs(earlier: Node, later: Node): Node {

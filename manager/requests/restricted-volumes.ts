@@ -16,6 +16,7 @@ import {
 } from '../model/access/access.ts'
 import { checkGrants, isOwnName, listNeededGrants } from '../model/access/grants.ts'
 import { listVersions } from '../model/references.ts'
+import { applyDeclared } from '../model/volumes/declared-settings.ts'
 import { findVolume, mounterOf } from '../model/volumes/homes.ts'
 import type { Change } from '../store/change.ts'
 import type { View } from '../store/view.ts'
@@ -77,11 +78,15 @@ export function checkDeclared(
     )
     if (isEqual(before, after)) continue
     checkMay(caller, 'data:update')
-    if (after?.off.some((key) => key.startsWith('backup') && !before?.off.includes(key)))
-      checkMay(caller, 'data:backup')
     const reach = findDeclaredReach(view, is, source)
     checkUnshared(caller, reach)
     checkBackup(view, caller, reach, { was: before?.backup, is: after?.backup })
+    // The declaration also acts on settings that no spec has any more.
+    for (const volume of reach.volumes)
+      checkBackup(view, caller, reach, {
+        was: volume.settings?.backup,
+        is: applyDeclared(volume, after)?.backup,
+      })
     checkGrants(caller, listNeededGrants(view, caller, is.task), `change volume ${source}`)
   }
 }
@@ -182,8 +187,11 @@ function checkBackup(
   checkMay(caller, 'data:backup')
   if (is === undefined) return
   const isElsewhere = !isEqual(was?.destination, is.destination)
-  // A retention deletes backups.
-  if (is.keep !== undefined && (isElsewhere || !isEqual(was?.keep, is.keep)))
+  // A retention deletes backups, also in favour of newer ones that exclude the files.
+  if (
+    is.keep !== undefined &&
+    (isElsewhere || !isEqual([was?.keep, was?.exclude], [is.keep, is.exclude]))
+  )
     checkMay(caller, 'data:delete')
   if (isElsewhere)
     checkGrants(caller, listDestinationGrants(view, caller, is.destination), 'send backups there')

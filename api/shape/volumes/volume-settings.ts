@@ -54,6 +54,8 @@ const SCHEDULE_FIELDS = {
   At: ofBackup.some('atMs', durationMs),
   Timezone: ofBackup.some('timezone', text),
   Keep: ofBackup.some('keep', orFalse(retention)),
+  Timeout: ofBackup.some('timeoutMs', durationMs),
+  CheckEvery: ofBackup.some('checkEveryMs', maybe(durationMs)),
 }
 /** The settings that the backups of the swarm share with those of volumes. */
 export const scheduleSettings: Shape<BackupSettings> = object(
@@ -70,9 +72,7 @@ export const backupSettings: Shape<BackupSettings> = object(
     Command: ofBackup.some('command', list(text)),
     Service: ofBackup.some('service', text),
     Stop: ofBackup.some('stop', flag),
-    Timeout: ofBackup.some('timeoutMs', durationMs),
     Exclude: ofBackup.some('exclude', list(text)),
-    CheckEvery: ofBackup.some('checkEveryMs', maybe(durationMs)),
   },
   { required: ['Destination'] },
 )

@@ -57,7 +57,7 @@ export function findWriterLimit(
     volume?.database ||
     findReportedDatabase(view, name, volume?.users[0] ? volume.nodeId : '') ||
     [...tasks, ...users].map((task) => findDatabaseByPath(task, name)).find(Boolean)
-  return database ? `holds a ${database} database` : undefined
+  return database ? `holds the files of ${database}` : undefined
 }
 
 /** Returns the first volume that the task writes to and that allows only one writer. */

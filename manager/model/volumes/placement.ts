@@ -7,8 +7,8 @@ import { supportsVersion, VOLUMES_SINCE } from '../cluster-version.ts'
 import { matchesPlacement } from '../outdated-task.ts'
 import { isJobTask } from '../task.ts'
 import { listAdoptableCopies } from './copies.ts'
-import { describeDoubt, formatAdoption } from './doubt.ts'
 import { findDatabaseByPath } from './databases.ts'
+import { describeDoubt, formatAdoption } from './doubt.ts'
 import { findFirstCopy } from './first-copy.ts'
 import {
   findClaimError,

@@ -147,19 +147,16 @@ function newTest(
   const rivals = holders.filter(isRival)
   const byNode = new Map(rivals.map((other) => [other.nodeId, other]))
   const anywhere = rivals.find(isOneCopy)
-  const first = holders.some(isOwn)
+  // A task that may run beside the present writer does not queue behind those that may not.
+  const first = holders.some(
+    (other) =>
+      isOwn(other) ||
+      ranBeside(view, task, other) ||
+      (isJobTask(task) && areOrdered(view, task, other)),
+  )
     ? undefined
     : queue.find((other) => isOwn(other) || isRival(other))
-  // A task that waits for a writer has no turn that it could keep for itself.
-  const ahead =
-    first &&
-    !isOwn(first) &&
-    !holders.some(
-      (other) =>
-        slotKey(other) !== slotKey(first) && !isRival(other) && !areOrdered(view, first, other),
-    )
-      ? first
-      : undefined
+  const ahead = first && !isOwn(first) ? first : undefined
   return (nodeId) => {
     const isAtHome = isBound(volume, task) || nodeId === volume?.nodeId
     const writer = anywhere ?? byNode.get(nodeId) ?? (isAtHome ? ahead : undefined)

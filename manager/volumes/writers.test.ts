@@ -1,0 +1,213 @@
+/** Tests that only one task writes to a database's volume, and that no order of events blocks it. */
+import { expect, test } from 'vitest'
+import { newSeededRandom } from '../../lib/random.ts'
+import { VolumeSwarm, volumeMount, volumeNode, type Wanted } from '../../test/volume-swarm.ts'
+import { findSharedWriters } from '../model/volumes/shared-writers.ts'
+
+const target = '/var/lib/postgresql/data'
+const DB: Wanted = { mounts: [volumeMount('data', { target })] }
+const WAITS = expect.stringContaining(
+  'volume data holds the files of PostgreSQL, and db.1 is its one writer',
+)
+const START_FIRST = { update: { order: 'start-first', parallelism: 1 } } as const
+
+function reportDatabase(swarm: VolumeSwarm, nodeId = swarm.volume().nodeId): void {
+  swarm.put(
+    volumeNode(nodeId, { volumes: [{ name: 'data', hasOptions: false, database: 'PostgreSQL' }] }),
+  )
+}
+
+function count(swarm: VolumeSwarm, ...names: readonly string[]): readonly number[] {
+  return names.map((name) => swarm.running(name).length)
+}
+
+test.each<Wanted>([
+  {},
+  { settings: { snapshots: true } },
+  { task: { placement: { maxReplicas: 1 } } },
+])('a second replica waits, and the first one outlasts it (%j)', (wanted) => {
+  const swarm = new VolumeSwarm()
+  swarm.create('db', wanted)
+  reportDatabase(swarm)
+  const first = swarm.running('db')
+  swarm.update('db', { ...wanted, replicas: 2 })
+
+  expect([swarm.running('db'), swarm.reasons('db')]).toEqual([first, [WAITS]])
+  swarm.update('db', wanted)
+  expect([swarm.running('db'), swarm.reasons('db')]).toEqual([first, []])
+})
+
+test.each<Wanted>([
+  DB,
+  { settings: { singleWriter: true } },
+  { image: 'redis:8' },
+  {
+    mounts: [
+      volumeMount('data', {
+        target,
+        volumeOptions: new Map([
+          ['type', 'nfs'],
+          ['device', ':/a'],
+          ['o', 'addr=nas'],
+        ]),
+      }),
+    ],
+  },
+])('of the replicas on a new volume, one runs (%#)', (wanted) => {
+  const swarm = new VolumeSwarm()
+  swarm.create('db', { ...wanted, replicas: 3 })
+
+  expect([...count(swarm, 'db'), swarm.reasons('db').length]).toEqual([1, 2])
+})
+
+test('a volume that is declared shared has all replicas at its home', () => {
+  const swarm = new VolumeSwarm()
+  swarm.create('db', { ...DB, replicas: 2 })
+  swarm.set({ singleWriter: false })
+
+  expect(swarm.where('db')).toEqual(['n1', 'n1'])
+  expect(findSharedWriters(swarm.view, swarm.volume())).toBeUndefined()
+})
+
+test('the second replica still waits at a new home that has not reported its files', () => {
+  const swarm = new VolumeSwarm()
+  swarm.create('db')
+  reportDatabase(swarm)
+  swarm.update('db', { replicas: 2 })
+  swarm.move('n2')
+
+  expect([swarm.where('db'), swarm.reasons('db')]).toEqual([['n2'], [WAITS]])
+})
+
+test.each([1, 2])('a start-first update of %i replicas stops the writer first', (replicas) => {
+  const swarm = new VolumeSwarm()
+  const wanted = { ...DB, replicas, spec: START_FIRST }
+  swarm.create('db', wanted)
+  swarm.held.add('stop')
+  swarm.update('db', { ...wanted, image: 'db:2' })
+
+  expect(count(swarm, 'db')).toEqual([1])
+  swarm.release()
+  swarm.pass(300_000)
+  expect(swarm.running('db')).toMatchObject([{ spec: { container: { image: 'db:2' } } }])
+})
+
+test.each<Wanted>([{}, { mode: 'job' }, { mode: 'global', on: 'n1' }])(
+  'another service waits, also while the database restarts (%j)',
+  (wanted) => {
+    const swarm = new VolumeSwarm()
+    swarm.create('db', DB)
+    swarm.createAll({
+      other: wanted,
+      reader: { mounts: [volumeMount('data', { readOnly: true })] },
+    })
+    swarm.exit('db')
+    swarm.pass(60_000)
+
+    expect([count(swarm, 'db', 'reader'), swarm.reasons('other')]).toEqual([[1, 1], [WAITS]])
+    swarm.update('db', { ...DB, replicas: 0 })
+    expect(count(swarm, 'other')).toEqual([1])
+  },
+)
+
+test('of the services of one deployment, a job goes first, and then the database', () => {
+  const swarm = new VolumeSwarm()
+  swarm.createAll({ helper: {}, db: DB, job: { mode: 'job' } })
+
+  expect(count(swarm, 'job', 'db', 'helper')).toEqual([1, 0, 0])
+  swarm.exit('job', 'complete')
+  expect(count(swarm, 'job', 'db', 'helper')).toEqual([0, 1, 0])
+})
+
+test('a writer that has ended for good gives up its turn', () => {
+  const swarm = new VolumeSwarm()
+  swarm.create('db', { ...DB, task: { restart: { condition: 'none' } } })
+  swarm.create('other')
+  swarm.exit('db')
+
+  expect(count(swarm, 'other')).toEqual([1])
+})
+
+test('a hook does not wait for the task that its end replaces', () => {
+  const swarm = new VolumeSwarm()
+  const dependencies = [
+    { service: 'hook', condition: 'completed', restart: false, optional: false },
+  ] as const
+  swarm.create('db', { ...DB, replicas: 2 })
+  swarm.create('hook', { ...DB, mode: 'job' })
+  swarm.update('db', { ...DB, replicas: 2, image: 'db:2', spec: { dependencies } })
+  swarm.exit('hook', 'complete')
+  swarm.pass(300_000)
+
+  expect(swarm.running('db')).toMatchObject([{ spec: { container: { image: 'db:2' } } }])
+})
+
+test('databases with their own names, folders or nodes all run', () => {
+  const swarm = new VolumeSwarm()
+  swarm.createAll({
+    slots: { replicas: 4, mounts: [volumeMount('own-{{.Task.Slot}}', { target })] },
+    a: { mounts: [volumeMount('both', { target, volumeSubpath: 'a' })] },
+    b: { mounts: [volumeMount('both', { target, volumeSubpath: 'b' })] },
+    global: { mode: 'global', mounts: [volumeMount('each', { target })] },
+    db: { ...DB, replicas: 4, settings: { perNode: true } },
+  })
+
+  expect(count(swarm, 'slots', 'a', 'b', 'global')).toEqual([4, 1, 1, 3])
+  expect(swarm.where('db').toSorted()).toEqual(['n1', 'n2', 'n3'])
+})
+
+test('replicas that already have their data on several nodes keep it', () => {
+  const swarm = new VolumeSwarm()
+  swarm.create('db', { replicas: 3 })
+  const tasks = swarm.running('db')
+  for (const { nodeId } of tasks) reportDatabase(swarm, nodeId)
+  swarm.update('db', { replicas: 4 })
+
+  expect([swarm.running('db'), swarm.reasons('db').length]).toEqual([tasks, 1])
+})
+
+test('writers that began before the rule applied go on, can restart, and are reported', () => {
+  const swarm = new VolumeSwarm()
+  swarm.createAll({ db: {}, helper: {} })
+  expect(findSharedWriters(swarm.view, swarm.volume())?.kind).toBe('undeclared')
+  const helper = swarm.running('helper')
+  reportDatabase(swarm)
+  swarm.pass(1_000)
+  swarm.exit('db')
+  swarm.pass(60_000)
+
+  expect([count(swarm, 'db'), swarm.running('helper')]).toEqual([[1], helper])
+  expect(findSharedWriters(swarm.view, swarm.volume())?.kind).toBe('writing')
+})
+
+test('a node that shuts down gets no new task', () => {
+  const swarm = new VolumeSwarm()
+  const node = swarm.getNode('n1')
+  swarm.put({
+    ...node,
+    description: node.description && { ...node.description, isShuttingDown: true },
+  })
+  swarm.createAll({ web: { replicas: 2, mounts: [] }, each: { mode: 'global', mounts: [] } })
+
+  for (const name of ['web', 'each']) expect(swarm.where(name).toSorted()).toEqual(['n2', 'n3'])
+})
+
+test.each([1, 2, 3, 4, 5, 6])('random changes leave exactly one writer (seed %i)', (seed) => {
+  const [swarm, random] = [new VolumeSwarm(), newSeededRandom(seed)]
+  swarm.createAll({ db: DB, other: {} })
+  const countAll = (): number => swarm.running('db').length + swarm.running('other').length
+  for (let step = 0; step < 25; step++) {
+    const name = random.integer(2) === 0 ? 'db' : 'other'
+    const replicas = random.integer(3) + Number(name === 'other')
+    const spec = random.integer(2) === 0 ? START_FIRST : {}
+    const action = random.integer(4)
+    swarm.held.add('stop')
+    if (action === 0 && swarm.running(name)[0]) swarm.exit(name)
+    else if (action === 1) swarm.move(swarm.volume().nodeId === 'n1' ? 'n2' : 'n1')
+    else swarm.update(name, { ...(name === 'db' && DB), replicas, spec, image: `db:${action}` })
+    expect(countAll()).toBeLessThan(2)
+    swarm.release()
+    swarm.pass(600_000)
+    expect([step, countAll(), swarm.volume().hindrance]).toEqual([step, 1, ''])
+  }
+})
