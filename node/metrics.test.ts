@@ -90,6 +90,7 @@ test('the leader reports volumes', () => {
     'tsswarm_volume_standbys_desired{} 2',
     'tsswarm_volume_standby_interval_seconds{} 60',
     'tsswarm_volume_standby_age_seconds{,node="lost"} 2.5',
+    'tsswarm_volume_loss_bound_seconds{} 8',
     'tsswarm_volume_backup_success_timestamp_seconds{} 2',
     'tsswarm_volume_backup_failed{} 1',
     'tsswarm_volume_backup_overdue{} 0',

@@ -4,6 +4,7 @@
  */
 
 import type { Requests, RouteUsageBook } from '../api/route-usage.ts'
+import { describeOutlook } from '../api/shape/volumes/volume-outlook.ts'
 import { countTasks } from '../api/swarm/service-status.ts'
 import { toLoad, type UsageHistory } from '../api/usage-history.ts'
 import { STACK_LABEL } from '../lib/docker/labels.ts'
@@ -342,6 +343,14 @@ function perVolumeFamilies(view: View, wallMs: number): readonly Family[] {
       ),
     ),
     gauge(
+      'tsswarm_volume_loss_bound_seconds',
+      'Upper bound of the time whose writes are lost if the home dies now',
+      each((volume) => {
+        const { Protection, lossMs = Infinity } = describeOutlook(view, volume, wallMs)
+        return ['exempt', 'unknown'].includes(Protection) ? undefined : Math.ceil(lossMs / 1_000)
+      }),
+    ),
+    gauge(
       'tsswarm_volume_backup_success_timestamp_seconds',
       'Unix time at which the last successful backup began',
       each(({ backups }) =>
@@ -551,7 +560,10 @@ function counter(name: string, help: string, value: number): Family {
 }
 
 function formatFamily({ name, help, type, samples }: Family): string {
-  const lines = samples.map(({ labels, value }) => `${name}${formatLabels(labels)} ${value}\n`)
+  const lines = samples.map(
+    ({ labels, value }) =>
+      `${name}${formatLabels(labels)} ${value === Infinity ? '+Inf' : value}\n`,
+  )
   return `# HELP ${name} ${help}\n# TYPE ${name} ${type}\n${lines.join('')}`
 }
 

@@ -14,6 +14,7 @@ import type { Terminal, World } from '../cli/command.ts'
 import { run } from '../cli/run.ts'
 import { type Json, parseJson } from '../lib/json/json.ts'
 import { silentLog } from '../lib/log.ts'
+import { lazyApiSigner } from '../node/io/lazy-signer.ts'
 import { TestBackend, WALL_MS } from './backend.ts'
 
 export type CliResult = { readonly code: number; readonly out: string; readonly err: string }
@@ -110,7 +111,7 @@ export class CliSwarm {
     this.backend = backend
     this.#folder = mkdtempSync(join(tmpdir(), 'tsswarm-cli-'))
     this.host = `unix://${join(this.#folder, 'api.sock')}`
-    this.#api = newApi({ backend, log: silentLog, wallMs: () => WALL_MS })
+    this.#api = newApi({ backend, log: silentLog, signer: lazyApiSigner, wallMs: () => WALL_MS })
   }
 
   static async start(backend: TestBackend = new TestBackend()): Promise<CliSwarm> {

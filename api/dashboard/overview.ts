@@ -236,15 +236,44 @@ export type VolumeRow = {
   readonly Used: number | undefined
   /** The size of the volume's own file system, or 0 if it has none. */
   readonly Capacity: number
-  /** `Taken` is the time of the standby's copy, or 0 if it has none yet. */
-  readonly Standbys: readonly { readonly Node: string; readonly Taken: number }[]
+  readonly Outlook: VolumeOutlookRow
+  readonly Standbys: readonly StandbyRow[]
+  readonly Copies: readonly VolumeCopyRow[]
+  /** The settings that are in force, as pairs of a name and a value. */
+  readonly Settings: readonly (readonly [string, string])[]
   readonly HasBackupSettings: boolean
   readonly BackupStops: boolean
   /** The time of the last successful backup, or 0. */
   readonly BackedUp: number
+  /** The time of the last successful trial restore, or 0. */
+  readonly Checked: number
   readonly Operation: VolumeOperationRow | undefined
   readonly Outcomes: readonly VolumeOutcomeRow[]
   readonly Problems: readonly VolumeProblemRow[]
+}
+
+export type VolumeOutlookRow = {
+  readonly Protection: string
+  readonly AtRisk: string
+  readonly IfHomeDies: string
+  readonly GoingBack: string
+}
+
+type StandbyRow = {
+  readonly Node: string
+  /** The time of the standby's copy, or 0 if it has none yet. */
+  readonly Taken: number
+  /** While the home is down: the upper bound of what a promotion loses, if there is one. */
+  readonly Loss: string
+}
+
+type VolumeCopyRow = {
+  readonly Node: string
+  readonly Epoch: number
+  readonly Origin: string
+  readonly Since: number
+  readonly State: 'kept' | 'expiring' | 'discarded'
+  readonly IsComplete: boolean
 }
 
 type OperationKind = 'move' | 'promote' | 'restore' | 'adopt' | 'backup'
@@ -266,6 +295,8 @@ export type VolumeOutcomeRow = {
   readonly Node: string
   readonly Ended: number
   readonly Err: string
+  /** What a promotion has lost, in words. */
+  readonly Loss: string
 }
 
 export type VolumeProblemRow = {

@@ -178,6 +178,11 @@ export function newSlowFinding(reason: string): Finding {
   return { check: 'node', result: 'warning', message: `is slow: ${reason}`, advice: SLOW_ADVICE }
 }
 
+/** Returns the problem of a node that no longer takes part in its swarm, such as a cloned host. */
+export function newStoppedFinding(error: string): Finding {
+  return problem('node', error)
+}
+
 /** Returns the problem to report for a restarted manager that is waiting for the unlock key. */
 export function newLockedFinding(): Finding {
   return problem(

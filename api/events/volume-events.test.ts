@@ -50,6 +50,22 @@ test.each<[string, SwarmVolume | undefined, SwarmVolume | undefined, readonly st
     ],
   ],
   [
+    'a promotion',
+    HOMED,
+    ended({ kind: 'promote', ageMs: 2_001, isBound: true }),
+    [
+      'promote: succeeded name=db operation=o cause=request from=h1 to=h2 ageMs=2001 loss=at most 3s of writes',
+    ],
+  ],
+  [
+    'a promotion by an older version',
+    HOMED,
+    ended({ kind: 'promote' }),
+    [
+      'promote: succeeded name=db operation=o cause=request from=h1 to=h2 loss=an unknown amount of writes',
+    ],
+  ],
+  [
     'a failed restore',
     HOMED,
     ended({ kind: 'restore', error: 'full' }),

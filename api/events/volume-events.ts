@@ -4,6 +4,7 @@
  */
 import { describeReplacement, isReplacement } from '../../manager/model/volumes/replaced-data.ts'
 import type { SwarmVolume, VolumeOperation, VolumeOutcome } from '../../proto/gen/volumes.ts'
+import { describeLoss } from '../shape/volumes/volume-copies.ts'
 import { type Attributes, listChanged, NO_FACTS, type SwarmEvent } from './event.ts'
 
 type NameOf = (nodeId: string) => string
@@ -66,5 +67,6 @@ function describeEnd(name: string, outcome: VolumeOutcome, nameOf: NameOf): News
   if (error !== '') return [`${kind}: failed`, { ...facts, error }]
   const figures = Object.entries({ bytes, ageMs, stoppedForMs }).filter(([, value]) => value > 0)
   const texts = Object.fromEntries(figures.map(([key, value]) => [key, String(value)]))
-  return [`${kind}: succeeded`, { ...facts, backup: snapshot, ...texts }]
+  const loss = describeLoss(outcome)
+  return [`${kind}: succeeded`, { ...facts, backup: snapshot, ...texts, loss }]
 }

@@ -36,6 +36,7 @@ import {
   newFailureFinding,
   newLockedFinding,
   newSlowFinding,
+  newStoppedFinding,
 } from '../doctor/findings.ts'
 import { readHeldNetworks } from '../doctor/held-networks.ts'
 import {
@@ -174,6 +175,8 @@ async function* examine(
     yield formatNodes([self])
     if (local.state === 'locked')
       yield formatFindings({ id: self.id, findings: [newLockedFinding()] })
+    if (local.state === 'error')
+      yield formatFindings({ id: self.id, findings: [newStoppedFinding(local.error)] })
     yield formatFindings({ id: self.id, findings: await examineHost(run, self) })
     return
   }

@@ -113,6 +113,7 @@ describe('the first line', () => {
       Name: 'shop_db',
       Home: 'node1',
       Used: 300,
+      Outlook: { Protection: 'backup', AtRisk: expect.stringMatching(/^at most /) },
     })
     expect(text).toMatch(/"Message":"volume shop_db: it cannot get snapshots/)
     expect(text).not.toContain('blog')

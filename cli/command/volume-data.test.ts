@@ -73,10 +73,10 @@ describe('status', () => {
 
     expect((await succeed('volume status')).split('\n').map((line) => line.split(/ {2,}/))).toEqual(
       [
-        ['NAME', 'HOME', 'SIZE', 'USERS', 'STANDBYS', 'LAST BACKUP', 'STATE', 'NOTES'],
-        ['cache', '(alpha,beta)', 'per-node', ''],
-        ['shop_busy', 'alpha', 'moving', ''],
-        ['shop_files', 'alpha', 'beta (4s)', 'ready', '1 warning'],
+        ['NAME', 'HOME', 'SIZE', 'USERS', 'STANDBYS', 'LAST BACKUP', 'AT RISK', 'STATE', 'NOTES'],
+        ['cache', '(alpha,beta)', 'all data', 'per-node', ''],
+        ['shop_busy', 'alpha', 'all data', 'moving', ''],
+        ['shop_files', 'alpha', 'beta (4s)', 'at most 4s', 'ready', '1 warning'],
         [''],
       ],
     )
@@ -98,6 +98,9 @@ describe('status', () => {
       Home:      alpha (down)
       Snapshots: true
       Users:     none
+      Outlook:
+       If the home dies now: you lose at most 4s of writes; you must promote the standby on beta
+       Going back:           no backup
       Problems:
        volume shop_files lives on alpha, which is down:
         start that node, or switch to its standby with 'tsswarm volume promote shop_files'
@@ -259,7 +262,7 @@ describe('promote', () => {
     const { out } = await run(`volume promote shop_files${flags}`, options)
 
     expect(out.split('\n')[0]).toBe(
-      'The copy of volume shop_files on beta is 4s old. It lacks the writes of the last 2s before alpha was last seen, and any later ones.',
+      'The copy of volume shop_files on beta is 4s old. It lacks at most 4s of writes, and all that alpha may write from now on.',
     )
     expect(out.includes('The old copy is kept on alpha until you discard it.')).toBe(
       home === 'beta',
@@ -347,6 +350,7 @@ test.each([
   ['restore shop_files', 1, 'add --replace'],
   ["restore shop_files --backup ''", 125, 'must not be empty'],
   ["discard shop_files ''", 125, 'must not be empty'],
+  ['forget shop_files', 1, 'diverged'],
   ['discard shop_files alpha', 1, 'no kept copy on alpha'],
   ['adopt shop_files beta --empty --copy 1', 125, 'cannot be combined'],
 ])('volume %s is refused', async (line, code, message) => {
@@ -418,7 +422,11 @@ describe('copies', () => {
     expect(failed).toMatchObject({ code: 1, err: expect.stringContaining('beta: it is gone') })
   })
 
-  test.each(['discard shop_files beta', 'forget shop_files'])('%s asks first', async (line) => {
+  test.each([
+    'discard shop_files beta',
+    'discard shop_files --copy 1',
+    'forget shop_files --force',
+  ])('%s asks first', async (line) => {
     await start(withVolumes(WORLD))
     const countCopies = () => {
       for (const _ of ['copy', 'tidy', 'tidy again']) reportJobs(swarm.backend)

@@ -101,12 +101,15 @@ test('the command combines partial reports, and exits with 1 if there is a probl
     { ID: 'a', Findings: [finding('network', 'problem', 'blocked')] },
   ]
   const body = Buffer.from(lines.map((line) => `${JSON.stringify(line)}\n`).join(''))
-  const daemon = await ScriptedDaemon.start(() => ({ body }))
+  const daemon = await ScriptedDaemon.start(({ call }) => ({
+    body: call.endsWith('examine') ? body : [],
+  }))
 
   const plain = await daemon.run(['doctor'])
   const json = await daemon.run(['doctor', '--json'])
 
-  expect(daemon.calls).toEqual(Array(2).fill('POST /tsswarm/v1/examine'))
+  const calls = ['POST /tsswarm/v1/examine', 'GET /tsswarm/v1/volumes?consistency=stale']
+  expect(daemon.calls).toEqual([...calls, ...calls])
   expect(plain).toMatchObject({
     code: 1,
     err: '',

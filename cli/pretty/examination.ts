@@ -6,6 +6,7 @@
 import { at, type Json, listAt, objectAt, textAt } from '../../lib/json/json.ts'
 import type { Colour, Paint } from '../text/colour.ts'
 import { wrap } from '../text/wrap.ts'
+import { formatOutlooks, listGaps } from './outlooks.ts'
 
 export type ExaminedNode = {
   readonly id: string
@@ -13,7 +14,12 @@ export type ExaminedNode = {
   /** The node's role: `manager`, `worker`, or `none` if it is not in a swarm. */
   readonly role: string
   readonly findings: readonly Json[]
+  /** The volumes of the swarm, which one entry of the report carries. */
+  readonly volumes?: readonly Json[]
 }
+
+/** The role of the only entry in the report for a token that may not examine nodes. */
+export const SCOPE_ROLE = 'scope'
 
 /**
  * A placeholder check name for `tsswarm doctor` findings that are only side effects of an
@@ -26,11 +32,13 @@ const NODE_CHECKS: ReadonlySet<string> = new Set([
   ...[SIDE_EFFECT_CHECK, 'node', 'kernel', 'firewall', 'clock', 'disk', 'runtime'],
   ...['managers', 'tables', 'network', 'ports'],
 ])
+const ALIKE_MAX = 20
 const RANK_MAX = Number.MAX_SAFE_INTEGER
 
 const NOTES: ReadonlyMap<string, string> = new Map([
   ['worker', 'This node is a worker: run this command on a manager to examine the whole swarm.'],
   ['none', 'This node is not in a swarm, so only this node was examined.'],
+  [SCOPE_ROLE, 'This token may not examine nodes, so this is its part of the list of problems.'],
 ])
 
 /**
@@ -47,7 +55,14 @@ export function formatExamination(
   const count =
     problems === 0 ? 'no problem' : problems === 1 ? '1 problem' : `${problems} problems`
   const note = nodes.length === 1 ? NOTES.get(nodes[0]?.role ?? '') : undefined
-  const end = `${nodes.length === 1 ? '1 node' : `${nodes.length} nodes`}, ${count}`
+  const isScoped = nodes[0]?.role === SCOPE_ROLE
+  const counted = nodes.length === 1 ? '1 node' : `${nodes.length} nodes`
+  const volumes = nodes.flatMap((node) => node.volumes ?? [])
+  const isUnread = nodes.some(({ findings }) =>
+    findings.some((each) => checkOf(each) === 'volumes' && textAt(each, 'Result') === 'unknown'),
+  )
+  const gaps = isUnread ? 'the volumes were not examined' : listGaps(volumes).join(', and ')
+  const end = `${isScoped ? 'no node examined' : counted}, ${count}${gaps && `, ${problems === 0 ? 'but' : 'and'} ${gaps}`}`
   const format = (node: ExaminedNode): string => formatNode(node, paint, columns)
   const swarm = (isQuorum: boolean): readonly string[] => {
     const findings = nodes.flatMap((node) =>
@@ -69,10 +84,13 @@ export function formatExamination(
     ...swarm(true),
     // If the swarm has no leader, `tsswarm doctor` examines only the node that received the
     // request. The other nodes have no check results at all, so the report omits them.
-    ...hosts.filter(({ findings }) => nodes.length === 1 || findings.length > 0).map(format),
+    ...hosts
+      .filter(({ findings }) => (nodes.length === 1 && !isScoped) || findings.length > 0)
+      .map(format),
     ...swarm(false),
+    ...(volumes.length === 0 ? [] : [formatOutlooks(volumes, paint, columns)]),
     ...(note === undefined ? [] : [wrap(note, columns).join('\n')]),
-    end,
+    wrap(end, columns).join('\n'),
   ].join('\n\n')
 }
 
@@ -152,7 +170,7 @@ function formatNode({ name, role, findings }: ExaminedNode, paint: Paint, column
   )
   const withConsequences = (each: Json): readonly Json[] => [
     each,
-    ...listAt(each, 'Consequences').map((other) => ({
+    ...shorten(listAt(each, 'Consequences')).map((other) => ({
       ...objectAt(other),
       Check: SIDE_EFFECT_CHECK,
       Result: 'follows',
@@ -163,17 +181,32 @@ function formatNode({ name, role, findings }: ExaminedNode, paint: Paint, column
     return paint(text, COLOURS.get(result)) + ' '.repeat(Math.max(1, 9 - text.length))
   }
   return [
-    paint(role === 'none' ? name : `${name} (${role})`),
+    paint(role === 'none' || role === SCOPE_ROLE ? name : `${name} (${role})`),
     ...(fine.length === 0 ? [] : [`  ${label('ok')}${indented(fine.map(checkOf).join(', '))}`]),
-    ...others.flatMap(withConsequences).flatMap((each) => {
-      const advice = textAt(each, 'Advice')
-      const prefix = checkOf(each) === SIDE_EFFECT_CHECK ? '' : `${checkOf(each)}: `
-      return [
-        `  ${label(textAt(each, 'Result'))}${indented(`${prefix}${textAt(each, 'Message')}`)}`,
-        ...(advice === '' ? [] : [INDENT + indented(advice)]),
-      ]
-    }),
+    ...shorten(others)
+      .flatMap(withConsequences)
+      .flatMap((each) => {
+        const advice = textAt(each, 'Advice')
+        const prefix = checkOf(each) === SIDE_EFFECT_CHECK ? '' : `${checkOf(each)}: `
+        return [
+          `  ${label(textAt(each, 'Result'))}${indented(`${prefix}${textAt(each, 'Message')}`)}`,
+          ...(advice === '' ? [] : [INDENT + indented(advice)]),
+        ]
+      }),
   ].join('\n')
+}
+
+/** Replaces the findings after the first few of a check and a result with their number. */
+function shorten(findings: readonly Json[]): readonly Json[] {
+  const kindOf = (each: Json): string => `${checkOf(each)} ${textAt(each, 'Result')}`
+  return [...Map.groupBy(findings, kindOf).values()].flatMap((alike) => {
+    if (alike.length <= ALIKE_MAX) return alike
+    const Message = `and ${alike.length - ALIKE_MAX} more: see 'tsswarm doctor --json'`
+    return [
+      ...alike.slice(0, ALIKE_MAX),
+      { Check: checkOf(alike[0]), Result: at(alike[0], 'Result'), Message },
+    ]
+  })
 }
 
 /** Causes have the lower rank. An older daemon gives none, and its order is kept. */

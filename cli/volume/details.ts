@@ -11,6 +11,7 @@ import {
   timeAt,
 } from '../../lib/json/json.ts'
 import { formatLines, type Line } from '../pretty/lines.ts'
+import { listOutlookLines } from '../pretty/outlooks.ts'
 import { listSettingLines } from '../pretty/volume-settings.ts'
 import { formatAgo } from '../text/ago.ts'
 import {
@@ -30,6 +31,8 @@ const CAUSES: Readonly<Record<string, string>> = {
   snapshots: 'snapshots were turned on',
   'lost-home': 'the home was lost',
   schedule: 'schedule',
+  shutdown: 'the host was shutting down',
+  'newer-copy': 'a newer copy was found',
 }
 
 export function formatDetails(volume: Json, nowMs: number): string {
@@ -60,6 +63,7 @@ export function formatDetails(volume: Json, nowMs: number): string {
         ? "tasks do not wait for a lost home: run 'tsswarm swarm update --wait-for-volumes'"
         : '',
     ],
+    ['Outlook', listOutlookLines(volume)],
     ['Problems', problems.map(toProblemLine)],
     ['Failures', failures.map((failure) => ['', describeFailure(failure)])],
     ['Standbys', each('Standbys', describeStandby)],
@@ -117,8 +121,9 @@ function describeStandby(standby: Json): string {
 }
 
 function describeCopy(copy: Json): string {
-  const since = `${textAt(copy, 'Reason')} ${formatMinute(copy, 'Since')}`
-  return `copy ${numberAt(copy, 'Epoch')} on ${describePlace(copy)}: ${since}, kept ${describeKeeping(copy)}`
+  const since = `${textAt(copy, 'Origin') || textAt(copy, 'Reason')} ${formatMinute(copy, 'Since')}`
+  const fate = flagAt(copy, 'IsDiscarded') ? 'being deleted' : `kept ${describeKeeping(copy)}`
+  return `copy ${numberAt(copy, 'Epoch')} on ${describePlace(copy)}: ${since}, ${fate}`
 }
 
 function listBackupLines(backups: Json, nowMs: number): readonly Line[] {
@@ -127,6 +132,11 @@ function listBackupLines(backups: Json, nowMs: number): readonly Line[] {
   const overdue = flagAt(backups, 'IsOverdue') ? ' (overdue)' : ''
   return [
     ['Last', id && `${ago('LastAt')} (${shortenBackupId(id)})`],
+    ['Method', textAt(backups, 'Method')],
+    ['Oldest', formatMinute(backups, 'OldestAt')],
+    ['Count', String(numberAt(backups, 'Count') || '')],
+    ['Trial restore', id && (ago('CheckedAt') || 'none yet')],
+    ['Check failed', textAt(backups, 'CheckError')],
     ['Failed', error && `${ago('FailedAt')}: ${error}`],
     ['Next', formatMinute(backups, 'NextAt') + overdue],
   ]

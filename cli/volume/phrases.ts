@@ -1,6 +1,9 @@
 /** Puts the operations and copies of a volume into words, for progress lines and `volume status`. */
 import { formatBytes, formatDuration } from '../../lib/amount.ts'
-import { at, type Json, numberAt, textAt, timeAt } from '../../lib/json/json.ts'
+import { MILLISECOND_NS } from '../../lib/clock.ts'
+import { at, flagAt, type Json, numberAt, textAt, timeAt } from '../../lib/json/json.ts'
+import { formatLoss } from '../../rules/loss.ts'
+import { describeEmptiness, describeRestored } from './backup-phrases.ts'
 
 const NOUNS: Readonly<Record<string, string>> = {
   promote: 'promotion',
@@ -14,6 +17,11 @@ export function formatSpan(nanoseconds: number): string {
   return formatDuration(Math.round(nanoseconds / step) * step)
     .replace(/m0s$/, 'm')
     .replace(/h0m$/, 'h')
+}
+
+/** Formats the `Loss` of a standby, an outcome or an outlook. */
+export function formatBound(json: Json): string {
+  return formatLoss(numberAt(json, 'Loss') / MILLISECOND_NS)
 }
 
 /** Formats the time at `path` as `2026-01-02 03:04 UTC`, or returns an empty string. */
@@ -37,6 +45,7 @@ export function describeStep(volume: Json): string {
   const [kind, phase] = [textAt(operation, 'Kind'), textAt(operation, 'Phase')]
   const node = textAt(operation, 'To', 'Node')
   if (phase === 'stopping') return 'stopping the tasks'
+  if (flagAt(operation, 'IsProbing')) return 'testing the destination'
   if (kind === 'backup') return `backing up on ${node}`
   if (kind === 'move')
     return phase === 'finishing' ? `copying the rest to ${node}` : `copying to ${node}`
@@ -57,11 +66,17 @@ export function describeSuccess(outcome: Json): string {
   const [from, to] = [textAt(outcome, 'From', 'Node'), textAt(outcome, 'To', 'Node')]
   const backup = shortenBackupId(textAt(outcome, 'Backup'))
   const kind = textAt(outcome, 'Kind')
-  if (kind === 'backup') return `was backed up as ${backup}`
-  if (kind === 'restore') return `was restored on ${to} from backup ${backup}`
+  const facts = at(outcome, 'BackupFacts')
+  if (kind === 'backup') return `was backed up as ${backup}${describeEmptiness(facts)}`
+  if (kind === 'restore')
+    return `was restored on ${to} from backup ${backup}${describeRestored(facts, formatMinute(facts, 'CreatedAt'))}`
   if (kind === 'adopt') return `switched to the copy on ${to}`
-  if (kind === 'promote')
-    return `switched to its standby on ${to}, whose copy was ${formatSpan(numberAt(outcome, 'Loss'))} behind`
+  if (kind === 'promote') {
+    const amount = flagAt(outcome, 'IsBound')
+      ? `at most ${formatBound(outcome)}`
+      : 'an unknown amount'
+    return `switched to its standby on ${to}, and lost ${amount} of writes`
+  }
   const isInPlace = textAt(outcome, 'From', 'NodeID') === textAt(outcome, 'To', 'NodeID')
   return isInPlace ? `got snapshots on ${to}` : `moved from ${from} to ${to}`
 }

@@ -1,10 +1,10 @@
 /** `volume promote` shows what a switch to a standby loses, and then asks for that very switch. */
 import { SwarmError } from '../../lib/errors.ts'
-import { at, type Json, listAt, numberAt, textAt, textsAt } from '../../lib/json/json.ts'
+import { at, flagAt, type Json, listAt, numberAt, textAt, textsAt } from '../../lib/json/json.ts'
 import type { Invocation } from '../command.ts'
 import { confirmIfInteractive } from '../confirm.ts'
 import { getNodeId, getVolume } from './calls.ts'
-import { formatSpan } from './phrases.ts'
+import { formatBound, formatSpan } from './phrases.ts'
 import { runOperation } from './wait.ts'
 
 export async function promote(given: Invocation): Promise<void> {
@@ -68,11 +68,12 @@ function explainMissingCopy(bare: Json, name: string, ref: string | undefined): 
 }
 
 function describeLoss(volume: Json, copy: Json): string {
-  const [age, loss] = ['Age', 'Loss'].map((field) => formatSpan(numberAt(copy, field)))
+  const age = formatSpan(numberAt(copy, 'Age'))
   const home = textAt(volume, 'Home', 'Node')
-  const lost =
-    textAt(volume, 'Home', 'NodeState') === 'down'
-      ? `It lacks the writes of the last ${loss} before ${home} was last seen, and any later ones.`
-      : `It lacks all that ${home} has written since then.`
+  const more = flagAt(copy, 'IsFinal') ? '' : `, and all that ${home} may write from now on`
+  // An older manager understates the loss.
+  const lost = flagAt(copy, 'IsBound')
+    ? `It lacks at most ${formatBound(copy)} of writes${more}.`
+    : `It lacks all that ${home} has written since then.`
   return `The copy of volume ${textAt(volume, 'Name')} on ${textAt(copy, 'Node')} is ${age} old. ${lost}`
 }

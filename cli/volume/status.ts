@@ -18,6 +18,7 @@ const HEADINGS = {
   Users: 'USERS',
   Standbys: 'STANDBYS',
   LastBackup: 'LAST BACKUP',
+  AtRisk: 'AT RISK',
   State: 'STATE',
   Notes: 'NOTES',
 }
@@ -49,6 +50,7 @@ function printList({ flags, world }: Invocation, volumes: readonly Json[]): void
       { cell: '{{.Users}}', weight: 1, widthMin: 12 },
       { cell: '{{.Standbys}}', weight: 4, widthMin: 14 },
       { cell: '{{.LastBackup}}', weight: 3 },
+      { cell: '{{.AtRisk}}', weight: 4 },
       { cell: '{{.State}}', weight: 6, colourOf },
       {
         cell: '{{.Notes}}',
@@ -78,6 +80,7 @@ function rowOf(volume: Json, nowMs: number): TemplateObject {
       .join(','),
     Standbys: listAt(volume, 'Standbys').map(describeStandby).join(', '),
     LastBackup: formatAgo(timeAt(volume, 'Backups', 'LastAt'), nowMs),
+    AtRisk: textAt(volume, 'Outlook', 'AtRisk'),
     State: state,
     Notes: countProblems(volume),
   }

@@ -83,7 +83,10 @@ async function follow(wait: Wait, name: string): Promise<string> {
   const found = await pollUntil(wait, isSettled)
   const isNamed = (each: Json): number => Number(textAt(each, 'Name') === name)
   const volumes = found.toSorted((a, b) => isNamed(b) - isNamed(a))
-  const outcome = objectAt(findOutcome(volumes[0], id))
+  const own = objectAt(findOutcome(volumes[0], id))
+  // The summary speaks for all volumes of the operation, so it has the largest loss.
+  const Loss = Math.max(...volumes.map((each) => numberAt(findOutcome(each, id), 'Loss')))
+  const outcome = Loss > 0 ? { ...own, Loss } : own
   const error = textAt(outcome, 'Error') || volumes.map(findSetupError).find(Boolean)
   if (error) throw fail(`the ${nameOfOperation(outcome)} of volume ${name} failed: ${error}`)
   const summary = `Volume ${textAt(volumes[0], 'Name')} ${describeSuccess(outcome)}`
@@ -98,7 +101,7 @@ async function follow(wait: Wait, name: string): Promise<string> {
   const names = volumes.map((each) => textAt(each, 'Name'))
   if (flags.has('json'))
     return JSON.stringify({ Name: name, ...outcome, Volumes: names, Downtime: downtime })
-  const kept = listAt(volumes[0], 'Copies').findLast(
+  const kept = listAt(volumes[0], 'Copies').filter(
     (copy) => textAt(copy, 'Since') === textAt(outcome, 'EndedAt'),
   )
   // After the loss of a home, the tasks had ended long before the operation stopped them.
@@ -106,7 +109,10 @@ async function follow(wait: Wait, name: string): Promise<string> {
   const sentences = [
     names.length > 1 ? `${summary}, together with ${names.slice(1).join(', ')}.` : `${summary}.`,
     downtime && wasUp && `Its tasks were stopped for ${formatSpan(downtime)}.`,
-    kept && `The old copy is kept on ${textAt(kept, 'Node')} ${describeKeeping(kept)}.`,
+    ...kept.map((copy) => {
+      const which = flagAt(copy, 'IsOfStandby') ? "standby's" : 'old'
+      return `The ${which} copy is kept on ${textAt(copy, 'Node')} ${describeKeeping(copy)}.`
+    }),
   ]
   return sentences.filter(Boolean).join(' ')
 }

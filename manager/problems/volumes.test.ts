@@ -4,6 +4,7 @@ import { newTaskErrors } from '../../api/routes/swarm/tasks.ts'
 import { DAY_MS, HOUR_MS } from '../../lib/clock.ts'
 import type { Node, Task, VolumeSupport } from '../../proto/gen/objects.ts'
 import {
+  emptyBackupDestination,
   emptyBackupSettings,
   emptyDisconnect,
   emptyMount,
@@ -85,13 +86,17 @@ function withStandby(ageMs: number, more: Partial<VolumeSettings> = {}): Partial
   return {
     ...set({ standbys: 1, intervalMs: 5_000, ...more }),
     hasSnapshots: true,
-    standbys: [{ nodeId: 'h2', snapshot: 's', takenMs: 1, takenWallMs: NOW_MS - ageMs }],
+    standbys: [
+      { momentId: '', nodeId: 'h2', snapshot: 's', takenMs: 1, takenWallMs: NOW_MS - ageMs },
+    ],
   }
 }
 
 function withBackups(status: Partial<typeof emptyBackupStatus>): Partial<SwarmVolume> {
   return {
-    ...set({ backup: { ...emptyBackupSettings, everyMs: HOUR_MS } }),
+    ...set({
+      backup: { ...emptyBackupSettings, destination: emptyBackupDestination, everyMs: HOUR_MS },
+    }),
     backups: { ...emptyBackupStatus, scheduledWallMs: 1, succeededWallMs: NOW_MS, ...status },
   }
 }
@@ -232,7 +237,7 @@ test.each<[string, Scene, RegExp]>([
   [
     'a standby beyond max-loss',
     { volume: withStandby(31_000, { maxLossMs: 30_000 }), isFenced: true },
-    /^problem .* cannot take over by itself: .* max-loss is 30s/,
+    /^problem .* would not fail over, .* may lack \d+s of writes, and max-loss is 30s/,
   ],
   [
     'max-loss without a fence',

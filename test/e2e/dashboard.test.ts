@@ -353,7 +353,23 @@ test('a user moves a volume, and a viewer only sees it', async () => {
   await visit('volumes/shop_data', viewer)
   await expectText(viewer.getByRole('main'), new RegExp(`Home\\s+${target}`))
   expect(await button('Move', viewer).count()).toBe(0)
+  await expectText(viewer.getByRole('main'), /If the home dies now\s+\S.*Kept copies/s)
+  expect(await button('Discard copy 1', viewer).count()).toBe(0)
   await viewer.close()
+})
+
+test('a user adopts a kept copy, and discards another', async () => {
+  const copies = page.getByRole('table', { name: 'Kept copies' })
+  await visit('volumes/shop_data')
+  await button('Adopt copy 1').click()
+  await confirm('Adopt')
+  await expectText(copies, /2\s+h\d\s+diverged/)
+  await look(page, 'volume-copies')
+
+  await button('Discard copy 2').click()
+  await confirm('Discard')
+
+  await copies.waitFor({ state: 'detached' })
 })
 
 test('an administrator sees how much of its quota a token uses', async () => {

@@ -1,31 +1,43 @@
 /**
  * Follows docs/run-a-database.md word for word: it saves each file and runs each command of the
- * page. Between the sections, it does only what the text assumes or tells the reader to wait for.
+ * page. Between the sections, it does what the text assumes or tells the reader to wait for. The
+ * tests in lowercase are the mistakes of a careless reader.
  */
 
-import { readFileSync } from 'node:fs'
+import { readFileSync, renameSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test } from 'vitest'
-import { mustTsswarm } from '../../deploy/quickstart/cluster.ts'
+import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { tsswarm } from '../../deploy/quickstart/cluster.ts'
 import { asJson, asList, type Cluster, openCluster } from './cluster.ts'
 import { loadPostgres, untilCopied, untilVolume } from './database.ts'
 import { Guide } from './guide.ts'
 
 const GUIDE = readFileSync(join(import.meta.dirname, '../../docs/run-a-database.md'), 'utf8')
+const SLOW = { timeout: 120_000, interval: 500 }
 let cluster: Cluster
 let guide: Guide
 
 beforeAll(async () => {
-  cluster = await openCluster(52, { hosts: 3, managers: 3 })
+  cluster = await openCluster(52, { hosts: 3, managers: 1 })
   await loadPostgres(cluster)
   guide = new Guide(GUIDE, cluster, { BACKUPS: join(cluster.state.place.folder, 'backups') })
 })
 
 afterAll(() => cluster.close())
 
+async function run(...args: readonly string[]): Promise<string> {
+  const env = { TSSWARM_BACKUP_PASSWORD: 'the password of the swarm' }
+  const { exitCode, stdout, stderr } = await tsswarm(cluster.host(1), args, env)
+  expect(exitCode, stdout + stderr).toBe(0)
+  return stdout + stderr
+}
+
+function query(sql: string): Promise<string> {
+  return run('task', 'exec', 'shop_db.1', 'psql', '-U', 'postgres', '-Atc', sql)
+}
+
 async function setOthers(availability: string): Promise<void> {
-  for (const name of ['h2', 'h3'])
-    await mustTsswarm(cluster.host(1), 'node', 'update', '--availability', availability, name)
+  for (const name of ['h2', 'h3']) await run('node', 'update', '--availability', availability, name)
 }
 
 test('Deploy it', async ({ task }) => {
@@ -40,8 +52,28 @@ test('Move it', async ({ task }) => {
 })
 
 test('Add a standby and backups', async ({ task }) => {
+  await run('node', 'update', '--availability', 'pause', 'h1')
   await guide.follow(task.name)
-  expect(await untilCopied(cluster, 'shop_data')).toMatch(/^h[13]$/)
+  expect(await untilCopied(cluster, 'shop_data')).toBe('h3')
+  await untilVolume(
+    cluster,
+    'shop_data',
+    'to be backed up',
+    ({ Backups }) => asJson(Backups)['LastID'],
+  )
+})
+
+test('a deployment without the second file keeps the protection and the size', async () => {
+  const { Settings } = await untilVolume(cluster, 'shop_data', 'to be known', Boolean)
+
+  const output = await run('stack', 'deploy', '-c', join(guide.folder, 'compose.yaml'), 'shop')
+
+  await untilCopied(cluster, 'shop_data')
+  const after = await untilVolume(cluster, 'shop_data', 'to be known', Boolean)
+  expect(output).toContain('standby')
+  expect(after['Settings']).toEqual(Settings)
+  expect(asJson(after['Usage'])['CapacityBytes']).toBeLessThanOrEqual(2 * 2 ** 30)
+  expect(await run('volume', 'status', 'shop_data')).toMatch(/If the home dies now: .*at most/)
 })
 
 test('Test the backup', async ({ task }) => {
@@ -61,6 +93,7 @@ test('Undo a mistake', async ({ task }) => {
 test('When the home dies', async ({ task }) => {
   const { id } = await cluster.nodeOf(cluster.host(1), cluster.host(2))
   const standby = await untilCopied(cluster, 'shop_data')
+  await run('backup', 'create', join(guide.folder, 'swarm.backup'))
   cluster.cutPower(cluster.host(2))
   await untilVolume(
     cluster,
@@ -70,6 +103,22 @@ test('When the home dies', async ({ task }) => {
   )
   await cluster.untilRunningElsewhere(cluster.host(1), 'shop_db', 1, id)
 
-  expect(await guide.follow(task.name)).toMatch(/^ tea$/m)
+  expect(await guide.follow(task.name)).toMatch(/^ tea$.*lost at most \d+s of writes/ms)
   expect(guide.unread).toEqual([])
+})
+
+test('a restore of the swarm from before the failover keeps the newer rows', async () => {
+  const host = cluster.host(1)
+  await query("insert into orders values ('cake')")
+  await cluster.end(host, 'SIGKILL')
+  for (const name of ['raft', 'identity'])
+    renameSync(join(host.stateDirectory, name), join(host.stateDirectory, `${name}.damaged`))
+  await cluster.start(host)
+
+  const survivors = ['--survivor', 'h1', '--survivor', 'h3']
+  await run('init', '--restore', join(guide.folder, 'swarm.backup'), ...survivors, '--yes')
+
+  // Already the first answer must have all rows.
+  expect(await vi.waitFor(() => query('select * from orders'), SLOW)).toBe('tea\ncake\n')
+  expect(await run('volume', 'status', 'shop_data')).toContain('a newer copy was found')
 })

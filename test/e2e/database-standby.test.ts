@@ -1,8 +1,9 @@
 /**
- * Runs PostgreSQL on a volume with a standby, and takes its hosts away. `bench/volumes.ts` measures
- * the times, and interrupts a move at every step.
+ * Runs PostgreSQL with its files and its log in two volumes with standbys, and takes its hosts away.
+ * `bench/volumes.ts` measures the times, and interrupts a move at every step.
  */
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'vitest'
+import { MILLISECOND_NS } from '../../lib/clock.ts'
 import { asList, type Cluster, openCluster } from './cluster.ts'
 import { Database, loadPostgres, untilCopied } from './database.ts'
 import { interruptMove, loseHome, type MoveFault } from './database-faults.ts'
@@ -15,8 +16,9 @@ let database: Database
 beforeAll(async () => {
   cluster = await openCluster(51, { hosts: 3, managers: 3 })
   await loadPostgres(cluster)
-  database = new Database(cluster, 'shop', 5432)
-  await database.deploy({ size: '512m', standbys: 1, interval: '5s', max_loss: `${MAX_LOSS_MS}ms` })
+  const settings = { size: '512m', standbys: 1, max_loss: `${MAX_LOSS_MS}ms` }
+  database = new Database(cluster, 'shop', 5432, { ...settings, interval: '1m' })
+  await database.deploy({ ...settings, interval: '5s' })
 })
 
 afterAll(() => cluster.close())
@@ -40,6 +42,8 @@ test.for<MoveFault>([
 test.for(['power', 'network'] as const)(
   'the standby takes over if the home loses its %s',
   async (cut) => {
+    // After a checkpoint, the files are useless with an older copy of the log.
+    await database.query('checkpoint')
     const copied = await database.untilWritten()
 
     const { home, standby } = await loseHome(cluster, database, cut)
@@ -50,7 +54,14 @@ test.for(['power', 'network'] as const)(
     expect(lost.filter((row) => row.acknowledgedMs <= copied.acknowledgedMs)).toEqual([])
     expect(lost.filter((row) => row.server !== copied.server)).toEqual([])
     expect(database.listOverlapping()).toEqual([])
-    const { Copies } = await database.until('to be known', Boolean)
+    const { Copies, Outcomes } = await database.until('to be known', Boolean)
+    const outcome = asList(Outcomes).at(-1)
+    const statedMs = Number(outcome?.['Loss']) / MILLISECOND_NS
+    expect(outcome).toMatchObject({ Kind: 'promote', IsBound: true })
+    expect(statedMs).toBeGreaterThan(
+      (lost.at(-1)?.acknowledgedMs ?? 0) - (lost[0]?.acknowledgedMs ?? 0),
+    )
+    expect(statedMs).toBeLessThanOrEqual(MAX_LOSS_MS)
     expect(asList(Copies)).toContainEqual(
       expect.objectContaining({ Node: home.name, Reason: 'diverged' }),
     )

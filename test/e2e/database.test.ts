@@ -11,6 +11,7 @@ import { inNamespace } from '../../engine/network/command.ts'
 import { defined } from '../../lib/assert.ts'
 import { asJson, type Cluster, openCluster } from './cluster.ts'
 import { Database, loadPostgres } from './database.ts'
+import { POSTGRES_DATA, POSTGRES_IMAGE } from './postgres-image.ts'
 import { type S3Server, startS3Server } from './s3-server.ts'
 
 const WAIT_MS = 120_000
@@ -68,6 +69,37 @@ test('ten deployments and a rollback stay with the data, although other nodes ar
   expect(await database.home()).toBe(home)
   await expectAllRows()
   await database.tsswarm('service', 'rm', 'busy')
+})
+
+test('a second replica waits, and says why', async () => {
+  const home = await database.home()
+
+  await database.tsswarm('service', 'scale', '--detach', `${database.service}=2`)
+  await untilSaid(home, ['service', 'ps', '--no-trunc', database.service], 'PostgreSQL')
+
+  const tasks = await cluster.listTasks(home, database.service)
+  expect(tasks.filter(({ state }) => state === 'running')).toHaveLength(1)
+  await database.tsswarm('service', 'scale', '--detach', `${database.service}=1`)
+  await expectAllRows()
+})
+
+test('a mount above the VOLUME of the image is a lasting problem', async () => {
+  const mount = ['--mount', 'source=above,target=/var/lib/postgresql', '--stop-signal', 'SIGKILL']
+  await database.tsswarm(
+    'service',
+    'create',
+    '--detach',
+    '--name',
+    'above',
+    ...mount,
+    POSTGRES_IMAGE,
+    'sleep',
+    '999',
+  )
+
+  await untilSaid(cluster.host(1), ['volume', 'status', 'above'], `does not hold ${POSTGRES_DATA}`)
+
+  await database.tsswarm('service', 'rm', 'above')
 })
 
 test('a drain takes the data along, and a later deployment does not go back to the old copy', async () => {

@@ -64,10 +64,13 @@ export class Database {
   readonly volume: string
   readonly #cluster: Cluster
   readonly #port: number
+  readonly #wal: Json | undefined
   #writers: RowWriter[] = []
   #deployments = 0
 
-  constructor(cluster: Cluster, stack: string, port: number) {
+  /** With the settings `wal`, the write-ahead log gets a volume of its own. */
+  constructor(cluster: Cluster, stack: string, port: number, wal?: Json) {
+    this.#wal = wal
     this.#cluster = cluster
     this.#port = port
     this.stack = stack
@@ -82,15 +85,20 @@ export class Database {
 
   /** Deploys a Compose file that replaces the task. `settings` are those of the volume. */
   async deploy(settings?: Json, ...flags: readonly string[]): Promise<void> {
+    const wal = this.#wal && { 'x-tsswarm': this.#wal }
     const db = {
       image: POSTGRES_IMAGE,
-      environment: { POSTGRES_PASSWORD: PASSWORD, DEPLOYMENT: String(++this.#deployments) },
+      environment: {
+        POSTGRES_PASSWORD: PASSWORD,
+        POSTGRES_INITDB_WALDIR: wal && '/wal',
+        DEPLOYMENT: String(++this.#deployments),
+      },
       ports: [`${this.#port}:5432`],
-      volumes: [`data:${POSTGRES_DATA}`],
+      volumes: [`data:${POSTGRES_DATA}`, ...(wal ? ['wal:/wal'] : [])],
     }
     const file = join(this.#cluster.state.place.folder, `${this.stack}.yaml`)
     const data = settings === undefined ? {} : { 'x-tsswarm': settings }
-    writeFileSync(file, JSON.stringify({ services: { db }, volumes: { data } }))
+    writeFileSync(file, JSON.stringify({ services: { db }, volumes: { data, wal } }))
     await this.tsswarm('stack', 'deploy', ...flags, '-c', file, this.stack)
     // The table is created only once, so clients cannot write to a database that is new.
     if (this.#deployments === 1)
@@ -174,10 +182,12 @@ export class Database {
 
   /** Deletes the copies that earlier operations have left. Unfinished ones go by themselves. */
   async discardCopies(): Promise<void> {
-    const { Copies } = await this.until('to be known', Boolean)
-    if (asList(Copies).some(({ Reason }) => Reason !== 'unfinished'))
-      await this.tsswarm('volume', 'discard', this.volume)
-    await this.until('to have one copy', ({ Copies }) => asList(Copies).length === 0)
+    for (const name of [this.volume, ...(this.#wal ? [`${this.stack}_wal`] : [])]) {
+      const { Copies } = await untilVolume(this.#cluster, name, 'to be known', Boolean)
+      if (asList(Copies).some(({ Reason }) => Reason !== 'unfinished'))
+        await this.tsswarm('volume', 'discard', name)
+      await untilVolume(this.#cluster, name, 'to have one copy', ({ Copies }) => !asList(Copies)[0])
+    }
   }
 
   /** Waits until no operation is under way, and returns the home. */

@@ -24,7 +24,11 @@ chown postgres:postgres "$PGDATA"
 chmod 700 "$PGDATA"
 if [ ! -s "$PGDATA/PG_VERSION" ]; then
   if [ -n "$POSTGRES_PASSWORD_FILE" ]; then cat "$POSTGRES_PASSWORD_FILE"; else echo "$POSTGRES_PASSWORD"; fi >/tmp/password
-  su postgres -c "$BIN/initdb --data-checksums --pwfile /tmp/password"
+  if [ -n "$POSTGRES_INITDB_WALDIR" ]; then
+    chown postgres:postgres "$POSTGRES_INITDB_WALDIR"
+    WAL="--waldir $POSTGRES_INITDB_WALDIR"
+  fi
+  su postgres -c "$BIN/initdb --data-checksums --pwfile /tmp/password $WAL"
   echo 'host all all all md5' >>"$PGDATA/pg_hba.conf"
 fi
 exec su postgres -c "exec $BIN/postgres -h '*' -k /var/run/postgresql"

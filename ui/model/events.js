@@ -57,7 +57,8 @@ export function describeEvent({ Type, Action, Actor: { Attributes: facts } }) {
     return `${NAMES[name] ?? name}: ${old === undefined ? '' : `${old} → `}${value}`
   })
   const target = facts['to'] && `to ${facts['to']}`
-  const details = [facts['error'], facts['message'] ?? target, ...changes]
+  const loss = facts['loss'] && `lost ${facts['loss']}`
+  const details = [facts['error'], facts['message'] ?? target, loss, ...changes]
     .filter(Boolean)
     .join(', ')
   // The action of a volume's operation ends with its state, as in `move: failed`.

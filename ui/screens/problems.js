@@ -27,6 +27,7 @@ export function Problems() {
     return html`<p class="card calm running" role="status">
       <span class="mark"><${Icon} name="running" /></span>
       No problems.${doctor.value.hasRun && listUnlisted().length === 0 && ' All doctor checks have passed.'}
+      <${Unprotected} />
     </p><${Unlisted} />`
   return html`
     <section class="card problems" aria-label="Problems">
@@ -38,6 +39,15 @@ export function Problems() {
         </button>`
       }
     </section><${Unlisted} />`
+}
+
+/** A swarm without problems can still lose a volume with its home. */
+function Unprotected() {
+  const { length } = [...(cluster.value?.volumes.values() ?? [])].filter(
+    ({ Outlook }) => Outlook.Protection === 'none',
+  )
+  if (length === 0) return undefined
+  return html`<a href=${href('volumes')}>But ${plural(length, 'volume')} ${length === 1 ? 'has' : 'have'} no standby or backup.</a>`
 }
 
 /** Returns the problems that pass the test, including consequences. @param {(problem: ProblemText) => boolean} test */

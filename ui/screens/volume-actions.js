@@ -32,7 +32,7 @@ export function VolumeActions(props) {
 }
 
 /** @param {ClusterState} state @param {string} id */
-function isReady({ nodes }, id) {
+export function isReady({ nodes }, id) {
   return nodes.get(id)?.State === 'ready'
 }
 
@@ -52,7 +52,7 @@ function listCopies({ state, volume }) {
 }
 
 /** @param {Volume} volume @param {string} action @param {object} body */
-async function change({ Name }, action, body) {
+export async function change({ Name }, action, body) {
   /** @type {{ Warnings: string[] }} */
   const { Warnings } = await ask(`POST /tsswarm/v1/volumes/${encodeURIComponent(Name)}/${action}`, {
     body,
@@ -85,17 +85,19 @@ function BackupDialog({ volume, onClose }) {
 function PromoteDialog({ state, volume, onClose }) {
   const copies = listCopies({ state, volume })
   const [node, setNode] = useState(copies[0]?.Node ?? '')
-  const taken = volume.Standbys.find(({ Node }) => Node === node)?.Taken ?? 0
+  const { Taken = 0, Loss = '' } = volume.Standbys.find(({ Node }) => Node === node) ?? {}
   const home = nameOfNode(state, volume.Home)
   const isUp = isReady(state, volume.Home)
-  const run = () => change(volume, 'promote', { Node: node })
+  const lost = Loss ? `at most the last ${Loss} of the writes on ${home}` : 'all later writes'
+  // A move fails if the home goes down now, where a promotion would lose writes unannounced.
+  const run = () => change(volume, isUp ? 'move' : 'promote', { Node: node })
   return html`
     <${ActionDialog} title=${`Promote a standby of ${volume.Name}`} verb="Promote" isDestructive=${!isUp} words=${['volume', 'promote', volume.Name, nameOfNode(state, node)]} ...${{ run, onClose }}>
       <${Select} label="Standby" value=${node} onValue=${setNode} options=${copies.map(({ Node }) => [Node, nameOfNode(state, Node)])} />
       ${
         isUp
           ? html`<p>${home} is up, so the tasks stop briefly, the rest is copied, and nothing is lost.</p>`
-          : html`<p class="box waiting">This copy was made <${Ago} ms=${taken} />. It lacks all later writes. Make sure that ${home} is off.</p>`
+          : html`<p class="box waiting">This copy was made <${Ago} ms=${Taken} />. It lacks ${lost}. Make sure that ${home} is off.</p>`
       }
     <//>`
 }

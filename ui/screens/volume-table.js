@@ -26,7 +26,7 @@ export function VolumeTable({ state, volumes, hasFilter = false }) {
     columns: [
       {
         title: 'Name',
-        width: 15,
+        width: 14,
         value: ({ Name }) => Name,
         show: ({ Name }) => html`<a href=${href('volumes', Name)}>${Name}</a>`,
       },
@@ -44,15 +44,16 @@ export function VolumeTable({ state, volumes, hasFilter = false }) {
         value: ({ Home }) => nameOfNode(state, Home),
         show: ({ Home }) => nodeLink(state, Home),
       },
-      { title: 'Size', width: 13, value: ({ Used }) => Used ?? 0, show: formatSize },
+      { title: 'Size', width: 11, value: ({ Used }) => Used ?? 0, show: formatSize },
       {
         title: 'Used by',
-        width: 14,
+        width: 12,
         value: ({ Users }) => Users.map((id) => state.services.get(id)?.Name).join(' '),
         show: (volume) => userLinks(state, volume),
       },
-      { title: 'Standbys', width: 13, show: (volume) => showStandbys(state, volume) },
+      { title: 'Standbys', width: 12, show: (volume) => showStandbys(state, volume) },
       { title: 'Last backup', width: 11, value: ({ BackedUp }) => BackedUp, show: showBackup },
+      { title: 'At risk', width: 10, value: ({ Outlook }) => Outlook.AtRisk },
     ],
   })
 }

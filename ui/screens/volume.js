@@ -7,6 +7,7 @@ import { Ago, Badge, Empty, Heading } from '../widgets/basics.js'
 import { Facts, nodeLink, Section } from '../widgets/details.js'
 import { table } from '../widgets/table.js'
 import { VolumeActions } from './volume-actions.js'
+import { VolumeCopies } from './volume-copies.js'
 import {
   formatSize,
   Progress,
@@ -43,6 +44,16 @@ export function VolumeScreen({ state, name }) {
     ['Used by', userLinks(state, volume)],
     ['Standbys', showStandbys(state, volume)],
     ['Last backup', showBackup(volume)],
+    [
+      'Trial restore',
+      volume.Checked > 0
+        ? html`<${Ago} ms=${volume.Checked} />`
+        : volume.BackedUp > 0 && 'none yet',
+    ],
+  ]
+  const outlook = [
+    ['If the home dies now', volume.Outlook.IfHomeDies],
+    ['Going back', volume.Outlook.GoingBack],
   ]
   return html`
     <${Heading} title=${name} above=${html`<a href="#/volumes">Volumes</a>`} status=${statusOfVolume(volume)}>
@@ -54,6 +65,9 @@ export function VolumeScreen({ state, name }) {
     )}
     ${volume.Operation && html`<section class="card rollout" aria-label="Operation" role="status"><${Progress} state=${state} volume=${volume} /></section>`}
     <${Facts} facts=${facts} />
+    <${Section} title="Outlook"><${Facts} facts=${outlook} /><//>
+    <${VolumeCopies} state=${state} volume=${volume} />
+    ${volume.Settings.length > 0 && html`<${Section} title="Settings"><${Facts} facts=${volume.Settings} /><//>`}
     <${Section} title="Recent operations">
       ${table({
         label: 'Recent operations',
@@ -69,7 +83,7 @@ export function VolumeScreen({ state, name }) {
           { title: 'Node', width: 12, show: ({ Node }) => Node },
           { title: 'Cause', width: 12, show: ({ Cause }) => Cause },
           { title: 'Ended', width: 12, show: ({ Ended }) => html`<${Ago} ms=${Ended} />` },
-          { title: 'Error', show: ({ Err }) => Err },
+          { title: 'Details', show: ({ Err, Loss }) => Err || (Loss && `lost ${Loss}`) },
         ],
       })}
     <//>`

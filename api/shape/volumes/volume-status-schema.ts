@@ -1,5 +1,7 @@
 /** The JSON Schema of a volume's status, which `volume-status.ts` writes. */
+import { BACKUP_FACTS_PROPERTIES } from '../backup-facts.ts'
 import type { JsonObject } from '../shape.ts'
+import { PROTECTIONS } from './volume-outlook.ts'
 import { VOLUME_STATES } from './volume-status.ts'
 
 type Properties = Readonly<Record<string, JsonObject>>
@@ -20,10 +22,27 @@ const PLACE: Properties = {
   NodeState: { ...text, description: 'the state of the node, or removed' },
 }
 
+const LOSS: Properties = {
+  Loss: durationOf('the time whose writes a switch to the standby loses'),
+  IsBound: { ...flag, description: 'whether Loss is an upper bound' },
+}
+
 const OPERATION: Properties = {
   ID: text,
   Kind: { ...text, enum: ['move', 'promote', 'restore', 'adopt', 'backup'] },
-  Cause: { ...text, enum: ['request', 'drain', 'placement', 'snapshots', 'lost-home', 'schedule'] },
+  Cause: {
+    ...text,
+    enum: [
+      'request',
+      'drain',
+      'placement',
+      'snapshots',
+      'lost-home',
+      'schedule',
+      'shutdown',
+      'newer-copy',
+    ],
+  },
   To: objectOf(PLACE),
   StartedAt: time,
   Bytes: { ...integer, description: 'copied so far' },
@@ -44,16 +63,31 @@ export const VOLUME_STATUS_SCHEMA: JsonObject = objectOf(
     Settings: settings,
     HasSnapshots: flag,
     WaitsForHome: flag,
+    Outlook: objectOf(
+      {
+        Protection: { ...text, enum: PROTECTIONS },
+        AtRisk: { ...text, description: 'IfHomeDies in a few words' },
+        IfHomeDies: { ...text, description: 'what is lost if the home dies now' },
+        GoingBack: { ...text, description: 'how far back the backups go' },
+      },
+      { Loss: durationOf('the upper bound of the time whose writes are lost, if there is one') },
+    ),
     Standbys: listOf(PLACE, {
       TakenAt: { ...time, description: 'absent before the first copy' },
       Age: durationOf('the age of the copy'),
-      Loss: durationOf('the age of the copy when the home was last seen'),
+      ...LOSS,
+      IsFinal: { ...flag, description: 'whether a fence keeps the loss from growing' },
     }),
     Copies: listOf(
       {
         ...PLACE,
         Epoch: integer,
         Reason: { ...text, enum: ['unfinished', 'moved', 'diverged'] },
+        Origin: { ...text, description: 'the reason and the next three flags, in words' },
+        IsFound: { ...flag, description: 'whether only its node knew the copy' },
+        IsNewer: { ...flag, description: 'whether it may be newer than the current copy' },
+        IsOfStandby: flag,
+        IsDiscarded: flag,
         Since: time,
       },
       { Until: { ...time, description: 'absent if only a user deletes the copy' } },
@@ -64,7 +98,8 @@ export const VOLUME_STATUS_SCHEMA: JsonObject = objectOf(
         From: objectOf(PLACE),
         Error: text,
         Backup: { ...text, description: 'the id of the backup that was made or restored' },
-        Loss: durationOf('the age of the promoted copy when the home was last seen'),
+        BackupFacts: { type: 'object', properties: BACKUP_FACTS_PROPERTIES },
+        ...LOSS,
       },
     ),
     Failures: listOf({ ...PLACE, Job: text, Error: text, Count: integer }),
@@ -75,7 +110,18 @@ export const VOLUME_STATUS_SCHEMA: JsonObject = objectOf(
     }),
     Backups: objectOf(
       { IsOverdue: flag },
-      { LastID: text, LastAt: time, FailedAt: time, Error: text, NextAt: time },
+      {
+        LastID: text,
+        LastAt: time,
+        FailedAt: time,
+        Error: text,
+        NextAt: time,
+        Method: { ...text, description: 'as in BackupFacts' },
+        CheckError: text,
+        OldestAt: time,
+        Count: integer,
+        CheckedAt: { ...time, description: 'when a trial restore last succeeded' },
+      },
     ),
   },
   {
@@ -86,6 +132,7 @@ export const VOLUME_STATUS_SCHEMA: JsonObject = objectOf(
       {
         ...OPERATION,
         Phase: { ...text, enum: ['preparing', 'stopping', 'finishing'] },
+        IsProbing: { ...flag, description: 'whether a backup is testing its destination' },
         Rounds: { ...integer, description: 'the copies that a move has made while tasks ran' },
         StepBytes: integer,
         StepTotalBytes: { ...integer, description: '0 if it is unknown' },

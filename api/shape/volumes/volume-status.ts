@@ -9,7 +9,7 @@ import {
   nameOfNodeId,
   waitsForHome,
 } from '../../../manager/model/volumes/homes.ts'
-import { getLossMs } from '../../../manager/model/volumes/loss.ts'
+import { findWritingMs, getCopyAgeMs, getLossMs } from '../../../manager/model/volumes/loss.ts'
 import { adviseOnLostHome, describeHome } from '../../../manager/model/volumes/placement.ts'
 import { listVolumeProblems } from '../../../manager/model/volumes/problems.ts'
 import type { View } from '../../../manager/store/view.ts'
@@ -22,8 +22,11 @@ import {
   type SwarmVolume,
   type VolumeOutcome,
 } from '../../../proto/gen/volumes.ts'
+import { backupFactsToJson } from '../backup-facts.ts'
 import { formatTime } from '../objects.ts'
 import type { JsonObject } from '../shape.ts'
+import { describeOrigin } from './volume-copies.ts'
+import { describeOutlook } from './volume-outlook.ts'
 import { volumeSettings } from './volume-settings.ts'
 
 /** A volume and who has or mounts its name. One that the managers do not store has no id. */
@@ -44,12 +47,13 @@ const BUSY_STATES: Readonly<Record<OperationKind, string>> = {
 
 export const VOLUME_STATES: readonly string[] = [
   ...['ready', 'new', 'setting-up', 'home-down', 'home-removed', 'needs-restore'],
-  ...['per-node', 'external-storage', ...Object.values(BUSY_STATES)],
+  ...['searching', 'per-node', 'external-storage', ...Object.values(BUSY_STATES)],
 ]
 
 export function volumeStatusToJson(view: View, known: KnownVolume, wallMs: number): JsonObject {
   const { volume, nodeIds } = known
   const { name, nodeId, usage, declared } = volume
+  const { lossMs, ...outlook } = describeOutlook(view, volume, wallMs)
   return {
     Name: name,
     Version: { Index: volume.meta?.version ?? 0 },
@@ -65,6 +69,7 @@ export function volumeStatusToJson(view: View, known: KnownVolume, wallMs: numbe
     Declared: declared && volumeSettings.write(declared),
     HasSnapshots: volume.hasSnapshots,
     WaitsForHome: waitsForHome(view, volume),
+    Outlook: { ...outlook, Loss: lossMs && lossMs * MILLISECOND_NS },
     Usage: usage?.measuredWallMs
       ? {
           UsedBytes: usage.usedBytes,
@@ -77,6 +82,11 @@ export function volumeStatusToJson(view: View, known: KnownVolume, wallMs: numbe
       ...placeToJson(view, copy.nodeId),
       Epoch: copy.epoch,
       Reason: copy.reason,
+      Origin: describeOrigin(copy),
+      IsFound: copy.isFound,
+      IsNewer: copy.isNewer,
+      IsOfStandby: copy.isOfStandby,
+      IsDiscarded: copy.isDiscarded,
       Since: formatTime(copy.sinceWallMs),
       // While such a time is pending, the log's cluster time is at most a few seconds behind.
       Until:
@@ -99,6 +109,7 @@ export function volumeStatusToJson(view: View, known: KnownVolume, wallMs: numbe
 function getState(view: View, { volume, nodeIds, services }: KnownVolume): string {
   const { name, nodeId, operation, settings, users } = volume
   if (operation !== undefined) return BUSY_STATES[operation.kind]
+  if (volume.search !== undefined) return 'searching'
   if (volume.needsRestore) return 'needs-restore'
   const isUnbound = users.length === 0 && (nodeId === '' ? nodeIds : services).length > 0
   if (settings?.perNode || isUnbound || volume.id === '') {
@@ -152,16 +163,17 @@ function standbyToJson(
   standby: Standby,
   wallMs: number,
 ): JsonObject {
-  const { nodeId, snapshot, takenMs, takenWallMs } = standby
+  const { nodeId, snapshot, takenWallMs } = standby
   if (snapshot === '') return placeToJson(view, nodeId)
-  // The cluster time stands still without a leader, and the wall clocks of managers may differ.
-  const ageMs = Math.max(0, wallMs - takenWallMs, view.timeMs - takenMs)
+  const ageMs = getCopyAgeMs(standby, { now: view.timeMs, wallMs })
   const lossMs = getLossMs(view, volume, standby, { now: view.timeMs, wallMs })
   return {
     ...placeToJson(view, nodeId),
     TakenAt: formatTime(takenWallMs),
     Age: ageMs * MILLISECOND_NS,
     Loss: lossMs * MILLISECOND_NS,
+    IsBound: true,
+    IsFinal: isHomeLost(view, volume) && findWritingMs(view, volume, standby) !== undefined,
   }
 }
 
@@ -177,6 +189,7 @@ function operationToJson(view: View, volume: SwarmVolume): JsonObject | undefine
     To: placeToJson(view, operation.nodeId),
     StartedAt: formatTime(operation.startedWallMs),
     Phase: operation.phase,
+    IsProbing: operation.probes && operation.phase === 'preparing',
     Rounds: operation.rounds,
     Bytes: operation.bytes + (report?.bytes ?? 0),
     StepBytes: report?.bytes ?? 0,
@@ -198,16 +211,24 @@ function outcomeToJson(view: View, outcome: VolumeOutcome): JsonObject {
     StoppedFor: outcome.stoppedForMs * MILLISECOND_NS,
     Bytes: outcome.bytes,
     Backup: outcome.snapshot || undefined,
+    BackupFacts: outcome.facts && backupFactsToJson(outcome.facts),
     Loss: kind === 'promote' ? outcome.ageMs * MILLISECOND_NS : undefined,
+    IsBound: kind === 'promote' ? outcome.isBound : undefined,
   }
 }
 
 function backupsToJson(volume: SwarmVolume, wallMs: number): JsonObject {
-  const { succeededWallMs, snapshot, failedWallMs, error } = volume.backups ?? emptyBackupStatus
+  const status = volume.backups ?? emptyBackupStatus
+  const { succeededWallMs, snapshot, failedWallMs, error } = status
   const format = (ms: number | undefined): string | undefined => (ms ? formatTime(ms) : undefined)
   return {
     LastID: snapshot || undefined,
     LastAt: format(succeededWallMs),
+    Method: snapshot === '' ? undefined : status.method,
+    OldestAt: format(status.oldestWallMs),
+    Count: status.count || undefined,
+    CheckedAt: format(status.checkedWallMs),
+    CheckError: status.checkError || undefined,
     FailedAt: format(failedWallMs),
     Error: error || undefined,
     NextAt: format(findAttemptWallMs(volume)),

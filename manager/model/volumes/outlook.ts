@@ -1,5 +1,11 @@
 /** Answers for a volume what is lost if its home dies now, and how far back a user can go. */
-import type { Standby, SwarmVolume } from '../../../proto/gen/volumes.ts'
+import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../../lib/clock.ts'
+import {
+  type BackupStatus,
+  emptyBackupStatus,
+  type Standby,
+  type SwarmVolume,
+} from '../../../proto/gen/volumes.ts'
 import { formatLoss } from '../../../rules/loss.ts'
 import type { View } from '../../store/view.ts'
 import type { Stamp } from '../task.ts'
@@ -17,6 +23,8 @@ export type Outlook = {
   readonly loss: string
   readonly reach: string
 }
+
+const FAILED_CHECK = 'the last check of the backups has failed'
 
 export function getOutlook(view: View, volume: SwarmVolume, at: Stamp): Outlook {
   return { ...describeLoss(view, volume, at), ...describeReach(volume, at) }
@@ -39,11 +47,25 @@ function describeLoss(
     const loss = `at most ${formatLoss(lossMs)} of writes; ${how}`
     return { rescue: automatic ? 'failover' : 'standby', lossMs, loss }
   }
-  const savedWallMs = volume.backups?.succeededWallMs ?? 0
+  const backups = volume.backups ?? emptyBackupStatus
+  // A restore passes over empty backups, and only the oldest of the others has a known time.
+  const savedWallMs = backups.isEmpty ? backups.oldestWallMs : backups.succeededWallMs
   if (savedWallMs === 0) return { rescue: 'none', lossMs: undefined, loss: 'all data' }
+  const flaw = findFlaw(backups)
+  if (flaw) return { rescue: 'none', lossMs: undefined, loss: `all data, because ${flaw}` }
   const lossMs = Math.max(0, at.wallMs - savedWallMs)
-  const loss = `at most ${formatLoss(lossMs)} of writes; you must restore the backup`
+  const caveats = [
+    backups.method === 'live' ? ', whose files were changing while they were read' : '',
+    volume.settings?.backup?.exclude.length ? '; it lacks the excluded files' : '',
+    backups.place === 'other-disk' ? '; it is on another disk of the same host' : '',
+  ]
+  const loss = `at most ${formatLoss(lossMs)} of writes; you must restore the backup${caveats.join('')}`
   return { rescue: 'backup', lossMs, loss }
+}
+
+function findFlaw({ checkError, place }: BackupStatus): string | undefined {
+  if (checkError !== '') return FAILED_CHECK
+  return place === 'own-disk' ? 'the backups are on the same disk' : undefined
 }
 
 function findAutomatic(view: View, volume: SwarmVolume, at: Stamp): Standby | undefined {
@@ -57,10 +79,21 @@ function findAutomatic(view: View, volume: SwarmVolume, at: Stamp): Standby | un
 }
 
 function describeReach({ backups }: SwarmVolume, at: Stamp): Pick<Outlook, 'reachMs' | 'reach'> {
-  if (!backups?.succeededWallMs) return { reachMs: undefined, reach: 'no backup' }
-  const { succeededWallMs, oldestWallMs, count, checkedWallMs } = backups
-  const reachMs = Math.max(0, at.wallMs - (oldestWallMs || succeededWallMs))
+  const { succeededWallMs, oldestWallMs, count, checkedWallMs, checkError, isEmpty } =
+    backups ?? emptyBackupStatus
+  const firstWallMs = oldestWallMs || (isEmpty ? 0 : succeededWallMs)
+  if (firstWallMs === 0)
+    return { reachMs: undefined, reach: `no backup${isEmpty ? ' with data' : ''}` }
+  if (checkError !== '') return { reachMs: undefined, reach: `unknown, because ${FAILED_CHECK}` }
+  const reachMs = Math.max(0, at.wallMs - firstWallMs)
   const kept = count > 1 ? `${count} backups, the oldest` : 'a backup'
   const tried = checkedWallMs > 0 ? '' : '; no restore was tried yet'
-  return { reachMs, reach: `${kept} from ${formatLoss(reachMs)} ago${tried}` }
+  return { reachMs, reach: `${kept} from ${formatReach(reachMs)} ago${tried}` }
+}
+
+/** Rounds down, so that the text promises no older backup than there is. */
+function formatReach(ms: number): string {
+  if (ms >= 2 * DAY_MS) return `${Math.floor(ms / DAY_MS)} days`
+  if (ms >= 2 * HOUR_MS) return `${Math.floor(ms / HOUR_MS)} hours`
+  return ms >= 2 * MINUTE_MS ? `${Math.floor(ms / MINUTE_MS)} minutes` : 'a moment'
 }

@@ -1,0 +1,15 @@
+/** Says where a kept copy comes from, and what a switch to a standby's copy has lost. */
+import type { KeptCopy, VolumeOutcome } from '../../../proto/gen/volumes.ts'
+import { formatLoss } from '../../../rules/loss.ts'
+
+export function describeOrigin({ isNewer, isFound, isOfStandby, reason }: KeptCopy): string {
+  const found = isOfStandby ? 'found as a standby' : 'found'
+  const kept = isOfStandby ? 'kept from a standby' : reason
+  return `${isNewer ? 'may be newer than the current copy, ' : ''}${isFound ? found : kept}`
+}
+
+/** Returns an empty string unless the outcome is that of a promotion that succeeded. */
+export function describeLoss({ kind, error, ageMs, isBound }: VolumeOutcome): string {
+  if (kind !== 'promote' || error !== '') return ''
+  return `${isBound ? `at most ${formatLoss(ageMs)}` : 'an unknown amount'} of writes`
+}

@@ -1,0 +1,77 @@
+/**
+ * Says for any volume what is lost if its home dies now, and how far back a user can go.
+ * `manager/model/volumes/outlook.ts` judges the standbys and backups. This file adds the volumes
+ * without a home, and the data that is not in the volume.
+ */
+import { findNodeVolume } from '../../../manager/model/volumes/homes.ts'
+import { listMissedPaths } from '../../../manager/model/volumes/missed-paths.ts'
+import { getOutlook } from '../../../manager/model/volumes/outlook.ts'
+import type { View } from '../../../manager/store/view.ts'
+import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
+import { formatLoss } from '../../../rules/loss.ts'
+
+/** With `partial`, a mount misses data. An `exempt` volume is a cache, or has no data on a node. */
+export const PROTECTIONS = [
+  'both',
+  'backup',
+  'standby',
+  'none',
+  'partial',
+  'unknown',
+  'exempt',
+] as const
+
+export type ShownOutlook = {
+  readonly Protection: (typeof PROTECTIONS)[number]
+  readonly AtRisk: string
+  readonly IfHomeDies: string
+  readonly GoingBack: string
+  readonly lossMs?: number | undefined
+}
+
+export function describeOutlook(view: View, volume: SwarmVolume, wallMs: number): ShownOutlook {
+  const outlook = getOutlook(view, volume, { now: view.timeMs, wallMs })
+  const { rescue, lossMs, reachMs, loss, reach: GoingBack } = outlook
+  const other = findOtherAnswer(view, volume)
+  if (other !== undefined) {
+    const [Protection, AtRisk, IfHomeDies] = other
+    return { Protection, AtRisk, IfHomeDies, GoingBack }
+  }
+  const missed = [...new Set(listMissedPaths(view, volume).map(({ path }) => path))].join(', ')
+  if (missed !== '')
+    return {
+      Protection: 'partial',
+      AtRisk: 'all data',
+      IfHomeDies: `you lose all of ${missed}, which is not in the volume; of the volume, you lose ${loss}`,
+      GoingBack:
+        reachMs === undefined ? GoingBack : `no backup of ${missed}; of the volume, ${GoingBack}`,
+    }
+  const withStandby = reachMs === undefined ? 'standby' : 'both'
+  return {
+    Protection: rescue === 'none' || rescue === 'backup' ? rescue : withStandby,
+    AtRisk: lossMs === undefined ? 'all data' : `at most ${formatLoss(lossMs)}`,
+    IfHomeDies: `you lose ${loss}`,
+    GoingBack,
+    lossMs,
+  }
+}
+
+function findOtherAnswer(
+  view: View,
+  { id, name, nodeId, settings, users, otherServiceIds, search }: SwarmVolume,
+): readonly [ShownOutlook['Protection'], atRisk: string, ifHomeDies: string] | undefined {
+  const perNode = 'each node has its own files, and you lose those of the node that dies'
+  if (settings?.perNode) return ['exempt', '', perNode]
+  // Every swarm has a node. A caller who may read none must not take the standbys for lost.
+  const [anyNode] = view.nodes.list()
+  if (anyNode === undefined)
+    return ['unknown', 'unknown', 'unknown, because you may not read nodes']
+  if (search !== undefined) return ['unknown', 'unknown', 'unknown until the newest copy is found']
+  const isSpread = id === '' || (users.length === 0 && otherServiceIds.length > 0)
+  if (nodeId !== '' && !isSpread) return undefined
+  const held = [...view.nodes.list()].flatMap((node) => findNodeVolume(node, name) ?? [])
+  if (held.length === 0 && !isSpread) return ['exempt', '', 'it has no home and no data yet']
+  return held.some(({ hasOptions }) => hasOptions)
+    ? ['unknown', 'unknown', 'it depends on the storage that its driver options name']
+    : ['none', 'all data', perNode]
+}
