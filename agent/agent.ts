@@ -14,7 +14,7 @@ import type { Log } from '../lib/log.ts'
 import { Outbox } from '../lib/outbox.ts'
 import type { Random } from '../lib/random.ts'
 import { compareMarks } from '../proto/assignment-mark.ts'
-import { decodeAgentState, emptyAgentState } from '../proto/gen/agent.ts'
+import { decodeAgentState, emptyAgentState, type LossLimit } from '../proto/gen/agent.ts'
 import type {
   AgentCommand,
   AssignmentMark,
@@ -26,7 +26,11 @@ import type {
   SessionMessage,
 } from '../proto/gen/dispatcher.ts'
 import type { Health, Network, NodeDescription, Task } from '../proto/gen/objects.ts'
+import { emptyVolumeOrders, type VolumeOrders } from '../proto/gen/volumes.ts'
+import { GOODBYE_ANSWER_MS } from '../rules/fence.ts'
 import { DurableState } from './durable-state.ts'
+import { getKeeperTimes, type KeeperTimes, listLossLimits, withGraceLeft } from './fence-times.ts'
+import { HostShutdown } from './host-shutdown.ts'
 import { ManagerContact } from './manager-contact.ts'
 import { Managers } from './managers.ts'
 import { Networks, type NetworkUpdate } from './networks.ts'
@@ -36,6 +40,11 @@ import { Session, type SessionEffect } from './session.ts'
 import type { OperationResult } from './task.ts'
 import { type JobReport, type VolumeEffect, Volumes } from './volumes.ts'
 import { Worker, type WorkerEffect } from './worker.ts'
+
+/** How long a manager that has asked for a pause needs to close its port. */
+const PAUSE_QUIET_MS = 10_000
+/** A manager without a leader ends a new stream within this time. */
+const REFUSAL_MS = 500
 
 export type AgentInput =
   /**
@@ -94,6 +103,17 @@ export type AgentInput =
    */
   | { readonly kind: 'stop'; readonly returnMs: number }
   /**
+   * The managers are about to lose their quorum for at most `returnMs`. An agent with fenced tasks
+   * says goodbye, which puts their fences off, and dials again after `quietMs` or at `resume`.
+   */
+  | { readonly kind: 'pause'; readonly returnMs: number; readonly quietMs: number }
+  | { readonly kind: 'resume' }
+  /**
+   * The host shuts down (`host-shutdown.ts`). After `done`, the caller stops the containers that
+   * still run.
+   */
+  | { readonly kind: 'shut-down' }
+  /**
    * Tells the agent that the node is leaving the cluster. The agent stops and removes all tasks,
    * then emits `done`.
    */
@@ -138,7 +158,7 @@ export type AgentOutput =
    */
   | ({ readonly kind: 'networks' } & NetworkUpdate)
   /**
-   * The agent has finished shutting down after a `stop` or `leave` input. This is its last output.
+   * The agent has finished after `stop`, `shut-down` or `leave`. This is its last output.
    */
   | { readonly kind: 'done' }
 
@@ -167,10 +187,8 @@ export type AgentNow = Now & {
 }
 
 /** A task that may have a process, and must end if the managers are out of reach for too long. */
-export type FencedTask = {
+export type FencedTask = KeeperTimes & {
   readonly task: Task
-  /** The time of the last contact with the managers, in milliseconds since boot. */
-  readonly contactBootMs: number
   /** Whether the agent has told the runtime to stop the task. */
   readonly isStopping: boolean
 }
@@ -218,6 +236,16 @@ export class Agent {
   #now: AgentNow
   #description: NodeDescription | undefined
   #shutdownPhase: ShutdownPhase = 'none'
+  #hostShutdown: HostShutdown | undefined
+  #orders: VolumeOrders | undefined
+  #lossLimits: readonly LossLimit[]
+  /** The last goodbye, if its confirmation would put the fences off. */
+  #goodbye: { readonly bootMs: number; readonly returnMs: number } | undefined
+  /** A stream whose hello waits until the extension of the fences has ended. */
+  #greeting: { readonly session: number; readonly atMs: number } | undefined
+  /** The version of the saved state that has the last change of the extension. */
+  #extensionVersion = 0
+  #quietUntilMs = 0
   #setsRefused = 0
   /**
    * Set by every input or clock tick. It tells the next call to `ready()` that the outputs must be
@@ -233,7 +261,8 @@ export class Agent {
     this.#now = now
     this.#managers.replace(state.managers)
     this.#managers.addFormer(state.formerManagers)
-    this.#contact = new ManagerContact(options.bootId, state.contact)
+    this.#contact = new ManagerContact(options.bootId, state.contact, state.extendedBootMs)
+    this.#lossLimits = state.lossLimits
     this.#networks = new Networks(options.nodeId)
     this.#worker = new Worker({
       state,
@@ -263,12 +292,15 @@ export class Agent {
         this.#session.prefer(input.manager)
         break
       case 'connected':
-        this.#connect(input.session)
+        if (!this.#session.isCurrent(input.session)) break
+        this.#greeting = { session: input.session, atMs: this.#now.nowMs + REFUSAL_MS }
+        this.#greet()
         break
       case 'received':
         this.#receive(this.#session.received(input.session, input.message))
         break
       case 'disconnected':
+        if (input.error === undefined) this.#confirmGoodbye(input.session)
         this.#session.disconnected(input.session, input.error)
         break
       case 'networks-held':
@@ -299,6 +331,17 @@ export class Agent {
       case 'stop':
         this.#beginShutdown('stopping', input.returnMs)
         break
+      case 'pause':
+        this.#pause(input.returnMs, input.quietMs)
+        break
+      case 'resume':
+        this.#quietUntilMs = 0
+        break
+      case 'shut-down':
+        this.#quietUntilMs = 0
+        this.#hostShutdown ??= new HostShutdown(this.#now.nowMs)
+        if (this.#description !== undefined) this.#describe(this.#description)
+        break
       case 'leave':
         this.#beginShutdown('leaving', 0)
         break
@@ -313,6 +356,8 @@ export class Agent {
     this.#now = now
     if (this.#shutdownPhase === 'done') return
     const isWanted = this.#description !== undefined && this.#worker.isAdopted
+    const isQuiet = now.nowMs < this.#quietUntilMs && now.bootMs < this.#contact.extendedMs
+    if (this.#shutdownPhase === 'none' && !isQuiet) this.#session.resume()
     this.#session.tick(now.nowMs, isWanted && this.#shutdownPhase === 'none')
     this.#isDue = true
   }
@@ -369,11 +414,11 @@ export class Agent {
 
   /** A task is in this list before `ready()` returns the operation that starts it. */
   listFenced(): readonly FencedTask[] {
-    const contactBootMs = this.#contact.lastMs
-    if (contactBootMs === undefined) return []
+    const fromBootMs = this.#contact.fenceFromMs
+    if (fromBootMs === undefined) return []
     return this.#worker.listFenced().map(({ task, operation }) => ({
       task,
-      contactBootMs,
+      ...getKeeperTimes(task, this.#lossLimits, fromBootMs),
       isStopping: operation?.kind === 'stop',
     }))
   }
@@ -394,7 +439,8 @@ export class Agent {
     return this.#worker.findHealth(taskId)
   }
 
-  #describe(description: NodeDescription): void {
+  #describe(given: NodeDescription): void {
+    const description = this.#hostShutdown ? { ...given, isShuttingDown: true } : given
     this.#description = description
     this.#session.send({ kind: 'description', description: { description } })
   }
@@ -404,10 +450,58 @@ export class Agent {
     if (report !== undefined) this.#reporter.enqueueReport(report)
   }
 
+  /** Says hello on a new stream. A manager that refuses the stream must not cost the extension. */
+  #greet(): void {
+    const greeting = this.#greeting
+    if (greeting === undefined || !this.#session.isCurrent(greeting.session)) return
+    if (this.#contact.extendedMs > 0) {
+      if (this.#now.nowMs < greeting.atMs) return
+      this.#contact.endExtension(this.#now.bootMs)
+      this.#extensionVersion = this.#durable.touch()
+    }
+    if (this.#isSavingExtension()) return
+    this.#greeting = undefined
+    this.#connect(greeting.session)
+  }
+
+  #isSavingExtension(): boolean {
+    return !this.#durable.isDurable(this.#extensionVersion) && !this.#durable.isBlocked
+  }
+
+  #pause(returnMs: number, quietMs: number): void {
+    if (returnMs === 0 || this.#hostShutdown !== undefined || !this.#canExtend()) return
+    this.#quietUntilMs = this.#now.nowMs + quietMs
+    this.#sayGoodbye(returnMs)
+  }
+
+  #canExtend(): boolean {
+    const isSynced = this.#session.kind === 'running' && this.#worker.isSynced
+    return isSynced && this.#worker.listFenced().length > 0
+  }
+
+  #sayGoodbye(returnMs: number): void {
+    if (this.#session.kind === 'closing') return
+    const isExtending = returnMs > 0 && this.#canExtend()
+    this.#goodbye = isExtending ? { bootMs: this.#now.bootMs, returnMs } : undefined
+    this.#session.close(returnMs, this.#goodbye && GOODBYE_ANSWER_MS)
+  }
+
+  #confirmGoodbye(session: number): void {
+    const goodbye = this.#goodbye
+    const { bootMs } = this.#now
+    if (this.#session.kind !== 'closing' || !this.#session.isCurrent(session)) return
+    if (goodbye === undefined || bootMs - goodbye.bootMs > GOODBYE_ANSWER_MS) return
+    // The managers may have replaced a task whose fence has run out.
+    if (this.#contact.ageMs(bootMs) >= (this.#worker.findStopAfterMs() ?? 0)) return
+    this.#contact.extend(goodbye.bootMs, goodbye.returnMs)
+    this.#extensionVersion = this.#durable.touch()
+  }
+
   #connect(session: number): void {
     const { bootId, instance } = this.#options
     const hello: Hello = {
       bootId,
+      bootMs: Math.floor(this.#now.bootMs),
       instance,
       description: this.#description,
       taskIds: this.#worker.listTaskIds(),
@@ -442,7 +536,9 @@ export class Agent {
         this.#reporter.acknowledge(body.statusAck.sequence)
         break
       case 'command':
-        this.#outbox.push({ kind: 'command', command: body.command })
+        if (body.command.body?.kind === 'pause')
+          this.#pause(body.command.body.pause.returnMs, PAUSE_QUIET_MS)
+        else this.#outbox.push({ kind: 'command', command: body.command })
         break
       case 'managers':
         this.#updateManagers(body.managers.managers)
@@ -470,6 +566,10 @@ export class Agent {
       case 'accepted':
         this.#contact.synced()
         this.#networks.accept(message)
+        if (message.full || message.volumes !== undefined) {
+          this.#orders = message.volumes ?? emptyVolumeOrders
+          this.#lossLimits = listLossLimits(this.#orders.homes)
+        }
         for (const report of this.#volumes.accept(message)) this.#reporter.enqueueReport(report)
         break
       case 'known':
@@ -514,7 +614,7 @@ export class Agent {
   #beginShutdown(ending: 'stopping' | 'leaving', returnMs: number): void {
     assert(this.#shutdownPhase === 'none', 'an agent ends once', { ending: this.#shutdownPhase })
     this.#shutdownPhase = ending
-    this.#session.close(returnMs)
+    this.#sayGoodbye(returnMs)
   }
 
   /**
@@ -536,6 +636,8 @@ export class Agent {
     // before they finish.
     if (this.#shutdownPhase !== 'stopping') this.#pumpWorker()
     this.#report()
+    this.#greet()
+    if (this.#hostShutdown !== undefined) this.#pumpHostShutdown(this.#hostShutdown)
     for (const effect of this.#session.takeEffects()) {
       const body = effect.kind === 'send' ? effect.message.body : undefined
       if (body?.kind === 'heartbeat') this.#contact.sent(body.heartbeat.sequence, this.#now.bootMs)
@@ -544,11 +646,28 @@ export class Agent {
     this.#persist()
     const isDone =
       this.#shutdownPhase === 'stopping'
-        ? this.#session.kind === 'closed'
+        ? this.#session.kind === 'closed' && !this.#hostShutdown && !this.#isSavingExtension()
         : this.#shutdownPhase === 'removing' && this.#worker.tasks === 0
     if (!isDone) return
     this.#shutdownPhase = 'done'
     this.#outbox.push({ kind: 'done' })
+  }
+
+  #pumpHostShutdown(shutdown: HostShutdown): void {
+    const phase = shutdown.advance({
+      nowMs: this.#now.nowMs,
+      orders: this.#orders,
+      contactAgeMs: this.#contact.ageMs(this.#now.bootMs),
+      fenced: this.#worker.listUnended(),
+      isReported: this.#reporter.waiting === 0,
+      isClosed: this.#session.kind === 'closed',
+      running: this.#worker.listRunning(),
+    })
+    if (phase === undefined) return
+    this.#options.log.info({ phase }, 'the host is shutting down')
+    if (phase === 'fencing') this.#worker.fenceAll()
+    if (phase === 'closing' && this.#shutdownPhase === 'none') this.#beginShutdown('stopping', 0)
+    if (phase === 'over') this.#hostShutdown = undefined
   }
 
   #pumpWorker(): void {
@@ -556,11 +675,14 @@ export class Agent {
     const news = this.#networks.take(() => this.#worker.listTasks())
     if (news !== undefined) this.#outbox.push({ kind: 'networks', ...news })
     for (const effect of this.#volumes.pump(this.#now.nowMs)) this.#outbox.push(effect)
-    const contactAgeMs = this.#contact.ageMs(this.#now.bootMs)
-    for (const effect of this.#worker.pump(this.#now, contactAgeMs)) {
+    const fenceAgeMs = this.#contact.fenceAgeMs(this.#now.bootMs)
+    for (const effect of this.#worker.pump(this.#now, fenceAgeMs)) {
       if (effect.kind === 'report') this.#reporter.enqueue(effect.taskId, effect.status)
       else if (effect.kind === 'forgotten') this.#reporter.forget(effect.taskId)
-      else this.#outbox.push(effect)
+      else if (effect.kind === 'operation') {
+        const operation = withGraceLeft(effect.operation, this.#lossLimits, fenceAgeMs)
+        this.#outbox.push({ ...effect, operation })
+      } else this.#outbox.push(effect)
     }
   }
 
@@ -580,6 +702,8 @@ export class Agent {
       managers: this.#managers.list(),
       formerManagers: this.#managers.listFormer(),
       contact: stopAfterMs === undefined ? undefined : this.#contact.save(),
+      lossLimits: this.#lossLimits,
+      extendedBootMs: this.#contact.extendedMs,
     }
     const state = this.#saved.encode(rest, this.#worker.listRecords())
     this.#outbox.push({ kind: 'persist', version, state })

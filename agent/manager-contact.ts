@@ -10,6 +10,7 @@
  * have already replaced.
  */
 import type { Contact as SavedContact } from '../proto/gen/agent.ts'
+import { getExtensionMs } from '../rules/fence.ts'
 
 /**
  * The agent keeps the send times of at most this many unanswered heartbeats. It ignores answers to
@@ -42,16 +43,44 @@ export class ManagerContact {
    * running.
    */
   #pendingMs: number | undefined
+  #extendedMs: number
 
   /**
    * `saved` is the last manager contact time that a previous agent process wrote to disk. It is
    * ignored if the host has rebooted since.
    */
-  constructor(bootId: string, saved: SavedContact | undefined) {
+  constructor(bootId: string, saved: SavedContact | undefined, extendedMs = 0) {
     this.#bootId = bootId
     const isOfThisBoot = bootId !== '' && saved?.bootId === bootId
     this.#lastMs = isOfThisBoot ? saved.bootMs : undefined
     this.#savedMs = this.#lastMs
+    this.#extendedMs = isOfThisBoot ? extendedMs : 0
+  }
+
+  /** The time since boot until which the managers certainly wait for this node, or 0. */
+  get extendedMs(): number {
+    return this.#extendedMs
+  }
+
+  /** Records that the managers have stored a goodbye that was sent at `sentMs`. */
+  extend(sentMs: number, returnMs: number): void {
+    this.#lastMs = sentMs
+    this.#extendedMs = Math.floor(sentMs) + getExtensionMs(returnMs)
+  }
+
+  /**
+   * Lets the fences count from now at the latest. This must be on disk before the next hello. The
+   * managers forget their promise when the node registers, and their answer may never arrive.
+   */
+  endExtension(bootMs: number): void {
+    this.#lastMs = Math.max(this.#lastMs ?? 0, Math.min(this.#extendedMs, bootMs))
+    this.#extendedMs = 0
+  }
+
+  /** Returns for how long the fences have been running. */
+  fenceAgeMs(bootMs: number): number {
+    const ageMs = this.ageMs(bootMs)
+    return Number.isFinite(ageMs) ? Math.min(ageMs, bootMs - this.#extendedMs) : ageMs
   }
 
   /**
@@ -98,9 +127,9 @@ export class ManagerContact {
     this.#pendingMs = undefined
   }
 
-  /** The time of the last contact, in milliseconds since boot. Undefined if there was none. */
-  get lastMs(): number | undefined {
-    return this.#lastMs
+  /** The time since boot from which the fences count. Undefined if there was no contact. */
+  get fenceFromMs(): number | undefined {
+    return this.#lastMs === undefined ? undefined : Math.max(this.#lastMs, this.#extendedMs)
   }
 
   /**

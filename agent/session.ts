@@ -331,17 +331,27 @@ export class Session {
   }
 
   /**
-   * Ends the session permanently. If connected, the agent first sends a goodbye message. `returnMs`
+   * Ends the session until `resume`. If connected, the agent first sends a goodbye message. `returnMs`
    * tells the manager how long the daemon expects to be away, in milliseconds.
    */
-  close(returnMs: number): void {
+  close(returnMs: number, timeoutMs: number = GOODBYE_TIMEOUT_MS): void {
     const state = this.#state
     if (state.kind === 'hello' || state.kind === 'running') {
       this.#push(state.stream, { kind: 'goodbye', goodbye: { returnMs } })
-      const untilMs = this.#nowMs + GOODBYE_TIMEOUT_MS
+      const untilMs = this.#nowMs + timeoutMs
       this.#state = { kind: 'closing', id: state.stream.id, untilMs }
     } else if (state.kind === 'dialing') this.#hangUp(state.id)
     else if (state.kind === 'idle') this.#state = { kind: 'closed' }
+  }
+
+  /** Lets a closed session dial again. */
+  resume(): void {
+    if (this.#state.kind === 'closed') this.#state = { kind: 'idle', dialMs: this.#nowMs }
+  }
+
+  /** Whether this is the stream that is open, or is being opened. */
+  isCurrent(session: number): boolean {
+    return this.#idOf() === session
   }
 
   /**

@@ -297,6 +297,20 @@ export function planFence(record: TaskRecord, wallMs: number): Step | undefined 
   return { kind: 'become', record: asFencing(record) }
 }
 
+/**
+ * Like `planFence`, for the shutdown of the host. A task that has not started ends too, because the
+ * managers would otherwise wait for its fence.
+ */
+export function planHostFence(record: TaskRecord, wallMs: number): Step | undefined {
+  const { task, status, operation, ending, isForgotten } = record
+  if (ending !== undefined || isTerminal(status.state)) return planFence(record, wallMs)
+  if (operation?.kind === 'start') return undefined
+  if (isForgotten || !isWanted(task.desiredState)) return planShutdown(record, wallMs)
+  const end: Ending = { state: 'failed', error: 'task: its host was shut down', isFenced: true }
+  if (wasStarted(status.state)) return { kind: 'become', record: { ...record, ending: end } }
+  return { kind: 'become', record: transition(record, { ...end, wallMs }) }
+}
+
 function asFencing(record: TaskRecord): TaskRecord {
   const error = `task: no manager was reached for ${formatMilliseconds(getStopAfterMs(record.task))}`
   return { ...record, ending: { state: 'failed', error, isFenced: true } }
@@ -610,7 +624,8 @@ function afterStart(record: TaskRecord, started: Started | undefined, wallMs: nu
   const { containerId, pid, hostPorts, networks = [], exposedPorts = [] } = started
   // A container adopted after a daemon restart keeps its original start time.
   const startedMs = record.status.container?.startedMs || wallMs
-  const container = { containerId, pid, exitCode: 0, startedMs, exposedPorts }
+  const imageVolumes = started.imageVolumes ?? []
+  const container = { containerId, pid, exitCode: 0, startedMs, exposedPorts, imageVolumes }
   return { ...running, status: { ...running.status, container, hostPorts, networks } }
 }
 

@@ -60,6 +60,7 @@ import {
   observeProbe,
   observePull,
   planFence,
+  planHostFence,
   planStep,
   reassign,
   refuse,
@@ -196,6 +197,8 @@ export class Worker {
    */
   #mayStartOrStop = false
   #isLeaving = false
+  /** The fenced tasks that end because the host shuts down. No task starts once this is set. */
+  #endingWithHost: ReadonlySet<Entry> | undefined
   /**
    * The IDs of the tasks that were removed because the node is leaving the cluster. Their records
    * stay on disk, so that the tasks do not start again if the daemon crashes and the managers
@@ -334,6 +337,22 @@ export class Worker {
     this.#removeLeftovers(wallMs)
   }
 
+  /** Ends the fenced tasks, because the host shuts down. */
+  fenceAll(): void {
+    // Older managers may send each successor here too, so later tasks are left alone.
+    this.#endingWithHost = new Set(
+      [...this.#busy].filter(({ record }) => getStopAfterMs(record.task) > 0),
+    )
+  }
+
+  /** Returns the fenced tasks whose end the host's shutdown has to wait for. */
+  listUnended(): readonly Task[] {
+    return [...(this.#endingWithHost ?? this.#busy)]
+      .filter(({ reported }) => reported === undefined || !isTerminal(reported.state))
+      .map(({ record }) => record.task)
+      .filter((task) => getStopAfterMs(task) > 0)
+  }
+
   operationDone(id: number, result: OperationResult, now: Now): void {
     const entry = this.#entries.get(this.#operations.get(id) ?? '')
     assert(entry?.record.operation?.id === id, 'only an operation under way can be done', { id })
@@ -436,6 +455,7 @@ export class Worker {
       // after startup, before the agent has connected to a manager. The task's time limit may have
       // expired while the daemon was down.
       if (isCutOff(entry.record, contactAgeMs)) this.#fence(entry, effects, now)
+      else if (this.#endingWithHost?.has(entry)) this.#fence(entry, effects, now)
       else if (this.#mayStartOrStop) {
         this.#proceed(entry, effects, now)
         this.#probe(entry, effects, now)
@@ -568,13 +588,15 @@ export class Worker {
    * decision is lost in a crash, the restarted daemon makes it again.
    */
   #fence(entry: Entry, effects: WorkerEffect[], now: Now): void {
+    const isHostGoing = this.#endingWithHost?.has(entry) === true
     for (;;) {
-      const step = planFence(entry.record, now.wallMs)
+      const step = (isHostGoing ? planHostFence : planFence)(entry.record, now.wallMs)
       if (step?.kind === 'become') {
-        this.#log.warn(
-          { task: entry.record.task.id },
-          'stopping the task because no manager could be reached',
-        )
+        if (!isHostGoing)
+          this.#log.warn(
+            { task: entry.record.task.id },
+            'stopping the task because no manager could be reached',
+          )
         this.#update(entry, step.record)
       } else {
         const isDue = entry.record.failures === 0 || now.nowMs >= entry.retryMs
@@ -612,6 +634,7 @@ export class Worker {
     if (entry.record.failures === 0 && mustDrain(entry.record) && !this.#hasDrained(entry, nowMs))
       return false
     const usesVolumes = operation === 'prepare' || operation === 'start'
+    if (usesVolumes && this.#endingWithHost !== undefined) return false
     if (usesVolumes && this.#volumes.findHomes(entry.record.task) === undefined) return false
     return operation !== 'prepare' || this.#preparing < PREPARING_MAX
   }
@@ -636,7 +659,9 @@ export class Worker {
   #hasDrained(entry: Entry, nowMs: number): boolean {
     entry.endByMs ??= nowMs + DRAIN_MAX_MS
     const isLeftAlone = entry.endIndex <= this.#settledIndex
-    return (isLeftAlone && hasWaited(entry, DRAIN_MS, nowMs)) || nowMs >= entry.endByMs
+    // While a volume is closed, no successor serves, so each wait lengthens the outage.
+    const drainMs = this.#volumes.findHomes(entry.record.task) === undefined ? 0 : DRAIN_MS
+    return (isLeftAlone && hasWaited(entry, drainMs, nowMs)) || nowMs >= entry.endByMs
   }
 
   #operate(entry: Entry, kind: OperationKind): WorkerEffect {

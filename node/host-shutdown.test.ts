@@ -4,11 +4,12 @@
  */
 import { readFileSync } from 'node:fs'
 import { expect, test, vi } from 'vitest'
+import { getStopMs, HAND_OVER_MAX_MS, STOP_MAX_MS } from '../agent/host-shutdown.ts'
 import type { Runtime } from '../engine/runtime/runtime.ts'
 import { type Log, silentLog } from '../lib/log.ts'
 import { emptyTask, type Task } from '../proto/gen/objects.ts'
 import { emptyContainerSpec, emptyTaskSpec } from '../proto/gen/specs.ts'
-import { getStopMs, STOP_MAX_MS, stopContainers } from './host-shutdown.ts'
+import { stopContainers } from './host-shutdown.ts'
 
 const task = (id: string): Task => ({ ...emptyTask, id })
 
@@ -95,10 +96,10 @@ test('systemd stops the daemon first, gives it enough time, and leaves the conta
   // systemd stops units in reverse start order. The daemon starts after its helper process (the
   // keeper) and after the network, so it stops before both.
   expect(readSetting('tsswarm.service', 'After')).toEqual(
-    expect.arrayContaining(['tsswarm-keeper.service', 'network-online.target']),
+    expect.arrayContaining(['tsswarm-keeper.service', 'network-online.target', 'local-fs.target']),
   )
   expect(timeout).toMatch(/^\d+min$/)
-  expect(Number.parseInt(timeout, 10) * 60_000).toBeGreaterThan(STOP_MAX_MS)
+  expect(Number.parseInt(timeout, 10) * 60_000).toBeGreaterThan(HAND_OVER_MAX_MS + 2 * STOP_MAX_MS)
   for (const unit of ['tsswarm.service', 'tsswarm-keeper.service'])
     expect(readSetting(unit, 'KillMode')).toEqual(['process'])
 })

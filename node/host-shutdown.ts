@@ -4,8 +4,9 @@
  * does, using each container's stop signal and grace period. `deploy/systemd/tsswarm.slice` keeps
  * systemd from stopping the containers before the daemon does.
  */
+
+import { getStopMs } from '../agent/host-shutdown.ts'
 import type { Runtime } from '../engine/runtime/runtime.ts'
-import { STOP_GRACE_MS } from '../lib/docker/defaults.ts'
 import { raceTimeout } from '../lib/io/timeout.ts'
 import type { Log } from '../lib/log.ts'
 import type { Task } from '../proto/gen/objects.ts'
@@ -13,13 +14,6 @@ import { hasSystemd } from './keeper/cgroup.ts'
 import type { KeeperClient } from './keeper/client/keeper-client.ts'
 
 const ANSWER_MS = 2_000
-/** Extra time on top of the grace period, because the kernel may take a while to kill processes. */
-const KILL_MARGIN_MS = 10_000
-/**
- * The time limit for stopping all containers when the host shuts down. Longer grace periods are
- * capped at this value. It must be lower than TimeoutStopSec in the daemon's systemd unit.
- */
-export const STOP_MAX_MS = 570_000
 
 /**
  * Returns true if systemd is shutting the host down. Returns false otherwise, or if systemd's state
@@ -37,14 +31,6 @@ export async function isHostShuttingDown(keeper: Pick<KeeperClient, 'run'>): Pro
   } catch {
     return false
   }
-}
-
-/**
- * Returns the time limit for stopping these tasks in parallel, based on the longest grace period.
- */
-export function getStopMs(tasks: readonly Task[]): number {
-  const graces = tasks.map(({ spec }) => spec?.container?.stopGraceMs ?? STOP_GRACE_MS)
-  return Math.min(STOP_MAX_MS, Math.max(0, ...graces) + KILL_MARGIN_MS)
 }
 
 /**

@@ -214,9 +214,10 @@ async function main(config: Config, log: Log): Promise<void> {
     if (isStopping) return
     isStopping = true
     log.info({}, 'stopping')
-    await api.close()
-    standalone?.close()
-    await node.stop()
+    await node.stop(async () => {
+      await api.close()
+      standalone?.close()
+    })
     await runtime.close()
     await Promise.all([logShipping.close(), audit.close()])
     log.info({}, 'stopped')

@@ -32,6 +32,7 @@ import type {
   RootCa,
   Task,
 } from '../proto/gen/objects.ts'
+import { RESTART_RETURN_MS } from '../rules/fence.ts'
 import { isStandaloneId } from '../rules/standalone-id.ts'
 import { CONTROL_PORT } from '../rules/swarm-ports.ts'
 import { AgentShell } from './agent/agent-shell.ts'
@@ -58,6 +59,7 @@ import type { KeyAndCertificate, Signer } from './io/signing.ts'
 import { newStateFile } from './io/state-file.ts'
 import { newStateSeal } from './io/state-seal.ts'
 import type { ManagerRole } from './manager/manager-role.ts'
+import { pauseFencedNodes } from './manager/quorum-pause.ts'
 import { resolveAdvertise, resolveDataPath } from './membership/advertise.ts'
 import { createCluster, type RestoredCluster } from './membership/cluster-creation.ts'
 import { GroupMember, raftAddrOf } from './membership/group-member.ts'
@@ -82,11 +84,8 @@ export const LOCKED =
   'Swarm is encrypted and needs to be unlocked before it can be used. Please use "docker swarm unlock" to unlock it.'
 const REMOVED =
   'This node was removed from the swarm. To join again, run "tsswarm leave --force" here, and then the command that "tsswarm join-token worker" prints on a manager.'
-/**
- * The expected downtime that the daemon announces to the cluster when it stops. The node's tasks
- * are rescheduled only if the daemon stays down longer than this.
- */
-const EXPECTED_DOWNTIME_MS = 60_000
+/** How long the other nodes' fenced tasks outlast a reboot that takes the quorum with it. */
+const REBOOT_RETURN_MS = 5 * 60_000
 /**
  * How often the node checks whether its certificate needs renewal, and retries a failed role
  * change.
@@ -583,16 +582,21 @@ export class Node {
    * what is shutting down:
    * - Only the daemon: the node tells the cluster when it expects to be back, and its tasks keep
    *   running.
-   * - The whole host: the daemon stops the containers, and the cluster replaces the tasks
-   *   immediately.
+   * - The whole host: the node hands its volumes over and stops the containers, and the cluster
+   *   replaces the tasks immediately. `closeApi` is called only after the handover.
    */
-  async stop(): Promise<void> {
+  async stop(closeApi: () => Promise<void>): Promise<void> {
     clearInterval(this.#checkTimer)
     this.#search.close()
     const { isHostShuttingDown, listStandalone, runtime, log } = this.#options
     const isGoing = await isHostShuttingDown()
+    if (!isGoing) await closeApi()
     await this.manager?.handOver()
-    await this.#agent?.stop(isGoing ? 0 : EXPECTED_DOWNTIME_MS)
+    await (isGoing ? this.#agent?.shutDown() : this.#agent?.stop(RESTART_RETURN_MS))
+    if (isGoing) await closeApi()
+    const { manager, identity } = this
+    const returnMs = isGoing ? REBOOT_RETURN_MS : RESTART_RETURN_MS
+    if (manager && identity) await pauseFencedNodes(manager.shell, identity.claims.nodeId, returnMs)
     await this.manager?.close()
     await this.#images?.close()
     const running = [...(this.#agent?.listRunning() ?? []), ...listStandalone()]

@@ -1,7 +1,21 @@
-/** Says when a node without contact has killed a task whose volume has `max-loss` (docs/volumes.md). */
+/** The times of a fence that nodes, managers and commands must agree on (docs/disconnect.md). */
 import { SECOND_MS } from '../lib/clock.ts'
 
 const GRACE_MIN_MS = 2 * SECOND_MS
+/** How long the managers wait for a daemon that restarts. */
+export const RESTART_RETURN_MS: number = 60 * SECOND_MS
+/** The managers wait no longer than this, whatever a node announces. */
+const RETURN_MAX_MS = 3_600 * SECOND_MS
+/**
+ * A manager confirms a goodbye by ending the stream without an error. One of an older release also
+ * does that when it gives up after 10 s, so only an end within this time counts.
+ */
+export const GOODBYE_ANSWER_MS: number = 5 * SECOND_MS
+
+/** Returns by how much a confirmed goodbye puts the fences off. Each clock may be wrong by 10%. */
+export function getExtensionMs(returnMs: number): number {
+  return Math.floor((Math.min(returnMs, RETURN_MAX_MS) * 9) / 11)
+}
 
 /**
  * Returns the time from the last contact until both the agent and the keeper send SIGKILL. A task

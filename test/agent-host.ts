@@ -69,6 +69,8 @@ export class Host {
    * task, such as `start t1`.
    */
   readonly operations: Map<string, number> = new Map()
+  /** The grace period of each `stop` operation. */
+  readonly stopGraces: (number | undefined)[] = []
   readonly cancelled: number[] = []
   persists: Extract<AgentOutput, { kind: 'persist' }>[] = []
   /** The state that the agent last wrote to its simulated disk. */
@@ -210,6 +212,7 @@ export class Host {
   #note(output: AgentOutput): void {
     if (output.kind === 'operation') {
       const { kind, task: subject } = output.operation
+      if (kind === 'stop') this.stopGraces.push(subject.spec?.container?.stopGraceMs)
       this.operations.set(`${kind} ${subject.id}`, output.id)
     } else if (output.kind === 'persist')
       this.persists.push({ ...output, state: output.state.slice() })

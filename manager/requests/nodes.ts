@@ -10,8 +10,10 @@ import type { NodeRemove, NodeUpdate } from '../../proto/gen/control.ts'
 import type { Node } from '../../proto/gen/objects.ts'
 import { encodeNodeSpec, type NodeSpec } from '../../proto/gen/specs.ts'
 import { getCluster } from '../ca/ca.ts'
+import { isFenced } from '../model/disconnect.ts'
 import { revoke } from '../model/keys/revocation.ts'
 import { nameOfNode } from '../model/node.ts'
+import { isDead } from '../model/task.ts'
 import { requireVersion } from '../store/change.ts'
 import type { Handle, HandlerContext } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
@@ -69,7 +71,7 @@ function getDrainUntilMs(node: Node, spec: NodeSpec, now: number): number {
  * Removes a node from the cluster. Its tasks are replaced by tasks on other nodes. The machine can
  * rejoin the swarm only as a new node.
  */
-export const handleNodeRemove: Handle<NodeRemove> = (view, { id, force }, { wallMs }) => {
+export const handleNodeRemove: Handle<NodeRemove> = (view, { id, force }, { now, wallMs }) => {
   const node = getNode(view, id)
   if (node.member !== undefined)
     throw new SwarmError(
@@ -81,6 +83,14 @@ export const handleNodeRemove: Handle<NodeRemove> = (view, { id, force }, { wall
     throw new SwarmError(
       'failed-precondition',
       `node ${nameOfNode(node)} is not down and can't be removed: let it leave first, or remove it by force`,
+      { facts: { state } },
+    )
+  // The node has put its fences off, and a removal would forget until when.
+  const fenced = [...view.tasks.by('node', id)].find((task) => isFenced(task) && !isDead(task))
+  if (state === 'disconnected' && fenced !== undefined)
+    throw new SwarmError(
+      'failed-precondition',
+      `node ${nameOfNode(node)} has announced its return, and service ${fenced.serviceAnnotations?.name} may still run there: try again in ${Math.max(1, Math.ceil((node.returnUntilMs - now) / 1_000))} s`,
       { facts: { state } },
     )
   return {

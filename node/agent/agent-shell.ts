@@ -78,7 +78,7 @@ export class AgentShell implements LoopPart {
   #volumeJobs: VolumeJobs
   readonly streams: ContainerStreams
   #credentials: TlsCredentials | undefined
-  #done: (() => void) | undefined
+  #done: PromiseWithResolvers<void> | undefined
   #isEnded = false
 
   constructor(options: AgentShellOptions) {
@@ -186,19 +186,28 @@ export class AgentShell implements LoopPart {
     await this.#end({ kind: 'stop', returnMs })
   }
 
+  /** Hands the volumes over and ends the fenced tasks, because the host shuts down. */
+  async shutDown(): Promise<void> {
+    await this.#end({ kind: 'shut-down' })
+  }
+
+  /** Leaves the managers alone for at most `returnMs`, with extended fences. 0 ends the pause. */
+  pause(returnMs: number): void {
+    this.#step(returnMs > 0 ? { kind: 'pause', returnMs, quietMs: returnMs } : { kind: 'resume' })
+  }
+
   /** Stops and removes all of this node's tasks when the node leaves the swarm. */
   async leave(): Promise<void> {
     await this.#end({ kind: 'leave' })
   }
 
   async #end(
-    input: { readonly kind: 'stop'; readonly returnMs: number } | { readonly kind: 'leave' },
+    input: Extract<AgentInput, { readonly kind: 'stop' | 'shut-down' | 'leave' }>,
   ): Promise<void> {
-    const done = new Promise<void>((resolve) => {
-      this.#done = resolve
-    })
-    this.#step(input)
-    await done
+    // The API stays open during a shutdown of the host, so `leave` can come on top of it.
+    if (this.#done === undefined) this.#step(input)
+    this.#done ??= Promise.withResolvers()
+    await this.#done.promise
     this.#isEnded = true
     this.#options.loop.remove(this)
     this.#logs.close()
@@ -259,7 +268,7 @@ export class AgentShell implements LoopPart {
         this.#options.onManagers(output.managers)
         break
       case 'done':
-        this.#done?.()
+        this.#done?.resolve()
         break
       default:
         output satisfies never
@@ -448,6 +457,9 @@ export class AgentShell implements LoopPart {
         break
       case 'openStream':
         this.streams.dial(command.body.openStream)
+        break
+      // The agent obeys this command itself.
+      case 'pause':
         break
       case undefined:
         this.#options.log.warn({}, 'ignored a command from a newer version')

@@ -3,6 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, utimesSync, writeFileSync } from 'node:
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { getKeeperTimes } from '../../agent/fence-times.ts'
 import { readBootMs } from '../../lib/io/clock.ts'
 import { silentLog } from '../../lib/log.ts'
 import { getFenceMs } from '../../manager/model/disconnect.ts'
@@ -57,7 +58,7 @@ function restartKeeper(): void {
 }
 
 function renew(isStopping = false): void {
-  leases.set([{ task: TASK, contactBootMs: startMs + passedMs, isStopping }])
+  leases.set([{ task: TASK, ...getKeeperTimes(TASK, [], startMs + passedMs), isStopping }])
 }
 
 function pass(ms: number): void {
@@ -147,7 +148,7 @@ test('a new keeper ignores the leases if a release without leases has run since'
 })
 
 test('an overdue task gets its grace period only if it had no lease', () => {
-  const overdue = [{ task: TASK, contactBootMs: 0, isStopping: true }]
+  const overdue = [{ task: TASK, ...getKeeperTimes(TASK, [], 0), isStopping: true }]
   const nowBootMs = readBootMs()
   const readKillMs = (): number | undefined => new FenceFiles(folder).readLeases()[0]?.killBootMs
 

@@ -4,19 +4,14 @@
  * ends, because the managers replace the tasks of a stopped daemon too.
  */
 import type { FencedTask } from '../../agent/agent.ts'
-import { getStopAfterMs } from '../../agent/task.ts'
+import { KEEPER_LAG_MS } from '../../agent/fence-times.ts'
 import type { Exit, Runtime } from '../../engine/runtime/runtime.ts'
-import { SECOND_MS } from '../../lib/clock.ts'
-import { STOP_GRACE_MS } from '../../lib/docker/defaults.ts'
 import { isEqual } from '../../lib/equal.ts'
 import { readBootMs } from '../../lib/io/clock.ts'
 import type { Log } from '../../lib/log.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import { findSignal } from '../../rules/signal.ts'
 import type { FenceFiles, Lease } from '../io/fence-files.ts'
-
-/** The agent's head start. It is half of the time that the managers allow for a busy host. */
-const KEEPER_LAG_MS = 5 * SECOND_MS
 
 export type FenceLeasesOptions = {
   readonly files: FenceFiles
@@ -40,14 +35,18 @@ export class FenceLeases {
   /** Replaces all leases. It must be called before any of the tasks is started. */
   set(tasks: readonly FencedTask[]): void {
     // After an upgrade from a release without leases, an overdue task still gets its grace period.
-    this.#earliestBootMs ??= this.#options.files.readLeases().length === 0 ? readBootMs() : 0
+    this.#earliestBootMs ??=
+      this.#options.files.readLeases().length === 0 ? readBootMs() + KEEPER_LAG_MS : 0
     const earliestBootMs = this.#earliestBootMs
-    const leases = tasks.map(({ task, contactBootMs, isStopping }) => {
-      const stopBootMs =
-        Math.max(contactBootMs + getStopAfterMs(task), earliestBootMs) + KEEPER_LAG_MS
-      const killBootMs = stopBootMs + (task.spec?.container?.stopGraceMs ?? STOP_GRACE_MS)
+    const leases = tasks.map(({ task, stopBootMs, killBootMs, isStopping }) => {
+      const lateMs = Math.max(0, earliestBootMs - stopBootMs)
       const signal = isStopping ? 0 : this.#getSignal(task)
-      return { taskId: task.id, signal, stopBootMs, killBootMs }
+      return {
+        taskId: task.id,
+        signal,
+        stopBootMs: stopBootMs + lateMs,
+        killBootMs: killBootMs + lateMs,
+      }
     })
     if (isEqual(leases, this.#leases)) return
     this.#leases = leases

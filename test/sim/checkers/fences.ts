@@ -64,6 +64,8 @@ export class FenceChecker {
   readonly #exempt: Set<string> = new Set()
   /** Tasks whose containers are running but that the managers do not know about. */
   readonly #forgotten: Set<string> = new Set()
+  /** The agent processes whose hosts shut down. */
+  readonly #shuttingDown: Set<string> = new Set()
   readonly #contacts: Map<string, Contact> = new Map()
   /** The time of each host's last contact with the managers, by any of its agent processes. */
   readonly #contactMs: Map<string, number> = new Map()
@@ -149,6 +151,11 @@ export class FenceChecker {
     if (contact.lastMs !== undefined) this.#contactMs.set(id, contact.lastMs)
   }
 
+  /** Allows this agent process to stop its fenced tasks, because its host shuts down. */
+  shutsDown({ instance }: Process): void {
+    this.#shuttingDown.add(instance)
+  }
+
   contactMs(nodeId: string): number {
     return this.#contactMs.get(nodeId) ?? 0
   }
@@ -168,6 +175,7 @@ export class FenceChecker {
   }
 
   #isDue({ id, instance }: Process, task: Task, nowMs: number): boolean {
+    if (this.#shuttingDown.has(instance)) return true
     const contact = this.#contacts.get(id)
     if (contact?.instance !== instance || contact.lastMs === undefined) return true
     return nowMs - contact.lastMs >= (task.spec?.disconnect?.stopAfterMs ?? 0) * RATE_MIN
