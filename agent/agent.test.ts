@@ -579,10 +579,24 @@ function live(taskId: string): Container {
   return container(taskId, 'running')
 }
 
-function checked(id: string, retries = 2): Task {
-  const healthcheck = { ...emptyHealthcheck, test: ['CMD', 'x'], intervalMs: 1_000, retries }
+function checked(id: string, retries = 2, intervalMs = 1_000): Task {
+  const healthcheck = { ...emptyHealthcheck, test: ['CMD', 'x'], intervalMs, retries }
   return { ...assigned(id), spec: task({ spec: { container: { healthcheck } } }).spec }
 }
+
+test('a new task is checked early, and an early failure does not count', () => {
+  const host = new Host()
+  host.run()
+  host.assign(full(5, [checked('t1', 1, 10_000)]))
+  host.done('prepare t1')
+  host.done('start t1')
+  for (const exitCode of [1, 0]) {
+    host.wait(400)
+    host.probed(exitCode)
+  }
+
+  expect(host.reported()).toEqual({ t1: 'running' })
+})
 
 function withStarted(): Host {
   const host = new Host()

@@ -674,7 +674,9 @@ export class Agent {
     // Configure networks before starting the tasks that use them.
     const news = this.#networks.take(() => this.#worker.listTasks())
     if (news !== undefined) this.#outbox.push({ kind: 'networks', ...news })
-    for (const effect of this.#volumes.pump(this.#now.nowMs)) this.#outbox.push(effect)
+    const contactAgeMs = this.#contact.ageMs(this.#now.bootMs)
+    const isCutOff = this.#session.kind !== 'running' || contactAgeMs > 2 * this.#session.periodMs
+    for (const effect of this.#volumes.pump(this.#now.nowMs, isCutOff)) this.#outbox.push(effect)
     const fenceAgeMs = this.#contact.fenceAgeMs(this.#now.bootMs)
     for (const effect of this.#worker.pump(this.#now, fenceAgeMs)) {
       if (effect.kind === 'report') this.#reporter.enqueue(effect.taskId, effect.status)

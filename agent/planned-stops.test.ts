@@ -3,13 +3,18 @@ import { describe, expect, test } from 'vitest'
 import { defined } from '../lib/assert.ts'
 import { SwarmError } from '../lib/errors.ts'
 import { getFenceMs } from '../manager/model/disconnect.ts'
+import { emptyNetworkAddress } from '../proto/gen/objects.ts'
 import { emptyVolumeHome, emptyVolumeOrders, type VolumeOrders } from '../proto/gen/volumes.ts'
 import { change, container, full, Host } from '../test/agent-host.ts'
 import { task } from '../test/build.ts'
 import { volumeMount } from '../test/volume-swarm.ts'
 import { HAND_OVER_MAX_MS } from './host-shutdown.ts'
 
-const PLACE = { nodeId: 'n1', status: { state: 'assigned' }, networks: [{}] } as const
+const PLACE = {
+  nodeId: 'n1',
+  status: { state: 'assigned' },
+  networks: [emptyNetworkAddress],
+} as const
 const SPEC = { disconnect: { stopAfterMs: 10_000 }, container: { mounts: [volumeMount('data')] } }
 const DB = task({ ...PLACE, id: 'db', spec: SPEC })
 const WEB = task({ ...PLACE, id: 'web' })
@@ -190,7 +195,7 @@ describe('the shutdown of the host', () => {
 
     order(host, { mayShutDown: true }, [{ ...DB, id: 'next' }])
     live(host, 1_000)
-    expect([host.underway(), count(host, 'goodbye')]).toEqual([['prepare next', 'stop db'], 0])
+    expect([host.underway(), count(host, 'goodbye')]).toEqual([['stop db'], 0])
     host.done('stop db')
     expect(host.reported()).toEqual({ db: 'failed', next: 'failed', web: 'running' })
     expect(host.sent.at(-1)).toEqual({ kind: 'goodbye', goodbye: { returnMs: 0 } })

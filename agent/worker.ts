@@ -14,10 +14,11 @@
 import {
   beginProbe,
   cancelProbe,
+  getProbe,
   isDue,
   type Now,
   type ProbeResult,
-  schedule,
+  scheduleForTask,
 } from '../engine/runtime/health.ts'
 import type { Container, Exit, Probe, PullProgress } from '../engine/runtime/runtime.ts'
 import { assert } from '../lib/assert.ts'
@@ -616,11 +617,10 @@ export class Worker {
       effects.push({ kind: 'cancel', id: watch.probe.id })
       entry.record = { ...record, watch: cancelProbe(watch) }
     } else if (watch.schedule === undefined) {
-      entry.record = { ...record, watch: schedule(watch, record.status.timestampMs, now) }
+      entry.record = { ...record, watch: scheduleForTask(watch, record.status.timestampMs, now) }
     } else if (isDue(watch, now.nowMs)) {
       const id = this.#nextOperation(record.task.id)
-      const { test, timeoutMs } = watch.check
-      effects.push({ kind: 'probe', id, task: record.task, probe: { test, timeoutMs } })
+      effects.push({ kind: 'probe', id, task: record.task, probe: getProbe(watch, now.nowMs) })
       entry.record = { ...record, watch: beginProbe(watch, id, now) }
     }
   }

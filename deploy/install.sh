@@ -32,6 +32,8 @@ package_mode=--dnf
 end_seconds=60
 # How many seconds the daemon may take to answer. A host with an emulated CPU needs minutes.
 start_seconds=900
+# How many seconds the managers wait for the restarted daemon of a node with fenced tasks.
+return_seconds=120
 
 fail() {
   printf 'install.sh: %s\n' "$*" >&2
@@ -211,6 +213,14 @@ start_stand_in() {
     timeout 30 head -n 1 | grep . || true
 }
 
+# Stops the daemon in a way that lets fenced tasks outlast a slow start. A daemon of an older release
+# does not see to that itself.
+stop_for_restart() {
+  id=$(systemctl show --property MainPID --value tsswarm.service)
+  "$target/bin/node" "$target/node/announce-restart/main.js" "$id" $return_seconds </dev/null 2>&1 |
+    { read -r _ || true; systemctl stop tsswarm.service || true; grep . || true; }
+}
+
 fail_start() {
   say 'The journal of the daemon ends with:' >&2
   journalctl --unit tsswarm.service --lines 15 --output cat --no-pager >&2 || true
@@ -373,11 +383,15 @@ if has_systemd; then
     # shellcheck disable=SC2086
     systemctl enable $units >/dev/null 2>&1
     start_stand_in
+    # A lost connection must not leave the daemon stopped.
+    trap '' HUP INT
+    ! ls /run/tsswarm/*/fences/leases.json >/dev/null 2>&1 || stop_for_restart
     # Containers continue during the restart, because the new keeper takes over their pipes and
     # ports (docs/contributing/keeper.md).
     # shellcheck disable=SC2086
     systemctl restart $units ||
       fail "systemd cannot start the units: see 'systemctl status $units'"
+    trap - HUP INT
     await_daemon
   fi
 fi

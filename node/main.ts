@@ -42,6 +42,7 @@ import { openBuilds } from './open-builds.ts'
 import { openStandalone } from './open-standalone.ts'
 import { describeNode, findApiSocket, offered, openRuntime } from './runtime.ts'
 import { type Config, readConfigOrExit } from './settings/config.ts'
+import { watchUpgradePause } from './upgrade-pause.ts'
 
 /** How often the daemon sends the node's current description to the cluster. */
 const DESCRIBE_MS = 20_000
@@ -210,6 +211,7 @@ async function main(config: Config, log: Log): Promise<void> {
   node.watch((deliveries, view) => logReplacedData(log, deliveries, view))
   watchDisk(config.stateDirectory, tryRefresh)
   watchHeldVersion(tryRefresh)
+  watchUpgradePause((returnMs) => node.agent?.pause(returnMs))
   const stop = async (): Promise<void> => {
     if (isStopping) return
     isStopping = true

@@ -61,6 +61,7 @@ import { newStateSeal } from './io/state-seal.ts'
 import type { ManagerRole } from './manager/manager-role.ts'
 import { pauseFencedNodes } from './manager/quorum-pause.ts'
 import { resolveAdvertise, resolveDataPath } from './membership/advertise.ts'
+import { CloneGuard } from './membership/clone-guard.ts'
 import { createCluster, type RestoredCluster } from './membership/cluster-creation.ts'
 import { GroupMember, raftAddrOf } from './membership/group-member.ts'
 import { notifyLeave } from './membership/join.ts'
@@ -73,7 +74,7 @@ import { RoleChanges } from './membership/role-changes.ts'
 import { HealthMonitor } from './problems/health-monitor.ts'
 import { findApiSocket } from './runtime.ts'
 import type { Config } from './settings/config.ts'
-import { newUnasked, reachHome, releaseVolume } from './volumes/volume-calls.ts'
+import { askForHome, newUnasked, reachHome, releaseVolume } from './volumes/volume-calls.ts'
 import { addVolumeService } from './volumes/volume-server.ts'
 
 /**
@@ -127,12 +128,13 @@ export type NodeOptions = {
   readonly listStandalone: () => readonly Task[]
 }
 
-type NodeState = 'inactive' | 'pending' | 'active' | 'locked'
+type NodeState = 'inactive' | 'pending' | 'active' | 'locked' | 'error'
 
 export class Node {
   readonly #options: NodeOptions
   readonly #vault: KeyVault
   readonly #identity: OwnIdentity
+  readonly #clone: CloneGuard
   readonly #member: GroupMember
   readonly #manager: LocalManager
   readonly #roles: RoleChanges
@@ -154,6 +156,7 @@ export class Node {
     const listManagers = (identity: Identity) => this.#managersToAsk(identity)
     this.#options = options
     this.#vault = new KeyVault(stateDirectory)
+    this.#clone = new CloneGuard({ config, vault: this.#vault, log })
     this.#identity = new OwnIdentity({
       stateDirectory,
       vault: this.#vault,
@@ -188,6 +191,7 @@ export class Node {
     this.#roles = new RoleChanges({ ...own, manager: this.#manager, search, listManagers })
     options.runtime.volumeSharing?.connect({
       reach: (source) => reachHome(source, transportOf(defined(this.identity, 'an agent has one'))),
+      findHome: (name) => this.#findHome(name),
       release: (name) => this.#releaseVolume(name),
     })
   }
@@ -201,7 +205,14 @@ export class Node {
    * cluster. Empty if all is well.
    */
   get error(): string {
-    return this.isRemoved ? REMOVED : (this.#manager.findShutOutReason() ?? '')
+    return this.isRemoved
+      ? REMOVED
+      : (this.#clone.refusal ?? this.#manager.findShutOutReason() ?? '')
+  }
+
+  /** Why this node cannot use the identity on its disk. */
+  get #barrier(): string | undefined {
+    return this.#state === 'locked' ? LOCKED : this.#clone.refusal
   }
 
   /**
@@ -240,6 +251,7 @@ export class Node {
         log.warn({ error: String(error) }, 'could not update the role or certificate, trying again')
       })
       this.#search.check()
+      this.#clone.report(this.#options.loop.now().monotonicMs)
       if (this.#state === 'active') void this.#images?.open()
     }, CHECK_INTERVAL_MS)
     if (hasIdentity(this.#vault) && this.#vault.isLocked) {
@@ -257,7 +269,8 @@ export class Node {
   /** Resumes the manager and the agent after a daemon restart, if they were running before. */
   async #resume(): Promise<void> {
     const { log } = this.#options
-    const identity = this.#identity.load()
+    if (this.#clone.detect()) this.#state = 'error'
+    const identity = this.#state === 'error' ? undefined : this.#identity.load()
     if (this.#member.isRebuildWanted) listRebuildSources(identity)
     if (identity !== undefined) this.#state = 'pending'
     this.#membershipKnown.resolve()
@@ -524,7 +537,7 @@ export class Node {
   leave(check: () => void): Promise<void> {
     return this.#roles.exclusively(() => {
       check()
-      return this.#state === 'locked' ? this.#leaveLocked() : this.#leave(this.#getIdentity())
+      return this.#barrier ? this.#leaveSilently() : this.#leave(this.#getIdentity())
     })
   }
 
@@ -534,10 +547,10 @@ export class Node {
   }
 
   /**
-   * Leaves the cluster while this node is locked by autolock. The node cannot read its keys, so it
-   * cannot notify the managers. The containers of all swarm tasks on this node are removed.
+   * Leaves the cluster without telling the managers. A locked node cannot, and a clone would speak
+   * for the original. The containers of all swarm tasks on this node are removed.
    */
-  async #leaveLocked(): Promise<void> {
+  async #leaveSilently(): Promise<void> {
     const { runtime, log, onLeft } = this.#options
     const tasks = (await runtime.list()).filter(({ taskId }) => !isStandaloneId(taskId))
     for (const { taskId } of tasks)
@@ -568,6 +581,7 @@ export class Node {
   async #abandon(): Promise<void> {
     this.#agent = undefined
     this.#identity.forget()
+    this.#clone.forget()
     this.#roles.reset()
     await this.#manager.stop()
     await this.#images?.close()
@@ -635,7 +649,7 @@ export class Node {
 
   #refuseIfMember(): void {
     if (this.#state === 'inactive') return
-    if (this.#state === 'locked') throw new SwarmError('unavailable', LOCKED)
+    if (this.#barrier) throw new SwarmError('unavailable', this.#barrier)
     if (this.isRemoved) throw new SwarmError('unavailable', REMOVED)
     throw new SwarmError(
       'unavailable',
@@ -671,6 +685,7 @@ export class Node {
     const { identity } = this
     if (identity === undefined) return
     const { config, loop, log, runtime } = this.#options
+    this.#clone.claim(identity)
     const agent = new AgentShell({
       nodeId: identity.claims.nodeId,
       runtime,
@@ -742,7 +757,7 @@ export class Node {
   async findNeeded(candidates: CleanUpCandidates): Promise<NeededObjects> {
     await this.#membershipKnown.promise
     const { identity } = this
-    if (this.#state === 'locked') throw new SwarmError('unavailable', LOCKED)
+    if (this.#barrier) throw new SwarmError('unavailable', this.#barrier)
     if (identity === undefined || this.isRemoved) return { images: [], volumes: [] }
     return askForNeeded(candidates, this.#managersToAsk(identity), transportOf(identity))
   }
@@ -751,17 +766,25 @@ export class Node {
   async findBuiltName(name: HubName): Promise<BuiltName> {
     await this.#membershipKnown.promise
     const { identity, manager } = this
-    if (this.#state === 'locked') throw new SwarmError('unavailable', LOCKED)
+    if (this.#barrier) throw new SwarmError('unavailable', this.#barrier)
     if (identity === undefined || this.isRemoved) return { whereabouts: '' }
     if (manager !== undefined) return findBuiltName(manager.shell.view(), name)
     return askForBuiltName(name, this.#managersToAsk(identity), transportOf(identity))
+  }
+
+  /** Names the volume's home if that is another node. Throws if the managers cannot be asked. */
+  async #findHome(name: string): Promise<string> {
+    const { identity } = this
+    if (this.#barrier) throw new SwarmError('unavailable', this.#barrier)
+    if (identity === undefined || this.isRemoved) return ''
+    return askForHome(name, this.#managersToAsk(identity), transportOf(identity))
   }
 
   /** Throws if the swarm may still need this node's volume of this name. */
   async #releaseVolume(name: string): Promise<void> {
     await this.#membershipKnown.promise
     const { identity } = this
-    if (this.#state === 'locked') throw newUnasked(name, LOCKED)
+    if (this.#barrier) throw newUnasked(name, this.#barrier)
     if (identity !== undefined && !this.isRemoved)
       await releaseVolume(name, this.#managersToAsk(identity), transportOf(identity))
   }

@@ -19,6 +19,7 @@ export type Wanted = {
   readonly version: string
   /** The tasks that ran on the node before the restart. */
   readonly tasks: readonly Json[]
+  readonly services: readonly Json[]
   /** Whether the node has been healthy since the restart. */
   readonly wasHealthy: boolean
 }
@@ -37,7 +38,7 @@ export function judgeHealth(sight: Sight, wanted: Wanted): Health {
   const running = new Set(listRunning(sight.tasks).map((task) => textAt(task, 'ID')))
   const lost = wanted.tasks
     .filter((task) => !running.has(textAt(task, 'ID')) || state.endedPids.includes(pidOf(task)))
-    .map((task) => shortId(textAt(task, 'ID')))
+    .map((task) => nameOfTask(task, wanted.services))
   if (lost.length > 0)
     return { kind: 'broken', reason: `these tasks no longer run: ${lost.join(', ')}` }
   const status = textAt(node, 'Status', 'State')
@@ -55,6 +56,14 @@ export function listRunning(tasks: readonly Json[]): readonly Json[] {
     (task) =>
       textAt(task, 'DesiredState') === 'running' && textAt(task, 'Status', 'State') === 'running',
   )
+}
+
+/** Returns a name such as `shop_db.1 (ID)`. A global service's task has no slot. */
+export function nameOfTask(task: Json, services: readonly Json[]): string {
+  const id = shortId(textAt(task, 'ID'))
+  const service = services.find((each) => textAt(each, 'ID') === textAt(task, 'ServiceID'))
+  const slot = numberAt(task, 'Slot')
+  return service ? `${textAt(service, 'Spec', 'Name')}${slot ? `.${slot}` : ''} (${id})` : id
 }
 
 export function pidOf(task: Json): number {

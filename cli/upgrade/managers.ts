@@ -5,6 +5,7 @@ import type { World } from '../command.ts'
 import { formatProblems } from '../machine/checks.ts'
 import type { Login } from '../machine/login.ts'
 import { askDaemon } from '../machine/remote-daemon.ts'
+import type { Swarm } from './fences.ts'
 import { judgeSwarm, type Plan } from './plan.ts'
 
 const POLL_MS = 500
@@ -31,6 +32,12 @@ export class Managers {
         this.#logins = [...this.#logins.filter((each) => each !== login), login]
       }
     throw new SwarmError('unavailable', failures.join('\n'))
+  }
+
+  async readSwarm(nodes: readonly Json[]): Promise<Swarm> {
+    const filters = encodeURIComponent(JSON.stringify({ 'desired-state': ['running'] }))
+    const services = listAt(await this.get('/services'))
+    return { nodes, services, tasks: listAt(await this.get(`/tasks?filters=${filters}`)) }
   }
 
   /** Returns the nodes once one of them may be restarted. Throws if that does not happen soon. */

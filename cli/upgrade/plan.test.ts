@@ -4,6 +4,7 @@ import type { Json } from '../../lib/json/json.ts'
 import { formatProblems } from '../machine/checks.ts'
 import { parseFacts } from '../machine/facts.ts'
 import { nameOfNode } from '../machine/removal-checks.ts'
+import { listFenceWarnings, listLeaderless, type Swarm } from './fences.ts'
 import { judgeHealth, listRunning, type Sight } from './health.ts'
 import {
   type Examined,
@@ -21,6 +22,8 @@ const MANAGER_STATUSES: Readonly<Record<string, Json>> = {
   manager: { Reachability: 'reachable' },
   lost: { Reachability: 'unreachable' },
 }
+
+const SERVICES = [{ ID: 's', Spec: { Name: 'db' } }]
 
 /** Makes a node of `NAME[:ROLE[:STATE[:VERSION]]]`. */
 function nodeOf(text: string): Json {
@@ -124,10 +127,12 @@ describe('hosts', () => {
 describe('health', () => {
   const taskOf = (state: string, desired = 'running'): Json => ({
     ID: 't1',
+    ServiceID: 's',
+    Slot: 1,
     DesiredState: desired,
     Status: { State: state, ContainerStatus: { PID: 7 } },
   })
-  const wanted = { version: '2', tasks: [taskOf('running')], wasHealthy: false }
+  const wanted = { version: '2', tasks: [taskOf('running')], services: SERVICES, wasHealthy: false }
   const see = (node: string, tasks = wanted.tasks, lines = ''): Sight => ({
     kind: 'seen',
     node: nodeOf(node),
@@ -158,7 +163,60 @@ describe('health', () => {
     expect(judgeHealth({ kind: 'unseen', reason: '' }, later).kind).toBe('waiting')
   })
 
+  test('a task that has ended is named', () => {
+    expect(judgeHealth(see(GOOD, []), wanted)).toMatchObject({
+      reason: 'these tasks no longer run: db.1 (t1)',
+    })
+  })
+
   test('the tasks of jobs may end', () => {
     expect(listRunning([taskOf('running', 'complete')])).toEqual([])
+  })
+})
+
+describe('a fenced task on node a', () => {
+  const task = {
+    ID: 't1',
+    ServiceID: 's',
+    NodeID: 'id-a',
+    DesiredState: 'running',
+    Status: { State: 'running' },
+    Spec: { Disconnect: { StopAfter: 10e9 } },
+  }
+  const swarmOf = (nodes: string): Swarm => ({
+    nodes: nodes.split(' ').map(nodeOf),
+    tasks: [task],
+    services: SERVICES,
+  })
+  const BACK = 'the previous version is put back, and the daemon of a needs over 10s'
+
+  test.each([
+    ['a b:leader', [5, 5], 55_000, []],
+    ['a b:leader', [4, 5], 90_000, [BACK]],
+    ['a:leader', [5, 5], 55_000, []],
+    ['a:leader', [5, 5], 90_000, ['the daemon of a needs over 59s']],
+    ['a:leader b:manager', [4, 5], 55_000, ['the daemon of b needs over 10s', BACK]],
+    ['a:leader b:manager c:manager', [4, 5], 55_000, [BACK]],
+    ['a b:leader:ready:2', [5, 4], 55_000, ['the daemon of a needs over 10s']],
+  ] as const)(
+    'gets its warnings in %s, with the versions %j',
+    (nodes, [from, to], timeoutMs, causes) => {
+      const plan = { ...planOf(), timeoutMs, target: { ...planOf().target, clusterVersion: to } }
+
+      const warnings = listFenceWarnings(swarmOf(nodes), new Map([['id-a', from]]), plan)
+
+      expect(warnings).toEqual(
+        causes.map((cause) => `WARNING: task db (t1) stops if ${cause} to start`),
+      )
+    },
+  )
+
+  test.each([
+    ['b:leader', 'a', ['id-a']],
+    ['a:leader', 'b', []],
+    ['b', 'a:leader', []],
+    ['b:leader', 'a:manager c:manager', []],
+  ])('needs a pause for the restart of %s beside %s: %j', (node, others, ids) => {
+    expect(listLeaderless(nodeOf(node), swarmOf(`${node} ${others}`))).toEqual(ids)
   })
 })

@@ -105,3 +105,20 @@ test.each([
   expect(readlinkSync(`${root}/run/tsswarm-upgrade/verdict`)).toBe('its installer has failed')
   expect(readFileSync(`${root}/run/starts`, 'utf8')).toBe(starts)
 })
+
+test('each restart is announced between the stop and the start, also on the way back', () => {
+  program('/opt/tsswarm/2.0.0/node/announce-restart/main.js', '')
+  program(
+    '/opt/tsswarm/2.0.0/bin/node',
+    'echo; until tail -n 1 /run/steps | grep -q stop; do sleep 0.05; done; echo announce $2 $3 >>/run/steps',
+  )
+  program(
+    '/programs/systemctl',
+    'case $1$2 in show*) echo 7 ;; stoptsswarm | start*) echo $1 >>/run/steps ;; esac',
+  )
+  writeFileSync(`${root}/run/steps`, '')
+
+  runTrial()
+
+  expect(readFileSync(`${root}/run/steps`, 'utf8')).toBe('stop\nannounce 7 62\nstart\n'.repeat(2))
+})

@@ -8,6 +8,7 @@
  */
 import { dirname } from 'node:path/posix'
 import { quote } from '../../lib/shell/quote.ts'
+import { PAUSE_FILE, RESTART_RETURN_MS } from '../../rules/fence.ts'
 import { HELD_VERSION_FILE } from '../../rules/held-version.ts'
 import { readKeys } from '../machine/facts.ts'
 import { CLUSTER_VERSION_FILE, parseClusterVersion } from './archives.ts'
@@ -42,6 +43,7 @@ exec </dev/null
 units='tsswarm-keeper.service tsswarm.service'
 command=/usr/local/bin/tsswarm
 stand_in=node/keeper/stand-in/main.js
+announcer=node/announce-restart/main.js
 enter() { echo "$1" >>$folder/phases; }
 now() { IFS=. read -r seconds _ </proc/uptime; echo $seconds; }
 is_open() { [ ! -L $folder/verdict ]; }
@@ -61,14 +63,23 @@ stop() {
   systemctl stop $1
 }
 
+# Lets the managers and the fences wait for the next daemon, even if this one is old or broken.
+announce() {
+  for release in "$old" "$new"; do
+    [ -e "$release/$announcer" ] || continue
+    echo "$key" | "$release/bin/node" "$release/$announcer" $(show MainPID tsswarm) $absence 2>&1 9>&- &
+    break
+  done
+}
+
 # The daemon gets $1 seconds to end.
 restart() {
-  stop tsswarm $1
+  announce | { timeout 15 head -n 1; now >$folder/stopped; stop tsswarm $1; timeout 15 cat; }
   stop tsswarm-keeper 5
   for id in $(list_keepers); do kill $id; done
   systemctl reset-failed $units
   is_locked=$key
-  timeout 20 systemctl start $units
+  timeout $((timeout + 20)) systemctl start $units
 }
 
 unlock() {
@@ -103,8 +114,8 @@ try_new() {
     { "$release/bin/node" "$release/$stand_in" $$ /run/tsswarm/*/names 2>&1 & } | timeout 30 head -n 1
     break
   done
-  began=$(now)
   restart 20 || decide 'systemd cannot start the units'
+  began=$(cat $folder/stopped)
   daemon=$(show MainPID tsswarm)
   keeper=$(show MainPID tsswarm-keeper)
   restarts=$(show NRestarts tsswarm-keeper)
@@ -162,10 +173,23 @@ export type Trial = {
   readonly monitorMs: number
 }
 
+/** Returns the absence to announce, so that the fences outlast a trial and the way back. */
+function getAbsenceMs(trialMs: number): number {
+  return Math.ceil(1.25 * trialMs) + RESTART_RETURN_MS
+}
+
+/** Returns the script that makes another host's agent pause during a trial of this length. */
+export function formatPause(trialMs: number): string {
+  return `echo ${getAbsenceMs(trialMs + VERDICT_SECONDS * 1_000)} >${PAUSE_FILE}`
+}
+
+export const RESUME_SCRIPT: string = `rm -f ${PAUSE_FILE}`
+
 /** Returns the script that starts a trial. Its input is a line with the unlock key, if any. */
 export function formatStart({ upload, version, socket, timeoutMs, monitorMs }: Trial): string {
   const settings = `new=/opt/tsswarm/${quote(version)} socket=${quote(socket)}
-timeout=${Math.ceil(timeoutMs / 1_000)} monitor=${Math.ceil(monitorMs / 1_000)}`
+timeout=${Math.ceil(timeoutMs / 1_000)} monitor=${Math.ceil(monitorMs / 1_000)}
+absence=${Math.ceil(getAbsenceMs(timeoutMs) / 1_000)}`
   // The scope lets the trial outlive the login, even if logind ends the processes of a session.
   return `set -e${FUNCTIONS}
 read -r key

@@ -4,25 +4,31 @@
  */
 import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { type Json, listAt, textAt } from '../../lib/json/json.ts'
+import { EXTENSIONS_SINCE } from '../../rules/fence.ts'
 import type { World } from '../command.ts'
 import { readKeys } from '../machine/facts.ts'
 import type { Login } from '../machine/login.ts'
+import { forAll } from '../machine/prepare.ts'
 import type { Progress } from '../machine/progress.ts'
 import { askDaemon, socketOf } from '../machine/remote-daemon.ts'
 import { nameOfNode } from '../machine/removal-checks.ts'
+import { listLeaderless, type Swarm } from './fences.ts'
 import { judgeHealth, listRunning, pidOf, type Sight } from './health.ts'
 import { type Managers, pause } from './managers.ts'
 import { isManager, type Plan, versionOf } from './plan.ts'
 import {
   DETAILS_SCRIPT,
+  formatPause,
   formatStart,
   formatStateScript,
   formatVerdict,
   formatWord,
   type HostState,
   parseHostState,
+  RESUME_SCRIPT,
 } from './trial-script.ts'
 
+const PAUSE_WAIT_MS = 15_000
 const PREVIOUS_WAIT_MS = 120_000
 const PREVIOUS_STEADY_MS = 3_000
 
@@ -30,6 +36,8 @@ export type Upgrade = Plan & {
   readonly world: World
   readonly progress: Progress
   readonly managers: Managers
+  /** The login of each node that is not left out, by its ID. */
+  readonly logins: ReadonlyMap<string, Login>
   /** The folder on each host that holds the unpacked release. */
   readonly upload: string
   readonly timeoutMs: number
@@ -42,6 +50,7 @@ export class Trial {
   readonly #node: Json
   readonly #name: string
   readonly #job: Upgrade
+  readonly #paused = new Map<string, Login>()
   #lookMs = 0
 
   constructor(login: Login, node: Json, job: Upgrade) {
@@ -53,6 +62,16 @@ export class Trial {
 
   /** Returns once the node has the new version for good. Throws if it has not. */
   async run(): Promise<void> {
+    try {
+      await this.#run()
+    } finally {
+      // An agent that misses this ends its pause by itself.
+      const paused = [...this.#paused.values()]
+      await Promise.allSettled(paused.map((login) => login.run('ending the pause', RESUME_SCRIPT)))
+    }
+  }
+
+  async #run(): Promise<void> {
     const { target, progress } = this.#job
     const { phase } = await progress.during(this.#name, 'installing', () => this.#install())
     const lack = phase === 'installed' ? await this.#try() : ''
@@ -74,21 +93,43 @@ export class Trial {
   /** Has the units restarted, and watches the node. Returns what it lacked at the last look. */
   async #try(): Promise<string> {
     const { managers, progress } = this.#job
-    let tasks: readonly Json[]
+    let swarm: Swarm
     try {
       // The installer may have fetched packages for minutes.
-      await managers.awaitHealthy(this.#job)
-      tasks = listRunning(listAt(await managers.get(this.#tasksPath)))
+      swarm = await managers.readSwarm(await managers.awaitHealthy(this.#job))
+      await this.#pauseOthers(swarm)
     } catch (error) {
       await this.#tell(formatVerdict('the swarm is not healthy'))
       return messageOf(error)
     }
     await this.#tell(formatWord('go'))
-    return progress.during(this.#name, 'restarting and watching the node', () => this.#watch(tasks))
+    return progress.during(this.#name, 'restarting and watching the node', () => this.#watch(swarm))
+  }
+
+  /** Has the other nodes put their fences off, if this restart takes the quorum away. */
+  async #pauseOthers(swarm: Swarm): Promise<void> {
+    const { world, managers, logins, timeoutMs, monitorMs } = this.#job
+    await forAll(listLeaderless(this.#node, swarm), async (id) => {
+      const login = logins.get(id)
+      if (!login || (await readHostState(login)).clusterVersion < EXTENSIONS_SINCE) return
+      this.#paused.set(id, login)
+      await login.run('pausing the agent', formatPause(timeoutMs + monitorMs))
+    })
+    const isLate = (node: Json): boolean =>
+      this.#paused.has(textAt(node, 'ID')) && textAt(node, 'Status', 'State') !== 'disconnected'
+    const untilMs = world.nowMs() + PAUSE_WAIT_MS
+    for (let late = swarm.nodes.find(isLate); late !== undefined; ) {
+      if (world.nowMs() >= untilMs)
+        throw new SwarmError('unavailable', `${nameOfNode(late)} has not put off its fences`)
+      await pause(world)
+      late = listAt(await managers.get('/nodes')).find(isLate)
+    }
   }
 
   /** The host ends the trial when the time is over, so this loop needs no limit. */
-  async #watch(tasks: readonly Json[]): Promise<string> {
+  async #watch({ tasks: all, services }: Swarm): Promise<string> {
+    const nodeId = textAt(this.#node, 'ID')
+    const tasks = listRunning(all).filter((task) => textAt(task, 'NodeID') === nodeId)
     const { world, target, monitorMs } = this.#job
     let wasHealthy = false
     let sinceMs: number | undefined
@@ -98,7 +139,7 @@ export class Trial {
       if (!state.isBusy || state.reason !== '') return lack
       if (state.phase !== 'trying') continue
       const sight = await this.#look(state)
-      const health = judgeHealth(sight, { version: target.version, tasks, wasHealthy })
+      const health = judgeHealth(sight, { version: target.version, tasks, services, wasHealthy })
       lack = health.kind === 'waiting' ? health.reason : ''
       sinceMs = health.kind === 'healthy' ? (sinceMs ?? world.nowMs()) : undefined
       if (health.kind === 'broken' || world.nowMs() - (sinceMs ?? Infinity) >= monitorMs) {
@@ -157,7 +198,7 @@ export class Trial {
   /** Returns undefined once one daemon of the previous version has stayed healthy, or else why not. */
   async #checkPrevious(): Promise<string | undefined> {
     const { world } = this.#job
-    const wanted = { version: versionOf(this.#node), tasks: [], wasHealthy: false }
+    const wanted = { version: versionOf(this.#node), tasks: [], services: [], wasHealthy: false }
     const untilMs = world.nowMs() + PREVIOUS_WAIT_MS
     let healthyPid: number | undefined
     for (let sinceMs = 0; ; await pause(world, this.#lookMs)) {

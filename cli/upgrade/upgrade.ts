@@ -24,6 +24,7 @@ import { parseSshAddress } from '../ssh/address.ts'
 import { parseDuration } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
 import { readTarget } from './archives.ts'
+import { listFenceWarnings } from './fences.ts'
 import { Managers, pause } from './managers.ts'
 import {
   findSkipped,
@@ -35,7 +36,7 @@ import {
   versionOf,
 } from './plan.ts'
 import { readHostState, Trial, type Upgrade } from './trial.ts'
-import { formatVerdict, TAKE_OVER_SCRIPT, UPLOAD_PREFIX } from './trial-script.ts'
+import { formatVerdict, RESUME_SCRIPT, TAKE_OVER_SCRIPT, UPLOAD_PREFIX } from './trial-script.ts'
 
 const STOPPED =
   'The upgrade has stopped. A host puts its previous version back unless the new one was confirmed. To continue, run the command again.'
@@ -46,8 +47,8 @@ type Host = { readonly id: string; readonly name: string; readonly login: Login 
 
 export async function upgradeSwarm(given: Invocation): Promise<void> {
   const { args, flags, world } = given
-  // The managers wait for a minute, in which the previous version must be back too.
-  const timeoutMs = readMs(flags, 'timeout', '40s')
+  // The fenced tasks of a swarm's only manager outlast this time.
+  const timeoutMs = readMs(flags, 'timeout', '55s')
   const monitorMs = readMs(flags, 'monitor', '10s')
   const context = getChosenContext(given)
   const progress = new Progress(world, flags)
@@ -68,7 +69,17 @@ export async function upgradeSwarm(given: Invocation): Promise<void> {
 
     const managers = new Managers(managerLogins, world)
     const folder = UPLOAD_PREFIX + randomUUID()
-    const job = { ...plan, world, progress, managers, upload: folder, timeoutMs, monitorMs }
+    const byNode = new Map(hosts.map(({ id, login }) => [id, login]))
+    const job = {
+      ...plan,
+      logins: byNode,
+      world,
+      progress,
+      managers,
+      upload: folder,
+      timeoutMs,
+      monitorMs,
+    }
     try {
       await prepare(hosts, job)
       printMachines(world, flags, context, await upgradeNodes(hosts, job))
@@ -97,6 +108,7 @@ async function logIn(node: Json, { machines }: Context, logins: Logins): Promise
 async function prepare(hosts: readonly Host[], job: Upgrade): Promise<void> {
   const { world, progress, target } = job
   await endOtherTrials(hosts, job)
+  await forAll(hosts, ({ login }) => login.run('ending an earlier pause', RESUME_SCRIPT))
   const nodes = await progress.during('swarm', 'checking', () => job.managers.awaitHealthy(job))
   const examined = await forAll(hosts, async (host) => ({
     ...host,
@@ -105,6 +117,9 @@ async function prepare(hosts: readonly Host[], job: Upgrade): Promise<void> {
     state: await readHostState(host.login),
   }))
   refuse(judgeHosts(examined, job))
+  const versions = new Map(examined.map(({ id, state }) => [id, state.clusterVersion]))
+  for (const warning of listFenceWarnings(await job.managers.readSwarm(nodes), versions, job))
+    world.warn(warning)
   await forAll(examined, async ({ name, login, node, facts, state }) => {
     await login.run('removing earlier uploads', TAKE_OVER_SCRIPT)
     if (versionOf(node) === target.version) return progress.say(name, 'has this version already')

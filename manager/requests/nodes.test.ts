@@ -8,7 +8,7 @@ import { emptyCaller, emptyNodeRemove, emptyNodeUpdate } from '../../proto/gen/c
 import type { Node } from '../../proto/gen/objects.ts'
 import { emptyAnnotations, emptyNodeSpec, type NodeSpec } from '../../proto/gen/specs.ts'
 import type { NodeState } from '../../proto/gen/types.ts'
-import { cluster, node, type Part, storeWith } from '../../test/build.ts'
+import { cluster, node, type Part, storeWith, task } from '../../test/build.ts'
 import { REVOKED_KEEP_MS } from '../model/keys/revocation.ts'
 import type { HandlerContext, ManagerReach } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
@@ -150,6 +150,15 @@ describe('handleNodeRemove()', () => {
         object: { revoked: new Map([['n1', WALL_MS + REVOKED_KEEP_MS]]) },
       },
     ])
+  })
+
+  test('waits for a node that has put off the fence of a task', () => {
+    const view = storeWith({
+      nodes: [node({ id: 'n1', status: { state: 'disconnected' }, returnUntilMs: NOW + 9_000 })],
+      tasks: [task({ nodeId: 'n1', spec: { disconnect: { stopAfterMs: 10_000 } } })],
+    }).view()
+
+    expect(() => remove(view, true)).toThrow('may still run there: try again in 9 s')
   })
 
   const states: readonly (readonly [NodeState, boolean])[] = [

@@ -4,6 +4,7 @@
  * passes it to the runtime. The agent then copies bytes in both directions with backpressure. A
  * process started for a request ends with the request, unless the process was detached.
  */
+
 import { setTimeout as delay } from 'node:timers/promises'
 import type {
   ContainerInspection,
@@ -32,9 +33,11 @@ import type { HealthMonitor } from '../problems/health-monitor.ts'
 import { REPORT_MS, UsageMeter } from '../usage/usage-meter.ts'
 import { connectApi } from './api-connection.ts'
 import { type ExamineOptions, examine } from './examinations.ts'
+import { lookAtCopy } from './volume-jobs.ts'
 
 export type ContainerStreamsOptions = ExamineOptions & {
-  readonly runtime: Pick<Runtime, 'exec' | 'inspection' | 'listBackups' | 'networks'>
+  readonly runtime: Pick<Runtime, 'exec' | 'inspection' | 'listBackups' | 'networks'> &
+    Parameters<typeof lookAtCopy>[0]
   readonly log: Log
   readonly dial: (addr: string) => Channel
   /** The unix socket of this node's HTTP API. Undefined if the API has no unix socket. */
@@ -145,6 +148,8 @@ export class ContainerStreams {
       return
     }
     if (wanted?.kind === 'followRouteUsage') return this.#reportRouteUsage(stream)
+    if (wanted?.kind === 'lookAtCopy')
+      return lookAtCopy(this.#options.runtime, wanted.lookAtCopy, stream)
     if (wanted?.kind === 'listBackups') return this.#listBackups(wanted.listBackups, stream)
     if (await examine(wanted, this.#options, { stream, messages })) return
     const { inspection } = this.#options.runtime

@@ -16,6 +16,7 @@ import { parseAddress } from '../io/address.ts'
 import { identityOf, isAlive } from '../keeper/process-identity.ts'
 import { pauseSince } from '../keeper/waiting.ts'
 import { parseConfig } from '../settings/config.ts'
+import { findDaemonFlags } from '../settings/daemon-flags.ts'
 
 const PROGRESS_MS = 10_000
 
@@ -38,8 +39,7 @@ exitNow(1)
 
 async function isAnswering(): Promise<boolean> {
   if (!hasStateLock()) return false
-  const words = readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0').slice(0, -1)
-  const { api } = parseConfig(words.slice(words.findIndex(isDaemonProgram) + 1))
+  const { api } = parseConfig(findDaemonFlags(pid) ?? [])
   const address = api.find((each) => each.startsWith('unix://')) ?? api[0] ?? ''
   const place = address.slice(address.indexOf('://') + 3)
   if (!address.startsWith('unix://')) {
@@ -54,10 +54,6 @@ async function isAnswering(): Promise<boolean> {
   const info = parseJson(await text(response))
   for (const warning of textsAt(info, 'Warnings')) writeSync(2, `WARNING: ${warning}\n`)
   return response.statusCode === 200
-}
-
-function isDaemonProgram(word: string): boolean {
-  return /\/node\/main\.[jt]s$/.test(word)
 }
 
 /**

@@ -3,10 +3,10 @@
  * it (docs/disconnect.md). Those nodes announce an absence of their own, which puts their fences off.
  */
 import { setTimeout as delay } from 'node:timers/promises'
-import { DATA_SAFETY_SINCE } from '../../manager/model/cluster-version.ts'
 import { isFenced } from '../../manager/model/disconnect.ts'
 import { isDead } from '../../manager/model/task.ts'
 import type { View } from '../../manager/store/view.ts'
+import { EXTENSIONS_SINCE } from '../../rules/fence.ts'
 import type { ManagerShell } from './manager-shell.ts'
 
 const WAIT_MS = 3_000
@@ -37,7 +37,7 @@ export async function pauseFencedNodes(
 function listFencedNodes(view: View): readonly string[] {
   return [...view.nodes.list()]
     .filter(({ status }) => status?.state === 'ready')
-    .filter(({ description }) => (description?.version ?? 0) >= DATA_SAFETY_SINCE)
+    .filter(({ description }) => (description?.version ?? 0) >= EXTENSIONS_SINCE)
     .map(({ id }) => id)
     .filter((id) => [...view.tasks.by('node', id)].some((task) => isFenced(task) && !isDead(task)))
 }

@@ -9,7 +9,11 @@
  *
  * `agent/fence.test.ts` and `manager/orchestrator/lost-tasks.test.ts` test the exact times.
  */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
+import { KEEPER_LAG_MS } from '../../agent/fence-times.ts'
 import { type Host, sleep, waitFor } from '../../deploy/quickstart/cluster.ts'
 import { defined } from '../../lib/assert.ts'
 import { FenceFiles } from '../../node/io/fence-files.ts'
@@ -30,6 +34,7 @@ const DOWN_MS = 10_000
 /** The daemons read their clocks once per turn of the main loop, and round them. */
 const CLOCK_ERROR_MS = 500
 
+const ANNOUNCER = join(import.meta.dirname, '../../node/announce-restart/main.ts')
 const DEAF = ['sh', '-c', 'trap "" TERM; exec sleep 1000']
 
 type Begun = { readonly task: TaskView; readonly host: Host }
@@ -201,4 +206,33 @@ test.concurrent('an unfenced task keeps running, and gets its slot back with Kee
   const [kept] = await cluster.untilRunning(first, 'shard', 1)
   expect(kept?.id).toBe(task.id)
   await end('shard', [task, replacement])
+})
+
+test('fenced tasks outlast slow restarts of the only manager and of a broken daemon', async () => {
+  const fenced = { StopAfter: STOP_AFTER_MS * 1e6 }
+  const broken = cluster.host(3)
+  const own = await begin('own', first, fenced)
+  const { id } = await cluster.nodeOf(first, first)
+  await cluster.updateNode(first, id, { Availability: 'pause' })
+  const others = [await begin('near', cluster.host(2), fenced), await begin('old', broken, fenced)]
+  const words = [
+    `--net=/proc/${broken.pid}/ns/net`,
+    process.execPath,
+    ANNOUNCER,
+    `${broken.pid}`,
+    '120',
+  ]
+  const announcer = spawn('nsenter', words, { stdio: ['ignore', 'pipe', 'inherit'] })
+  await once(announcer.stdout, 'data')
+
+  await Promise.all([once(announcer, 'exit'), cluster.end(broken, 'SIGKILL')])
+  await cluster.end(first, 'SIGTERM')
+  // The daemons must be down for longer than the keeper would wait.
+  await sleep(STOP_AFTER_MS + KEEPER_LAG_MS)
+  await Promise.all([cluster.start(first), cluster.start(broken)])
+  await cluster.untilNodes(first, 'all nodes to be ready', (nodes) =>
+    nodes.every(({ state }) => state === 'ready'),
+  )
+
+  expect([own, ...others].map(({ task }) => isGone(task.pid))).toEqual([false, false, false])
 })
