@@ -19,7 +19,7 @@ import { printReport, upload } from './report.ts'
 
 const POLL_INTERVAL_MS = 250
 /** A volume that has a reason to wait for this long needs the user. */
-const HINDERED_MS = 45 * SECOND_MS
+const HINDERED_MS = 30_000
 
 /** `addresses` are the parameters for this host's addresses and availability. */
 export async function restoreSwarm(
@@ -39,15 +39,22 @@ export async function restoreSwarm(
   if (!flags.has('yes')) await confirmRestore(given, prompt)
   if (!isJson) world.print('\nLoading the images and starting the manager.')
   const nodeId = textAt(await upload(given, { ...sent, query, verb: 'Sending' }), 'NodeID')
+  const survivors = listNames(plan, 'Nodes', 'survives').join(', ')
   if (isJson) world.print(JSON.stringify({ NodeID: nodeId, Plan: plan }))
   else {
     world.print(`Swarm restored: current node (${nodeId}) is now its only manager.`)
     const [own] = listAt(await client.get('/info'), 'Swarm', 'RemoteManagers')
-    const survivors = listNames(plan, 'Nodes', 'survives').join(', ')
     if (survivors !== '')
       world.print(`Run this on ${survivors}: tsswarm swarm reconnect ${textAt(own, 'Addr')}`)
     const key = textAt(await client.get('/swarm/unlockkey'), 'UnlockKey')
     if (key !== '') world.print(`After a restart, this manager needs the unlock key ${key}`)
+  }
+  if (survivors !== '') {
+    if (!isJson)
+      world.print(
+        "Volumes wait until all survivors have reconnected, because one may have newer data. Then see 'tsswarm volume status' and 'tsswarm doctor'.",
+      )
+    return
   }
   await untilInterrupted(world, (signal) =>
     waitForVolumes(given, listNames(plan, 'Volumes', 'backup'), signal),

@@ -82,9 +82,10 @@ function describeNode({ old }: Situation, node: Node): Fate<'nodes'> {
     : { fate: 'lost', text: 'is lost' }
 }
 
-function describeVolume({ before, old }: Situation, volume: SwarmVolume): Fate<'volumes'> {
+function describeVolume({ before, old, host }: Situation, volume: SwarmVolume): Fate<'volumes'> {
   const { nodeId, standbys, settings, users, backups } = volume
   const [standby] = standbys
+  if (hasLatestCopy(host, volume)) return { fate: 'stays', text: 'uses its files on this host' }
   if (old.survivorIds.has(nodeId))
     return { fate: 'stays', text: `stays on ${nameOfNodeId(before, nodeId)}` }
   if (!volume.isRestoreDue && nodeId === '' && !volume.needsRestore)
@@ -104,6 +105,15 @@ function describeVolume({ before, old }: Situation, volume: SwarmVolume): Fate<'
   const repository = settings?.backup?.destination?.repository
   const doubt = backups?.repository === repository ? '' : ', if it has one by now'
   return { fate: 'backup', text: `gets its latest backup from ${repository}${doubt}${when}` }
+}
+
+/** Returns whether the host has files that are at least as new as those of the volume's home. */
+function hasLatestCopy({ id, description }: Node, volume: SwarmVolume): boolean {
+  const live = description?.volumeSupport?.copies.find(
+    ({ kind, volumeId }) => kind === 'live' && volumeId === volume.id,
+  )
+  if (live === undefined || id === volume.nodeId) return false
+  return live.epoch >= volume.epoch && volume.copies.every(({ epoch }) => epoch !== live.epoch)
 }
 
 function describeService(situation: Situation, service: Service): Fate<'services'> {
@@ -170,7 +180,8 @@ function listWarnings(situation: Situation, homed: readonly SwarmVolume[]): read
   const services = [...view.services.list()]
   const restored = homed.filter(({ isRestoreDue, standbys }) => isRestoreDue && !standbys[0])
   const inTheWay = homed.filter(
-    ({ name, nodeId }) => nodeId !== host.id && findNodeVolume(host, name),
+    (each) =>
+      each.nodeId !== host.id && findNodeVolume(host, each.name) && !hasLatestCopy(host, each),
   )
   const { spec } = getCluster(before)
   const about = (names: readonly string[], text: string): string | false =>

@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest'
 import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
 import { emptyDestinationSpec } from '../../proto/gen/notify.ts'
-import type { Node } from '../../proto/gen/objects.ts'
+import { emptyNodeCopy, type Node } from '../../proto/gen/objects.ts'
 import { emptyServiceDependency, type VolumeSettings } from '../../proto/gen/specs.ts'
 import { emptyVolumeRestore } from '../../proto/gen/volumes.ts'
 import { NEWEST_SNAPSHOT } from '../../rules/volume-settings.ts'
@@ -277,19 +277,21 @@ describe('the new host', () => {
     expect(getCluster(swarm.view).epoch).toBeGreaterThan(1_000_000)
   })
 
-  test('replaces a lost node of its name, and keeps that node’s files as a copy', () => {
+  test('replaces a lost node of its name, and goes on with that node’s files', () => {
     const swarm = withDatabase({ settings: SAVED, on: 'n1' })
     const labels = new Map([['disk', 'ssd']])
     swarm.put(node({ ...swarm.getNode('n1'), spec: { annotations: { labels } } }))
 
-    const { warnings } = restore(swarm, [], asN1)
+    const live = { ...emptyNodeCopy, kind: 'live', volumeId: swarm.volume().id, epoch: 1 } as const
+    const { description } = volumeNode('n1', { ...holding('data'), copies: [live] })
+    const { volumes } = restore(swarm, [], { description: { ...description } })
     swarm.pass(MINUTE_MS)
 
-    expect(warnings[0]).toContain('unless you add --survivor n1')
+    expect(volumes).toMatchObject([{ text: 'uses its files on this host' }])
     expect(swarm.getNode('new').spec?.annotations?.labels).toEqual(labels)
     expect([...getCluster(swarm.view).revoked.keys()]).toEqual(['n1'])
     expect(swarm.where('db')).toEqual(['new'])
-    expect(swarm.volume().copies).toMatchObject([{ nodeId: 'new', epoch: 1, reason: 'diverged' }])
+    expect(swarm.answered[0]).toMatchObject({ kind: 'claim', claim: { fromEpoch: 1 } })
   })
 
   test('is a survivor only if it has both its name and its address', () => {

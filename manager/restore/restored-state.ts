@@ -23,7 +23,6 @@ import { toRestoredDestination } from '../model/notify/destinations.ts'
 import { listScheduledJobs, toRestoredJob } from '../model/schedules/runs.ts'
 import { getState, isJobTask, withStatus } from '../model/task.ts'
 import { newDivergedCopy } from '../model/volumes/copies.ts'
-import { findNodeVolume } from '../model/volumes/homes.ts'
 import type { Change } from '../store/change.ts'
 import { slotKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
@@ -78,6 +77,7 @@ function planSearch(
   return {
     nodeIds: [...survivorIds].filter((id) => id !== self?.id),
     untilMs: isFindable && mayReturn ? view.timeMs + RETURN_MS : 0,
+    branchEpoch: 0,
   }
 }
 
@@ -197,8 +197,8 @@ function isNeverRestarted(task: Task): boolean {
  */
 function changeVolume(volume: SwarmVolume, { host, old, wallMs, search }: Restore): Change {
   if (volume.isForgotten) return { kind: 'remove', table: 'volumes', id: volume.id }
-  const { survivorIds, replaced } = old
-  const { name, nodeId, epoch, lastEpoch, settings, backups } = volume
+  const { survivorIds } = old
+  const { nodeId, epoch, lastEpoch, settings, backups } = volume
   // The snapshot that a standby had then has long been replaced.
   const standbys = volume.standbys
     .filter((standby) => survivorIds.has(standby.nodeId) && standby.snapshot !== '')
@@ -208,24 +208,28 @@ function changeVolume(volume: SwarmVolume, { host, old, wallMs, search }: Restor
   const copies = volume.copies
     .filter(({ reason }) => reason !== 'unfinished')
     .map((copy): KeptCopy => ({ ...copy, untilMs: undefined, isDiscarded: false }))
-  // A host that has taken the place of the home may still have its files.
-  if (nodeId === replaced?.id && findNodeVolume(host, name) !== undefined)
-    copies.push(newDivergedCopy(host.id, epoch, wallMs))
+  const branchEpoch = getUnusedEpoch(lastEpoch, volume.meta?.updatedMs ?? 0)
+  // A user who repeats a restore on a host gives up the data of the first attempt.
+  const isRepeated = !survivorIds.has(host.id)
+  const givenUp = (host.description?.volumeSupport?.copies ?? [])
+    .filter((copy) => isRepeated && copy.volumeId === volume.id && copy.kind !== 'standby')
+    .filter((copy) => copy.epoch >= branchEpoch)
+    .map((copy) => newDivergedCopy(host.id, copy.epoch, wallMs))
   const unusedEpoch = settings?.perNode && lastEpoch === 0 ? 0 : getUnusedEpoch(lastEpoch, wallMs)
   const object: SwarmVolume = {
     ...volume,
     lastEpoch: unusedEpoch,
     lostEpochsAfter: epoch,
     lostEpochsUntil: unusedEpoch,
-    search: settings?.perNode ? undefined : search,
+    search: settings?.perNode ? undefined : { ...search, branchEpoch },
     seenCopies: [],
     isRestoreDue,
     // Without a home, it may have got its first data after the backup of the swarm.
     needsRestore: volume.needsRestore || (isRestoreDue && nodeId === ''),
     claim: volume.claim && { ...volume.claim, isFirstUse: false },
     standbys,
-    copies,
-    untidyNodeIds: [],
+    copies: [...copies, ...givenUp],
+    untidyNodeIds: givenUp.length > 0 ? [host.id] : [],
     operation: undefined,
     outcomes: [],
     jobs: [],

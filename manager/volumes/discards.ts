@@ -3,7 +3,7 @@ import { refusal } from '../../lib/errors.ts'
 import type { KeptCopy, SwarmVolume, VolumeDiscard } from '../../proto/gen/volumes.ts'
 import { hasHomeCopy, isDiscarded } from '../model/volumes/copies.ts'
 import { withUntidy } from '../model/volumes/home-change.ts'
-import { isNodeUp, nameOfNodeId } from '../model/volumes/homes.ts'
+import { isHomeLost, isNodeUp, nameOfNodeId } from '../model/volumes/homes.ts'
 import type { Moment } from './step.ts'
 
 export function discardCopies(
@@ -25,6 +25,10 @@ export function discardCopies(
   if (newer !== undefined)
     refuse(
       `copy ${newer.epoch} of volume ${name} is newer than the current one: to delete it anyway, add --copy ${newer.epoch}`,
+    )
+  if (epoch === 0 && isHomeLost(view, volume))
+    refuse(
+      `the home of volume ${name} is not up, so its kept copies may be the last ones: name the one to delete with --copy`,
     )
   return {
     ...volume,

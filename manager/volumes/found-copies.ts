@@ -7,7 +7,7 @@ import { emptySwarmVolume, type KeptCopy, type SwarmVolume } from '../../proto/g
 import { NEWEST_SNAPSHOT } from '../../rules/volume-settings.ts'
 import { listsAllCopies, newDivergedCopy } from '../model/volumes/copies.ts'
 import { withUntidy } from '../model/volumes/home-change.ts'
-import { isNodeUp } from '../model/volumes/homes.ts'
+import { isHomeLost, isNodeUp } from '../model/volumes/homes.ts'
 import type { View } from '../store/view.ts'
 import type { ListedCopy } from './copy-index.ts'
 import type { Moment, Step } from './step.ts'
@@ -56,12 +56,14 @@ function withFoundCopies(
   const toKept = (copy: ListedCopy): KeptCopy => {
     const isOwn = copy.volumeId === stored.id
     const isOfStandby = copy.kind === 'standby'
+    // The home's disk has come back in a new node.
+    const isHomeAgain = copy.epoch === stored.epoch && !isOfStandby && isHomeLost(view, stored)
     const epoch = isOwn && !isOfStandby ? copy.epoch : ++lastEpoch
     return {
       ...newDivergedCopy(copy.nodeId, epoch, copy.sinceWallMs || wallMs),
       isFound: true,
       isOfStandby,
-      isNewer: isOwn && isLaterEpoch(stored, copy.epoch),
+      isNewer: isOwn && (isLaterEpoch(stored, copy.epoch) || isHomeAgain),
       key: isOwn ? '' : copy.key,
       snapshot: isOwn && isOfStandby ? NEWEST_SNAPSHOT : '',
     }
@@ -80,7 +82,9 @@ function withFoundCopies(
   const seenCopies = listed.map((copy) => identify(stored, copy)).toSorted()
   return withUntidy(
     { ...stored, copies, seenCopies, lastEpoch: isSpent ? 0 : lastEpoch },
-    own.filter(({ kind }) => kind === 'live').map(({ nodeId }) => nodeId),
+    own
+      .filter(({ kind }) => kind === 'live' && !stored.settings?.perNode)
+      .map(({ nodeId }) => nodeId),
   )
 }
 

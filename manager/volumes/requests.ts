@@ -163,8 +163,10 @@ function findClaim(
   const isMeant = ({ nodeId, epoch }: Pick<SwarmVolume, 'nodeId' | 'epoch'>): boolean =>
     nodeId === node.id && (request.epoch || epoch) === epoch
   // After a restore of the swarm, the home may have set its copy aside.
-  if (volume.search && isMeant(volume) && findListedCopy(view, volume, volume)?.kind === 'kept')
-    return { ...claim, fromEpoch: volume.epoch }
+  const current =
+    volume.search && isMeant(volume) ? findListedCopy(view, volume, volume) : undefined
+  if (current !== undefined)
+    return { ...claim, fromEpoch: current.kind === 'kept' ? current.epoch : 0 }
   const kept = listAdoptableCopies(view, volume).findLast(isMeant)
   // A node that has joined again has its last data in place, and older copies beside it.
   const isFormerHome = Boolean(kept?.key) && findNodeVolume(node, volume.name) !== undefined

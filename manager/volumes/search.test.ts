@@ -88,3 +88,14 @@ test.each(['n1', 'n3'])(
     expect(swarm.where('db')).toEqual([nodeId])
   },
 )
+
+test('the data of an earlier restore does not win over the home by its epoch alone', () => {
+  const swarm = withRestore('n1', 'n3')
+  comeBack(swarm, 'n1', 'live', 1)
+  comeBack(swarm, 'n3', 'live', swarm.volume().lostEpochsUntil)
+  expect(swarm.reasons('db')).toEqual([expect.stringContaining('volume adopt data n1 --copy 1')])
+
+  swarm.ask({ kind: 'adopt', adopt: { nodeId: 'n1', empty: false, epoch: 1 } })
+
+  expect(swarm.where('db')).toEqual(['n1'])
+})

@@ -34,6 +34,9 @@ export const searchNewest: Step = (round, volume, listed) => {
   if (now < search.untilMs) return { nextMs: search.untilMs }
   const own = listed.filter((copy) => isCandidate(volume, copy))
   const [newest] = sortByRank(own, ({ epoch, kind }) => [-epoch, KINDS.indexOf(kind)])
+  const hindrance = newest && findRival(view, volume, newest, own)
+  if (hindrance !== undefined)
+    return { hindrance, volumes: [{ ...volume, standbys: listStandbys(view, volume, own) }] }
   const next = { ...volume, standbys: listStandbys(view, volume, own, newest?.epoch ?? 0) }
   if (newest !== undefined && !isExpected(volume, newest)) return switchTo(round, next, newest)
   const isRestoreDue = volume.isRestoreDue || (isHomeLost(view, volume) && next.standbys.length > 0)
@@ -45,7 +48,7 @@ function isCandidate(volume: SwarmVolume, { volumeId, nodeId, epoch, kind }: Lis
   if (kind === 'standby') return true
   const known = volume.copies.find((copy) => copy.nodeId === nodeId && copy.epoch === epoch)
   if (known === undefined) return epoch === volume.epoch
-  return !isDiscarded(known) && (known.isNewer || (known.isFound && epoch === volume.epoch))
+  return !isDiscarded(known) && known.isNewer
 }
 
 /** A home that has set the current copy aside shows that the volume has gone on elsewhere. */
@@ -54,17 +57,37 @@ function isExpected(volume: SwarmVolume, { nodeId, epoch, kind }: ListedCopy): b
   return kind === 'standby' || (nodeId === volume.nodeId && (kind === 'live' || volume.isOpening))
 }
 
+/** Another restore may have begun from a backup, and so from older data than a survivor has. */
+function findRival(
+  view: View,
+  volume: SwarmVolume,
+  newest: ListedCopy,
+  all: readonly ListedCopy[],
+): string | undefined {
+  const branchEpoch = volume.search?.branchEpoch ?? 0
+  const rival = all.find(
+    (copy) =>
+      copy.epoch < newest.epoch &&
+      (copy.kind === 'live' || (copy.kind === 'standby' && copy.epoch < branchEpoch)),
+  )
+  if (rival === undefined || newest.epoch < branchEpoch) return undefined
+  const [first, second] = [newest, rival].map(({ nodeId }) => nameOfNodeId(view, nodeId))
+  return `${first} has the data of an earlier restore, and ${second} has other data: choose with ${formatChoice(view, volume, newest)} or ${formatChoice(view, volume, rival)}`
+}
+
+function formatChoice(view: View, volume: SwarmVolume, copy: ListedCopy): string {
+  return copy.kind === 'standby'
+    ? `'tsswarm volume promote ${volume.name} ${nameOfNodeId(view, copy.nodeId)} --force'`
+    : formatAdoption(view, volume, copy)
+}
+
 function switchTo(moment: Moment, volume: SwarmVolume, newest: ListedCopy): StepResult {
   const { view, now } = moment
   const { nodeId, epoch, kind } = newest
   const node = nameOfNodeId(view, nodeId)
   const target = view.nodes.get(nodeId)
   const last = volume.outcomes.findLast(({ cause }) => cause === 'newer-copy')
-  const command =
-    kind === 'standby'
-      ? `'tsswarm volume promote ${volume.name} ${node} --force'`
-      : formatAdoption(view, volume, newest)
-  const choice = `take that copy with ${command}, or a backup with 'tsswarm volume restore ${volume.name} --replace'`
+  const choice = `take that copy with ${formatChoice(view, volume, newest)}, or a backup with 'tsswarm volume restore ${volume.name} --replace'`
   if (kind === 'kept')
     return { hindrance: `its last home is missing, and ${node} has an earlier copy: ${choice}` }
   if (target === undefined || !isNodeUp(view, nodeId))
@@ -80,23 +103,23 @@ function switchTo(moment: Moment, volume: SwarmVolume, newest: ListedCopy): Step
   return { volumes: beginOperation(moment, [volume], () => plan) }
 }
 
-/** Returns the nodes with a snapshot of this epoch, and the former standbys that list nothing. */
+/** Returns the nodes with a snapshot of this epoch or of any, and the former standbys that list nothing. */
 function listStandbys(
   view: View,
   volume: SwarmVolume,
   listed: readonly ListedCopy[],
-  epoch: number,
+  epoch?: number,
 ): readonly Standby[] {
   const holders = listed
-    .filter((copy) => copy.kind === 'standby' && copy.epoch === epoch)
+    .filter((copy) => copy.kind === 'standby' && copy.epoch === (epoch ?? copy.epoch))
+    .filter((copy) => copy.nodeId !== volume.nodeId || isLaterEpoch(volume, copy.epoch))
     .map(({ nodeId }) => nodeId)
-    .filter((id) => id !== volume.nodeId || isLaterEpoch(volume, epoch))
   const staying = volume.standbys.filter(
     ({ nodeId }) => holders.includes(nodeId) || !listsAllCopies(view.nodes.get(nodeId)),
   )
   // Nobody knows when these snapshots were taken.
   const takenWallMs = volume.meta?.createdMs ?? 0
-  const added = holders
+  const added = [...new Set(holders)]
     .filter((id) => staying.every(({ nodeId }) => nodeId !== id))
     .map((nodeId) => ({ ...emptyStandby, nodeId, snapshot: NEWEST_SNAPSHOT, takenWallMs }))
   return [...staying, ...added]

@@ -185,9 +185,7 @@ test('Keep the hosts that have survived', async ({ task }) => {
 
   expect(output).toMatch(/^notes +stays on h3$/m)
   expect(output).toContain(`Run this on h3: tsswarm swarm reconnect ${cluster.host(4).address}`)
-  // The files of the first restore are still on this host, and must not be taken for the second.
-  await cluster.untilRunning(cluster.host(4), 'shop_db', 1)
-  expect(await query(4, 'select * from orders')).toBe('tea\ncoffee\n')
+  expect(await run(4, 'volume', 'status', 'shop_data')).toContain('waits for the survivor h3')
 })
 
 test('Reconnect the survivors', async ({ task }) => {
@@ -197,6 +195,9 @@ test('Reconnect the survivors', async ({ task }) => {
 
   const read = () => run(4, 'task', 'exec', 'notes.1', 'cat', '/notes/note').catch(String)
   await expect.poll(read, SLOW).toBe('written after the backup')
+  // The files of the first restore are still on this host, and must not be taken for the second.
+  await cluster.untilRunning(cluster.host(4), 'shop_db', 1)
+  expect(await query(4, 'select * from orders')).toBe('tea\ncoffee\n')
 })
 
 test('Finish', async ({ task }) => {

@@ -3,7 +3,7 @@ import type { KeptCopy, SwarmVolume } from '../../../proto/gen/volumes.ts'
 import type { View } from '../../store/view.ts'
 import { listAdoptableCopies } from './copies.ts'
 import { findFirstCopy } from './first-copy.ts'
-import { nameOfNodeId } from './homes.ts'
+import { isHomeLost, nameOfNodeId } from './homes.ts'
 
 export type Doubt = { readonly message: string; readonly advice: string }
 
@@ -26,6 +26,11 @@ export function describeDoubt(view: View, volume: SwarmVolume): Doubt | undefine
   if (copy === undefined) return undefined
   const node = nameOfNodeId(view, copy.nodeId)
   const adopt = `switch to it with ${formatAdoption(view, volume, copy)}`
+  if (copy.isNewer && isHomeLost(view, volume))
+    return {
+      message: `the home of volume ${name} is lost, but ${node} has its data`,
+      advice: adopt,
+    }
   if (nodeId !== '')
     return copy.isNewer
       ? {

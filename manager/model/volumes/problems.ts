@@ -34,6 +34,7 @@ import { listMissedPaths } from './missed-paths.ts'
 import { adviseOnLostData, adviseOnLostHome, describeHome, UNDER_WAY } from './placement.ts'
 import { keepsQuorumWithout, planFailover } from './promotion.ts'
 import { describeOutcome, findReplacement } from './replaced-data.ts'
+import { findSharedWriters } from './shared-writers.ts'
 
 export type VolumeProblem = {
   /** With a `warning`, the volume works and its data is as safe as its settings ask for. */
@@ -87,6 +88,7 @@ export function listVolumeTopics(
     space: checkSpace,
     diverged: checkDiverged,
     services: checkOtherServices,
+    writers: checkWriters,
   }
   // Every swarm has a node. A caller who may read none must not take them for removed.
   const [anyNode] = view.nodes.list()
@@ -471,6 +473,11 @@ const checkOtherServices: Check = (view, volume) => {
       `give the services constraints that allow one node, use two names, or run 'tsswarm volume set ${volume.name} --per-node' if each node should have its own copy`,
     ),
   ]
+}
+
+const checkWriters: Check = (view, volume) => {
+  const found = findSharedWriters(view, volume)
+  return found ? [(found.kind === 'writing' ? problem : warning)(found.cause, found.fix)] : []
 }
 
 function describeServices(view: View, ids: readonly string[]): string {
