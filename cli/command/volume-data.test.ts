@@ -350,7 +350,7 @@ test.each([
   ['restore shop_files', 1, 'add --replace'],
   ["restore shop_files --backup ''", 125, 'must not be empty'],
   ["discard shop_files ''", 125, 'must not be empty'],
-  ['forget shop_files', 1, 'diverged'],
+  ['forget shop_files', 1, 'may exist nowhere else'],
   ['discard shop_files alpha', 1, 'no kept copy on alpha'],
   ['adopt shop_files beta --empty --copy 1', 125, 'cannot be combined'],
 ])('volume %s is refused', async (line, code, message) => {
