@@ -4,7 +4,7 @@
  * container runtime. Only the disk and the containers survive a daemon crash. A power failure kills
  * the containers too.
  */
-import { Agent, type AgentOutput } from '../../agent/agent.ts'
+import { Agent, type AgentOutput, type FencedTask } from '../../agent/agent.ts'
 import type { NetworkUpdate } from '../../agent/networks.ts'
 import { isDiskError } from '../../lib/disk.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -80,6 +80,8 @@ type Daemon = {
   isStopping: boolean
   /** Called when the node has left the cluster. */
   left: (() => void) | undefined
+  /** Called when the daemon of a host that shuts down has ended. */
+  off?: () => void
   consensus: Consensus | undefined
   manager: Manager | undefined
   persister: Persister | undefined
@@ -118,6 +120,8 @@ export class SimNode {
   readonly disk: SimDisk
   readonly runtime: SimRuntime
   readonly volumes: VolumeHost
+  /** The keeper's leases. They outlast the daemon. */
+  leases: readonly FencedTask[] = []
   /** The node's Raft id, as stored in its data directory; 0 if the node is not a manager yet. */
   raftId = 0
   /**
@@ -245,6 +249,7 @@ export class SimNode {
     this.#log = options.log
     this.runtime = options.runtime
     this.volumes = options.volumes
+    this.volumes.onChange = () => this.#whenAwake(() => this.describe())
     const seals = new SealChecker()
     this.disk = new SimDisk({
       random: options.random.split('disk'),
@@ -655,6 +660,10 @@ export class SimNode {
     throw new SimulatedCrash(`died ${point}`)
   }
 
+  get bootMs(): number {
+    return this.#monotonicMs()
+  }
+
   wallMs(): number {
     return this.#world.wallMs() + this.wallOffsetMs
   }
@@ -1007,7 +1016,7 @@ export class SimNode {
         this.#world.lanes.send(
           `${this.id}/${output.session}/down`,
           { from: this.id, to: held.node.id, lateMs: 0 },
-          () => held.node.sessionLost(held.session, this),
+          () => held.node.sessionLost(held.session, this, output.reason === undefined),
         )
         break
       }
@@ -1165,17 +1174,17 @@ export class SimNode {
   }
 
   /** Called when the manager has closed its end of the agent's stream. */
-  sessionLost(session: number, at: SimNode): void {
-    this.#whenAwake(() => this.#sessionLost(session, at))
+  sessionLost(session: number, at: SimNode, isClean = false): void {
+    this.#whenAwake(() => this.#sessionLost(session, at, isClean))
   }
 
-  #sessionLost(session: number, at: SimNode): void {
+  #sessionLost(session: number, at: SimNode, isClean: boolean): void {
     if (this.#session?.own !== session || this.#session.at !== at) return
     this.#session = undefined
     this.#daemon?.agent.step({
       kind: 'disconnected',
       session,
-      error: new SwarmError('unavailable', 'the session broke'),
+      error: isClean ? undefined : new SwarmError('unavailable', 'the session broke'),
     })
     this.#pump()
   }
@@ -1231,6 +1240,20 @@ export class SimNode {
     this.#world.schedule.after(STOP_MAX_MS, () => {
       if (this.#daemon === daemon) this.crash('all')
     })
+  }
+
+  /** Shuts the host down. `off` is called unless the daemon dies before it has finished. */
+  shutDown(off: () => void): void {
+    const daemon = this.#daemon
+    if (daemon === undefined || daemon.isStopping) return
+    daemon.isStopping = true
+    daemon.off = off
+    this.#world.checkers.shutsDown(this)
+    this.guard(() => {
+      daemon.manager?.step({ kind: 'stop' })
+      daemon.agent.step({ kind: 'shut-down' })
+    })
+    this.#pump()
   }
 
   heldLost(session: number): void {
@@ -1300,6 +1323,7 @@ export class SimNode {
     // A real daemon reads the clock before it acts, so it notices a pause or a stall at once.
     if (this.#world.schedule.nowMs - this.tickedMs > 2 * TICK_MS) agent?.tick(this.#now())
     const outputs = agent?.ready()
+    if (agent !== undefined && this.volumes.isInUse) this.leases = agent.listFenced()
     if (agent === undefined || outputs === undefined) return false
     for (const output of outputs) this.#carryOutAgent(output)
     agent.advance(outputs)
@@ -1429,6 +1453,7 @@ export class SimNode {
       if (daemon === undefined || this.#daemon !== daemon) return
       if (daemon.left === undefined) this.crash('all')
       else daemon.left()
+      daemon.off?.()
     })
   }
 

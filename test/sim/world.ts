@@ -35,7 +35,7 @@ import { Schedule } from './schedule.ts'
 import { SimNode } from './sim-node.ts'
 import { SnapshotWatch } from './snapshot-watch.ts'
 import { VolumeHost } from './volumes/host.ts'
-import type { Backup } from './volumes/jobs.ts'
+import type { Backup, DataWatcher } from './volumes/surroundings.ts'
 
 /**
  * The random parameters of a simulated run: fault rates, delays and size limits. Each seed draws
@@ -246,6 +246,20 @@ export class World {
   diskDelayMs(node: SimNode): number {
     const meanMs = Math.max(this.rates.diskDelayMeanMs, node.diskSlowMs)
     return 0.1 - meanMs * Math.log(1 - this.random.fraction())
+  }
+
+  get watcher(): DataWatcher<VolumeHost> {
+    return this.checkers.volumes
+  }
+
+  get jobFailure(): number {
+    return this.isHealed ? 0 : this.rates.prepareFailure / 2
+  }
+
+  reach(fromId: string, toId: string): VolumeHost | undefined {
+    const node = this.nodes.get(toId)
+    const isCut = this.network.isCut(fromId, toId) || this.network.isCut(toId, fromId)
+    return node?.isUp && !node.isPaused && !isCut ? node.volumes : undefined
   }
 
   findByRaftId(raftId: number): SimNode | undefined {

@@ -186,8 +186,7 @@ export class Checkers {
     this.#world.schedule.after(INSPECT_EVERY_MS, () => {
       const view = this.#reference.view()
       const { nowMs } = this.#world.schedule
-      for (const node of this.#world.nodes.values())
-        if (!this.#hostOf(node).isAble) enforceFences(node, nowMs - this.#fences.contactMs(node.id))
+      for (const node of this.#world.nodes.values()) enforceFences(node)
       const hosts = [...this.#world.nodes.values()].map((node) => this.#hostOf(node))
       for (const problem of this.#overlaps.inspect(view, hosts, nowMs)) this.#violation(problem)
       for (const problem of this.#fences.inspect(hosts, nowMs)) this.#violation(problem)
@@ -533,6 +532,10 @@ export class Checkers {
     const operation = { kind, taskId: task.id, hasRun, isUnhealthy, isLost }
     const problem = checkEnding(over?.view ?? this.#reference.view(), node.id, operation)
     if (problem !== undefined && node.agent?.status().session !== 'closed') this.#violation(problem)
+  }
+
+  shutsDown(node: SimNode): void {
+    this.#fences.shutsDown(node)
   }
 
   /** Records that a manager received a heartbeat from an agent. */

@@ -33,7 +33,14 @@ class Watch {
     const node = this.world.nodes.get('w1')
     if (node === undefined) throw new Error('no node')
     const held = { manager: leaderOf(this.world), node, instance, session: 1 }
-    const hello = { bootId: '', instance, description: undefined, taskIds: [], seen: undefined }
+    const hello = {
+      bootId: '',
+      bootMs: 0,
+      instance,
+      description: undefined,
+      taskIds: [],
+      seen: undefined,
+    }
     this.checker.happened(held, { kind: 'received', body: { kind: 'hello', hello } })
     return held
   }

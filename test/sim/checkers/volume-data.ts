@@ -8,13 +8,14 @@ import type { Task } from '../../../proto/gen/objects.ts'
 import type { SwarmVolume, VolumeOutcome } from '../../../proto/gen/volumes.ts'
 import type { Line } from '../coverage.ts'
 import type { Copy } from '../volumes/disk.ts'
-import type { Mounted, VolumeHost } from '../volumes/host.ts'
+import type { VolumeHost } from '../volumes/host.ts'
+import type { Mounted } from '../volumes/surroundings.ts'
 import { type History, listMissing } from '../volumes/writes.ts'
 import type { World } from '../world.ts'
 import { findSwitch, isAssigned, listVolumeSteps, type VolumeStep } from './homes.ts'
 import type { Step, StepChecker } from './step.ts'
 import { isFenced, isWanted } from './task-facts.ts'
-import { isUp, listBound, waits } from './volume-facts.ts'
+import { describeVolume, isUp, listBound, waits } from './volume-facts.ts'
 
 /** The clocks of two hosts may differ in speed by this factor. */
 const DRIFT = 11 / 9
@@ -165,8 +166,8 @@ export class VolumeDataChecker implements StepChecker {
   /** Records that the host's disk is about to be replaced. */
   destroyed({ disk }: VolumeHost): void {
     for (const { volumeId, epoch } of disk.list()) this.#destroyed.add(`${volumeId}/${epoch}`)
-    for (const { id } of this.#view?.volumes.list() ?? [])
-      for (const name of disk.snapshotsOf(id).keys()) this.#destroyed.add(`${id}/${name}`)
+    for (const { volumeId, jobId } of disk.listSnapshots())
+      this.#destroyed.add(`${volumeId}/${jobId}`)
   }
 
   /** Returns the volume of the mount, if its task has to obey the volume's home. */
@@ -179,7 +180,7 @@ export class VolumeDataChecker implements StepChecker {
 
   *#checkVolume(step: Step, volume: VolumeStep): Iterable<string> {
     const { before, after } = volume
-    if (describe(before) !== describe(after)) this.#world.trace(describe(after))
+    if (describeVolume(before) !== describeVolume(after)) this.#world.trace(describeVolume(after))
     // A task that was free for a while may have run anywhere.
     const freed = after.otherServiceIds.filter((id) => !before.otherServiceIds.includes(id))
     if (freed.length > 0 || after.settings?.perNode)
@@ -191,7 +192,8 @@ export class VolumeDataChecker implements StepChecker {
       if (before.outcomes.every(({ id }) => id !== outcome.id))
         yield* this.#checkEnd(after, outcome)
     for (const { nodeId, snapshot } of after.standbys) {
-      const isKept = this.#findHost(nodeId)?.disk.snapshotsOf(after.id).has(snapshot) ?? true
+      const disk = this.#findHost(nodeId)?.disk
+      const isKept = disk === undefined || disk.findSnapshot(after.id, snapshot) !== undefined
       if (snapshot !== '' && !isKept && !this.isDestroyed(after, snapshot))
         yield `V4: volume ${after.id} counts on a snapshot that its standby ${nodeId} does not have`
     }
@@ -275,19 +277,4 @@ export class VolumeDataChecker implements StepChecker {
   #findHost(nodeId: string): VolumeHost | undefined {
     return this.#world.nodes.get(nodeId)?.volumes
   }
-}
-
-function describe(volume: SwarmVolume): string {
-  const { name, id, nodeId, epoch, claim, operation, users, otherServiceIds, hindrance } = volume
-  return [
-    `volume ${name} ${id} has epoch ${epoch} on ${nodeId || 'no node'}`,
-    claim && `claim ${claim.mode}`,
-    operation && `${operation.kind} to ${operation.nodeId} ${operation.phase}`,
-    ...volume.standbys.map((standby) => `standby ${standby.nodeId}`),
-    ...users.map(({ serviceId }) => `user ${serviceId}`),
-    ...otherServiceIds.map((serviceId) => `other ${serviceId}`),
-    hindrance,
-  ]
-    .filter(Boolean)
-    .join(', ')
 }

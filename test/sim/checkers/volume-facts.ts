@@ -104,3 +104,20 @@ export function suitsVolumes(view: View, task: Task, node: Node): boolean {
     homeless.every((each) => !each.operation && (!needsSnapshots(each) || support?.btrfs))
   )
 }
+
+/** Describes a volume for the trace. */
+export function describeVolume(volume: SwarmVolume): string {
+  const { name, id, nodeId, epoch, claim, operation, users, otherServiceIds, hindrance } = volume
+  return [
+    `volume ${name} ${id} has epoch ${epoch} on ${nodeId || 'no node'}`,
+    claim && `claim ${claim.mode}`,
+    operation && `${operation.kind} to ${operation.nodeId} ${operation.phase}`,
+    ...volume.standbys.map((standby) => `standby ${standby.nodeId}`),
+    ...volume.copies.map((copy) => `${copy.reason} ${copy.epoch} on ${copy.nodeId}`),
+    ...users.map(({ serviceId }) => `user ${serviceId}`),
+    ...otherServiceIds.map((serviceId) => `other ${serviceId}`),
+    hindrance,
+  ]
+    .filter(Boolean)
+    .join(', ')
+}

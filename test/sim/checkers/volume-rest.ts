@@ -144,10 +144,11 @@ function findBadStandby(world: World, view: View, volume: SwarmVolume): string |
   const copy = world.nodes.get(nodeId)?.volumes.disk.find({ volumeId: id, epoch })
   const dueMs = world.schedule.nowMs - (settings?.intervalMs || 60_000) - COPY_MAX_MS
   const late = standbys.find((standby) => {
-    const snapshots = world.nodes.get(standby.nodeId)?.volumes.disk.snapshotsOf(id)
-    if (snapshots === undefined || !isUp(view, standby.nodeId)) return false
-    const oldest = listMissing(copy?.history, snapshots.get(standby.snapshot)).at(-1)
-    return !snapshots.has(standby.snapshot) || (oldest?.atMs ?? dueMs) < dueMs
+    const disk = world.nodes.get(standby.nodeId)?.volumes.disk
+    if (disk === undefined || !isUp(view, standby.nodeId)) return false
+    const snapshot = disk.findSnapshot(id, standby.snapshot)
+    const oldest = listMissing(copy?.history, snapshot?.history).at(-1)
+    return snapshot === undefined || (oldest?.atMs ?? dueMs) < dueMs
   })
   return late && `has a standby on ${late.nodeId} that does not catch up`
 }
@@ -172,7 +173,7 @@ function findLitter(world: World, view: View, { nodeId, disk }: VolumeHost): str
     if (copy !== undefined) return `epoch ${copy.epoch} of volume ${id}`
     if (standbys.some(isOn)) continue
     if (disk.staged.has(id)) return `staged files of volume ${id}`
-    if (!isOn(volume) && disk.snapshotsOf(id).size > 0) return `snapshots of volume ${id}`
+    if (!isOn(volume) && disk.listSnapshots(id).length > 0) return `snapshots of volume ${id}`
   }
   return undefined
 }

@@ -18,7 +18,7 @@ export const volumeFaults: readonly Fault[] = [
   { name: 'home drained', classes: [], weight: 4, act: drainHome },
 ]
 
-/** The home loses power, is cut off, or has a daemon that hangs or is dead, for a long time. */
+/** The home loses power, is shut down or cut off, or has a daemon that hangs or is dead, for a long time. */
 function takeHomeAway(context: FaultContext): boolean {
   const { world, random, later } = context
   const { name = '', nodeId = '' } = pickVolume(context) ?? {}
@@ -49,8 +49,15 @@ function takeAway({ world, random, later }: FaultContext, node: SimNode): boolea
   // Without a quorum, nothing would happen while the home is away.
   if (!node.isUp || (node.manager && world.listManagers().length < 3)) return false
   const awayMs = 40_000 + random.integer(60_000)
-  const how = drawBy(random)('power', 'network', 'network', 'hang', 'daemon')
+  const how = drawBy(random)('power', 'network', 'network', 'hang', 'daemon', 'shutdown')
   if (how === 'hang') node.pause(awayMs)
+  else if (how === 'shutdown')
+    node.shutDown(() => {
+      node.runtime.powerCut()
+      world.schedule.after(world.isHealed ? 1_000 : awayMs, () => {
+        if (!node.isUp) world.restart(node)
+      })
+    })
   else if (how === 'network') {
     const others = [...world.nodes.keys()].filter((id) => id !== node.id)
     const ways = others.flatMap((id) => [[node.id, id] as const, [id, node.id] as const])
@@ -72,6 +79,7 @@ function takeAway({ world, random, later }: FaultContext, node: SimNode): boolea
 function replaceDisk(context: FaultContext, node: SimNode): boolean {
   if (node.volumes.disk.list().length === 0 || !crash(context, node)) return false
   node.runtime.powerCut()
+  context.world.checkers.volumes.destroyed(node.volumes)
   node.volumes.replaceDisk()
   return true
 }

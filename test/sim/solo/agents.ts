@@ -329,6 +329,7 @@ export class SoloAgent {
         nodeId,
         instance,
         bootId: '',
+        bootMs: 0,
         description: this.#description,
         addr: nodeId,
         holder: 1,

@@ -2,14 +2,20 @@
  * The disk on which a simulated host keeps its volumes. For each name, one copy is in place, and
  * containers mount that one. All other copies lie aside. `jobs.ts` carries out the managers' orders.
  */
+import type { NodeCopy } from '../../../proto/gen/objects.ts'
+import type { KeptCopy } from '../../../proto/gen/volumes.ts'
+import { NEWEST_SNAPSHOT } from '../../../rules/volume-settings.ts'
 import type { History } from './writes.ts'
 
 export type Copy = {
   readonly name: string
+  readonly key: string
   /** The volume and the epoch with which the copy is marked, or '' and 0. */
   volumeId: string
   epoch: number
   readonly hasSnapshots: boolean
+  /** The received snapshot from which the copy was made. */
+  readonly origin?: Mark | undefined
   history: History
   /** What is left after a power cut. */
   synced: History
@@ -17,11 +23,29 @@ export type Copy = {
 
 export type Mark = { readonly volumeId: string; readonly epoch: number }
 
+export type Snapshot = Mark & {
+  readonly name: string
+  readonly jobId: string
+  readonly history: History
+  readonly isReceived: boolean
+  /** Whether the node has fetched it without the managers. */
+  readonly isRepeat: boolean
+  readonly moment: Moment
+}
+
+/** The snapshots that a home has taken together. Both fields go by the ids of the readers' jobs. */
+export type Moment = {
+  readonly histories: ReadonlyMap<string, History>
+  readonly underWay: Set<string>
+}
+
 export class VolumeDisk {
   readonly #copies = new Set<Copy>()
   readonly #inPlace = new Map<string, Copy>()
-  /** The snapshots of each volume by their names, keyed by the volume's id. */
-  readonly #snapshots = new Map<string, Map<string, History>>()
+  /** The newest snapshot comes first. */
+  #snapshots: readonly Snapshot[] = []
+  #made = 0
+  readonly moments: Map<string, Moment> = new Map()
   /** The ids of the volumes that have files in the staging area. */
   readonly staged: Set<string> = new Set()
 
@@ -42,8 +66,8 @@ export class VolumeDisk {
   }
 
   /** Adds a copy that lies aside. */
-  add(made: Omit<Copy, 'synced'>): Copy {
-    const copy = { ...made, synced: made.history }
+  add(made: Omit<Copy, 'synced' | 'key'>): Copy {
+    const copy = { ...made, synced: made.history, key: `copy-${++this.#made}` }
     this.#copies.add(copy)
     return copy
   }
@@ -63,14 +87,70 @@ export class VolumeDisk {
     this.#copies.delete(copy)
   }
 
-  snapshotsOf(volumeId: string): Map<string, History> {
-    const snapshots = this.#snapshots.get(volumeId) ?? new Map<string, History>()
-    this.#snapshots.set(volumeId, snapshots)
-    return snapshots
+  /** Returns the snapshots of one volume, or of all. The newest one comes first. */
+  listSnapshots(volumeId?: string): readonly Snapshot[] {
+    return this.#snapshots.filter((each) => (volumeId ?? each.volumeId) === each.volumeId)
   }
 
-  keepSnapshots(volumeId: string, names: readonly string[]): void {
-    const snapshots = this.snapshotsOf(volumeId)
-    for (const name of snapshots.keys()) if (!names.includes(name)) snapshots.delete(name)
+  /** Returns the snapshot that a promotion takes, as in engine/volumes/data/standby-snapshots.ts. */
+  findSnapshot(volumeId: string, name: string): Snapshot | undefined {
+    return chooseSnapshot(this.listSnapshots(volumeId), name)
   }
+
+  addSnapshot(snapshot: Snapshot): void {
+    this.#snapshots = [snapshot, ...this.#snapshots].sort((a, b) => b.epoch - a.epoch)
+  }
+
+  deleteSnapshot(snapshot: Snapshot): void {
+    this.#snapshots = this.#snapshots.filter((each) => each !== snapshot)
+  }
+
+  /** Returns the snapshot that the node lists as a standby with this key. */
+  findStandby(key: string): Snapshot | undefined {
+    return this.#listStandbys().find((each) => keyOfStandby(each) === key)
+  }
+
+  /** Returns the data that an entry in the managers' list of kept copies stands for. */
+  listKept(volumeId: string, { epoch, key, snapshot }: KeptCopy): readonly (Copy | Snapshot)[] {
+    return [
+      key ? this.list().find((copy) => copy.key === key) : this.find({ volumeId, epoch }),
+      key ? this.findStandby(key) : this.findSnapshot(volumeId, snapshot),
+    ].flatMap((each) => each ?? [])
+  }
+
+  /** Lists the copies as the node reports them. */
+  describeCopies(): readonly NodeCopy[] {
+    const copies = this.list().flatMap((copy): readonly NodeCopy[] => {
+      const { name, volumeId, epoch, key } = copy
+      const common = { name, volumeId, epoch, sinceWallMs: 0 }
+      if (this.#inPlace.get(name) !== copy) return [{ ...common, kind: 'kept', key }]
+      return epoch === 0 ? [] : [{ ...common, kind: 'live', key: '' }]
+    })
+    const standbys = this.#listStandbys().map((snapshot): NodeCopy => {
+      const { name, volumeId, epoch } = snapshot
+      return { kind: 'standby', name, volumeId, epoch, key: keyOfStandby(snapshot), sinceWallMs: 0 }
+    })
+    return [...copies, ...standbys.sort((a, b) => (a.key < b.key ? -1 : 1))]
+  }
+
+  #listStandbys(): readonly Snapshot[] {
+    const received = this.#snapshots.filter(({ isReceived }) => isReceived)
+    const used = this.list().map(({ origin }) => origin && keyOfStandby(origin))
+    return [...Map.groupBy(received, ({ volumeId }) => volumeId).values()]
+      .flatMap((all) => chooseSnapshot(all, NEWEST_SNAPSHOT) ?? [])
+      .filter((each) => !used.includes(keyOfStandby(each)))
+  }
+}
+
+function chooseSnapshot(all: readonly Snapshot[], name: string): Snapshot | undefined {
+  const isAny = name === NEWEST_SNAPSHOT
+  const named = isAny ? all[0] : all.findLast(({ jobId }) => jobId === name)
+  const isWhole = ({ jobId, isRepeat, moment }: Snapshot): boolean =>
+    (isAny || isRepeat || jobId === name) && moment.underWay.size === 0
+  const ofEpoch = all.filter(({ epoch }) => epoch === named?.epoch)
+  return ofEpoch.find((each) => isWhole(each) || (each === named && !isAny)) ?? named
+}
+
+function keyOfStandby({ volumeId, epoch }: Mark): string {
+  return `${volumeId}.${epoch}.standby`
 }

@@ -1,29 +1,28 @@
 /**
  * The volumes of one simulated host, in the place of `VolumeData` (engine/runtime/volume-data.ts).
- * Running containers write to the copies that they mounted at their start. The host tells
- * `checkers/volume-data.ts` about each start and each write.
+ * Running containers write to the copies that they mounted at their start. The host tells a
+ * checker about each start, write and deletion.
  */
 import type { JobReport, VolumeEffect } from '../../../agent/volumes.ts'
+import { isEqual } from '../../../lib/equal.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import type { SeededRandom } from '../../../lib/random.ts'
 import type { Task, VolumeSupport } from '../../../proto/gen/objects.ts'
-import type { VolumeHome } from '../../../proto/gen/volumes.ts'
+import type { VolumeHome, VolumeReader } from '../../../proto/gen/volumes.ts'
 import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
 import type { RuntimeVolumes } from '../runtime.ts'
-import type { World } from '../world.ts'
-import { type Copy, type Mark, VolumeDisk } from './disk.ts'
+import { type Copy, type Mark, type Moment, VolumeDisk } from './disk.ts'
 import { SimJob } from './jobs.ts'
-import { withWrite } from './writes.ts'
+import type { Mounted, Surroundings } from './surroundings.ts'
+import { type History, withWrite } from './writes.ts'
 
 /** A container writes this often. A write is synced when the next one is made. */
 export const WRITE_EVERY_MS = 500
 
-export type Mounted = { readonly task: Task; readonly copy: Copy; readonly isWritable: boolean }
-
 export class VolumeHost implements RuntimeVolumes {
-  readonly nodeId: string
+  nodeId: string
   readonly random: SeededRandom
-  readonly hasBtrfs: boolean
+  hasBtrfs: boolean
   disk: VolumeDisk = new VolumeDisk()
   /** The volumes whose home the running daemon believes this node to be. */
   homes: readonly VolumeHome[] = []
@@ -31,12 +30,17 @@ export class VolumeHost implements RuntimeVolumes {
   isClone = false
   /** Other nodes cannot read this host's volumes until this simulated time. */
   closedUntilMs = 0
-  readonly #world: World
+  /** The database whose files the node finds in each volume that is not empty, or ''. */
+  database = ''
+  /** Called when the result of `describe` has changed. */
+  onChange: (() => void) | undefined
+  #described: VolumeSupport | undefined
+  readonly #world: Surroundings<VolumeHost>
   /** What each running container has mounted, by its task's id. */
   readonly #mounted = new Map<string, readonly Mounted[]>()
   readonly #jobs = new Map<string, SimJob>()
 
-  constructor(world: World, nodeId: string, random: SeededRandom) {
+  constructor(world: Surroundings<VolumeHost>, nodeId: string, random: SeededRandom) {
     this.#world = world
     this.nodeId = nodeId
     this.random = random
@@ -44,12 +48,63 @@ export class VolumeHost implements RuntimeVolumes {
   }
 
   describe(): VolumeSupport {
-    const volumes = this.disk.listNames().map((name) => ({ name, hasOptions: false }))
-    return { rsync: true, btrfs: this.hasBtrfs, restic: true, volumes, isPartial: false }
+    const volumes = this.disk.listNames().map((name) => {
+      const database = this.disk.findInPlace(name)?.history === undefined ? '' : this.database
+      return { name, hasOptions: false, database }
+    })
+    const copies = this.disk.describeCopies()
+    const tools = { rsync: true, btrfs: this.hasBtrfs, restic: true }
+    this.#described = { ...tools, volumes, isPartial: false, listsCopies: true, copies }
+    return this.#described
+  }
+
+  /** Tells the daemon if the node's list of volumes and copies has changed. */
+  noteChange(): void {
+    if (!isEqual(this.#described, this.describe())) this.onChange?.()
+  }
+
+  /** Deletes the volume's snapshots, except for those that the names stand for. */
+  keepSnapshots(volumeId: string, names: readonly string[]): void {
+    const kept = names.map((name) => this.disk.findSnapshot(volumeId, name))
+    for (const snapshot of this.disk.listSnapshots(volumeId)) {
+      if (kept.includes(snapshot) || names.includes(snapshot.jobId)) continue
+      this.#world.watcher.deletesSnapshot?.(this, snapshot)
+      this.disk.deleteSnapshot(snapshot)
+    }
+  }
+
+  delete(copy: Copy): void {
+    this.#world.watcher.deletes(this, copy)
+    this.disk.delete(copy)
+  }
+
+  /** Returns what the reader gets. The first reader of a moment fixes that for the others. */
+  takeMoment(reader: VolumeReader, round: number): Moment {
+    const { momentId, nodeId } = reader
+    const key = `${momentId} ${nodeId} ${round}`
+    const known = this.disk.moments.get(key)
+    if (known?.histories.has(reader.jobId)) return known
+    const isPartner = (each: VolumeReader): boolean =>
+      momentId ? each.momentId === momentId && each.nodeId === nodeId : each === reader
+    const histories = new Map<string, History>()
+    for (const { id: volumeId, epoch, readers } of this.homes)
+      for (const { jobId } of readers.filter(isPartner)) {
+        const copy = this.disk.find({ volumeId, epoch })
+        if (copy?.hasSnapshots) copy.synced = copy.history
+        histories.set(jobId, copy?.history)
+      }
+    const moment = { histories, underWay: new Set(histories.keys()) }
+    if (histories.size > 1) this.disk.moments.set(key, moment)
+    return moment
   }
 
   listMounted(): readonly Mounted[] {
     return [...this.#mounted.values()].flat()
+  }
+
+  /** Whether a container runs with a volume, or may be about to. */
+  get isInUse(): boolean {
+    return this.#mounted.size > 0 || this.homes.length > 0
   }
 
   isUsed(copy: Copy): boolean {
@@ -64,8 +119,9 @@ export class VolumeHost implements RuntimeVolumes {
       for (const home of effect.homes) if (home.isClaimed) this.open(home)
     } else {
       const { jobId } = effect.order
-      const job = new SimJob(this.#world, this, effect.order, (said) => {
+      const job = new SimJob(this.#world, this, effect, (said) => {
         if (said.state !== undefined) this.#jobs.delete(jobId)
+        if (said.state !== undefined) this.noteChange()
         report(jobId, said)
       })
       this.#jobs.set(jobId, job)
@@ -91,6 +147,8 @@ export class VolumeHost implements RuntimeVolumes {
     const copy = this.disk.find(mark)
     if (copy === undefined) return `the copy with epoch ${mark.epoch} is missing`
     const other = this.disk.findInPlace(copy.name)
+    if (other?.volumeId === mark.volumeId && other.epoch > mark.epoch)
+      return 'this node has a newer copy than the managers know'
     if (other !== undefined && other !== copy && this.isUsed(other))
       return 'a container uses another copy'
     return this.disk.putInPlace(copy)
@@ -107,7 +165,7 @@ export class VolumeHost implements RuntimeVolumes {
         isWritable,
       }))
     if (mounted.length === 0) return
-    for (const each of mounted) this.#world.checkers.volumes.starts(this, each)
+    for (const each of mounted) this.#world.watcher.starts(this, each)
     this.#mounted.set(task.id, mounted)
     this.#writeOn(mounted, task.id)
   }
@@ -131,7 +189,6 @@ export class VolumeHost implements RuntimeVolumes {
 
   /** Puts in an empty disk. The host must be off. */
   replaceDisk(): void {
-    this.#world.checkers.volumes.destroyed(this)
     this.disk = new VolumeDisk()
   }
 
@@ -146,6 +203,6 @@ export class VolumeHost implements RuntimeVolumes {
     if (!isWritable) return
     copy.synced = copy.history
     copy.history = withWrite(copy.history, task.id, this.#world.schedule.nowMs)
-    this.#world.checkers.volumes.wrote(this, mounted)
+    this.#world.watcher.wrote(this, mounted)
   }
 }

@@ -4,10 +4,13 @@
  * cancelled, or die with its daemon. It can also succeed and then report a failure.
  */
 import type { JobReport } from '../../../agent/volumes.ts'
+import { type BackupFacts, emptyBackupFacts, emptyBackupOwner } from '../../../proto/gen/backups.ts'
 import type { VolumeOrder } from '../../../proto/gen/volumes.ts'
-import type { World } from '../world.ts'
-import type { Copy } from './disk.ts'
+import { chooseBackup } from '../../../rules/backup-choice.ts'
+import { NEWEST_SNAPSHOT } from '../../../rules/volume-settings.ts'
+import type { Copy, Mark } from './disk.ts'
 import type { VolumeHost } from './host.ts'
+import type { Backup, Surroundings } from './surroundings.ts'
 import type { History } from './writes.ts'
 
 /** The longest times of jobs that transfer data. A move copies again after a long round. */
@@ -20,25 +23,25 @@ const ASK_EVERY_MS = 250
 /** A job's result, or its error. */
 type Result = JobReport | string
 
-/** A backup in the one repository that all hosts can reach. */
-export type Backup = { readonly id: string; readonly name: string; readonly history: History }
-
 export class SimJob {
-  readonly #world: World
+  readonly #world: Surroundings<VolumeHost>
   readonly #host: VolumeHost
   readonly #order: VolumeOrder
   readonly #report: (report: JobReport) => void
+  /** Numbers the copies that a standby repeats by itself. It is 0 for an ordered job. */
+  readonly #round: number
   #isOver = false
 
   constructor(
-    world: World,
+    world: Surroundings<VolumeHost>,
     host: VolumeHost,
-    order: VolumeOrder,
+    { order, round = 0 }: { readonly order: VolumeOrder; readonly round?: number },
     report: (report: JobReport) => void,
   ) {
     this.#world = world
     this.#host = host
     this.#order = order
+    this.#round = round
     this.#report = report
     this.#trace('begins')
     this.#after(CHORE_MS, () => this.#begin())
@@ -59,6 +62,7 @@ export class SimJob {
     else if (kind === 'copy') this.#copy(this.#world.schedule.nowMs + ASK_MAX_MS)
     else if (kind === 'backup') this.#backUp()
     else if (kind === 'restore') this.#transfer(() => this.#restore())
+    else if (kind === 'probe' || kind === 'check') this.#transfer(() => ({}))
     else if (kind === 'claim') this.#finish(() => this.#claim())
     else if (kind === 'open') this.#finish(() => this.#open())
     else if (kind === 'promote') this.#finish(() => this.#promote())
@@ -70,8 +74,7 @@ export class SimJob {
     const host = this.#host
     const { name, volumeId, epoch, claim, wantsSnapshots } = this.#order
     const inPlace = host.disk.findInPlace(name)
-    const kept = claim?.fromEpoch ? host.disk.find({ volumeId, epoch: claim.fromEpoch }) : inPlace
-    const found = this.#findOwn() ?? (claim?.mode === 'empty' ? undefined : kept)
+    const found = this.#findOwn() ?? (claim?.mode === 'empty' ? undefined : this.#findClaimed())
     if (found === undefined && claim?.mode === 'existing') return 'there is no such volume'
     if (inPlace !== undefined && inPlace !== found && host.isUsed(inPlace))
       return 'a container uses another copy'
@@ -80,13 +83,32 @@ export class SimJob {
     return { hasSnapshots: copy.hasSnapshots }
   }
 
+  #findClaimed(): Copy | undefined {
+    const { disk } = this.#host
+    const { name, volumeId, epoch, claim } = this.#order
+    if (!claim?.fromKey)
+      return claim?.fromEpoch
+        ? disk.find({ volumeId, epoch: claim.fromEpoch })
+        : disk.findInPlace(name)
+    const standby = disk.findStandby(claim.fromKey)
+    if (standby === undefined) return disk.list().find(({ key }) => key === claim.fromKey)
+    return disk.add({
+      name,
+      volumeId,
+      epoch,
+      hasSnapshots: true,
+      history: standby.history,
+      origin: standby,
+    })
+  }
+
   #open(): Result {
     const copy = this.#host.putInPlace(this.#order)
     return typeof copy === 'string' ? copy : {}
   }
 
   #copy(untilMs: number): void {
-    const { jobId, volumeId, epoch, source } = this.#order
+    const { jobId, name, volumeId, epoch, source } = this.#order
     const from = this.#findSource()
     const home = from?.homes.find(({ id }) => id === volumeId)
     const reader = home?.readers.find(
@@ -102,96 +124,115 @@ export class SimJob {
       this.#end(copy === undefined ? 'the copy is missing at the home' : 'a container uses it')
       return
     }
-    const { history, hasSnapshots } = copy
+    const { hasSnapshots } = copy
+    const moment = from.takeMoment(reader, this.#round)
+    const history = moment.histories.get(jobId)
+    const isRepeat = this.#round > 0
+    const snapshot = { name, volumeId, epoch: copy.epoch, jobId, history, moment, isRepeat }
     if (hasSnapshots) {
-      copy.synced = history
-      from.disk.keepSnapshots(volumeId, home.keepSnapshots)
-      from.disk.snapshotsOf(volumeId).set(jobId, history)
+      from.keepSnapshots(volumeId, home.keepSnapshots)
+      from.disk.addSnapshot({ ...snapshot, isReceived: false })
     }
     const { disk } = this.#host
     disk.staged.add(volumeId)
+    if (!isRepeat) this.#pruneSnapshots()
     this.#transfer(() => {
       if (this.#findSource() !== from) return 'the connection to the home broke'
-      disk.keepSnapshots(volumeId, this.#order.keepSnapshots)
       const isSnapshot = hasSnapshots && this.#order.wantsSnapshots
-      if (isSnapshot) disk.snapshotsOf(volumeId).set(jobId, history)
+      if (isSnapshot) disk.addSnapshot({ ...snapshot, isReceived: true })
+      moment.underWay.delete(jobId)
       if (isSnapshot || epoch > 0) disk.staged.delete(volumeId)
-      return epoch === 0 ? { bytes: 1 } : this.#store(history, this.#order.wantsSnapshots)
+      return epoch === 0
+        ? { bytes: 1 }
+        : this.#store(history, this.#order.wantsSnapshots, isSnapshot ? snapshot : undefined)
     })
   }
 
   #findSource(): VolumeHost | undefined {
-    const { network, nodes, schedule } = this.#world
-    const own = this.#host.nodeId
-    const node = nodes.get(this.#order.source?.nodeId ?? '')
-    if (node === undefined || !node.isUp || node.isPaused) return undefined
-    if (schedule.nowMs < node.volumes.closedUntilMs) return undefined
-    return network.isCut(own, node.id) || network.isCut(node.id, own) ? undefined : node.volumes
+    const from = this.#world.reach(this.#host.nodeId, this.#order.source?.nodeId ?? '')
+    return from && this.#world.schedule.nowMs >= from.closedUntilMs ? from : undefined
   }
 
   #promote(): Result {
-    const { volumeId, snapshot } = this.#order
-    const snapshots = this.#host.disk.snapshotsOf(volumeId)
-    return snapshots.has(snapshot)
-      ? this.#store(snapshots.get(snapshot), true)
-      : 'the snapshot is missing'
+    if (this.#findOwn() !== undefined) return {}
+    const snapshot = this.#host.disk.findSnapshot(this.#order.volumeId, this.#order.snapshot)
+    if (snapshot === undefined) return 'the snapshot is missing'
+    return this.#store(snapshot.history, true, snapshot)
   }
 
   #backUp(): void {
-    const { jobId, name, command } = this.#order
+    const { jobId, name, command, owner = emptyBackupOwner } = this.#order
+    const wallMs = this.#world.wallMs()
     const copy = this.#findOwn()
     const history = copy?.history
     const readsFiles = copy !== undefined && !copy.hasSnapshots && command.length === 0
     // A clone can report the end of a running task, and only the node's own check helps then. Other
     // hosts lack that check here, so that it cannot hide a mistake of the managers.
-    if (readsFiles && this.#world.wereCloned.has(this.#host.nodeId) && this.#host.isUsed(copy)) {
+    if (readsFiles && this.#world.wereCloned?.has(this.#host.nodeId) && this.#host.isUsed(copy)) {
       this.#end('a container uses it')
       return
     }
     this.#transfer(() => {
       if (copy === undefined) return 'the copy is missing'
       const id = Buffer.from(jobId).toString('hex')
-      if (readsFiles) this.#world.checkers.volumes.readFiles(id, copy, history)
-      this.#world.backups.push({ id, name, history })
-      return { snapshot: id }
+      if (readsFiles) this.#world.watcher.readFiles?.(id, copy, history)
+      const method = copy.hasSnapshots ? 'snapshot' : readsFiles ? 'stopped' : 'live'
+      const backup: Backup = { id, name, history, owner, method, wallMs, isEmpty: !history }
+      this.#world.backups.push(backup)
+      return { snapshot: id, facts: toFacts(backup) }
     })
   }
 
   #restore(): Result {
-    const { sourceName, snapshot, wantsSnapshots } = this.#order
-    const backup = this.#world.backups.findLast(
-      ({ id, name }) => name === sourceName && id.startsWith(snapshot),
-    )
-    if (backup === undefined) return 'there is no such backup'
+    const { sourceName: name, snapshot, terms, wantsSnapshots } = this.#order
+    const backups = this.#world.backups.filter((each) => each.name === name)
+    const backup = chooseBackup(backups, { repository: '/backups', name, snapshot, terms })
+    if (typeof backup === 'string') return backup
     const stored = this.#store(backup.history, wantsSnapshots)
-    return typeof stored === 'string' ? stored : { snapshot: backup.id }
+    return typeof stored === 'string' ? stored : { snapshot: backup.id, facts: toFacts(backup) }
+  }
+
+  /** The newest snapshot stays if the managers are behind it, or if a copy would leave none. */
+  #pruneSnapshots(): void {
+    const { disk, homes } = this.#host
+    const { volumeId, keepSnapshots, source, epoch } = this.#order
+    const kept = [
+      ...keepSnapshots,
+      ...(homes.find(({ id }) => id === volumeId)?.keepSnapshots ?? []),
+    ]
+    const all = disk.listSnapshots(volumeId)
+    const isAhead = all.some((each) => each.epoch > ((source?.epoch ?? epoch) || Infinity))
+    const isLast = source !== undefined && !all.some(({ jobId }) => kept.includes(jobId))
+    this.#host.keepSnapshots(volumeId, isAhead || isLast ? [...kept, NEWEST_SNAPSHOT] : kept)
   }
 
   #tidy(): Result {
     const host = this.#host
-    const { name, volumeId, epoch, discardEpochs, keepSnapshots } = this.#order
+    const { name, volumeId, epoch, discardEpochs, discardKeys = [] } = this.#order
     const inPlace = host.disk.findInPlace(name)
-    if (inPlace?.volumeId === volumeId && inPlace.epoch !== epoch) {
+    if (inPlace?.volumeId === volumeId && (epoch === 0 || inPlace.epoch < epoch)) {
       if (host.isUsed(inPlace)) return 'a container uses the old copy'
       host.disk.setAside(inPlace)
     }
     for (const copy of host.disk.list()) {
-      if (copy.volumeId !== volumeId || !discardEpochs.includes(copy.epoch)) continue
-      this.#world.checkers.volumes.deletes(host, copy)
-      host.disk.delete(copy)
+      const isMeant = copy.volumeId === volumeId && discardEpochs.includes(copy.epoch)
+      const isAside = host.disk.findInPlace(name) !== copy
+      if (isAside && (isMeant || discardKeys.includes(copy.key))) host.delete(copy)
     }
+    for (const standby of discardKeys.flatMap((key) => host.disk.findStandby(key) ?? []))
+      host.keepSnapshots(standby.volumeId, [])
     host.disk.staged.delete(volumeId)
-    host.disk.keepSnapshots(volumeId, keepSnapshots)
+    this.#pruneSnapshots()
     return {}
   }
 
   /** Stores the copy that the order asks for, unless an earlier run of the job has done that. */
-  #store(history: History, hasSnapshots: boolean): Result {
+  #store(history: History, hasSnapshots: boolean, origin?: Mark): Result {
     const { name, volumeId, epoch } = this.#order
     if (hasSnapshots && !this.#host.hasBtrfs) return 'this node has no btrfs'
     if (this.#findOwn() !== undefined) return {}
-    const copy = this.#host.disk.add({ name, volumeId, epoch, hasSnapshots, history })
-    this.#world.checkers.volumes.made(copy)
+    const copy = this.#host.disk.add({ name, volumeId, epoch, hasSnapshots, history, origin })
+    this.#world.watcher.made?.(copy)
     return {}
   }
 
@@ -209,8 +250,7 @@ export class SimJob {
 
   #finish(work: () => Result): void {
     const { random } = this.#host
-    const { isHealed, rates } = this.#world
-    const isFailing = !isHealed && random.fraction() < rates.prepareFailure / 2
+    const isFailing = random.fraction() < this.#world.jobFailure
     const result = isFailing && random.integer(2) === 0 ? {} : work()
     this.#after(CHORE_MS, () => this.#end(isFailing ? 'input/output error' : result))
   }
@@ -232,4 +272,8 @@ export class SimJob {
     const { kind, name, volumeId, epoch } = this.#order
     this.#world.trace(`${this.#host.nodeId} ${kind} of ${name} ${volumeId} epoch ${epoch} ${what}`)
   }
+}
+
+function toFacts({ wallMs, method, isEmpty }: Backup): BackupFacts {
+  return { ...emptyBackupFacts, wallMs, method, isEmpty }
 }

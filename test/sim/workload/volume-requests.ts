@@ -73,7 +73,7 @@ export class VolumeRequests {
     const move: Action = { kind: 'move', move: { nodeId } }
     const backup: Action = { kind: 'backup', backup: { settings: drawBackup(random) } }
     const { destination } = drawBackup(random)
-    const restore = { sourceName: volume.name, destination, snapshot: '' }
+    const restore = { sourceName: volume.name, destination, snapshot: '', allowInconsistent: true }
     const holder = draw(nodeId, ...volume.copies.map((copy) => copy.nodeId))
     if (volume.operation !== undefined && random.integer(3) === 0)
       return { kind: 'cancel', cancel: {} }
@@ -91,7 +91,7 @@ export class VolumeRequests {
       },
       { kind: 'adopt', adopt: { nodeId: holder, empty: draw(false, false, true), epoch: 0 } },
       draw<Action>(
-        { kind: 'discard', discard: { nodeId: draw('', holder) } },
+        { kind: 'discard', discard: { nodeId: draw('', holder), epoch: 0 } },
         { kind: 'forget', forget: { force: draw(false, true) } },
       ),
     )

@@ -1,0 +1,35 @@
+/** Runs some seeds of the careless operator, and checks that it knows every command of the CLI. */
+import { expect, test } from 'vitest'
+import { ENTRIES, loadEntry } from '../../../cli/command-list.ts'
+import { HARMLESS, ISSUED, ISSUED_AS } from './commands.ts'
+import { runCareless } from './story.ts'
+
+const SEEDS = Array.from({ length: 30 }, (_, at) => at + 1)
+
+test('the careless operator issues every command that is not declared to be harmless', async () => {
+  const loaded = await Promise.all(ENTRIES.map(loadEntry))
+  const offered = loaded.flatMap(({ entry, commands, isGroup }) =>
+    isGroup ? commands.map(({ name }) => `${entry.name} ${name}`) : entry.name,
+  )
+  const known = [Object.keys(ISSUED), ...Object.values(ISSUED_AS), ...Object.values(HARMLESS)]
+
+  expect(known.flat().toSorted(), 'sort each command in commands.ts').toEqual(offered.toSorted())
+  expect(Object.keys(ISSUED)).toEqual(expect.arrayContaining(Object.keys(ISSUED_AS)))
+})
+
+test.each(SEEDS)('the careless operator loses no write without being told (seed %i)', (seed) => {
+  const { violations, counts } = runCareless(seed)
+
+  expect(violations).toEqual([])
+  expect(counts.get('acknowledged writes')).toBeGreaterThan(20)
+})
+
+test('a seed of the careless operator always gives the same trace', () => {
+  const play = (): readonly string[] => {
+    const lines: string[] = []
+    runCareless(7, (line) => lines.push(line))
+    return lines
+  }
+
+  expect(play()).toEqual(play())
+})

@@ -1,0 +1,89 @@
+/**
+ * Sorts all commands of the CLI for the careless operator. `careless.test.ts` fails if a command is
+ * in none of these lists. A command that can touch volumes, services, stacks, nodes or backups
+ * belongs in one of the first two.
+ */
+import { NODE_COMMANDS } from './node-commands.ts'
+import type { Deeds } from './operator.ts'
+import { SERVICE_COMMANDS } from './service-commands.ts'
+import { SWARM_COMMANDS } from './swarm-commands.ts'
+import { VOLUME_COMMANDS } from './volume-commands.ts'
+
+type Lists = Readonly<Record<string, readonly string[]>>
+
+export const ISSUED: Deeds = {
+  ...VOLUME_COMMANDS,
+  ...SERVICE_COMMANDS,
+  ...NODE_COMMANDS,
+  ...SWARM_COMMANDS,
+}
+
+/** For each issued command, the others that have its effect on the swarm. */
+export const ISSUED_AS: Lists = {
+  'swarm init': ['init'],
+  'swarm join': ['join', 'machine add'],
+  'swarm leave': ['leave'],
+  'node rm': ['machine rm'],
+  'stack deploy': ['stack follow', 'migrate'],
+  'service update': ['service follow', 'secret update', 'config update'],
+  'task kill': ['task stop', ...ofContainers('kill stop restart rm')],
+  'volume create': ofContainers('run create'),
+}
+
+/** The other commands, by the reason why they change none of those objects. */
+export const HARMLESS: Lists = {
+  'it only reads': [
+    ...of('', 'info doctor events version audit completion __complete ps images history save'),
+    ...of('backup', 'verify ls fetch'),
+    ...of('node', 'ls inspect ps reservations'),
+    ...of('service', 'history inspect logs ls ps runs'),
+    ...of('stack', 'config export history logs ls plan ps services'),
+    ...of('task', 'stats top'),
+    ...of('volume', 'inspect ls status backups look'),
+    ...of('secret', 'ls inspect'),
+    ...of('config', 'ls inspect'),
+    ...of('system', 'df events info'),
+    ...of('image', 'history inspect ls save'),
+    ...ofContainers('diff export inspect logs port stats top wait'),
+    'container ls',
+    'machine ls',
+    'notify ls',
+  ],
+  'it only opens a connection for other commands': ['ui', 'machine ssh', 'system dial-stdio'],
+  'it acts inside a container, like the program there': [
+    ...of('task', 'exec attach cp'),
+    ...ofContainers('exec attach cp'),
+  ],
+  'it changes only containers, and keeps named volumes': [
+    ...ofContainers('start pause unpause rename'),
+    'container prune',
+  ],
+  'it changes only images': [
+    ...of('', 'build pull push tag rmi load import'),
+    ...of('image', 'import load prune pull push rm tag'),
+    ...ofContainers('commit'),
+  ],
+  'it is about keys, logins and rights': [
+    ...of('', 'join-token login logout'),
+    ...of('swarm', 'join-token ca unlock-key unlock'),
+    ...of('registry', 'login logout ls'),
+    ...of('context', 'create ls use inspect rm'),
+    ...of('token', 'create update ls rm whoami ca'),
+    ...of('role', 'create update ls rm'),
+  ],
+  'it is about the traffic to tasks': [
+    ...of('route', 'ls settings'),
+    ...of('cert', 'ls add rm retry ca'),
+    ...of('network', 'create inspect ls prune rm rotate-keys'),
+  ],
+  'it changes only a config that no service uses': of('config', 'create rm'),
+  'it is about the receivers of notifications': of('notify', 'rm test'),
+}
+
+function of(group: string, names: string): readonly string[] {
+  return names.split(' ').map((name) => `${group} ${name}`.trim())
+}
+
+function ofContainers(names: string): readonly string[] {
+  return [...of('', names), ...of('container', names)]
+}

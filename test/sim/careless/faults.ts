@@ -1,0 +1,66 @@
+/** What happens to the careless operator's hosts, apart from its commands. */
+import type { Host } from './host.ts'
+import type { Deeds, Operator } from './operator.ts'
+
+/** The last one lasts until the end of the story. */
+const AWAY_MS = [5_000, 20_000, 70_000, 70_000, 120_000, 1_000_000] as const
+
+export const FAULTS: Deeds = {
+  reboot: [8, reboot],
+  'power cut': [10, (operator) => cutPower(operator, operator.pickHost())],
+  'dead daemon': [
+    3,
+    (operator) => killDaemon(operator, operator.pickHost(), operator.draw(...AWAY_MS)),
+  ],
+  partition: [6, partition],
+  'lost quorum': [5, loseQuorum],
+}
+
+function reboot(operator: Operator): void {
+  const host = operator.pickHost()
+  const awayMs = operator.draw(...AWAY_MS)
+  operator.note(`${host.name} for ${awayMs} ms`)
+  host.shutDown(() => operator.swarm.schedule.after(awayMs, () => host.start()))
+}
+
+function cutPower(operator: Operator, host: Host): void {
+  killDaemon(operator, host, operator.draw(...AWAY_MS), () => host.cutPower())
+}
+
+function killDaemon(
+  operator: Operator,
+  host: Host,
+  awayMs: number,
+  kill = () => host.kill(),
+): void {
+  operator.note(`${host.name} for ${awayMs} ms`)
+  kill()
+  operator.swarm.schedule.after(awayMs, () => host.start())
+}
+
+/** Cuts a host off from one other host, or from all. Its clients still reach it. */
+function partition(operator: Operator): void {
+  const { network, hosts, schedule } = operator.swarm
+  const { name } = operator.pickHost()
+  const others = hosts.map((host) => host.name).filter((each) => each !== name)
+  const cut = operator.draw(others, others, [operator.pick(others)])
+  const awayMs = operator.draw(...AWAY_MS)
+  operator.note(`${name} from ${cut} for ${awayMs} ms`)
+  for (const [from, to] of cut.flatMap((other) => [
+    [name, other] as const,
+    [other, name] as const,
+  ])) {
+    network.cut(from, to)
+    schedule.after(awayMs, () => network.mend(from, to))
+  }
+}
+
+/** The managers are away, and a host may lose power just before they return. */
+function loseQuorum(operator: Operator): void {
+  const { hosts, group } = operator.swarm
+  const victim = operator.pickHost()
+  const awayMs = operator.draw(8_000, 30_000, 60_000)
+  for (const host of hosts)
+    if (group.has(host) && host !== victim) killDaemon(operator, host, awayMs)
+  if (operator.draw(true, false)) operator.later(awayMs - 1_000, () => cutPower(operator, victim))
+}

@@ -1,0 +1,215 @@
+/**
+ * Follows every acknowledged write in the careless operator's swarm. A write may vanish only if the
+ * operator has asked for that, or within a loss that the swarm has stated (`told.ts`). The number
+ * in a code is that of the rule in docs/volumes.md.
+ */
+import type { Copy, Snapshot } from '../volumes/disk.ts'
+import type { VolumeHost } from '../volumes/host.ts'
+import type { DataWatcher, Mounted } from '../volumes/surroundings.ts'
+import { type History, listMissing, type Write } from '../volumes/writes.ts'
+import type { Host } from './host.ts'
+import type { Swarm } from './swarm.ts'
+import type { Statement } from './told.ts'
+
+/** Nodes look for the files of a database at intervals, so a younger one may be unknown. */
+const YOUNG_WRITES = 60
+/** An order to delete may be under way while a host is marked as down. */
+const ORDER_MS = 2_000
+
+type Data = Pick<Copy, 'name' | 'history'>
+/** The time during which the tasks of a name found one copy. `last` is their newest write. */
+type Tenure = {
+  readonly host: VolumeHost
+  readonly copy: Copy
+  readonly mark: string
+  readonly sinceMs: number
+  last: History
+}
+/** A task found `found` where the tasks of `from` had left their writes. */
+type Switch = {
+  readonly from: Tenure
+  readonly found: History
+  readonly atMs: number
+  readonly taskId: string
+}
+
+export class Ledger implements DataWatcher<VolumeHost> {
+  readonly #swarm: Swarm
+  readonly #current = new Map<string, Tenure>()
+  readonly #ofCopy = new Map<Copy, Tenure>()
+  readonly #switches: Switch[] = []
+  readonly discarded: Data[] = []
+
+  constructor(swarm: Swarm) {
+    this.#swarm = swarm
+  }
+
+  /** Records that the operator has asked for the deletion of these data. */
+  discard(data: readonly Data[]): void {
+    this.discarded.push(...data)
+  }
+
+  /** Records that the operator removes a host's volume by its name. */
+  remove(copy: Copy): void {
+    this.discard([copy])
+    const last = this.#current.get(copy.name)?.last
+    if (listMissing(last, copy.history).length === 0)
+      this.#swarm.told.state(copy.name, { kind: 'choice' })
+  }
+
+  starts(host: VolumeHost, { task, copy, isWritable }: Mounted): void {
+    const { name, history } = copy
+    const atMs = this.#swarm.schedule.nowMs
+    this.#swarm.trace(
+      `${host.nodeId} runs ${task.id} on ${name} epoch ${copy.epoch} with ${history?.count ?? 0} writes`,
+    )
+    if (this.#swarm.told.perNode.has(name)) return
+    const isSecond = host.listMounted().some((other) => other.copy === copy && other.isWritable)
+    if (isWritable && isSecond && (history?.count ?? 0) > YOUNG_WRITES)
+      this.#swarm.violation(`CO6: two tasks write to the database in ${name}`)
+    const from = this.#current.get(name)
+    const mark = `${copy.volumeId}/${copy.epoch}`
+    if (from?.copy === copy && from.mark === mark) return
+    if (from !== undefined) this.#switches.push({ from, found: history, atMs, taskId: task.id })
+    const tenure = { host, copy, mark, sinceMs: atMs, last: history }
+    this.#current.set(name, tenure)
+    this.#ofCopy.set(copy, tenure)
+  }
+
+  /** A database syncs each write, and then acknowledges it. */
+  wrote(_host: VolumeHost, { copy }: Mounted): void {
+    copy.synced = copy.history
+    const tenure = this.#ofCopy.get(copy)
+    if (tenure !== undefined) tenure.last = copy.history
+    this.#swarm.count('acknowledged writes')
+  }
+
+  deletes(host: VolumeHost, copy: Copy): void {
+    this.#checkDeletion(host, copy, 'a copy')
+  }
+
+  deletesSnapshot(host: VolumeHost, snapshot: Snapshot): void {
+    if (snapshot.isReceived) this.#checkDeletion(host, snapshot, 'its standby')
+  }
+
+  /** Judges the switches at the end, because a task that is cut off can write after its successor. */
+  checkSwitches(): void {
+    for (const each of this.#switches) {
+      const { from, found, atMs } = each
+      const lost = listMissing(from.last, found)
+      const said = this.#listStatements(each)
+      const problem = findWrongLoss(from, lost, said)
+      if (problem !== undefined)
+        this.#swarm.violation(
+          `${problem}: ${from.copy.name} lacks ${describe(lost)} at ${formatSeconds(atMs)}`,
+        )
+      if (this.#switches.some((other) => this.#areApart(each, other)))
+        this.#swarm.violation(
+          `CO5: the volumes of a task come back from different moments at ${formatSeconds(atMs)}`,
+        )
+    }
+  }
+
+  #listStatements({ from, atMs }: Switch): readonly Statement[] {
+    return this.#swarm.told.statements.filter(
+      (each) => each.name === from.copy.name && each.atMs >= from.sinceMs && each.atMs <= atMs,
+    )
+  }
+
+  /** Whether one promotion has kept a task's write to one volume, and lost its twin in the other. */
+  #areApart(a: Switch, b: Switch): boolean {
+    if (a === b || a.taskId !== b.taskId) return false
+    const said = [...this.#listStatements(a), ...this.#listStatements(b)]
+    if (
+      said.length !== 2 ||
+      said.some(({ kind, atMs }) => kind !== 'promotion' || atMs !== said[0]?.atMs)
+    )
+      return false
+    return listMissing(a.from.last, a.found).some(
+      ({ taskId, atMs }) => taskId === b.found?.taskId && atMs === b.found.atMs,
+    )
+  }
+
+  #checkDeletion({ nodeId }: VolumeHost, deleted: Data, what: string): void {
+    const { hosts, backups } = this.#swarm
+    const { name, history } = deleted
+    const present = hosts
+      .filter((host) => !this.#isGone(host))
+      .flatMap((host) => listData(host, name))
+    const others = [...present.filter((each) => each !== deleted), ...backups, ...this.discarded]
+    const lost = listNowhere(
+      history,
+      others.map((each) => each.history),
+    )
+    if (lost.length > 0)
+      this.#swarm.violation(
+        `CO2: ${nodeId} deletes ${what} of ${name}, with ${describe(lost)} that no reachable copy has`,
+      )
+  }
+
+  /** Whether the host is out of reach, and `node ls` shows that. It may never come back. */
+  #isGone(host: Host): boolean {
+    const { view, leader } = this.#swarm.group
+    const node = view.nodes.get(host.nodeId)
+    const isDown =
+      node === undefined ||
+      (node.status?.state === 'down' && node.stateSinceMs + ORDER_MS < view.timeMs)
+    return isDown && !leader?.reaches(host)
+  }
+}
+
+/** Returns the copies and snapshots that the host has of a name. */
+export function listData({ volumes: { disk } }: Host, name: string): readonly (Copy | Snapshot)[] {
+  return [...disk.list(), ...disk.listSnapshots()].filter((each) => each.name === name)
+}
+
+function findWrongLoss(
+  from: Tenure,
+  lost: readonly Write[],
+  said: readonly Statement[],
+): string | undefined {
+  if (lost.length === 0 || said.some(({ kind }) => kind === 'choice')) return undefined
+  const restores = said.filter((each) => each.kind === 'restore')
+  const promotions = said.filter((each) => each.kind === 'promotion')
+  // The operator gives up what only the hosts have that it does not name as survivors.
+  const givenUp = new Set(
+    restores.flatMap(({ survivors, held }) =>
+      survivors.some(({ volumes }) => volumes === from.host) ? [] : listNowhere(from.last, held),
+    ),
+  )
+  const owed = lost.filter((write) => !givenUp.has(write))
+  if (owed.length === 0) return undefined
+  if (promotions.length === 0)
+    return restores.length > 0
+      ? 'CO1: a restored swarm uses older data than a survivor has'
+      : 'CO1: a task starts on older data without a word'
+  if (promotions.every(({ isAfterGoodbye }) => isAfterGoodbye))
+    return 'CO4: a planned stop loses writes'
+  const statedMs = promotions.reduce((sum, { lossMs }) => sum + lossMs, 0)
+  return getSpanMs(owed) > statedMs
+    ? `CO5: the stated loss is only ${formatSeconds(statedMs)}`
+    : undefined
+}
+
+/** Returns the writes of `history` that none of the others has. */
+export function listNowhere(history: History, others: readonly History[]): readonly Write[] {
+  let fewest: readonly Write[] | undefined
+  for (const other of others) {
+    const missing = listMissing(history, other)
+    if (missing.length === 0) return missing
+    if (missing.length < (fewest?.length ?? Infinity)) fewest = missing
+  }
+  return fewest ?? listMissing(history, undefined)
+}
+
+export function getSpanMs(writes: readonly Write[]): number {
+  return (writes[0]?.atMs ?? 0) - (writes.at(-1)?.atMs ?? 0)
+}
+
+function describe(writes: readonly Write[]): string {
+  return `${writes.length} writes of ${formatSeconds(getSpanMs(writes))}`
+}
+
+function formatSeconds(ms: number): string {
+  return `${(ms / 1_000).toFixed(1)} s`
+}

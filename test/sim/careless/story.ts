@@ -1,0 +1,89 @@
+/**
+ * Runs one seed of the careless operator (docs/contributing/simulator.md). The operator sets up a
+ * database as the guide says, and then types commands without looking while hosts fail. At the end
+ * all hosts return, and a new deployment shows which data the database gets.
+ */
+import { ISSUED } from './commands.ts'
+import { FAULTS } from './faults.ts'
+import { editNode, join, listOutsiders } from './node-commands.ts'
+import { Operator } from './operator.ts'
+import { checkListing, checkOutlooks } from './reports.ts'
+import { createSecret, deploy } from './service-commands.ts'
+import { Swarm } from './swarm.ts'
+import { addDestination, backUpSwarm } from './swarm-commands.ts'
+
+const STORY_MS = 240_000
+const PAUSES_MS = [250, 250, 1_000, 3_000, 8_000, 15_000] as const
+/** The operator often comes to a fault only when the swarm has dealt with it. */
+const FAULT_PAUSES_MS = [250, 3_000, 15_000, 60_000] as const
+
+export type CarelessOutcome = {
+  readonly violations: readonly string[]
+  readonly counts: ReadonlyMap<string, number>
+}
+
+export function runCareless(seed: number, onTrace?: (line: string) => void): CarelessOutcome {
+  const swarm = new Swarm(seed, onTrace)
+  const operator = new Operator(swarm)
+  try {
+    setUp(operator)
+    play(operator)
+    repair(operator)
+    swarm.watcher.checkSwitches()
+    for (const name of operator.shop.names) checkListing(swarm, name)
+    swarm.told.checkNotifications()
+  } catch (error) {
+    swarm.violation(`${error instanceof Error ? error.stack : error}`)
+  }
+  return { violations: [...swarm.violations], counts: swarm.counts }
+}
+
+function setUp(operator: Operator): void {
+  const { swarm } = operator
+  for (const host of swarm.hosts) host.start()
+  swarm.run(2_000)
+  operator.do('secret create', createSecret)
+  operator.do('notify add', addDestination)
+  swarm.run(250)
+  if (operator.random.integer(8) === 0) operator.do('backup create', backUpSwarm)
+  operator.do('stack deploy', deploy)
+  swarm.run(22_000)
+  operator.do('backup create', backUpSwarm)
+}
+
+/** Each seed leaves out half of the deeds, so that the others meet more often. */
+function play(operator: Operator): void {
+  const { swarm, draw } = operator
+  const deeds = Object.entries({ ...ISSUED, ...FAULTS })
+    .filter(([name]) => name === 'stack deploy' || operator.random.split(name).integer(2) === 0)
+    .flatMap(([name, [weight, act]]) => Array.from({ length: weight }, () => ({ name, act })))
+  while (swarm.schedule.nowMs < STORY_MS) {
+    const { name, act } = draw(...deeds)
+    checkOutlooks(swarm)
+    operator.do(name, act)
+    swarm.run(draw<number>(...(name in FAULTS ? FAULT_PAUSES_MS : PAUSES_MS)))
+  }
+  operator.isDone = true
+}
+
+function repair(operator: Operator): void {
+  const { swarm } = operator
+  swarm.trace('all is repaired')
+  swarm.network.heal()
+  swarm.jobFailure = 0
+  const run = (seconds: number): void => {
+    for (let second = 0; second < seconds; second++) {
+      for (const host of swarm.hosts) host.start()
+      swarm.run(1_000)
+    }
+  }
+  run(15)
+  for (const host of listOutsiders(operator)) join(operator, host)
+  for (const { id, spec } of operator.view.nodes.list())
+    if (spec?.availability !== 'active')
+      operator.do('node update', () => editNode(operator, id, { availability: 'active' }))
+  operator.do('stack deploy', deploy)
+  run(40)
+  if (swarm.hosts.some(({ volumes }) => volumes.listMounted().length > 0))
+    swarm.count('databases that run at the end')
+}

@@ -1,0 +1,132 @@
+/** The careless operator's commands for the whole swarm: its settings, backups and restores. */
+import { refusal } from '../../../lib/errors.ts'
+import { getCluster } from '../../../manager/ca/ca.ts'
+import { sortOldNodes } from '../../../manager/restore/old-nodes.ts'
+import { listRestoreChanges } from '../../../manager/restore/restored-state.ts'
+import { restoreStore } from '../../../manager/snapshot-job.ts'
+import { newEntry } from '../../../manager/store/entry.ts'
+import { emptyClusterUpdate } from '../../../proto/gen/control.ts'
+import { emptyDestinationSpec } from '../../../proto/gen/notify.ts'
+import { emptyNodeStatus } from '../../../proto/gen/objects.ts'
+import { Group } from './group.ts'
+import type { Host } from './host.ts'
+import { listData } from './ledger.ts'
+import type { Deeds, Operator } from './operator.ts'
+import { BACKUP } from './shop.ts'
+import { newHostNode } from './swarm.ts'
+
+export const SWARM_COMMANDS: Deeds = {
+  'swarm init': [
+    6,
+    (operator) => operator.draw(restore, restore, restore, forceNewCluster)(operator),
+  ],
+  'swarm update': [1, update],
+  'backup create': [3, backUpSwarm],
+  'backup schedule': [2, schedule],
+  'backup now': [
+    1,
+    (operator) =>
+      operator.send({
+        kind: 'backupScheduleChange',
+        backupScheduleChange: { body: { kind: 'request', request: {} } },
+      }),
+  ],
+  'notify add': [1, addDestination],
+  'notify resume': [2, resumeDestination],
+}
+
+export function backUpSwarm(operator: Operator): void {
+  if (operator.swarm.group.leader === undefined) throw refusal('there is no leader')
+  operator.note(`index ${operator.view.index}`)
+  operator.files.push(operator.swarm.group.save())
+}
+
+export function addDestination(operator: Operator): void {
+  const add = { ...emptyDestinationSpec, name: 'ops', url: 'https://hooks.example/ops' }
+  operator.send({ kind: 'notifyChange', notifyChange: { body: { kind: 'add', add } } })
+}
+
+function resumeDestination(operator: Operator): void {
+  const resumeId = operator.pick(operator.view.destinations.list()).id
+  operator.send({ kind: 'notifyChange', notifyChange: { body: { kind: 'resumeId', resumeId } } })
+}
+
+function update(operator: Operator): void {
+  const { draw, view, shop, swarm } = operator
+  const { meta, spec: stored } = getCluster(view)
+  const change = draw(
+    { taskHistoryLimit: 0 },
+    { heartbeatPeriodMs: 1_000 },
+    { heartbeatPeriodMs: 3_000 },
+    { waitsForVolumes: false },
+  )
+  const spec = stored && { ...stored, ...change }
+  swarm.trace(`$ ${JSON.stringify(change)}`)
+  operator.send(
+    {
+      kind: 'clusterUpdate',
+      clusterUpdate: { ...emptyClusterUpdate, version: meta?.version ?? 0, spec },
+    },
+    () => {
+      if (!spec?.waitsForVolumes) for (const name of shop.names) swarm.told.perNode.add(name)
+    },
+  )
+}
+
+function schedule(operator: Operator): void {
+  const { draw, view } = operator
+  const update = {
+    settings: draw(undefined, BACKUP),
+    version: getCluster(view).meta?.version ?? 0,
+    resume: draw(true, true, false),
+  }
+  operator.send({
+    kind: 'backupScheduleChange',
+    backupScheduleChange: { body: { kind: 'update', update } },
+  })
+}
+
+function forceNewCluster(operator: Operator): void {
+  const { group, hosts } = operator.swarm
+  const host = operator.pick(hosts.filter((each) => each.isSteady && group.has(each)))
+  operator.note(`--force-new-cluster on ${host.name}`)
+  endGroup(operator, host)
+  group.members = [host.member]
+}
+
+/** Restores any backup of the swarm. The operator may forget to name a host that has survived. */
+function restore(operator: Operator): void {
+  const { swarm, shop, random } = operator
+  const wallMs = swarm.wallMs()
+  const host = operator.pick(swarm.hosts.filter(({ isSteady }) => isSteady))
+  const file = operator.pick(operator.files)
+  const store = restoreStore(file.index, file.store)
+  const view = store.view()
+  const survivors = swarm.hosts.filter(
+    (each) =>
+      each.isJoined && view.nodes.get(each.nodeId) && random.integer(8) < (each.isUp ? 7 : 2),
+  )
+  const status = { ...emptyNodeStatus, addr: host.addr }
+  const fresh = { ...newHostNode('', 'manager'), description: host.description, status }
+  const ids = survivors.map(({ nodeId }) => nodeId)
+  const old = sortOldNodes(view, fresh, ids)
+  const id = old.self?.id ?? `${host.name}r${swarm.schedule.nowMs}`
+  const changes = listRestoreChanges(view, { ...fresh, id }, old, wallMs)
+  store.apply(view.index + 1, newEntry(changes, { timeMs: view.timeMs, wallMs }))
+  operator.note(`--restore of index ${file.index} on ${host.name} with survivors ${ids}`)
+  swarm.count('swarm restores')
+  endGroup(operator, host)
+  host.kill()
+  swarm.told.loseState()
+  for (const name of shop.names) {
+    const held = survivors.flatMap((each) => listData(each, name)).map(({ history }) => history)
+    swarm.told.state(name, { kind: 'restore', survivors, held })
+  }
+  host.startAs(id)
+  swarm.group = new Group(swarm, store, [host])
+}
+
+function endGroup({ swarm }: Operator, successor: Host): void {
+  swarm.group.depose()
+  for (const host of swarm.hosts) host.isShutOut = host !== successor
+}

@@ -1,0 +1,120 @@
+/** The careless operator's swarm: three or four hosts, their network and managers, and the checkers. */
+import { type Log, silentLog } from '../../../lib/log.ts'
+import { newSeededRandom, type SeededRandom } from '../../../lib/random.ts'
+import { defaultClusterSpec, newCluster, newNode } from '../../../manager/ca/ca.ts'
+import { CLUSTER_VERSION } from '../../../manager/model/cluster-version.ts'
+import type { Node } from '../../../proto/gen/objects.ts'
+import type { NodeRole } from '../../../proto/gen/types.ts'
+import { storeWith } from '../../build.ts'
+import { newRoot } from '../certificate.ts'
+import { Lanes } from '../lanes.ts'
+import { SimNetwork } from '../network.ts'
+import { Schedule } from '../schedule.ts'
+import type { VolumeHost } from '../volumes/host.ts'
+import type { Backup, Surroundings } from '../volumes/surroundings.ts'
+import { drawBy } from '../workload/draw.ts'
+import { Group } from './group.ts'
+import { Host } from './host.ts'
+import { Ledger } from './ledger.ts'
+import { Told } from './told.ts'
+
+const START_WALL_MS = 1_900_000_000_000
+export const EXPIRES_WALL_MS = 2_000_000_000_000
+const TICK_MS = 250
+
+export class Swarm implements Surroundings<VolumeHost> {
+  readonly schedule: Schedule = new Schedule()
+  readonly network: SimNetwork
+  readonly lanes: Lanes
+  readonly hosts: readonly Host[]
+  readonly backups: Backup[] = []
+  readonly told: Told = new Told(this)
+  readonly watcher: Ledger = new Ledger(this)
+  readonly violations: Set<string> = new Set()
+  /** How often each command, fault and operation has occurred. */
+  readonly counts: Map<string, number> = new Map()
+  readonly log: Log = {
+    ...silentLog,
+    error: (fields, message) => this.violation(`${message} ${JSON.stringify(fields)}`),
+    child: () => this.log,
+  }
+  readonly isTraced: boolean
+  group: Group
+  jobFailure: number
+  readonly #random: SeededRandom
+  readonly #onTrace: ((line: string) => void) | undefined
+  #splits = 0
+
+  constructor(seed: number, onTrace: ((line: string) => void) | undefined) {
+    this.#random = newSeededRandom(`careless ${seed}`)
+    this.#onTrace = onTrace
+    this.isTraced = onTrace !== undefined
+    const draw = drawBy(this.#random)
+    const rates = { loss: 0, duplication: 0, delayMeanMs: draw(1, 10), spike: 0 }
+    this.network = new SimNetwork(this.schedule, {
+      random: this.newRandom(),
+      rates,
+      reached: () => undefined,
+    })
+    this.lanes = new Lanes(this.schedule, this.network)
+    this.jobFailure = draw(0, 0, 0.05)
+    this.hosts = Array.from({ length: draw(3, 3, 4) }, (_, at) => new Host(this, at + 1))
+    const managers = this.hosts.slice(0, draw(1, 3))
+    const spec = { ...defaultClusterSpec, waitsForVolumes: true }
+    const cluster = {
+      ...newCluster(newRoot(1), spec, this.#random),
+      clusterVersion: CLUSTER_VERSION,
+    }
+    const nodes = this.hosts.map((host) =>
+      newHostNode(host.nodeId, managers.includes(host) ? 'manager' : 'worker'),
+    )
+    this.group = new Group(this, storeWith({ clusters: [cluster], nodes }), managers)
+  }
+
+  wallMs(): number {
+    return START_WALL_MS + Math.floor(this.schedule.nowMs)
+  }
+
+  newRandom(): SeededRandom {
+    return this.#random.split(String(++this.#splits))
+  }
+
+  findHost(nodeId: string | undefined): Host | undefined {
+    return this.hosts.find((host) => host.nodeId === nodeId)
+  }
+
+  reach(fromId: string, toId: string): VolumeHost | undefined {
+    const to = this.findHost(toId)
+    return this.findHost(fromId)?.reaches(to) ? to?.volumes : undefined
+  }
+
+  run(ms: number): void {
+    for (const untilMs = this.schedule.nowMs + ms; this.schedule.nowMs < untilMs; ) {
+      const tickMs = this.schedule.nowMs + TICK_MS
+      while (this.schedule.step(tickMs));
+      this.group.tick()
+      for (const host of this.hosts) host.tick()
+    }
+  }
+
+  trace(line: string): void {
+    this.#onTrace?.(`${(this.schedule.nowMs / 1_000).toFixed(3)} ${line}`)
+  }
+
+  count(what: string, times = 1): void {
+    this.counts.set(what, (this.counts.get(what) ?? 0) + times)
+  }
+
+  violation(message: string): void {
+    this.trace(`VIOLATION ${message}`)
+    this.violations.add(message)
+  }
+}
+
+export function newHostNode(id: string, role: NodeRole): Node {
+  return newNode(id, role, {
+    availability: 'active',
+    certificatePem: 'certificate',
+    expiresMs: EXPIRES_WALL_MS,
+  })
+}

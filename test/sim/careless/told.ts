@@ -1,0 +1,155 @@
+/**
+ * Records what the careless operator has asked for, and what the swarm has said about it. Of the
+ * managers' state it reads only what `volume status`, `node ls` and the notifications show.
+ * `ledger.ts` compares this with the writes.
+ */
+import type { View } from '../../../manager/store/view.ts'
+import type { Notice } from '../../../proto/gen/notify.ts'
+import type { SwarmVolume, VolumeOutcome } from '../../../proto/gen/volumes.ts'
+import { formatLoss } from '../../../rules/loss.ts'
+import { describeVolume } from '../checkers/volume-facts.ts'
+import type { History } from '../volumes/writes.ts'
+import type { Host } from './host.ts'
+import type { Swarm } from './swarm.ts'
+
+/** A goodbye counts if the leader that has received it stays for this long. */
+const GOODBYE_MS = 500
+
+/** A reason why the next task may find other data than the last one has left. */
+type Reason =
+  /** The operator has chosen other data, or has deleted the volume. */
+  | { readonly kind: 'choice' }
+  | { readonly kind: 'promotion'; readonly lossMs: number; readonly isAfterGoodbye: boolean }
+  /** The swarm was restored. The hosts that were named as survivors held these data. */
+  | {
+      readonly kind: 'restore'
+      readonly survivors: readonly Host[]
+      readonly held: readonly History[]
+    }
+
+export type Statement = Reason & { readonly name: string; readonly atMs: number }
+
+export class Told {
+  readonly statements: Statement[] = []
+  /** The names under which the operator lets each node have its own data. */
+  readonly perNode: Set<string> = new Set()
+  /** The names whose settings the operator has replaced, with the time. */
+  readonly setMs: Map<string, number> = new Map()
+  readonly #swarm: Swarm
+  /** The hosts that have told the managers of their stop, and are not back yet. */
+  readonly #excused = new Set<Host>()
+  readonly #afterGoodbye = new Set<string>()
+  readonly #notices = new Map<string, Notice>()
+  #failovers: { readonly name: string; readonly outcome: VolumeOutcome }[] = []
+
+  constructor(swarm: Swarm) {
+    this.#swarm = swarm
+  }
+
+  state(name: string, reason: Reason): void {
+    this.statements.push({ ...reason, name, atMs: this.#swarm.schedule.nowMs })
+  }
+
+  saysGoodbye(host: Host): void {
+    const { group, schedule } = this.#swarm
+    const { leader } = group
+    schedule.after(GOODBYE_MS, () => {
+      if (group.leader === leader && !host.isSteady) this.#excused.add(host)
+    })
+  }
+
+  returns(host: Host): void {
+    this.#excused.delete(host)
+  }
+
+  /** The managers' state is gone, with the goodbyes and the notifications that it still owed. */
+  loseState(): void {
+    this.#excused.clear()
+    this.#failovers = []
+  }
+
+  look(before: View, view: View): void {
+    for (const { queue } of view.destinations.list())
+      for (const notice of queue) {
+        if (!this.#notices.has(notice.id)) this.#swarm.trace(`notification: ${notice.title}`)
+        this.#notices.set(notice.id, notice)
+      }
+    for (const { id, status } of view.nodes.list())
+      if (before.nodes.get(id)?.status?.state !== status?.state)
+        this.#swarm.trace(`node ${id} is ${status?.state}`)
+    for (const volume of view.volumes.list()) {
+      const was = before.volumes.get(volume.id)
+      if (was !== undefined && was !== volume) this.#lookAt(view, was, volume)
+    }
+  }
+
+  checkNotifications(): void {
+    for (const { name, outcome } of this.#failovers)
+      if (!this.#isNotified(name, outcome))
+        this.#swarm.violation(`CO5: no notification states the loss of the failover of ${name}`)
+  }
+
+  #isNotified(name: string, { ageMs, endedWallMs }: VolumeOutcome): boolean {
+    return [...this.#notices.values()].some(
+      ({ title, text, wallMs }) =>
+        wallMs >= endedWallMs &&
+        [name, formatLoss(ageMs)].every((part) => `${title} ${text}`.includes(part)),
+    )
+  }
+
+  #lookAt(view: View, was: SwarmVolume, volume: SwarmVolume): void {
+    const swarm = this.#swarm
+    const { name, nodeId, operation, settings } = volume
+    if (swarm.isTraced && describeVolume(was) !== describeVolume(volume))
+      swarm.trace(describeVolume(volume))
+    const isEnded = (['standbys', 'maxLossMs', 'backup'] as const).find(
+      (key) => was.settings?.[key] && !settings?.[key],
+    )
+    if (isEnded && this.setMs.get(name) !== swarm.schedule.nowMs)
+      swarm.violation(`CO3: ${name} loses its setting ${isEnded}, and nobody has asked for that`)
+    if (
+      operation?.id !== was.operation?.id &&
+      operation &&
+      isFailover(operation) &&
+      !volume.isRestoreDue
+    ) {
+      const home = swarm.findHost(nodeId)
+      if (home !== undefined && this.#excused.has(home)) this.#afterGoodbye.add(operation.id)
+      if (operation.ageMs > (settings?.maxLossMs ?? 0))
+        swarm.violation(
+          `CO5: ${name} fails over with a loss of ${operation.ageMs} ms, beyond its max-loss`,
+        )
+    }
+    for (const outcome of volume.outcomes)
+      if (was.outcomes.every(({ id }) => id !== outcome.id)) this.#ended(view, was, outcome)
+  }
+
+  #ended(view: View, { name, isRestoreDue }: SwarmVolume, outcome: VolumeOutcome): void {
+    const { id, kind, cause, error, ageMs, toNodeId, isBound } = outcome
+    this.#swarm.trace(
+      `${name}: ${kind} for ${cause} to ${toNodeId}: ${error || `done, loss ${ageMs} ms`}`,
+    )
+    if (error !== '') return
+    this.#swarm.count(`${kind} for ${cause}`)
+    if (kind === 'move' || kind === 'backup') return
+    if (cause === 'request')
+      this.state(
+        name,
+        kind === 'promote' && isBound
+          ? { kind: 'promotion', lossMs: ageMs, isAfterGoodbye: false }
+          : { kind: 'choice' },
+      )
+    if (!isFailover(outcome) || isRestoreDue) return
+    this.state(name, {
+      kind: 'promotion',
+      lossMs: ageMs,
+      isAfterGoodbye: this.#afterGoodbye.has(id),
+    })
+    if ([...view.destinations.list()].some(({ isPaused }) => !isPaused))
+      this.#failovers.push({ name, outcome })
+  }
+}
+
+function isFailover({ kind, cause }: Pick<VolumeOutcome, 'kind' | 'cause'>): boolean {
+  return kind === 'promote' && cause === 'lost-home'
+}

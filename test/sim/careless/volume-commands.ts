@@ -1,0 +1,169 @@
+/** The careless operator's `volume` commands. Each records the data that it asks to give up. */
+import { refusal } from '../../../lib/errors.ts'
+import { findNeeded } from '../../../manager/model/clean-up.ts'
+import { planRelease } from '../../../manager/volumes/release.ts'
+import { emptyVolumeSettings } from '../../../proto/gen/specs.ts'
+import { emptyVolumeRestore, type VolumeChange } from '../../../proto/gen/volumes.ts'
+import type { Host } from './host.ts'
+import { listData } from './ledger.ts'
+import { IS_OLD } from './old-daemon.ts'
+import type { Deeds, Operator } from './operator.ts'
+import { BACKUP, drawSettings } from './shop.ts'
+
+export const VOLUME_COMMANDS: Deeds = {
+  'volume create': [1, create],
+  'volume rm': [3, (operator) => remove(operator, operator.pickHost(), operator.pickName(), true)],
+  'volume prune': [3, prune],
+  'volume set': [3, set],
+  'volume move': [
+    5,
+    (operator) => change(operator, { kind: 'move', move: { nodeId: pickNodeId(operator) } }),
+  ],
+  'volume promote': [4, promote],
+  'volume backup': [3, backUp],
+  'volume restore': [6, restore],
+  'volume adopt': [4, adopt],
+  'volume cancel': [2, (operator) => change(operator, { kind: 'cancel', cancel: {} })],
+  'volume discard': [2, discard],
+  'volume forget': [2, forget],
+}
+
+function change(
+  operator: Operator,
+  action: VolumeChange['action'],
+  name = operator.pickName(),
+  then?: () => void,
+): void {
+  operator.swarm.trace(`$ ${name} ${JSON.stringify(action)}`)
+  operator.send({ kind: 'volumeChange', volumeChange: { name, action, version: undefined } }, then)
+}
+
+function pickNodeId(operator: Operator): string {
+  return operator.pick(operator.view.nodes.list()).id
+}
+
+function create(operator: Operator): void {
+  const { volumes, name: host } = operator.pick(operator.swarm.hosts.filter(({ isUp }) => isUp))
+  const name = operator.pickName()
+  if (volumes.disk.findInPlace(name) !== undefined) return
+  operator.note(`${name} on ${host}`)
+  volumes.create(name, false)
+  volumes.noteChange()
+}
+
+/** `isMeant` is false if the operator has not named the volume. */
+function remove(operator: Operator, host: Host, name: string, isMeant: boolean): void {
+  const { swarm, view } = operator
+  const { volumes } = host
+  const copy = volumes.disk.findInPlace(name)
+  if (copy === undefined || volumes.isUsed(copy)) throw refusal('it is missing or in use')
+  if (!host.isUp || !host.reaches(swarm.group.leader) || !view.nodes.get(host.nodeId))
+    throw refusal('the managers cannot be asked')
+  const isHome = volumes.homes.some((home) => home.name === name)
+  const request = isHome || copy.epoch > 0 ? planRelease(view, host.nodeId, name) : undefined
+  const finish = (): void => {
+    swarm.trace(`${host.name} removes ${name}`)
+    if (isMeant) swarm.watcher.remove(copy)
+    volumes.delete(copy)
+    volumes.keepSnapshots(copy.volumeId, [])
+    volumes.noteChange()
+  }
+  if (request === undefined) finish()
+  else change(operator, request.action, name, finish)
+}
+
+function prune(operator: Operator): void {
+  const host = operator.pickHost()
+  const volumes = host.volumes.disk.listNames()
+  const needed = findNeeded(operator.view, host.nodeId, { images: [], volumes }).volumes
+  operator.note(host.name)
+  const hadHome = (name: string): boolean => !IS_OLD && !!host.volumes.disk.findInPlace(name)?.epoch
+  for (const name of volumes)
+    if (!needed.includes(name) && !hadHome(name)) remove(operator, host, name, false)
+}
+
+function set(operator: Operator): void {
+  const { swarm, draw, random } = operator
+  const name = operator.pickName()
+  const settings =
+    random.integer(12) === 0 ? { ...emptyVolumeSettings, perNode: true } : drawSettings(draw)
+  change(operator, { kind: 'set', set: settings }, name, () => {
+    swarm.told.setMs.set(name, swarm.schedule.nowMs)
+    if (settings.perNode) swarm.told.perNode.add(name)
+  })
+}
+
+function promote(operator: Operator): void {
+  const { draw } = operator
+  const nodeId = draw('', '', pickNodeId(operator))
+  change(operator, { kind: 'promote', promote: { nodeId, force: draw(false, false, true) } })
+}
+
+function backUp(operator: Operator): void {
+  const settings = operator.draw(
+    undefined,
+    BACKUP,
+    { ...BACKUP, stop: true },
+    { ...BACKUP, command: ['dump'] },
+  )
+  change(operator, { kind: 'backup', backup: { settings } })
+}
+
+function restore(operator: Operator): void {
+  const { draw, swarm } = operator
+  const name = operator.pickName()
+  const restore = {
+    ...emptyVolumeRestore,
+    sourceName: name,
+    destination: BACKUP.destination,
+    snapshot: draw(
+      '',
+      draw('', ...swarm.backups.filter((each) => each.name === name).map(({ id }) => id)),
+    ),
+    nodeId: draw('', '', pickNodeId(operator)),
+    replace: draw(true, true, true, false),
+    allowInconsistent: draw(true, false),
+  }
+  change(operator, { kind: 'restore', restore }, name)
+}
+
+function adopt(operator: Operator): void {
+  const { draw } = operator
+  const name = operator.pickName()
+  const any = { nodeId: pickNodeId(operator), epoch: 0 }
+  const { nodeId, epoch } = draw(any, ...(operator.findVolume(name)?.copies ?? []))
+  const empty = epoch === 0 && draw(true, false)
+  change(operator, { kind: 'adopt', adopt: { nodeId, empty, epoch: draw(0, epoch) } }, name)
+}
+
+function discard(operator: Operator): void {
+  const { draw } = operator
+  const name = operator.pickName()
+  const copies = operator.findVolume(name)?.copies ?? []
+  const one = operator.pick(copies)
+  const { nodeId, epoch } = draw(
+    { nodeId: '', epoch: 0 },
+    { nodeId: one.nodeId, epoch: 0 },
+    { nodeId: one.nodeId, epoch: one.epoch },
+  )
+  const meant = copies.filter(
+    (each) => (nodeId || each.nodeId) === each.nodeId && (epoch || each.epoch) === each.epoch,
+  )
+  change(operator, { kind: 'discard', discard: { nodeId, epoch } }, name, () => {
+    const id = operator.findVolume(name)?.id ?? ''
+    for (const kept of meant) {
+      const disk = operator.swarm.findHost(kept.nodeId)?.volumes.disk
+      operator.swarm.watcher.discard(disk?.listKept(id, kept) ?? [])
+    }
+  })
+}
+
+function forget(operator: Operator): void {
+  const { swarm, draw } = operator
+  const name = operator.pickName()
+  const force = draw(false, true)
+  change(operator, { kind: 'forget', forget: { force } }, name, () => {
+    swarm.told.state(name, { kind: 'choice' })
+    if (force) swarm.watcher.discard(swarm.hosts.flatMap((host) => listData(host, name)))
+  })
+}

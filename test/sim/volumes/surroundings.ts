@@ -1,0 +1,39 @@
+/** What the volumes of a simulated host need from their cluster. `H` is the type of the hosts. */
+import type { Task } from '../../../proto/gen/objects.ts'
+import type { MarkedBackup } from '../../../rules/backup-choice.ts'
+import type { Schedule } from '../schedule.ts'
+import type { Copy, Snapshot } from './disk.ts'
+import type { History } from './writes.ts'
+
+export type Mounted = { readonly task: Task; readonly copy: Copy; readonly isWritable: boolean }
+
+/** A backup in the one repository that all hosts can reach. */
+export type Backup = MarkedBackup & {
+  readonly wallMs: number
+  readonly name: string
+  readonly history: History
+}
+
+/** A checker of the data. It hears of a start or a deletion just before it happens. */
+export interface DataWatcher<H> {
+  starts(host: H, mounted: Mounted): void
+  wrote(host: H, mounted: Mounted): void
+  deletes(host: H, copy: Copy): void
+  deletesSnapshot?(host: H, snapshot: Snapshot): void
+  made?(copy: Copy): void
+  readFiles?(backupId: string, copy: Copy, history: History): void
+}
+
+export interface Surroundings<H> {
+  readonly schedule: Schedule
+  readonly watcher: DataWatcher<H>
+  /** The backups of volumes, the oldest one first. */
+  readonly backups: Backup[]
+  /** The probability that a job fails now. */
+  readonly jobFailure: number
+  readonly wereCloned?: ReadonlySet<string>
+  /** Returns the volumes of the node `toId`, if its daemon answers the node `fromId`. */
+  reach(fromId: string, toId: string): H | undefined
+  wallMs(): number
+  trace(line: string): void
+}
