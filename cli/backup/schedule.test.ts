@@ -81,7 +81,7 @@ describe('backup schedule', () => {
       'At:              04:30 UTC',
       'Keep:            daily 7, weekly 4',
       "Last backup:     none yet: test the settings with 'tsswarm backup now'",
-      'Next backup:     2023-11-15 04:30 UTC',
+      'Next backup:     2023-11-14 22:13 UTC',
       '',
     ])
     expect((await schedule('--every', '0')).out).toContain("only with 'tsswarm backup now'")
@@ -140,7 +140,7 @@ describe('backup schedule', () => {
     expect(stored().scheduledWallMs).toBe(0)
     expect(findings()).toEqual([expect.stringMatching(/^warning: .* paused/)])
 
-    expect((await schedule('--resume')).out).toContain('Next backup:     2023-11-14 23:00 UTC')
+    expect((await schedule('--resume')).out).toContain('Next backup:     2023-11-14 22:13 UTC')
     expect(['', series]).not.toContain(stored().series)
   })
 

@@ -16,6 +16,7 @@ import { matchesPlatform, nameOfNode } from '../model/node.ts'
 import { matchesPlacement } from '../model/outdated-task.ts'
 import { findNodeVolume, listTaskVolumes, mounterOf, nameOfNodeId } from '../model/volumes/homes.ts'
 import { findMissingTool, listRestoreTools } from '../model/volumes/targets.ts'
+import { expectsLiveBackup } from '../model/volumes/backup-series.ts'
 import { Draft } from '../store/draft.ts'
 import type { View } from '../store/view.ts'
 import type { OldNodes } from './old-nodes.ts'
@@ -103,6 +104,11 @@ function describeVolume({ before, old, host }: Situation, volume: SwarmVolume): 
     return { fate: 'standby', text: `switches to its standby on ${node}${when}` }
   }
   const repository = settings?.backup?.destination?.repository
+  if (expectsLiveBackup(volume))
+    return {
+      fate: 'backup',
+      text: `waits for 'tsswarm volume restore --allow-inconsistent', because its backups in ${repository} hold files that were changing`,
+    }
   const doubt = backups?.repository === repository ? '' : ', if it has one by now'
   return { fate: 'backup', text: `gets its latest backup from ${repository}${doubt}${when}` }
 }

@@ -100,6 +100,16 @@ describe('a volume whose home is lost', () => {
     expect(swarm.where('db')).toEqual(['new'])
   })
 
+  test('starts no task on files that were changing, and the forecast says so', () => {
+    const swarm = withDatabase({ settings: { backup: backupTo({ command: ['dump'] }) } })
+
+    const forecast = restore(swarm)
+    swarm.pass(HOUR_MS)
+
+    const text = expect.stringContaining('--allow-inconsistent')
+    expect([swarm.reasons('db'), forecast.volumes]).toMatchObject([[text], [{ text }]])
+  })
+
   test('is tried again with growing pauses, until the cause is gone', () => {
     const swarm = withDatabase()
     swarm.failing.set('restore', 'no mount')

@@ -44,10 +44,18 @@ export function planRestoreTerms(
   nodeId: string,
   consent: Consent,
 ): RestoreTerms | string | undefined {
-  const assumesLive = Boolean(source?.settings?.backup?.command.length) && !source?.hasSnapshots
+  const assumesLive = readsLiveFiles(source)
   if (knowsBackupMarks(view, nodeId))
     return { ...consent, owner: getBackupOwner(view, source), assumesLive }
-  const isLive = assumesLive || source?.backups?.method === 'live'
-  if (source === undefined || !isLive || consent.allowsLive) return undefined
+  if (source === undefined || !expectsLiveBackup(source) || consent.allowsLive) return undefined
   return describeLiveRefusal('its backup', source.name)
+}
+
+/** Returns whether the volume's newest backup is likely to need consent. Only a node can be sure. */
+export function expectsLiveBackup(volume: SwarmVolume): boolean {
+  return readsLiveFiles(volume) || volume.backups?.method === 'live'
+}
+
+function readsLiveFiles(volume: SwarmVolume | undefined): boolean {
+  return Boolean(volume?.settings?.backup?.command.length) && !volume?.hasSnapshots
 }

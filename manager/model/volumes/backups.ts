@@ -52,7 +52,9 @@ export function findDueWallMs(volume: Scheduled): number | undefined {
 
 /** Returns whether the last backup that succeeded is at the destination in the settings. */
 export function hasOwnBackup({ settings, backups }: Scheduled): boolean {
-  return backups !== undefined && backups.repository === settings?.backup?.destination?.repository
+  const own = settings?.backup?.destination?.repository
+  if (own === undefined || !backups?.succeededWallMs) return false
+  return (backups.repository || own) === own
 }
 
 /** Returns whether the backup that is due is the one with which a schedule begins. */

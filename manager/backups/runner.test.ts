@@ -1,0 +1,68 @@
+/** Tests the first backup, the checks and the time limit of the swarm's own schedule. */
+import { expect, test } from 'vitest'
+import { DAY_MS, HOUR_MS } from '../../lib/clock.ts'
+import { type BackupScheduleChange, emptyBackupRunResult } from '../../proto/gen/backup-schedule.ts'
+import type { BackupSettings } from '../../proto/gen/specs.ts'
+import { backupTo, VolumeSwarm } from '../../test/volume-swarm.ts'
+import { getCluster } from '../ca/ca.ts'
+import { getBackupSchedule } from '../model/backup-schedule.ts'
+import { BackupRunner, type RunnerEffect } from './runner.ts'
+
+class Swarm extends VolumeSwarm {
+  readonly runner = new BackupRunner('n1', 'r')
+
+  changeSchedule(body: BackupScheduleChange['body']): void {
+    this.send({ kind: 'backupScheduleChange', backupScheduleChange: { body } })
+  }
+
+  setSchedule(part: Partial<BackupSettings> = {}): void {
+    const version = getCluster(this.view).meta?.version ?? 0
+    const settings = backupTo({ everyMs: DAY_MS, ...part })
+    this.changeSchedule({ kind: 'update', update: { settings, version, resume: false } })
+  }
+
+  /** Carries out the runner's writes, and returns its next other effect. */
+  tickRunner(): RunnerEffect | undefined {
+    const effect = this.runner.tick(this.view, true, this.wallMs)
+    if (effect?.kind !== 'write') return effect
+    this.changeSchedule(effect.change.body)
+    return this.tickRunner()
+  }
+
+  backUpIfDue(): string {
+    const effect = this.tickRunner()
+    if (effect?.kind !== 'start') return 'none'
+    const { runId, checks, access } = effect.order
+    this.runner.ended(runId, { ...emptyBackupRunResult, isChecked: checks })
+    this.tickRunner()
+    return `${access.repository}${checks ? ' checked' : ''}`
+  }
+}
+
+test('each destination gets a backup at once, and a check then and each week', () => {
+  const swarm = new Swarm()
+  swarm.setSchedule()
+  const made = [0, 0, 1, 6].map((days) => {
+    swarm.pass(days * DAY_MS)
+    return swarm.backUpIfDue()
+  })
+
+  const destination = { repository: '/other', passwordSecret: 'pw', credentialsSecret: '' }
+  swarm.setSchedule({ destination })
+
+  expect(made).toEqual(['/backups checked', 'none', '/backups', '/backups checked'])
+  expect(swarm.backUpIfDue()).toBe('/other checked')
+})
+
+test('the first backup gives way to a request, and a backup that hangs fails', () => {
+  const swarm = new Swarm()
+  swarm.setSchedule({ timeoutMs: HOUR_MS })
+  swarm.tickRunner()
+
+  swarm.changeSchedule({ kind: 'request', request: {} })
+  expect([swarm.tickRunner()?.kind, swarm.tickRunner()?.kind]).toEqual(['abort', 'start'])
+  swarm.pass(HOUR_MS)
+
+  expect(swarm.tickRunner()).toEqual({ kind: 'abort' })
+  expect(getBackupSchedule(swarm.view).failed?.result?.error).toContain('did not end within 1h')
+})

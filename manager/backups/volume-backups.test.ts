@@ -1,0 +1,265 @@
+/** Tests that the backups of a volume count only if they can be restored. */
+import { describe, expect, test } from 'vitest'
+import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
+import { type BackupFacts, emptyBackupFacts } from '../../proto/gen/backups.ts'
+import type { BackupSettings } from '../../proto/gen/specs.ts'
+import {
+  emptyVolumeRestore,
+  type VolumeJobKind,
+  type VolumeOrder,
+  type VolumeReport,
+  type VolumeRestore,
+} from '../../proto/gen/volumes.ts'
+import { ListingSwarm } from '../../test/listing-swarm.ts'
+import { backupTo, VolumeSwarm, type Wanted } from '../../test/volume-swarm.ts'
+import { listVolumeProblems } from '../model/volumes/problems.ts'
+
+const KEEP = { last: 1, daily: 0, weekly: 0, monthly: 0 }
+const ELSEWHERE = { repository: '/other', passwordSecret: 'pw', credentialsSecret: '' }
+const ADOPT_EMPTY = { kind: 'adopt', adopt: { nodeId: 'n2', empty: true, epoch: 0 } } as const
+const BACK_UP = { kind: 'backup', backup: { settings: undefined } } as const
+
+/** Its database is backed up daily, next in 23 hours. */
+class Swarm extends ListingSwarm {
+  facts: Partial<BackupFacts> = {}
+
+  constructor(part: Partial<BackupSettings> = {}, wanted: Wanted = {}) {
+    super()
+    const atMs = (this.wallMs + 23 * HOUR_MS) % DAY_MS
+    const backup = backupTo({ everyMs: DAY_MS, atMs, keep: KEEP, ...part })
+    const snapshots = !part.stop && !part.command
+    this.create('db', { ...wanted, settings: { snapshots, backup, ...wanted.settings } })
+  }
+
+  override finish(nodeId: string, order: VolumeOrder, said: Partial<VolumeReport> = {}): void {
+    const facts = order.access && { ...emptyBackupFacts, ...this.facts }
+    super.finish(nodeId, order, { facts, ...said })
+  }
+
+  done(kind: VolumeJobKind): readonly VolumeOrder[] {
+    return this.answered.filter((order) => order.kind === kind)
+  }
+
+  problems(): string {
+    return listVolumeProblems(this.view, this.volume(), this.wallMs)
+      .map(({ severity, message, advice }) => `${severity} ${message} | ${advice}`)
+      .join('\n')
+  }
+}
+
+function restore(swarm: VolumeSwarm, part: Partial<VolumeRestore> = {}): unknown {
+  const asked = { ...emptyVolumeRestore, sourceName: 'data', replace: true, ...part }
+  return swarm.ask({ kind: 'restore', restore: asked }).warnings
+}
+
+describe('the first backup', () => {
+  test('is made at once, and again after a change of the destination', () => {
+    const swarm = new Swarm()
+    swarm.facts = { count: 3, oldestWallMs: 7 }
+    swarm.pass(10_000)
+    expect(swarm.volume().backups).toMatchObject({ repository: '/backups', ...swarm.facts })
+
+    swarm.set({ snapshots: true, backup: backupTo({ everyMs: DAY_MS, destination: ELSEWHERE }) })
+    swarm.pass(2_000)
+
+    expect(swarm.volume().backups?.repository).toBe('/other')
+  })
+
+  test('stops no task that has only just started', () => {
+    const swarm = new Swarm({ stop: true })
+    swarm.pass(25_000)
+    expect(swarm.done('backup')).toEqual([])
+    swarm.pass(10_000)
+    expect(swarm.done('backup')).toHaveLength(1)
+  })
+
+  test.each([false, true])('with stop=%s gives way to a move, and is made afterwards', (stop) => {
+    const swarm = new Swarm({ stop }, { mounts: ['data', 'logs'] })
+    swarm.held.add('backup')
+    swarm.pass(MINUTE_MS)
+
+    swarm.move('n2')
+    swarm.release()
+    swarm.pass(2 * MINUTE_MS)
+
+    expect(swarm.done('backup')).toMatchObject([{ nodeId: 'n2' }, { nodeId: 'n2' }])
+    expect([swarm.where('db'), swarm.problems()]).toEqual([['n2'], ''])
+  })
+
+  test("gives way to a user's backup, which gives way to nothing", () => {
+    const swarm = new Swarm()
+    swarm.held.add('backup')
+    swarm.pass(MINUTE_MS)
+
+    swarm.ask(BACK_UP)
+
+    expect(() => swarm.ask(BACK_UP)).toThrow('is being backed up')
+    swarm.release()
+    expect(swarm.volume().outcomes).toMatchObject([{ cause: 'request', error: '' }])
+  })
+})
+
+test('a silent destination stops no task, and the pauses grow until it is changed', () => {
+  const swarm = new Swarm({ stop: true })
+  const [tasks, startMs] = [swarm.running('db'), swarm.wallMs]
+  swarm.failing.set('probe', 'cannot be reached')
+
+  swarm.pass(3 * HOUR_MS)
+
+  const starts = swarm.volume().outcomes.map((each) => (each.startedWallMs - startMs) / MINUTE_MS)
+  expect([starts.map(Math.floor), swarm.running('db')]).toEqual([[0, 10, 30, 70, 150], tasks])
+  swarm.failing.clear()
+  swarm.set({ backup: backupTo({ everyMs: DAY_MS, stop: true, destination: ELSEWHERE }) })
+  swarm.pass(2_000)
+  expect([swarm.done('backup').length, swarm.problems()]).toEqual([1, ''])
+})
+
+test.each([
+  [{ command: ['dump'], everyMs: MINUTE_MS }, 10, 'command'],
+  [{ stop: true, timeoutMs: 90 * MINUTE_MS }, 90, 'destination'],
+  [{ command: ['dump'], everyMs: 0, atMs: 0 }, 360, 'command'],
+])('a backup with %j that hangs is a problem, and fails after %i minutes', (part, minutes, cause) => {
+  const swarm = new Swarm(part)
+  swarm.held.add('backup')
+  swarm.ask(BACK_UP)
+
+  swarm.pass(minutes * MINUTE_MS - 5_000)
+  expect(swarm.problems()).toMatch(/^problem .*'tsswarm volume cancel data'/)
+  swarm.pass(10_000)
+
+  expect(swarm.problems()).toMatch(new RegExp(`failed: it did not end within .*its ${cause}`))
+  expect(swarm.where('db')).toEqual(['n1'])
+})
+
+test.each([
+  [{ isEmpty: true }, /^problem the last backup of volume data holds no data/],
+  [{ place: 'own-disk' }, /^problem .* is on the disk of the node that made it, in \/backups/],
+  [{ place: 'other-disk' }, /^warning .* is on another disk/],
+] as const)('a backup with %j is reported until a better one is made', (facts, expected) => {
+  const swarm = new Swarm()
+  swarm.facts = facts
+  swarm.pass(HOUR_MS)
+  expect(swarm.problems()).toMatch(expected)
+  expect(swarm.done('backup')).toHaveLength('isEmpty' in facts ? 4 : 1)
+
+  swarm.facts = {}
+  swarm.ask(BACK_UP)
+
+  expect(swarm.problems()).toBe('')
+})
+
+describe('a check', () => {
+  test.each([
+    [undefined, 1],
+    [HOUR_MS, 3],
+    [0, 0],
+  ])('every %s ms runs %i times in three hours', (checkEveryMs, count) => {
+    const swarm = new Swarm({ checkEveryMs })
+
+    swarm.pass(3 * HOUR_MS)
+
+    expect(swarm.done('check')).toHaveLength(count)
+    expect(Boolean(swarm.volume().backups?.checkedWallMs)).toBe(count > 0)
+  })
+
+  test('that fails is a problem and holds the retention, until one succeeds', () => {
+    const swarm = new Swarm()
+    swarm.failing.set('check', 'lost data')
+    swarm.pass(MINUTE_MS)
+    swarm.failing.clear()
+
+    swarm.ask(BACK_UP)
+    expect(swarm.problems()).toMatch(/^problem .* failed their check: lost data/)
+    swarm.pass(MINUTE_MS)
+    swarm.ask(BACK_UP)
+
+    expect(swarm.problems()).toBe('')
+    expect(swarm.done('backup').map(({ keep }) => keep)).toEqual([KEEP, undefined, KEEP])
+  })
+
+  test('delays no move', () => {
+    const swarm = new Swarm()
+    swarm.held.add('check')
+    swarm.pass(MINUTE_MS)
+
+    swarm.move('n2')
+
+    expect([swarm.where('db'), swarm.orders('n1').orders]).toEqual([['n2'], []])
+    expect(swarm.orders('n2').orders).toMatchObject([{ kind: 'check' }])
+  })
+})
+
+test.each<[string, (swarm: Swarm) => unknown, boolean, boolean]>([
+  ['a move', (swarm) => swarm.move('n2'), false, false],
+  ['a restore', (swarm) => restore(swarm), true, true],
+  ['an empty volume', (swarm) => swarm.ask(ADOPT_EMPTY), true, false],
+  [
+    'a standby that is older than the backup',
+    (swarm) => swarm.ask({ kind: 'promote', promote: { nodeId: '', force: true } }),
+    true,
+    true,
+  ],
+])('the backups after %s name their series', (_name, change, isNew, isContinued) => {
+  const swarm = new Swarm({}, { settings: { standbys: 1, intervalMs: HOUR_MS } })
+  swarm.pass(MINUTE_MS)
+
+  change(swarm)
+  swarm.ask(BACK_UP)
+
+  const { id: volumeId, epoch } = swarm.volume()
+  expect(swarm.done('backup').map(({ owner }) => owner)).toMatchObject([
+    { volumeId, series: 0 },
+    { volumeId, series: isNew ? epoch : 0, isContinued },
+  ])
+})
+
+describe('a restore', () => {
+  test("passes the user's consent on, says what it took, and warns of the other volumes", () => {
+    const swarm = new Swarm({ command: ['dump'] }, { mounts: ['data', 'logs'] })
+    swarm.facts = { method: 'live', wallMs: 7 }
+
+    expect(restore(swarm)).toEqual([expect.stringContaining('its tasks also use logs')])
+    restore(swarm, { allowInconsistent: true, destination: ELSEWHERE })
+
+    expect(swarm.done('restore').map(({ terms }) => terms)).toMatchObject([
+      { allowsLive: false, allowsForeign: false, assumesLive: true },
+      { allowsLive: true, allowsForeign: true, owner: { volumeId: swarm.volume().id } },
+    ])
+    expect(swarm.volume().outcomes.at(-1)?.facts).toMatchObject(swarm.facts)
+  })
+
+  test('that the managers repeat has no consent, and gives way to an empty volume', () => {
+    const swarm = new Swarm()
+    swarm.turn('n1', 'down')
+    swarm.failing.set('restore', 'no backup')
+    const object = { ...swarm.volume(), isRestoreDue: true }
+    swarm.write([{ kind: 'update', table: 'volumes', object }])
+    swarm.pass(0)
+    expect(swarm.volume().hindrance).toContain("'tsswarm volume adopt data NODE --empty'")
+    swarm.held.add('restore')
+    swarm.pass(MINUTE_MS)
+    expect(swarm.volume().operation?.terms).toMatchObject({ isAutomatic: true, allowsLive: false })
+
+    swarm.ask(ADOPT_EMPTY)
+
+    expect([swarm.where('db'), swarm.volume().isRestoreDue]).toEqual([['n2'], false])
+  })
+})
+
+test('an older node gets no new kind of job, and the managers ask for consent in its place', () => {
+  const swarm = new VolumeSwarm()
+  swarm.create('db', { settings: { backup: backupTo({ command: ['dump'], keep: KEEP }) } })
+  const backUp = (part: Partial<BackupSettings>): unknown =>
+    swarm.ask({ kind: 'backup', backup: { settings: backupTo({ stop: true, ...part }) } })
+
+  expect(() => backUp({ exclude: ['tmp'] })).toThrow('n1 cannot leave files out')
+  expect(() => restore(swarm)).toThrow('--allow-inconsistent')
+  restore(swarm, { allowInconsistent: true })
+  backUp({ keep: KEEP })
+  swarm.pass(HOUR_MS)
+
+  expect(swarm.answered.filter(({ access }) => access)).toMatchObject([
+    { kind: 'restore' },
+    { kind: 'backup', keep: undefined },
+  ])
+})
