@@ -5,6 +5,7 @@
 
 import { open } from 'node:fs/promises'
 import { posix } from 'node:path'
+import { Readable } from 'node:stream'
 import type { ContainerStream } from '../api/backend.ts'
 import { resolveUser } from '../engine/containerd/spec/user.ts'
 import { O_PATH, type OpenedFile, openInRoot } from '../engine/files/open-in-root.ts'
@@ -303,6 +304,9 @@ export class TestContainers {
       runtime: {
         exec: (_taskId, exec) => this.#exec(exec),
         inspection,
+        volumeSharing: {
+          look: (wanted) => Readable.from([Buffer.from(`${JSON.stringify(wanted)}\n`)]),
+        },
         listBackups: async () => [
           { id: '1a2b3c4d', wallMs: 1_700_000_000_000, bytes: 7, marks: undefined },
         ],

@@ -89,6 +89,16 @@ describe('backup schedule', () => {
     expect(findings()).toEqual([])
   })
 
+  test('takes a time zone, a time limit and the time between checks', async () => {
+    await schedule(...TO, '--timezone', 'Asia/Shanghai', '--timeout', '1m', '--check-every', '0')
+    await schedule('--at', '02:00')
+
+    const limits = { timeoutMs: 60_000, checkEveryMs: 0 }
+    expect(stored().settings).toMatchObject({ timezone: 'Asia/Shanghai', ...limits })
+    await schedule('--every', '0')
+    expect(stored().settings).toMatchObject({ timezone: '', ...limits })
+  })
+
   test.each([
     [['--every', '1h'], '--every needs a destination for backups: add --to'],
     [['--resume'], '--resume needs a destination'],
@@ -97,6 +107,8 @@ describe('backup schedule', () => {
     [['--to', 's3:host/bucket', '--password-secret', 'key'], 'needs a secret with its credentials'],
     [['--to', '/backups', '--password-secret', 'nope'], 'secret nope does not exist'],
     [[...TO, '--every', '5s'], 'must be at least 1m'],
+    [[...TO, '--timezone', 'Mars/Olympus'], 'unknown time zone'],
+    [[...TO, '--at', '02:00+08:00'], 'with its zone in --timezone'],
     [[...TO, '--off'], '--off cannot be combined with --to'],
   ])('%j is refused', async (flags, message) => {
     expect((await schedule(...flags)).err).toContain(message)

@@ -10,9 +10,11 @@ import { CliSwarm } from '../../test/cli-world.ts'
 import { inStack, TokenWorld } from '../../test/token-world.ts'
 import { backupTo } from '../../test/volume-swarm.ts'
 
+const OWNER = { swarmId: 'theirs', volumeId: 'v9', series: 0, isContinued: false }
+const MARKS = { owner: OWNER, method: 'live', isEmpty: false } as const
 const BACKUPS = [
-  { id: 'aaaa1111', wallMs: WALL_MS - 7_200_000, bytes: 0 },
-  { id: 'bbbb2222', wallMs: WALL_MS - 120_000, bytes: 3 << 20 },
+  { id: 'aaaa1111', wallMs: WALL_MS - 7_200_000, bytes: 0, marks: undefined },
+  { id: 'bbbb2222', wallMs: WALL_MS - 120_000, bytes: 3 << 20, marks: MARKS },
 ]
 const LISTED: FromContainer['body'] = { kind: 'backups', backups: { backups: BACKUPS } }
 const OWN = { repository: '/backups', passwordSecret: 'shop_key', credentialsSecret: '' }
@@ -60,7 +62,7 @@ function setRestic(id: string, restic: boolean): void {
   const known = world.backend.store.view().nodes.get(id)
   const object = node({
     ...known,
-    description: { ...known?.description, volumeSupport: { restic, volumes: [] } },
+    description: { ...known?.description, volumeSupport: { restic, volumes: [], copies: [] } },
   })
   world.backend.commit([{ kind: 'update', table: 'nodes', object }])
 }
@@ -72,10 +74,10 @@ function refusing(code: string, message: string): FromContainer['body'] {
 test("the home lists the backups at the volume's own destination", async () => {
   const { out } = await cli.run('volume', 'backups', 'shop_data')
 
-  expect(out.split('\n').map((line) => line.split(/ {2,}/))).toEqual([
-    ['ID', 'TIME', 'CREATED', 'SIZE', 'READ BY'],
+  expect(out.split('\n').map((line) => line.trimEnd().split(/ {2,}/))).toEqual([
+    ['ID', 'TIME', 'CREATED', 'SIZE', 'READ BY', 'METHOD', 'ORIGIN'],
     ['aaaa1111', '2023-11-14 20:13 UTC', '2 hours ago', 'beta'],
-    ['bbbb2222', '2023-11-14 22:11 UTC', '2 minutes ago', '3MiB', 'beta'],
+    ['bbbb2222', '2023-11-14 22:11 UTC', '2 minutes ago', '3MiB', 'beta', 'live', 'other-swarm'],
     [''],
   ])
   expect(asked).toMatchObject([{ nodeId: 'node2', name: 'shop_data' }])

@@ -17,7 +17,6 @@ import {
 import type { BackupDestination } from '../../proto/gen/specs.ts'
 import { checkBackupSettings, listSecretNames } from '../../rules/volume-settings.ts'
 import { getBackupSchedule, hasScheduledVolume, toScheduled } from '../model/backup-schedule.ts'
-import { DATA_SAFETY_SINCE, supportsVersion } from '../model/cluster-version.ts'
 import { checkTimezone } from '../model/schedules/cron.ts'
 import {
   findAttemptWallMs,
@@ -66,7 +65,7 @@ function apply(
     case 'begin':
       return begin(view, body.begin, context)
     case 'end':
-      return takeResult(view, body.end, context)
+      return end(getBackupSchedule(view), body.end, context)
     case undefined:
       throw refusal('this version does not know the type of the request')
     default:
@@ -145,16 +144,6 @@ function begin(
   return { ...schedule, run: { ...run, nodeId, runnerId, repository, startedWallMs: wallMs } }
 }
 
-function takeResult(view: View, said: BackupRunEnd, context: HandlerContext): BackupSchedule {
-  const { id, result = emptyBackupRunResult } = said
-  const schedule = getBackupSchedule(view)
-  if (!supportsVersion(view, DATA_SAFETY_SINCE))
-    return end(schedule, { id, result: { ...result, isChecked: false, place: 'remote' } }, context)
-  const failures = result.error === '' ? 0 : schedule.failures + 1
-  const checkedWallMs = result.isChecked ? context.wallMs : schedule.checkedWallMs
-  return end({ ...schedule, failures, checkedWallMs }, said, context)
-}
-
 function end(
   schedule: BackupSchedule,
   { id, result = emptyBackupRunResult }: BackupRunEnd,
@@ -168,7 +157,15 @@ function end(
     endedWallMs: wallMs,
     result: { ...result, error, missingImages },
   }
+  const checkedWallMs = result.isChecked ? wallMs : schedule.checkedWallMs
   return error === ''
-    ? { ...schedule, run: undefined, succeeded: ended, failed: undefined }
-    : { ...schedule, run: undefined, failed: ended }
+    ? {
+        ...schedule,
+        run: undefined,
+        succeeded: ended,
+        failed: undefined,
+        failures: 0,
+        checkedWallMs,
+      }
+    : { ...schedule, run: undefined, failed: ended, failures: schedule.failures + 1 }
 }

@@ -118,18 +118,21 @@ test.each([
   [{ command: ['dump'], everyMs: MINUTE_MS }, 10, 'command'],
   [{ stop: true, timeoutMs: 90 * MINUTE_MS }, 90, 'destination'],
   [{ command: ['dump'], everyMs: 0, atMs: 0 }, 360, 'command'],
-])('a backup with %j that hangs is a problem, and fails after %i minutes', (part, minutes, cause) => {
-  const swarm = new Swarm(part)
-  swarm.held.add('backup')
-  swarm.ask(BACK_UP)
+])(
+  'a backup with %j that hangs is a problem, and fails after %i minutes',
+  (part, minutes, cause) => {
+    const swarm = new Swarm(part)
+    swarm.held.add('backup')
+    swarm.ask(BACK_UP)
 
-  swarm.pass(minutes * MINUTE_MS - 5_000)
-  expect(swarm.problems()).toMatch(/^problem .*'tsswarm volume cancel data'/)
-  swarm.pass(10_000)
+    swarm.pass(minutes * MINUTE_MS - 5_000)
+    expect(swarm.problems()).toMatch(/^problem .*'tsswarm volume cancel data'/)
+    swarm.pass(10_000)
 
-  expect(swarm.problems()).toMatch(new RegExp(`failed: it did not end within .*its ${cause}`))
-  expect(swarm.where('db')).toEqual(['n1'])
-})
+    expect(swarm.problems()).toMatch(new RegExp(`failed: it did not end within .*its ${cause}`))
+    expect(swarm.where('db')).toEqual(['n1'])
+  },
+)
 
 test.each([
   [{ isEmpty: true }, /^problem the last backup of volume data holds no data/],

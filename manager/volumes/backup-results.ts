@@ -7,7 +7,6 @@ import {
   type VolumeOperation,
   type VolumeReport,
 } from '../../proto/gen/volumes.ts'
-import { DATA_SAFETY_SINCE, supportsVersion } from '../model/cluster-version.ts'
 import { knowsBackupMarks, withNewSeries } from '../model/volumes/backup-series.ts'
 import { getCheckEveryMs, getRetryPauseMs } from '../model/volumes/backups.ts'
 import type { View } from '../store/view.ts'
@@ -29,7 +28,7 @@ export function withBackupResult(
   // A backup to some other place says nothing about the volume's own backups.
   if ((settings?.backup?.destination?.repository ?? repository) !== repository) return volume
   if (error !== '') {
-    const failures = supportsVersion(view, DATA_SAFETY_SINCE) ? backups.failures + 1 : 0
+    const failures = backups.failures + 1
     return { ...volume, backups: { ...backups, failedWallMs: wallMs, error, failures } }
   }
   const { method, isEmpty, place, count, oldestWallMs } = operation.facts ?? emptyBackupFacts

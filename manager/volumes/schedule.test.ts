@@ -25,7 +25,7 @@ function backUp(swarm: VolumeSwarm, part: Partial<BackupSettings> = {}): void {
 function restore(swarm: VolumeSwarm, name: string, part: Partial<VolumeRestore> = {}): void {
   const { destination } = backupTo()
   const asked = { sourceName: 'data', destination, snapshot: '', nodeId: '', replace: false }
-  swarm.ask({ kind: 'restore', restore: { ...asked, ...part } }, name)
+  swarm.ask({ kind: 'restore', restore: { ...asked, allowInconsistent: false, ...part } }, name)
 }
 
 describe('a backup', () => {
@@ -131,7 +131,7 @@ describe('a backup', () => {
 })
 
 describe('a schedule', () => {
-  test('backs up at the time of day, with the retention, under any leader', () => {
+  test('backs up at once and then at the time of day, with the retention, under any leader', () => {
     const swarm = withDatabase({ settings: { snapshots: true, backup: NIGHTLY } })
 
     swarm.pass(DAY_MS)
@@ -139,23 +139,27 @@ describe('a schedule', () => {
     swarm.pass(DAY_MS)
 
     const { outcomes } = swarm.volume()
-    expect(outcomes.map(({ startedWallMs }) => startedWallMs % DAY_MS)).toEqual([
+    expect(outcomes.slice(1).map(({ startedWallMs }) => startedWallMs % DAY_MS)).toEqual([
       3 * HOUR_MS,
       3 * HOUR_MS,
     ])
     expect(swarm.answered.find(({ kind }) => kind === 'backup')?.keep).toEqual(KEEP)
   })
 
-  test('repeats a failed backup every ten minutes, and is overdue meanwhile', () => {
+  test('repeats a failed backup with growing pauses and at its next time, and is overdue', () => {
     const swarm = withDatabase({ settings: HOURLY })
+    swarm.pass(MINUTE_MS)
     swarm.failing.set('backup', 'wrong password')
     swarm.pass(HOUR_MS - (swarm.wallMs % HOUR_MS) + 65 * MINUTE_MS)
-    const failing = [swarm.volume().outcomes.length, isBackupOverdue(swarm.volume(), swarm.wallMs)]
+    const failing = [
+      swarm.volume().backups?.failures,
+      isBackupOverdue(swarm.volume(), swarm.wallMs),
+    ]
 
     swarm.failing.clear()
-    swarm.pass(10 * MINUTE_MS)
+    swarm.pass(HOUR_MS)
 
-    expect(failing).toEqual([7, true])
+    expect(failing).toEqual([4, true])
     expect([swarm.volume().backups?.error, isBackupOverdue(swarm.volume(), swarm.wallMs)]).toEqual([
       '',
       false,
@@ -201,7 +205,7 @@ describe('a schedule', () => {
 
     swarm.pass(HOUR_MS)
 
-    expect(swarm.answered.filter(({ kind }) => kind === 'backup')).toHaveLength(3)
+    expect(swarm.answered.filter(({ kind }) => kind === 'backup')).toHaveLength(6)
   })
 })
 

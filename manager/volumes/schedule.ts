@@ -10,7 +10,6 @@ import { type BackupStatus, emptyBackupStatus, type SwarmVolume } from '../../pr
 import { isWanted } from '../../proto/task-state.ts'
 import { listSecretNames } from '../../rules/volume-settings.ts'
 import { getBackupSchedule } from '../model/backup-schedule.ts'
-import { DATA_SAFETY_SINCE, supportsVersion } from '../model/cluster-version.ts'
 import { isHolding } from '../model/reservations.ts'
 import { getState, isDead } from '../model/task.ts'
 import { getCheckDelayDays } from '../model/volumes/backup-checks.ts'
@@ -89,12 +88,12 @@ const beginIfDue: Step = (round, volume) => {
 }
 
 /** The schedule begins anew with another destination, whose first backup tests it at once. */
-function getScheduledStatus({ view, wallMs }: Moment, volume: SwarmVolume): BackupStatus {
+function getScheduledStatus({ wallMs }: Moment, volume: SwarmVolume): BackupStatus {
   const { backups = emptyBackupStatus, settings, nodeId, users } = volume
   const backup = settings?.backup
   if (!backup?.everyMs || nodeId === '' || users.length === 0)
     return { ...backups, scheduledWallMs: 0 }
-  const destination = supportsVersion(view, DATA_SAFETY_SINCE) ? backup.destination : undefined
+  const { destination } = backup
   const isSame = isEqual(backups.destination ?? destination, destination)
   if (isSame && backups.scheduledWallMs > 0) return { ...backups, destination }
   const begun = { ...backups, destination, scheduledWallMs: Math.max(wallMs, 1) }

@@ -203,9 +203,27 @@ test('Reconnect the survivors', async ({ task }) => {
 test('Finish', async ({ task }) => {
   const output = await guide.follow(task.name)
 
-  expect(output).toMatch(/^Next backup: .* 04:00 UTC$/m)
+  await expect
+    .poll(() => run(4, 'backup', 'schedule'), SLOW)
+    .toMatch(/^Last backup: .* by h4, .*\nNext backup: .* 04:00 UTC$/m)
   expect(output).toMatch(/h3 +Ready.*\n.*h4 +Ready +Active +Leader/)
   expect(guide.unread.join()).not.toContain('```')
+})
+
+test('files that were changing need consent, and the repository gets a trial restore', async () => {
+  const to = ['--backup-to', join(folder, 'notes'), '--password-secret', 'volume_password']
+  const restore = ['volume', 'restore', 'notes', '--as', 'notes_dump']
+  await run(4, 'volume', 'set', 'notes', ...to)
+  await run(4, 'volume', 'backup', 'notes', '--stop')
+  await run(4, 'volume', 'backup', 'notes', '--command', 'echo rows >/notes/dump')
+
+  await expect(run(4, ...restore)).rejects.toThrow('--allow-inconsistent')
+  expect(await run(4, ...restore, '--allow-inconsistent')).toContain('files that could change')
+
+  expect(await run(4, 'volume', 'backups', 'notes')).toMatch(/stopped +this-volume\n.* live /)
+  await expect
+    .poll(() => run(4, 'volume', 'status', 'notes', '--json'), SLOW)
+    .toMatch(/"CheckedAt".*is on the disk of the node/s)
 })
 
 test('a manager whose log is damaged restores the backup in place, and keeps its volumes', async () => {

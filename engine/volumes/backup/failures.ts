@@ -44,7 +44,7 @@ const RULES: readonly Rule[] = [
   ],
   [
     'damaged',
-    /ciphertext verification failed|config file has zero size/,
+    /ciphertext verification failed|nonce is invalid|config file has zero size/,
     'data-loss',
     "REPOSITORY is damaged: examine it with 'restic check'",
   ],
