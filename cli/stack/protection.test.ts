@@ -192,6 +192,25 @@ test('scaling warns of a second writer, unless the volume is declared shared', a
   expect(await scale(4)).toBe('')
 })
 
+test('a service whose volume has one writer gets no canary', async () => {
+  swarm = await StackSwarm.start({ files: { key: 'a' } })
+  await swarm.cli.run('network', 'create', '--ingress', 'ingress')
+  const keys = 'x, deploy: { replicas: 2 }, x-tsswarm: { routes: ["a.example.com:80"] },'
+  await swarm.deploy(declaring('single_writer: true').replace('x,', keys))
+  const { err } = await swarm.cli.run(
+    'service',
+    'update',
+    '-d',
+    '--env-add',
+    'A=b',
+    '--canary',
+    '10%',
+    'shop_db',
+  )
+
+  expect(err).toContain('volume shop_data allows only one writer')
+})
+
 test('the newer settings wait until all managers are upgraded', async () => {
   swarm = await StackSwarm.start({ clusterVersion: 4, files: { key: 'a' } })
   const backups = ['check_every: 0', 'timeout: 1h', 'exclude: [a]', 'timezone: UTC']

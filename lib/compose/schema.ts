@@ -15,19 +15,21 @@ import {
   timeOfDay,
   ulimit,
 } from './attribute-shapes.ts'
-import { durationOrZero, keepEmpty, orFalse } from './off-shapes.ts'
 import {
   command,
   duration,
+  durationOrZero,
   either,
   flag,
   integer,
+  keepEmpty,
   list,
   mapOf,
   number,
   object,
   optional,
   options,
+  orFalse,
   pairs,
   type Shape,
   size,

@@ -119,6 +119,22 @@ test('of the services of one deployment, a job goes first, and then the database
   expect(count(swarm, 'job', 'db', 'helper')).toEqual([0, 1, 0])
 })
 
+test('the tasks that wait hinder neither a drain nor a failover', () => {
+  const swarm = new VolumeSwarm()
+  const task = { disconnect: { stopAfterMs: 10_000 }, placement: { maxReplicas: 1 } }
+  const wanted = { ...DB, task, settings: { standbys: 1, intervalMs: 5_000, maxLossMs: 120_000 } }
+  swarm.create('db', wanted)
+  swarm.update('db', { ...wanted, replicas: 2 })
+  swarm.create('job', { mode: 'job', task })
+  swarm.setAvailability('n1', 'drain')
+  swarm.pass(20_000)
+
+  expect([swarm.where('db'), swarm.volume().hindrance]).toEqual([['n2'], ''])
+  swarm.turn('n2', 'down')
+  swarm.pass(120_000)
+  expect([swarm.where('db'), swarm.reasons('job')]).toEqual([['n3'], [WAITS]])
+})
+
 test('a writer that has ended for good gives up its turn', () => {
   const swarm = new VolumeSwarm()
   swarm.create('db', { ...DB, task: { restart: { condition: 'none' } } })

@@ -198,6 +198,12 @@ describe('a role', () => {
       'data:delete',
     ],
     [
+      'excludes files under a retention',
+      ['data:update', 'data:backup'],
+      { Backup: { ...Backup, Exclude: ['*'] } },
+      'data:delete',
+    ],
+    [
       'stores a command',
       ['data:update', 'data:backup'],
       { Backup: { Destination: OWN, Command: ['id'] } },
@@ -221,6 +227,15 @@ describe('a role', () => {
 
     await expectDenial((await withRole(...others))(request), 'lacks the permission data:')
     expect((await (await withRole(permission, 'node:read'))(request)).status).toBe(status)
+  })
+
+  test('that ends backups in a declaration needs the permission for backups', async () => {
+    await world.succeed(`POST ${VOLUMES}/shop_ended/set`, { Backup })
+    const ask = await withRole(...READ, 'service:create', 'data:update')
+    const spec = specOf('shop', 'ended', mounting('shop_ended'))
+    const Volumes = [{ Source: 'shop_ended', Settings: { Backup: false } }]
+
+    await expectDenial(ask('POST /services/create', { ...spec, Volumes }), 'data:backup')
   })
 
   test('that only creates services declares no settings', async () => {

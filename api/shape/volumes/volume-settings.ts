@@ -118,7 +118,7 @@ const declaredSettings: Shape<VolumeSettings> = {
   write: (settings) =>
     OFF.filter(([key]) => settings.off.includes(key)).reduce<Json>(
       (json, [, names, value]) => setAt(json, names, value),
-      volumeSettings.write(settings),
+      Object(volumeSettings.write(settings)),
     ),
 }
 

@@ -136,11 +136,11 @@ export function listUserTasks(
 
 /** Returns the tasks that belong to the volume's home, in any state and on any node. */
 export function listVolumeTasks(view: View, volume: SwarmVolume): readonly Task[] {
-  const tasks = new Set([
-    ...volume.users.flatMap((user) => [...listUserTasks(view, user)]),
-    // The service of such a task may be removed already, or may mount other volumes by now.
-    ...view.tasks.by('node', volume.nodeId),
-  ])
+  const tasks = new Set(volume.users.flatMap((user) => [...listUserTasks(view, user)]))
+  // The service of such a task may be removed already, or may mount other volumes by now.
+  for (const task of view.tasks.by('node', volume.nodeId))
+    for (const { source } of task.spec?.container?.mounts ?? [])
+      if (source === volume.name || source.includes('{{')) tasks.add(task)
   return [...tasks].filter((task) => listTaskVolumes(view, task).some(({ id }) => id === volume.id))
 }
 

@@ -13,6 +13,7 @@ import { getState } from '../task.ts'
 import { isInDoubt } from './copies.ts'
 import { isNodeUp, listUserServices, listVolumeTasks, nameOfNodeId } from './homes.ts'
 import { UNDER_WAY } from './placement.ts'
+import { Writers } from './writers.ts'
 
 type Tool = 'rsync' | 'btrfs' | 'restic'
 
@@ -75,7 +76,13 @@ function findMisfit(view: View, volumes: readonly SwarmVolume[], node: Node): st
   const excluded = listUserServices(view, volumes).find((each) => !matchesPlacement(each, node))
   if (excluded !== undefined)
     return `the constraints of service ${excluded.spec?.annotations?.name} exclude ${name}`
-  const tasks = volumes.flatMap((volume) => listVolumeTasks(view, volume))
+  const writers = new Writers(view)
+  // A task that waits for the one writer will wait at the next home too, so it needs no room.
+  const tasks = volumes.flatMap((volume) =>
+    listVolumeTasks(view, volume).filter(
+      (task) => task.nodeId !== '' || writers.newTest(task)(volume.nodeId) === undefined,
+    ),
+  )
   const successors = tasks.map((task) => withCurrentSpec(view, task))
   return couldAllRunOn(view, node, successors)
     ? undefined
