@@ -4,10 +4,15 @@ import { SwarmError } from '../../lib/errors.ts'
 import { silentLog } from '../../lib/log.ts'
 import { emptyWriteReply, type WriteRequest } from '../../proto/gen/control.ts'
 import type { AgentMessage, Hello, SessionMessage } from '../../proto/gen/dispatcher.ts'
-import { emptyNodeDescription } from '../../proto/gen/objects.ts'
-import { emptyFileReference } from '../../proto/gen/specs.ts'
+import { emptyNodeDescription, emptyVolumeSupport } from '../../proto/gen/objects.ts'
+import { emptyFileReference, emptyVolumeSettings } from '../../proto/gen/specs.ts'
 import { emptyMember } from '../../proto/gen/types.ts'
-import { emptySwarmVolume, emptyVolumeJob, type SwarmVolume } from '../../proto/gen/volumes.ts'
+import {
+  emptyStandby,
+  emptySwarmVolume,
+  emptyVolumeJob,
+  type SwarmVolume,
+} from '../../proto/gen/volumes.ts'
 import { applyTo, cluster, config, node, storeWith, task } from '../../test/build.ts'
 import { volumeNode } from '../../test/volume-swarm.ts'
 import type { Change } from '../store/change.ts'
@@ -1033,4 +1038,88 @@ test('a node gets all of its orders about volumes whenever they change', () => {
     put(volume('a')),
     put(volume('b')),
   ]).toEqual([[['a-n1']], [['a-n1', 'b-n1']], [], [['b-n1']], [[]]])
+})
+
+const LISTING = {
+  ...emptyNodeDescription,
+  version: 5,
+  volumeSupport: { ...emptyVolumeSupport, listsCopies: true },
+}
+
+test.each([
+  [4, 0],
+  [5, 1],
+])('at cluster version %i, a node offers its copies %i more times', (version, count) => {
+  const nodes = [node({ id: 'n1', description: { volumeSupport: emptyVolumeSupport } })]
+  const desk = new Desk(
+    storeWith({ index: 10, clusters: [cluster({ clusterVersion: version })], nodes }),
+  )
+  desk.run(1, { ...HELLO, description: LISTING })
+
+  expect(writes(desk.beat(1, 1))).toHaveLength(count)
+})
+
+test('a node without volumes is told that it may shut down', () => {
+  const desk = new Desk()
+  desk.run(1)
+  desk.wait(500)
+  const object = node({ id: 'n1', description: { ...LISTING, isShuttingDown: true } })
+
+  expect(
+    messages(desk.apply([{ kind: 'update', table: 'nodes', object }]), 'assignments'),
+  ).toMatchObject([{ assignments: { volumes: { mayShutDown: true } } }])
+})
+
+test('a standby without a job is told whom to follow, also at a new address', () => {
+  const listing = (id: string, addr: string) => node({ id, description: LISTING, status: { addr } })
+  const volume = {
+    ...emptySwarmVolume,
+    id: 'v',
+    name: 'v',
+    nodeId: 'n2',
+    hasSnapshots: true,
+    settings: { ...emptyVolumeSettings, maxLossMs: 30_000 },
+    standbys: [{ ...emptyStandby, nodeId: 'n1', snapshot: 's' }],
+  }
+  const nodes = [listing('n1', '10.0.0.1'), listing('n2', '10.0.0.2')]
+  const desk = new Desk(storeWith({ index: 10, clusters: [cluster()], nodes, volumes: [volume] }))
+  const object = listing('n2', '10.0.0.9')
+  const outputs = [
+    ...desk.run(1),
+    ...desk.wait(500),
+    ...desk.apply([{ kind: 'update', table: 'nodes', object }]),
+  ]
+
+  expect(
+    messages(outputs, 'assignments').map(
+      ({ assignments }) => assignments.volumes?.follows[0]?.order?.source?.addr,
+    ),
+  ).toEqual(['10.0.0.2:0', '10.0.0.9:0'])
+})
+
+test.each([
+  [{}, false],
+  [{ isShuttingDown: true }, true],
+  [{ version: 4 }, true],
+])('the last goodbye of a node with %o is a shutdown: %s', (part, isShutdown) => {
+  const desk = new Desk()
+  desk.run(1, { ...HELLO, description: { ...LISTING, ...part } })
+
+  expect(writes(desk.say(1, { kind: 'goodbye', goodbye: { returnMs: 0 } }))).toMatchObject([
+    { nodeLeave: { isShutdown } },
+  ])
+})
+
+test('a goodbye that was not stored ends its session with an error', () => {
+  const desk = new Desk()
+  desk.run(1)
+  desk.run(2, HELLO, 'n2')
+  const goodbye = { kind: 'goodbye', goodbye: { returnMs: 1 } } as const
+  const refused = desk.refuse(desk.say(1, goodbye), new SwarmError('failed-precondition', 'down'))
+  desk.say(2, goodbye)
+
+  expect(told([...refused, ...desk.wait(11_000)])).toEqual([
+    'close 1: failed-precondition',
+    'close 2: unavailable',
+  ])
 })

@@ -14,7 +14,7 @@ const COPIES_BYTES_MAX = 300_000
 
 /** A copy that cannot be stored makes the list partial. A refusal would lock its node out. */
 export function toStoredSupport(view: View, support: VolumeSupport): VolumeSupport {
-  const isSupported = storesCopies(view)
+  const isSupported = supportsVersion(view, DATA_SAFETY_SINCE)
   const volumes = support.volumes.map((volume) =>
     isSupported && /^[ -~]{0,64}$/.test(volume.database) ? volume : { ...volume, database: '' },
   )
@@ -33,20 +33,7 @@ export function canStoreMore(
   if (said?.volumeSupport === undefined) return false
   if (stored?.volumeSupport === undefined) return supportsVersion(view, VOLUMES_SINCE)
   const isDropped = said.volumeSupport.listsCopies && !stored.volumeSupport.listsCopies
-  return isDropped && storesCopies(view)
-}
-
-/**
- * An older manager would drop the copies, and its state would differ. A restored swarm needs them
- * even while its lost managers hold the cluster version back, so only the Raft members count.
- */
-function storesCopies(view: View): boolean {
-  if (supportsVersion(view, DATA_SAFETY_SINCE)) return true
-  const members = [...view.nodes.by('manager', 'manager')].filter(({ member }) => member)
-  return (
-    members.length > 0 &&
-    members.every(({ description }) => (description?.version ?? 0) >= DATA_SAFETY_SINCE)
-  )
+  return isDropped && supportsVersion(view, DATA_SAFETY_SINCE)
 }
 
 function isPrintable({ name, volumeId, key }: NodeCopy): boolean {

@@ -4,8 +4,17 @@
  * writes or affecting containers. `test/sim/world.test.ts` limits the failover time, and `npm run
  * bench -- failover` measures it.
  */
+import { spawnSync } from 'node:child_process'
 import { afterAll, beforeAll, beforeEach, expect, test, vi } from 'vitest'
-import { type Host, sleep, waitFor } from '../../deploy/quickstart/cluster.ts'
+import {
+  type Host,
+  IMAGE,
+  mustTsswarm,
+  sleep,
+  tsswarm,
+  waitFor,
+} from '../../deploy/quickstart/cluster.ts'
+import { addressOf, makeHosts, netnsOf } from '../../deploy/quickstart/hosts.ts'
 import { kill } from '../../deploy/quickstart/processes.ts'
 import { asJson, type Cluster, listConfigs, openCluster, Writer } from './cluster.ts'
 
@@ -168,4 +177,58 @@ test('a manager that was down during a log compaction gets a snapshot', async ()
 
   expect(await cluster.metric(away, 'snapshots_installed')).toBe(1)
   await expectNothingLost(writer)
+})
+
+/** Adds a host with a copy of the original's state directory. */
+function addClone(original: Host): Host {
+  const { folder, net } = cluster.state.place
+  const address = addressOf(net, 4)
+  const clone = {
+    name: 'copy',
+    address,
+    netns: netnsOf(net, 'copy'),
+    pid: 0,
+    socket: `${folder}/copy.sock`,
+    stateDirectory: `${folder}/copy`,
+    metrics: '',
+    flags: original.flags.map((flag) => flag.replace(original.address, address)),
+  }
+  cluster.state.hosts.push(clone)
+  makeHosts(net, [clone])
+  // The original is running, so `cp` may miss a temporary file.
+  spawnSync('cp', ['-ax', original.stateDirectory, clone.stateDirectory])
+  return clone
+}
+
+test('a clone of a manager is reported, and never gets its task', async () => {
+  const [original = leader] = others
+  const ask = (...args: string[]): Promise<string> => mustTsswarm(leader, ...args)
+  const { id } = await cluster.nodeOf(leader, original)
+  await ask(
+    ...`service create -d --name db --constraint node.id==${id} --restart-delay 0s --mount src=db,dst=/d ${IMAGE}`.split(
+      ' ',
+    ),
+  )
+  const before = await cluster.untilRunning(leader, 'db', 1)
+  const clone = addClone(original)
+  await ask('task', 'exec', 'db.1', 'sh', '-c', 'echo later >/d/rows')
+  const patience = { timeout: WAIT_MS, interval: 500 }
+
+  await cluster.start(clone)
+  const listProblems = async () =>
+    JSON.stringify(await cluster.call(leader, 'GET', '/tsswarm/v1/problems'))
+  await expect.poll(listProblems, patience).toContain(`runs on copy (${clone.address})`)
+  expect(await cluster.untilRunning(leader, 'db', 1)).toEqual(before)
+
+  cluster.cutPower(original)
+  await cluster.end(clone, 'SIGTERM')
+  await cluster.start(clone)
+  expect(await mustTsswarm(clone, 'info')).toContain(`a clone of node ${original.name}`)
+  expect((await tsswarm(clone, ['leave'])).stderr).toContain('leave --force')
+  await cluster.start(original)
+  const readRows = () => ask('task', 'exec', 'db.1', 'cat', '/d/rows')
+  await expect.poll(readRows, patience).toContain('later')
+
+  await mustTsswarm(clone, 'leave', '--force')
+  expect(await cluster.nodeOf(leader, original)).toMatchObject({ state: 'ready', role: 'manager' })
 })
