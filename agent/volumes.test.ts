@@ -99,7 +99,7 @@ describe('a job', () => {
   test('sends its result to the managers', () => {
     const host = new Host()
     host.run()
-    host.assign({ ...full(1, []), volumes: { homes: [], orders: [order('a')] } })
+    host.assign({ ...full(1, []), volumes: { ...emptyVolumeOrders, orders: [order('a')] } })
 
     host.step({ kind: 'volume-report', jobId: 'a', report: { state: 'done', bytes: 7 } })
 
@@ -133,7 +133,7 @@ describe('a task', () => {
       host.assign(
         change(index - 1, index, {
           updates,
-          volumes: { orders: [], homes: [{ ...HOME, isOpen }] },
+          volumes: { ...emptyVolumeOrders, homes: [{ ...HOME, isOpen }] },
         }),
       )
       return host.underway()
@@ -202,5 +202,42 @@ describe('a task', () => {
     })
 
     expect(host.underway()).toContain('start new')
+  })
+})
+
+describe('a standby without a leader', () => {
+  const follows = ['v', 'w'].map((volumeId) => ({
+    order: order(volumeId, { volumeId }),
+    intervalMs: 5_000,
+  }))
+  const following = (...orders: VolumeOrder[]) =>
+    change(1, 2, { volumes: { ...emptyVolumeOrders, orders, follows } })
+  const rounds = (volumes: Volumes, nowMs: number) =>
+    volumes.pump(nowMs, true).map((effect) => effect.kind === 'volume-job' && effect.round)
+
+  test('repeats the copies of a group together, once in an interval, and reports nothing', () => {
+    const volumes = new Volumes()
+    expect(told(volumes, following(order('a')))).toEqual(['run a'])
+    volumes.report('a', { state: 'done' }, 0)
+    expect([rounds(volumes, 4_999), volumes.pump(5_000, false)]).toEqual([[], []])
+
+    expect(rounds(volumes, 5_000)).toEqual([5_001, 5_001])
+    expect(volumes.report('v', { state: 'done' }, 6_000)).toBeUndefined()
+    expect(rounds(volumes, 11_000)).toEqual([])
+    expect(volumes.report('w', { state: 'failed' }, 12_000)).toBeUndefined()
+    expect(rounds(volumes, 12_000)).toEqual([12_001, 12_001])
+  })
+
+  test('ends all repeats before it promotes a volume', () => {
+    const volumes = new Volumes()
+    volumes.accept(following())
+    rounds(volumes, 0)
+    volumes.report('v', { state: 'done' }, 0)
+
+    expect(told(volumes, following(order('p', { kind: 'promote', epoch: 2 })))).toEqual([
+      'cancel w',
+    ])
+    volumes.report('w', { state: 'failed' }, 0)
+    expect([told(volumes), rounds(volumes, 9_000)]).toEqual([['run p'], []])
   })
 })

@@ -457,6 +457,7 @@ export const CALLS: Readonly<Record<string, Calls>> = {
         also: { 404: { body: { Node: 'none' } }, 409: { body: BACKUP } },
       },
       cancel: { id: 'shop_busy', body: {} },
+      look: { body: { Node: 'beta', Epoch: 1, Path: '/', Mode: 'list' } },
       discard: { body: { Node: 'beta' } },
       forget: { body: { Force: true } },
     }).map(([action, call]): [string, Calls] => [

@@ -9,6 +9,7 @@ import { checkVolume, type Volume, type VolumeRequest } from '../rules/volume-op
 
 export class TestVolumes implements LocalVolumes {
   readonly known: Map<string, Volume> = new Map()
+  readonly marked: Set<string> = new Set()
 
   async list(): Promise<readonly Volume[]> {
     return [...this.known.values()]
@@ -42,6 +43,10 @@ export class TestVolumes implements LocalVolumes {
   async refer(name: string, taskId: string): Promise<void> {
     const volume = await this.get(name)
     this.known.set(name, { ...volume, taskIds: [...volume.taskIds, taskId] })
+  }
+
+  async hadHome(name: string): Promise<boolean> {
+    return this.marked.has(name)
   }
 
   async measure(name: string): Promise<number> {

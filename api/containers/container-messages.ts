@@ -2,12 +2,14 @@
  * Exchanges messages with the node on which a container runs. If the node refuses a request, its
  * reply is converted to an error.
  */
+import { addAbortListener } from 'node:events'
 import { CODES, SwarmError } from '../../lib/errors.ts'
 import type {
   ContainerRefusal,
   FromContainer,
   ToContainer,
 } from '../../proto/gen/container-streams.ts'
+import type { ContainerStream } from '../backend.ts'
 import type { Api } from '../route.ts'
 
 /**
@@ -44,4 +46,22 @@ export async function nextMessage(
 
 export function newRefusal({ code, message }: ContainerRefusal): SwarmError {
   return new SwarmError(CODES.find((known) => known === code) ?? 'unknown', message)
+}
+
+/** Yields the node's output until its end or `signal`, and then closes the stream. */
+export async function* outputOf(
+  stream: ContainerStream,
+  messages: AsyncIterator<FromContainer>,
+  signal: AbortSignal,
+): AsyncGenerator<Uint8Array> {
+  addAbortListener(signal, () => stream.close())
+  try {
+    for (;;) {
+      const body = await nextMessage(messages)
+      if (body?.kind === 'exit') return
+      if (body?.kind === 'output') yield body.output.data
+    }
+  } finally {
+    stream.close()
+  }
 }

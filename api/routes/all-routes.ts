@@ -52,6 +52,7 @@ import { swarmBackupRoutes } from './swarm/swarm-backups.ts'
 import { taskRoutes } from './swarm/tasks.ts'
 import { volumeBackupRoutes } from './swarm/volume-backups.ts'
 import { volumeChangeRoutes } from './swarm/volume-changes.ts'
+import { volumeLookRoutes } from './swarm/volume-looks.ts'
 import { volumeStatusRoutes } from './swarm/volume-status.ts'
 import { systemRoutes } from './system.ts'
 import { volumeRoutes } from './volumes.ts'
@@ -73,6 +74,7 @@ const DESCRIBED_ROUTES: readonly Route[] = [
   ...volumeStatusRoutes,
   ...volumeChangeRoutes,
   ...volumeBackupRoutes,
+  ...volumeLookRoutes,
   ...imageTransferRoutes,
   ...imageRoutes,
   ...buildRoutes,

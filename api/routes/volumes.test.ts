@@ -4,6 +4,7 @@
 import { beforeEach, describe, expect, test } from 'vitest'
 import { SwarmError } from '../../lib/errors.ts'
 import { emptyMount } from '../../proto/gen/specs.ts'
+import { emptySwarmVolume } from '../../proto/gen/volumes.ts'
 import { ApiClient, filters, member, type Reply } from '../../test/api-client.ts'
 import { TestBackend } from '../../test/backend.ts'
 import { applyTo, service } from '../../test/build.ts'
@@ -137,6 +138,20 @@ describe('volumes', () => {
 
     expect(member(body, 'VolumesDeleted')).toEqual(['spare'])
   })
+
+  test.each(['/v1.41/volumes/prune', `/volumes/prune?${filters({ all: ['1'] })}`])(
+    'are not pruned by %s if they have or had a home',
+    async (path) => {
+      const object = { ...emptySwarmVolume, id: 'v1', name: 'db', nodeId: 'node2' }
+      applyTo(client.backend.store, [{ kind: 'create', table: 'volumes', object }])
+      for (const Name of ['former', 'spare']) await client.ask('POST /volumes/create', { Name })
+      client.backend.volumes.marked.add('former')
+
+      const { body } = await client.ask(`POST ${path}`)
+
+      expect(body).toMatchObject({ VolumesDeleted: ['spare'] })
+    },
+  )
 
   test('are not pruned if they have names and the managers cannot be asked', async () => {
     client.backend.listNeededVolumes = () =>

@@ -12,6 +12,7 @@ import { emitObjectEvent } from '../containers/emit-event.ts'
 import {
   findFlag,
   getFilters,
+  getKnownVersion,
   isSet,
   passes,
   passesLabels,
@@ -20,6 +21,7 @@ import {
 } from '../query.ts'
 import type { ApiRequest } from '../request.ts'
 import { type Answer, type Api, done, json, type Route } from '../route.ts'
+import { OWN } from '../shape/shape.ts'
 import { volumeToJson, wantedVolume } from '../shape/volumes/volume.ts'
 
 const NAME_BYTES = 32
@@ -109,8 +111,7 @@ async function pruneVolumes(api: Api, ask: ApiRequest): Promise<Answer> {
     deleted.push(name)
     reclaimed += bytes ?? 0
   }
-  // Docker has no such field, and its clients ignore it.
-  const VolumesKept = kept.length === 0 ? undefined : kept
+  const VolumesKept = getKnownVersion(ask) === OWN && kept.length > 0 ? kept : undefined
   return json({ VolumesDeleted: deleted, SpaceReclaimed: reclaimed, VolumesKept })
 }
 

@@ -159,7 +159,7 @@ const pruneCommand: CommandSpec = {
   summary: 'Remove unused anonymous volumes from this node',
   args: '',
   flags: [
-    { flags: '-a, --all', help: 'Also remove unused named volumes' },
+    { flags: '-a, --all', help: 'Also remove unused named volumes that never had a home' },
     pruneFilterFlag('volumes', 'label or label!'),
     FORCE_FLAG,
   ],
@@ -167,7 +167,7 @@ const pruneCommand: CommandSpec = {
   run: async ({ flags, world, client }) => {
     const isAll = flags.has('all')
     const filters = { ...readFilters(flags), ...(isAll && { all: ['true'] }) }
-    const warning = `This will remove ${isAll ? 'all' : 'anonymous'} local volumes not used by at least one container.`
+    const warning = `This will remove ${isAll ? 'all' : 'anonymous'} local volumes not used by at least one container.${isAll ? ' Volumes that have or had a home stay.' : ''}`
     await confirm(world, flags, { command: 'volume prune', warning })
     const reply = await client.post('/volumes/prune', {
       query: { filters: encodeFilters(filters) },
@@ -175,11 +175,36 @@ const pruneCommand: CommandSpec = {
     if (flags.has('json')) return world.print(JSON.stringify(reply))
     const deleted = listAt(reply, 'VolumesDeleted')
     if (deleted.length > 0) world.print(`Deleted Volumes:\n${deleted.join('\n')}\n`)
+    const kept = listAt(reply, 'VolumesKept')
+    if (kept.length > 0)
+      world.warn(
+        `These volumes stay, because they have or had a home, or a service mounts them: ${kept.join(', ')}. Remove one with 'tsswarm volume rm NAME'.`,
+      )
     world.print(`Total reclaimed space: ${formatDiskSize(numberAt(reply, 'SpaceReclaimed'))}`)
   },
+}
+
+const lookCommand: CommandSpec = {
+  name: 'look',
+  summary: "List, download or mount the files in a node's copy of a volume",
+  args: '<volume> <node> [path]',
+  flags: [
+    { flags: '--copy <NUMBER>', help: "Kept copy to look at, as 'volume status' numbers it" },
+    { flags: '-o, --output <FILE>', help: 'Write a tar archive, or - for standard output' },
+    { flags: '--mount', help: 'Mount the copy read-only on its node until Ctrl-C' },
+    FORMAT_FLAG,
+    NO_TRUNC_FLAG,
+    QUIET_NAMES_FLAG,
+  ],
+  examples: [
+    'tsswarm volume look shop_data node2',
+    'tsswarm volume look shop_data node2 uploads --copy 1 -o uploads.tar',
+  ],
+  run: async (given) => (await import('../volume/look.ts')).look(given),
 }
 
 export const volumeCommands: readonly CommandSpec[] = [
   ...[createCommand, inspectCommand, lsCommand, pruneCommand, rmCommand],
   ...volumeDataCommands,
+  lookCommand,
 ]

@@ -42,7 +42,10 @@ export async function downloadArchive(
 }
 
 /** Writes a file atomically: if the data stream fails, an existing file stays unchanged. */
-async function writeAtomically(path: string, data: AsyncIterable<Uint8Array>): Promise<void> {
+export async function writeAtomically(
+  path: string,
+  data: AsyncIterable<Uint8Array>,
+): Promise<void> {
   // Write directly to a device or pipe. The rename below would replace it with a file.
   if (statSync(path, { throwIfNoEntry: false })?.isFile() === false) return writeFile(path, data)
   const partial = `${path}.partial`

@@ -66,7 +66,14 @@ export async function lookAtCopy(
 ): Promise<void> {
   if (volumeSharing === undefined)
     throw new SwarmError('unimplemented', 'this node has no volumes: use the containerd runtime')
-  for await (const data of volumeSharing.look(wanted, stream.signal))
+  // The manager waits for this message, so it comes only when the copy and the path are found.
+  let started: Promise<void> | undefined
+  const start = (): Promise<void> => stream.send({ body: { kind: 'started', started: { pid: 0 } } })
+  for await (const data of volumeSharing.look(wanted, stream.signal)) {
+    started ??= start()
+    await started
     await stream.send({ body: { kind: 'output', output: { kind: 'stdout', data } } })
+  }
+  await (started ?? start())
   await stream.send({ body: { kind: 'exit', exit: { exitCode: 0 } } })
 }

@@ -250,6 +250,25 @@ test('a loop file that does not fit on the disk is refused, and leaves nothing',
   expect(node.list('named/* pools/*')).toEqual([])
 })
 
+test('a backup ends before its snapshot fills the volume', async () => {
+  const backUp: Backups['backUp'] = async (_, { signal }) => {
+    let at = 0
+    const overwrite = (): boolean => {
+      node.sh(`dd if=/dev/zero of=big bs=4M count=1 seek=${at++ % 35} conv=notrunc,fsync`)
+      return signal.aborted
+    }
+    await vi.waitUntil(overwrite, { timeout: 60_000 })
+    throw signal.reason
+  }
+  const node = new VolumeNode('a', { backups: { backUp } })
+  await node.create(true, 'head -c 140M /dev/zero > big')
+
+  await expect(node.run({ kind: 'backup', epoch: 1, access: emptyBackupAccess })).rejects.toThrow(
+    'no room for snapshots',
+  )
+  expect(node.list('pools/*/*/root/snapshots/*')).toEqual([])
+})
+
 test('a restore ends before it fills the disk of the node', async () => {
   const backups: Pick<Backups, 'backUp' | 'restore'> = {
     backUp: () => Promise.reject(refusal('unused')),

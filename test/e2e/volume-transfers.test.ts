@@ -4,7 +4,7 @@ import type { VolumeExchange } from '../../engine/runtime/volume-sharing.ts'
 import { MIB } from '../../lib/amount.ts'
 import { refusal } from '../../lib/errors.ts'
 import { NEWEST_SNAPSHOT } from '../../rules/volume-settings.ts'
-import { NAME, SIZE_BYTES, sh, VolumeNode } from './volume-nodes.ts'
+import { NAME, runProgram, SIZE_BYTES, sh, VolumeNode } from './volume-nodes.ts'
 
 /** An ACL that lets user 1234 read. */
 const ACL =
@@ -240,6 +240,51 @@ describe('a standby', () => {
     await b.run({ kind: 'tidy' })
     expect(b.list('pools/*')).toEqual([])
   })
+
+  test('that repeats a job keeps only the last snapshot, and is promoted with it', async () => {
+    const a = await new VolumeNode('a').create(true, BIG)
+    const b = new VolumeNode('b')
+    await b.copy(a, round('s1'))
+    for (const at of [1, 2, 3]) {
+      a.sh(`echo ${at} > file`)
+      expect((await b.copy(a, { ...round('s1'), options: { round: at } })).bytes).toBeLessThan(MIB)
+    }
+
+    expect([a.list(SNAPSHOTS).length, b.list(SNAPSHOTS).length]).toEqual([2, 1])
+    await b.run({ kind: 'promote', epoch: 2, snapshot: 's1' })
+    expect(sh(b.directory, 'cat copies/v1.2/_data/file')).toBe('3')
+  })
+
+  test.each(['follows', 'stalls'])(
+    'that %s leaves room to overwrite a half-full volume',
+    async (how) => {
+      const a = await new VolumeNode('a').create(true, 'head -c 140M /dev/zero > big')
+      const b = new VolumeNode('b')
+      const [began, written] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
+      const through = (exchange: VolumeExchange): VolumeExchange =>
+        async function* read(messages, signal) {
+          for await (const part of exchange(messages, signal)) {
+            if (part.data.length > 0) await Promise.all([began.resolve(), written.promise])
+            yield part
+          }
+        }
+      const first = b
+        .copy(a, { ...round('s0'), ...(how === 'stalls' && { through }) })
+        .catch(String)
+      await Promise.race([first, began.promise])
+
+      for (let at = 0; at < 18; at++) {
+        const place = [`of=${a.files}/big`, `seek=${at % 14}`, 'conv=notrunc,fsync', 'status=none']
+        expect(
+          (await runProgram(['dd', 'if=/dev/zero', 'bs=10M', 'count=1', ...place])).stderr,
+        ).toBe('')
+        await a.data.relieve()
+        if (how === 'follows' && at % 2 === 1) await b.copy(a, round(`s${at + 1}`, `s${at - 1}`))
+      }
+      written.resolve()
+      if (how === 'stalls') expect(await first).toContain('no room for snapshots')
+    },
+  )
 
   test('ignores and deletes the partial snapshot that a crash has left', async () => {
     const a = await new VolumeNode('a').create(true)

@@ -3,7 +3,7 @@
  * different API version, and the meaning of `volume prune` depends on that version.
  */
 import { execFile } from 'node:child_process'
-import { existsSync, readFileSync, realpathSync } from 'node:fs'
+import { existsSync, readFileSync, realpathSync, writeFileSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
@@ -70,6 +70,10 @@ test('a volume is removed from its home only when no service mounts it', async (
   expect(await run('volume prune --all --force')).not.toContain('kept')
 
   await run('service rm idle')
+  await run('volume prune --all --force')
+  writeFileSync(join((await run('volume inspect -f {{.Mountpoint}} kept')).trim(), 'note'), 'mine')
+  expect(await run(`volume look kept ${host.name}`)).toMatch(/^note +4B/m)
+  expect(await run(`volume look kept ${host.name} note -o -`)).toContain('mine')
   await run('volume rm kept')
   expect(await run('volume ls -q')).not.toContain('kept')
   expect(await run('volume status -q')).not.toContain('kept')
@@ -129,8 +133,8 @@ describe.each(CLIENTS)('%s', (client) => {
     )
     const version = await docker('version -f {{.Client.APIVersion}}')
     const pruned = await docker('volume prune -f')
-    // Before API version 1.42, `prune` also removed named volumes.
-    const gone = version < '1.42' ? [anonymous, 'own', 'web-1'] : [anonymous]
+    // Before API version 1.42, `prune` also removed named volumes. One with a home stays.
+    const gone = version < '1.42' ? [anonymous, 'own'] : [anonymous]
     expect(pruned.split('\n').slice(1, -2).sort()).toEqual(gone.sort())
     await docker('volume rm -f memory own web-1')
     expect(await docker('volume ls -q')).toBe('')

@@ -4,7 +4,6 @@
  * stored on this node. The container's node locates the files and decides which ones are writable.
  */
 
-import { addAbortListener } from 'node:events'
 import { isCode, refusal, SwarmError } from '../../../lib/errors.ts'
 import type {
   FileChange,
@@ -14,7 +13,7 @@ import type {
 } from '../../../proto/gen/container-streams.ts'
 import type { ContainerStream } from '../../backend.ts'
 import { isBytes } from '../../body.ts'
-import { nextMessage } from '../../containers/container-messages.ts'
+import { nextMessage, outputOf } from '../../containers/container-messages.ts'
 import { emitContainerEvent } from '../../containers/emit-event.ts'
 import { findStandalone } from '../../containers/standalone-task.ts'
 import { getKnownVersion, isSet } from '../../query.ts'
@@ -197,23 +196,6 @@ function pathOf(ask: ApiRequest): string {
   const path = ask.query.get('path') ?? ''
   if (path === '') throw refusal('bad parameter: path cannot be empty')
   return path.startsWith('/') ? path : `/${path}`
-}
-
-async function* outputOf(
-  stream: ContainerStream,
-  messages: AsyncIterator<FromContainer>,
-  signal: AbortSignal,
-): AsyncGenerator<Uint8Array> {
-  addAbortListener(signal, () => stream.close())
-  try {
-    for (;;) {
-      const body = await nextMessage(messages)
-      if (body?.kind === 'exit') return
-      if (body?.kind === 'output') yield body.output.data
-    }
-  } finally {
-    stream.close()
-  }
 }
 
 async function sendInput(stream: ContainerStream, body: AsyncIterable<Uint8Array>): Promise<void> {

@@ -46,18 +46,18 @@ export class Moments {
 
   /**
    * Returns the names of the snapshots of a reader's moment, by the names of their volumes. The
-   * result is empty if the reader has no partners. Each round of repeats gets a new moment.
+   * result is empty if the reader has no moment. Each round of repeats gets a new moment.
    */
   async provide(
     listHomes: () => readonly VolumeHome[],
     reader: VolumeReader,
     round: number,
   ): Promise<ReadonlyMap<string, string>> {
+    if (reader.momentId === '') return new Map()
     const key = nameNote(reader)
     const members = listHomes().flatMap((home) =>
       home.readers.filter((each) => nameNote(each) === key).map(({ jobId }) => ({ home, jobId })),
     )
-    if (reader.momentId === '' || members.length < 2) return new Map()
     const takenMs = await this.#lock.run(key, async () => {
       const note = await readFile(join(this.#folder, key), 'utf8').catch(ignoreMissing)
       const [notedRound, notedMs = 0] = note?.split(' ').map(Number) ?? []

@@ -24,7 +24,9 @@ import { Looks } from './looks.ts'
 import { findMarker, ID } from './marker.ts'
 import { exists } from './pools.ts'
 import { Receiver } from './receiver.ts'
+import { ROOM_CHECK_MS, whileRoomLasts } from './room.ts'
 import { Sender, type SenderOptions } from './sender.ts'
+import { getSnapshotPath } from './snapshots.ts'
 import { Support, type SupportOptions } from './support.ts'
 import { WantedImages, type WantedImagesOptions } from './wanted-images.ts'
 
@@ -33,7 +35,6 @@ export type NodeVolumeDataOptions = Omit<
   'copies' | 'live' | 'inventory' | 'databases'
 >
 
-const RELIEF_MS = 250
 const RELIEF_RETRY_MS = 5_000
 const DESCRIBE_WAIT_MS = 5_000
 
@@ -102,7 +103,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     this.#homes = new Map(homes.map((home) => [home.id, home]))
     this.#sender.setHomes(homes)
     if (homes.some(({ keepSnapshots }) => keepSnapshots.length > 0))
-      this.#reliefTimer ??= setInterval(() => this.#checkRoom(), RELIEF_MS).unref()
+      this.#reliefTimer ??= setInterval(() => this.#checkRoom(), ROOM_CHECK_MS).unref()
     for (const home of homes) {
       const known = before.get(home.id)
       const released = known?.keepSnapshots.filter((id) => !home.keepSnapshots.includes(id)) ?? []
@@ -150,7 +151,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
       case 'promote':
         return this.#receiver.promote(order)
       case 'backup':
-        return this.#backupJobs.backUp(order, options)
+        return this.#backUp(order, options)
       case 'restore':
         return this.#backupJobs.restore(order, options)
       case 'probe':
@@ -243,6 +244,18 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     if (from === undefined) throw refusal('this node is in no swarm', 'failed-precondition')
     await this.#images.provide(order, options.signal)
     return this.#receiver.copy(order, from, options)
+  }
+
+  async #backUp(order: VolumeOrder, options: JobOptions): Promise<JobResult> {
+    const { pools, store } = this.#options
+    const pool = (await pools.findSubvolume(store.folderOf(order.name)))?.pool
+    if (pool === undefined) return this.#backupJobs.backUp(order, options)
+    return whileRoomLasts(order.name, getSnapshotPath(pool, `${order.volumeId}.backup`), (full) =>
+      this.#backupJobs.backUp(order, {
+        ...options,
+        signal: AbortSignal.any([options.signal, full]),
+      }),
+    )
   }
 
   async #measure(order: VolumeOrder): Promise<JobResult> {

@@ -23,7 +23,7 @@ import type { Inventory } from './inventory.ts'
 import { type LiveCopy, refuseWriters } from './live-copies.ts'
 import { Moments, type MomentsOptions, newLostMoment } from './moments.ts'
 import { exists, type Pool, type Pools } from './pools.ts'
-import { RoomWatch } from './room.ts'
+import { newNoRoom, RoomWatch } from './room.ts'
 import {
   chooseTakenMs,
   deleteSnapshots,
@@ -161,10 +161,7 @@ export class Sender {
     for (const transfer of this.#transfers) {
       const { volumeId, wantsSnapshot, isFinal } = transfer.wish
       if (volumeId !== id || !wantsSnapshot || isFinal) continue
-      transfer.failure = refusal(
-        `volume ${name} has no room for snapshots beside its task's writes: raise its size with 'tsswarm volume set ${name} --size SIZE'`,
-        'aborted',
-      )
+      transfer.failure = newNoRoom(name)
       transfer.abort.abort()
     }
   }

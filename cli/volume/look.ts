@@ -1,0 +1,74 @@
+/** `volume look` lists, downloads or mounts the files in any copy of a volume. */
+import { formatBytes } from '../../lib/amount.ts'
+import { SwarmError } from '../../lib/errors.ts'
+import { flagAt, type Json, numberAt, parseJson, textAt } from '../../lib/json/json.ts'
+import type { Invocation } from '../command.ts'
+import { readLines } from '../frames.ts'
+import { writeAtomically } from '../image/archive.ts'
+import { untilInterrupted } from '../interrupt.ts'
+import { printListing, sortByName } from '../text/list.ts'
+import { parseCount } from '../text/units.ts'
+import { usageError } from '../usage-error.ts'
+import { VOLUMES_PATH } from './calls.ts'
+import { formatMinute } from './phrases.ts'
+
+export async function look(given: Invocation): Promise<void> {
+  const { flags, world } = given
+  const output = flags.text('output')
+  const [form, other] = ['output', 'mount', 'format', 'quiet', 'no-trunc'].filter(flags.isGiven)
+  if ((form === 'output' || form === 'mount') && other !== undefined)
+    throw usageError(`--${form} cannot be combined with --${other}`)
+  if (flags.has('mount')) return untilInterrupted(world, (signal) => mount(given, signal))
+  if (output === undefined) return list(given)
+  if (output === '' || (output === '-' && world.columns !== undefined))
+    throw usageError('--output must name a file, or be - with a redirected standard output')
+  const archive = request(given, 'archive')
+  if (output !== '-') return writeAtomically(output, archive)
+  for await (const data of archive) await world.writeBytes('stdout', data)
+}
+
+function request(
+  { args, flags, client }: Invocation,
+  Mode: string,
+  signal?: AbortSignal,
+): AsyncIterable<Buffer> {
+  const [name = '', Node, Path = '/'] = args
+  const body = { Node, Path, Mode, Epoch: parseCount(flags.text('copy') ?? '0', 'copy') }
+  const path = `${VOLUMES_PATH}/${encodeURIComponent(name)}/look`
+  return client.stream(path, { method: 'POST', body, ...(signal && { signal }) })
+}
+
+async function mount(given: Invocation, signal: AbortSignal): Promise<void> {
+  const { args, flags, world } = given
+  for await (const { data } of readLines(request(given, 'mount', signal))) {
+    const reply = parseJson(data.toString())
+    world.print(flags.has('json') ? JSON.stringify(reply) : textAt(reply, 'Path'))
+    world.warn(`The copy is mounted read-only at this path on ${args[1]}. Ctrl-C unmounts it.`)
+  }
+  throw new SwarmError('unavailable', `${args[1]} has unmounted the copy: run the command again`)
+}
+
+async function list(given: Invocation): Promise<void> {
+  const entries: Json[] = []
+  for await (const { data } of readLines(request(given, 'list')))
+    entries.push(parseJson(data.toString()))
+  const objects = sortByName(entries, 'Name')
+  printListing(given.world, given.flags, {
+    rows: objects.map((entry) => ({
+      Name: textAt(entry, 'Name') + (flagAt(entry, 'IsFolder') ? '/' : ''),
+      Size: flagAt(entry, 'IsFolder') ? '' : formatBytes(numberAt(entry, 'Size')),
+      Modified: formatMinute(entry, 'ModifiedAt'),
+      Target: textAt(entry, 'Target'),
+    })),
+    headings: { Name: 'NAME', Size: 'SIZE', Modified: 'MODIFIED', Target: 'LINK TO' },
+    columns: [
+      { cell: '{{.Name}}', weight: 4, widthMin: 16, cut: 'middle' },
+      { cell: '{{.Size}}', weight: 2 },
+      { cell: '{{.Modified}}', weight: 3 },
+      { cell: '{{.Target}}', weight: 1, widthMin: 10, cut: 'middle' },
+    ],
+    quiet: '{{.Name}}',
+    raw: { name: 'Name', size: 'Size', modified: 'Modified', target: 'Target' },
+    objects,
+  })
+}
