@@ -77,8 +77,8 @@ const STATUSES_OF_ALL = [400, 413, 414, 500, 501, 503]
  * definition does not list them.
  */
 const STATUSES_BESIDE: Readonly<Record<string, readonly number[]>> = {
-  // Status 404 is returned if the volume's driver does not exist.
-  'POST /volumes/create': [404],
+  // Status 404 is returned if the volume's driver does not exist, and 409 if its name is taken.
+  'POST /volumes/create': [404, 409],
   'GET /containers/{id}/top': [409],
   // When a client asks for an image's registry information, tsswarm can return 409, which Docker
   // never does. The status means that the image was built or loaded on this node, and that other
