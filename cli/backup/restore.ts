@@ -19,7 +19,7 @@ import { printReport, upload } from './report.ts'
 
 const POLL_INTERVAL_MS = 250
 /** A volume that has a reason to wait for this long needs the user. */
-const HINDERED_MS = 30_000
+const HINDERED_MS = 45 * SECOND_MS
 
 /** `addresses` are the parameters for this host's addresses and availability. */
 export async function restoreSwarm(
