@@ -141,8 +141,8 @@ test('a node that left and joined again takes its standalone containers along', 
 })
 
 test.each([
-  [{ announceReturn: true, returnMs: 60_000, isShutdown: false }, 1],
-  [{ announceReturn: false, returnMs: 0, isShutdown: false }, 0],
+  [{ announceReturn: true, returnMs: 60_000, isShutdown: false, hello: undefined }, 1],
+  [{ announceReturn: false, returnMs: 0, isShutdown: false, hello: undefined }, 0],
 ])('after a leave with %o, %i containers keep their attachments', (leave, count) => {
   const description = { ...emptyNodeDescription, attachments: [GUEST] }
   const view = storeWith({ nodes: [node({ id: 'n1', description })] }).view()
@@ -263,7 +263,13 @@ test.each([
 
 test('a node can write only for itself, and only while it is in the swarm', () => {
   const view = storeWith({ nodes: [node({ id: 'n1' }), node({ id: 'n2' })] }).view()
-  const leave = { nodeId: 'n2', announceReturn: false, returnMs: 0, isShutdown: false }
+  const leave = {
+    nodeId: 'n2',
+    announceReturn: false,
+    returnMs: 0,
+    isShutdown: false,
+    hello: undefined,
+  }
 
   expect(() => handleNodeRegister(view, { ...REGISTER, nodeId: 'n2' }, CONTEXT)).toThrow(
     'node n1 may not act for n2',
@@ -389,7 +395,13 @@ const unheard = { ...node({ id: 'n1' }), description: undefined }
 
 test('a node that never had a session is deleted and revoked', () => {
   const view = storeWith({ clusters: [cluster({ id: 'c1' })], nodes: [unheard] }).view()
-  const leave = { nodeId: 'n1', announceReturn: false, returnMs: 0, isShutdown: false }
+  const leave = {
+    nodeId: 'n1',
+    announceReturn: false,
+    returnMs: 0,
+    isShutdown: false,
+    hello: undefined,
+  }
 
   const { changes } = handleNodeLeave(view, leave, CONTEXT)
 
@@ -400,13 +412,17 @@ test('a node that never had a session is deleted and revoked', () => {
 })
 
 test.each([
-  [{ announceReturn: true, returnMs: 60_000, isShutdown: false }, 'disconnected', 65_000],
   [
-    { announceReturn: true, returnMs: 1e12, isShutdown: false },
+    { announceReturn: true, returnMs: 60_000, isShutdown: false, hello: undefined },
+    'disconnected',
+    65_000,
+  ],
+  [
+    { announceReturn: true, returnMs: 1e12, isShutdown: false, hello: undefined },
     'disconnected',
     5_000 + RETURN_MAX_MS,
   ],
-  [{ announceReturn: false, returnMs: 0, isShutdown: false }, 'down', 0],
+  [{ announceReturn: false, returnMs: 0, isShutdown: false, hello: undefined }, 'down', 0],
 ])('a node that leaves with %o is %s', (leave, state, returnUntilMs) => {
   const view = storeWith({ nodes: [node({ id: 'n1' })] }).view()
 

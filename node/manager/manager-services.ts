@@ -182,6 +182,7 @@ export function addMemberServices(server: RpcServer, host: RpcHost): void {
               announceReturn: false,
               returnMs: 0,
               isShutdown: false,
+              hello: undefined,
             },
           },
         })
