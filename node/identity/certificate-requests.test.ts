@@ -88,7 +88,7 @@ async function managerAt(aheadDays: number): Promise<string> {
     issueCertificate: sign,
   }
   addService(listener.strangers, bootstrapService, bootstrap, options)
-  const ca = { renewCertificate: sign, joinMembers: unused, leave: unused }
+  const ca = { renewCertificate: sign, joinMembers: unused, leave: unused, reportClone: unused }
   addService(listener.members, caService, ca, options)
   return `127.0.0.1:${await listener.listen()}`
 }
