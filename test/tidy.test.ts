@@ -18,7 +18,13 @@ import {
 
 /** Maps each restricted library to the files and folders that may import it. */
 const HOMES: Readonly<Record<string, readonly string[]>> = {
-  protobufjs: ['proto/generate.ts', 'proto/wire.ts', 'proto/generate.test.ts', 'bench/'],
+  protobufjs: [
+    'proto/generate.ts',
+    'proto/wire.ts',
+    'proto/generate.test.ts',
+    'proto/released-fields.test.ts',
+    'bench/',
+  ],
   '@grpc/grpc-js': ['proto/grpc.ts', 'proto/grpc.test.ts', 'bench/'],
   fastify: ['api/server/server.ts'],
   ws: ['api/server/websocket.ts', 'test/websocket-client.ts'],

@@ -87,8 +87,19 @@ test('Debian 13 takes over from its copy, and the volume moves back', async () =
   await expectStartOn(servers[1])
 })
 
-test('the volume is there after its home has rebooted', async () => {
+test('a home that reboots hands the volume over, and takes it back afterwards', async () => {
   await servers[1].machine.reboot()
+  await expectStartOn(servers[0])
+  await untilCopied()
+
+  await tsswarm('volume move data h2')
+  await expectStartOn(servers[1])
+})
+
+test('a volume that cannot leave is there after its home has rebooted', async () => {
+  await tsswarm('node update --availability pause h1')
+  await servers[1].machine.reboot()
+  await tsswarm('node update --availability active h1')
 
   await expectStartOn(servers[1])
   await expect.poll(() => status('{{.State}}')).toBe('ready')
