@@ -6,6 +6,8 @@ import { execFileSync, spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 
+export const LAST_RELEASE = '2745ba0'
+
 const ROOT = join(import.meta.dirname, '..')
 const LOCK = 'package-lock.json'
 
@@ -45,10 +47,10 @@ export function makeReleasedArchive(commit: string): string {
   const folder = join(makeReleasedTree(commit), '..', '..')
   const archive = join(folder, 'archive.tar.gz')
   if (existsSync(archive)) return archive
-  const built = execFileSync(process.execPath, ['--no-warnings', 'deploy/release.ts'], {
-    cwd: folder,
-    encoding: 'utf8',
-  })
-  renameSync(join(folder, built.split(' ')[0] ?? ''), archive)
+  const script = `const { buildArchive } = await import('./cli/release/archive.ts')
+    const options = { env: { XDG_CACHE_HOME: process.cwd() }, onProgress() {} }
+    process.stdout.write((await buildArchive(process.arch, options)).path)`
+  const args = ['--no-warnings', '--input-type=module', '--eval', script]
+  renameSync(execFileSync(process.execPath, args, { cwd: folder, encoding: 'utf8' }), archive)
   return archive
 }

@@ -10,7 +10,7 @@ import { basename, join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
 import { buildImage, busyboxLayer, formatOciArchive } from '../../deploy/quickstart/image.ts'
-import { makeReleasedArchive } from '../released-tree.ts'
+import { LAST_RELEASE, makeReleasedArchive } from '../released-tree.ts'
 import { followSection } from './guide.ts'
 import { BareHosts, type Name } from './machine-hosts.ts'
 import { firstLine } from './namespaces.ts'
@@ -19,7 +19,7 @@ import { buildOwnArchive } from './release-archive.ts'
 const GUIDE = readFileSync(join(import.meta.dirname, '../../docs/upgrades.md'), 'utf8')
 const LOAD = join(import.meta.dirname, 'steady-load/main.ts')
 const NODES = ['a', 'b', 'c', 'd', 'e'] as const
-const OLD = '0.1.0'
+const OLD = '0.1.0+e40a53a9'
 const BROKEN = '0.1.0+broken'
 const PORT = 8_087
 const SLOW_MS = 900_000
@@ -99,7 +99,7 @@ function writeFiles(own: string, released: string): void {
 beforeAll(async () => {
   const [own] = await Promise.all([buildOwnArchive(), hosts.start()])
   version = own.version
-  writeFiles(own.path, makeReleasedArchive('8ae8887'))
+  writeFiles(own.path, makeReleasedArchive(LAST_RELEASE))
   await run(`ssh-keyscan -t ed25519 ${NODES.map((name) => `${name}.example.com`).join(' ')} >.ssh/known_hosts
     echo ${NODES.join(' ')} | xargs -n 1 -P 5 sh -c 'ssh -n root@$0.example.com sh -e $HOME/install $HOME'`)
   hosts.runOn('a', `tsswarm init --autolock --snapshot-interval 5 --advertise-addr eth0`)
@@ -112,6 +112,9 @@ beforeAll(async () => {
     `tsswarm network create front; printf secret | tsswarm secret create token -
     tsswarm service create -q --name web --mode global --network front --secret token --publish ${PORT}:80 web:1
     tsswarm service create -d --name shop_idle --label com.docker.stack.namespace=shop --replicas 0 web:1
+    tsswarm volume set notes --standbys 1 --interval 20s --size 256m
+    tsswarm service create -q --name notes --mount source=notes,target=/notes --stop-signal KILL web:1 sleep 1d
+    tsswarm task exec notes.1 sh -c 'echo old >/notes/a'
     tsswarm run --detach --name solo web:1`,
   )
   token = hosts.runOn('a', 'tsswarm token create ci --role deploy --stack shop 2>&-').trim()
@@ -157,9 +160,11 @@ test('a broken version stops at the first node and is taken back', async () => {
   const output = await run('tsswarm upgrade --timeout 5s broken.tar.gz', 1)
 
   expect(output.match(/^\w(?=: installing)/gm)).toEqual(['d'])
-  expect(output).toMatch(/not healthy after 5 s\n.*^ {2}stuck$.*^d is healthy with 0.1.0 again/ms)
+  expect(output).toMatch(
+    /not healthy after 5 s\n.*^ {2}stuck$.*^d is healthy with 0.1.0\S+ again/ms,
+  )
   expect(listVersions()).toEqual([OLD, OLD, OLD, OLD, OLD])
-  expect(hosts.runOn('d', 'tsswarm --version')).toMatch(/ 0\.1\.0\n/)
+  expect(hosts.runOn('d', 'tsswarm --version')).toContain(` ${OLD}\n`)
   for (const name of NODES) expect(hosts.runOn(name, 'ls -A /opt')).toBe('tsswarm\n')
 })
 
@@ -189,8 +194,8 @@ test('without the command, the last manager takes a crashed version back, and re
     until grep -q 'a: is healthy' log; do kill -0 $! || { cat log; exit 1; }; sleep 0.2; done
     kill -9 $!`)
   expect(listVersions()).toEqual([version, version, version, version, version])
-  expect(hosts.runOn('b', '! tsswarm swarm update --wait-for-volumes 2>&1')).toContain(
-    'stays at version 3',
+  expect(hosts.runOn('b', '! tsswarm volume set notes --single-writer 2>&1')).toContain(
+    'stays at version 4',
   )
   const snapshots = listSnapshots()
   await expect
@@ -203,7 +208,8 @@ test('without the command, the last manager takes a crashed version back, and re
   hosts.runOn('a', 'systemctl kill --kill-who=main --signal=KILL tsswarm')
 
   await expect.poll(listVersions, { timeout: 120_000 }).toContain(OLD)
-  expect(hosts.runOn('a', 'tsswarm --version; tsswarm secret ls')).toMatch(/ 0\.1\.0\n.* token /s)
+  expect(hosts.runOn('a', 'tsswarm --version')).toContain(` ${OLD}\n`)
+  expect(hosts.runOn('a', 'tsswarm secret ls')).toContain(' token ')
 })
 
 test('Upgrade the swarm', async ({ task }) => {
@@ -239,7 +245,13 @@ test('new tasks work with the old ones, no line of output is lost, and nothing i
   expect(counts).toEqual(clients.map(() => expect.stringMatching(/^calls \d{3,}$/)))
 })
 
-// The load has ended, because the old installer has no stand-in for the name server.
+test('a volume moves to the standby that the old version has made', () => {
+  const script = `tsswarm task exec notes.1 sh -c 'echo new >>/notes/a'
+    tsswarm volume promote notes 2>&1; tsswarm task exec notes.1 cat /notes/a`
+
+  expect(hosts.runOn('a', script)).toMatch(/ moved from .*^old\nnew$/ms)
+})
+
 test('the old version does not get the newer store, and refuses it if it is put back by hand', async () => {
   expect(await run('tsswarm upgrade old.tar.gz', 1)).toContain('cannot read their store')
 

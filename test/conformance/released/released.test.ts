@@ -11,7 +11,15 @@ import { defined } from '../../../lib/assert.ts'
 import { getCaller } from '../../../manager/model/access/access.ts'
 import { ApiClient, member } from '../../api-client.ts'
 import { runCli } from '../../cli-world.ts'
-import { FOLDER, type Json, listExpected, listObjects, listReleases, readJson } from './released.ts'
+import {
+  FOLDER,
+  type Json,
+  listExpected,
+  listObjects,
+  listReleases,
+  RECORDED_FOLDER,
+  readJson,
+} from './released.ts'
 import { openHost, type ReleasedHost } from './released-host.ts'
 
 const TEXTS = ['description', 'summary', 'version']
@@ -30,9 +38,9 @@ const LISTS = {
   stacks: '/tsswarm/v1/stacks',
   tokens: '/tsswarm/v1/tokens',
   roles: '/tsswarm/v1/roles',
+  'cert-ls': '/tsswarm/v1/certificates',
+  'notify-ls': '/tsswarm/v1/destinations',
 }
-/** The folder in which the state directories were recorded. */
-const RECORDED_FOLDER = '/var/lib/tsswarm-quickstart'
 const HOUR_MS = 3_600_000
 
 const releases = listReleases()
@@ -40,11 +48,12 @@ const releases = listReleases()
 test(`${releases.length === 0 ? `absent, looked for in ${FOLDER}` : 'are there'}`, () => {
   if (process.env['CI'] !== undefined || releases.length > 0)
     expect(releases.map((release) => basename(release))).toEqual(
-      expect.arrayContaining(['1e3fb36', '8ae8887']),
+      expect.arrayContaining(['1e3fb36', '8ae8887', '2745ba0']),
     )
 })
 
 describe.each(releases)('%s', (release) => {
+  const commit = basename(release)
   const hosts = new Map<string, ReleasedHost>()
   const hostOf = (name: string): ReleasedHost => defined(hosts.get(name), 'the host is open')
   const get = async (name: string, path: string): Promise<unknown> =>
@@ -70,7 +79,7 @@ describe.each(releases)('%s', (release) => {
   })
 
   // This test is the first one, because the requests of the others add audit entries.
-  if (basename(release) === '8ae8887')
+  if (commit !== '1e3fb36')
     test.each(HOSTS)('the audit log of %s has all its entries', async (name) => {
       const { client, stateDirectory } = hostOf(name)
       const file = readFileSync(join(stateDirectory, 'audit/audit/00000001.log'), 'utf8')
@@ -87,6 +96,9 @@ describe.each(releases)('%s', (release) => {
       const expected = listExpected(release, list).map(withoutBridgeSubnet)
       expect(byId(await get(name, path)), list).toMatchObject(byId(expected))
     }
+    expect(byId(member(await get(name, '/tsswarm/v1/routes'), 'Routes'))).toMatchObject(
+      byId(listExpected(release, 'route-ls')),
+    )
     expect(await get(name, '/swarm')).toMatchObject(moved(readJson(release, 'expected/swarm.json')))
   })
 
@@ -131,11 +143,25 @@ describe.each(releases)('%s', (release) => {
     expect([...listMissing(readJson(release, 'openapi.json'), body, '')]).toEqual([])
   })
 
-  if (basename(release) !== '8ae8887') return
+  if (commit === '1e3fb36') return
+
+  if (commit !== '8ae8887')
+    test('the volumes keep their homes, settings, standbys, copies and history', async () => {
+      const homed = listExpected(release, 'volume-status').filter(({ Home }) => Home !== undefined)
+      // These values depend on the clock, or changed with each copy after the recording.
+      const passing = ['Version', 'TakenAt', 'Age', 'Loss', 'Until', 'Problems', 'Nodes']
+      const lasting = JSON.stringify(homed, (key, value) =>
+        passing.includes(key) ? undefined : value,
+      )
+
+      expect(homed).toHaveLength(2)
+      expect(byId(await get('h1', '/tsswarm/v1/volumes'))).toMatchObject(byId(JSON.parse(lasting)))
+    })
 
   test.each([
     ['h1', 'data', 'file', 'kept\n'],
-    ['h1', 'shop_notes', 'a', 'first-note\n'],
+    // Later releases have this volume on btrfs, which only root can mount.
+    ...(commit === '8ae8887' ? [['h1', 'shop_notes', 'a', 'first-note\n']] : []),
     ['h2', 'shop_rows', 'a', 'first-row\n'],
   ])('on %s, the volume %s has its file', async (name, volume, file, text) => {
     const data = String(member(await get(name, `/volumes/${volume}`), 'Mountpoint'))
@@ -148,10 +174,10 @@ describe.each(releases)('%s', (release) => {
     const expected = listExpected(release, 'containers')
       .filter(({ Labels }) => !Object.hasOwn(Object(Labels), 'com.docker.swarm.task.id'))
       .map(({ Status, ImageID, ...rest }) => rest)
-    // The release left a container's own name out of this list, unlike Docker.
+    // One release left a container's own name out of this list, unlike Docker.
     for (const container of expected) {
       const names = member(container, 'NetworkSettings.Networks.mine.DNSNames')
-      if (Array.isArray(names)) names.unshift('solo')
+      if (commit === '8ae8887' && Array.isArray(names)) names.unshift('solo')
     }
 
     expect(expected).toHaveLength(2)

@@ -8,6 +8,8 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 
 export const FOLDER: string = join(import.meta.dirname, '../../../../shared/released')
+/** The folder in which the state directories were recorded. */
+export const RECORDED_FOLDER = '/var/lib/tsswarm-quickstart'
 
 export type Json = Readonly<Record<string, unknown>>
 
