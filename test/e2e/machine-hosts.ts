@@ -2,20 +2,22 @@
  * Bare hosts with Debian's SSH server and sudo, and a user's computer with a terminal and an SSH
  * agent. Each of them is a set of namespaces with its own /etc, so nothing is left on this machine.
  */
-import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
+import { type ChildProcess, execFile, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { vi } from 'vitest'
-import { TSSWARM } from '../../deploy/quickstart/cluster.ts'
+import { promisify } from 'node:util'
+import { TSSWARM, waitFor } from '../../deploy/quickstart/cluster.ts'
 import {
   addressOf,
   makeHosts,
   type Net,
   netnsOf,
   removeHosts,
+  setLink,
 } from '../../deploy/quickstart/hosts.ts'
-import { firstLine } from './namespaces.ts'
+import { defined } from '../../lib/assert.ts'
+import { firstLine, ip } from './namespaces.ts'
 import { newCgroup, removeCgroupTree, SYSTEMD_HOST } from './systemd-host.ts'
 
 export const PASSWORD = ` it's "$(secret)" \\n`
@@ -23,23 +25,30 @@ export const PASSWORD = ` it's "$(secret)" \\n`
 const NAMES = ['a', 'b', 'c', 'gate'] as const
 export type Name = (typeof NAMES)[number] | 'd' | 'e'
 
+const SHUTDOWN_MS = 600_000
+const KILL_MS = 60_000
+const ROOT_ENV = { PATH: '/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin' }
+
 const PRIVATE_ETC = `
 set -eu
 mount -t tmpfs tmpfs /run
-mkdir /run/upper /run/work
-mount -t overlay overlay -o lowerdir=/etc,upperdir=/run/upper,workdir=/run/work /etc
+kept=\${DISK:-/run}
+mkdir -p $kept/upper $kept/work
+mount -t overlay overlay -o lowerdir=/etc,upperdir=$kept/upper,workdir=$kept/work /etc
 cat $FOLDER/hosts >/etc/hosts
 rm -f /etc/resolv.conf
 `
 
 const HOST = `${PRIVATE_ETC}
 for folder in /opt /usr/local /var/lib /var/log /home /root; do
-  mount -t tmpfs -o mode=755 tmpfs $folder
+  if [ -z "$DISK" ]; then mount -t tmpfs -o mode=755 tmpfs $folder
+  else mkdir -p $DISK$folder; mount --bind $DISK$folder $folder; fi
 done
 until_true() { until "$@"; do sleep 0.1; done; }
 for program in /usr/bin/node /usr/bin/nc /usr/bin/python3 /usr/bin/apt-get; do
   [ ! -e $program ] || mount --bind /dev/null $program
 done
+set_up() {
 # These stubs keep the installer from fetching optional packages that this machine lacks.
 mkdir /usr/local/sbin
 for program in tini-static wg apparmor_parser; do
@@ -58,18 +67,20 @@ deploy ALL=(ALL) NOPASSWD: ALL
 END
 chmod 0440 /etc/sudoers
 install -m 0644 $FOLDER/key.pub /etc/ssh/authorized
-mkdir /run/sshd
-ssh-keygen -q -t ed25519 -N '' -f /run/host-key
+ssh-keygen -q -t ed25519 -N '' -f /etc/ssh/host-key
 cat >/etc/ssh/sshd_config <<END
-HostKey /run/host-key
+HostKey /etc/ssh/host-key
 AuthorizedKeysFile /etc/ssh/authorized
 PasswordAuthentication no
 KbdInteractiveAuthentication no
 MaxSessions 2
 AllowUsers $USERS
 END
+}
+if [ -e /etc/ssh/host-key ]; then again=again; else again=; set_up; fi
+mkdir /run/sshd
 ${SYSTEMD_HOST}
-if [ $NAME = gate ]; then inside() { "$@"; }; else boot; fi
+if [ $NAME = gate ]; then inside() { "$@"; }; else boot $again; fi
 inside hostname $NAME
 inside env -i /usr/sbin/sshd -E $FOLDER/$NAME.ssh.log
 echo ready
@@ -95,11 +106,15 @@ Host a.example.com
 
 export type Session = { readonly status: number; readonly output: string }
 
+/** Where the hosts keep their files. Only those on the disk survive a reboot. */
+type Storage = 'memory' | 'disk'
+
 export class BareHosts {
   readonly folder: string = mkdtempSync('/var/tmp/tsswarm-machines-')
   readonly home: string = join(this.folder, 'home')
   readonly #net: Net
   readonly #names: readonly Name[]
+  readonly #storage: Storage
   readonly #holders = new Map<string, ChildProcess>()
   readonly #cgroups = new Map<Name, string>()
   readonly #env = {
@@ -110,7 +125,8 @@ export class BareHosts {
   }
 
   /** Without `gate`, all hosts are reached directly. */
-  constructor(net: Net, names: readonly Name[] = NAMES) {
+  constructor(net: Net, names: readonly Name[] = NAMES, storage: Storage = 'memory') {
+    this.#storage = storage
     this.#net = net
     this.#names = names
   }
@@ -128,20 +144,53 @@ export class BareHosts {
     const hasGate = this.#names.includes('gate')
     writeFileSync(join(this.home, '.ssh', 'config'), hasGate ? SSH_CONFIG : '', { mode: 0o600 })
     execFileSync('ssh-keygen', ['-q', '-t', 'ed25519', '-N', '', '-f', join(this.folder, 'key')])
-    for (const name of this.#names) this.#cgroups.set(name, newCgroup())
     await Promise.all([
       this.#hold('computer', COMPUTER, this.#env),
-      ...this.#names.map((name) =>
-        this.#hold(name, HOST, {
-          PATH: '/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin',
-          FOLDER: this.folder,
-          NAME: name,
-          CGROUP: this.#cgroups.get(name),
-          USERS: hasGate && name === 'c' ? `*@${this.addressOf('gate')}` : '*',
-          PASSWORD,
-        }),
-      ),
+      ...this.#names.map((name) => this.powerOn(name)),
     ])
+  }
+
+  /** Boots a host. It has a new network stack, a new boot ID and an empty /run. */
+  powerOn(name: Name): Promise<void> {
+    makeHosts(this.#net, [{ name: `h-${name}`, address: this.addressOf(name) }])
+    // The other hosts remember the hardware address across a reboot.
+    const hardware = `02:00:00:00:00:1${this.#names.indexOf(name)}`
+    ip('-n', netnsOf(this.#net, `h-${name}`), 'link', 'set', 'eth0', 'address', hardware)
+    this.#cgroups.set(name, newCgroup())
+    return this.#hold(name, HOST, {
+      PATH: '/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin',
+      FOLDER: this.folder,
+      DISK: this.#storage === 'disk' ? join(this.folder, `${name}.disk`) : '',
+      NAME: name,
+      CGROUP: this.#cgroups.get(name),
+      USERS: this.#names.includes('gate') && name === 'c' ? `*@${this.addressOf('gate')}` : '*',
+      PASSWORD,
+    })
+  }
+
+  /** Lets systemd stop all units as for a reboot, and leaves the host off. */
+  async shutDown(name: Name): Promise<void> {
+    const halted = this.pathOn(name, '/run/halted')
+    await this.runBeside(
+      name,
+      'systemctl start --no-block --job-mode=replace-irreversibly reboot.target',
+    )
+    await waitFor(
+      `the shutdown of ${name}`,
+      SHUTDOWN_MS,
+      async () => existsSync(halted) || undefined,
+    )
+    await this.cutPower(name)
+  }
+
+  /** Ends a host at once. Its link goes first, so that no peer sees a connection close. */
+  async cutPower(name: Name): Promise<void> {
+    const netns = netnsOf(this.#net, `h-${name}`)
+    setLink(this.#net, `h-${name}`, false)
+    this.#holders.get(name)?.kill('SIGKILL')
+    await this.#removeCgroup(name)
+    ip('-n', netns, 'link', 'delete', 'eth0')
+    ip('netns', 'delete', netns)
   }
 
   addressOf(name: Name): string {
@@ -150,15 +199,23 @@ export class BareHosts {
 
   /** Runs a script as root on a host with systemd, without SSH. */
   runOn(name: Name, script: string): string {
-    const pid = this.#findSystemd(name)
-    const args = ['--target', pid, '--mount', '--pid', '--uts', '--net', 'sh', '-ec', script]
-    const env = { PATH: '/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin' }
-    return execFileSync('nsenter', args, { encoding: 'utf8', env })
+    return execFileSync('nsenter', this.#enter(name, script), { encoding: 'utf8', env: ROOT_ENV })
+  }
+
+  /** Does the same as `runOn` without blocking this thread. */
+  async runBeside(name: Name, script: string): Promise<string> {
+    return (await promisify(execFile)('nsenter', this.#enter(name, script), { env: ROOT_ENV }))
+      .stdout
+  }
+
+  /** Returns the path at which this machine sees a file of a host. */
+  pathOn(name: Name, path: string): string {
+    return `/proc/${this.#findSystemd(name)}/root${path}`
   }
 
   /** Returns the path of the network namespace of a process on a host. */
   findNetwork(name: Name, pid: number): string {
-    return `/proc/${this.#findSystemd(name)}/root/proc/${pid}/ns/net`
+    return this.pathOn(name, `/proc/${pid}/ns/net`)
   }
 
   countLogins(name: Name): number {
@@ -190,13 +247,33 @@ export class BareHosts {
 
   async close(): Promise<void> {
     for (const holder of this.#holders.values()) holder.kill('SIGKILL')
-    for (const cgroup of this.#cgroups.values()) await vi.waitFor(() => removeCgroupTree(cgroup))
+    for (const name of this.#cgroups.keys()) await this.#removeCgroup(name)
     removeHosts(this.#net)
     rmSync(this.folder, { recursive: true })
   }
 
+  async #removeCgroup(name: Name): Promise<void> {
+    const cgroup = defined(this.#cgroups.get(name), 'the host has power')
+    await waitFor(
+      `the end of all processes of ${name}`,
+      KILL_MS,
+      async () =>
+        readFileSync(`${cgroup}/cgroup.events`, 'utf8').includes('populated 0') || undefined,
+    )
+    removeCgroupTree(cgroup)
+    this.#cgroups.delete(name)
+  }
+
+  #enter(name: Name, script: string): readonly string[] {
+    const pid = this.#findSystemd(name)
+    return ['--target', pid, '--mount', '--pid', '--uts', '--net', 'sh', '-ec', script]
+  }
+
   #findSystemd(name: Name): string {
-    return readFileSync(`${this.#cgroups.get(name)}/init.scope/cgroup.procs`, 'utf8').trim()
+    return (
+      readFileSync(`${this.#cgroups.get(name)}/init.scope/cgroup.procs`, 'utf8').split('\n')[0] ??
+      ''
+    )
   }
 
   async #onComputer(

@@ -9,17 +9,24 @@ import { join } from 'node:path'
 /**
  * Defines two shell functions: `boot` starts systemd in the cgroup `$CGROUP`, and `inside` runs a
  * command in systemd's namespaces. `boot` modifies /etc and /run, so the calling script must run in
- * a mount namespace with private versions of both.
+ * a mount namespace with private versions of both. `boot again` keeps the installed units.
+ *
+ * At the end of a reboot, systemd only creates the file /run/halted, and the caller then kills it.
+ * Its last step on a real host would detach loop devices, which all namespaces share.
  */
 export const SYSTEMD_HOST = `
 inside() { nsenter --target $systemd --mount --pid --uts --wd=/ -- "$@"; }
 boot() {
-  rm -rf /etc/systemd/system /run/units
+  [ $# = 1 ] || rm -rf /etc/systemd/system /run/units
   mkdir -p /etc/systemd/system /run/units
   for target in sysinit basic shutdown; do
     printf '[Unit]\\nDefaultDependencies=no\\n' >/run/units/$target.target
   done
   printf '[Unit]\\nAllowIsolate=yes\\n' >/run/units/multi-user.target
+  printf '[Unit]\\nDefaultDependencies=no\\nRequires=halted.service\\n' >/run/units/reboot.target
+  printf '%s\\n' '[Unit]' DefaultDependencies=no Requires=shutdown.target After=shutdown.target \\
+    '[Service]' 'ExecStart=/bin/touch /run/halted' >/run/units/halted.service
+  cat /proc/sys/kernel/random/uuid >/run/boot-id
   sh -c 'echo $$ >$CGROUP/cgroup.procs; exec "$@"' sh \\
     unshare --mount --pid --cgroup --uts --ipc --fork --mount-proc --kill-child sh -ec '
       mount -t sysfs -o ro sysfs /sys
@@ -27,6 +34,7 @@ boot() {
       for folder in /proc/sys/*; do
         [ $folder = /proc/sys/net ] || mount --bind -o ro $folder $folder
       done
+      mount --bind /run/boot-id /proc/sys/kernel/random/boot_id
       mount --bind /dev/null /dev/console
       mount --make-rshared /
       export container=test SYSTEMD_UNIT_PATH=/etc/systemd/system:/run/systemd/transient:/run/units

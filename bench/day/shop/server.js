@@ -1,0 +1,48 @@
+/**
+ * The web application of `bench/day.ts`. It keeps orders in PostgreSQL and visits in Redis, and
+ * answers a write only after its database has. It repeats no query, so the client sees each failure.
+ */
+import { readFileSync } from 'node:fs'
+import { createServer } from 'node:http'
+import Redis from 'ioredis'
+import pg from 'pg'
+
+const TIMEOUT_MS = 1_000
+
+const db = new pg.Pool({
+  host: 'db',
+  user: 'postgres',
+  password: readFileSync('/run/secrets/db_password', 'utf8').trim(),
+  connectionTimeoutMillis: TIMEOUT_MS,
+  query_timeout: 2 * TIMEOUT_MS,
+})
+const redis = new Redis({
+  host: 'redis',
+  connectTimeout: TIMEOUT_MS,
+  socketTimeout: 2 * TIMEOUT_MS,
+  retryStrategy: () => 200,
+  maxRetriesPerRequest: 0,
+})
+for (const client of [db, redis]) client.on('error', (error) => console.error(error.message))
+
+const routes = {
+  'GET page': () => process.env.RELEASE,
+  'PUT tables': () => db.query('create table if not exists orders (id integer primary key)'),
+  'PUT orders': (id) => db.query('insert into orders values ($1)', [id]),
+  'GET orders': async () =>
+    (await db.query('select id from orders')).rows.map(({ id }) => id).join(),
+  'PUT visits': (id) => redis.sadd('visits', id),
+  'GET visits': async () => (await redis.smembers('visits')).join(),
+}
+
+const server = createServer(async ({ method, url }, response) => {
+  const [, name, id] = url.split('/')
+  try {
+    const result = await routes[`${method} ${name}`](id)
+    response.end(method === 'GET' ? result : '')
+  } catch (error) {
+    response.writeHead(503).end(error.message)
+  }
+}).listen(80)
+
+process.on('SIGTERM', () => server.close(() => process.exit()))
