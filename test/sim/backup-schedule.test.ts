@@ -177,11 +177,13 @@ test('one backup makes up for all that were missed while the managers were down'
   expect(listStartMinutes(world, upMs)).toEqual([0, 180])
 })
 
-test('a failed backup is repeated every ten minutes, and is overdue after an hour', () => {
+test('a failed backup is repeated with growing pauses, and is overdue after an hour', () => {
   const world = new ScheduleWorld(1, DAY_MS, HOUR_MS)
+  world.run(HOUR_MS / 2)
+  world.starts.clear()
   world.isFailing = true
-  world.run(HOUR_MS + 59 * MINUTE_MS)
-  expect(world.starts.size).toBe(6)
+  world.run(HOUR_MS / 2 + 59 * MINUTE_MS)
+  expect(world.starts.size).toBe(3)
   expect(isScheduleOverdue(world.schedule, world.wallMs)).toBe(false)
   expect(isScheduleOverdue(world.schedule, world.wallMs + 2 * MINUTE_MS)).toBe(true)
 
@@ -202,6 +204,6 @@ test('the next leader does not repeat an interrupted backup at once', () => {
   expect(world.schedule.failed?.result?.error).toContain('the leader changed')
   world.run(HOUR_MS)
 
-  expect(listStartMinutes(world, dueMs)).toEqual([0, 11])
+  expect(listStartMinutes(world, dueMs)).toEqual([-60, 0, 11])
   expect(world.schedule.succeeded?.nodeId).toBe('m1')
 })

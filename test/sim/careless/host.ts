@@ -53,6 +53,7 @@ export class Host {
   #starts = 0
   #describedMs = 0
   #isPumping = false
+  #isLeaving = false
   /** What follows when the daemon has ended. It is set while the daemon is stopping. */
   #afterEnd: (() => void) | undefined
   readonly #sessions = new Map<number, Session>()
@@ -193,6 +194,7 @@ export class Host {
   #end(input: AgentInput, then: () => void): void {
     const { group } = this.#swarm
     const isLeader = group.leader === this
+    this.#isLeaving = input.kind === 'leave'
     this.#afterEnd = () => {
       const agent = this.#agent
       const returnMs = input.kind === 'stop' ? input.returnMs : REBOOT_RETURN_MS
@@ -319,7 +321,8 @@ export class Host {
     const session: Session = {
       toManager: (message) =>
         lanes.send(`${lane}/up`, way, () => {
-          if (message?.body?.kind === 'goodbye' && group.leader === leader) told.saysGoodbye(this)
+          if (message?.body?.kind === 'goodbye' && group.leader === leader && !this.#isLeaving)
+            told.saysGoodbye(this)
           receive(message)
         }),
       toAgent: (message) =>

@@ -71,7 +71,10 @@ export class Ledger implements DataWatcher<VolumeHost> {
     const mark = `${copy.volumeId}/${copy.epoch}`
     if (from?.copy === copy && from.mark === mark) return
     if (from !== undefined) this.#switches.push({ from, found: history, atMs, taskId: task.id })
-    const tenure = { host, copy, mark, sinceMs: atMs, last: history }
+    // An agent may start a task that the managers have given up meanwhile.
+    const isLate = this.#swarm.group.view.tasks.get(task.id)?.desiredState !== 'running'
+    const sinceMs = isLate ? (from?.sinceMs ?? 0) : atMs
+    const tenure = { host, copy, mark, sinceMs, last: history }
     this.#current.set(name, tenure)
     this.#ofCopy.set(copy, tenure)
   }
@@ -88,8 +91,19 @@ export class Ledger implements DataWatcher<VolumeHost> {
     this.#checkDeletion(host, copy, 'a copy')
   }
 
+  /** A transfer that was never shown as complete is no copy, if the standby before it is kept. */
   deletesSnapshot(host: VolumeHost, snapshot: Snapshot): void {
-    if (snapshot.isReceived) this.#checkDeletion(host, snapshot, 'its standby')
+    const isShown = ({ jobId, moment }: Snapshot): boolean =>
+      this.#swarm.told.shownSnapshots.has(jobId) && moment.underWay.size === 0
+    const kept = [
+      ...host.disk.list().map(({ origin }) => origin),
+      ...host.disk.listSnapshots().filter(isShown),
+    ]
+    const isKept = kept.some(
+      (each) => each?.volumeId === snapshot.volumeId && each.epoch === snapshot.epoch,
+    )
+    if (snapshot.isReceived && (isShown(snapshot) || !isKept))
+      this.#checkDeletion(host, snapshot, 'its standby')
   }
 
   /** Judges the switches at the end, because a task that is cut off can write after its successor. */

@@ -35,6 +35,7 @@ export class Told {
   readonly perNode: Set<string> = new Set()
   /** The names whose settings the operator has replaced, with the time. */
   readonly setMs: Map<string, number> = new Map()
+  readonly shownSnapshots: Set<string> = new Set()
   readonly #swarm: Swarm
   /** The hosts that have told the managers of their stop, and are not back yet. */
   readonly #excused = new Set<Host>()
@@ -102,6 +103,7 @@ export class Told {
     const { name, nodeId, operation, settings } = volume
     if (swarm.isTraced && describeVolume(was) !== describeVolume(volume))
       swarm.trace(describeVolume(volume))
+    for (const { snapshot } of volume.standbys) this.shownSnapshots.add(snapshot)
     const isEnded = (['standbys', 'maxLossMs', 'backup'] as const).find(
       (key) => was.settings?.[key] && !settings?.[key],
     )

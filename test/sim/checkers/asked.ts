@@ -6,6 +6,7 @@
 import { isEqual } from '../../../lib/equal.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
 import {
+  emptyDisconnect,
   emptyTaskSpec,
   type FileReference,
   type ServiceSpec,
@@ -36,7 +37,7 @@ export class AskedChecker {
     const asked = this.#asked.get(label)
     if (asked === undefined) return undefined
     const given = withoutVersions(withoutLogin(task.spec))
-    if (isEqual(given, asked)) return undefined
+    if (isEqual(given, asked) || isEqual(given, withKeptFence(asked, given))) return undefined
     const fields = [...listOther(asked, given), ...listOther(asked.container, given.container)]
     return `G1: ${nodeId} starts task ${task.id} with another ${fields.join(', ')} than ${label} asks for`
   }
@@ -55,6 +56,14 @@ function withoutVersions(task: TaskSpec = emptyTaskSpec): TaskSpec {
     ...task,
     container: { ...container, secrets: secrets.map(any), configs: configs.map(any) },
   }
+}
+
+/** The managers keep the fence that a volume's `max-loss` needs, if a spec leaves it out. */
+function withKeptFence(asked: TaskSpec, given: TaskSpec): TaskSpec {
+  const stopAfterMs = given.disconnect?.stopAfterMs ?? 0
+  const hasVolume = asked.container?.mounts.some(({ type }) => type === 'volume')
+  if (!hasVolume || asked.disconnect?.stopAfterMs || stopAfterMs === 0) return asked
+  return { ...asked, disconnect: { ...emptyDisconnect, ...asked.disconnect, stopAfterMs } }
 }
 
 /** Clients send no credentials, so these are the swarm's login. `logins.ts` checks it. */

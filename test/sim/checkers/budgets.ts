@@ -165,8 +165,8 @@ function isTakenDown(step: Step, was: Task, now: Task | undefined): boolean {
 }
 
 /**
- * Whether a manager ended the task by choice, not because its node was down, removed or fully
- * drained. Ending a task means shutting it down, or rejecting it for violating a constraint.
+ * Whether a manager ended the task by choice, not because its node was down, shutting down, removed
+ * or fully drained. Ending a task means shutting it down, or rejecting it for a constraint.
  */
 function isOnPurpose({ before, after }: Step, task: Task): boolean {
   const isTold = task.desiredState === 'shutdown' && stateOf(task) === 'running'
@@ -174,6 +174,7 @@ function isOnPurpose({ before, after }: Step, task: Task): boolean {
   return [before, after].every((view) => {
     const node = view.nodes.get(task.nodeId)
     if (node === undefined || node.status?.state === 'down') return false
+    if (node.description?.isShuttingDown) return false
     const isDrained = node.spec?.availability === 'drain'
     return !isDrained || node.drainUntilMs > after.timeMs
   })
