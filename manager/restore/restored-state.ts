@@ -10,6 +10,7 @@ import type { KeptCopy, SwarmVolume, VolumeSearch } from '../../proto/gen/volume
 import { compareTaskState, isTerminal, isWanted } from '../../proto/task-state.ts'
 import { NEWEST_SNAPSHOT } from '../../rules/volume-settings.ts'
 import { getCluster } from '../ca/ca.ts'
+import { AWAITED } from '../model/absence.ts'
 import {
   getBackupSchedule,
   hasScheduledVolume,
@@ -64,18 +65,13 @@ export function listRestoreChanges(
 }
 
 /** If the host has the address of an old manager, nodes that the user forgot to name return too. */
-function planSearch(
-  view: View,
-  host: Node,
-  { survivorIds, self, replaced }: OldNodes,
-): VolumeSearch {
+function planSearch(view: View, host: Node, { survivorIds, replaced }: OldNodes): VolumeSearch {
   const nodes = [...view.nodes.list()]
   const isFindable = nodes.some(
     ({ member, status }) => member && status?.addr === host.status?.addr,
   )
   const mayReturn = nodes.some((node) => !survivorIds.has(node.id) && node !== replaced)
   return {
-    nodeIds: [...survivorIds].filter((id) => id !== self?.id),
     untilMs: isFindable && mayReturn ? view.timeMs + RETURN_MS : 0,
     branchEpoch: 0,
   }
@@ -114,7 +110,11 @@ function pauseFollowedTags(view: View): readonly Change[] {
 }
 
 /** An old manager keeps its role. If it returns, it is shut out, and keeps its newer log. */
-function changeNodes(view: View, host: Node, { self, replaced }: OldNodes): readonly Change[] {
+function changeNodes(
+  view: View,
+  host: Node,
+  { self, replaced, survivorIds }: OldNodes,
+): readonly Change[] {
   const others = [...view.nodes.list()].filter((node) => node !== self)
   const before = self ?? replaced
   const annotations = before?.spec?.annotations ?? host.spec?.annotations
@@ -133,7 +133,7 @@ function changeNodes(view: View, host: Node, { self, replaced }: OldNodes): read
         ...emptyNodeStatus,
         ...node.status,
         state: 'down',
-        message: RESTORED,
+        message: survivorIds.has(node.id) ? AWAITED : RESTORED,
       } as const
       const stateSinceMs = node.status?.state === 'down' ? node.stateSinceMs : view.timeMs
       const support = node.description?.volumeSupport

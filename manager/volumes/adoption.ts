@@ -9,6 +9,7 @@ import { emptyVolumeClaim, emptyVolumeOutcome, type SwarmVolume } from '../../pr
 import { isWanted } from '../../proto/task-state.ts'
 import { getState } from '../model/task.ts'
 import { withNewSeries } from '../model/volumes/backup-series.ts'
+import { describeDoubt } from '../model/volumes/doubt.ts'
 import { findFirstCopy } from '../model/volumes/first-copy.ts'
 import { withFirstHome, withNextHome } from '../model/volumes/home-change.ts'
 import { isHomeLost, isNodeUp, listVolumeTasks, waitsForHome } from '../model/volumes/homes.ts'
@@ -29,7 +30,7 @@ export const adoptCopy: Step = (round, volume) => {
 }
 
 function adoptFirst(view: View, volume: SwarmVolume): SwarmVolume | undefined {
-  const copy = findFirstCopy(view, volume)
+  const copy = describeDoubt(view, volume) ? undefined : findFirstCopy(view, volume)
   return copy && withFirstHome(volume, copy.nodeId, { mode: copy.mode, isFirstUse: false })
 }
 

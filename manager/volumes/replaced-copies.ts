@@ -8,7 +8,6 @@ import {
   type Standby,
   type SwarmVolume,
 } from '../../proto/gen/volumes.ts'
-import { NEWEST_SNAPSHOT } from '../../rules/volume-settings.ts'
 import { hasHomeCopy, isDiscarded, newDivergedCopy } from '../model/volumes/copies.ts'
 import type { Moment } from './step.ts'
 
@@ -18,17 +17,18 @@ export type Replacement = {
   readonly spareEpochs?: readonly number[]
 }
 
-/** Returns the volume whose standbys must copy again, unless the new data has all their writes. */
+/**
+ * Returns the volume whose standbys must copy again. Even one that seems older than the promoted
+ * standby is kept, because it may have gone on copying without a leader.
+ */
 export function withReplacedData(
   { view }: Moment,
   volume: SwarmVolume,
   { promoted, spareEpochs = [] }: Replacement,
 ): SwarmVolume {
-  const isContained = ({ snapshot, takenMs }: Standby): boolean =>
-    snapshot !== NEWEST_SNAPSHOT && takenMs < (promoted?.takenMs ?? -1)
   let { lastEpoch } = volume
   const ofStandbys = volume.standbys
-    .filter((each) => each.snapshot !== '' && each !== promoted && !isContained(each))
+    .filter((each) => each.snapshot !== '' && each !== promoted)
     .map(({ nodeId, snapshot, takenWallMs }, at): KeptCopy => {
       const copy = newDivergedCopy(nodeId, spareEpochs[at] ?? ++lastEpoch, takenWallMs)
       return { ...copy, snapshot, isOfStandby: true }
@@ -44,8 +44,6 @@ export function withReplacedData(
     ...volume,
     lastEpoch,
     copies: [...volume.copies.map(keep), ...ofStandbys],
-    standbys: volume.standbys.map((each) =>
-      isContained(each) ? each : { ...emptyStandby, nodeId: each.nodeId },
-    ),
+    standbys: volume.standbys.map((each) => ({ ...emptyStandby, nodeId: each.nodeId })),
   }
 }

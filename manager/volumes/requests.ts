@@ -30,7 +30,6 @@ import { planRestoreTerms } from '../model/volumes/backup-series.ts'
 import { findMissingSecret } from '../model/volumes/backups.ts'
 import { findListedCopy, hasHomeCopy, listAdoptableCopies } from '../model/volumes/copies.ts'
 import {
-  findNodeVolume,
   findVolume,
   isNodeUp,
   listGroup,
@@ -162,15 +161,18 @@ function findClaim(
   if (request.empty) return request.epoch === 0 ? { ...claim, mode: 'empty' } : undefined
   const isMeant = ({ nodeId, epoch }: Pick<SwarmVolume, 'nodeId' | 'epoch'>): boolean =>
     nodeId === node.id && (request.epoch || epoch) === epoch
+  // A node that was the home in a swarm whose state is lost has its last data in place.
+  const isFormerHome = node.description?.volumeSupport?.copies.some(
+    ({ kind, name, volumeId }) => kind === 'live' && name === volume.name && volumeId !== volume.id,
+  )
+  if (isFormerHome && request.epoch === 0) return claim
   // After a restore of the swarm, the home may have set its copy aside.
   const current =
     volume.search && isMeant(volume) ? findListedCopy(view, volume, volume) : undefined
   if (current !== undefined)
     return { ...claim, fromEpoch: current.kind === 'kept' ? current.epoch : 0 }
   const kept = listAdoptableCopies(view, volume).findLast(isMeant)
-  // A node that has joined again has its last data in place, and older copies beside it.
-  const isFormerHome = Boolean(kept?.key) && findNodeVolume(node, volume.name) !== undefined
-  const isOwnFolder = (node.id === volume.nodeId || isFormerHome) && request.epoch === 0
+  const isOwnFolder = node.id === volume.nodeId && request.epoch === 0
   if (kept !== undefined && !isOwnFolder) {
     if (kept.snapshot !== '')
       refuseIf(`${nameOfNode(node)} is still setting copy ${kept.epoch} aside: try again shortly`)

@@ -99,3 +99,44 @@ test('the data of an earlier restore does not win over the home by its epoch alo
 
   expect(swarm.where('db')).toEqual(['n1'])
 })
+
+test('two standbys of a lost home wait for a choice', () => {
+  const swarm = withRestore('n2', 'n3')
+  for (const id of ['n2', 'n3']) comeBack(swarm, id, 'standby', 1)
+  expect(swarm.reasons('db')).toEqual([expect.stringContaining('volume promote data n3 --force')])
+
+  swarm.ask({ kind: 'promote', promote: { nodeId: 'n3', force: true } })
+
+  expect(swarm.where('db')).toEqual(['n3'])
+})
+
+test('a home that has survived and then fails is not replaced without a test of the loss', () => {
+  const swarm = withRestore('n1', 'n2')
+  comeBack(swarm, 'n1', 'live', 1)
+  swarm.cutPower('n1')
+
+  comeBack(swarm, 'n2', 'standby', 1)
+
+  expect(swarm.reasons('db')).toEqual([expect.stringContaining('lives on n1, which is down')])
+})
+
+test('volumes that were created after the backup keep their data', () => {
+  const swarm = withRestore('n3')
+  swarm.create('blog', { mounts: ['posts'] })
+  expect(swarm.reasons('blog')).toEqual([expect.stringContaining('waits for the survivor n3')])
+
+  swarm.list(
+    'n3',
+    ['data', 'posts'].map((name) => ({
+      ...emptyNodeCopy,
+      kind: 'live',
+      name,
+      volumeId: `later-${name}`,
+      epoch: 1,
+    })),
+  )
+  swarm.turn('n3', 'ready')
+
+  expect(swarm.where('blog')).toEqual(['n3'])
+  expect(swarm.reasons('db')).toEqual([expect.stringContaining("volume adopt data n3'")])
+})

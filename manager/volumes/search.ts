@@ -12,7 +12,7 @@ import {
 } from '../../proto/gen/volumes.ts'
 import { NEWEST_SNAPSHOT } from '../../rules/volume-settings.ts'
 import { isDiscarded, listsAllCopies } from '../model/volumes/copies.ts'
-import { formatAdoption } from '../model/volumes/doubt.ts'
+import { findAwaitedNode, formatAdoption } from '../model/volumes/doubt.ts'
 import { isHomeLost, isNodeUp, nameOfNodeId } from '../model/volumes/homes.ts'
 import type { View } from '../store/view.ts'
 import type { ListedCopy } from './copy-index.ts'
@@ -28,18 +28,20 @@ const KINDS = ['live', 'kept', 'standby']
 export const searchNewest: Step = (round, volume, listed) => {
   const { view, now } = round
   const { search, operation } = volume
-  if (search === undefined || operation !== undefined) return {}
-  const nodeIds = search.nodeIds.filter((id) => view.nodes.get(id) && !isNodeUp(view, id))
-  if (search.nodeIds.length > 0) return { volumes: [{ ...volume, search: { ...search, nodeIds } }] }
+  if (search === undefined || operation !== undefined || findAwaitedNode(view)) return {}
   if (now < search.untilMs) return { nextMs: search.untilMs }
   const own = listed.filter((copy) => isCandidate(volume, copy))
   const [newest] = sortByRank(own, ({ epoch, kind }) => [-epoch, KINDS.indexOf(kind)])
-  const hindrance = newest && findRival(view, volume, newest, own)
+  const hindrance =
+    findNamesake(view, volume, listed) ?? (newest && findRival(view, volume, newest, own))
   if (hindrance !== undefined)
     return { hindrance, volumes: [{ ...volume, standbys: listStandbys(view, volume, own) }] }
   const next = { ...volume, standbys: listStandbys(view, volume, own, newest?.epoch ?? 0) }
   if (newest !== undefined && !isExpected(volume, newest)) return switchTo(round, next, newest)
-  const isRestoreDue = volume.isRestoreDue || (isHomeLost(view, volume) && next.standbys.length > 0)
+  // A home that has listed its copy is an ordinary home again, even if it is down by now.
+  const isHomeBack = newest !== undefined && newest.kind !== 'standby'
+  const isRestoreDue =
+    !isHomeBack && (volume.isRestoreDue || (isHomeLost(view, volume) && next.standbys.length > 0))
   return { volumes: [{ ...next, isRestoreDue, search: undefined }] }
 }
 
@@ -57,7 +59,24 @@ function isExpected(volume: SwarmVolume, { nodeId, epoch, kind }: ListedCopy): b
   return kind === 'standby' || (nodeId === volume.nodeId && (kind === 'live' || volume.isOpening))
 }
 
-/** Another restore may have begun from a backup, and so from older data than a survivor has. */
+/** The volume may have been removed and created again after the backup. */
+function findNamesake(
+  view: View,
+  { id, name }: SwarmVolume,
+  listed: readonly ListedCopy[],
+): string | undefined {
+  const other = listed.find(({ kind, volumeId }) => kind !== 'kept' && volumeId !== id)
+  const node = other && nameOfNodeId(view, other.nodeId)
+  return (
+    node &&
+    `${node} has another volume with this name, which may be newer: take it with 'tsswarm volume adopt ${name} ${node}', or adopt or restore other data`
+  )
+}
+
+/**
+ * Finds a copy that the epochs cannot rank against the newest. Another restore may have begun from a
+ * backup, and so from older data than a survivor has. Nor does a standby list the age of its snapshot.
+ */
 function findRival(
   view: View,
   volume: SwarmVolume,
@@ -65,14 +84,16 @@ function findRival(
   all: readonly ListedCopy[],
 ): string | undefined {
   const branchEpoch = volume.search?.branchEpoch ?? 0
-  const rival = all.find(
-    (copy) =>
-      copy.epoch < newest.epoch &&
-      (copy.kind === 'live' || (copy.kind === 'standby' && copy.epoch < branchEpoch)),
-  )
-  if (rival === undefined || newest.epoch < branchEpoch) return undefined
+  const isOfOtherLine = ({ epoch, kind }: ListedCopy): boolean =>
+    newest.epoch >= branchEpoch &&
+    epoch < newest.epoch &&
+    (kind === 'live' || (kind === 'standby' && epoch < branchEpoch))
+  const isTwin = (copy: ListedCopy): boolean =>
+    copy !== newest && copy.epoch === newest.epoch && copy.kind === newest.kind
+  const rival = all.find((copy) => isOfOtherLine(copy) || isTwin(copy))
+  if (rival === undefined) return undefined
   const [first, second] = [newest, rival].map(({ nodeId }) => nameOfNodeId(view, nodeId))
-  return `${first} has the data of an earlier restore, and ${second} has other data: choose with ${formatChoice(view, volume, newest)} or ${formatChoice(view, volume, rival)}`
+  return `either ${first} or ${second} has it: compare them with 'tsswarm volume look ${volume.name} NODE', and choose with ${formatChoice(view, volume, newest)} or ${formatChoice(view, volume, rival)}`
 }
 
 function formatChoice(view: View, volume: SwarmVolume, copy: ListedCopy): string {

@@ -1,6 +1,10 @@
 /** Says why no task starts on a volume whose newest copy is not certain, and how a user decides. */
+
+import type { Node, NodeCopy } from '../../../proto/gen/objects.ts'
 import type { KeptCopy, SwarmVolume } from '../../../proto/gen/volumes.ts'
 import type { View } from '../../store/view.ts'
+import { AWAITED } from '../absence.ts'
+import { nameOfNode } from '../node.ts'
 import { listAdoptableCopies } from './copies.ts'
 import { findFirstCopy } from './first-copy.ts'
 import { isHomeLost, nameOfNodeId } from './homes.ts'
@@ -8,41 +12,72 @@ import { isHomeLost, nameOfNodeId } from './homes.ts'
 export type Doubt = { readonly message: string; readonly advice: string }
 
 export function describeDoubt(view: View, volume: SwarmVolume): Doubt | undefined {
-  const { name, nodeId, search, hindrance, needsRestore } = volume
-  const [awaitedId] = search?.nodeIds ?? []
-  if (awaitedId !== undefined) {
-    const node = nameOfNodeId(view, awaitedId)
+  const { name, nodeId, search, hindrance, needsRestore, users } = volume
+  const needsHome = nodeId === '' && !needsRestore && users.length > 0
+  const awaited = search !== undefined || needsHome ? findAwaitedNode(view) : undefined
+  if (awaited !== undefined)
     return {
-      message: `volume ${name} waits for the survivor ${node}, which may have newer data`,
-      advice: `connect that node to the restored swarm, or give it up with 'tsswarm node rm --force ${node}'`,
+      message: `volume ${name} waits for the survivor ${nameOfNode(awaited)}, which may have newer data`,
+      advice: `connect that node to the restored swarm, or give it up with 'tsswarm node rm --force ${nameOfNode(awaited)}'`,
     }
-  }
   if (search !== undefined)
     return {
-      message: `volume ${name} waits for its newest copy${hindrance && `; ${hindrance}`}`,
-      advice: `see its copies with 'tsswarm volume status ${name}'`,
+      message: `volume ${name} waits for its newest copy`,
+      advice: hindrance || 'the managers wait a moment for further nodes',
     }
+  return needsHome ? describeEarlierData(view, volume) : describeNewerCopy(view, volume)
+}
+
+/** Returns a survivor of a restore that has not listed its copies yet. */
+export function findAwaitedNode(view: View): Node | undefined {
+  return [...view.nodes.list()].find(({ status }) => status?.message === AWAITED)
+}
+
+function describeNewerCopy(view: View, volume: SwarmVolume): Doubt | undefined {
+  const { name, nodeId } = volume
   const copy = listAdoptableCopies(view, volume).at(-1)
-  if (copy === undefined) return undefined
+  if (!copy?.isNewer) return undefined
   const node = nameOfNodeId(view, copy.nodeId)
   const adopt = `switch to it with ${formatAdoption(view, volume, copy)}`
-  if (copy.isNewer && isHomeLost(view, volume))
+  if (nodeId === '' || isHomeLost(view, volume))
     return {
       message: `the home of volume ${name} is lost, but ${node} has its data`,
       advice: adopt,
     }
-  if (nodeId !== '')
-    return copy.isNewer
-      ? {
-          message: `${node} has a newer copy of volume ${name} than its home, so no task starts`,
-          advice: `${adopt}, or stay with the present data with 'tsswarm volume adopt ${name} ${nameOfNodeId(view, nodeId)}'`,
-        }
-      : undefined
-  if (needsRestore || volume.users.length === 0 || findFirstCopy(view, volume)) return undefined
   return {
-    message: `volume ${name} would begin empty, but ${node} has a copy of an earlier volume with this name`,
-    advice: `${adopt}, or begin without data with 'tsswarm volume adopt ${name} NODE --empty'`,
+    message: `${node} has a newer copy of volume ${name} than its home, so no task starts`,
+    advice: `${adopt}, or stay with the present data with 'tsswarm volume adopt ${name} ${nameOfNodeId(view, nodeId)}'`,
   }
+}
+
+/** The nodes may have copies of a volume with this name that the managers have lost in a restore. */
+function describeEarlierData(view: View, volume: SwarmVolume): Doubt | undefined {
+  const { id, name } = volume
+  const first = findFirstCopy(view, volume)
+  if (first === undefined) {
+    const copy = listAdoptableCopies(view, volume).at(-1)
+    return (
+      copy && {
+        message: `volume ${name} would begin empty, but ${nameOfNodeId(view, copy.nodeId)} has a copy of an earlier volume with this name`,
+        advice: `switch to it with ${formatAdoption(view, volume, copy)}, or begin without data with 'tsswarm volume adopt ${name} NODE --empty'`,
+      }
+    )
+  }
+  const listEarlier = (node: Node | undefined): readonly NodeCopy[] =>
+    (node?.description?.volumeSupport?.copies ?? []).filter(
+      (copy) => copy.name === name && copy.volumeId !== id,
+    )
+  const live = listEarlier(view.nodes.get(first.nodeId)).find(({ kind }) => kind === 'live')
+  if (live === undefined || first.mode === 'existing') return undefined
+  const mayBeNewer = ({ volumeId, epoch, kind }: NodeCopy): boolean =>
+    volumeId === live.volumeId ? epoch > live.epoch : kind !== 'kept'
+  const rival = [...view.nodes.list()].find((node) => listEarlier(node).some(mayBeNewer))
+  return (
+    rival && {
+      message: `${nameOfNodeId(view, first.nodeId)} has data of an earlier volume ${name}, but a copy on ${nameOfNode(rival)} may be newer`,
+      advice: `compare them with 'tsswarm volume look ${name} NODE', and choose with 'tsswarm volume adopt ${name} NODE'`,
+    }
+  )
 }
 
 export function formatAdoption(

@@ -145,7 +145,14 @@ function newTest(
     )
   }
   const rivals = holders.filter(isRival)
-  const byNode = new Map(rivals.map((other) => [other.nodeId, other]))
+  // The task of a node that was down keeps running until the managers choose it or its replacement.
+  const twins = holders.filter(
+    (other) =>
+      isOwn(other) &&
+      other.id !== task.id &&
+      [other, task].every(({ desiredState }) => desiredState === 'running'),
+  )
+  const byNode = new Map([...twins, ...rivals].map((other) => [other.nodeId, other]))
   const anywhere = rivals.find(isOneCopy)
   // A task that may run beside the present writer does not queue behind those that may not.
   const first = holders.some(
