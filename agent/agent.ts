@@ -658,6 +658,7 @@ export class Agent {
       nowMs: this.#now.nowMs,
       orders: this.#orders,
       contactAgeMs: this.#contact.ageMs(this.#now.bootMs),
+      heartbeatPeriodMs: this.#session.periodMs,
       fenced: this.#worker.listUnended(),
       isReported: this.#reporter.waiting === 0,
       isClosed: this.#session.kind === 'closed',

@@ -30,6 +30,7 @@ export type HostFacts = {
   /** The volume orders. Undefined before the first ones. */
   readonly orders: VolumeOrders | undefined
   readonly contactAgeMs: number
+  readonly heartbeatPeriodMs: number
   /** The fenced tasks that have not ended. */
   readonly fenced: readonly Task[]
   /** Whether the managers have stored all statuses. */
@@ -63,7 +64,7 @@ export class HostShutdown {
   }
 
   #findNext(facts: HostFacts, spentMs: number): HostPhase | undefined {
-    const isHeard = facts.contactAgeMs < SILENCE_MS
+    const isHeard = facts.contactAgeMs < Math.max(SILENCE_MS, 3 * facts.heartbeatPeriodMs)
     switch (this.#phase) {
       case 'handing-over':
         return spentMs >= getHandOverMs(facts.orders, isHeard) ? 'fencing' : undefined

@@ -223,6 +223,18 @@ describe('the shutdown of the host', () => {
     expect([before, host.underway()]).toEqual([[], ['stop db']])
   })
 
+  test('does not take a long heartbeat period for a lost leader', () => {
+    const host = new Host()
+    host.run()
+    host.receive({ kind: 'start', start: { heartbeatPeriodMs: 30_000 } })
+    host.step({ kind: 'shut-down' })
+    host.assign({ ...full(5, []), volumes: { ...ORDERS, isHandingOver: true } })
+
+    host.wait(29_000)
+
+    expect(count(host, 'goodbye')).toBe(0)
+  })
+
   test('goes on if the leader is lost', () => {
     const host = shuttingDown()
     order(host, { isHandingOver: true })

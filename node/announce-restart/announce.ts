@@ -79,6 +79,8 @@ function sayGoodbye(identity: Identity, { mark }: AgentState, returnMs: number):
     const stream = newClient(channel, dispatcherService).session({ deadlineMs: GOODBYE_ANSWER_MS })
     await stream.send({ body: { kind: 'hello', hello } })
     await stream.send({ body: { kind: 'goodbye', goodbye: { returnMs } } })
-    await Array.fromAsync(stream)
+    for await (const _ of stream) {
+      // Only the end of the stream matters.
+    }
   })
 }
