@@ -23,6 +23,7 @@ const restore = (part: Partial<VolumeRestore>): Action => ({
     sourceName: 'data',
     destination: backupTo().destination,
     snapshot: '',
+    allowInconsistent: false,
     nodeId: '',
     replace: true,
     ...part,

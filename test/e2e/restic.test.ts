@@ -331,7 +331,7 @@ describe('whether a backup can be restored', () => {
     expect([sh(folder, list), readdirSync(spareFolder)]).toEqual([sh(sparse, list), []])
   })
 
-  test('a check restores the newest backup, and finds changed and missing data', async () => {
+  test('a check restores the newest backup, and finds damage until it is repaired', async () => {
     const folder = newFolder()
     writeFileSync(join(folder, 'noise'), randomBytes(MIB))
     await backUp(access, { name: 'checked', folder })
@@ -345,6 +345,11 @@ describe('whether a backup can be restored', () => {
 
     rmSync(join(path, pack))
     await expect(check('checked')).rejects.toThrow(`${path} has lost data`)
+
+    sh(root, `${restic} rebuild-index`)
+    await backUp(access, { name: 'checked', folder })
+    await backups.settle()
+    expect(await check('checked')).toMatchObject({ count: 2 })
   })
 })
 

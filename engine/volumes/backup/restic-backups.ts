@@ -94,14 +94,8 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
 
   backUp(request: BackupRequest, options: JobOptions): Promise<BackupResult> {
     const { access, name, owner, keep } = request
-    const { signal } = options
-    return this.#use(access, signal, async (repository) => {
-      const save = (): Promise<Saved> => saveFolder(repository, request, options)
-      const { snapshot, bytes, flaw } = await this.#save(repository, access, save, signal)
-      if (flaw !== undefined) {
-        await this.#removals.forget(repository, access, snapshot, [snapshot])
-        throw new SwarmError('data-loss', flaw)
-      }
+    return this.#use(access, options.signal, async (repository) => {
+      const { snapshot, bytes } = await this.#saveWhole(repository, request, options)
       const backups = await listBackups(repository, name)
       const made = backups.findLast(({ id }) => id.startsWith(snapshot))
       if (made === undefined)
@@ -217,6 +211,30 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
     this.#cleaned ??= rm(this.#host.sshDirectory, { recursive: true, force: true })
     await this.#cleaned
     return withRepository(this.#host, access, signal, use)
+  }
+
+  /**
+   * restic also calls a backup incomplete if it had to store again what the repository had lost. A
+   * second pass tells the two apart. It builds on the first one, so it is short.
+   */
+  async #saveWhole(
+    repository: Repository,
+    request: BackupRequest,
+    options: JobOptions,
+  ): Promise<BackupResult> {
+    const { access } = request
+    const save = (): Promise<Saved> => saveFolder(repository, request, options)
+    const first = await this.#save(repository, access, save, options.signal)
+    if (first.flaw === undefined) return first
+    const flawed = [first.snapshot]
+    try {
+      const second = await whileLocked(save, options.signal)
+      if (second.flaw === undefined) return second
+      flawed.push(second.snapshot)
+      throw new SwarmError('data-loss', second.flaw)
+    } finally {
+      await this.#removals.forget(repository, access, first.snapshot, flawed)
+    }
   }
 
   async #save<T>(
