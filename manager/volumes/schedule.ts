@@ -41,10 +41,10 @@ const START_MAX_MS = 10 * MINUTE_MS
 const PAUSED =
   "its scheduled backups are paused, because the swarm was restored: if it replaces the original, run 'tsswarm backup schedule --resume'"
 
-export const backUpIfDue: Step = (round, volume) => {
-  const limit = endIfLate(round, volume)
+export const backUpIfDue: Step = (round, volume, listed) => {
+  const limit = endIfLate(round, volume, listed)
   if (limit.volumes !== undefined) return limit
-  const result = beginIfDue(round, volume)
+  const result = beginIfDue(round, volume, listed)
   return { ...result, nextMs: earlier(result.nextMs, limit.nextMs) }
 }
 

@@ -85,8 +85,8 @@ export class BackupJobs {
   }
 
   /** Deletes the snapshot from which a backup reads. A crash can leave it behind. */
-  #deleteSnapshot(volumeId: string, pool: Pool): Promise<void> {
-    return deleteSnapshots(this.#options.host, pool, (name) => name === nameSnapshot(volumeId))
+  async #deleteSnapshot(volumeId: string, pool: Pool): Promise<void> {
+    await deleteSnapshots(this.#options.host, pool, (name) => name === nameSnapshot(volumeId))
   }
 
   async restore(order: VolumeOrder, options: JobOptions): Promise<JobResult> {
