@@ -52,9 +52,11 @@ export class ListingSwarm extends VolumeSwarm {
 
 function carryOut(all: readonly NodeCopy[], order: VolumeOrder): readonly NodeCopy[] {
   const { volumeId, name, epoch, claim, source, discardEpochs, discardKeys } = order
-  const others = all.filter(
-    (copy) => copy.volumeId !== volumeId && ![claim?.fromKey, ...discardKeys].includes(copy.key),
-  )
+  const isUsedUp = (copy: NodeCopy): boolean =>
+    copy.kind === 'live'
+      ? claim !== undefined && copy.name === name
+      : [claim?.fromKey, ...discardKeys].includes(copy.key)
+  const others = all.filter((copy) => copy.volumeId !== volumeId && !isUsedUp(copy))
   const own = all.filter((copy) => copy.volumeId === volumeId)
   const standbys = own.filter(({ kind }) => kind === 'standby')
   const files = own.filter(({ kind }) => kind !== 'standby')

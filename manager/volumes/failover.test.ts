@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest'
 import { HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
 import { emptyMember } from '../../proto/gen/types.ts'
 import { ListingSwarm, SILENCE_MS } from '../../test/listing-swarm.ts'
-import type { Wanted } from '../../test/volume-swarm.ts'
+import { volumeMount, type Wanted } from '../../test/volume-swarm.ts'
 import { listVolumeProblems } from '../model/volumes/problems.ts'
 
 const MANUAL = { standbys: 1, intervalMs: 5_000 }
@@ -142,7 +142,7 @@ test('a second volume without max-loss is a problem while the home is still up',
     listVolumeProblems(swarm.view, swarm.volume(), 0).map(({ message }) => message)
   expect(listMessages()).toEqual([])
 
-  swarm.create('app', { mounts: ['data', 'files'], task: FENCED })
+  swarm.create('app', { mounts: [volumeMount('data', { readOnly: true }), 'files'], task: FENCED })
 
   expect(listMessages()).toEqual([expect.stringContaining('volume files, which has no max-loss')])
 })
