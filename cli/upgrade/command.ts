@@ -10,7 +10,7 @@ export const upgradeCommand: CommandSpec = {
     { flags: '--skip <NODE>', help: 'Leave a node as it is', isList: true },
     {
       flags: '--timeout <DURATION>',
-      help: 'Time for a restarted node to become healthy (default 55s)',
+      help: 'Time for a restarted node to become healthy (default 90s)',
     },
     {
       flags: '--monitor <DURATION>',

@@ -47,8 +47,8 @@ type Host = { readonly id: string; readonly name: string; readonly login: Login 
 
 export async function upgradeSwarm(given: Invocation): Promise<void> {
   const { args, flags, world } = given
-  // The fenced tasks of a swarm's only manager outlast this time.
-  const timeoutMs = readMs(flags, 'timeout', '55s')
+  // A busy host can need a minute, and a needless way back can stop its fenced tasks.
+  const timeoutMs = readMs(flags, 'timeout', '90s')
   const monitorMs = readMs(flags, 'monitor', '10s')
   const context = getChosenContext(given)
   const progress = new Progress(world, flags)
