@@ -43,7 +43,7 @@ export function chooseBackup<T extends MarkedBackup>(
 }
 
 export function describeLiveRefusal(subject: string, name: string): string {
-  return `${subject} holds files that were read while tasks could change them, so a database may be corrupt on them: get the dump with 'tsswarm volume restore ${name} --as ${name}_dump --allow-inconsistent' and load it, or let tasks use the files with 'tsswarm volume restore ${name} --replace --allow-inconsistent'`
+  return `${subject} holds files that were read while tasks could change them, so a database may be corrupt on them: get the dump with 'tsswarm volume restore ${name} --as ${name}_dump' and load it, or let tasks use the files with 'tsswarm volume restore ${name} --replace --allow-inconsistent'`
 }
 
 /** Says how the owner of a backup relates to the volume `own`. */

@@ -4,7 +4,7 @@ import { flagAt, type Json, textAt } from '../../lib/json/json.ts'
 const METHODS: Readonly<Record<string, string>> = {
   snapshot: 'from a snapshot',
   stopped: 'while no task ran',
-  live: 'from files that could change',
+  live: 'from files that could change, on which a database may be corrupt',
 }
 const ORIGINS: Readonly<Record<string, string>> = {
   'replaced-data': 'of data that was replaced',

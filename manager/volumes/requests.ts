@@ -221,7 +221,10 @@ function restore(moment: Moment, volume: SwarmVolume, request: VolumeRestore): H
   const terms = planRestoreTerms(view, source, target.id, {
     isAutomatic: false,
     allowsForeign: request.destination !== undefined || !source?.nodeId,
-    allowsLive: request.allowInconsistent,
+    // No task starts on a copy beside the original, which is how users get at a dump.
+    allowsLive:
+      request.allowInconsistent ||
+      (volume.name !== sourceName && findVolume(view, volume.name) === undefined),
   })
   if (typeof terms === 'string')
     throw refusal(`volume ${volume.name} cannot be restored: ${terms}`, 'failed-precondition')

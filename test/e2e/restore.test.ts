@@ -212,13 +212,13 @@ test('Finish', async ({ task }) => {
 
 test('files that were changing need consent, and the repository gets a trial restore', async () => {
   const to = ['--backup-to', join(folder, 'notes'), '--password-secret', 'volume_password']
-  const restore = ['volume', 'restore', 'notes', '--as', 'notes_dump']
+  const restore = ['volume', 'restore', 'notes']
   await run(4, 'volume', 'set', 'notes', ...to)
   await run(4, 'volume', 'backup', 'notes', '--stop')
   await run(4, 'volume', 'backup', 'notes', '--command', 'echo rows >/notes/dump')
 
-  await expect(run(4, ...restore)).rejects.toThrow('--allow-inconsistent')
-  expect(await run(4, ...restore, '--allow-inconsistent')).toContain('files that could change')
+  await expect(run(4, ...restore, '--replace')).rejects.toThrow('--allow-inconsistent')
+  expect(await run(4, ...restore, '--as', 'notes_dump')).toContain('files that could change')
 
   expect(await run(4, 'volume', 'backups', 'notes')).toMatch(/stopped +this-volume\n.* live /)
   await expect
