@@ -87,6 +87,14 @@ h2 (worker)
 3 nodes, 4 problems`)
 })
 
+test('the problem of a node without an ID counts', () => {
+  const findings = [finding('node', 'problem', 'is locked'), finding('disk', 'ok')]
+
+  const text = format([{ id: '', name: 'h1', role: 'worker', findings }])
+
+  expect(text).toMatch(/ok +disk\n {2}PROBLEM {2}node: is locked.*1 node, 1 problem$/s)
+})
+
 test('a worker’s report says that it examined only itself', () => {
   const text = format([{ id: 'n2', name: 'h2', role: 'worker', findings: [] }])
 

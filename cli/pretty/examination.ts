@@ -111,6 +111,8 @@ function foldConsequences(node: ExaminedNode): ExaminedNode {
  */
 function groupByCause(nodes: readonly ExaminedNode[]): readonly ExaminedNode[] {
   const silent = new Set(nodes.filter(isUnreachable).map(({ id }) => id))
+  // A locked manager and a clone have no ID, and a finding without a cause names none either.
+  silent.delete('')
   const isExplained = (finding: Json): boolean => silent.has(textAt(finding, 'CauseID'))
   return nodes.map((node) => {
     const consequences = nodes.flatMap(({ name, findings }) =>

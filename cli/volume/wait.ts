@@ -101,18 +101,15 @@ async function follow(wait: Wait, name: string): Promise<string> {
   const names = volumes.map((each) => textAt(each, 'Name'))
   if (flags.has('json'))
     return JSON.stringify({ Name: name, ...outcome, Volumes: names, Downtime: downtime })
-  const kept = listAt(volumes[0], 'Copies').filter(
-    (copy) => textAt(copy, 'Since') === textAt(outcome, 'EndedAt'),
+  const kept = listAt(volumes[0], 'Copies').findLast(
+    (copy) => !flagAt(copy, 'IsOfStandby') && textAt(copy, 'Since') === textAt(outcome, 'EndedAt'),
   )
   // After the loss of a home, the tasks had ended long before the operation stopped them.
   const wasUp = textAt(outcome, 'From', 'NodeState') === 'ready'
   const sentences = [
     names.length > 1 ? `${summary}, together with ${names.slice(1).join(', ')}.` : `${summary}.`,
     downtime && wasUp && `Its tasks were stopped for ${formatSpan(downtime)}.`,
-    ...kept.map((copy) => {
-      const which = flagAt(copy, 'IsOfStandby') ? "standby's" : 'old'
-      return `The ${which} copy is kept on ${textAt(copy, 'Node')} ${describeKeeping(copy)}.`
-    }),
+    kept && `The old copy is kept on ${textAt(kept, 'Node')} ${describeKeeping(kept)}.`,
   ]
   return sentences.filter(Boolean).join(' ')
 }
@@ -144,7 +141,7 @@ function newDescriber({ id, world }: Wait): (volume: Json) => string {
   const shown = new Map<string, { step: string; line: string; atMs: number }>()
   return (volume) => {
     const name = textAt(volume, 'Name')
-    const hindrance = textAt(volume, 'Hindrance')
+    const hindrance = isBusy(volume, id) ? textAt(volume, 'Hindrance') : ''
     const doing = isBusy(volume, id) ? describeStep(volume) : 'setting up'
     const step = hindrance === '' ? doing : `${doing} (${hindrance})`
     const last = shown.get(name)

@@ -122,3 +122,20 @@ test('a restore of the swarm from before the failover keeps the newer rows', asy
   expect(await vi.waitFor(() => query('select * from orders'), SLOW)).toBe('tea\ncake\n')
   expect(await run('volume', 'status', 'shop_data')).toContain('a newer copy was found')
 })
+
+test('a restore over a dead home keeps the standby, which has the rows since the backup', async () => {
+  await run('volume', 'set', 'shop_data', '--max-loss', '0')
+  await run('node', 'update', '--availability', 'active', 'h1')
+  expect(await untilCopied(cluster, 'shop_data')).toBe('h1')
+  cluster.cutPower(cluster.host(3))
+  await untilVolume(cluster, 'shop_data', 'to miss its home', ({ State }) => State === 'home-down')
+
+  const output = await run('volume', 'restore', 'shop_data', '--replace')
+  expect(await query('select * from orders')).toBe('tea\n')
+  const status = await run('volume', 'status', 'shop_data')
+  const [, copy = ''] = /copy (\d+) on h1: kept from a standby/.exec(status) ?? []
+  await run('volume', 'adopt', 'shop_data', 'h1', '--copy', copy)
+
+  expect(output).toMatch(/the standby on h1 may have newer data.*kept aside/)
+  expect(await query('select * from orders')).toBe('tea\ncake\n')
+})

@@ -25,6 +25,25 @@ afterAll(() => cluster.close())
 beforeEach(() => database.startWriters())
 afterEach(() => database.stopWriters())
 
+test('a deployment without the settings keeps them, and a second replica waits', async () => {
+  const { service } = database
+  const { Settings } = await database.until('to be known', Boolean)
+
+  await database.deploy()
+  const { server } = await database.untilWritten()
+  await database.tsswarm('service', 'scale', '--detach', `${service}=2`)
+  await expect
+    .poll(() => database.tsswarm('service', 'ps', '--no-trunc', service), { timeout: 60_000 })
+    .toContain(`holds the files of PostgreSQL, and ${service}.1 is its one writer`)
+  await database.tsswarm('service', 'scale', '--detach', `${service}=1`)
+  await untilCopied(cluster, database.volume)
+
+  expect(await database.until('to be known', Boolean)).toMatchObject({ Settings })
+  expect((await database.untilWritten()).server).toBe(server)
+  expect(await database.listLost()).toEqual([])
+  expect(database.listOverlapping()).toEqual([])
+})
+
 test.for<MoveFault>([
   { victim: 'leader', phase: 'stopping' },
   { victim: 'target', phase: 'finishing' },

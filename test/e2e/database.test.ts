@@ -71,18 +71,6 @@ test('ten deployments and a rollback stay with the data, although other nodes ar
   await database.tsswarm('service', 'rm', 'busy')
 })
 
-test('a second replica waits, and says why', async () => {
-  const home = await database.home()
-
-  await database.tsswarm('service', 'scale', '--detach', `${database.service}=2`)
-  await untilSaid(home, ['service', 'ps', '--no-trunc', database.service], 'PostgreSQL')
-
-  const tasks = await cluster.listTasks(home, database.service)
-  expect(tasks.filter(({ state }) => state === 'running')).toHaveLength(1)
-  await database.tsswarm('service', 'scale', '--detach', `${database.service}=1`)
-  await expectAllRows()
-})
-
 test('a mount above the VOLUME of the image is a lasting problem', async () => {
   const mount = ['--mount', 'source=above,target=/var/lib/postgresql', '--stop-signal', 'SIGKILL']
   await database.tsswarm(

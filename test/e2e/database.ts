@@ -85,7 +85,7 @@ export class Database {
 
   /** Deploys a Compose file that replaces the task. `settings` are those of the volume. */
   async deploy(settings?: Json, ...flags: readonly string[]): Promise<void> {
-    const wal = this.#wal && { 'x-tsswarm': this.#wal }
+    const wal = this.#wal && { 'x-tsswarm': settings && this.#wal }
     const db = {
       image: POSTGRES_IMAGE,
       environment: {
