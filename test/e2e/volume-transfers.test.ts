@@ -286,6 +286,20 @@ describe('a standby', () => {
     },
   )
 
+  test('gives way to writes that btrfs has not counted yet', async () => {
+    const a = await new VolumeNode('a').create(true)
+    const sizeBytes = 2 * SIZE_BYTES
+    await a.run({ kind: 'measure', epoch: 1, sizeBytes })
+    await new VolumeNode('b').copy(a, round('s1'))
+    a.sh('fallocate -l 290m old; sync -f .')
+    await a.data.relieve()
+    expect(a.list(SNAPSHOTS)).toHaveLength(1)
+
+    a.sh('fallocate -l 130m new')
+    await a.data.relieve()
+    expect(a.list(SNAPSHOTS)).toEqual([])
+  })
+
   test('ignores and deletes the partial snapshot that a crash has left', async () => {
     const a = await new VolumeNode('a').create(true)
     const b = new VolumeNode('b')

@@ -247,10 +247,11 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
   }
 
   async #backUp(order: VolumeOrder, options: JobOptions): Promise<JobResult> {
-    const { pools, store } = this.#options
+    const { host, pools, store } = this.#options
     const pool = (await pools.findSubvolume(store.folderOf(order.name)))?.pool
     if (pool === undefined) return this.#backupJobs.backUp(order, options)
-    return whileRoomLasts(order.name, getSnapshotPath(pool, `${order.volumeId}.backup`), (full) =>
+    const path = getSnapshotPath(pool, `${order.volumeId}.backup`)
+    return whileRoomLasts(host, { pool, path }, (full) =>
       this.#backupJobs.backUp(order, {
         ...options,
         signal: AbortSignal.any([options.signal, full]),

@@ -9,10 +9,10 @@ test.each([
   [[45, 21, 21, 21, 21, 21, 21], 'none'],
   [[9, 9], 'idle'],
   [[2], 'unused'],
-])('with %j percent free from second to second, the shortage is %s', (free, shortage) => {
+])('with %j percent free every two seconds, the shortage is %s', (free, shortage) => {
   const room = new RoomWatch()
 
-  const judged = free.map((freeBytes, at) => room.judge({ freeBytes, totalBytes: 100 }, at * 1_000))
+  const judged = free.map((freeBytes, at) => room.judge({ freeBytes, totalBytes: 100 }, at * 2_000))
 
   expect(judged.at(-1)).toBe(shortage)
 })

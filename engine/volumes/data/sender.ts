@@ -23,7 +23,7 @@ import type { Inventory } from './inventory.ts'
 import { type LiveCopy, refuseWriters } from './live-copies.ts'
 import { Moments, type MomentsOptions, newLostMoment } from './moments.ts'
 import { exists, type Pool, type Pools } from './pools.ts'
-import { newNoRoom, RoomWatch } from './room.ts'
+import { newNoRoom, RoomWatch, readRoom } from './room.ts'
 import {
   chooseTakenMs,
   deleteSnapshots,
@@ -118,20 +118,26 @@ export class Sender {
    * standby that is away would fill its source. That standby gets a full copy when it returns.
    */
   async relieve(home: VolumeHome): Promise<void> {
-    const { pools, store, log, inventory } = this.#options
+    const { host, pools, store, log, inventory } = this.#options
     const { id, name, epoch } = home
     const pool = (await pools.findSubvolume(store.folderOf(name)))?.pool
     if (pool === undefined) return
     const room = this.#rooms.get(id) ?? new RoomWatch()
     this.#rooms.set(id, room)
-    const space = await readSpace(pool.root)
+    const space = await readRoom(host, pool)
     const nowMs = performance.now()
     const shortage = room.judge(space, nowMs)
     if (shortage === 'none') return
-    if (shortage === 'all') this.#endTransfers(home)
     const due = (await listSnapshots([pool], id)).filter(
       ({ jobId }) => shortage !== 'idle' || nowMs - (this.#usedMs.get(jobId) ?? 0) > IDLE_MS,
     )
+    if (due.length === 0) return
+    if (shortage === 'all') {
+      // The room of the snapshots that were deleted last shows only after another commit.
+      await syncFileSystem(host, pool.root)
+      if (room.judge(await readSpace(pool.root), nowMs) !== 'all') return
+      this.#endTransfers(home)
+    }
     // What this node has received as a standby may exist nowhere else.
     const found = due.some((each) => each.epoch !== epoch) ? await inventory.list(name) : []
     const spared = found.map((each) => each.kind === 'snapshot' && each.snapshot.name)

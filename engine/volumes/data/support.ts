@@ -52,7 +52,10 @@ export class Support {
       engine === undefined ? [] : engine.listVolumes().catch(() => undefined),
     ])
     const names = new Set(own.map(({ name }) => name))
-    const all = [...own, ...(ofEngine ?? []).filter(({ name }) => !names.has(name))]
+    const all: readonly Listed[] = [
+      ...own,
+      ...(ofEngine ?? []).filter(({ name }) => !names.has(name)),
+    ]
       .filter(({ name, labels }) => VOLUME_NAME.test(name) && !labels.has(ANONYMOUS_LABEL))
       .sort((a, b) => (a.name < b.name ? -1 : 1))
     const listed = all.slice(0, NODE_VOLUMES_MAX)
