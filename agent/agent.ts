@@ -27,7 +27,7 @@ import type {
 } from '../proto/gen/dispatcher.ts'
 import type { Health, Network, NodeDescription, Task } from '../proto/gen/objects.ts'
 import { emptyVolumeOrders, type VolumeOrders } from '../proto/gen/volumes.ts'
-import { GOODBYE_ANSWER_MS } from '../rules/fence.ts'
+import { GOODBYE_ANSWER_MS } from '../rules/data/fence.ts'
 import { DurableState } from './durable-state.ts'
 import { getKeeperTimes, type KeeperTimes, listLossLimits, withGraceLeft } from './fence-times.ts'
 import { HostShutdown } from './host-shutdown.ts'

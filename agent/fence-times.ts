@@ -7,7 +7,7 @@ import { STOP_GRACE_MS } from '../lib/docker/defaults.ts'
 import type { LossLimit } from '../proto/gen/agent.ts'
 import type { Task } from '../proto/gen/objects.ts'
 import type { VolumeHome } from '../proto/gen/volumes.ts'
-import { getKillAfterMs } from '../rules/fence.ts'
+import { getKillAfterMs } from '../rules/data/fence.ts'
 import { listVolumeMounts } from '../rules/volume-mounts.ts'
 import { getStopAfterMs, type Operation } from './task.ts'
 

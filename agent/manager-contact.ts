@@ -10,7 +10,7 @@
  * have already replaced.
  */
 import type { Contact as SavedContact } from '../proto/gen/agent.ts'
-import { getExtensionMs } from '../rules/fence.ts'
+import { getExtensionMs } from '../rules/data/fence.ts'
 
 /**
  * The agent keeps the send times of at most this many unanswered heartbeats. It ignores answers to

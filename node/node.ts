@@ -32,7 +32,7 @@ import type {
   RootCa,
   Task,
 } from '../proto/gen/objects.ts'
-import { RESTART_RETURN_MS } from '../rules/fence.ts'
+import { RESTART_RETURN_MS } from '../rules/data/fence.ts'
 import { isStandaloneId } from '../rules/standalone-id.ts'
 import { CONTROL_PORT } from '../rules/swarm-ports.ts'
 import { AgentShell } from './agent/agent-shell.ts'

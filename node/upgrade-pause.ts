@@ -1,7 +1,7 @@
 /** Passes on the pauses that `tsswarm upgrade` asks for while the managers have no quorum. */
 import { watchFile } from 'node:fs'
 import { readText } from '../lib/io/read-text.ts'
-import { PAUSE_FILE } from '../rules/fence.ts'
+import { PAUSE_FILE } from '../rules/data/fence.ts'
 
 const POLL_MS = 1_000
 

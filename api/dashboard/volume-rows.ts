@@ -10,7 +10,7 @@ import {
   type VolumeSettings,
 } from '../../proto/gen/specs.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
-import { formatLoss } from '../../rules/loss.ts'
+import { formatLoss } from '../../rules/data/loss.ts'
 import { describeLoss, describeOrigin } from '../shape/volumes/volume-copies.ts'
 import { describeOutlook } from '../shape/volumes/volume-outlook.ts'
 import type { VolumeRow } from './overview.ts'

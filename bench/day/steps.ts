@@ -1,6 +1,6 @@
 /** What the operator of `bench/day.ts` does to the swarm, and what must hold after each step. */
 import { sleep } from '../../deploy/quickstart/cluster.ts'
-import { formatLoss } from '../../rules/loss.ts'
+import { formatLoss } from '../../rules/data/loss.ts'
 import { asJson, asList } from '../../test/e2e/cluster.ts'
 import { DROP_INS, NODES, type Site } from './site.ts'
 import { TABLES, type Table, type Tally } from './tally.ts'

@@ -1,7 +1,7 @@
 /** `tsswarm backup create` downloads a backup that a manager makes and encrypts. */
 import { formatBytes } from '../../lib/amount.ts'
 import { listAt, parseJson, textAt } from '../../lib/json/json.ts'
-import { MISSING_IMAGES_HEADER } from '../../rules/backup-file.ts'
+import { MISSING_IMAGES_HEADER } from '../../rules/data/backup-file.ts'
 import type { Invocation } from '../command.ts'
 import { Prompt } from '../prompt.ts'
 import { download } from './download.ts'

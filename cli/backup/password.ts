@@ -1,5 +1,5 @@
 /** Gets the password of a backup file from the environment or from the user, never from a flag. */
-import { BACKUP_PASSWORD_HEADER, checkNewPassword } from '../../rules/backup-file.ts'
+import { BACKUP_PASSWORD_HEADER, checkNewPassword } from '../../rules/data/backup-file.ts'
 import type { World } from '../command.ts'
 import type { Prompt } from '../prompt.ts'
 import { usageError } from '../usage-error.ts'

@@ -4,7 +4,7 @@
  */
 import { formatMilliseconds } from '../../lib/amount.ts'
 import { type Json, numberAt, textAt } from '../../lib/json/json.ts'
-import { EXTENSIONS_SINCE, getExtensionMs, RESTART_RETURN_MS } from '../../rules/fence.ts'
+import { EXTENSIONS_SINCE, getExtensionMs, RESTART_RETURN_MS } from '../../rules/data/fence.ts'
 import { nameOfNode } from '../machine/removal-checks.ts'
 import { listRunning, nameOfTask } from './health.ts'
 import { isManager, listPending, type Plan } from './plan.ts'

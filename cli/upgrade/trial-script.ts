@@ -8,7 +8,7 @@
  */
 import { dirname } from 'node:path/posix'
 import { quote } from '../../lib/shell/quote.ts'
-import { PAUSE_FILE, RESTART_RETURN_MS } from '../../rules/fence.ts'
+import { PAUSE_FILE, RESTART_RETURN_MS } from '../../rules/data/fence.ts'
 import { HELD_VERSION_FILE } from '../../rules/held-version.ts'
 import { readKeys } from '../machine/facts.ts'
 import { CLUSTER_VERSION_FILE, parseClusterVersion } from './archives.ts'

@@ -4,7 +4,7 @@
  */
 import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { type Json, listAt, textAt } from '../../lib/json/json.ts'
-import { EXTENSIONS_SINCE } from '../../rules/fence.ts'
+import { EXTENSIONS_SINCE } from '../../rules/data/fence.ts'
 import type { World } from '../command.ts'
 import { readKeys } from '../machine/facts.ts'
 import type { Login } from '../machine/login.ts'

@@ -2,7 +2,7 @@
 import { formatBytes, formatDuration } from '../../lib/amount.ts'
 import { MILLISECOND_NS } from '../../lib/clock.ts'
 import { at, flagAt, type Json, numberAt, textAt, timeAt } from '../../lib/json/json.ts'
-import { formatLoss } from '../../rules/loss.ts'
+import { formatLoss } from '../../rules/data/loss.ts'
 import { describeEmptiness, describeRestored } from './backup-phrases.ts'
 
 const NOUNS: Readonly<Record<string, string>> = {

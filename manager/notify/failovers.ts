@@ -5,7 +5,7 @@
 import { MINUTE_MS } from '../../lib/clock.ts'
 import { emptyReport, type ReportUpdate } from '../../proto/gen/notify.ts'
 import type { SwarmVolume, VolumeOutcome } from '../../proto/gen/volumes.ts'
-import { formatLoss } from '../../rules/loss.ts'
+import { formatLoss } from '../../rules/data/loss.ts'
 import { nameOfNodeId } from '../model/volumes/homes.ts'
 import type { View } from '../store/view.ts'
 import {

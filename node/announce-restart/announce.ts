@@ -15,7 +15,7 @@ import { type AgentState, decodeAgentState, encodeAgentState } from '../../proto
 import { dispatcherService, type Hello } from '../../proto/gen/dispatcher.ts'
 import { emptyNodeDescription } from '../../proto/gen/objects.ts'
 import { newClient } from '../../proto/grpc.ts'
-import { GOODBYE_ANSWER_MS, RESTART_RETURN_MS } from '../../rules/fence.ts'
+import { GOODBYE_ANSWER_MS, RESTART_RETURN_MS } from '../../rules/data/fence.ts'
 import { type Identity, loadIdentity, transportOf } from '../identity/identity.ts'
 import type { KeyVault } from '../identity/key-vault.ts'
 import { askManagers } from '../io/ask-managers.ts'

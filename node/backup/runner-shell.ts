@@ -13,7 +13,7 @@ import {
   type BackupScheduleChange,
   emptyBackupRunResult,
 } from '../../proto/gen/backup-schedule.ts'
-import { checkNewPassword } from '../../rules/backup-file.ts'
+import { checkNewPassword } from '../../rules/data/backup-file.ts'
 import type { LoopPart, RoundTime } from '../io/main-loop.ts'
 import type { ManagerShell } from '../manager/manager-shell.ts'
 

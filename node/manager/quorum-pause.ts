@@ -6,7 +6,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { isFenced } from '../../manager/model/disconnect.ts'
 import { isDead } from '../../manager/model/task.ts'
 import type { View } from '../../manager/store/view.ts'
-import { EXTENSIONS_SINCE } from '../../rules/fence.ts'
+import { EXTENSIONS_SINCE } from '../../rules/data/fence.ts'
 import type { ManagerShell } from './manager-shell.ts'
 
 const WAIT_MS = 3_000

@@ -6,7 +6,7 @@ import {
   BACKUP_PASSWORD_HEADER,
   checkNewPassword,
   MISSING_IMAGES_HEADER,
-} from '../../../rules/backup-file.ts'
+} from '../../../rules/data/backup-file.ts'
 import { REPORT_SCHEMA, reportToJson } from '../../backup/report-json.ts'
 import type { BackupUpload } from '../../backup/swarm-backups.ts'
 import { isSet } from '../../query.ts'

@@ -2,7 +2,7 @@
 import { refusal } from '../../../lib/errors.ts'
 import { getBackupOwner } from '../../../manager/model/volumes/backup-series.ts'
 import { findVolume } from '../../../manager/model/volumes/homes.ts'
-import { getOrigin } from '../../../rules/backup-choice.ts'
+import { getOrigin } from '../../../rules/data/backup-choice.ts'
 import type { ApiRequest } from '../../request.ts'
 import { type Answer, type Api, json, type Route } from '../../route.ts'
 import { BACKUP_FACTS_PROPERTIES, backupFactsToJson } from '../../shape/backup-facts.ts'

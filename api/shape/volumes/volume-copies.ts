@@ -1,6 +1,6 @@
 /** Says where a kept copy comes from, and what a switch to a standby's copy has lost. */
 import type { KeptCopy, VolumeOutcome } from '../../../proto/gen/volumes.ts'
-import { formatLoss } from '../../../rules/loss.ts'
+import { formatLoss } from '../../../rules/data/loss.ts'
 
 export function describeOrigin({ isNewer, isFound, isOfStandby, reason }: KeptCopy): string {
   const found = isOfStandby ? 'found as a standby' : 'found'

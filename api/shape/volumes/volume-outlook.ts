@@ -8,7 +8,7 @@ import { listMissedPaths } from '../../../manager/model/volumes/missed-paths.ts'
 import { getOutlook } from '../../../manager/model/volumes/outlook.ts'
 import type { View } from '../../../manager/store/view.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
-import { formatLoss } from '../../../rules/loss.ts'
+import { formatLoss } from '../../../rules/data/loss.ts'
 
 /** With `partial`, a mount misses data. An `exempt` volume is a cache, or has no data on a node. */
 export const PROTECTIONS = [

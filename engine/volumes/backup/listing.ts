@@ -5,7 +5,7 @@ import {
   type BackupMethod,
   emptyBackupOwner,
 } from '../../../proto/gen/backups.ts'
-import type { DatedBackup } from '../../../rules/backup-retention.ts'
+import type { DatedBackup } from '../../../rules/data/backup-retention.ts'
 import type { Repository } from './repository.ts'
 
 const TAG = 'tsswarm'

@@ -1,7 +1,7 @@
 /**
  * Backs up and restores folders with restic (docs/backups.md). A backup has the volume's name as
- * its host, and its marks as tags (`listing.ts`). `rules/backup-choice.ts` chooses the backup for a
- * restore, and `rules/backup-retention.ts` those that expire.
+ * its host, and its marks as tags (`listing.ts`). `rules/data/backup-choice.ts` chooses the backup for a
+ * restore, and `rules/data/backup-retention.ts` those that expire.
  * `swarm-files.ts` has what differs for the backups of swarms.
  */
 import { readdir, rm } from 'node:fs/promises'
@@ -14,8 +14,8 @@ import type { Log } from '../../../lib/log.ts'
 import { type BackupFacts, emptyBackupFacts } from '../../../proto/gen/backups.ts'
 import type { StoredBackup } from '../../../proto/gen/container-streams.ts'
 import type { BackupAccess } from '../../../proto/gen/volumes.ts'
-import { BACKUP_ID_LENGTH, chooseBackup, getOrigin } from '../../../rules/backup-choice.ts'
-import { listExpired } from '../../../rules/backup-retention.ts'
+import { BACKUP_ID_LENGTH, chooseBackup, getOrigin } from '../../../rules/data/backup-choice.ts'
+import { listExpired } from '../../../rules/data/backup-retention.ts'
 import type { Programs } from '../../runtime/programs.ts'
 import type { JobOptions } from '../../runtime/volume-data.ts'
 import type {

@@ -5,7 +5,7 @@
 import type { BackupOwner, RestoreTerms } from '../../../proto/gen/backups.ts'
 import type { BackupRetention } from '../../../proto/gen/specs.ts'
 import { emptyBackupStatus, type SwarmVolume } from '../../../proto/gen/volumes.ts'
-import { describeLiveRefusal } from '../../../rules/backup-choice.ts'
+import { describeLiveRefusal } from '../../../rules/data/backup-choice.ts'
 import type { View } from '../../store/view.ts'
 import { DATA_SAFETY_SINCE, supportsVersion } from '../cluster-version.ts'
 

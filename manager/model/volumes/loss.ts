@@ -1,7 +1,7 @@
 /** Computes an upper bound of what a switch to a standby loses (docs/volumes.md). */
 import type { Task } from '../../../proto/gen/objects.ts'
 import type { Standby, SwarmVolume } from '../../../proto/gen/volumes.ts'
-import { getKillAfterMs } from '../../../rules/fence.ts'
+import { getKillAfterMs } from '../../../rules/data/fence.ts'
 import { NEWEST_SNAPSHOT } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
 import { getStopGraceMs, STOP_MARGIN_MS } from '../disconnect.ts'

@@ -6,7 +6,7 @@ import {
   type Standby,
   type SwarmVolume,
 } from '../../../proto/gen/volumes.ts'
-import { formatLoss } from '../../../rules/loss.ts'
+import { formatLoss } from '../../../rules/data/loss.ts'
 import type { View } from '../../store/view.ts'
 import type { Stamp } from '../task.ts'
 import { isNodeUp, nameOfNodeId } from './homes.ts'

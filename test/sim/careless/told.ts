@@ -6,7 +6,7 @@
 import type { View } from '../../../manager/store/view.ts'
 import type { Notice } from '../../../proto/gen/notify.ts'
 import type { SwarmVolume, VolumeOutcome } from '../../../proto/gen/volumes.ts'
-import { formatLoss } from '../../../rules/loss.ts'
+import { formatLoss } from '../../../rules/data/loss.ts'
 import { describeVolume } from '../checkers/volume-facts.ts'
 import type { History } from '../volumes/writes.ts'
 import type { Host } from './host.ts'

@@ -6,7 +6,7 @@
 import type { JobReport } from '../../../agent/volumes.ts'
 import { type BackupFacts, emptyBackupFacts, emptyBackupOwner } from '../../../proto/gen/backups.ts'
 import type { VolumeOrder } from '../../../proto/gen/volumes.ts'
-import { chooseBackup } from '../../../rules/backup-choice.ts'
+import { chooseBackup } from '../../../rules/data/backup-choice.ts'
 import { NEWEST_SNAPSHOT } from '../../../rules/volume-settings.ts'
 import type { Copy, Mark } from './disk.ts'
 import type { VolumeHost } from './host.ts'

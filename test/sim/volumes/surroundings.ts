@@ -1,6 +1,6 @@
 /** What the volumes of a simulated host need from their cluster. `H` is the type of the hosts. */
 import type { Task } from '../../../proto/gen/objects.ts'
-import type { MarkedBackup } from '../../../rules/backup-choice.ts'
+import type { MarkedBackup } from '../../../rules/data/backup-choice.ts'
 import type { Schedule } from '../schedule.ts'
 import type { Copy, Snapshot } from './disk.ts'
 import type { History } from './writes.ts'

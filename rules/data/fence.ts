@@ -1,5 +1,5 @@
 /** The times of a fence that nodes, managers and commands must agree on (docs/disconnect.md). */
-import { SECOND_MS } from '../lib/clock.ts'
+import { SECOND_MS } from '../../lib/clock.ts'
 
 const GRACE_MIN_MS = 2 * SECOND_MS
 /** How long the managers wait for a daemon that restarts. */

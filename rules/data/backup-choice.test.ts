@@ -1,6 +1,6 @@
 /** Tests which backup a restore takes, and when it asks the user. */
 import { expect, test } from 'vitest'
-import { emptyRestoreTerms, type RestoreTerms } from '../proto/gen/backups.ts'
+import { emptyRestoreTerms, type RestoreTerms } from '../../proto/gen/backups.ts'
 import { chooseBackup, type MarkedBackup } from './backup-choice.ts'
 
 const OWNER = { swarmId: 'ours', volumeId: 'v1', series: 0, isContinued: false }

@@ -8,7 +8,7 @@ import {
   type BackupOwner,
   emptyBackupOwner,
   type RestoreTerms,
-} from '../proto/gen/backups.ts'
+} from '../../proto/gen/backups.ts'
 
 export type MarkedBackup = BackupMarks & { readonly id: string; readonly owner: BackupOwner }
 

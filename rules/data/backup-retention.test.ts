@@ -1,6 +1,6 @@
 /** Tests which backups a new backup displaces. */
 import { expect, test } from 'vitest'
-import { emptyBackupRetention } from '../proto/gen/specs.ts'
+import { emptyBackupRetention } from '../../proto/gen/specs.ts'
 import { type DatedBackup, listExpired } from './backup-retention.ts'
 
 const OWNER = { swarmId: 'ours', volumeId: 'v1', series: 0, isContinued: false }

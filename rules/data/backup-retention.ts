@@ -1,6 +1,6 @@
 /** Decides which backups of a volume its retention gives up (docs/backups.md). */
-import { DAY_MS } from '../lib/clock.ts'
-import type { BackupRetention } from '../proto/gen/specs.ts'
+import { DAY_MS } from '../../lib/clock.ts'
+import type { BackupRetention } from '../../proto/gen/specs.ts'
 import { getOrigin, type MarkedBackup } from './backup-choice.ts'
 
 export type DatedBackup = MarkedBackup & {

@@ -1,5 +1,5 @@
 /** Defines the rules by which clients and daemons exchange a backup file of the swarm. */
-import { refusal } from '../lib/errors.ts'
+import { refusal } from '../../lib/errors.ts'
 
 /** The request header with the password in base64. No log records it. */
 export const BACKUP_PASSWORD_HEADER = 'Tsswarm-Backup-Password'
