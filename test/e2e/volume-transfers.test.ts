@@ -1,6 +1,7 @@
 /** Copies volumes between the stores of several nodes, with the real rsync and btrfs. */
 import { describe, expect, test, vi } from 'vitest'
 import type { VolumeExchange } from '../../engine/runtime/volume-sharing.ts'
+import { readRoom } from '../../engine/volumes/data/room.ts'
 import { MIB } from '../../lib/amount.ts'
 import { refusal } from '../../lib/errors.ts'
 import { NEWEST_SNAPSHOT } from '../../rules/volume-settings.ts'
@@ -125,6 +126,17 @@ test('a disk that fills during a copy gives a clear error', async () => {
   source.sh(BIG)
 
   await expect(target.copy(source, {})).rejects.toThrow('there is no space left for the volume')
+})
+
+test('the free room counts writes that btrfs has not committed yet', async () => {
+  const node = await new VolumeNode('a').create(true)
+  await node.run({ kind: 'measure', epoch: 1, sizeBytes: 512 * MIB })
+  const folder = `${node.directory}/${node.list('pools/db/*').join()}`
+  const pool = { name: NAME, folder, root: `${folder}/root`, image: `${folder}/image` }
+
+  node.sh('fallocate -l 320m old; sync -f .; fallocate -l 30m new')
+
+  expect((await readRoom({ run: runProgram }, pool)).freeBytes).toBeLessThan(162 * MIB)
 })
 
 test('a volume that is larger than its size does not get snapshots', async () => {
@@ -285,20 +297,6 @@ describe('a standby', () => {
       if (how === 'stalls') expect(await first).toContain('no room for snapshots')
     },
   )
-
-  test('gives way to writes that btrfs has not counted yet', async () => {
-    const a = await new VolumeNode('a').create(true)
-    const sizeBytes = 2 * SIZE_BYTES
-    await a.run({ kind: 'measure', epoch: 1, sizeBytes })
-    await new VolumeNode('b').copy(a, round('s1'))
-    a.sh('fallocate -l 290m old; sync -f .')
-    await a.data.relieve()
-    expect(a.list(SNAPSHOTS)).toHaveLength(1)
-
-    a.sh('fallocate -l 130m new')
-    await a.data.relieve()
-    expect(a.list(SNAPSHOTS)).toEqual([])
-  })
 
   test('ignores and deletes the partial snapshot that a crash has left', async () => {
     const a = await new VolumeNode('a').create(true)
