@@ -42,7 +42,7 @@ boot() {
       exec /lib/systemd/systemd --unit=multi-user.target --log-target=null
     ' >/dev/null 2>&1 &
   until_true test -S /run/systemd/private
-  systemd=$(cat $CGROUP/init.scope/cgroup.procs)
+  systemd=$(head -n 1 $CGROUP/init.scope/cgroup.procs)
   inside systemctl is-system-running --wait >/dev/null
 }
 `
