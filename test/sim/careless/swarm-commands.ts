@@ -119,7 +119,11 @@ function restore(operator: Operator): void {
   host.kill()
   swarm.told.loseState()
   for (const name of shop.names) {
-    const held = survivors.flatMap((each) => listData(each, name)).map(({ history }) => history)
+    // A snapshot whose partners have not arrived would give a task two moments.
+    const held = survivors
+      .flatMap((each) => listData(each, name))
+      .filter((data) => !('moment' in data) || data.moment.underWay.size === 0)
+      .map(({ history }) => history)
     swarm.told.state(name, { kind: 'restore', survivors, held })
   }
   host.startAs(id)
