@@ -48,7 +48,8 @@ test('every new field and value in a spec has its cluster version', () => {
   const found = roots.flatMap((name) => [...listNew(name, { kind: 'message', name, file: '' })])
 
   expect(found.toSorted()).toEqual(Object.keys(NEW_FIELDS).toSorted())
-  for (const { since } of Object.values(NEW_FIELDS)) expect([3, 4, CLUSTER_VERSION]).toContain(since)
+  for (const { since } of Object.values(NEW_FIELDS))
+    expect([3, 4, CLUSTER_VERSION]).toContain(since)
 })
 
 test.each<[string | undefined, Parameters<typeof specOf>[0]]>([

@@ -272,7 +272,10 @@ test('a service waits for its database, a completed job stays done, and others s
 
 describe('the new host', () => {
   const asN1 = {
-    description: { hostname: 'n1', volumeSupport: { ...holding('data'), restic: true, copies: [] } },
+    description: {
+      hostname: 'n1',
+      volumeSupport: { ...holding('data'), restic: true, copies: [] },
+    },
   }
 
   test('is the only member, in an epoch that no survivor has seen', () => {

@@ -36,9 +36,7 @@ import { newLocalPrograms } from '../local-programs.ts'
 export const NAME = 'db'
 export const SIZE_BYTES: number = 256 * MIB
 
-export type NodeSetup = Partial<
-  Pick<NodeVolumeDataOptions, 'exec' | 'host' | 'provideImage'>
-> &
+export type NodeSetup = Partial<Pick<NodeVolumeDataOptions, 'exec' | 'host' | 'provideImage'>> &
   Pick<VolumeStoreOptions, 'engine'> & {
     readonly backups?: Partial<NodeVolumeDataOptions['backups']>
     readonly listing?: NodeVolumeDataOptions['engine']
