@@ -106,7 +106,11 @@ export class Group {
   }
 
   /** `caller` gets no answer if the leader fails, and the write has no effect then. */
-  write(body: WriteRequest['body'], caller: Caller<WriteReply>, who = localCaller): void {
+  write(
+    body: WriteRequest['body'],
+    caller: Caller<WriteReply>,
+    who: WriteRequest['caller'] = localCaller,
+  ): void {
     const id = ++this.#sequence
     if (this.#leader === undefined) caller(NO_LEADER)
     else this.#writes.set(id, caller)
