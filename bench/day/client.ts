@@ -1,19 +1,9 @@
-/**
- * The shop's customers. Ten times a second, they read a page and write a row to each database,
- * without waiting for earlier answers. As a browser does with the addresses of a name, they try the
- * next host if one takes no connection. They never send a request twice.
- */
-import { once } from 'node:events'
-import { request } from 'node:http'
-import { connect, type Socket } from 'node:net'
-import { text } from 'node:stream/consumers'
+/** Collects the results of the requests of `customers.ts`, and reads the shop's rows back. */
+import { Worker } from 'node:worker_threads'
 import { waitFor } from '../../deploy/quickstart/cluster.ts'
+import { send } from './request.ts'
 import { type Call, TABLES, type Table } from './tally.ts'
 
-const PORT = 8_080
-const PAUSE_MS = 100
-const CONNECT_MS = 250
-const ANSWER_MS = 5_000
 const WAIT_MS = 180_000
 const STEADY_CALLS = 60
 
@@ -21,8 +11,7 @@ export class Client {
   /** The requests that have ended, in that order. */
   readonly calls: Call[] = []
   readonly #addresses: readonly string[]
-  #timer: NodeJS.Timeout | undefined
-  #count = 0
+  #customers: Worker | undefined
 
   constructor(addresses: readonly string[]) {
     this.#addresses = addresses
@@ -30,14 +19,14 @@ export class Client {
 
   async start(): Promise<void> {
     await this.#insist('PUT', '/tables')
-    this.#timer = setInterval(() => {
-      const id = ++this.#count
-      for (const target of ['page', ...TABLES] as const) void this.#record(target, id)
-    }, PAUSE_MS)
+    this.#customers = new Worker(new URL('customers.ts', import.meta.url), {
+      argv: [...this.#addresses],
+    })
+    this.#customers.on('message', (call: Call) => this.calls.push(call))
   }
 
   stop(): void {
-    clearInterval(this.#timer)
+    void this.#customers?.terminate()
   }
 
   /** Waits until the requests of two seconds have all succeeded. */
@@ -59,45 +48,7 @@ export class Client {
 
   #insist(method: string, path: string): Promise<string> {
     return waitFor(`${method} ${path}`, WAIT_MS, () =>
-      this.#send(method, path).catch(() => undefined),
+      send(this.#addresses, method, path).catch(() => undefined),
     )
-  }
-
-  async #record(target: Call['target'], id: number): Promise<void> {
-    const error = await this.#send(target === 'page' ? 'GET' : 'PUT', `/${target}/${id}`).then(
-      () => undefined,
-      String,
-    )
-    this.calls.push({ target, id, endMs: Date.now(), error })
-  }
-
-  async #send(method: string, path: string): Promise<string> {
-    const socket = await this.#connect()
-    const signal = AbortSignal.timeout(ANSWER_MS)
-    return new Promise((resolve, reject) => {
-      request({ method, path, signal, createConnection: () => socket }, (response) =>
-        text(response).then(
-          (body) => (response.statusCode === 200 ? resolve(body) : reject(new Error(body))),
-          reject,
-        ),
-      )
-        .on('error', reject)
-        .end()
-    })
-  }
-
-  async #connect(): Promise<Socket> {
-    const first = this.#count % this.#addresses.length
-    const hosts = [...this.#addresses.slice(first), ...this.#addresses.slice(0, first)]
-    for (const host of [...hosts, ...hosts]) {
-      const socket = connect(PORT, host)
-      try {
-        await once(socket, 'connect', { signal: AbortSignal.timeout(CONNECT_MS) })
-        return socket
-      } catch {
-        socket.destroy()
-      }
-    }
-    throw new Error('no host takes a connection')
   }
 }
