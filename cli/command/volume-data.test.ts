@@ -104,8 +104,8 @@ describe('status', () => {
       Problems:
        volume shop_files lives on alpha, which is down:
         start that node, or switch to its standby with 'tsswarm volume promote shop_files'
-       beta keeps a diverged copy of volume shop_files, which may hold writes that the current copy lacks:
-        switch to it with 'tsswarm volume adopt shop_files beta', or delete it with 'tsswarm volume discard shop_files beta'
+       beta keeps a diverged copy (1) of volume shop_files, which may hold writes that the current copy lacks:
+        switch to it with 'tsswarm volume adopt shop_files beta --copy 1', or delete it with 'tsswarm volume discard shop_files beta --copy 1'
       Standbys:
        beta: the copy is 4s old
       Kept copies:

@@ -216,6 +216,18 @@ test.each<[string, (swarm: Swarm) => unknown, boolean, boolean]>([
   ])
 })
 
+test('a repository that had to be created again is a problem, and needs a new check', () => {
+  const swarm = new Swarm()
+  swarm.facts = { isFirst: true }
+  swarm.pass(HOUR_MS)
+  expect(swarm.problems()).toBe('')
+
+  swarm.ask(BACK_UP)
+
+  expect(swarm.problems()).toContain('the earlier backups of volume data were missing')
+  expect(swarm.volume().backups?.checkedWallMs).toBe(0)
+})
+
 describe('a restore', () => {
   test("passes the user's consent on, says what it took, and warns of the other volumes", () => {
     const swarm = new Swarm({ command: ['dump'] }, { mounts: ['data', 'logs'] })

@@ -31,9 +31,11 @@ export function withBackupResult(
     const failures = backups.failures + 1
     return { ...volume, backups: { ...backups, failedWallMs: wallMs, error, failures } }
   }
-  const { method, isEmpty, place, count, oldestWallMs } = operation.facts ?? emptyBackupFacts
+  const { method, isEmpty, place, count, oldestWallMs, isFirst } =
+    operation.facts ?? emptyBackupFacts
+  const hasVanished = isFirst && backups.repository === repository
   // The trial restore of an empty backup says nothing about the first one with data.
-  const isNew = backups.repository !== repository || (backups.isEmpty && !isEmpty)
+  const isNew = isFirst || backups.repository !== repository || (backups.isEmpty && !isEmpty)
   const before = isNew ? { ...backups, ...UNCHECKED } : backups
   const isUnchecked = before.checkedWallMs + before.checkDueWallMs === 0
   const isRepair = before.checkError !== '' && operation.cause === 'request'
@@ -42,6 +44,7 @@ export function withBackupResult(
     succeededWallMs: operation.startedWallMs,
     snapshot: operation.snapshot,
     repository,
+    vanishedWallMs: hasVanished ? wallMs : before.vanishedWallMs,
   }
   const described = { method, isEmpty, place, count, oldestWallMs }
   const checkDueWallMs = needsCheck ? wallMs + CHECK_DELAY_MS : before.checkDueWallMs

@@ -106,7 +106,11 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
       else await this.#removals.forget(repository, access, owner.volumeId, ids)
       const left = backups.filter((each) => !expired.includes(each))
       const place = await readPlace(access.repository, this.#host.cacheDirectory)
-      return { snapshot, bytes, facts: { ...toFacts(made, left), place } }
+      return {
+        snapshot,
+        bytes,
+        facts: { ...toFacts(made, left), place, isFirst: backups.length === 1 },
+      }
     })
   }
 

@@ -2,7 +2,7 @@
  * Finds the backups of a volume that have not failed, but would not bring its data back.
  * `problems.ts` reports them, beside the failed and the overdue ones.
  */
-import { HOUR_MS } from '../../../lib/clock.ts'
+import { DAY_MS, HOUR_MS } from '../../../lib/clock.ts'
 import type { RepositoryPlace } from '../../../proto/gen/backups.ts'
 import { emptyBackupStatus, type SwarmVolume } from '../../../proto/gen/volumes.ts'
 import type { View } from '../../store/view.ts'
@@ -44,6 +44,17 @@ const checkEmpty: Check = (_view, volume) => {
   ]
 }
 
+/** Nothing can repair this, so it is listed for a day. */
+const checkVanished: Check = (_view, { name, backups }, wallMs) => {
+  if (!backups?.vanishedWallMs || wallMs > backups.vanishedWallMs + DAY_MS) return []
+  return [
+    problem(
+      `the earlier backups of volume ${name} were missing from their repository`,
+      'unless you have deleted them, check that every node reaches the same folder or bucket',
+    ),
+  ]
+}
+
 const checkPlace: Check = (_view, volume) => {
   const { repository, place } = volume.backups ?? emptyBackupStatus
   return hasOwnBackup(volume) ? listMisplaced(`volume ${volume.name}`, repository, place) : []
@@ -67,6 +78,7 @@ const checkTrial: Check = (view, volume, wallMs) => {
 export const BACKUP_CHECKS: Readonly<Record<string, Check>> = {
   'hanging-backup': checkHanging,
   'empty-backup': checkEmpty,
+  'vanished-backups': checkVanished,
   'misplaced-backup': checkPlace,
   'backup-check': checkTrial,
 }

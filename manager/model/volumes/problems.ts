@@ -17,7 +17,7 @@ import { getState } from '../task.ts'
 import { BACKUP_CHECKS } from './backup-problems.ts'
 import { findDueWallMs, isBackupOverdue } from './backups.ts'
 import { isInDoubt, isUpToDate } from './copies.ts'
-import { describeDoubt } from './doubt.ts'
+import { describeDoubt, formatAdoption } from './doubt.ts'
 import {
   findNodeVolume,
   isHomeLost,
@@ -424,31 +424,24 @@ const checkSpace: Check = (_view, { name, usage }) => {
 const checkDiverged: Check = (view, volume, wallMs) => {
   const { name, copies } = volume
   const reportedId = findReplacement(view, volume, wallMs)?.fromNodeId
-  const kept = new Set(
-    copies
-      .filter(
-        ({ reason, untilMs, isNewer }) =>
-          reason === 'diverged' && untilMs === undefined && !isNewer,
-      )
-      .map(({ nodeId }) => nodeId),
+  const kept = copies.filter(
+    ({ nodeId, reason, untilMs, isNewer }) =>
+      reason === 'diverged' && untilMs === undefined && !isNewer && nodeId !== reportedId,
   )
-  const adopt = (node: string): string => `switch to it with 'tsswarm volume adopt ${name} ${node}'`
   return [
-    ...[...kept]
-      .filter((id) => id !== reportedId)
-      .map((id) => nameOfNodeId(view, id))
-      .map((node) =>
-        warning(
-          `${node} keeps a diverged copy of volume ${name}, which may hold writes that the current copy lacks`,
-          `${adopt(node)}, or delete it with 'tsswarm volume discard ${name} ${node}'`,
-        ),
-      ),
+    ...kept.map((copy) => {
+      const node = nameOfNodeId(view, copy.nodeId)
+      return warning(
+        `${node} keeps a diverged copy (${copy.epoch}) of volume ${name}, which may hold writes that the current copy lacks`,
+        `switch to it with ${formatAdoption(view, volume, copy)}, or delete it with 'tsswarm volume discard ${name} ${node} --copy ${copy.epoch}'`,
+      )
+    }),
     ...listStrangers(view, volume)
       .map(nameOfNode)
       .map((node) =>
         warning(
           `${describeHome(view, volume)}, but ${node} has a diverged copy with the same name that no task uses`,
-          `${adopt(node)}, or delete it with 'tsswarm volume rm ${name}' on ${node}`,
+          `switch to it with 'tsswarm volume adopt ${name} ${node}', or delete it with 'tsswarm volume rm ${name}' on ${node}`,
         ),
       ),
   ]
