@@ -139,6 +139,7 @@ export class ClusterIndex {
    */
   drop(group: Group): void {
     const { service } = group
+    if (!service.groups.includes(group)) return
     service.groups =
       service.groups.length === 1 ? NO_GROUPS : service.groups.filter((other) => other !== group)
     this.#forget(service)

@@ -67,8 +67,6 @@ export class FenceChecker {
   /** The agent processes whose hosts shut down. */
   readonly #shuttingDown: Set<string> = new Set()
   readonly #contacts: Map<string, Contact> = new Map()
-  /** The time of each host's last contact with the managers, by any of its agent processes. */
-  readonly #contactMs: Map<string, number> = new Map()
   /**
    * The tasks that an agent began to stop because it lost contact with the managers, keyed as `node
    * task`. The agent finishes stopping them even if it regains contact.
@@ -148,16 +146,11 @@ export class FenceChecker {
     }
     if (contact.isTold && contact.pendingMs !== undefined)
       contact.lastMs = Math.max(contact.lastMs ?? 0, contact.pendingMs)
-    if (contact.lastMs !== undefined) this.#contactMs.set(id, contact.lastMs)
   }
 
   /** Allows this agent process to stop its fenced tasks, because its host shuts down. */
   shutsDown({ instance }: Process): void {
     this.#shuttingDown.add(instance)
-  }
-
-  contactMs(nodeId: string): number {
-    return this.#contactMs.get(nodeId) ?? 0
   }
 
   /**
