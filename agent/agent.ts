@@ -28,6 +28,7 @@ import type {
 import type { Health, Network, NodeDescription, Task } from '../proto/gen/objects.ts'
 import { emptyVolumeOrders, type VolumeOrders } from '../proto/gen/volumes.ts'
 import { GOODBYE_ANSWER_MS } from '../rules/data/fence.ts'
+import { listVolumeMounts } from '../rules/volume-mounts.ts'
 import { DurableState } from './durable-state.ts'
 import { getKeeperTimes, type KeeperTimes, listLossLimits, withGraceLeft } from './fence-times.ts'
 import { HostShutdown } from './host-shutdown.ts'
@@ -410,6 +411,14 @@ export class Agent {
    */
   listContainers(): readonly Task[] {
     return this.#worker.listContainers()
+  }
+
+  /** Returns the names of the volumes that fail over by themselves if this node goes. */
+  listFailingOver(): readonly string[] {
+    const mounts = this.#worker.listFenced().flatMap(({ task }) => listVolumeMounts(task))
+    return this.#lossLimits
+      .map(({ name }) => name)
+      .filter((name) => mounts.some((each) => each.name === name))
   }
 
   /** A task is in this list before `ready()` returns the operation that starts it. */

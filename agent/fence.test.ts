@@ -257,3 +257,14 @@ test.each([
 
   expect(host.agent.listContainers()).toMatchObject([{ status: expected }])
 })
+
+test('a node leaves the swarm although its fence runs out while the task stops', () => {
+  const host = running([fenced('t1')])
+  host.step({ kind: 'leave' })
+  live(host, STOP_AFTER_MS + 1_000)
+
+  host.done('stop t1')
+  host.done('remove t1')
+
+  expect(host.log.at(-1)).toBe('done')
+})

@@ -452,10 +452,13 @@ export class Worker {
     if (!this.#isAdopted) return effects
     for (const entry of [...this.#busy].sort(bySequence)) {
       if (this.#gone.has(entry.record.task.id)) continue
+      // A node that leaves never has contact again, and must still remove its stopped tasks.
+      const isToRemove = this.#isLeaving && planFence(entry.record, now.wallMs) === undefined
       // Stop a task that has run too long without contact with the managers. Do this even right
       // after startup, before the agent has connected to a manager. The task's time limit may have
       // expired while the daemon was down.
-      if (isCutOff(entry.record, contactAgeMs)) this.#fence(entry, effects, now)
+      if (isToRemove) this.#proceed(entry, effects, now)
+      else if (isCutOff(entry.record, contactAgeMs)) this.#fence(entry, effects, now)
       else if (this.#endingWithHost?.has(entry)) this.#fence(entry, effects, now)
       else if (this.#mayStartOrStop) {
         this.#proceed(entry, effects, now)

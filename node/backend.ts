@@ -270,6 +270,12 @@ export class NodeBackend implements Backend {
       if (node.state === 'error' && !force) throw new SwarmError('unavailable', node.error)
       if (node.manager !== undefined && !force)
         throw new SwarmError('unavailable', this.#leaveWarning())
+      const [volume] = node.agent?.listFailingOver() ?? []
+      if (volume !== undefined && !force)
+        throw new SwarmError(
+          'failed-precondition',
+          `volume ${volume} lives on this node, and would fail over without its last writes: drain the node first with 'tsswarm node update --availability drain NODE', or leave with --force`,
+        )
     })
   }
 

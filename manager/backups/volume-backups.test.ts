@@ -229,6 +229,17 @@ test('a repository that had to be created again is a problem, and needs a new ch
 })
 
 describe('a restore', () => {
+  test('that fails brings the check of the backups forward', () => {
+    const swarm = new Swarm()
+    swarm.pass(HOUR_MS)
+    swarm.failing.set('restore', 'no repository').set('check', 'no repository')
+
+    restore(swarm)
+    swarm.pass(MINUTE_MS)
+
+    expect(swarm.problems()).toContain('failed their check')
+  })
+
   test("passes the user's consent on, says what it took, and warns of the other volumes", () => {
     const swarm = new Swarm({ command: ['dump'] }, { mounts: ['data', 'logs'] })
     swarm.facts = { method: 'live', wallMs: 7 }

@@ -288,7 +288,7 @@ test.each<[string, Scene, RegExp]>([
   ],
   [
     'a service that cannot share the home',
-    { volume: { otherServiceIds: ['db'] } },
+    { volume: { ...set({ singleWriter: false }), otherServiceIds: ['db'] } },
     /^warning .* service db cannot be bound/,
   ],
   ['a home without rsync', { h1: has({ rsync: false }) }, /^warning h1 lacks rsync/],

@@ -9,6 +9,7 @@ import {
 } from '../../proto/gen/volumes.ts'
 import { knowsBackupMarks, withNewSeries } from '../model/volumes/backup-series.ts'
 import { getCheckEveryMs, getRetryPauseMs } from '../model/volumes/backups.ts'
+import { findVolume } from '../model/volumes/homes.ts'
 import type { View } from '../store/view.ts'
 import type { Moment } from './step.ts'
 
@@ -50,6 +51,19 @@ export function withBackupResult(
   const checkDueWallMs = needsCheck ? wallMs + CHECK_DELAY_MS : before.checkDueWallMs
   const cleared = { failedWallMs: 0, error: '', failures: 0 }
   return { ...volume, backups: { ...before, ...made, ...described, ...cleared, checkDueWallMs } }
+}
+
+/** A failed restore casts doubt on its source's backups, so their check is brought forward. */
+export function withCheckAfter(
+  { view, wallMs }: Moment,
+  { kind, sourceName, backup, error }: VolumeOperation,
+  failed: readonly SwarmVolume[],
+): readonly SwarmVolume[] {
+  const source = failed.find(({ name }) => name === sourceName) ?? findVolume(view, sourceName)
+  if (kind !== 'restore' || error === '' || !source?.backups?.checkedWallMs) return failed
+  if (source.backups.repository !== backup?.destination?.repository) return failed
+  const backups = { ...source.backups, checkDueWallMs: wallMs + CHECK_DELAY_MS }
+  return [...failed.filter((each) => each !== source), { ...source, backups }]
 }
 
 export function withCheckResult(

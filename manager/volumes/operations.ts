@@ -39,7 +39,7 @@ import { isDrainOver } from '../orchestrator/draining-tasks.ts'
 import { getFencedUntilMs } from '../orchestrator/lost-tasks.ts'
 import type { Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
-import { withBackupResult, withSeriesAfter } from './backup-results.ts'
+import { withBackupResult, withCheckAfter, withSeriesAfter } from './backup-results.ts'
 import { withReplacedData } from './replaced-copies.ts'
 import type { Moment, Step, StepResult } from './step.ts'
 
@@ -108,7 +108,10 @@ export const advanceOperation: Step = (round, { operation }) => {
   if (operation.kind === 'backup' && isShuttingDown(round.view, operation.nodeId))
     return { volumes: members.map((member) => abandonOperation(round, member)) }
   const error = members.map((member) => findError(round.view, member)).find(Boolean)
-  if (error !== undefined) return { volumes: members.map((each) => fail(round, each, error)) }
+  if (error !== undefined) {
+    const failed = members.map((each) => fail(round, each, error))
+    return { volumes: error === CANCELLED ? failed : withCheckAfter(round, operation, failed) }
+  }
   if (operation.phase === 'stopping') return awaitStop(round, members)
   const isDone = ({ operation }: Member): boolean =>
     operation.isStepDone || findOperationJob(operation) === undefined

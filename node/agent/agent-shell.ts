@@ -155,6 +155,10 @@ export class AgentShell implements LoopPart {
     return this.#agent.listRunning()
   }
 
+  listFailingOver(): readonly string[] {
+    return this.#agent.listFailingOver()
+  }
+
   listContainers(): readonly Task[] {
     return this.#agent.listContainers()
   }

@@ -332,7 +332,7 @@ const checkFailover: Check = (view, volume, wallMs) => {
   if (typeof plan !== 'string') return []
   const advice = keepsQuorumWithout(view, volume.nodeId)
     ? 'let the standby take tasks, and check the disks and the network of both nodes'
-    : `run three managers, or move the volume to a worker with 'tsswarm volume move ${volume.name} NODE'`
+    : `have at least three managers up, or move the volume to a worker with 'tsswarm volume move ${volume.name} NODE'`
   return [problem(`${start} ${plan}`, advice)]
 }
 
