@@ -67,7 +67,7 @@ function editSettings(stored: JsonObject, flags: Flags, first: string): JsonObje
 function formatSchedule(schedule: Json, nowMs: number): string {
   if (at(schedule, 'Settings') === undefined)
     return [
-      "The swarm has no scheduled backups. Set them up with 'tsswarm backup schedule --to …'.",
+      "The swarm has no scheduled backups of its own state; volumes have their own schedules. Set them up with 'tsswarm backup schedule --to …'.",
       ...(flagAt(schedule, 'Paused')
         ? [`The backups of volumes are paused, because ${PAUSED}.`]
         : []),

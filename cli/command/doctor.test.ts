@@ -39,7 +39,8 @@ function saved(part: Partial<BackupStatus> = {}): Part {
 
 const BARE = '1 volume has no standby or backup'
 const WEEK = '7 backups, the oldest from 6 days ago'
-const PROMOTE = 'you lose at most 5s of writes; you must promote the standby on beta'
+const PROMOTE =
+  'you lose at most 5s of writes; you must recover the managers, and promote the standby on beta'
 const RESTORE = 'you lose at most 1h of writes; you must restore the backup'
 
 test.each<[string, Part, string, string, string]>([

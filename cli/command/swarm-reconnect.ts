@@ -18,6 +18,10 @@ export const reconnectCommand: CommandSpec = {
     else
       for (const manager of found)
         world.print(`Found manager ${textAt(manager, 'NodeID')} at ${textAt(manager, 'Addr')}.`)
+    if (found.length > 0 && !flags.has('json'))
+      world.warn(
+        "Check with 'tsswarm node ls' on a manager that this node becomes ready. A restored swarm does not know a node that joined after its backup.",
+      )
     const count = new Set(args.map((addr) => addr.replace(DEFAULT_PORT, ''))).size
     if (found.length < count)
       world.warn(

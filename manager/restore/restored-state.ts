@@ -235,7 +235,16 @@ function changeVolume(volume: SwarmVolume, { host, old, wallMs, search }: Restor
     jobs: [],
     failures: [],
     hindrance: '',
-    backups: backups && { ...backups, scheduledWallMs: 0, failedWallMs: 0, error: '' },
+    // Retention may have removed the backups that were known and checked.
+    backups: backups && {
+      ...backups,
+      scheduledWallMs: 0,
+      failedWallMs: 0,
+      error: '',
+      count: 0,
+      oldestWallMs: 0,
+      checkedWallMs: 0,
+    },
   }
   return { kind: 'update', table: 'volumes', object }
 }

@@ -7,7 +7,7 @@ import { emptySwarmVolume, type KeptCopy, type SwarmVolume } from '../../proto/g
 import { NEWEST_SNAPSHOT } from '../../rules/volume-settings.ts'
 import { listsAllCopies, newDivergedCopy } from '../model/volumes/copies.ts'
 import { withUntidy } from '../model/volumes/home-change.ts'
-import { isHomeLost, isNodeUp } from '../model/volumes/homes.ts'
+import { isHomeLost, isNodeUp, nameOfNodeId } from '../model/volumes/homes.ts'
 import type { View } from '../store/view.ts'
 import type { ListedCopy } from './copy-index.ts'
 import type { Moment, Step } from './step.ts'
@@ -68,8 +68,17 @@ function withFoundCopies(
       snapshot: isOwn && isOfStandby ? NEWEST_SNAPSHOT : '',
     }
   }
+  // A host that has joined again brings the copies of its former node along.
+  const hasMoved = ({ nodeId, epoch }: KeptCopy): boolean =>
+    !isNodeUp(view, nodeId) &&
+    own.some(
+      (copy) =>
+        copy.kind !== 'standby' &&
+        copy.epoch === epoch &&
+        nameOfNodeId(view, copy.nodeId) === nameOfNodeId(view, nodeId),
+    )
   const copies = [
-    ...stored.copies.filter((copy) => !isGone(view, stored, copy, all)),
+    ...stored.copies.filter((copy) => !hasMoved(copy) && !isGone(view, stored, copy, all)),
     ...found.map(toKept),
   ]
   // Without epochs, `users.ts` removes an object that existed only for its copies.

@@ -40,6 +40,7 @@ import {
 import { listUnended } from '../model/volumes/loss.ts'
 import { UNDER_WAY } from '../model/volumes/placement.ts'
 import { findMixedMoments, listHomeGroup, planPromotion } from '../model/volumes/promotion.ts'
+import { findSharedWriters } from '../model/volumes/shared-writers.ts'
 import { findMissingTool, findUnfitness } from '../model/volumes/targets.ts'
 import { requireVersion } from '../store/change.ts'
 import type { Handle, Handled } from '../store/handler.ts'
@@ -68,8 +69,15 @@ export const handleVolumeChange: Handle<VolumeChange> = (view, request, context)
 function handleAction(moment: Moment, { name, action }: VolumeChange): Handled {
   const { view } = moment
   switch (action?.kind) {
-    case 'set':
-      return store(view, [set(moment, name, action.set)])
+    case 'set': {
+      const volume = set(moment, name, action.set)
+      const shared = findSharedWriters(view, volume)
+      return store(
+        view,
+        [volume],
+        shared?.kind === 'writing' ? [`${shared.cause}: ${shared.fix}`] : [],
+      )
+    }
     case 'move':
       return store(view, move(moment, getVolume(view, name), getNode(view, action.move.nodeId)))
     case 'promote':
@@ -260,9 +268,10 @@ function warnOfStandby(view: View, volume: SwarmVolume): readonly string[] {
 }
 
 function warnOfWriters(view: View, volume: SwarmVolume): readonly string[] {
-  const unfenced = isNodeUp(view, volume.nodeId)
-    ? undefined
-    : findUnfenced(listUnended(view, [volume]))
+  const unfenced =
+    volume.nodeId === '' || isNodeUp(view, volume.nodeId)
+      ? undefined
+      : findUnfenced(listUnended(view, [volume]))
   const home = nameOfNodeId(view, volume.nodeId)
   return unfenced === undefined ? [] : [`${unfenced} on ${home}: make sure that ${home} is off`]
 }

@@ -60,13 +60,13 @@ test.each<Wanted>([
   expect([...count(swarm, 'db'), swarm.reasons('db').length]).toEqual([1, 2])
 })
 
-test('a volume that is declared shared has all replicas at its home', () => {
+test('a volume that is declared shared has all replicas at its home, which is a problem for a database', () => {
   const swarm = new VolumeSwarm()
   swarm.create('db', { ...DB, replicas: 2 })
   swarm.set({ singleWriter: false })
 
   expect(swarm.where('db')).toEqual(['n1', 'n1'])
-  expect(findSharedWriters(swarm.view, swarm.volume())).toBeUndefined()
+  expect(findSharedWriters(swarm.view, swarm.volume())?.cause).toContain('destroys its data')
 })
 
 test('the second replica still waits at a new home that has not reported its files', () => {

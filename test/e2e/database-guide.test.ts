@@ -76,6 +76,12 @@ test('a deployment without the second file keeps the protection and the size', a
   expect(await run('volume', 'status', 'shop_data')).toMatch(/If the home dies now: .*at most/)
 })
 
+test('the home does not leave the swarm without a drain', async () => {
+  const { exitCode, stderr } = await tsswarm(cluster.host(2), ['leave'])
+
+  expect([exitCode, stderr]).toEqual([1, expect.stringContaining('shop_data lives on this node')])
+})
+
 test('Test the backup', async ({ task }) => {
   const output = await guide.follow(task.name)
   const { Backups } = await untilVolume(cluster, 'shop_data', 'to be known', Boolean)

@@ -3,6 +3,7 @@
  * `manager/model/volumes/outlook.ts` judges the standbys and backups. This file adds the volumes
  * without a home, and the data that is not in the volume.
  */
+import { isInDoubt } from '../../../manager/model/volumes/copies.ts'
 import { findNodeVolume } from '../../../manager/model/volumes/homes.ts'
 import { listMissedPaths } from '../../../manager/model/volumes/missed-paths.ts'
 import { getOutlook } from '../../../manager/model/volumes/outlook.ts'
@@ -58,18 +59,21 @@ export function describeOutlook(view: View, volume: SwarmVolume, wallMs: number)
 
 function findOtherAnswer(
   view: View,
-  { id, name, nodeId, settings, users, otherServiceIds, search }: SwarmVolume,
+  volume: SwarmVolume,
 ): readonly [ShownOutlook['Protection'], atRisk: string, ifHomeDies: string] | undefined {
+  const { id, name, nodeId, settings, users, otherServiceIds, copies } = volume
   const perNode = 'each node has its own files, and you lose those of the node that dies'
   if (settings?.perNode) return ['exempt', '', perNode]
   // Every swarm has a node. A caller who may read none must not take the standbys for lost.
   const [anyNode] = view.nodes.list()
   if (anyNode === undefined)
     return ['unknown', 'unknown', 'unknown, because you may not read nodes']
-  if (search !== undefined) return ['unknown', 'unknown', 'unknown until the newest copy is found']
+  if (isInDoubt(volume)) return ['unknown', 'unknown', 'unknown until the newest copy is found']
   const isSpread = id === '' || (users.length === 0 && otherServiceIds.length > 0)
   if (nodeId !== '' && !isSpread) return undefined
   const held = [...view.nodes.list()].flatMap((node) => findNodeVolume(node, name) ?? [])
+  if (held.length === 0 && copies.length > 0)
+    return ['none', 'all data', 'it has no home, and each kept copy is lost with its node']
   if (held.length === 0 && !isSpread) return ['exempt', '', 'it has no home and no data yet']
   return held.some(({ hasOptions }) => hasOptions)
     ? ['unknown', 'unknown', 'it depends on the storage that its driver options name']

@@ -85,5 +85,11 @@ export function formatAdoption(
   { name }: SwarmVolume,
   { nodeId, epoch }: Pick<KeptCopy, 'nodeId' | 'epoch'>,
 ): string {
-  return `'tsswarm volume adopt ${name} ${nameOfNodeId(view, nodeId)} --copy ${epoch}'`
+  return `'tsswarm volume adopt ${name} ${referToNode(view, nodeId)} --copy ${epoch}'`
+}
+
+/** A host that has joined again shares its name with its former node, so a command needs the id. */
+export function referToNode(view: View, nodeId: string): string {
+  const name = nameOfNodeId(view, nodeId)
+  return [...view.nodes.by('hostname', name)].length > 1 ? nodeId : name
 }

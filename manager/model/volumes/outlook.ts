@@ -11,7 +11,7 @@ import type { View } from '../../store/view.ts'
 import type { Stamp } from '../task.ts'
 import { isNodeUp, nameOfNodeId } from './homes.ts'
 import { findWritingMs } from './loss.ts'
-import { forecastLossMs, getStandby, planFailover } from './promotion.ts'
+import { forecastLossMs, getStandby, keepsQuorumWithout, planFailover } from './promotion.ts'
 
 export type Outlook = {
   /** What brings the data back. Only a `failover` needs no command. */
@@ -43,7 +43,9 @@ function describeLoss(
   if (standby !== undefined) {
     const lossMs = forecastLossMs(view, volume, standby, at)
     const node = nameOfNodeId(view, standby.nodeId)
-    const how = automatic ? `${node} takes over` : `you must promote the standby on ${node}`
+    const hasQuorum = !isNodeUp(view, volume.nodeId) || keepsQuorumWithout(view, volume.nodeId)
+    const first = hasQuorum ? '' : 'recover the managers, and '
+    const how = automatic ? `${node} takes over` : `you must ${first}promote the standby on ${node}`
     const loss = `at most ${formatLoss(lossMs)} of writes; ${how}`
     return { rescue: automatic ? 'failover' : 'standby', lossMs, loss }
   }

@@ -17,7 +17,7 @@ import { getState } from '../task.ts'
 import { BACKUP_CHECKS } from './backup-problems.ts'
 import { findDueWallMs, isBackupOverdue } from './backups.ts'
 import { isInDoubt, isUpToDate } from './copies.ts'
-import { describeDoubt, formatAdoption } from './doubt.ts'
+import { describeDoubt, formatAdoption, referToNode } from './doubt.ts'
 import {
   findNodeVolume,
   isHomeLost,
@@ -431,9 +431,14 @@ const checkDiverged: Check = (view, volume, wallMs) => {
   return [
     ...kept.map((copy) => {
       const node = nameOfNodeId(view, copy.nodeId)
+      if (volume.nodeId === '' && volume.otherServiceIds.length === 0)
+        return warning(
+          `volume ${name} has no home, and copy ${copy.epoch} on ${node} may be its only data`,
+          `use it with ${formatAdoption(view, volume, copy)}`,
+        )
       return warning(
         `${node} keeps a diverged copy (${copy.epoch}) of volume ${name}, which may hold writes that the current copy lacks`,
-        `switch to it with ${formatAdoption(view, volume, copy)}, or delete it with 'tsswarm volume discard ${name} ${node} --copy ${copy.epoch}'`,
+        `switch to it with ${formatAdoption(view, volume, copy)}, or delete it with 'tsswarm volume discard ${name} ${referToNode(view, copy.nodeId)} --copy ${copy.epoch}'`,
       )
     }),
     ...listStrangers(view, volume)

@@ -6,13 +6,14 @@ import type { View } from '../../store/view.ts'
 import { getMostReplicas } from '../autoscaling/replicas.ts'
 import { isGlobal } from '../mode.ts'
 import { getState } from '../task.ts'
-import { DECLARED, findWriterLimit, listMounters } from './databases.ts'
+import { DECLARED, findDatabaseByPath, findWriterLimit, listMounters } from './databases.ts'
 import { listUserTasks, mounterOf } from './homes.ts'
 import { adviseOnWriters, areOrdered, listWritten, nameOfSlot, shareFiles } from './writers.ts'
 
 export type SharedWriters = {
   /**
-   * `writing`: the volume allows one writer, but several began before that applied.
+   * `writing`: the volume allows one writer, but several began before that applied, or a
+   * database's replicas share it.
    * `waiting`: it allows one, and the others wait. `undeclared`: nobody has said that sharing is safe.
    */
   readonly kind: 'writing' | 'waiting' | 'undeclared'
@@ -22,7 +23,7 @@ export type SharedWriters = {
 
 export function findSharedWriters(view: View, volume: SwarmVolume): SharedWriters | undefined {
   const { name, settings, users } = volume
-  if (settings?.singleWriter === false) return undefined
+  if (settings?.singleWriter === false) return findReplicatedDatabase(view, volume)
   const limit = findWriterLimit(view, name, [], volume)
   const findPair = (all: readonly Mounter[]): string | undefined => {
     const tasks = all.filter((task) => listWritten(task).includes(name))
@@ -69,6 +70,25 @@ export function findSharedWriters(view: View, volume: SwarmVolume): SharedWriter
     cause: `${pair} can write to volume ${name} at once, which damages a database`,
     fix: `allow one writer with 'tsswarm volume set ${name} --single-writer', or confirm the sharing with --single-writer=false`,
   }
+}
+
+/** Sharing suits a helper beside a database. Two replicas of the database itself destroy its data. */
+function findReplicatedDatabase(view: View, volume: SwarmVolume): SharedWriters | undefined {
+  const { name, users } = volume
+  for (const { serviceId, slot } of users) {
+    const service = view.services.get(serviceId)
+    if (service === undefined || slot > 0 || countAtOnce(service) < 2) continue
+    const task = mounterOf(service, 1)
+    const isOwner = serviceId === users[0]?.serviceId && listWritten(task).includes(name)
+    const database = findDatabaseByPath(task, name) ?? (isOwner ? volume.database : '')
+    if (database !== '')
+      return {
+        kind: 'writing',
+        cause: `volume ${name} holds the files of ${database} but is declared shared, so the replicas of ${task.serviceAnnotations?.name} write to it at once, which destroys its data`,
+        fix: `scale the service to 1, and run 'tsswarm volume set ${name} --single-writer'`,
+      }
+  }
+  return undefined
 }
 
 /** Returns how many tasks of the service can run on one node. */
