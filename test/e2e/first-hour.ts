@@ -106,7 +106,7 @@ export function testFirstHour(getHosts: () => BareHosts, net: Net): void {
     expect(unread.join('')).not.toContain('```')
   })
 
-  // The released version from which `upgrade-guide.test.ts` starts has no routes.
+  // The swarm of `upgrade-guide.test.ts` has no routes.
   test('the route answers all the time while its router is upgraded', async () => {
     await writeNextArchive(join(folder, 'next.tar.gz'))
     const visit = `curl --connect-to ::${hosts.addressOf('a')}: https://www.example.com`
