@@ -79,6 +79,15 @@ test('an update that drops the fence is told why it stays', async () => {
   expect(getProtection()).toEqual(protection)
 })
 
+test('the fence comes back after a deployment without the volume', async () => {
+  const protection = await deploySafely()
+  await swarm.deploy('services: { db: { image: x } }')
+
+  await swarm.deploy(PLAIN)
+
+  expect(getProtection()).toEqual(protection)
+})
+
 test('a Docker client keeps the protection', async () => {
   const protection = await deploySafely()
   const { id, meta } = swarm.getService('db')

@@ -191,6 +191,7 @@ describe('a promotion', () => {
 
     expect(reasons).toEqual([expect.stringContaining("'tsswarm volume promote data'")])
     expect(warnings).toEqual([expect.stringContaining('make sure that n1 is off')])
+    expect(swarm.volume().outcomes).toMatchObject([{ isBound: false }])
     expect(swarm.where('db')).toEqual(['n2'])
   })
 

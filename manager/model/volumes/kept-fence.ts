@@ -18,7 +18,7 @@ const HEARTBEATS_MIN = 5
 
 /**
  * Returns a volume whose failover would end for want of a fence in `spec`. `before` is undefined for
- * a new service. One that runs without a fence gets none, because that would restart its tasks.
+ * a new service. One that runs without a fence gets one only when it comes back to an unused volume.
  */
 export function findUnfencedVolume(
   view: View,
@@ -26,11 +26,16 @@ export function findUnfencedVolume(
   spec: ServiceSpec,
 ): SwarmVolume | undefined {
   if (getStopAfterMs(spec) > 0 || isGlobal({ spec })) return undefined
-  if (before !== undefined && getStopAfterMs(before.spec) === 0) return undefined
+  const runsUnfenced = ({ users, otherServiceIds }: SwarmVolume): boolean =>
+    before !== undefined &&
+    getStopAfterMs(before.spec) === 0 &&
+    users.length + otherServiceIds.length > 0
   const isHeir = before !== undefined || findStackName({ spec }) !== undefined
   return listMounted(view, { id: before?.id ?? '', spec }).find(
     ({ volume, declared }) =>
-      applyDeclared(volume, declared)?.maxLossMs && (isHeir || volume.users.length === 0),
+      applyDeclared(volume, declared)?.maxLossMs &&
+      !runsUnfenced(volume) &&
+      (isHeir || volume.users.length === 0),
   )?.volume
 }
 
