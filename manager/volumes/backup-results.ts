@@ -49,7 +49,7 @@ export function withBackupResult(
   }
   const described = { method, isEmpty, place, count, oldestWallMs }
   const checkDueWallMs = needsCheck ? wallMs + CHECK_DELAY_MS : before.checkDueWallMs
-  const cleared = { failedWallMs: 0, error: '', failures: 0 }
+  const cleared = { failedWallMs: 0, error: '', failures: 0, isOfOtherData: false }
   return { ...volume, backups: { ...before, ...made, ...described, ...cleared, checkDueWallMs } }
 }
 
@@ -87,8 +87,13 @@ export function withCheckResult(
 export function withSeriesAfter(view: View, before: SwarmVolume, after: SwarmVolume): SwarmVolume {
   const { operation, standbys, backups } = before
   if (operation?.kind === 'restore') return withNewSeries(view, after, !operation.facts?.isEmpty)
-  if (operation?.kind === 'adopt')
-    return withNewSeries(view, after, operation.claim?.mode !== 'empty')
+  if (operation?.kind === 'adopt') {
+    const adopted = {
+      ...after,
+      backups: after.backups && { ...after.backups, isOfOtherData: true },
+    }
+    return withNewSeries(view, adopted, operation.claim?.mode !== 'empty')
+  }
   if (operation?.kind !== 'promote' || !backups?.succeededWallMs) return after
   const takenWallMs = standbys.find(({ nodeId }) => nodeId === operation.nodeId)?.takenWallMs ?? 0
   // Managers that were restored do not know the latest backups.

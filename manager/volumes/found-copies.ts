@@ -33,9 +33,14 @@ export function findUnknownVolume(
 
 /** Returns whether a swarm whose state was lost has given out this epoch after the current one. */
 export function isLaterEpoch(volume: SwarmVolume, epoch: number): boolean {
-  const { lostEpochsAfter, lostEpochsUntil, lastEpoch } = volume
-  const isLost = (epoch > lostEpochsAfter && epoch <= lostEpochsUntil) || epoch > lastEpoch
-  return isLost && epoch > volume.epoch
+  return isLostEpoch(volume, epoch) && epoch > volume.epoch
+}
+
+function isLostEpoch(
+  { lostEpochsAfter, lostEpochsUntil, lastEpoch }: SwarmVolume,
+  epoch: number,
+): boolean {
+  return (epoch > lostEpochsAfter && epoch <= lostEpochsUntil) || epoch > lastEpoch
 }
 
 function withFoundCopies(
@@ -113,8 +118,10 @@ function isKnown(volume: SwarmVolume, listed: ListedCopy): boolean {
   if (volume.copies.some((copy) => isSame(volume, copy, listed))) return true
   if (volumeId !== volume.id) return false
   if (kind === 'standby') {
+    if (isLostEpoch(volume, epoch))
+      return nodeId === volume.nodeId && volume.baseSnapshot === NEWEST_SNAPSHOT
     const holders = [volume, operation, ...standbys].map((each) => each?.nodeId)
-    return [...holders, ...untidyNodeIds].includes(nodeId) && !isLaterEpoch(volume, epoch)
+    return [...holders, ...untidyNodeIds].includes(nodeId)
   }
   if (operation?.nodeId === nodeId && operation.epoch === epoch) return true
   return volume.nodeId === nodeId && [volume.epoch, ...formerEpochs].includes(epoch)

@@ -28,14 +28,18 @@ const KINDS = ['live', 'kept', 'standby']
 export const searchNewest: Step = (round, volume, listed) => {
   const { view, now } = round
   const { search, operation } = volume
-  if (search === undefined || operation !== undefined || findAwaitedNode(view)) return {}
-  if (now < search.untilMs) return { nextMs: search.untilMs }
+  if (search === undefined) return {}
   const own = listed.filter((copy) => isCandidate(volume, copy))
+  // A user can end the search at any time, and only known standbys are kept then.
+  const added = listStandbys(view, volume, own).filter((each) => !volume.standbys.includes(each))
+  if (added.length > 0)
+    return { volumes: [{ ...volume, standbys: [...volume.standbys, ...added] }] }
+  if (operation !== undefined || findAwaitedNode(view)) return {}
+  if (now < search.untilMs) return { nextMs: search.untilMs }
   const [newest] = sortByRank(own, ({ epoch, kind }) => [-epoch, KINDS.indexOf(kind)])
   const hindrance =
     findNamesake(view, volume, listed) ?? (newest && findRival(view, volume, newest, own))
-  if (hindrance !== undefined)
-    return { hindrance, volumes: [{ ...volume, standbys: listStandbys(view, volume, own) }] }
+  if (hindrance !== undefined) return { hindrance }
   const next = { ...volume, standbys: listStandbys(view, volume, own, newest?.epoch ?? 0) }
   if (newest !== undefined && !isExpected(volume, newest)) return switchTo(round, next, newest)
   // A home that has listed its copy is an ordinary home again, even if it is down by now.

@@ -20,6 +20,7 @@ import { hostPortsOf, isHolding } from '../model/reservations.ts'
 import { findStackName, listStackServices } from '../model/stacks.ts'
 import { findReportedDatabase, findWriterLimit } from '../model/volumes/databases.ts'
 import { applyDeclared } from '../model/volumes/declared-settings.ts'
+import { findAwaitedNode } from '../model/volumes/doubt.ts'
 import {
   findDeclaration,
   findNodeVolume,
@@ -53,7 +54,10 @@ export function reconcileUsers(
   const tasks = uses.map(({ service, slot }) => mounterOf(service, slot || 1))
   const isLimited = findWriterLimit(view, name, tasks, next) !== undefined
   const isOneCopy = (isLimited || settings?.singleWriter === false) && canStayOne(view, next, uses)
-  const bound = listBound(view, next, uses, isOneCopy)
+  // A survivor of a restore may yet report a database in this volume, so scaling must not free it.
+  const isAwaited =
+    known.nodeId === '' && known.users.length > 0 && findAwaitedNode(view) !== undefined
+  const bound = listBound(view, next, uses, isOneCopy || isAwaited)
   const volume: SwarmVolume = {
     ...next,
     labels: (uses[0] && findLabels(view, known, uses[0].service)) ?? known.labels,

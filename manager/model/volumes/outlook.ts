@@ -65,8 +65,9 @@ function describeLoss(
   return { rescue: 'backup', lossMs, loss }
 }
 
-function findFlaw({ checkError, place }: BackupStatus): string | undefined {
+function findFlaw({ checkError, place, isOfOtherData }: BackupStatus): string | undefined {
   if (checkError !== '') return FAILED_CHECK
+  if (isOfOtherData) return 'the adopted copy has no backup yet'
   return place === 'own-disk' ? 'the backups are on the same disk' : undefined
 }
 

@@ -4,7 +4,9 @@ import { ENTRIES, loadEntry } from '../../../cli/command-list.ts'
 import { HARMLESS, ISSUED, ISSUED_AS } from './commands.ts'
 import { runCareless } from './story.ts'
 
-const SEEDS = Array.from({ length: 30 }, (_, at) => at + 1)
+/** These seeds tell stories that few others reach. */
+const RARE = [37, 117, 132, 177, 318, 1_087, 1_146, 1_184]
+const SEEDS = [...Array.from({ length: 30 }, (_, at) => at + 1), ...RARE]
 
 test('the careless operator issues every command that is not declared to be harmless', async () => {
   const loaded = await Promise.all(ENTRIES.map(loadEntry))
