@@ -26,12 +26,21 @@ export function getLossMs(view: View, volume: SwarmVolume, standby: Standby, at:
   const home = view.nodes.get(volume.nodeId)
   const isDown = home?.status?.state === 'down' && standby.snapshot !== NEWEST_SNAPSHOT
   const writingMs = isDown ? findWritingMs(view, volume, standby) : undefined
-  if (home === undefined || writingMs === undefined) return getCopyAgeMs(standby, at)
+  if (home === undefined || writingMs === undefined)
+    return getCopyAgeMs(standby, at) + getStrayMs(view, volume)
   const { clusterMs: now, wallMs } = home.lastContact ?? {
     clusterMs: home.stateSinceMs,
     wallMs: at.wallMs - (at.now - home.stateSinceMs),
   }
   return getCopyAgeMs(standby, { now, wallMs }) + writingMs
+}
+
+/** Managers that were restored may not know a task that is still stopping at the home. */
+function getStrayMs(view: View, volume: SwarmVolume): number {
+  const services = volume.lostEpochsUntil > 0 ? listUserServices(view, [volume]) : []
+  const isRunning =
+    services.length > 0 && listUnended(view, [volume]).some((task) => getState(task) === 'running')
+  return isRunning ? 0 : Math.max(0, ...services.map(({ spec }) => getStopGraceMs(spec?.task)))
 }
 
 /** Returns how long a home without contact can go on writing, or undefined if nothing ends that. */

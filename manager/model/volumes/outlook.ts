@@ -9,6 +9,7 @@ import {
 import { formatLoss } from '../../../rules/data/loss.ts'
 import type { View } from '../../store/view.ts'
 import type { Stamp } from '../task.ts'
+import { isInDoubt } from './copies.ts'
 import { isNodeUp, nameOfNodeId } from './homes.ts'
 import { findWritingMs } from './loss.ts'
 import { forecastLossMs, getStandby, keepsQuorumWithout, planFailover } from './promotion.ts'
@@ -35,6 +36,7 @@ function describeLoss(
   volume: SwarmVolume,
   at: Stamp,
 ): Pick<Outlook, 'rescue' | 'lossMs' | 'loss'> {
+  if (isInDoubt(volume)) return { rescue: 'none', lossMs: undefined, loss: 'an unknown amount' }
   const automatic = findAutomatic(view, volume, at)
   const [newest] = volume.standbys
     .filter(({ nodeId, snapshot }) => snapshot !== '' && isNodeUp(view, nodeId))
