@@ -40,7 +40,7 @@ const EDITS: readonly Edit[] = [
   {
     path: 'proto/objects.proto',
     from: 'message NodeDescription {\n',
-    to: 'message NodeDescription {\n  string motd = 90;\n',
+    to: 'message NodeDescription {\n  string motd = 900;\n',
   },
   {
     path: 'node/runtime.ts',
@@ -57,7 +57,7 @@ const EDITS: readonly Edit[] = [
   {
     path: 'proto/objects.proto',
     from: 'message Config {\n',
-    to: 'message Config {\n  string note = 90;\n',
+    to: 'message Config {\n  string note = 900;\n',
   },
   {
     path: 'manager/requests/secrets.ts',
