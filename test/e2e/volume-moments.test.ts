@@ -25,7 +25,8 @@ const BOTH = [DB, WAL]
 function startContainer(cwd: string, script: string, kind = FREEZERS[0]): string {
   if (kind === undefined) throw new Error('this host has no freezer')
   const folder = mkdtempSync(join(kind.root, 'tsswarm-test-'))
-  const child = spawn('bash', ['-c', script], { cwd })
+  // With a socket as its input, bash would run .bashrc, whose programs would stay in the cgroup.
+  const child = spawn('bash', ['--norc', '-c', script], { cwd })
   writeFileSync(join(folder, 'cgroup.procs'), String(child.pid))
   onTestFinished(async () => {
     writeFileSync(join(folder, kind.file), kind.off)
