@@ -63,6 +63,10 @@ export function withNextHome(volume: SwarmVolume, next: NextHome, stamp: Stamp):
       needsRestore: false,
       isRestoreDue: false,
       isStaying: false,
+      // An unconfirmed claim may have marked files. They are found in the node's list once more.
+      seenCopies: volume.seenCopies.filter(
+        (each) => !claim || each !== `${volume.nodeId} ${epoch}`,
+      ),
       search: undefined,
     },
     [volume.nodeId, ...littered],
