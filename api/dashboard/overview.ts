@@ -295,7 +295,7 @@ export type VolumeOutcomeRow = {
   readonly Node: string
   readonly Ended: number
   readonly Err: string
-  /** What a promotion has lost, in words. */
+  /** Describes the loss of a promotion in words. */
   readonly Loss: string
 }
 

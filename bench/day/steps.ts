@@ -1,4 +1,4 @@
-/** What the operator of `bench/day.ts` does to the swarm, and what must hold after each step. */
+/** Defines the steps of `bench/day.ts`, and the requirements of each step. */
 import { sleep } from '../../deploy/quickstart/cluster.ts'
 import { formatLoss } from '../../rules/data/loss.ts'
 import { asJson, asList } from '../../test/e2e/cluster.ts'

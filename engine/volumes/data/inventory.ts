@@ -32,7 +32,7 @@ type InSnapshot = {
 }
 export type FoundCopy = InFolder | InSnapshot
 
-/** What btrfs knows about the origin of a subvolume. */
+/** Describes the origin of a subvolume, as btrfs records it. */
 type Origin = Readonly<Record<'parent' | 'received' | 'uuid' | 'path', string>>
 
 const ORIGIN = /parent_uuid (\S+) +received_uuid (\S+) +uuid (\S+) +path (.+)$/gm

@@ -105,7 +105,7 @@ export class Moments {
     const earlier = await listSnapshots([subvolume.pool], home.id)
     // A transfer leaves its parent and its own snapshot. No reader has come for any later ones.
     await dropSnapshots(host, earlier.filter((each) => each.jobId === jobId).slice(0, -2))
-    // What reaches the disk now does not have to be written during the pause.
+    // An early sync leaves less data to write during the pause.
     await syncFileSystem(host, subvolume.path)
     return { ...member, subvolume, earlier }
   }

@@ -27,7 +27,7 @@ const COUNT_RATIO = 0.33
 /** Fewer uncounted bytes than this, or than this part of the free room, are not worth a sync. */
 const UNCOUNTED_BYTES_MIN = 8 * MIB
 const UNCOUNTED_RATIO_MIN = 0.1
-/** Where the superblock of btrfs has the id of the file system. */
+/** The superblock of btrfs has the id of the file system at this offset. */
 const ID_OFFSET = 0x10020
 const ID_BYTES = 16
 

@@ -138,7 +138,7 @@ export class Sender {
       if (room.judge(await readSpace(pool.root), nowMs) !== 'all') return
       this.#endTransfers(home)
     }
-    // What this node has received as a standby may exist nowhere else.
+    // The snapshots that this node has received as a standby may exist nowhere else.
     const found = due.some((each) => each.epoch !== epoch) ? await inventory.list(name) : []
     const spared = found.map((each) => each.kind === 'snapshot' && each.snapshot.name)
     if (

@@ -41,7 +41,7 @@ function checkTask(task: Task, name: string): readonly MissedPath[] {
   const missed = declared.filter((path) => !targets.includes(path))
   return missed.flatMap((path): readonly MissedPath[] => {
     const above = own.find((target) => path.startsWith(`${target}/`))
-    // Whoever has covered one path of the image has probably left out the others on purpose.
+    // A user who mounts one path of the image has probably left out the others on purpose.
     const target = above ?? (missed.length === declared.length ? own[0] : undefined)
     if (target === undefined) return []
     return [
