@@ -14,7 +14,6 @@ import type { View } from '../store/view.ts'
 import { listUsedImages } from './images/copies.ts'
 import { ImageHolders } from './images/holders.ts'
 import { isGlobal } from './mode.ts'
-import { findVolume } from './volumes/homes.ts'
 
 /** Stands for every slot in a name, because a service that was scaled down may grow again. */
 const ANY_SLOT = 987_654_321
@@ -38,6 +37,7 @@ export function findNeeded(
   const mounted = new Set(
     volumes.length === 0 ? [] : services.flatMap((each) => listVolumeNames(each, node)),
   )
+  const managed = new Set(volumes.length === 0 ? [] : listManagedNames(view))
   const perSlot = [...mounted]
     .map((name) => name.split(String(ANY_SLOT)))
     .filter((parts) => parts.length > 1)
@@ -47,11 +47,20 @@ export function findNeeded(
       .map(({ name }) => name),
     volumes: volumes.filter(
       (name) =>
-        mounted.has(name) ||
-        (findVolume(view, name)?.nodeId ?? '') !== '' ||
-        perSlot.some((parts) => hasSlot(name, parts)),
+        mounted.has(name) || managed.has(name) || perSlot.some((parts) => hasSlot(name, parts)),
     ),
   }
+}
+
+/** After a restore of the swarm, only the nodes' copies may show that a name had a home. */
+function listManagedNames(view: View): readonly string[] {
+  const stored = [...view.volumes.list()].filter(
+    ({ nodeId, settings, isForgotten }) => !isForgotten && (nodeId !== '' || settings?.perNode),
+  )
+  const copies = [...view.nodes.list()].flatMap(
+    ({ description }) => description?.volumeSupport?.copies ?? [],
+  )
+  return [...stored, ...copies].map(({ name }) => name)
 }
 
 /** Returns the digests or full names of the images that services run, or would roll back to. */

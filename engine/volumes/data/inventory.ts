@@ -181,7 +181,8 @@ export class Inventory {
       const snapshot = await chooseSnapshot(pools, all, NEWEST_SNAPSHOT)
       if (snapshot === undefined) continue
       const { epoch } = snapshot
-      if (used.some((each) => each.volumeId === volumeId && each.epoch === epoch)) continue
+      const sources = used.filter((each) => each.volumeId === volumeId && each.epoch === epoch)
+      if (sources.some(({ takenMs }) => takenMs >= snapshot.takenMs)) continue
       const key = `${volumeId}.${epoch}.standby`
       const copy = { kind: 'standby', name, volumeId, epoch, key, sinceWallMs: 0 } as const
       standbys.push({ kind: 'snapshot', copy, snapshot })

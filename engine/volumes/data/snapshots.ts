@@ -3,7 +3,7 @@
  * gets its name `VOLUME.EPOCH.TIME.JOB` only when the snapshot is complete and on the disk. No two
  * snapshots get the same name, so two nodes that have the same name have the same files.
  */
-import { mkdir, rm } from 'node:fs/promises'
+import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { SwarmError } from '../../../lib/errors.ts'
 import { type Commands, listEntries, runCommand } from './commands.ts'
@@ -19,6 +19,8 @@ export type Snapshot = Subvolume & {
 }
 
 const NAME = /^([\w-]{1,64})\.(\d{1,16})\.(\d{1,16})\.([\w-]{1,64})$/
+/** Marks a snapshot that the node has taken itself. Older versions leave no mark. */
+const OWN = 'own'
 
 /** Returns the snapshot that has this name, or undefined if the text is no such name. */
 export function findSnapshotNamed(pool: Pool, name: string): Snapshot | undefined {
@@ -85,7 +87,12 @@ export async function prepareSnapshot(
     )
   const path = getSnapshotPath(of.pool, name)
   await mkdir(dirname(path), { recursive: true, mode: 0o700 })
+  await writeFile(join(dirname(path), OWN), '')
   return ['btrfs', 'subvolume', 'snapshot', '-r', of.path, path]
+}
+
+export function isOwnSnapshot({ path }: Snapshot): Promise<boolean> {
+  return exists(join(dirname(path), OWN))
 }
 
 /** Deletes the snapshots, complete or not, whose names `isMeant` accepts. Says if there were any. */

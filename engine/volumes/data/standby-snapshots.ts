@@ -12,7 +12,13 @@ import { VOLUME_NAME } from '../../../rules/volume-options.ts'
 import { NEWEST_SNAPSHOT } from '../../../rules/volume-settings.ts'
 import type { Commands } from './commands.ts'
 import { exists, type Pools } from './pools.ts'
-import { compareSnapshots, dropSnapshots, listSnapshots, type Snapshot } from './snapshots.ts'
+import {
+  compareSnapshots,
+  dropSnapshots,
+  isOwnSnapshot,
+  listSnapshots,
+  type Snapshot,
+} from './snapshots.ts'
 
 /** Names the partners of a snapshot, until they have all arrived. */
 const PARTNERS = 'partners.json'
@@ -43,13 +49,19 @@ export async function chooseSnapshot(
 ): Promise<Snapshot | undefined> {
   const sorted = snapshots.toSorted(compareSnapshots)
   const isAny = jobId === NEWEST_SNAPSHOT
-  const named = isAny ? sorted[0] : sorted.findLast((each) => each.jobId === jobId)
+  const named = isAny ? await findNewest(sorted) : sorted.findLast((each) => each.jobId === jobId)
   for (const each of sorted.filter(({ epoch }) => epoch === named?.epoch)) {
     if (each === named && !isAny) break
     const counts = isAny || each.jobId === jobId || (await exists(join(dirname(each.path), REPEAT)))
     if (counts && (await findPartners(pools, each)) !== undefined) return each
   }
   return named
+}
+
+/** A standby that has become the home takes snapshots of other data, which must not hide its copy. */
+async function findNewest(sorted: readonly Snapshot[]): Promise<Snapshot | undefined> {
+  for (const each of sorted) if (!(await isOwnSnapshot(each))) return each
+  return sorted[0]
 }
 
 /** Records that a snapshot has made its moment whole, and deletes the repeats that it outdates. */

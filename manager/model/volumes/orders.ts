@@ -121,7 +121,8 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
   const isHome = job.nodeId === volume.nodeId
   const copies = volume.copies.filter(isOn(job))
   const unmade = copies.find(({ snapshot }) => snapshot !== '')
-  const holdsSnapshots = isHome || job.kind !== 'tidy' || volume.standbys.some(isOn(job)) || unmade
+  const isStandby = volume.standbys.some(isOn(job))
+  const holdsSnapshots = isHome || job.kind !== 'tidy' || isStandby || unmade
   const order: VolumeOrder = {
     ...emptyVolumeOrder,
     jobId: job.id,
@@ -146,6 +147,8 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
     case 'tidy':
       return {
         ...order,
+        // A standby may have received a newer snapshot than the managers have heard of.
+        keepSnapshots: isStandby ? [...order.keepSnapshots, NEWEST_SNAPSHOT] : order.keepSnapshots,
         discardEpochs: job.discardEpochs,
         discardKeys: copies
           .filter(({ key, epoch }) => key !== '' && job.discardEpochs.includes(epoch))

@@ -31,6 +31,8 @@ type Switch = {
   readonly found: History
   readonly atMs: number
   readonly taskId: string
+  /** The data that the operator had discarded by then. */
+  readonly discarded: readonly History[]
 }
 
 export class Ledger implements DataWatcher<VolumeHost> {
@@ -70,7 +72,9 @@ export class Ledger implements DataWatcher<VolumeHost> {
     const from = this.#current.get(name)
     const mark = `${copy.volumeId}/${copy.epoch}`
     if (from?.copy === copy && from.mark === mark) return
-    if (from !== undefined) this.#switches.push({ from, found: history, atMs, taskId: task.id })
+    const discarded = this.discarded.map((each) => each.history)
+    if (from !== undefined)
+      this.#switches.push({ from, found: history, atMs, taskId: task.id, discarded })
     // An agent may start a task that the managers have given up meanwhile.
     const isLate = this.#swarm.group.view.tasks.get(task.id)?.desiredState !== 'running'
     const sinceMs = isLate ? (from?.sinceMs ?? 0) : atMs
@@ -112,7 +116,7 @@ export class Ledger implements DataWatcher<VolumeHost> {
       const { from, found, atMs } = each
       const lost = listMissing(from.last, found)
       const said = this.#listStatements(each)
-      const problem = findWrongLoss(from, lost, said)
+      const problem = findWrongLoss(from, lost, said, each.discarded)
       if (problem !== undefined)
         this.#swarm.violation(
           `${problem}: ${from.copy.name} lacks ${describe(lost)} at ${formatSeconds(atMs)}`,
@@ -181,6 +185,7 @@ function findWrongLoss(
   from: Tenure,
   lost: readonly Write[],
   said: readonly Statement[],
+  discarded: readonly History[],
 ): string | undefined {
   if (lost.length === 0 || said.some(({ kind }) => kind === 'choice')) return undefined
   const restores = said.filter((each) => each.kind === 'restore')
@@ -188,7 +193,12 @@ function findWrongLoss(
   // The operator gives up what only the hosts have that it does not name as survivors.
   const givenUp = new Set(
     restores.flatMap(({ survivors, held }) =>
-      survivors.some(({ volumes }) => volumes === from.host) ? [] : listNowhere(from.last, held),
+      survivors.some(({ volumes }) => volumes === from.host)
+        ? []
+        : listNowhere(
+            from.last,
+            held.filter((each) => listNowhere(each, discarded).length > 0),
+          ),
     ),
   )
   const owed = lost.filter((write) => !givenUp.has(write))

@@ -79,8 +79,8 @@ export class Told {
       if (before.nodes.get(id)?.status?.state !== status?.state)
         this.#swarm.trace(`node ${id} is ${status?.state}`)
     for (const volume of view.volumes.list()) {
-      const was = before.volumes.get(volume.id)
-      if (was !== undefined && was !== volume) this.#lookAt(view, was, volume)
+      const was = before.volumes.get(volume.id) ?? { ...volume, outcomes: [] }
+      if (was !== volume) this.#lookAt(view, was, volume)
     }
   }
 

@@ -15,7 +15,7 @@ export type Copy = {
   epoch: number
   readonly hasSnapshots: boolean
   /** The received snapshot from which the copy was made. */
-  readonly origin?: Mark | undefined
+  readonly origin?: Snapshot | undefined
   history: History
   /** What is left after a power cut. */
   synced: History
@@ -135,16 +135,24 @@ export class VolumeDisk {
 
   #listStandbys(): readonly Snapshot[] {
     const received = this.#snapshots.filter(({ isReceived }) => isReceived)
-    const used = this.list().map(({ origin }) => origin && keyOfStandby(origin))
+    const used = received.filter((each) => this.list().some(({ origin }) => origin === each))
+    const isUsed = (snapshot: Snapshot): boolean =>
+      used.some(
+        (each) =>
+          keyOfStandby(each) === keyOfStandby(snapshot) &&
+          received.indexOf(each) <= received.indexOf(snapshot),
+      )
     return [...Map.groupBy(received, ({ volumeId }) => volumeId).values()]
       .flatMap((all) => chooseSnapshot(all, NEWEST_SNAPSHOT) ?? [])
-      .filter((each) => !used.includes(keyOfStandby(each)))
+      .filter((each) => !isUsed(each))
   }
 }
 
 function chooseSnapshot(all: readonly Snapshot[], name: string): Snapshot | undefined {
   const isAny = name === NEWEST_SNAPSHOT
-  const named = isAny ? all[0] : all.findLast(({ jobId }) => jobId === name)
+  const named = isAny
+    ? (all.find(({ isReceived }) => isReceived) ?? all[0])
+    : all.findLast(({ jobId }) => jobId === name)
   const isWhole = ({ jobId, isRepeat, moment }: Snapshot): boolean =>
     (isAny || isRepeat || jobId === name) && moment.underWay.size === 0
   const ofEpoch = all.filter(({ epoch }) => epoch === named?.epoch)

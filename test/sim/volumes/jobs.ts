@@ -8,7 +8,7 @@ import { type BackupFacts, emptyBackupFacts, emptyBackupOwner } from '../../../p
 import type { VolumeOrder } from '../../../proto/gen/volumes.ts'
 import { chooseBackup } from '../../../rules/data/backup-choice.ts'
 import { NEWEST_SNAPSHOT } from '../../../rules/volume-settings.ts'
-import type { Copy, Mark } from './disk.ts'
+import type { Copy, Snapshot } from './disk.ts'
 import type { VolumeHost } from './host.ts'
 import type { Backup, Surroundings } from './surroundings.ts'
 import type { History } from './writes.ts'
@@ -128,7 +128,16 @@ export class SimJob {
     const moment = from.takeMoment(reader, this.#round)
     const history = moment.histories.get(jobId)
     const isRepeat = this.#round > 0
-    const snapshot = { name, volumeId, epoch: copy.epoch, jobId, history, moment, isRepeat }
+    const snapshot = {
+      name,
+      volumeId,
+      epoch: copy.epoch,
+      jobId,
+      history,
+      moment,
+      isRepeat,
+      isReceived: true,
+    }
     if (hasSnapshots) {
       from.keepSnapshots(volumeId, home.keepSnapshots)
       from.disk.addSnapshot({ ...snapshot, isReceived: false })
@@ -139,7 +148,7 @@ export class SimJob {
     this.#transfer(() => {
       if (this.#findSource() !== from) return 'the connection to the home broke'
       const isSnapshot = hasSnapshots && this.#order.wantsSnapshots
-      if (isSnapshot) disk.addSnapshot({ ...snapshot, isReceived: true })
+      if (isSnapshot) disk.addSnapshot(snapshot)
       moment.underWay.delete(jobId)
       if (isSnapshot || epoch > 0) disk.staged.delete(volumeId)
       return epoch === 0
@@ -227,7 +236,7 @@ export class SimJob {
   }
 
   /** Stores the copy that the order asks for, unless an earlier run of the job has done that. */
-  #store(history: History, hasSnapshots: boolean, origin?: Mark): Result {
+  #store(history: History, hasSnapshots: boolean, origin?: Snapshot): Result {
     const { name, volumeId, epoch } = this.#order
     if (hasSnapshots && !this.#host.hasBtrfs) return 'this node has no btrfs'
     if (this.#findOwn() !== undefined) return {}
