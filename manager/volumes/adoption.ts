@@ -30,7 +30,7 @@ export const adoptCopy: Step = (round, volume) => {
 }
 
 function adoptFirst(view: View, volume: SwarmVolume): SwarmVolume | undefined {
-  const copy = describeDoubt(view, volume) ? undefined : findFirstCopy(view, volume)
+  const copy = describeDoubt(view, volume, true) ? undefined : findFirstCopy(view, volume)
   return copy && withFirstHome(volume, copy.nodeId, { mode: copy.mode, isFirstUse: false })
 }
 

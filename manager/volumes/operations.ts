@@ -20,7 +20,7 @@ import {
 } from '../../proto/gen/volumes.ts'
 import { compareTaskState, isWanted } from '../../proto/task-state.ts'
 import { wantsSnapshots } from '../../rules/volume-settings.ts'
-import { getStopGraceMs, isFenced } from '../model/disconnect.ts'
+import { getStopGraceMs } from '../model/disconnect.ts'
 import { isHolding } from '../model/reservations.ts'
 import { getState, isDead, isJobTask } from '../model/task.ts'
 import { isInDoubt, newDivergedCopy } from '../model/volumes/copies.ts'
@@ -32,7 +32,7 @@ import {
   mustLeaveVolume,
   nameOfNodeId,
 } from '../model/volumes/homes.ts'
-import { getLossMs, listUnended } from '../model/volumes/loss.ts'
+import { findWritingMs, getLossMs } from '../model/volumes/loss.ts'
 import { getStandby } from '../model/volumes/promotion.ts'
 import { countDisruptionsLeft, isServing } from '../orchestrator/disruption.ts'
 import { isDrainOver } from '../orchestrator/draining-tasks.ts'
@@ -285,7 +285,8 @@ function end(round: Moment, member: Member, error: string): SwarmVolume {
       // A task without a fence may write on at a home that is only cut off.
       isBound:
         kind === 'promote' &&
-        (isNodeUp(view, member.nodeId) || listUnended(view, [member]).every(isFenced)),
+        (isNodeUp(view, member.nodeId) ||
+          findWritingMs(view, member, getStandby(member, nodeId)) !== undefined),
     },
   )
 }

@@ -2,15 +2,17 @@
  * Chooses the node for the restore of a volume, and begins the restores that are due after the whole
  * swarm was restored (`../restore/restored-state.ts`). Tasks wait meanwhile, as the home is lost.
  */
+
 import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import type { Node } from '../../proto/gen/objects.ts'
 import { emptyBackupSettings } from '../../proto/gen/specs.ts'
-import type { SwarmVolume } from '../../proto/gen/volumes.ts'
+import type { KeptCopy, SwarmVolume } from '../../proto/gen/volumes.ts'
 import { listSecretNames } from '../../rules/volume-settings.ts'
 import { planRestoreTerms } from '../model/volumes/backup-series.ts'
 import { findMissingSecret } from '../model/volumes/backups.ts'
-import { isInDoubt } from '../model/volumes/copies.ts'
-import { isHomeLost, listGroup } from '../model/volumes/homes.ts'
+import { findListedCopy, isInDoubt, listAdoptableCopies } from '../model/volumes/copies.ts'
+import { formatAdoption } from '../model/volumes/doubt.ts'
+import { isHomeLost, listGroup, nameOfNodeId } from '../model/volumes/homes.ts'
 import { planPromotion } from '../model/volumes/promotion.ts'
 import { findMissingTool, findUnfitness, listRestoreTools } from '../model/volumes/targets.ts'
 import type { View } from '../store/view.ts'
@@ -53,6 +55,9 @@ function begin(moment: Moment, volume: SwarmVolume): readonly SwarmVolume[] | st
   }
   const destination = volume.settings?.backup?.destination
   if (destination === undefined) return 'it has no destination for backups'
+  const rival = listAdoptableCopies(view, volume).findLast((copy) => mayBeNewer(view, volume, copy))
+  if (rival !== undefined)
+    return `${nameOfNodeId(view, rival.nodeId)} has a copy that may be newer than the backups: take it with ${formatAdoption(view, volume, rival)}, or a backup with 'tsswarm volume restore ${volume.name} --replace'`
   const nodes = listRestoreNodes(view, volume, undefined).toSorted(
     (a, b) => Number(isDown(a)) - Number(isDown(b)),
   )
@@ -65,6 +70,13 @@ function begin(moment: Moment, volume: SwarmVolume): readonly SwarmVolume[] | st
   const backup = { ...emptyBackupSettings, destination }
   const plan = { kind: 'restore', cause: 'lost-home', nodeId: target.id, terms } as const
   return beginOperation(moment, [volume], () => ({ ...plan, backup, sourceName: volume.name }))
+}
+
+/** The old copy of a move has all writes until that move, and later ones if it is still in place. */
+function mayBeNewer(view: View, volume: SwarmVolume, copy: KeptCopy): boolean {
+  const listed = copy.reason === 'moved' ? findListedCopy(view, volume, copy) : undefined
+  if (listed === undefined) return false
+  return listed.kind === 'live' || copy.sinceWallMs > (volume.backups?.succeededWallMs ?? 0)
 }
 
 function isDown({ status }: Node): boolean {

@@ -11,9 +11,14 @@ import { isHomeLost, nameOfNodeId } from './homes.ts'
 
 export type Doubt = { readonly message: string; readonly advice: string }
 
-export function describeDoubt(view: View, volume: SwarmVolume): Doubt | undefined {
-  const { name, nodeId, search, hindrance, needsRestore, users } = volume
-  const needsHome = nodeId === '' && !needsRestore && users.length > 0
+/** A task can ask for a volume that has no user, because its service was just removed or changed. */
+export function describeDoubt(
+  view: View,
+  volume: SwarmVolume,
+  isAskedFor: boolean = volume.users.length > 0,
+): Doubt | undefined {
+  const { name, nodeId, search, hindrance, needsRestore } = volume
+  const needsHome = nodeId === '' && !needsRestore && isAskedFor
   const awaited = search !== undefined || needsHome ? findAwaitedNode(view) : undefined
   if (awaited !== undefined)
     return {

@@ -146,7 +146,7 @@ function findWait(view: View, volume: SwarmVolume): string | undefined {
   const { name, operation, needsRestore, nodeId } = volume
   if (operation !== undefined && (isClosed(volume) || nodeId === ''))
     return `volume ${name} is ${UNDER_WAY[operation.kind]}`
-  const doubt = describeDoubt(view, volume)
+  const doubt = describeDoubt(view, volume, true)
   if (doubt !== undefined) return `${doubt.message}: ${doubt.advice}`
   if (volume.isRestoreDue)
     return `volume ${name} waits for its data${volume.hindrance && `; ${volume.hindrance}`}`

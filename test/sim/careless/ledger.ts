@@ -128,6 +128,11 @@ export class Ledger implements DataWatcher<VolumeHost> {
     }
   }
 
+  /** Returns whether a task has found other data under the name since the statement. */
+  hasSwitched({ name, atMs }: Statement): boolean {
+    return this.#switches.some((each) => each.from.copy.name === name && each.atMs >= atMs)
+  }
+
   #listStatements({ from, atMs }: Switch): readonly Statement[] {
     return this.#swarm.told.statements.filter(
       (each) => each.name === from.copy.name && each.atMs >= from.sinceMs && each.atMs <= atMs,
@@ -190,15 +195,13 @@ function findWrongLoss(
   if (lost.length === 0 || said.some(({ kind }) => kind === 'choice')) return undefined
   const restores = said.filter((each) => each.kind === 'restore')
   const promotions = said.filter((each) => each.kind === 'promotion')
-  // The operator gives up what only the hosts have that it does not name as survivors.
+  // The operator gives up what it discards, and what no host has that it names as a survivor.
+  const isKept = (history: History): boolean => listNowhere(history, discarded).length > 0
   const givenUp = new Set(
-    restores.flatMap(({ survivors, held }) =>
-      survivors.some(({ volumes }) => volumes === from.host)
+    restores.flatMap(({ held }) =>
+      isKept(from.last) && held.keys().some(({ volumes }) => volumes === from.host)
         ? []
-        : listNowhere(
-            from.last,
-            held.filter((each) => listNowhere(each, discarded).length > 0),
-          ),
+        : listNowhere(from.last, [...held.values()].flat().filter(isKept)),
     ),
   )
   const owed = lost.filter((write) => !givenUp.has(write))

@@ -77,7 +77,9 @@ function setAvailability(operator: Operator): void {
 function remove(operator: Operator): void {
   const id = operator.draw(operator.pickHost().nodeId, operator.pick(operator.view.nodes.list()).id)
   operator.swarm.trace(`$ ${id}`)
-  operator.send({ kind: 'nodeRemove', nodeRemove: { id, force: operator.draw(false, true) } })
+  operator.send({ kind: 'nodeRemove', nodeRemove: { id, force: operator.draw(false, true) } }, () =>
+    operator.swarm.told.givesUp(id),
+  )
 }
 
 function leave(operator: Operator): void {

@@ -1,4 +1,5 @@
 /** The careless operator's commands for the whole swarm: its settings, backups and restores. */
+
 import { refusal } from '../../../lib/errors.ts'
 import { getCluster } from '../../../manager/ca/ca.ts'
 import { sortOldNodes } from '../../../manager/restore/old-nodes.ts'
@@ -8,6 +9,7 @@ import { newEntry } from '../../../manager/store/entry.ts'
 import { emptyClusterUpdate } from '../../../proto/gen/control.ts'
 import { emptyDestinationSpec } from '../../../proto/gen/notify.ts'
 import { emptyNodeStatus } from '../../../proto/gen/objects.ts'
+import type { History } from '../volumes/writes.ts'
 import { Group } from './group.ts'
 import type { Host } from './host.ts'
 import { listData } from './ledger.ts'
@@ -120,11 +122,12 @@ function restore(operator: Operator): void {
   swarm.told.loseState()
   for (const name of shop.names) {
     // A snapshot whose partners have not arrived would give a task two moments.
-    const held = survivors
-      .flatMap((each) => listData(each, name))
-      .filter((data) => !('moment' in data) || data.moment.underWay.size === 0)
-      .map(({ history }) => history)
-    swarm.told.state(name, { kind: 'restore', survivors, held })
+    const listHeld = (survivor: Host): readonly History[] =>
+      listData(survivor, name)
+        .filter((data) => !('moment' in data) || data.moment.underWay.size === 0)
+        .map(({ history }) => history)
+    const held = new Map(survivors.map((each) => [each, listHeld(each)]))
+    swarm.told.state(name, { kind: 'restore', held })
   }
   host.startAs(id)
   swarm.group = new Group(swarm, store, [host])

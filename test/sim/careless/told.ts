@@ -21,11 +21,7 @@ type Reason =
   | { readonly kind: 'choice' }
   | { readonly kind: 'promotion'; readonly lossMs: number; readonly isAfterGoodbye: boolean }
   /** The swarm was restored. The hosts that were named as survivors held these data. */
-  | {
-      readonly kind: 'restore'
-      readonly survivors: readonly Host[]
-      readonly held: readonly History[]
-    }
+  | { readonly kind: 'restore'; readonly held: Map<Host, readonly History[]> }
 
 export type Statement = Reason & { readonly name: string; readonly atMs: number }
 
@@ -57,6 +53,14 @@ export class Told {
     schedule.after(GOODBYE_MS, () => {
       if (group.leader === leader && !host.isSteady) this.#excused.add(host)
     })
+  }
+
+  /** With `node rm`, the operator gives up the data of a survivor. */
+  givesUp(nodeId: string): void {
+    const host = this.#swarm.findHost(nodeId)
+    for (const each of this.statements)
+      if (host && each.kind === 'restore' && !this.#swarm.watcher.hasSwitched(each))
+        each.held.delete(host)
   }
 
   returns(host: Host): void {
