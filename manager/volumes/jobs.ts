@@ -40,6 +40,7 @@ const MEASURE_MS = 5 * MINUTE_MS
  */
 const SHORT_ROUND_MS = 3 * SECOND_MS
 const ROUNDS_MAX = 4
+const SETTLE_MS = 3 * SECOND_MS
 
 /** A job that a node should have from `atMs` on. */
 type Wish = {
@@ -129,6 +130,12 @@ export function mayCopyTo(view: View, volume: SwarmVolume, nodeId: string): bool
   )
 }
 
+/** After a shutdown, many tasks start at once. Jobs that read a whole volume wait until this time. */
+export function getSettledMs({ outcomes }: SwarmVolume): number {
+  const last = outcomes.at(-1)
+  return last?.cause === 'shutdown' && last.error === '' ? last.endedMs + SETTLE_MS : 0
+}
+
 /** Lists the jobs that the volume needs, the more urgent ones first. */
 function listWishes(view: View, volume: SwarmVolume): readonly Wish[] {
   const { nodeId: homeId, claim, operation, copies, search, settings } = volume
@@ -136,7 +143,11 @@ function listWishes(view: View, volume: SwarmVolume): readonly Wish[] {
   const isLive = homeId !== '' && claim === undefined && !volume.isForgotten
   const check: Wish = volume.isOpening
     ? { nodeId: homeId, kind: 'open', atMs: 0 }
-    : { nodeId: homeId, kind: 'measure', atMs: getMeasureMs(volume) }
+    : {
+        nodeId: homeId,
+        kind: 'measure',
+        atMs: Math.max(getMeasureMs(volume), getSettledMs(volume)),
+      }
   const chores: readonly Wish[] = [
     ...copies
       .filter(({ snapshot }) => snapshot !== '')

@@ -11,7 +11,7 @@ import { hasEnded } from '../model/volumes/orders.ts'
 import { getStandby, listHomeGroup } from '../model/volumes/promotion.ts'
 import { earlier } from '../orchestrator/timers.ts'
 import type { View } from '../store/view.ts'
-import { mayCopyTo, newJob, takeReport } from './jobs.ts'
+import { getSettledMs, mayCopyTo, newJob, takeReport } from './jobs.ts'
 import type { Step } from './step.ts'
 
 export const copyToStandbys: Step = (round, volume) => {
@@ -76,5 +76,5 @@ function listMembers(view: View, volume: SwarmVolume, nodeId: string): readonly 
 function getDueMs(volume: SwarmVolume, nodeId: string): number {
   const { snapshot, takenMs } = getStandby(volume, nodeId)
   const isUrgent = snapshot === '' || takenMs < volume.orderedMaxLossSinceMs
-  return isUrgent ? 0 : takenMs + getIntervalMs(volume.settings)
+  return isUrgent ? getSettledMs(volume) : takenMs + getIntervalMs(volume.settings)
 }
