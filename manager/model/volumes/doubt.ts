@@ -59,21 +59,22 @@ function describeNewerCopy(view: View, volume: SwarmVolume): Doubt | undefined {
 function describeEarlierData(view: View, volume: SwarmVolume): Doubt | undefined {
   const { id, name } = volume
   const first = findFirstCopy(view, volume)
-  if (first === undefined) {
-    const copy = listAdoptableCopies(view, volume).at(-1)
-    return (
-      copy && {
-        message: `volume ${name} would begin empty, but ${nameOfNodeId(view, copy.nodeId)} has a copy of an earlier volume with this name`,
-        advice: `switch to it with ${formatAdoption(view, volume, copy)}, or begin without data with 'tsswarm volume adopt ${name} NODE --empty'`,
-      }
-    )
-  }
   const listEarlier = (node: Node | undefined): readonly NodeCopy[] =>
     (node?.description?.volumeSupport?.copies ?? []).filter(
       (copy) => copy.name === name && copy.volumeId !== id,
     )
-  const live = listEarlier(view.nodes.get(first.nodeId)).find(({ kind }) => kind === 'live')
-  if (live === undefined || first.mode === 'existing') return undefined
+  if (first?.mode === 'existing') return undefined
+  const live = listEarlier(view.nodes.get(first?.nodeId ?? '')).find(({ kind }) => kind === 'live')
+  // A folder without a mark may be an empty one from `volume create`.
+  if (first === undefined || live === undefined) {
+    const copy = listAdoptableCopies(view, volume).at(-1)
+    return (
+      copy && {
+        message: `volume ${name} would begin ${first ? `with the files on ${nameOfNodeId(view, first.nodeId)}` : 'empty'}, but ${nameOfNodeId(view, copy.nodeId)} has a copy of an earlier volume with this name`,
+        advice: `switch to it with ${formatAdoption(view, volume, copy)}, or begin without data with 'tsswarm volume adopt ${name} NODE --empty'`,
+      }
+    )
+  }
   const mayBeNewer = ({ volumeId, epoch, kind }: NodeCopy): boolean =>
     volumeId === live.volumeId ? epoch > live.epoch : kind !== 'kept'
   const rival = [...view.nodes.list()].find((node) => listEarlier(node).some(mayBeNewer))

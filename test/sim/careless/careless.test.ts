@@ -7,7 +7,7 @@ import { runCareless } from './story.ts'
 /** These seeds tell stories that few others reach. */
 const RARE = [
   37, 117, 132, 177, 318, 1_087, 1_146, 1_184, 1_279, 1_311, 3_070, 3_192, 3_265, 3_394, 3_426,
-  3_735, 3_775, 4_119, 4_264, 4_311, 5_067, 5_092,
+  3_735, 3_775, 4_119, 4_264, 4_311, 5_067, 5_092, 6_142, 6_313,
 ]
 const SEEDS = [...Array.from({ length: 30 }, (_, at) => at + 1), ...RARE]
 

@@ -65,7 +65,10 @@ export class Ledger implements DataWatcher<VolumeHost> {
     this.#swarm.trace(
       `${host.nodeId} runs ${task.id} on ${name} epoch ${copy.epoch} with ${history?.count ?? 0} writes`,
     )
-    if (this.#swarm.told.perNode.has(name)) return
+    if (this.#swarm.told.perNode.has(name)) {
+      this.#ofCopy.delete(copy)
+      return
+    }
     const isSecond = host.listMounted().some((other) => other.copy === copy && other.isWritable)
     if (isWritable && isSecond && (history?.count ?? 0) > YOUNG_WRITES)
       this.#swarm.violation(`CO6: two tasks write to the database in ${name}`)
