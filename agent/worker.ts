@@ -10,7 +10,6 @@
  *
  * The state machine of a single task is in `task.ts`.
  */
-
 import {
   beginProbe,
   cancelProbe,
@@ -725,9 +724,10 @@ function isAboutToStart(before: TaskRecord, after: TaskRecord): boolean {
 function isOverstaying(record: TaskRecord): boolean {
   const { task, status, container, operation, ending, isForgotten } = record
   const isOver = isForgotten || !isWanted(task.desiredState) || isTerminal(status.state)
-  return (
-    (isOver || ending !== undefined) && (container === 'running' || operation?.kind === 'start')
-  )
+  // A start that the last daemon has begun may have succeeded after this one listed the containers.
+  const mayRun =
+    container === 'running' || operation?.kind === 'start' || status.state === 'starting'
+  return (isOver || ending !== undefined) && mayRun
 }
 
 function isRunning({ status }: TaskRecord): boolean {

@@ -3,7 +3,6 @@
  * upgrade, from `docker volume create`, or from a service that had several replicas. The scheduler
  * gives a home only to volumes that exist nowhere.
  */
-
 import { newId } from '../../lib/id.ts'
 import { emptyVolumeClaim, emptyVolumeOutcome, type SwarmVolume } from '../../proto/gen/volumes.ts'
 import { isWanted } from '../../proto/task-state.ts'
@@ -12,7 +11,13 @@ import { withNewSeries } from '../model/volumes/backup-series.ts'
 import { describeDoubt } from '../model/volumes/doubt.ts'
 import { findFirstCopy } from '../model/volumes/first-copy.ts'
 import { withFirstHome, withNextHome } from '../model/volumes/home-change.ts'
-import { isHomeLost, isNodeUp, listVolumeTasks, waitsForHome } from '../model/volumes/homes.ts'
+import {
+  belongsTo,
+  isHomeLost,
+  isNodeUp,
+  listUserTasks,
+  waitsForHome,
+} from '../model/volumes/homes.ts'
 import { isShared } from '../model/volumes/placement.ts'
 import type { Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
@@ -55,8 +60,9 @@ function followTask(round: Round, volume: SwarmVolume): SwarmVolume | undefined 
   // Only the result of a claim says whether there is a marked copy to keep.
   if (waitsForHome(view, volume) || volume.jobs.some(({ kind }) => kind === 'claim'))
     return undefined
-  const tasks = listVolumeTasks(view, volume).filter(
-    ({ serviceId }) => serviceId === volume.users[0]?.serviceId,
+  const [user] = volume.users
+  const tasks = [...(user ? listUserTasks(view, user) : [])].filter((task) =>
+    belongsTo(view, task, volume),
   )
   const atHome = tasks.filter(({ nodeId }) => nodeId === volume.nodeId)
   if (atHome.some(({ desiredState }) => isWanted(desiredState))) return undefined

@@ -1,5 +1,5 @@
 /**
- * Tests a rolling upgrade from the first released version, host by host, and a downgrade of one
+ * Tests a rolling upgrade from older released versions, host by host, and a downgrade of one
  * host. No task may be replaced, and DNS names, published ports, secrets and logs must work on all
  * hosts at every step. `upgrade-guide.test.ts` starts from the latest released version.
  */
@@ -206,4 +206,15 @@ describe('from 1e3fb36', () => {
   })
 
   test('new tasks work on the networks that the released version has created', expectNewTasksToWork)
+})
+
+describe('from 8ae8887', () => {
+  beforeAll(() => openReleased('8ae8887'))
+  afterAll(close)
+
+  test('all hosts are upgraded in turn', async () => {
+    for (const host of cluster.hosts) await changeTo(host)
+    await endLoad()
+    await expectNewTasksToWork()
+  })
 })

@@ -65,6 +65,10 @@ export class Ledger implements DataWatcher<VolumeHost> {
     this.#swarm.trace(
       `${host.nodeId} runs ${task.id} on ${name} epoch ${copy.epoch} with ${history?.count ?? 0} writes`,
     )
+    // `volume status` shows a service that cannot run beside the database, and has data of its own.
+    const [volume] = this.#swarm.group.view.volumes.by('name', name)
+    if (volume?.users[0] && volume.otherServiceIds.includes(task.serviceId) && copy.epoch === 0)
+      return
     if (this.#swarm.told.perNode.has(name)) {
       this.#ofCopy.delete(copy)
       return
@@ -202,7 +206,7 @@ function findWrongLoss(
   const isKept = (history: History): boolean => listNowhere(history, discarded).length > 0
   const givenUp = new Set(
     restores.flatMap(({ held }) =>
-      isKept(from.last) && held.keys().some(({ volumes }) => volumes === from.host)
+      isKept(from.last) && [...held.keys()].some(({ volumes }) => volumes === from.host)
         ? []
         : listNowhere(from.last, [...held.values()].flat().filter(isKept)),
     ),

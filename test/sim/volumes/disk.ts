@@ -155,7 +155,7 @@ function chooseSnapshot(all: readonly Snapshot[], name: string): Snapshot | unde
     : all.findLast(({ jobId }) => jobId === name)
   const isWhole = ({ jobId, isRepeat, moment }: Snapshot): boolean =>
     (isAny || isRepeat || jobId === name) && moment.underWay.size === 0
-  const ofEpoch = all.filter(({ epoch }) => epoch === named?.epoch)
+  const ofEpoch = all.filter(({ epoch, jobId }) => epoch === named?.epoch || jobId === name)
   return ofEpoch.find((each) => isWhole(each) || (each === named && !isAny)) ?? named
 }
 
