@@ -80,3 +80,8 @@ function isHttpError(error: unknown): error is FrameworkError {
     error.statusCode < 500
   )
 }
+
+/** Returns an error with a status that no code of a SwarmError stands for. */
+export function newHttpError(statusCode: number, message: string): Error {
+  return Object.assign(new Error(message), { statusCode })
+}

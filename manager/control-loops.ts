@@ -8,6 +8,7 @@
 import type { Random } from '../lib/random.ts'
 import { type Change, changedId } from './store/change.ts'
 import type { Changed, Outcome, Reconcile } from './store/round.ts'
+import type { Runner, Subject } from './store/runner.ts'
 import type { TableName, View } from './store/view.ts'
 
 export type Loop = {
@@ -60,12 +61,18 @@ export type RunOptions = {
   readonly random: Random
 }
 
+const NAME = 'control loops'
+const NOTHING: Outcome = { changes: [], nextMs: undefined }
+
 export class ControlLoops {
   #loops: readonly LoopState[]
+  readonly #runner: Runner | undefined
   /** The empty `ChangedIds` that is shared by the loops that run before the next change. */
   #fresh: ChangedIds = new Map()
 
-  constructor(loops: readonly Loop[]) {
+  /** Without a runner, the error of a loop reaches the caller. */
+  constructor(loops: readonly Loop[], runner?: Runner) {
+    this.#runner = runner
     this.#loops = loops.map((loop) => ({
       loop,
       all: true,
@@ -82,6 +89,7 @@ export class ControlLoops {
   noteChanges(changes: readonly Change[], by?: string): void {
     if (changes.length === 0) return
     this.#fresh = new Map()
+    this.#runner?.noteChange()
     const noted = new Set<ChangedIds>()
     for (const { loop, all, ids } of this.#loops) {
       if (all || noted.has(ids) || (loop.name === by && loop.knowsOwn === true)) continue
@@ -100,7 +108,7 @@ export class ControlLoops {
   }
 
   isDue(now: number, wallMs: number): boolean {
-    return this.#loops.some((state) => hasWork(state, now, wallMs))
+    return this.#loops.some((state) => this.#isDue(state, now, wallMs))
   }
 
   /**
@@ -117,15 +125,35 @@ export class ControlLoops {
 
   /**
    * Runs the first control loop in the list that has work to do, and returns its name and outcome.
-   * Returns undefined if no loop has work.
+   * Returns undefined if no loop has work. With a runner, it goes on to the next loop until one has
+   * changes, so that they share a time limit.
    *
    * Before the next call, the caller must apply the loop's changes to the leader's uncommitted
    * state (`working-view.ts`) and pass them to `noteChanges`. The changes can then trigger any
    * loop, including one that has already run.
    */
   runNext(options: RunOptions): LoopRun | undefined {
-    const state = this.#loops.find((candidate) => hasWork(candidate, options.now, options.wallMs))
-    return state && this.#run(state, options)
+    const findDue = (): LoopState | undefined =>
+      this.#loops.find((state) => this.#isDue(state, options.now, options.wallMs))
+    const first = findDue()
+    if (first === undefined || this.#runner === undefined) return first && this.#run(first, options)
+    const run = this.#runner.limit(NAME, () => {
+      for (let state = first; ; ) {
+        const run = this.#run(state, options)
+        const next = run.outcome.changes.length === 0 ? findDue() : undefined
+        if (next === undefined || next === state) return run
+        state = next
+      }
+    })
+    // The time ran out between two loops, so the changes of any one may be lost.
+    if (this.#runner.takeBroken(NAME)) for (const state of this.#loops) state.all = true
+    return run
+  }
+
+  /** Takes the error with which the store has refused a change of the named loop. */
+  fail(name: string, error: unknown, change: Change): void {
+    if (this.#runner === undefined) throw error
+    this.#runner.fail(name, error, subjectOf(change))
   }
 
   /**
@@ -137,10 +165,17 @@ export class ControlLoops {
     for (const state of this.#loops)
       if (
         state.loop.completes === true &&
-        !state.all &&
-        hasWork(state, options.now, options.wallMs)
+        this.#isDue(state, options.now, options.wallMs) &&
+        !state.all
       )
         yield this.#run(state, options)
+  }
+
+  #isDue(state: LoopState, now: number, wallMs: number): boolean {
+    const { name } = state.loop
+    if (this.#runner?.isPaused(name)) return false
+    if (this.#runner?.takeBroken(name) || this.#runner?.takeBehind(name)) state.all = true
+    return hasWork(state, now, wallMs)
   }
 
   #run(state: LoopState, options: RunOptions): LoopRun {
@@ -150,7 +185,8 @@ export class ControlLoops {
     state.all = false
     state.ids = getsEveryChange ? this.#fresh : new Map()
     state.nextMs = undefined
-    const outcome = loop.reconcile({ ...options, changed })
+    const reconcile = (): Outcome => loop.reconcile({ ...options, changed })
+    const outcome = this.#runner ? (this.#runner.run(loop.name, reconcile) ?? NOTHING) : reconcile()
     state.nextMs = outcome.nextMs
     const untilMs = outcome.nextWallMs
     state.wall = untilMs === undefined ? undefined : { fromMs: options.wallMs, untilMs }
@@ -162,6 +198,15 @@ function hasWork(state: LoopState, now: number, wallMs: number): boolean {
   const { wall } = state
   if (wall !== undefined && (wallMs < wall.fromMs || wallMs >= wall.untilMs)) return true
   return state.all || state.ids.size > 0 || (state.nextMs !== undefined && state.nextMs <= now)
+}
+
+function subjectOf(change: Change): Subject {
+  if (change.kind === 'remove') return { table: change.table, id: change.id }
+  if (change.table === 'tasks') return { table: 'services', id: change.object.serviceId }
+  return {
+    table: change.table,
+    id: change.table === 'volumes' ? change.object.name : change.object.id,
+  }
 }
 
 function noteChange(changed: ChangedIds, change: Change): void {

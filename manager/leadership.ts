@@ -23,7 +23,10 @@ import type { View } from './store/view.ts'
 import { reconcileVersions } from './versions.ts'
 import { Writer, type WriterEffect } from './writer.ts'
 
-export type LeadershipConfig = Pick<ManagerConfig, 'random' | 'log' | 'handle' | 'loops'> & {
+export type LeadershipConfig = Pick<
+  ManagerConfig,
+  'random' | 'log' | 'handle' | 'loops' | 'runner'
+> & {
   readonly store: Store
   readonly term: number
   /** The time at which this manager was elected leader, in monotonic milliseconds. */
@@ -47,19 +50,22 @@ export class Leadership {
     const { term, electedMs, log, store, random } = config
     this.#nodeStatus = new NodeStatus({ term, electedMs, log })
     this.#nodeStatus.tick(electedMs)
-    this.#loops = new ControlLoops([
-      // If `tables` is set, only changes to those tables wake the control loop. This keeps frequent
-      // task changes from waking loops that do not need them.
-      {
-        name: 'roles',
-        reconcile: (round) => this.#reconcileRoles(round),
-        tables: ['nodes'],
-      },
-      { name: 'versions', reconcile: reconcileVersions, tables: ['clusters', 'nodes'] },
-      { name: 'root', reconcile: reconcileRoot, tables: ['clusters', 'nodes'] },
-      { name: 'node-status', reconcile: (round) => this.#nodeStatus.reconcile(round) },
-      ...config.loops(),
-    ])
+    this.#loops = new ControlLoops(
+      [
+        // If `tables` is set, only changes to those tables wake the control loop. This keeps frequent
+        // task changes from waking loops that do not need them.
+        {
+          name: 'roles',
+          reconcile: (round) => this.#reconcileRoles(round),
+          tables: ['nodes'],
+        },
+        { name: 'versions', reconcile: reconcileVersions, tables: ['clusters', 'nodes'] },
+        { name: 'root', reconcile: reconcileRoot, tables: ['clusters', 'nodes'] },
+        { name: 'node-status', reconcile: (round) => this.#nodeStatus.reconcile(round) },
+        ...config.loops(),
+      ],
+      config.runner,
+    )
     const handle: ManagerConfig['handle'] = (view, request, context) =>
       this.#handle(view, request, context)
     this.writer = new Writer({ store, loops: this.#loops, random, log, handle }, term, electedMs)

@@ -18,6 +18,7 @@ import type { Loop } from './control-loops.ts'
 import type { DispatcherInput, DispatcherOutput } from './dispatcher/dispatcher.ts'
 import type { Change } from './store/change.ts'
 import type { Handled, HandlerContext } from './store/handler.ts'
+import type { Runner } from './store/runner.ts'
 import type { View } from './store/view.ts'
 
 export type ManagerInput =
@@ -163,6 +164,8 @@ export type ManagerConfig = {
    * included, because they always run first.
    */
   readonly loops: () => readonly Loop[]
+  /** Without a runner, the error of a control loop reaches the caller. */
+  readonly runner?: Runner | undefined
   readonly now: ManagerNow
 }
 

@@ -100,6 +100,11 @@ export class Manager {
     return this.#replica.view()
   }
 
+  /** Returns the state that the control loops see. On the leader, it has the pending changes too. */
+  latestView(): View {
+    return this.#leadership?.writer.view() ?? this.view()
+  }
+
   get feed(): WatchFeed {
     return this.#replica.store.feed
   }
@@ -128,6 +133,7 @@ export class Manager {
    */
   tick(now: ManagerNow): void {
     this.#now = now
+    this.#config.runner?.review()
     this.#agentCalls.tick(now.monotonicMs)
     this.#watchReachability()
     this.#leadership?.tick(now.monotonicMs, this.#isReachable)
@@ -311,6 +317,8 @@ export class Manager {
     const view = this.#replica.view()
     if (isReset || changes.some((change) => change.table === 'clusters'))
       this.#emitIfAny(this.#replica.settings())
+    if (isReset) this.#config.runner?.noteStart()
+    if (changes.length > 0) this.#config.runner?.noteChange()
     if (isReset) this.#agentCalls.step({ kind: 'reset', view })
     else this.#agentCalls.step({ kind: 'applied', view, changes })
     this.#toConsensus({ kind: 'applied', index: view.index })
@@ -328,12 +336,14 @@ export class Manager {
 
   #startLeading(): void {
     assert(this.#leadership === undefined, 'a manager leads once a term')
-    const { random, log, handle, loops } = this.#config
+    const { random, log, handle, loops, runner } = this.#config
+    runner?.noteStart()
     this.#leadership = new Leadership({
       random,
       log,
       handle,
       loops,
+      runner,
       store: this.#replica.store,
       term: this.#term,
       electedMs: this.#now.monotonicMs,

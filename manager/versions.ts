@@ -8,12 +8,14 @@ import { SwarmError } from '../lib/errors.ts'
 import type { WriteRequest } from '../proto/gen/control.ts'
 import type { VolumeSettings } from '../proto/gen/specs.ts'
 import {
+  BUILDERS_SINCE,
   CLUSTER_VERSION,
   ROUTES_SINCE,
   supportsVersion,
   VOLUMES_SINCE,
 } from './model/cluster-version.ts'
 import { FOLLOWING_SINCE } from './model/following/state.ts'
+import { markPresentBuilders } from './model/images/builders.ts'
 import {
   findNewSetting,
   findUnsupported,
@@ -33,7 +35,12 @@ export function reconcileVersions({ view }: Round): Outcome {
   if (cluster === undefined || lowest === undefined || lowest <= cluster.clusterVersion)
     return { changes: [], nextMs: undefined }
   const raised = { ...cluster, clusterVersion: lowest }
-  return { changes: [{ kind: 'update', table: 'clusters', object: raised }], nextMs: undefined }
+  const beginsBuilders = cluster.clusterVersion < BUILDERS_SINCE && lowest >= BUILDERS_SINCE
+  const marks = beginsBuilders ? markPresentBuilders(view) : []
+  return {
+    changes: [{ kind: 'update', table: 'clusters', object: raised }, ...marks],
+    nextMs: undefined,
+  }
 }
 
 /**

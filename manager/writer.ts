@@ -341,10 +341,18 @@ export class Writer {
   }
 
   #take({ name, outcome }: LoopRun): void {
-    for (const problem of outcome.problems ?? [])
-      this.#config.log.error({ loop: name, ...problem }, 'object skipped by a control loop')
-    const changes = outcome.changes.filter((change) => this.#fits(change, name))
-    this.#working.apply(changes)
+    const savepoint = this.#working.savepoint()
+    const changes: Change[] = []
+    for (const change of outcome.changes)
+      try {
+        if (!this.#fits(change, name)) continue
+        this.#working.apply([change])
+        changes.push(change)
+      } catch (error) {
+        this.#working.rollback(savepoint)
+        this.#config.loops.fail(name, error, change)
+        return
+      }
     this.#config.loops.noteChanges(changes, name)
   }
 

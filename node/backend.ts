@@ -3,7 +3,6 @@
  * Reading or writing cluster state requires a manager. Requests about this node itself work without
  * one.
  */
-
 import { hostname, release } from 'node:os'
 import type {
   Backend,
@@ -44,6 +43,7 @@ import { ContainerStreams } from './agent/container-streams.ts'
 import { NodeBackups } from './backup/node-backups.ts'
 import { parseAddress } from './io/address.ts'
 import { VERSION } from './io/version.ts'
+import { systemStopwatch } from './jobs/stopwatch.ts'
 import { isUnified } from './keeper/cgroup.ts'
 import { readLocalLogs } from './local-logs.ts'
 import { askHelper } from './logins/credential-helper.ts'
@@ -178,6 +178,8 @@ const noStandalone: StandaloneContainers = {
 const noBuilds: LocalBuilds = {
   build: async () => refuseImages(),
 }
+
+const FORECAST_MS = 8_000
 
 export class NodeBackend implements Backend {
   readonly volumes: LocalVolumes
@@ -343,11 +345,26 @@ export class NodeBackend implements Backend {
   }
 
   forecastTasks(view: View, serviceIds: ReadonlySet<string>): View {
-    return forecastTasks(view, serviceIds)
+    return this.#forecast(() => forecastTasks(view, serviceIds))
   }
 
   forecastVolumes(view: View, services: readonly Service[]): View {
-    return forecastVolumes(view, services)
+    return this.#manager().shell.runner.spare(() => forecastVolumes(view, services))
+  }
+
+  /** A forecast runs the control loops, so it could stall like them. */
+  #forecast(work: () => View): View {
+    let result: View | undefined
+    this.#manager().shell.runner.spare(() =>
+      systemStopwatch.runFor(FORECAST_MS, () => {
+        result = work()
+      }),
+    )
+    if (result !== undefined) return result
+    throw new SwarmError(
+      'resource-exhausted',
+      'the plan takes too long: plan fewer services at once',
+    )
   }
 
   expectedNetworks(view: View): (nodeId: string) => readonly NetworkChange[] {

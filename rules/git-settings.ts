@@ -20,9 +20,11 @@ const ITEMS_MAX = 50
 const HOST = String.raw`(?<host>[a-z\d][a-z\d.-]*|\[[a-f\d:]+\])`
 const USER = String.raw`\w[\w.-]*@`
 const PATH = String.raw`[\w~][\w.~%+/@-]*`
+/** Git decodes an SSH address before it looks for the host, so an escape could name another one. */
+const SSH_PATH = String.raw`[\w~](?:[\w.~+/@-]|%20)*`
 const ADDRESSES = [
   ['https', new RegExp(String.raw`^https://${HOST}(?::\d{1,5})?/${PATH}$`, 'i')],
-  ['ssh', new RegExp(String.raw`^ssh://(?:${USER})?${HOST}(?::\d{1,5})?/${PATH}$`, 'i')],
+  ['ssh', new RegExp(String.raw`^ssh://(?:${USER})?${HOST}(?::\d{1,5})?/${SSH_PATH}$`, 'i')],
   ['ssh', new RegExp(`^${USER}${HOST}:/?${PATH}$`, 'i')],
 ] as const
 /** Matches the branch names that `git check-ref-format` refuses. */

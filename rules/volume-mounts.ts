@@ -1,5 +1,5 @@
 /** Finds the named volumes that a task mounts, before the task has a node. */
-import { SwarmError } from '../lib/errors.ts'
+import { refusal, SwarmError } from '../lib/errors.ts'
 import { emptyTask, type Task } from '../proto/gen/objects.ts'
 import { emptyContainerSpec, type Mount } from '../proto/gen/specs.ts'
 import { expandContainer } from './task-template.ts'
@@ -23,11 +23,39 @@ export type Mounter = Pick<Task, 'spec' | 'serviceId' | 'serviceAnnotations' | '
   readonly id?: string
 }
 
+/** The limit for one container, whether a request or an image asks for the volumes. */
+const VOLUMES_MAX = 200
 const NONE: readonly VolumeMount[] = []
+/** Expanding a template is slow, and the control loops ask about the same spec very often. */
+const known = new WeakMap<readonly Mount[], Map<string, Known>>()
+const KNOWN_MAX = 20_000
+
+type Known = Pick<Mounter, 'serviceAnnotations'> & { readonly mounts: readonly VolumeMount[] }
+
+export function checkVolumeCount(count: number): void {
+  if (count > VOLUMES_MAX)
+    throw refusal(
+      `a container may mount at most ${VOLUMES_MAX} volumes, not ${count}: put several folders into one volume`,
+    )
+}
 
 export function listVolumeMounts(task: Mounter): readonly VolumeMount[] {
   const mounts = task.spec?.container?.mounts
   if (mounts === undefined || mounts.length === 0) return NONE
+  const { serviceId, slot, id, serviceAnnotations } = task
+  const answers = known.get(mounts) ?? new Map<string, Known>()
+  const plain = answers.get('')
+  if (plain !== undefined) return plain.mounts
+  const key = mounts.some(({ source }) => source.includes('{{')) ? `${serviceId} ${slot} ${id}` : ''
+  const last = answers.get(key)
+  if (last !== undefined && last.serviceAnnotations === serviceAnnotations) return last.mounts
+  if (answers.size * mounts.length > KNOWN_MAX) answers.clear()
+  const found = readMounts(task, mounts)
+  known.set(mounts, answers.set(key, { serviceAnnotations, mounts: found }))
+  return found
+}
+
+function readMounts(task: Mounter, mounts: readonly Mount[]): readonly VolumeMount[] {
   return mounts.flatMap((mount) => {
     if (mount.type !== 'volume' || mount.source === '') return []
     const { source, readOnly, volumeOptions } = mount

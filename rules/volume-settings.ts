@@ -49,7 +49,7 @@ export function findRepositoryKind(repository: string): RepositoryKind | undefin
   if (/\p{Cc}/u.test(repository)) return undefined
   if (/^\/./.test(repository)) return 'folder'
   // `ssh` would read a user or host that starts with a dash as an option.
-  if (/^sftp:(?:\w[\w.-]*@)?\w[\w.-]*:[^/]*\/?.+$/.test(repository)) return 'sftp'
+  if (/^sftp:(?:\w[\w.-]*@)?\w[\w.-]*:.+$/.test(repository)) return 'sftp'
   if (/^sftp:\/\/(?:\w[\w.-]*@)?(?:\w[\w.-]*|\[[\da-f:]+\])(?::\d{1,5})?\/.+$/i.test(repository))
     return 'sftp'
   return /^s3:(?:https?:\/\/)?[\w[][^/@\s]*\/[^/\s]\S*$/.test(repository) ? 's3' : undefined

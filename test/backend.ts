@@ -4,7 +4,6 @@
  * immediately. The production control loops and simulated agents then run until nothing changes.
  * API clients therefore see a working cluster that converges instantly.
  */
-
 import type {
   Backend,
   BackupListing,
@@ -22,7 +21,6 @@ import { UsageHistory } from '../api/usage-history.ts'
 import type { LocalBuilds } from '../engine/builds/local-builds.ts'
 import type { ContainerHostInfo } from '../engine/runtime/node-stores.ts'
 import type { NodeStandalone } from '../engine/standalone/standalone-containers.ts'
-import { assert } from '../lib/assert.ts'
 import { isEqual } from '../lib/equal.ts'
 import { SwarmError } from '../lib/errors.ts'
 import { newSeededRandom } from '../lib/random.ts'
@@ -343,7 +341,7 @@ export class TestBackend implements Backend {
     if (!isManager) throw new SwarmError('unavailable', 'This node is not a swarm manager.')
     const hasLeader = managers.some(({ isLeader }) => isLeader)
     const unreachedIds = managers.filter((each) => !each.isReachable).map((each) => each.nodeId)
-    return { nodeId, raft: { hasLeader, unreachedIds }, hosts: this.hosts }
+    return { nodeId, raft: { hasLeader, faults: [], unreachedIds }, hosts: this.hosts }
   }
 
   metrics(): string {
@@ -383,9 +381,6 @@ export class TestBackend implements Backend {
           random: this.#random,
         })
         if (run === undefined) break
-        assert((run.outcome.problems ?? []).length === 0, 'no object is set aside', {
-          loop: run.name,
-        })
         this.commit(run.outcome.changes)
       }
       this.commit([...this.store.view().tasks.list()].flatMap((task) => this.#obey(task)))

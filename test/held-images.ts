@@ -35,6 +35,7 @@ export function holder(
 ): Node {
   return node({
     id,
+    ...(part.spec && { spec: part.spec }),
     ...(id.startsWith('w') ? {} : { member: { raftId: 1, nodeId: id, addr: '10.0.0.1:2377' } }),
     status: { state: 'ready', addr: '10.0.0.1', ...part.status },
     description: {

@@ -17,7 +17,7 @@ import { matchesConstraints, parseConstraints } from '../manager/model/constrain
 import { withNodeStatus } from '../manager/model/node.ts'
 import { compareAge, getState, withManagerState, withStatus } from '../manager/model/task.ts'
 import type { Change } from '../manager/store/change.ts'
-import type { Changed, Outcome, Problem, Reconcile, Round } from '../manager/store/round.ts'
+import type { Changed, Outcome, Reconcile, Round } from '../manager/store/round.ts'
 import type { Store } from '../manager/store/store.ts'
 import type { View } from '../manager/store/view.ts'
 import {
@@ -70,14 +70,12 @@ export function changedTasks(tasks: readonly string[]): Changed {
 export function lookAtAll(reconcile: Reconcile, view: View, now = 1_000): Outcome {
   const random = newSeededRandom('look')
   const changes: Change[] = []
-  const problems: Problem[] = []
   let changed: Changed = { ...changedTasks([]), all: true }
   for (;;) {
     const outcome = reconcile({ view, now, wallMs: WALL_MS, random, changed })
     changes.push(...outcome.changes)
-    problems.push(...(outcome.problems ?? []))
     if (outcome.nextMs === undefined || outcome.nextMs > now)
-      return { changes, problems, nextMs: outcome.nextMs }
+      return { changes, nextMs: outcome.nextMs }
     changed = changedTasks([])
   }
 }
@@ -128,10 +126,6 @@ export class Orchestration {
       const run = this.#loops.runNext(this.#roundOptions())
       if (run === undefined && !this.#prepare()) return
       if (run === undefined) continue
-      assert((run.outcome.problems ?? []).length === 0, 'no object is set aside', {
-        loop: run.name,
-        reason: run.outcome.problems?.[0]?.reason,
-      })
       this.#commit(run.outcome.changes)
     }
     assert(false, 'the loops settle', { rounds: ROUNDS_MAX })

@@ -5,10 +5,14 @@
  *
  * The test runs each expression on long strings. Each string repeats a fragment that matches, then
  * ends with a character that does not.
+ * A slow part may come only after a certain start, so scslre also looks for repetitions that can
+ * match the same characters.
  */
+import { execFileSync } from 'node:child_process'
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { createContext, Script } from 'node:vm'
+import { analyse } from 'scslre'
 import { describe, expect, test } from 'vitest'
 import { parseAst } from 'vitest/node'
 import { readCpuMs } from './cpu-time.ts'
@@ -130,6 +134,16 @@ const files = ['lib', 'proto', 'rules', 'manager', 'engine', 'agent', 'api', 'no
       .filter((path) => path.endsWith('.ts') && !EXEMPT.test(path)),
 )
 
+/** Returns a character that two repetitions of the expression can take from each other. */
+function findSharedCharacter({ pattern, flags }: Found): string | undefined {
+  if (!/[*+]|\{\d+,/.test(pattern)) return undefined
+  const { reports } = analyse(
+    { source: pattern, flags },
+    { maxReports: 1, reportTypes: { Move: false } },
+  )
+  return reports[0]?.character.pick
+}
+
 describe('regular expressions', () => {
   test.each([String.raw`\/+$`, '^(?:a|a)*$', String.raw`\s*,?\s*=`])(
     'the test detects that %s is slow',
@@ -138,10 +152,18 @@ describe('regular expressions', () => {
     },
   )
 
+  test('the test finds the slow line of S3 credentials in the last release', () => {
+    const name = '2745ba0:engine/volumes/backup/credentials.ts'
+    const source = execFileSync('git', ['show', name], { cwd: ROOT, encoding: 'utf8' })
+    const line = listExpressions(source).filter(({ pattern }) => pattern.includes('export'))
+
+    expect(line.map(findSharedCharacter)).toEqual([expect.stringMatching(/^\s$/)])
+  })
+
   test('all take linear time', () => {
     const slow = files.flatMap((path) =>
       listExpressions(readFileSync(join(ROOT, path), 'utf8')).flatMap((found) => {
-        const piece = findSlowPiece(found)
+        const piece = findSharedCharacter(found) ?? findSlowPiece(found)
         return piece === undefined
           ? []
           : [`${path}: /${found.pattern}/ is slow for many ${JSON.stringify(piece)}`]

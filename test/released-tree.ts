@@ -5,6 +5,7 @@
 import { execFileSync, spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
+import { objectAt, parseJson, textAt } from '../lib/json/json.ts'
 
 export const LAST_RELEASE = '2745ba0'
 
@@ -24,12 +25,13 @@ export function makeReleasedTree(commit: string, root: string = ROOT): string {
       `the history of ${root} lacks the released commit ${commit}: get it with \`git fetch --unshallow\`, ` +
         'or clone without --depth',
     )
-  const part = `${folder}.part`
+  const part = `${folder}.${process.pid}.part`
   rmSync(part, { recursive: true, force: true })
   mkdirSync(part, { recursive: true })
   const archive = execFileSync('git', ['-C', root, 'archive', commit], { maxBuffer: 1 << 30 })
   execFileSync('tar', ['-x', '-C', part], { input: archive })
-  if (readFileSync(join(part, LOCK), 'utf8') === readFileSync(join(root, LOCK), 'utf8'))
+  const installed = listPackages(root)
+  if (listPackages(part).every((each) => installed.includes(each)))
     symlinkSync(join(root, 'node_modules'), join(part, 'node_modules'))
   else
     execFileSync(
@@ -38,8 +40,17 @@ export function makeReleasedTree(commit: string, root: string = ROOT): string {
       { cwd: part, stdio: ['ignore', 'ignore', 'inherit'] },
     )
   execFileSync(process.execPath, ['proto/generate.ts'], { cwd: part })
-  renameSync(part, folder)
+  // Another test may have been faster.
+  if (existsSync(folder)) rmSync(part, { recursive: true })
+  else renameSync(part, folder)
   return launcher
+}
+
+function listPackages(folder: string): readonly string[] {
+  const packages = objectAt(parseJson(readFileSync(join(folder, LOCK), 'utf8')), 'packages')
+  return Object.keys(packages)
+    .filter(Boolean)
+    .map((path) => `${path} ${textAt(packages, path, 'version')}`)
 }
 
 /** Returns the path to the archive that a released version's own builder makes for this machine. */

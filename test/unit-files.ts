@@ -15,7 +15,7 @@ const SIGNS = [
   // A mock replaces a module only if the module has not been loaded yet.
   /\bvi\.(?:mock|doMock|resetModules)\(/,
   // The test measures memory or processor time. Garbage from other files would distort the result.
-  /\/(?:heap|cpu-time|odd-input)\.ts'|'node:v8'|\bprocess\.(?:memory|cpu)Usage\(/,
+  /\/(?:heap|cost|cpu-time|odd-input)\.ts'|'node:v8'|\bprocess\.(?:memory|cpu)Usage\(/,
   // The test reads or changes the state of the whole process.
   /\bprocess\.(?:on|once|chdir)\(|\bspyOn\(globalThis\b|\/proc\/self\/(?:fd|oom_score_adj)/,
 ]

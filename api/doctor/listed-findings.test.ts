@@ -11,7 +11,7 @@ test('a late report is no wrong clock if doctor has compared that clock itself',
     ['a', HEALTHY_HOST],
     ['b', { ...HEALTHY_HOST, aheadMs: -9_000 }],
   ])
-  const reports = { nodeId: 'a', raft: { hasLeader: true, unreachedIds: [] }, hosts }
+  const reports = { nodeId: 'a', raft: { hasLeader: true, faults: [], unreachedIds: [] }, hosts }
   const listChecks = (...timed: readonly string[]): readonly string[] =>
     listProblemFindings(
       ADMIN,

@@ -32,6 +32,7 @@ describe('the settings', () => {
       'http://a/b',
       'git://a/b',
       '--upload-pack=id',
+      'ssh://git@127.0.0.1/x@%5B127.0.0.2%5D%3A2222/r.git',
     ],
     ...['ssh://-oProxyCommand=id/a', 'git@-a:b', 'git@a:-b', 'https://a/b\n', 'https://a/b?c'],
   ])('refuse the address %j', async (address) => {
@@ -157,6 +158,13 @@ describe('a webhook', async () => {
     { ...ofGitLab, 'webhook-id': 'other' },
   ])('with %j is refused', async (headers) => {
     expect(await ring(headers)).toEqual([401, 0])
+  })
+
+  test('accepts a secret in UTF-16', async () => {
+    const Data = Buffer.from('\uFEFFword\r\n', 'utf16le').toString('base64')
+    await world.succeed('POST /secrets/create', { Name: 'wide', Data })
+
+    expect(await ring({ 'x-gitlab-token': 'word' }, { WebhookSecret: 'wide' })).toEqual([202, 1])
   })
 
   test('is refused if the stack has no secret for it', async () => {

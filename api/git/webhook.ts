@@ -6,9 +6,11 @@ import { createHmac } from 'node:crypto'
 import { MIB } from '../../lib/amount.ts'
 import { equalBytes, sha256 } from '../../lib/crypto.ts'
 import { refusal } from '../../lib/errors.ts'
+import { decodeLeniently } from '../../lib/text-file.ts'
 import { findBranch, findSecretData } from '../../manager/model/following/branches.ts'
 import type { Backend } from '../backend.ts'
 import { isBytes } from '../body.ts'
+import { newHttpError } from '../errors.ts'
 import type { ApiRequest } from '../request.ts'
 
 /** GitHub sends no larger body. */
@@ -30,9 +32,7 @@ export async function receiveWebhook(
   const view = await backend.read('stale')
   const branch = findBranch(view, stack)
   const data = findSecretData(view, branch?.settings.webhookSecret ?? '')
-  const secret = Buffer.from(data ?? [])
-    .toString()
-    .trim()
+  const secret = decodeLeniently(data ?? new Uint8Array()).trim()
   if (!(await isSigned(webhook, secret)) || secret === '')
     throw refusal(
       'the signature is not valid, or the stack has no webhook: give the Git server the data of the secret in --webhook-secret',
@@ -55,7 +55,8 @@ async function isSigned({ headers, body }: Webhook, secret: string): Promise<boo
   let bytes = 0
   for await (const piece of isBytes(body) ? body : []) {
     bytes += piece.length
-    if (bytes > BODY_BYTES_MAX) throw refusal(`the body exceeds ${BODY_BYTES_MAX / MIB} MiB`)
+    if (bytes > BODY_BYTES_MAX)
+      throw newHttpError(413, `the body exceeds ${BODY_BYTES_MAX / MIB} MiB`)
     for (const hash of [ofBody, ofMessage]) hash.update(piece)
   }
   const [hex, signed] = [ofBody.digest('hex'), `v1,${ofMessage.digest('base64')}`]

@@ -6,8 +6,10 @@
 import type { OwnImage, PullRequest, ResolvedImage } from '../../engine/runtime/node-image.ts'
 import { formatReference, parseReference } from '../../lib/docker/image-reference.ts'
 import { normalizePlatform } from '../../lib/docker/platform.ts'
-import { isCode, SwarmError } from '../../lib/errors.ts'
+import { isCode, messageOf, SwarmError } from '../../lib/errors.ts'
+import { adviseOnBuilder } from '../../manager/model/images/builders.ts'
 import { type HeldImage, ImageHolders } from '../../manager/model/images/holders.ts'
+import { nameOfNode } from '../../manager/model/node.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { LoadedImage } from '../../proto/gen/objects.ts'
 import type { Backend } from '../backend.ts'
@@ -40,12 +42,17 @@ export async function resolveName(backend: Backend, request: PullRequest): Promi
   if (own !== undefined && !(isAdvertised && isDated)) return own
   const preferred = holders.findPreferred(reference)
   if (preferred !== undefined) return toResolved(view, name, preferred)
+  const contested = holders.findContested(reference)
+  if (contested !== undefined) throw newStrayBuild(name, contested)
   try {
     return await backend.images.resolve(request)
   } catch (cause) {
     if (isCode(cause, 'already-exists')) throw cause
     const found = new ImageHolders(await backend.read('stale')).find(reference)
     if (found === undefined) throw cause
+    // A registry that is down, or wants a login, may well have the name.
+    if (found !== 'ambiguous' && holders.isStray(found) && !isCode(cause, 'not-found'))
+      throw newStrayBuild(name, found, `, and its registry failed (${messageOf(cause)})`)
     if (found !== 'ambiguous') return toResolved(view, name, found)
     checkExchange(view, name)
     throw new SwarmError(
@@ -54,6 +61,13 @@ export async function resolveName(backend: Backend, request: PullRequest): Promi
       { cause },
     )
   }
+}
+
+function newStrayBuild(name: string, { node }: HeldImage, detail = ''): SwarmError {
+  return new SwarmError(
+    'failed-precondition',
+    `image ${name} was built on ${nameOfNode(node)}, which is not a builder${detail}: ${adviseOnBuilder(node)}`,
+  )
 }
 
 function toResolved(view: View, name: string, { image, node }: HeldImage): ResolvedImage {

@@ -4,7 +4,6 @@
  * contains a request body, a query string or an error message, because these can contain secret
  * data.
  */
-
 import type { IncomingMessage } from 'node:http'
 import { type ApiCaller, NOBODY } from '../../manager/model/access/access.ts'
 import { describeLogin } from '../../manager/model/logins/logins.ts'
@@ -37,6 +36,8 @@ const UNRECORDED = /\/(?:resize|plan|connection)$|^\/exec\/:id\/json$/
 /** An in-flight request. Its fields are filled in as it is processed. */
 export type Attempt = {
   readonly request: IncomingMessage
+  /** Node.js clears `request.socket` if a route stops reading the body. */
+  readonly socket: IncomingMessage['socket']
   readonly route: Guarded | undefined
   readonly params: ApiRequest['params']
   caller: ApiCaller
@@ -52,6 +53,7 @@ export function newAttempt(
 ): Attempt {
   return {
     request,
+    socket: request.socket,
     route,
     params,
     caller: NOBODY,
@@ -104,7 +106,7 @@ export class Auditor {
   }
 
   record(attempt: Attempt, { status, message }: HttpError): void {
-    const { request, caller, subject } = attempt
+    const { caller, subject } = attempt
     const isDenied = status === 401 || status === 403
     if (!isDenied && !isRecorded(attempt)) return
     const entry: AuditEntry = {
@@ -113,7 +115,7 @@ export class Auditor {
       User: caller.name,
       Role: caller.role,
       TokenID: caller === NOBODY ? '' : caller.tokenId,
-      From: findOrigin(request),
+      From: findOrigin(attempt),
       Action: formatAction(attempt),
       ...subject,
       Object: subject.Object.slice(0, TEXT_LENGTH_MAX),
@@ -183,8 +185,7 @@ function formatAction(attempt: Attempt): string {
   return `${route.method} ${route.path}${isPlan(attempt) ? '?plan=1' : ''}`
 }
 
-function findOrigin(request: IncomingMessage): string {
-  const { socket } = request
+function findOrigin({ request, socket }: Attempt): string {
   if (findDelegation(socket) !== undefined) return 'swarm'
   const address = socket.remoteAddress ?? 'socket'
   try {

@@ -5,6 +5,7 @@
 import type { Readable } from 'node:stream'
 import { NOBODY } from '../../manager/model/access/access.ts'
 import { BODY_BYTES_MAX } from '../body.ts'
+import { newHttpError } from '../errors.ts'
 import type { Admission } from './guard.ts'
 
 const LIMITS = { bytesMax: BODY_BYTES_MAX, timeoutMs: 300_000 }
@@ -51,8 +52,4 @@ export function readBody(
     body.off('data', onData).off('end', onEnd)
     chunks.length = 0
   })
-}
-
-function newHttpError(statusCode: number, message: string): Error {
-  return Object.assign(new Error(message), { statusCode })
 }

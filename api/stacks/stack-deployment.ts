@@ -2,9 +2,9 @@
  * Converts a stack deployment to and from JSON, and either applies it or plans it as a dry run.
  * These functions are shared by `api/routes/swarm/stacks.ts` and `api/routes/swarm/stack-files.ts`.
  */
-
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
+import { checkStackCounts } from '../../lib/stack/counts.ts'
 import { areStorable, ORIGINAL_LIMIT, type OriginalFile } from '../../lib/stack/original-files.ts'
 import { listVersions } from '../../manager/model/references.ts'
 import { listChangedSince, listRevisions, listStackServices } from '../../manager/model/stacks.ts'
@@ -215,6 +215,7 @@ function withNetworkNames(view: View, spec: ServiceSpec): ServiceSpec {
 /** Validates a deployment's JSON and converts it to a request for the leader. */
 export function readDeployment(name: string, body: unknown): StackDeploy {
   const { services, networks, files, ...rest } = deployment.read(body, '')
+  checkStackCounts((kind) => ({ ...rest, services, networks })[kind].length)
   if (!areStorable(files)) throw refusal(`Files: the limit is ${ORIGINAL_LIMIT}: leave them out`)
   const omitted = listOmittedScales(body)
   return {

@@ -3,9 +3,9 @@
  * this machine stores them (`../image/credentials.ts`).
  */
 import { DOCKER_HUB } from '../../lib/docker/image-reference.ts'
+import { parsePassword } from '../../lib/docker/registry-auth.ts'
 import { messageOf } from '../../lib/errors.ts'
 import { textAt } from '../../lib/json/json.ts'
-import { decodeText } from '../../lib/text-file.ts'
 import type { CommandSpec, FlagSpec, Invocation } from '../command.ts'
 import { eraseLogin, findLogin, storeLogin, toServer } from '../image/credentials.ts'
 import { Prompt } from '../prompt.ts'
@@ -75,7 +75,7 @@ export async function readLogin({
     if (password !== undefined)
       throw usageError('--password and --password-stdin cannot be used together')
     if (username === undefined) throw usageError('--password-stdin needs --username')
-    password = decodeText(await readAll(world.stdin), 'the password').replace(/\n$/, '')
+    password = parsePassword(await readAll(world.stdin))
   } else if (password !== undefined)
     world.warn('WARNING: other users of this machine can see --password: use --password-stdin')
   if (username === undefined || password === undefined) {

@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { isCode, refusal } from '../../lib/errors.ts'
 import { decompress } from '../files/compression.ts'
 import { namesOf } from '../files/open-in-root.ts'
+import { sandboxed } from '../runtime/sandbox.ts'
 import { FILES_MS, type HostPrograms, isArchive } from './context.ts'
 import type { Entry, Source } from './sources.ts'
 
@@ -27,7 +28,10 @@ export async function findArchive(
   if (!(await isArchive(path))) return undefined
   const index = join(folder, randomUUID())
   const { exitCode, stderr } = await host.run(
-    ['tar', '--list', `--file=${path}`, `--index-file=${index}`, '--quoting-style=literal'],
+    sandboxed(
+      ['tar', '--list', `--file=${path}`, `--index-file=${index}`, '--quoting-style=literal'],
+      { reads: [path], writes: [folder] },
+    ),
     { timeoutMs: FILES_MS },
   )
   // The node lacks the program for this format. `decompress` needs none for zstd, and names the

@@ -423,10 +423,12 @@ test('ADD fails if an archive is cut off', async () => {
 
 test('ADD never copies an archive as a file because the node lacks a program', async () => {
   const { run } = host
-  const programs = write({})
-  for (const name of ['tar', 'sh', 'mkfifo'])
-    symlinkSync((await run(['sh', '-c', `command -v ${name}`])).stdout.trim(), join(programs, name))
-  vi.spyOn(host, 'run').mockImplementation((argv) => run(['env', `PATH=${programs}`, ...argv]))
+  const tar = (await run(['sh', '-c', 'command -v tar'])).stdout.trim()
+  const without = (word: string): readonly string[] =>
+    word === 'tar'
+      ? ['env', 'PATH=/none', tar]
+      : [word.replace(/(?<!\.)\bxz\b/g, 'no-such-program')]
+  vi.spyOn(host, 'run').mockImplementation((argv) => run(argv.flatMap(without)))
   const files = {
     'a.zst': zstdCompressSync(formatTar([imageFile('packed', 'p')])),
     'a.xz': Buffer.from('fd377a585a00', 'hex'),

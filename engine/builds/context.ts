@@ -14,6 +14,7 @@ import { readTar, writeTar } from '../../lib/io/tar.ts'
 import { findInRoot } from '../containerd/rootfs.ts'
 import { decompress } from '../files/compression.ts'
 import { downloadFile } from '../images/registry/download.ts'
+import { sandboxed } from '../runtime/sandbox.ts'
 import { findText } from './find-text.ts'
 
 export type HostPrograms = {
@@ -153,7 +154,10 @@ export class Context {
       ...[...CAPABILITY_FLAGS, '--verbose', '--verbose', `--index-file=${index}`],
     ]
     const extract = (file: string) =>
-      host.run(['tar', '--extract', `--file=${file}`, ...options], { timeoutMs: FILES_MS })
+      host.run(
+        sandboxed(['tar', '--extract', `--file=${file}`, ...options], { writes: [this.#folder] }),
+        { timeoutMs: FILES_MS },
+      )
     let result = await extract(path)
     // `tar` refuses a name that contains `..`, but Docker cleans it.
     if (result.exitCode !== 0 && result.stderr.includes('..')) {

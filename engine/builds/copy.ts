@@ -24,6 +24,7 @@ import { refusal, SwarmError } from '../../lib/errors.ts'
 import { systemCodeOf } from '../../lib/system-error.ts'
 import { findInRoot } from '../containerd/rootfs.ts'
 import { checkPath, LINKS_MAX, namesOf, newDanglingLink, toRefusal } from '../files/open-in-root.ts'
+import { type Sandbox, sandboxed } from '../runtime/sandbox.ts'
 import { type AddedArchive, findArchive } from './added-archive.ts'
 import { CAPABILITY_FLAGS, FILES_MS, type HostPrograms } from './context.ts'
 import {
@@ -249,7 +250,7 @@ async function copyEntries(
   )
   const ids = owner === undefined ? [] : [`--owner=:${owner.uid}`, `--group=:${owner.gid}`]
   try {
-    await runTar([...pack, ...ids, `--file=${archive}`], host)
+    await runTar([...pack, ...ids, `--file=${archive}`], { reads: [from], writes: [folder] }, host)
     await extract(archive, to, host)
   } finally {
     await rm(archive, { force: true })
@@ -273,11 +274,15 @@ function extract(
     ...[owners, '--same-permissions', '--numeric-owner'],
     ...CAPABILITY_FLAGS,
   ]
-  return runTar(command, host)
+  return runTar(command, { reads: [archive], writes: [folder] }, host)
 }
 
-async function runTar(command: readonly string[], host: HostPrograms): Promise<void> {
-  const { exitCode, stderr } = await host.run(command, { timeoutMs: FILES_MS })
+async function runTar(
+  command: readonly string[],
+  sandbox: Sandbox,
+  host: HostPrograms,
+): Promise<void> {
+  const { exitCode, stderr } = await host.run(sandboxed(command, sandbox), { timeoutMs: FILES_MS })
   if (exitCode !== 0) throw refusal(`files could not be copied: ${stderr.trim()}`)
 }
 

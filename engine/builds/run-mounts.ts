@@ -4,7 +4,7 @@
  */
 import { hash, randomUUID } from 'node:crypto'
 import { chmod, chown, mkdir, readdir, rm, writeFile } from 'node:fs/promises'
-import { basename, join } from 'node:path'
+import { basename, dirname, join } from 'node:path'
 import { FOLDER_MODE } from '../../lib/dockerfile/file-mode.ts'
 import type { MountOptions } from '../../lib/dockerfile/mount-options.ts'
 import { BUILDKIT_HINT, needsBuildKit } from '../../lib/dockerfile/needs-buildkit.ts'
@@ -13,6 +13,7 @@ import { refusal } from '../../lib/errors.ts'
 import type { KeyedLock } from '../../lib/io/keyed-lock.ts'
 import type { JsonObject } from '../../lib/json/json.ts'
 import type { LocalVolumes } from '../runtime/node-stores.ts'
+import { sandboxed } from '../runtime/sandbox.ts'
 import { FILES_MS } from './context.ts'
 import type { Owner } from './copy.ts'
 import type { StepParts } from './copy-step.ts'
@@ -220,7 +221,10 @@ async function findMountSource(
 }
 
 async function copyAll(from: string, to: string, { host }: MountParts): Promise<void> {
-  const command = ['cp', '--archive', '--reflink=auto', '--no-target-directory', from, to]
+  const command = sandboxed(
+    ['cp', '--archive', '--reflink=auto', '--no-target-directory', from, to],
+    { reads: [from], writes: [dirname(to)] },
+  )
   const { exitCode, stderr } = await host.run(command, { timeoutMs: FILES_MS })
   if (exitCode !== 0) throw refusal(`RUN --mount failed: ${stderr.trim()}`)
 }

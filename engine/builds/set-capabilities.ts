@@ -7,6 +7,7 @@ import { appendFile, chmod, rename, rm, stat, utimes, writeFile } from 'node:fs/
 import { join } from 'node:path'
 import { refusal } from '../../lib/errors.ts'
 import { encodeEnd, encodeHeader, encodePaxEntry, padToBlocks } from '../../lib/io/tar-header.ts'
+import { sandboxed } from '../runtime/sandbox.ts'
 import { CAPABILITY_ATTRIBUTE, CAPABILITY_FLAGS, FILES_MS, type HostPrograms } from './context.ts'
 
 /** Replaces the file with a copy that has the attribute `value`. `folder` holds temporary files. */
@@ -25,7 +26,10 @@ export async function setCapabilities(
   await writeFile(archive, createReadStream(path), { flag: 'a' })
   await appendFile(archive, Buffer.concat([Buffer.alloc(padToBlocks(size) - size), encodeEnd()]))
   const { exitCode, stderr } = await host.run(
-    ['tar', '--extract', `--file=${archive}`, `--directory=${folder}`, ...CAPABILITY_FLAGS],
+    sandboxed(
+      ['tar', '--extract', `--file=${archive}`, `--directory=${folder}`, ...CAPABILITY_FLAGS],
+      { writes: [folder] },
+    ),
     { timeoutMs: FILES_MS },
   )
   if (exitCode !== 0) throw refusal(`file capabilities could not be set: ${stderr.trim()}`)

@@ -8,6 +8,7 @@ import { join, relative } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 import { refusal } from '../../lib/errors.ts'
 import type { BuildImage, ImageBuild } from '../runtime/image-building.ts'
+import { sandboxed } from '../runtime/sandbox.ts'
 import { FILES_MS, type HostPrograms } from './context.ts'
 import { encodeName, newPackCommand, pathOf, type Source } from './sources.ts'
 
@@ -89,7 +90,9 @@ export class ImageDigests {
       return [base, ...entries.map(({ name }) => join(base, name))]
     })
     const pack = [...(await newPackCommand(root, names, folder)), '--file=-', ...WITHOUT_TIMES]
-    const { stdout, stderr } = await this.#host.run(['sh', '-c', HASH_SCRIPT, 'sh', ...pack], {
+    const sandbox = { program: 'tar', reads: [root, folder] }
+    const command = sandboxed(['sh', '-c', HASH_SCRIPT, 'sh', ...pack], sandbox)
+    const { stdout, stderr } = await this.#host.run(command, {
       timeoutMs: FILES_MS,
     })
     if (!/^[0-9a-f]{64}/.test(stdout)) throw refusal(`files could not be read: ${stderr.trim()}`)

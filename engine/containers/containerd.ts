@@ -3,7 +3,6 @@
  * containerd itself. This file wires the parts of the runtime together and converts file system
  * errors into SwarmErrors. See docs/containers.md.
  */
-
 import { mkdir, rm } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { dirname, join } from 'node:path'
@@ -279,7 +278,6 @@ export class ContainerdRuntime implements Runtime {
       store,
       subpaths,
       mountHost,
-      room: join(runDirectory, 'copying'),
     })
     const contents = new SecretFiles(host, join(runDirectory, 'contents'))
     const memory = new SharedMemory(host, join(runDirectory, 'shm'))

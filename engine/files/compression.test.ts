@@ -67,7 +67,7 @@ test('a damaged archive is refused with the decompressor’s error message', asy
 
 test('the error for a missing program names its package', async () => {
   const withoutPrograms: Host['run'] = (argv) =>
-    run(argv.map((word) => (word === 'bzip2' ? 'no-such-program' : word)))
+    run(argv.map((word) => word.replaceAll('bzip2', 'no-such-program')))
 
   await expect(
     unpack(execFileSync('bzip2', ['-c'], { input: ARCHIVE }), { run: withoutPrograms }),

@@ -14,6 +14,7 @@ import { createGunzip, createZstdDecompress } from 'node:zlib'
 import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { systemCodeOf } from '../../lib/system-error.ts'
 import type { Host, RunResult } from '../runtime/host.ts'
+import { NOT_INSTALLED, sandboxed } from '../runtime/sandbox.ts'
 
 export type DecompressOptions = {
   readonly host: Pick<Host, 'run'>
@@ -45,8 +46,6 @@ const PROGRAMS: readonly (readonly [head: string, program: Program])[] = [
  * machines.
  */
 const PROGRAM_TIMEOUT_MS = 6 * 3_600_000
-/** The shell's exit code for "command not found". */
-const NOT_FOUND = 127
 /**
  * A shell script that runs a command with its output redirected to a named pipe (FIFO). The first
  * argument is the pipe's path, and the rest is the command. The pipe is opened first, so that the
@@ -136,7 +135,14 @@ async function runProgram(
     const holder = await open(fifo, constants.O_RDWR | constants.O_NONBLOCK)
     const fd = openSync(fifo, constants.O_RDONLY | constants.O_NONBLOCK)
     const output = new Socket({ fd, readable: true, writable: false })
-    const command = ['sh', '-c', SCRIPT, 'sh', fifo, ...argv, path]
+    const command = [
+      'sh',
+      '-c',
+      SCRIPT,
+      'sh',
+      fifo,
+      ...sandboxed([...argv, path], { reads: [path] }),
+    ]
     const ending = host
       .run(command, { timeoutMs: PROGRAM_TIMEOUT_MS })
       .finally(() => holder.close())
@@ -155,7 +161,7 @@ async function runProgram(
     if (copied.status === 'rejected') throw copied.reason
     if (ended.status === 'rejected') throw ended.reason
     const [name = ''] = argv
-    if (ended.value.exitCode === NOT_FOUND)
+    if (ended.value.exitCode === NOT_INSTALLED)
       throw new SwarmError(
         'failed-precondition',
         `the archive is compressed with ${name}, which this node does not have: install the package ${packageName}`,

@@ -18,6 +18,7 @@ import { DOCUMENT_BYTES_MAX } from '../files/document.ts'
 import type { BuildImage, BuildStep, ImageBuild, ImageBuilding } from '../runtime/image-building.ts'
 import { UNNAMED } from '../runtime/node-image.ts'
 import type { Programs } from '../runtime/programs.ts'
+import { sandboxed } from '../runtime/sandbox.ts'
 import { compareWithParent } from './commit.ts'
 import {
   type Descriptor,
@@ -325,7 +326,7 @@ class Build implements ImageBuild {
       ...['--transform=flags=rh;s,^\\./,,', '--sort=name', '--warning=no-file-ignored'],
       ...['--record-size=64K', '.'],
     ]
-    const { io, ended } = await programs.start(command, work)
+    const { io, ended } = await programs.start(sandboxed(command, { reads: [folder] }), work)
     try {
       const layer = await writeLayer(images, toLayer(io), work)
       const { code, stderr } = await ended

@@ -43,7 +43,7 @@ export function findWorkerState(answers: readonly string[]): WorkerState | undef
   if (version === undefined || !servers.includes('# be_id')) return undefined
   const backends = new Map<string, Map<string, ServerState>>()
   // Only the backends of routes have `_` in their names.
-  for (const [name] of names.matchAll(/^[^\s#]+_\S+$/gm)) backends.set(name, new Map())
+  for (const [name] of names.matchAll(/^[^\s#][^\s#_]*_\S+$/gm)) backends.set(name, new Map())
   for (const line of servers.split('\n')) {
     const [, backend = '', , taskId = '', , , adminState, weight] = line.split(' ')
     backends.get(backend)?.set(taskId, { weight: Number(weight), isReady: adminState === '0' })

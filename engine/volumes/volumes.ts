@@ -3,7 +3,6 @@
  * copies the image's files into new volumes. `volume-store.ts` manages the volumes
  * themselves.
  */
-
 import { mkdir, readdir, rename, rm, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { isCode, SwarmError } from '../../lib/errors.ts'
@@ -18,7 +17,7 @@ import {
 } from '../containerd/spec/mounts.ts'
 import type { OciMount } from '../containerd/spec/oci.ts'
 import type { Host } from '../runtime/host.ts'
-import { COPY_TIMEOUT_MS, copyInto } from './copy-into.ts'
+import { copyInto } from './copy-into.ts'
 import { nameImageMount } from './image-mounts.ts'
 import { readMountOf } from './mount-table.ts'
 import type { Subpaths } from './subpaths.ts'
@@ -30,8 +29,6 @@ export type ContainerVolumesOptions = {
   readonly store: VolumeStore
   readonly subpaths: Subpaths
   readonly mountHost: MountHost
-  /** An empty scratch folder on this node. Files are staged here on their way into a volume. */
-  readonly room: string
 }
 
 type BindMount = Extract<PlannedMount, { readonly kind: 'bind' }>
@@ -178,16 +175,8 @@ export class ContainerVolumes {
     const staged = join(dirname(data), '_copy')
     await rm(staged, { recursive: true, force: true })
     await this.#withImageFolder(chainId, target, async (source) => {
-      const { exitCode, stderr } = await this.#options.host.run(
-        ['cp', '-a', '-T', source, staged],
-        { timeoutMs: COPY_TIMEOUT_MS },
-      )
-      if (exitCode !== 0) {
-        throw new SwarmError(
-          'internal',
-          `cannot populate the volume at ${target}: ${stderr.trim()}`,
-        )
-      }
+      await mkdir(staged)
+      await copyInto(this.#options.host, source, staged)
       // The volume's folder is empty at this point, and `rename` can replace an empty folder
       // atomically.
       await rename(staged, data)
@@ -210,8 +199,7 @@ export class ContainerVolumes {
   }
 
   async #fillInPlace({ target }: VolumeMount, chainId: string, to: string): Promise<void> {
-    const { host, room } = this.#options
-    await this.#withImageFolder(chainId, target, (from) => copyInto(host, { from, to, room }))
+    await this.#withImageFolder(chainId, target, (from) => copyInto(this.#options.host, from, to))
   }
 
   async #withImageFolder(

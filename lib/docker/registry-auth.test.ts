@@ -2,7 +2,7 @@
  * Tests the parser for registry credentials that Docker's clients send.
  */
 import { expect, test } from 'vitest'
-import { parseRegistryAuth } from './registry-auth.ts'
+import { parsePassword, parseRegistryAuth } from './registry-auth.ts'
 
 const header = (value: unknown): string => Buffer.from(JSON.stringify(value)).toString('base64url')
 
@@ -29,5 +29,12 @@ test.each(['!!!', header([1]), header(null), header('secret-word')])(
   'parseRegistryAuth refuses %s without quoting it',
   (value) => {
     expect(() => parseRegistryAuth(value)).toThrow(/^malformed registry credentials: not base64url/)
+  },
+)
+
+test.each([Buffer.from('a b \n\n'), Buffer.from('\uFEFFa b\r\n', 'utf16le')])(
+  'a password is read as editors save it: %#',
+  (data) => {
+    expect(parsePassword(data)).toBe('a b')
   },
 )

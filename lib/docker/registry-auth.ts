@@ -7,6 +7,7 @@
  */
 import { refusal } from '../errors.ts'
 import { isObject, type JsonObject, objectAt, objectsAt, parseJson, textAt } from '../json/json.ts'
+import { decodeText } from '../text-file.ts'
 
 export type Credentials = {
   readonly username: string
@@ -97,7 +98,7 @@ function parsePair(encoded: string): Pick<Credentials, 'username' | 'password'> 
   return { username, password: rest.join(':') }
 }
 
-/** Returns the password in a file or a secret. Editors end those with a line break. */
+/** Returns the password in a file or a secret. Editors leave blanks and line breaks at its end. */
 export function parsePassword(data: Uint8Array): string {
-  return new TextDecoder().decode(data).replace(/\r?\n$/, '')
+  return decodeText(data, 'the password').trimEnd()
 }

@@ -130,7 +130,7 @@ function parseTrigger(text: string, escapeChar: string): Instruction {
  */
 export function parseInstruction(given: string, line: number, escapeChar: string): Instruction {
   const source = given.trim()
-  const [, word = '', rest = ''] = /^(\S+)\s*(.*)$/s.exec(source) ?? []
+  const [, word = '', rest = ''] = /^(\S+)(?!\S)\s*(?!\s)(.*)$/s.exec(source) ?? []
   const name = word.toUpperCase()
   const where = `dockerfile parse error line ${line}`
   if (!NAMES.has(name)) throw refusal(`${where}: unknown instruction: ${name}`)

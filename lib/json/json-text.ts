@@ -33,6 +33,26 @@ export function parseJsonText(text: string, name: string): unknown {
   }
 }
 
+/** Returns a key that one object of a valid text has twice. `JSON.parse` drops its first value. */
+export function findRepeatedKey(text: string): string | undefined {
+  const open: Set<string>[] = []
+  let last = ''
+  for (let at = skipSpace(text, 0); at < text.length; at = skipSpace(text, at + last.length)) {
+    TOKEN.lastIndex = at
+    const token = TOKEN.exec(text)?.[0]
+    if (token === undefined) break
+    if (token === '{') open.push(new Set())
+    if (token === '}') open.pop()
+    if (token === ':') {
+      const key = String(JSON.parse(last))
+      if (open.at(-1)?.has(key)) return key
+      open.at(-1)?.add(key)
+    }
+    last = token
+  }
+  return undefined
+}
+
 function findSyntaxIssue(text: string): SyntaxIssue {
   const open: string[] = []
   let next: Next = 'value'

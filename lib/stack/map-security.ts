@@ -1,5 +1,4 @@
 /** Converts a Compose service's `security_opt`, which takes the same options as `docker run`. */
-
 import { isAbsolute, joinPath } from '../compose/host-path.ts'
 import { PRIVILEGES } from '../docker/spec-paths.ts'
 import { type Json, textsAt } from '../json/json.ts'
@@ -18,7 +17,7 @@ export const mapSecurityOptions: Rule = (value, context) =>
   textsAt(value).map((text, index) => mapOption(text, ['security_opt', String(index)], context))
 
 function mapOption(text: string, path: readonly string[], context: ServiceContext): Setting {
-  const [, name = '', value = ''] = /^([^=:]*)[=:]?(.*)$/s.exec(text) ?? []
+  const [, name = '', value = ''] = /^([^=:]*)(?:[=:]|$)(.*)$/s.exec(text) ?? []
   const setting = (member: string, json: Json): Setting => [[...PRIVILEGES, member], json]
   if (name === 'no-new-privileges' && ['', 'true', 'false'].includes(value))
     return setting('NoNewPrivileges', value === 'false' ? undefined : true)

@@ -7,6 +7,8 @@ import { Budget } from '../compose/budget.ts'
 import { loadText } from '../compose/project.ts'
 import { FOLLOW_KEY } from '../compose/schema.ts'
 import type { JsonObject } from '../json/json.ts'
+import { objectAt } from '../json/json.ts'
+import { checkStackCounts } from './counts.ts'
 import { locateError } from './locate-error.ts'
 import { mapFollowing } from './map-following.ts'
 import { listLogins, type StackLogin } from './map-logins.ts'
@@ -34,6 +36,7 @@ export type MappedText = {
  */
 export function mapText(stack: string, text: string, budget: Budget = new Budget()): MappedText {
   const project = loadText({ name: stack, text, budget })
+  checkStackCounts((kind) => Object.keys(objectAt(project.model, kind)).length)
   const notes: Notes = new Map()
   if (mapFollowing(project.model) !== undefined)
     note({ notes, name: stack }, FOLLOW_KEY, 'has no effect here: use "tsswarm stack follow"')

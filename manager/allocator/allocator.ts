@@ -34,6 +34,7 @@ import {
 import { getState, withManagerState } from '../model/task.ts'
 import type { Change, Put } from '../store/change.ts'
 import type { Reconcile, Round } from '../store/round.ts'
+import { isolate } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
 import { AddressBook } from './address-book.ts'
 import { PortBook } from './port-book.ts'
@@ -134,16 +135,14 @@ function allocateNetworks({ round: { view, random, now }, isAll }: Work): readon
   const [cluster] = view.clusters.list()
   const networks = [...view.networks.list()]
   const changes: Put<'networks'>[] = []
-  for (const network of networks) {
+  for (const [at, network] of networks.entries()) {
     if (isAllocated(network)) continue
-    const others = networks.filter(({ id }) => id !== network.id)
-    // Include the networks that this loop has just allocated, so that their subnets and VXLAN IDs
-    // are not assigned again.
-    const taken = others.map(
-      (other) => changes.find(({ object }) => object.id === other.id)?.object ?? other,
-    )
+    const taken = networks.toSpliced(at, 1)
     const around = { cluster, networks: taken, nodes: view.nodes.list(), random, now }
-    const object = allocateNetwork(network, around)
+    const object =
+      isolate('networks', network.id, () => allocateNetwork(network, around)) ?? network
+    // The next networks must not get the same subnet or VXLAN ID.
+    networks[at] = object
     if (object.vni > 0 || object.error !== network.error)
       changes.push({ kind: 'update', table: 'networks', object })
   }
@@ -158,7 +157,9 @@ function allocateServices(work: Work): readonly Change[] {
     ? [...view.services.list()]
     : [...changed.ids.services].map((id) => view.services.get(id))
   return services.flatMap((service) =>
-    service === undefined ? [] : allocateService(work, service),
+    service === undefined
+      ? []
+      : (isolate('services', service.id, () => allocateService(work, service)) ?? []),
   )
 }
 
@@ -218,7 +219,8 @@ function allocateNodes(work: Work): readonly Change[] {
     const ingressAddress = isKnown
       ? node.ingressAddress
       : ingress && addresses.take(holder, ingress.id)
-    const attachedAddresses = allocateAttachments(work, node)
+    const attachedAddresses =
+      isolate('nodes', node.id, () => allocateAttachments(work, node)) ?? node.attachedAddresses
     if (ingressAddress === node.ingressAddress && attachedAddresses === node.attachedAddresses)
       return []
     const object = { ...node, ingressAddress, attachedAddresses }
@@ -255,7 +257,8 @@ function allocateAttachments(
 function allocateTask(work: Work, id: string): readonly Change[] {
   const task = work.round.view.tasks.get(id)
   if (!isWaiting(task)) return []
-  const networks = takeAddresses(work, task)
+  const networks = isolate('services', task.serviceId, () => takeAddresses(work, task))
+  if (networks === undefined) return []
   if (typeof networks !== 'string') return [putTask(work.round, { ...task, networks }, 'pending')]
   return task.status?.error === networks ? [] : [putTask(work.round, task, 'new', networks)]
 }

@@ -5,11 +5,9 @@
  */
 import type { Service } from '../../proto/gen/objects.ts'
 import type { PortConfig } from '../../proto/gen/types.ts'
+import { DYNAMIC_PORT_MAX, DYNAMIC_PORT_MIN } from '../model/access/shares.ts'
 import { isAutoAssigned, isSamePort, listPorts } from '../model/networks.ts'
 import type { View } from '../store/view.ts'
-
-const DYNAMIC_PORT_MIN = 30_000
-const DYNAMIC_PORT_MAX = 32_767
 
 export class PortBook {
   /** Maps each published port, such as `tcp/80`, to the ID of the service that publishes it. */
@@ -54,7 +52,7 @@ export class PortBook {
     for (const key of ports) this.#owners.set(key, id)
     if (ports.length === 0) this.#ports.delete(id)
     else this.#ports.set(id, ports)
-    this.#hasFreed ||= before.some((key) => !ports.includes(key))
+    this.#hasFreed ||= before.some((key) => this.#owners.get(key) !== id)
   }
 
   /**
@@ -65,9 +63,11 @@ export class PortBook {
     this.#refused.delete(id)
     const kept = [...ports]
     const chosen: PortConfig[] = []
+    const searched = new Map<string, number>()
     for (const port of (spec?.endpoint?.ports ?? []).filter(isAutoAssigned)) {
       const at = kept.findIndex((each) => isSamePort(each, port))
-      const publishedPort = at < 0 ? this.#findFree(port) : kept.splice(at, 1)[0]?.publishedPort
+      const publishedPort =
+        at < 0 ? this.#findFree(port, searched) : kept.splice(at, 1)[0]?.publishedPort
       if (publishedPort === undefined) {
         this.#refused.add(id)
         continue
@@ -78,10 +78,12 @@ export class PortBook {
     return chosen
   }
 
-  #findFree(port: PortConfig): number | undefined {
-    for (let publishedPort = DYNAMIC_PORT_MIN; publishedPort <= DYNAMIC_PORT_MAX; publishedPort++)
-      if (!this.#owners.has(keyOf({ ...port, publishedPort }))) return publishedPort
-    return undefined
+  /** `searched` has the number for each protocol below which no port is free. */
+  #findFree(port: PortConfig, searched: Map<string, number>): number | undefined {
+    let publishedPort = searched.get(port.protocol) ?? DYNAMIC_PORT_MIN
+    while (this.#owners.has(keyOf({ ...port, publishedPort }))) publishedPort++
+    searched.set(port.protocol, publishedPort)
+    return publishedPort <= DYNAMIC_PORT_MAX ? publishedPort : undefined
   }
 }
 

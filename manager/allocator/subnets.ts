@@ -135,22 +135,24 @@ function findFreeSubnet(
   used: readonly (Subnet | undefined)[],
 ): Subnet | undefined {
   const prefixLength = cluster?.subnetSize || DEFAULT_SUBNET_SIZE
-  const taken = used.filter((subnet) => subnet?.address.bits === 32)
+  const size = 2 ** (32 - prefixLength)
+  const taken = used
+    .flatMap((subnet) => (subnet?.address.bits === 32 ? toRange(subnet) : []))
+    .sort((a, b) => a.start - b.start)
   for (const pool of listPools(cluster).map(findSubnet)) {
     if (pool === undefined) continue
-    const size = 2 ** (32 - prefixLength)
-    for (let at = 0; at < 2 ** (32 - pool.prefixLength); at += size) {
-      const subnet = { address: addressAt(pool, at), prefixLength }
-      const inWay = taken.find((each) => each !== undefined && overlaps(each, subnet))
-      if (inWay === undefined) return subnet
-      // The candidate subnet overlaps a used one, so the search skips to the end of the used
-      // subnet.
-      const endOfOther =
-        Number(inWay.address.value - pool.address.value) + 2 ** (32 - inWay.prefixLength)
-      at = Math.max(at, Math.ceil(endOfOther / size) * size - size)
-    }
+    const { start, end } = toRange(pool)
+    let at = start
+    for (const other of taken)
+      if (other.start < at + size && other.end > at) at = Math.ceil(other.end / size) * size
+    if (at < end) return { address: addressAt(pool, at - start), prefixLength }
   }
   return undefined
+}
+
+function toRange({ address, prefixLength }: Subnet): Readonly<Record<'start' | 'end', number>> {
+  const start = Number(address.value)
+  return { start, end: start + 2 ** (32 - prefixLength) }
 }
 
 /**

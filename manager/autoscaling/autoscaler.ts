@@ -17,6 +17,7 @@ import {
 import type { Service } from '../../proto/gen/objects.ts'
 import { countHeldTasks } from '../model/autoscaling/status.ts'
 import { getState } from '../model/task.ts'
+import { isolate } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
 import { assessDemand, type Demand, type RunningTask } from './demand.ts'
 import { Figures } from './figures.ts'
@@ -50,7 +51,7 @@ export class Autoscaler {
       (service) => {
         const watch = known?.get(service.id) ?? new Watch(this.figures, nowMs)
         this.#watches.set(service.id, watch)
-        return watch.judge(view, service, nowMs) ?? []
+        return isolate('services', service.id, () => watch.judge(view, service, nowMs)) ?? []
       },
     )
   }

@@ -6,6 +6,7 @@
 import { SECOND_MS } from '../../lib/clock.ts'
 import type { Random } from '../../lib/random.ts'
 import type { RoutingChange } from '../../proto/gen/routes.ts'
+import { isolate } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
 import type { Call, Result, Step } from './calls.ts'
 import { listWork, type Work } from './steps.ts'
@@ -56,7 +57,8 @@ export class Issuer {
         made: new Set(this.#made.get(key)),
         random: this.#random,
       }
-      effects.push(...this.#run(key, begin(attempt)))
+      const step = isolate('certificates', certificate.id || certificate.name, () => begin(attempt))
+      if (step !== undefined) effects.push(...this.#run(key, step))
     }
     return effects
   }

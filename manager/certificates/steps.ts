@@ -14,6 +14,7 @@ import { ROUTES_SINCE, supportsVersion } from '../model/cluster-version.ts'
 import { findAccount, getAcmeChangedMs, getAcmeSpec, getNextOrderMs } from '../model/routes/acme.ts'
 import { listCertifiedHosts, newCertificateFinder } from '../model/routes/certificates.ts'
 import { findRouting } from '../model/routes/routes.ts'
+import { isolate } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
 import { createAccountKey, createLocalCa, register } from './account.ts'
 import { type Attempt, ask, store } from './attempt.ts'
@@ -56,8 +57,11 @@ export function listWork(view: View): readonly Work[] {
     ...plan,
   })
   return [
-    ...needed.map((each) =>
-      toWork(each, each.source === 'local' ? planLocal(view, each) : planAcme(view, each)),
+    ...needed.flatMap(
+      (each) =>
+        isolate('certificates', each.id || each.name, () =>
+          toWork(each, each.source === 'local' ? planLocal(view, each) : planAcme(view, each)),
+        ) ?? [],
     ),
     ...unused.map((each) => toWork(each, planRemoval(each))),
   ]

@@ -17,6 +17,7 @@ import { NOT_RETURNED, SHUT_DOWN, toDownNode } from '../model/absence.ts'
 import { heartbeatPeriodOf, MISSED_PERIODS_MAX } from '../model/heartbeat.ts'
 import type { Change } from '../store/change.ts'
 import type { Outcome, Round } from '../store/round.ts'
+import { isolate } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
 import {
   type CloneDetection,
@@ -209,7 +210,8 @@ export class NodeStatus {
     const periodMs = heartbeatPeriodOf(round.view)
     const changes: Change[] = []
     for (const node of this.#nodesToCheck(round, periodMs)) {
-      const object = withoutSilentClones(this.#checkNode(node, round, periodMs) ?? node, round.now)
+      const checked = isolate('nodes', node.id, () => this.#checkNode(node, round, periodMs))
+      const object = withoutSilentClones(checked ?? node, round.now)
       for (const { untilMs } of object.clones) this.#scanBy(this.#nowMs + untilMs - round.now)
       if (object !== node) changes.push({ kind: 'update', table: 'nodes', object })
     }

@@ -23,6 +23,7 @@ import {
 } from '../model/following/branches.ts'
 import { judgeCommit } from '../model/following/commit-verdict.ts'
 import { limitText } from '../model/following/state.ts'
+import { isolate } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
 import { canRollBack } from './reports.ts'
 
@@ -84,14 +85,17 @@ export class BranchFollower {
       if (job?.isOver === false) effects.push({ kind: 'abort', branch })
     }
     for (const stored of isLeading ? view.branches.list() : []) {
-      const branch = toBranch(stored)
+      const branch = isolate('branches', stored.id, () => toBranch(stored))
+      if (branch === undefined) continue
       const memory = this.#memories.get(branch.id) ?? newMemory(branch)
       this.#memories.set(branch.id, Object.assign(memory, { branch }))
     }
     // The branch that has waited longest goes first, so that slow servers starve no other.
     const memories = [...this.#memories.values()].sort((a, b) => a.checkedMs - b.checkedMs || 0)
     for (const memory of memories) {
-      const effect = memory.isWriting ? undefined : this.#step(memory, { ...time, view })
+      const effect = memory.isWriting
+        ? undefined
+        : isolate('branches', memory.branch.id, () => this.#step(memory, { ...time, view }))
       if (effect?.kind === 'report' || effect?.kind === 'roll back') memory.isWriting = true
       if (effect !== undefined) effects.push(effect)
     }

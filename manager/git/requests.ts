@@ -9,6 +9,7 @@ import {
   emptyFollowedBranch,
 } from '../../proto/gen/branches.ts'
 import { checkBranchSettings } from '../../rules/git-settings.ts'
+import { BRANCHES_MAX } from '../model/access/shares.ts'
 import {
   type Branch,
   checkFollower,
@@ -24,8 +25,6 @@ import { checkStackName } from '../requests/stacks.ts'
 import type { Change } from '../store/change.ts'
 import type { Handle, HandlerContext } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
-
-const BRANCHES_MAX = 200
 
 export const handleBranchChange: Handle<BranchChange> = (view, { stack, body }, context) => {
   if (body === undefined) throw refusal('this version does not know the type of the request')

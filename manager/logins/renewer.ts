@@ -10,6 +10,7 @@
 import { SECOND_MS } from '../../lib/clock.ts'
 import { isEqual } from '../../lib/equal.ts'
 import type { LoginCredentials, LoginRenew, RegistryLogin } from '../../proto/gen/logins.ts'
+import { isolate } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
 
 /** One run of a helper. The caller passes it to `ended`, and then to `finish`. */
@@ -43,7 +44,7 @@ export class LoginRenewer {
     if (!isLeading) return []
     const dueMsOf = ({ id }: RegistryLogin): number => this.#plans.get(id)?.dueMs ?? 0
     const due = [...view.logins.by('renewed', 'renewed')]
-      .filter((login) => dueMsOf(login) <= nowMs)
+      .filter((login) => isolate('logins', login.id, () => dueMsOf(login) <= nowMs))
       .sort((left, right) => dueMsOf(left) - dueMsOf(right))
     return due.slice(0, RUNNING_MAX - this.#running.size).map((login) => {
       const { id, generation } = login

@@ -16,11 +16,11 @@ import {
   type RegistryLogin,
 } from '../../proto/gen/logins.ts'
 import { checkLoginCredentials, checkLoginSpec } from '../../rules/registry-login.ts'
+import { LOGINS_MAX } from '../model/access/shares.ts'
 import { describeLogin, findStoredLogin } from '../model/logins/logins.ts'
 import type { Handle, Handled } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
 
-const LOGINS_MAX = 1_000
 /** The limit for one stack, and for the logins of the whole swarm. */
 const STACK_LOGINS_MAX = 20
 const ERROR_LENGTH_MAX = 1_000

@@ -6,6 +6,7 @@ import { type BackupSchedule, emptyBackupSchedule } from '../../proto/gen/backup
 import { listSecretNames } from '../../rules/volume-settings.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
+import { type ApiCaller, checkAdmin } from './access/access.ts'
 import { isBackupOverdue, type Scheduled } from './volumes/backups.ts'
 
 export function getBackupSchedule(view: View): BackupSchedule {
@@ -58,4 +59,10 @@ export function toRestoredSchedule(
   hasVolumes = false,
 ): BackupSchedule {
   return { ...emptyBackupSchedule, settings, isPaused: settings !== undefined || hasVolumes }
+}
+
+/** The swarm's backups hold every key, so whoever can open them can become an administrator. */
+export function checkBackupSecret(view: View, caller: ApiCaller, verb: string, name: string): void {
+  if (isBackupSecret(view, name))
+    checkAdmin(caller, `${verb} secret ${name}, which protects the backups of the swarm`)
 }

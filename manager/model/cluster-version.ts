@@ -21,3 +21,6 @@ export function supportsVersion(view: View, version: number): boolean {
   const [cluster] = view.clusters.list()
   return cluster === undefined || cluster.clusterVersion >= version
 }
+
+/** The first version in which only builders decide what a tag means. */
+export const BUILDERS_SINCE = 5

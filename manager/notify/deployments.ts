@@ -18,6 +18,7 @@ import type { Service } from '../../proto/gen/objects.ts'
 import { judgeService } from '../model/history/result.ts'
 import { isJob, isScheduled } from '../model/mode.ts'
 import { findCurrentStatus } from '../model/update-status.ts'
+import { isolate } from '../store/runner.ts'
 import { describeFailedCommit, findLastCommit, isCoveredByCommit } from './commits.ts'
 import { judgeRollout, type Rollout } from './rollout.ts'
 import {
@@ -63,8 +64,17 @@ export function surveyDeployments(survey: Survey): Findings {
     const rollouts = services
       .filter((each) => trialMsOf(each) > Math.max(sinceMs, reported.get(each.id)?.trialMs ?? 0))
       .sort((left, right) => trialMsOf(left) - trialMsOf(right))
-      .map((each) => judgeRollout(survey, each, reported.get(each.id)?.specVersion ?? 0))
-    return findResult(survey, { id, services, stored, reported }, rollouts, sinceMs) ?? []
+      .flatMap(
+        (each) =>
+          isolate('services', each.id, () =>
+            judgeRollout(survey, each, reported.get(each.id)?.specVersion ?? 0),
+          ) ?? [],
+      )
+    return (
+      isolate('services', services[0]?.id ?? id, () =>
+        findResult(survey, { id, services, stored, reported }, rollouts, sinceMs),
+      ) ?? []
+    )
   })
   return { updates, neededIds: [...groups.keys()] }
 }

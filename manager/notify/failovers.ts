@@ -7,6 +7,7 @@ import { emptyReport, type ReportUpdate } from '../../proto/gen/notify.ts'
 import type { SwarmVolume, VolumeOutcome } from '../../proto/gen/volumes.ts'
 import { formatLoss } from '../../rules/data/loss.ts'
 import { nameOfNodeId } from '../model/volumes/homes.ts'
+import { isolate } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
 import {
   type Findings,
@@ -25,7 +26,9 @@ const NEWS_MS = 10 * MINUTE_MS
 export function surveyFailovers(survey: Survey): Findings {
   const volumes = [...survey.view.volumes.list()].filter(({ outcomes }) => outcomes.some(isSwitch))
   return {
-    updates: volumes.flatMap((volume) => findUpdate(survey, volume) ?? []),
+    updates: volumes.flatMap(
+      (volume) => isolate('volumes', volume.name, () => findUpdate(survey, volume)) ?? [],
+    ),
     neededIds: volumes.map(getReportId),
   }
 }

@@ -14,6 +14,7 @@ import type {
 } from '../../proto/gen/notify.ts'
 import type { Member } from '../../proto/gen/types.ts'
 import type { ListedProblem } from '../problems/problem.ts'
+import { isolate } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
 import { Courier, type Errand } from './courier.ts'
 import { type QuorumFacts, QuorumWatch } from './quorum.ts'
@@ -120,7 +121,9 @@ export class Notifier {
       if (this.#pending.has(key)) continue
       const courier = this.#couriers.get(key) ?? new Courier(newId(this.#random))
       this.#couriers.set(key, courier)
-      const errand = courier.tick(destination, isLeading, { now, monotonicMs })
+      const errand = isolate('destinations', key, () =>
+        courier.tick(destination, isLeading, { now, monotonicMs }),
+      )
       if (errand === undefined) continue
       this.#pending.set(key, (result) => courier.sent(result))
       yield { ...errand, key }

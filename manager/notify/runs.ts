@@ -9,6 +9,7 @@ import type { Service } from '../../proto/gen/objects.ts'
 import type { SwarmVolume, VolumeOutcome } from '../../proto/gen/volumes.ts'
 import type { Labels } from '../model/access/access.ts'
 import { getBackupSchedule } from '../model/backup-schedule.ts'
+import { isolate } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
 import {
   type Findings,
@@ -49,7 +50,9 @@ export function surveyRuns(survey: Survey): Findings {
     ofSwarm(view),
   ]
   return {
-    updates: all.flatMap((series) => findUpdate(survey, series) ?? []),
+    updates: all.flatMap(
+      (series) => isolate('reports', series.id, () => findUpdate(survey, series)) ?? [],
+    ),
     neededIds: all.map(({ id }) => id),
   }
 }

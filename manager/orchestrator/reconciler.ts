@@ -10,8 +10,8 @@
 import type { Task } from '../../proto/gen/objects.ts'
 import { type Change, changedId } from '../store/change.ts'
 import type { Outcome, Reconcile, Round } from '../store/round.ts'
+import { isolate, type Subject } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
-import { isolated, type Subject } from './fault-isolation.ts'
 import { Timers } from './timers.ts'
 
 export type KeyOutcome = {
@@ -38,10 +38,7 @@ export type Plan = {
    * view and the time, so that every leader computes the same changes.
    */
   readonly reconcileKey: (round: Round, key: string) => KeyOutcome
-  /**
-   * Converts an object's key to its table and id. The reconciler uses these to report and skip an
-   * object whose check throws an error.
-   */
+  /** Returns the object that is set aside if the check of this key throws or stalls. */
   readonly subjectOf: (key: string) => Subject
   /**
    * The maximum number of objects checked per run, chosen so that a run takes only a few
@@ -73,7 +70,7 @@ export function newReconciler(plan: Plan): Reconcile {
     addAll(waiting, timers.take(round.now))
     addAll(waiting, plan.listTouched(round))
     const changed = new Set<string>()
-    const outcome = isolated(take(waiting, plan.keysPerRound), plan.subjectOf, (key) => {
+    const check = (key: string): readonly Change[] => {
       if (changed.size >= CHANGES_PER_ROUND) {
         waiting.add(key)
         return []
@@ -91,8 +88,12 @@ export function newReconciler(plan: Plan): Reconcile {
       timers.set(key, nextMs)
       if (more !== undefined) addAll(waiting, more)
       return changes
+    }
+    const changes = take(waiting, plan.keysPerRound).flatMap((key) => {
+      const { table, id } = plan.subjectOf(key)
+      return isolate(table, id, () => check(key)) ?? []
     })
-    return { ...outcome, nextMs: waiting.size > 0 ? round.now : timers.nextMs() }
+    return { changes, nextMs: waiting.size > 0 ? round.now : timers.nextMs() }
   }
 }
 
@@ -109,8 +110,8 @@ export function newServiceReconciler(
     const ids = new Set(changed.ids.services)
     for (const taskId of changed.ids.tasks) {
       const task = view.tasks.get(taskId)
-      if (task !== undefined && !ids.has(task.serviceId) && needsCheck(view, task))
-        ids.add(task.serviceId)
+      if (task === undefined || ids.has(task.serviceId)) continue
+      if (isolate('services', task.serviceId, () => needsCheck(view, task))) ids.add(task.serviceId)
     }
     return ids
   }

@@ -17,7 +17,6 @@
  * moves tasks off a drained node, if possible without an interruption. `global.ts` handles the
  * tasks of global services on lost or drained nodes.
  */
-
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import { compareTaskState, isTerminal } from '../../proto/task-state.ts'
 import { isKept, wasFenced } from '../model/disconnect.ts'
@@ -43,6 +42,7 @@ import {
 } from '../model/volumes/homes.ts'
 import type { Change } from '../store/change.ts'
 import type { Reconcile, Round } from '../store/round.ts'
+import { isolate } from '../store/runner.ts'
 import { slotKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { isServing } from './disruption.ts'
@@ -113,7 +113,10 @@ function listTouched({ view, changed }: Round): Iterable<string> {
   if (changed.all) return [...view.services.list()].map((service) => service.id)
   const keys = new Set<string>()
   const touch = (task: Task | undefined): void => {
-    const key = task && needsCheck(view, task) ? slotKey(task) : undefined
+    const key =
+      task && isolate('services', task.serviceId, () => needsCheck(view, task))
+        ? slotKey(task)
+        : undefined
     if (key !== undefined) keys.add(key)
   }
   for (const id of changed.ids.tasks) touch(view.tasks.get(id))

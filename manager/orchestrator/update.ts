@@ -11,7 +11,6 @@
  * rollback is not rolled back again. A paused update changes no tasks, and neither does one
  * whose canary runs (`canary.ts`).
  */
-
 import { isEqual } from '../../lib/equal.ts'
 import {
   emptyUpdateStatus,
@@ -44,6 +43,7 @@ import {
 import { withKeptFence } from '../model/volumes/kept-fence.ts'
 import type { Change } from '../store/change.ts'
 import type { Reconcile, Round } from '../store/round.ts'
+import { isolate } from '../store/runner.ts'
 import { countDisruptionsLeft } from './disruption.ts'
 import { mayStart } from './global.ts'
 import { Handovers, needsHandover } from './handover.ts'
@@ -112,7 +112,9 @@ function listTouched({ view, changed }: Round): Iterable<string> {
     const service = task && !ids.has(task.serviceId) && view.services.get(task.serviceId)
     if (!service) return
     const node = view.nodes.get(task.nodeId)
-    if (isUnderWay(service.updateStatus) || isTaskDirty(task, service, node)) ids.add(service.id)
+    const isDirty = (): boolean => isTaskDirty(task, service, node)
+    if (isUnderWay(service.updateStatus) || isolate('services', service.id, isDirty))
+      ids.add(service.id)
   }
   for (const id of changed.ids.tasks) touch(view.tasks.get(id))
   for (const id of changed.ids.nodes) for (const task of view.tasks.by('node', id)) touch(task)

@@ -1,6 +1,7 @@
 /** Defines what a manager knows when it looks for problems. None of it needs a leader. */
 import type { HostHealth, RaftHealth } from '../../proto/gen/container-streams.ts'
 import type { Service } from '../../proto/gen/objects.ts'
+import type { Runner } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
 import type { Problem } from './problem.ts'
 
@@ -20,6 +21,8 @@ export type Reports = {
   readonly raft: RaftHealth
   /** The last report of each node, by its ID. Older versions send none. */
   readonly hosts: ReadonlyMap<string, Host>
+  /** Keeps a search for a caller away from the objects that are set aside. */
+  readonly runner?: Pick<Runner, 'spare'> | undefined
 }
 
 export type Host = HostHealth & {

@@ -59,7 +59,16 @@ function sanitize(health: HostHealth): HostHealth {
       .slice(0, ENTRIES_MAX)
       .filter(({ addresses }) => addresses.length <= ENTRIES_MAX && addresses.every(isAddress)),
     silentRuntime: silentRuntime && { ...silentRuntime, socket: toLine(silentRuntime.socket) },
-    raft: raft && { ...raft, unreachedIds: raft.unreachedIds.slice(0, ENTRIES_MAX).filter(isWord) },
+    raft: raft && {
+      ...raft,
+      unreachedIds: raft.unreachedIds.slice(0, ENTRIES_MAX).filter(isWord),
+      faults: raft.faults.slice(0, ENTRIES_MAX).map(({ table, id, parts, reason }) => ({
+        table: toLine(table),
+        id: toLine(id),
+        parts: toLine(parts),
+        reason: toLine(reason),
+      })),
+    },
   }
 }
 

@@ -3,6 +3,7 @@
  * services a search must look at. Every manager has one, and none of them writes to Raft. So the list
  * works without a quorum, and a new leader already has it.
  */
+import { isEqual } from '../../lib/equal.ts'
 import type { HostHealth, RaftHealth } from '../../proto/gen/container-streams.ts'
 import type { ApiCaller } from '../model/access/access.ts'
 import type { Change } from '../store/change.ts'
@@ -27,9 +28,10 @@ export const WARM_UP_MS = 40_000
 
 export class ProblemWatch {
   readonly #nodeId: string
+  readonly #runner: Reports['runner']
   readonly #list = new ProblemList()
   readonly #hosts = new HostReports()
-  #raft: RaftHealth = { hasLeader: true, unreachedIds: [] }
+  #raft: RaftHealth = { hasLeader: true, unreachedIds: [], faults: [] }
   /** The callers' parts of the last search, which an open dashboard asks for again and again. */
   #limited = new WeakMap<ApiCaller, readonly ListedProblem[]>()
   /** The IDs of the services that the next search looks at. Undefined for all services. */
@@ -40,7 +42,8 @@ export class ProblemWatch {
   #searchedMs = Number.NEGATIVE_INFINITY
   #costMs = 0
 
-  constructor(nodeId = '') {
+  constructor(nodeId = '', runner?: Reports['runner']) {
+    this.#runner = runner
     this.#nodeId = nodeId
   }
 
@@ -63,19 +66,23 @@ export class ProblemWatch {
   }
 
   getReports(monotonicMs: number): Reports {
-    return { nodeId: this.#nodeId, raft: this.#raft, hosts: this.#hosts.list(monotonicMs) }
+    return {
+      nodeId: this.#nodeId,
+      raft: this.#raft,
+      hosts: this.#hosts.list(monotonicMs),
+      runner: this.#runner,
+    }
   }
 
   noteHealth(nodeId: string, health: HostHealth, time: ListTime): void {
     if (this.#hosts.add(nodeId, health, time)) this.#hasChanged = true
   }
 
-  /** Takes this manager's own connections to the others. */
-  noteRaft({ hasLeader, unreachedIds }: RaftHealth): void {
-    const before = this.#raft
-    if (before.hasLeader !== hasLeader || before.unreachedIds.join() !== unreachedIds.join())
-      this.#hasChanged = true
-    this.#raft = { hasLeader, unreachedIds }
+  /** Takes this manager's own connections to the others, and its faults. */
+  noteRaft({ hasLeader, unreachedIds, faults }: RaftHealth): void {
+    const raft = { hasLeader, unreachedIds, faults }
+    if (!isEqual(raft, this.#raft)) this.#hasChanged = true
+    this.#raft = raft
   }
 
   /** Takes the changes of the store. They are undefined if a snapshot has replaced it. */

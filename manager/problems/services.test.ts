@@ -97,7 +97,7 @@ test('starting tasks are only a late warning, also if their replica has failed l
 describe('the missing tasks follow', () => {
   const list = (view: ReturnType<typeof viewOf>, host = {}) => {
     const hosts = new Map([['h1', { ...HEALTHY_HOST, ...host }]])
-    const reports = { nodeId: 'h1', raft: { hasLeader: true, unreachedIds: [] }, hosts }
+    const reports = { nodeId: 'h1', raft: { hasLeader: true, faults: [], unreachedIds: [] }, hosts }
     return listNow(view, 0, { reports }).map((each) => [
       each.key,
       ...each.consequences.map(summarize),

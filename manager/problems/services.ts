@@ -14,6 +14,7 @@ import { PendingTasks } from '../model/placement/pending-tasks.ts'
 import { describeTaskWait } from '../model/start-order.ts'
 import { getState, isOfOldIteration } from '../model/task.ts'
 import { findCurrentStatus, isPaused, isUnderWay, ON_REQUEST } from '../model/update-status.ts'
+import { isolate } from '../store/runner.ts'
 import { nameKey, slotKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import type { Facts } from './facts.ts'
@@ -66,11 +67,14 @@ export function findServiceProblems(facts: Facts): readonly Problem[] {
       ({ status, description }) => status?.state !== 'ready' || description?.diskFull,
     ),
   }
-  const ofServices = suspects.flatMap((service) => {
+  const check = (service: Service): readonly Problem[] => {
     const tasks = [...view.tasks.by('service', service.id)]
     if (isJob(service)) return findStuckJob(context, service, tasks)
     return [...findFailedUpdate(context, service, tasks), ...findLack(context, service, tasks)]
-  })
+  }
+  const ofServices = suspects.flatMap(
+    (each) => isolate('services', each.id, () => check(each)) ?? [],
+  )
   return [...volumes.problems, ...ofServices, ...routes.problems]
 }
 

@@ -4,6 +4,7 @@ import { emptyLostPath } from '../../proto/gen/container-streams.ts'
 import type { Node } from '../../proto/gen/objects.ts'
 import { network, node, type Part, service, storeWith, type World } from '../../test/build.ts'
 import { HEALTHY_HOST, listNow, summarize } from '../../test/problems.ts'
+import { newPatientRunner } from '../../test/runner.ts'
 import type { Host } from './facts.ts'
 
 type Scene = World & {
@@ -11,10 +12,12 @@ type Scene = World & {
   readonly parts?: Readonly<Record<string, Part<Node>>>
 }
 
-const LED = { hasLeader: true, unreachedIds: [] }
+const LED = { hasLeader: true, faults: [], unreachedIds: [] }
 const BARRIER = { family: 'inet', table: 'fw', chain: 'in', links: 'ts-*' }
 const to = (number: number, more = {}) => ({ ...emptyLostPath, addr: `10.0.0.${number}`, ...more })
-const misses = (...unreachedIds: string[]) => ({ raft: { hasLeader: true, unreachedIds } })
+const misses = (...unreachedIds: string[]) => ({
+  raft: { hasLeader: true, faults: [], unreachedIds },
+})
 const DISK = { stateDirectory: '/s', freeBytes: 0, totalBytes: 9, freeInodes: 0, totalInodes: 0 }
 const failing = (isOfHost: boolean, hasAnswered: boolean) => ({
   nameServers: [{ addresses: ['192.0.2.53'], isOfHost, hasAnswered }],
@@ -60,7 +63,7 @@ test.each<readonly [string, Scene, RegExp]>([
     {
       hosts: {
         h1: {
-          raft: { hasLeader: false, unreachedIds: [] },
+          raft: { hasLeader: false, faults: [], unreachedIds: [] },
           barriers: [{ ...BARRIER, traffic: 'raft', port: 7_946 }],
         },
         h2: misses('h1'),
@@ -82,7 +85,7 @@ test.each<readonly [string, Scene, RegExp]>([
     'a lost quorum',
     {
       hosts: {
-        h1: { raft: { hasLeader: false, unreachedIds: ['h2', 'h3'] } },
+        h1: { raft: { hasLeader: false, faults: [], unreachedIds: ['h2', 'h3'] } },
         h2: { isAlive: false },
         h3: { isAlive: false },
       },
@@ -195,7 +198,20 @@ test('an object that a search cannot handle does not hide the other problems', (
     throw new Error('broken')
   }
 
-  expect(listNow({ ...view, tokens: { ...view.tokens, list } }).map(summarize)).toEqual(
+  const runner = newPatientRunner(() => view)
+  const search = () => {
+    const reports = {
+      nodeId: 'h1',
+      raft: { ...LED, faults: runner.listFaults() },
+      hosts: new Map(),
+    }
+    return runner.run('problems', () =>
+      listNow({ ...view, tokens: { ...view.tokens, list } }, 0, { reports }),
+    )
+  }
+  search()
+
+  expect(search()?.map(summarize)).toEqual(
     expect.arrayContaining([
       expect.stringContaining('is down'),
       expect.stringMatching(/bug.*broken/),

@@ -2,14 +2,14 @@
  * Lists the functions that find problems. A feature writes its function in a file of this folder, and
  * adds it here. What it needs from the feature's own code belongs in `manager/model`.
  */
-
-import { messageOf } from '../../lib/errors.ts'
+import { isolate } from '../store/runner.ts'
 import { findAutoscalingProblems } from './autoscaling.ts'
 import { findBackupProblems } from './backups.ts'
 import { findBranchProblems } from './branches.ts'
 import type { Facts, FindProblems } from './facts.ts'
+import { findFaultProblems } from './faults.ts'
 import { findFollowedTagProblems } from './followed-tags.ts'
-import { findImageProblems } from './images.ts'
+import { findImageProblems, findStrayBuilds } from './images.ts'
 import { findLoginProblems } from './logins.ts'
 import { findManagerProblems } from './managers.ts'
 import { findNameServerProblems } from './name-servers.ts'
@@ -18,13 +18,14 @@ import { findNodeProblems } from './nodes.ts'
 import { findNotificationProblems } from './notifications.ts'
 import { findOverlayProblems } from './overlay.ts'
 import { findPortProblems } from './ports.ts'
-import { ADMINISTRATORS, type Problem } from './problem.ts'
+import type { Problem } from './problem.ts'
 import { findQuotaProblems } from './quotas.ts'
 import { findScheduleProblems } from './scheduled-jobs.ts'
 import { findServiceProblems } from './services.ts'
 
 const SOURCES: readonly FindProblems[] = [
   // `CHECKS` orders the list. If two problems have the same key, the one from further up counts.
+  findFaultProblems,
   findLoginProblems,
   findAutoscalingProblems,
   findNodeProblems,
@@ -34,6 +35,7 @@ const SOURCES: readonly FindProblems[] = [
   findPortProblems,
   findServiceProblems,
   findImageProblems,
+  findStrayBuilds,
   findBackupProblems,
   findQuotaProblems,
   findNetworkProblems,
@@ -45,24 +47,5 @@ const SOURCES: readonly FindProblems[] = [
 
 /** Returns all problems that the facts show, however briefly they have existed. */
 export function findProblems(facts: Facts): readonly Problem[] {
-  return SOURCES.flatMap((find) => {
-    try {
-      return find(facts)
-    } catch (error) {
-      return [newBugProblem(find.name, error)]
-    }
-  })
-}
-
-/** One object that a function cannot handle must not hide all other problems. */
-function newBugProblem(name: string, error: unknown): Problem {
-  return {
-    key: `bug ${name}`,
-    check: 'notifications',
-    severity: 'problem',
-    subject: ADMINISTRATORS,
-    title: `the list of problems is incomplete because of a bug in ${name}`,
-    cause: messageOf(error),
-    fix: 'please report it',
-  }
+  return SOURCES.flatMap((find) => isolate('checks', find.name, () => find(facts)) ?? [])
 }

@@ -37,7 +37,10 @@ export function limitProblems(
 export function findProblemsFor(caller: ApiCaller, facts: Facts): readonly Problem[] {
   const view = scopeView(facts.view, caller)
   const suspects = facts.suspects.flatMap(({ id }) => view.services.get(id) ?? [])
-  return findProblems({ ...facts, view, suspects }).filter((each) => mayReadProblem(caller, each))
+  const find = (): readonly Problem[] => findProblems({ ...facts, view, suspects })
+  return (facts.reports?.runner?.spare(find) ?? find()).filter((each) =>
+    mayReadProblem(caller, each),
+  )
 }
 
 function mayReadProblem(caller: ApiCaller, { check, subject: { kind, labels } }: Problem): boolean {

@@ -10,6 +10,7 @@ import {
   listVolumeTopics,
   type VolumeProblem,
 } from '../model/volumes/problems.ts'
+import { isolate } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
 import type { Facts } from './facts.ts'
 import {
@@ -51,7 +52,9 @@ export function checkVolumes({ view, wallMs, suspects }: Facts): VolumeProblems 
   for (const volume of volumes) {
     const { id, name, labels, operation, nodeId } = volume
     let key: string | undefined
-    for (const [topic, found] of listVolumeTopics(view, volume, wallMs))
+    for (const [topic, found] of isolate('volumes', name, () => [
+      ...listVolumeTopics(view, volume, wallMs),
+    ]) ?? [])
       for (const [at, each] of found.entries()) {
         const more = describeTopic(volume, topic)
         const own = add(

@@ -3,7 +3,6 @@
  * A caller claims a name by creating an object, by giving a service an alias on a shared network,
  * by naming a service in an affinity, or by adding a route. `restricted-write.ts` calls these checks.
  */
-
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { isEqual } from '../../lib/equal.ts'
 import type { WriteRequest } from '../../proto/gen/control.ts'
@@ -73,13 +72,17 @@ function checkHosts(
   const isOwn = ({ service }: Claim): boolean => isInScope(caller, labelsOf(service.spec))
   for (const route of added) {
     const neighbours = listNeighbours(route.host)
+    if (neighbours.every(isOwn)) continue
     const sameHost = neighbours.filter((claim) => claim.route.host === route.host)
-    // This route would get the requests today.
-    const [current] = sameHost
-      .filter((claim) => covers(claim.route, route))
-      .sort((left, right) => compareRoutes(left.route, right.route))
-    const isBelowOwn = current !== undefined && isOwn(current)
-    if (!isBelowOwn && !neighbours.every(isOwn))
+    // The routers choose a route with its case, and its guard without.
+    const isBelowOwn = [(each: Route) => each, inLowerCase].every((spell) => {
+      // This route would get the requests today.
+      const [current] = sameHost
+        .filter((claim) => covers(spell(claim.route), spell(route)))
+        .sort((left, right) => compareRoutes(left.route, right.route))
+      return current !== undefined && isOwn(current)
+    })
+    if (!isBelowOwn)
       throw newDenial(
         caller,
         `may not add route ${getRouteKey(route)}: a service outside its scope uses that host, so an administrator must add it`,
@@ -135,6 +138,10 @@ function checkAliases(
       .map((name) => `service=${name}`)
     checkGrants(caller, needed, 'use the name of a service outside its scope as an alias')
   }
+}
+
+function inLowerCase(route: Route): Route {
+  return { ...route, path: route.path.toLowerCase() }
 }
 
 /** Returns whether `outer` matches every path that `inner` matches. */

@@ -11,6 +11,7 @@ import type { Node } from '../../proto/gen/objects.ts'
 import { encodeNodeSpec, type NodeSpec } from '../../proto/gen/specs.ts'
 import { getCluster } from '../ca/ca.ts'
 import { isFenced } from '../model/disconnect.ts'
+import { BUILDER_LABEL, findBuilderMark } from '../model/images/builders.ts'
 import { revoke } from '../model/keys/revocation.ts'
 import { nameOfNode } from '../model/node.ts'
 import { isDead } from '../model/task.ts'
@@ -35,6 +36,8 @@ export const handleNodeUpdate: Handle<NodeUpdate> = (view, request, context) => 
   const { spec } = request
   if (spec === undefined) throw new SwarmError('invalid-argument', 'the node spec is missing')
   checkAnnotations(spec.annotations)
+  if (![undefined, 'true', 'false'].includes(findBuilderMark({ spec })))
+    throw new SwarmError('invalid-argument', `the label ${BUILDER_LABEL} must be true or false`)
   checkSize('node spec', encodeNodeSpec(spec), ANNOTATIONS_BYTES_MAX)
   if (node.spec?.role === 'manager' && spec.role === 'worker') requireQuorum(view, node, context)
   const object: Node = {

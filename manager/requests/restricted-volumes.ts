@@ -15,6 +15,7 @@ import {
   type Permission,
 } from '../model/access/access.ts'
 import { checkGrants, isOwnName, listNeededGrants } from '../model/access/grants.ts'
+import { checkBackupSecret } from '../model/backup-schedule.ts'
 import { listVersions } from '../model/references.ts'
 import { applyDeclared } from '../model/volumes/declared-settings.ts'
 import { findVolume, mounterOf } from '../model/volumes/homes.ts'
@@ -102,7 +103,7 @@ export function withScopeLabels(caller: ApiCaller, change: Change): Change {
   return { ...change, object: { ...change.object, labels: own } }
 }
 
-/** Returns the grants that a caller needs to read from or write to a destination. */
+/** Returns the grants that a caller needs to read from or write to a destination. Throws if none suffice. */
 function listDestinationGrants(
   view: View,
   caller: ApiCaller,
@@ -110,6 +111,7 @@ function listDestinationGrants(
 ): readonly string[] {
   if (destination === undefined) return []
   const { repository } = destination
+  for (const name of listSecretNames(destination)) checkBackupSecret(view, caller, 'use', name)
   const secrets = listSecretNames(destination).filter(
     (name) =>
       !isInScope(caller, listVersions(view, 'secret', name).at(-1)?.spec?.annotations?.labels),

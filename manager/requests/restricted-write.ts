@@ -3,7 +3,6 @@
  * request as usual, and then checks each resulting change. As a result, the same rules cover every
  * way of changing an object, including rollbacks, stack deployments and new secret versions.
  */
-
 import { parseReference } from '../../lib/docker/image-reference.ts'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { isEqual } from '../../lib/equal.ts'
@@ -30,9 +29,12 @@ import {
   listNeededGrants,
   listNetworkGrants,
 } from '../model/access/grants.ts'
+import { findSquatter, listOwners } from '../model/access/ownership.ts'
 import { checkQuota } from '../model/access/quota.ts'
-import { isBackupSecret } from '../model/backup-schedule.ts'
+import { checkShares } from '../model/access/shares.ts'
+import { checkBackupSecret } from '../model/backup-schedule.ts'
 import { checkBranchScope } from '../model/following/branches.ts'
+import { findBuilderMark } from '../model/images/builders.ts'
 import { checkLoginChange } from '../model/logins/rights.ts'
 import { listReferences, listVersions, REFERENCE_TABLES } from '../model/references.ts'
 import { listStackServices } from '../model/stacks.ts'
@@ -116,6 +118,7 @@ export function handleRestricted(
   checkCredentials(write, handled.changes)
   if (handled.changes.some(({ table }) => table === 'services' || table === 'nodes'))
     checkQuota(caller, view, write.after)
+  checkShares(write, handled.changes)
   // A deployment also lists the services of others that restart because they depend on it.
   const objectChanges = (handled.reply.objectChanges ?? []).filter(({ kind, id }) => {
     const service = kind === 'service' ? write.after.services.get(id) : undefined
@@ -130,17 +133,24 @@ function checkRequest(view: View, caller: ApiCaller, body: Body): void {
   if (permission === undefined) checkAdmin(caller, 'send this request')
   else checkMay(caller, permission)
   if (isVolume) checkVolumeRequest(view, caller, body.volumeChange)
-  if (body.kind === 'loginChange') checkLoginRequest(caller, body.loginChange)
+  if (body.kind === 'loginChange') checkLoginRequest(view, caller, body.loginChange)
   if (body.kind === 'branchChange') checkBranchScope(caller, body.branchChange.stack)
   const stack = findStack(body)
   if (stack !== undefined) checkStack(view, caller, stack)
 }
 
 /** This runs before the handler, whose answer would show whether another stack has a login. */
-function checkLoginRequest(caller: ApiCaller, { body }: LoginChange): void {
+function checkLoginRequest(view: View, caller: ApiCaller, { body }: LoginChange): void {
   if (body?.kind === 'put') checkLoginChange(caller, body.put.spec)
   else if (body?.kind === 'remove') checkLoginChange(caller, body.remove)
   else checkAdmin(caller, 'renew a login')
+  const stack = body?.kind === 'put' && isScoped(caller) ? body.put.spec?.stack : undefined
+  const squatter = stack === undefined ? undefined : findSquatter(view, stack)
+  if (squatter !== undefined)
+    throw newDenial(
+      caller,
+      `may not store a login for stack ${stack}, because the token that created service ${nameOf(squatter.spec)} could use it: remove that service, or let an administrator log in`,
+    )
 }
 
 function findStack(body: Body): string | undefined {
@@ -162,6 +172,8 @@ function checkStack(view: View, caller: ApiCaller, name: string): void {
   // Whoever creates the first service of a stack can use its logins.
   if (services.length === 0 && [...view.logins.list()].some(({ spec }) => spec?.stack === name))
     throw newDenial(caller, `may not create stack ${name}, which has a login to a registry`)
+  if (services.length === 0 && listOwners(view).some(({ stacks }) => stacks.includes(name)))
+    throw newDenial(caller, `may not create stack ${name}, which another token names`)
 }
 
 function checkChange(write: Write, change: Change): void {
@@ -179,7 +191,7 @@ function checkChange(write: Write, change: Change): void {
       // a new version requires the permission to update the previous version.
       const was = before[change.table].get(id) ?? listVersions(before, kind, nameOf(is)).at(-1)
       checkObject(write, kind, was?.spec, is)
-      if (kind === 'secret') checkBackupSecret(write, 'change', nameOf(was?.spec))
+      if (kind === 'secret') checkBackupSecret(before, caller, 'change', nameOf(was?.spec))
       return
     }
     case 'networks': {
@@ -200,6 +212,8 @@ function checkChange(write: Write, change: Change): void {
       const [was, is] = [before.nodes.get(id), after.nodes.get(id)]
       if (is !== undefined && is.spec?.role !== was?.spec?.role)
         checkAdmin(caller, 'promote or demote a node')
+      if (is !== undefined && findBuilderMark(is) !== findBuilderMark(was))
+        checkAdmin(caller, 'change which nodes are builders')
       return
     }
     case 'clusters':
@@ -262,13 +276,8 @@ function checkSpec(write: Write, was: ServiceSpec | undefined, is: ServiceSpec):
   // need no grants.
   if (was !== undefined && isSameWorkload(after, was, is)) return
   checkGrants(caller, listNeededGrants(after, caller, is.task), `deploy service ${nameOf(is)}`)
-  for (const { name } of listReferences(is, 'secret')) checkBackupSecret(write, 'use', name)
-}
-
-/** The swarm's backups hold every key, so whoever can open them can become an administrator. */
-function checkBackupSecret({ caller, before }: Write, verb: string, name: string): void {
-  if (isBackupSecret(before, name))
-    checkAdmin(caller, `${verb} secret ${name}, which protects the backups of the swarm`)
+  for (const { name } of listReferences(is, 'secret'))
+    checkBackupSecret(write.before, caller, 'use', name)
 }
 
 /**
@@ -369,6 +378,7 @@ function checkNamed(view: View, caller: ApiCaller, body: Body): void {
     checkMay(caller, `${kind}:update`)
     if (!isInScope(caller, labelsOf(stored)))
       throw newDenial(caller, `may not update ${kind} ${name}: it needs ${formatScope(caller)}`)
+    if (kind === 'secret') checkBackupSecret(view, caller, 'change', nameOf(stored))
   }
   if (body.kind === 'secretUpdate')
     check('secret', body.secretUpdate.id, view.secrets.get(body.secretUpdate.id)?.spec)

@@ -7,6 +7,7 @@ import { type Cluster, emptyCluster, type Secret, type Stack } from '../../proto
 import type { Annotations } from '../../proto/gen/specs.ts'
 import { type ApiCaller, isInScope, isScoped, may } from '../model/access/access.ts'
 import { hasGrant } from '../model/access/grants.ts'
+import { isBackupSecret } from '../model/backup-schedule.ts'
 import { isBranchInScope } from '../model/following/branches.ts'
 import { newLoginFilter } from '../model/logins/rights.ts'
 import { showDestination } from '../model/notify/destinations.ts'
@@ -98,7 +99,7 @@ export function scopeView(view: View, caller: ApiCaller): View {
     nodes: may(caller, 'node:read') ? view.nodes : scope('nodes', view.nodes),
     services: isWhole ? view.services : scope('services', view.services),
     tasks: isWhole ? view.tasks : scope('tasks', view.tasks),
-    secrets: new FilteredTable(view.secrets, (secret) => showSecret(caller, secret)),
+    secrets: new FilteredTable(view.secrets, (secret) => showSecret(view, caller, secret)),
     configs: scope('configs', view.configs),
     networks: scope('networks', view.networks),
     stacks: scope('stacks', view.stacks),
@@ -149,10 +150,13 @@ function listReadable<K extends TableName>(
  * Returns a secret as the caller may see it. A plan compares the data with the caller's, so only a
  * caller who may replace the data gets it. Others could use plans to test guesses.
  */
-function showSecret(caller: ApiCaller, secret: Secret): Secret | undefined {
+function showSecret(view: View, caller: ApiCaller, secret: Secret): Secret | undefined {
   if (!mayRead(caller, 'secrets', secret)) return undefined
   const { spec } = secret
-  if (spec === undefined || may(caller, 'secret:update', labelsOf(spec))) return secret
+  const mayReplace =
+    may(caller, 'secret:update', labelsOf(spec)) &&
+    !isBackupSecret(view, spec?.annotations?.name ?? '')
+  if (spec === undefined || mayReplace) return secret
   return { ...secret, spec: { ...spec, data: new Uint8Array() } }
 }
 

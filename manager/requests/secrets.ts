@@ -29,6 +29,7 @@ import {
 } from '../../proto/gen/specs.ts'
 import type { FileKind } from '../../rules/file-target.ts'
 import { checkContents } from '../../rules/task-template.ts'
+import { checkTakeover } from '../model/access/ownership.ts'
 import { checkSecretName } from '../model/naming.ts'
 import { isNewest, listVersions, REFERENCE_TABLES as TABLES } from '../model/references.ts'
 import { type Change, requireVersion } from '../store/change.ts'
@@ -92,6 +93,8 @@ function update(
   if (!isNewest(view, kind, object))
     throw new SwarmError('aborted', `update out of sequence: ${kind} ${object.id} was replaced`)
   requireVersion(object, request.version)
+  // Docker's client deploys a stack with such updates. One without data only hands the object over.
+  if (request.spec?.data.length) checkTakeover(view, kind, object, request.spec.annotations)
   if (request.replaceData) return replace(view, kind, { object, spec: request.spec }, context)
   const before = object.spec ?? emptySecretSpec
   const annotations = takeLabels(before, request.spec)

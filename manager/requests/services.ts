@@ -8,7 +8,6 @@
  * - An autoscaled service keeps the number of replicas in its spec.
  * - A service keeps the fence that the `max-loss` of its volumes needs.
  */
-
 import { newRandomName } from '../../lib/docker/random-name.ts'
 import { isEqual } from '../../lib/equal.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -28,6 +27,7 @@ import {
   type ServiceSpec,
 } from '../../proto/gen/specs.ts'
 import type { FileKind } from '../../rules/file-target.ts'
+import { checkVolumeOwners } from '../model/access/ownership.ts'
 import { checkAutoscale } from '../model/autoscaling/check.ts'
 import { autoscalingOf, keepReplicas } from '../model/autoscaling/replicas.ts'
 import { keepEquivalent } from '../model/equivalent-specs.ts'
@@ -84,6 +84,7 @@ export const createService: Handle<ServiceCreate> = (view, request, { random, wa
   const isNamed = (asked.annotations?.name ?? '') !== ''
   const named = isNamed ? asked : withName(asked, newRandomName(random, isTaken))
   checkServiceSpec(named)
+  checkVolumeOwners(view, undefined, named)
   const spec = checkAgainst(view, keepProtection(view, undefined, named), '')
   readCanaryLabel(view, spec)
   const name = nameOf(spec)
@@ -169,6 +170,7 @@ export function changeSpec(
   const before = service.spec ?? emptyServiceSpec
   const given = withoutUnmounted(before, change.spec)
   checkServiceSpec(given)
+  checkVolumeOwners(view, service.spec, given)
   const asked = checkAgainst(view, keepProtection(view, service, given), service.id)
   if (nameOf(asked) !== nameOf(before))
     throw new SwarmError('unimplemented', 'renaming services is not supported')

@@ -4,7 +4,6 @@
  * label on its services, so these requests also work on stacks that Docker clients created. Each
  * deployment is stored as a revision that users can roll back to.
  */
-
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { STACK_NAME } from '../../lib/docker/names.ts'
 import { isEqual } from '../../lib/equal.ts'
@@ -26,6 +25,7 @@ import {
 } from '../../proto/gen/specs.ts'
 import { NO_CANARY } from '../../rules/canary.ts'
 import type { FileKind } from '../../rules/file-target.ts'
+import { checkTakeover } from '../model/access/ownership.ts'
 import { toShownSpec } from '../model/autoscaling/replicas.ts'
 import { keepFollowedImage } from '../model/following/tag-redeployment.ts'
 import { hasJobFailed } from '../model/history/result.ts'
@@ -326,6 +326,7 @@ function deployNetwork(draft: Draft, spec: NetworkSpec, context: HandlerContext)
       `network ${name} exists and does not belong to this stack: mark it as external, or choose another name`,
     )
   const annotations = spec.annotations
+  checkTakeover(draft.view, 'network', known, annotations)
   if (!isEqual({ ...known.spec, annotations }, spec))
     throw new SwarmError(
       'failed-precondition',
@@ -352,8 +353,9 @@ function deployFile(
   context: HandlerContext,
 ): DeployedFile {
   const [known] = listVersions(draft.view, kind, nameOf(spec)).slice(-1)
+  if (known !== undefined) checkTakeover(draft.view, kind, known, spec.annotations)
   const labels = known?.spec?.annotations?.labels
-  // True if a secret or config with this name already exists outside this stack. That object gets
+  // True if a secret or config with this name already exists outside all scopes. That object gets
   // the new data but keeps its labels, so that removing this stack does not delete it.
   const isForeign =
     labels !== undefined && labels.get(STACK_LABEL) !== spec.annotations?.labels.get(STACK_LABEL)

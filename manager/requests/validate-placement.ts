@@ -49,8 +49,11 @@ function checkAffinities({ affinities }: typeof emptyPlacement): void {
   }
 }
 
+const GENERIC_MAX = 256
+
 function checkGeneric(resources: readonly GenericResource[]): void {
   const field = 'Resources.Reservations.GenericResources'
+  if (resources.length > GENERIC_MAX) throw refusal(`${field}: at most ${GENERIC_MAX} are allowed`)
   const given = new Set<string>()
   for (const { kind, name, count } of resources) {
     if (!isResourceKind(kind))

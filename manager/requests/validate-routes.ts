@@ -2,13 +2,14 @@
  * Checks the routes of services against the rest of the swarm (docs/routes.md). The checks look at
  * the state after a whole request, so one deployment can move a route between two services.
  */
-import { formatBytes, MIB } from '../../lib/amount.ts'
+import { formatBytes } from '../../lib/amount.ts'
 import { isEqual } from '../../lib/equal.ts'
 import { refusal, withErrorContext } from '../../lib/errors.ts'
 import type { Service } from '../../proto/gen/objects.ts'
 import { encodeRoute } from '../../proto/gen/routes.ts'
 import { getRouteKey } from '../../rules/routes/route.ts'
 import { isRouted } from '../../rules/routes/service-routes.ts'
+import { ROUTES_BYTES_MAX, ROUTES_MAX } from '../model/access/shares.ts'
 import { ROUTES_SINCE } from '../model/cluster-version.ts'
 import { isJob } from '../model/mode.ts'
 import { findIngress, HOST_NETWORK } from '../model/networks.ts'
@@ -25,12 +26,9 @@ import {
   readRoutes,
 } from '../model/routes/routes.ts'
 import { refuseNewFeature } from '../model/spec-versions.ts'
+import { findStackName } from '../model/stacks.ts'
 import type { View } from '../store/view.ts'
 import { ConflictError } from './hidden-services.ts'
-
-export const ROUTES_MAX = 2_000
-/** The size of all routes together, with their middlewares. Each router gets all of them. */
-const ROUTES_BYTES_MAX = 4 * MIB
 
 /** Throws if one of the changed services has routes that cannot work, or takes the routers' ports. */
 export function checkRoutes(before: View, after: View, changed: readonly Service[]): void {
@@ -79,7 +77,14 @@ export function checkClaims(view: View, services: Iterable<Service>): void {
 
 function checkClaim({ route, service }: Claim, other: Claim): void {
   if (other.route === route) return
-  const reason = findCollision(route, other.route)
+  // Each route would make the routers refuse the requests for the other one as ambiguous.
+  const isTwin =
+    route.path.length === other.route.path.length &&
+    findStackName(service) !== findStackName(other.service) &&
+    getRouteKey(route).toLowerCase() === getRouteKey(other.route).toLowerCase()
+  const reason =
+    findCollision(route, other.route) ??
+    (isTwin ? 'differs only in case from a route of' : undefined)
   if (reason === undefined) return
   const say = (who: string): string =>
     `route ${getRouteKey(route)} of service ${nameOf(service)} ${reason} ${who}`

@@ -5,6 +5,7 @@ import type { Service } from '../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
 import { listVolumeMounts } from '../../rules/volume-mounts.ts'
 import { checkVolumeSettings, listSecretNames, needsHome } from '../../rules/volume-settings.ts'
+import { getMostReplicas } from '../model/autoscaling/replicas.ts'
 import { isBackupSecret } from '../model/backup-schedule.ts'
 import { listVersions } from '../model/references.ts'
 import { checkTimezone } from '../model/schedules/cron.ts'
@@ -13,6 +14,22 @@ import { findMissingVolume } from '../model/volumes/external.ts'
 import { listMounted, mounterOf } from '../model/volumes/homes.ts'
 import { findUnfencedVolume, withKeptFence } from '../model/volumes/kept-fence.ts'
 import type { View } from '../store/view.ts'
+
+/** The managers store an object for each of these volumes. */
+const SLOT_VOLUMES_MAX = 2_000
+
+/** Throws if the replicas would have too many volumes of their own. */
+export function checkSlotVolumes(spec: ServiceSpec): void {
+  const mounts = listVolumeMounts(mounterOf({ id: 'service', spec }, 1))
+  const { mode } = spec
+  const slots =
+    mode?.kind === 'replicatedJob' ? mode.replicatedJob.totalCompletions : getMostReplicas(spec)
+  const count = slots * mounts.filter(({ isPerSlot, isMovable }) => isPerSlot && isMovable).length
+  if (count > SLOT_VOLUMES_MAX)
+    throw refusal(
+      `the slots of a service may have at most ${SLOT_VOLUMES_MAX} volumes of their own, not ${count}: use fewer replicas or volumes`,
+    )
+}
 
 export function checkDeclarations(spec: ServiceSpec): void {
   if (spec.volumes.length === 0) return

@@ -4,7 +4,6 @@
  * file looks only at the spec itself. Conflicts with other objects, such as a duplicate name, are
  * detected elsewhere.
  */
-
 import { RESTART_DELAY_MS } from '../../lib/docker/defaults.ts'
 import { parseReference } from '../../lib/docker/image-reference.ts'
 import { checkNotifyLabel } from '../../lib/docker/notify-label.ts'
@@ -30,6 +29,7 @@ import { findCpuList } from '../../rules/cpu-list.ts'
 import { parseLogDriver } from '../../rules/log-driver.ts'
 import { findSignal } from '../../rules/signal.ts'
 import { expandContainer } from '../../rules/task-template.ts'
+import { checkVolumeCount } from '../../rules/volume-mounts.ts'
 import { VOLUME_NAME } from '../../rules/volume-options.ts'
 import { checkServiceName } from '../model/naming.ts'
 import { checkSchedule } from '../model/schedules/validate.ts'
@@ -42,7 +42,7 @@ import { checkMountDetails } from './validate-mounts.ts'
 import { checkPlacement } from './validate-placement.ts'
 import { checkPort } from './validate-port.ts'
 import { checkReferences } from './validate-references.ts'
-import { checkDeclarations } from './validate-volumes.ts'
+import { checkDeclarations, checkSlotVolumes } from './validate-volumes.ts'
 
 /**
  * The maximum size of a service's spec in bytes. A service contains its current and its previous
@@ -84,6 +84,7 @@ export function checkServiceSpec(spec: ServiceSpec): void {
   checkJob(spec)
   checkSchedule(spec)
   checkDisconnect(spec)
+  checkSlotVolumes(spec)
   checkDeclarations(spec)
   if (spec.update !== undefined) checkUpdate(spec.update, 'UpdateConfig')
   if (spec.rollback !== undefined) checkRollback(spec.rollback)
@@ -155,6 +156,7 @@ function checkEnv(entry: string): void {
 }
 
 function checkMounts(mounts: readonly Mount[]): void {
+  checkVolumeCount(mounts.filter(({ type }) => type === 'volume').length)
   const targets = new Set<string>()
   for (const mount of mounts) {
     checkMount(mount)

@@ -10,6 +10,7 @@ import { newSeededRandom } from '../../lib/random.ts'
 import type { Node, Task } from '../../proto/gen/objects.ts'
 import { emptyPortConfig, type Platform } from '../../proto/gen/types.ts'
 import { network, node, type Part, service, storeWith, task } from '../../test/build.ts'
+import { newPatientRunner } from '../../test/runner.ts'
 import { matchesConstraints, parseConstraints } from '../model/constraint.ts'
 import type { Change } from '../store/change.ts'
 import { newEntry } from '../store/entry.ts'
@@ -72,14 +73,13 @@ function changedBy(changes: readonly Change[]): Changed {
 function run(scheduler: Scheduler, store: Store, changed: Changed, now = 1_000): readonly Change[] {
   const all: Change[] = []
   for (let news = changed; ; ) {
-    const { changes, nextMs, problems } = scheduler.reconcile({
+    const { changes, nextMs } = scheduler.reconcile({
       view: store.view(),
       changed: news,
       now,
       wallMs: now,
       random: newSeededRandom(1),
     })
-    expect(problems ?? []).toEqual([])
     all.push(...changes)
     if (changes.length > 0)
       store.apply(store.view().index + 1, newEntry(changes, { timeMs: now, wallMs: now }))
@@ -465,16 +465,19 @@ test('scheduler skips a service with an unreadable spec, and places the others',
   const bad: Part<Task> = { serviceId: 'bad', spec: { placement: { constraints: ['nonsense'] } } }
   const store = storeWith({ nodes: [ready('n1')], tasks: [pending('a', bad), pending('t1')] })
 
-  const { changes, problems } = new Scheduler().reconcile({
-    view: store.view(),
-    changed: EVERYTHING,
-    now: 1,
-    wallMs: 1,
-    random: newSeededRandom(1),
-  })
+  const runner = newPatientRunner(() => store.view())
+  const outcome = runner.run('scheduler', () =>
+    new Scheduler().reconcile({
+      view: store.view(),
+      changed: EVERYTHING,
+      now: 1,
+      wallMs: 1,
+      random: newSeededRandom(1),
+    }),
+  )
 
-  expect(problems).toMatchObject([{ table: 'services', id: 'bad' }])
-  expect(changes).toMatchObject([{ object: { id: 't1', nodeId: 'n1' } }])
+  expect(runner.listFaults()).toMatchObject([{ table: 'services', id: 'bad' }])
+  expect(outcome?.changes).toMatchObject([{ object: { id: 't1', nodeId: 'n1' } }])
 })
 
 test('scheduler reads and places a bounded number of tasks per round', () => {

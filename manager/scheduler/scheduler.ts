@@ -9,10 +9,10 @@
  * in several steps. The scheduler records its own changes in the index at once, so it is not
  * notified of them (`Loop.knowsOwn`).
  */
-import { messageOf } from '../../lib/errors.ts'
 import { isWanted } from '../../proto/task-state.ts'
 import { listVolumeMounts } from '../../rules/volume-mounts.ts'
-import type { Outcome, Problem, Round } from '../store/round.ts'
+import type { Outcome, Round } from '../store/round.ts'
+import { isolate } from '../store/runner.ts'
 import { ClusterIndex } from './cluster-index.ts'
 import { type GroupStatus, newWork, placeGroup } from './pick-nodes.ts'
 import { Pools } from './pool.ts'
@@ -70,21 +70,13 @@ export class Scheduler {
     if (!index.load(this.#limits.loads)) return { changes: [], nextMs: round.now }
     for (const group of index.takeFresh()) this.#queue.push(group)
     const work = newWork(round, index, pools, this.#limits.work)
-    const problems: Problem[] = []
     while (work.left > 0) {
       const group = this.#nextGroup(index)
       if (group === undefined) break
-      try {
-        this.#keep(group, placeGroup(group, work), index)
-      } catch (error) {
-        // Placing this group of tasks threw an exception. Report it, and do not retry the group
-        // until a new task is added to it.
-        const reason = messageOf(error)
-        problems.push({ table: 'services', id: group.service.id, reason })
-      }
+      isolate('services', group.service.id, () => this.#keep(group, placeGroup(group, work), index))
     }
     const nextMs = this.#isDone(index) ? undefined : round.now
-    return { changes: work.changes, nextMs, ...(problems.length === 0 ? {} : { problems }) }
+    return { changes: work.changes, nextMs }
   }
 
   #observe({ view, changed }: Round): State {

@@ -40,6 +40,9 @@ type Admits = (info: NodeInfo) => boolean
 /** A node for the task, or the error for its status. */
 export type Choice = NodeInfo | string
 
+/** The room for all users is only a preference, and its cost grows with the square of their number. */
+const WEIGHED_USERS_MAX = 50
+
 /** The choices of one run of the scheduler. */
 export class VolumeHomes {
   readonly #view: View
@@ -161,10 +164,11 @@ export class VolumeHomes {
     const picky = homeless.find(({ settings }) => wantsSnapshots(settings))
     const hasTools: Admits = ({ node }) => !picky || node.description?.volumeSupport?.btrfs === true
     // The other users must follow this task, so their needs count too, as far as a node meets them.
-    const group = homeless.flatMap((volume) => listGroup(view, volume))
+    const group = listGroup(view, ...homeless)
     const services = listUserServices(view, group)
     const suitsAll: Admits = ({ node }) => services.every((each) => matchesPlacement(each, node))
-    const tasks = services.length < 2 ? [] : group.flatMap((each) => listVolumeTasks(view, each))
+    const isWeighed = services.length > 1 && services.length <= WEIGHED_USERS_MAX
+    const tasks = isWeighed ? group.flatMap((each) => listVolumeTasks(view, each)) : []
     const hasRoom: Admits = ({ node }) => tasks.length === 0 || couldAllRunOn(view, node, tasks)
     return (
       pick(isFree, hasTools, suitsAll, hasRoom) ??

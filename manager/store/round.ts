@@ -48,14 +48,6 @@ export type Outcome = {
    * back. Unlike `nextMs`, this does not make the leader write the cluster time to the log.
    */
   readonly nextWallMs?: number | undefined
-  /** Objects that were skipped because the reconciler threw an exception while processing them. */
-  readonly problems?: readonly Problem[]
-}
-
-export type Problem = {
-  readonly table: TableName
-  readonly id: string
-  readonly reason: string
 }
 
 export type Reconcile = (round: Round) => Outcome

@@ -5,7 +5,6 @@
  *
  * All that must outlast a leader is in the service. A new leader begins with a check of each image.
  */
-
 import { isEqual } from '../../lib/equal.ts'
 import type { SwarmError } from '../../lib/errors.ts'
 import type { ServiceFollow } from '../../proto/gen/follow-tag.ts'
@@ -16,6 +15,7 @@ import { FOLLOWING_SINCE, type Trouble } from '../model/following/state.ts'
 import { formatImage, imageOf } from '../model/following/tag-failures.ts'
 import { checkMayFollow, type Followed, listFollowed } from '../model/following/tag-status.ts'
 import { findRegistryAuth, toImageUse } from '../model/logins/logins.ts'
+import { isolate } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
 import { type Choice, chooseImage } from './choice.ts'
 import { type Ask, getPauseMs, Lookups, type Reply } from './lookups.ts'
@@ -66,7 +66,9 @@ export class TagFollower {
       .map((followed) => ({ followed, memory: this.#recall(followed, round) }))
     this.#memories = new Map(active.map(({ followed, memory }) => [followed.service.id, memory]))
     const writes = active.flatMap(({ followed, memory }) => {
-      const effect = this.#decide({ view, ...time }, followed, memory)
+      const effect = isolate('services', followed.service.id, () =>
+        this.#decide({ view, ...time }, followed, memory),
+      )
       if (effect === undefined || memory.writing !== undefined) return []
       const { body } = effect.request
       memory.writing = body?.kind === 'deploy' ? body.deploy.image : ''

@@ -21,7 +21,7 @@ import { knowsBackupMarks } from '../model/volumes/backup-series.ts'
 import { getCreatingJob } from '../model/volumes/backups.ts'
 import { isDiscarded, isInDoubt, listDoomedCopies } from '../model/volumes/copies.ts'
 import { withUntidy } from '../model/volumes/home-change.ts'
-import { isClosed, isNodeUp, nameOfNodeId } from '../model/volumes/homes.ts'
+import { isClosed, isHomeLost, isNodeUp, nameOfNodeId } from '../model/volumes/homes.ts'
 import { hasEnded } from '../model/volumes/orders.ts'
 import { earlier } from '../orchestrator/timers.ts'
 import type { Round } from '../store/round.ts'
@@ -167,8 +167,25 @@ function listWishes(view: View, volume: SwarmVolume): readonly Wish[] {
     ...(claim && !search && operation === undefined && !settings?.perNode
       ? [{ nodeId: homeId, kind: 'claim', atMs: 0 } as const]
       : []),
-    ...chores.filter(({ nodeId }) => !search && !reserved.includes(nodeId)),
+    ...chores.filter(
+      ({ nodeId, kind }) =>
+        !search &&
+        !reserved.includes(nodeId) &&
+        !(kind === 'tidy' && hasLastSnapshot(view, volume, nodeId)),
+    ),
   ]
+}
+
+/** A standby that was dropped while it was away keeps its snapshot for as long as the home is lost. */
+function hasLastSnapshot(view: View, volume: SwarmVolume, nodeId: string): boolean {
+  if (
+    volume.isForgotten ||
+    !isHomeLost(view, volume) ||
+    volume.standbys.some((each) => each.nodeId === nodeId)
+  )
+    return false
+  const copies = view.nodes.get(nodeId)?.description?.volumeSupport?.copies ?? []
+  return copies.some(({ kind, volumeId }) => kind === 'standby' && volumeId === volume.id)
 }
 
 /** A check can take long, so it gives way to each job at the home except a routine measurement. */

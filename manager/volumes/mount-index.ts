@@ -2,13 +2,13 @@
  * MountIndex knows which services mount each volume name. It is derived from the store, so a new
  * leader builds the same one.
  */
-
 import type { Service } from '../../proto/gen/objects.ts'
 import { isWanted } from '../../proto/task-state.ts'
 import { listVolumeMounts, type VolumeMount } from '../../rules/volume-mounts.ts'
 import { getReplicas } from '../model/autoscaling/replicas.ts'
 import { isSoleUser, mounterOf } from '../model/volumes/homes.ts'
 import type { Changed } from '../store/round.ts'
+import { isolate } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
 
 /** `slot` is 0 if all slots of the service mount the same name. */
@@ -25,6 +25,7 @@ export class MountIndex {
   readonly #owned = new Map<string, readonly string[]>()
   /** The services that have a name per slot. */
   readonly #perSlot = new Set<string>()
+  readonly #unread = new Set<string>()
 
   /** Takes in the changes of a round, and returns the names that they concern. */
   update(view: View, { all, ids }: Changes): readonly string[] {
@@ -41,12 +42,23 @@ export class MountIndex {
       else if (this.#byService.has(task.serviceId))
         names.push(...listVolumeMounts(task).map(({ name }) => name))
     }
-    return [...names, ...[...serviceIds].flatMap((id) => this.#read(view, id))]
+    const read = (id: string): readonly string[] => {
+      const concerned = isolate('services', id, () => this.#read(view, id))
+      if (concerned === undefined) this.#unread.add(id)
+      else this.#unread.delete(id)
+      return concerned ?? []
+    }
+    return [...names, ...[...serviceIds].flatMap(read)]
   }
 
   /** Returns the names that some service would give a home. */
   listOwnedNames(): readonly string[] {
     return [...this.#owned.values()].flat()
+  }
+
+  /** Returns whether the index is right about a service. It is not if that was set aside. */
+  knows(serviceId: string): boolean {
+    return !this.#unread.has(serviceId)
   }
 
   listUses(view: View, name: string): readonly Use[] {

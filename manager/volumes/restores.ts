@@ -2,7 +2,6 @@
  * Chooses the node for the restore of a volume, and begins the restores that are due after the whole
  * swarm was restored (`../restore/restored-state.ts`). Tasks wait meanwhile, as the home is lost.
  */
-
 import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import type { Node } from '../../proto/gen/objects.ts'
 import { emptyBackupSettings } from '../../proto/gen/specs.ts'

@@ -65,6 +65,8 @@ export function newVolumeReconciler(): Reconcile {
     reconcileKey: (round, key) => {
       if (key.startsWith(FORGOTTEN)) return reconcileForgotten(round, key.slice(FORGOTTEN.length))
       const volume = findVolume(round.view, key)
+      // A volume would lose its users, and with them the fences that it waits for.
+      if (volume?.users.some(({ serviceId }) => !index.knows(serviceId))) return NOTHING
       const change = reconcileUsers(round, key, index.listUses(round.view, key))
       if (change !== undefined) return { changes: [change] }
       const listed = copies.list(key)

@@ -15,9 +15,10 @@ import {
 } from '../../proto/gen/backup-schedule.ts'
 import { checkNewPassword } from '../../rules/data/backup-file.ts'
 import type { LoopPart, RoundTime } from '../io/main-loop.ts'
+import { runJob } from '../jobs/run-job.ts'
 import type { ManagerShell } from '../manager/manager-shell.ts'
 
-type Manager = Pick<ManagerShell, 'view' | 'status' | 'write'>
+type Manager = Pick<ManagerShell, 'view' | 'status' | 'write' | 'runner'>
 
 export type RunnerShellOptions = {
   /** Returns undefined while this node runs no manager. */
@@ -51,10 +52,17 @@ export class RunnerShell implements LoopPart {
     }
     if (this.#current === undefined || this.#isWriting) return
     const { shell, runner } = this.#current
-    const effect = runner.tick(shell.view(), shell.status().isLeading, wallMs)
-    if (effect?.kind === 'abort') this.#job?.abort()
-    if (effect?.kind === 'write') void this.#write(shell, effect.change)
-    if (effect?.kind === 'start') void this.#backUp(runner, effect.order)
+    runJob(shell.runner, 'backups of the swarm', {
+      tick: () => [runner.tick(shell.view(), shell.status().isLeading, wallMs)],
+      perform: async (effect) => {
+        if (effect?.kind === 'abort') this.#job?.abort()
+        if (effect?.kind === 'write') await this.#write(shell, effect.change)
+        if (effect?.kind === 'start') await this.#backUp(runner, effect.order)
+      },
+      reset: () => {
+        this.#current = undefined
+      },
+    })
   }
 
   /** The runner repeats a write that has failed, if it is still needed. */

@@ -3,12 +3,15 @@ import { systemRandom } from '../../lib/io/random.ts'
 import type { Log } from '../../lib/log.ts'
 import { Issuer, type IssuerEffect } from '../../manager/certificates/issuer.ts'
 import type { Change } from '../../manager/store/change.ts'
+import type { Runner } from '../../manager/store/runner.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { RoutingChange } from '../../proto/gen/routes.ts'
 import type { LoopPart, RoundTime } from '../io/main-loop.ts'
+import { runJob } from '../jobs/run-job.ts'
 import type { KeeperClient } from '../keeper/client/keeper-client.ts'
 
 export type IssuerShellOptions = {
+  readonly runner: Runner
   readonly view: () => View
   readonly isLeading: () => boolean
   readonly write: (change: RoutingChange) => Promise<unknown>
@@ -16,6 +19,7 @@ export type IssuerShellOptions = {
   readonly log: Log
 }
 
+const JOB = 'certificates'
 const TICK_MS = 200
 const HOOK_TIMEOUT_MS = 120_000
 const WATCHED_TABLES = ['services', 'certificates', 'routings', 'clusters']
@@ -45,7 +49,14 @@ export class IssuerShell implements LoopPart {
       return
     }
     this.#issuer ??= new Issuer(systemRandom, wallMs)
-    this.#start(this.#issuer, this.#issuer.tick(this.#options.view(), wallMs))
+    const issuer = this.#issuer
+    const { runner, view } = this.#options
+    if (runner.takeBehind(JOB)) issuer.invalidate()
+    runJob(runner, JOB, {
+      tick: () => issuer.tick(view(), wallMs),
+      perform: async (effect) => this.#start(issuer, [effect]),
+      reset: () => this.close(),
+    })
   }
 
   close(): void {

@@ -6,10 +6,11 @@ import { localCaller } from '../../manager/manager.ts'
 import { type FollowerEffect, TagFollower } from '../../manager/tags/follower.ts'
 import type { Question, Reply } from '../../manager/tags/lookups.ts'
 import type { LoopPart, RoundTime } from '../io/main-loop.ts'
+import { runJob } from '../jobs/run-job.ts'
 import type { ManagerShell } from '../manager/manager-shell.ts'
 import { type OwnerWriteOptions, writeAsOwner } from './owner-writes.ts'
 
-type Manager = Pick<ManagerShell, 'view' | 'status' | 'write'>
+type Manager = Pick<ManagerShell, 'view' | 'status' | 'write' | 'runner'>
 
 export type TagShellOptions = OwnerWriteOptions & {
   /** Returns undefined while this node runs no manager. */
@@ -44,8 +45,13 @@ export class TagShell implements LoopPart {
     if (shell === undefined || this.#current === undefined) return
     const { follower } = this.#current
     const time = { wallMs, monotonicMs }
-    for (const effect of follower.tick(shell.view(), shell.status().isLeading, time))
-      void this.#perform(shell, follower, effect)
+    runJob(shell.runner, 'tags', {
+      tick: () => follower.tick(shell.view(), shell.status().isLeading, time),
+      perform: (effect) => this.#perform(shell, follower, effect),
+      reset: () => {
+        this.#current = undefined
+      },
+    })
   }
 
   async #perform(shell: Manager, follower: TagFollower, effect: FollowerEffect): Promise<void> {

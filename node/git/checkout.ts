@@ -43,10 +43,10 @@ export async function checkOut(
   folder: string,
 ): Promise<Checkout | undefined> {
   const [objects, root] = [join(folder, 'objects'), join(folder, 'files')]
-  const inside = (...args: readonly string[]) => git([`--git-dir=${objects}`, ...args], root)
+  const inside = (...args: readonly string[]) => git([`--git-dir=${objects}`, ...args], folder)
   await mkdir(root, { recursive: true, mode: 0o700 })
   const format = commit.length === SHA1_LENGTH ? [] : ['--object-format=sha256']
-  await git(['init', '--quiet', '--bare', '--template=', ...format, objects])
+  await git(['init', '--quiet', '--bare', '--template=', ...format, objects], folder)
   await mkdir(join(objects, 'info'))
   await writeFile(join(objects, 'info', 'attributes'), ATTRIBUTES)
   const only = ['--depth=1', '--no-tags', '--no-recurse-submodules']

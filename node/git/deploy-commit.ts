@@ -9,6 +9,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { stripVTControlCharacters } from 'node:util'
 import type { Delegation } from '../../api/access/delegation.ts'
+import { sandboxed } from '../../engine/runtime/sandbox.ts'
 import { MINUTE_MS } from '../../lib/clock.ts'
 import { isCode, messageOf } from '../../lib/errors.ts'
 import { LOG_LENGTH_MAX } from '../../manager/git/reports.ts'
@@ -23,6 +24,8 @@ import { type GitHost, withGit } from './git.ts'
 const DOWNLOAD_MS = 10 * MINUTE_MS
 const BUILD_MINUTES = 60
 const PROGRAM = fileURLToPath(new URL('../../cli/git/main.ts', import.meta.url))
+/** The folder of this package, or the one in which npm has put its libraries beside it. */
+const CODE_FOLDER = join(PROGRAM, '../../..').replace(/(?<=\/node_modules)\/.*/, '')
 const NODE_FLAGS = ['--max-old-space-size=512', '--disable-warning=ExperimentalWarning']
 
 export type CommitHost = GitHost & {
@@ -78,7 +81,9 @@ async function runProgram(
     await once(server.listen(socket), 'listening')
     const late = AbortSignal.timeout(BUILD_MINUTES * MINUTE_MS)
     const { NODE_COMPILE_CACHE } = process.env
-    const { io, ended } = await programs.start([process.execPath, ...NODE_FLAGS, PROGRAM], {
+    const reads = [CODE_FOLDER, root, home, ...(NODE_COMPILE_CACHE ? [NODE_COMPILE_CACHE] : [])]
+    const argv = [process.execPath, ...NODE_FLAGS, PROGRAM]
+    const { io, ended } = await programs.start(sandboxed(argv, { reads, cwd: root }), {
       signal: AbortSignal.any([signal, late]),
       // Without this variable, it would use the logins of the host's Docker client.
       env: { DOCKER_CONFIG: home, ...(NODE_COMPILE_CACHE && { NODE_COMPILE_CACHE }) },

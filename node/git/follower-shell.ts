@@ -13,10 +13,11 @@ import { emptyCommitBuilt } from '../../proto/gen/branches.ts'
 import type { StackRollback } from '../../proto/gen/control.ts'
 import { type OwnerWriteOptions, writeAsOwner } from '../following/owner-writes.ts'
 import type { LoopPart, RoundTime } from '../io/main-loop.ts'
+import { runJob } from '../jobs/run-job.ts'
 import type { ManagerShell } from '../manager/manager-shell.ts'
 import type { CommitHost } from './deploy-commit.ts'
 
-type Manager = Pick<ManagerShell, 'view' | 'status' | 'write'>
+type Manager = Pick<ManagerShell, 'view' | 'status' | 'write' | 'runner'>
 
 export type FollowerShellOptions = OwnerWriteOptions & {
   /** Returns undefined while this node runs no manager. */
@@ -55,9 +56,14 @@ export class FollowerShell implements LoopPart {
     }
     const current = this.#current
     if (current === undefined) return
-    const { isLeading } = current.shell.status()
-    for (const effect of current.follower.tick(current.shell.view(), isLeading, time))
-      void this.#perform(current, effect)
+    runJob(current.shell.runner, 'branches', {
+      tick: () =>
+        current.follower.tick(current.shell.view(), current.shell.status().isLeading, time),
+      perform: (effect) => this.#perform(current, effect),
+      reset: () => {
+        this.#current = undefined
+      },
+    })
   }
 
   async #perform(current: Current, effect: FollowerEffect): Promise<void> {

@@ -7,6 +7,7 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { constants } from 'node:os'
 import { join } from 'node:path'
 import type { Programs } from '../../engine/runtime/programs.ts'
+import { NOT_INSTALLED, sandboxed } from '../../engine/runtime/sandbox.ts'
 import { parseSshCredentials } from '../../engine/volumes/backup/credentials.ts'
 import { withSshAgent } from '../../engine/volumes/backup/ssh-access.ts'
 import { MIB } from '../../lib/amount.ts'
@@ -19,7 +20,6 @@ const FILE_BYTES_MAX = 256 * MIB
 const MEMORY_KIB_MAX = 2 * MIB
 const OUTPUT_BYTES_MAX = 32 * MIB
 const BLOCK_BYTES = 512
-const NOT_INSTALLED = 127
 const FILE_TOO_LARGE: number = 128 + constants.signals.SIGXFSZ
 /** With this umask, the files of a commit are public, so a mounted one becomes a config. */
 const LIMITED = `umask 022; ulimit -c 0; ulimit -f ${FILE_BYTES_MAX / BLOCK_BYTES}; ulimit -v ${MEMORY_KIB_MAX}; exec "$@"`
@@ -58,10 +58,11 @@ export type GitRemote = {
 }
 
 /**
- * Runs git in the folder `cwd`, and returns its output. Throws SwarmError `resource-exhausted` if
+ * Runs git in a folder, outside of which it sees no data. Returns its output.
+ * Throws SwarmError `resource-exhausted` if
  * it exceeds a limit, and `unavailable` for any other failure.
  */
-export type Git = (args: readonly string[], cwd?: string) => Promise<string>
+export type Git = (args: readonly string[], folder?: string) => Promise<string>
 
 type Access = { readonly settings: readonly string[]; readonly env: Record<string, string> }
 
@@ -89,7 +90,9 @@ export async function withGit<T>(
       GIT_ALLOW_PROTOCOL: transport,
       GIT_TERMINAL_PROMPT: '0',
     }
-    return use((args, cwd = home) => run(programs, [...settings, ...args], { signal, env, cwd }))
+    return use((args, cwd = home) =>
+      run(programs, [...settings, ...args], home, { signal, env, cwd }),
+    )
   }
   try {
     if (transport === 'https') return await useWith(await prepareHttps(home, credentials))
@@ -119,12 +122,15 @@ async function prepareHttps(home: string, credentials: Uint8Array | undefined): 
 async function run(
   programs: Programs,
   args: readonly string[],
+  home: string,
   options: Required<Parameters<Programs['start']>[1]>,
 ): Promise<string> {
   const flooded = new AbortController()
   const signal = AbortSignal.any([options.signal, flooded.signal])
   const argv = ['sh', '-c', LIMITED, 'sh', 'git', ...args]
-  const { io, ended } = await programs.start(argv, { ...options, signal })
+  const { cwd } = options
+  const sandbox = { program: 'git', reads: [home], writes: [cwd], isClient: true, cwd }
+  const { io, ended } = await programs.start(sandboxed(argv, sandbox), { ...options, signal })
   const pieces: Buffer[] = []
   let bytes = 0
   const closed = new Promise((resolve) => io.once('close', resolve))

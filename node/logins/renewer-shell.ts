@@ -7,9 +7,10 @@ import { localCaller } from '../../manager/manager.ts'
 import { toAuth } from '../../manager/model/logins/logins.ts'
 import { emptyLoginSpec, type LoginRenew } from '../../proto/gen/logins.ts'
 import type { LoopPart, RoundTime } from '../io/main-loop.ts'
+import { runJob } from '../jobs/run-job.ts'
 import type { ManagerShell } from '../manager/manager-shell.ts'
 
-type Manager = Pick<ManagerShell, 'view' | 'status' | 'write'>
+type Manager = Pick<ManagerShell, 'view' | 'status' | 'write' | 'runner'>
 
 export type RenewerShellOptions = {
   /** Returns undefined while this node runs no manager. */
@@ -39,12 +40,17 @@ export class RenewerShell implements LoopPart {
       this.#current = found && { shell: found, renewer: new LoginRenewer() }
     if (this.#current === undefined) return
     const { shell, renewer } = this.#current
-    for (const renewal of renewer.tick(shell.view(), shell.status().isLeading, monotonicMs))
-      void this.#run(renewal).then(async (result) => {
-        const renew = renewer.ended(renewal, result)
+    runJob(shell.runner, 'logins', {
+      tick: () => renewer.tick(shell.view(), shell.status().isLeading, monotonicMs),
+      perform: async (renewal) => {
+        const renew = renewer.ended(renewal, await this.#run(renewal))
         const isStored = renew === undefined || (await this.#write(shell, renew))
         renewer.finish(renewal, isStored, this.#tickedMs)
-      })
+      },
+      reset: () => {
+        this.#current = undefined
+      },
+    })
   }
 
   async #run({ login }: Renewal): Promise<RenewalResult> {

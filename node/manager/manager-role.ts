@@ -4,7 +4,6 @@
  * collect logs, collect resource usage, and connect users to containers, and it gets the
  * certificates of routes.
  */
-
 import { setTimeout as delay } from 'node:timers/promises'
 import { systemRandom } from '../../lib/io/random.ts'
 import type { Log } from '../../lib/log.ts'
@@ -51,6 +50,7 @@ const SNAPSHOT_ENTRIES = 10_000
 const SNAPSHOT_BYTES: number = 64 * 1024 * 1024
 const KEEP_ENTRIES = 500
 const POLL_MS = 20
+const FAULTS_MAX = 100
 
 export type ManagerRoleOptions = {
   readonly raftId: number
@@ -116,6 +116,7 @@ export class ManagerRole {
       onMembers: options.onMembers,
       onQuorum: (raftId, status) => this.#notify.heard(raftId, status),
     })
+    const { runner } = this.shell
     this.logs = new LogBroker({
       addr: options.advertise,
       loop: options.loop,
@@ -127,6 +128,7 @@ export class ManagerRole {
       command: (nodeId, command) => this.shell.command(nodeId, command),
     })
     this.#scaling = new AutoscalerShell({
+      runner,
       view: () => this.shell.view(),
       isLeading: () => this.shell.status().isLeading,
       write: (scaleVerdict) =>
@@ -141,6 +143,7 @@ export class ManagerRole {
       log,
     }
     this.problems = new ProblemShell({
+      runner,
       nodeId: options.nodeId,
       view: () => this.shell.view(),
       readRaft: () => this.readRaftHealth(),
@@ -149,6 +152,7 @@ export class ManagerRole {
       this.problems.report(nodeId, health),
     )
     this.routeUsage = new RouteCollector({
+      runner,
       ...collecting,
       isLeading: () => this.shell.status().isLeading,
       write: (canaryVerdict) =>
@@ -158,6 +162,7 @@ export class ManagerRole {
         }),
     })
     this.#issuer = new IssuerShell({
+      runner,
       view: () => this.shell.view(),
       isLeading: () => this.shell.status().isLeading,
       write: (routingChange) =>
@@ -166,6 +171,7 @@ export class ManagerRole {
       log: options.log.child({ component: 'certificates' }),
     })
     this.#notify = new NotifyShell({
+      runner,
       ...options,
       view: () => this.shell.view(),
       status: () => this.shell.status(),
@@ -301,6 +307,7 @@ export class ManagerRole {
     return {
       hasLeader: leaderId !== 0,
       unreachedIds: members.filter(({ isConnected }) => !isConnected).map(({ nodeId }) => nodeId),
+      faults: this.shell.runner.listFaults().slice(0, FAULTS_MAX),
       port: parseAddress(this.#options.raftListen, RAFT_PORT).port,
     }
   }

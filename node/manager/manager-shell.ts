@@ -17,6 +17,7 @@ import type { ManagerInput, ManagerOutput, SessionInput } from '../../manager/ma
 import { supportsVersion } from '../../manager/model/cluster-version.ts'
 import { newStopped, newStopping } from '../../manager/refusals.ts'
 import type { Change } from '../../manager/store/change.ts'
+import { Runner } from '../../manager/store/runner.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { SubscribeOptions, Subscription } from '../../manager/store/watch.ts'
 import { findDowngrade } from '../../manager/versions.ts'
@@ -35,6 +36,7 @@ import type { BidiStream, Client } from '../../proto/rpc.ts'
 import type { LoopPart, MainLoop, RoundTime } from '../io/main-loop.ts'
 import { credentialsOf, type TransportIdentity } from '../io/node-tls.ts'
 import { StreamSender } from '../io/stream-sender.ts'
+import { systemStopwatch } from '../jobs/stopwatch.ts'
 import type { ConsensusPort } from './consensus-port.ts'
 import { MemberLists } from './member-lists.ts'
 import { ForwardCall } from './write-forwarding.ts'
@@ -79,6 +81,7 @@ type Stream = BidiStream<AgentMessage, SessionMessage>
 type Link = { readonly channel: Channel; readonly client: Client<typeof controlService> }
 
 export class ManagerShell implements LoopPart {
+  readonly runner: Runner
   #options: ManagerShellOptions
   #manager: Manager
   #port: ConsensusPort | undefined
@@ -110,12 +113,14 @@ export class ManagerShell implements LoopPart {
   constructor(options: ManagerShellOptions) {
     this.#options = options
     const time = options.loop.now()
+    this.runner = new Runner(systemStopwatch, options.log, () => this.#manager.latestView())
     this.#manager = new Manager({
       raftId: options.raftId,
       random: systemRandom,
       log: options.log,
       handle: handleWrite,
       loops: newLoops,
+      runner: this.runner,
       now: time,
     })
     this.#memberLists = new MemberLists({

@@ -7,6 +7,7 @@ import type { Log } from '../../lib/log.ts'
 import type { ManagerStatus } from '../../manager/manager-interface.ts'
 import { Notifier, type NotifierEffect } from '../../manager/notify/notifier.ts'
 import type { ProblemWatch } from '../../manager/problems/problem-watch.ts'
+import type { Runner } from '../../manager/store/runner.ts'
 import type { View } from '../../manager/store/view.ts'
 import {
   decodeQuorumLoss,
@@ -16,12 +17,14 @@ import {
   type QuorumStatus,
 } from '../../proto/gen/notify.ts'
 import type { LoopPart, RoundTime } from '../io/main-loop.ts'
+import { runJob } from '../jobs/run-job.ts'
 import { sendNotice } from './send.ts'
 
 export type NotifyShellOptions = {
   readonly raftId: number
   readonly clusterId: string
   readonly stateDirectory: string
+  readonly runner: Runner
   readonly view: () => View
   readonly status: () => ManagerStatus
   readonly problems: Pick<ProblemWatch, 'listed' | 'isComplete'>
@@ -33,12 +36,11 @@ const TICK_MS = 250
 
 export class NotifyShell implements LoopPart {
   readonly #options: NotifyShellOptions
-  readonly #notifier: Notifier
+  #notifier: Notifier
   /** The file with a reported loss of the quorum, so that a restart does not report it again. */
   readonly #path: string
   #saved: QuorumLoss | undefined
   #tickedMs = -Infinity
-  #hasFailed = false
 
   constructor(options: NotifyShellOptions) {
     this.#options = options
@@ -59,29 +61,29 @@ export class NotifyShell implements LoopPart {
   round({ monotonicMs, wallMs }: RoundTime): void {
     if (monotonicMs - this.#tickedMs < TICK_MS) return
     this.#tickedMs = monotonicMs
-    const { view, status, problems, log } = this.#options
+    const { runner, raftId, view, status, problems } = this.#options
     const { isLeading, leaderId, members } = status()
-    try {
-      const effects = this.#notifier.tick({
-        view: view(),
-        isLeading,
-        hasLeader: leaderId !== 0,
-        members,
-        problems: problems.listed,
-        isComplete: problems.isComplete,
-        monotonicMs,
-        wallMs,
-      })
-      for (const effect of effects) void this.#perform(effect)
-    } catch (error) {
-      // An error in the main loop would end the daemon, and then that of the next leader.
-      if (!this.#hasFailed) log.error({ error }, 'notifications failed because of a bug')
-      this.#hasFailed = true
-    }
+    runJob(runner, 'notifications', {
+      tick: () =>
+        this.#notifier.tick({
+          view: view(),
+          isLeading,
+          hasLeader: leaderId !== 0,
+          members,
+          problems: problems.listed,
+          isComplete: problems.isComplete,
+          monotonicMs,
+          wallMs,
+        }),
+      perform: (effect) => this.#perform(this.#notifier, effect),
+      reset: () => {
+        this.#notifier = new Notifier(raftId, systemRandom, this.#saved)
+      },
+    })
     this.#save()
   }
 
-  async #perform(effect: NotifierEffect): Promise<void> {
+  async #perform(notifier: Notifier, effect: NotifierEffect): Promise<void> {
     const { write, clusterId, log } = this.#options
     if (effect.kind === 'send') {
       const { spec, notice } = effect
@@ -89,17 +91,17 @@ export class NotifyShell implements LoopPart {
       const facts = { destination: spec.name, key: notice.key, id: notice.id }
       if (result.error === '') log.info(facts, 'notification sent')
       else log.warn({ ...facts, reason: result.error }, 'a notification was not delivered')
-      this.#notifier.sent(effect.key, result)
+      notifier.sent(effect.key, result)
       this.#tickedMs = -Infinity
       return
     }
     try {
       await write(effect.change)
-      this.#notifier.written(effect.key, true)
+      notifier.written(effect.key, true)
       this.#tickedMs = -Infinity
     } catch (error) {
       log.debug({ error }, 'the state of a notification was not stored')
-      this.#notifier.written(effect.key, false)
+      notifier.written(effect.key, false)
     }
   }
 

@@ -4,13 +4,16 @@ import { LivedTime } from '../../lib/lived-time.ts'
 import type { Reports } from '../../manager/problems/facts.ts'
 import type { ListTime } from '../../manager/problems/problem-list.ts'
 import { ProblemWatch } from '../../manager/problems/problem-watch.ts'
+import type { Runner } from '../../manager/store/runner.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { HostHealth, RaftHealth } from '../../proto/gen/container-streams.ts'
 
+const JOB = 'problems'
 const CHECK_MS = 500
 
 export type ProblemShellOptions = {
   readonly nodeId: string
+  readonly runner: Runner
   readonly view: () => View
   readonly readRaft: () => RaftHealth
 }
@@ -24,7 +27,7 @@ export class ProblemShell {
 
   constructor(options: ProblemShellOptions) {
     this.#options = options
-    this.watch = new ProblemWatch(options.nodeId)
+    this.watch = new ProblemWatch(options.nodeId, options.runner)
   }
 
   report(nodeId: string, health: HostHealth): void {
@@ -44,8 +47,14 @@ export class ProblemShell {
     if (!this.watch.isDue(time.monotonicMs)) return
     // The elapsed time could include a suspension, which would then delay the next search.
     const startMs = readThreadCpuMs()
-    this.watch.search(this.#options.view(), time)
-    this.watch.noteCost(readThreadCpuMs() - startMs)
+    const { runner, view } = this.#options
+    if (runner.takeBehind(JOB)) this.watch.applied(undefined)
+    // All managers search, so they would all stall at once without a time limit.
+    runner.limitNext(JOB)
+    runner.run(JOB, () => {
+      this.watch.search(view(), time)
+      this.watch.noteCost(readThreadCpuMs() - startMs)
+    })
   }
 
   #now(): ListTime {

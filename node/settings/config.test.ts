@@ -166,6 +166,7 @@ describe('invalid settings are refused by name', () => {
     ['{\n\u201Clabel\u201D: []}', /line 2, column 1: .*straight double quotes/],
     ['{\n"state-dir": "/data\u00A0"}', /line 2: .*a no-break space/],
     ['{\n"\u200Blisten": ""}', /line 2: .*an invisible character \(U\+200B\)/],
+    ['{"label": ["a=1"], "label": ["b=2"]}', /has "label" twice/],
     [[], /must hold a JSON object/],
     ['null', /must hold a JSON object/],
     [{ nonsense: 'x' }, /"nonsense" is not a known setting/],

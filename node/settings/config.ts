@@ -2,7 +2,6 @@
  * The daemon's settings. Flags passed to `tsswarm daemon` override `--config FILE`, which overrides
  * the defaults. An invalid value causes an error that names the flag.
  */
-
 import { isIP } from 'node:net'
 import { parseArgs } from 'node:util'
 import { API_VERSION_MAX, API_VERSION_MIN, formatApiVersion } from '../../api/api-version.ts'
@@ -11,7 +10,7 @@ import { findBytes, findNanoCpus } from '../../lib/amount.ts'
 import { messageOf, refusal, SwarmError } from '../../lib/errors.ts'
 import { readNamedFile } from '../../lib/io/named-file.ts'
 import { isObject } from '../../lib/json/json.ts'
-import { parseJsonText } from '../../lib/json/json-text.ts'
+import { findRepeatedKey, parseJsonText } from '../../lib/json/json-text.ts'
 import { decodeText, findHiddenCharacter } from '../../lib/text-file.ts'
 import { splitVariable } from '../../lib/variable.ts'
 import { parseGenericResources } from '../../manager/model/generic-resources.ts'
@@ -205,6 +204,9 @@ function readConfigFile(path: string): Values {
   const text = decodeText(readNamedFile(path, name), name)
   const parsed = parseJsonText(text, name)
   refuseHiddenEdges(text, name)
+  const repeated = findRepeatedKey(text)
+  if (repeated !== undefined)
+    throw refusal(`${name} has "${repeated}" twice: keep one, and write several values as a list`)
   if (!isObject(parsed)) throw refusal(`--config ${path} must hold a JSON object`)
   const values: Record<string, string | readonly string[]> = {}
   for (const [key, value] of Object.entries(parsed)) {

@@ -1,10 +1,13 @@
 /** Runs the `Autoscaler` on a manager, and writes its verdicts. The two collectors feed it. */
 import type { Log } from '../../lib/log.ts'
 import { Autoscaler, TICK_MS } from '../../manager/autoscaling/autoscaler.ts'
+import type { Runner } from '../../manager/store/runner.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { ScaleVerdict } from '../../proto/gen/autoscaling.ts'
+import { runJob } from '../jobs/run-job.ts'
 
 export type AutoscalerShellOptions = {
+  readonly runner: Runner
   readonly view: () => View
   readonly isLeading: () => boolean
   readonly write: (verdict: ScaleVerdict) => Promise<unknown>
@@ -23,10 +26,13 @@ export class AutoscalerShell {
   round({ monotonicMs }: { readonly monotonicMs: number }): void {
     if (monotonicMs - this.#tickedMs < TICK_MS) return
     this.#tickedMs = monotonicMs
-    const { view, isLeading, write, log } = this.#options
-    for (const verdict of this.autoscaler.tick(view(), isLeading(), monotonicMs))
-      write(verdict).catch((error: unknown) =>
-        log.debug({ service: verdict.id, error: String(error) }, 'could not scale a service'),
-      )
+    const { runner, view, isLeading, write, log } = this.#options
+    runJob(runner, 'autoscaling', {
+      tick: () => this.autoscaler.tick(view(), isLeading(), monotonicMs),
+      perform: (verdict) =>
+        write(verdict).catch((error: unknown) =>
+          log.debug({ service: verdict.id, error: String(error) }, 'could not scale a service'),
+        ),
+    })
   }
 }

@@ -1,5 +1,4 @@
 /** Tests which routers a manager follows, what it counts, and who writes a canary's verdict. */
-
 import { setImmediate as settle } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import { silentLog } from '../../lib/log.ts'
@@ -10,8 +9,9 @@ import type { FromContainer, ToContainer } from '../../proto/gen/container-strea
 import type { CanaryVerdict } from '../../proto/gen/control.ts'
 import { emptyRouteCount, type RouteCount } from '../../proto/gen/routes.ts'
 import type { ClientStream } from '../../proto/rpc.ts'
-import { node } from '../../test/build.ts'
+import { node, storeWith } from '../../test/build.ts'
 import { CanaryWorld, ROUTE } from '../../test/canary-world.ts'
+import { newPatientRunner } from '../../test/runner.ts'
 import { newStreamPair } from '../io/stream-pair.ts'
 import { RouteCollector } from './route-collector.ts'
 
@@ -21,6 +21,7 @@ async function newWorld() {
   const streams = new Map<string, ClientStream<ToContainer, FromContainer>>()
   const leader = { isLeading: false, verdicts: [] as CanaryVerdict[] }
   const collector = new RouteCollector({
+    runner: newPatientRunner(() => storeWith({}).view()),
     view: () => shop.world.view,
     random: newSeededRandom('routes'),
     log: silentLog,

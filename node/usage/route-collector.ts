@@ -3,20 +3,22 @@
  * router sends a report every 2 s, and `api/route-usage.ts` stores them. `canary-judge.ts`
  * gets them too, and this file writes its verdicts.
  */
-
 import { RouteUsageBook } from '../../api/route-usage.ts'
 import { CanaryJudge } from '../../manager/model/routes/canary-judge.ts'
 import { listCheckedCounts } from '../../manager/model/routes/route-counts.ts'
 import { getRoutingSpec, isRouter, listRoutedServices } from '../../manager/model/routes/routes.ts'
+import type { Runner } from '../../manager/store/runner.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { CanaryVerdict } from '../../proto/gen/control.ts'
 import type { Node } from '../../proto/gen/objects.ts'
+import { runJob } from '../jobs/run-job.ts'
 import { type CollectorOptions, NodeFollowers } from './node-followers.ts'
 
 const PRUNE_MS = 10_000
 const JUDGE_MS = 1_000
 
 export type RouteCollectorOptions = CollectorOptions & {
+  readonly runner: Runner
   readonly isLeading: () => boolean
   readonly write: (verdict: CanaryVerdict) => Promise<unknown>
 }
@@ -62,14 +64,16 @@ export class RouteCollector {
   }
 
   #judgeCanaries(nowMs: number): void {
-    const { view, isLeading, write, log } = this.#options
+    const { runner, view, isLeading, write, log } = this.#options
     this.#judgedMs = nowMs
-    const verdicts = this.#judge.judge(view(), nowMs)
-    // A verdict that is lost comes again in the next round.
-    for (const verdict of isLeading() ? verdicts : [])
-      write(verdict).catch((error: unknown) =>
-        log.debug({ service: verdict.id, error: String(error) }, 'could not judge a canary'),
-      )
+    runJob(runner, 'verdicts on canaries', {
+      tick: () => this.#judge.judge(view(), nowMs).filter(() => isLeading()),
+      // A verdict that is lost comes again in the next round.
+      perform: (verdict) =>
+        write(verdict).catch((error: unknown) =>
+          log.debug({ service: verdict.id, error: String(error) }, 'could not judge a canary'),
+        ),
+    })
   }
 }
 

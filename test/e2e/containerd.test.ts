@@ -3,7 +3,6 @@
  * images contain only busybox and are loaded from files. `registry.test.ts` covers pulls. Each test
  * creates its own containers and waits for conditions, never for a fixed time.
  */
-
 import {
   existsSync,
   mkdirSync,
@@ -799,7 +798,7 @@ test('links that are placed during a copy to a volume do not redirect it', async
   // race and finish before any link is planted. In that case, try again with a new copy.
   const reason = await until(async () => {
     const to = mkdtempSync(join(folder, 'to-'))
-    const copying = copyInto(world.host, { from: join(folder, 'from'), to, room: `${to}.room` })
+    const copying = copyInto(world.host, join(folder, 'from'), to)
     const outcome = copying.then(() => 'copied', String)
     while (readdirSync(to).length === 0) await new Promise(setImmediate)
     const placed = names.toReversed().filter((name) => tryLink(`${folder}/victim`, join(to, name)))
@@ -818,7 +817,7 @@ test('a read-only folder is copied to a volume', async () => {
   mkdirSync(join(from, 'locked'), { mode: 0o555 })
   writeFileSync(join(from, 'locked', 'file'), 'text')
 
-  await copyInto(world.host, { from, to, room: join(folder, 'room') })
+  await copyInto(world.host, from, to)
 
   expect(readFileSync(join(to, 'locked', 'file'), 'utf8')).toBe('text')
   rmSync(folder, { recursive: true })

@@ -68,8 +68,7 @@ afterAll(() => {
 })
 
 /** Sends GitHub's kind of webhook to the TCP listener, and returns the status. */
-async function ring(secret: string): Promise<string> {
-  const body = '{"ref": "refs/heads/main"}'
+async function ring(secret: string, body = '{"ref": "refs/heads/main"}'): Promise<string> {
   const signature = createHmac('sha256', secret).update(body).digest('hex')
   const url = `https://${cluster.host(1).address}:2376/tsswarm/v1/stacks/shop/follow/webhook`
   const headers = ['Content-Type: application/json', `X-Hub-Signature-256: sha256=${signature}`]
@@ -115,6 +114,8 @@ test('a webhook brings a broken commit, which is rolled back and reported once',
   const broken = repository.commit('Break it', { version: 'broken\n' })
 
   expect(await ring('wrong')).toBe('401')
+  writeFileSync(join(root, 'huge'), 'x'.repeat(27e6))
+  expect(await ring('wrong', `@${root}/huge`)).toBe('413')
   expect(await ring(readFileSync(join(guide.folder, 'hook.txt'), 'utf8').trim())).toBe('202')
 
   await untilResult(broken, 'rolled-back')

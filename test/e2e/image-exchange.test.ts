@@ -176,6 +176,8 @@ test('images that were loaded or built on a worker run on all nodes without a re
     ]
   await rebuild(first, 'old')
   const newest = await rebuild(holder, 'new')
+  expect(await resolve()).toBe(await findDigest(first, 'only:1'))
+  await mustTsswarm(first, 'node', 'update', '--label-add', 'tsswarm.builder=true', holder.name)
   await expect.poll(resolve).toBe(await findDigest(holder, newest))
   await create('only', 'only:1', '--replicas', '0', '--constraint', 'node.hostname==h3')
   // No service uses this build before its node is lost, so it gets no copy.
@@ -210,6 +212,7 @@ test('images that were loaded or built on a worker run on all nodes without a re
   // A build from the cache makes the manager's image the newest again.
   const old = await rebuild(first, 'old')
   expect(await resolve()).toBe(await findDigest(first, old))
+  await mustTsswarm(first, 'node', 'update', '--label-rm', 'tsswarm.builder', holder.name)
   for (const each of ['only', 'late']) await cluster.call(first, 'DELETE', `/services/${each}`)
   await cluster.call(first, 'DELETE', '/services/shop')
 })

@@ -78,11 +78,11 @@ const EDITS: readonly Edit[] = [
  * Copies the source tree to `folder` and edits the copy, so that it behaves like a newer version of
  * tsswarm. Returns the launcher of the copy.
  */
-export function makeNewerTree(folder: string): string {
+export function makeNewerTree(folder: string, edits: readonly Edit[] = EDITS): string {
   mkdirSync(folder)
   for (const part of PARTS) cpSync(join(ROOT, part), join(folder, part), { recursive: true })
   symlinkSync(join(ROOT, 'node_modules'), join(folder, 'node_modules'))
-  for (const { path, from, to } of EDITS) {
+  for (const { path, from, to } of edits) {
     const file = join(folder, path)
     const text = readFileSync(file, 'utf8')
     if (text.split(from).length !== 2) throw new Error(`${path} does not hold once: ${from}`)

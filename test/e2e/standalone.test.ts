@@ -121,6 +121,19 @@ test('docker run shows the output and returns the exit code, on every node', asy
   }
 })
 
+test("an image's volume mounts no folder of the host", async () => {
+  const dockerfile = `FROM ${IMAGE}\nVOLUME ${folder}:/x\n`
+  expect(await docker(worker, ['build', '-t', 'greedy', '-'], dockerfile)).toMatchObject({
+    code: 0,
+  })
+
+  const mounts = await must(worker, 'run', '--rm', 'greedy', 'cat', '/proc/mounts')
+
+  expect(mounts).toContain(` ${folder}:/x `)
+  expect(mounts).not.toContain(' /x ')
+  await must(worker, 'rmi', 'greedy')
+})
+
 test('docker build creates an image from stages, files and commands, and uses its cache', async () => {
   const context = join(folder, 'context')
   mkdirSync(join(context, 'src'), { recursive: true })

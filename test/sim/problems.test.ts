@@ -46,7 +46,9 @@ const HUNG: Fault = {
 const BLOCKED: Fault = { noticeMs: 3_500, health: lost('h4') }
 const CUT_OFF: Fault = {
   noticeMs: 10_000,
-  health: (id) => ({ raft: { hasLeader: id !== 'h3', unreachedIds: id === 'h3' ? [] : ['h3'] } }),
+  health: (id) => ({
+    raft: { hasLeader: id !== 'h3', faults: [], unreachedIds: id === 'h3' ? [] : ['h3'] },
+  }),
 }
 const FAULTS: readonly (readonly [string, string, Fault])[] = [
   ['blocked overlay packets', 'overlay', BLOCKED],
@@ -75,7 +77,10 @@ const FAULTS: readonly (readonly [string, string, Fault])[] = [
     'node h3',
     {
       noticeMs: 3_500,
-      health: (id) => ({ ...lost('h3')(id), raft: { hasLeader: true, unreachedIds: ['h3'] } }),
+      health: (id) => ({
+        ...lost('h3')(id),
+        raft: { hasLeader: true, faults: [], unreachedIds: ['h3'] },
+      }),
       dead: ['h3'],
       downMs: 25_000,
     },
@@ -87,7 +92,7 @@ const FAULTS: readonly (readonly [string, string, Fault])[] = [
       noticeMs: 3_500,
       health: (id) => ({
         lostPaths: [...lost('h2')(id).lostPaths, ...lost('h3')(id).lostPaths],
-        raft: { hasLeader: false, unreachedIds: ['h2', 'h3'] },
+        raft: { hasLeader: false, faults: [], unreachedIds: ['h2', 'h3'] },
       }),
       dead: ['h2', 'h3'],
     },
@@ -134,7 +139,9 @@ class Swarm {
       if (ageMs === fault?.downMs) this.#setDown(fault.dead ?? [])
       const healthOf = (id: string): HostHealth => {
         const seen = ageMs >= (noticed.get(id) ?? 0) ? fault?.health(id) : {}
-        const raft = MANAGERS.includes(id) ? { hasLeader: true, unreachedIds: [] } : undefined
+        const raft = MANAGERS.includes(id)
+          ? { hasLeader: true, faults: [], unreachedIds: [] }
+          : undefined
         const wallMs = this.nowMs + (id === 'h1' ? (fault?.aheadMs ?? 0) : 0)
         return { ...emptyHostHealth, wallMs, ...seen, raft: raft && (seen?.raft ?? raft) }
       }
@@ -198,7 +205,7 @@ test.each(FAULTS)('%s is one problem within 30 s, and then ends', (name, key, fa
 test('late reports, lost probes, elections and a slow containerd are never listed', () => {
   const election: Fault = {
     noticeMs: 0,
-    health: () => ({ raft: { hasLeader: false, unreachedIds: ['h2'] } }),
+    health: () => ({ raft: { hasLeader: false, faults: [], unreachedIds: ['h2'] } }),
   }
   for (let seed = 0; seed < SEEDS; seed++) {
     const random = newSeededRandom(`busy ${seed}`)

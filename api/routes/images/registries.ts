@@ -6,7 +6,6 @@
  *
  * For both, this node contacts the registry the same way as for a pull.
  */
-
 import {
   DOCKER_HUB,
   formatFamiliar,
@@ -106,6 +105,7 @@ export async function withDigest({ backend }: Api, spec: ServiceSpec): Promise<P
     // This error code means that the image came from `docker load` and this node cannot share it.
     // Do not add a digest, because other nodes could not fetch that exact image.
     if (error.code === 'already-exists') return { spec, warnings: [] }
+    if (error.code === 'failed-precondition') return { spec, warnings: [error.message] }
     const warning = `image ${image} could not be accessed on a registry to record its digest`
     const outcome = `each node will access ${image} independently, possibly leading to different nodes running different versions of the image`
     return { spec, warnings: [`${warning}: ${outcome}`] }

@@ -3,7 +3,6 @@
  * omits a setting, such as the command, the image supplies it. The result holds what the node needs
  * to create the container, plus the client's original settings for `docker inspect`.
  */
-
 import { parseDeviceRule } from '../../../engine/containerd/spec/device-rule.ts'
 import { DEFAULT_NETWORK } from '../../../engine/runtime/container-interface.ts'
 import type { ImageDetails, NodeImage } from '../../../engine/runtime/node-image.ts'
@@ -13,6 +12,7 @@ import { isObject } from '../../../lib/json/json.ts'
 import { checkTask } from '../../../manager/requests/validate.ts'
 import { checkPort } from '../../../manager/requests/validate-port.ts'
 import {
+  emptyMount,
   emptyTaskSpec,
   type ResourceRequirements,
   type TaskSpec,
@@ -521,7 +521,10 @@ function newMounts(
         isReadOnly && mount.type !== 'image' ? { ...mount, readOnly: true } : mount,
       ),
   )
-  const volumes = [...request.volumes, ...details.volumes].map(parseBind)
+  // These are paths in the container, even if they look like the value of `--volume`.
+  const volumes = [...request.volumes, ...details.volumes].map(
+    (target): RequestedMount => ({ ...emptyMount, type: 'volume', target }),
+  )
   return joinMounts(own, [...inherited, ...volumes])
 }
 

@@ -195,7 +195,8 @@ test('a file from the client gets its capabilities, and keeps its data, mode and
   const { run } = host
   const seen: unknown[] = []
   const spy = vi.spyOn(host, 'run').mockImplementation((argv) => {
-    if (argv[1] === '--extract') seen.push(...listCapable(argv[2]?.slice('--file='.length) ?? ''))
+    const at = argv.indexOf('--extract')
+    if (at >= 0) seen.push(...listCapable(argv[at + 1]?.slice('--file='.length) ?? ''))
     return run(argv)
   })
   onTestFinished(() => spy.mockRestore())

@@ -8,6 +8,7 @@ import { posix } from 'node:path'
 import { refusal, type SwarmError } from '../../../lib/errors.ts'
 import { emptyMount, type Mount, type MountPropagation } from '../../../proto/gen/specs.ts'
 import type { ImageMount, TmpfsOwner } from '../../../proto/gen/standalone.ts'
+import { checkVolumeCount } from '../../../rules/volume-mounts.ts'
 import { VOLUME_NAME } from '../../../rules/volume-options.ts'
 import type { OciMount } from './oci.ts'
 
@@ -97,6 +98,7 @@ export function planMounts(
     if (planned.has(plan.target)) throw refusal(`duplicate mount point: ${plan.target}`)
     planned.set(plan.target, plan)
   }
+  checkVolumeCount(imageVolumes.length)
   for (const volume of imageVolumes) {
     const target = cleanTarget(volume)
     if (planned.has(target)) continue

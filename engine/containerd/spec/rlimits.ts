@@ -4,7 +4,6 @@
  * containerd. Raising a limit requires CAP_SYS_RESOURCE. A node that runs inside a container may
  * lack this capability. The defaults are then capped at the node's limits.
  */
-
 import { MIB } from '../../../lib/amount.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Ulimit } from '../../../proto/gen/specs.ts'
@@ -76,7 +75,7 @@ export function parseCeilings(sources: RlimitSources): RlimitCeilings {
   const held = BigInt(`0x${/^CapEff:\s*([0-9a-f]+)$/m.exec(sources.status)?.[1] ?? '0'}`)
   if ((held >> BigInt(SYS_RESOURCE)) & 1n) return new Map([['RLIMIT_NOFILE', openFiles]])
   const ceilings = new Map<string, number>()
-  for (const match of sources.limits.matchAll(/^Max (.+?) {2,}\S+ +(\S+)/gm)) {
+  for (const match of sources.limits.matchAll(/^Max (\S+(?: \S+)*) {2,}\S+ +(\S+)/gm)) {
     const name = NAMES[match[1] ?? '']
     if (name !== undefined && match[2] !== 'unlimited') {
       ceilings.set(`RLIMIT_${name}`, Number(match[2]))

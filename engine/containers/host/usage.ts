@@ -60,7 +60,7 @@ export function parseHostTimes(stat: string): {
   readonly totalUs: number
   readonly busyUs: number
 } {
-  const columns = (/^cpu +(.*)$/m.exec(stat)?.[1] ?? '').split(/\s+/).slice(0, 8).map(count)
+  const columns = (/^cpu +(\d.*)$/m.exec(stat)?.[1] ?? '').split(/\s+/).slice(0, 8).map(count)
   const [, , , idle = 0, waitingForDisks = 0] = columns
   const ticks = columns.reduce((sum, value) => sum + value, 0)
   return { totalUs: ticks * TICK_US, busyUs: (ticks - idle - waitingForDisks) * TICK_US }
@@ -111,7 +111,7 @@ function parseCgroupV2(cgroup: UsageTexts['cgroup']): CgroupUsage {
 
 function parseInterfaces(text: string): readonly InterfaceUsage[] {
   return text.split('\n').flatMap((line) => {
-    const [, name, rest] = /^\s*([^\s:]+):\s*(.*)$/.exec(line) ?? []
+    const [, name, rest] = /^\s*([^\s:]+):\s*(\d.*)$/.exec(line) ?? []
     if (name === undefined || name === 'lo') return []
     const values = (rest ?? '').trim().split(/\s+/).map(count)
     const at = (place: number): number => values[place] ?? 0

@@ -1,5 +1,7 @@
 /** Tests the forms in which people save the secrets of a backup, and the addresses of SFTP. */
+
 import { expect, test } from 'vitest'
+import { readThreadCpuMs } from '../../../lib/io/clock.ts'
 import { parsePassword, parseS3Credentials, parseSshCredentials } from './credentials.ts'
 import { listTarget } from './ssh-access.ts'
 
@@ -97,4 +99,11 @@ test.each([
   ['sftp://[fd00::1]/srv', 'fd00::1'],
 ])('ssh reaches %s with %s', (repository, words) => {
   expect(listTarget(repository).join(' ')).toBe(words)
+})
+
+test('a long line of blanks is refused at once', () => {
+  const startMs = readThreadCpuMs()
+
+  expect(findError(parseS3Credentials, `a=${' '.repeat(65_000)}x"`)).toContain('line 1 must be')
+  expect(readThreadCpuMs() - startMs).toBeLessThan(500)
 })

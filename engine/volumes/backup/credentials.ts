@@ -11,7 +11,7 @@ const SECRET_BYTES_MAX = 65_536
 const S3_REQUIRED = ['AWS_ACCESS_KEY_ID', 'AWS_SECRET_ACCESS_KEY']
 const S3_REGION = 'AWS_DEFAULT_REGION'
 const S3_NAMES = [...S3_REQUIRED, 'AWS_SESSION_TOKEN', S3_REGION]
-const S3_LINE = /^(?:export\s+)?(\w+)\s*=\s*(?:"([^"]*)"|'([^']*)'|([^\s"']*))(?:\s+#.*)?$/
+const S3_LINE = /^(?:export\s+)?(\w+)\s*=(?:\s*(?:"([^"]*)"|'([^']*)'|([^\s"']+)))?(?:\s+#.*)?$/
 const PRIVATE_KEY = /^-----BEGIN ([A-Z ]*PRIVATE KEY)-----$.*?^-----END \1-----$/ms
 const HOST_KEY =
   /^((?:@cert-authority\s+)?[^\s@]\S*\s+)?((?:ssh|ecdsa)-\S+\s+AAAA[\w+/]+=*)(?:\s|$)/

@@ -3,17 +3,18 @@
  * whatever the cause, so this file reads along and ends restic when waiting cannot help.
  */
 import { mkdir } from 'node:fs/promises'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import type { Readable, Writable } from 'node:stream'
 import { text } from 'node:stream/consumers'
 import { pipeline } from 'node:stream/promises'
 import { setTimeout as delay } from 'node:timers/promises'
 import { formatMilliseconds, MIB } from '../../../lib/amount.ts'
-import { isCode, refusal, SwarmError } from '../../../lib/errors.ts'
+import { isCode, messageOf, refusal, SwarmError } from '../../../lib/errors.ts'
 import { isObject, type Json, parseJson, textAt } from '../../../lib/json/json.ts'
 import type { BackupAccess } from '../../../proto/gen/volumes.ts'
 import { findRepositoryKind } from '../../../rules/volume-settings.ts'
-import type { Programs } from '../../runtime/programs.ts'
+import type { Program, Programs } from '../../runtime/programs.ts'
+import { sandboxed } from '../../runtime/sandbox.ts'
 import { parsePassword, parseS3Credentials, parseSshCredentials } from './credentials.ts'
 import { findCause, hasCause, newFailure } from './failures.ts'
 import { withSsh } from './ssh-access.ts'
@@ -39,7 +40,10 @@ export type ResticHost = {
 }
 
 export type RunOptions = {
-  readonly cwd?: string
+  /** The folder that restic reads. It runs in the folder above. */
+  readonly source?: string
+  /** The folder that restic fills. */
+  readonly target?: string
   /** Gets each line that is JSON. If it throws, restic is ended. */
   readonly onJson?: (json: Json) => void
   /** Gets each other line. If it throws, restic is ended. */
@@ -56,6 +60,8 @@ type Session = {
   readonly minor: number
   readonly flags: readonly string[]
   readonly env: Readonly<Record<string, string>>
+  /** The folders that every command needs. */
+  readonly folders: readonly string[]
   readonly signal: AbortSignal
 }
 
@@ -83,8 +89,19 @@ export async function withRepository<T>(
   const minor = await readMinorVersion(programs, signal)
   await mkdir(env.TMPDIR, { recursive: true, mode: 0o700 })
   const cache = kind === 'folder' ? ['--no-cache'] : [`--cache-dir=${cacheDirectory}`, CLEAN_CACHE]
-  const open = (flags: readonly string[]): Promise<T> =>
-    use(new Repository({ host, address, minor, flags: [...cache, ...flags], env, signal }))
+  const own = kind === 'folder' ? [address, env.TMPDIR] : [cacheDirectory]
+  const open = (flags: readonly string[], ...folders: readonly string[]): Promise<T> =>
+    use(
+      new Repository({
+        host,
+        address,
+        minor,
+        flags: [...cache, ...flags],
+        env,
+        folders: [...own, ...folders],
+        signal,
+      }),
+    )
   if (credentials === undefined) return open([])
   return withSsh({ programs, directory, repository: address, credentials, signal }, open)
 }
@@ -124,6 +141,16 @@ export class Repository {
     }
   }
 
+  /** Creates the repository. restic sees only a folder that exists. */
+  async create(): Promise<void> {
+    const { address } = this
+    if (findRepositoryKind(address) === 'folder')
+      await mkdir(address, { recursive: true, mode: 0o700 }).catch((error: unknown) => {
+        throw newFailure(address, [messageOf(error)])
+      })
+    await this.run(['init'])
+  }
+
   /** Runs a command of restic, and returns its exit code. A failure throws its cause. */
   run(args: readonly string[], options: RunOptions = {}): Promise<number> {
     return this.#watch((signal) => this.#run(args, options, signal))
@@ -131,11 +158,11 @@ export class Repository {
 
   /** Runs a command that prints a file, and copies the file to `output` without ending it. */
   copy(args: readonly string[], output: Writable): Promise<void> {
-    const { host, address, flags, env } = this.#session
+    const { address, flags } = this.#session
     // Old versions print a line into the file when they clean up their cache.
     const argv = ['restic', ...flags.filter((flag) => flag !== CLEAN_CACHE), '--quiet', ...args]
     return this.#watch(async (signal) => {
-      const { io, ended } = await host.programs.start(argv, { signal, env })
+      const { io, ended } = await this.#start(argv, {}, signal)
       const copied = pipeline(io.end(), output, { end: false, signal })
       const [{ code, stderr }] = await Promise.all([ended, copied]).finally(() =>
         signal.throwIfAborted(),
@@ -184,14 +211,14 @@ export class Repository {
   }
 
   async #run(args: readonly string[], options: RunOptions, signal: AbortSignal): Promise<number> {
-    const { host, address, flags, env } = this.#session
-    const { cwd = '/', onJson, onText, allowedCode = 0 } = options
+    const { host, address, flags } = this.#session
+    const { onJson, onText, allowedCode = 0 } = options
     const over = new AbortController()
     const input = options.input && newWholeInput(join(host.cacheDirectory, 'tmp'), options.input)
     const shell = input?.argv ?? ['sh', '-c', 'exec restic "$@" 2>&1', 'restic']
     const argv = [...shell, ...flags, ...args]
     const both = AbortSignal.any([signal, over.signal])
-    const { io, ended } = await host.programs.start(argv, { signal: both, env, cwd })
+    const { io, ended } = await this.#start(argv, options, both)
     if (input === undefined) io.end()
     input?.feed(io, both).catch((error) => over.abort(error))
     const complaints: string[] = []
@@ -210,13 +237,25 @@ export class Repository {
     } catch (error) {
       over.abort(error)
     }
-    const { code } = await ended
+    const { code, stderr } = await ended
     await input?.clean()
     both.throwIfAborted()
     // The stream may still be open if restic was killed.
     over.abort()
     if (code === 0 || code === allowedCode) return code
-    throw newFailure(address, complaints)
+    throw newFailure(address, [...complaints, ...stderr.split('\n').filter(Boolean)])
+  }
+
+  #start(
+    argv: readonly string[],
+    { source, target }: RunOptions,
+    signal: AbortSignal,
+  ): Promise<Program> {
+    const { host, env, folders } = this.#session
+    const cwd = dirname(source ?? '/')
+    const writes = target === undefined ? folders : [...folders, target]
+    const sandbox = { program: 'restic', live: source, writes, isClient: true, cwd }
+    return host.programs.start(sandboxed(argv, sandbox), { signal, env, cwd })
   }
 }
 

@@ -273,7 +273,7 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
       await checkNoBackups(repository.address)
       // A job that is cancelled halfway through this would leave a key without a repository.
       const limit = AbortSignal.timeout(2 * this.#host.answerMs)
-      await this.#use(access, limit, (uncancelled) => uncancelled.run(['init']))
+      await this.#use(access, limit, (uncancelled) => uncancelled.create())
     })
   }
 }

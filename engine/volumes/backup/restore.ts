@@ -5,6 +5,7 @@ import { SECOND_MS } from '../../../lib/clock.ts'
 import { isCode, messageOf, SwarmError } from '../../../lib/errors.ts'
 import { type Json, numberAt, textAt } from '../../../lib/json/json.ts'
 import type { Programs } from '../../runtime/programs.ts'
+import { sandboxed } from '../../runtime/sandbox.ts'
 import type { JobOptions } from '../../runtime/volume-data.ts'
 import { findCause, hasCause, toDetail } from './failures.ts'
 import { whileLocked } from './locks.ts'
@@ -84,7 +85,7 @@ async function fetchFiles(
   let isEstimating = !repository.isAtLeast(16)
   const timer = setInterval(estimate, SECOND_MS)
   try {
-    await runRestore(repository, ['restore', id, `--target=${folder}`], report, options.signal)
+    await runRestore(repository, { id, folder }, report, options.signal)
   } catch (error) {
     // Version 0.11 does not notice a full disk. It only finds afterwards that a file is too short.
     const isFull = isCode(error, 'data-loss') && (await readFreeBytes(folder)) < MIB
@@ -97,12 +98,12 @@ async function fetchFiles(
 
 async function runRestore(
   repository: Repository,
-  command: readonly string[],
+  { id, folder: target }: Pick<RestorePlan, 'id' | 'folder'>,
   report: (bytes: number) => void,
   signal: AbortSignal,
 ): Promise<void> {
   const args = [
-    ...command,
+    ...['restore', id, `--target=${target}`],
     // Version 0.11 neither prints all errors nor fails because of them.
     ...(repository.isAtLeast(12) ? [] : ['--verify']),
     ...(keepsHoles(repository) ? ['--sparse'] : []),
@@ -117,13 +118,13 @@ async function runRestore(
     if (type === 'error') throw newFileError(textAt(json, 'error', 'message'))
   }
   try {
-    const run = (): Promise<number> => repository.runUnlocking(args, { onText, onJson })
+    const run = (): Promise<number> => repository.runUnlocking(args, { target, onText, onJson })
     await whileLocked(run, signal, LOCK_ATTEMPTS)
   } catch (error) {
     // The lock only keeps a prune from failing the restore. A repository that is full, read-only
     // or locked by a dead node must still give its backups back.
     if (!hasCause(error, 'locked', 'full', 'sftp-failure', 'denied', 's3-keys')) throw error
-    await repository.run([...args, '--no-lock'], { onText, onJson })
+    await repository.run([...args, '--no-lock'], { target, onText, onJson })
   }
 }
 
@@ -153,7 +154,9 @@ async function lift(
     await rename(within(top, name), within(folder, name))
   // Node.js cannot copy extended attributes, which include access control lists.
   const argv = ['cp', '-aT', '--sparse=always', '--', top, folder]
-  const { io, ended } = await programs.start(argv, { signal })
+  const { io, ended } = await programs.start(sandboxed(argv, { reads: [top], writes: [folder] }), {
+    signal,
+  })
   io.resume()
   const { code, stderr } = await ended
   signal.throwIfAborted()

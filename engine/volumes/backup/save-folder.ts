@@ -42,7 +42,11 @@ export async function saveFolder(
   const excluded = exclude.map((pattern) => `--exclude=${anchor(path, pattern)}`)
   const args = ['backup', '--json', ...marks, ...excluded, '--', basename(path)]
   const startMs = Date.now()
-  const code = await repository.runUnlocking(args, { cwd, onJson, allowedCode: INCOMPLETE })
+  const code = await repository.runUnlocking(args, {
+    source: path,
+    onJson,
+    allowedCode: INCOMPLETE,
+  })
   const snapshot = textAt(summary, 'snapshot_id').slice(0, BACKUP_ID_LENGTH)
   if (snapshot === '') throw new SwarmError('unknown', 'restic did not name the new backup')
   const bytes = numberAt(summary, 'total_bytes_processed')

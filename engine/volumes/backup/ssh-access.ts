@@ -7,6 +7,7 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { refusal } from '../../../lib/errors.ts'
 import type { ProgramExit, ProgramOptions, Programs } from '../../runtime/programs.ts'
+import { NOT_INSTALLED, sandboxed } from '../../runtime/sandbox.ts'
 import type { SshCredentials } from './credentials.ts'
 import { newFailure, toDetail } from './failures.ts'
 
@@ -39,22 +40,22 @@ export type SshRequest = {
 /** Logs in once, and then calls `use` with the flags that restic needs. */
 export function withSsh<T>(
   request: SshRequest,
-  use: (flags: readonly string[]) => Promise<T>,
+  use: (flags: readonly string[], folder: string) => Promise<T>,
 ): Promise<T> {
   const { programs, repository, signal } = request
-  return withSshAgent(request, async (command) => {
+  return withSshAgent(request, async (command, folder) => {
     const ssh = [...command, ...listTarget(repository), '-s', 'sftp']
     // restic often loses the words of an ssh that exits at once, and says "file already closed".
-    const { code, stderr } = await run(programs, ssh, { signal }, '')
+    const { code, stderr } = await run(programs, ssh, { signal, folder }, '')
     if (code === SSH_FAILED) throw newFailure(repository, stderr.trim().split(/\r?\n/))
-    return use(['-o', `sftp.command=${ssh.map((word) => `'${word}'`).join(' ')}`])
+    return use(['-o', `sftp.command=${ssh.map((word) => `'${word}'`).join(' ')}`], folder)
   })
 }
 
-/** Calls `use` with an ssh command that has only these credentials, and no target yet. */
+/** Calls `use` with an ssh command that has only these credentials, and the folder that it needs. */
 export async function withSshAgent<T>(
   { programs, directory, credentials, signal }: Omit<SshRequest, 'repository'>,
-  use: (command: readonly string[]) => Promise<T>,
+  use: (command: readonly string[], folder: string) => Promise<T>,
 ): Promise<T> {
   await mkdir(directory, { recursive: true, mode: 0o700 })
   const folder = await mkdtemp(`${directory}/`)
@@ -64,18 +65,26 @@ export async function withSshAgent<T>(
   let agentEnded: Promise<ProgramExit> | undefined
   try {
     await writeFile(knownHosts, credentials.knownHosts)
-    const agent = await programs.start(['ssh-agent', '-D', '-a', socket], {
-      signal: AbortSignal.any([signal, over.signal]),
-    })
+    const agent = await programs.start(
+      sandboxed(['ssh-agent', '-D', '-a', socket], { writes: [folder] }),
+      {
+        signal: AbortSignal.any([signal, over.signal]),
+      },
+    )
     agentEnded = agent.ended
     // The agent prints its address when it listens.
     await Promise.race([once(agent.io, 'data'), agent.ended])
     const env = { SSH_AUTH_SOCK: socket }
-    const added = await run(programs, ['ssh-add', '-'], { signal, env }, credentials.privateKey)
+    const added = await run(
+      programs,
+      ['ssh-add', '-'],
+      { signal, env, folder },
+      credentials.privateKey,
+    )
     if (added.code !== 0) throw refusal(`the private key cannot be used: ${toDetail(added.stderr)}`)
     const files = [`IdentityAgent=${socket}`, `UserKnownHostsFile=${knownHosts}`]
     const options = [...OPTIONS, ...files].map((option) => `-o${option}`)
-    return await use(['ssh', '-F', '/dev/null', ...options])
+    return await use(['ssh', '-F', '/dev/null', ...options], folder)
   } finally {
     over.abort()
     await agentEnded
@@ -93,12 +102,14 @@ export function listTarget(repository: string): readonly string[] {
 async function run(
   programs: Programs,
   argv: readonly string[],
-  options: ProgramOptions,
+  { folder, ...options }: ProgramOptions & { readonly folder: string },
   input: string,
 ): Promise<ProgramExit> {
-  const { io, ended } = await programs.start(argv, options)
+  const sandbox = { reads: [folder], isClient: true }
+  const { io, ended } = await programs.start(sandboxed(argv, sandbox), options)
   io.resume().end(input)
   const exit = await ended
   options.signal.throwIfAborted()
+  if (exit.code === NOT_INSTALLED) throw refusal(exit.stderr.trim(), 'not-found')
   return exit
 }

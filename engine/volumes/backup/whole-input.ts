@@ -13,7 +13,7 @@ import type { Writable } from 'node:stream'
 export const GAVE_UP = 'restic has given up'
 
 /** The second `cat` keeps the connection open, because a reset could lose restic's last words. */
-const SCRIPT = `{ cat && rm -- "$0" || kill -KILL 0; } |
+const SCRIPT = `{ cat && rm -- "$0" 2>/dev/null || kill -KILL 0; } |
 { restic "$@" 2>&1 || { printf '\\n%s\\n' '${GAVE_UP}'; cat >/dev/null; exit 1; }; }`
 
 export type OpenInput = (signal: AbortSignal) => AsyncIterable<Uint8Array>

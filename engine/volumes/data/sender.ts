@@ -203,7 +203,11 @@ export class Sender {
       }
       const exit = await program.ended
       if (!(wantsSnapshot ? exit.code === 0 : isRsyncDone(exit, isFinal)))
-        throw newFailure(`${argv[0]} at the volume's home`, exit.code, exit.stderr)
+        throw newFailure(
+          `${wantsSnapshot ? 'btrfs' : 'rsync'} at the volume's home`,
+          exit.code,
+          exit.stderr,
+        )
       signal.throwIfAborted()
     } finally {
       transfer.abort.abort()

@@ -50,7 +50,8 @@ export async function chooseSnapshot(
   const sorted = snapshots.toSorted(compareSnapshots)
   const isAny = jobId === NEWEST_SNAPSHOT
   const named = isAny ? await findNewest(sorted) : sorted.findLast((each) => each.jobId === jobId)
-  for (const each of sorted.filter(({ epoch }) => epoch === named?.epoch)) {
+  // After a move, the standby repeats its job with the new home.
+  for (const each of sorted.filter((each) => each.epoch === named?.epoch || each.jobId === jobId)) {
     if (each === named && !isAny) break
     const counts = isAny || each.jobId === jobId || (await exists(join(dirname(each.path), REPEAT)))
     if (counts && (await findPartners(pools, each)) !== undefined) return each

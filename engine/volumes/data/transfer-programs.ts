@@ -4,6 +4,7 @@
  */
 import type { Writable } from 'node:stream'
 import type { ProgramExit } from '../../runtime/programs.ts'
+import { sandboxed } from '../../runtime/sandbox.ts'
 
 /** rsync's exit codes for files that could not be read, and for files that have vanished. */
 const PARTIAL = 23
@@ -22,11 +23,14 @@ const OUTER_SHELL = 'exec "$@" 3<&0 4>&1 </dev/null >&2'
  */
 export function rsyncSender(folder: string, isFinal: boolean): readonly string[] {
   const options = `-lHogDtpAXrS${isFinal ? 'c' : ''}e.LsfxCIv`
-  return ['rsync', '--server', '--sender', options, '--numeric-ids', '--inplace', '.', `${folder}/`]
+  return sandboxed(
+    ['rsync', '--server', '--sender', options, '--numeric-ids', '--inplace', '.', `${folder}/`],
+    { live: folder },
+  )
 }
 
 export function rsyncReceiver(folder: string, isFinal: boolean): readonly string[] {
-  return [
+  const argv = [
     ...['sh', '-c', OUTER_SHELL, 'sh', 'rsync', '-aHAXS', '--numeric-ids', '--delete', '--inplace'],
     // Without this option, rsync 3.2.3 can write wrong data if it has both --sparse and --inplace.
     '--no-whole-file',
@@ -34,6 +38,7 @@ export function rsyncReceiver(folder: string, isFinal: boolean): readonly string
     ...(isFinal ? ['--checksum'] : []),
     ...['--no-inc-recursive', '--blocking-io', '--rsh', REMOTE_SHELL, 'source:./', `${folder}/`],
   ]
+  return sandboxed(argv, { program: 'rsync', writes: [folder] })
 }
 
 /** While a task writes, files vanish and shrink under the sender. The last pass makes up for it. */
@@ -42,6 +47,7 @@ export function isRsyncDone({ code, stderr }: ProgramExit, isFinal: boolean): bo
   return code === 0 || (!isFinal && (code === VANISHED || isOfSender))
 }
 
+/** The kernel reads the snapshot itself, and follows no link. */
 export function btrfsSender(snapshot: string, parent: string | undefined): readonly string[] {
   return ['btrfs', 'send', ...(parent === undefined ? [] : ['-p', parent]), snapshot]
 }

@@ -13,6 +13,7 @@ import { HOST_NETWORK } from '../networks.ts'
 import { listReferences, REFERENCE_TABLES } from '../references.ts'
 import { findStackName } from '../stacks.ts'
 import { type ApiCaller, isInScope, isScoped, newDenial } from './access.ts'
+import { findVolumeOwner, listOwners } from './ownership.ts'
 
 const PLAIN_GRANTS = [
   ...['privileged', 'unconfined', 'host-namespaces', 'host-network', 'api-socket'],
@@ -185,9 +186,18 @@ function listForeignGrants(view: View, caller: ApiCaller, task: TaskSpec): reado
     }),
   )
   const findStack = newForeignStackFinder(view, caller)
+  const isLeftBehind = (source: string): boolean => {
+    const [fixed = '', template] = source.split(TEMPLATE)
+    const names =
+      template === undefined ? [fixed] : [...view.volumes.list()].map(({ name }) => name)
+    return names.some((name) => {
+      const owner = name.startsWith(fixed) ? findVolumeOwner(view, name) : undefined
+      return owner !== undefined && !isInScope(caller, owner)
+    })
+  }
   const volumes = (task.container?.mounts ?? [])
     .filter(({ type, source }) => type === 'volume' && source !== '')
-    .filter(({ source }) => !isOwnName(view, caller, source, findStack))
+    .filter(({ source }) => !isOwnName(view, caller, source, findStack) || isLeftBehind(source))
     .map(({ source }) => `volume=${source}`)
   return [...files, ...volumes]
 }
@@ -236,13 +246,14 @@ export function newForeignStackFinder(
 
 /** Returns the stacks of other users, by the lowercase prefix of their objects' names. */
 function listForeignStacks(view: View, caller: ApiCaller): ReadonlyMap<string, string> {
-  const deployed = [...view.services.list()]
-    .filter(({ spec }) => !isInScope(caller, spec?.annotations?.labels))
-    .flatMap((service) => findStackName(service) ?? [])
-  // A token reserves the names of its stacks before their first deployment. A scope of labels can
-  // include any stack, so this does not apply to it.
-  const reserved = [...(caller.labels.size > 0 ? [] : view.tokens.list())]
+  const { own = [], other = [] } = Object.groupBy(view.services.list(), ({ spec }) =>
+    isInScope(caller, spec?.annotations?.labels) ? 'own' : 'other',
+  )
+  const deployed = other.flatMap((service) => findStackName(service) ?? [])
+  const ownStacks = new Set([...caller.stacks, ...own.map(findStackName)])
+  // A token reserves the names of its stacks before their first deployment.
+  const reserved = [...(caller.labels.size > 0 ? listOwners(view) : view.tokens.list())]
     .flatMap(({ stacks }) => stacks)
-    .filter((stack) => !caller.stacks.includes(stack))
+    .filter((stack) => !ownStacks.has(stack))
   return new Map([...deployed, ...reserved].map((stack) => [`${stack.toLowerCase()}_`, stack]))
 }

@@ -16,7 +16,6 @@ import type { Change } from '../../store/change.ts'
 import type { View } from '../../store/view.ts'
 import {
   type ApiCaller,
-  checkAdmin,
   checkMay,
   isInScope,
   isScoped,
@@ -24,7 +23,7 @@ import {
   newDenial,
 } from '../access/access.ts'
 import { checkGrants, hasGrant } from '../access/grants.ts'
-import { isBackupSecret } from '../backup-schedule.ts'
+import { checkBackupSecret } from '../backup-schedule.ts'
 import { listVersions } from '../references.ts'
 import { findOwnerFault } from './owner.ts'
 import { describeFollowing, withPause } from './state.ts'
@@ -144,8 +143,7 @@ export function checkFollower(
     const isOwn = isInScope(caller, spec?.annotations?.labels) || hasGrant(caller, `secret=${name}`)
     if (spec === undefined || !isOwn)
       throw refusal(`secret ${name} was not found: create it with 'tsswarm secret create'`)
-    if (isBackupSecret(view, name))
-      checkAdmin(caller, `use secret ${name}, which protects the backups of the swarm`)
+    checkBackupSecret(view, caller, 'use', name)
   }
 }
 

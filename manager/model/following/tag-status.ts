@@ -2,6 +2,7 @@
 import { emptyFollowing, type Following } from '../../../proto/gen/following.ts'
 import type { Service } from '../../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
+import { isolate } from '../../store/runner.ts'
 import type { View } from '../../store/view.ts'
 import { type ApiCaller, checkMay } from '../access/access.ts'
 import { checkGrants, listNeededGrants } from '../access/grants.ts'
@@ -42,7 +43,9 @@ export function findFollowed(service: Service): Followed | undefined {
 }
 
 export function listFollowed(view: View): readonly Followed[] {
-  return [...view.services.by('followed', 'followed')].flatMap((each) => findFollowed(each) ?? [])
+  return [...view.services.by('followed', 'followed')].flatMap(
+    (each) => isolate('services', each.id, () => findFollowed(each)) ?? [],
+  )
 }
 
 export function getTagStatus({ service, settings, following }: Followed): TagStatus {

@@ -1,19 +1,26 @@
 /** Tests which build a tag means, and which names stay away from Docker Hub. */
 import { expect, test } from 'vitest'
 import { parseReference } from '../../../lib/docker/image-reference.ts'
-import { storeWith, task, type World } from '../../../test/build.ts'
+import { cluster, service, storeWith, task, type World } from '../../../test/build.ts'
 import { buildOf, digestOfBuild, holder, userOf } from '../../../test/held-images.ts'
+import { lookAtAll } from '../../../test/orchestration.ts'
+import { listNow } from '../../../test/problems.ts'
+import type { View } from '../../store/view.ts'
+import { reconcileVersions } from '../../versions.ts'
 import { findBuiltName, findImageReader, locateImage } from '../image-peers.ts'
+import { BUILDER_LABEL } from './builders.ts'
 import { ImageHolders } from './holders.ts'
 
 const DOWN = { status: { state: 'down' } } as const
+const MARKED = { spec: { annotations: { labels: new Map([[BUILDER_LABEL, 'true']]) } } }
 const MINE = 'docker.io/me/shop:7'
 const OLD = holder('m1', [buildOf(1)])
 const COPY = holder('w1', [buildOf(2, { name: '' })])
 
 test.each<[string, World, number | undefined]>([
   ['the newer build of another manager', { nodes: [OLD, holder('m2', [buildOf(2)])] }, 2],
-  ['the newer build of a worker', { nodes: [holder('w1', [buildOf(2)]), OLD] }, 2],
+  ['not the newer build of a worker', { nodes: [holder('w1', [buildOf(2)]), OLD] }, 1],
+  ['the newer build of a builder', { nodes: [holder('w1', [buildOf(2)], MARKED), OLD] }, 2],
   ['the build of a node that is down', { nodes: [OLD, holder('m2', [buildOf(2)], DOWN)] }, 2],
   [
     'an old build that was tagged again',
@@ -33,9 +40,9 @@ test.each<[string, World, number | undefined]>([
     undefined,
   ],
   [
-    'the registry if a service came from there',
+    "a worker's build, whatever digest a user has typed",
     { nodes: [holder('w1', [buildOf(1)])], services: [userOf(9)] },
-    undefined,
+    1,
   ],
 ])('a tag means %s', (_, world, build) => {
   const { digest } = new ImageHolders(storeWith(world).view()).pin(parseReference('shop:7'))
@@ -108,3 +115,37 @@ test.each<[string, boolean, World, string]>([
     expect(findBuiltName(storeWith(world).view(), { image, allTags })).toEqual({ whereabouts })
   },
 )
+
+test.each([
+  ['docker.io/library/nginx:7', ''],
+  ['r.example/app:7', ''],
+  [MINE, 'only on w1'],
+])("only a builder's build replaces %s, which a registry may have", (name, whereabouts) => {
+  const image = `${name}@${digestOfBuild(0)}`
+  const services = [service({ spec: { task: { container: { image } } } })]
+  const viewOf = (part = {}) =>
+    storeWith({ nodes: [holder('w1', [buildOf(1, { name })], part)], services }).view()
+  const pin = (view: View) => new ImageHolders(view).pin(parseReference(name)).digest
+
+  expect([pin(viewOf()), pin(viewOf(MARKED))]).toEqual([undefined, digestOfBuild(1)])
+  expect(findBuiltName(viewOf(), { image: name, allTags: false })).toEqual({ whereabouts })
+  expect(listNow(viewOf()).map(({ cause }) => cause)).toContain('that node is not a builder')
+})
+
+test('an upgrade marks the workers whose builds are deployed', () => {
+  const nodes = [
+    holder('m1', [], { description: { version: 5 }, spec: { role: 'manager' } }),
+    holder('w1', [buildOf(1)]),
+    holder('w2', [buildOf(2)]),
+  ]
+  const view = storeWith({
+    clusters: [cluster({ clusterVersion: 4 })],
+    nodes,
+    services: [userOf(1)],
+  }).view()
+
+  expect(lookAtAll(reconcileVersions, view).changes).toMatchObject([
+    { table: 'clusters' },
+    { object: { id: 'w1', ...MARKED } },
+  ])
+})

@@ -9,10 +9,13 @@ import {
   formatReference,
   type ImageReference,
 } from '../../../lib/docker/image-reference.ts'
+import { isOfficialImage } from '../../../lib/docker/official-images.ts'
 import type { LoadedImage, Node } from '../../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
 import type { View } from '../../store/view.ts'
+import { BUILDERS_SINCE, supportsVersion } from '../cluster-version.ts'
 import { nameOfNode } from '../node.ts'
+import { isBuilder } from './builders.ts'
 
 export type HeldImage = { readonly node: Node; readonly image: LoadedImage }
 
@@ -44,12 +47,14 @@ export class ImageHolders {
   }
 
   /**
-   * Returns the image that a reference means among the nodes' images. The tag that was set last
-   * wins. Older nodes report no times, so their tags can be `ambiguous`.
+   * Returns the image that a reference means among the nodes' images. A builder's tag wins, and
+   * then the one that was set last. Older nodes report no times, so their tags can be `ambiguous`.
    */
   find(reference: ImageReference): HeldImage | 'ambiguous' | undefined {
-    const held = this.#list(reference)
-    if (reference.digest !== undefined) return held[0]
+    const all = this.#list(reference)
+    if (reference.digest !== undefined) return all[0]
+    const trusted = all.filter((each) => this.#isTrusted(each))
+    const held = trusted.length > 0 ? trusted : all
     const served = held.filter(({ node }) => canServe(node))
     if (served.some(({ image }) => image.origin === undefined)) return findAgreed(served)
     return [...held, ...this.#listOrphans(reference)]
@@ -58,22 +63,44 @@ export class ImageHolders {
   }
 
   /**
-   * Returns the image that a reference means whatever its registry has. Managers are trusted with
-   * every name. A worker alone decides only about a name that must stay away from Docker Hub, and
-   * never replaces an image that a service got from there.
+   * Returns the image that a reference means whatever its registry has. Builders are trusted with
+   * every name. Another node decides only about a name that no registry has.
    */
   findPreferred(reference: ImageReference): HeldImage | undefined {
     const found = this.find(reference)
     if (typeof found !== 'object' || found.image.origin === undefined) return undefined
     if (reference.digest !== undefined) return this.isPrivate(reference) ? found : undefined
     if (found.image.name !== '' && found.image.origin.pushed) return undefined
-    const isOfManager = ({ node, image }: HeldImage): boolean =>
-      node.member !== undefined && image.origin?.pushed === false
-    if (this.#list(reference).some(isOfManager)) return found
-    const isFromHub = this.#listDeployed(reference).some((each) => this.#list(each).length === 0)
-    return reference.registry === DOCKER_HUB && found.image.origin.built && !isFromHub
-      ? found
-      : undefined
+    const isOfBuilder = (held: HeldImage): boolean =>
+      this.#isTrusted(held) && held.image.origin?.pushed === false
+    if (this.#list(reference).some(isOfBuilder)) return found
+    const isFree = isPlainName(reference) && !isOfficialImage(reference.repository)
+    return isFree && found.image.origin.built ? found : undefined
+  }
+
+  /**
+   * Returns the build of a node that is no builder, if it has a name such as `acme/web`. Docker Hub
+   * may have that name, but must not learn it. So the tag means neither image.
+   */
+  findContested(reference: ImageReference): HeldImage | undefined {
+    if (reference.registry !== DOCKER_HUB || isPlainName(reference) || reference.digest)
+      return undefined
+    const found = this.find(reference)
+    return typeof found === 'object' && this.isStray(found) ? found : undefined
+  }
+
+  /** Returns the newest image with this tag, if it does not count because of the node that built it. */
+  findIgnored(reference: ImageReference): HeldImage | undefined {
+    const [newest] = this.#list(reference).toSorted(newestFirst)
+    const isIgnored =
+      newest && this.isStray(newest) && this.pin(reference).digest !== newest.image.digest
+    return isIgnored ? newest : undefined
+  }
+
+  /** Whether a node that is no builder has built the image, and has not pushed it. */
+  isStray(held: HeldImage): boolean {
+    const { name, origin } = held.image
+    return name !== '' && origin?.built === true && !origin.pushed && !this.#isTrusted(held)
   }
 
   /** Adds the digest to a tag that means one of the nodes' images. */
@@ -84,7 +111,8 @@ export class ImageHolders {
   /** Whether the name points to Docker Hub, although the image was built here and is not there. */
   isPrivate(reference: ImageReference): boolean {
     const pinned = this.pin(reference)
-    if (pinned.registry !== DOCKER_HUB || pinned.digest === undefined) return false
+    if (pinned.registry !== DOCKER_HUB) return false
+    if (pinned.digest === undefined) return this.findContested(reference) !== undefined
     const origins = this.#list(pinned).flatMap(({ image }) => image.origin ?? [])
     const mayBeThere = !isPlainName(pinned) && origins.some(({ pushed }) => pushed)
     return origins.some(({ built }) => built) && !mayBeThere
@@ -96,6 +124,13 @@ export class ImageHolders {
     return [...this.#byName.keys()]
       .filter((name) => name.startsWith(start))
       .flatMap((name) => findReference(name) ?? [])
+  }
+
+  /** The workers that build for a swarm are marked only when all managers have been upgraded. */
+  #isTrusted({ node, image }: HeldImage): boolean {
+    if (isBuilder(node)) return true
+    const isBuilt = image.origin?.built === true && image.name.startsWith(`${DOCKER_HUB}/`)
+    return isBuilt && !supportsVersion(this.#view, BUILDERS_SINCE)
   }
 
   #list(reference: ImageReference): readonly HeldImage[] {

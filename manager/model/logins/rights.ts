@@ -13,7 +13,7 @@ import {
   newDenial,
 } from '../access/access.ts'
 import { checkGrants } from '../access/grants.ts'
-import { isBackupSecret } from '../backup-schedule.ts'
+import { checkBackupSecret } from '../backup-schedule.ts'
 import { listVersions } from '../references.ts'
 import { findStackName } from '../stacks.ts'
 
@@ -71,7 +71,6 @@ export function getPasswordData(view: View, caller: ApiCaller, name: string): Ui
     checkGrants(caller, [`secret=${name}`], `use secret ${name}`)
   if (spec === undefined)
     throw refusal(`secret ${name} does not exist: create it with 'tsswarm secret create'`)
-  if (isBackupSecret(view, name))
-    checkAdmin(caller, `use secret ${name}, which protects the backups of the swarm`)
+  checkBackupSecret(view, caller, 'use', name)
   return spec.data
 }

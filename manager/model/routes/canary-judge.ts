@@ -7,9 +7,9 @@
  * both have. If both are equally good, each error is the canary's with a probability that equals its
  * share of the requests. The canary is bad if chance can hardly explain how many of them it has.
  */
-
 import { type CanaryVerdict, emptyCanaryVerdict } from '../../../proto/gen/control.ts'
 import type { Canary, CanarySettings } from '../../../proto/gen/objects.ts'
+import { isolate } from '../../store/runner.ts'
 import type { View } from '../../store/view.ts'
 import { getBinomialTail } from './binomial.ts'
 import type { Version } from './canary.ts'
@@ -49,7 +49,7 @@ export class CanaryJudge {
     this.#observations = new Map()
     const verdicts: CanaryVerdict[] = []
     for (const { id, canary } of listRoutedServices(view)) {
-      const seen = canary && observe(canary, known.get(id), nowMs)
+      const seen = canary && isolate('services', id, () => observe(canary, known.get(id), nowMs))
       if (canary === undefined || seen === undefined) continue
       this.#observations.set(id, seen)
       const { settings, specVersion } = canary

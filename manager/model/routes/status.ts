@@ -2,7 +2,6 @@
  * Describes each route for people: its tasks, its certificate, and what keeps it from working.
  * `route ls`, `doctor`, the dashboard and the metrics all show this.
  */
-
 import { DAY_MS } from '../../../lib/clock.ts'
 import type { Service, Task } from '../../../proto/gen/objects.ts'
 import type { Failure, HostCertificate, Route } from '../../../proto/gen/routes.ts'
@@ -234,6 +233,8 @@ export function listRoutingProblems(view: View): readonly RoutingProblem[] {
 
 /** A router's error may name a route or a host that is outside the caller's scope. */
 function withoutHiddenRoute(error: string, visible: readonly Route[]): string {
+  if (error.startsWith('HAProxy refuses the configuration'))
+    return `${error.split(':', 1)[0]}: see the reason in the log of the node's daemon`
   const [, key, host] = /^route "([^"]*)"|the certificate of (\S+):/.exec(error) ?? []
   if (key === undefined && host === undefined) return error
   return visible.some((route) => getRouteKey(route) === key || route.host === host)

@@ -49,15 +49,22 @@ export function findWriterLimit(
   name: string,
   tasks: readonly Mounter[],
   volume: SwarmVolume | undefined = findVolume(view, name),
+  findOfUsers: (volume: SwarmVolume) => string = (each) => findUsersDatabase(view, each),
 ): string | undefined {
   const declared = volume?.settings?.singleWriter ?? findDeclaredLimit(view, name, tasks)
   if (declared !== undefined) return declared ? DECLARED : undefined
-  const users = listMounters(view, volume).map(({ service, slot }) => mounterOf(service, slot || 1))
   const database =
     volume?.database ||
     findReportedDatabase(view, name, volume?.users[0] ? volume.nodeId : '') ||
-    [...tasks, ...users].map((task) => findDatabaseByPath(task, name)).find(Boolean)
+    tasks.map((task) => findDatabaseByPath(task, name)).find(Boolean) ||
+    (volume && findOfUsers(volume))
   return database ? `holds the files of ${database}` : undefined
+}
+
+/** Returns the database whose usual path one of the volume's services mounts it at, or ''. */
+export function findUsersDatabase(view: View, volume: SwarmVolume): string {
+  const users = listMounters(view, volume).map(({ service, slot }) => mounterOf(service, slot || 1))
+  return users.map((task) => findDatabaseByPath(task, volume.name)).find(Boolean) ?? ''
 }
 
 /** Returns the first volume that the task writes to and that allows only one writer. */

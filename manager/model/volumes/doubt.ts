@@ -1,5 +1,4 @@
 /** Says why no task starts on a volume whose newest copy is not certain, and how a user decides. */
-
 import type { Node, NodeCopy } from '../../../proto/gen/objects.ts'
 import type { KeptCopy, SwarmVolume } from '../../../proto/gen/volumes.ts'
 import type { View } from '../../store/view.ts'

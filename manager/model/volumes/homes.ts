@@ -2,7 +2,6 @@
  * Says which tasks belong to the home of a volume (docs/volumes.md). The control loop in
  * `manager/volumes` writes the objects that these functions read.
  */
-
 import type {
   Node,
   NodeDescription,
@@ -30,9 +29,7 @@ export function listTaskVolumes(view: View, task: Mounter): readonly SwarmVolume
   if (task.slot === 0) return []
   const volumes = listVolumeMounts(task).flatMap(({ name, isMovable }) => {
     const volume = isMovable ? findVolume(view, name) : undefined
-    // A task with an older spec is bound too, although its service is no user any more.
-    const isFree = volume?.settings?.perNode || volume?.otherServiceIds.includes(task.serviceId)
-    return volume === undefined || isFree ? [] : [volume]
+    return volume === undefined || isFree(volume, task) ? [] : [volume]
   })
   return volumes.length < 2 ? volumes : [...new Set(volumes)]
 }
@@ -141,7 +138,19 @@ export function listVolumeTasks(view: View, volume: SwarmVolume): readonly Task[
   for (const task of view.tasks.by('node', volume.nodeId))
     for (const { source } of task.spec?.container?.mounts ?? [])
       if (source === volume.name || source.includes('{{')) tasks.add(task)
-  return [...tasks].filter((task) => listTaskVolumes(view, task).some(({ id }) => id === volume.id))
+  return [...tasks].filter((task) => belongsTo(view, task, volume))
+}
+
+/** Returns whether `listTaskVolumes` has this volume, without looking up the task's other ones. */
+export function belongsTo(view: View, task: Mounter, { id, name }: SwarmVolume): boolean {
+  const isMounted = listVolumeMounts(task).some((mount) => mount.name === name && mount.isMovable)
+  const stored = isMounted && task.slot !== 0 ? findVolume(view, name) : undefined
+  return stored?.id === id && !isFree(stored, task)
+}
+
+/** A task with an older spec is bound too, although its service is no user any more. */
+function isFree({ settings, otherServiceIds }: SwarmVolume, { serviceId }: Mounter): boolean {
+  return settings?.perNode === true || otherServiceIds.includes(serviceId)
 }
 
 export function listUserServices(view: View, volumes: readonly SwarmVolume[]): readonly Service[] {
@@ -154,14 +163,17 @@ export function listUnfencedUsers(view: View, volumes: readonly SwarmVolume[]): 
   return listUserServices(view, volumes).filter(({ spec }) => !spec?.task?.disconnect?.stopAfterMs)
 }
 
-/** Returns the volume, followed by all that must have the same home because they share tasks. */
-export function listGroup(view: View, first: SwarmVolume): readonly SwarmVolume[] {
-  const group = new Map([[first.id, first]])
+/** Returns the volumes, followed by all that must have the same home because they share tasks. */
+export function listGroup(view: View, ...first: readonly SwarmVolume[]): readonly SwarmVolume[] {
+  const group = new Map(first.map((volume) => [volume.id, volume]))
+  const visited = new Set<string>()
   // The loop also visits the volumes that it adds.
   for (const { users } of group.values())
     for (const user of users) {
-      const service = view.services.get(user.serviceId)
+      const key = `${user.serviceId}/${user.slot}`
+      const service = visited.has(key) ? undefined : view.services.get(user.serviceId)
       if (service === undefined) continue
+      visited.add(key)
       const slots = new Set([user.slot || 1, ...[...listUserTasks(view, user)].map((t) => t.slot)])
       for (const slot of slots)
         for (const volume of listTaskVolumes(view, mounterOf(service, slot)))

@@ -1,5 +1,4 @@
 /** Turns the stored volumes into the orders for one node. */
-
 import {
   emptyVolumeJob,
   emptyVolumeOrder,

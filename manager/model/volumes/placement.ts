@@ -67,7 +67,9 @@ export function findVolumeRule(
     homed.find((volume) => waitsForHome(view, volume)) ??
     homed.find(({ users }) => users[0]?.serviceId === task.serviceId) ??
     homed[0] ??
-    homeless.flatMap((volume) => listGroup(view, volume).map(latest)).find(isHomed)
+    listGroup(view, ...homeless)
+      .map(latest)
+      .find(isHomed)
   const apart = homed.find((each) => each.nodeId !== bound?.nodeId && waitsForHome(view, each))
   if (bound !== undefined && apart !== undefined)
     return {

@@ -16,7 +16,13 @@ import type { View } from '../../store/view.ts'
 import { isHolding } from '../reservations.ts'
 import { isHeldBack } from '../start-order.ts'
 import { isDead, isJobTask } from '../task.ts'
-import { DECLARED, findDatabaseByPath, findWriterLimit, listMounters } from './databases.ts'
+import {
+  DECLARED,
+  findDatabaseByPath,
+  findUsersDatabase,
+  findWriterLimit,
+  listMounters,
+} from './databases.ts'
 import { findNodeVolume, findVolume, isNodeUp, listUserTasks, mounterOf } from './homes.ts'
 
 /** The tasks that want to write to one volume. */
@@ -32,6 +38,7 @@ type Contest = {
 /** Answers for one state of the store, and for the tasks that the caller has placed since. */
 export class Writers {
   readonly #view: View
+  readonly #databases = new Map<string, string>()
   readonly #contests = new Map<string, Contest>()
   readonly #limits = new Map<string, string | undefined>()
   readonly #placed: Task[] = []
@@ -66,7 +73,12 @@ export class Writers {
       // No stored object knows the other users of a volume with driver options.
       const hasOptions = listMounts(task, name).some(({ volumeOptions }) => volumeOptions.size > 0)
       const others = hasOptions ? searchServices(view, name).map((each) => mounterOf(each, 1)) : []
-      this.#limits.set(key, findWriterLimit(view, name, [task, ...others]))
+      const findOfUsers = (volume: SwarmVolume): string => {
+        const database = this.#databases.get(name) ?? findUsersDatabase(view, volume)
+        this.#databases.set(name, database)
+        return database
+      }
+      this.#limits.set(key, findWriterLimit(view, name, [task, ...others], undefined, findOfUsers))
     }
     return this.#limits.get(key)
   }

@@ -1,5 +1,4 @@
 /** The careless operator's commands for nodes and daemons. */
-
 import { SwarmError } from '../../../lib/errors.ts'
 import { getRootCa } from '../../../manager/ca/ca.ts'
 import { emptyCaller, emptyCertificateIssue } from '../../../proto/gen/control.ts'

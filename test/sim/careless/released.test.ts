@@ -1,5 +1,5 @@
 /**
- * The careless operator must find the known losses of the release in `released.ts`. A change to its
+ * The careless operator must find the known losses of the release in `released-code.ts`. A change to its
  * random choices gives each seed another story: find new seeds with `--careless --released --seeds`.
  */
 import { execFile } from 'node:child_process'
@@ -17,7 +17,7 @@ const LOSSES = [
 
 /** The release is loaded through a hook of Node.js, which the test runner's modules bypass. */
 const PROGRAM = `
-  const { useReleasedCode } = await import('./released.ts')
+  const { useReleasedCode } = await import('../../released-code.ts')
   const { runCareless } = await import(useReleasedCode(import.meta.resolve('./story.ts')))
   for (const seed of [${LOSSES.map(([, seed]) => seed)}])
     for (const violation of runCareless(seed).violations) console.log('seed', seed + ':', violation)

@@ -1,5 +1,5 @@
 /** Runs seeds of the careless operator for `../main.ts`, and prints their results. */
-import { useReleasedCode } from './released.ts'
+import { useReleasedCode } from '../../released-code.ts'
 
 /** Returns the number of seeds that failed. */
 export async function searchCareless(

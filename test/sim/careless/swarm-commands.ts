@@ -1,5 +1,4 @@
 /** The careless operator's commands for the whole swarm: its settings, backups and restores. */
-
 import { refusal } from '../../../lib/errors.ts'
 import { getCluster } from '../../../manager/ca/ca.ts'
 import { sortOldNodes } from '../../../manager/restore/old-nodes.ts'

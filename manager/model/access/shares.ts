@@ -1,0 +1,105 @@
+/**
+ * Divides what the whole swarm has only a limited number of. A caller with a scope may take half of
+ * what all others leave, so no scope can keep another one from its first route or login.
+ */
+import { MIB } from '../../../lib/amount.ts'
+import { STACK_LABEL } from '../../../lib/docker/labels.ts'
+import { encodeRoute } from '../../../proto/gen/routes.ts'
+import type { ServiceSpec } from '../../../proto/gen/specs.ts'
+import type { Change } from '../../store/change.ts'
+import type { View } from '../../store/view.ts'
+import { isAutoAssigned } from '../networks.ts'
+import { listRoutes } from '../routes/routes.ts'
+import { type ApiCaller, isInScope, isScoped, type Labels, newDenial } from './access.ts'
+
+export const ROUTES_MAX = 2_000
+/** The size of all routes together, with their middlewares. Each router gets all of them. */
+export const ROUTES_BYTES_MAX: number = 4 * MIB
+export const LOGINS_MAX = 1_000
+export const BRANCHES_MAX = 200
+export const DYNAMIC_PORT_MIN = 30_000
+export const DYNAMIC_PORT_MAX = 32_767
+
+type Use = { readonly labels: Labels | undefined; readonly amount: number }
+type Limit = {
+  readonly what: string
+  readonly max: number
+  readonly table: Change['table']
+  readonly list: (view: View) => readonly Use[]
+}
+
+const LIMITS: readonly Limit[] = [
+  ofServices('routes', ROUTES_MAX, (spec, view) => listRoutes(view, spec).length),
+  ofServices('bytes of options of routes', ROUTES_BYTES_MAX, (spec, view) =>
+    listRoutes(view, spec).reduce((sum, route) => sum + encodeRoute(route).length, 0),
+  ),
+  ofServices(
+    `ports from ${DYNAMIC_PORT_MIN} to ${DYNAMIC_PORT_MAX}`,
+    DYNAMIC_PORT_MAX - DYNAMIC_PORT_MIN + 1,
+    countDynamicPorts,
+  ),
+  {
+    what: 'logins',
+    max: LOGINS_MAX,
+    table: 'logins',
+    list: (view) => [...view.logins.list()].map(({ spec }) => ofStack(spec?.stack ?? '')),
+  },
+  {
+    what: 'stacks that follow a branch',
+    max: BRANCHES_MAX,
+    table: 'branches',
+    list: (view) => [...view.branches.list()].map(({ stack }) => ofStack(stack)),
+  },
+]
+
+/** Throws if the write raises what the caller's scope uses above its share. */
+export function checkShares(
+  {
+    caller,
+    before,
+    after,
+  }: { readonly caller: ApiCaller } & Readonly<Record<'before' | 'after', View>>,
+  changes: readonly Change[],
+): void {
+  if (!isScoped(caller)) return
+  const add = (uses: readonly Use[], isOwn: boolean): number =>
+    uses.reduce(
+      (sum, { labels, amount }) => (isInScope(caller, labels) === isOwn ? sum + amount : sum),
+      0,
+    )
+  for (const { what, max, table, list } of LIMITS) {
+    if (!changes.some((change) => change.table === table)) continue
+    const uses = list(after)
+    const [own, share] = [add(uses, true), Math.ceil((max - add(uses, false)) / 2)]
+    if (own > share && own > add(list(before), true))
+      throw newDenial(
+        caller,
+        `may not have ${own} ${what}, because the share of its scope is ${share}: remove some, or let a token without a scope add them`,
+      )
+  }
+}
+
+function ofServices(
+  what: string,
+  max: number,
+  measure: (spec: ServiceSpec | undefined, view: View) => number,
+): Limit {
+  const list = (view: View): readonly Use[] =>
+    [...view.services.list()].map(({ spec }) => ({
+      labels: spec?.annotations?.labels,
+      amount: measure(spec, view),
+    }))
+  return { what, max, table: 'services', list }
+}
+
+function ofStack(stack: string): Use {
+  return { labels: new Map([[STACK_LABEL, stack]]), amount: 1 }
+}
+
+function countDynamicPorts(spec: ServiceSpec | undefined): number {
+  return (spec?.endpoint?.ports ?? []).filter(
+    (port) =>
+      isAutoAssigned(port) ||
+      (port.publishedPort >= DYNAMIC_PORT_MIN && port.publishedPort <= DYNAMIC_PORT_MAX),
+  ).length
+}

@@ -1,0 +1,45 @@
+/** Says which nodes may decide what a tag means (docs/containers.md#builders). */
+import { findReference, formatReference } from '../../../lib/docker/image-reference.ts'
+import type { Node } from '../../../proto/gen/objects.ts'
+import type { Change } from '../../store/change.ts'
+import type { View } from '../../store/view.ts'
+import { nameOfNode } from '../node.ts'
+
+/** Only an administrator may change this label of a node. */
+export const BUILDER_LABEL = 'tsswarm.builder'
+
+export function findBuilderMark(node: Pick<Node, 'spec'> | undefined): string | undefined {
+  return node?.spec?.annotations?.labels.get(BUILDER_LABEL)
+}
+
+export function isBuilder(node: Node): boolean {
+  return (
+    node.member !== undefined || node.spec?.role === 'manager' || findBuilderMark(node) === 'true'
+  )
+}
+
+export function adviseOnBuilder(node: Node): string {
+  return `build it on a manager, remove it from ${nameOfNode(node)}, or let an administrator run 'tsswarm node update --label-add ${BUILDER_LABEL}=true ${nameOfNode(node)}'`
+}
+
+/** Marks the workers whose builds an upgraded swarm runs, so that their next builds count too. */
+export function markPresentBuilders(view: View): readonly Change[] {
+  const used = new Set(
+    [...view.services.list()].map(({ spec }) => {
+      const reference = findReference(spec?.task?.container?.image ?? '')
+      return reference && (reference.digest ?? formatReference(reference))
+    }),
+  )
+  return [...view.nodes.list()].flatMap((node): readonly Change[] => {
+    const { spec, description } = node
+    const isUsed = description?.loadedImages.some(
+      ({ name, digest, origin }) =>
+        origin?.built && !origin.pushed && (used.has(digest) || used.has(name)),
+    )
+    if (!isUsed || spec === undefined || isBuilder(node) || findBuilderMark(node) !== undefined)
+      return []
+    const labels = new Map(spec.annotations?.labels).set(BUILDER_LABEL, 'true')
+    const annotations = { name: spec.annotations?.name ?? '', labels }
+    return [{ kind: 'update', table: 'nodes', object: { ...node, spec: { ...spec, annotations } } }]
+  })
+}

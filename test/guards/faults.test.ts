@@ -1,0 +1,239 @@
+import { afterEach, describe, expect, test, vi } from 'vitest'
+import { silentLog as log } from '../../lib/log.ts'
+import { newSeededRandom } from '../../lib/random.ts'
+import { handleWrite, newLoops } from '../../manager/handlers.ts'
+import { Leadership } from '../../manager/leadership.ts'
+import type { Runner } from '../../manager/store/runner.ts'
+import type { View } from '../../manager/store/view.ts'
+import { RunnerShell } from '../../node/backup/runner-shell.ts'
+import { IssuerShell } from '../../node/certificates/issuer-shell.ts'
+import { TagShell } from '../../node/following/tag-shell.ts'
+import { FollowerShell } from '../../node/git/follower-shell.ts'
+import type { LoopPart } from '../../node/io/main-loop.ts'
+import { RenewerShell } from '../../node/logins/renewer-shell.ts'
+import { NotifyShell } from '../../node/notify/notify-shell.ts'
+import { ProblemShell } from '../../node/problems/problem-shell.ts'
+import { AutoscalerShell } from '../../node/usage/autoscaler-shell.ts'
+import { emptyCaller, emptyServiceCreate, type WriteRequest } from '../../proto/gen/control.ts'
+import { decodeStoreEntry } from '../../proto/gen/store.ts'
+import { WALL_MS } from '../backend.ts'
+import { login, secret, service } from '../build.ts'
+import { listNow } from '../problems.ts'
+import { newTestRunner, spin } from '../runner.ts'
+import { TokenWorld } from '../token-world.ts'
+
+const plant = vi.hoisted(() => ({ onObject: (_table: string, _id: string): void => undefined }))
+
+vi.mock('../../manager/store/runner.ts', async (load) => {
+  const real = await load<typeof import('../../manager/store/runner.ts')>()
+  const isolate: typeof real.isolate = (table, id, work) =>
+    real.isolate(table, id, () => {
+      plant.onObject(table, id)
+      return work()
+    })
+  return { ...real, isolate }
+})
+
+const fail = (): never => {
+  throw new Error('planted')
+}
+const HARMS = [
+  ['an error', fail],
+  ['an endless loop', spin],
+] as const
+const TaskTemplate = { ContainerSpec: { Image: 'web:1' } }
+
+afterEach(() => {
+  plant.onObject = () => undefined
+})
+
+/** Returns a swarm with an object for every part. */
+async function newWorld(): Promise<TokenWorld> {
+  const world = new TokenWorld()
+  world.backend.play = () => undefined
+  const Labels = {
+    'tsswarm.follow': 'tag',
+    'tsswarm.route': 'a.example.com:80',
+    'tsswarm.autoscale': 'min=1,max=2,requests=5',
+  }
+  for (const spec of [
+    { Name: 'web', Labels },
+    { Name: 'agent', Mode: { Global: {} } },
+    { Name: 'nightly', Mode: { ReplicatedJob: {} }, Schedule: { Cron: '@daily' } },
+  ])
+    await world.succeed('POST /services/create', { ...spec, TaskTemplate })
+  await world.succeed('POST /tsswarm/v1/stacks/shop/follow', {
+    Repository: 'https://git.example.com/a',
+  })
+  await world.succeed('POST /tsswarm/v1/destinations', {
+    Name: 'chat',
+    URL: 'https://chat.example/a',
+  })
+  const version = (generation: number) =>
+    secret({ id: `key${generation}`, generation, spec: { annotations: { name: 'key' } } })
+  world.backend.commit([
+    {
+      kind: 'create',
+      table: 'logins',
+      object: login('r.example', { helper: 'ecr', renewEveryMs: 60_000 }),
+    },
+    { kind: 'create', table: 'secrets', object: version(0) },
+    { kind: 'create', table: 'secrets', object: version(1) },
+  ])
+  return world
+}
+
+/** Harms the first object that the part works on, and returns the ids of such objects. */
+function plantIn(runner: Runner, part: string, harm: () => void): readonly string[] {
+  const harmed: string[] = []
+  const run = vi.spyOn(runner, 'run')
+  plant.onObject = (table, id) => {
+    if (run.mock.lastCall?.[0] !== part || table === 'checks') return
+    harmed[0] ??= id
+    if (id === harmed[0]) harm()
+  }
+  return harmed
+}
+
+function listTitles(view: View, runner: Runner): readonly string[] {
+  plant.onObject = () => undefined
+  const raft = { hasLeader: true, unreachedIds: [], faults: runner.listFaults() }
+  const problems = listNow(view, WALL_MS, { reports: { nodeId: 'node1', raft, hosts: new Map() } })
+  return problems.filter(({ key }) => key.startsWith('fault')).map(({ title }) => title)
+}
+
+describe.each(HARMS)('%s for one object', (_, harm) => {
+  test.each(['node-status', ...newLoops().map(({ name }) => name)])(
+    'in the control loop %s',
+    async (name) => {
+      const { store } = (await newWorld()).backend
+      const clock = { nowMs: 0 }
+      const runner: Runner = newTestRunner(() => leader.writer.view(), clock)
+      const random = newSeededRandom(name)
+      const leader = new Leadership({
+        store,
+        runner,
+        random,
+        log,
+        handle: handleWrite,
+        loops: newLoops,
+        term: 1,
+        electedMs: 0,
+        members: () => [],
+      })
+      const settle = (body?: WriteRequest['body']): void => {
+        if (body) leader.writer.submit({ from: 'shell', id: 1 }, { caller: emptyCaller, body })
+        while (leader.writer.isDue(0, WALL_MS))
+          for (const effect of leader.run({
+            monotonicMs: 0,
+            wallMs: WALL_MS,
+            isOver: () => false,
+          })) {
+            if (effect.kind !== 'propose') continue
+            store.apply(store.view().index + 1, decodeStoreEntry(effect.data))
+            leader.writer.committed(store.view().index)
+            runner.review()
+          }
+      }
+      const harmed = plantIn(runner, name, harm)
+
+      settle()
+      settle({
+        kind: 'serviceCreate',
+        serviceCreate: { ...emptyServiceCreate, spec: service({ id: 'other' }).spec },
+      })
+
+      const other = [...store.view().tasks.list()].filter(
+        (task) => task.serviceAnnotations?.name === 'other',
+      )
+      expect(other).toMatchObject([{ status: { state: 'assigned' } }])
+      expect(runner.listFaults()).toMatchObject([{ id: harmed[0], parts: name }])
+      expect(listTitles(store.view(), runner)).toEqual([
+        expect.stringMatching(/^\w+ \S+ is set aside/),
+      ])
+      expect(clock.nowMs).toBeLessThan(5_000)
+      for (const { id } of store.view().services.list())
+        settle({ kind: 'serviceRemove', serviceRemove: { id } })
+      expect(store.view().services.size).toBe(0)
+      expect(runner.listFaults().filter(({ table }) => table === 'services')).toEqual([])
+    },
+  )
+
+  test.each([
+    ['tags', 'service web'],
+    ['branches', 'the branch of stack shop'],
+    ['logins', 'login r.example'],
+    ['autoscaling', 'service web'],
+    ['certificates', 'certificate a.example.com'],
+    ['notifications', 'service '],
+    ['problems', 'service '],
+  ])('in the job for %s', async (name, subject) => {
+    const view = (await newWorld()).backend.store.view()
+    const runner = newTestRunner(() => view)
+    plantIn(runner, name, harm)
+
+    await vi.waitUntil(() => {
+      runJobs(runner, () => view)
+      return runner.listFaults().length > 0
+    })
+    runJobs(runner, () => view)
+
+    expect(listTitles(view, runner)).toEqual([expect.stringContaining(subject)])
+    expect(runner.isPaused(name)).toBe(false)
+  })
+})
+
+test('no job ends the daemon if its store throws', async () => {
+  const runner = newTestRunner(fail)
+
+  await vi.waitUntil(() => {
+    const count = runJobs(runner, fail)
+    return runner.listFaults().length === count
+  })
+
+  expect(runner.listFaults().map(({ parts }) => parts)).toContain('backups of the swarm')
+})
+
+/** Runs one round of each job, and returns their number. Whatever a job starts gets no answer. */
+function runJobs(runner: Runner, view: () => View): number {
+  const wait = (): Promise<never> => new Promise(() => undefined)
+  const status = () => ({ term: 1, leaderId: 1, isLeading: true, members: [], sessions: 0 })
+  const shell = { runner, view, status, write: wait, log, isLeading: () => true, nodeId: 'node1' }
+  const common = {
+    findManager: () => shell,
+    log,
+    hostname: 'alpha',
+    audit: { append: () => undefined },
+  }
+  // No folder can exist here, so the check of the branch ends before it starts git.
+  const directory = '/dev/null/jobs'
+  const jobs: readonly LoopPart[] = [
+    new TagShell({ ...common, images: { pollDigest: wait, pollTags: wait } }),
+    new FollowerShell({
+      ...common,
+      host: { programs: { start: wait }, directory, runDirectory: directory, serveDelegated: fail },
+    }),
+    new RenewerShell({ ...common, backend: { askHelper: wait, images: { login: wait } } }),
+    new RunnerShell({
+      log,
+      findManager: () => ({ nodeId: 'node1', shell }),
+      files: { create: wait },
+      repositories: { backUpSwarm: wait },
+    }),
+    new AutoscalerShell(shell),
+    new IssuerShell({ ...shell, keeper: { run: wait } }),
+    new NotifyShell({
+      ...shell,
+      raftId: 1,
+      clusterId: 'c',
+      stateDirectory: directory,
+      problems: { listed: [], isComplete: true },
+    }),
+    new ProblemShell({
+      ...shell,
+      readRaft: () => ({ hasLeader: true, unreachedIds: [], faults: [] }),
+    }),
+  ]
+  for (const job of jobs) job.round({ monotonicMs: 0, wallMs: WALL_MS, isOver: () => false })
+  return jobs.length
+}

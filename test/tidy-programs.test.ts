@@ -1,0 +1,47 @@
+/** Enforces that the daemon starts a program that handles users' files only through `sandboxed`. */
+import { expect, test } from 'vitest'
+import { isUnder, listSources, type Source } from './source-files.ts'
+
+/** A command that begins with such a program, or a script that runs one. */
+const HANDLER =
+  /(?:\[\s*|'sh', )'(?:restic|rsync|tar|git|ssh|cp|mv|cat|xz|bzip2|zstd|gzip|unzip|chown|chmod)',|\bexec (?:restic|rsync|tar|git|cp)\b/
+const UNGUARDED_START = /[pP]rograms\s*\.start\((?!\s*sandboxed\(|\['restic', 'version'\])/
+const UNGUARDED_RUN = /(?:\.run\(|runCommand\([\w.#]+,)\s*\[\s*'(?:restic|rsync|tar|git|ssh|cp)'/
+
+/**
+ * The files that break the letter of the rule. `rm`, `du` and `find` need no sandbox, because they
+ * follow no link and read no content.
+ */
+const EXCEPTIONS: Readonly<Record<string, string>> = {
+  'engine/builds/sources.ts': 'its callers put the command into a sandbox',
+  'engine/volumes/data/download.ts':
+    'transfer-programs.ts puts rsync into a sandbox, and btrfs has --chroot',
+  'engine/volumes/data/sender.ts': 'the same holds here',
+  'node/host/kernel-view.ts': "it reads only the kernel's settings",
+  'node/logins/credential-helper.ts': "an administrator's helper needs the host's credentials",
+}
+
+function isBreach({ text }: Pick<Source, 'text'>): boolean {
+  return (
+    UNGUARDED_START.test(text) ||
+    UNGUARDED_RUN.test(text) ||
+    (HANDLER.test(text) && !text.includes('sandboxed('))
+  )
+}
+
+test.each([
+  "const argv = ['tar', '-x']",
+  'await programs.start(argv, options)',
+  "sandboxed(argv, {}); host.run(['cp', from, to])",
+])('the rule refuses %s', (text) => {
+  expect(isBreach({ text })).toBe(true)
+})
+
+test("programs that handle users' files run in a sandbox", () => {
+  const sources = listSources().filter(
+    ({ path }) =>
+      ['engine', 'node', 'api'].some((top) => isUnder(path, top)) && !path.endsWith('.test.ts'),
+  )
+
+  expect(sources.filter(isBreach).map(({ path }) => path)).toEqual(Object.keys(EXCEPTIONS))
+})
