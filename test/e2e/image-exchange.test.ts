@@ -161,6 +161,12 @@ test('images that were loaded or built on a worker run on all nodes without a re
   expect(service).toContain(`${name}@${image.manifest.digest}`)
   const built = `${first.address}:4999/built:1`
   await build(holder, built)
+  await expect
+    .poll(() => cluster.call(first, 'GET', `/distribution/${built}/json`).catch(String))
+    .toContain('was built on h2, which is not a builder')
+  const mark = (value: boolean): Promise<string> =>
+    mustTsswarm(first, 'node', 'update', '--label-add', `tsswarm.builder=${value}`, holder.name)
+  await mark(true)
   await create('built', built, '--replicas', '3')
   expect(countNodes(await cluster.untilRunning(first, 'built', 3))).toBe(3)
   await expect(docker(holder, 'rmi', built)).rejects.toThrow('(must force) - container')
@@ -174,10 +180,11 @@ test('images that were loaded or built on a worker run on all nodes without a re
     asJson(asJson(await cluster.call(first, 'GET', '/distribution/only:1/json'))['Descriptor'])[
       'digest'
     ]
+  await mark(false)
   await rebuild(first, 'old')
   const newest = await rebuild(holder, 'new')
   expect(await resolve()).toBe(await findDigest(first, 'only:1'))
-  await mustTsswarm(first, 'node', 'update', '--label-add', 'tsswarm.builder=true', holder.name)
+  await mark(true)
   await expect.poll(resolve).toBe(await findDigest(holder, newest))
   await create('only', 'only:1', '--replicas', '0', '--constraint', 'node.hostname==h3')
   // No service uses this build before its node is lost, so it gets no copy.
@@ -212,7 +219,7 @@ test('images that were loaded or built on a worker run on all nodes without a re
   // A build from the cache makes the manager's image the newest again.
   const old = await rebuild(first, 'old')
   expect(await resolve()).toBe(await findDigest(first, old))
-  await mustTsswarm(first, 'node', 'update', '--label-rm', 'tsswarm.builder', holder.name)
+  await mark(false)
   for (const each of ['only', 'late']) await cluster.call(first, 'DELETE', `/services/${each}`)
   await cluster.call(first, 'DELETE', '/services/shop')
 })

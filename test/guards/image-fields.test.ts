@@ -2,7 +2,7 @@
  * Lists the fields of an image that tsswarm acts on (docs/contributing/containers.md), and checks that
  * none gives a container more than a request without host settings gets.
  */
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { planMounts } from '../../engine/containerd/spec/mounts.ts'
 import { parseImageConfig, parseIndex, parseManifest } from '../../engine/images/format/manifest.ts'
 import { ADMIN } from '../../manager/model/access/access.ts'
@@ -45,16 +45,17 @@ const encode = (json: object): Uint8Array => Buffer.from(JSON.stringify(json))
 
 /** Creates a container, and returns what it gets of its host. */
 async function create(config: object, request: object) {
+  const creations = vi.spyOn(backend.standalone, 'create')
   const parsed = parseImageConfig(encode({ config: { Cmd: ['sh'], ...config } }), 'the image')
   backend.images.details = { ...backend.images.details, ...parsed }
-  const { status, body } = await client.askUnchecked(
+  const { status } = await client.askUnchecked(
     'POST /containers/create',
     { Image: 'web:1', ...request },
     {},
   )
-  if (status !== 201) return undefined
-  const { spec, ports, options } =
-    backend.standalone.list().find(({ id }) => id === member(body, 'Id')) ?? {}
+  const [wanted] = creations.mock.lastCall ?? []
+  if (status !== 201 || wanted === undefined) return undefined
+  const { spec, ports, options } = wanted
   const mounts = (spec?.container?.mounts ?? []).map(({ type, source, target }) => ({
     type,
     target,
