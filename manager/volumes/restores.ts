@@ -71,11 +71,13 @@ function begin(moment: Moment, volume: SwarmVolume): readonly SwarmVolume[] | st
   return beginOperation(moment, [volume], () => ({ ...plan, backup, sourceName: volume.name }))
 }
 
-/** The old copy of a move has all writes until that move, and later ones if it is still in place. */
+/** A copy has all writes until it was set aside. That of a move has later ones if it is still in place. */
 function mayBeNewer(view: View, volume: SwarmVolume, copy: KeptCopy): boolean {
-  const listed = copy.reason === 'moved' ? findListedCopy(view, volume, copy) : undefined
+  const listed = findListedCopy(view, volume, copy)
   if (listed === undefined) return false
-  return listed.kind === 'live' || copy.sinceWallMs > (volume.backups?.succeededWallMs ?? 0)
+  const isLater = copy.sinceWallMs > (volume.backups?.succeededWallMs ?? 0)
+  if (copy.reason === 'moved') return isLater || listed.kind === 'live'
+  return isLater && copy.reason === 'diverged'
 }
 
 function isDown({ status }: Node): boolean {

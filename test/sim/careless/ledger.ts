@@ -149,6 +149,8 @@ export class Ledger implements DataWatcher<VolumeHost> {
   /** Whether one promotion has kept a task's write to one volume, and lost its twin in the other. */
   #areApart(a: Switch, b: Switch): boolean {
     if (a === b || a.taskId !== b.taskId) return false
+    if (this.#swarm.told.mixedMs.some((atMs) => atMs >= a.from.sinceMs && atMs <= a.atMs))
+      return false
     const said = [...this.#listStatements(a), ...this.#listStatements(b)]
     if (
       said.length !== 2 ||

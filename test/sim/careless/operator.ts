@@ -57,6 +57,8 @@ export class Operator {
         `$ ${deed} ${isRefused ? `is refused: ${reply.message}` : `is accepted ${reply.warnings}`}`,
       )
       if (isRefused) return
+      if (reply.warnings.some((each) => each.endsWith('not from one moment')))
+        this.swarm.told.mixedMs.push(this.swarm.schedule.nowMs)
       this.swarm.count(deed)
       then?.()
     })

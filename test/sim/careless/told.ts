@@ -31,6 +31,8 @@ export class Told {
   readonly perNode: Set<string> = new Set()
   /** The names whose settings the operator has replaced, with the time. */
   readonly setMs: Map<string, number> = new Map()
+  /** When `volume promote` has warned that the copies are from different moments. */
+  readonly mixedMs: number[] = []
   readonly shownSnapshots: Set<string> = new Set()
   readonly #swarm: Swarm
   /** The hosts that have told the managers of their stop, and are not back yet. */
