@@ -3,7 +3,7 @@
  * the API through a socket of its own, on which it has the rights of the following's owner.
  */
 import { once } from 'node:events'
-import { mkdir, mkdtemp, rm } from 'node:fs/promises'
+import { mkdir, mkdtemp, readlink, rm } from 'node:fs/promises'
 import { createServer, type Socket } from 'node:net'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -81,7 +81,12 @@ async function runProgram(
     await once(server.listen(socket), 'listening')
     const late = AbortSignal.timeout(BUILD_MINUTES * MINUTE_MS)
     const { NODE_COMPILE_CACHE } = process.env
-    const reads = [CODE_FOLDER, root, home, ...(NODE_COMPILE_CACHE ? [NODE_COMPILE_CACHE] : [])]
+    const reads = [
+      ...(await listCodeFolders()),
+      root,
+      home,
+      ...(NODE_COMPILE_CACHE ? [NODE_COMPILE_CACHE] : []),
+    ]
     const argv = [process.execPath, ...NODE_FLAGS, PROGRAM]
     const { io, ended } = await programs.start(sandboxed(argv, { reads, cwd: root }), {
       signal: AbortSignal.any([signal, late]),
@@ -116,6 +121,13 @@ async function runProgram(
     server.close()
     await rm(home, { recursive: true, force: true })
   }
+}
+
+/** A start cache has only links to the libraries (`cli/start-cache.ts`). */
+async function listCodeFolders(): Promise<readonly string[]> {
+  const links = ['.', '..'].map((folder) => join(CODE_FOLDER, folder, 'node_modules'))
+  const targets = await Promise.all(links.map((link) => readlink(link).catch(() => [])))
+  return [CODE_FOLDER, ...targets.flat(), ...links.slice(1)]
 }
 
 function explainExit(code: number, stderr: string): Pick<Result, 'error' | 'isRefused'> {
