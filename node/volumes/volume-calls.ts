@@ -1,7 +1,9 @@
 /** This node's calls about volumes: it reads one from its home, or asks the managers about one. */
+
 import type { VolumeExchange } from '../../engine/runtime/volume-sharing.ts'
 import { MIB } from '../../lib/amount.ts'
 import { isCode, messageOf, SwarmError } from '../../lib/errors.ts'
+import { KeyedLock } from '../../lib/io/keyed-lock.ts'
 import { withTimeout } from '../../lib/io/timeout.ts'
 import {
   volumeContentService,
@@ -20,6 +22,10 @@ const ANSWER_MS = 10_000
 /** A standalone container waits this long for the managers, and then starts without their answer. */
 const FIND_MS = 3_000
 const WINDOW_BYTES = 4 * MIB
+/** A task can have hundreds of volumes, and so many handshakes at once would all be late. */
+const HANDSHAKES_MAX = 8
+const handshakes = new KeyedLock()
+let exchanges = 0
 
 /** Returns the exchange with a volume's home. The home's certificate must have the source's id. */
 export function reachHome(
@@ -38,20 +44,26 @@ export function reachHome(
       keepaliveTimeoutMs: KEEPALIVE_MS,
       windowBytes: WINDOW_BYTES,
     })
-    const stream = newClient(channel, volumeContentService).read({ signal })
-    try {
+    const ending = new AbortController()
+    const begin = async () => {
+      signal.throwIfAborted()
+      const client = newClient(channel, volumeContentService)
+      const stream = client.read({ signal: AbortSignal.any([signal, ending.signal]) })
       // A failed send ends the stream, and the loop below reports why.
       sendAll(stream, messages).catch(() => undefined)
       const parts = stream[Symbol.asyncIterator]()
       const silence = (): Error => new SwarmError('unavailable', 'it does not answer')
-      let next = await withTimeout(parts.next(), ANSWER_MS, silence)
+      return { parts, next: await withTimeout(parts.next(), ANSWER_MS, silence) }
+    }
+    try {
+      let { parts, next } = await handshakes.run(`${addr} ${exchanges++ % HANDSHAKES_MAX}`, begin)
       for (; next.done !== true; next = await parts.next()) yield next.value
     } catch (cause) {
       if (!isCode(cause, 'unavailable')) throw cause
       const message = `cannot read the volume from its home at ${addr}: ${cause.message}`
       throw new SwarmError('unavailable', message, { cause })
     } finally {
-      stream.cancel()
+      ending.abort()
       channel.close()
     }
   }
