@@ -65,7 +65,7 @@ export async function resolveName(backend: Backend, request: PullRequest): Promi
 
 function newStrayBuild(name: string, { node }: HeldImage, detail = ''): SwarmError {
   return new SwarmError(
-    'failed-precondition',
+    'not-found',
     `image ${name} was built on ${nameOfNode(node)}, which is not a builder${detail}: ${adviseOnBuilder(node)}`,
   )
 }

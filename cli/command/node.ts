@@ -211,7 +211,7 @@ const updateCommand: CommandSpec = {
         remove: flags.list('label-rm'),
       }),
     }))
-    if (availability === 'drain') printWarnings(world, reply)
+    if (availability === 'drain' || role !== undefined) printWarnings(world, reply)
     world.print(flags.has('json') ? JSON.stringify({ ID: ref }) : ref)
   },
 }
@@ -230,9 +230,10 @@ function roleCommand(command: {
     examples: [`tsswarm node ${command.name} node2 node3`],
     run: ({ args, flags, world, client }) =>
       forEachArgument(args, async (ref) => {
-        const { id, isChanged } = await updateNode(client, ref, (spec) =>
+        const { id, isChanged, reply } = await updateNode(client, ref, (spec) =>
           textAt(spec, 'Role') === command.role ? undefined : { ...spec, Role: command.role },
         )
+        printWarnings(world, reply)
         const text = isChanged ? command.done(ref) : `Node ${ref} is already a ${command.role}.`
         world.print(flags.has('json') ? JSON.stringify({ ID: id, Changed: isChanged }) : text)
       }),

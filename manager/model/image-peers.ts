@@ -52,11 +52,12 @@ export function locateImage(view: View, nodeId: string, image: string): ImagePee
   // A registry may have the tag too, so it takes over if the nodes' image is of no use here.
   const isUsable =
     holders.some(canServe) && platforms.some((each) => node && matchesPlatform(node, each))
+  const note = all.findContested(reference) ? ', and no builder has it' : ''
   return {
     peers: listImagePeers(view, nodeId, image),
     digest: reference.digest === undefined && (isPrivate || isUsable) ? (pinned.digest ?? '') : '',
     isPrivate,
-    whereabouts: holders.length === 0 ? '' : describeHolders(holders),
+    whereabouts: holders.length === 0 ? '' : describeHolders(holders) + note,
   }
 }
 
@@ -76,20 +77,22 @@ export function findBuiltName(view: View, { image, allTags }: HubName): BuiltNam
 
 /** Returns the nodes that `nodeId` can fetch the image from, best first. */
 export function listImagePeers(view: View, nodeId: string, image: string): readonly ImagePeer[] {
+  const all = new ImageHolders(view)
+  const reference = parseReference(image)
+  const strays = all.listStrayNodes(reference)
   const holders = new Map<string, Ranked>()
   const wanting = new Map<string, Ranked>()
   const add = (to: Map<string, Ranked>, id: string): void => {
     const node = view.nodes.get(id)
     if (node === undefined || to.has(id)) return
-    if (id !== nodeId && !canServe(node)) return
+    if (id !== nodeId && (!canServe(node) || strays.includes(node))) return
     to.set(id, { node, rank: rankOf(image, id) })
   }
   for (const task of listTasks(view, image))
     if (task.nodeId !== '' && task.nodeId !== nodeId)
       if (hasImage(task)) add(holders, task.nodeId)
       else if (!isTerminal(getState(task))) add(wanting, task.nodeId)
-  for (const node of new ImageHolders(view).listNodes(parseReference(image)))
-    if (node.id !== nodeId) add(holders, node.id)
+  for (const node of all.listNodes(reference)) if (node.id !== nodeId) add(holders, node.id)
   add(wanting, nodeId)
   const first = [...holders.values()].sort(byRank)
   const others = [...wanting.values()].filter(({ node }) => !holders.has(node.id)).sort(byRank)

@@ -11,7 +11,7 @@ import type { Node } from '../../proto/gen/objects.ts'
 import { encodeNodeSpec, type NodeSpec } from '../../proto/gen/specs.ts'
 import { getCluster } from '../ca/ca.ts'
 import { isFenced } from '../model/disconnect.ts'
-import { BUILDER_LABEL, findBuilderMark } from '../model/images/builders.ts'
+import { BUILDER_LABEL, findBuilderMark, warnOfDemotion } from '../model/images/builders.ts'
 import { revoke } from '../model/keys/revocation.ts'
 import { nameOfNode } from '../model/node.ts'
 import { isDead } from '../model/task.ts'
@@ -46,7 +46,8 @@ export const handleNodeUpdate: Handle<NodeUpdate> = (view, request, context) => 
     certificateRole: getCertificateRole(node, spec),
     drainUntilMs: getDrainUntilMs(node, spec, context.now),
   }
-  return { changes: [{ kind: 'update', table: 'nodes', object }], reply: { id: node.id } }
+  const reply = { id: node.id, warnings: warnOfDemotion(node, spec) }
+  return { changes: [{ kind: 'update', table: 'nodes', object }], reply }
 }
 
 /**

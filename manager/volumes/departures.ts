@@ -27,6 +27,7 @@ export function withDrainWarnings(view: View, nodeId: string, handled: Handled):
   const warnings = listHomed(after, nodeId).map(
     (volume) => `volume ${volume.name} ${describeDrain(after, volume)}`,
   )
+  warnings.push(...(handled.reply.warnings ?? []))
   return { ...handled, reply: { ...handled.reply, warnings } }
 }
 

@@ -22,6 +22,19 @@ export function adviseOnBuilder(node: Node): string {
   return `build it on a manager, remove it from ${nameOfNode(node)}, or let an administrator run 'tsswarm node update --label-add ${BUILDER_LABEL}=true ${nameOfNode(node)}'`
 }
 
+/** Warns if a demotion takes the say about their tags from a node's builds. */
+export function warnOfDemotion(node: Node, spec: Node['spec']): readonly string[] {
+  const isDemoted = node.spec?.role === 'manager' && spec?.role === 'worker'
+  const hasBuilds = node.description?.loadedImages.some(
+    ({ origin }) => origin?.built && !origin.pushed,
+  )
+  if (!isDemoted || !hasBuilds || findBuilderMark({ spec }) !== undefined) return []
+  const name = nameOfNode(node)
+  return [
+    `${name} is no builder any more, so a tag that it has built may mean an older image: to prevent that, run 'tsswarm node update --label-add ${BUILDER_LABEL}=true ${name}'`,
+  ]
+}
+
 /** Marks the workers whose builds an upgraded swarm runs, so that their next builds count too. */
 export function markPresentBuilders(view: View): readonly Change[] {
   const used = new Set(

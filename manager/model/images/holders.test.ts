@@ -1,6 +1,6 @@
 /** Tests which build a tag means, and which names stay away from Docker Hub. */
 import { expect, test } from 'vitest'
-import { parseReference } from '../../../lib/docker/image-reference.ts'
+import { formatReference, parseReference } from '../../../lib/docker/image-reference.ts'
 import { cluster, service, storeWith, task, type World } from '../../../test/build.ts'
 import { buildOf, digestOfBuild, holder, userOf } from '../../../test/held-images.ts'
 import { lookAtAll } from '../../../test/orchestration.ts'
@@ -8,7 +8,7 @@ import { listNow } from '../../../test/problems.ts'
 import type { View } from '../../store/view.ts'
 import { reconcileVersions } from '../../versions.ts'
 import { findBuiltName, findImageReader, locateImage } from '../image-peers.ts'
-import { BUILDER_LABEL } from './builders.ts'
+import { BUILDER_LABEL, warnOfDemotion } from './builders.ts'
 import { ImageHolders } from './holders.ts'
 
 const DOWN = { status: { state: 'down' } } as const
@@ -148,4 +148,25 @@ test('an upgrade marks the workers whose builds are deployed', () => {
     { table: 'clusters' },
     { object: { id: 'w1', ...MARKED } },
   ])
+})
+
+test.each(['me/shop:7', 'nginx:7', 'r.example/shop:7'])(
+  'a task without a digest fetches %s only from a builder',
+  (image) => {
+    const built = [buildOf(1, { name: formatReference(parseReference(image)) })]
+    const listPeers = (more = {}) => {
+      const view = storeWith({ nodes: [holder('m1', []), holder('w1', built, more)] }).view()
+      return locateImage(view, 'm1', image).peers.map(({ nodeId }) => nodeId)
+    }
+
+    expect([listPeers(), listPeers(MARKED)]).toEqual([[], ['w1']])
+  },
+)
+
+test('the demotion of a node with builds has a warning', () => {
+  const { spec } = holder('w1', [])
+  const manager = holder('m1', [buildOf(1)], { spec: { role: 'manager' } })
+
+  expect(warnOfDemotion(manager, spec)).toEqual([expect.stringContaining('no builder any more')])
+  expect(warnOfDemotion(manager, holder('w1', [], MARKED).spec)).toEqual([])
 })

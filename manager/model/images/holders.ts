@@ -97,6 +97,14 @@ export class ImageHolders {
     return isIgnored ? newest : undefined
   }
 
+  /** Returns the nodes that would send a build which does not count, if they were asked for the tag. */
+  listStrayNodes(reference: ImageReference): readonly Node[] {
+    const { digest } = this.pin(reference)
+    return this.#list(reference)
+      .filter((held) => this.isStray(held) && held.image.digest !== digest)
+      .map(({ node }) => node)
+  }
+
   /** Whether a node that is no builder has built the image, and has not pushed it. */
   isStray(held: HeldImage): boolean {
     const { name, origin } = held.image
