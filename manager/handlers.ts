@@ -20,6 +20,7 @@ import { fitSpecs } from './model/history/former-specs.ts'
 import { occasionOf, withRevision } from './model/history/service-history.ts'
 import { isScheduled } from './model/mode.ts'
 import { checkObjectSizes } from './model/object-size.ts'
+import { checkVolumeCounts } from './model/volumes/counts.ts'
 import { handleNotifyChange } from './notify/requests.ts'
 import { newCanaryReconciler } from './orchestrator/canary.ts'
 import { newDrainReconciler } from './orchestrator/drain.ts'
@@ -88,6 +89,7 @@ export function handleWrite(view: View, request: WriteRequest, context: HandlerC
   const handled = dispatch(view, request, authored)
   const { changes, reply } = withTagFollowings(view, request, handled, context.wallMs)
   checkObjectSizes(view, changes)
+  checkVolumeCounts(view, changes)
   const recorded = changes.map((change) =>
     change.table === 'services' && change.kind !== 'remove'
       ? { ...change, object: withRevision(occasionOf(view, authored), change.object) }

@@ -4,6 +4,7 @@
  * label on its services, so these requests also work on stacks that Docker clients created. Each
  * deployment is stored as a revision that users can roll back to.
  */
+
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { STACK_NAME } from '../../lib/docker/names.ts'
 import { isEqual } from '../../lib/equal.ts'
@@ -27,6 +28,7 @@ import { NO_CANARY } from '../../rules/canary.ts'
 import type { FileKind } from '../../rules/file-target.ts'
 import { checkTakeover } from '../model/access/ownership.ts'
 import { toShownSpec } from '../model/autoscaling/replicas.ts'
+import { isBackupSecret } from '../model/backup-schedule.ts'
 import { keepFollowedImage } from '../model/following/tag-redeployment.ts'
 import { hasJobFailed } from '../model/history/result.ts'
 import { occasionOf } from '../model/history/service-history.ts'
@@ -363,6 +365,14 @@ function deployFile(
   const { changes, object, action } = putVersion(draft.view, kind, owned, context)
   draft.apply(changes)
   const isReplaced = known !== undefined && known.id !== object.id
+  const name = nameOf(spec)
+  const protectsBackups = (): boolean =>
+    isBackupSecret(draft.view, name) || findBackedUpVolume(draft.view, name) !== undefined
+  if (isForeign && isReplaced && kind === 'secret' && protectsBackups())
+    throw new SwarmError(
+      'already-exists',
+      `secret ${name} protects backups and does not belong to this stack: mark it as external, or choose another name`,
+    )
   return { kind, object, isReplaced, outcome: outcomeOf(kind, nameOf(spec), object.id, action) }
 }
 

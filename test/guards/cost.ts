@@ -25,6 +25,8 @@ const FACTOR_MAX = 40
 /** A shorter time says more about the garbage collector than about the code. */
 const NOISE_MS = 500
 const ATTEMPTS = 3
+/** `doctor` and the dashboard ask for these, which say what would happen to each volume. */
+const READS = ['volumes', 'overview']
 
 let backend = await newCallBackend()
 const client = new ApiClient(forwardTo(() => backend))
@@ -106,6 +108,11 @@ async function measure({ operation, grow }: Growth, size: number): Promise<Cost>
       loops.noteChanges(run?.outcome.changes ?? [], run?.name)
     })
   if (hasWritten) time(() => backend.listProblems(ADMIN))
+  for (const path of hasWritten && backend.store.view().volumes.size > 10 ? READS : []) {
+    const beforeMs = readCpuMs()
+    await client.askUnchecked(`GET /tsswarm/v1/${path}`, undefined, {})
+    steps.push(readCpuMs() - beforeMs)
+  }
   return {
     totalMs: steps.reduce((a, b) => a + b),
     stepMs: steps.reduce((a, b) => Math.max(a, b)),

@@ -89,6 +89,10 @@ const COMPOSE: Valid = {
 const STACK: Valid = {
   Services: list((at) => ({ Spec: specOf(`new_${at}`, [volume('v')(at)]) })),
   'Services sharing': list((at) => ({ Spec: specOf(`new_${at}`, [volume('v')(0)]) })),
+  'Services slots': (size) =>
+    list((at) => ({
+      Spec: specOf(`new_${at}`, list(volume(`v${at}_{{.Task.Slot}}_`))(100), 10),
+    }))(Math.ceil(size / 10)),
   Secrets: data,
   Configs: data,
   Networks: list((at) => ({ Name: `new_${at}`, Driver: 'overlay' })),

@@ -8,7 +8,7 @@ import { parseImageConfig, parseIndex, parseManifest } from '../../engine/images
 import { ADMIN } from '../../manager/model/access/access.ts'
 import { listNeededGrants } from '../../manager/model/access/grants.ts'
 import { newCallBackend } from '../api-calls.ts'
-import { ApiClient, member } from '../api-client.ts'
+import { ApiClient } from '../api-client.ts'
 
 const TEXTS = [
   '/etc:/x',

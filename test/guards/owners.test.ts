@@ -130,3 +130,49 @@ test('only an administrator marks a builder', async () => {
   expect(await mark(await world.asNew({ Role: 'operator' }), 'true')).toBe(403)
   expect([await mark(world.admin, 'yes'), await mark(world.admin, 'true')]).toEqual([400, 200])
 })
+
+test('a volume stays with its stack when a stack with a longer name comes', async () => {
+  const world = new TokenWorld()
+  const Mounts = [{ Type: 'volume', Source: 'a_eu_data', Target: '/d' }]
+  await world.succeed('POST /services/create', specOf('a', 'db', { Mounts }))
+  await world.succeed('POST /services/create', specOf('a_eu', 'web'))
+
+  const reply = await (await world.asNew(A))(
+    'POST /services/create',
+    specOf('a', 'dump', { Mounts }),
+  )
+
+  expect(reply.status, reply.text).toBe(201)
+})
+
+test("a stack does not overwrite a hand-made password of the swarm's backups", async () => {
+  const world = new TokenWorld()
+  await world.succeed('POST /secrets/create', { Name: 'pw', Data: btoa('long password') })
+  const version = member(await world.succeed('GET /swarm'), 'Version.Index')
+  await world.succeed(`POST /tsswarm/v1/backup-schedule?version=${version}`, {
+    Settings: { Destination: { Repository: '/backups', PasswordSecret: 'pw' } },
+  })
+
+  const reply = await (await world.asNew({ Role: 'admin' }))('POST /tsswarm/v1/stacks/a', {
+    Secrets: [{ ...inStack('a', 'pw'), Name: 'pw', Data: btoa('another password') }],
+    Services: [{ Spec: specOf('a', 'web') }],
+  })
+
+  expect(reply.text).toContain('secret pw protects backups')
+})
+
+test('the volumes of a swarm have a limit, and those of a scope a share', async () => {
+  const world = new TokenWorld()
+  world.backend.play = () => undefined
+  const [a, admin] = [await world.asNew(A), await world.asNew({ Role: 'admin' })]
+  const create = async (ask: Asker, name: string): Promise<string> => {
+    const Mounts = [{ Type: 'volume', Source: `a_${name}{{.Task.Slot}}`, Target: '/d' }]
+    const Mode = { Replicated: { Replicas: 2_000 } }
+    return (await ask('POST /services/create', { ...specOf('a', name, { Mounts }), Mode })).text
+  }
+
+  await create(a, 'one')
+  expect(await create(a, 'two')).toContain('the share of its scope is 2500')
+  await create(admin, 'two')
+  expect(await create(admin, 'three')).toContain('at most 5000 volumes, not 6000')
+})

@@ -100,7 +100,7 @@ export function planMounts(
   }
   checkVolumeCount(imageVolumes.length)
   for (const volume of imageVolumes) {
-    const target = cleanTarget(volume)
+    const target = cleanTarget(`/${volume}`)
     if (planned.has(target)) continue
     planned.set(target, planMount({ ...emptyMount, type: 'volume', target }))
   }

@@ -3,6 +3,7 @@
  * something that is normally off limits, such as a host path or another stack's secret. A grant has
  * the form `NAME` or `NAME=VALUE`. This file determines which grants a container spec requires.
  */
+import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Mount, NetworkSpec, TaskSpec } from '../../../proto/gen/specs.ts'
 import { API_SOCKET } from '../../../rules/api-socket.ts'
@@ -195,8 +196,11 @@ function listForeignGrants(view: View, caller: ApiCaller, task: TaskSpec): reado
       return owner !== undefined && !isInScope(caller, owner)
     })
   }
+  // A volume stays with its stack if a stack with a longer name comes later.
+  const isOwned = (source: string): boolean =>
+    caller.stacks.includes(findVolumeOwner(view, source)?.get(STACK_LABEL) ?? '')
   const volumes = (task.container?.mounts ?? [])
-    .filter(({ type, source }) => type === 'volume' && source !== '')
+    .filter(({ type, source }) => type === 'volume' && source !== '' && !isOwned(source))
     .filter(({ source }) => !isOwnName(view, caller, source, findStack) || isLeftBehind(source))
     .map(({ source }) => `volume=${source}`)
   return [...files, ...volumes]

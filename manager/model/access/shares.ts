@@ -2,6 +2,7 @@
  * Divides what the whole swarm has only a limited number of. A caller with a scope may take half of
  * what all others leave, so no scope can keep another one from its first route or login.
  */
+
 import { MIB } from '../../../lib/amount.ts'
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { encodeRoute } from '../../../proto/gen/routes.ts'
@@ -10,6 +11,7 @@ import type { Change } from '../../store/change.ts'
 import type { View } from '../../store/view.ts'
 import { isAutoAssigned } from '../networks.ts'
 import { listRoutes } from '../routes/routes.ts'
+import { countVolumes, VOLUMES_MAX } from '../volumes/counts.ts'
 import { type ApiCaller, isInScope, isScoped, type Labels, newDenial } from './access.ts'
 
 export const ROUTES_MAX = 2_000
@@ -38,6 +40,7 @@ const LIMITS: readonly Limit[] = [
     DYNAMIC_PORT_MAX - DYNAMIC_PORT_MIN + 1,
     countDynamicPorts,
   ),
+  ofServices('volumes', VOLUMES_MAX, countVolumes),
   {
     what: 'logins',
     max: LOGINS_MAX,
