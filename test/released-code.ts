@@ -40,7 +40,7 @@ export async function callReleased(
   name: string,
   ...args: readonly unknown[]
 ): Promise<unknown> {
-  const program = `const { useReleasedCode } = await import('${import.meta.url}')
+  const program = `const { useReleasedCode } = await import(${JSON.stringify(import.meta.url)})
     const module = await import(useReleasedCode('${url}'))
     const result = await module.${name}(...${JSON.stringify(args)})
     process.stdout.write(JSON.stringify(result), () => process.exit())`

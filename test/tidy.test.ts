@@ -33,6 +33,7 @@ const HOMES: Readonly<Record<string, readonly string[]>> = {
   'es-module-lexer': ['cli/release/common-js.ts'],
   'acme-client': ['node/certificates/acme.ts'],
   nodemailer: ['node/notify/email.ts'],
+  scslre: ['*.test.ts'],
   'smtp-server': ['*.test.ts'],
   pino: ['node/io/log.ts'],
   '@peculiar/x509': ['node/io/signer.ts', 'test/', 'proto/grpc.test.ts'],

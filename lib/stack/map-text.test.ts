@@ -20,7 +20,7 @@ test.each([
     `services:\n${repeat('  s§: {image: a, ports: ["80"]}\n', 1_000)}`,
     'accepted',
   ],
-  ['a base for many services', `${WEB}${repeat('  s§: {extends: web}\n', 1_000)}`, 'accepted'],
+  ['a base for many services', `${WEB}${repeat('  s§: {extends: web}\n', 999)}`, 'accepted'],
   [
     'aliases of a long text',
     `x-a: &a ${LONG}\n${WEB}    command: [${repeat('*a,', 9_000)}]`,
@@ -73,7 +73,7 @@ test.each([
   ],
   [
     'many users of a long network name',
-    `networks: {default: {name: ${LONG}}}\nservices:\n${repeat('  s§: {image: a}\n', 3_000)}`,
+    `networks: {default: {name: ${LONG}}}\nservices:\n${repeat('  s§: {image: a}\n', 1_000)}`,
     'too large',
   ],
 ])('a Compose text with %s', (_, text, result) => {

@@ -235,9 +235,9 @@ test('pulls, runs and builds name the node of a built image, and leave Docker Hu
   // A node reports its tags in order, and a lookup of this one does not reach the mirror.
   const later = `${first.address}:4999/cafe:1`
   await docker(builder, 'tag', 'cafe:1', later)
-  await waitFor('the managers to know the image', WAIT_MS, () =>
-    cluster.call(first, 'GET', `/distribution/${later}/json`).catch(() => undefined),
-  )
+  await expect
+    .poll(() => cluster.call(first, 'GET', `/distribution/${later}/json`).catch(String))
+    .toContain('was built on h2')
   const buildFrom = (host: Host, steps: string, ...flags: readonly string[]): Promise<string> => {
     const folder = writeContext('')
     writeFileSync(join(folder, 'Dockerfile'), steps)

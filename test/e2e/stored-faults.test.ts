@@ -1,3 +1,4 @@
+/** Tests that no stored object keeps a real manager down. */
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type Host, mustTsswarm } from '../../deploy/quickstart/cluster.ts'
@@ -9,7 +10,7 @@ let cluster: Cluster
 let host: Host
 
 beforeAll(async () => {
-  cluster = await openCluster(81, { hosts: 1, managers: 1, program: makeReleasedTree('2745ba0') })
+  cluster = await openCluster(80, { hosts: 1, managers: 1, program: makeReleasedTree('2745ba0') })
   host = cluster.host(1)
 })
 

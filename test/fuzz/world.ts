@@ -170,11 +170,13 @@ function exchange(path: string, bytes: Buffer, isTunnelled: boolean): Promise<st
     const socket = connect(path)
     let isOpening = isTunnelled
     let reply = ''
+    // Another thread makes the keys, and a late write would count for the next request.
+    const idleMs = bytes.includes('/api-ca/rotate') ? 40 * IDLE_MS : IDLE_MS
     let last = performance.eventLoopUtilization()
     const timer = setInterval(() => {
-      if (performance.eventLoopUtilization(last).idle > IDLE_MS * 0.8) socket.destroy()
+      if (performance.eventLoopUtilization(last).idle > idleMs * 0.8) socket.destroy()
       last = performance.eventLoopUtilization()
-    }, IDLE_MS)
+    }, idleMs)
     socket.write(isTunnelled ? TUNNEL : bytes)
     socket.on('data', (data) => {
       if (isOpening) socket.write(bytes)

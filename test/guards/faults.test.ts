@@ -1,3 +1,4 @@
+/** Plants an error and an endless loop for one object in each control loop and job. */
 import { afterEach, describe, expect, test, vi } from 'vitest'
 import { silentLog as log } from '../../lib/log.ts'
 import { newSeededRandom } from '../../lib/random.ts'

@@ -33,7 +33,6 @@ const FIELDS: Readonly<Record<string, readonly [string, (text: string) => unknow
   volumes: ['Volumes', asSet],
   ports: ['ExposedPorts', asSet],
   stopSignal: ['StopSignal', String],
-  shell: ['Shell', asList],
   healthcheck: ['Healthcheck', (text) => ({ Test: ['CMD', text] })],
 }
 /** These fields choose an image's files. `test/e2e/hostile-image.test.ts` falsifies them. */
@@ -75,7 +74,7 @@ test('the list has every field that is read from an image', () => {
   const own = { mediaType: 'a', digest: blob.digest, sizeBytes: 1 }
 
   expect(Object.keys(parseImageConfig(encode({}), 'it')).sort()).toEqual(
-    [...Object.keys(FIELDS), ...OF_FILES].sort(),
+    [...Object.keys(FIELDS), ...OF_FILES, 'shell'].sort(),
   )
   expect(parseManifest(encode({ config: blob, layers: [blob], subject: blob }), 'it')).toEqual({
     config: own,
@@ -116,8 +115,8 @@ test('an image cannot have more volumes than a request', async () => {
   expect(() => planMounts([], paths)).toThrow('at most 200 volumes')
 })
 
-test("an image's settings for the host have no effect", async () => {
-  const host = { Privileged: true, Binds: ['/:/host'], NetworkMode: 'host', CapAdd: ['ALL'] }
+test("an image's shell and settings for the host give it nothing", async () => {
+  const host = { Privileged: true, Binds: ['/:/host'], NetworkMode: 'host', Shell: TEXTS, CapAdd: ['ALL'] }
 
   expect(await create({ ...host, HostConfig: host }, {})).toEqual(await create({}, {}))
 })

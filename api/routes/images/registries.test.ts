@@ -120,7 +120,7 @@ test.each([
   ['an older build', [buildOf(1)]],
   ['no build', []],
 ])('the newest build wins through a manager with %s, and no registry is asked', async (_, own) => {
-  const nodes = [holder(new TestBackend().local().nodeId, own), holder('w1', [buildOf(2)])]
+  const nodes = [holder(new TestBackend().local().nodeId, own), holder('m2', [buildOf(2)])]
   const client = new ApiClient(new TestBackend({ ...SMALL_WORLD, nodes }))
   const { images } = client.backend
   for (const image of own) images.own.set('shop:7', { ...image, platforms: [], taggedMs: 1 })
