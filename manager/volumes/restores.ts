@@ -77,8 +77,8 @@ function mayBeNewer(view: View, volume: SwarmVolume, copy: KeptCopy): boolean {
   if (listed === undefined) return false
   const isLater = copy.sinceWallMs > (volume.backups?.succeededWallMs ?? 0)
   if (copy.reason === 'moved') return isLater || listed.kind === 'live'
-  // The time of a found copy is that of its discovery.
-  return isLater && copy.reason === 'diverged' && !copy.isFound
+  // The time of a found copy is that of its discovery. One of an earlier restore was given up.
+  return isLater && copy.reason === 'diverged' && !copy.isFound && copy.epoch < volume.epoch
 }
 
 function isDown({ status }: Node): boolean {
