@@ -40,7 +40,7 @@ import { getFencedUntilMs } from '../orchestrator/lost-tasks.ts'
 import type { Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
 import { withBackupResult, withCheckAfter, withSeriesAfter } from './backup-results.ts'
-import { withReplacedData } from './replaced-copies.ts'
+import { listHolders, withReplacedData } from './replaced-copies.ts'
 import type { Moment, Step, StepResult } from './step.ts'
 
 /** The error of an operation that a user has ended. */
@@ -55,14 +55,16 @@ type Member = SwarmVolume & { readonly operation: VolumeOperation }
 
 /** Returns the volumes with one new operation. */
 export function beginOperation(
-  { now, wallMs, random }: Moment,
+  { view, now, wallMs, random }: Moment,
   volumes: readonly SwarmVolume[],
   planFor: (volume: SwarmVolume) => Plan,
 ): readonly Member[] {
   const id = newId(random)
   return volumes.map((volume) => {
     const plan = planFor(volume)
-    const replaced = ['promote', 'restore', 'adopt'].includes(plan.kind) ? volume.standbys : []
+    const replaced = ['promote', 'restore', 'adopt'].includes(plan.kind)
+      ? listHolders(view, volume)
+      : []
     const spareEpochs = replaced
       .filter(({ nodeId }) => plan.kind !== 'promote' || nodeId !== plan.nodeId)
       .map((_standby, at) => volume.lastEpoch + 1 + at)

@@ -11,6 +11,7 @@ import {
 } from '../../proto/gen/volumes.ts'
 import { NEWEST_SNAPSHOT } from '../../rules/volume-settings.ts'
 import { hasHomeCopy, isDiscarded, newDivergedCopy } from '../model/volumes/copies.ts'
+import type { View } from '../store/view.ts'
 import type { Moment } from './step.ts'
 
 export type Replacement = {
@@ -29,17 +30,11 @@ export function withReplacedData(
   { promoted, spareEpochs = [] }: Replacement,
 ): SwarmVolume {
   let { lastEpoch } = volume
-  // A move that has failed can leave a standby's first snapshot without a record.
-  const listsSnapshot = ({ nodeId }: Standby): boolean =>
-    (view.nodes.get(nodeId)?.description?.volumeSupport?.copies ?? []).some(
-      ({ kind, volumeId, epoch }) =>
-        kind === 'standby' && volumeId === volume.id && epoch === volume.epoch,
-    )
-  const ofStandbys = volume.standbys
-    .filter((each) => each !== promoted && (each.snapshot !== '' || listsSnapshot(each)))
+  const ofStandbys = listHolders(view, volume)
+    .filter((each) => each.nodeId !== promoted?.nodeId && each.snapshot !== '')
     .map(({ nodeId, snapshot, takenWallMs }, at): KeptCopy => {
       const copy = newDivergedCopy(nodeId, spareEpochs[at] ?? ++lastEpoch, takenWallMs || wallMs)
-      return { ...copy, snapshot: snapshot || NEWEST_SNAPSHOT, isOfStandby: true }
+      return { ...copy, snapshot, isOfStandby: true }
     })
   const keep = (copy: KeptCopy): KeptCopy => {
     const isSpare = hasHomeCopy(view, volume) || copy.sinceWallMs <= (promoted?.takenWallMs ?? -1)
@@ -54,4 +49,19 @@ export function withReplacedData(
     copies: [...volume.copies.map(keep), ...ofStandbys],
     standbys: volume.standbys.map((each) => ({ ...emptyStandby, nodeId: each.nodeId })),
   }
+}
+
+/** Returns the standbys, and the nodes on which a failed move has left a whole snapshot. */
+export function listHolders(view: View, volume: SwarmVolume): readonly Standby[] {
+  const listsSnapshot = (nodeId: string): boolean =>
+    (view.nodes.get(nodeId)?.description?.volumeSupport?.copies ?? []).some(
+      ({ kind, volumeId, epoch }) =>
+        kind === 'standby' && volumeId === volume.id && epoch === volume.epoch,
+    )
+  const holders = new Map(volume.standbys.map((each) => [each.nodeId, each]))
+  const targets = volume.copies.filter(({ reason }) => reason === 'unfinished')
+  for (const { nodeId } of [...volume.standbys, ...targets])
+    if (!holders.get(nodeId)?.snapshot && listsSnapshot(nodeId))
+      holders.set(nodeId, { ...emptyStandby, nodeId, snapshot: NEWEST_SNAPSHOT })
+  return [...holders.values()]
 }
