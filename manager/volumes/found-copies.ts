@@ -93,7 +93,11 @@ function withFoundCopies(
     stored.nodeId === '' &&
     copies.length + stored.users.length + stored.outcomes.length === 0 &&
     stored.operation === undefined
-  const seenCopies = listed.map((copy) => identify(stored, copy)).toSorted()
+  // A home's copy that is not in place must be found if the user adopts the files that are.
+  const seenCopies = listed
+    .filter((copy) => copy.kind !== 'kept' || !isOfHome(stored, copy))
+    .map((copy) => identify(stored, copy))
+    .toSorted()
   return withUntidy(
     { ...stored, copies, seenCopies, lastEpoch: isSpent ? 0 : lastEpoch },
     own
@@ -114,7 +118,7 @@ function identify({ id }: SwarmVolume, { nodeId, volumeId, kind, epoch, key }: L
 
 function isKnown(volume: SwarmVolume, listed: ListedCopy): boolean {
   const { nodeId, epoch, kind, volumeId } = listed
-  const { operation, standbys, untidyNodeIds, formerEpochs } = volume
+  const { operation, standbys, untidyNodeIds } = volume
   if (volume.copies.some((copy) => isSame(volume, copy, listed))) return true
   if (volumeId !== volume.id) return false
   if (kind === 'standby') {
@@ -124,7 +128,14 @@ function isKnown(volume: SwarmVolume, listed: ListedCopy): boolean {
     return [...holders, ...untidyNodeIds].includes(nodeId)
   }
   if (operation?.nodeId === nodeId && operation.epoch === epoch) return true
-  return volume.nodeId === nodeId && [volume.epoch, ...formerEpochs].includes(epoch)
+  return isOfHome(volume, listed)
+}
+
+function isOfHome(volume: SwarmVolume, { nodeId, volumeId, epoch, kind }: ListedCopy): boolean {
+  const former = kind === 'live' || volume.claim !== undefined ? volume.formerEpochs : []
+  return (
+    volume.id === volumeId && volume.nodeId === nodeId && [volume.epoch, ...former].includes(epoch)
+  )
 }
 
 function isSame({ id }: SwarmVolume, copy: KeptCopy, listed: ListedCopy): boolean {

@@ -38,7 +38,9 @@ export const searchNewest: Step = (round, volume, listed) => {
   if (now < search.untilMs) return { nextMs: search.untilMs }
   const [newest] = sortByRank(own, ({ epoch, kind }) => [-epoch, KINDS.indexOf(kind)])
   const hindrance =
-    findNamesake(view, volume, listed) ?? (newest && findRival(view, volume, newest, own))
+    findNamesake(view, volume, listed) ??
+    findHalfPromoted(view, volume, listed) ??
+    (newest && findRival(view, volume, newest, own))
   if (hindrance !== undefined) return { hindrance }
   const next = { ...volume, standbys: listStandbys(view, volume, own, newest?.epoch ?? 0) }
   if (newest !== undefined && !isExpected(volume, newest)) return switchTo(round, next, newest)
@@ -61,6 +63,25 @@ function isCandidate(volume: SwarmVolume, { volumeId, nodeId, epoch, kind }: Lis
 function isExpected(volume: SwarmVolume, { nodeId, epoch, kind }: ListedCopy): boolean {
   if (isLaterEpoch(volume, epoch)) return false
   return kind === 'standby' || (nodeId === volume.nodeId && (kind === 'live' || volume.isOpening))
+}
+
+/** A node no longer lists a snapshot from which it has made a copy, even if that was cancelled. */
+function findHalfPromoted(
+  view: View,
+  volume: SwarmVolume,
+  listed: readonly ListedCopy[],
+): string | undefined {
+  const made = listed.find(
+    ({ nodeId, epoch }) =>
+      volume.standbys.some((each) => each.nodeId === nodeId) &&
+      volume.copies.some(
+        (each) => each.reason === 'unfinished' && each.nodeId === nodeId && each.epoch === epoch,
+      ),
+  )
+  return (
+    made &&
+    `the switch to the standby on ${nameOfNodeId(view, made.nodeId)} did not finish: repeat it with ${formatChoice(view, volume, { ...made, kind: 'standby' })}, or adopt or restore other data`
+  )
 }
 
 /** The volume may have been removed and created again after the backup. */
