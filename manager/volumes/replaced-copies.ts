@@ -37,11 +37,11 @@ export function withReplacedData(
       return { ...copy, snapshot, isOfStandby: true }
     })
   const keep = (copy: KeptCopy): KeptCopy => {
-    const isSpare = hasHomeCopy(view, volume) || copy.sinceWallMs <= (promoted?.takenWallMs ?? -1)
     const chosen = { ...copy, isNewer: false }
-    return isSpare || isDiscarded(copy)
-      ? chosen
-      : { ...chosen, reason: 'diverged', untilMs: undefined }
+    if (isDiscarded(copy) || copy.sinceWallMs <= (promoted?.takenWallMs ?? -1)) return chosen
+    if (!hasHomeCopy(view, volume)) return { ...chosen, reason: 'diverged', untilMs: undefined }
+    // The new data lacks this copy's writes, so a confirmation of it must not let the copy expire.
+    return copy.reason === 'moved' ? { ...chosen, untilMs: undefined } : chosen
   }
   return {
     ...volume,
