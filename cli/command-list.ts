@@ -2,12 +2,25 @@
  * The list of CLI commands. Each command's module is loaded on demand. Only completion, man pages
  * and suggestions for unknown commands load every module.
  */
+
 import { defined } from '../lib/assert.ts'
-import type { CommandSpec, Entry, Loaded } from './command.ts'
+import type { CommandSpec, Entry, FlagSpec, Loaded } from './command.ts'
+import { inGroups } from './help-groups.ts'
 import { withNodeFlag } from './node-flag.ts'
 
+const GROUPS = {
+  'Set up a swarm': 'daemon init join* leave swarm machine node backup upgrade migrate',
+  'Deploy applications': 'service stack task route cert config secret network volume',
+  'See what happens': 'info doctor notify ui events version system audit',
+  'Connect and give access': 'context token role registry login logout completion',
+  'Build and share images': 'build image* pull push tag rmi history save load import',
+  'Run single containers':
+    'container run create start stop restart kill rm wait pause unpause rename',
+  'Look into containers': 'ps logs exec attach cp inspect port top stats diff commit export',
+}
+
 /** All commands and command groups, in `--help` order. */
-export const ENTRIES: readonly Entry[] = [
+export const ENTRIES: readonly Entry[] = inGroups<Entry>(GROUPS, [
   {
     name: 'daemon',
     summary: 'Run the daemon for this node, as a worker or manager',
@@ -75,7 +88,7 @@ export const ENTRIES: readonly Entry[] = [
   },
   {
     name: 'backup',
-    summary: 'Back up the whole swarm',
+    summary: 'Back up and restore the whole swarm',
     load: async () => (await import('./backup/commands.ts')).backupCommands,
   },
   {
@@ -240,7 +253,7 @@ export const ENTRIES: readonly Entry[] = [
     isHidden: true,
     load: async () => (await import('./command/completion.ts')).newCompleteCommand(loadAll),
   },
-]
+])
 
 /**
  * Returns the command list entries for top-level commands that share one module. The module is
@@ -267,7 +280,11 @@ export async function loadEntry(entry: Entry): Promise<Loaded> {
     : { entry, commands: loaded, isGroup: true }
 }
 
-/** Loads all commands except hidden ones. */
-export function loadAll(): Promise<readonly Loaded[]> {
-  return Promise.all(ENTRIES.filter(({ isHidden }) => !isHidden).map(loadEntry))
+/** Loads all commands, without the hidden ones and without hidden flags. */
+export async function loadAll(): Promise<readonly Loaded[]> {
+  const isShown = ({ isHidden }: Entry | FlagSpec): boolean => !isHidden
+  return (await Promise.all(ENTRIES.filter(isShown).map(loadEntry))).map((loaded) => ({
+    ...loaded,
+    commands: loaded.commands.map((spec) => ({ ...spec, flags: spec.flags.filter(isShown) })),
+  }))
 }

@@ -71,10 +71,16 @@ export type FlagSpec = {
   readonly help: string
   /** Whether the flag can be repeated to build a list of values. */
   readonly isList?: boolean
+  /** The heading in the help (`help-groups.ts`). */
+  readonly group?: string
+  /** Whether this is a former spelling, which works but is shown nowhere. */
+  readonly isHidden?: boolean
 }
 
 export type CommandSpec = {
+  /** One word, or two for an action on a feature, such as `follow pause`. */
   readonly name: string
+  readonly group?: string
   readonly aliases?: readonly string[]
   readonly summary: string
   /**
@@ -141,7 +147,10 @@ export function addCommand(
   spec: CommandSpec,
   start: (spec: CommandSpec, given: CommandInput) => Promise<void>,
 ): void {
-  const command = parent.command(spec.name).summary(spec.summary).description(spec.summary)
+  // The library would take a second word for an argument.
+  const command = parent.command(spec.name.replace(' ', '-')).name(spec.name)
+  command.summary(spec.summary).description(spec.summary)
+  if (spec.group) command.helpGroup(`${spec.group}:`)
   if (spec.args !== '') command.arguments(spec.args)
   command.aliases(spec.aliases ?? [])
   if (spec.isPassThrough) command.passThroughOptions()
@@ -155,14 +164,15 @@ export function addCommand(
   command.action(() => start(spec, { args: command.args, flags: readFlags(command, flags) }))
 }
 
-function addFlag(command: Command, { flags, help, isList }: FlagSpec): void {
-  const option = new Option(flags, help)
+function addFlag(command: Command, { flags, help, isList, group, isHidden }: FlagSpec): void {
+  const option = new Option(flags, help).hideHelp(isHidden ?? false)
+  const heading = `${group ?? 'Options'}:`
   if (isList) option.argParser((value: string, before: unknown) => [...asTexts(before), value])
-  command.addOption(option)
+  command.addOption(option.helpGroup(heading))
   // Register a hidden `--no-flag` form for each boolean flag. `normalizeSwitches` needs this form,
   // because it rewrites the user's `--flag=false` to `--no-flag`.
   if (option.isBoolean() && !option.negate)
-    command.addOption(new Option(`--no-${nameOfFlag(flags)}`).hideHelp())
+    command.addOption(new Option(`--no-${nameOfFlag(flags)}`).hideHelp().helpGroup(heading))
 }
 
 function readFlags(command: Command, specs: readonly FlagSpec[]): Flags {
@@ -204,6 +214,38 @@ function flagsOf(
     },
     list: (name) => asTexts(find(name)),
   }
+}
+
+/**
+ * Declares a command that does one part of the work of `base`. It has the flags that `flags` names,
+ * and runs `base` as if the flag `implied` were given too. If that flag takes a value, it gets the
+ * first argument.
+ */
+export function deriveCommand(
+  base: CommandSpec,
+  {
+    implied,
+    flags: names,
+    ...own
+  }: Pick<CommandSpec, 'name' | 'summary' | 'args' | 'examples'> & {
+    readonly flags: readonly string[]
+    readonly implied?: string
+  },
+): CommandSpec {
+  const kept = base.flags.filter(({ flags }) => names.includes(nameOfFlag(flags)))
+  const isOwn = (name: string): boolean => name === 'json' || names.includes(name)
+  const run = (given: Invocation): Promise<void> => {
+    const { isGiven, has, choice, text, list } = given.flags
+    const flags: Flags = {
+      isGiven: (name) => (isOwn(name) ? isGiven(name) : name === implied),
+      has: (name) => (isOwn(name) ? has(name) : name === implied),
+      choice: (name) => (isOwn(name) ? choice(name) : name === implied || undefined),
+      text: (name) => (isOwn(name) ? text(name) : name === implied ? given.args[0] : undefined),
+      list: (name) => (isOwn(name) ? list(name) : []),
+    }
+    return base.run({ ...given, flags })
+  }
+  return { ...own, flags: kept.map(({ group: _group, isHidden: _isHidden, ...flag }) => flag), run }
 }
 
 function asTexts(value: unknown): readonly string[] {
@@ -275,6 +317,7 @@ export async function forEachArgument(
 /** A top-level command, or a group of commands. */
 export type Entry = {
   readonly name: string
+  readonly group?: string
   readonly summary: string
   /** Whether the command is hidden from `--help` because only programs use it. */
   readonly isHidden?: boolean

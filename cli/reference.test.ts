@@ -67,7 +67,7 @@ describe("Docker's", () => {
     const page = readFileSync(join(import.meta.dirname, '..', 'docs', 'cli.md'), 'utf8')
     const shown = [...page.matchAll(/^\| `([a-z -]+)` \| (all|`-.*`) \| (.+) \|$/gm)]
 
-    expect(shown.map(([row]) => row)).toEqual([...listRefused()])
+    expect(shown.map(([row]) => row).sort()).toEqual([...listRefused()].sort())
   })
 })
 

@@ -21,7 +21,7 @@ describe('command line', () => {
   }
 
   test.each([
-    ['nothing', '', /Commands:\n {2}daemon/],
+    ['nothing', '', /Set up a swarm:\n {2}daemon/],
     ['--help', '--help', /Usage: tsswarm/],
     ['-h', '-h', /tlscacert/],
     ['help of a command', 'help node update', /--label-add/],

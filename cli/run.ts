@@ -2,6 +2,7 @@
  * Runs a command line: finds the command, loads only its module, and returns the exit code. The
  * exit code is 0 for success, 1 for errors and 125 for usage errors.
  */
+
 import { Command, CommanderError, Option } from 'commander'
 import { messageOf } from '../lib/errors.ts'
 import manifest from '../package.json' with { type: 'json' }
@@ -19,17 +20,20 @@ import {
 } from './command.ts'
 import { ENTRIES, loadEntry } from './command-list.ts'
 import { collectHostFlags, HOST_OPTIONS, isHostFlag } from './host-options.ts'
+import { respell } from './spellings.ts'
 import { escapeControls } from './text/control-characters.ts'
 import { exitCodeOf, USAGE_EXIT_CODE } from './usage-error.ts'
 
 /** Runs the command line and returns the exit code. Errors are printed, never thrown. */
 export async function run(args: readonly string[], given: World): Promise<number> {
   const world = withoutControls(given)
-  const asked = normalizeHelp(args)
+  let asked = normalizeHelp(args)
   let path = 'tsswarm'
   let spec: CommandSpec | undefined
   try {
     const found = await loadCommands(asked)
+    const at = findOperand(asked, 0) + 1
+    if (found?.isGroup) asked = [...asked.slice(0, at), ...respell(found, asked.slice(at))]
     spec = found && findSpec(found, asked)
     if (found !== undefined)
       path = ['tsswarm', found.entry.name, ...(found.isGroup && spec ? [spec.name] : [])].join(' ')
@@ -108,11 +112,12 @@ function newProgram(found: Loaded | undefined, world: World, isFirst: boolean): 
   function addEntry(parent: Command, entry: Entry, loaded: Loaded | undefined): void {
     const [only] = loaded?.commands ?? []
     if (loaded !== undefined && !loaded.isGroup && only !== undefined) {
-      addCommand(parent, only, start)
+      addCommand(parent, { ...entry, ...only }, start)
       return
     }
     const group = parent.command(entry.name, { hidden: entry.isHidden ?? false }).helpCommand(false)
     group.summary(entry.summary).description(entry.summary)
+    if (entry.group) group.helpGroup(`${entry.group}:`)
     for (const spec of loaded?.commands ?? []) addCommand(group, spec, start)
   }
 

@@ -16,7 +16,6 @@ const BUILD_HINT = "use 'tsswarm build'"
 export const REFUSED_COMMANDS: Readonly<Record<string, string>> = {
   'network connect': NETWORK_HINT,
   'network disconnect': NETWORK_HINT,
-  'volume update': 'there are no cluster volumes (CSI)',
   'container update': DOCKER_HINT,
   'image build': BUILD_HINT,
   'system prune':

@@ -1,13 +1,13 @@
 /** Tests parsing and formatting of memory sizes, CPU counts and durations. */
 import { expect, test } from 'vitest'
 import {
-  DURATION_UNITS,
   findBytes,
   findDuration,
   findNanoCpus,
   formatBytes,
   formatDiskSize,
   formatDuration,
+  GO_UNITS,
 } from './amount.ts'
 
 test.each<[string, number | undefined]>([
@@ -70,13 +70,14 @@ test.each([
   expect(findDuration(text)).toBe(nanoseconds)
 })
 
-test.each(['', '5', '-5s', '5 s', 's', '1d', '1m30', '1.2.3s', '1mm', '1m 30s'])(
+test.each(['', '5', '-5s', '5 s', 's', '1y', '1m30', '1.2.3s', '1mm', '1m 30s'])(
   'findDuration() refuses "%s"',
   (text) => {
     expect(findDuration(text)).toBeUndefined()
   },
 )
 
-test('findDuration() accepts additional units', () => {
-  expect(findDuration('1w2d', { ...DURATION_UNITS, d: 86_400e9, w: 604_800e9 })).toBe(777_600e9)
+test('findDuration() accepts days and weeks, unless it is limited to the units of Go', () => {
+  expect(findDuration('1w2d')).toBe(777_600e9)
+  expect(findDuration('1d', GO_UNITS)).toBeUndefined()
 })

@@ -31,8 +31,8 @@ export function findNanoCpus(text: string): number | undefined {
   return CPUS.test(text) ? Number(text) * NANO_CPUS_PER_CPU : undefined
 }
 
-/** The length of each Go duration unit, in nanoseconds. */
-export const DURATION_UNITS: Readonly<Record<string, number>> = {
+/** Go's duration units in nanoseconds, for the formats of other programs, such as Dockerfiles. */
+export const GO_UNITS: Readonly<Record<string, number>> = {
   ns: 1,
   us: 1e3,
   µs: 1e3,
@@ -42,11 +42,8 @@ export const DURATION_UNITS: Readonly<Record<string, number>> = {
   m: 60e9,
   h: 3600e9,
 }
-/**
- * Go's duration units plus `d` for days. Days are accepted only in settings that Docker does not
- * have.
- */
-export const DAY_UNITS: typeof DURATION_UNITS = { ...DURATION_UNITS, d: 86_400e9 }
+/** Flags, labels and Compose keys also have days and weeks. */
+const UNITS = { ...GO_UNITS, d: 86_400e9, w: 604_800e9 }
 /**
  * This regular expression limits the number of digits in each part of a duration. Without a limit,
  * matching a very long run of digits could be too slow.
@@ -57,10 +54,7 @@ const DURATION_PART = /(\d{1,20}(?:\.\d{0,20})?|\.\d{1,20})([a-zµμ]{1,2})/g
  * Parses a duration such as `1m30s` or `0` and returns it in nanoseconds. Returns undefined if the
  * string is invalid or uses a unit that is not in `units`.
  */
-export function findDuration(
-  text: string,
-  units: typeof DURATION_UNITS = DURATION_UNITS,
-): number | undefined {
+export function findDuration(text: string, units: typeof GO_UNITS = UNITS): number | undefined {
   if (text === '0') return 0
   const parts = [...text.matchAll(DURATION_PART)]
   if (parts.length === 0 || parts.map(([part]) => part).join('') !== text) return undefined

@@ -3,7 +3,7 @@
  * server address, message format, retries and TLS. The defaults match Docker's. Unknown options
  * never get here, because `log-driver.ts` rejects them first.
  */
-import { findBytes, findDuration } from '../lib/amount.ts'
+import { findBytes, findDuration, GO_UNITS } from '../lib/amount.ts'
 import { SwarmError } from '../lib/errors.ts'
 import { PORT_MAX } from '../lib/port.ts'
 import type { LogDriver } from '../proto/gen/specs.ts'
@@ -290,7 +290,7 @@ class Reader {
   duration(option: string): number | undefined {
     const text = this.text(option)
     if (text === '') return undefined
-    const nanoseconds = findDuration(text)
+    const nanoseconds = findDuration(text, GO_UNITS)
     if (nanoseconds !== undefined) return nanoseconds / 1e6
     throw this.refusal(option, `"${text}" is not a valid duration, use one like 500ms or 1m30s`)
   }

@@ -48,7 +48,7 @@ export function listEndingProtection(before: Side, later: Side): readonly string
   })
 }
 
-/** An update of one service says nothing about settings that only `volume set` has ever made. */
+/** An update of one service says nothing about settings that only `volume update` has ever made. */
 export function listKeptSettings(before: Side, later: Side): readonly string[] {
   const isOfStack = later.services.some((service) => findStackName(service) !== undefined)
   return listVolumes(later).flatMap((volume) => {
@@ -57,7 +57,7 @@ export function listKeptSettings(before: Side, later: Side): readonly string[] {
     if (kept.length === 0 || !(isOfStack || isChanged)) return []
     const keys = kept.map(({ key }) => (key === 'max_loss' ? 'max_loss with its fence' : key))
     const ends = kept.map(({ end }) => `"${end}"`)
-    return `volume ${volume.name} keeps the settings that this deployment leaves out (${keys.join(', ')}): to end them, write ${ends.join(', ')} in its x-tsswarm, or use "tsswarm volume set"`
+    return `volume ${volume.name} keeps the settings that this deployment leaves out (${keys.join(', ')}): to end them, write ${ends.join(', ')} in its x-tsswarm, or use "tsswarm volume update"`
   })
 }
 

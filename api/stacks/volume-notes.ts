@@ -82,7 +82,7 @@ function describeVolume(views: Views, name: string, uses: readonly Use[]): reado
   if (service === undefined) return []
   const reason = `${nameOf(service)} ${isGlobal(service) ? 'is global' : `has ${countReplicas(service)} replicas`}`
   if (volume === undefined || volume.nodeId === '') return perNode(reason)
-  const text = `the data of volume ${name} is on ${nameOfNodeId(later, volume.nodeId)}, but ${reason}, and its tasks on other nodes get separate volumes: add a constraint, or accept this with "tsswarm volume set ${name} --per-node"`
+  const text = `the data of volume ${name} is on ${nameOfNodeId(later, volume.nodeId)}, but ${reason}, and its tasks on other nodes get separate volumes: add a constraint, or accept this with "tsswarm volume update ${name} --per-node"`
   const isConfined = [...later.nodes.list()].every(
     (node) => node.id === volume.nodeId || !matchesPlacement(service, node),
   )

@@ -1,5 +1,6 @@
 /** Declares the commands of `tsswarm backup`, which saves the whole swarm. */
-import type { CommandSpec } from '../command.ts'
+import { initCommand } from '../command/swarm.ts'
+import { type CommandSpec, deriveCommand } from '../command.ts'
 import { scheduleCommands } from './schedule-commands.ts'
 
 const createCommand: CommandSpec = {
@@ -26,5 +27,13 @@ const verifyCommand: CommandSpec = {
 export const backupCommands: readonly CommandSpec[] = [
   createCommand,
   verifyCommand,
+  deriveCommand(initCommand, {
+    name: 'restore',
+    summary: 'Restore the swarm in a backup file, with this node as the only manager',
+    args: '<file>',
+    flags: ['advertise-addr', 'listen-addr', 'data-path-addr', 'availability', 'survivor', 'yes'],
+    implied: 'restore',
+    examples: ['tsswarm backup restore swarm.backup --survivor h3'],
+  }),
   ...scheduleCommands,
 ]

@@ -255,11 +255,11 @@ describe('backup create', () => {
   })
 })
 
-describe('init --restore', () => {
+describe('backup restore, and its former spelling', () => {
   test('lists what will start, and restores the secrets, keys and images after a yes', async () => {
     await run('backup create FILE')
 
-    const { code, out } = await run('init --restore FILE --survivor w1', { answer: 'y\n' })
+    const { code, out } = await run('backup restore FILE --survivor w1', { answer: 'y\n' })
 
     expect([code, out]).toEqual([
       0,
@@ -274,9 +274,9 @@ describe('init --restore', () => {
   })
 
   test.each([
-    ['init --restore FILE', { answer: '\n' }, 'cancelled, and nothing was changed'],
-    ['init --restore FILE', {}, 'add --yes'],
-    ['init --restore FILE --json', {}, 'add --yes'],
+    ['backup restore FILE', { answer: '\n' }, 'cancelled, and nothing was changed'],
+    ['backup restore FILE', {}, 'add --yes'],
+    ['backup restore FILE --json', {}, 'add --yes'],
     ['init --restore FILE --yes --survivor w9', {}, 'name one of m1, w1, w2'],
     ['init --restore FILE --yes --autolock', {}, '--autolock cannot be used with --restore'],
     ['init --restore FILE --yes --force-new-cluster', {}, 'cannot be used with --restore'],

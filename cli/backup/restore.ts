@@ -1,5 +1,5 @@
 /**
- * `tsswarm init --restore` sends the file twice: once to list what a restore would do, and after the
+ * `tsswarm backup restore` sends the file twice: once to list what a restore would do, and after the
  * user's answer to restore it. The daemon keeps nothing in between. It then waits for the volumes.
  */
 import { SECOND_MS } from '../../lib/clock.ts'

@@ -3,7 +3,7 @@
  * code loads only when one of them runs.
  */
 import { KEEP_FLAGS, REPOSITORIES, SECRET_FLAGS, WAIT_FLAGS } from '../command/volume-data.ts'
-import type { CommandSpec, FlagSpec } from '../command.ts'
+import { type CommandSpec, deriveCommand, type FlagSpec } from '../command.ts'
 import { FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_IDS_FLAG } from '../text/list.ts'
 import { newTimeoutFlag, SCHEDULE_FLAGS } from '../volume/backup-flag-specs.ts'
 
@@ -13,35 +13,37 @@ const SOURCE_FLAGS: readonly FlagSpec[] = [
   { flags: '--node <NODE>', help: 'Node that reads the repository' },
 ]
 
-const scheduleCommand: CommandSpec = {
-  name: 'schedule',
-  summary: 'Show or change the schedule, destination and retention of backups',
+const updateCommand: CommandSpec = {
+  name: 'update',
+  summary: 'Change the schedule, destination and retention of backups',
   args: '',
   flags: [
     { flags: '--to <REPOSITORY>', help: `Destination of backups: ${REPOSITORIES}` },
     ...SECRET_FLAGS,
-    { flags: '--every <DURATION>', help: 'Time between backups (default 24h, 0 for no schedule)' },
+    {
+      flags: '--interval <DURATION>',
+      help: 'Time between backups (default 24h, 0 for no schedule)',
+    },
     { flags: '--at <HH:MM>', help: 'Time of day from which the schedule counts' },
     ...SCHEDULE_FLAGS,
     newTimeoutFlag('timeout'),
     ...KEEP_FLAGS,
-    { flags: '--resume', help: 'Go on with the backups of a restored swarm' },
+    { flags: '--resume', help: 'Same as backup resume', isHidden: true },
     { flags: '--off', help: 'Remove all settings; existing backups stay' },
   ],
   examples: [
-    'tsswarm backup schedule --to /mnt/backups --password-secret pw --at 03:00 --keep-daily 7',
-    'tsswarm backup schedule',
-    'tsswarm backup schedule --off',
+    'tsswarm backup update --to /mnt/backups --password-secret pw --at 03:00 --keep-daily 7',
+    'tsswarm backup update --off',
   ],
   run: async (given) => (await import('./schedule.ts')).schedule(given),
 }
 
-const nowCommand: CommandSpec = {
-  name: 'now',
+const runCommand: CommandSpec = {
+  name: 'run',
   summary: "Back up the swarm to the schedule's destination now",
   args: '',
   flags: WAIT_FLAGS,
-  examples: ['tsswarm backup now'],
+  examples: ['tsswarm backup run'],
   run: async (given) => (await import('./schedule.ts')).backUpNow(given),
 }
 
@@ -71,8 +73,23 @@ const fetchCommand: CommandSpec = {
 }
 
 export const scheduleCommands: readonly CommandSpec[] = [
-  scheduleCommand,
-  nowCommand,
+  deriveCommand(updateCommand, {
+    name: 'status',
+    summary: 'Show the settings of scheduled backups, the last backup and the next',
+    args: '',
+    flags: [],
+    examples: ['tsswarm backup status'],
+  }),
+  updateCommand,
+  deriveCommand(updateCommand, {
+    name: 'resume',
+    summary: 'Go on with the backups of a restored swarm',
+    args: '',
+    flags: [],
+    implied: 'resume',
+    examples: ['tsswarm backup resume'],
+  }),
+  runCommand,
   listCommand,
   fetchCommand,
 ]

@@ -80,33 +80,33 @@ describe('backup schedule', () => {
       'Every:           24h0m0s',
       'At:              04:30 UTC',
       'Keep:            daily 7, weekly 4',
-      "Last backup:     none yet: test the settings with 'tsswarm backup now'",
+      "Last backup:     none yet: test the settings with 'tsswarm backup run'",
       'Next backup:     2023-11-14 22:13 UTC',
       '',
     ])
-    expect((await schedule('--every', '0')).out).toContain("only with 'tsswarm backup now'")
+    expect((await schedule('--interval', '0')).out).toContain("only with 'tsswarm backup run'")
     expect((await schedule('--off')).out).toContain('The swarm has no scheduled backups')
     expect(findings()).toEqual([])
   })
 
   test('takes a time zone, a time limit and the time between checks', async () => {
-    await schedule(...TO, '--timezone', 'Asia/Shanghai', '--timeout', '1m', '--check-every', '0')
+    await schedule(...TO, '--timezone', 'Asia/Shanghai', '--timeout', '1m', '--check-interval', '0')
     await schedule('--at', '02:00')
 
     const limits = { timeoutMs: 60_000, checkEveryMs: 0 }
     expect(stored().settings).toMatchObject({ timezone: 'Asia/Shanghai', ...limits })
-    await schedule('--every', '0')
+    await schedule('--interval', '0')
     expect(stored().settings).toMatchObject({ timezone: '', ...limits })
   })
 
   test.each([
-    [['--every', '1h'], '--every needs a destination for backups: add --to'],
-    [['--resume'], '--resume needs a destination'],
+    [['--interval', '1h'], '--interval needs a destination for backups: add --to'],
+    [['--resume'], 'no backups to resume'],
     [['--to', '/backups'], 'add --password-secret'],
     [['--to', 'ftp:x', '--password-secret', 'key'], 'must be /PATH'],
     [['--to', 's3:host/bucket', '--password-secret', 'key'], 'needs a secret with its credentials'],
     [['--to', '/backups', '--password-secret', 'nope'], 'secret nope does not exist'],
-    [[...TO, '--every', '5s'], 'must be at least 1m'],
+    [[...TO, '--interval', '5s'], 'must be at least 1m'],
     [[...TO, '--timezone', 'Mars/Olympus'], 'unknown time zone'],
     [[...TO, '--at', '02:00+08:00'], 'with its zone in --timezone'],
     [[...TO, '--off'], '--off cannot be combined with --to'],
@@ -148,7 +148,7 @@ describe('backup schedule', () => {
     world.backend.commit([{ kind: 'update', table: 'clusters', object }])
 
     expect((await cli.run('backup', 'now')).err).toContain('the backups are paused')
-    expect((await schedule('--every', '1h')).out).toContain('this swarm was restored')
+    expect((await schedule('--interval', '1h')).out).toContain('this swarm was restored')
     expect(stored().scheduledWallMs).toBe(0)
     expect(findings()).toEqual([expect.stringMatching(/^warning: .* paused/)])
 
@@ -166,7 +166,7 @@ describe('backup schedule', () => {
   })
 })
 
-describe('backup now', () => {
+describe('backup run', () => {
   beforeEach(() => schedule(...TO))
 
   test('waits for the backup, which doctor and the dashboard then know', async () => {

@@ -1,4 +1,4 @@
-/** `backup schedule` shows and changes the swarm's scheduled backups, and `backup now` makes one. */
+/** `backup update` changes and shows the swarm's scheduled backups, and `backup run` makes one. */
 import { formatBytes } from '../../lib/amount.ts'
 import { DAY_MS, MILLISECOND_NS, SECOND_MS } from '../../lib/clock.ts'
 import { isCode, messageOf, refusal } from '../../lib/errors.ts'
@@ -26,12 +26,11 @@ import { formatMinute } from '../volume/phrases.ts'
 
 export const SCHEDULE_PATH = '/tsswarm/v1/backup-schedule'
 const SETTING_FLAGS = [
-  ...['to', 'password-secret', 'credentials-secret', 'every', 'at'],
-  ...['timezone', 'timeout', 'check-every', ...KEEP_NAMES],
+  ...['to', 'password-secret', 'credentials-secret', 'interval', 'at'],
+  ...['timezone', 'timeout', 'check-interval', ...KEEP_NAMES],
 ]
 const DAILY = { Every: DAY_MS * MILLISECOND_NS }
-const PAUSED =
-  "this swarm was restored: if it replaces the original, run 'tsswarm backup schedule --resume'"
+const PAUSED = "this swarm was restored: if it replaces the original, run 'tsswarm backup resume'"
 const POLL_INTERVAL_MS = 250
 
 export async function schedule({ flags, world, client }: Invocation): Promise<void> {
@@ -55,10 +54,14 @@ export async function schedule({ flags, world, client }: Invocation): Promise<vo
 function editSettings(stored: JsonObject, flags: Flags, first: string): JsonObject {
   const Destination = readDestination(flags, 'to', stored['Destination'])
   if (Destination === undefined)
-    throw usageError(`--${first} needs a destination for backups: add --to`)
+    throw usageError(
+      first === 'resume'
+        ? 'there are no backups to resume'
+        : `--${first} needs a destination for backups: add --to`,
+    )
   const base = stored['Destination'] === undefined ? DAILY : stored
   return {
-    ...withSchedule(base, flags, { every: 'every', at: 'at' }),
+    ...withSchedule(base, flags, { every: 'interval', at: 'at' }),
     ...readLimits(flags, { timeout: 'timeout' }),
     Destination,
   }
@@ -67,7 +70,7 @@ function editSettings(stored: JsonObject, flags: Flags, first: string): JsonObje
 function formatSchedule(schedule: Json, nowMs: number): string {
   if (at(schedule, 'Settings') === undefined)
     return [
-      "The swarm has no scheduled backups of its own state; volumes have their own schedules. Set them up with 'tsswarm backup schedule --to …'.",
+      "The swarm has no scheduled backups of its own state; volumes have their own schedules. Set them up with 'tsswarm backup update --to …'.",
       ...(flagAt(schedule, 'Paused')
         ? [`The backups of volumes are paused, because ${PAUSED}.`]
         : []),
@@ -81,14 +84,14 @@ function formatSchedule(schedule: Json, nowMs: number): string {
     : running !== undefined
       ? describeRunning(running)
       : at(schedule, 'NextAt') === undefined
-        ? "only with 'tsswarm backup now'"
+        ? "only with 'tsswarm backup run'"
         : formatMinute(schedule, 'NextAt')
   return formatLines([
     ...listBackupLines(at(schedule, 'Settings')),
     [
       'Last backup',
       succeeded === undefined
-        ? "none yet: test the settings with 'tsswarm backup now'"
+        ? "none yet: test the settings with 'tsswarm backup run'"
         : `${describeSuccess(succeeded)}, ${ago(succeeded, 'StartedAt')}`,
     ],
     ['Missing images', textAt(succeeded, 'MissingImages')],
@@ -118,7 +121,7 @@ export async function backUpNow(given: Invocation): Promise<void> {
   const isJson = flags.has('json')
   let last = isJson
     ? JSON.stringify({ ID: id })
-    : 'Backup continuing in background.\nUse `tsswarm backup schedule` to check progress.'
+    : 'Backup continuing in background.\nUse `tsswarm backup status` to check progress.'
   let missing = ''
   if (!flags.has('detach'))
     await untilInterrupted(world, async (signal) => {
@@ -144,7 +147,7 @@ async function waitForRun(given: Invocation, id: string, signal: AbortSignal): P
     const schedule = await client.get(SCHEDULE_PATH).catch((error: unknown) => {
       if (!isCode(error, 'unavailable')) throw error
       if (world.nowMs() - seenMs <= UNAVAILABLE_MAX_MS) return undefined
-      throw fail(`cannot follow the backup, see 'tsswarm backup schedule': ${messageOf(error)}`)
+      throw fail(`cannot follow the backup, see 'tsswarm backup status': ${messageOf(error)}`)
     })
     if (schedule === undefined) continue
     seenMs = world.nowMs()

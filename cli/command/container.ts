@@ -18,6 +18,7 @@ import { listContainers } from '../container/list.ts'
 import { printContainerLogs } from '../container/logs.ts'
 import { createContainer, runContainer } from '../container/run.ts'
 import { filterFlag, pruneFilterFlag, readFilters } from '../filters.ts'
+import { inGroups } from '../help-groups.ts'
 import { commitCommand } from '../image/create.ts'
 import { INSPECT_FORMAT_FLAG, inspect } from '../inspect.ts'
 import { findContainer } from '../task/relay-stdio.ts'
@@ -359,17 +360,25 @@ export const containerShortcuts: readonly CommandSpec[] = [
   inspectCommand,
 ]
 
-export const containerCommands: readonly CommandSpec[] = [
-  ...COMMON,
-  pruneCommand,
-  { ...psCommand, name: 'ls', aliases: ['list', 'ps'] },
-  { ...rmCommand, aliases: ['remove'] },
-  {
-    ...inspectCommand,
-    summary: 'Show details of containers',
-    args: '<container...>',
-    flags: [INSPECT_FORMAT_FLAG, SIZE_FLAG],
-    examples: ["tsswarm container inspect -f '{{.State.Status}}' web"],
-    run: (invocation: Invocation) => inspectTypes(invocation, ['container']),
-  },
-].toSorted((a, b) => compareNatural(a.name, b.name))
+const GROUPS = {
+  'Run containers': 'run create start stop restart kill rm prune wait pause unpause rename',
+  'Look into containers': 'ls logs exec attach cp inspect port top stats diff commit export',
+}
+
+export const containerCommands: readonly CommandSpec[] = inGroups(
+  GROUPS,
+  [
+    ...COMMON,
+    pruneCommand,
+    { ...psCommand, name: 'ls', aliases: ['list', 'ps'] },
+    { ...rmCommand, aliases: ['remove'] },
+    {
+      ...inspectCommand,
+      summary: 'Show details of containers',
+      args: '<container...>',
+      flags: [INSPECT_FORMAT_FLAG, SIZE_FLAG],
+      examples: ["tsswarm container inspect -f '{{.State.Status}}' web"],
+      run: (invocation: Invocation) => inspectTypes(invocation, ['container']),
+    },
+  ].toSorted((a, b) => compareNatural(a.name, b.name)),
+)

@@ -3,14 +3,24 @@
  * (`cli/tsswarm`) starts the daemon directly, so that the CLI and the daemon do not load each
  * other's code. `node/settings/config.ts` parses the daemon's flags.
  */
+
 import type { CommandSpec } from '../command.ts'
+import { inGroups } from '../help-groups.ts'
 import { usageError } from '../usage-error.ts'
+
+const GROUPS = {
+  API: 'api* min-api-version',
+  Network: 'listen raft-listen *-addr wireguard-port',
+  Tasks: 'runtime containerd label node-generic-resource reserve-*',
+  Images: 'image* registry-mirror insecure-registry docker-engine',
+  'Logs and metrics': 'audit-* log-level metrics',
+}
 
 export const daemonCommand: CommandSpec = {
   name: 'daemon',
   summary: 'Run the daemon for this node, as a worker or manager',
   args: '',
-  flags: [
+  flags: inGroups(GROUPS, [
     { flags: '--state-dir <DIR>', help: 'Directory for all data (default /var/lib/tsswarm)' },
     {
       flags: '--api <ADDRESS>',
@@ -99,7 +109,7 @@ export const daemonCommand: CommandSpec = {
       flags: '--rebuild',
       help: "Rebuild this manager's Raft log from the other managers (use for one start only)",
     },
-  ],
+  ]),
   examples: [
     'tsswarm daemon --images /var/lib/tsswarm/images',
     'tsswarm daemon --state-dir /tmp/a --api unix:///tmp/a.sock --listen 127.0.0.1:2377 --raft-listen 127.0.0.1:7946 --runtime process',

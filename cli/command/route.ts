@@ -1,10 +1,10 @@
 /** `tsswarm route` lists the routes of services, and changes their settings (docs/routes.md). */
 
 import { at, listAt, numberAt, textAt } from '../../lib/json/json.ts'
-import type { CommandSpec, Invocation } from '../command.ts'
+import { type CommandSpec, deriveCommand, type Invocation } from '../command.ts'
 import { listRouteWarnings } from '../route/announce.ts'
 import { formatCertificate } from '../route/certificate-cell.ts'
-import { settingsCommand } from '../route/settings.ts'
+import { updateCommand } from '../route/settings.ts'
 import { FORMAT_FLAG, NO_TRUNC_FLAG, printListing, QUIET_NAMES_FLAG } from '../text/list.ts'
 
 export const routeCommands: readonly CommandSpec[] = [
@@ -17,7 +17,14 @@ export const routeCommands: readonly CommandSpec[] = [
     examples: ['tsswarm route ls'],
     run: listRoutes,
   },
-  settingsCommand,
+  deriveCommand(updateCommand, {
+    name: 'inspect',
+    summary: 'Show the settings of routers and certificates',
+    args: '',
+    flags: [],
+    examples: ['tsswarm route inspect'],
+  }),
+  updateCommand,
 ]
 
 async function listRoutes({ flags, world, client }: Invocation): Promise<void> {

@@ -16,6 +16,7 @@ import {
   type World,
 } from '../command.ts'
 import { filterFlag, readFilters } from '../filters.ts'
+import { withActions } from '../follow/action-commands.ts'
 import { serviceFollowCommand } from '../follow/tag-command.ts'
 import { noteBranches } from '../git/branches.ts'
 import { INSPECT_FLAGS, inspect } from '../inspect.ts'
@@ -419,7 +420,7 @@ const logsCommand: CommandSpec = {
 
 export const serviceCommands: readonly CommandSpec[] = [
   createCommand,
-  serviceFollowCommand,
+  ...withActions(serviceFollowCommand, 'service'),
   newHistoryCommand('service', 'web'),
   inspectCommand,
   logsCommand,

@@ -8,6 +8,7 @@ import { type Json, listAt, numberAt, textAt } from '../../lib/json/json.ts'
 import { encodeFilters } from '../client.ts'
 import { type CommandSpec, type FlagSpec, type Flags, forEachArgument } from '../command.ts'
 import { filterFlag, readFilters } from '../filters.ts'
+import { withActions } from '../follow/action-commands.ts'
 import { noteBranches } from '../git/branches.ts'
 import { stackFollowCommand } from '../git/command.ts'
 import { LOG_FLAGS } from '../log-flags.ts'
@@ -73,7 +74,7 @@ const configCommand: CommandSpec = {
       throw usageError(`invalid argument "${format}" for "--format": use yaml or json`)
     const { project } = await readProject({ flags, world }, flags.text('project-name'))
     if (flags.has('quiet')) return
-    const { formatModel } = await import('../../lib/compose/format-model.ts')
+    const { formatModel } = await import('../../lib/stack/format-model.ts')
     world.print(formatModel(project.model, format))
   },
 }
@@ -257,7 +258,7 @@ export const stackCommands: readonly CommandSpec[] = [
   configCommand,
   deployCommand,
   exportCommand,
-  stackFollowCommand,
+  ...withActions(stackFollowCommand, 'stack'),
   newHistoryCommand('stack', 'shop'),
   logsCommand,
   lsCommand,

@@ -19,6 +19,7 @@ import {
 import { type Client, retryOnConflict } from '../client.ts'
 import { type CommandSpec, type FlagSpec, type Flags, nameOfFlag, type World } from '../command.ts'
 import { confirmIfInteractive, YES_FLAG } from '../confirm.ts'
+import { inGroups } from '../help-groups.ts'
 import { Prompt } from '../prompt.ts'
 import { applyLogDriver } from '../service/log-driver.ts'
 import { parseChoice, parseCount, parseDuration, parseInteger } from '../text/units.ts'
@@ -90,11 +91,19 @@ const NETWORK_FLAGS: readonly FlagSpec[] = [
   { flags: '--data-path-port <PORT>', help: 'UDP port for overlay traffic (default 4789)' },
 ]
 
+const INIT_GROUPS = {
+  'This node': '*-addr availability',
+  Networks: 'default-addr-* data-path-port',
+  Security: 'autolock cert-expiry external-ca',
+  Managers: 'dispatcher-heartbeat max-snapshots snapshot-interval force-new-cluster',
+  Tasks: 'task-history-limit log-*',
+}
+
 export const initCommand: CommandSpec = {
   name: 'init',
   summary: 'Create a swarm with this node as its manager',
   args: '',
-  flags: [
+  flags: inGroups(INIT_GROUPS, [
     ...ADDRESS_FLAGS,
     ...SETTING_FLAGS,
     ...NETWORK_FLAGS,
@@ -102,22 +111,16 @@ export const initCommand: CommandSpec = {
       flags: '--force-new-cluster',
       help: 'Recover from a permanent loss of quorum, with this node as the only manager',
     },
-    {
-      flags: '--restore <FILE>',
-      help: 'Restore the swarm in a backup file, with this node as the only manager',
-    },
+    { flags: '--restore <FILE>', help: 'Same as backup restore', isHidden: true },
     {
       flags: '--survivor <NODE>',
-      help: "With --restore: a node that still exists and keeps its volumes, or '*' for all",
+      help: "A node that still exists and keeps its volumes, or '*' for all",
+      isHidden: true,
       isList: true,
     },
-    { ...YES_FLAG, help: 'With --restore: do not ask for confirmation' },
-  ],
-  examples: [
-    'tsswarm init',
-    'tsswarm init --advertise-addr 192.168.1.10',
-    'tsswarm init --restore swarm.backup --survivor h3',
-  ],
+    { ...YES_FLAG, isHidden: true },
+  ]),
+  examples: ['tsswarm init', 'tsswarm init --advertise-addr 192.168.1.10'],
   run: async (given) => {
     const { flags, world, client } = given
     const backup = flags.text('restore')

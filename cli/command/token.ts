@@ -2,7 +2,7 @@
  * `tsswarm token` manages the API tokens of people and pipelines (docs/access.md).
  * `token create` prints only the new token on stdout, so that scripts can capture it.
  */
-import { DAY_UNITS, findBytes, findDuration, findNanoCpus } from '../../lib/amount.ts'
+import { findBytes, findDuration, findNanoCpus } from '../../lib/amount.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import {
   at,
@@ -284,7 +284,7 @@ function formatAmounts(json: Json, field: 'Quota' | 'Usage'): string {
 
 function parseLifetime(text: string | undefined): number {
   if (text === undefined) return 0
-  const seconds = Math.ceil((findDuration(text, DAY_UNITS) ?? 0) / 1e9)
+  const seconds = Math.ceil((findDuration(text) ?? 0) / 1e9)
   if (seconds > 0) return seconds
   throw usageError(`invalid argument "${text}" for "--expires": must be a duration like 12h or 90d`)
 }

@@ -279,7 +279,7 @@ describe('promote', () => {
 })
 
 describe('set', () => {
-  const ALL = `--standbys 1 --interval 5s --size 1g ${TO} --backup-every 1d --backup-at 03:30 --keep-last 2 --backup-command dump --backup-service db`
+  const ALL = `--standbys 1 --interval 5s --size 1g ${TO} --backup-interval 1d --backup-at 03:30 --keep-last 2 --backup-command dump --backup-service db`
   const schedule = { Every: 864e11, At: 126e11 }
   const method = { Command: ['/bin/sh', '-c', 'dump'], Service: 'db' }
   const rest = { Destination: DESTINATION, Keep: { Last: 2 } }
@@ -291,7 +291,7 @@ describe('set', () => {
     ['--standbys 0', { Backup }],
     ['--standbys 0 --snapshots', { Snapshots: true, Size: 2 ** 30, Backup }],
     ['--size 0 --interval 0 --no-backup', { Standbys: 1 }],
-    ['--backup-every 0', { ...copies, Backup: { ...rest, ...method } }],
+    ['--backup-interval 0', { ...copies, Backup: { ...rest, ...method } }],
     ['--backup-stop', { ...copies, Backup: { ...rest, ...schedule, Stop: true } }],
     [
       "--backup-command '' --keep-last 0",
@@ -304,9 +304,9 @@ describe('set', () => {
     ['--standbys 0 --no-backup --per-node', { PerNode: true }],
   ])('%s changes only what it names', async (flags, settings) => {
     await start(withVolumeSupport(WORLD))
-    expect((await run(`volume set data ${ALL}`)).err).toContain('does not exist yet')
+    expect((await run(`volume update data ${ALL}`)).err).toContain('does not exist yet')
 
-    expect(await succeed(`volume set data ${flags}`)).toBe('data\n')
+    expect(await succeed(`volume update data ${flags}`)).toBe('data\n')
 
     expect(at(await getStatus(), 'Settings')).toEqual(settings)
   })
@@ -317,11 +317,11 @@ describe('set', () => {
     const write = backend.write.bind(backend)
     backend.write = async (...request) => {
       backend.write = write
-      await succeed(`volume set ${name} --keep-old 1h`)
+      await succeed(`volume update ${name} --keep-old 1h`)
       return write(...request)
     }
 
-    await succeed(`volume set ${name} ${TO}`)
+    await succeed(`volume update ${name} ${TO}`)
 
     expect(at(await getStatus(name), 'Settings')).toEqual({
       KeepOld: 36e11,
@@ -332,8 +332,14 @@ describe('set', () => {
   test('warns that a declaration replaces the settings', async () => {
     await startDatabase('--mount src=cache,dst=/c,volume-per-node ')
 
-    expect((await run('volume set cache --per-node=false')).err).toContain('declares the settings')
-    expect(await run('volume set data --keep-old 1h')).toEqual({ code: 0, out: 'data\n', err: '' })
+    expect((await run('volume update cache --per-node=false')).err).toContain(
+      'declares the settings',
+    )
+    expect(await run('volume update data --keep-old 1h')).toEqual({
+      code: 0,
+      out: 'data\n',
+      err: '',
+    })
   })
 })
 
@@ -364,7 +370,7 @@ test.each([
 describe('backups', () => {
   test('a backup names its id, and a restore makes a new volume from it', async () => {
     await startDatabase()
-    await succeed(`volume set data ${TO}`)
+    await succeed(`volume update data ${TO}`)
 
     expect(lastLine(await succeed('volume backup data --stop'))).toMatch(
       /^Volume data was backed up as 1a2b3c4d\. Its tasks were stopped for \w+\.$/,
@@ -383,7 +389,7 @@ describe('backups', () => {
     '%s succeeds only when the new home has the copy in place',
     async (line) => {
       await startDatabase()
-      await succeed(`volume set data ${TO}`)
+      await succeed(`volume update data ${TO}`)
       await succeed('service scale -d db=0')
 
       const result = await run(`volume ${line}`, {
@@ -400,7 +406,7 @@ describe('backups', () => {
     [' --to /other', undefined],
   ])('backup%s applies the retention only to its own repository', async (flags, keep) => {
     await startDatabase()
-    await succeed(`volume set data ${TO} --keep-last 1 --backup-stop`)
+    await succeed(`volume update data ${TO} --keep-last 1 --backup-stop`)
 
     await succeed(`volume backup data -d${flags}`)
 

@@ -2,8 +2,10 @@
  * Declares the `tsswarm volume` commands that work on the whole swarm (docs/volumes.md). Their code
  * is in `cli/volume`, and loads only when one of them runs.
  */
+
 import type { CommandSpec, FlagSpec } from '../command.ts'
 import { YES_FLAG } from '../confirm.ts'
+import { inGroups } from '../help-groups.ts'
 import { FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_IDS_FLAG, QUIET_NAMES_FLAG } from '../text/list.ts'
 import { newExcludeFlag, newTimeoutFlag, SCHEDULE_FLAGS } from '../volume/backup-flag-specs.ts'
 
@@ -22,6 +24,7 @@ export const KEEP_FLAGS: readonly FlagSpec[] = [
   { flags: '--keep-weekly <COUNT>', help: 'Keep one backup a week for this many weeks' },
   { flags: '--keep-monthly <COUNT>', help: 'Keep one backup a month for this many months' },
 ]
+export const NO_CLUSTER_VOLUMES = 'there are no cluster volumes (CSI)'
 export const REPOSITORIES = '/PATH, sftp:USER@HOST:PATH or s3:HOST/BUCKET'
 
 const statusCommand: CommandSpec = {
@@ -37,11 +40,17 @@ const statusCommand: CommandSpec = {
   run: async (given) => (await import('../volume/status.ts')).showStatus(given),
 }
 
-const setCommand: CommandSpec = {
-  name: 'set',
+const UPDATE_GROUPS = {
+  Storage: 'per-node single-writer snapshots size keep-old',
+  Standbys: 'standbys interval max-loss',
+  Backups: 'backup-* *-secret timezone check-interval keep-* no-backup',
+}
+
+const updateCommand: CommandSpec = {
+  name: 'update',
   summary: 'Change the settings of a volume: snapshots, standbys and backups',
   args: '<volume>',
-  flags: [
+  flags: inGroups(UPDATE_GROUPS, [
     { flags: '--per-node', help: 'Let each node keep its own copy, as Docker does' },
     { flags: '--single-writer', help: 'Let only one task write (the default for databases)' },
     { flags: '--snapshots', help: 'Store the volume on btrfs, for short moves and live backups' },
@@ -52,7 +61,7 @@ const setCommand: CommandSpec = {
     { flags: '--keep-old <DURATION>', help: 'How long a move keeps the old copy (default 24h)' },
     { flags: '--backup-to <REPOSITORY>', help: `Destination of backups: ${REPOSITORIES}` },
     ...SECRET_FLAGS,
-    { flags: '--backup-every <DURATION>', help: 'Time between backups (0 for no schedule)' },
+    { flags: '--backup-interval <DURATION>', help: 'Time between backups (0 for no schedule)' },
     { flags: '--backup-at <HH:MM>', help: 'Time of day from which the schedule counts' },
     ...SCHEDULE_FLAGS,
     newTimeoutFlag('backup-timeout'),
@@ -65,11 +74,12 @@ const setCommand: CommandSpec = {
     { flags: '--backup-service <SERVICE>', help: 'Service in whose task the command runs' },
     { flags: '--backup-stop', help: 'Stop the tasks during a backup' },
     { flags: '--no-backup', help: 'Remove all backup settings; existing backups stay' },
-  ],
+  ]),
+  refused: { availability: NO_CLUSTER_VOLUMES },
   examples: [
-    'tsswarm volume set shop_data --standbys 1 --interval 5s',
-    'tsswarm volume set shop_data --snapshots --backup-to /mnt/backups --password-secret pw --backup-every 24h',
-    'tsswarm volume set shop_cache --per-node=false',
+    'tsswarm volume update shop_data --standbys 1 --interval 5s',
+    'tsswarm volume update shop_data --snapshots --backup-to /mnt/backups --password-secret pw --backup-interval 24h',
+    'tsswarm volume update shop_cache --per-node=false',
   ],
   run: async (given) => (await import('../volume/settings.ts')).changeSettings(given),
 }
@@ -203,6 +213,6 @@ const forgetCommand: CommandSpec = {
 }
 
 export const volumeDataCommands: readonly CommandSpec[] = [
-  ...[statusCommand, setCommand, moveCommand, promoteCommand, backupCommand, backupsCommand],
+  ...[statusCommand, updateCommand, moveCommand, promoteCommand, backupCommand, backupsCommand],
   ...[restoreCommand, adoptCommand, cancelCommand, discardCommand, forgetCommand],
 ].map((spec) => ({ ...spec, isSwarmWide: true }))

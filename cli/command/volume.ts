@@ -20,7 +20,7 @@ import {
   sortByName,
 } from '../text/list.ts'
 import type { TemplateValue } from '../text/template.ts'
-import { volumeDataCommands } from './volume-data.ts'
+import { NO_CLUSTER_VOLUMES, volumeDataCommands } from './volume-data.ts'
 
 const HEADINGS = {
   Name: 'VOLUME NAME',
@@ -39,7 +39,6 @@ const CLUSTER_FLAGS = [
   ...['availability', 'group', 'limit-bytes', 'required-bytes', 'scope', 'secret', 'sharing'],
   ...['topology-preferred', 'topology-required', 'type'],
 ]
-const NO_CLUSTER_VOLUMES = 'there are no cluster volumes (CSI)'
 
 const createCommand: CommandSpec = {
   name: 'create',

@@ -101,10 +101,17 @@ async function findCandidates(
   const [first] = loaded.commands
   if (!loaded.isGroup && first !== undefined) return completeCommand(first, rest, current, sources)
   const [verb, ...given] = rest
-  if (verb === undefined)
-    return withoutFiles(loaded.commands.map((spec) => ({ text: spec.name, help: spec.summary })))
+  const namesAfter = (start: string): readonly Candidate[] =>
+    loaded.commands
+      .filter((spec) => spec.name.startsWith(start) && !spec.name.includes(' ', start.length))
+      .map((spec) => ({ text: spec.name.slice(start.length), help: spec.summary }))
+  if (verb === undefined) return withoutFiles(namesAfter(''))
+  const action = loaded.commands.find((each) => each.name === `${verb} ${given[0]}`)
+  if (action !== undefined) return completeCommand(action, given.slice(1), current, sources)
   const spec = loaded.commands.find((each) => each.name === verb || each.aliases?.includes(verb))
-  return spec === undefined ? NOTHING : completeCommand(spec, given, current, sources)
+  const found = spec === undefined ? NOTHING : await completeCommand(spec, given, current, sources)
+  const actions = given.length === 0 ? namesAfter(`${verb} `) : []
+  return { ...found, candidates: [...actions, ...found.candidates] }
 }
 
 async function completeCommand(

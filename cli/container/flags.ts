@@ -2,10 +2,23 @@
  * The flags of `tsswarm run` and `tsswarm create`, with Docker's names. Unsupported Docker flags
  * are listed too, each with the reason shown to the user.
  */
+
 import type { FlagSpec } from '../command.ts'
+import { inGroups } from '../help-groups.ts'
 import { DNS_FLAGS, healthFlags } from './setting-flags.ts'
 
-export const CONTAINER_FLAGS: readonly FlagSpec[] = [
+const GROUPS = {
+  Container: 'name rm pull platform restart label annotation',
+  Process: 'interactive tty entrypoint env* workdir init stop-*',
+  Network: 'hostname domainname publish* expose net* ip ip6 link* mac-address add-host dns*',
+  Storage: 'volume* mount tmpfs read-only storage-opt',
+  'CPU and memory': 'cpu* memory* oom-* pids-limit shm-size ulimit',
+  Devices: 'blkio-* device* gpus',
+  Security: 'user group-add sysctl cap-* security-opt privileged pid ipc uts cgroupns',
+  'Health and logs': 'health-* no-healthcheck log-*',
+}
+
+export const CONTAINER_FLAGS: readonly FlagSpec[] = inGroups(GROUPS, [
   { flags: '--name <NAME>', help: 'Container name (default: a random name)' },
   { flags: '--rm', help: 'Remove the container and its anonymous volumes when it exits' },
   { flags: '-i, --interactive', help: 'Keep standard input open' },
@@ -160,7 +173,7 @@ export const CONTAINER_FLAGS: readonly FlagSpec[] = [
   { flags: '--log-driver <DRIVER>', help: 'Log driver for the container (default json-file)' },
   { flags: '--log-opt <KEY=VALUE>', help: 'Log driver option', isList: true },
   ...healthFlags('Consecutive failed checks before the container is unhealthy (default 3)'),
-]
+])
 
 const REASONS: Readonly<Record<string, string>> = {
   'it only applies to Windows': 'cpu-count cpu-percent io-maxbandwidth io-maxiops isolation',

@@ -18,9 +18,9 @@ export async function runFollow(invocation: Invocation): Promise<void> {
   const { args, flags, client } = invocation
   const [action, other] = ACTIONS.filter((name) => flags.has(name))
   if (other !== undefined) throw usageError(`--${action} and --${other} exclude each other`)
-  if (flags.has('retry') && action !== 'resume') throw usageError('--retry needs --resume')
+  if (flags.has('retry') && action !== 'resume') throw usageError("--retry needs 'follow resume'")
   if (flags.has('detach') && action !== 'resume' && action !== 'check')
-    throw usageError('--detach needs --check or --resume')
+    throw usageError("--detach needs 'follow run' or 'follow resume'")
   if (action === undefined) return list(invocation)
   if (args.length === 0) throw usageError(`--${action} needs the name of a service`)
   if (flags.isGiven('format') || flags.has('no-trunc'))

@@ -37,7 +37,7 @@ test.each([
   ['update --follow-interval 1m', 'need --follow tag'],
   ['update --follow 1,rollback=false', 'separate the parts of a range with spaces'],
   ['follow --pause --check', '--check and --pause exclude each other'],
-  ['follow --retry', '--retry needs --resume'],
+  ['follow --retry', "--retry needs 'follow resume'"],
   ['follow', 'service web follows no tag'],
 ])('%s is refused', async (args, message) => {
   const { code, err } = await run(args, undefined)

@@ -55,9 +55,9 @@ function chooseAction(
   if (other !== undefined) throw usageError(`--${action} and --${other} exclude each other`)
   if (setting !== undefined && action !== 'repository')
     throw usageError(`--${setting} needs --repository, with all other settings`)
-  if (flags.has('retry') && action !== 'resume') throw usageError('--retry needs --resume')
+  if (flags.has('retry') && action !== 'resume') throw usageError("--retry needs 'follow resume'")
   if (flags.has('detach') && !WAITING.includes(action))
-    throw usageError('--detach needs --repository, --check or --resume')
+    throw usageError("--detach needs --repository, 'follow run' or 'follow resume'")
   if (action === undefined) return undefined
   if (args.length === 0) throw usageError(`--${action} needs the name of a stack`)
   if (flags.isGiven('format') || flags.has('no-trunc'))
@@ -99,7 +99,7 @@ async function awaitCheck(given: Invocation, stack: string): Promise<void> {
   const log = textAt(run, 'State') === 'refused' ? textAt(run, 'Log').trimEnd() : ''
   if (log !== '' && !given.flags.has('json')) given.world.warn(log)
   throw refusal(
-    `${stack}: ${message}\npush a correction, or run "tsswarm stack follow --resume --retry ${stack}"`,
+    `${stack}: ${message}\npush a correction, or run "tsswarm stack follow resume --retry ${stack}"`,
     'failed-precondition',
   )
 }

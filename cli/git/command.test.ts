@@ -57,7 +57,7 @@ test('a commit that does not build ends the command with its output and the next
     'building commit abcdef0',
     'cc: oops',
     'shop: commit abcdef0 is not tried again: exit code 2',
-    'push a correction, or run "tsswarm stack follow --resume --retry shop"',
+    'push a correction, or run "tsswarm stack follow resume --retry shop"',
     '',
   ])
   expect((await follow('--commits', 'shop')).out).toMatch(/Result: +refused.*cc: oops/s)
@@ -82,7 +82,7 @@ test.each([
   [['--pause'], 'needs the name of a stack'],
   [['--pause', '--check', 'shop'], 'exclude each other'],
   [['--prune', 'shop'], '--prune needs --repository'],
-  [['--retry', '--check', 'shop'], '--retry needs --resume'],
+  [['--retry', '--check', 'shop'], "--retry needs 'follow resume'"],
   [['--repository', URL, '--env', 'A', 'shop'], '--env needs KEY=VALUE'],
 ])('%j is a usage error', async (args, message) => {
   expect(await follow(...args)).toMatchObject({ code: 125, err: expect.stringContaining(message) })

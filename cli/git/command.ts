@@ -1,5 +1,8 @@
 /** Declares `tsswarm stack follow`. `actions.ts` does its work, and is loaded on demand. */
+
 import type { CommandSpec, FlagSpec } from '../command.ts'
+import { ACTION_FLAGS } from '../follow/action-commands.ts'
+import { inGroups } from '../help-groups.ts'
 import { FORMAT_FLAG, NO_TRUNC_FLAG } from '../text/list.ts'
 
 const SETTING_FLAGS: readonly FlagSpec[] = [
@@ -18,29 +21,30 @@ const SETTING_FLAGS: readonly FlagSpec[] = [
   { flags: '--prune', help: 'Remove services that are no longer in the Compose files' },
 ]
 
+const GROUPS = {
+  Repository: 'repository branch *-secret interval',
+  Deployment: 'file profile env* prune',
+}
+
 export const stackFollowCommand: CommandSpec = {
   name: 'follow',
-  summary: 'Deploy a stack from a Git branch, or show, pause, resume or check that',
+  summary: 'Deploy a stack from a Git branch, or list the stacks that follow one',
   args: '[stack...]',
-  flags: [
+  flags: inGroups(GROUPS, [
     { flags: '--repository <URL>', help: 'Follow this repository; replaces all earlier settings' },
     ...SETTING_FLAGS,
-    { flags: '--check', help: 'Look for a new commit now, and wait for its deployment' },
-    { flags: '--pause', help: 'Deploy no new commits' },
-    { flags: '--resume', help: 'Follow again with your rights, and check now' },
-    { flags: '--retry', help: 'With --resume: forget the commits that failed' },
+    ...ACTION_FLAGS,
     { flags: '--off', help: 'End the following, and leave the stack as it is' },
     { flags: '--commits', help: 'Show the settings, the last commits and the last output' },
-    { flags: '-d, --detach', help: 'With --repository, --check or --resume: do not wait' },
+    { flags: '-d, --detach', help: 'Do not wait for the deployment' },
     FORMAT_FLAG,
     NO_TRUNC_FLAG,
     { flags: '-q, --quiet', help: 'Only display names, and no progress' },
-  ],
+  ]),
   examples: [
     'tsswarm stack follow --repository https://github.com/acme/shop.git shop',
     'tsswarm stack follow',
-    'tsswarm stack follow --check shop',
-    'tsswarm stack follow --resume --retry shop',
+    'tsswarm stack follow run shop',
   ],
   run: async (invocation) => {
     const { runFollow } = await import('./actions.ts')

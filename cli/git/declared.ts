@@ -1,4 +1,4 @@
-/** Applies the key `x-tsswarm-follow` of a Compose file that a user has deployed. */
+/** Applies the key `x-tsswarm.follow` of a Compose file that a user has deployed. */
 import { isEqual } from '../../lib/equal.ts'
 import { at, compact, type Json, type JsonObject } from '../../lib/json/json.ts'
 import { DEFAULT_BRANCH_SETTINGS } from '../../rules/git-settings.ts'

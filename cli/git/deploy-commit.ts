@@ -3,7 +3,6 @@
  * the environment nor any other file of the manager on which this runs.
  */
 import { loadProject } from '../../lib/compose/project.ts'
-import { FOLLOW_KEY } from '../../lib/compose/schema.ts'
 import { at } from '../../lib/json/json.ts'
 import type { CommitOrder } from '../../rules/commit-order.ts'
 import type { Flags, Invocation } from '../command.ts'
@@ -22,8 +21,8 @@ export async function deployCommit(
   const request = { folder: root, files, profiles, variableFiles, environment }
   const project = loadProject({ ...request, name: stack, isStack: true }, read)
   for (const notice of project.notices) world.warn(`note: ${notice}`)
-  if (at(project.model, FOLLOW_KEY) !== undefined)
-    world.warn(`note: ${FOLLOW_KEY} has no effect in a commit`)
+  if (at(project.model, 'x-tsswarm', 'follow') !== undefined)
+    world.warn('note: x-tsswarm.follow has no effect in a commit')
   const has = (name: string): boolean => name === 'prune' && order.prune
   const flags: Flags = {
     has,

@@ -10,7 +10,7 @@ const pages = new Map(
 test('the program, each group and each command have a page', async () => {
   const names = (await loadAll()).flatMap(({ entry, isGroup, commands }) => [
     entry.name,
-    ...(isGroup ? commands.map((spec) => `${entry.name}-${spec.name}`) : []),
+    ...(isGroup ? commands.map((spec) => `${entry.name}-${spec.name.replace(' ', '-')}`) : []),
   ])
 
   expect([...pages.keys()].sort()).toEqual(
@@ -24,6 +24,7 @@ test('a page has usage, flags and examples, with escaped characters', () => {
   expect(page).toMatch(/^\.TH TSSWARM\\-SERVICE\\-LS 1 "" "tsswarm 1\.2\.3" "tsswarm"\n/)
   expect(page).toContain('.TP\n.B \\-q, \\-\\-quiet\nOnly display IDs\n')
   expect(page).toContain('\\-\\-format \\(aq{{.Name}}: {{.Replicas}}\\(aq\n')
+  expect(pages.get('tsswarm-service-create.1')).toContain('.SS Placement\n')
   for (const text of pages.values()) {
     expect(text).toMatch(/^[\n\x20-\x7e]+$/)
     expect(text).not.toMatch(/^'/m)

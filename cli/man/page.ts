@@ -29,7 +29,10 @@ function programPage(tree: readonly Loaded[], version: string): Page {
     ...['.SH SYNOPSIS', '.B tsswarm', escapeText('[options] <command>')],
     ...flagSection(flags),
     '.SH COMMANDS',
-    ...tree.flatMap(({ entry }) => itemOf(entry.name, entry.summary)),
+    ...listGroups(
+      tree.map(({ entry }) => entry),
+      (entry) => itemOf(entry.name, entry.summary),
+    ),
     ...seeAlso(tree.map(({ entry }) => `tsswarm-${entry.name}`)),
   ])
 }
@@ -40,13 +43,13 @@ function groupPage({ entry, commands }: Loaded, version: string): Page {
     ...nameSection(name, entry.summary),
     ...['.SH SYNOPSIS', `.B tsswarm ${entry.name}`, escapeText('<command>')],
     '.SH COMMANDS',
-    ...commands.flatMap((spec) => itemOf(spec.name, spec.summary)),
-    ...seeAlso(['tsswarm', ...commands.map((spec) => `${name}-${spec.name}`)]),
+    ...listGroups(commands, (spec) => itemOf(spec.name, spec.summary)),
+    ...seeAlso(['tsswarm', ...commands.map((spec) => `${name}-${spec.name.replace(' ', '-')}`)]),
   ])
 }
 
 function commandPage(path: readonly string[], spec: CommandSpec, version: string): Page {
-  const name = path.join('-')
+  const name = path.join('-').replace(' ', '-')
   return pageOf(name, version, [
     ...nameSection(name, spec.summary),
     ...['.SH SYNOPSIS', `.B ${escapeText(path.join(' '))}`, escapeText(`[options] ${spec.args}`)],
@@ -68,10 +71,21 @@ function nameSection(name: string, summary: string): readonly string[] {
 function flagSection(flags: readonly FlagSpec[]): readonly string[] {
   return [
     '.SH OPTIONS',
-    ...flags.flatMap(({ flags: spelling, help, isList }) =>
+    ...listGroups(flags, ({ flags: spelling, help, isList }) =>
       itemOf(spelling, isList ? `${help} (may be repeated)` : help),
     ),
   ]
+}
+
+function listGroups<T extends { readonly group?: string }>(
+  items: readonly T[],
+  format: (item: T) => readonly string[],
+): readonly string[] {
+  const groups = Map.groupBy(items, ({ group }) => group ?? 'General')
+  return [...groups].flatMap(([title, own]) => [
+    ...(groups.size > 1 ? [`.SS ${escapeText(title)}`] : []),
+    ...own.flatMap(format),
+  ])
 }
 
 function itemOf(name: string, text: string): readonly string[] {

@@ -57,7 +57,7 @@ test('a login is stored, used, explained and removed', async () => {
   const login = await run('registry login -u ci --password-stdin https://r.example/v2/')
   expect(login).toEqual({ code: 0, out: 'the swarm is logged in to r.example\n', err: '' })
   expect(listStored()).toEqual(['r.example  hunter2'])
-  await run('registry login --helper gcr --renew-every 30m --stack shop')
+  await run('registry login --helper gcr --renew-interval 30m --stack shop')
   await run(`service create -d --name web ${IMAGE}`)
 
   expect((await run('registry ls')).out.split('\n')).toEqual([
@@ -84,7 +84,7 @@ test('a login is stored, used, explained and removed', async () => {
 
 test.each([
   ['--helper gcr -u ci', '--helper and --username cannot be used together'],
-  ['-u ci --password-stdin --renew-every 1m', '--renew-every needs --helper'],
+  ['-u ci --password-stdin --renew-interval 1m', '--renew-interval needs --helper'],
   ['--password-secret key', '--password-secret needs --username'],
   ['-u ci --password-secret key --password-stdin', 'cannot be used together'],
   ['-u ci --password-stdin --stack=', '--stack is empty'],
@@ -123,7 +123,7 @@ test('a refused password stops a deployment, and a registry that is down does no
 
 test.each([
   [WITH_SECRET, 'hunter2'],
-  ['{ helper: gcr, renew_every: 1h }', 'token'],
+  ['{ helper: gcr, renew_interval: 1h }', 'token'],
 ])('%s is exported, and the dashboard’s route deploys that file', async (entry, password) => {
   await run('secret create key -')
   await deploy(newFile(entry, '{ external: true }'))

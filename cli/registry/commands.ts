@@ -43,7 +43,10 @@ export const registryCommands: readonly CommandSpec[] = [
         flags: '--helper <NAME>',
         help: 'Get tokens from the program docker-credential-NAME on the managers',
       },
-      { flags: '--renew-every <DURATION>', help: 'Time between runs of the helper (default 4m)' },
+      {
+        flags: '--renew-interval <DURATION>',
+        help: 'Time between runs of the helper (default 4m)',
+      },
       STACK_FLAG,
     ],
     examples: [
@@ -104,13 +107,13 @@ async function readBody(invocation: Invocation): Promise<JsonObject> {
     const other = others.find(flags.isGiven)
     if (other !== undefined) throw usageError(`--${flag} and --${other} cannot be used together`)
   }
-  const [Helper, every] = [flags.text('helper'), flags.text('renew-every')]
+  const [Helper, every] = [flags.text('helper'), flags.text('renew-interval')]
   if (Helper !== undefined) {
     refuseBeside('helper', ['username', 'password-secret', ...PASSWORD_FLAGS])
-    const RenewEvery = every === undefined ? undefined : parseDuration(every, 'renew-every')
+    const RenewEvery = every === undefined ? undefined : parseDuration(every, 'renew-interval')
     return compact({ Helper, RenewEvery })
   }
-  if (every !== undefined) throw usageError('--renew-every needs --helper')
+  if (every !== undefined) throw usageError('--renew-interval needs --helper')
   const PasswordSecret = flags.text('password-secret')
   if (PasswordSecret === undefined) {
     const { username, password } = await readLogin(invocation)

@@ -171,7 +171,7 @@ test('cert add refuses what a router could not serve', async () => {
   expect(await add(ca.certificatePem, ca.keyPem)).toContain('has no host')
 })
 
-test('route settings changes single settings, and keeps a key that it never shows', async () => {
+test('route update changes single settings, and keeps a key that it never shows', async () => {
   const settings = (...flags: readonly string[]) => swarm.run('route', 'settings', ...flags)
   await settings(
     '--acme-eab-id',

@@ -1,4 +1,4 @@
-/** `tsswarm route settings` shows and changes the settings of the routers and of ACME. */
+/** `tsswarm route update` shows and changes the settings of the routers and of ACME. */
 
 import { at, type Json, labelsAt, numberAt, setAt, textsAt } from '../../lib/json/json.ts'
 import { parseClients } from '../../rules/routes/route-options.ts'
@@ -126,9 +126,9 @@ const SETTINGS: readonly Setting[] = [
   },
 ]
 
-export const settingsCommand: CommandSpec = {
-  name: 'settings',
-  summary: 'Show or change the settings of routers and certificates; an empty value resets one',
+export const updateCommand: CommandSpec = {
+  name: 'update',
+  summary: 'Change the settings of routers and certificates; an empty value resets one',
   args: '',
   flags: [
     ...SETTINGS.map(({ name, value, help }) => ({
@@ -149,8 +149,8 @@ export const settingsCommand: CommandSpec = {
     { flags: '--middleware-rm <NAME>', help: 'Remove a middleware', isList: true },
   ],
   examples: [
-    'tsswarm route settings --acme-email ops@example.com --node-label edge',
-    'tsswarm route settings --middleware-add office=allow=192.0.2.0/24',
+    'tsswarm route update --acme-email ops@example.com --node-label edge',
+    'tsswarm route update --middleware-add office=allow=192.0.2.0/24',
   ],
   run: changeSettings,
 }

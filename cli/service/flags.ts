@@ -5,6 +5,7 @@
 
 import type { FlagSpec } from '../command.ts'
 import { DNS_FLAGS, healthFlags } from '../container/setting-flags.ts'
+import { inGroups } from '../help-groups.ts'
 import { SCHEDULE_FLAGS } from '../schedule/flags.ts'
 
 const PLAN_FLAG: FlagSpec = {
@@ -189,7 +190,23 @@ export const SETTING_FLAGS: readonly FlagSpec[] = [
   { flags: '--no-resolve-image', help: 'Do not pin the image to its current digest' },
 ]
 
-export const CREATE_FLAGS: readonly FlagSpec[] = [
+const GROUPS = {
+  Service: 'name mode replicas autoscale label* container-label*',
+  Image: 'image follow* with-registry-auth no-resolve-image',
+  Process: 'args entrypoint env* workdir tty interactive init stop-*',
+  'Routes and networks': 'route* publish* network* endpoint-mode host* dns*',
+  'Storage, secrets and configs': 'mount* secret* config* read-only storage-opt',
+  Resources: 'limit-* reserve-* memory-* oom-* cpuset-* shm-size generic-* ulimit* device*',
+  Placement: 'constraint* placement-* affinity* anti-* replicas-max-per-node rebalance',
+  'Health and restarts': 'health-* no-healthcheck restart-* disconnect-*',
+  Updates: 'force update-* max-unavailable canary promote*',
+  Rollbacks: 'rollback*',
+  Jobs: 'max-concurrent schedule* timezone',
+  Security: 'user group* cap-* security-opt privileged pid ipc sysctl*',
+  Logs: 'log-*',
+}
+
+export const CREATE_FLAGS: readonly FlagSpec[] = inGroups(GROUPS, [
   { flags: '--name <NAME>', help: 'Service name (default: a random name)' },
   {
     flags: '--mode <MODE>',
@@ -268,9 +285,9 @@ export const CREATE_FLAGS: readonly FlagSpec[] = [
   ENDPOINT_MODE_FLAG,
   PLAN_FLAG,
   ...WAIT_FLAGS,
-]
+])
 
-export const UPDATE_FLAGS: readonly FlagSpec[] = [
+export const UPDATE_FLAGS: readonly FlagSpec[] = inGroups(GROUPS, [
   { flags: '--image <IMAGE>', help: 'Image to run' },
   { flags: '--args <ARGS>', help: "Arguments for the container's command" },
   { flags: '--force', help: 'Restart all tasks even if nothing changed' },
@@ -360,7 +377,7 @@ export const UPDATE_FLAGS: readonly FlagSpec[] = [
   },
   PLAN_FLAG,
   ...WAIT_FLAGS,
-]
+])
 
 export const REFUSED: Readonly<Record<string, string>> = {
   'credential-spec': 'it only applies to Windows',

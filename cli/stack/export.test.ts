@@ -67,10 +67,17 @@ test('deploying an exported stack changes nothing', async () => {
     expect(exported.out).toContain('PRICE: 5$$')
     expect(again.out).toBe('stack shop: nothing has changed, revision 1\n')
 
-    // Compose has no equivalent of `--rebalance`, so the export prints a note about it.
-    await swarm.run('service', 'update', '--detach', '--rebalance', 'shop_plain')
+    // Compose has no equivalent of a port's interface, so the export prints a note about it.
+    await swarm.run(
+      'service',
+      'update',
+      '--detach',
+      '--publish-add',
+      'target=81,published=8181,interface=eth0',
+      'shop_plain',
+    )
     const { err } = await swarm.run('stack', 'export', 'shop')
-    expect(err).toMatch(/service shop_plain completely: .*Placement\.Rebalance/)
+    expect(err).toMatch(/service shop_plain completely: .*Ports/)
   } finally {
     await swarm.close()
     rmSync(folder, { recursive: true })

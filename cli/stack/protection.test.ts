@@ -222,7 +222,7 @@ test('a service whose volume has one writer gets no canary', async () => {
 
 test('the newer settings wait until all managers are upgraded', async () => {
   swarm = await StackSwarm.start({ clusterVersion: 4, files: { key: 'a' } })
-  const backups = ['check_every: 0', 'timeout: 1h', 'exclude: [a]', 'timezone: UTC']
+  const backups = ['check_interval: 0', 'timeout: 1h', 'exclude: [a]', 'timezone: UTC']
 
   for (const keys of [
     'single_writer: false',

@@ -19,7 +19,7 @@ describe('x-tsswarm on a volume', () => {
   const ALL = `snapshots: true, size: 2g, standbys: 1, interval: 5s, max_loss: 30s, keep_old: 0s, single_writer: true,
       backup: { to: "s3:host/bucket", password_secret: key, credentials_secret: login, every: 1d,
         at: 03:30, keep: { last: 1, daily: 2, weekly: 3, monthly: 4 }, command: dump -f /d/all, service: db,
-        timezone: Europe/Berlin, timeout: 2h, exclude: [tmp], check_every: 0 }`
+        timezone: Europe/Berlin, timeout: 2h, exclude: [tmp], check_interval: 0 }`
 
   test('reaches the service, its hook and the volume, and comes back in an export', async () => {
     swarm = await StackSwarm.start({ files: { key: 'a' } })
@@ -105,7 +105,7 @@ describe('x-tsswarm on a volume', () => {
       'unknown time zone "Mars/Base"',
     ],
     [`backup: { ${BACKUP}, timezone: UTC }`, 'a time zone needs a schedule'],
-    [`backup: { ${BACKUP}, check_every: 1s }`, 'the time between checks must be at least'],
+    [`backup: { ${BACKUP}, check_interval: 1s }`, 'the time between checks must be at least'],
     [`backup: { ${BACKUP}, exclude: [" "] }`, 'is empty or has a control character'],
     ['standbys: 9', 'volumes.data: standbys must be at most 4'],
   ])('refuses %s', async (settings, message) => {

@@ -15,7 +15,7 @@ describe('units', () => {
     expect(parseDuration(text, 'x')).toBe(nanoseconds)
   })
 
-  test.each(['', '5', '-5s', '5 s', 's', '1d', '1m30'])('parseDuration() refuses "%s"', (text) => {
+  test.each(['', '5', '-5s', '5 s', 's', '1y', '1m30'])('parseDuration() refuses "%s"', (text) => {
     expect(() => parseDuration(text, 'restart-delay')).toThrow(/"--restart-delay"/)
   })
 

@@ -1,5 +1,5 @@
 /**
- * Parses quantities in Docker's formats: Go-style durations (`1m30s`), sizes in powers of 1024
+ * Parses quantities in Docker's formats: durations (`1m30s`, `7d`), sizes in powers of 1024
  * (`512m`, `1.5GiB`) and CPU counts (`0.5`). An invalid string causes a usage error that names the
  * flag.
  */

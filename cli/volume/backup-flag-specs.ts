@@ -4,7 +4,7 @@ import type { FlagSpec } from '../command.ts'
 export const SCHEDULE_FLAGS: readonly FlagSpec[] = [
   { flags: '--timezone <ZONE>', help: 'Zone of that time, such as Europe/Berlin (default UTC)' },
   {
-    flags: '--check-every <DURATION>',
+    flags: '--check-interval <DURATION>',
     help: 'Time between trial restores (default 7d, 0 for none)',
   },
 ]

@@ -1,5 +1,5 @@
 /** Reads the flags that say where and when a backup is stored, and how it gets a consistent copy. */
-import { DAY_UNITS, findDuration } from '../../lib/amount.ts'
+import { findDuration } from '../../lib/amount.ts'
 import { MILLISECOND_NS, MINUTE_MS } from '../../lib/clock.ts'
 import {
   compact,
@@ -85,13 +85,13 @@ export function withSchedule(
       Monthly: readFlag(flags, 'keep-monthly', parseCount),
     }),
   }
-  const every = readFlag(flags, names.every, parseLongDuration) ?? stored['Every']
+  const every = readFlag(flags, names.every, parseBoundedDuration) ?? stored['Every']
   return {
     ...stored,
     Every: every,
     At: readFlag(flags, names.at, parseTimeOfDay) ?? (every ? stored['At'] : undefined),
     Timezone: (flags.text('timezone') ?? (every ? stored['Timezone'] : '')) || undefined,
-    CheckEvery: readFlag(flags, 'check-every', parseLongDuration) ?? stored['CheckEvery'],
+    CheckEvery: readFlag(flags, 'check-interval', parseBoundedDuration) ?? stored['CheckEvery'],
     Keep: Object.values(keep).some(Boolean) ? keep : undefined,
   }
 }
@@ -102,7 +102,7 @@ export function readLimits(
   { timeout, exclude }: { readonly timeout: string; readonly exclude?: string },
 ): JsonObject {
   return compact({
-    Timeout: readFlag(flags, timeout, parseLongDuration),
+    Timeout: readFlag(flags, timeout, parseBoundedDuration),
     Exclude: exclude && flags.isGiven(exclude) ? flags.list(exclude).filter(Boolean) : undefined,
   })
 }
@@ -116,8 +116,8 @@ export function readFlag(
   return text === undefined ? undefined : parse(text, flag)
 }
 
-export function parseLongDuration(text: string, flag: string): number {
-  const nanoseconds = findDuration(text, DAY_UNITS)
+export function parseBoundedDuration(text: string, flag: string): number {
+  const nanoseconds = findDuration(text)
   if (nanoseconds !== undefined && Number.isSafeInteger(nanoseconds)) return nanoseconds
   throw usageError(
     `invalid argument "${text}" for "--${flag}": must be a duration like 30s, 12h or 7d, of at most 100 days`,

@@ -21,7 +21,7 @@ export async function backUp(given: Invocation): Promise<void> {
   const destination = readDestination(flags, 'to', own['Destination'])
   if (destination === undefined)
     throw usageError(
-      `volume ${name} has no destination for backups: name one with --to, or store one with 'tsswarm volume set ${name} --backup-to REPOSITORY --password-secret SECRET'`,
+      `volume ${name} has no destination for backups: name one with --to, or store one with 'tsswarm volume update ${name} --backup-to REPOSITORY --password-secret SECRET'`,
     )
   // The retention must not delete backups in another repository.
   const isOwn = destination['Repository'] === at(own, 'Destination', 'Repository')

@@ -1,4 +1,4 @@
-/** `volume set` changes the settings that its flags name, and drops those that depend on them. */
+/** `volume update` changes the settings that its flags name, and drops those that depend on them. */
 import {
   at,
   compact,
@@ -15,7 +15,7 @@ import { parseBytes, parseCount } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
 import {
   KEEP_NAMES,
-  parseLongDuration,
+  parseBoundedDuration,
   readDestination,
   readFlag,
   readLimits,
@@ -26,8 +26,8 @@ import { findVolume, sendChange } from './calls.ts'
 
 const METHOD_FLAGS = { command: 'backup-command', service: 'backup-service', stop: 'backup-stop' }
 const BACKUP_FLAGS = [
-  ...['backup-to', 'password-secret', 'credentials-secret', 'backup-every', 'backup-at'],
-  ...['timezone', 'check-every', 'backup-timeout', 'backup-exclude'],
+  ...['backup-to', 'password-secret', 'credentials-secret', 'backup-interval', 'backup-at'],
+  ...['timezone', 'check-interval', 'backup-timeout', 'backup-exclude'],
   ...[...KEEP_NAMES, ...Object.values(METHOD_FLAGS)],
 ]
 const OTHER_FLAGS = [
@@ -68,9 +68,9 @@ function editSettings(stored: JsonObject, flags: Flags): JsonObject {
     Snapshots: flags.choice('snapshots'),
     Size: readFlag(flags, 'size', parseBytes),
     Standbys: readFlag(flags, 'standbys', parseCount),
-    Interval: readFlag(flags, 'interval', parseLongDuration),
-    MaxLoss: readFlag(flags, 'max-loss', parseLongDuration),
-    KeepOld: readFlag(flags, 'keep-old', parseLongDuration),
+    Interval: readFlag(flags, 'interval', parseBoundedDuration),
+    MaxLoss: readFlag(flags, 'max-loss', parseBoundedDuration),
+    KeepOld: readFlag(flags, 'keep-old', parseBoundedDuration),
   })
   const { Snapshots, Standbys } = { ...stored, ...named }
   return compact({
@@ -91,7 +91,7 @@ function editBackup(stored: JsonObject, flags: Flags): JsonObject | undefined {
   if (destination === undefined && first !== undefined)
     throw usageError(`--${first} needs a destination for backups: add --backup-to`)
   if (destination === undefined) return undefined
-  const scheduled = withSchedule(stored, flags, { every: 'backup-every', at: 'backup-at' })
+  const scheduled = withSchedule(stored, flags, { every: 'backup-interval', at: 'backup-at' })
   return {
     ...withMethod(scheduled, flags, METHOD_FLAGS),
     ...readLimits(flags, { timeout: 'backup-timeout', exclude: 'backup-exclude' }),

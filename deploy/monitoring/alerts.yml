@@ -144,7 +144,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Volume {{ $labels.volume }} is {{ $value | humanizePercentage }} full.
-          description: Run "tsswarm volume set {{ $labels.volume }} --size SIZE".
+          description: Run "tsswarm volume update {{ $labels.volume }} --size SIZE".
 
       - alert: TsswarmStandbyMissing
         expr: >-

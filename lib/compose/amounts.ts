@@ -3,15 +3,14 @@
  * return undefined for invalid text. The caller creates the error, because it knows the location in
  * the file.
  */
-import { DURATION_UNITS, findDuration, SIZE_UNITS } from '../amount.ts'
+import { findDuration, SIZE_UNITS } from '../amount.ts'
 
-const UNITS = { ...DURATION_UNITS, d: 86_400e9, w: 604_800e9 }
 /** Matches a size such as `1.5gb`. The digits are limited, so that long input cannot be slow. */
 const SIZE = /^(\d{1,20}(?:\.\d{0,20})?|\.\d{1,20}) ?([kmgtp]?)(?:(?<=[kmgtp])i?b|b)?$/i
 
 /** Parses a duration such as `1m30s`, `1.5h` or `2d` and returns nanoseconds. */
 export function findNanoseconds(text: string): number | undefined {
-  const nanoseconds = findDuration(text.replace(/^[-+]/, ''), UNITS)
+  const nanoseconds = findDuration(text.replace(/^[-+]/, ''))
   return nanoseconds !== undefined && text.startsWith('-') ? -nanoseconds : nanoseconds
 }
 

@@ -3,9 +3,11 @@
  * and its `include` and `extends` keys are resolved. The result is then merged with the preceding
  * files.
  */
+
 import type { Budget } from './budget.ts'
 import { addDefaults, toLongForms } from './canonical.ts'
 import { extendServices } from './extend.ts'
+import { renameFormerKeys } from './former-keys.ts'
 import { folderOf } from './host-path.ts'
 import { addIncludes } from './include.ts'
 import { interpolate } from './interpolate.ts'
@@ -56,7 +58,8 @@ export function loadFiles(files: Files, loading: LoadContext): MapNode {
 function addFile(before: MapNode, path: string, files: Files, loading: LoadContext): MapNode {
   let project = before
   for (const document of readDocuments(path, loading)) {
-    const file = expectMap(interpolate(document, newSubstitution(files.environment, loading)))
+    const written = expectMap(interpolate(document, newSubstitution(files.environment, loading)))
+    const file = expectMap(renameFormerKeys(written, loading.notices))
     if (loading.isSelfContained) checkSelfContained(file)
     const including = { ...files, includedBy: [...files.includedBy, path] }
     const whole = addIncludes(file, including, loading, (included) => loadFiles(included, loading))

@@ -30,7 +30,7 @@ import {
 import { normalizeProject } from './normalize.ts'
 import { type FileReader, type LoadContext, newSubstitution, readDocuments } from './read-file.ts'
 import type { Environment } from './resolve-environment.ts'
-import { FOLLOW_KEY, PROJECT_SHAPE, REGISTRIES_KEY } from './schema.ts'
+import { PROJECT_SHAPE } from './schema.ts'
 import { addServiceFiles } from './service-files.ts'
 
 export type ProjectRequest = {
@@ -285,7 +285,7 @@ function buildModel(project: Source, loading: LoadContext): Project {
     ]),
   )
   const extensions = [...entriesOf(source)].filter(
-    ([key]) => key.startsWith('x-') && key !== FOLLOW_KEY && key !== REGISTRIES_KEY,
+    ([key]) => key.startsWith('x-') && key !== 'x-tsswarm',
   )
   const model = {
     ...withoutUnused({ ...printed, services: complete }),
@@ -323,7 +323,7 @@ function withoutUnused(model: JsonObject): JsonObject {
       const secret = at(model, 'volumes', name, 'x-tsswarm', 'backup', key)
       if (secret !== undefined) use('secrets', secret)
     }
-  for (const [, login] of entriesAt(model, REGISTRIES_KEY))
+  for (const [, login] of entriesAt(model, 'x-tsswarm', 'registries'))
     use('secrets', at(login, 'password_secret'))
   const kept = Object.entries(model).map(([section, value]) => {
     if (!['networks', 'volumes', 'secrets', 'configs', 'models'].includes(section))

@@ -318,10 +318,16 @@ const extensionKeys = object(
         { isClosed: true, required: ['version'] },
       ),
     }),
+    max_concurrent: integer({ min: 1 }),
     max_unavailable: number({ types: ['integer'], min: 1 }),
     notify: text({ oneOf: ['all', 'failures'] }),
     placement: object(
-      { strategy: text({ oneOf: ['spread', 'binpack'] }), affinity: texts, anti_affinity: texts },
+      {
+        strategy: text({ oneOf: ['spread', 'binpack'] }),
+        affinity: texts,
+        anti_affinity: texts,
+        rebalance: flag(),
+      },
       { isClosed: true },
     ),
     preserve_source: flag({ types: ['boolean'] }),
@@ -351,7 +357,7 @@ const backupKeys = object(
     to: text(),
     password_secret: text(),
     credentials_secret: text(),
-    every: durationOrZero,
+    interval: durationOrZero,
     at: timeOfDay,
     keep: orFalse(
       object({ last: copies, daily: copies, weekly: copies, monthly: copies }, { isClosed: true }),
@@ -362,7 +368,7 @@ const backupKeys = object(
     timezone: text(),
     timeout: durationOrZero,
     exclude: keepEmpty(texts, []),
-    check_every: durationOrZero,
+    check_interval: durationOrZero,
   },
   { required: ['to', 'password_secret'], isClosed: true },
 )
@@ -566,9 +572,6 @@ export const INCLUDE_SHAPE: Shape = list(
   }),
 )
 
-/** The top-level key with the branch that a stack follows. */
-export const FOLLOW_KEY = 'x-tsswarm-follow'
-
 const following = object(
   {
     repository: text(),
@@ -585,12 +588,9 @@ const following = object(
   { isClosed: true, required: ['repository'] },
 )
 
-/** The top-level key with a stack's logins. */
-export const REGISTRIES_KEY = 'x-tsswarm-registries'
-
 const registries = mapOf(
   object(
-    { username: text(), password_secret: text(), helper: text(), renew_every: duration() },
+    { username: text(), password_secret: text(), helper: text(), renew_interval: duration() },
     { isClosed: true },
   ),
   { names: /^./ },
@@ -600,8 +600,7 @@ export const PROJECT_SHAPE: Shape = object({
   version: hidden(text()),
   name: text(),
   include: hidden(INCLUDE_SHAPE),
-  [REGISTRIES_KEY]: registries,
-  [FOLLOW_KEY]: following,
+  'x-tsswarm': object({ follow: following, registries }, { isClosed: true }),
   services: withDefault(mapOf(object(SERVICE_KEYS), { keepsEmpty: true })),
   networks: mapOf(optional(network)),
   volumes: mapOf(

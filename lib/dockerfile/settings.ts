@@ -3,7 +3,7 @@
  * The settings are stored in the `config` field of the image's JSON. `docker build`, `docker commit
  * --change` and `docker import --change` all use these rules.
  */
-import { findDuration } from '../amount.ts'
+import { findDuration, GO_UNITS } from '../amount.ts'
 import { SECOND_NS } from '../clock.ts'
 import { DEFAULT_SHELL } from '../docker/defaults.ts'
 import { refusal } from '../errors.ts'
@@ -248,7 +248,7 @@ function parseHealthcheck({ flags, text }: Instruction): JsonObject {
 }
 
 function parseNanoseconds(flag: string, text: string): number {
-  const nanoseconds = findDuration(text)
+  const nanoseconds = findDuration(text, GO_UNITS)
   if (nanoseconds === undefined)
     throw refusal(`HEALTHCHECK: --${flag}: "${text}" is not a duration like 30s`)
   if (nanoseconds !== 0 && nanoseconds < SECOND_NS / 1_000)

@@ -2,8 +2,7 @@
  * Writes a Compose file for the objects of a running stack, no matter which client deployed it.
  * This is the inverse of `map-project.ts`.
  */
-import { formatModel } from '../compose/format-model.ts'
-import { FOLLOW_KEY, REGISTRIES_KEY } from '../compose/schema.ts'
+
 import { STACK_LABEL } from '../docker/labels.ts'
 import { PROJECT_NAME } from '../docker/names.ts'
 import { at, compact, type Json, type JsonObject, listAt, objectAt, textAt } from '../json/json.ts'
@@ -11,6 +10,7 @@ import type { VolumeSections } from './export-mounts.ts'
 import { stripStack } from './export-names.ts'
 import { exportService } from './export-service.ts'
 import { exportVolumeSettings, listBackupSecrets } from './export-volumes.ts'
+import { formatModel } from './format-model.ts'
 import { exportFollowing } from './map-following.ts'
 import { exportLogins } from './map-logins.ts'
 import { unlessEmpty } from './mapping.ts'
@@ -20,8 +20,7 @@ import { unlessEmpty } from './mapping.ts'
  * logins. `following` has the settings of the branch that it follows.
  */
 export function exportProject(stack: string, objects: Json, following?: Json): string {
-  const model = compact({ ...toModel(stack, objects), [FOLLOW_KEY]: exportFollowing(following) })
-  return `${formatModel(model, 'yaml')}\n`
+  return `${formatModel(toModel(stack, objects, following), 'yaml')}\n`
 }
 
 /**
@@ -48,7 +47,7 @@ function onlyMarksExternal(change: Json): boolean {
   return fields.length > 0 && fields.every(isMark)
 }
 
-function toModel(stack: string, objects: Json): JsonObject {
+function toModel(stack: string, objects: Json, following: Json): JsonObject {
   const services = listAt(objects, 'Services').map((service) => at(service, 'Spec'))
   const volumes: VolumeSections = new Map()
   const serviceNames = new Set(services.map((spec) => textAt(spec, 'Name')))
@@ -99,6 +98,7 @@ function toModel(stack: string, objects: Json): JsonObject {
     })
     return unlessEmpty(Object.fromEntries(entries))
   }
+  const registries = unlessEmpty(exportLogins(logins, keyOf))
   return compact({
     name: PROJECT_NAME.test(stack) ? stack : undefined,
     services: Object.fromEntries(named),
@@ -108,7 +108,7 @@ function toModel(stack: string, objects: Json): JsonObject {
     // as external.
     secrets: section(secrets, [], () => undefined),
     configs: section(used('Config'), listAt(objects, 'Configs'), exportConfig),
-    [REGISTRIES_KEY]: unlessEmpty(exportLogins(logins, keyOf)),
+    'x-tsswarm': unlessEmpty(compact({ follow: exportFollowing(following), registries })),
   })
 }
 

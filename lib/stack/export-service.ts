@@ -323,7 +323,9 @@ function exportExtensions(spec: Json, { stack }: Names): JsonObject {
       .map((affinity) => stripStack(textAt(affinity, 'Service'), stack))
   const disconnect = at(spec, 'TaskTemplate', 'Disconnect')
   const ports = listAt(spec, 'EndpointSpec', 'Ports')
+  const { MaxConcurrent, TotalCompletions } = objectAt(spec, 'Mode', 'ReplicatedJob')
   return compact({
+    max_concurrent: (MaxConcurrent !== TotalCompletions && MaxConcurrent) || undefined,
     schedule: exportSchedule(at(spec, 'Schedule')),
     max_unavailable: at(spec, 'DisruptionBudget', 'MaxUnavailable'),
     preserve_source: ports.some((port) => at(port, 'PreserveSource') === true) || undefined,
@@ -340,6 +342,7 @@ function exportExtensions(spec: Json, { stack }: Names): JsonObject {
         strategy: at(spec, ...PLACEMENT, 'Strategy'),
         affinity: unlessEmpty(namesOf(false)),
         anti_affinity: unlessEmpty(namesOf(true)),
+        rebalance: at(spec, ...PLACEMENT, 'Rebalance'),
       }),
     ),
   })

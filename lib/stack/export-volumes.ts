@@ -42,7 +42,7 @@ function exportBackup(backup: Json, { stack, services, keyOf }: Names): Json {
     to: at(backup, 'Destination', 'Repository'),
     password_secret: secretOf('PasswordSecret'),
     credentials_secret: secretOf('CredentialsSecret'),
-    every: exportDuration(at(backup, 'Every')),
+    interval: exportDuration(at(backup, 'Every')),
     at: at(backup, 'At') === undefined ? undefined : time.join(':'),
     keep:
       at(backup, 'Keep') &&
@@ -61,7 +61,7 @@ function exportBackup(backup: Json, { stack, services, keyOf }: Names): Json {
     timezone: at(backup, 'Timezone'),
     timeout: exportDuration(at(backup, 'Timeout')),
     exclude: at(backup, 'Exclude'),
-    check_every: exportDuration(at(backup, 'CheckEvery')),
+    check_interval: exportDuration(at(backup, 'CheckEvery')),
   })
 }
 

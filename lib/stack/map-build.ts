@@ -5,7 +5,6 @@
  */
 
 import { isAbsolute } from '../compose/host-path.ts'
-import { REGISTRIES_KEY } from '../compose/schema.ts'
 import { formatReference, parseReference } from '../docker/image-reference.ts'
 import { BUILDKIT_HINT } from '../dockerfile/needs-buildkit.ts'
 import { isEqual } from '../equal.ts'
@@ -104,7 +103,7 @@ export function listBuildOnlySecrets(model: Json): ReadonlySet<string> {
     ),
   )
   const stored = new Set([...sourcesAt('secrets'), ...ofBackups])
-  const ofLogins = Object.values(objectAt(model, REGISTRIES_KEY)).map((login) =>
+  const ofLogins = Object.values(objectAt(model, 'x-tsswarm', 'registries')).map((login) =>
     textAt(login, 'password_secret'),
   )
   return new Set([...sourcesAt('build', 'secrets'), ...ofLogins].filter((key) => !stored.has(key)))

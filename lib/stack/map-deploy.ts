@@ -52,10 +52,13 @@ export function modeOf(context: ServiceContext): JsonObject {
   const key = at(service, 'scale') === undefined ? ['deploy', 'replicas'] : ['scale']
   const replicas = at(service, ...key)
   const count = replicas === undefined ? 1 : Number(replicas)
+  const concurrent = at(service, 'x-tsswarm', 'max_concurrent')
+  if (concurrent !== undefined && mode !== 'replicated-job')
+    throw refuse(context, ['x-tsswarm', 'max_concurrent'], 'it needs the mode replicated-job')
   if (mode === 'replicated')
     return { Replicated: replicas === undefined ? {} : { Replicas: count } }
   if (mode === 'replicated-job')
-    return { ReplicatedJob: { MaxConcurrent: count, TotalCompletions: count } }
+    return { ReplicatedJob: { MaxConcurrent: concurrent ?? count, TotalCompletions: count } }
   if (mode !== 'global' && mode !== 'global-job')
     throw refuse(
       context,

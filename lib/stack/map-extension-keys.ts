@@ -30,6 +30,7 @@ export const mapExtensionKeys: Rule = (value, context) => {
     [['DisruptionBudget'], unavailable === undefined ? undefined : { MaxUnavailable: unavailable }],
     [['TaskTemplate', 'Disconnect'], unlessEmpty(disconnect)],
     [[...PLACEMENT, 'Strategy'], at(value, 'placement', 'strategy')],
+    [[...PLACEMENT, 'Rebalance'], at(value, 'placement', 'rebalance')],
     [[...PLACEMENT, 'Affinities'], unlessEmpty(affinities)],
     [['TaskTemplate', 'RestartPolicy', 'MaxDelay'], nanoseconds(at(value, 'restart_max_delay'))],
   ]

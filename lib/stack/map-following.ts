@@ -1,8 +1,7 @@
 /**
- * Converts the top-level key `x-tsswarm-follow` of a Compose file to the settings with which a stack
+ * Converts the top-level key `x-tsswarm.follow` of a Compose file to the settings with which a stack
  * follows a branch, and back (docs/deploy-from-git.md).
  */
-import { FOLLOW_KEY } from '../compose/schema.ts'
 import { at, compact, type Json, type JsonObject } from '../json/json.ts'
 import { nanoseconds } from './mapping.ts'
 
@@ -20,7 +19,7 @@ const FIELDS = Object.entries({
 
 /** Returns the settings in the format of the API, or undefined if the project has none. */
 export function mapFollowing(model: Json): JsonObject | undefined {
-  const given = at(model, FOLLOW_KEY)
+  const given = at(model, 'x-tsswarm', 'follow')
   if (given === undefined) return undefined
   const fields = FIELDS.map(([key, field]) => [field, at(given, key)])
   return compact({ ...Object.fromEntries(fields), Interval: nanoseconds(at(given, 'interval')) })

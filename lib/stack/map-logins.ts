@@ -1,9 +1,8 @@
 /**
- * Converts the top-level key `x-tsswarm-registries` of a Compose file to a stack's logins, and back
+ * Converts the top-level key `x-tsswarm.registries` of a Compose file to a stack's logins, and back
  * (docs/registries.md). Logins are stored before the deployment, which needs them for its images.
  */
 import { formatDuration } from '../amount.ts'
-import { REGISTRIES_KEY } from '../compose/schema.ts'
 import { parseRegistry } from '../docker/image-reference.ts'
 import { parsePassword } from '../docker/registry-auth.ts'
 import { messageOf, type SwarmError } from '../errors.ts'
@@ -28,7 +27,7 @@ export type StackLogin = {
 }
 
 export function listLogins(context: StackContext): readonly StackLogin[] {
-  const entries = Object.entries(objectAt(context.project.model, REGISTRIES_KEY))
+  const entries = Object.entries(objectAt(context.project.model, 'x-tsswarm', 'registries'))
   return entries.flatMap(([key, entry]) => {
     // A helper would give the manager's own credentials to a registry that a commit has chosen.
     if (context.repository === undefined || at(entry, 'helper') === undefined)
@@ -44,20 +43,22 @@ export function listLogins(context: StackContext): readonly StackLogin[] {
 
 function mapLogin(key: string, entry: Json, context: StackContext): StackLogin {
   const refuse = (reason: string): SwarmError =>
-    context.project.refuse([REGISTRIES_KEY, key], reason)
+    context.project.refuse(['x-tsswarm', 'registries', key], reason)
   let registry: string
   try {
     registry = parseRegistry(key)
   } catch (error) {
     throw refuse(messageOf(error))
   }
-  const { username: Username, password_secret, helper: Helper, renew_every } = objectAt(entry)
+  const { username: Username, password_secret, helper: Helper, renew_interval } = objectAt(entry)
   if (Helper !== undefined && (Username ?? password_secret) === undefined) {
-    const body = compact({ Helper, RenewEvery: nanoseconds(renew_every) })
+    const body = compact({ Helper, RenewEvery: nanoseconds(renew_interval) })
     return { registry, refuse, readBody: () => body }
   }
-  if (Username === undefined || password_secret === undefined || (Helper ?? renew_every))
-    throw refuse('write either username and password_secret, or helper and optionally renew_every')
+  if (Username === undefined || password_secret === undefined || (Helper ?? renew_interval))
+    throw refuse(
+      'write either username and password_secret, or helper and optionally renew_interval',
+    )
   const name = textAt(entry, 'password_secret')
   const secret = at(context.project.model, 'secrets', name)
   if (secret === undefined) throw refuse(`"${name}" is not defined in secrets`)
@@ -79,7 +80,7 @@ export function exportLogins(logins: readonly Json[], keyOf: (name: string) => s
         }
       : {
           helper: textAt(login, 'Helper'),
-          renew_every: formatDuration(numberAt(login, 'RenewEvery')),
+          renew_interval: formatDuration(numberAt(login, 'RenewEvery')),
         },
   ])
   return Object.fromEntries(entries)

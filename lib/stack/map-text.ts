@@ -5,7 +5,6 @@
  */
 import { Budget } from '../compose/budget.ts'
 import { loadText } from '../compose/project.ts'
-import { FOLLOW_KEY } from '../compose/schema.ts'
 import type { JsonObject } from '../json/json.ts'
 import { objectAt } from '../json/json.ts'
 import { checkStackCounts } from './counts.ts'
@@ -39,7 +38,11 @@ export function mapText(stack: string, text: string, budget: Budget = new Budget
   checkStackCounts((kind) => Object.keys(objectAt(project.model, kind)).length)
   const notes: Notes = new Map()
   if (mapFollowing(project.model) !== undefined)
-    note({ notes, name: stack }, FOLLOW_KEY, 'has no effect here: use "tsswarm stack follow"')
+    note(
+      { notes, name: stack },
+      'x-tsswarm.follow',
+      'has no effect here: use "tsswarm stack follow"',
+    )
   const context = { project, stack, notes, read: () => undefined }
   const { Services, ...others } = mapProject(context)
   return {

@@ -91,7 +91,7 @@ function mapBackup(key: string, backup: Json, context: StackContext): Json {
       PasswordSecret: secretOf('password_secret'),
       CredentialsSecret: secretOf('credentials_secret'),
     }),
-    Every: nanoseconds(at(backup, 'every')),
+    Every: nanoseconds(at(backup, 'interval')),
     At: time === '' ? undefined : nanoseconds(`${time.replace(':', 'h')}m`),
     Keep:
       at(backup, 'keep') &&
@@ -107,6 +107,6 @@ function mapBackup(key: string, backup: Json, context: StackContext): Json {
     Timezone: at(backup, 'timezone'),
     Timeout: nanoseconds(at(backup, 'timeout')),
     Exclude: at(backup, 'exclude'),
-    CheckEvery: nanoseconds(at(backup, 'check_every')),
+    CheckEvery: nanoseconds(at(backup, 'check_interval')),
   })
 }

@@ -117,17 +117,18 @@ function forDestination(
 function request(schedule: BackupSchedule, { random }: HandlerContext): BackupSchedule {
   const refuse = (message: string): Error => refusal(message, 'failed-precondition')
   if (schedule.settings === undefined)
-    throw refuse("the swarm has no destination for backups: set one with 'tsswarm backup schedule'")
+    throw refuse(
+      "the swarm has no destination for backups: set one with 'tsswarm backup update --to REPOSITORY'",
+    )
   if (schedule.isPaused)
     throw refuse(
-      "the backups are paused, because this swarm was restored: if it replaces the original, run 'tsswarm backup schedule --resume'",
+      "the backups are paused, because this swarm was restored: if it replaces the original, run 'tsswarm backup resume'",
     )
   // A backup that is under way may lack the user's latest changes, so it is no answer. The first
   // one of a schedule gives way, because scripts ask for a backup right after they have set one.
   const givesWay = schedule.run?.isRequested === false && isFirstBackupDue(toScheduled(schedule))
   const other = givesWay ? undefined : schedule.run
-  if (other?.nodeId)
-    throw refuse("a backup of the swarm is under way: see 'tsswarm backup schedule'")
+  if (other?.nodeId) throw refuse("a backup of the swarm is under way: see 'tsswarm backup status'")
   const run = other ?? { ...emptyBackupRun, id: newId(random), isRequested: true }
   return { ...schedule, run }
 }

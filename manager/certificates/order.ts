@@ -24,7 +24,7 @@ const PROPAGATION_MAX_MS = 10 * MINUTE_MS
 /** How long the authority may refuse the calls of an open order before the order is given up. */
 const REFUSED_MAX_MS = 30 * SECOND_MS
 const NO_HOOK = newProblem(
-  'a wildcard needs a DNS hook ("tsswarm route settings --acme-dns-hook"), or your own certificate ("tsswarm cert add")',
+  'a wildcard needs a DNS hook ("tsswarm route update --acme-dns-hook"), or your own certificate ("tsswarm cert add")',
   false,
 )
 

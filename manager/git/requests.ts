@@ -77,7 +77,7 @@ function act(
     case 'check':
       if (following.pause === 'none') return requestCheck(branch)
       throw refusal(
-        `the following of stack ${stack} is paused: run 'tsswarm stack follow --resume ${stack}'`,
+        `the following of stack ${stack} is paused: run 'tsswarm stack follow resume ${stack}'`,
         'failed-precondition',
       )
     case 'pause':

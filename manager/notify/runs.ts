@@ -122,7 +122,7 @@ function ofSwarm(view: View): Series {
     run?.result ? toBackupRun({ ...run, ...run.result }) : [],
   )
   const subject = 'the backup of the swarm'
-  return { id: 'backup/swarm', kind: 'backup', subject, command: 'tsswarm backup schedule', runs }
+  return { id: 'backup/swarm', kind: 'backup', subject, command: 'tsswarm backup status', runs }
 }
 
 function toBackupRun(

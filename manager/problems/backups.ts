@@ -20,12 +20,12 @@ export function findBackupProblems({ view, wallMs }: Facts): readonly Problem[] 
   if (settings === undefined) return []
   if (isPaused) {
     const message = 'the backups of the swarm are paused, because it was restored'
-    const fix = "if it replaces the original, run 'tsswarm backup schedule --resume'"
+    const fix = "if it replaces the original, run 'tsswarm backup resume'"
     return [{ ...find('paused', message, fix), severity: 'warning' }]
   }
   if (failed !== undefined) {
     const message = `the last backup of the swarm failed${failed.nodeId && ` on ${nameOfNodeId(view, failed.nodeId)}`}: ${failed.result?.error}`
-    const fix = "remove the cause, and run 'tsswarm backup now'"
+    const fix = "remove the cause, and run 'tsswarm backup run'"
     return [{ ...find('failed', message, fix), isResult: true }]
   }
   if (isScheduleOverdue(schedule, wallMs))
@@ -43,7 +43,7 @@ export function findBackupProblems({ view, wallMs }: Facts): readonly Problem[] 
       find(
         'images',
         `the last backup of the swarm lacks images that no registry has: ${succeeded.result.missingImages}`,
-        "start their nodes or build them again, and run 'tsswarm backup now'",
+        "start their nodes or build them again, and run 'tsswarm backup run'",
       ),
     ]
   if (succeeded !== undefined)
@@ -55,7 +55,7 @@ export function findBackupProblems({ view, wallMs }: Facts): readonly Problem[] 
   const none = find(
     'none',
     'the swarm has no backup yet',
-    "test the settings: 'tsswarm backup now'",
+    "test the settings: 'tsswarm backup run'",
   )
   return [{ ...none, severity: 'warning', delayMs: WARNING_DELAY_MS }]
 }

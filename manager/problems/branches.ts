@@ -33,8 +33,8 @@ function findTrouble({ stack, settings, following: { trouble } }: Branch): Found
     title: `stack ${stack} cannot follow branch ${settings.branch}`,
     cause: trouble.message,
     fix: isDenied
-      ? `take it over with enough rights: tsswarm stack follow --resume ${stack}`
-      : `remove the cause, and run: tsswarm stack follow --check ${stack}`,
+      ? `take it over with enough rights: tsswarm stack follow resume ${stack}`
+      : `remove the cause, and run: tsswarm stack follow run ${stack}`,
     delayMs: isDenied ? 0 : PATIENCE_MS,
   }
 }
@@ -48,7 +48,7 @@ function findFailure(branch: Branch): Found | undefined {
     key: `commit ${stack} ${run.commit}`,
     title: `commit ${shortCommit(run.commit)} of stack ${stack} ${isRefused ? 'was refused' : 'has failed'}`,
     cause: run.error,
-    fix: `push a correction, or try again: tsswarm stack follow --resume --retry ${stack}`,
+    fix: `push a correction, or try again: tsswarm stack follow resume --retry ${stack}`,
     // A commit that was deployed has the result of that deployment.
     ...(!isRefused && { isResult: true }),
   }

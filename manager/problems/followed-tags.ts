@@ -41,8 +41,8 @@ export function findFollowedTagProblems({ view }: Pick<Facts, 'view'>): readonly
 }
 
 function getFix({ name, settings }: Followed, kind: FollowTroubleKind | 'restore'): string {
-  const resume = `tsswarm service follow --resume ${name}`
-  const check = `tsswarm service follow --check ${name}`
+  const resume = `tsswarm service follow resume ${name}`
+  const check = `tsswarm service follow run ${name}`
   return {
     restore: `if this swarm replaces the original, run: ${resume}`,
     rights: `take it over with your own rights: ${resume}`,

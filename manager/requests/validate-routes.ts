@@ -102,7 +102,7 @@ export function checkRouterPorts(view: View, services: Iterable<Service>): void 
     const port = findRouterPort(view, service)
     if (port === undefined) continue
     const say = (who: string): string =>
-      `routes need port ${port.publishedPort}, and ${who} publishes it: give that service a route instead, or choose other ports with "tsswarm route settings"`
+      `routes need port ${port.publishedPort}, and ${who} publishes it: give that service a route instead, or choose other ports with "tsswarm route update"`
     throw new ConflictError('invalid-argument', {
       named: say(`service ${nameOf(service)}`),
       unnamed: say('another service'),

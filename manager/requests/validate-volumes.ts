@@ -81,14 +81,14 @@ export function keepProtection(
     if (reason === undefined) continue
     const ends = listLeftOut({ ...volume, declared }).map(({ end }) => `"${end}"`)
     throw refusal(
-      `volume ${volume.name}: ${reason}; settings that are left out stay in force until you end them with ${ends.join(', ')} or 'tsswarm volume set'`,
+      `volume ${volume.name}: ${reason}; settings that are left out stay in force until you end them with ${ends.join(', ')} or 'tsswarm volume update'`,
     )
   }
   const spec = withKeptFence(view, before, asked)
   const name = findUnfencedVolume(view, before, spec)?.name
   if (name !== undefined)
     throw refusal(
-      `volume ${name}: its max-loss stays in force and needs a fence, which start-first or the service's disconnect settings exclude: change those, or end it with "max_loss: 0" or 'tsswarm volume set ${name} --max-loss 0'`,
+      `volume ${name}: its max-loss stays in force and needs a fence, which start-first or the service's disconnect settings exclude: change those, or end it with "max_loss: 0" or 'tsswarm volume update ${name} --max-loss 0'`,
     )
   return spec
 }

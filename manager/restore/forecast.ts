@@ -209,14 +209,14 @@ function listWarnings(situation: Situation, homed: readonly SwarmVolume[]): read
     host.description?.hostname !== '' &&
       restored.map((each) => findMissingTool(host, listRestoreTools(each))).find(Boolean),
     getBackupSchedule(view).isPaused &&
-      "scheduled backups are paused after the restore, until you run 'tsswarm backup schedule --resume'",
+      "scheduled backups are paused after the restore, until you run 'tsswarm backup resume'",
     view.destinations.size > 0 &&
       "notifications are paused after the restore, until you run 'tsswarm notify resume NAME'",
     view.branches.size > 0 &&
-      "stacks follow no branch after the restore, until you run 'tsswarm stack follow --resume STACK'",
+      "stacks follow no branch after the restore, until you run 'tsswarm stack follow resume STACK'",
     about(
       listFollowed(view).map(({ name }) => name),
-      "these services follow no tag after the restore, until you run 'tsswarm service follow --resume NAME'",
+      "these services follow no tag after the restore, until you run 'tsswarm service follow resume NAME'",
     ),
     spec?.waitsForVolumes !== true &&
       homed.length > 0 &&

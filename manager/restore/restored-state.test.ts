@@ -222,7 +222,7 @@ test('the scheduled backups of volumes rest until an administrator resumes them'
   swarm.pass(3 * HOUR_MS)
   expect([count(swarm, 'backup'), swarm.volume().hindrance]).toEqual([
     0,
-    expect.stringContaining('--resume'),
+    expect.stringContaining('backup resume'),
   ])
 
   const update = {

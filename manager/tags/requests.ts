@@ -70,7 +70,7 @@ function apply(
     case 'check':
       if (following.pause === 'none') return withCheckRequest(following)
       throw refusal(
-        `the following of service ${name} is paused: run "tsswarm service follow --resume ${name}"`,
+        `the following of service ${name} is paused: run "tsswarm service follow resume ${name}"`,
       )
     case 'report':
       return following.pause === 'none' ? withReport(following, body.report, wallMs) : following

@@ -30,7 +30,7 @@ describe('pauses', () => {
     shop.asked.length = 0
 
     expect([shop.run(60).image, shop.asked]).toEqual(['app:prod@a3', []])
-    expect(() => shop.ask('check')).toThrow('is paused: run "tsswarm service follow --resume')
+    expect(() => shop.ask('check')).toThrow('is paused: run "tsswarm service follow resume')
     expect(shop.deploy('app:prod@a3', { follow: 'tag' }).status.state).toBe('paused')
 
     expect(shop.ask('resume').run(3).image).toBe('app:prod@a4')
@@ -38,7 +38,7 @@ describe('pauses', () => {
 
   test('a manual rollback pauses, and only a retry brings that image back', () => {
     const shop = followTag().rollBack()
-    expect(shop.warnings).toEqual([expect.stringContaining('service follow --resume shop_web')])
+    expect(shop.warnings).toEqual([expect.stringContaining('service follow resume shop_web')])
 
     expect([shop.run(60).image, shop.status.state]).toEqual(['app:prod@a2', 'paused'])
     expect(shop.ask('resume').run(60).image).toBe('app:prod@a2')
@@ -145,7 +145,7 @@ describe.each(['deploy', 'update'] as const)('a redeployment with %s', (send) =>
     shop[send]('app:prod@bad', { task: { placement: { platforms } } })
 
     expect([shop.image, shop.web.specVersion]).toEqual(['app:prod@a3', specVersion])
-    expect(shop.warnings).toEqual([expect.stringContaining('--resume --retry shop_web')])
+    expect(shop.warnings).toEqual([expect.stringContaining('follow resume --retry shop_web')])
   })
 })
 

@@ -146,7 +146,7 @@ function describeStop(before: Service | undefined, after: Service): readonly str
   if (!has || after.following?.pause !== 'rollback' || before?.following?.pause === 'rollback')
     return []
   return [
-    `service ${name} gets no new images until you run "tsswarm service follow --resume ${name}"`,
+    `service ${name} gets no new images until you run "tsswarm service follow resume ${name}"`,
   ]
 }
 
@@ -168,7 +168,7 @@ function listKeptImages({ view, body, getAfter }: Write): readonly string[] {
     if (kept.tag === settings.tag && [kept.digest, ''].includes(settings.digest)) return []
     const [keeps, wanted] = [before.spec, spec].map((each) => formatImage(imageOf(each)))
     const why = findFailure(before.following, settings.digest)
-      ? `${wanted} has failed: "tsswarm service follow --resume --retry ${name}" tries it again`
+      ? `${wanted} has failed: "tsswarm service follow resume --retry ${name}" tries it again`
       : `it follows its tag, and ${wanted} may be older`
     return [`service ${name} keeps image ${keeps}, because ${why}`]
   })

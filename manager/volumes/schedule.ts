@@ -39,7 +39,7 @@ const SETTLE_MS = 30 * SECOND_MS
 const SETTLE_SNAPSHOT_MS = 5 * SECOND_MS
 const START_MAX_MS = 10 * MINUTE_MS
 const PAUSED =
-  "its scheduled backups are paused, because the swarm was restored: if it replaces the original, run 'tsswarm backup schedule --resume'"
+  "its scheduled backups are paused, because the swarm was restored: if it replaces the original, run 'tsswarm backup resume'"
 
 export const backUpIfDue: Step = (round, volume, listed) => {
   const limit = endIfLate(round, volume, listed)
@@ -151,5 +151,5 @@ export function planBackup(
   if (hasSnapshots) return { ...plan, backup: { ...backup, command: [] }, stopsTasks: false }
   // Nothing is stopped here, but no task may start while the files are read.
   if (!isUsed && volume.otherServiceIds.length === 0) return { ...plan, stopsTasks: true }
-  return `tasks write to volume ${name}, so its files would not be from one moment: use --stop, give a --command that writes a dump, or turn on snapshots with 'tsswarm volume set ${name} --snapshots'`
+  return `tasks write to volume ${name}, so its files would not be from one moment: use --stop, give a --command that writes a dump, or turn on snapshots with 'tsswarm volume update ${name} --snapshots'`
 }

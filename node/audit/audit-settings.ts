@@ -1,5 +1,5 @@
 /** Parses the daemon's settings for the audit log (docs/access.md). */
-import { DAY_UNITS, findBytes, findDuration } from '../../lib/amount.ts'
+import { findBytes, findDuration } from '../../lib/amount.ts'
 import { refusal } from '../../lib/errors.ts'
 import type { LogDriver } from '../../proto/gen/specs.ts'
 import { isServerDriver, parseLogDriver } from '../../rules/log-driver.ts'
@@ -28,7 +28,7 @@ export function parseAuditSettings(flags: AuditFlags): AuditSettings {
   const sizeMaxBytes = findBytes(maxSize) ?? 0
   if (sizeMaxBytes < SIZE_MIN_BYTES)
     throw refusal(`--audit-max-size "${maxSize}" is not a size of at least 100k, such as 100m`)
-  const ageMaxMs = (findDuration(maxAge, DAY_UNITS) ?? 0) / 1e6
+  const ageMaxMs = (findDuration(maxAge) ?? 0) / 1e6
   if (ageMaxMs < AGE_MIN_MS)
     throw refusal(`--audit-max-age "${maxAge}" is not a duration of at least 1h, such as 90d`)
   return { sizeMaxBytes, ageMaxMs, driver: parseDriver(flags) }

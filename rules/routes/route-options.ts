@@ -106,7 +106,7 @@ function expand(option: string, middlewares: Middlewares): readonly string[] {
   const options = middlewares.get(name)
   if (options === undefined)
     throw refusal(
-      `middleware ${JSON.stringify(name)} is not defined: an administrator can define it with "tsswarm route settings --middleware-add"`,
+      `middleware ${JSON.stringify(name)} is not defined: an administrator can define it with "tsswarm route update --middleware-add"`,
     )
   return findFields(options) ?? [options]
 }

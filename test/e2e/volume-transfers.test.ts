@@ -142,7 +142,7 @@ test('the free room counts writes that btrfs has not committed yet', async () =>
 test('a volume that is larger than its size does not get snapshots', async () => {
   const node = await new VolumeNode('a').create(false, 'fallocate -l 300m big')
 
-  await expect(node.copy(node, { wantsSnapshots: true })).rejects.toThrow('volume set db --size')
+  await expect(node.copy(node, { wantsSnapshots: true })).rejects.toThrow('volume update db --size')
 })
 
 test('the home serves only the named reader, and waits for its own orders', async () => {

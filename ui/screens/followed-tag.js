@@ -15,25 +15,25 @@ const ACTIONS = {
   check: {
     label: 'Check now',
     path: 'check',
-    flags: ['--check'],
+    words: ['run'],
     text: 'If the registry has a new image, it is deployed at once.',
   },
   pause: {
     label: 'Pause following',
     path: 'pause',
-    flags: ['--pause'],
+    words: ['pause'],
     text: 'No new image is deployed until you resume. An update that has begun goes on.',
   },
   resume: {
     label: 'Resume following',
     path: 'resume',
-    flags: ['--resume'],
+    words: ['resume'],
     text: 'New images are deployed again, with your rights.',
   },
   retry: {
     label: 'Retry failed images',
     path: 'resume?retry=true',
-    flags: ['--resume', '--retry'],
+    words: ['resume', '--retry'],
     text: 'The failed images are forgotten. The newest image is deployed with your rights, even if it has failed before.',
   },
 }
@@ -85,10 +85,10 @@ export function FollowedTag({ service, tag }) {
 }
 
 /** @param {{ service: Service, action: typeof ACTIONS.check, onClose: () => void }} props */
-function FollowDialog({ service: { ID, Name }, action: { label, path, flags, text }, onClose }) {
+function FollowDialog({ service: { ID, Name }, action: { label, path, words, text }, onClose }) {
   const run = () => send(`POST /tsswarm/v1/services/${ID}/follow/${path}`)
   return html`
-    <${ActionDialog} title=${`${label}: ${Name}`} verb=${label} words=${['service', 'follow', ...flags, Name]} ...${{ run, onClose }}>
+    <${ActionDialog} title=${`${label}: ${Name}`} verb=${label} words=${['service', 'follow', ...words, Name]} ...${{ run, onClose }}>
       <p>${text}</p>
     <//>`
 }

@@ -190,7 +190,7 @@ function LoginDialog({ state, login, reload, onClose }) {
 function describeCredentials({ source, user, password, secret, helper }, RenewEvery) {
   const [Username, Helper] = [user.trim(), helper.trim()]
   if (source === 'helper') {
-    const interval = RenewEvery ? ['--renew-every', `${RenewEvery / 1e9}s`] : []
+    const interval = RenewEvery ? ['--renew-interval', `${RenewEvery / 1e9}s`] : []
     return { body: { Helper, RenewEvery }, flags: ['--helper', Helper || 'NAME', ...interval] }
   }
   const flags = ['--username', Username || 'USER']

@@ -36,16 +36,16 @@ const TONES = {
   reverted: 'stopped',
 }
 const ACTIONS = {
-  check: { label: 'Check now', flags: ['--check'], text: 'A new commit will be deployed.' },
-  pause: { label: 'Pause', flags: ['--pause'], text: 'No new commits will be deployed.' },
+  check: { label: 'Check now', words: ['run'], text: 'A new commit will be deployed.' },
+  pause: { label: 'Pause', words: ['pause'], text: 'No new commits will be deployed.' },
   resume: {
     label: 'Resume',
-    flags: ['--resume'],
+    words: ['resume'],
     text: 'New commits will be deployed with your rights.',
   },
   'resume?retry=true': {
     label: 'Try again',
-    flags: ['--resume', '--retry'],
+    words: ['resume', '--retry'],
     text: 'The commit that failed will be deployed again, with your rights.',
   },
 }
@@ -121,10 +121,10 @@ function commitTable(commits) {
 }
 
 /** @param {{ stack: string, path: string, action: typeof ACTIONS.check, onClose: () => void }} props */
-function BranchDialog({ stack, path, action: { label, flags, text }, onClose }) {
+function BranchDialog({ stack, path, action: { label, words, text }, onClose }) {
   const run = () => send(`POST /tsswarm/v1/stacks/${encodeURIComponent(stack)}/follow/${path}`)
   return html`
-    <${ActionDialog} title=${`${label}: ${stack}`} verb=${label} words=${['stack', 'follow', ...flags, stack]} ...${{ run, onClose }}>
+    <${ActionDialog} title=${`${label}: ${stack}`} verb=${label} words=${['stack', 'follow', ...words, stack]} ...${{ run, onClose }}>
       <p>${text}</p>
     <//>`
 }

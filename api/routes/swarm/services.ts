@@ -265,7 +265,7 @@ async function describeWritten(
   const name = stored?.annotations?.name ?? ''
   const keepsFence =
     spec && !spec.task?.disconnect?.stopAfterMs && stored?.task?.disconnect?.stopAfterMs
-  const fence = `${name} keeps --disconnect-stop-after, because the max-loss of a volume needs it: end that first with "tsswarm volume set VOLUME --max-loss 0"`
+  const fence = `${name} keeps --disconnect-stop-after, because the max-loss of a volume needs it: end that first with "tsswarm volume update VOLUME --max-loss 0"`
   const wantsNotes = getKnownVersion(ask) === OWN
   const { Warnings, Notes } = await describeStoredData(backend, ask, new Map([[name, paths]]), {
     before,

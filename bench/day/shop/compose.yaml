@@ -38,7 +38,7 @@ volumes:
       backup:
         to: ${BACKUPS}
         password_secret: backup_password
-        every: 24h
+        interval: 24h
         at: '03:00'
         keep: { daily: 7, weekly: 4 }
   visits:

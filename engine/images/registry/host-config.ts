@@ -13,7 +13,7 @@
 import { readdir, readFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { parse, TomlError } from 'smol-toml'
-import { findDuration } from '../../../lib/amount.ts'
+import { findDuration, GO_UNITS } from '../../../lib/amount.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import { Fields } from '../../../lib/json/json-fields.ts'
 import { decodePem, decodeText, describeReadError } from '../../../lib/text-file.ts'
@@ -182,7 +182,7 @@ function explain(cause: unknown): string {
 function readDuration(fields: Fields, name: string): number | undefined {
   const text = fields.text(name)
   if (text === '') return undefined
-  const nanoseconds = findDuration(text)
+  const nanoseconds = findDuration(text, GO_UNITS)
   if (nanoseconds === undefined) throw fields.refuse(name, 'must be a duration such as "5s"')
   return nanoseconds / 1e6
 }

@@ -179,7 +179,7 @@ export class Receiver {
       return requireRoom(directory, totalBytes, name)
     if (totalBytes > sizeBytes)
       throw refusal(
-        `volume ${name} holds ${formatDiskSize(totalBytes)}, which is more than its size: raise it with 'tsswarm volume set ${name} --size SIZE'`,
+        `volume ${name} holds ${formatDiskSize(totalBytes)}, which is more than its size: raise it with 'tsswarm volume update ${name} --size SIZE'`,
         'resource-exhausted',
       )
   }

@@ -69,7 +69,7 @@ async function readUncountedBytes(image: string): Promise<number> {
 
 export function newNoRoom(name: string): Error {
   return refusal(
-    `volume ${name} has no room for snapshots beside its task's writes: raise its size with 'tsswarm volume set ${name} --size SIZE'`,
+    `volume ${name} has no room for snapshots beside its task's writes: raise its size with 'tsswarm volume update ${name} --size SIZE'`,
     'aborted',
   )
 }

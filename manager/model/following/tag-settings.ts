@@ -1,5 +1,5 @@
 /** Reads and checks what a service follows: its label (`follow-label.ts`) and its image. */
-import { DAY_UNITS, findDuration } from '../../../lib/amount.ts'
+import { findDuration } from '../../../lib/amount.ts'
 import { DAY_MS, MINUTE_MS, SECOND_MS } from '../../../lib/clock.ts'
 import { FOLLOW_LABEL, parseFollowParts, SAME_TAG } from '../../../lib/docker/follow-label.ts'
 import { findReference, parseReference } from '../../../lib/docker/image-reference.ts'
@@ -112,7 +112,7 @@ function parseRange(text: string, tag: string): VersionRange {
 }
 
 function parseInterval(text: string): number {
-  const ms = Math.round((findDuration(text, DAY_UNITS) ?? 0) / 1e6)
+  const ms = Math.round((findDuration(text) ?? 0) / 1e6)
   if (ms < INTERVAL_MIN_MS || ms > INTERVAL_MAX_MS)
     throw invalid('interval', text, 'use a duration from 5s to 7d')
   return ms

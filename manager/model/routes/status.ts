@@ -192,7 +192,7 @@ export function listRoutingProblems(view: View): readonly RoutingProblem[] {
   // Orders go on while the authority refuses a new contact, so no certificate shows that failure.
   const { url, email, failure } = findAccount(view) ?? {}
   if (url && failure !== undefined && email !== spec.acme?.email) {
-    const message = `${failure.reason}: change it with "tsswarm route settings --acme-email"`
+    const message = `${failure.reason}: change it with "tsswarm route update --acme-email"`
     problems.push({ kind: 'account', isError: false, serviceId: '', nodeId: '', message })
   }
   const visible = read.flatMap(({ routes }) => routes)

@@ -118,7 +118,10 @@ const KEYS: readonly (readonly [string, (settings: VolumeSettings) => unknown, s
   ['backup.check_every', ({ backup }) => backup?.checkEveryMs, '0'],
 ]
 
-/** Returns the keys that are in force although the declaration leaves them out. */
+/**
+ * Returns the Compose keys that are in force although the declaration leaves them out. The store
+ * says `every` where Compose says `interval`.
+ */
 export function listLeftOut({
   settings = emptyVolumeSettings,
   declared = emptyVolumeSettings,
@@ -127,5 +130,6 @@ export function listLeftOut({
     ([key, read]) => read(settings) && !read(declared) && !declared.off.includes(key),
   )
     .filter(([key]) => declared.backup !== undefined || !key.startsWith('backup.'))
-    .map(([key, , value]) => ({ key, end: `${key}: ${value}` }))
+    .map(([stored, , value]) => [stored.replace(/every$/, 'interval'), value] as const)
+    .map(([key, value]) => ({ key, end: `${key}: ${value}` }))
 }

@@ -310,7 +310,7 @@ const checkFailover: Check = (view, volume, wallMs) => {
       .map(({ name }) =>
         problem(
           `${start} its tasks also use volume ${name}, which has no max-loss`,
-          `give ${name} a standby and max-loss too, or run 'tsswarm volume set ${name} --per-node' if it is a cache`,
+          `give ${name} a standby and max-loss too, or run 'tsswarm volume update ${name} --per-node' if it is a cache`,
         ),
       ),
   ]
@@ -325,7 +325,7 @@ const checkFailover: Check = (view, volume, wallMs) => {
     return [
       problem(
         `${start} a fence of ${formatLoss(writingMs)} and an interval of ${formatMilliseconds(intervalMs)} leave no room within ${formatMilliseconds(volume.settings.maxLossMs)}`,
-        `${isUpToDate(view, volume.nodeId) ? 'lower --disconnect-stop-after' : 'upgrade all nodes'}, or run 'tsswarm volume set ${volume.name} --max-loss ${formatLoss(2 * (writingMs + intervalMs))}'`,
+        `${isUpToDate(view, volume.nodeId) ? 'lower --disconnect-stop-after' : 'upgrade all nodes'}, or run 'tsswarm volume update ${volume.name} --max-loss ${formatLoss(2 * (writingMs + intervalMs))}'`,
       ),
     ]
   const plan = planFailover(view, volume, { now: view.timeMs, wallMs })
@@ -416,7 +416,7 @@ const checkSpace: Check = (_view, { name, usage }) => {
   return [
     (ratio > CRITICAL_RATIO ? problem : warning)(
       `volume ${name} is ${Math.floor(100 * ratio)}% full: ${formatBytes(usedBytes)} of ${formatBytes(capacityBytes)}`,
-      `give it more room with 'tsswarm volume set ${name} --size SIZE'`,
+      `give it more room with 'tsswarm volume update ${name} --size SIZE'`,
     ),
   ]
 }
@@ -468,7 +468,7 @@ const checkOtherServices: Check = (view, volume) => {
   return [
     warning(
       `${describeHome(view, volume)}, but ${describeServices(view, otherServiceIds)} cannot be bound to that node, and will see other data under this name elsewhere`,
-      `give the services constraints that allow one node, use two names, or run 'tsswarm volume set ${volume.name} --per-node' if each node should have its own copy`,
+      `give the services constraints that allow one node, use two names, or run 'tsswarm volume update ${volume.name} --per-node' if each node should have its own copy`,
     ),
   ]
 }

@@ -68,7 +68,7 @@ export function findSharedWriters(view: View, volume: SwarmVolume): SharedWriter
   return {
     kind: 'undeclared',
     cause: `${pair} can write to volume ${name} at once, which damages a database`,
-    fix: `allow one writer with 'tsswarm volume set ${name} --single-writer', or confirm the sharing with --single-writer=false`,
+    fix: `allow one writer with 'tsswarm volume update ${name} --single-writer', or confirm the sharing with --single-writer=false`,
   }
 }
 
@@ -85,7 +85,7 @@ function findReplicatedDatabase(view: View, volume: SwarmVolume): SharedWriters 
       return {
         kind: 'writing',
         cause: `volume ${name} holds the files of ${database} but is declared shared, so the replicas of ${task.serviceAnnotations?.name} write to it at once, which destroys its data`,
-        fix: `scale the service to 1, and run 'tsswarm volume set ${name} --single-writer'`,
+        fix: `scale the service to 1, and run 'tsswarm volume update ${name} --single-writer'`,
       }
   }
   return undefined

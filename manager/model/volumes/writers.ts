@@ -187,7 +187,7 @@ function newTest(
 }
 
 export function adviseOnWriters(name: string): string {
-  return `run one task, or mount it read-only in the others. Two database servers would destroy the data; only for other programs, share it with 'tsswarm volume set ${name} --single-writer=false'`
+  return `run one task, or mount it read-only in the others. Two database servers would destroy the data; only for other programs, share it with 'tsswarm volume update ${name} --single-writer=false'`
 }
 
 /** Returns the names of the volumes that the task can write to. */

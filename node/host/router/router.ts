@@ -226,7 +226,7 @@ export class Router {
       if (user !== undefined)
         throw new SwarmError(
           'already-exists',
-          `port ${port} cannot be opened because ${user} uses it: free the port, or choose another one with "tsswarm route settings"`,
+          `port ${port} cannot be opened because ${user} uses it: free the port, or choose another one with "tsswarm route update"`,
         )
     }
   }

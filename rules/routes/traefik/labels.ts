@@ -172,6 +172,6 @@ function getAdvice(option: string): string {
   if (option === 'basicauth.usersfile')
     return 'routes cannot read that file: list the users in basicauth.users'
   if (option.includes('.ipstrategy.'))
-    return 'routes find the address of a client through the trusted proxies in "tsswarm route settings": set those, and remove the label'
+    return 'routes find the address of a client through the trusted proxies in "tsswarm route update": set those, and remove the label'
   return 'routes have no such option: remove the label if the service is safe without it, or keep Traefik for this service'
 }

@@ -3,7 +3,7 @@
  * after another, but a route has one value for each option. So a list is refused if its options
  * would replace each other.
  */
-import { findDuration } from '../../../lib/amount.ts'
+import { findDuration, GO_UNITS } from '../../../lib/amount.ts'
 import { HOUR_MS, SECOND_MS } from '../../../lib/clock.ts'
 import { emptyRoute, type Route } from '../../../proto/gen/routes.ts'
 import { applyOptions, type Middlewares } from '../route-options.ts'
@@ -172,7 +172,7 @@ function translateRateLimit(part: Part): readonly string[] {
   const average = part.readNumber('ratelimit.average') ?? 0
   const burst = part.readNumber('ratelimit.burst') ?? 1
   const period = part.read('ratelimit.period') ?? '1s'
-  const periodNs = findDuration(/^\d+$/.test(period) ? `${period}s` : period)
+  const periodNs = findDuration(/^\d+$/.test(period) ? `${period}s` : period, GO_UNITS)
   if (periodNs === undefined) throw part.refusal('ratelimit.period', 'write a time such as 1m')
   if (average === 0) return []
   const periodMs = periodNs / 1e6 || SECOND_MS

@@ -88,7 +88,7 @@ export function listHandlers(parts: readonly Part[], named: Middlewares): readon
       unused.listOptions('')[0] ?? '',
       unused.kind === 'services'
         ? 'no router of this service uses it: name it in a router, or remove it'
-        : 'no router of this service uses it: name it in a router, or remove it and share it through "tsswarm route settings --middleware-add"',
+        : 'no router of this service uses it: name it in a router, or remove it and share it through "tsswarm route update --middleware-add"',
     )
   return handlers
 }

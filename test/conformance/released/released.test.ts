@@ -133,7 +133,11 @@ describe.each(releases)('%s', (release) => {
       const wanted = own
         .filter((line) => line !== command)
         .map((line) => line.split(' ').at(-1) ?? '')
-      expect([command, wanted.filter((flag) => !known.has(flag))]).toEqual([command, []])
+      // The help leaves out former spellings. The parser names the first flag that it does not know.
+      for (const flag of wanted.filter((each) => !known.has(each))) {
+        const { err } = await runCli('', [...words, flag, 'x', '--no-such-flag'])
+        expect(err, `${command} ${flag}`).toContain("unknown flag '--no-such-flag'")
+      }
     }
   })
 

@@ -1,7 +1,7 @@
 /** Runs some seeds of the careless operator, and checks that it knows every command of the CLI. */
 import { expect, test } from 'vitest'
 import { ENTRIES, loadEntry } from '../../../cli/command-list.ts'
-import { HARMLESS, ISSUED, ISSUED_AS } from './commands.ts'
+import { HARMLESS, ISSUED, ISSUED_AS, PRESENT_NAMES } from './commands.ts'
 import { runCareless } from './story.ts'
 
 /** These seeds tell stories that few others reach. */
@@ -17,7 +17,8 @@ test('the careless operator issues every command that is not declared to be harm
   const offered = loaded.flatMap(({ entry, commands, isGroup }) =>
     isGroup ? commands.map(({ name }) => `${entry.name} ${name}`) : entry.name,
   )
-  const known = [Object.keys(ISSUED), ...Object.values(ISSUED_AS), ...Object.values(HARMLESS)]
+  const issued = Object.keys(ISSUED).map((name) => PRESENT_NAMES[name] ?? name)
+  const known = [issued, ...Object.values(ISSUED_AS), ...Object.values(HARMLESS)]
 
   expect(known.flat().toSorted(), 'sort each command in commands.ts').toEqual(offered.toSorted())
   expect(Object.keys(ISSUED)).toEqual(expect.arrayContaining(Object.keys(ISSUED_AS)))

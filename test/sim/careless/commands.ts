@@ -18,14 +18,22 @@ export const ISSUED: Deeds = {
   ...SWARM_COMMANDS,
 }
 
+/** A deed's name seeds its random draws, so it stays when its command gets another name. */
+export const PRESENT_NAMES: Readonly<Record<string, string>> = {
+  'backup now': 'backup run',
+  'backup schedule': 'backup update',
+  'volume set': 'volume update',
+}
+
 /** For each issued command, the others that have its effect on the swarm. */
 export const ISSUED_AS: Lists = {
-  'swarm init': ['init'],
+  'swarm init': ['init', 'backup restore'],
   'swarm join': ['join', 'machine add'],
   'swarm leave': ['leave'],
   'node rm': ['machine rm'],
-  'stack deploy': ['stack follow', 'migrate'],
-  'service update': ['service follow', 'secret update', 'config update'],
+  'stack deploy': [...ofFollowing('stack'), 'migrate'],
+  'service update': [...ofFollowing('service'), 'secret update', 'config update'],
+  'backup schedule': ['backup resume'],
   'task kill': ['task stop', ...ofContainers('kill stop restart rm')],
   'volume create': ofContainers('run create'),
 }
@@ -34,7 +42,7 @@ export const ISSUED_AS: Lists = {
 export const HARMLESS: Lists = {
   'it only reads': [
     ...of('', 'info doctor events version audit completion __complete ps images history save'),
-    ...of('backup', 'verify ls fetch'),
+    ...of('backup', 'verify ls fetch status'),
     ...of('node', 'ls inspect ps reservations'),
     ...of('service', 'history inspect logs ls ps runs'),
     ...of('stack', 'config export history logs ls plan ps services'),
@@ -72,7 +80,7 @@ export const HARMLESS: Lists = {
     ...of('role', 'create update ls rm'),
   ],
   'it is about the traffic to tasks': [
-    ...of('route', 'ls settings'),
+    ...of('route', 'ls inspect update'),
     ...of('cert', 'ls add rm retry ca'),
     ...of('network', 'create inspect ls prune rm rotate-keys'),
   ],
@@ -86,4 +94,8 @@ function of(group: string, names: string): readonly string[] {
 
 function ofContainers(names: string): readonly string[] {
   return [...of('', names), ...of('container', names)]
+}
+
+function ofFollowing(group: string): readonly string[] {
+  return [`${group} follow`, ...of(`${group} follow`, 'pause resume run')]
 }

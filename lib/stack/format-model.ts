@@ -3,8 +3,9 @@
  * values unchanged. YAML output must be usable as a Compose file again, so `$` is escaped as `$$`
  * and empty commands are omitted.
  */
+
+import { formatYaml } from '../compose/parse-yaml.ts'
 import type { Json, JsonObject } from '../json/json.ts'
-import { formatYaml } from './parse-yaml.ts'
 
 const COMMANDS = ['command', 'entrypoint']
 

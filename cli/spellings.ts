@@ -1,0 +1,37 @@
+/**
+ * Rewrites the former names of commands and flags, so that they work but are shown nowhere. Flags
+ * that have become commands are declared with `isHidden`. `grammar.test.ts` has the rules for names.
+ */
+import { type CommandSpec, JSON_FLAG, type Loaded } from './command.ts'
+
+const RENAMED: Readonly<Record<string, string>> = {
+  'backup now': 'run',
+  'backup schedule': 'update',
+  'backup update --check-every': '--check-interval',
+  'backup update --every': '--interval',
+  'registry login --renew-every': '--renew-interval',
+  'route settings': 'update',
+  'volume set': 'update',
+  'volume update --backup-every': '--backup-interval',
+  'volume update --check-every': '--check-interval',
+}
+
+/** Takes the words after a group's name. In the result, the first one is the command's whole name. */
+export function respell({ entry, commands }: Loaded, words: readonly string[]): readonly string[] {
+  const [first, ...rest] = words
+  if (first === undefined) return words
+  const action = commands.find(({ name }) => name === `${first} ${rest[0]}`)
+  if (action && isMeant(action, rest.slice(1))) return [action.name, ...rest.slice(1)]
+  const name = RENAMED[`${entry.name} ${first}`] ?? first
+  const rename = (flag: string): string => RENAMED[`${entry.name} ${name} ${flag}`] ?? flag
+  return [name, ...rest.map((word) => word.replace(/^--[a-z-]+(?==|$)/, rename))]
+}
+
+/** A stack can be called `run`. `stack follow run` and `stack follow run --off` are about that stack. */
+function isMeant({ flags }: CommandSpec, words: readonly string[]): boolean {
+  const known = [...flags, JSON_FLAG].flatMap((flag) => flag.flags.split(/[ ,]+/))
+  const isForeign = (word: string): boolean =>
+    word.startsWith('--') && word !== '--' && !known.includes(word.split('=')[0] ?? '')
+  if (words.includes('--help') || words.includes('-h')) return true
+  return words.some((word) => !word.startsWith('-')) && !words.some(isForeign)
+}
