@@ -10,6 +10,7 @@ import { refusal } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
 import type { Permission } from '../manager/model/access/access.ts'
 import type { View } from '../manager/store/view.ts'
+import type { Operation } from '../rules/api/operation.ts'
 import type { ApiSigner } from './access/api-signer.ts'
 import type { AuditLog } from './access/audit-log.ts'
 import type { Backend } from './backend.ts'
@@ -73,36 +74,6 @@ export type Answer =
     }
 
 /**
- * Describes a route for the server's OpenAPI document (`routes/openapi.ts`). The schemas use JSON
- * Schema.
- */
-export type Operation = {
-  /** The operation's name in generated client libraries. */
-  readonly id: string
-  readonly summary: string
-  /** Descriptions of the path parameters, by name. */
-  readonly params?: Readonly<Record<string, string>>
-  readonly query?: Readonly<
-    Record<string, { readonly description: string; readonly schema: JsonObject }>
-  >
-  readonly success: {
-    readonly status: number
-    readonly description: string
-    readonly contentType?: string
-    /**
-     * The schema of the reply. If the reply consists of several lines of JSON, it is the schema of
-     * each line.
-     */
-    readonly schema?: JsonObject
-  }
-  /**
-   * The documented error replies of the route, by HTTP status. Errors that every route can return
-   * are not listed.
-   */
-  readonly refusals?: Readonly<Record<number, string>>
-}
-
-/**
  * Specifies who may call a route. `public` routes need no credentials, and `authenticated` routes
  * accept any valid credentials.
  */
@@ -121,10 +92,7 @@ export type Route = {
    * (`access/scoped-backend.ts`).
    */
   readonly answer: (api: Api, ask: ApiRequest) => Promise<Answer>
-  /**
-   * The route's entry in the OpenAPI document. Required for all routes that are not part of
-   * Docker's API.
-   */
+  /** The declaration of a route that is not Docker's (`serve.ts`). */
   readonly operation?: Operation
   /**
    * If true, the request is exempt from the usual timeout. This is for slow operations, such as

@@ -4,7 +4,8 @@
  */
 import type { Duplex } from 'node:stream'
 import { type Code, SwarmError } from '../lib/errors.ts'
-import { type Json, parseJson, textAt } from '../lib/json/json.ts'
+import { type Json, type JsonObject, parseJson, textAt } from '../lib/json/json.ts'
+import type { Input, Key, Reply, ReplyLine } from '../rules/api/operations.ts'
 import type { Connector } from './client-connector.ts'
 import type { Endpoint } from './client-endpoint.ts'
 import { exchange, type HttpReply, type HttpRequest, upgrade, uploadTo } from './http.ts'
@@ -21,6 +22,15 @@ const CODES: ReadonlyMap<number, Code> = new Map([
   [501, 'unimplemented'],
   [503, 'unavailable'],
 ])
+
+/** Docker's API has no codes for these refusals. Their words are a fixed part of it. */
+const DOCKER_REASONS = {
+  'stale-version': 'update out of sequence',
+  'no-manager': 'This node is not a swarm manager',
+  'still-manager': 'must be demoted',
+  'no-image': 'No such image',
+  'no-container': 'No such container',
+}
 
 const EXPECTATION_FAILED = 417
 
@@ -40,7 +50,7 @@ export type Call = {
   readonly body?: Json
   readonly signal?: AbortSignal
   /** The HTTP method for a request with a streamed response. The default is GET. */
-  readonly method?: 'GET' | 'POST'
+  readonly method?: string
   readonly onBegin?: (headers: ReadonlyMap<string, string>) => void
 }
 
@@ -139,6 +149,33 @@ export class Client {
   /** Returns a connection to the daemon on which nothing has been sent. */
   async dial(): Promise<Duplex> {
     return (await this.#connector.connect(undefined)).socket
+  }
+
+  /** Calls an operation of `/tsswarm/v1`. The other methods are for Docker's API, and for files. */
+  ask<K extends Key>(key: K, input: NoInfer<Input<K>>, call?: Call): Promise<Reply<K>>
+  ask(key: Key, input: Input<Key>, call: Call = {}): Promise<unknown> {
+    const { method, path, query, body } = toRequest(key, input)
+    return this.#call(method, path, { ...call, query: { ...query, ...call.query }, body })
+  }
+
+  /** Calls an operation whose reply is a stream. */
+  askForBytes<K extends Key>(
+    key: K,
+    input: NoInfer<Input<K>>,
+    call: Call = {},
+  ): AsyncGenerator<Buffer> {
+    const { path, ...request } = toRequest(key, input)
+    return this.stream(path, { ...call, ...request })
+  }
+
+  async *askForLines<K extends Key>(
+    key: K,
+    input: NoInfer<Input<K>>,
+    call: Call = {},
+  ): AsyncGenerator<ReplyLine<K>> {
+    const { readLines } = await import('./frames.ts')
+    for await (const { data } of readLines(this.askForBytes(key, input, call)))
+      yield JSON.parse(data.toString())
   }
 
   get(path: string, query: Query = {}, headers: Call['headers'] = {}): Promise<Json> {
@@ -327,10 +364,31 @@ export async function retryOnConflict<T>(update: () => Promise<T>): Promise<T> {
     try {
       return await update()
     } catch (error) {
-      const isLate = error instanceof SwarmError && error.message.includes('update out of sequence')
+      const isLate = isRefusedFor(error, 'stale-version')
       if (!isLate || attempt === UPDATE_ATTEMPTS_MAX) throw error
     }
   }
+}
+
+/** Puts an operation's input into the path, the query and the body of its request. */
+export function toRequest<K extends Key>(
+  key: K,
+  input: NoInfer<Input<K>>,
+): Required<Pick<Call, 'method' | 'query' | 'body'>> & { readonly path: string } {
+  const { body, ...given }: JsonObject = input
+  const [method = '', pattern = ''] = key.split(' ')
+  const path = pattern.replaceAll(/:(\w+)/g, (_, name) => encodeURIComponent(String(given[name])))
+  const query = Object.entries(given)
+    .filter(
+      ([name, value]) => value !== undefined && value !== false && !pattern.includes(`:${name}`),
+    )
+    .map(([name, value]) => [name, [value].flat().map(String)])
+  return { method, path: `/tsswarm/v1${path}`, query: Object.fromEntries(query), body }
+}
+
+/** Returns whether a request of Docker's API was refused for this reason. */
+export function isRefusedFor(error: unknown, reason: keyof typeof DOCKER_REASONS): boolean {
+  return error instanceof SwarmError && error.message.includes(DOCKER_REASONS[reason])
 }
 
 /** Returns filters in Docker's format, or undefined if there are none. */

@@ -329,3 +329,13 @@ export type Loaded = {
   readonly commands: readonly CommandSpec[]
   readonly isGroup: boolean
 }
+
+/** Parses the value of a flag, if it is given. */
+export function readFlag<T>(
+  flags: Flags,
+  flag: string,
+  parse: (text: string, flag: string) => T,
+): T | undefined {
+  const text = flags.text(flag)
+  return text === undefined ? undefined : parse(text, flag)
+}

@@ -8,7 +8,8 @@
  */
 import fc from 'fast-check'
 import type { Change } from '../manager/store/change.ts'
-import type { TableName, Tables, UnwatchedTableName, View } from '../manager/store/view.ts'
+import type { WatchedTableName } from '../manager/store/round.ts'
+import type { TableName, Tables, View } from '../manager/store/view.ts'
 import type { TaskState } from '../proto/gen/types.ts'
 import { config, network, node, secret, service, stack, task } from './build.ts'
 
@@ -17,7 +18,7 @@ import { config, network, node, secret, service, stack, task } from './build.ts'
  * store change.
  */
 export type Wish = {
-  readonly table: Exclude<TableName, 'clusters' | 'volumes' | UnwatchedTableName>
+  readonly table: Exclude<WatchedTableName, 'clusters' | 'volumes'>
   readonly id: number
   readonly remove: boolean
   readonly variant: number

@@ -18,6 +18,8 @@ import {
 
 /** Maps each restricted library to the files and folders that may import it. */
 const HOMES: Readonly<Record<string, readonly string[]>> = {
+  valibot: ['rules/api/schema.ts'],
+  '@valibot/to-json-schema': ['rules/api/openapi.ts'],
   protobufjs: [
     'proto/generate.ts',
     'proto/wire.ts',

@@ -3,11 +3,11 @@
  * Tokens are created through the API, and the audit log is kept in memory.
  */
 import { Readable } from 'node:stream'
-import type { AuditEntry } from '../api/access/audit-log.ts'
 import { type ApiServer, newApi } from '../api/server/server.ts'
 import { silentLog } from '../lib/log.ts'
 import { CLUSTER_VERSION } from '../manager/model/cluster-version.ts'
 import { lazyApiSigner } from '../node/io/lazy-signer.ts'
+import type { AuditEntry } from '../rules/api/access.ts'
 import { ApiClient, member, type Reply } from './api-client.ts'
 import { SMALL_WORLD, TestBackend } from './backend.ts'
 import { cluster, network, node } from './build.ts'

@@ -34,7 +34,9 @@ export async function redeem(code) {
   })
   // If the sign-in link is refused, also drop any earlier session. Otherwise, the user would
   // continue with that session's permissions, which may differ from those of the link.
-  if (reply.ok) localStorage.setItem(STORAGE_KEY, (await reply.json()).Session)
+  /** @type {import('../rules/api/operations.ts').Reply<'POST /ui/sessions'> | false} */
+  const created = reply.ok && (await reply.json())
+  if (created) localStorage.setItem(STORAGE_KEY, created.Session)
   else localStorage.removeItem(STORAGE_KEY)
   return reply.ok
 }

@@ -10,16 +10,18 @@ import {
   type PortClosedOn,
 } from '../../manager/model/closed-ports.ts'
 import { isNewest, REFERENCE_TABLES } from '../../manager/model/references.ts'
+import { listRouteStatuses } from '../../manager/model/routes/status.ts'
 import { getState } from '../../manager/model/task.ts'
 import { isReplacement } from '../../manager/model/volumes/replaced-data.ts'
 import type { ListedProblem } from '../../manager/problems/problem.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { Task } from '../../proto/gen/objects.ts'
+import type { TaskRow } from '../../rules/api/overview.ts'
 import type { FileKind } from '../../rules/file-target.ts'
 import { isRouted } from '../../rules/routes/service-routes.ts'
 import type { Backend, LocalNode } from '../backend.ts'
+import { routeToJson } from '../shape/routes.ts'
 import { listBackupRows } from './backup-rows.ts'
-import type { TaskRow } from './overview.ts'
 import {
   fileToRow,
   isPresent,
@@ -31,7 +33,6 @@ import {
   taskToRow,
 } from './overview-rows.ts'
 import { problemToRow } from './problem-rows.ts'
-import { listRouteRows } from './route-rows.ts'
 import { volumeToRow } from './volume-rows.ts'
 
 type Deliveries = Parameters<Parameters<Backend['watch']>[0]>[0]
@@ -190,7 +191,8 @@ export class OverviewFeed {
   }
 
   #markRoutes(view: View, wallMs: number): void {
-    this.#routes.set(listRouteRows(view, wallMs))
+    const rows = listRouteStatuses(view, wallMs).map(routeToJson)
+    this.#routes.set(new Map(rows.map((row) => [`${row.ServiceID} ${row.Name}`, row])))
     this.#hasStaleRoutes = false
   }
 

@@ -25,9 +25,6 @@ import type {
 } from '../../proto/gen/objects.ts'
 import type { Annotations } from '../../proto/gen/specs.ts'
 import { isActive, isTerminal } from '../../proto/task-state.ts'
-import type { KnownManager } from '../backend.ts'
-import { autoscalingToJson } from '../swarm/autoscaling-status.ts'
-import { countTasks } from '../swarm/service-status.ts'
 import type {
   FileRow,
   NetworkRow,
@@ -36,7 +33,10 @@ import type {
   ServiceRow,
   TaskDetails,
   TaskRow,
-} from './overview.ts'
+} from '../../rules/api/overview.ts'
+import type { KnownManager } from '../backend.ts'
+import { autoscalingToJson } from '../swarm/autoscaling-status.ts'
+import { countTasks } from '../swarm/service-status.ts'
 import { scheduleToRow } from './schedule-rows.ts'
 import { toTagRow } from './tag-row.ts'
 

@@ -1,6 +1,7 @@
 /** Converts the list of problems to JSON, for `GET /tsswarm/v1/problems` and the dashboard. */
 import type { ListedProblem, Problem } from '../../manager/problems/problem.ts'
-import type { ProblemRow, ProblemText } from './overview.ts'
+import type { ProblemRow } from '../../rules/api/overview.ts'
+import type { ProblemText } from '../../rules/api/problems.ts'
 
 export function problemToRow(problem: ListedProblem, rank: number): ProblemRow {
   const { sinceMs, consequences } = problem

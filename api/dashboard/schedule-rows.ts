@@ -6,7 +6,7 @@ import {
   listRunning,
 } from '../../manager/model/schedules/runs.ts'
 import type { Service } from '../../proto/gen/objects.ts'
-import type { ScheduleRow } from './overview.ts'
+import type { ScheduleRow } from '../../rules/api/overview.ts'
 
 /** Returns undefined if the service has no schedule. */
 export function scheduleToRow(service: Service): ScheduleRow | undefined {

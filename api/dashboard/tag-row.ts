@@ -1,7 +1,7 @@
 /** Describes for the dashboard how a service follows its tag. */
 import { findFollowed, getTagStatus } from '../../manager/model/following/tag-status.ts'
 import type { Service } from '../../proto/gen/objects.ts'
-import type { TagRow } from './overview.ts'
+import type { TagRow } from '../../rules/api/overview.ts'
 
 /** Returns undefined if the service follows nothing. */
 export function toTagRow(service: Service): TagRow | undefined {

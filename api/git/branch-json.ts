@@ -9,22 +9,22 @@ import {
 import { judgeCommit } from '../../manager/model/following/commit-verdict.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { BranchSettings } from '../../proto/gen/branches.ts'
+import type { BranchJson, BranchSettingsJson } from '../../rules/api/following.ts'
 import { DEFAULT_BRANCH_SETTINGS } from '../../rules/git-settings.ts'
 import { formatTime } from '../shape/objects.ts'
 import {
+  declared,
   durationMs,
   fieldsOf,
   flag,
-  type JsonObject,
   labels,
   list,
-  object,
   type Shape,
   text,
 } from '../shape/shape.ts'
 
 const of = fieldsOf<BranchSettings>()
-export const branchSettings: Shape<BranchSettings> = object(
+export const branchSettings: Shape<BranchSettings, BranchSettingsJson> = declared(
   DEFAULT_BRANCH_SETTINGS,
   {
     Repository: of.always('repository', text),
@@ -38,61 +38,10 @@ export const branchSettings: Shape<BranchSettings> = object(
     CredentialsSecret: of.some('credentialsSecret', text),
     WebhookSecret: of.some('webhookSecret', text),
   },
-  { required: ['Repository'] },
+  'Repository',
 )
 
-const TEXT = { type: 'string' }
-export const BRANCH_SCHEMA: JsonObject = {
-  type: 'object',
-  required: ['Stack', 'Settings', 'State', 'Message', 'Owner', 'Checking', 'Commits'],
-  properties: {
-    Stack: TEXT,
-    Settings: {
-      type: 'object',
-      additionalProperties: true,
-      description:
-        'Repository, Branch, Files, Profiles, EnvFiles, Env, Prune, Interval, CredentialsSecret and WebhookSecret',
-    },
-    State: { enum: ['following', 'deploying', 'paused', 'failing', 'denied'] },
-    Message: { ...TEXT, description: 'explains the state; may be empty' },
-    Owner: { ...TEXT, description: 'the token whose rights apply, or "local"' },
-    Checking: { type: 'boolean', description: 'whether a requested check has no result yet' },
-    Held: { type: 'boolean', description: 'whether the deployment waits for a user' },
-    Head: { ...TEXT, description: 'the commit that the last check found' },
-    Deployed: { ...TEXT, description: 'the commit that the stack has' },
-    Failed: { type: 'array', items: TEXT, description: 'the commits that are not tried again' },
-    Commits: {
-      type: 'array',
-      description: 'the last attempts, newest first',
-      items: {
-        type: 'object',
-        required: ['Commit', 'State', 'StartedAt'],
-        properties: {
-          Commit: TEXT,
-          Subject: TEXT,
-          State: {
-            enum: [
-              'building',
-              'deploying',
-              'deployed',
-              'refused',
-              'rolled-back',
-              'failed',
-              'replaced',
-              'reverted',
-            ],
-          },
-          StartedAt: TEXT,
-          Revision: { type: 'integer', description: '0 if it has changed nothing' },
-          Error: TEXT,
-          Log: { ...TEXT, description: 'the end of the output; needs the permission service:logs' },
-        },
-      },
-    },
-  },
-}
-
-export function branchToJson(view: View, caller: ApiCaller, branch: Branch): JsonObject {
+export function branchToJson(view: View, caller: ApiCaller, branch: Branch): BranchJson {
   const { stack, settings, following, head, commits } = branch
   const { state, message } = describeBranch(branch)
   const run = findActiveRun(branch)

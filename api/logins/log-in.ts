@@ -12,22 +12,23 @@ import { type ApiCaller, checkMay } from '../../manager/model/access/access.ts'
 import { findStoredLogin, toAuth } from '../../manager/model/logins/logins.ts'
 import { checkLoginChange } from '../../manager/model/logins/rights.ts'
 import type { LoginCredentials, LoginSpec } from '../../proto/gen/logins.ts'
+import { LoginBody } from '../../rules/api/logins.ts'
+import { parse } from '../../rules/api/schema.ts'
 import {
   checkLoginCredentials,
   checkLoginSpec,
   RENEW_EVERY_MS,
 } from '../../rules/registry-login.ts'
 import type { Backend } from '../backend.ts'
-import { type LoginRequest, loginRequest } from '../shape/login.ts'
 
-export type LoginPlace = Pick<LoginSpec, 'registry' | 'stack'>
+type LoginPlace = Pick<LoginSpec, 'registry' | 'stack'>
 
 /** `backend` must be the caller's. Throws SwarmError `unavailable` if the registry is not reached. */
 export async function logIn(
   backend: Backend,
   caller: ApiCaller,
   place: LoginPlace,
-  request: LoginRequest,
+  request: LoginBody,
 ): Promise<void> {
   checkMay(caller, 'registry:read')
   const spec = toSpec(place, request)
@@ -59,7 +60,7 @@ export async function logInStack(
   const warnings: string[] = []
   for (const { registry, readBody, refuse } of logins)
     try {
-      await logIn(backend, caller, { registry, stack }, loginRequest.read(readBody(), ''))
+      await logIn(backend, caller, { registry, stack }, parse(LoginBody, readBody()))
     } catch (error) {
       if (!(error instanceof SwarmError)) throw error
       if (error.code !== 'unavailable') throw refusal(refuse(error.message).message, error.code)
@@ -68,13 +69,15 @@ export async function logInStack(
   return warnings
 }
 
-function toSpec({ registry, stack }: LoginPlace, request: LoginRequest): LoginSpec {
-  const { username, password, passwordSecret, helper } = request
-  if ([password, passwordSecret, helper].filter((each) => each !== '').length !== 1)
+function toSpec({ registry, stack }: LoginPlace, request: LoginBody): LoginSpec {
+  const { Username = '', Password = '', RenewEvery } = request
+  const { PasswordSecret: passwordSecret = '', Helper: helper = '' } = request
+  if ([Password, passwordSecret, helper].filter((each) => each !== '').length !== 1)
     throw refusal('a login needs exactly one of a password, a secret and a helper')
-  if (helper !== '' && username !== '')
+  if (helper !== '' && Username !== '')
     throw refusal('a login with a helper takes no user name, because the helper returns one')
-  const renewEveryMs = request.renewEveryMs ?? (helper === '' ? 0 : RENEW_EVERY_MS)
+  const usualMs = helper === '' ? 0 : RENEW_EVERY_MS
+  const renewEveryMs = RenewEvery === undefined ? usualMs : Math.ceil(RenewEvery / 1e6)
   const spec = { registry: parseRegistry(registry), stack, helper, renewEveryMs, passwordSecret }
   checkLoginSpec(spec)
   return spec
@@ -83,7 +86,7 @@ function toSpec({ registry, stack }: LoginPlace, request: LoginRequest): LoginSp
 async function getCredentials(
   backend: Backend,
   spec: LoginSpec,
-  { username, password }: LoginRequest,
+  { Username: username = '', Password: password = '' }: LoginBody,
 ): Promise<LoginCredentials> {
   if (spec.helper !== '') return backend.askHelper(spec)
   if (spec.passwordSecret === '') return { username, password, identityToken: '' }

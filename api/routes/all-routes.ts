@@ -26,7 +26,6 @@ import { loginRoutes } from './images/logins.ts'
 import { registryRoutes } from './images/registries.ts'
 import { logRoutes } from './logs.ts'
 import { networkRoutes } from './networks.ts'
-import { newOpenApiRoute } from './openapi.ts'
 import { overviewRoutes } from './overview.ts'
 import { problemRoutes } from './problems.ts'
 import { backupScheduleRoutes } from './swarm/backup-schedule.ts'
@@ -38,10 +37,8 @@ import { notificationRoutes } from './swarm/notifications.ts'
 import { reservationRoutes } from './swarm/reservations.ts'
 import { routingRoutes } from './swarm/routing.ts'
 import { secretRoutes } from './swarm/secrets.ts'
-import { serviceFollowingRoutes } from './swarm/service-following.ts'
-import { servicePauseRoutes } from './swarm/service-pauses.ts'
+import { serviceActionRoutes } from './swarm/service-actions.ts'
 import { servicePlanRoutes } from './swarm/service-plans.ts'
-import { servicePromotionRoutes } from './swarm/service-promotions.ts'
 import { serviceRunRoutes } from './swarm/service-runs.ts'
 import { serviceRoutes } from './swarm/services.ts'
 import { stackFollowingRoutes } from './swarm/stack-following.ts'
@@ -57,7 +54,7 @@ import { volumeStatusRoutes } from './swarm/volume-status.ts'
 import { systemRoutes } from './system.ts'
 import { volumeRoutes } from './volumes.ts'
 
-const DESCRIBED_ROUTES: readonly Route[] = [
+export const ROUTES: readonly Route[] = [
   ...systemRoutes,
   whoamiRoute,
   ...tokenRoutes,
@@ -98,9 +95,7 @@ const DESCRIBED_ROUTES: readonly Route[] = [
   ...stackRoutes,
   ...stackFollowingRoutes,
   ...servicePlanRoutes,
-  ...servicePauseRoutes,
-  ...servicePromotionRoutes,
-  ...serviceFollowingRoutes,
+  ...serviceActionRoutes,
   ...serviceRunRoutes,
   ...historyRoutes,
   ...routingRoutes,
@@ -112,7 +107,6 @@ const DESCRIBED_ROUTES: readonly Route[] = [
   ...overviewRoutes,
 ]
 
-export const ROUTES: readonly Route[] = [...DESCRIBED_ROUTES, newOpenApiRoute(DESCRIBED_ROUTES)]
 /**
  * All routes that upgrade the HTTP connection to a two-way stream, such as those for `docker exec`.
  */

@@ -22,6 +22,8 @@ import {
 import type { View } from '../../manager/store/view.ts'
 import type { HostReport, ProbedPeer, ProbeMember } from '../../proto/gen/container-streams.ts'
 import type { Node } from '../../proto/gen/objects.ts'
+import type { ReplyLine } from '../../rules/api/operations.ts'
+import type { ExaminedJson } from '../../rules/api/problems.ts'
 import { DATA_PATH_PORT } from '../../rules/swarm-ports.ts'
 import { nextMessage } from '../containers/container-messages.ts'
 import { withNodeStream } from '../containers/node-stream.ts'
@@ -45,8 +47,8 @@ import {
   listProblemFindings,
   newExamination,
 } from '../doctor/listed-findings.ts'
-import { type Answer, type Api, encodeJsonLine, type Route } from '../route.ts'
-import type { JsonObject } from '../shape/shape.ts'
+import { type Api, encodeJsonLine, type Route } from '../route.ts'
+import { serveRaw } from '../serve.ts'
 
 const HOST_TIMEOUT_MS = 10_000
 /** A node that connects later than this is slow. One that does not connect at all has a problem. */
@@ -68,83 +70,17 @@ const PROBE_VNI = 2 ** 24 - 1
 const PROBE_SUBNET = '198.18.0.0/15'
 const MTU_DEFAULT = 1_450
 
-const text = { type: 'string' }
-/**
- * The schema of each JSON line in the reply to `POST /tsswarm/v1/examine`. The first line lists the
- * nodes. The other lines contain the results of the health checks.
- */
-const LINE_SCHEMA: JsonObject = {
-  oneOf: [
-    {
-      type: 'object',
-      required: ['Nodes'],
-      properties: {
-        Nodes: {
-          type: 'array',
-          items: {
-            type: 'object',
-            required: ['ID', 'Name', 'Role'],
-            properties: { ID: text, Name: text, Role: { enum: ['manager', 'worker', 'none'] } },
-          },
-        },
-      },
-    },
-    {
-      type: 'object',
-      required: ['ID', 'Findings'],
-      properties: {
-        ID: { ...text, description: 'of the node' },
-        Findings: {
-          type: 'array',
-          items: {
-            type: 'object',
-            required: ['Check', 'Result', 'Message', 'Advice'],
-            properties: {
-              Check: { ...text, description: 'the subject of the check' },
-              Result: { enum: ['ok', 'warning', 'problem', 'unknown'] },
-              Message: text,
-              Advice: { ...text, description: 'what to do; empty if all is well' },
-              CauseID: {
-                ...text,
-                description: 'the node whose failure, if there is one, explains the finding',
-              },
-              Key: { ...text, description: 'the key in the list of problems' },
-              Follows: { ...text, description: 'the key of the problem that explains the finding' },
-              Rank: { type: 'integer', description: 'causes have a lower rank than their effects' },
-            },
-          },
-        },
-      },
-    },
-  ],
-}
-
 export const examineRoutes: readonly Route[] = [
-  {
-    method: 'POST',
-    path: '/tsswarm/v1/examine',
-    permission: 'node:read',
-    operation: {
-      id: 'examine',
-      summary: 'Examines all nodes of the swarm, or only this one if it is not a manager',
-      success: {
-        status: 200,
-        contentType: 'application/json',
-        schema: LINE_SCHEMA,
-        description: 'one JSON object per line, as the nodes answer',
-      },
-    },
-    answer: async (api, { caller }): Promise<Answer> => {
-      // Reject callers that are restricted to certain stacks or labels, because the findings reveal
-      // the networks and addresses of all stacks.
-      checkUnscoped(caller, 'examine the cluster')
-      return {
-        kind: 'stream',
-        contentType: 'application/json',
-        open: (signal) => examine(api, caller, signal),
-      }
-    },
-  },
+  serveRaw('POST /examine', async (api, { caller }) => {
+    // Reject callers that are restricted to certain stacks or labels, because the findings reveal
+    // the networks and addresses of all stacks.
+    checkUnscoped(caller, 'examine the cluster')
+    return {
+      kind: 'stream',
+      contentType: 'application/json',
+      open: (signal) => examine(api, caller, signal),
+    }
+  }),
 ]
 
 /**
@@ -154,7 +90,7 @@ export const examineRoutes: readonly Route[] = [
 type Examined = {
   readonly id: string
   readonly name: string
-  readonly role: string
+  readonly role: ExaminedJson['Role']
   readonly ways: ReadonlyMap<string, ManagerTarget>
 }
 
@@ -171,7 +107,7 @@ async function* examine(
     const name = 'the control port of a manager'
     const ways = local.managers.map(({ addr, nodeId }) => [addr, { name, nodeId }] as const)
     const role = local.state === 'inactive' ? 'none' : 'worker'
-    const self = { id: local.nodeId, name: local.hostname, role, ways: new Map(ways) }
+    const self: Examined = { id: local.nodeId, name: local.hostname, role, ways: new Map(ways) }
     yield formatNodes([self])
     if (local.state === 'locked')
       yield formatFindings({ id: self.id, findings: [newLockedFinding()] })
@@ -482,7 +418,7 @@ async function* asCompleted<T>(promises: readonly Promise<T>[]): AsyncGenerator<
 function formatNodes(nodes: readonly Examined[]): Uint8Array {
   return encodeJsonLine({
     Nodes: nodes.map(({ id, name, role }) => ({ ID: id, Name: name, Role: role })),
-  })
+  } satisfies ReplyLine<'POST /examine'>)
 }
 
 function formatFindings({ id, findings }: Findings): Uint8Array {
@@ -500,5 +436,5 @@ function formatFindings({ id, findings }: Findings): Uint8Array {
         ? {}
         : { Rank: CHECKS.indexOf(check) + (result === 'problem' ? 0 : CHECKS.length) }),
     })),
-  })
+  } satisfies ReplyLine<'POST /examine'>)
 }

@@ -37,6 +37,7 @@ import {
 } from '../query.ts'
 import type { ApiRequest } from '../request.ts'
 import { type Answer, type Api, done, json, type Route, readView } from '../route.ts'
+import { serve } from '../serve.ts'
 import { checkBridgeOptions } from '../shape/bridge-options.ts'
 import { configNetworkToJson, networkToJson, wantedNetwork } from '../shape/network.ts'
 import { ZERO_TIME } from '../shape/objects.ts'
@@ -75,22 +76,9 @@ export const networkRoutes: readonly Route[] = [
   { method: 'POST', path: '/networks/create', answer: createNetwork },
   { method: 'POST', path: '/networks/prune', answer: pruneNetworks },
   { method: 'DELETE', path: '/networks/:id', answer: removeNetwork, isPatient: true },
-  {
-    method: 'POST',
-    path: '/tsswarm/v1/networks/rotate-keys',
-    permission: 'cluster:update',
-    answer: rotateKeys,
-    operation: {
-      id: 'rotateNetworkKeys',
-      summary: 'Gives all encrypted networks new keys, without losing packets',
-      success: { status: 204, description: 'nodes switch to the new keys' },
-      refusals: {
-        400: 'nodes are still switching to the last keys',
-        404: 'there is no encrypted network',
-        503: 'this node is not a manager, or the managers have no leader',
-      },
-    },
-  },
+  serve('POST /networks/rotate-keys', ({ backend }) =>
+    backend.write({ kind: 'networkRotateKeys', networkRotateKeys: {} }),
+  ),
 ]
 
 async function listNetworks(api: Api, ask: ApiRequest): Promise<Answer> {
@@ -227,11 +215,6 @@ async function removeLocal(api: Api, network: Network): Promise<void> {
   await api.backend.standalone.removeNetwork(id)
   const attributes = { name: nameOf(network), type: network.spec?.driver ?? '' }
   emitObjectEvent(api, 'network', { action: 'destroy', id, attributes })
-}
-
-async function rotateKeys(api: Api): Promise<Answer> {
-  await api.backend.write({ kind: 'networkRotateKeys', networkRotateKeys: {} })
-  return done(204)
 }
 
 /** Removes all networks that are not in use. The ingress network is kept. */

@@ -8,12 +8,14 @@ import { normalizeArchitecture } from '../../lib/docker/platform.ts'
 import { isCode } from '../../lib/errors.ts'
 import { warnOfReplaced } from '../../manager/problems/replaced-nodes.ts'
 import type { View } from '../../manager/store/view.ts'
+import { newOpenApiDocument } from '../../rules/api/openapi.ts'
 import { LOG_DRIVERS } from '../../rules/log-driver.ts'
 import { API_VERSION_MAX, formatApiVersion } from '../api-version.ts'
 import type { LocalNode } from '../backend.ts'
 import { findStandalone } from '../containers/standalone-task.ts'
 import { NO_CACHE } from '../errors.ts'
 import { type Answer, type Api, json, type Route } from '../route.ts'
+import { serve, serveRaw } from '../serve.ts'
 import { containerState } from '../shape/container.ts'
 import { clusterToJson } from '../shape/objects.ts'
 import type { JsonObject } from '../shape/shape.ts'
@@ -24,22 +26,8 @@ export const systemRoutes: readonly Route[] = [
   { method: 'HEAD', path: '/_ping', answer: ping },
   { method: 'GET', path: '/version', answer: showVersion },
   { method: 'GET', path: '/info', answer: showInfo },
-  {
-    method: 'GET',
-    path: '/tsswarm/v1/metrics',
-    permission: 'cluster:read',
-    answer: showMetrics,
-    operation: {
-      id: 'showMetrics',
-      summary: 'Prometheus metrics for this node',
-      success: {
-        status: 200,
-        description: 'Prometheus text',
-        contentType: 'text/plain',
-        schema: { type: 'string' },
-      },
-    },
-  },
+  serveRaw('GET /metrics', showMetrics),
+  serve('GET /openapi.json', async ({ backend }) => newOpenApiDocument(backend.local().version)),
 ]
 
 async function ping({ backend }: Api): Promise<Answer> {

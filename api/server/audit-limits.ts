@@ -7,7 +7,7 @@
 
 import { HOUR_MS } from '../../lib/clock.ts'
 import { SwarmError } from '../../lib/errors.ts'
-import type { AuditEntry } from '../access/audit-log.ts'
+import type { AuditEntry } from '../../rules/api/access.ts'
 import type { Api } from '../route.ts'
 
 const MINOR_ENTRIES_MAX = 10

@@ -10,7 +10,7 @@ import { describeLogin } from '../../manager/model/logins/logins.ts'
 import { formatTaskName } from '../../manager/model/naming.ts'
 import { nameOfNode } from '../../manager/model/node.ts'
 import type { View } from '../../manager/store/view.ts'
-import type { AuditEntry } from '../access/audit-log.ts'
+import type { AuditEntry } from '../../rules/api/access.ts'
 import { findDelegation } from '../access/delegation.ts'
 import { findPermission, type Guarded } from '../access/permissions.ts'
 import type { HttpError } from '../errors.ts'
@@ -165,7 +165,9 @@ function isMinor(attempt: Attempt): boolean {
 
 /** Only a route that declares the parameter `plan` obeys it. */
 function isPlan({ request, route }: Attempt): boolean {
-  return route?.operation?.query?.['plan'] !== undefined && isSet(parseQuery(request.url), 'plan')
+  return (
+    route?.operation?.query?.entries['plan'] !== undefined && isSet(parseQuery(request.url), 'plan')
+  )
 }
 
 function findSavedImage({ route, params }: Attempt): string | undefined {

@@ -12,6 +12,8 @@ import { TLSSocket } from 'node:tls'
 import { refusal } from '../../lib/errors.ts'
 import { flagAt, isObject, labelsAt, parseJson, textAt, textsAt } from '../../lib/json/json.ts'
 import type { ApiCaller } from '../../manager/model/access/access.ts'
+import { QuotaJson } from '../../rules/api/access.ts'
+import { parse } from '../../rules/api/schema.ts'
 import { quotaFromJson, quotaToJson } from '../../rules/quota.ts'
 
 export const CALLER_HEADER = 'tsswarm-caller'
@@ -53,7 +55,9 @@ export function findForwarded({ headers, socket }: IncomingMessage): Forwarded |
     grants: textsAt(json, 'grants'),
     stacks: textsAt(json, 'stacks'),
     labels: labelsAt(json, 'labels'),
-    ...(json['quota'] !== undefined && { quota: quotaFromJson(json['quota']) }),
+    ...(json['quota'] !== undefined && {
+      quota: quotaFromJson(parse(QuotaJson, json['quota'], true)),
+    }),
     isSession: flagAt(json, 'isSession'),
   }
   return { caller, from: textAt(json, 'from') }

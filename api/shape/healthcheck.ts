@@ -8,17 +8,8 @@ import { HEALTH_RETRIES_MAX } from '../../lib/docker/limits.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Health } from '../../proto/gen/objects.ts'
 import { emptyHealthcheck, type Healthcheck } from '../../proto/gen/specs.ts'
-import {
-  durationMs,
-  fieldsOf,
-  integer,
-  type JsonObject,
-  list,
-  object,
-  type Shape,
-  since,
-  text,
-} from './shape.ts'
+import type { HealthJson } from '../../rules/api/services.ts'
+import { durationMs, fieldsOf, integer, list, object, type Shape, since, text } from './shape.ts'
 
 const NANOSECONDS_MIN = 1e6
 
@@ -57,30 +48,7 @@ function atLeastMillisecond(name: string): Shape<number> {
   }
 }
 
-export const HEALTH_SCHEMA: JsonObject = {
-  type: 'object',
-  required: ['Status', 'FailingStreak', 'Log'],
-  properties: {
-    Status: { enum: ['starting', 'healthy', 'unhealthy'] },
-    FailingStreak: { type: 'integer', description: 'checks that failed since the last good one' },
-    Log: {
-      type: 'array',
-      description: 'the last checks, oldest first',
-      items: {
-        type: 'object',
-        required: ['Start', 'End', 'ExitCode', 'Output'],
-        properties: {
-          Start: { type: 'string', format: 'date-time' },
-          End: { type: 'string', format: 'date-time' },
-          ExitCode: { type: 'integer' },
-          Output: { type: 'string' },
-        },
-      },
-    },
-  },
-}
-
-export function healthToJson({ state, failingStreak, results }: Health): JsonObject {
+export function healthToJson({ state, failingStreak, results }: Health): HealthJson {
   return {
     Status: state,
     FailingStreak: failingStreak,

@@ -4,6 +4,7 @@
  * JSON.stringify, which omits undefined fields.
  */
 
+import { type Json, listAt } from '../../lib/json/json.ts'
 import { toShownSpec } from '../../manager/model/autoscaling/replicas.ts'
 import { signingRoot } from '../../manager/model/keys/root-ca.ts'
 import { DEFAULT_POOLS, DEFAULT_SUBNET_SIZE, listPorts } from '../../manager/model/networks.ts'
@@ -43,7 +44,7 @@ import {
   taskSpec,
   writeWithDefaults,
 } from './service-spec.ts'
-import { type JsonObject, list } from './shape.ts'
+import { type JsonObject, list, toJson } from './shape.ts'
 import { clusterSpec, configSpec, nodeSpec, secretSpec } from './specs.ts'
 import { tlsInfo } from './tls-info.ts'
 
@@ -202,8 +203,10 @@ export function nodeToJson(node: Node): JsonObject {
   }
 }
 
-export function genericResourcesToJson(resources: readonly GenericResource[]): unknown {
-  return resources.length === 0 ? undefined : genericResources.write(resources)
+export function genericResourcesToJson(
+  resources: readonly GenericResource[],
+): readonly Json[] | undefined {
+  return resources.length === 0 ? undefined : listAt(toJson(genericResources, resources))
 }
 
 /**

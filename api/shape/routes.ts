@@ -1,30 +1,26 @@
 /** Converts routes, their settings and their certificates to and from JSON. They are a tsswarm extension. */
-import {
-  CERTIFICATE_STATES,
-  type CertificateStatus,
-  type RouteStatus,
-} from '../../manager/model/routes/status.ts'
+import type { CertificateStatus, RouteStatus } from '../../manager/model/routes/status.ts'
 import {
   type AcmeSpec,
   emptyAcmeSpec,
   emptyRoutingSpec,
   type RoutingSpec,
 } from '../../proto/gen/routes.ts'
+import type { AcmeJson, CertificateJson, RouteJson, RoutingJson } from '../../rules/api/routes.ts'
 import {
   count32,
+  declared,
   fieldsOf,
   flag,
-  type JsonObject,
   labels,
   list,
   maybe,
-  object,
   type Shape,
   text,
 } from './shape.ts'
 
 const ofAcme = fieldsOf<AcmeSpec>()
-const acmeSpec: Shape<AcmeSpec> = object(emptyAcmeSpec, {
+const acmeSpec: Shape<AcmeSpec, AcmeJson> = declared(emptyAcmeSpec, {
   Directory: ofAcme.some('directory', text),
   Email: ofAcme.some('email', text),
   Profile: ofAcme.some('profile', text),
@@ -36,7 +32,7 @@ const acmeSpec: Shape<AcmeSpec> = object(emptyAcmeSpec, {
 })
 
 const of = fieldsOf<RoutingSpec>()
-export const routingSpec: Shape<RoutingSpec> = object(emptyRoutingSpec, {
+export const routingSpec: Shape<RoutingSpec, RoutingJson> = declared(emptyRoutingSpec, {
   NodeLabel: of.some('nodeLabel', text),
   HTTPPort: of.some('httpPort', count32),
   HTTPSPort: of.some('httpsPort', count32),
@@ -47,21 +43,12 @@ export const routingSpec: Shape<RoutingSpec> = object(emptyRoutingSpec, {
   Middlewares: of.some('middlewares', labels),
 })
 
-export type NewCertificate = { readonly chain: string; readonly key: string }
-
-const ofNew = fieldsOf<NewCertificate>()
-export const newCertificate: Shape<NewCertificate> = object(
-  { chain: '', key: '' },
-  { Certificate: ofNew.always('chain', text), Key: ofNew.always('key', text) },
-  { required: ['Certificate', 'Key'] },
-)
-
 export function certificateToJson({
   certificate,
   state,
   problem,
   retryMs,
-}: CertificateStatus): JsonObject {
+}: CertificateStatus): CertificateJson {
   const { issued } = certificate ?? {}
   return {
     ID: certificate?.id,
@@ -75,7 +62,7 @@ export function certificateToJson({
   }
 }
 
-export function routeToJson(status: RouteStatus): JsonObject {
+export function routeToJson(status: RouteStatus): RouteJson {
   const { key, url, route, service, healthy, wanted, certificate, problem } = status
   return {
     Name: key,
@@ -85,7 +72,7 @@ export function routeToJson(status: RouteStatus): JsonObject {
     Port: route.port || undefined,
     Redirect: route.redirect?.url,
     ServiceID: service.id,
-    Service: service.spec?.annotations?.name,
+    Service: service.spec?.annotations?.name ?? '',
     HealthyTasks: healthy,
     DesiredTasks: wanted,
     Certificate: certificate && certificateToJson(certificate),
@@ -95,38 +82,4 @@ export function routeToJson(status: RouteStatus): JsonObject {
 
 function formatTime(wallMs: number | undefined): string | undefined {
   return wallMs ? new Date(wallMs).toISOString() : undefined
-}
-
-const string = { type: 'string' }
-const integer = { type: 'integer' }
-const time = { type: 'string', format: 'date-time' }
-
-export const CERTIFICATE_PROPERTIES: JsonObject = {
-  ID: string,
-  Source: { ...string, enum: ['acme', 'local', 'user'] },
-  State: { ...string, enum: CERTIFICATE_STATES },
-  Issuer: string,
-  ExpiresAt: time,
-  RenewsAt: time,
-  Problem: { ...string, description: 'the cause and the next step' },
-  RetryAt: time,
-}
-
-export const ROUTE_SCHEMA: JsonObject = {
-  type: 'object',
-  required: ['Name', 'URL', 'Host', 'Path', 'ServiceID', 'Service', 'HealthyTasks', 'DesiredTasks'],
-  properties: {
-    Name: string,
-    URL: string,
-    Host: string,
-    Path: string,
-    Port: { ...integer, description: "the container's port; absent if the image names it" },
-    Redirect: string,
-    ServiceID: string,
-    Service: string,
-    HealthyTasks: integer,
-    DesiredTasks: integer,
-    Certificate: { type: 'object', required: ['State'], properties: CERTIFICATE_PROPERTIES },
-    Problem: { ...string, description: 'why the routers cannot reach the tasks' },
-  },
 }

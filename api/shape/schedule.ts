@@ -6,6 +6,7 @@ import {
 } from '../../manager/model/schedules/runs.ts'
 import type { Service } from '../../proto/gen/objects.ts'
 import { emptyJobSchedule, type JobRun, type JobSchedule } from '../../proto/gen/schedules.ts'
+import type { RunJson } from '../../rules/api/services.ts'
 import { choice, durationMs, fieldsOf, type JsonObject, object, type Shape, text } from './shape.ts'
 
 const ofSchedule = fieldsOf<JobSchedule>()
@@ -35,7 +36,7 @@ export function scheduleStatusToJson(service: Service): JsonObject | undefined {
   }
 }
 
-export function runToJson(run: JobRun): JsonObject {
+export function runToJson(run: JobRun): Omit<RunJson, 'Tasks'> {
   return {
     Run: run.number || undefined,
     Result: run.result,

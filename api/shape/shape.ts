@@ -9,7 +9,7 @@
  * - Unsupported fields are accepted if they are empty, because Docker clients send many of those.
  */
 import { refusal, SwarmError } from '../../lib/errors.ts'
-import { isObject } from '../../lib/json/json.ts'
+import { isObject, type Json } from '../../lib/json/json.ts'
 
 /**
  * A function that adds missing fields to an update from an old client. The client left these fields
@@ -24,13 +24,13 @@ export type Keep = (json: unknown, before: unknown, version: number) => unknown
  */
 export const OWN: number = Number.POSITIVE_INFINITY
 
-export type Shape<T> = {
+export type Shape<T, J = unknown> = {
   /**
    * Parses the value from JSON. If it is invalid or unsupported, throws an error that names the
    * field by its `path`.
    */
   readonly read: (json: unknown, path: string) => T
-  readonly write: (value: T) => unknown
+  readonly write: (value: T) => J
   /** Returns whether a field with this value can be omitted in JSON. */
   readonly isEmpty: (value: T) => boolean
   /**
@@ -90,6 +90,21 @@ export function object<T>(
     keep: keepUnknown(fields),
     fields,
   }
+}
+
+/** Like `object`, for JSON that `rules/api` declares. The compiler compares the fields' names. */
+export function declared<T, J>(
+  absent: T,
+  fields: Readonly<Record<keyof NoInfer<J>, Field<T>>>,
+  ...required: readonly (keyof NoInfer<J> & string)[]
+): Shape<T, J>
+export function declared<T>(absent: T, fields: Fields<T>, ...required: string[]): Shape<T> {
+  return object(absent, fields, { required })
+}
+
+/** Writes one of Docker's objects as a part of a declared reply. */
+export function toJson<T>(shape: Shape<T>, value: T): Json {
+  return Object(shape.write(value))
 }
 
 /** Marks a field with the API version that introduced it. Older clients do not know the field. */

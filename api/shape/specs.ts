@@ -255,12 +255,6 @@ export const joinRequest: Shape<JoinRequest> = object<JoinRequest>(
   },
 )
 
-type ReconnectRequest = Pick<JoinRequest, 'remoteAddrs'>
-export const reconnectRequest: Shape<ReconnectRequest> = object<ReconnectRequest>(
-  { remoteAddrs: [] },
-  { RemoteAddrs: fieldsOf<ReconnectRequest>().some('remoteAddrs', list(text)) },
-)
-
 type UnlockRequest = { readonly unlockKey: string }
 export const unlockRequest: Shape<UnlockRequest> = object<UnlockRequest>(
   { unlockKey: '' },

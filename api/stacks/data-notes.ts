@@ -21,7 +21,6 @@ import { isWanted } from '../../proto/task-state.ts'
 import { listVolumeMounts } from '../../rules/volume-mounts.ts'
 import type { Backend } from '../backend.ts'
 import type { ApiRequest } from '../request.ts'
-import type { JsonObject } from '../shape/shape.ts'
 import { untilState } from '../swarm/await-state.ts'
 import { listMountWarnings } from './mount-warnings.ts'
 import { listEndingProtection, listEndingRoutes, listKeptSettings } from './protection-notes.ts'
@@ -32,15 +31,6 @@ export type DataNotes = { readonly Warnings: readonly string[]; readonly Notes: 
 
 /** The services of a request, and the paths that each one's image declares with `VOLUME`. */
 export type Subjects = ReadonlyMap<string, readonly string[]>
-
-export const NOTES_PROPERTIES: JsonObject = {
-  Warnings: {
-    type: 'array',
-    items: { type: 'string' },
-    description: 'dangers to data, and surprises',
-  },
-  Notes: { type: 'array', items: { type: 'string' }, description: 'where the volumes live' },
-}
 
 const LOOKUP_MS = 2 * SECOND_MS
 /** How long a reply waits for the scheduler to choose the home of a new volume. */

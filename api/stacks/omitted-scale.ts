@@ -9,12 +9,6 @@ export function omitsScale(spec: unknown): boolean {
   return ['mode', 'replicated', 'replicas'].reduce(findField, spec) === undefined
 }
 
-/** Does the same for each service in the JSON of a deployment. */
-export function listOmittedScales(deployment: unknown): readonly boolean[] {
-  const services = findField(deployment, 'services')
-  return Array.isArray(services) ? services.map((each) => omitsScale(findField(each, 'spec'))) : []
-}
-
 /** As everywhere in the API, the case of a name does not matter, and null means absent. */
 function findField(json: unknown, name: string): unknown {
   if (!isObject(json)) return undefined

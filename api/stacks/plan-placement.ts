@@ -7,14 +7,18 @@ import { nameOfNode } from '../../manager/model/node.ts'
 import { PendingTasks } from '../../manager/model/placement/pending-tasks.ts'
 import type { View } from '../../manager/store/view.ts'
 import { isWanted } from '../../proto/task-state.ts'
-import type { JsonObject } from '../shape/shape.ts'
+import type { ChangeJson } from '../../rules/api/stacks.ts'
 
 /**
  * Describes the predicted placement of a service's new tasks, for a dry run. `Placement` counts the
  * tasks per node, and `Waiting` counts the pending tasks per reason. `before` is the current
  * cluster state, and `forecast` is the predicted state after scheduling.
  */
-export function describePlacement(before: View, forecast: View, serviceId: string): JsonObject {
+export function describePlacement(
+  before: View,
+  forecast: View,
+  serviceId: string,
+): Pick<ChangeJson, 'Placement' | 'Waiting'> {
   const pending = new PendingTasks(forecast)
   const placed = new Map<string, number>()
   const waiting = new Map<string, number>()

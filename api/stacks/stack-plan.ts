@@ -4,25 +4,23 @@
  * deployment.
  */
 
-import { isObject } from '../../lib/json/json.ts'
+import { defined } from '../../lib/assert.ts'
+import { isObject, type Json } from '../../lib/json/json.ts'
 import { toShownSpec } from '../../manager/model/autoscaling/replicas.ts'
 import { isScheduled } from '../../manager/model/mode.ts'
 import { newDirtyTest } from '../../manager/model/outdated-task.ts'
 import type { PlannedChanges } from '../../manager/requests/stacks.ts'
 import type { View } from '../../manager/store/view.ts'
+import type { ObjectChange } from '../../proto/gen/control.ts'
 import type { Service } from '../../proto/gen/objects.ts'
 import { emptyServiceSpec } from '../../proto/gen/specs.ts'
 import { isWanted } from '../../proto/task-state.ts'
+import type { ChangeJson, Difference } from '../../rules/api/stacks.ts'
+import { CHANGED_KINDS } from '../../rules/api/stacks.ts'
 import type { Backend } from '../backend.ts'
 import { serviceSpec } from '../shape/service-spec.ts'
-import type { JsonObject } from '../shape/shape.ts'
+import { toJson } from '../shape/shape.ts'
 import { describePlacement } from './plan-placement.ts'
-
-export type Difference = {
-  readonly Path: string
-  readonly Before?: unknown
-  readonly After?: unknown
-}
 
 /** Returns the state that the cluster would reach after the changes. */
 export function forecastPlan(backend: Backend, { outcomes, after }: PlannedChanges): View {
@@ -39,9 +37,9 @@ export function describePlan(
   view: View,
   { outcomes, after }: PlannedChanges,
   later: View,
-): readonly JsonObject[] {
+): readonly ChangeJson[] {
   return outcomes.map(({ kind, name, id, action }) => {
-    const head = { Kind: kind, Name: name, ID: action === 'create' ? '' : id, Action: action }
+    const head = changeToJson({ kind, name, id: action === 'create' ? '' : id, action })
     if (kind !== 'service' || action === 'none') return head
     const [service, next] = [view.services.get(id), after.services.get(id)]
     const placement = next === undefined ? {} : describePlacement(view, later, id)
@@ -51,15 +49,15 @@ export function describePlan(
       Fields:
         next === undefined
           ? []
-          : listDifferences(toJson(service), toJson(next), '').map(withoutValues),
+          : listDifferences(specOf(service), specOf(next), '').map(withoutValues),
       Restarts: countRestarts(view, service, next),
       ...placement,
     }
   })
 }
 
-function toJson(service: Service): unknown {
-  return serviceSpec.write(toShownSpec(service) ?? emptyServiceSpec)
+function specOf(service: Service): Json {
+  return toJson(serviceSpec, toShownSpec(service) ?? emptyServiceSpec)
 }
 
 /** Matches a password in command arguments or volume options. */
@@ -72,7 +70,7 @@ const PASSWORD = /(pass|passwd|password|secret|token)=[^,\s]+/gi
  */
 function withoutValues({ Path, Before, After }: Difference): Difference {
   const isEnvironment = Path === 'TaskTemplate.ContainerSpec.Env'
-  const hide = (value: unknown): unknown => {
+  const hide = (value: Json): Json => {
     if (Array.isArray(value)) return value.map(hide)
     if (isObject(value))
       return Object.fromEntries(Object.entries(value).map(([key, each]) => [key, hide(each)]))
@@ -103,11 +101,7 @@ function countRestarts(view: View, service: Service, changed: Service | undefine
  * Returns the values that differ between two specs. For a list, returns the items that were added
  * or removed. If only the order of the items changed, returns the whole list.
  */
-export function listDifferences(
-  before: unknown,
-  after: unknown,
-  path: string,
-): readonly Difference[] {
+export function listDifferences(before: Json, after: Json, path: string): readonly Difference[] {
   if (Array.isArray(before) || Array.isArray(after)) {
     const [old, now] = [before, after].map((list) =>
       (Array.isArray(list) ? list : []).map((item) => JSON.stringify(item)),
@@ -134,4 +128,12 @@ function missingFrom(
   items: readonly string[] = [],
 ): readonly string[] {
   return items.filter((item) => !others.includes(item))
+}
+
+export function changeToJson({ kind, name, id, action }: ObjectChange): ChangeJson {
+  const Kind = defined(
+    CHANGED_KINDS.find((each) => each === kind),
+    'the kind of a change',
+  )
+  return { Kind, Name: name, ID: id, Action: action }
 }

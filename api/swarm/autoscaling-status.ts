@@ -1,8 +1,8 @@
 /** Converts a service's autoscaling to JSON, for the API and the dashboard. */
 import { describeDecision, describeHold } from '../../manager/model/autoscaling/status.ts'
 import type { Service } from '../../proto/gen/objects.ts'
+import type { AutoscalingJson } from '../../rules/api/overview.ts'
 import { formatTargets } from '../../rules/autoscale.ts'
-import type { AutoscalingJson } from '../dashboard/overview.ts'
 
 /** Returns undefined if the service is not autoscaled. */
 export function autoscalingToJson(service: Service): AutoscalingJson | undefined {

@@ -1,6 +1,6 @@
 /** `tsswarm backup create` downloads a backup that a manager makes and encrypts. */
 import { formatBytes } from '../../lib/amount.ts'
-import { listAt, parseJson, textAt } from '../../lib/json/json.ts'
+import type { MissingImage } from '../../rules/api/backups.ts'
 import { MISSING_IMAGES_HEADER } from '../../rules/data/backup-file.ts'
 import type { Invocation } from '../command.ts'
 import { Prompt } from '../prompt.ts'
@@ -11,14 +11,19 @@ export async function createBackup(given: Invocation): Promise<void> {
   const { args, flags, world } = given
   const [path = ''] = args
   const password = await readNewPassword(world, new Prompt(world))
-  const call = { headers: toPasswordHeader(password) }
   const { headers, bytes } = await download(given, {
-    route: '/tsswarm/v1/backup/create',
-    call,
+    open: (call) =>
+      given.client.askForBytes(
+        'POST /backup/create',
+        {},
+        { ...call, headers: toPasswordHeader(password) },
+      ),
     path,
   })
   const encoded = headers.get(MISSING_IMAGES_HEADER.toLowerCase()) ?? ''
-  const missing = listAt(parseJson(Buffer.from(encoded, 'base64').toString()))
+  const missing: readonly MissingImage[] = JSON.parse(
+    Buffer.from(encoded, 'base64').toString() || '[]',
+  )
   world.print(
     flags.has('json')
       ? JSON.stringify({ File: path, Size: bytes, MissingImages: missing })
@@ -28,7 +33,7 @@ export async function createBackup(given: Invocation): Promise<void> {
     throw new Error(
       [
         'the backup lacks images that no registry has. Start their nodes or build them again, and repeat the backup:',
-        ...missing.map((image) => `  ${textAt(image, 'Name')} (${textAt(image, 'Reason')})`),
+        ...missing.map((image) => `  ${image.Name} (${image.Reason})`),
       ].join('\n'),
     )
 }

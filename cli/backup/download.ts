@@ -5,12 +5,15 @@ import type { Invocation } from '../command.ts'
 import { withProgress } from './progress.ts'
 import { saveFile } from './save-file.ts'
 
-export type Download = { readonly route: string; readonly call: Call; readonly path: string }
+export type Download = {
+  readonly open: (call: Call) => AsyncIterable<Uint8Array>
+  readonly path: string
+}
 export type Downloaded = { readonly headers: ReadonlyMap<string, string>; readonly bytes: number }
 
 export async function download(
-  given: Pick<Invocation, 'world' | 'flags' | 'client'>,
-  { route, call, path }: Download,
+  given: Pick<Invocation, 'world' | 'flags'>,
+  { open, path }: Download,
 ): Promise<Downloaded> {
   const stop = new AbortController()
   let headers: ReadonlyMap<string, string> | undefined
@@ -20,8 +23,7 @@ export async function download(
   }
   async function* read(): AsyncGenerator<Uint8Array, void> {
     try {
-      const sent: Call = { ...call, method: 'POST', signal: stop.signal, onBegin }
-      for await (const piece of given.client.stream(route, sent)) {
+      for await (const piece of open({ signal: stop.signal, onBegin })) {
         bytes += piece.length
         yield piece
       }

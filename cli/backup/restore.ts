@@ -2,17 +2,20 @@
  * `tsswarm backup restore` sends the file twice: once to list what a restore would do, and after the
  * user's answer to restore it. The daemon keeps nothing in between. It then waits for the volumes.
  */
+
+import { assert } from '../../lib/assert.ts'
 import { SECOND_MS } from '../../lib/clock.ts'
 import { isCode } from '../../lib/errors.ts'
-import { at, type Json, listAt, textAt } from '../../lib/json/json.ts'
-import type { Query } from '../client.ts'
+import { listAt, textAt } from '../../lib/json/json.ts'
+import type { BackupReportJson } from '../../rules/api/backups.ts'
+import type { Input } from '../../rules/api/operations.ts'
+import type { VolumeStatus } from '../../rules/api/volume-status.ts'
 import type { Invocation } from '../command.ts'
 import { untilInterrupted } from '../interrupt.ts'
 import { Prompt } from '../prompt.ts'
 import { newDisplay } from '../service/wait.ts'
 import { canRedraw } from '../text/colour.ts'
 import { usageError } from '../usage-error.ts'
-import { VOLUMES_PATH } from '../volume/calls.ts'
 import { describeBytes, describeStep, describeSuccess } from '../volume/phrases.ts'
 import { readPassword } from './password.ts'
 import { printReport, upload } from './report.ts'
@@ -25,7 +28,7 @@ const HINDERED_MS = 45 * SECOND_MS
 export async function restoreSwarm(
   given: Invocation,
   path: string,
-  addresses: Query,
+  addresses: Input<'POST /backup/restore'>,
 ): Promise<void> {
   const { flags, world, client } = given
   const isJson = flags.has('json')
@@ -33,12 +36,16 @@ export async function restoreSwarm(
   const prompt = new Prompt(world)
   const password = await readPassword(world, prompt)
   const query = { ...addresses, survivor: flags.list('survivor') }
-  const sent = { path, password, action: 'restore' } as const
-  const plan = await upload(given, { ...sent, query: { ...query, plan: '1' }, verb: 'Reading' })
+  const send = (plan: boolean, verb: string) =>
+    upload(given, 'POST /backup/restore', { ...query, plan }, { path, password, verb })
+  const plan = await send(true, 'Reading')
+  assert('Nodes' in plan, 'a plan gets a report')
   if (!isJson) printReport(world, plan)
   if (!flags.has('yes')) await confirmRestore(given, prompt)
   if (!isJson) world.print('\nLoading the images and starting the manager.')
-  const nodeId = textAt(await upload(given, { ...sent, query, verb: 'Sending' }), 'NodeID')
+  const restored = await send(false, 'Sending')
+  assert('NodeID' in restored, 'a restore gets the ID of the node')
+  const nodeId = restored.NodeID
   const survivors = listNames(plan, 'Nodes', 'survives').join(', ')
   if (isJson) world.print(JSON.stringify({ NodeID: nodeId, Plan: plan }))
   else {
@@ -73,10 +80,12 @@ async function confirmRestore({ world }: Invocation, prompt: Prompt): Promise<vo
     throw new Error('the restore has been cancelled, and nothing was changed')
 }
 
-function listNames(plan: Json, kind: string, fate: string): readonly string[] {
-  return listAt(plan, kind)
-    .filter((row) => textAt(row, 'Fate') === fate)
-    .map((row) => textAt(row, 'Name'))
+function listNames(
+  plan: BackupReportJson,
+  kind: 'Nodes' | 'Volumes',
+  fate: string,
+): readonly string[] {
+  return plan[kind].filter((row) => row.Fate === fate).map((row) => row.Name)
 }
 
 /** Waits until each volume is back, has failed once, or cannot begin. Throws unless all are back. */
@@ -89,23 +98,25 @@ async function waitForVolumes(
   const sinceMs = world.nowMs()
   const failures: string[] = []
   for (const open = new Set(names); open.size > 0; await world.sleep(POLL_INTERVAL_MS, signal)) {
-    const volumes = await client.get(VOLUMES_PATH).then(listAt, (error: unknown) => {
+    const volumes = await client.ask('GET /volumes', {}).catch((error: unknown) => {
       if (!isCode(error, 'unavailable')) throw error
       return undefined
     })
     const lines = new Map<string, string>()
     const ends: string[] = []
     for (const name of volumes === undefined ? [] : open) {
-      const volume = volumes?.find((each) => textAt(each, 'Name') === name)
+      const volume = volumes?.find((each) => each.Name === name)
       const end = findEnd(volume, world.nowMs() - sinceMs > HINDERED_MS)
       if (end === undefined) {
         const step =
-          at(volume, 'Operation') === undefined
-            ? textAt(volume, 'Hindrance') || 'waiting'
+          volume?.Operation === undefined
+            ? (volume?.Hindrance ?? '') || 'waiting'
             : describeStep(volume)
         lines.set(
           name,
-          [name, step, canRedraw(world) && describeBytes(volume)].filter(Boolean).join(': '),
+          [name, step, canRedraw(world) && volume && describeBytes(volume)]
+            .filter(Boolean)
+            .join(': '),
         )
         continue
       }
@@ -126,17 +137,17 @@ async function waitForVolumes(
 }
 
 function findEnd(
-  volume: Json,
+  volume: VolumeStatus | undefined,
   isLate: boolean,
 ): { readonly isFailure: boolean; readonly text: string } | undefined {
-  const outcome = listAt(volume, 'Outcomes').at(-1)
-  const error = textAt(outcome, 'Error')
-  const hindrance = textAt(volume, 'Hindrance')
-  if (listAt(volume, 'Users').length === 0) return { isFailure: false, text: '' }
+  const outcome = (volume?.Outcomes ?? []).at(-1)
+  const error = outcome?.Error ?? ''
+  const hindrance = volume?.Hindrance ?? ''
+  if ((volume?.Users ?? []).length === 0) return { isFailure: false, text: '' }
   if (outcome !== undefined && error === '')
     return { isFailure: false, text: describeSuccess(outcome) }
-  if (['ready', 'setting-up'].includes(textAt(volume, 'State')))
-    return { isFailure: false, text: `stays on ${textAt(volume, 'Home', 'Node')}, which is back` }
-  const isHindered = isLate && at(volume, 'Operation') === undefined
+  if (['ready', 'setting-up'].includes(volume?.State ?? ''))
+    return { isFailure: false, text: `stays on ${volume?.Home?.Node ?? ''}, which is back` }
+  const isHindered = isLate && volume?.Operation === undefined
   return error !== '' || isHindered ? { isFailure: true, text: error || hindrance } : undefined
 }

@@ -4,11 +4,12 @@
  */
 import { readFileSync } from 'node:fs'
 import { formatBytes } from '../../lib/amount.ts'
-import { messageOf } from '../../lib/errors.ts'
-import { at, type JsonObject, listAt, numberAt, textAt, timeAt } from '../../lib/json/json.ts'
+import { listAt, textAt, timeAt } from '../../lib/json/json.ts'
 import { describeReadError } from '../../lib/text-file.ts'
+import type { AccessJson } from '../../rules/api/backups.ts'
 import { findRepositoryKind } from '../../rules/volume-settings.ts'
 import type { Client } from '../client.ts'
+import { isRefusedFor } from '../client.ts'
 import type { Invocation } from '../command.ts'
 import { Prompt } from '../prompt.ts'
 import { formatAgo } from '../text/ago.ts'
@@ -17,22 +18,19 @@ import { usageError } from '../usage-error.ts'
 import { formatMinute } from '../volume/phrases.ts'
 import { download } from './download.ts'
 import { readPassword } from './password.ts'
-import { SCHEDULE_PATH } from './schedule.ts'
-
-const PATH = '/tsswarm/v1/stored-backups'
 
 export async function listStored(given: Invocation): Promise<void> {
   const { flags, world } = given
   const { client, body } = await readSource(given)
-  const backups = listAt(await client.post(`${PATH}/list`, { body }))
+  const backups = await client.ask('POST /stored-backups/list', { body })
   printListing(world, flags, {
     rows: backups.map((backup) => ({
-      ID: textAt(backup, 'ID'),
-      Time: formatMinute(backup, 'CreatedAt'),
-      Age: formatAgo(timeAt(backup, 'CreatedAt'), world.nowMs()),
-      Size: at(backup, 'Size') === undefined ? '' : formatBytes(numberAt(backup, 'Size')),
-      Swarm: textAt(backup, 'SwarmID'),
-      Node: textAt(backup, 'Node'),
+      ID: backup.ID,
+      Time: formatMinute(backup.CreatedAt),
+      Age: formatAgo(timeAt(backup.CreatedAt), world.nowMs()),
+      Size: backup.Size === undefined ? '' : formatBytes(backup.Size),
+      Swarm: backup.SwarmID,
+      Node: backup.Node,
     })),
     headings: {
       ID: 'ID',
@@ -63,8 +61,11 @@ export async function fetchStored(given: Invocation): Promise<void> {
   const id = flags.text('backup')
   if (id === '') throw usageError('--backup must not be empty')
   const { client, body } = await readSource(given)
-  const request = { route: `${PATH}/fetch`, call: { body: { ...body, Backup: id } }, path }
-  const { headers, bytes } = await download({ flags, world, client }, request)
+  const input = { body: { ...body, Backup: id } }
+  const { headers, bytes } = await download(given, {
+    open: (call) => client.askForBytes('POST /stored-backups/fetch', input, call),
+    path,
+  })
   const fetched = {
     File: path,
     ID: headers.get('tsswarm-backup') ?? '',
@@ -74,11 +75,11 @@ export async function fetchStored(given: Invocation): Promise<void> {
   world.print(
     flags.has('json')
       ? JSON.stringify(fetched)
-      : `Saved backup ${fetched.ID} of ${formatMinute(fetched, 'CreatedAt')} in ${path} (${formatBytes(bytes)}).`,
+      : `Saved backup ${fetched.ID} of ${formatMinute(fetched.CreatedAt)} in ${path} (${formatBytes(bytes)}).`,
   )
 }
 
-type Source = { readonly client: Client; readonly body: JsonObject }
+type Source = { readonly client: Client; readonly body: { readonly From?: AccessJson } }
 
 async function readSource({ flags, world, client }: Invocation): Promise<Source> {
   const [from, file, node] = ['from', 'credentials-file', 'node'].map(flags.text)
@@ -94,18 +95,18 @@ async function readSource({ flags, world, client }: Invocation): Promise<Source>
 
 /** A folder may exist only on the manager that has made the last backup. */
 async function findReader(client: Client): Promise<Client> {
-  const schedule = await client.get(SCHEDULE_PATH).catch((error: unknown) => {
+  const schedule = await client.ask('GET /backup-schedule', {}).catch((error: unknown) => {
     // The daemon's own advice is to create a swarm, which would stand in the way of a restore.
-    if (!messageOf(error).includes('This node is not a swarm manager')) throw error
+    if (!isRefusedFor(error, 'no-manager')) throw error
     throw usageError('this node is no manager, so it knows no destination: name one with --from')
   })
-  const repository = textAt(schedule, 'Settings', 'Destination', 'Repository')
+  const repository = schedule.Settings?.Destination.Repository ?? ''
   const isThere =
     findRepositoryKind(repository) === 'folder' &&
-    textAt(schedule, 'Succeeded', 'Repository') === repository
+    (schedule.Succeeded?.Repository ?? '') === repository
   if (!isThere) return client
   const nodes = listAt(await client.get('/nodes'))
-  const id = textAt(schedule, 'Succeeded', 'NodeID')
+  const id = schedule.Succeeded?.NodeID ?? ''
   const maker = nodes.find((each) => textAt(each, 'ID') === id)
   return textAt(maker, 'ManagerStatus', 'Reachability') === 'reachable' ? client.atNode(id) : client
 }

@@ -1,5 +1,4 @@
 /** `tsswarm backup verify` has a daemon read a whole backup. The daemon need not be in a swarm. */
-import { listAt } from '../../lib/json/json.ts'
 import type { Invocation } from '../command.ts'
 import { Prompt } from '../prompt.ts'
 import { readPassword } from './password.ts'
@@ -9,15 +8,9 @@ export async function verifyBackup(given: Invocation): Promise<void> {
   const { args, flags, world } = given
   const [path = ''] = args
   const password = await readPassword(world, new Prompt(world))
-  const report = await upload(given, {
-    path,
-    password,
-    action: 'verify',
-    query: {},
-    verb: 'Reading',
-  })
+  const report = await upload(given, 'POST /backup/verify', {}, { path, password, verb: 'Reading' })
   if (flags.has('json')) world.print(JSON.stringify(report))
   else printReport(world, report)
-  if (listAt(report, 'MissingImages').length > 0)
+  if (report.MissingImages.length > 0)
     throw new Error('the backup can be restored, but it lacks images that no registry has')
 }

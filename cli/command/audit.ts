@@ -2,9 +2,8 @@
  * `tsswarm audit` prints who changed what in the cluster, and who accessed a container
  * (docs/access.md). Entries are printed as they arrive, so the columns have fixed widths.
  */
-import { type Json, numberAt, parseJson, textAt } from '../../lib/json/json.ts'
+import type { AuditEntry } from '../../rules/api/access.ts'
 import type { CommandSpec, Invocation } from '../command.ts'
-import { readLines } from '../frames.ts'
 import { untilInterrupted } from '../interrupt.ts'
 import { escapeLine } from '../text/control-characters.ts'
 import { parseCount, parseTimestamp } from '../text/units.ts'
@@ -35,38 +34,34 @@ async function showAudit({ flags, world, client }: Invocation): Promise<void> {
   const tail = flags.text('tail')
   const query = {
     since: parseTimestamp(flags.text('since'), 'since', world.nowMs()),
-    tail: tail === undefined ? undefined : String(parseCount(tail, 'tail')),
-    follow: flags.has('follow') ? '1' : undefined,
+    tail: tail === undefined ? undefined : parseCount(tail, 'tail'),
+    follow: flags.has('follow'),
   }
   const onBegin = (): void => {
     if (!flags.has('json')) world.print(formatRow(HEADINGS))
   }
   await untilInterrupted(world, async (signal) => {
-    const chunks = client.stream('/tsswarm/v1/audit', { query, signal, onBegin })
-    for await (const { data } of readLines(chunks)) {
-      const entry = parseJson(data.toString('utf8'))
-      const warning = textAt(entry, 'Warning')
-      if (warning !== '') world.warn(`WARNING: ${warning}`)
+    for await (const entry of client.askForLines('GET /audit', query, { signal, onBegin })) {
+      if ('Warning' in entry) world.warn(`WARNING: ${entry.Warning}`)
       else world.print(flags.has('json') ? JSON.stringify(entry) : formatEntry(entry))
     }
   })
 }
 
-function formatEntry(entry: Json): string {
-  const text = (name: string): string => textAt(entry, name)
-  const skipped = numberAt(entry, 'Skipped')
+function formatEntry(entry: AuditEntry): string {
+  const skipped = entry.Skipped ?? 0
   const details = [
-    text('Command'),
-    text('Quota') && `quota: ${text('Quota')}`,
-    text('Reason'),
+    entry.Command,
+    entry.Quota && `quota: ${entry.Quota}`,
+    entry.Reason,
     skipped > 0 && `${skipped} similar requests were left out`,
   ]
   return formatRow([
-    text('Time').replace(/\.\d{3}Z$/, 'Z'),
-    ...[text('Node'), text('User') || '-', text('From')],
-    text('Result') === 'ok' ? 'ok' : `${text('Result')} ${numberAt(entry, 'Status')}`,
-    text('Action').replace('/tsswarm/v1', ''),
-    [text('Object') || '-', ...details.filter(Boolean).map((each) => `(${each})`)].join(' '),
+    entry.Time.replace(/\.\d{3}Z$/, 'Z'),
+    ...[entry.Node, entry.User || '-', entry.From],
+    entry.Result === 'ok' ? 'ok' : `${entry.Result} ${entry.Status}`,
+    entry.Action.replace('/tsswarm/v1', ''),
+    [entry.Object || '-', ...details.filter(Boolean).map((each) => `(${each})`)].join(' '),
   ])
 }
 

@@ -1,11 +1,9 @@
 /** `tsswarm cert` manages the certificates of routes (docs/routes.md#certificates). */
-import { listAt, textAt, textsAt } from '../../lib/json/json.ts'
 import { type CommandSpec, forEachArgument, type Invocation } from '../command.ts'
 import { formatCertificate, listCertificateWarnings } from '../route/certificate-cell.ts'
 import { FORMAT_FLAG, NO_TRUNC_FLAG, printListing, QUIET_IDS_FLAG } from '../text/list.ts'
 import { readPem } from '../text/read-text.ts'
 
-const CERTIFICATES = '/tsswarm/v1/certificates'
 const SHORT_ID_LENGTH = 12
 
 export const certCommands: readonly CommandSpec[] = [
@@ -26,10 +24,10 @@ export const certCommands: readonly CommandSpec[] = [
     examples: ['tsswarm cert add fullchain.pem privkey.pem'],
     run: async ({ args: [chain = '', key = chain], flags, world, client }) => {
       const body = { Certificate: readPem(chain, chain), Key: readPem(key, key) }
-      const added = await client.post(CERTIFICATES, { body })
+      const added = await client.ask('POST /certificates', { body })
       if (flags.has('json')) return world.print(JSON.stringify(added))
-      world.print(textAt(added, 'ID'))
-      world.warn(`Routes for ${textsAt(added, 'Hosts').join(', ')} use this certificate now.`)
+      world.print(added.ID)
+      world.warn(`Routes for ${(added.Hosts).join(', ')} use this certificate now.`)
     },
   },
   {
@@ -39,7 +37,7 @@ export const certCommands: readonly CommandSpec[] = [
     args: '<certificate...>',
     flags: [],
     examples: ['tsswarm cert rm shop.example.com'],
-    run: (invocation) => changeEach(invocation, (path) => invocation.client.delete(path)),
+    run: (invocation) => changeEach(invocation, 'DELETE /certificates/:id'),
   },
   {
     name: 'retry',
@@ -47,8 +45,7 @@ export const certCommands: readonly CommandSpec[] = [
     args: '<certificate...>',
     flags: [],
     examples: ['tsswarm cert retry shop.example.com'],
-    run: (invocation) =>
-      changeEach(invocation, (path) => invocation.client.post(`${path}/retry`, {})),
+    run: (invocation) => changeEach(invocation, 'POST /certificates/:id/retry'),
   },
   {
     name: 'ca',
@@ -57,34 +54,34 @@ export const certCommands: readonly CommandSpec[] = [
     flags: [],
     examples: ['tsswarm cert ca'],
     run: async ({ flags, world, client }) => {
-      const ca = await client.get('/tsswarm/v1/routing/ca')
+      const ca = await client.ask('GET /routing/ca', {})
       if (flags.has('json')) return world.print(JSON.stringify(ca))
-      for (const line of textAt(ca, 'Certificate').trimEnd().split('\n')) world.print(line)
+      for (const line of ca.Certificate.trimEnd().split('\n')) world.print(line)
     },
   },
 ]
 
 function changeEach(
-  { args, flags, world }: Invocation,
-  send: (path: string) => Promise<unknown>,
+  { args, flags, world, client }: Invocation,
+  key: 'DELETE /certificates/:id' | 'POST /certificates/:id/retry',
 ): Promise<void> {
   return forEachArgument(args, async (name) => {
-    await send(`${CERTIFICATES}/${encodeURIComponent(name)}`)
+    await client.ask(key, { id: name })
     world.print(flags.has('json') ? JSON.stringify({ Name: name }) : name)
   })
 }
 
 async function listCertificates({ flags, world, client }: Invocation): Promise<void> {
-  const certificates = listAt(await client.get(CERTIFICATES))
+  const certificates = await client.ask('GET /certificates', {})
   const nowMs = world.nowMs()
   printListing(world, flags, {
     rows: certificates.map((certificate) => ({
-      ID: textAt(certificate, 'ID').slice(0, flags.has('no-trunc') ? undefined : SHORT_ID_LENGTH),
-      Hosts: textsAt(certificate, 'Hosts').join(', '),
-      Source: textAt(certificate, 'Source'),
+      ID: certificate.ID.slice(0, flags.has('no-trunc') ? undefined : SHORT_ID_LENGTH),
+      Hosts: certificate.Hosts.join(', '),
+      Source: certificate.Source,
       State: formatCertificate(certificate, nowMs),
-      Used: textsAt(certificate, 'UsedBy').length > 0 ? 'yes' : 'no',
-      Issuer: textAt(certificate, 'Issuer'),
+      Used: certificate.UsedBy.length > 0 ? 'yes' : 'no',
+      Issuer: certificate.Issuer ?? '',
     })),
     headings: {
       ID: 'ID',
@@ -107,7 +104,7 @@ async function listCertificates({ flags, world, client }: Invocation): Promise<v
     configKey: 'certificatesFormat',
     objects: certificates,
   })
-  for (const certificate of certificates.filter((each) => textsAt(each, 'UsedBy').length > 0))
-    for (const warning of listCertificateWarnings(textAt(certificate, 'Name'), certificate, nowMs))
+  for (const certificate of certificates.filter((each) => each.UsedBy.length > 0))
+    for (const warning of listCertificateWarnings(certificate.Name, certificate, nowMs))
       world.warn(`warning: ${warning}`)
 }

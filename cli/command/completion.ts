@@ -96,6 +96,8 @@ async function listNames(
       return [DEFAULT_CONTEXT, ...readContexts(world.env).contexts.map(({ name }) => name)]
     const client = getClient()
     const signal = AbortSignal.timeout(client.host.startsWith('ssh:') ? SSH_TIMEOUT_MS : TIMEOUT_MS)
+    if (kind === 'swarm-volume')
+      return (await client.ask('GET /volumes', {}, { signal })).map(({ Name }) => Name)
     const get = async (path: string, filters?: string): Promise<Json> =>
       parseJson(await readAllText(client.stream(path, { query: { filters }, signal })))
     return [...new Set(await fetchNames(kind, get))].sort()
@@ -106,7 +108,7 @@ async function listNames(
 }
 
 async function fetchNames(
-  kind: Exclude<Kind, 'context'>,
+  kind: Exclude<Kind, 'context' | 'swarm-volume'>,
   get: (path: string, filters?: string) => Promise<Json>,
 ): Promise<readonly string[]> {
   switch (kind) {
@@ -120,8 +122,6 @@ async function fetchNames(
       return listAt(await get('/networks')).map((each) => textAt(each, 'Name'))
     case 'volume':
       return listAt(await get('/volumes'), 'Volumes').map((each) => textAt(each, 'Name'))
-    case 'swarm-volume':
-      return listAt(await get('/tsswarm/v1/volumes')).map((each) => textAt(each, 'Name'))
     case 'container':
       return listAt(await get('/containers/json?all=1')).map(
         (each) => textsAt(each, 'Names')[0]?.slice(1) ?? '',

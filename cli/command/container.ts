@@ -7,7 +7,7 @@
 import { formatDiskSize } from '../../lib/amount.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { flagAt, type Json, numberAt, textsAt } from '../../lib/json/json.ts'
-import { type Client, encodeFilters } from '../client.ts'
+import { type Client, encodeFilters, isRefusedFor } from '../client.ts'
 import type { CommandSpec, FlagSpec, Invocation } from '../command.ts'
 import { confirm, FORCE_FLAG } from '../confirm.ts'
 import { changeEach, findContainerPath, postEach } from '../container/change-state.ts'
@@ -181,7 +181,7 @@ const rmCommand: CommandSpec = {
     const query = { force: isForced ? '1' : undefined, v: flags.has('volumes') ? '1' : undefined }
     return changeEach(invocation, (path) =>
       client.delete(path, query).catch((error: unknown) => {
-        if (!isForced || !isNoSuch(error, 'container')) throw error
+        if (!isForced || !isRefusedFor(error, 'no-container')) throw error
       }),
     )
   },
@@ -281,18 +281,11 @@ async function findObject(
       // Some errors just mean that `inspect` should try the next object type. For example, the name
       // may not be a valid image name, or the node may be a worker, which refuses requests for
       // services, tasks and nodes.
-      const isOtherType = type === 'container' ? isNoSuch(error, type) : isRefusal(error)
+      const isOtherType =
+        type === 'container' ? isRefusedFor(error, 'no-container') : isRefusal(error)
       if (types.length === 1 || !isOtherType) throw error
     }
   throw new SwarmError('not-found', `Error: No such object: ${ref}`)
-}
-
-/**
- * Whether the error says "No such <type>". The code `not-found` is not enough, because it can also
- * mean that the target node does not exist.
- */
-function isNoSuch(error: unknown, type: string): boolean {
-  return error instanceof SwarmError && error.message.includes(`No such ${type}`)
 }
 
 function isRefusal(error: unknown): boolean {

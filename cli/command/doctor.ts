@@ -4,10 +4,9 @@
  * found. The report also says what each volume would lose.
  */
 import { isCode, messageOf, SwarmError } from '../../lib/errors.ts'
-import { at, type Json, type JsonObject, listAt, parseJson, textAt } from '../../lib/json/json.ts'
+import type { ExaminedJson, FindingJson, ProblemText } from '../../rules/api/problems.ts'
 import type { Client } from '../client.ts'
 import type { CommandSpec, Invocation, World } from '../command.ts'
-import { readLines } from '../frames.ts'
 import {
   countProblems,
   type ExaminedNode,
@@ -18,7 +17,6 @@ import { isOfSwarm } from '../pretty/outlooks.ts'
 import { canRedraw, newPaint } from '../text/colour.ts'
 import { escapeLine } from '../text/control-characters.ts'
 import { exitWith } from '../usage-error.ts'
-import { VOLUMES_PATH } from '../volume/calls.ts'
 
 /**
  * The number of reports per node: one about the node itself, and one about its connections to other
@@ -64,17 +62,14 @@ async function examineNodes({
   client,
 }: Invocation): Promise<readonly ExaminedNode[]> {
   const progress = flags.has('json') ? () => undefined : newProgress(world)
-  let nodes: readonly Json[] | undefined
-  const findings = new Map<string, readonly Json[]>()
+  let nodes: readonly ExaminedJson[] | undefined
+  const findings = new Map<string, readonly FindingJson[]>()
   let heard = 0
-  for await (const { data } of readLines(
-    client.stream('/tsswarm/v1/examine', { method: 'POST' }),
-  )) {
-    const line = parseJson(data.toString())
-    if (at(line, 'Nodes') !== undefined) nodes = listAt(line, 'Nodes')
+  for await (const line of client.askForLines('POST /examine', {})) {
+    if ('Nodes' in line) nodes = line.Nodes
     else {
-      const id = textAt(line, 'ID')
-      findings.set(id, [...(findings.get(id) ?? []), ...listAt(line, 'Findings')])
+      const id = line.ID
+      findings.set(id, [...(findings.get(id) ?? []), ...line.Findings])
       heard += 1
     }
     const parts = (nodes?.length ?? 0) * REPORTS_PER_NODE
@@ -83,27 +78,25 @@ async function examineNodes({
   progress('')
   if (nodes === undefined) throw new SwarmError('internal', 'the daemon returned no nodes')
   return nodes.map((node) => ({
-    id: textAt(node, 'ID'),
-    name: textAt(node, 'Name'),
-    role: textAt(node, 'Role'),
-    findings: findings.get(textAt(node, 'ID')) ?? [],
+    id: node.ID,
+    name: node.Name,
+    role: node.Role,
+    findings: findings.get(node.ID) ?? [],
   }))
 }
 
 /** The tests of nodes would reveal other stacks, but every token has its own list of problems. */
 async function readOwnProblems(client: Client): Promise<readonly ExaminedNode[]> {
-  const toFinding = (problem: Json, more: JsonObject): Json => ({
-    Check: textAt(problem, 'Check'),
-    Result: textAt(problem, 'Severity'),
-    Message: [textAt(problem, 'Title'), textAt(problem, 'Cause')].filter(Boolean).join(': '),
-    Advice: textAt(problem, 'Fix'),
+  const toFinding = (problem: ProblemText, more: Partial<FindingJson>): FindingJson => ({
+    Check: problem.Check,
+    Result: problem.Severity,
+    Message: [problem.Title, problem.Cause].filter(Boolean).join(': '),
+    Advice: problem.Fix,
     ...more,
   })
-  const findings = listAt(await client.get('/tsswarm/v1/problems')).flatMap((problem) => [
-    toFinding(problem, { Key: at(problem, 'Key') }),
-    ...listAt(problem, 'Consequences').map((each) =>
-      toFinding(each, { Follows: at(problem, 'Key') }),
-    ),
+  const findings = (await client.ask('GET /problems', {})).flatMap((problem) => [
+    toFinding(problem, { Key: problem.Key }),
+    ...problem.Consequences.map((each) => toFinding(each, { Follows: problem.Key })),
   ])
   return [{ id: '', name: 'nodes', role: SCOPE_ROLE, findings }]
 }
@@ -111,11 +104,11 @@ async function readOwnProblems(client: Client): Promise<readonly ExaminedNode[]>
 async function withVolumes(client: Client, node: ExaminedNode): Promise<ExaminedNode> {
   try {
     // A stale read also works without a leader.
-    const all = listAt(await client.get(VOLUMES_PATH, { consistency: 'stale' }))
+    const all = await client.ask('GET /volumes', {}, { query: { consistency: 'stale' } })
     const volumes = all.filter(isOfSwarm).map((volume) => ({
-      Name: at(volume, 'Name'),
-      Home: at(volume, 'Home'),
-      Outlook: at(volume, 'Outlook'),
+      Name: volume.Name,
+      Home: volume.Home,
+      Outlook: volume.Outlook,
     }))
     return { ...node, volumes }
   } catch (error) {

@@ -233,7 +233,7 @@ const rotateKeysCommand: CommandSpec = {
   flags: [],
   examples: ['tsswarm network rotate-keys'],
   run: async ({ flags, world, client }) => {
-    await client.post('/tsswarm/v1/networks/rotate-keys', {})
+    await client.ask('POST /networks/rotate-keys', {})
     world.print(
       flags.has('json')
         ? '{}'

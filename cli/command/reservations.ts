@@ -5,7 +5,8 @@
  */
 import { formatBytes } from '../../lib/amount.ts'
 import { SwarmError } from '../../lib/errors.ts'
-import { type Json, listAt, numberAt, textAt } from '../../lib/json/json.ts'
+import { numberAt, textAt } from '../../lib/json/json.ts'
+import type { ReservationsJson } from '../../rules/api/cluster.ts'
 import type { CommandSpec } from '../command.ts'
 import {
   FORMAT_FLAG,
@@ -44,7 +45,7 @@ export const reservationsCommand: CommandSpec = {
   ],
   examples: ['tsswarm node reservations', 'tsswarm node reservations worker1'],
   run: async ({ args, flags, world, client }) => {
-    const all = sortByName(listAt(await client.get('/tsswarm/v1/reservations')), 'Name')
+    const all = sortByName(await client.ask('GET /reservations', {}), 'Name')
     for (const name of args)
       if (!all.some((node) => isNamed(node, name)))
         throw new SwarmError('not-found', `no such node: ${name}`)
@@ -70,34 +71,34 @@ export const reservationsCommand: CommandSpec = {
   },
 }
 
-function isNamed(node: Json, name: string): boolean {
-  return textAt(node, 'Name') === name || textAt(node, 'ID') === name
+function isNamed(node: ReservationsJson, name: string): boolean {
+  return node.Name === name || node.ID === name
 }
 
-function rowOf(node: Json): TemplateObject {
-  const cpus = (side: string): string => formatCpus(numberAt(node, side, 'NanoCPUs'))
-  const memory = (side: string): string => formatBytes(numberAt(node, side, 'MemoryBytes'))
-  const services = listAt(node, 'Services')
+function rowOf(node: ReservationsJson): TemplateObject {
+  const cpus = (side: 'Reserved' | 'Total'): string => formatCpus(node[side].NanoCPUs)
+  const memory = (side: 'Reserved' | 'Total'): string => formatBytes(node[side].MemoryBytes)
+  const services = node.Services
   return {
-    Node: textAt(node, 'Name'),
-    Service: services.map((service) => textAt(service, 'Name')).join(','),
-    Tasks: String(services.reduce<number>((sum, each) => sum + numberAt(each, 'Tasks'), 0)),
+    Node: node.Name,
+    Service: services.map((service) => service.Name).join(','),
+    Tasks: String(services.reduce<number>((sum, each) => sum + each.Tasks, 0)),
     CPUs: `${cpus('Reserved')} of ${cpus('Total')}`,
     Memory: `${memory('Reserved')} of ${memory('Total')}`,
     Generic: formatGeneric(node),
-    Ports: services.flatMap((service) => listAt(service, 'Ports').map(String)).join(','),
+    Ports: services.flatMap((service) => service.Ports).join(','),
   }
 }
 
-function rowsOf(node: Json): readonly TemplateObject[] {
-  return listAt(node, 'Services').map((service) => ({
-    Node: textAt(node, 'Name'),
-    Service: textAt(service, 'Name'),
-    Tasks: String(numberAt(service, 'Tasks')),
-    CPUs: formatCpus(numberAt(service, 'Reserved', 'NanoCPUs')),
-    Memory: formatBytes(numberAt(service, 'Reserved', 'MemoryBytes')),
+function rowsOf(node: ReservationsJson): readonly TemplateObject[] {
+  return node.Services.map((service) => ({
+    Node: node.Name,
+    Service: service.Name,
+    Tasks: String(service.Tasks),
+    CPUs: formatCpus(service.Reserved.NanoCPUs),
+    Memory: formatBytes(service.Reserved.MemoryBytes),
     Generic: formatGeneric(service),
-    Ports: listAt(service, 'Ports').map(String).join(','),
+    Ports: service.Ports.join(','),
   }))
 }
 
@@ -109,8 +110,8 @@ function formatCpus(nanoCpus: number): string {
  * Formats reserved generic resources as a count per kind, such as `gpu=2`. The names of the
  * individual resources are not shown.
  */
-function formatGeneric(owner: Json): string {
-  return listAt(owner, 'Reserved', 'GenericResources')
+function formatGeneric(owner: Pick<ReservationsJson, 'Reserved'>): string {
+  return (owner.Reserved.GenericResources ?? [])
     .map((each) => {
       const kind = textAt(each, 'DiscreteResourceSpec', 'Kind')
       return `${kind}=${numberAt(each, 'DiscreteResourceSpec', 'Value')}`

@@ -2,12 +2,10 @@
  * `tsswarm role` lists roles and manages user-defined ones. A role lists the verbs that are allowed
  * on each kind of object (docs/access.md).
  */
-import { flagAt, listAt, textAt, textsAt } from '../../lib/json/json.ts'
 import { type CommandSpec, type FlagSpec, forEachArgument, type Invocation } from '../command.ts'
 import { FORMAT_FLAG, NO_TRUNC_FLAG, printListing, QUIET_NAMES_FLAG } from '../text/list.ts'
 import { usageError } from '../usage-error.ts'
 
-const ROLES = '/tsswarm/v1/roles'
 const ALLOW_FLAG: FlagSpec = {
   flags: '--allow <KIND:VERBS>',
   help: 'Allow these verbs, such as service:read,logs or config:* (required)',
@@ -24,7 +22,7 @@ export const roleCommands: readonly CommandSpec[] = [
     run: async (invocation) => {
       const [name = ''] = invocation.args
       const body = { Name: name, Permissions: readPermissions(invocation) }
-      await invocation.client.post(ROLES, { body })
+      await invocation.client.ask('POST /roles', { body })
       printName(invocation, name)
     },
   },
@@ -37,7 +35,7 @@ export const roleCommands: readonly CommandSpec[] = [
     run: async (invocation) => {
       const [name = ''] = invocation.args
       const body = { Permissions: readPermissions(invocation) }
-      await invocation.client.post(`${ROLES}/${encodeURIComponent(name)}`, { body })
+      await invocation.client.ask('POST /roles/:name', { name, body })
       printName(invocation, name)
     },
   },
@@ -59,7 +57,7 @@ export const roleCommands: readonly CommandSpec[] = [
     examples: ['tsswarm role rm support'],
     run: (invocation) =>
       forEachArgument(invocation.args, async (name) => {
-        await invocation.client.delete(`${ROLES}/${encodeURIComponent(name)}`)
+        await invocation.client.ask('DELETE /roles/:name', { name })
         printName(invocation, name)
       }),
   },
@@ -80,12 +78,12 @@ function printName({ flags, world }: Invocation, name: string): void {
 }
 
 async function listRoles({ flags, world, client }: Invocation): Promise<void> {
-  const roles = listAt(await client.get(ROLES))
+  const roles = await client.ask('GET /roles', {})
   printListing(world, flags, {
     rows: roles.map((role) => ({
-      Name: textAt(role, 'Name'),
-      Type: flagAt(role, 'BuiltIn') ? 'built-in' : 'custom',
-      Permissions: formatPermissions(textsAt(role, 'Permissions')),
+      Name: role.Name,
+      Type: role.BuiltIn ? 'built-in' : 'custom',
+      Permissions: formatPermissions(role.Permissions),
     })),
     headings: { Name: 'NAME', Type: 'TYPE', Permissions: 'PERMISSIONS' },
     columns: [

@@ -1,6 +1,5 @@
 /** `tsswarm route` lists the routes of services, and changes their settings (docs/routes.md). */
 
-import { at, listAt, numberAt, textAt } from '../../lib/json/json.ts'
 import { type CommandSpec, deriveCommand, type Invocation } from '../command.ts'
 import { listRouteWarnings } from '../route/announce.ts'
 import { formatCertificate } from '../route/certificate-cell.ts'
@@ -28,21 +27,19 @@ export const routeCommands: readonly CommandSpec[] = [
 ]
 
 async function listRoutes({ flags, world, client }: Invocation): Promise<void> {
-  const reply = await client.get('/tsswarm/v1/routes')
-  const routes = listAt(reply, 'Routes')
+  const reply = await client.ask('GET /routes', {})
+  const routes = reply.Routes
   const nowMs = world.nowMs()
   printListing(world, flags, {
     rows: routes.map((route) => {
-      const [port, redirect] = [numberAt(route, 'Port'), textAt(route, 'Redirect')]
+      const [port, redirect] = [route.Port ?? 0, route.Redirect ?? '']
       return {
-        Name: textAt(route, 'Name'),
-        URL: textAt(route, 'URL'),
-        Service: `${textAt(route, 'Service')}${port > 0 ? `:${port}` : ''}`,
-        Healthy: redirect
-          ? 'redirect'
-          : `${numberAt(route, 'HealthyTasks')}/${numberAt(route, 'DesiredTasks')}`,
-        Certificate: formatCertificate(at(route, 'Certificate'), nowMs),
-        Issuer: textAt(route, 'Certificate', 'Issuer'),
+        Name: route.Name,
+        URL: route.URL,
+        Service: `${route.Service}${port > 0 ? `:${port}` : ''}`,
+        Healthy: redirect ? 'redirect' : `${route.HealthyTasks}/${route.DesiredTasks}`,
+        Certificate: formatCertificate(route.Certificate, nowMs),
+        Issuer: route.Certificate?.Issuer ?? '',
       }
     }),
     headings: {

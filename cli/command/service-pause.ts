@@ -16,7 +16,7 @@ function newCommand(name: 'pause' | 'resume', summary: string): CommandSpec {
     examples: [`tsswarm service ${name} web`],
     run: ({ args, flags, world, client }) =>
       forEachArgument(args, async (ref) => {
-        await client.post(`/tsswarm/v1/services/${encodeURIComponent(ref)}/${name}`, {})
+        await client.ask(`POST /services/:id/${name}`, { id: ref })
         world.print(flags.has('json') ? JSON.stringify({ ID: ref }) : ref)
       }),
   }

@@ -5,7 +5,17 @@
 
 import { formatCanaryParts } from '../../lib/docker/canary-label.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
-import { at, type Json, labelsAt, listAt, numberAt, textAt } from '../../lib/json/json.ts'
+import {
+  at,
+  type Json,
+  labelsAt,
+  listAt,
+  numberAt,
+  objectAt,
+  textAt,
+  textsAt,
+} from '../../lib/json/json.ts'
+import type { Input } from '../../rules/api/operations.ts'
 import { type Client, encodeFilters, retryOnConflict } from '../client.ts'
 import {
   type CommandSpec,
@@ -79,7 +89,7 @@ const createCommand: CommandSpec = {
     if (flags.has('plan')) return planService({ flags, world, client }, { Spec: spec })
     const reply = await client.post('/services/create', { body: spec, headers })
     const id = textAt(reply, 'ID')
-    printNotes(world, reply, '')
+    printNotes(world, objectAt(reply), '')
     await finish(
       { flags, world, client },
       { id, ref: id, output: reply, hasNewRoutes: flags.isGiven('route') },
@@ -131,7 +141,7 @@ const updateCommand: CommandSpec = {
       return planService({ flags, world, client }, { ID: textAt(service, 'ID'), Spec: spec }, query)
     }
     const { id, reply } = await updateService(client, ref, edit, query)
-    printNotes(world, reply, '')
+    printNotes(world, objectAt(reply), '')
     await finish(
       { flags, world, client },
       { id, ref, output: { ID: id }, hasNewRoutes: flags.isGiven('route-add') },
@@ -163,7 +173,7 @@ const promoteCommand: CommandSpec = {
   run: async ({ args, flags, world, client }) => {
     const ref = args[0] ?? ''
     const id = textAt(await getService(client, ref), 'ID')
-    await client.post(`/tsswarm/v1/services/${encodeURIComponent(id)}/promote`, {})
+    await client.ask('POST /services/:id/promote', { id })
     await finish({ flags, world, client }, { id, ref, output: { ID: id } })
   },
 }
@@ -193,7 +203,7 @@ const scaleCommand: CommandSpec = {
           )
         return { spec: setReplicas(spec, replicas), headers: {} }
       })
-      printNotes(world, { Warnings: at(reply, 'Warnings') }, '')
+      printNotes(world, { Warnings: textsAt(reply, 'Warnings') }, '')
       scaled.push({ ref, id })
       const output = { ID: id, Replicas: replicas }
       world.print(flags.has('json') ? JSON.stringify(output) : `${ref} scaled to ${replicas}`)
@@ -462,7 +472,7 @@ async function rollBack(
   const { id, reply } = await updateService(client, ref, async (spec) => ({ spec, headers: {} }), {
     rollback: revision ?? 'previous',
   })
-  printNotes(world, reply, '')
+  printNotes(world, objectAt(reply), '')
   await finish({ flags, world, client }, { id, ref, output: { ID: id }, isRollback: true })
 }
 
@@ -506,11 +516,11 @@ async function findService(client: Client, ref: string): Promise<Json> {
 
 async function planService(
   { flags, world, client }: Pick<Invocation, 'flags' | 'world' | 'client'>,
-  body: Json,
+  body: Input<'POST /services/plan'>['body'],
   query: Query = {},
 ): Promise<void> {
   const { printPlan } = await import('../stack/print-plan.ts')
-  const plan = await client.post('/tsswarm/v1/services/plan', { body, query })
+  const plan = await client.ask('POST /services/plan', { body }, { query })
   printPlan({ flags, world }, plan, 'service')
 }
 

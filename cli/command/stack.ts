@@ -4,9 +4,15 @@
  */
 
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
-import { type Json, listAt, numberAt, textAt } from '../../lib/json/json.ts'
+import { type Json, listAt } from '../../lib/json/json.ts'
 import { encodeFilters } from '../client.ts'
-import { type CommandSpec, type FlagSpec, type Flags, forEachArgument } from '../command.ts'
+import {
+  type CommandSpec,
+  type FlagSpec,
+  type Flags,
+  forEachArgument,
+  readFlag,
+} from '../command.ts'
 import { filterFlag, readFilters } from '../filters.ts'
 import { withActions } from '../follow/action-commands.ts'
 import { noteBranches } from '../git/branches.ts'
@@ -25,6 +31,7 @@ import {
   sortByName,
   TASK_LIST_FLAGS,
 } from '../text/list.ts'
+import { parseCount } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
 
 const WAIT_FLAGS: readonly FlagSpec[] = [
@@ -130,11 +137,14 @@ const rollbackCommand: CommandSpec = {
   examples: ['tsswarm stack rollback shop', 'tsswarm stack rollback --revision 3 shop'],
   run: async ({ args, flags, world, client }) => {
     const { changeStack } = await import('../stack/change-stack.ts')
-    const path = `/tsswarm/v1/stacks/${encodeURIComponent(args[0] ?? '')}/rollback`
-    const query = { revision: flags.text('revision') }
-    await changeStack({ flags, world, client }, () => client.post(path, { query }), {
-      isRollback: true,
-    })
+    const input = { name: args[0] ?? '', revision: readFlag(flags, 'revision', parseCount) }
+    await changeStack(
+      { flags, world, client },
+      () => client.ask('POST /stacks/:name/rollback', input),
+      {
+        isRollback: true,
+      },
+    )
   },
 }
 
@@ -176,12 +186,12 @@ const lsCommand: CommandSpec = {
   flags: [FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_NAMES_FLAG],
   examples: ['tsswarm stack ls', "tsswarm stack ls --format '{{.Name}}: {{.Services}}'"],
   run: async ({ flags, world, client }) => {
-    const stacks = sortByName(listAt(await client.get('/tsswarm/v1/stacks')), 'Name')
+    const stacks = sortByName(await client.ask('GET /stacks', {}), 'Name')
     printListing(world, flags, {
       rows: stacks.map((stack) => ({
-        Name: textAt(stack, 'Name'),
-        Services: String(numberAt(stack, 'Services')),
-        Revision: numberAt(stack, 'Revision') === 0 ? '' : String(numberAt(stack, 'Revision')),
+        Name: stack.Name,
+        Services: String(stack.Services),
+        Revision: stack.Revision === 0 ? '' : String(stack.Revision),
       })),
       headings: { Name: 'NAME', Services: 'SERVICES', Revision: 'REVISION' },
       columns: [
@@ -246,11 +256,10 @@ const rmCommand: CommandSpec = {
   examples: ['tsswarm stack rm shop'],
   run: ({ args, flags, world, client }) =>
     forEachArgument(args, async (name) => {
-      const reply = await client.delete(`/tsswarm/v1/stacks/${encodeURIComponent(name)}`)
+      const reply = await client.ask('DELETE /stacks/:name', { name })
       printNotes(world, reply)
       if (flags.has('json')) return world.print(JSON.stringify(reply))
-      for (const change of listAt(reply, 'Changes'))
-        world.print(`${textAt(change, 'Kind')} ${textAt(change, 'Name')}: removed`)
+      for (const change of reply.Changes) world.print(`${change.Kind} ${change.Name}: removed`)
     }),
 }
 

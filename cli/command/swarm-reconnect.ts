@@ -1,5 +1,4 @@
 /** `tsswarm swarm reconnect` tells a node the new addresses of its swarm's managers. */
-import { listAt, textAt } from '../../lib/json/json.ts'
 import { CONTROL_PORT } from '../../rules/swarm-ports.ts'
 import type { CommandSpec } from '../command.ts'
 
@@ -12,12 +11,11 @@ export const reconnectCommand: CommandSpec = {
   flags: [],
   examples: ['tsswarm swarm reconnect 10.1.0.1 10.1.0.2 10.1.0.3'],
   run: async ({ args, flags, world, client }) => {
-    const reply = await client.post('/tsswarm/v1/reconnect', { body: { RemoteAddrs: [...args] } })
-    const found = listAt(reply)
+    const found = await client.ask('POST /reconnect', { body: { RemoteAddrs: args } })
     if (flags.has('json')) world.print(JSON.stringify(found))
     else
       for (const manager of found)
-        world.print(`Found manager ${textAt(manager, 'NodeID')} at ${textAt(manager, 'Addr')}.`)
+        world.print(`Found manager ${manager.NodeID} at ${manager.Addr}.`)
     if (found.length > 0 && !flags.has('json'))
       world.warn(
         "Check with 'tsswarm node ls' on a manager that this node becomes ready. A restored swarm does not know a node that joined after its backup.",

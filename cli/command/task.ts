@@ -81,8 +81,8 @@ async function exec({ args, flags, world, client }: Invocation): Promise<void> {
   // If the user interrupts `tsswarm`, forward the signal to the process in the container. This is
   // unnecessary with a terminal, where Ctrl-C reaches the process as an ordinary keystroke.
   const release = world.onInterrupt(() => {
-    const query = { signal: 'SIGINT' }
-    client.post(`/tsswarm/v1${path}/kill`, { query }).catch(() => connection.socket.destroy())
+    const input = { id: textAt(created, 'Id'), signal: 'SIGINT' }
+    client.ask('POST /exec/:id/kill', input).catch(() => connection.socket.destroy())
   })
   try {
     await relayStdio(world, connection, { hasInput, isTerminal, resize: newResizer(client, path) })

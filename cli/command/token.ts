@@ -4,18 +4,8 @@
  */
 import { findBytes, findDuration, findNanoCpus } from '../../lib/amount.ts'
 import { SwarmError } from '../../lib/errors.ts'
-import {
-  at,
-  compact,
-  type Json,
-  type JsonObject,
-  labelsAt,
-  listAt,
-  objectAt,
-  textAt,
-  textsAt,
-  timeAt,
-} from '../../lib/json/json.ts'
+import { compact, type Json, timeAt } from '../../lib/json/json.ts'
+import type { CallerJson, QuotaJson, TokenChange, TokenJson } from '../../rules/api/access.ts'
 import { formatQuota, quotaFromJson } from '../../rules/quota.ts'
 import { type CommandSpec, type FlagSpec, forEachArgument, type Invocation } from '../command.ts'
 import { confirm, FORCE_FLAG } from '../confirm.ts'
@@ -32,8 +22,6 @@ import {
 import { parseChoice } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
 
-const TOKENS = '/tsswarm/v1/tokens'
-const CA = '/tsswarm/v1/api-ca'
 const QUOTA_COLUMNS = [
   { cell: '{{.Quota}}', weight: 3, widthMin: 12 },
   { cell: '{{.Usage}}', weight: 2, widthMin: 12 },
@@ -68,7 +56,7 @@ const LIMIT_FLAGS: readonly FlagSpec[] = [
   },
 ]
 /** Maps each flag that `token update --clear` accepts to the request body that clears it. */
-const CLEARED: Readonly<Record<string, JsonObject>> = {
+const CLEARED: Readonly<Record<string, TokenChange & QuotaJson>> = {
   stack: { Stacks: [] },
   label: { Labels: {} },
   grant: { Grants: [] },
@@ -145,7 +133,7 @@ export const tokenCommands: readonly CommandSpec[] = [
     examples: ['tsswarm token rm ci'],
     run: ({ args, flags, world, client }) =>
       forEachArgument(args, async (name) => {
-        await client.delete(`${TOKENS}/${encodeURIComponent(name)}`)
+        await client.ask('DELETE /tokens/:name', { name })
         world.print(flags.has('json') ? JSON.stringify({ Name: name }) : name)
       }),
   },
@@ -186,15 +174,15 @@ async function createToken(invocation: Invocation): Promise<void> {
   }
   const context = await planContext(invocation)
   const body = { ...wanted, ClientCertificate: context !== undefined }
-  const created = await client.post(TOKENS, { body })
-  world.print(flags.has('json') ? JSON.stringify(created, undefined, 2) : textAt(created, 'Token'))
+  const created = await client.ask('POST /tokens', { body })
+  world.print(flags.has('json') ? JSON.stringify(created, undefined, 2) : created.Token)
   if (context !== undefined) {
-    const [ca, cert] = [textAt(created, 'CACertificate'), textAt(created, 'Certificate')]
-    const tls = { ca, cert, key: textAt(created, 'Key') }
+    const [ca, cert] = [created.CACertificate, created.Certificate ?? '']
+    const tls = { ca, cert, key: created.Key ?? '' }
     writeContext(world.env, { ...context, description: `tsswarm token ${name}`, tls })
   }
   if (flags.has('json')) return
-  const address = textAt(created, 'Address')
+  const address = created.Address
   world.warn(
     address === ''
       ? 'The token is shown only once. This manager does not accept tokens over the network yet: start it with --api tcp://0.0.0.0:2376.'
@@ -212,29 +200,29 @@ async function updateToken(invocation: Invocation): Promise<void> {
     return CLEARED[flag]
   })
   const given = (flag: string, value: Json): Json => (flags.isGiven(flag) ? value : undefined)
-  const { Tasks, NanoCPUs, MemoryBytes, ...body }: JsonObject = Object.assign(
+  const { Tasks, NanoCPUs, MemoryBytes, ...body }: TokenChange & QuotaJson = Object.assign(
     compact({
       Role: flags.text('role'),
       Stacks: given('stack', flags.list('stack')),
       Labels: given('label', parseLabels(flags.list('label'), 'label')),
       Grants: given('grant', flags.list('grant')),
       LifetimeSeconds: given('expires', parseLifetime(flags.text('expires'))),
-      ...objectAt(parseQuota(invocation)),
+      ...parseQuota(invocation),
     }),
     ...cleared,
   )
   const amounts = compact({ Tasks, NanoCPUs, MemoryBytes })
   // The API replaces a quota as a whole, so the amounts without a flag are sent again.
-  const readQuota = async (): Promise<JsonObject> => {
-    const tokens = listAt(await client.get(TOKENS))
-    const known = tokens.find((token) => ['Name', 'ID'].some((key) => textAt(token, key) === name))
+  const readQuota = async (): Promise<QuotaJson> => {
+    const tokens = await client.ask('GET /tokens', {})
+    const known = tokens.find((token) => token.Name === name || token.ID === name)
     if (known === undefined) throw new SwarmError('not-found', `token ${name} not found`)
-    return { ...objectAt(known, 'Quota'), ...amounts }
+    return { ...known.Quota, ...amounts }
   }
   const Quota = Object.keys(amounts).length === 0 ? undefined : await readQuota()
   if (Quota === undefined && Object.keys(body).length === 0)
     throw usageError('nothing would change: give a flag, such as --role or --expires')
-  await client.post(`${TOKENS}/${encodeURIComponent(name)}`, { body: { ...body, Quota } })
+  await client.ask('POST /tokens/:name', { name, body: { ...body, Quota } })
   world.print(flags.has('json') ? JSON.stringify({ Name: name }) : name)
 }
 
@@ -254,14 +242,14 @@ async function planContext({
   if (given !== undefined && !/^tcp:\/\/[^/]+:\d+$/.test(given))
     throw usageError(`invalid argument "${given}" for "--docker-host": use tcp://HOST:PORT`)
   checkContextName(world.env, name)
-  const host = given ?? textAt(await client.get(CA), 'Address')
+  const host = given ?? (await client.ask('GET /api-ca', {})).Address
   if (host !== '') return { name, host }
   throw new Error(
     'this manager does not accept tokens over the network: start it with --api tcp://0.0.0.0:2376, or specify another manager with --docker-host',
   )
 }
 
-function parseQuota({ flags }: Invocation): Json {
+function parseQuota({ flags }: Invocation): QuotaJson | undefined {
   const parse = (flag: string, find: (text: string) => number | undefined, example: string) => {
     const text = flags.text(flag)
     if (text === undefined) return undefined
@@ -278,8 +266,8 @@ function parseQuota({ flags }: Invocation): Json {
   return Object.values(quota).some(Boolean) ? quota : undefined
 }
 
-function formatAmounts(json: Json, field: 'Quota' | 'Usage'): string {
-  return formatQuota(quotaFromJson(at(json, field)))
+function formatAmounts(json: QuotaJson | undefined): string {
+  return formatQuota(quotaFromJson(json))
 }
 
 function parseLifetime(text: string | undefined): number {
@@ -290,19 +278,19 @@ function parseLifetime(text: string | undefined): number {
 }
 
 async function listTokens({ flags, world, client }: Invocation): Promise<void> {
-  const tokens = sortByName(listAt(await client.get(TOKENS)), 'Name')
+  const tokens = sortByName(await client.ask('GET /tokens', {}), 'Name')
   const nowMs = world.nowMs()
   printListing(world, flags, {
     rows: tokens.map((token) => ({
-      ID: textAt(token, 'ID'),
-      Name: textAt(token, 'Name'),
-      Role: textAt(token, 'Role'),
+      ID: token.ID,
+      Name: token.Name,
+      Role: token.Role,
       Scope: formatScope(token),
-      Grants: textsAt(token, 'Grants').join(','),
-      Quota: formatAmounts(token, 'Quota'),
-      Usage: formatAmounts(token, 'Usage'),
-      CreatedAt: formatAgo(timeAt(token, 'CreatedAt'), nowMs),
-      Expires: formatExpiry(timeAt(token, 'ExpiresAt'), nowMs),
+      Grants: token.Grants.join(','),
+      Quota: formatAmounts(token.Quota),
+      Usage: formatAmounts(token.Usage),
+      CreatedAt: formatAgo(timeAt(token.CreatedAt), nowMs),
+      Expires: formatExpiry(timeAt(token.ExpiresAt), nowMs),
     })),
     headings: {
       ID: 'ID',
@@ -322,7 +310,7 @@ async function listTokens({ flags, world, client }: Invocation): Promise<void> {
       { cell: '{{.Grants}}', weight: 2, widthMin: 12 },
       { cell: '{{.CreatedAt}}', weight: 1 },
       { cell: '{{.Expires}}', weight: 4 },
-      ...(tokens.some((token) => at(token, 'Quota') !== undefined) ? QUOTA_COLUMNS : []),
+      ...(tokens.some((token) => token.Quota !== undefined) ? QUOTA_COLUMNS : []),
     ],
     quiet: '{{.Name}}',
     raw: { name: 'Name', role: 'Role', scope: 'Scope', expires: 'Expires' },
@@ -331,9 +319,9 @@ async function listTokens({ flags, world, client }: Invocation): Promise<void> {
   })
 }
 
-function formatScope(token: Json): string {
-  const stacks = textsAt(token, 'Stacks').map((stack) => `stack ${stack}`)
-  const labels = [...labelsAt(token, 'Labels')].map(([key, value]) => `${key}=${value}`)
+function formatScope(token: TokenJson | CallerJson): string {
+  const stacks = token.Stacks.map((stack) => `stack ${stack}`)
+  const labels = Object.entries(token.Labels).map(([key, value]) => `${key}=${value}`)
   return [...stacks, ...(labels.length > 0 ? [labels.join(' and ')] : [])].join(', ') || 'all'
 }
 
@@ -343,18 +331,17 @@ function formatExpiry(expiresMs: number | undefined, nowMs: number): string {
 }
 
 async function showCaller({ flags, world, client }: Invocation): Promise<void> {
-  const caller = await client.get('/tsswarm/v1/whoami')
+  const caller = await client.ask('GET /whoami', {})
   if (flags.has('json')) return world.print(JSON.stringify(caller, undefined, 2))
-  world.print(`Name:    ${textAt(caller, 'Name')}`)
-  world.print(`Role:    ${textAt(caller, 'Role')}`)
+  world.print(`Name:    ${caller.Name}`)
+  world.print(`Role:    ${caller.Role}`)
   world.print(`Scope:   ${formatScope(caller)}`)
-  world.print(`Grants:  ${textsAt(caller, 'Grants').join(', ') || 'none'}`)
-  world.print(`Quota:   ${formatAmounts(caller, 'Quota') || 'none'}`)
-  if (at(caller, 'Usage') !== undefined)
-    world.print(`Usage:   ${formatAmounts(caller, 'Usage') || 'nothing'}`)
+  world.print(`Grants:  ${caller.Grants.join(', ') || 'none'}`)
+  world.print(`Quota:   ${formatAmounts(caller.Quota) || 'none'}`)
+  if (caller.Usage !== undefined)
+    world.print(`Usage:   ${formatAmounts(caller.Usage) || 'nothing'}`)
   world.print('Allowed:')
-  for (const kind of Object.keys(objectAt(caller, 'Allowed'))) {
-    const verbs = textsAt(caller, 'Allowed', kind)
+  for (const [kind, verbs] of Object.entries(caller.Allowed)) {
     if (verbs.length > 0) world.print(`  ${`${kind}:`.padEnd(11)}${verbs.join(', ')}`)
   }
 }
@@ -365,8 +352,6 @@ async function showCa({ flags, world, client }: Invocation): Promise<void> {
       command: 'token ca --rotate',
       warning: 'This will remove all tokens, and their Docker contexts will stop working.',
     })
-  const ca = await (flags.has('rotate') ? client.post(`${CA}/rotate`, {}) : client.get(CA))
-  world.print(
-    flags.has('json') ? JSON.stringify(ca, undefined, 2) : textAt(ca, 'Certificate').trim(),
-  )
+  const ca = await client.ask(flags.has('rotate') ? 'POST /api-ca/rotate' : 'GET /api-ca', {})
+  world.print(flags.has('json') ? JSON.stringify(ca, undefined, 2) : ca.Certificate.trim())
 }

@@ -2,8 +2,9 @@
  * `tsswarm ui` opens the web dashboard (docs/dashboard-login.md). It gets a single-use link from
  * the manager, and relays the browser's connections from a local port until Ctrl-C is pressed.
  */
-import { type Json, textAt } from '../../lib/json/json.ts'
+
 import { PORT_MAX } from '../../lib/port.ts'
+import type { Reply } from '../../rules/api/operations.ts'
 import type { Client } from '../client.ts'
 import type { CommandSpec, Invocation, World } from '../command.ts'
 import { findSetting } from '../context/choice.ts'
@@ -11,8 +12,6 @@ import { isForwardable, parseSshAddress, type SshAddress } from '../ssh/address.
 import { openBrowser } from '../ui/open-browser.ts'
 import { startRelay } from '../ui/relay.ts'
 import { usageError } from '../usage-error.ts'
-
-const LINKS = '/tsswarm/v1/ui/links'
 
 export const uiCommand: CommandSpec = {
   name: 'ui',
@@ -82,20 +81,24 @@ async function serve(invocation: Invocation, port: number): Promise<void> {
     release()
     // The login is revoked on exit, because another program could later listen on the same local
     // port and get the session's credentials from the browser.
-    await client.delete(`${LINKS}/${textAt(link, 'ID')}`).catch(() => undefined)
+    await client.ask('DELETE /ui/links/:id', { id: link.ID }).catch(() => undefined)
   } finally {
     release()
     relay.close()
   }
 }
 
-function createLink({ flags, client }: Invocation): Promise<Json> {
-  return client.post(LINKS, { query: { role: flags.text('role') } })
+function createLink({ flags, client }: Invocation): Promise<Reply<'POST /ui/links'>> {
+  return client.ask('POST /ui/links', { role: flags.text('role') })
 }
 
-function printLink({ flags, world }: Invocation, link: Json, origin: string): string {
-  const url = `${origin}/ui/?link=${textAt(link, 'Code')}`
-  const details = { URL: url, ExpiresAt: textAt(link, 'ExpiresAt') }
+function printLink(
+  { flags, world }: Invocation,
+  link: Reply<'POST /ui/links'>,
+  origin: string,
+): string {
+  const url = `${origin}/ui/?link=${link.Code}`
+  const details = { URL: url, ExpiresAt: link.ExpiresAt }
   world.print(flags.has('json') ? JSON.stringify(details) : url)
   return url
 }

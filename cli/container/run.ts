@@ -8,6 +8,7 @@
 import { findStartExitCode } from '../../lib/docker/start-exit-code.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { type Json, textAt, textsAt } from '../../lib/json/json.ts'
+import { isRefusedFor } from '../client.ts'
 import type { Invocation } from '../command.ts'
 import { pullQuery, transfer } from '../image/transfer.ts'
 import { parseChoice } from '../text/units.ts'
@@ -69,7 +70,7 @@ async function create(invocation: Invocation, isDetached: boolean): Promise<Json
   try {
     return await send()
   } catch (error) {
-    const isMissing = error instanceof SwarmError && error.message.includes('No such image')
+    const isMissing = isRefusedFor(error, 'no-image')
     if (!isMissing || policy !== 'missing') throw error
   }
   print?.(`Unable to find image '${name}' locally`)

@@ -1,6 +1,6 @@
 /** Lists the services that follow a tag, and pauses, resumes or checks them. */
 import { MINUTE_MS } from '../../lib/clock.ts'
-import { FOLLOW_LABEL, NOT_TRIED_AGAIN, WAITS_FOR_UPDATE } from '../../lib/docker/follow-label.ts'
+import { FOLLOW_LABEL } from '../../lib/docker/follow-label.ts'
 import { IMAGE } from '../../lib/docker/spec-paths.ts'
 import { refusal } from '../../lib/errors.ts'
 import { at, flagAt, type Json, listAt, textAt } from '../../lib/json/json.ts'
@@ -25,10 +25,12 @@ export async function runFollow(invocation: Invocation): Promise<void> {
   if (args.length === 0) throw usageError(`--${action} needs the name of a service`)
   if (flags.isGiven('format') || flags.has('no-trunc'))
     throw usageError(`--format and --no-trunc are for the list, not for --${action}`)
-  const query = flags.has('retry') ? { retry: 'true' } : {}
   await forEachArgument(args, async (ref) => {
     const before = await getService(client, ref)
-    await client.post(`/tsswarm/v1/services/${textAt(before, 'ID')}/follow/${action}`, { query })
+    await client.ask(`POST /services/:id/follow/${action}`, {
+      id: textAt(before, 'ID'),
+      retry: flags.has('retry'),
+    })
     if (action !== 'pause' && !flags.has('detach')) await awaitCheck(invocation, before)
     else printResult(invocation, await getService(client, ref), ref)
   })
@@ -51,7 +53,7 @@ async function awaitCheck(invocation: Invocation, before: Json): Promise<void> {
     printResult(invocation, service, `${name}: deploying ${read('Deployed')}`)
     return waitForService(world, client, { id, ref: name, isQuiet })
   }
-  if (flags.has('check') && message.includes(NOT_TRIED_AGAIN))
+  if (flags.has('check') && read('HeldBy') === 'failure')
     throw refusal(`service ${name}: ${message}`, 'failed-precondition')
   const image = textAt(service, 'Spec', ...IMAGE)
   printResult(invocation, service, `${name}: ${message || `${image} is current`}`)
@@ -67,7 +69,7 @@ async function pollUntilChecked(
     const service = await getService(client, id)
     const message = textAt(service, 'Following', 'Message')
     const isChecking = flagAt(service, 'Following', 'Checking')
-    if (!isChecking && !message.endsWith(WAITS_FOR_UPDATE)) return service
+    if (!isChecking && textAt(service, 'Following', 'HeldBy') !== 'update') return service
     const line = isChecking ? `checking ${textAt(service, 'Following', 'Source')}` : message
     if (line !== shown && !isQuiet) world.warn(line)
     shown = line

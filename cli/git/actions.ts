@@ -1,8 +1,9 @@
 /** Begins, pauses, resumes, checks and ends the following of a branch. `list.ts` shows it. */
 import { MINUTE_MS } from '../../lib/clock.ts'
 import { isCode, refusal } from '../../lib/errors.ts'
-import { at, compact, type Json, listAt, textAt, textsAt } from '../../lib/json/json.ts'
+import { compact } from '../../lib/json/json.ts'
 import { splitVariable } from '../../lib/variable.ts'
+import type { BranchJson, BranchSettingsJson } from '../../rules/api/following.ts'
 import { shortCommit } from '../../rules/git-settings.ts'
 import {
   type FlagSpec,
@@ -14,7 +15,7 @@ import {
 import { UNAVAILABLE_MAX_MS } from '../service/wait.ts'
 import { parseDuration } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
-import { followPathOf, formatSource, getBranch } from './branches.ts'
+import { formatSource, getBranch } from './branches.ts'
 import { listBranches, printCommits } from './list.ts'
 
 const ACTIONS = ['repository', 'check', 'pause', 'resume', 'off', 'commits'] as const
@@ -29,16 +30,20 @@ export async function runFollow(given: Invocation, settings: readonly FlagSpec[]
   const { args, flags, client } = given
   const action = chooseAction(given, settings)
   if (action === undefined) return listBranches(given)
-  const body = action === 'repository' ? readSettings(flags) : undefined
+  const body = readSettings(flags)
   await forEachArgument(args, async (stack) => {
-    const path = followPathOf(stack)
     if (action === 'commits') return printCommits(given, await getBranch(client, stack))
     if (action === 'off') {
-      await client.delete(path)
+      await client.ask('DELETE /stacks/:name/follow', { name: stack })
       return given.world.print(flags.has('json') ? JSON.stringify({ Stack: stack }) : stack)
     }
-    const query = flags.has('retry') ? { retry: 'true' } : {}
-    await client.post(action === 'repository' ? path : `${path}/${action}`, { query, body })
+    if (action === 'repository')
+      await client.ask('POST /stacks/:name/follow', { name: stack, body })
+    else
+      await client.ask(`POST /stacks/:name/follow/${action}`, {
+        name: stack,
+        retry: flags.has('retry'),
+      })
     if (action !== 'pause' && !flags.has('detach')) await awaitCheck(given, stack)
     else printResult(given, await getBranch(client, stack), stack)
   })
@@ -65,12 +70,12 @@ function chooseAction(
   return action
 }
 
-function readSettings(flags: Flags): Json {
+function readSettings(flags: Flags): BranchSettingsJson {
   const interval = flags.text('interval')
   if (flags.list('env').some((each) => !each.includes('=')))
     throw usageError('--env needs KEY=VALUE')
   return compact({
-    Repository: flags.text('repository'),
+    Repository: flags.text('repository') ?? '',
     Branch: flags.text('branch'),
     Files: flags.list('file'),
     Profiles: flags.list('profile'),
@@ -86,17 +91,17 @@ function readSettings(flags: Flags): Json {
 /** Waits for the result of a check, and for the deployment that it begins. */
 async function awaitCheck(given: Invocation, stack: string): Promise<void> {
   const branch = await untilIdle(given, stack)
-  const [state, head] = [textAt(branch, 'State'), textAt(branch, 'Head')]
-  const message = textAt(branch, 'Message')
+  const [state, head] = [branch.State, branch.Head]
+  const message = branch.Message
   if (state === 'deploying') return printResult(given, branch, `${stack}: ${message}`)
   if (state !== 'following')
     throw refusal(`stack ${stack} cannot follow: ${message}`, 'failed-precondition')
-  if (!textsAt(branch, 'Failed').includes(head))
+  if (!branch.Failed.includes(head))
     return printResult(given, branch, `${stack}: commit ${shortCommit(head)} is deployed`)
-  const [run] = listAt(branch, 'Commits')
-  if (textAt(run, 'Commit') === head && textAt(run, 'State') === 'reverted')
+  const [run] = branch.Commits
+  if ((run?.Commit ?? '') === head && (run?.State ?? '') === 'reverted')
     return printResult(given, branch, `${stack}: ${message}`)
-  const log = textAt(run, 'State') === 'refused' ? textAt(run, 'Log').trimEnd() : ''
+  const log = (run?.State ?? '') === 'refused' ? (run?.Log ?? '').trimEnd() : ''
   if (log !== '' && !given.flags.has('json')) given.world.warn(log)
   throw refusal(
     `${stack}: ${message}\npush a correction, or run "tsswarm stack follow resume --retry ${stack}"`,
@@ -105,7 +110,7 @@ async function awaitCheck(given: Invocation, stack: string): Promise<void> {
 }
 
 /** Returns the branch once nothing is under way, or once it waits for a user. */
-async function untilIdle({ flags, world, client }: Invocation, stack: string): Promise<Json> {
+async function untilIdle({ flags, world, client }: Invocation, stack: string): Promise<BranchJson> {
   const isQuiet = flags.has('quiet') || flags.has('json')
   let [shown, seenMs, activeMs] = ['', world.nowMs(), world.nowMs()]
   for (; ; await world.sleep(POLL_MS, new AbortController().signal)) {
@@ -115,21 +120,21 @@ async function untilIdle({ flags, world, client }: Invocation, stack: string): P
     })
     if (branch === undefined) continue
     seenMs = world.nowMs()
-    const isActive = textAt(branch, 'State') === 'deploying'
-    if (isActive ? at(branch, 'Held') === true : at(branch, 'Checking') !== true) return branch
+    const isActive = branch.State === 'deploying'
+    if (isActive ? branch.Held === true : branch.Checking !== true) return branch
     if (isActive) activeMs = seenMs
     if (seenMs - activeMs > CHECK_MAX_MS)
       throw refusal(
         `the check of stack ${stack} has not ended: see "tsswarm stack follow ${stack}" later`,
         'deadline-exceeded',
       )
-    const line = isActive ? textAt(branch, 'Message') : `checking ${formatSource(branch)}`
+    const line = isActive ? branch.Message : `checking ${formatSource(branch)}`
     if (line !== shown && !isQuiet) world.warn(line)
     shown = line
   }
 }
 
-function printResult({ flags, world }: Invocation, branch: Json, line: string): void {
+function printResult({ flags, world }: Invocation, branch: BranchJson, line: string): void {
   if (flags.has('json')) world.print(JSON.stringify(branch))
-  else world.print(flags.has('quiet') ? textAt(branch, 'Stack') : line)
+  else world.print(flags.has('quiet') ? branch.Stack : line)
 }

@@ -1,21 +1,22 @@
 /** Applies the key `x-tsswarm.follow` of a Compose file that a user has deployed. */
 import { isEqual } from '../../lib/equal.ts'
-import { at, compact, type Json, type JsonObject } from '../../lib/json/json.ts'
+import { compact, type Json, type JsonObject } from '../../lib/json/json.ts'
+import type { BranchSettingsJson } from '../../rules/api/following.ts'
 import { DEFAULT_BRANCH_SETTINGS } from '../../rules/git-settings.ts'
 import type { Invocation } from '../command.ts'
-import { findBranch, followPathOf, formatSource } from './branches.ts'
+import { findBranch, formatSource } from './branches.ts'
 
 /** Settings that are already stored stay as they are, with their owner and their pause. */
 export async function followDeclared(
   { world, client }: Pick<Invocation, 'world' | 'client'>,
   stack: string,
-  declared: JsonObject,
+  declared: BranchSettingsJson,
   isPlan: boolean,
 ): Promise<void> {
   const { branch: Branch, everyMs } = DEFAULT_BRANCH_SETTINGS
   const Settings = { Branch, Interval: everyMs * 1e6, ...declared }
-  if (isEqual(withoutEmpty(Settings), at(await findBranch(client, stack), 'Settings'))) return
-  if (!isPlan) await client.post(followPathOf(stack), { body: Settings })
+  if (isEqual(withoutEmpty(Settings), (await findBranch(client, stack))?.Settings)) return
+  if (!isPlan) await client.ask('POST /stacks/:name/follow', { name: stack, body: Settings })
   const verb = isPlan ? 'would follow' : 'now follows'
   world.warn(`note: stack ${stack} ${verb} ${formatSource({ Settings })}`)
 }

@@ -2,7 +2,7 @@
  * Calls the API of a host's daemon through a login. The Node.js of the installed release makes the
  * request and reads it from standard input, so a join token is never an argument of a process.
  */
-import { messageOf, SwarmError } from '../../lib/errors.ts'
+import { isCode, SwarmError } from '../../lib/errors.ts'
 import {
   type Json,
   type JsonObject,
@@ -13,8 +13,9 @@ import {
   textAt,
 } from '../../lib/json/json.ts'
 import { quote } from '../../lib/shell/quote.ts'
+import type { Key, Reply } from '../../rules/api/operations.ts'
 import { API_SOCKET } from '../../rules/api-socket.ts'
-import { retryOnConflict, rewriteDockerCommands } from '../client.ts'
+import { isRefusedFor, retryOnConflict, rewriteDockerCommands } from '../client.ts'
 import type { World } from '../command.ts'
 import type { Login } from './login.ts'
 
@@ -82,7 +83,8 @@ exec "$node" -e ${quote(PROGRAM)}`
   if (numberAt(reply, 'status') < 300) return json
   const message = rewriteDockerCommands(textAt(json, 'message') || textAt(reply, 'body'))
   const retriable = numberAt(reply, 'status') === 503
-  throw new SwarmError('failed-precondition', `${login.name}: ${message}`, { retriable })
+  const code = numberAt(reply, 'status') === 404 ? 'not-found' : 'failed-precondition'
+  throw new SwarmError(code, `${login.name}: ${message}`, { retriable })
 }
 
 export async function listNodes(manager: Login): Promise<readonly Json[]> {
@@ -113,11 +115,20 @@ export function demoteNode(manager: Login, world: World, id: string): Promise<bo
   )
 }
 
+/** Reads an operation of `/tsswarm/v1` that needs no input. */
+export function readOperation<K extends Key & `GET ${string}`>(
+  login: Login,
+  key: K,
+): Promise<Reply<K>>
+export function readOperation(login: Login, key: string): Promise<unknown> {
+  return callDaemon(login, 'GET', key.replace('GET ', '/tsswarm/v1'))
+}
+
 /** Removes a worker. A missing node is no error, because an earlier attempt may have removed it. */
 export function deleteNode(manager: Login, world: World, id: string): Promise<Json> {
   return retryDuringDemotion(world, () =>
     callDaemon(manager, 'DELETE', `/nodes/${id}?force=1`).catch((error: unknown) => {
-      if (!messageOf(error).includes(`${id} not found`)) throw error
+      if (!isCode(error, 'not-found')) throw error
       return undefined
     }),
   )
@@ -131,8 +142,7 @@ async function retryDuringDemotion<T>(world: World, call: () => Promise<T>): Pro
       return await call()
     } catch (error) {
       const isTemporary =
-        error instanceof SwarmError &&
-        (error.retriable || error.message.includes('must be demoted'))
+        error instanceof SwarmError && (error.retriable || isRefusedFor(error, 'still-manager'))
       if (!isTemporary || world.nowMs() >= untilMs) throw error
     }
     await world.sleep(POLL_MS, new AbortController().signal)

@@ -42,7 +42,10 @@ test.each([
   [{ State: 'per-node', Nodes: [HERE, THERE] }, /^w: it has its own volume db.*--force[^:]*$/s],
   [{ State: 'home-down', Standbys: [HERE, { NodeID: 'x' }] }, /last standby.*volume promote db/s],
 ])('a node leaves the volume %j: %s', (volume, expected) => {
-  const problems = judgeVolumes([nodeOf('w')], [{ Name: 'db', ...volume }])
+  const problems = judgeVolumes(
+    [nodeOf('w')],
+    [Object({ Name: 'db', Nodes: [], Standbys: [], ...volume })],
+  )
 
   expect(formatProblems(problems)).toMatch(expected)
 })

@@ -1,5 +1,6 @@
 /** Decides whether nodes can leave a swarm without the loss of its quorum or of a volume's data. */
-import { at, type Json, listAt, textAt } from '../../lib/json/json.ts'
+import { type Json, textAt } from '../../lib/json/json.ts'
+import type { PlaceJson, VolumeStatus } from '../../rules/api/volume-status.ts'
 import type { Problem } from './checks.ts'
 
 /** Returns a problem if the remaining managers could not run the swarm. No flag overrules it. */
@@ -32,36 +33,34 @@ export function judgeQuorum(leaving: readonly Json[], nodes: readonly Json[]): r
 /** Returns a problem for each volume whose data would stay behind on a leaving node. */
 export function judgeVolumes(
   leaving: readonly Json[],
-  volumes: readonly Json[],
+  volumes: readonly VolumeStatus[],
 ): readonly Problem[] {
   const ids = new Set(leaving.map((node) => textAt(node, 'ID')))
-  const isLeaving = (place: Json): boolean => ids.has(textAt(place, 'NodeID'))
+  const isLeaving = (place: PlaceJson): boolean => ids.has(place.NodeID)
   const orForce = 'or add --force to remove the machine anyway'
   return volumes.flatMap((volume) => {
-    const name = textAt(volume, 'Name')
-    const state = textAt(volume, 'State')
-    const home = at(volume, 'Home')
+    const name = volume.Name
+    const state = volume.State
+    const home = volume.Home
     if (state === 'per-node')
-      return listAt(volume, 'Nodes')
-        .filter(isLeaving)
-        .map((place) => ({
-          host: textAt(place, 'Node'),
-          cause: `it has its own volume ${name}, of which no other node has a copy`,
-          fix: `save the data and run 'tsswarm volume rm ${name}' on the host, ${orForce}`,
-        }))
-    if (isLeaving(home))
+      return volume.Nodes.filter(isLeaving).map((place) => ({
+        host: place.Node,
+        cause: `it has its own volume ${name}, of which no other node has a copy`,
+        fix: `save the data and run 'tsswarm volume rm ${name}' on the host, ${orForce}`,
+      }))
+    if (home && isLeaving(home))
       return {
-        host: textAt(home, 'Node'),
+        host: home.Node,
         cause: `it is the home of the volume ${name}`,
         fix:
           state === 'home-down'
             ? `see 'tsswarm volume status ${name}' for the ways to recover it, ${orForce}`
             : `run 'tsswarm volume move ${name} NODE', ${orForce}`,
       }
-    const standbys = listAt(volume, 'Standbys').filter((each) => textAt(each, 'TakenAt') !== '')
+    const standbys = volume.Standbys.filter((each) => (each.TakenAt ?? '') !== '')
     if (!state.startsWith('home-') || !standbys.every(isLeaving)) return []
     return standbys.map((place) => ({
-      host: textAt(place, 'Node'),
+      host: place.Node,
       cause: `it has the last standby of the volume ${name}, whose home is lost`,
       fix: `run 'tsswarm volume promote ${name}' and move the volume, ${orForce}`,
     }))

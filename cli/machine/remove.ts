@@ -3,16 +3,15 @@
  * tsswarm and the files of volumes stay on the host. A run that has failed can be repeated.
  */
 import { messageOf, SwarmError } from '../../lib/errors.ts'
-import { at, type Json, listAt, textAt, textsAt } from '../../lib/json/json.ts'
+import { at, type Json, textAt, textsAt } from '../../lib/json/json.ts'
 import type { Invocation, World } from '../command.ts'
 import { type Context, getContext, type Machine, saveContext } from '../context/store.ts'
 import { formatSshAddress, parseSshAddress } from '../ssh/address.ts'
-import { VOLUMES_PATH } from '../volume/calls.ts'
 import { formatProblems, type Problem } from './checks.ts'
 import type { Login } from './login.ts'
 import { Logins } from './logins.ts'
 import { Progress } from './progress.ts'
-import { awaitNode, callDaemon, deleteNode, demoteNode } from './remote-daemon.ts'
+import { awaitNode, callDaemon, deleteNode, demoteNode, readOperation } from './remote-daemon.ts'
 import { judgeQuorum, judgeVolumes, nameOfNode } from './removal-checks.ts'
 import { findMachine, getChosenContext, unknownMachine, withoutMachine } from './saved-machines.ts'
 import { becomeRoot } from './sudo.ts'
@@ -42,7 +41,7 @@ export async function removeMachines(given: Invocation): Promise<void> {
       (a, b) => Number(isUp(a.node)) - Number(isUp(b.node)),
     )
     const leaving = targets.flatMap(({ node }) => (node === undefined ? [] : [node]))
-    const volumes = flags.has('force') ? [] : listAt(await callDaemon(manager, 'GET', VOLUMES_PATH))
+    const volumes = flags.has('force') ? [] : await readOperation(manager, 'GET /volumes')
     refuse([...judgeQuorum(leaving, nodes), ...judgeVolumes(leaving, volumes)])
     if (theirs.includes(formatSshAddress(manager.address)))
       refuse([

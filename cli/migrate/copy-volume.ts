@@ -6,13 +6,12 @@
 import { SwarmError } from '../../lib/errors.ts'
 import { encodeTar, readTar, type TarEntry, writeTar } from '../../lib/io/tar.ts'
 import { TAR_TYPES } from '../../lib/io/tar-header.ts'
-import { at, listAt, textAt } from '../../lib/json/json.ts'
+import { listAt } from '../../lib/json/json.ts'
 import type { Client } from '../client.ts'
 import { ARCHIVE_UPLOAD } from '../image/archive.ts'
 import { printStatuses } from '../image/transfer.ts'
 import { ignoreMissing, type Run, until } from './run.ts'
 import { findNamed } from './swarms.ts'
-import { listVolumes } from './target.ts'
 import { isWriter, nameOfContainer, type VolumeCopy } from './volumes.ts'
 
 /** The name of the container and of its image. A run removes what a killed one has left. */
@@ -54,9 +53,9 @@ export async function copyVolume(
 /** Waits until the managers know of the copies. They would refuse a service without them. */
 export function untilReported(run: Run, copies: readonly VolumeCopy[]): Promise<void> {
   return until(run, async () => {
-    const volumes = await listVolumes(run.client)
+    const volumes = await run.client.ask('GET /volumes', {})
     const isKnown = ({ name, toId }: VolumeCopy): boolean =>
-      listAt(findNamed(volumes, name), 'Nodes').some((node) => textAt(node, 'NodeID') === toId)
+      (findNamed(volumes, name)?.Nodes ?? []).some((node) => node.NodeID === toId)
     const late = copies.find((copy) => !isKnown(copy))
     return late && `the managers do not know the volume ${late.name}`
   })
@@ -65,10 +64,10 @@ export function untilReported(run: Run, copies: readonly VolumeCopy[]): Promise<
 /** Deletes a volume on all nodes, and waits until the managers have forgotten its home. */
 export async function removeVolume(run: Run, name: string): Promise<void> {
   await until(run, async () => {
-    const status = findNamed(await listVolumes(run.client), name)
-    const places = [...listAt(status, 'Nodes'), at(status, 'Home') ?? []].flat()
+    const status = findNamed(await run.client.ask('GET /volumes', {}), name)
+    const places = [...(status?.Nodes ?? []), status?.Home ?? []].flat()
     for (const place of places) {
-      const node = run.client.atNode(textAt(place, 'NodeID'))
+      const node = run.client.atNode(place.NodeID)
       await removeHolder(node)
       await node.delete(`/volumes/${name}`).catch(ignoreMissing)
     }

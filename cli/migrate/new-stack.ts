@@ -19,9 +19,7 @@ export async function deployNew(run: Run, stack: OldStack, specs: readonly Json[
     const Services = specs.map((Spec) =>
       compact({ Spec, RegistryAuth: headersOf(Spec)['X-Registry-Auth'] }),
     )
-    await client.post(`/tsswarm/v1/stacks/${encodeURIComponent(stack.name)}`, {
-      body: { Services },
-    })
+    await client.ask('POST /stacks/:name', { name: stack.name, body: { Services } })
     return
   }
   const target = await readTarget(client)

@@ -4,7 +4,8 @@
  */
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { IMAGE } from '../../lib/docker/spec-paths.ts'
-import { at, type Json, listAt, numberAt, setAt, textAt, textsAt } from '../../lib/json/json.ts'
+import { at, type Json, setAt, textsAt } from '../../lib/json/json.ts'
+import type { ChangeJson, DeploymentBody, StackChanges } from '../../rules/api/stacks.ts'
 import { blocker, type Finding, note, warning } from './finding.ts'
 import { anticipateLabels } from './nodes.ts'
 import type { Kind, ObjectCopy } from './objects.ts'
@@ -80,7 +81,7 @@ export function newDeployment(
   stack: string,
   specs: readonly Json[],
   copies: readonly ObjectCopy[],
-): Json {
+): DeploymentBody {
   const of = (kind: Kind): readonly Json[] =>
     copies.filter((copy) => copy.kind === kind).map(({ spec }) => spec)
   return {
@@ -93,22 +94,19 @@ export function newDeployment(
 
 /** Reads from the reply to a dry run where the tasks would start, and why some could not. */
 export function readTrial(
-  reply: Json,
+  reply: StackChanges | undefined,
   stack: OldStack,
   target: Target,
 ): { readonly forecast: Forecast; readonly findings: readonly Finding[] } {
-  const changes = listAt(reply, 'Changes').filter((each) => textAt(each, 'Kind') === 'service')
-  const nodesOf = (change: Json): readonly string[] =>
-    listAt(change, 'Placement').flatMap((place) => {
-      const node = target.nodes.find((each) => hostnameOf(each) === textAt(place, 'Node'))
-      return Array.from(
-        { length: numberAt(place, 'Tasks') },
-        () => idOf(node) || textAt(place, 'Node'),
-      )
+  const changes = (reply?.Changes ?? []).filter((each) => each.Kind === 'service')
+  const nodesOf = (change: ChangeJson): readonly string[] =>
+    (change.Placement ?? []).flatMap((place) => {
+      const node = target.nodes.find((each) => hostnameOf(each) === place.Node)
+      return Array.from({ length: place.Tasks }, () => idOf(node) || place.Node)
     })
   const findings = listMoving(stack).flatMap(({ name, spec, places }) => {
     const change = changes.find((each) => nameOf(each) === name)
-    const reason = textAt(listAt(change, 'Waiting')[0], 'Reason')
+    const reason = change?.Waiting?.[0]?.Reason ?? ''
     if (change === undefined || places.length === 0) return []
     if (reason === '' && nodesOf(change).length > 0) return []
     const constraints = textsAt(spec, ...CONSTRAINTS).join(', ')
@@ -117,6 +115,6 @@ export function readTrial(
   })
   return {
     forecast: new Map(changes.map((change) => [nameOf(change), nodesOf(change)])),
-    findings: [...findings, ...textsAt(reply, 'Warnings').map(warning)],
+    findings: [...findings, ...(reply?.Warnings ?? []).map(warning)],
   }
 }

@@ -3,6 +3,7 @@
  * refuses and where tasks would start, so no second list of its rules exists here.
  */
 import type { Json } from '../../lib/json/json.ts'
+import type { StackChanges } from '../../rules/api/stacks.ts'
 import { blocker, type Finding } from './finding.ts'
 import { type ImagePlan, planImage } from './images.ts'
 import { type ObjectCopy, planObjects } from './objects.ts'
@@ -74,20 +75,24 @@ export async function tryDeployment(
   { name }: OldStack,
   specs: readonly Json[],
   copies: readonly ObjectCopy[],
-): Promise<{ readonly reply: Json; readonly refusals: readonly Finding[] }> {
+): Promise<{ readonly reply: StackChanges | undefined; readonly refusals: readonly Finding[] }> {
   // A single service's name may be one character longer than a stack's.
   const stack = name.slice(0, 62)
-  const send = (someSpecs: readonly Json[], someCopies: readonly ObjectCopy[]): Promise<Json> =>
-    client.post(`/tsswarm/v1/stacks/${encodeURIComponent(stack)}`, {
+  const send = (
+    someSpecs: readonly Json[],
+    someCopies: readonly ObjectCopy[],
+  ): Promise<StackChanges> =>
+    client.ask('POST /stacks/:name', {
+      name: stack,
       body: newDeployment(stack, someSpecs, someCopies),
-      query: { plan: '1' },
+      plan: true,
     })
   try {
     return { reply: await send(specs, copies), refusals: [] }
   } catch (error) {
     const whole = blocker(`tsswarm refuses it: ${reasonOf(error)}`)
     const refusals: Finding[] = []
-    const isAccepted = (what: string, sent: Promise<Json>): Promise<boolean> =>
+    const isAccepted = (what: string, sent: Promise<StackChanges>): Promise<boolean> =>
       sent.then(
         () => true,
         (cause: unknown) => {

@@ -4,6 +4,7 @@
  */
 import { CONTAINER, PLACEMENT } from '../../lib/docker/spec-paths.ts'
 import { type Json, listAt, textAt } from '../../lib/json/json.ts'
+import type { VolumeStatus } from '../../rules/api/volume-status.ts'
 
 export const CONSTRAINTS: readonly string[] = [...PLACEMENT, 'Constraints']
 export const MOUNTS: readonly string[] = [...CONTAINER, 'Mounts']
@@ -39,7 +40,7 @@ export type Source = Swarm & {
 
 export type Target = Swarm & {
   /** The status of the named volumes of all nodes. */
-  readonly volumes: readonly Json[]
+  readonly volumes: readonly VolumeStatus[]
 }
 
 /** Returns the name of a service, network, secret, config or volume. */
@@ -55,7 +56,7 @@ export function labelOf(object: Json, key: string): string {
   return textAt(object, 'Spec', 'Labels', key) || textAt(object, 'Labels', key)
 }
 
-export function findNamed(objects: readonly Json[], name: string): Json {
+export function findNamed<T extends Json>(objects: readonly T[], name: string): T | undefined {
   return objects.find((each) => nameOf(each) === name)
 }
 

@@ -5,7 +5,7 @@ import type { Client } from '../client.ts'
 import type { Target } from './swarms.ts'
 
 export async function readTarget(client: Client): Promise<Target> {
-  const volumes = await listVolumes(client).catch((error: unknown) => {
+  const volumes = await client.ask('GET /volumes', {}).catch((error: unknown) => {
     if (!isCode(error, 'not-found')) throw error
     throw refusal(
       `${client.host} is not a current version of tsswarm: choose the new swarm with --context, and unset DOCKER_HOST`,
@@ -22,8 +22,4 @@ export async function readTarget(client: Client): Promise<Target> {
     list('/configs'),
   ])
   return { info, nodes, services, networks, secrets, configs, volumes }
-}
-
-export async function listVolumes(client: Client): Promise<readonly Json[]> {
-  return listAt(await client.get('/tsswarm/v1/volumes'))
 }

@@ -158,7 +158,7 @@ function planVolume(given: Case): VolumePlan {
   const driver = users.map(({ mount }) => at(mount, ...DRIVER)).find((d) => !isLocalStorage(d))
   if (driver !== undefined) return only(describeStorage(name, driver))
   const present = findNamed(target.volumes, name)
-  const isPresent = listAt(present, 'Nodes').length > 0 || at(present, 'Home') !== undefined
+  const isPresent = (present?.Nodes ?? []).length > 0 || present?.Home !== undefined
   if (options.skipped.includes(name))
     return only(
       warning(

@@ -2,14 +2,15 @@
  * Reads the settings of `tsswarm notify add`. Other users of a machine can see a command line, so
  * passwords, and URLs that serve as passwords, come from the standard input.
  */
-import { compact, type Json } from '../../lib/json/json.ts'
+import { compact } from '../../lib/json/json.ts'
+import type { NotifyBody, NotifyJson } from '../../rules/api/notifications.ts'
 import type { FlagSpec, Invocation } from '../command.ts'
 import { Prompt } from '../prompt.ts'
 import { readPem } from '../text/read-text.ts'
 import { usageError } from '../usage-error.ts'
 
-const TYPES = ['webhook', 'slack', 'ntfy', 'email']
-const TYPES_BY_HOST = new Map([
+const TYPES = ['webhook', 'slack', 'ntfy', 'email'] as const
+const TYPES_BY_HOST = new Map<string, NotifyJson['Type']>([
   ['hooks.slack.com', 'slack'],
   ['ntfy.sh', 'ntfy'],
 ])
@@ -31,14 +32,14 @@ export const ADD_FLAGS: readonly FlagSpec[] = [
 ]
 
 /** Returns the body of the request. */
-export async function readDestination({ args, flags, world }: Invocation): Promise<Json> {
-  const [name, given] = args
-  const [type, user, ca] = ['type', 'user', 'ca'].map(flags.text)
-  if (type !== undefined && !TYPES.includes(type))
-    throw usageError(`invalid --type "${type}": use ${TYPES.join(', ')}`)
+export async function readDestination({ args, flags, world }: Invocation): Promise<NotifyBody> {
+  const [name = '', given] = args
+  const [typed, user, ca] = ['type', 'user', 'ca'].map(flags.text)
+  const type = TYPES.find((each) => each === typed)
+  if (type !== typed) throw usageError(`invalid --type "${typed}": use ${TYPES.join(', ')}`)
   if (user !== undefined && flags.has('bearer'))
     throw usageError('--user and --bearer cannot be used together')
-  if (name?.includes('://'))
+  if (name.includes('://'))
     throw usageError('the first argument is a name of your choice, not the URL')
   if (given !== undefined && isSecret(given, type ?? guessType(given)))
     throw usageError(
@@ -71,7 +72,7 @@ export async function readDestination({ args, flags, world }: Invocation): Promi
   })
 }
 
-function guessType(url: string): string {
+function guessType(url: string): NotifyJson['Type'] {
   if (url.toLowerCase().startsWith('smtp')) return 'email'
   return TYPES_BY_HOST.get(URL.parse(url)?.hostname ?? '') ?? 'webhook'
 }

@@ -1,12 +1,9 @@
 /** `tsswarm notify` manages the destinations of notifications (docs/notifications.md). */
-import { at, textAt } from '../../lib/json/json.ts'
 import { type CommandSpec, forEachArgument, type Invocation } from '../command.ts'
 import { withNodeFlag } from '../node-flag.ts'
 import { FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_NAMES_FLAG } from '../text/list.ts'
 import { ADD_FLAGS, readDestination } from './add.ts'
 import { printDestinations } from './list.ts'
-
-const PATH = '/tsswarm/v1/destinations'
 
 export const notifyCommands: readonly CommandSpec[] = [
   {
@@ -21,7 +18,9 @@ export const notifyCommands: readonly CommandSpec[] = [
     ],
     run: async (invocation) => {
       const { args, flags, world, client } = invocation
-      const added = await client.post(PATH, { body: await readDestination(invocation) })
+      const added = await client.ask('POST /destinations', {
+        body: await readDestination(invocation),
+      })
       if (flags.has('json')) return world.print(JSON.stringify(added))
       world.print(args[0] ?? '')
       world.warn(`Try it with: tsswarm notify test ${args[0]}`)
@@ -34,7 +33,8 @@ export const notifyCommands: readonly CommandSpec[] = [
     args: '',
     flags: [FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_NAMES_FLAG],
     examples: ['tsswarm notify ls'],
-    run: async (invocation) => printDestinations(invocation, await invocation.client.get(PATH)),
+    run: async (invocation) =>
+      printDestinations(invocation, await invocation.client.ask('GET /destinations', {})),
   },
   {
     name: 'rm',
@@ -43,7 +43,7 @@ export const notifyCommands: readonly CommandSpec[] = [
     args: '<destination...>',
     flags: [],
     examples: ['tsswarm notify rm chat'],
-    run: (invocation) => changeEach(invocation, (path) => invocation.client.delete(path)),
+    run: (invocation) => changeEach(invocation, 'DELETE /destinations/:id'),
   },
   withNodeFlag({
     name: 'test',
@@ -59,27 +59,26 @@ export const notifyCommands: readonly CommandSpec[] = [
     args: '<destination...>',
     flags: [],
     examples: ['tsswarm notify resume chat'],
-    run: (invocation) =>
-      changeEach(invocation, (path) => invocation.client.post(`${path}/resume`, {})),
+    run: (invocation) => changeEach(invocation, 'POST /destinations/:id/resume'),
   },
 ]
 
 function changeEach(
-  { args, flags, world }: Invocation,
-  send: (path: string) => Promise<unknown>,
+  { args, flags, world, client }: Invocation,
+  key: 'DELETE /destinations/:id' | 'POST /destinations/:id/resume',
 ): Promise<void> {
   return forEachArgument(args, async (name) => {
-    await send(`${PATH}/${encodeURIComponent(name)}`)
+    await client.ask(key, { id: name })
     world.print(flags.has('json') ? JSON.stringify({ Name: name }) : name)
   })
 }
 
 async function test({ flags, world, client }: Invocation, name: string): Promise<void> {
   if (world.columns !== undefined && !flags.has('json')) world.warn(`Sending to ${name} ...`)
-  const result = await client.post(`${PATH}/${encodeURIComponent(name)}/test`, {})
-  const node = textAt(result, 'Node')
-  if (at(result, 'Delivered') !== true)
-    throw new Error(`the message from ${node} did not reach ${name}: ${textAt(result, 'Error')}`)
+  const result = await client.ask('POST /destinations/:id/test', { id: name })
+  const node = result.Node
+  if (result.Delivered !== true)
+    throw new Error(`the message from ${node} did not reach ${name}: ${result.Error ?? ''}`)
   world.print(
     flags.has('json')
       ? JSON.stringify({ Name: name, Node: node })

@@ -1,19 +1,21 @@
 /** Prints the table of `tsswarm notify ls`, and below it why a destination gets no messages. */
-import { at, type Json, listAt, numberAt, textAt, textsAt } from '../../lib/json/json.ts'
+import type { NotifyJson } from '../../rules/api/notifications.ts'
 import type { Invocation } from '../command.ts'
 import { formatAgo } from '../text/ago.ts'
 import { printListing } from '../text/list.ts'
 
-export function printDestinations({ flags, world }: Invocation, reply: Json): void {
-  const destinations = listAt(reply)
+export function printDestinations(
+  { flags, world }: Invocation,
+  destinations: readonly NotifyJson[],
+): void {
   printListing(world, flags, {
     rows: destinations.map((each) => ({
-      Name: textAt(each, 'Name'),
-      Type: textAt(each, 'Type'),
-      To: textsAt(each, 'To').join(', ') || textAt(each, 'Server'),
+      Name: each.Name,
+      Type: each.Type,
+      To: (each.To ?? []).join(', ') || each.Server,
       Gets: describeFilter(each),
       State: describeState(each),
-      LastSent: formatAgo(Date.parse(textAt(each, 'LastSentAt')) || 0, world.nowMs()),
+      LastSent: formatAgo(Date.parse(each.LastSentAt ?? '') || 0, world.nowMs()),
     })),
     headings: {
       Name: 'NAME',
@@ -36,8 +38,8 @@ export function printDestinations({ flags, world }: Invocation, reply: Json): vo
     objects: destinations,
   })
   for (const each of flags.has('json') || flags.has('quiet') ? [] : destinations) {
-    const [name, state] = [textAt(each, 'Name'), textAt(each, 'State')]
-    if (state === 'failing') world.warn(`warning: ${name}: ${textAt(each, 'Error')}`)
+    const [name, state] = [each.Name, each.State]
+    if (state === 'failing') world.warn(`warning: ${name}: ${each.Error ?? ''}`)
     if (state === 'paused')
       world.warn(
         `warning: ${name} is paused, because the swarm was restored: if it replaces the original, run 'tsswarm notify resume ${name}'`,
@@ -45,16 +47,16 @@ export function printDestinations({ flags, world }: Invocation, reply: Json): vo
   }
 }
 
-function describeFilter(destination: Json): string {
-  const kinds = textsAt(destination, 'Kinds').map((kind) => `${kind}s`)
-  const stacks = textsAt(destination, 'Stacks').join(', ')
-  const failures = at(destination, 'FailuresOnly') === true ? ' (failures only)' : ''
+function describeFilter(destination: NotifyJson): string {
+  const kinds = destination.Kinds.map((kind) => `${kind}s`)
+  const stacks = destination.Stacks.join(', ')
+  const failures = destination.FailuresOnly === true ? ' (failures only)' : ''
   return `${kinds.join(', ') || 'everything'}${stacks && ` of ${stacks}`}${failures}`
 }
 
-function describeState(destination: Json): string {
-  const counts = ['Queued', 'Dropped']
-    .filter((key) => numberAt(destination, key) > 0)
-    .map((key) => `${numberAt(destination, key)} ${key.toLowerCase()}`)
-  return [textAt(destination, 'State'), ...counts].join(', ')
+function describeState(destination: NotifyJson): string {
+  const counts = (['Queued', 'Dropped'] as const)
+    .filter((key) => destination[key] > 0)
+    .map((key) => `${destination[key]} ${key.toLowerCase()}`)
+  return [destination.State, ...counts].join(', ')
 }

@@ -3,19 +3,25 @@
  * problem is listed with its fix. Unreachable nodes come first, along with the problems that they
  * cause on other nodes.
  */
-import { at, type Json, listAt, objectAt, textAt } from '../../lib/json/json.ts'
+import type { FindingJson } from '../../rules/api/problems.ts'
 import type { Colour, Paint } from '../text/colour.ts'
 import { wrap } from '../text/wrap.ts'
-import { formatOutlooks, listGaps } from './outlooks.ts'
+import { formatOutlooks, type JudgedVolume, listGaps } from './outlooks.ts'
+
+/** The report adds the result `follows`, and moves consequences into their causes. */
+type Finding = Omit<FindingJson, 'Result'> & {
+  readonly Result: string
+  readonly Consequences?: readonly Finding[]
+}
 
 export type ExaminedNode = {
   readonly id: string
   readonly name: string
   /** The node's role: `manager`, `worker`, or `none` if it is not in a swarm. */
   readonly role: string
-  readonly findings: readonly Json[]
+  readonly findings: readonly Finding[]
   /** The volumes of the swarm, which one entry of the report carries. */
-  readonly volumes?: readonly Json[]
+  readonly volumes?: readonly JudgedVolume[]
 }
 
 /** The role of the only entry in the report for a token that may not examine nodes. */
@@ -59,7 +65,7 @@ export function formatExamination(
   const counted = nodes.length === 1 ? '1 node' : `${nodes.length} nodes`
   const volumes = nodes.flatMap((node) => node.volumes ?? [])
   const isUnread = nodes.some(({ findings }) =>
-    findings.some((each) => checkOf(each) === 'volumes' && textAt(each, 'Result') === 'unknown'),
+    findings.some((each) => checkOf(each) === 'volumes' && each.Result === 'unknown'),
   )
   const gaps = isUnread ? 'the volumes were not examined' : listGaps(volumes).join(', and ')
   const end = `${isScoped ? 'no node examined' : counted}, ${count}${gaps && `, ${problems === 0 ? 'but' : 'and'} ${gaps}`}`
@@ -96,10 +102,10 @@ export function formatExamination(
 
 /** Moves each consequence from the managers' list into the finding that explains it. */
 function foldConsequences(node: ExaminedNode): ExaminedNode {
-  const groups = Map.groupBy(node.findings, (each) => textAt(each, 'Follows'))
+  const groups = Map.groupBy(node.findings, (each) => each.Follows ?? '')
   const findings = (groups.get('') ?? []).map((each) => {
-    const key = textAt(each, 'Key')
-    return key === '' ? each : { ...objectAt(each), Consequences: groups.get(key) ?? [] }
+    const key = each.Key ?? ''
+    return key === '' ? each : { ...each, Consequences: groups.get(key) ?? [] }
   })
   return { ...node, findings }
 }
@@ -113,17 +119,17 @@ function groupByCause(nodes: readonly ExaminedNode[]): readonly ExaminedNode[] {
   const silent = new Set(nodes.filter(isUnreachable).map(({ id }) => id))
   // A locked manager and a clone have no ID, and a finding without a cause names none either.
   silent.delete('')
-  const isExplained = (finding: Json): boolean => silent.has(textAt(finding, 'CauseID'))
+  const isExplained = (finding: Finding): boolean => silent.has(finding.CauseID ?? '')
   return nodes.map((node) => {
     const consequences = nodes.flatMap(({ name, findings }) =>
       findings
-        .filter((each) => textAt(each, 'CauseID') === node.id && isExplained(each))
+        .filter((each) => (each.CauseID ?? '') === node.id && isExplained(each))
         .map((each) => ({
-          ...objectAt(each),
+          ...each,
           Check: SIDE_EFFECT_CHECK,
           Result: 'follows',
           Advice: '',
-          Message: `${isNodeFinding(each) ? `${name}: ` : ''}${textAt(each, 'Message')}`,
+          Message: `${isNodeFinding(each) ? `${name}: ` : ''}${each.Message}`,
         })),
     )
     const own = node.findings.filter((each) => !isExplained(each))
@@ -142,13 +148,13 @@ function isUnreachable({ findings }: ExaminedNode): boolean {
  * Returns true if a `tsswarm doctor` finding concerns one node, and false if it concerns the whole
  * swarm. The API lists both kinds under a node, so the check's name decides.
  */
-function isNodeFinding(finding: Json): boolean {
+function isNodeFinding(finding: Finding): boolean {
   return NODE_CHECKS.has(checkOf(finding))
 }
 
 export function countProblems(nodes: readonly ExaminedNode[]): number {
   const all = nodes.flatMap(({ findings }) => findings)
-  return all.filter((each) => isProblem(each) && textAt(each, 'Follows') === '').length
+  return all.filter((each) => isProblem(each) && (each.Follows ?? '') === '').length
 }
 
 const INDENT = ' '.repeat('  PROBLEM  '.length)
@@ -164,16 +170,14 @@ function formatNode({ name, role, findings }: ExaminedNode, paint: Paint, column
       .map((line) => paint(line))
       .join(`\n${INDENT}`)
   const others = findings
-    .filter((each) => textAt(each, 'Result') !== 'ok')
+    .filter((each) => each.Result !== 'ok')
     .sort((a, b) => rankOf(a) - rankOf(b))
-  const failed = new Set(others.filter((each) => textAt(each, 'Key') !== '').map(checkOf))
-  const fine = findings.filter(
-    (each) => textAt(each, 'Result') === 'ok' && !failed.has(checkOf(each)),
-  )
-  const withConsequences = (each: Json): readonly Json[] => [
+  const failed = new Set(others.filter((each) => (each.Key ?? '') !== '').map(checkOf))
+  const fine = findings.filter((each) => each.Result === 'ok' && !failed.has(checkOf(each)))
+  const withConsequences = (each: Finding): readonly Finding[] => [
     each,
-    ...shorten(listAt(each, 'Consequences')).map((other) => ({
-      ...objectAt(other),
+    ...shorten(each.Consequences ?? []).map((other) => ({
+      ...other,
       Check: SIDE_EFFECT_CHECK,
       Result: 'follows',
     })),
@@ -188,10 +192,10 @@ function formatNode({ name, role, findings }: ExaminedNode, paint: Paint, column
     ...shorten(others)
       .flatMap(withConsequences)
       .flatMap((each) => {
-        const advice = textAt(each, 'Advice')
+        const advice = each.Advice
         const prefix = checkOf(each) === SIDE_EFFECT_CHECK ? '' : `${checkOf(each)}: `
         return [
-          `  ${label(textAt(each, 'Result'))}${indented(`${prefix}${textAt(each, 'Message')}`)}`,
+          `  ${label(each.Result)}${indented(`${prefix}${each.Message}`)}`,
           ...(advice === '' ? [] : [INDENT + indented(advice)]),
         ]
       }),
@@ -199,28 +203,29 @@ function formatNode({ name, role, findings }: ExaminedNode, paint: Paint, column
 }
 
 /** Replaces the findings after the first few of a check and a result with their number. */
-function shorten(findings: readonly Json[]): readonly Json[] {
-  const kindOf = (each: Json): string => `${checkOf(each)} ${textAt(each, 'Result')}`
+function shorten(findings: readonly Finding[]): readonly Finding[] {
+  const kindOf = (each: Finding): string => `${checkOf(each)} ${each.Result}`
   return [...Map.groupBy(findings, kindOf).values()].flatMap((alike) => {
-    if (alike.length <= ALIKE_MAX) return alike
+    const next = alike[ALIKE_MAX]
+    if (next === undefined) return alike
     const Message = `and ${alike.length - ALIKE_MAX} more: see 'tsswarm doctor --json'`
     return [
       ...alike.slice(0, ALIKE_MAX),
-      { Check: checkOf(alike[0]), Result: at(alike[0], 'Result'), Message },
+      { Check: next.Check, Result: next.Result, Message, Advice: '' },
     ]
   })
 }
 
 /** Causes have the lower rank. An older daemon gives none, and its order is kept. */
-function rankOf(finding: Json): number {
-  const rank = at(finding, 'Rank')
+function rankOf(finding: Finding): number {
+  const rank = finding.Rank
   return typeof rank === 'number' ? rank : RANK_MAX
 }
 
-function checkOf(finding: Json): string {
-  return textAt(finding, 'Check')
+function checkOf(finding: Finding): string {
+  return finding.Check
 }
 
-function isProblem(finding: Json): boolean {
-  return textAt(finding, 'Result') === 'problem'
+function isProblem(finding: Finding): boolean {
+  return finding.Result === 'problem'
 }

@@ -2,9 +2,11 @@
  * Formats what each volume would lose if its home died now, and how far back its backups go. The
  * daemon writes the sentences. `doctor` and `volume status` print them.
  */
-import { type Json, listAt, numberAt, textAt } from '../../lib/json/json.ts'
+import type { VolumeStatus } from '../../rules/api/volume-status.ts'
 import type { Paint } from '../text/colour.ts'
 import { wrap } from '../text/wrap.ts'
+
+export type JudgedVolume = Pick<VolumeStatus, 'Name' | 'Home' | 'Outlook'>
 
 const SHOWN_MAX = 20
 /** The kinds of protection, the worst first. */
@@ -16,21 +18,25 @@ const GAPS: ReadonlyMap<string, string> = new Map([
   ['standby', 'no backup'],
 ])
 
-export function listOutlookLines(volume: Json): readonly (readonly [string, string])[] {
+export function listOutlookLines(volume: JudgedVolume): readonly (readonly [string, string])[] {
   return [
-    ['If the home dies now', textAt(volume, 'Outlook', 'IfHomeDies')],
-    ['Going back', textAt(volume, 'Outlook', 'GoingBack')],
+    ['If the home dies now', volume.Outlook?.IfHomeDies ?? ''],
+    ['Going back', volume.Outlook?.GoingBack ?? ''],
   ]
 }
 
 /** Returns whether the volume has a home or a service. Other volumes belong to their nodes. */
-export function isOfSwarm(volume: Json): boolean {
-  return textAt(volume, 'Home', 'NodeID') !== '' || listAt(volume, 'Users').length > 0
+export function isOfSwarm(volume: VolumeStatus): boolean {
+  return (volume.Home?.NodeID ?? '') !== '' || volume.Users.length > 0
 }
 
 /** Returns the section of `doctor`, with the volumes that have the most to lose. */
-export function formatOutlooks(volumes: readonly Json[], paint: Paint, columns: number): string {
-  const lossOf = (volume: Json): number => numberAt(volume, 'Outlook', 'Loss')
+export function formatOutlooks(
+  volumes: readonly JudgedVolume[],
+  paint: Paint,
+  columns: number,
+): string {
+  const lossOf = (volume: JudgedVolume): number => volume.Outlook?.Loss ?? 0
   const sorted = volumes.toSorted((a, b) => rankOf(a) - rankOf(b) || lossOf(b) - lossOf(a))
   const indent = (text: string, by: string): readonly string[] =>
     wrap(text, columns - by.length).map((line) => by + paint(line))
@@ -38,10 +44,10 @@ export function formatOutlooks(volumes: readonly Json[], paint: Paint, columns: 
   return [
     'volumes',
     ...sorted.slice(0, SHOWN_MAX).flatMap((volume) => {
-      const home = textAt(volume, 'Home', 'Node')
+      const home = volume.Home?.Node ?? ''
       const colour = GAPS.has(protectionOf(volume)) ? 'yellow' : undefined
       return [
-        `  ${paint(`${textAt(volume, 'Name')}${home && ` on ${home}`}`, colour)}`,
+        `  ${paint(`${volume.Name}${home && ` on ${home}`}`, colour)}`,
         ...listOutlookLines(volume).flatMap(([question, answer]) =>
           indent(`${question}: ${answer || 'this manager is too old to say'}`, '    '),
         ),
@@ -52,18 +58,18 @@ export function formatOutlooks(volumes: readonly Json[], paint: Paint, columns: 
 }
 
 /** Returns texts such as `2 volumes have no backup`. */
-export function listGaps(volumes: readonly Json[]): readonly string[] {
+export function listGaps(volumes: readonly JudgedVolume[]): readonly string[] {
   return [...GAPS].flatMap(([protection, gap]) => {
     const count = volumes.filter((volume) => protectionOf(volume) === protection).length
     return count === 0 ? [] : `${count} ${count === 1 ? 'volume has' : 'volumes have'} ${gap}`
   })
 }
 
-function protectionOf(volume: Json): string {
-  return textAt(volume, 'Outlook', 'Protection') || 'unknown'
+function protectionOf(volume: JudgedVolume): string {
+  return (volume.Outlook?.Protection ?? '') || 'unknown'
 }
 
-function rankOf(volume: Json): number {
+function rankOf(volume: JudgedVolume): number {
   const rank = ORDER.indexOf(protectionOf(volume))
   return rank < 0 ? ORDER.length : rank
 }

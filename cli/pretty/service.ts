@@ -206,7 +206,7 @@ function volumeLine(declaration: Json): Line {
     textAt(declaration, 'Source'),
     [
       ['External', flagAt(declaration, 'External') ? 'true' : ''],
-      ...listSettingLines(at(declaration, 'Settings')),
+      ...listSettingLines(objectAt(declaration, 'Settings')),
     ],
   ]
 }

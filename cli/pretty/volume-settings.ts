@@ -1,50 +1,57 @@
 /** Formats the settings of a volume, for `volume status` and `service inspect --pretty`. */
 import { formatBytes, formatDuration } from '../../lib/amount.ts'
 import { MILLISECOND_NS } from '../../lib/clock.ts'
-import { at, type Json, objectAt, textAt, textsAt } from '../../lib/json/json.ts'
+import type { Json } from '../../lib/json/json.ts'
+import type {
+  BackupSettingsJson,
+  RetentionJson,
+  VolumeSettingsJson,
+} from '../../rules/api/volume-settings.ts'
 import type { Line } from './lines.ts'
 
-export function listSettingLines(settings: Json): readonly Line[] {
+/** The declaration in a service turns `Backup` or `Keep` off with false. */
+type Declared = Omit<VolumeSettingsJson, 'Backup'> & {
+  readonly Backup?: Backup | false | undefined
+}
+type Backup = Partial<Omit<BackupSettingsJson, 'Keep'>> & {
+  readonly Keep?: RetentionJson | false | undefined
+}
+
+export function listSettingLines(settings: Declared): readonly Line[] {
   return [
-    ['Per node', String(at(settings, 'PerNode') ?? '')],
-    ['Snapshots', String(at(settings, 'Snapshots') ?? '')],
-    ['Size', show(formatBytes, at(settings, 'Size'))],
-    ['Standbys', show(String, at(settings, 'Standbys'))],
-    ['Interval', show(formatDuration, at(settings, 'Interval'))],
-    ['Max loss', show(formatDuration, at(settings, 'MaxLoss'))],
-    ['Keep old', show(formatDuration, at(settings, 'KeepOld'))],
-    ['Single writer', String(at(settings, 'SingleWriter') ?? '')],
-    [
-      'Backup',
-      at(settings, 'Backup') === false ? 'false' : listBackupLines(at(settings, 'Backup')),
-    ],
+    ['Per node', String(settings.PerNode ?? '')],
+    ['Snapshots', String(settings.Snapshots ?? '')],
+    ['Size', show(formatBytes, settings.Size)],
+    ['Standbys', show(String, settings.Standbys)],
+    ['Interval', show(formatDuration, settings.Interval)],
+    ['Max loss', show(formatDuration, settings.MaxLoss)],
+    ['Keep old', show(formatDuration, settings.KeepOld)],
+    ['Single writer', String(settings.SingleWriter ?? '')],
+    ['Backup', settings.Backup === false ? 'false' : listBackupLines(settings.Backup)],
   ]
 }
 
-export function listBackupLines(backup: Json): readonly Line[] {
-  const zone = textAt(backup, 'Timezone')
-  const keep = Object.entries(objectAt(backup, 'Keep'))
+export function listBackupLines(backup: Backup = {}): readonly Line[] {
+  const zone = backup.Timezone ?? ''
+  const keep = Object.entries(backup.Keep || {})
   return [
-    ['To', textAt(backup, 'Destination', 'Repository')],
-    ['Password secret', textAt(backup, 'Destination', 'PasswordSecret')],
-    ['Credentials secret', textAt(backup, 'Destination', 'CredentialsSecret')],
-    ['Every', show(formatDuration, at(backup, 'Every'))],
-    [
-      'At',
-      show((time) => `${formatTimeOfDay(time)} ${zone || 'UTC'}`, at(backup, 'At') ?? (zone && 0)),
-    ],
+    ['To', backup.Destination?.Repository ?? ''],
+    ['Password secret', backup.Destination?.PasswordSecret ?? ''],
+    ['Credentials secret', backup.Destination?.CredentialsSecret ?? ''],
+    ['Every', show(formatDuration, backup.Every)],
+    ['At', show((time) => `${formatTimeOfDay(time)} ${zone || 'UTC'}`, backup.At ?? (zone && 0))],
     [
       'Keep',
-      at(backup, 'Keep') === false
+      backup.Keep === false
         ? 'all'
         : keep.map(([rule, count]) => `${rule.toLowerCase()} ${count}`).join(', '),
     ],
-    ['Command', textsAt(backup, 'Command').join(' ')],
-    ['Service', textAt(backup, 'Service')],
-    ['Stop', String(at(backup, 'Stop') ?? '')],
-    ['Timeout', show(formatDuration, at(backup, 'Timeout'))],
-    ['Exclude', textsAt(backup, 'Exclude').join(', ')],
-    ['Check every', show(formatDuration, at(backup, 'CheckEvery'))],
+    ['Command', (backup.Command ?? []).join(' ')],
+    ['Service', backup.Service ?? ''],
+    ['Stop', String(backup.Stop ?? '')],
+    ['Timeout', show(formatDuration, backup.Timeout)],
+    ['Exclude', (backup.Exclude ?? []).join(', ')],
+    ['Check every', show(formatDuration, backup.CheckEvery)],
   ]
 }
 

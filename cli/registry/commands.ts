@@ -6,22 +6,13 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { formatDuration } from '../../lib/amount.ts'
 import { SECOND_MS } from '../../lib/clock.ts'
 import { DOCKER_HUB, parseRegistry } from '../../lib/docker/image-reference.ts'
-import {
-  compact,
-  type Json,
-  type JsonObject,
-  listAt,
-  numberAt,
-  textAt,
-  textsAt,
-} from '../../lib/json/json.ts'
+import type { LoginBody, LoginJson } from '../../rules/api/logins.ts'
 import { LOGIN_FLAGS, readLogin } from '../command/login.ts'
 import type { CommandSpec, FlagSpec, Invocation } from '../command.ts'
 import { formatAgo } from '../text/ago.ts'
 import { FORMAT_FLAG, NO_TRUNC_FLAG, printListing, QUIET_NAMES_FLAG } from '../text/list.ts'
 import { parseDuration } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
-import { LOGINS_PATH, toLoginPath } from './requests.ts'
 
 type Place = { readonly registry: string; readonly stack: string | undefined }
 
@@ -64,7 +55,10 @@ export const registryCommands: readonly CommandSpec[] = [
     examples: ['tsswarm registry logout --stack shop registry.example.org'],
     run: async (invocation) => {
       const place = readPlace(invocation)
-      await invocation.client.delete(toLoginPath(place.registry), { stack: place.stack })
+      await invocation.client.ask('DELETE /registries/:name', {
+        name: place.registry,
+        stack: place.stack,
+      })
       printDone(invocation, place, 'logged out of')
     },
   },
@@ -89,7 +83,7 @@ async function logIn(invocation: Invocation): Promise<void> {
     () => undefined,
   )
   await client
-    .post(toLoginPath(place.registry), { query: { stack: place.stack }, body })
+    .ask('POST /registries/:name', { name: place.registry, stack: place.stack, body })
     .finally(() => answered.abort())
   printDone(invocation, place, 'logged in to')
 }
@@ -101,7 +95,7 @@ function readPlace({ args, flags }: Invocation): Place {
   return { registry: parseRegistry(args[0] ?? DOCKER_HUB), stack }
 }
 
-async function readBody(invocation: Invocation): Promise<JsonObject> {
+async function readBody(invocation: Invocation): Promise<LoginBody> {
   const { flags } = invocation
   const refuseBeside = (flag: string, others: readonly string[]): void => {
     const other = others.find(flags.isGiven)
@@ -111,7 +105,7 @@ async function readBody(invocation: Invocation): Promise<JsonObject> {
   if (Helper !== undefined) {
     refuseBeside('helper', ['username', 'password-secret', ...PASSWORD_FLAGS])
     const RenewEvery = every === undefined ? undefined : parseDuration(every, 'renew-interval')
-    return compact({ Helper, RenewEvery })
+    return { Helper, RenewEvery }
   }
   if (every !== undefined) throw usageError('--renew-interval needs --helper')
   const PasswordSecret = flags.text('password-secret')
@@ -132,16 +126,16 @@ function printDone({ flags, world }: Invocation, { registry, stack }: Place, ver
 }
 
 async function listLogins({ flags, world, client }: Invocation): Promise<void> {
-  const logins = listAt(await client.get(LOGINS_PATH))
+  const logins = await client.ask('GET /registries', {})
   printListing(world, flags, {
     rows: logins.map((login) => ({
-      Registry: textAt(login, 'Registry'),
-      Stack: textAt(login, 'Stack') || '(all)',
-      User: textAt(login, 'Username') || '(token)',
+      Registry: login.Registry,
+      Stack: login.Stack || '(all)',
+      User: login.Username || '(token)',
       Source: describeSource(login),
-      Changed: formatAgo(Date.parse(textAt(login, 'ChangedAt')), world.nowMs()),
-      Services: textsAt(login, 'Services').join(', '),
-      Error: textAt(login, 'Error'),
+      Changed: formatAgo(Date.parse(login.ChangedAt), world.nowMs()),
+      Services: login.Services.join(', '),
+      Error: login.Error ?? '',
     })),
     headings: {
       Registry: 'REGISTRY',
@@ -167,8 +161,8 @@ async function listLogins({ flags, world, client }: Invocation): Promise<void> {
   })
 }
 
-function describeSource(login: Json): string {
-  const [helper, secret] = [textAt(login, 'Helper'), textAt(login, 'PasswordSecret')]
-  if (helper !== '') return `${helper} every ${formatDuration(numberAt(login, 'RenewEvery'))}`
+function describeSource(login: LoginJson): string {
+  const [helper, secret] = [login.Helper ?? '', login.PasswordSecret ?? '']
+  if (helper !== '') return `${helper} every ${formatDuration(login.RenewEvery ?? 0)}`
   return secret === '' ? 'password' : `secret ${secret}`
 }

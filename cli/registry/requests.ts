@@ -1,13 +1,7 @@
-/** Sends the requests about the swarm's logins, for `tsswarm registry` and for deployments. */
+/** Stores the logins that a Compose file declares. */
 import { SwarmError } from '../../lib/errors.ts'
 import type { StackLogin } from '../../lib/stack/map-logins.ts'
 import type { Invocation } from '../command.ts'
-
-export const LOGINS_PATH = '/tsswarm/v1/registries'
-
-export function toLoginPath(registry: string): string {
-  return `${LOGINS_PATH}/${encodeURIComponent(registry)}`
-}
 
 /** A registry that is down does not stop a deployment, because the nodes may have its images. */
 export async function storeStackLogins(
@@ -21,7 +15,7 @@ export async function storeStackLogins(
       continue
     }
     await client
-      .post(toLoginPath(registry), { query: { stack }, body: readBody() })
+      .ask('POST /registries/:name', { name: registry, stack, body: readBody() })
       .catch((error: unknown) => {
         // An error without a status means that the daemon itself cannot be reached.
         if (!(error instanceof SwarmError) || error.facts['status'] === undefined) throw error

@@ -1,6 +1,7 @@
 /** `tsswarm route update` shows and changes the settings of the routers and of ACME. */
 
-import { at, type Json, labelsAt, numberAt, setAt, textsAt } from '../../lib/json/json.ts'
+import { at, type Json, objectAt, setAt } from '../../lib/json/json.ts'
+import type { AcmeJson, RoutingJson } from '../../rules/api/routes.ts'
 import { parseClients } from '../../rules/routes/route-options.ts'
 import type { CommandSpec, Flags, Invocation } from '../command.ts'
 import { editLabels } from '../service/label.ts'
@@ -9,7 +10,6 @@ import { readPem, readText } from '../text/read-text.ts'
 import { parseCount } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
 
-const ROUTING = '/tsswarm/v1/routing'
 const DIRECTORIES: Readonly<Record<string, string>> = {
   letsencrypt: '',
   'letsencrypt-staging': 'https://acme-staging-v02.api.letsencrypt.org/directory',
@@ -20,7 +20,7 @@ type Setting = {
   /** The name of the flag's value in the help. A setting without one is on or off. */
   readonly value?: string
   readonly help: string
-  readonly path: readonly string[]
+  readonly path: readonly [keyof RoutingJson] | readonly ['ACME', keyof AcmeJson]
   /** The command prints this text if the setting is empty. */
   readonly unset: string
   readonly parse?: (text: string, name: string) => Json
@@ -156,24 +156,21 @@ export const updateCommand: CommandSpec = {
 }
 
 async function changeSettings({ flags, world, client }: Invocation): Promise<void> {
-  let routing = await client.get(ROUTING)
-  const body = editSettings(at(routing, 'Spec'), flags)
-  if (body !== at(routing, 'Spec')) {
-    await client.post(ROUTING, {
-      body,
-      query: { version: String(numberAt(routing, 'Version', 'Index')) },
-    })
-    routing = await client.get(ROUTING)
+  let routing = await client.ask('GET /routing', {})
+  const body = editSettings(routing.Spec, flags)
+  if (body !== routing.Spec) {
+    await client.ask('POST /routing', { body: objectAt(body), version: routing.Version.Index })
+    routing = await client.ask('GET /routing', {})
   }
   if (flags.has('json')) return world.print(JSON.stringify(routing))
-  const spec = at(routing, 'Spec')
+  const spec = routing.Spec
   const rows = [
     ...SETTINGS.map(({ name, path, unset, isHidden }) => {
       const value = at(spec, ...path)
       return [name, value === undefined ? unset : isHidden ? '(set)' : String(value)]
     }),
-    ...textsAt(spec, 'TrustedProxies').map((subnet) => ['trusted-proxy', subnet]),
-    ...[...labelsAt(spec, 'Middlewares')].map(([name, options]) => [
+    ...(spec.TrustedProxies ?? []).map((subnet) => ['trusted-proxy', subnet]),
+    ...Object.entries(spec.Middlewares ?? {}).map(([name, options]) => [
       'middleware',
       `${name}=${options}`,
     ]),
@@ -182,18 +179,18 @@ async function changeSettings({ flags, world, client }: Invocation): Promise<voi
     if (value !== '') world.print(`${`${name}:`.padEnd(16)}${value}`)
 }
 
-function editSettings(before: Json, flags: Flags): Json {
+function editSettings(before: RoutingJson, flags: Flags): Json {
   // The daemon keeps the key for as long as its ID stays.
   if (flags.text('acme-eab-key') === '' && flags.text('acme-eab-id') !== '')
     throw usageError('the key goes only with its binding: add --acme-eab-id ""')
-  let spec = before
+  let spec: Json = before
   for (const { name, value, path, parse } of SETTINGS.filter(({ name }) => flags.isGiven(name))) {
     const text = value === undefined ? '' : (flags.text(name) ?? '')
     const given = text === '' ? undefined : (parse?.(text, name) ?? text)
     spec = setAt(spec, path, value === undefined ? flags.has(name) : given)
   }
   const proxies = readListEdit(flags, 'update', 'trusted-proxy')
-  let subnets = textsAt(spec, 'TrustedProxies')
+  let subnets = before.TrustedProxies ?? []
   for (const text of proxies.remove) {
     const kept = subnets.filter((subnet) => subnet !== parseClients(text))
     if (kept.length === subnets.length) throw usageError(`${text} is not a trusted proxy`)
@@ -202,8 +199,8 @@ function editSettings(before: Json, flags: Flags): Json {
   if (proxies.add.length + proxies.remove.length > 0)
     spec = setAt(spec, ['TrustedProxies'], [...subnets, ...proxies.add])
   const middlewares = readListEdit(flags, 'update', 'middleware')
-  const unknown = middlewares.remove.find((name) => at(spec, 'Middlewares', name) === undefined)
+  const unknown = middlewares.remove.find((name) => at(before.Middlewares, name) === undefined)
   if (unknown !== undefined) throw usageError(`there is no middleware ${unknown}`)
   if (middlewares.add.length + middlewares.remove.length === 0) return spec
-  return setAt(spec, ['Middlewares'], editLabels(at(spec, 'Middlewares'), middlewares))
+  return setAt(spec, ['Middlewares'], editLabels(before.Middlewares, middlewares))
 }

@@ -1,7 +1,8 @@
 /** Lists the runs of a scheduled job, begins one and waits for it, and finds the tasks of a run. */
 import { formatMilliseconds } from '../../lib/amount.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
-import { at, type Json, listAt, numberAt, textAt, textsAt } from '../../lib/json/json.ts'
+import { listAt, textAt } from '../../lib/json/json.ts'
+import type { RunJson } from '../../rules/api/services.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import type { Invocation, World } from '../command.ts'
 import { untilInterrupted } from '../interrupt.ts'
@@ -27,14 +28,14 @@ export async function printRuns({
   world,
   client,
 }: Invocation): Promise<void> {
-  const runs = listAt(await client.get(pathOf(ref)))
+  const runs = await client.ask('GET /services/:id/runs', { id: ref })
   printListing(world, flags, {
     rows: runs.map((run) => ({
-      Run: String(at(run, 'Run') ?? '-'),
+      Run: String(run.Run ?? '-'),
       Scheduled: describeCause(run),
       Duration: describeDuration(run, world.nowMs()),
-      Result: textAt(run, 'Result'),
-      Reason: textAt(run, 'Reason'),
+      Result: run.Result,
+      Reason: run.Reason ?? '',
     })),
     headings: {
       Run: 'RUN',
@@ -70,14 +71,14 @@ export async function runNow({
 }: Invocation): Promise<void> {
   const service = await client.get(`/services/${encodeURIComponent(ref)}`)
   const [id, name] = [textAt(service, 'ID'), textAt(service, 'Spec', 'Name')]
-  const number = numberAt(await client.post(pathOf(id), {}), 'Run')
+  const number = (await client.ask('POST /services/:id/runs', { id })).Run
   const isJson = flags.has('json')
   world.print(
     isJson ? JSON.stringify({ ID: id, Run: number }) : `run ${number} of ${name} has begun`,
   )
   if (flags.has('detach')) return
   const show = isJson || flags.has('quiet') ? () => undefined : newDisplay(world)
-  let ended: Json
+  let ended: RunJson | undefined
   await untilInterrupted(world, async (signal) => {
     ended = await waitForRun(
       { world, client, id, number },
@@ -86,10 +87,9 @@ export async function runNow({
     )
   })
   if (ended === undefined) world.warn(`The run goes on. See 'tsswarm service runs ${name}'.`)
-  else if (textAt(ended, 'Result') === 'succeeded')
-    show(new Map([['run', `run ${describeRun(ended)}`]]))
+  else if (ended.Result === 'succeeded') show(new Map([['run', `run ${describeRun(ended)}`]]))
   else {
-    const written = await readLastLines(client, id, textsAt(ended, 'Tasks'))
+    const written = await readLastLines(client, id, ended.Tasks)
     const message = `run ${describeRun(ended)}. Logs: tsswarm service logs --run ${number} ${name}`
     const lines = [message, ...written.map((line) => `  ${name} | ${line}`)]
     throw new SwarmError('failed-precondition', lines.join('\n'))
@@ -104,22 +104,19 @@ export async function findRunTasks(
 ): Promise<readonly string[]> {
   if (!/^(?:last|\d+)$/.test(asked))
     throw usageError(`invalid argument "${asked}" for "--run": use the number of a run, or last`)
-  const run = listAt(await client.get(pathOf(ref))).find(
-    (each) =>
-      at(each, 'Run') !== undefined && (asked === 'last' || at(each, 'Run') === Number(asked)),
+  const run = (await client.ask('GET /services/:id/runs', { id: ref })).find(
+    (each) => each.Run !== undefined && (asked === 'last' || each.Run === Number(asked)),
   )
   const hint = `see 'tsswarm service runs ${ref}'`
   if (run === undefined)
     throw new SwarmError('not-found', `the history of ${ref} has no such run: ${hint}`)
-  const tasks = textsAt(run, 'Tasks')
+  const tasks = run.Tasks
   if (tasks.length > 0) return tasks
   const why =
-    textAt(run, 'Result') === 'running'
-      ? 'it has no task yet'
-      : 'only the latest runs keep their tasks'
+    run.Result === 'running' ? 'it has no task yet' : 'only the latest runs keep their tasks'
   throw new SwarmError(
     'not-found',
-    `run ${numberAt(run, 'Run')} of ${ref} has no logs, because ${why}: ${hint}`,
+    `run ${run.Run ?? 0} of ${ref} has no logs, because ${why}: ${hint}`,
   )
 }
 
@@ -128,14 +125,16 @@ async function waitForRun(
   wait: Wait,
   show: (line: string) => void,
   signal: AbortSignal,
-): Promise<Json> {
+): Promise<RunJson | undefined> {
   const { world, client, id, number } = wait
   for (let seenMs = world.nowMs(); !signal.aborted; await world.sleep(POLL_INTERVAL_MS, signal))
     try {
-      const run = listAt(await client.get(pathOf(id))).find((each) => at(each, 'Run') === number)
+      const run = (await client.ask('GET /services/:id/runs', { id })).find(
+        (each) => each.Run === number,
+      )
       if (run === undefined) throw new SwarmError('not-found', `run ${number} has left the history`)
-      if (textAt(run, 'Result') !== 'running') return run
-      show(`run ${number}: ${await describeTasks(wait, textsAt(run, 'Tasks'))}`)
+      if (run.Result !== 'running') return run
+      show(`run ${number}: ${await describeTasks(wait, run.Tasks)}`)
       seenMs = world.nowMs()
     } catch (error) {
       if (!isCode(error, 'unavailable') || world.nowMs() - seenMs > UNAVAILABLE_MAX_MS) throw error
@@ -158,19 +157,17 @@ async function describeTasks({ client, id }: Wait, taskIds: readonly string[]): 
   return `${counts.sort().join(', ') || 'waits to start'}${cause ? ` (${cause})` : ''}`
 }
 
-function describeCause(run: Json): string {
-  const read = (field: string): string => formatSecond(textAt(run, field))
-  const [first, last] = [read('ScheduledAt'), read('LastScheduledAt')]
-  if (first === '') return `${read('StartedAt')} by ${textAt(run, 'Author')}`
+function describeCause(run: RunJson): string {
+  const [first, last] = [
+    formatSecond(run.ScheduledAt ?? ''),
+    formatSecond(run.LastScheduledAt ?? ''),
+  ]
+  if (first === '') return `${formatSecond(run.StartedAt ?? '')} by ${run.Author ?? ''}`
   return last === '' || last === first ? first : `${first} to ${last}`
 }
 
-function describeDuration(run: Json, nowMs: number): string {
-  if (at(run, 'StartedAt') === undefined) return ''
-  const ms = (Date.parse(textAt(run, 'EndedAt')) || nowMs) - Date.parse(textAt(run, 'StartedAt'))
+function describeDuration(run: RunJson, nowMs: number): string {
+  if (run.StartedAt === undefined) return ''
+  const ms = (Date.parse(run.EndedAt ?? '') || nowMs) - Date.parse(run.StartedAt)
   return formatMilliseconds(Math.max(1, Math.round(ms / 1_000)) * 1_000)
-}
-
-function pathOf(ref: string): string {
-  return `/tsswarm/v1/services/${encodeURIComponent(ref)}/runs`
 }

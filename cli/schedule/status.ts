@@ -1,6 +1,7 @@
 /** Describes the schedule of a job for `service ls`, `ps`, `inspect --pretty` and deployments. */
 import { formatDuration } from '../../lib/amount.ts'
 import { at, type Json, listAt, numberAt, textAt } from '../../lib/json/json.ts'
+import type { RunJson } from '../../rules/api/services.ts'
 import type { Line } from '../pretty/lines.ts'
 
 export function isScheduled(service: Json): boolean {
@@ -46,15 +47,15 @@ export function scheduleLines(service: Json): readonly Line[] {
 }
 
 /** Returns a text such as `12 failed: task: non-zero exit (1)`. */
-export function describeRun(run: Json): string {
-  const reason = textAt(run, 'Reason')
-  const result = textAt(run, 'Result').replace('-', ' ').replace('replaced', 'was replaced')
-  return `${numberAt(run, 'Run')} ${result}${reason && `: ${reason}`}`
+export function describeRun(run: Omit<RunJson, 'Tasks'>): string {
+  const reason = run.Reason ?? ''
+  const result = run.Result.replace('-', ' ').replace('replaced', 'was replaced')
+  return `${run.Run ?? 0} ${result}${reason && `: ${reason}`}`
 }
 
 function describeLast(service: Json): string {
   const last = at(service, 'ScheduleStatus', 'LastRun')
-  return last === undefined ? '' : describeRun(last)
+  return last === undefined ? '' : describeRun(Object(last))
 }
 
 function describeNext(service: Json): string {

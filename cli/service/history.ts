@@ -1,5 +1,4 @@
 /** `tsswarm service history` and `tsswarm stack history`, which list revisions. */
-import { at, listAt, numberAt, textAt, textsAt } from '../../lib/json/json.ts'
 import type { CommandSpec } from '../command.ts'
 import { FORMAT_FLAG, NO_TRUNC_FLAG, printListing } from '../text/list.ts'
 
@@ -15,20 +14,21 @@ export function newHistoryCommand(kind: 'service' | 'stack', example: string): C
     ],
     examples: [`tsswarm ${kind} history ${example}`],
     run: async ({ args: [name = ''], flags, world, client }) => {
-      const revisions = listAt(
-        await client.get(`/tsswarm/v1/${kind}s/${encodeURIComponent(name)}/history`),
-      )
+      const revisions =
+        kind === 'stack'
+          ? await client.ask('GET /stacks/:name/history', { name })
+          : await client.ask('GET /services/:id/history', { id: name })
       if (revisions.length === 0)
         world.warn(
           `note: only "tsswarm stack deploy" stores revisions of a stack: see "tsswarm service history"`,
         )
       printListing(world, flags, {
         rows: revisions.map((each) => ({
-          Revision: String(numberAt(each, 'Revision')),
-          CreatedAt: textAt(each, 'CreatedAt').replace(/\.\d+Z$/, 'Z'),
-          Author: textAt(each, 'Author') || '-',
-          Result: `${textAt(each, 'Result')}${at(each, 'RollbackTarget') ? ' (rollback target)' : ''}`,
-          Changes: textsAt(each, 'Changes').join('; '),
+          Revision: String(each.Revision),
+          CreatedAt: (each.CreatedAt ?? '').replace(/\.\d+Z$/, 'Z'),
+          Author: each.Author || '-',
+          Result: `${each.Result}${each.RollbackTarget ? ' (rollback target)' : ''}`,
+          Changes: each.Changes.join('; '),
         })),
         headings: {
           Revision: 'REVISION',

@@ -10,7 +10,10 @@ import { usageError } from '../usage-error.ts'
 import type { ListEdit } from './list-edit.ts'
 
 /** Parses labels such as `key=value`. If there is no `=`, the value is empty, as in Docker. */
-export function parseLabels(texts: readonly string[], flag: string): JsonObject {
+export function parseLabels(
+  texts: readonly string[],
+  flag: string,
+): Readonly<Record<string, string>> {
   return Object.fromEntries(
     texts.map((text) => {
       const [key, value] = splitPair(text)

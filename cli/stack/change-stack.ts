@@ -1,7 +1,7 @@
 /**
  * Sends a stack change to the daemon, prints the result, and waits for all services to converge.
  */
-import { at, type Json, listAt, textAt } from '../../lib/json/json.ts'
+import type { StackChanges } from '../../rules/api/stacks.ts'
 import type { Invocation } from '../command.ts'
 import { parseDuration } from '../text/units.ts'
 import { printNotes } from './print-notes.ts'
@@ -13,7 +13,7 @@ import { waitForStack } from './wait-for-stack.ts'
  */
 export async function changeStack(
   { flags, world, client }: Pick<Invocation, 'flags' | 'world' | 'client'>,
-  send: () => Promise<Json>,
+  send: () => Promise<StackChanges>,
   { isRollback = false }: { readonly isRollback?: boolean } = {},
 ): Promise<void> {
   const timeout = flags.text('timeout')
@@ -24,8 +24,8 @@ export async function changeStack(
   else printChanges(reply, world.print)
   printNotes(world, reply)
   if (flags.has('detach')) return
-  const services = listAt(reply, 'Changes').filter(
-    (change) => textAt(change, 'Kind') === 'service' && textAt(change, 'Action') !== 'remove',
+  const services = reply.Changes.filter(
+    (change) => change.Kind === 'service' && change.Action !== 'remove',
   )
   await waitForStack({ world, client }, services, {
     isQuiet: flags.has('json') || flags.has('quiet'),
@@ -40,13 +40,13 @@ const VERBS: Readonly<Record<string, string>> = {
   remove: 'removed',
 }
 
-function printChanges(reply: Json, print: (line: string) => void): void {
-  const changes = listAt(reply, 'Changes').filter((change) => textAt(change, 'Action') !== 'none')
+function printChanges(reply: StackChanges, print: (line: string) => void): void {
+  const changes = reply.Changes.filter((change) => change.Action !== 'none')
   for (const change of changes) {
-    const verb = VERBS[textAt(change, 'Action')] ?? textAt(change, 'Action')
-    print(`${textAt(change, 'Kind')} ${textAt(change, 'Name')}: ${verb}`)
+    const verb = VERBS[change.Action] ?? change.Action
+    print(`${change.Kind} ${change.Name}: ${verb}`)
   }
-  const revision = at(reply, 'Revision')
+  const revision = reply.Revision
   const what = changes.length === 0 ? 'nothing has changed, ' : ''
-  print(`stack ${textAt(reply, 'Name')}: ${what}revision ${revision}`)
+  print(`stack ${reply.Name}: ${what}revision ${revision}`)
 }

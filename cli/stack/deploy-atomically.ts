@@ -3,7 +3,7 @@
  * newly created stack is removed.
  */
 import { messageOf, SwarmError } from '../../lib/errors.ts'
-import { type Json, numberAt } from '../../lib/json/json.ts'
+import type { StackChanges } from '../../rules/api/stacks.ts'
 import type { Invocation } from '../command.ts'
 import { usageError } from '../usage-error.ts'
 import { changeStack } from './change-stack.ts'
@@ -16,34 +16,33 @@ type CommandContext = Pick<Invocation, 'flags' | 'world' | 'client'>
  */
 export async function deployAtomically(
   given: CommandContext,
-  { stack, send }: { readonly stack: string; readonly send: () => Promise<Json> },
+  { stack, send }: { readonly stack: string; readonly send: () => Promise<StackChanges> },
 ): Promise<void> {
   const { flags, world, client } = given
   if (flags.has('detach'))
     throw usageError(
       '--atomic and --detach cannot be used together: the command must wait to detect failures',
     )
-  const path = `/tsswarm/v1/stacks/${encodeURIComponent(stack)}`
-  let reply: Json
+  let reply: StackChanges | undefined
   try {
     await changeStack(given, async () => {
       reply = await send()
       return reply
     })
   } catch (error) {
-    const former = numberAt(reply, 'FormerRevision')
-    const reached = numberAt(reply, 'Revision')
+    const former = reply?.FormerRevision ?? 0
+    const reached = reply?.Revision ?? 0
     // If nothing was deployed or no service changed, there is nothing to roll back.
     if (reached === former) throw error
     const reason = messageOf(error)
     try {
       if (former === 0) {
         world.warn(`the deployment failed, so the new stack ${stack} is being removed`)
-        await client.delete(path, { expected: String(reached) })
+        await client.ask('DELETE /stacks/:name', { name: stack, expected: reached })
       } else {
         world.warn(`the deployment failed, so stack ${stack} is being rolled back`)
-        const query = { revision: String(former), expected: String(reached) }
-        await changeStack(given, () => client.post(`${path}/rollback`, { query }), {
+        const input = { name: stack, revision: former, expected: reached }
+        await changeStack(given, () => client.ask('POST /stacks/:name/rollback', input), {
           isRollback: true,
         })
       }

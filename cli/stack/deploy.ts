@@ -11,11 +11,9 @@ import {
   at,
   compact,
   type Json,
-  type JsonObject,
   labelsAt,
   listAt,
   objectAt,
-  parseJson,
   setAt,
   textAt,
 } from '../../lib/json/json.ts'
@@ -32,8 +30,9 @@ import {
   type StackContext,
 } from '../../lib/stack/mapping.ts'
 import { areStorable, listOriginalFiles, ORIGINAL_LIMIT } from '../../lib/stack/original-files.ts'
+import type { StackChanges, StackJson } from '../../rules/api/stacks.ts'
 import { isRouted } from '../../rules/routes/service-routes.ts'
-import type { Client, Query } from '../client.ts'
+import type { Client } from '../client.ts'
 import type { Invocation } from '../command.ts'
 import { storeStackLogins } from '../registry/requests.ts'
 import { announceRoutes } from '../route/announce.ts'
@@ -44,6 +43,7 @@ import { usageError } from '../usage-error.ts'
 import { withProjectFiles } from './bind-mounts.ts'
 import { type BuiltImages, buildImages } from './build-images.ts'
 import { changeStack } from './change-stack.ts'
+import type { ShownPlan } from './print-plan.ts'
 import { type ReadProject, readProject } from './project-flags.ts'
 import { withTraefik } from './traefik-flag.ts'
 
@@ -55,7 +55,7 @@ type Source = ReadProject &
 type Prepared = {
   readonly objects: StackObjects
   readonly built: BuiltImages
-  readonly send: (query?: Query) => Promise<Json>
+  readonly send: () => Promise<StackChanges>
 }
 
 /** The maximum size of a deployment in bytes. The daemon refuses larger requests. */
@@ -80,7 +80,7 @@ export async function deployStack(
   if (isPlan) {
     await follow()
     const { printPlan } = await import('./print-plan.ts')
-    return printPlan(given, withBuilds(await send({ plan: '1' }), built))
+    return printPlan(given, withBuilds(await send(), built))
   }
   if (flags.has('atomic')) {
     const { deployAtomically } = await import('./deploy-atomically.ts')
@@ -133,11 +133,12 @@ export async function prepareDeployment(
       `note: the Compose files are too large to be stored with the revision: the limit is ${ORIGINAL_LIMIT}, or less in a very large stack`,
     )
   const body = fits && Files.length > 0 ? { ...deployment, Files } : deployment
-  const path = `/tsswarm/v1/stacks/${encodeURIComponent(stack)}`
-  const send = (query: Query = {}): Promise<Json> =>
-    client.post(path, { body, query }).catch((error: unknown) => {
-      throw locateError(error, { project, stack, services: objects.Services })
-    })
+  const send = (): Promise<StackChanges> =>
+    client
+      .ask('POST /stacks/:name', { name: stack, plan: isPlan, body })
+      .catch((error: unknown) => {
+        throw locateError(error, { project, stack, services: objects.Services })
+      })
   return { objects, built, send }
 }
 
@@ -146,21 +147,19 @@ export async function prepareDeployment(
  * build. These images have no real digest yet, so the output shows `(new build)` in place of the
  * digest.
  */
-function withBuilds(plan: Json, { changed }: BuiltImages): Json {
-  const changes = listAt(plan, 'Changes').map((change) => {
-    if (at(change, 'Fields') === undefined) return change
-    const fields = listAt(change, 'Fields').filter(
-      (field) => textAt(field, 'Path') !== `Labels.${BUILD_LABEL}`,
-    )
+function withBuilds(plan: StackChanges, { changed }: BuiltImages): ShownPlan {
+  const changes = plan.Changes.map((change) => {
+    if (change.Fields === undefined) return change
+    const fields = change.Fields.filter((field) => field.Path !== `Labels.${BUILD_LABEL}`)
     const text = JSON.stringify(fields).replaceAll(`@${PLANNED_DIGEST}`, ' (new build)')
-    return setAt(change, ['Fields'], parseJson(text))
+    return { ...change, Fields: JSON.parse(text) }
   })
   const builds = changed.map(({ image, folder, pushed }) => ({
     Image: image,
     Context: folder,
     Push: pushed,
   }))
-  return { ...objectAt(plan), Changes: changes, Builds: builds }
+  return { ...plan, Changes: changes, Builds: builds }
 }
 
 function expectedRevision(text: string | undefined): number | undefined {
@@ -173,7 +172,7 @@ async function pinServices(
   built: BuiltImages['pins'],
   { flags, world, client }: CommandContext,
   needsAnswer: boolean,
-): Promise<readonly Json[]> {
+): Promise<StackJson['Services']> {
   const choice = parseChoice(flags.text('resolve-image') ?? 'always', 'resolve-image', [
     'always',
     'changed',
@@ -193,7 +192,7 @@ async function pinServices(
     return pinned
   }
   return Promise.all(
-    Services.map(async (spec): Promise<JsonObject> => {
+    Services.map(async (spec) => {
       const image = textAt(spec, ...IMAGE)
       const auth = flags.has('with-registry-auth') ? findRegistryAuth(image, world.env) : ''
       const isKept = choice === 'never' || deployed.get(textAt(spec, 'Name')) === image

@@ -4,42 +4,47 @@
  * settings that the file fails to reproduce. With `--original`, it prints the stored files instead.
  */
 import { SwarmError } from '../../lib/errors.ts'
-import { at, type Json, listAt, numberAt, textAt } from '../../lib/json/json.ts'
 import { exportProject, listOmissions } from '../../lib/stack/export-project.ts'
 import { mapText } from '../../lib/stack/map-text.ts'
+import type { Reply } from '../../rules/api/operations.ts'
 import type { Invocation } from '../command.ts'
+import { readFlag } from '../command.ts'
 import { findBranch } from '../git/branches.ts'
+import { parseCount } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
 
 export async function exportStack({ args, flags, world, client }: Invocation): Promise<void> {
   const stack = args[0] ?? ''
-  const path = `/tsswarm/v1/stacks/${encodeURIComponent(stack)}`
-  const revision = flags.text('revision')
+  const revision = readFlag(flags, 'revision', parseCount)
   if (flags.has('original')) {
-    const reply = await client.get(`${path}/original`, { revision })
+    const reply = await client.ask('GET /stacks/:name/original', { name: stack, revision })
     return world.print(flags.has('json') ? JSON.stringify(reply) : formatOriginal(stack, reply))
   }
   if (revision !== undefined) throw usageError('--revision needs --original')
   const text = exportProject(
     stack,
-    await client.get(path),
-    at(await findBranch(client, stack), 'Settings'),
+    await client.ask('GET /stacks/:name', { name: stack }),
+    (await findBranch(client, stack))?.Settings,
   )
   world.print(flags.has('json') ? JSON.stringify({ Name: stack, File: text }) : text.trimEnd())
-  const plan = await client.post(path, { body: mapText(stack, text).objects, query: { plan: '1' } })
-  for (const note of listOmissions(listAt(plan, 'Changes'))) world.warn(`note: ${note}`)
+  const plan = await client.ask('POST /stacks/:name', {
+    name: stack,
+    body: mapText(stack, text).objects,
+    plan: true,
+  })
+  for (const note of listOmissions(plan.Changes)) world.warn(`note: ${note}`)
 }
 
-function formatOriginal(stack: string, reply: Json): string {
-  const files = listAt(reply, 'Files')
+function formatOriginal(stack: string, reply: Reply<'GET /stacks/:name/original'>): string {
+  const files = reply.Files
   if (files.length === 0)
     throw new SwarmError(
       'not-found',
-      `revision ${numberAt(reply, 'Revision')} of stack ${stack} has no stored Compose file: leave out --original to generate one`,
+      `revision ${reply.Revision} of stack ${stack} has no stored Compose file: leave out --original to generate one`,
     )
   const texts = files.map((file) => {
-    const title = files.length > 1 ? `--- # ${JSON.stringify(textAt(file, 'Name'))}\n` : ''
-    return title + textAt(file, 'Text').replace(/\n$/, '')
+    const title = files.length > 1 ? `--- # ${JSON.stringify(file.Name)}\n` : ''
+    return title + file.Text.replace(/\n$/, '')
   })
   return texts.join('\n')
 }

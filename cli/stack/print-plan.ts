@@ -1,10 +1,14 @@
 /** Prints the changes that a deployment would make. The exit code is 2 if there are any. */
-import { at, type Json, listAt, numberAt, textAt, textsAt } from '../../lib/json/json.ts'
+import { at, type Json, objectAt, textAt } from '../../lib/json/json.ts'
+import type { ChangeJson, Difference, PlanJson, StackChanges } from '../../rules/api/stacks.ts'
 import type { Invocation } from '../command.ts'
 import type { Line } from '../pretty/lines.ts'
 import { listSettingLines } from '../pretty/volume-settings.ts'
 import { exitWith } from '../usage-error.ts'
 import { printNotes } from './print-notes.ts'
+
+type Build = { readonly Image: string; readonly Context: string; readonly Push: readonly string[] }
+export type ShownPlan = PlanJson & Partial<StackChanges> & { readonly Builds?: readonly Build[] }
 
 const CHANGES_EXIT_CODE = 2
 
@@ -12,50 +16,50 @@ const SIGNS: Readonly<Record<string, string>> = { create: '+', update: '~', remo
 
 export function printPlan(
   { flags, world }: Pick<Invocation, 'flags' | 'world'>,
-  plan: Json,
+  plan: ShownPlan,
   kind: 'stack' | 'service' = 'stack',
 ): void {
-  const changes = listAt(plan, 'Changes').filter((change) => textAt(change, 'Action') !== 'none')
+  const changes = plan.Changes.filter((change) => change.Action !== 'none')
   if (flags.has('json')) world.print(JSON.stringify(plan))
   else {
-    const others = textsAt(plan, 'ChangedSince')
-    if (others.length > 0)
+    const others = plan.ChangedSince ?? []
+    if (others?.length > 0)
       world.print(
-        `! since revision ${numberAt(plan, 'Revision')}, ${others.join(', ')} changed outside of tsswarm stack`,
+        `! since revision ${plan.Revision ?? 0}, ${others?.join(', ')} changed outside of tsswarm stack`,
       )
-    for (const build of listAt(plan, 'Builds')) world.print(describeBuild(build))
-    if (changes.length === 0) world.print(`${kind} ${textAt(plan, 'Name')}: no changes`)
+    for (const build of plan.Builds ?? []) world.print(describeBuild(build))
+    if (changes.length === 0) world.print(`${kind} ${plan.Name}: no changes`)
     for (const line of changes.flatMap(describeChange)) world.print(line)
   }
   printNotes(world, plan)
   if (changes.length > 0) throw exitWith(CHANGES_EXIT_CODE)
 }
 
-function describeBuild(build: Json): string {
-  const pushed = textsAt(build, 'Push')
+function describeBuild(build: Build): string {
+  const pushed = build.Push
   const push = pushed.length === 0 ? '' : `, pushes ${pushed.join(', ')}`
-  return `+ image ${textAt(build, 'Image')} (builds ${textAt(build, 'Context')}${push})`
+  return `+ image ${build.Image} (builds ${build.Context}${push})`
 }
 
-function describeChange(change: Json): readonly string[] {
-  const sign = SIGNS[textAt(change, 'Action')] ?? '?'
-  const count = numberAt(change, 'Restarts')
-  const verb = textAt(change, 'Action') === 'remove' ? 'ends' : 'restarts'
+function describeChange(change: ChangeJson): readonly string[] {
+  const sign = SIGNS[change.Action] ?? '?'
+  const count = change.Restarts ?? 0
+  const verb = change.Action === 'remove' ? 'ends' : 'restarts'
   const tasks = count === 0 ? '' : ` (${verb} ${countOf(count)})`
   return [
-    `${sign} ${textAt(change, 'Kind')} ${textAt(change, 'Name')}${tasks}`,
-    ...listAt(change, 'Fields').map((field) => `    ${describeField(field)}`),
+    `${sign} ${change.Kind} ${change.Name}${tasks}`,
+    ...(change.Fields ?? []).map((field) => `    ${describeField(field)}`),
     ...describePlacement(change),
   ]
 }
 
-function describeField(field: Json): string {
-  const [path, before, after] = [textAt(field, 'Path'), at(field, 'Before'), at(field, 'After')]
+function describeField(field: Difference): string {
+  const [path, before, after] = [field.Path, field.Before, field.After]
   const declaration = after ?? before
   const source = path === 'Volumes' ? textAt(declaration, 'Source') : ''
   if (source === '') return `${path}: ${show(before)} -> ${show(after)}`
   const external: Line = ['External', at(declaration, 'External') ? 'true' : '']
-  const words = joinLines([external, ...listSettingLines(at(declaration, 'Settings'))])
+  const words = joinLines([external, ...listSettingLines(objectAt(declaration, 'Settings'))])
   return `volume ${source} ${after === undefined ? 'was' : 'is now'} declared with ${words || 'nothing'}`
 }
 
@@ -69,13 +73,13 @@ function joinLines(lines: readonly Line[]): string {
     .join(', ')
 }
 
-function describePlacement(change: Json): readonly string[] {
-  const placed = listAt(change, 'Placement').map((place) => {
-    const count = numberAt(place, 'Tasks')
-    return `${textAt(place, 'Node')}${count === 1 ? '' : ` (${count})`}`
+function describePlacement(change: ChangeJson): readonly string[] {
+  const placed = (change.Placement ?? []).map((place) => {
+    const count = place.Tasks
+    return `${place.Node}${count === 1 ? '' : ` (${count})`}`
   })
-  const waiting = listAt(change, 'Waiting').map(
-    (each) => `    ${countOf(numberAt(each, 'Tasks'))} would wait: ${textAt(each, 'Reason')}`,
+  const waiting = (change.Waiting ?? []).map(
+    (each) => `    ${countOf(each.Tasks)} would wait: ${each.Reason}`,
   )
   return [...(placed.length === 0 ? [] : [`    new tasks on ${placed.join(', ')}`]), ...waiting]
 }

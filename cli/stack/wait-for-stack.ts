@@ -6,6 +6,7 @@
 
 import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { at, type Json, listAt, numberAt, textAt } from '../../lib/json/json.ts'
+import type { ChangeJson } from '../../rules/api/stacks.ts'
 import type { Client } from '../client.ts'
 import type { World } from '../command.ts'
 import { formatNextSteps } from '../service/canary-progress.ts'
@@ -31,14 +32,14 @@ type Options = {
  */
 export async function waitForStack(
   { world, client }: { readonly world: World; readonly client: Client },
-  changes: readonly Json[],
+  changes: readonly ChangeJson[],
   { isQuiet, timeoutMs, isRollback }: Options,
 ): Promise<void> {
   const ended = new AbortController()
   const endMs = world.nowMs() + timeoutMs
   const release = world.onInterrupt(() => ended.abort('interrupt'))
   const display = isQuiet ? () => undefined : newDisplay(world)
-  const lines = new Map(changes.map((change) => [textAt(change, 'Name'), '']))
+  const lines = new Map(changes.map((change) => [change.Name, '']))
   const failures: string[] = []
   const canaries = new Set<string>()
   const undecided = new Set<string>()
@@ -48,12 +49,12 @@ export async function waitForStack(
     display(new Map([...lines].filter(([, text]) => text !== '')))
     if (world.nowMs() > endMs) ended.abort('timeout')
   }
-  const watch = async (change: Json): Promise<void> => {
-    const name = textAt(change, 'Name')
+  const watch = async (change: ChangeJson): Promise<void> => {
+    const name = change.Name
     let isBlocked = false
     let isPostponed = false
     const wait = {
-      id: textAt(change, 'ID'),
+      id: change.ID,
       ref: name,
       signal: ended.signal,
       first: firstWatch(change),
@@ -85,7 +86,7 @@ export async function waitForStack(
   try {
     const settled = await findSettled(client, changes)
     for (const name of settled) show(name, 'converged')
-    await Promise.all(changes.filter((each) => !settled.has(textAt(each, 'Name'))).map(watch))
+    await Promise.all(changes.filter((each) => !settled.has(each.Name)).map(watch))
   } finally {
     release()
   }
@@ -98,10 +99,11 @@ export async function waitForStack(
  * Returns the names of unchanged services whose tasks are all running. A single request checks all
  * of them, which saves time on large stacks.
  */
-async function findSettled(client: Client, changes: readonly Json[]): Promise<ReadonlySet<string>> {
-  const unchanged = new Set(
-    changes.filter((each) => textAt(each, 'Action') === 'none').map((each) => textAt(each, 'ID')),
-  )
+async function findSettled(
+  client: Client,
+  changes: readonly ChangeJson[],
+): Promise<ReadonlySet<string>> {
+  const unchanged = new Set(changes.filter((each) => each.Action === 'none').map((each) => each.ID))
   if (unchanged.size === 0) return new Set()
   const services = listAt(await client.get('/services', { status: 'true' })).filter((service) => {
     const state = textAt(service, 'UpdateStatus', 'State')
@@ -125,8 +127,8 @@ async function findSettled(client: Client, changes: readonly Json[]): Promise<Re
  * service, the CLI skips the usual monitoring period, and stops waiting as soon as all of the
  * service's tasks are running.
  */
-function firstWatch(change: Json): WatchState {
-  if (textAt(change, 'Action') !== 'none') return newWatch
+function firstWatch(change: ChangeJson): WatchState {
+  if (change.Action !== 'none') return newWatch
   return { ...newWatch, convergedAtMs: 0, wantsRollback: true }
 }
 

@@ -26,6 +26,7 @@ export function escapeLine(text: string): string {
 }
 
 /** Applies `escapeLine` to all strings and keys in a JSON value. */
+export function escapeTexts<T extends Json>(json: T): T
 export function escapeTexts(json: Json): Json {
   if (typeof json === 'string') return escapeLine(json)
   if (Array.isArray(json)) return json.map(escapeTexts)

@@ -159,6 +159,9 @@ export function labelFields(labels: ReadonlyMap<string, string>): TemplateObject
 }
 
 /** Sorts objects by the name at `path`. Numbers in names are compared by value. */
-export function sortByName(objects: readonly Json[], ...path: readonly string[]): readonly Json[] {
+export function sortByName<T extends Json>(
+  objects: readonly T[],
+  ...path: readonly string[]
+): readonly T[] {
   return objects.toSorted((a, b) => compareNatural(textAt(a, ...path), textAt(b, ...path)))
 }

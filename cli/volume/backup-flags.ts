@@ -1,17 +1,14 @@
 /** Reads the flags that say where and when a backup is stored, and how it gets a consistent copy. */
 import { findDuration } from '../../lib/amount.ts'
 import { MILLISECOND_NS, MINUTE_MS } from '../../lib/clock.ts'
-import {
-  compact,
-  type Json,
-  type JsonObject,
-  objectAt,
-  parseJson,
-  textAt,
-} from '../../lib/json/json.ts'
+import { compact, parseJson } from '../../lib/json/json.ts'
+import type { BackupSettingsJson, DestinationJson } from '../../rules/api/volume-settings.ts'
 import type { Flags } from '../command.ts'
+import { readFlag } from '../command.ts'
 import { parseCount } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
+
+type Edited = Omit<BackupSettingsJson, 'Destination'>
 
 export const KEEP_NAMES: readonly string[] = [
   'keep-last',
@@ -24,22 +21,26 @@ export const KEEP_NAMES: readonly string[] = [
  * Returns `stored` with the changes that the flags ask for. `flag` names the repository. The result
  * is undefined if neither has a repository.
  */
-export function readDestination(flags: Flags, flag: string, stored: Json): JsonObject | undefined {
-  const repository = flags.text(flag) ?? textAt(stored, 'Repository')
+export function readDestination(
+  flags: Flags,
+  flag: string,
+  stored: DestinationJson | undefined,
+): DestinationJson | undefined {
+  const repository = flags.text(flag) ?? stored?.Repository ?? ''
   const password = flags.text('password-secret')
   const credentials = flags.text('credentials-secret')
   if (repository === '' && !flags.isGiven(flag)) {
     if (password === undefined && credentials === undefined) return undefined
     throw usageError(`a secret for backups needs a repository: add --${flag}`)
   }
-  const secret = password ?? textAt(stored, 'PasswordSecret')
+  const secret = password ?? stored?.PasswordSecret ?? ''
   if (secret === '') throw usageError('backups are encrypted: add --password-secret')
   // The keys for one server must not go to another one unasked.
-  const isSame = repository === textAt(stored, 'Repository')
+  const isSame = repository === (stored?.Repository ?? '')
   return {
     Repository: repository,
     PasswordSecret: secret,
-    CredentialsSecret: credentials ?? (isSame ? textAt(stored, 'CredentialsSecret') : ''),
+    CredentialsSecret: credentials ?? (isSame ? (stored?.CredentialsSecret ?? '') : ''),
   }
 }
 
@@ -50,7 +51,7 @@ export type MethodFlags = {
 }
 
 /** Returns `stored` with the method that the flags name. A new method replaces the other one. */
-export function withMethod(stored: JsonObject, flags: Flags, names: MethodFlags): JsonObject {
+export function withMethod(stored: Edited, flags: Flags, names: MethodFlags): Edited {
   const [command, service] = [flags.text(names.command), flags.text(names.service)]
   const stop = flags.choice(names.stop)
   if (stop && command)
@@ -65,19 +66,19 @@ export function withMethod(stored: JsonObject, flags: Flags, names: MethodFlags)
 }
 
 /** As in a Dockerfile, a JSON list names a program and its arguments, and a shell runs all else. */
-function parseCommand(text: string): readonly Json[] {
+function parseCommand(text: string): readonly string[] {
   const words = parseJson(text)
   return Array.isArray(words) && words.length > 0 ? words : ['/bin/sh', '-c', text]
 }
 
 /** Returns `stored` with the times and the retention that the flags name. */
 export function withSchedule(
-  stored: JsonObject,
+  stored: Edited,
   flags: Flags,
   names: Readonly<Record<'every' | 'at', string>>,
-): JsonObject {
+): Edited {
   const keep = {
-    ...objectAt(stored, 'Keep'),
+    ...stored.Keep,
     ...compact({
       Last: readFlag(flags, 'keep-last', parseCount),
       Daily: readFlag(flags, 'keep-daily', parseCount),
@@ -85,13 +86,13 @@ export function withSchedule(
       Monthly: readFlag(flags, 'keep-monthly', parseCount),
     }),
   }
-  const every = readFlag(flags, names.every, parseBoundedDuration) ?? stored['Every']
+  const every = readFlag(flags, names.every, parseBoundedDuration) ?? stored.Every
   return {
     ...stored,
     Every: every,
-    At: readFlag(flags, names.at, parseTimeOfDay) ?? (every ? stored['At'] : undefined),
-    Timezone: (flags.text('timezone') ?? (every ? stored['Timezone'] : '')) || undefined,
-    CheckEvery: readFlag(flags, 'check-interval', parseBoundedDuration) ?? stored['CheckEvery'],
+    At: readFlag(flags, names.at, parseTimeOfDay) ?? (every ? stored.At : undefined),
+    Timezone: (flags.text('timezone') ?? (every ? stored.Timezone : '')) || undefined,
+    CheckEvery: readFlag(flags, 'check-interval', parseBoundedDuration) ?? stored.CheckEvery,
     Keep: Object.values(keep).some(Boolean) ? keep : undefined,
   }
 }
@@ -100,20 +101,11 @@ export function withSchedule(
 export function readLimits(
   flags: Flags,
   { timeout, exclude }: { readonly timeout: string; readonly exclude?: string },
-): JsonObject {
+): Edited {
   return compact({
     Timeout: readFlag(flags, timeout, parseBoundedDuration),
     Exclude: exclude && flags.isGiven(exclude) ? flags.list(exclude).filter(Boolean) : undefined,
   })
-}
-
-export function readFlag(
-  flags: Flags,
-  flag: string,
-  parse: (text: string, flag: string) => Json,
-): Json {
-  const text = flags.text(flag)
-  return text === undefined ? undefined : parse(text, flag)
 }
 
 export function parseBoundedDuration(text: string, flag: string): number {

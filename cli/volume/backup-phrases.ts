@@ -1,5 +1,5 @@
 /** Says what a backup holds, for the result of a backup or a restore. */
-import { flagAt, type Json, textAt } from '../../lib/json/json.ts'
+import type { BackupFactsJson } from '../../rules/api/volume-status.ts'
 
 const METHODS: Readonly<Record<string, string>> = {
   snapshot: 'from a snapshot',
@@ -13,12 +13,12 @@ const ORIGINS: Readonly<Record<string, string>> = {
 }
 
 /** Returns the words that follow the id of a restored backup. An older node reports no facts. */
-export function describeRestored(facts: Json, time: string): string {
+export function describeRestored(facts: BackupFactsJson | undefined, time: string): string {
   if (facts === undefined) return ''
-  const parts = [`made ${time}`, METHODS[textAt(facts, 'Method')], ORIGINS[textAt(facts, 'Origin')]]
+  const parts = [`made ${time}`, METHODS[facts.Method], ORIGINS[facts.Origin]]
   return ` (${parts.filter(Boolean).join(', ')})${describeEmptiness(facts)}`
 }
 
-export function describeEmptiness(facts: Json): string {
-  return flagAt(facts, 'Empty') ? ', which holds no data' : ''
+export function describeEmptiness(facts: BackupFactsJson | undefined): string {
+  return facts?.Empty ? ', which holds no data' : ''
 }

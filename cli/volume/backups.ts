@@ -1,37 +1,35 @@
 /** `volume backups` lists the backups of a volume in a repository, oldest first. */
 import { formatBytes } from '../../lib/amount.ts'
-import { at, flagAt, type Json, listAt, numberAt, textAt, timeAt } from '../../lib/json/json.ts'
+import { timeAt } from '../../lib/json/json.ts'
+import type { VolumeBackupJson } from '../../rules/api/volumes.ts'
 import type { Invocation } from '../command.ts'
 import { formatAgo } from '../text/ago.ts'
 import { printListing } from '../text/list.ts'
 import { usageError } from '../usage-error.ts'
-import { readDestination } from './backup-flags.ts'
-import { findVolume, VOLUMES_PATH } from './calls.ts'
+import { readNamedDestination } from './calls.ts'
 import { formatMinute } from './phrases.ts'
 
 export async function listBackups({ args, flags, world, client }: Invocation): Promise<void> {
   const name = args[0] ?? ''
   const node = flags.text('node')
   if (node === '') throw usageError('--node must not be empty')
-  const query = new URLSearchParams(node === undefined ? {} : { node })
-  if (['from', 'password-secret', 'credentials-secret'].some(flags.isGiven)) {
-    const own = at(await findVolume(client, name), 'Settings', 'Backup', 'Destination')
-    const destination = readDestination(flags, 'from', own)
-    query.set('repository', textAt(destination, 'Repository'))
-    query.set('passwordSecret', textAt(destination, 'PasswordSecret'))
-    query.set('credentialsSecret', textAt(destination, 'CredentialsSecret'))
-  }
-  const path = `${VOLUMES_PATH}/${encodeURIComponent(name)}/backups`
-  const backups = listAt(await client.get(path, Object.fromEntries(query)))
+  const named = await readNamedDestination(client, flags, name)
+  const backups = await client.ask('GET /volumes/:name/backups', {
+    name,
+    node,
+    repository: named?.Repository,
+    passwordSecret: named?.PasswordSecret,
+    credentialsSecret: named?.CredentialsSecret,
+  })
   printListing(world, flags, {
     rows: backups.map((backup) => ({
-      ID: textAt(backup, 'ID'),
-      Time: formatMinute(backup, 'CreatedAt'),
-      Age: formatAgo(timeAt(backup, 'CreatedAt'), world.nowMs()),
+      ID: backup.ID,
+      Time: formatMinute(backup.CreatedAt),
+      Age: formatAgo(timeAt(backup.CreatedAt), world.nowMs()),
       Size: describeSize(backup),
-      Method: textAt(backup, 'Method'),
-      Origin: textAt(backup, 'Origin'),
-      Node: textAt(backup, 'Node'),
+      Method: backup.Method ?? '',
+      Origin: backup.Origin ?? '',
+      Node: backup.Node,
     })),
     headings: {
       ID: 'ID',
@@ -58,7 +56,7 @@ export async function listBackups({ args, flags, world, client }: Invocation): P
   })
 }
 
-function describeSize(backup: Json): string {
-  if (flagAt(backup, 'Empty')) return 'empty'
-  return at(backup, 'Size') === undefined ? '' : formatBytes(numberAt(backup, 'Size'))
+function describeSize(backup: VolumeBackupJson): string {
+  if (backup.Empty) return 'empty'
+  return backup.Size === undefined ? '' : formatBytes(backup.Size)
 }

@@ -1,15 +1,16 @@
 /** Formats the output of `volume status NAME`. */
 import { formatBytes } from '../../lib/amount.ts'
-import {
-  at,
-  flagAt,
-  type Json,
-  listAt,
-  numberAt,
-  textAt,
-  textsAt,
-  timeAt,
-} from '../../lib/json/json.ts'
+import { timeAt } from '../../lib/json/json.ts'
+import type {
+  CopyJson,
+  OperationJson,
+  OutcomeJson,
+  PlaceJson,
+  StandbyJson,
+  UserJson,
+  VolumeProblemJson,
+  VolumeStatus,
+} from '../../rules/api/volume-status.ts'
 import { formatLines, type Line } from '../pretty/lines.ts'
 import { listOutlookLines } from '../pretty/outlooks.ts'
 import { listSettingLines } from '../pretty/volume-settings.ts'
@@ -35,27 +36,25 @@ const CAUSES: Readonly<Record<string, string>> = {
   'newer-copy': 'a newer copy was found',
 }
 
-export function formatDetails(volume: Json, nowMs: number): string {
-  const home = at(volume, 'Home')
-  const others = listAt(volume, 'Nodes').filter(
-    (each) => textAt(each, 'NodeID') !== textAt(home, 'NodeID'),
+export function formatDetails(volume: VolumeStatus, nowMs: number): string {
+  const home = volume.Home
+  const others = volume.Nodes.filter((each) => each.NodeID !== (home?.NodeID ?? ''))
+  const each = <T>(items: readonly T[], describe: (item: T) => string): readonly Line[] =>
+    items.map((item) => ['', describe(item)])
+  const problems = volume.Problems
+  const failures = volume.Failures.filter(
+    (failure) => !problems.some((one) => one.Message.includes(failure.Error)),
   )
-  const each = (field: string, describe: (item: Json) => string): readonly Line[] =>
-    listAt(volume, field).map((item) => ['', describe(item)])
-  const problems = listAt(volume, 'Problems')
-  const failures = listAt(volume, 'Failures').filter(
-    (failure) => !problems.some((one) => textAt(one, 'Message').includes(textAt(failure, 'Error'))),
-  )
-  const isLoose = home !== undefined && !flagAt(volume, 'WaitsForHome')
+  const isLoose = home !== undefined && !volume.WaitsForHome
   return formatLines([
-    ['Name', textAt(volume, 'Name')],
-    ['State', textAt(volume, 'State')],
+    ['Name', volume.Name],
+    ['State', volume.State],
     ['Home', home === undefined ? '' : describePlace(home)],
     [home === undefined ? 'Nodes' : 'Same name on', others.map(describePlace).join(', ')],
     ['Size', describeSize(volume)],
-    ['Snapshots', flagAt(volume, 'HasSnapshots') ? 'true' : ''],
-    ['Users', listAt(volume, 'Users').map(describeUser).join(', ') || 'none'],
-    ['Moves with', textsAt(volume, 'Group').join(', ')],
+    ['Snapshots', volume.HasSnapshots ? 'true' : ''],
+    ['Users', volume.Users.map(describeUser).join(', ') || 'none'],
+    ['Moves with', volume.Group.join(', ')],
     ['Operation', describeOperation(volume)],
     [
       'Warning',
@@ -66,84 +65,84 @@ export function formatDetails(volume: Json, nowMs: number): string {
     ['Outlook', listOutlookLines(volume)],
     ['Problems', problems.map(toProblemLine)],
     ['Failures', failures.map((failure) => ['', describeFailure(failure)])],
-    ['Standbys', each('Standbys', describeStandby)],
-    ['Kept copies', each('Copies', describeCopy)],
-    ['Backups', listBackupLines(at(volume, 'Backups'), nowMs)],
-    ['Settings', listSettingLines(at(volume, 'Settings'))],
-    ['History', each('Outcomes', describeOutcome)],
+    ['Standbys', each(volume.Standbys, describeStandby)],
+    ['Kept copies', each(volume.Copies, describeCopy)],
+    ['Backups', listBackupLines(volume.Backups, nowMs)],
+    ['Settings', listSettingLines(volume.Settings)],
+    ['History', each(volume.Outcomes, describeOutcome)],
   ])
 }
 
-export function describeSize(volume: Json): string {
-  if (at(volume, 'Usage') === undefined) return ''
-  const used = formatBytes(numberAt(volume, 'Usage', 'UsedBytes'))
-  const capacity = numberAt(volume, 'Usage', 'CapacityBytes')
+export function describeSize(volume: VolumeStatus): string {
+  if (volume.Usage === undefined) return ''
+  const used = formatBytes(volume.Usage.UsedBytes)
+  const capacity = volume.Usage.CapacityBytes
   return capacity === 0 ? used : `${used} of ${formatBytes(capacity)}`
 }
 
-function describePlace(place: Json): string {
-  const state = textAt(place, 'NodeState')
-  return state === 'ready' ? textAt(place, 'Node') : `${textAt(place, 'Node')} (${state})`
+function describePlace(place: PlaceJson): string {
+  const state = place.NodeState
+  return state === 'ready' ? place.Node : `${place.Node} (${state})`
 }
 
-function describeUser(user: Json): string {
-  const slot = numberAt(user, 'Slot')
-  const name = `${textAt(user, 'Service')}${slot === 0 ? '' : `.${slot}`}`
-  return flagAt(user, 'RunsAtHome') ? name : `${name} (a copy on each node)`
+function describeUser(user: UserJson): string {
+  const slot = user.Slot ?? 0
+  const name = `${user.Service}${slot === 0 ? '' : `.${slot}`}`
+  return user.RunsAtHome ? name : `${name} (a copy on each node)`
 }
 
-function describeOperation(volume: Json): string {
-  const operation = at(volume, 'Operation')
+function describeOperation(volume: VolumeStatus): string {
+  const operation = volume.Operation
   if (operation === undefined) return ''
   const name = `${nameOfOperation(operation)}${describeCause(operation)}`
   return [name, describeStep(volume), describeBytes(volume)].filter(Boolean).join(': ')
 }
 
-function describeCause(operation: Json): string {
-  const cause = CAUSES[textAt(operation, 'Cause')]
+function describeCause(operation: OperationJson | OutcomeJson): string {
+  const cause = CAUSES[operation.Cause]
   return cause === undefined ? '' : ` (${cause})`
 }
 
-function toProblemLine(problem: Json): Line {
-  const [message, advice] = [textAt(problem, 'Message'), textAt(problem, 'Advice')]
+function toProblemLine(problem: VolumeProblemJson): Line {
+  const [message, advice] = [problem.Message, problem.Advice]
   return advice === '' ? ['', message] : [message, [['', advice]]]
 }
 
-function describeFailure(failure: Json): string {
-  const count = numberAt(failure, 'Count')
+function describeFailure(failure: VolumeStatus['Failures'][number]): string {
+  const count = failure.Count
   const times = count === 1 ? 'once' : `${count} times`
-  return `${textAt(failure, 'Job')} on ${textAt(failure, 'Node')} failed ${times}: ${textAt(failure, 'Error')}`
+  return `${failure.Job} on ${failure.Node} failed ${times}: ${failure.Error}`
 }
 
-function describeStandby(standby: Json): string {
-  if (textAt(standby, 'TakenAt') === '') return `${describePlace(standby)}: no copy yet`
-  return `${describePlace(standby)}: the copy is ${formatSpan(numberAt(standby, 'Age'))} old`
+function describeStandby(standby: StandbyJson): string {
+  if ((standby.TakenAt ?? '') === '') return `${describePlace(standby)}: no copy yet`
+  return `${describePlace(standby)}: the copy is ${formatSpan(standby.Age ?? 0)} old`
 }
 
-function describeCopy(copy: Json): string {
-  const since = `${textAt(copy, 'Origin') || textAt(copy, 'Reason')} ${formatMinute(copy, 'Since')}`
-  const fate = flagAt(copy, 'IsDiscarded') ? 'being deleted' : `kept ${describeKeeping(copy)}`
-  return `copy ${numberAt(copy, 'Epoch')} on ${describePlace(copy)}: ${since}, ${fate}`
+function describeCopy(copy: CopyJson): string {
+  const since = `${(copy.Origin ?? '') || copy.Reason} ${formatMinute(copy.Since)}`
+  const fate = copy.IsDiscarded ? 'being deleted' : `kept ${describeKeeping(copy)}`
+  return `copy ${copy.Epoch} on ${describePlace(copy)}: ${since}, ${fate}`
 }
 
-function listBackupLines(backups: Json, nowMs: number): readonly Line[] {
-  const ago = (field: string): string => formatAgo(timeAt(backups, field), nowMs)
-  const [id, error] = [textAt(backups, 'LastID'), textAt(backups, 'Error')]
-  const overdue = flagAt(backups, 'IsOverdue') ? ' (overdue)' : ''
+function listBackupLines(backups: VolumeStatus['Backups'], nowMs: number): readonly Line[] {
+  const ago = (time?: string): string => formatAgo(timeAt(time), nowMs)
+  const [id, error] = [backups.LastID ?? '', backups.Error ?? '']
+  const overdue = backups.IsOverdue ? ' (overdue)' : ''
   return [
-    ['Last', id && `${ago('LastAt')} (${shortenBackupId(id)})`],
-    ['Method', textAt(backups, 'Method')],
-    ['Oldest', formatMinute(backups, 'OldestAt')],
-    ['Count', String(numberAt(backups, 'Count') || '')],
-    ['Trial restore', id && (ago('CheckedAt') || 'none yet')],
-    ['Check failed', textAt(backups, 'CheckError')],
-    ['Failed', error && `${ago('FailedAt')}: ${error}`],
-    ['Next', formatMinute(backups, 'NextAt') + overdue],
+    ['Last', id && `${ago(backups.LastAt)} (${shortenBackupId(id)})`],
+    ['Method', backups.Method ?? ''],
+    ['Oldest', formatMinute(backups.OldestAt)],
+    ['Count', String((backups.Count ?? 0) || '')],
+    ['Trial restore', id && (ago(backups.CheckedAt) || 'none yet')],
+    ['Check failed', backups.CheckError ?? ''],
+    ['Failed', error && `${ago(backups.FailedAt)}: ${error}`],
+    ['Next', formatMinute(backups.NextAt) + overdue],
   ]
 }
 
-function describeOutcome(outcome: Json): string {
-  const error = textAt(outcome, 'Error')
+function describeOutcome(outcome: OutcomeJson): string {
+  const error = outcome.Error ?? ''
   const text = error ? `${nameOfOperation(outcome)} failed: ${error}` : describeSuccess(outcome)
-  return `${formatMinute(outcome, 'EndedAt')}  ${text}${describeCause(outcome)}`
+  return `${formatMinute(outcome.EndedAt)}  ${text}${describeCause(outcome)}`
 }

@@ -1,16 +1,16 @@
 /** `volume look` lists, downloads or mounts the files in any copy of a volume. */
 import { formatBytes } from '../../lib/amount.ts'
 import { SwarmError } from '../../lib/errors.ts'
-import { flagAt, type Json, numberAt, parseJson, textAt } from '../../lib/json/json.ts'
+import type { Input } from '../../rules/api/operations.ts'
 import type { Invocation } from '../command.ts'
-import { readLines } from '../frames.ts'
 import { writeAtomically } from '../image/archive.ts'
 import { untilInterrupted } from '../interrupt.ts'
 import { printListing, sortByName } from '../text/list.ts'
 import { parseCount } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
-import { VOLUMES_PATH } from './calls.ts'
 import { formatMinute } from './phrases.ts'
+
+const LOOK = 'POST /volumes/:name/look'
 
 export async function look(given: Invocation): Promise<void> {
   const { flags, world } = given
@@ -22,43 +22,39 @@ export async function look(given: Invocation): Promise<void> {
   if (output === undefined) return list(given)
   if (output === '' || (output === '-' && world.columns !== undefined))
     throw usageError('--output must name a file, or be - with a redirected standard output')
-  const archive = request(given, 'archive')
+  const archive = given.client.askForBytes(LOOK, toInput(given, 'archive'))
   if (output !== '-') return writeAtomically(output, archive)
   for await (const data of archive) await world.writeBytes('stdout', data)
 }
 
-function request(
-  { args, flags, client }: Invocation,
-  Mode: string,
-  signal?: AbortSignal,
-): AsyncIterable<Buffer> {
-  const [name = '', Node, Path = '/'] = args
-  const body = { Node, Path, Mode, Epoch: parseCount(flags.text('copy') ?? '0', 'copy') }
-  const path = `${VOLUMES_PATH}/${encodeURIComponent(name)}/look`
-  return client.stream(path, { method: 'POST', body, ...(signal && { signal }) })
+function toInput(
+  { args, flags }: Invocation,
+  Mode: 'list' | 'archive' | 'mount',
+): Input<typeof LOOK> {
+  const [name = '', Node = '', Path = '/'] = args
+  return { name, body: { Node, Path, Mode, Epoch: parseCount(flags.text('copy') ?? '0', 'copy') } }
 }
 
 async function mount(given: Invocation, signal: AbortSignal): Promise<void> {
   const { args, flags, world } = given
-  for await (const { data } of readLines(request(given, 'mount', signal))) {
-    const reply = parseJson(data.toString())
-    world.print(flags.has('json') ? JSON.stringify(reply) : textAt(reply, 'Path'))
+  for await (const reply of given.client.askForLines(LOOK, toInput(given, 'mount'), { signal })) {
+    if ('Path' in reply) world.print(flags.has('json') ? JSON.stringify(reply) : reply.Path)
     world.warn(`The copy is mounted read-only at this path on ${args[1]}. Ctrl-C unmounts it.`)
   }
   throw new SwarmError('unavailable', `${args[1]} has unmounted the copy: run the command again`)
 }
 
 async function list(given: Invocation): Promise<void> {
-  const entries: Json[] = []
-  for await (const { data } of readLines(request(given, 'list')))
-    entries.push(parseJson(data.toString()))
+  const entries = []
+  for await (const line of given.client.askForLines(LOOK, toInput(given, 'list')))
+    if ('Name' in line) entries.push(line)
   const objects = sortByName(entries, 'Name')
   printListing(given.world, given.flags, {
     rows: objects.map((entry) => ({
-      Name: textAt(entry, 'Name') + (flagAt(entry, 'IsFolder') ? '/' : ''),
-      Size: flagAt(entry, 'IsFolder') ? '' : formatBytes(numberAt(entry, 'Size')),
-      Modified: formatMinute(entry, 'ModifiedAt'),
-      Target: textAt(entry, 'Target'),
+      Name: entry.Name + (entry.IsFolder ? '/' : ''),
+      Size: entry.IsFolder ? '' : formatBytes(entry.Size),
+      Modified: formatMinute(entry.ModifiedAt),
+      Target: entry.Target ?? '',
     })),
     headings: { Name: 'NAME', Size: 'SIZE', Modified: 'MODIFIED', Target: 'LINK TO' },
     columns: [

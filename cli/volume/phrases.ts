@@ -1,7 +1,14 @@
 /** Puts the operations and copies of a volume into words, for progress lines and `volume status`. */
 import { formatBytes, formatDuration } from '../../lib/amount.ts'
 import { MILLISECOND_NS } from '../../lib/clock.ts'
-import { at, flagAt, type Json, numberAt, textAt, timeAt } from '../../lib/json/json.ts'
+import { timeAt } from '../../lib/json/json.ts'
+import type {
+  CopyJson,
+  OperationJson,
+  OutcomeJson,
+  StandbyJson,
+  VolumeStatus,
+} from '../../rules/api/volume-status.ts'
 import { formatLoss } from '../../rules/data/loss.ts'
 import { describeEmptiness, describeRestored } from './backup-phrases.ts'
 
@@ -19,14 +26,14 @@ export function formatSpan(nanoseconds: number): string {
     .replace(/h0m$/, 'h')
 }
 
-/** Formats the `Loss` of a standby, an outcome or an outlook. */
-export function formatBound(json: Json): string {
-  return formatLoss(numberAt(json, 'Loss') / MILLISECOND_NS)
+/** Formats the `Loss` of a standby or an outcome. */
+export function formatBound(json: StandbyJson | OutcomeJson): string {
+  return formatLoss((json.Loss ?? 0) / MILLISECOND_NS)
 }
 
-/** Formats the time at `path` as `2026-01-02 03:04 UTC`, or returns an empty string. */
-export function formatMinute(json: Json, ...path: readonly string[]): string {
-  const ms = timeAt(json, ...path)
+/** Formats a time as `2026-01-02 03:04 UTC`, or returns an empty string. */
+export function formatMinute(time: string | undefined): string {
+  const ms = timeAt(time)
   return ms === undefined ? '' : `${new Date(ms).toISOString().slice(0, 16).replace('T', ' ')} UTC`
 }
 
@@ -34,18 +41,18 @@ export function shortenBackupId(id: string): string {
   return id.slice(0, SHORT_ID_LENGTH)
 }
 
-export function nameOfOperation(operation: Json): string {
-  const kind = textAt(operation, 'Kind')
+export function nameOfOperation(operation: OperationJson | OutcomeJson): string {
+  const kind = operation.Kind
   return NOUNS[kind] ?? kind
 }
 
 /** Says what the operation of the volume is doing. The text changes only with the step. */
-export function describeStep(volume: Json): string {
-  const operation = at(volume, 'Operation')
-  const [kind, phase] = [textAt(operation, 'Kind'), textAt(operation, 'Phase')]
-  const node = textAt(operation, 'To', 'Node')
+export function describeStep(volume: VolumeStatus): string {
+  const operation = volume.Operation
+  const [kind, phase] = [operation?.Kind ?? '', operation?.Phase ?? '']
+  const node = operation?.To.Node ?? ''
   if (phase === 'stopping') return 'stopping the tasks'
-  if (flagAt(operation, 'IsProbing')) return 'testing the destination'
+  if (operation?.IsProbing) return 'testing the destination'
   if (kind === 'backup') return `backing up on ${node}`
   if (kind === 'move')
     return phase === 'finishing' ? `copying the rest to ${node}` : `copying to ${node}`
@@ -54,33 +61,31 @@ export function describeStep(volume: Json): string {
 }
 
 /** Returns the bytes that the present step has copied, or an empty string. */
-export function describeBytes(volume: Json): string {
-  const bytes = numberAt(volume, 'Operation', 'StepBytes')
-  const total = numberAt(volume, 'Operation', 'StepTotalBytes')
+export function describeBytes(volume: VolumeStatus): string {
+  const bytes = volume.Operation?.StepBytes ?? 0
+  const total = volume.Operation?.StepTotalBytes ?? 0
   if (bytes === 0) return ''
   return total < bytes ? formatBytes(bytes) : `${formatBytes(bytes)} of ${formatBytes(total)}`
 }
 
 /** Says what an operation that succeeded has done, after the volume's name. */
-export function describeSuccess(outcome: Json): string {
-  const [from, to] = [textAt(outcome, 'From', 'Node'), textAt(outcome, 'To', 'Node')]
-  const backup = shortenBackupId(textAt(outcome, 'Backup'))
-  const kind = textAt(outcome, 'Kind')
-  const facts = at(outcome, 'BackupFacts')
+export function describeSuccess(outcome: OutcomeJson): string {
+  const [from, to] = [outcome.From?.Node ?? '', outcome.To.Node]
+  const backup = shortenBackupId(outcome.Backup ?? '')
+  const kind = outcome.Kind
+  const facts = outcome.BackupFacts
   if (kind === 'backup') return `was backed up as ${backup}${describeEmptiness(facts)}`
   if (kind === 'restore')
-    return `was restored on ${to} from backup ${backup}${describeRestored(facts, formatMinute(facts, 'CreatedAt'))}`
+    return `was restored on ${to} from backup ${backup}${describeRestored(facts, formatMinute(facts?.CreatedAt))}`
   if (kind === 'adopt') return `switched to the copy on ${to}`
   if (kind === 'promote') {
-    const amount = flagAt(outcome, 'IsBound')
-      ? `at most ${formatBound(outcome)}`
-      : 'an unknown amount'
+    const amount = outcome.IsBound ? `at most ${formatBound(outcome)}` : 'an unknown amount'
     return `switched to its standby on ${to}, and lost ${amount} of writes`
   }
-  const isInPlace = textAt(outcome, 'From', 'NodeID') === textAt(outcome, 'To', 'NodeID')
+  const isInPlace = (outcome.From?.NodeID ?? '') === outcome.To.NodeID
   return isInPlace ? `got snapshots on ${to}` : `moved from ${from} to ${to}`
 }
 
-export function describeKeeping(copy: Json): string {
-  return `until ${formatMinute(copy, 'Until') || 'you discard it'}`
+export function describeKeeping(copy: CopyJson): string {
+  return `until ${formatMinute(copy.Until) || 'you discard it'}`
 }

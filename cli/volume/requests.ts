@@ -1,57 +1,59 @@
 /** The commands that send one request about a volume. `wait.ts` follows the operation. */
 import { SwarmError } from '../../lib/errors.ts'
-import { at, type Json, listAt, numberAt, objectAt, textAt } from '../../lib/json/json.ts'
+import type { Json } from '../../lib/json/json.ts'
+import type { PlaceJson } from '../../rules/api/volume-status.ts'
 import type { Invocation } from '../command.ts'
 import { confirmIfInteractive } from '../confirm.ts'
 import { parseCount } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
 import { readDestination, readLimits, withMethod } from './backup-flags.ts'
-import { findVolume, getNodeId, getVolume, sendChange } from './calls.ts'
+import { findVolume, getNodeId, getVolume, readNamedDestination, sendChange } from './calls.ts'
 import { runOperation, waitForEnd } from './wait.ts'
 
 export function move(given: Invocation): Promise<void> {
-  const [name = '', node] = given.args
-  return runOperation(given, name, 'move', { Node: node })
+  const [name = '', node = ''] = given.args
+  return runOperation(given, 'POST /volumes/:name/move', { name, body: { Node: node } })
 }
 
 export async function backUp(given: Invocation): Promise<void> {
   const { args, flags, client } = given
   const name = args[0] ?? ''
-  const own = objectAt(await getVolume(client, name), 'Settings', 'Backup')
-  const destination = readDestination(flags, 'to', own['Destination'])
+  const own = (await getVolume(client, name)).Settings.Backup
+  const destination = readDestination(flags, 'to', own?.Destination)
   if (destination === undefined)
     throw usageError(
       `volume ${name} has no destination for backups: name one with --to, or store one with 'tsswarm volume update ${name} --backup-to REPOSITORY --password-secret SECRET'`,
     )
   // The retention must not delete backups in another repository.
-  const isOwn = destination['Repository'] === at(own, 'Destination', 'Repository')
+  const isOwn = destination.Repository === own?.Destination.Repository
   const settings = {
-    ...withMethod(own, flags, { command: 'command', service: 'service', stop: 'stop' }),
+    ...withMethod(own ?? {}, flags, { command: 'command', service: 'service', stop: 'stop' }),
     ...readLimits(flags, { timeout: 'timeout', exclude: 'exclude' }),
     Destination: destination,
-    Keep: isOwn ? own['Keep'] : undefined,
+    Keep: isOwn ? own?.Keep : undefined,
   }
-  await runOperation(given, name, 'backup', { Settings: settings })
+  await runOperation(given, 'POST /volumes/:name/backup', { name, body: { Settings: settings } })
 }
 
 export async function restore(given: Invocation): Promise<void> {
   const { args, flags, client } = given
   const source = args[0] ?? ''
-  const own = at(await findVolume(client, source), 'Settings', 'Backup', 'Destination')
-  const isNamed = ['from', 'password-secret', 'credentials-secret'].some(flags.isGiven)
-  await runOperation(given, readName(flags.text('as'), '--as') ?? source, 'restore', {
-    Source: source,
-    Destination: isNamed ? readDestination(flags, 'from', own) : undefined,
-    Backup: readName(flags.text('backup'), '--backup'),
-    Node: readName(flags.text('node'), '--node'),
-    Replace: flags.has('replace'),
-    AllowInconsistent: flags.has('allow-inconsistent') || undefined,
+  await runOperation(given, 'POST /volumes/:name/restore', {
+    name: readName(flags.text('as'), '--as') ?? source,
+    body: {
+      Source: source,
+      Destination: await readNamedDestination(client, flags, source),
+      Backup: readName(flags.text('backup'), '--backup'),
+      Node: readName(flags.text('node'), '--node'),
+      Replace: flags.has('replace'),
+      AllowInconsistent: flags.has('allow-inconsistent') || undefined,
+    },
   })
 }
 
 export async function adopt(given: Invocation): Promise<void> {
   const { args, flags, world } = given
-  const [name = '', node] = args
+  const [name = '', node = ''] = args
   const copy = flags.text('copy')
   const isEmpty = flags.has('empty')
   if (isEmpty && copy !== undefined) throw usageError('--empty cannot be combined with --copy')
@@ -60,30 +62,30 @@ export async function adopt(given: Invocation): Promise<void> {
     Empty: isEmpty,
     Epoch: copy === undefined ? 0 : parseCount(copy, 'copy'),
   }
-  if (!isEmpty && copy === undefined) await refuseUnclear(given, name, node ?? '')
+  if (!isEmpty && copy === undefined) await refuseUnclear(given, name, node)
   const next = isEmpty ? `an empty volume on ${node}` : `the copy on ${node}`
   const warning = `The tasks that use volume ${name} will restart with ${next}. The present data is kept aside.`
   await confirmIfInteractive(world, flags, { command: 'volume adopt', warning })
-  await runOperation(given, name, 'adopt', body)
+  await runOperation(given, 'POST /volumes/:name/adopt', { name, body })
 }
 
 /** The home's own files and a diverged copy beside them are both "the copy on that node". */
 async function refuseUnclear({ client }: Invocation, name: string, ref: string): Promise<void> {
   const volume = await findVolume(client, name)
-  const homeId = textAt(volume, 'Home', 'NodeID')
-  const kept = listAt(volume, 'Copies').findLast(
-    (copy) => textAt(copy, 'NodeID') === homeId && textAt(copy, 'Reason') === 'diverged',
+  const homeId = volume?.Home?.NodeID ?? ''
+  const kept = (volume?.Copies ?? []).findLast(
+    (copy) => copy.NodeID === homeId && copy.Reason === 'diverged',
   )
   if (kept === undefined || (await getNodeId(client, ref)) !== homeId) return
   throw usageError(
-    `${ref} has the current files of volume ${name} and a kept copy: add --copy ${numberAt(kept, 'Epoch')} for the kept copy, or --copy 0 for the current files`,
+    `${ref} has the current files of volume ${name} and a kept copy: add --copy ${kept.Epoch} for the kept copy, or --copy 0 for the current files`,
   )
 }
 
 export async function cancel(given: Invocation): Promise<void> {
   const { args, flags } = given
   const name = args[0] ?? ''
-  const id = await sendChange(given, name, 'cancel', {})
+  const id = await sendChange(given, 'POST /volumes/:name/cancel', { name, body: {} })
   const hasEnded = !flags.has('detach') && (await waitForEnd(given, id))
   const text = hasEnded
     ? `The operation was cancelled, and volume ${name} is as it was.`
@@ -98,15 +100,18 @@ export async function discard(given: Invocation): Promise<void> {
     readName(ref, 'the node') === undefined ? undefined : await getNodeId(client, ref ?? '')
   const number = flags.text('copy')
   const epoch = number === undefined ? undefined : parseCount(number, 'copy')
-  const copies = listAt(await getVolume(client, name), 'Copies')
-    .filter((copy) => node === undefined || textAt(copy, 'NodeID') === node)
-    .filter((copy) => epoch === undefined || numberAt(copy, 'Epoch') === epoch)
+  const copies = (await getVolume(client, name)).Copies.filter(
+    (copy) => node === undefined || copy.NodeID === node,
+  ).filter((copy) => epoch === undefined || copy.Epoch === epoch)
   const which = ['kept copy', number, ref && `on ${ref}`].filter(Boolean).join(' ')
   if (copies.length === 0) throw new SwarmError('not-found', `volume ${name} has no ${which}`)
   const what = `the kept ${copies.length === 1 ? 'copy' : 'copies'} of volume ${name} on ${listNodes(copies)}`
   const warning = `This will delete ${what}.`
   await confirmIfInteractive(world, flags, { command: 'volume discard', warning })
-  await sendChange(given, name, 'discard', { Node: node, Epoch: epoch })
+  await sendChange(given, 'POST /volumes/:name/discard', {
+    name,
+    body: { Node: node, Epoch: epoch },
+  })
   report(given, { Name: name, Copies: copies }, `Deleting ${what}.`)
 }
 
@@ -114,11 +119,14 @@ export async function forget(given: Invocation): Promise<void> {
   const { args, flags, world, client } = given
   const name = args[0] ?? ''
   const volume = await getVolume(client, name)
-  const others = listNodes([...listAt(volume, 'Standbys'), ...listAt(volume, 'Copies')])
+  const others = listNodes([...volume.Standbys, ...volume.Copies])
   const warning = `This will delete the copies of volume ${name} on ${others}.`
   if (others !== '') await confirmIfInteractive(world, flags, { command: 'volume forget', warning })
-  await sendChange(given, name, 'forget', { Force: flags.has('force') })
-  const home = textAt(volume, 'Home', 'Node')
+  await sendChange(given, 'POST /volumes/:name/forget', {
+    name,
+    body: { Force: flags.has('force') },
+  })
+  const home = volume.Home?.Node ?? ''
   const sentences = [
     `Volume ${name} has no home and no settings any more.`,
     home && `Its files on ${home} stay.`,
@@ -133,8 +141,8 @@ function readName(text: string | undefined, what: string): string | undefined {
   return text
 }
 
-function listNodes(places: readonly Json[]): string {
-  return [...new Set(places.map((place) => textAt(place, 'Node')))].join(', ')
+function listNodes(places: readonly PlaceJson[]): string {
+  return [...new Set(places.map((place) => place.Node))].join(', ')
 }
 
 function report({ flags, world }: Invocation, json: Json, text: string): void {

@@ -1,23 +1,16 @@
 /** `volume update` changes the settings that its flags name, and drops those that depend on them. */
-import {
-  at,
-  compact,
-  type Json,
-  type JsonObject,
-  listAt,
-  numberAt,
-  objectAt,
-  textAt,
-} from '../../lib/json/json.ts'
+import { compact } from '../../lib/json/json.ts'
+import type { BackupSettingsJson, VolumeSettingsJson } from '../../rules/api/volume-settings.ts'
+import type { VolumeStatus } from '../../rules/api/volume-status.ts'
 import { retryOnConflict } from '../client.ts'
 import type { Flags, Invocation } from '../command.ts'
+import { readFlag } from '../command.ts'
 import { parseBytes, parseCount } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
 import {
   KEEP_NAMES,
   parseBoundedDuration,
   readDestination,
-  readFlag,
   readLimits,
   withMethod,
   withSchedule,
@@ -42,26 +35,26 @@ export async function changeSettings(given: Invocation): Promise<void> {
     throw usageError('name a setting to change')
   const { volume, settings } = await retryOnConflict(async () => {
     const volume = await findVolume(client, name)
-    const settings = editSettings(objectAt(volume, 'Settings'), flags)
-    const version = String(numberAt(volume, 'Version', 'Index'))
-    await sendChange(given, name, 'set', settings, { version })
+    const settings = editSettings(volume?.Settings ?? {}, flags)
+    const version = volume?.Version.Index ?? 0
+    await sendChange(given, 'POST /volumes/:name/set', { name, version, body: settings })
     return { volume, settings }
   })
   if (volume === undefined)
     world.warn(`WARNING: volume ${name} does not exist yet: the settings apply from its first use`)
-  if (at(volume, 'Declared') !== undefined && listAt(volume, 'Users').length > 0)
+  if (volume?.Declared !== undefined && volume.Users.length > 0)
     world.warn(
       `WARNING: ${describeDeclarer(volume)} declares the settings of volume ${name}: when that declaration changes, it replaces the settings that it names`,
     )
   world.print(flags.has('json') ? JSON.stringify({ Name: name, Settings: settings }) : name)
 }
 
-function describeDeclarer(volume: Json): string {
-  const stack = textAt(listAt(volume, 'Users')[0], 'Stack')
+function describeDeclarer(volume: VolumeStatus): string {
+  const stack = volume.Users[0]?.Stack ?? ''
   return stack === '' ? 'a service' : `stack ${stack}`
 }
 
-function editSettings(stored: JsonObject, flags: Flags): JsonObject {
+function editSettings(stored: VolumeSettingsJson, flags: Flags): VolumeSettingsJson {
   const named = compact({
     PerNode: flags.choice('per-node'),
     SingleWriter: flags.choice('single-writer'),
@@ -78,20 +71,23 @@ function editSettings(stored: JsonObject, flags: Flags): JsonObject {
     ...(!Standbys && { Interval: undefined, MaxLoss: undefined }),
     ...(!Standbys && !Snapshots && { Size: undefined }),
     ...named,
-    Backup: editBackup(objectAt(stored, 'Backup'), flags),
+    Backup: editBackup(stored.Backup, flags),
   })
 }
 
-function editBackup(stored: JsonObject, flags: Flags): JsonObject | undefined {
+function editBackup(
+  stored: BackupSettingsJson | undefined,
+  flags: Flags,
+): BackupSettingsJson | undefined {
   const first = BACKUP_FLAGS.find(flags.isGiven)
   if (flags.has('no-backup') && first !== undefined)
     throw usageError(`--no-backup cannot be combined with --${first}`)
   if (flags.has('no-backup')) return undefined
-  const destination = readDestination(flags, 'backup-to', stored['Destination'])
+  const destination = readDestination(flags, 'backup-to', stored?.Destination)
   if (destination === undefined && first !== undefined)
     throw usageError(`--${first} needs a destination for backups: add --backup-to`)
   if (destination === undefined) return undefined
-  const scheduled = withSchedule(stored, flags, { every: 'backup-interval', at: 'backup-at' })
+  const scheduled = withSchedule(stored ?? {}, flags, { every: 'backup-interval', at: 'backup-at' })
   return {
     ...withMethod(scheduled, flags, METHOD_FLAGS),
     ...readLimits(flags, { timeout: 'backup-timeout', exclude: 'backup-exclude' }),

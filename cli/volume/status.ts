@@ -1,12 +1,13 @@
 /** `volume status` lists the volumes of all nodes. `details.ts` formats those that it names. */
-import { type Json, listAt, numberAt, textAt, timeAt } from '../../lib/json/json.ts'
+import { timeAt } from '../../lib/json/json.ts'
+import type { StandbyJson, VolumeStatus } from '../../rules/api/volume-status.ts'
 import { forEachArgument, type Invocation } from '../command.ts'
 import { formatAgo } from '../text/ago.ts'
 import type { Colour } from '../text/colour.ts'
 import { escapeTexts } from '../text/control-characters.ts'
 import { printListing, sortByName } from '../text/list.ts'
 import type { TemplateObject } from '../text/template.ts'
-import { getVolume, VOLUMES_PATH } from './calls.ts'
+import { getVolume } from './calls.ts'
 import { describeSize, formatDetails } from './details.ts'
 import { formatSpan } from './phrases.ts'
 
@@ -26,8 +27,8 @@ const HEADINGS = {
 export async function showStatus(given: Invocation): Promise<void> {
   const { args, flags, world, client } = given
   if (args.length === 0)
-    return printList(given, sortByName(listAt(await client.get(VOLUMES_PATH)), 'Name'))
-  const found: Json[] = []
+    return printList(given, sortByName(await client.ask('GET /volumes', {}), 'Name'))
+  const found: VolumeStatus[] = []
   try {
     await forEachArgument(args, async (name) => {
       found.push(await getVolume(client, name))
@@ -39,7 +40,7 @@ export async function showStatus(given: Invocation): Promise<void> {
   }
 }
 
-function printList({ flags, world }: Invocation, volumes: readonly Json[]): void {
+function printList({ flags, world }: Invocation, volumes: readonly VolumeStatus[]): void {
   printListing(world, flags, {
     rows: volumes.map((volume) => rowOf(volume, world.nowMs())),
     headings: HEADINGS,
@@ -65,34 +66,32 @@ function printList({ flags, world }: Invocation, volumes: readonly Json[]): void
   })
 }
 
-function rowOf(volume: Json, nowMs: number): TemplateObject {
-  const state = textAt(volume, 'State')
-  const nodes = listAt(volume, 'Nodes').map((each) => textAt(each, 'Node'))
+function rowOf(volume: VolumeStatus, nowMs: number): TemplateObject {
+  const state = volume.State
+  const nodes = volume.Nodes.map((each) => each.Node)
   const names = nodes.toSorted().join(',')
   const isSpread = state === 'per-node' || state === 'external-storage'
   return {
-    Name: textAt(volume, 'Name'),
-    Home: isSpread ? names && `(${names})` : textAt(volume, 'Home', 'Node'),
+    Name: volume.Name,
+    Home: isSpread ? names && `(${names})` : (volume.Home?.Node ?? ''),
     Nodes: names,
     Size: describeSize(volume),
-    Users: listAt(volume, 'Users')
-      .map((user) => textAt(user, 'Service'))
-      .join(','),
-    Standbys: listAt(volume, 'Standbys').map(describeStandby).join(', '),
-    LastBackup: formatAgo(timeAt(volume, 'Backups', 'LastAt'), nowMs),
-    AtRisk: textAt(volume, 'Outlook', 'AtRisk'),
+    Users: volume.Users.map((user) => user.Service).join(','),
+    Standbys: volume.Standbys.map(describeStandby).join(', '),
+    LastBackup: formatAgo(timeAt(volume.Backups.LastAt), nowMs),
+    AtRisk: volume.Outlook?.AtRisk ?? '',
     State: state,
     Notes: countProblems(volume),
   }
 }
 
-function describeStandby(standby: Json): string {
-  const age = textAt(standby, 'TakenAt') === '' ? 'no copy' : formatSpan(numberAt(standby, 'Age'))
-  return `${textAt(standby, 'Node')} (${age})`
+function describeStandby(standby: StandbyJson): string {
+  const age = (standby.TakenAt ?? '') === '' ? 'no copy' : formatSpan(standby.Age ?? 0)
+  return `${standby.Node} (${age})`
 }
 
-function countProblems(volume: Json): string {
-  const severities = listAt(volume, 'Problems').map((each) => textAt(each, 'Severity'))
+function countProblems(volume: VolumeStatus): string {
+  const severities = volume.Problems.map((each) => each.Severity)
   const counts = ['problem', 'warning'].flatMap((severity) => {
     const count = severities.filter((each) => each === severity).length
     return count === 0 ? [] : `${count} ${severity}${count === 1 ? '' : 's'}`

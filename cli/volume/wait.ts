@@ -2,26 +2,21 @@
  * Follows an operation on a volume until it has ended and the tasks run again, and then says what
  * happened. Ctrl-C ends only the waiting.
  */
+
+import { defined } from '../../lib/assert.ts'
 import { MILLISECOND_NS } from '../../lib/clock.ts'
 import { isCode, messageOf, SwarmError } from '../../lib/errors.ts'
-import {
-  at,
-  flagAt,
-  type Json,
-  type JsonObject,
-  listAt,
-  numberAt,
-  objectAt,
-  textAt,
-  timeAt,
-} from '../../lib/json/json.ts'
+import { type Json, numberAt, textAt, timeAt } from '../../lib/json/json.ts'
+import type { Input } from '../../rules/api/operations.ts'
+import type { OutcomeJson, VolumeStatus } from '../../rules/api/volume-status.ts'
+import type { VolumeChangeKey } from '../../rules/api/volumes.ts'
 import { encodeFilters } from '../client.ts'
 import type { Invocation } from '../command.ts'
 import { untilInterrupted } from '../interrupt.ts'
 import { newWatch } from '../service/progress.ts'
 import { newDisplay, UNAVAILABLE_MAX_MS, watchService } from '../service/wait.ts'
 import { canRedraw } from '../text/colour.ts'
-import { sendChange, VOLUMES_PATH } from './calls.ts'
+import { sendChange } from './calls.ts'
 import {
   describeBytes,
   describeKeeping,
@@ -43,14 +38,14 @@ type Wait = Invocation & {
 }
 
 /** Sends the request, and waits for its operation unless `--detach` is given. */
-export async function runOperation(
+export async function runOperation<K extends VolumeChangeKey>(
   given: Invocation,
-  name: string,
-  action: string,
-  body: JsonObject,
+  key: K,
+  input: NoInfer<Input<K>>,
 ): Promise<void> {
   const { flags, world } = given
-  const id = await sendChange(given, name, action, body)
+  const { name } = input
+  const id = await sendChange(given, key, input)
   const isJson = flags.has('json')
   const show = isJson || flags.has('quiet') ? () => undefined : newDisplay(world)
   let last = isJson
@@ -75,54 +70,57 @@ export async function waitForEnd(given: Invocation, id: string): Promise<boolean
 
 async function follow(wait: Wait, name: string): Promise<string> {
   const { id, flags } = wait
-  const isSettled = (each: Json): boolean =>
+  const isSettled = (each: VolumeStatus): boolean =>
     !isBusy(each, id) &&
-    (textAt(each, 'State') !== 'setting-up' ||
-      textAt(findOutcome(each, id), 'Error') !== '' ||
+    (each.State !== 'setting-up' ||
+      (findOutcome(each, id)?.Error ?? '') !== '' ||
       findSetupError(each) !== '')
   const found = await pollUntil(wait, isSettled)
-  const isNamed = (each: Json): number => Number(textAt(each, 'Name') === name)
+  const isNamed = (each: VolumeStatus): number => Number(each.Name === name)
   const volumes = found.toSorted((a, b) => isNamed(b) - isNamed(a))
-  const own = objectAt(findOutcome(volumes[0], id))
+  const own = defined(volumes[0] && findOutcome(volumes[0], id), 'the outcome')
   // The summary speaks for all volumes of the operation, so it has the largest loss.
-  const Loss = Math.max(...volumes.map((each) => numberAt(findOutcome(each, id), 'Loss')))
+  const Loss = Math.max(...volumes.map((each) => findOutcome(each, id)?.Loss ?? 0))
   const outcome = Loss > 0 ? { ...own, Loss } : own
-  const error = textAt(outcome, 'Error') || volumes.map(findSetupError).find(Boolean)
+  const error = (outcome.Error ?? '') || volumes.map(findSetupError).find(Boolean)
   if (error) throw fail(`the ${nameOfOperation(outcome)} of volume ${name} failed: ${error}`)
-  const summary = `Volume ${textAt(volumes[0], 'Name')} ${describeSuccess(outcome)}`
-  const hasStopped = textAt(outcome, 'Kind') !== 'backup' || numberAt(outcome, 'StoppedFor') > 0
+  const summary = `Volume ${volumes[0]?.Name ?? ''} ${describeSuccess(outcome)}`
+  const hasStopped = outcome.Kind !== 'backup' || outcome.StoppedFor > 0
   const runningMs = hasStopped
     ? await waitForTasks(wait, volumes).catch((cause: unknown) => {
         throw fail(`${summary}, but its tasks do not run: ${messageOf(cause)}`)
       })
     : undefined
-  const startMs = Math.max(0, (runningMs ?? 0) - (timeAt(outcome, 'EndedAt') ?? 0))
-  const downtime = runningMs && numberAt(outcome, 'StoppedFor') + startMs * MILLISECOND_NS
-  const names = volumes.map((each) => textAt(each, 'Name'))
+  const startMs = Math.max(0, (runningMs ?? 0) - (timeAt(outcome.EndedAt) ?? 0))
+  const downtime = runningMs && outcome.StoppedFor + startMs * MILLISECOND_NS
+  const names = volumes.map((each) => each.Name)
   if (flags.has('json'))
     return JSON.stringify({ Name: name, ...outcome, Volumes: names, Downtime: downtime })
-  const kept = listAt(volumes[0], 'Copies').findLast(
-    (copy) => !flagAt(copy, 'IsOfStandby') && textAt(copy, 'Since') === textAt(outcome, 'EndedAt'),
+  const kept = (volumes[0]?.Copies ?? []).findLast(
+    (copy) => !copy.IsOfStandby && copy.Since === outcome.EndedAt,
   )
   // After the loss of a home, the tasks had ended long before the operation stopped them.
-  const wasUp = textAt(outcome, 'From', 'NodeState') === 'ready'
+  const wasUp = (outcome.From?.NodeState ?? '') === 'ready'
   const sentences = [
     names.length > 1 ? `${summary}, together with ${names.slice(1).join(', ')}.` : `${summary}.`,
     downtime && wasUp && `Its tasks were stopped for ${formatSpan(downtime)}.`,
-    kept && `The old copy is kept on ${textAt(kept, 'Node')} ${describeKeeping(kept)}.`,
+    kept && `The old copy is kept on ${kept.Node} ${describeKeeping(kept)}.`,
   ]
   return sentences.filter(Boolean).join(' ')
 }
 
 /** Shows the progress of the operation's volumes, and returns them when all are `isOver`. */
-async function pollUntil(wait: Wait, isOver: (volume: Json) => boolean): Promise<readonly Json[]> {
+async function pollUntil(
+  wait: Wait,
+  isOver: (volume: VolumeStatus) => boolean,
+): Promise<readonly VolumeStatus[]> {
   const { id, world, client, signal } = wait
   const describe = newDescriber(wait)
   const filters = encodeFilters({ operation: [id] })
   for (let seenMs = world.nowMs(); ; await world.sleep(POLL_INTERVAL_MS, signal)) {
     signal.throwIfAborted()
     let trouble = 'the managers no longer know it'
-    const volumes = await client.get(VOLUMES_PATH, { filters }).then(listAt, (error: unknown) => {
+    const volumes = await client.ask('GET /volumes', { filters }).catch((error: unknown) => {
       if (!isCode(error, 'unavailable')) throw error
       trouble = messageOf(error)
       return []
@@ -132,16 +130,16 @@ async function pollUntil(wait: Wait, isOver: (volume: Json) => boolean): Promise
     if (volumes.length === 0) continue
     seenMs = world.nowMs()
     const isDone = volumes.every(isOver)
-    wait.show(new Map(isDone ? [] : volumes.map((each) => [textAt(each, 'Name'), describe(each)])))
+    wait.show(new Map(isDone ? [] : volumes.map((each) => [each.Name, describe(each)])))
     if (isDone) return volumes
   }
 }
 
-function newDescriber({ id, world }: Wait): (volume: Json) => string {
+function newDescriber({ id, world }: Wait): (volume: VolumeStatus) => string {
   const shown = new Map<string, { step: string; line: string; atMs: number }>()
   return (volume) => {
-    const name = textAt(volume, 'Name')
-    const hindrance = isBusy(volume, id) ? textAt(volume, 'Hindrance') : ''
+    const name = volume.Name
+    const hindrance = isBusy(volume, id) ? (volume.Hindrance ?? '') : ''
     const doing = isBusy(volume, id) ? describeStep(volume) : 'setting up'
     const step = hindrance === '' ? doing : `${doing} (${hindrance})`
     const last = shown.get(name)
@@ -155,13 +153,14 @@ function newDescriber({ id, world }: Wait): (volume: Json) => string {
 }
 
 /** Waits for the volumes' services, and returns the time at which their last task began to run. */
-async function waitForTasks(wait: Wait, volumes: readonly Json[]): Promise<number | undefined> {
+async function waitForTasks(
+  wait: Wait,
+  volumes: readonly VolumeStatus[],
+): Promise<number | undefined> {
   const { world, client, signal } = wait
-  const users = volumes.flatMap((each) => listAt(each, 'Users'))
-  const bound = users.filter((user) => flagAt(user, 'RunsAtHome'))
-  const services = new Map(
-    bound.map((user) => [textAt(user, 'ServiceID'), textAt(user, 'Service')]),
-  )
+  const users = volumes.flatMap((each) => each.Users)
+  const bound = users.filter((user) => user.RunsAtHome)
+  const services = new Map(bound.map((user) => [user.ServiceID, user.Service]))
   const lines = new Map<string, string>()
   const failed = new AbortController()
   const watch = async ([id, ref]: readonly [string, string]): Promise<readonly number[]> => {
@@ -192,19 +191,17 @@ async function waitForTasks(wait: Wait, volumes: readonly Json[]): Promise<numbe
   return times.length === 0 ? undefined : Math.max(...times)
 }
 
-function isBusy(volume: Json, id: string): boolean {
-  return at(volume, 'Operation', 'ID') === id
+function isBusy(volume: VolumeStatus, id: string): boolean {
+  return volume.Operation?.ID === id
 }
 
-function findOutcome(volume: Json, id: string): Json {
-  return listAt(volume, 'Outcomes').find((each) => textAt(each, 'ID') === id)
+function findOutcome(volume: VolumeStatus, id: string): OutcomeJson | undefined {
+  return volume.Outcomes.find((each) => each.ID === id)
 }
 
-function findSetupError(volume: Json): string {
-  const failure = listAt(volume, 'Failures').find((each) =>
-    ['claim', 'open'].includes(textAt(each, 'Job')),
-  )
-  return failure === undefined ? '' : `${textAt(failure, 'Node')}: ${textAt(failure, 'Error')}`
+function findSetupError(volume: VolumeStatus): string {
+  const failure = volume.Failures.find((each) => ['claim', 'open'].includes(each.Job))
+  return failure === undefined ? '' : `${failure.Node}: ${failure.Error}`
 }
 
 function fail(message: string): SwarmError {

@@ -107,6 +107,7 @@ export function timeAt(json: Json, ...path: readonly string[]): number | undefin
 }
 
 /** Returns the object without its undefined members, which JSON cannot represent. */
+export function compact<T extends JsonObject>(object: T): T
 export function compact(object: JsonObject): JsonObject {
   return Object.fromEntries(Object.entries(object).filter(([, value]) => value !== undefined))
 }

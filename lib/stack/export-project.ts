@@ -3,6 +3,8 @@
  * This is the inverse of `map-project.ts`.
  */
 
+import type { BranchSettingsJson } from '../../rules/api/following.ts'
+import type { ChangeJson, Difference, StackJson } from '../../rules/api/stacks.ts'
 import { STACK_LABEL } from '../docker/labels.ts'
 import { PROJECT_NAME } from '../docker/names.ts'
 import { at, compact, type Json, type JsonObject, listAt, objectAt, textAt } from '../json/json.ts'
@@ -19,7 +21,11 @@ import { unlessEmpty } from './mapping.ts'
  * Returns a Compose file for a stack. `objects` lists its services, networks, secrets, configs and
  * logins. `following` has the settings of the branch that it follows.
  */
-export function exportProject(stack: string, objects: Json, following?: Json): string {
+export function exportProject(
+  stack: string,
+  objects: StackJson,
+  following?: BranchSettingsJson | undefined,
+): string {
   return `${formatModel(toModel(stack, objects, following), 'yaml')}\n`
 }
 
@@ -27,28 +33,32 @@ export function exportProject(stack: string, objects: Json, following?: Json): s
  * Returns a message for each object that the exported Compose file does not describe completely.
  * `changes` lists the differences between that file and the running stack.
  */
-export function listOmissions(changes: readonly Json[]): readonly string[] {
+export function listOmissions(changes: readonly ChangeJson[]): readonly string[] {
   return changes
-    .filter((change) => textAt(change, 'Action') !== 'none' && !onlyMarksExternal(change))
+    .filter((change) => change.Action !== 'none' && !onlyMarksExternal(change))
     .map((change) => {
-      const paths = [...new Set(listAt(change, 'Fields').map((field) => textAt(field, 'Path')))]
-      const what = `${textAt(change, 'Kind')} ${textAt(change, 'Name')}`
+      const paths = [...new Set((change.Fields ?? []).map((field) => field.Path))]
+      const what = `${change.Kind} ${change.Name}`
       return `the file does not describe ${what} completely: a deployment would change ${paths.join(', ') || 'it'}`
     })
 }
 
 /** Docker clients and older versions do not tell the managers that a volume is external. */
-function onlyMarksExternal(change: Json): boolean {
-  const fields = listAt(change, 'Fields')
-  const isMark = (field: Json): boolean =>
-    textAt(field, 'Path') === 'Volumes' &&
-    at(field, 'After', 'External') === true &&
-    at(field, 'After', 'Settings') === undefined
-  return fields.length > 0 && fields.every(isMark)
+function onlyMarksExternal(change: ChangeJson): boolean {
+  const fields = change.Fields ?? []
+  const isMark = (field: Difference): boolean =>
+    field.Path === 'Volumes' &&
+    at(field.After, 'External') === true &&
+    at(field.After, 'Settings') === undefined
+  return fields?.length > 0 && fields?.every(isMark)
 }
 
-function toModel(stack: string, objects: Json, following: Json): JsonObject {
-  const services = listAt(objects, 'Services').map((service) => at(service, 'Spec'))
+function toModel(
+  stack: string,
+  objects: StackJson,
+  following: BranchSettingsJson | undefined,
+): JsonObject {
+  const services = objects.Services.map((service) => service.Spec)
   const volumes: VolumeSections = new Map()
   const serviceNames = new Set(services.map((spec) => textAt(spec, 'Name')))
   const used = (kind: 'Secret' | 'Config'): readonly string[] =>
@@ -63,8 +73,8 @@ function toModel(stack: string, objects: Json, following: Json): JsonObject {
   const sources = services.flatMap((spec) =>
     listAt(spec, 'TaskTemplate', 'ContainerSpec', 'Mounts').map((mount) => textAt(mount, 'Source')),
   )
-  const logins = listAt(objects, 'Registries')
-  const passwords = logins.flatMap((login) => textAt(login, 'PasswordSecret') || [])
+  const logins = objects.Registries ?? []
+  const passwords = logins?.flatMap((login) => (login.PasswordSecret ?? '') || [])
   const secrets = [...used('Secret'), ...services.flatMap(listBackupSecrets), ...passwords]
   const all = new Set([...networks, ...sources, ...secrets, ...used('Config')])
   // An object's key in the Compose file is normally its name without the stack prefix: in the stack
@@ -102,12 +112,12 @@ function toModel(stack: string, objects: Json, following: Json): JsonObject {
   return compact({
     name: PROJECT_NAME.test(stack) ? stack : undefined,
     services: Object.fromEntries(named),
-    networks: section(networks, listAt(objects, 'Networks'), exportNetwork),
+    networks: section(networks, objects.Networks, exportNetwork),
     volumes: unlessEmpty(Object.fromEntries([...volumes].sort(([a], [b]) => (a < b ? -1 : 1)))),
     // The API never returns secret data, so the exported file lists secrets by name and marks them
     // as external.
     secrets: section(secrets, [], () => undefined),
-    configs: section(used('Config'), listAt(objects, 'Configs'), exportConfig),
+    configs: section(used('Config'), objects.Configs, exportConfig),
     'x-tsswarm': unlessEmpty(compact({ follow: exportFollowing(following), registries })),
   })
 }

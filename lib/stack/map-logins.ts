@@ -2,19 +2,13 @@
  * Converts the top-level key `x-tsswarm.registries` of a Compose file to a stack's logins, and back
  * (docs/registries.md). Logins are stored before the deployment, which needs them for its images.
  */
+
+import type { LoginJson } from '../../rules/api/logins.ts'
 import { formatDuration } from '../amount.ts'
 import { parseRegistry } from '../docker/image-reference.ts'
 import { parsePassword } from '../docker/registry-auth.ts'
 import { messageOf, type SwarmError } from '../errors.ts'
-import {
-  at,
-  compact,
-  type Json,
-  type JsonObject,
-  numberAt,
-  objectAt,
-  textAt,
-} from '../json/json.ts'
+import { at, compact, type Json, type JsonObject, objectAt, textAt } from '../json/json.ts'
 import { readData } from './file-data.ts'
 import { nameOfObject, nanoseconds, note, type StackContext } from './mapping.ts'
 
@@ -70,17 +64,20 @@ function mapLogin(key: string, entry: Json, context: StackContext): StackLogin {
 }
 
 /** Returns the value of the key. `keyOf` returns the key of a secret in the file. */
-export function exportLogins(logins: readonly Json[], keyOf: (name: string) => string): JsonObject {
+export function exportLogins(
+  logins: readonly LoginJson[],
+  keyOf: (name: string) => string,
+): JsonObject {
   const entries = logins.map((login) => [
-    textAt(login, 'Registry'),
-    textAt(login, 'Helper') === ''
+    login.Registry,
+    (login.Helper ?? '') === ''
       ? {
-          username: textAt(login, 'Username'),
-          password_secret: keyOf(textAt(login, 'PasswordSecret')),
+          username: login.Username,
+          password_secret: keyOf(login.PasswordSecret ?? ''),
         }
       : {
-          helper: textAt(login, 'Helper'),
-          renew_interval: formatDuration(numberAt(login, 'RenewEvery')),
+          helper: login.Helper ?? '',
+          renew_interval: formatDuration(login.RenewEvery ?? 0),
         },
   ])
   return Object.fromEntries(entries)

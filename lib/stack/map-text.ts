@@ -3,9 +3,10 @@
  * other files or to environment variables. Such a text comes from `stack export`, or from a client
  * that cannot parse Compose files itself.
  */
+
+import type { DeploymentBody } from '../../rules/api/stacks.ts'
 import { Budget } from '../compose/budget.ts'
 import { loadText } from '../compose/project.ts'
-import type { JsonObject } from '../json/json.ts'
 import { objectAt } from '../json/json.ts'
 import { checkStackCounts } from './counts.ts'
 import { locateError } from './locate-error.ts'
@@ -19,7 +20,7 @@ export type MappedText = {
    * The networks, secrets, configs and services, in the format of the API's request to deploy a
    * stack.
    */
-  readonly objects: JsonObject
+  readonly objects: DeploymentBody
   readonly logins: readonly StackLogin[]
   readonly notices: readonly string[]
   /**

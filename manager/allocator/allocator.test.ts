@@ -20,9 +20,9 @@ import { applyTo, network, node, type Part, service, storeWith, task } from '../
 import { changedTasks, WALL_MS } from '../../test/orchestration.ts'
 import { hasLeftNetworks } from '../model/networks.ts'
 import { type Change, changedId } from '../store/change.ts'
-import type { Changed, Reconcile } from '../store/round.ts'
+import type { Changed, Reconcile, WatchedTableName } from '../store/round.ts'
 import type { Store } from '../store/store.ts'
-import type { TableName, UnwatchedTableName, View } from '../store/view.ts'
+import type { View } from '../store/view.ts'
 import { newAllocator } from './allocator.ts'
 
 const on = (...targets: readonly string[]) => ({
@@ -58,7 +58,7 @@ class Desk {
 
   apply(changes: readonly Change[]): void {
     applyTo(this.store, changes)
-    const ids = (table: Exclude<TableName, UnwatchedTableName>): ReadonlySet<string> =>
+    const ids = (table: WatchedTableName): ReadonlySet<string> =>
       new Set([
         ...this.#changed.ids[table],
         ...changes.filter((change) => change.table === table).map(changedId),

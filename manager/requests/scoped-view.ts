@@ -12,7 +12,8 @@ import { isBranchInScope } from '../model/following/branches.ts'
 import { newLoginFilter } from '../model/logins/rights.ts'
 import { showDestination } from '../model/notify/destinations.ts'
 import { withoutCertificateKeys, withoutRoutingKeys } from '../model/routes/keys.ts'
-import type { TableName, Tables, TableView, View } from '../store/view.ts'
+import { mapTables } from '../store/schema.ts'
+import type { TableName, Tables, TableView, TableViews, View } from '../store/view.ts'
 import type { Delivery, StoreEvent } from '../store/watch.ts'
 
 type Annotated = { readonly annotations: Annotations | undefined }
@@ -88,29 +89,24 @@ export function labelsOf(spec: Annotated | undefined): ReadonlyMap<string, strin
  */
 export function scopeView(view: View, caller: ApiCaller): View {
   if (caller.isAdmin) return view
-  const scope = <K extends TableName>(name: K, table: TableView<Tables[K]>): TableView<Tables[K]> =>
-    new FilteredTable(table, (object) => (mayRead(caller, name, object) ? object : undefined))
+  const tables: TableViews = view
+  const scope = <K extends TableName>(name: K): TableView<Tables[K]> =>
+    new FilteredTable(tables[name], (object) =>
+      mayRead(caller, name, object) ? object : undefined,
+    )
   // To save time, a table is not filtered if the caller may read all of its objects.
   const isWhole = !isScoped(caller) && may(caller, 'service:read')
   return {
     index: view.index,
     timeMs: view.timeMs,
+    ...mapTables<TableViews>(scope),
     clusters: new FilteredTable(view.clusters, (cluster) => showCluster(caller, cluster)),
-    nodes: may(caller, 'node:read') ? view.nodes : scope('nodes', view.nodes),
-    services: isWhole ? view.services : scope('services', view.services),
-    tasks: isWhole ? view.tasks : scope('tasks', view.tasks),
+    nodes: may(caller, 'node:read') ? view.nodes : scope('nodes'),
+    services: isWhole ? view.services : scope('services'),
+    tasks: isWhole ? view.tasks : scope('tasks'),
     secrets: new FilteredTable(view.secrets, (secret) => showSecret(view, caller, secret)),
-    configs: scope('configs', view.configs),
-    networks: scope('networks', view.networks),
-    stacks: scope('stacks', view.stacks),
-    branches: scope('branches', view.branches),
-    tokens: scope('tokens', view.tokens),
-    roles: scope('roles', view.roles),
-    apiCas: scope('apiCas', view.apiCas),
     destinations: new FilteredTable(view.destinations, (each) => showDestination(caller, each)),
-    reports: scope('reports', view.reports),
     logins: new FilteredTable(view.logins, newLoginFilter(view, caller)),
-    volumes: scope('volumes', view.volumes),
     // Whoever sees a route may learn about its middlewares and its certificate, but gets no key.
     routings: new FilteredTable(view.routings, withoutRoutingKeys),
     certificates: new FilteredTable(view.certificates, withoutCertificateKeys),

@@ -9,7 +9,7 @@
 import { SwarmError } from '../../lib/errors.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import type { StoreChange } from '../../proto/gen/store.ts'
-import { SCHEMA } from './schema.ts'
+import { SCHEMA, TABLE_NAMES } from './schema.ts'
 import { findTaskStep } from './task-step.ts'
 import type { TableName, Tables } from './view.ts'
 import type { StoreEvent } from './watch.ts'
@@ -117,51 +117,15 @@ export type Row = {
   [K in TableName]: { readonly table: K; readonly object: Tables[K] }
 }[TableName]
 
-function unwrap(stored: StoreChange): Row {
-  const body = stored.object
-  switch (body?.kind) {
-    case 'cluster':
-      return { table: 'clusters', object: body.cluster }
-    case 'node':
-      return { table: 'nodes', object: body.node }
-    case 'service':
-      return { table: 'services', object: body.service }
-    case 'task':
-      return { table: 'tasks', object: body.task }
-    case 'secret':
-      return { table: 'secrets', object: body.secret }
-    case 'config':
-      return { table: 'configs', object: body.config }
-    case 'network':
-      return { table: 'networks', object: body.network }
-    case 'stack':
-      return { table: 'stacks', object: body.stack }
-    case 'branch':
-      return { table: 'branches', object: body.branch }
-    case 'token':
-      return { table: 'tokens', object: body.token }
-    case 'role':
-      return { table: 'roles', object: body.role }
-    case 'apiCa':
-      return { table: 'apiCas', object: body.apiCa }
-    case 'destination':
-      return { table: 'destinations', object: body.destination }
-    case 'report':
-      return { table: 'reports', object: body.report }
-    case 'login':
-      return { table: 'logins', object: body.login }
-    case 'routing':
-      return { table: 'routings', object: body.routing }
-    case 'certificate':
-      return { table: 'certificates', object: body.certificate }
-    case 'volume':
-      return { table: 'volumes', object: body.volume }
-    case undefined:
-      throw new SwarmError(
-        'unimplemented',
-        'unknown kind of object in a log entry: upgrade this manager first',
-      )
-    default:
-      return body satisfies never
-  }
+const TABLES_BY_KIND = new Map(
+  TABLE_NAMES.map((table) => [wrapId({ kind: 'remove', table, id: '' })?.kind, table]),
+)
+
+function unwrap({ object: body }: StoreChange): Row {
+  const table = TABLES_BY_KIND.get(body?.kind)
+  if (body && table) return { table, object: Reflect.get(body, body.kind) }
+  throw new SwarmError(
+    'unimplemented',
+    'unknown kind of object in a log entry: upgrade this manager first',
+  )
 }

@@ -6,7 +6,19 @@
  */
 import type { Random } from '../../lib/random.ts'
 import type { Change } from './change.ts'
-import type { TableName, UnwatchedTableName, View } from './view.ts'
+import type { View } from './view.ts'
+
+/** The tables whose changes wake the reconcilers. */
+export type WatchedTableName =
+  | 'clusters'
+  | 'nodes'
+  | 'services'
+  | 'tasks'
+  | 'secrets'
+  | 'configs'
+  | 'networks'
+  | 'stacks'
+  | 'volumes'
 
 export type Round = {
   readonly view: View
@@ -33,7 +45,7 @@ export type Changed = {
    * leader.
    */
   readonly all: boolean
-  readonly ids: { readonly [K in Exclude<TableName, UnwatchedTableName>]: ReadonlySet<string> }
+  readonly ids: { readonly [K in WatchedTableName]: ReadonlySet<string> }
 }
 
 export type Outcome = {

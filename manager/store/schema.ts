@@ -6,22 +6,10 @@
  */
 
 import { FOLLOW_LABEL } from '../../lib/docker/follow-label.ts'
-import {
-  emptyApiCa,
-  emptyRole,
-  emptyToken,
-  encodeApiCa,
-  encodeRole,
-  encodeToken,
-} from '../../proto/gen/access.ts'
-import { emptyFollowedBranch, encodeFollowedBranch } from '../../proto/gen/branches.ts'
-import { emptyRegistryLogin, encodeRegistryLogin, type LoginSpec } from '../../proto/gen/logins.ts'
-import {
-  emptyDestination,
-  emptyReport,
-  encodeDestination,
-  encodeReport,
-} from '../../proto/gen/notify.ts'
+import { emptyApiCa, emptyRole, emptyToken } from '../../proto/gen/access.ts'
+import { emptyFollowedBranch } from '../../proto/gen/branches.ts'
+import { emptyRegistryLogin, type LoginSpec } from '../../proto/gen/logins.ts'
+import { emptyDestination, emptyReport } from '../../proto/gen/notify.ts'
 import {
   type Config,
   emptyCluster,
@@ -32,29 +20,15 @@ import {
   emptyService,
   emptyStack,
   emptyTask,
-  encodeCluster,
-  encodeConfig,
-  encodeNetwork,
-  encodeNode,
-  encodeSecret,
-  encodeService,
-  encodeStack,
-  encodeTask,
   type Node,
   type Secret,
   type Task,
 } from '../../proto/gen/objects.ts'
-import {
-  emptyHostCertificate,
-  emptyRouting,
-  encodeHostCertificate,
-  encodeRouting,
-} from '../../proto/gen/routes.ts'
+import { emptyHostCertificate, emptyRouting } from '../../proto/gen/routes.ts'
 import type { Annotations } from '../../proto/gen/specs.ts'
 import type { StoreChange } from '../../proto/gen/store.ts'
-import { emptySwarmVolume, encodeSwarmVolume } from '../../proto/gen/volumes.ts'
+import { emptySwarmVolume } from '../../proto/gen/volumes.ts'
 import { isRouted } from '../../rules/routes/service-routes.ts'
-import type { TableName, Tables } from './view.ts'
 
 export type Index<T> = {
   readonly name: string
@@ -78,221 +52,134 @@ export type Index<T> = {
   readonly isLate?: boolean
 }
 
-export type TableSchema<K extends TableName> = {
-  readonly name: K
-  readonly indexes: readonly Index<Tables[K]>[]
-  readonly empty: Tables[K]
-  readonly encode: (object: Tables[K]) => Uint8Array
+type Declared<T> = {
+  readonly empty: T
   /** Converts an object to its form in log entries and snapshots. */
-  readonly wrap: (object: Tables[K]) => NonNullable<StoreChange['object']>
+  readonly wrap: (object: T) => NonNullable<StoreChange['object']>
+  readonly indexes: readonly Index<T>[]
 }
 
-export type Schema = { readonly [K in TableName]: TableSchema<K> }
+/** A snapshot stores the tables in this order, so a new table goes last. */
+const TABLES = {
+  clusters: table(emptyCluster, (cluster) => ({ kind: 'cluster', cluster }), [
+    unique('name', (cluster) => nameOf(cluster.spec)),
+  ]),
+  nodes: table(emptyNode, (node) => ({ kind: 'node', node }), [
+    index('name', (node) => nameOf(node.spec)),
+    index('hostname', (node) => textOf(node.description?.hostname)),
+    // An index that contains only the nodes that are managers or are about to become managers.
+    index('manager', (node) => (isManager(node) ? 'manager' : undefined)),
+  ]),
+  services: table(emptyService, (service) => ({ kind: 'service', service }), [
+    unique('name', (service) => nameOf(service.spec)),
+    // This index contains only the services that restart when one of their dependencies changes.
+    index('restarts', ({ spec }) =>
+      spec?.dependencies.some(({ restart }) => restart) ? 'restarts' : undefined,
+    ),
+    index('autoscaled', ({ autoscaling }) => autoscaling && 'autoscaled'),
+    index('followed', ({ spec }) =>
+      spec?.annotations?.labels.has(FOLLOW_LABEL) ? 'followed' : undefined,
+    ),
+    index('routed', ({ spec }) => (isRouted(spec?.annotations?.labels) ? 'routed' : undefined)),
+    index('scheduled', ({ spec }) => spec?.schedule && 'scheduled'),
+  ]),
+  tasks: table(emptyTask, (task) => ({ kind: 'task', task }), [
+    index('service', (task) => textOf(task.serviceId)),
+    { ...index('node', (task: Task) => textOf(task.nodeId)), isLate: true },
+    { name: 'slot', unique: false, key: slotKey, isSame: isSameSlot },
+    index('desired', (task) => task.desiredState),
+    // Index only tasks in state `new`, for the allocator. Other states change too often to index
+    // cheaply.
+    index('unallocated', (task) => ((task.status?.state ?? 'new') === 'new' ? 'new' : undefined)),
+    index('replaces', (task) => textOf(task.replaces)),
+    {
+      ...index('image', (task: Task) => imageKey(task.spec?.container?.image ?? '')),
+      isSame: (before, after) => before.spec === after.spec,
+      isLate: true,
+    },
+    // This index contains only tasks that were declared lost when their node went down. Such a
+    // task has been replaced, but can be reinstated if the node comes back.
+    index('lost', (task) => (task.lostClusterMs > 0 ? 'lost' : undefined)),
+  ]),
+  secrets: table(emptySecret, (secret) => ({ kind: 'secret', secret }), versionIndexes()),
+  configs: table(emptyConfig, (config) => ({ kind: 'config', config }), versionIndexes()),
+  networks: table(emptyNetwork, (network) => ({ kind: 'network', network }), [
+    unique('name', (network) => nameOf(network.spec)),
+  ]),
+  stacks: table(emptyStack, (stack) => ({ kind: 'stack', stack }), [
+    index('name', ({ name }) => textOf(name)),
+    unique('revision', ({ name, revision }) => `${name}/${revision}`),
+  ]),
+  branches: table(emptyFollowedBranch, (branch) => ({ kind: 'branch', branch }), [
+    unique('stack', ({ stack }) => stack),
+  ]),
+  tokens: table(emptyToken, (token) => ({ kind: 'token', token }), [
+    unique('name', ({ name }) => nameKey(name)),
+    index('certificate', ({ certificateHash }) => textOf(certificateHash)),
+  ]),
+  roles: table(emptyRole, (role) => ({ kind: 'role', role }), [
+    unique('name', ({ name }) => nameKey(name)),
+  ]),
+  apiCas: table(emptyApiCa, (apiCa) => ({ kind: 'apiCa', apiCa }), []),
+  logins: table(emptyRegistryLogin, (login) => ({ kind: 'login', login }), [
+    unique('place', ({ spec }) => spec && loginKey(spec)),
+    index('renewed', ({ spec }) => (spec?.helper ? 'renewed' : undefined)),
+  ]),
+  volumes: table(emptySwarmVolume, (volume) => ({ kind: 'volume', volume }), [
+    // Two volumes may differ only in the case of their names, as on a node.
+    unique('name', ({ name, isForgotten }) => (isForgotten ? undefined : name)),
+    index('home', ({ nodeId, isForgotten }) => (isForgotten ? undefined : textOf(nodeId))),
+    index('operation', ({ operation }) => operation?.id),
+    index('phase', ({ operation }) => operation?.phase),
+    index('busy', ({ jobs }) => (jobs.length > 0 ? 'busy' : undefined)),
+  ]),
+  routings: table(emptyRouting, (routing) => ({ kind: 'routing', routing }), []),
+  certificates: table(
+    emptyHostCertificate,
+    (certificate) => ({ kind: 'certificate', certificate }),
+    [index('name', ({ name }) => name)],
+  ),
+  destinations: table(emptyDestination, (destination) => ({ kind: 'destination', destination }), [
+    unique('name', ({ spec }) => spec && nameKey(spec.name)),
+  ]),
+  reports: table(emptyReport, (report) => ({ kind: 'report', report }), []),
+}
 
-export const SCHEMA: Schema = {
-  clusters: {
-    name: 'clusters',
-    indexes: [unique('name', (cluster) => nameOf(cluster.spec))],
-    empty: emptyCluster,
-    encode: encodeCluster,
-    wrap: (cluster) => ({ kind: 'cluster', cluster }),
-  },
-  nodes: {
-    name: 'nodes',
-    indexes: [
-      index('name', (node) => nameOf(node.spec)),
-      index('hostname', (node) => textOf(node.description?.hostname)),
-      // An index that contains only the nodes that are managers or are about to become managers.
-      index('manager', (node) => (isManager(node) ? 'manager' : undefined)),
-    ],
-    empty: emptyNode,
-    encode: encodeNode,
-    wrap: (node) => ({ kind: 'node', node }),
-  },
-  services: {
-    name: 'services',
-    indexes: [
-      unique('name', (service) => nameOf(service.spec)),
-      // This index contains only the services that restart when one of their dependencies changes.
-      index('restarts', ({ spec }) =>
-        spec?.dependencies.some(({ restart }) => restart) ? 'restarts' : undefined,
-      ),
-      index('autoscaled', ({ autoscaling }) => autoscaling && 'autoscaled'),
-      index('followed', ({ spec }) =>
-        spec?.annotations?.labels.has(FOLLOW_LABEL) ? 'followed' : undefined,
-      ),
-      index('routed', ({ spec }) => (isRouted(spec?.annotations?.labels) ? 'routed' : undefined)),
-      index('scheduled', ({ spec }) => spec?.schedule && 'scheduled'),
-    ],
-    empty: emptyService,
-    encode: encodeService,
-    wrap: (service) => ({ kind: 'service', service }),
-  },
-  tasks: {
-    name: 'tasks',
-    indexes: [
-      index('service', (task) => textOf(task.serviceId)),
-      { ...index('node', (task: Task) => textOf(task.nodeId)), isLate: true },
-      { name: 'slot', unique: false, key: slotKey, isSame: isSameSlot },
-      index('desired', (task) => task.desiredState),
-      // Index only tasks in state `new`, for the allocator. Other states change too often to index
-      // cheaply.
-      index('unallocated', (task) => ((task.status?.state ?? 'new') === 'new' ? 'new' : undefined)),
-      index('replaces', (task) => textOf(task.replaces)),
-      {
-        ...index('image', (task: Task) => imageKey(task.spec?.container?.image ?? '')),
-        isSame: (before, after) => before.spec === after.spec,
-        isLate: true,
-      },
-      // This index contains only tasks that were declared lost when their node went down. Such a
-      // task has been replaced, but can be reinstated if the node comes back.
-      index('lost', (task) => (task.lostClusterMs > 0 ? 'lost' : undefined)),
-    ],
-    empty: emptyTask,
-    encode: encodeTask,
-    wrap: (task) => ({ kind: 'task', task }),
-  },
-  secrets: {
-    name: 'secrets',
-    indexes: versionIndexes(),
-    empty: emptySecret,
-    encode: encodeSecret,
-    wrap: (secret) => ({ kind: 'secret', secret }),
-  },
-  configs: {
-    name: 'configs',
-    indexes: versionIndexes(),
-    empty: emptyConfig,
-    encode: encodeConfig,
-    wrap: (config) => ({ kind: 'config', config }),
-  },
-  networks: {
-    name: 'networks',
-    indexes: [unique('name', (network) => nameOf(network.spec))],
-    empty: emptyNetwork,
-    encode: encodeNetwork,
-    wrap: (network) => ({ kind: 'network', network }),
-  },
-  stacks: {
-    name: 'stacks',
-    indexes: [
-      index('name', ({ name }) => textOf(name)),
-      unique('revision', ({ name, revision }) => `${name}/${revision}`),
-    ],
-    empty: emptyStack,
-    encode: encodeStack,
-    wrap: (stack) => ({ kind: 'stack', stack }),
-  },
-  branches: {
-    name: 'branches',
-    indexes: [unique('stack', ({ stack }) => stack)],
-    empty: emptyFollowedBranch,
-    encode: encodeFollowedBranch,
-    wrap: (branch) => ({ kind: 'branch', branch }),
-  },
-  tokens: {
-    name: 'tokens',
-    indexes: [
-      unique('name', ({ name }) => nameKey(name)),
-      index('certificate', ({ certificateHash }) => textOf(certificateHash)),
-    ],
-    empty: emptyToken,
-    encode: encodeToken,
-    wrap: (token) => ({ kind: 'token', token }),
-  },
-  roles: {
-    name: 'roles',
-    indexes: [unique('name', ({ name }) => nameKey(name))],
-    empty: emptyRole,
-    encode: encodeRole,
-    wrap: (role) => ({ kind: 'role', role }),
-  },
-  apiCas: {
-    name: 'apiCas',
-    indexes: [],
-    empty: emptyApiCa,
-    encode: encodeApiCa,
-    wrap: (apiCa) => ({ kind: 'apiCa', apiCa }),
-  },
-  destinations: {
-    name: 'destinations',
-    indexes: [unique('name', ({ spec }) => spec && nameKey(spec.name))],
-    empty: emptyDestination,
-    encode: encodeDestination,
-    wrap: (destination) => ({ kind: 'destination', destination }),
-  },
-  reports: {
-    name: 'reports',
-    indexes: [],
-    empty: emptyReport,
-    encode: encodeReport,
-    wrap: (report) => ({ kind: 'report', report }),
-  },
-  logins: {
-    name: 'logins',
-    indexes: [
-      unique('place', ({ spec }) => spec && loginKey(spec)),
-      index('renewed', ({ spec }) => (spec?.helper ? 'renewed' : undefined)),
-    ],
-    empty: emptyRegistryLogin,
-    encode: encodeRegistryLogin,
-    wrap: (login) => ({ kind: 'login', login }),
-  },
-  volumes: {
-    name: 'volumes',
-    indexes: [
-      // Two volumes may differ only in the case of their names, as on a node.
-      unique('name', ({ name, isForgotten }) => (isForgotten ? undefined : name)),
-      index('home', ({ nodeId, isForgotten }) => (isForgotten ? undefined : textOf(nodeId))),
-      index('operation', ({ operation }) => operation?.id),
-      index('phase', ({ operation }) => operation?.phase),
-      index('busy', ({ jobs }) => (jobs.length > 0 ? 'busy' : undefined)),
-    ],
-    empty: emptySwarmVolume,
-    encode: encodeSwarmVolume,
-    wrap: (volume) => ({ kind: 'volume', volume }),
-  },
-  routings: {
-    name: 'routings',
-    indexes: [],
-    empty: emptyRouting,
-    encode: encodeRouting,
-    wrap: (routing) => ({ kind: 'routing', routing }),
-  },
-  certificates: {
-    name: 'certificates',
-    indexes: [index('name', ({ name }) => name)],
-    empty: emptyHostCertificate,
-    encode: encodeHostCertificate,
-    wrap: (certificate) => ({ kind: 'certificate', certificate }),
-  },
+export type TableName = keyof typeof TABLES
+/** The type of the objects in each table. */
+export type Tables = { [K in TableName]: (typeof TABLES)[K]['empty'] }
+export type TableSchema<K extends TableName> = Declared<Tables[K]> & { readonly name: K }
+
+export const TABLE_NAMES: readonly TableName[] = Object.keys(TABLES).filter(
+  (name): name is TableName => name in TABLES,
+)
+export const SCHEMA: { readonly [K in TableName]: TableSchema<K> } = mapTables((name) => ({
+  ...TABLES[name],
+  name,
+}))
+
+/** Returns an object with one value for each table. The caller states its type. */
+export function mapTables<R extends Record<TableName, unknown>>(
+  make: <K extends TableName>(name: K) => unknown,
+): R
+export function mapTables(make: (name: TableName) => unknown): Record<TableName, unknown> {
+  // V8 would turn an empty object that gains this many keys into a slow dictionary.
+  const made: Record<TableName, unknown> = { ...TABLES }
+  for (const name of TABLE_NAMES) made[name] = make(name)
+  return made
+}
+
+function table<T>(
+  empty: T,
+  wrap: Declared<T>['wrap'],
+  indexes: readonly Index<NoInfer<T>>[],
+): Declared<T> {
+  return { empty, wrap, indexes }
 }
 
 function isManager({ spec, member }: Node): boolean {
   return spec?.role === 'manager' || member !== undefined
 }
-
-/** All table names, in the order in which a snapshot stores the tables. */
-export const TABLE_NAMES: readonly TableName[] = [
-  'clusters',
-  'nodes',
-  'services',
-  'tasks',
-  'secrets',
-  'configs',
-  'networks',
-  'stacks',
-  'branches',
-  'tokens',
-  'roles',
-  'apiCas',
-  'logins',
-  'volumes',
-  'routings',
-  'certificates',
-  'destinations',
-  'reports',
-]
 
 /** Returns the lookup key for a name. Name indexes are case-insensitive. */
 export function nameKey(name: string): string {

@@ -11,9 +11,9 @@
 import { assert } from '../../lib/assert.ts'
 import { type Change, changedId, type Put } from './change.ts'
 import { PendingTable } from './pending.ts'
-import { TABLE_NAMES } from './schema.ts'
+import { mapTables, TABLE_NAMES } from './schema.ts'
 import type { TableSet } from './table-set.ts'
-import type { TableName, View } from './view.ts'
+import type { TableName, TableViews, View } from './view.ts'
 import type { StoreEvent } from './watch.ts'
 
 type PendingSet = { readonly [K in TableName]: PendingTable<K> }
@@ -44,28 +44,11 @@ export class Working {
    * store updates it with each log entry. Only the store calls this constructor.
    */
   constructor(base: TableSet, head: Head, onDrop: () => void) {
-    const pending = newPendingSet(base)
+    const pending = mapTables<PendingSet>((name) => new PendingTable(base[name]))
     const view = {
       index: head.index,
       timeMs: head.timeMs,
-      clusters: pending.clusters.table,
-      nodes: pending.nodes.table,
-      services: pending.services.table,
-      tasks: pending.tasks.table,
-      secrets: pending.secrets.table,
-      configs: pending.configs.table,
-      networks: pending.networks.table,
-      stacks: pending.stacks.table,
-      branches: pending.branches.table,
-      tokens: pending.tokens.table,
-      roles: pending.roles.table,
-      apiCas: pending.apiCas.table,
-      destinations: pending.destinations.table,
-      reports: pending.reports.table,
-      logins: pending.logins.table,
-      volumes: pending.volumes.table,
-      routings: pending.routings.table,
-      certificates: pending.certificates.table,
+      ...mapTables<TableViews>((name) => pending[name].table),
     }
     this.view = view
     this.#head = view
@@ -152,29 +135,6 @@ export class Working {
 
   #assertUsable(): void {
     assert(!this.#isDropped, 'a dropped working view is not used')
-  }
-}
-
-function newPendingSet(base: TableSet): PendingSet {
-  return {
-    clusters: new PendingTable(base.clusters),
-    nodes: new PendingTable(base.nodes),
-    services: new PendingTable(base.services),
-    tasks: new PendingTable(base.tasks),
-    secrets: new PendingTable(base.secrets),
-    configs: new PendingTable(base.configs),
-    networks: new PendingTable(base.networks),
-    stacks: new PendingTable(base.stacks),
-    branches: new PendingTable(base.branches),
-    tokens: new PendingTable(base.tokens),
-    roles: new PendingTable(base.roles),
-    apiCas: new PendingTable(base.apiCas),
-    destinations: new PendingTable(base.destinations),
-    reports: new PendingTable(base.reports),
-    logins: new PendingTable(base.logins),
-    volumes: new PendingTable(base.volumes),
-    routings: new PendingTable(base.routings),
-    certificates: new PendingTable(base.certificates),
   }
 }
 

@@ -5,7 +5,7 @@
 import { closeSync, mkdirSync, openSync, readdirSync, rmSync, statSync, writeSync } from 'node:fs'
 import { hostname } from 'node:os'
 import { join } from 'node:path'
-import type { AuditEntry, AuditLog, AuditQuery } from '../../api/access/audit-log.ts'
+import type { AuditLog, AuditQuery } from '../../api/access/audit-log.ts'
 import { DRIVER_FILE } from '../../engine/logs/drivers/driver-file.ts'
 import { NodeLogShipping } from '../../engine/logs/drivers/log-shipping.ts'
 import { encodeLogPiece, logFileName, parseLogFileName } from '../../engine/logs/log-file.ts'
@@ -13,6 +13,7 @@ import { readLogs } from '../../engine/logs/logs.ts'
 import type { Log } from '../../lib/log.ts'
 import { emptyTask } from '../../proto/gen/objects.ts'
 import type { LogDriver } from '../../proto/gen/specs.ts'
+import type { AuditEntry } from '../../rules/api/access.ts'
 import type { AuditSettings } from './audit-settings.ts'
 
 /**

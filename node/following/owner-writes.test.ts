@@ -1,11 +1,11 @@
 /** Tests that a following writes with the present rights of its owner, and that this is audited. */
 import { expect, test } from 'vitest'
-import type { AuditEntry } from '../../api/access/audit-log.ts'
 import { defined } from '../../lib/assert.ts'
 import { silentLog } from '../../lib/log.ts'
 import { checkMay } from '../../manager/model/access/access.ts'
 import { findOwnerFault, newOwner } from '../../manager/model/following/owner.ts'
 import type { WriteRequest } from '../../proto/gen/control.ts'
+import type { AuditEntry } from '../../rules/api/access.ts'
 import { TokenWorld } from '../../test/token-world.ts'
 import { writeAsOwner } from './owner-writes.ts'
 

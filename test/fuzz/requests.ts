@@ -46,7 +46,7 @@ const definition = EngineDefinition.find()
 /** Every route and upgrade, and the operations that share a route with a wildcard. */
 export const TARGETS: readonly Target[] = [
   ...ROUTES.map(({ method, path, operation }) =>
-    newTarget(`${method} ${path}`, Object.keys(operation?.query ?? {})),
+    newTarget(`${method} ${path}`, Object.keys(operation?.query?.entries ?? {})),
   ),
   ...Object.keys(CALLS)
     .filter((operation) => /\/(?:images|distribution)\/\{/.test(operation))

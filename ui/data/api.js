@@ -2,6 +2,7 @@
 import { signal } from '@preact/signals'
 import { authorization } from '../session.js'
 
+/** @import { Input, Key, Reply, ReplyLine } from '../../rules/api/operations.ts' */
 /** @typedef {{ body?: unknown, signal?: AbortSignal, node?: string, token?: string }} Options */
 
 const WHOAMI = '/tsswarm/v1/whoami'
@@ -57,7 +58,7 @@ async function hasSessionEnded(refusedPath) {
 }
 
 /**
- * Sends a request and returns the parsed JSON response.
+ * Sends a request of Docker's API and returns the parsed JSON response.
  * @template T
  * @param {string} request
  * @param {Options} [options]
@@ -65,6 +66,41 @@ async function hasSessionEnded(refusedPath) {
  */
 export async function ask(request, options) {
   return (await send(request, options)).json()
+}
+
+/**
+ * Calls an operation of `/tsswarm/v1`.
+ * @template {Key} K
+ * @param {K} key @param {Input<K>} input @param {Options} [options]
+ * @returns {Promise<Reply<K>>}
+ */
+export async function call(key, input, options) {
+  const response = await send(formatRequest(key, input), { ...options, body: Object(input).body })
+  return JSON.parse((await response.text()) || 'null')
+}
+
+/**
+ * Calls an operation whose reply is a stream of lines.
+ * @template {Key} K
+ * @param {K} key @param {Input<K>} input @param {Options} [options]
+ * @returns {AsyncGenerator<ReplyLine<K>[]>}
+ */
+export async function* callForLines(key, input, options) {
+  yield* readJsonLines(await send(formatRequest(key, input), options))
+}
+
+/** @template {Key} K @param {K} key @param {Input<K>} input */
+export function formatRequest(key, input) {
+  const given = Object.entries(input).filter(
+    ([name, value]) => name !== 'body' && value !== undefined,
+  )
+  const query = new URLSearchParams(given.map(([name, value]) => [name, String(value)]))
+  const request = key.replace(' ', ' /tsswarm/v1').replaceAll(/:(\w+)/g, (_, name) => {
+    const value = query.get(name) ?? ''
+    query.delete(name)
+    return encodeURIComponent(value)
+  })
+  return query.size === 0 ? request : `${request}?${query}`
 }
 
 /** @param {Response} response */

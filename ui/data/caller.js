@@ -5,17 +5,9 @@
 import { signal } from '@preact/signals'
 import { STACK_LABEL } from '../model/cluster-state.js'
 import { poll } from './activity.js'
-import { ask } from './api.js'
+import { call } from './api.js'
 
-/**
- * @typedef {object} Caller
- * @property {string} Name
- * @property {string} Role
- * @property {Record<string, string[]>} Allowed verbs by kind of object
- * @property {string[]} Stacks
- * @property {Record<string, string>} Labels
- * @property {string[]} Grants
- */
+/** @typedef {import('../../rules/api/access.ts').CallerJson} Caller */
 
 export const caller = signal(/** @type {Caller | undefined} */ (undefined))
 
@@ -23,7 +15,7 @@ export function followCaller() {
   poll(10_000, async () => {
     // If the request fails, the last known permissions are kept. A lost connection is reported
     // elsewhere.
-    caller.value = await ask('GET /tsswarm/v1/whoami').catch(() => caller.peek())
+    caller.value = await call('GET /whoami', {}).catch(() => caller.peek())
   })
 }
 

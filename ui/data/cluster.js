@@ -3,9 +3,9 @@ import { batch, computed, effect, signal } from '@preact/signals'
 import { applyLine } from '../model/cluster-state.js'
 import { route } from '../router.js'
 import { isActive } from './activity.js'
-import { keepFollowing, readJsonLines, send } from './api.js'
+import { callForLines, keepFollowing } from './api.js'
 
-/** @import { OverviewLine } from '../../api/dashboard/overview.ts' */
+/** @import { OverviewLine } from '../../rules/api/cluster.ts' */
 /** @import { ClusterState } from '../model/cluster-state.js' */
 
 /**
@@ -67,10 +67,8 @@ async function follow(history, stop) {
   const watch = () => setTimeout(() => silence.abort(new Error('no answer')), SILENCE_MS)
   let timer = watch()
   try {
-    const query = new URLSearchParams({ follow: '1', history })
     const signal = AbortSignal.any([stop, silence.signal])
-    /** @type {AsyncGenerator<OverviewLine[]>} */
-    const stream = readJsonLines(await send(`GET /tsswarm/v1/overview?${query}`, { signal }))
+    const stream = callForLines('GET /overview', { follow: true, history }, { signal })
     for await (const lines of stream) {
       clearTimeout(timer)
       timer = watch()

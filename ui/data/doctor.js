@@ -1,17 +1,8 @@
 /** Runs the `tsswarm doctor` checks on demand and stores their findings. */
 import { signal } from '@preact/signals'
-import { messageOf, readJsonLines, send } from './api.js'
+import { callForLines, messageOf } from './api.js'
 
-/**
- * @typedef {object} Finding
- * @property {string} Node
- * @property {string} Check
- * @property {string} Result
- * @property {string} Message
- * @property {string} Advice
- * @property {string} [Key] set if the finding is also in the list of problems
- * @property {string} [Follows] the key of the problem that explains the finding
- */
+/** @typedef {import('../../rules/api/problems.ts').FindingJson & { Node: string }} Finding */
 
 export const findings = signal(/** @type {Finding[]} */ ([]))
 export const doctor = signal({ isRunning: false, hasRun: false, error: '' })
@@ -20,11 +11,9 @@ export async function runDoctor() {
   findings.value = []
   doctor.value = { isRunning: true, hasRun: false, error: '' }
   try {
-    /** @type {AsyncGenerator<{ ID: string, Findings?: Omit<Finding, 'Node'>[] }[]>} */
-    const stream = readJsonLines(await send('POST /tsswarm/v1/examine'))
-    for await (const lines of stream) {
-      const found = lines.flatMap(({ ID, Findings = [] }) =>
-        Findings.map((finding) => ({ ...finding, Node: ID })),
+    for await (const lines of callForLines('POST /examine', {})) {
+      const found = lines.flatMap((line) =>
+        'Nodes' in line ? [] : line.Findings.map((finding) => ({ ...finding, Node: line.ID })),
       )
       findings.value = [...findings.value, ...found]
     }

@@ -3,7 +3,7 @@
  * /tsswarm/v1/overview`).
  */
 
-/** @import * as Rows from '../../api/dashboard/overview.ts' */
+/** @import * as Rows from '../../rules/api/overview.ts' */
 /**
  * @typedef {Rows.NodeRow & { ID: string }} Node
  * @typedef {Rows.ServiceRow & { ID: string }} Service
@@ -11,7 +11,7 @@
  * @typedef {Rows.NetworkRow & { ID: string }} Network
  * @typedef {Rows.FileRow & { ID: string }} File
  * @typedef {Rows.VolumeRow & { ID: string }} Volume
- * @typedef {Rows.RouteRow & { ID: string }} Route
+ * @typedef {import('../../rules/api/routes.ts').RouteJson & { ID: string }} Route
  *
  * @typedef {object} ClusterState
  * @property {string} manager the ID of the node that serves this page
@@ -36,7 +36,7 @@ export const compareText = new Intl.Collator('en', { numeric: true }).compare
  * Applies one line of the overview stream to the cluster state. If the line changes nothing, the
  * same object is returned.
  * @param {ClusterState | undefined} state
- * @param {Rows.OverviewLine} line
+ * @param {import('../../rules/api/cluster.ts').OverviewLine} line
  * @param {string} history
  * @returns {ClusterState}
  */

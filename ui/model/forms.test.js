@@ -10,6 +10,8 @@ const TOKEN = {
   Stacks: ['shop'],
   Labels: { team: 'a=b' },
   Grants: ['api-socket'],
+  CreatedAt: '',
+  HasCertificate: false,
   ExpiresAt: '2030-01-01T00:00:00Z',
   Quota: { Tasks: 5, NanoCPUs: 0, MemoryBytes: 1_000_001 },
 }

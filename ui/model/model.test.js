@@ -19,7 +19,8 @@ import { listSegments, listSlots } from './timeline.js'
 import { describeOperation, statusOfVolume } from './volumes.js'
 
 /**
- * @import { NodeRow, OverviewLine, ServiceRow, TaskDetails, VolumeRow } from '../../api/dashboard/overview.ts'
+ * @import { OverviewLine } from '../../rules/api/cluster.ts'
+ * @import { NodeRow, ServiceRow, TaskDetails, VolumeRow } from '../../rules/api/overview.ts'
  */
 /** @import { Task } from './cluster-state.js' */
 
@@ -105,30 +106,31 @@ describe('the state of the cluster', () => {
 })
 
 describe('a volume', () => {
+  const Home = { NodeID: 'n1', Node: 'h1', NodeState: 'ready' }
   /** @type {VolumeRow} */
   const volume = {
     Name: 'db',
     Labels: {},
-    Home: 'n1',
-    IsPerNode: false,
-    Users: ['s'],
-    Used: 1,
-    Capacity: 0,
-    Outlook: { Protection: 'none', AtRisk: 'all data', IfHomeDies: '', GoingBack: '' },
+    Home,
+    Version: { Index: 1 },
+    State: 'ready',
+    Users: [],
     Standbys: [],
     Copies: [],
-    Settings: [],
-    Checked: 0,
-    HasBackupSettings: false,
-    BackupStops: false,
-    BackedUp: 0,
-    Operation: undefined,
+    Settings: {},
+    SettingTexts: [],
+    HasSnapshots: false,
+    WaitsForHome: true,
+    Failures: [],
+    Backups: { IsOverdue: false },
     Outcomes: [],
     Problems: [],
   }
 
   test('that stops its service is unavailable', () => {
-    const Problems = [{ IsWarning: false, StopsTasks: true, Message: 'lost', Advice: '' }]
+    const Problems = /** @type {const} */ ([
+      { Severity: 'problem', StopsTasks: true, Message: 'lost', Advice: '' },
+    ])
 
     expect(statusOfVolume({ ...volume, Problems, ID: 'v' }).word).toBe('unavailable')
   })
@@ -137,9 +139,14 @@ describe('a volume', () => {
     const Operation = /** @type {const} */ ({
       Kind: 'move',
       Phase: 'finishing',
-      Node: 'n1',
-      Bytes: 1_024,
-      Total: 4_096,
+      ID: 'o',
+      Cause: 'request',
+      StartedAt: '',
+      Rounds: 1,
+      To: Home,
+      Bytes: 9_000,
+      StepBytes: 1_024,
+      StepTotalBytes: 4_096,
     })
     const moving = { ...volume, Operation, ID: 'v' }
 
@@ -155,20 +162,22 @@ describe('a route', () => {
     ID: 's shop.test',
     Name: 'shop.test',
     URL: 'https://shop.test',
-    Service: 's',
-    Redirect: '',
-    Healthy: 2,
-    Desired: 2,
-    Err: '',
+    Host: 'shop.test',
+    Path: '',
+    ServiceID: 's',
+    Service: 'web',
+    HealthyTasks: 2,
+    DesiredTasks: 2,
+    Problem: '',
     Certificate: undefined,
   }
 
   test.each([
     [{}, 'running', '2 of 2'],
-    [{ Healthy: 1 }, 'waiting', '1 of 2'],
-    [{ Healthy: 0 }, 'failed', '0 of 2'],
-    [{ Healthy: 0, Desired: 0 }, 'stopped', '0 of 0'],
-    [{ Healthy: 0, Redirect: 'https://example.com' }, 'running', 'redirect'],
+    [{ HealthyTasks: 1 }, 'waiting', '1 of 2'],
+    [{ HealthyTasks: 0 }, 'failed', '0 of 2'],
+    [{ HealthyTasks: 0, DesiredTasks: 0 }, 'stopped', '0 of 0'],
+    [{ HealthyTasks: 0, Redirect: 'https://example.com' }, 'running', 'redirect'],
   ])('with %j is %s', (part, tone, word) => {
     expect(statusOfRoute({ ...route, ...part })).toEqual({ tone, word })
   })
@@ -181,8 +190,13 @@ describe('a route', () => {
       ['pending', '', 'starting', 'pending'],
       ['failed', 'no address', 'failed', 'failed'],
     ]),
-  )('with a certificate that is %s and has the error "%s" is %s', (State, Err, tone, word) => {
-    const certificate = { State, Err, Issuer: '', Expires: 4 * 86_400_000 }
+  )('with a certificate that is %s and has the error "%s" is %s', (State, Problem, tone, word) => {
+    const certificate = {
+      State,
+      Problem,
+      Issuer: '',
+      ExpiresAt: new Date(4 * 86_400_000).toISOString(),
+    }
 
     expect(statusOfCertificate(certificate, 86_400_000)).toEqual({ tone, word })
   })
@@ -201,12 +215,18 @@ describe('a route', () => {
     const stable = {
       Service: 's',
       Route: 'a',
-      Version: 'stable',
+      Version: /** @type {const} */ ('stable'),
       Requests: 9,
       Errors: 0,
       Latency: 10,
     }
-    const canary = { ...stable, Version: 'canary', Requests: 1, Errors: 0.5, Latency: 110 }
+    const canary = {
+      ...stable,
+      Version: /** @type {const} */ ('canary'),
+      Requests: 1,
+      Errors: 0.5,
+      Latency: 110,
+    }
     const idle = { ...stable, Route: 'b', Requests: 0 }
 
     expect([...sumTraffic([stable, canary, idle], ({ Route }) => Route)]).toEqual([

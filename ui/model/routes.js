@@ -1,28 +1,24 @@
 /** Says what state a route and its certificate are in, and adds up their requests. */
 import { formatDuration } from './format.js'
 
-/** @import { CertificateRow } from '../../api/dashboard/overview.ts' */
+/** @import { CertificateJson } from '../../rules/api/routes.ts' */
+/** @import { RouteUsage } from '../../rules/api/cluster.ts' */
 /** @import { Route } from './cluster-state.js' */
 /** @import { Status } from './status.js' */
-/**
- * The recent requests to one route and version, as `GET /tsswarm/v1/usage` returns them.
- * @typedef {{ Service: string, Route: string, Version: string, Requests: number, Errors: number, Latency: number }} RouteUsage
- *
- * @typedef {{ perSecond: number, errorShare: number, latencyMs: number }} Traffic
- */
+/** @typedef {{ perSecond: number, errorShare: number, latencyMs: number }} Traffic */
 
 /** @param {Route} route @returns {Status} */
-export function statusOfRoute({ Redirect, Healthy, Desired, Err }) {
-  if (Redirect !== '') return { tone: 'running', word: 'redirect' }
-  const word = `${Healthy} of ${Desired}`
-  if (Healthy === 0) return { tone: Desired === 0 ? 'stopped' : 'failed', word }
-  return { tone: Healthy < Desired || Err !== '' ? 'waiting' : 'running', word }
+export function statusOfRoute({ Redirect, HealthyTasks, DesiredTasks, Problem }) {
+  if (Redirect) return { tone: 'running', word: 'redirect' }
+  const word = `${HealthyTasks} of ${DesiredTasks}`
+  if (HealthyTasks === 0) return { tone: DesiredTasks === 0 ? 'stopped' : 'failed', word }
+  return { tone: HealthyTasks < DesiredTasks || Problem ? 'waiting' : 'running', word }
 }
 
-/** @param {CertificateRow} certificate @param {number} nowMs @returns {Status} */
-export function statusOfCertificate({ State, Expires, Err }, nowMs) {
-  const left = formatDuration(Expires - nowMs)
-  if (State === 'valid') return { tone: Err ? 'waiting' : 'running', word: `valid for ${left}` }
+/** @param {CertificateJson} certificate @param {number} nowMs @returns {Status} */
+export function statusOfCertificate({ State, ExpiresAt = '', Problem }, nowMs) {
+  const left = formatDuration(Date.parse(ExpiresAt) - nowMs)
+  if (State === 'valid') return { tone: Problem ? 'waiting' : 'running', word: `valid for ${left}` }
   if (State === 'expiring') return { tone: 'failed', word: `expires in ${left}` }
   return { tone: State === 'pending' ? 'starting' : 'failed', word: State }
 }

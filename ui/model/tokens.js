@@ -1,19 +1,8 @@
 /** Describes API tokens, and turns the form for a token into its request and its command. */
 import { formatBytes, formatCores, splitLines } from './format.js'
 
-/** @typedef {{ Tasks: number, NanoCPUs: number, MemoryBytes: number }} Amounts */
-/**
- * @typedef {object} Token
- * @property {string} ID
- * @property {string} Name
- * @property {string} Role
- * @property {string[]} Stacks
- * @property {Record<string, string>} Labels
- * @property {string[]} Grants
- * @property {string} [ExpiresAt]
- * @property {Amounts} [Quota]
- * @property {Amounts} [Usage]
- */
+/** @typedef {import('../../rules/api/access.ts').QuotaJson} Amounts */
+/** @typedef {import('../../rules/api/access.ts').TokenJson} Token */
 /**
  * The keys are the flags of `tsswarm token`. `expires` is a number of days, empty for never, or
  * `kept`. `max-memory` is in MiB.
@@ -51,8 +40,8 @@ export function formatScope({ Stacks, Labels }) {
 /** @param {Token} token */
 export function formatQuota({ Quota, Usage }) {
   if (Quota === undefined || Usage === undefined) return ''
-  return RESOURCES.filter(([key]) => Quota[key] > 0)
-    .map(([key, unit, format]) => `${format(Usage[key])}/${format(Quota[key])} ${unit}`)
+  return RESOURCES.filter(([key]) => Quota[key])
+    .map(([key, unit, format]) => `${format(Usage[key] ?? 0)}/${format(Quota[key] ?? 0)} ${unit}`)
     .join(', ')
 }
 
@@ -128,7 +117,7 @@ export function describeChange(given, token) {
 
 /**
  * Returns texts such as `service:read,logs`. A kind that has all of its `verbs` becomes `service:*`.
- * @param {readonly string[]} permissions @param {Record<string, string[]>} [verbs]
+ * @param {readonly string[]} permissions @param {Record<string, readonly string[]>} [verbs]
  */
 export function groupPermissions(permissions, verbs = {}) {
   return [...Map.groupBy(permissions, (each) => each.split(':')[0] ?? '')].map(([kind, own]) => {

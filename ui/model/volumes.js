@@ -14,13 +14,14 @@ const BUSY = {
 }
 
 /** @param {Volume} volume @returns {Status} */
-export function statusOfVolume({ Operation, Problems, Home, IsPerNode }) {
+export function statusOfVolume({ Operation, Problems, Home, State }) {
   if (Operation) return { tone: 'starting', word: BUSY[Operation.Kind] }
   if (Problems.some(({ StopsTasks }) => StopsTasks)) return { tone: 'failed', word: 'unavailable' }
-  if (Problems.some(({ IsWarning }) => !IsWarning)) return { tone: 'failed', word: 'problem' }
+  if (Problems.some(({ Severity }) => Severity === 'problem'))
+    return { tone: 'failed', word: 'problem' }
   if (Problems.length > 0) return { tone: 'waiting', word: 'warning' }
-  if (IsPerNode) return { tone: 'running', word: 'per node' }
-  return Home === '' ? { tone: 'stopped', word: 'new' } : { tone: 'running', word: 'ready' }
+  if (State === 'per-node') return { tone: 'running', word: 'per node' }
+  return Home === undefined ? { tone: 'stopped', word: 'new' } : { tone: 'running', word: 'ready' }
 }
 
 /**
@@ -29,8 +30,8 @@ export function statusOfVolume({ Operation, Problems, Home, IsPerNode }) {
  */
 export function describeOperation(state, { Operation }) {
   if (Operation === undefined) return ''
-  const { Kind, Phase, Node, Bytes, Total } = Operation
-  const where = `${Kind === 'backup' ? 'on' : 'to'} ${nameOfNode(state, Node)}`
+  const { Kind, Phase, To, StepBytes: Bytes, StepTotalBytes: Total } = Operation
+  const where = `${Kind === 'backup' ? 'on' : 'to'} ${nameOfNode(state, To.NodeID)}`
   if (Phase === 'stopping') return `${where}: the tasks are stopping`
   const copied = Bytes > 0 && `${formatBytes(Bytes)}${Total > 0 ? ` of ${formatBytes(Total)}` : ''}`
   const steps = [copied, Phase === 'finishing' && 'the tasks are stopped'].filter(Boolean)

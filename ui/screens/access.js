@@ -1,5 +1,5 @@
 /** The screen on which administrators manage tokens and roles. */
-import { ask } from '../data/api.js'
+import { call } from '../data/api.js'
 import { isAdmin } from '../data/caller.js'
 import { html } from '../html.js'
 import { Empty, ErrorBox, Heading, Loading } from '../widgets/basics.js'
@@ -10,7 +10,7 @@ import { RoleDialog, Roles } from './roles.js'
 import { NewTokenButton, Tokens } from './tokens.js'
 
 /** @import { Token } from '../model/tokens.js' */
-/** @typedef {{ Name: string, BuiltIn: boolean, Permissions: string[] }} Role */
+/** @typedef {import('../../rules/api/access.ts').RoleJson} Role */
 /** @typedef {{ tokens: Token[], roles: Role[], reload: () => void }} Access */
 
 const TABS = [
@@ -28,7 +28,7 @@ export function AccessScreen({ name }) {
 function TokensAndRoles({ isRoles }) {
   const { value, error, reload } = usePolled(
     (signal) =>
-      Promise.all(['tokens', 'roles'].map((kind) => ask(`GET /tsswarm/v1/${kind}`, { signal }))),
+      Promise.all([call('GET /tokens', {}, { signal }), call('GET /roles', {}, { signal })]),
     [],
   )
   const access = value && { tokens: value[0], roles: value[1], reload }

@@ -1,4 +1,6 @@
 /** Shows the audit log: who did what to which object, and the result. */
+
+import { formatRequest } from '../data/api.js'
 import { useNewestRows } from '../data/newest-rows.js'
 import { html } from '../html.js'
 import { Ago, Badge, Command } from '../widgets/basics.js'
@@ -6,7 +8,7 @@ import { LiveTable } from '../widgets/live-table.js'
 import { table } from '../widgets/table.js'
 
 /**
- * @typedef {Record<'Time' | 'User' | 'From' | 'Action' | 'Object' | 'Result', string> & { Command?: string, Reason?: string }} Entry
+ * @typedef {Omit<import('../../rules/api/access.ts').AuditEntry, 'Node' | 'Role' | 'TokenID' | 'Status'>} Entry
  * @typedef {Entry & { ID: string, timeMs: number }} Row
  */
 
@@ -16,16 +18,16 @@ const TONES = { ok: 'running', denied: 'failed', failed: 'waiting' }
 let count = 0
 
 export function AuditLog() {
-  const live = useNewestRows('', formatRequest, toRow)
+  const live = useNewestRows('', toRequest, toRow)
   return html`
     <${LiveTable} ...${live} show=${showRows} />
     <${Command} words=${['audit', '--follow']} />`
 }
 
 /** @param {Row | undefined} newest */
-function formatRequest(newest) {
+function toRequest(newest) {
   const since = newest ? ((newest.timeMs + 1) / 1_000).toFixed(3) : ''
-  return `GET /tsswarm/v1/audit?follow=1&since=${since}`
+  return formatRequest('GET /audit', { follow: true, since })
 }
 
 /**

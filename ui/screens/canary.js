@@ -1,5 +1,5 @@
 /** Shows a service's canary beside its stable version, with the buttons that end the canary. */
-import { send } from '../data/api.js'
+import { call } from '../data/api.js'
 import { may } from '../data/caller.js'
 import { usage } from '../data/usage.js'
 import { html } from '../html.js'
@@ -12,7 +12,7 @@ import { table } from '../widgets/table.js'
 import { trafficColumns } from './routes.js'
 import { RollbackDialog } from './service-actions.js'
 
-/** @import { CanaryRow } from '../../api/dashboard/overview.ts' */
+/** @import { CanaryRow } from '../../rules/api/overview.ts' */
 /** @import { Service } from '../model/cluster-state.js' */
 
 /** @param {{ service: Service, canary: CanaryRow }} props */
@@ -56,7 +56,7 @@ export function Canary({ service, canary }) {
 
 /** @param {{ service: Service, onClose: () => void }} props */
 function PromoteDialog({ service: { ID, Name }, onClose }) {
-  const run = () => send(`POST /tsswarm/v1/services/${ID}/promote`)
+  const run = () => call('POST /services/:id/promote', { id: ID })
   return html`
     <${ActionDialog} title=${`Promote the canary of ${Name}`} verb="Promote" words=${['service', 'promote', Name]} ...${{ run, onClose }}>
       <p>The new version will replace all tasks and get all requests.</p>

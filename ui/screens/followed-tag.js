@@ -8,7 +8,7 @@ import { Facts, Section } from '../widgets/details.js'
 import { ActionDialog, DialogButton } from '../widgets/dialog.js'
 import { table } from '../widgets/table.js'
 
-/** @import { TagRow } from '../../api/dashboard/overview.ts' */
+/** @import { TagRow } from '../../rules/api/overview.ts' */
 /** @import { Service } from '../model/cluster-state.js' */
 
 const ACTIONS = {

@@ -1,6 +1,6 @@
 /** The History tab of a service or a stack. It lists the revisions, and rolls back to any of them. */
 import { useRef } from 'preact/hooks'
-import { ask } from '../data/api.js'
+import { call } from '../data/api.js'
 import { may } from '../data/caller.js'
 import { html } from '../html.js'
 import { isJob } from '../model/cluster-state.js'
@@ -14,8 +14,8 @@ import { table } from '../widgets/table.js'
 import { RollbackDialog } from './service-actions.js'
 
 /** @import { Service } from '../model/cluster-state.js' */
-/** @import { Planned } from '../widgets/plan.js' */
-/** @typedef {{ Revision: number, CreatedAt?: string, Author: string, Result: string, RollbackTarget: boolean, Restorable: boolean, Files?: number, Changes: string[] }} Revision */
+/** @import { StackChanges } from '../../rules/api/stacks.ts' */
+/** @typedef {import('../../rules/api/stacks.ts').RevisionJson} Revision */
 
 /** @type {Record<string, string>} */
 const TONES = { succeeded: 'running', failed: 'failed', unfinished: 'starting' }
@@ -30,7 +30,7 @@ export function ServiceHistoryTab({ service }) {
     mayRollBack &&
     Restorable &&
     rowButton('Roll back', `to revision ${revision}`, RollbackDialog, { service, revision })
-  return html`<${History} path=${`services/${service.ID}`} updatedMs=${service.Updated} actions=${actions} />`
+  return html`<${History} kind="service" name=${service.ID} updatedMs=${service.Updated} actions=${actions} />`
 }
 
 /** @param {{ name: string, updatedMs: number, isEditable: boolean }} props */
@@ -46,16 +46,18 @@ export function StackHistoryTab({ name, updatedMs, isEditable }) {
           revision,
         }),
     ]
-  return html`<${History} path=${`stacks/${encodeURIComponent(name)}`} ...${{ updatedMs, actions }} />`
+  return html`<${History} kind="stack" name=${name} ...${{ updatedMs, actions }} />`
 }
 
-/** @param {{ path: string, updatedMs: number, actions: (row: Revision) => unknown }} props */
-function History({ path, updatedMs, actions }) {
+/** @param {{ kind: 'service' | 'stack', name: string, updatedMs: number, actions: (row: Revision) => unknown }} props */
+function History({ kind, name, updatedMs, actions }) {
   // The result of a revision changes with its tasks, which do not count as an update.
   const { value, error } = usePolled(
-    /** @returns {Promise<Revision[]>} */
-    (signal) => ask(`GET /tsswarm/v1/${path}/history`, { signal }),
-    [path, updatedMs],
+    (signal) =>
+      kind === 'stack'
+        ? call('GET /stacks/:name/history', { name }, { signal })
+        : call('GET /services/:id/history', { id: name }, { signal }),
+    [kind, name, updatedMs],
   )
   if (value === undefined)
     return error ? html`<${ErrorBox} error=${error} />` : html`<${Loading} />`
@@ -102,19 +104,15 @@ function History({ path, updatedMs, actions }) {
 
 /** @param {{ stack: string, revision: number, onClose: () => void }} props */
 function StackRollbackDialog({ stack, revision, onClose }) {
-  const path = `/tsswarm/v1/stacks/${encodeURIComponent(stack)}/rollback`
-  const planning = useRef(
-    /** @type {Promise<Planned & { Revision: number }> | undefined} */ (undefined),
-  )
+  const planning = useRef(/** @type {Promise<StackChanges> | undefined} */ (undefined))
   const plan = () => {
-    planning.current ??= ask(`POST ${path}/plan?revision=${revision}`)
+    planning.current ??= call('POST /stacks/:name/rollback/plan', { name: stack, revision })
     return planning.current
   }
   const run = async () => {
     // The manager refuses the rollback if somebody has deployed since the plan was made.
-    const query = `revision=${revision}&expected=${(await plan()).Revision}`
-    /** @type {Planned} */
-    const { Warnings = [] } = await ask(`POST ${path}?${query}`)
+    const input = { name: stack, revision, expected: (await plan()).Revision }
+    const { Warnings = [] } = await call('POST /stacks/:name/rollback', input)
     notify('running', `Rolling ${stack} back to revision ${revision}.`)
     for (const warning of Warnings) notify('waiting', warning)
   }

@@ -33,8 +33,8 @@ export function NodeScreen({ state, name }) {
   const live = tasks.filter((task) => !hasEnded(task))
   /** @param {'Cpus' | 'Memory'} kind */
   const reserved = (kind) => live.reduce((sum, task) => sum + (task[kind] ?? 0), 0)
-  const volumes = sortByName(state.volumes).filter(
-    ({ Home, Standbys }) => Home === id || Standbys.some(({ Node }) => Node === id),
+  const volumes = sortByName(state.volumes).filter(({ Home, Standbys }) =>
+    [Home, ...Standbys].some((place) => place?.NodeID === id),
   )
   const facts = [
     ['Address', html`<code>${node.Address}</code>`],

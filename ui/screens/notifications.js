@@ -1,6 +1,6 @@
 /** Lists the destinations of notifications. Administrators add, test, resume and remove them. */
 import { useState } from 'preact/hooks'
-import { ask, send } from '../data/api.js'
+import { call } from '../data/api.js'
 import { isAdmin } from '../data/caller.js'
 import { html } from '../html.js'
 import { plural } from '../model/format.js'
@@ -11,26 +11,10 @@ import { usePolled } from '../widgets/loading.js'
 import { notify } from '../widgets/notices.js'
 import { table } from '../widgets/table.js'
 
-/**
- * @typedef {object} Destination
- * @property {string} ID
- * @property {string} Name
- * @property {string} Type
- * @property {string} Server
- * @property {string[]} [To]
- * @property {string[]} Kinds
- * @property {string[]} Stacks
- * @property {boolean} FailuresOnly
- * @property {'ok' | 'failing' | 'paused'} State
- * @property {number} Queued
- * @property {string} [Error]
- * @property {string} [LastTitle]
- * @property {string} [LastSentAt]
- */
+/** @typedef {import('../../rules/api/notifications.ts').NotifyJson} Destination */
 /** @typedef {{ reload: () => void, onClose: () => void }} DialogProps */
 /** @typedef {DialogProps & { destination: Destination }} RowProps */
 
-const PATH = '/tsswarm/v1/destinations'
 const KINDS = ['problem', 'deployment', 'job', 'backup']
 const TONES = { ok: 'running', failing: 'failed', paused: 'waiting' }
 /** @type {Record<string, { label: string, example: string }>} */
@@ -44,8 +28,7 @@ const TYPES = {
 /** @param {{ tabs: unknown }} props */
 export function Notifications({ tabs }) {
   const { value, error, reload } = usePolled(
-    /** @returns {Promise<Destination[]>} */
-    (signal) => ask(`GET ${PATH}`, { signal }),
+    (signal) => call('GET /destinations', {}, { signal }),
     [],
   )
   return html`
@@ -57,7 +40,7 @@ export function Notifications({ tabs }) {
     ${value ? showDestinations(value, reload) : !error && html`<${Loading} />`}`
 }
 
-/** @param {Destination[]} rows @param {() => void} reload */
+/** @param {readonly Destination[]} rows @param {() => void} reload */
 function showDestinations(rows, reload) {
   if (rows.length === 0)
     return html`<${Empty} title="No destinations" words=${isAdmin() ? ['notify', 'add', 'NAME'] : undefined}>A destination gets a message when something is wrong, and when a deployment, a job or a backup has a result.<//>`
@@ -116,7 +99,7 @@ function AddDialog({ reload, onClose }) {
   const hasLogin = Type !== 'slack'
   const body = {
     Name,
-    Type,
+    Type: /** @type {Destination['Type']} */ (Type),
     URL: form.URL.trim(),
     User: hasLogin ? form.User : '',
     Password: hasLogin ? form.Password : '',
@@ -137,7 +120,7 @@ function AddDialog({ reload, onClose }) {
   ]
   const run = async () => {
     if (Kinds.length === 0) throw new Error('choose at least one kind of message')
-    await ask(`POST ${PATH}`, { body })
+    await call('POST /destinations', { body })
     reload()
   }
   /** @param {string} kind @param {boolean} isOn */
@@ -166,8 +149,7 @@ function split(text) {
 /** @param {RowProps} props */
 function TestDialog({ destination: { ID, Name }, reload, onClose }) {
   const run = async () => {
-    /** @type {{ Node: string, Error?: string }} */
-    const result = await ask(`POST ${PATH}/${ID}/test`)
+    const result = await call('POST /destinations/:id/test', { id: ID })
     if (result.Error) throw new Error(`the message from ${result.Node} failed: ${result.Error}`)
     notify('running', `${Name} has accepted a test message from ${result.Node}`)
     reload()
@@ -180,7 +162,7 @@ function TestDialog({ destination: { ID, Name }, reload, onClose }) {
 
 /** @param {RowProps} props */
 function ResumeDialog({ destination: { ID, Name }, reload, onClose }) {
-  const run = () => send(`POST ${PATH}/${ID}/resume`).then(reload)
+  const run = () => call('POST /destinations/:id/resume', { id: ID }).then(reload)
   return html`
     <${ActionDialog} title=${`Resume ${Name}`} verb="Resume" words=${['notify', 'resume', Name]} ...${{ run, onClose }}>
       <p>This swarm was restored from a backup. If the original still runs, both will send messages.</p>
@@ -189,7 +171,7 @@ function ResumeDialog({ destination: { ID, Name }, reload, onClose }) {
 
 /** @param {RowProps} props */
 function RemoveDialog({ destination: { ID, Name }, reload, onClose }) {
-  const run = () => send(`DELETE ${PATH}/${ID}`).then(reload)
+  const run = () => call('DELETE /destinations/:id', { id: ID }).then(reload)
   return html`
     <${ActionDialog} title=${`Remove ${Name}`} verb="Remove" isDestructive words=${['notify', 'rm', Name]} ...${{ run, onClose }}>
       <p>It gets no more messages, and those that wait for it are dropped.</p>

@@ -9,7 +9,8 @@ import { href } from '../router.js'
 import { Ago } from '../widgets/basics.js'
 import { Icon } from '../widgets/icon.js'
 
-/** @import { ProblemRow, ProblemText } from '../../api/dashboard/overview.ts' */
+/** @import { ProblemRow } from '../../rules/api/overview.ts' */
+/** @import { ProblemText } from '../../rules/api/problems.ts' */
 
 const PROBLEMS_SHOWN = 5
 /** The screens for the problems that are about no single object. @type {Record<string, string[]>} */
@@ -44,7 +45,7 @@ export function Problems() {
 /** A swarm without problems can still lose a volume with its home. */
 function Unprotected() {
   const { length } = [...(cluster.value?.volumes.values() ?? [])].filter(
-    ({ Outlook }) => Outlook.Protection === 'none',
+    ({ Outlook }) => Outlook?.Protection === 'none',
   )
   if (length === 0) return undefined
   return html`<a href=${href('volumes')}>But ${plural(length, 'volume')} ${length === 1 ? 'has' : 'have'} no standby or backup.</a>`

@@ -1,5 +1,5 @@
 /** Lists, stores and removes the swarm's logins to registries. No answer contains a password. */
-import { ask, send } from '../data/api.js'
+import { call } from '../data/api.js'
 import { caller, isAdmin, may } from '../data/caller.js'
 import { html } from '../html.js'
 import { pathOf, sortByName } from '../model/cluster-state.js'
@@ -13,28 +13,13 @@ import { notify } from '../widgets/notices.js'
 import { table } from '../widgets/table.js'
 
 /** @import { ClusterState } from '../model/cluster-state.js' */
-/**
- * @typedef {object} Login
- * @property {string} ID
- * @property {string} Registry
- * @property {string} Stack empty for a login of the whole swarm
- * @property {string} Username
- * @property {string} [PasswordSecret]
- * @property {string} [Helper]
- * @property {number} [RenewEvery] in nanoseconds
- * @property {string} ChangedAt
- * @property {string} [Error]
- * @property {string[]} Services
- */
+/** @typedef {import('../../rules/api/logins.ts').ListedLogin} Login */
 /** @typedef {{ state: ClusterState, reload: () => void, onClose: () => void }} DialogProps */
-
-const REGISTRIES = '/tsswarm/v1/registries'
 
 /** @param {{ state: ClusterState, tabs: unknown }} props */
 export function Registries({ state, tabs }) {
   const { value, error, reload } = usePolled(
-    /** @returns {Promise<Login[]>} */
-    (signal) => ask(`GET ${REGISTRIES}`, { signal }),
+    (signal) => call('GET /registries', {}, { signal }),
     [],
   )
   const mayLogIn = listOwners(state).length > 0
@@ -62,7 +47,7 @@ function mayChange(stack) {
   return may('stack:update', {}) || (may('stack:update') && caller.value?.Stacks.includes(stack))
 }
 
-/** @param {ClusterState} state @param {Login[]} logins @param {() => void} reload */
+/** @param {ClusterState} state @param {readonly Login[]} logins @param {() => void} reload */
 function showLogins(state, logins, reload) {
   if (logins.length === 0)
     return html`<${Empty} title="No logins" words=${['registry', 'login', 'REGISTRY']}>With a login, all nodes can pull the private images of a registry.<//>`
@@ -125,7 +110,7 @@ function describe({ Registry, Stack }) {
 /** @param {Pick<Login, 'Registry' | 'Stack'>} login */
 function locate({ Registry, Stack }) {
   return {
-    path: `${REGISTRIES}/${encodeURIComponent(Registry)}?${new URLSearchParams({ stack: Stack })}`,
+    input: { name: Registry, stack: Stack },
     words: [...(Stack ? ['--stack', Stack] : []), Registry || 'REGISTRY'],
   }
 }
@@ -151,11 +136,11 @@ function LoginDialog({ state, login, reload, onClose }) {
   })
   const place = { Registry: form.registry.trim(), Stack: form.stack }
   const { body, flags } = describeCredentials(form, login?.RenewEvery)
-  const { path, words } = locate(place)
+  const { input, words } = locate(place)
   /** @type {import('../widgets/dialog.js').Run} */
   const run = async (_, onProgress) => {
     onProgress(`Checking the login with ${place.Registry}…`)
-    await send(`POST ${path}`, { body })
+    await call('POST /registries/:name', { ...input, body })
     notify('running', `Stored the login to ${describe(place)}.`)
     reload()
   }
@@ -201,9 +186,9 @@ function describeCredentials({ source, user, password, secret, helper }, RenewEv
 
 /** @param {Omit<DialogProps, 'state'> & { login: Login }} props */
 function RemoveDialog({ login, reload, onClose }) {
-  const { path, words } = locate(login)
+  const { input, words } = locate(login)
   const run = async () => {
-    await send(`DELETE ${path}`)
+    await call('DELETE /registries/:name', input)
     notify('running', `Removed the login to ${describe(login)}.`)
     reload()
   }

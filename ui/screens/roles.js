@@ -1,6 +1,6 @@
 /** Lists the roles, and creates, changes and removes the custom ones. */
 import { useState } from 'preact/hooks'
-import { send } from '../data/api.js'
+import { call } from '../data/api.js'
 import { caller } from '../data/caller.js'
 import { html } from '../html.js'
 import { groupPermissions } from '../model/tokens.js'
@@ -10,8 +10,6 @@ import { notify } from '../widgets/notices.js'
 import { table } from '../widgets/table.js'
 
 /** @import { Access, Role } from './access.js' */
-
-const ROLES = '/tsswarm/v1/roles'
 
 /** @param {Access} access */
 export function Roles({ roles, tokens, reload }) {
@@ -68,8 +66,8 @@ export function RoleDialog({ role, reload, onClose }) {
   const Permissions = all.filter((each) => chosen.includes(each))
   const Name = name.trim()
   const run = async () => {
-    if (role) await send(`POST ${ROLES}/${encodeURIComponent(Name)}`, { body: { Permissions } })
-    else await send(`POST ${ROLES}`, { body: { Name, Permissions } })
+    if (role) await call('POST /roles/:name', { name: Name, body: { Permissions } })
+    else await call('POST /roles', { body: { Name, Permissions } })
     notify('running', `${role ? 'Changed' : 'Created'} ${Name}.`)
     reload()
   }
@@ -100,7 +98,7 @@ export function RoleDialog({ role, reload, onClose }) {
 /** @param {{ role: Role, reload: () => void, onClose: () => void }} props */
 function RemoveDialog({ role: { Name }, reload, onClose }) {
   const run = async () => {
-    await send(`DELETE ${ROLES}/${encodeURIComponent(Name)}`)
+    await call('DELETE /roles/:name', { name: Name })
     notify('running', `Removed ${Name}.`)
     reload()
   }

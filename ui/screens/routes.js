@@ -37,7 +37,7 @@ export function RoutesScreen({ state }) {
 
 /** Shows nothing if the service has no routes. @param {{ state: ClusterState, service: Service }} props */
 export function RouteSection({ state, service }) {
-  const routes = sortByName(state.routes).filter(({ Service }) => Service === service.ID)
+  const routes = sortByName(state.routes).filter(({ ServiceID }) => ServiceID === service.ID)
   if (routes.length === 0) return undefined
   return html`<${Section} title="Routes">${routeTable(state, routes, 'service')}<//>`
 }
@@ -49,9 +49,9 @@ function routeTable({ services }, rows, on) {
   const serviceColumn = {
     title: 'Service',
     width: 13,
-    value: ({ Service }) => services.get(Service)?.Name ?? '',
-    show: ({ Service }) => {
-      const service = services.get(Service)
+    value: ({ Service }) => Service,
+    show: ({ ServiceID }) => {
+      const service = services.get(ServiceID)
       return service && serviceLink(service)
     },
   }
@@ -65,7 +65,7 @@ function routeTable({ services }, rows, on) {
       {
         title: 'Healthy tasks',
         width: 11,
-        value: ({ Healthy }) => Healthy,
+        value: ({ HealthyTasks }) => HealthyTasks,
         show: (route) => html`<${Badge} ...${statusOfRoute(route)} />`,
       },
       {
@@ -73,8 +73,8 @@ function routeTable({ services }, rows, on) {
         value: ({ Certificate }) => Certificate?.State ?? 'none',
         show: showCertificate,
       },
-      ...trafficColumns((/** @type {Route} */ { Service, Name }) =>
-        traffic.get(`${Service} ${Name}`),
+      ...trafficColumns((/** @type {Route} */ { ServiceID, Name }) =>
+        traffic.get(`${ServiceID} ${Name}`),
       ),
     ],
   })
@@ -109,9 +109,9 @@ export function trafficColumns(find) {
 
 /** @param {Route} route */
 function showRoute(route) {
-  const { Name, Redirect, Err } = route
+  const { Name, Redirect, Problem } = route
   const address = findAddress(route)
-  const note = Err || (Redirect && `→ ${Redirect}`)
+  const note = Problem || (Redirect && `→ ${Redirect}`)
   return html`
     ${address ? html`<a href=${address} target="_blank" rel="noreferrer">${Name}</a>` : Name}
     ${note && html`<p class="muted">${note}</p>`}`
@@ -120,7 +120,7 @@ function showRoute(route) {
 /** @param {Route} route */
 function showCertificate({ Certificate }) {
   if (Certificate === undefined) return html`<span class="muted">none</span>`
-  const note = Certificate.Err || Certificate.Issuer
+  const note = Certificate.Problem || Certificate.Issuer
   return html`
     <${Badge} ...${statusOfCertificate(Certificate, nowMs.value)} />
     ${note && html`<p class="muted">${note}</p>`}`

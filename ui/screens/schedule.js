@@ -1,5 +1,5 @@
 /** Shows the schedule of a job and its runs, with the buttons that run and pause it. */
-import { ask, send } from '../data/api.js'
+import { call } from '../data/api.js'
 import { may } from '../data/caller.js'
 import { html } from '../html.js'
 import { pathOf } from '../model/cluster-state.js'
@@ -11,10 +11,10 @@ import { ActionDialog, DialogButton } from '../widgets/dialog.js'
 import { useLoaded } from '../widgets/loading.js'
 import { table } from '../widgets/table.js'
 
-/** @import { ScheduleRow } from '../../api/dashboard/overview.ts' */
+/** @import { ScheduleRow } from '../../rules/api/overview.ts' */
 /** @import { Service } from '../model/cluster-state.js' */
 /** @import { Tone } from '../model/status.js' */
-/** @typedef {{ Run?: number, Result: string, Reason?: string, ScheduledAt?: string, LastScheduledAt?: string, Author?: string, StartedAt?: string, EndedAt?: string, Tasks: string[] }} Run */
+/** @typedef {import('../../rules/api/services.ts').RunJson} Run */
 /** @typedef {{ service: Service, onClose: () => void }} DialogProps */
 
 /** @type {Record<string, Tone>} */
@@ -24,8 +24,7 @@ const TONES = { running: 'starting', succeeded: 'running', failed: 'failed', 'ti
 export function Schedule({ service, schedule }) {
   const { Cron, Timezone, Overlap, DeadlineMs, TimeoutMs, NextRun, IsPaused } = schedule
   const { value: runs = [], error } = useLoaded(
-    /** @returns {Promise<Run[]>} */
-    (signal) => ask(`GET /tsswarm/v1/services/${service.ID}/runs`, { signal }),
+    (signal) => call('GET /services/:id/runs', { id: service.ID }, { signal }),
     [service.Updated, service.Active],
   )
   const buttons =
@@ -48,7 +47,7 @@ export function Schedule({ service, schedule }) {
     <//>`
 }
 
-/** @param {Service} service @param {Run[]} runs */
+/** @param {Service} service @param {readonly Run[]} runs */
 function showRuns(service, runs) {
   /** @param {Run} run */
   const logs = ({ Run, Tasks }) =>
@@ -99,7 +98,7 @@ function formatTime(time) {
 
 /** @param {DialogProps} props */
 function RunDialog({ service: { ID, Name }, onClose }) {
-  const run = () => send(`POST /tsswarm/v1/services/${ID}/runs`)
+  const run = () => call('POST /services/:id/runs', { id: ID })
   return html`
     <${ActionDialog} title=${`Run ${Name} now`} verb="Run" words=${['service', 'run', Name]} ...${{ run, onClose }}>
       <p>The schedule stays as it is.</p>
@@ -108,8 +107,9 @@ function RunDialog({ service: { ID, Name }, onClose }) {
 
 /** @param {DialogProps} props */
 function PauseDialog({ service: { ID, Name, Schedule }, onClose }) {
-  const [verb, action] = Schedule?.IsPaused ? ['Resume', 'resume'] : ['Pause', 'pause']
-  const run = () => send(`POST /tsswarm/v1/services/${ID}/${action}`)
+  const verb = Schedule?.IsPaused ? 'Resume' : 'Pause'
+  const action = Schedule?.IsPaused ? 'resume' : 'pause'
+  const run = () => call(`POST /services/:id/${action}`, { id: ID })
   return html`
     <${ActionDialog} title=${`${verb} the schedule of ${Name}`} words=${['service', action, Name]} ...${{ verb, run, onClose }}>
       <p>${Schedule?.IsPaused ? 'The job will run at its next time. The times during the pause are left out.' : 'No run will begin until you resume the schedule. A run that has begun goes on.'}</p>

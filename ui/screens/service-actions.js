@@ -3,7 +3,7 @@
  * applied.
  */
 import { useState } from 'preact/hooks'
-import { ask, send } from '../data/api.js'
+import { call, send } from '../data/api.js'
 import { may } from '../data/caller.js'
 import { pinImage, readService, rollBackService, writeService } from '../data/services.js'
 import { html } from '../html.js'
@@ -131,7 +131,7 @@ export function RollbackDialog({ service: { ID, Name }, revision = 0, onClose })
   /** @param {AbortSignal} signal */
   const plan = async (signal) => {
     await reading
-    return ask(`POST /tsswarm/v1/services/${ID}/rollback/plan?revision=${revision}`, { signal })
+    return call('POST /services/:id/rollback/plan', { id: ID, revision }, { signal })
   }
   const run = async () => {
     for (const warning of await rollBackService(await reading, revision)) notify('waiting', warning)
@@ -147,8 +147,9 @@ export function RollbackDialog({ service: { ID, Name }, revision = 0, onClose })
 /** @param {DialogProps} props */
 function PauseDialog({ service: { ID, Name, Rollout }, onClose }) {
   const isPaused = Rollout?.State.endsWith('paused')
-  const [verb, action] = isPaused ? ['Resume', 'resume'] : ['Pause', 'pause']
-  const run = () => send(`POST /tsswarm/v1/services/${ID}/${action}`)
+  const verb = isPaused ? 'Resume' : 'Pause'
+  const action = isPaused ? 'resume' : 'pause'
+  const run = () => call(`POST /services/:id/${action}`, { id: ID })
   return html`
     <${ActionDialog} title=${`${verb} the rollout of ${Name}`} words=${['service', action, Name]} ...${{ verb, run, onClose }}>
       <p>${isPaused ? 'The remaining old tasks will be replaced.' : 'No further task will be replaced until you resume, roll back or update the service.'}</p>

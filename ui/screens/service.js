@@ -89,7 +89,7 @@ function Overview({ state, service, tasks }) {
       <${TaskTable} state=${state} tasks=${hasHistory ? tasks : tasks.filter(isPresent)} on="service" />
     <//>
     <${Autoscaling} service=${service} />
-    <${VolumeSection} state=${state} volumes=${sortByName(state.volumes).filter(({ Users }) => Users.includes(service.ID))} />
+    <${VolumeSection} state=${state} volumes=${sortByName(state.volumes).filter(({ Users }) => Users.some(({ ServiceID }) => ServiceID === service.ID))} />
     <${LoadCharts} kind="service" id=${service.ID} />`
 }
 

@@ -1,6 +1,6 @@
 /** The screen for a browser that has no session. It signs in with a token, or names the command. */
 import { useState } from 'preact/hooks'
-import { ask, messageOf } from '../data/api.js'
+import { call, messageOf } from '../data/api.js'
 import { html } from '../html.js'
 import { redeem } from '../session.js'
 import { Command, ErrorBox } from '../widgets/basics.js'
@@ -31,10 +31,7 @@ function TokenForm() {
     setProgress({ isBusy: true, error: '' })
     try {
       // The token gets a link for itself, as with `tsswarm ui`. The browser keeps only the session.
-      /** @type {{ Code: string }} */
-      const { Code } = await ask(`POST /tsswarm/v1/ui/links${isReadOnly ? '?role=view' : ''}`, {
-        token,
-      })
+      const { Code } = await call('POST /ui/links', isReadOnly ? { role: 'view' } : {}, { token })
       if (!(await redeem(Code)))
         throw new Error('The sign-in reached two managers. Let your proxy forward to only one.')
       // Nothing of an earlier user's data may stay in the page.

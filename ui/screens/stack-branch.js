@@ -1,7 +1,7 @@
 /** Shows the Git branch that a stack follows, its last commits, and the buttons that steer it. */
 import { useEffect, useState } from 'preact/hooks'
 import { isActive } from '../data/activity.js'
-import { ask, send } from '../data/api.js'
+import { call, send } from '../data/api.js'
 import { may } from '../data/caller.js'
 import { html } from '../html.js'
 import { STACK_LABEL } from '../model/cluster-state.js'
@@ -11,17 +11,7 @@ import { ActionDialog, DialogButton } from '../widgets/dialog.js'
 import { useLoaded } from '../widgets/loading.js'
 import { table } from '../widgets/table.js'
 
-/**
- * @typedef {{ Commit: string, Subject: string, State: string, StartedAt: string, Error: string, Log: string }} Commit
- * @typedef {object} Branch
- * @property {{ Repository: string, Branch: string }} Settings
- * @property {string} State
- * @property {string} Message
- * @property {string} Owner
- * @property {string} Head
- * @property {string[]} Failed
- * @property {Commit[]} Commits
- */
+/** @typedef {import('../../rules/api/following.ts').BranchJson} Branch */
 
 const REFRESH_MS = 2_000
 const COMMITS_SHOWN = 5
@@ -54,8 +44,7 @@ const ACTIONS = {
 export function StackBranch({ stack }) {
   const [round, setRound] = useState(0)
   const { value } = useLoaded(
-    /** @returns {Promise<Branch[]>} */
-    (signal) => ask(`GET /tsswarm/v1/branches?stack=${encodeURIComponent(stack)}`, { signal }),
+    (signal) => call('GET /branches', { stack }, { signal }),
     [stack, round],
   )
   const [branch] = value ?? []
@@ -98,7 +87,7 @@ function badge(word) {
   return html`<${Badge} tone=${TONES[word] ?? 'failed'} word=${word.replace('-', ' ')} />`
 }
 
-/** @param {Commit[]} commits */
+/** @param {Branch['Commits']} commits */
 function commitTable(commits) {
   return table({
     label: 'Commits',

@@ -3,7 +3,7 @@
  * can be deployed.
  */
 import { useRef, useState } from 'preact/hooks'
-import { ask, messageOf } from '../data/api.js'
+import { call, messageOf } from '../data/api.js'
 import { html } from '../html.js'
 import { hideVariables } from '../model/settings.js'
 import { href } from '../router.js'
@@ -12,8 +12,7 @@ import { Checkbox } from '../widgets/fields.js'
 import { notify } from '../widgets/notices.js'
 import { Plan } from '../widgets/plan.js'
 
-/** @import { Planned } from '../widgets/plan.js' */
-/** @typedef {Planned & { Revision: number, ChangedSince?: string[], Notices: string[] }} Reply */
+/** @typedef {import('../../rules/api/operations.ts').Reply<'POST /stacks/:name/file/plan'>} Reply */
 /** @typedef {{ input?: string, plan?: Reply, error?: string, busy?: string }} Progress */
 
 /** @param {{ name: string, file: string, revision: number, isEditable: boolean, isGenerated?: boolean, children: unknown }} props */
@@ -34,10 +33,7 @@ export function StackEditor({ name, file, revision, isEditable, isGenerated, chi
     if (progress.busy) return
     setProgress({ ...progress, busy: step })
     try {
-      /** @type {Reply} */
-      const reply = await ask(`POST /tsswarm/v1/stacks/${encodeURIComponent(name)}/file/${step}`, {
-        body,
-      })
+      const reply = await call(`POST /stacks/:name/file/${step}`, { name, body })
       setProgress({ input, plan: reply })
       if (step === 'plan') return
       notify('running', `Deployed revision ${reply.Revision} of ${name}.`)

@@ -3,7 +3,7 @@
  * generates from the running stack. Only a user who may deploy the stack gets the original ones.
  */
 import { useState } from 'preact/hooks'
-import { ApiError, ask } from '../data/api.js'
+import { ApiError, call } from '../data/api.js'
 import { html } from '../html.js'
 import { href, readQuery } from '../router.js'
 import { Command, ErrorBox, Loading } from '../widgets/basics.js'
@@ -11,7 +11,7 @@ import { QuerySelect } from '../widgets/fields.js'
 import { useLoaded } from '../widgets/loading.js'
 import { StackEditor } from './stack-editor.js'
 
-/** @typedef {{ Revision: number, Files: { Name: string, Text: string }[], Obstacle: string }} Original */
+/** @typedef {import('../../rules/api/operations.ts').Reply<'GET /stacks/:name/original'>} Original */
 
 const GENERATED = 'generated'
 
@@ -47,10 +47,8 @@ export function FileTab({ name, isEditable }) {
  * @returns {Promise<Original | undefined>}
  */
 function readOriginal(name, revision, signal) {
-  const query = new URLSearchParams(revision ? { revision } : {})
-  return ask(`GET /tsswarm/v1/stacks/${encodeURIComponent(name)}/original?${query}`, {
-    signal,
-  }).catch((error) => {
+  const input = { name, revision: revision ? Number(revision) : undefined }
+  return call('GET /stacks/:name/original', input, { signal }).catch((error) => {
     // A stack that Docker's client deployed has no revisions.
     if (revision === '' && error instanceof ApiError && error.status === 404) return undefined
     throw error
@@ -78,8 +76,7 @@ function OriginalFile({ name, text, original: { Revision, Obstacle } }) {
 /** @param {{ name: string, isEditable: boolean }} props */
 function GeneratedFile({ name, isEditable }) {
   const { value, error } = useLoaded(
-    /** @returns {Promise<{ File: string, Revision: number, Notices: string[] }>} */
-    (signal) => ask(`GET /tsswarm/v1/stacks/${encodeURIComponent(name)}/file`, { signal }),
+    (signal) => call('GET /stacks/:name/file', { name }, { signal }),
     [name],
   )
   if (value === undefined)

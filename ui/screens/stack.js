@@ -1,6 +1,6 @@
 /** The detail screen for a stack: its services, its Compose file and its history. */
 
-import { send } from '../data/api.js'
+import { call } from '../data/api.js'
 import { may } from '../data/caller.js'
 import { html } from '../html.js'
 import { STACK_LABEL } from '../model/cluster-state.js'
@@ -47,7 +47,7 @@ function RemoveDialog({ stack, count, onClose }) {
     // Show errors as a notice too, because the dialog may already be closed. The dialog closes as
     // soon as the stack disappears from the screen, but removing the stack's networks can fail
     // after that.
-    await send(`DELETE /tsswarm/v1/stacks/${encodeURIComponent(stack)}`).catch((error) => {
+    await call('DELETE /stacks/:name', { name: stack }).catch((error) => {
       notify('failed', `Cannot remove ${stack}: ${error.message}`)
       throw error
     })

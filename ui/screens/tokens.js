@@ -3,7 +3,7 @@
  * confirms a new or changed token with an administrator's token.
  */
 import { useState } from 'preact/hooks'
-import { ask, send } from '../data/api.js'
+import { call } from '../data/api.js'
 import { caller } from '../data/caller.js'
 import { nowMs } from '../data/cluster.js'
 import { html } from '../html.js'
@@ -17,9 +17,8 @@ import { table } from '../widgets/table.js'
 
 /** @import { Token } from '../model/tokens.js' */
 /** @import { Access } from './access.js' */
-/** @typedef {{ Name: string, Token: string, Address: string }} Created */
+/** @typedef {import('../../rules/api/operations.ts').Reply<'POST /tokens'> & { Name: string }} Created */
 
-const TOKENS = '/tsswarm/v1/tokens'
 const LIFETIMES = [
   ['1', 'in 1 day'],
   ['30', 'in 30 days'],
@@ -99,11 +98,14 @@ function TokenDialog({ tokens, roles, reload, onCreated, onClose, ...props }) {
   const run = async () => {
     if (token && flags.length === 0) return
     if (token) {
-      await send(`POST ${TOKENS}/${token.ID}`, { body, token: form.proof })
+      await call('POST /tokens/:name', { name: token.ID, body }, { token: form.proof })
       notify('running', `Changed ${Name}.`)
     } else {
-      /** @type {Omit<Created, 'Name'>} */
-      const created = await ask(`POST ${TOKENS}`, { body: { ...body, Name }, token: form.proof })
+      const created = await call(
+        'POST /tokens',
+        { body: { ...body, Name, Role: form.role } },
+        { token: form.proof },
+      )
       onCreated?.({ ...created, Name })
     }
     reload()
@@ -138,7 +140,7 @@ function TokenDialog({ tokens, roles, reload, onCreated, onClose, ...props }) {
 /** @param {Access & { token: Token, onClose: () => void }} props */
 function RemoveDialog({ token: { ID, Name }, reload, onClose }) {
   const run = async () => {
-    await send(`DELETE ${TOKENS}/${ID}`)
+    await call('DELETE /tokens/:name', { name: ID })
     notify('running', `Removed ${Name}.`)
     reload()
   }

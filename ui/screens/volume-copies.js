@@ -1,21 +1,14 @@
 /** Lists the kept copies of a volume, with the buttons that adopt or discard one. */
 import { may } from '../data/caller.js'
 import { html } from '../html.js'
-import { nameOfNode } from '../model/cluster-state.js'
 import { Ago } from '../widgets/basics.js'
 import { nodeLink, Section } from '../widgets/details.js'
 import { ActionDialog, rowButton } from '../widgets/dialog.js'
 import { table } from '../widgets/table.js'
-import { change, isReady } from './volume-actions.js'
+import { change } from './volume-actions.js'
 
 /** @import { ClusterState, Volume } from '../model/cluster-state.js' */
 /** @typedef {{ state: ClusterState, volume: Volume, copy: Volume['Copies'][number] }} Props */
-
-const KEEPING = {
-  kept: 'until you discard it',
-  expiring: 'until it expires',
-  discarded: 'being deleted',
-}
 
 /** Shows nothing if there are no copies. @param {{ state: ClusterState, volume: Volume }} props */
 export function VolumeCopies({ state, volume }) {
@@ -23,13 +16,22 @@ export function VolumeCopies({ state, volume }) {
   return html`<${Section} title="Kept copies">
     ${table({
       label: 'Kept copies',
-      rows: volume.Copies.map((copy) => ({ ...copy, ID: `${copy.Node}/${copy.Epoch}` })),
+      rows: volume.Copies.map((copy) => ({ ...copy, ID: `${copy.NodeID}/${copy.Epoch}` })),
       columns: [
         { title: 'Copy', width: 12, show: ({ Epoch }) => Epoch },
-        { title: 'Node', width: 12, show: ({ Node }) => nodeLink(state, Node) },
+        { title: 'Node', width: 12, show: ({ NodeID }) => nodeLink(state, NodeID) },
         { title: 'Origin', show: ({ Origin }) => Origin },
-        { title: 'Since', width: 12, show: ({ Since }) => html`<${Ago} ms=${Since} />` },
-        { title: 'Kept', width: 18, show: ({ State }) => KEEPING[State] },
+        {
+          title: 'Since',
+          width: 12,
+          show: ({ Since }) => html`<${Ago} ms=${Date.parse(Since)} />`,
+        },
+        {
+          title: 'Kept',
+          width: 18,
+          show: ({ IsDiscarded, Until }) =>
+            IsDiscarded ? 'being deleted' : `until ${Until ? 'it expires' : 'you discard it'}`,
+        },
         { title: '', width: 16, show: (copy) => listButtons({ state, volume, copy }) },
       ],
     })}
@@ -38,25 +40,26 @@ export function VolumeCopies({ state, volume }) {
 
 /** @param {Props} props */
 function listButtons(props) {
-  const { state, volume, copy } = props
-  if (copy.State === 'discarded') return []
+  const { volume, copy } = props
+  if (copy.IsDiscarded) return []
   const name = `copy ${copy.Epoch}`
-  const canAdopt = copy.IsComplete && !volume.Operation && isReady(state, copy.Node)
+  const canAdopt = copy.IsComplete && !volume.Operation && copy.NodeState === 'ready'
   return [
     canAdopt && may('data:update', volume.Labels) && rowButton('Adopt', name, AdoptDialog, props),
     may('data:delete', volume.Labels) && rowButton('Discard', name, DiscardDialog, props),
   ]
 }
 
-/** Returns what both dialogs share. @param {string} verb @param {Props} props */
-function describeAction(verb, { state, volume, copy: { Node, Epoch } }) {
-  const action = verb.toLowerCase()
+/** Returns what both dialogs share. @param {'Adopt' | 'Discard'} verb @param {Props} props */
+function describeAction(verb, { volume, copy: { NodeID, Node, Epoch } }) {
+  const action = verb === 'Adopt' ? 'adopt' : 'discard'
   return {
     verb,
     title: `${verb} copy ${Epoch} of ${volume.Name}`,
-    words: ['volume', action, volume.Name, nameOfNode(state, Node), '--copy', String(Epoch)],
+    words: ['volume', action, volume.Name, Node, '--copy', String(Epoch)],
     isDestructive: true,
-    run: () => change(volume, action, { Node, Epoch }),
+    run: () =>
+      change(`POST /volumes/:name/${action}`, { name: volume.Name, body: { Node: NodeID, Epoch } }),
   }
 }
 
@@ -64,7 +67,7 @@ function describeAction(verb, { state, volume, copy: { Node, Epoch } }) {
 function AdoptDialog(props) {
   return html`
     <${ActionDialog} ...${describeAction('Adopt', props)} onClose=${props.onClose}>
-      <p>The tasks restart on ${nameOfNode(props.state, props.copy.Node)} with this copy. The present data is kept aside.</p>
+      <p>The tasks restart on ${props.copy.Node} with this copy. The present data is kept aside.</p>
     <//>`
 }
 

@@ -1,6 +1,6 @@
 /** The table of volumes that have a home, on the screens of volumes, services and nodes. */
 import { html } from '../html.js'
-import { nameOfNode, pathOf } from '../model/cluster-state.js'
+import { pathOf } from '../model/cluster-state.js'
 import { formatBytes } from '../model/format.js'
 import { describeOperation, statusOfVolume } from '../model/volumes.js'
 import { href } from '../router.js'
@@ -41,19 +41,24 @@ export function VolumeTable({ state, volumes, hasFilter = false }) {
       {
         title: 'Home',
         width: 9,
-        value: ({ Home }) => nameOfNode(state, Home),
-        show: ({ Home }) => nodeLink(state, Home),
+        value: ({ Home }) => Home?.Node ?? '',
+        show: ({ Home }) => nodeLink(state, Home?.NodeID ?? ''),
       },
-      { title: 'Size', width: 11, value: ({ Used }) => Used ?? 0, show: formatSize },
+      { title: 'Size', width: 11, value: ({ Usage }) => Usage?.UsedBytes ?? 0, show: formatSize },
       {
         title: 'Used by',
         width: 12,
-        value: ({ Users }) => Users.map((id) => state.services.get(id)?.Name).join(' '),
+        value: ({ Users }) => Users.map(({ Service }) => Service).join(' '),
         show: (volume) => userLinks(state, volume),
       },
       { title: 'Standbys', width: 12, show: (volume) => showStandbys(state, volume) },
-      { title: 'Last backup', width: 11, value: ({ BackedUp }) => BackedUp, show: showBackup },
-      { title: 'At risk', width: 10, value: ({ Outlook }) => Outlook.AtRisk },
+      {
+        title: 'Last backup',
+        width: 11,
+        value: ({ Backups }) => Backups.LastAt ?? '',
+        show: showBackup,
+      },
+      { title: 'At risk', width: 10, value: ({ Outlook }) => Outlook?.AtRisk ?? '' },
     ],
   })
 }
@@ -61,21 +66,22 @@ export function VolumeTable({ state, volumes, hasFilter = false }) {
 /** @param {{ state: ClusterState, volume: Volume }} props */
 export function Progress({ state, volume }) {
   if (volume.Operation === undefined) return undefined
-  const { Bytes, Total } = volume.Operation
+  const { StepBytes: Bytes, StepTotalBytes: Total } = volume.Operation
   return html`
     <p class="muted">${describeOperation(state, volume)}</p>
     ${Total > 0 && html`<span class="bar"><i class="starting" style=${{ width: `${Math.min(100, (100 * Bytes) / Total)}%` }} /></span>`}`
 }
 
 /** @param {Volume} volume */
-export function formatSize({ Used, Capacity }) {
-  if (Used === undefined) return ''
+export function formatSize({ Usage }) {
+  if (Usage === undefined) return ''
+  const { UsedBytes: Used, CapacityBytes: Capacity } = Usage
   return Capacity > 0 ? `${formatBytes(Used)} of ${formatBytes(Capacity)}` : formatBytes(Used)
 }
 
 /** @param {ClusterState} state @param {Volume} volume */
 export function userLinks({ services }, { Users }) {
-  return Users.flatMap((id) => services.get(id) ?? []).map(
+  return Users.flatMap(({ ServiceID }) => services.get(ServiceID) ?? []).map(
     (service) => html`<a class="tag" href=${href(...pathOf(service))}>${service.Name}</a>`,
   )
 }
@@ -83,12 +89,12 @@ export function userLinks({ services }, { Users }) {
 /** @param {ClusterState} state @param {Volume} volume */
 export function showStandbys(state, { Standbys }) {
   return Standbys.map(
-    ({ Node, Taken }) =>
-      html`<p>${nodeLink(state, Node)}, ${Taken === 0 ? 'no copy yet' : html`<${Ago} ms=${Taken} />`}</p>`,
+    ({ NodeID, TakenAt }) =>
+      html`<p>${nodeLink(state, NodeID)}, ${TakenAt === undefined ? 'no copy yet' : html`<${Ago} ms=${Date.parse(TakenAt)} />`}</p>`,
   )
 }
 
 /** @param {Volume} volume */
-export function showBackup({ BackedUp, HasBackupSettings }) {
-  return BackedUp > 0 ? html`<${Ago} ms=${BackedUp} />` : HasBackupSettings && 'none yet'
+export function showBackup({ Backups: { LastAt }, Settings }) {
+  return LastAt ? html`<${Ago} ms=${Date.parse(LastAt)} />` : Settings.Backup && 'none yet'
 }

@@ -38,36 +38,35 @@ export function VolumeScreen({ state, name }) {
   const volume = [...state.volumes.values()].find(({ Name }) => Name === name)
   if (volume === undefined)
     return html`<${Empty} title=${`Volume ${name} has no home`}>It was removed, each node keeps its own copy, or you may not see it.<//>`
+  const { CheckedAt, LastAt } = volume.Backups
   const facts = [
-    ['Home', nodeLink(state, volume.Home)],
+    ['Home', nodeLink(state, volume.Home?.NodeID ?? '')],
     ['Size', formatSize(volume)],
     ['Used by', userLinks(state, volume)],
     ['Standbys', showStandbys(state, volume)],
     ['Last backup', showBackup(volume)],
     [
       'Trial restore',
-      volume.Checked > 0
-        ? html`<${Ago} ms=${volume.Checked} />`
-        : volume.BackedUp > 0 && 'none yet',
+      CheckedAt ? html`<${Ago} ms=${Date.parse(CheckedAt)} />` : LastAt && 'none yet',
     ],
   ]
   const outlook = [
-    ['If the home dies now', volume.Outlook.IfHomeDies],
-    ['Going back', volume.Outlook.GoingBack],
+    ['If the home dies now', volume.Outlook?.IfHomeDies],
+    ['Going back', volume.Outlook?.GoingBack],
   ]
   return html`
     <${Heading} title=${name} above=${html`<a href="#/volumes">Volumes</a>`} status=${statusOfVolume(volume)}>
       <${VolumeActions} state=${state} volume=${volume} />
     <//>
     ${volume.Problems.map(
-      ({ IsWarning, Message, Advice }) =>
-        html`<p class="box ${IsWarning ? 'waiting' : 'failed'}"><strong>${Message}</strong>${Advice && `\n${Advice}`}</p>`,
+      ({ Severity, Message, Advice }) =>
+        html`<p class="box ${Severity === 'warning' ? 'waiting' : 'failed'}"><strong>${Message}</strong>${Advice && `\n${Advice}`}</p>`,
     )}
     ${volume.Operation && html`<section class="card rollout" aria-label="Operation" role="status"><${Progress} state=${state} volume=${volume} /></section>`}
     <${Facts} facts=${facts} />
     <${Section} title="Outlook"><${Facts} facts=${outlook} /><//>
     <${VolumeCopies} state=${state} volume=${volume} />
-    ${volume.Settings.length > 0 && html`<${Section} title="Settings"><${Facts} facts=${volume.Settings} /><//>`}
+    ${volume.SettingTexts.length > 0 && html`<${Section} title="Settings"><${Facts} facts=${volume.SettingTexts} /><//>`}
     <${Section} title="Recent operations">
       ${table({
         label: 'Recent operations',
@@ -77,13 +76,23 @@ export function VolumeScreen({ state, name }) {
           {
             title: 'Result',
             width: 12,
-            show: ({ Err }) =>
+            show: ({ Error: Err }) =>
               html`<${Badge} tone=${Err ? 'failed' : 'running'} word=${Err ? 'failed' : 'done'} />`,
           },
-          { title: 'Node', width: 12, show: ({ Node }) => Node },
+          { title: 'Node', width: 12, show: ({ To }) => To.Node },
           { title: 'Cause', width: 12, show: ({ Cause }) => Cause },
-          { title: 'Ended', width: 12, show: ({ Ended }) => html`<${Ago} ms=${Ended} />` },
-          { title: 'Details', show: ({ Err, Loss }) => Err || (Loss && `lost ${Loss}`) },
+          {
+            title: 'Ended',
+            width: 12,
+            show: ({ EndedAt }) => html`<${Ago} ms=${Date.parse(EndedAt)} />`,
+          },
+          {
+            title: 'Details',
+            show: ({ Error: Err, Kind, LossText }) =>
+              Err ||
+              (Kind === 'promote' &&
+                `lost ${LossText ? `at most ${LossText}` : 'an unknown amount'} of writes`),
+          },
         ],
       })}
     <//>`

@@ -1,6 +1,6 @@
 /** CPU and memory usage charts for a node or a service. uPlot is loaded on demand. */
 import { useEffect, useRef } from 'preact/hooks'
-import { ask } from '../data/api.js'
+import { call } from '../data/api.js'
 import { usage } from '../data/usage.js'
 import { html } from '../html.js'
 import { formatBytes, formatCores } from '../model/format.js'
@@ -11,7 +11,7 @@ import { useLoaded } from './loading.js'
 import { loadStyleSheet } from './style-sheet.js'
 
 /** @import UPlot from 'uplot' */
-/** @typedef {{ Times: number[], Cpu: (number | null)[], Memory: (number | null)[] }} History */
+/** @typedef {import('../../rules/api/operations.ts').Reply<'GET /usage/history'>} History */
 
 const RANGES = [
   ['900', '15 minutes'],
@@ -30,11 +30,7 @@ export function LoadCharts({ kind, id }) {
     return module
   }, [])
   const { value: history, error } = useLoaded(
-    /** @returns {Promise<History>} */
-    (signal) =>
-      ask(`GET /tsswarm/v1/usage/history?${new URLSearchParams({ [kind]: id, seconds })}`, {
-        signal,
-      }),
+    (signal) => call('GET /usage/history', { [kind]: id, seconds: Number(seconds) }, { signal }),
     [id, seconds, usage.value],
   )
   const now = usage.value[kind === 'node' ? 'Nodes' : 'Services'][id]

@@ -1,23 +1,14 @@
 /** Shows what a stack deployment or a service update would change. */
-import { ask } from '../data/api.js'
+import { call } from '../data/api.js'
 import { html } from '../html.js'
 import { plural } from '../model/format.js'
 import { formatSetting } from '../model/settings.js'
 import { Badge, ErrorBox, Loading } from './basics.js'
 import { useLoaded } from './loading.js'
 
-/**
- * @typedef {object} Change
- * @property {string} Kind
- * @property {string} Name
- * @property {'none' | 'create' | 'update' | 'remove'} Action
- * @property {{ Path: string, Before?: unknown, After?: unknown }[]} [Fields]
- * @property {number} [Restarts]
- * @property {{ Node: string, Tasks: number }[]} [Placement]
- * @property {{ Reason: string, Tasks: number }[]} [Waiting]
- */
+/** @typedef {import('../../rules/api/stacks.ts').ChangeJson} Change */
 
-/** @typedef {{ Changes: readonly Change[], Warnings?: string[], Notes?: string[] }} Planned */
+/** @typedef {import('../../rules/api/stacks.ts').PlanJson} Planned */
 
 const TONES = { create: 'running', update: 'starting', remove: 'failed', none: 'stopped' }
 const NODES_SHOWN = 12
@@ -27,7 +18,7 @@ const TYPING_MS = 250
 /**
  * Previews what a change to a service would do. `words` holds the arguments of the equivalent
  * `tsswarm` command. The preview is requested again whenever they change.
- * @param {{ words: string[], request: () => Promise<{ ID?: string, Spec: unknown }> }} props
+ * @param {{ words: string[], request: () => Promise<import('../../rules/api/operations.ts').Input<'POST /services/plan'>['body']> }} props
  */
 export function ServicePlan({ words, request }) {
   /** @param {AbortSignal} signal */
@@ -36,7 +27,7 @@ export function ServicePlan({ words, request }) {
       request(),
       new Promise((resolve) => setTimeout(resolve, TYPING_MS)),
     ])
-    return ask('POST /tsswarm/v1/services/plan', { body, signal })
+    return call('POST /services/plan', { body }, { signal })
   }
   return html`<${Preview} load=${load} inputs=${[JSON.stringify(words)]} />`
 }

@@ -8,21 +8,18 @@ import type { IncomingMessage } from 'node:http'
 import { createInterface } from 'node:readline'
 import { PassThrough, Readable } from 'node:stream'
 import { setTimeout as delay } from 'node:timers/promises'
-import { refusal, SwarmError } from '../../../lib/errors.ts'
+import { SwarmError } from '../../../lib/errors.ts'
 import { parseJson, timeAt } from '../../../lib/json/json.ts'
 import { checkMay } from '../../../manager/model/access/access.ts'
 import { nameOfNode } from '../../../manager/model/node.ts'
 import type { Node } from '../../../proto/gen/objects.ts'
+import { TAIL_DEFAULT, TAIL_MAX } from '../../../rules/api/access.ts'
 import type { AuditQuery } from '../../access/audit-log.ts'
 import { getFromNode } from '../../node-connection.ts'
-import { isSet } from '../../query.ts'
-import type { ApiRequest } from '../../request.ts'
-import type { Answer, Api, Route } from '../../route.ts'
+import type { Api, Route } from '../../route.ts'
+import { serveRaw } from '../../serve.ts'
 import { parseTime } from '../../time.ts'
 
-const PATH = '/tsswarm/v1/audit'
-const TAIL_DEFAULT = 1_000
-const TAIL_MAX = 100_000
 /**
  * The maximum number of nodes whose audit logs are fetched concurrently. It bounds the number of
  * entries in memory.
@@ -32,47 +29,10 @@ const REPLY_TIMEOUT_MS = 10_000
 /** While following the audit log, how often to connect to new nodes and reconnect to lost ones. */
 const RECONNECT_MS = 2_000
 
-export const auditRoute: Route = {
-  method: 'GET',
-  path: PATH,
-  permission: 'audit:read',
-  answer: showAudit,
-  operation: {
-    id: 'showAudit',
-    summary: 'The audit log of all nodes, one entry per line',
-    query: {
-      since: { description: 'seconds since 1970', schema: { type: 'string' } },
-      tail: {
-        description: `number of past entries: ${TAIL_DEFAULT} by default, at most ${TAIL_MAX}`,
-        schema: { type: 'integer' },
-      },
-      follow: { description: 'also send new entries', schema: { type: 'boolean' } },
-      local: { description: 'only the entries of this node', schema: { type: 'boolean' } },
-    },
-    success: {
-      status: 200,
-      description: 'the entries',
-      contentType: 'application/json',
-      schema: { type: 'object', additionalProperties: true },
-    },
-    refusals: { 400: 'a parameter is invalid' },
-  },
-}
-
-type Line = { readonly timeMs: number; readonly text: string }
-/**
- * A cursor in one node's audit log. `timeMs` is the newest timestamp received so far. `seen` lists
- * the entries already received with that timestamp, so that they are not sent twice.
- */
-type Position = { timeMs: number; seen: string[] }
-
-async function showAudit(api: Api, { query, caller }: ApiRequest): Promise<Answer> {
-  const tail = query.get('tail') ?? String(TAIL_DEFAULT)
-  if (!/^\d{1,6}$/.test(tail) || Number(tail) > TAIL_MAX)
-    throw refusal(`tail: "${tail}" is not from 0 to ${TAIL_MAX}`)
-  const sinceMs = parseTime(query.get('since') ?? '', 'since') ?? 0
-  const wanted = { sinceMs, tail: Number(tail), follow: isSet(query, 'follow') }
-  const isLocal = isSet(query, 'local') || !api.backend.local().isManager
+export const auditRoute: Route = serveRaw('GET /audit', async (api, { caller }, input) => {
+  const { since = '', tail = TAIL_DEFAULT, follow = false, local } = input
+  const wanted = { sinceMs: parseTime(since, 'since') ?? 0, tail, follow }
+  const isLocal = local || !api.backend.local().isManager
   if (!isLocal) checkMay(caller, 'node:read')
   return {
     kind: 'stream',
@@ -80,7 +40,14 @@ async function showAudit(api: Api, { query, caller }: ApiRequest): Promise<Answe
     open: (signal) =>
       isLocal ? api.audit.read({ ...wanted, signal }) : readCluster(api, { ...wanted, signal }),
   }
-}
+})
+
+type Line = { readonly timeMs: number; readonly text: string }
+/**
+ * A cursor in one node's audit log. `timeMs` is the newest timestamp received so far. `seen` lists
+ * the entries already received with that timestamp, so that they are not sent twice.
+ */
+type Position = { timeMs: number; seen: string[] }
 
 async function* readCluster(api: Api, query: AuditQuery): AsyncGenerator<Uint8Array> {
   const nodes = [...(await api.backend.read('stale')).nodes.list()]
@@ -181,7 +148,7 @@ async function* readNode(
 async function askNode(api: Api, node: Node, query: AuditQuery): Promise<IncomingMessage> {
   if (node.status?.state === 'down') throw new SwarmError('unavailable', 'the node is down')
   const { sinceMs, tail, follow, signal } = query
-  const path = `${PATH}?local=1&since=${(sinceMs / 1_000).toFixed(3)}&tail=${tail}&follow=${follow}`
+  const path = `/tsswarm/v1/audit?local=1&since=${(sinceMs / 1_000).toFixed(3)}&tail=${tail}&follow=${follow}`
   const reply = await getFromNode(api, node.id, { path, signal })
   if (reply.statusCode === 200) return reply
   reply.destroy()

@@ -16,6 +16,7 @@ import { checkMay, checkUnscoped } from '../../../manager/model/access/access.ts
 import { checkGrants } from '../../../manager/model/access/grants.ts'
 import type { ContainerExec } from '../../../proto/gen/container-streams.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
+import type { Input } from '../../../rules/api/operations.ts'
 import { parseSignal } from '../../../rules/signal.ts'
 import { isStandaloneId } from '../../../rules/standalone-id.ts'
 import type { ContainerStream } from '../../backend.ts'
@@ -38,6 +39,7 @@ import {
   type Takeover,
   type TakeoverRoute,
 } from '../../route.ts'
+import { serve, serveRaw } from '../../serve.ts'
 import { type ExecStart, execConfig, execStart } from '../../shape/exec.ts'
 import { findNode } from '../swarm/nodes.ts'
 import { getRunning } from './containers.ts'
@@ -47,55 +49,8 @@ export const execRoutes: readonly Route[] = [
   { method: 'POST', path: '/exec/:id/start', answer: startExec, isPatient: true },
   { method: 'POST', path: '/exec/:id/resize', answer: resizeExec },
   { method: 'GET', path: '/exec/:id/json', answer: inspectExec },
-  {
-    method: 'POST',
-    path: '/tsswarm/v1/containers/:name/exec',
-    permission: 'container:exec',
-    answer: createExecOnNode,
-    operation: {
-      id: 'createExecOnNode',
-      summary:
-        'Like POST /containers/{id}/exec for a standalone container of any node, but this manager starts the command',
-      params: { name: 'or id of the container' },
-      query: {
-        node: { description: 'id or name; default: this node', schema: { type: 'string' } },
-      },
-      success: {
-        status: 201,
-        description: 'the command',
-        contentType: 'application/json',
-        schema: { type: 'object', required: ['Id'], properties: { Id: { type: 'string' } } },
-      },
-      refusals: {
-        400: 'the command is invalid',
-        404: 'there is no such node or standalone container',
-        409: 'the container is not running',
-      },
-    },
-  },
-  {
-    method: 'POST',
-    path: '/tsswarm/v1/exec/:id/kill',
-    permission: 'container:exec',
-    answer: signalExec,
-    operation: {
-      id: 'signalExec',
-      summary: 'Sends a signal to a command in a container',
-      params: { id: 'the id that POST /containers/{id}/exec returned' },
-      query: {
-        signal: {
-          description: 'name or number; default: SIGKILL',
-          schema: { type: 'string' },
-        },
-      },
-      success: { status: 204, description: 'the signal was sent' },
-      refusals: {
-        400: 'the signal does not exist',
-        404: 'the command does not exist on this node',
-        409: 'the command is not running',
-      },
-    },
-  },
+  serveRaw('POST /containers/:name/exec', createExecOnNode),
+  serve('POST /exec/:id/kill', (api, _ask, { id, signal }) => signalExec(api, id, signal)),
 ]
 
 export const execTakeovers: readonly TakeoverRoute[] = [
@@ -147,14 +102,17 @@ async function createExec(api: Api, ask: ApiRequest): Promise<Answer> {
  * A browser cannot ask for a WebSocket to be forwarded to another node. This manager therefore
  * keeps the command, and reaches the container in the same way as that of a task.
  */
-async function createExecOnNode(api: Api, ask: ApiRequest): Promise<Answer> {
-  const name = ask.params['name'] ?? ''
+async function createExecOnNode(
+  api: Api,
+  ask: ApiRequest,
+  { name, node }: Input<'POST /containers/:name/exec'>,
+): Promise<Answer> {
   // The node is asked with an administrator's rights, so its own checks are repeated here.
   checkUnscoped(ask.caller, 'enter a standalone container')
   checkMay(ask.caller, 'container:read')
   checkGrants(ask.caller, ['privileged'], `enter container ${name}`)
   const config = readConfig(ask)
-  const [node, ownId] = [ask.query.get('node'), api.backend.local().nodeId]
+  const ownId = api.backend.local().nodeId
   const nodeId = node ? findNode(await api.backend.read('stale'), node).id : ownId
   const taskId =
     nodeId === ownId ? (await getRunning(api, name)).id : await getRunningId(api, nodeId, name)
@@ -255,13 +213,12 @@ async function resizeExec(api: Api, ask: ApiRequest): Promise<Answer> {
  * Sends a signal to an exec command. This is a tsswarm extension, because Docker's API cannot
  * signal an exec command. Without it, Ctrl-C would not stop a command that has no terminal.
  */
-async function signalExec(api: Api, ask: ApiRequest): Promise<Answer> {
-  const exec = api.execs.get(ask.params['id'] ?? '')
-  const number = parseSignal(ask.query.get('signal') || 'SIGKILL')
+async function signalExec(api: Api, id: string, signal: string | undefined): Promise<void> {
+  const exec = api.execs.get(id)
+  const number = parseSignal(signal || 'SIGKILL')
   if (exec.stream === undefined)
     throw new SwarmError('already-exists', `exec command ${exec.id} is not running`)
   await exec.stream.send({ body: { kind: 'signal', signal: { number } } })
-  return done(204)
 }
 
 async function inspectExec(api: Api, ask: ApiRequest): Promise<Answer> {

@@ -8,72 +8,19 @@ import { listReservations, sumReservations } from '../../../manager/model/reserv
 import type { View } from '../../../manager/store/view.ts'
 import type { Node } from '../../../proto/gen/objects.ts'
 import { emptyResources, type Resources } from '../../../proto/gen/types.ts'
-import type { ApiRequest } from '../../request.ts'
-import { type Answer, type Api, json, type Route, readView } from '../../route.ts'
+import type { ReservationsJson, ResourcesJson } from '../../../rules/api/cluster.ts'
+import { type Route, readView } from '../../route.ts'
+import { serve } from '../../serve.ts'
 import { genericResourcesToJson } from '../../shape/objects.ts'
-import type { JsonObject } from '../../shape/shape.ts'
-
-const text = { type: 'string' }
-const RESOURCES_SCHEMA: JsonObject = {
-  type: 'object',
-  required: ['NanoCPUs', 'MemoryBytes'],
-  properties: {
-    NanoCPUs: { type: 'integer' },
-    MemoryBytes: { type: 'integer' },
-    GenericResources: { type: 'array', items: { type: 'object' } },
-  },
-}
-const SCHEMA: JsonObject = {
-  type: 'array',
-  items: {
-    type: 'object',
-    required: ['ID', 'Name', 'Total', 'Reserved', 'Services'],
-    properties: {
-      ID: { ...text, description: 'of the node' },
-      Name: text,
-      Total: RESOURCES_SCHEMA,
-      Reserved: RESOURCES_SCHEMA,
-      Services: {
-        type: 'array',
-        items: {
-          type: 'object',
-          required: ['ID', 'Name', 'Tasks', 'Reserved', 'Ports'],
-          properties: {
-            ID: text,
-            Name: text,
-            Tasks: { type: 'integer' },
-            Reserved: RESOURCES_SCHEMA,
-            Ports: { type: 'array', items: text, description: 'in mode host, such as tcp/8080' },
-          },
-        },
-      },
-    },
-  },
-}
 
 export const reservationRoutes: readonly Route[] = [
-  {
-    method: 'GET',
-    path: '/tsswarm/v1/reservations',
-    permission: 'node:read',
-    answer: async (api: Api, ask: ApiRequest): Promise<Answer> => {
-      const view = await readView(api, ask)
-      return json([...view.nodes.list()].map((node) => describeNode(view, node)))
-    },
-    operation: {
-      id: 'listReservations',
-      summary: 'What is reserved on each node, by service',
-      success: {
-        status: 200,
-        description: 'all nodes',
-        contentType: 'application/json',
-        schema: SCHEMA,
-      },
-    },
-  },
+  serve('GET /reservations', async (api, ask) => {
+    const view = await readView(api, ask)
+    return [...view.nodes.list()].map((node) => describeNode(view, node))
+  }),
 ]
 
-function describeNode(view: View, node: Node): JsonObject {
+function describeNode(view: View, node: Node): ReservationsJson {
   const reservations = listReservations(view, node.id)
   return {
     ID: node.id,
@@ -90,7 +37,7 @@ function describeNode(view: View, node: Node): JsonObject {
   }
 }
 
-function toJson({ nanoCpus, memoryBytes, generic }: Resources): JsonObject {
+function toJson({ nanoCpus, memoryBytes, generic }: Resources): ResourcesJson {
   return {
     NanoCPUs: nanoCpus,
     MemoryBytes: memoryBytes,

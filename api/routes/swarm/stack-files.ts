@@ -9,31 +9,20 @@
 import { Budget } from '../../../lib/compose/budget.ts'
 import { STACK_IMAGE_LABEL } from '../../../lib/docker/labels.ts'
 import { refusal, SwarmError } from '../../../lib/errors.ts'
-import { type Json, listAt, textAt, textsAt } from '../../../lib/json/json.ts'
 import type { StackLogin } from '../../../lib/stack/map-logins.ts'
 import { checkMay } from '../../../manager/model/access/access.ts'
 import { listRevisions, listStackServices } from '../../../manager/model/stacks.ts'
 import type { StackDeploy } from '../../../proto/gen/control.ts'
 import type { Stack } from '../../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
+import type { Input, Reply } from '../../../rules/api/operations.ts'
 import { logInStack } from '../../logins/log-in.ts'
 import type { ApiRequest } from '../../request.ts'
-import { type Answer, type Api, json, type Route, readView } from '../../route.ts'
-import {
-  fieldsOf,
-  flag,
-  integer,
-  type JsonObject,
-  maybe,
-  object,
-  type Shape,
-  text,
-} from '../../shape/shape.ts'
+import { type Api, type Route, readView } from '../../route.ts'
+import { serve } from '../../serve.ts'
 import { prepareVolumes } from '../../stacks/external-volumes.ts'
-import { parseRevision } from '../../stacks/revision-number.ts'
 import {
   applyDeployment,
-  CHANGES_SCHEMA,
   describeDeployment,
   describeStack,
   readDeployment,
@@ -44,156 +33,49 @@ import { withDigest } from '../images/registries.ts'
 const FILE_BYTES_MAX = 256 * 1024
 const BUDGET_CHARACTERS = 800_000
 
-type Edit = {
-  readonly file: string
-  readonly expect: number | undefined
-  readonly prune: boolean
-}
-
-const of = fieldsOf<Edit>()
-const edit: Shape<Edit> = object<Edit>(
-  { file: '', expect: undefined, prune: false },
-  {
-    File: of.always('file', text),
-    Expect: of.some('expect', maybe(integer)),
-    Prune: of.some('prune', flag),
-  },
-  { required: ['File'] },
-)
-
-const NOTICES_SCHEMA = { type: 'array', items: { type: 'string' } }
-const FILE_SCHEMA: JsonObject = {
-  type: 'object',
-  required: ['File', 'Revision', 'Notices'],
-  properties: {
-    File: { type: 'string', description: 'Compose file in YAML' },
-    Revision: { type: 'integer', description: 'number of the last deployment, or 0' },
-    Notices: { ...NOTICES_SCHEMA, description: 'settings that the file does not contain' },
-  },
-}
-const ORIGINAL_SCHEMA: JsonObject = {
-  type: 'object',
-  required: ['Revision', 'Files', 'Obstacle'],
-  properties: {
-    Revision: { type: 'integer' },
-    Files: {
-      type: 'array',
-      description: 'empty if the revision has none',
-      items: { type: 'object', properties: { Name: { type: 'string' }, Text: { type: 'string' } } },
-    },
-    Obstacle: {
-      type: 'string',
-      description: 'why the text alone cannot be edited and deployed again; empty if it can',
-    },
-  },
-}
-const RESULT_SCHEMA: JsonObject = {
-  ...CHANGES_SCHEMA,
-  required: [...CHANGES_SCHEMA.required, 'Notices'],
-  properties: {
-    ...CHANGES_SCHEMA.properties,
-    Notices: { ...NOTICES_SCHEMA, description: 'keys without effect, and other warnings' },
-  },
-}
-
-const params = { name: 'of the stack' }
-const success = { status: 200, contentType: 'application/json', schema: RESULT_SCHEMA }
-const refusals = { 400: 'the file is invalid or too large, and the stack was not changed' }
+type Edit = Input<'POST /stacks/:name/file/deploy'>
 
 export const stackFileRoutes: readonly Route[] = [
-  {
-    method: 'GET',
-    path: '/tsswarm/v1/stacks/:name/file',
-    permission: 'stack:read',
-    answer: showFile,
-    operation: {
-      id: 'showStackFile',
-      summary: 'A Compose file for a running stack, without the data of secrets',
-      params,
-      success: { ...success, description: 'the file', schema: FILE_SCHEMA },
-      refusals: { 404: 'there is no such stack' },
-    },
-  },
-  {
-    method: 'GET',
-    path: '/tsswarm/v1/stacks/:name/original',
-    // Comments, build arguments and unused parts of a file can hold passwords that no spec shows.
-    permission: 'stack:update',
-    answer: showOriginal,
-    operation: {
-      id: 'showOriginalStackFiles',
-      summary: 'The Compose files of a revision, as they were deployed',
-      params,
-      query: { revision: { description: 'the newest if absent', schema: { type: 'integer' } } },
-      success: { ...success, description: 'the files', schema: ORIGINAL_SCHEMA },
-      refusals: { 400: 'the revision is not a number', 404: 'there is no such stack or revision' },
-    },
-  },
-  {
-    method: 'POST',
-    path: '/tsswarm/v1/stacks/:name/file/plan',
-    permission: 'stack:update',
-    answer: planFile,
-    operation: {
-      id: 'planStackFile',
-      summary: 'What the deployment of a Compose file would change',
-      params,
-      success: { ...success, description: 'what would be changed' },
-      refusals,
-    },
-  },
-  {
-    method: 'POST',
-    path: '/tsswarm/v1/stacks/:name/file/deploy',
-    permission: 'stack:update',
-    answer: deployFile,
-    operation: {
-      id: 'deployStackFile',
-      summary: 'Creates or changes a stack from a Compose file',
-      params,
-      success: { ...success, description: 'what was changed' },
-      refusals,
-    },
-  },
+  serve('GET /stacks/:name/file', async (api, ask, { name }) => {
+    const { exportProject, listOmissions } = await import('../../../lib/stack/export-project.ts')
+    const view = await readView(api, ask)
+    const file = exportProject(name, describeStack(view, name))
+    const notices = await withFile(name, { File: file }, async (request) =>
+      listOmissions((await describeDeployment(api, ask, request)).Changes),
+    ).catch((error: unknown) => {
+      if (!(error instanceof SwarmError)) throw error
+      return [`the file cannot be deployed as it is: ${error.message}`]
+    })
+    const revision = listRevisions(view, name)[0]?.revision ?? 0
+    return { File: file, Revision: revision, Notices: notices }
+  }),
+  serve('GET /stacks/:name/original', async (api, ask, { name, revision: number = 0 }) => {
+    checkMay(ask.caller, 'service:read')
+    const revisions = listRevisions(await readView(api, ask), name)
+    const stack = revisions.find(({ revision }) => number === 0 || revision === number)
+    if (stack === undefined) {
+      const known = revisions.map(({ revision }) => revision).join(', ')
+      throw new SwarmError(
+        'not-found',
+        known === ''
+          ? `there is no stack ${name} with stored revisions`
+          : `stack ${name} has no revision ${number}: it has ${known}`,
+      )
+    }
+    return {
+      Revision: stack.revision,
+      Files: stack.files.map((file) => ({ Name: file.name, Text: file.text })),
+      Obstacle:
+        stack === revisions[0] ? await findObstacle(api, ask, stack) : 'a newer revision exists',
+    }
+  }),
+  serve('POST /stacks/:name/file/plan', (api, ask, edit) =>
+    answerEdit(api, ask, edit, { isPlan: true }),
+  ),
+  serve('POST /stacks/:name/file/deploy', (api, ask, edit) =>
+    answerEdit(api, ask, edit, { isPlan: false }),
+  ),
 ]
-
-async function showFile(api: Api, ask: ApiRequest): Promise<Answer> {
-  const name = ask.params['name'] ?? ''
-  const { exportProject, listOmissions } = await import('../../../lib/stack/export-project.ts')
-  const view = await readView(api, ask)
-  const file = exportProject(name, toJson(describeStack(view, name)))
-  const notices = await withFile(name, { file, expect: undefined, prune: false }, async (request) =>
-    listOmissions(listAt(toJson(await describeDeployment(api, ask, request)), 'Changes')),
-  ).catch((error: unknown) => {
-    if (!(error instanceof SwarmError)) throw error
-    return [`the file cannot be deployed as it is: ${error.message}`]
-  })
-  const revision = listRevisions(view, name)[0]?.revision ?? 0
-  return json({ File: file, Revision: revision, Notices: notices })
-}
-
-async function showOriginal(api: Api, ask: ApiRequest): Promise<Answer> {
-  checkMay(ask.caller, 'service:read')
-  const name = ask.params['name'] ?? ''
-  const number = parseRevision('revision', ask.query.get('revision') ?? '0')
-  const revisions = listRevisions(await readView(api, ask), name)
-  const stack = revisions.find(({ revision }) => number === 0 || revision === number)
-  if (stack === undefined) {
-    const known = revisions.map(({ revision }) => revision).join(', ')
-    throw new SwarmError(
-      'not-found',
-      known === ''
-        ? `there is no stack ${name} with stored revisions`
-        : `stack ${name} has no revision ${number}: it has ${known}`,
-    )
-  }
-  return json({
-    Revision: stack.revision,
-    Files: stack.files.map((file) => ({ Name: file.name, Text: file.text })),
-    Obstacle:
-      stack === revisions[0] ? await findObstacle(api, ask, stack) : 'a newer revision exists',
-  })
-}
 
 /**
  * Returns why the revision's file is no basis for an edit, or an empty text if it is one. The
@@ -205,17 +87,15 @@ async function findObstacle(api: Api, ask: ApiRequest, { name, files }: Stack): 
   if (other !== undefined) return 'the stack has several files'
   const usesVariables = /\$[{a-z_]/i.test(file.text.replaceAll('$$', ''))
   try {
-    const plan = await withFile(
-      name,
-      { file: file.text, expect: undefined, prune: false },
-      async (request) => toJson(await describeDeployment(api, ask, request)),
+    const plan = await withFile(name, { File: file.text }, (request) =>
+      describeDeployment(api, ask, request),
     )
     // After an automatic rollback, the user needs this file to correct it.
-    const explained = usesVariables ? [] : textsAt(plan, 'ChangedSince')
-    const differing = listAt(plan, 'Changes')
-      .filter((change) => textAt(change, 'Action') !== 'none')
-      .filter((change) => textAt(change, 'Action') !== 'update' || listAt(change, 'Fields')[0])
-      .map((change) => textAt(change, 'Name'))
+    const explained = usesVariables ? [] : (plan.ChangedSince ?? [])
+    const differing = plan.Changes.filter(({ Action, Fields }) =>
+      Action === 'update' ? Fields?.[0] : Action !== 'none',
+    )
+      .map(({ Name }) => Name)
       .filter((each) => !explained.includes(each))
     if (differing.length === 0) return ''
     return `without the variables and flags of its deployment, it would change ${differing.join(', ')}`
@@ -225,35 +105,21 @@ async function findObstacle(api: Api, ask: ApiRequest, { name, files }: Stack): 
   }
 }
 
-function planFile(api: Api, ask: ApiRequest): Promise<Answer> {
-  return answerEdit(api, ask, { isPlan: true })
-}
-
-function deployFile(api: Api, ask: ApiRequest): Promise<Answer> {
-  return answerEdit(api, ask, { isPlan: false })
-}
-
 async function answerEdit(
   api: Api,
   ask: ApiRequest,
+  { name, body }: Edit,
   { isPlan }: { readonly isPlan: boolean },
-): Promise<Answer> {
+): Promise<Reply<'POST /stacks/:name/file/deploy'>> {
   const act = isPlan ? describeDeployment : applyDeployment
-  return withFile(
-    ask.params['name'] ?? '',
-    edit.read(ask.body ?? {}, ''),
-    async (given, notices, logins) => {
-      const unstored = await logInStack(api.backend, ask.caller, given.name, isPlan ? [] : logins)
-      const { request, warnings } = await pinNewImages(
-        api,
-        await prepareVolumes(api.backend, given),
-      )
-      return json({
-        ...(await act(api, ask, request)),
-        Notices: [...notices, ...unstored, ...warnings],
-      })
-    },
-  )
+  return withFile(name, body, async (given, notices, logins) => {
+    const unstored = await logInStack(api.backend, ask.caller, given.name, isPlan ? [] : logins)
+    const { request, warnings } = await pinNewImages(api, await prepareVolumes(api.backend, given))
+    return {
+      ...(await act(api, ask, request)),
+      Notices: [...notices, ...unstored, ...warnings],
+    }
+  })
 }
 
 /**
@@ -262,7 +128,7 @@ async function answerEdit(
  */
 async function withFile<T>(
   name: string,
-  { file, expect, prune }: Edit,
+  { File: file, Expect: expect, Prune: prune = false }: Edit['body'],
   use: (
     request: StackDeploy,
     notices: readonly string[],
@@ -305,9 +171,4 @@ async function pinNewImages(
     request: { ...request, services: pinned.map(({ spec }) => spec) },
     warnings: new Set(pinned.flatMap(({ warnings }) => warnings)),
   }
-}
-
-/** Converts a reply of the API to plain JSON, as a client would receive it. */
-function toJson(reply: JsonObject): Json {
-  return JSON.parse(JSON.stringify(reply))
 }

@@ -7,98 +7,43 @@ import { isCode, messageOf, refusal } from '../../../lib/errors.ts'
 import { getBackupSchedule } from '../../../manager/model/backup-schedule.ts'
 import { getBackupAccess } from '../../../manager/model/volumes/backups.ts'
 import type { BackupAccess } from '../../../proto/gen/volumes.ts'
+import type { AccessJson } from '../../../rules/api/backups.ts'
 import { findRepositoryKind } from '../../../rules/volume-settings.ts'
-import type { ApiRequest } from '../../request.ts'
-import { type Answer, type Api, json, type Route } from '../../route.ts'
-import { fetchRequest, listRequest, type StoredRequest } from '../../shape/backup-schedule.ts'
-import { readStrictly } from '../../shape/volumes/volume-requests.ts'
+import type { Api, Route } from '../../route.ts'
+import { serve, serveRaw } from '../../serve.ts'
 
-const PATH = '/tsswarm/v1/stored-backups'
 const LIST_MS = 180_000
-const TEXT = { type: 'string' }
-const BACKUP_SCHEMA = {
-  type: 'object',
-  required: ['ID', 'CreatedAt', 'SwarmID', 'Repository', 'Node'],
-  properties: {
-    ID: TEXT,
-    CreatedAt: { type: 'string', format: 'date-time' },
-    Size: { type: 'integer', description: 'of the file in bytes, if restic has recorded it' },
-    SwarmID: TEXT,
-    Repository: TEXT,
-    Node: { type: 'string', description: 'the node that has read the repository' },
-  },
-}
-const NO_ACCESS = 'there is no destination, or it refuses the password or the keys'
 
 export const storedSwarmBackupRoutes: readonly Route[] = [
-  {
-    method: 'POST',
-    path: `${PATH}/list`,
-    permission: 'admin',
-    isPatient: true,
-    answer: async (api, ask) => {
-      const { access, backups } = await readRepository(api, readStrictly(listRequest, ask.body))
-      return json(
-        backups.map(({ id, wallMs, bytes, swarmId }) => ({
-          ID: id,
-          CreatedAt: new Date(wallMs).toISOString(),
-          Size: bytes || undefined,
-          SwarmID: swarmId,
-          Repository: access.repository,
-          Node: api.backend.local().hostname,
-        })),
-      )
-    },
-    operation: {
-      id: 'listStoredBackups',
-      summary:
-        'The backups of this swarm at its destination, or of all swarms in another repository',
-      success: {
-        status: 200,
-        description: 'the backups, oldest first',
-        contentType: 'application/json',
-        schema: { type: 'array', items: BACKUP_SCHEMA },
-      },
-      refusals: { 400: NO_ACCESS, 404: 'there is no such repository' },
-    },
-  },
-  {
-    method: 'POST',
-    path: `${PATH}/fetch`,
-    permission: 'admin',
-    isPatient: true,
-    answer: fetchBackup,
-    operation: {
-      id: 'fetchStoredBackup',
-      summary: 'The file of a stored backup, by default of the newest one',
-      success: {
-        status: 200,
-        description: 'the file; the connection is cut if it cannot be completed',
-        contentType: 'application/octet-stream',
-      },
-      refusals: { 400: NO_ACCESS, 404: 'there is no such repository or backup' },
-    },
-  },
+  serve('POST /stored-backups/list', async (api, _ask, { body }) => {
+    const { access, backups } = await readRepository(api, body.From)
+    return backups.map(({ id, wallMs, bytes, swarmId }) => ({
+      ID: id,
+      CreatedAt: new Date(wallMs).toISOString(),
+      Size: bytes || undefined,
+      SwarmID: swarmId,
+      Repository: access.repository,
+      Node: api.backend.local().hostname,
+    }))
+  }),
+  serveRaw('POST /stored-backups/fetch', async (api, _ask, { body }) => {
+    const listing = await readRepository(api, body.From)
+    const { id, wallMs } = chooseBackup(listing, body.Backup ?? '')
+    return {
+      kind: 'stream',
+      contentType: 'application/octet-stream',
+      headers: { 'Tsswarm-Backup': id, 'Last-Modified': new Date(wallMs).toUTCString() },
+      open: (signal) => api.backend.storedBackups.readSwarmBackup(listing.access, id, signal),
+    }
+  }),
 ]
 
 type Listing = { readonly access: BackupAccess; readonly backups: readonly StoredSwarmBackup[] }
 
-async function fetchBackup(api: Api, ask: ApiRequest): Promise<Answer> {
-  const request = readStrictly(fetchRequest, ask.body)
-  const listing = await readRepository(api, request)
-  const { id, wallMs } = chooseBackup(listing, request.id)
-  return {
-    kind: 'stream',
-    contentType: 'application/octet-stream',
-    headers: { 'Tsswarm-Backup': id, 'Last-Modified': new Date(wallMs).toUTCString() },
-    open: (signal) => api.backend.storedBackups.readSwarmBackup(listing.access, id, signal),
-  }
-}
-
-async function readRepository(api: Api, { from }: StoredRequest): Promise<Listing> {
+async function readRepository(api: Api, from: AccessJson | undefined): Promise<Listing> {
   const { backend } = api
   const { hostname, clusterId } = backend.local()
-  const access = from === undefined ? await getOwnAccess(api) : checkAccess(from)
+  const access = from === undefined ? await getOwnAccess(api) : readAccess(from)
   const signal = AbortSignal.timeout(LIST_MS)
   const all = await backend.storedBackups.listSwarmBackups(access, signal).catch((error) => {
     if (signal.aborted) throw refusal(`${access.repository} does not answer`, 'deadline-exceeded')
@@ -121,7 +66,13 @@ async function getOwnAccess({ backend }: Api): Promise<BackupAccess> {
   throw refusal('the swarm has no destination for backups: name one with --from')
 }
 
-function checkAccess(access: BackupAccess): BackupAccess {
+function readAccess({ Repository, Password = '', Credentials = '' }: AccessJson): BackupAccess {
+  const decode = (text: string): Uint8Array => new Uint8Array(Buffer.from(text, 'base64'))
+  const access = {
+    repository: Repository,
+    password: decode(Password),
+    credentials: decode(Credentials),
+  }
   const kind = findRepositoryKind(access.repository)
   // The message leaves the value out, because a URL may contain a password.
   if (kind === undefined)

@@ -9,25 +9,22 @@ import { formatUnlockKey, parseUnlockKey } from '../../../manager/model/keys/unl
 import { checkPools } from '../../../manager/requests/validate-pools.ts'
 import type { NextRoot } from '../../../proto/gen/objects.ts'
 import type { ClusterSpec } from '../../../proto/gen/specs.ts'
+import type { Reply } from '../../../rules/api/operations.ts'
 import type { LocalNode } from '../../backend.ts'
 import { getVersion, isSet } from '../../query.ts'
 import type { ApiRequest } from '../../request.ts'
 import { type Answer, type Api, done, json, type Route, readView } from '../../route.ts'
+import { serve } from '../../serve.ts'
 import { swarmToJson } from '../../shape/objects.ts'
 import {
   clusterSpec,
   joinRequest,
   readInitRequest,
   readSigningRoot,
-  reconnectRequest,
   unlockRequest,
 } from '../../shape/specs.ts'
 
 const RECONNECT_ADDRS_MAX = 64
-const FOUND_MANAGER = {
-  type: 'object',
-  properties: { NodeID: { type: 'string' }, Addr: { type: 'string' } },
-}
 
 export const swarmRoutes: readonly Route[] = [
   { method: 'GET', path: '/swarm', answer: inspectSwarm },
@@ -37,27 +34,7 @@ export const swarmRoutes: readonly Route[] = [
   { method: 'POST', path: '/swarm/update', answer: updateSwarm },
   { method: 'GET', path: '/swarm/unlockkey', answer: showUnlockKey },
   { method: 'POST', path: '/swarm/unlock', answer: unlockSwarm, isPatient: true },
-  {
-    method: 'POST',
-    path: '/tsswarm/v1/reconnect',
-    permission: 'admin',
-    answer: reconnect,
-    operation: {
-      id: 'reconnect',
-      summary: 'Makes this node look for its managers at the new addresses in RemoteAddrs',
-      success: {
-        status: 200,
-        description: 'the managers that answered',
-        contentType: 'application/json',
-        schema: { type: 'array', items: FOUND_MANAGER },
-      },
-      refusals: {
-        400: 'RemoteAddrs is empty or invalid',
-        404: 'no manager of this swarm answered',
-        503: 'this node is locked or not part of a swarm',
-      },
-    },
-  },
+  serve('POST /reconnect', (api, _ask, { body }) => reconnect(api, body.RemoteAddrs ?? [])),
 ]
 
 async function inspectSwarm(api: Api, ask: ApiRequest): Promise<Answer> {
@@ -81,8 +58,10 @@ async function joinSwarm(api: Api, ask: ApiRequest): Promise<Answer> {
   return done()
 }
 
-async function reconnect(api: Api, ask: ApiRequest): Promise<Answer> {
-  const { remoteAddrs } = reconnectRequest.read(ask.body ?? {}, '')
+async function reconnect(
+  api: Api,
+  remoteAddrs: readonly string[],
+): Promise<Reply<'POST /reconnect'>> {
   if (remoteAddrs.length === 0 || remoteAddrs.length > RECONNECT_ADDRS_MAX)
     throw refusal(`RemoteAddrs must list between 1 and ${RECONNECT_ADDRS_MAX} managers`)
   const { state } = api.backend.local()
@@ -95,7 +74,7 @@ async function reconnect(api: Api, ask: ApiRequest): Promise<Answer> {
       `no manager of this swarm answers at ${remoteAddrs.join(', ')}: check that the daemon runs there and that its port is open`,
       'not-found',
     )
-  return json(found.map(({ nodeId, addr }) => ({ NodeID: nodeId, Addr: addr })))
+  return found.map(({ nodeId, addr }) => ({ NodeID: nodeId, Addr: addr }))
 }
 
 async function leaveSwarm(api: Api, ask: ApiRequest): Promise<Answer> {

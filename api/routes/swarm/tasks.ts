@@ -11,10 +11,12 @@ import { describeTaskWait } from '../../../manager/model/start-order.ts'
 import type { View } from '../../../manager/store/view.ts'
 import type { NetworkAddress, Task } from '../../../proto/gen/objects.ts'
 import { TaskStateNumber } from '../../../proto/gen/types.ts'
+import type { HealthJson } from '../../../rules/api/services.ts'
 import { type Filters, findObject, getFilters, passes, passesLabels } from '../../query.ts'
 import type { ApiRequest } from '../../request.ts'
-import { type Answer, type Api, json, jsonText, type Route, readView } from '../../route.ts'
-import { HEALTH_SCHEMA, healthToJson } from '../../shape/healthcheck.ts'
+import { type Answer, type Api, jsonText, type Route, readView } from '../../route.ts'
+import { serve } from '../../serve.ts'
+import { healthToJson } from '../../shape/healthcheck.ts'
 import { attachmentToJson } from '../../shape/network.ts'
 import { shownDesiredState, taskToJson } from '../../shape/objects.ts'
 import type { JsonObject } from '../../shape/shape.ts'
@@ -42,36 +44,7 @@ const cache = new JsonCache(taskToJson)
 export const taskRoutes: readonly Route[] = [
   { method: 'GET', path: '/tasks', answer: listTasks },
   { method: 'GET', path: '/tasks/:id', answer: inspectTask },
-  {
-    method: 'GET',
-    path: '/tsswarm/v1/tasks/:id/health',
-    permission: 'service:read',
-    answer: showHealth,
-    operation: {
-      id: 'showTaskHealth',
-      summary: 'The health check results of a task',
-      params: {
-        id: 'id or name of the task; use the full id when asking the node that runs the task',
-      },
-      query: {
-        consistency: {
-          description: 'stale: the state of this manager, without asking the others',
-          schema: { enum: ['linearizable', 'stale'], default: 'linearizable' },
-        },
-      },
-      success: {
-        status: 200,
-        description: 'its health',
-        contentType: 'application/json',
-        schema: HEALTH_SCHEMA,
-      },
-      refusals: {
-        400: 'the consistency value is invalid, or the id prefix matches several tasks',
-        404: 'the task does not exist, or its health is unknown',
-        503: 'the task is not running on this node, which is not a manager',
-      },
-    },
-  },
+  serve('GET /tasks/:id/health', (api, ask, { id }) => showHealth(api, ask, id)),
 ]
 
 /** Finds a task by name, ID or ID prefix. */
@@ -98,13 +71,12 @@ async function inspectTask(api: Api, ask: ApiRequest): Promise<Answer> {
  * all details and works without a leader. For other containers, it includes only what the cluster
  * state records.
  */
-async function showHealth(api: Api, ask: ApiRequest): Promise<Answer> {
-  const reference = ask.params['id'] ?? ''
+async function showHealth(api: Api, ask: ApiRequest, reference: string): Promise<HealthJson> {
   const own = api.backend.findHealth(reference)
-  if (own !== undefined) return json(healthToJson(own))
+  if (own !== undefined) return healthToJson(own)
   const task = findTask(await readView(api, ask), reference)
   const known = task.status?.health
-  if (known !== undefined) return json(healthToJson(known))
+  if (known !== undefined) return healthToJson(known)
   throw new SwarmError(
     'not-found',
     `the health of task "${task.id}" is unknown: it has no health check, or no check has finished yet`,

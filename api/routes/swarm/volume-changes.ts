@@ -2,132 +2,77 @@
  * Changes a volume's settings, home or copies (`/tsswarm/v1/volumes/NAME/ACTION`). A route answers
  * when its operation is stored. The client follows the operation with `volume-status.ts`.
  */
-import type { Permission } from '../../../manager/model/access/access.ts'
+
 import type { VolumeChange } from '../../../proto/gen/volumes.ts'
-import { getVersion } from '../../query.ts'
+import type { Input, Reply } from '../../../rules/api/operations.ts'
+import type { VolumeChangeKey } from '../../../rules/api/volumes.ts'
 import { json, type Route } from '../../route.ts'
-import type { Shape } from '../../shape/shape.ts'
+import { serveRaw } from '../../serve.ts'
 import {
-  adoptRequest,
-  backupRequest,
-  cancelRequest,
-  discardRequest,
-  forgetRequest,
-  moveRequest,
-  promoteRequest,
-  readStrictly,
-  restoreRequest,
-} from '../../shape/volumes/volume-requests.ts'
-import { volumeSettings } from '../../shape/volumes/volume-settings.ts'
+  backupDestination,
+  backupSettings,
+  volumeSettings,
+} from '../../shape/volumes/volume-settings.ts'
 import { findNode } from './nodes.ts'
 import { readWithNodes } from './volume-status.ts'
 
 type Action = NonNullable<VolumeChange['action']>
 
-type Given = {
-  readonly name: string
-  readonly read: <T>(shape: Shape<T>) => T
-  /** Reads a body that can name a node, and puts the node's id in its place. */
-  readonly readPlaced: <T extends { readonly nodeId: string }>(shape: Shape<T>) => Promise<T>
-}
-
-const REPLY_SCHEMA = {
-  type: 'object',
-  required: ['Warnings'],
-  properties: {
-    ID: { type: 'string', description: 'of the operation that is under way, if any' },
-    Warnings: { type: 'array', items: { type: 'string' } },
-  },
-}
-
 export const volumeChangeRoutes: readonly Route[] = [
-  newRoute('set', 'data:update', 'Replaces the settings of a volume', async ({ read }) => ({
+  newRoute('POST /volumes/:name/set', async ({ body }) => ({
     kind: 'set',
-    set: read(volumeSettings),
+    set: volumeSettings.read(body, ''),
   })),
-  newRoute('move', 'data:update', 'Moves a volume to a node', async ({ readPlaced }) => ({
+  newRoute('POST /volumes/:name/move', async ({ body }, findId) => ({
     kind: 'move',
-    move: await readPlaced(moveRequest),
+    move: { nodeId: await findId(body.Node) },
   })),
-  newRoute('promote', 'data:update', 'Makes a standby the home', async ({ readPlaced }) => ({
+  newRoute('POST /volumes/:name/promote', async ({ body: { Node, Force = false } }, findId) => ({
     kind: 'promote',
-    promote: await readPlaced(promoteRequest),
+    promote: { nodeId: await findId(Node), force: Force },
   })),
-  newRoute('adopt', 'data:update', "Switches to a node's copy", async ({ readPlaced }) => ({
+  newRoute('POST /volumes/:name/adopt', async ({ body }, findId) => ({
     kind: 'adopt',
-    adopt: await readPlaced(adoptRequest),
+    adopt: { nodeId: await findId(body.Node), empty: body.Empty ?? false, epoch: body.Epoch ?? 0 },
   })),
-  newRoute('backup', 'data:backup', 'Backs up a volume', async ({ read }) => ({
+  newRoute('POST /volumes/:name/backup', async ({ body: { Settings } }) => ({
     kind: 'backup',
-    backup: read(backupRequest),
+    backup: { settings: Settings && backupSettings.read(Settings, 'Settings') },
   })),
-  newRoute('restore', 'data:update', 'Restores a backup', async ({ name, readPlaced }) => {
-    const restore = await readPlaced(restoreRequest)
-    return { kind: 'restore', restore: { ...restore, sourceName: restore.sourceName || name } }
-  }),
-  newRoute('cancel', 'data:update', 'Ends an operation without a change', async ({ read }) => ({
-    kind: 'cancel',
-    cancel: read(cancelRequest),
+  newRoute('POST /volumes/:name/restore', async ({ name, body }, findId) => ({
+    kind: 'restore',
+    restore: {
+      sourceName: body.Source || name,
+      destination: body.Destination && backupDestination.read(body.Destination, 'Destination'),
+      snapshot: body.Backup ?? '',
+      nodeId: await findId(body.Node),
+      replace: body.Replace ?? false,
+      allowInconsistent: body.AllowInconsistent ?? false,
+    },
   })),
-  newRoute('discard', 'data:delete', 'Deletes kept copies', async ({ readPlaced }) => ({
+  newRoute('POST /volumes/:name/cancel', async () => ({ kind: 'cancel', cancel: {} })),
+  newRoute('POST /volumes/:name/discard', async ({ body: { Node, Epoch = 0 } }, findId) => ({
     kind: 'discard',
-    discard: await readPlaced(discardRequest),
+    discard: { nodeId: await findId(Node), epoch: Epoch },
   })),
-  newRoute('forget', 'data:delete', 'Gives up the home of a volume', async ({ read }) => ({
+  newRoute('POST /volumes/:name/forget', async ({ body: { Force = false } }) => ({
     kind: 'forget',
-    forget: read(forgetRequest),
+    forget: { force: Force },
   })),
 ]
 
-function newRoute(
-  kind: Action['kind'],
-  permission: Permission,
-  summary: string,
-  readAction: (given: Given) => Promise<Action>,
+/** `findId` returns the id of the node that the client has named, or an empty one. */
+function newRoute<K extends VolumeChangeKey>(
+  key: K,
+  toAction: (input: Input<K>, findId: (node?: string) => Promise<string>) => Promise<Action>,
 ): Route {
-  return {
-    method: 'POST',
-    path: `/tsswarm/v1/volumes/:name/${kind}`,
-    permission,
-    answer: async (api, ask) => {
-      const name = ask.params['name'] ?? ''
-      const version = ask.query.has('version') ? getVersion(ask.query) : undefined
-      const action = await readAction({
-        name,
-        read: (shape) => readStrictly(shape, ask.body),
-        readPlaced: async (shape) => {
-          const request = readStrictly(shape, ask.body)
-          if (request.nodeId === '') return request
-          return { ...request, nodeId: findNode(await readWithNodes(api, ask), request.nodeId).id }
-        },
-      })
-      const reply = await api.backend.write({
-        kind: 'volumeChange',
-        volumeChange: { name, action, version },
-      })
-      return json({ ID: reply.id || undefined, Warnings: reply.warnings })
-    },
-    operation: {
-      id: `${kind}Volume`,
-      summary,
-      params: { name: 'name of the volume' },
-      query: {
-        version: {
-          description: 'refuses the request unless the volume still has this Version.Index',
-          schema: { type: 'integer' },
-        },
-      },
-      success: {
-        status: 200,
-        description: 'the request is stored',
-        contentType: 'application/json',
-        schema: REPLY_SCHEMA,
-      },
-      refusals: {
-        400: 'the request is invalid, or the state of the volume does not allow it',
-        ...(kind !== 'set' && { 404: 'there is no such node, or the volume has no home' }),
-        ...(kind === 'restore' && { 409: 'the volume has a home, and Replace is not set' }),
-      },
-    },
-  }
+  return serveRaw(key, async (api, ask, input) => {
+    const { name, version }: Input<VolumeChangeKey> = input
+    const action = await toAction(input, async (node) =>
+      node ? findNode(await readWithNodes(api, ask), node).id : '',
+    )
+    const volumeChange = { name, action, version }
+    const { id, warnings } = await api.backend.write({ kind: 'volumeChange', volumeChange })
+    return json({ ID: id || undefined, Warnings: warnings } satisfies Reply<VolumeChangeKey>)
+  })
 }

@@ -6,82 +6,43 @@ import { refusal, SwarmError } from '../../../lib/errors.ts'
 import { nameOfNode } from '../../../manager/model/node.ts'
 import { findVolume } from '../../../manager/model/volumes/homes.ts'
 import type { View } from '../../../manager/store/view.ts'
-import type { LookMode } from '../../../proto/gen/container-streams.ts'
 import type { Node } from '../../../proto/gen/objects.ts'
 import { nextMessage, outputOf } from '../../containers/container-messages.ts'
-import type { ApiRequest } from '../../request.ts'
-import type { Answer, Api, Route } from '../../route.ts'
-import { count, fieldsOf, object, text } from '../../shape/shape.ts'
-import { readStrictly } from '../../shape/volumes/volume-requests.ts'
+import type { Route } from '../../route.ts'
+import { serveRaw } from '../../serve.ts'
 import { findNode } from './nodes.ts'
 import { readWithNodes } from './volume-status.ts'
 
-type Look = Readonly<Record<'node' | 'path' | 'mode', string>> & { readonly epoch: number }
-
-const MODES: readonly LookMode[] = ['list', 'archive', 'mount']
 const CONTENT_TYPE = 'application/octet-stream'
-const ofLook = fieldsOf<Look>()
-const lookRequest = object<Look>(
-  { node: '', epoch: 0, path: '/', mode: 'list' },
-  {
-    Node: ofLook.some('node', text),
-    Epoch: ofLook.some('epoch', count),
-    Path: ofLook.some('path', text),
-    Mode: ofLook.some('mode', text),
-  },
-)
 
 export const volumeLookRoutes: readonly Route[] = [
-  {
-    method: 'POST',
-    path: '/tsswarm/v1/volumes/:name/look',
-    permission: 'admin',
-    answer: look,
-    operation: {
-      id: 'lookAtVolume',
-      summary: "Lists, archives or mounts the files in a node's copy of a volume",
-      params: { name: 'name of the volume' },
-      success: {
-        status: 200,
-        description:
-          'a tar archive for the Mode "archive", and lines of JSON for "list" and "mount"',
-        contentType: CONTENT_TYPE,
-        schema: { type: 'string' },
-      },
-      refusals: { 400: 'the request is invalid', 404: 'there is no such node, copy or path' },
-    },
-  },
+  serveRaw('POST /volumes/:name/look', async (api, ask, { name, body }) => {
+    const { Epoch: epoch = 0, Path: path = '/', Mode: mode = 'list' } = body
+    if (body.Node === '') throw refusal('Node must name the node that has the copy')
+    const view = await readWithNodes(api, ask)
+    const node = findNode(view, body.Node)
+    const key = findKey(view, node, name, epoch)
+    if (key === undefined)
+      throw new SwarmError(
+        'not-found',
+        `${nameOfNode(node)} has no copy ${epoch === 0 ? '' : `${epoch} `}of volume ${name}: see 'tsswarm volume status ${name}'`,
+      )
+    const stream = await api.backend.openContainer(node.id)
+    try {
+      const lookAtCopy = { name, key, path, mode }
+      await stream.send({ body: { kind: 'lookAtCopy', lookAtCopy } })
+      const messages = stream[Symbol.asyncIterator]()
+      // The node says that it has started, or refuses while the reply can still have a status.
+      await nextMessage(messages)
+      const open = (signal: AbortSignal): AsyncIterable<Uint8Array> =>
+        outputOf(stream, messages, signal)
+      return { kind: 'stream', contentType: CONTENT_TYPE, open }
+    } catch (error) {
+      stream.close()
+      throw error
+    }
+  }),
 ]
-
-async function look(api: Api, ask: ApiRequest): Promise<Answer> {
-  const name = ask.params['name'] ?? ''
-  const wanted = readStrictly(lookRequest, ask.body)
-  const mode = MODES.find((each) => each === wanted.mode)
-  if (mode === undefined) throw refusal(`Mode "${wanted.mode}" is none of ${MODES.join(', ')}`)
-  if (wanted.node === '') throw refusal('Node must name the node that has the copy')
-  const view = await readWithNodes(api, ask)
-  const node = findNode(view, wanted.node)
-  const key = findKey(view, node, name, wanted.epoch)
-  if (key === undefined)
-    throw new SwarmError(
-      'not-found',
-      `${nameOfNode(node)} has no copy ${wanted.epoch === 0 ? '' : `${wanted.epoch} `}of volume ${name}: see 'tsswarm volume status ${name}'`,
-    )
-  const stream = await api.backend.openContainer(node.id)
-  try {
-    const lookAtCopy = { name, key, path: wanted.path, mode }
-    await stream.send({ body: { kind: 'lookAtCopy', lookAtCopy } })
-    const messages = stream[Symbol.asyncIterator]()
-    // The node says that it has started, or refuses while the reply can still have a status.
-    await nextMessage(messages)
-    const open = (signal: AbortSignal): AsyncIterable<Uint8Array> =>
-      outputOf(stream, messages, signal)
-    return { kind: 'stream', contentType: CONTENT_TYPE, open }
-  } catch (error) {
-    stream.close()
-    throw error
-  }
-}
 
 /** Without a number, this takes the node's own volume, else its standby, else its newest kept copy. */
 function findKey(view: View, node: Node, name: string, epoch: number): string | undefined {

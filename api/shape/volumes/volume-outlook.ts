@@ -9,26 +9,10 @@ import { listMissedPaths } from '../../../manager/model/volumes/missed-paths.ts'
 import { getOutlook } from '../../../manager/model/volumes/outlook.ts'
 import type { View } from '../../../manager/store/view.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
+import type { OutlookJson } from '../../../rules/api/volume-status.ts'
 import { formatLoss } from '../../../rules/data/loss.ts'
 
-/** With `partial`, a mount misses data. An `exempt` volume is a cache, or has no data on a node. */
-export const PROTECTIONS = [
-  'both',
-  'backup',
-  'standby',
-  'none',
-  'partial',
-  'unknown',
-  'exempt',
-] as const
-
-export type ShownOutlook = {
-  readonly Protection: (typeof PROTECTIONS)[number]
-  readonly AtRisk: string
-  readonly IfHomeDies: string
-  readonly GoingBack: string
-  readonly lossMs?: number | undefined
-}
+export type ShownOutlook = OutlookJson & { readonly lossMs?: number | undefined }
 
 export function describeOutlook(view: View, volume: SwarmVolume, wallMs: number): ShownOutlook {
   const outlook = getOutlook(view, volume, { now: view.timeMs, wallMs })

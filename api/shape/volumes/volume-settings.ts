@@ -14,9 +14,16 @@ import {
   type VolumeDeclaration,
   type VolumeSettings,
 } from '../../../proto/gen/specs.ts'
+import type {
+  BackupSettingsJson,
+  DestinationJson,
+  RetentionJson,
+  VolumeSettingsJson,
+} from '../../../rules/api/volume-settings.ts'
 import {
   count,
   count32,
+  declared,
   durationMs,
   fieldsOf,
   findMember,
@@ -29,18 +36,18 @@ import {
 } from '../shape.ts'
 
 const ofDestination = fieldsOf<BackupDestination>()
-export const backupDestination: Shape<BackupDestination> = object(
+export const backupDestination: Shape<BackupDestination, DestinationJson> = declared(
   emptyBackupDestination,
   {
     Repository: ofDestination.always('repository', text),
     PasswordSecret: ofDestination.always('passwordSecret', text),
     CredentialsSecret: ofDestination.some('credentialsSecret', text),
   },
-  { required: ['Repository'] },
+  'Repository',
 )
 
 const ofRetention = fieldsOf<BackupRetention>()
-const retention: Shape<BackupRetention> = object(emptyBackupRetention, {
+const retention: Shape<BackupRetention, RetentionJson> = declared(emptyBackupRetention, {
   Last: ofRetention.some('last', count32),
   Daily: ofRetention.some('daily', count32),
   Weekly: ofRetention.some('weekly', count32),
@@ -48,47 +55,39 @@ const retention: Shape<BackupRetention> = object(emptyBackupRetention, {
 })
 
 const ofBackup = fieldsOf<BackupSettings>()
-const SCHEDULE_FIELDS = {
-  Destination: ofBackup.some('destination', maybe(backupDestination)),
-  Every: ofBackup.some('everyMs', durationMs),
-  At: ofBackup.some('atMs', durationMs),
-  Timezone: ofBackup.some('timezone', text),
-  Keep: ofBackup.some('keep', orFalse(retention)),
-  Timeout: ofBackup.some('timeoutMs', durationMs),
-  CheckEvery: ofBackup.some('checkEveryMs', maybe(durationMs)),
-}
-/** The settings that the backups of the swarm share with those of volumes. */
-export const scheduleSettings: Shape<BackupSettings> = object(
-  emptyBackupSettings,
-  SCHEDULE_FIELDS,
-  {
-    required: ['Destination'],
-  },
-)
-export const backupSettings: Shape<BackupSettings> = object(
+export const backupSettings: Shape<BackupSettings, BackupSettingsJson> = declared(
   emptyBackupSettings,
   {
-    ...SCHEDULE_FIELDS,
+    Destination: ofBackup.some('destination', maybe(backupDestination)),
+    Every: ofBackup.some('everyMs', durationMs),
+    At: ofBackup.some('atMs', durationMs),
+    Timezone: ofBackup.some('timezone', text),
+    Keep: ofBackup.some('keep', orFalse(retention)),
+    Timeout: ofBackup.some('timeoutMs', durationMs),
+    CheckEvery: ofBackup.some('checkEveryMs', maybe(durationMs)),
     Command: ofBackup.some('command', list(text)),
     Service: ofBackup.some('service', text),
     Stop: ofBackup.some('stop', flag),
     Exclude: ofBackup.some('exclude', list(text)),
   },
-  { required: ['Destination'] },
+  'Destination',
 )
 
 const ofSettings = fieldsOf<VolumeSettings>()
-export const volumeSettings: Shape<VolumeSettings> = object(emptyVolumeSettings, {
-  PerNode: ofSettings.some('perNode', flag),
-  Snapshots: ofSettings.some('snapshots', flag),
-  Size: ofSettings.some('sizeBytes', count),
-  Standbys: ofSettings.some('standbys', count32),
-  Interval: ofSettings.some('intervalMs', durationMs),
-  MaxLoss: ofSettings.some('maxLossMs', durationMs),
-  KeepOld: ofSettings.always('keepOldMs', maybe(durationMs)),
-  Backup: ofSettings.some('backup', orFalse(backupSettings)),
-  SingleWriter: ofSettings.some('singleWriter', maybe(flag)),
-})
+export const volumeSettings: Shape<VolumeSettings, VolumeSettingsJson> = declared(
+  emptyVolumeSettings,
+  {
+    PerNode: ofSettings.some('perNode', flag),
+    Snapshots: ofSettings.some('snapshots', flag),
+    Size: ofSettings.some('sizeBytes', count),
+    Standbys: ofSettings.some('standbys', count32),
+    Interval: ofSettings.some('intervalMs', durationMs),
+    MaxLoss: ofSettings.some('maxLossMs', durationMs),
+    KeepOld: ofSettings.always('keepOldMs', maybe(durationMs)),
+    Backup: ofSettings.some('backup', orFalse(backupSettings)),
+    SingleWriter: ofSettings.some('singleWriter', maybe(flag)),
+  },
+)
 
 /** For each key that a declaration can turn off: its place in JSON, and the value that does so. */
 const OFF: readonly (readonly [key: string, path: readonly string[], value: Json])[] = [
@@ -118,7 +117,7 @@ const declaredSettings: Shape<VolumeSettings> = {
   write: (settings) =>
     OFF.filter(([key]) => settings.off.includes(key)).reduce<Json>(
       (json, [, names, value]) => setAt(json, names, value),
-      Object(volumeSettings.write(settings)),
+      volumeSettings.write(settings),
     ),
 }
 

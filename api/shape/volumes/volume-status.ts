@@ -1,4 +1,4 @@
-/** Converts a stored volume to JSON. `volume-status-schema.ts` describes the fields. */
+/** Converts a stored volume to JSON. `rules/api/volume-status.ts` declares the fields. */
 import { MILLISECOND_NS } from '../../../lib/clock.ts'
 import { findStackName } from '../../../manager/model/stacks.ts'
 import { findAttemptWallMs, isBackupOverdue } from '../../../manager/model/volumes/backups.ts'
@@ -22,9 +22,19 @@ import {
   type SwarmVolume,
   type VolumeOutcome,
 } from '../../../proto/gen/volumes.ts'
+import type {
+  CopyJson,
+  OperationJson,
+  OutcomeJson,
+  PlaceJson,
+  StandbyJson,
+  UserJson,
+  VolumeProblemJson,
+  VolumeStatus,
+} from '../../../rules/api/volume-status.ts'
+import { formatLoss } from '../../../rules/data/loss.ts'
 import { backupFactsToJson } from '../backup-facts.ts'
 import { formatTime } from '../objects.ts'
-import type { JsonObject } from '../shape.ts'
 import { describeOrigin } from './volume-copies.ts'
 import { describeOutlook } from './volume-outlook.ts'
 import { volumeSettings } from './volume-settings.ts'
@@ -37,7 +47,7 @@ export type KnownVolume = {
   readonly services: readonly Service[]
 }
 
-const BUSY_STATES: Readonly<Record<OperationKind, string>> = {
+const BUSY_STATES: Readonly<Record<OperationKind, VolumeStatus['State']>> = {
   move: 'moving',
   promote: 'promoting',
   restore: 'restoring',
@@ -45,12 +55,17 @@ const BUSY_STATES: Readonly<Record<OperationKind, string>> = {
   backup: 'backing-up',
 }
 
-export const VOLUME_STATES: readonly string[] = [
-  ...['ready', 'new', 'setting-up', 'home-down', 'home-removed', 'needs-restore'],
-  ...['searching', 'per-node', 'external-storage', ...Object.values(BUSY_STATES)],
-]
+export function volumeStatusToJson(view: View, known: KnownVolume, wallMs: number): VolumeStatus {
+  const Group = listGroup(view, known.volume).map(({ name }) => name)
+  return { ...describeVolume(view, known, wallMs), Group: Group.slice(1) }
+}
 
-export function volumeStatusToJson(view: View, known: KnownVolume, wallMs: number): JsonObject {
+/** Leaves out the group, whose cost grows with the number of volumes. */
+export function describeVolume(
+  view: View,
+  known: KnownVolume,
+  wallMs: number,
+): Omit<VolumeStatus, 'Group'> {
   const { volume, nodeIds } = known
   const { name, nodeId, usage, declared } = volume
   const { lossMs, ...outlook } = describeOutlook(view, volume, wallMs)
@@ -62,9 +77,6 @@ export function volumeStatusToJson(view: View, known: KnownVolume, wallMs: numbe
     Nodes: nodeIds.map((id) => placeToJson(view, id)),
     Labels: Object.fromEntries(volume.labels),
     Users: usersToJson(known),
-    Group: listGroup(view, volume)
-      .slice(1)
-      .map((each) => each.name),
     Settings: volumeSettings.write(volume.settings ?? emptyVolumeSettings),
     Declared: declared && volumeSettings.write(declared),
     HasSnapshots: volume.hasSnapshots,
@@ -78,20 +90,23 @@ export function volumeStatusToJson(view: View, known: KnownVolume, wallMs: numbe
         }
       : undefined,
     Standbys: volume.standbys.map((standby) => standbyToJson(view, volume, standby, wallMs)),
-    Copies: volume.copies.map((copy) => ({
-      ...placeToJson(view, copy.nodeId),
-      Epoch: copy.epoch,
-      Reason: copy.reason,
-      Origin: describeOrigin(copy),
-      IsFound: copy.isFound,
-      IsNewer: copy.isNewer,
-      IsOfStandby: copy.isOfStandby,
-      IsDiscarded: copy.isDiscarded,
-      Since: formatTime(copy.sinceWallMs),
-      // While such a time is pending, the log's cluster time is at most a few seconds behind.
-      Until:
-        copy.untilMs === undefined ? undefined : formatTime(wallMs + copy.untilMs - view.timeMs),
-    })),
+    Copies: volume.copies.map(
+      (copy): CopyJson => ({
+        ...placeToJson(view, copy.nodeId),
+        Epoch: copy.epoch,
+        Reason: copy.reason,
+        Origin: describeOrigin(copy),
+        IsFound: copy.isFound,
+        IsNewer: copy.isNewer,
+        IsOfStandby: copy.isOfStandby,
+        IsComplete: copy.reason !== 'unfinished' && copy.snapshot === '',
+        IsDiscarded: copy.isDiscarded,
+        Since: formatTime(copy.sinceWallMs),
+        // While such a time is pending, the log's cluster time is at most a few seconds behind.
+        Until:
+          copy.untilMs === undefined ? undefined : formatTime(wallMs + copy.untilMs - view.timeMs),
+      }),
+    ),
     Operation: operationToJson(view, volume),
     Outcomes: volume.outcomes.map((outcome) => outcomeToJson(view, outcome)),
     Failures: volume.failures.map((failure) => ({
@@ -106,7 +121,7 @@ export function volumeStatusToJson(view: View, known: KnownVolume, wallMs: numbe
   }
 }
 
-function getState(view: View, { volume, nodeIds, services }: KnownVolume): string {
+function getState(view: View, { volume, nodeIds, services }: KnownVolume): VolumeStatus['State'] {
   const { name, nodeId, operation, settings, users } = volume
   if (operation !== undefined) return BUSY_STATES[operation.kind]
   if (volume.search !== undefined) return 'searching'
@@ -122,12 +137,19 @@ function getState(view: View, { volume, nodeIds, services }: KnownVolume): strin
   return volume.claim === undefined && !volume.isOpening ? 'ready' : 'setting-up'
 }
 
-function problemsToJson(view: View, volume: SwarmVolume, wallMs: number): readonly JsonObject[] {
-  const found = listVolumeProblems(view, volume, wallMs).map(({ severity, message, advice }) => ({
-    Severity: severity,
-    Message: message,
-    Advice: advice,
-  }))
+function problemsToJson(
+  view: View,
+  volume: SwarmVolume,
+  wallMs: number,
+): readonly VolumeProblemJson[] {
+  const found = listVolumeProblems(view, volume, wallMs).map(
+    ({ severity, message, advice, stopsTasks }): VolumeProblemJson => ({
+      Severity: severity,
+      Message: message,
+      Advice: advice,
+      StopsTasks: stopsTasks,
+    }),
+  )
   const isDown = view.nodes.get(volume.nodeId)?.status?.state === 'down'
   if (!isDown || volume.users.length > 0 || volume.settings?.perNode) return found
   // `doctor` ignores the home of an unused volume, but someone who asks wants its data.
@@ -135,7 +157,7 @@ function problemsToJson(view: View, volume: SwarmVolume, wallMs: number): readon
   return [{ Severity: 'warning', Message, Advice: adviseOnLostHome(view, volume) }, ...found]
 }
 
-function placeToJson(view: View, nodeId: string): JsonObject {
+function placeToJson(view: View, nodeId: string): PlaceJson {
   const node = view.nodes.get(nodeId)
   return {
     NodeID: nodeId,
@@ -144,7 +166,7 @@ function placeToJson(view: View, nodeId: string): JsonObject {
   }
 }
 
-function usersToJson({ volume, services }: KnownVolume): readonly JsonObject[] {
+function usersToJson({ volume, services }: KnownVolume): readonly UserJson[] {
   return services.map((service) => {
     const user = volume.users.find(({ serviceId }) => serviceId === service.id)
     return {
@@ -162,7 +184,7 @@ function standbyToJson(
   volume: SwarmVolume,
   standby: Standby,
   wallMs: number,
-): JsonObject {
+): StandbyJson {
   const { nodeId, snapshot, takenWallMs } = standby
   if (snapshot === '') return placeToJson(view, nodeId)
   const ageMs = getCopyAgeMs(standby, { now: view.timeMs, wallMs })
@@ -173,11 +195,12 @@ function standbyToJson(
     Age: ageMs * MILLISECOND_NS,
     Loss: lossMs * MILLISECOND_NS,
     IsBound: true,
+    LossText: formatLoss(lossMs),
     IsFinal: isHomeLost(view, volume) && findWritingMs(view, volume, standby) !== undefined,
   }
 }
 
-function operationToJson(view: View, volume: SwarmVolume): JsonObject | undefined {
+function operationToJson(view: View, volume: SwarmVolume): OperationJson | undefined {
   const { operation, nodeId, jobs } = volume
   if (operation === undefined) return undefined
   const report = jobs.find(({ isOfOperation }) => isOfOperation)?.report
@@ -197,7 +220,7 @@ function operationToJson(view: View, volume: SwarmVolume): JsonObject | undefine
   }
 }
 
-function outcomeToJson(view: View, outcome: VolumeOutcome): JsonObject {
+function outcomeToJson(view: View, outcome: VolumeOutcome): OutcomeJson {
   const { kind, fromNodeId } = outcome
   return {
     ID: outcome.id,
@@ -214,10 +237,11 @@ function outcomeToJson(view: View, outcome: VolumeOutcome): JsonObject {
     BackupFacts: outcome.facts && backupFactsToJson(outcome.facts),
     Loss: kind === 'promote' ? outcome.ageMs * MILLISECOND_NS : undefined,
     IsBound: kind === 'promote' ? outcome.isBound : undefined,
+    LossText: kind === 'promote' && outcome.isBound ? formatLoss(outcome.ageMs) : undefined,
   }
 }
 
-function backupsToJson(volume: SwarmVolume, wallMs: number): JsonObject {
+function backupsToJson(volume: SwarmVolume, wallMs: number): VolumeStatus['Backups'] {
   const status = volume.backups ?? emptyBackupStatus
   const { succeededWallMs, snapshot, failedWallMs, error } = status
   const format = (ms: number | undefined): string | undefined => (ms ? formatTime(ms) : undefined)

@@ -10,6 +10,7 @@ import { refusal } from '../../../lib/errors.ts'
 import { HardLinks } from '../../../lib/io/hard-links.ts'
 import { ignoreMissing } from '../../../lib/system-error.ts'
 import type { LookAtCopy } from '../../../proto/gen/container-streams.ts'
+import type { LookLine } from '../../../rules/api/volumes.ts'
 import { entryOf, fdPathOf, openInRoot } from '../../files/open-in-root.ts'
 import { pack, packContents } from '../../files/pack.ts'
 import { findLocalFiles, findRecord } from '../volume-record.ts'
@@ -135,7 +136,7 @@ async function* list(handle: FileHandle, name: string): AsyncGenerator<Uint8Arra
       Name,
       IsFolder: status.isDirectory(),
       Size: status.size,
-      ModifiedAt: status.mtime,
+      ModifiedAt: status.mtime.toJSON(),
       Target,
     })
   if (!own.isDirectory()) return yield describe(name, own)
@@ -147,6 +148,6 @@ async function* list(handle: FileHandle, name: string): AsyncGenerator<Uint8Arra
   }
 }
 
-function toLine(value: object): Uint8Array {
+function toLine(value: LookLine): Uint8Array {
   return Buffer.from(`${JSON.stringify(value)}\n`)
 }

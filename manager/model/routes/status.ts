@@ -5,6 +5,7 @@
 import { DAY_MS } from '../../../lib/clock.ts'
 import type { Service, Task } from '../../../proto/gen/objects.ts'
 import type { Failure, HostCertificate, Route } from '../../../proto/gen/routes.ts'
+import type { CertificateJson } from '../../../rules/api/routes.ts'
 import { findPortProblem } from '../../../rules/routes/exposed-port.ts'
 import {
   getRouteKey,
@@ -28,13 +29,11 @@ import {
   readRoutes,
 } from './routes.ts'
 
-export const CERTIFICATE_STATES = ['pending', 'failed', 'valid', 'expiring', 'expired'] as const
-
 export type CertificateStatus = {
   /** Undefined until the leader has begun with the host. */
   readonly certificate: HostCertificate | undefined
   /** `pending` and `failed` mean that the host has no certificate yet. */
-  readonly state: (typeof CERTIFICATE_STATES)[number]
+  readonly state: CertificateJson['State']
   /** The cause and the next step. A valid certificate has one if its renewal has failed. */
   readonly problem: string
   /** The wall-clock time of the next attempt after a failure, or 0. */

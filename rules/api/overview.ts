@@ -1,34 +1,15 @@
 /**
- * Defines the JSON lines that `GET /tsswarm/v1/overview` streams, which summarize the cluster
- * state. Both the manager and the browser dashboard (`ui/`) use this file, so it contains only
- * types and imports nothing. All times are wall-clock times in milliseconds.
+ * Defines the rows that `GET /tsswarm/v1/overview` streams to the dashboard. They may change between
+ * releases, so they have no schemas. A time that is a number is in wall-clock milliseconds.
  */
+import type { ProblemJson } from './problems.ts'
+import type { VolumeStatus } from './volume-status.ts'
 
 /**
  * The rows of an overview table that have changed, by object ID. `null` means that the object was
  * removed.
  */
 export type RowChanges<T> = Readonly<Record<string, T | null>>
-
-export type OverviewLine = {
-  /** If true, this message is a full snapshot, and the client must discard its existing rows. */
-  readonly IsComplete: boolean
-  readonly Time: number
-  /** The ID of the manager that sends the overview. */
-  readonly Manager: string
-  readonly Nodes: RowChanges<NodeRow>
-  readonly Services: RowChanges<ServiceRow>
-  readonly Tasks: RowChanges<TaskRow>
-  readonly Networks: RowChanges<NetworkRow>
-  readonly Secrets: RowChanges<FileRow>
-  readonly Configs: RowChanges<FileRow>
-  readonly Volumes: RowChanges<VolumeRow>
-  readonly Routes: RowChanges<RouteRow>
-  /** The manager's list of problems, by their keys. */
-  readonly Problems: RowChanges<ProblemRow>
-  /** The backups of the swarm itself. The only row exists while they have a destination. */
-  readonly Backups: RowChanges<BackupRow>
-}
 
 type Labels = Readonly<Record<string, string>>
 
@@ -224,128 +205,14 @@ export type FileRow = {
 }
 
 /** A volume that has a home, will get one, or has settings. */
-export type VolumeRow = {
-  readonly Name: string
-  readonly Labels: Labels
-  /** The ID of the node. Empty if the volume has no home. */
-  readonly Home: string
-  readonly IsPerNode: boolean
-  /** The IDs of the services that mount the volume. */
-  readonly Users: readonly string[]
-  /** The size in bytes. Undefined until the volume has been measured. */
-  readonly Used: number | undefined
-  /** The size of the volume's own file system, or 0 if it has none. */
-  readonly Capacity: number
-  readonly Outlook: VolumeOutlookRow
-  readonly Standbys: readonly StandbyRow[]
-  readonly Copies: readonly VolumeCopyRow[]
+export type VolumeRow = Omit<VolumeStatus, 'Group' | 'Nodes'> & {
   /** The settings that are in force, as pairs of a name and a value. */
-  readonly Settings: readonly (readonly [string, string])[]
-  readonly HasBackupSettings: boolean
-  readonly BackupStops: boolean
-  /** The time of the last successful backup, or 0. */
-  readonly BackedUp: number
-  /** The time of the last successful trial restore, or 0. */
-  readonly Checked: number
-  readonly Operation: VolumeOperationRow | undefined
-  readonly Outcomes: readonly VolumeOutcomeRow[]
-  readonly Problems: readonly VolumeProblemRow[]
+  readonly SettingTexts: readonly (readonly [string, string])[]
 }
 
-export type VolumeOutlookRow = {
-  readonly Protection: string
-  readonly AtRisk: string
-  readonly IfHomeDies: string
-  readonly GoingBack: string
-}
+export type ProblemRow = Omit<ProblemJson, 'Since'> & { readonly Since: number }
 
-type StandbyRow = {
-  readonly Node: string
-  /** The time of the standby's copy, or 0 if it has none yet. */
-  readonly Taken: number
-  /** While the home is down: the upper bound of what a promotion loses, if there is one. */
-  readonly Loss: string
-}
-
-type VolumeCopyRow = {
-  readonly Node: string
-  readonly Epoch: number
-  readonly Origin: string
-  readonly Since: number
-  readonly State: 'kept' | 'expiring' | 'discarded'
-  readonly IsComplete: boolean
-}
-
-type OperationKind = 'move' | 'promote' | 'restore' | 'adopt' | 'backup'
-
-export type VolumeOperationRow = {
-  readonly Kind: OperationKind
-  readonly Phase: 'preparing' | 'stopping' | 'finishing'
-  readonly Node: string
-  /** The progress of the present step. `Total` is 0 if it is unknown. */
-  readonly Bytes: number
-  readonly Total: number
-}
-
-export type VolumeOutcomeRow = {
-  readonly ID: string
-  readonly Kind: OperationKind
-  readonly Cause: string
-  /** The name of the node on which the operation worked. */
-  readonly Node: string
-  readonly Ended: number
-  readonly Err: string
-  /** Describes the loss of a promotion in words. */
-  readonly Loss: string
-}
-
-export type VolumeProblemRow = {
-  readonly IsWarning: boolean
-  readonly StopsTasks: boolean
-  readonly Message: string
-  readonly Advice: string
-}
-
-export type RouteRow = {
-  readonly Name: string
-  readonly URL: string
-  /** The ID of the service. */
-  readonly Service: string
-  /** The address to which the route redirects. Empty if its requests reach the service. */
-  readonly Redirect: string
-  readonly Healthy: number
-  readonly Desired: number
-  /** Why routers cannot reach the tasks. */
-  readonly Err: string
-  /** Undefined if the route needs no certificate from the swarm. */
-  readonly Certificate: CertificateRow | undefined
-}
-
-export type CertificateRow = {
-  readonly State: 'pending' | 'failed' | 'valid' | 'expiring' | 'expired'
-  readonly Issuer: string
-  /** 0 until the host has a certificate. */
-  readonly Expires: number
-  readonly Err: string
-}
-
-export type ProblemText = {
-  readonly Key: string
-  readonly Check: string
-  readonly Severity: 'problem' | 'warning'
-  readonly Subject: { readonly Kind: string; readonly ID: string; readonly Name: string }
-  readonly Title: string
-  readonly Cause: string
-  readonly Fix: string
-}
-
-export type ProblemRow = ProblemText & {
-  /** The position in the list, in which causes come first. */
-  readonly Rank: number
-  readonly Since: number
-  readonly Consequences: readonly ProblemText[]
-}
-
+/** The backups of the swarm itself. The only row exists while they have a destination. */
 export type BackupRow = {
   readonly Repository: string
   /** The time of the last successful backup, or 0. */

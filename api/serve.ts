@@ -1,0 +1,60 @@
+/** Makes the route for an operation that `rules/api` declares. It validates the handler's input. */
+import { refusal } from '../lib/errors.ts'
+import { getStatus, type Operation, OWN_PATH } from '../rules/api/operation.ts'
+import { type Input, type Key, OPERATIONS, type Reply } from '../rules/api/operations.ts'
+import { parse, type Schema, unwrap } from '../rules/api/schema.ts'
+import { isSet } from './query.ts'
+import type { ApiRequest } from './request.ts'
+import { type Answer, type Api, done, jsonText, type Route } from './route.ts'
+
+type Handler<I, R> = (api: Api, ask: ApiRequest, input: I) => Promise<R>
+
+/** The handler returns the operation's JSON. If the operation has none, the result is dropped. */
+export function serve<K extends Key>(key: K, handle: NoInfer<Handler<Input<K>, Reply<K>>>): Route {
+  const operation: Operation = OPERATIONS[key]
+  const status = getStatus(operation)
+  return serveRaw(key, async (api, ask, input) => {
+    const reply = await handle(api, ask, input)
+    return operation.reply ? jsonText(JSON.stringify(reply), status) : done(status)
+  })
+}
+
+/** The handler builds the whole answer, such as a stream. */
+export function serveRaw<K extends Key>(key: K, handle: NoInfer<Handler<Input<K>, Answer>>): Route {
+  const operation: Operation = OPERATIONS[key]
+  const [method, path] = key.split(' ')
+  return {
+    method: method === 'GET' || method === 'POST' ? method : 'DELETE',
+    path: `${OWN_PATH}${path}`,
+    permission: OPERATIONS[key].permission,
+    operation,
+    isPatient: operation.isPatient ?? false,
+    isStreamed: operation.isStreamed ?? false,
+    answer: async (api, ask) => handle(api, ask, readInput(key, ask)),
+  }
+}
+
+function readInput<K extends Key>(key: K, ask: ApiRequest): Input<K>
+function readInput(key: Key, ask: ApiRequest): unknown {
+  const { query, body, ignoresUnknownFields, refusesUnknownParameters }: Operation = OPERATIONS[key]
+  const fields = query?.entries ?? {}
+  for (const name of refusesUnknownParameters ? ask.query.keys() : [])
+    if (name !== 'consistency' && !Object.hasOwn(fields, name))
+      throw refusal(`unknown parameter ${name}`)
+  const given = Object.entries(fields)
+    .filter(([name]) => ask.query.has(name))
+    .map(([name, field]) => [name, readParameter(ask.query, name, unwrap(field))])
+  return Object.assign(
+    { ...ask.params, body: body && parse(body, ask.body ?? {}, ignoresUnknownFields) },
+    query && parse(query, Object.fromEntries(given)),
+  )
+}
+
+function readParameter(query: URLSearchParams, name: string, { type }: Schema): unknown {
+  if (type === 'boolean') return isSet(query, name)
+  if (type === 'array') return query.getAll(name)
+  const text = query.get(name) ?? ''
+  if (type !== 'number') return text
+  if (/^\d+$/.test(text)) return Number(text)
+  throw refusal(`invalid ${name} "${text}": it must be a number`)
+}

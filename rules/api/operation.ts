@@ -1,0 +1,33 @@
+/** An Operation declares one request of `/tsswarm/v1`. `operations.ts` lists them all. */
+import type { ObjectSchema, Schema } from './schema.ts'
+
+export type Operation = {
+  /** The operation's name in generated client libraries. */
+  readonly id: string
+  readonly permission: string
+  readonly summary: string
+  readonly query?: ObjectSchema
+  readonly body?: Schema
+  /** A reply is one JSON value, lines of JSON, other content of a media type, or empty. */
+  readonly reply?: Schema
+  readonly lines?: Schema
+  readonly content?: string
+  /** The default is 200, or 204 for an empty reply. */
+  readonly status?: number
+  /** The errors by HTTP status, without those that every operation can return. */
+  readonly refusals?: Readonly<Record<number, string>>
+  /** Only for released operations. A misspelt field could select a default that deletes data. */
+  readonly ignoresUnknownFields?: true
+  readonly refusesUnknownParameters?: true
+  /** These two mean the same as for a route (`api/route.ts`). */
+  readonly isPatient?: true
+  readonly isStreamed?: true
+}
+
+export type Operations = Readonly<Record<`${'GET' | 'POST' | 'DELETE'} /${string}`, Operation>>
+
+export const OWN_PATH = '/tsswarm/v1'
+
+export function getStatus({ status, reply, lines, content }: Operation): number {
+  return status ?? (reply || lines || content ? 200 : 204)
+}

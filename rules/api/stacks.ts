@@ -1,0 +1,192 @@
+/** Declares the operations on stacks (docs/stacks.md). Plans and revisions also serve services. */
+import type { Json } from '../../lib/json/json.ts'
+import { LoginJson } from './logins.ts'
+import type { Operations } from './operation.ts'
+import {
+  about,
+  choice,
+  count,
+  docker,
+  flag,
+  type Infer,
+  integer,
+  list,
+  object,
+  some,
+  text,
+  texts,
+  time,
+  unchecked,
+} from './schema.ts'
+
+export const CHANGED_KINDS = ['network', 'secret', 'config', 'service'] as const
+
+export type Difference = Infer<typeof Difference>
+const Difference = object(
+  { Path: text },
+  { Before: unchecked<Json>({}), After: unchecked<Json>({}) },
+)
+
+export type ChangeJson = Infer<typeof ChangeJson>
+const ChangeJson = object(
+  {
+    Kind: choice(...CHANGED_KINDS),
+    Name: text,
+    ID: text,
+    Action: choice('none', 'create', 'update', 'remove'),
+  },
+  {
+    Fields: about(list(Difference), 'for a plan: changed values of the spec'),
+    Restarts: about(integer, 'for a plan: tasks that would restart or stop'),
+    Placement: about(list(object({ Node: text, Tasks: integer })), 'for a plan: the new tasks'),
+    Waiting: about(
+      list(object({ Reason: text, Tasks: integer })),
+      'for a plan: tasks without node',
+    ),
+  },
+)
+
+const PLAN = { Name: text, Changes: list(ChangeJson) }
+const NOTES = {
+  Warnings: about(texts, 'dangers to data, and surprises'),
+  Notes: about(texts, 'where the volumes live'),
+}
+const Revision = about(integer, 'the number of the last deployment, or 0')
+const DETAILS = {
+  ...NOTES,
+  FormerRevision: about(integer, 'for a deployment: the revision with the previous state, or 0'),
+  ChangedSince: about(texts, 'for a plan: services that were changed in other ways since then'),
+}
+const OBJECTS = {
+  Networks: list(docker('request to create a network')),
+  Secrets: list(docker('SecretSpec')),
+  Configs: list(docker('ConfigSpec')),
+  Services: list(object({ Spec: docker('ServiceSpec') }, { RegistryAuth: text })),
+}
+const Files = about(list(object({ Name: text, Text: text })), 'the original Compose files')
+
+export type PlanJson = Infer<typeof PlanJson>
+export const PlanJson = object(PLAN, NOTES)
+
+export type StackChanges = Infer<typeof StackChanges>
+const StackChanges = object({ ...PLAN, Revision }, DETAILS)
+
+export type StackJson = Infer<typeof StackJson>
+const StackJson = object({ Name: text, Revision, ...OBJECTS }, { Registries: list(LoginJson) })
+
+export type DeploymentBody = Infer<typeof DeploymentBody>
+export const DeploymentBody = some({ ...OBJECTS, Files, Prune: flag, ExpectedRevision: integer })
+
+export type RevisionJson = Infer<typeof RevisionJson>
+export const RevisionJson = object(
+  {
+    Revision: integer,
+    Author: about(text, 'empty for the managers, or if it is not known'),
+    Result: choice('succeeded', 'failed', 'unfinished', 'unknown'),
+    RollbackTarget: about(flag, 'whether a rollback restores it'),
+    Restorable: about(flag, 'whether a rollback can be asked to restore it'),
+    Changes: texts,
+  },
+  { CreatedAt: time, Files: about(integer, 'for a stack: the number of stored Compose files') },
+)
+
+export const revision = about(count, 'the last one that worked if absent')
+
+const expected = about(revision, 'refuse unless this is the newest revision')
+const refusals = { 404: 'there is no such stack' }
+const ROLLBACK = {
+  query: some({ revision, expected }),
+  reply: StackChanges,
+  refusals: { 400: 'the revision is not a number', ...refusals },
+}
+const EDIT = {
+  body: object({ File: text }, { Expect: integer, Prune: flag }),
+  ignoresUnknownFields: true,
+  reply: object({ ...PLAN, Revision, Notices: about(texts, 'such as unused keys') }, DETAILS),
+  refusals: { 400: 'the file is invalid or too large, and the stack was not changed' },
+} as const
+
+export const STACKS = {
+  'GET /stacks': {
+    id: 'listStacks',
+    permission: 'stack:read',
+    summary: 'All stacks by name, including those created by Docker clients',
+    reply: list(object({ Name: text, Services: integer, Revision, UpdatedAt: time })),
+  },
+  'GET /stacks/:name': {
+    id: 'showStack',
+    permission: 'stack:read',
+    summary: 'The objects of a stack in the format of a deployment, without the data of secrets',
+    reply: StackJson,
+    refusals,
+  },
+  'POST /stacks/:name': {
+    id: 'deployStack',
+    permission: 'stack:update',
+    summary: 'Creates or changes all objects of a stack in one step',
+    query: some({ plan: about(flag, 'only return what would change') }),
+    body: DeploymentBody,
+    ignoresUnknownFields: true,
+    reply: StackChanges,
+    refusals: { 400: 'an object is invalid, and nothing was changed' },
+  },
+  'DELETE /stacks/:name': {
+    id: 'removeStack',
+    permission: 'stack:delete',
+    summary: 'Removes all objects of a stack, and waits until its tasks have left its networks',
+    query: some({ expected }),
+    reply: StackChanges,
+    refusals: ROLLBACK.refusals,
+    isPatient: true,
+  },
+  'POST /stacks/:name/rollback': {
+    id: 'rollBackStack',
+    permission: 'stack:update',
+    summary: 'Deploys an earlier revision again',
+    ...ROLLBACK,
+  },
+  'POST /stacks/:name/rollback/plan': {
+    id: 'planStackRollback',
+    permission: 'stack:update',
+    summary: 'What a rollback would change',
+    ...ROLLBACK,
+  },
+  'GET /stacks/:name/history': {
+    id: 'showStackHistory',
+    permission: 'stack:read',
+    summary: 'The stored revisions of a stack, newest first',
+    reply: list(RevisionJson),
+    refusals,
+  },
+  'GET /stacks/:name/file': {
+    id: 'showStackFile',
+    permission: 'stack:read',
+    summary: 'A Compose file for a running stack, without the data of secrets',
+    reply: object({ File: text, Revision, Notices: about(texts, 'settings that the file lacks') }),
+    refusals,
+  },
+  'GET /stacks/:name/original': {
+    id: 'showOriginalStackFiles',
+    permission: 'stack:update',
+    summary: 'The Compose files as they were deployed. They can hold passwords that no spec shows.',
+    query: some({ revision: about(revision, 'the newest if absent') }),
+    reply: object({
+      Revision: integer,
+      Files,
+      Obstacle: about(text, 'why the text alone cannot be deployed again; empty if it can'),
+    }),
+    refusals: { 400: 'the revision is not a number', 404: 'there is no such stack or revision' },
+  },
+  'POST /stacks/:name/file/plan': {
+    id: 'planStackFile',
+    permission: 'stack:update',
+    summary: 'What the deployment of a Compose file would change',
+    ...EDIT,
+  },
+  'POST /stacks/:name/file/deploy': {
+    id: 'deployStackFile',
+    permission: 'stack:update',
+    summary: 'Creates or changes a stack from a Compose file',
+    ...EDIT,
+  },
+} as const satisfies Operations

@@ -1,0 +1,42 @@
+/** Declares the settings of volumes and of backups. Services declare them in the same form. */
+import { about, count, duration, flag, type Infer, object, some, text, texts } from './schema.ts'
+
+export type DestinationJson = Infer<typeof DestinationJson>
+export const DestinationJson = object(
+  { Repository: text },
+  { PasswordSecret: text, CredentialsSecret: text },
+)
+
+export type RetentionJson = Infer<typeof RetentionJson>
+const RetentionJson = some({ Last: count, Daily: count, Weekly: count, Monthly: count })
+
+const SCHEDULE = {
+  Every: duration,
+  At: about(duration, 'the time of day, in nanoseconds'),
+  Timezone: text,
+  Keep: RetentionJson,
+  Timeout: duration,
+  CheckEvery: about(duration, 'nanoseconds between trial restores; 0 for none'),
+}
+
+export type ScheduleSettingsJson = Infer<typeof ScheduleSettingsJson>
+export const ScheduleSettingsJson = object({ Destination: DestinationJson }, SCHEDULE)
+
+export type BackupSettingsJson = Infer<typeof BackupSettingsJson>
+export const BackupSettingsJson = object(
+  { Destination: DestinationJson },
+  { ...SCHEDULE, Command: texts, Service: text, Stop: flag, Exclude: texts },
+)
+
+export type VolumeSettingsJson = Infer<typeof VolumeSettingsJson>
+export const VolumeSettingsJson = some({
+  PerNode: flag,
+  Snapshots: flag,
+  Size: about(count, 'in bytes'),
+  Standbys: count,
+  Interval: duration,
+  MaxLoss: duration,
+  KeepOld: duration,
+  Backup: BackupSettingsJson,
+  SingleWriter: flag,
+})

@@ -1,0 +1,182 @@
+/** Declares what the API says about a volume. `api/shape/volumes/volume-status.ts` writes it. */
+
+import {
+  about,
+  choice,
+  duration,
+  flag,
+  type Infer,
+  integer,
+  labels,
+  list,
+  object,
+  text,
+  texts,
+  time,
+} from './schema.ts'
+import { VolumeSettingsJson } from './volume-settings.ts'
+
+const PLACE = { NodeID: text, Node: text, NodeState: about(text, "the node's state, or removed") }
+const LOSS = {
+  Loss: about(integer, 'the nanoseconds whose writes a switch to the standby loses'),
+  IsBound: about(flag, 'whether Loss is an upper bound'),
+  LossText: about(text, 'the upper bound in words'),
+}
+
+export const BACKUP_FACTS = {
+  Method: about(
+    choice('snapshot', 'stopped', 'live', 'unknown'),
+    'live means that tasks could change the files while they were read',
+  ),
+  Empty: flag,
+  Origin: choice('this-volume', 'replaced-data', 'other-volume', 'other-swarm'),
+}
+
+export type BackupFactsJson = Infer<typeof BackupFactsJson>
+const BackupFactsJson = object({ CreatedAt: time, ...BACKUP_FACTS })
+
+export type PlaceJson = Infer<typeof PlaceJson>
+const PlaceJson = object(PLACE)
+
+const OPERATION = {
+  ID: text,
+  Kind: choice('move', 'promote', 'restore', 'adopt', 'backup'),
+  Cause: choice(
+    'request',
+    'drain',
+    'placement',
+    'snapshots',
+    'lost-home',
+    'schedule',
+    'shutdown',
+    'newer-copy',
+  ),
+  To: PlaceJson,
+  StartedAt: time,
+  Bytes: about(integer, 'copied so far'),
+}
+
+export type OperationJson = Infer<typeof OperationJson>
+const OperationJson = object(
+  {
+    ...OPERATION,
+    Phase: choice('preparing', 'stopping', 'finishing'),
+    Rounds: about(integer, 'the copies that a move has made while tasks ran'),
+    StepBytes: integer,
+    StepTotalBytes: about(integer, '0 if it is unknown'),
+  },
+  { From: PlaceJson, IsProbing: about(flag, 'whether a backup is testing its destination') },
+)
+
+export type OutcomeJson = Infer<typeof OutcomeJson>
+const OutcomeJson = object(
+  { ...OPERATION, EndedAt: time, StoppedFor: about(integer, 'nanoseconds without a task') },
+  {
+    From: PlaceJson,
+    Error: text,
+    Backup: about(text, 'the id of the backup that was made or restored'),
+    BackupFacts: BackupFactsJson,
+    ...LOSS,
+  },
+)
+
+export type StandbyJson = Infer<typeof StandbyJson>
+const StandbyJson = object(PLACE, {
+  TakenAt: about(time, 'absent before the first copy'),
+  Age: duration,
+  ...LOSS,
+  IsFinal: about(flag, 'whether a fence keeps the loss from growing'),
+})
+
+export type CopyJson = Infer<typeof CopyJson>
+const CopyJson = object(
+  {
+    ...PLACE,
+    Epoch: integer,
+    Reason: choice('unfinished', 'moved', 'diverged'),
+    IsDiscarded: flag,
+    Since: time,
+  },
+  {
+    Until: about(time, 'absent if only a user deletes the copy'),
+    Origin: about(text, 'the reason and the next three flags, in words'),
+    IsFound: about(flag, 'whether only its node knew the copy'),
+    IsNewer: about(flag, 'whether it may be newer than the current copy'),
+    IsOfStandby: flag,
+    IsComplete: about(flag, 'whether it is ready to be adopted'),
+  },
+)
+
+export type OutlookJson = Infer<typeof OutlookJson>
+const OutlookJson = object(
+  {
+    Protection: about(
+      choice('both', 'backup', 'standby', 'none', 'partial', 'unknown', 'exempt'),
+      'with partial, a mount misses data; an exempt volume is a cache, or has no data on a node',
+    ),
+    AtRisk: about(text, 'IfHomeDies in a few words'),
+    IfHomeDies: about(text, 'what is lost if the home dies now'),
+    GoingBack: about(text, 'how far back the backups go'),
+  },
+  { Loss: about(integer, 'the upper bound of the nanoseconds whose writes are lost') },
+)
+
+export type UserJson = Infer<typeof UserJson>
+const UserJson = object(
+  { ServiceID: text, Service: text, RunsAtHome: flag },
+  { Stack: text, Slot: integer },
+)
+
+export type VolumeProblemJson = Infer<typeof VolumeProblemJson>
+const VolumeProblemJson = object(
+  { Severity: choice('problem', 'warning'), Message: text, Advice: about(text, 'may be empty') },
+  { StopsTasks: flag },
+)
+
+export type VolumeStatus = Infer<typeof VolumeStatus>
+export const VolumeStatus = object(
+  {
+    Name: text,
+    Version: object({ Index: about(integer, '0 if the managers do not store it') }),
+    State: choice(
+      ...(['ready', 'new', 'setting-up', 'home-down', 'home-removed', 'needs-restore'] as const),
+      ...(['searching', 'per-node', 'external-storage'] as const),
+      ...(['moving', 'promoting', 'restoring', 'adopting', 'backing-up'] as const),
+    ),
+    Nodes: about(list(PlaceJson), 'the nodes that report a volume of this name'),
+    Labels: labels,
+    Users: list(UserJson),
+    Group: about(texts, 'the volumes that move with this one'),
+    Settings: VolumeSettingsJson,
+    HasSnapshots: flag,
+    WaitsForHome: flag,
+    Standbys: list(StandbyJson),
+    Copies: list(CopyJson),
+    Outcomes: list(OutcomeJson),
+    Failures: list(object({ ...PLACE, Job: text, Error: text, Count: integer })),
+    Problems: list(VolumeProblemJson),
+    Backups: object(
+      { IsOverdue: flag },
+      {
+        LastID: text,
+        LastAt: time,
+        FailedAt: time,
+        Error: text,
+        NextAt: time,
+        Method: BACKUP_FACTS.Method,
+        CheckError: text,
+        OldestAt: time,
+        Count: integer,
+        CheckedAt: about(time, 'when a trial restore last succeeded'),
+      },
+    ),
+  },
+  {
+    Home: PlaceJson,
+    Outlook: OutlookJson,
+    Declared: about(VolumeSettingsJson, 'the settings that a service last declared'),
+    Usage: object({ UsedBytes: integer, CapacityBytes: integer, MeasuredAt: time }),
+    Operation: OperationJson,
+    Hindrance: about(text, 'why something that is due cannot begin'),
+  },
+)
