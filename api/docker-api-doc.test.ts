@@ -1,5 +1,5 @@
 /**
- * Compares docs/docker-api.md with Docker's official API definition and with the server. The page
+ * Compares the manual's tables of operations with Docker's API definition and the server. They
  * must list every operation of the API and describe what the server really does. The tables of
  * fields are checked in `shape/documented-fields.test.ts`.
  */
@@ -12,12 +12,15 @@ import { TestBackend } from '../test/backend.ts'
 import { EngineDefinition } from '../test/engine-definition.ts'
 import { ROUTES } from './routes/all-routes.ts'
 
-const PAGE = readFileSync(join(import.meta.dirname, '../docs/docker-api.md'), 'utf8')
+const PAGE = [
+  readFileSync(join(import.meta.dirname, '../docs/docker-host-operations.md'), 'utf8'),
+  readFileSync(join(import.meta.dirname, '../docs/docker-swarm-operations.md'), 'utf8'),
+].join('')
 const ROWS = [...PAGE.matchAll(/^\| `([A-Z]+ \/[^`]*)` \| (done|404|501) \| (.*) \|$/gm)].map(
   ([, operation = '', status = '', why = '']) => ({ operation, status, why }),
 )
 
-describe('docs/docker-api.md', () => {
+describe("the list of Docker's operations", () => {
   test('names every operation of the definition, and gives a reason for what is not done', () => {
     const operations = EngineDefinition.find()?.listOperations() ?? ROWS.map((row) => row.operation)
 

@@ -1,5 +1,5 @@
 /**
- * Compares the tables of fields in docs/docker-api.md with the shapes, in both directions. A row
+ * Compares the tables of fields in the manual with the shapes, in both directions. A row
  * covers the fields that it names and Docker's own fields inside them. It must name each field
  * inside them that is refused or that is an extension.
  */
@@ -25,7 +25,10 @@ type Known = {
 
 type Row = { readonly head: string; readonly text: string }
 
-const PAGE = readFileSync(join(import.meta.dirname, '../../docs/docker-api.md'), 'utf8')
+const PAGE = [
+  readFileSync(join(import.meta.dirname, '../../docs/docker-fields.md'), 'utf8'),
+  readFileSync(join(import.meta.dirname, '../../docs/docker-service-fields.md'), 'utf8'),
+].join('')
 /** Every swarm object has these fields, so the tables need not list them. */
 const COMMON = /^(?:ID|Version|Version\.Index|CreatedAt|UpdatedAt)$/
 const SAYS_LIMITED = /refuse|not supported|accepted|only|must be|if set to/i
@@ -137,9 +140,7 @@ describe.each(Object.entries(SECTIONS))('the table "%s"', (title, fields) => {
 })
 
 test('every section of fields on the page is checked', () => {
-  const [, part = ''] = /^## Fields$(.*?)^## /ms.exec(PAGE) ?? []
-
-  expect(part.match(/(?<=^### ).*/gm)).toEqual(Object.keys(SECTIONS))
+  expect(PAGE.match(/(?<=^## ).*/gm)?.sort()).toEqual(Object.keys(SECTIONS).sort())
 })
 
 /** Lists the fields that a client can send, with all the fields inside them. */
@@ -176,7 +177,7 @@ function isRefused({ path, codec }: Known): boolean {
 }
 
 function listRows(title: string): readonly Row[] {
-  const [, section = ''] = new RegExp(`^### ${title}$(.*?)^##`, 'ms').exec(PAGE) ?? []
+  const section = PAGE.split(/^## /m).find((text) => text.startsWith(`${title}\n`)) ?? ''
   return [...section.matchAll(/^\| (`.*?) \| (.*) \|$/gm)].map(([, head = '', text = '']) => ({
     head,
     text,

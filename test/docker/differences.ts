@@ -1,13 +1,13 @@
 /**
  * Reads the known differences between tsswarm and Docker Engine from the tables in
- * docs/docker-api.md. The columns hold the Engine's output, tsswarm's output and the reason. In a
+ * docs/docker-differences.md. The columns hold the Engine's output, tsswarm's output and the reason. In a
  * cell, each pair of backticks holds one line.
  */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Difference } from './transcript.ts'
 
-const PAGE = join(import.meta.dirname, '..', '..', 'docs', 'docker-api.md')
+const PAGE = join(import.meta.dirname, '..', '..', 'docs', 'docker-differences.md')
 
 export function listDifferences(heading: string): readonly Difference[] {
   const sections = readFileSync(PAGE, 'utf8').split('\n## ')

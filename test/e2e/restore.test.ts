@@ -1,5 +1,5 @@
 /**
- * Follows docs/backup-and-restore.md word for word. h1 is the manager, h2 has the database, h3
+ * Follows docs/backups.md word for word. h1 is the manager, h2 has the database, h3
  * survives, and h4 is the new host. The tests build on each other.
  */
 import {
@@ -20,7 +20,7 @@ import { asJson, type Cluster, IMAGE, joinTokens, openCluster } from './cluster.
 import { loadPostgres } from './database.ts'
 import { Guide } from './guide.ts'
 
-const PAGE = readFileSync(join(import.meta.dirname, '../../docs/backup-and-restore.md'), 'utf8')
+const PAGE = readFileSync(join(import.meta.dirname, '../../docs/backups.md'), 'utf8')
 const SLOW = { timeout: 120_000, interval: 250 }
 const SLEEP = ['--stop-signal', 'SIGKILL', 'notes:1', 'sleep', '9999']
 
