@@ -20,6 +20,7 @@ export const TOP: readonly string[] = [
   'test',
   'bench',
   'deploy',
+  'site',
 ]
 
 export type Source = { readonly path: string; readonly text: string }
@@ -29,7 +30,7 @@ export function listSources(): readonly Source[] {
   const walk = (folder: string): void => {
     for (const name of readdirSync(join(ROOT, folder)).sort()) {
       const path = posix.join(folder, name)
-      if (path === 'proto/gen' || name === 'node_modules') continue
+      if (path === 'proto/gen' || ['node_modules', '.cache', 'dist'].includes(name)) continue
       if (statSync(join(ROOT, path)).isDirectory()) walk(path)
       else if (name.endsWith('.ts'))
         found.push({ path, text: readFileSync(join(ROOT, path), 'utf8') })

@@ -60,6 +60,7 @@ const NODE_MODULES_ALLOWED = [
   'test/',
   'bench/',
   'deploy/',
+  'site/',
   'proto/generate.ts',
   'proto/grpc.ts',
   'lib/crypto.ts',
@@ -79,6 +80,7 @@ const SPAWN_ALLOWED = [
   'test/',
   'bench/',
   'deploy/',
+  'site/',
 ]
 
 const BANNED_IN_PURE: readonly (readonly [RegExp, string])[] = [
@@ -139,7 +141,7 @@ const NAMES_FORBIDDEN = /^(?:utils?|types|index|helpers|common|misc)\.ts$/
 
 /** Entry points: files that are run as programs rather than imported. */
 const ENTRY =
-  /^proto\/wire\.ts$|\.test\.ts$|(?:^|\/)main\.ts$|^bench\/|^deploy\/|^proto\/generate\.ts$|-thread\.ts$|-worker\.ts$|\.config\.ts$|^test\/(?:patience|seeded-fast-check|sequencer|shared-process|summary-reporter)\.ts$|^test\/sim\/mutants\//
+  /^proto\/wire\.ts$|\.test\.ts$|(?:^|\/)main\.ts$|^bench\/|^deploy\/|^proto\/generate\.ts$|-thread\.ts$|-worker\.ts$|\.config\.ts$|^site\/\.vitepress\/|^test\/(?:patience|seeded-fast-check|sequencer|shared-process|summary-reporter)\.ts$|^test\/sim\/mutants\//
 
 describe('house rules', () => {
   const sources = listSources()

@@ -8,6 +8,7 @@ import { join } from 'node:path'
 const ROOT = join(import.meta.dirname, '..')
 const PATTERNS = [
   '{lib,proto,rules,manager,engine,agent,api,node,cli,test,bench,deploy}/**/*.test.ts',
+  'site/reference/*.test.ts',
   'ui/**/*.test.js',
 ]
 /** Text in a test file which shows that it would disturb other files, or be disturbed by them. */
@@ -22,7 +23,7 @@ const SIGNS = [
 
 /** Returns the paths of all unit test files, relative to the repository. */
 export function listUnitFiles(): readonly string[] {
-  return globSync(PATTERNS, { cwd: ROOT }).filter((path) => !/^test\/(?:e2e|vm)\//.test(path))
+  return globSync(PATTERNS, { cwd: ROOT }).filter((path) => !/^test\/(?:e2e|site|vm)\//.test(path))
 }
 
 /** Returns whether the test file at `path` must not share its process with other files. */

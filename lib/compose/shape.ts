@@ -30,7 +30,19 @@ export type Shape = {
    * The value that `docker compose config` shows for this key if the Compose file omits the key.
    */
   readonly absent?: Json
+  /** The ways to write the value, for the reference in the manual. */
+  readonly forms?: readonly Form[]
 }
+
+/** The name of a plain value's type, or a collection of other values. */
+export type Form =
+  | string
+  | { readonly kind: 'list' | 'map'; readonly item: Shape }
+  | {
+      readonly kind: 'object'
+      readonly keys: Readonly<Record<string, Shape>>
+      readonly required: readonly string[]
+    }
 
 type ValueType = 'string' | 'number' | 'integer' | 'boolean' | 'null'
 
@@ -72,6 +84,7 @@ type TextRules = {
  */
 export function text({ types = ['string'], oneOf, pattern }: TextRules = {}): Shape {
   return {
+    forms: oneOf?.map((value) => `"${value}"`) ?? types,
     check: (node, path) => {
       expectTypes(node, path, types)
       const value = valueText(node)
@@ -97,6 +110,7 @@ export function flag(
   { types = ['boolean', 'string'], silent }: FlagRules = { silent: false },
 ): Shape {
   return {
+    forms: ['boolean'],
     check: (node, path) => expectTypes(node, path, types),
     print: (node, path) => {
       if (isNull(node)) return undefined
@@ -126,6 +140,7 @@ type NumberRules = {
 export function number(rules: NumberRules = {}): Shape {
   const { types = ['number', 'string'], min, max, keepsZero = false, isShort = false } = rules
   return {
+    forms: [types.includes('number') ? 'number' : 'integer'],
     check: (node, path) => {
       expectTypes(node, path, types)
       if (node.kind !== 'value' || typeof node.value !== 'number') return
@@ -174,6 +189,7 @@ function shorten(value: number): number {
  */
 export function size(rules: Pick<NumberRules, 'types' | 'min'> = {}): Shape {
   return {
+    forms: ['size'],
     check: number(rules).check,
     print: (node, path) => {
       if (isNull(node)) return undefined
@@ -187,6 +203,7 @@ export function size(rules: Pick<NumberRules, 'types' | 'min'> = {}): Shape {
 
 export function duration({ keepsZero = false }: Pick<NumberRules, 'keepsZero'> = {}): Shape {
   return {
+    forms: ['duration'],
     check: (node, path) => expectTypes(node, path, ['string']),
     print: (node, path) => {
       if (isNull(node)) return undefined
@@ -209,6 +226,7 @@ export function list(
   { isUnique = false }: { readonly isUnique?: boolean } = {},
 ): Shape {
   return {
+    forms: [{ kind: 'list', item }],
     check: (node, path) => {
       expectTypes(node, path, ['list'])
       if (node.kind !== 'list') return
@@ -248,6 +266,7 @@ export function either(shapes: Partial<Readonly<Record<Node['kind'], Shape>>>): 
   const kinds = { value: 'string', list: 'list', map: 'map' } as const
   const types = (['value', 'list', 'map'] as const).filter((kind) => shapes[kind] !== undefined)
   return {
+    forms: Object.values(shapes).flatMap(({ forms = [] }) => forms),
     check: (node, path) => {
       const shape = shapes[node.kind]
       if (shape === undefined || isNull(node))
@@ -285,6 +304,7 @@ type MapRules = {
 /** Returns the schema of a map with user-defined keys. */
 export function mapOf(entry: Shape, { names = NAME, keepsEmpty = false }: MapRules = {}): Shape {
   return {
+    forms: [{ kind: 'map', item: entry }],
     check: (node, path) => {
       expectTypes(node, path, ['map'])
       if (node.kind !== 'map') return
@@ -329,6 +349,7 @@ export function object(
 ): Shape {
   const known = new Map(Object.entries(keys))
   return {
+    forms: [{ kind: 'object', keys, required }],
     check: (node, path) => {
       expectTypes(node, path, ['map'])
       if (node.kind !== 'map') return
@@ -398,6 +419,7 @@ type PairRules = {
 export function pairs({ keepsEmpty = false, types = PAIR_VALUES }: PairRules = {}): Shape {
   const empty = keepsEmpty ? null : ''
   return {
+    forms: ['mapping', 'list of NAME=VALUE'],
     check: (node, path) => {
       expectTypes(node, path, ['map', 'list'])
       if (node.kind === 'list') texts.check(node, path)
@@ -434,6 +456,7 @@ export function pairs({ keepsEmpty = false, types = PAIR_VALUES }: PairRules = {
  */
 export function options(types: readonly ValueType[] = ['string', 'number']): Shape {
   const values: Shape = {
+    forms: types,
     check: (node, path) => expectTypes(node, path, types),
     print: valueText,
   }
@@ -442,6 +465,7 @@ export function options(types: readonly ValueType[] = ['string', 'number']): Sha
 
 /** A command, written either as a list of words or as a string that is split into words. */
 export const command: Shape = {
+  forms: ['string', { kind: 'list', item: text() }],
   check: (node, path) => {
     expectTypes(node, path, ['string', 'list', 'null'])
     if (node.kind === 'list') list(text()).check(node, path)
@@ -473,6 +497,7 @@ export const durationOrZero: Shape = {
 /** Accepts `false` in place of a mapping. */
 export function orFalse(shape: Shape): Shape {
   return {
+    forms: [...(shape.forms ?? []), 'false'],
     check: (node, path) => {
       if (node.kind !== 'value') shape.check(node, path)
       else if (parseBoolean(valueText(node)) !== false)

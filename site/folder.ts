@@ -1,0 +1,11 @@
+/** Saves generated files, and leaves none of an earlier run behind. */
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+
+export function replaceFolder(folder: string, files: ReadonlyMap<string, string | Buffer>): void {
+  rmSync(folder, { recursive: true, force: true })
+  for (const [path, content] of files) {
+    mkdirSync(dirname(join(folder, path)), { recursive: true })
+    writeFileSync(join(folder, path), content)
+  }
+}
