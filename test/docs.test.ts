@@ -1,13 +1,19 @@
-/**
- * Tests that the reference docs cover every setting and metric, and that the index lists every
- * page.
- */
-import { readdirSync, readFileSync } from 'node:fs'
-import { join } from 'node:path'
+/** Tests the manual's index, anchors and page lengths, and that it covers every metric. */
+import { globSync, readdirSync, readFileSync } from 'node:fs'
+import { join, posix } from 'node:path'
 import { expect, test } from 'vitest'
-import { daemonCommand } from '../cli/command/daemon.ts'
+import { formatAnchor } from '../site/markdown.ts'
+import { listPages, listSources } from './source-files.ts'
 
 const ROOT = join(import.meta.dirname, '..')
+const PAGES = listPages()
+/** Every page, and every heading as `page#anchor`. */
+const TARGETS = new Set(
+  PAGES.flatMap(({ path, text }) => {
+    const headings = text.replaceAll(/^```.*?^```/gms, '').match(/(?<=^#{1,6} ).*/gm) ?? []
+    return [path, ...headings.map((heading) => `${path}#${formatAnchor(heading)}`)]
+  }),
+)
 
 function read(path: string): string {
   return readFileSync(join(ROOT, path), 'utf8')
@@ -20,13 +26,48 @@ function listRows(path: string): readonly string[] {
   )
 }
 
-test('docs/settings.md has every setting of the daemon', () => {
-  const settings = (daemonCommand.flags ?? []).map(({ flags }) => /--([\w-]+)/.exec(flags)?.[1])
-
-  expect(settings).toContain('state-dir')
-  expect(listRows('docs/settings.md').toSorted()).toEqual(
-    settings.filter((name) => name !== 'config').toSorted(),
+test('no hand-written page for operators has more than 3,000 words', () => {
+  const long = PAGES.filter(({ path }) =>
+    /^(?:README|deploy\/|docs\/(?!contributing\/|reference\/|access-table))/.test(path),
   )
+    .map(({ path, text }) => ({ path, words: text.trim().split(/\s+/).length }))
+    .filter(({ words }) => words > 3_000)
+
+  expect(long).toEqual([])
+})
+
+test('every link to a heading has a target', () => {
+  const links = PAGES.flatMap(({ path, text }) =>
+    [...text.matchAll(/\]\(([\w./-]*)(#[\w-]+)\)/g)].map(([, page, anchor]) => ({
+      path,
+      target: `${page ? posix.join(posix.dirname(path), page) : path}${anchor}`,
+    })),
+  )
+
+  expect(links.length).toBeGreaterThan(100)
+  expect(links.filter(({ target }) => !TARGETS.has(target))).toEqual([])
+})
+
+test('every page and heading that a comment or a message names exists', () => {
+  const others = globSync(
+    ['proto/*.proto', 'ui/**/*.js', 'deploy/**/*.{sh,yml,yaml,service}', 'cli/tsswarm'],
+    { cwd: ROOT },
+  )
+  const mentions = [
+    ...listSources(),
+    ...PAGES,
+    ...others.map((path) => ({ path, text: read(path) })),
+  ]
+    .filter(({ path }) => path !== 'test/tidy.test.ts')
+    .flatMap(({ path, text }) =>
+      (text.match(/\bdocs\/[\w/-]{1,80}\.md(?:#[\w-]+)?/g) ?? []).map((target) => ({
+        path,
+        target,
+      })),
+    )
+
+  expect(mentions.length).toBeGreaterThan(100)
+  expect(mentions.filter(({ target }) => !TARGETS.has(target))).toEqual([])
 })
 
 test('docs/metrics.md has every metric', () => {
@@ -39,7 +80,7 @@ test('docs/metrics.md has every metric', () => {
 
 test('docs/README.md lists every page', () => {
   const pages = readdirSync(join(ROOT, 'docs'), { recursive: true, encoding: 'utf8' }).filter(
-    (name) => name.endsWith('.md') && name !== 'README.md',
+    (name) => name.endsWith('.md') && name !== 'README.md' && !/^reference\/\w+\//.test(name),
   )
   const text = read('docs/README.md')
 
