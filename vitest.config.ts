@@ -1,11 +1,12 @@
 /**
- * Defines seven groups of tests, called projects:
+ * Defines eight groups of tests, called projects:
  * - `unit`: tests that need neither root nor a container runtime. The files share a few processes.
  * - `unit-isolated`: unit tests that need a process of their own (`test/unit-files.ts`).
  * - `e2e`: end-to-end tests, which simulate hosts with network namespaces and need root on Linux.
  *   They spend much of their time waiting, so two files run at once.
  * - `e2e-waiting`: end-to-end tests that use little CPU time, so four files run at once.
  * - `e2e-alone`: end-to-end tests that must run without other load.
+ * - `site`: the manual's website in Chromium. No `e2e` project may run beside it (see `ALONE`).
  * - `kernel`: the network commands on Debian 12's kernel, in a virtual machine.
  * - `vm`: all tests in virtual machines, which only `npm run test:vm` runs.
  */
@@ -112,6 +113,14 @@ const config: ViteUserConfig = {
           exclude: [KERNEL],
           fileParallelism: false,
           sequence: { groupOrder: 5 },
+        },
+      },
+      {
+        test: {
+          ...unit,
+          name: 'site',
+          include: ['test/site/*.test.ts'],
+          sequence: { groupOrder: 6 },
         },
       },
     ],

@@ -1,0 +1,29 @@
+/** Builds the manual's website with VitePress, which it installs into this folder when needed. */
+import { execFileSync } from 'node:child_process'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { collectContent } from './content.ts'
+import { replaceFolder } from './folder.ts'
+
+const HERE = import.meta.dirname
+
+/** Builds the website, and returns its folder. */
+export function buildSite(): string {
+  install()
+  replaceFolder(join(HERE, '.cache/pages'), collectContent())
+  run(process.execPath, 'node_modules/vitepress/bin/vitepress.js', 'build')
+  return join(HERE, 'dist')
+}
+
+function install(): void {
+  const lock = readFileSync(join(HERE, 'package-lock.json'), 'utf8')
+  const installed = join(HERE, 'node_modules/.installed-lock')
+  if (existsSync(installed) && readFileSync(installed, 'utf8') === lock) return
+  run('npm', 'ci', '--ignore-scripts', '--prefix', HERE)
+  writeFileSync(installed, lock)
+}
+
+function run(program: string, ...args: readonly string[]): void {
+  const env = { ...process.env, NODE_ENV: 'production' }
+  execFileSync(program, args, { cwd: HERE, env, stdio: ['ignore', 'inherit', 'inherit'] })
+}
