@@ -1,5 +1,5 @@
 /**
- * Provides the server certificate for the token-authenticated HTTPS API listener (docs/access.md).
+ * Provides the server certificate for the token-authenticated HTTPS API listener (docs/api-listeners.md).
  * Each manager issues its own certificate from the cluster's API CA and keeps it only in memory.
  * The certificate is reissued when the CA or the node's address changes, and well before it
  * expires.

@@ -1,5 +1,5 @@
 /**
- * Configures the listeners of the HTTP API (docs/access.md). There are three kinds: a unix socket
+ * Configures the listeners of the HTTP API (docs/api-listeners.md). There are three kinds: a unix socket
  * for a group of users, HTTPS with token authentication, and mutual TLS with the operator's own
  * certificate files.
  */

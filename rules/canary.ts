@@ -1,4 +1,4 @@
-/** Reads the settings of a canary, such as `10%,promote=auto,observe=5m` (docs/releases.md). */
+/** Reads the settings of a canary, such as `10%,promote=auto,observe=5m` (docs/canaries.md). */
 import { findDuration } from '../lib/amount.ts'
 import { DAY_MS, MINUTE_MS, SECOND_MS } from '../lib/clock.ts'
 import { refusal, type SwarmError } from '../lib/errors.ts'

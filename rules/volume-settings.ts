@@ -1,4 +1,4 @@
-/** The defaults and limits of a volume's settings (docs/volumes.md, docs/backups.md). */
+/** The defaults and limits of a volume's settings (docs/volumes.md, docs/volume-backups.md). */
 import { formatBytes, formatMilliseconds, MIB } from '../lib/amount.ts'
 import { DAY_MS, MINUTE_MS, SECOND_MS } from '../lib/clock.ts'
 import { refusal } from '../lib/errors.ts'

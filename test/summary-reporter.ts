@@ -1,5 +1,5 @@
 /**
- * A vitest reporter that writes a run's counts, first failures and slowest files to `--outputFile`,
+ * A vitest reporter that writes a run's counts, first failures and times of files to `--outputFile`,
  * for the end of the output of `npm test` (`summary.ts`). vitest's JSON report lacks unhandled errors
  * and those of suites' hooks.
  */
@@ -11,10 +11,10 @@ export type Report = {
   readonly failed: number
   /** The name and error of the first failed tests. */
   readonly failures: readonly string[]
-  readonly slowest: readonly { readonly path: string; readonly tookMs: number }[]
+  /** The time of each file, the slowest first. */
+  readonly times: readonly { readonly path: string; readonly tookMs: number }[]
 }
 
-const SLOWEST_MAX = 10
 const FAILURES_MAX = 8
 const ERROR_CHARACTERS_MAX = 700
 
@@ -37,7 +37,7 @@ export default class SummaryReporter implements Reporter {
       passed: count('passed'),
       failed: count('failed'),
       failures: failures.slice(0, FAILURES_MAX),
-      slowest: times.sort((a, b) => b.tookMs - a.tookMs).slice(0, SLOWEST_MAX),
+      times: times.sort((a, b) => b.tookMs - a.tookMs),
     }
     writeFileSync(this.#path, JSON.stringify(summary))
   }

@@ -9,6 +9,8 @@ type Counts = Pick<Report, 'passed' | 'failed'>
 
 export type Phase = Counts & Partial<Report> & { readonly name: string; readonly tookMs: number }
 
+const SLOWEST_MAX = 10
+
 /** Adds up the counts of all phases. */
 export function sumUp(phases: readonly Phase[]): Counts {
   return {
@@ -20,9 +22,11 @@ export function sumUp(phases: readonly Phase[]): Counts {
 /** Formats the summary. `totalMs` is less than the sum of the phases if some ran side by side. */
 export function formatSummary(phases: readonly Phase[], totalMs: number): string {
   return [
-    ...phases.flatMap(({ name, slowest = [] }) => [
-      ...(slowest.length === 0 ? [] : [`the slowest files of ${name}:`]),
-      ...slowest.map(({ path, tookMs }) => `${formatSeconds(tookMs).padStart(8)}  ${path}`),
+    ...phases.flatMap(({ name, times = [] }) => [
+      ...(times.length === 0 ? [] : [`the slowest files of ${name}:`]),
+      ...times
+        .slice(0, SLOWEST_MAX)
+        .map(({ path, tookMs }) => `${formatSeconds(tookMs).padStart(8)}  ${path}`),
     ]),
     ...phases.flatMap(({ failures = [] }) => failures),
     ...phases.map(

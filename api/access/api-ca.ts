@@ -1,5 +1,5 @@
 /**
- * Creates the cluster's certificate authority for the API when it is first needed (docs/access.md).
+ * Creates the cluster's certificate authority for the API when it is first needed (docs/api-listeners.md).
  */
 import { hash, X509Certificate } from 'node:crypto'
 import { defined } from '../../lib/assert.ts'

@@ -1,5 +1,5 @@
 /**
- * ApiSigner issues the TLS certificates of the HTTP API (docs/access.md). They come from a separate
+ * ApiSigner issues the TLS certificates of the HTTP API (docs/api-listeners.md). They come from a separate
  * CA, which is not trusted for connections between nodes. `node/io/signer.ts` implements the
  * interface.
  */

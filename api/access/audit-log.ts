@@ -1,5 +1,5 @@
 /**
- * AuditLog records who changed what through this node's API (docs/access.md).
+ * AuditLog records who changed what through this node's API (docs/audit-log.md).
  * `node/audit/audit-files.ts` implements the interface, and `api/server/auditor.ts` decides what
  * to record.
  */

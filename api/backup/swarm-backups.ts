@@ -1,6 +1,6 @@
 /**
  * The interface through which routes make, verify and restore backup files of the whole swarm
- * (docs/backup-and-restore.md). `node/backup` implements it.
+ * (docs/backups.md). `node/backup` implements it.
  */
 
 import type { Forecast } from '../../manager/restore/forecast.ts'

@@ -1,5 +1,5 @@
 /**
- * Judges the results of the tests that `tsswarm doctor` runs on a node (docs/doctor.md).
+ * Judges the results of the tests that `tsswarm doctor` runs on a node (docs/doctor-checks.md).
  * `api/routes/examine.ts` collects them, and `listed-findings.ts` adds the swarm's problems.
  */
 

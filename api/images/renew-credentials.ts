@@ -1,5 +1,5 @@
 /**
- * Renews registry credentials across services (docs/containers.md). Each service stores its own
+ * Renews registry credentials across services (docs/registries.md). Each service stores its own
  * copy of the credentials, and cannot pull images once the copy expires. So when a user sends new
  * credentials for one service, the copies in other services are replaced too.
  *

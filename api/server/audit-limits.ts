@@ -1,5 +1,5 @@
 /**
- * AuditLimits keeps one caller from pushing other entries out of the audit log (docs/access.md).
+ * AuditLimits keeps one caller from pushing other entries out of the audit log (docs/audit-log.md).
  * Entries of requests that change nothing in the cluster are limited per minute, and a summary
  * counts the rest. All other entries are always written. A caller who has caused too many of them
  * has further requests refused, so a flood cannot hide an action.

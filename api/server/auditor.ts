@@ -1,6 +1,6 @@
 /**
  * Auditor decides which requests are recorded in the audit log, and what an entry contains
- * (docs/access.md). An entry contains the route and the name of the affected object. It never
+ * (docs/audit-log.md). An entry contains the route and the name of the affected object. It never
  * contains a request body, a query string or an error message, because these can contain secret
  * data.
  */

@@ -1,7 +1,7 @@
 /**
  * Parses the `DeviceRequests` field for a standalone container. The Docker client uses it for GPUs
  * (`--gpus`) and other devices. Each requested device must be described by a CDI file on the node
- * (docs/containers.md).
+ * (docs/standalone-containers.md).
  */
 
 import { GPU } from '../../lib/docker/gpu.ts'

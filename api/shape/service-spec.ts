@@ -1,6 +1,6 @@
 /**
  * Converts service specs to and from Docker's JSON, covering every Engine API field up to version
- * 1.55. Requests that set an unsupported field are rejected. docs/docker-api.md lists those fields.
+ * 1.55. Requests that set an unsupported field are rejected. docs/docker-service-fields.md lists those fields.
  * Omitted settings get Docker Swarm's defaults. `manager/requests/validate.ts` validates the
  * values.
  */

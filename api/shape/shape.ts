@@ -58,7 +58,7 @@ export type Field<T> = {
 
 export type Fields<T> = Readonly<Record<string, Field<T>>>
 
-/** The fields of an object of any type. A test compares them with docs/docker-api.md. */
+/** The fields of an object of any type. A test compares them with docs/docker-fields.md. */
 export type Outline = Readonly<
   Record<string, Omit<Field<never>, 'read'> & { readonly read: (...given: never) => unknown }>
 >

@@ -1,5 +1,5 @@
 /**
- * Tells users what a plan or a deployment does to their data (docs/stacks.md#data).
+ * Tells users what a plan or a deployment does to their data (docs/stack-data.md).
  * `volume-notes.ts`, `protection-notes.ts` and `mount-warnings.ts` write the texts, and this file
  * gathers their inputs.
  */

@@ -1,6 +1,6 @@
 /**
  * `tsswarm audit` prints who changed what in the cluster, and who accessed a container
- * (docs/access.md). Entries are printed as they arrive, so the columns have fixed widths.
+ * (docs/audit-log.md). Entries are printed as they arrive, so the columns have fixed widths.
  */
 import type { AuditEntry } from '../../rules/api/access.ts'
 import type { CommandSpec, Invocation } from '../command.ts'

@@ -1,4 +1,4 @@
-/** Gives logins the rights of root. It asks for sudo's password only if a host needs one. */
+/** Lets SSH sessions run commands as root with sudo. It asks for a password if a host needs one. */
 import { SwarmError } from '../../lib/errors.ts'
 import type { World } from '../command.ts'
 import { Prompt } from '../prompt.ts'

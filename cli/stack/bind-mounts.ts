@@ -1,6 +1,6 @@
 /**
  * Decides what becomes of the bind mounts whose source is on the client's machine, such as
- * `./app.conf` (docs/stacks.md#files-of-the-project). Nodes do not have such a source, so it is sent
+ * `./app.conf` (docs/stack-data.md#files-of-the-project). Nodes do not have such a source, so it is sent
  * along with the stack or refused. It stays a bind mount only where a node may have data in it.
  */
 import { existsSync, statSync } from 'node:fs'

@@ -105,7 +105,8 @@ function compareRows(
   const own = subtract(rest, { ...ZERO, requests: explained, errors: explained })
   const requests = Math.max(0, own.requests)
   const errors = Math.min(requests, Math.max(0, own.errors))
-  // The backend is behind its servers while responses are under way. The next reading settles that.
+  // While responses are under way, HAProxy's total for a backend can be lower than the sum of its
+  // servers. The difference is carried over to the next reading.
   const unsettled = { ...ZERO, requests: own.requests - requests, errors: own.errors - errors }
   return {
     counts: [...counts, { taskId: '', requests, errors, latencyMs: 0 }],

@@ -5,7 +5,7 @@
  *
  * A volume's options can specify a device or network share. The device is mounted at `_data` in the
  * volume's folder when the first container that uses the volume is created. It is unmounted when
- * the last such container exits. See docs/volumes.md.
+ * the last such container exits. See docs/mounts.md.
  */
 
 import { randomUUID } from 'node:crypto'

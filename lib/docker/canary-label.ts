@@ -1,5 +1,5 @@
 /**
- * A service with this label releases each new version through a canary (docs/releases.md). It is a
+ * A service with this label releases each new version through a canary (docs/canaries.md). It is a
  * label so that every Docker client can set it and none drops it. `rules/canary.ts` reads the value.
  */
 export const CANARY_LABEL = 'tsswarm.canary'

@@ -1,6 +1,6 @@
 /**
  * Decides whether a task that replaces another one must wait for its service's dependencies
- * (docs/task-model.md). It waits for a dependency that has no running task through no fault of its
+ * (docs/start-order.md). It waits for a dependency that has no running task through no fault of its
  * own, for example because its host has restarted. `start-order.ts` covers first starts and updates.
  */
 import type { Service, Task } from '../../proto/gen/objects.ts'

@@ -1,5 +1,5 @@
 /**
- * Helpers for services that wait for other services (docs/task-model.md). A service lists its
+ * Helpers for services that wait for other services (docs/start-order.md). A service lists its
  * dependencies in its spec. When a user creates or changes the service, its new tasks do not start
  * until all dependencies reach the requested state. In the meantime, tasks with the previous spec
  * keep running. `manager/orchestrator/start-order.ts` checks the states.

@@ -1,5 +1,5 @@
 /**
- * Begins, changes and promotes the canary of a service (docs/releases.md). Only the stored service
+ * Begins, changes and promotes the canary of a service (docs/canaries.md). Only the stored service
  * changes here. `canary-obstacles.ts` refuses a canary that cannot work, and
  * `orchestrator/canary.ts` looks after the tasks.
  */

@@ -1,6 +1,6 @@
 /**
  * Turns the state in a backup into that of a swarm whose only manager is a new host
- * (docs/backup-and-restore.md). The result looks like the swarm after a power cut: all other nodes
+ * (docs/backups.md). The result looks like the swarm after a power cut: all other nodes
  * are down, and the usual control loops do the rest. `../volumes/restores.ts` brings volumes back.
  */
 

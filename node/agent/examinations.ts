@@ -1,5 +1,5 @@
 /**
- * Answers `tsswarm doctor`'s queries about this node (docs/doctor.md): its clock, disk, connections
+ * Answers `tsswarm doctor`'s queries about this node (docs/doctor-checks.md): its clock, disk, connections
  * and networks, and its endpoint in the temporary test network. This file only reports facts. The
  * requesting manager decides which of them are problems.
  */

@@ -1,5 +1,5 @@
 /**
- * Stores this node's audit log in files and deletes old entries (docs/access.md). The files use the
+ * Stores this node's audit log in files and deletes old entries (docs/audit-log.md). The files use the
  * container log format, so the same code can read and ship them.
  */
 import { closeSync, mkdirSync, openSync, readdirSync, rmSync, statSync, writeSync } from 'node:fs'

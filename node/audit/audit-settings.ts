@@ -1,4 +1,4 @@
-/** Parses the daemon's settings for the audit log (docs/access.md). */
+/** Parses the daemon's settings for the audit log (docs/audit-log.md). */
 import { findBytes, findDuration } from '../../lib/amount.ts'
 import { refusal } from '../../lib/errors.ts'
 import type { LogDriver } from '../../proto/gen/specs.ts'

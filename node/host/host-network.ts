@@ -338,7 +338,7 @@ export class HostNetwork {
   }
 
   /**
-   * Connects this node to the temporary test network of `tsswarm doctor` (docs/doctor.md), until
+   * Connects this node to the temporary test network of `tsswarm doctor` (docs/doctor-checks.md), until
    * `closeProbe` is called. No task uses this network. Returns the network namespace of this node's
    * endpoint in it.
    */

@@ -1,5 +1,5 @@
 /**
- * Chooses the backup that a restore takes (docs/backups.md). Volumes of several swarms and times can
+ * Chooses the backup that a restore takes (docs/volume-backups.md). Volumes of several swarms and times can
  * have one name, so the newest backup may be the wrong one. In doubt, the user must name an id.
  */
 import {

@@ -1,4 +1,4 @@
-/** Decides which backups of a volume its retention gives up (docs/backups.md). */
+/** Decides which backups of a volume its retention gives up (docs/volume-backups.md). */
 import { DAY_MS } from '../../lib/clock.ts'
 import type { BackupRetention } from '../../proto/gen/specs.ts'
 import { getOrigin, type MarkedBackup } from './backup-choice.ts'

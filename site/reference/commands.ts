@@ -49,13 +49,16 @@ export function formatSettings(): string {
 }
 
 function formatOverview(tree: readonly Loaded[]): string {
-  const rows = tree.map(({ entry: { name, summary }, isGroup }) => {
+  const rowOf = ({ entry: { name, summary }, isGroup }: Loaded): readonly string[] => {
     const target = isGroup ? `${name}.md` : `top-level.md#tsswarm-${name}`
     return [`[${formatCode(name)}](commands/${target})`, formatText(summary)]
-  })
+  }
   return formatPage('Commands', [
     '[The `tsswarm` command](../cli.md) explains connections, output and exit codes.',
-    formatTable(['command', 'purpose'], rows),
+    ...[...Map.groupBy(tree, ({ entry }) => entry.group)].flatMap(([group, own]) => [
+      `## ${group}`,
+      formatTable(['command', 'purpose'], own.map(rowOf)),
+    ]),
     '## Flags of all commands',
     'Put `--json` after the command, and the others before it.',
     formatFlags([JSON_FLAG, ...HOST_OPTIONS.map(([flags, help]) => ({ flags, help }))]),
@@ -70,7 +73,10 @@ function formatCommand(parent: string, spec: CommandSpec): readonly string[] {
     `Usage: ${formatCode(`${parent} ${name} [options] ${args}`.trim())}`,
     aliases.length === 0 ? '' : `Aliases: ${aliases.map(formatCode).join(', ')}`,
     examples.length === 0 ? '' : ['```sh', ...examples, '```'].join('\n'),
-    formatFlags(flags),
+    ...[...Map.groupBy(flags, ({ group }) => group)].flatMap(([group, own], at) => [
+      group || at > 0 ? `**${group ?? 'Other flags'}**` : '',
+      formatFlags(own),
+    ]),
   ]
 }
 

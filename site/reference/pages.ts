@@ -1,8 +1,7 @@
 /** Collects the generated pages. `main.ts` saves them, and a test compares them with the files. */
 import { join } from 'node:path'
 import { loadAll } from '../../cli/command-list.ts'
-import type { Json } from '../../lib/json/json.ts'
-import { ApiClient } from '../../test/api-client.ts'
+import { newOpenApiDocument } from '../../rules/api/openapi.ts'
 import type { Pages } from '../markdown.ts'
 import { formatApi } from './api.ts'
 import { formatCommands, formatSettings } from './commands.ts'
@@ -16,11 +15,6 @@ export async function generatePages(): Promise<Pages> {
     ...formatCommands(await loadAll()),
     ['compose.md', formatCompose()],
     ['settings.md', formatSettings()],
-    ...formatApi(await readOpenApi()),
+    ...formatApi(newOpenApiDocument('')),
   ])
-}
-
-async function readOpenApi(): Promise<Json> {
-  const reply = await new ApiClient().askUnchecked('GET /tsswarm/v1/openapi.json', undefined, {})
-  return JSON.parse(reply.text)
 }

@@ -72,7 +72,7 @@ test('every swarm command is recorded with each of its flags', () => {
   expect(missing).toEqual([])
 })
 
-test('every difference in docs/docker-api.md occurs in a recording', () => {
+test('every difference in docs/docker-differences.md occurs in a recording', () => {
   const steps = transcripts.flatMap((transcript) => transcript.steps)
 
   expect(differences.length).toBeGreaterThan(0)

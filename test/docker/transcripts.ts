@@ -1,7 +1,7 @@
 /**
  * Lists the transcripts, which are recorded sessions of the docker CLI with a real Docker Engine.
  * Also compares the output of tsswarm with the recorded output. The comparison fails if it finds a
- * difference that docs/docker-api.md does not list.
+ * difference that docs/docker-differences.md does not list.
  */
 import { readdirSync, readFileSync } from 'node:fs'
 import { basename, join } from 'node:path'

@@ -4,7 +4,7 @@
  *   services whose files were edited.
  * - dockerode (Node.js) and Docker's Python SDK run all their swarm calls against both tsswarm and
  *   a real Docker Engine. The results must match, except for the differences listed in
- *   docs/docker-api.md.
+ *   docs/docker-differences.md.
  */
 import { execFile } from 'node:child_process'
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -148,7 +148,7 @@ describe('SDK programs using', () => {
     expect(own).toEqual(expectedOf(step, '', ALL_DIFFERENCES))
   })
 
-  test('every difference in docs/docker-api.md occurs in JavaScript or Python', () => {
+  test('every difference in docs/docker-differences.md occurs in JavaScript or Python', () => {
     expect(DIFFERENCES.length).toBeGreaterThan(0)
     expect(DIFFERENCES.filter((row) => !steps.some((step) => appliesTo(row, step)))).toEqual([])
   })

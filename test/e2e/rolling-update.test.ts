@@ -1,5 +1,5 @@
 /**
- * Tests a rolling update while the leader is killed repeatedly (docs/task-model.md). The service
+ * Tests a rolling update while the leader is killed repeatedly (docs/updates.md). The service
  * has 12 replicas that stop slowly, and the update replaces three at a time. These limits must hold
  * at every moment:
  * - With `stop-first`, at most three slots have no container.

@@ -1,7 +1,7 @@
 /**
  * Replays the transcripts (recorded sessions of the docker CLI) that need containers, and compares
  * the output with that of a real Docker Engine. `test/docker/transcripts` contains the recordings,
- * and docs/docker-api.md lists the permitted differences.
+ * and docs/docker-differences.md lists the permitted differences.
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

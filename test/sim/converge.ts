@@ -6,7 +6,7 @@
  * - Checks that the history of client requests is linearizable.
  *
  * If a wait times out, the first remaining problem is reported as a violation.
- * docs/contributing/simulator.md explains the rule codes, such as L4.
+ * docs/contributing/invariants.md explains the rule codes, such as L4.
  *
  * In some runs, only a subset of the nodes recovers. The other nodes must be marked as down, and
  * nothing else is checked for them.
@@ -189,7 +189,7 @@ function findLostTask(world: World, view: View): string | undefined {
 
 /**
  * Checks that the host's agent has no unsent task status reports, and that its manager has applied
- * all committed Raft log entries (rule L9 in docs/contributing/simulator.md).
+ * all committed Raft log entries (rule L9 in docs/contributing/invariants.md).
  */
 function findBacklog(host: SimNode): string | undefined {
   const { reportsWaiting = 0 } = host.agent?.status() ?? {}

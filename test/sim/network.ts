@@ -21,7 +21,7 @@ export type NetworkRates = {
 }
 
 /**
- * The codes of the random message faults (docs/contributing/simulator.md): loss, duplication,
+ * The codes of the random message faults (docs/contributing/faults.md): loss, duplication,
  * reordering and very long delays.
  */
 export type NetworkEvent = 'N5' | 'N6' | 'N7' | 'N8'

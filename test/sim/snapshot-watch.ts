@@ -1,6 +1,6 @@
 /**
  * Observes the snapshots that leaders send, and counts the faults that coincide with them (M6 to M9
- * in docs/contributing/simulator.md). A randomly timed fault would rarely hit a snapshot, so a
+ * in docs/contributing/faults.md). A randomly timed fault would rarely hit a snapshot, so a
  * fault can also be deferred until the next snapshot is sent.
  */
 import type { SimNode } from './sim-node.ts'
@@ -80,7 +80,7 @@ export class SnapshotWatch {
 
   /**
    * Called when the node compacts its log. Compaction while the node is sending a snapshot counts
-   * as fault M6 in docs/contributing/simulator.md.
+   * as fault M6 in docs/contributing/faults.md.
    */
   compacted(node: SimNode): void {
     for (const _ of this.#underWay(node)) this.#world.reached('M6')
@@ -88,7 +88,7 @@ export class SnapshotWatch {
 
   /**
    * Called when the membership of the node's Raft group changes. Records fault M8
-   * (docs/contributing/simulator.md) if a member was removed while a snapshot was being sent to it.
+   * (docs/contributing/faults.md) if a member was removed while a snapshot was being sent to it.
    */
   membersChanged(node: SimNode, members: readonly { readonly nodeId: string }[]): void {
     for (const to of this.#underWay(node)) {

@@ -1,5 +1,5 @@
 /**
- * `GET /tsswarm/v1/audit` returns the audit log as JSON lines (docs/access.md). Each node logs the
+ * `GET /tsswarm/v1/audit` returns the audit log as JSON lines (docs/audit-log.md). Each node logs the
  * requests to its own API, so a manager queries all nodes and merges their entries by time. If a
  * node's entries are unavailable, the output includes a `Warning` line.
  */

@@ -1,4 +1,4 @@
-/** Sends, verifies and restores backup files of the whole swarm (docs/backup-and-restore.md). */
+/** Sends, verifies and restores backup files of the whole swarm (docs/backups.md). */
 import { Readable } from 'node:stream'
 import { finished } from 'node:stream/promises'
 import { messageOf, refusal } from '../../../lib/errors.ts'

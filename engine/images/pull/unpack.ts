@@ -5,7 +5,7 @@
  *
  * Each uncompressed layer is also verified against its digest in the image's config. Snapshots are
  * named after these digests. Without the check, a malicious image could list another image's
- * digests and gain access to that image's snapshots (docs/containers.md).
+ * digests and gain access to that image's snapshots (docs/images.md).
  */
 import { randomUUID } from 'node:crypto'
 import { isCode, SwarmError } from '../../../lib/errors.ts'

@@ -1,5 +1,5 @@
 /**
- * Reads the secrets of a backup's destination (docs/backups.md) in the forms in which people save
+ * Reads the secrets of a backup's destination (docs/backup-repositories.md) in the forms in which people save
  * them. An error never quotes a secret, because any line could be part of a key.
  */
 import { refusal } from '../../../lib/errors.ts'

@@ -1,5 +1,5 @@
 /**
- * Backs up and restores folders with restic (docs/backups.md). A backup has the volume's name as
+ * Backs up and restores folders with restic (docs/backup-repositories.md). A backup has the volume's name as
  * its host, and its marks as tags (`listing.ts`). `rules/data/backup-choice.ts` chooses the backup for a
  * restore, and `rules/data/backup-retention.ts` those that expire.
  * `swarm-files.ts` has what differs for the backups of swarms.

@@ -1,6 +1,6 @@
 /**
  * Keeps the specs of a service's earlier revisions in its history, so that a rollback can restore
- * any of them (docs/task-model.md). Every write of a service carries its history into the log, so
+ * any of them (docs/updates.md). Every write of a service carries its history into the log, so
  * the specs get little room.
  */
 import { parseReference } from '../../../lib/docker/image-reference.ts'

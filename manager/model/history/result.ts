@@ -1,5 +1,5 @@
 /**
- * Judges whether a service's current version works (docs/task-model.md). The result comes from the
+ * Judges whether a service's current version works (docs/updates.md). The result comes from the
  * update status and the tasks, so a deployment that goes well needs no further write.
  *
  * Failures count against a version only during its trial, which ends ten minutes after its tasks

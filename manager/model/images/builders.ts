@@ -1,4 +1,4 @@
-/** Says which nodes may decide what a tag means (docs/containers.md#builders). */
+/** Says which nodes may decide what a tag means (docs/images.md#builders). */
 import { findReference, formatReference } from '../../../lib/docker/image-reference.ts'
 import type { Node } from '../../../proto/gen/objects.ts'
 import type { Change } from '../../store/change.ts'

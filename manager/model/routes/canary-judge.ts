@@ -1,5 +1,5 @@
 /**
- * Judges the canaries that are promoted automatically, by the routers' counts (docs/releases.md).
+ * Judges the canaries that are promoted automatically, by the routers' counts (docs/canaries.md).
  * The counts are not replicated. Every manager keeps its own, so a new leader carries on with what
  * it has seen. Only the leader's verdicts are written (`requests/canary.ts`).
  *

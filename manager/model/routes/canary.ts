@@ -1,5 +1,5 @@
 /**
- * Answers questions about a service's canary (docs/releases.md). A canary is the first stage of an
+ * Answers questions about a service's canary (docs/canaries.md). A canary is the first stage of an
  * update: the service has its new spec, but only the tasks that are marked with `Task.canary` run
  * it. They have slots of their own. The other slots stay with the previous spec, the stable one.
  * `orchestrator/canary.ts` creates the canary's tasks.

@@ -44,7 +44,7 @@ export function newNeighbourFinder(view: View): (host: string) => readonly Claim
       : [...(byHost.get(host) ?? []), ...(byHost.get(getWildcard(host)) ?? [])]
 }
 
-/** Returns why a route cannot exist beside another one. The other's service completes the text. */
+/** Returns why two routes collide. The caller appends the name of the other route's service. */
 export function findCollision(route: Route, other: Route): string | undefined {
   if (route.host !== other.host) return undefined
   if (getRouteKey(route) === getRouteKey(other)) return 'already belongs to'

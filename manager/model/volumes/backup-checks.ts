@@ -1,4 +1,4 @@
-/** Says when the repository of a volume is checked, with a trial restore (docs/backups.md). */
+/** Says when the repository of a volume is checked, with a trial restore (docs/volume-backups.md). */
 import { DAY_MS } from '../../../lib/clock.ts'
 import { emptyBackupStatus, type SwarmVolume } from '../../../proto/gen/volumes.ts'
 import type { View } from '../../store/view.ts'

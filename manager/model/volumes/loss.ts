@@ -1,4 +1,4 @@
-/** Computes an upper bound of what a switch to a standby loses (docs/volumes.md). */
+/** Computes an upper bound of what a switch to a standby loses (docs/standbys.md). */
 import type { Task } from '../../../proto/gen/objects.ts'
 import type { Standby, SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { getKillAfterMs } from '../../../rules/data/fence.ts'

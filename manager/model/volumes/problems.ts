@@ -1,5 +1,5 @@
 /**
- * Says what is wrong with a volume, and what a user can do (docs/doctor.md). `doctor`, the dashboard
+ * Says what is wrong with a volume, and what a user can do (docs/doctor-checks.md). `doctor`, the dashboard
  * and `volume status` all show these problems. The view may be limited to what a caller can read.
  */
 import { formatBytes, formatMilliseconds } from '../../../lib/amount.ts'

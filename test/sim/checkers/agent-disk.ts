@@ -1,6 +1,6 @@
 /**
  * Checks that an agent saves its state to disk before acting on it, so that a crash loses no
- * decision (rule T9 in docs/contributing/simulator.md).
+ * decision (rule T9 in docs/contributing/invariants.md).
  * - The version of the saved task list never decreases, even across restarts.
  * - A task's change is saved before its container is started, stopped or removed.
  */

@@ -1,6 +1,6 @@
 /**
  * Compares the tasks that agents start with the specs that clients wrote (rule G1 in
- * docs/contributing/simulator.md). A container must start with every field of its task's original
+ * docs/contributing/invariants.md). A container must start with every field of its task's original
  * spec, even after leader changes, snapshots, updates and rollbacks.
  */
 import { isEqual } from '../../../lib/equal.ts'

@@ -1,5 +1,5 @@
 /**
- * Checks that a canary stays beside the stable version until it ends (docs/releases.md).
+ * Checks that a canary stays beside the stable version until it ends (docs/canaries.md).
  * - Z1: during a canary, only tasks that are marked as its own get the new spec.
  * - Z2: during a canary, a stable task that serves is stopped only for its node or its slot's sake.
  * - Z3: a task leaves the canary and goes on running only after a promotion.

@@ -1,5 +1,5 @@
 /**
- * Checks a simulated run against the invariants in docs/contributing/simulator.md, which have codes
+ * Checks a simulated run against the invariants in docs/contributing/invariants.md, which have codes
  * such as S7. The simulated nodes report every message, disk write, applied entry and operation to
  * this class, which forwards each one to the appropriate checker. Each committed entry is also
  * applied once to a reference store, which is used to check the task and service invariants.
@@ -412,7 +412,7 @@ export class Checkers {
 
   /**
    * Checks that a node grants a vote only after the vote is on its disk, and acknowledges log
-   * entries only after they are on its disk (rule S7 in docs/contributing/simulator.md).
+   * entries only after they are on its disk (rule S7 in docs/contributing/invariants.md).
    */
   sent(node: SimNode, message: Message): void {
     const { durable, lastIndex, ends } = this.#seenOf(node)

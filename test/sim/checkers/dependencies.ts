@@ -84,7 +84,7 @@ function isWaiting(task: Task): boolean {
 
 /**
  * Checks that a stable cluster keeps secrets and configs exactly as long as they are needed (rules
- * K2 to K4 in docs/contributing/simulator.md). `held` lists the ids of the secrets and configs that
+ * K2 to K4 in docs/contributing/invariants.md). `held` lists the ids of the secrets and configs that
  * the node's agent holds.
  */
 export function findLeft(view: View, nodeId: string, held: readonly string[]): string | undefined {

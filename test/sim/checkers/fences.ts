@@ -75,7 +75,7 @@ export class FenceChecker {
 
   /**
    * Checks that no newer task runs in the slot of a fenced task that is still running (rule D3 in
-   * docs/contributing/simulator.md). A task is fenced if its agent must stop it after losing
+   * docs/contributing/invariants.md). A task is fenced if its agent must stop it after losing
    * contact with the managers.
    */
   *inspect(hosts: readonly FencedHost[], nowMs: number): Iterable<string> {

@@ -1,5 +1,5 @@
 /**
- * Checks generic resources, such as GPUs (rule T4 in docs/contributing/simulator.md).
+ * Checks generic resources, such as GPUs (rule T4 in docs/contributing/invariants.md).
  * - Each placed task gets as many resources as it requests, and its node has those resources.
  * - Two tasks on a node never hold the same named resource, unless one is waiting to take it over
  *   from the other (`places.ts`).

@@ -1,6 +1,6 @@
 /**
  * Checks that a leader marks a node as down only after ten seconds without a heartbeat (rule L6 in
- * docs/contributing/simulator.md).
+ * docs/contributing/invariants.md).
  *
  * Managers forward heartbeats to the leader, and some get lost. So a violation requires that
  * healthy managers received at least three heartbeats in those ten seconds. The checker ignores:

@@ -1,6 +1,6 @@
 /**
  * Checks what the managers decide about the homes of volumes (rules V1 and V2 in
- * docs/contributing/simulator.md). `volume-data.ts` checks what happens to the data.
+ * docs/contributing/invariants.md). `volume-data.ts` checks what happens to the data.
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Task } from '../../../proto/gen/objects.ts'

@@ -1,6 +1,6 @@
 /**
  * Tracks how much of a node's Raft log is on disk. The simulator uses this to check that the node
- * acknowledges only durable entries (rule S7 in docs/contributing/simulator.md).
+ * acknowledges only durable entries (rule S7 in docs/contributing/invariants.md).
  *
  * Each Raft term is tracked separately. On a slow disk, one sync can cover both leader A's entries
  * and leader B's entries that overwrite them. The node acknowledges A's entries after that sync.

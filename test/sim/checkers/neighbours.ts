@@ -1,5 +1,5 @@
 /**
- * Checks affinities between services (rule T7 in docs/contributing/simulator.md;
+ * Checks affinities between services (rule T7 in docs/contributing/invariants.md;
  * docs/scheduler.md).
  * - Affinity: a task is placed only on a node that has a task of the other service. If a service
  *   has an affinity for itself, its first task may start anywhere.

@@ -111,7 +111,7 @@ function keyOf({ protocol, publishedPort }: PortConfig): string {
 
 /**
  * Checks that the node's load balancer routes no connections to a task that never ran (rule W3 in
- * docs/contributing/simulator.md). Returns the problem, if there is one. `tables` lists the
+ * docs/contributing/invariants.md). Returns the problem, if there is one. `tables` lists the
  * backends of each network. `view` is the cluster state, and must be at least as recent as
  * `tables`.
  */

@@ -1,6 +1,6 @@
 /**
  * Checks that a manager stores a task status only if the agent reported it in the node's current
- * session (rule T9 in docs/contributing/simulator.md).
+ * session (rule T9 in docs/contributing/invariants.md).
  *
  * If two hosts have the same node identity, the leader accepts one and refuses the other as a
  * clone. The refusal lasts as long as the accepted host keeps sending heartbeats. During that time,

@@ -1,6 +1,6 @@
 /**
  * Checks that the committed state converges after all faults end, with no work left to do (rules L1
- * to L7 in docs/contributing/simulator.md). These situations also count as converged:
+ * to L7 in docs/contributing/invariants.md). These situations also count as converged:
  * - An update is paused, which may leave tasks with two different specs.
  * - A task fits on no node, and its status says so.
  * - A task cannot move to another node, because its service's disruption budget is used up.
@@ -25,7 +25,7 @@ type Survey = {
 /**
  * Checks that the cluster state in `view` has converged, so that the managers have no work left.
  * Returns undefined if so. Otherwise, describes the first unfinished piece of work, prefixed with
- * its rule code from docs/contributing/simulator.md.
+ * its rule code from docs/contributing/invariants.md.
  */
 export function findUnrest(view: View): string | undefined {
   for (const service of view.services.list()) {
@@ -210,7 +210,7 @@ function mustRun({ spec }: Service, node: Node): boolean {
 
 /**
  * Checks that the service's update has ended, and that a completed update left no task running with
- * an old spec (rule L3 in docs/contributing/simulator.md).
+ * an old spec (rule L3 in docs/contributing/invariants.md).
  */
 function findUnfinishedUpdate(survey: Survey, service: Service): string | undefined {
   const state = service.updateStatus?.state
@@ -276,7 +276,7 @@ function findLongHistory({ view, slots }: Survey, service: Service): string | un
 }
 
 /**
- * Checks a task (rules L4 and L7 in docs/contributing/simulator.md):
+ * Checks a task (rules L4 and L7 in docs/contributing/invariants.md):
  * - A `pending` task must have a valid reason.
  * - A task that should stop must have stopped, unless its node is down.
  */

@@ -1,6 +1,6 @@
 /**
  * Checks that an agent stops or removes a container only if the committed state requires it (rule
- * T9 in docs/contributing/simulator.md). An agent that stops a task that should keep running has
+ * T9 in docs/contributing/invariants.md). An agent that stops a task that should keep running has
  * acted on stale state. These tasks are exempt:
  * - tasks that this host's agent never reported as running
  * - tasks that reached their limit of consecutive failed health checks

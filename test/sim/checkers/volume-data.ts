@@ -1,5 +1,5 @@
 /**
- * Checks what happens to the data in volumes (rules V2 to V6 in docs/contributing/simulator.md). It
+ * Checks what happens to the data in volumes (rules V2 to V6 in docs/contributing/invariants.md). It
  * compares the committed homes with the copies on the hosts' disks, and with the containers that
  * write to them. A task is judged only by the volumes to which it was bound when it was assigned.
  */

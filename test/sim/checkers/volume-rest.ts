@@ -1,6 +1,6 @@
 /**
  * Checks that the managers have finished their work on volumes after all faults end (rule V7 in
- * docs/contributing/simulator.md). Nothing is expected of a node that stays down.
+ * docs/contributing/invariants.md). Nothing is expected of a node that stays down.
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Node } from '../../../proto/gen/objects.ts'

@@ -1,6 +1,6 @@
 /**
  * Faults in agents, their runtimes and their sessions (category A in
- * docs/contributing/simulator.md). Two cases need no code here. Every restarted agent finds its
+ * docs/contributing/faults.md). Two cases need no code here. Every restarted agent finds its
  * containers still running (A3), and containers ignore SIGTERM at a rate set by the seed (A8).
  */
 import { wasStarted } from '../../../agent/task.ts'

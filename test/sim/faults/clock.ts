@@ -1,5 +1,5 @@
 /**
- * Clock faults (class C in docs/contributing/simulator.md). A node's wall clock jumps forward or
+ * Clock faults (class C in docs/contributing/faults.md). A node's wall clock jumps forward or
  * back by seconds to days, once or repeatedly, and node clocks run at different speeds.
  */
 import { DAY_MS } from '../../../lib/clock.ts'

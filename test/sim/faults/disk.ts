@@ -1,5 +1,5 @@
 /**
- * Injects disk faults (class D in docs/contributing/simulator.md). Any simulated crash can leave a
+ * Injects disk faults (class D in docs/contributing/faults.md). Any simulated crash can leave a
  * torn record at the end of the Raft log or lose unsynced data. The faults that corrupt a Raft log
  * run only if the cluster can recover from the damage, which `atlas.ts` decides.
  */

@@ -2,7 +2,7 @@
  * Defines a simulator fault, which has an action and a relative frequency. `chaos.ts` decides which
  * faults occur in a run, and when.
  *
- * Also defines the fault classes: the kinds of trouble that docs/contributing/simulator.md lists.
+ * Also defines the fault classes: the kinds of trouble that docs/contributing/faults.md lists.
  * The simulator counts their occurrences to show what a run has covered. Cases that arise on their
  * own, such as overlapping updates, are counted with `World.reached`.
  */
@@ -53,7 +53,7 @@ export type FaultContext = {
 export type Fault = {
   /** Name of the fault in the trace and in the summary. */
   readonly name: string
-  /** The fault's categories from docs/contributing/simulator.md, for the coverage statistics. */
+  /** The fault's categories from docs/contributing/faults.md, for the coverage statistics. */
   readonly classes: readonly FaultClass[]
   /** The relative frequency of this fault. Each seed varies it. */
   readonly weight: number

@@ -1,5 +1,5 @@
 /**
- * Identity faults (class I in docs/contributing/simulator.md): certificates that expire while their
+ * Identity faults (class I in docs/contributing/faults.md): certificates that expire while their
  * node is away, join tokens that are rotated during a join, root rotation, and cloned hosts.
  * Autolock (I4) is tested with real daemons instead (`test/e2e/autolock.test.ts`).
  */

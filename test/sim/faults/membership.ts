@@ -1,5 +1,5 @@
 /**
- * Membership faults (class M in docs/contributing/simulator.md): managers join and leave at the
+ * Membership faults (class M in docs/contributing/faults.md): managers join and leave at the
  * worst moments, including while a new manager is receiving a snapshot.
  *
  * Some of these faults destroy a manager's Raft log. They do so only while all other managers are

@@ -1,5 +1,5 @@
 /**
- * Network faults (class N in docs/contributing/simulator.md). In every run, messages are lost,
+ * Network faults (class N in docs/contributing/faults.md). In every run, messages are lost,
  * duplicated, reordered and delayed at rates set by the seed (N5 to N8). This file temporarily
  * raises those rates and cuts links. `SimNetwork` counts the effects.
  */

@@ -1,5 +1,5 @@
 /**
- * Orchestration faults (class O in docs/contributing/simulator.md): user actions and failures that
+ * Orchestration faults (class O in docs/contributing/faults.md): user actions and failures that
  * happen while the orchestrator is busy. An example is a drain during a rolling update. Most happen
  * by chance, and `checkers/happenings.ts` counts them. This file injects the ones that need precise
  * timing.

@@ -1,5 +1,5 @@
 /**
- * Process faults (class P in docs/contributing/simulator.md). A daemon is killed at a random or
+ * Process faults (class P in docs/contributing/faults.md). A daemon is killed at a random or
  * critical moment, is paused, or has its main thread stalled. All managers may fail together, and
  * nodes may run different versions.
  */

@@ -1,6 +1,6 @@
 /**
  * Simulates a loss of quorum that is resolved with `--force-new-cluster` (fault M10 in
- * docs/contributing/simulator.md). One survivor continues alone as a new Raft group
+ * docs/contributing/faults.md). One survivor continues alone as a new Raft group
  * (docs/disasters.md).
  *
  * The simulated operator later restarts the other managers one at a time, so that they never form a

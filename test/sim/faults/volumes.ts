@@ -1,5 +1,5 @@
 /**
- * Faults that strike the homes of volumes (class B in docs/contributing/simulator.md). The other
+ * Faults that strike the homes of volumes (class B in docs/contributing/faults.md). The other
  * faults rarely last long enough for a failover, or hit the short phases of an operation.
  */
 import { localCaller } from '../../../manager/manager.ts'

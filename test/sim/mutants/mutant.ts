@@ -19,7 +19,7 @@ export type Mutant = Edit & {
   /** Additional replacements in the same file, for bugs that need more than one. */
   readonly also?: readonly Edit[]
   /**
-   * The check that should catch the bug: a rule code from docs/contributing/simulator.md, or an
+   * The check that should catch the bug: a rule code from docs/contributing/invariants.md, or an
    * assertion in the production code.
    */
   readonly caughtBy: string
