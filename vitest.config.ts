@@ -10,16 +10,21 @@
  * - `kernel`: the network commands on Debian 12's kernel, in a virtual machine.
  * - `vm`: all tests in virtual machines, which only `npm run test:vm` runs.
  */
+
+import { join } from 'node:path'
 import type { ViteUserConfig } from 'vitest/config'
 import { LongestFirst } from './test/sequencer.ts'
 import { listUnitFiles, needsOwnProcess } from './test/unit-files.ts'
+
+// Each test process, and each program that it starts, would otherwise strip all types again.
+process.env['NODE_COMPILE_CACHE'] ??= join(import.meta.dirname, '.cache', 'compiled')
 
 /**
  * The settings that all test projects share. `test/patience.ts` applies the same timeout to
  * `vi.waitFor`.
  */
 const common = {
-  setupFiles: ['test/patience.ts', 'test/seeded-fast-check.ts'],
+  setupFiles: ['test/patience.ts', 'test/seeded-fast-check.ts', 'test/compile-cache.ts'],
   expect: { poll: { timeout: 30_000 } },
   // No folder can exist here, so a command that inherits the environment sees no user's contexts.
   env: { TSSWARM_CONFIG: '/dev/null/tsswarm', TSSWARM_CONTEXT: '' },

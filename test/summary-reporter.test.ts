@@ -27,9 +27,11 @@ test('failed tests, hooks, files and processes are listed with their errors', ()
 
   spawnSync(process.execPath, [vitest, 'run', ...flags], { cwd: folder })
 
-  const { failures, slowest, ...counts } = JSON.parse(
-    readFileSync(join(folder, 'summary.json'), 'utf8'),
-  )
+  const {
+    failures,
+    times: slowest,
+    ...counts
+  } = JSON.parse(readFileSync(join(folder, 'summary.json'), 'utf8'))
   expect(counts).toEqual({ passed: 1, failed: 1 })
   expect(slowest).toContainEqual({
     path: 'tests.test.js',

@@ -3,10 +3,10 @@ import { expect, test } from 'vitest'
 import { formatSummary } from './summary.ts'
 
 test('the slowest files come first, then the failures and phases, and the counts come last', () => {
-  const slowest = [{ path: 'slow.test.ts', tookMs: 12_400 }]
+  const times = [{ path: 'slow.test.ts', tookMs: 12_400 }]
   const phases = [
     { name: 'types', passed: 0, failed: 1, tookMs: 2_000, failures: ['FAILED types'] },
-    { name: 'unit', passed: 7, failed: 1, tookMs: 30_000, failures: ['FAILED x'], slowest },
+    { name: 'unit', passed: 7, failed: 1, tookMs: 30_000, failures: ['FAILED x'], times },
   ]
 
   expect(formatSummary(phases, 33_000).split('\n')).toEqual([

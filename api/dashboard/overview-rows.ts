@@ -1,6 +1,6 @@
 /**
  * Converts stored objects to the table rows of the dashboard's overview
- * (`api/dashboard/overview.ts`). `overview-feed.ts` decides which rows a client gets.
+ * (`rules/api/overview.ts`). `overview-feed.ts` decides which rows a client gets.
  */
 
 import { NANO_CPUS_PER_CPU } from '../../lib/amount.ts'

@@ -1,3 +1,4 @@
+/** Describes a token's quota for the audit log. */
 import { formatQuota } from '../../rules/quota.ts'
 import { findMember } from './shape.ts'
 

@@ -60,7 +60,9 @@ describe('a file', () => {
   ])('is sent if it is written as %s, with a note because it is writable', async (volume) => {
     swarm = await StackSwarm.start({ files: { a: 'text' } })
     const folder = swarm.pathOf('')
-    const written = volume.replace('FOLDER', basename(folder)).replace('UP', relative('', folder))
+    const written = volume.replace(/FOLDER|UP/, (word) =>
+      word === 'UP' ? relative('', folder) : basename(folder),
+    )
 
     expect((await swarm.deploy(fileOf(written))).err).toBe(
       'note: web: ./a is sent along with the stack, so writes to it fail: for data, use a named volume, or else add :ro\n',

@@ -238,7 +238,7 @@ function* listMissing(wanted: unknown, found: unknown, path: string): Generator<
   } else if (typeof wanted === 'object' && wanted !== null) {
     for (const [key, value] of Object.entries(wanted))
       if (!TEXTS.includes(key) || typeof value !== 'string')
-        yield* listMissing(value, Reflect.get(Object(found), key), `${path}/${key}`)
+        yield* listMissing(value, readKeyword(Object(found), key), `${path}/${key}`)
   } else if (wanted !== found) yield path
 }
 
@@ -254,4 +254,10 @@ function byId(list: unknown): Json {
   return Object.fromEntries(
     listObjects(list).map((each) => [String(each['ID'] ?? each['Id'] ?? each['Name']), each]),
   )
+}
+
+/** JSON Schema allows other fields by default, and `anyOf` allows all that `oneOf` does. */
+function readKeyword(schema: Json, key: string): unknown {
+  if (key === 'additionalProperties') return schema[key] ?? true
+  return schema[key === 'oneOf' ? 'anyOf' : key]
 }
