@@ -1,9 +1,10 @@
 /**
- * Defines eight groups of tests, called projects:
+ * Defines nine groups of tests, called projects:
  * - `unit`: tests that need neither root nor a container runtime. The files share a few processes.
  * - `unit-isolated`: unit tests that need a process of their own (`test/unit-files.ts`).
  * - `e2e`: end-to-end tests, which simulate hosts with network namespaces and need root on Linux.
  *   They spend much of their time waiting, so two files run at once.
+ * - `e2e-main`: the end-to-end tests of the main job, which `npm test` runs.
  * - `e2e-waiting`: end-to-end tests that use little CPU time, so four files run at once.
  * - `e2e-alone`: end-to-end tests that must run without other load.
  * - `site`: the manual's website in Chromium. No `e2e` project may run beside it (see `ALONE`).
@@ -15,9 +16,6 @@ import { join } from 'node:path'
 import type { ViteUserConfig } from 'vitest/config'
 import { LongestFirst } from './test/sequencer.ts'
 import { listUnitFiles, needsOwnProcess } from './test/unit-files.ts'
-
-// Each test process, and each program that it starts, would otherwise strip all types again.
-process.env['NODE_COMPILE_CACHE'] ??= join(import.meta.dirname, '.cache', 'compiled')
 
 /**
  * The settings that all test projects share. `test/patience.ts` applies the same timeout to
@@ -31,6 +29,8 @@ const common = {
 }
 const unit = {
   ...common,
+  // Each test process, and each thread or program that it starts, would otherwise strip all types.
+  env: { ...common.env, NODE_COMPILE_CACHE: join(import.meta.dirname, '.cache', 'compiled') },
   // These limits only catch hangs. They are far above what a test needs on a busy machine.
   testTimeout: 300_000,
   hookTimeout: 300_000,
@@ -49,6 +49,9 @@ const vm = {
   hookTimeout: 1_800_000,
 }
 const KERNEL = 'test/vm/kernel.test.ts'
+const MAIN = ['cluster', 'rolling-update', 'routes', 'stack'].map(
+  (name) => `test/e2e/${name}.test.ts`,
+)
 /**
  * Tests that must run alone. They expect every request to succeed, or every heartbeat to arrive in
  * time. The load from another cluster on the same CPUs could make them fail. The dashboard's tests
@@ -56,7 +59,7 @@ const KERNEL = 'test/vm/kernel.test.ts'
  */
 const ALONE = [
   ...['blocked-path', 'cluster-failover', 'dashboard', 'idle-connections', 'no-gap'],
-  ...['released-upgrade', 'rolling-update', 'routes', 'short-outage', 'silent-node'],
+  ...['released-upgrade', 'short-outage', 'silent-node'],
   'upgrade-guide',
 ].map((name) => `test/e2e/${name}.test.ts`)
 /** Tests whose daemons run no containers, and that spend most of their time waiting for timeouts. */
@@ -86,7 +89,7 @@ const config: ViteUserConfig = {
           ...e2e,
           name: 'e2e',
           include: ['test/e2e/**/*.test.ts'],
-          exclude: [...WAITING, ...ALONE],
+          exclude: [...MAIN, ...WAITING, ...ALONE],
           maxWorkers: 2,
           sequence: { groupOrder: 1 },
         },
@@ -105,6 +108,15 @@ const config: ViteUserConfig = {
           ...e2e,
           name: 'e2e-alone',
           include: ALONE,
+          fileParallelism: false,
+          sequence: { groupOrder: 3 },
+        },
+      },
+      {
+        test: {
+          ...e2e,
+          name: 'e2e-main',
+          include: MAIN,
           fileParallelism: false,
           sequence: { groupOrder: 3 },
         },

@@ -1,16 +1,13 @@
 /**
- * `npm test` runs all tests in three phases:
- * 1. Biome and the compiler.
- * 2. Most end-to-end tests, which need network namespaces and containerd, beside the simulator.
- * 3. The end-to-end tests that allow no second cluster, and then the kernel test in a virtual
- *    machine. They leave one core idle. On it, the unit and conformance tests run, and then the
- *    end-to-end tests that mostly wait.
+ * Runs the tests in two parts. `npm test` runs the short one, `--rest` the other, and `--all` both.
+ * - The short part has Biome, the compiler, the unit and conformance tests, a few seeds of the
+ *   simulator, and the end-to-end tests of the main job.
+ * - The rest has the other end-to-end tests and seeds, the generated tests, the kernel test and the
+ *   manual's site.
  *
- * On Debian, it installs any packages that the end-to-end tests need. If those tests cannot run
- * here, the output says why.
- *
- * The output ends with the summary of `summary.ts`. A run with no tests counts as failed. `npm test
- * -- PATTERN…` runs only the vitest files whose paths match.
+ * On Debian, a part installs the packages that it needs (`packages.ts`). The output says what is left
+ * out, and ends with the summary of `summary.ts`. A run with no tests counts as failed. `npm test --
+ * PATTERN…` runs only the vitest files whose paths match.
  */
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
@@ -25,6 +22,7 @@ import {
 } from 'node:fs'
 import { join } from 'node:path'
 import { installS3Server } from './e2e/s3-server.ts'
+import { OTHER_COMMANDS, SHORT_COMMANDS } from './packages.ts'
 import { formatSummary, type Phase, sumUp } from './summary.ts'
 import type { Report } from './summary-reporter.ts'
 import { BIOME, ROOT, type Step, TYPES, VITEST } from './tools.ts'
@@ -33,52 +31,12 @@ import { findVmObstacle, VM_COMMANDS } from './vm/requirements.ts'
 const REPORTS = join(ROOT, '.cache', 'test')
 const REPORTER = join(import.meta.dirname, 'summary-reporter.ts')
 const PACKAGES = join(ROOT, 'deploy', 'packages.sh')
+/** The tests in these folders search with generated input, which takes minutes. */
+const GENERATED = ['test/fuzz/', 'test/guards/', 'test/sim/']
+const SHORT_SEEDS = 3
 const SEEDS = 36
 const TOOL_CHARACTERS_MAX = 2_000
 
-/** The commands that the end-to-end tests need, and the Debian packages that contain them. */
-const E2E_COMMANDS = [
-  'containerd:containerd',
-  'ctr:containerd',
-  'runc:runc',
-  'nft:nftables',
-  'ip:iproute2',
-  'conntrack:conntrack',
-  'nsenter:util-linux',
-  'busybox:busybox-static',
-  'docker-registry:docker-registry',
-  'dockerd:docker.io',
-  'docker:docker.io',
-  'python3-docker:python3-docker',
-  'iptables:iptables',
-  'docker-compose:docker-compose',
-  'curl:curl',
-  'chromium:chromium',
-  'prometheus:prometheus',
-  'journalctl:systemd',
-  'rsyslogd:rsyslog',
-  'rsyslog-gnutls:rsyslog-gnutls',
-  'tcpdump:tcpdump',
-  'wg:wireguard-tools',
-  'wireguard-go:wireguard-go',
-  'chrt:util-linux',
-  'setpriv:util-linux',
-  'xz:xz-utils',
-  'bzip2:bzip2',
-  'haproxy:haproxy',
-  'pebble:pebble',
-  'rsync:rsync',
-  'restic:restic',
-  'btrfs:btrfs-progs',
-  'losetup:mount',
-  'git:git',
-  'ssh:openssh-client',
-  'sshd:openssh-server',
-  'sudo:sudo',
-  'mmdebstrap:mmdebstrap',
-  'setfattr:attr',
-  'pg_ctlcluster:postgresql',
-]
 /** Exit status of `deploy/packages.sh` if commands are missing and the system has no apt-get. */
 const NO_APT_STATUS = 2
 /**
@@ -89,20 +47,81 @@ const NO_APT_STATUS = 2
 const WHEN_IDLE =
   '{ echo 19 >/proc/self/autogroup; } 2>/dev/null; exec setpriv --pdeathsig KILL nice -n 19 "$@"'
 
+const leftOut = ["the hosts in virtual machines ('npm run test:vm')"]
+
 type ProjectOptions = {
-  readonly pattern?: string
+  /** The arguments for vitest. The default selects the project of the same name. */
+  readonly selection?: readonly string[]
   readonly isBeside?: boolean
   readonly workers?: number
 }
 
-async function main(patterns: readonly string[]): Promise<number> {
-  if (patterns.length > 0) return run([...VITEST, ...patterns])
+async function main(args: readonly string[]): Promise<number> {
+  const [part = '--short'] = args
+  if (!['--short', '--rest', '--all'].includes(part)) return run([...VITEST, ...args])
   mkdirSync(REPORTS, { recursive: true })
-  const counts = [...[BIOME, ...TYPES].map(runTool), ...(await runTests())]
-  const { passed, failed } = sumUp(counts)
-  writeFileSync(join(REPORTS, 'counts.json'), `${JSON.stringify({ passed, failed, counts })}\n`)
-  say(formatSummary(counts, performance.now()))
+  const phases = [
+    ...(part === '--rest' ? [] : await runShort()),
+    ...(part === '--short' ? [] : await runRest()),
+  ]
+  const { passed, failed } = sumUp(phases)
+  writeFileSync(
+    join(REPORTS, `${part.slice(2)}.json`),
+    `${JSON.stringify({ passed, failed, phases })}\n`,
+  )
+  if (part === '--short')
+    leftOut.unshift(
+      `most end-to-end tests, the generated tests, ${SEEDS - SHORT_SEEDS} seeds, the kernel and the manual's site ('npm run test:all')`,
+    )
+  for (const each of leftOut) say(`left out: ${each}`)
+  say(formatSummary(phases, performance.now()))
   return failed === 0 && passed > 0 ? 0 : 1
+}
+
+/** The end-to-end tests spend much of their time waiting, so all parts run side by side. */
+async function runShort(): Promise<readonly Phase[]> {
+  const tools = [BIOME, ...TYPES].map(runTool)
+  const selection = ['--project=unit*', ...GENERATED.map((folder) => `--exclude=${folder}**`)]
+  const unit = runProject('unit', { selection, isBeside: true })
+  const simulator = runSimulator(1, SHORT_SEEDS)
+  const e2e = prepare('e2e-main', findObstacle(), SHORT_COMMANDS) ?? [await runProject('e2e-main')]
+  return [...tools, await unit, await simulator, ...e2e]
+}
+
+async function runRest(): Promise<readonly Phase[]> {
+  const simulator = runSimulator(SHORT_SEEDS + 1, SEEDS - SHORT_SEEDS)
+  const selection = ['--project=unit*', ...GENERATED]
+  const unready = prepare('e2e', findObstacle(), [...SHORT_COMMANDS, ...OTHER_COMMANDS])
+  if (unready) return [await runProject('generated', { selection }), await simulator, ...unready]
+  // The tests that need the server fail with the same words, and all others still run.
+  const s3Obstacle = installS3Server()
+  if (s3Obstacle !== undefined) say(s3Obstacle)
+  const site = await runProject('site')
+  const shared = await runProject('e2e')
+  // The tests that allow no second cluster leave one core idle.
+  const generated = runProject('generated', { selection, isBeside: true, workers: 1 })
+  const kernel = generated.then(
+    async () =>
+      prepare('kernel', findVmObstacle(), VM_COMMANDS) ?? [
+        await runProject('kernel', { isBeside: true }),
+      ],
+  )
+  const alone = await runProject('e2e-alone')
+  const waiting = await runProject('e2e-waiting')
+  return [await simulator, site, shared, await generated, alone, waiting, ...(await kernel)]
+}
+
+/** Installs the commands of a project. If it cannot run, this returns the phases in its place. */
+function prepare(
+  name: string,
+  obstacle: string | undefined,
+  commands: readonly string[],
+): readonly Phase[] | undefined {
+  const status = obstacle === undefined ? run([PACKAGES, ...commands]) : NO_APT_STATUS
+  if (status === 0) return undefined
+  if (status !== NO_APT_STATUS) return [{ name, passed: 0, failed: 1, tookMs: 0 }]
+  leftOut.push(`${name}, because ${obstacle ?? 'commands that it needs are missing (see above)'}`)
+  return []
 }
 
 /** Runs a tool that checks the code. It counts as one test. */
@@ -124,21 +143,18 @@ function runTool({ name, command }: Step): Phase {
  */
 async function runProject(
   name: string,
-  { pattern = name, isBeside = false, workers }: ProjectOptions = {},
+  { selection = [`--project=${name}`], isBeside = false, workers }: ProjectOptions = {},
 ): Promise<Phase> {
   const path = join(REPORTS, `${name}.json`)
   rmSync(path, { force: true })
   const [program = '', ...args] = [
-    ...[...VITEST, '--project', pattern],
+    ...[...VITEST, ...selection],
     ...['--reporter=default', `--reporter=${REPORTER}`, `--outputFile=${path}`],
   ]
   const log = join(REPORTS, `${name}.log`)
   if (isBeside) say(`${name} runs beside the next tests, and writes its progress to ${log}`)
   const output = isBeside ? openSync(log, 'w') : 'inherit'
-  const env = {
-    ...process.env,
-    ...(workers !== undefined && { VITEST_MAX_WORKERS: String(workers) }),
-  }
+  const env = { ...process.env, ...(workers && { VITEST_MAX_WORKERS: String(workers) }) }
   const startMs = performance.now()
   const child = spawn(program, args, { cwd: ROOT, env, stdio: ['ignore', output, output] })
   if (output !== 'inherit') closeSync(output)
@@ -151,14 +167,17 @@ async function runProject(
   return { name, ...report, failed: Math.max(isWhole ? 0 : 1, report.failed), tookMs }
 }
 
-/**
- * Runs the simulator, and prints its output when it has finished. With `isIdle`, the simulator gets
- * only the CPU time that other programs leave unused. This option requires Linux.
- */
-async function runSimulator(isIdle: boolean): Promise<Phase> {
+/** Runs the simulator, and prints its output at its end. On Linux, it gets only idle CPU time. */
+async function runSimulator(from: number, seeds: number): Promise<Phase> {
+  const isIdle = process.platform === 'linux'
   const log = join(REPORTS, 'sim.log')
-  say(`the simulator runs ${SEEDS} seeds, and writes its progress to ${log}`)
-  const main = [process.execPath, join(ROOT, 'test', 'sim', 'main.ts'), '--seeds', String(SEEDS)]
+  say(`the simulator runs ${seeds} seeds, and writes its progress to ${log}`)
+  const main = [
+    process.execPath,
+    join(ROOT, 'test', 'sim', 'main.ts'),
+    `--seeds=${seeds}`,
+    `--from=${from}`,
+  ]
   const [command = '', ...args] = isIdle ? ['sh', '-c', WHEN_IDLE, 'sh', ...main] : main
   const output = openSync(log, 'w')
   const startMs = performance.now()
@@ -173,51 +192,13 @@ async function runSimulator(isIdle: boolean): Promise<Phase> {
   process.stdout.write(text)
   const [, passed = '0', failed = '0'] =
     /^(\d+) passed, (\d+) failed\n*$/m.exec(text.slice(-200)) ?? []
-  const isWhole = status === 0 && Number(passed) === SEEDS
+  const isWhole = status === 0 && Number(passed) === seeds
   return {
     name: 'sim',
     passed: Number(passed),
     failed: isWhole ? Number(failed) : Math.max(1, Number(failed)),
     tookMs: performance.now() - startMs,
   }
-}
-
-/**
- * Runs the simulator and the unit tests in the CPU time that the end-to-end tests leave. Those are
- * not selected if the machine lacks what they need, such as root access.
- */
-async function runTests(): Promise<readonly Phase[]> {
-  const runWithoutE2e = async (): Promise<readonly Phase[]> => [
-    await runProject('unit', { pattern: 'unit*' }),
-    await runSimulator(false),
-  ]
-  const why = findObstacle()
-  const status = why === undefined ? run([PACKAGES, ...E2E_COMMANDS]) : NO_APT_STATUS
-  if (status === NO_APT_STATUS) {
-    say(`e2e is not selected: ${why ?? 'commands that it needs are missing (see above)'}`)
-    return runWithoutE2e()
-  }
-  if (status !== 0)
-    return [...(await runWithoutE2e()), { name: 'e2e', passed: 0, failed: 1, tookMs: 0 }]
-  // The tests that need the server fail with the same words, and all others still run.
-  const s3Obstacle = installS3Server()
-  if (s3Obstacle !== undefined) say(s3Obstacle)
-  const simulator = runSimulator(true)
-  const shared = await runProject('e2e')
-  const unit = runProject('unit', { pattern: 'unit*', isBeside: true, workers: 1 })
-  const alone = await runProject('e2e-alone')
-  const waiting = unit.then(() => runProject('e2e-waiting', { isBeside: true }))
-  const kernel = await runKernelTest()
-  return [await unit, await simulator, shared, await waiting, alone, ...kernel]
-}
-
-async function runKernelTest(): Promise<readonly Phase[]> {
-  const why = findVmObstacle()
-  const status = why === undefined ? run([PACKAGES, ...VM_COMMANDS]) : NO_APT_STATUS
-  if (status === 0) return [await runProject('kernel')]
-  if (status !== NO_APT_STATUS) return [{ name: 'kernel', passed: 0, failed: 1, tookMs: 0 }]
-  say(`kernel is not selected: ${why ?? 'commands that it needs are missing (see above)'}`)
-  return []
 }
 
 /**

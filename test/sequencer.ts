@@ -6,6 +6,7 @@ import { BaseSequencer, type TestSpecification } from 'vitest/node'
 
 /** The longest files of the projects that run several files at once. `npm test` prints them. */
 const LONGEST: readonly string[] = [
+  'test/guards/cost.test.ts',
   'test/docker/transcripts.test.ts',
   'test/fuzz/routes.fuzz.test.ts',
   'test/sim/solo/solo.test.ts',

@@ -202,6 +202,33 @@ describe('house rules', () => {
     expect(purityErrors(sources)).toEqual([])
   })
 
+  test('clients call the declared operations, and import only their types', () => {
+    const untyped =
+      /\.(?:get|post|delete|stream|upload)\(\s*['`]\/tsswarm\/|\bask\(\s*['`]\w+ \/tsswarm\//
+    const loaded = /^import (?!type )[^']*'[./]*rules\/api\//m
+    const clients = sources.filter(
+      ({ path }) => /^(?:cli|ui|lib)\//.test(path) && !path.includes('.test.'),
+    )
+
+    expect("client.get('/tsswarm/v1/routes')").toMatch(untyped)
+    expect("import { parse } from '../rules/api/schema.ts'").toMatch(loaded)
+    expect(
+      clients.filter(({ text }) => untyped.test(text) || loaded.test(text)).map(({ path }) => path),
+    ).toEqual([])
+  })
+
+  test('every exported function states its result', () => {
+    const inferred = /\) \{$/
+    const typed = sources.filter(({ path }) => path.endsWith('.ts'))
+    const heads = (text: string): readonly string[] =>
+      text.match(/^export (?:async )?function(?:.*\(\n(?: .*\n)*)?.*/gm) ?? []
+
+    expect(heads('export function f(\n  a,\n) {\n')[0]).toMatch(inferred)
+    expect(typed.flatMap(({ text }) => heads(text)).filter((head) => inferred.test(head))).toEqual(
+      [],
+    )
+  })
+
   test('every file has a header', () => {
     expect(headerErrors([{ path: 'lib/x.ts', text: 'export const a = 1' }])).toHaveLength(1)
 

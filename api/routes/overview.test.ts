@@ -111,8 +111,8 @@ describe('the first line', () => {
 
     expect(member(body, 'Volumes.shop')).toMatchObject({
       Name: 'shop_db',
-      Home: 'node1',
-      Used: 300,
+      Home: { NodeID: 'node1' },
+      Usage: { UsedBytes: 300 },
       Outlook: { Protection: 'backup', AtRisk: expect.stringMatching(/^at most /) },
     })
     expect(text).toMatch(/"Message":"volume shop_db: it cannot get snapshots/)
@@ -143,7 +143,7 @@ describe('the first line', () => {
       Routes: {
         'shop shop.example.com': {
           URL: 'https://shop.example.com',
-          Certificate: { State: 'failed', Err: 'no address' },
+          Certificate: { State: 'failed', Problem: 'no address' },
         },
       },
     })

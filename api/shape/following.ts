@@ -1,6 +1,6 @@
 /** Converts the following of a tag to the field `Following` of a service, which Docker ignores. */
 
-import { NOT_TRIED_AGAIN, WAITS_FOR_UPDATE } from '../../lib/docker/follow-label.ts'
+import { findHold } from '../../lib/docker/follow-label.ts'
 import { findFollowed, getTagStatus } from '../../manager/model/following/tag-status.ts'
 import type { Service } from '../../proto/gen/objects.ts'
 import type { JsonObject } from './shape.ts'
@@ -18,11 +18,7 @@ export function followingToJson(service: Service): JsonObject | undefined {
     Owner: following.owner?.name ?? '',
     State: state,
     Message: message,
-    HeldBy: message.endsWith(WAITS_FOR_UPDATE)
-      ? 'update'
-      : message.includes(NOT_TRIED_AGAIN)
-        ? 'failure'
-        : undefined,
+    HeldBy: findHold(message),
     Checking: isChecking,
     Deployed: following.deployed,
     Failed: following.failed.map(({ version, reason, wallMs }) => ({

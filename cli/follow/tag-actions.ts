@@ -1,6 +1,6 @@
 /** Lists the services that follow a tag, and pauses, resumes or checks them. */
 import { MINUTE_MS } from '../../lib/clock.ts'
-import { FOLLOW_LABEL } from '../../lib/docker/follow-label.ts'
+import { FOLLOW_LABEL, findHold } from '../../lib/docker/follow-label.ts'
 import { IMAGE } from '../../lib/docker/spec-paths.ts'
 import { refusal } from '../../lib/errors.ts'
 import { at, flagAt, type Json, listAt, textAt } from '../../lib/json/json.ts'
@@ -53,7 +53,7 @@ async function awaitCheck(invocation: Invocation, before: Json): Promise<void> {
     printResult(invocation, service, `${name}: deploying ${read('Deployed')}`)
     return waitForService(world, client, { id, ref: name, isQuiet })
   }
-  if (flags.has('check') && read('HeldBy') === 'failure')
+  if (flags.has('check') && holdOf(service) === 'failure')
     throw refusal(`service ${name}: ${message}`, 'failed-precondition')
   const image = textAt(service, 'Spec', ...IMAGE)
   printResult(invocation, service, `${name}: ${message || `${image} is current`}`)
@@ -69,7 +69,7 @@ async function pollUntilChecked(
     const service = await getService(client, id)
     const message = textAt(service, 'Following', 'Message')
     const isChecking = flagAt(service, 'Following', 'Checking')
-    if (!isChecking && textAt(service, 'Following', 'HeldBy') !== 'update') return service
+    if (!isChecking && holdOf(service) !== 'update') return service
     const line = isChecking ? `checking ${textAt(service, 'Following', 'Source')}` : message
     if (line !== shown && !isQuiet) world.warn(line)
     shown = line
@@ -79,6 +79,11 @@ async function pollUntilChecked(
         'deadline-exceeded',
       )
   }
+}
+
+/** A daemon of an earlier release sends no code. */
+function holdOf(service: Json): string {
+  return textAt(service, 'Following', 'HeldBy') || findHold(textAt(service, 'Following', 'Message'))
 }
 
 function printResult({ flags, world }: Invocation, service: Json, line: string): void {

@@ -27,3 +27,9 @@ export function parseFollowParts(text: string): FollowParts & { readonly others:
   }
   return { version, interval: take('interval'), rollback: take('rollback'), others: options }
 }
+
+/** Returns the code for the note of a following: what keeps its new image from being deployed. */
+export function findHold(note: string): 'update' | 'failure' | 'nothing' {
+  if (note.endsWith(WAITS_FOR_UPDATE)) return 'update'
+  return note.includes(NOT_TRIED_AGAIN) ? 'failure' : 'nothing'
+}

@@ -1,4 +1,4 @@
-/** The kernel test of `npm test`: the daemon's network commands work on Debian 12's kernel. */
+/** The kernel test of `test:all`: the daemon's network commands work on Debian 12's kernel. */
 import { describeKernel } from './kernel-tests.ts'
 import { KERNEL_ONLY } from './systems.ts'
 

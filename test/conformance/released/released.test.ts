@@ -9,6 +9,7 @@ import { basename, join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import { defined } from '../../../lib/assert.ts'
 import { getCaller } from '../../../manager/model/access/access.ts'
+import { newOpenApiDocument } from '../../../rules/api/openapi.ts'
 import { ApiClient, member } from '../../api-client.ts'
 import { runCli } from '../../cli-world.ts'
 import {
@@ -141,6 +142,14 @@ describe.each(releases)('%s', (release) => {
     }
   })
 
+  test('no reply requires a field that the daemons of this release do not send', () => {
+    const current = newOpenApiDocument('')['paths']
+
+    expect([...listUnsent(Object(readJson(release, 'openapi.json')).paths, current, '')]).toEqual(
+      [],
+    )
+  })
+
   test('every route still exists, with all its fields', async () => {
     const { body } = await new ApiClient().ask('GET /tsswarm/v1/openapi.json')
 
@@ -260,4 +269,14 @@ function byId(list: unknown): Json {
 function readKeyword(schema: Json, key: string): unknown {
   if (key === 'additionalProperties') return schema[key] ?? true
   return schema[key === 'oneOf' ? 'anyOf' : key]
+}
+
+/** The CLI trusts the types of replies. Only the daemon's own dashboard reads the overview. */
+function* listUnsent(released: unknown, current: unknown, path: string): Generator<string> {
+  if (typeof released !== 'object' || released === null || path.endsWith('/overview')) return
+  const { properties } = Object(released)
+  for (const name of properties ? (Object(current).required ?? []) : [])
+    if (!(name in properties)) yield `${path}/${name}`
+  for (const [key, value] of Object.entries(released))
+    yield* listUnsent(value, readKeyword(Object(current), key), `${path}/${key}`)
 }

@@ -1,0 +1,48 @@
+/** The commands that the end-to-end tests need, and the Debian packages that contain them. */
+
+/** For `npm test`. README.md names these packages. */
+export const SHORT_COMMANDS: readonly string[] = [
+  'containerd:containerd',
+  'ctr:containerd',
+  'runc:runc',
+  'nft:nftables',
+  'ip:iproute2',
+  'conntrack:conntrack',
+  'nsenter:util-linux',
+  'busybox:busybox-static',
+  'iptables:iptables',
+  'curl:curl',
+  'docker-compose:docker-compose',
+  'setpriv:util-linux',
+  'haproxy:haproxy',
+]
+
+export const OTHER_COMMANDS: readonly string[] = [
+  'docker-registry:docker-registry',
+  'dockerd:docker.io',
+  'docker:docker.io',
+  'python3-docker:python3-docker',
+  'chromium:chromium',
+  'prometheus:prometheus',
+  'journalctl:systemd',
+  'rsyslogd:rsyslog',
+  'rsyslog-gnutls:rsyslog-gnutls',
+  'tcpdump:tcpdump',
+  'wg:wireguard-tools',
+  'wireguard-go:wireguard-go',
+  'chrt:util-linux',
+  'xz:xz-utils',
+  'bzip2:bzip2',
+  'pebble:pebble',
+  'rsync:rsync',
+  'restic:restic',
+  'btrfs:btrfs-progs',
+  'losetup:mount',
+  'git:git',
+  'ssh:openssh-client',
+  'sshd:openssh-server',
+  'sudo:sudo',
+  'mmdebstrap:mmdebstrap',
+  'setfattr:attr',
+  'pg_ctlcluster:postgresql',
+]
