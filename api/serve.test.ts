@@ -1,6 +1,7 @@
-/** Tests that the server and the declaration of `/tsswarm/v1` have the same operations. */
+/** Tests that the server and the declaration of `/tsswarm/v1` have the same operations and input. */
 import { expect, test } from 'vitest'
 import { OPERATIONS } from '../rules/api/operations.ts'
+import { ApiClient } from '../test/api-client.ts'
 import { ROUTES } from './routes/all-routes.ts'
 
 test('each declared operation has one route, and each route of our own is declared', () => {
@@ -11,4 +12,30 @@ test('each declared operation has one route, and each route of our own is declar
   const declared = Object.entries(OPERATIONS).map(([key, { id }]) => `${key} ${id}`)
 
   expect(served.toSorted()).toEqual(declared.toSorted())
+})
+
+const client = new ApiClient()
+const TOKEN = { Name: 'ci', Role: 'deploy' }
+
+test.each([
+  ['tokens', { ...TOKEN, Stack: ['shop'] }, 'unknown field Stack: use Stacks'],
+  ['tokens', { ...TOKEN, Expires: '1d' }, 'unknown field Expires: use LifetimeSeconds'],
+  ['stacks/shop', { Plan: true }, 'unknown field Plan: use the query parameter plan'],
+  ['stacks/shop', { Expect: 1 }, 'unknown field Expect: use ExpectedRevision'],
+  [
+    'stacks/shop/rollback',
+    { Revision: 1 },
+    'unknown field Revision: use the query parameter revision',
+  ],
+])('POST %s refuses %j', async (path, body, message) => {
+  expect(await client.ask(`POST /tsswarm/v1/${path}`, body)).toMatchObject({
+    status: 400,
+    body: { message },
+  })
+})
+
+test('a released operation still ignores a field that resembles none of its own', async () => {
+  const { status } = await client.ask('POST /tsswarm/v1/tokens', { ...TOKEN, Comment: 'for CI' })
+
+  expect(status).toBe(201)
 })

@@ -1,5 +1,6 @@
 /** Makes the route for an operation that `rules/api` declares. It validates the handler's input. */
 import { refusal } from '../lib/errors.ts'
+import { isObject } from '../lib/json/json.ts'
 import { getStatus, type Operation, OWN_PATH } from '../rules/api/operation.ts'
 import { type Input, type Key, OPERATIONS, type Reply } from '../rules/api/operations.ts'
 import { parse, type Schema, unwrap } from '../rules/api/schema.ts'
@@ -8,6 +9,8 @@ import type { ApiRequest } from './request.ts'
 import { type Answer, type Api, done, jsonText, type Route } from './route.ts'
 
 type Handler<I, R> = (api: Api, ask: ApiRequest, input: I) => Promise<R>
+
+const STEM_LENGTH_MIN = 4
 
 /** The handler returns the operation's JSON. If the operation has none, the result is dropped. */
 export function serve<K extends Key>(key: K, handle: NoInfer<Handler<Input<K>, Reply<K>>>): Route {
@@ -36,11 +39,13 @@ export function serveRaw<K extends Key>(key: K, handle: NoInfer<Handler<Input<K>
 
 function readInput<K extends Key>(key: K, ask: ApiRequest): Input<K>
 function readInput(key: Key, ask: ApiRequest): unknown {
-  const { query, body, ignoresUnknownFields, refusesUnknownParameters }: Operation = OPERATIONS[key]
+  const { query, body, isStreamed, ignoresUnknownFields, refusesUnknownParameters }: Operation =
+    OPERATIONS[key]
   const fields = query?.entries ?? {}
   for (const name of refusesUnknownParameters ? ask.query.keys() : [])
     if (name !== 'consistency' && !Object.hasOwn(fields, name))
       throw refusal(`unknown parameter ${name}`)
+  if (!isStreamed && (ignoresUnknownFields || !body)) refuseMisspelt(OPERATIONS[key], ask)
   const given = Object.entries(fields)
     .filter(([name]) => ask.query.has(name))
     .map(([name, field]) => [name, readParameter(ask.query, name, unwrap(field))])
@@ -50,11 +55,32 @@ function readInput(key: Key, ask: ApiRequest): unknown {
   )
 }
 
+/**
+ * Released operations ignore unknown fields. But one that resembles their input was meant to have an
+ * effect: without `Stack`, a token would get all stacks.
+ */
+function refuseMisspelt({ query, body, misspelt }: Operation, ask: ApiRequest): void {
+  const known = Object.keys((body && unwrap(body).entries) ?? {})
+  const parameters = Object.keys(query?.entries ?? {}).filter((name) => !ask.query.has(name))
+  const hints = Object.entries({
+    ...misspelt,
+    ...Object.fromEntries(known.map((name) => [name, name])),
+    ...Object.fromEntries(parameters.map((name) => [name, `the query parameter ${name}`])),
+  }).map(([name, hint]) => ({ name: name.toLowerCase(), hint }))
+  for (const field of isObject(ask.body) ? Object.keys(ask.body) : []) {
+    const given = field.toLowerCase()
+    if (given.length < STEM_LENGTH_MIN || known.some((name) => name.toLowerCase() === given))
+      continue
+    const meant = hints.find(({ name }) => name.startsWith(given) || `${name}s` === given)
+    if (meant !== undefined) throw refusal(`unknown field ${field}: use ${meant.hint}`)
+  }
+}
+
 function readParameter(query: URLSearchParams, name: string, { type }: Schema): unknown {
   if (type === 'boolean') return isSet(query, name)
   if (type === 'array') return query.getAll(name)
   const text = query.get(name) ?? ''
   if (type !== 'number') return text
-  if (/^\d+$/.test(text)) return Number(text)
+  if (/^-?\d+$/.test(text)) return Number(text)
   throw refusal(`invalid ${name} "${text}": it must be a number`)
 }

@@ -3,15 +3,10 @@
  * `1700000000.5`, or an RFC 3339 string. The `until` filter also accepts a duration: `1h` means one
  * hour ago. Elsewhere, clients convert durations to times themselves.
  */
+
+import { findDuration } from '../lib/amount.ts'
 import { refusal } from '../lib/errors.ts'
 import type { Filters } from './query.ts'
-
-const UNITS_MS: ReadonlyMap<string, number> = new Map([
-  ['ms', 1],
-  ['s', 1_000],
-  ['m', 60_000],
-  ['h', 3_600_000],
-])
 
 /**
  * Parses a time into wall-clock milliseconds. Returns undefined for an empty string. For an invalid
@@ -43,14 +38,9 @@ export function newUntilTest(filters: Filters, nowMs: number): (createdMs: numbe
  * such as `1h30m` before the current time.
  */
 function parseUntil(text: string, nowMs: number): number {
-  const parts = /^(?:\d+(?:\.\d+)?(?:ms|h|m|s))+$/.test(text)
-    ? [...text.matchAll(/([\d.]+)(ms|h|m|s)/gy)]
-    : []
-  const agoMs = parts.reduce(
-    (sum, [, count, unit]) => sum + Number(count) * (UNITS_MS.get(unit ?? '') ?? 0),
-    0,
-  )
-  const atMs = parts.length > 0 ? nowMs - agoMs : readTime(text)
+  // A bare 0 is the time 1970, and not a duration that would select everything.
+  const agoNs = text === '0' ? undefined : findDuration(text)
+  const atMs = agoNs === undefined ? readTime(text) : nowMs - agoNs / 1e6
   if (!Number.isNaN(atMs)) return atMs
   throw refusal(`failed to parse value as time or duration: ${JSON.stringify(text)}`)
 }

@@ -84,6 +84,7 @@ test.each([
     [`${kind} follow --pause a b`, `${kind} follow pause a b`],
     [`${kind} follow --resume --retry -d a`, `${kind} follow resume --retry -d a`],
     [`${kind} follow --check -d a`, `${kind} follow run a --detach=true`],
+    [`${kind} follow -q pause a`, `${kind} follow pause -q a`],
     [`${kind} follow run --pause`, `${kind} follow pause run`],
   ]),
 ])('"%s" does the same as "%s"', async (former, present) => {

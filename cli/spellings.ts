@@ -20,8 +20,11 @@ const RENAMED: Readonly<Record<string, string>> = {
 export function respell({ entry, commands }: Loaded, words: readonly string[]): readonly string[] {
   const [first, ...rest] = words
   if (first === undefined) return words
-  const action = commands.find(({ name }) => name === `${first} ${rest[0]}`)
-  if (action && isMeant(action, rest.slice(1))) return [action.name, ...rest.slice(1)]
+  // The flags of an action take no values, and may stand before it.
+  const at = rest.findIndex((word) => word === '--' || !word.startsWith('-'))
+  const others = rest.toSpliced(at, 1)
+  const action = commands.find(({ name }) => name === `${first} ${rest[at]}`)
+  if (action && isMeant(action, others)) return [action.name, ...others]
   const name = RENAMED[`${entry.name} ${first}`] ?? first
   const rename = (flag: string): string => RENAMED[`${entry.name} ${name} ${flag}`] ?? flag
   return [name, ...rest.map((word) => word.replace(/^--[a-z-]+(?==|$)/, rename))]
@@ -31,7 +34,7 @@ export function respell({ entry, commands }: Loaded, words: readonly string[]): 
 function isMeant({ flags }: CommandSpec, words: readonly string[]): boolean {
   const known = [...flags, JSON_FLAG].flatMap((flag) => flag.flags.split(/[ ,]+/))
   const isForeign = (word: string): boolean =>
-    word.startsWith('--') && word !== '--' && !known.includes(word.split('=')[0] ?? '')
+    word.startsWith('-') && word !== '--' && !known.includes(/^--[^=]*|^-./.exec(word)?.[0] ?? '')
   if (words.includes('--help') || words.includes('-h')) return true
   return words.some((word) => !word.startsWith('-')) && !words.some(isForeign)
 }

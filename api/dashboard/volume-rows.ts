@@ -37,9 +37,9 @@ function listSettings(settings: VolumeSettings): VolumeRow['SettingTexts'] {
     'Max loss': duration(maxLossMs),
     'Single writer': String(singleWriter ?? ''),
     'Backup to': backup?.destination?.repository ?? '',
-    'Backup every': everyMs === 0 ? '' : `${duration(everyMs)}, from ${time}`,
+    'Backup interval': everyMs === 0 ? '' : `${duration(everyMs)}, from ${time}`,
     'Backup timeout': duration(timeoutMs),
     'Backup excludes': exclude.join(', '),
-    'Check every': checkEveryMs === 0 ? 'never' : duration(checkEveryMs),
+    'Check interval': checkEveryMs === 0 ? 'never' : duration(checkEveryMs),
   }).filter(([, value]) => value !== '')
 }

@@ -282,6 +282,8 @@ export const decimal: Shape<number> = {
  */
 export const durationMs: Shape<number> = {
   read: (json, path) => {
+    if (typeof json === 'number' && json > Number.MAX_SAFE_INTEGER)
+      throw refusal(`${path}: a duration can be at most 104 days`)
     const nanoseconds = integer.read(json, path)
     if (nanoseconds < 0) throw refusal(`${path}: a duration must not be negative`)
     return Math.ceil(nanoseconds / 1e6)

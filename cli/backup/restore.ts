@@ -109,9 +109,7 @@ async function waitForVolumes(
       const end = findEnd(volume, world.nowMs() - sinceMs > HINDERED_MS)
       if (end === undefined) {
         const step =
-          volume?.Operation === undefined
-            ? (volume?.Hindrance ?? '') || 'waiting'
-            : describeStep(volume)
+          volume?.Operation === undefined ? volume?.Hindrance || 'waiting' : describeStep(volume)
         lines.set(
           name,
           [name, step, canRedraw(world) && volume && describeBytes(volume)]
@@ -140,7 +138,7 @@ function findEnd(
   volume: VolumeStatus | undefined,
   isLate: boolean,
 ): { readonly isFailure: boolean; readonly text: string } | undefined {
-  const outcome = (volume?.Outcomes ?? []).at(-1)
+  const outcome = volume?.Outcomes.at(-1)
   const error = outcome?.Error ?? ''
   const hindrance = volume?.Hindrance ?? ''
   if ((volume?.Users ?? []).length === 0) return { isFailure: false, text: '' }

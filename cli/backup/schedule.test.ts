@@ -77,7 +77,7 @@ describe('backup schedule', () => {
     expect((await schedule('--at', '04:30', '--keep-weekly', '4')).out.split('\n')).toEqual([
       'To:              /backups',
       'Password secret: key',
-      'Every:           24h0m0s',
+      'Interval:        24h0m0s',
       'At:              04:30 UTC',
       'Keep:            daily 7, weekly 4',
       "Last backup:     none yet: test the settings with 'tsswarm backup run'",

@@ -102,8 +102,7 @@ async function findReader(client: Client): Promise<Client> {
   })
   const repository = schedule.Settings?.Destination.Repository ?? ''
   const isThere =
-    findRepositoryKind(repository) === 'folder' &&
-    (schedule.Succeeded?.Repository ?? '') === repository
+    findRepositoryKind(repository) === 'folder' && schedule.Succeeded?.Repository === repository
   if (!isThere) return client
   const nodes = listAt(await client.get('/nodes'))
   const id = schedule.Succeeded?.NodeID ?? ''

@@ -99,9 +99,9 @@ async function awaitCheck(given: Invocation, stack: string): Promise<void> {
   if (!branch.Failed.includes(head))
     return printResult(given, branch, `${stack}: commit ${shortCommit(head)} is deployed`)
   const [run] = branch.Commits
-  if ((run?.Commit ?? '') === head && (run?.State ?? '') === 'reverted')
+  if (run?.Commit === head && run?.State === 'reverted')
     return printResult(given, branch, `${stack}: ${message}`)
-  const log = (run?.State ?? '') === 'refused' ? (run?.Log ?? '').trimEnd() : ''
+  const log = run?.State === 'refused' ? (run?.Log ?? '').trimEnd() : ''
   if (log !== '' && !given.flags.has('json')) given.world.warn(log)
   throw refusal(
     `${stack}: ${message}\npush a correction, or run "tsswarm stack follow resume --retry ${stack}"`,

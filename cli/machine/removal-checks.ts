@@ -57,7 +57,7 @@ export function judgeVolumes(
             ? `see 'tsswarm volume status ${name}' for the ways to recover it, ${orForce}`
             : `run 'tsswarm volume move ${name} NODE', ${orForce}`,
       }
-    const standbys = volume.Standbys.filter((each) => (each.TakenAt ?? '') !== '')
+    const standbys = volume.Standbys.filter((each) => each.TakenAt !== undefined)
     if (!state.startsWith('home-') || !standbys.every(isLeaving)) return []
     return standbys.map((place) => ({
       host: place.Node,

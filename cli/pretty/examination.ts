@@ -154,7 +154,7 @@ function isNodeFinding(finding: Finding): boolean {
 
 export function countProblems(nodes: readonly ExaminedNode[]): number {
   const all = nodes.flatMap(({ findings }) => findings)
-  return all.filter((each) => isProblem(each) && (each.Follows ?? '') === '').length
+  return all.filter((each) => isProblem(each) && !each.Follows).length
 }
 
 const INDENT = ' '.repeat('  PROBLEM  '.length)
@@ -172,7 +172,7 @@ function formatNode({ name, role, findings }: ExaminedNode, paint: Paint, column
   const others = findings
     .filter((each) => each.Result !== 'ok')
     .sort((a, b) => rankOf(a) - rankOf(b))
-  const failed = new Set(others.filter((each) => (each.Key ?? '') !== '').map(checkOf))
+  const failed = new Set(others.filter((each) => each.Key !== undefined).map(checkOf))
   const fine = findings.filter((each) => each.Result === 'ok' && !failed.has(checkOf(each)))
   const withConsequences = (each: Finding): readonly Finding[] => [
     each,

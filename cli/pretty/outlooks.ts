@@ -27,7 +27,7 @@ export function listOutlookLines(volume: JudgedVolume): readonly (readonly [stri
 
 /** Returns whether the volume has a home or a service. Other volumes belong to their nodes. */
 export function isOfSwarm(volume: VolumeStatus): boolean {
-  return (volume.Home?.NodeID ?? '') !== '' || volume.Users.length > 0
+  return volume.Home !== undefined || volume.Users.length > 0
 }
 
 /** Returns the section of `doctor`, with the volumes that have the most to lose. */
@@ -66,7 +66,7 @@ export function listGaps(volumes: readonly JudgedVolume[]): readonly string[] {
 }
 
 function protectionOf(volume: JudgedVolume): string {
-  return (volume.Outlook?.Protection ?? '') || 'unknown'
+  return volume.Outlook?.Protection || 'unknown'
 }
 
 function rankOf(volume: JudgedVolume): number {

@@ -38,7 +38,7 @@ export function listBackupLines(backup: Backup = {}): readonly Line[] {
     ['To', backup.Destination?.Repository ?? ''],
     ['Password secret', backup.Destination?.PasswordSecret ?? ''],
     ['Credentials secret', backup.Destination?.CredentialsSecret ?? ''],
-    ['Every', show(formatDuration, backup.Every)],
+    ['Interval', show(formatDuration, backup.Every)],
     ['At', show((time) => `${formatTimeOfDay(time)} ${zone || 'UTC'}`, backup.At ?? (zone && 0))],
     [
       'Keep',
@@ -51,7 +51,7 @@ export function listBackupLines(backup: Backup = {}): readonly Line[] {
     ['Stop', String(backup.Stop ?? '')],
     ['Timeout', show(formatDuration, backup.Timeout)],
     ['Exclude', (backup.Exclude ?? []).join(', ')],
-    ['Check every', show(formatDuration, backup.CheckEvery)],
+    ['Check interval', show(formatDuration, backup.CheckEvery)],
   ]
 }
 

@@ -32,7 +32,7 @@ export async function announceRoutes(
   )
   const shown = routes.slice(0, SHOWN_MAX)
   for (const route of shown) {
-    const isPending = (route.Certificate?.State ?? '') === 'pending'
+    const isPending = route.Certificate?.State === 'pending'
     world.print(`${route.URL}${isPending ? ' (its certificate is being ordered)' : ''}`)
   }
   if (routes.length > shown.length)

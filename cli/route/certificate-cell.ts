@@ -5,7 +5,7 @@ import { formatElapsed } from '../text/ago.ts'
 
 /** Returns a short text such as `valid for 2 months`, or `none` for a route without a certificate. */
 export function formatCertificate(certificate: CertificateJson | undefined, nowMs: number): string {
-  const state = (certificate?.State ?? '') || 'none'
+  const state = certificate?.State || 'none'
   const left = formatElapsed((timeAt(certificate?.ExpiresAt) ?? 0) - nowMs).toLowerCase()
   if (state === 'valid') return `valid for ${left}`
   return state === 'expiring' ? `expires in ${left}` : state

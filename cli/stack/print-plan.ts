@@ -23,9 +23,9 @@ export function printPlan(
   if (flags.has('json')) world.print(JSON.stringify(plan))
   else {
     const others = plan.ChangedSince ?? []
-    if (others?.length > 0)
+    if (others.length > 0)
       world.print(
-        `! since revision ${plan.Revision ?? 0}, ${others?.join(', ')} changed outside of tsswarm stack`,
+        `! since revision ${plan.Revision ?? 0}, ${others.join(', ')} changed outside of tsswarm stack`,
       )
     for (const build of plan.Builds ?? []) world.print(describeBuild(build))
     if (changes.length === 0) world.print(`${kind} ${plan.Name}: no changes`)

@@ -115,12 +115,12 @@ function describeFailure(failure: VolumeStatus['Failures'][number]): string {
 }
 
 function describeStandby(standby: StandbyJson): string {
-  if ((standby.TakenAt ?? '') === '') return `${describePlace(standby)}: no copy yet`
+  if (!standby.TakenAt) return `${describePlace(standby)}: no copy yet`
   return `${describePlace(standby)}: the copy is ${formatSpan(standby.Age ?? 0)} old`
 }
 
 function describeCopy(copy: CopyJson): string {
-  const since = `${(copy.Origin ?? '') || copy.Reason} ${formatMinute(copy.Since)}`
+  const since = `${copy.Origin || copy.Reason} ${formatMinute(copy.Since)}`
   const fate = copy.IsDiscarded ? 'being deleted' : `kept ${describeKeeping(copy)}`
   return `copy ${copy.Epoch} on ${describePlace(copy)}: ${since}, ${fate}`
 }
@@ -133,7 +133,7 @@ function listBackupLines(backups: VolumeStatus['Backups'], nowMs: number): reado
     ['Last', id && `${ago(backups.LastAt)} (${shortenBackupId(id)})`],
     ['Method', backups.Method ?? ''],
     ['Oldest', formatMinute(backups.OldestAt)],
-    ['Count', String((backups.Count ?? 0) || '')],
+    ['Count', String(backups.Count || '')],
     ['Trial restore', id && (ago(backups.CheckedAt) || 'none yet')],
     ['Check failed', backups.CheckError ?? ''],
     ['Failed', error && `${ago(backups.FailedAt)}: ${error}`],

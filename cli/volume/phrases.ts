@@ -82,7 +82,7 @@ export function describeSuccess(outcome: OutcomeJson): string {
     const amount = outcome.IsBound ? `at most ${formatBound(outcome)}` : 'an unknown amount'
     return `switched to its standby on ${to}, and lost ${amount} of writes`
   }
-  const isInPlace = (outcome.From?.NodeID ?? '') === outcome.To.NodeID
+  const isInPlace = outcome.From?.NodeID === outcome.To.NodeID
   return isInPlace ? `got snapshots on ${to}` : `moved from ${from} to ${to}`
 }
 

@@ -18,7 +18,7 @@ export async function promote(given: Invocation): Promise<void> {
   const bare = group.find((each) => findCopy(each, nodeId) === undefined)
   if (bare !== undefined)
     throw new SwarmError('failed-precondition', explainMissingCopy(bare, name, ref))
-  const isHomeUp = (volume.Home?.NodeState ?? '') === 'ready'
+  const isHomeUp = volume.Home?.NodeState === 'ready'
   const home = volume.Home?.Node ?? ''
   const say = flags.has('json') ? () => undefined : world.print
   if (isHomeUp && !flags.has('force')) {

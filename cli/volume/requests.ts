@@ -73,7 +73,7 @@ export async function adopt(given: Invocation): Promise<void> {
 async function refuseUnclear({ client }: Invocation, name: string, ref: string): Promise<void> {
   const volume = await findVolume(client, name)
   const homeId = volume?.Home?.NodeID ?? ''
-  const kept = (volume?.Copies ?? []).findLast(
+  const kept = volume?.Copies.findLast(
     (copy) => copy.NodeID === homeId && copy.Reason === 'diverged',
   )
   if (kept === undefined || (await getNodeId(client, ref)) !== homeId) return

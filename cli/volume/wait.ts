@@ -73,7 +73,7 @@ async function follow(wait: Wait, name: string): Promise<string> {
   const isSettled = (each: VolumeStatus): boolean =>
     !isBusy(each, id) &&
     (each.State !== 'setting-up' ||
-      (findOutcome(each, id)?.Error ?? '') !== '' ||
+      findOutcome(each, id)?.Error !== undefined ||
       findSetupError(each) !== '')
   const found = await pollUntil(wait, isSettled)
   const isNamed = (each: VolumeStatus): number => Number(each.Name === name)
@@ -82,7 +82,7 @@ async function follow(wait: Wait, name: string): Promise<string> {
   // The summary speaks for all volumes of the operation, so it has the largest loss.
   const Loss = Math.max(...volumes.map((each) => findOutcome(each, id)?.Loss ?? 0))
   const outcome = Loss > 0 ? { ...own, Loss } : own
-  const error = (outcome.Error ?? '') || volumes.map(findSetupError).find(Boolean)
+  const error = outcome.Error || volumes.map(findSetupError).find(Boolean)
   if (error) throw fail(`the ${nameOfOperation(outcome)} of volume ${name} failed: ${error}`)
   const summary = `Volume ${volumes[0]?.Name ?? ''} ${describeSuccess(outcome)}`
   const hasStopped = outcome.Kind !== 'backup' || outcome.StoppedFor > 0
@@ -100,7 +100,7 @@ async function follow(wait: Wait, name: string): Promise<string> {
     (copy) => !copy.IsOfStandby && copy.Since === outcome.EndedAt,
   )
   // After the loss of a home, the tasks had ended long before the operation stopped them.
-  const wasUp = (outcome.From?.NodeState ?? '') === 'ready'
+  const wasUp = outcome.From?.NodeState === 'ready'
   const sentences = [
     names.length > 1 ? `${summary}, together with ${names.slice(1).join(', ')}.` : `${summary}.`,
     downtime && wasUp && `Its tasks were stopped for ${formatSpan(downtime)}.`,

@@ -74,7 +74,7 @@ function toModel(
     listAt(spec, 'TaskTemplate', 'ContainerSpec', 'Mounts').map((mount) => textAt(mount, 'Source')),
   )
   const logins = objects.Registries ?? []
-  const passwords = logins?.flatMap((login) => (login.PasswordSecret ?? '') || [])
+  const passwords = logins?.flatMap((login) => login.PasswordSecret || [])
   const secrets = [...used('Secret'), ...services.flatMap(listBackupSecrets), ...passwords]
   const all = new Set([...networks, ...sources, ...secrets, ...used('Config')])
   // An object's key in the Compose file is normally its name without the stack prefix: in the stack

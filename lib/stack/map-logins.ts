@@ -70,7 +70,7 @@ export function exportLogins(
 ): JsonObject {
   const entries = logins.map((login) => [
     login.Registry,
-    (login.Helper ?? '') === ''
+    !login.Helper
       ? {
           username: login.Username,
           password_secret: keyOf(login.PasswordSecret ?? ''),

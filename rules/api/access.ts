@@ -92,6 +92,7 @@ export const ACCESS = {
     summary: 'Creates a token. Only this reply has its secrets.',
     body: object({ Name: text, Role: text }, { ...LIMITS, ClientCertificate: flag }),
     ignoresUnknownFields: true,
+    misspelt: { ExpiresAt: 'LifetimeSeconds' },
     status: 201,
     reply: object(
       { ID: text, Token: text, Address, CACertificate: text },

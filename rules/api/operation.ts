@@ -18,6 +18,8 @@ export type Operation = {
   readonly refusals?: Readonly<Record<number, string>>
   /** Only for released operations. A misspelt field could select a default that deletes data. */
   readonly ignoresUnknownFields?: true
+  /** Names that clients guess, each with the right field. Such an operation still refuses them. */
+  readonly misspelt?: Readonly<Record<string, string>>
   readonly refusesUnknownParameters?: true
   /** These two mean the same as for a route (`api/route.ts`). */
   readonly isPatient?: true

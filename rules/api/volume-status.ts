@@ -94,7 +94,6 @@ const CopyJson = object(
     ...PLACE,
     Epoch: integer,
     Reason: choice('unfinished', 'moved', 'diverged'),
-    IsDiscarded: flag,
     Since: time,
   },
   {
@@ -103,6 +102,7 @@ const CopyJson = object(
     IsFound: about(flag, 'whether only its node knew the copy'),
     IsNewer: about(flag, 'whether it may be newer than the current copy'),
     IsOfStandby: flag,
+    IsDiscarded: flag,
     IsComplete: about(flag, 'whether it is ready to be adopted'),
   },
 )

@@ -71,12 +71,14 @@ function formatOperation(operation: Part): readonly string[] {
 function formatBody(title: string, body: Part): readonly string[] {
   return Object.entries(objectAt(body, 'content')).flatMap(([type, content]) => {
     const schema = at(content, 'schema')
-    // The alternatives of a schema often share fields.
-    const fields = new Map(listFields(schema, '').map((row) => [row.join(), row]))
+    const forms = listBranches(schema).length > 0 ? listBranches(schema) : [schema]
     return [
       `**${title}** (${formatCode(type)}): ${formatType(schema)}`,
       describe(schema),
-      formatTable(['field', 'type', 'meaning'], [...fields.values()]),
+      ...forms.flatMap((form, place) => [
+        place > 0 ? 'or' : '',
+        formatTable(['field', 'type', 'meaning'], listFields(form, '')),
+      ]),
     ]
   })
 }

@@ -21,7 +21,7 @@ export type Selection = {
 const AFFECTS_ALL = [
   /^(?:package(?:-lock)?\.json|(?:ui\/)?tsconfig\.json|biome\.json|vitest\.config\.ts)$/,
   /^(?:\.node-version|\.npmrc)$/,
-  /^test\/(?:patience|seeded-fast-check|sequencer|shared-process|unit-files)\.ts$/,
+  /^test\/(?:compile-cache|patience|seeded-fast-check|sequencer|shared-process|unit-files)\.ts$/,
   /^proto\/(?:(?!testdata\/).*\.proto|(?:generate|emit|proto-file)\.ts)$/,
 ]
 const SIMULATOR = 'test/sim/main.ts'

@@ -91,6 +91,7 @@ describe('images', () => {
     [{ since: ['db'], before: [ID_A] }, 'b'],
     [{ until: ['1600000100'] }, 'c'],
     [{ until: ['1h30m'] }, 'abc'],
+    [{ until: ['0.0625d'] }, 'abc'],
   ])('are listed by %j', async (wanted, expected) => {
     const digests = [...expected].map((digit) => `sha256:${`0${digit}`.repeat(32)}`)
 

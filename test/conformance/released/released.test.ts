@@ -271,9 +271,10 @@ function readKeyword(schema: Json, key: string): unknown {
   return schema[key === 'oneOf' ? 'anyOf' : key]
 }
 
-/** The CLI trusts the types of replies. Only the daemon's own dashboard reads the overview. */
+/** The CLI trusts the types of replies. Only the daemon's own dashboard reads overview and usage. */
 function* listUnsent(released: unknown, current: unknown, path: string): Generator<string> {
-  if (typeof released !== 'object' || released === null || path.endsWith('/overview')) return
+  if (typeof released !== 'object' || released === null || /\/(?:overview|usage)$/.test(path))
+    return
   const { properties } = Object(released)
   for (const name of properties ? (Object(current).required ?? []) : [])
     if (!(name in properties)) yield `${path}/${name}`
