@@ -116,7 +116,13 @@ test('an image cannot have more volumes than a request', async () => {
 })
 
 test("an image's shell and settings for the host give it nothing", async () => {
-  const host = { Privileged: true, Binds: ['/:/host'], NetworkMode: 'host', Shell: TEXTS, CapAdd: ['ALL'] }
+  const host = {
+    Privileged: true,
+    Binds: ['/:/host'],
+    NetworkMode: 'host',
+    Shell: TEXTS,
+    CapAdd: ['ALL'],
+  }
 
   expect(await create({ ...host, HostConfig: host }, {})).toEqual(await create({}, {}))
 })
