@@ -32,7 +32,9 @@ const REPORTS = join(ROOT, '.cache', 'test')
 const REPORTER = join(import.meta.dirname, 'summary-reporter.ts')
 const PACKAGES = join(ROOT, 'deploy', 'packages.sh')
 /** The tests in these folders search with generated input, which takes minutes. */
-const GENERATED = ['test/fuzz/', 'test/guards/', 'test/sim/']
+const GENERATED = ['test/fuzz/', 'test/guards/']
+/** These do too, and they have no real clock, so they can wait for idle CPU time. */
+const SIMULATED = 'test/sim/'
 const SHORT_SEEDS = 3
 const SEEDS = 36
 const TOOL_CHARACTERS_MAX = 2_000
@@ -46,6 +48,7 @@ const NO_APT_STATUS = 2
  */
 const WHEN_IDLE =
   '{ echo 19 >/proc/self/autogroup; } 2>/dev/null; exec setpriv --pdeathsig KILL nice -n 19 "$@"'
+const IDLE = process.platform === 'linux' ? ['sh', '-c', WHEN_IDLE, 'sh'] : []
 
 const leftOut = ["the hosts in virtual machines ('npm run test:vm')"]
 
@@ -53,6 +56,7 @@ type ProjectOptions = {
   /** The arguments for vitest. The default selects the project of the same name. */
   readonly selection?: readonly string[]
   readonly isBeside?: boolean
+  readonly isIdle?: boolean
   readonly workers?: number
 }
 
@@ -81,7 +85,10 @@ async function main(args: readonly string[]): Promise<number> {
 /** The end-to-end tests spend much of their time waiting, so all parts run side by side. */
 async function runShort(): Promise<readonly Phase[]> {
   const tools = [BIOME, ...TYPES].map(runTool)
-  const selection = ['--project=unit*', ...GENERATED.map((folder) => `--exclude=${folder}**`)]
+  const selection = [
+    '--project=unit*',
+    ...[...GENERATED, SIMULATED].map((folder) => `--exclude=${folder}**`),
+  ]
   const unit = runProject('unit', { selection, isBeside: true })
   const simulator = runSimulator(1, SHORT_SEEDS)
   const e2e = prepare('e2e-main', findObstacle(), SHORT_COMMANDS) ?? [await runProject('e2e-main')]
@@ -89,10 +96,20 @@ async function runShort(): Promise<readonly Phase[]> {
 }
 
 async function runRest(): Promise<readonly Phase[]> {
-  const simulator = runSimulator(SHORT_SEEDS + 1, SEEDS - SHORT_SEEDS)
+  const simulated = runProject('simulated', {
+    selection: ['--project=unit*', '--testTimeout=3000000', SIMULATED],
+    isBeside: true,
+    isIdle: true,
+    workers: 1,
+  })
+  const simulator = simulated.then(async (first) => [
+    first,
+    await runSimulator(SHORT_SEEDS + 1, SEEDS - SHORT_SEEDS),
+  ])
   const selection = ['--project=unit*', ...GENERATED]
   const unready = prepare('e2e', findObstacle(), [...SHORT_COMMANDS, ...OTHER_COMMANDS])
-  if (unready) return [await runProject('generated', { selection }), await simulator, ...unready]
+  if (unready)
+    return [await runProject('generated', { selection }), ...(await simulator), ...unready]
   // The tests that need the server fail with the same words, and all others still run.
   const s3Obstacle = installS3Server()
   if (s3Obstacle !== undefined) say(s3Obstacle)
@@ -106,9 +123,18 @@ async function runRest(): Promise<readonly Phase[]> {
         await runProject('kernel', { isBeside: true }),
       ],
   )
-  const alone = await runProject('e2e-alone')
-  const waiting = await runProject('e2e-waiting')
-  return [await simulator, site, shared, await generated, alone, waiting, ...(await kernel)]
+  const alone = runProject('e2e-alone')
+  await Promise.race([alone, kernel])
+  const waiting = await runProject('e2e-waiting', { isBeside: true })
+  return [
+    ...(await simulator),
+    site,
+    shared,
+    await generated,
+    await alone,
+    waiting,
+    ...(await kernel),
+  ]
 }
 
 /** Installs the commands of a project. If it cannot run, this returns the phases in its place. */
@@ -143,11 +169,17 @@ function runTool({ name, command }: Step): Phase {
  */
 async function runProject(
   name: string,
-  { selection = [`--project=${name}`], isBeside = false, workers }: ProjectOptions = {},
+  {
+    selection = [`--project=${name}`],
+    isBeside = false,
+    isIdle = false,
+    workers,
+  }: ProjectOptions = {},
 ): Promise<Phase> {
   const path = join(REPORTS, `${name}.json`)
   rmSync(path, { force: true })
   const [program = '', ...args] = [
+    ...(isIdle ? IDLE : []),
     ...[...VITEST, ...selection],
     ...['--reporter=default', `--reporter=${REPORTER}`, `--outputFile=${path}`],
   ]
@@ -156,7 +188,12 @@ async function runProject(
   const output = isBeside ? openSync(log, 'w') : 'inherit'
   const env = { ...process.env, ...(workers && { VITEST_MAX_WORKERS: String(workers) }) }
   const startMs = performance.now()
-  const child = spawn(program, args, { cwd: ROOT, env, stdio: ['ignore', output, output] })
+  const child = spawn(program, args, {
+    cwd: ROOT,
+    env,
+    detached: isIdle && IDLE.length > 0,
+    stdio: ['ignore', output, output],
+  })
   if (output !== 'inherit') closeSync(output)
   const [status] = await once(child, 'exit')
   const tookMs = performance.now() - startMs
@@ -169,7 +206,6 @@ async function runProject(
 
 /** Runs the simulator, and prints its output at its end. On Linux, it gets only idle CPU time. */
 async function runSimulator(from: number, seeds: number): Promise<Phase> {
-  const isIdle = process.platform === 'linux'
   const log = join(REPORTS, 'sim.log')
   say(`the simulator runs ${seeds} seeds, and writes its progress to ${log}`)
   const main = [
@@ -178,12 +214,12 @@ async function runSimulator(from: number, seeds: number): Promise<Phase> {
     `--seeds=${seeds}`,
     `--from=${from}`,
   ]
-  const [command = '', ...args] = isIdle ? ['sh', '-c', WHEN_IDLE, 'sh', ...main] : main
+  const [command = '', ...args] = [...IDLE, ...main]
   const output = openSync(log, 'w')
   const startMs = performance.now()
   const child = spawn(command, args, {
     cwd: ROOT,
-    detached: isIdle,
+    detached: IDLE.length > 0,
     stdio: ['ignore', output, output],
   })
   closeSync(output)

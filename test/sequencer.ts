@@ -12,10 +12,19 @@ const LONGEST: readonly string[] = [
   'test/sim/solo/solo.test.ts',
   'test/sim/machine.test.ts',
   ...[
-    ...['doctor', 'database', 'machine', 'transcripts', 'database-standby', 'restore'],
+    ...['database', 'machine', 'doctor', 'transcripts', 'restore'],
     ...['migrate', 'database-guide', 'restic', 'install', 'autoscaling', 'follow-tag', 'git'],
-    ...['certificates', 'networks', 'cluster', 'stack', 'standalone', 'keeper', 'health'],
-    ...['image-exchange', 'kill', 'disaster', 'joining', 'disconnect', 'wrong-clock'],
+    ...['certificates', 'networks', 'stored-faults', 'standalone', 'keeper', 'health'],
+    ...[
+      'image-exchange',
+      'kill',
+      'renumbered-lan',
+      'rebuild',
+      'disaster',
+      'joining',
+      'disconnect',
+      'wrong-clock',
+    ],
   ].map((name) => `test/e2e/${name}.test.ts`),
 ]
 

@@ -67,13 +67,15 @@ test('deploying an exported stack changes nothing', async () => {
     expect(exported.out).toContain('PRICE: 5$$')
     expect(again.out).toBe('stack shop: nothing has changed, revision 1\n')
 
-    // Compose has no equivalent of a port's interface, so the export prints a note about it.
+    // Compose keeps the source for all ports of a service or for none, so the export prints a note.
     await swarm.run(
       'service',
       'update',
       '--detach',
       '--publish-add',
-      'target=81,published=8181,interface=eth0',
+      'target=82,published=8282',
+      '--publish-add',
+      'target=81,published=8181,preserve-source=true',
       'shop_plain',
     )
     const { err } = await swarm.run('stack', 'export', 'shop')

@@ -105,6 +105,11 @@ const SERVICE: readonly Row[] = [
   ['dns-search-add a.test', 'dns_search', ['a.test']],
   ['dns-option-add ndots:2', 'dns_opt', ['ndots:2']],
   ['network-add name=shop_other,alias=web', 'networks', ['default', 'other']],
+  [
+    'publish-add target=80,mode=host,interface=eth1',
+    'ports',
+    [{ target: 80, mode: 'host', 'x-tsswarm': { interface: 'eth1' } }],
+  ],
   ['publish-add target=80,mode=host', 'ports', [{ target: 80, mode: 'host' }]],
   ['endpoint-mode dnsrr', 'deploy.endpoint_mode', 'dnsrr'],
 ]

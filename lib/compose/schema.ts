@@ -196,6 +196,7 @@ const ports = list(
       published: text({ types: ['string', 'integer'] }),
       protocol: text(),
       app_protocol: text(),
+      'x-tsswarm': object({ interface: text() }, { isClosed: true }),
     }),
   }),
   { isUnique: true },

@@ -203,6 +203,7 @@ function exportPort(port: Json): Json {
     protocol: textAt(port, 'Protocol') || 'tcp',
     mode: textAt(port, 'PublishMode') || 'ingress',
     host_ip: at(port, 'Address'),
+    'x-tsswarm': unlessEmpty(compact({ interface: at(port, 'Interface') })),
   })
 }
 

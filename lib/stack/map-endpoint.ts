@@ -98,6 +98,7 @@ function toPort(port: Json, index: number, context: ServiceContext): JsonObject 
     PublishedPort: published === '' ? undefined : Number(published),
     PublishMode: mode,
     Address: ['', '0.0.0.0', '::'].includes(address) ? undefined : address,
+    Interface: at(port, 'x-tsswarm', 'interface'),
     PreserveSource: isOwnSource && mode === 'ingress' ? true : undefined,
   })
 }

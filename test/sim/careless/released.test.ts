@@ -27,7 +27,7 @@ let output = ''
 beforeAll(async () => {
   const args = ['--input-type=module', '--eval', PROGRAM]
   output = (await promisify(execFile)(process.execPath, args, { cwd: import.meta.dirname })).stdout
-}, 300_000)
+})
 
 test.each(LOSSES)(
   'the careless operator finds the harm that %s does in the release',

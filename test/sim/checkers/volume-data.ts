@@ -5,7 +5,7 @@
  */
 import type { View } from '../../../manager/store/view.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
-import type { SwarmVolume, VolumeOutcome } from '../../../proto/gen/volumes.ts'
+import type { KeptCopy, SwarmVolume, VolumeOutcome } from '../../../proto/gen/volumes.ts'
 import type { Line } from '../coverage.ts'
 import type { Copy } from '../volumes/disk.ts'
 import type { VolumeHost } from '../volumes/host.ts'
@@ -53,6 +53,8 @@ export class VolumeDataChecker implements StepChecker {
   readonly #torn = new Set<string>()
   /** When a user last asked to delete the kept copies of each name. */
   readonly #discardMs = new Map<string, number>()
+  /** When a node last got a found copy of a name listed, as `node/name`. */
+  readonly #foundMs = new Map<string, number>()
   /** The volumes whose committed changes `--force-new-cluster` has lost. */
   readonly #setBack = new Set<string>()
   #view: View | undefined
@@ -63,7 +65,14 @@ export class VolumeDataChecker implements StepChecker {
 
   *check(step: Step): Iterable<string> {
     this.#view = step.after
-    for (const volume of listVolumeSteps(step)) yield* this.#checkVolume(step, volume)
+    for (const volume of listVolumeSteps(step)) {
+      const isNew = ({ epoch }: KeptCopy): boolean =>
+        !volume.before?.copies.some((each) => each.epoch === epoch)
+      for (const copy of volume.after?.copies ?? [])
+        if (copy.isFound && isNew(copy))
+          this.#foundMs.set(`${copy.nodeId}/${volume.after?.name}`, this.#world.schedule.nowMs)
+      yield* this.#checkVolume(step, volume)
+    }
     for (const task of step.tasks) {
       const { id, before, after } = task
       const { index } = step.after
@@ -155,7 +164,10 @@ export class VolumeDataChecker implements StepChecker {
     const volume = this.#view?.volumes.get(copy.volumeId)
     const former = this.#former.get(copy)
     const askedMs = this.#discardMs.get(copy.name) ?? -Infinity
-    const isAsked = former !== undefined && askedMs + REQUEST_MAX_MS >= former.sinceMs
+    // A node's own volume of this name has no marker. It counts from the time that it is listed.
+    const sinceMs =
+      copy.volumeId === '' ? this.#foundMs.get(`${nodeId}/${copy.name}`) : former?.sinceMs
+    const isAsked = sinceMs !== undefined && askedMs + REQUEST_MAX_MS >= sinceMs
     const lost = listMissing(copy.history, former ? former.passedOn : this.#madeFrom.get(copy))
     if (volume?.epoch === copy.epoch || (lost.length > 0 && !isAsked))
       this.#world.violation(
