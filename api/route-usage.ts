@@ -9,7 +9,7 @@ import { type CheckedCount, listRouteKeys } from '../manager/model/routes/route-
 import type { View } from '../manager/store/view.ts'
 
 /** The rates are means over this time. */
-export const RECENT_MS: number = 30 * SECOND_MS
+const RECENT_MS: number = 30 * SECOND_MS
 const STEP_MS = 2 * SECOND_MS
 export const SERIES_MAX = 20_000
 

@@ -39,3 +39,9 @@ test('a released operation still ignores a field that resembles none of its own'
 
   expect(status).toBe(201)
 })
+
+test('a similar field is ignored if the request also has the right one', async () => {
+  const body = { ...TOKEN, Name: 'copy', ExpiresAt: '2030-01-01T00:00:00Z', lifetimeSeconds: 60 }
+
+  expect((await client.ask('POST /tsswarm/v1/tokens', body)).status).toBe(201)
+})

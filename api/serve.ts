@@ -7,6 +7,7 @@ import { parse, type Schema, unwrap } from '../rules/api/schema.ts'
 import { isSet } from './query.ts'
 import type { ApiRequest } from './request.ts'
 import { type Answer, type Api, done, jsonText, type Route } from './route.ts'
+import { findMember } from './shape/shape.ts'
 
 type Handler<I, R> = (api: Api, ask: ApiRequest, input: I) => Promise<R>
 
@@ -56,8 +57,8 @@ function readInput(key: Key, ask: ApiRequest): unknown {
 }
 
 /**
- * Released operations ignore unknown fields. But one that resembles their input was meant to have an
- * effect: without `Stack`, a token would get all stacks.
+ * Refuses an unknown field that resembles a field or parameter which the request lacks. If `Stack`
+ * were ignored in place of `Stacks`, a token would get all stacks.
  */
 function refuseMisspelt({ query, body, misspelt }: Operation, ask: ApiRequest): void {
   const known = Object.keys((body && unwrap(body).entries) ?? {})
@@ -66,7 +67,9 @@ function refuseMisspelt({ query, body, misspelt }: Operation, ask: ApiRequest): 
     ...misspelt,
     ...Object.fromEntries(known.map((name) => [name, name])),
     ...Object.fromEntries(parameters.map((name) => [name, `the query parameter ${name}`])),
-  }).map(([name, hint]) => ({ name: name.toLowerCase(), hint }))
+  })
+    .filter(([, hint]) => findMember(ask.body, hint) === undefined)
+    .map(([name, hint]) => ({ name: name.toLowerCase(), hint }))
   for (const field of isObject(ask.body) ? Object.keys(ask.body) : []) {
     const given = field.toLowerCase()
     if (given.length < STEM_LENGTH_MIN || known.some((name) => name.toLowerCase() === given))

@@ -33,7 +33,7 @@ const REPORTER = join(import.meta.dirname, 'summary-reporter.ts')
 const PACKAGES = join(ROOT, 'deploy', 'packages.sh')
 /** The tests in these folders search with generated input, which takes minutes. */
 const GENERATED = ['test/fuzz/', 'test/guards/']
-/** These do too, and they have no real clock, so they can wait for idle CPU time. */
+/** The simulator's tests use no real clock, so they can wait for idle CPU time. */
 const SIMULATED = 'test/sim/'
 const SHORT_SEEDS = 3
 const SEEDS = 36

@@ -16,13 +16,14 @@ export type Operation = {
   readonly status?: number
   /** The errors by HTTP status, without those that every operation can return. */
   readonly refusals?: Readonly<Record<number, string>>
-  /** Only for released operations. A misspelt field could select a default that deletes data. */
+  /** Keeps released clients working. A new operation must refuse unknown fields. */
   readonly ignoresUnknownFields?: true
-  /** Names that clients guess, each with the right field. Such an operation still refuses them. */
+  /** Maps a name that clients guess to the right field, so that the guess is not ignored. */
   readonly misspelt?: Readonly<Record<string, string>>
   readonly refusesUnknownParameters?: true
-  /** These two mean the same as for a route (`api/route.ts`). */
+  /** The request is exempt from the usual timeout. */
   readonly isPatient?: true
+  /** The body is a stream of bytes instead of JSON. */
   readonly isStreamed?: true
 }
 

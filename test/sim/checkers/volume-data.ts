@@ -53,7 +53,7 @@ export class VolumeDataChecker implements StepChecker {
   readonly #torn = new Set<string>()
   /** When a user last asked to delete the kept copies of each name. */
   readonly #discardMs = new Map<string, number>()
-  /** When a node last got a found copy of a name listed, as `node/name`. */
+  /** When the managers last listed a copy that a node had found, by `node/name`. */
   readonly #foundMs = new Map<string, number>()
   /** The volumes whose committed changes `--force-new-cluster` has lost. */
   readonly #setBack = new Set<string>()
