@@ -15,6 +15,8 @@ import type { System } from './systems.ts'
 
 const BOOT_MS = 15 * 60_000
 const CONSOLE_BYTES_SHOWN = 4_000
+/** QEMU translates code again for each new address, so random addresses slow every program's start. */
+const FASTER = ['mitigations=off', 'norandmaps', 'nokaslr']
 const PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
 
 export type MachineOptions = {
@@ -31,7 +33,7 @@ export async function bootMachine(options: MachineOptions): Promise<Machine> {
   const { disk, kernel, initrd } = getImage(options.system)
   const folder = mkdtempSync(join(tmpdir(), 'tsswarm-vm-'))
   const socket = join(folder, 'agent.sock')
-  const line = ['root=/dev/vda', 'rw', 'console=ttyS0', 'quiet', 'mitigations=off', 'net.ifnames=0']
+  const line = ['root=/dev/vda', 'rw', 'console=ttyS0', 'quiet', 'net.ifnames=0', ...FASTER]
   const argv = [
     ['--pdeathsig', 'KILL', ...options.prefix, 'qemu-system-x86_64'],
     ['-nodefaults', '-display', 'none', '-accel', 'tcg', '-cpu', 'Nehalem', '-m', '2048'],
