@@ -2,7 +2,7 @@
  * Tests a rolling update while the leader is killed repeatedly (docs/updates.md). The service
  * has 12 replicas that stop slowly, and the update replaces three at a time. These limits must hold
  * at every moment:
- * - With `stop-first`, at most three slots have no container.
+ * - With `stop-first`, at most three slots have no container, or one that is stopping.
  * - With `start-first`, at most three slots have two containers.
  *
  * The test checks them against the kernel's process list and against the task states that the
@@ -20,8 +20,9 @@ const LEADER_LIVES_MS = 3_000
 const DEAD_MS = 1_000
 const UPDATE_MS = 75_000
 const SECOND = 1_000_000_000
+const LAST_COMMAND = 'sleep 2'
 /** A shell command that exits two seconds after SIGTERM. */
-const SLOW_END = 'trap "sleep 2; exit 0" TERM; while :; do sleep 1000 & wait; done'
+const SLOW_END = `trap "${LAST_COMMAND}; exit 0" TERM; while :; do sleep 1000 & wait; done`
 
 const ENDED = new Set(['complete', 'shutdown', 'failed', 'rejected', 'orphaned', 'remove'])
 
@@ -33,20 +34,26 @@ beforeAll(async () => {
 
 afterAll(() => cluster.close())
 
-/** Returns the ids of all tasks with running processes, based on the test machine's cgroups. */
-function listLiving(): ReadonlySet<string> {
-  const living = new Set<string>()
+/** The ids of the tasks that have processes, and of those among them that have got SIGTERM. */
+type Look = Readonly<Record<'living' | 'stopping', ReadonlySet<string>>>
+
+/** Finds the tasks by the test machine's cgroups. */
+function lookAtProcesses(): Look {
+  const [living, stopping] = [new Set<string>(), new Set<string>()]
   for (const pid of readdirSync('/proc')) {
     if (!/^\d+$/.test(pid)) continue
     try {
       const cgroup = readFileSync(`/proc/${pid}/cgroup`, 'utf8')
       const [, id] = /\/tsswarm\/\w+\/(\w{25})$/m.exec(cgroup) ?? []
-      if (id !== undefined) living.add(id)
+      if (id === undefined) continue
+      living.add(id)
+      const command = readFileSync(`/proc/${pid}/cmdline`, 'utf8').replaceAll('\0', ' ')
+      if (command.trim() === LAST_COMMAND) stopping.add(id)
     } catch {
       // Skip processes that exited after /proc was listed.
     }
   }
-  return living
+  return { living, stopping }
 }
 
 /**
@@ -84,7 +91,7 @@ function mostOf(counts: readonly Count[]): Count {
 class Watch {
   readonly #service: string
   readonly #slots: Map<string, number> = new Map()
-  readonly #living: ReadonlySet<string>[] = []
+  readonly #looks: Look[] = []
   readonly #said: Count[] = []
   readonly #done: Promise<unknown>
   #isOver = false
@@ -102,16 +109,16 @@ class Watch {
   async stop(): Promise<{ readonly runs: Count; readonly said: Count }> {
     this.#isOver = true
     await this.#done
-    const runs = this.#living.map((ids) => {
-      const slots = [...ids].flatMap((id) => this.#slots.get(id) ?? [])
-      return countSlots(slots, slots)
-    })
+    const toSlots = (ids: Iterable<string>) => [...ids].flatMap((id) => this.#slots.get(id) ?? [])
+    const runs = this.#looks.map(({ living, stopping }) =>
+      countSlots(toSlots([...living].filter((id) => !stopping.has(id))), toSlots(living)),
+    )
     return { runs: mostOf(runs), said: mostOf(this.#said) }
   }
 
   async #look(): Promise<void> {
     while (!this.#isOver) {
-      this.#living.push(listLiving())
+      this.#looks.push(lookAtProcesses())
       await sleep(50)
     }
   }
