@@ -4,18 +4,14 @@ import { isUnder, listSources, type Source } from './source-files.ts'
 
 /** A command that begins with such a program, or a script that runs one. */
 const HANDLER =
-  /(?:\[\s*|'sh', )'(?:restic|rsync|tar|git|ssh|cp|mv|cat|xz|bzip2|zstd|gzip|unzip|chown|chmod)',|\bexec (?:restic|rsync|tar|git|cp)\b/
+  /(?:\[\s*|'sh', )'(?:restic|rsync|tar|git|ssh|cp|mv|cat|xz|bzip2|zstd|gzip|unzip|chown|chmod|rm|du|find)',|'btrfs', '(?:send|receive)'|\bexec (?:restic|rsync|tar|git|cp)\b/
 const UNGUARDED_START = /[pP]rograms\s*\.start\((?!\s*sandboxed\(|\['restic', 'version'\])/
 const UNGUARDED_RUN = /(?:\.run\(|runCommand\([\w.#]+,)\s*\[\s*'(?:restic|rsync|tar|git|ssh|cp)'/
 
-/**
- * The files that break the letter of the rule. `rm`, `du` and `find` need no sandbox, because they
- * follow no link and read no content.
- */
+/** The files that break the letter of the rule. */
 const EXCEPTIONS: Readonly<Record<string, string>> = {
   'engine/builds/sources.ts': 'its callers put the command into a sandbox',
-  'engine/volumes/data/download.ts':
-    'transfer-programs.ts puts rsync into a sandbox, and btrfs has --chroot',
+  'engine/volumes/data/download.ts': 'transfer-programs.ts puts the command into a sandbox',
   'engine/volumes/data/sender.ts': 'the same holds here',
   'node/host/kernel-view.ts': "it reads only the kernel's settings",
   'node/logins/credential-helper.ts': "an administrator's helper needs the host's credentials",
@@ -25,12 +21,14 @@ function isBreach({ text }: Pick<Source, 'text'>): boolean {
   return (
     UNGUARDED_START.test(text) ||
     UNGUARDED_RUN.test(text) ||
-    (HANDLER.test(text) && !text.includes('sandboxed('))
+    (HANDLER.test(text) && !/sandboxed\(|\], \{\s+writes: /.test(text))
   )
 }
 
 test.each([
   "const argv = ['tar', '-x']",
+  "const argv = ['btrfs', 'receive', folder]",
+  "await runCommand(host, ['rm', '-rf', folder])",
   'await programs.start(argv, options)',
   "sandboxed(argv, {}); host.run(['cp', from, to])",
 ])('the rule refuses %s', (text) => {

@@ -1,10 +1,11 @@
 /** Runs the short commands that manage copies of volumes, and makes changes to folders durable. */
-import { open, readdir, statfs } from 'node:fs/promises'
-import { formatDiskSize, MIB } from '../../../lib/amount.ts'
-import { HOUR_MS } from '../../../lib/clock.ts'
-import { SwarmError } from '../../../lib/errors.ts'
-import { ignoreMissing } from '../../../lib/system-error.ts'
-import type { Host } from '../../runtime/host.ts'
+import { lstat, open, readdir, rm, rmdir, statfs } from 'node:fs/promises'
+import { formatDiskSize, MIB } from '../../lib/amount.ts'
+import { HOUR_MS } from '../../lib/clock.ts'
+import { SwarmError } from '../../lib/errors.ts'
+import { ignoreMissing } from '../../lib/system-error.ts'
+import type { Host } from '../runtime/host.ts'
+import { type Sandbox, sandboxed } from '../runtime/sandbox.ts'
 
 export type Commands = Pick<Host, 'run'>
 export type Space = { readonly freeBytes: number; readonly totalBytes: number }
@@ -14,9 +15,14 @@ const RESERVE_BYTES = 128 * MIB
 const ROOM_CHECK_MS = 100
 
 /** Returns the command's output. Throws a SwarmError if the command fails. */
-export async function runCommand(host: Commands, argv: readonly string[]): Promise<string> {
+export async function runCommand(
+  host: Commands,
+  argv: readonly string[],
+  sandbox?: Sandbox,
+): Promise<string> {
+  const command = sandbox === undefined ? argv : sandboxed(argv, sandbox)
   // A sync or a deletion takes as long as the disk needs.
-  const { exitCode, stdout, stderr } = await host.run(argv, { timeoutMs: HOUR_MS })
+  const { exitCode, stdout, stderr } = await host.run(command, { timeoutMs: HOUR_MS })
   if (exitCode !== 0) throw newFailure(argv[0] ?? '', exitCode, stderr)
   return stdout
 }
@@ -50,10 +56,28 @@ export async function listEntries(folder: string): Promise<readonly string[]> {
   return (await readdir(folder).catch(ignoreMissing)) ?? []
 }
 
+/**
+ * Deletes a folder with all of its files, if it exists. This fails on a file system or subvolume in the
+ * folder, and leaves its files alone, unless the `reach` is `all`.
+ */
+export async function eraseFolder(
+  host: Commands,
+  path: string,
+  reach: 'own' | 'all' = 'own',
+): Promise<void> {
+  const entry = await lstat(path).catch(ignoreMissing)
+  if (!entry?.isDirectory()) return rm(path, { force: true })
+  const limit = reach === 'own' ? ['-xdev'] : []
+  await runCommand(host, ['find', path, ...limit, '-mindepth', '1', '-delete'], { writes: [path] })
+  await rmdir(path).catch(ignoreMissing)
+}
+
 /** Returns the room that the files take on the disk. Files that vanish meanwhile do not count. */
 export async function measureDiskUse(host: Commands, folder: string): Promise<number> {
   const argv = ['du', '--summarize', '--one-file-system', '--block-size=1', `${folder}/`]
-  const { stdout } = await host.run(argv, { timeoutMs: HOUR_MS })
+  const command = sandboxed(argv, { live: folder })
+  const { exitCode, stdout, stderr } = await host.run(command, { timeoutMs: HOUR_MS })
+  if (exitCode > 1) throw newFailure('du', exitCode, stderr)
   return Number.parseInt(stdout, 10) || 0
 }
 

@@ -40,6 +40,7 @@ import { measureFiles } from '../files/measure.ts'
 import { O_PATH } from '../files/open-in-root.ts'
 import type { Host } from '../runtime/host.ts'
 import type { LocalVolumes } from '../runtime/node-stores.ts'
+import { eraseFolder } from './commands.ts'
 import { mountCommand, mountTimeoutMs, planDeviceMount } from './device-mount.ts'
 import { isWithin, listMountPoints } from './mount-table.ts'
 import {
@@ -103,11 +104,6 @@ export type VolumeFiles = {
 export type NewVolume = Pick<VolumeRequest, 'labels' | 'options'>
 
 const STAT_TIMEOUT_MS = 10_000
-/**
- * The timeout for deleting a volume's files, in milliseconds. It is generous, because a volume can
- * hold a huge number of files.
- */
-const DELETE_TIMEOUT_MS = 3_600_000
 
 export class VolumeStore implements LocalVolumes {
   readonly #host: Host
@@ -260,7 +256,7 @@ export class VolumeStore implements LocalVolumes {
     const { directory } = this.#options
     const staged = join(directory, 'staged')
     for (const name of await readFolders(staged))
-      this.#erase(join(staged, name)).catch(() => undefined)
+      eraseFolder(this.#host, join(staged, name)).catch(() => undefined)
     this.#hasMounts = (await this.#listDevices()).length > 0
     await this.unmountUnused()
   }
@@ -534,19 +530,7 @@ export class VolumeStore implements LocalVolumes {
     const staged = join(this.#options.directory, 'staged', randomUUID())
     await mkdir(dirname(staged), { recursive: true })
     const isThere = await rename(folder, staged).then(() => true, ignoreMissing)
-    if (isThere) await this.#erase(staged)
-  }
-
-  /**
-   * Deletes a folder with all of its files. A separate process does this, because it can take a
-   * long time. Files on other file systems that are mounted in the folder are never deleted.
-   */
-  async #erase(path: string): Promise<void> {
-    const { exitCode, stderr } = await this.#host.run(
-      ['rm', '--recursive', '--force', '--one-file-system', path],
-      { timeoutMs: DELETE_TIMEOUT_MS },
-    )
-    if (exitCode !== 0) throw new SwarmError('internal', `cannot remove ${path}: ${stderr.trim()}`)
+    if (isThere) await eraseFolder(this.#host, staged)
   }
 }
 

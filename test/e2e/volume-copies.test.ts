@@ -9,7 +9,7 @@ import { MIB } from '../../lib/amount.ts'
 import { refusal } from '../../lib/errors.ts'
 import { emptyBackupAccess, type VolumeClaim } from '../../proto/gen/volumes.ts'
 import { NODE_VOLUMES_MAX } from '../../rules/node-reports.ts'
-import { NAME, runProgram, SIZE_BYTES, sh, VolumeNode } from './volume-nodes.ts'
+import { FILL_RESERVE, NAME, runProgram, SIZE_BYTES, sh, VolumeNode } from './volume-nodes.ts'
 
 const MISSING = { retriable: true, message: expect.stringContaining('restore db --replace') }
 const NONE = new Map<string, string>()
@@ -188,8 +188,8 @@ test('a backup of plain files without a command is refused while a container run
 test('plain volumes are measured one at a time', async () => {
   const steps: string[] = []
   const run = async (argv: readonly string[]) => {
-    if (argv[0] === 'du') steps.push('begin')
-    return runProgram(argv).finally(() => argv[0] === 'du' && steps.push('end'))
+    if (argv.includes('du')) steps.push('begin')
+    return runProgram(argv).finally(() => argv.includes('du') && steps.push('end'))
   }
   const node = await new VolumeNode('a', { host: { run } }).create(false)
   const other = { volumeId: 'v2', name: 'other', epoch: 1 }
@@ -261,7 +261,7 @@ test('a backup ends before its snapshot fills the volume', async () => {
     throw signal.reason
   }
   const node = new VolumeNode('a', { backups: { backUp } })
-  await node.create(true, 'head -c 140M /dev/zero > big')
+  await node.create(true, `${FILL_RESERVE}; head -c 140M /dev/zero > big`)
 
   await expect(node.run({ kind: 'backup', epoch: 1, access: emptyBackupAccess })).rejects.toThrow(
     'no room for snapshots',

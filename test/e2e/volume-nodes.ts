@@ -35,6 +35,8 @@ import { newLocalPrograms } from '../local-programs.ts'
 
 export const NAME = 'db'
 export const SIZE_BYTES: number = 256 * MIB
+/** This script leaves a volume with only the room that it had in format 3. */
+export const FILL_RESERVE = 'fallocate -l 128m filler'
 
 export type NodeSetup = Partial<Pick<NodeVolumeDataOptions, 'exec' | 'host' | 'provideImage'>> &
   Pick<VolumeStoreOptions, 'engine'> & {

@@ -5,7 +5,7 @@ import { readRoom } from '../../engine/volumes/data/room.ts'
 import { MIB } from '../../lib/amount.ts'
 import { refusal } from '../../lib/errors.ts'
 import { NEWEST_SNAPSHOT } from '../../rules/volume-settings.ts'
-import { NAME, runProgram, SIZE_BYTES, sh, VolumeNode } from './volume-nodes.ts'
+import { FILL_RESERVE, NAME, runProgram, SIZE_BYTES, sh, VolumeNode } from './volume-nodes.ts'
 
 /** An ACL that lets user 1234 read. */
 const ACL =
@@ -134,7 +134,7 @@ test('the free room counts writes that btrfs has not committed yet', async () =>
   const folder = `${node.directory}/${node.list('pools/db/*').join()}`
   const pool = { name: NAME, folder, root: `${folder}/root`, image: `${folder}/image` }
 
-  node.sh('fallocate -l 320m old; sync -f .; fallocate -l 30m new')
+  node.sh('fallocate -l 576m old; sync -f .; fallocate -l 30m new')
 
   expect((await readRoom({ run: runProgram }, pool)).freeBytes).toBeLessThan(162 * MIB)
 })
@@ -247,7 +247,7 @@ describe('a standby', () => {
     a.sh('rm filler; sync -f .')
     const sizeBytes = SIZE_BYTES + 64 * MIB
     expect((await b.copy(a, { ...round('s2', 's1'), sizeBytes })).bytes).toBeGreaterThan(4 * MIB)
-    expect(sh(b.directory, 'stat -c %s pools/db/*/image')).toBe(String(sizeBytes))
+    expect(sh(b.directory, 'stat -c %s pools/db/*/image')).toBe(String(1.5 * sizeBytes))
 
     await b.run({ kind: 'tidy' })
     expect(b.list('pools/*')).toEqual([])
@@ -267,10 +267,41 @@ describe('a standby', () => {
     expect(sh(b.directory, 'cat copies/v1.2/_data/file')).toBe('3')
   })
 
+  test('has a reserve, so that a half-full volume can be overwritten in one burst', async () => {
+    const a = await new VolumeNode('a').create(true, 'head -c 140M /dev/zero > big')
+    await new VolumeNode('b').copy(a, round('s1'))
+
+    a.sh('dd if=/dev/zero of=big bs=10M count=14 conv=notrunc,fsync status=none')
+
+    expect(a.list(SNAPSHOTS)).toHaveLength(1)
+  })
+
+  test('on btrfs gets one full copy if its pool is a plain folder', async () => {
+    const a = await new VolumeNode('a').create(true, BIG)
+    const b = new VolumeNode('b', { disk: 'btrfs' })
+    await b.copy(a, round('s1'))
+    sh(
+      b.directory,
+      `cd pools/db/*; mv root new; name=$(ls new/snapshots)
+      mkdir -p root/data root/snapshots/$name
+      btrfs send new/snapshots/$name/data | btrfs receive root/snapshots/$name
+      btrfs subvolume delete new/snapshots/$name/data new`,
+    )
+
+    expect((await b.copy(a, round('s2', 's1'))).bytes).toBeGreaterThan(4 * MIB)
+    expect((await b.copy(a, round('s3', 's2'))).bytes).toBeLessThan(MIB)
+    expect(b.list('pools/db/*')).toHaveLength(1)
+    await b.run({ kind: 'tidy' })
+    expect(b.list('pools/*')).toEqual([])
+  })
+
   test.each(['follows', 'stalls'])(
-    'that %s leaves room to overwrite a half-full volume',
+    'that %s leaves room to overwrite a volume without a reserve',
     async (how) => {
-      const a = await new VolumeNode('a').create(true, 'head -c 140M /dev/zero > big')
+      const a = await new VolumeNode('a').create(
+        true,
+        `${FILL_RESERVE}; head -c 140M /dev/zero > big`,
+      )
       const b = new VolumeNode('b')
       const [began, written] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
       const through = (exchange: VolumeExchange): VolumeExchange =>

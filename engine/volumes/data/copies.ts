@@ -13,12 +13,19 @@ import { ignoreMissing } from '../../../lib/system-error.ts'
 import type { VolumeOrder } from '../../../proto/gen/volumes.ts'
 import { NEWEST_SNAPSHOT } from '../../../rules/volume-settings.ts'
 import {
+  type Commands,
+  eraseFolder,
+  listEntries,
+  runCommand,
+  syncFileSystem,
+  syncFolders,
+} from '../commands.ts'
+import {
   findShownRecord,
   newBlankRecord,
   type VolumeRecord,
   writeRecord,
 } from '../volume-record.ts'
-import { type Commands, listEntries, runCommand, syncFileSystem, syncFolders } from './commands.ts'
 import { findMarker, writeMarker } from './marker.ts'
 import { exists, type Pool, type Pools, type Subvolume } from './pools.ts'
 import { deleteSnapshots, deleteSubvolume, findSnapshotNamed, listSnapshots } from './snapshots.ts'
@@ -223,7 +230,7 @@ export class Copies {
     return this.#erasing.run(folder, async () => {
       const subvolume = await pools.findSubvolume(folder)
       if (subvolume !== undefined && !(await this.#eraseInPool(folder, subvolume))) return
-      await runCommand(host, ['rm', '-rf', '--one-file-system', folder])
+      await eraseFolder(host, folder)
     })
   }
 

@@ -10,7 +10,7 @@ import {
 import type { Program, ProgramExit, Programs } from '../../runtime/programs.ts'
 import type { JobOptions } from '../../runtime/volume-data.ts'
 import type { VolumeExchange } from '../../runtime/volume-sharing.ts'
-import { newFailure } from './commands.ts'
+import { newFailure } from '../commands.ts'
 import { feed } from './transfer-programs.ts'
 
 export type Consumer = {

@@ -8,7 +8,7 @@ import { messageOf } from '../../../lib/errors.ts'
 import { emptyNodeCopy, type NodeCopy } from '../../../proto/gen/objects.ts'
 import { VOLUME_NAME } from '../../../rules/volume-options.ts'
 import { NEWEST_SNAPSHOT } from '../../../rules/volume-settings.ts'
-import { listEntries, runCommand } from './commands.ts'
+import { listEntries, runCommand } from '../commands.ts'
 import { type Copies, type CopiesOptions, UNKNOWN } from './copies.ts'
 import { findMarker } from './marker.ts'
 import { exists, type Pool, type Subvolume } from './pools.ts'
@@ -191,7 +191,9 @@ export class Inventory {
   }
 
   async #readOrigins(pool: Pool): Promise<readonly Origin[]> {
-    const argv = ['btrfs', 'subvolume', 'list', '-q', '-R', '-u', pool.root]
+    // btrfs shortens the paths below the subvolume that it is asked about.
+    const place = pool.image === undefined ? pool.folder : pool.root
+    const argv = ['btrfs', 'subvolume', 'list', '-q', '-R', '-u', place]
     const text = await runCommand(this.#options.host, argv)
     return [...text.matchAll(ORIGIN)].map(([, parent = '', received = '', uuid = '', path]) => ({
       parent,

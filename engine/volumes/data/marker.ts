@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { integerAt, parseJson, textAt } from '../../../lib/json/json.ts'
 import { ignoreMissing } from '../../../lib/system-error.ts'
 import { VOLUME_NAME } from '../../../rules/volume-options.ts'
-import { syncFolders } from './commands.ts'
+import { syncFolders } from '../commands.ts'
 
 export type Marker = {
   readonly volumeId: string

@@ -13,16 +13,16 @@ import type { VolumeHome, VolumeOrder } from '../../../proto/gen/volumes.ts'
 import { VOLUME_NAME } from '../../../rules/volume-options.ts'
 import type { JobOptions, JobResult, VolumeData } from '../../runtime/volume-data.ts'
 import type { VolumeExchange, VolumePeers, VolumeSharing } from '../../runtime/volume-sharing.ts'
+import { measureDiskUse, readSpace } from '../commands.ts'
 import { listMountPoints } from '../mount-table.ts'
 import { BackupJobs, type BackupJobsOptions } from './backup-jobs.ts'
-import { measureDiskUse, readSpace } from './commands.ts'
 import { Copies, type CopiesOptions } from './copies.ts'
 import { Databases } from './databases.ts'
 import { Inventory } from './inventory.ts'
 import { LiveCopies } from './live-copies.ts'
 import { Looks } from './looks.ts'
 import { findMarker, ID } from './marker.ts'
-import { exists } from './pools.ts'
+import { exists, readReserve } from './pools.ts'
 import { Receiver } from './receiver.ts'
 import { ROOM_CHECK_MS, whileRoomLasts } from './room.ts'
 import { Sender, type SenderOptions } from './sender.ts'
@@ -270,7 +270,10 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
       return { usedBytes: await this.#walks.run('all', () => measureDiskUse(host, live.data)) }
     await pools.grow(pool, sizeBytes)
     const { freeBytes, totalBytes } = await readSpace(pool.root)
-    return { usedBytes: totalBytes - freeBytes, capacityBytes: totalBytes }
+    return {
+      usedBytes: totalBytes - freeBytes,
+      capacityBytes: totalBytes - (await readReserve(pool)),
+    }
   }
 
   async #tidy(order: VolumeOrder): Promise<JobResult> {

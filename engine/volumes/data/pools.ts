@@ -1,10 +1,20 @@
 /**
  * A pool is a place on btrfs for the copies and snapshots of one volume that share their data. It
- * is a folder if the node's disk has btrfs, and otherwise a file system in a preallocated loop file.
+ * is a subvolume if the node's disk has btrfs, and otherwise a file system in a preallocated loop file.
  * Data that shares nothing with a pool gets a new one, so that it cannot fill the old one.
  */
 import { randomBytes } from 'node:crypto'
-import { mkdir, readlink, rename, rm, rmdir, stat, statfs, writeFile } from 'node:fs/promises'
+import {
+  mkdir,
+  readFile,
+  readlink,
+  rename,
+  rm,
+  rmdir,
+  stat,
+  statfs,
+  writeFile,
+} from 'node:fs/promises'
 import { basename, dirname, join, resolve } from 'node:path'
 import { MIB } from '../../../lib/amount.ts'
 import { isCode, messageOf, SwarmError } from '../../../lib/errors.ts'
@@ -13,12 +23,14 @@ import type { Log } from '../../../lib/log.ts'
 import { ignoreMissing } from '../../../lib/system-error.ts'
 import {
   type Commands,
+  eraseFolder,
   listEntries,
+  readSpace,
   requireRoom,
   runCommand,
   syncFileSystem,
   syncFolders,
-} from './commands.ts'
+} from '../commands.ts'
 
 export type Pool = {
   /** The name of the volume. */
@@ -36,6 +48,11 @@ const BTRFS_MAGIC = 0x9123683e
 /** A discard would punch holes into the file, and a later write could then find the disk full. */
 const MOUNT_OPTIONS = 'loop,noatime,nodiscard'
 const BLOCK_BYTES = 512
+/** The top folder of every subvolume has this inode. */
+const SUBVOLUME_INODE = 256
+/** A loop file is larger than its volume by a reserve for snapshots. This note has its size. */
+const RESERVE_NOTE = 'reserve'
+const RESERVE_BYTES_MAX = 1_024 * MIB
 /** In a small file system, data could take all the room that metadata needs, unless they share it. */
 const MIXED_BYTES_MAX = 1_024 * MIB
 
@@ -112,13 +129,18 @@ export class Pools {
     }
   }
 
-  /** Grows a loop file to `sizeBytes`, and allocates what `fstrim` has taken from it. */
-  grow(pool: Pool, sizeBytes: number): Promise<void> {
+  /**
+   * Grows a loop file for a volume of `sizeBytes`, and at least to `fileBytes`. This also allocates
+   * what `fstrim` has taken from it.
+   */
+  grow(pool: Pool, sizeBytes: number, fileBytes = 0): Promise<void> {
     return this.#lock.run(pool.folder, async () => {
       const { image, root, folder, name } = pool
       if (image === undefined) return
       const { size, blocks } = await stat(image)
-      const wanted = Math.max(size, sizeBytes)
+      const isRaised = sizeBytes > size - (await readReserve(pool))
+      const raised = isRaised ? sizeBytes + (await chooseReserve(folder, sizeBytes, size)) : 0
+      const wanted = Math.max(size, fileBytes, raised)
       const missing = wanted - blocks * BLOCK_BYTES
       // The note outlasts a crash between the growth of the file and that of its file system.
       const note = join(folder, 'growing')
@@ -126,6 +148,7 @@ export class Pools {
       if (wanted > size) await writeFile(note, '', { flush: true })
       if (missing > 0 || wanted > size)
         await runCommand(this.#host, ['fallocate', '--length', String(wanted), image])
+      if (isRaised) await writeReserve(pool, Math.max(size, raised) - sizeBytes)
       if (!(await exists(note))) return
       await runCommand(this.#host, ['sync', image])
       await runCommand(this.#host, ['losetup', '--set-capacity', await this.#findDevice(pool)])
@@ -154,11 +177,19 @@ export class Pools {
   async #create(pool: Pool, sizeBytes: number): Promise<void> {
     const { name, folder, root, image } = pool
     if (image !== undefined) await requireRoom(this.#directory, sizeBytes, name)
-    await mkdir(root, { recursive: true })
-    if (image !== undefined) {
+    await mkdir(folder, { recursive: true })
+    if (image === undefined) await runCommand(this.#host, ['btrfs', 'subvolume', 'create', root])
+    else {
+      const reserve = await chooseReserve(folder, sizeBytes, 0)
+      await writeReserve(pool, reserve)
       const unfinished = `${image}.new`
       await writeFile(unfinished, '', { mode: 0o600 })
-      await runCommand(this.#host, ['fallocate', '--length', String(sizeBytes), unfinished])
+      await runCommand(this.#host, [
+        'fallocate',
+        '--length',
+        String(sizeBytes + reserve),
+        unfinished,
+      ])
       // Without -K, mkfs would give the allocated room back.
       const format = ['mkfs.btrfs', '-q', '-K', '-d', 'single', '-m', 'single']
       const mixed = sizeBytes <= MIXED_BYTES_MAX ? ['--mixed'] : []
@@ -197,10 +228,39 @@ export class Pools {
 
   async #remove(pool: Pool): Promise<void> {
     if (await isMounted(pool)) await runCommand(this.#host, ['umount', '--lazy', pool.root])
-    await runCommand(this.#host, ['rm', '-rf', '--one-file-system', pool.folder])
+    if (pool.image === undefined) await eraseFolder(this.#host, pool.root)
+    await eraseFolder(this.#host, pool.folder)
     // The folder stays if the volume has another pool.
     await rmdir(dirname(pool.folder)).catch(() => undefined)
   }
+}
+
+/** Returns the part of a loop file that is not counted as the volume's size. Format 3 has none. */
+export async function readReserve({ folder }: Pool): Promise<number> {
+  return Number(await readFile(join(folder, RESERVE_NOTE), 'utf8').catch(ignoreMissing)) || 0
+}
+
+function writeReserve({ folder }: Pool, bytes: number): Promise<void> {
+  return writeFile(join(folder, RESERVE_NOTE), String(bytes), { flush: true })
+}
+
+/** A volume that barely fits on the disk gets no reserve. Its file has `takenBytes` already. */
+async function chooseReserve(
+  folder: string,
+  sizeBytes: number,
+  takenBytes: number,
+): Promise<number> {
+  const bytes = Math.min(Math.ceil(sizeBytes / 2 / MIB) * MIB, RESERVE_BYTES_MAX)
+  const { freeBytes } = await readSpace(folder)
+  return sizeBytes + 2 * bytes <= freeBytes + takenBytes ? bytes : 0
+}
+
+/**
+ * In its sandbox, `btrfs receive` finds a snapshot's parent only if the pool's root is a subvolume. On
+ * the node's own btrfs, the pools of format 3 are plain folders.
+ */
+export async function canReceive({ root }: Pool): Promise<boolean> {
+  return (await stat(root).catch(ignoreMissing))?.ino === SUBVOLUME_INODE
 }
 
 export async function isOnBtrfs(path: string): Promise<boolean> {

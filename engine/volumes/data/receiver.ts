@@ -17,7 +17,6 @@ import type { VolumeOrder } from '../../../proto/gen/volumes.ts'
 import type { Programs } from '../../runtime/programs.ts'
 import type { JobOptions, JobResult } from '../../runtime/volume-data.ts'
 import type { VolumeExchange } from '../../runtime/volume-sharing.ts'
-import { findShownRecord, type VolumeRecord, writeRecord } from '../volume-record.ts'
 import {
   type Commands,
   listEntries,
@@ -26,10 +25,11 @@ import {
   runCommand,
   syncFileSystem,
   syncFolders,
-} from './commands.ts'
+} from '../commands.ts'
+import { findShownRecord, type VolumeRecord, writeRecord } from '../volume-record.ts'
 import type { Copies } from './copies.ts'
 import { Download } from './download.ts'
-import { exists, isOnBtrfs, type Pool, type Pools } from './pools.ts'
+import { canReceive, exists, isOnBtrfs, type Pool, type Pools } from './pools.ts'
 import {
   deleteSnapshots,
   findSnapshotNamed,
@@ -91,7 +91,9 @@ export class Receiver {
     const folder = staged ?? (await copies.stageEmpty(order))
     // Files that an earlier pass has linked may be apart now. Writing in place would mix them up.
     if (isFinal && staged !== undefined)
-      await runCommand(host, ['find', folder, '!', '-type', 'd', '-links', '+1', '-delete'])
+      await runCommand(host, ['find', folder, '!', '-type', 'd', '-links', '+1', '-delete'], {
+        writes: [folder],
+      })
     await download.pipe(programs, {
       name: 'rsync',
       argv: rsyncReceiver(folder, isFinal),
@@ -108,26 +110,27 @@ export class Receiver {
     options: JobOptions,
   ): Promise<number> {
     const { host, pools, copies } = this.#options
-    const { volumeId, name } = order
+    const { volumeId, name, sizeBytes } = order
     const { round = 0 } = options
     // The order of a repeat is old, and the managers may count on a snapshot that it does not list.
     const remaining = await copies.pruneSnapshots(order, () =>
       round === 0 ? order.keepSnapshots : 'all',
     )
-    const usable = remaining.filter(({ folder }) => !this.#full.delete(folder))
+    const usable: Pool[] = []
+    for (const pool of remaining)
+      if (!this.#full.delete(pool.folder) && (await canReceive(pool))) usable.push(pool)
     const own = (await listSnapshots(usable, volumeId)).slice(0, OFFERED_MAX)
     const wish = { ...toWish(order), round, snapshots: own.map((snapshot) => snapshot.name) }
     await using download = new Download(from, wish, options)
     const offer = await download.readOffer()
-    const sizeBytes = Math.max(order.sizeBytes, offer.capacityBytes)
     const receive = async (pool: Pool): Promise<Snapshot> => {
-      await pools.grow(pool, sizeBytes)
+      await pools.grow(pool, sizeBytes, offer.capacityBytes)
       return this.#receive({ ...order, round }, pool, offer, download)
     }
     const known =
       own.find((snapshot) => snapshot.name === offer.parent)?.pool ??
       (await findRoomy(usable, offer.totalBytes))
-    if (known === undefined) await this.#requireRoom({ ...order, sizeBytes }, offer)
+    if (known === undefined) await this.#requireRoom(order, offer)
     const snapshot = await (known ? receive(known) : pools.withNew(name, sizeBytes, receive))
     await settleSnapshot(host, pools, snapshot)
     if (order.epoch !== 0) await copies.makeFrom(order, snapshot)
@@ -150,7 +153,7 @@ export class Receiver {
     const path = getSnapshotPath(pool, partial)
     try {
       await mkdir(dirname(path), { recursive: true, mode: 0o700 })
-      const argv = btrfsReceiver(dirname(path))
+      const argv = btrfsReceiver(pool.root, dirname(path))
       await download.pipe(programs, { name: 'btrfs', argv, isDone: ({ code }) => code === 0 })
       if (!(await exists(path))) throw refusal("the volume's home has sent no snapshot")
       await writeNotes(path, offer.partners, round !== 0)
@@ -172,12 +175,15 @@ export class Receiver {
     return snapshot
   }
 
-  async #requireRoom(order: VolumeOrder, { totalBytes }: VolumeOffer): Promise<void> {
+  async #requireRoom(
+    order: VolumeOrder,
+    { totalBytes, capacityBytes }: VolumeOffer,
+  ): Promise<void> {
     const { directory } = this.#options
     const { name, sizeBytes, wantsSnapshots } = order
     if (!wantsSnapshots || (await isOnBtrfs(directory)))
       return requireRoom(directory, totalBytes, name)
-    if (totalBytes > sizeBytes)
+    if (totalBytes > Math.max(sizeBytes, capacityBytes))
       throw refusal(
         `volume ${name} holds ${formatDiskSize(totalBytes)}, which is more than its size: raise it with 'tsswarm volume update ${name} --size SIZE'`,
         'resource-exhausted',

@@ -9,7 +9,7 @@ import { SECOND_MS } from '../../../lib/clock.ts'
 import { refusal } from '../../../lib/errors.ts'
 import { CoalescedRuns } from '../../../lib/io/coalesced-runs.ts'
 import { readText } from '../../../lib/io/read-text.ts'
-import { type Commands, readSpace, type Space, syncFileSystem } from './commands.ts'
+import { type Commands, readSpace, type Space, syncFileSystem } from '../commands.ts'
 import { exists, type Pool, type Subvolume } from './pools.ts'
 
 /** Which snapshots must go: none, those not sent lately, those not being sent, or all. */

@@ -17,8 +17,8 @@ import {
 } from '../../../proto/gen/volume-streams.ts'
 import type { VolumeHome } from '../../../proto/gen/volumes.ts'
 import type { Program, Programs } from '../../runtime/programs.ts'
+import { measureDiskUse, newFailure, readSpace, syncFileSystem } from '../commands.ts'
 import { findShownRecord, newBlankRecord } from '../volume-record.ts'
-import { measureDiskUse, newFailure, readSpace, syncFileSystem } from './commands.ts'
 import type { Inventory } from './inventory.ts'
 import { type LiveCopy, refuseWriters } from './live-copies.ts'
 import { Moments, type MomentsOptions, newLostMoment } from './moments.ts'
@@ -262,7 +262,7 @@ export class Sender {
       totalBytes: parent === undefined ? await measureDiskUse(host, path) : 0,
       capacityBytes: pool.image === undefined ? 0 : (await stat(pool.image)).size,
     }
-    return { argv: btrfsSender(path, parent?.path), offer }
+    return { argv: btrfsSender(pool.root, path, parent?.path), offer }
   }
 
   /** Deletes the snapshots that no transfer uses. Returns whether there were any. */

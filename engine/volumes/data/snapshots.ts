@@ -6,7 +6,7 @@
 import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { SwarmError } from '../../../lib/errors.ts'
-import { type Commands, listEntries, runCommand } from './commands.ts'
+import { type Commands, eraseFolder, listEntries, runCommand } from '../commands.ts'
 import { exists, type Pool, type Subvolume } from './pools.ts'
 
 export type Snapshot = Subvolume & {
@@ -124,7 +124,7 @@ export async function deleteSubvolume(host: Commands, path: string): Promise<voi
   try {
     await runCommand(host, ['btrfs', 'subvolume', 'delete', path])
   } catch (error) {
-    // btrfs refuses a subvolume that contains another one, but `rm` deletes both.
-    await runCommand(host, ['rm', '-rf', path]).catch(() => Promise.reject(error))
+    // btrfs refuses a subvolume that contains another one, but both can be deleted like folders.
+    await eraseFolder(host, path, 'all').catch(() => Promise.reject(error))
   }
 }

@@ -10,7 +10,7 @@ import { labelsAt, parseJson } from '../../../lib/json/json.ts'
 import { ignoreMissing } from '../../../lib/system-error.ts'
 import { VOLUME_NAME } from '../../../rules/volume-options.ts'
 import { NEWEST_SNAPSHOT } from '../../../rules/volume-settings.ts'
-import type { Commands } from './commands.ts'
+import type { Commands } from '../commands.ts'
 import { exists, type Pools } from './pools.ts'
 import {
   compareSnapshots,

@@ -47,14 +47,15 @@ export function isRsyncDone({ code, stderr }: ProgramExit, isFinal: boolean): bo
   return code === 0 || (!isFinal && (code === VANISHED || isOfSender))
 }
 
-/** The kernel reads the snapshot itself, and follows no link. */
-export function btrfsSender(snapshot: string, parent: string | undefined): readonly string[] {
-  return ['btrfs', 'send', ...(parent === undefined ? [] : ['-p', parent]), snapshot]
+/** `root` is that of the snapshots' pool. */
+export function btrfsSender(root: string, snapshot: string, parent?: string): readonly string[] {
+  const argv = ['btrfs', 'send', ...(parent === undefined ? [] : ['-p', parent]), snapshot]
+  return sandboxed(argv, { reads: [root] })
 }
 
-/** `--chroot` keeps the stream from writing outside the folder. */
-export function btrfsReceiver(folder: string): readonly string[] {
-  return ['btrfs', 'receive', '--chroot', folder]
+/** `--chroot` keeps the stream from writing to the rest of the pool. */
+export function btrfsReceiver(root: string, folder: string): readonly string[] {
+  return sandboxed(['btrfs', 'receive', '--chroot', folder], { writes: [root] })
 }
 
 /** Resolves when the program has taken the data, or has ended. Its exit code tells which. */
