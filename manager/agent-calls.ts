@@ -57,8 +57,8 @@ export class AgentCalls {
   #commands = new Map<number, Command>()
   #lastCommand = 0
 
-  constructor({ raftId, log, now }: ManagerConfig, view: View) {
-    this.#dispatcher = new Dispatcher({ raftId, view, nowMs: now.monotonicMs, log })
+  constructor({ raftId, log, now, runner }: ManagerConfig, view: View) {
+    this.#dispatcher = new Dispatcher({ raftId, view, nowMs: now.monotonicMs, log, runner })
   }
 
   get sessions(): number {

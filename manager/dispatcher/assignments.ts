@@ -26,6 +26,7 @@ import { compareTaskState } from '../../proto/task-state.ts'
 import { mayPull, withLogin } from '../model/logins/logins.ts'
 import { getState } from '../model/task.ts'
 import { listConcerned, listOrders } from '../model/volumes/orders.ts'
+import { isolate } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
 import { Dependencies } from './dependencies.ts'
 import type { NetworkBook, Touched } from './network-book.ts'
@@ -146,7 +147,7 @@ export class AssignmentSet {
     const removedIds: string[] = []
     for (const taskId of this.#touched) {
       const stored = view.tasks.get(taskId)
-      const task = stored && withLogin(view, stored)
+      const task = stored && toAssignment(view, stored)
       const sent = this.#sent.get(taskId)
       this.#noteNeeds(taskId, task)
       if (task !== undefined && this.#isOurs(task)) {
@@ -179,7 +180,7 @@ export class AssignmentSet {
   #full(view: View, mark: AssignmentMark): Assignments {
     const updates = [...view.tasks.by('node', this.#nodeId)]
       .filter((task) => this.#isOurs(task))
-      .map((task) => withLogin(view, task))
+      .map((task) => toAssignment(view, task))
     this.#sent = new Map(updates.map((task) => [task.id, task]))
     this.#networked = new Map([...this.#sent].filter(([, task]) => task.networks.length > 0))
     this.#touched.clear()
@@ -241,6 +242,11 @@ export class AssignmentSet {
   #isOurs(task: Task): boolean {
     return task.nodeId === this.#nodeId && compareTaskState(getState(task), 'assigned') >= 0
   }
+}
+
+/** The task of a service that is set aside is still sent, because its agent would otherwise end it. */
+function toAssignment(view: View, task: Task): Task {
+  return isolate('services', task.serviceId, () => withLogin(view, task)) ?? task
 }
 
 export function markOf(view: View): AssignmentMark {

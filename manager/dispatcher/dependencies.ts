@@ -8,6 +8,7 @@
 import type { Dependency } from '../../proto/gen/dispatcher.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import { listWaitedFor } from '../model/references.ts'
+import { isolate } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
 
 export class Dependencies {
@@ -24,7 +25,7 @@ export class Dependencies {
    * no longer assigned to the node.
    */
   note(taskId: string, task: Task | undefined): void {
-    const needed = task === undefined ? [] : listWaitedFor(task)
+    const needed = (task && isolate('services', task.serviceId, () => listWaitedFor(task))) ?? []
     if (needed.length > 0) this.#needs.set(taskId, needed)
     else this.#needs.delete(taskId)
   }

@@ -26,6 +26,7 @@ import type {
 import type { NodeDescription } from '../../proto/gen/objects.ts'
 import { heartbeatPeriodOf } from '../model/heartbeat.ts'
 import type { Change } from '../store/change.ts'
+import type { Runner } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
 import { ApplyLag } from './apply-lag.ts'
 import { findEpoch } from './assignments.ts'
@@ -158,6 +159,7 @@ export type DispatcherOptions = {
   /** The current monotonic time, in milliseconds. */
   readonly nowMs: number
   readonly log: Log
+  readonly runner?: Runner | undefined
 }
 
 export type DispatcherStatus = {
@@ -194,7 +196,7 @@ export class Dispatcher {
   /** The time of the last check for expired sessions, in milliseconds. */
   #expiredMs: number
 
-  constructor({ raftId, view, nowMs, log }: DispatcherOptions) {
+  constructor({ raftId, view, nowMs, log, runner }: DispatcherOptions) {
     this.#log = log
     this.#relay = new HeartbeatRelay(raftId)
     this.#lag = new ApplyLag(view.index)
@@ -202,6 +204,7 @@ export class Dispatcher {
     this.#nowMs = nowMs
     this.#updates = new SessionUpdates({
       view,
+      runner,
       send: (session, body) => this.#send(session, body),
       close: (session, code, message) => this.#close(session, code, message),
     })

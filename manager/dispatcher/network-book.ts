@@ -40,6 +40,7 @@ import { getDataPathAddr } from '../model/node.ts'
 import { getExposedPort } from '../model/routes/routes.ts'
 import { getState } from '../model/task.ts'
 import { type Change, changedId } from '../store/change.ts'
+import { isolate } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
 
 export type NetworkTable = {
@@ -94,10 +95,7 @@ export class NetworkBook {
     if (this.#tables.size > 0) {
       for (const { id } of view.services.list()) this.#noteService(view, id)
       for (const task of view.tasks.list()) this.#noteTask(view, task.id, task)
-      for (const { id } of view.nodes.list()) {
-        this.#noteNodeEndpoint(view, id)
-        this.#noteAttached(view, id)
-      }
+      for (const { id } of view.nodes.list()) this.#noteNode(view, id)
     }
     this.#touched = new Map()
   }
@@ -137,8 +135,7 @@ export class NetworkBook {
       this.#noteTask(view, id, change.kind === 'remove' ? undefined : change.object)
     else if (change.table === 'services') this.#noteService(view, id)
     else if (change.table === 'nodes') {
-      this.#noteNodeEndpoint(view, id)
-      this.#noteAttached(view, id)
+      this.#noteNode(view, id)
       // Refresh the endpoints of the node's tasks. Each endpoint contains the node's address, and
       // is marked as not serving while the node is down.
       for (const task of view.tasks.by('node', id)) this.#noteTask(view, task.id, task)
@@ -177,8 +174,19 @@ export class NetworkBook {
       id,
       networks,
       'endpoints',
-      (on, network) => task && endpointOf(task, { on, network, node: view.nodes.get(task.nodeId) }),
+      (on, network) =>
+        task &&
+        isolate('services', task.serviceId, () =>
+          endpointOf(task, { on, network, node: view.nodes.get(task.nodeId) }),
+        ),
     )
+  }
+
+  #noteNode(view: View, id: string): void {
+    isolate('nodes', id, () => {
+      this.#noteNodeEndpoint(view, id)
+      this.#noteAttached(view, id)
+    })
   }
 
   #noteNodeEndpoint(view: View, id: string): void {
@@ -228,9 +236,15 @@ export class NetworkBook {
 
   #noteService(view: View, id: string): void {
     const service = view.services.get(id)
-    const networks = service === undefined ? [] : listServiceNetworks(view, service)
+    const networks =
+      (service && isolate('services', id, () => listServiceNetworks(view, service))) ?? []
     if (networks.length === 0 && !this.#networkIds.has(id)) return
-    this.#put(id, networks, 'services', (on) => service && serviceOf(service, on))
+    this.#put(
+      id,
+      networks,
+      'services',
+      (on) => service && isolate('services', id, () => serviceOf(service, on)),
+    )
   }
 
   /**

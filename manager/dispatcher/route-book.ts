@@ -24,6 +24,7 @@ import {
   listRoutes,
 } from '../model/routes/routes.ts'
 import { type Change, changedId } from '../store/change.ts'
+import { isolate } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
 
 /** An immutable table. An entry that has not changed keeps its identity in the next one. */
@@ -85,12 +86,15 @@ export class RouteBook {
 
 function buildTable(view: View, before: RouterTable | undefined): RouterTable | undefined {
   const routed = [...listRoutedServices(view)]
-    .map((service) => ({
-      id: service.id,
-      name: service.spec?.annotations?.name ?? '',
-      routes: listRoutes(view, service.spec),
-      canaryPercent: getCanaryPercent(service),
-    }))
+    .flatMap(
+      (service) =>
+        isolate('services', service.id, () => ({
+          id: service.id,
+          name: service.spec?.annotations?.name ?? '',
+          routes: listRoutes(view, service.spec),
+          canaryPercent: getCanaryPercent(service),
+        })) ?? [],
+    )
     .filter(({ routes }) => routes.length > 0)
   if (routed.length === 0) return undefined
   const { httpPort, httpsPort, trustedProxies, proxyProtocol, accessLog } = getRoutingSpec(view)
@@ -103,7 +107,7 @@ function buildTable(view: View, before: RouterTable | undefined): RouterTable | 
     thumbprint: findRouting(view)?.account?.thumbprint ?? '',
   }
   const services = keepEqual(before?.services, routed)
-  const certificates = keepEqual(before?.certificates, listCertificates(view))
+  const certificates = keepEqual(before?.certificates, listCertificates(view, routed))
   const isSame = services === before?.services && certificates === before.certificates
   return isSame && isEqual(settings, before.settings)
     ? before
@@ -111,8 +115,12 @@ function buildTable(view: View, before: RouterTable | undefined): RouterTable | 
 }
 
 /** Returns the issued certificates that routes use. No other key leaves the managers. */
-function listCertificates(view: View): readonly RouterCertificate[] {
-  const used = Map.groupBy(listCertifiedHosts(view), newCertificateFinder(view))
+function listCertificates(
+  view: View,
+  routed: readonly RoutedService[],
+): readonly RouterCertificate[] {
+  const routes = routed.flatMap((each) => each.routes)
+  const used = Map.groupBy(listCertifiedHosts(view, routes), newCertificateFinder(view))
   return [...used].flatMap(([certificate, hosts]) => {
     if (certificate?.issued === undefined) return []
     const { chainPem, keyPem } = certificate.issued

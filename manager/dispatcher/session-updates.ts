@@ -4,6 +4,8 @@
  *
  * Messages do not pile up on a slow connection. Only the difference between the last state sent and
  * the newest state is kept. Memory use therefore depends only on how many tasks the node has.
+ *
+ * This work reads all kinds of stored objects, so it goes through the runner like a control loop.
  */
 
 import type { Code } from '../../lib/errors.ts'
@@ -12,6 +14,7 @@ import { isWanted } from '../../proto/task-state.ts'
 import { heartbeatPeriodOf } from '../model/heartbeat.ts'
 import { listConcerned } from '../model/volumes/orders.ts'
 import { type Change, changedId } from '../store/change.ts'
+import { isolate, type Runner } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
 import { listDependencies } from './dependencies.ts'
 import { NetworkBook } from './network-book.ts'
@@ -34,7 +37,10 @@ const CHANGES_MAX = 100
  */
 const IN_FLIGHT_BYTES_MAX = 64 * 2 ** 20
 
+const PART = 'dispatcher'
+
 export type SessionUpdatesOptions = {
+  readonly runner?: Runner | undefined
   readonly view: View
   readonly send: (session: Pick<Session, 'id'>, body: SessionMessage['body']) => void
   readonly close: (session: Session, code: Code, message: string) => void
@@ -43,7 +49,12 @@ export type SessionUpdatesOptions = {
 export class SessionUpdates {
   readonly #send: SessionUpdatesOptions['send']
   readonly #close: SessionUpdatesOptions['close']
+  readonly #runner: Runner | undefined
   #view: View
+  /** Whether a step was lost, so that the books must be built again. */
+  #isStale = false
+  /** A session stays here if a fault ends the work on it. Nobody knows then what its agent has got. */
+  readonly #unfinished = new Set<Session>()
   readonly networks: NetworkBook
   readonly routes: RouteBook
   readonly convergence: NetworkConvergence = new NetworkConvergence()
@@ -57,7 +68,8 @@ export class SessionUpdates {
   /** Maps each session to the number of bytes of secrets and configs that are in flight to it. */
   #inFlightBytes = new Map<Session, number>()
 
-  constructor({ view, send, close }: SessionUpdatesOptions) {
+  constructor({ view, runner, send, close }: SessionUpdatesOptions) {
+    this.#runner = runner
     this.#send = send
     this.#close = close
     this.#view = view
@@ -87,9 +99,11 @@ export class SessionUpdates {
   begin(session: Session, nowMs: number): void {
     this.#sessions.set(session.nodeId, session)
     this.#noteShutdown(session.nodeId)
-    this.#notify(session)
-    this.#due.add(session)
-    this.sendAssignments(session, nowMs)
+    this.#run(nowMs, () => {
+      this.#notify(session)
+      this.#due.add(session)
+      this.#sendDue(session, nowMs)
+    })
   }
 
   forget(session: Session): void {
@@ -103,6 +117,11 @@ export class SessionUpdates {
   apply(view: View, changes: readonly Change[], nowMs: number): void {
     const before = this.#view
     this.#view = view
+    this.#run(nowMs, () => this.#apply(before, changes, nowMs))
+  }
+
+  #apply(before: View, changes: readonly Change[], nowMs: number): void {
+    const view = this.#view
     const areRoutesChanged = this.routes.apply(view, changes)
     let isForAll = false
     const touched = new Set<Session>()
@@ -151,7 +170,7 @@ export class SessionUpdates {
     if (isForAll || heartbeatPeriodOf(before) !== heartbeatPeriodOf(view)) this.#notifyAll()
     for (const session of touched) {
       this.#due.add(session)
-      this.sendAssignments(session, nowMs)
+      this.#sendDue(session, nowMs)
     }
   }
 
@@ -161,6 +180,12 @@ export class SessionUpdates {
    */
   reset(view: View, nowMs: number): void {
     this.#view = view
+    this.#isStale = true
+    this.#run(nowMs)
+  }
+
+  #rebuild(nowMs: number): void {
+    const view = this.#view
     this.networks.reset(view)
     this.routes.reset(view)
     this.#notifyAll()
@@ -168,7 +193,7 @@ export class SessionUpdates {
       this.#noteShutdown(session.nodeId)
       session.assignments.touchAll(view)
       this.#due.add(session)
-      this.sendAssignments(session, nowMs)
+      this.#sendDue(session, nowMs)
     }
   }
 
@@ -177,7 +202,11 @@ export class SessionUpdates {
     for (const session of this.#inFlightBytes.keys())
       if (session.blockedMs === undefined) this.#inFlightBytes.delete(session)
     this.#intervalMs = getIntervalMs(this.#due.size)
-    for (const session of this.#due) this.sendAssignments(session, nowMs)
+    if (this.#runner?.takeBehind(PART)) this.#isStale = true
+    if (!this.#isStale && ![...this.#due].some((each) => this.#isDue(each, nowMs))) return
+    this.#run(nowMs, () => {
+      for (const session of this.#due) this.#sendDue(session, nowMs)
+    })
   }
 
   /**
@@ -185,9 +214,44 @@ export class SessionUpdates {
    * one interval apart, but one is sent early once `CHANGES_MAX` changes are pending.
    */
   sendAssignments(session: Session, nowMs: number): void {
+    this.#run(nowMs, () => this.#sendDue(session, nowMs))
+  }
+
+  /** Runs a step. After a lost one, it compares everything instead. */
+  #run(nowMs: number, step?: () => void): void {
+    const work = (): true => {
+      if (this.#isStale) this.#rebuild(nowMs)
+      else step?.()
+      return true
+    }
+    this.#isStale = !(this.#runner === undefined ? work() : this.#runner.run(PART, work))
+    for (const session of this.#unfinished)
+      this.#close(session, 'unavailable', 'the manager could not finish a message: connect again')
+    this.#unfinished.clear()
+  }
+
+  #serve(session: Session, work: () => void): void {
+    const isDone = isolate('nodes', session.nodeId, () => {
+      this.#unfinished.add(session)
+      work()
+      return this.#unfinished.delete(session)
+    })
+    // The end of the node's pause makes every session due again.
+    if (!isDone) this.#due.delete(session)
+  }
+
+  #isDue({ blockedMs, assignedMs, assignments }: Session, nowMs: number): boolean {
+    if (blockedMs !== undefined) return false
+    return nowMs - assignedMs >= this.#intervalMs || assignments.touched >= CHANGES_MAX
+  }
+
+  #sendDue(session: Session, nowMs: number): void {
+    if (this.#due.has(session) && this.#isDue(session, nowMs))
+      this.#serve(session, () => this.#sendNext(session, nowMs))
+  }
+
+  #sendNext(session: Session, nowMs: number): void {
     const { assignments } = session
-    if (!this.#due.has(session) || session.blockedMs !== undefined) return
-    if (nowMs - session.assignedMs < this.#intervalMs && assignments.touched < CHANGES_MAX) return
     if (assignments.isBehind(this.#view)) {
       this.#due.delete(session)
       this.#close(
@@ -250,7 +314,9 @@ export class SessionUpdates {
       this.#close(session, 'not-found', `node ${session.nodeId} was removed from the swarm`)
       return
     }
-    for (const body of takeUpdates(session, this.#view, this.#managers)) this.#send(session, body)
+    this.#serve(session, () => {
+      for (const body of takeUpdates(session, this.#view, this.#managers)) this.#send(session, body)
+    })
   }
 }
 

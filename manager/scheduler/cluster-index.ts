@@ -11,6 +11,7 @@ import { isWanted } from '../../proto/task-state.ts'
 import { wasFenced } from '../model/disconnect.ts'
 import { isHolding } from '../model/reservations.ts'
 import type { Changed } from '../store/round.ts'
+import { isolate } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
 import { NodeCounts } from './node-counts.ts'
 import { charge, isCounted, listAntiAffinities, type NodeInfo } from './node-info.ts'
@@ -84,7 +85,7 @@ export class ClusterIndex {
     for (; left > 0 && !loading.hasNodes; left--) {
       const node = loading.nodes.next()
       if (node.done === true) loading.hasNodes = true
-      else if (!loading.changed.has(node.value.id)) this.nodes.add(node.value)
+      else if (!loading.changed.has(node.value.id)) this.#addNode(node.value)
     }
     while (left > 0) {
       const count = Math.min(left, AHEAD)
@@ -172,7 +173,7 @@ export class ClusterIndex {
       known.node = node
       this.nodes.touch(known)
     } else {
-      this.nodes.add(node)
+      this.#addNode(node)
       for (const task of view.tasks.by('node', id)) {
         this.#forgetTask(task.id)
         this.#observeTask(task.id, task)
@@ -195,7 +196,15 @@ export class ClusterIndex {
     else if (!changed.has(task.id)) this.#observeTask(task.id, task)
   }
 
+  #addNode(node: Node): void {
+    isolate('nodes', node.id, () => this.nodes.add(node))
+  }
+
   #addTask(task: Task): void {
+    isolate('services', task.serviceId, () => this.#track(task))
+  }
+
+  #track(task: Task): void {
     const state = task.status?.state
     const info = isHolding(task) ? this.nodes.get(task.nodeId) : undefined
     const isFailed = (state === 'failed' || state === 'rejected') && !wasFenced(task)

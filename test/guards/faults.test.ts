@@ -2,9 +2,13 @@
 import { afterEach, describe, expect, test, vi } from 'vitest'
 import { silentLog as log } from '../../lib/log.ts'
 import { newSeededRandom } from '../../lib/random.ts'
+import { newSession } from '../../manager/dispatcher/session.ts'
+import { SessionUpdates } from '../../manager/dispatcher/session-updates.ts'
 import { handleWrite, newLoops } from '../../manager/handlers.ts'
 import { Leadership } from '../../manager/leadership.ts'
+import { ClusterIndex } from '../../manager/scheduler/cluster-index.ts'
 import type { Runner } from '../../manager/store/runner.ts'
+import type { Store } from '../../manager/store/store.ts'
 import type { View } from '../../manager/store/view.ts'
 import { RunnerShell } from '../../node/backup/runner-shell.ts'
 import { IssuerShell } from '../../node/certificates/issuer-shell.ts'
@@ -16,9 +20,11 @@ import { NotifyShell } from '../../node/notify/notify-shell.ts'
 import { ProblemShell } from '../../node/problems/problem-shell.ts'
 import { AutoscalerShell } from '../../node/usage/autoscaler-shell.ts'
 import { emptyCaller, emptyServiceCreate, type WriteRequest } from '../../proto/gen/control.ts'
+import type { Assignments } from '../../proto/gen/dispatcher.ts'
 import { decodeStoreEntry } from '../../proto/gen/store.ts'
+import { emptySwarmVolume } from '../../proto/gen/volumes.ts'
 import { WALL_MS } from '../backend.ts'
-import { login, secret, service } from '../build.ts'
+import { login, node, secret, service, storeWith, task } from '../build.ts'
 import { listNow } from '../problems.ts'
 import { newTestRunner, spin } from '../runner.ts'
 import { TokenWorld } from '../token-world.ts'
@@ -42,6 +48,7 @@ const HARMS = [
   ['an error', fail],
   ['an endless loop', spin],
 ] as const
+const IDS = ['a', 'b']
 const TaskTemplate = { ContainerSpec: { Image: 'web:1' } }
 
 afterEach(() => {
@@ -84,12 +91,22 @@ async function newWorld(): Promise<TokenWorld> {
   return world
 }
 
+/** Returns a store in which each id names a node, and a service and a volume on it. */
+function newBusyStore(): Store {
+  return storeWith({
+    nodes: IDS.map((id) => node({ id })),
+    services: IDS.map((id) => service({ id })),
+    tasks: IDS.map((id) => task({ id, serviceId: id, nodeId: id, status: { state: 'running' } })),
+    volumes: IDS.map((id) => ({ ...emptySwarmVolume, id, name: id, nodeId: id })),
+  })
+}
+
 /** Harms the first object that the part works on, and returns the ids of such objects. */
-function plantIn(runner: Runner, part: string, harm: () => void): readonly string[] {
+function plantIn(runner: Runner, part: string, harm: () => void, only?: string): readonly string[] {
   const harmed: string[] = []
   const run = vi.spyOn(runner, 'run')
   plant.onObject = (table, id) => {
-    if (run.mock.lastCall?.[0] !== part || table === 'checks') return
+    if (run.mock.lastCall?.[0] !== part || table === 'checks' || table !== (only ?? table)) return
     harmed[0] ??= id
     if (id === harmed[0]) harm()
   }
@@ -136,7 +153,8 @@ describe.each(HARMS)('%s for one object', (_, harm) => {
             runner.review()
           }
       }
-      const harmed = plantIn(runner, name, harm)
+      // The other service needs the swarm's only node.
+      const harmed = plantIn(runner, name, harm, name === 'scheduler' ? 'services' : undefined)
 
       settle()
       settle({
@@ -159,6 +177,62 @@ describe.each(HARMS)('%s for one object', (_, harm) => {
       expect(runner.listFaults().filter(({ table }) => table === 'services')).toEqual([])
     },
   )
+
+  test.each(['services', 'nodes'])("of the %s in the scheduler's index", (table) => {
+    const view = newBusyStore().view()
+    const runner = newTestRunner(() => view)
+    const harmed = plantIn(runner, 'scheduler', harm, table)
+    const load = () => {
+      const index = new ClusterIndex(view)
+      index.load(100)
+      return index
+    }
+
+    runner.run('scheduler', load)
+    const index = runner.run('scheduler', load)
+
+    expect(runner.listFaults()).toMatchObject([{ table, id: harmed[0] }])
+    expect(IDS.filter((id) => index?.nodesOf(id).length === 0)).toEqual(harmed)
+  })
+
+  test.each(['services', 'volumes', 'nodes'])('of the %s in the dispatcher', (table) => {
+    const view = newBusyStore().view()
+    const clock = { nowMs: 0 }
+    const runner = newTestRunner(() => view, clock)
+    const harmed = plantIn(runner, 'dispatcher', harm, table)
+    const got = new Map<string, Assignments>()
+    const waiting = [...IDS]
+    const updates: SessionUpdates = new SessionUpdates({
+      view: storeWith({}).view(),
+      runner,
+      send: ({ id }, body) => {
+        if (body?.kind === 'assignments') got.set(IDS[id] ?? '', body.assignments)
+      },
+      close: (session) => {
+        updates.forget(session)
+        waiting.push(session.nodeId)
+      },
+    })
+
+    updates.reset(view, 0)
+    for (const nodeId of waiting)
+      updates.begin(
+        newSession({ session: IDS.indexOf(nodeId), nodeId, peerAddr: '' }, 0, updates),
+        0,
+      )
+
+    expect(listTitles(view, runner)).toEqual([expect.stringMatching(/^\w+ \S+ is set aside/)])
+    for (const id of IDS.filter((each) => table !== 'nodes' || each !== harmed[0]))
+      expect(got.get(id)).toMatchObject({
+        updates: [{ id }],
+        volumes: { homes: [{ id, isOpen: table !== 'volumes' || id !== harmed[0] }] },
+      })
+
+    clock.nowMs += 60_000
+    runner.review()
+    updates.tick(clock.nowMs)
+    for (const id of IDS) expect(got.get(id)?.volumes?.homes).toMatchObject([{ id, isOpen: true }])
+  })
 
   test.each([
     ['tags', 'service web'],

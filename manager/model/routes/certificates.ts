@@ -5,8 +5,10 @@ import type { View } from '../../store/view.ts'
 import { listRoutedServices, listRoutes } from './routes.ts'
 
 /** Returns the hosts whose routes need a certificate, sorted. */
-export function listCertifiedHosts(view: View): readonly string[] {
-  const routes = [...listRoutedServices(view)].flatMap(({ spec }) => listRoutes(view, spec))
+export function listCertifiedHosts(
+  view: View,
+  routes = [...listRoutedServices(view)].flatMap(({ spec }) => listRoutes(view, spec)),
+): readonly string[] {
   return [...new Set(routes.filter(needsCertificate).map(({ host }) => host))].sort()
 }
 

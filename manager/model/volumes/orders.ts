@@ -15,6 +15,7 @@ import {
   NEWEST_SNAPSHOT,
   wantsSnapshots,
 } from '../../../rules/volume-settings.ts'
+import { isolate } from '../../store/runner.ts'
 import type { View } from '../../store/view.ts'
 import { findRegistryAuth, toImageUse } from '../logins/logins.ts'
 import { getPeerAddr } from '../node.ts'
@@ -35,20 +36,22 @@ export function listOrders(
   const takesOrders = view.nodes.get(nodeId)?.description?.volumeSupport !== undefined
   const homed = [...view.volumes.by('home', nodeId)]
   const volumes = [...busy]
+  const collect = <T>(list: (volume: SwarmVolume) => readonly T[]): readonly T[] =>
+    volumes.flatMap((volume) => isolate('volumes', volume.name, () => list(volume)) ?? [])
   const isSettled = homed.every(({ isStaying }) => isStaying)
   return {
     // A node of an older version claims nothing, and runs its tasks as before.
     homes: homed
       .filter(({ claim, settings }) => (!claim || takesOrders) && !settings?.perNode)
       .map((volume) => toHome(view, volume)),
-    orders: volumes.flatMap((volume) =>
+    orders: collect((volume) =>
       volume.jobs
         .filter((job) => job.nodeId === nodeId && !hasEnded(job))
         .map((job) => toOrder(view, volume, job)),
     ),
     mayShutDown: isShuttingDown(view, nodeId) && isSettled,
     isHandingOver: isShuttingDown(view, nodeId) && !isSettled,
-    follows: volumes.flatMap((volume) =>
+    follows: collect((volume) =>
       listRepeatableJobs(view, volume)
         .filter((job) => job.nodeId === nodeId)
         .map((job) => ({
@@ -93,17 +96,22 @@ function listRepeatableJobs(view: View, volume: SwarmVolume): readonly VolumeJob
     }))
 }
 
+/** A volume that is set aside keeps its home, but opens to no new task or reader. */
 function toHome(view: View, volume: SwarmVolume): VolumeHome {
   const { id, name, epoch, claim, jobs, search } = volume
+  const access = isolate('volumes', name, () => ({
+    isOpen: claim === undefined && !isClosed(volume) && !isInDoubt(volume),
+    jobs: [...jobs, ...listRepeatableJobs(view, volume)],
+  }))
   return {
     id,
     name,
     epoch,
     // During a search, the node must not put a copy back in place that it has set aside.
     isClaimed: claim === undefined && search === undefined,
-    isOpen: claim === undefined && !isClosed(volume) && !isInDoubt(volume),
+    isOpen: access?.isOpen ?? false,
     maxLossMs: volume.orderedMaxLossMs,
-    readers: [...jobs, ...listRepeatableJobs(view, volume)]
+    readers: (access?.jobs ?? [])
       .filter(({ kind }) => kind === 'copy')
       .map((job) => ({
         jobId: job.id,
