@@ -3,6 +3,8 @@
  * maps errors to statuses. For an unexpected error, the client gets a generic message and the
  * details are logged.
  */
+
+import { findReason } from '../lib/docker/refusals.ts'
 import { type Code, isCode, SwarmError } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
 
@@ -64,8 +66,9 @@ export function ignoreNotFound(error: unknown): undefined {
   if (!isCode(error, 'not-found')) throw error
 }
 
-export function errorBody(message: string): string {
-  return `${JSON.stringify({ message })}\n`
+export function errorBody(message: string, url = ''): string {
+  const reason = url.startsWith('/tsswarm/v1/') ? findReason(message) : undefined
+  return `${JSON.stringify({ message, reason })}\n`
 }
 
 /** An error raised by the HTTP library itself, for example for a malformed or oversized request. */

@@ -3,6 +3,7 @@
  * SwarmErrors with Docker's messages. `client-connector.ts` opens its connections.
  */
 import type { Duplex } from 'node:stream'
+import { findReason, type Reason } from '../lib/docker/refusals.ts'
 import { type Code, SwarmError } from '../lib/errors.ts'
 import { type Json, type JsonObject, parseJson, textAt } from '../lib/json/json.ts'
 import type { Input, Key, Reply, ReplyLine } from '../rules/api/operations.ts'
@@ -22,15 +23,6 @@ const CODES: ReadonlyMap<number, Code> = new Map([
   [501, 'unimplemented'],
   [503, 'unavailable'],
 ])
-
-/** Docker's API has no codes for these refusals. Their words are a fixed part of it. */
-const DOCKER_REASONS = {
-  'stale-version': 'update out of sequence',
-  'no-manager': 'This node is not a swarm manager',
-  'still-manager': 'must be demoted',
-  'no-image': 'No such image',
-  'no-container': 'No such container',
-}
 
 const EXPECTATION_FAILED = 417
 
@@ -334,13 +326,15 @@ export class Client {
         `the daemon at ${this.host} runs an older version and cannot use other nodes: upgrade it, or specify the node with --host`,
       )
     const said = textAt(parseJson(text), 'message') || text.trim() || `HTTP status ${status}`
-    const hint = said.includes('TLS connections only') ? ': set TSSWARM_TOKEN or --tlscert' : ''
+    // Docker's API and the daemons of earlier releases send only the words.
+    const reason = textAt(parseJson(text), 'reason') || findReason(said)
+    const hint = reason === 'tls-only' ? ': set TSSWARM_TOKEN or --tlscert' : ''
     let message = rewriteDockerCommands(said) + hint
     for (const [id, name] of this.#names) message = message.replaceAll(id, name)
     return new SwarmError(
       CODES.get(status) ?? 'unknown',
       `Error response from daemon: ${message}`,
-      { facts: { status } },
+      { facts: { status, reason } },
     )
   }
 
@@ -386,9 +380,9 @@ export function toRequest<K extends Key>(
   return { method, path: `/tsswarm/v1${path}`, query: Object.fromEntries(query), body }
 }
 
-/** Returns whether a request of Docker's API was refused for this reason. */
-export function isRefusedFor(error: unknown, reason: keyof typeof DOCKER_REASONS): boolean {
-  return error instanceof SwarmError && error.message.includes(DOCKER_REASONS[reason])
+/** Returns whether a request was refused for this reason. */
+export function isRefusedFor(error: unknown, reason: Reason): boolean {
+  return error instanceof SwarmError && error.facts['reason'] === reason
 }
 
 /** Returns filters in Docker's format, or undefined if there are none. */

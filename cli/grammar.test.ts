@@ -1,5 +1,6 @@
 /** Tests the rules for the names of commands and flags, the former spellings, and the help's groups. */
 import { expect, onTestFinished, test } from 'vitest'
+import type { Json } from '../lib/json/json.ts'
 import { runCli, ScriptedDaemon } from '../test/cli-world.ts'
 import { nameOfFlag } from './command.ts'
 import { loadAll } from './command-list.ts'
@@ -56,11 +57,20 @@ test('no group in any help has more than 20 entries', async () => {
   expect(tree.filter(({ entry }) => entry.group === undefined)).toEqual([])
 })
 
-async function record(line: string) {
-  const daemon = await ScriptedDaemon.start(() => ({ body: { ID: 'id' } }))
+/** Leaves out the search for a followed object with an action's name, which gets `followed`. */
+async function record(line: string, followed: readonly Json[] = []) {
+  const isSearch = (call: string): boolean => /^GET \S*\/(?:branches$|services\?)/.test(call)
+  const daemon = await ScriptedDaemon.start(({ call }) => ({
+    body: isSearch(call) ? followed : { ID: 'id' },
+  }))
   onTestFinished(() => daemon.close())
   const result = await daemon.run(line.split(' '))
-  return { ...result, asked: daemon.asked.map(({ call, body }) => ({ call, body })) }
+  return {
+    ...result,
+    asked: daemon.asked
+      .filter(({ call }) => !isSearch(call))
+      .map(({ call, body }) => ({ call, body })),
+  }
 }
 
 const TO = '/b --password-secret pw'
@@ -93,6 +103,22 @@ test.each([
   expect(result.asked).not.toEqual([])
   expect(await record(former)).toEqual(result)
 })
+
+test.each(['service', 'stack'])(
+  'a followed %s called pause is listed, and nothing is paused',
+  async (kind) => {
+    const followed = [{ Stack: 'pause', Spec: { Name: 'pause' }, Following: {} }]
+
+    const { asked, err } = await record(`${kind} follow pause shop`, followed)
+
+    expect(asked).toContainEqual({
+      call: expect.stringMatching(/^GET \S*[/=]pause\b/),
+      body: undefined,
+    })
+    expect(asked.filter(({ call }) => !call.startsWith('GET'))).toEqual([])
+    expect(err).toContain("To pause, write 'follow --pause'")
+  },
+)
 
 test('help, completion and man pages show only the present spellings', async () => {
   const suggest = async (line: string) =>

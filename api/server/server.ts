@@ -379,7 +379,7 @@ function sendMessage(api: Api, reply: FastifyReply, { status, message }: HttpErr
     .code(status)
     .headers({ ...api.headers, ...NO_CACHE })
     .type('application/json')
-    .send(Buffer.from(errorBody(message)))
+    .send(Buffer.from(errorBody(message, reply.request.url)))
 }
 
 /**

@@ -8,7 +8,11 @@ import { type Json, listAt } from '../../lib/json/json.ts'
 import { toShownSpec } from '../../manager/model/autoscaling/replicas.ts'
 import { signingRoot } from '../../manager/model/keys/root-ca.ts'
 import { DEFAULT_POOLS, DEFAULT_SUBNET_SIZE, listPorts } from '../../manager/model/networks.ts'
-import { countCanaryTasks, describeCanary } from '../../manager/model/routes/canary.ts'
+import {
+  countCanaryTasks,
+  describeCanary,
+  findCanaryEnd,
+} from '../../manager/model/routes/canary.ts'
 import { isWaiting, listAwaited } from '../../manager/model/start-order.ts'
 import { isJobTask } from '../../manager/model/task.ts'
 import type {
@@ -285,10 +289,12 @@ function endpointToJson(service: Service): JsonObject {
 function updateStatusToJson({ updateStatus }: Service): JsonObject | undefined {
   if (updateStatus === undefined) return undefined
   const { state, startedMs, completedMs, message } = updateStatus
+  const end = findCanaryEnd(message)
   return {
     State: state.replaceAll('-', '_'),
     StartedAt: startedMs === 0 ? undefined : formatTime(startedMs),
     CompletedAt: completedMs === 0 ? undefined : formatTime(completedMs),
     Message: message,
+    Canary: end && { Result: end.result, Cause: end.cause },
   }
 }

@@ -1,5 +1,8 @@
 /** Declares `follow pause`, `follow resume` and `follow run`, for services and for stacks. */
-import { type CommandSpec, deriveCommand, type FlagSpec } from '../command.ts'
+
+import { at, listAt, textAt } from '../../lib/json/json.ts'
+import type { Client } from '../client.ts'
+import { type CommandSpec, deriveCommand, type FlagSpec, type Invocation } from '../command.ts'
 
 /** The former spellings of these commands were flags of `follow`. */
 export const ACTION_FLAGS: readonly FlagSpec[] = [
@@ -15,19 +18,43 @@ export function withActions(
   kind: 'service' | 'stack',
 ): readonly CommandSpec[] {
   const [what, example] = kind === 'stack' ? ['commit', 'shop'] : ['image', 'web']
-  const derive = (verb: string, summary: string, ...flags: readonly string[]): CommandSpec =>
-    deriveCommand(follow, {
+  const derive = (verb: string, summary: string, ...flags: readonly string[]): CommandSpec => {
+    const own = {
       name: `follow ${verb}`,
       summary,
       args: `<${kind}...>`,
       flags: [...flags, 'quiet'],
-      implied: verb === 'run' ? 'check' : verb,
       examples: [`tsswarm ${kind} follow ${verb} ${example}`],
-    })
+    }
+    const implied = verb === 'run' ? 'check' : verb
+    const action = deriveCommand(follow, { ...own, implied })
+    // `follow run web` has always listed both, if there is a followed object called `run`.
+    const run = async (given: Invocation): Promise<void> => {
+      if (!(await isFollowing(given.client, kind, verb))) return action.run(given)
+      given.world.warn(
+        `note: a ${kind} is called ${verb}, so this only lists. To ${verb}, write 'follow --${implied}'`,
+      )
+      await deriveCommand(follow, own).run({ ...given, args: [verb, ...given.args] })
+    }
+    return { ...action, run }
+  }
   return [
     follow,
     derive('pause', `Deploy no new ${what}s`),
     derive('resume', `Deploy new ${what}s again, with your rights`, 'retry', 'detach'),
     derive('run', `Look for a new ${what} now, and deploy it`, 'detach'),
   ]
+}
+
+async function isFollowing(
+  client: Client,
+  kind: 'service' | 'stack',
+  name: string,
+): Promise<boolean> {
+  if (kind === 'stack')
+    return (await client.ask('GET /branches', {})).some(({ Stack }) => Stack === name)
+  const services = await client.get('/services', { filters: JSON.stringify({ name: [name] }) })
+  return listAt(services).some(
+    (each) => textAt(each, 'Spec', 'Name') === name && at(each, 'Following') !== undefined,
+  )
 }

@@ -39,16 +39,6 @@ export function describeCanary(service: Json): string {
   return textAt(service, 'Canary', 'Message')
 }
 
-/** Returns why the canary was reverted, if the message of a rollback is about one. */
-export function findRevertCause(message: string): string | undefined {
-  return /rolled back because ((?:the canary failed|canary task) .*)/s.exec(message)?.[1]
-}
-
-/** Returns whether a failure message blames a canary's requests, and not one of its tasks. */
-export function isAboutRequests(message: string): boolean {
-  return message.includes('(the canary failed ')
-}
-
 /** Returns the lines that tell the user how to end a canary. */
 export function formatNextSteps(name: string): string {
   return [

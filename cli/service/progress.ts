@@ -17,7 +17,7 @@ import {
   noAttempts,
   observeAttempts,
 } from './attempts.ts'
-import { canaryProgressOf, findRevertCause } from './canary-progress.ts'
+import { canaryProgressOf } from './canary-progress.ts'
 import { jobProgressOf } from './job-progress.ts'
 import type { PollResult } from './poll.ts'
 import {
@@ -84,10 +84,11 @@ export function progressOf(watch: WatchState, sight: PollResult, ref: string): P
   }
   const lines = new Map(count.lines)
   const reason = textAt(sight.service, 'UpdateStatus', 'Message')
-  if (reason.startsWith('canary promoted')) lines.set('canary', reason)
+  const canary = at(sight.service, 'UpdateStatus', 'Canary')
+  if (textAt(canary, 'Result') === 'promoted') lines.set('canary', reason)
   if (status.startsWith('rollback_')) lines.set('rollback', `rollback: ${reason}`)
-  const cause = findRevertCause(reason)
-  const message = cause === undefined ? ROLLED_BACK : `${ROLLED_BACK} (${cause})`
+  const cause = textAt(canary, 'Cause')
+  const message = cause === '' ? ROLLED_BACK : `${ROLLED_BACK} (${cause})`
   if (status === 'rollback_completed')
     return watch.wantsRollback
       ? converged(next, lines, ref)

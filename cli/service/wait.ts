@@ -12,7 +12,7 @@ import type { World } from '../command.ts'
 import { canRedraw, newPaint } from '../text/colour.ts'
 import { escapeLine } from '../text/control-characters.ts'
 import { findLastError } from './attempts.ts'
-import { formatNextSteps, isAboutRequests } from './canary-progress.ts'
+import { formatNextSteps } from './canary-progress.ts'
 import { listClosedWarnings } from './closed-ports.ts'
 import type { PollResult } from './poll.ts'
 import { newWatch, progressOf } from './progress.ts'
@@ -130,7 +130,8 @@ async function explainFailure(
   failure: { readonly id: string; readonly message: string; readonly sight: PollResult },
 ): Promise<SwarmError> {
   const { id, message, sight } = failure
-  if (isAboutRequests(message)) return new SwarmError('failed-precondition', message)
+  if (textAt(sight.service, 'UpdateStatus', 'Canary', 'Result') === 'failed-requests')
+    return new SwarmError('failed-precondition', message)
   const tasks = listAt(await client.get('/tasks', { filters: encodeFilters({ service: [id] }) }))
   const error = findLastError(tasks, sight.nodes)
   const name = textAt(sight.service, 'Spec', 'Name') || id

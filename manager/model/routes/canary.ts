@@ -67,3 +67,18 @@ export function getCanaryStage({ canary, updateStatus }: Service): string {
   if (canary === undefined) return updateStatus?.message.startsWith(PROMOTED) ? 'promoted' : ''
   return canary.isReady || canary.servingPercent > 0 ? `${canary.servingPercent}%` : 'starting'
 }
+
+type CanaryEnd = {
+  readonly result: 'promoted' | 'failed-requests' | 'failed-task'
+  readonly cause: string
+}
+
+/** Returns how an update's canary has ended. The store has that only in the update's message. */
+export function findCanaryEnd(message: string): CanaryEnd | undefined {
+  if (message.startsWith(PROMOTED)) return { result: 'promoted', cause: message }
+  const [, cause, task] =
+    /rolled back because ((?:the canary failed|(canary task)) .*)/s.exec(message) ?? []
+  return cause === undefined
+    ? undefined
+    : { result: task ? 'failed-task' : 'failed-requests', cause }
+}
