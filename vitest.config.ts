@@ -40,7 +40,14 @@ const unit = {
 }
 const UNIT = listUnitFiles()
 const ISOLATED = UNIT.filter(needsOwnProcess)
-const e2e = { ...common, testTimeout: 240_000, hookTimeout: 240_000 }
+const e2e = {
+  ...common,
+  // Most polls start a program, so a short interval would keep a core busy.
+  expect: { poll: { ...common.expect.poll, interval: 250 } },
+  testTimeout: 240_000,
+  hookTimeout: 240_000,
+  experimental: { ...unit.experimental, nodeLoader: false },
+}
 /** An emulated processor is about thirty times slower, and the first run builds the machines. */
 const vm = {
   ...common,

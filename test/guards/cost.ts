@@ -101,14 +101,17 @@ async function measure({ operation, grow }: Growth, size: number): Promise<Cost>
   }
   const loops = new ControlLoops(hasWritten ? newLoops() : [])
   const round = { now: 1_000, wallMs: WALL_MS, random: newSeededRandom(size) }
-  while (loops.isDue(round.now, WALL_MS) && (steps.at(-1) ?? 0) < STEP_MS_MAX)
+  // One step that blocks decides the result, and the next ones could take minutes.
+  const hasBlocked = (): boolean => (steps.at(-1) ?? 0) > STEP_MS_MAX
+  while (loops.isDue(round.now, WALL_MS) && !hasBlocked())
     time(() => {
       const run = loops.runNext({ ...round, view: backend.store.view() })
       backend.commit(run?.outcome.changes ?? [])
       loops.noteChanges(run?.outcome.changes ?? [], run?.name)
     })
-  if (hasWritten) time(() => backend.listProblems(ADMIN))
+  if (hasWritten && !hasBlocked()) time(() => backend.listProblems(ADMIN))
   for (const path of hasWritten && backend.store.view().volumes.size > 10 ? READS : []) {
+    if (hasBlocked()) break
     const beforeMs = readCpuMs()
     await client.askUnchecked(`GET /tsswarm/v1/${path}`, undefined, {})
     steps.push(readCpuMs() - beforeMs)
