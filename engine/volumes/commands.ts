@@ -68,8 +68,12 @@ export async function eraseFolder(
   const entry = await lstat(path).catch(ignoreMissing)
   if (!entry?.isDirectory()) return rm(path, { force: true })
   const limit = reach === 'own' ? ['-xdev'] : []
-  await runCommand(host, ['find', path, ...limit, '-mindepth', '1', '-delete'], { writes: [path] })
-  await rmdir(path).catch(ignoreMissing)
+  const remove = (): Promise<void> => rmdir(path).catch(ignoreMissing)
+  const argv = ['find', path, ...limit, '-ignore_readdir_race', '-mindepth', '1', '-delete']
+  // The deletion of an earlier daemon may still run, and get there first.
+  await runCommand(host, argv, { writes: [path] }).then(remove, (error: unknown) =>
+    remove().catch(() => Promise.reject(error)),
+  )
 }
 
 /** Returns the room that the files take on the disk. Files that vanish meanwhile do not count. */

@@ -179,9 +179,11 @@ function isProgram(path: string): boolean {
 }
 
 function newTimeout(argv: readonly string[], timeoutMs: number): SwarmError {
+  // A sandbox's script would hide the rest of the message.
+  const words = argv.map((word) => (word.includes('\n') ? '…' : word))
   return new SwarmError(
     'deadline-exceeded',
-    `command "${argv.join(' ')}" did not end within ${timeoutMs} ms`,
+    `command "${words.join(' ')}" did not end within ${timeoutMs} ms`,
     { retriable: true },
   )
 }

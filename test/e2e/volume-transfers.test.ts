@@ -267,6 +267,16 @@ describe('a standby', () => {
     expect(sh(b.directory, 'cat copies/v1.2/_data/file')).toBe('3')
   })
 
+  test('gets no reserve on a disk that has room only for the volume', async () => {
+    const a = await new VolumeNode('a').create(true)
+    const b = new VolumeNode('b', { disk: 'tmpfs' })
+    sh(b.directory, 'mount -o remount,size=400m .')
+
+    await b.copy(a, round('s1'))
+
+    expect(sh(b.directory, 'stat -c %s pools/db/*/image')).toBe(String(SIZE_BYTES))
+  })
+
   test('has a reserve, so that a half-full volume can be overwritten in one burst', async () => {
     const a = await new VolumeNode('a').create(true, 'head -c 140M /dev/zero > big')
     await new VolumeNode('b').copy(a, round('s1'))
@@ -282,10 +292,10 @@ describe('a standby', () => {
     await b.copy(a, round('s1'))
     sh(
       b.directory,
-      `cd pools/db/*; mv root new; name=$(ls new/snapshots)
-      mkdir -p root/data root/snapshots/$name
-      btrfs send new/snapshots/$name/data | btrfs receive root/snapshots/$name
-      btrfs subvolume delete new/snapshots/$name/data new`,
+      `cd pools/db; mv * new; place=$(cd new; echo root/snapshots/*)
+      mkdir -p host-0/root/data host-0/$place
+      btrfs send new/$place/data | btrfs receive host-0/$place
+      btrfs subvolume delete new/$place/data new`,
     )
 
     expect((await b.copy(a, round('s2', 's1'))).bytes).toBeGreaterThan(4 * MIB)

@@ -3,7 +3,7 @@
  * list depends only on the disk, so it is complete before the node has any orders.
  */
 import { stat } from 'node:fs/promises'
-import { basename, join } from 'node:path'
+import { basename, dirname, join } from 'node:path'
 import { messageOf } from '../../../lib/errors.ts'
 import { emptyNodeCopy, type NodeCopy } from '../../../proto/gen/objects.ts'
 import { VOLUME_NAME } from '../../../rules/volume-options.ts'
@@ -192,7 +192,7 @@ export class Inventory {
 
   async #readOrigins(pool: Pool): Promise<readonly Origin[]> {
     // btrfs shortens the paths below the subvolume that it is asked about.
-    const place = pool.image === undefined ? pool.folder : pool.root
+    const place = pool.image === undefined ? dirname(pool.folder) : pool.root
     const argv = ['btrfs', 'subvolume', 'list', '-q', '-R', '-u', place]
     const text = await runCommand(this.#options.host, argv)
     return [...text.matchAll(ORIGIN)].map(([, parent = '', received = '', uuid = '', path]) => ({

@@ -129,18 +129,15 @@ export class Pools {
     }
   }
 
-  /**
-   * Grows a loop file for a volume of `sizeBytes`, and at least to `fileBytes`. This also allocates
-   * what `fstrim` has taken from it.
-   */
-  grow(pool: Pool, sizeBytes: number, fileBytes = 0): Promise<void> {
+  /** Grows a loop file for a volume of `sizeBytes`, and allocates what `fstrim` has taken from it. */
+  grow(pool: Pool, sizeBytes: number): Promise<void> {
     return this.#lock.run(pool.folder, async () => {
       const { image, root, folder, name } = pool
       if (image === undefined) return
       const { size, blocks } = await stat(image)
       const isRaised = sizeBytes > size - (await readReserve(pool))
       const raised = isRaised ? sizeBytes + (await chooseReserve(folder, sizeBytes, size)) : 0
-      const wanted = Math.max(size, fileBytes, raised)
+      const wanted = Math.max(size, raised)
       const missing = wanted - blocks * BLOCK_BYTES
       // The note outlasts a crash between the growth of the file and that of its file system.
       const note = join(folder, 'growing')
@@ -148,7 +145,7 @@ export class Pools {
       if (wanted > size) await writeFile(note, '', { flush: true })
       if (missing > 0 || wanted > size)
         await runCommand(this.#host, ['fallocate', '--length', String(wanted), image])
-      if (isRaised) await writeReserve(pool, Math.max(size, raised) - sizeBytes)
+      if (isRaised) await writeReserve(pool, wanted - sizeBytes)
       if (!(await exists(note))) return
       await runCommand(this.#host, ['sync', image])
       await runCommand(this.#host, ['losetup', '--set-capacity', await this.#findDevice(pool)])
@@ -177,9 +174,10 @@ export class Pools {
   async #create(pool: Pool, sizeBytes: number): Promise<void> {
     const { name, folder, root, image } = pool
     if (image !== undefined) await requireRoom(this.#directory, sizeBytes, name)
-    await mkdir(folder, { recursive: true })
-    if (image === undefined) await runCommand(this.#host, ['btrfs', 'subvolume', 'create', root])
-    else {
+    await mkdir(dirname(folder), { recursive: true })
+    if (image === undefined) await runCommand(this.#host, ['btrfs', 'subvolume', 'create', folder])
+    await mkdir(root, { recursive: true })
+    if (image !== undefined) {
       const reserve = await chooseReserve(folder, sizeBytes, 0)
       await writeReserve(pool, reserve)
       const unfinished = `${image}.new`
@@ -228,7 +226,6 @@ export class Pools {
 
   async #remove(pool: Pool): Promise<void> {
     if (await isMounted(pool)) await runCommand(this.#host, ['umount', '--lazy', pool.root])
-    if (pool.image === undefined) await eraseFolder(this.#host, pool.root)
     await eraseFolder(this.#host, pool.folder)
     // The folder stays if the volume has another pool.
     await rmdir(dirname(pool.folder)).catch(() => undefined)
@@ -256,11 +253,16 @@ async function chooseReserve(
 }
 
 /**
- * In its sandbox, `btrfs receive` finds a snapshot's parent only if the pool's root is a subvolume. On
+ * In its sandbox, `btrfs receive` finds a snapshot's parent only if the pool's top is a subvolume. On
  * the node's own btrfs, the pools of format 3 are plain folders.
  */
-export async function canReceive({ root }: Pool): Promise<boolean> {
-  return (await stat(root).catch(ignoreMissing))?.ino === SUBVOLUME_INODE
+export async function canReceive(pool: Pool): Promise<boolean> {
+  return (await stat(topOf(pool)).catch(ignoreMissing))?.ino === SUBVOLUME_INODE
+}
+
+/** Returns the pool's highest folder on btrfs. */
+export function topOf({ image, folder, root }: Pool): string {
+  return image === undefined ? folder : root
 }
 
 export async function isOnBtrfs(path: string): Promise<boolean> {

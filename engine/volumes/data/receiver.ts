@@ -29,7 +29,7 @@ import {
 import { findShownRecord, type VolumeRecord, writeRecord } from '../volume-record.ts'
 import type { Copies } from './copies.ts'
 import { Download } from './download.ts'
-import { canReceive, exists, isOnBtrfs, type Pool, type Pools } from './pools.ts'
+import { canReceive, exists, isOnBtrfs, type Pool, type Pools, topOf } from './pools.ts'
 import {
   deleteSnapshots,
   findSnapshotNamed,
@@ -110,7 +110,7 @@ export class Receiver {
     options: JobOptions,
   ): Promise<number> {
     const { host, pools, copies } = this.#options
-    const { volumeId, name, sizeBytes } = order
+    const { volumeId, name } = order
     const { round = 0 } = options
     // The order of a repeat is old, and the managers may count on a snapshot that it does not list.
     const remaining = await copies.pruneSnapshots(order, () =>
@@ -123,8 +123,9 @@ export class Receiver {
     const wish = { ...toWish(order), round, snapshots: own.map((snapshot) => snapshot.name) }
     await using download = new Download(from, wish, options)
     const offer = await download.readOffer()
+    const sizeBytes = Math.max(order.sizeBytes, offer.capacityBytes)
     const receive = async (pool: Pool): Promise<Snapshot> => {
-      await pools.grow(pool, sizeBytes, offer.capacityBytes)
+      await pools.grow(pool, sizeBytes)
       return this.#receive({ ...order, round }, pool, offer, download)
     }
     const known =
@@ -153,7 +154,7 @@ export class Receiver {
     const path = getSnapshotPath(pool, partial)
     try {
       await mkdir(dirname(path), { recursive: true, mode: 0o700 })
-      const argv = btrfsReceiver(pool.root, dirname(path))
+      const argv = btrfsReceiver(topOf(pool), dirname(path))
       await download.pipe(programs, { name: 'btrfs', argv, isDone: ({ code }) => code === 0 })
       if (!(await exists(path))) throw refusal("the volume's home has sent no snapshot")
       await writeNotes(path, offer.partners, round !== 0)
@@ -183,7 +184,8 @@ export class Receiver {
     const { name, sizeBytes, wantsSnapshots } = order
     if (!wantsSnapshots || (await isOnBtrfs(directory)))
       return requireRoom(directory, totalBytes, name)
-    if (totalBytes > Math.max(sizeBytes, capacityBytes))
+    // The copy of a loop file gets its size, and can hold data in its reserve too.
+    if (capacityBytes === 0 && totalBytes > sizeBytes)
       throw refusal(
         `volume ${name} holds ${formatDiskSize(totalBytes)}, which is more than its size: raise it with 'tsswarm volume update ${name} --size SIZE'`,
         'resource-exhausted',

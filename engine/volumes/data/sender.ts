@@ -22,7 +22,7 @@ import { findShownRecord, newBlankRecord } from '../volume-record.ts'
 import type { Inventory } from './inventory.ts'
 import { type LiveCopy, refuseWriters } from './live-copies.ts'
 import { Moments, type MomentsOptions, newLostMoment } from './moments.ts'
-import { exists, type Pool, type Pools } from './pools.ts'
+import { exists, type Pool, type Pools, readReserve } from './pools.ts'
 import { newNoRoom, RoomWatch, readRoom } from './room.ts'
 import {
   chooseTakenMs,
@@ -260,7 +260,8 @@ export class Sender {
       snapshot: name,
       parent: parent?.name ?? '',
       totalBytes: parent === undefined ? await measureDiskUse(host, path) : 0,
-      capacityBytes: pool.image === undefined ? 0 : (await stat(pool.image)).size,
+      capacityBytes:
+        pool.image === undefined ? 0 : (await stat(pool.image)).size - (await readReserve(pool)),
     }
     return { argv: btrfsSender(pool.root, path, parent?.path), offer }
   }

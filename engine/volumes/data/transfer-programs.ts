@@ -54,8 +54,8 @@ export function btrfsSender(root: string, snapshot: string, parent?: string): re
 }
 
 /** `--chroot` keeps the stream from writing to the rest of the pool. */
-export function btrfsReceiver(root: string, folder: string): readonly string[] {
-  return sandboxed(['btrfs', 'receive', '--chroot', folder], { writes: [root] })
+export function btrfsReceiver(top: string, folder: string): readonly string[] {
+  return sandboxed(['btrfs', 'receive', '--chroot', folder], { writes: [top] })
 }
 
 /** Resolves when the program has taken the data, or has ended. Its exit code tells which. */
