@@ -2,6 +2,8 @@
  * Calls the API of a host's daemon through a login. The Node.js of the installed release makes the
  * request and reads it from standard input, so a join token is never an argument of a process.
  */
+
+import { findReason } from '../../lib/docker/refusals.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import {
   type Json,
@@ -84,7 +86,10 @@ exec "$node" -e ${quote(PROGRAM)}`
   const message = rewriteDockerCommands(textAt(json, 'message') || textAt(reply, 'body'))
   const retriable = numberAt(reply, 'status') === 503
   const code = numberAt(reply, 'status') === 404 ? 'not-found' : 'failed-precondition'
-  throw new SwarmError(code, `${login.name}: ${message}`, { retriable })
+  throw new SwarmError(code, `${login.name}: ${message}`, {
+    retriable,
+    facts: { reason: findReason(message) },
+  })
 }
 
 export async function listNodes(manager: Login): Promise<readonly Json[]> {

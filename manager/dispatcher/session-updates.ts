@@ -8,6 +8,7 @@
  * This work reads all kinds of stored objects, so it goes through the runner like a control loop.
  */
 
+import { isEqual } from '../../lib/equal.ts'
 import type { Code } from '../../lib/errors.ts'
 import type { Assignments, ManagerAddress, SessionMessage } from '../../proto/gen/dispatcher.ts'
 import { isWanted } from '../../proto/task-state.ts'
@@ -265,6 +266,15 @@ export class SessionUpdates {
     this.#due.delete(session)
     const message = assignments.next(this.#view)
     if (message === undefined) return
+    // The end of a pause brings changes without a new index, and an agent ignores those.
+    if (!message.full && isEqual(message.mark, message.base)) {
+      this.#close(
+        session,
+        'unavailable',
+        'the manager has corrected its assignments: connect again',
+      )
+      return
+    }
     session.assignedMs = nowMs
     this.#noteNetworks(session, message)
     for (const dependency of listDependencies(this.#view, message.dependencyIds))

@@ -206,7 +206,9 @@ describe.each(HARMS)('%s for one object', (_, harm) => {
       view: storeWith({}).view(),
       runner,
       send: ({ id }, body) => {
-        if (body?.kind === 'assignments') got.set(IDS[id] ?? '', body.assignments)
+        // The store does not change, so an agent would take only full messages.
+        if (body?.kind === 'assignments' && body.assignments.full)
+          got.set(IDS[id] ?? '', body.assignments)
       },
       close: (session) => {
         updates.forget(session)
@@ -214,12 +216,17 @@ describe.each(HARMS)('%s for one object', (_, harm) => {
       },
     })
 
+    const connect = (): void => {
+      for (const nodeId of waiting)
+        updates.begin(
+          newSession({ session: IDS.indexOf(nodeId), nodeId, peerAddr: '' }, 0, updates),
+          0,
+        )
+      waiting.length = 0
+    }
+
     updates.reset(view, 0)
-    for (const nodeId of waiting)
-      updates.begin(
-        newSession({ session: IDS.indexOf(nodeId), nodeId, peerAddr: '' }, 0, updates),
-        0,
-      )
+    connect()
 
     expect(listTitles(view, runner)).toEqual([expect.stringMatching(/^\w+ \S+ is set aside/)])
     for (const id of IDS.filter((each) => table !== 'nodes' || each !== harmed[0]))
@@ -231,6 +238,7 @@ describe.each(HARMS)('%s for one object', (_, harm) => {
     clock.nowMs += 60_000
     runner.review()
     updates.tick(clock.nowMs)
+    connect()
     for (const id of IDS) expect(got.get(id)?.volumes?.homes).toMatchObject([{ id, isOpen: true }])
   })
 
