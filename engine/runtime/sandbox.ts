@@ -44,6 +44,7 @@ const FOR_CLIENTS = [
  * The new root is put together below /sys, which hides no file that it needs. It is read-only, so a
  * missing folder cannot turn into one in memory. One call of `mount` reads all lines of the table.
  * The C library changes some permissions through /proc/self/fd, and `umount` wants a list of mounts.
+ * Debian after 13 lacks `pivot_root` by default. There the new root covers the old one instead.
  */
 const SCRIPT = String.raw`set -e
 found=$(command -v "$program") || { echo "program \"$program\" is not installed" >&2; exit ${NOT_INSTALLED}; }
@@ -71,10 +72,15 @@ fi
 [ $$ != 1 ] || mount -n -t proc -o ro,subset=pid proc new/proc 2>/dev/null || :
 : >table
 cd new
-pivot_root . old
-hash -r
-umount -n -c -l /old
-cd "$cwd"
+if command -v pivot_root >/dev/null; then
+  pivot_root . old
+  hash -r
+  umount -n -c -l /old
+  cd "$cwd"
+else
+  mount -n -c --move . /
+  set -- unshare --root=. --wd="$cwd" -- "$@"
+fi
 trap - EXIT
 exec "$@"`
 

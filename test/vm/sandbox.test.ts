@@ -8,7 +8,9 @@ import { bootMachine } from './machine.ts'
 import { DEBIAN_11, DEBIAN_13, PREPARED_12, UNSTABLE } from './systems.ts'
 
 const SET_UP = `mkdir /srv/in /srv/out /srv/host; echo own >/srv/in/file; echo marker >/srv/host/file
-  ln -s /srv/host /srv/in/link; chown -R 70:71 /srv/in; chmod 2750 /srv/in`
+  ln -s /srv/host /srv/in/link; chown -R 70:71 /srv/in; chmod 2750 /srv/in
+  # The installer adds this package to Debian unstable.
+  command -v mount || dpkg -x /var/cache/apt/archives/mount_*.deb /`
 /** The sender's pool is a plain folder, as in format 3. */
 const SET_UP_POOLS = `modprobe -a loop btrfs; truncate -s 256m /srv/disk; mkfs.btrfs -q /srv/disk
   mount -o loop /srv/disk /mnt; mkdir /mnt/a; btrfs subvolume create /mnt/a/live
@@ -39,7 +41,13 @@ test.for([DEBIAN_11, PREPARED_12, DEBIAN_13, UNSTABLE])('$name', async (system) 
     const shown = 'cd /srv/out; cat in/file; readlink in/link; stat -c %u:%a in; rm -r in'
     expect(await machine.sh(shown), script).toBe('own\n/srv/host\n70:2750')
   }
-  for (const script of ['cat in/link/file', 'cat host/file', 'touch in/file', 'touch /usr/bin/a'])
+  for (const script of [
+    'cat in/link/file',
+    'cat host/file',
+    'cat /../srv/host/file',
+    'touch in/file',
+    'touch /usr/bin/a',
+  ])
     expect((await run(`${script} || echo refused`)).stdout, script).toBe('refused\n')
 
   await machine.sh(SET_UP_POOLS)
