@@ -42,8 +42,6 @@ const UNIT = listUnitFiles()
 const ISOLATED = UNIT.filter(needsOwnProcess)
 const e2e = {
   ...common,
-  // Most polls start a program, so a short interval would keep a core busy.
-  expect: { poll: { ...common.expect.poll, interval: 250 } },
   testTimeout: 240_000,
   hookTimeout: 240_000,
   experimental: { ...unit.experimental, nodeLoader: false },
