@@ -32,4 +32,4 @@ export const TIMER_MS_MAX: number = 2 ** 31 - 1
  * has a package `chrony`.
  */
 export const NTP_FIX =
-  'timedatectl set-ntp true (if NTP is not supported, install the package chrony first)'
+  'timedatectl set-ntp true (if NTP is not supported, install the package chrony and restart systemd-timedated first)'

@@ -222,7 +222,9 @@ test('the printed fix corrects a clock on a host without an NTP service', async 
   const fix = await untilFix(/^h2: the clock is \d+ s ahead/)
   const [, command = 'false'] = /: (.*) \(if NTP is not supported, .* chrony/.exec(fix) ?? []
   await expect(servers[1].machine.sh(command)).rejects.toThrow('NTP not supported')
-  await Promise.all([timeServer, servers[1].machine.sh(`${install}; ${command}`)])
+  // The service remembers for half a minute that it has found no NTP program.
+  const restart = `systemctl ${/restart \S+/.exec(fix)?.[0]}`
+  await Promise.all([timeServer, servers[1].machine.sh(`${install}; ${restart}; ${command}`)])
 
   await expect.poll(listProblems).toEqual([])
 })
