@@ -8,7 +8,13 @@ import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { isCode } from '../../lib/errors.ts'
 import { isObject } from '../../lib/json/json.ts'
-import { emptyContainerStatus, emptyJobStatus, emptyTaskStatus } from '../../proto/gen/objects.ts'
+import { PROMOTED } from '../../manager/model/routes/canary.ts'
+import {
+  emptyContainerStatus,
+  emptyJobStatus,
+  emptyTaskStatus,
+  emptyUpdateStatus,
+} from '../../proto/gen/objects.ts'
 import { cluster, node, service, task } from '../../test/build.ts'
 import { nodeToJson, serviceToJson, swarmToJson, taskToJson } from './objects.ts'
 import { serviceSpec } from './service-spec.ts'
@@ -41,6 +47,10 @@ const VOLUME = {
   options: new Map(),
   taskIds: [],
 }
+const SERVICE = service({
+  jobStatus: emptyJobStatus,
+  updateStatus: { ...emptyUpdateStatus, message: PROMOTED },
+})
 const TASK_STATUS = { ...emptyTaskStatus, container: emptyContainerStatus }
 
 /** The fields of each section. The names in lists are those that the routes add to a reply. */
@@ -56,7 +66,7 @@ const SECTIONS: Readonly<Record<string, readonly Known[]>> = {
   ],
   Services: [
     ...listSent(serviceSpec.fields),
-    ...listReplied(serviceToJson(service({ jobStatus: emptyJobStatus }))).filter(isOutsideSpec),
+    ...listReplied(serviceToJson(SERVICE)).filter(isOutsideSpec),
     ...['ServiceStatus', 'ClosedPorts', 'RegistryLogin'].map((path) => ({ path })),
   ],
   Tasks: [
