@@ -38,7 +38,7 @@ volumes:
       backup:
         to: ${BACKUPS}
         password_secret: backup_password
-        interval: 24h
+        every: 24h # The last release deploys this file, and knows only this spelling.
         at: '03:00'
         keep: { daily: 7, weekly: 4 }
   visits:
