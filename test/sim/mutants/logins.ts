@@ -13,7 +13,7 @@ export const loginMutants: readonly Mutant[] = [
   {
     name: 'first-message-lacks-login',
     file: 'manager/dispatcher/assignments.ts',
-    search: '.map((task) => withLogin(view, task))',
+    search: '.map((task) => toAssignment(view, task))',
     replacement: '',
     caughtBy: 'R1',
     why: 'a node that reconnects cannot pull private images',
