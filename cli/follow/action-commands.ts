@@ -28,7 +28,7 @@ export function withActions(
     }
     const implied = verb === 'run' ? 'check' : verb
     const action = deriveCommand(follow, { ...own, implied })
-    // `follow run web` has always listed both, if there is a followed object called `run`.
+    // If a followed object is called `run`, `follow run web` lists both. Scripts may rely on that.
     const run = async (given: Invocation): Promise<void> => {
       if (!(await isFollowing(given.client, kind, verb))) return action.run(given)
       given.world.warn(

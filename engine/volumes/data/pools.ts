@@ -232,7 +232,7 @@ export class Pools {
   }
 }
 
-/** Returns the part of a loop file that is not counted as the volume's size. Format 3 has none. */
+/** Returns the part of a loop file that is not counted as the volume's size. It can be 0. */
 export async function readReserve({ folder }: Pool): Promise<number> {
   return Number(await readFile(join(folder, RESERVE_NOTE), 'utf8').catch(ignoreMissing)) || 0
 }
