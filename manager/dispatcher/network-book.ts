@@ -88,10 +88,12 @@ export class NetworkBook {
    * whole state is replaced.
    */
   reset(view: View): void {
-    this.#tables = new Map()
+    const networks = [...view.networks.list()].flatMap(
+      ({ id }) => findAllocated(view, id, this.#tables.get(id)) ?? [],
+    )
+    this.#tables = new Map(networks.map((network) => [network.id, newTable(network)]))
     this.#networkIds = new Map()
     this.#attached = new Map()
-    for (const network of view.networks.list()) this.#noteNetwork(view, network.id)
     if (this.#tables.size > 0) {
       for (const { id } of view.services.list()) this.#noteService(view, id)
       for (const task of view.tasks.list()) this.#noteTask(view, task.id, task)
@@ -147,16 +149,18 @@ export class NetworkBook {
    * change, and deletes it when the network is removed.
    */
   #noteNetwork(view: View, id: string): void {
-    const network = view.networks.get(id)
-    if (network !== undefined && isAllocated(network)) {
-      const known = this.#tables.get(id)
+    const known = this.#tables.get(id)
+    const network = findAllocated(view, id, known)
+    if (network !== undefined) {
       if (known !== undefined) known.network = network
       else {
-        this.#tables.set(id, { network, endpoints: new Map(), services: new Map() })
+        this.#tables.set(id, newTable(network))
         // A network is tracked only once it has a subnet. Services can refer to the network before
         // then, so add those services now.
+        const isAttached = ({ spec }: Service): boolean =>
+          listAttachments(spec?.task).some(({ target }) => target === id)
         for (const service of view.services.list())
-          if (listAttachments(service.spec?.task).some(({ target }) => target === id))
+          if (isolate('services', service.id, () => isAttached(service)))
             this.#noteService(view, service.id)
       }
     } else if (!this.#tables.delete(id)) return
@@ -287,6 +291,19 @@ export class NetworkBook {
     if (ids === undefined) this.#touched.set(networkId, new Set([id]))
     else ids.add(id)
   }
+}
+
+function newTable(network: Network): NetworkTable {
+  return { network, endpoints: new Map(), services: new Map() }
+}
+
+/** A network that is set aside stays as it is known, because the nodes would otherwise delete it. */
+function findAllocated(view: View, id: string, known?: NetworkTable): Network | undefined {
+  const network = view.networks.get(id)
+  if (network === undefined) return undefined
+  const isReady = isolate('networks', id, () => isAllocated(network))
+  if (isReady === undefined) return known?.network
+  return isReady ? network : undefined
 }
 
 /**

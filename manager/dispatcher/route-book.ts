@@ -7,6 +7,7 @@
 import { isEqual } from '../../lib/equal.ts'
 import {
   emptyRouterChange,
+  type HostCertificate,
   type RoutedService,
   type RouterCertificate,
   type RouterChange,
@@ -45,9 +46,12 @@ export class RouteBook {
   }
 
   reset(view: View): void {
-    const table = buildTable(view, this.#table)
-    if (table !== this.#table) this.#differences = new WeakMap()
-    this.#table = table
+    // If no service or certificate is to blame for a fault, the routers keep the last table.
+    isolate('routings', findRouting(view)?.id ?? '', () => {
+      const table = buildTable(view, this.#table)
+      if (table !== this.#table) this.#differences = new WeakMap()
+      this.#table = table
+    })
   }
 
   /** Returns whether the changes may alter what some node routes. */
@@ -120,12 +124,21 @@ function listCertificates(
   routed: readonly RoutedService[],
 ): readonly RouterCertificate[] {
   const routes = routed.flatMap((each) => each.routes)
-  const used = Map.groupBy(listCertifiedHosts(view, routes), newCertificateFinder(view))
+  const usable = [...view.certificates.list()].flatMap(
+    (each) => isolate('certificates', each.id, () => toUsable(each)) ?? [],
+  )
+  const used = Map.groupBy(listCertifiedHosts(view, routes), newCertificateFinder(view, usable))
   return [...used].flatMap(([certificate, hosts]) => {
     if (certificate?.issued === undefined) return []
     const { chainPem, keyPem } = certificate.issued
     return { id: certificate.id, hosts, chainPem, keyPem }
   })
+}
+
+/** Reads all parts of the certificate that the table needs, so that a fault in them shows here. */
+function toUsable(certificate: HostCertificate): HostCertificate {
+  const { issued } = certificate
+  return { ...certificate, issued: issued && { ...issued, hosts: [...issued.hosts] } }
 }
 
 function keepEqual<T extends { readonly id: string }>(

@@ -14,6 +14,7 @@ import {
 } from '../../proto/gen/dispatcher.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import { hasLeftNetworks } from '../model/networks.ts'
+import { isolate } from '../store/runner.ts'
 import type { NetworkBook, NetworkTable, Touched } from './network-book.ts'
 
 /**
@@ -84,11 +85,14 @@ export class SessionNetworks {
     const parts = this.#listParts(tasks)
     if (parts.size === 0 && this.#sent.size === 0) return NO_UPDATE
     const removedNetworkIds = [...this.#sent.keys()].filter((id) => !parts.has(id))
+    const sent = new Map<string, Part | undefined>(parts)
     const networks = [...parts].flatMap(([id, part]) => {
       const page = this.#book.find(id)
-      return page === undefined ? [] : this.#listChanges(page, part)
+      const changes = page ? isolate('networks', id, () => this.#listChanges(page, part)) : []
+      if (changes === undefined) sent.set(id, undefined)
+      return changes ?? []
     })
-    this.#sent = parts
+    this.#sent = sent
     this.#touched.clear()
     return { networks, removedNetworkIds }
   }

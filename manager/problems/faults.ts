@@ -68,6 +68,7 @@ function findSubject(view: View, { table, id }: Fault): Subject | undefined {
 
 function describe(view: View, { table, id }: Fault): string {
   if (table === 'branches') return `the branch of stack ${view.branches.get(id)?.stack ?? id}`
+  if (table === 'routings') return 'the table of routes'
   const login = view.logins.get(id)?.spec
   const name =
     (login && describeLogin(login)) ??

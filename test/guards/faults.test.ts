@@ -20,12 +20,13 @@ import { NotifyShell } from '../../node/notify/notify-shell.ts'
 import { ProblemShell } from '../../node/problems/problem-shell.ts'
 import { AutoscalerShell } from '../../node/usage/autoscaler-shell.ts'
 import { emptyCaller, emptyServiceCreate, type WriteRequest } from '../../proto/gen/control.ts'
-import type { Assignments } from '../../proto/gen/dispatcher.ts'
+import { type Assignments, emptyAssignments } from '../../proto/gen/dispatcher.ts'
 import { decodeStoreEntry } from '../../proto/gen/store.ts'
 import { emptySwarmVolume } from '../../proto/gen/volumes.ts'
 import { WALL_MS } from '../backend.ts'
-import { login, node, secret, service, storeWith, task } from '../build.ts'
+import { login, network, secret, service, storeWith, task } from '../build.ts'
 import { listNow } from '../problems.ts'
+import { issuedCertificate, routedService, routerNode } from '../routed-objects.ts'
 import { newTestRunner, spin } from '../runner.ts'
 import { TokenWorld } from '../token-world.ts'
 
@@ -91,14 +92,66 @@ async function newWorld(): Promise<TokenWorld> {
   return world
 }
 
-/** Returns a store in which each id names a node, and a service and a volume on it. */
+/**
+ * Returns a store in which each id names a node, a network and a certificate. Each node has a routed
+ * service and a volume, and its task is on all networks.
+ */
 function newBusyStore(): Store {
+  const networks = IDS.map((networkId) => ({ networkId, addresses: [] }))
   return storeWith({
-    nodes: IDS.map((id) => node({ id })),
-    services: IDS.map((id) => service({ id })),
-    tasks: IDS.map((id) => task({ id, serviceId: id, nodeId: id, status: { state: 'running' } })),
+    nodes: IDS.map((id) => routerNode(id)),
+    networks: IDS.map((id, at) => network({ id, vni: 1 + at })),
+    services: IDS.map((id) => routedService(id, `${id}.test`)),
+    certificates: IDS.map((id) => ({ ...issuedCertificate(`${id}.test`, WALL_MS), id })),
+    tasks: IDS.map((id) =>
+      task({ id, serviceId: id, nodeId: id, networks, status: { state: 'running' } }),
+    ),
     volumes: IDS.map((id) => ({ ...emptySwarmVolume, id, name: id, nodeId: id })),
   })
+}
+
+/** Plays the agents of the busy store's nodes. */
+class Agents {
+  readonly updates: SessionUpdates
+  readonly #got = new Map<string, Assignments>()
+  readonly #waiting = [...IDS]
+
+  constructor(runner: Runner) {
+    this.updates = new SessionUpdates({
+      view: storeWith({}).view(),
+      runner,
+      send: ({ id }, body) => {
+        // The store does not change, so an agent would take only full messages.
+        if (body?.kind === 'assignments' && body.assignments.full)
+          this.#got.set(IDS[id] ?? '', body.assignments)
+      },
+      close: (session) => {
+        this.updates.forget(session)
+        this.#waiting.push(session.nodeId)
+      },
+    })
+  }
+
+  connect(): void {
+    for (const nodeId of this.#waiting) {
+      const opened = { session: IDS.indexOf(nodeId), nodeId, peerAddr: '' }
+      this.updates.begin(newSession(opened, 0, this.updates), 0)
+    }
+    this.#waiting.length = 0
+  }
+
+  /** Returns the ids of the objects in the node's last full message. */
+  describe(nodeId: string): Readonly<Record<string, readonly (string | undefined)[]>> {
+    const { updates, volumes, networks, router } = this.#got.get(nodeId) ?? emptyAssignments
+    const idsOf = (list: readonly { readonly id: string }[] = []) => list.map(({ id }) => id)
+    return {
+      tasks: idsOf(updates),
+      openVolumes: idsOf(volumes?.homes.filter(({ isOpen }) => isOpen)),
+      networks: networks.map(({ network }) => network?.id),
+      routes: idsOf(router?.services),
+      certificates: idsOf(router?.certificates),
+    }
+  }
 }
 
 /** Harms the first object that the part works on, and returns the ids of such objects. */
@@ -195,51 +248,59 @@ describe.each(HARMS)('%s for one object', (_, harm) => {
     expect(IDS.filter((id) => index?.nodesOf(id).length === 0)).toEqual(harmed)
   })
 
-  test.each(['services', 'volumes', 'nodes'])('of the %s in the dispatcher', (table) => {
+  test.each(['services', 'volumes', 'nodes', 'networks', 'certificates', 'routings'])(
+    'of the %s in the dispatcher',
+    (table) => {
+      const view = newBusyStore().view()
+      const clock = { nowMs: 0 }
+      const runner = newTestRunner(() => view, clock)
+      const harmed = plantIn(runner, 'dispatcher', harm, table)
+      const agents = new Agents(runner)
+
+      agents.updates.reset(view, 0)
+      agents.connect()
+
+      const listSpared = (of: string) => IDS.filter((id) => table !== of || id !== harmed[0])
+      expect(listTitles(view, runner)).toEqual([expect.stringMatching(/ is set aside/)])
+      for (const id of listSpared('nodes'))
+        expect(agents.describe(id)).toEqual({
+          tasks: [id],
+          openVolumes: listSpared('volumes').filter((each) => each === id),
+          networks: listSpared('networks'),
+          routes: table === 'routings' ? [] : listSpared('services'),
+          certificates:
+            table === 'routings'
+              ? []
+              : listSpared(table === 'services' ? 'services' : 'certificates'),
+        })
+
+      clock.nowMs += 60_000
+      runner.review()
+      agents.updates.tick(clock.nowMs)
+      agents.connect()
+      for (const id of IDS)
+        expect(agents.describe(id)).toEqual({
+          tasks: [id],
+          openVolumes: [id],
+          networks: IDS,
+          routes: IDS,
+          certificates: IDS,
+        })
+    },
+  )
+
+  test('leaves a network on the nodes that have it', () => {
     const view = newBusyStore().view()
-    const clock = { nowMs: 0 }
-    const runner = newTestRunner(() => view, clock)
-    const harmed = plantIn(runner, 'dispatcher', harm, table)
-    const got = new Map<string, Assignments>()
-    const waiting = [...IDS]
-    const updates: SessionUpdates = new SessionUpdates({
-      view: storeWith({}).view(),
-      runner,
-      send: ({ id }, body) => {
-        // The store does not change, so an agent would take only full messages.
-        if (body?.kind === 'assignments' && body.assignments.full)
-          got.set(IDS[id] ?? '', body.assignments)
-      },
-      close: (session) => {
-        updates.forget(session)
-        waiting.push(session.nodeId)
-      },
-    })
+    const runner = newTestRunner(() => view)
+    const agents = new Agents(runner)
+    agents.updates.reset(view, 0)
+    agents.connect()
 
-    const connect = (): void => {
-      for (const nodeId of waiting)
-        updates.begin(
-          newSession({ session: IDS.indexOf(nodeId), nodeId, peerAddr: '' }, 0, updates),
-          0,
-        )
-      waiting.length = 0
-    }
+    plantIn(runner, 'dispatcher', harm, 'networks')
+    for (const nowMs of [1_000, 2_000]) agents.updates.reset(view, nowMs)
 
-    updates.reset(view, 0)
-    connect()
-
-    expect(listTitles(view, runner)).toEqual([expect.stringMatching(/^\w+ \S+ is set aside/)])
-    for (const id of IDS.filter((each) => table !== 'nodes' || each !== harmed[0]))
-      expect(got.get(id)).toMatchObject({
-        updates: [{ id }],
-        volumes: { homes: [{ id, isOpen: table !== 'volumes' || id !== harmed[0] }] },
-      })
-
-    clock.nowMs += 60_000
-    runner.review()
-    updates.tick(clock.nowMs)
-    connect()
-    for (const id of IDS) expect(got.get(id)?.volumes?.homes).toMatchObject([{ id, isOpen: true }])
+    expect(runner.listFaults()).toMatchObject([{ table: 'networks', id: 'a' }])
+    expect([...agents.updates.networks.list()].map(({ network }) => network.id)).toEqual(IDS)
   })
 
   test.each([

@@ -17,10 +17,13 @@ export function listCertifiedHosts(
  * after it has expired, so that no name is sent to an authority by surprise. Among several, the one
  * that lasts longest is chosen.
  */
-export function newCertificateFinder(view: View): (host: string) => HostCertificate | undefined {
+export function newCertificateFinder(
+  view: View,
+  certificates: Iterable<HostCertificate> = view.certificates.list(),
+): (host: string) => HostCertificate | undefined {
   const own = new Map<string, HostCertificate>()
   const managed = new Map<string, HostCertificate>()
-  for (const certificate of view.certificates.list()) {
+  for (const certificate of certificates) {
     if (certificate.source !== 'user') managed.set(certificate.name, certificate)
     else
       for (const host of certificate.issued?.hosts ?? [])
