@@ -12,7 +12,8 @@ import type { Task } from '../proto/gen/objects.ts'
 import type { VolumeOrders } from '../proto/gen/volumes.ts'
 import { getGraceMs } from './fence-times.ts'
 
-export const HAND_OVER_MAX_MS: number = 5 * MINUTE_MS
+/** The limit for all phases together. The unit's `TimeoutStopSec` is longer. */
+export const SHUTDOWN_MAX_MS: number = 24 * MINUTE_MS
 /** The limit for stopping a set of containers. It cuts longer grace periods short. */
 export const STOP_MAX_MS: number = 570 * SECOND_MS
 /** Extra time on top of the grace period, because the kernel may take a while to kill processes. */
@@ -67,7 +68,7 @@ export class HostShutdown {
     const isHeard = facts.contactAgeMs < Math.max(SILENCE_MS, 3 * facts.heartbeatPeriodMs)
     switch (this.#phase) {
       case 'handing-over':
-        return spentMs >= getHandOverMs(facts.orders, isHeard) ? 'fencing' : undefined
+        return spentMs >= getHandOverMs(facts, isHeard) ? 'fencing' : undefined
       case 'fencing': {
         const isDone = facts.fenced.length === 0 && (facts.isReported || !isHeard)
         return isDone || spentMs >= this.#stopMs ? 'closing' : undefined
@@ -86,8 +87,9 @@ export class HostShutdown {
   }
 }
 
-function getHandOverMs(orders: VolumeOrders | undefined, isHeard: boolean): number {
+/** A handover gets all the time that the two rounds of stops after it do not need. */
+function getHandOverMs({ orders, running }: HostFacts, isHeard: boolean): number {
   if (orders?.mayShutDown) return 0
-  if (orders?.isHandingOver && isHeard) return HAND_OVER_MAX_MS
+  if (orders?.isHandingOver && isHeard) return SHUTDOWN_MAX_MS - 2 * getStopMs(running)
   return orders?.homes.length === 0 ? IDLE_SILENCE_MS : SILENCE_MS
 }

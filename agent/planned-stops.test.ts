@@ -8,7 +8,7 @@ import { emptyVolumeHome, emptyVolumeOrders, type VolumeOrders } from '../proto/
 import { change, container, full, Host } from '../test/agent-host.ts'
 import { task } from '../test/build.ts'
 import { volumeMount } from '../test/volume-swarm.ts'
-import { HAND_OVER_MAX_MS } from './host-shutdown.ts'
+import { SHUTDOWN_MAX_MS } from './host-shutdown.ts'
 
 const PLACE = {
   nodeId: 'n1',
@@ -209,7 +209,7 @@ describe('the shutdown of the host', () => {
   })
 
   test.each([
-    ['a handover that does not end', { isHandingOver: true }, HAND_OVER_MAX_MS],
+    ['a handover that does not end', { isHandingOver: true }, SHUTDOWN_MAX_MS - 2 * 20_000],
     ['older managers', {}, 15_000],
     ['older managers, without volumes,', { homes: [] }, 3_000],
   ])('waits for %s only so long', (_, orders, waitMs) => {

@@ -4,7 +4,7 @@
  */
 import { readFileSync } from 'node:fs'
 import { expect, test, vi } from 'vitest'
-import { getStopMs, HAND_OVER_MAX_MS, STOP_MAX_MS } from '../agent/host-shutdown.ts'
+import { getStopMs, SHUTDOWN_MAX_MS, STOP_MAX_MS } from '../agent/host-shutdown.ts'
 import type { Runtime } from '../engine/runtime/runtime.ts'
 import { type Log, silentLog } from '../lib/log.ts'
 import { emptyTask, type Task } from '../proto/gen/objects.ts'
@@ -99,7 +99,8 @@ test('systemd stops the daemon first, gives it enough time, and leaves the conta
     expect.arrayContaining(['tsswarm-keeper.service', 'network-online.target', 'local-fs.target']),
   )
   expect(timeout).toMatch(/^\d+min$/)
-  expect(Number.parseInt(timeout, 10) * 60_000).toBeGreaterThan(HAND_OVER_MAX_MS + 2 * STOP_MAX_MS)
+  expect(Number.parseInt(timeout, 10) * 60_000).toBeGreaterThan(SHUTDOWN_MAX_MS)
+  expect(SHUTDOWN_MAX_MS - 2 * STOP_MAX_MS).toBeGreaterThanOrEqual(5 * 60_000)
   for (const unit of ['tsswarm.service', 'tsswarm-keeper.service'])
     expect(readSetting(unit, 'KillMode')).toEqual(['process'])
 })

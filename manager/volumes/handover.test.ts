@@ -27,6 +27,7 @@ function shutDown(swarm: ListingSwarm, nodeId = 'n1'): void {
 test.each([
   ['a large volume with a standby', GUARDED, 2 ** 40],
   ['a small plain volume', {}, 2 ** 20],
+  ['a large plain volume', {}, 2 ** 35],
 ])('the host waits until %s has moved with its last writes', (_name, wanted, usedBytes) => {
   const swarm = withDatabase(wanted, usedBytes)
   swarm.held.add('stop')
@@ -37,6 +38,29 @@ test.each([
 
   expect([swarm.where('db'), swarm.orders('n1').mayShutDown]).toEqual([['n2'], true])
   expect(swarm.volume().outcomes).toMatchObject([{ kind: 'move', cause: 'shutdown', error: '' }])
+})
+
+test.each([
+  ['a tenth', 10, { mayShutDown: true }, 'longer than a shutdown can wait'],
+  ['nothing', 0, { mayShutDown: true }, 'longer than a shutdown can wait'],
+  ['half', 50, { isHandingOver: true }, undefined],
+])('the task runs on while %s is copied in five minutes', (_name, bytes, orders, error) => {
+  const swarm = withDatabase({})
+  const tasks = swarm.running('db')
+  swarm.held.add('copy')
+  shutDown(swarm)
+  for (const order of swarm.orders('n2').orders)
+    swarm.finish('n2', order, { state: 'running', bytes, totalBytes: 100 })
+
+  swarm.pass(5 * MINUTE_MS - 2_000)
+  expect(swarm.orders('n1').isHandingOver).toBe(true)
+  swarm.pass(4_000)
+
+  expect(swarm.orders('n1')).toMatchObject(orders)
+  expect(swarm.volume().outcomes.map(({ error }) => error)).toEqual(
+    error === undefined ? [] : [expect.stringContaining(error)],
+  )
+  expect(swarm.running('db')).toEqual(tasks)
 })
 
 test('a backup gives way, and does not count as failed', () => {
@@ -50,9 +74,8 @@ test('a backup gives way, and does not count as failed', () => {
 })
 
 test.each<[string, Wanted, (swarm: ListingSwarm) => unknown]>([
-  ['it is large and has no standby', {}, () => undefined],
   ['its moves fail', GUARDED, (swarm) => swarm.failing.set('copy', 'no route')],
-  ['its standby shuts down too', GUARDED, (swarm) => shutDown(swarm, 'n2')],
+  ['the other hosts shut down too', GUARDED, (swarm) => ['n2', 'n3'].map((id) => shutDown(swarm, id))],
   [
     'the quorum goes with the host',
     GUARDED,

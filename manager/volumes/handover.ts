@@ -2,19 +2,22 @@
  * Moves the volumes of a host that is shutting down. The host waits until each one has left or is
  * marked as staying. A volume that stays loses nothing, but its tasks wait for the host.
  */
-import { MIB } from '../../lib/amount.ts'
 import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
-import type { Node } from '../../proto/gen/objects.ts'
-import type { SwarmVolume } from '../../proto/gen/volumes.ts'
+import { emptyVolumeReport, type SwarmVolume } from '../../proto/gen/volumes.ts'
 import { isUpToDate } from '../model/volumes/copies.ts'
 import { isNodeUp, isShuttingDown } from '../model/volumes/homes.ts'
-import { getStandby, keepsQuorumWithout, listHomeGroup } from '../model/volumes/promotion.ts'
+import { keepsQuorumWithout, listHomeGroup } from '../model/volumes/promotion.ts'
 import { beginMove, listTargets, type MovePlan, planMove } from './moves.ts'
 import { CANCELLED } from './operations.ts'
 import type { Moment, Step } from './step.ts'
 
-/** Without a standby, more than this would take longer to copy than most hosts take to reboot. */
-const FULL_COPY_BYTES_MAX = 2 * 1_024 * MIB
+/**
+ * systemd waits for less than half an hour, and the later passes of a move need time too. A copy that
+ * would take longer than `COPY_MAX_MS` is given up once its pace is known.
+ */
+const COPY_MAX_MS = 12 * MINUTE_MS
+const PACE_KNOWN_MS = 5 * MINUTE_MS
+const TOO_SLOW = 'the copy would take longer than a shutdown can wait'
 /** A group stays after this many failed moves within `ATTEMPTS_MS`. */
 const ATTEMPTS_MAX = 2
 const ATTEMPTS_MS = 5 * MINUTE_MS
@@ -24,6 +27,9 @@ export const handOver: Step = (round, volume) => {
   if (!isShuttingDown(view, volume.nodeId) || !isNodeUp(view, volume.nodeId))
     return volume.isStaying ? { volumes: [{ ...volume, isStaying: false }] } : {}
   if (volume.isStaying) return {}
+  const { operation } = volume
+  if (operation?.kind === 'move' && isTooSlow(volume, now))
+    return { volumes: [{ ...volume, operation: { ...operation, error: TOO_SLOW } }] }
   const group = listHomeGroup(view, volume)
   if (group.some(({ operation }) => operation !== undefined)) return { nextMs: now + SECOND_MS }
   const plan = planHandover(round, volume, group)
@@ -46,18 +52,20 @@ function planHandover(
     ({ cause, error, endedMs, fromNodeId }) =>
       cause === 'shutdown' && error !== '' && fromNodeId === nodeId && now < endedMs + ATTEMPTS_MS,
   )
-  if (failed.length >= ATTEMPTS_MAX || failed.some(({ error }) => error === CANCELLED))
-    return undefined
+  const isFinal = failed.some(({ error }) => error === CANCELLED || error === TOO_SLOW)
+  if (failed.length >= ATTEMPTS_MAX || isFinal) return undefined
   for (const target of listTargets(view, group)) {
-    if (countMissingBytes(group, target) > FULL_COPY_BYTES_MAX) continue
     const plan = planMove(view, group, target)
     if (typeof plan !== 'string') return plan
   }
   return undefined
 }
 
-function countMissingBytes(group: readonly SwarmVolume[], { id }: Node): number {
-  return group
-    .filter((volume) => getStandby(volume, id).snapshot === '')
-    .reduce((sum, { usage }) => sum + (usage?.usedBytes ?? 0), 0)
+/** A copy of changes has no known size, so it counts as slow only if nothing arrives. */
+function isTooSlow({ operation, jobs }: SwarmVolume, now: number): boolean {
+  const job = jobs.find(({ isOfOperation }) => isOfOperation)
+  if (job === undefined || operation?.cause !== 'shutdown' || operation.rounds > 0) return false
+  const { bytes, totalBytes } = job.report ?? emptyVolumeReport
+  const spentMs = now - job.startedMs
+  return spentMs >= PACE_KNOWN_MS && spentMs * totalBytes >= COPY_MAX_MS * bytes
 }
