@@ -19,7 +19,13 @@ import { findRepositoryInCreation, getBackupSchedule } from '../model/backup-sch
 import { findCheckWallMs } from '../model/volumes/backup-checks.ts'
 import { knowsBackupMarks } from '../model/volumes/backup-series.ts'
 import { getCreatingJob } from '../model/volumes/backups.ts'
-import { isDiscarded, isInDoubt, listDoomedCopies } from '../model/volumes/copies.ts'
+import {
+  getStampWallMs,
+  isDiscarded,
+  isInDoubt,
+  isUpToDate,
+  listDoomedCopies,
+} from '../model/volumes/copies.ts'
 import { withUntidy } from '../model/volumes/home-change.ts'
 import { isClosed, isHomeLost, isNodeUp, nameOfNodeId } from '../model/volumes/homes.ts'
 import { hasEnded } from '../model/volumes/orders.ts'
@@ -260,6 +266,10 @@ export function takeReport(round: Round, stored: SwarmVolume, job: VolumeJob): S
     ...stored,
     jobs: stored.jobs.filter(({ id }) => id !== job.id),
     failures: stored.failures.filter((each) => each !== last),
+    stamp:
+      report.stampWallMs > getStampWallMs(stored) && isUpToDate(round.view, stored.nodeId)
+        ? { epoch: stored.epoch, wallMs: report.stampWallMs }
+        : stored.stamp,
   }
   if (job.isOfOperation) return takeOperationReport(round, volume, job)
   if (kind === 'check') return withCheckResult(round.wallMs, volume, report)

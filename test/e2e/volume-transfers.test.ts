@@ -128,6 +128,15 @@ test('a disk that fills during a copy gives a clear error', async () => {
   await expect(target.copy(source, {})).rejects.toThrow('there is no space left for the volume')
 })
 
+test('a home whose disk is full keeps its stamp, and its volume can still be copied', async () => {
+  const a = await new VolumeNode('a', { disk: 'tmpfs' }).create(false)
+  const { stampWallMs } = await a.run({ kind: 'measure', epoch: 1 })
+  sh(a.directory, 'cat /dev/zero > filler || true')
+
+  expect(await new VolumeNode('b').copy(a, {})).toMatchObject({ stampWallMs })
+  expect(stampWallMs).toBeGreaterThan(0)
+})
+
 test('the free room counts writes that btrfs has not committed yet', async () => {
   const node = await new VolumeNode('a').create(true)
   await node.run({ kind: 'measure', epoch: 1, sizeBytes: 512 * MIB })
@@ -217,6 +226,31 @@ describe('a standby', () => {
     await a.open(3)
     expect(a.sh('sha256sum *')).toBe(b.sh('sha256sum *'))
     expect(sh(a.directory, 'cat copies/v1.1/_data/file')).toBe('unconfirmed')
+  })
+
+  test('keeps its copy if the home is set back, and that home refuses tasks and jobs', async () => {
+    const a = await new VolumeNode('a').create(true)
+    const b = new VolumeNode('b')
+    a.setHome({ stampWallMs: (await a.run({ kind: 'measure', epoch: 1 })).stampWallMs ?? 0 })
+    a.reboot()
+    sh(a.directory, 'mkdir ../old; cp -a named pools ../old')
+    await a.open(1)
+    a.sh('echo two > file')
+    a.setHome({ stampWallMs: (await b.copy(a, round('s1'))).stampWallMs ?? 0 })
+    a.reboot()
+    await a.open(1)
+
+    a.reboot()
+    sh(a.directory, 'rm -r named pools; mv ../old/* .')
+
+    const refusal = /cloned or set back.*promote db --force/
+    await expect(a.open(1)).rejects.toThrow(refusal)
+    await expect(b.copy(a, round('s2', 's1'))).rejects.toThrow(refusal)
+    for (const kind of ['measure', 'backup'] as const)
+      await expect(a.run({ kind, epoch: 1 })).rejects.toThrow(refusal)
+    await b.run({ kind: 'promote', epoch: 2, snapshot: 's1', wantsSnapshots: true })
+    await b.open(2, true)
+    expect(b.sh('cat file')).toBe('two')
   })
 
   test('keeps its newest snapshot for a restored swarm, which does not know the name', async () => {

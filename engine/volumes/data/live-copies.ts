@@ -19,6 +19,7 @@ export type LiveCopiesOptions = {
   readonly store: VolumeStore
   readonly copies: Copies
   readonly pools: Pools
+  readonly findHome: (id: string) => VolumeHome | undefined
 }
 
 export type CopyName = Pick<VolumeHome, 'id' | 'name' | 'epoch'>
@@ -49,6 +50,7 @@ export class LiveCopies {
           )
         await this.#putInPlace(volume, wanted)
         await this.#requireFiles(volume, wanted.name)
+        await this.#refuseOutdated(volume, wanted)
       })
       .catch((cause: unknown) => {
         throw new SwarmError('unavailable', messageOf(cause), { cause, retriable: true })
@@ -64,6 +66,23 @@ export class LiveCopies {
     const release = await store.hold(wanted.name)
     const data = subvolume?.path ?? join(folder, '_data')
     return { folder, data, subvolume, [Symbol.asyncDispose]: release }
+  }
+
+  /**
+   * Opens the copy, and writes the time into it. Returns the `VolumeStamp` that is on the disk. A
+   * full disk keeps the old one, because the volume must still be backed up and moved away.
+   */
+  async stamp(wanted: CopyName): Promise<number> {
+    await this.open(wanted)
+    return this.#options.store.withLock(wanted.name, async ({ folder }) => {
+      const marker = await findMarker(folder)
+      if (marker?.volumeId !== wanted.id || marker.epoch !== wanted.epoch) return 0
+      const stampWallMs = Math.max(marker.stampWallMs + 1, Date.now())
+      return writeMarker(folder, marker, stampWallMs).then(
+        () => stampWallMs,
+        () => marker.stampWallMs,
+      )
+    })
   }
 
   /** Carries out a `claim` job. Returns whether the copy can have snapshots. */
@@ -142,6 +161,16 @@ export class LiveCopies {
     await volume.unmount()
     await this.#options.copies.setAside(volume.folder, id)
     volume.changed()
+  }
+
+  async #refuseOutdated({ folder }: LockedVolume, { id, name, epoch }: CopyName): Promise<void> {
+    const home = this.#options.findHome(id)
+    if (home?.epoch !== epoch) return
+    if (((await findMarker(folder))?.stampWallMs ?? 0) >= home.stampWallMs) return
+    throw new SwarmError(
+      'failed-precondition',
+      `this host was cloned or set back to a snapshot, so volume ${name} may lack the writes up to ${new Date(home.stampWallMs).toISOString().slice(0, 19)}Z and later: if the original host exists, switch this one off; otherwise run 'tsswarm volume promote ${name} --force' for a standby, 'tsswarm volume restore ${name} --replace' for a backup, or 'tsswarm volume adopt ${name} NODE' with this node to go on with its older data`,
+    )
   }
 
   async #requireFiles({ folder }: LockedVolume, name: string): Promise<void> {

@@ -16,6 +16,8 @@ export type Marker = {
   readonly epoch: number
   /** The job that made the copy. */
   readonly jobId: string
+  /** The copy's `VolumeStamp`, or 0 if no job has read the copy yet. */
+  readonly stampWallMs: number
 }
 
 /** The form of the ids of volumes and jobs. They become parts of paths. */
@@ -28,13 +30,23 @@ export async function findMarker(folder: string): Promise<Marker | undefined> {
   const volumeId = textAt(json, 'volumeId')
   if (!ID.test(volumeId)) return undefined
   const name = VOLUME_NAME.exec(textAt(json, 'name'))?.[0] ?? ''
-  return { volumeId, name, epoch: integerAt(json, 'epoch'), jobId: textAt(json, 'jobId') }
+  return {
+    volumeId,
+    name,
+    epoch: integerAt(json, 'epoch'),
+    jobId: textAt(json, 'jobId'),
+    stampWallMs: integerAt(json, 'stampWallMs'),
+  }
 }
 
-export async function writeMarker(folder: string, marker: Marker): Promise<void> {
-  const { volumeId, name, epoch, jobId } = marker
+export async function writeMarker(
+  folder: string,
+  { volumeId, name, epoch, jobId }: Omit<Marker, 'stampWallMs'>,
+  stampWallMs = 0,
+): Promise<void> {
   const path = join(folder, FILE)
-  await writeFile(`${path}.new`, JSON.stringify({ volumeId, name, epoch, jobId }), { flush: true })
+  const text = JSON.stringify({ volumeId, name, epoch, jobId, stampWallMs })
+  await writeFile(`${path}.new`, text, { flush: true })
   await rename(`${path}.new`, path)
   await syncFolders(folder)
 }

@@ -61,7 +61,8 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
   constructor(options: NodeVolumeDataOptions) {
     const copies = new Copies(options)
     const inventory = new Inventory({ ...options, copies })
-    const live = new LiveCopies({ ...options, copies, inventory })
+    const findHome = (id: string): VolumeHome | undefined => this.#homes.get(id)
+    const live = new LiveCopies({ ...options, copies, inventory, findHome })
     const databases = new Databases(() => void options.store.reportChange())
     this.#inventory = inventory
     this.#databases = databases
@@ -143,7 +144,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
         await this.#live.open({ id: order.volumeId, name: order.name, epoch: order.epoch })
         return {}
       case 'measure':
-        return this.#measure(order)
+        return this.#withStamp(order, () => this.#measure(order))
       case 'tidy':
         return this.#tidy(order)
       case 'copy':
@@ -151,7 +152,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
       case 'promote':
         return this.#receiver.promote(order)
       case 'backup':
-        return this.#backUp(order, options)
+        return this.#withStamp(order, () => this.#backUp(order, options))
       case 'restore':
         return this.#backupJobs.restore(order, options)
       case 'probe':
@@ -233,6 +234,14 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     const reporting = this.#options.store.reportChange()
     // The managers would find a deleted or adopted copy again in an older list.
     if (kind === 'tidy' || kind === 'claim') await raceTimeout(reporting, DESCRIBE_WAIT_MS)
+  }
+
+  async #withStamp(
+    { volumeId: id, name, epoch }: VolumeOrder,
+    job: () => Promise<JobResult>,
+  ): Promise<JobResult> {
+    const stampWallMs = await this.#live.stamp({ id, name, epoch })
+    return { ...(await job()), stampWallMs }
   }
 
   async #copy(order: VolumeOrder, options: JobOptions): Promise<JobResult> {

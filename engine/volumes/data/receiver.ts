@@ -61,10 +61,9 @@ export class Receiver {
 
   async copy(order: VolumeOrder, from: VolumeExchange, options: JobOptions): Promise<JobResult> {
     if (order.epoch !== 0 && (await this.#options.copies.isMade(order))) return {}
-    const bytes = toWish(order).wantsSnapshot
-      ? await this.#copySnapshot(order, from, options)
-      : await this.#copyFiles(order, from, options)
-    return { bytes }
+    return toWish(order).wantsSnapshot
+      ? this.#copySnapshot(order, from, options)
+      : this.#copyFiles(order, from, options)
   }
 
   async promote(order: VolumeOrder): Promise<JobResult> {
@@ -81,7 +80,11 @@ export class Receiver {
     return {}
   }
 
-  async #copyFiles(order: VolumeOrder, from: VolumeExchange, options: JobOptions): Promise<number> {
+  async #copyFiles(
+    order: VolumeOrder,
+    from: VolumeExchange,
+    options: JobOptions,
+  ): Promise<JobResult> {
     const { host, programs, copies } = this.#options
     const isFinal = order.epoch !== 0
     const staged = await copies.findStaged(order)
@@ -101,14 +104,14 @@ export class Receiver {
     })
     // What reaches the disk now does not have to be written while the task is stopped.
     await (isFinal ? copies.seal(order, toRecord(offer)) : syncFileSystem(host, folder))
-    return download.bytes
+    return { bytes: download.bytes, stampWallMs: offer.stampWallMs }
   }
 
   async #copySnapshot(
     order: VolumeOrder,
     from: VolumeExchange,
     options: JobOptions,
-  ): Promise<number> {
+  ): Promise<JobResult> {
     const { host, pools, copies } = this.#options
     const { volumeId, name } = order
     const { round = 0 } = options
@@ -135,7 +138,7 @@ export class Receiver {
     const snapshot = await (known ? receive(known) : pools.withNew(name, sizeBytes, receive))
     await settleSnapshot(host, pools, snapshot)
     if (order.epoch !== 0) await copies.makeFrom(order, snapshot)
-    return download.bytes
+    return { bytes: download.bytes, stampWallMs: offer.stampWallMs }
   }
 
   async #receive(

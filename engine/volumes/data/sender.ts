@@ -181,13 +181,22 @@ export class Sender {
     const { programs, store } = this.#options
     const { isFinal, wantsSnapshot } = transfer.wish
     if (isFinal) await refuseWriters(store, home.name)
+    // The tasks wait for the last pass, and its source will not be the current copy for long.
+    const stampWallMs = isFinal ? 0 : await this.#options.live.stamp(home)
     await using live = await this.#options.live.read(home)
     const { argv, offer } = wantsSnapshot
       ? await this.#planSnapshot(home, live, transfer)
       : await this.#planFiles(live, transfer.wish)
     const record = (await findShownRecord(live.folder)) ?? newBlankRecord()
     const { labels, createdMs: createdWallMs, awaitsLabels = false } = record
-    const whole = { ...emptyVolumeOffer, ...offer, labels, createdWallMs, awaitsLabels }
+    const whole = {
+      ...emptyVolumeOffer,
+      ...offer,
+      labels,
+      createdWallMs,
+      awaitsLabels,
+      stampWallMs,
+    }
     yield { ...emptyVolumePart, offer: whole }
     const program = await programs.start(argv, { signal })
     // A reader that has stalled must not keep the snapshots of a program that has ended.

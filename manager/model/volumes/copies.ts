@@ -45,6 +45,11 @@ export function hasHomeCopy(view: View, volume: SwarmVolume): boolean {
     : !failures.some((each) => each.nodeId === nodeId && each.kind === 'measure')
 }
 
+/** Returns the latest stamp that the current copy is known to have, or 0. */
+export function getStampWallMs({ stamp, epoch }: SwarmVolume): number {
+  return stamp?.epoch === epoch ? stamp.wallMs : 0
+}
+
 /** Returns whether some node may have newer data than the home. No task starts meanwhile. */
 export function isInDoubt({ search, copies }: SwarmVolume): boolean {
   return search !== undefined || copies.some((copy) => copy.isNewer && !isDiscarded(copy))

@@ -21,7 +21,7 @@ import { findRegistryAuth, toImageUse } from '../logins/logins.ts'
 import { getPeerAddr } from '../node.ts'
 import { findRetention, getBackupOwner } from './backup-series.ts'
 import { findCommandTask, getBackupAccess } from './backups.ts'
-import { isInDoubt, isUpToDate } from './copies.ts'
+import { getStampWallMs, isInDoubt, isUpToDate } from './copies.ts'
 import { isClosed, isShuttingDown, listUserServices } from './homes.ts'
 
 /** A node repeats copies together only if they have the same interval. */
@@ -111,6 +111,7 @@ function toHome(view: View, volume: SwarmVolume): VolumeHome {
     isClaimed: claim === undefined && search === undefined,
     isOpen: access?.isOpen ?? false,
     maxLossMs: volume.orderedMaxLossMs,
+    stampWallMs: getStampWallMs(volume),
     readers: (access?.jobs ?? [])
       .filter(({ kind }) => kind === 'copy')
       .map((job) => ({
