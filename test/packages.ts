@@ -15,10 +15,10 @@ export const SHORT_COMMANDS: readonly string[] = [
   'docker-compose:docker-compose',
   'setpriv:util-linux',
   'haproxy:haproxy',
+  'docker-registry:docker-registry',
 ]
 
 export const OTHER_COMMANDS: readonly string[] = [
-  'docker-registry:docker-registry',
   'dockerd:docker.io',
   'docker:docker.io',
   'python3-docker:python3-docker',
