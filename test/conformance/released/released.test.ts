@@ -9,9 +9,9 @@ import { basename, join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import { defined } from '../../../lib/assert.ts'
 import { getCaller } from '../../../manager/model/access/access.ts'
-import { newOpenApiDocument } from '../../../rules/api/openapi.ts'
 import { ApiClient, member } from '../../api-client.ts'
 import { runCli } from '../../cli-world.ts'
+import { listBreaks } from './openapi-breaks.ts'
 import {
   FOLDER,
   type Json,
@@ -23,7 +23,6 @@ import {
 } from './released.ts'
 import { openHost, type ReleasedHost } from './released-host.ts'
 
-const TEXTS = ['description', 'summary', 'version']
 const HOSTS = ['h1', 'h2', 'h3']
 /**
  * The paths of the API listings that are identical on every host in a cluster, by the name of their
@@ -142,18 +141,10 @@ describe.each(releases)('%s', (release) => {
     }
   })
 
-  test('no reply requires a field that the daemons of this release do not send', () => {
-    const current = newOpenApiDocument('')['paths']
-
-    expect([...listUnsent(Object(readJson(release, 'openapi.json')).paths, current, '')]).toEqual(
-      [],
-    )
-  })
-
-  test('every route still exists, with all its fields', async () => {
+  test('every route still exists, with all its fields and without new demands', async () => {
     const { body } = await new ApiClient().ask('GET /tsswarm/v1/openapi.json')
 
-    expect([...listMissing(readJson(release, 'openapi.json'), body, '')]).toEqual([])
+    expect(listBreaks(readJson(release, 'openapi.json'), body)).toEqual([])
   })
 
   if (commit === '1e3fb36') return
@@ -235,23 +226,6 @@ describe.each(releases)('%s', (release) => {
 })
 
 /**
- * Yields the path of each value in `wanted` that is missing or different in `found`. Human-readable
- * text is not compared, and lists in `found` may have extra elements.
- */
-function* listMissing(wanted: unknown, found: unknown, path: string): Generator<string> {
-  if (Array.isArray(wanted)) {
-    const list: readonly unknown[] = Array.isArray(found) ? found : []
-    for (const [at, each] of wanted.entries())
-      if (!list.some((other) => [...listMissing(each, other, '')].length === 0))
-        yield `${path}/${at}`
-  } else if (typeof wanted === 'object' && wanted !== null) {
-    for (const [key, value] of Object.entries(wanted))
-      if (!TEXTS.includes(key) || typeof value !== 'string')
-        yield* listMissing(value, readKeyword(Object(found), key), `${path}/${key}`)
-  } else if (wanted !== found) yield path
-}
-
-/**
  * Leaves out the `bridge` network's subnet. It depends on the host's routes, and the first release
  * did not report it.
  */
@@ -263,21 +237,4 @@ function byId(list: unknown): Json {
   return Object.fromEntries(
     listObjects(list).map((each) => [String(each['ID'] ?? each['Id'] ?? each['Name']), each]),
   )
-}
-
-/** JSON Schema allows other fields by default, and `anyOf` allows all that `oneOf` does. */
-function readKeyword(schema: Json, key: string): unknown {
-  if (key === 'additionalProperties') return schema[key] ?? true
-  return schema[key === 'oneOf' ? 'anyOf' : key]
-}
-
-/** The CLI trusts the types of replies. Only the daemon's own dashboard reads overview and usage. */
-function* listUnsent(released: unknown, current: unknown, path: string): Generator<string> {
-  if (typeof released !== 'object' || released === null || /\/(?:overview|usage)$/.test(path))
-    return
-  const { properties } = Object(released)
-  for (const name of properties ? (Object(current).required ?? []) : [])
-    if (!(name in properties)) yield `${path}/${name}`
-  for (const [key, value] of Object.entries(released))
-    yield* listUnsent(value, readKeyword(Object(current), key), `${path}/${key}`)
 }
