@@ -1,5 +1,5 @@
 /** Shows what a service follows, with the buttons that check, pause and resume the following. */
-import { send } from '../data/api.js'
+import { call } from '../data/api.js'
 import { may } from '../data/caller.js'
 import { html } from '../html.js'
 import { formatDuration } from '../model/format.js'
@@ -11,7 +11,9 @@ import { table } from '../widgets/table.js'
 /** @import { TagRow } from '../../rules/api/overview.ts' */
 /** @import { Service } from '../model/cluster-state.js' */
 
-const ACTIONS = {
+/** @typedef {(typeof ACTIONS)[keyof typeof ACTIONS]} Action */
+
+const ACTIONS = /** @type {const} */ ({
   check: {
     label: 'Check now',
     path: 'check',
@@ -32,11 +34,11 @@ const ACTIONS = {
   },
   retry: {
     label: 'Retry failed images',
-    path: 'resume?retry=true',
+    path: 'resume',
     words: ['resume', '--retry'],
     text: 'The failed images are forgotten. The newest image is deployed with your rights, even if it has failed before.',
   },
-}
+})
 
 /** @param {{ service: Service, tag: TagRow }} props */
 export function FollowedTag({ service, tag }) {
@@ -53,7 +55,7 @@ export function FollowedTag({ service, tag }) {
     ].map(
       (action) =>
         action &&
-        html`<${DialogButton} key=${action.path} label=${action.label} dialog=${FollowDialog} service=${service} action=${action} />`,
+        html`<${DialogButton} key=${action.label} label=${action.label} dialog=${FollowDialog} service=${service} action=${action} />`,
     )
   return html`
     <${Section} title="Following" tools=${buttons}>
@@ -84,9 +86,11 @@ export function FollowedTag({ service, tag }) {
     <//>`
 }
 
-/** @param {{ service: Service, action: typeof ACTIONS.check, onClose: () => void }} props */
-function FollowDialog({ service: { ID, Name }, action: { label, path, words, text }, onClose }) {
-  const run = () => send(`POST /tsswarm/v1/services/${ID}/follow/${path}`)
+/** @param {{ service: Service, action: Action, onClose: () => void }} props */
+function FollowDialog({ service: { ID, Name }, action, onClose }) {
+  const { label, path, words, text } = action
+  const input = { id: ID, ...(action === ACTIONS.retry && { retry: true }) }
+  const run = () => call(`POST /services/:id/follow/${path}`, input)
   return html`
     <${ActionDialog} title=${`${label}: ${Name}`} verb=${label} words=${['service', 'follow', ...words, Name]} ...${{ run, onClose }}>
       <p>${text}</p>

@@ -1,7 +1,7 @@
 /** Shows the Git branch that a stack follows, its last commits, and the buttons that steer it. */
 import { useEffect, useState } from 'preact/hooks'
 import { isActive } from '../data/activity.js'
-import { call, send } from '../data/api.js'
+import { call } from '../data/api.js'
 import { may } from '../data/caller.js'
 import { html } from '../html.js'
 import { STACK_LABEL } from '../model/cluster-state.js'
@@ -33,7 +33,7 @@ const ACTIONS = {
     words: ['resume'],
     text: 'New commits will be deployed with your rights.',
   },
-  'resume?retry=true': {
+  retry: {
     label: 'Try again',
     words: ['resume', '--retry'],
     text: 'The commit that failed will be deployed again, with your rights.',
@@ -56,7 +56,7 @@ export function StackBranch({ stack }) {
   const { Settings, State, Message, Owner, Head, Failed, Commits } = branch
   const offered = [
     State === 'paused' || State === 'denied' ? 'resume' : 'check',
-    ...(Failed.includes(Head) ? ['resume?retry=true'] : []),
+    ...(Failed.includes(Head) ? ['retry'] : []),
     ...(State === 'paused' ? [] : ['pause']),
   ]
   const buttons =
@@ -109,9 +109,12 @@ function commitTable(commits) {
   })
 }
 
-/** @param {{ stack: string, path: string, action: typeof ACTIONS.check, onClose: () => void }} props */
+/** @param {{ stack: string, path: keyof typeof ACTIONS, action: typeof ACTIONS.check, onClose: () => void }} props */
 function BranchDialog({ stack, path, action: { label, words, text }, onClose }) {
-  const run = () => send(`POST /tsswarm/v1/stacks/${encodeURIComponent(stack)}/follow/${path}`)
+  const run = () =>
+    path === 'retry'
+      ? call('POST /stacks/:name/follow/resume', { name: stack, retry: true })
+      : call(`POST /stacks/:name/follow/${path}`, { name: stack })
   return html`
     <${ActionDialog} title=${`${label}: ${stack}`} verb=${label} words=${['stack', 'follow', ...words, stack]} ...${{ run, onClose }}>
       <p>${text}</p>
