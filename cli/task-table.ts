@@ -193,7 +193,7 @@ function rowOf(
     DesiredState: capitalize(textAt(task, 'DesiredState')),
     CurrentState:
       `${state} ${formatAgo(timeAt(task, 'Status', 'Timestamp'), nowMs).toLowerCase()}`.trimEnd() +
-      formatPull(textAt(task, 'Status', 'Message')),
+      formatPreparation(at(task, 'Status')),
     Error:
       error === '' ? '' : `"${ellipsis(isFull ? error : withCauseFirst(error), errorLengthMax)}"`,
     Ports: formatPorts(listAt(task, 'Status', 'PortStatus', 'Ports')),
@@ -209,13 +209,10 @@ export function withCauseFirst(error: string): string {
     .replace(/^exec: ("[^"]*"): executable file not found/, '$1 not found')
 }
 
-/**
- * Returns the progress of an image pull, taken from a task's status message and wrapped in
- * parentheses. Returns an empty string if the message is not about a pull.
- */
-function formatPull(message: string): string {
-  const pulled = /^preparing: (.+ pulled)$/.exec(message)?.[1]
-  return pulled === undefined ? '' : ` (${pulled})`
+/** Returns the details of a preparing task in parentheses, such as the progress of its pull. */
+function formatPreparation(status: Json): string {
+  const [, details] = textAt(status, 'Message').split(/: (.+)/)
+  return textAt(status, 'State') === 'preparing' && details ? ` (${details})` : ''
 }
 
 /**

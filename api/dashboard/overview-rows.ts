@@ -165,6 +165,7 @@ function findRollout(view: View, service: Service, active: readonly Task[]): Rol
   return {
     State: status.state,
     Message: status.message,
+    IsPlain: /^(?:update|rollback) (?:in progress|completed)$/.test(status.message),
     Started: status.startedMs,
     Completed: status.completedMs,
     UpToDate: active.filter((task) => getState(task) === 'running' && !isOld(task)).length,

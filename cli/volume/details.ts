@@ -42,9 +42,7 @@ export function formatDetails(volume: VolumeStatus, nowMs: number): string {
   const each = <T>(items: readonly T[], describe: (item: T) => string): readonly Line[] =>
     items.map((item) => ['', describe(item)])
   const problems = volume.Problems
-  const failures = volume.Failures.filter(
-    (failure) => !problems.some((one) => one.Message.includes(failure.Error)),
-  )
+  const failures = volume.Failures.filter((failure) => !failure.IsInProblems)
   const isLoose = home !== undefined && !volume.WaitsForHome
   return formatLines([
     ['Name', volume.Name],

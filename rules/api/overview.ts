@@ -73,6 +73,8 @@ export type ServiceRow = {
 export type Rollout = {
   readonly State: string
   readonly Message: string
+  /** Whether the message only repeats the state. */
+  readonly IsPlain: boolean
   readonly Started: number
   /** When the rollout completed, or 0 while it is in progress. */
   readonly Completed: number

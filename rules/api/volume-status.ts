@@ -153,7 +153,12 @@ export const VolumeStatus = object(
     Standbys: list(StandbyJson),
     Copies: list(CopyJson),
     Outcomes: list(OutcomeJson),
-    Failures: list(object({ ...PLACE, Job: text, Error: text, Count: integer })),
+    Failures: list(
+      object(
+        { ...PLACE, Job: text, Error: text, Count: integer },
+        { IsInProblems: about(flag, 'one of the Problems reports it') },
+      ),
+    ),
     Problems: list(VolumeProblemJson),
     Backups: object(
       { IsOverdue: flag },

@@ -4,6 +4,7 @@ import { html } from '../html.js'
 import { compareText } from '../model/cluster-state.js'
 import { statusOfContainer } from '../model/containers.js'
 import { shortImage } from '../model/format.js'
+import { readCondition } from '../model/released-nodes.js'
 import { href } from '../router.js'
 import { Ago, Badge, Empty, Heading, Loading } from '../widgets/basics.js'
 import { portLink } from '../widgets/details.js'
@@ -16,7 +17,7 @@ import { listRowActions, RunDialog } from './container-actions.js'
 /** @typedef {{ IP?: string, PublicPort?: number, PrivatePort: number, Type: string }} Port */
 /** @typedef {{ Id: string, Names: string[], Image: string, Created: number, State: string, Status: string, Ports: Port[] }} Summary */
 
-const FILTERS = new URLSearchParams({ all: '1', filters: '{"is-task":["false"]}' })
+const FILTERS = new URLSearchParams({ all: '1', exitcode: '1', filters: '{"is-task":["false"]}' })
 const REFRESH_MS = 10_000
 
 /** @param {{ state: ClusterState }} props */
@@ -77,8 +78,8 @@ export function ContainersScreen({ state }) {
 /** @param {Summary[]} containers @param {Node} node */
 function toRows(containers, node) {
   return containers.map((each) => {
-    const exitCode = Number(/^Exited \((-?\d+)\)/.exec(each.Status)?.[1])
-    const status = statusOfContainer(each.State, exitCode, each.Status.includes('(unhealthy)'))
+    const { exitCode, isUnhealthy } = readCondition(each)
+    const status = statusOfContainer(each.State, exitCode, isUnhealthy)
     return { ...each, ID: each.Id, name: each.Names[0]?.slice(1) ?? each.Id, node, status }
   })
 }

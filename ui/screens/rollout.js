@@ -20,17 +20,12 @@ const PHASES = {
 /** How long a rollout's slot table stays visible after the rollout completes. */
 const RECENT_MS = 3_600_000
 const SLOTS_SHOWN = 20
-/**
- * Matches the rollout messages that are not worth showing, because they only repeat the rollout's
- * state.
- */
-const PLAIN_MESSAGE = /^(?:update|rollback) (?:in progress|completed)$/
 
 /** @param {TabProps} props */
 export function Rollout({ state, service, tasks }) {
   const { Rollout: rollout, Desired, Image, PreviousImage } = service
   if (rollout === undefined) return undefined
-  const { Started, Completed, UpToDate, Message } = rollout
+  const { Started, Completed, UpToDate, Message, IsPlain } = rollout
   const status = statusOfRollout(rollout)
   const endMs = Math.max(Completed || nowMs.value, Started + 1)
   const done = Math.min(UpToDate, Desired)
@@ -44,7 +39,7 @@ export function Rollout({ state, service, tasks }) {
           <span class="muted end">started <${Ago} ms=${Started} />${Completed > 0 && `, took ${formatDuration(Completed - Started)}`}</span>
         </div>
         <span class="bar"><i class=${status.tone} style=${{ width: `${(100 * done) / (Desired || 1)}%` }} /></span>
-        ${!PLAIN_MESSAGE.test(Message) && html`<p class="muted">${Message}</p>`}
+        ${!IsPlain && html`<p class="muted">${Message}</p>`}
         ${nowMs.value - endMs < RECENT_MS && html`<${Slots} ...${{ state, tasks, endMs }} startMs=${Started} />`}
       </div>
     <//>`

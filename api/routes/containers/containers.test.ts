@@ -166,6 +166,19 @@ describe.each([{ isManager: true }, { isManager: false }])('containers with %j',
     expect(reply).toMatchObject({ status, body: { message } })
   })
 
+  test('have exit codes where these are asked for', async () => {
+    const { body } = await client.askUnchecked(
+      'GET /containers/json?all=1&exitcode=1',
+      undefined,
+      {},
+    )
+
+    expect(body).toMatchObject([
+      { Id: 'job', ExitCode: 137, Health: { Status: 'none' } },
+      { Id: 'web' },
+    ])
+  })
+
   test('have sizes where these are asked for', async () => {
     const { body } = await checked('GET /containers/json?size=1', 'GET /containers/json')
 

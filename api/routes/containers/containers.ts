@@ -114,6 +114,7 @@ async function listContainers(api: Api, ask: ApiRequest): Promise<Answer> {
       ...summaryToJson(task, { ...facts.factsOf(task), nowMs: api.wallMs() }),
       ...(ask.version >= API_VERSION_HEALTH ? { Health: summarizeHealth(api, task) } : {}),
       ...(isSet(ask.query, 'size') ? await measure(api, task, facts.images) : {}),
+      ...(isSet(ask.query, 'exitcode') && { ExitCode: task.status?.container?.exitCode ?? 0 }),
     })
   return json(shown)
 }

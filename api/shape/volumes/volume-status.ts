@@ -69,6 +69,7 @@ export function describeVolume(
   const { volume, nodeIds } = known
   const { name, nodeId, usage, declared } = volume
   const { lossMs, ...outlook } = describeOutlook(view, volume, wallMs)
+  const problems = problemsToJson(view, volume, wallMs)
   return {
     Name: name,
     Version: { Index: volume.meta?.version ?? 0 },
@@ -114,10 +115,11 @@ export function describeVolume(
       Job: failure.kind,
       Error: failure.error,
       Count: failure.count,
+      IsInProblems: problems.some(({ Message }) => Message.includes(failure.error)) || undefined,
     })),
     Backups: backupsToJson(volume, wallMs),
     Hindrance: volume.hindrance || undefined,
-    Problems: problemsToJson(view, volume, wallMs),
+    Problems: problems,
   }
 }
 

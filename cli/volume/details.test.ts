@@ -1,0 +1,37 @@
+/** Tests the details that `volume status NAME` prints. */
+import { expect, onTestFinished, test } from 'vitest'
+import { emptyVolumeSettings } from '../../proto/gen/specs.ts'
+import { emptyStandby, emptySwarmVolume, emptyVolumeFailure } from '../../proto/gen/volumes.ts'
+import { TestBackend } from '../../test/backend.ts'
+import { CliSwarm } from '../../test/cli-world.ts'
+
+test.each([
+  [1, 'Failures'],
+  [9, 'Problems'],
+])('an error that came %d times is shown once, under %s', async (count, heading) => {
+  const backend = new TestBackend()
+  const cli = await CliSwarm.start(backend)
+  onTestFinished(() => cli.close())
+  const failure = {
+    ...emptyVolumeFailure,
+    nodeId: 'node2',
+    kind: 'copy',
+    error: 'no space',
+    count,
+  } as const
+  const object = {
+    ...emptySwarmVolume,
+    id: 'v1',
+    name: 'db',
+    nodeId: 'node1',
+    settings: { ...emptyVolumeSettings, standbys: 1 },
+    standbys: [{ ...emptyStandby, nodeId: 'node2' }],
+    failures: [failure],
+  }
+  backend.commit([{ kind: 'create', table: 'volumes', object }])
+
+  const { out } = await cli.run('volume', 'status', 'db')
+
+  expect(out.match(/no space/g)).toHaveLength(1)
+  expect(out).toMatch(new RegExp(`^${heading}:.*(?:\\n\\s.*)*no space`, 'm'))
+})
