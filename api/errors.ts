@@ -4,9 +4,11 @@
  * details are logged.
  */
 
-import { findReason } from '../lib/docker/refusals.ts'
+import type { IncomingMessage } from 'node:http'
+import { findReason, findSubject } from '../lib/docker/refusals.ts'
 import { type Code, isCode, SwarmError } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
+import { OWN_PATH, type Refusal } from '../rules/api/operation.ts'
 
 const STATUS: Readonly<Record<Code, number>> = {
   ok: 500,
@@ -35,13 +37,21 @@ export const NO_CACHE: Readonly<Record<string, string>> = {
   Pragma: 'no-cache',
 }
 
-export type HttpError = { readonly status: number; readonly message: string }
+export type HttpError = {
+  readonly status: number
+  readonly message: string
+  readonly line?: number
+}
 
 /**
  * Returns the HTTP status and message for an error. Logs the details if the error is unexpected.
  */
 export function toHttpError(error: unknown, log: Log): HttpError {
-  if (error instanceof SwarmError) return { status: STATUS[error.code], message: error.message }
+  if (error instanceof SwarmError) {
+    const { code, message, facts } = error
+    const { line } = facts
+    return { status: STATUS[code], message, ...(typeof line === 'number' && { line }) }
+  }
   if (isHttpError(error)) return translate(error)
   const detail = error instanceof Error ? error.stack : String(error)
   log.error({ detail }, 'request tripped an assertion')
@@ -66,9 +76,15 @@ export function ignoreNotFound(error: unknown): undefined {
   if (!isCode(error, 'not-found')) throw error
 }
 
-export function errorBody(message: string, url = ''): string {
-  const reason = url.startsWith('/tsswarm/v1/') ? findReason(message) : undefined
-  return `${JSON.stringify({ message, reason })}\n`
+/** Formats a refusal. Docker's clients get only the message, as they do from Docker. */
+export function errorBody(
+  { message, line }: HttpError,
+  { url = '', headers }: Pick<IncomingMessage, 'url' | 'headers'>,
+): string {
+  const isOwn = url.startsWith(`${OWN_PATH}/`) || headers['user-agent'] === 'tsswarm'
+  const subject = url.startsWith(`${OWN_PATH}/stacks/`) ? findSubject(message) : {}
+  const refusal: Refusal = { message, reason: findReason(message), ...subject, line }
+  return `${JSON.stringify(isOwn ? refusal : { message })}\n`
 }
 
 /** An error raised by the HTTP library itself, for example for a malformed or oversized request. */

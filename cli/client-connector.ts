@@ -86,14 +86,14 @@ export class Connector {
       return new SwarmError(
         'permission-denied',
         `permission denied at ${host}: use sudo, or become a member of the group tsswarm`,
-        { cause },
+        { cause, facts: { isSocketClosed: true } },
       )
     if (code === 'ENOENT' || code === 'ECONNREFUSED')
       return new SwarmError(
         'unavailable',
         `cannot connect to the tsswarm daemon at ${host}. Is it running? Start it with ` +
           `'systemctl start tsswarm' or 'tsswarm daemon'`,
-        { cause },
+        { cause, facts: { isSocketClosed: true } },
       )
     if (code.endsWith('ALERT_HANDSHAKE_FAILURE') && this.target.token !== undefined)
       return new SwarmError(

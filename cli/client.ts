@@ -3,12 +3,13 @@
  * SwarmErrors with Docker's messages. `client-connector.ts` opens its connections.
  */
 import type { Duplex } from 'node:stream'
-import { findReason, type Reason } from '../lib/docker/refusals.ts'
+import type { Reason } from '../lib/docker/refusals.ts'
 import { type Code, SwarmError } from '../lib/errors.ts'
-import { type Json, type JsonObject, parseJson, textAt } from '../lib/json/json.ts'
+import { type Json, type JsonObject, parseJson } from '../lib/json/json.ts'
 import type { Input, Key, Reply, ReplyLine } from '../rules/api/operations.ts'
 import type { Connector } from './client-connector.ts'
 import type { Endpoint } from './client-endpoint.ts'
+import { DaemonRefusal, parseRefusal } from './daemon-refusal.ts'
 import { exchange, type HttpReply, type HttpRequest, upgrade, uploadTo } from './http.ts'
 import { readAllText } from './read-all.ts'
 import { formatSshAddress, type SshAddress } from './ssh/address.ts'
@@ -325,17 +326,19 @@ export class Client {
         'unimplemented',
         `the daemon at ${this.host} runs an older version and cannot use other nodes: upgrade it, or specify the node with --host`,
       )
-    const said = textAt(parseJson(text), 'message') || text.trim() || `HTTP status ${status}`
-    // Docker's API and the daemons of earlier releases send only the words.
-    const reason = textAt(parseJson(text), 'reason') || findReason(said)
-    const hint = reason === 'tls-only' ? ': set TSSWARM_TOKEN or --tlscert' : ''
-    let message = rewriteDockerCommands(said) + hint
+    const refusal = parseRefusal(text)
+    const hint = refusal.reason === 'tls-only' ? ': set TSSWARM_TOKEN or --tlscert' : ''
+    return new DaemonRefusal(CODES.get(status) ?? 'unknown', status, {
+      ...refusal,
+      message: this.#reword(refusal.message || `HTTP status ${status}`) + hint,
+      fault: refusal.fault && this.#reword(refusal.fault),
+    })
+  }
+
+  #reword(said: string): string {
+    let message = rewriteDockerCommands(said)
     for (const [id, name] of this.#names) message = message.replaceAll(id, name)
-    return new SwarmError(
-      CODES.get(status) ?? 'unknown',
-      `Error response from daemon: ${message}`,
-      { facts: { status, reason } },
-    )
+    return message
   }
 
   #failureOf(cause: unknown): unknown {

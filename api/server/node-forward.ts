@@ -93,7 +93,7 @@ export async function forwardRequest(
     const { status, message } = toHttpError(error, api.log)
     guard.record(request, { status, message })
     response.writeHead(status, { ...api.headers, 'Content-Type': 'application/json' })
-    response.end(errorBody(message, request.url))
+    response.end(errorBody({ status, message }, request))
   }
 }
 

@@ -251,12 +251,13 @@ function newApp(api: Api, guard: Guard): FastifyInstance {
     throw newNoRouteError(request.url)
   })
   app.setErrorHandler(async (error, request, reply) => {
-    const { status, message } = toHttpError(error, api.log)
+    const refused = toHttpError(error, api.log)
+    const { status, message } = refused
     guard.record(request.raw, { status, message })
     await drain(request.raw)
     const { backend } = admissions.get(request)?.api ?? {}
     const named = backend === undefined ? message : await withNames(backend, message)
-    return sendMessage(api, reply, { status, message: named })
+    return sendMessage(api, reply, { ...refused, message: named })
   })
   app.setNotFoundHandler((request, reply) => sendError(api, reply, newNoRouteError(request.url)))
   const addRoutes = (target: FastifyInstance, routes: readonly Route[]): void => {
@@ -374,12 +375,12 @@ function sendError(api: Api, reply: FastifyReply, error: unknown): FastifyReply 
   return sendMessage(api, reply, toHttpError(error, api.log))
 }
 
-function sendMessage(api: Api, reply: FastifyReply, { status, message }: HttpError): FastifyReply {
+function sendMessage(api: Api, reply: FastifyReply, error: HttpError): FastifyReply {
   return reply
-    .code(status)
+    .code(error.status)
     .headers({ ...api.headers, ...NO_CACHE })
     .type('application/json')
-    .send(Buffer.from(errorBody(message, reply.request.url)))
+    .send(Buffer.from(errorBody(error, reply.request)))
 }
 
 /**

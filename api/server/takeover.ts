@@ -207,7 +207,7 @@ async function readBody(
 export function refuse(api: Api, { request, connection }: Upgrade, error: unknown): HttpError {
   const { status, message } = toHttpError(error, api.log)
   if (connection.destroyed) return { status, message }
-  const body = errorBody(message, request.url)
+  const body = errorBody({ status, message }, request)
   // The client may never close its half of the connection.
   destroyLater(connection, BODY_TIMEOUT_MS)
   connection.end(

@@ -4,9 +4,10 @@ import {
   formatBuildInputs,
   INPUTS_REMOTE,
 } from '../../lib/dockerfile/build-inputs.ts'
-import { messageOf, SwarmError } from '../../lib/errors.ts'
+import { SwarmError } from '../../lib/errors.ts'
 import { at, type Json, numberAt, parseJson, textAt } from '../../lib/json/json.ts'
 import type { Invocation } from '../command.ts'
+import { lacksBuildSecrets } from '../daemon-refusal.ts'
 import { readLines } from '../frames.ts'
 import { newRegistryConfig } from '../service/registry-auth.ts'
 import { escapeLine } from '../text/control-characters.ts'
@@ -30,7 +31,7 @@ export async function* requestBuild(
   try {
     yield* send(invocation, query, prepend(inputs, body))
   } catch (cause) {
-    if (!messageOf(cause).includes(`"${INPUTS_REMOTE}" is not the URL`)) throw cause
+    if (!lacksBuildSecrets(cause)) throw cause
     throw new SwarmError('unimplemented', 'this node is too old for build secrets: upgrade it', {
       cause,
     })

@@ -3,7 +3,6 @@
  * request and reads it from standard input, so a join token is never an argument of a process.
  */
 
-import { findReason } from '../../lib/docker/refusals.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import {
   type Json,
@@ -19,6 +18,7 @@ import type { Key, Reply } from '../../rules/api/operations.ts'
 import { API_SOCKET } from '../../rules/api-socket.ts'
 import { isRefusedFor, retryOnConflict, rewriteDockerCommands } from '../client.ts'
 import type { World } from '../command.ts'
+import { parseRefusal } from '../daemon-refusal.ts'
 import type { Login } from './login.ts'
 
 const POLL_MS = 500
@@ -81,14 +81,13 @@ fi
 exec "$node" -e ${quote(PROGRAM)}`
   const output = await login.run(`${method} ${path}`, script, JSON.stringify(request))
   const reply = parseJson(output.trimEnd().split('\n').at(-1) ?? '')
-  const json = parseJson(textAt(reply, 'body'))
-  if (numberAt(reply, 'status') < 300) return json
-  const message = rewriteDockerCommands(textAt(json, 'message') || textAt(reply, 'body'))
+  if (numberAt(reply, 'status') < 300) return parseJson(textAt(reply, 'body'))
+  const { message, reason } = parseRefusal(textAt(reply, 'body'))
   const retriable = numberAt(reply, 'status') === 503
   const code = numberAt(reply, 'status') === 404 ? 'not-found' : 'failed-precondition'
-  throw new SwarmError(code, `${login.name}: ${message}`, {
+  throw new SwarmError(code, `${login.name}: ${rewriteDockerCommands(message)}`, {
     retriable,
-    facts: { reason: findReason(message) },
+    facts: { reason },
   })
 }
 

@@ -1,5 +1,5 @@
 /** Connects to the sockets of Docker's nodes, and reads their swarm. It opens no default socket. */
-import { messageOf, refusal, SwarmError } from '../../lib/errors.ts'
+import { refusal, SwarmError } from '../../lib/errors.ts'
 import { at, flagAt, type Json, listAt, textAt } from '../../lib/json/json.ts'
 import { Client } from '../client.ts'
 import { Connector } from '../client-connector.ts'
@@ -110,7 +110,7 @@ function parseFrom(host: string): Endpoint {
 
 /** The advice in the client's own errors is about a daemon of tsswarm. */
 function explain({ host }: Client, cause: unknown): unknown {
-  if (!/(?:the|group) tsswarm/.test(messageOf(cause))) return cause
+  if (!(cause instanceof SwarmError && cause.facts['isSocketClosed'])) return cause
   return new SwarmError(
     'unavailable',
     `Docker does not answer at ${host}: check that it runs, and that the user is root or in the group docker`,

@@ -57,7 +57,8 @@ export async function untilHealthy(run: Run, stack: OldStack): Promise<void> {
     await (hasHealthy ? watch(service) : Promise.reject(result.reason)).catch(async (cause) => {
       const lines = await readLastLines(client, idOf(service))
       // The advice at the end of the message is about a service that is about to be removed.
-      const reason = messageOf(cause).replace(/\. Logs: tsswarm service logs .*/, '')
+      const reason =
+        (cause instanceof SwarmError && cause.facts['withoutAdvice']) || messageOf(cause)
       const message = [reason, ...lines.map((line) => `  ${nameOf(service)} | ${line}`)].join('\n')
       throw new SwarmError('failed-precondition', message, { cause })
     })

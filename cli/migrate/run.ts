@@ -2,6 +2,7 @@
 import { SwarmError } from '../../lib/errors.ts'
 import type { Client } from '../client.ts'
 import type { World } from '../command.ts'
+import { DaemonRefusal } from '../daemon-refusal.ts'
 import type { Progress } from '../machine/progress.ts'
 import type { Docker } from './docker.ts'
 import type { Options } from './options.ts'
@@ -46,6 +47,6 @@ export function ignoreMissing(error: unknown): undefined {
 
 /** Returns the reason if a daemon has answered with a refusal. Throws any other error again. */
 export function reasonOf(error: unknown): string {
-  if (!(error instanceof SwarmError) || error.facts['status'] === undefined) throw error
-  return error.message.replace(/^Error response from daemon: /, '')
+  if (!(error instanceof DaemonRefusal)) throw error
+  return error.refusal.message
 }

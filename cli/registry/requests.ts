@@ -1,7 +1,8 @@
 /** Stores the logins that a Compose file declares. */
-import { SwarmError } from '../../lib/errors.ts'
+
 import type { StackLogin } from '../../lib/stack/map-logins.ts'
 import type { Invocation } from '../command.ts'
+import { DaemonRefusal } from '../daemon-refusal.ts'
 
 /** A registry that is down does not stop a deployment, because the nodes may have its images. */
 export async function storeStackLogins(
@@ -17,9 +18,8 @@ export async function storeStackLogins(
     await client
       .ask('POST /registries/:name', { name: registry, stack, body: readBody() })
       .catch((error: unknown) => {
-        // An error without a status means that the daemon itself cannot be reached.
-        if (!(error instanceof SwarmError) || error.facts['status'] === undefined) throw error
-        const reason = error.message.replace(/^Error response from daemon: /, '')
+        if (!(error instanceof DaemonRefusal)) throw error
+        const reason = error.refusal.message
         if (error.code !== 'unavailable') throw refuse(reason)
         world.warn(`warning: ${reason}`)
       })

@@ -10,10 +10,10 @@
 
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { IMAGE, PLATFORMS } from '../../lib/docker/spec-paths.ts'
-import { SwarmError } from '../../lib/errors.ts'
 import { type Json, listAt, setAt, textAt } from '../../lib/json/json.ts'
 import type { Client } from '../client.ts'
 import type { World } from '../command.ts'
+import { DaemonRefusal } from '../daemon-refusal.ts'
 
 /**
  * The CLI prints no warning if an image digest lookup fails with these codes:
@@ -38,7 +38,7 @@ export async function pinImage(
   const found = await client.get(path, { stack }, headers).catch((error: unknown) => {
     // An error without an HTTP status means that the daemon is unreachable. Creating or updating
     // the service would fail too, so the error is thrown instead of being printed as a warning.
-    if (!(error instanceof SwarmError) || error.facts['status'] === undefined) throw error
+    if (!(error instanceof DaemonRefusal)) throw error
     if (needsAnswer && error.code === 'unavailable') throw error
     if (!QUIET_CODES.includes(error.code))
       world.warn(

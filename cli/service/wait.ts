@@ -77,7 +77,7 @@ export async function watchService(
     readonly id: string
     readonly ref: string
     readonly first: WatchState
-    readonly show: (lines: ReadonlyMap<string, string>) => void
+    readonly show: (lines: ReadonlyMap<string, string>, hasConverged: boolean) => void
     readonly signal: AbortSignal
     /**
      * An optional callback that ends the wait early. If it returns true, the command reports
@@ -109,7 +109,8 @@ export async function watchService(
         ? setAt(sight.service, ['UpdateStatus'], undefined)
         : sight.service
       const progress = progressOf(watch, { ...sight, service }, name)
-      wait.show(new Map([...progress.lines, ...listClosedWarnings(sight.service)]))
+      const lines = new Map([...progress.lines, ...listClosedWarnings(sight.service)])
+      wait.show(lines, progress.end?.kind === 'converged')
       if (progress.end?.kind === 'failed')
         throw await explainFailure(client, { ...wait, message: progress.end.message, sight })
       if (progress.end !== undefined)
@@ -137,7 +138,10 @@ async function explainFailure(
   const name = textAt(sight.service, 'Spec', 'Name') || id
   if (error === undefined) return new SwarmError('failed-precondition', message)
   const hint = `tsswarm service logs ${name}; all attempts: tsswarm service ps --no-trunc ${name}`
-  return new SwarmError('failed-precondition', `${message}. Last error${error}. Logs: ${hint}`)
+  const withoutAdvice = `${message}. Last error${error}`
+  return new SwarmError('failed-precondition', `${withoutAdvice}. Logs: ${hint}`, {
+    facts: { withoutAdvice },
+  })
 }
 
 /**

@@ -182,7 +182,7 @@ export class SshTunnel {
       throw new SwarmError(
         'unavailable',
         `the tsswarm daemon at ${formatSshAddress(this.#address)} does not answer: check that it runs, that the user is root or in the group tsswarm, and that sshd allows forwarding`,
-        { cause },
+        { cause, facts: { isSocketClosed: true } },
       )
     } finally {
       socket.destroy()

@@ -34,6 +34,7 @@ import type { StackChanges, StackJson } from '../../rules/api/stacks.ts'
 import { isRouted } from '../../rules/routes/service-routes.ts'
 import type { Client } from '../client.ts'
 import type { Invocation } from '../command.ts'
+import { DaemonRefusal } from '../daemon-refusal.ts'
 import { storeStackLogins } from '../registry/requests.ts'
 import { announceRoutes } from '../route/announce.ts'
 import { pinImage } from '../service/image-digest.ts'
@@ -137,7 +138,8 @@ export async function prepareDeployment(
     client
       .ask('POST /stacks/:name', { name: stack, plan: isPlan, body })
       .catch((error: unknown) => {
-        throw locateError(error, { project, stack, services: objects.Services })
+        if (!(error instanceof DaemonRefusal)) throw error
+        throw locateError(error, error.refusal, { project, stack, services: objects.Services })
       })
   return { objects, built, send }
 }

@@ -58,7 +58,8 @@ export async function waitForStack(
       ref: name,
       signal: ended.signal,
       first: firstWatch(change),
-      show: (progress: ReadonlyMap<string, string>) => show(name, summaryOf(progress)),
+      show: (progress: ReadonlyMap<string, string>, hasConverged: boolean) =>
+        show(name, summaryOf(progress, hasConverged)),
       isOver: (service: Json) => {
         // A service that waits for a canary's version starts only after the user has promoted it.
         isPostponed = listAwaitedNames(service).some((each) => undecided.has(each))
@@ -136,11 +137,11 @@ function firstWatch(change: ChangeJson): WatchState {
  * Summarizes a service's progress in one line: the number of running or completed tasks, plus any
  * messages that explain the service's state.
  */
-function summaryOf(progress: ReadonlyMap<string, string>): string {
+function summaryOf(progress: ReadonlyMap<string, string>, hasConverged: boolean): string {
   const overall = (progress.get('overall') ?? progress.get('job') ?? '')
     .replace(/^(?:overall|job) progress: /, '')
     .replace(/ \[[=> ]*\]$/, '')
-  const others = ['canary', 'rollback', 'verify'].flatMap((key) => progress.get(key) ?? [])
-  const explaining = others.filter((line) => !line.endsWith('converged'))
+  const keys = ['canary', 'rollback', ...(hasConverged ? [] : ['verify'])]
+  const explaining = keys.flatMap((key) => progress.get(key) ?? [])
   return [overall, ...explaining.map((line) => line.replace(/^verify: /, ''))].join(', ')
 }

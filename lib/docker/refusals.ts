@@ -1,6 +1,7 @@
 /**
- * Names the refusals that clients act on. Docker's API has no codes for them, and their words are a
- * fixed part of it. The errors of `/tsswarm/v1` have the name in their field `reason`.
+ * Derives the fields of a refusal from its message, because only a status and a message pass from
+ * node to node. The server sends these fields, so that clients do not depend on its words.
+ * `api/errors.test.ts` checks them against real refusals.
  */
 const WORDS = [
   ['stale-version', 'update out of sequence'],
@@ -14,6 +15,24 @@ const WORDS = [
 export type Reason = (typeof WORDS)[number][0]
 
 export const REASONS: readonly Reason[] = WORDS.map(([reason]) => reason)
+
+/** The part of a stack that a refusal is about. A service has a name or an index in the request. */
+export type Subject = {
+  readonly service?: string | undefined
+  readonly serviceIndex?: number | undefined
+  readonly volume?: string | undefined
+  /** The message without the service and the volume. */
+  readonly fault?: string | undefined
+}
+
+const SUBJECT = /^(?:Services\[(\d+)\]\.Spec\.|service ([\w-]+): )(?:volume (.+?): )?/
+
+export function findSubject(message: string): Subject {
+  const [start, index, service, volume] = SUBJECT.exec(message) ?? []
+  if (start === undefined) return {}
+  const serviceIndex = index === undefined ? undefined : Number(index)
+  return { service, serviceIndex, volume, fault: message.slice(start.length) }
+}
 
 export function findReason(message: string): Reason | undefined {
   return WORDS.find(([, words]) => message.includes(words))?.[0]

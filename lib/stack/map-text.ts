@@ -7,6 +7,8 @@
 import type { DeploymentBody } from '../../rules/api/stacks.ts'
 import { Budget } from '../compose/budget.ts'
 import { loadText } from '../compose/project.ts'
+import { findSubject } from '../docker/refusals.ts'
+import { SwarmError } from '../errors.ts'
 import { objectAt } from '../json/json.ts'
 import { checkStackCounts } from './counts.ts'
 import { locateError } from './locate-error.ts'
@@ -50,6 +52,9 @@ export function mapText(stack: string, text: string, budget: Budget = new Budget
     logins: listLogins(context),
     objects: { ...others, Services: Services.map((Spec) => ({ Spec })) },
     notices: [...project.notices, ...project.budget.spendJson(formatNotes(notes))],
-    locate: (error) => locateError(error, { project, stack, services: Services }),
+    locate: (error) =>
+      error instanceof SwarmError
+        ? locateError(error, findSubject(error.message), { project, stack, services: Services })
+        : error,
   }
 }

@@ -41,7 +41,7 @@ async function say(text: string): Promise<string> {
 test('a plain HTTP request gets an explanation', async () => {
   const answer = await say('GET /_ping HTTP/1.1\r\nHost: m1\r\n\r\n')
 
-  expect(answer).toMatch(/^HTTP\/1.0 400 [\s\S]*TLS connections only/)
+  expect(answer).toMatch(/^HTTP\/1.0 400 [\s\S]*TLS connections only","reason":"tls-only"/)
 })
 
 test.for(['PROXY TCP4 10.0.0.1 10.0.0.2 4000 2377\r\n', 'SSH-2.0-probe\r\n', '\r\n\r\n'])(

@@ -25,7 +25,7 @@ const HANDSHAKE_RECORD = 22
 const REPORT_MS = 60_000
 const HTTP_REQUEST = /^[A-Z]{3,10} [/*]/
 const HTTP_ANSWER =
-  'HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\nthis port takes TLS connections only\n'
+  'HTTP/1.0 400 Bad Request\r\nContent-Type: application/json\r\nConnection: close\r\n\r\n{"message":"this port takes TLS connections only","reason":"tls-only"}\n'
 
 export type TlsGateOptions = {
   readonly server: TlsServer

@@ -1,16 +1,11 @@
 /** Builds the OpenAPI document from the declared operations. Tests check real replies against it. */
 import { toJsonSchema } from '@valibot/to-json-schema'
-import { REASONS } from '../../lib/docker/refusals.ts'
 import type { JsonObject } from '../../lib/json/json.ts'
-import { getStatus, type Operation, OWN_PATH } from './operation.ts'
+import { getStatus, type Operation, OWN_PATH, Refusal } from './operation.ts'
 import { OPERATIONS } from './operations.ts'
-import { about, object, type Schema, text, unwrap } from './schema.ts'
+import { type Schema, text, unwrap } from './schema.ts'
 
 const JSON_TYPE = 'application/json'
-const ERROR = object(
-  { message: about(text, 'what is wrong, and what to do') },
-  { reason: about(text, `a code, if the refusal is one of ${REASONS.join(', ')}`) },
-)
 
 export function newOpenApiDocument(version: string): JsonObject {
   const paths: Record<string, JsonObject> = {}
@@ -30,7 +25,7 @@ export function newOpenApiDocument(version: string): JsonObject {
     },
     servers: [{ url: '/' }],
     paths,
-    components: { schemas: { Error: convert(ERROR) } },
+    components: { schemas: { Error: convert(Refusal) } },
   }
 }
 

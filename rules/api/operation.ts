@@ -1,5 +1,6 @@
 /** An Operation declares one request of `/tsswarm/v1`. `operations.ts` lists them all. */
-import type { ObjectSchema, Schema } from './schema.ts'
+import { REASONS } from '../../lib/docker/refusals.ts'
+import { about, count, type Infer, type ObjectSchema, object, type Schema, text } from './schema.ts'
 
 export type Operation = {
   /** The operation's name in generated client libraries. */
@@ -28,6 +29,19 @@ export type Operation = {
 }
 
 export type Operations = Readonly<Record<`${'GET' | 'POST' | 'DELETE'} /${string}`, Operation>>
+
+export type Refusal = Infer<typeof Refusal>
+export const Refusal = object(
+  { message: about(text, 'what is wrong, and what to do') },
+  {
+    reason: about(text, `a code, if the refusal is one of ${REASONS.join(', ')}`),
+    service: about(text, "the name of the stack's service that is refused"),
+    serviceIndex: about(count, "that service's index in the request, in place of its name"),
+    volume: about(text, "that service's volume, if it has the fault"),
+    fault: about(text, 'the message without the service and the volume'),
+    line: about(count, 'the line of the Compose file that has the fault'),
+  },
+)
 
 export const OWN_PATH = '/tsswarm/v1'
 

@@ -28,7 +28,7 @@ export function formatApi(document: Json): Pages {
     formatText(textAt(operation, 'summary')),
   ])
   const overview = formatPage('API reference', [
-    "These operations extend the [Docker Engine API](../docker-api.md). [tsswarm's own API](../api.md) explains how to use them, and a table shows [who may call what](../access-table.md). A refusal is a JSON object with a `message`. Some also have a code in `reason`, such as `stale-version` or `no-manager`.",
+    "These operations extend the [Docker Engine API](../docker-api.md). [tsswarm's own API](../api.md) explains how to use them, and a table shows [who may call what](../access-table.md). A refusal is a JSON object with a `message`. Some also have a code in `reason`, such as `stale-version` or `no-manager`. The refusal of a stack can name its `service` or `serviceIndex`, its `volume` and the `fault`, or the `line` of its Compose file.",
     "In a field's path, `[]` stands for an item of an array, and `*` for any key.",
     formatTable(['operation', 'purpose'], rows),
   ])

@@ -2,6 +2,7 @@
 import { signal } from '@preact/signals'
 import { authorization } from '../session.js'
 
+/** @import { Refusal } from '../../rules/api/operation.ts' */
 /** @import { Input, Key, Reply, ReplyLine } from '../../rules/api/operations.ts' */
 /** @typedef {{ body?: unknown, signal?: AbortSignal, node?: string, token?: string }} Options */
 
@@ -12,9 +13,10 @@ const RETRY_MS_MAX = 10_000
 export const isSignedOut = signal(false)
 
 export class ApiError extends Error {
-  /** @param {string} message @param {number} status */
-  constructor(message, status) {
+  /** @param {Refusal} refusal @param {number} status */
+  constructor({ message, line }, status) {
     super(message)
+    this.line = line
     this.status = status
   }
 }
@@ -42,7 +44,7 @@ export async function send(request, { body, signal, node, token } = {}) {
   if (response.status === 401 && token === undefined && (await hasSessionEnded(path)))
     isSignedOut.value = true
   const refusal = await response.json().catch(() => undefined)
-  throw new ApiError(refusal?.message ?? `status ${response.status}`, response.status)
+  throw new ApiError({ message: `status ${response.status}`, ...refusal }, response.status)
 }
 
 /**

@@ -3,7 +3,7 @@
  * can be deployed.
  */
 import { useRef, useState } from 'preact/hooks'
-import { call, messageOf } from '../data/api.js'
+import { ApiError, call, messageOf } from '../data/api.js'
 import { html } from '../html.js'
 import { hideVariables } from '../model/settings.js'
 import { href } from '../router.js'
@@ -13,7 +13,7 @@ import { notify } from '../widgets/notices.js'
 import { Plan } from '../widgets/plan.js'
 
 /** @typedef {import('../../rules/api/operations.ts').Reply<'POST /stacks/:name/file/plan'>} Reply */
-/** @typedef {{ input?: string, plan?: Reply, error?: string, busy?: string }} Progress */
+/** @typedef {{ input?: string, plan?: Reply, error?: string, errorLine?: number | undefined, busy?: string }} Progress */
 
 /** @param {{ name: string, file: string, revision: number, isEditable: boolean, isGenerated?: boolean, children: unknown }} props */
 export function StackEditor({ name, file, revision, isEditable, isGenerated, children }) {
@@ -43,7 +43,10 @@ export function StackEditor({ name, file, revision, isEditable, isGenerated, chi
         if (!seen.includes(warning)) notify('waiting', warning)
       location.hash = href('stacks', name)
     } catch (error) {
-      setProgress({ error: messageOf(error) })
+      setProgress({
+        error: messageOf(error),
+        errorLine: error instanceof ApiError ? error.line : undefined,
+      })
     }
   }
   /** @param {Event} event */
@@ -51,7 +54,6 @@ export function StackEditor({ name, file, revision, isEditable, isGenerated, chi
     event.preventDefault()
     void run('plan')
   }
-  const errorLine = Number(/^compose\.yaml:(\d+)/.exec(progress.error ?? '')?.[1])
   const words = [
     'stack',
     'deploy',
@@ -65,7 +67,7 @@ export function StackEditor({ name, file, revision, isEditable, isGenerated, chi
       <div class="section">
         ${children}
         ${hidden !== text && html`<${Checkbox} label=${`Show the values of variables${isEditable ? ', and edit the file' : ''}`} isOn=${showsValues} onValue=${setShowsValues} />`}
-        <${CodeArea} text=${shown} isEditable=${isEditable && shown === text} errorLine=${errorLine} onValue=${setText} />
+        <${CodeArea} text=${shown} isEditable=${isEditable && shown === text} errorLine=${progress.errorLine} onValue=${setText} />
       </div>
       ${
         isEditable &&

@@ -88,22 +88,26 @@ test.each([
   [`${WEB}    security_opt: ["seccomp=/a.json"]`, ':4: services.web.security_opt[0]: this text'],
   [`${WEB}    volumes: ["./data:/data"]`, ':4: services.web.volumes[0]: this text has no folder'],
   [`${WEB}    volumes: ["~/data:/data"]`, ':4: services.web.volumes[0]: this text has no folder'],
-  [`${WEB}    user: \${PATH:?is unknown}`, 'is unknown'],
+  [
+    `${WEB}    user: \${PATH:?is unknown}`,
+    ':4: services.web.user: the required variable PATH is missing a value: is unknown',
+  ],
   [`${WEB}include: [/etc/hostname]`, ':4: include: this text'],
   [`${WEB}secrets: { a: { file: /etc/hostname } }`, ':4: secrets.a.file: this text'],
   [`${WEB}configs: { a: { environment: PATH } }`, ':4: configs.a.environment: this text'],
   ['', 'compose.yaml: the Compose file is empty'],
   ['services: {}', 'no active service'],
   [`${WEB}${bomb}`, 'too large'],
-  [`${WEB}x-list: [${'1,'.repeat(40_000)}]`, 'too large'],
+  [`${WEB}x-list: [${'1,'.repeat(40_000)}]`, ':1: too large'],
   [`${WEB}#${'x'.repeat(300_000)}`, 'larger than 256 KiB'],
 ])('invalid file %# is refused with its cause', async (File, cause) => {
   const client = new ApiClient()
+  const line = Number(/:(\d+): /.exec(cause)?.[1]) || undefined
 
   for (const action of ['plan', 'deploy'])
     expect(await ask(client, `POST ${PATH}/file/${action}`, { File })).toEqual({
       status: 400,
-      body: { message: expect.stringContaining(cause) },
+      body: { message: expect.stringContaining(cause), line },
     })
 })
 
