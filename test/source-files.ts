@@ -40,6 +40,12 @@ export function listSources(): readonly Source[] {
   return found
 }
 
+export function listDashboardSources(): readonly Source[] {
+  return readdirSync(join(ROOT, 'ui'), { recursive: true, encoding: 'utf8' })
+    .filter((name) => name.endsWith('.js'))
+    .map((name) => ({ path: `ui/${name}`, text: readFileSync(join(ROOT, 'ui', name), 'utf8') }))
+}
+
 export function listPages(): readonly Source[] {
   const nested = ['docs', 'deploy'].flatMap((folder) =>
     readdirSync(join(ROOT, folder), { recursive: true }).map((name) => `${folder}/${name}`),

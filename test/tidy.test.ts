@@ -9,6 +9,7 @@ import { describe, expect, test } from 'vitest'
 import {
   importsOf,
   isUnder,
+  listDashboardSources,
   listPages,
   listSources,
   ROOT,
@@ -146,6 +147,9 @@ const ENTRY =
 describe('house rules', () => {
   const sources = listSources()
   const pages = listPages()
+  const clients = [...sources, ...listDashboardSources()].filter(
+    ({ path }) => /^(?:cli|ui|lib)\//.test(path) && !path.includes('.test.'),
+  )
 
   test('the source files are found', () => {
     expect(sources.length).toBeGreaterThan(10)
@@ -204,17 +208,35 @@ describe('house rules', () => {
 
   test('clients call the declared operations, and import only their types', () => {
     const untyped =
-      /\.(?:get|post|delete|stream|upload)\(\s*['`]\/tsswarm\/|\bask\(\s*['`]\w+ \/tsswarm\//
+      /\.(?:get|post|delete|stream|upload)\(\s*['`]\/tsswarm\/|\b(?:ask|send)\(\s*['`]\w+ \/tsswarm\//
     const loaded = /^import (?!type )[^']*'[./]*rules\/api\//m
-    const clients = sources.filter(
-      ({ path }) => /^(?:cli|ui|lib)\//.test(path) && !path.includes('.test.'),
-    )
 
     expect("client.get('/tsswarm/v1/routes')").toMatch(untyped)
     expect("import { parse } from '../rules/api/schema.ts'").toMatch(loaded)
     expect(
       clients.filter(({ text }) => untyped.test(text) || loaded.test(text)).map(({ path }) => path),
     ).toEqual([])
+  })
+
+  test('clients do not decide by the words of a message', () => {
+    const message = /(?:\b(?:[mM]essage|Err|Error)\b'?\)?|\.error\b|messageOf\(\w+\))/.source
+    const reading = new RegExp(
+      `${message}\\??\\.(?:includes|startsWith|endsWith|match|search)\\(|${message} [!=]== '\\w+ |\\.(?:test|exec)\\([\\w.?]*${message}|\\bfind(?:Reason|Subject)\\(`,
+    )
+    // The first file serves released daemons. The second reads the errors of the library that parses flags.
+    const readers = ['cli/daemon-refusal.ts', 'cli/usage-hint.ts']
+
+    for (const text of [
+      "error.message.includes('x')",
+      '/x/.test(messageOf(cause))',
+      "Message === 'a b'",
+    ])
+      expect(text).toMatch(reading)
+    expect(
+      clients
+        .filter(({ path, text }) => !path.startsWith('lib/') && reading.test(text))
+        .map(({ path }) => path),
+    ).toEqual(readers)
   })
 
   test('every exported function states its result', () => {
