@@ -8,7 +8,7 @@
 import { Buffer } from 'node:buffer'
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
-import { createSecureContext, type SecureContext } from 'node:tls'
+import { createSecureContext, type SecureContext, TLSSocket } from 'node:tls'
 import * as grpc from '@grpc/grpc-js'
 import { Subchannel } from '@grpc/grpc-js/build/src/subchannel.js'
 import { assert } from '../lib/assert.ts'
@@ -165,9 +165,17 @@ export function newInjectedServer(options: ServerOptions = {}): {
     inject: (socket) => {
       // Socket errors are ignored, because the gRPC calls on a broken connection fail anyway.
       socket.on('error', () => undefined)
+      if (socket instanceof TLSSocket) keepPeerCertificate(socket)
       injector.injectConnection(socket)
     },
   }
+}
+
+/** grpc-js asks for the peer's certificate at each call, and Node.js would parse it each time. */
+function keepPeerCertificate(socket: TLSSocket): void {
+  socket.disableRenegotiation()
+  const certificate = socket.getPeerCertificate()
+  Object.assign(socket, { getPeerCertificate: () => certificate })
 }
 
 /** Registers a service with the server. `handlers` implements its methods. */

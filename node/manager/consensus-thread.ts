@@ -14,6 +14,7 @@ import { writeSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
 import { parentPort, workerData } from 'node:worker_threads'
 import { isDiskError } from '../../lib/disk.ts'
+import { isEqual } from '../../lib/equal.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { systemRandom } from '../../lib/io/random.ts'
 import type { Log } from '../../lib/log.ts'
@@ -32,7 +33,7 @@ import { NodeDisk } from '../io/disk.ts'
 import { watchIdleMemory } from '../io/idle-memory.ts'
 import { LOG_FOLDER } from '../io/log-folder.ts'
 import { RaftTransport } from '../io/raft-transport.ts'
-import type { ConsensusStart, FromThread, ToThread } from './consensus-port.ts'
+import type { ConsensusStart, FromThread, ThreadMetrics, ToThread } from './consensus-port.ts'
 
 /**
  * How many batches of Raft output (writes, messages and events) the thread may process before it
@@ -97,6 +98,7 @@ let ticks = 0
 let isScheduled = false
 let isClosing = false
 let snapshotsInstalled = 0
+let postedMetrics: ThreadMetrics | undefined
 /** New encryption keys that the Raft log has not switched to yet. */
 let newKeys: DataKeys | undefined
 
@@ -342,6 +344,15 @@ function logTo(send: (message: FromThread) => void): Log {
   return made
 }
 
+/** Each message wakes the main thread, so an idle manager sends none. */
+function postMetrics(): void {
+  const { commit, applied } = consensus.status()
+  const metrics = { commit, applied, snapshotsInstalled }
+  if (isEqual(metrics, postedMetrics)) return
+  postedMetrics = metrics
+  post({ kind: 'metrics', metrics })
+}
+
 port.on('message', (message: ToThread) => guarded(() => receive(message)))
 
 const timer = setInterval(() => {
@@ -355,8 +366,7 @@ const timer = setInterval(() => {
       useNewKeys()
       prepareSegment()
     }
-    const { commit, applied } = consensus.status()
-    post({ kind: 'metrics', metrics: { commit, applied, snapshotsInstalled } })
+    postMetrics()
   })
 }, TICK_MS)
 
