@@ -13,6 +13,9 @@ import { type HostPaths, openHostPaths } from '../../node/keeper/host-paths.ts'
 
 const WAIT_MS = 60_000
 
+// These keepers run the TypeScript sources. Each start would otherwise strip all their types.
+process.env['NODE_COMPILE_CACHE'] = join(import.meta.dirname, '..', '..', '.cache', 'compiled')
+
 export type TestHost = {
   readonly host: KeeperHost
   readonly paths: HostPaths

@@ -14,12 +14,10 @@ test.each([...new Set(listGrowths().map(({ operation }) => operation))])(
 test('the search finds the service with many volumes that stalls the last release', async () => {
   const name = 'POST /services/create TaskTemplate.ContainerSpec.Mounts volumes'
 
-  const found = await callReleased(
-    new URL('./cost.ts', import.meta.url),
-    'findCostly',
-    name,
-    [10, 250],
-  )
+  // The search ends at its first finding. The largest size takes minutes, and is only for fast machines.
+  const sizes = [10, 60, 120, 250]
+
+  const found = await callReleased(new URL('./cost.ts', import.meta.url), 'findCostly', name, sizes)
 
   expect(found).toEqual([expect.stringMatching(/ takes \d+ ms/)])
 })
