@@ -3,6 +3,7 @@
  */
 import { expect, test } from 'vitest'
 import { newSeededRandom } from '../../lib/random.ts'
+import { emptyNodeLeave } from '../../proto/gen/control.ts'
 import {
   emptyAttachment,
   emptyLoadedImage,
@@ -14,6 +15,7 @@ import {
 import { emptyGenericResource, emptyResources, type TaskState } from '../../proto/gen/types.ts'
 import { emptySwarmVolume, emptyVolumeJob, emptyVolumeReport } from '../../proto/gen/volumes.ts'
 import { cluster, node, storeWith, task } from '../../test/build.ts'
+import { AWAITED } from '../model/absence.ts'
 import type { HandlerContext } from '../store/handler.ts'
 import {
   handleNodeLeave,
@@ -445,4 +447,11 @@ test.each([
   const request = { nodeId: 'n1', instance: 'i1', updates: [], volumeReports: [said, said] }
 
   expect(handleStatusReport(view, request, CONTEXT).changes).toHaveLength(count)
+})
+
+test('a survivor that leaves a restored swarm before it has listed its copies is still awaited', () => {
+  const status = { state: 'down', message: AWAITED } as const
+  const view = storeWith({ nodes: [node({ id: 'n1', status })] }).view()
+
+  expect(handleNodeLeave(view, { ...emptyNodeLeave, nodeId: 'n1' }, CONTEXT).changes).toEqual([])
 })

@@ -34,7 +34,7 @@ import {
   IMAGE_VARIANTS_MAX,
   LOADED_IMAGES_MAX,
 } from '../../rules/node-reports.ts'
-import { SHUT_DOWN, toDownNode } from '../model/absence.ts'
+import { AWAITED, SHUT_DOWN, toDownNode } from '../model/absence.ts'
 import {
   DATA_SAFETY_SINCE,
   ROUTES_SINCE,
@@ -219,6 +219,8 @@ export const handleNodeLeave: Handle<NodeLeave> = (view, request, context) => {
   // A node that has failed may already be replaced, and a late goodbye does not undo that.
   if (isPlanned && node.status?.state === 'down')
     throw new SwarmError('failed-precondition', `node ${node.id} is already down`)
+  // The survivor's disk may hold the newest data. Only the node's removal gives that up.
+  if (node.status?.message === AWAITED) return { changes: [], reply: {} }
   const object = toAbsentNode(view, node, request, context)
   return { changes: [{ kind: 'update', table: 'nodes', object }], reply: {} }
 }
