@@ -270,6 +270,25 @@ describe('promote', () => {
     expect(at(await getStatus('shop_files'), 'Home', 'Node')).toBe(home)
   })
 
+  test('takes another standby after a failure', async () => {
+    const world = withVolumes({ ...WORLD, nodes: [...(WORLD.nodes ?? []), node({ id: 'node3' })] })
+    const volumes = (world.volumes ?? []).map((volume) => ({
+      ...volume,
+      standbys: volume.standbys.flatMap((each) => [each, { ...each, nodeId: 'node3' }]),
+    }))
+    await start({ ...world, volumes })
+    setState('node1', 'down')
+    const report = () => ({ state: 'failed', error: 'the standby copy is missing' }) as const
+
+    const first = await run('volume promote shop_files', { report })
+    const second = await run('volume promote shop_files')
+
+    expect([first.code, second.code], second.err).toEqual([1, 0])
+    expect([first.out, second.out]).toEqual(
+      ['beta', 'node3'].map((name) => expect.stringContaining(`shop_files on ${name} is`)),
+    )
+  })
+
   test('names the nodes that have a copy', async () => {
     await start(withVolumes(WORLD))
 

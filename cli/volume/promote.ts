@@ -36,7 +36,7 @@ export async function promote(given: Invocation): Promise<void> {
   })
 }
 
-/** Prefers a node that is up and has all volumes, and then the newest copies. */
+/** Prefers a node that is up, has not just failed and has all volumes, and then the newest copies. */
 function chooseNode(group: readonly VolumeStatus[]): string {
   const ageOf = (standby: StandbyJson): number => {
     const copies = group.map((volume) => findCopy(volume, standby.NodeID))
@@ -44,8 +44,13 @@ function chooseNode(group: readonly VolumeStatus[]): string {
     return Math.max(...ages)
   }
   const isDown = (standby: StandbyJson): number => Number(standby.NodeState !== 'ready')
+  const last = group[0]?.Outcomes.at(-1)
+  const hasFailed = ({ NodeID }: StandbyJson): number =>
+    Number(last?.Kind === 'promote' && Boolean(last.Error) && last.To.NodeID === NodeID)
   const standbys = (group[0]?.Standbys ?? []).filter(hasCopy)
-  const [best] = standbys.toSorted((a, b) => isDown(a) - isDown(b) || ageOf(a) - ageOf(b))
+  const [best] = standbys.toSorted(
+    (a, b) => isDown(a) - isDown(b) || hasFailed(a) - hasFailed(b) || ageOf(a) - ageOf(b),
+  )
   return best?.NodeID ?? ''
 }
 

@@ -1,7 +1,7 @@
 /** Handles the two requests that delete copies of a volume: `discard` and `forget`. */
 import { refusal } from '../../lib/errors.ts'
 import type { KeptCopy, SwarmVolume, VolumeDiscard } from '../../proto/gen/volumes.ts'
-import { hasHomeCopy, isDiscarded } from '../model/volumes/copies.ts'
+import { hasHomeCopy, isDiscarded, isSetBack } from '../model/volumes/copies.ts'
 import { withUntidy } from '../model/volumes/home-change.ts'
 import { isHomeLost, isNodeUp, nameOfNodeId } from '../model/volumes/homes.ts'
 import type { Moment } from './step.ts'
@@ -29,6 +29,10 @@ export function discardCopies(
   if (epoch === 0 && isHomeLost(view, volume))
     refuse(
       `the home of volume ${name} is not up, so its kept copies may be the last ones: name the one to delete with --copy`,
+    )
+  if (epoch === 0 && isSetBack(view, volume))
+    refuse(
+      `the home of volume ${name} was set back, so its kept copies may be newer: name the one to delete with --copy`,
     )
   return {
     ...volume,

@@ -325,7 +325,17 @@ test('the description lists programs and named volumes, and says if the list is 
     restic: true,
     isPartial: false,
     listsCopies: true,
-    copies: [{ kind: 'live', name: NAME, volumeId: 'v1', epoch: 1, key: '', sinceWallMs: 0 }],
+    copies: [
+      {
+        kind: 'live',
+        name: NAME,
+        volumeId: 'v1',
+        epoch: 1,
+        key: '',
+        sinceWallMs: 0,
+        isSetBack: false,
+      },
+    ],
     volumes: [
       { name: NAME, hasOptions: false, database: '' },
       { name: 'old', hasOptions: false, database: '' },

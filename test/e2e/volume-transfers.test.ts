@@ -228,26 +228,33 @@ describe('a standby', () => {
     expect(sh(a.directory, 'cat copies/v1.1/_data/file')).toBe('unconfirmed')
   })
 
-  test('keeps its copy if the home is set back, and that home refuses tasks and jobs', async () => {
+  test.each([
+    ['the managers have confirmed', true],
+    ['only the standby has', false],
+  ])('keeps a copy that %s, if the home is set back', async (_, isConfirmed) => {
     const a = await new VolumeNode('a').create(true)
     const b = new VolumeNode('b')
-    a.setHome({ stampWallMs: (await a.run({ kind: 'measure', epoch: 1 })).stampWallMs ?? 0 })
+    a.setHome({ stampWallMs: (await b.copy(a, round('s1'))).stampWallMs ?? 0 })
     a.reboot()
     sh(a.directory, 'mkdir ../old; cp -a named pools ../old')
     await a.open(1)
     a.sh('echo two > file')
-    a.setHome({ stampWallMs: (await b.copy(a, round('s1'))).stampWallMs ?? 0 })
+    const { stampWallMs = 0 } = await b.copy(a, { ...round('s1'), options: { round: 1 } })
+    if (isConfirmed) a.setHome({ stampWallMs })
     a.reboot()
     await a.open(1)
 
     a.reboot()
     sh(a.directory, 'rm -r named pools; mv ../old/* .')
 
-    const refusal = /cloned or set back.*promote db --force/
-    await expect(a.open(1)).rejects.toThrow(refusal)
+    const refusal = 'cloned or set back'
+    await (isConfirmed
+      ? expect(a.open(1)).rejects.toThrow(refusal)
+      : a.run({ kind: 'measure', epoch: 1, keepSnapshots: ['s1'] }))
     await expect(b.copy(a, round('s2', 's1'))).rejects.toThrow(refusal)
-    for (const kind of ['measure', 'backup'] as const)
+    for (const kind of ['open', 'measure', 'backup'] as const)
       await expect(a.run({ kind, epoch: 1 })).rejects.toThrow(refusal)
+    expect((await a.data.describe()).copies).toMatchObject([{ kind: 'live', isSetBack: true }])
     await b.run({ kind: 'promote', epoch: 2, snapshot: 's1', wantsSnapshots: true })
     await b.open(2, true)
     expect(b.sh('cat file')).toBe('two')

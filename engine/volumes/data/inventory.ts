@@ -129,13 +129,14 @@ export class Inventory {
     if (kind === 'live' && marker === undefined) return undefined
     if (!(await listEntries(folder)).includes('_data')) return undefined
     const subvolume = await this.#options.pools.findSubvolume(folder)
-    const { volumeId = '', epoch = 0 } = marker ?? {}
+    const { volumeId = '', epoch = 0, isSetBack = false } = marker ?? {}
     const place = { kind: 'folder', folder, subvolume, markedId: marker?.volumeId } as const
     if (kind === 'live')
-      return { ...place, copy: { ...emptyNodeCopy, kind, name: entry, volumeId, epoch } }
+      return { ...place, copy: { ...emptyNodeCopy, kind, name: entry, volumeId, epoch, isSetBack } }
     const ordered = `${volumeId}.${epoch}`
     const former = entry.slice(0, Math.max(0, entry.lastIndexOf(UNKNOWN)))
     const copy = {
+      ...emptyNodeCopy,
       kind,
       name: marker?.name || subvolume?.pool.name || (former === ordered ? '' : former),
       volumeId: entry === ordered ? volumeId : '',
@@ -184,7 +185,7 @@ export class Inventory {
       const sources = used.filter((each) => each.volumeId === volumeId && each.epoch === epoch)
       if (sources.some(({ takenMs }) => takenMs >= snapshot.takenMs)) continue
       const key = `${volumeId}.${epoch}.standby`
-      const copy = { kind: 'standby', name, volumeId, epoch, key, sinceWallMs: 0 } as const
+      const copy = { ...emptyNodeCopy, kind: 'standby', name, volumeId, epoch, key } as const
       standbys.push({ kind: 'snapshot', copy, snapshot })
     }
     return standbys.sort((a, b) => (a.copy.key < b.copy.key ? -1 : 1))

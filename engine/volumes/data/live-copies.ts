@@ -11,7 +11,7 @@ import { newBlankRecord } from '../volume-record.ts'
 import type { LockedVolume, VolumeStore } from '../volume-store.ts'
 import type { Copies } from './copies.ts'
 import type { Inventory } from './inventory.ts'
-import { findMarker, writeMarker } from './marker.ts'
+import { findMarker, type Marker, writeMarker } from './marker.ts'
 import { exists, type Pools, type Subvolume } from './pools.ts'
 
 export type LiveCopiesOptions = {
@@ -38,8 +38,11 @@ export class LiveCopies {
     this.#options = options
   }
 
-  /** Puts the copy in place. Throws a retriable SwarmError if that is not possible. */
-  async open(wanted: CopyName): Promise<void> {
+  /**
+   * Puts the copy in place. Throws a retriable SwarmError if that is not possible. `isBehind` may
+   * find that the copy was set back, although the managers do not know that.
+   */
+  async open(wanted: CopyName, isBehind?: (marker: Marker) => boolean): Promise<void> {
     await this.#options.store
       .withLock(wanted.name, async (volume) => {
         const present = await findMarker(volume.folder)
@@ -50,7 +53,7 @@ export class LiveCopies {
           )
         await this.#putInPlace(volume, wanted)
         await this.#requireFiles(volume, wanted.name)
-        await this.#refuseOutdated(volume, wanted)
+        await this.#refuseSetBack(volume, wanted, isBehind)
       })
       .catch((cause: unknown) => {
         throw new SwarmError('unavailable', messageOf(cause), { cause, retriable: true })
@@ -72,13 +75,14 @@ export class LiveCopies {
    * Opens the copy, and writes the time into it. Returns the `VolumeStamp` that is on the disk. A
    * full disk keeps the old one, because the volume must still be backed up and moved away.
    */
-  async stamp(wanted: CopyName): Promise<number> {
+  async stamp(wanted: CopyName, snapshotWallMs = 0): Promise<number> {
     await this.open(wanted)
     return this.#options.store.withLock(wanted.name, async ({ folder }) => {
       const marker = await findMarker(folder)
       if (marker?.volumeId !== wanted.id || marker.epoch !== wanted.epoch) return 0
       const stampWallMs = Math.max(marker.stampWallMs + 1, Date.now())
-      return writeMarker(folder, marker, stampWallMs).then(
+      const sentWallMs = Math.max(marker.sentWallMs, snapshotWallMs)
+      return writeMarker(folder, { ...marker, stampWallMs, sentWallMs }).then(
         () => stampWallMs,
         () => marker.stampWallMs,
       )
@@ -163,13 +167,24 @@ export class LiveCopies {
     volume.changed()
   }
 
-  async #refuseOutdated({ folder }: LockedVolume, { id, name, epoch }: CopyName): Promise<void> {
-    const home = this.#options.findHome(id)
-    if (home?.epoch !== epoch) return
-    if (((await findMarker(folder))?.stampWallMs ?? 0) >= home.stampWallMs) return
+  /** The marker keeps the finding, so the node lists it, also after a restart. */
+  async #refuseSetBack(
+    { folder }: LockedVolume,
+    { id, name, epoch }: CopyName,
+    isBehind?: (marker: Marker) => boolean,
+  ): Promise<void> {
+    const marker = await findMarker(folder)
+    if (marker === undefined) return
+    if (!marker.isSetBack) {
+      const home = this.#options.findHome(id)
+      const isOlder = home?.epoch === epoch && marker.stampWallMs < home.stampWallMs
+      if (!isOlder && !isBehind?.(marker)) return
+      await writeMarker(folder, { ...marker, isSetBack: true })
+      void this.#options.store.reportChange()
+    }
     throw new SwarmError(
       'failed-precondition',
-      `this host was cloned or set back to a snapshot, so volume ${name} may lack the writes up to ${new Date(home.stampWallMs).toISOString().slice(0, 19)}Z and later: if the original host exists, switch this one off; otherwise run 'tsswarm volume promote ${name} --force' for a standby, 'tsswarm volume restore ${name} --replace' for a backup, or 'tsswarm volume adopt ${name} NODE' with this node to go on with its older data`,
+      `volume ${name} lacks its latest writes here, because this host was cloned or set back to a snapshot: see 'tsswarm volume status ${name}'`,
     )
   }
 

@@ -4,7 +4,7 @@
  */
 import { readFile, rename, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { integerAt, parseJson, textAt } from '../../../lib/json/json.ts'
+import { flagAt, integerAt, parseJson, textAt } from '../../../lib/json/json.ts'
 import { ignoreMissing } from '../../../lib/system-error.ts'
 import { VOLUME_NAME } from '../../../rules/volume-options.ts'
 import { syncFolders } from '../commands.ts'
@@ -18,7 +18,13 @@ export type Marker = {
   readonly jobId: string
   /** The copy's `VolumeStamp`, or 0 if no job has read the copy yet. */
   readonly stampWallMs: number
+  /** The time of the latest snapshot that was offered to another node, or 0. */
+  readonly sentWallMs: number
+  /** Whether the managers or a standby have known a later state of this copy. */
+  readonly isSetBack: boolean
 }
+
+type Identity = Pick<Marker, 'volumeId' | 'name' | 'epoch' | 'jobId'>
 
 /** The form of the ids of volumes and jobs. They become parts of paths. */
 export const ID: RegExp = /^[\w-]{1,64}$/
@@ -36,16 +42,18 @@ export async function findMarker(folder: string): Promise<Marker | undefined> {
     epoch: integerAt(json, 'epoch'),
     jobId: textAt(json, 'jobId'),
     stampWallMs: integerAt(json, 'stampWallMs'),
+    sentWallMs: integerAt(json, 'sentWallMs'),
+    isSetBack: flagAt(json, 'isSetBack'),
   }
 }
 
 export async function writeMarker(
   folder: string,
-  { volumeId, name, epoch, jobId }: Omit<Marker, 'stampWallMs'>,
-  stampWallMs = 0,
+  marker: Identity & Partial<Marker>,
 ): Promise<void> {
+  const { volumeId, name, epoch, jobId, stampWallMs, sentWallMs, isSetBack } = marker
   const path = join(folder, FILE)
-  const text = JSON.stringify({ volumeId, name, epoch, jobId, stampWallMs })
+  const text = JSON.stringify({ volumeId, name, epoch, jobId, stampWallMs, sentWallMs, isSetBack })
   await writeFile(`${path}.new`, text, { flush: true })
   await rename(`${path}.new`, path)
   await syncFolders(folder)

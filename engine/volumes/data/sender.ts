@@ -21,12 +21,14 @@ import { measureDiskUse, newFailure, readSpace, syncFileSystem } from '../comman
 import { findShownRecord, newBlankRecord } from '../volume-record.ts'
 import type { Inventory } from './inventory.ts'
 import { type LiveCopy, refuseWriters } from './live-copies.ts'
+import type { Marker } from './marker.ts'
 import { Moments, type MomentsOptions, newLostMoment } from './moments.ts'
 import { exists, type Pool, type Pools, readReserve } from './pools.ts'
 import { newNoRoom, RoomWatch, readRoom } from './room.ts'
 import {
   chooseTakenMs,
   deleteSnapshots,
+  findSnapshotNamed,
   getSnapshotPath,
   listSnapshots,
   nameSnapshot,
@@ -54,7 +56,11 @@ type Transfer = {
   failure?: Error
 }
 
-type Plan = { readonly argv: readonly string[]; readonly offer: Partial<VolumeOffer> }
+type Plan = {
+  readonly argv: readonly string[]
+  readonly offer: Partial<VolumeOffer>
+  readonly takenMs?: number
+}
 
 const READER_WAIT_MS = 10_000
 /** A snapshot is idle if no transfer has used it for this long. */
@@ -181,12 +187,11 @@ export class Sender {
     const { programs, store } = this.#options
     const { isFinal, wantsSnapshot } = transfer.wish
     if (isFinal) await refuseWriters(store, home.name)
-    // The tasks wait for the last pass, and its source will not be the current copy for long.
-    const stampWallMs = isFinal ? 0 : await this.#options.live.stamp(home)
     await using live = await this.#options.live.read(home)
-    const { argv, offer } = wantsSnapshot
+    const { argv, offer, takenMs } = wantsSnapshot
       ? await this.#planSnapshot(home, live, transfer)
       : await this.#planFiles(live, transfer.wish)
+    const stampWallMs = await this.#options.live.stamp(home, takenMs)
     const record = (await findShownRecord(live.folder)) ?? newBlankRecord()
     const { labels, createdMs: createdWallMs, awaitsLabels = false } = record
     const whole = {
@@ -242,6 +247,9 @@ export class Sender {
     if (subvolume === undefined)
       throw refusal(`volume ${home.name} has no snapshots at its home`, 'failed-precondition')
     const { pool } = subvolume
+    const own = await listSnapshots([pool], home.id)
+    const offered = wish.snapshots.flatMap((name) => findSnapshotNamed(pool, name) ?? [])
+    await this.#options.live.open(home, (marker) => isReaderAhead(marker, own, offered))
     const reader = home.readers.find(({ jobId }) => jobId === wish.jobId)
     const partners = new Map(
       reader && (await this.#moments.provide(() => this.#homes, reader, wish.round)),
@@ -272,7 +280,11 @@ export class Sender {
       capacityBytes:
         pool.image === undefined ? 0 : (await stat(pool.image)).size - (await readReserve(pool)),
     }
-    return { argv: btrfsSender(pool.root, path, parent?.path), offer }
+    return {
+      argv: btrfsSender(pool.root, path, parent?.path),
+      offer,
+      takenMs: findSnapshotNamed(pool, name)?.takenMs ?? 0,
+    }
   }
 
   /** Deletes the snapshots that no transfer uses. Returns whether there were any. */
@@ -315,6 +327,26 @@ export class Sender {
       await once(this.#changes, 'homes', options).catch(() => undefined)
     }
   }
+}
+
+/**
+ * Returns whether the reader has a snapshot of this copy from after the last one that this disk has
+ * sent. The managers know nothing of copies that were made without a leader. A full disk can fail to
+ * record a snapshot, so the recorded one must still be here, and the reader's one must not.
+ */
+function isReaderAhead(
+  { volumeId, epoch, sentWallMs }: Marker,
+  own: readonly Snapshot[],
+  offered: readonly Snapshot[],
+): boolean {
+  const isOfCopy = (each: Snapshot): boolean => each.volumeId === volumeId && each.epoch === epoch
+  return (
+    own.some((each) => isOfCopy(each) && each.takenMs === sentWallMs) &&
+    offered.some(
+      (each) =>
+        isOfCopy(each) && each.takenMs > sentWallMs && own.every(({ name }) => name !== each.name),
+    )
+  )
 }
 
 async function forward(input: AsyncIterator<VolumeRead>, { io }: Program): Promise<void> {

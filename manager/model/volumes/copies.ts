@@ -40,9 +40,15 @@ export function findListedCopy(
 export function hasHomeCopy(view: View, volume: SwarmVolume): boolean {
   const { nodeId, claim, isOpening, failures } = volume
   if (!isNodeUp(view, nodeId) || claim !== undefined || isOpening || isInDoubt(volume)) return false
+  if (isSetBack(view, volume)) return false
   return listsAllCopies(view.nodes.get(nodeId))
     ? findListedCopy(view, volume, volume)?.kind === 'live'
     : !failures.some((each) => each.nodeId === nodeId && each.kind === 'measure')
+}
+
+/** Returns whether the home has found that its disk is a clone, or was set back to a snapshot. */
+export function isSetBack(view: View, volume: SwarmVolume): boolean {
+  return findListedCopy(view, volume, volume)?.isSetBack === true
 }
 
 /** Returns the latest stamp that the current copy is known to have, or 0. */

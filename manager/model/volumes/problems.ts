@@ -16,7 +16,7 @@ import { matchesPlacement } from '../outdated-task.ts'
 import { getState } from '../task.ts'
 import { BACKUP_CHECKS } from './backup-problems.ts'
 import { findDueWallMs, isBackupOverdue } from './backups.ts'
-import { isInDoubt, isUpToDate } from './copies.ts'
+import { isInDoubt, isSetBack, isUpToDate, listAdoptableCopies } from './copies.ts'
 import { describeDoubt, formatAdoption, referToNode } from './doubt.ts'
 import {
   findNodeVolume,
@@ -163,6 +163,7 @@ const checkCopy: Check = (view, volume) => {
   const { name, nodeId, failures } = volume
   const home = view.nodes.get(nodeId)
   if (home !== undefined && !isNodeUp(view, nodeId)) return []
+  if (isSetBack(view, volume)) return [describeSetBack(view, volume)]
   const tasks = volume.users.flatMap((user) => [...listUserTasks(view, user)])
   const external = tasks.map(findExternalProblem).find((each) => names(each?.message, name))
   if (external !== undefined) return [external]
@@ -184,12 +185,26 @@ const checkCopy: Check = (view, volume) => {
   return [
     stoppage(
       `${node} has no usable copy of volume ${name}: ${error}`,
-      // The node's error may name the commands already.
-      error.includes("'tsswarm ")
+      // The node's error may name the commands already, but it knows of no kept copies.
+      error.includes("'tsswarm ") && listAdoptableCopies(view, volume).length === 0
         ? ''
         : `if a disk is missing there, mount it again, or else ${adviseOnLostData(view, volume, node)}`,
     ),
   ]
+}
+
+function describeSetBack(view: View, volume: SwarmVolume): VolumeProblem {
+  const { name, nodeId, standbys, backups } = volume
+  const node = referToNode(view, nodeId)
+  const hasOther =
+    standbys.some(({ snapshot }) => snapshot !== '') ||
+    backups?.snapshot ||
+    listAdoptableCopies(view, volume).some((copy) => isNodeUp(view, copy.nodeId))
+  const other = hasOther ? `${adviseOnLostData(view, volume, node)}, or ` : ''
+  return stoppage(
+    `${node} was cloned or set back to a snapshot, so volume ${name} lacks its latest writes there, as other volumes of ${node} may`,
+    `if the original host exists, switch this one off; otherwise ${other}go on with the older data with 'tsswarm volume adopt ${name} ${node}'`,
+  )
 }
 
 const checkRestore: Check = (_view, volume) => {

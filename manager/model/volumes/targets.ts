@@ -10,7 +10,7 @@ import { matchesPlacement } from '../outdated-task.ts'
 import { isHolding } from '../reservations.ts'
 import { couldAllRunOn } from '../room.ts'
 import { getState } from '../task.ts'
-import { isInDoubt } from './copies.ts'
+import { isInDoubt, isSetBack } from './copies.ts'
 import { isNodeUp, listUserServices, listVolumeTasks, nameOfNodeId } from './homes.ts'
 import { UNDER_WAY } from './placement.ts'
 import { Writers } from './writers.ts'
@@ -44,6 +44,7 @@ export function findSourceObstacle(view: View, volume: SwarmVolume): string | un
   if (home === undefined || !isNodeUp(view, nodeId))
     return `the home of volume ${name}, ${nameOfNodeId(view, nodeId)}, is not up`
   if (isInDoubt(volume)) return `another node may have newer data of volume ${name} than its home`
+  if (isSetBack(view, volume)) return `the home of volume ${name} was set back to older data`
   if (claim === undefined) return undefined
   return findMissingTool(home, []) ?? `${nameOfNode(home)} has not set up volume ${name} yet`
 }

@@ -122,13 +122,21 @@ export class VolumeDisk {
   describeCopies(): readonly NodeCopy[] {
     const copies = this.list().flatMap((copy): readonly NodeCopy[] => {
       const { name, volumeId, epoch, key } = copy
-      const common = { name, volumeId, epoch, sinceWallMs: 0 }
+      const common = { name, volumeId, epoch, sinceWallMs: 0, isSetBack: false }
       if (this.#inPlace.get(name) !== copy) return [{ ...common, kind: 'kept', key }]
       return epoch === 0 ? [] : [{ ...common, kind: 'live', key: '' }]
     })
     const standbys = this.#listStandbys().map((snapshot): NodeCopy => {
       const { name, volumeId, epoch } = snapshot
-      return { kind: 'standby', name, volumeId, epoch, key: keyOfStandby(snapshot), sinceWallMs: 0 }
+      return {
+        kind: 'standby',
+        name,
+        volumeId,
+        epoch,
+        key: keyOfStandby(snapshot),
+        sinceWallMs: 0,
+        isSetBack: false,
+      }
     })
     return [...copies, ...standbys.sort((a, b) => (a.key < b.key ? -1 : 1))]
   }
