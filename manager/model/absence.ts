@@ -8,6 +8,8 @@ import { withNodeStatus } from './node.ts'
 export const SHUT_DOWN = 'its host was shut down'
 /** The status message of a node whose daemon was stopped, and is overdue. */
 export const NOT_RETURNED = 'did not return in time'
+/** The status message of any other node of a restored swarm, until it connects. */
+export const RESTORED = 'the swarm was restored from a backup'
 /** The status message of a survivor, until it connects to the restored swarm. */
 export const AWAITED = 'the swarm was restored from a backup, and waits for this node'
 

@@ -10,7 +10,7 @@ import type { KeptCopy, SwarmVolume, VolumeSearch } from '../../proto/gen/volume
 import { compareTaskState, isTerminal, isWanted } from '../../proto/task-state.ts'
 import { NEWEST_SNAPSHOT } from '../../rules/volume-settings.ts'
 import { getCluster } from '../ca/ca.ts'
-import { AWAITED } from '../model/absence.ts'
+import { AWAITED, RESTORED } from '../model/absence.ts'
 import {
   getBackupSchedule,
   hasScheduledVolume,
@@ -29,7 +29,6 @@ import { slotKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import type { OldNodes } from './old-nodes.ts'
 
-const RESTORED = 'the swarm was restored from a backup'
 /** A node that runs finds its manager again within this time. */
 const RETURN_MS = 15 * SECOND_MS
 

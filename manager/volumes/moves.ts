@@ -7,6 +7,7 @@ import { sortByRank } from '../../lib/sort-by-rank.ts'
 import type { Node } from '../../proto/gen/objects.ts'
 import type { OperationCause, SwarmVolume } from '../../proto/gen/volumes.ts'
 import { wantsSnapshots } from '../../rules/volume-settings.ts'
+import { nameOfNode } from '../model/node.ts'
 import { matchesPlacement } from '../model/outdated-task.ts'
 import { isNodeUp, listGroup, listUserServices, waitsForHome } from '../model/volumes/homes.ts'
 import {
@@ -62,8 +63,17 @@ export function planMove(
   const obstacle =
     volumes.map((each) => findSourceObstacle(view, each)).find(Boolean) ??
     (isArriving ? findUnfitness(view, group, target) : undefined) ??
-    findCopyObstacle(view, volumes, target)
+    findCopyObstacle(view, volumes, target) ??
+    findUnkeptCopy(volumes, target)
   return obstacle ?? { volumes, target }
+}
+
+/** The move's snapshots would take the place of one that is still to be kept. */
+function findUnkeptCopy(volumes: readonly SwarmVolume[], target: Node): string | undefined {
+  const volume = volumes.find(({ copies }) =>
+    copies.some(({ nodeId, snapshot }) => nodeId === target.id && snapshot !== ''),
+  )
+  return volume && `${nameOfNode(target)} is still setting a copy of volume ${volume.name} aside`
 }
 
 export function beginMove(

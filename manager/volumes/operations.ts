@@ -32,7 +32,7 @@ import {
   mustLeaveVolume,
   nameOfNodeId,
 } from '../model/volumes/homes.ts'
-import { findWritingMs, getLossMs } from '../model/volumes/loss.ts'
+import { getLossMs, isWritingBound } from '../model/volumes/loss.ts'
 import { getStandby } from '../model/volumes/promotion.ts'
 import { countDisruptionsLeft, isServing } from '../orchestrator/disruption.ts'
 import { isDrainOver } from '../orchestrator/draining-tasks.ts'
@@ -287,8 +287,7 @@ function end(round: Moment, member: Member, error: string): SwarmVolume {
       // A task without a fence may write on at a home that is only cut off.
       isBound:
         kind === 'promote' &&
-        (isNodeUp(view, member.nodeId) ||
-          findWritingMs(view, member, getStandby(member, nodeId)) !== undefined),
+        (isNodeUp(view, member.nodeId) || isWritingBound(view, member, getStandby(member, nodeId))),
     },
   )
 }

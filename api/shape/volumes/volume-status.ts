@@ -9,7 +9,7 @@ import {
   nameOfNodeId,
   waitsForHome,
 } from '../../../manager/model/volumes/homes.ts'
-import { findWritingMs, getCopyAgeMs, getLossMs } from '../../../manager/model/volumes/loss.ts'
+import { getCopyAgeMs, getLossMs, isWritingBound } from '../../../manager/model/volumes/loss.ts'
 import { adviseOnLostHome, describeHome } from '../../../manager/model/volumes/placement.ts'
 import { listVolumeProblems } from '../../../manager/model/volumes/problems.ts'
 import type { View } from '../../../manager/store/view.ts'
@@ -198,7 +198,7 @@ function standbyToJson(
     Loss: lossMs * MILLISECOND_NS,
     IsBound: true,
     LossText: formatLoss(lossMs),
-    IsFinal: isHomeLost(view, volume) && findWritingMs(view, volume, standby) !== undefined,
+    IsFinal: isHomeLost(view, volume) && isWritingBound(view, volume, standby),
   }
 }
 

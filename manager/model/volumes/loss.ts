@@ -4,6 +4,7 @@ import type { Standby, SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { getKillAfterMs } from '../../../rules/data/fence.ts'
 import { NEWEST_SNAPSHOT } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
+import { AWAITED, RESTORED } from '../absence.ts'
 import { getStopGraceMs, STOP_MARGIN_MS } from '../disconnect.ts'
 import { isJob } from '../mode.ts'
 import { getState, isDead, type Stamp } from '../task.ts'
@@ -37,10 +38,22 @@ export function getLossMs(view: View, volume: SwarmVolume, standby: Standby, at:
 
 /** Managers that were restored may not know a task that is still stopping at the home. */
 function getStrayMs(view: View, volume: SwarmVolume): number {
-  const services = volume.lostEpochsUntil > 0 ? listUserServices(view, [volume]) : []
+  if (volume.lostEpochsUntil === 0) return 0
+  const services = listUserServices(view, [volume])
   const isRunning =
     services.length > 0 && listUnended(view, [volume]).some((task) => getState(task) === 'running')
-  return isRunning ? 0 : Math.max(0, ...services.map(({ spec }) => getStopGraceMs(spec?.task)))
+  const specs = services.length === 0 ? [undefined] : services.map(({ spec }) => spec?.task)
+  return isRunning ? 0 : Math.max(...specs.map(getStopGraceMs))
+}
+
+/**
+ * Returns whether a fence is known to end the home's writes. A restored swarm knows nothing of a home
+ * that it has not seen: that node may have put its fences off, or the volume may have moved on.
+ */
+export function isWritingBound(view: View, volume: SwarmVolume, standby: Standby): boolean {
+  const message = view.nodes.get(volume.nodeId)?.status?.message
+  const isUnseen = message === AWAITED || message === RESTORED
+  return !isUnseen && findWritingMs(view, volume, standby) !== undefined
 }
 
 /** Returns how long a home without contact can go on writing, or undefined if nothing ends that. */

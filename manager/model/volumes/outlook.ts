@@ -11,7 +11,7 @@ import type { View } from '../../store/view.ts'
 import type { Stamp } from '../task.ts'
 import { isInDoubt } from './copies.ts'
 import { isNodeUp, nameOfNodeId } from './homes.ts'
-import { findWritingMs } from './loss.ts'
+import { isWritingBound } from './loss.ts'
 import { forecastLossMs, getStandby, keepsQuorumWithout, planFailover } from './promotion.ts'
 
 export type Outlook = {
@@ -79,7 +79,7 @@ function findAutomatic(view: View, volume: SwarmVolume, at: Stamp): Standby | un
   const plan = planFailover(view, volume, at)
   if (typeof plan === 'string') return undefined
   const standby = getStandby(volume, plan.target.id)
-  const isFenced = plan.volumes.every((each) => findWritingMs(view, each, standby) !== undefined)
+  const isFenced = plan.volumes.every((each) => isWritingBound(view, each, standby))
   return isFenced ? standby : undefined
 }
 
