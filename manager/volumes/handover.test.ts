@@ -75,7 +75,11 @@ test('a backup gives way, and does not count as failed', () => {
 
 test.each<[string, Wanted, (swarm: ListingSwarm) => unknown]>([
   ['its moves fail', GUARDED, (swarm) => swarm.failing.set('copy', 'no route')],
-  ['the other hosts shut down too', GUARDED, (swarm) => ['n2', 'n3'].map((id) => shutDown(swarm, id))],
+  [
+    'the other hosts shut down too',
+    GUARDED,
+    (swarm) => ['n2', 'n3'].map((id) => shutDown(swarm, id)),
+  ],
   [
     'the quorum goes with the host',
     GUARDED,
