@@ -119,6 +119,16 @@ describe('a job', () => {
 
     expect([during, volumes.findHomes(user('t1'))]).toEqual([undefined, [HOME]])
   })
+
+  test('that sets the copy of a former home aside comes before a task with the same name', () => {
+    const volumes = new Volumes()
+    told(volumes, message([order('a', { kind: 'tidy', epoch: 0 })]))
+    const during = volumes.findHomes(user('t1'))
+
+    volumes.report('a', { state: 'done' }, 0)
+
+    expect([during, volumes.findHomes(user('t1'))]).toEqual([undefined, []])
+  })
 })
 
 describe('a task', () => {

@@ -79,8 +79,13 @@ export class Volumes {
 
   /** Returns the volumes that the task must find in place, or undefined if it has to wait. */
   findHomes(task: Task): readonly VolumeHome[] | undefined {
-    if (this.#homes.size === 0) return NO_HOMES
-    const homes = listVolumeMounts(task).flatMap(({ name }) => this.#homes.get(name) ?? [])
+    if (this.#homes.size + this.#orders.orders.length === 0) return NO_HOMES
+    const names = listVolumeMounts(task).map(({ name }) => name)
+    // A service that cannot follow the volume would otherwise start on the former home's copy.
+    const isSettingAside = ({ kind, epoch, name, jobId }: VolumeOrder): boolean =>
+      kind === 'tidy' && epoch === 0 && names.includes(name) && !this.#ended.has(jobId)
+    if (this.#orders.orders.some(isSettingAside)) return undefined
+    const homes = names.flatMap((name) => this.#homes.get(name) ?? [])
     // A job from before this node became the home could still set the volume aside.
     const isReady = ({ id, isOpen, epoch }: VolumeHome): boolean => {
       const order = this.#running.get(id)?.order

@@ -100,7 +100,8 @@ function findNamesake(
 
 /**
  * Finds a copy that the epochs cannot rank against the newest. Another restore may have begun from a
- * backup, and so from older data than a survivor has. Nor does a standby list the age of its snapshot.
+ * backup, and so from older data than a survivor has, or may have gone on with an old home. Nor does a
+ * standby list the age of its snapshot.
  */
 function findRival(
   view: View,
@@ -115,7 +116,9 @@ function findRival(
     (kind === 'live' || (kind === 'standby' && epoch < branchEpoch))
   const isTwin = (copy: ListedCopy): boolean =>
     copy !== newest && copy.epoch === newest.epoch && copy.kind === newest.kind
-  const rival = all.find((copy) => isOfOtherLine(copy) || isTwin(copy))
+  const wasUsedSince = ({ epoch, restoreEpoch }: ListedCopy): boolean =>
+    epoch < newest.epoch && restoreEpoch > newest.epoch
+  const rival = all.find((copy) => isOfOtherLine(copy) || isTwin(copy) || wasUsedSince(copy))
   if (rival === undefined) return undefined
   const [first, second] = [newest, rival].map(({ nodeId }) => nameOfNodeId(view, nodeId))
   return `either ${first} or ${second} has it: compare them with 'tsswarm volume look ${volume.name} NODE', and choose with ${formatChoice(view, volume, newest)} or ${formatChoice(view, volume, rival)}`

@@ -7,7 +7,7 @@ import type { Session } from '../../engine/runtime/runtime.ts'
 import type { Backups } from '../../engine/volumes/backup/backups.ts'
 import { MIB } from '../../lib/amount.ts'
 import { refusal } from '../../lib/errors.ts'
-import { emptyBackupAccess, type VolumeClaim } from '../../proto/gen/volumes.ts'
+import { emptyBackupAccess, emptyVolumeHome, type VolumeClaim } from '../../proto/gen/volumes.ts'
 import { NODE_VOLUMES_MAX } from '../../rules/node-reports.ts'
 import { FILL_RESERVE, NAME, runProgram, SIZE_BYTES, sh, VolumeNode } from './volume-nodes.ts'
 
@@ -302,6 +302,16 @@ test("a Docker Engine's volume is claimed, measured and moved, and its files sta
   expect([node.sh('ls'), existsSync(join(other.files, 'file'))]).toEqual(['file', true])
 })
 
+test('a copy remembers the latest restore of the swarm under which it was opened', async () => {
+  const node = await new VolumeNode('a').create(false)
+
+  for (const restoreEpoch of [900, 800])
+    await node.data.open({ ...emptyVolumeHome, id: 'v1', name: NAME, epoch: 1, restoreEpoch })
+  await node.run({ kind: 'measure', epoch: 1 })
+
+  expect((await node.data.describe()).copies).toMatchObject([{ epoch: 1, restoreEpoch: 900 }])
+})
+
 test('the description lists programs and named volumes, and says if the list is partial', async () => {
   const listVolumes = vi.fn()
   const node = await new VolumeNode('a', { listing: { listVolumes } }).create(false)
@@ -334,6 +344,7 @@ test('the description lists programs and named volumes, and says if the list is 
         key: '',
         sinceWallMs: 0,
         isSetBack: false,
+        restoreEpoch: 0,
       },
     ],
     volumes: [

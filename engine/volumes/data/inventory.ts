@@ -129,10 +129,13 @@ export class Inventory {
     if (kind === 'live' && marker === undefined) return undefined
     if (!(await listEntries(folder)).includes('_data')) return undefined
     const subvolume = await this.#options.pools.findSubvolume(folder)
-    const { volumeId = '', epoch = 0, isSetBack = false } = marker ?? {}
+    const { volumeId = '', epoch = 0, isSetBack = false, restoreEpoch = 0 } = marker ?? {}
     const place = { kind: 'folder', folder, subvolume, markedId: marker?.volumeId } as const
     if (kind === 'live')
-      return { ...place, copy: { ...emptyNodeCopy, kind, name: entry, volumeId, epoch, isSetBack } }
+      return {
+        ...place,
+        copy: { ...emptyNodeCopy, kind, name: entry, volumeId, epoch, isSetBack, restoreEpoch },
+      }
     const ordered = `${volumeId}.${epoch}`
     const former = entry.slice(0, Math.max(0, entry.lastIndexOf(UNKNOWN)))
     const copy = {

@@ -89,6 +89,18 @@ export class LiveCopies {
     })
   }
 
+  /** Notes in the open copy that a restored swarm uses it. A full disk must not keep tasks away. */
+  async noteRestore({ id, name, epoch, restoreEpoch }: VolumeHome): Promise<void> {
+    if (restoreEpoch < epoch) return
+    const { store } = this.#options
+    await store.withLock(name, async ({ folder }) => {
+      const marker = await findMarker(folder)
+      if (marker?.volumeId !== id || marker.restoreEpoch >= restoreEpoch) return
+      await writeMarker(folder, { ...marker, restoreEpoch }).catch(() => undefined)
+      void store.reportChange()
+    })
+  }
+
   /** Carries out a `claim` job. Returns whether the copy can have snapshots. */
   claim(order: VolumeOrder): Promise<boolean> {
     const { inventory, store, pools } = this.#options

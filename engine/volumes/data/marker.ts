@@ -22,6 +22,8 @@ export type Marker = {
   readonly sentWallMs: number
   /** Whether the managers or a standby have known a later state of this copy. */
   readonly isSetBack: boolean
+  /** See `NodeCopy.restoreEpoch`. */
+  readonly restoreEpoch: number
 }
 
 type Identity = Pick<Marker, 'volumeId' | 'name' | 'epoch' | 'jobId'>
@@ -29,6 +31,16 @@ type Identity = Pick<Marker, 'volumeId' | 'name' | 'epoch' | 'jobId'>
 /** The form of the ids of volumes and jobs. They become parts of paths. */
 export const ID: RegExp = /^[\w-]{1,64}$/
 const FILE = 'copy.json'
+const FIELDS: (keyof Marker)[] = [
+  'volumeId',
+  'name',
+  'epoch',
+  'jobId',
+  'stampWallMs',
+  'sentWallMs',
+  'isSetBack',
+  'restoreEpoch',
+]
 
 /** Returns undefined if the folder has no marker, or a damaged one. */
 export async function findMarker(folder: string): Promise<Marker | undefined> {
@@ -44,6 +56,7 @@ export async function findMarker(folder: string): Promise<Marker | undefined> {
     stampWallMs: integerAt(json, 'stampWallMs'),
     sentWallMs: integerAt(json, 'sentWallMs'),
     isSetBack: flagAt(json, 'isSetBack'),
+    restoreEpoch: integerAt(json, 'restoreEpoch'),
   }
 }
 
@@ -51,9 +64,8 @@ export async function writeMarker(
   folder: string,
   marker: Identity & Partial<Marker>,
 ): Promise<void> {
-  const { volumeId, name, epoch, jobId, stampWallMs, sentWallMs, isSetBack } = marker
   const path = join(folder, FILE)
-  const text = JSON.stringify({ volumeId, name, epoch, jobId, stampWallMs, sentWallMs, isSetBack })
+  const text = JSON.stringify(marker, FIELDS)
   await writeFile(`${path}.new`, text, { flush: true })
   await rename(`${path}.new`, path)
   await syncFolders(folder)

@@ -125,6 +125,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
   async open(home: VolumeHome): Promise<void> {
     checkNames(home.name, [home.id])
     await this.#live.open(home)
+    await this.#live.noteRestore(home)
   }
 
   async run(order: VolumeOrder, options: JobOptions): Promise<JobResult> {

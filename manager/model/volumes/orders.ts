@@ -112,6 +112,7 @@ function toHome(view: View, volume: SwarmVolume): VolumeHome {
     isOpen: access?.isOpen ?? false,
     maxLossMs: volume.orderedMaxLossMs,
     stampWallMs: getStampWallMs(volume),
+    restoreEpoch: volume.lostEpochsUntil,
     readers: (access?.jobs ?? [])
       .filter(({ kind }) => kind === 'copy')
       .map((job) => ({

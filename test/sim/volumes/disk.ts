@@ -2,7 +2,7 @@
  * The disk on which a simulated host keeps its volumes. For each name, one copy is in place, and
  * containers mount that one. All other copies lie aside. `jobs.ts` carries out the managers' orders.
  */
-import type { NodeCopy } from '../../../proto/gen/objects.ts'
+import { emptyNodeCopy, type NodeCopy } from '../../../proto/gen/objects.ts'
 import type { KeptCopy } from '../../../proto/gen/volumes.ts'
 import { NEWEST_SNAPSHOT } from '../../../rules/volume-settings.ts'
 import type { History } from './writes.ts'
@@ -13,6 +13,7 @@ export type Copy = {
   /** The volume and the epoch with which the copy is marked, or '' and 0. */
   volumeId: string
   epoch: number
+  restoreEpoch?: number
   readonly hasSnapshots: boolean
   /** The received snapshot from which the copy was made. */
   readonly origin?: Snapshot | undefined
@@ -121,21 +122,20 @@ export class VolumeDisk {
   /** Lists the copies as the node reports them. */
   describeCopies(): readonly NodeCopy[] {
     const copies = this.list().flatMap((copy): readonly NodeCopy[] => {
-      const { name, volumeId, epoch, key } = copy
-      const common = { name, volumeId, epoch, sinceWallMs: 0, isSetBack: false }
+      const { name, volumeId, epoch, key, restoreEpoch = 0 } = copy
+      const common = { ...emptyNodeCopy, name, volumeId, epoch }
       if (this.#inPlace.get(name) !== copy) return [{ ...common, kind: 'kept', key }]
-      return epoch === 0 ? [] : [{ ...common, kind: 'live', key: '' }]
+      return epoch === 0 ? [] : [{ ...common, kind: 'live', restoreEpoch }]
     })
     const standbys = this.#listStandbys().map((snapshot): NodeCopy => {
       const { name, volumeId, epoch } = snapshot
       return {
+        ...emptyNodeCopy,
         kind: 'standby',
         name,
         volumeId,
         epoch,
         key: keyOfStandby(snapshot),
-        sinceWallMs: 0,
-        isSetBack: false,
       }
     })
     return [...copies, ...standbys.sort((a, b) => (a.key < b.key ? -1 : 1))]

@@ -135,11 +135,15 @@ export class VolumeHost implements RuntimeVolumes {
     this.homes = []
   }
 
-  open({ id, name, epoch }: VolumeHome): SwarmError | undefined {
-    const obstacle = this.putInPlace({ volumeId: id, epoch })
-    return typeof obstacle === 'string'
-      ? new SwarmError('unavailable', `volume ${name}: ${obstacle}`, { retriable: true })
-      : undefined
+  open({ id, name, epoch, restoreEpoch }: VolumeHome): SwarmError | undefined {
+    const copy = this.putInPlace({ volumeId: id, epoch })
+    if (typeof copy === 'string')
+      return new SwarmError('unavailable', `volume ${name}: ${copy}`, { retriable: true })
+    if (restoreEpoch >= epoch && restoreEpoch > (copy.restoreEpoch ?? 0)) {
+      copy.restoreEpoch = restoreEpoch
+      this.noteChange()
+    }
+    return undefined
   }
 
   /** Returns the copy, or why it cannot be in place. */
