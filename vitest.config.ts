@@ -42,6 +42,7 @@ const UNIT = listUnitFiles()
 const ISOLATED = UNIT.filter(needsOwnProcess)
 const e2e = {
   ...common,
+  setupFiles: [...common.setupFiles, 'test/e2e/pacing.ts'],
   testTimeout: 240_000,
   hookTimeout: 240_000,
   experimental: { ...unit.experimental, nodeLoader: false },

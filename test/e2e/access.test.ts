@@ -15,9 +15,10 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { mustTsswarm, TSSWARM, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { mustTsswarm, TSSWARM } from '../../deploy/quickstart/cluster.ts'
 import { listNodeMethods } from '../node-methods.ts'
 import { asJson, type Cluster, IMAGE, openCluster } from './cluster.ts'
+import { waitFor } from './waits.ts'
 
 const WAIT_MS = 60_000
 const GRPC_UNIMPLEMENTED = '12'

@@ -6,17 +6,11 @@
  */
 import { spawnSync } from 'node:child_process'
 import { afterAll, beforeAll, beforeEach, expect, test, vi } from 'vitest'
-import {
-  type Host,
-  IMAGE,
-  mustTsswarm,
-  sleep,
-  tsswarm,
-  waitFor,
-} from '../../deploy/quickstart/cluster.ts'
+import { type Host, IMAGE, mustTsswarm, sleep, tsswarm } from '../../deploy/quickstart/cluster.ts'
 import { addressOf, makeHosts, netnsOf } from '../../deploy/quickstart/hosts.ts'
 import { kill } from '../../deploy/quickstart/processes.ts'
 import { asJson, type Cluster, listConfigs, openCluster, Writer } from './cluster.ts'
+import { waitFor } from './waits.ts'
 
 const WAIT_MS = 60_000
 /**

@@ -8,7 +8,7 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, afterEach, beforeAll, expect, test, vi } from 'vitest'
 import { callApi } from '../../deploy/quickstart/api.ts'
-import { type Host, mustTsswarm, TSSWARM, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { type Host, mustTsswarm, TSSWARM } from '../../deploy/quickstart/cluster.ts'
 import { silentLog } from '../../lib/log.ts'
 import { KeeperClient } from '../../node/keeper/client/keeper-client.ts'
 import { openHostPaths } from '../../node/keeper/host-paths.ts'
@@ -23,6 +23,7 @@ import {
   type TaskView,
 } from './cluster.ts'
 import { killBetweenPieces } from './keeper-kill.ts'
+import { waitFor } from './waits.ts'
 
 const WAIT_MS = 60_000
 let cluster: Cluster

@@ -8,7 +8,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Browser, Locator, Page } from 'playwright-core'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
-import { type Host, mustTsswarm, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { type Host, mustTsswarm } from '../../deploy/quickstart/cluster.ts'
 import {
   buildImage,
   busyboxLayer,
@@ -18,6 +18,7 @@ import {
 import { type DashboardLink, launchBrowser, openLink } from '../browser.ts'
 import { asJson, type Cluster, IMAGE, openCluster, serviceSpec } from './cluster.ts'
 import { REGISTRY_USER } from './image-host.ts'
+import { waitFor } from './waits.ts'
 
 const CLUSTER = 74
 /** An image whose program exits on SIGTERM, for services that have the default grace period. */

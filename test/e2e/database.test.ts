@@ -6,7 +6,7 @@ import { execFileSync } from 'node:child_process'
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { type Host, mustTsswarm, tsswarm, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { type Host, mustTsswarm, tsswarm } from '../../deploy/quickstart/cluster.ts'
 import { inNamespace } from '../../engine/network/command.ts'
 import { defined } from '../../lib/assert.ts'
 import { MILLISECOND_NS } from '../../lib/clock.ts'
@@ -15,6 +15,7 @@ import { Database, loadPostgres, untilCopied } from './database.ts'
 import { interruptMove, loseHome, type MoveFault } from './database-faults.ts'
 import { POSTGRES_DATA, POSTGRES_IMAGE } from './postgres-image.ts'
 import { type S3Server, startS3Server } from './s3-server.ts'
+import { waitFor } from './waits.ts'
 
 const WAIT_MS = 120_000
 let cluster: Cluster

@@ -7,9 +7,10 @@
 import { cpSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { mustTsswarm, tsswarm, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { mustTsswarm, tsswarm } from '../../deploy/quickstart/cluster.ts'
 import { messageOf } from './cluster.ts'
 import { ProcessCluster, type ProcessHost } from './process-cluster.ts'
+import { waitFor } from './waits.ts'
 
 const WAIT_MS = 60_000
 const cluster = new ProcessCluster(93, 3)

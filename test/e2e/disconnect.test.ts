@@ -14,12 +14,13 @@ import { once } from 'node:events'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { KEEPER_LAG_MS } from '../../agent/fence-times.ts'
-import { type Host, sleep, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { type Host, sleep } from '../../deploy/quickstart/cluster.ts'
 import { defined } from '../../lib/assert.ts'
 import { FenceFiles } from '../../node/io/fence-files.ts'
 import { openHostPaths } from '../../node/keeper/host-paths.ts'
 import { findKeeperPid } from '../../node/keeper/launch.ts'
 import { asJson, type Cluster, isGone, openCluster, serviceSpec, type TaskView } from './cluster.ts'
+import { waitFor } from './waits.ts'
 
 const WAIT_MS = 120_000
 const SECOND = 1_000_000_000

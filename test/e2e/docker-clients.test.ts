@@ -12,13 +12,14 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { type Host, waitFor } from '../../deploy/quickstart/cluster.ts'
+import type { Host } from '../../deploy/quickstart/cluster.ts'
 import { listDifferences } from '../docker/differences.ts'
 import { Engines, newImageArchive } from '../docker/engines.ts'
 import { appliesTo, expectedOf, newOutput, type Output, type Step } from '../docker/transcript.ts'
 import { differences } from '../docker/transcripts.ts'
 import { asJson, asList, type Cluster, openCluster } from './cluster.ts'
 import { installSdkPackages, SDK } from './sdk-packages.ts'
+import { waitFor } from './waits.ts'
 
 const run = promisify(execFile)
 const FOLDER = join(import.meta.dirname, '..', 'docker')

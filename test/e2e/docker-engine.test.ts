@@ -11,7 +11,7 @@ import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { type Host, mustTsswarm, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { type Host, mustTsswarm } from '../../deploy/quickstart/cluster.ts'
 import {
   buildImage,
   busyboxLayer,
@@ -20,6 +20,7 @@ import {
 } from '../../deploy/quickstart/image.ts'
 import { killAll, unmountBelow } from '../../deploy/quickstart/processes.ts'
 import { asJson, asList, type Cluster, openCluster, serviceSpec } from './cluster.ts'
+import { waitFor } from './waits.ts'
 
 const WAIT_MS = 60_000
 const FOLDER = '/var/tmp/tsswarm-docker-engine'

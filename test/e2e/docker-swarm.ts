@@ -6,7 +6,6 @@ import { execFile } from 'node:child_process'
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { waitFor } from '../../deploy/quickstart/cluster.ts'
 import {
   buildImage,
   busyboxLayer,
@@ -17,6 +16,7 @@ import {
 import { Engines } from '../docker/engines.ts'
 import { writePostgresImage } from './postgres-image.ts'
 import { type SshServer, startSshServer } from './ssh-server.ts'
+import { waitFor } from './waits.ts'
 
 const WAIT_MS = 120_000
 const HAPROXY = '/usr/sbin/haproxy'

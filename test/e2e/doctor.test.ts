@@ -4,13 +4,14 @@
  * not depend on each other are planted together, to save time.
  */
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
-import { type Host, mustTsswarm, tsswarm, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { type Host, mustTsswarm, tsswarm } from '../../deploy/quickstart/cluster.ts'
 import { defined } from '../../lib/assert.ts'
 import { openHostPaths } from '../../node/keeper/host-paths.ts'
 import type { Cluster } from './cluster.ts'
 import { ip, outputIn } from './namespaces.ts'
 import { block, type FaultName, FaultySwarm, SERVICE_FAULTS } from './planted-faults.ts'
 import type { Entry, ProblemObserver } from './problem-list.ts'
+import { waitFor } from './waits.ts'
 
 const WAIT_MS = 90_000
 let swarm: FaultySwarm

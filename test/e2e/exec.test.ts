@@ -10,8 +10,9 @@ import { request } from 'node:http'
 import { join } from 'node:path'
 import type { Duplex } from 'node:stream'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { type Host, mustTsswarm, sleep, tsswarm, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { type Host, mustTsswarm, sleep, tsswarm } from '../../deploy/quickstart/cluster.ts'
 import { asJson, type Cluster, IMAGE, openCluster } from './cluster.ts'
+import { waitFor } from './waits.ts'
 
 const CLI = join(import.meta.dirname, '../../cli/tsswarm')
 const WAIT_MS = 30_000

@@ -6,7 +6,7 @@
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { type Host, waitFor } from '../../deploy/quickstart/cluster.ts'
+import type { Host } from '../../deploy/quickstart/cluster.ts'
 import { buildImage, busyboxLayer, formatOciArchive } from '../../deploy/quickstart/image.ts'
 import { type ContainerdRuntime, openContainerd } from '../../engine/containers/containerd.ts'
 import type { ProbeOutcome } from '../../engine/runtime/runtime.ts'
@@ -21,6 +21,7 @@ import {
 import { newLocalPrograms } from '../local-programs.ts'
 import { asJson, asList, type Cluster, openCluster, serviceSpec } from './cluster.ts'
 import { openTestHost, type TestHost } from './keeper-host.ts'
+import { waitFor } from './waits.ts'
 
 const WAIT_MS = 90_000
 const SECOND = 1_000_000_000

@@ -8,11 +8,11 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { waitFor } from '../../deploy/quickstart/cluster.ts'
 import { TestAuthority } from '../client-certificate.ts'
 import { type Cluster, listConfigs, openCluster, placesOf, Writer } from './cluster.ts'
 import { formatIdleCommand } from './idle-sockets.ts'
 import { firstLine, inNamespace } from './namespaces.ts'
+import { waitFor } from './waits.ts'
 
 /**
  * A manager's four ports: 2376 for the API, 2377 for agents and joining nodes, 7946 for Raft, and

@@ -15,7 +15,7 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { type Host, mustTsswarm, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { type Host, mustTsswarm } from '../../deploy/quickstart/cluster.ts'
 import {
   type BuiltImage,
   buildImage,
@@ -26,6 +26,7 @@ import {
 } from '../../deploy/quickstart/image.ts'
 import { asJson, type Cluster, IMAGE, openCluster, type TaskView } from './cluster.ts'
 import { REGISTRY_USER } from './image-host.ts'
+import { waitFor } from './waits.ts'
 
 const PORT = 5_000
 const PRIVATE_PORT = 5_001

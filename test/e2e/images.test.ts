@@ -12,7 +12,7 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { gzipSync, zstdCompressSync } from 'node:zlib'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { type Host, waitFor } from '../../deploy/quickstart/cluster.ts'
+import type { Host } from '../../deploy/quickstart/cluster.ts'
 import {
   buildImage,
   busyboxLayer,
@@ -27,6 +27,7 @@ import { listAt, parseJson, textAt } from '../../lib/json/json.ts'
 import { TestAuthority } from '../client-certificate.ts'
 import { type Cluster, IMAGE, openCluster } from './cluster.ts'
 import { REGISTRY_USER } from './image-host.ts'
+import { waitFor } from './waits.ts'
 
 const PORT = 5_000
 const TLS_PORT = 5_443

@@ -11,12 +11,13 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { connect } from 'node:tls'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { callApi } from '../../deploy/quickstart/api.ts'
-import { type Host, mustTsswarm, tsswarm, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { type Host, mustTsswarm, tsswarm } from '../../deploy/quickstart/cluster.ts'
 import { defined } from '../../lib/assert.ts'
 import { type Identity, loadIdentity } from '../../node/identity/identity.ts'
 import { KeyVault } from '../../node/identity/key-vault.ts'
 import { asJson, type Cluster, joinTokens, messageOf, openCluster } from './cluster.ts'
 import { endServers, outputIn, serve } from './namespaces.ts'
+import { waitFor } from './waits.ts'
 
 const WAIT_MS = 90_000
 let cluster: Cluster

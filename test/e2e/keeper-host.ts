@@ -5,11 +5,11 @@
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { waitFor } from '../../deploy/quickstart/cluster.ts'
 import { type Log, silentLog } from '../../lib/log.ts'
 import { type KeeperHost, openKeeperHost } from '../../node/host/host.ts'
 import { KeeperClient } from '../../node/keeper/client/keeper-client.ts'
 import { type HostPaths, openHostPaths } from '../../node/keeper/host-paths.ts'
+import { waitFor } from './waits.ts'
 
 const WAIT_MS = 60_000
 

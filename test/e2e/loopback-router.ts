@@ -9,7 +9,6 @@ import https from 'node:https'
 import { connect, type Server, type Socket } from 'node:net'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
-import { waitFor } from '../../deploy/quickstart/cluster.ts'
 import { newConfig } from '../../engine/router/config.ts'
 import { planRoutes } from '../../engine/router/route-plan.ts'
 import { silentLog } from '../../lib/log.ts'
@@ -23,6 +22,7 @@ import type { Endpoint } from '../../proto/gen/dispatcher.ts'
 import type { RouterCertificate } from '../../proto/gen/routes.ts'
 import { endpoint, type RouteWorld, routeTable } from '../route-world.ts'
 import { findFreePorts } from './s3-server.ts'
+import { waitFor } from './waits.ts'
 
 const WAIT_MS = 60_000
 const authority = newApiSigner().createCa(Date.now())

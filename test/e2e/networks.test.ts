@@ -5,10 +5,11 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
-import { type Host, mustTsswarm, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { type Host, mustTsswarm } from '../../deploy/quickstart/cluster.ts'
 import { openHostPaths } from '../../node/keeper/host-paths.ts'
 import { asJson, asList, type Cluster, IMAGE, openCluster, placesOf, segmentOf } from './cluster.ts'
 import { call, endServers, hold, outputIn, serve } from './namespaces.ts'
+import { waitFor } from './waits.ts'
 import { findWebFailure } from './web-load.ts'
 
 const WAIT_MS = 90_000

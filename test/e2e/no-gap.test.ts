@@ -4,8 +4,9 @@
  * every node, draining a node, changing labels and constraints, and removing nodes.
  */
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { sleep, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { sleep } from '../../deploy/quickstart/cluster.ts'
 import { asJson, type Cluster, IMAGE, openCluster, serviceSpec, type TaskView } from './cluster.ts'
+import { waitFor } from './waits.ts'
 import { findWebFailure } from './web-load.ts'
 
 const PERIOD_MS = 50

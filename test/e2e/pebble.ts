@@ -4,9 +4,9 @@ import { writeFileSync } from 'node:fs'
 import { get } from 'node:https'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
-import { waitFor } from '../../deploy/quickstart/cluster.ts'
 import { type Net, uplinkAddressOf } from '../../deploy/quickstart/hosts.ts'
 import { TestAuthority } from '../client-certificate.ts'
+import { waitFor } from './waits.ts'
 
 const START_MS = 60_000
 const DNS_PORT = 8_053

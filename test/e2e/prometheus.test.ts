@@ -14,7 +14,6 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type ApiServer, newApi } from '../../api/server/server.ts'
 import { callApi } from '../../deploy/quickstart/api.ts'
-import { waitFor } from '../../deploy/quickstart/cluster.ts'
 import { silentLog } from '../../lib/log.ts'
 import { formatMetrics } from '../../node/metrics.ts'
 import { emptyIpamConfig } from '../../proto/gen/specs.ts'
@@ -23,6 +22,7 @@ import { cluster, network, storeWith } from '../build.ts'
 import { MEASURED_SCHEDULE, MEASURED_VOLUME, newLeaderMetrics } from '../leader-metrics.ts'
 import { issuedCertificate, routedService } from '../routed-objects.ts'
 import { asJson, asList } from './cluster.ts'
+import { waitFor } from './waits.ts'
 
 const ROLES = ['nodes', 'services', 'tasks'] as const
 const WAIT_MS = 60_000

@@ -8,11 +8,12 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { type Host, tsswarm, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { type Host, tsswarm } from '../../deploy/quickstart/cluster.ts'
 import { pushImage } from '../../deploy/quickstart/image.ts'
 import { makeReleasedTree } from '../released-tree.ts'
 import { asJson, type Cluster, joinTokens, openCluster, serviceSpec } from './cluster.ts'
 import { newImage, REGISTRY_USER } from './image-host.ts'
+import { waitFor } from './waits.ts'
 
 const PORT = 5_000
 const WAIT_MS = 60_000

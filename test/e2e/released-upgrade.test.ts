@@ -6,9 +6,10 @@
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
-import { type Host, mustTsswarm, sleep, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { type Host, mustTsswarm, sleep } from '../../deploy/quickstart/cluster.ts'
 import { makeReleasedTree } from '../released-tree.ts'
 import { type Cluster, IMAGE, openCluster } from './cluster.ts'
+import { waitFor } from './waits.ts'
 import { findWebFailure } from './web-load.ts'
 
 const PORT = 8_087

@@ -11,8 +11,9 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { callApi } from '../../deploy/quickstart/api.ts'
-import { sleep, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { sleep } from '../../deploy/quickstart/cluster.ts'
 import { asJson, asList, type Cluster, openCluster, serviceSpec } from './cluster.ts'
+import { waitFor } from './waits.ts'
 
 const REPLICAS = 12
 const PARALLELISM = 3

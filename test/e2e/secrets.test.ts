@@ -23,10 +23,11 @@ import { text } from 'node:stream/consumers'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { callApi } from '../../deploy/quickstart/api.ts'
-import { type Host, mustTsswarm, TSSWARM, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { type Host, mustTsswarm, TSSWARM } from '../../deploy/quickstart/cluster.ts'
 import { openHostPaths } from '../../node/keeper/host-paths.ts'
 import { asJson, type Cluster, openCluster, serviceSpec, type TaskView } from './cluster.ts'
 import { pause } from './keeper-kill.ts'
+import { waitFor } from './waits.ts'
 
 const WAIT_MS = 60_000
 const CORES = '/var/tmp/tsswarm-secrets-cores'

@@ -5,9 +5,10 @@
  * follower, and another one loses its leader at the same time.
  */
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { type Host, sleep, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { type Host, sleep } from '../../deploy/quickstart/cluster.ts'
 import { defined } from '../../lib/assert.ts'
 import { asJson, type Cluster, openCluster, serviceSpec, untilAllOpen } from './cluster.ts'
+import { waitFor } from './waits.ts'
 import { findWebFailure, untilAllAnswered } from './web-load.ts'
 
 const OUTAGE_MS = 20_000

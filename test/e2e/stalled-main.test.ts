@@ -5,9 +5,9 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { waitFor } from '../../deploy/quickstart/cluster.ts'
 import { kill } from '../../deploy/quickstart/processes.ts'
 import { isGone, openCluster } from './cluster.ts'
+import { waitFor } from './waits.ts'
 
 /**
  * How long the test waits for the daemon to exit. The daemon must exit 30 s after its main thread

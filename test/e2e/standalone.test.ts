@@ -8,12 +8,13 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSyn
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { type Host, mustTsswarm, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { type Host, mustTsswarm } from '../../deploy/quickstart/cluster.ts'
 import { formatTar, imageFile } from '../../deploy/quickstart/image.ts'
 import { formatCapableTar, listCapable } from '../file-capabilities.ts'
 import { WebSocketClient } from '../websocket-client.ts'
 import { type Cluster, IMAGE, openCluster } from './cluster.ts'
 import { makeNewerTree } from './newer-tree.ts'
+import { waitFor } from './waits.ts'
 
 const WAIT_MS = 30_000
 const SERVE = ['httpd', '-f', '-p', '80', '-h']

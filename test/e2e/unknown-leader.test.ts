@@ -3,9 +3,10 @@
  * manager that it knows, or one that the operator names, confirms them.
  */
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { type Host, mustTsswarm, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { type Host, mustTsswarm } from '../../deploy/quickstart/cluster.ts'
 import { messageOf } from '../../lib/errors.ts'
 import { type Cluster, openCluster } from './cluster.ts'
+import { waitFor } from './waits.ts'
 
 const WAIT_MS = 90_000
 let cluster: Cluster

@@ -7,8 +7,9 @@ import { existsSync, readFileSync, realpathSync, writeFileSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { type Host, mustTsswarm, waitFor } from '../../deploy/quickstart/cluster.ts'
+import { type Host, mustTsswarm } from '../../deploy/quickstart/cluster.ts'
 import { type Cluster, IMAGE, openCluster } from './cluster.ts'
+import { waitFor } from './waits.ts'
 
 const WAIT_MS = 60_000
 const CLIENTS = [

@@ -7,11 +7,11 @@ import { X509Certificate } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { waitFor } from '../../deploy/quickstart/cluster.ts'
 import { DAY_MS, HOUR_MS } from '../../lib/clock.ts'
 import { asJson } from './cluster.ts'
 import { CLOCK_ENVIRONMENT, setWallClock } from './kill/wall-clock.ts'
 import { ProcessCluster, type ProcessHost } from './process-cluster.ts'
+import { waitFor } from './waits.ts'
 
 const FAR_MS = 100 * DAY_MS
 /**
