@@ -40,7 +40,7 @@ export const searchNewest: Step = (round, volume, listed) => {
   const hindrance =
     findNamesake(view, volume, listed) ??
     findHalfPromoted(view, volume, listed) ??
-    (newest && findRival(view, volume, newest, own))
+    (newest && findRival(view, volume, newest, listed))
   if (hindrance !== undefined) return { hindrance }
   const next = { ...volume, standbys: listStandbys(view, volume, own, newest?.epoch ?? 0) }
   if (newest !== undefined && !isExpected(volume, newest)) return switchTo(round, next, newest)
@@ -107,7 +107,7 @@ function findRival(
   view: View,
   volume: SwarmVolume,
   newest: ListedCopy,
-  all: readonly ListedCopy[],
+  listed: readonly ListedCopy[],
 ): string | undefined {
   const branchEpoch = volume.search?.branchEpoch ?? 0
   const isOfOtherLine = ({ epoch, kind }: ListedCopy): boolean =>
@@ -118,7 +118,14 @@ function findRival(
     copy !== newest && copy.epoch === newest.epoch && copy.kind === newest.kind
   const wasUsedSince = ({ epoch, restoreEpoch }: ListedCopy): boolean =>
     epoch < newest.epoch && restoreEpoch > newest.epoch
-  const rival = all.find((copy) => isOfOtherLine(copy) || isTwin(copy) || wasUsedSince(copy))
+  // A repeated restore gives up its host's data, but not in favour of another restore's.
+  const isLaterAttempt = ({ volumeId, kind, epoch }: ListedCopy): boolean =>
+    volumeId === volume.id && kind === 'live' && newest.epoch >= branchEpoch && epoch > newest.epoch
+  const rival =
+    listed
+      .filter((copy) => isCandidate(volume, copy))
+      .find((copy) => isOfOtherLine(copy) || isTwin(copy) || wasUsedSince(copy)) ??
+    listed.find(isLaterAttempt)
   if (rival === undefined) return undefined
   const [first, second] = [newest, rival].map(({ nodeId }) => nameOfNodeId(view, nodeId))
   return `either ${first} or ${second} has it: compare them with 'tsswarm volume look ${volume.name} NODE', and choose with ${formatChoice(view, volume, newest)} or ${formatChoice(view, volume, rival)}`
