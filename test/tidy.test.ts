@@ -142,7 +142,7 @@ const NAMES_FORBIDDEN = /^(?:utils?|types|index|helpers|common|misc)\.ts$/
 
 /** Entry points: files that are run as programs rather than imported. */
 const ENTRY =
-  /^proto\/wire\.ts$|\.test\.ts$|(?:^|\/)main\.ts$|^bench\/|^deploy\/|^proto\/generate\.ts$|-thread\.ts$|-worker\.ts$|\.config\.ts$|^site\/\.vitepress\/|^test\/(?:compile-cache|patience|seeded-fast-check|sequencer|shared-process|summary-reporter)\.ts$|^test\/sim\/mutants\//
+  /^proto\/wire\.ts$|\.test\.ts$|(?:^|\/)main\.ts$|^bench\/|^deploy\/|^proto\/generate\.ts$|-thread\.ts$|-worker\.ts$|\.config\.ts$|^site\/\.vitepress\/|^test\/(?:compile-cache|e2e\/pacing|patience|seeded-fast-check|sequencer|shared-process|summary-reporter)\.ts$|^test\/sim\/mutants\//
 
 describe('house rules', () => {
   const sources = listSources()
