@@ -21,6 +21,9 @@ export class AddressBook {
     nodes: new Map(),
     tasks: new Map(),
   }
+  /** The service of each task that has addresses but is not assigned yet, and their count by service. */
+  readonly #unplaced: Map<string, string> = new Map()
+  readonly #unplacedCounts: Map<string, number> = new Map()
   /** Whether a service, node or task is waiting because its network ran out of addresses. */
   #hasRefused = false
   #hasFreed = false
@@ -48,6 +51,29 @@ export class AddressBook {
    */
   note(table: HolderTable, id: string, object: Service | Node | Task | undefined): void {
     this.#hold({ table, id }, object === undefined ? NONE : listHeld(object))
+    if (table !== 'tasks') return
+    const task = object && 'networks' in object ? object : undefined
+    const isUnplaced = task?.status?.state === 'pending' && task.networks.length > 0
+    const before = this.#unplaced.get(id)
+    if (isUnplaced && before === undefined) {
+      this.#unplaced.set(id, task.serviceId)
+      this.#count(task.serviceId, 1)
+    } else if (!isUnplaced && before !== undefined) {
+      this.#unplaced.delete(id)
+      this.#count(before, -1)
+      this.#hasFreed = true
+    }
+  }
+
+  /**
+   * Returns whether the service must wait until more of its tasks have a node. They may never get
+   * one, so they must not hold more addresses than the network has left for others.
+   */
+  mustWait(serviceId: string, networkId: string): boolean {
+    const free = this.#spaces.get(networkId)?.countFree() ?? 0
+    const mustWait = free > 0 && (this.#unplacedCounts.get(serviceId) ?? 0) >= free
+    this.#hasRefused ||= mustWait
+    return mustWait
   }
 
   /**
@@ -88,6 +114,12 @@ export class AddressBook {
    */
   release(holder: Holder): void {
     this.#hold(holder, NONE)
+  }
+
+  #count(serviceId: string, more: number): void {
+    const count = (this.#unplacedCounts.get(serviceId) ?? 0) + more
+    if (count === 0) this.#unplacedCounts.delete(serviceId)
+    else this.#unplacedCounts.set(serviceId, count)
   }
 
   #hold({ table, id }: Holder, addresses: readonly NetworkAddress[]): void {

@@ -77,6 +77,10 @@ export class AddressSpace {
     else this.#taken.delete(place)
   }
 
+  countFree(): number {
+    return this.#last - this.#first + 1 - this.#taken.size - this.#reserved.size
+  }
+
   /**
    * Returns a free address in each subnet of the network, in the form 10.0.1.2/24. Returns
    * undefined if no address is free.

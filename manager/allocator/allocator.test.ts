@@ -455,7 +455,7 @@ function listHeld(view: View): readonly NetworkAddress[] {
     .concat(tasks.flatMap(({ networks }) => networks))
 }
 
-test('no address is assigned twice, and no task waits while one is free', () => {
+test('no address is assigned twice, and a task waits only if few are free', () => {
   const ipam = [{ ...emptyIpamConfig, subnet: '10.9.0.0/29', gateway: '10.9.0.1' }]
   const networks = [network({ id: 'small', ipam }), network({ id: 'wide', vni: 2 ** 20 + 1 })]
 
@@ -474,7 +474,10 @@ test('no address is assigned twice, and no task waits while one is free', () => 
           checkAddress(desk.view.networks.get(networkId), addresses[0] ?? '')
         const used = names.filter((name) => name.startsWith('small')).length
         const waiting = [...desk.view.tasks.by('unallocated', 'new')]
-        if (waiting.length > 0) expect(used).toBe(5)
+        for (const { serviceId } of waiting) {
+          const unplaced = listPending(desk).filter((each) => each.serviceId === serviceId)
+          expect(5 - used).toBeLessThanOrEqual(unplaced.length)
+        }
       }
       // A leader election must not change any assigned address, so the new leader's allocator must
       // have nothing to do.
@@ -491,3 +494,50 @@ function checkAddress(found: Network | undefined, text: string): void {
   expect(address && subnet && isInSubnet(address, subnet), text).toBe(true)
   expect(text.startsWith(`${config?.gateway}/`)).toBe(false)
 }
+
+/** Returns a leader whose network has 13 addresses, with 20 new tasks of the service `many`. */
+function withCrowd(): Desk {
+  const ipam = [{ ...emptyIpamConfig, subnet: '10.9.0.0/28', gateway: '10.9.0.1' }]
+  const tasks = Array.from({ length: 20 }, (_, at) =>
+    task({ id: `m${at}`, serviceId: 'many', slot: at + 1, spec: on('small') }),
+  )
+  const desk = new Desk(storeWith({ networks: [network({ id: 'small', ipam })], tasks }))
+  desk.settle()
+  return desk
+}
+
+const listPending = ({ view }: Desk): readonly Task[] =>
+  [...view.tasks.list()].filter(({ status }) => status?.state === 'pending')
+
+const withState = (each: Task, state: 'running' | 'failed'): Change => ({
+  kind: 'update',
+  table: 'tasks',
+  object: task({ ...each, nodeId: 'n1', runningClusterMs: 1, status: { state } } as Part<Task>),
+})
+
+test('tasks that find no node leave half of the addresses to others, also after an election', () => {
+  const desk = withCrowd()
+  desk.elect()
+  desk.apply([{ kind: 'create', table: 'tasks', object: task({ id: 'web', spec: on('small') }) }])
+
+  desk.settle()
+
+  expect(listPending(desk).map(({ id }) => id)).toHaveLength(7 + 1)
+  expect(desk.view.tasks.get('web')?.networks).toHaveLength(1)
+  expect(desk.view.tasks.get('m19')?.status?.error).toContain('small is short of addresses')
+})
+
+test('tasks that find a node use all addresses, and a freed one goes to the replacement', () => {
+  const desk = withCrowd()
+  for (; listPending(desk).length > 0; desk.settle())
+    desk.apply(listPending(desk).map((each) => withState(each, 'running')))
+  const holders = [...desk.view.tasks.list()].filter(({ networks }) => networks.length > 0)
+  const [crashed = task()] = holders
+  const next = task({ id: 'next', serviceId: 'many', replaces: crashed.id, spec: on('small') })
+
+  desk.apply([withState(crashed, 'failed'), { kind: 'create', table: 'tasks', object: next }])
+  desk.settle()
+
+  expect(holders).toHaveLength(13)
+  expect(listPending(desk)).toMatchObject([{ id: 'next', networks: crashed.networks }])
+})

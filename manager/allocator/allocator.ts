@@ -23,6 +23,8 @@ import { findKeysDueMs, rotateKeys } from '../model/keys/network-keys.ts'
 import {
   findAttachable,
   findIngress,
+  formatFull,
+  formatScarce,
   hasVirtualIps,
   isAllocated,
   isAutoAssigned,
@@ -79,16 +81,24 @@ export function newAllocator(): Reconcile {
       ...allocateServices(work),
       ...allocateNodes(work),
     ]
-    const ids = isAll ? listIds(view.tasks.by('unallocated', 'new')) : newTasks
-    const tasks = [...new Set([...queue, ...ids])]
+    const tasks = isAll ? listWaiting(view) : [...new Set([...queue, ...newTasks])]
     queue = new Set(tasks.slice(TASKS_PER_ROUND))
     for (const id of tasks.slice(0, TASKS_PER_ROUND)) changes.push(...allocateTask(work, id))
     return { changes, nextMs: queue.size > 0 ? round.now : findKeysDueMs(view.networks.list()) }
   }
 }
 
-function listIds(tasks: Iterable<Task>): readonly string[] {
-  return [...tasks].map((task) => task.id)
+/** The replacements come first, so that each gets the address that its predecessor has freed. */
+function listWaiting(view: View): readonly string[] {
+  const { first = [], later = [] } = Object.groupBy(view.tasks.by('unallocated', 'new'), (task) =>
+    isSuccessor(view, task) ? 'first' : 'later',
+  )
+  return [...first, ...later].map((task) => task.id)
+}
+
+/** Returns whether the task replaces one that has run. */
+function isSuccessor(view: View, { replaces }: Task): boolean {
+  return (view.tasks.get(replaces)?.runningClusterMs ?? 0) > 0
 }
 
 type Observed = {
@@ -259,15 +269,23 @@ function allocateTask(work: Work, id: string): readonly Change[] {
   if (!isWaiting(task)) return []
   const networks = isolate('services', task.serviceId, () => takeAddresses(work, task))
   if (networks === undefined) return []
-  if (typeof networks !== 'string') return [putTask(work.round, { ...task, networks }, 'pending')]
-  return task.status?.error === networks ? [] : [putTask(work.round, task, 'new', networks)]
+  if (typeof networks === 'string')
+    return task.status?.error === networks ? [] : [putTask(work.round, task, 'new', networks)]
+  const change = putTask(work.round, { ...task, networks }, 'pending')
+  work.addresses.note('tasks', id, change.object)
+  return [change]
 }
 
 function isWaiting(task: Task | undefined): task is Task {
   return task !== undefined && getState(task) === 'new' && isWanted(task.desiredState)
 }
 
-function putTask({ now, wallMs }: Round, task: Task, state: 'new' | 'pending', error = ''): Change {
+function putTask(
+  { now, wallMs }: Round,
+  task: Task,
+  state: 'new' | 'pending',
+  error = '',
+): Put<'tasks'> {
   const message = state === 'new' ? 'waiting for addresses' : 'pending task scheduling'
   const object = withManagerState(task, state, { now, wallMs, message, error })
   return { kind: 'update', table: 'tasks', object }
@@ -291,6 +309,10 @@ function takeAddresses(
       return 'all ports from 30000 to 32767 are already published'
     attachments.push([ingress.id, []])
   }
+  const scarce = attachments
+    .flatMap(([id, wanted]) => (wanted.length === 0 && view.networks.get(id)) || [])
+    .find(({ id }) => !isSuccessor(view, task) && addresses.mustWait(task.serviceId, id))
+  if (scarce !== undefined) return formatScarce(scarce)
   const holder = { table: 'tasks', id: task.id } as const
   const taken: NetworkAddress[] = []
   for (const [networkId, wanted] of attachments) {
@@ -313,5 +335,5 @@ function explain(network: Network | undefined, id: string, wanted: readonly stri
     return `network ${name} is not allocated yet${network.error && `: ${network.error}`}`
   if (wanted.length > 0)
     return `network ${name}: all addresses of the service are taken (${wanted.join(', ')})`
-  return `network ${name} has no free address left in ${network.ipam[0]?.range || network.ipam[0]?.subnet}`
+  return formatFull(network)
 }

@@ -184,3 +184,13 @@ export function hasLeftNetworks(task: Task): boolean {
   const state = getState(task)
   return isTerminal(state) && state !== 'orphaned' && !wasEnforced(task)
 }
+
+/** Returns the error of a task for which the network has no address. */
+export function formatFull({ spec, ipam: [first] }: Network): string {
+  return `network ${spec?.annotations?.name} has no free address left in ${first?.range || first?.subnet}`
+}
+
+/** Returns the error of a task that leaves the network's last addresses to other services. */
+export function formatScarce({ spec }: Network): string {
+  return `network ${spec?.annotations?.name} is short of addresses, so this task waits until more tasks of its service have a node`
+}

@@ -1,10 +1,15 @@
 /**
- * Finds networks that have no addresses, and those whose subnet overlaps a route on a node. Tasks on
+ * Finds networks that have no addresses or too few, and those whose subnet overlaps a route on a node. Tasks on
  * such a network cannot reach the hosts behind the route.
  */
+import { formatFull, formatScarce } from '../model/networks.ts'
 import { findSiteOverlaps, formatSiteOverlaps } from '../model/site-overlaps.ts'
+import type { View } from '../store/view.ts'
 import type { Facts } from './facts.ts'
 import { hashText, type Problem, SWARM, splitMessage } from './problem.ts'
+
+/** A large service gets its addresses in waves. */
+const SHORTAGE_DELAY_MS = 5_000
 
 export function findNetworkProblems({ view }: Facts): readonly Problem[] {
   const networks = [...view.networks.list()]
@@ -35,5 +40,29 @@ export function findNetworkProblems({ view }: Facts): readonly Problem[] {
       fix: 'if tasks need these machines, create the network again with a free --subnet (and --ingress for the ingress network)',
     }),
   )
-  return [...empty, ...overlapping]
+  return [...empty, ...findShortages(view), ...overlapping]
+}
+
+function findShortages(view: View): readonly Problem[] {
+  const errors = new Set(
+    [...view.tasks.by('unallocated', 'new')].map(({ status }) => status?.error),
+  )
+  if (errors.size === 0) return []
+  return [...view.networks.list()].flatMap((network): readonly Problem[] => {
+    const { name = network.id, labels = SWARM.labels } = network.spec?.annotations ?? {}
+    if (!errors.has(formatFull(network)) && !errors.has(formatScarce(network))) return []
+    const flags = network.spec?.ingress ? '--ingress --subnet' : '--subnet'
+    return [
+      {
+        key: `addresses ${network.id}`,
+        check: 'subnets',
+        severity: 'warning',
+        subject: { kind: 'network', id: network.id, name, labels },
+        title: `network ${name} is short of addresses`,
+        cause: `new tasks wait for an address in ${network.ipam[0]?.subnet}`,
+        fix: `scale down the services whose tasks are pending; or remove the network's services, and create it again with a larger subnet: tsswarm network create ${flags} SUBNET ${name}`,
+        delayMs: SHORTAGE_DELAY_MS,
+      },
+    ]
+  })
 }

@@ -2,9 +2,10 @@
 import { expect, test } from 'vitest'
 import { emptyLostPath } from '../../proto/gen/container-streams.ts'
 import type { Node } from '../../proto/gen/objects.ts'
-import { network, node, type Part, service, storeWith, type World } from '../../test/build.ts'
+import { network, node, type Part, service, storeWith, task, type World } from '../../test/build.ts'
 import { HEALTHY_HOST, listNow, summarize } from '../../test/problems.ts'
 import { newPatientRunner } from '../../test/runner.ts'
+import { formatFull, formatScarce } from '../model/networks.ts'
 import type { Host } from './facts.ts'
 
 type Scene = World & {
@@ -187,6 +188,18 @@ test.each<readonly [string, Scene, RegExp]>([
 ])('%s is one entry', (_, scene, expected) => {
   expect(judge(scene)).toEqual([expect.stringMatching(expected)])
 })
+
+test.each([formatFull, formatScarce])(
+  'tasks that wait for an address are a warning (%#)',
+  (format) => {
+    const full = network({ spec: { ingress: true, annotations: { name: 'ingress' } } })
+    const tasks = [task({ status: { state: 'new', error: format(full) } })]
+
+    expect(judge({ networks: [full], tasks })).toContainEqual(
+      expect.stringMatching(/^warning .*short of addresses.*network create --ingress --subnet/),
+    )
+  },
+)
 
 test('a healthy swarm, and a name server that no service uses any more, are no problem', () => {
   expect([...judge({}), ...judge({ hosts: { h1: failing(false, true) } })]).toEqual([])
