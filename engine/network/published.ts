@@ -42,6 +42,9 @@ export type PublishedPort = {
   readonly preserveSource: boolean
 }
 
+/** Stands for all interfaces but the loopback one. No interface can have this name. */
+export const OUTER_INTERFACES = '/'
+
 /**
  * Returns the host addresses to open a published port on, or undefined for all addresses.
  * `linkAddresses` holds the host's addresses by interface name.
@@ -60,7 +63,11 @@ export function findListenAddresses(
   const wanted = findAddress(hostAddress)
   const found =
     wanted === undefined
-      ? (linkAddresses.get(hostInterface) ?? [])
+      ? [...linkAddresses].flatMap(([name, addresses]) =>
+          name === hostInterface || (hostInterface === OUTER_INTERFACES && name !== 'lo')
+            ? addresses
+            : [],
+        )
       : [...linkAddresses.values()].flat().filter((text) => {
           const address = findAddress(text)
           return address !== undefined && isSameAddress(address, wanted)

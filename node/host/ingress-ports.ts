@@ -10,8 +10,8 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import { isIngressPortId } from '../../engine/network/ingress.ts'
-import type { PublishedPort } from '../../engine/network/published.ts'
-import { SwarmError } from '../../lib/errors.ts'
+import { OUTER_INTERFACES, type PublishedPort } from '../../engine/network/published.ts'
+import { isCode, SwarmError } from '../../lib/errors.ts'
 import { KeyedLock } from '../../lib/io/keyed-lock.ts'
 import type { Log } from '../../lib/log.ts'
 import type { ClosedPort } from '../../proto/gen/objects.ts'
@@ -103,9 +103,20 @@ export class IngressPorts {
       if (isNews) log.info(facts, 'port not published on this node, which has no such address')
       return 'elsewhere'
     }
-    if (isDeepStrictEqual(network.published.get(id), [port])) return 'open'
+    // A program on a loopback address, such as systemd-resolved, leaves the other addresses free.
+    const outer = {
+      ...port,
+      openOn: network.findOpenOn({ ...port, hostInterface: OUTER_INTERFACES }),
+    }
+    const mayNarrow = port.openOn === undefined && hasListenAddress(outer)
+    const isOpenAs = (each: PublishedPort): boolean =>
+      isDeepStrictEqual(network.published.get(id), [each])
+    if (isOpenAs(port) || (mayNarrow && isOpenAs(outer))) return 'open'
     try {
-      await ports.open(id, [port])
+      await ports.open(id, [port]).catch((error: unknown) => {
+        if (!mayNarrow || !isCode(error, 'already-exists')) throw error
+        return ports.open(id, [outer])
+      })
       return 'open'
     } catch (error) {
       if (!(error instanceof SwarmError)) throw error

@@ -2,7 +2,9 @@
  * Tests published ports on real kernels: the client address that tasks see, the addresses that
  * ports are bound to, and SCTP.
  */
-import { expect, test, vi } from 'vitest'
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { netnsOf } from '../../deploy/quickstart/hosts.ts'
 import { emptyPortConfig, type PortConfig } from '../../proto/gen/types.ts'
 import { call, hold, ip, listen, openUdp, outputIn, serve } from './namespaces.ts'
@@ -215,6 +217,25 @@ test('a port for an address or interface is open only there, and follows changes
   await change('delete', '198.18.246.21/32', 'dev', 'eth0')
   expect((await callAll()).slice(1)).toEqual([closed, open, open, open])
   ip('-n', first.namespace, 'link', 'delete', 'vip0')
+})
+
+test('a program on a loopback address keeps it, and the port opens on the other addresses', async () => {
+  const [first] = threeHosts()
+  const answer =
+    'require("net").createServer((s) => s.end("stub")).listen(53, "127.0.0.53", console.log)'
+  const stub = spawn('ip', ['netns', 'exec', first.namespace, process.execPath, '-e', answer])
+  onTestFinished(() => void stub.kill())
+  await once(stub.stdout, 'data')
+  addNetwork('ingress', { ingress: true })
+  addEnds('ingress')
+  told.ports = [port({ publishedPort: 53 })]
+  const [task = ''] = await addTasks('ingress', [[1, 2]], 'web')
+  await serve(task, 80)
+
+  await setServing(['t2'])
+
+  expect(await call(OUTSIDE, first.address, 53)).toBe('10.9.0.101')
+  expect(await call(first.namespace, '127.0.0.53', 53)).toBe('stub')
 })
 
 test('in mode host a port is refused if the node lacks the address, and follows an interface', async () => {
