@@ -15,7 +15,7 @@ const TIMEOUT_MS = 5_000
  * failed or its log cannot be read. `taskIds` limits the search to these tasks.
  */
 export async function readLastLines(
-  client: Client,
+  client: Pick<Client, 'get' | 'stream'>,
   serviceId: string,
   taskIds?: readonly string[],
 ): Promise<readonly string[]> {
@@ -23,10 +23,11 @@ export async function readLastLines(
   try {
     const filters = encodeFilters({ service: [serviceId] })
     const [task] = listAt(await client.get('/tasks', { filters }))
-      .filter((each) => textAt(each, 'Status', 'State') === 'failed')
+      .filter((each) => ['failed', 'rejected'].includes(textAt(each, 'Status', 'State')))
       .filter((each) => taskIds?.includes(textAt(each, 'ID')) ?? true)
       .toSorted((a, b) => Date.parse(textAt(b, 'UpdatedAt')) - Date.parse(textAt(a, 'UpdatedAt')))
-    if (task === undefined) return []
+    // A rejected task has no log, and that of an earlier failure would mislead.
+    if (textAt(task, 'Status', 'State') !== 'failed') return []
     const query = { stdout: '1', stderr: '1', tail: String(LINES_MAX) }
     const signal = AbortSignal.timeout(TIMEOUT_MS)
     const chunks = client.stream(`/tasks/${textAt(task, 'ID')}/logs`, { query, signal })

@@ -1,0 +1,22 @@
+/** Tests which task's log explains a failed deployment. */
+import { expect, test } from 'vitest'
+import { readLastLines } from './last-lines.ts'
+
+test.each([
+  ['failed', ['/tasks/new/logs']],
+  ['rejected', []],
+])('if the newest broken task has the state %s, the logs %j are read', async (State, paths) => {
+  const tasks = [
+    { ID: 'old', UpdatedAt: '2026-01-01T00:00:00Z', Status: { State: 'failed' } },
+    { ID: 'new', UpdatedAt: '2026-02-01T00:00:00Z', Status: { State } },
+  ]
+  const read: string[] = []
+  async function* stream(path: string): AsyncGenerator<Buffer> {
+    read.push(path)
+    yield Buffer.alloc(0)
+  }
+
+  await readLastLines({ get: () => Promise.resolve(tasks), stream }, 'web')
+
+  expect(read).toEqual(paths)
+})
