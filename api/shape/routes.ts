@@ -38,6 +38,8 @@ export const routingSpec: Shape<RoutingSpec, RoutingJson> = declared(emptyRoutin
   HTTPSPort: of.some('httpsPort', count32),
   TrustedProxies: of.some('trustedProxies', list(text)),
   ProxyProtocol: of.some('proxyProtocol', flag),
+  ClientHeader: of.some('clientHeader', text),
+  MaxHeaderBytes: of.some('maxHeaderBytes', count32),
   AccessLog: of.some('accessLog', flag),
   ACME: of.some('acme', maybe(acmeSpec)),
   Middlewares: of.some('middlewares', labels),

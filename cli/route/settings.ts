@@ -2,12 +2,13 @@
 
 import { at, type Json, objectAt, setAt } from '../../lib/json/json.ts'
 import type { AcmeJson, RoutingJson } from '../../rules/api/routes.ts'
+import { HEADER_BYTES } from '../../rules/routes/route.ts'
 import { parseClients } from '../../rules/routes/route-options.ts'
 import type { CommandSpec, Flags, Invocation } from '../command.ts'
 import { editLabels } from '../service/label.ts'
 import { readListEdit } from '../service/list-edit.ts'
 import { readPem, readText } from '../text/read-text.ts'
-import { parseCount } from '../text/units.ts'
+import { parseBytes, parseCount } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
 
 const DIRECTORIES: Readonly<Record<string, string>> = {
@@ -56,6 +57,21 @@ const SETTINGS: readonly Setting[] = [
     help: 'Expect the PROXY protocol from trusted proxies',
     path: ['ProxyProtocol'],
     unset: 'false',
+  },
+  {
+    name: 'client-header',
+    value: 'NAME',
+    help: 'Header in which trusted proxies name the client, such as Forwarded',
+    path: ['ClientHeader'],
+    unset: 'x-forwarded-for',
+  },
+  {
+    name: 'max-header-size',
+    value: 'SIZE',
+    help: 'Room for the headers of a request or response',
+    path: ['MaxHeaderBytes'],
+    unset: String(HEADER_BYTES),
+    parse: parseBytes,
   },
   {
     name: 'access-log',
@@ -131,9 +147,10 @@ export const updateCommand: CommandSpec = {
   summary: 'Change the settings of routers and certificates; an empty value resets one',
   args: '',
   flags: [
-    ...SETTINGS.map(({ name, value, help }) => ({
+    ...SETTINGS.map(({ name, value, help, path }) => ({
       flags: value ? `--${name} <${value}>` : `--${name}`,
       help,
+      ...(path[0] === 'ACME' && { group: 'Certificates' }),
     })),
     {
       flags: '--trusted-proxy-add <SUBNET>',
@@ -176,7 +193,7 @@ async function changeSettings({ flags, world, client }: Invocation): Promise<voi
     ]),
   ]
   for (const [name, value] of rows)
-    if (value !== '') world.print(`${`${name}:`.padEnd(16)}${value}`)
+    if (value !== '') world.print(`${`${name}:`.padEnd(18)}${value}`)
 }
 
 function editSettings(before: RoutingJson, flags: Flags): Json {

@@ -7,6 +7,8 @@ import type { Route, RouterSettings } from '../../proto/gen/routes.ts'
 import { HTTPS_PORT, isStream } from '../../rules/routes/route.ts'
 import { formatIsHttps } from './client.ts'
 import { REFUSE_DOT_SEGMENTS } from './path-guard.ts'
+import { POSTGRES_REPLAY } from './postgres.ts'
+import { HAS_TLS, IS_REPEATABLE } from './relay.ts'
 import type { PlannedRoute } from './route-plan.ts'
 import { HOLD_MS } from './script.ts'
 import { formatServer, type Server } from './servers.ts'
@@ -23,6 +25,10 @@ const COMPRESSED_TYPES = [
   'image/svg+xml',
 ]
 export const IS_CANARY = '{ var(txn.canary) -m found }'
+/** The table of correct logins. Only a reload changes a route's users, and that empties it. */
+export const LOGINS = 'logins'
+const IS_PREFLIGHT =
+  '{ method OPTIONS } { req.hdr(origin) -m found } { req.hdr(access-control-request-method) -m found }'
 
 export function formatBackend(
   planned: PlannedRoute,
@@ -58,16 +64,17 @@ function formatStream(route: Route): readonly string[] {
     ...formatClientData(route),
     `tcp-request inspect-delay ${2 * HOLD_MS}ms`,
     ...actions.map((action) => `tcp-request content ${action}`),
+    ...when(route.scheme === 'tls', POSTGRES_REPLAY),
   ]
 }
 
 function formatWeb(planned: PlannedRoute, settings: RouterSettings): readonly string[] {
   const { httpsPort } = settings
-  const { name, route } = planned
+  const { route } = planned
   const { plainHttp, maxBodyBytes, responseHeaders, requestHeaders } = route
   const port = httpsPort === HTTPS_PORT ? '' : `:${httpsPort}`
   const actions = [
-    ...when(plainHttp === 'only', `${NOT_FOUND} if { ssl_fc }`),
+    ...when(plainHttp === 'only', `${NOT_FOUND} if ${HAS_TLS}`),
     ...formatAddressCheck(route, formatAnswer(403, 'this address is not allowed')),
     ...when(
       plainHttp === 'redirect',
@@ -75,7 +82,7 @@ function formatWeb(planned: PlannedRoute, settings: RouterSettings): readonly st
     ),
     // The rate limit comes first, so that it also limits the guessing of passwords.
     ...formatRateCheck(route, formatAnswer(429, 'too many requests')),
-    ...when(route.users.size > 0, `auth realm restricted unless { http_auth(${name}) }`),
+    ...formatLogin(planned),
     ...when(
       maxBodyBytes > 0,
       `${formatAnswer(413, 'the body is too large')} if { req.hdr_val(content-length) gt ${maxBodyBytes} }`,
@@ -83,7 +90,7 @@ function formatWeb(planned: PlannedRoute, settings: RouterSettings): readonly st
     ),
     ...formatStripping(route),
     ...formatHeaders(requestHeaders),
-    'disable-l7-retry unless { method GET HEAD OPTIONS PUT DELETE }',
+    `disable-l7-retry unless ${IS_REPEATABLE}`,
     ...formatRedirect(route),
   ]
   return [
@@ -105,6 +112,18 @@ function formatWeb(planned: PlannedRoute, settings: RouterSettings): readonly st
     ...formatSticky(planned),
     `use-server %[var(txn.canary)] if ${IS_CANARY}`,
   ]
+}
+
+/** A password's hash is slow on purpose, so the digest of a correct login is remembered. */
+function formatLogin({ name, route }: PlannedRoute): readonly string[] {
+  const isRight = '{ var(req.admitted) -m found }'
+  return when(
+    route.users.size > 0,
+    `set-var(req.login) req.fhdr(authorization,1),concat(/${name}),sha2`,
+    `set-var(req.admitted) bool(1) if { var(req.login),in_table(${LOGINS}) } || { http_auth(${name}) }`,
+    `track-sc1 var(req.login) table ${LOGINS} if ${isRight}`,
+    `auth realm restricted unless ${isRight}${route.allowsPreflight ? ` || ${IS_PREFLIGHT}` : ''}`,
+  )
 }
 
 /** Returns the address lists, and the table that counts each client's requests. */

@@ -12,7 +12,7 @@ export const CERTIFICATE_LIST = 'certificates.list'
 export const FALLBACK_FILE = 'fallback.pem'
 
 /** This keeps a line of the list short enough for a runtime command. */
-const HOSTS_MAX = 40
+const HOSTS_MAX = 20
 const BLOCK = /-----BEGIN ([A-Z ]+)-----([A-Za-z\d+/=\s]+)-----END \1-----/g
 
 export type CertificateFile = {
@@ -37,8 +37,9 @@ export function formatCertificateList(files: readonly CertificateFile[], folder 
   return lines.map((line) => `${folder}${line}\n`).join('')
 }
 
+/** Some clients leave the final dot of a name in their handshake. */
 export function formatListEntry({ name, hosts }: CertificateFile): string {
-  return [name, ...hosts].join(' ')
+  return [name, ...hosts.flatMap((host) => [host, `${host}.`])].join(' ')
 }
 
 function listFiles({ chainPem, keyPem, hosts }: RouterCertificate): readonly CertificateFile[] {

@@ -23,8 +23,6 @@ export const JAIL = 'empty'
 /** The user and group `nobody`. */
 const NOBODY = 65_534
 const KIB = 1_024
-/** The room for the headers of a request or response. */
-const HEADER_BYTES_MAX = 16 * KIB
 
 export type RouterConfig = {
   readonly plan: RoutePlan
@@ -47,6 +45,7 @@ const GLOBAL = [
   `chroot ${JAIL}`,
   `stats socket unix@${WORKER_SOCKET} mode 600 level user`,
   'fd-hard-limit 200000',
+  'tune.http.maxhdr 500',
   // An old worker keeps its WebSockets for this long after a reload.
   'hard-stop-after 24h',
   'ssl-default-bind-options ssl-min-ver TLSv1.2',
@@ -77,6 +76,8 @@ const DEFAULTS = [
     'mode http',
     ...COMMON,
     'retry-on conn-failure empty-response',
+    // A relayed request learns only from the end of its connection that its client has cancelled it.
+    'option abortonclose',
     'timeout http-request 10s',
     'timeout http-keep-alive 65s',
   ]),
@@ -116,12 +117,12 @@ export function formatFiles(
 }
 
 /** The buffers are as small as the routes allow, because each repeatable request copies one. */
-function formatBuffers({ routes }: RoutePlan): readonly string[] {
+function formatBuffers({ routes, settings }: RoutePlan): readonly string[] {
   const added = routes.map(({ route, fault }) =>
     fault === undefined ? countHeaderBytes(route) : 0,
   )
   const spare = KIB * (1 + Math.ceil(Math.max(0, ...added) / KIB))
-  return [`tune.bufsize ${HEADER_BYTES_MAX + spare}`, `tune.maxrewrite ${spare}`]
+  return [`tune.bufsize ${settings.maxHeaderBytes + spare}`, `tune.maxrewrite ${spare}`]
 }
 
 function formatBackends({ routes, settings }: RoutePlan, servers: ServerPlan | undefined): string {

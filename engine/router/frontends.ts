@@ -11,24 +11,31 @@
 
 import type { RouterSettings } from '../../proto/gen/routes.ts'
 import { isStream } from '../../rules/routes/route.ts'
-import { IS_CANARY, NOT_FOUND } from './backend.ts'
+import { IS_CANARY, LOGINS, NOT_FOUND } from './backend.ts'
 import { CERTIFICATE_LIST } from './certificates.ts'
-import { formatForwarding, formatIsHttps, formatProtocol, formatTrust } from './client.ts'
+import {
+  formatForwarding,
+  formatIsHttps,
+  formatProtocol,
+  formatSessionRules,
+  formatTrust,
+  HOST,
+} from './client.ts'
 import { formatLookup, MAPS, MISDIRECTED, TO_TCP, TO_WEB, UNKNOWN } from './maps.ts'
 import { formatCaseGuard, formatPathGuard, IS_UNUSUAL } from './path-guard.ts'
+import { POSTGRES_GREETING } from './postgres.ts'
 import { LISTENERS } from './process.ts'
+import { formatRelay, HANDOVER_SOCKET_ID, HAS_TLS, PROTOCOLS, RELAY_RULES } from './relay.ts'
 import type { RoutePlan } from './route-plan.ts'
 import { CANARY_SLOTS, LIVE_MAP } from './servers.ts'
 import { formatAnswer, formatSection, quote, when } from './syntax.ts'
 
 const TLS = `ssl crt-list ${CERTIFICATE_LIST}`
-const HOST = quote(String.raw`^[\w.-]+(:\d+)?$`)
 const CHALLENGE = quote(String.raw`^/[.]well-known/acme-challenge/[\w-]+$`)
 
+const ASKS_IF_READY = '{ path /.well-known/tsswarm/ready }'
 const ASKS_FOR_CANARY = '{ req.hdr(tsswarm-canary) -m str 1 }'
 const HAS_NO_TASK = '{ var(txn.route),nbsrv eq 0 }'
-/** Each socket is named after the protocol that its clients have used. */
-const PROTOCOLS = ['http', 'https']
 
 const LOGGED = '"time":"%[date,utime(%Y-%m-%dT%H:%M:%SZ)]","client":"%ci"'
 const LOGGED_HOST = '"host":"%[var(txn.host),json(utf8s)]"'
@@ -41,20 +48,32 @@ export function formatFrontends(plan: RoutePlan, id: string): string {
   const { settings } = plan
   const hasStreams = plan.routes.some(({ route }) => isStream(route))
   const https = hasStreams ? `abns@${id}-${TO_WEB} accept-proxy` : `"$${LISTENERS.https}"`
-  const actions = [...formatRouting(plan), ...formatHandOver(settings)]
+  const actions = [
+    ...formatForwarding(settings),
+    ...formatRouting(plan),
+    ...formatHandOver(settings),
+  ]
+  const withShared = (own: readonly string[]): readonly string[] => [
+    ...formatTrust(settings),
+    ...formatLog(settings, `${LOGGED_REQUEST},"ms":%Ta`),
+    ...formatSessionRules(settings),
+    ...own,
+    ...actions.map((action) => `http-request ${action}`),
+    'use_backend %[var(txn.route)]',
+    `default_backend ${UNKNOWN}`,
+  ]
   return [
     formatSection('frontend web from http', [
       `bind "$${LISTENERS.http}" name http`,
       `bind ${https} ${TLS} alpn h2,http/1.1 name https`,
-      ...PROTOCOLS.map((each) => `bind abns@${id}-${each} accept-proxy name ${each}`),
+      ...PROTOCOLS.map(
+        (each, at) =>
+          `bind abns@${id}-${each} accept-proxy name ${each} id ${HANDOVER_SOCKET_ID + at}`,
+      ),
       'option idle-close-on-response',
-      ...formatTrust(settings),
-      ...formatLog(settings, `${LOGGED_REQUEST},"ms":%Ta`),
-      ...formatForwarding(settings),
-      ...actions.map((action) => `http-request ${action}`),
-      'use_backend %[var(txn.route)]',
-      `default_backend ${UNKNOWN}`,
+      ...withShared(RELAY_RULES),
     ]),
+    ...formatRelay(id, withShared),
     ...PROTOCOLS.map((each) =>
       formatSection(`backend successor-${each} from http`, [
         'retry-on conn-failure',
@@ -62,10 +81,13 @@ export function formatFrontends(plan: RoutePlan, id: string): string {
         `server local abns@${id}-${each} send-proxy-v2`,
       ]),
     ),
+    formatSection(`backend ${LOGINS} from http`, [
+      'stick-table type binary len 32 size 10k expire 10m',
+    ]),
     formatSection(`backend ${UNKNOWN} from http`, [`http-request ${NOT_FOUND}`]),
     // A browser may reuse a connection for every name in its certificate. 421 asks for a new one.
     formatSection(`backend ${MISDIRECTED} from http`, [
-      `http-request ${formatAnswer(421, 'this host needs its own connection')} if { ssl_fc }`,
+      `http-request ${formatAnswer(421, 'this host needs its own connection')} if ${HAS_TLS}`,
       `http-request ${NOT_FOUND}`,
     ]),
     ...(hasStreams ? formatStreamFrontends(plan, id) : []),
@@ -87,13 +109,17 @@ function formatRouting(plan: RoutePlan): readonly string[] {
   return [
     'set-var(txn.path) path',
     // A slash in the host would otherwise count as a part of the path.
-    `${NOT_FOUND} unless { req.fhdr(host) -m reg ${HOST} }`,
+    `${NOT_FOUND} unless { req.fhdr(host) -m reg ${HOST} } || ${ASKS_IF_READY}`,
     'set-var(txn.host) req.fhdr(host),field(1,:),lower,rtrim(.)',
     ...formatLookup(plan, { into: 'txn.route', map: MAPS.routes, path: 'txn.path' }),
     ...formatCaseGuard(plan, 'txn.path'),
-    // Most requests need none of the remaining rules. The path of a challenge is unusual too.
+    // Most requests need none of the remaining rules. A path below /.well-known is unusual too.
     `allow unless ${[IS_UNUSUAL, ASKS_FOR_CANARY, HAS_NO_TASK, '{ stopping }'].join(' || ')}`,
-    `set-var(req.thumbprint) str(thumbprint),map_str(${LIVE_MAP}) if !${formatIsHttps(plan.settings)} { path -m reg ${CHALLENGE} }`,
+    `set-log-level silent if ${ASKS_IF_READY}`,
+    `${formatAnswer(503, 'this node is drained')} if ${ASKS_IF_READY} { str(leaving),map_str(${LIVE_MAP}) -m found }`,
+    `${formatAnswer(200, 'ready')} if ${ASKS_IF_READY}`,
+    // The authority follows the redirect of a CDN, so a challenge can come over HTTPS.
+    `set-var(req.thumbprint) str(thumbprint),map_str(${LIVE_MAP}) if { path -m reg ${CHALLENGE} }`,
     // An unknown host gets an answer too, because its order may come before the next reload.
     ...formatLookup(plan, { into: 'req.orderer', map: MAPS.hosts, condition: isChallenge }),
     `return status 200 content-type text/plain lf-string %[path,field(4,/)].%[var(req.thumbprint)] if ${isChallenge} !{ var(req.orderer) -m str task }`,
@@ -114,9 +140,10 @@ function formatHandOver(settings: RouterSettings): readonly string[] {
 function formatStreamFrontends(plan: RoutePlan, id: string): readonly string[] {
   const { settings } = plan
   const choose = (name: string, map: string): readonly string[] => [
-    ...[`set-var(txn.host) ${name},lower`, ...formatLookup(plan, { into: 'txn.route', map })].map(
-      (action) => `tcp-request content ${action}`,
-    ),
+    ...[
+      `set-var(txn.host) ${name},lower,rtrim(.)`,
+      ...formatLookup(plan, { into: 'txn.route', map }),
+    ].map((action) => `tcp-request content ${action}`),
     ...formatLog(settings, '"ms":%Tt'),
     `use_backend %[var(txn.route)] unless { var(txn.route) -m str ${UNKNOWN} }`,
   ]
@@ -125,12 +152,13 @@ function formatStreamFrontends(plan: RoutePlan, id: string): readonly string[] {
       `bind "$${LISTENERS.https}"`,
       ...formatTrust(settings),
       'tcp-request inspect-delay 10s',
+      ...POSTGRES_GREETING,
       'tcp-request content reject unless { req.ssl_hello_type 1 }',
       ...choose('req.ssl_sni', MAPS.sni),
       `default_backend ${TO_WEB}`,
     ]),
     formatSection('frontend ended from tcp', [
-      `bind abns@${id}-${TO_TCP} accept-proxy ${TLS}`,
+      `bind abns@${id}-${TO_TCP} accept-proxy ${TLS} alpn postgresql`,
       ...choose('ssl_fc_sni', MAPS.tcp),
     ]),
     ...[TO_WEB, TO_TCP].map((name) =>

@@ -11,6 +11,8 @@ import {
   compareRoutes,
   countHeaderBytes,
   getRouteKey,
+  HEADER_BYTES,
+  HEADER_BYTES_MAX,
   HTTP_PORT,
   HTTPS_PORT,
 } from '../../rules/routes/route.ts'
@@ -28,7 +30,7 @@ export type PlannedRoute = {
 }
 
 export type RoutePlan = {
-  /** The ports are never 0. */
+  /** The ports and the size of headers are never 0. */
   readonly settings: RouterSettings
   /** In the order in which a router tries them. */
   readonly routes: readonly PlannedRoute[]
@@ -71,6 +73,8 @@ export function planRoutes(
       ...settings,
       httpPort: settings.httpPort || HTTP_PORT,
       httpsPort: settings.httpsPort || HTTPS_PORT,
+      maxHeaderBytes: Math.min(HEADER_BYTES_MAX, Math.max(HEADER_BYTES, settings.maxHeaderBytes)),
+      clientHeader: TOKEN.test(settings.clientHeader) ? settings.clientHeader : '',
       trustedProxies: settings.trustedProxies.filter(isSubnet),
     },
     routes: [...routes.values()],

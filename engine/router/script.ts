@@ -1,13 +1,17 @@
 /**
- * The Lua script for the two things that HAProxy's rules cannot do. Ordinary requests never run it.
+ * The Lua script for the things that HAProxy's rules cannot do. Ordinary requests never run it.
  * - `hold` delays a request until its route has a task again, or a newer worker takes over.
  * - `limit` ends a request whose body grows past the limit, if no header has announced its length.
+ * - `linger` keeps a relayed upload's connection open for a moment after an error (`relay.ts`).
  */
+
+import { POSTGRES_SCRIPT } from './postgres.ts'
 
 export const SCRIPT_FILE = 'router.lua'
 /** How long a request waits for a route that has no task. */
 export const HOLD_MS = 20_000
 const PAUSE_MS = 50
+const LINGER_MS = 1_000
 
 export const SCRIPT: string = `
 core.register_action('hold', { 'http-req', 'tcp-req' }, function(txn)
@@ -44,4 +48,23 @@ function Limit:http_payload(txn, message)
 end
 
 core.register_filter('limit', Limit, function(class) return class end)
-`
+
+local Linger = { id = 'linger', flags = filter.FLT_CFG_FL_HTX }
+Linger.__index = Linger
+
+function Linger:new()
+  return setmetatable({}, Linger)
+end
+
+function Linger:end_analyze(txn, channel)
+  if channel:is_resp() or not txn:get_var('txn.lingers') then return filter.CONTINUE end
+  local now = core.now()
+  local nowMs = now.sec * 1000 + now.usec // 1000
+  self.endMs = self.endMs or nowMs + ${LINGER_MS}
+  if nowMs >= self.endMs then return filter.CONTINUE end
+  filter.wake_time(self.endMs - nowMs)
+  return filter.WAIT
+end
+
+core.register_filter('linger', Linger, function(class) return class end)
+${POSTGRES_SCRIPT}`

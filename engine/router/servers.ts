@@ -44,6 +44,7 @@ export function planServers(
   const byService = Map.groupBy(ready, ({ serviceId }) => serviceId)
   const values = new Map<string, string>()
   if (/^[\w-]+$/.test(settings.thumbprint)) values.set('thumbprint', settings.thumbprint)
+  if (settings.isLeaving) values.set('leaving', 'yes')
   const backends = new Map<string, Backend>()
   for (const planned of plan.routes) {
     const { name, serviceId, route } = planned
@@ -60,7 +61,8 @@ export function planServers(
 /** Returns what follows a server's name, both in the configuration and in `add server`. */
 export function formatServer({ scheme }: Route, { address, weight }: Server): string {
   // An idle connection closes before most applications would close it, which could cost a request.
-  const pool = ' pool-max-conn -1 pool-purge-delay 1s'
+  // Requests that must not be repeated leave idle connections, but never take one.
+  const pool = ' pool-max-conn 200 pool-purge-delay 1s'
   const options = {
     http: pool,
     https: `${pool} ssl verify none sni var(txn.host) alpn h2,http/1.1`,

@@ -35,6 +35,11 @@ export function when(isWanted: boolean, ...lines: readonly string[]): readonly s
   return isWanted ? lines : []
 }
 
+/** Returns lines that only an HAProxy older than `version` reads. */
+export function whenBefore(version: string, ...lines: readonly string[]): readonly string[] {
+  return [`.if version_before(${version})`, ...lines, '.endif']
+}
+
 export function splitList<T>(list: readonly T[], length: number): readonly (readonly T[])[] {
   return Array.from({ length: Math.ceil(list.length / length) }, (_, at) =>
     list.slice(at * length, (at + 1) * length),

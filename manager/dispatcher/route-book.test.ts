@@ -109,3 +109,18 @@ test('a node has routes and keys only while it has the label of routers', () => 
   router.apply(labelled('no'))
   expect(router.table).toBeUndefined()
 })
+
+test('a drained router keeps its routes, and knows that it is leaving', () => {
+  const router = new Router()
+  const set = (availability: 'drain' | 'active'): Change => ({
+    kind: 'update',
+    table: 'nodes',
+    object: node({ id: 'n1', spec: { availability }, description: { router: { error: '' } } }),
+  })
+  router.apply(routed('a', 'a.test'))
+
+  expect(router.apply(set('drain'))).toMatchObject({ settings: { isLeaving: true }, services: [] })
+  router.apply(routed('b', 'b.test'))
+  expect([router.table?.settings.isLeaving, router.table?.services.size]).toEqual([true, 2])
+  expect(router.apply(set('active'))).toMatchObject({ settings: { isLeaving: false } })
+})

@@ -38,7 +38,9 @@ export type RouterTable = {
 export class RouteBook {
   /** Undefined while the swarm has no routes. */
   #table: RouterTable | undefined
-  /** The differences to the current table. Most sessions ask for the same one. */
+  /** The same table for the routers that are drained. */
+  #leaving: RouterTable | undefined
+  /** The differences to `#table`. Most sessions ask for the same one. */
   #differences = new WeakMap<RouterTable, RouterChange>()
 
   constructor(view: View) {
@@ -49,8 +51,10 @@ export class RouteBook {
     // If no service or certificate is to blame for a fault, the routers keep the last table.
     isolate('routings', findRouting(view)?.id ?? '', () => {
       const table = buildTable(view, this.#table)
-      if (table !== this.#table) this.#differences = new WeakMap()
+      if (table === this.#table) return
+      this.#differences = new WeakMap()
       this.#table = table
+      this.#leaving = table && { ...table, settings: { ...table.settings, isLeaving: true } }
     })
   }
 
@@ -65,14 +69,15 @@ export class RouteBook {
   /** Returns what this node should route, or undefined for nothing. */
   find(view: View, nodeId: string): RouterTable | undefined {
     const node = this.#table && view.nodes.get(nodeId)
-    return node !== undefined && isRouter(getRoutingSpec(view), node) ? this.#table : undefined
+    if (node === undefined || !isRouter(getRoutingSpec(view), node)) return undefined
+    return node.spec?.availability === 'drain' ? this.#leaving : this.#table
   }
 
   /** Returns the message for a node that has `sent`. `wanted` must be the result of `find`. */
   diff(sent: RouterTable | undefined, wanted: RouterTable | undefined): RouterChange | undefined {
     if (sent === wanted) return undefined
     if (wanted === undefined) return { ...emptyRouterChange, full: true }
-    if (sent === undefined) return diffTables(undefined, wanted)
+    if (sent === undefined || wanted !== this.#table) return diffTables(sent, wanted)
     const change = this.#differences.get(sent) ?? diffTables(sent, wanted)
     this.#differences.set(sent, change)
     return change
@@ -101,13 +106,17 @@ function buildTable(view: View, before: RouterTable | undefined): RouterTable | 
     )
     .filter(({ routes }) => routes.length > 0)
   if (routed.length === 0) return undefined
-  const { httpPort, httpsPort, trustedProxies, proxyProtocol, accessLog } = getRoutingSpec(view)
+  const spec = getRoutingSpec(view)
+  const { httpPort, httpsPort, trustedProxies, proxyProtocol, accessLog } = spec
   const settings = {
     httpPort: httpPort || HTTP_PORT,
     httpsPort: httpsPort || HTTPS_PORT,
     trustedProxies,
     proxyProtocol,
     accessLog,
+    clientHeader: spec.clientHeader,
+    maxHeaderBytes: spec.maxHeaderBytes,
+    isLeaving: false,
     thumbprint: findRouting(view)?.account?.thumbprint ?? '',
   }
   const services = keepEqual(before?.services, routed)

@@ -27,7 +27,7 @@ import type { Change } from '../store/change.ts'
 import { Draft } from '../store/draft.ts'
 import type { Handle, Handled, HandlerContext } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
-import { checkClaims, checkRouterPorts } from './validate-routes.ts'
+import { checkClaims, checkRouterPorts, requireFrontDoor } from './validate-routes.ts'
 
 const USER_CERTIFICATES_MAX = 1_000
 
@@ -63,6 +63,11 @@ function updateSettings(
   const routing = findRouting(view) ?? emptyRouting
   requireCurrent(routing, update.version)
   const spec = parseRoutingSpec(update.spec ?? emptyRoutingSpec)
+  requireFrontDoor(view, {
+    'a client header': spec.clientHeader !== '',
+    'a size of headers': spec.maxHeaderBytes > 0,
+    preflight: [...spec.middlewares.values()].some((options) => /\bpreflight\b/i.test(options)),
+  })
   const isSameAcme = isEqual(spec.acme, routing.spec?.acme)
   const acmeChangedMs = isSameAcme ? routing.acmeChangedMs : context.wallMs
   const draft = new Draft(view)

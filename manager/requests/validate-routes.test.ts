@@ -6,9 +6,10 @@ import { emptyCluster } from '../../proto/gen/objects.ts'
 import { emptyRoutedService, emptyRouterSettings } from '../../proto/gen/routes.ts'
 import { parseRoute } from '../../rules/routes/parse-route.ts'
 import { member } from '../../test/api-client.ts'
+import { task } from '../../test/build.ts'
 import { routerNode } from '../../test/routed-objects.ts'
 import { type Asker, inStack, specOf, TokenWorld } from '../../test/token-world.ts'
-import { ROUTES_SINCE } from '../model/cluster-version.ts'
+import { FRONT_DOOR_SINCE, ROUTES_SINCE } from '../model/cluster-version.ts'
 import { findRouteObstacle } from '../model/routes/claims.ts'
 
 let world: TokenWorld
@@ -99,6 +100,47 @@ test('routes are refused until all managers can read them', async () => {
   const { body } = await world.admin('POST /services/create', routed('shop', 'web', ['a.test']))
 
   expect(member(body, 'message')).toContain('a route needs cluster version')
+})
+
+test('later options and settings are refused until all managers can read them', async () => {
+  const [stored = emptyCluster] = world.backend.store.view().clusters.list()
+  const object = { ...stored, clusterVersion: FRONT_DOOR_SINCE - 1 }
+  world.backend.commit([{ kind: 'update', table: 'clusters', object }])
+  const add = (text: string) => deploy(world.admin, 'shop', routed('shop', 'web', [text]))
+  const login = 'user=ann:$1$salt$0123456789012345678901'
+
+  for (const refusal of [
+    await add('bücher.test'),
+    await add(`a.test,${login},preflight`),
+    await setRouting({ MaxHeaderBytes: 65_536 }),
+    await setRouting({ TrustedProxies: ['192.0.2.1'], ClientHeader: 'Forwarded' }),
+    await setRouting({ Middlewares: { login: `${login},preflight` } }),
+  ])
+    expect(refusal).toContain(`needs cluster version ${FRONT_DOOR_SINCE}`)
+  expect(await add('xn--bcher-kva.test')).toBe('')
+})
+
+test.each([
+  [{ MaxHeaderBytes: 1_024 }, 'between 16KiB and 128KiB'],
+  [{ ClientHeader: 'Forwarded' }, 'only from trusted proxies'],
+  [{ TrustedProxies: ['192.0.2.1'], ClientHeader: 'a) b' }, 'the name of a header'],
+])('the settings %j are refused', async (spec, message) => {
+  expect(await setRouting(spec)).toContain(message)
+})
+
+test('a new route needs a port if the running tasks expose several', async () => {
+  await deploy(world.admin, 'git', routed('git', 'web', []))
+  const [stored] = world.backend.store.view().services.list()
+  const status = { state: 'running', container: { exposedPorts: [22, 3_000] } } as const
+  const object = { ...task({ serviceId: stored?.id ?? '', status }), spec: stored?.spec?.task }
+  world.backend.commit([{ kind: 'create', table: 'tasks', object }])
+  const Spec = routed('git', 'web', ['git.test'])
+
+  const plan = await world.admin('POST /tsswarm/v1/stacks/git?plan=1', { Services: [{ Spec }] })
+
+  expect(member(plan.body, 'message')).toContain('exposes the ports 22, 3000: write git.test:PORT')
+  expect(await deploy(world.admin, 'git', Spec)).toContain('names no port')
+  expect(await deploy(world.admin, 'git', routed('git', 'web', ['git.test:3000']))).toBe('')
 })
 
 test('a swarm has at most 2,000 routes', async () => {

@@ -7,10 +7,13 @@ import { isEqual } from '../../lib/equal.ts'
 import { refusal, withErrorContext } from '../../lib/errors.ts'
 import type { Service } from '../../proto/gen/objects.ts'
 import { encodeRoute } from '../../proto/gen/routes.ts'
-import { getRouteKey } from '../../rules/routes/route.ts'
+import { isWanted } from '../../proto/task-state.ts'
+import { findPortProblem } from '../../rules/routes/exposed-port.ts'
+import { isInternationalHost } from '../../rules/routes/parse-route.ts'
+import { getRouteKey, needsExposedPort } from '../../rules/routes/route.ts'
 import { isRouted } from '../../rules/routes/service-routes.ts'
 import { ROUTES_BYTES_MAX, ROUTES_MAX } from '../model/access/shares.ts'
-import { ROUTES_SINCE } from '../model/cluster-version.ts'
+import { FRONT_DOOR_SINCE, ROUTES_SINCE } from '../model/cluster-version.ts'
 import { isJob } from '../model/mode.ts'
 import { findIngress, HOST_NETWORK } from '../model/networks.ts'
 import {
@@ -42,7 +45,10 @@ export function checkRoutes(before: View, after: View, changed: readonly Service
     })
   const routed = edited.filter(({ spec }) => isRouted(spec?.annotations?.labels))
   for (const service of routed)
-    withErrorContext(`service ${nameOf(service)}`, () => checkService(after, service))
+    withErrorContext(`service ${nameOf(service)}`, () => {
+      checkService(after, service)
+      checkNewPorts(before, after, service)
+    })
   if (routed.length > 0) checkClaims(after, routed)
   checkRouterPorts(after, hasRoutes(before) ? edited : after.services.list())
 }
@@ -50,8 +56,15 @@ export function checkRoutes(before: View, after: View, changed: readonly Service
 function checkService(view: View, service: Service): void {
   const unsupported = refuseNewFeature(view, { name: 'a route', since: ROUTES_SINCE })
   if (unsupported !== undefined) throw unsupported
-  const { error } = readRoutes(service.spec, getRoutingSpec(view).middlewares)
+  const { routes, error } = readRoutes(service.spec, getRoutingSpec(view).middlewares)
   if (error !== '') throw refusal(error)
+  const labels = [...(service.spec?.annotations?.labels ?? [])]
+  requireFrontDoor(view, {
+    preflight: routes.some(({ allowsPreflight }) => allowsPreflight),
+    'an international host':
+      routes.some(({ host }) => host.includes('xn--')) &&
+      labels.some(([key, value]) => /route/i.test(key) && isInternationalHost(value)),
+  })
   if (isJob(service)) throw refusal('a job cannot have routes, because its tasks end')
   if (service.spec?.task?.networks.some(({ target }) => target === HOST_NETWORK))
     throw refusal('routers cannot reach tasks on the network "host": use another network, or none')
@@ -60,6 +73,39 @@ function checkService(view: View, service: Service): void {
       'routes need an ingress network: create one with "tsswarm network create --ingress ingress"',
       'failed-precondition',
     )
+}
+
+/**
+ * A node rejects a task whose route has no clear port, but perhaps only after the old task has stopped.
+ * The old tasks have reported the ports of their image, so a new route is refused here.
+ */
+function checkNewPorts(before: View, after: View, { id, spec }: Service): void {
+  const known = listRoutes(before, before.services.get(id)?.spec).filter(needsExposedPort)
+  const added = listRoutes(after, spec).filter(
+    (route) =>
+      needsExposedPort(route) && known.every((each) => getRouteKey(each) !== getRouteKey(route)),
+  )
+  const [route] = added
+  if (route === undefined) return
+  for (const task of before.tasks.by('service', id)) {
+    // An older node reports no ports at all.
+    const ports = task.status?.container?.exposedPorts ?? []
+    const isSameImage = task.spec?.container?.image === spec?.task?.container?.image
+    const problem =
+      isSameImage &&
+      ports.length > 1 &&
+      isWanted(task.desiredState) &&
+      findPortProblem(route, ports)
+    if (problem) throw refusal(problem)
+  }
+}
+
+/** Throws if a feature is used that some manager cannot read yet. The keys name the features. */
+export function requireFrontDoor(view: View, features: Readonly<Record<string, boolean>>): void {
+  for (const [name, isUsed] of Object.entries(features)) {
+    const unsupported = isUsed && refuseNewFeature(view, { name, since: FRONT_DOOR_SINCE })
+    if (unsupported) throw unsupported
+  }
 }
 
 /** Throws if a route of these services collides with another route, or if there are too many. */

@@ -68,6 +68,8 @@ const RoutingJson = some({
   HTTPSPort: count,
   TrustedProxies: texts,
   ProxyProtocol: flag,
+  ClientHeader: about(text, 'the header in which trusted proxies name the client'),
+  MaxHeaderBytes: count,
   AccessLog: flag,
   ACME: AcmeJson,
   Middlewares: labels,

@@ -19,6 +19,8 @@ export function parseRoute(text: string, middlewares: Middlewares): Route {
   const [target = '', ...options] = parseRouteFields(text)
   const route = applyOptions(parseTarget(target), options, middlewares)
   if (isStream(route)) checkStream(route)
+  if (route.allowsPreflight && route.users.size === 0)
+    throw refusal('preflight is for a route with a password: add user=NAME:HASH, or leave it out')
   if (countHeaderBytes(route) > ADDED_BYTES_MAX)
     throw refusal(`a route may add at most ${ADDED_BYTES_MAX / 1_024} KiB of headers`)
   // Without a path, a prefix matches the whole host too. Each route has only one spelling.
@@ -49,11 +51,11 @@ function parseTarget(text: string): Route {
   return { ...emptyRoute, host: parseHost(place.slice(0, slash)), path, port: Number(port ?? 0) }
 }
 
-/** Returns a host name or a wildcard in lower case and without a final dot. */
+/** Returns a host name or a wildcard in Punycode and lower case, and without a final dot. */
 export function parseHost(text: string): string {
-  if (/[^\x20-\x7e]/.test(text))
-    throw refusal(`host ${JSON.stringify(text)} is not ASCII: write it in Punycode (xn--…)`)
-  const host = text.toLowerCase().replace(/\.$/, '')
+  const isInternational = isInternationalHost(text) && !/[\s/\\?#@:%]/.test(text)
+  const ascii = isInternational ? (URL.parse(`http://${text}`)?.hostname ?? text) : text
+  const host = ascii.toLowerCase().replace(/\.$/, '')
   if (findAddress(host) !== undefined || /(?:^|\.)\d+$/.test(host))
     throw refusal(`${JSON.stringify(text)} is an address: name a host, or publish a port instead`)
   const labels = host.slice(isWildcard(host) ? 2 : 0).split('.')
@@ -64,6 +66,10 @@ export function parseHost(text: string): string {
   if (isWildcard(host) && labels.length < 2)
     throw refusal(`no certificate can cover ${host}: put the wildcard below a domain`)
   return host
+}
+
+export function isInternationalHost(text: string): boolean {
+  return /[^\x20-\x7e]/.test(text)
 }
 
 function checkStream(route: Route): void {

@@ -24,7 +24,7 @@ const FRAMING_HEADERS = ['connection', 'content-length', 'te', 'transfer-encodin
 /** The forms of bcrypt, SHA-256, SHA-512 and MD5 that crypt(3) verifies. */
 const HASH =
   /^\$(?:2[aby]\$(0[4-9]|[1-3]\d)\$[./a-zA-Z\d]{53}|1\$[./a-zA-Z\d]{1,8}\$[./a-zA-Z\d]{22}|5\$[./a-zA-Z\d]{1,16}\$[./a-zA-Z\d]{43}|6\$[./a-zA-Z\d]{1,16}\$[./a-zA-Z\d]{86})$/
-/** A router computes the hash for each request, and serves no other request on that thread. */
+/** A router computes the hash for each wrong password, and serves no other request on that thread. */
 const BCRYPT_COST_MAX = 10
 
 /** The options that work without a value. */
@@ -34,6 +34,7 @@ const FLAGS: Readonly<Record<string, (route: Route) => Partial<Route>>> = {
     return { stripPrefixes: [...stripPrefixes, path] }
   },
   compress: () => ({ compress: true }),
+  preflight: () => ({ allowsPreflight: true }),
   sticky: () => ({ stickyCookie: 'tsswarm-task' }),
 }
 

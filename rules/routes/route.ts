@@ -4,6 +4,9 @@ import type { Route } from '../../proto/gen/routes.ts'
 export const HTTP_PORT = 80
 export const HTTPS_PORT = 443
 export const SERVICE_ROUTES_MAX = 100
+/** The default room for the headers of a request or response, and the most that a setting may give. */
+export const HEADER_BYTES: number = 16 * 1_024
+export const HEADER_BYTES_MAX: number = 128 * 1_024
 /** HAProxy reserves at most half of a buffer for added headers. */
 export const ADDED_BYTES_MAX: number = 15 * 1_024
 /** The size of HAProxy's own record of a header. */

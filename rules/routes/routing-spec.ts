@@ -1,10 +1,11 @@
 /** Checks the swarm's settings for routes (docs/routes.md#settings). */
+import { formatBytes } from '../../lib/amount.ts'
 import { findAddress } from '../../lib/cidr.ts'
 import { refusal, withErrorContext } from '../../lib/errors.ts'
 import { PORT_MAX } from '../../lib/port.ts'
 import { type AcmeSpec, emptyRoute, type RoutingSpec } from '../../proto/gen/routes.ts'
 import { parseRouteFields } from './parse-route.ts'
-import { HTTP_PORT, HTTPS_PORT } from './route.ts'
+import { HEADER_BYTES, HEADER_BYTES_MAX, HTTP_PORT, HTTPS_PORT } from './route.ts'
 import { applyOptions, findMiddleware, parseClients } from './route-options.ts'
 
 const PROXIES_MAX = 100
@@ -24,6 +25,18 @@ export function parseRoutingSpec(spec: RoutingSpec): RoutingSpec {
     throw refusal(`there may be at most ${PROXIES_MAX} trusted proxies`)
   if (spec.proxyProtocol && trustedProxies.length === 0)
     throw refusal('the PROXY protocol is accepted only from trusted proxies: name at least one')
+  const clientHeader = spec.clientHeader.toLowerCase()
+  if (!/^[\w.-]{0,64}$/.test(clientHeader))
+    throw refusal('the client header must be the name of a header, such as CF-Connecting-IP')
+  if (clientHeader !== '' && (trustedProxies.length === 0 || spec.proxyProtocol))
+    throw refusal(
+      'a client header counts only from trusted proxies, and without the PROXY protocol',
+    )
+  const headerBytes = spec.maxHeaderBytes || HEADER_BYTES
+  if (headerBytes < HEADER_BYTES || headerBytes > HEADER_BYTES_MAX)
+    throw refusal(
+      `the size of headers must be between ${formatBytes(HEADER_BYTES)} and ${formatBytes(HEADER_BYTES_MAX)}`,
+    )
   if (middlewares.size > MIDDLEWARES_MAX)
     throw refusal(`there may be at most ${MIDDLEWARES_MAX} middlewares`)
   for (const [name, options] of middlewares)
@@ -32,7 +45,7 @@ export function parseRoutingSpec(spec: RoutingSpec): RoutingSpec {
     )
   if (acme !== undefined) checkAcme(acme)
   const subnets = withErrorContext('trusted proxies', () => trustedProxies.map(parseClients))
-  return { ...spec, trustedProxies: [...new Set(subnets)] }
+  return { ...spec, clientHeader, trustedProxies: [...new Set(subnets)] }
 }
 
 function checkMiddleware(name: string, text: string): void {

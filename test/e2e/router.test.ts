@@ -2,9 +2,18 @@
  * Tests the router against the real HAProxy on this host's loopback interface, without a cluster.
  * `routes.test.ts` tests it in a cluster. To test another version of HAProxy, put it first on PATH.
  */
+import { execFileSync } from 'node:child_process'
 import { hash } from 'node:crypto'
 import { once } from 'node:events'
-import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
+import {
+  existsSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  readlinkSync,
+  rmSync,
+  statSync,
+} from 'node:fs'
 import http from 'node:http'
 import http2 from 'node:http2'
 import https from 'node:https'
@@ -173,12 +182,12 @@ describe('the options of routes', () => {
     })
   })
 
-  test('a challenge is answered on the HTTP port, unless the host needs no certificate', async () => {
+  test('a challenge is answered on both ports, unless the host needs no certificate', async () => {
     const path = '/.well-known/acme-challenge/to-ken_1'
     for (const host of ['shop.test', 'www.shop.test', 'tcp.test', 'new.test'])
       expect((await world.ask(`http://${host}${path}`)).body).toBe('to-ken_1.THUMB')
     expect(await taskOf(`http://plain.test${path}`)).toBe('web-1')
-    expect(await taskOf(`https://shop.test${path}`)).toBe('web-1')
+    expect((await world.ask(`https://shop.test${path}`)).body).toBe('to-ken_1.THUMB')
     expect(await statusOf(`http://shop.test${path}<b>`)).toBe(308)
   })
 
@@ -204,6 +213,7 @@ describe('the options of routes', () => {
       'x-real-ip': '127.0.0.1',
       'x-forwarded-proto': 'http',
       'x-forwarded-host': 'both.test',
+      'x-forwarded-port': '80',
     })
     expect((await world.see('https://shop.test/api', { host: '::1' })).headers).toMatchObject({
       'x-forwarded-for': '::1',
@@ -503,6 +513,35 @@ describe('changes', () => {
     process.kill(pid, 'SIGKILL')
     await expect.poll(workerPid).not.toBeOneOf([pid, undefined])
     expect(await taskOf('https://shop.test/')).toBe('web-h2')
+  })
+
+  test('an upgraded HAProxy takes over without a failed request', async () => {
+    const folder = mkdtempSync('/var/tmp/tsswarm-e2e-')
+    const program = join(folder, 'haproxy')
+    const install = (): Buffer =>
+      execFileSync('sh', ['-c', `install "$(PATH=${path} command -v haproxy)" ${program}`])
+    const path = process.env['PATH']
+    install()
+    vi.stubEnv('PATH', `${folder}:${path}`)
+    const shared = world
+    world = await LoopbackRouter.open()
+    onTestFinished(async () => {
+      await world.close()
+      world = shared
+      vi.unstubAllEnvs()
+      rmSync(folder, { recursive: true })
+    })
+    await world.serve({ services }, await start('web-k1'))
+    const load = startLoad()
+    const findProgram = async (): Promise<string> => readlinkSync(`/proc/${await workerPid()}/exe`)
+
+    install()
+    expect(await findProgram()).toBe(`${program} (deleted)`)
+    world.router.repair()
+
+    await expect.poll(findProgram).toBe(program)
+    await load.untilAnswered('web-k1')
+    expect(await load.stop()).toEqual([])
   })
 
   test('the ports are open only with routes, and a conflict names the program', async () => {

@@ -3,6 +3,7 @@
  * free text, so this file reads the worker's state again after each change, instead of its answers.
  * Old workers need no changes, because they pass new requests on (`engine/router/frontends.ts`).
  */
+import { readFile } from 'node:fs/promises'
 import {
   CERTIFICATES_COMMAND,
   findWorkerState,
@@ -72,6 +73,12 @@ export class CurrentWorker {
   async needsReload(version: string): Promise<boolean> {
     const state = await this.#findState()
     return state === undefined || this.#isOutdated || needsReload(state, version)
+  }
+
+  /** Returns whether a package upgrade has replaced the worker's program or one of its libraries. */
+  async runsOldCode(): Promise<boolean> {
+    const maps = await readFile(`/proc/${this.pid}/maps`, 'utf8').catch(() => '')
+    return /(?:\/haproxy|\.so[\d.]*)(?:;\w+)? \(deleted\)$/m.test(maps)
   }
 
   async #findState(): Promise<WorkerState | undefined> {

@@ -20,6 +20,8 @@ const CLOSED_MS_MAX = 5_000
 
 export class MasterSocket {
   readonly #directory: string
+  /** The last worker that has answered on its own socket. */
+  #startedPid: number | undefined
 
   constructor(directory: string) {
     this.#directory = directory
@@ -27,7 +29,7 @@ export class MasterSocket {
 
   /** Returns undefined if HAProxy does not run, or is just starting. */
   async findProcesses(): Promise<Processes | undefined> {
-    return findProcesses((await this.#ask('show proc')) ?? '')
+    return this.#findStarted(await this.#ask('show proc'))
   }
 
   /** Waits until the master answers and has tried `reloads` reloads. Returns undefined if it ends. */
@@ -35,7 +37,7 @@ export class MasterSocket {
     const sinceMs = performance.now()
     for (let openMs = sinceMs; performance.now() - openMs < CLOSED_MS_MAX; await delay(POLL_MS)) {
       const answer = await this.#ask('show proc')
-      const processes = findProcesses(answer ?? '')
+      const processes = await this.#findStarted(answer)
       if (processes !== undefined && processes.reloads >= reloads) return processes
       if (answer !== undefined) openMs = performance.now()
       if (openMs - sinceMs > ANSWER_TIMEOUT_MS) throw newSilence()
@@ -73,9 +75,20 @@ export class MasterSocket {
     }
   }
 
+  /** From version 3.1, the master lists a worker that still starts, and a command would disturb that. */
+  async #findStarted(answer: string | undefined): Promise<Processes | undefined> {
+    const processes = findProcesses(answer ?? '')
+    const pid = processes?.current
+    if (pid === undefined || pid === this.#startedPid) return processes
+    const info = await this.#ask('show info', WORKER_SOCKET)
+    if (!info?.includes(`\nPid: ${pid}\n`)) return undefined
+    this.#startedPid = pid
+    return processes
+  }
+
   /** Returns undefined if nothing listens on the socket. */
-  async #ask(command: string): Promise<string | undefined> {
-    const socket = await tryConnect(join(this.#directory, MASTER_SOCKET))
+  async #ask(command: string, name = MASTER_SOCKET): Promise<string | undefined> {
+    const socket = await tryConnect(join(this.#directory, name))
     if (socket === undefined) return undefined
     const pieces: Buffer[] = []
     socket.on('error', ignore).on('data', (piece: Buffer) => pieces.push(piece))

@@ -168,7 +168,11 @@ export class Router {
     if (processes === undefined || worker === undefined) throw this.#newFailure('has ended')
     await worker.setTasks(planFor(config, input))
     await worker.setCertificates(certificates)
-    if (!(await worker.needsReload(config.version))) return
+    if (!(await worker.needsReload(config.version))) {
+      if (!(await worker.runsOldCode())) return
+      // The master becomes the new program at a reload, and would end if that could not start.
+      await this.#checkProgram()
+    }
     if (!mayReload) {
       const waitMs = Math.max(0, this.#reloadDueMs - performance.now())
       this.#timer = setTimeout(() => this.repair(), waitMs)
