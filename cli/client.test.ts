@@ -133,6 +133,15 @@ test('errors about the container of a task have the task’s name', async () => 
   expect(err).toBe('Error response from daemon: container web.1 is not running\n')
 })
 
+test('a name that no request can hold is refused with the limit', async () => {
+  const daemon = await ScriptedDaemon.start(() => ({ body: {} }))
+
+  const { err } = await daemon.run(['volume', 'status', 'x'.repeat(100_000)])
+
+  await daemon.close()
+  expect(err).toContain('a name or filter is too long')
+})
+
 test('info names the command that unlocks a manager', async () => {
   const Swarm = { NodeID: 'n1', Error: 'Please use "docker swarm unlock" to unlock it.' }
   const daemon = await ScriptedDaemon.start(() => ({ body: { Swarm } }))

@@ -26,6 +26,7 @@ const CODES: ReadonlyMap<number, Code> = new Map([
 ])
 
 const EXPECTATION_FAILED = 417
+const URL_LENGTH_MAX = 16 * 1_024
 
 /** The requests that change the membership of whichever node receives them. */
 const MEMBERSHIP_PATHS = [
@@ -298,9 +299,16 @@ export class Client {
     const { token } = this.#connector.target
     const isStale = method === 'GET' && this.#consistency === 'stale'
     const query = { ...call.query, ...(isStale ? { consistency: 'stale' } : {}) }
+    const target = `${path}${encodeQuery(query)}`
+    // The daemon would close the connection before the client has read its refusal.
+    if (target.length > URL_LENGTH_MAX)
+      throw new SwarmError(
+        'invalid-argument',
+        'a name or filter is too long: a request may have 16 KiB of them',
+      )
     return {
       method,
-      target: `${path}${encodeQuery(query)}`,
+      target,
       headers: {
         // This header tells the daemon that the client knows every spec field. The daemon then
         // removes any field that an update omits. Without the header, the daemon keeps the fields
