@@ -90,7 +90,7 @@ function formatWeb(planned: PlannedRoute, settings: RouterSettings): readonly st
     ),
     ...formatStripping(route),
     ...formatHeaders(requestHeaders),
-    `disable-l7-retry unless ${IS_REPEATABLE}`,
+    ...when(!route.isIdempotent, `disable-l7-retry unless ${IS_REPEATABLE}`),
     ...formatRedirect(route),
   ]
   return [

@@ -21,11 +21,11 @@ import {
   formatTrust,
   HOST,
 } from './client.ts'
-import { formatLookup, MAPS, MISDIRECTED, TO_TCP, TO_WEB, UNKNOWN } from './maps.ts'
+import { formatLookup, MAPS, MISDIRECTED, READ_PLACE, TO_TCP, TO_WEB, UNKNOWN } from './maps.ts'
 import { formatCaseGuard, formatPathGuard, IS_UNUSUAL } from './path-guard.ts'
 import { POSTGRES_GREETING } from './postgres.ts'
 import { LISTENERS } from './process.ts'
-import { formatRelay, HANDOVER_SOCKET_ID, HAS_TLS, PROTOCOLS, RELAY_RULES } from './relay.ts'
+import { formatRelay, formatRelayRules, HANDOVER_SOCKET_ID, HAS_TLS, PROTOCOLS } from './relay.ts'
 import type { RoutePlan } from './route-plan.ts'
 import { CANARY_SLOTS, LIVE_MAP } from './servers.ts'
 import { formatAnswer, formatSection, quote, when } from './syntax.ts'
@@ -71,7 +71,7 @@ export function formatFrontends(plan: RoutePlan, id: string): string {
           `bind abns@${id}-${each} accept-proxy name ${each} id ${HANDOVER_SOCKET_ID + at}`,
       ),
       'option idle-close-on-response',
-      ...withShared(RELAY_RULES),
+      ...withShared(formatRelayRules(plan)),
     ]),
     ...formatRelay(id, withShared),
     ...PROTOCOLS.map((each) =>
@@ -107,10 +107,9 @@ function formatLog({ accessLog }: RouterSettings, fields: string): readonly stri
 function formatRouting(plan: RoutePlan): readonly string[] {
   const isChallenge = '{ var(req.thumbprint) -m found }'
   return [
-    'set-var(txn.path) path',
+    ...READ_PLACE,
     // A slash in the host would otherwise count as a part of the path.
     `${NOT_FOUND} unless { req.fhdr(host) -m reg ${HOST} } || ${ASKS_IF_READY}`,
-    'set-var(txn.host) req.fhdr(host),field(1,:),lower,rtrim(.)',
     ...formatLookup(plan, { into: 'txn.route', map: MAPS.routes, path: 'txn.path' }),
     ...formatCaseGuard(plan, 'txn.path'),
     // Most requests need none of the remaining rules. A path below /.well-known is unusual too.

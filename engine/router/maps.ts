@@ -17,6 +17,8 @@ export const MAPS = {
   hosts: 'hosts.map',
   /** The routes whose requests go to a task, with the protocols for which that holds. */
   holds: 'holds.map',
+  /** Whether the route lets every request be repeated (`yes` or `no`). */
+  repeats: 'repeats.map',
   /** The backend that takes a TLS connection. */
   sni: 'sni.map',
   /** The backend that takes a connection after the router has ended TLS. */
@@ -40,6 +42,7 @@ export function formatMaps({ routes }: RoutePlan): ReadonlyMap<string, string> {
   const guards = byPath((each) => (isGuarded(each) && !isStream(each.route) ? each.name : 'open'))
   const maps: readonly (readonly [string, readonly Entry[]])[] = [
     [MAPS.routes, byPath(({ route, name }) => (isStream(route) ? MISDIRECTED : name))],
+    [MAPS.repeats, byPath(({ route }) => (route.isIdempotent ? 'yes' : 'no'))],
     [MAPS.guards, guards.map(([key, value]) => [key.toLowerCase(), value])],
     [MAPS.hosts, [...byHost(certified, () => 'swarm'), ...byHost(routes, () => 'task')]],
     [
@@ -66,6 +69,12 @@ export function formatMap(entries: Iterable<Entry>): string {
   for (const [key, value] of entries) if (!lines.has(key)) lines.set(key, `${key} ${value}\n`)
   return [...lines.values()].join('')
 }
+
+/** The actions that put a request's host and path into the variables for a lookup. */
+export const READ_PLACE: readonly string[] = [
+  'set-var(txn.path) path',
+  'set-var(txn.host) req.fhdr(host),field(1,:),lower,rtrim(.)',
+]
 
 export type Lookup = {
   /** The variable for the result, which is `UNKNOWN` if nothing matches. */

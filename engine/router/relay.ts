@@ -10,6 +10,8 @@
  * Before version 3.0, even a first request gets no answer if writing its body fails. An upload
  * therefore passes the twin twice, and each pass closes late, so that the one before it can still write.
  */
+import { formatLookup, MAPS, READ_PLACE } from './maps.ts'
+import type { RoutePlan } from './route-plan.ts'
 import { formatSection, when, whenBefore } from './syntax.ts'
 
 export const IS_REPEATABLE = '{ method GET HEAD OPTIONS PUT DELETE }'
@@ -28,9 +30,6 @@ const HAS_GRPC_STATUS = '{ res.hdr(grpc-status) -m found }'
 /** The twin's sockets are numbered in this order. */
 const SOCKETS = ['relay', 'again'].flatMap((pass) => PROTOCOLS.map((name) => ({ pass, name })))
 
-/** The first rules for requests in the frontend `web`. */
-export const RELAY_RULES: readonly string[] = formatPass('relay', NEEDS_RELAY)
-
 const TWIN_RULES = [
   ...whenBefore(
     '3.0',
@@ -42,6 +41,18 @@ const TWIN_RULES = [
   // A gRPC status in the headers must end the stream. Over HTTP/1.1, only 204 keeps it that way.
   `http-response set-status 204 if { status 200 } ${HAS_GRPC_STATUS}`,
 ]
+
+/** Returns the first rules for requests in the frontend `web`. */
+export function formatRelayRules(plan: RoutePlan): readonly string[] {
+  const lookup = formatLookup(plan, { into: 'req.repeats', map: MAPS.repeats, path: 'txn.path' })
+  return [
+    ...when(
+      plan.routes.some(({ route }) => route.isIdempotent),
+      ...[...READ_PLACE, ...lookup].map((action) => `http-request ${action}`),
+    ),
+    ...formatPass('relay', `${NEEDS_RELAY} !{ var(req.repeats) -m str yes }`),
+  ]
+}
 
 /** Returns the twin of `web`, and the backends that lead to it. `withShared` adds the rules of both. */
 export function formatRelay(

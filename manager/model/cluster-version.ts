@@ -24,5 +24,5 @@ export function supportsVersion(view: View, version: number): boolean {
 
 /** The first version in which only builders decide what a tag means. */
 export const BUILDERS_SINCE = 5
-/** The first version with international hosts, `preflight`, and the routers' later settings. */
+/** The first version with international hosts, `preflight`, `idempotent`, and the routers' later settings. */
 export const FRONT_DOOR_SINCE = 5

@@ -66,7 +66,9 @@ function updateSettings(
   requireFrontDoor(view, {
     'a client header': spec.clientHeader !== '',
     'a size of headers': spec.maxHeaderBytes > 0,
-    preflight: [...spec.middlewares.values()].some((options) => /\bpreflight\b/i.test(options)),
+    'a middleware with preflight or idempotent': [...spec.middlewares.values()].some((options) =>
+      /\b(?:preflight|idempotent)\b/i.test(options),
+    ),
   })
   const isSameAcme = isEqual(spec.acme, routing.spec?.acme)
   const acmeChangedMs = isSameAcme ? routing.acmeChangedMs : context.wallMs

@@ -61,6 +61,7 @@ function checkService(view: View, service: Service): void {
   const labels = [...(service.spec?.annotations?.labels ?? [])]
   requireFrontDoor(view, {
     preflight: routes.some(({ allowsPreflight }) => allowsPreflight),
+    idempotent: routes.some(({ isIdempotent }) => isIdempotent),
     'an international host':
       routes.some(({ host }) => host.includes('xn--')) &&
       labels.some(([key, value]) => /route/i.test(key) && isInternationalHost(value)),

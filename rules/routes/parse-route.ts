@@ -79,6 +79,7 @@ function checkStream(route: Route): void {
     strip: route.stripPrefixes.length > 0,
     redirect: route.redirect !== undefined,
     compress: route.compress,
+    idempotent: route.isIdempotent,
     sticky: route.stickyCookie !== '',
     headers: route.requestHeaders.size + route.responseHeaders.size > 0,
     user: route.users.size > 0,

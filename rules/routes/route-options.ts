@@ -34,6 +34,7 @@ const FLAGS: Readonly<Record<string, (route: Route) => Partial<Route>>> = {
     return { stripPrefixes: [...stripPrefixes, path] }
   },
   compress: () => ({ compress: true }),
+  idempotent: () => ({ isIdempotent: true }),
   preflight: () => ({ allowsPreflight: true }),
   sticky: () => ({ stickyCookie: 'tsswarm-task' }),
 }

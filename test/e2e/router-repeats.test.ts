@@ -68,7 +68,7 @@ beforeAll(async () => {
     world.startTask('status-1', refuser),
   ])
   const services = {
-    http: ['http.test'],
+    http: ['http.test', '*.wild.test,idempotent', 'named.wild.test'],
     https: ['https.test,scheme=https'],
     grpc: ['grpc.test,scheme=grpc'],
     more: ['more.test/api,strip,rate=3/1h', 'more.test', 'plain.test,http=only'],
@@ -128,6 +128,16 @@ test.each(['--http1.1', '--http2'])(
     expect([(await running).stdout, events]).toEqual(['502', ['/reset']])
   },
 )
+
+test('only a route with the option idempotent repeats a POST', async () => {
+  const post = (host: string): Promise<unknown> =>
+    world.ask(`https://${host}/close`, { method: 'POST', body: 'x' })
+
+  await post('named.wild.test')
+  expect(events).toHaveLength(1)
+  await post('other.wild.test')
+  expect(events.length).toBeGreaterThan(2)
+})
 
 test.each(HOSTS)('the task of %s notices that a client has cancelled its POST', async (host) => {
   const call = connect(host).request({ ':method': 'POST', ':path': '/hang' }).end('x')
