@@ -284,6 +284,12 @@ export class Client {
     path: string,
     call: Call,
   ): Promise<{ readonly socket: Duplex; readonly request: HttpRequest }> {
+    // The daemon would close the connection before the client has read its refusal.
+    if (path.length + encodeQuery(call.query ?? {}).length > URL_LENGTH_MAX)
+      throw new SwarmError(
+        'invalid-argument',
+        'a name or filter is too long: a request may have 16 KiB of them',
+      )
     const { socket, endpoint } = await this.#connector.connect(call.signal)
     if (endpoint !== this.#connector.target.endpoints[0] && MEMBERSHIP_PATHS.includes(path)) {
       socket.destroy()
@@ -299,16 +305,9 @@ export class Client {
     const { token } = this.#connector.target
     const isStale = method === 'GET' && this.#consistency === 'stale'
     const query = { ...call.query, ...(isStale ? { consistency: 'stale' } : {}) }
-    const target = `${path}${encodeQuery(query)}`
-    // The daemon would close the connection before the client has read its refusal.
-    if (target.length > URL_LENGTH_MAX)
-      throw new SwarmError(
-        'invalid-argument',
-        'a name or filter is too long: a request may have 16 KiB of them',
-      )
     return {
       method,
-      target,
+      target: `${path}${encodeQuery(query)}`,
       headers: {
         // This header tells the daemon that the client knows every spec field. The daemon then
         // removes any field that an update omits. Without the header, the daemon keeps the fields
