@@ -23,14 +23,25 @@ export type Side = { readonly view: View; readonly services: readonly Service[] 
 
 /** A route that passes to another service of the request does not end. */
 export function listEndingRoutes(before: Side, later: Side): readonly string[] {
-  const kept = new Set(
-    later.services.flatMap(({ spec }) => listRoutes(later.view, spec).map(getRouteKey)),
+  const kept = new Map(
+    later.services
+      .flatMap(({ spec }) => listRoutes(later.view, spec))
+      .map((route) => [getRouteKey(route), route]),
   )
   return before.services.flatMap(({ spec }) =>
-    listRoutes(before.view, spec)
-      .map(getRouteKey)
-      .filter((key) => !kept.has(key))
-      .map((key) => `route ${key} ends: ${spec?.annotations?.name} no longer gets its requests`),
+    listRoutes(before.view, spec).flatMap((route) => {
+      const key = getRouteKey(route)
+      const next = kept.get(key)
+      if (next === undefined)
+        return `route ${key} ends: ${spec?.annotations?.name} no longer gets its requests`
+      const dropped = Object.entries({
+        user: route.users.size > 0 && next.users.size === 0,
+        allow: route.allowed.length > 0 && next.allowed.length === 0,
+        deny: route.denied.length > 0 && next.denied.length === 0,
+      }).flatMap(([option, isDropped]) => (isDropped ? option : []))
+      if (dropped.length === 0) return []
+      return `route ${key} loses ${dropped.join(' and ')}, and lets more clients in: a route replaces all its options, so repeat those that should stay`
+    }),
   )
 }
 

@@ -189,6 +189,26 @@ test('a pruned service ends its route and its scheduled backups, in words', asyn
   }
 })
 
+test('a route that is given again without its address list says so', async () => {
+  await deploySafely()
+  await swarm.cli.run('network', 'create', '--ingress', 'ingress')
+  const route = 'a.example.com:80'
+  await swarm.cli.run(
+    'service',
+    'create',
+    '-d',
+    '--name',
+    'web',
+    '--route',
+    `${route},allow=::1`,
+    'x',
+  )
+
+  const { err } = await swarm.cli.run('service', 'update', '-d', '--route-add', route, 'web')
+
+  expect(err).toContain('route a.example.com loses allow, and lets more clients in')
+})
+
 test('scaling warns of a second writer, unless the volume is declared shared', async () => {
   await deploySafely()
   const scale = async (count: number): Promise<string> =>

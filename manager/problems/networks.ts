@@ -44,14 +44,15 @@ export function findNetworkProblems({ view }: Facts): readonly Problem[] {
 }
 
 function findShortages(view: View): readonly Problem[] {
-  const errors = new Set(
-    [...view.tasks.by('unallocated', 'new')].map(({ status }) => status?.error),
-  )
-  if (errors.size === 0) return []
+  const waiting = Map.groupBy(view.tasks.by('unallocated', 'new'), ({ status }) => status?.error)
+  if (waiting.size === 0) return []
   return [...view.networks.list()].flatMap((network): readonly Problem[] => {
     const { name = network.id, labels = SWARM.labels } = network.spec?.annotations ?? {}
-    if (!errors.has(formatFull(network)) && !errors.has(formatScarce(network))) return []
+    const isFull = waiting.has(formatFull(network))
+    if (!isFull && !waiting.has(formatScarce(network))) return []
+    const subnet = network.ipam[0]?.subnet
     const flags = network.spec?.ingress ? '--ingress --subnet' : '--subnet'
+    const scale = 'scale down or correct the services whose tasks are pending'
     return [
       {
         key: `addresses ${network.id}`,
@@ -59,8 +60,12 @@ function findShortages(view: View): readonly Problem[] {
         severity: 'warning',
         subject: { kind: 'network', id: network.id, name, labels },
         title: `network ${name} is short of addresses`,
-        cause: `new tasks wait for an address in ${network.ipam[0]?.subnet}`,
-        fix: `scale down the services whose tasks are pending; or remove the network's services, and create it again with a larger subnet: tsswarm network create ${flags} SUBNET ${name}`,
+        cause: isFull
+          ? `new tasks wait for an address in ${subnet}`
+          : `tasks without a node hold many addresses in ${subnet}, and the rest is kept for other services`,
+        fix: isFull
+          ? `${scale}; or remove the network's services, and create it again with a larger subnet: tsswarm network create ${flags} SUBNET ${name}`
+          : scale,
         delayMs: SHORTAGE_DELAY_MS,
       },
     ]

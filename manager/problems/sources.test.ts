@@ -189,17 +189,15 @@ test.each<readonly [string, Scene, RegExp]>([
   expect(judge(scene)).toEqual([expect.stringMatching(expected)])
 })
 
-test.each([formatFull, formatScarce])(
-  'tasks that wait for an address are a warning (%#)',
-  (format) => {
-    const full = network({ spec: { ingress: true, annotations: { name: 'ingress' } } })
-    const tasks = [task({ status: { state: 'new', error: format(full) } })]
+test.each([
+  [formatFull, /^warning .*short of addresses.*network create --ingress --subnet/],
+  [formatScarce, /^warning .*short of addresses.*whose tasks are pending$/],
+])('tasks that wait for an address are a warning (%#)', (format, line) => {
+  const full = network({ spec: { ingress: true, annotations: { name: 'ingress' } } })
+  const tasks = [task({ status: { state: 'new', error: format(full) } })]
 
-    expect(judge({ networks: [full], tasks })).toContainEqual(
-      expect.stringMatching(/^warning .*short of addresses.*network create --ingress --subnet/),
-    )
-  },
-)
+  expect(judge({ networks: [full], tasks })).toContainEqual(expect.stringMatching(line))
+})
 
 test('a healthy swarm, and a name server that no service uses any more, are no problem', () => {
   expect([...judge({}), ...judge({ hosts: { h1: failing(false, true) } })]).toEqual([])

@@ -143,6 +143,22 @@ test('a new route needs a port if the running tasks expose several', async () =>
   expect(await deploy(world.admin, 'git', routed('git', 'web', ['git.test:3000']))).toBe('')
 })
 
+test('a route keeps its port if the routed tasks expose none', async () => {
+  await deploy(world.admin, 'git', routed('git', 'web', ['git.test:80']))
+  const [stored] = world.backend.store.view().services.list()
+  const running = task({ serviceId: stored?.id ?? '', status: { state: 'running' } })
+  const object = {
+    ...running,
+    spec: stored?.spec?.task,
+    serviceAnnotations: stored?.spec?.annotations,
+  }
+  world.backend.commit([{ kind: 'create', table: 'tasks', object }])
+
+  expect(await deploy(world.admin, 'git', routed('git', 'web', ['git.test']))).toContain(
+    'no TCP port',
+  )
+})
+
 test('a swarm has at most 2,000 routes', async () => {
   const full = Array.from({ length: 20 }, (_, at) =>
     routed(

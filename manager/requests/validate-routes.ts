@@ -81,22 +81,21 @@ function checkService(view: View, service: Service): void {
  * The old tasks have reported the ports of their image, so a new route is refused here.
  */
 function checkNewPorts(before: View, after: View, { id, spec }: Service): void {
-  const known = listRoutes(before, before.services.get(id)?.spec).filter(needsExposedPort)
-  const added = listRoutes(after, spec).filter(
-    (route) =>
-      needsExposedPort(route) && known.every((each) => getRouteKey(each) !== getRouteKey(route)),
-  )
-  const [route] = added
-  if (route === undefined) return
-  for (const task of before.tasks.by('service', id)) {
-    // An older node reports no ports at all.
-    const ports = task.status?.container?.exposedPorts ?? []
-    const isSameImage = task.spec?.container?.image === spec?.task?.container?.image
-    const problem =
-      isSameImage &&
-      ports.length > 1 &&
+  const known = listRoutes(before, before.services.get(id)?.spec)
+  const running = [...before.tasks.by('service', id)].filter(
+    (task) =>
       isWanted(task.desiredState) &&
-      findPortProblem(route, ports)
+      task.status?.state === 'running' &&
+      task.spec?.container?.image === spec?.task?.container?.image,
+  )
+  if (running.length === 0) return
+  const reports = running.map(({ status }) => status?.container?.exposedPorts ?? [])
+  const ports = reports.find(({ length }) => length > 0) ?? []
+  for (const route of listRoutes(after, spec)) {
+    const former = known.find((each) => getRouteKey(each) === getRouteKey(route))
+    // A task of an older version reports no ports, so their absence only keeps a route from losing one.
+    const isDoomed = former === undefined ? ports.length > 0 : !needsExposedPort(former)
+    const problem = isDoomed && findPortProblem(route, ports)
     if (problem) throw refusal(problem)
   }
 }

@@ -4,6 +4,7 @@ import { HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
 import { emptyMember } from '../../proto/gen/types.ts'
 import { ListingSwarm, SILENCE_MS } from '../../test/listing-swarm.ts'
 import { volumeMount, type Wanted } from '../../test/volume-swarm.ts'
+import { adviseOnLostHome } from '../model/volumes/placement.ts'
 import { listVolumeProblems } from '../model/volumes/problems.ts'
 
 const MANUAL = { standbys: 1, intervalMs: 5_000 }
@@ -146,6 +147,21 @@ test('a second volume without max-loss is a problem while the home is still up',
 
   expect(listMessages()).toEqual([expect.stringContaining('volume files, which has no max-loss')])
 })
+
+test.each([
+  [0, 'takes over by itself'],
+  [MINUTE_MS, 'volume promote'],
+])(
+  'after %i ms without a leader, the advice for a lost home is "%s"',
+  (withoutLeaderMs, advice) => {
+    const swarm = withDatabase()
+
+    swarm.cutPower('n1', withoutLeaderMs)
+    swarm.pass(1_000)
+
+    expect(adviseOnLostHome(swarm.view, swarm.volume())).toContain(advice)
+  },
+)
 
 test('the time without a leader counts towards max-loss, and towards the stated loss', () => {
   const swarm = withDatabase()

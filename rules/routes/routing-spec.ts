@@ -30,7 +30,7 @@ export function parseRoutingSpec(spec: RoutingSpec): RoutingSpec {
     throw refusal('the client header must be the name of a header, such as CF-Connecting-IP')
   if (clientHeader !== '' && (trustedProxies.length === 0 || spec.proxyProtocol))
     throw refusal(
-      'a client header counts only from trusted proxies, and without the PROXY protocol',
+      'a client header counts only from trusted proxies, and without the PROXY protocol: add --trusted-proxy-add SUBNET, or end it with --client-header ""',
     )
   const headerBytes = spec.maxHeaderBytes || HEADER_BYTES
   if (headerBytes < HEADER_BYTES || headerBytes > HEADER_BYTES_MAX)

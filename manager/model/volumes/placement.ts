@@ -6,7 +6,7 @@ import type { View } from '../../store/view.ts'
 import { supportsVersion, VOLUMES_SINCE } from '../cluster-version.ts'
 import { matchesPlacement } from '../outdated-task.ts'
 import { isJobTask } from '../task.ts'
-import { listAdoptableCopies } from './copies.ts'
+import { isInDoubt, listAdoptableCopies } from './copies.ts'
 import { findDatabaseByPath } from './databases.ts'
 import { describeDoubt, formatAdoption } from './doubt.ts'
 import { findFirstCopy } from './first-copy.ts'
@@ -168,10 +168,24 @@ function findWait(view: View, volume: SwarmVolume): string | undefined {
 /** Says what a user can do about a volume whose home is down or was removed. */
 export function adviseOnLostHome(view: View, volume: SwarmVolume): string {
   const { name, nodeId } = volume
+  if (awaitsFailover(view, volume))
+    return 'its standby takes over by itself once the old tasks must have stopped: wait, or start that node'
   const command = adviseOnLostData(view, volume)
   return view.nodes.get(nodeId) === undefined
     ? `if the host has joined again, run 'tsswarm volume adopt ${name} NODE', or else ${command}`
     : `start that node, or ${command}`
+}
+
+/** `manager/volumes/failover.ts` leaves a hindrance if it waits for more than the fence. */
+function awaitsFailover(view: View, volume: SwarmVolume): boolean {
+  const { settings, users, standbys, hindrance, isRestoreDue, search, nodeId } = volume
+  return (
+    (settings?.maxLossMs ?? 0) > 0 &&
+    view.nodes.get(nodeId)?.status?.state === 'down' &&
+    users.length > 0 &&
+    standbys.some(({ snapshot }) => snapshot !== '') &&
+    !(hindrance || isRestoreDue || search || listGroup(view, volume).some(isInDoubt))
+  )
 }
 
 /** Names the way out that loses least. `upHome` is the name of a home that is up without its copy. */
