@@ -226,6 +226,8 @@ test('a program on a loopback address keeps it, and the port opens on the other 
   const stub = spawn('ip', ['netns', 'exec', first.namespace, process.execPath, '-e', answer])
   onTestFinished(() => void stub.kill())
   await once(stub.stdout, 'data')
+  // The host still knows the addresses that an earlier test has removed.
+  await first.host.repairNetwork()
   addNetwork('ingress', { ingress: true })
   addEnds('ingress')
   told.ports = [port({ publishedPort: 53 })]

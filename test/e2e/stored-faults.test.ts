@@ -1,10 +1,13 @@
 /** Tests that no stored object keeps a real manager down. */
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
+import { callApi } from '../../deploy/quickstart/api.ts'
 import { type Host, mustTsswarm } from '../../deploy/quickstart/cluster.ts'
 import { makeReleasedTree } from '../released-tree.ts'
 import { type Cluster, IMAGE, openCluster } from './cluster.ts'
 import { makeNewerTree } from './newer-tree.ts'
+
+const STALL_MS = 180_000
 
 let cluster: Cluster
 let host: Host
@@ -29,7 +32,14 @@ test('a service with 400 volumes, which stalls the released manager, can be remo
     Target: `/${at}`,
   }))
   const spec = { Name: 'heavy', TaskTemplate: { ContainerSpec: { Image: IMAGE, Mounts } } }
-  await cluster.call(host, 'POST', '/services/create', spec)
+  // The released manager may begin to stall before it has answered.
+  const creation = {
+    method: 'POST',
+    path: '/services/create',
+    body: spec,
+    timeoutMs: STALL_MS,
+  } as const
+  expect(await callApi({ socket: host.socket, ...creation })).toMatchObject({ status: 201 })
   await cluster.end(host, 'SIGKILL')
 
   await cluster.start(host)
