@@ -1,6 +1,6 @@
 /**
- * Tests against the real HAProxy that no client is told to repeat a request which may have reached a
- * task (`engine/router/relay.ts`). To test another version of HAProxy, put it first on PATH.
+ * These tests crash a task during a POST, and check that it gets the request only once
+ * (`engine/router/relay.ts`). They run the real HAProxy. To test another version, put it first on PATH.
  */
 import { execFile } from 'node:child_process'
 import { once } from 'node:events'
