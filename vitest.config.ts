@@ -5,7 +5,7 @@
  * - `e2e`: end-to-end tests, which simulate hosts with network namespaces and need root on Linux.
  *   They spend much of their time waiting, so two files run at once.
  * - `e2e-main`: the end-to-end tests of the main job, which `npm test` runs.
- * - `e2e-waiting`: end-to-end tests that use little CPU time, so four files run at once.
+ * - `e2e-waiting`: end-to-end tests that use little CPU time, so they run beside `e2e-alone`.
  * - `e2e-alone`: end-to-end tests that must run without other load.
  * - `site`: the manual's website in Chromium. No `e2e` project may run beside it (see `ALONE`).
  * - `kernel`: the network commands on Debian 12's kernel, in a virtual machine.
@@ -105,7 +105,7 @@ const config: ViteUserConfig = {
           ...e2e,
           name: 'e2e-waiting',
           include: WAITING,
-          maxWorkers: 4,
+          maxWorkers: 2,
           sequence: { groupOrder: 2 },
         },
       },

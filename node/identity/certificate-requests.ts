@@ -21,6 +21,7 @@ import type { Signer } from '../io/signing.ts'
  * election.
  */
 const ISSUE_MS = 15_000
+const LAST_MANAGER_MS = 20_000
 
 export type Certified = { readonly keyPem: string; readonly reply: CertificateReply }
 
@@ -34,7 +35,9 @@ export async function requestCertificate(options: {
 }): Promise<Certified> {
   const { digest } = parseJoinToken(options.token)
   return firstOf(options.remoteAddrs, async (addr) => {
-    const rootPem = await fetchRoot(addr, digest)
+    // A dead manager is skipped soon, but the last one may only be busy.
+    const deadlineMs = addr === options.remoteAddrs.at(-1) ? LAST_MANAGER_MS : CALL_MS
+    const rootPem = await fetchRoot(addr, digest, deadlineMs)
     const { keyPem, csrPem } = await options.signer.createRequest()
     const channel = newChannel(addr, {
       credentials: {
@@ -123,7 +126,7 @@ function refuseForeignKey(keyPem: string, certificatePem: string): void {
     )
 }
 
-async function fetchRoot(addr: string, digest: string): Promise<string> {
+async function fetchRoot(addr: string, digest: string, deadlineMs: number): Promise<string> {
   const channel = newChannel(addr, {
     credentials: {
       kind: 'tls',
@@ -134,7 +137,7 @@ async function fetchRoot(addr: string, digest: string): Promise<string> {
   })
   try {
     const { certificatePem } = await newClient(channel, bootstrapService)
-      .getRootCertificate({}, { deadlineMs: CALL_MS })
+      .getRootCertificate({}, { deadlineMs })
       .catch((cause: unknown) => {
         if (!isCode(cause, 'unimplemented')) throw cause
         // The remote node does not implement this gRPC call, so it must be a worker. Workers listen
