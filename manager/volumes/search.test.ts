@@ -52,17 +52,20 @@ test('the old home starts nothing before the last survivor has listed its copies
   expect(swarm.where('db')).toEqual(['n3'])
 })
 
-test('a user chooses between a failover and an old home that another restore has used since', () => {
-  const swarm = withRestore('n1', 'n3')
-  const { id: volumeId, name, lostEpochsUntil } = swarm.volume()
-  const restoreEpoch = lostEpochsUntil - 1
-  swarm.list('n1', [{ ...emptyNodeCopy, volumeId, name, kind: 'live', epoch: 1, restoreEpoch }])
-  swarm.turn('n1', 'ready')
+test.each(['live', 'standby'] as const)(
+  'a user chooses between a failover and a %s copy that another restore has used since',
+  (kind) => {
+    const swarm = withRestore('n1', 'n3')
+    const { id: volumeId, name, lostEpochsUntil } = swarm.volume()
+    const restoreEpoch = lostEpochsUntil - 1
+    swarm.list('n1', [{ ...emptyNodeCopy, volumeId, name, kind, epoch: 1, restoreEpoch }])
+    swarm.turn('n1', 'ready')
 
-  comeBack(swarm, 'n3', 'live', 2)
+    comeBack(swarm, 'n3', 'live', 2)
 
-  expect(swarm.reasons('db')).toEqual([expect.stringContaining('either n3 or n1 has it')])
-})
+    expect(swarm.reasons('db')).toEqual([expect.stringContaining('either n3 or n1 has it')])
+  },
+)
 
 test.each([1, 4])('an unknown standby of epoch %i is taken before a backup', (epoch) => {
   const swarm = withRestore('n3')

@@ -357,3 +357,14 @@ test('the description lists programs and named volumes, and says if the list is 
   const many = await describeWith(Array.from({ length: NODE_VOLUMES_MAX }, (_, at) => `v${at}`))
   expect([many.isPartial, many.volumes.length]).toEqual([true, NODE_VOLUMES_MAX])
 })
+
+test('a standby lists the restore of the swarm under which it got its snapshot', async () => {
+  const home = await new VolumeNode('a').create(true)
+  const standby = new VolumeNode('b')
+
+  await standby.copy(home, { wantsSnapshots: true, restoreEpoch: 900 })
+  standby.reboot()
+
+  const { copies } = await standby.data.describe()
+  expect(copies).toMatchObject([{ kind: 'standby', epoch: 1, restoreEpoch: 900 }])
+})

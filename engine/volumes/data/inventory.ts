@@ -13,7 +13,7 @@ import { type Copies, type CopiesOptions, UNKNOWN } from './copies.ts'
 import { findMarker } from './marker.ts'
 import { exists, type Pool, type Subvolume } from './pools.ts'
 import { deleteSnapshots, listSnapshots, type Snapshot } from './snapshots.ts'
-import { chooseSnapshot } from './standby-snapshots.ts'
+import { chooseSnapshot, readRestoreEpoch } from './standby-snapshots.ts'
 
 export type InventoryOptions = CopiesOptions & { readonly copies: Copies }
 
@@ -189,7 +189,8 @@ export class Inventory {
       if (sources.some(({ takenMs }) => takenMs >= snapshot.takenMs)) continue
       const key = `${volumeId}.${epoch}.standby`
       const copy = { ...emptyNodeCopy, kind: 'standby', name, volumeId, epoch, key } as const
-      standbys.push({ kind: 'snapshot', copy, snapshot })
+      const restoreEpoch = await readRestoreEpoch(snapshot)
+      standbys.push({ kind: 'snapshot', copy: { ...copy, restoreEpoch }, snapshot })
     }
     return standbys.sort((a, b) => (a.copy.key < b.copy.key ? -1 : 1))
   }

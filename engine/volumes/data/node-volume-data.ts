@@ -226,11 +226,10 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     this.#databases.close()
   }
 
-  async #reportCopies({ kind, volumeId, epoch, source }: VolumeOrder): Promise<void> {
-    const isListed = this.#support.copies.some(
-      (copy) =>
-        copy.kind === 'standby' && copy.volumeId === volumeId && copy.epoch === source?.epoch,
-    )
+  async #reportCopies({ kind, volumeId, epoch, source, restoreEpoch }: VolumeOrder): Promise<void> {
+    const isListed = this.#support.copies
+      .filter((copy) => copy.kind === 'standby' && copy.volumeId === volumeId)
+      .some((copy) => copy.epoch === source?.epoch && copy.restoreEpoch === restoreEpoch)
     if (kind === 'measure' || (kind === 'copy' && epoch === 0 && isListed)) return
     const reporting = this.#options.store.reportChange()
     // The managers would find a deleted or adopted copy again in an older list.

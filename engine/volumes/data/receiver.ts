@@ -142,7 +142,7 @@ export class Receiver {
   }
 
   async #receive(
-    { volumeId, jobId, round }: VolumeOrder & { readonly round: number },
+    { volumeId, jobId, round, restoreEpoch }: VolumeOrder & { readonly round: number },
     pool: Pool,
     offer: VolumeOffer,
     download: Download,
@@ -160,7 +160,7 @@ export class Receiver {
       const argv = btrfsReceiver(topOf(pool), dirname(path))
       await download.pipe(programs, { name: 'btrfs', argv, isDone: ({ code }) => code === 0 })
       if (!(await exists(path))) throw refusal("the volume's home has sent no snapshot")
-      await writeNotes(path, offer.partners, round !== 0)
+      await writeNotes(path, offer.partners, { isRepeat: round !== 0, restoreEpoch })
       // btrfs marks a snapshot as received before its data is on the disk.
       await syncFileSystem(host, pool.root)
     } catch (error) {

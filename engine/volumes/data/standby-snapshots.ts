@@ -24,18 +24,26 @@ import {
 const PARTNERS = 'partners.json'
 /** Marks a snapshot of which the managers are never told. */
 const REPEAT = 'repeat'
+/** Has the `restoreEpoch` of the swarm that has ordered the snapshot. */
+const RESTORE = 'restore'
 
 /** Writes the notes beside a snapshot that is about to arrive at `path`. */
 export async function writeNotes(
   path: string,
   partners: ReadonlyMap<string, string>,
-  isRepeat: boolean,
+  { isRepeat, restoreEpoch }: { readonly isRepeat: boolean; readonly restoreEpoch: number },
 ): Promise<void> {
   if (![...partners.keys()].every((name) => VOLUME_NAME.test(name)))
     throw refusal("the volume's home offers a snapshot of a volume with an invalid name")
   if (partners.size > 0)
     await writeFile(join(dirname(path), PARTNERS), JSON.stringify(Object.fromEntries(partners)))
   if (isRepeat) await writeFile(join(dirname(path), REPEAT), '')
+  if (restoreEpoch > 0) await writeFile(join(dirname(path), RESTORE), String(restoreEpoch))
+}
+
+export async function readRestoreEpoch({ path }: Snapshot): Promise<number> {
+  const epoch = Number(await readFile(join(dirname(path), RESTORE), 'utf8').catch(ignoreMissing))
+  return Number.isSafeInteger(epoch) && epoch > 0 ? epoch : 0
 }
 
 /**

@@ -170,6 +170,7 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
         source: toSource(view, volume),
         images: isFinal(volume, job) ? [] : listImages(view, volume),
         needsImages: job.isOfOperation,
+        restoreEpoch: volume.lostEpochsUntil,
       }
     case 'promote':
       return job.isOfOperation || unmade === undefined

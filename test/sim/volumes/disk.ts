@@ -31,6 +31,7 @@ export type Snapshot = Mark & {
   readonly isReceived: boolean
   /** Whether the node has fetched it without the managers. */
   readonly isRepeat: boolean
+  readonly restoreEpoch?: number
   readonly moment: Moment
 }
 
@@ -131,9 +132,10 @@ export class VolumeDisk {
       return epoch === 0 ? [] : [{ ...common, kind: 'live', restoreEpoch }]
     })
     const standbys = this.#listStandbys().map((snapshot): NodeCopy => {
-      const { name, volumeId, epoch } = snapshot
+      const { name, volumeId, epoch, restoreEpoch = 0 } = snapshot
       return {
         ...PLAIN,
+        restoreEpoch,
         kind: 'standby',
         name,
         volumeId,

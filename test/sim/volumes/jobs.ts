@@ -136,6 +136,7 @@ export class SimJob {
       history,
       moment,
       isRepeat,
+      restoreEpoch: this.#order.restoreEpoch,
       isReceived: true,
     }
     if (hasSnapshots) {
