@@ -4,6 +4,7 @@
  * requirement is missed. It needs root on Linux. Options:
  * - `--steps drain,reboot` runs only these steps, in this order.
  * - `--released` measures the last release instead of this checkout.
+ * - `--floating` sends all requests through a floating address (`day/floating-steps.ts`).
  * - `--logs FOLDER` saves the daemons' logs, the requests, the notifications and the last state.
  */
 import { copyFileSync, existsSync, mkdirSync, writeFileSync } from 'node:fs'
@@ -13,8 +14,9 @@ import { usesContainers } from '../deploy/quickstart/cluster.ts'
 import { buildOwnArchive } from '../test/e2e/release-archive.ts'
 import { LAST_RELEASE, makeReleasedArchive } from '../test/released-tree.ts'
 import { Client } from './day/client.ts'
+import { FLOATING_STEPS } from './day/floating-steps.ts'
 import { installPackages } from './day/images.ts'
-import { NODES, Site } from './day/site.ts'
+import { FLOATING, NODES, Site } from './day/site.ts'
 import { type Day, STEPS, type Tallies } from './day/steps.ts'
 import { type Call, TABLES, type Tally, tally } from './day/tally.ts'
 import { formatTable } from './report.ts'
@@ -25,9 +27,17 @@ const HEAD = ['', 'took s', 'failed pages', 'failed writes', 'rows', 'lost', 's 
 export async function run(args: readonly string[]): Promise<void> {
   const { values } = parseArgs({
     args: [...args],
-    options: { steps: { type: 'string' }, released: { type: 'boolean' }, logs: { type: 'string' } },
+    options: {
+      steps: { type: 'string' },
+      released: { type: 'boolean' },
+      floating: { type: 'boolean' },
+      logs: { type: 'string' },
+    },
   })
-  const known = Object.keys(STEPS).filter((name) => !values.released || name !== 'upgrade')
+  if (values.floating && values.released)
+    throw new Error('the last release has no floating address')
+  const steps = values.floating ? FLOATING_STEPS : STEPS
+  const known = Object.keys(steps).filter((name) => !values.released || name !== 'upgrade')
   const names = values.steps?.split(',') ?? known
   for (const name of names)
     if (!known.includes(name)) throw new Error(`step "${name}" is not one of ${known.join(', ')}`)
@@ -36,18 +46,24 @@ export async function run(args: readonly string[]): Promise<void> {
   const archive = values.released
     ? makeReleasedArchive(LAST_RELEASE)
     : (await buildOwnArchive()).path
-  const first = names.includes('upgrade') ? makeReleasedArchive(LAST_RELEASE) : archive
+  const first =
+    names.includes('upgrade') && !values.floating ? makeReleasedArchive(LAST_RELEASE) : archive
   const site = new Site()
-  const client = new Client(NODES.map((name) => site.hosts.addressOf(name)))
+  const client = new Client(
+    values.floating
+      ? [`${FLOATING}:80`]
+      : NODES.map((name) => `${site.hosts.addressOf(name)}:8080`),
+  )
   const rows = [HEAD]
   const live = async (): Promise<void> => {
     announce('setting up')
     await site.open(first)
+    if (values.floating) await site.float()
     await client.start()
     await site.untilSettled()
     await client.untilSteady()
     const day = newDay(site, client, archive, rows)
-    for (const name of names) await STEPS[name]?.(day)
+    for (const name of names) await steps[name]?.(day)
   }
   try {
     await Promise.race([live(), untilInterrupted()])

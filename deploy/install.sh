@@ -90,14 +90,20 @@ end_containerd() {
   done
 }
 
-# Stops the HAProxy of a keeper that has ended, and removes its files, which include keys.
+# Stops the keepalived and the HAProxy of a keeper that has ended, and removes their files, which
+# include keys.
 end_router() {
   for folder in /run/tsswarm/*/; do
     [ -e "${folder}router/started.json" ] || continue
     flock --wait 2 "$folder/keeper.lock" true || continue
+    if [ -e "${folder}floating/pid" ]; then
+      id=$(cat "${folder}floating/pid")
+      case $(read_command "$id") in *keepalived*"${folder}floating"*) end_processes "$id" ;; esac
+      nft delete table ip "tsswarm-$(basename "$folder")-floating" 2>/dev/null || true
+    fi
     id=$(sed 's/.*"pid": *\([0-9]*\).*/\1/' "${folder}router/started.json")
     case $(read_command "$id") in *haproxy*"${folder}router"*) end_processes "$id" ;; esac
-    rm -rf "${folder}router"
+    rm -rf "${folder}router" "${folder}floating"
   done
 }
 
@@ -304,10 +310,10 @@ need container-init:tini ||
   { installs_with_apt && need container-init:tini-static; } ||
   say 'Without such a program this host rejects tasks of services with "init: true".'
 
-# One run of apt is much faster than seven. If it fails, the calls below install what they can.
+# One run of apt is much faster than eight. If it fails, the calls below install what they can.
 if installs_with_apt; then
   need wg:wireguard-tools rsync:rsync btrfs:btrfs-progs restic:restic \
-    ssh:openssh-client haproxy:haproxy git:git || true
+    ssh:openssh-client haproxy:haproxy keepalived:keepalived git:git || true
 fi
 
 need wg:wireguard-tools ||
@@ -315,6 +321,8 @@ need wg:wireguard-tools ||
 
 { need haproxy:haproxy && ! has_old_haproxy; } ||
   say 'Without HAProxy 2.6 or later this host serves no routes.'
+need keepalived:keepalived ||
+  say 'Without keepalived this host cannot hold a floating address.'
 
 need rsync:rsync ||
   say 'Without rsync this host cannot move volumes or keep standbys of them.'

@@ -596,8 +596,8 @@ export class Node {
    * what is shutting down:
    * - Only the daemon: the node tells the cluster when it expects to be back, and its tasks keep
    *   running.
-   * - The whole host: the node hands its volumes over and stops the containers, and the cluster
-   *   replaces the tasks immediately. `closeApi` is called only after the handover.
+   * - The whole host: the node hands its clients and volumes over and stops the containers, and
+   *   the cluster replaces the tasks immediately. `closeApi` is called only after the handover.
    */
   async stop(closeApi: () => Promise<void>): Promise<void> {
     clearInterval(this.#checkTimer)
@@ -606,6 +606,9 @@ export class Node {
     const isGoing = await isHostShuttingDown()
     if (!isGoing) await closeApi()
     await this.manager?.handOver()
+    const warn = (error: unknown): void =>
+      log.warn({ error }, 'could not take the router out of use')
+    if (isGoing) await runtime.networks?.leaveRouting?.().catch(warn)
     await (isGoing ? this.#agent?.shutDown() : this.#agent?.stop(RESTART_RETURN_MS))
     if (isGoing) await closeApi()
     const { manager, identity } = this
@@ -614,7 +617,8 @@ export class Node {
     await this.manager?.close()
     await this.#images?.close()
     const running = [...(this.#agent?.listRunning() ?? []), ...listStandalone()]
-    if (isGoing) await stopContainers(runtime, running, log)
+    if (!isGoing) return
+    await Promise.all([stopContainers(runtime, running, log), runtime.networks?.endRouting?.()])
   }
 
   /**

@@ -155,7 +155,7 @@ export async function describeNode(
     isDiskFull(config.stateDirectory),
     sharing?.listHeld(),
   ])
-  const { port } = parseAddress(record.advertiseAddr, CONTROL_PORT)
+  const { host, port } = parseAddress(record.advertiseAddr, CONTROL_PORT)
   return {
     ...emptyNodeDescription,
     diskFull,
@@ -165,7 +165,8 @@ export async function describeNode(
     engineVersion: VERSION,
     engineLabels: config.labels,
     plugins: described.plugins,
-    dataPathMtu: described.dataPathMtu ?? 0,
+    dataPathMtu:
+      described.otherMtus?.get(record.dataPathAddr || host) ?? described.dataPathMtu ?? 0,
     pathKeys: described.pathKeys ?? [],
     closedPorts: described.closedPorts ?? [],
     routes: described.routes ?? [],
@@ -178,6 +179,7 @@ export async function describeNode(
     imageCopies: held?.imageCopies ?? [],
     volumeSupport: described.volumeSupport,
     router: described.router,
+    outdated: described.outdated ?? [],
     version: readReportedVersion(),
   }
 }

@@ -2,6 +2,7 @@
  * Compares and classifies task states. The states are ordered as in SwarmKit, and a task's observed
  * state only moves forward. `complete` and all later states are terminal.
  */
+import type { Task } from './gen/objects.ts'
 import { type TaskState, TaskStateNumber } from './gen/types.ts'
 
 /**
@@ -25,4 +26,10 @@ export function isWanted(desired: TaskState): boolean {
 /** Whether the task occupies resources on its node, because it is running or may still start. */
 export function isActive(desired: TaskState, observed: TaskState): boolean {
   return TaskStateNumber[desired] <= TaskStateNumber.complete && !isTerminal(observed)
+}
+
+/** Returns whether the task's next step is to get its addresses. */
+export function awaitsAddresses({ status, lacksAddresses }: Task): boolean {
+  const state = status?.state ?? 'new'
+  return state === 'new' || (state === 'assigned' && lacksAddresses)
 }

@@ -4,3 +4,7 @@
  * therefore cannot rise, and even the last manager can be taken back.
  */
 export const HELD_VERSION_FILE = '/run/tsswarm-upgrade/held-version'
+/** The command creates this file to take the host's router out of use for the trial. */
+export const LEAVING_FILE = '/run/tsswarm-upgrade/leaving'
+/** The daemon creates this file once new clients go to other routers. */
+export const LEFT_FILE = '/run/tsswarm-upgrade/left'

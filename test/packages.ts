@@ -28,6 +28,8 @@ export const OTHER_COMMANDS: readonly string[] = [
   'rsyslogd:rsyslog',
   'rsyslog-gnutls:rsyslog-gnutls',
   'tcpdump:tcpdump',
+  'jq:jq',
+  'keepalived:keepalived',
   'wg:wireguard-tools',
   'wireguard-go:wireguard-go',
   'chrt:util-linux',

@@ -2,8 +2,10 @@
  * A stub of the container runtime's host interface, for tests that need only one or two of its
  * functions. The test provides those functions; all others fail.
  */
+
 import type { Host } from '../engine/runtime/host.ts'
 import { SwarmError } from '../lib/errors.ts'
+import { emptyRouterStatus } from '../proto/gen/objects.ts'
 
 const refuse = async (): Promise<never> => {
   throw new SwarmError('unimplemented', 'the test gave the host no such call')
@@ -45,7 +47,9 @@ export function newHost(calls: Partial<Host> = {}): Host {
     watchNetworks: () => undefined,
     describePaths: () => ({ keys: [], warnings: [] }),
     listClosedPorts: () => [],
-    describeRouter: () => ({ error: '' }),
+    describeRouter: () => emptyRouterStatus,
+    leaveRouting: () => Promise.resolve(),
+    endRouting: () => Promise.resolve(),
     followRouteUsage: async function* () {},
     readSiteRoutes: () => Promise.resolve([]),
     detachNetwork: refuse,

@@ -11,6 +11,7 @@ import { newDirtyTest } from '../../manager/model/outdated-task.ts'
 import { listReferences } from '../../manager/model/references.ts'
 import { getReservations } from '../../manager/model/resources.ts'
 import { countCanaryTasks } from '../../manager/model/routes/canary.ts'
+import { holdsFloating } from '../../manager/model/routes/floating.ts'
 import { getState, isOfOldIteration } from '../../manager/model/task.ts'
 import { findCurrentStatus } from '../../manager/model/update-status.ts'
 import type { View } from '../../manager/store/view.ts'
@@ -73,6 +74,7 @@ export function nodeToRow(node: Node, manager: KnownManager | undefined): NodeRo
     Memory: resources?.memoryBytes ?? 0,
     Labels: labelsOf(spec),
     IsDiskFull: description?.diskFull ?? false,
+    HoldsFloating: holdsFloating(node) || undefined,
     Warnings: [...warnings, ...closedPorts.map(describeClosedPort)],
   }
 }

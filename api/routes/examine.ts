@@ -24,6 +24,7 @@ import type { HostReport, ProbedPeer, ProbeMember } from '../../proto/gen/contai
 import type { Node } from '../../proto/gen/objects.ts'
 import type { ReplyLine } from '../../rules/api/operations.ts'
 import type { ExaminedJson } from '../../rules/api/problems.ts'
+import { isEncrypted } from '../../rules/encryption.ts'
 import { DATA_PATH_PORT } from '../../rules/swarm-ports.ts'
 import { nextMessage } from '../containers/container-messages.ts'
 import { withNodeStream } from '../containers/node-stream.ts'
@@ -320,6 +321,10 @@ function probeNetwork(
   view: View,
   nodes: readonly Node[],
 ): readonly Promise<Findings>[] {
+  // The test network is not encrypted, and such a swarm may have closed its port. The nodes probe
+  // their encrypted tunnels all the time.
+  const overlays = [...view.networks.list()].filter(({ vni }) => vni > 0)
+  if (overlays.length > 0 && overlays.every(isEncrypted)) return []
   const ends: readonly Participant[] = nodes
     .filter((node) => hasNetworkDriver(node, 'overlay'))
     .map((node, at) => ({

@@ -198,6 +198,7 @@ export function nodeToJson(node: Node): JsonObject {
         Plugins: (description?.plugins ?? []).map(({ type, name }) => ({ Type: type, Name: name })),
       },
       TLSInfo: tlsInfo(description?.trustRootPem ?? ''),
+      ...(description?.outdated.length && { Outdated: description.outdated }),
     },
     Status: {
       State: status?.state ?? 'unknown',

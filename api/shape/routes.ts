@@ -41,6 +41,8 @@ export const routingSpec: Shape<RoutingSpec, RoutingJson> = declared(emptyRoutin
   ClientHeader: of.some('clientHeader', text),
   MaxHeaderBytes: of.some('maxHeaderBytes', count32),
   AccessLog: of.some('accessLog', flag),
+  FloatingAddress: of.some('floatingAddress', text),
+  FloatingHook: of.some('floatingHook', text),
   ACME: of.some('acme', maybe(acmeSpec)),
   Middlewares: of.some('middlewares', labels),
 })

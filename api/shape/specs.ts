@@ -155,6 +155,7 @@ const clusterFields = {
     { isAlways: true },
   ),
   WaitForVolumes: since(OWN, ofCluster.some('waitsForVolumes', maybe(flag))),
+  EncryptNetworks: since(OWN, ofCluster.some('encryptsNetworks', maybe(flag))),
 }
 
 /**

@@ -7,23 +7,28 @@ import { request } from 'node:http'
 import { connect, type Socket } from 'node:net'
 import { text } from 'node:stream/consumers'
 
-const PORT = 8_080
+/** The host name of the shop's route. */
+export const HOST = 'shop.test'
 const CONNECT_MS = 250
 const ANSWER_MS = 5_000
 
+/** Each host is an address with its port. */
 export async function send(
   hosts: readonly string[],
   method: string,
   path: string,
+  timeoutMs: number = ANSWER_MS,
 ): Promise<string> {
   const socket = await connectToAny(hosts)
-  const signal = AbortSignal.timeout(ANSWER_MS)
+  const signal = AbortSignal.timeout(timeoutMs)
   return new Promise((resolve, reject) => {
-    request({ method, path, signal, createConnection: () => socket }, (response) =>
-      text(response).then(
-        (body) => (response.statusCode === 200 ? resolve(body) : reject(new Error(body))),
-        reject,
-      ),
+    request(
+      { method, path, signal, headers: { host: HOST }, createConnection: () => socket },
+      (response) =>
+        text(response).then(
+          (body) => (response.statusCode === 200 ? resolve(body) : reject(new Error(body))),
+          reject,
+        ),
     )
       .on('error', reject)
       .end()
@@ -32,7 +37,8 @@ export async function send(
 
 async function connectToAny(hosts: readonly string[]): Promise<Socket> {
   for (const host of [...hosts, ...hosts]) {
-    const socket = connect(PORT, host)
+    const [address = '', port] = host.split(':')
+    const socket = connect(Number(port), address)
     try {
       await once(socket, 'connect', { signal: AbortSignal.timeout(CONNECT_MS) })
       return socket

@@ -2,6 +2,7 @@
  * The swarm of `bench/day.ts`: three managers under systemd, which run the shop and send their
  * notifications to a webhook in this process.
  */
+
 import { once } from 'node:events'
 import { copyFileSync, mkdirSync } from 'node:fs'
 import { createServer } from 'node:http'
@@ -9,17 +10,19 @@ import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { callApi } from '../../deploy/quickstart/api.ts'
 import { sleep, waitFor } from '../../deploy/quickstart/cluster.ts'
-import { uplinkAddressOf } from '../../deploy/quickstart/hosts.ts'
+import { addressOf, uplinkAddressOf } from '../../deploy/quickstart/hosts.ts'
 import { defined } from '../../lib/assert.ts'
 import { asJson, asList } from '../../test/e2e/cluster.ts'
 import { BareHosts, type Name } from '../../test/e2e/machine-hosts.ts'
 import { SHOP, writeImages } from './images.ts'
+import { HOST } from './request.ts'
 import { TABLES, type Table } from './tally.ts'
 
 export const NODES: readonly Name[] = ['a', 'b', 'c']
 export const DROP_INS = '/etc/systemd/system/tsswarm.service.d'
 
 const NET = { prefix: 'day', number: 70 }
+export const FLOATING: string = addressOf(NET, 50)
 const WEBHOOK_PORT = 18_070
 const WAIT_MS = 180_000
 const TASKS = 5
@@ -56,6 +59,20 @@ export class Site {
     await this.run(`for name in db backup; do echo throwaway | tsswarm secret create \${name}_password -; done
       tsswarm notify add monitor http://${uplinkAddressOf(NET)}:${WEBHOOK_PORT}`)
     await this.deploy()
+  }
+
+  /** Gives the shop a route, and the swarm a floating address. */
+  async float(): Promise<void> {
+    await this.run(`tsswarm service update --route-add ${HOST}:80,http=only shop_web
+      tsswarm route update --floating-address ${FLOATING}`)
+  }
+
+  async getHolder(): Promise<Name> {
+    const { Holders } = asJson(asJson(await this.read('/tsswarm/v1/routes'))['Floating'])
+    return defined(
+      NODES.find((name) => String(Holders) === name),
+      'one router has the address',
+    )
   }
 
   close(): Promise<void> {

@@ -138,7 +138,7 @@ async function restore({ site, measure, check }: Day): Promise<void> {
   )
 }
 
-function checkRows({ check }: Day, tallies: Tallies): void {
+export function checkRows({ check }: Day, tallies: Tallies): void {
   check(
     'no row is lost',
     TABLES.every((table) => tallies[table].lost.length === 0),

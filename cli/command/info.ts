@@ -106,5 +106,6 @@ function clusterLines(cluster: Json): readonly Line[] {
     ['Autolock Managers', String(flagAt(spec, 'EncryptionConfig', 'AutoLockManagers'))],
     ['Root Rotation In Progress', String(flagAt(cluster, 'RootRotationInProgress'))],
     ['Wait For Volumes', String(flagAt(spec, 'WaitForVolumes'))],
+    ['Encrypt Networks', String(flagAt(spec, 'EncryptNetworks'))],
   ]
 }

@@ -62,5 +62,8 @@ async function listRoutes({ flags, world, client }: Invocation): Promise<void> {
     configKey: 'routesFormat',
     objects: routes,
   })
+  const { Address, Holders = [] } = reply.Floating ?? {}
+  if (Address !== undefined && !['quiet', 'json', 'format'].some(flags.isGiven))
+    world.print(`\nThe floating address ${Address} is on ${Holders.join(' and ') || 'no node'}.`)
   for (const warning of listRouteWarnings(reply, routes, nowMs)) world.warn(warning)
 }

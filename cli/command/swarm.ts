@@ -60,6 +60,10 @@ const SETTING_FLAGS: readonly FlagSpec[] = [
     flags: '--autolock',
     help: 'Require the unlock key when a manager starts (--autolock=false turns this off)',
   },
+  {
+    flags: '--encrypt-networks',
+    help: 'Encrypt all overlay networks (default: if the first node has a public address)',
+  },
   { flags: '--cert-expiry <DURATION>', help: 'Validity period of node certificates' },
   EXTERNAL_CA_FLAG,
   { flags: '--dispatcher-heartbeat <DURATION>', help: 'Time between agent heartbeats' },
@@ -94,7 +98,7 @@ const NETWORK_FLAGS: readonly FlagSpec[] = [
 const INIT_GROUPS = {
   'This node': '*-addr availability',
   Networks: 'default-addr-* data-path-port',
-  Security: 'autolock cert-expiry external-ca',
+  Security: 'autolock encrypt-networks cert-expiry external-ca',
   Managers: 'dispatcher-heartbeat max-snapshots snapshot-interval force-new-cluster',
   Tasks: 'task-history-limit log-*',
 }
@@ -143,6 +147,7 @@ export const initCommand: CommandSpec = {
       },
     })
     if (!isForced) await warnOfSubnetOverlap(client, world, flags)
+    if (!isForced) await noteEncryption(client, world)
     printNodeWarnings(world, await client.get('/info').catch(() => undefined))
     if (flags.has('json')) {
       world.print(JSON.stringify({ NodeID: nodeId }))
@@ -177,6 +182,14 @@ async function warnOfSubnetOverlap(client: Client, world: World, flags: Flags): 
     world.warn(
       `WARNING: this node has a route to ${INGRESS_ADDRESS}, so the ingress network uses ${subnet}. ` +
         `If your site has more networks in 10.0.0.0/8, ${remedy}\n`,
+    )
+}
+
+async function noteEncryption(client: Client, world: World): Promise<void> {
+  const swarm = await client.get('/swarm').catch(() => undefined)
+  if (flagAt(swarm, 'Spec', 'EncryptNetworks'))
+    world.warn(
+      'This swarm encrypts its networks. Open the ports 51820/udp and 51821/udp between the nodes.\n',
     )
 }
 
@@ -422,7 +435,8 @@ function withSettings(spec: JsonObject, flags: Flags): JsonObject {
     .map(([section, values]) => [section, compact(values)] as const)
     .filter(([, values]) => Object.keys(values).length > 0)
     .map(([section, values]) => [section, { ...objectAt(spec, section), ...values }] as const)
-  const settings = compact({ ...spec, ...Object.fromEntries(sections) })
+  const own = compact({ EncryptNetworks: flags.choice('encrypt-networks') })
+  const settings = compact({ ...spec, ...Object.fromEntries(sections), ...own })
   return objectAt(applyLogDriver(settings, flags, 'TaskDefaults'))
 }
 

@@ -3,6 +3,7 @@
  * tsswarm (`prepare.ts`), creates or joins the swarm, and saves the context. Each step looks at
  * what is there, so a second run continues where the first one has ended.
  */
+
 import { defined } from '../../lib/assert.ts'
 import {
   flagAt,
@@ -13,11 +14,13 @@ import {
   textAt,
 } from '../../lib/json/json.ts'
 import { quote } from '../../lib/shell/quote.ts'
+import { isPublicAddress } from '../../rules/public-address.ts'
 import type { Invocation, World } from '../command.ts'
 import { findSetting } from '../context/choice.ts'
 import { type Context, findContext, saveContext, useContext } from '../context/store.ts'
 import { parseLabels } from '../service/label.ts'
 import { formatSshAddress, parseSshAddress } from '../ssh/address.ts'
+import { usageError } from '../usage-error.ts'
 import { chooseAddress, findOwnNode, judgeHosts } from './checks.ts'
 import { readFacts } from './facts.ts'
 import { printMachines } from './list.ts'
@@ -37,6 +40,8 @@ type Job = {
   readonly context: Context
   readonly isManagerWanted: boolean
   readonly labels: JsonObject
+  /** The settings of a new swarm. */
+  readonly spec: JsonObject | undefined
 }
 
 export async function addMachines(given: Invocation): Promise<void> {
@@ -63,17 +68,38 @@ export async function addMachines(given: Invocation): Promise<void> {
     const login = saved?.manager ?? (isFirstManager ? first.login : undefined)
     const nodes = saved?.nodes ?? (login ? await listNodes(login) : [])
     const swarm = login && objectAt(await callDaemon(login, 'GET', '/info'), 'Swarm')
-    const ports = listPorts(numberAt(swarm, 'Cluster', 'DataPathPort'))
-    refuse(judgeHosts(hosts, { nodes, ports, network }))
+    const dataPathPort = numberAt(swarm, 'Cluster', 'DataPathPort')
+    refuse(judgeHosts(hosts, { nodes, ports: listPorts(dataPathPort), network }))
+    const choice = flags.choice('encrypt-networks')
+    if (login !== undefined && choice !== undefined && choice !== isEncrypting(swarm))
+      throw usageError(
+        "--encrypt-networks is for a new swarm: change this one with 'tsswarm swarm update --encrypt-networks'",
+      )
+    const encrypts = (all: readonly NewHost[]): boolean =>
+      login ? isEncrypting(swarm) : (choice ?? all.some(({ ip }) => isPublicAddress(ip)))
 
-    const newcomers = hosts
-      .filter(({ facts }) => findOwnNode(facts, nodes) === undefined)
-      .map((host) => ({ ...host, ip: defined(chooseAddress(host, network), 'it was checked') }))
     const manager = login && { login, nodeId: textAt(swarm, 'NodeID') }
-    await prepareHosts(newcomers, { world, progress, given: archives, ports, nodes, manager })
+    const newcomers = await prepareHosts(
+      hosts
+        .filter(({ facts }) => findOwnNode(facts, nodes) === undefined)
+        .map((host) => withAddresses(host, network)),
+      {
+        world,
+        progress,
+        given: archives,
+        listPorts: (all) => listPorts(dataPathPort, encrypts(all)),
+        nodes,
+        manager,
+      },
+    )
 
-    const job = { world, progress, context, labels, isManagerWanted: flags.has('manager') }
+    // The first host decides by its own address, so a release that knows no such setting works too.
+    const isUsual = encrypts(newcomers) === isPublicAddress(newcomers[0]?.ip ?? '')
+    const spec =
+      choice === undefined && isUsual ? undefined : { EncryptNetworks: encrypts(newcomers) }
+    const job = { world, progress, context, labels, spec, isManagerWanted: flags.has('manager') }
     await formSwarm(hosts, newcomers, login, job)
+    await reportEncryption(login ?? first.login, newcomers, progress)
     const all = await listNodes(login ?? first.login)
     printMachines(world, flags, findContext(world.env, context.name) ?? context, all)
   } finally {
@@ -83,7 +109,30 @@ export async function addMachines(given: Invocation): Promise<void> {
 
 async function examine(login: Login, world: World, progress: Progress): Promise<Host> {
   const facts = await progress.during(login.name, 'checking', () => readFacts(login, world))
-  return { name: login.name, login, facts, serverIp: login.user.serverIp }
+  const calledIp = await login.findCalledIp()
+  return { name: login.name, login, facts, serverIp: login.user.serverIp, calledIp }
+}
+
+function withAddresses(host: Host, network: string | undefined): NewHost {
+  const ip = defined(chooseAddress(host, network), 'it was checked')
+  const outerIp = network === undefined && host.calledIp !== ip ? host.calledIp : undefined
+  return { ...host, ip, outerIp }
+}
+
+function isEncrypting(swarm: Json): boolean {
+  return flagAt(swarm, 'Cluster', 'Spec', 'EncryptNetworks')
+}
+
+async function reportEncryption(
+  manager: Login,
+  newcomers: readonly NewHost[],
+  progress: Progress,
+): Promise<void> {
+  if (!newcomers.some(({ ip }) => isPublicAddress(ip))) return
+  const isOn = isEncrypting(objectAt(await callDaemon(manager, 'GET', '/info'), 'Swarm'))
+  const off =
+    "WARNING: its networks cross the internet unencrypted. To change that, run 'tsswarm swarm update --encrypt-networks'"
+  progress.say('swarm', isOn ? 'it encrypts all traffic between its nodes' : off)
 }
 
 /** Without a manager, the first host creates the swarm. */
@@ -99,7 +148,7 @@ async function formSwarm(
     if (ip === undefined) job.progress.say(name, 'is in the swarm already')
     else if (login === manager)
       await job.progress.during(name, 'creating the swarm', () =>
-        callDaemon(login, 'POST', '/swarm/init', { AdvertiseAddr: ip }),
+        callDaemon(login, 'POST', '/swarm/init', { AdvertiseAddr: ip, Spec: job.spec }),
       )
     else await job.progress.during(name, 'joining', () => join(login, ip, manager, job))
     await complete(login, manager, job)

@@ -25,6 +25,8 @@ export type Candidate = {
   readonly facts: Facts
   /** The host's own address of the SSH connection. */
   readonly serverIp: string
+  /** The address that SSH has called, if it is known. Behind NAT, it differs. */
+  readonly calledIp?: string | undefined
 }
 
 export type Plan = {
@@ -172,9 +174,11 @@ function* judgeAddress(host: Candidate, { network }: Plan): Generator<Finding> {
  * at which SSH has reached the host, or else the host's only address.
  */
 export function chooseAddress(
-  { facts, serverIp }: Candidate,
+  { facts, serverIp, calledIp }: Candidate,
   network: string | undefined,
 ): string | undefined {
+  if (network === 'public' && !facts.addresses.some(({ device }) => device === network))
+    return calledIp
   if (network !== undefined)
     return facts.addresses.find(({ device, ip }) => device === network || isIn(ip, network))?.ip
   if (isIPv4(serverIp) && !serverIp.startsWith('127.')) return serverIp

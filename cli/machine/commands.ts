@@ -16,7 +16,11 @@ const addCommand: CommandSpec = {
     { flags: '--label <KEY=VALUE>', help: 'Add a label to the nodes', isList: true },
     {
       flags: '--advertise-addr <NETWORK>',
-      help: 'Interface or subnet between the nodes (default: the address that SSH reaches)',
+      help: 'Interface or subnet between the nodes, or "public" (default: the address that SSH reaches)',
+    },
+    {
+      flags: '--encrypt-networks',
+      help: "Encrypt a new swarm's networks (default: if the hosts have public addresses)",
     },
     {
       flags: '--archive <FILE>',
@@ -69,9 +73,26 @@ const rmCommand: CommandSpec = {
   run: async (given) => (await import('./remove.ts')).removeMachines(given),
 }
 
+const rebootCommand: CommandSpec = {
+  name: 'reboot',
+  summary: 'Drain and reboot machines, one after the other',
+  args: '[machine...]',
+  flags: [
+    { flags: '-a, --all', help: 'Reboot all machines, or continue an interrupted run' },
+    { flags: '--if-required', help: 'Leave out the machines that have no update waiting for it' },
+    { flags: '--skip <NODE>', help: 'Leave a node as it is', isList: true },
+    { flags: '-f, --force', help: 'Reboot a machine even if some of its tasks cannot move' },
+    { flags: '--timeout <DURATION>', help: 'Time for a machine to come back (default 15m)' },
+    ...LIST_FLAGS,
+  ],
+  examples: ['tsswarm machine reboot --all --if-required', 'tsswarm machine reboot node2'],
+  run: async (given) => (await import('../reboot/reboot.ts')).rebootMachines(given),
+}
+
 export const machineCommands: readonly CommandSpec[] = [
   addCommand,
   lsCommand,
   sshCommand,
+  rebootCommand,
   rmCommand,
 ]

@@ -4,7 +4,9 @@
  * is asked twice. A script travels on standard input. It is therefore in no process list and in no
  * log of sudo, and the user's login shell does not matter.
  */
+
 import { type ChildProcessWithoutNullStreams, execFile, spawn } from 'node:child_process'
+import { lookup } from 'node:dns/promises'
 import { once } from 'node:events'
 import { mkdtempSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -47,12 +49,12 @@ export class Login {
   /** The host as the user has named it. */
   readonly name: string
   readonly user: User
-  readonly #shared: readonly string[]
+  #shared: readonly string[]
   readonly #env: World['env']
   #sudo = { command: '', input: '' }
   /** Scripts run one after the other, because a server limits the sessions of a connection. */
   #previous: Promise<unknown> = Promise.resolve()
-  readonly #master: ChildProcessWithoutNullStreams
+  #master: ChildProcessWithoutNullStreams
 
   private constructor(
     address: SshAddress,
@@ -105,6 +107,22 @@ export class Login {
     throw new SwarmError('unavailable', explainFailedLogin(nameOf(address), said))
   }
 
+  /** Logs in again, as after a reboot. sudo gets the same password. */
+  async reopen(): Promise<void> {
+    await this.close()
+    const other = await Login.open(this.address, this.#env, () => undefined)
+    this.#master = other.#master
+    this.#shared = other.#shared
+  }
+
+  /** Returns the IPv4 address that `ssh` calls. Behind NAT, the host itself does not have it. */
+  async findCalledIp(): Promise<string | undefined> {
+    const [, host = ''] =
+      /^hostname (.+)$/m.exec(await readSshConfig(this.address, this.#env)) ?? []
+    const found = await lookup(host, { family: 4 }).catch(() => undefined)
+    return found?.address.startsWith('127.') ? undefined : found?.address
+  }
+
   /** Runs all further scripts with sudo, if sudo accepts this password or needs none. */
   async trySudo(password: string | undefined): Promise<Outcome> {
     // `-k` ignores remembered passwords, so that sudo behaves the same way each time.
@@ -134,6 +152,7 @@ export class Login {
     throw new SwarmError(
       'unavailable',
       [`${this.name}: ${what} failed (${cause})`, ...lines.filter(Boolean)].join('\n  '),
+      { retriable: status === 255 },
     )
   }
 
@@ -163,12 +182,7 @@ export async function listPolicyOptions(
   address: SshAddress,
   env: World['env'],
 ): Promise<readonly string[]> {
-  const args = ['-G', '-T', ...listSshArguments(address)]
-  const { stdout } = await promisify(execFile)('ssh', args, { env }).catch((error: unknown) => {
-    if (error instanceof Error && systemCodeOf(error) === 'ENOENT')
-      throw new SwarmError('not-found', "ssh is not installed: install OpenSSH's client")
-    throw error
-  })
+  const stdout = await readSshConfig(address, env)
   const isStrict = /^stricthostkeychecking (?:true|yes)$/m.test(stdout)
   // The limit also runs while a jump host asks its questions, so such a login gets none.
   const needsLimit =
@@ -177,6 +191,16 @@ export async function listPolicyOptions(
     ...(isStrict ? [] : ['-o', 'StrictHostKeyChecking=ask']),
     ...(needsLimit ? ['-o', 'ConnectTimeout=20'] : []),
   ]
+}
+
+async function readSshConfig(address: SshAddress, env: World['env']): Promise<string> {
+  const args = ['-G', '-T', ...listSshArguments(address)]
+  const { stdout } = await promisify(execFile)('ssh', args, { env }).catch((error: unknown) => {
+    if (error instanceof Error && systemCodeOf(error) === 'ENOENT')
+      throw new SwarmError('not-found', "ssh is not installed: install OpenSSH's client")
+    throw error
+  })
+  return stdout
 }
 
 function explainFailedLogin(name: string, said: readonly string[]): string {

@@ -13,13 +13,16 @@ export type Peer = {
   readonly canSend: boolean
   /** See `Facts`. */
   readonly firewall: string
+  /** If another program has a port for WireGuard, the node takes the next one. */
+  readonly usedPorts?: readonly string[]
 }
 
 export type Path = { readonly from: Peer; readonly to: Peer; readonly port: string }
 
 /** Returns the ports between the nodes of a swarm. */
-export function listPorts(dataPathPort: number): readonly string[] {
-  return ['2377/tcp', '7946/tcp', `${dataPathPort || 4789}/udp`]
+export function listPorts(dataPathPort: number, isEncrypted = false): readonly string[] {
+  const data = isEncrypted ? [51_820, 51_821] : [dataPathPort || 4789]
+  return ['2377/tcp', '7946/tcp', ...data.map((port) => `${port}/udp`)]
 }
 
 /** Returns each path from or to a new host that a probe can try. */
@@ -31,7 +34,7 @@ export function listPaths(peers: readonly Peer[], ports: readonly string[]): rea
         .filter((to) => to !== from && (from.isNew || to.isNew))
         .flatMap((to) =>
           ports
-            .filter((port) => to.isNew || port.endsWith('/tcp'))
+            .filter((port) => port.endsWith('/tcp') || (to.isNew && !to.usedPorts?.includes(port)))
             .map((port) => ({ from, to, port })),
         ),
     )

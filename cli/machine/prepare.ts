@@ -16,20 +16,29 @@ import { FIND_UPLOADED_NODE, install, type Release, removeUpload, upload } from 
 import { FIND_INSTALLED_NODE } from './remote-daemon.ts'
 
 export type Host = Candidate & { readonly login: Login }
-export type NewHost = Host & { readonly ip: string }
+export type NewHost = Host & {
+  readonly ip: string
+  /** The address to try if the other nodes cannot reach `ip`. */
+  readonly outerIp: string | undefined
+}
 
 export type Preparation = {
   readonly world: World
   readonly progress: Progress
   /** The archives of `--archive`. Without any, the releases are built. */
   readonly given: ReadonlyMap<Architecture, Release>
-  readonly ports: readonly string[]
+  /** Returns the ports that must be open if the hosts have these addresses. */
+  readonly listPorts: (hosts: readonly NewHost[]) => readonly string[]
   /** The swarm that exists already: its nodes, and the login to one manager. */
   readonly nodes: readonly Json[]
   readonly manager: { readonly login: Login; readonly nodeId: string } | undefined
 }
 
-export async function prepareHosts(hosts: readonly NewHost[], job: Preparation): Promise<void> {
+/** Returns the hosts with the addresses at which they reach each other. */
+export async function prepareHosts(
+  hosts: readonly NewHost[],
+  job: Preparation,
+): Promise<readonly NewHost[]> {
   const { progress } = job
   const releases = await findReleases(hosts, job)
   const lacking = [...releases].filter(
@@ -40,11 +49,12 @@ export async function prepareHosts(hosts: readonly NewHost[], job: Preparation):
     await forAll(lacking, ([{ name, login }, release]) =>
       progress.during(name, 'uploading the release', (tell) => upload(login, release, tell)),
     )
-    await checkPorts(hosts, uploaded, job)
+    const reached = await chooseAddresses(hosts, uploaded, job)
     await forAll(uploaded, async ({ name, login }) => {
       for (const note of await progress.during(name, 'installing', () => install(login)))
         progress.say(name, note)
     })
+    return reached
   } finally {
     await Promise.allSettled(uploaded.map(({ login }) => removeUpload(login)))
   }
@@ -75,11 +85,32 @@ async function findReleases(
   return releases
 }
 
+/** Hosts behind NAT use their own addresses if they share a network, and else their outer ones. */
+async function chooseAddresses(
+  hosts: readonly NewHost[],
+  uploaded: readonly NewHost[],
+  job: Preparation,
+): Promise<readonly NewHost[]> {
+  const hasOuter = hosts.some(({ outerIp }) => outerIp !== undefined)
+  const taken = [
+    ...hosts.map(({ ip }) => ip),
+    ...job.nodes.map((node) => textAt(node, 'Status', 'Addr')),
+  ]
+  // Two clouds can give out the same private address, and a host would then reach itself.
+  const isShared = hosts.some(({ ip }) => taken.indexOf(ip) !== taken.lastIndexOf(ip))
+  const inner = hasOuter && isShared ? undefined : await checkPorts(hosts, uploaded, job)
+  if (inner?.length === 0) return hosts
+  const outer = hosts.map((host) => ({ ...host, ip: host.outerIp ?? host.ip }))
+  const problems = hasOuter ? await checkPorts(outer, uploaded, job) : undefined
+  if (problems?.length !== 0) refuse([...(inner ?? []), ...(problems ?? [])])
+  return outer
+}
+
 async function checkPorts(
   hosts: readonly NewHost[],
   uploaded: readonly NewHost[],
-  { progress, ports, nodes, manager }: Preparation,
-): Promise<void> {
+  { progress, listPorts, nodes, manager }: Preparation,
+): Promise<readonly Problem[]> {
   const probers: Prober[] = hosts.map((host) => ({
     peer: {
       name: host.name,
@@ -87,9 +118,12 @@ async function checkPorts(
       isNew: true,
       canSend: true,
       firewall: host.facts.firewall,
+      usedPorts: host.facts.usedPorts,
     },
     login: host.login,
-    findNode: uploaded.includes(host) ? FIND_UPLOADED_NODE : FIND_INSTALLED_NODE,
+    findNode: uploaded.some(({ login }) => login === host.login)
+      ? FIND_UPLOADED_NODE
+      : FIND_INSTALLED_NODE,
   }))
   const peers = probers.map(({ peer }) => peer)
   for (const node of nodes) {
@@ -103,10 +137,10 @@ async function checkPorts(
     peers.push(peer)
     if (canSend) probers.push({ peer, login: manager.login, findNode: FIND_INSTALLED_NODE })
   }
-  const paths = listPaths(peers, ports)
-  if (paths.length === 0) return
+  const paths = listPaths(peers, listPorts(hosts))
+  if (paths.length === 0) return []
   for (const { name, ip } of hosts) progress.say(name, `testing the ports at ${ip}`)
-  refuse(judgePaths(await findBlockedPaths(probers, paths)))
+  return judgePaths(await findBlockedPaths(probers, paths))
 }
 
 /** Throws if checks have failed. */

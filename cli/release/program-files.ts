@@ -18,6 +18,7 @@ const CODE = ['lib', 'proto', 'rules', 'manager', 'engine', 'agent', 'api', 'nod
 const FOLDERS: readonly (readonly [string, RegExp])[] = [
   ...CODE.map((folder) => [folder, /\.(?:ts|js|proto)$/] as const),
   ['ui', /\.(?:js|css|html|svg)$/],
+  ['deploy/hooks', /[^~]$/],
   ['deploy/host', /[^~]$/],
   ['deploy/monitoring', /\.(?:yml|json)$/],
   ['deploy/systemd', /\.(?:service|slice)$/],

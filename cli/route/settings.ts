@@ -53,6 +53,20 @@ const SETTINGS: readonly Setting[] = [
     parse: parseCount,
   },
   {
+    name: 'floating-address',
+    value: 'IP',
+    help: 'Address that moves to a healthy router',
+    path: ['FloatingAddress'],
+    unset: '',
+  },
+  {
+    name: 'floating-hook',
+    value: 'PROGRAM',
+    help: 'Program on the routers that tells the provider where that address is',
+    path: ['FloatingHook'],
+    unset: '',
+  },
+  {
     name: 'proxy-protocol',
     help: 'Expect the PROXY protocol from trusted proxies',
     path: ['ProxyProtocol'],

@@ -1,8 +1,8 @@
-/** Reads the swarm during an upgrade, through whichever manager answers. */
+/** Reads the swarm during an upgrade or a rolling reboot, through whichever manager answers. */
 import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { type Json, listAt } from '../../lib/json/json.ts'
 import type { World } from '../command.ts'
-import { formatProblems } from '../machine/checks.ts'
+import { formatProblems, type Problem } from '../machine/checks.ts'
 import type { Login } from '../machine/login.ts'
 import { askDaemon } from '../machine/remote-daemon.ts'
 import type { Swarm } from './fences.ts'
@@ -21,12 +21,16 @@ export class Managers {
     this.#world = world
   }
 
+  get(path: string, last?: Login): Promise<Json> {
+    return this.ask((login) => askDaemon(login, path), last)
+  }
+
   /** Asks one manager after the other, and `last` only if no other one answers. */
-  async get(path: string, last?: Login): Promise<Json> {
+  async ask<T>(call: (login: Login) => Promise<T>, last?: Login): Promise<T> {
     const failures: string[] = []
     for (const login of this.#logins.toSorted((a, b) => Number(a === last) - Number(b === last)))
       try {
-        return await askDaemon(login, path)
+        return await call(login)
       } catch (error) {
         failures.push(messageOf(error))
         this.#logins = [...this.#logins.filter((each) => each !== login), login]
@@ -41,12 +45,20 @@ export class Managers {
   }
 
   /** Returns the nodes once one of them may be restarted. Throws if that does not happen soon. */
-  async awaitHealthy(plan: Plan): Promise<readonly Json[]> {
-    const untilMs = this.#world.nowMs() + HEALTHY_WAIT_MS
+  awaitHealthy(plan: Plan): Promise<readonly Json[]> {
+    return this.awaitNodes((nodes) => judgeSwarm(nodes, plan), HEALTHY_WAIT_MS)
+  }
+
+  /** Returns the nodes once they have no problem. Throws the last ones after `waitMs`. */
+  async awaitNodes(
+    judge: (nodes: readonly Json[]) => readonly Problem[],
+    waitMs: number,
+  ): Promise<readonly Json[]> {
+    const untilMs = this.#world.nowMs() + waitMs
     for (;;) {
       try {
         const nodes = listAt(await this.get('/nodes'))
-        const problems = judgeSwarm(nodes, plan)
+        const problems = judge(nodes)
         if (problems.length === 0) return nodes
         throw new SwarmError('failed-precondition', formatProblems(problems))
       } catch (error) {

@@ -12,11 +12,10 @@ import { usageError } from '../usage-error.ts'
 import type { Target } from './archives.ts'
 import type { HostState } from './trial-script.ts'
 
-export type Plan = {
-  readonly target: Target
-  /** The IDs of the nodes that `--skip` names. */
-  readonly skipped: ReadonlySet<string>
-}
+/** The IDs of the nodes that `--skip` names. */
+export type Skipping = { readonly skipped: ReadonlySet<string> }
+
+export type Plan = Skipping & { readonly target: Target }
 
 export type Examined = { readonly node: Json; readonly facts: Facts; readonly state: HostState }
 
@@ -43,27 +42,31 @@ export function findSkipped(refs: readonly string[], nodes: readonly Json[]): Re
   return new Set(ids)
 }
 
-export function listIncluded(nodes: readonly Json[], { skipped }: Plan): readonly Json[] {
+export function listIncluded(nodes: readonly Json[], { skipped }: Skipping): readonly Json[] {
   return nodes.filter((node) => !skipped.has(textAt(node, 'ID')))
 }
 
-/**
- * Returns the nodes that lack the version, in the order of their upgrade. Workers come first,
- * because a broken version does the least harm there. The leader comes last.
- */
+/** Returns the nodes that lack the version, in the order of their upgrade. */
 export function listPending(nodes: readonly Json[], plan: Plan): readonly Json[] {
+  return sortForRestart(
+    listIncluded(nodes, plan).filter((node) => versionOf(node) !== plan.target.version),
+  )
+}
+
+/** Workers come first, because a broken version does the least harm there. The leader comes last. */
+export function sortForRestart(nodes: readonly Json[]): readonly Json[] {
   const rankOf = (node: Json): number =>
     Number(isManager(node)) + Number(flagAt(node, 'ManagerStatus', 'Leader'))
-  return listIncluded(nodes, plan)
-    .filter((node) => versionOf(node) !== plan.target.version)
-    .toSorted((a, b) => rankOf(a) - rankOf(b) || compareNatural(nameOfNode(a), nameOfNode(b)))
+  return nodes.toSorted(
+    (a, b) => rankOf(a) - rankOf(b) || compareNatural(nameOfNode(a), nameOfNode(b)),
+  )
 }
 
 /** Returns the nodes that are down, or whose SSH address is unknown. No wait cures these. */
 export function judgeAccess(
   nodes: readonly Json[],
   machines: readonly Machine[],
-  plan: Plan,
+  plan: Skipping,
 ): readonly Problem[] {
   return listIncluded(nodes, plan).flatMap((node) => {
     if (textAt(node, 'Status', 'State') === 'down')
@@ -74,8 +77,17 @@ export function judgeAccess(
   })
 }
 
-/** Returns why no node may be restarted now. */
+/** Returns why no node may be upgraded now. */
 export function judgeSwarm(nodes: readonly Json[], plan: Plan): readonly Problem[] {
+  return judgeRestart(nodes, plan, listPending(nodes, plan))
+}
+
+/** Returns why none of the pending nodes may be restarted now. */
+export function judgeRestart(
+  nodes: readonly Json[],
+  plan: Skipping,
+  pending: readonly Json[],
+): readonly Problem[] {
   const problems = listIncluded(nodes, plan).flatMap((node) => {
     const state = textAt(node, 'Status', 'State')
     const repair = "repair it with the help of 'tsswarm doctor'"
@@ -85,7 +97,7 @@ export function judgeSwarm(nodes: readonly Json[], plan: Plan): readonly Problem
   })
   const managers = nodes.filter(isManager)
   const lost = managers.filter((node) => !isReachable(node))
-  const next = listPending(nodes, plan).find((node) => isManager(node) && isReachable(node))
+  const next = pending.find((node) => isManager(node) && isReachable(node))
   // One or two managers never keep their quorum during a restart. They regain it with the daemon.
   if (next === undefined || lost.length === 0 || lost.length + 1 < managers.length / 2)
     return problems

@@ -9,7 +9,7 @@
 import { dirname } from 'node:path/posix'
 import { quote } from '../../lib/shell/quote.ts'
 import { PAUSE_FILE, RESTART_RETURN_MS } from '../../rules/data/fence.ts'
-import { HELD_VERSION_FILE } from '../../rules/held-version.ts'
+import { HELD_VERSION_FILE, LEAVING_FILE, LEFT_FILE } from '../../rules/held-version.ts'
 import { readKeys } from '../machine/facts.ts'
 import { CLUSTER_VERSION_FILE, parseClusterVersion } from './archives.ts'
 
@@ -182,6 +182,14 @@ function getAbsenceMs(trialMs: number): number {
 export function formatPause(trialMs: number): string {
   return `echo ${getAbsenceMs(trialMs + VERDICT_SECONDS * 1_000)} >${PAUSE_FILE}`
 }
+
+/** The first cluster version whose daemons obey `HAND_OVER_SCRIPT`. */
+export const HANDOVER_SINCE = 5
+/** Takes the host's router out of use until the trial ends. It waits for at most 20 s. */
+export const HAND_OVER_SCRIPT: string = `set -- /run/tsswarm/*/router/started.json
+[ -e "$1" ] || exit 0
+: >${LEAVING_FILE}
+for _ in $(seq 100); do [ -e ${LEFT_FILE} ] || sleep 0.2; done`
 
 export const RESUME_SCRIPT: string = `rm -f ${PAUSE_FILE}`
 

@@ -2,15 +2,17 @@
  * Upgrades one node. It starts the trial on the host (`trial-script.ts`), watches the node
  * (`health.ts`), and gives the verdict. After a failure, it checks the previous version.
  */
+
 import { messageOf, SwarmError } from '../../lib/errors.ts'
-import { type Json, listAt, textAt } from '../../lib/json/json.ts'
+import { type Json, labelsAt, listAt, textAt } from '../../lib/json/json.ts'
 import { EXTENSIONS_SINCE } from '../../rules/data/fence.ts'
+import { matchesNodeLabel } from '../../rules/routes/route.ts'
 import type { World } from '../command.ts'
 import { readKeys } from '../machine/facts.ts'
 import type { Login } from '../machine/login.ts'
 import { forAll } from '../machine/prepare.ts'
 import type { Progress } from '../machine/progress.ts'
-import { askDaemon, socketOf } from '../machine/remote-daemon.ts'
+import { askDaemon, readOperation, socketOf } from '../machine/remote-daemon.ts'
 import { nameOfNode } from '../machine/removal-checks.ts'
 import { listLeaderless, type Swarm } from './fences.ts'
 import { judgeHealth, listRunning, pidOf, type Sight } from './health.ts'
@@ -23,6 +25,8 @@ import {
   formatStateScript,
   formatVerdict,
   formatWord,
+  HAND_OVER_SCRIPT,
+  HANDOVER_SINCE,
   type HostState,
   parseHostState,
   RESUME_SCRIPT,
@@ -97,6 +101,7 @@ export class Trial {
     try {
       // The installer may have fetched packages for minutes.
       swarm = await managers.readSwarm(await managers.awaitHealthy(this.#job))
+      await this.#handOver(swarm)
       await this.#pauseOthers(swarm)
     } catch (error) {
       await this.#tell(formatVerdict('the swarm is not healthy'))
@@ -104,6 +109,26 @@ export class Trial {
     }
     await this.#tell(formatWord('go'))
     return progress.during(this.#name, 'restarting and watching the node', () => this.#watch(swarm))
+  }
+
+  /** Sends the router's new clients to other routers, in case the new version breaks it. */
+  async #handOver({ nodes }: Swarm): Promise<void> {
+    const { managers, progress } = this.#job
+    if ((await readHostState(this.#login)).clusterVersion < HANDOVER_SINCE) return
+    const settings = await managers.ask((login) => readOperation(login, 'GET /routing'))
+    const { NodeLabel = '' } = settings.Spec
+    const routers = nodes.filter(
+      (node) =>
+        textAt(node, 'ID') !== textAt(this.#node, 'ID') &&
+        textAt(node, 'Status', 'State') === 'ready' &&
+        textAt(node, 'Spec', 'Availability') !== 'drain' &&
+        matchesNodeLabel(NodeLabel, (key) => labelsAt(node, 'Spec', 'Labels').get(key)),
+    )
+    // A load balancer would take the only router out of use too.
+    if (routers.length === 0) return
+    await progress.during(this.#name, 'handing its clients over', () =>
+      this.#login.run('handing the clients over', HAND_OVER_SCRIPT),
+    )
   }
 
   /** Has the other nodes put their fences off, if this restart takes the quorum away. */

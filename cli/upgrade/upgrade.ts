@@ -7,7 +7,7 @@ import { randomUUID } from 'node:crypto'
 import { defined } from '../../lib/assert.ts'
 import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { type Json, textAt } from '../../lib/json/json.ts'
-import type { Flags, Invocation } from '../command.ts'
+import type { Invocation } from '../command.ts'
 import type { Context } from '../context/store.ts'
 import { findArchitecture } from '../machine/checks.ts'
 import { readFacts } from '../machine/facts.ts'
@@ -21,8 +21,6 @@ import { nameOfNode } from '../machine/removal-checks.ts'
 import { getChosenContext } from '../machine/saved-machines.ts'
 import { becomeRoot } from '../machine/sudo.ts'
 import { parseSshAddress } from '../ssh/address.ts'
-import { parseDuration } from '../text/units.ts'
-import { usageError } from '../usage-error.ts'
 import { readTarget } from './archives.ts'
 import { listFenceWarnings } from './fences.ts'
 import { Managers, pause } from './managers.ts'
@@ -35,6 +33,7 @@ import {
   listPending,
   versionOf,
 } from './plan.ts'
+import { readMs } from './time-limit.ts'
 import { readHostState, Trial, type Upgrade } from './trial.ts'
 import { formatVerdict, RESUME_SCRIPT, TAKE_OVER_SCRIPT, UPLOAD_PREFIX } from './trial-script.ts'
 
@@ -89,12 +88,6 @@ export async function upgradeSwarm(given: Invocation): Promise<void> {
   } finally {
     await logins.close()
   }
-}
-
-function readMs(flags: Flags, name: string, fallback: string): number {
-  const ms = parseDuration(flags.text(name) ?? fallback, name) / 1e6
-  if (ms < 1_000) throw usageError(`--${name} ${flags.text(name)} is too short: give at least 1s`)
-  return ms
 }
 
 async function logIn(node: Json, { machines }: Context, logins: Logins): Promise<Host> {

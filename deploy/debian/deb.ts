@@ -34,6 +34,7 @@ export const RECOMMENDS: readonly string[] = [
   'tini-static | tini',
   'wireguard-tools',
   'haproxy',
+  'keepalived',
   'rsync',
   'btrfs-progs',
   'restic',

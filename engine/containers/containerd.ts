@@ -308,6 +308,8 @@ export class ContainerdRuntime implements Runtime {
       set: (told) => host.setNetworks(told),
       watch: (onChange) => host.watchNetworks(onChange),
       followRouteUsage: (signal) => host.followRouteUsage(signal),
+      leaveRouting: () => host.leaveRouting(),
+      endRouting: () => host.endRouting(),
     }
     this.diagnosis = host.diagnosis
     this.#options = options
@@ -414,11 +416,13 @@ export class ContainerdRuntime implements Runtime {
         { type: 'Volume', name: 'local' },
       ],
       dataPathMtu: host.facts.mtu,
+      otherMtus: host.facts.otherMtus,
       routes: await host.readSiteRoutes(),
       pathKeys: paths.keys,
       ...(this.volumeData && { volumeSupport: await this.volumeData.describe() }),
       closedPorts: host.listClosedPorts(),
       router: host.describeRouter(),
+      outdated: host.facts.outdated,
       warnings: [
         ...host.facts.warnings,
         ...paths.warnings,

@@ -74,6 +74,8 @@ export type NetworkChange =
       readonly namespace: string
       readonly setup: string
       readonly subnets: readonly SegmentSubnet[]
+      /** They get routes to all subnets. */
+      readonly present?: readonly PresentLink[]
     }
   | { readonly kind: 'remove-segment'; readonly namespace: string }
   /**
@@ -90,6 +92,8 @@ export type NetworkChange =
       readonly outside: string
       readonly tunnel: Tunnel
       readonly mtu: number
+      /** They get the same MTU. */
+      readonly present?: readonly PresentLink[]
     }
   /**
    * Sets up the ingress sandbox as a router. The sandbox is the namespace that forwards connections
@@ -182,6 +186,8 @@ export type SegmentLinkChange = {
   readonly taskId: string
   readonly network: SegmentLink
   readonly mtu: number
+  /** All subnets, if the network has grown beyond that of the task's address. */
+  readonly routes?: readonly string[]
 }
 
 export type LanLinkChange = {
@@ -195,3 +201,6 @@ export type LanLinkChange = {
   readonly group: number
   readonly isWayOut: boolean
 }
+
+/** A link of a running task, which must follow a change of its network. */
+export type PresentLink = Pick<SegmentLinkChange, 'namespace' | 'network'>

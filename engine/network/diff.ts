@@ -24,6 +24,7 @@ import { formatTableRemoval, type NftTable } from './nft-table.ts'
 import type { Firewall } from './other-firewalls.ts'
 import { indexIn } from './pool.ts'
 import { isSameTunnel, type Segment } from './segment.ts'
+import { listTaskRoutes } from './segment-setup.ts'
 import type { SegmentLink, TaskLink } from './task-link.ts'
 import { listUdpFlushes } from './udp-flushes.ts'
 
@@ -83,7 +84,7 @@ export function diffNetwork(known: KnownNetwork, plan: NetworkPlan): readonly Ne
     ...removed.map((link) => removeLink(plan, link)),
     ...removeSegmentLinks(known, plan),
     ...removeVlans(known.vlanGroups, plan),
-    ...diffSegments(known.segments, plan),
+    ...diffSegments(known, plan),
     ...setSegmentTables(known, plan),
     ...added.map((link) => addLink(plan, link, includesLink(known.links, link))),
     ...setMarks(known, plan),
@@ -181,7 +182,8 @@ function diffHost(known: KnownNetwork, plan: NetworkPlan): readonly NetworkChang
 /**
  * Returns the changes that update each network's namespace, ordered by change type for batching.
  */
-function diffSegments(before: readonly Segment[], plan: NetworkPlan): readonly NetworkChange[] {
+function diffSegments(kernel: KnownNetwork, plan: NetworkPlan): readonly NetworkChange[] {
+  const before = kernel.segments
   const known = new Map(before.map((segment) => [segment.networkId, segment]))
   const wanted = new Set(plan.segments.map((segment) => segment.networkId))
   const added: NetworkChange[] = []
@@ -194,11 +196,18 @@ function diffSegments(before: readonly Segment[], plan: NetworkPlan): readonly N
     const last = known.get(segment.networkId)
     if (last === segment) continue
     if (last === undefined) added.push({ kind: 'add-segment', namespace })
-    if (last?.setup !== setup) setups.push({ kind: 'set-up-segment', namespace, setup, subnets })
-    const isTunnelThere = tunnel === undefined || isSameTunnel(last?.tunnel, tunnel)
+    const withLinks = (isWanted: boolean) =>
+      isWanted && { present: listPresent(kernel, plan, segment) }
+    if (last?.setup !== setup) {
+      const routed = withLinks(listTaskRoutes(subnets).length > 0)
+      setups.push({ kind: 'set-up-segment', namespace, setup, subnets, ...routed })
+    }
+    const isTunnelThere =
+      tunnel === undefined || (isSameTunnel(last?.tunnel, tunnel) && last?.mtu === mtu)
     if (!isTunnelThere) {
       const outside = tunnel.isEncrypted ? pathsName(plan.hash) : ''
-      tunnels.push({ kind: 'set-tunnel', namespace, outside, tunnel, mtu })
+      const resized = withLinks(last !== undefined && last.mtu !== mtu)
+      tunnels.push({ kind: 'set-tunnel', namespace, outside, tunnel, mtu, ...resized })
     }
     const kept = last === undefined || last.setup === setup ? last : withLostNeighbours(last)
     endpoints.push(...diffEndpoints(namespace, isTunnelThere ? kept : undefined, segment))
@@ -211,6 +220,19 @@ function diffSegments(before: readonly Segment[], plan: NetworkPlan): readonly N
     ...tunnels,
     ...endpoints,
   ]
+}
+
+function listPresent(
+  known: KnownNetwork,
+  plan: NetworkPlan,
+  segment: Segment,
+): readonly SegmentLinkChange[] {
+  return plan.links.flatMap((link) =>
+    link.networks
+      .filter((each) => each.networkId === segment.networkId)
+      .filter((each) => !listMissing(known, link).includes(each))
+      .map((network) => addSegmentLink(plan, link, network, segment)),
+  )
 }
 
 /**
@@ -255,7 +277,7 @@ function addSegmentLinks(known: KnownNetwork, plan: NetworkPlan): readonly Segme
   return plan.links.flatMap((link) =>
     listMissing(known, link).flatMap((network) => {
       const segment = plan.segments.find((each) => each.networkId === network.networkId)
-      return segment === undefined ? [] : [addSegmentLink(plan, link, network, segment.mtu)]
+      return segment === undefined ? [] : [addSegmentLink(plan, link, network, segment)]
     }),
   )
 }
@@ -397,8 +419,9 @@ function addSegmentLink(
   plan: NetworkPlan,
   link: TaskLink,
   network: SegmentLink,
-  mtu: number,
+  { mtu, subnets }: Segment,
 ): SegmentLinkChange {
+  const routes = listTaskRoutes(subnets)
   return {
     kind: 'add-segment-link',
     namespace: namespaceName(plan.hash, link.taskId),
@@ -407,6 +430,7 @@ function addSegmentLink(
     taskId: link.taskId,
     network,
     mtu,
+    ...(routes.length > 0 && { routes }),
   }
 }
 

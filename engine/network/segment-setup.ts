@@ -92,6 +92,12 @@ export function setUpSegment(
   return [...formatSetup(namespace, subnets), run(['ip', '-n', namespace, ...alias])]
 }
 
+/** Returns the subnets to which a task needs routes. With only one, its address brings the route. */
+export function listTaskRoutes(subnets: readonly SegmentSubnet[]): readonly string[] {
+  const routed = subnets.filter(({ subnet, gateway }) => gateway !== '' && !subnet.includes(':'))
+  return routed.length > 1 ? routed.map(({ subnet }) => subnet) : []
+}
+
 function formatSetup(
   namespace: string,
   subnets: readonly SegmentSubnet[],

@@ -53,6 +53,11 @@ export function findWorkerState(answers: readonly string[]): WorkerState | undef
   return { version, isBeforeVersion3: /^Version: 2\./m.test(info), backends, values }
 }
 
+/** Reads the answer to `show sess`, in which the commands themselves are sessions too. */
+export function hasOpenRequests(answer: string): boolean {
+  return / fe=(?:web|relayed) | be=\S+_/.test(answer)
+}
+
 /** Returns the names of the files in the answer to `CERTIFICATES_COMMAND`, without the fallback. */
 export function parseCertificateNames(answer: string): ReadonlySet<string> {
   const names = [...answer.matchAll(/^\w+\.pem/gm)].map(([name]) => name)

@@ -6,6 +6,7 @@
 import type { Route, RouterSettings } from '../../proto/gen/routes.ts'
 import { HTTPS_PORT, isStream } from '../../rules/routes/route.ts'
 import { formatIsHttps } from './client.ts'
+import { IS_APPROVAL } from './on-demand.ts'
 import { REFUSE_DOT_SEGMENTS } from './path-guard.ts'
 import { POSTGRES_REPLAY } from './postgres.ts'
 import { HAS_TLS, IS_REPEATABLE } from './relay.ts'
@@ -74,6 +75,7 @@ function formatWeb(planned: PlannedRoute, settings: RouterSettings): readonly st
   const { plainHttp, maxBodyBytes, responseHeaders, requestHeaders } = route
   const port = httpsPort === HTTPS_PORT ? '' : `:${httpsPort}`
   const actions = [
+    ...when(route.approvalPath !== '', `allow if ${IS_APPROVAL}`),
     ...when(plainHttp === 'only', `${NOT_FOUND} if ${HAS_TLS}`),
     ...formatAddressCheck(route, formatAnswer(403, 'this address is not allowed')),
     ...when(

@@ -5,19 +5,20 @@
  * The configuration carries a version: a digest of all that only a reload can change. Tasks,
  * weights and certificates are not part of it.
  */
+
 import { countHeaderBytes } from '../../rules/routes/route.ts'
 import { digestVersion } from '../network/nft-table.ts'
 import { formatBackend } from './backend.ts'
 import { CERTIFICATE_LIST } from './certificates.ts'
 import { formatFrontends } from './frontends.ts'
 import { formatMap, formatMaps } from './maps.ts'
-import { CONFIG_FILE } from './process.ts'
+import { CONFIG_FILE, WORKER_SOCKET } from './process.ts'
 import type { RoutePlan } from './route-plan.ts'
 import { SCRIPT, SCRIPT_FILE } from './script.ts'
 import { LIVE_MAP, type ServerPlan } from './servers.ts'
+import { SPARES } from './spares.ts'
 import { formatSection } from './syntax.ts'
 
-export const WORKER_SOCKET = 'worker.sock'
 /** The empty folder that is the workers' root directory. */
 export const JAIL = 'empty'
 /** The user and group `nobody`. */
@@ -27,6 +28,8 @@ const KIB = 1_024
 export type RouterConfig = {
   readonly plan: RoutePlan
   readonly version: string
+  /** A digest of all but the routes' backends and maps. */
+  readonly frame: string
   /** The sections before the routes' backends. */
   readonly head: string
   /** The maps and the script, by file name. */
@@ -96,12 +99,12 @@ export const CERTIFICATES_CONFIG: string = [
 export function newConfig(plan: RoutePlan, id: string): RouterConfig {
   const files = new Map([...formatMaps(plan), [SCRIPT_FILE, SCRIPT]])
   const global = [...GLOBAL, ...formatBuffers(plan)]
-  const sections = DEFAULTS + formatFrontends(plan, id)
-  const version = digestVersion(
-    JSON.stringify([global, sections, formatBackends(plan, undefined), ...files]),
-  )
+  const sections =
+    DEFAULTS + formatFrontends(plan, id) + formatBackends({ ...plan, routes: SPARES })
+  const frame = digestVersion(JSON.stringify([global, sections]))
+  const version = digestVersion(JSON.stringify([frame, formatBackends(plan), ...files]))
   const head = formatSection('global', [`description ${version}`, ...global]) + sections
-  return { plan, version, head, files }
+  return { plan, version, frame, head, files }
 }
 
 /** Returns the files from which a new worker starts, apart from the certificates. */
@@ -125,7 +128,7 @@ function formatBuffers({ routes, settings }: RoutePlan): readonly string[] {
   return [`tune.bufsize ${settings.maxHeaderBytes + spare}`, `tune.maxrewrite ${spare}`]
 }
 
-function formatBackends({ routes, settings }: RoutePlan, servers: ServerPlan | undefined): string {
+function formatBackends({ routes, settings }: RoutePlan, servers?: ServerPlan): string {
   return routes
     .map((each) => formatBackend(each, servers?.backends.get(each.name)?.servers ?? [], settings))
     .join('')

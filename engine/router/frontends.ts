@@ -1,9 +1,9 @@
 /**
  * Generates HAProxy's frontends, which choose the backend of a route. `client.ts` finds the client.
  *
- * Normally the frontend `web` listens on both ports. If a route has the scheme `tcp` or `tls`, the
- * frontend `sni` takes the HTTPS port instead. It reads the name in the TLS handshake, and passes the
- * connection to a task, or over a local socket to one of the frontends that end TLS.
+ * Normally the frontend `web` listens on both ports. If a route has the scheme `tcp` or `tls`, or
+ * certificates on demand, the frontend `sni` takes the HTTPS port instead. It reads the name in the
+ * TLS handshake, and passes the connection to a task, or over a local socket to a frontend that ends TLS.
  *
  * After a reload, the old worker still gets one request on each open connection. It accepts no more
  * changes of its tasks, so it passes these requests on to the current worker.
@@ -22,11 +22,13 @@ import {
   HOST,
 } from './client.ts'
 import { formatLookup, MAPS, MISDIRECTED, READ_PLACE, TO_TCP, TO_WEB, UNKNOWN } from './maps.ts'
+import { findApprover, formatApproval, formatWaiting } from './on-demand.ts'
 import { formatCaseGuard, formatPathGuard, IS_UNUSUAL } from './path-guard.ts'
 import { POSTGRES_GREETING } from './postgres.ts'
 import { LISTENERS } from './process.ts'
 import { formatRelay, formatRelayRules, HANDOVER_SOCKET_ID, HAS_TLS, PROTOCOLS } from './relay.ts'
 import type { RoutePlan } from './route-plan.ts'
+import { HOLD_MS } from './script.ts'
 import { CANARY_SLOTS, LIVE_MAP } from './servers.ts'
 import { formatAnswer, formatSection, quote, when } from './syntax.ts'
 
@@ -46,8 +48,9 @@ const LOGGED_REQUEST =
 /** `id` keeps the local sockets of two routers in one network namespace apart. */
 export function formatFrontends(plan: RoutePlan, id: string): string {
   const { settings } = plan
-  const hasStreams = plan.routes.some(({ route }) => isStream(route))
-  const https = hasStreams ? `abns@${id}-${TO_WEB} accept-proxy` : `"$${LISTENERS.https}"`
+  const approver = findApprover(plan)
+  const readsName = approver !== undefined || plan.routes.some(({ route }) => isStream(route))
+  const https = readsName ? `abns@${id}-${TO_WEB} accept-proxy` : `"$${LISTENERS.https}"`
   const actions = [
     ...formatForwarding(settings),
     ...formatRouting(plan),
@@ -90,7 +93,8 @@ export function formatFrontends(plan: RoutePlan, id: string): string {
       `http-request ${formatAnswer(421, 'this host needs its own connection')} if ${HAS_TLS}`,
       `http-request ${NOT_FOUND}`,
     ]),
-    ...(hasStreams ? formatStreamFrontends(plan, id) : []),
+    ...(readsName ? formatStreamFrontends(plan, id) : []),
+    ...(approver ? formatApproval(approver) : []),
   ].join('')
 }
 
@@ -138,10 +142,12 @@ function formatHandOver(settings: RouterSettings): readonly string[] {
 
 function formatStreamFrontends(plan: RoutePlan, id: string): readonly string[] {
   const { settings } = plan
-  const choose = (name: string, map: string): readonly string[] => [
+  const waiting = findApprover(plan) ? formatWaiting(plan, LIVE_MAP) : []
+  const choose = (name: string, map: string, more: readonly string[] = []): readonly string[] => [
     ...[
       `set-var(txn.host) ${name},lower,rtrim(.)`,
       ...formatLookup(plan, { into: 'txn.route', map }),
+      ...more,
     ].map((action) => `tcp-request content ${action}`),
     ...formatLog(settings, '"ms":%Tt'),
     `use_backend %[var(txn.route)] unless { var(txn.route) -m str ${UNKNOWN} }`,
@@ -150,10 +156,10 @@ function formatStreamFrontends(plan: RoutePlan, id: string): readonly string[] {
     formatSection('frontend sni from tcp', [
       `bind "$${LISTENERS.https}"`,
       ...formatTrust(settings),
-      'tcp-request inspect-delay 10s',
+      `tcp-request inspect-delay ${10_000 + (waiting.length > 0 ? HOLD_MS : 0)}ms`,
       ...POSTGRES_GREETING,
       'tcp-request content reject unless { req.ssl_hello_type 1 }',
-      ...choose('req.ssl_sni', MAPS.sni),
+      ...choose('req.ssl_sni', MAPS.sni, waiting),
       `default_backend ${TO_WEB}`,
     ]),
     formatSection('frontend ended from tcp', [

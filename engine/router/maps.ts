@@ -5,7 +5,7 @@
  * A request's key is its host, its path and `?`, which no path contains. The longest entry that the
  * key begins with wins, which gives the order of `compareRoutes`.
  */
-import { isStream, isWildcard, needsCertificate } from '../../rules/routes/route.ts'
+import { ANY_HOST, endsTls, isStream, isWildcard } from '../../rules/routes/route.ts'
 import { isGuarded, type PlannedRoute, type RoutePlan } from './route-plan.ts'
 import { when } from './syntax.ts'
 
@@ -13,7 +13,7 @@ export const MAPS = {
   routes: 'routes.map',
   /** The routes in lower case. Only those that keep clients out have their name as the value. */
   guards: 'guards.map',
-  /** Whether the swarm gets the host's certificate (`swarm`), or leaves that to the task (`task`). */
+  /** Whether the swarm gets the host's certificate (`swarm` or `demand`), or the task does (`task`). */
   hosts: 'hosts.map',
   /** The routes whose requests go to a task, with the protocols for which that holds. */
   holds: 'holds.map',
@@ -30,13 +30,20 @@ export const UNKNOWN = 'unknown'
 export const MISDIRECTED = 'misdirected'
 export const TO_WEB = 'to-web'
 export const TO_TCP = 'to-tcp'
+export const ON_DEMAND = 'demand'
 
 type Entry = readonly [key: string, value: string]
 
 /** Returns the contents of the maps by file name. */
-export function formatMaps({ routes }: RoutePlan): ReadonlyMap<string, string> {
+export function formatMaps(plan: RoutePlan): ReadonlyMap<string, string> {
+  return new Map([...listMaps(plan)].map(([file, entries]) => [file, formatMap(entries)]))
+}
+
+/** Returns the entries of the maps by file name. If several have the same key, the first counts. */
+export function listMaps({ routes }: RoutePlan): ReadonlyMap<string, ReadonlyMap<string, string>> {
   const streams = routes.filter(({ route }) => isStream(route))
-  const certified = routes.filter(({ route }) => needsCertificate(route))
+  const certified = routes.filter(({ route }) => endsTls(route))
+  const approving = routes.filter(({ route }) => route.approvalPath !== '')
   const byPath = (getValue: (route: PlannedRoute) => string): readonly Entry[] =>
     routes.flatMap((each) => listKeys(each).map((key): Entry => [key, getValue(each)]))
   const guards = byPath((each) => (isGuarded(each) && !isStream(each.route) ? each.name : 'open'))
@@ -44,7 +51,14 @@ export function formatMaps({ routes }: RoutePlan): ReadonlyMap<string, string> {
     [MAPS.routes, byPath(({ route, name }) => (isStream(route) ? MISDIRECTED : name))],
     [MAPS.repeats, byPath(({ route }) => (route.isIdempotent ? 'yes' : 'no'))],
     [MAPS.guards, guards.map(([key, value]) => [key.toLowerCase(), value])],
-    [MAPS.hosts, [...byHost(certified, () => 'swarm'), ...byHost(routes, () => 'task')]],
+    [
+      MAPS.hosts,
+      [
+        ...byHost(approving, () => ON_DEMAND),
+        ...byHost(certified, () => 'swarm'),
+        ...byHost(routes, () => 'task'),
+      ],
+    ],
     [
       MAPS.sni,
       [
@@ -60,14 +74,17 @@ export function formatMaps({ routes }: RoutePlan): ReadonlyMap<string, string> {
     ],
     [MAPS.tcp, byHost(streams, ({ name }) => name)],
   ]
-  return new Map(maps.map(([file, entries]) => [file, formatMap(entries)]))
+  return new Map(maps.map(([file, entries]) => [file, keepFirst(entries)]))
 }
 
-/** If several entries have the same key, the first one counts. */
-export function formatMap(entries: Iterable<Entry>): string {
-  const lines = new Map<string, string>()
-  for (const [key, value] of entries) if (!lines.has(key)) lines.set(key, `${key} ${value}\n`)
-  return [...lines.values()].join('')
+function keepFirst(entries: readonly Entry[]): ReadonlyMap<string, string> {
+  const kept = new Map<string, string>()
+  for (const [key, value] of entries) if (!kept.has(key)) kept.set(key, value)
+  return kept
+}
+
+export function formatMap(entries: ReadonlyMap<string, string>): string {
+  return [...entries].map(([key, value]) => `${key} ${value}\n`).join('')
 }
 
 /** The actions that put a request's host and path into the variables for a lookup. */
@@ -85,7 +102,7 @@ export type Lookup = {
   readonly condition?: string
 }
 
-/** Returns the actions that look up `txn.host`, and then the wildcard that covers it. */
+/** Returns the actions that look up `txn.host`, then the wildcard that covers it, and then `*`. */
 export function formatLookup(plan: RoutePlan, lookup: Lookup): readonly string[] {
   const { into, map, path, condition } = lookup
   const find = `${path === undefined ? 'map_str' : `concat(,${path},?),map_beg`}(${map},${UNKNOWN})`
@@ -94,6 +111,10 @@ export function formatLookup(plan: RoutePlan, lookup: Lookup): readonly string[]
     ...when(
       plan.routes.some(({ route }) => isWildcard(route.host)),
       `set-var(${into}) var(txn.host),regsub(^[^.]+,*),${find} if { var(${into}) -m str ${UNKNOWN} }`,
+    ),
+    ...when(
+      plan.routes.some(({ route }) => route.host === ANY_HOST),
+      `set-var(${into}) str(${ANY_HOST}),${find} if { var(${into}) -m str ${UNKNOWN} }`,
     ),
   ]
 }

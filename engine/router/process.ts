@@ -4,3 +4,4 @@ export const CONFIG_FILE = 'haproxy.cfg'
 export const MASTER_SOCKET = 'master.sock'
 /** The environment variables in which HAProxy gets the sockets to listen on. */
 export const LISTENERS = { http: 'ROUTER_HTTP', https: 'ROUTER_HTTPS' } as const
+export const WORKER_SOCKET = 'worker.sock'

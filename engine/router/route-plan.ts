@@ -8,6 +8,7 @@ import { PORT_MAX } from '../../lib/port.ts'
 import type { Route, RouterSettings } from '../../proto/gen/routes.ts'
 import {
   ADDED_BYTES_MAX,
+  ANY_HOST,
   compareRoutes,
   countHeaderBytes,
   getRouteKey,
@@ -99,7 +100,7 @@ export function isGuarded({ route, fault }: PlannedRoute): boolean {
 function findPlaceFault(serviceId: string, { host, path }: Route): string | undefined {
   return findInvalid({
     service: isPlainId(serviceId),
-    host: isPlainHost(host),
+    host: host === ANY_HOST || isPlainHost(host),
     path: path === '' || PATH.test(path),
   })
 }
@@ -110,6 +111,7 @@ function findOptionFault(route: Route): string | undefined {
   return findInvalid({
     port: route.port <= PORT_MAX,
     'prefix to strip': route.stripPrefixes.every((prefix) => PATH.test(prefix)),
+    'path for approvals': route.approvalPath === '' || PATH.test(route.approvalPath),
     redirect:
       redirect === undefined ||
       (redirect.url !== '' &&

@@ -205,7 +205,13 @@ describe('tasks', () => {
 
 describe('certificates', () => {
   const block = (kind: string): string => `-----BEGIN ${kind}-----\nQUJD\n-----END ${kind}-----\n`
-  const certificate = { id: 'a', hosts: ['a.test'], chainPem: block('CERTIFICATE'), keyPem: '' }
+  const certificate = {
+    id: 'a',
+    hosts: ['a.test'],
+    chainPem: block('CERTIFICATE'),
+    keyPem: '',
+    renewMs: 0,
+  }
 
   test('only PEM blocks and plain hosts reach HAProxy', () => {
     const keyPem = `\n\nshutdown frontend web\n${block('PRIVATE KEY').replace('\n', '\n\n')}`

@@ -2,11 +2,13 @@
  * Computes the part of a router's state that changes without a reload: the tasks behind each route
  * with their weights, and a small map of other values. `runtime-commands.ts` applies it.
  */
+
 import { findAddress } from '../../lib/cidr.ts'
 import { PORT_MAX } from '../../lib/port.ts'
 import type { Endpoint } from '../../proto/gen/dispatcher.ts'
 import type { Route } from '../../proto/gen/routes.ts'
 import type { RouteTable } from '../network/swarm/route-table.ts'
+import { findApprover, listRenewals } from './on-demand.ts'
 import { isPlainId, type PlannedRoute, type RoutePlan } from './route-plan.ts'
 
 export const LIVE_MAP = 'live.map'
@@ -35,14 +37,14 @@ export type Backend = { readonly route: Route; readonly servers: readonly Server
 
 export function planServers(
   plan: RoutePlan,
-  { settings, services }: Pick<RouteTable, 'settings' | 'services'>,
+  { settings, services, certificates }: RouteTable,
   endpoints: Iterable<Endpoint>,
 ): ServerPlan {
   const ready = [...endpoints]
     .filter(({ id, serving, canary }) => (serving || canary) && isPlainId(id))
     .sort((a, b) => (a.id < b.id ? -1 : 1))
   const byService = Map.groupBy(ready, ({ serviceId }) => serviceId)
-  const values = new Map<string, string>()
+  const values = new Map(findApprover(plan) ? listRenewals(certificates.values()) : [])
   if (/^[\w-]+$/.test(settings.thumbprint)) values.set('thumbprint', settings.thumbprint)
   if (settings.isLeaving) values.set('leaving', 'yes')
   const backends = new Map<string, Backend>()
@@ -53,7 +55,7 @@ export function planServers(
     backends.set(name, { route, servers: listServers(planned, tasks, percent) })
     const canaries = tasks.filter(({ canary }) => canary)
     for (let slot = 0; slot < CANARY_SLOTS && canaries.length > 0; slot++)
-      values.set(`${serviceId}/${slot}`, canaries[slot % canaries.length]?.id ?? '')
+      values.set(`${name.split('_')[0]}/${slot}`, canaries[slot % canaries.length]?.id ?? '')
   }
   return { backends, taskIds: new Set(ready.map(({ id }) => id)), values }
 }

@@ -67,6 +67,9 @@ export interface Host {
   /** Returns the swarm's published ports that could not be opened here, each with the reason. */
   listClosedPorts(): readonly ClosedPort[]
   describeRouter(): RouterStatus
+  /** These two are as in `Runtime.networks`. */
+  leaveRouting(): Promise<void>
+  endRouting(): Promise<void>
   /** Yields what the router has counted every 2 s, until the signal aborts. */
   followRouteUsage(signal: AbortSignal): AsyncIterable<RouteUsage>
   /**
@@ -89,7 +92,7 @@ export interface Host {
 }
 
 /**
- * Facts about the host that are determined when the daemon starts. Only `mtu`, `routes`,
+ * Facts about the host that are determined when the daemon starts. Only the MTUs, `routes`,
  * `hasWireGuard` and `warnings` may change later.
  */
 export type HostFacts = {
@@ -125,6 +128,10 @@ export type HostFacts = {
   readonly cgroupParent: string
   /** The MTU of the network link with the default route, in bytes. */
   readonly mtu: number
+  /** As in `NodeDescription`. It is refreshed too. */
+  readonly outdated?: readonly string[]
+  /** The MTU of the link of each address, where it differs from `mtu`. */
+  readonly otherMtus?: ReadonlyMap<string, number> | undefined
   /** The subnet that connects the tasks to this host, and the host's address in that subnet. */
   readonly bridge: BridgeAddresses
   /**

@@ -245,6 +245,10 @@ export interface Networks {
   watch(onChange: () => void): void
   /** Yields what the router has counted every 2 s. Absent if the runtime has no router. */
   readonly followRouteUsage?: (signal: AbortSignal) => AsyncIterable<RouteUsage>
+  /** At the host's shutdown: sends clients to other routers, and lets open requests finish. */
+  readonly leaveRouting?: () => Promise<void>
+  /** At the end of the host's shutdown: closes the router's ports and connections. */
+  readonly endRouting?: () => Promise<void>
 }
 
 /** The methods for diagnosing network problems on this node, such as blocked traffic. */
@@ -325,6 +329,10 @@ export type RuntimeDescription = {
    * networks.
    */
   readonly dataPathMtu?: number
+  /** As in `NodeDescription`. */
+  readonly outdated?: readonly string[] | undefined
+  /** The MTU for a node that uses one of these addresses, such as that of a mesh. */
+  readonly otherMtus?: ReadonlyMap<string, number> | undefined
   /**
    * The IPv4 subnets in this host's routing table, excluding the default route. New swarm networks
    * must not overlap with them. Absent if tasks cannot use overlay networks.

@@ -3,7 +3,7 @@
  * task. It is derived from the replicated state alone, so a new leader can rebuild it exactly.
  */
 import type { Network, NetworkAddress, Node, Service, Task } from '../../proto/gen/objects.ts'
-import { hasLeftNetworks } from '../model/networks.ts'
+import { hasLeftNetworks, holdsAddressesUnplaced } from '../model/networks.ts'
 import type { View } from '../store/view.ts'
 import { AddressSpace } from './address-space.ts'
 
@@ -21,9 +21,8 @@ export class AddressBook {
     nodes: new Map(),
     tasks: new Map(),
   }
-  /** The service of each task that has addresses but is not assigned yet, and their count by service. */
-  readonly #unplaced: Map<string, string> = new Map()
-  readonly #unplacedCounts: Map<string, number> = new Map()
+  /** The tasks that have addresses, and that the scheduler has not placed yet. */
+  readonly #unplaced: Set<string> = new Set()
   /** Whether a service, node or task is waiting because its network ran out of addresses. */
   #hasRefused = false
   #hasFreed = false
@@ -41,8 +40,8 @@ export class AddressBook {
    */
   noteNetwork(id: string, network: Network | undefined): void {
     if (network === undefined) this.#spaces.delete(id)
-    else if (network.vni > 0 && !this.#spaces.has(id))
-      this.#spaces.set(id, new AddressSpace(network.ipam))
+    else if (this.#spaces.has(id)) this.#spaces.get(id)?.setSubnets(network.ipam)
+    else if (network.vni > 0) this.#spaces.set(id, new AddressSpace(network.ipam))
   }
 
   /**
@@ -53,27 +52,15 @@ export class AddressBook {
     this.#hold({ table, id }, object === undefined ? NONE : listHeld(object))
     if (table !== 'tasks') return
     const task = object && 'networks' in object ? object : undefined
-    const isUnplaced = task?.status?.state === 'pending' && task.networks.length > 0
-    const before = this.#unplaced.get(id)
-    if (isUnplaced && before === undefined) {
-      this.#unplaced.set(id, task.serviceId)
-      this.#count(task.serviceId, 1)
-    } else if (!isUnplaced && before !== undefined) {
-      this.#unplaced.delete(id)
-      this.#count(before, -1)
-      this.#hasFreed = true
-    }
+    if (task !== undefined && holdsAddressesUnplaced(task)) this.#unplaced.add(id)
+    else if (this.#unplaced.delete(id)) this.#hasFreed = true
   }
 
-  /**
-   * Returns whether the service must wait until more of its tasks have a node. They may never get
-   * one, so they must not hold more addresses than the network has left for others.
-   */
-  mustWait(serviceId: string, networkId: string): boolean {
-    const free = this.#spaces.get(networkId)?.countFree() ?? 0
-    const mustWait = free > 0 && (this.#unplacedCounts.get(serviceId) ?? 0) >= free
-    this.#hasRefused ||= mustWait
-    return mustWait
+  /** Returns whether somebody waits for an address of this network, and no task may give one back. */
+  isExhausted(networkId: string): boolean {
+    return (
+      this.#hasRefused && this.#unplaced.size === 0 && this.#spaces.get(networkId)?.isFull === true
+    )
   }
 
   /**
@@ -114,12 +101,6 @@ export class AddressBook {
    */
   release(holder: Holder): void {
     this.#hold(holder, NONE)
-  }
-
-  #count(serviceId: string, more: number): void {
-    const count = (this.#unplacedCounts.get(serviceId) ?? 0) + more
-    if (count === 0) this.#unplacedCounts.delete(serviceId)
-    else this.#unplacedCounts.set(serviceId, count)
   }
 
   #hold({ table, id }: Holder, addresses: readonly NetworkAddress[]): void {

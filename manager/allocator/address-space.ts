@@ -1,53 +1,68 @@
 /**
- * AddressSpace tracks which addresses of a network are in use. It stores each address as an offset
- * from the start of the subnet. Each search for a free offset starts after the last assigned one,
- * so that a freed address is not reused right away (see docs/overlay.md).
+ * AddressSpace tracks which addresses of a network are in use. It numbers the addresses of all IPv4
+ * subnets in a row, and calls such a number a place. Each search for a free place starts after the
+ * last assigned one, so that a freed address is not reused right away (see docs/overlay.md).
  *
- * On a dual-stack network, an object's IPv4 and IPv6 addresses have the same offset.
+ * A dual-stack network has one IPv4 subnet, and an object has the same place in its IPv6 subnet.
  */
-import { defined } from '../../lib/assert.ts'
 import {
   addressAt,
   findAddress,
   findSubnet,
   formatAddress,
+  getSubnet,
+  isInSubnet,
   type Subnet,
   withoutPrefixLength,
 } from '../../lib/cidr.ts'
 import type { IpamConfig } from '../../proto/gen/specs.ts'
 
+/** A subnet, and the place of its first address. */
+type Block = { readonly subnet: Subnet; readonly start: number }
+
 export class AddressSpace {
-  /** The subnets of the network. The IPv4 subnet comes first. */
-  readonly #subnets: readonly Subnet[]
-  /** The lowest assignable address, as an offset from the start of the subnet. */
-  readonly #first: number
-  readonly #last: number
+  #blocks: readonly Block[] = []
+  /** The lowest and the highest assignable place. */
+  #first = 0
+  #last = 0
+  /** The places between those that are never assigned, such as the gateway's. */
+  #reserved: ReadonlySet<number> = new Set()
   /**
-   * Reserved addresses that are never assigned, such as the gateway, as offsets from the start of
-   * the subnet.
-   */
-  readonly #reserved: ReadonlySet<number>
-  /**
-   * The number of owners of each used address, keyed by the address's offset in the subnet. An
-   * address can briefly have two owners when it moves between objects. The new owner may be
-   * recorded before the old one is removed.
+   * The number of owners of each used place. An address can briefly have two owners when it moves
+   * between objects. The new owner may be recorded before the old one is removed.
    */
   readonly #taken: Map<number, number> = new Map()
   #lastAssigned: number
 
   constructor(ipam: readonly IpamConfig[]) {
-    this.#subnets = ipam.map(({ subnet }) => defined(findSubnet(subnet), `"${subnet}" is a subnet`))
-    const [config] = ipam
-    const subnet = defined(this.#subnets[0], 'a network has a subnet')
-    const range = findSubnet(config?.range ?? '') ?? subnet
-    const start = Number(range.address.value - subnet.address.value)
-    const end = start + 2 ** (32 - range.prefixLength) - 1
-    // The first address of a subnet is the network address, and the last one is the broadcast
-    // address. Neither can be assigned.
-    this.#first = Math.max(start, 1)
-    this.#last = Math.min(end, 2 ** (32 - subnet.prefixLength) - 2)
-    this.#reserved = new Set(ipam.flatMap((each) => this.#listReserved(each)))
+    this.setSubnets(ipam)
     this.#lastAssigned = this.#first - 1
+  }
+
+  /** Subnets are only ever appended, so all places stay the same. */
+  setSubnets(ipam: readonly IpamConfig[]): void {
+    const blocks: Block[] = []
+    const ends: number[] = []
+    let end = 0
+    for (const subnet of ipam.map((config) => getSubnet(config.subnet))) {
+      blocks.push({ subnet, start: subnet.address.bits === 32 ? end : 0 })
+      if (subnet.address.bits !== 32) continue
+      // The first address of a subnet is the network address, and the last one is the broadcast
+      // address. Neither can be assigned.
+      ends.push(end, end + countAddresses(subnet) - 1)
+      end += countAddresses(subnet)
+    }
+    this.#blocks = blocks
+    const range = findSubnet(ipam[0]?.range ?? '')
+    const start = (range && this.#findPlace([formatAddress(range.address)])) ?? 0
+    this.#first = Math.max(start, 1)
+    this.#last = Math.min(range ? start + countAddresses(range) - 1 : end, end - 2)
+    const named = ipam
+      .flatMap(({ gateway, auxiliary }) => [gateway, ...auxiliary.values()])
+      .flatMap((address) => this.#findPlace([address]) ?? [])
+    this.#reserved = new Set(
+      [...ends, ...named].filter((place) => place >= this.#first && place <= this.#last),
+    )
   }
 
   /**
@@ -55,7 +70,7 @@ export class AddressSpace {
    * 10.0.1.2/24.
    */
   hold(addresses: readonly string[]): void {
-    const place = this.#findOffset(addresses)
+    const place = this.#findPlace(addresses)
     if (place === undefined) return
     this.#taken.set(place, (this.#taken.get(place) ?? 0) + 1)
   }
@@ -70,62 +85,65 @@ export class AddressSpace {
   }
 
   release(addresses: readonly string[]): void {
-    const place = this.#findOffset(addresses)
+    const place = this.#findPlace(addresses)
     if (place === undefined) return
     const count = (this.#taken.get(place) ?? 0) - 1
     if (count > 0) this.#taken.set(place, count)
     else this.#taken.delete(place)
   }
 
-  countFree(): number {
-    return this.#last - this.#first + 1 - this.#taken.size - this.#reserved.size
+  get isFull(): boolean {
+    return this.#findNext() === undefined
   }
 
   /**
-   * Returns a free address in each subnet of the network, in the form 10.0.1.2/24. Returns
-   * undefined if no address is free.
+   * Returns a free address of each family, in the form 10.0.1.2/24. Returns undefined if no address
+   * is free.
    */
   findFree(): readonly string[] | undefined {
-    const count = this.#last - this.#first + 1
-    if (this.#taken.size >= count) return undefined
-    for (let step = 1; step <= count; step++) {
-      const place = this.#first + ((this.#lastAssigned - this.#first + step) % count)
-      if (this.#taken.has(place) || this.#reserved.has(place)) continue
-      this.#lastAssigned = place
-      return this.#format(place)
-    }
-    return undefined
+    const place = this.#findNext()
+    if (place === undefined) return undefined
+    this.#lastAssigned = place
+    return this.#format(place)
   }
 
   /**
    * Returns the first free IPv4 address in the list `wanted`, or undefined if all are taken. On a
-   * dual-stack network, the result also holds the IPv6 address at the same offset in its subnet.
+   * dual-stack network, the result also holds the IPv6 address at the same place.
    */
   findFreeOf(wanted: readonly string[]): readonly string[] | undefined {
     for (const address of wanted) {
-      const place = this.#findOffset([address])
+      const place = this.#findPlace([address])
       if (place !== undefined && !this.#taken.has(place)) return this.#format(place)
     }
     return undefined
   }
 
+  #findNext(): number | undefined {
+    const count = this.#last - this.#first + 1
+    for (let step = 1; step <= count; step++) {
+      const place = this.#first + ((this.#lastAssigned - this.#first + step) % count)
+      if (!this.#taken.has(place) && !this.#reserved.has(place)) return place
+    }
+    return undefined
+  }
+
   #format(place: number): readonly string[] {
-    return this.#subnets.map(
-      (subnet) => `${formatAddress(addressAt(subnet, place))}/${subnet.prefixLength}`,
-    )
+    return this.#blocks
+      .filter(({ subnet, start }) => place >= start && place < start + countAddresses(subnet))
+      .map(
+        ({ subnet, start }) =>
+          `${formatAddress(addressAt(subnet, place - start))}/${subnet.prefixLength}`,
+      )
   }
 
-  #findOffset([first = '']: readonly string[]): number | undefined {
+  #findPlace([first = '']: readonly string[]): number | undefined {
     const address = findAddress(withoutPrefixLength(first))
-    const subnet = this.#subnets.find((each) => each.address.bits === address?.bits)
-    if (address === undefined || subnet === undefined) return undefined
-    const place = Number(address.value - subnet.address.value)
-    return place > 0 && place < 2 ** 32 ? place : undefined
+    const block = address && this.#blocks.find(({ subnet }) => isInSubnet(address, subnet))
+    return block && block.start + Number(address.value - block.subnet.address.value)
   }
+}
 
-  #listReserved({ gateway, auxiliary }: IpamConfig): readonly number[] {
-    return [gateway, ...auxiliary.values()]
-      .map((address) => this.#findOffset([address]))
-      .filter((place) => place !== undefined)
-  }
+function countAddresses({ address, prefixLength }: Subnet): number {
+  return 2 ** (address.bits - prefixLength)
 }

@@ -2,10 +2,10 @@
  * Tests how the allocator assigns subnets, addresses and ports, and which errors it reports. One
  * test makes random changes and checks that no address is ever assigned twice.
  */
+
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { findAddress, findSubnet, isInSubnet } from '../../lib/cidr.ts'
-import { newSeededRandom } from '../../lib/random.ts'
 import {
   type Attachment,
   emptyAttachment,
@@ -16,14 +16,11 @@ import {
 } from '../../proto/gen/objects.ts'
 import { emptyIpamConfig, emptyNetworkAttachment } from '../../proto/gen/specs.ts'
 import { emptyPortConfig, type PortConfig } from '../../proto/gen/types.ts'
-import { applyTo, network, node, type Part, service, storeWith, task } from '../../test/build.ts'
-import { changedTasks, WALL_MS } from '../../test/orchestration.ts'
+import { Desk } from '../../test/allocator-desk.ts'
+import { network, node, type Part, service, storeWith, task } from '../../test/build.ts'
 import { hasLeftNetworks } from '../model/networks.ts'
-import { type Change, changedId } from '../store/change.ts'
-import type { Changed, Reconcile, WatchedTableName } from '../store/round.ts'
-import type { Store } from '../store/store.ts'
+import type { Change } from '../store/change.ts'
 import type { View } from '../store/view.ts'
-import { newAllocator } from './allocator.ts'
 
 const on = (...targets: readonly string[]) => ({
   networks: targets.map((target) => ({ ...emptyNetworkAttachment, target })),
@@ -37,78 +34,6 @@ const ingressPort = (part: Partial<PortConfig> = {}): PortConfig => ({
 /** Returns a network that a user has just created. The allocator has not given it a subnet yet. */
 const asked = (part: Part<Network> = {}): Network =>
   network({ vni: 0, ipam: [], mtu: 0, ...part } as Part<Network>)
-
-/**
- * Simulates a leader's allocator and the replicated state. The allocator sees every state change,
- * including its own.
- */
-class Desk {
-  readonly store: Store
-  nowMs = 5_000
-  #reconcile: Reconcile = newAllocator()
-  #changed: Changed = { ...changedTasks([]), all: true }
-
-  constructor(store: Store) {
-    this.store = store
-  }
-
-  get view(): View {
-    return this.store.view()
-  }
-
-  apply(changes: readonly Change[]): void {
-    applyTo(this.store, changes)
-    const ids = (table: WatchedTableName): ReadonlySet<string> =>
-      new Set([
-        ...this.#changed.ids[table],
-        ...changes.filter((change) => change.table === table).map(changedId),
-      ])
-    const { all } = this.#changed
-    const of = { clusters: ids('clusters'), nodes: ids('nodes'), services: ids('services') }
-    const more = { tasks: ids('tasks'), secrets: ids('secrets'), configs: ids('configs') }
-    this.#changed = {
-      all,
-      ids: {
-        ...of,
-        ...more,
-        networks: ids('networks'),
-        stacks: ids('stacks'),
-        volumes: ids('volumes'),
-      },
-    }
-  }
-
-  /** Runs the allocator until it has nothing left to change, and returns the number of changes. */
-  settle(): number {
-    let count = 0
-    for (let round = 0; round < 100; round++) {
-      const changed = this.#changed
-      this.#changed = changedTasks([])
-      const random = newSeededRandom(round)
-      const { changes, nextMs } = this.#reconcile({
-        view: this.view,
-        now: this.nowMs,
-        wallMs: WALL_MS,
-        random,
-        changed,
-      })
-      const isAtRest = nextMs === undefined || nextMs > this.nowMs
-      if (changes.length === 0 && isAtRest) return count
-      count += changes.length
-      if (changes.length > 0) this.apply(changes)
-    }
-    throw new Error('the allocator comes to no end')
-  }
-
-  /**
-   * Simulates an election: replaces the allocator with a new one that knows only the replicated
-   * state.
-   */
-  elect(): void {
-    this.#reconcile = newAllocator()
-    this.#changed = { ...changedTasks([]), all: true }
-  }
-}
 
 test('new tasks that should run become pending, and others do not change', () => {
   const tasks = [
@@ -455,7 +380,7 @@ function listHeld(view: View): readonly NetworkAddress[] {
     .concat(tasks.flatMap(({ networks }) => networks))
 }
 
-test('no address is assigned twice, and a task waits only if few are free', () => {
+test('no address is assigned twice, and a task waits only if none is free', () => {
   const ipam = [{ ...emptyIpamConfig, subnet: '10.9.0.0/29', gateway: '10.9.0.1' }]
   const networks = [network({ id: 'small', ipam }), network({ id: 'wide', vni: 2 ** 20 + 1 })]
 
@@ -473,11 +398,7 @@ test('no address is assigned twice, and a task waits only if few are free', () =
         for (const { networkId, addresses } of held)
           checkAddress(desk.view.networks.get(networkId), addresses[0] ?? '')
         const used = names.filter((name) => name.startsWith('small')).length
-        const waiting = [...desk.view.tasks.by('unallocated', 'new')]
-        for (const { serviceId } of waiting) {
-          const unplaced = listPending(desk).filter((each) => each.serviceId === serviceId)
-          expect(5 - used).toBeLessThanOrEqual(unplaced.length)
-        }
+        if ([...desk.view.tasks.by('unallocated', 'new')].length > 0) expect(used).toBe(5)
       }
       // A leader election must not change any assigned address, so the new leader's allocator must
       // have nothing to do.
@@ -494,50 +415,3 @@ function checkAddress(found: Network | undefined, text: string): void {
   expect(address && subnet && isInSubnet(address, subnet), text).toBe(true)
   expect(text.startsWith(`${config?.gateway}/`)).toBe(false)
 }
-
-/** Returns a leader whose network has 13 addresses, with 20 new tasks of the service `many`. */
-function withCrowd(): Desk {
-  const ipam = [{ ...emptyIpamConfig, subnet: '10.9.0.0/28', gateway: '10.9.0.1' }]
-  const tasks = Array.from({ length: 20 }, (_, at) =>
-    task({ id: `m${at}`, serviceId: 'many', slot: at + 1, spec: on('small') }),
-  )
-  const desk = new Desk(storeWith({ networks: [network({ id: 'small', ipam })], tasks }))
-  desk.settle()
-  return desk
-}
-
-const listPending = ({ view }: Desk): readonly Task[] =>
-  [...view.tasks.list()].filter(({ status }) => status?.state === 'pending')
-
-const withState = (each: Task, state: 'running' | 'failed'): Change => ({
-  kind: 'update',
-  table: 'tasks',
-  object: task({ ...each, nodeId: 'n1', runningClusterMs: 1, status: { state } } as Part<Task>),
-})
-
-test('tasks that find no node leave half of the addresses to others, also after an election', () => {
-  const desk = withCrowd()
-  desk.elect()
-  desk.apply([{ kind: 'create', table: 'tasks', object: task({ id: 'web', spec: on('small') }) }])
-
-  desk.settle()
-
-  expect(listPending(desk).map(({ id }) => id)).toHaveLength(7 + 1)
-  expect(desk.view.tasks.get('web')?.networks).toHaveLength(1)
-  expect(desk.view.tasks.get('m19')?.status?.error).toContain('small is short of addresses')
-})
-
-test('tasks that find a node use all addresses, and a freed one goes to the replacement', () => {
-  const desk = withCrowd()
-  for (; listPending(desk).length > 0; desk.settle())
-    desk.apply(listPending(desk).map((each) => withState(each, 'running')))
-  const holders = [...desk.view.tasks.list()].filter(({ networks }) => networks.length > 0)
-  const [crashed = task()] = holders
-  const next = task({ id: 'next', serviceId: 'many', replaces: crashed.id, spec: on('small') })
-
-  desk.apply([withState(crashed, 'failed'), { kind: 'create', table: 'tasks', object: next }])
-  desk.settle()
-
-  expect(holders).toHaveLength(13)
-  expect(listPending(desk)).toMatchObject([{ id: 'next', networks: crashed.networks }])
-})

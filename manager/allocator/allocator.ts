@@ -6,8 +6,8 @@
  *
  * A new task stays in the state `new` until it has its addresses, and then becomes `pending`. If a
  * resource has run out, the allocator stores an error on the network or task. It tries again when
- * such a resource is freed. `address-book.ts` and `port-book.ts` record which addresses and ports
- * are in use.
+ * such a resource is freed. A task that finds no node gives its addresses back until it has one.
+ * `address-book.ts` and `port-book.ts` record which addresses and ports are in use.
  */
 import { isEqual } from '../../lib/equal.ts'
 import type {
@@ -18,14 +18,15 @@ import type {
   Service,
   Task,
 } from '../../proto/gen/objects.ts'
-import { isWanted } from '../../proto/task-state.ts'
+import { awaitsAddresses, isWanted } from '../../proto/task-state.ts'
+import { CHANGING_NETWORKS_SINCE, supportsVersion } from '../model/cluster-version.ts'
 import { findKeysDueMs, rotateKeys } from '../model/keys/network-keys.ts'
 import {
   findAttachable,
   findIngress,
   formatFull,
-  formatScarce,
   hasVirtualIps,
+  holdsAddressesUnplaced,
   isAllocated,
   isAutoAssigned,
   isIngressPublished,
@@ -39,6 +40,7 @@ import type { Reconcile, Round } from '../store/round.ts'
 import { isolate } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
 import { AddressBook } from './address-book.ts'
+import { adaptNetworks } from './network-changes.ts'
 import { PortBook } from './port-book.ts'
 import { allocateNetwork } from './subnets.ts'
 
@@ -75,15 +77,17 @@ export function newAllocator(): Reconcile {
     const { isFreed, newTasks } = observe(state, round)
     const isAll = isFreed || isNew
     const work = { ...state, round, ingress: findIngress(view), isAll }
-    const changes = [
-      ...renewKeys(round),
-      ...allocateNetworks(work),
-      ...allocateServices(work),
-      ...allocateNodes(work),
-    ]
+    const ofNetworks = [...renewKeys(round), ...allocateNetworks(work)]
+    const changes = [...ofNetworks, ...allocateServices(work), ...allocateNodes(work)]
     const tasks = isAll ? listWaiting(view) : [...new Set([...queue, ...newTasks])]
     queue = new Set(tasks.slice(TASKS_PER_ROUND))
     for (const id of tasks.slice(0, TASKS_PER_ROUND)) changes.push(...allocateTask(work, id))
+    changes.push(...takeBack(round, isNew))
+    // A changed network causes another run, so no network is changed twice in one.
+    if (ofNetworks.length === 0) {
+      const isFull = work.ingress !== undefined && state.addresses.isExhausted(work.ingress.id)
+      changes.push(...adaptNetworks(round, { isAll, isIngressFull: isFull }))
+    }
     return { changes, nextMs: queue.size > 0 ? round.now : findKeysDueMs(view.networks.list()) }
   }
 }
@@ -148,7 +152,7 @@ function allocateNetworks({ round: { view, random, now }, isAll }: Work): readon
   for (const [at, network] of networks.entries()) {
     if (isAllocated(network)) continue
     const taken = networks.toSpliced(at, 1)
-    const around = { cluster, networks: taken, nodes: view.nodes.list(), random, now }
+    const around = { cluster, networks: taken, nodes: [...view.nodes.list()], random, now }
     const object =
       isolate('networks', network.id, () => allocateNetwork(network, around)) ?? network
     // The next networks must not get the same subnet or VXLAN ID.
@@ -270,23 +274,36 @@ function allocateTask(work: Work, id: string): readonly Change[] {
   const networks = isolate('services', task.serviceId, () => takeAddresses(work, task))
   if (networks === undefined) return []
   if (typeof networks === 'string')
-    return task.status?.error === networks ? [] : [putTask(work.round, task, 'new', networks)]
-  const change = putTask(work.round, { ...task, networks }, 'pending')
+    return task.status?.error === networks ? [] : [putTask(work.round, task, networks)]
+  const change = putTask(work.round, { ...task, networks, lacksAddresses: false })
   work.addresses.note('tasks', id, change.object)
   return [change]
 }
 
-function isWaiting(task: Task | undefined): task is Task {
-  return task !== undefined && getState(task) === 'new' && isWanted(task.desiredState)
+/** Takes the addresses from the tasks that the scheduler has refused, because they may never run. */
+function takeBack({ view, changed }: Round, isNew: boolean): readonly Change[] {
+  if (!supportsVersion(view, CHANGING_NETWORKS_SINCE)) return []
+  const changes: Change[] = []
+  const look = (task: Task | undefined): void => {
+    if (!task?.status?.error || !holdsAddressesUnplaced(task)) return
+    const networks = task.networks.map((each) => ({ ...each, addresses: [] }))
+    const object = { ...task, networks, lacksAddresses: true }
+    changes.push({ kind: 'update', table: 'tasks', object })
+  }
+  if (isNew || changed.ids.clusters.size > 0) for (const task of view.tasks.list()) look(task)
+  else for (const id of changed.ids.tasks) look(view.tasks.get(id))
+  return changes
 }
 
-function putTask(
-  { now, wallMs }: Round,
-  task: Task,
-  state: 'new' | 'pending',
-  error = '',
-): Put<'tasks'> {
-  const message = state === 'new' ? 'waiting for addresses' : 'pending task scheduling'
+function isWaiting(task: Task | undefined): task is Task {
+  return task !== undefined && awaitsAddresses(task) && isWanted(task.desiredState)
+}
+
+function putTask({ now, wallMs }: Round, task: Task, error = ''): Put<'tasks'> {
+  const isNew = getState(task) === 'new'
+  const next = isNew ? 'pending task scheduling' : 'scheduler assigned task to node'
+  const message = error === '' ? next : 'waiting for addresses'
+  const state = isNew && error === '' ? 'pending' : getState(task)
   const object = withManagerState(task, state, { now, wallMs, message, error })
   return { kind: 'update', table: 'tasks', object }
 }
@@ -309,10 +326,6 @@ function takeAddresses(
       return 'all ports from 30000 to 32767 are already published'
     attachments.push([ingress.id, []])
   }
-  const scarce = attachments
-    .flatMap(([id, wanted]) => (wanted.length === 0 && view.networks.get(id)) || [])
-    .find(({ id }) => !isSuccessor(view, task) && addresses.mustWait(task.serviceId, id))
-  if (scarce !== undefined) return formatScarce(scarce)
   const holder = { table: 'tasks', id: task.id } as const
   const taken: NetworkAddress[] = []
   for (const [networkId, wanted] of attachments) {

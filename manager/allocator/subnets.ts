@@ -1,7 +1,7 @@
 /**
- * Assigns subnets, a VXLAN ID (VNI) and an MTU to a new network (see docs/overlay.md). These values
- * never change. Unless the user specifies a subnet, it comes from the swarm's address pools.
- * Subnets of different networks never overlap.
+ * Assigns subnets, a VXLAN ID (VNI) and an MTU to a new network (see docs/overlay.md). Unless the
+ * user specifies a subnet, it comes from the swarm's address pools. Subnets of different networks
+ * never overlap. `network-changes.ts` decides when a network in use needs other values.
  *
  * VNIs are assigned in ascending order, to avoid reusing the VNI of a removed network. A
  * disconnected host may still have the removed network, and could mistake the new one for it.
@@ -11,15 +11,16 @@ import {
   findSubnet,
   formatAddress,
   formatSubnet,
+  getSubnet,
   overlaps,
   type Subnet,
 } from '../../lib/cidr.ts'
 import type { Random } from '../../lib/random.ts'
 import { type Cluster, emptyNode, type Network, type Node } from '../../proto/gen/objects.ts'
 import { emptyIpamConfig, emptyNetworkSpec, type IpamConfig } from '../../proto/gen/specs.ts'
-import { isEncrypted } from '../../rules/encryption.ts'
+import { ENCRYPTED_OPTION, isEncrypted } from '../../rules/encryption.ts'
 import { DATA_PATH_PORT } from '../../rules/swarm-ports.ts'
-import { DEFAULT_POOLS, DEFAULT_SUBNET_SIZE, getFixedMtu } from '../model/networks.ts'
+import { DEFAULT_POOLS, DEFAULT_SUBNET_SIZE, getFixedMtu, IPV6_MTU_MIN } from '../model/networks.ts'
 import { getNetworkMtu, hasNetworkDriver } from '../model/node.ts'
 
 /**
@@ -28,11 +29,13 @@ import { getNetworkMtu, hasNetworkDriver } from '../model/node.ts'
  */
 const VNI_MIN: number = 2 ** 20
 const VNI_MAX = 2 ** 24 - 1
+/** The prefix lengths of the subnets by which a network grows. */
+const GROWTH_PREFIX = { min: 16, max: 28 } as const
 
 export type AllocationContext = {
   readonly cluster: Cluster | undefined
   readonly networks: readonly Network[]
-  readonly nodes: Iterable<Node>
+  readonly nodes: readonly Node[]
   readonly random: Random
   /**
    * The current cluster time in milliseconds. Cluster time is the timestamp that the leader writes
@@ -67,7 +70,7 @@ export function allocateNetwork(network: Network, around: AllocationContext): Ne
     }
   const ipam = [fillIn(first, v4?.config)]
   if (spec.ipv6) ipam.push(fillIn(v6?.subnet ?? drawIpv6Subnet(vni, around.random), v6?.config))
-  return {
+  const allocated = {
     ...network,
     vni,
     ipam,
@@ -76,6 +79,57 @@ export function allocateNetwork(network: Network, around: AllocationContext): Ne
     ...(isEncrypted(network) ? getKeyGeneration(around) : {}),
     error: '',
   }
+  const isUndecided = !spec.options.has(ENCRYPTED_OPTION)
+  return around.cluster?.spec?.encryptsNetworks && isUndecided
+    ? encrypt(allocated, around)
+    : allocated
+}
+
+/** Turns on the encryption of an allocated network. The tunnel needs room, even in a fixed MTU. */
+export function encrypt(network: Network, around: AllocationContext): Network {
+  const spec = network.spec ?? emptyNetworkSpec
+  const options = new Map([...spec.options, [ENCRYPTED_OPTION, '']])
+  const encrypted = { ...network, spec: { ...spec, options }, ...getKeyGeneration(around) }
+  const mtu = Math.max(findMtu(encrypted, around.nodes), spec.ipv6 ? IPV6_MTU_MIN : 0)
+  return { ...encrypted, mtu: Math.min(network.mtu, mtu) }
+}
+
+/**
+ * Adds a subnet that is four times as large as the last one, or the largest that the pools still
+ * have. It comes from their ends, because people choose low subnets for their own networks.
+ */
+export function grow(network: Network, around: AllocationContext): Network {
+  const routes = around.nodes.flatMap(({ description }) => description?.routes ?? [])
+  const used = around.networks.flatMap(({ ipam, spec }) =>
+    [...ipam, ...(spec?.ipam ?? [])].map(({ subnet }) => subnet),
+  )
+  // A wider route, such as 10.0.0.0/8, would leave no room at all.
+  const taken = [
+    ...used.flatMap((text) => findSubnet(text) ?? []),
+    ...[...new Set(routes)].map(getSubnet).filter(({ prefixLength }) => prefixLength > 8),
+  ]
+  const last = getSubnet(network.ipam.at(-1)?.subnet ?? '')
+  const wanted = Math.max(GROWTH_PREFIX.min, Math.min(last.prefixLength - 2, DEFAULT_SUBNET_SIZE))
+  for (let length = wanted; length <= GROWTH_PREFIX.max; length++)
+    for (const pool of listPools(around.cluster).toReversed()) {
+      const subnet = findLastSubnet(getSubnet(pool), length, taken)
+      if (subnet !== undefined) return { ...network, ipam: [...network.ipam, fillIn(subnet)] }
+    }
+  return network
+}
+
+function findLastSubnet(
+  pool: Subnet,
+  prefixLength: number,
+  taken: readonly Subnet[],
+): Subnet | undefined {
+  const size = 2 ** (32 - prefixLength)
+  const { start, end } = toRange(pool)
+  const others = taken.filter(({ address }) => address.bits === 32).map(toRange)
+  let at = end - size
+  for (const other of others.sort((a, b) => b.end - a.end))
+    if (other.start < at + size && other.end > at) at = Math.floor(other.start / size) * size - size
+  return at < start ? undefined : { address: addressAt(pool, at - start), prefixLength }
 }
 
 /**
@@ -177,7 +231,7 @@ function fillIn(subnet: Subnet, config: IpamConfig = emptyIpamConfig): IpamConfi
  * node counts before it is ready, because the ingress network is created with the first node. The
  * result never assumes an underlying link MTU above 1,500, even if all nodes use jumbo frames.
  */
-function findMtu(network: Network, nodes: Iterable<Node>): number {
+export function findMtu(network: Network, nodes: Iterable<Node>): number {
   const isSecret = isEncrypted(network)
   const least = [...nodes]
     .filter(

@@ -43,7 +43,7 @@ export class Issuer {
   tick(view: View, wallMs: number): readonly IssuerEffect[] {
     for (const [key, untilMs] of this.#waitingUntilMs)
       if (untilMs <= wallMs) this.#waitingUntilMs.delete(key)
-    this.#work ??= listWork(view).toSorted((left, right) => left.dueMs - right.dueMs)
+    this.#work ??= listWork(view, wallMs).toSorted((left, right) => left.dueMs - right.dueMs)
     const effects: IssuerEffect[] = []
     for (const { key, certificate, dueMs, begin } of this.#work) {
       if (dueMs > wallMs || this.#running.size >= RUNNING_MAX) break

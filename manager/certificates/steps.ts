@@ -3,6 +3,7 @@
  * (docs/contributing/routes.md#certificates). The decision depends only on the stored state and the
  * time. `issuer.ts` runs the steps.
  */
+
 import { HOUR_MS } from '../../lib/clock.ts'
 import {
   emptyHostCertificate,
@@ -13,6 +14,7 @@ import { isLocalHost } from '../../rules/routes/route.ts'
 import { ROUTES_SINCE, supportsVersion } from '../model/cluster-version.ts'
 import { findAccount, getAcmeChangedMs, getAcmeSpec, getNextOrderMs } from '../model/routes/acme.ts'
 import { listCertifiedHosts, newCertificateFinder } from '../model/routes/certificates.ts'
+import { findDemand } from '../model/routes/on-demand.ts'
 import { findRouting } from '../model/routes/routes.ts'
 import { isolate } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
@@ -41,10 +43,11 @@ export type Work = {
 type Plan = Pick<Work, 'dueMs' | 'begin'> & { readonly key?: string }
 
 /** Lists the next work for every host and for every certificate that no route needs. */
-export function listWork(view: View): readonly Work[] {
+export function listWork(view: View, wallMs: number): readonly Work[] {
   if (!supportsVersion(view, ROUTES_SINCE)) return []
   const findCertificate = newCertificateFinder(view)
-  const needed = listCertifiedHosts(view)
+  const demand = findDemand(view, wallMs)
+  const needed = [...listCertifiedHosts(view), ...(demand?.admitted ?? [])]
     .map((host) => findCertificate(host) ?? newCertificate(host))
     .filter(({ source }) => source !== 'user')
   const names = new Set(needed.map(({ name }) => name))
@@ -63,7 +66,7 @@ export function listWork(view: View): readonly Work[] {
           toWork(each, each.source === 'local' ? planLocal(view, each) : planAcme(view, each)),
         ) ?? [],
     ),
-    ...unused.map((each) => toWork(each, planRemoval(each))),
+    ...unused.map((each) => toWork(each, planRemoval(each, demand !== undefined))),
   ]
 }
 
@@ -135,12 +138,16 @@ function askForAdvice(attempt: Attempt, authority: Authority, issued: IssuedCert
 
 /**
  * An authority's certificate is kept until it expires, so a stack that is removed and deployed
- * again needs no order. An open order and refused validations are remembered for an hour.
+ * again needs no order. So is any that the route `*` may use. An open order
+ * and refused validations are remembered for an hour.
  */
-function planRemoval({ id, source, issued, order, refusedMs }: HostCertificate): Plan {
+function planRemoval(
+  { id, source, issued, order, refusedMs }: HostCertificate,
+  isOnDemand: boolean,
+): Plan {
   const keptMs = [...refusedMs, ...(order ? [order.startedMs] : [])].map((ms) => ms + HOUR_MS)
   return {
-    dueMs: source === 'local' ? 0 : Math.max(issued?.expiresMs ?? 0, ...keptMs),
+    dueMs: source === 'local' && !isOnDemand ? 0 : Math.max(issued?.expiresMs ?? 0, ...keptMs),
     begin: () => ({
       kind: 'write',
       change: { body: { kind: 'removeCertificateId', removeCertificateId: id } },

@@ -22,7 +22,7 @@ import {
 import type { Task } from '../../proto/gen/objects.ts'
 import type { RouterChange } from '../../proto/gen/routes.ts'
 import { emptyVolumeOrders, type VolumeOrders } from '../../proto/gen/volumes.ts'
-import { compareTaskState } from '../../proto/task-state.ts'
+import { compareTaskState, isWanted } from '../../proto/task-state.ts'
 import { mayPull, withLogin } from '../model/logins/logins.ts'
 import { getState } from '../model/task.ts'
 import { listConcerned, listOrders } from '../model/volumes/orders.ts'
@@ -240,6 +240,8 @@ export class AssignmentSet {
   }
 
   #isOurs(task: Task): boolean {
+    // A task without addresses is sent only so that the node reports its end.
+    if (task.lacksAddresses && isWanted(task.desiredState)) return false
     return task.nodeId === this.#nodeId && compareTaskState(getState(task), 'assigned') >= 0
   }
 }

@@ -37,6 +37,7 @@ import {
 import { AWAITED, SHUT_DOWN, toDownNode } from '../model/absence.ts'
 import {
   DATA_SAFETY_SINCE,
+  FRONT_DOOR_SINCE,
   ROUTES_SINCE,
   supportsVersion,
   VOLUMES_SINCE,
@@ -101,6 +102,7 @@ export const handleNodeRegister: Handle<NodeRegister> = (view, request, context)
     ...reported,
     volumeSupport: reported.volumeSupport && toStoredSupport(view, reported.volumeSupport),
     isShuttingDown: reported.isShuttingDown && supportsVersion(view, DATA_SAFETY_SINCE),
+    outdated: supportsVersion(view, FRONT_DOOR_SINCE) ? reported.outdated : [],
     warnings: reported.warnings.slice(0, WARNINGS_MAX).map(shortenText),
     closedPorts: reported.closedPorts.slice(0, CLOSED_PORTS_MAX).map(shortenReason),
     loadedImages: reported.loadedImages.slice(0, LOADED_IMAGES_MAX).map(shortenImage),

@@ -152,7 +152,7 @@ export class NetworkBook {
     const known = this.#tables.get(id)
     const network = findAllocated(view, id, known)
     if (network !== undefined) {
-      if (known !== undefined) known.network = network
+      if (known !== undefined) this.#replaceNetwork(view, known, network)
       else {
         this.#tables.set(id, newTable(network))
         // A network is tracked only once it has a subnet. Services can refer to the network before
@@ -286,6 +286,18 @@ export class NetworkBook {
       )
   }
 
+  /** The endpoints of an encrypted network carry their nodes' keys. */
+  #replaceNetwork(view: View, table: NetworkTable, network: Network): void {
+    const wasEncrypted = isEncrypted(table.network)
+    table.network = network
+    if (isEncrypted(network) === wasEncrypted) return
+    for (const id of [...table.endpoints.keys()]) {
+      const task = view.tasks.get(id)
+      if (task !== undefined) this.#noteTask(view, id, task)
+    }
+    for (const { id } of view.nodes.list()) this.#noteNode(view, id)
+  }
+
   #touch(networkId: string, id: string): void {
     const ids = this.#touched.get(networkId)
     if (ids === undefined) this.#touched.set(networkId, new Set([id]))
@@ -311,6 +323,7 @@ function findAllocated(view: View, id: string, known?: NetworkTable): Network | 
  * it is assigned to a node until the node's agent reports that the interfaces were removed.
  */
 function mayHaveInterfaces(task: Task): boolean {
+  if (task.lacksAddresses) return false
   return compareTaskState(getState(task), 'assigned') >= 0 && !hasLeftNetworks(task)
 }
 

@@ -6,6 +6,7 @@
  * - The MTUs of networks are derived from the description.
  * - The names in the description are shown to users and parsed by scripts.
  */
+
 import { findAddress, findHostAddress, findSubnet, formatSubnet } from '../../lib/cidr.ts'
 import { DIGEST, isFullName } from '../../lib/docker/image-reference.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -13,6 +14,7 @@ import { PORT_MAX } from '../../lib/port.ts'
 import type { LoadedImage, Node, NodeDescription } from '../../proto/gen/objects.ts'
 import { isPathKey } from '../../rules/encryption.ts'
 import { NODE_VOLUMES_MAX } from '../../rules/node-reports.ts'
+import { APPROVED_HOSTS_MAX, isPublicName } from '../../rules/routes/route.ts'
 import { isStandaloneId } from '../../rules/standalone-id.ts'
 import { VOLUME_NAME } from '../../rules/volume-options.ts'
 
@@ -55,6 +57,7 @@ export function checkDescription(
     throw refusal('data_path_mtu', `${dataPathMtu} is not between ${MTU_MIN} and ${MTU_MAX}`)
   const wrong = description.routes.find((route) => !isRoute(route))
   if (wrong !== undefined) throw refusal('routes', `"${wrong}" is not an IPv4 subnet`)
+  checkLists(description)
   checkImages(description)
   checkVolumes(description)
   checkResources(description)
@@ -84,6 +87,7 @@ function listTexts(
     ['engine_version', engineVersion],
     ['runtime', runtime],
     ['router', description.router?.error ?? ''],
+    ['router', description.router?.floatingError ?? ''],
     ...[...engineLabels].flat().map((text) => ['engine_labels', text] as const),
     ...attachments
       .flatMap(({ network, name, aliases }) => [network, name, ...aliases])
@@ -114,6 +118,15 @@ function checkImages({ imagePort, loadedImages, imageCopies }: NodeDescription):
   const wrong = loadedImages.find((image) => !isFullName(image.name) || !isDescribed(image))
   if (wrong !== undefined)
     throw refusal('loaded_images', `${JSON.stringify(wrong.name)} is not an image with its digest`)
+}
+
+/** The leader orders certificates for the hosts, and `doctor` prints the other words. */
+function checkLists({ router, outdated }: NodeDescription): void {
+  const hosts = router?.approvedHosts ?? []
+  if (hosts.length > APPROVED_HOSTS_MAX || !hosts.every(isPublicName))
+    throw refusal('approved_hosts', `must be at most ${APPROVED_HOSTS_MAX} host names`)
+  if (outdated.length > ENTRIES_MAX || !outdated.every((name) => /^\w{1,32}$/.test(name)))
+    throw refusal('outdated', 'must be a list of words')
 }
 
 function checkVolumes({ volumeSupport }: NodeDescription): void {

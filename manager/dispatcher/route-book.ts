@@ -16,7 +16,12 @@ import {
 import { HTTP_PORT, HTTPS_PORT } from '../../rules/routes/route.ts'
 import { isRouted } from '../../rules/routes/service-routes.ts'
 import { getCanaryPercent } from '../model/routes/canary.ts'
-import { listCertifiedHosts, newCertificateFinder } from '../model/routes/certificates.ts'
+import {
+  listCertifiedHosts,
+  listOtherHosts,
+  newCertificateFinder,
+} from '../model/routes/certificates.ts'
+import { findFloating } from '../model/routes/floating.ts'
 import {
   findRouting,
   getRoutingSpec,
@@ -60,7 +65,12 @@ export class RouteBook {
 
   /** Returns whether the changes may alter what some node routes. */
   apply(view: View, changes: readonly Change[]): boolean {
-    if (!changes.some((change) => this.#isAffectedBy(change))) return false
+    const floating = this.#table?.settings.floating
+    const hasOtherRouters =
+      floating !== undefined &&
+      changes.some(({ table }) => table === 'nodes') &&
+      !isEqual(floating, findFloating(view))
+    if (!hasOtherRouters && !changes.some((change) => this.#isAffectedBy(change))) return false
     const before = this.#table
     this.reset(view)
     return this.#table !== before || changes.some(({ table }) => table === 'routings')
@@ -117,6 +127,7 @@ function buildTable(view: View, before: RouterTable | undefined): RouterTable | 
     clientHeader: spec.clientHeader,
     maxHeaderBytes: spec.maxHeaderBytes,
     isLeaving: false,
+    floating: findFloating(view),
     thumbprint: findRouting(view)?.account?.thumbprint ?? '',
   }
   const services = keepEqual(before?.services, routed)
@@ -136,11 +147,13 @@ function listCertificates(
   const usable = [...view.certificates.list()].flatMap(
     (each) => isolate('certificates', each.id, () => toUsable(each)) ?? [],
   )
-  const used = Map.groupBy(listCertifiedHosts(view, routes), newCertificateFinder(view, usable))
+  const hosts = new Set([...listCertifiedHosts(view, routes), ...listOtherHosts(routes, usable)])
+  const used = Map.groupBy(hosts, newCertificateFinder(view, usable))
+  const isOnDemand = routes.some(({ approvalPath }) => approvalPath !== '')
   return [...used].flatMap(([certificate, hosts]) => {
     if (certificate?.issued === undefined) return []
-    const { chainPem, keyPem } = certificate.issued
-    return { id: certificate.id, hosts, chainPem, keyPem }
+    const { chainPem, keyPem, renewMs } = certificate.issued
+    return { id: certificate.id, hosts, chainPem, keyPem, renewMs: isOnDemand ? renewMs : 0 }
   })
 }
 

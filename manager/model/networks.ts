@@ -5,7 +5,7 @@
  */
 
 import { MTU_OPTION } from '../../lib/docker/network-options.ts'
-import type { Network, NetworkAddress, Service, Task } from '../../proto/gen/objects.ts'
+import type { Network, NetworkAddress, Node, Service, Task } from '../../proto/gen/objects.ts'
 import type {
   Annotations,
   EndpointSpec,
@@ -14,10 +14,12 @@ import type {
   TaskSpec,
 } from '../../proto/gen/specs.ts'
 import type { PortConfig } from '../../proto/gen/types.ts'
-import { isTerminal } from '../../proto/task-state.ts'
+import { isTerminal, isWanted } from '../../proto/task-state.ts'
+import { ENCRYPTED_OPTION } from '../../rules/encryption.ts'
 import { isRouted } from '../../rules/routes/service-routes.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
+import { CHANGING_NETWORKS_SINCE } from './cluster-version.ts'
 import { getState, wasEnforced } from './task.ts'
 
 /** The special network name that makes a task use its node's network directly. */
@@ -29,6 +31,7 @@ export const HOST_NETWORK = 'host'
  */
 export const DEFAULT_POOLS: readonly string[] = ['10.0.0.0/8']
 export const DEFAULT_SUBNET_SIZE = 24
+export const IPV6_MTU_MIN = 1_280
 
 /** Returns the MTU that the user set for the network, in bytes, or undefined if none is set. */
 export function getFixedMtu({ options }: NetworkSpec): number | undefined {
@@ -185,12 +188,30 @@ export function hasLeftNetworks(task: Task): boolean {
   return isTerminal(state) && state !== 'orphaned' && !wasEnforced(task)
 }
 
+/** Returns whether the task should run, and has addresses but no place yet. */
+export function holdsAddressesUnplaced(task: Task): boolean {
+  return (
+    getState(task) === 'pending' &&
+    isWanted(task.desiredState) &&
+    task.networks.some(({ addresses }) => addresses.length > 0)
+  )
+}
+
 /** Returns the error of a task for which the network has no address. */
 export function formatFull({ spec, ipam: [first] }: Network): string {
   return `network ${spec?.annotations?.name} has no free address left in ${first?.range || first?.subnet}`
 }
 
-/** Returns the error of a task that leaves the network's last addresses to other services. */
-export function formatScarce({ spec }: Network): string {
-  return `network ${spec?.annotations?.name} is short of addresses, so this task waits until more tasks of its service have a node`
+/** Returns the nodes whose agents cannot follow a change of a network that is in use. */
+export function listRigidNodes(view: View): readonly Node[] {
+  return [...view.nodes.list()].filter(
+    ({ description }) => description !== undefined && description.version < CHANGING_NETWORKS_SINCE,
+  )
+}
+
+/** Returns the overlay networks for which nobody has decided whether they are encrypted. */
+export function listUndecidedNetworks(view: View): readonly Network[] {
+  return [...view.networks.list()].filter(
+    (network) => !isMacvlan(network) && network.spec?.options.has(ENCRYPTED_OPTION) !== true,
+  )
 }

@@ -25,6 +25,11 @@ export function hasNetworkDriver({ description }: Node, driver: string): boolean
   )
 }
 
+/** Returns whether the node can use overlay networks, but no encrypted ones. */
+export function lacksWireGuard(node: Node): boolean {
+  return hasNetworkDriver(node, 'overlay') && !hasNetworkDriver(node, 'wireguard')
+}
+
 /**
  * Returns the MTU of an overlay network on this node, in bytes: the node's link MTU minus the VXLAN
  * headers. Encrypted networks have more overhead, because they use VXLAN over IPv6 inside
@@ -36,7 +41,7 @@ export function getNetworkMtu(node: Node, isEncrypted: boolean): number {
   return (node.description?.dataPathMtu || LINK_MTU) - overhead
 }
 
-const LINK_MTU = 1_500
+export const LINK_MTU = 1_500
 const WIREGUARD_BYTES = { 32: 60, 128: 80 } as const
 
 /** Returns the address that other nodes send overlay traffic to, or '' if it is not known. */

@@ -17,7 +17,7 @@ import type {
 } from '../../proto/gen/specs.ts'
 import { findNewerFeature } from '../../rules/log-driver.ts'
 import type { View } from '../store/view.ts'
-import { DATA_SAFETY_SINCE, VOLUMES_SINCE } from './cluster-version.ts'
+import { CHANGING_NETWORKS_SINCE, DATA_SAFETY_SINCE, VOLUMES_SINCE } from './cluster-version.ts'
 
 /**
  * A spec field or value that older versions of tsswarm do not know. `since` is the cluster version
@@ -45,6 +45,7 @@ export const NEW_FIELDS: Readonly<Record<string, SpecFeature>> = {
   'ServiceSpec.volumes': since(VOLUMES_SINCE, 'Volumes'),
   'ServiceSpec.schedule': since(4, 'Schedule'),
   'ClusterSpec.waitsForVolumes': since(VOLUMES_SINCE, 'WaitsForVolumes'),
+  'ClusterSpec.encryptsNetworks': since(CHANGING_NETWORKS_SINCE, 'EncryptNetworks'),
 }
 
 /**

@@ -1,12 +1,17 @@
 /**
  * Finds networks that have no addresses or too few, and those whose subnet overlaps a route on a node. Tasks on
- * such a network cannot reach the hosts behind the route.
+ * such a network cannot reach the hosts behind the route. It also finds the networks that cross the
+ * internet unencrypted.
  */
-import { formatFull, formatScarce } from '../model/networks.ts'
+import { isPublicAddress } from '../../rules/public-address.ts'
+import { formatFull, listRigidNodes, listUndecidedNetworks } from '../model/networks.ts'
+import { getDataPathAddr, hasNetworkDriver, lacksWireGuard } from '../model/node.ts'
+import { formatNames } from '../model/routes/status.ts'
 import { findSiteOverlaps, formatSiteOverlaps } from '../model/site-overlaps.ts'
 import type { View } from '../store/view.ts'
+import { formatNodes } from './broken-links.ts'
 import type { Facts } from './facts.ts'
-import { hashText, type Problem, SWARM, splitMessage } from './problem.ts'
+import { hashText, type Problem, SWARM, splitMessage, subjectOfNode } from './problem.ts'
 
 /** A large service gets its addresses in waves. */
 const SHORTAGE_DELAY_MS = 5_000
@@ -40,7 +45,7 @@ export function findNetworkProblems({ view }: Facts): readonly Problem[] {
       fix: 'if tasks need these machines, create the network again with a free --subnet (and --ingress for the ingress network)',
     }),
   )
-  return [...empty, ...findShortages(view), ...overlapping]
+  return [...empty, ...findShortages(view), ...overlapping, ...checkEncryption(view)]
 }
 
 function findShortages(view: View): readonly Problem[] {
@@ -48,11 +53,10 @@ function findShortages(view: View): readonly Problem[] {
   if (waiting.size === 0) return []
   return [...view.networks.list()].flatMap((network): readonly Problem[] => {
     const { name = network.id, labels = SWARM.labels } = network.spec?.annotations ?? {}
-    const isFull = waiting.has(formatFull(network))
-    if (!isFull && !waiting.has(formatScarce(network))) return []
-    const subnet = network.ipam[0]?.subnet
-    const flags = network.spec?.ingress ? '--ingress --subnet' : '--subnet'
-    const scale = 'scale down or correct the services whose tasks are pending'
+    if (!waiting.has(formatFull(network))) return []
+    const isIngress = network.spec?.ingress === true
+    const flags = isIngress ? '--ingress --subnet' : '--subnet'
+    const old = isIngress ? listRigidNodes(view) : []
     return [
       {
         key: `addresses ${network.id}`,
@@ -60,14 +64,48 @@ function findShortages(view: View): readonly Problem[] {
         severity: 'warning',
         subject: { kind: 'network', id: network.id, name, labels },
         title: `network ${name} is short of addresses`,
-        cause: isFull
-          ? `new tasks wait for an address in ${subnet}`
-          : `tasks without a node hold many addresses in ${subnet}, and the rest is kept for other services`,
-        fix: isFull
-          ? `${scale}; or remove the network's services, and create it again with a larger subnet: tsswarm network create ${flags} SUBNET ${name}`
-          : scale,
+        cause: `new tasks wait for an address in ${network.ipam.map(({ subnet }) => subnet).join(', ')}`,
+        fix:
+          old.length > 0
+            ? `it grows by itself once you upgrade ${formatNodes(old)}`
+            : `scale a service down; or remove the network's services, and create it again with a larger subnet: tsswarm network create ${flags} SUBNET ${name}`,
         delayMs: SHORTAGE_DELAY_MS,
       },
     ]
   })
+}
+
+function checkEncryption(view: View): readonly Problem[] {
+  const [cluster] = view.clusters.list()
+  const isOn = cluster?.spec?.encryptsNetworks
+  if (cluster === undefined || isOn === false) return []
+  const nodes = [...view.nodes.list()].filter((node) => hasNetworkDriver(node, 'overlay'))
+  const concerned = nodes.filter(
+    isOn ? lacksWireGuard : (node) => isPublicAddress(getDataPathAddr(node)),
+  )
+  const [first] = concerned
+  if (first === undefined) return []
+  const common = { key: 'encryption', check: 'network', subject: subjectOfNode(first) } as const
+  if (isOn)
+    return [
+      {
+        ...common,
+        severity: 'problem',
+        title: `${formatNodes(concerned)}: WireGuard is missing`,
+        cause:
+          'the swarm encrypts its networks, so no route, published port or overlay works there',
+        fix: "install wireguard-tools there, and wireguard-go if the kernel has no WireGuard; then run 'tsswarm doctor'",
+      },
+    ]
+  const plain = listUndecidedNetworks(view).map(({ id, spec }) => spec?.annotations?.name ?? id)
+  if (nodes.length < 2 || plain.length === 0) return []
+  return [
+    {
+      ...common,
+      severity: 'warning',
+      title: `${formatNodes(concerned)}: traffic to other nodes crosses the internet unencrypted`,
+      cause: `whoever is on the way can read and forge the packets of ${formatNames(plain.sort())}, including decrypted HTTPS`,
+      fix: "open 51820/udp and 51821/udp between the nodes, and run 'tsswarm swarm update --encrypt-networks'; the tasks go on. If the path is private, add =false",
+    },
+  ]
 }

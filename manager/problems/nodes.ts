@@ -27,6 +27,7 @@ import {
   splitMessage,
   subjectOfNode,
 } from './problem.ts'
+import { findReboots } from './reboots.ts'
 import { listReplacedAdvice } from './replaced-nodes.ts'
 
 /** An upgrade restarts a daemon within this time. */
@@ -50,6 +51,7 @@ export function findNodeProblems(facts: Facts): readonly Problem[] {
       return [...findFullDisk(node, host), ...(host ? findHostProblems(node, host) : [])]
     }),
     ...findWarnings(up),
+    ...findReboots(up),
     ...findSkew(up, facts),
   ]
 }

@@ -20,7 +20,7 @@ import type { View } from '../store/view.ts'
 import type { Facts } from './facts.ts'
 import { keyOfLogin } from './logins.ts'
 import { keyOfNode, type Problem, QUORUM_KEY, subjectOfService } from './problem.ts'
-import { checkRoutes, type RouteEffect } from './routes.ts'
+import { checkRoutes, type RouteEffect } from './routing/routes.ts'
 import { adviseOnTask } from './task-advice.ts'
 import {
   countReplicas,

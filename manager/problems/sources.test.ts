@@ -2,10 +2,19 @@
 import { expect, test } from 'vitest'
 import { emptyLostPath } from '../../proto/gen/container-streams.ts'
 import type { Node } from '../../proto/gen/objects.ts'
-import { network, node, type Part, service, storeWith, task, type World } from '../../test/build.ts'
+import {
+  cluster,
+  network,
+  node,
+  type Part,
+  service,
+  storeWith,
+  task,
+  type World,
+} from '../../test/build.ts'
 import { HEALTHY_HOST, listNow, summarize } from '../../test/problems.ts'
 import { newPatientRunner } from '../../test/runner.ts'
-import { formatFull, formatScarce } from '../model/networks.ts'
+import { formatFull } from '../model/networks.ts'
 import type { Host } from './facts.ts'
 
 type Scene = World & {
@@ -189,14 +198,45 @@ test.each<readonly [string, Scene, RegExp]>([
   expect(judge(scene)).toEqual([expect.stringMatching(expected)])
 })
 
-test.each([
-  [formatFull, /^warning .*short of addresses.*network create --ingress --subnet/],
-  [formatScarce, /^warning .*short of addresses.*whose tasks are pending$/],
-])('tasks that wait for an address are a warning (%#)', (format, line) => {
-  const full = network({ spec: { ingress: true, annotations: { name: 'ingress' } } })
-  const tasks = [task({ status: { state: 'new', error: format(full) } })]
+test('tasks that wait for an address are a warning', () => {
+  const full = network({ spec: { annotations: { name: 'front' } } })
+  const tasks = [task({ status: { state: 'new', error: formatFull(full) } })]
 
-  expect(judge({ networks: [full], tasks })).toContainEqual(expect.stringMatching(line))
+  expect(judge({ networks: [full], tasks })).toContainEqual(
+    expect.stringMatching(/^warning .*short of addresses.*network create --subnet/),
+  )
+})
+
+test.each<readonly [string, Scene, RegExp]>([
+  [
+    'a public address',
+    {
+      clusters: [cluster()],
+      networks: [network()],
+      parts: { h2: { status: { addr: '203.0.113.2' } } },
+    },
+    /^warning h2: .* unencrypted.*swarm update --encrypt-networks/,
+  ],
+  [
+    'a missing WireGuard',
+    {
+      clusters: [cluster({ spec: { encryptsNetworks: true } })],
+      parts: { h2: { description: { plugins: [{ type: 'Network', name: 'overlay' }] } } },
+    },
+    /^problem .*h2.*: WireGuard is missing/,
+  ],
+  [
+    'a pending reboot',
+    { parts: { h1: { description: { outdated: ['system'] } } } },
+    /^warning h1: a reboot is pending.*machine reboot --all --if-required$/,
+  ],
+  [
+    'an old containerd',
+    { parts: { h1: { description: { outdated: ['containerd'] } } } },
+    /^warning h1: an outdated containerd runs/,
+  ],
+])('%s is reported with its fix', (_, scene, expected) => {
+  expect(judge(scene)).toEqual([expect.stringMatching(expected)])
 })
 
 test('a healthy swarm, and a name server that no service uses any more, are no problem', () => {

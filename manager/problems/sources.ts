@@ -2,6 +2,7 @@
  * Lists the functions that find problems. A feature writes its function in a file of this folder, and
  * adds it here. What it needs from the feature's own code belongs in `manager/model`.
  */
+
 import { isolate } from '../store/runner.ts'
 import { findAutoscalingProblems } from './autoscaling.ts'
 import { findBackupProblems } from './backups.ts'
@@ -20,6 +21,7 @@ import { findOverlayProblems } from './overlay.ts'
 import { findPortProblems } from './ports.ts'
 import type { Problem } from './problem.ts'
 import { findQuotaProblems } from './quotas.ts'
+import { findFloatingProblems } from './routing/floating.ts'
 import { findScheduleProblems } from './scheduled-jobs.ts'
 import { findServiceProblems } from './services.ts'
 
@@ -39,6 +41,7 @@ const SOURCES: readonly FindProblems[] = [
   findBackupProblems,
   findQuotaProblems,
   findNetworkProblems,
+  findFloatingProblems,
   findNotificationProblems,
   findBranchProblems,
   findFollowedTagProblems,

@@ -50,7 +50,7 @@ function mayReadProblem(caller: ApiCaller, { check, subject: { kind, labels } }:
     case 'swarm':
       return true
     case 'admin':
-      return false
+      return caller.isAdmin
     case 'node':
       return may(caller, 'node:read')
     case 'volume':

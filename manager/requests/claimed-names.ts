@@ -8,7 +8,7 @@ import { isEqual } from '../../lib/equal.ts'
 import type { WriteRequest } from '../../proto/gen/control.ts'
 import type { Route } from '../../proto/gen/routes.ts'
 import type { Annotations, ServiceSpec } from '../../proto/gen/specs.ts'
-import { compareRoutes, getRouteKey, matchesPath } from '../../rules/routes/route.ts'
+import { ANY_HOST, compareRoutes, getRouteKey, matchesPath } from '../../rules/routes/route.ts'
 import { type ApiCaller, isInScope, isScoped, newDenial } from '../model/access/access.ts'
 import { checkGrants, isOwnName, newForeignStackFinder } from '../model/access/grants.ts'
 import { type Claim, listAddedRoutes, newNeighbourFinder } from '../model/routes/claims.ts'
@@ -71,7 +71,15 @@ function checkHosts(
   const listNeighbours = newNeighbourFinder(before)
   const isOwn = ({ service }: Claim): boolean => isInScope(caller, labelsOf(service.spec))
   for (const route of added) {
-    const neighbours = listNeighbours(route.host)
+    // The route `*` uses each host for which the swarm has got a certificate.
+    const [certified] = before.certificates.by('name', route.host)
+    const named = listNeighbours(route.host)
+    const neighbours = certified?.issued && named.length === 0 ? listNeighbours(ANY_HOST) : named
+    if (route.host === ANY_HOST && !neighbours.some(isOwn))
+      throw newDenial(
+        caller,
+        `may not add route ${getRouteKey(route)}: it takes all hosts, so an administrator must add it`,
+      )
     if (neighbours.every(isOwn)) continue
     const sameHost = neighbours.filter((claim) => claim.route.host === route.host)
     // The routers choose a route with its case, and its guard without.

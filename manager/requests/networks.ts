@@ -1,5 +1,5 @@
 /**
- * Handles requests to create and remove networks. Networks are immutable (docs/overlay.md). All
+ * Handles requests to create and remove networks. Users cannot change one (docs/overlay.md). All
  * settings are validated here, before a subnet is allocated. The allocation can then fail only for
  * lack of a free subnet. Error messages match Docker Swarm's where it has an equivalent.
  */
@@ -18,7 +18,13 @@ import {
 import { ENCRYPTED_OPTION } from '../../rules/encryption.ts'
 import { rotateKeys } from '../model/keys/network-keys.ts'
 import { checkNetworkName, formatTaskName } from '../model/naming.ts'
-import { findIngress, hasLeftNetworks, listAttachments, usesIngress } from '../model/networks.ts'
+import {
+  findIngress,
+  hasLeftNetworks,
+  IPV6_MTU_MIN,
+  listAttachments,
+  usesIngress,
+} from '../model/networks.ts'
 import { isUnderWay } from '../model/update-status.ts'
 import type { Handle } from '../store/handler.ts'
 import { nameKey } from '../store/schema.ts'
@@ -33,7 +39,7 @@ const OPTIONS = [MTU_OPTION, ENCRYPTED_OPTION]
  * to switch to the new keys before the next rotation.
  */
 const ROTATION_MS = 60_000
-const MTU_MIN = { ipv4: 576, ipv6: 1_280 } as const
+const MTU_MIN = { ipv4: 576, ipv6: IPV6_MTU_MIN } as const
 const MTU_MAX = 65_535
 /** Docker's built-in network drivers. */
 const DOCKER_DRIVERS = ['bridge', 'host', 'ipvlan', 'null']

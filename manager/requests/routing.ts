@@ -2,6 +2,7 @@
  * Handles writes to the settings of routes and to their certificates. Administrators send some of
  * them, and the leader sends the results of its orders (`manager/certificates`).
  */
+
 import { isEqual } from '../../lib/equal.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
@@ -16,6 +17,7 @@ import {
   type RoutingUpdate,
 } from '../../proto/gen/routes.ts'
 import { parseRoutingSpec } from '../../rules/routes/routing-spec.ts'
+import { getDataPathAddr, nameOfNode } from '../model/node.ts'
 import { findAccount, getNextOrderMs, ORDERS_PERIOD_MS } from '../model/routes/acme.ts'
 import {
   findRouting,
@@ -66,10 +68,18 @@ function updateSettings(
   requireFrontDoor(view, {
     'a client header': spec.clientHeader !== '',
     'a size of headers': spec.maxHeaderBytes > 0,
-    'a middleware with preflight or idempotent': [...spec.middlewares.values()].some((options) =>
-      /\b(?:preflight|idempotent)\b/i.test(options),
+    'a floating address': spec.floatingAddress !== '',
+    'a middleware with approve, preflight or idempotent': [...spec.middlewares.values()].some(
+      (options) => /\b(?:approve|preflight|idempotent)\b/i.test(options),
     ),
   })
+  const owner = [...view.nodes.list()].find((node) =>
+    [node.status?.addr, getDataPathAddr(node)].includes(spec.floatingAddress),
+  )
+  if (spec.floatingAddress !== '' && owner !== undefined)
+    throw refusal(
+      `${spec.floatingAddress} is the address of node ${nameOfNode(owner)}: a floating address must belong to no host`,
+    )
   const isSameAcme = isEqual(spec.acme, routing.spec?.acme)
   const acmeChangedMs = isSameAcme ? routing.acmeChangedMs : context.wallMs
   const draft = new Draft(view)

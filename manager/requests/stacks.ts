@@ -16,7 +16,7 @@ import type {
   StackRollback,
 } from '../../proto/gen/control.ts'
 import { emptyObjectChange } from '../../proto/gen/control.ts'
-import type { Service, Stack } from '../../proto/gen/objects.ts'
+import type { Network, Service, Stack } from '../../proto/gen/objects.ts'
 import {
   emptyPlacement,
   type FileReference,
@@ -25,6 +25,7 @@ import {
   type ServiceSpec,
 } from '../../proto/gen/specs.ts'
 import { NO_CANARY } from '../../rules/canary.ts'
+import { ENCRYPTED_OPTION } from '../../rules/encryption.ts'
 import type { FileKind } from '../../rules/file-target.ts'
 import { checkTakeover } from '../model/access/ownership.ts'
 import { toShownSpec } from '../model/autoscaling/replicas.ts'
@@ -312,9 +313,10 @@ function checkExpected(
  * Creates one of the stack's networks. Networks are immutable, so this throws if the network
  * already exists with different settings.
  */
-function deployNetwork(draft: Draft, spec: NetworkSpec, context: HandlerContext): ObjectChange {
-  const name = nameOf(spec)
+function deployNetwork(draft: Draft, given: NetworkSpec, context: HandlerContext): ObjectChange {
+  const name = nameOf(given)
   const [known] = draft.view.networks.by('name', nameKey(name))
+  const spec = withSwarmEncryption(draft.view, given, known)
   if (known === undefined) {
     const { changes, reply } = handleNetworkCreate(draft.view, { spec }, context)
     draft.apply(changes)
@@ -337,6 +339,20 @@ function deployNetwork(draft: Draft, spec: NetworkSpec, context: HandlerContext)
   if (isEqual(known.spec, spec)) return outcomeOf('network', name, known.id, 'none')
   draft.apply([{ kind: 'update', table: 'networks', object: { ...known, spec } }])
   return outcomeOf('network', name, known.id, 'update')
+}
+
+/** The swarm's setting adds an option to a network, and its file need not repeat that. */
+function withSwarmEncryption(
+  view: View,
+  spec: NetworkSpec,
+  known: Network | undefined,
+): NetworkSpec {
+  const [cluster] = view.clusters.list()
+  const isAdded =
+    cluster?.spec?.encryptsNetworks !== undefined &&
+    known?.spec?.options.get(ENCRYPTED_OPTION) === '' &&
+    spec.options.get(ENCRYPTED_OPTION) !== 'false'
+  return isAdded ? { ...spec, options: new Map([...spec.options, [ENCRYPTED_OPTION, '']]) } : spec
 }
 
 type FileObject = { readonly id: string; readonly spec: SecretSpec }

@@ -13,6 +13,7 @@ import {
   emptyCluster,
   emptyNetwork,
   emptyRootCa,
+  type Node,
   type RootCa,
 } from '../../proto/gen/objects.ts'
 import {
@@ -23,11 +24,18 @@ import {
   type NetworkSpec,
 } from '../../proto/gen/specs.ts'
 import { parseLogDriver } from '../../rules/log-driver.ts'
+import { isPublicAddress } from '../../rules/public-address.ts'
 import { CLUSTER_NAME, getCluster, NODE_CERT_EXPIRY_MIN_MS, rotateTokens } from '../ca/ca.ts'
+import { CHANGING_NETWORKS_SINCE } from '../model/cluster-version.ts'
 import { listSigners, planRotation, signingRoot } from '../model/keys/root-ca.ts'
 import { newUnlockKey } from '../model/keys/unlock-key.ts'
+import { listRigidNodes } from '../model/networks.ts'
+import { getDataPathAddr, hasNetworkDriver, lacksWireGuard, nameOfNode } from '../model/node.ts'
+import { formatNames } from '../model/routes/status.ts'
+import { refuseNewFeature } from '../model/spec-versions.ts'
 import { requireVersion } from '../store/change.ts'
 import type { Handle } from '../store/handler.ts'
+import type { View } from '../store/view.ts'
 import { ANNOTATIONS_BYTES_MAX, checkAnnotations, checkSize } from './validate.ts'
 import { checkHeartbeatPeriod } from './validate-disconnect.ts'
 import { checkPools } from './validate-pools.ts'
@@ -68,9 +76,13 @@ export const handleClusterCreate: Handle<ClusterCreate> = (view, { cluster, node
     throw new SwarmError('invalid-argument', 'a new cluster needs its spec and its first node')
   checkClusterSpec(cluster.spec)
   checkPools(cluster)
+  if (cluster.spec.encryptsNetworks) requireWireGuard([node])
+  const isExposed = isPublicAddress(getDataPathAddr(node)) && hasNetworkDriver(node, 'wireguard')
+  const encryptsNetworks = cluster.spec.encryptsNetworks ?? (isExposed || undefined)
+  const spec = { ...cluster.spec, encryptsNetworks }
   return {
     changes: [
-      { kind: 'create', table: 'clusters', object: cluster },
+      { kind: 'create', table: 'clusters', object: { ...cluster, spec } },
       { kind: 'create', table: 'nodes', object: node },
       {
         kind: 'create',
@@ -96,14 +108,50 @@ export const handleClusterUpdate: Handle<ClusterUpdate> = (view, request, { rand
   const roles = { worker: request.rotateWorkerToken, manager: request.rotateManagerToken }
   // The store never holds `false`, because an older manager would drop the field.
   const waits = request.spec.waitsForVolumes ?? cluster.spec?.waitsForVolumes
+  const encryptsNetworks = nextEncryption(view, cluster, request.spec)
   const object: Cluster = {
     ...cluster,
-    spec: { ...request.spec, waitsForVolumes: waits || undefined },
+    spec: { ...request.spec, waitsForVolumes: waits || undefined, encryptsNetworks },
     rootCa: rotateTokens(planRotation(cluster, request), roles, random),
     unlockKey: nextUnlockKey(cluster, request, random),
   }
   checkHasSigner(request.spec, object.rootCa)
   return { changes: [{ kind: 'update', table: 'clusters', object }], reply: { id: cluster.id } }
+}
+
+/** The allocator then encrypts the networks. A node that cannot follow would be cut off. */
+function nextEncryption(view: View, { spec }: Cluster, wanted: ClusterSpec): boolean | undefined {
+  const before = spec?.encryptsNetworks
+  if (wanted.encryptsNetworks === undefined || wanted.encryptsNetworks === before) return before
+  const unsupported = refuseNewFeature(view, {
+    name: 'EncryptNetworks',
+    since: CHANGING_NETWORKS_SINCE,
+  })
+  if (unsupported !== undefined) throw unsupported
+  if (!wanted.encryptsNetworks) return false
+  const nodes = [...view.nodes.list()]
+  const away = nodes.filter(({ status }) => status?.state !== 'ready')
+  refuseEncryption(away, 'these nodes are not ready', 'start or remove them')
+  refuseEncryption(listRigidNodes(view), 'these nodes are too old', "run 'tsswarm upgrade'")
+  requireWireGuard(nodes)
+  return true
+}
+
+function requireWireGuard(nodes: readonly Node[]): void {
+  refuseEncryption(
+    nodes.filter(lacksWireGuard),
+    'these nodes have no WireGuard',
+    "install wireguard-tools there, and run 'tsswarm doctor'",
+  )
+}
+
+function refuseEncryption(nodes: readonly Node[], cause: string, fix: string): void {
+  if (nodes.length === 0) return
+  const names = formatNames(nodes.map(nameOfNode).sort())
+  throw refusal(
+    `the networks cannot be encrypted, because ${cause}: ${names}; ${fix}`,
+    'failed-precondition',
+  )
 }
 
 function nextUnlockKey(

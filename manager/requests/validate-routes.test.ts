@@ -313,3 +313,20 @@ describe('a token for one stack', () => {
     expect((await shop('GET /tsswarm/v1/certificates')).status).toBe(403)
   })
 })
+
+test.each([
+  [{ FloatingAddress: '2001:db8::1' }, 'must be the IPv4 address'],
+  [{ FloatingAddress: '192.0.2.9/24' }, 'must be the IPv4 address'],
+  [{ FloatingHook: '/bin/true' }, 'needs a floating address'],
+  [{ FloatingAddress: '192.0.2.9', FloatingHook: 'hook' }, 'absolute path'],
+])('the setting %j is refused', async (spec, reason) => {
+  expect(await setRouting(spec)).toContain(reason)
+})
+
+test('only an administrator adds a route for all hosts, and it leaves named hosts to others', async () => {
+  const scoped = await world.asNew({ Role: 'deploy', Stacks: ['shop'] })
+
+  expect(await deploy(scoped, 'shop', routed('shop', 'web', ['*:80']))).toContain('takes all hosts')
+  expect(await deploy(world.admin, 'saas', routed('saas', 'web', ['*:80,approve=/ok']))).toBe('')
+  expect(await deploy(scoped, 'shop', routed('shop', 'web', ['shop.example.com:80']))).toBe('')
+})

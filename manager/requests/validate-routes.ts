@@ -10,7 +10,7 @@ import { encodeRoute } from '../../proto/gen/routes.ts'
 import { isWanted } from '../../proto/task-state.ts'
 import { findPortProblem } from '../../rules/routes/exposed-port.ts'
 import { isInternationalHost } from '../../rules/routes/parse-route.ts'
-import { getRouteKey, needsExposedPort } from '../../rules/routes/route.ts'
+import { ANY_HOST, getRouteKey, needsExposedPort } from '../../rules/routes/route.ts'
 import { isRouted } from '../../rules/routes/service-routes.ts'
 import { ROUTES_BYTES_MAX, ROUTES_MAX } from '../model/access/shares.ts'
 import { FRONT_DOOR_SINCE, ROUTES_SINCE } from '../model/cluster-version.ts'
@@ -62,6 +62,7 @@ function checkService(view: View, service: Service): void {
   requireFrontDoor(view, {
     preflight: routes.some(({ allowsPreflight }) => allowsPreflight),
     idempotent: routes.some(({ isIdempotent }) => isIdempotent),
+    'a route for all hosts': routes.some(({ host }) => host === ANY_HOST),
     'an international host':
       routes.some(({ host }) => host.includes('xn--')) &&
       labels.some(([key, value]) => /route/i.test(key) && isInternationalHost(value)),

@@ -82,7 +82,9 @@ export class Scheduler {
   #observe({ view, changed }: Round): State {
     if (this.#state !== undefined && !changed.all) {
       this.#state.index.observe(view, changed)
-      const { volumes, clusters, services, tasks } = changed.ids
+      const { volumes, clusters, services, tasks, networks } = changed.ids
+      // More nodes fit a network whose MTU was lowered.
+      if (networks.size > 0) this.#seenVersion = -1
       // A task without a node can have the next turn to write to a volume.
       const givesUpTurn = (id: string): boolean => {
         const task = view.tasks.get(id)

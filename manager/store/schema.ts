@@ -28,6 +28,7 @@ import { emptyHostCertificate, emptyRouting } from '../../proto/gen/routes.ts'
 import type { Annotations } from '../../proto/gen/specs.ts'
 import type { StoreChange } from '../../proto/gen/store.ts'
 import { emptySwarmVolume } from '../../proto/gen/volumes.ts'
+import { awaitsAddresses } from '../../proto/task-state.ts'
 import { isRouted } from '../../rules/routes/service-routes.ts'
 
 export type Index<T> = {
@@ -88,9 +89,9 @@ const TABLES = {
     { ...index('node', (task: Task) => textOf(task.nodeId)), isLate: true },
     { name: 'slot', unique: false, key: slotKey, isSame: isSameSlot },
     index('desired', (task) => task.desiredState),
-    // Index only tasks in state `new`, for the allocator. Other states change too often to index
+    // Index only the tasks that wait for the allocator. Other states change too often to index
     // cheaply.
-    index('unallocated', (task) => ((task.status?.state ?? 'new') === 'new' ? 'new' : undefined)),
+    index('unallocated', (task) => (awaitsAddresses(task) ? 'new' : undefined)),
     index('replaces', (task) => textOf(task.replaces)),
     {
       ...index('image', (task: Task) => imageKey(task.spec?.container?.image ?? '')),

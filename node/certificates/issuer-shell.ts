@@ -2,7 +2,7 @@
 import { systemRandom } from '../../lib/io/random.ts'
 import type { Log } from '../../lib/log.ts'
 import { Issuer, type IssuerEffect } from '../../manager/certificates/issuer.ts'
-import type { Change } from '../../manager/store/change.ts'
+import { type Change, changedId } from '../../manager/store/change.ts'
 import type { Runner } from '../../manager/store/runner.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { RoutingChange } from '../../proto/gen/routes.ts'
@@ -29,6 +29,7 @@ export class IssuerShell implements LoopPart {
   #issuer: Issuer | undefined
   #wallMs = 0
   #tickedMs = -Infinity
+  readonly #demandingIds = new Set<string>()
 
   constructor(options: IssuerShellOptions) {
     this.#options = options
@@ -36,8 +37,17 @@ export class IssuerShell implements LoopPart {
 
   /** Takes the changes to the store. Undefined means that the whole store was replaced. */
   applied(changes: readonly Change[] | undefined): void {
-    if (changes?.some(({ table }) => WATCHED_TABLES.includes(table)) ?? true)
-      this.#issuer?.invalidate()
+    const concerns = changes?.filter((change) => this.#isConcernedBy(change))
+    if (concerns?.length !== 0) this.#issuer?.invalidate()
+  }
+
+  /** A node matters while it wants certificates on demand, and once more when it stops. */
+  #isConcernedBy(change: Change): boolean {
+    if (change.table !== 'nodes') return WATCHED_TABLES.includes(change.table)
+    const router = change.kind === 'remove' ? undefined : change.object.description?.router
+    if (!router?.approvedHosts.length) return this.#demandingIds.delete(changedId(change))
+    this.#demandingIds.add(changedId(change))
+    return true
   }
 
   round({ wallMs, monotonicMs }: RoundTime): void {

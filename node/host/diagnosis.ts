@@ -3,6 +3,7 @@
  * the kernel's state and tests connectivity to other nodes. The code in `engine/network` then
  * compares the results with the desired state, and finds the firewall rules that drop traffic.
  */
+
 import { extname } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { inNamespace, runSysctls } from '../../engine/network/command.ts'
@@ -26,6 +27,7 @@ import type {
 import { emptyEndpoint } from '../../proto/gen/dispatcher.ts'
 import { emptyNetwork } from '../../proto/gen/objects.ts'
 import { emptyIpamConfig, emptyNetworkSpec } from '../../proto/gen/specs.ts'
+import { isEncrypted } from '../../rules/encryption.ts'
 import { runOrThrow } from '../keeper/client/command-failure.ts'
 import type { KeeperClient } from '../keeper/client/keeper-client.ts'
 import { getVxlanPort, type HostNetwork } from './host-network.ts'
@@ -112,7 +114,11 @@ export class HostDiagnosis implements Diagnosis {
     const stdout = await runOrThrow(keeper, argv)
     const chains = readChains(stdout, (table) => table === tableName(hash))
     const vxlanPort = getVxlanPort(listTables())
-    return findBarriers(chains, linkPrefix(hash), vxlanPort, raftPort)
+    const barriers = findBarriers(chains, linkPrefix(hash), vxlanPort, raftPort)
+    const overlays = listTables().filter(({ network }) => network.vni > 0)
+    const needsVxlan =
+      overlays.length === 0 || overlays.some(({ network }) => !isEncrypted(network))
+    return barriers.filter(({ traffic }) => traffic !== 'tunnel' || needsVxlan)
   }
 
   async openProbe(probe: OpenProbe): Promise<ProbeEnd> {

@@ -399,6 +399,10 @@ export class HostNetwork {
     return this.#kernel.view.mtu
   }
 
+  get otherMtus(): KernelView['otherMtus'] {
+    return this.#kernel.view.otherMtus
+  }
+
   /**
    * The subnets for which the host has a specific route, including the subnet of its tasks. The
    * value comes from the routes that `tryRepair()` last read from the kernel.

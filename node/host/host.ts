@@ -35,6 +35,9 @@ import type { ClosedPort, NetworkAddress, RouterStatus } from '../../proto/gen/o
 import type { RouteUsage } from '../../proto/gen/routes.ts'
 import type { PortConfig } from '../../proto/gen/types.ts'
 import type { LogLimits } from '../../rules/log-driver.ts'
+import { OUTDATED } from '../../rules/outdated.ts'
+import { isRebootPending, runsOldCode } from '../io/old-code.ts'
+import { hasSystemd } from '../keeper/cgroup.ts'
 import type { KeeperClient } from '../keeper/client/keeper-client.ts'
 import { findContainerdPid } from '../keeper/containerd.ts'
 import { readFailingServers } from '../keeper/dns/failing-servers.ts'
@@ -47,6 +50,7 @@ import { type Attached, type HostNetwork, openHostNetwork } from './host-network
 import { HostPorts, toPublished } from './host-ports.ts'
 import { IngressPorts } from './ingress-ports.ts'
 import { newKernel } from './kernel.ts'
+import { NeighbourLimit } from './neighbour-limit.ts'
 import { findListener, withPortUser } from './port-users.ts'
 import { DataPathProbes } from './probes/data-path-probes.ts'
 import { Router } from './router/router.ts'
@@ -120,9 +124,11 @@ export async function openKeeperHost(options: KeeperHostOptions): Promise<Keeper
     cgroupParent: isSystemd ? `tsswarm.slice:tsswarm-${paths.hash}` : `/tsswarm/${paths.hash}`,
     bridge: network.bridge,
     mtu: network.mtu,
+    otherMtus: network.otherMtus,
     routes: network.siteRoutes,
     hasWireGuard: probe.hasWireGuard,
     warnings: probe.warnings,
+    outdated: [],
   }
   const host = new KeeperHost(options, facts, { network, configNetworks, testMs: probe.durationMs })
   await host.adoptEncryption()
@@ -147,9 +153,10 @@ export class KeeperHost implements Host {
   readonly #ports: HostPorts
   readonly #ingressPorts: IngressPorts
   readonly #names: HostNames
+  readonly #neighbours: NeighbourLimit
   readonly #probes: DataPathProbes
   readonly #router: Router
-  readonly #hash: string
+  readonly #paths: HostPaths
   readonly #log: Log
   readonly #featureTests: CoalescedRuns<void> = new CoalescedRuns(() => this.#testFeatures())
   /** The latest description of the swarm's networks received from a manager. */
@@ -206,6 +213,7 @@ export class KeeperHost implements Host {
       log,
     })
     this.#names = new HostNames({ keeper, network })
+    this.#neighbours = new NeighbourLimit(keeper, log)
     this.#ports = new HostPorts({ ...options, network })
     this.#ingressPorts = new IngressPorts({ keeper, network, ports: this.#ports, log })
     this.#router = new Router({
@@ -217,7 +225,7 @@ export class KeeperHost implements Host {
       onChange: () => this.#onChange(),
       log,
     })
-    this.#hash = hash
+    this.#paths = options.paths
     this.#log = log
     this.#probes = new DataPathProbes({
       keeper,
@@ -306,6 +314,7 @@ export class KeeperHost implements Host {
       this.#encryption.setTables(told.tables, told.nodeId),
     ])
     this.#desired = told
+    await this.#neighbours.fit(told.tables)
     await this.#updateBackends(told)
     for (const result of encrypted) if (result.status === 'rejected') throw result.reason
   }
@@ -329,15 +338,16 @@ export class KeeperHost implements Host {
   }
 
   #updateRouter(): Promise<void> {
-    const { routes: table, tables = [] } = this.#desired ?? {}
+    const { routes: table, tables = [], nodeId = '' } = this.#desired ?? {}
     if (table === undefined) return this.#router.set(undefined)
     const ingress = tables.filter(({ network }) => network.spec?.ingress === true)
     const [reached] = skipUnreachable(ingress, this.#probes.unreachable)
     const hasSandbox = this.#network.findLinkAddress(SANDBOX) !== undefined
     return this.#router.set({
+      nodeId,
       table,
       endpoints: [...(reached?.endpoints.values() ?? [])],
-      namespace: hasSandbox ? namespaceName(this.#hash, SANDBOX) : undefined,
+      namespace: hasSandbox ? namespaceName(this.#paths.hash, SANDBOX) : undefined,
     })
   }
 
@@ -351,7 +361,15 @@ export class KeeperHost implements Host {
   }
 
   describeRouter(): RouterStatus {
-    return { error: this.#router.error }
+    return this.#router.status
+  }
+
+  leaveRouting(): Promise<void> {
+    return this.#router.leave()
+  }
+
+  endRouting(): Promise<void> {
+    return this.#router.close()
   }
 
   followRouteUsage(signal: AbortSignal): AsyncIterable<RouteUsage> {
@@ -408,10 +426,11 @@ export class KeeperHost implements Host {
     } finally {
       // Refresh the MTU and routes, because interfaces and routes can change while the daemon runs,
       // for example when a VPN connects.
-      const { mtu, siteRoutes: routes } = this.#network
-      this.#changeFacts({ mtu, routes })
+      const { mtu, otherMtus, siteRoutes: routes } = this.#network
+      this.#changeFacts({ mtu, otherMtus, routes })
       this.#router.repair()
     }
+    this.#changeFacts({ outdated: await this.#listOutdated() })
     await this.#names.reconcile()
     await this.#ports.followAddresses()
     await this.#ingressPorts.reconcile()
@@ -421,6 +440,16 @@ export class KeeperHost implements Host {
     const isLacking = warnings.length > 0 || !hasWireGuard
     if (isLacking && this.#repairCount % REPAIRS_PER_FEATURE_TEST === 0)
       await this.#featureTests.request()
+  }
+
+  async #listOutdated(): Promise<readonly string[]> {
+    const isPending = hasSystemd() && (await isRebootPending())
+    const isOld = await runsOldCode(findContainerdPid(this.#paths), 'containerd')
+    return [
+      ...(isPending ? [OUTDATED.system] : []),
+      ...(isOld ? [OUTDATED.containerd] : []),
+      ...(await this.#router.listOutdated()),
+    ]
   }
 
   /**

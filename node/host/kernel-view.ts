@@ -110,6 +110,8 @@ export async function readKernel(client: Runner, hash: string): Promise<KernelVi
     networkIds.map((networkId) => readSegment(keeper, { hash, networkId, taskIds, superseded })),
   )
   const uplink = routes.find((route) => route.destination === '0.0.0.0/0')?.link
+  const mtu = links.find((link) => link.name === uplink)?.mtu ?? MTU_DEFAULT
+  const others = links.filter((link) => link.mtu !== mtu && link.name !== 'lo')
   const taskLinks = findTaskLinks(hash, { own, routes, taskIds, superseded }, segments)
   return {
     ...taskLinks,
@@ -130,7 +132,8 @@ export async function readKernel(client: Runner, hash: string): Promise<KernelVi
     addresses: links.flatMap((link) => link.addresses),
     linkAddresses: new Map(links.map(({ name, openAddresses }) => [name, openAddresses])),
     isForwarding: forwarding.stdout.trim() === '1',
-    mtu: links.find((link) => link.name === uplink)?.mtu ?? MTU_DEFAULT,
+    mtu,
+    otherMtus: new Map(others.flatMap((link) => link.addresses.map((each) => [each, link.mtu]))),
     ...firewalls,
   }
 }

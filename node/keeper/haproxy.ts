@@ -6,6 +6,7 @@
  * host and passes the sockets on. HAProxy could open them itself with `bind … namespace`, but the
  * first releases of version 3.0 then refuse to run unprivileged workers.
  */
+
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { closeSync, openSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
@@ -13,13 +14,19 @@ import { createServer, type Server } from 'node:net'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { inNamespace } from '../../engine/network/command.ts'
-import { CONFIG_FILE, LISTENERS, MASTER_SOCKET } from '../../engine/router/process.ts'
+import {
+  CONFIG_FILE,
+  LISTENERS,
+  MASTER_SOCKET,
+  WORKER_SOCKET,
+} from '../../engine/router/process.ts'
 import { DEFAULT_PATH } from '../../lib/docker/defaults.ts'
 import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { findJsonFile } from '../../lib/io/json-file.ts'
 import { KeyedLock } from '../../lib/io/keyed-lock.ts'
 import type { Log } from '../../lib/log.ts'
 import { systemCodeOf } from '../../lib/system-error.ts'
+import { tryConnect } from '../io/try-connect.ts'
 import type { HostPaths } from './host-paths.ts'
 import {
   identityOf,
@@ -31,6 +38,7 @@ import { type RouterPlace, readRouterPlace } from './protocol.ts'
 import { rotateLog } from './rotate-log.ts'
 
 const CHECK_MS = 250
+const ANSWER_MS = 2_000
 const RETRY_MS = 1_000
 const STOP_TIMEOUT_MS = 5_000
 const LOG_BYTES_MAX: number = 1024 * 1024
@@ -69,6 +77,21 @@ export class Haproxy {
   get ports(): readonly number[] {
     const place = this.#started?.place
     return place === undefined ? [] : [place.httpPort, place.httpsPort]
+  }
+
+  /** Returns whether a worker answers soon. */
+  async isServing(): Promise<boolean> {
+    const socket = await tryConnect(join(this.#paths.routerDirectory, WORKER_SOCKET))
+    if (socket === undefined) return false
+    try {
+      socket.on('error', () => undefined).end('show version\n')
+      await once(socket, 'data', { signal: AbortSignal.timeout(ANSWER_MS) })
+      return true
+    } catch {
+      return false
+    } finally {
+      socket.destroy()
+    }
   }
 
   /** Starts HAProxy unless it runs in this place. It does not wait until HAProxy has read its files. */

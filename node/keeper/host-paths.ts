@@ -58,6 +58,9 @@ export type HostPaths = {
   readonly routerLog: string
   /** The requests that the router has served, if the swarm has turned the access log on. */
   readonly accessLog: string
+  /** The folder for keepalived's configuration, and its messages. */
+  readonly floatingDirectory: string
+  readonly floatingLog: string
 }
 
 /**
@@ -99,6 +102,8 @@ export function openHostPaths(stateDirectory: string, runDirectory?: string): Ho
     routerDirectory: join(run, 'router'),
     routerLog: join(state, 'router.log'),
     accessLog: join(state, 'access.log'),
+    floatingDirectory: join(run, 'floating'),
+    floatingLog: join(state, 'floating.log'),
   }
 }
 

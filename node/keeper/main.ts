@@ -1,10 +1,11 @@
 /**
  * The keeper is a small helper process, one per host, that stays up while the daemon restarts. It
  * leaves all decisions to the daemon. It supervises the node's containerd, collects container
- * output, reserves published ports and answers DNS queries. It also runs the router's HAProxy,
- * plain-process tasks and host commands. It keeps its state in files, so it can be restarted too
- * (`docs/contributing/keeper.md`). `launch.ts` or systemd starts it.
+ * output, reserves published ports and answers DNS queries. It also runs the router's HAProxy and
+ * keepalived, plain-process tasks and host commands. It keeps its state in files, so it can be
+ * restarted too (`docs/contributing/keeper.md`). `launch.ts` or systemd starts it.
  */
+
 import { rmdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
@@ -22,6 +23,7 @@ import { Fence } from './fence.ts'
 import { Haproxy } from './haproxy.ts'
 import { type HostPaths, openHostPaths } from './host-paths.ts'
 import { type ExitReason, IdleWatch } from './idle-watch.ts'
+import { Keepalived } from './keepalived.ts'
 import { newKeeperLog } from './keeper-log.ts'
 import { LOCKED_STATUS } from './launch.ts'
 import { LogCollector } from './log-collector.ts'
@@ -87,6 +89,7 @@ async function runKeeper(paths: HostPaths): Promise<void> {
   const resolver = new Resolver(paths.namesDirectory, log)
   const relay = new ApiRelay(paths.apiRelay, log)
   const haproxy = new Haproxy(paths, log)
+  const keepalived = new Keepalived({ paths, commands, isServing: () => haproxy.isServing(), log })
   const test = async (): Promise<ProbeResult & { readonly durationMs: number }> => {
     const sinceMs = performance.now()
     const result = await probeHost(paths, commands)
@@ -175,7 +178,10 @@ async function runKeeper(paths: HostPaths): Promise<void> {
       case 'start-router':
         await haproxy.start(request)
         return {}
+      case 'float':
+        return keepalived.set(request.place)
       case 'stop-router':
+        await keepalived.set(undefined)
         await haproxy.stop()
         return {}
       case 'list-router-ports':
@@ -208,6 +214,7 @@ async function runKeeper(paths: HostPaths): Promise<void> {
     probes.endAll()
     if (forget) {
       processes.killAll()
+      await keepalived.set(undefined)
       await haproxy.stop()
       await containerd.stop()
       removeRunFiles(paths)

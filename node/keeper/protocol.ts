@@ -7,8 +7,10 @@
  * Requests are idempotent per task id, so the daemon can retry them after a broken connection. If
  * the keeper has a different PROTOCOL_VERSION, the daemon stops it and starts a new one.
  */
+
 import type { PublishedPort } from '../../engine/network/published.ts'
 import type { ProcessCommand, ProcessProbe, ProcessStatus } from '../../engine/process/process.ts'
+import type { FloatingPlace } from '../../engine/router/floating.ts'
 import type { ProbeOutcome } from '../../engine/runtime/runtime.ts'
 import { CODES, type Code, messageOf, SwarmError } from '../../lib/errors.ts'
 import { Fields } from '../../lib/json/json-fields.ts'
@@ -20,7 +22,7 @@ import type { LogLimits } from '../../rules/log-driver.ts'
  * replaces a running keeper only if their versions differ. The version must therefore be increased
  * whenever the meaning of a message changes, and whenever a bug fix must reach running keepers.
  */
-export const PROTOCOL_VERSION = 10
+export const PROTOCOL_VERSION = 11
 /**
  * The maximum size of a frame between the daemon and the keeper. A larger frame closes the
  * connection. For comparison, an `nft` script for 1,000 tasks is 200 KiB.
@@ -87,6 +89,8 @@ export type KeeperRequest =
   | ({ readonly kind: 'start-router' } & RouterPlace)
   | { readonly kind: 'stop-router' }
   | { readonly kind: 'list-router-ports' }
+  /** Takes part in holding the floating address, or ends that. The reply is a `FloatingStatus`. */
+  | { readonly kind: 'float'; readonly place: FloatingPlace | undefined }
   /**
    * Shuts down the keeper (the daemon's helper process). If `forget` is true, also stops containerd
    * and the task processes, and removes the keeper's data.
@@ -116,6 +120,14 @@ export type RouterPlace = {
   readonly namespace: string
   readonly httpPort: number
   readonly httpsPort: number
+}
+
+export type FloatingStatus = {
+  readonly isHeld: boolean
+  /** The cause and the next step, or an empty text. */
+  readonly error: string
+  /** The process ID of keepalived, or 0. */
+  readonly pid: number
 }
 
 export type OpenPortsRequest = TaskPorts & { readonly kind: 'open-ports' }
@@ -231,6 +243,11 @@ export function decodeRequest(fields: Fields): KeeperRequest {
       return { kind }
     case 'start-router':
       return { kind, ...readRouterPlace(fields) }
+    case 'float':
+      return {
+        kind,
+        place: fields.has('place') ? fields.object('place', readFloatingPlace) : undefined,
+      }
     case 'run':
       return {
         kind,
@@ -301,6 +318,22 @@ export function readRouterPlace(fields: Fields): RouterPlace {
     namespace: fields.text('namespace'),
     httpPort: fields.integer('httpPort'),
     httpsPort: fields.integer('httpsPort'),
+  }
+}
+
+export function readFloatingPlace(fields: Fields): FloatingPlace {
+  return {
+    address: fields.text('address'),
+    device: fields.text('device'),
+    talkDevice: fields.text('talkDevice'),
+    ownAddr: fields.text('ownAddr'),
+    peers: fields.texts('peers'),
+    neighbours: fields.texts('neighbours'),
+    ports: fields.integers('ports'),
+    rank: fields.integer('rank'),
+    password: fields.text('password'),
+    hook: fields.text('hook'),
+    isLeaving: fields.flag('isLeaving'),
   }
 }
 

@@ -30,6 +30,7 @@ export type NodeRow = {
   readonly Memory: number
   readonly Labels: Labels
   readonly IsDiskFull: boolean
+  readonly HoldsFloating?: boolean | undefined
   readonly Warnings: readonly string[]
 }
 

@@ -71,6 +71,8 @@ const RoutingJson = some({
   ClientHeader: about(text, 'the header in which trusted proxies name the client'),
   MaxHeaderBytes: count,
   AccessLog: flag,
+  FloatingAddress: about(text, 'an IPv4 address that one healthy router holds'),
+  FloatingHook: about(text, 'the program with which a router tells the provider'),
   ACME: AcmeJson,
   Middlewares: labels,
 })
@@ -80,7 +82,15 @@ export const ROUTING = {
     id: 'listRoutes',
     permission: 'service:read',
     summary: 'The routes of all services by name, and the problems of routers',
-    reply: object({ Routes: list(RouteJson), Warnings: texts }),
+    reply: object(
+      { Routes: list(RouteJson), Warnings: texts },
+      {
+        Floating: object({
+          Address: text,
+          Holders: about(texts, 'the nodes that say that they have it'),
+        }),
+      },
+    ),
   },
   'GET /routing': {
     id: 'inspectRouting',

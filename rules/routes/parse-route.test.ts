@@ -32,9 +32,10 @@ test.each<[string, Partial<Route>]>([
 })
 
 test.each([
-  ['', 'not a host name'],
-  ['/x', 'not a host name'],
-  ['*', 'not a host name'],
+  ['', 'needs a host'],
+  ['/x', 'needs a host'],
+  ['*,scheme=tcp', 'cannot have the host *'],
+  ['a.test,approve=/ok', 'approve is for a route of the host *'],
   ['a.*.test', 'not a host name'],
   ['a..test', 'not a host name'],
   ['-a.test', 'not a host name'],

@@ -7,18 +7,27 @@ import { findFields } from '../../lib/docker/csv.ts'
 import { refusal } from '../../lib/errors.ts'
 import { PORT_MAX } from '../../lib/port.ts'
 import { emptyRoute, type Route } from '../../proto/gen/routes.ts'
-import { ADDED_BYTES_MAX, countHeaderBytes, isStream, isWildcard } from './route.ts'
+import {
+  ADDED_BYTES_MAX,
+  ANY_HOST,
+  countHeaderBytes,
+  endsTls,
+  HOST_LABEL,
+  HOST_LENGTH_MAX,
+  isStream,
+  isWildcard,
+} from './route.ts'
 import { applyOptions, type Middlewares, parsePath } from './route-options.ts'
 
 const ROUTE_LENGTH_MAX = 8_192
-const HOST_LENGTH_MAX = 253
-const HOST_LABEL = /^[a-z\d](?:[a-z\d-]{0,61}[a-z\d])?$/
 
 /** Throws SwarmError `invalid-argument` if the route is not valid. */
 export function parseRoute(text: string, middlewares: Middlewares): Route {
   const [target = '', ...options] = parseRouteFields(text)
   const route = applyOptions(parseTarget(target), options, middlewares)
   if (isStream(route)) checkStream(route)
+  if (route.approvalPath !== '' && (route.host !== ANY_HOST || !endsTls(route) || route.redirect))
+    throw refusal('approve is for a route of the host * that serves HTTPS from its tasks')
   if (route.allowsPreflight && route.users.size === 0)
     throw refusal('preflight is for a route with a password: add user=NAME:HASH, or leave it out')
   if (countHeaderBytes(route) > ADDED_BYTES_MAX)
@@ -48,7 +57,14 @@ function parseTarget(text: string): Route {
   if (/:\d+$/.test(place.slice(0, slash)))
     throw refusal("the container's port comes last: write HOST/PATH:PORT")
   const path = slash < place.length ? parsePath(place.slice(slash)).replace(/\/$/, '') : ''
-  return { ...emptyRoute, host: parseHost(place.slice(0, slash)), path, port: Number(port ?? 0) }
+  const name = place.slice(0, slash)
+  if (name === '') throw refusal('a route needs a host, or * for all hosts without a route')
+  return {
+    ...emptyRoute,
+    host: name === ANY_HOST ? name : parseHost(name),
+    path,
+    port: Number(port ?? 0),
+  }
 }
 
 /** Returns a host name or a wildcard in Punycode and lower case, and without a final dot. */
@@ -74,6 +90,7 @@ export function isInternationalHost(text: string): boolean {
 
 function checkStream(route: Route): void {
   const used = Object.entries({
+    'the host *': route.host === ANY_HOST,
     'a path': route.path !== '' || route.match !== 'segments',
     http: route.plainHttp !== 'redirect',
     strip: route.stripPrefixes.length > 0,

@@ -70,6 +70,7 @@ const OPTIONS: Readonly<Record<string, Option>> = {
     return { maxBodyBytes }
   },
   rate: (_, value) => parseRate(value),
+  approve: (_, value) => ({ approvalPath: parsePath(value) }),
 }
 
 /** Returns the route with these options. Throws SwarmError `invalid-argument` for a bad one. */

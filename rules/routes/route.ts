@@ -3,12 +3,20 @@ import type { Route } from '../../proto/gen/routes.ts'
 
 export const HTTP_PORT = 80
 export const HTTPS_PORT = 443
+/** The host of a route for all hosts that have no other one. */
+export const ANY_HOST = '*'
+/** The most hosts for which one router wants a certificate at once. */
+export const APPROVED_HOSTS_MAX = 20
+/** VRRP has too few priorities to tell more routers apart. */
+export const FLOATING_ROUTERS_MAX = 8
 export const SERVICE_ROUTES_MAX = 100
 /** The default room for the headers of a request or response, and the most that a setting may give. */
 export const HEADER_BYTES: number = 16 * 1_024
 export const HEADER_BYTES_MAX: number = 128 * 1_024
 /** HAProxy reserves at most half of a buffer for added headers. */
 export const ADDED_BYTES_MAX: number = 15 * 1_024
+export const HOST_LENGTH_MAX = 253
+export const HOST_LABEL: RegExp = /^[a-z\d](?:[a-z\d-]{0,61}[a-z\d])?$/
 /** The size of HAProxy's own record of a header. */
 const HEADER_RECORD_BYTES = 8
 
@@ -28,8 +36,14 @@ export function isStream({ scheme }: Route): boolean {
   return scheme === 'tcp' || scheme === 'tls'
 }
 
-export function needsCertificate({ scheme, plainHttp }: Route): boolean {
+/** Returns whether the router ends TLS for the route. */
+export function endsTls({ scheme, plainHttp }: Route): boolean {
   return scheme !== 'tls' && plainHttp !== 'only'
+}
+
+/** Returns whether the route's own host needs a certificate. */
+export function needsCertificate(route: Route): boolean {
+  return endsTls(route) && route.host !== ANY_HOST
 }
 
 /** Returns whether the route reaches a port that only the task's image names. */
@@ -67,16 +81,38 @@ export function matchesPath(
 }
 
 /**
- * Orders routes as a router tries them: a named host before a wildcard, then an exact path, then
- * the longer path.
+ * Orders routes as a router tries them: a named host before a wildcard and that before `*`, then an
+ * exact path, then the longer path.
  */
 export function compareRoutes(left: Route, right: Route): number {
   const rank = (route: Route): number => ['exact', 'segments', 'prefix'].indexOf(route.match)
   return (
+    Number(left.host === ANY_HOST) - Number(right.host === ANY_HOST) ||
     Number(isWildcard(left.host)) - Number(isWildcard(right.host)) ||
     Number(right.match === 'exact') - Number(left.match === 'exact') ||
     right.path.length - left.path.length ||
     rank(left) - rank(right) ||
     Number(getRouteKey(left) > getRouteKey(right)) - Number(getRouteKey(left) < getRouteKey(right))
+  )
+}
+
+/** Returns whether the setting `nodeLabel` chooses a node as a router. */
+export function matchesNodeLabel(
+  nodeLabel: string,
+  findLabel: (key: string) => string | undefined,
+): boolean {
+  if (nodeLabel === '') return true
+  const [key = '', ...rest] = nodeLabel.split('=')
+  return rest.length === 0 ? findLabel(key) !== undefined : findLabel(key) === rest.join('=')
+}
+
+/** Returns whether a certificate can be ordered for this host, which is in lower case. */
+export function isPublicName(host: string): boolean {
+  const labels = host.split('.')
+  return (
+    host.length <= HOST_LENGTH_MAX &&
+    labels.length > 1 &&
+    labels.every((label) => HOST_LABEL.test(label)) &&
+    !/\.\d+$/.test(host)
   )
 }

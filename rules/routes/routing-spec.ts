@@ -1,6 +1,6 @@
 /** Checks the swarm's settings for routes (docs/routes.md#settings). */
 import { formatBytes } from '../../lib/amount.ts'
-import { findAddress } from '../../lib/cidr.ts'
+import { findAddress, findHostAddress } from '../../lib/cidr.ts'
 import { refusal, withErrorContext } from '../../lib/errors.ts'
 import { PORT_MAX } from '../../lib/port.ts'
 import { type AcmeSpec, emptyRoute, type RoutingSpec } from '../../proto/gen/routes.ts'
@@ -44,8 +44,20 @@ export function parseRoutingSpec(spec: RoutingSpec): RoutingSpec {
       checkMiddleware(name, options),
     )
   if (acme !== undefined) checkAcme(acme)
+  checkFloating(spec)
   const subnets = withErrorContext('trusted proxies', () => trustedProxies.map(parseClients))
   return { ...spec, clientHeader, trustedProxies: [...new Set(subnets)] }
+}
+
+function checkFloating({ floatingAddress: address, floatingHook: hook }: RoutingSpec): void {
+  if (address !== '' && (findHostAddress(address) !== address || /:|^(?:127|0)\./.test(address)))
+    throw refusal('the floating address must be the IPv4 address of a host, such as 192.0.2.10')
+  if (hook !== '' && address === '')
+    throw refusal(
+      'a hook needs a floating address: add one, or end the hook with --floating-hook ""',
+    )
+  if (hook !== '' && !(/^\/\P{Cc}+$/u.test(hook) && hook.length <= TEXT_LENGTH_MAX))
+    throw refusal('the hook must be the absolute path of a program on the routers')
 }
 
 function checkMiddleware(name: string, text: string): void {

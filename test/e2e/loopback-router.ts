@@ -49,7 +49,7 @@ export async function newCertificate(...hosts: readonly string[]): Promise<Route
     { usage: 'server', commonName: id, hosts, nowMs: Date.now(), notAfterMs: undefined },
     await authority,
   )
-  return { id, hosts, chainPem, keyPem }
+  return { id, hosts, chainPem, keyPem, renewMs: 0 }
 }
 
 export class LoopbackRouter {
@@ -90,7 +90,7 @@ export class LoopbackRouter {
   }
 
   setTasks(endpoints: readonly Endpoint[]): Promise<void> {
-    return this.router.set({ table: this.#table, endpoints, namespace: '' })
+    return this.router.set({ nodeId: 'n1', table: this.#table, endpoints, namespace: '' })
   }
 
   /** Gives the router these routes, and waits until a worker serves them. */
@@ -98,11 +98,9 @@ export class LoopbackRouter {
     await this.setRoutes(world, endpoints)
     const { version } = newConfig(planRoutes(this.#table), this.paths.hash)
     await waitFor('the new routes', WAIT_MS, async () => {
-      const pid = (await this.master.findProcesses())?.current ?? 0
-      const [info = ''] = await this.master.tell(pid, ['show info'])
       if (/refuses the configuration|has ended/.test(this.router.error))
         throw new Error(this.router.error)
-      return info.includes(version) || undefined
+      return this.router.servedVersion === version || undefined
     })
     await this.setTasks(endpoints)
   }

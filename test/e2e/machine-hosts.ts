@@ -170,11 +170,16 @@ export class BareHosts {
 
   /** Lets systemd stop all units as for a reboot, and leaves the host off. */
   async shutDown(name: Name): Promise<void> {
-    const halted = this.pathOn(name, '/run/halted')
     await this.runBeside(
       name,
       'systemctl start --no-block --job-mode=replace-irreversibly reboot.target',
     )
+    await this.untilHalted(name)
+  }
+
+  /** Waits until a host has shut itself down for a reboot, and leaves it off. */
+  async untilHalted(name: Name): Promise<void> {
+    const halted = this.pathOn(name, '/run/halted')
     await waitFor(
       `the shutdown of ${name}`,
       SHUTDOWN_MS,

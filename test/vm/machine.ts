@@ -85,12 +85,15 @@ export class Machine {
     throw new Error(`${script}\nfailed with status ${exitCode}:\n${stdout}${stderr}`)
   }
 
+  get reboots(): number {
+    return this.#readConsole().split('reboot: Restarting system').length - 1
+  }
+
   /** Shuts the machine down with systemd, and resolves when it has booted again. */
   async reboot(): Promise<void> {
-    const countBoots = (): number => this.#readConsole().split('reboot: Restarting system').length
-    const before = countBoots()
+    const before = this.reboots
     await this.sh('systemd-run --on-active=2 --timer-property=AccuracySec=1s systemctl reboot')
-    await waitFor('the shutdown', BOOT_MS, async () => (countBoots() > before ? true : undefined))
+    await waitFor('the shutdown', BOOT_MS, async () => (this.reboots > before ? true : undefined))
     await this.untilBooted()
   }
 

@@ -3,8 +3,10 @@
  * (docs/contributing/testing.md). Further arguments go to vitest, for example a part of a file's
  * name.
  */
+
 import { spawnSync } from 'node:child_process'
 import { join } from 'node:path'
+import { OTHER_COMMANDS, SHORT_COMMANDS } from '../packages.ts'
 import { findVmObstacle, VM_COMMANDS } from './requirements.ts'
 
 const ROOT = join(import.meta.dirname, '..', '..')
@@ -12,9 +14,14 @@ const SERVER_COMMANDS = [
   'docker:docker.io',
   'faketime:faketime',
   'ip:iproute2',
+  'nebula:nebula',
   'nsenter:util-linux',
+  'python3:python3',
   'ssh:openssh-client',
 ]
+
+/** `any-network.test.ts` runs its hosts in namespaces, with this machine's programs. */
+const HOST_COMMANDS = [...SHORT_COMMANDS, ...OTHER_COMMANDS]
 
 function run(command: string, args: readonly string[]): void {
   const { status } = spawnSync(command, args, { cwd: ROOT, stdio: 'inherit' })
@@ -26,7 +33,7 @@ if (why !== undefined) {
   process.stderr.write(`test:vm cannot run here: ${why}\n`)
   process.exit(1)
 }
-run(join(ROOT, 'deploy', 'packages.sh'), [...VM_COMMANDS, ...SERVER_COMMANDS])
+run(join(ROOT, 'deploy', 'packages.sh'), [...VM_COMMANDS, ...SERVER_COMMANDS, ...HOST_COMMANDS])
 run(process.execPath, [
   join(ROOT, 'node_modules', 'vitest', 'vitest.mjs'),
   'run',

@@ -37,7 +37,10 @@ export function NodeScreen({ state, name }) {
     [Home, ...Standbys].some((place) => place?.NodeID === id),
   )
   const facts = [
-    ['Address', html`<code>${node.Address}</code>`],
+    [
+      'Address',
+      html`<code>${node.Address}</code>${node.HoldsFloating && ', and the floating address'}`,
+    ],
     ['Version', node.Version],
     ['Platform', node.Platform],
     ['Runtime', node.Runtime],

@@ -24,9 +24,11 @@ import { listProblems, ProblemBoxes } from './problems.js'
 export function RoutesScreen({ state }) {
   const routes = sortByName(state.routes)
   const problems = listProblems(({ Key }) => Key.startsWith('routing '))
+  const holder = [...state.nodes.values()].find(({ HoldsFloating }) => HoldsFloating)
+  const floating = holder ? `, and the floating address is on ${holder.Name}` : ''
   const words = ['service', 'create', '--name', 'web', '--route', 'web.localhost', 'nginx:alpine']
   return html`
-    <${Heading} title="Routes" summary=${plural(routes.length, 'route')} />
+    <${Heading} title="Routes" summary=${plural(routes.length, 'route') + floating} />
     <${ProblemBoxes} problems=${problems} />
     ${
       routes.length > 0

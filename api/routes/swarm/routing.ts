@@ -2,7 +2,10 @@
  * Lists the routes of services, and changes the settings of the routers (docs/routes.md). A route
  * itself is a label of its service. `certificates.ts` has the requests for certificates.
  */
+
 import { refusal } from '../../../lib/errors.ts'
+import { nameOfNode } from '../../../manager/model/node.ts'
+import { holdsFloating } from '../../../manager/model/routes/floating.ts'
 import { findRouting, getRoutingSpec } from '../../../manager/model/routes/routes.ts'
 import { listRouteStatuses, listRoutingProblems } from '../../../manager/model/routes/status.ts'
 import { type Route, readView } from '../../route.ts'
@@ -12,7 +15,10 @@ import { routeToJson, routingSpec } from '../../shape/routes.ts'
 export const routingRoutes: readonly Route[] = [
   serve('GET /routes', async (api, ask) => {
     const view = await readView(api, ask)
+    const { floatingAddress: Address } = getRoutingSpec(view)
+    const Holders = [...view.nodes.list()].filter(holdsFloating).map(nameOfNode)
     return {
+      ...(Address !== '' && view.nodes.size > 0 && { Floating: { Address, Holders } }),
       Routes: listRouteStatuses(view, api.wallMs()).map(routeToJson),
       Warnings: listRoutingProblems(view).map(({ message }) => message),
     }

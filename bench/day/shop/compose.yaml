@@ -6,6 +6,7 @@ services:
       RELEASE: ${RELEASE}
     secrets: [db_password]
     ports: ['8080:80']
+    stop_grace_period: 30s
     healthcheck:
       test: [CMD, wget, -qO-, 'http://127.0.0.1/page']
       interval: 10s

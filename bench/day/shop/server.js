@@ -4,6 +4,7 @@
  */
 import { readFileSync } from 'node:fs'
 import { createServer } from 'node:http'
+import { setTimeout as delay } from 'node:timers/promises'
 import Redis from 'ioredis'
 import pg from 'pg'
 
@@ -35,8 +36,16 @@ const routes = {
   'GET visits': async () => (await redis.smembers('visits')).join(),
 }
 
+/** Sends ten pieces a second. */
+async function download(response, seconds) {
+  for (let piece = 0; piece < 10 * seconds; piece++, await delay(100))
+    response.write('x'.repeat(1_000))
+  response.end()
+}
+
 const server = createServer(async ({ method, url }, response) => {
   const [, name, id] = url.split('/')
+  if (name === 'download') return download(response, Number(id))
   try {
     const result = await routes[`${method} ${name}`](id)
     response.end(method === 'GET' ? result : '')

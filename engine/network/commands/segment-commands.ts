@@ -12,7 +12,7 @@
 import { defined } from '../../../lib/assert.ts'
 import { withoutPrefixLength } from '../../../lib/cidr.ts'
 import { macOf } from '../../../lib/mac.ts'
-import type { EndpointsChange, NetworkChange, SegmentLinkChange } from '../change.ts'
+import type { EndpointsChange, NetworkChange, PresentLink, SegmentLinkChange } from '../change.ts'
 import {
   formatLinkAdd,
   joinLines,
@@ -31,7 +31,7 @@ import {
 } from '../interface-settings.ts'
 import { taskLinkName } from '../names.ts'
 import type { Tunnel } from '../segment.ts'
-import { BRIDGE, SEGMENT_MAC, setUpSegment, TUNNEL } from '../segment-setup.ts'
+import { BRIDGE, listTaskRoutes, SEGMENT_MAC, setUpSegment, TUNNEL } from '../segment-setup.ts'
 import type { SegmentLink } from '../task-link.ts'
 
 /**
@@ -66,7 +66,11 @@ export function formatSegmentChange(change: SegmentChange): readonly NetworkComm
         ]),
       ]
     case 'set-up-segment':
-      return setUpSegment(namespace, change.subnets)
+      // The setup ends with its mark, so an interrupted one is repeated with these routes.
+      return [
+        ...(change.present ?? []).map((link) => addRoutes(link, listTaskRoutes(change.subnets))),
+        ...setUpSegment(namespace, change.subnets),
+      ]
     case 'remove-segment':
       // Delete the VXLAN device before its namespace. The kernel destroys namespaces
       // asynchronously, so the VXLAN id would otherwise stay in use for a while.
@@ -85,15 +89,29 @@ export function formatSegmentChange(change: SegmentChange): readonly NetworkComm
   }
 }
 
+/** The task may have just ended. */
+function addRoutes({ namespace, network }: PresentLink, routes: readonly string[]): RunCommand {
+  return { ...runBatch(['ip', '-n', namespace], formatRoutes(network, routes)), mayFail: true }
+}
+
+function formatRoutes(network: SegmentLink, routes: readonly string[]): readonly string[] {
+  return routes.map((subnet) => `route replace ${subnet} dev ${nameOf(network)}`)
+}
+
 function setTunnel({
   namespace,
   outside,
   tunnel,
   mtu,
+  present = [],
 }: Extract<NetworkChange, { readonly kind: 'set-tunnel' }>): readonly NetworkCommand[] {
   const { vni, port, local } = tunnel
   const mac = `02:43:${(vni.toString(16).padStart(8, '0').match(/../g) ?? []).join(':')}`
   return [
+    // The segment's end keeps its size, because it must still take the packets that are under way.
+    ...present.map((each) =>
+      tryRun(['ip', '-n', each.namespace, 'link', 'set', nameOf(each.network), 'mtu', String(mtu)]),
+    ),
     tryRun(['ip', '-n', namespace, 'link', 'delete', TUNNEL]),
     run([
       ...['ip', ...(outside === '' ? [] : ['-n', outside])],
@@ -175,7 +193,7 @@ export function formatSegmentTaskSide(
   namespace: string,
   changes: readonly SegmentLinkChange[],
 ): readonly RunCommand[] {
-  const lines = changes.flatMap(({ network }) => {
+  const lines = changes.flatMap(({ network, routes = [] }) => {
     const name = nameOf(network)
     return [
       `link set ${name} addrgenmode none`,
@@ -185,6 +203,7 @@ export function formatSegmentTaskSide(
         (address) => `address add ${address} dev ${name}${address.includes(':') ? ' nodad' : ''}`,
       ),
       `link set ${name} up`,
+      ...formatRoutes(network, routes),
     ]
   })
   const settings = changes.flatMap(({ network }) =>

@@ -1,6 +1,6 @@
 /** Decides which stored certificate serves a host, and which hosts need one from the leader. */
-import type { HostCertificate } from '../../../proto/gen/routes.ts'
-import { getWildcard, needsCertificate } from '../../../rules/routes/route.ts'
+import type { HostCertificate, Route } from '../../../proto/gen/routes.ts'
+import { ANY_HOST, endsTls, getWildcard, needsCertificate } from '../../../rules/routes/route.ts'
 import type { View } from '../../store/view.ts'
 import { listRoutedServices, listRoutes } from './routes.ts'
 
@@ -10,6 +10,19 @@ export function listCertifiedHosts(
   routes = [...listRoutedServices(view)].flatMap(({ spec }) => listRoutes(view, spec)),
 ): readonly string[] {
   return [...new Set(routes.filter(needsCertificate).map(({ host }) => host))].sort()
+}
+
+/** Returns the hosts of these certificates, sorted, if a route for all hosts can use them. */
+export function listOtherHosts(
+  routes: readonly Route[],
+  certificates: readonly HostCertificate[],
+): readonly string[] {
+  const open = routes.filter((route) => route.host === ANY_HOST && endsTls(route))
+  const isOnDemand = open.some(({ approvalPath }) => approvalPath !== '')
+  return certificates
+    .filter(({ source }) => (source === 'user' ? open.length > 0 : isOnDemand))
+    .flatMap(({ issued }) => issued?.hosts ?? [])
+    .sort()
 }
 
 /**

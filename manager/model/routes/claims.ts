@@ -38,10 +38,11 @@ export function newNeighbourFinder(view: View): (host: string) => readonly Claim
   )
   const byHost = Map.groupBy(claims, ({ route }) => route.host)
   const byWildcard = Map.groupBy(claims, ({ route }) => getWildcard(route.host))
-  return (host) =>
-    isWildcard(host)
-      ? (byWildcard.get(host) ?? [])
-      : [...(byHost.get(host) ?? []), ...(byHost.get(getWildcard(host)) ?? [])]
+  return (host) => {
+    if (isWildcard(host)) return byWildcard.get(host) ?? []
+    const wildcard = host.includes('.') ? byHost.get(getWildcard(host)) : undefined
+    return [...(byHost.get(host) ?? []), ...(wildcard ?? [])]
+  }
 }
 
 /** Returns why two routes collide. The caller appends the name of the other route's service. */

@@ -1,4 +1,5 @@
 /** Finds the routes, their settings and the routers in the stored state (docs/routes.md). */
+
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Node, Service, Task } from '../../../proto/gen/objects.ts'
 import {
@@ -8,6 +9,7 @@ import {
   type RoutingSpec,
 } from '../../../proto/gen/routes.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
+import { matchesNodeLabel } from '../../../rules/routes/route.ts'
 import type { Middlewares } from '../../../rules/routes/route-options.ts'
 import { isRouted, parseServiceRoutes } from '../../../rules/routes/service-routes.ts'
 import type { View } from '../../store/view.ts'
@@ -58,10 +60,7 @@ export function listRoutes(view: View, spec: ServiceSpec | undefined): readonly 
 
 /** Returns whether the settings choose this node to answer for routes. */
 export function isChosenRouter({ nodeLabel }: RoutingSpec, { spec }: Node): boolean {
-  if (nodeLabel === '') return true
-  const [key = '', ...rest] = nodeLabel.split('=')
-  const value = spec?.annotations?.labels.get(key)
-  return rest.length === 0 ? value !== undefined : value === rest.join('=')
+  return matchesNodeLabel(nodeLabel, (key) => spec?.annotations?.labels.get(key))
 }
 
 /** Returns whether the node is chosen to answer for routes, and its daemon can do so. */

@@ -1,9 +1,9 @@
 /**
- * Keeps the tasks and certificates of HAProxy's current worker up to date. HAProxy reports errors as
+ * Keeps the tasks, routes and certificates of HAProxy's current worker up to date. HAProxy reports errors as
  * free text, so this file reads the worker's state again after each change, instead of its answers.
  * Old workers need no changes, because they pass new requests on (`engine/router/frontends.ts`).
  */
-import { readFile } from 'node:fs/promises'
+
 import {
   CERTIFICATES_COMMAND,
   findWorkerState,
@@ -11,6 +11,8 @@ import {
   STATE_COMMANDS,
 } from '../../../engine/router/answers.ts'
 import type { CertificateFile } from '../../../engine/router/certificates.ts'
+import type { RouterConfig } from '../../../engine/router/config.ts'
+import type { RoutePlan } from '../../../engine/router/route-plan.ts'
 import {
   listCertificateCommands,
   listTaskCommands,
@@ -19,7 +21,9 @@ import {
   type WorkerState,
 } from '../../../engine/router/runtime-commands.ts'
 import type { ServerPlan } from '../../../engine/router/servers.ts'
+import { lendSpares, renameLent, type Served } from '../../../engine/router/spares.ts'
 import type { Log } from '../../../lib/log.ts'
+import { runsOldCode } from '../../io/old-code.ts'
 import type { MasterSocket } from './master-socket.ts'
 
 export class CurrentWorker {
@@ -27,6 +31,8 @@ export class CurrentWorker {
   readonly #master: MasterSocket
   readonly #log: Log
   #state: WorkerState | undefined
+  /** Undefined until the worker's version has matched a configuration. */
+  #served: (Served & Pick<RouterConfig, 'version' | 'frame'>) | undefined
   #certificates: ReadonlySet<string> | undefined
   /** Whether runtime commands were not enough to bring the worker up to date. */
   #isOutdated = false
@@ -69,16 +75,50 @@ export class CurrentWorker {
     return this.#certificates
   }
 
-  /** Returns whether the worker must be replaced to serve the configuration of `version`. */
-  async needsReload(version: string): Promise<boolean> {
+  get servedVersion(): string | undefined {
+    return this.#isOutdated ? undefined : this.#served?.version
+  }
+
+  /** Returns the plan with the names of the backends that serve its routes in this worker. */
+  rename(plan: RoutePlan): RoutePlan {
+    return renameLent({ plan, lent: this.#served?.lent ?? new Map() })
+  }
+
+  /**
+   * Serves the routes that `config` adds from spare backends, if nothing else has changed. Returns
+   * whether it has done so.
+   */
+  async addRoutes(config: RouterConfig, plan: (of: RoutePlan) => ServerPlan): Promise<boolean> {
+    const served = this.#served
+    if (served === undefined || served.version === config.version) return false
+    const loan = served.frame === config.frame ? lendSpares(served, config.plan) : undefined
+    if (loan === undefined || this.#isOutdated) return false
+    this.#served = { ...loan, version: config.version, frame: config.frame }
+    await this.setTasks(plan(renameLent(loan)))
+    const answers = await this.#master.tell(this.pid, loan.commands)
+    // HAProxy does not know a map that no rule uses.
+    this.#isOutdated ||= answers.some((each) => !/^\s*$|^Unknown map/.test(each))
+    return true
+  }
+
+  /** Returns whether the worker must be replaced to serve this configuration. */
+  async needsReload(config: RouterConfig): Promise<boolean> {
     const state = await this.#findState()
-    return state === undefined || this.#isOutdated || needsReload(state, version)
+    if (state?.version === config.version) this.#served ??= { ...config, lent: new Map() }
+    const version = this.#served?.version ?? ''
+    return (
+      state === undefined || this.#isOutdated || needsReload({ ...state, version }, config.version)
+    )
+  }
+
+  /** Has the next pass reload HAProxy, which ends kept connections after their next response. */
+  retire(): void {
+    this.#isOutdated = true
   }
 
   /** Returns whether a package upgrade has replaced the worker's program or one of its libraries. */
-  async runsOldCode(): Promise<boolean> {
-    const maps = await readFile(`/proc/${this.pid}/maps`, 'utf8').catch(() => '')
-    return /(?:\/haproxy|\.so[\d.]*)(?:;\w+)? \(deleted\)$/m.test(maps)
+  runsOldCode(): Promise<boolean> {
+    return runsOldCode(this.pid, 'haproxy')
   }
 
   async #findState(): Promise<WorkerState | undefined> {

@@ -3,23 +3,35 @@
  * `engine/router` computes the configuration and the commands, and the keeper runs the process.
  *
  * Each pass first gives the running worker its tasks, because a task's stop waits for that. Then
- * it checks and writes the files, starts HAProxy, and reloads it if that is needed and due.
+ * it checks and writes the files, starts HAProxy, and reloads it if that is needed and due. Between
+ * the passes, the router watches the floating address, new host names, and upgrades.
  */
+
 import type { RouteTable } from '../../../engine/network/swarm/route-table.ts'
 import { findProgramFault, type Processes } from '../../../engine/router/answers.ts'
 import type { CertificateFile } from '../../../engine/router/certificates.ts'
 import { formatFiles, type RouterConfig } from '../../../engine/router/config.ts'
+import { findApprover } from '../../../engine/router/on-demand.ts'
+import type { RoutePlan } from '../../../engine/router/route-plan.ts'
 import { planServers, type ServerPlan } from '../../../engine/router/servers.ts'
+import { when } from '../../../engine/router/syntax.ts'
+import { isEqual } from '../../../lib/equal.ts'
 import { isCode, messageOf, SwarmError } from '../../../lib/errors.ts'
 import { CoalescedRuns } from '../../../lib/io/coalesced-runs.ts'
 import { raceTimeout } from '../../../lib/io/timeout.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { Endpoint } from '../../../proto/gen/dispatcher.ts'
+import { emptyRouterStatus, type RouterStatus } from '../../../proto/gen/objects.ts'
 import type { RouteUsage } from '../../../proto/gen/routes.ts'
+import { OUTDATED } from '../../../rules/outdated.ts'
+import { runsOldCode } from '../../io/old-code.ts'
 import type { KeeperClient } from '../../keeper/client/keeper-client.ts'
 import type { HostPaths } from '../../keeper/host-paths.ts'
+import { Approvals } from './approvals.ts'
 import { CheckedPlans } from './checked-plans.ts'
 import { CurrentWorker } from './current-worker.ts'
+import { awaitHandover, awaitOpenRequests, isUpgrading, tellUpgrade } from './departure.ts'
+import { FloatingAddress } from './floating-address.ts'
 import { MasterSocket } from './master-socket.ts'
 import { RouteMeter } from './route-meter.ts'
 import { RouterFiles } from './router-files.ts'
@@ -30,25 +42,27 @@ const RELOAD_PAUSE_MS = 2_000
 const WAIT_MS_MAX = 5_000
 /** Each old worker holds a copy of all certificates in memory. */
 const OLD_WORKERS_MAX = 32
+const WATCH_MS = 500
 const ERROR_LENGTH_MAX = 900
 const NO_SANDBOX =
   'the node has no address on an ingress network: create one with "tsswarm network create --ingress", or give it a larger subnet'
 
 export type RouterOptions = {
   readonly paths: HostPaths
-  readonly keeper: Pick<KeeperClient, 'run' | 'startRouter' | 'stopRouter'>
+  readonly keeper: Pick<KeeperClient, 'run' | 'startRouter' | 'stopRouter' | 'float'>
   /** The ports of the HAProxy that the previous daemon has left running. */
   readonly ports: readonly number[]
   /** Returns who uses a TCP port of the host, or undefined if the port is free. */
   readonly findPortUser: (port: number) => Promise<string | undefined>
   /** Called with the ports that HAProxy listens on, whenever they change. */
   readonly onPorts: (ports: readonly number[]) => Promise<void>
-  /** Called whenever `error` changes. */
+  /** Called whenever `status` changes. */
   readonly onChange: () => void
   readonly log: Log
 }
 
 export type RouterInput = {
+  readonly nodeId: string
   readonly table: RouteTable
   /** The endpoints of the ingress network. */
   readonly endpoints: readonly Endpoint[]
@@ -62,6 +76,8 @@ export class Router {
   readonly #files: RouterFiles
   readonly #plans: CheckedPlans
   readonly #meter: RouteMeter
+  readonly #floating: FloatingAddress
+  readonly #approvals: Approvals
   readonly #passes = new CoalescedRuns(() => this.#pass())
   /** Undefined until the managers have told this daemon whether the node routes anything. */
   #wanted: { readonly input: RouterInput | undefined } | undefined
@@ -72,7 +88,13 @@ export class Router {
   #isStopped = false
   #reloadDueMs = 0
   #timer: NodeJS.Timeout | undefined
-  #error = ''
+  #watchTimer: NodeJS.Timeout | undefined
+  /** The certificates that the worker has got. */
+  #loaded: RouteTable['certificates'] = new Map()
+  #faults: readonly string[] = []
+  #status: RouterStatus = emptyRouterStatus
+  #isUpgrading = isUpgrading()
+  #shutdown: 'none' | 'leaving' | 'over' = 'none'
 
   constructor(options: RouterOptions) {
     const { paths, keeper, log } = options
@@ -82,11 +104,32 @@ export class Router {
     this.#files = new RouterFiles(paths.routerDirectory, keeper)
     this.#plans = new CheckedPlans(this.#files, paths.hash)
     this.#meter = new RouteMeter(this.#master, log)
+    this.#floating = new FloatingAddress(keeper)
+    this.#approvals = new Approvals(paths.routerDirectory)
   }
 
   /** Why the node does not serve all of its routes, with the next step. Empty if it does. */
   get error(): string {
-    return this.#error
+    return this.#status.error
+  }
+
+  /** The version of the configuration whose routes the worker serves, and that the files have. */
+  get servedVersion(): string | undefined {
+    const version = this.#worker?.servedVersion
+    return version === this.#written?.version ? version : undefined
+  }
+
+  get status(): RouterStatus {
+    return this.#status
+  }
+
+  /** Returns the programs that an update has replaced, and that still run in their old version. */
+  async listOutdated(): Promise<readonly string[]> {
+    const isOld = await runsOldCode(this.#floating.status.pid, 'keepalived')
+    return [
+      ...when((await this.#worker?.runsOldCode()) === true, OUTDATED.haproxy),
+      ...when(isOld, OUTDATED.keepalived),
+    ]
   }
 
   /**
@@ -97,7 +140,7 @@ export class Router {
     this.#wanted = { input }
     const pass = this.#passes.request()
     // An HAProxy that cannot start sends no requests, so nothing needs to wait for it.
-    const isBroken = input !== undefined && this.#error !== '' && this.#worker === undefined
+    const isBroken = input !== undefined && this.error !== '' && this.#worker === undefined
     if (!isBroken) await raceTimeout(pass, WAIT_MS_MAX)
   }
 
@@ -106,20 +149,95 @@ export class Router {
     void this.#passes.request()
   }
 
+  /** Sends new clients to other routers, and waits until the open requests have finished. */
+  async leave(): Promise<void> {
+    this.#shutdown = 'leaving'
+    if (this.#worker === undefined) return
+    await this.#handOver()
+    this.#worker?.retire()
+    this.#reloadDueMs = 0
+    await this.#passes.request()
+    await awaitOpenRequests(this.#master)
+  }
+
+  /** Ends HAProxy for good, so that its idle clients learn of it while the network is still up. */
+  close(): Promise<void> {
+    this.#shutdown = 'over'
+    return this.#passes.request()
+  }
+
   followUsage(signal: AbortSignal): AsyncIterable<RouteUsage> {
     return this.#meter.follow(signal)
   }
 
   async #pass(): Promise<void> {
     if (this.#wanted === undefined) return
-    const { input } = this.#wanted
+    const input = this.#shutdown === 'over' ? undefined : this.#wanted.input
     clearTimeout(this.#timer)
     try {
       if (input === undefined) await this.#stop()
-      this.#report(input === undefined ? [] : await this.#serve(input))
+      this.#faults = input === undefined ? [] : await this.#serve(input)
     } catch (error) {
-      this.#report([messageOf(error)])
+      this.#faults = [messageOf(error)]
     }
+    const settings = input && {
+      ...this.#plans.plan(input.table).plan.settings,
+      ...this.#leaving(input),
+    }
+    await this.#floating.set(settings, input?.nodeId ?? '').catch((error: unknown) => {
+      this.#options.log.warn({ error }, 'could not set the floating address up')
+    })
+    this.#report()
+    if (input !== undefined) this.#watchTimer ??= setTimeout(() => this.#watch(), WATCH_MS).unref()
+  }
+
+  #leaving({ table }: RouterInput): { readonly isLeaving: boolean } {
+    return { isLeaving: table.settings.isLeaving || this.#isUpgrading || this.#shutdown !== 'none' }
+  }
+
+  async #handOver(): Promise<void> {
+    await this.#passes.request()
+    await awaitHandover({
+      hasBalancer: (this.#wanted?.input?.table.settings.trustedProxies.length ?? 0) > 0,
+      canHandOver: () => this.#floating.canHandOver,
+    })
+  }
+
+  async #watch(): Promise<void> {
+    const input = this.#wanted?.input
+    try {
+      if (input !== undefined) await this.#look(input)
+    } catch (error) {
+      this.#options.log.debug({ error }, 'could not watch the router')
+    }
+    this.#report()
+    this.#watchTimer = this.#isStopped
+      ? undefined
+      : setTimeout(() => this.#watch(), WATCH_MS).unref()
+  }
+
+  async #look({ table }: RouterInput): Promise<void> {
+    if (this.#isUpgrading !== isUpgrading()) {
+      this.#isUpgrading = !this.#isUpgrading
+      const leaving = this.#isUpgrading
+        ? this.#handOver().then(tellUpgrade)
+        : this.#passes.request()
+      leaving.catch((error: unknown) => this.#options.log.warn({ error }, 'could not hand over'))
+    }
+    await this.#floating.read()
+    const worker = this.#worker
+    // The clients of a former holder must move on, because their packets take a detour now.
+    if (this.#status.holdsFloating && !this.#floating.status.isHeld) {
+      worker?.retire()
+      this.repair()
+    }
+    const path = findApprover(this.#plans.plan(table).plan)?.route.approvalPath
+    if (path === undefined || worker === undefined) return this.#approvals.clear()
+    await this.#approvals.run({
+      path,
+      certificates: [...this.#loaded.values()],
+      tell: (commands) => this.#master.tell(worker.pid, commands),
+    })
   }
 
   async #stop(): Promise<void> {
@@ -127,6 +245,8 @@ export class Router {
     await this.#setPorts([])
     await this.#options.keeper.stopRouter()
     this.#written = undefined
+    this.#worker = undefined
+    this.#approvals.clear()
     this.#isStopped = true
   }
 
@@ -135,11 +255,18 @@ export class Router {
     const { table, namespace } = input
     this.#isStopped = false
     const running = this.#findWorker(await this.#master.findProcesses())
-    await running?.setTasks(planFor(this.#plans.plan(table), input))
+    const config = this.#plans.plan(table)
+    const { plan, version } = config
+    // Checking the files is slow, and must not delay the new route's certificate.
+    if (await running?.addRoutes(config, (of) => this.#planServers(of, input)))
+      this.#reloadDueMs = Math.max(this.#reloadDueMs, performance.now() + RELOAD_PAUSE_MS)
+    else await running?.setTasks(this.#planServers(running.rename(plan), input))
     if (this.#written !== undefined) this.#write(this.#written, input)
-    const { plan, version } = this.#plans.plan(table)
     const { httpPort, httpsPort } = plan.settings
-    this.#meter.setRoutes(plan)
+    this.#meter.setRoutes({
+      ...plan,
+      routes: [...plan.routes, ...(running?.rename(plan).routes ?? [])],
+    })
     if (namespace === undefined) throw new SwarmError('failed-precondition', NO_SANDBOX)
     if (running === undefined) await this.#checkProgram()
     await this.#checkPorts([httpPort, httpsPort])
@@ -166,12 +293,13 @@ export class Router {
     const processes = await this.#master.awaitProcesses()
     const worker = this.#findWorker(processes)
     if (processes === undefined || worker === undefined) throw this.#newFailure('has ended')
-    await worker.setTasks(planFor(config, input))
     await worker.setCertificates(certificates)
-    if (!(await worker.needsReload(config.version))) {
-      if (!(await worker.runsOldCode())) return
+    await worker.setTasks(this.#planServers(worker.rename(config.plan), input))
+    if (!(await worker.needsReload(config))) {
+      this.#loaded = input.table.certificates
       // The master becomes the new program at a reload, and would end if that could not start.
-      await this.#checkProgram()
+      if (await worker.runsOldCode()) await this.#checkProgram()
+      else if (this.#written?.version === config.version) return
     }
     if (!mayReload) {
       const waitMs = Math.max(0, this.#reloadDueMs - performance.now())
@@ -183,6 +311,9 @@ export class Router {
     if (after === undefined || after.current === worker.pid)
       throw this.#newFailure('could not reload')
     for (const pid of after.old.slice(OLD_WORKERS_MAX)) this.#endOldWorker(pid)
+    // The new worker must learn what it serves before a route can be added to it.
+    await this.#findWorker(after)?.needsReload(config)
+    this.#loaded = input.table.certificates
   }
 
   #findWorker(processes: Processes | undefined): CurrentWorker | undefined {
@@ -194,8 +325,13 @@ export class Router {
   }
 
   #write(config: RouterConfig, input: RouterInput): void {
-    this.#files.write(formatFiles(config, planFor(config, input)))
+    this.#files.write(formatFiles(config, this.#planServers(config.plan, input)))
     this.#written = config
+  }
+
+  #planServers(plan: RoutePlan, input: RouterInput): ServerPlan {
+    const settings = { ...input.table.settings, ...this.#leaving(input) }
+    return planServers(plan, { ...input.table, settings }, input.endpoints)
   }
 
   #endOldWorker(pid: number): void {
@@ -241,17 +377,24 @@ export class Router {
     await this.#options.onPorts(ports)
   }
 
-  #report([first = '', ...others]: readonly string[]): void {
-    // The managers refuse a description with a long text or with control characters.
-    const reason = first.replace(/\p{Cc}+/gu, ' ').slice(0, ERROR_LENGTH_MAX)
-    const error = others.length === 0 ? reason : `${reason} (and ${others.length} more)`
-    if (error === this.#error) return
-    this.#error = error
-    if (error !== '') this.#options.log.warn({ error }, 'the router does not serve all routes')
+  #report(): void {
+    const [first = '', ...others] = [...this.#faults, ...this.#approvals.faults]
+    const error = toLine(first) + (others.length === 0 ? '' : ` (and ${others.length} more)`)
+    const status = {
+      error,
+      holdsFloating: this.#floating.status.isHeld,
+      floatingError: toLine(this.#floating.status.error),
+      approvedHosts: this.#approvals.hosts,
+    }
+    if (isEqual(status, this.#status)) return
+    if (error !== '' && error !== this.error)
+      this.#options.log.warn({ error }, 'the router does not serve all routes')
+    this.#status = status
     this.#options.onChange()
   }
 }
 
-function planFor({ plan }: RouterConfig, { table, endpoints }: RouterInput): ServerPlan {
-  return planServers(plan, table, endpoints)
+/** The managers refuse a description with a long text or with control characters. */
+function toLine(text: string): string {
+  return text.replace(/\p{Cc}+/gu, ' ').slice(0, ERROR_LENGTH_MAX)
 }

@@ -6,11 +6,13 @@
 
 import type { NameTable } from '../../../engine/network/dns/name-table.ts'
 import type { ProcessProbe, ProcessStatus } from '../../../engine/process/process.ts'
+import type { FloatingPlace } from '../../../engine/router/floating.ts'
 import type { ProbeOutcome } from '../../../engine/runtime/runtime.ts'
 import type { LogLimits } from '../../../rules/log-driver.ts'
 import type { LogStream } from '../log-journal.ts'
 import {
   type CommandResult,
+  type FloatingStatus,
   type HostPort,
   PROTOCOL_VERSION,
   type RouterPlace,
@@ -202,6 +204,16 @@ export class KeeperClient {
   /** Ends the router's HAProxy, and removes the router's directory. */
   async stopRouter(): Promise<void> {
     await this.#connection.call({ kind: 'stop-router' })
+  }
+
+  /** Makes the host take part in holding the floating address. Without a place, that ends. */
+  async float(place: FloatingPlace | undefined): Promise<FloatingStatus> {
+    const result = await this.#connection.call({ kind: 'float', place })
+    return {
+      isHeld: result.flag('isHeld'),
+      error: result.text('error'),
+      pid: result.integer('pid'),
+    }
   }
 
   async listRouterPorts(): Promise<readonly number[]> {

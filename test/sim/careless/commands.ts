@@ -31,6 +31,8 @@ export const ISSUED_AS: Lists = {
   'swarm join': ['join', 'machine add'],
   'swarm leave': ['leave'],
   'node rm': ['machine rm'],
+  // The operator also reboots hosts, drained or not.
+  'node update': ['machine reboot'],
   'stack deploy': [...ofFollowing('stack'), 'migrate'],
   'service update': [...ofFollowing('service'), 'secret update', 'config update'],
   'backup schedule': ['backup resume'],

@@ -116,7 +116,7 @@ export class CertificateWorld {
     const endMs = this.wallMs + ms
     while (this.wallMs < endMs) {
       this.#perform([...this.#issuer.tick(this.view, this.wallMs)])
-      const dueMs = Math.min(endMs, ...listWork(this.view).map((work) => work.dueMs))
+      const dueMs = Math.min(endMs, ...listWork(this.view, this.wallMs).map((work) => work.dueMs))
       this.wallMs = Math.max(this.wallMs + SECOND_MS / 2, dueMs)
     }
   }

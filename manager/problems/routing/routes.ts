@@ -4,24 +4,28 @@
  * however many routes it affects.
  */
 
-import type { Service } from '../../proto/gen/objects.ts'
-import { isWildcard } from '../../rules/routes/route.ts'
-import { findAccount } from '../model/routes/acme.ts'
-import { describeCanary } from '../model/routes/canary.ts'
-import { getRoutingSpec, isChosenRouter, listRoutedServices } from '../model/routes/routes.ts'
+import type { Service } from '../../../proto/gen/objects.ts'
+import { isWildcard } from '../../../rules/routes/route.ts'
+import { findAccount } from '../../model/routes/acme.ts'
+import { describeCanary } from '../../model/routes/canary.ts'
+import { newCertificateFinder } from '../../model/routes/certificates.ts'
+import { findDemand, ON_DEMAND_MAX } from '../../model/routes/on-demand.ts'
+import { getRoutingSpec, isChosenRouter, listRoutedServices } from '../../model/routes/routes.ts'
 import {
   type CertificateStatus,
   formatNames,
+  getCertificateStatus,
   listRouteStatuses,
   listRoutingProblems,
   NAMED_MAX,
   type RouteStatus,
   type RoutingProblem,
-} from '../model/routes/status.ts'
-import { findCurrentStatus, isPaused } from '../model/update-status.ts'
-import type { View } from '../store/view.ts'
-import type { Facts } from './facts.ts'
+} from '../../model/routes/status.ts'
+import { findCurrentStatus, isPaused } from '../../model/update-status.ts'
+import type { View } from '../../store/view.ts'
+import type { Facts } from '../facts.ts'
 import {
+  ADMINISTRATORS,
   hashText,
   keyOfNode,
   type Problem,
@@ -29,8 +33,8 @@ import {
   splitMessage,
   subjectOfService,
   WARNING_DELAY_MS,
-} from './problem.ts'
-import { countReplicas } from './task-failures.ts'
+} from '../problem.ts'
+import { countReplicas } from '../task-failures.ts'
 
 /** A router starts, and a new task joins the ingress network, within this time. */
 const DELAY_MS = 15_000
@@ -60,6 +64,7 @@ export function checkRoutes({ view, wallMs }: Facts): RouteProblems {
   const problems = [
     ...general.map((problem) => toProblem(view, problem)),
     ...checkCertificates(view, statuses, hasNoRouter),
+    ...checkDemand(view, wallMs),
     ...ofTasks,
     ...[...listRoutedServices(view)].flatMap(checkCanary),
   ]
@@ -112,6 +117,22 @@ function checkCertificates(
       adviseRetry(view, first, group),
     )
   })
+}
+
+function checkDemand(view: View, wallMs: number): readonly Problem[] {
+  const { admitted = [], held = [] } = findDemand(view, wallMs) ?? {}
+  if (admitted.length + held.length === 0) return []
+  const find = newCertificateFinder(view)
+  const failed = admitted.flatMap((host) => {
+    const { problem } = getCertificateStatus(view, find(host), wallMs)
+    return problem === '' ? [] : `no certificate on demand for ${host}: ${problem}`
+  })
+  const { recent, all } = ON_DEMAND_MAX
+  const limit = `no certificate on demand for ${formatNames(held)}: the limit is ${recent} new hosts in three hours, and ${all} in all`
+  return [...(held.length > 0 ? [limit] : []), ...failed].slice(0, 1).map((message) => ({
+    ...newProblem('routing on demand', 'warning', message, 'see tsswarm cert ls'),
+    subject: ADMINISTRATORS,
+  }))
 }
 
 function describeProblem({ state, problem }: HostStatus, names: string): string {
@@ -176,7 +197,7 @@ function newEffect(statuses: readonly RouteStatus[]): RouteEffect {
 }
 
 function advisePort({ route: { host, path }, service }: RouteStatus): string {
-  const target = isWildcard(host) ? `'${host}${path}:PORT'` : `${host}${path}:PORT`
+  const target = host.startsWith('*') ? `'${host}${path}:PORT'` : `${host}${path}:PORT`
   return `replace the route, and repeat its options if it has any: tsswarm service update --route-add ${target} ${nameOf(service)}`
 }
 

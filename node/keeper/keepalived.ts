@@ -1,0 +1,267 @@
+/**
+ * Runs the keepalived that holds the floating address, and starts it again after a crash. It
+ * outlives the keeper. This file tells it whether the router serves, calls the provider's hook, and
+ * passes a former holder's connections on. `engine/router/floating.ts` decides all of that.
+ */
+import { spawn } from 'node:child_process'
+import {
+  closeSync,
+  mkdirSync,
+  openSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs'
+import { networkInterfaces } from 'node:os'
+import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
+import { tableName } from '../../engine/network/names.ts'
+import {
+  type FloatingPlace,
+  FloatingState,
+  formatKeepalived,
+  formatPassingOn,
+  RIVAL_MESSAGE,
+} from '../../engine/router/floating.ts'
+import { DEFAULT_PATH } from '../../lib/docker/defaults.ts'
+import { messageOf } from '../../lib/errors.ts'
+import { findJsonFile } from '../../lib/io/json-file.ts'
+import { KeyedLock } from '../../lib/io/keyed-lock.ts'
+import { readText } from '../../lib/io/read-text.ts'
+import type { Log } from '../../lib/log.ts'
+import type { CommandRunner } from './command-runner.ts'
+import type { HostPaths } from './host-paths.ts'
+import {
+  identityOf,
+  isAlive,
+  type ProcessIdentity,
+  readProcessIdentity,
+} from './process-identity.ts'
+import { type FloatingStatus, readFloatingPlace } from './protocol.ts'
+import { rotateLog } from './rotate-log.ts'
+
+const CHECK_MS = 250
+/** This often, keepalived is started again, and the host's addresses are read without a cause. */
+const RETRY_MS = 2_000
+/** Another program may flush the firewall. */
+const RULES_MS = 30_000
+const STOP_TIMEOUT_MS = 5_000
+const COMMAND_MS = 20_000
+const LOG_BYTES_MAX: number = 1024 * 1024
+const SAID_LENGTH_MAX = 300
+const MISSING = 'keepalived is not installed: install the package keepalived'
+
+export type KeepalivedOptions = {
+  readonly paths: HostPaths
+  readonly commands: Pick<CommandRunner, 'run'>
+  readonly isServing: () => Promise<boolean>
+  readonly log: Log
+}
+
+export class Keepalived {
+  readonly #options: KeepalivedOptions
+  readonly #lock = new KeyedLock()
+  readonly #written = new Map<string, string>()
+  #place: FloatingPlace | undefined
+  #process: ProcessIdentity | undefined
+  #state = new FloatingState()
+  #isHeld = false
+  #logBytes: number
+  #retryMs = 0
+  #startMs = 0
+  #rules = { text: '', untilMs: 0 }
+  #errors = { start: '', hook: '', rules: '' }
+  #timer: NodeJS.Timeout | undefined
+
+  constructor(options: KeepalivedOptions) {
+    this.#options = options
+    this.#place = findJsonFile(this.#pathOf('place.json'), readFloatingPlace)
+    this.#process = findJsonFile(this.#pathOf('started.json'), readProcessIdentity)
+    this.#logBytes = statSync(options.paths.floatingLog, { throwIfNoEntry: false })?.size ?? 0
+    // A new keeper cannot know whether the former holder still has connections.
+    this.#watch(0, true)
+  }
+
+  /** Without a place, keepalived ends, and the host gives the address up. */
+  set(place: FloatingPlace | undefined): Promise<FloatingStatus> {
+    return this.#lock.run('', async () => {
+      const before = this.#place
+      if (before?.address !== place?.address || before?.device !== place?.device) await this.#stop()
+      if (JSON.stringify(place) !== JSON.stringify(this.#place)) {
+        this.#place = place
+        await this.#check(false)
+      }
+      const { start, hook, rules } = this.#errors
+      const error = start || (this.#isHeld && hook) || rules
+      return { isHeld: this.#isHeld, error, pid: this.#process?.pid ?? 0 }
+    })
+  }
+
+  #watch(afterMs: number, hasHeardRival = false): void {
+    clearTimeout(this.#timer)
+    if (this.#place === undefined) return
+    const check = (): void => void this.#lock.run('', () => this.#check(hasHeardRival))
+    this.#timer = setTimeout(check, afterMs)
+  }
+
+  async #check(hasHeardRival: boolean): Promise<void> {
+    const place = this.#place
+    if (place === undefined) return
+    try {
+      await this.#step(place, hasHeardRival)
+    } catch (error) {
+      this.#errors.start = `keepalived cannot be run: ${messageOf(error)}`
+    }
+    this.#watch(CHECK_MS)
+  }
+
+  async #step(place: FloatingPlace, hasHeardRival: boolean): Promise<void> {
+    const isServing = await this.#options.isServing()
+    const nowMs = performance.now()
+    const isDue = nowMs >= this.#retryMs
+    if (isDue) this.#retryMs = nowMs + RETRY_MS
+    const news = this.#readLog()
+    // keepalived logs a change just before it makes it, so the next check looks again.
+    if (news !== '') this.#retryMs = 0
+    if (news !== '' || isDue) this.#isHeld = hasAddress(place.address)
+    const { weight, passesOn, callsHook } = this.#state.step(place, {
+      nowMs,
+      isServing,
+      isHeld: this.#isHeld,
+      hasHeardRival: hasHeardRival || news.includes(RIVAL_MESSAGE),
+    })
+    this.#write('place.json', JSON.stringify(place))
+    this.#write('weight', `${weight}\n`)
+    const isChanged = this.#write(
+      'keepalived.conf',
+      formatKeepalived(place, this.#pathOf('weight')),
+    )
+    if (callsHook) void this.#callHook(place)
+    await this.#setRules(passesOn ? place : undefined, nowMs)
+    if (this.#process === undefined || !isAlive(this.#process)) {
+      if (nowMs >= this.#startMs) await this.#start(place, nowMs)
+    } else if (isChanged) process.kill(this.#process.pid, 'SIGHUP')
+    else if (nowMs >= this.#startMs) this.#errors.start = ''
+  }
+
+  async #start(place: FloatingPlace, nowMs: number): Promise<void> {
+    const { paths } = this.#options
+    this.#startMs = nowMs + RETRY_MS
+    if (this.#process !== undefined)
+      this.#errors.start = `keepalived has ended: see the reason in ${paths.floatingLog}`
+    await this.#dropAddress(place)
+    const log = openSync(paths.floatingLog, 'a', 0o600)
+    const args = [
+      ...['--dont-fork', '--vrrp', '--log-console', '--no-syslog'],
+      `--use-file=${this.#pathOf('keepalived.conf')}`,
+      ...['pid', 'vrrp_pid'].map((name) => `--${name}=${this.#pathOf(name)}`),
+    ]
+    for (const name of ['pid', 'vrrp_pid']) rmSync(this.#pathOf(name), { force: true })
+    const env = { PATH: process.env['PATH'] ?? DEFAULT_PATH }
+    const child = spawn('keepalived', args, {
+      cwd: '/',
+      detached: true,
+      env,
+      stdio: ['ignore', log, log],
+    })
+    closeSync(log)
+    child.on('error', () => undefined).unref()
+    this.#process = child.pid === undefined ? undefined : identityOf(child.pid)
+    if (this.#process === undefined) this.#errors.start = MISSING
+    else this.#write('started.json', JSON.stringify(this.#process))
+  }
+
+  async #stop(): Promise<void> {
+    const [place, running] = [this.#place, this.#process]
+    if (place === undefined) return
+    if (running !== undefined && isAlive(running)) {
+      process.kill(running.pid, 'SIGTERM')
+      const untilMs = performance.now() + STOP_TIMEOUT_MS
+      while (isAlive(running) && performance.now() < untilMs) await delay(20)
+      if (isAlive(running)) process.kill(-running.pid, 'SIGKILL')
+    }
+    await this.#dropAddress(place)
+    await this.#setRules(undefined, Number.POSITIVE_INFINITY)
+    rmSync(this.#options.paths.floatingDirectory, { recursive: true, force: true })
+    this.#written.clear()
+    this.#place = undefined
+    this.#process = undefined
+    this.#state = new FloatingState()
+    this.#startMs = 0
+    this.#errors = { start: '', hook: '', rules: '' }
+  }
+
+  /** A keepalived that was killed leaves the address behind. */
+  async #dropAddress({ address, device }: FloatingPlace): Promise<void> {
+    await this.#run(['ip', 'address', 'delete', `${address}/32`, 'dev', device])
+    this.#isHeld = false
+  }
+
+  async #setRules(place: FloatingPlace | undefined, nowMs: number): Promise<void> {
+    const text = formatPassingOn(`${tableName(this.#options.paths.hash)}-floating`, place)
+    if (text === this.#rules.text && nowMs < this.#rules.untilMs) return
+    this.#rules = { text, untilMs: performance.now() + RULES_MS }
+    const said = await this.#run(['nft', '-f', '-'], text)
+    this.#errors.rules =
+      said && `a handover of the floating address would break connections: ${said}`
+  }
+
+  async #callHook({ hook, address }: FloatingPlace): Promise<void> {
+    const state = this.#state
+    const said = await this.#run([hook, address])
+    state.noteHook(said !== '', performance.now())
+    const error = said && `the hook could not move the floating address here: ${said}`
+    if (error !== '' && error !== this.#errors.hook) this.#options.log.error({ hook }, error)
+    this.#errors.hook = error
+  }
+
+  /** Returns why the command has failed, or an empty text. */
+  #run(argv: readonly string[], input = ''): Promise<string> {
+    const key = `floating ${argv[0]}`
+    return this.#options.commands
+      .run({ kind: 'run', key, argv, input, timeoutMs: COMMAND_MS })
+      .then(
+        ({ exitCode, stdout, stderr }) =>
+          exitCode === 0
+            ? ''
+            : (stderr.trim() || stdout.trim() || `exit status ${exitCode}`).slice(-SAID_LENGTH_MAX),
+        messageOf,
+      )
+  }
+
+  /** Returns what keepalived has logged since the last call. */
+  #readLog(): string {
+    const path = this.#options.paths.floatingLog
+    const bytes = statSync(path, { throwIfNoEntry: false })?.size ?? 0
+    if (bytes === this.#logBytes) return ''
+    const all = bytes === 0 ? Buffer.alloc(0) : readFileSync(path)
+    const news = all.toString('utf8', all.length < this.#logBytes ? 0 : this.#logBytes)
+    this.#logBytes = all.length
+    rotateLog({ path, bytesMax: LOG_BYTES_MAX })
+    return news
+  }
+
+  /** Returns whether the file has changed. */
+  #write(name: string, text: string): boolean {
+    if (this.#written.get(name) === text) return false
+    const path = this.#pathOf(name)
+    const isSame = readText(path) === text
+    mkdirSync(this.#options.paths.floatingDirectory, { recursive: true, mode: 0o700 })
+    writeFileSync(`${path}.new`, text, { mode: 0o600 })
+    renameSync(`${path}.new`, path)
+    this.#written.set(name, text)
+    return !isSame
+  }
+
+  #pathOf(name: string): string {
+    return join(this.#options.paths.floatingDirectory, name)
+  }
+}
+
+function hasAddress(wanted: string): boolean {
+  return Object.values(networkInterfaces()).some((all) =>
+    all?.some(({ address }) => address === wanted),
+  )
+}

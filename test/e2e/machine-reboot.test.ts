@@ -1,0 +1,56 @@
+/** Reboots a manager with a lock and a worker with `machine reboot`, on hosts with systemd. */
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { BareHosts, type Name } from './machine-hosts.ts'
+import { buildOwnArchive } from './release-archive.ts'
+
+const hosts = new BareHosts({ prefix: 'reboot', number: 240 }, ['a', 'b'], 'disk')
+const NODES = "tsswarm node inspect --format '{{.Spec.Availability}} {{len .Spec.Labels}}' a b"
+
+async function run(script: string): Promise<string> {
+  const { status, output } = await hosts.runScript(script)
+  expect(status, output).toBe(0)
+  return output
+}
+
+async function restart(name: Name): Promise<void> {
+  await hosts.untilHalted(name)
+  await hosts.powerOn(name)
+}
+
+beforeAll(async () => {
+  await hosts.start()
+  await run(`ssh-keyscan -t ed25519 a b >~/.ssh/known_hosts
+    tsswarm machine add --archive '${(await buildOwnArchive()).path}' a b
+    tsswarm swarm update --autolock`)
+})
+
+afterAll(() => hosts.close())
+
+test('nothing is rebooted unless it is required', async () => {
+  expect(await run('tsswarm machine reboot --all --if-required')).toMatch(/a: needs no reboot/)
+})
+
+test('a host that stays off ends the run, and the next run reboots no host twice', async () => {
+  const readBoot = (name: Name): string => hosts.runOn(name, 'cat /proc/sys/kernel/random/boot_id')
+  for (const name of ['a', 'b'] as const) hosts.runOn(name, 'touch /run/reboot-required')
+  const before = readBoot('a')
+
+  const [{ status, output }] = await Promise.all([
+    hosts.runScript('tsswarm machine reboot --all --if-required --timeout 10s'),
+    hosts.untilHalted('b'),
+  ])
+
+  expect([status, output]).toEqual([
+    1,
+    expect.stringMatching(/^b: it has not come back within 10 s/m),
+  ])
+  expect([readBoot('a'), await run(NODES)]).toEqual([before, 'active 1\ndrain 1\n'])
+  expect((await hosts.runScript('tsswarm doctor')).output).toContain('a reboot is pending')
+  await hosts.powerOn('b')
+  const second = readBoot('b')
+  await expect.poll(() => run('tsswarm node ls')).not.toContain('Down')
+
+  await Promise.all([run('tsswarm machine reboot --all'), restart('a')])
+
+  expect([readBoot('b'), await run(NODES)]).toEqual([second, 'active 0\nactive 0\n'])
+})

@@ -1,0 +1,122 @@
+/** Tests new routes without a reload, and the route for all hosts, with the real HAProxy. */
+import http from 'node:http'
+import tls from 'node:tls'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import type { Endpoint } from '../../proto/gen/dispatcher.ts'
+import type { RouterCertificate } from '../../proto/gen/routes.ts'
+import { echo, LoopbackRouter, newCertificate } from './loopback-router.ts'
+
+let world: LoopbackRouter
+let tasks: readonly Endpoint[]
+let approves = (host: string): boolean => host.endsWith('.customer.test')
+const asked: string[] = []
+
+beforeAll(async () => {
+  world = await LoopbackRouter.open()
+  const app = http.createServer((request, response) => {
+    const [, host] = /^\/ok\?domain=(.*)/.exec(request.url ?? '') ?? []
+    if (host === undefined) return echo('app-1')(request, response)
+    asked.push(host)
+    return response.writeHead(approves(host) ? 200 : 404).end()
+  })
+  tasks = await Promise.all([
+    world.startTask('app-1', app),
+    ...['web-1', 'web-2', 'new-1'].map((id) => world.startTask(id)),
+  ])
+})
+
+afterAll(() => world.close())
+
+const countReloads = async (): Promise<number | undefined> =>
+  (await world.master.findProcesses())?.reloads
+const findTask = async (url: string, method = 'GET'): Promise<string> =>
+  (await world.see(url, { method })).task
+
+/** Returns the name in the certificate that a handshake gets. */
+function greet(servername: string): Promise<string> {
+  return new Promise((resolve, reject) => {
+    const options = { host: '127.0.0.1', port: world.httpsPort, rejectUnauthorized: false }
+    const socket = tls.connect({ ...options, servername }, () => {
+      resolve(String(socket.getPeerCertificate().subject.CN))
+      socket.destroy()
+    })
+    socket.on('error', reject)
+  })
+}
+
+describe('a new route without options', () => {
+  const services = { web: ['web.test'], new: ['new.test', 'web.test/new,http=allow'] }
+
+  test('answers at once and without a reload', async () => {
+    await world.serve({ services: { web: services.web } }, tasks.slice(0, 2))
+    const reloads = await countReloads()
+
+    await world.setRoutes({ services }, tasks)
+
+    expect(await findTask('https://new.test/', 'POST')).toBe('new-1')
+    expect(await findTask('http://web.test/new/page')).toBe('new-1')
+    expect(await findTask('https://web.test/news')).toMatch(/^web/)
+    expect((await world.ask('http://new.test/')).status).toBe(308)
+    await world.serve({ services }, tasks)
+    expect(await countReloads()).toBe(reloads)
+  })
+
+  test('follows its tasks, and is still there after a reload', async () => {
+    const next = [...tasks.slice(0, 3), await world.startTask('new-2')]
+    await world.setTasks(next)
+    expect(await findTask('https://new.test/')).toBe('new-2')
+    const reloads = (await countReloads()) ?? 0
+
+    await world.serve({ services: { ...services, app: ['app.test,rate=9/s'] } }, next)
+
+    expect([await countReloads(), await findTask('https://new.test/')]).toEqual([
+      reloads + 1,
+      'new-2',
+    ])
+  })
+})
+
+describe('the route for all hosts', () => {
+  const services = { app: ['*,approve=/ok'], web: ['web.test', '*.w.test'] }
+  const serve = (...certificates: readonly RouterCertificate[]): Promise<void> =>
+    world.serve({ services, certificates }, tasks)
+  const listApproved = (): readonly string[] => world.router.status.approvedHosts
+
+  test('gets what no other route takes, and a refused name gets no certificate', async () => {
+    await serve()
+    const hosts = ['web.test', 'a.w.test', 'a.b.w.test']
+
+    const found = await Promise.all(hosts.map((host) => findTask(`https://${host}/`)))
+
+    expect(found.map((task) => task.slice(0, 3))).toEqual(['web', 'web', 'app'])
+    expect(asked.filter((host) => host.endsWith('.test'))).toEqual(['a.b.w.test'])
+    expect(listApproved()).toEqual([])
+  })
+
+  test('holds the first handshake of an approved name until its certificate is there', async () => {
+    const greeting = greet('a.customer.test')
+    await expect.poll(listApproved).toEqual(['a.customer.test'])
+
+    await serve(await newCertificate('a.customer.test'))
+
+    expect(await greeting).toBe('a.customer.test')
+    await expect.poll(listApproved).toEqual([])
+  })
+
+  test('asks again before a renewal, and serves the old certificate meanwhile', async () => {
+    await serve({ ...(await newCertificate('b.customer.test')), renewMs: Date.now() - 5_000 })
+
+    expect(await greet('b.customer.test')).toBe('b.customer.test')
+
+    await expect.poll(listApproved).toEqual(['b.customer.test'])
+  })
+
+  test('orders nothing for a service that answers every question with 200', async () => {
+    approves = () => true
+
+    expect(await greet('c.customer.test')).toContain('no certificate')
+
+    await expect.poll(() => world.router.error).toContain('approves every name')
+    expect(listApproved()).not.toContain('c.customer.test')
+  })
+})
