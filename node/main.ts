@@ -5,6 +5,7 @@
  * and exits, and systemd or another supervisor restarts it.
  */
 
+import { watchOwnAddresses } from './io/own-address.ts'
 import '../lib/io/module-pack.ts'
 import { mkdirSync } from 'node:fs'
 import { createServer } from 'node:http'
@@ -108,6 +109,7 @@ async function main(config: Config, log: Log): Promise<void> {
     isHostShuttingDown: () => isHostShuttingDown(keeper),
     listStandalone: () => standalone?.listRunning() ?? [],
   })
+  watchOwnAddresses(() => node.identity?.record)
   const builds = openBuilds({ runtime, standalone, host: keeper, config, log })
   runtime.sharing?.askBeforeCleanUp(
     async (images) => (await node.findNeeded({ images, volumes: [] })).images,

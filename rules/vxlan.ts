@@ -5,3 +5,6 @@
  * 32 for IPv4 and 128 for IPv6.
  */
 export const VXLAN_BYTES = { 32: 50, 128: 70 } as const
+
+/** Linux turns IPv6 off on an interface with a smaller MTU. */
+export const IPV6_MTU_MIN = 1_280

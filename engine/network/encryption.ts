@@ -10,7 +10,7 @@
 
 import type { PathKey } from '../../proto/gen/objects.ts'
 import { isEncrypted, tunnelAddressOf } from '../../rules/encryption.ts'
-import { VXLAN_BYTES } from '../../rules/vxlan.ts'
+import { IPV6_MTU_MIN, VXLAN_BYTES } from '../../rules/vxlan.ts'
 import {
   inNamespace,
   joinLines,
@@ -99,7 +99,7 @@ export function planPaths(tables: readonly NetworkTable[], nodeId: string): Path
   return {
     address: tunnelAddressOf(nodeId),
     generation: Math.max(...encrypted.map(({ network }) => network.keyGeneration)),
-    mtu: Math.max(...encrypted.map(({ network }) => network.mtu)) + VXLAN_BYTES[128],
+    mtu: Math.max(IPV6_MTU_MIN, ...encrypted.map(({ network }) => network.mtu + VXLAN_BYTES[128])),
     nodes,
   }
 }

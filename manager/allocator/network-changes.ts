@@ -3,15 +3,12 @@
  * their MTU for a node with a smaller link, and gives a full ingress network another subnet. Nothing
  * changes while a node is too old to follow.
  */
+
 import type { Network, Node } from '../../proto/gen/objects.ts'
 import { emptyNetworkSpec } from '../../proto/gen/specs.ts'
+import { IPV6_MTU_MIN } from '../../rules/vxlan.ts'
 import { CHANGING_NETWORKS_SINCE, supportsVersion } from '../model/cluster-version.ts'
-import {
-  getFixedMtu,
-  IPV6_MTU_MIN,
-  listRigidNodes,
-  listUndecidedNetworks,
-} from '../model/networks.ts'
+import { getFixedMtu, listRigidNodes, listUndecidedNetworks } from '../model/networks.ts'
 import { LINK_MTU } from '../model/node.ts'
 import type { Change } from '../store/change.ts'
 import type { Round } from '../store/round.ts'

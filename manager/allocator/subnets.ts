@@ -6,6 +6,7 @@
  * VNIs are assigned in ascending order, to avoid reusing the VNI of a removed network. A
  * disconnected host may still have the removed network, and could mistake the new one for it.
  */
+
 import {
   addressAt,
   findSubnet,
@@ -20,7 +21,8 @@ import { type Cluster, emptyNode, type Network, type Node } from '../../proto/ge
 import { emptyIpamConfig, emptyNetworkSpec, type IpamConfig } from '../../proto/gen/specs.ts'
 import { ENCRYPTED_OPTION, isEncrypted } from '../../rules/encryption.ts'
 import { DATA_PATH_PORT } from '../../rules/swarm-ports.ts'
-import { DEFAULT_POOLS, DEFAULT_SUBNET_SIZE, getFixedMtu, IPV6_MTU_MIN } from '../model/networks.ts'
+import { IPV6_MTU_MIN } from '../../rules/vxlan.ts'
+import { DEFAULT_POOLS, DEFAULT_SUBNET_SIZE, getFixedMtu } from '../model/networks.ts'
 import { getNetworkMtu, hasNetworkDriver } from '../model/node.ts'
 
 /**

@@ -31,7 +31,6 @@ export const HOST_NETWORK = 'host'
  */
 export const DEFAULT_POOLS: readonly string[] = ['10.0.0.0/8']
 export const DEFAULT_SUBNET_SIZE = 24
-export const IPV6_MTU_MIN = 1_280
 
 /** Returns the MTU that the user set for the network, in bytes, or undefined if none is set. */
 export function getFixedMtu({ options }: NetworkSpec): number | undefined {

@@ -3,6 +3,7 @@
  * settings are validated here, before a subnet is allocated. The allocation can then fail only for
  * lack of a free subnet. Error messages match Docker Swarm's where it has an equivalent.
  */
+
 import { findAddress, findSubnet, isInSubnet, overlaps, type Subnet } from '../../lib/cidr.ts'
 import { MTU_OPTION } from '../../lib/docker/network-options.ts'
 import { refusal } from '../../lib/errors.ts'
@@ -16,15 +17,10 @@ import {
   type NetworkSpec,
 } from '../../proto/gen/specs.ts'
 import { ENCRYPTED_OPTION } from '../../rules/encryption.ts'
+import { IPV6_MTU_MIN } from '../../rules/vxlan.ts'
 import { rotateKeys } from '../model/keys/network-keys.ts'
 import { checkNetworkName, formatTaskName } from '../model/naming.ts'
-import {
-  findIngress,
-  hasLeftNetworks,
-  IPV6_MTU_MIN,
-  listAttachments,
-  usesIngress,
-} from '../model/networks.ts'
+import { findIngress, hasLeftNetworks, listAttachments, usesIngress } from '../model/networks.ts'
 import { isUnderWay } from '../model/update-status.ts'
 import type { Handle } from '../store/handler.ts'
 import { nameKey } from '../store/schema.ts'

@@ -3,6 +3,7 @@
  * manager, starts and stops tasks through a Runtime, stores the agent's encrypted state on disk,
  * and reads log files on request. All decisions are made by the state machine (in `agent/`).
  */
+
 import { Agent, type AgentInput, type AgentOutput } from '../../agent/agent.ts'
 import type { NetworkUpdate } from '../../agent/networks.ts'
 import type { Operation, OperationResult } from '../../agent/task.ts'
@@ -35,6 +36,7 @@ import {
   type TlsCredentials,
   type TransportIdentity,
 } from '../io/node-tls.ts'
+import { toDialAddress } from '../io/own-address.ts'
 import type { StateFile } from '../io/state-file.ts'
 import { LogPublisher } from '../logs/log-publisher.ts'
 import type { HealthMonitor } from '../problems/health-monitor.ts'
@@ -317,7 +319,7 @@ export class AgentShell implements LoopPart {
   }
 
   #dialChannel(addr: string): Channel {
-    return newChannel(addr, {
+    return newChannel(toDialAddress(addr), {
       messageBytesMax: SESSION_BYTES_MAX,
       credentials: this.#findCredentials(),
       keepaliveTimeMs: KEEPALIVE_MS,

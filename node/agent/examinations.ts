@@ -3,6 +3,7 @@
  * and networks, and its endpoint in the temporary test network. This file only reports facts. The
  * requesting manager decides which of them are problems.
  */
+
 import { statfs } from 'node:fs/promises'
 import { connect } from 'node:net'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -19,6 +20,7 @@ import type {
 } from '../../proto/gen/container-streams.ts'
 import type { BidiStream } from '../../proto/rpc.ts'
 import { parseAddress } from '../io/address.ts'
+import { toDialAddress } from '../io/own-address.ts'
 import { listDamagedFiles } from './damaged-files.ts'
 
 export type ExamineOptions = {
@@ -121,7 +123,7 @@ async function isPingAnswered(runtime: ExamineOptions['runtime']): Promise<boole
 }
 
 function tryToConnect(addr: string): Promise<Connection> {
-  const { host, port } = parseAddress(addr)
+  const { host, port } = parseAddress(toDialAddress(addr))
   return new Promise((resolve) => {
     const socket = connect({ host, port })
     const end = (error: string): void => {

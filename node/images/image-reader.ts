@@ -3,6 +3,7 @@
  * might have an image. Connections use mutual TLS, and the peer's certificate must match the node
  * that the manager named.
  */
+
 import type {
   ImageLocation,
   ImagePartRequest,
@@ -22,6 +23,7 @@ import {
 import { type Channel, newChannel, newClient } from '../../proto/grpc.ts'
 import { askManagersPatiently } from '../io/ask-managers.ts'
 import { credentialsOf, type TransportIdentity } from '../io/node-tls.ts'
+import { toDialAddress } from '../io/own-address.ts'
 import { decompressPart } from './compressed-parts.ts'
 
 export type ImageReaderOptions = {
@@ -175,7 +177,7 @@ export function openImageChannel(
   identity: TransportIdentity,
   { nodeId, addr }: Omit<FoundPeer, 'holder'>,
 ): Channel {
-  return newChannel(addr, {
+  return newChannel(toDialAddress(addr), {
     credentials: credentialsOf(identity, nodeId),
     keepaliveTimeMs: KEEPALIVE_MS,
     keepaliveTimeoutMs: KEEPALIVE_MS,

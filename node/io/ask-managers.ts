@@ -1,9 +1,11 @@
 /** Makes a call that any manager can answer, by trying one manager after the other. */
+
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import { caService } from '../../proto/gen/ca.ts'
 import { type Channel, newChannel, newClient } from '../../proto/grpc.ts'
 import type { Client } from '../../proto/rpc.ts'
 import { credentialsOf, MANAGER_SERVER_NAME, type TransportIdentity } from './node-tls.ts'
+import { toDialAddress } from './own-address.ts'
 
 /**
  * Calls each manager in turn and returns the first successful response. Throws if no call succeeds.
@@ -16,7 +18,7 @@ export function askManagers<T>(
   return firstOf(
     managers,
     async (addr) => {
-      const channel = newChannel(addr, {
+      const channel = newChannel(toDialAddress(addr), {
         credentials: credentialsOf(identity, MANAGER_SERVER_NAME),
       })
       try {

@@ -365,6 +365,7 @@ export class ManagerRole {
   #rpcHost(log: Log): RpcHost {
     const { shell, logs, streams } = this
     return {
+      nodeId: this.#options.nodeId,
       clusterId: this.#options.clusterId,
       epoch: this.#options.epoch,
       signer: this.#options.signer,

@@ -3,6 +3,7 @@
  * caller before the request is read. The methods then call the daemon through the interface
  * `RpcHost`.
  */
+
 import { SwarmError } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
 import type { Log } from '../../lib/log.ts'
@@ -47,11 +48,13 @@ import type { Member, NodeRole } from '../../proto/gen/types.ts'
 import { volumeHomesService, volumePlacesService } from '../../proto/gen/volume-streams.ts'
 import { addService, type RpcServer } from '../../proto/grpc.ts'
 import type { BidiStream, CallContext } from '../../proto/rpc.ts'
+import { toOwnHost } from '../io/own-address.ts'
 import type { ExternalSigner, Signer } from '../io/signing.ts'
 import { signCertificate } from './sign-certificate.ts'
 
 /** The daemon functions that the gRPC services call. */
 export type RpcHost = {
+  readonly nodeId: string
   readonly clusterId: string
   /**
    * The epoch of the cluster. This number increases when a user recreates the cluster with
@@ -142,8 +145,10 @@ export function addMemberServices(server: RpcServer, host: RpcHost): void {
     server,
     dispatcherService,
     {
-      session: (stream, call) =>
-        host.session(callerOf(call, anyRole).nodeId, hostOf(call.peerAddress), stream),
+      session: (stream, call) => {
+        const [{ nodeId }, caller] = [callerOf(call, anyRole), hostOf(call.peerAddress)]
+        return host.session(nodeId, nodeId === host.nodeId ? toOwnHost(caller) : caller, stream)
+      },
     },
     options,
   )

@@ -3,12 +3,14 @@
  * consensus thread. It asks at the manager addresses that this node knows, never at the address
  * of the unknown sender, which would only confirm itself.
  */
+
 import { isCode } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import type { ConsensusInput } from '../../manager/consensus/consensus-interface.ts'
 import { controlService, type RaftMembers } from '../../proto/gen/control.ts'
 import { newChannel, newClient } from '../../proto/grpc.ts'
 import { credentialsOf, MANAGER_SERVER_NAME, type TransportIdentity } from '../io/node-tls.ts'
+import { toDialAddress } from '../io/own-address.ts'
 
 const DEADLINE_MS = 2_000
 
@@ -59,7 +61,7 @@ export class MemberLists {
   async #fetch(addr: string): Promise<RaftMembers | undefined> {
     const { raftId, identity } = this.#options
     const credentials = credentialsOf(identity(), MANAGER_SERVER_NAME)
-    const channel = newChannel(addr, { credentials })
+    const channel = newChannel(toDialAddress(addr), { credentials })
     try {
       const client = newClient(channel, controlService)
       return (await client.probe({ raftId }, { deadlineMs: DEADLINE_MS })).raftMembers

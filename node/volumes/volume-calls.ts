@@ -15,6 +15,7 @@ import { newChannel, newClient } from '../../proto/grpc.ts'
 import type { ClientStream } from '../../proto/rpc.ts'
 import { askManagers, CALL_MS } from '../io/ask-managers.ts'
 import { credentialsOf, type TransportIdentity } from '../io/node-tls.ts'
+import { toDialAddress } from '../io/own-address.ts'
 
 /** The source may be silent for long while it reads files, so only pings show that it is alive. */
 const KEEPALIVE_MS = 10_000
@@ -38,7 +39,7 @@ export function reachHome(
         'failed-precondition',
         "the volume's home has not opened its port for other nodes: turn its setting image-exchange on, and free that port",
       )
-    const channel = newChannel(addr, {
+    const channel = newChannel(toDialAddress(addr), {
       credentials: credentialsOf(identity, nodeId),
       keepaliveTimeMs: KEEPALIVE_MS,
       keepaliveTimeoutMs: KEEPALIVE_MS,

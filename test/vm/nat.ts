@@ -23,8 +23,6 @@ while True:
         try: os.write(*queue.popleft()[1:])
         except OSError: pass
 `
-/** All hosts have the same private address, as they can in different clouds. */
-const INNER = '172.31.0.5'
 
 /** A home router chooses random ports, and lets only SSH in. */
 export type Gateway = 'one-to-one' | 'home'
@@ -44,6 +42,8 @@ export async function putBehindNat(
   const cables: ChildProcess[] = []
   for (const [at, [name, gateway]] of gateways.entries()) {
     const [nat, outer] = [netnsOf(net, `nat-${name}`), `203.0.113.${at + 1}`]
+    // Hosts in different clouds can have the same private address.
+    const inner = `172.31.0.${gateway === 'home' ? 10 + at : 5}`
     ip('netns', 'add', nat)
     // A round trip passes two cables twice.
     const python = ['python3', '-c', CABLE, `c-${name}`, String(roundTripMs / 4_000)]
@@ -67,13 +67,13 @@ export async function putBehindNat(
       netnsOf(net, `h-${name}`),
       ...[
         'address flush dev eth0',
-        `address add ${INNER}/24 dev eth0`,
+        `address add ${inner}/24 dev eth0`,
         'route add default via 172.31.0.1',
       ],
     )
     const [inward, outward] = gateway === 'home' ? ['tcp dport 22', 'fully-random'] : ['', '']
     const rules = `table ip nat {
-      chain in { type nat hook prerouting priority dstnat; iifname wan ${inward} dnat to ${INNER}; }
+      chain in { type nat hook prerouting priority dstnat; iifname wan ${inward} dnat to ${inner}; }
       chain out { type nat hook postrouting priority srcnat; oifname wan snat to ${outer} ${outward}; }
     }`
     outputIn(nat, 'sh', '-ec', 'echo 1 >/proc/sys/net/ipv4/ip_forward; nft "$0"', rules)

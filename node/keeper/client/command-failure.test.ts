@@ -28,3 +28,28 @@ test.each([
     message: `command "tool -" ${message}`,
   })
 })
+
+const NO_IPV6 = 'RTNETLINK answers: Address family not supported by protocol\nCommand failed -:1\n'
+const BATCH = 'link set a addrgenmode none\nlink set a up\n'
+
+test.for([
+  { argv: ['ip', '-batch', '-'], inputs: [BATCH, 'link set a up\n'] },
+  { argv: ['ip', '-force', '-batch', '-'], inputs: [BATCH] },
+])('$argv sets up an interface that is too small for IPv6', async ({ argv, inputs }) => {
+  const seen: unknown[] = []
+  const run: Parameters<typeof runOrThrow>[0]['run'] = async (_, options) => {
+    const isFirst = seen.push(options?.input) === 1
+    return { exitCode: isFirst ? 1 : 0, stdout: '', stderr: isFirst ? NO_IPV6 : '' }
+  }
+
+  await runOrThrow({ run }, argv, { input: BATCH })
+
+  expect(seen).toEqual(inputs)
+})
+
+test('another failure counts beside that of an interface without IPv6', async () => {
+  const stderr = `${NO_IPV6}Cannot find device "a"\nCommand failed -:2\n`
+  const keeper = { run: async () => ({ exitCode: 1, stdout: '', stderr }) }
+
+  await expect(runOrThrow(keeper, ['ip', '-force'], { input: BATCH })).rejects.toThrow('failed at')
+})

@@ -14,8 +14,28 @@ export async function runOrThrow(
   options?: CommandOptions,
 ): Promise<string> {
   const { exitCode, stdout, stderr } = await keeper.run(argv, options)
-  if (exitCode !== 0) throw newCommandFailure(argv, stderr, options?.input)
-  return stdout
+  if (exitCode === 0) return stdout
+  const lines = options?.input?.split('\n') ?? []
+  const last = findNeedlessLine(lines, stderr)
+  if (last === undefined) throw newCommandFailure(argv, stderr, options?.input)
+  // Without `-force`, `ip` has stopped at that line.
+  if (argv.includes('-force')) return stdout
+  return runOrThrow(keeper, argv, { ...options, input: lines.slice(last).join('\n') })
+}
+
+/**
+ * An interface has no IPv6 if its MTU is below 1,280, so it cannot and need not be told to make no
+ * IPv6 address. If only such lines have failed, returns the number of the last one.
+ */
+function findNeedlessLine(lines: readonly string[], stderr: string): number | undefined {
+  const failed = [...stderr.matchAll(/^(.*)\nCommand failed -:(\d+)$/gm)]
+  const isNeedless = ([, complaint = '', number]: RegExpExecArray): boolean =>
+    complaint.includes('Address family not supported') &&
+    lines[Number(number) - 1]?.endsWith(' addrgenmode none') === true
+  const count = stderr.split('Command failed').length - 1
+  return count > 0 && failed.filter(isNeedless).length === count
+    ? Number(failed.at(-1)?.[2])
+    : undefined
 }
 
 /**
