@@ -11,5 +11,7 @@ export const OUTDATED = {
 /** Debian's and Ubuntu's packages create this file if they need a reboot. */
 export const REBOOT_REQUIRED_FILE = '/run/reboot-required'
 
-/** `tsswarm machine reboot` keeps its progress in this label of each node (`cli/reboot/marks.ts`). */
+/**
+ * `tsswarm machine reboot` keeps its progress in this label of each node (`cli/reboot/marks.ts`).
+ */
 export const REBOOT_LABEL = 'tsswarm.reboot'

@@ -1,8 +1,8 @@
 /**
  * The shop's customers. Ten times a second, they read a page and write a row to each database,
  * without waiting for earlier answers. They have their own thread, because booting a host blocks the
- * main one, which would look like an outage. The arguments are the hosts' addresses. Through a single
- * address, they also begin a download every five seconds, which counts as a page.
+ * main one, which would look like an outage. The arguments are the hosts' addresses. Through a
+ * single address, they also begin a download every five seconds, which counts as a page.
  */
 import { parentPort } from 'node:worker_threads'
 import { send } from './request.ts'

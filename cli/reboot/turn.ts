@@ -56,7 +56,9 @@ export class Turn {
     this.#job = job
   }
 
-  /** `nodes` are all nodes of the swarm. A host that has been rebooted already is only put to work. */
+  /**
+   * `nodes` are all nodes of the swarm. A host that has been rebooted already is only put to work.
+   */
   async run(nodes: readonly Json[]): Promise<void> {
     const { progress } = this.#job
     if ((await readBootId(this.#login)) === this.#mark.bootId) {

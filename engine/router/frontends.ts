@@ -3,7 +3,8 @@
  *
  * Normally the frontend `web` listens on both ports. If a route has the scheme `tcp` or `tls`, or
  * certificates on demand, the frontend `sni` takes the HTTPS port instead. It reads the name in the
- * TLS handshake, and passes the connection to a task, or over a local socket to a frontend that ends TLS.
+ * TLS handshake, and passes the connection to a task, or over a local socket to a frontend that
+ * ends TLS.
  *
  * After a reload, the old worker still gets one request on each open connection. It accepts no more
  * changes of its tasks, so it passes these requests on to the current worker.

@@ -13,7 +13,9 @@ export const MAPS = {
   routes: 'routes.map',
   /** The routes in lower case. Only those that keep clients out have their name as the value. */
   guards: 'guards.map',
-  /** Whether the swarm gets the host's certificate (`swarm` or `demand`), or the task does (`task`). */
+  /**
+   * Whether the swarm gets the host's certificate (`swarm` or `demand`), or the task does (`task`).
+   */
   hosts: 'hosts.map',
   /** The routes whose requests go to a task, with the protocols for which that holds. */
   holds: 'holds.map',

@@ -1,8 +1,9 @@
 /**
  * Generates the rules for certificates on demand, and reads their table. HAProxy notes the name of
  * each handshake that only the route `*` matches, and that has no certificate or an old one. The
- * daemon asks the route's service about it, and tells the managers (`node/host/router/approvals.ts`).
- * A handshake without a certificate waits until the daemon has marked its name as settled.
+ * daemon asks the route's service about it, and tells the managers
+ * (`node/host/router/approvals.ts`). A handshake without a certificate waits until the daemon has
+ * marked its name as settled.
  */
 import type { RouterCertificate } from '../../proto/gen/routes.ts'
 import { formatLookup, MAPS, ON_DEMAND } from './maps.ts'

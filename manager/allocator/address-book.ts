@@ -56,7 +56,9 @@ export class AddressBook {
     else if (this.#unplaced.delete(id)) this.#hasFreed = true
   }
 
-  /** Returns whether somebody waits for an address of this network, and no task may give one back. */
+  /**
+   * Returns whether somebody waits for an address of this network, and no task may give one back.
+   */
   isExhausted(networkId: string): boolean {
     return (
       this.#hasRefused && this.#unplaced.size === 0 && this.#spaces.get(networkId)?.isFull === true

@@ -26,5 +26,8 @@ export function supportsVersion(view: View, version: number): boolean {
 export const BUILDERS_SINCE = 5
 /** The first version with international hosts, `preflight`, `idempotent`, and the routers' later settings. */
 export const FRONT_DOOR_SINCE = 5
-/** The first version in which networks change while they are in use, and waiting tasks hold no address. */
+/**
+ * The first version in which networks change while they are in use, and waiting tasks hold no
+ * address.
+ */
 export const CHANGING_NETWORKS_SINCE = 5

@@ -1,4 +1,6 @@
-/** Reboots two Debian 13 servers with `machine reboot`, while a site answers on a floating address. */
+/**
+ * Reboots two Debian 13 servers with `machine reboot`, while a site answers on a floating address.
+ */
 import { get } from 'node:http'
 import { text } from 'node:stream/consumers'
 import { afterAll, beforeAll, expect, test } from 'vitest'

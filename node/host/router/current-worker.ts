@@ -1,7 +1,8 @@
 /**
- * Keeps the tasks, routes and certificates of HAProxy's current worker up to date. HAProxy reports errors as
- * free text, so this file reads the worker's state again after each change, instead of its answers.
- * Old workers need no changes, because they pass new requests on (`engine/router/frontends.ts`).
+ * Keeps the tasks, routes and certificates of HAProxy's current worker up to date. HAProxy reports
+ * errors as free text, so this file reads the worker's state again after each change, instead of
+ * its answers. Old workers need no changes, because they pass new requests on
+ * (`engine/router/frontends.ts`).
  */
 
 import {
