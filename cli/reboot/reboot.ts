@@ -42,7 +42,8 @@ type Job = Reboot & Skipping & { readonly hosts: ReadonlyMap<string, Login> }
 
 export async function rebootMachines(given: Invocation): Promise<void> {
   const { args, flags, world } = given
-  if (flags.has('all') === args.length > 0) throw usageError('name the machines, or give --all')
+  if (flags.has('all') === args.length > 0)
+    throw usageError('either name the machines, or give --all')
   const timeoutMs = readMs(flags, 'timeout', '15m')
   const context = getChosenContext(given)
   const progress = new Progress(world, flags)

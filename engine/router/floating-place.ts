@@ -33,6 +33,8 @@ export function planFloating(
   const has = (addr: string): boolean => own.some(({ cidr }) => cidr.startsWith(`${addr}/`))
   if (has(address))
     return `the floating address is a fixed address of this host: remove ${address} from its network settings`
+  if (own.some(({ cidr }) => isEndOf(cidr, address)))
+    return `the floating address is the first or last of its subnet, which no host can use: choose another than ${address}`
   const uplink = DEVICE.test(links.uplink) ? links.uplink : undefined
   const device = findDevice(address) ?? (hook === '' ? undefined : uplink)
   const talkDevice = findDevice(ownAddr) ?? uplink
@@ -59,4 +61,11 @@ function shareLink(cidr: string, other: string): boolean {
   if (own === undefined || address === undefined) return false
   const hostBits = BigInt(32 - Number(length))
   return own.value >> hostBits === address.value >> hostBits
+}
+
+/** Returns whether the address is the subnet's network or broadcast address. */
+function isEndOf(cidr: string, address: string): boolean {
+  const size = 2n ** BigInt(32 - Number(cidr.split('/')[1]))
+  const place = (findAddress(address)?.value ?? 1n) % size
+  return size > 2n && shareLink(cidr, address) && (place === 0n || place === size - 1n)
 }

@@ -48,6 +48,8 @@ describe('the place', () => {
 
   test.each([
     ['203.0.113.9', 'in no subnet of this host'],
+    ['192.0.2.0', 'first or last of its subnet'],
+    ['192.0.2.255', 'first or last of its subnet'],
     ['192.0.2.2', 'a fixed address of this host'],
     ['192.0.2.9 }', 'not valid'],
   ])('is refused for %s', (address, reason) => {

@@ -32,7 +32,9 @@ export function formatWaiting(plan: RoutePlan, liveMap: string): readonly string
     ...formatLookup(plan, { into: 'txn.orderer', map: MAPS.hosts }),
     `set-var(txn.renew) var(txn.host),regsub(^[^.]+,*),map_str(${liveMap}) if ${isWanted}`,
     `set-var(txn.renew) var(txn.host),map_str(${liveMap}) if ${isWanted}`,
-    `track-sc2 var(txn.host) table ${TABLE} if ${isWanted} !${isCertified} || ${isWanted} { date,sub(txn.renew) ge 0 }`,
+    // In a condition, `date` would hold the handshake until the delay ends, because it can change.
+    `set-var(txn.now) date if ${isWanted}`,
+    `track-sc2 var(txn.host) table ${TABLE} if ${isWanted} !${isCertified} || ${isWanted} { var(txn.now),sub(txn.renew) ge 0 }`,
     `lua.certificate if ${isWanted} !${isCertified}`,
   ]
 }

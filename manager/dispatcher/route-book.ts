@@ -16,11 +16,7 @@ import {
 import { HTTP_PORT, HTTPS_PORT } from '../../rules/routes/route.ts'
 import { isRouted } from '../../rules/routes/service-routes.ts'
 import { getCanaryPercent } from '../model/routes/canary.ts'
-import {
-  listCertifiedHosts,
-  listOtherHosts,
-  newCertificateFinder,
-} from '../model/routes/certificates.ts'
+import { listServedHosts, newCertificateFinder } from '../model/routes/certificates.ts'
 import { findFloating } from '../model/routes/floating.ts'
 import {
   findRouting,
@@ -147,7 +143,7 @@ function listCertificates(
   const usable = [...view.certificates.list()].flatMap(
     (each) => isolate('certificates', each.id, () => toUsable(each)) ?? [],
   )
-  const hosts = new Set([...listCertifiedHosts(view, routes), ...listOtherHosts(routes, usable)])
+  const hosts = listServedHosts(view, routes, usable)
   const used = Map.groupBy(hosts, newCertificateFinder(view, usable))
   const isOnDemand = routes.some(({ approvalPath }) => approvalPath !== '')
   return [...used].flatMap(([certificate, hosts]) => {

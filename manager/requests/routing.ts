@@ -83,7 +83,8 @@ function updateSettings(
   const isSameAcme = isEqual(spec.acme, routing.spec?.acme)
   const acmeChangedMs = isSameAcme ? routing.acmeChangedMs : context.wallMs
   const draft = new Draft(view)
-  draft.apply([putRouting(view, { ...routing, spec, acmeChangedMs }, context)])
+  const next = { ...routing, spec, acmeChangedMs, restoredAddress: '', restoredHook: '' }
+  draft.apply([putRouting(view, next, context)])
   const services = [...listRoutedServices(view)]
   for (const { spec: used } of services) {
     const wasBroken = readRoutes(used, getRoutingSpec(view).middlewares).error !== ''

@@ -1,8 +1,10 @@
 /** Restores swarms on the new host `new`, and runs the real control loops on the result. */
+
 import { describe, expect, test } from 'vitest'
 import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
 import { emptyDestinationSpec } from '../../proto/gen/notify.ts'
 import { emptyNodeCopy, type Node } from '../../proto/gen/objects.ts'
+import { emptyRouting, emptyRoutingSpec } from '../../proto/gen/routes.ts'
 import { emptyServiceDependency, type VolumeSettings } from '../../proto/gen/specs.ts'
 import { emptyVolumeRestore } from '../../proto/gen/volumes.ts'
 import { NEWEST_SNAPSHOT } from '../../rules/volume-settings.ts'
@@ -16,7 +18,9 @@ import {
   type Wanted,
 } from '../../test/volume-swarm.ts'
 import { getCluster } from '../ca/ca.ts'
+import { findFloating } from '../model/routes/floating.ts'
 import { getState } from '../model/task.ts'
+import { findFloatingProblems } from '../problems/routing/floating.ts'
 import { type Forecast, forecastRestore } from './forecast.ts'
 import { sortOldNodes } from './old-nodes.ts'
 import { listRestoreChanges } from './restored-state.ts'
@@ -321,4 +325,17 @@ describe('the new host', () => {
   test('refuses a survivor that the backup does not know', () => {
     expect(() => restore(new VolumeSwarm(), ['n9'])).toThrow('no node "n9": name one of n1, n2, n3')
   })
+})
+
+test('a restored swarm leaves the floating address to the original, and remembers it', () => {
+  const swarm = new VolumeSwarm()
+  const spec = { ...emptyRoutingSpec, floatingAddress: '192.0.2.9', floatingHook: '/hook' }
+  swarm.write([{ kind: 'create', table: 'routings', object: { ...emptyRouting, id: 'r', spec } }])
+
+  restore(swarm)
+
+  expect(findFloating(swarm.view)).toBeUndefined()
+  expect(findFloatingProblems(swarm).map(({ fix }) => fix)).toEqual([
+    expect.stringContaining('--floating-address 192.0.2.9 --floating-hook /hook'),
+  ])
 })

@@ -21,6 +21,7 @@ import { withPause } from '../model/following/state.ts'
 import { listFollowed } from '../model/following/tag-status.ts'
 import { revoke } from '../model/keys/revocation.ts'
 import { toRestoredDestination } from '../model/notify/destinations.ts'
+import { giveUpFloating } from '../model/routes/floating.ts'
 import { listScheduledJobs, toRestoredJob } from '../model/schedules/runs.ts'
 import { getState, isJobTask, withStatus } from '../model/task.ts'
 import { newDivergedCopy } from '../model/volumes/copies.ts'
@@ -53,6 +54,7 @@ export function listRestoreChanges(
     ...changeTasks(view, old),
     ...[...view.branches.list()].map(toRestoredBranch),
     ...pauseFollowedTags(view),
+    ...giveUpFloating(view),
     ...listScheduledJobs(view).map(
       (job): Change => ({ kind: 'update', table: 'services', object: toRestoredJob(job, wallMs) }),
     ),

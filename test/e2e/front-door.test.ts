@@ -2,6 +2,7 @@
  * Tests a website on three hosts through its floating address, while its networks change and its
  * routers are drained, cut off and switched off.
  */
+
 import { execFileSync, spawn } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { get, type IncomingMessage } from 'node:http'
@@ -9,7 +10,7 @@ import https from 'node:https'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { type Host, mustTsswarm, tsswarm } from '../../deploy/quickstart/cluster.ts'
+import { type Host, mustTsswarm, sleep, tsswarm } from '../../deploy/quickstart/cluster.ts'
 import { addressOf } from '../../deploy/quickstart/hosts.ts'
 import { defined } from '../../lib/assert.ts'
 import { type Cluster, IMAGE, openCluster } from './cluster.ts'
@@ -89,6 +90,10 @@ test('a customer gets a certificate in its first handshake, and a stranger gets 
     expect.stringContaining('certificate'),
   ])
   expect(await run('cert', 'ls')).not.toContain('other.test')
+  expect(await run('cert', 'ls')).toMatch(/a\.customer\.test .* yes/)
+  // A handshake that waited in vain would take 30 s.
+  const late = sleep(15_000).then(() => 'no answer')
+  expect(await Promise.race([visit('a.customer.test'), late])).toContain('hello')
 })
 
 test('tasks that cannot run hold no address, and the ingress network grows for those that can', async () => {

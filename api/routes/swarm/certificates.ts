@@ -2,7 +2,7 @@
 import { refusal } from '../../../lib/errors.ts'
 import { parseServerCertificate } from '../../../lib/io/host-certificate.ts'
 import {
-  listCertifiedHosts,
+  listServedHosts,
   newCertificateFinder,
 } from '../../../manager/model/routes/certificates.ts'
 import { findRouting } from '../../../manager/model/routes/routes.ts'
@@ -18,7 +18,7 @@ export const certificateRoutes: readonly Route[] = [
   serve('GET /certificates', async (api, ask) => {
     const view = await readView(api, ask)
     const findCertificate = newCertificateFinder(view)
-    const used = Map.groupBy(listCertifiedHosts(view), (host) => findCertificate(host)?.id)
+    const used = Map.groupBy(listServedHosts(view), (host) => findCertificate(host)?.id)
     const sorted = [...view.certificates.list()].sort((a, b) => (a.name < b.name ? -1 : 1))
     return sorted.map((certificate) => ({
       Name: certificate.name,

@@ -5,15 +5,24 @@ import type { View } from '../../store/view.ts'
 import { listRoutedServices, listRoutes } from './routes.ts'
 
 /** Returns the hosts whose routes need a certificate, sorted. */
-export function listCertifiedHosts(
-  view: View,
-  routes = [...listRoutedServices(view)].flatMap(({ spec }) => listRoutes(view, spec)),
-): readonly string[] {
+export function listCertifiedHosts(view: View, routes = listAllRoutes(view)): readonly string[] {
   return [...new Set(routes.filter(needsCertificate).map(({ host }) => host))].sort()
 }
 
-/** Returns the hosts of these certificates, sorted, if a route for all hosts can use them. */
-export function listOtherHosts(
+/** Returns the hosts that routes name, and those that a route for all hosts has a certificate for. */
+export function listServedHosts(
+  view: View,
+  routes = listAllRoutes(view),
+  certificates: readonly HostCertificate[] = [...view.certificates.list()],
+): ReadonlySet<string> {
+  return new Set([...listCertifiedHosts(view, routes), ...listOtherHosts(routes, certificates)])
+}
+
+function listAllRoutes(view: View): readonly Route[] {
+  return [...listRoutedServices(view)].flatMap(({ spec }) => listRoutes(view, spec))
+}
+
+function listOtherHosts(
   routes: readonly Route[],
   certificates: readonly HostCertificate[],
 ): readonly string[] {

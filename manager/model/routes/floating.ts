@@ -1,8 +1,10 @@
 /** Chooses the routers that may hold the floating address (docs/floating-address.md). */
+
 import { sortByRank } from '../../../lib/sort-by-rank.ts'
 import type { Node } from '../../../proto/gen/objects.ts'
 import type { Floating } from '../../../proto/gen/routes.ts'
 import { FLOATING_ROUTERS_MAX } from '../../../rules/routes/route.ts'
+import type { Change } from '../../store/change.ts'
 import type { View } from '../../store/view.ts'
 import { FRONT_DOOR_SINCE } from '../cluster-version.ts'
 import { findRouting, getRoutingSpec, isRouter } from './routes.ts'
@@ -41,4 +43,14 @@ export function findFloating(view: View): Floating | undefined {
 
 export function holdsFloating({ description, status }: Node): boolean {
   return description?.router?.holdsFloating === true && status?.state !== 'down'
+}
+
+/** A restored swarm may be a drill, which must not take the visitors of the original. */
+export function giveUpFloating(view: View): readonly Change[] {
+  const routing = findRouting(view)
+  if (!routing?.spec?.floatingAddress) return []
+  const { floatingAddress: restoredAddress, floatingHook: restoredHook } = routing.spec
+  const spec = { ...routing.spec, floatingAddress: '', floatingHook: '' }
+  const object = { ...routing, spec, restoredAddress, restoredHook }
+  return [{ kind: 'update', table: 'routings', object }]
 }

@@ -1,7 +1,8 @@
 /** Finds the problems of the floating address, from what the routers report about it. */
+
 import type { Node } from '../../../proto/gen/objects.ts'
 import { holdsFloating, listFloatingRouters } from '../../model/routes/floating.ts'
-import { getRoutingSpec, listRoutedServices } from '../../model/routes/routes.ts'
+import { findRouting, getRoutingSpec, listRoutedServices } from '../../model/routes/routes.ts'
 import type { View } from '../../store/view.ts'
 import { formatNodes } from '../broken-links.ts'
 import type { Facts } from '../facts.ts'
@@ -10,9 +11,10 @@ import { ADMINISTRATORS, hashText, type Problem, splitMessage } from '../problem
 /** keepalived starts, and a handover is reported, within this time. */
 const DELAY_MS = 10_000
 
-export function findFloatingProblems({ view }: Facts): readonly Problem[] {
+export function findFloatingProblems({ view }: Pick<Facts, 'view'>): readonly Problem[] {
   const { floatingAddress: address } = getRoutingSpec(view)
-  if (address === '' || view.nodes.size === 0) return []
+  if (address === '') return checkRestored(view)
+  if (view.nodes.size === 0) return []
   const routers = listFloatingRouters(view).filter(({ status }) => status?.state !== 'down')
   const errorOf = ({ description }: Node): string => description?.router?.floatingError ?? ''
   const failing = [...Map.groupBy(routers.filter(errorOf), errorOf)].map(([error, nodes]) => {
@@ -21,6 +23,15 @@ export function findFloatingProblems({ view }: Facts): readonly Problem[] {
     return newProblem(key, 'problem', `${formatNodes(nodes)}: ${title}`, cause)
   })
   return failing.length > 0 ? failing : checkHolders(view, address, routers)
+}
+
+function checkRestored(view: View): readonly Problem[] {
+  const { restoredAddress: address = '', restoredHook: hook = '' } = findRouting(view) ?? {}
+  if (address === '') return []
+  const flags = `--floating-address ${address}${hook && ` --floating-hook ${hook}`}`
+  const fix = `if it replaces the original, run 'tsswarm route update ${flags}'`
+  const title = `the floating address ${address} is off`
+  return [newProblem('floating', 'warning', title, 'this swarm was restored', fix)]
 }
 
 function checkHolders(view: View, address: string, routers: readonly Node[]): readonly Problem[] {
