@@ -24,3 +24,13 @@ test('a late report is no wrong clock if doctor has compared that clock itself',
   expect(listChecks('a')).toContain('clock')
   expect(listChecks('a', 'b')).not.toContain('clock')
 })
+
+test.for([true, false])('doctor vouches for the services only with a leader: %s', (hasLeader) => {
+  const view = storeWith({ nodes: [node({ id: 'a' })] }).view()
+  const raft = { hasLeader, faults: [], unreachedIds: [] }
+  const reports = { nodeId: 'a', raft, hosts: new Map() }
+
+  const all = listProblemFindings(ADMIN, { view, wallMs: 0, reports }, newExamination())
+
+  expect(all.some(({ findings }) => findings.some(({ result }) => result === 'ok'))).toBe(hasLeader)
+})

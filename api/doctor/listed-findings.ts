@@ -68,7 +68,9 @@ export function listProblemFindings(
     ]
     return { id: nodeId ?? reports.nodeId, findings }
   })
-  return [...listed, { id: reports.nodeId, findings: listPassed(view, found) }]
+  // Without a leader, nobody records that a node or a task has failed.
+  const passed = reports.raft.hasLeader ? listPassed(view, found) : []
+  return [...listed, { id: reports.nodeId, findings: passed }]
 }
 
 function toFinding(problem: Problem): Finding {
