@@ -13,9 +13,28 @@ import { HAS_TLS, IS_REPEATABLE } from './relay.ts'
 import type { PlannedRoute } from './route-plan.ts'
 import { HOLD_MS } from './script.ts'
 import { formatServer, type Server } from './servers.ts'
-import { formatAnswer, formatClients, formatSection, quote, quoteFormat, when } from './syntax.ts'
+import {
+  formatAnswer,
+  formatClients,
+  formatSection,
+  quote,
+  quoteFormat,
+  when,
+  whenBefore,
+} from './syntax.ts'
 
 export const NOT_FOUND: string = formatAnswer(404, 'no route has this host and path')
+
+/**
+ * The compressor of an older HAProxy holds the end of each piece back until the next one. So a
+ * response that begins with a small piece is marked as encoded. Only these rules run early enough.
+ */
+const SPARE_STREAMS = whenBefore(
+  '2.8.1',
+  'tcp-response inspect-delay 10s',
+  'tcp-response content lua.uncompressed if { status 200 } !{ res.hdr(content-length) -m found } !{ res.hdr(content-encoding) -m found } { res.body_len lt 1024 }',
+  'http-after-response del-header content-encoding if { res.hdr(content-encoding) -m str identity }',
+)
 
 /** Server-sent events are left out, because a compressor may hold them back. */
 const COMPRESSED_TYPES = [
@@ -108,6 +127,7 @@ function formatWeb(planned: PlannedRoute, settings: RouterSettings): readonly st
       'filter compression',
       'compression algo gzip',
       `compression type ${COMPRESSED_TYPES.join(' ')}`,
+      ...SPARE_STREAMS,
     ),
     ...actions.map((action) => `http-request ${action}`),
     ...formatHeaders(responseHeaders).map((action) => `http-after-response ${action}`),

@@ -2,6 +2,7 @@
  * The Lua script for the things that HAProxy's rules cannot do. Ordinary requests never run it.
  * - `hold` delays a request until its route has a task again, or a newer worker takes over.
  * - `certificate` delays a handshake until its name is settled (`on-demand.ts`).
+ * - `uncompressed` keeps the compressor away from a streamed response (`backend.ts`).
  * - `limit` ends a request whose body grows past the limit, if no header has announced its length.
  * - `linger` keeps a relayed upload's connection open for a moment after an error (`relay.ts`).
  */
@@ -28,6 +29,10 @@ core.register_action('certificate', { 'tcp-req' }, function(txn)
     if txn.f:sc2_get_gpt0() ~= 0 or txn.sf:stopping() == '1' then return end
     core.msleep(${PAUSE_MS})
   end
+end)
+
+core.register_action('uncompressed', { 'tcp-res' }, function(txn)
+  txn.http:res_add_header('content-encoding', 'identity')
 end)
 
 local Limit = { id = 'limit', flags = filter.FLT_CFG_FL_HTX }

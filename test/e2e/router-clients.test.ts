@@ -2,6 +2,7 @@
  * Tests the real HAProxy with the clients that stand before real sites: CDNs, browsers with large
  * cookies and passwords, and PostgreSQL's. To test another version of HAProxy, put it first on PATH.
  */
+
 import { execFile } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
@@ -11,6 +12,7 @@ import net from 'node:net'
 import type { Duplex } from 'node:stream'
 import tls from 'node:tls'
 import { promisify } from 'node:util'
+import { createGunzip } from 'node:zlib'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import type { Endpoint } from '../../proto/gen/dispatcher.ts'
 import type { RouterCertificate, RouterSettings } from '../../proto/gen/routes.ts'
@@ -47,7 +49,6 @@ beforeAll(async () => {
   const { chainPem: cert, keyPem: key } = await newCertificate('own-db.test')
   const pages = http.createServer(({ url }, response) => {
     page = response.setHeader('content-type', 'text/html')
-    if (url === '/stream') response.setHeader('cache-control', 'no-transform')
     if (url === '/cookies')
       response.setHeader(
         'set-cookie',
@@ -113,15 +114,17 @@ test('an international name is served under its Punycode', async () => {
   expect(await statusOf('https://xn--bcher-kva.test/')).toBe(200)
 })
 
-test('a whole page is compressed, and a streamed one can ask to arrive at once', async () => {
+test('a whole page is compressed, and the pieces of a streamed one arrive at once', async () => {
   const headers = { host: 'pages.test', 'accept-encoding': 'gzip' }
   const whole = await world.ask('https://pages.test/', { headers, maxHeaderSize: 65_536 })
   expect(whole.headers['content-encoding']).toBe('gzip')
 
   const place = { host: '127.0.0.1', port: world.httpsPort, rejectUnauthorized: false }
   const [response] = await once(https.get({ ...place, path: '/stream', headers }), 'response')
+  const isPacked = response.headers['content-encoding'] !== undefined
   let received = ''
-  response.on('data', (piece: Buffer) => (received += piece))
+  const pieces = isPacked ? response.pipe(createGunzip()).on('error', () => undefined) : response
+  pieces.on('data', (piece: Buffer) => (received += piece))
 
   await expect.poll(() => received).toBe('<p>first</p>\n')
   page?.end()
