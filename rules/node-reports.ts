@@ -25,3 +25,21 @@ export const LOST_PATHS_MAX = 64
 export const CLONE_REPORT_MS = 10_000
 /** The status message of a node starts with this while the agents of two hosts claim it. */
 export const CLONED = 'cloned identity'
+
+/** The words with which a node says what runs in an older version than is installed. */
+export const OUTDATED = {
+  /** The system's packages ask for a reboot, or a newer kernel is installed. */
+  system: 'system',
+  containerd: 'containerd',
+  /** A router reloads HAProxy by itself, so this means that it could not. */
+  haproxy: 'HAProxy',
+  keepalived: 'keepalived',
+} as const
+
+/** Debian's and Ubuntu's packages create this file if they need a reboot. */
+export const REBOOT_REQUIRED_FILE = '/run/reboot-required'
+
+/**
+ * `tsswarm machine reboot` keeps its progress in this label of each node (`cli/reboot/marks.ts`).
+ */
+export const REBOOT_LABEL = 'tsswarm.reboot'

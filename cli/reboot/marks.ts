@@ -4,7 +4,7 @@
  */
 import { DAY_MS } from '../../lib/clock.ts'
 import { type Json, type JsonObject, objectAt, textAt } from '../../lib/json/json.ts'
-import { REBOOT_LABEL } from '../../rules/outdated.ts'
+import { REBOOT_LABEL } from '../../rules/node-reports.ts'
 
 export type Mark = {
   readonly startedMs: number

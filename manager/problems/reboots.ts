@@ -1,7 +1,7 @@
 /** Finds the hosts that run outdated code, and those that an interrupted rolling reboot has left. */
 import { MINUTE_MS } from '../../lib/clock.ts'
 import type { Node } from '../../proto/gen/objects.ts'
-import { OUTDATED, REBOOT_LABEL } from '../../rules/outdated.ts'
+import { OUTDATED, REBOOT_LABEL } from '../../rules/node-reports.ts'
 import { compareNames, formatNodes } from './broken-links.ts'
 import { type Problem, subjectOfNode } from './problem.ts'
 

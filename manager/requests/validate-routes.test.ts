@@ -315,8 +315,8 @@ describe('a token for one stack', () => {
 })
 
 test.each([
-  [{ FloatingAddress: '2001:db8::1' }, 'must be the IPv4 address'],
-  [{ FloatingAddress: '192.0.2.9/24' }, 'must be the IPv4 address'],
+  [{ FloatingAddress: '2001:db8::1' }, 'must be a single IPv4 address'],
+  [{ FloatingAddress: '192.0.2.9/24' }, 'must be a single IPv4 address'],
   [{ FloatingHook: '/bin/true' }, 'needs a floating address'],
   [{ FloatingAddress: '192.0.2.9', FloatingHook: 'hook' }, 'absolute path'],
 ])('the setting %j is refused', async (spec, reason) => {

@@ -35,7 +35,7 @@ import type { ClosedPort, NetworkAddress, RouterStatus } from '../../proto/gen/o
 import type { RouteUsage } from '../../proto/gen/routes.ts'
 import type { PortConfig } from '../../proto/gen/types.ts'
 import type { LogLimits } from '../../rules/log-driver.ts'
-import { OUTDATED } from '../../rules/outdated.ts'
+import { OUTDATED } from '../../rules/node-reports.ts'
 import { isRebootPending, runsOldCode } from '../io/old-code.ts'
 import { hasSystemd } from '../keeper/cgroup.ts'
 import type { KeeperClient } from '../keeper/client/keeper-client.ts'

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs'
 import { readdir, readFile, stat } from 'node:fs/promises'
 import { release, uptime } from 'node:os'
-import { REBOOT_REQUIRED_FILE } from '../../rules/outdated.ts'
+import { REBOOT_REQUIRED_FILE } from '../../rules/node-reports.ts'
 
 /** Returns whether the process's program or one of its libraries has been replaced. */
 export async function runsOldCode(pid: number, program: string): Promise<boolean> {

@@ -1,3 +1,4 @@
+/** Tests where a node behind NAT reaches itself. */
 import { expect, test } from 'vitest'
 import { toDialAddress, toOwnHost } from './own-address.ts'
 

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { BareHosts, type Name } from './machine-hosts.ts'
 import { buildOwnArchive } from './release-archive.ts'
 
-const hosts = new BareHosts({ prefix: 'reboot', number: 240 }, ['a', 'b'], 'disk')
+const hosts = new BareHosts({ prefix: 'reboot', number: 232 }, ['a', 'b'], 'disk')
 const NODES = "tsswarm node inspect --format '{{.Spec.Availability}} {{len .Spec.Labels}}' a b"
 
 async function run(script: string): Promise<string> {

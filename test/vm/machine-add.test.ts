@@ -1,3 +1,7 @@
+/**
+ * Follows the start of docs/first-hour.md: npm installs the command from this checkout's last
+ * commit, and `machine add` sets up a Debian 13 server through its SSH server and sudo.
+ */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
