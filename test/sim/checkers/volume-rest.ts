@@ -54,7 +54,11 @@ function findUnfinished(world: World, view: View, volume: SwarmVolume): string |
     !isDataLost(world, volume)
   )
     return `is not claimed by ${nodeId}`
-  const expired = copies.filter(({ untilMs = Infinity }) => untilMs <= view.timeMs)
+  // While the home is gone, an expired copy may be the last one, and must stay.
+  const mayExpire = isForgotten || (isUp(view, nodeId) && !isDataLost(world, volume))
+  const expired = copies.filter(
+    ({ untilMs = Infinity, isDiscarded }) => untilMs <= view.timeMs && (mayExpire || isDiscarded),
+  )
   const untidy = [...untidyNodeIds, ...expired.map((copy) => copy.nodeId)]
   const late = untidy.find((id) => isUp(view, id) && !(claim && id === nodeId))
   if (late !== undefined) return `is not tidied up on ${late}`
