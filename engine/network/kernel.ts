@@ -87,6 +87,6 @@ export type KernelView = FirewallView & {
    * The MTU of the network link with the default route, or 1500 if the host has no default route.
    */
   readonly mtu: number
-  /** The MTU of the link of each address, where it differs from `mtu`. */
+  /** Maps an address to the MTU of its interface, if that differs from `mtu`. */
   readonly otherMtus?: ReadonlyMap<string, number>
 }

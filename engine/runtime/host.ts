@@ -130,7 +130,7 @@ export type HostFacts = {
   readonly mtu: number
   /** As in `NodeDescription`. It is refreshed too. */
   readonly outdated?: readonly string[]
-  /** The MTU of the link of each address, where it differs from `mtu`. */
+  /** Maps an address to the MTU of its interface, if that differs from `mtu`. */
   readonly otherMtus?: ReadonlyMap<string, number> | undefined
   /** The subnet that connects the tasks to this host, and the host's address in that subnet. */
   readonly bridge: BridgeAddresses
