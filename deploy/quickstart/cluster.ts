@@ -19,8 +19,9 @@ import {
 import { homedir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
+import { readText } from '../../lib/io/read-text.ts'
 import { callApi } from './api.ts'
-import { addressOf, makeHosts, type Net, netnsOf, removeHosts, setLink } from './hosts.ts'
+import { addressOf, makeHosts, type Net, netnsOf, removeHosts, setLink, unplug } from './hosts.ts'
 import { buildImage, busyboxLayer, formatOciArchive, imageFile, imageFolder } from './image.ts'
 import {
   isAlive,
@@ -39,6 +40,7 @@ export const IMAGE = 'hello:1'
 export const PORT = 8080
 const STATE_FILE = 'hosts.json'
 const START_TIMEOUT_MS = 60_000
+const BOOT_ID = readText('/proc/sys/kernel/random/boot_id').trim()
 
 export type Host = {
   readonly name: string
@@ -96,12 +98,16 @@ function locateCluster(folder: string | undefined): QuickstartLocation {
 export function findState(place: QuickstartLocation): State | undefined {
   const path = join(place.folder, STATE_FILE)
   if (!existsSync(path)) return undefined
-  return JSON.parse(readFileSync(path, 'utf8'))
+  const saved: State & { readonly bootId?: string } = JSON.parse(readFileSync(path, 'utf8'))
+  // After a reboot of this machine, other processes have the daemons' IDs.
+  if ((saved.bootId ?? BOOT_ID) !== BOOT_ID) for (const host of saved.hosts) host.pid = 0
+  return saved
 }
 
 function saveState(state: State): void {
   const path = join(state.place.folder, STATE_FILE)
-  writeFileSync(path, `${JSON.stringify(state, undefined, 2)}\n`, { mode: 0o600 })
+  const saved = { ...state, bootId: BOOT_ID }
+  writeFileSync(path, `${JSON.stringify(saved, undefined, 2)}\n`, { mode: 0o600 })
 }
 
 export type Size = {
@@ -242,7 +248,7 @@ export async function stopDaemon(state: State, host: Host): Promise<void> {
  */
 export function cutPower(state: State, host: Host): void {
   const { hash, folders } = locateLeftovers(host)
-  if (host.netns !== '') setLink(state.place.net, host.name, false)
+  if (host.netns !== '') unplug(state.place.net, host.name)
   killAll(folders)
   unmountBelow(folders)
   removeTaskNetns(hash)

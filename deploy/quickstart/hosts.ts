@@ -68,6 +68,11 @@ export function setLink(net: Net, host: string, isUp: boolean): void {
   ip(`-n ${bridgeOf(net)} link set ${host} ${isUp ? 'up' : 'down'}`)
 }
 
+/** Takes the host's link down if it exists. It is gone after a reboot of the real machine. */
+export function unplug(net: Net, host: string): void {
+  tryIp(`-n ${bridgeOf(net)} link set ${host} down`)
+}
+
 function makeBridge(net: Net): void {
   const bridge = bridgeOf(net)
   const outside = `${net.prefix}-up`

@@ -22,6 +22,7 @@ import {
   usesContainers,
 } from './cluster.ts'
 import { createHello, listGreetings } from './hello.ts'
+import { makeHosts } from './hosts.ts'
 import { fetchRoute, formatCurl, ROUTE_HOST } from './https.ts'
 
 const HELP = `Usage: ./quickstart [--hosts N] [--managers M]   form a cluster and run a service on it
@@ -60,7 +61,7 @@ async function main(): Promise<void> {
       showStatus(values.json)
       break
     case 'start':
-      await withHost(name, startDaemon)
+      await withHost(name, start)
       break
     case 'stop':
       await withHost(name, stopDaemon)
@@ -113,6 +114,12 @@ async function up(hosts: number, managers: number): Promise<State> {
     say(`Try it with: ${formatCurl(state, first)}`)
   } else say('There is no HTTPS address, because routes need containers, which need root on Linux.')
   return state
+}
+
+function start(state: State, host: Host): Promise<void> {
+  // A reboot of this machine removes the namespaces.
+  if (state.kind === 'containers') makeHosts(state.place.net, [host])
+  return startDaemon(state, host)
 }
 
 async function formCluster(state: State): Promise<Host> {
