@@ -94,6 +94,7 @@ export type AgentInput =
    */
   | { readonly kind: 'pull-progress'; readonly id: number; readonly progress: PullProgress }
   | { readonly kind: 'probe-done'; readonly id: number; readonly result: ProbeResult }
+  | { readonly kind: 'listening'; readonly taskId: string }
   /** The progress or the result of a job for a volume. */
   | { readonly kind: 'volume-report'; readonly jobId: string; readonly report: JobReport }
   | { readonly kind: 'exited'; readonly exit: Exit }
@@ -143,6 +144,8 @@ export type AgentOutput =
    * `probe-done` input, even if the check was cancelled.
    */
   | Extract<WorkerEffect, { readonly kind: 'probe' }>
+  /** Asks whether a task listens on a TCP port. If so, the caller sends a `listening` input. */
+  | Extract<WorkerEffect, { readonly kind: 'check-listening' }>
   /**
    * Tells the caller to write `state` to disk, replacing the agent's saved state. When the write is
    * done, the caller sends the agent a `persisted` input. Only one write is in progress at a time.
@@ -322,6 +325,9 @@ export class Agent {
         break
       case 'probe-done':
         this.#worker.probeDone(input.id, input.result, this.#now)
+        break
+      case 'listening':
+        this.#worker.listening(input.taskId)
         break
       case 'volume-report':
         this.#reportVolume(input.jobId, input.report)

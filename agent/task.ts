@@ -127,8 +127,8 @@ export type Step =
   /** Store `record` as the agent's new local state for the task. */
   | { readonly kind: 'become'; readonly record: TaskRecord }
   /**
-   * Wait briefly, so that the container's program has time to open its ports. Then store `record`,
-   * which has the state `running`.
+   * Give the container's program time to open its ports (`settling.ts`). Then store `record`, which
+   * has the state `running`.
    */
   | { readonly kind: 'settle'; readonly record: TaskRecord }
   /** Remove the task's record, because the task is fully cleaned up on this node. */

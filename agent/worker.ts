@@ -38,6 +38,7 @@ import { compareTaskState, isTerminal, isWanted } from '../proto/task-state.ts'
 import { listVolumeMounts } from '../rules/volume-mounts.ts'
 import { Dependencies } from './dependencies.ts'
 import type { DurableState } from './durable-state.ts'
+import { beginCheck, explainWait, isSettled, newSettling, type Settling } from './settling.ts'
 import {
   adopt,
   begin,
@@ -78,11 +79,6 @@ const RETRY: Backoff = { baseMs: 1_000, maxMs: 32_000 }
  */
 const PREPARING_MAX = 16
 /**
- * How long a networked task without a health check waits before it counts as running, in
- * milliseconds. This gives its program time to start listening.
- */
-const SETTLE_MS = 500
-/**
  * How long a task keeps running after other nodes stop sending it new connections, in milliseconds.
  * This lets existing connections finish.
  */
@@ -105,6 +101,7 @@ export type WorkerEffect =
       readonly task: Task
       readonly probe: Probe
     }
+  | { readonly kind: 'check-listening'; readonly taskId: string; readonly pid: number }
   | { readonly kind: 'cancel'; readonly id: number }
   | { readonly kind: 'report'; readonly taskId: string; readonly status: TaskStatus }
   /** The task was removed from this node, and there is nothing more to report about it. */
@@ -137,10 +134,11 @@ type Entry = {
   reported: TaskStatus | undefined
   /** The earliest time to retry a failed operation, in monotonic milliseconds. */
   retryMs: number
+  /** The wait before the task counts as running, once it has begun. */
+  settling?: Settling
   /**
-   * The earliest time for this task's next step, in monotonic milliseconds. Undefined if there is
-   * no delay. The agent delays reporting a task as running, so that the container can open its
-   * ports. It also delays stopping a task, so that connections can drain.
+   * The earliest time to stop the task, in monotonic milliseconds. Undefined unless its connections
+   * are draining.
    */
   waitMs: number | undefined
   /**
@@ -393,6 +391,11 @@ export class Worker {
       this.#update(entry, observeProbe(entry.record, result, now))
   }
 
+  listening(taskId: string): void {
+    const entry = this.#entries.get(taskId)
+    if (entry?.settling !== undefined) entry.settling = { ...entry.settling, checkMs: undefined }
+  }
+
   exited(exit: Exit, wallMs: number): void {
     const entry = this.#entries.get(exit.taskId)
     const leftover = this.#leftovers.get(exit.taskId)
@@ -556,7 +559,7 @@ export class Worker {
           this.#update(entry, step.record)
           break
         case 'settle':
-          if (!hasWaited(entry, SETTLE_MS, now.nowMs)) return
+          if (!this.#settle(entry, effects, now.nowMs)) return
           this.#update(entry, step.record)
           break
         case 'operate':
@@ -583,6 +586,19 @@ export class Worker {
           return
       }
     }
+  }
+
+  /** Returns whether the started task counts as running now. */
+  #settle(entry: Entry, effects: WorkerEffect[], nowMs: number): boolean {
+    const { task, status } = entry.record
+    entry.settling ??= newSettling(task, nowMs)
+    if (isSettled(entry.settling, nowMs)) return true
+    const checking = beginCheck(entry.settling, nowMs)
+    if (checking === undefined) return false
+    entry.settling = checking
+    effects.push({ kind: 'check-listening', taskId: task.id, pid: status.container?.pid ?? 0 })
+    this.#update(entry, explainWait(entry.record, checking, nowMs))
+    return false
   }
 
   /**

@@ -37,6 +37,7 @@ import {
   type TransportIdentity,
 } from '../io/node-tls.ts'
 import { toDialAddress } from '../io/own-address.ts'
+import { hasListener } from '../io/ports.ts'
 import type { StateFile } from '../io/state-file.ts'
 import { LogPublisher } from '../logs/log-publisher.ts'
 import type { HealthMonitor } from '../problems/health-monitor.ts'
@@ -250,6 +251,9 @@ export class AgentShell implements LoopPart {
       case 'probe':
         this.#probe(output)
         break
+      case 'check-listening':
+        void this.#checkListening(output.taskId, output.pid)
+        break
       case 'cancel':
         this.#operations.get(output.id)?.abort()
         break
@@ -426,6 +430,10 @@ export class AgentShell implements LoopPart {
       )
       done({ kind: 'failed', error: refusal })
     })
+  }
+
+  async #checkListening(taskId: string, pid: number): Promise<void> {
+    if ((await hasListener(pid)) && !this.#isEnded) this.#step({ kind: 'listening', taskId })
   }
 
   async #run(

@@ -121,6 +121,23 @@ test('tasks that cannot run hold no address, and the ingress network grows for t
   await run('service', 'rm', 'many')
 })
 
+test('a program without a health check gets no request before it listens', async () => {
+  const flags = ['--route', 'web.test/late:80,strip,http=allow', '--stop-grace-period', '1s']
+  await createWeb('late', ...flags, '--update-order', 'start-first', '--update-monitor', '1ms')
+  const fetchLate = (): Promise<string> => fetchPage('/late/', cluster.host(1).address, 60_000)
+  await expect.poll(fetchLate).toMatch(/^hello/)
+  const old = await fetchLate()
+
+  // A router tries to connect for 4 s, and cannot reach a port on a loopback address.
+  const script = 'httpd -p 127.0.0.1:81; httpd -p [::1]:82; sleep 8; exec serve'
+  await run('service', 'update', '--detach', '--args', `sh -c "${script}"`, 'late')
+  let page = old
+  for (; page === old; await sleep(200)) page = await fetchLate()
+
+  expect(page).toMatch(/^hello/)
+  await run('service', 'rm', 'late')
+})
+
 test('encryption and a smaller link change the networks under a running download', async () => {
   const [first, second, third] = [cluster.host(1), cluster.host(2), cluster.host(3)]
   const [before] = await cluster.untilRunning(first, 'web', 1)

@@ -1375,6 +1375,9 @@ export class SimNode {
         daemon?.cancels.set(output.id, cancel)
         break
       }
+      case 'check-listening':
+        this.#daemon?.agent.step({ kind: 'listening', taskId: output.taskId })
+        break
       case 'probe': {
         const daemon = this.#daemon
         const { id, task, probe } = output

@@ -298,6 +298,7 @@ export class Host {
       case 'done':
         this.#afterEnd?.()
         break
+      case 'check-listening':
       case 'probe':
       case 'command':
       case 'node-changed':

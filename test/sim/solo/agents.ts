@@ -200,6 +200,9 @@ export class SoloAgent {
       case 'operation':
         this.#operations.push({ ...output, isCancelled: false })
         break
+      case 'check-listening':
+        this.#agent.step({ kind: 'listening', taskId: output.taskId })
+        break
       case 'probe':
         this.#probes.push(output.id)
         break
