@@ -21,13 +21,14 @@ import { knowsBackupMarks } from '../model/volumes/backup-series.ts'
 import { getCreatingJob } from '../model/volumes/backups.ts'
 import {
   getStampWallMs,
+  hasLastSnapshot,
   isDiscarded,
   isInDoubt,
   isUpToDate,
   listDoomedCopies,
 } from '../model/volumes/copies.ts'
 import { withUntidy } from '../model/volumes/home-change.ts'
-import { isClosed, isHomeLost, isNodeUp, nameOfNodeId } from '../model/volumes/homes.ts'
+import { isClosed, isNodeUp, nameOfNodeId } from '../model/volumes/homes.ts'
 import { hasEnded } from '../model/volumes/orders.ts'
 import { earlier } from '../orchestrator/timers.ts'
 import type { Round } from '../store/round.ts'
@@ -180,18 +181,6 @@ function listWishes(view: View, volume: SwarmVolume): readonly Wish[] {
         !(kind === 'tidy' && hasLastSnapshot(view, volume, nodeId)),
     ),
   ]
-}
-
-/** A standby that was dropped while it was away keeps its snapshot for as long as the home is lost. */
-function hasLastSnapshot(view: View, volume: SwarmVolume, nodeId: string): boolean {
-  if (
-    volume.isForgotten ||
-    !isHomeLost(view, volume) ||
-    volume.standbys.some((each) => each.nodeId === nodeId)
-  )
-    return false
-  const copies = view.nodes.get(nodeId)?.description?.volumeSupport?.copies ?? []
-  return copies.some(({ kind, volumeId }) => kind === 'standby' && volumeId === volume.id)
 }
 
 /** A check can take long, so it gives way to each job at the home except a routine measurement. */

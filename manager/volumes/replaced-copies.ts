@@ -10,7 +10,12 @@ import {
   type SwarmVolume,
 } from '../../proto/gen/volumes.ts'
 import { NEWEST_SNAPSHOT } from '../../rules/volume-settings.ts'
-import { hasHomeCopy, isDiscarded, newDivergedCopy } from '../model/volumes/copies.ts'
+import {
+  hasHomeCopy,
+  hasLastSnapshot,
+  isDiscarded,
+  newDivergedCopy,
+} from '../model/volumes/copies.ts'
 import type { View } from '../store/view.ts'
 import type { Moment } from './step.ts'
 
@@ -51,7 +56,10 @@ export function withReplacedData(
   }
 }
 
-/** Returns the standbys, and the nodes on which a failed move has left a whole snapshot. */
+/**
+ * Returns the standbys, the nodes on which a failed move has left a whole snapshot, and the former
+ * standbys that still have theirs.
+ */
 export function listHolders(view: View, volume: SwarmVolume): readonly Standby[] {
   const listsSnapshot = (nodeId: string): boolean =>
     (view.nodes.get(nodeId)?.description?.volumeSupport?.copies ?? []).some(
@@ -60,8 +68,15 @@ export function listHolders(view: View, volume: SwarmVolume): readonly Standby[]
     )
   const holders = new Map(volume.standbys.map((each) => [each.nodeId, each]))
   const targets = volume.copies.filter(({ reason }) => reason === 'unfinished')
-  for (const { nodeId } of [...volume.standbys, ...targets])
-    if (!holders.get(nodeId)?.snapshot && listsSnapshot(nodeId))
+  const listing = [...volume.standbys, ...targets].map(({ nodeId }) => nodeId).filter(listsSnapshot)
+  const former = volume.untidyNodeIds.filter(
+    (id) =>
+      id !== volume.nodeId &&
+      hasLastSnapshot(view, volume, id) &&
+      !volume.copies.some(({ nodeId, snapshot }) => nodeId === id && snapshot !== ''),
+  )
+  for (const nodeId of [...listing, ...former])
+    if (!holders.get(nodeId)?.snapshot)
       holders.set(nodeId, { ...emptyStandby, nodeId, snapshot: NEWEST_SNAPSHOT })
   return [...holders.values()]
 }

@@ -11,7 +11,7 @@ import { planRestoreTerms } from '../model/volumes/backup-series.ts'
 import { findMissingSecret } from '../model/volumes/backups.ts'
 import { findListedCopy, isInDoubt, listAdoptableCopies } from '../model/volumes/copies.ts'
 import { formatAdoption } from '../model/volumes/doubt.ts'
-import { isHomeLost, listGroup, nameOfNodeId } from '../model/volumes/homes.ts'
+import { isHomeLost, isNodeUp, listGroup, nameOfNodeId } from '../model/volumes/homes.ts'
 import { planPromotion } from '../model/volumes/promotion.ts'
 import { findMissingTool, findUnfitness, listRestoreTools } from '../model/volumes/targets.ts'
 import type { View } from '../store/view.ts'
@@ -74,9 +74,11 @@ function begin(moment: Moment, volume: SwarmVolume): readonly SwarmVolume[] | st
 /** A copy has all writes until it was set aside. That of a move has later ones if it is still in place. */
 function mayBeNewer(view: View, volume: SwarmVolume, copy: KeptCopy): boolean {
   const listed = findListedCopy(view, volume, copy)
-  if (listed === undefined) return false
+  // A survivor lists the copy from a standby's snapshot only after it has made it.
+  const isComing = copy.isOfStandby && isNodeUp(view, copy.nodeId)
+  if (listed === undefined && !isComing) return false
   const isLater = copy.sinceWallMs > (volume.backups?.succeededWallMs ?? 0)
-  if (copy.reason === 'moved') return isLater || listed.kind === 'live'
+  if (copy.reason === 'moved') return isLater || listed?.kind === 'live'
   // The time of a found copy is that of its discovery. One of an earlier restore was given up.
   return isLater && copy.reason === 'diverged' && !copy.isFound && copy.epoch < volume.epoch
 }

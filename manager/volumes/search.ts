@@ -53,10 +53,20 @@ export const searchNewest: Step = (round, volume, listed) => {
 
 function isCandidate(volume: SwarmVolume, { volumeId, nodeId, epoch, kind }: ListedCopy): boolean {
   if (volumeId !== volume.id) return false
-  if (kind === 'standby') return true
+  if (kind === 'standby') return !isReplaced(volume, nodeId, epoch)
   const known = volume.copies.find((copy) => copy.nodeId === nodeId && copy.epoch === epoch)
   if (known === undefined) return epoch === volume.epoch
   return !isDiscarded(known) && known.isNewer
+}
+
+/** A snapshot that is still to be set aside has the data from before a promotion, restore or adoption. */
+function isReplaced(volume: SwarmVolume, nodeId: string, epoch: number): boolean {
+  return (
+    epoch < volume.epoch &&
+    volume.copies.some(
+      (copy) => copy.nodeId === nodeId && copy.snapshot !== '' && epoch < copy.epoch,
+    )
+  )
 }
 
 /** A home that has set the current copy aside shows that the volume has gone on elsewhere. */

@@ -6,7 +6,7 @@ import type { Node, NodeCopy } from '../../../proto/gen/objects.ts'
 import { emptyKeptCopy, type KeptCopy, type SwarmVolume } from '../../../proto/gen/volumes.ts'
 import type { View } from '../../store/view.ts'
 import { DATA_SAFETY_SINCE, supportsVersion } from '../cluster-version.ts'
-import { isNodeUp } from './homes.ts'
+import { isHomeLost, isNodeUp } from './homes.ts'
 
 /** Returns a copy that only a user deletes. */
 export function newDivergedCopy(nodeId: string, epoch: number, sinceWallMs: number): KeptCopy {
@@ -44,6 +44,18 @@ export function hasHomeCopy(view: View, volume: SwarmVolume): boolean {
   return listsAllCopies(view.nodes.get(nodeId))
     ? findListedCopy(view, volume, volume)?.kind === 'live'
     : !failures.some((each) => each.nodeId === nodeId && each.kind === 'measure')
+}
+
+/** A standby that was dropped while it was away keeps its snapshot for as long as the home is lost. */
+export function hasLastSnapshot(view: View, volume: SwarmVolume, nodeId: string): boolean {
+  if (
+    volume.isForgotten ||
+    !isHomeLost(view, volume) ||
+    volume.standbys.some((each) => each.nodeId === nodeId)
+  )
+    return false
+  const copies = view.nodes.get(nodeId)?.description?.volumeSupport?.copies ?? []
+  return copies.some(({ kind, volumeId }) => kind === 'standby' && volumeId === volume.id)
 }
 
 /** Returns whether the home has found that its disk is a clone, or was set back to a snapshot. */
