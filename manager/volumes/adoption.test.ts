@@ -187,3 +187,39 @@ test('a volume loses its home when the node says that it has driver options', ()
   expect([orders, swarm.answered]).toEqual([emptyVolumeOrders, []])
   expect(swarm.where('db')).toEqual(['n1'])
 })
+
+test('the first task of an existing volume starts only after the volume has got its snapshots', () => {
+  const swarm = new VolumeSwarm({ nodes: [volumeNode('n1', holding('data')), volumeNode('n2')] })
+  swarm.held.add('copy')
+  swarm.create('db', { settings: { standbys: 1 } })
+  const early = swarm.where('db')
+
+  swarm.held.clear()
+  swarm.pass(MINUTE_MS)
+
+  expect([early, swarm.where('db'), swarm.view.tasks.size]).toEqual([[], ['n1'], 1])
+  expect(swarm.volume().hasSnapshots).toBe(true)
+})
+
+test.for(['lacks btrfs', 'fails to copy'])('that task still starts if the home %s', (fault) => {
+  const support = { ...holding('data'), btrfs: fault !== 'lacks btrfs' }
+  const swarm = new VolumeSwarm({ nodes: [volumeNode('n1', support), volumeNode('n2')] })
+  swarm.failing.set('copy', 'no space left')
+
+  swarm.create('db', { settings: { standbys: 1 } })
+
+  expect(swarm.where('db')).toEqual(['n1'])
+})
+
+test('no first task waits for the copy of a large volume, whether its own or another', () => {
+  const swarm = new VolumeSwarm({ nodes: [volumeNode('n1', holding('data', 'mails'))] })
+  swarm.held.add('copy')
+  swarm.create('db', { settings: { snapshots: true } })
+  swarm.create('mail', { mounts: ['mails'], settings: { snapshots: true } })
+
+  const copy = defined(swarm.orders('n1').orders[0], 'the home copies one volume')
+  swarm.finish('n1', copy, { state: 'running', bytes: 5_000_000 })
+  swarm.pass(0)
+
+  expect([swarm.where('db'), swarm.where('mail')]).toEqual([['n1'], ['n1']])
+})

@@ -6,10 +6,15 @@ import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import { sortByRank } from '../../lib/sort-by-rank.ts'
 import type { Node } from '../../proto/gen/objects.ts'
 import type { OperationCause, SwarmVolume } from '../../proto/gen/volumes.ts'
-import { wantsSnapshots } from '../../rules/volume-settings.ts'
 import { nameOfNode } from '../model/node.ts'
 import { matchesPlacement } from '../model/outdated-task.ts'
-import { isNodeUp, listGroup, listUserServices, waitsForHome } from '../model/volumes/homes.ts'
+import {
+  isNodeUp,
+  lacksSnapshots,
+  listGroup,
+  listUserServices,
+  waitsForHome,
+} from '../model/volumes/homes.ts'
 import {
   countTasks,
   findCopyObstacle,
@@ -113,10 +118,6 @@ function findCause(
   if (waitsForHome(view, volume) && group.some(({ nodeId }) => nodeId !== home.id))
     return 'placement'
   return lacksSnapshots(volume) ? 'snapshots' : undefined
-}
-
-function lacksSnapshots({ settings, hasSnapshots }: SwarmVolume): boolean {
-  return wantsSnapshots(settings) && !hasSnapshots
 }
 
 /** Each failed move may have stopped the tasks, so the pause doubles. */

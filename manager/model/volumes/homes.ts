@@ -13,6 +13,7 @@ import type { VolumeDeclaration, VolumeSettings } from '../../../proto/gen/specs
 import type { SwarmVolume, VolumeUser } from '../../../proto/gen/volumes.ts'
 import { compareTaskState } from '../../../proto/task-state.ts'
 import { listVolumeMounts, type Mounter, type VolumeMount } from '../../../rules/volume-mounts.ts'
+import { wantsSnapshots } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
 import { getMostReplicas } from '../autoscaling/replicas.ts'
 import { isGlobal, isScheduled } from '../mode.ts'
@@ -96,6 +97,10 @@ export function isShuttingDown(view: View, nodeId: string): boolean {
 /** Returns whether an operation needs all tasks of the volume to be stopped. */
 export function isClosed({ operation }: SwarmVolume): boolean {
   return operation !== undefined && operation.phase !== 'preparing'
+}
+
+export function lacksSnapshots({ settings, hasSnapshots }: SwarmVolume): boolean {
+  return wantsSnapshots(settings) && !hasSnapshots
 }
 
 /** Returns why the home could not mark its copy. No task starts there until it has. */

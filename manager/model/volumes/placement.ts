@@ -1,4 +1,5 @@
 /** Says where its volumes allow a task to run. The scheduler and rolling updates obey it. */
+import { MIB } from '../../../lib/amount.ts'
 import type { Node, Task } from '../../../proto/gen/objects.ts'
 import type { OperationKind, SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
@@ -19,8 +20,10 @@ import {
   isHomeLost,
   isNodeUp,
   isSoleUser,
+  lacksSnapshots,
   listGroup,
   listTaskVolumes,
+  listVolumeTasks,
   mayHaveVolume,
   mounterOf,
   nameOfNodeId,
@@ -59,6 +62,9 @@ export function findVolumeRule(
   const reason =
     findUnknown(view, task) ?? volumes.map((each) => findWait(view, each)).find(Boolean)
   if (reason !== undefined) return { kind: 'wait', reason }
+  // An operation waits for a job by itself.
+  const early = isJobTask(task) ? undefined : volumes.find((each) => awaitsSnapshots(view, each))
+  if (early !== undefined) return { kind: 'wait', reason: `volume ${early.name} is being set up` }
   const homeless = volumes.filter(({ nodeId }) => nodeId === '')
   const isHomed = (volume: SwarmVolume): boolean =>
     volume.nodeId !== '' && !isHomeLost(view, volume)
@@ -163,6 +169,24 @@ function findWait(view: View, volume: SwarmVolume): string | undefined {
   const state = view.nodes.get(nodeId) === undefined ? 'was removed' : 'is down'
   const hindrance = volume.hindrance && `; ${volume.hindrance}`
   return `${describeHome(view, volume)}, which ${state}${hindrance}: ${adviseOnLostHome(view, volume)}`
+}
+
+/**
+ * The copy onto btrfs stops the tasks, which would interrupt a first task that is creating its
+ * database. So that task waits, unless the copy cannot be made or may take long.
+ */
+function awaitsSnapshots(view: View, volume: SwarmVolume): boolean {
+  const { claim, hindrance, outcomes, nodeId } = volume
+  if (!lacksSnapshots(volume) || claim?.isFirstUse || hindrance || outcomes.length > 0) return false
+  const keepsHomeBusy = (each: SwarmVolume): boolean =>
+    [each.nodeId, each.operation?.nodeId].includes(nodeId) &&
+    each.jobs.some(({ kind, report }) => kind === 'copy' && (report?.bytes ?? 0) >= MIB)
+  return (
+    isNodeUp(view, nodeId) &&
+    view.nodes.get(nodeId)?.description?.volumeSupport?.btrfs === true &&
+    ![...view.volumes.by('phase', 'preparing')].some(keepsHomeBusy) &&
+    listVolumeTasks(view, volume).every((task) => task.nodeId === '')
+  )
 }
 
 /** Says what a user can do about a volume whose home is down or was removed. */
