@@ -49,6 +49,7 @@ const publishing = (PublishedPort: number) => ({
 test.each<[string, readonly string[], object?]>([
   ['already belongs to service blog_web', ['Blog.example.com/:8080']],
   ['a TCP route takes all of it', ['db.example.com/admin']],
+  ['only one route can approve names', ['*:80,approve=/ok', '*/api:80,approve=/known']],
   ['option "stiky" is unknown', ['shop.example.com,stiky']],
   ['middleware "login" is not defined', ['shop.example.com,use=login']],
   ['a job cannot have routes', ['shop.example.com'], { Mode: { ReplicatedJob: {} } }],

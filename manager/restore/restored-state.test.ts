@@ -329,13 +329,13 @@ describe('the new host', () => {
 
 test('a restored swarm leaves the floating address to the original, and remembers it', () => {
   const swarm = new VolumeSwarm()
-  const spec = { ...emptyRoutingSpec, floatingAddress: '192.0.2.9', floatingHook: '/hook' }
+  const spec = { ...emptyRoutingSpec, floatingAddress: '192.0.2.9', floatingHook: '/my hook' }
   swarm.write([{ kind: 'create', table: 'routings', object: { ...emptyRouting, id: 'r', spec } }])
 
   restore(swarm)
 
   expect(findFloating(swarm.view)).toBeUndefined()
   expect(findFloatingProblems(swarm).map(({ fix }) => fix)).toEqual([
-    expect.stringContaining('--floating-address 192.0.2.9 --floating-hook /hook'),
+    expect.stringContaining("--floating-address 192.0.2.9 --floating-hook '/my hook'"),
   ])
 })

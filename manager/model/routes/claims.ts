@@ -51,6 +51,8 @@ export function findCollision(route: Route, other: Route): string | undefined {
   if (getRouteKey(route) === getRouteKey(other)) return 'already belongs to'
   if (isStream(route) || isStream(other))
     return 'cannot share its host, because a TCP route takes all of it: the host is also used by'
+  if (route.approvalPath !== '' && other.approvalPath !== '')
+    return 'must leave out "approve": only one route can approve names, and it belongs to'
   return undefined
 }
 

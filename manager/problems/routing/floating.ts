@@ -1,5 +1,6 @@
 /** Finds the problems of the floating address, from what the routers report about it. */
 
+import { quote } from '../../../lib/shell/quote.ts'
 import type { Node } from '../../../proto/gen/objects.ts'
 import { holdsFloating, listFloatingRouters } from '../../model/routes/floating.ts'
 import { findRouting, getRoutingSpec, listRoutedServices } from '../../model/routes/routes.ts'
@@ -28,8 +29,9 @@ export function findFloatingProblems({ view }: Pick<Facts, 'view'>): readonly Pr
 function checkRestored(view: View): readonly Problem[] {
   const { restoredAddress: address = '', restoredHook: hook = '' } = findRouting(view) ?? {}
   if (address === '') return []
-  const flags = `--floating-address ${address}${hook && ` --floating-hook ${hook}`}`
-  const fix = `if it replaces the original, run 'tsswarm route update ${flags}'`
+  const word = /^[\w/.-]*$/.test(hook) ? hook : quote(hook)
+  const flags = `--floating-address ${address}${word && ` --floating-hook ${word}`}`
+  const fix = `if it replaces the original, run: tsswarm route update ${flags}`
   const title = `the floating address ${address} is off`
   return [newProblem('floating', 'warning', title, 'this swarm was restored', fix)]
 }
