@@ -128,14 +128,14 @@ export class Login {
     // `-k` ignores remembered passwords, so that sudo behaves the same way each time.
     const command = `env LC_ALL=C sudo -k ${password === undefined ? '-n' : '-S -p ""'} `
     const input = password === undefined ? '' : `${password}\n`
-    const outcome = await finish(this.#spawn(`${command}sh -c true`), input)
+    const outcome = await finish(this.#spawn('host', `${command}sh -c true`), input)
     if (outcome.status === 0) this.#sudo = { command, input }
     return outcome
   }
 
   /** Starts a shell script. What the caller writes to the process is the script's input. */
   start(script: string): ChildProcessWithoutNullStreams {
-    const child = this.#spawn(this.#sudo.command + READER)
+    const child = this.#spawn('host', this.#sudo.command + READER)
     const line = (PRELUDE + script).replaceAll('\\', '\\\\').replaceAll('\n', '\\n')
     child.stdin.write(`${this.#sudo.input}${line}\n`)
     return child
@@ -158,12 +158,12 @@ export class Login {
 
   async close(): Promise<void> {
     this.#master.stdin.end()
-    await finish(spawn('ssh', [...this.#shared, '-O', 'exit', 'host'], { env: this.#env }), '')
+    await finish(this.#spawn('-O', 'exit', 'host'), '')
   }
 
-  #spawn(command: string): ChildProcessWithoutNullStreams {
-    const child = spawn('ssh', [...this.#shared, 'host', command], { env: this.#env })
-    // A script that fails early closes its input. Its exit status tells why.
+  #spawn(...args: readonly string[]): ChildProcessWithoutNullStreams {
+    const child = spawn('ssh', [...this.#shared, ...args], { env: this.#env })
+    // An `ssh` that ends early closes its input. Its exit status tells why.
     child.stdin.on('error', () => undefined)
     return child
   }
