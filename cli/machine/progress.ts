@@ -10,7 +10,7 @@ export class Progress {
   readonly #world: World
   readonly #isQuiet: boolean
 
-  constructor(world: World, flags: Flags) {
+  constructor(world: World, flags: Pick<Flags, 'has'>) {
     this.#world = world
     this.#isQuiet = flags.has('json')
   }

@@ -5,6 +5,8 @@
 import { DAY_MS } from '../../lib/clock.ts'
 import { type Json, type JsonObject, objectAt, textAt } from '../../lib/json/json.ts'
 import { REBOOT_LABEL } from '../../rules/node-reports.ts'
+import type { Problem } from '../machine/checks.ts'
+import { nameOfNode } from '../machine/removal-checks.ts'
 
 export type Mark = {
   readonly startedMs: number
@@ -37,19 +39,38 @@ export function isPending(node: Json): boolean {
   return (findMark(node)?.bootId ?? '') !== ''
 }
 
+/** Returns whether a run has drained the node for its reboot. */
+export function hasTurn(node: Json): boolean {
+  return (findMark(node)?.availability ?? '') !== ''
+}
+
+/** Names those of the nodes that another run may reboot at any moment. */
+export function judgeOtherRun(nodes: readonly Json[], nowMs: number): readonly Problem[] {
+  return nodes
+    .filter((node) => isPending(node) && isRecent(findMark(node), nowMs))
+    .map((node) => ({
+      host: nameOfNode(node),
+      cause: 'another run has not finished its reboot',
+      fix: `wait for that run, name this machine too, or add --skip ${nameOfNode(node)}`,
+    }))
+}
+
+/** The hosts of an abandoned run have got more updates since then. */
+function isRecent(mark: Mark | undefined, nowMs: number): boolean {
+  return nowMs - (mark?.startedMs ?? 0) < DAY_MS
+}
+
 /** Returns the marks with which a run begins or continues. A node without one is left alone. */
 export function planMarks(
   choices: readonly Choice[],
   nowMs: number,
 ): { readonly marks: ReadonlyMap<Json, Mark>; readonly isContinued: boolean } {
-  // The hosts of an abandoned run have got more updates since then.
-  const isRecent = (mark: Mark | undefined): boolean => nowMs - (mark?.startedMs ?? 0) < DAY_MS
-  const recent = choices.filter(({ node }) => isRecent(findMark(node)))
+  const recent = choices.filter(({ node }) => isRecent(findMark(node), nowMs))
   // The marks are removed one by one at the end, so a node without one may then be done too.
   const isOver = recent.length > 0 && !recent.some(({ node }) => isPending(node))
   const marks = choices.flatMap(({ node, bootId, isWanted }): [Json, Mark][] => {
     const mark = findMark(node)
-    if (mark !== undefined && isRecent(mark)) return [[node, mark]]
+    if (mark !== undefined && isRecent(mark, nowMs)) return [[node, mark]]
     const availability = mark?.availability ?? ''
     if (isWanted && !isOver) return [[node, { startedMs: nowMs, bootId, availability }]]
     // An abandoned node still gets its availability back.

@@ -27,18 +27,26 @@ import {
   judgeAccess,
   judgeRestart,
   listIncluded,
-  type Skipping,
   sortForRestart,
 } from '../upgrade/plan.ts'
 import { readMs } from '../upgrade/time-limit.ts'
 import { usageError } from '../usage-error.ts'
-import { type Choice, findMark, isPending, type Mark, planMarks, withMark } from './marks.ts'
+import {
+  type Choice,
+  findMark,
+  hasTurn,
+  isPending,
+  judgeOtherRun,
+  type Mark,
+  planMarks,
+  withMark,
+} from './marks.ts'
 import { type Reboot, readBootId, Turn } from './turn.ts'
 
 const STOPPED =
   'The reboot has stopped, and touches no other host. To continue, run the command again: it reboots no host twice.'
 
-type Job = Reboot & Skipping & { readonly hosts: ReadonlyMap<string, Login> }
+type Job = Reboot & { readonly hosts: ReadonlyMap<string, Login> }
 
 export async function rebootMachines(given: Invocation): Promise<void> {
   const { args, flags, world } = given
@@ -54,7 +62,11 @@ export async function rebootMachines(given: Invocation): Promise<void> {
     const chosen = listIncluded(args.length === 0 ? nodes : findNodes(args, context, nodes), {
       skipped,
     })
-    const problems = judgeAccess(chosen, context.machines, { skipped })
+    const rest = listIncluded(nodes, { skipped }).filter((node) => !chosen.includes(node))
+    const problems = [
+      ...judgeAccess(chosen, context.machines, { skipped }),
+      ...judgeOtherRun(rest, world.nowMs()),
+    ]
     if (problems.length > 0)
       throw new SwarmError(
         'failed-precondition',
@@ -116,7 +128,7 @@ async function examine(node: Json, isIfRequired: boolean, { hosts }: Job): Promi
 
 async function markNodes(choices: readonly Choice[], job: Job): Promise<void> {
   const { marks, isContinued } = planMarks(choices, job.world.nowMs())
-  if (isContinued) job.progress.say('swarm', 'continuing an interrupted run')
+  if (isContinued) job.progress.say('swarm', 'continuing a run that has not finished')
   for (const { node } of choices) {
     const mark = marks.get(node)
     if (mark === undefined) job.progress.say(nameOfNode(node), 'needs no reboot')
@@ -130,10 +142,9 @@ async function takeTurns(job: Job): Promise<readonly Json[]> {
   const { world, progress, managers, hosts } = job
   const isChosen = (node: Json): boolean => hosts.has(textAt(node, 'ID'))
   // A node that an earlier run has drained comes first, so that no two are drained at once.
-  const isDrained = (node: Json): boolean => findMark(node)?.availability !== ''
   const listPending = (nodes: readonly Json[]): readonly Json[] =>
     sortForRestart(nodes.filter(isChosen).filter(isPending)).toSorted(
-      (a, b) => Number(isDrained(b)) - Number(isDrained(a)),
+      (a, b) => Number(hasTurn(b)) - Number(hasTurn(a)),
     )
   const release = world.onInterrupt(() => {
     progress.say('swarm', STOPPED)

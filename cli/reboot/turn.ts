@@ -12,9 +12,15 @@ import type { Progress } from '../machine/progress.ts'
 import { askDaemon, callDaemon, readOperation, updateNode } from '../machine/remote-daemon.ts'
 import { nameOfNode } from '../machine/removal-checks.ts'
 import type { Managers } from '../upgrade/managers.ts'
-import { isManager, isReachable } from '../upgrade/plan.ts'
+import {
+  isManager,
+  isReachable,
+  judgeRestart,
+  listIncluded,
+  type Skipping,
+} from '../upgrade/plan.ts'
 import { isStarting, judgeDrain, type Scene } from './drain.ts'
-import { type Mark, withMark } from './marks.ts'
+import { hasTurn, judgeOtherRun, type Mark, withMark } from './marks.ts'
 
 const BOOT_ID = '/proc/sys/kernel/random/boot_id'
 /** A task that can run nowhere else stops by itself after 30 s. */
@@ -26,7 +32,7 @@ const ANSWER_MS = 15 * SECOND_MS
 const POLL_MS = SECOND_MS
 const LOGIN_PAUSE_MS = 3 * SECOND_MS
 
-export type Reboot = {
+export type Reboot = Skipping & {
   readonly world: World
   readonly progress: Progress
   readonly managers: Managers
@@ -66,6 +72,7 @@ export class Turn {
       if (hasOthers) await progress.during(this.#name, 'draining', (tell) => this.#drain(tell))
       else
         progress.say(this.#name, 'no other node takes tasks, so its tasks stop during the reboot')
+      await progress.during(this.#name, 'checking the other nodes', () => this.#checkOthers())
       await progress.during(this.#name, 'rebooting', () => this.#reboot())
     }
     await this.#restore({ ...this.#mark, bootId: '' })
@@ -92,6 +99,31 @@ export class Turn {
         'failed-precondition',
         `${this.#name}: the drain is blocked, so it was undone, and the host was not rebooted. These have not moved:${list}\n  Fix: see 'tsswarm service ps' and 'tsswarm volume status', or add --force to let them stop during the reboot`,
       )
+    }
+  }
+
+  /** A drain can be long. Meanwhile, a node may have failed, or another run may have taken one. */
+  async #checkOthers(): Promise<void> {
+    const { world, managers, skipped } = this.#job
+    const others = { skipped: new Set([...skipped, this.#id]) }
+    const judge = (nodes: readonly Json[]): readonly Problem[] => [
+      ...judgeRestart(
+        nodes,
+        others,
+        nodes.filter((node) => textAt(node, 'ID') === this.#id),
+      ),
+      ...judgeOtherRun(listIncluded(nodes, others).filter(hasTurn), world.nowMs()),
+    ]
+    try {
+      await managers.awaitNodes(judge, MINUTE_MS)
+    } catch (cause) {
+      // The managers may have lost their quorum.
+      const state = await this.#restore(this.#mark).then(
+        () => 'the drain was undone',
+        () => 'its node stays drained',
+      )
+      const message = `${messageOf(cause)}\n${this.#name}: the host was not rebooted, and ${state}`
+      throw new SwarmError('failed-precondition', message, { cause })
     }
   }
 

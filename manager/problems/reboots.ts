@@ -26,11 +26,12 @@ export function findReboots(nodes: readonly Node[]): readonly Problem[] {
     ),
   )
   const marked = nodes.filter(({ spec }) => spec?.annotations?.labels.has(REBOOT_LABEL))
+  const chosen = marked.length === nodes.length ? '--all' : marked.map(({ id }) => id).join(' ')
   const unfinished = warn(marked, {
     key: 'rolling reboot',
     title: 'a rolling reboot has not finished',
     cause: marked.some(({ spec }) => spec?.availability === 'drain') ? 'a node is drained' : '',
-    fix: 'unless it still runs, continue it: tsswarm machine reboot --all',
+    fix: `unless it still runs, continue it: tsswarm machine reboot ${chosen}`,
     delayMs: ROLLING_MS,
   })
   return [...updates, ...unfinished]

@@ -49,6 +49,10 @@ test('a host that stays off ends the run, and the next run reboots no host twice
   await hosts.powerOn('b')
   const second = readBoot('b')
   await expect.poll(() => run('tsswarm node ls')).not.toContain('Down')
+  expect(await hosts.runScript('tsswarm machine reboot a')).toEqual({
+    status: 1,
+    output: expect.stringMatching(/b: another run has not finished.*Nothing was rebooted/s),
+  })
 
   await Promise.all([run('tsswarm machine reboot --all'), restart('a')])
 
