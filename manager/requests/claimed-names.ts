@@ -8,7 +8,13 @@ import { isEqual } from '../../lib/equal.ts'
 import type { WriteRequest } from '../../proto/gen/control.ts'
 import type { Route } from '../../proto/gen/routes.ts'
 import type { Annotations, ServiceSpec } from '../../proto/gen/specs.ts'
-import { ANY_HOST, compareRoutes, getRouteKey, matchesPath } from '../../rules/routes/route.ts'
+import {
+  ANY_HOST,
+  compareRoutes,
+  getRouteKey,
+  getWildcard,
+  matchesPath,
+} from '../../rules/routes/route.ts'
 import { type ApiCaller, isInScope, isScoped, newDenial } from '../model/access/access.ts'
 import { checkGrants, isOwnName, newForeignStackFinder } from '../model/access/grants.ts'
 import { type Claim, listAddedRoutes, newNeighbourFinder } from '../model/routes/claims.ts'
@@ -70,11 +76,15 @@ function checkHosts(
   if (added.length === 0) return
   const listNeighbours = newNeighbourFinder(before)
   const isOwn = ({ service }: Claim): boolean => isInScope(caller, labelsOf(service.spec))
+  const ofAll = listNeighbours(ANY_HOST)
+  // The route `*` uses each host that has a certificate and no route. A wildcard would take it too.
+  const hostsOfAll = new Set(
+    (ofAll.length === 0 ? [] : [...before.certificates.list()])
+      .filter(({ name, issued }) => issued !== undefined && listNeighbours(name).length === 0)
+      .flatMap(({ name }) => [name, getWildcard(name)]),
+  )
   for (const route of added) {
-    // The route `*` uses each host for which the swarm has got a certificate.
-    const [certified] = before.certificates.by('name', route.host)
-    const named = listNeighbours(route.host)
-    const neighbours = certified?.issued && named.length === 0 ? listNeighbours(ANY_HOST) : named
+    const neighbours = [...listNeighbours(route.host), ...(hostsOfAll.has(route.host) ? ofAll : [])]
     if (route.host === ANY_HOST && !neighbours.some(isOwn))
       throw newDenial(
         caller,

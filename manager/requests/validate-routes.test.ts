@@ -3,7 +3,12 @@ import { beforeEach, describe, expect, test } from 'vitest'
 import { planRoutes } from '../../engine/router/route-plan.ts'
 import { newRouteLabels } from '../../lib/docker/route-labels.ts'
 import { emptyCluster } from '../../proto/gen/objects.ts'
-import { emptyRoutedService, emptyRouterSettings } from '../../proto/gen/routes.ts'
+import {
+  emptyHostCertificate,
+  emptyIssuedCertificate,
+  emptyRoutedService,
+  emptyRouterSettings,
+} from '../../proto/gen/routes.ts'
 import { parseRoute } from '../../rules/routes/parse-route.ts'
 import { member } from '../../test/api-client.ts'
 import { task } from '../../test/build.ts'
@@ -331,3 +336,23 @@ test('only an administrator adds a route for all hosts, and it leaves named host
   expect(await deploy(world.admin, 'saas', routed('saas', 'web', ['*:80,approve=/ok']))).toBe('')
   expect(await deploy(scoped, 'shop', routed('shop', 'web', ['shop.example.com:80']))).toBe('')
 })
+
+test.each(['one.customers.test', '*.customers.test'])(
+  'a scoped token takes no customer of the route for all hosts with %s',
+  async (host) => {
+    const scoped = await world.asNew({ Role: 'deploy', Stacks: ['shop'] })
+    const add = (route: string): Promise<string> =>
+      deploy(scoped, 'shop', routed('shop', 'web', ['own.customers.test:80', `${route}:80`]))
+    await deploy(world.admin, 'saas', routed('saas', 'web', ['*:80,approve=/ok']))
+    const object = {
+      ...emptyHostCertificate,
+      id: 'c',
+      name: 'one.customers.test',
+      issued: emptyIssuedCertificate,
+    }
+    world.backend.commit([{ kind: 'create', table: 'certificates', object }])
+
+    expect(await add('*.others.test')).toBe('')
+    expect(await add(host)).toContain('a service outside its scope uses that host')
+  },
+)
