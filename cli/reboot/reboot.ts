@@ -89,6 +89,8 @@ export async function rebootMachines(given: Invocation): Promise<void> {
       timeoutMs,
       isForced: flags.has('force'),
     }
+    // A run that cannot begin must leave no marks.
+    await awaitHealthy(job, () => [])
     await markNodes(
       await forAll(chosen, (node) => examine(node, flags.has('if-required'), job)),
       job,
@@ -139,7 +141,7 @@ async function markNodes(choices: readonly Choice[], job: Job): Promise<void> {
 
 /** Returns the nodes at the end. The order is chosen anew for each turn, because leaders change. */
 async function takeTurns(job: Job): Promise<readonly Json[]> {
-  const { world, progress, managers, hosts } = job
+  const { world, progress, hosts } = job
   const isChosen = (node: Json): boolean => hosts.has(textAt(node, 'ID'))
   // A node that an earlier run has drained comes first, so that no two are drained at once.
   const listPending = (nodes: readonly Json[]): readonly Json[] =>
@@ -153,9 +155,7 @@ async function takeTurns(job: Job): Promise<readonly Json[]> {
   })
   try {
     for (;;) {
-      const nodes = await progress.during('swarm', 'checking', () =>
-        managers.awaitNodes((all) => judgeRestart(all, job, listPending(all)), MINUTE_MS),
-      )
+      const nodes = await awaitHealthy(job, listPending)
       const pending = listPending(nodes)
       const [node] = pending
       if (node === undefined) {
@@ -172,6 +172,20 @@ async function takeTurns(job: Job): Promise<readonly Json[]> {
   } finally {
     release()
   }
+}
+
+/** Returns the nodes once one of the pending ones may be rebooted. */
+function awaitHealthy(
+  job: Job,
+  listPending: (nodes: readonly Json[]) => readonly Json[],
+): Promise<readonly Json[]> {
+  return job.progress.during('swarm', 'checking', (tell) =>
+    job.managers.awaitNodes((nodes) => {
+      const problems = judgeRestart(nodes, job, listPending(nodes))
+      if (problems[0] !== undefined) tell(`${problems[0].host}: ${problems[0].cause}`)
+      return problems
+    }, MINUTE_MS),
+  )
 }
 
 async function setMark(node: Json, mark: Mark | undefined, { managers }: Job): Promise<void> {

@@ -200,4 +200,5 @@ test('route update changes single settings, and keeps a key that it never shows'
   expect((await settings('--acme-eab-key', '')).err).toContain('--acme-eab-id')
   expect((await settings('--proxy-protocol')).err).toContain('only from trusted proxies')
   expect((await settings('--acme-directory', 'http://ca')).err).toContain('https://')
+  expect((await settings('--trusted-proxy-add', '0.0.0.0/0')).err).toContain('any address')
 })

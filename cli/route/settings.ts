@@ -193,6 +193,10 @@ async function changeSettings({ flags, world, client }: Invocation): Promise<voi
     await client.ask('POST /routing', { body: objectAt(body), version: routing.Version.Index })
     routing = await client.ask('GET /routing', {})
   }
+  for (const subnet of routing.Spec.TrustedProxies?.filter((each) => each.endsWith('/0')) ?? [])
+    world.warn(
+      `warning: with the trusted proxy ${subnet}, whoever reaches a router can claim any address, and so pass allow, deny and rate: name only the subnets of your proxies`,
+    )
   if (flags.has('json')) return world.print(JSON.stringify(routing))
   const spec = routing.Spec
   const rows = [
