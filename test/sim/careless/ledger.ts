@@ -110,8 +110,11 @@ export class Ledger implements DataWatcher<VolumeHost> {
       ...host.disk.list().map(({ origin }) => origin),
       ...host.disk.listSnapshots().filter(isShown),
     ]
+    const lineOf = (epoch: number): number =>
+      this.#swarm.told.getFirstEpoch(snapshot.volumeId, epoch)
     const isKept = kept.some(
-      (each) => each?.volumeId === snapshot.volumeId && each.epoch === snapshot.epoch,
+      (each) =>
+        each?.volumeId === snapshot.volumeId && lineOf(each.epoch) === lineOf(snapshot.epoch),
     )
     if (snapshot.isReceived && (isShown(snapshot) || !isKept))
       this.#checkDeletion(host, snapshot, 'its standby')

@@ -38,6 +38,8 @@ export class Told {
   /** The hosts that have told the managers of their stop, and are not back yet. */
   readonly #excused = new Set<Host>()
   readonly #afterGoodbye = new Set<string>()
+  /** Maps a volume and the epoch that a move has given it to the first epoch of the same data. */
+  readonly #firstEpochs = new Map<string, number>()
   readonly #notices = new Map<string, Notice>()
   #failovers: { readonly name: string; readonly outcome: VolumeOutcome }[] = []
 
@@ -47,6 +49,11 @@ export class Told {
 
   state(name: string, reason: Reason): void {
     this.statements.push({ ...reason, name, atMs: this.#swarm.schedule.nowMs })
+  }
+
+  /** Returns the epoch with which this data began. Only a move keeps the data under a new epoch. */
+  getFirstEpoch(volumeId: string, epoch: number): number {
+    return this.#firstEpochs.get(`${volumeId} ${epoch}`) ?? epoch
   }
 
   saysGoodbye(host: Host): void {
@@ -110,6 +117,8 @@ export class Told {
     if (swarm.isTraced && describeVolume(was) !== describeVolume(volume))
       swarm.trace(describeVolume(volume))
     for (const { snapshot } of volume.standbys) this.shownSnapshots.add(snapshot)
+    if (was.operation?.kind === 'move' && was.operation.epoch === volume.epoch)
+      this.#firstEpochs.set(`${volume.id} ${volume.epoch}`, this.getFirstEpoch(was.id, was.epoch))
     const isEnded = (['standbys', 'maxLossMs', 'backup'] as const).find(
       (key) => was.settings?.[key] && !settings?.[key],
     )
