@@ -23,7 +23,12 @@ import type { Backend } from '../backend.ts'
 import type { ApiRequest } from '../request.ts'
 import { untilState } from '../swarm/await-state.ts'
 import { listMountWarnings } from './mount-warnings.ts'
-import { listEndingProtection, listEndingRoutes, listKeptSettings } from './protection-notes.ts'
+import {
+  listEndingMounts,
+  listEndingProtection,
+  listEndingRoutes,
+  listKeptSettings,
+} from './protection-notes.ts'
 import { listVolumeNotes } from './volume-notes.ts'
 
 /** `Warnings` name a danger to data. `Notes` are harmless, so Docker clients do not get them. */
@@ -92,6 +97,7 @@ export function describeData(
   return {
     Warnings: [
       ...listEndingRoutes(before, later),
+      ...(seesData ? listEndingMounts(before, later) : []),
       ...(seesData ? listEndingProtection(before, later) : []),
       ...Warnings,
       ...listMountWarnings(views.later, services, pathsOf),

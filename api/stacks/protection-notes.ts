@@ -1,4 +1,4 @@
-/** Says which routes, copies and backups a change ends, and which settings stay although it omits them. */
+/** Says which routes, mounts, copies and backups a change ends, and which omitted settings stay. */
 import { isEqual } from '../../lib/equal.ts'
 import { listRoutes } from '../../manager/model/routes/routes.ts'
 import { findStackName } from '../../manager/model/stacks.ts'
@@ -56,6 +56,23 @@ export function listEndingProtection(before: Side, later: Side): readonly string
       ...describeNeeds(before.view, later.view, was, is),
     ]
     return texts.flatMap((text) => (text ? [`volume ${name}: ${text}`] : []))
+  })
+}
+
+/** A mistyped name would otherwise give a database a new, empty volume without a word. */
+export function listEndingMounts(before: Side, later: Side): readonly string[] {
+  return before.services.flatMap((service) => {
+    const spec = later.view.services.get(service.id)?.spec
+    if (spec === undefined) return []
+    // Fewer replicas alone end no mount.
+    const unscaled = { ...service, spec: service.spec && { ...service.spec, task: spec.task } }
+    const kept = new Set(listMounted(before.view, unscaled).map(({ volume }) => volume))
+    return listMounted(before.view, service)
+      .filter(({ volume }) => volume.nodeId !== '' && !kept.has(volume))
+      .map(
+        ({ volume: { name, nodeId } }) =>
+          `${spec.annotations?.name} no longer mounts volume ${name}, so its tasks start without that data: it stays on ${nameOfNodeId(before.view, nodeId)}`,
+      )
   })
 }
 

@@ -15,7 +15,7 @@ import {
 import { SMALL_WORLD, TestBackend, WALL_MS } from '../../test/backend.ts'
 import { service, task, type World } from '../../test/build.ts'
 import { CliSwarm, runCli } from '../../test/cli-world.ts'
-import { volumeMount } from '../../test/volume-swarm.ts'
+import { backupTo, volumeMount } from '../../test/volume-swarm.ts'
 import { withVolumeSupport, withVolumes } from '../../test/volume-world.ts'
 
 type Part = Partial<SwarmVolume>
@@ -47,6 +47,13 @@ test.each<[string, Part, string, string, string]>([
   ['nothing', {}, 'you lose all data', 'no backup', BARE],
   ['a standby', STANDBY, PROMOTE, 'no backup', '1 volume has no backup'],
   ['backups', saved(), RESTORE, WEEK, ''],
+  [
+    'backups at a former destination',
+    { ...saved({ repository: '/old' }), settings: { ...emptyVolumeSettings, backup: backupTo() } },
+    RESTORE,
+    `${WEEK}, at the former destination: a restore needs --from`,
+    '',
+  ],
   ['both', { ...STANDBY, ...saved() }, PROMOTE, WEEK, ''],
   ['untried backups', saved({ checkedWallMs: 0 }), RESTORE, `${WEEK}; no restore was tried`, ''],
   ['live backups', saved({ method: 'live' }), `${RESTORE}, whose files were changing`, WEEK, ''],

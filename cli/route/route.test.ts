@@ -202,3 +202,11 @@ test('route update changes single settings, and keeps a key that it never shows'
   expect((await settings('--acme-directory', 'http://ca')).err).toContain('https://')
   expect((await settings('--trusted-proxy-add', '0.0.0.0/0')).err).toContain('any address')
 })
+
+test('route update warns of a label that no node has', async () => {
+  await create('shop.example.com')
+
+  const { err } = await swarm.run('route', 'update', '--node-label', 'typo')
+
+  expect(err).toContain('no node answers for routes')
+})

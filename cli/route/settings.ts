@@ -10,6 +10,7 @@ import { readListEdit } from '../service/list-edit.ts'
 import { readPem, readText } from '../text/read-text.ts'
 import { parseBytes, parseCount } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
+import { listRouteWarnings } from './announce.ts'
 
 const DIRECTORIES: Readonly<Record<string, string>> = {
   letsencrypt: '',
@@ -193,6 +194,10 @@ async function changeSettings({ flags, world, client }: Invocation): Promise<voi
     await client.ask('POST /routing', { body: objectAt(body), version: routing.Version.Index })
     routing = await client.ask('GET /routing', {})
   }
+  // A label that no node has takes all sites down.
+  if (flags.isGiven('node-label'))
+    for (const warning of listRouteWarnings(await client.ask('GET /routes', {}), [], world.nowMs()))
+      world.warn(warning)
   for (const subnet of routing.Spec.TrustedProxies?.filter((each) => each.endsWith('/0')) ?? [])
     world.warn(
       `warning: with the trusted proxy ${subnet}, whoever reaches a router can claim any address, and so pass allow, deny and rate: name only the subnets of your proxies`,

@@ -88,6 +88,16 @@ test('the fence comes back after a deployment without the volume', async () => {
   expect(getProtection()).toEqual(protection)
 })
 
+test.each([
+  ['mistyped', PLAIN.replaceAll('data', 'dta')],
+  ['forgotten', 'services: { db: { image: x } }'],
+])('a plan and a deployment say that a %s volume leaves its data behind', async (_, file) => {
+  await deploySafely()
+
+  for (const { err } of [await swarm.deploy(file, '--plan'), await swarm.deploy(file)])
+    expect(err).toContain('warning: shop_db no longer mounts volume shop_data')
+})
+
 test('a Docker client keeps the protection', async () => {
   const protection = await deploySafely()
   const { id, meta } = swarm.getService('db')

@@ -9,6 +9,7 @@ import {
 import { formatLoss } from '../../../rules/data/loss.ts'
 import type { View } from '../../store/view.ts'
 import type { Stamp } from '../task.ts'
+import { hasOwnBackup } from './backups.ts'
 import { isInDoubt } from './copies.ts'
 import { isNodeUp, nameOfNodeId } from './homes.ts'
 import { isWritingBound } from './loss.ts'
@@ -83,9 +84,9 @@ function findAutomatic(view: View, volume: SwarmVolume, at: Stamp): Standby | un
   return isFenced ? standby : undefined
 }
 
-function describeReach({ backups }: SwarmVolume, at: Stamp): Pick<Outlook, 'reachMs' | 'reach'> {
+function describeReach(volume: SwarmVolume, at: Stamp): Pick<Outlook, 'reachMs' | 'reach'> {
   const { succeededWallMs, oldestWallMs, count, checkedWallMs, checkError, isEmpty } =
-    backups ?? emptyBackupStatus
+    volume.backups ?? emptyBackupStatus
   const firstWallMs = oldestWallMs || (isEmpty ? 0 : succeededWallMs)
   if (firstWallMs === 0)
     return { reachMs: undefined, reach: `no backup${isEmpty ? ' with data' : ''}` }
@@ -93,7 +94,10 @@ function describeReach({ backups }: SwarmVolume, at: Stamp): Pick<Outlook, 'reac
   const reachMs = Math.max(0, at.wallMs - firstWallMs)
   const kept = count > 1 ? `${count} backups, the oldest` : 'a backup'
   const tried = checkedWallMs > 0 ? '' : '; no restore was tried yet'
-  return { reachMs, reach: `${kept} from ${formatReach(reachMs)} ago${tried}` }
+  const isElsewhere =
+    volume.settings?.backup !== undefined && succeededWallMs > 0 && !hasOwnBackup(volume)
+  const place = isElsewhere ? ', at the former destination: a restore needs --from' : ''
+  return { reachMs, reach: `${kept} from ${formatReach(reachMs)} ago${place}${tried}` }
 }
 
 /** Rounds down, so that the text promises no older backup than there is. */
