@@ -131,7 +131,7 @@ describe('routers', () => {
   ]
 
   test('with the same error are one finding, which is a warning while another one works', () => {
-    const message = 'nodes n1, n2, n3 and 1 more do not route: install HAProxy | '
+    const message = 'nodes n1, n2, n3 and 1 more do not route as configured: install HAProxy | '
 
     expect(judge({ nodes: broken })).toEqual([`problem ${message}`])
     expect(judge({ nodes: [...broken, routerNode('n5')] })).toEqual([`warning ${message}`])

@@ -209,7 +209,7 @@ export function listRoutingProblems(view: View): readonly RoutingProblem[] {
   const isError = failing.length === chosen.length
   for (const [error, group] of Map.groupBy(failing, (each) => each.error)) {
     const names = formatNames(group.map(({ node }) => nameOfNode(node)).sort())
-    const message = `${group.length === 1 ? `node ${names} does` : `nodes ${names} do`} not route: ${error}`
+    const message = `${group.length === 1 ? `node ${names} does` : `nodes ${names} do`} not route as configured: ${error}`
     problems.push({
       kind: 'routers',
       isError,
