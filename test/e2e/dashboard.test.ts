@@ -68,7 +68,8 @@ afterAll(async () => {
 })
 
 async function addQuickImage({ stateDirectory }: Host): Promise<void> {
-  const config = { Cmd: ['sh', '-c', STOPPABLE] }
+  // A task with a route runs only once it listens.
+  const config = { Cmd: ['sh', '-c', `httpd -p 80; ${STOPPABLE}`] }
   const image = buildImage({ name: QUICK_IMAGE, layers: [busyboxLayer()], config })
   writeFileSync(join(stateDirectory, '..', 'images', 'quick.tar'), formatOciArchive([image]))
 }
