@@ -305,7 +305,9 @@ describe('a token for one stack', () => {
     const warnings = async (ask: Asker) =>
       member((await ask('GET /tsswarm/v1/routes')).body, 'Warnings')
 
-    expect(await warnings(world.admin)).toContain(`node edge does not route as configured: ${error}`)
+    expect(await warnings(world.admin)).toContain(
+      `node edge does not route as configured: ${error}`,
+    )
     expect(await warnings(shop)).toContain(
       `node edge does not route as configured: ${isShown ? error : 'some routes are not served, and an administrator can see why'}`,
     )
