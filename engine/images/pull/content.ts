@@ -47,6 +47,7 @@ const WRITES_AHEAD = 2
 /** The maximum number of consecutive download attempts that make no progress. */
 const ATTEMPTS_MAX = 5
 const BACKOFF_MS = 300
+const LOCK_WAIT_MS = 60_000
 
 export class Content {
   readonly #client: ContainerdClient
@@ -91,7 +92,7 @@ export class Content {
    */
   async write(blob: BlobWrite): Promise<void> {
     try {
-      await this.#download(blob)
+      await this.#downloadInTurn(blob)
     } catch (error) {
       if (!isCode(error, 'already-exists')) throw error
       const { digest, sizeBytes } = blob.descriptor
@@ -152,6 +153,20 @@ export class Content {
     const info = { digest, size: 0, labels }
     const paths = [...labels.keys()].map((key) => `labels.${key}`)
     await this.#client.content.update({ info, updateMask: { paths } }, inNamespace())
+  }
+
+  /** containerd allows one writer for a blob, and two pulls can need the same manifest or layer. */
+  async #downloadInTurn(blob: BlobWrite): Promise<void> {
+    for (const untilMs = performance.now() + LOCK_WAIT_MS; ; ) {
+      try {
+        return await this.#download(blob)
+      } catch (error) {
+        if (!isCode(error, 'unavailable') || !/\bref \S+ locked/.test(error.message)) throw error
+        if (performance.now() > untilMs)
+          throw new SwarmError('unavailable', error.message, { retriable: true })
+      }
+      await delay(BACKOFF_MS, undefined, { signal: blob.signal })
+    }
   }
 
   /**
