@@ -422,9 +422,12 @@ export class Agent {
   /** Returns the names of the volumes that fail over by themselves if this node goes. */
   listFailingOver(): readonly string[] {
     const mounts = this.#worker.listFenced().flatMap(({ task }) => listVolumeMounts(task))
-    return this.#lossLimits
-      .map(({ name }) => name)
-      .filter((name) => mounts.some((each) => each.name === name))
+    const running = this.listRunning().flatMap((task) => listVolumeMounts(task))
+    const mirrored = (this.#orders?.homes ?? []).filter(
+      ({ link, name }) => link && running.some((each) => each.name === name),
+    )
+    const fenced = this.#lossLimits.filter(({ name }) => mounts.some((each) => each.name === name))
+    return [...fenced, ...mirrored].map(({ name }) => name)
   }
 
   /** A task is in this list before `ready()` returns the operation that starts it. */

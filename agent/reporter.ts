@@ -17,7 +17,7 @@ export class Reporter {
    * The newest unacknowledged status of each task. The status that has waited longest comes first.
    */
   #waiting = new Map<string, TaskStatus>()
-  /** The newest unacknowledged report about each volume, by the volume's id. */
+  /** The newest unacknowledged report about each volume's job and link. */
   readonly #reports = new Map<string, VolumeReport>()
   #sent:
     | {
@@ -43,7 +43,7 @@ export class Reporter {
   }
 
   enqueueReport(report: VolumeReport): void {
-    this.#reports.set(report.volumeId, report)
+    this.#reports.set(keyOf(report), report)
   }
 
   /** Drops a task's queued status after the managers remove the task from this node. */
@@ -83,6 +83,10 @@ export class Reporter {
     for (const [taskId, status] of sent.statuses)
       if (this.#waiting.get(taskId) === status) this.#waiting.delete(taskId)
     for (const report of sent.volumeReports)
-      if (this.#reports.get(report.volumeId) === report) this.#reports.delete(report.volumeId)
+      if (this.#reports.get(keyOf(report)) === report) this.#reports.delete(keyOf(report))
   }
+}
+
+function keyOf({ volumeId, linkFault }: VolumeReport): string {
+  return linkFault === undefined ? volumeId : `${volumeId} link`
 }

@@ -7,6 +7,7 @@
 import { isEqual } from '../lib/equal.ts'
 import type { Assignments } from '../proto/gen/dispatcher.ts'
 import type { Task } from '../proto/gen/objects.ts'
+import type { LinkFault, MirrorOrder } from '../proto/gen/volumes.ts'
 import {
   emptyVolumeOrders,
   emptyVolumeReport,
@@ -25,8 +26,12 @@ export type VolumeEffect =
   /** The caller must answer with a report that is not `running`, even for a cancelled job. */
   | { readonly kind: 'volume-job'; readonly order: VolumeOrder; readonly round?: number }
   | { readonly kind: 'volume-cancel'; readonly jobId: string }
-  /** The volumes whose home is this node. The list replaces the one before it. */
-  | { readonly kind: 'volume-homes'; readonly homes: readonly VolumeHome[] }
+  /** The volumes whose home or mirror is this node. The lists replace those before them. */
+  | {
+      readonly kind: 'volume-homes'
+      readonly homes: readonly VolumeHome[]
+      readonly mirrors: readonly MirrorOrder[]
+    }
 
 /** A job's result or progress, without the ids. */
 export type JobReport = Partial<Omit<VolumeReport, 'volumeId' | 'jobId'>>
@@ -41,7 +46,7 @@ type Running = {
 export class Volumes {
   #orders: VolumeOrders = emptyVolumeOrders
   #homes: ReadonlyMap<string, VolumeHome> = new Map()
-  #told: readonly VolumeHome[] | undefined
+  #told: VolumeEffect | undefined
   #isDue = false
   /** The job under way for each volume, by the volume's id. */
   readonly #running = new Map<string, Running>()
@@ -64,6 +69,7 @@ export class Volumes {
 
   /** Takes in a job's progress or result. Returns the report to send, if one is due. */
   report(jobId: string, said: JobReport, nowMs: number): VolumeReport | undefined {
+    if (said.linkFault !== undefined) return this.#reportLink(jobId, said.linkFault)
     const job = [...this.#running.values()].find(({ order }) => order.jobId === jobId)
     if (job === undefined) return undefined
     const report = { ...emptyVolumeReport, ...said, volumeId: job.order.volumeId, jobId }
@@ -101,13 +107,26 @@ export class Volumes {
     return isCutOff ? [...effects, ...this.#repeat(nowMs)] : effects
   }
 
+  /** The node repeats the state of a link, and this passes it on until the orders show it. */
+  #reportLink(jobId: string, linkFault: LinkFault): VolumeReport | undefined {
+    const { homes, mirrors } = this.#orders
+    const volumeId =
+      homes.find(({ link }) => link?.id === jobId && link.fault !== linkFault)?.id ??
+      mirrors.find(
+        ({ link }) => link?.id === jobId && link.isHomeSilent !== (linkFault === 'silent'),
+      )?.volumeId
+    return volumeId === undefined ? undefined : { ...emptyVolumeReport, volumeId, jobId, linkFault }
+  }
+
   #obey(nowMs: number): readonly VolumeEffect[] {
     if (!this.#isDue) return NO_EFFECTS
     this.#isDue = false
     const effects: VolumeEffect[] = []
-    const { homes, orders } = this.#orders
-    if (!isEqual(homes, this.#told ?? [])) effects.push({ kind: 'volume-homes', homes })
-    this.#told = homes
+    const { homes, mirrors, orders } = this.#orders
+    // Empty lists are news too, because links outlive the daemon.
+    const places: VolumeEffect = { kind: 'volume-homes', homes, mirrors }
+    if (!isEqual(places, this.#told)) effects.push(places)
+    this.#told = places
     for (const job of this.#running.values()) {
       const { jobId } = job.order
       if (job.isCancelled || this.#isWanted(job)) continue

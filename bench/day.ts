@@ -37,7 +37,9 @@ export async function run(args: readonly string[]): Promise<void> {
   if (values.floating && values.released)
     throw new Error('the last release has no floating address')
   const steps = values.floating ? FLOATING_STEPS : STEPS
-  const known = Object.keys(steps).filter((name) => !values.released || name !== 'upgrade')
+  const known = Object.keys(steps).filter(
+    (name) => !values.released || !['upgrade', 'mirror'].includes(name),
+  )
   const names = values.steps?.split(',') ?? known
   for (const name of names)
     if (!known.includes(name)) throw new Error(`step "${name}" is not one of ${known.join(', ')}`)

@@ -3,7 +3,7 @@
  * - `move`: how long a move of a 1 GB volume stops the database, with and without snapshots
  * - `faults`: the same move, while the leader, the source or the target loses power in each phase
  * - `failover`: how long a failover takes and what it loses, after a power cut and in a partition
- * - `pgbench`: the throughput on a volume with a standby, beside a plain volume
+ * - `pgbench`: the throughput on a volume with a mirror or a standby, beside a plain volume
  *
  * The arguments choose among these cases. It needs root on Linux. Option: `--rounds N`.
  */
@@ -19,6 +19,7 @@ const CLUSTER = 53
 const MUST_STOP_MS = 10_000
 const MUST_ANSWER_MS = 60_000
 const SNAPSHOTS = { snapshots: true, size: '3g' }
+const MIRROR = { size: '3g', mirrors: 1 }
 const STANDBY = { size: '3g', standbys: 1, interval: '5s', max_loss: '30s' }
 /** With the write-ahead log, this scale of pgbench's tables fills a little more than 1 GB. */
 const GIGABYTE_SCALE = '40'
@@ -116,13 +117,18 @@ async function failover(cluster: Cluster, rounds: number): Promise<void> {
 
 async function pgbench(cluster: Cluster, rounds: number): Promise<void> {
   const sides = []
-  const kinds = { plain: undefined, 'with a standby': STANDBY, 'with snapshots only': SNAPSHOTS }
+  const kinds = {
+    plain: undefined,
+    'with a standby': STANDBY,
+    'with snapshots only': SNAPSHOTS,
+    'with a mirror': MIRROR,
+  }
   for (const [at, [name, settings]] of Object.entries(kinds).entries()) {
     const database = new Database(cluster, `shop${at}`, 5432 + at)
     await database.deploy(settings)
     await database.run('pgbench', '--initialize', '--scale', '10')
     await database.query('checkpoint')
-    if (settings === STANDBY) await untilCopied(cluster, database.volume)
+    if (settings === STANDBY || settings === MIRROR) await untilCopied(cluster, database.volume)
     sides.push({ database, name, unit: 'per s', samples: [] as number[] })
   }
   for (let round = 0; round < rounds; round++)

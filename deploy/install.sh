@@ -116,6 +116,24 @@ unmount_pools() {
   done
 }
 
+# Unmounts the volumes with mirrors, and ends their storage daemons. A lost mirror makes a sync wait.
+end_storage() {
+  for root in /var/lib/tsswarm/volumes/blocks/*/*/root; do
+    mountpoint -q "$root" || continue
+    sync --file-system "$root" &
+    timeout 30 tail --pid $! --follow /dev/null || true
+  done
+  for file in /run/tsswarm/*/blocks/*/*.pid; do
+    id=$(cat "$file" 2>/dev/null) || continue
+    case $(read_command "$id") in *--pidfile*"$file"*) kill -KILL "$id" ;; esac
+  done
+  for root in /var/lib/tsswarm/volumes/blocks/*/*/root; do
+    umount --lazy "$root" 2>/dev/null || continue
+    say "Unmounted a volume. To read it, run: mount -o loop ${root%/root}/image $root"
+  done
+  for folder in /run/tsswarm/*/blocks/*/; do umount -c --lazy "${folder}fuse" 2>/dev/null || true; done
+}
+
 end_processes() {
   [ $# -gt 0 ] || return 0
   kill "$@" 2>/dev/null || true
@@ -271,7 +289,7 @@ if [ "$uninstall" = yes ]; then
   end_router
   has_containers=no
   end_containerd
-  [ $has_containers = yes ] || unmount_pools
+  [ $has_containers = yes ] || { unmount_pools; end_storage; }
   each_host_file remove_host_file
   remove_help
   rm -f "$command"
@@ -310,10 +328,11 @@ need container-init:tini ||
   { installs_with_apt && need container-init:tini-static; } ||
   say 'Without such a program this host rejects tasks of services with "init: true".'
 
-# One run of apt is much faster than eight. If it fails, the calls below install what they can.
+# One run of apt is much faster than many. If it fails, the calls below install what they can.
 if installs_with_apt; then
   need wg:wireguard-tools rsync:rsync btrfs:btrfs-progs restic:restic \
-    ssh:openssh-client haproxy:haproxy keepalived:keepalived git:git || true
+    ssh:openssh-client haproxy:haproxy keepalived:keepalived git:git \
+    qemu-storage-daemon:qemu-system-common mkfs.ext4:e2fsprogs || true
 fi
 
 need wg:wireguard-tools ||
@@ -328,6 +347,8 @@ need rsync:rsync ||
   say 'Without rsync this host cannot move volumes or keep standbys of them.'
 need btrfs:btrfs-progs mkfs.btrfs:btrfs-progs losetup:mount ||
   say 'Without btrfs this host has no volumes with snapshots.'
+need qemu-storage-daemon:qemu-system-common mkfs.ext4:e2fsprogs perl:perl-base ||
+  say 'Without qemu-storage-daemon this host has no volumes with mirrors.'
 need restic:restic ||
   say 'Without restic this host cannot back up or restore volumes.'
 need ssh:openssh-client ssh-agent:openssh-client ||

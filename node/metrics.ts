@@ -16,6 +16,7 @@ import { getRoutingSpec, isChosenRouter } from '../manager/model/routes/routes.t
 import { listRouteStatuses, type RouteStatus } from '../manager/model/routes/status.ts'
 import { isBackupOverdue } from '../manager/model/volumes/backups.ts'
 import { isNodeUp, nameOfNodeId } from '../manager/model/volumes/homes.ts'
+import { hasCompleteMirror } from '../manager/model/volumes/mirror-link.ts'
 import { hasFailedBackup } from '../manager/model/volumes/problems.ts'
 import { findReplacement } from '../manager/model/volumes/replaced-data.ts'
 import type { ListedProblem } from '../manager/problems/problem.ts'
@@ -24,7 +25,7 @@ import type { NodeUsage } from '../proto/gen/container-streams.ts'
 import type { Node, Service, Task } from '../proto/gen/objects.ts'
 import { NodeStateNumber, TaskStateNumber } from '../proto/gen/types.ts'
 import type { SwarmVolume } from '../proto/gen/volumes.ts'
-import { getIntervalMs } from '../rules/volume-settings.ts'
+import { getIntervalMs, wantsMirror } from '../rules/volume-settings.ts'
 import type { AgentShell } from './agent/agent-shell.ts'
 import type { ManagerShell } from './manager/manager-shell.ts'
 
@@ -289,8 +290,8 @@ function perVolumeFamilies(view: View, wallMs: number): readonly Family[] {
     volumes.filter(({ nodeId }) => nodeId !== ''),
     (volume) => ({ ...labelsOf(volume), node: nameOfNodeId(view, volume.nodeId) }),
   )
-  const copiesOf = ({ standbys }: SwarmVolume): SwarmVolume['standbys'] =>
-    standbys.filter(({ snapshot }) => snapshot !== '')
+  const copiesOf = ({ standbys, mirror }: SwarmVolume): SwarmVolume['standbys'] =>
+    standbys.filter(({ snapshot }) => snapshot !== '' && mirror === undefined)
   return [
     gauge(
       'tsswarm_volume_home_up',
@@ -316,6 +317,13 @@ function perVolumeFamilies(view: View, wallMs: number): readonly Family[] {
       'tsswarm_volume_data_left_behind',
       'Whether the tasks were replaced on a node with other data',
       each((volume) => Number(findReplacement(view, volume, wallMs) !== undefined)),
+    ),
+    gauge(
+      'tsswarm_volume_mirror_in_sync',
+      'Whether the mirror has every acknowledged write',
+      each((volume) =>
+        wantsMirror(volume.settings) ? Number(hasCompleteMirror(volume)) : undefined,
+      ),
     ),
     gauge(
       'tsswarm_volume_standbys',

@@ -619,6 +619,7 @@ export class Node {
     const running = [...(this.#agent?.listRunning() ?? []), ...listStandalone()]
     if (!isGoing) return
     await Promise.all([stopContainers(runtime, running, log), runtime.networks?.endRouting?.()])
+    await runtime.volumeData?.shutDown()
   }
 
   /**

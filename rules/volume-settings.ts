@@ -18,13 +18,27 @@ const EXCLUDE_MAX = 64
 
 export type RepositoryKind = 'folder' | 'sftp' | 's3'
 
+/** Returns whether the volume is stored on btrfs. A mirrored one takes its snapshots without that. */
 export function wantsSnapshots(settings: VolumeSettings | undefined): boolean {
-  return settings !== undefined && (settings.snapshots || settings.standbys > 0)
+  return (
+    settings !== undefined &&
+    !wantsMirror(settings) &&
+    (settings.snapshots || settings.standbys > 0)
+  )
+}
+
+export function wantsMirror(settings: VolumeSettings | undefined): boolean {
+  return (settings?.mirrors ?? 0) > 0
+}
+
+/** Returns whether the volume gets a file system of its own, which has a size and snapshots. */
+export function wantsFileSystem(settings: VolumeSettings | undefined): boolean {
+  return wantsSnapshots(settings) || wantsMirror(settings)
 }
 
 /** Returns whether the settings work only if the volume has a home. */
 export function needsHome(settings: VolumeSettings | undefined): boolean {
-  return wantsSnapshots(settings) || settings?.backup !== undefined
+  return wantsFileSystem(settings) || settings?.backup !== undefined
 }
 
 /** Returns whether only a snapshot keeps the scheduled backups from reading files that change. */
@@ -58,10 +72,17 @@ export function findRepositoryKind(repository: string): RepositoryKind | undefin
 /** Throws SwarmError `invalid-argument` if the settings contradict each other or exceed a limit. */
 export function checkVolumeSettings(settings: VolumeSettings): void {
   const { perNode, sizeBytes, standbys, intervalMs, maxLossMs, keepOldMs = 0, backup } = settings
+  if (settings.mirrors > 1) throw refusal('mirrors must be 0 or 1')
+  if (wantsMirror(settings) && standbys > 0)
+    throw refusal('a volume has either a mirror or standbys: set one of them to 0')
+  if (wantsMirror(settings) && perNode)
+    throw refusal('per-node excludes a mirror, because that needs a home')
   if (perNode && needsHome(settings))
     throw refusal('per-node excludes snapshots, standbys and backups, because they need a home')
-  if (sizeBytes > 0 && !wantsSnapshots(settings))
-    throw refusal('size needs snapshots or standbys: a plain volume has no size of its own')
+  if (sizeBytes > 0 && !wantsFileSystem(settings))
+    throw refusal(
+      'size needs snapshots or standbys, or a mirror: a plain volume has no size of its own',
+    )
   if (sizeBytes > 0 && sizeBytes < SIZE_BYTES_MIN)
     throw refusal(`size must be at least ${formatBytes(SIZE_BYTES_MIN)}`)
   if (standbys > STANDBYS_MAX) throw refusal(`standbys must be at most ${STANDBYS_MAX}`)
@@ -73,7 +94,7 @@ export function checkVolumeSettings(settings: VolumeSettings): void {
   checkDuration('keep-old', keepOldMs, 0)
   if (backup === undefined) return
   checkBackupSettings(backup)
-  if (needsSnapshots(backup) && !wantsSnapshots(settings))
+  if (needsSnapshots(backup) && !wantsFileSystem(settings))
     throw refusal(
       'a scheduled backup would read files while they change: turn on snapshots, give a command that writes a dump, or let it stop the tasks',
     )

@@ -47,4 +47,7 @@ export const OTHER_COMMANDS: readonly string[] = [
   'mmdebstrap:mmdebstrap',
   'setfattr:attr',
   'pg_ctlcluster:postgresql',
+  'pgbackrest:pgbackrest',
+  'sqlite3:sqlite3',
+  'qemu-storage-daemon:qemu-system-common',
 ]

@@ -298,6 +298,9 @@ export class VolumeSwarm extends Orchestration {
       state: error === '' ? 'done' : 'failed',
       error,
       hasSnapshots: wantsSnapshots && (isNew || Boolean(claim?.fromEpoch)),
+      hasBlockFile:
+        (order.wantsBlockFile && isNew) ||
+        (kind === 'promote' && this.view.volumes.get(volumeId)?.hasBlockFile === true),
       snapshot: kind === 'backup' || kind === 'restore' ? 'abcd1234' : '',
       ...said,
     }

@@ -32,6 +32,7 @@ function listSettings(settings: VolumeSettings): VolumeRow['SettingTexts'] {
   const time = `${new Date(atMs).toISOString().slice(11, 16)} ${timezone || 'UTC'}`
   return Object.entries({
     Size: sizeBytes === 0 ? '' : formatBytes(sizeBytes),
+    Mirrors: String(settings.mirrors || ''),
     Standbys: String(standbys || ''),
     Interval: duration(intervalMs),
     'Max loss': duration(maxLossMs),

@@ -16,7 +16,7 @@ import type { Service } from '../../proto/gen/objects.ts'
 import { type BackupSettings, emptyVolumeSettings } from '../../proto/gen/specs.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { getRouteKey } from '../../rules/routes/route.ts'
-import { listSecretNames, wantsSnapshots } from '../../rules/volume-settings.ts'
+import { listSecretNames, wantsFileSystem } from '../../rules/volume-settings.ts'
 
 /** A state of the swarm, and the services of the request in that state. */
 export type Side = { readonly view: View; readonly services: readonly Service[] }
@@ -101,7 +101,9 @@ function describeSettings(view: View, before: SwarmVolume, after: SwarmVolume): 
   return [
     is.standbys < was.standbys && `${fewer}, and the copies that are left over are deleted`,
     was.maxLossMs > 0 && is.maxLossMs === 0 && 'its automatic failover ends',
-    wantsSnapshots(was) && !wantsSnapshots(is) && 'its snapshots end',
+    is.mirrors < was.mirrors &&
+      `its mirror${nodes && ` on ${nodes}`} is deleted, and its automatic failover ends`,
+    wantsFileSystem(was) && !wantsFileSystem(is) && 'its snapshots end',
     was.singleWriter === true && !is.singleWriter && 'its limit of one writer ends',
     !was.perNode && is.perNode && 'its tasks no longer stay with its data',
   ]

@@ -19,7 +19,11 @@ const PACKAGES = [
   ...['containerd:containerd', 'runc:runc', 'nft:nftables', 'ip:iproute2', 'conntrack:conntrack'],
   ...['journalctl:systemd', 'ssh:openssh-client', 'sshd:openssh-server', 'sudo:sudo', 'git:git'],
   ...['rsync:rsync', 'restic:restic', 'btrfs:btrfs-progs', 'busybox:busybox-static'],
-  ...['pg_ctlcluster:postgresql', 'redis-server:redis-server'],
+  ...[
+    'pg_ctlcluster:postgresql',
+    'redis-server:redis-server',
+    'qemu-storage-daemon:qemu-system-common',
+  ],
 ]
 
 export function installPackages(): void {

@@ -13,6 +13,7 @@ import { sleep, waitFor } from '../../deploy/quickstart/cluster.ts'
 import { addressOf, uplinkAddressOf } from '../../deploy/quickstart/hosts.ts'
 import { defined } from '../../lib/assert.ts'
 import { asJson, asList } from '../../test/e2e/cluster.ts'
+import { isFresh } from '../../test/e2e/database.ts'
 import { BareHosts, type Name } from '../../test/e2e/machine-hosts.ts'
 import { SHOP, writeImages } from './images.ts'
 import { HOST } from './request.ts'
@@ -30,6 +31,7 @@ const TASKS = 5
 type Json = Readonly<Record<string, unknown>>
 
 export class Site {
+  hasMirrors = false
   readonly hosts: BareHosts = new BareHosts(NET, NODES, 'disk')
   readonly notifications: string[] = []
   readonly #webhook = createServer(async (request, response) => {
@@ -157,10 +159,7 @@ export class Site {
     for (const table of TABLES)
       await this.until(`a standby of the ${table}`, async () => {
         const { State, Standbys } = await this.readVolume(table)
-        return (
-          State === 'ready' &&
-          asList(Standbys).some(({ TakenAt }) => Date.parse(String(TakenAt)) > sinceMs)
-        )
+        return State === 'ready' && asList(Standbys).some((standby) => isFresh(standby, sinceMs))
       })
     await this.until('all tasks', async () => (await this.listRunning()).length === TASKS)
   }

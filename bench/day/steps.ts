@@ -18,6 +18,8 @@ export type Day = {
 }
 
 const SILENT_MS_MAX = 5_000
+const MIRRORED_SILENT_MS_MAX = 3_000
+const FAILOVER_MS_MAX = 15_000
 const SLOW_START_S = 30
 /** After this time, the managers would have failed over from a host that had crashed. */
 const LONG_REBOOT_MS = 70_000
@@ -25,6 +27,7 @@ const LONG_REBOOT_MS = 70_000
 export const STEPS: Readonly<Record<string, (day: Day) => Promise<void>>> = {
   upgrade,
   deploy,
+  mirror,
   drain,
   reboot,
   powercut,
@@ -61,6 +64,23 @@ async function deploy(day: Day): Promise<void> {
     'no request fails',
     Object.values(tallies).every(({ failed }) => failed === 0),
   )
+  checkRows(day, tallies)
+}
+
+/** The last release has only standbys. Without this step, the later ones measure those. */
+async function mirror(day: Day): Promise<void> {
+  const { site, measure } = day
+  const tallies = await measure('change to mirrors', async () => {
+    for (const table of TABLES) {
+      await site.run(`tsswarm volume update shop_${table} --standbys 0 --mirrors 1`)
+      await site.until('a mirror', async () =>
+        asList((await site.readVolume(table))['Standbys']).some(({ Mirror }) => Mirror),
+      )
+    }
+    for (const name of ['db', 'redis'])
+      await site.run(`tsswarm service update --disconnect-stop-after 0 shop_${name}`)
+  })
+  site.hasMirrors = true
   checkRows(day, tallies)
 }
 
@@ -110,6 +130,14 @@ async function powercut({ site, measure, check }: Day): Promise<void> {
       check(`no ${table} are lost`, lost.length === 0)
       continue
     }
+    if (site.hasMirrors) {
+      check(`no ${table} are lost`, lost.length === 0)
+      check(
+        `at most ${FAILOVER_MS_MAX / 1000} s without ${table}`,
+        tallies[table].silentMs <= FAILOVER_MS_MAX,
+      )
+      continue
+    }
     const failover = asList((await site.readVolume(table))['Outcomes']).find(
       ({ Kind, EndedAt }) => Kind === 'promote' && Date.parse(String(EndedAt)) > cutMs,
     )
@@ -147,9 +175,10 @@ export function checkRows({ check }: Day, tallies: Tallies): void {
 
 function checkHandover(day: Day, tallies: Tallies): void {
   checkRows(day, tallies)
+  const maxMs = day.site.hasMirrors ? MIRRORED_SILENT_MS_MAX : SILENT_MS_MAX
   day.check(
-    `at most ${SILENT_MS_MAX / 1000} s without writes`,
-    TABLES.every((table) => tallies[table].silentMs <= SILENT_MS_MAX),
+    `at most ${maxMs / 1000} s without writes`,
+    TABLES.every((table) => tallies[table].silentMs <= maxMs),
   )
 }
 

@@ -42,19 +42,20 @@ const statusCommand: CommandSpec = {
 
 const UPDATE_GROUPS = {
   Storage: 'per-node single-writer snapshots size keep-old',
-  Standbys: 'standbys interval max-loss',
+  Copies: 'mirrors standbys interval max-loss',
   Backups: 'backup-* *-secret timezone check-interval keep-* no-backup',
 }
 
 const updateCommand: CommandSpec = {
   name: 'update',
-  summary: 'Change the settings of a volume: snapshots, standbys and backups',
+  summary: 'Change the settings of a volume: mirror, standbys and backups',
   args: '<volume>',
   flags: inGroups(UPDATE_GROUPS, [
     { flags: '--per-node', help: 'Let each node keep its own copy, as Docker does' },
     { flags: '--single-writer', help: 'Let only one task write (the default for databases)' },
     { flags: '--snapshots', help: 'Store the volume on btrfs, for short moves and live backups' },
-    { flags: '--size <BYTES>', help: 'Size of the btrfs file system (0 for the default, 10g)' },
+    { flags: '--size <BYTES>', help: 'Size of its own file system (0 for the default, 10g)' },
+    { flags: '--mirrors <COUNT>', help: 'With 1, another node gets each write at once' },
     { flags: '--standbys <COUNT>', help: 'Number of other nodes that keep a copy' },
     { flags: '--interval <DURATION>', help: 'Time between copies (0 for the default, 1m)' },
     { flags: '--max-loss <DURATION>', help: 'Fail over if at most this is lost (0 for never)' },
@@ -77,6 +78,7 @@ const updateCommand: CommandSpec = {
   ]),
   refused: { availability: NO_CLUSTER_VOLUMES },
   examples: [
+    'tsswarm volume update shop_data --mirrors 1 --size 20g',
     'tsswarm volume update shop_data --standbys 1 --interval 5s',
     'tsswarm volume update shop_data --snapshots --backup-to /mnt/backups --password-secret pw --backup-interval 24h',
     'tsswarm volume update shop_cache --per-node=false',

@@ -22,6 +22,7 @@ export function listSettingLines(settings: Declared): readonly Line[] {
     ['Per node', String(settings.PerNode ?? '')],
     ['Snapshots', String(settings.Snapshots ?? '')],
     ['Size', show(formatBytes, settings.Size)],
+    ['Mirrors', show(String, settings.Mirrors)],
     ['Standbys', show(String, settings.Standbys)],
     ['Interval', show(formatDuration, settings.Interval)],
     ['Max loss', show(formatDuration, settings.MaxLoss)],

@@ -29,11 +29,12 @@ import {
 const CAUSES: Readonly<Record<string, string>> = {
   drain: 'drain',
   placement: 'placement',
-  snapshots: 'snapshots were turned on',
+  snapshots: 'its settings have changed',
   'lost-home': 'the home was lost',
   schedule: 'schedule',
   shutdown: 'the host was shutting down',
   'newer-copy': 'a newer copy was found',
+  balance: 'its home had more mirrored volumes than its mirror',
 }
 
 export function formatDetails(volume: VolumeStatus, nowMs: number): string {
@@ -63,7 +64,7 @@ export function formatDetails(volume: VolumeStatus, nowMs: number): string {
     ['Outlook', listOutlookLines(volume)],
     ['Problems', problems.map(toProblemLine)],
     ['Failures', failures.map((failure) => ['', describeFailure(failure)])],
-    ['Standbys', each(volume.Standbys, describeStandby)],
+    [volume.Settings.Mirrors ? 'Mirror' : 'Standbys', each(volume.Standbys, describeStandby)],
     ['Kept copies', each(volume.Copies, describeCopy)],
     ['Backups', listBackupLines(volume.Backups, nowMs)],
     ['Settings', listSettingLines(volume.Settings)],
@@ -113,6 +114,8 @@ function describeFailure(failure: VolumeStatus['Failures'][number]): string {
 }
 
 function describeStandby(standby: StandbyJson): string {
+  if (standby.Mirror && standby.Mirror.State !== 'behind')
+    return `${describePlace(standby)}: ${standby.Mirror.Text}`
   if (!standby.TakenAt) return `${describePlace(standby)}: no copy yet`
   return `${describePlace(standby)}: the copy is ${formatSpan(standby.Age ?? 0)} old`
 }

@@ -54,6 +54,10 @@ export function describeStep(volume: VolumeStatus): string {
   if (phase === 'stopping') return 'stopping the tasks'
   if (operation?.IsProbing) return 'testing the destination'
   if (kind === 'backup') return `backing up on ${node}`
+  if (operation?.UsesMirror) {
+    const isBehind = volume.Standbys.some(({ Mirror }) => Mirror && Mirror.State !== 'in-sync')
+    return `${isBehind ? 'waiting for' : 'switching to'} the mirror on ${node}`
+  }
   if (kind === 'move')
     return phase === 'finishing' ? `copying the rest to ${node}` : `copying to ${node}`
   if (phase === 'finishing' || kind === 'adopt') return `switching to ${node}`
@@ -79,11 +83,12 @@ export function describeSuccess(outcome: OutcomeJson): string {
     return `was restored on ${to} from backup ${backup}${describeRestored(facts, formatMinute(facts?.CreatedAt))}`
   if (kind === 'adopt') return `switched to the copy on ${to}`
   if (kind === 'promote') {
+    if (outcome.UsesMirror) return `switched to its mirror on ${to}, and lost no synced write`
     const amount = outcome.IsBound ? `at most ${formatBound(outcome)}` : 'an unknown amount'
     return `switched to its standby on ${to}, and lost ${amount} of writes`
   }
   const isInPlace = outcome.From?.NodeID === outcome.To.NodeID
-  return isInPlace ? `got snapshots on ${to}` : `moved from ${from} to ${to}`
+  return isInPlace ? `was converted on ${to}` : `moved from ${from} to ${to}`
 }
 
 export function describeKeeping(copy: CopyJson): string {

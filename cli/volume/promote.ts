@@ -74,6 +74,8 @@ function explainMissingCopy(bare: VolumeStatus, name: string, ref: string | unde
 }
 
 function describeLoss(volume: VolumeStatus, copy: StandbyJson | undefined): string {
+  if (copy?.Mirror?.State === 'in-sync')
+    return `The mirror of volume ${volume.Name} on ${copy.Node} lacks only writes that were not synced.`
   const age = formatSpan(copy?.Age ?? 0)
   const home = volume.Home?.Node ?? ''
   const more = copy?.IsFinal ? '' : `, and all that ${home} may write from now on`

@@ -26,6 +26,7 @@ const BACKUP_FLAGS = [
 const OTHER_FLAGS = [
   ...['per-node', 'snapshots', 'size', 'standbys', 'interval', 'max-loss', 'keep-old', 'no-backup'],
   'single-writer',
+  'mirrors',
 ]
 
 export async function changeSettings(given: Invocation): Promise<void> {
@@ -46,6 +47,10 @@ export async function changeSettings(given: Invocation): Promise<void> {
     world.warn(
       `WARNING: ${describeDeclarer(volume)} declares the settings of volume ${name}: when that declaration changes, it replaces the settings that it names`,
     )
+  if (settings.Mirrors && !volume?.Settings.Mirrors)
+    world.warn(
+      `Volume ${name} is protected once 'tsswarm volume status ${name}' shows its mirror in sync.`,
+    )
   world.print(flags.has('json') ? JSON.stringify({ Name: name, Settings: settings }) : name)
 }
 
@@ -60,16 +65,17 @@ function editSettings(stored: VolumeSettingsJson, flags: Flags): VolumeSettingsJ
     SingleWriter: flags.choice('single-writer'),
     Snapshots: flags.choice('snapshots'),
     Size: readFlag(flags, 'size', parseBytes),
+    Mirrors: readFlag(flags, 'mirrors', parseCount),
     Standbys: readFlag(flags, 'standbys', parseCount),
     Interval: readFlag(flags, 'interval', parseBoundedDuration),
     MaxLoss: readFlag(flags, 'max-loss', parseBoundedDuration),
     KeepOld: readFlag(flags, 'keep-old', parseBoundedDuration),
   })
-  const { Snapshots, Standbys } = { ...stored, ...named }
+  const { Snapshots, Standbys, Mirrors } = { ...stored, ...named }
   return compact({
     ...stored,
     ...(!Standbys && { Interval: undefined, MaxLoss: undefined }),
-    ...(!Standbys && !Snapshots && { Size: undefined }),
+    ...(!Standbys && !Snapshots && !Mirrors && { Size: undefined }),
     ...named,
     Backup: editBackup(stored.Backup, flags),
   })

@@ -87,7 +87,7 @@ function rowOf(volume: VolumeStatus, nowMs: number): TemplateObject {
 
 function describeStandby(standby: StandbyJson): string {
   const age = !standby.TakenAt ? 'no copy' : formatSpan(standby.Age ?? 0)
-  return `${standby.Node} (${age})`
+  return `${standby.Node} (${standby.Mirror?.Text ?? age})`
 }
 
 function countProblems(volume: VolumeStatus): string {

@@ -97,7 +97,7 @@ async function follow(wait: Wait, name: string): Promise<string> {
   if (flags.has('json'))
     return JSON.stringify({ Name: name, ...outcome, Volumes: names, Downtime: downtime })
   const kept = (volumes[0]?.Copies ?? []).findLast(
-    (copy) => !copy.IsOfStandby && copy.Since === outcome.EndedAt,
+    (copy) => !outcome.UsesMirror && !copy.IsOfStandby && copy.Since === outcome.EndedAt,
   )
   // After the loss of a home, the tasks had ended long before the operation stopped them.
   const wasUp = outcome.From?.NodeState === 'ready'

@@ -37,6 +37,8 @@ export const RECOMMENDS: readonly string[] = [
   'keepalived',
   'rsync',
   'btrfs-progs',
+  'qemu-system-common',
+  'e2fsprogs',
   'restic',
   'openssh-client',
   'git',

@@ -146,6 +146,14 @@ groups:
           summary: Volume {{ $labels.volume }} is {{ $value | humanizePercentage }} full.
           description: Run "tsswarm volume update {{ $labels.volume }} --size SIZE".
 
+      - alert: TsswarmMirrorBehind
+        expr: max by (swarm_id, volume) (tsswarm_volume_mirror_in_sync) == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Volume {{ $labels.volume }} has only one complete copy.
+          description: Run "tsswarm doctor" to see the reason.
+
       - alert: TsswarmStandbyMissing
         expr: >-
           max by (swarm_id, volume) (tsswarm_volume_standbys)

@@ -9,8 +9,16 @@ import { existsSync, readdirSync, readFileSync, rmdirSync, rmSync } from 'node:f
 
 type Process = { readonly pid: number; readonly parent: number; readonly args: readonly string[] }
 
-/** The flags that name a folder to the daemon, keeper, containerd, a shim, runc, dockerd and HAProxy. */
-const FOLDER_FLAGS = ['--state-dir', '--config', '-address', '--root', '--data-root', '-S']
+/** The flags that name a folder to the daemon, keeper, containerd, a shim, runc, dockerd, HAProxy and QEMU. */
+const FOLDER_FLAGS = [
+  '--state-dir',
+  '--config',
+  '-address',
+  '--root',
+  '--data-root',
+  '-S',
+  '--pidfile',
+]
 
 /** Returns the PIDs of all processes that work in one of the folders, and of their descendants. */
 export function findProcesses(folders: readonly string[]): readonly number[] {
@@ -66,7 +74,7 @@ export function unmountBelow(folders: readonly string[]): void {
       folders.some((folder) => target === folder || target.startsWith(`${folder}/`)),
     )
     .sort((a, b) => b.length - a.length)
-  for (const target of targets) run('umount', '--lazy', target)
+  for (const target of targets) run('umount', '--no-canonicalize', '--lazy', target)
 }
 
 /**

@@ -3,8 +3,9 @@
  * containerd itself. This file wires the parts of the runtime together and converts file system
  * errors into SwarmErrors. See docs/containers.md.
  */
+
 import { mkdir, rm } from 'node:fs/promises'
-import { hostname } from 'node:os'
+import { constants, hostname } from 'node:os'
 import { dirname, join } from 'node:path'
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import { CGROUP_ROOT } from '../../lib/linux-paths.ts'
@@ -239,7 +240,7 @@ export class ContainerdRuntime implements Runtime {
     const pools = new Pools(host, directory, log)
     const store = new VolumeStore(host, {
       directory,
-      attach: (folder) => pools.attach(folder),
+      attach: (folder) => (this.volumeData ?? pools).attach(folder),
       beforeRemove: async (name, folder) => this.volumeData?.beforeRemove(name, folder),
       requireLocal: async (name) => this.volumeData?.requireLocal(name),
       expectChange: (name) => this.volumeData?.expectChange(name),
@@ -260,6 +261,8 @@ export class ContainerdRuntime implements Runtime {
         engine,
         freezer,
         log,
+        runDirectory,
+        killContainer: (id) => this.inspection.signal(id, constants.signals.SIGKILL),
         exec: (taskId, exec) => this.exec(taskId, exec),
         provideImage: async (wanted, volumeId, signal) => {
           // The pruner keeps the last images of each service, and here the volume stands in for one.

@@ -91,7 +91,7 @@ let canMount: boolean | undefined
  * plain processes, which see the host anyway. It gets `argv` back.
  */
 export function sandboxed(argv: readonly string[], sandbox: Sandbox): readonly string[] {
-  canMount ??= readCanMount()
+  canMount ??= hasCapability(CAP_SYS_ADMIN)
   if (!canMount) return argv
   const [first = '', ...args] = argv
   const { program = first, isClient = false, cwd = '/' } = sandbox
@@ -129,8 +129,9 @@ function toOctal(character: string): string {
   return character.charCodeAt(0).toString(8).padStart(3, '0')
 }
 
-function readCanMount(): boolean {
+/** Returns whether the daemon has the capability with this number. */
+export function hasCapability(number: bigint): boolean {
   if (process.platform !== 'linux') return false
   const [, bits = '0'] = /^CapEff:\t(\w+)$/m.exec(readFileSync('/proc/self/status', 'utf8')) ?? []
-  return ((BigInt(`0x${bits}`) >> CAP_SYS_ADMIN) & 1n) === 1n
+  return ((BigInt(`0x${bits}`) >> number) & 1n) === 1n
 }

@@ -2,7 +2,13 @@
  * `VolumeData` is the agent's interface to the data of volumes that have a home. The managers
  * decide, and `proto/volumes.proto` describes each order. The simulator has its own implementation.
  */
-import type { VolumeHome, VolumeOrder, VolumeReport } from '../../proto/gen/volumes.ts'
+import type {
+  LinkFault,
+  MirrorOrder,
+  VolumeHome,
+  VolumeOrder,
+  VolumeReport,
+} from '../../proto/gen/volumes.ts'
 
 export type JobProgress = Pick<VolumeReport, 'bytes' | 'totalBytes'>
 export type JobResult = Partial<Omit<VolumeReport, 'volumeId' | 'jobId' | 'state' | 'error'>>
@@ -14,12 +20,18 @@ export type JobOptions = {
   readonly onProgress: (progress: JobProgress) => void
 }
 
+export type LinkReporter = (linkId: string, fault: LinkFault) => void
+
 export interface VolumeData {
   /**
    * Names the volumes whose home is this node, and who may read them. The node puts each claimed
    * one in place, and leaves a failure to the next call of `open`.
    */
-  setHomes(homes: readonly VolumeHome[]): void
+  setHomes(homes: readonly VolumeHome[], mirrors?: readonly MirrorOrder[]): void
+  /** The node calls `report` about once a second for as long as it has something to say. */
+  watchLinks(report: LinkReporter): void
+  /** Syncs and unmounts the mirrored volumes, because the host shuts down and its network will end. */
+  shutDown(): Promise<void>
   /**
    * Makes the copy with the home's epoch the node's volume of that name, and sets another one
    * aside. It never creates a volume: if the copy is missing, it throws a retriable SwarmError.

@@ -97,7 +97,7 @@ export type VolumeFiles = {
    * may be changing its files concurrently.
    */
   readonly isDevice: boolean
-  /** Whether `data` is a link to a btrfs subvolume, which a rename cannot replace. */
+  /** Whether `data` is a link into the volume's own file system, which a rename cannot replace. */
   readonly isSubvolume: boolean
 }
 
@@ -374,11 +374,11 @@ export class VolumeStore implements LocalVolumes {
     return measureFiles(this.#host, `${mountpoint}/`)
   }
 
-  /** Returns the mount points in volumes' folders. Pools and the mounts for looks stay. */
+  /** Returns the mount points in volumes' folders. Pools, block files and the mounts for looks stay. */
   async #listDevices(): Promise<readonly string[]> {
     const { directory } = this.#options
     const points = await listMountPoints(directory)
-    const others = ['pools', 'looks'].map((name) => join(directory, name))
+    const others = ['pools', 'blocks', 'looks'].map((name) => join(directory, name))
     return points.filter((point) => !others.some((other) => isWithin(point, other)))
   }
 

@@ -380,6 +380,7 @@ const volumeExtensionKeys = object(
     snapshots: flag({}),
     size: keepEmpty(size({ types: ['integer', 'string'], min: 0 }), '0'),
     standbys: integer({ min: 0, keepsZero: true }),
+    mirrors: integer({ min: 0, keepsZero: true }),
     interval: durationOrZero,
     max_loss: durationOrZero,
     keep_old: durationOrZero,

@@ -22,6 +22,7 @@ export function exportVolumeSettings(settings: Json, names: Names): JsonObject |
       snapshots: at(settings, 'Snapshots'),
       size: at(settings, 'Size'),
       standbys: at(settings, 'Standbys'),
+      mirrors: at(settings, 'Mirrors'),
       interval: exportDuration(at(settings, 'Interval')),
       max_loss: exportDuration(at(settings, 'MaxLoss')),
       keep_old: exportDuration(at(settings, 'KeepOld')),

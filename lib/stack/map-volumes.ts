@@ -55,6 +55,7 @@ function declare(key: string, context: StackContext): readonly JsonObject[] {
     Snapshots: at(given, 'snapshots'),
     Size: size === undefined ? undefined : Number(size),
     Standbys: at(given, 'standbys'),
+    Mirrors: at(given, 'mirrors'),
     Interval: nanoseconds(at(given, 'interval')),
     MaxLoss: nanoseconds(at(given, 'max_loss')),
     KeepOld: nanoseconds(at(given, 'keep_old')),

@@ -45,6 +45,7 @@ import {
 import { revoke } from '../model/keys/revocation.ts'
 import { withNodeStatus } from '../model/node.ts'
 import { canAdvance, getState, withStatus } from '../model/task.ts'
+import { withLinkReport } from '../model/volumes/mirror-link.ts'
 import { hasEnded } from '../model/volumes/orders.ts'
 import type { Change } from '../store/change.ts'
 import type { Handle, HandlerContext } from '../store/handler.ts'
@@ -180,7 +181,7 @@ export const handleStatusReport: Handle<StatusReport> = (view, request, context)
   }
 }
 
-/** Writes each report into its job. The control loop for volumes takes it from there. */
+/** Writes each report into its job or link. The control loop for volumes takes it from there. */
 function storeVolumeReports(
   view: View,
   { nodeId, volumeReports }: StatusReport,
@@ -188,6 +189,11 @@ function storeVolumeReports(
   const changed = new Map<string, SwarmVolume>()
   for (const said of volumeReports.slice(0, STATUS_UPDATES_MAX)) {
     const volume = changed.get(said.volumeId) ?? view.volumes.get(said.volumeId)
+    if (volume !== undefined && said.linkFault !== undefined) {
+      const next = withLinkReport(volume, nodeId, said)
+      if (!isEqual(next, volume)) changed.set(volume.id, next)
+      continue
+    }
     const job = volume?.jobs.find(({ id }) => id === said.jobId)
     if (volume === undefined || job?.nodeId !== nodeId || hasEnded(job)) continue
     const report = { ...said, error: shortenText(said.error), snapshot: shortenText(said.snapshot) }

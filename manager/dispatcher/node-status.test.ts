@@ -3,6 +3,8 @@ import { expect, test } from 'vitest'
 import { silentLog } from '../../lib/log.ts'
 import { newSeededRandom } from '../../lib/random.ts'
 import type { Node } from '../../proto/gen/objects.ts'
+import type { SwarmVolume } from '../../proto/gen/volumes.ts'
+import { emptyMirrorLink, emptySwarmVolume, emptyVolumeMirror } from '../../proto/gen/volumes.ts'
 import { applyTo, cluster, node, storeWith } from '../../test/build.ts'
 import type { Store } from '../store/store.ts'
 import { NodeStatus } from './node-status.ts'
@@ -31,8 +33,8 @@ class Leader {
   isReady = false
   #nowMs = ELECTED_MS
 
-  constructor(nodes: readonly Node[]) {
-    this.store = storeWith({ timeMs: 0, clusters: [cluster()], nodes })
+  constructor(nodes: readonly Node[], volumes: readonly SwarmVolume[] = []) {
+    this.store = storeWith({ timeMs: 0, clusters: [cluster()], nodes, volumes })
   }
 
   /** Advances the simulated time to `nowMs`. */
@@ -396,4 +398,20 @@ test('the network progress of all nodes is that of the slowest manager', () => {
   const alone = leader.settle(ELECTED_MS + 30_000, 1, 12)
 
   expect([early, behind, all, alone]).toEqual([0, 5, 8, 12])
+})
+
+test('a node that its mirror misses is down sooner, but not while its heartbeats arrive', () => {
+  const mirror = { ...emptyVolumeMirror, link: { ...emptyMirrorLink, isHomeSilent: true } }
+  const leader = new Leader(
+    [node({ id: 'n1' })],
+    [{ ...emptySwarmVolume, id: 'v1', name: 'data', nodeId: 'n1', mirror }],
+  )
+  const stateAt = (nowMs: number): string | undefined => {
+    leader.round(nowMs)
+    return leader.store.view().nodes.get('n1')?.status?.state
+  }
+  leader.round(ELECTED_MS)
+  leader.beat(16_000, 'a')
+
+  expect([stateAt(20_500), stateAt(21_000)]).toEqual(['ready', 'down'])
 })

@@ -15,6 +15,7 @@ import { emptyNodeStatus, type Node } from '../../proto/gen/objects.ts'
 import { CLONED } from '../../rules/node-reports.ts'
 import { NOT_RETURNED, SHUT_DOWN, toDownNode } from '../model/absence.ts'
 import { heartbeatPeriodOf, MISSED_PERIODS_MAX } from '../model/heartbeat.ts'
+import { isMissedByMirror } from '../model/volumes/mirror-link.ts'
 import type { Change } from '../store/change.ts'
 import type { Outcome, Round } from '../store/round.ts'
 import { isolate } from '../store/runner.ts'
@@ -51,6 +52,9 @@ const SETTLED_PERIODS = 2
  * minimum. A new leader first waits this long, so that every manager has time to report.
  */
 const SETTLED_MS = 1_000
+
+/** A node whose mirror gets no answer from it either is down after this many heartbeat periods. */
+const WITNESSED_PERIODS = 2.5
 
 type Process = { readonly nodeId: string; readonly instance: string }
 
@@ -269,6 +273,10 @@ export class NodeStatus {
       return view.nodes.list()
     }
     const ids = new Set([...changed.ids.nodes, ...this.#toCheck])
+    for (const id of changed.ids.volumes) {
+      const volume = view.volumes.get(id)
+      if (volume?.mirror?.link?.isHomeSilent) ids.add(volume.nodeId)
+    }
     this.#toCheck.clear()
     return [...ids].flatMap((nodeId) => view.nodes.get(nodeId) ?? [])
   }
@@ -306,12 +314,14 @@ export class NodeStatus {
     }
     if (status.state !== 'ready') return undefined
     const overdueMs = getOverdueMs(heard, periodMs)
-    const downMs = this.#getGraceEndMs(overdueMs, periodMs)
+    const downMs = isMissedByMirror(round.view, node.id)
+      ? heard.heardMs + WITNESSED_PERIODS * periodMs
+      : this.#getGraceEndMs(overdueMs, periodMs)
     if (this.#nowMs >= downMs)
       return down(node.description?.isShuttingDown ? SHUT_DOWN : 'heartbeat failure')
     // Check the node when its heartbeat becomes overdue, and again when its grace period is due to
     // end. The first check finds the number of silent nodes, which sets the length of the grace period.
-    this.#scanBy(this.#nowMs < overdueMs ? overdueMs : downMs)
+    this.#scanBy(this.#nowMs < overdueMs ? Math.min(overdueMs, downMs) : downMs)
     return this.#reportClones(node, heard)
   }
 

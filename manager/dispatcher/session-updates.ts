@@ -13,6 +13,7 @@ import type { Code } from '../../lib/errors.ts'
 import type { Assignments, ManagerAddress, SessionMessage } from '../../proto/gen/dispatcher.ts'
 import { isWanted } from '../../proto/task-state.ts'
 import { heartbeatPeriodOf } from '../model/heartbeat.ts'
+import { listTaskVolumes } from '../model/volumes/homes.ts'
 import { listConcerned } from '../model/volumes/orders.ts'
 import { type Change, changedId } from '../store/change.ts'
 import { isolate, type Runner } from '../store/runner.ts'
@@ -138,6 +139,9 @@ export class SessionUpdates {
         const session = this.#sessions.get(task?.nodeId ?? '')
         session?.assignments.touch(id)
         if (session !== undefined) touched.add(session)
+        // A mirror pulls the image of a new task, so that a failover need not wait for it.
+        for (const volume of task && change.kind === 'create' ? listTaskVolumes(view, task) : [])
+          if (volume.mirror) touchOrders(volume.mirror.nodeId, volume.id)
       } else if (change.table === 'nodes') {
         isForAll ||= isMember(before, id) || isMember(view, id)
         const session = this.#sessions.get(id)

@@ -18,7 +18,7 @@ export function toStoredSupport(view: View, support: VolumeSupport): VolumeSuppo
   const volumes = support.volumes.map((volume) =>
     isSupported && /^[ -~]{0,64}$/.test(volume.database) ? volume : { ...volume, database: '' },
   )
-  if (!isSupported) return { ...support, volumes, listsCopies: false, copies: [] }
+  if (!isSupported) return { ...support, volumes, listsCopies: false, copies: [], mirrors: false }
   const copies = takeFitting(support.copies.filter(isPrintable))
   const isPartial = support.isPartial || copies.length < support.copies.length
   return { ...support, volumes, copies, isPartial }

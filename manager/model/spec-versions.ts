@@ -118,8 +118,10 @@ export function findTooNew({ kind, spec }: Spec, version: number): SpecFeature |
 export function findNewSetting({
   singleWriter,
   backup,
+  mirrors,
 }: Partial<VolumeSettings> = {}): SpecFeature | undefined {
   const name =
+    (mirrors && 'a mirror') ||
     (singleWriter !== undefined && 'single-writer') ||
     (backup?.timezone && 'the time zone of a backup') ||
     (backup?.timeoutMs && 'the timeout of a backup') ||

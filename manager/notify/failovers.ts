@@ -64,13 +64,16 @@ function findUpdate(
 function describe(view: View, { name, labels }: SwarmVolume, outcome: VolumeOutcome): Message {
   const [from, to] = [outcome.fromNodeId, outcome.toNodeId].map((id) => nameOfNodeId(view, id))
   const isFailover = outcome.cause === 'lost-home'
-  const loss = outcome.isBound
+  const lost = outcome.isBound
     ? `at most ${formatLoss(outcome.ageMs)} of writes`
     : 'its latest writes'
+  const loss = outcome.usesMirror ? 'no synced write' : lost
   const title = `volume ${name} ${isFailover ? 'failed over' : 'was switched'} to ${to}, and lost ${loss}`
   const text = joinLines([
     `Cause: ${isFailover ? `its home ${from} was lost` : 'its standby was promoted'}`,
-    `Loss: ${loss}. They may still be on the disk of ${from}.`,
+    outcome.usesMirror
+      ? 'Loss: none, because its mirror was complete.'
+      : `Loss: ${loss}. They may still be on the disk of ${from}.`,
     `Details: tsswarm volume status ${name}`,
   ])
   return { kind: 'problem', status: 'failed', stack: getStack(labels), title, text }

@@ -4,15 +4,21 @@ import { refusal, withErrorContext } from '../../lib/errors.ts'
 import type { Service } from '../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
 import { listVolumeMounts } from '../../rules/volume-mounts.ts'
-import { checkVolumeSettings, listSecretNames, needsHome } from '../../rules/volume-settings.ts'
+import {
+  checkVolumeSettings,
+  listSecretNames,
+  needsHome,
+  wantsMirror,
+} from '../../rules/volume-settings.ts'
 import { getMostReplicas } from '../model/autoscaling/replicas.ts'
 import { isBackupSecret } from '../model/backup-schedule.ts'
 import { listVersions } from '../model/references.ts'
 import { checkTimezone } from '../model/schedules/cron.ts'
 import { findContradiction, listLeftOut } from '../model/volumes/declared-settings.ts'
 import { findMissingVolume } from '../model/volumes/external.ts'
-import { listMounted, mounterOf } from '../model/volumes/homes.ts'
+import { findDeclaration, findVolume, listMounted, mounterOf } from '../model/volumes/homes.ts'
 import { findUnfencedVolume, withKeptFence } from '../model/volumes/kept-fence.ts'
+import { findMirrorObstacle } from '../model/volumes/targets.ts'
 import type { View } from '../store/view.ts'
 
 /** The managers store an object for each of these volumes. */
@@ -45,11 +51,13 @@ export function checkDeclarations(spec: ServiceSpec): void {
       checkTimezone(settings?.backup?.timezone)
       if (needsHome(settings) && !mount.isMovable)
         throw refusal(
-          'snapshots, standbys and backups need a home, and a volume has none if it has driver options or a name per node or task',
+          'mirrors, snapshots, standbys and backups need a home, and a volume has none if it has driver options or a name per node or task',
         )
       const isGlobal = spec.mode?.kind === 'global' || spec.mode?.kind === 'globalJob'
       if (needsHome(settings) && isGlobal)
-        throw refusal('snapshots, standbys and backups need a home, which a global service lacks')
+        throw refusal(
+          'mirrors, snapshots, standbys and backups need a home, which a global service lacks',
+        )
       if (settings?.maxLossMs && !spec.task?.disconnect?.stopAfterMs)
         throw refusal('max-loss needs --disconnect-stop-after, or two tasks could write at once')
     })
@@ -84,6 +92,7 @@ export function keepProtection(
       `volume ${volume.name}: ${reason}; settings that are left out stay in force until you end them with ${ends.join(', ')} or 'tsswarm volume update'`,
     )
   }
+  if (isDeclaredAnew) checkNewMirrors(view, before, asked)
   const spec = withKeptFence(view, before, asked)
   const name = findUnfencedVolume(view, before, spec)?.name
   if (name !== undefined)
@@ -91,6 +100,17 @@ export function keepProtection(
       `volume ${name}: its max-loss stays in force and needs a fence, which start-first or the service's disconnect settings exclude: change those, or end it with "max_loss: 0" or 'tsswarm volume update ${name} --max-loss 0'`,
     )
   return spec
+}
+
+function checkNewMirrors(view: View, before: Service | undefined, spec: ServiceSpec): void {
+  for (const mount of listVolumeMounts(mounterOf({ id: before?.id ?? '', spec }, 1))) {
+    const volume = findVolume(view, mount.name)
+    if (!wantsMirror(findDeclaration({ spec }, mount)?.settings) || wantsMirror(volume?.settings))
+      continue
+    const obstacle = findMirrorObstacle(view, volume?.nodeId ?? '')
+    if (obstacle !== undefined)
+      throw refusal(`volume ${mount.name} cannot get a mirror, because ${obstacle}`)
+  }
 }
 
 /** Returns a volume with data whose backups need the secret, even if no service mounts it now. */

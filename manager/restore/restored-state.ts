@@ -231,6 +231,7 @@ function changeVolume(volume: SwarmVolume, { host, old, wallMs, search }: Restor
     standbys,
     copies: [...copies, ...givenUp],
     untidyNodeIds: givenUp.length > 0 ? [host.id] : [],
+    mirror: volume.mirror && { ...volume.mirror, link: undefined, unfitSinceMs: undefined },
     operation: undefined,
     outcomes: [],
     jobs: [],

@@ -5,7 +5,7 @@
 import type { Task } from '../../proto/gen/objects.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { listVolumeMounts } from '../../rules/volume-mounts.ts'
-import { wantsSnapshots } from '../../rules/volume-settings.ts'
+import { wantsFileSystem, wantsMirror } from '../../rules/volume-settings.ts'
 import { supportsVersion, VOLUMES_SINCE } from '../model/cluster-version.ts'
 import { matchesPlacement } from '../model/outdated-task.ts'
 import { isHolding } from '../model/reservations.ts'
@@ -24,6 +24,7 @@ import {
   isResuming,
   type VolumeRule,
 } from '../model/volumes/placement.ts'
+import { findMissingTool, listStorageTools } from '../model/volumes/targets.ts'
 import { Writers } from '../model/volumes/writers.ts'
 import type { Change } from '../store/change.ts'
 import type { Round } from '../store/round.ts'
@@ -161,8 +162,9 @@ export class VolumeHomes {
     const isFree: Admits = (info) => hasExternal(info) && findWriter(info.node.id) === undefined
     const taken = findWriter(best.node.id)
     if (taken !== undefined && pick(isFree) === undefined) return refusalOf(taken)
-    const picky = homeless.find(({ settings }) => wantsSnapshots(settings))
-    const hasTools: Admits = ({ node }) => !picky || node.description?.volumeSupport?.btrfs === true
+    const picky = homeless.find(({ settings }) => wantsFileSystem(settings))
+    const tools = homeless.flatMap(({ settings }) => listStorageTools(settings))
+    const hasTools: Admits = ({ node }) => !picky || findMissingTool(node, tools) === undefined
     // The other users must follow this task, so their needs count too, as far as a node meets them.
     const group = listGroup(view, ...homeless)
     const services = listUserServices(view, group)
@@ -174,7 +176,11 @@ export class VolumeHomes {
       pick(isFree, hasTools, suitsAll, hasRoom) ??
       pick(isFree, hasTools, suitsAll) ??
       pick(isFree, hasTools) ??
-      refusalOf(`volume ${picky?.name} needs snapshots, and no usable node has btrfs`)
+      refusalOf(
+        wantsMirror(picky?.settings)
+          ? `volume ${picky?.name} needs a mirror, and no usable node has qemu-storage-daemon`
+          : `volume ${picky?.name} needs snapshots, and no usable node has btrfs`,
+      )
     )
   }
 }

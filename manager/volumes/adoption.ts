@@ -81,6 +81,7 @@ function followTask(round: Round, volume: SwarmVolume): SwarmVolume | undefined 
       epoch: replaced.lastEpoch + 1,
       claim: { ...emptyVolumeClaim, mode: 'existing' },
       hasSnapshots: false,
+      hasBlockFile: false,
       baseSnapshot: '',
       standbys: [],
       former: 'diverged',

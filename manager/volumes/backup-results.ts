@@ -94,7 +94,8 @@ export function withSeriesAfter(view: View, before: SwarmVolume, after: SwarmVol
     }
     return withNewSeries(view, adopted, operation.claim?.mode !== 'empty')
   }
-  if (operation?.kind !== 'promote' || !backups?.succeededWallMs) return after
+  if (operation?.kind !== 'promote' || operation.usesMirror || !backups?.succeededWallMs)
+    return after
   const takenWallMs = standbys.find(({ nodeId }) => nodeId === operation.nodeId)?.takenWallMs ?? 0
   // Managers that were restored do not know the latest backups.
   const isBehind =

@@ -69,6 +69,7 @@ export function forgetVolume(
     search: undefined,
     baseSnapshot: '',
     standbys: [],
+    mirror: undefined,
     jobs: [],
     copies: copies.map((copy) => toDiscarded(copy, now)),
   }

@@ -1,26 +1,33 @@
 /**
  * Promotes a standby by itself if the volume has `max-loss` and its home is down. It waits until
  * the tasks there have certainly been fenced. A home that returns before then loses nothing.
+ * A complete mirror is the fence itself, so it takes over at once.
  */
-import { SECOND_MS } from '../../lib/clock.ts'
+import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import type { OperationCause, SwarmVolume } from '../../proto/gen/volumes.ts'
-import { getFenceMs, isFenced } from '../model/disconnect.ts'
+import { emptyMirrorLink } from '../../proto/gen/volumes.ts'
+import { SHUT_DOWN } from '../model/absence.ts'
+import { getFenceMs, getStopGraceMs, isFenced } from '../model/disconnect.ts'
 import { nameOfNode } from '../model/node.ts'
 import { isInDoubt, isUpToDate } from '../model/volumes/copies.ts'
 import { isHomeLost } from '../model/volumes/homes.ts'
 import { findWritingMs, getLossMs, listUnended } from '../model/volumes/loss.ts'
+import { hasCompleteMirror } from '../model/volumes/mirror-link.ts'
 import { UNDER_WAY } from '../model/volumes/placement.ts'
 import {
   getStandby,
   listHomeGroup,
   type PromotionPlan,
   planFailover,
+  planTakeover,
 } from '../model/volumes/promotion.ts'
 import { beginOperation } from './operations.ts'
 import type { Moment, Step } from './step.ts'
 
 const RECHECK_MS = 5 * SECOND_MS
+/** A host that shuts down still stops its tasks and syncs its volumes after its goodbye. */
+const LAST_WRITES_MS = MINUTE_MS
 
 /** Passes `max-loss` on to the home. A lost home keeps the fence that it was given last. */
 export const orderMaxLoss: Step = ({ view, now }, volume) => {
@@ -53,6 +60,31 @@ export const failOver: Step = (round, volume) => {
   return now < atMs ? { nextMs: atMs } : { volumes: beginPromotion(round, plan, 'lost-home') }
 }
 
+export const failOverToMirror: Step = (round, volume) => {
+  const { view, now } = round
+  const { mirror, users, operation, isRestoreDue, outcomes } = volume
+  if (mirror === undefined || users.length === 0 || operation !== undefined || isRestoreDue)
+    return {}
+  const last = outcomes.at(-1)
+  const failedMs = last?.kind === 'promote' && last.error !== '' ? last.endedMs : -RECHECK_MS
+  const { fault, completedMs } = mirror.link ?? emptyMirrorLink
+  // A home whose file system has only failed can start it again, so its mirror gets one attempt.
+  const isDue =
+    isHomeLost(view, volume) || fault === 'lost' || (fault === 'failed' && failedMs < completedMs)
+  if (!isDue) return {}
+  const group = listHomeGroup(view, volume)
+  if (group.some(isInDoubt)) return { nextMs: now + RECHECK_MS }
+  const plan = findBusy(group) ?? planTakeover(view, volume, mirror.nodeId)
+  if (typeof plan === 'string')
+    return { hindrance: `it does not fail over, because ${plan}`, nextMs: now + SECOND_MS }
+  const home = view.nodes.get(volume.nodeId)
+  const graceMs = Math.max(0, ...listUnended(view, group).map(({ spec }) => getStopGraceMs(spec)))
+  const quietMs =
+    home?.status?.message === SHUT_DOWN ? home.stateSinceMs + graceMs + LAST_WRITES_MS : 0
+  const atMs = Math.max(quietMs, failedMs + RECHECK_MS)
+  return now < atMs ? { nextMs: atMs } : { volumes: beginPromotion(round, plan, 'lost-home') }
+}
+
 export function beginPromotion(
   moment: Moment,
   { volumes, target }: PromotionPlan,
@@ -61,7 +93,14 @@ export function beginPromotion(
   return beginOperation(moment, volumes, (volume) => {
     const standby = getStandby(volume, target.id)
     const ageMs = getLossMs(moment.view, volume, standby, moment)
-    return { kind: 'promote', cause, nodeId: target.id, snapshot: standby.snapshot, ageMs }
+    return {
+      kind: 'promote',
+      cause,
+      nodeId: target.id,
+      snapshot: standby.snapshot,
+      ageMs,
+      usesMirror: hasCompleteMirror(volume, target.id),
+    }
   })
 }
 

@@ -8,7 +8,7 @@ import { isUpToDate } from '../model/volumes/copies.ts'
 import { isNodeUp, isShuttingDown } from '../model/volumes/homes.ts'
 import { keepsQuorumWithout, listHomeGroup } from '../model/volumes/promotion.ts'
 import { beginMove, listTargets, type MovePlan, planMove } from './moves.ts'
-import { CANCELLED } from './operations.ts'
+import { awaitsMirror, CANCELLED } from './operations.ts'
 import type { Moment, Step } from './step.ts'
 
 /**
@@ -63,6 +63,8 @@ function planHandover(
 
 /** A copy of changes has no known size, so it counts as slow only if nothing arrives. */
 function isTooSlow({ operation, jobs }: SwarmVolume, now: number): boolean {
+  if (operation?.cause === 'shutdown' && awaitsMirror(operation))
+    return now >= operation.phaseMs + COPY_MAX_MS
   const job = jobs.find(({ isOfOperation }) => isOfOperation)
   if (job === undefined || operation?.cause !== 'shutdown' || operation.rounds > 0) return false
   const { bytes, totalBytes } = job.report ?? emptyVolumeReport

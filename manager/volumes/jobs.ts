@@ -29,12 +29,13 @@ import {
 } from '../model/volumes/copies.ts'
 import { withUntidy } from '../model/volumes/home-change.ts'
 import { isClosed, isNodeUp, nameOfNodeId } from '../model/volumes/homes.ts'
+import { withLink } from '../model/volumes/mirror-link.ts'
 import { hasEnded } from '../model/volumes/orders.ts'
 import { earlier } from '../orchestrator/timers.ts'
 import type { Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
 import { withCheckResult } from './backup-results.ts'
-import { findOperationJob } from './operations.ts'
+import { awaitsMirror, findOperationJob } from './operations.ts'
 import type { Step } from './step.ts'
 
 const RETRY: Backoff = { baseMs: 2 * SECOND_MS, maxMs: 30 * SECOND_MS }
@@ -81,7 +82,7 @@ export const issueJobs: Step = (round, stored) => {
     job.isOfOperation === (wish.isOfOperation ?? false)
   const jobs = volume.jobs.filter((job) =>
     job.kind === 'copy' && !job.isOfOperation
-      ? mayCopyTo(view, volume, job.nodeId)
+      ? job.id === volume.mirror?.link?.id || mayCopyTo(view, volume, job.nodeId)
       : wishes.some((wish) => isFor(job, wish)) &&
         job.discardEpochs.every((epoch) => listDoomedEpochs(job.nodeId).includes(epoch)),
   )
@@ -137,10 +138,12 @@ export function mayCopyTo(view: View, volume: SwarmVolume, nodeId: string): bool
   )
 }
 
-/** After a shutdown, many tasks start at once. Jobs that read a whole volume wait until this time. */
+/** Jobs that read a whole volume wait until this time, so that tasks start fast after a handover. */
 export function getSettledMs({ outcomes }: SwarmVolume): number {
   const last = outcomes.at(-1)
-  return last?.cause === 'shutdown' && last.error === '' ? last.endedMs + SETTLE_MS : 0
+  return (last?.cause === 'shutdown' || last?.usesMirror) && last.error === ''
+    ? last.endedMs + SETTLE_MS
+    : 0
 }
 
 /** Lists the jobs that the volume needs, the more urgent ones first. */
@@ -166,7 +169,7 @@ function listWishes(view: View, volume: SwarmVolume): readonly Wish[] {
     ...(isLive && operation === undefined && !settings?.perNode ? [check] : []),
   ]
   // A chore would delete what the operation has copied so far, or the copy that is to be claimed.
-  const reserved = [operation?.nodeId, claim && homeId]
+  const reserved = [!awaitsMirror(operation) && operation?.nodeId, claim && homeId]
   return [
     ...(operation && kind
       ? [{ nodeId: operation.nodeId, kind, atMs: 0, isOfOperation: true } as const]
@@ -292,6 +295,8 @@ function takeOperationReport(
       isStepDone: !isRound || rounds >= ROUNDS_MAX || now - job.startedMs <= SHORT_ROUND_MS,
       snapshot: copied || report.snapshot || operation.snapshot,
       bytes: operation.bytes + report.bytes,
+      // A standby may be older than the volume's last conversion.
+      wantsBlockFile: job.kind === 'promote' ? report.hasBlockFile : operation.wantsBlockFile,
       facts: knowsBackupMarks(view, job.nodeId) ? report.facts : undefined,
     },
   }
@@ -309,6 +314,7 @@ function takeSuccess({ now, wallMs }: Round, volume: SwarmVolume, job: VolumeJob
         claim: undefined,
         formerEpochs: [],
         hasSnapshots: report.hasSnapshots,
+        hasBlockFile: report.hasBlockFile,
         copies: without([volume.claim?.fromEpoch]),
         usage: { ...emptyVolumeUsage, askedBytes, nextMs: now + FIRST_MEASURE_MS },
       }
@@ -319,6 +325,11 @@ function takeSuccess({ now, wallMs }: Round, volume: SwarmVolume, job: VolumeJob
       const standbys = volume.standbys.map((standby) =>
         standby.nodeId === nodeId ? { nodeId, snapshot, takenMs, takenWallMs, momentId } : standby,
       )
+      if (job.id === volume.mirror?.link?.id)
+        return withLink(
+          { ...volume, standbys, mirror: { ...volume.mirror, hasBeenComplete: true } },
+          { isComplete: true, completedMs: now, copiedBytes: report.bytes },
+        )
       // A snapshot holds on to deleted data, so the base goes when no standby can need it.
       const isBaseNeeded = standbys.some((standby) => standby.snapshot === '')
       return { ...volume, standbys, baseSnapshot: isBaseNeeded ? volume.baseSnapshot : '' }
@@ -339,6 +350,7 @@ function takeSuccess({ now, wallMs }: Round, volume: SwarmVolume, job: VolumeJob
         nextMs,
         askedBytes,
         confirmedMs: job.startedMs,
+        isSizeFixed: report.isSizeFixed,
       }
       return { ...volume, usage }
     }

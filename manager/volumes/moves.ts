@@ -1,20 +1,23 @@
 /**
  * Begins the moves that nobody has to ask for: away from a drained node, to a node that the
- * constraints allow, and onto a file system with snapshots.
+ * constraints allow, into the form that the settings ask for, and to a mirror that has less to do.
  */
 import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import { sortByRank } from '../../lib/sort-by-rank.ts'
 import type { Node } from '../../proto/gen/objects.ts'
 import type { OperationCause, SwarmVolume } from '../../proto/gen/volumes.ts'
+import { wantsMirror, wantsSnapshots } from '../../rules/volume-settings.ts'
 import { nameOfNode } from '../model/node.ts'
 import { matchesPlacement } from '../model/outdated-task.ts'
 import {
   isNodeUp,
-  lacksSnapshots,
   listGroup,
   listUserServices,
+  needsConversion,
   waitsForHome,
 } from '../model/volumes/homes.ts'
+import { hasCompleteMirror, switchesSides } from '../model/volumes/mirror-link.ts'
+import { listHomeGroup } from '../model/volumes/promotion.ts'
 import {
   countTasks,
   findCopyObstacle,
@@ -27,6 +30,8 @@ import type { Moment, Step } from './step.ts'
 
 /** What hinders a move may be any object, so the volume is checked again after this time. */
 const RECHECK_MS = 2 * SECOND_MS
+/** A mirror must have been complete for this long before it relieves its home. */
+const BALANCE_MS = 10 * MINUTE_MS
 const RETRY_MS = 5 * SECOND_MS
 const RETRY_MAX_MS = 10 * MINUTE_MS
 
@@ -50,9 +55,36 @@ export const moveIfDue: Step = (round, volume) => {
       return { nextMs: now + RECHECK_MS }
     else return { volumes: beginMove(round, plan, cause) }
   }
-  const what = cause === 'snapshots' ? 'get snapshots' : 'move'
+  const what = cause === 'snapshots' ? describeConversion(volume) : 'move'
   const hindrance = `it cannot ${what}, because ${obstacle ?? 'there is no other node'}`
   return { hindrance, nextMs: now + 5 * RECHECK_MS }
+}
+
+/** Spreads the mirrored volumes that faults have gathered on one node. A user's choice stays. */
+export const balance: Step = (round, volume) => {
+  const { view, now } = round
+  const { mirror, nodeId, outcomes, users } = volume
+  const target = mirror?.link?.isComplete ? view.nodes.get(mirror.nodeId) : undefined
+  const last = target && outcomes.findLast(({ kind }) => kind !== 'backup')
+  if (target === undefined || !mirror?.isDisplaced || users.length === 0) return {}
+  const dueMs = Math.max(mirror.link?.completedMs ?? 0, last?.endedMs ?? 0) + BALANCE_MS
+  if (now < dueMs) return { nextMs: dueMs }
+  const group = listHomeGroup(view, volume)
+  const count = (id: string): number =>
+    [...view.volumes.by('home', id)].filter((each) => each.mirror && each.users.length > 0).length
+  const isBetter =
+    count(nodeId) > count(target.id) + group.length &&
+    group.every((each) => hasCompleteMirror(each, target.id)) &&
+    !isCrowded(view, [nodeId, target.id])
+  const plan = isBetter ? planMove(view, group, target) : undefined
+  return typeof plan === 'object'
+    ? { volumes: beginMove(round, plan, 'balance') }
+    : { nextMs: now + MINUTE_MS }
+}
+
+function describeConversion({ settings }: SwarmVolume): string {
+  if (wantsMirror(settings)) return 'get a mirror'
+  return wantsSnapshots(settings) ? 'get snapshots' : 'become a plain volume'
 }
 
 export type MovePlan = { readonly volumes: readonly SwarmVolume[]; readonly target: Node }
@@ -63,7 +95,7 @@ export function planMove(
   group: readonly SwarmVolume[],
   target: Node,
 ): MovePlan | string {
-  const volumes = group.filter((each) => each.nodeId !== target.id || lacksSnapshots(each))
+  const volumes = group.filter((each) => each.nodeId !== target.id || needsConversion(each))
   const isArriving = volumes.some(({ nodeId }) => nodeId !== target.id)
   const obstacle =
     volumes.map((each) => findSourceObstacle(view, each)).find(Boolean) ??
@@ -86,7 +118,12 @@ export function beginMove(
   { volumes, target }: MovePlan,
   cause: OperationCause,
 ): ReturnType<typeof beginOperation> {
-  return beginOperation(moment, volumes, () => ({ kind: 'move', cause, nodeId: target.id }))
+  return beginOperation(moment, volumes, (volume) => ({
+    kind: 'move',
+    cause,
+    nodeId: target.id,
+    usesMirror: switchesSides(volume, target.id),
+  }))
 }
 
 /** Returns the nodes that could take the group, the best one first. */
@@ -96,6 +133,7 @@ export function listTargets(view: View, group: readonly SwarmVolume[]): readonly
     Number(!isNodeUp(view, node.id) || node.spec?.availability !== 'active'),
     Number(last?.toNodeId === node.id && last.error !== ''),
     Number(!group.some(({ nodeId }) => nodeId === node.id)),
+    Number(!group.some((each) => switchesSides(each, node.id))),
     Number(!group.some(({ standbys }) => standbys.some(({ nodeId }) => nodeId === node.id))),
     countTasks(view, node),
   ]
@@ -117,7 +155,7 @@ function findCause(
   if (volume === undefined) return undefined
   if (waitsForHome(view, volume) && group.some(({ nodeId }) => nodeId !== home.id))
     return 'placement'
-  return lacksSnapshots(volume) ? 'snapshots' : undefined
+  return needsConversion(volume) ? 'snapshots' : undefined
 }
 
 /** Each failed move may have stopped the tasks, so the pause doubles. */

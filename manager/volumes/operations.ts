@@ -19,7 +19,7 @@ import {
   type VolumeOutcome,
 } from '../../proto/gen/volumes.ts'
 import { compareTaskState, isWanted } from '../../proto/task-state.ts'
-import { wantsSnapshots } from '../../rules/volume-settings.ts'
+import { wantsMirror, wantsSnapshots } from '../../rules/volume-settings.ts'
 import { getStopGraceMs } from '../model/disconnect.ts'
 import { isHolding } from '../model/reservations.ts'
 import { getState, isDead, isJobTask } from '../model/task.ts'
@@ -33,6 +33,12 @@ import {
   nameOfNodeId,
 } from '../model/volumes/homes.ts'
 import { getLossMs, isWritingBound } from '../model/volumes/loss.ts'
+import {
+  findLinkFailure,
+  hasCompleteMirror,
+  switchesSides,
+  withoutLink,
+} from '../model/volumes/mirror-link.ts'
 import { getStandby } from '../model/volumes/promotion.ts'
 import { countDisruptionsLeft, isServing } from '../orchestrator/disruption.ts'
 import { isDrainOver } from '../orchestrator/draining-tasks.ts'
@@ -62,9 +68,10 @@ export function beginOperation(
   const id = newId(random)
   return volumes.map((volume) => {
     const plan = planFor(volume)
-    const replaced = ['promote', 'restore', 'adopt'].includes(plan.kind)
-      ? listHolders(view, volume)
-      : []
+    const replaced =
+      ['promote', 'restore', 'adopt'].includes(plan.kind) && !plan.usesMirror
+        ? listHolders(view, volume)
+        : []
     const spareEpochs = replaced
       .filter(({ nodeId }) => plan.kind !== 'promote' || nodeId !== plan.nodeId)
       .map((_standby, at) => volume.lastEpoch + 1 + at)
@@ -77,6 +84,7 @@ export function beginOperation(
         ...emptyVolumeOperation,
         ...begun,
         wantsSnapshots: wantsSnapshots(volume.settings),
+        wantsBlockFile: wantsMirror(volume.settings),
         ...plan,
       },
     }
@@ -87,10 +95,15 @@ export function beginOperation(
 export function findOperationJob(operation: VolumeOperation): VolumeJobKind | undefined {
   const { kind, phase, stopsTasks } = operation
   if (phase === 'stopping' || kind === 'adopt') return undefined
-  if (kind === 'move') return 'copy'
+  if (kind === 'move') return awaitsMirror(operation) ? undefined : 'copy'
   if (operation.probes && phase === 'preparing') return 'probe'
   const isLate = kind === 'backup' && stopsTasks
   return isLate === (phase === 'finishing') ? kind : undefined
+}
+
+/** Returns whether this is a switch of sides, before which the mirror may still catch up. */
+export function awaitsMirror(operation: VolumeOperation | undefined): boolean {
+  return operation?.kind === 'move' && operation.usesMirror && operation.phase === 'preparing'
 }
 
 /** Returns whether a change to any task can let the operation go on. */
@@ -141,7 +154,13 @@ function findError(view: View, member: Member): string | undefined {
   const { nodeId, operation } = member
   const { kind, cause, error } = operation
   if (error !== '') return error
-  if (cause === 'lost-home' && isNodeUp(view, nodeId))
+  if (
+    operation.usesMirror &&
+    !hasCompleteMirror(member, operation.nodeId) &&
+    !(awaitsMirror(operation) && switchesSides(member, operation.nodeId))
+  )
+    return `the mirror on ${nameOfNodeId(view, operation.nodeId)} is not complete: ${findLinkFailure(member)?.error ?? 'its link has ended'}`
+  if (cause === 'lost-home' && isNodeUp(view, nodeId) && !operation.usesMirror)
     return `${nameOfNodeId(view, nodeId)} has come back with newer data`
   if ((cause === 'lost-home' || kind === 'move') && isInDoubt(member))
     return 'a node has come back with newer data'
@@ -160,6 +179,8 @@ function findError(view: View, member: Member): string | undefined {
 function findReasonToWait(round: Round, member: Member): string | undefined {
   const { view, now } = round
   if (member.operation.kind !== 'move' && member.operation.kind !== 'backup') return undefined
+  if (member.operation.usesMirror && !hasCompleteMirror(member))
+    return 'its mirror must catch up first'
   // The shutdown stops the tasks anyway.
   if (isShuttingDown(view, member.nodeId)) return undefined
   for (const task of listVolumeTasks(view, member)) {
@@ -225,14 +246,30 @@ function commit(round: Round, member: Member): SwarmVolume {
   const { operation } = member
   const ended = end(round, member, '')
   if (operation.kind === 'backup') return withBackupResult(round, ended, operation, '')
-  return withSeriesAfter(round.view, member, changeHome(round, ended, operation))
+  return withSeriesAfter(
+    round.view,
+    member,
+    changeHome(round, withoutLink(ended, round), operation),
+  )
 }
 
 function changeHome(round: Round, volume: SwarmVolume, operation: VolumeOperation): SwarmVolume {
-  const { nodeId, epoch, kind, claim, snapshot, spareEpochs } = operation
-  const hasSnapshots = kind === 'promote' || (kind !== 'adopt' && operation.wantsSnapshots)
-  const baseSnapshot = kind === 'move' || kind === 'promote' ? snapshot : ''
-  const home = { nodeId, epoch, claim, hasSnapshots, baseSnapshot }
+  const { nodeId, epoch, kind, claim, snapshot, spareEpochs, usesMirror } = operation
+  if (usesMirror) {
+    const form = { hasSnapshots: false, hasBlockFile: true, baseSnapshot: '' }
+    const { standbys } = volume
+    const isDisplaced = ['lost-home', 'drain', 'shutdown'].includes(operation.cause)
+    return withNextHome(
+      volume,
+      { ...form, nodeId, epoch, claim, standbys, usesMirror, isDisplaced, former: 'moved' },
+      round,
+    )
+  }
+  const hasBlockFile = kind !== 'adopt' && operation.wantsBlockFile
+  const hasSnapshots =
+    kind === 'promote' ? !hasBlockFile : kind !== 'adopt' && operation.wantsSnapshots
+  const baseSnapshot = (kind === 'move' || kind === 'promote') && !hasBlockFile ? snapshot : ''
+  const home = { nodeId, epoch, claim, hasSnapshots, hasBlockFile, baseSnapshot }
   if (kind === 'move')
     return withNextHome(volume, { ...home, standbys: volume.standbys, former: 'moved' }, round)
   const promoted = kind === 'promote' ? getStandby(volume, nodeId) : undefined
@@ -246,14 +283,15 @@ function fail(round: Moment, member: Member, error: string): SwarmVolume {
   const { now, wallMs } = round
   const { kind, nodeId, epoch } = member.operation
   const ended = end(round, member, error)
-  if (kind === 'adopt') return ended
+  if (kind === 'adopt' || awaitsMirror(member.operation)) return ended
   if (kind === 'backup') return withBackupResult(round, ended, member.operation, error)
   const left: KeptCopy = {
     ...newDivergedCopy(nodeId, epoch, wallMs),
     reason: 'unfinished',
     untilMs: now,
     // Only the last pass of a move can have left writes that no standby or backup has.
-    isDiscarded: kind !== 'move' || member.operation.phase !== 'finishing',
+    isDiscarded:
+      kind !== 'move' || member.operation.usesMirror || member.operation.phase !== 'finishing',
   }
   return withUntidy({ ...ended, copies: [...ended.copies, left] }, [nodeId, member.nodeId])
 }
@@ -278,6 +316,7 @@ function end(round: Moment, member: Member, error: string): SwarmVolume {
       stoppedForMs: stoppedMs === 0 ? 0 : now - stoppedMs,
       snapshot: kind === 'backup' || kind === 'restore' ? snapshot : '',
       facts: member.operation.facts,
+      usesMirror: member.operation.usesMirror,
       bytes,
       // Unless they were fenced before, the tasks have written on since the operation began.
       ageMs:
@@ -287,7 +326,9 @@ function end(round: Moment, member: Member, error: string): SwarmVolume {
       // A task without a fence may write on at a home that is only cut off.
       isBound:
         kind === 'promote' &&
-        (isNodeUp(view, member.nodeId) || isWritingBound(view, member, getStandby(member, nodeId))),
+        (member.operation.usesMirror ||
+          isNodeUp(view, member.nodeId) ||
+          isWritingBound(view, member, getStandby(member, nodeId))),
     },
   )
 }

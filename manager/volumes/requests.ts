@@ -23,6 +23,7 @@ import {
   checkDestination,
   checkVolumeSettings,
   listSecretNames,
+  wantsMirror,
 } from '../../rules/volume-settings.ts'
 import { nameOfNode } from '../model/node.ts'
 import { checkTimezone } from '../model/schedules/cron.ts'
@@ -38,10 +39,11 @@ import {
   nameOfNodeId,
 } from '../model/volumes/homes.ts'
 import { listUnended } from '../model/volumes/loss.ts'
+import { hasCompleteMirror } from '../model/volumes/mirror-link.ts'
 import { UNDER_WAY } from '../model/volumes/placement.ts'
 import { findMixedMoments, listHomeGroup, planPromotion } from '../model/volumes/promotion.ts'
 import { findSharedWriters } from '../model/volumes/shared-writers.ts'
-import { findMissingTool, findUnfitness } from '../model/volumes/targets.ts'
+import { findMirrorObstacle, findMissingTool, findUnfitness } from '../model/volumes/targets.ts'
 import { requireVersion } from '../store/change.ts'
 import type { Handle, Handled } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
@@ -109,6 +111,11 @@ function set(moment: Moment, name: string, settings: VolumeSettings): SwarmVolum
   checkTimezone(settings.backup?.timezone)
   refuseIf(findMissingSecret(view, listSecretNames(settings.backup?.destination)))
   if (settings.perNode) refuseBusy(volume)
+  const obstacle =
+    wantsMirror(settings) && !wantsMirror(volume.settings)
+      ? findMirrorObstacle(view, volume.nodeId)
+      : undefined
+  refuseIf(obstacle && `volume ${name} cannot get a mirror, because ${obstacle}`)
   const unfenced = listUnfencedUsers(view, [volume])[0]?.spec?.annotations?.name
   if (settings.maxLossMs > 0 && unfenced !== undefined)
     refuseIf(
@@ -136,7 +143,11 @@ function promote(moment: Moment, volume: SwarmVolume, request: VolumePromote): H
   if (isNodeUp(view, volume.nodeId) && !request.force)
     return store(view, move(moment, volume, plan.target))
   const mixed = findMixedMoments(plan)
-  const warnings = [...warnOfWriters(view, volume), ...(mixed === undefined ? [] : [mixed])]
+  const isFenced = hasCompleteMirror(volume, plan.target.id)
+  const warnings = [
+    ...(isFenced ? [] : warnOfWriters(view, volume)),
+    ...(mixed === undefined ? [] : [mixed]),
+  ]
   return store(view, beginPromotion(moment, plan, 'request'), warnings)
 }
 

@@ -48,7 +48,7 @@ export const restoreIfDue: Step = (round, volume) => {
 /** A standby that has survived is newer than any backup. */
 function begin(moment: Moment, volume: SwarmVolume): readonly SwarmVolume[] | string {
   const { view } = moment
-  if (volume.standbys.length > 0) {
+  if (volume.standbys.some(({ snapshot }) => snapshot !== '' || !volume.mirror)) {
     const plan = planPromotion(view, [volume])
     return typeof plan === 'string' ? plan : beginPromotion(moment, plan, 'lost-home')
   }

@@ -148,7 +148,8 @@ export function planBackup(
     return findCommandTask(view, volume, backup) === undefined
       ? `no task that uses volume ${name} is running${backup.service && ` in service ${backup.service}`}, so the command cannot run`
       : { ...plan, stopsTasks: false }
-  if (hasSnapshots) return { ...plan, backup: { ...backup, command: [] }, stopsTasks: false }
+  if (hasSnapshots || volume.hasBlockFile)
+    return { ...plan, backup: { ...backup, command: [] }, stopsTasks: false }
   // Nothing is stopped here, but no task may start while the files are read.
   if (!isUsed && volume.otherServiceIds.length === 0) return { ...plan, stopsTasks: true }
   return `tasks write to volume ${name}, so its files would not be from one moment: use --stop, give a --command that writes a dump, or turn on snapshots with 'tsswarm volume update ${name} --snapshots'`

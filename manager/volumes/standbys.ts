@@ -6,6 +6,7 @@ import { MINUTE_MS } from '../../lib/clock.ts'
 import { sortByRank } from '../../lib/sort-by-rank.ts'
 import type { Node } from '../../proto/gen/objects.ts'
 import { emptyStandby, type SwarmVolume } from '../../proto/gen/volumes.ts'
+import { wantsMirror } from '../../rules/volume-settings.ts'
 import { isNodeReady } from '../model/node.ts'
 import { matchesPlacement } from '../model/outdated-task.ts'
 import { hasHomeCopy } from '../model/volumes/copies.ts'
@@ -22,7 +23,8 @@ export const chooseStandbys: Step = (round, volume) => {
   const { view, now } = round
   const count = volume.settings?.standbys ?? 0
   const standbys = volume.standbys.filter(({ nodeId }) => view.nodes.get(nodeId) !== undefined)
-  const isIdle = volume.operation === undefined && isNodeUp(view, volume.nodeId)
+  const isMirrored = wantsMirror(volume.settings) || volume.mirror !== undefined
+  const isIdle = volume.operation === undefined && !isMirrored && isNodeUp(view, volume.nodeId)
   if (!isIdle || (count > 0 && (!volume.hasSnapshots || volume.claim !== undefined)))
     return { volumes: [{ ...volume, standbys }] }
   const chosen = count === 0 ? [] : listCandidates(round, volume, count).slice(0, count)

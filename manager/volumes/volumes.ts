@@ -12,12 +12,14 @@ import { earlier } from '../orchestrator/timers.ts'
 import type { Reconcile, Round } from '../store/round.ts'
 import { adoptCopy } from './adoption.ts'
 import { CopyIndex, type ListedCopy } from './copy-index.ts'
-import { failOver, orderMaxLoss } from './failover.ts'
+import { failOver, failOverToMirror, orderMaxLoss } from './failover.ts'
 import { findCopies, findUnknownVolume } from './found-copies.ts'
 import { handOver } from './handover.ts'
 import { issueJobs, takeReports } from './jobs.ts'
+import { beginLink, distrustLink, endLink } from './mirror-links.ts'
+import { chooseMirror, settleMirrors } from './mirrors.ts'
 import { MountIndex } from './mount-index.ts'
-import { moveIfDue } from './moves.ts'
+import { balance, moveIfDue } from './moves.ts'
 import { advanceOperation, waitsForTasks } from './operations.ts'
 import { restoreIfDue } from './restores.ts'
 import { backUpIfDue } from './schedule.ts'
@@ -28,11 +30,14 @@ import { type Step, updateVolume } from './step.ts'
 import { reconcileUsers } from './users.ts'
 
 const STEPS: readonly Step[] = [
+  distrustLink,
   findCopies,
   takeReports,
   takeMoments,
   advanceOperation,
   orderMaxLoss,
+  failOverToMirror,
+  endLink,
   handOver,
   adoptCopy,
   restoreIfDue,
@@ -40,8 +45,12 @@ const STEPS: readonly Step[] = [
   moveIfDue,
   backUpIfDue,
   chooseStandbys,
+  chooseMirror,
+  settleMirrors,
   issueJobs,
   copyToStandbys,
+  beginLink,
+  balance,
 ]
 /** During a search, nothing else may choose data or change a copy. */
 const SEARCH_STEPS: readonly Step[] = [

@@ -21,10 +21,11 @@ export class VolumeJobs {
 
   constructor(options: VolumeJobsOptions) {
     this.#options = options
+    options.data?.watchLinks((linkId, linkFault) => options.report(linkId, { linkFault }))
   }
 
   apply(effect: VolumeEffect): void {
-    if (effect.kind === 'volume-homes') this.#options.data?.setHomes(effect.homes)
+    if (effect.kind === 'volume-homes') this.#options.data?.setHomes(effect.homes, effect.mirrors)
     else if (effect.kind === 'volume-cancel') this.#running.get(effect.jobId)?.abort()
     else void this.#run(effect.order, effect.round)
   }

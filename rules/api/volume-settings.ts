@@ -34,6 +34,7 @@ export const VolumeSettingsJson = some({
   Snapshots: flag,
   Size: about(count, 'in bytes'),
   Standbys: count,
+  Mirrors: about(count, 'synchronous copies: 0 or 1'),
   Interval: duration,
   MaxLoss: duration,
   KeepOld: duration,

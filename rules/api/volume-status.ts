@@ -50,11 +50,13 @@ const OPERATION = {
     'schedule',
     'shutdown',
     'newer-copy',
+    'balance',
   ),
   To: PlaceJson,
   StartedAt: time,
   Bytes: about(integer, 'copied so far'),
 }
+const UsesMirror = about(flag, 'whether the complete mirror takes over, so that nothing is lost')
 
 export type OperationJson = Infer<typeof OperationJson>
 const OperationJson = object(
@@ -65,7 +67,11 @@ const OperationJson = object(
     StepBytes: integer,
     StepTotalBytes: about(integer, '0 if it is unknown'),
   },
-  { From: PlaceJson, IsProbing: about(flag, 'whether a backup is testing its destination') },
+  {
+    From: PlaceJson,
+    UsesMirror,
+    IsProbing: about(flag, 'whether a backup is testing its destination'),
+  },
 )
 
 export type OutcomeJson = Infer<typeof OutcomeJson>
@@ -76,6 +82,7 @@ const OutcomeJson = object(
     Error: text,
     Backup: about(text, 'the id of the backup that was made or restored'),
     BackupFacts: BackupFactsJson,
+    UsesMirror,
     ...LOSS,
   },
 )
@@ -86,6 +93,14 @@ const StandbyJson = object(PLACE, {
   Age: duration,
   ...LOSS,
   IsFinal: about(flag, 'whether a fence keeps the loss from growing'),
+  Mirror: about(
+    object({
+      State: choice('in-sync', 'catching-up', 'behind'),
+      Text: about(text, 'the state in words, with the progress'),
+      CopiedBytes: about(integer, 'what a mirror that is in sync has copied to catch up'),
+    }),
+    "present if this is the volume's mirror",
+  ),
 })
 
 export type CopyJson = Infer<typeof CopyJson>

@@ -19,8 +19,11 @@ let guide: Guide
 
 beforeAll(async () => {
   cluster = await openCluster(52, { hosts: 3, managers: 1 })
-  await loadPostgres(cluster)
-  guide = new Guide(GUIDE, cluster, { BACKUPS: join(cluster.state.place.folder, 'backups') })
+  await loadPostgres(cluster, '/usr/bin/pgbackrest')
+  guide = new Guide(GUIDE, cluster, {
+    BACKUPS: join(cluster.state.place.folder, 'backups'),
+    ARCHIVE: join(cluster.state.place.folder, 'archive'),
+  })
 })
 
 afterAll(() => cluster.close())
@@ -51,7 +54,7 @@ test('Move it', async ({ task }) => {
   expect((await cluster.listContainers(cluster.host(2))).size).toBe(1)
 })
 
-test('Add a standby and backups', async ({ task }) => {
+test('Add a mirror and backups', async ({ task }) => {
   await run('node', 'update', '--availability', 'pause', 'h1')
   await guide.follow(task.name)
   expect(await untilCopied(cluster, 'shop_data')).toBe('h3')
@@ -70,10 +73,12 @@ test('a deployment without the second file keeps the protection and the size', a
 
   await untilCopied(cluster, 'shop_data')
   const after = await untilVolume(cluster, 'shop_data', 'to be known', Boolean)
-  expect(output).toContain('standby')
+  expect(output).toContain('mirrors')
   expect(after['Settings']).toEqual(Settings)
   expect(asJson(after['Usage'])['CapacityBytes']).toBeLessThanOrEqual(2 * 2 ** 30)
-  expect(await run('volume', 'status', 'shop_data')).toMatch(/If the home dies now: .*at most/)
+  expect(await run('volume', 'status', 'shop_data')).toMatch(
+    /If the home dies now: .*no synced write/,
+  )
 })
 
 test('the home does not leave the swarm without a drain', async () => {
@@ -96,9 +101,14 @@ test('Undo a mistake', async ({ task }) => {
   await untilVolume(cluster, 'shop_data', 'to have one copy', ({ Copies }) => !asList(Copies)[0])
 })
 
+test('Go back to a point in time', async ({ task }) => {
+  expect(await guide.follow(task.name)).toMatch(/^DROP TABLE$.*^ tea\n milk$/ms)
+})
+
 test('When the home dies', async ({ task }) => {
   const { id } = await cluster.nodeOf(cluster.host(1), cluster.host(2))
   const standby = await untilCopied(cluster, 'shop_data')
+  await run('volume', 'backup', 'shop_data')
   await run('backup', 'create', join(guide.folder, 'swarm.backup'))
   cluster.cutPower(cluster.host(2))
   await untilVolume(
@@ -109,8 +119,7 @@ test('When the home dies', async ({ task }) => {
   )
   await cluster.untilRunningElsewhere(cluster.host(1), 'shop_db', 1, id)
 
-  expect(await guide.follow(task.name)).toMatch(/^ tea$.*lost at most \d+s of writes/ms)
-  expect(guide.unread).toEqual([])
+  expect(await guide.follow(task.name)).toMatch(/^ milk$.*lost no synced write/ms)
 })
 
 test('a restore of the swarm from before the failover keeps the newer rows', async () => {
@@ -125,23 +134,31 @@ test('a restore of the swarm from before the failover keeps the newer rows', asy
   await run('init', '--restore', join(guide.folder, 'swarm.backup'), ...survivors, '--yes')
 
   // Already the first answer must have all rows.
-  expect(await vi.waitFor(() => query('select * from orders'), SLOW)).toBe('tea\ncake\n')
+  expect(await vi.waitFor(() => query('select * from orders'), SLOW)).toBe('tea\nmilk\ncake\n')
   expect(await run('volume', 'status', 'shop_data')).toContain('a newer copy was found')
+})
+
+test('When a standby is better', async ({ task }) => {
+  await guide.follow(task.name)
+  await run('node', 'update', '--availability', 'active', 'h1')
+  await run('node', 'update', '--availability', 'drain', 'h2')
+
+  expect(await untilCopied(cluster, 'shop_data')).toBe('h1')
+  expect(guide.unread).toEqual([])
 })
 
 test('a restore over a dead home keeps the standby, which has the rows since the backup', async () => {
   await run('volume', 'set', 'shop_data', '--max-loss', '0')
-  await run('node', 'update', '--availability', 'active', 'h1')
-  expect(await untilCopied(cluster, 'shop_data')).toBe('h1')
+
   cluster.cutPower(cluster.host(3))
   await untilVolume(cluster, 'shop_data', 'to miss its home', ({ State }) => State === 'home-down')
 
   const output = await run('volume', 'restore', 'shop_data', '--replace')
-  expect(await query('select * from orders')).toBe('tea\n')
+  expect(await query('select * from orders')).toBe('tea\nmilk\n')
   const status = await run('volume', 'status', 'shop_data')
   const [, copy = ''] = /copy (\d+) on h1: kept from a standby/.exec(status) ?? []
   await run('volume', 'adopt', 'shop_data', 'h1', '--copy', copy)
 
   expect(output).toMatch(/the standby on h1 may have newer data.*kept aside/)
-  expect(await query('select * from orders')).toBe('tea\ncake\n')
+  expect(await query('select * from orders')).toBe('tea\nmilk\ncake\n')
 })

@@ -25,9 +25,12 @@ const TIMEOUTS = 'connect_timeout=2&tcp_user_timeout=2000&keepalives_idle=1&keep
 
 type Json = Readonly<Record<string, unknown>>
 
-export async function loadPostgres(cluster: Cluster): Promise<void> {
+export async function loadPostgres(
+  cluster: Cluster,
+  ...programs: readonly string[]
+): Promise<void> {
   const archive = join(cluster.state.place.folder, 'postgres.tar')
-  writePostgresImage(archive)
+  writePostgresImage(archive, programs)
   await mustTsswarm(cluster.host(1), 'image', 'load', '--input', archive)
 }
 
@@ -50,12 +53,17 @@ export function untilVolume(
   })
 }
 
-/** Waits until a standby has a copy from after this call, and returns its host's name. */
+/** Waits until a standby has a copy from after this call, or a mirror is in sync, and returns its host's name. */
 export async function untilCopied(cluster: Cluster, name: string): Promise<string> {
   const sinceMs = Date.now()
   const find = ({ Standbys }: Json): Json | undefined =>
-    asList(Standbys).find(({ TakenAt }) => Date.parse(String(TakenAt)) > sinceMs)
+    asList(Standbys).find((standby) => isFresh(standby, sinceMs))
   return String(find(await untilVolume(cluster, name, 'to be copied', find))?.['Node'])
+}
+
+export function isFresh({ TakenAt, Mirror, NodeState }: Json, sinceMs: number): boolean {
+  if (Mirror === undefined) return Date.parse(String(TakenAt)) > sinceMs
+  return asJson(Mirror)['State'] === 'in-sync' && NodeState === 'ready'
 }
 
 export class Database {
@@ -139,6 +147,10 @@ export class Database {
 
   async stopWriters(): Promise<void> {
     await Promise.all(this.#writers.map((writer) => writer.stop()))
+  }
+
+  countFailures(): number {
+    return this.#writers.reduce((sum, { failures }) => sum + failures, 0)
   }
 
   /** Returns the rows since `startWriters`, in the order of their acknowledgement. */

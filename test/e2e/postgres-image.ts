@@ -30,6 +30,7 @@ if [ ! -s "$PGDATA/PG_VERSION" ]; then
   fi
   su postgres -c "$BIN/initdb --data-checksums --pwfile /tmp/password $WAL"
   echo 'host all all all md5' >>"$PGDATA/pg_hba.conf"
+  sync "$PGDATA/pg_hba.conf"
 fi
 exec su postgres -c "exec $BIN/postgres -h '*' -k /var/run/postgresql"
 `
@@ -39,11 +40,12 @@ export function postgresProgram(name: string): string {
   return join('/usr/lib/postgresql', findVersion(), 'bin', name)
 }
 
-/** Writes the image to an archive that `image load` reads. */
-export function writePostgresImage(path: string): void {
+/** Writes the image to an archive that `image load` reads. It can have further programs of this host. */
+export function writePostgresImage(path: string, programs: readonly string[] = []): void {
   const version = findVersion()
   const code = [
     ...PROGRAMS.map(postgresProgram),
+    ...programs,
     ...MODULES.map((name) => `/usr/lib/postgresql/${version}/lib/${name}.so`),
   ]
   const share = `/usr/share/postgresql/${version}`
@@ -67,6 +69,8 @@ export function writePostgresImage(path: string): void {
         ...[...files].map((file) => imageFile(file.slice(1), readFileSync(file), 0o755)),
         imageFile('etc/passwd', 'root:x:0:0::/root:/bin/sh\npostgres:x:999:999::/tmp:/bin/sh\n'),
         imageFile('etc/group', 'root:x:0:\npostgres:x:999:\n'),
+        // A build has no network, so this only checks that the image has what it is to install.
+        imageFile('usr/bin/apt-get', '#!/bin/sh\n[ $1 = update ] || command -v $3\n', 0o755),
         imageFile('entrypoint', ENTRYPOINT, 0o755),
         ownFolder('/var/run/postgresql'),
         ownFolder(POSTGRES_DATA),
@@ -74,7 +78,7 @@ export function writePostgresImage(path: string): void {
     ],
     config: {
       Cmd: ['/entrypoint'],
-      Env: [`PATH=${bin}:/bin`, `BIN=${bin}`, `PGDATA=${POSTGRES_DATA}`],
+      Env: [`PATH=${bin}:/bin:/usr/bin`, `BIN=${bin}`, `PGDATA=${POSTGRES_DATA}`],
       StopSignal: 'SIGINT',
       Volumes: { [POSTGRES_DATA]: {} },
     },

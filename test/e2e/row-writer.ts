@@ -20,6 +20,8 @@ export type Row = {
 
 export class RowWriter {
   readonly rows: Row[] = []
+  /** How often the client has lost its server, or has found none. */
+  failures = 0
   readonly #abort = new AbortController()
   readonly #done: Promise<void>
 
@@ -36,6 +38,7 @@ export class RowWriter {
   async #run(argv: readonly string[]): Promise<void> {
     while (!this.#abort.signal.aborted) {
       await this.#writeUntilFailure(argv)
+      this.failures++
       await sleep(RETRY_MS)
     }
   }

@@ -7,7 +7,7 @@ import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { onTestFinished } from 'vitest'
-import { unmountBelow } from '../../deploy/quickstart/processes.ts'
+import { killAll, unmountBelow } from '../../deploy/quickstart/processes.ts'
 import type { Host, RunResult } from '../../engine/runtime/host.ts'
 import type { JobOptions, JobResult } from '../../engine/runtime/volume-data.ts'
 import type { VolumeExchange } from '../../engine/runtime/volume-sharing.ts'
@@ -74,6 +74,7 @@ export class VolumeNode {
     const directory = join(root, 'volumes')
     onTestFinished(() => {
       this.data.close()
+      killAll([root])
       unmountBelow([root])
       rmSync(root, { recursive: true, force: true })
     })
@@ -93,7 +94,7 @@ export class VolumeNode {
       directory,
       engine,
       listUsers: async () => this.users,
-      attach: (folder) => pools.attach(folder),
+      attach: (folder) => this.data.attach(folder),
       requireLocal: (name) => this.data.requireLocal(name),
       expectChange: (name) => this.data.expectChange(name),
       beforeRemove: (name, folder) => this.data.beforeRemove(name, folder),
@@ -113,6 +114,10 @@ export class VolumeNode {
         findSwitch: (file) => file,
       }),
       readerWaitMs: 200,
+      runDirectory: join(root, 'run'),
+      killContainer: async (id) => {
+        this.users = this.users.filter(({ taskId }) => taskId !== id)
+      },
       backups: { backUp: unused, restore: unused, probe: unused, check: unused, ...backups },
       exec: unused,
       provideImage: unused,

@@ -13,7 +13,16 @@ export type System = {
 const BOOT = ['linux-image-amd64', 'initramfs-tools', 'kmod', 'qemu-guest-agent', 'busybox-static']
 const NETWORK_TOOLS = ['iproute2', 'nftables', 'conntrack', 'wireguard-tools', 'iptables']
 const RUNTIME = ['containerd', 'runc', 'tini']
-const OPTIONAL_TOOLS = ['rsync', 'restic', 'btrfs-progs', 'openssh-client', 'git', 'keepalived']
+const OPTIONAL_TOOLS = [
+  'rsync',
+  'restic',
+  'btrfs-progs',
+  'openssh-client',
+  'git',
+  'keepalived',
+  'qemu-system-common',
+  'e2fsprogs',
+]
 const SERVER = ['systemd', 'systemd-sysv', 'dbus', 'udev', 'apparmor', 'procps', 'libstdc++6']
 
 /** Debian 12's kernel and network tools, without systemd. */

@@ -1,5 +1,5 @@
 /**
- * Moves, copies and restores a volume between a Debian 12 and a Debian 13 server, with their own
+ * Moves, copies, mirrors and restores a volume between a Debian 12 and a Debian 13 server, with their own
  * kernels and programs. The tests build on each other.
  */
 import { beforeAll, expect, test } from 'vitest'
@@ -43,6 +43,10 @@ async function untilCopied(): Promise<void> {
     const before = await read()
     await expect.poll(async () => (await read()) > before).toBe(true)
   }
+}
+
+async function untilInSync(): Promise<void> {
+  await expect.poll(() => status('{{.State}} {{.Standbys}}')).toMatch(/^ready .*in sync/)
 }
 
 beforeAll(async () => {
@@ -113,4 +117,49 @@ test.for([1, 0] as const)('server %i restores its own backup', async (at) => {
   await tsswarm(`volume restore data --as ${name} --node ${name} --from ${DESTINATION}`)
 
   await expect.poll(() => inVolume(servers[at], LIST, name)).toBe(files)
+})
+
+test('the volume gets a mirror on Debian 12, and Debian 13 grows it and backs it up without a stop', async () => {
+  await expectStartOn(servers[0])
+  await tsswarm('volume set data --standbys 0 --mirrors 1')
+  await expectStartOn(servers[0])
+  await untilInSync()
+
+  await tsswarm('volume set data --size 320m')
+  await expect.poll(() => status('{{.Size}}')).toContain('of 320MiB')
+  await tsswarm(`volume backup data --to ${DESTINATION}`)
+  await untilInSync()
+
+  expect(await inVolume(servers[0], 'fallocate -l 270m large; rm large; wc -l <starts')).toBe(
+    `${starts}`,
+  )
+})
+
+test.for([0, 1] as const)(
+  'a writer at its memory limit does not stall on server %i',
+  async (at) => {
+    if (at === 1) {
+      await tsswarm('volume move data h2')
+      await expectStartOn(servers[1])
+      await untilInSync()
+    }
+
+    await inVolume(
+      servers[at],
+      'systemd-run --scope -p MemoryMax=16M dd if=/dev/zero of=large bs=1M count=100 conv=fsync; rm large; sync -f .',
+    )
+
+    await untilInSync()
+  },
+)
+
+test('the mirror takes over with each synced write when its home loses power', async () => {
+  files = await inVolume(
+    servers[1],
+    `dd if=/dev/urandom of=file bs=1M count=1 conv=fsync status=none; ${LIST}`,
+  )
+
+  await servers[1].machine.stop()
+
+  await expectStartOn(servers[0])
 })

@@ -79,11 +79,16 @@ function BackupDialog({ volume, onClose }) {
 function PromoteDialog({ state, volume, onClose }) {
   const copies = listCopies({ state, volume })
   const [node, setNode] = useState(copies[0]?.NodeID ?? '')
-  const { TakenAt = '', LossText: Loss } =
-    volume.Standbys.find(({ NodeID }) => NodeID === node) ?? {}
+  const {
+    TakenAt = '',
+    LossText: Loss,
+    Mirror,
+  } = volume.Standbys.find(({ NodeID }) => NodeID === node) ?? {}
   const home = volume.Home?.Node ?? ''
   const isUp = volume.Home?.NodeState === 'ready'
-  const lost = Loss ? `at most the last ${Loss} of the writes on ${home}` : 'all later writes'
+  const unknown =
+    Mirror?.State === 'in-sync' ? 'only writes that were not synced' : 'all later writes'
+  const lost = Loss ? `at most the last ${Loss} of the writes on ${home}` : unknown
   // A move fails if the home goes down now, where a promotion would lose writes unannounced.
   const run = () =>
     change(`POST /volumes/:name/${isUp ? 'move' : 'promote'}`, {

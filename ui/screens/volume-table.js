@@ -88,9 +88,10 @@ export function userLinks({ services }, { Users }) {
 
 /** @param {ClusterState} state @param {Volume} volume */
 export function showStandbys(state, { Standbys }) {
-  return Standbys.map(
-    ({ NodeID, TakenAt }) =>
-      html`<p>${nodeLink(state, NodeID)}, ${TakenAt === undefined ? 'no copy yet' : html`<${Ago} ms=${Date.parse(TakenAt)} />`}</p>`,
+  return Standbys.map(({ NodeID, TakenAt, Mirror }) =>
+    Mirror
+      ? html`<p>${nodeLink(state, NodeID)}, mirror ${Mirror.Text}</p>`
+      : html`<p>${nodeLink(state, NodeID)}, ${TakenAt === undefined ? 'no copy yet' : html`<${Ago} ms=${Date.parse(TakenAt)} />`}</p>`,
   )
 }
 

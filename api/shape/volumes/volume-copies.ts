@@ -9,7 +9,8 @@ export function describeOrigin({ isNewer, isFound, isOfStandby, reason }: KeptCo
 }
 
 /** Returns an empty string unless the outcome is that of a promotion that succeeded. */
-export function describeLoss({ kind, error, ageMs, isBound }: VolumeOutcome): string {
+export function describeLoss({ kind, error, ageMs, isBound, usesMirror }: VolumeOutcome): string {
   if (kind !== 'promote' || error !== '') return ''
+  if (usesMirror) return 'no synced write'
   return `${isBound ? `at most ${formatLoss(ageMs)}` : 'an unknown amount'} of writes`
 }

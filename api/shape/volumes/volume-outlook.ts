@@ -5,6 +5,7 @@
  */
 import { isInDoubt } from '../../../manager/model/volumes/copies.ts'
 import { findNodeVolume } from '../../../manager/model/volumes/homes.ts'
+import { hasCompleteMirror } from '../../../manager/model/volumes/mirror-link.ts'
 import { listMissedPaths } from '../../../manager/model/volumes/missed-paths.ts'
 import { getOutlook } from '../../../manager/model/volumes/outlook.ts'
 import type { View } from '../../../manager/store/view.ts'
@@ -34,7 +35,12 @@ export function describeOutlook(view: View, volume: SwarmVolume, wallMs: number)
   const withStandby = reachMs === undefined ? 'standby' : 'both'
   return {
     Protection: rescue === 'none' || rescue === 'backup' ? rescue : withStandby,
-    AtRisk: lossMs === undefined ? 'all data' : `at most ${formatLoss(lossMs)}`,
+    AtRisk:
+      lossMs === undefined
+        ? 'all data'
+        : lossMs === 0 && hasCompleteMirror(volume)
+          ? 'nothing'
+          : `at most ${formatLoss(lossMs)}`,
     IfHomeDies: `you lose ${loss}`,
     GoingBack,
     lossMs,

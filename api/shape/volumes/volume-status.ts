@@ -10,6 +10,7 @@ import {
   waitsForHome,
 } from '../../../manager/model/volumes/homes.ts'
 import { getCopyAgeMs, getLossMs, isWritingBound } from '../../../manager/model/volumes/loss.ts'
+import { hasCompleteMirror } from '../../../manager/model/volumes/mirror-link.ts'
 import { adviseOnLostHome, describeHome } from '../../../manager/model/volumes/placement.ts'
 import { listVolumeProblems } from '../../../manager/model/volumes/problems.ts'
 import type { View } from '../../../manager/store/view.ts'
@@ -80,7 +81,7 @@ export function describeVolume(
     Users: usersToJson(known),
     Settings: volumeSettings.write(volume.settings ?? emptyVolumeSettings),
     Declared: declared && volumeSettings.write(declared),
-    HasSnapshots: volume.hasSnapshots,
+    HasSnapshots: volume.hasSnapshots || volume.hasBlockFile,
     WaitsForHome: waitsForHome(view, volume),
     Outlook: { ...outlook, Loss: lossMs && lossMs * MILLISECOND_NS },
     Usage: usage?.measuredWallMs
@@ -188,11 +189,24 @@ function standbyToJson(
   wallMs: number,
 ): StandbyJson {
   const { nodeId, snapshot, takenWallMs } = standby
-  if (snapshot === '') return placeToJson(view, nodeId)
+  const place = {
+    ...placeToJson(view, nodeId),
+    Mirror: volume.mirror?.nodeId === nodeId ? mirrorToJson(volume) : undefined,
+  }
+  if (snapshot === '') return place
+  if (hasCompleteMirror(volume, nodeId))
+    return {
+      ...place,
+      TakenAt: formatTime(takenWallMs),
+      Age: 0,
+      Loss: 0,
+      IsBound: true,
+      IsFinal: true,
+    }
   const ageMs = getCopyAgeMs(standby, { now: view.timeMs, wallMs })
   const lossMs = getLossMs(view, volume, standby, { now: view.timeMs, wallMs })
   return {
-    ...placeToJson(view, nodeId),
+    ...place,
     TakenAt: formatTime(takenWallMs),
     Age: ageMs * MILLISECOND_NS,
     Loss: lossMs * MILLISECOND_NS,
@@ -200,6 +214,15 @@ function standbyToJson(
     LossText: formatLoss(lossMs),
     IsFinal: isHomeLost(view, volume) && isWritingBound(view, volume, standby),
   }
+}
+
+function mirrorToJson({ mirror, jobs }: SwarmVolume): StandbyJson['Mirror'] {
+  const link = mirror?.link
+  if (link === undefined) return { State: 'behind', Text: 'behind', CopiedBytes: 0 }
+  if (link.isComplete) return { State: 'in-sync', Text: 'in sync', CopiedBytes: link.copiedBytes }
+  const { bytes = 0, totalBytes = 0 } = jobs.find(({ id }) => id === link.id)?.report ?? {}
+  const percent = totalBytes && Math.floor((100 * bytes) / totalBytes)
+  return { State: 'catching-up', Text: `catching up, ${percent}%`, CopiedBytes: 0 }
 }
 
 function operationToJson(view: View, volume: SwarmVolume): OperationJson | undefined {
@@ -215,6 +238,7 @@ function operationToJson(view: View, volume: SwarmVolume): OperationJson | undef
     StartedAt: formatTime(operation.startedWallMs),
     Phase: operation.phase,
     IsProbing: operation.probes && operation.phase === 'preparing',
+    UsesMirror: operation.usesMirror || undefined,
     Rounds: operation.rounds,
     Bytes: operation.bytes + (report?.bytes ?? 0),
     StepBytes: report?.bytes ?? 0,
@@ -235,11 +259,15 @@ function outcomeToJson(view: View, outcome: VolumeOutcome): OutcomeJson {
     Error: outcome.error || undefined,
     StoppedFor: outcome.stoppedForMs * MILLISECOND_NS,
     Bytes: outcome.bytes,
+    UsesMirror: outcome.usesMirror || undefined,
     Backup: outcome.snapshot || undefined,
     BackupFacts: outcome.facts && backupFactsToJson(outcome.facts),
     Loss: kind === 'promote' ? outcome.ageMs * MILLISECOND_NS : undefined,
     IsBound: kind === 'promote' ? outcome.isBound : undefined,
-    LossText: kind === 'promote' && outcome.isBound ? formatLoss(outcome.ageMs) : undefined,
+    LossText:
+      kind === 'promote' && outcome.isBound && !outcome.usesMirror
+        ? formatLoss(outcome.ageMs)
+        : undefined,
   }
 }
 

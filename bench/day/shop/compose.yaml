@@ -1,4 +1,4 @@
-# The stack of `bench/day.ts`. Its volumes have the settings of docs/run-a-database.md.
+# The stack of `bench/day.ts`. Its volumes have standbys until the step `mirror`.
 services:
   web:
     image: shop:1
@@ -24,7 +24,7 @@ services:
       start_period: 5m
   redis:
     image: redis:7
-    command: [redis-server, --dir, /data, --appendonly, 'yes', --protected-mode, 'no']
+    command: [redis-server, --dir, /data, --appendonly, 'yes', --appendfsync, always, --protected-mode, 'no']
     volumes: [visits:/data]
     healthcheck:
       test: [CMD, redis-cli, -e, ping]

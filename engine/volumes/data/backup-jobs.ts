@@ -5,7 +5,10 @@ import type { BackupAccess, VolumeOrder } from '../../../proto/gen/volumes.ts'
 import type { Runtime } from '../../runtime/runtime.ts'
 import type { JobOptions, JobResult } from '../../runtime/volume-data.ts'
 import type { Backups } from '../backup/backups.ts'
-import { type Commands, watchRoom } from '../commands.ts'
+import type { BlockFile } from '../blocks/block-file.ts'
+import { BlockMount } from '../blocks/block-mount.ts'
+import { dropBlockSnapshot, takeBlockSnapshot } from '../blocks/block-snapshot.ts'
+import { type Commands, syncFileSystem, watchRoom } from '../commands.ts'
 import { findShownRecord, newBlankRecord } from '../volume-record.ts'
 import type { VolumeStore } from '../volume-store.ts'
 import type { Copies } from './copies.ts'
@@ -67,10 +70,17 @@ export class BackupJobs {
     } = order
     const request = { access: getAccess(order), name, owner, keep, exclude }
     await using live = await this.#options.live.read({ id: volumeId, name, epoch })
-    const { data, subvolume } = live
+    const { data, subvolume, blockFile } = live
     if (order.command.length > 0) await this.#runCommand(order, options.signal)
     // The managers have stopped the volume's tasks, but they cannot stop other containers.
-    else if (subvolume === undefined) await refuseWriters(store, name)
+    else if ((subvolume ?? blockFile) === undefined) await refuseWriters(store, name)
+    if (blockFile !== undefined)
+      return await this.#withBlockSnapshot(blockFile, (folder, full) =>
+        backups.backUp(
+          { ...request, folder, method: 'snapshot' },
+          { ...options, signal: AbortSignal.any([options.signal, full]) },
+        ),
+      )
     if (subvolume === undefined) {
       const method = order.command.length > 0 ? 'live' : 'stopped'
       return await backups.backUp({ ...request, folder: data, method }, options)
@@ -81,6 +91,28 @@ export class BackupJobs {
       return await backups.backUp({ ...request, folder, method: 'snapshot' }, options)
     } finally {
       await this.#deleteSnapshot(volumeId, subvolume.pool)
+    }
+  }
+
+  /** Such a snapshot takes room on the node's disk for each block that the tasks overwrite. */
+  async #withBlockSnapshot(
+    file: BlockFile,
+    work: (folder: string, full: AbortSignal) => Promise<JobResult>,
+  ): Promise<JobResult> {
+    const { host } = this.#options
+    const { front } = new BlockMount(host, file)
+    const full = refusal(
+      "the node's disk has no room for the snapshot: free some space",
+      'resource-exhausted',
+    )
+    using room = watchRoom(file.folder, full)
+    try {
+      await syncFileSystem(host, file.root)
+      return await work(await takeBlockSnapshot(host, file, front), room.signal)
+    } catch (error) {
+      throw room.signal.aborted ? full : error
+    } finally {
+      await dropBlockSnapshot(host, file, front)
     }
   }
 
@@ -99,11 +131,10 @@ export class BackupJobs {
     const folder = await copies.stageEmpty(order)
     // Sparse files make the size unknown beforehand. A loop file has taken its room already.
     const full = refusal(FULL, 'resource-exhausted')
-    using room = order.wantsSnapshots ? undefined : watchRoom(folder, full)
+    const hasFileSystem = order.wantsSnapshots || order.wantsBlockFile
+    using room = hasFileSystem ? undefined : watchRoom(folder, full)
     const signal = AbortSignal.any([options.signal, room?.signal ?? options.signal])
-    const spareFolder = order.wantsSnapshots
-      ? copies.folderOf(order.volumeId, 'staging')
-      : undefined
+    const spareFolder = hasFileSystem ? copies.folderOf(order.volumeId, 'staging') : undefined
     const result = await backups
       .restore({ access, name, snapshot, terms, folder, spareFolder }, { ...options, signal })
       .catch((error: unknown) => Promise.reject(room?.signal.aborted ? full : error))

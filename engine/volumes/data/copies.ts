@@ -4,7 +4,7 @@
  * volume's staging folder, which gets the copy's name when all of it is on the disk.
  */
 import { randomUUID } from 'node:crypto'
-import { mkdir, realpath, rename, symlink } from 'node:fs/promises'
+import { mkdir, realpath, rename, stat, symlink } from 'node:fs/promises'
 import { basename, dirname, join, relative } from 'node:path'
 import { isCode } from '../../../lib/errors.ts'
 import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
@@ -12,6 +12,8 @@ import type { Log } from '../../../lib/log.ts'
 import { ignoreMissing } from '../../../lib/system-error.ts'
 import type { VolumeOrder } from '../../../proto/gen/volumes.ts'
 import { NEWEST_SNAPSHOT } from '../../../rules/volume-settings.ts'
+import type { BlockFile } from '../blocks/block-file.ts'
+import type { BlockFiles } from '../blocks/block-files.ts'
 import {
   type Commands,
   eraseFolder,
@@ -36,6 +38,7 @@ export type CopiesOptions = {
   /** The folder of the node's volumes. */
   readonly directory: string
   readonly pools: Pools
+  readonly blocks: BlockFiles
   readonly log: Log
 }
 
@@ -44,6 +47,7 @@ const DISCARDED = '.discarded.'
 const REMOVED = '.removed.'
 /** Marks the name of a copy that no order can find by an id and an epoch. */
 export const UNKNOWN = '.unknown.'
+export const MIRROR = '.mirror'
 const NAME_LENGTH_MAX = 200
 
 export class Copies {
@@ -57,7 +61,7 @@ export class Copies {
     this.directory = join(options.directory, 'copies')
   }
 
-  folderOf(volumeId: string, epoch: number | 'staging'): string {
+  folderOf(volumeId: string, epoch: number | 'staging' | 'mirror'): string {
     return join(this.directory, `${volumeId}.${epoch}`)
   }
 
@@ -76,19 +80,32 @@ export class Copies {
   }
 
   /** Returns the path of the staged files, if they have the form that the order asks for. */
-  async findStaged({ volumeId, wantsSnapshots }: VolumeOrder): Promise<string | undefined> {
+  async findStaged({
+    volumeId,
+    wantsSnapshots,
+    wantsBlockFile,
+  }: VolumeOrder): Promise<string | undefined> {
     const { pools } = this.#options
     const folder = this.folderOf(volumeId, 'staging')
+    if (((await this.#options.blocks.find(folder)) !== undefined) !== wantsBlockFile)
+      return undefined
     const isInPool = await pools.attach(folder).catch(() => undefined)
     if (isInPool !== wantsSnapshots) return undefined
     return realpath(join(folder, '_data')).catch(ignoreMissing)
   }
 
   /** Replaces the staging folder with an empty one. Returns the path of its files. */
-  async stageEmpty({ volumeId, name, wantsSnapshots, sizeBytes }: VolumeOrder): Promise<string> {
-    const { host, pools } = this.#options
+  async stageEmpty({
+    volumeId,
+    name,
+    wantsSnapshots,
+    wantsBlockFile,
+    sizeBytes,
+  }: VolumeOrder): Promise<string> {
+    const { host, pools, blocks } = this.#options
     const data = join(await this.#clearStaging(volumeId), '_data')
-    if (!wantsSnapshots) await mkdir(data)
+    if (wantsBlockFile) await blocks.format(await blocks.add(dirname(data), name), sizeBytes)
+    else if (!wantsSnapshots) await mkdir(data)
     else
       await pools.withNew(name, sizeBytes, async (pool) => {
         await runCommand(host, ['btrfs', 'subvolume', 'create', await link(data, pool)])
@@ -105,12 +122,31 @@ export class Copies {
     await this.seal({ ...order, wantsSnapshots: true }, record)
   }
 
+  /** Makes the copy with the order's epoch from a mirror. Both have the same file until one is used. */
+  async share(order: VolumeOrder, file: BlockFile, record: VolumeRecord): Promise<void> {
+    const staging = await this.#clearStaging(order.volumeId)
+    await this.#options.blocks.add(staging, order.name, file)
+    await writeRecord(staging, record)
+    await this.assign(staging, order)
+  }
+
+  /** Deletes the mirror that has the same file, because the file is about to change. */
+  async unshare(file: BlockFile): Promise<void> {
+    const { ino, nlink } = await stat(file.path)
+    for (const entry of nlink > 1 ? await listEntries(this.directory) : []) {
+      const folder = join(this.directory, entry)
+      const other = entry.endsWith(MIRROR) ? await this.#options.blocks.find(folder) : undefined
+      if (other && (await stat(other.path).catch(ignoreMissing))?.ino === ino)
+        await this.discard(folder)
+    }
+  }
+
   /** Makes the staging folder the copy with the order's epoch, for good. */
   async seal(order: VolumeOrder, record: VolumeRecord): Promise<void> {
     const staging = this.folderOf(order.volumeId, 'staging')
     const data = join(staging, '_data')
     // An empty folder needs no sync of the whole disk.
-    const isBare = !order.wantsSnapshots && order.kind === 'claim'
+    const isBare = !order.wantsSnapshots && !order.wantsBlockFile && order.kind === 'claim'
     await (isBare ? syncFolders(data) : syncFileSystem(this.#options.host, `${data}/`))
     await writeRecord(staging, record)
     await this.assign(staging, order)
@@ -128,6 +164,7 @@ export class Copies {
   async setAside(folder: string, volumeId: string): Promise<void> {
     const marker = await findMarker(folder)
     const volume = basename(folder)
+    await this.#options.blocks.close(folder)
     const to =
       marker?.volumeId === volumeId
         ? this.folderOf(volumeId, marker.epoch)
@@ -202,8 +239,12 @@ export class Copies {
     return chosen.flatMap((each) => each?.name ?? [])
   }
 
-  async #clearStaging(volumeId: string): Promise<string> {
-    const folder = this.folderOf(volumeId, 'staging')
+  #clearStaging(volumeId: string): Promise<string> {
+    return this.clear(this.folderOf(volumeId, 'staging'))
+  }
+
+  /** Replaces a copy with an empty folder, and returns that. */
+  async clear(folder: string): Promise<string> {
     await this.discard(folder)
     await mkdir(this.directory, { recursive: true, mode: 0o700 })
     await mkdir(folder)
@@ -230,6 +271,8 @@ export class Copies {
     return this.#erasing.run(folder, async () => {
       const subvolume = await pools.findSubvolume(folder)
       if (subvolume !== undefined && !(await this.#eraseInPool(folder, subvolume))) return
+      const file = await this.#options.blocks.find(folder)
+      if (file !== undefined) await this.#options.blocks.erase(file)
       await eraseFolder(host, folder)
     })
   }

@@ -1,16 +1,20 @@
 /** One read of a volume from its home: the wish, the home's offer, and then the data for a program. */
+import { PassThrough } from 'node:stream'
 import { SwarmError } from '../../../lib/errors.ts'
 import {
   emptyVolumeRead,
+  emptyVolumeWish,
   type VolumeOffer,
   type VolumePart,
   type VolumeRead,
   type VolumeWish,
 } from '../../../proto/gen/volume-streams.ts'
+import type { VolumeOrder } from '../../../proto/gen/volumes.ts'
 import type { Program, ProgramExit, Programs } from '../../runtime/programs.ts'
 import type { JobOptions } from '../../runtime/volume-data.ts'
 import type { VolumeExchange } from '../../runtime/volume-sharing.ts'
 import { newFailure } from '../commands.ts'
+import type { VolumeRecord } from '../volume-record.ts'
 import { feed } from './transfer-programs.ts'
 
 export type Consumer = {
@@ -24,8 +28,11 @@ export class Download implements AsyncDisposable {
   readonly #abort = new AbortController()
   readonly #signal: AbortSignal
   readonly #parts: AsyncIterator<VolumePart>
-  /** What the program says to the source. */
-  readonly #answers = Promise.withResolvers<AsyncIterable<Uint8Array> | readonly Uint8Array[]>()
+  /** What the program or the mirror says to the source. */
+  readonly #answers = Promise.withResolvers<
+    AsyncIterable<Uint8Array | VolumeRead> | readonly Uint8Array[]
+  >()
+  readonly #said = new PassThrough({ objectMode: true })
   #totalBytes = 0
   #bytes = 0
 
@@ -41,11 +48,22 @@ export class Download implements AsyncDisposable {
 
   async readOffer(): Promise<VolumeOffer> {
     for (;;) {
-      const { offer } = await this.#next()
+      const { offer } = await this.next()
       if (offer === undefined) continue
       this.#totalBytes = offer.totalBytes
       return offer
     }
+  }
+
+  say(message: Partial<VolumeRead>): void {
+    this.#answers.resolve(this.#said)
+    this.#said.write({ ...emptyVolumeRead, ...message })
+  }
+
+  /** Throws unless the home says next that it has succeeded. */
+  async readEnd(): Promise<void> {
+    if (!(await this.next()).isLast)
+      throw new SwarmError('aborted', "the volume's home sends more than was expected")
   }
 
   /** Passes all data to a program. Succeeds only if the programs of both nodes have succeeded. */
@@ -70,11 +88,12 @@ export class Download implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     this.#abort.abort()
     this.#answers.resolve([])
+    this.#said.end()
     await this.#parts.return?.().catch(() => undefined)
   }
 
   async #feed({ io }: Program): Promise<void> {
-    for (let part = await this.#next(); !part.isLast; part = await this.#next()) {
+    for (let part = await this.next(); !part.isLast; part = await this.next()) {
       await feed(io, part.data)
       this.#bytes += part.data.length
       const totalBytes = this.#totalBytes && Math.max(this.#totalBytes, this.#bytes)
@@ -83,7 +102,7 @@ export class Download implements AsyncDisposable {
     io.end()
   }
 
-  async #next(): Promise<VolumePart> {
+  async next(): Promise<VolumePart> {
     this.#signal.throwIfAborted()
     const next = await this.#parts.next()
     if (next.done === true)
@@ -94,9 +113,37 @@ export class Download implements AsyncDisposable {
   async *#speak(wish: VolumeWish): AsyncGenerator<VolumeRead, void> {
     yield { ...emptyVolumeRead, wish }
     try {
-      for await (const data of await this.#answers.promise) yield { ...emptyVolumeRead, data }
+      for await (const data of await this.#answers.promise)
+        yield data instanceof Uint8Array ? { ...emptyVolumeRead, data } : data
     } catch {
       // A program that fails can reset its connection. Its exit code tells more.
     }
   }
+}
+
+export function toWish({
+  volumeId,
+  jobId,
+  epoch,
+  source,
+  wantsSnapshots,
+  linkId,
+}: VolumeOrder): VolumeWish {
+  return {
+    ...emptyVolumeWish,
+    volumeId,
+    jobId,
+    linkId,
+    epoch: source?.epoch ?? 0,
+    isFinal: epoch !== 0,
+    wantsSnapshot: wantsSnapshots && source?.hasSnapshots === true,
+  }
+}
+
+export function toRecord({
+  labels,
+  createdWallMs: createdMs,
+  awaitsLabels,
+}: VolumeOffer): VolumeRecord {
+  return { labels, options: new Map(), createdMs, ...(awaitsLabels && { awaitsLabels }) }
 }

@@ -8,8 +8,9 @@ import { messageOf } from '../../../lib/errors.ts'
 import { emptyNodeCopy, type NodeCopy } from '../../../proto/gen/objects.ts'
 import { VOLUME_NAME } from '../../../rules/volume-options.ts'
 import { NEWEST_SNAPSHOT } from '../../../rules/volume-settings.ts'
+import { isShared } from '../blocks/block-file.ts'
 import { listEntries, runCommand } from '../commands.ts'
-import { type Copies, type CopiesOptions, UNKNOWN } from './copies.ts'
+import { type Copies, type CopiesOptions, MIRROR, UNKNOWN } from './copies.ts'
 import { findMarker } from './marker.ts'
 import { exists, type Pool, type Subvolume } from './pools.ts'
 import { deleteSnapshots, listSnapshots, type Snapshot } from './snapshots.ts'
@@ -129,6 +130,8 @@ export class Inventory {
     if (kind === 'live' && marker === undefined) return undefined
     if (!(await listEntries(folder)).includes('_data')) return undefined
     const subvolume = await this.#options.pools.findSubvolume(folder)
+    const blockFile = await this.#options.blocks.find(folder)
+    if (blockFile !== undefined && !(await exists(blockFile.path))) return undefined
     const { volumeId = '', epoch = 0, isSetBack = false, restoreEpoch = 0 } = marker ?? {}
     const place = { kind: 'folder', folder, subvolume, markedId: marker?.volumeId } as const
     if (kind === 'live')
@@ -137,6 +140,21 @@ export class Inventory {
         copy: { ...emptyNodeCopy, kind, name: entry, volumeId, epoch, isSetBack, restoreEpoch },
       }
     const ordered = `${volumeId}.${epoch}`
+    if (entry.endsWith(MIRROR)) {
+      if (!marker || !blockFile || (await isShared(blockFile))) return undefined
+      return {
+        ...place,
+        copy: {
+          ...emptyNodeCopy,
+          kind: 'standby',
+          name: marker.name,
+          volumeId,
+          epoch,
+          restoreEpoch,
+          key: `${ordered}.standby`,
+        },
+      }
+    }
     const former = entry.slice(0, Math.max(0, entry.lastIndexOf(UNKNOWN)))
     const copy = {
       ...emptyNodeCopy,

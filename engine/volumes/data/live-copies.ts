@@ -6,10 +6,14 @@ import { mkdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { isCode, messageOf, SwarmError } from '../../../lib/errors.ts'
 import type { VolumeHome, VolumeOrder } from '../../../proto/gen/volumes.ts'
+import type { JobResult } from '../../runtime/volume-data.ts'
+import type { BlockFile } from '../blocks/block-file.ts'
+import type { BlockFiles } from '../blocks/block-files.ts'
 import { syncFolders } from '../commands.ts'
 import { newBlankRecord } from '../volume-record.ts'
 import type { LockedVolume, VolumeStore } from '../volume-store.ts'
 import type { Copies } from './copies.ts'
+import type { HomeLinks } from './home-links.ts'
 import type { Inventory } from './inventory.ts'
 import { findMarker, type Marker, writeMarker } from './marker.ts'
 import { exists, type Pools, type Subvolume } from './pools.ts'
@@ -19,6 +23,8 @@ export type LiveCopiesOptions = {
   readonly store: VolumeStore
   readonly copies: Copies
   readonly pools: Pools
+  readonly blocks: BlockFiles
+  readonly links: HomeLinks
   readonly findHome: (id: string) => VolumeHome | undefined
 }
 
@@ -29,6 +35,7 @@ export type LiveCopy = {
   /** The path of the files. It is no symbolic link. */
   readonly data: string
   readonly subvolume: Subvolume | undefined
+  readonly blockFile: BlockFile | undefined
 }
 
 export class LiveCopies {
@@ -60,15 +67,26 @@ export class LiveCopies {
       })
   }
 
+  /** Mounts the block file of a volume's folder, if it has one. */
+  async attachBlockFile(folder: string): Promise<void> {
+    const { blocks, copies, links } = this.#options
+    const file = await blocks.find(folder)
+    if (file === undefined) return
+    if (!(await exists(file.path))) throw newMissing(file.name, `${file.path} is gone`)
+    await copies.unshare(file)
+    await links.attach(file)
+  }
+
   /** Opens the copy, and keeps its files mounted while `work` runs. */
   async read(wanted: CopyName): Promise<LiveCopy & AsyncDisposable> {
     const { store, pools } = this.#options
     await this.open(wanted)
     const folder = store.folderOf(wanted.name)
     const subvolume = await pools.findSubvolume(folder)
+    const blockFile = await this.#options.blocks.find(folder)
     const release = await store.hold(wanted.name)
-    const data = subvolume?.path ?? join(folder, '_data')
-    return { folder, data, subvolume, [Symbol.asyncDispose]: release }
+    const data = subvolume?.path ?? blockFile?.data ?? join(folder, '_data')
+    return { folder, data, subvolume, blockFile, [Symbol.asyncDispose]: release }
   }
 
   /**
@@ -101,8 +119,8 @@ export class LiveCopies {
     })
   }
 
-  /** Carries out a `claim` job. Returns whether the copy can have snapshots. */
-  claim(order: VolumeOrder): Promise<boolean> {
+  /** Carries out a `claim` job. Returns the form of the copy. */
+  claim(order: VolumeOrder): Promise<JobResult> {
     const { inventory, store, pools } = this.#options
     const { volumeId: id, name, epoch } = order
     return store.withLock(name, async (volume) => {
@@ -113,7 +131,8 @@ export class LiveCopies {
       await writeMarker(folder, order)
       await syncFolders(dirname(folder), dirname(dirname(folder)))
       if (subvolume !== undefined) await inventory.dropForeignSnapshots(subvolume.pool, id)
-      return subvolume !== undefined
+      const blockFile = await this.#options.blocks.find(folder)
+      return { hasSnapshots: subvolume !== undefined, ...(blockFile && { hasBlockFile: true }) }
     })
   }
 
@@ -208,6 +227,7 @@ export class LiveCopies {
         isCode(error, 'not-found') ? reason : `it cannot be mounted: ${reason}`,
       )
     })
+    await this.attachBlockFile(folder)
     const data = join(folder, '_data')
     if (!(await exists(data))) throw newMissing(name, `${data} is gone`)
   }

@@ -1,6 +1,7 @@
 /**
  * Mounts a copy read-only for as long as a user looks at it (`tsswarm volume look`). A copy in a
- * pool gets a snapshot for that time, because a standby's own snapshots come and go.
+ * pool gets a snapshot for that time, because a standby's own snapshots come and go. So does a block
+ * file, which a mount would change.
  */
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
@@ -13,6 +14,10 @@ import type { LookAtCopy } from '../../../proto/gen/container-streams.ts'
 import type { LookLine } from '../../../rules/api/volumes.ts'
 import { entryOf, fdPathOf, openInRoot } from '../../files/open-in-root.ts'
 import { pack, packContents } from '../../files/pack.ts'
+import type { BlockFile } from '../blocks/block-file.ts'
+import { BlockMount } from '../blocks/block-mount.ts'
+import { takeBlockSnapshot } from '../blocks/block-snapshot.ts'
+import { endLook, serverOf, startServer } from '../blocks/mirror-server.ts'
 import { listEntries, runCommand } from '../commands.ts'
 import { findLocalFiles, findRecord } from '../volume-record.ts'
 import type { VolumeStore } from '../volume-store.ts'
@@ -44,7 +49,11 @@ export class Looks {
     const source = await this.#getSource(wanted)
     if (this.#open.size >= LOOKS_MAX)
       throw refusal(`${LOOKS_MAX} copies are being looked at: end one look`, 'resource-exhausted')
-    const id = PREFIX + randomUUID()
+    const file = typeof source !== 'string' && 'run' in source ? source : undefined
+    const id = PREFIX + (file ? basename(file.folder) : randomUUID())
+    if (this.#open.has(id))
+      throw refusal('this copy is being looked at: end that look first', 'resource-exhausted')
+
     const point = join(this.#folder, id)
     this.#open.add(id)
     try {
@@ -57,21 +66,25 @@ export class Looks {
     } finally {
       this.#open.delete(id)
       await this.#unmount(point)
-      if (typeof source !== 'string') await this.#release(source.pool)
+      if (file !== undefined) await endLook(host, file)
+      else if (typeof source !== 'string' && 'pool' in source) await this.#release(source.pool)
     }
   }
 
   /** Ends the looks that the last daemon has left. */
   async clean(): Promise<void> {
-    const { pools } = this.#options
+    const { host, pools, blocks } = this.#options
     for (const id of await listEntries(this.#folder))
       if (!this.#open.has(id)) await this.#unmount(join(this.#folder, id))
+    for (const name of await blocks.listNames())
+      for (const file of await blocks.list(name))
+        if (!this.#open.has(PREFIX + basename(file.folder))) await endLook(host, file)
     for (const name of await pools.listNames())
       for (const pool of await pools.listMounted(name)) await this.#release(pool)
   }
 
-  /** Returns a subvolume that needs a snapshot, or the path of the files. */
-  async #getSource({ name, key }: LookAtCopy): Promise<Subvolume | string> {
+  /** Returns the data that needs a snapshot, or the path of the files. */
+  async #getSource({ name, key }: LookAtCopy): Promise<Subvolume | BlockFile | string> {
     const { inventory, store, pools } = this.#options
     const found = key === '' ? undefined : await inventory.find(name, key)
     if (found?.kind === 'snapshot') return found.snapshot
@@ -79,13 +92,21 @@ export class Looks {
     const record = folder === undefined ? undefined : await findRecord(folder)
     if (folder === undefined || record === undefined)
       throw refusal(`the node no longer has this copy of volume ${name}`, 'not-found')
+    const file = await this.#options.blocks.find(folder)
+    if (file !== undefined && !new BlockMount(this.#options.host, file).isMounted) return file
     await pools.attach(folder)
     const source = found?.subvolume ?? findLocalFiles(folder, record)
     if (source !== undefined) return source
     throw refusal(`volume ${name} has driver options, so its files are not on the node`)
   }
 
-  async #hold({ pool, path }: Subvolume, id: string): Promise<string> {
+  async #hold(source: Subvolume | BlockFile, id: string): Promise<string> {
+    if ('run' in source) {
+      const { host } = this.#options
+      if (!serverOf(source).isRunning) await startServer(host, source)
+      return takeBlockSnapshot(host, source, serverOf(source))
+    }
+    const { pool, path } = source
     const held = getSnapshotPath(pool, id)
     await mkdir(dirname(held), { mode: 0o700 })
     // `btrfs receive` could take a read-only snapshot for the parent that it was made from.

@@ -2,7 +2,7 @@
  * The marker says which copy of which volume a folder holds. It lies beside the folder `_data`, so
  * containers cannot change it, and a rename moves both at once.
  */
-import { readFile, rename, writeFile } from 'node:fs/promises'
+import { readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { flagAt, integerAt, parseJson, textAt } from '../../../lib/json/json.ts'
 import { ignoreMissing } from '../../../lib/system-error.ts'
@@ -68,5 +68,10 @@ export async function writeMarker(
   const text = JSON.stringify(marker, FIELDS)
   await writeFile(`${path}.new`, text, { flush: true })
   await rename(`${path}.new`, path)
+  await syncFolders(folder)
+}
+
+export async function removeMarker(folder: string): Promise<void> {
+  await rm(join(folder, FILE), { force: true })
   await syncFolders(folder)
 }

@@ -3,25 +3,35 @@
  * named, and hands each job to the part that carries it out.
  */
 
+import { stat } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
 import { refusal } from '../../../lib/errors.ts'
 import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
 import { raceTimeout } from '../../../lib/io/timeout.ts'
 import type { LookAtCopy } from '../../../proto/gen/container-streams.ts'
 import type { VolumeSupport } from '../../../proto/gen/objects.ts'
-import type { VolumeHome, VolumeOrder } from '../../../proto/gen/volumes.ts'
+import type { MirrorOrder, VolumeHome, VolumeOrder } from '../../../proto/gen/volumes.ts'
 import { VOLUME_NAME } from '../../../rules/volume-options.ts'
-import type { JobOptions, JobResult, VolumeData } from '../../runtime/volume-data.ts'
+import { hasCapability } from '../../runtime/sandbox.ts'
+import type { JobOptions, JobResult, LinkReporter, VolumeData } from '../../runtime/volume-data.ts'
 import type { VolumeExchange, VolumePeers, VolumeSharing } from '../../runtime/volume-sharing.ts'
+import type { BlockFile } from '../blocks/block-file.ts'
+import type { BlockFilesOptions } from '../blocks/block-files.ts'
+import { BlockFiles } from '../blocks/block-files.ts'
+import { BlockMount } from '../blocks/block-mount.ts'
+import { dropBlockSnapshot } from '../blocks/block-snapshot.ts'
 import { measureDiskUse, readSpace } from '../commands.ts'
 import { listMountPoints } from '../mount-table.ts'
 import { BackupJobs, type BackupJobsOptions } from './backup-jobs.ts'
 import { Copies, type CopiesOptions } from './copies.ts'
 import { Databases } from './databases.ts'
+import type { HomeLinksOptions } from './home-links.ts'
+import { HomeLinks } from './home-links.ts'
 import { Inventory } from './inventory.ts'
 import { LiveCopies } from './live-copies.ts'
 import { Looks } from './looks.ts'
 import { findMarker, ID } from './marker.ts'
+import { MirrorCopies } from './mirror-copies.ts'
 import { exists, readReserve } from './pools.ts'
 import { Receiver } from './receiver.ts'
 import { ROOM_CHECK_MS, whileRoomLasts } from './room.ts'
@@ -31,12 +41,21 @@ import { Support, type SupportOptions } from './support.ts'
 import { WantedImages, type WantedImagesOptions } from './wanted-images.ts'
 
 export type NodeVolumeDataOptions = Omit<
-  CopiesOptions & SenderOptions & BackupJobsOptions & WantedImagesOptions & SupportOptions,
-  'copies' | 'live' | 'inventory' | 'databases'
+  CopiesOptions &
+    SenderOptions &
+    BackupJobsOptions &
+    WantedImagesOptions &
+    SupportOptions &
+    BlockFilesOptions &
+    HomeLinksOptions,
+  'copies' | 'live' | 'inventory' | 'databases' | 'blocks' | 'links' | 'report'
 >
 
 const RELIEF_RETRY_MS = 5_000
 const DESCRIBE_WAIT_MS = 5_000
+const LAST_SYNC_MS = 30_000
+/** A mounted ext4 grows only with this capability, which a host in a container may lack. */
+const CAP_SYS_RESOURCE = 24n
 
 export class NodeVolumeData implements VolumeData, VolumeSharing {
   readonly #options: NodeVolumeDataOptions
@@ -50,6 +69,9 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
   readonly #databases: Databases
   readonly #support: Support
   readonly #looks: Looks
+  readonly #blocks: BlockFiles
+  readonly #links: HomeLinks
+  readonly #mirrors: MirrorCopies
   /** The checks for room that are under way. One slow volume must not delay the others. */
   readonly #reliefs = new Map<string, Promise<void>>()
   /** A walk through a large volume takes long, and the keeper runs only a few commands at once. */
@@ -57,8 +79,13 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
   #reliefTimer: NodeJS.Timeout | undefined
   #homes: ReadonlyMap<string, VolumeHome> = new Map()
   #peers: VolumePeers | undefined
+  #report: LinkReporter | undefined
 
-  constructor(options: NodeVolumeDataOptions) {
+  constructor(given: NodeVolumeDataOptions) {
+    const report: LinkReporter = (linkId, fault) => this.#report?.(linkId, fault)
+    const blocks = new BlockFiles(given)
+    const links = new HomeLinks({ ...given, blocks, report })
+    const options = { ...given, blocks, links, report }
     const copies = new Copies(options)
     const inventory = new Inventory({ ...options, copies })
     const findHome = (id: string): VolumeHome | undefined => this.#homes.get(id)
@@ -71,6 +98,9 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     this.#options = options
     this.#copies = copies
     this.#live = live
+    this.#blocks = blocks
+    this.#links = links
+    this.#mirrors = new MirrorCopies({ ...options, copies })
     this.#sender = new Sender({ ...options, live, inventory })
     this.#receiver = new Receiver({ ...options, copies })
     this.#backupJobs = new BackupJobs({ ...options, copies, live })
@@ -99,7 +129,35 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     this.#databases.expectChange(name)
   }
 
-  setHomes(homes: readonly VolumeHome[]): void {
+  /** Mounts the file system of a volume's folder, if it has one of its own. */
+  async attach(folder: string): Promise<void> {
+    if (!(await this.#options.pools.attach(folder))) await this.#live.attachBlockFile(folder)
+  }
+
+  watchLinks(report: LinkReporter): void {
+    this.#report = report
+  }
+
+  async shutDown(): Promise<void> {
+    const { store } = this.#options
+    const blocks = this.#blocks
+    const names = await blocks.listNames()
+    this.#links.close()
+    await raceTimeout(
+      Promise.allSettled(names.map((name) => blocks.close(store.folderOf(name)))),
+      LAST_SYNC_MS,
+    )
+    // A write that still waits for its mirror would keep the host from going down.
+    for (const name of names)
+      for (const file of await blocks.list(name))
+        await blocks.withMount(file, (mount) => mount.cut())
+  }
+
+  setHomes(homes: readonly VolumeHome[], mirrors: readonly MirrorOrder[] = []): void {
+    this.#links.setHomes(homes)
+    this.#mirrors.setOrders(mirrors)
+    for (const mirror of mirrors)
+      for (const image of mirror.images) this.#images.provideLater(image, mirror)
     const before = this.#homes
     this.#homes = new Map(homes.map((home) => [home.id, home]))
     this.#sender.setHomes(homes)
@@ -140,7 +198,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
   async #run(order: VolumeOrder, options: JobOptions): Promise<JobResult> {
     switch (order.kind) {
       case 'claim':
-        return { hasSnapshots: await this.#live.claim(order) }
+        return this.#live.claim(order)
       case 'open':
         await this.#live.open({ id: order.volumeId, name: order.name, epoch: order.epoch })
         return {}
@@ -151,7 +209,9 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
       case 'copy':
         return this.#copy(order, options)
       case 'promote':
-        return this.#receiver.promote(order)
+        return order.linkId !== '' || (await this.#mirrors.isWhole(order.volumeId))
+          ? this.#mirrors.promote(order)
+          : this.#receiver.promote(order)
       case 'backup':
         return this.#withStamp(order, () => this.#backUp(order, options))
       case 'restore':
@@ -201,7 +261,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     if (isHome || (await findMarker(folder)) !== undefined) await this.#peers?.release(name)
     // A look at the files of a share could hang.
     if ((await listMountPoints(folder)).length > 0) return
-    if ((await this.#options.pools.findSubvolume(folder)) !== undefined)
+    if ((await this.#options.pools.findSubvolume(folder)) ?? (await this.#blocks.find(folder)))
       await this.#copies.remove(folder)
   }
 
@@ -223,6 +283,8 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     clearInterval(this.#reliefTimer)
     this.#sender.setHomes([])
     this.#images.close()
+    this.#links.close()
+    this.#mirrors.close()
     this.#databases.close()
   }
 
@@ -252,7 +314,10 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     const from = isOwn ? this.serve(source.nodeId) : this.#peers?.reach(source)
     if (from === undefined) throw refusal('this node is in no swarm', 'failed-precondition')
     await this.#images.provide(order, options.signal)
-    return this.#receiver.copy(order, from, options)
+    if (order.linkId === '') return this.#receiver.copy(order, from, options)
+    return order.linkId === order.jobId
+      ? this.#mirrors.catchUp(order, from, options)
+      : this.#mirrors.switchSides(order, from, options)
   }
 
   async #backUp(order: VolumeOrder, options: JobOptions): Promise<JobResult> {
@@ -272,6 +337,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     const { volumeId: id, name, epoch, sizeBytes } = order
     const { host, pools } = this.#options
     await using live = await this.#live.read({ id, name, epoch })
+    if (live.blockFile !== undefined) return await this.#measureFile(live.blockFile, sizeBytes)
     const pool = live.subvolume?.pool
     // A copy or a backup that was interrupted leaves a snapshot, which holds on to deleted data.
     if (pool !== undefined) await this.#pruneSnapshots(order)
@@ -282,6 +348,20 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     return {
       usedBytes: totalBytes - freeBytes,
       capacityBytes: totalBytes - (await readReserve(pool)),
+    }
+  }
+
+  async #measureFile(file: BlockFile, sizeBytes: number): Promise<JobResult> {
+    const { host } = this.#options
+    // A backup that was interrupted leaves its snapshot.
+    await dropBlockSnapshot(host, file, new BlockMount(host, file).front)
+    const isSizeFixed = !hasCapability(CAP_SYS_RESOURCE)
+    if (!isSizeFixed) await this.#links.grow(file, sizeBytes)
+    const { size } = await stat(file.path)
+    return {
+      usedBytes: size - (await readSpace(file.root)).freeBytes,
+      capacityBytes: size,
+      isSizeFixed,
     }
   }
 
@@ -305,6 +385,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     for (const epoch of order.discardEpochs)
       if (!isWanted(epoch)) await copies.discard(copies.folderOf(volumeId, epoch))
     await copies.discard(copies.folderOf(volumeId, 'staging'))
+    await this.#mirrors.tidy(order)
     await copies.sweep()
     await this.#pruneSnapshots(order)
     return {}

@@ -8,11 +8,7 @@ import { dirname } from 'node:path'
 import { formatDiskSize } from '../../../lib/amount.ts'
 import { isEqual } from '../../../lib/equal.ts'
 import { isCode, refusal } from '../../../lib/errors.ts'
-import {
-  emptyVolumeWish,
-  type VolumeOffer,
-  type VolumeWish,
-} from '../../../proto/gen/volume-streams.ts'
+import type { VolumeOffer } from '../../../proto/gen/volume-streams.ts'
 import type { VolumeOrder } from '../../../proto/gen/volumes.ts'
 import type { Programs } from '../../runtime/programs.ts'
 import type { JobOptions, JobResult } from '../../runtime/volume-data.ts'
@@ -26,9 +22,9 @@ import {
   syncFileSystem,
   syncFolders,
 } from '../commands.ts'
-import { findShownRecord, type VolumeRecord, writeRecord } from '../volume-record.ts'
+import { findShownRecord, writeRecord } from '../volume-record.ts'
 import type { Copies } from './copies.ts'
-import { Download } from './download.ts'
+import { Download, toRecord, toWish } from './download.ts'
 import { canReceive, exists, isOnBtrfs, type Pool, type Pools, topOf } from './pools.ts'
 import {
   deleteSnapshots,
@@ -137,6 +133,7 @@ export class Receiver {
     if (known === undefined) await this.#requireRoom(order, offer)
     const snapshot = await (known ? receive(known) : pools.withNew(name, sizeBytes, receive))
     await settleSnapshot(host, pools, snapshot)
+    await copies.discard(copies.folderOf(volumeId, 'mirror'))
     if (order.epoch !== 0) await copies.makeFrom(order, snapshot)
     return { bytes: download.bytes, stampWallMs: offer.stampWallMs }
   }
@@ -185,7 +182,7 @@ export class Receiver {
   ): Promise<void> {
     const { directory } = this.#options
     const { name, sizeBytes, wantsSnapshots } = order
-    if (!wantsSnapshots || (await isOnBtrfs(directory)))
+    if (!order.wantsBlockFile && (!wantsSnapshots || (await isOnBtrfs(directory))))
       return requireRoom(directory, totalBytes, name)
     // The copy of a loop file gets its size, and can hold data in its reserve too.
     if (capacityBytes === 0 && totalBytes > sizeBytes)
@@ -194,21 +191,6 @@ export class Receiver {
         'resource-exhausted',
       )
   }
-}
-
-function toWish({ volumeId, jobId, epoch, source, wantsSnapshots }: VolumeOrder): VolumeWish {
-  return {
-    ...emptyVolumeWish,
-    volumeId,
-    jobId,
-    epoch: source?.epoch ?? 0,
-    isFinal: epoch !== 0,
-    wantsSnapshot: wantsSnapshots && source?.hasSnapshots === true,
-  }
-}
-
-function toRecord({ labels, createdWallMs: createdMs, awaitsLabels }: VolumeOffer): VolumeRecord {
-  return { labels, options: new Map(), createdMs, ...(awaitsLabels && { awaitsLabels }) }
 }
 
 /** Returns a pool that holds only snapshots, and has ample room for a full copy beside them. */

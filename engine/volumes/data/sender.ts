@@ -19,6 +19,7 @@ import type { VolumeHome } from '../../../proto/gen/volumes.ts'
 import type { Program, Programs } from '../../runtime/programs.ts'
 import { measureDiskUse, newFailure, readSpace, syncFileSystem } from '../commands.ts'
 import { findShownRecord, newBlankRecord } from '../volume-record.ts'
+import type { HomeLinks } from './home-links.ts'
 import type { Inventory } from './inventory.ts'
 import { type LiveCopy, refuseWriters } from './live-copies.ts'
 import type { Marker } from './marker.ts'
@@ -41,6 +42,7 @@ export type SenderOptions = MomentsOptions & {
   readonly programs: Programs
   readonly pools: Pools
   readonly inventory: Inventory
+  readonly links: HomeLinks
   readonly log: Log
   /** How long a reader waits for this node to get its orders too. */
   readonly readerWaitMs?: number
@@ -110,7 +112,10 @@ export class Sender {
     for (const other of this.#transfers) if (other.wish.jobId === wish.jobId) other.abort.abort()
     this.#transfers.add(transfer)
     try {
-      yield* this.#send(home, transfer, input, AbortSignal.any([signal, transfer.abort.signal]))
+      const either = AbortSignal.any([signal, transfer.abort.signal])
+      yield* wish.linkId === ''
+        ? this.#send(home, transfer, input, either)
+        : this.#sendToMirror(home, transfer, input, either)
     } catch (error) {
       throw transfer.failure ?? error
     } finally {
@@ -191,18 +196,7 @@ export class Sender {
     const { argv, offer, takenMs } = wantsSnapshot
       ? await this.#planSnapshot(home, live, transfer)
       : await this.#planFiles(live, transfer.wish)
-    const stampWallMs = await this.#options.live.stamp(home, takenMs)
-    const record = (await findShownRecord(live.folder)) ?? newBlankRecord()
-    const { labels, createdMs: createdWallMs, awaitsLabels = false } = record
-    const whole = {
-      ...emptyVolumeOffer,
-      ...offer,
-      labels,
-      createdWallMs,
-      awaitsLabels,
-      stampWallMs,
-    }
-    yield { ...emptyVolumePart, offer: whole }
+    yield await this.#offer(home, live, offer, takenMs)
     const program = await programs.start(argv, { signal })
     // A reader that has stalled must not keep the snapshots of a program that has ended.
     void program.ended.then(() => transfer.snapshots.splice(0))
@@ -230,6 +224,49 @@ export class Sender {
     // Somebody may have started a container during the copy.
     if (isFinal) await refuseWriters(store, home.name)
     yield { ...emptyVolumePart, isLast: true }
+  }
+
+  async *#sendToMirror(
+    home: VolumeHome,
+    { wish: { isFinal, linkId, jobId }, nodeId }: Transfer,
+    input: AsyncIterator<VolumeRead>,
+    signal: AbortSignal,
+  ): AsyncGenerator<VolumePart, void> {
+    const { links, store } = this.#options
+    if (isFinal) await refuseWriters(store, home.name)
+    await using live = await this.#options.live.read(home)
+    const { blockFile } = live
+    if (blockFile === undefined || linkId !== home.link?.id || (!isFinal && linkId !== jobId))
+      throw refusal(
+        `node ${nodeId} is not the mirror of volume ${home.name}`,
+        'failed-precondition',
+      )
+    yield await this.#offer(home, live, { capacityBytes: (await stat(blockFile.path)).size })
+    if (isFinal) {
+      await links.release(blockFile, linkId)
+      await refuseWriters(store, home.name)
+    } else yield* links.feed(blockFile, linkId, input, signal)
+    yield { ...emptyVolumePart, isLast: true }
+  }
+
+  async #offer(
+    home: VolumeHome,
+    live: LiveCopy,
+    offer: Partial<VolumeOffer>,
+    takenMs?: number,
+  ): Promise<VolumePart> {
+    const stampWallMs = await this.#options.live.stamp(home, takenMs)
+    const record = (await findShownRecord(live.folder)) ?? newBlankRecord()
+    const { labels, createdMs: createdWallMs, awaitsLabels = false } = record
+    const whole = {
+      ...emptyVolumeOffer,
+      ...offer,
+      labels,
+      createdWallMs,
+      awaitsLabels,
+      stampWallMs,
+    }
+    return { ...emptyVolumePart, offer: whole }
   }
 
   async #planFiles({ data }: LiveCopy, { isFinal, wantsTotal }: VolumeWish): Promise<Plan> {

@@ -6,6 +6,7 @@ import type { NodeCopy, NodeVolume, VolumeSupport } from '../../../proto/gen/obj
 import { NODE_VOLUMES_MAX } from '../../../rules/node-reports.ts'
 import { ANONYMOUS_LABEL, VOLUME_NAME } from '../../../rules/volume-options.ts'
 import type { DockerEngine } from '../../containerd/docker-engine.ts'
+import { isStorageDaemonFit, PROGRAM } from '../blocks/storage-daemon.ts'
 import { type Commands, listEntries } from '../commands.ts'
 import { findLocalFiles, findShownRecord } from '../volume-record.ts'
 import type { Databases } from './databases.ts'
@@ -30,6 +31,7 @@ export class Support {
   readonly #options: SupportOptions
   /** Whether the kernel has a module for btrfs. That changes only with a reboot. */
   #hasModule: Promise<boolean> | undefined
+  #hasStorageDaemon = false
   #copies: readonly NodeCopy[] = []
 
   constructor(options: SupportOptions) {
@@ -68,7 +70,16 @@ export class Support {
       ofEngine === undefined ||
       !isListed ||
       Math.max(all.length, this.#copies.length) > NODE_VOLUMES_MAX
-    return { rsync, btrfs, restic, volumes, isPartial, listsCopies: true, copies }
+    return {
+      rsync,
+      btrfs,
+      restic,
+      volumes,
+      isPartial,
+      listsCopies: true,
+      copies,
+      mirrors: await this.#canMirror(),
+    }
   }
 
   /** Returns whether it has succeeded. A failing disk must not keep the node from registering. */
@@ -99,6 +110,16 @@ export class Support {
         })
     }
     return listed
+  }
+
+  async #canMirror(): Promise<boolean> {
+    const found = await Promise.all([
+      ...[PROGRAM, 'mkfs.ext4', 'resize2fs', 'losetup', 'perl'].map(isInstalled),
+      ...['/dev/fuse', '/dev/loop-control'].map(exists),
+    ])
+    if (!found.every(Boolean)) return false
+    this.#hasStorageDaemon ||= await isStorageDaemonFit(this.#options.host)
+    return this.#hasStorageDaemon
   }
 
   async #hasBtrfs(): Promise<boolean> {

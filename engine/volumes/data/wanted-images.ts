@@ -33,7 +33,7 @@ export class WantedImages {
   /** Resolves when the node has the images of an order that needs them. */
   async provide(order: VolumeOrder, signal: AbortSignal): Promise<void> {
     for (const wanted of order.images)
-      if (!order.needsImages) this.#provideLater(wanted, order)
+      if (!order.needsImages) this.provideLater(wanted, order)
       else await this.#provideNow(wanted, order, signal)
   }
 
@@ -57,7 +57,10 @@ export class WantedImages {
   }
 
   /** A slow or failing pull must not make a standby's copy older. */
-  #provideLater(wanted: WantedImage, { volumeId, name: volume }: VolumeOrder): void {
+  provideLater(
+    wanted: WantedImage,
+    { volumeId, name: volume }: Pick<VolumeOrder, 'volumeId' | 'name'>,
+  ): void {
     const { provideImage, log } = this.#options
     const { image } = wanted
     for (const [each, atMs] of this.#nextMs) if (atMs < performance.now()) this.#nextMs.delete(each)

@@ -57,5 +57,9 @@ export function expectsLiveBackup(volume: SwarmVolume): boolean {
 }
 
 function readsLiveFiles(volume: SwarmVolume | undefined): boolean {
-  return Boolean(volume?.settings?.backup?.command.length) && !volume?.hasSnapshots
+  return (
+    Boolean(volume?.settings?.backup?.command.length) &&
+    !volume?.hasSnapshots &&
+    !volume?.hasBlockFile
+  )
 }

@@ -73,6 +73,11 @@ export function isInDoubt({ search, copies }: SwarmVolume): boolean {
   return search !== undefined || copies.some((copy) => copy.isNewer && !isDiscarded(copy))
 }
 
+/** Returns whether the current copy has gone on from this one's blocks, with all of its writes. */
+export function isFormerSide(copy: KeptCopy): boolean {
+  return copy.isFormerSide && copy.reason === 'moved' && copy.untilMs !== undefined
+}
+
 /** Older versions mark a diverged copy that a user has discarded only with a time. */
 export function isDiscarded({ isDiscarded, reason, untilMs }: KeptCopy): boolean {
   return isDiscarded || (reason === 'diverged' && untilMs !== undefined)

@@ -48,16 +48,22 @@ function merge(volume: Stored, declared: VolumeSettings | undefined): VolumeSett
   const was = volume.settings ?? emptyVolumeSettings
   const kept = (key: string): VolumeSettings => (off.includes(key) ? emptyVolumeSettings : was)
   const standbys = declared.standbys || kept('standbys').standbys
+  const mirrors = declared.mirrors || kept('mirrors').mirrors
   const backup = mergeBackup(kept('backup').backup, declared.backup, off)
-  // The standbys that end may have implied the snapshots that the backups read.
+  // The standbys or the mirror that end may have implied the snapshots that the backups read.
   const staysForBackups =
-    standbys === 0 && was.standbys > 0 && needsSnapshots(backup) && !off.includes('snapshots')
+    standbys + mirrors === 0 &&
+    was.standbys + was.mirrors > 0 &&
+    needsSnapshots(backup) &&
+    !off.includes('snapshots')
   const snapshots = declared.snapshots || kept('snapshots').snapshots || staysForBackups
   const settings: VolumeSettings = {
     perNode: declared.perNode || (kept('per_node').perNode && !needsHome(declared)),
     snapshots,
-    sizeBytes: snapshots || standbys > 0 ? declared.sizeBytes || kept('size').sizeBytes : 0,
+    sizeBytes:
+      snapshots || standbys + mirrors > 0 ? declared.sizeBytes || kept('size').sizeBytes : 0,
     standbys,
+    mirrors,
     intervalMs: standbys && (declared.intervalMs || kept('interval').intervalMs),
     maxLossMs: standbys && (declared.maxLossMs || kept('max_loss').maxLossMs),
     keepOldMs: declared.keepOldMs ?? was.keepOldMs,
@@ -101,6 +107,7 @@ const KEYS: readonly (readonly [string, (settings: VolumeSettings) => unknown, s
   ['snapshots', (each) => each.snapshots, 'false'],
   ['size', (each) => each.sizeBytes, '0'],
   ['standbys', (each) => each.standbys, '0'],
+  ['mirrors', (each) => each.mirrors, '0'],
   ['interval', (each) => each.intervalMs, '0'],
   ['max_loss', (each) => each.maxLossMs, '0'],
   ['keep_old', (each) => each.keepOldMs !== undefined, '24h'],

@@ -1,8 +1,10 @@
 /** The two ways in which a volume gets a home. Both give the volume a new epoch. */
 
+import { DAY_MS } from '../../../lib/clock.ts'
 import {
   type CopyReason,
   emptyVolumeClaim,
+  emptyVolumeMirror,
   type KeptCopy,
   type SwarmVolume,
   type VolumeClaim,
@@ -22,23 +24,30 @@ export function withFirstHome(
 
 export type NextHome = Pick<
   SwarmVolume,
-  'nodeId' | 'epoch' | 'claim' | 'hasSnapshots' | 'baseSnapshot' | 'standbys'
+  'nodeId' | 'epoch' | 'claim' | 'hasSnapshots' | 'hasBlockFile' | 'baseSnapshot' | 'standbys'
 > & {
   /** What the former copy becomes. Undefined if it is the same files as the next one. */
   readonly former: CopyReason | undefined
+  /** Whether the next copy was the complete mirror of the former one. */
+  readonly usesMirror?: boolean
+  readonly isDisplaced?: boolean
 }
 
 export function withNextHome(volume: SwarmVolume, next: NextHome, stamp: Stamp): SwarmVolume {
-  const { former, standbys, ...home } = next
+  const { former, standbys, usesMirror = false, isDisplaced = false, ...home } = next
   const keep = (epochs: readonly number[]): readonly KeptCopy[] =>
     former === undefined || volume.nodeId === ''
       ? []
       : epochs.map((epoch) => ({
           ...newDivergedCopy(volume.nodeId, epoch, stamp.wallMs),
           reason: former,
-          untilMs: former === 'moved' ? stamp.now + getKeepOldMs(volume.settings) : undefined,
+          isFormerSide: usesMirror,
+          untilMs:
+            former === 'moved'
+              ? stamp.now + (usesMirror ? DAY_MS : getKeepOldMs(volume.settings))
+              : undefined,
         }))
-  const { claim, epoch, formerEpochs } = volume
+  const { claim, epoch, formerEpochs, mirror } = volume
   const likely = claim === undefined ? [epoch] : formerEpochs
   // A claim may have marked an older copy without the managers hearing of it. Such a copy comes
   // first in the list, because an adoption takes the last one.
@@ -47,19 +56,29 @@ export function withNextHome(volume: SwarmVolume, next: NextHome, stamp: Stamp):
   // Unless a move has just used them, a former standby's snapshots and staged files are left over.
   const littered = volume.standbys
     .map(({ nodeId }) => nodeId)
-    .filter((id) => former !== 'moved' && staying.every(({ nodeId }) => nodeId !== id))
+    .filter(
+      (id) =>
+        (former !== 'moved' || (volume.hasBlockFile && !usesMirror)) &&
+        staying.every(({ nodeId }) => nodeId !== id),
+    )
   return withUntidy(
     {
       ...volume,
       ...home,
       lastEpoch: Math.max(volume.lastEpoch, home.epoch),
       standbys: staying,
+      mirror: mirror && {
+        ...emptyVolumeMirror,
+        isDisplaced,
+        hasBeenComplete: mirror.hasBeenComplete,
+        nodeId: mirror.nodeId === home.nodeId ? volume.nodeId : mirror.nodeId,
+      },
       copies: [...keep(doubtful), ...volume.copies, ...keep(likely)],
       formerEpochs: former === undefined ? [...doubtful, ...likely] : [],
       isOpening: home.claim === undefined,
       jobs: [],
       failures: [],
-      usage: volume.usage && { ...volume.usage, nextMs: 0, confirmedMs: 0 },
+      usage: volume.usage && { ...volume.usage, nextMs: 0, confirmedMs: 0, isSizeFixed: false },
       needsRestore: false,
       isRestoreDue: false,
       isStaying: false,

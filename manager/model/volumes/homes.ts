@@ -13,7 +13,7 @@ import type { VolumeDeclaration, VolumeSettings } from '../../../proto/gen/specs
 import type { SwarmVolume, VolumeUser } from '../../../proto/gen/volumes.ts'
 import { compareTaskState } from '../../../proto/task-state.ts'
 import { listVolumeMounts, type Mounter, type VolumeMount } from '../../../rules/volume-mounts.ts'
-import { wantsSnapshots } from '../../../rules/volume-settings.ts'
+import { wantsMirror, wantsSnapshots } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
 import { getMostReplicas } from '../autoscaling/replicas.ts'
 import { isGlobal, isScheduled } from '../mode.ts'
@@ -78,12 +78,20 @@ export function isSoleUser({ spec }: Pick<Service, 'spec'>, mount: VolumeMount):
 /** Returns whether the volume's tasks wait if its home is down, rather than run elsewhere. */
 export function waitsForHome(view: View, { settings }: SwarmVolume): boolean {
   const [cluster] = view.clusters.list()
-  return cluster?.spec?.waitsForVolumes === true || (settings?.standbys ?? 0) > 0
+  return (
+    cluster?.spec?.waitsForVolumes === true ||
+    (settings?.standbys ?? 0) > 0 ||
+    wantsMirror(settings)
+  )
 }
 
 /** Returns whether the home is down or was removed. */
 export function isHomeLost(view: View, { nodeId }: SwarmVolume): boolean {
-  return nodeId !== '' && (view.nodes.get(nodeId)?.status?.state ?? 'down') === 'down'
+  return nodeId !== '' && isNodeLost(view, nodeId)
+}
+
+export function isNodeLost(view: View, nodeId: string): boolean {
+  return (view.nodes.get(nodeId)?.status?.state ?? 'down') === 'down'
 }
 
 export function isNodeUp(view: View, nodeId: string): boolean {
@@ -99,8 +107,18 @@ export function isClosed({ operation }: SwarmVolume): boolean {
   return operation !== undefined && operation.phase !== 'preparing'
 }
 
-export function lacksSnapshots({ settings, hasSnapshots }: SwarmVolume): boolean {
-  return wantsSnapshots(settings) && !hasSnapshots
+/** Returns whether the current copy lacks the form that the settings ask for. */
+export function needsConversion({
+  settings,
+  hasSnapshots,
+  hasBlockFile,
+  usage,
+}: SwarmVolume): boolean {
+  if (usage?.isSizeFixed && usage.capacityBytes < (settings?.sizeBytes ?? 0)) return true
+  return (
+    (wantsSnapshots(settings) && !hasSnapshots) ||
+    (wantsMirror(settings) !== hasBlockFile && !settings?.perNode)
+  )
 }
 
 /** Returns why the home could not mark its copy. No task starts there until it has. */

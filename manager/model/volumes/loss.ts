@@ -9,6 +9,7 @@ import { getStopGraceMs, STOP_MARGIN_MS } from '../disconnect.ts'
 import { isJob } from '../mode.ts'
 import { getState, isDead, type Stamp } from '../task.ts'
 import { listUserServices, listVolumeTasks } from './homes.ts'
+import { hasCompleteMirror } from './mirror-link.ts'
 
 /** The home's clock may be 10 % slow. */
 const DRIFT = 10 / 9
@@ -24,6 +25,7 @@ export function getCopyAgeMs({ takenMs, takenWallMs }: Standby, { now, wallMs }:
  * home is up, or a task has no fence, the time ends now.
  */
 export function getLossMs(view: View, volume: SwarmVolume, standby: Standby, at: Stamp): number {
+  if (hasCompleteMirror(volume, standby.nodeId)) return 0
   const home = view.nodes.get(volume.nodeId)
   const isDown = home?.status?.state === 'down' && standby.snapshot !== NEWEST_SNAPSHOT
   const writingMs = isDown ? findWritingMs(view, volume, standby) : undefined

@@ -1,4 +1,6 @@
 /** Turns the stored volumes into the orders for one node. */
+
+import type { MirrorOrder } from '../../../proto/gen/volumes.ts'
 import {
   emptyVolumeJob,
   emptyVolumeOrder,
@@ -13,6 +15,7 @@ import {
   getIntervalMs,
   getSizeBytes,
   NEWEST_SNAPSHOT,
+  wantsMirror,
   wantsSnapshots,
 } from '../../../rules/volume-settings.ts'
 import { isolate } from '../../store/runner.ts'
@@ -21,8 +24,8 @@ import { findRegistryAuth, toImageUse } from '../logins/logins.ts'
 import { getPeerAddr } from '../node.ts'
 import { findRetention, getBackupOwner } from './backup-series.ts'
 import { findCommandTask, getBackupAccess } from './backups.ts'
-import { getStampWallMs, isInDoubt, isUpToDate } from './copies.ts'
-import { isClosed, isShuttingDown, listUserServices } from './homes.ts'
+import { getStampWallMs, isFormerSide, isInDoubt, isUpToDate } from './copies.ts'
+import { isClosed, isNodeUp, isShuttingDown, listUserServices } from './homes.ts'
 
 /** A node repeats copies together only if they have the same interval. */
 const GROUP_INTERVAL_MS = 5_000
@@ -38,11 +41,17 @@ export function listOrders(
   const volumes = [...busy]
   const collect = <T>(list: (volume: SwarmVolume) => readonly T[]): readonly T[] =>
     volumes.flatMap((volume) => isolate('volumes', volume.name, () => list(volume)) ?? [])
-  const isSettled = homed.every(({ isStaying }) => isStaying)
+  const mirrored = volumes.filter(({ mirror }) => mirror?.nodeId === nodeId && mirror.link)
+  // A home's writes would wait for a mirror that has gone without a word.
+  const isSettled =
+    homed.every(({ isStaying }) => isStaying) &&
+    !mirrored.some((each) => isNodeUp(view, each.nodeId) && each.mirror?.link?.fault === 'none')
   return {
     // A node of an older version claims nothing, and runs its tasks as before.
     homes: homed
-      .filter(({ claim, settings }) => (!claim || takesOrders) && !settings?.perNode)
+      .filter(
+        ({ claim, settings, mirror }) => (!claim || takesOrders) && (!settings?.perNode || mirror),
+      )
       .map((volume) => toHome(view, volume)),
     orders: collect((volume) =>
       volume.jobs
@@ -51,6 +60,7 @@ export function listOrders(
     ),
     mayShutDown: isShuttingDown(view, nodeId) && isSettled,
     isHandingOver: isShuttingDown(view, nodeId) && !isSettled,
+    mirrors: collect((volume) => (mirrored.includes(volume) ? [toMirror(view, volume)] : [])),
     follows: collect((volume) =>
       listRepeatableJobs(view, volume)
         .filter((job) => job.nodeId === nodeId)
@@ -84,7 +94,13 @@ export function listVolumeImages(view: View, nodeId: string): readonly WantedIma
 function listRepeatableJobs(view: View, volume: SwarmVolume): readonly VolumeJob[] {
   const { standbys, operation, claim } = volume
   const isChanging = (operation?.kind ?? 'backup') !== 'backup' || claim || isInDoubt(volume)
-  if (standbys.length === 0 || isChanging || !isUpToDate(view, volume.nodeId)) return []
+  if (
+    standbys.length === 0 ||
+    volume.hasBlockFile ||
+    isChanging ||
+    !isUpToDate(view, volume.nodeId)
+  )
+    return []
   return standbys
     .filter(({ snapshot }) => snapshot !== '' && snapshot !== NEWEST_SNAPSHOT)
     .map(({ nodeId, snapshot: id, momentId }) => ({
@@ -98,7 +114,7 @@ function listRepeatableJobs(view: View, volume: SwarmVolume): readonly VolumeJob
 
 /** A volume that is set aside keeps its home, but opens to no new task or reader. */
 function toHome(view: View, volume: SwarmVolume): VolumeHome {
-  const { id, name, epoch, claim, jobs, search } = volume
+  const { id, name, epoch, claim, jobs, search, mirror, operation } = volume
   const access = isolate('volumes', name, () => ({
     isOpen: claim === undefined && !isClosed(volume) && !isInDoubt(volume),
     jobs: [...jobs, ...listRepeatableJobs(view, volume)],
@@ -121,8 +137,18 @@ function toHome(view: View, volume: SwarmVolume): VolumeHome {
         isFinal: isFinal(volume, job),
         momentId: job.momentId,
       })),
-    keepSnapshots: listKeptSnapshots(volume),
+    keepSnapshots: volume.hasBlockFile ? [] : listKeptSnapshots(volume),
+    link: mirror?.link,
+    mirrorHost: (mirror?.link && view.nodes.get(mirror.nodeId)?.status?.addr) ?? '',
+    isCutOff: operation?.kind === 'promote' && operation.usesMirror && isClosed(volume),
+    isInDoubt: volume.hasBlockFile && isInDoubt(volume),
   }
+}
+
+function toMirror(view: View, volume: SwarmVolume): MirrorOrder {
+  const { id: volumeId, name, mirror } = volume
+  const homeAddr = toSource(view, volume)?.addr ?? ''
+  return { volumeId, name, link: mirror?.link, homeAddr, images: listImages(view, volume) }
 }
 
 function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
@@ -132,6 +158,8 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
   const unmade = copies.find(({ snapshot }) => snapshot !== '')
   const isStandby = volume.standbys.some(isOn(job))
   const holdsSnapshots = isHome || job.kind !== 'tidy' || isStandby || unmade
+  const linkId = volume.mirror?.link?.id ?? ''
+  const usesLink = job.isOfOperation ? operation?.usesMirror === true : job.id === linkId
   const order: VolumeOrder = {
     ...emptyVolumeOrder,
     jobId: job.id,
@@ -142,6 +170,10 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
     wantsSnapshots: job.isOfOperation
       ? operation?.wantsSnapshots === true
       : job.kind === 'copy' || job.kind === 'promote' || wantsSnapshots(settings),
+    wantsBlockFile: job.isOfOperation
+      ? operation?.wantsBlockFile === true
+      : job.kind === 'claim' && wantsMirror(settings),
+    linkId: usesLink ? linkId : '',
     sizeBytes: getOrderedBytes(volume, job),
     keepSnapshots: holdsSnapshots ? listKeptSnapshots(volume) : [],
   }
@@ -168,7 +200,8 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
         ...order,
         epoch: isFinal(volume, job) ? epoch : 0,
         source: toSource(view, volume),
-        images: isFinal(volume, job) ? [] : listImages(view, volume),
+        baseEpoch: usesLink ? (copies.findLast(isFormerSide)?.epoch ?? 0) : 0,
+        images: isFinal(volume, job) && !usesLink ? [] : listImages(view, volume),
         needsImages: job.isOfOperation,
         restoreEpoch: volume.lostEpochsUntil,
       }

@@ -11,8 +11,9 @@ import type { View } from '../../store/view.ts'
 import type { Stamp } from '../task.ts'
 import { hasOwnBackup } from './backups.ts'
 import { isInDoubt } from './copies.ts'
-import { isNodeUp, nameOfNodeId } from './homes.ts'
+import { isNodeLost, isNodeUp, nameOfNodeId } from './homes.ts'
 import { isWritingBound } from './loss.ts'
+import { hasCompleteMirror } from './mirror-link.ts'
 import { forecastLossMs, getStandby, keepsQuorumWithout, planFailover } from './promotion.ts'
 
 export type Outlook = {
@@ -38,6 +39,18 @@ function describeLoss(
   at: Stamp,
 ): Pick<Outlook, 'rescue' | 'lossMs' | 'loss'> {
   if (isInDoubt(volume)) return { rescue: 'none', lossMs: undefined, loss: 'an unknown amount' }
+  const mirrorId = volume.mirror?.nodeId ?? ''
+  if (hasCompleteMirror(volume) && !isNodeLost(view, mirrorId)) {
+    const plan = planFailover(view, volume, at)
+    const node = nameOfNodeId(view, mirrorId)
+    return typeof plan === 'string'
+      ? {
+          rescue: 'standby',
+          lossMs: 0,
+          loss: `no synced write, but ${node} does not take over, because ${plan}`,
+        }
+      : { rescue: 'failover', lossMs: 0, loss: `no synced write; ${node} takes over` }
+  }
   const automatic = findAutomatic(view, volume, at)
   const [newest] = volume.standbys
     .filter(({ nodeId, snapshot }) => snapshot !== '' && isNodeUp(view, nodeId))
@@ -48,7 +61,9 @@ function describeLoss(
     const node = nameOfNodeId(view, standby.nodeId)
     const hasQuorum = !isNodeUp(view, volume.nodeId) || keepsQuorumWithout(view, volume.nodeId)
     const first = hasQuorum ? '' : 'recover the managers, and '
-    const how = automatic ? `${node} takes over` : `you must ${first}promote the standby on ${node}`
+    const how = automatic
+      ? `${node} takes over`
+      : `you must ${first}promote the ${volume.mirror ? 'outdated mirror' : 'standby'} on ${node}`
     const loss = `at most ${formatLoss(lossMs)} of writes; ${how}`
     return { rescue: automatic ? 'failover' : 'standby', lossMs, loss }
   }

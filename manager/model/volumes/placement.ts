@@ -3,6 +3,7 @@ import { MIB } from '../../../lib/amount.ts'
 import type { Node, Task } from '../../../proto/gen/objects.ts'
 import type { OperationKind, SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
+import { wantsMirror } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
 import { supportsVersion, VOLUMES_SINCE } from '../cluster-version.ts'
 import { matchesPlacement } from '../outdated-task.ts'
@@ -20,15 +21,16 @@ import {
   isHomeLost,
   isNodeUp,
   isSoleUser,
-  lacksSnapshots,
   listGroup,
   listTaskVolumes,
   listVolumeTasks,
   mayHaveVolume,
   mounterOf,
   nameOfNodeId,
+  needsConversion,
   waitsForHome,
 } from './homes.ts'
+import { hasCompleteMirror } from './mirror-link.ts'
 import { Writers } from './writers.ts'
 
 export type VolumeRule =
@@ -63,7 +65,7 @@ export function findVolumeRule(
     findUnknown(view, task) ?? volumes.map((each) => findWait(view, each)).find(Boolean)
   if (reason !== undefined) return { kind: 'wait', reason }
   // An operation waits for a job by itself.
-  const early = isJobTask(task) ? undefined : volumes.find((each) => awaitsSnapshots(view, each))
+  const early = isJobTask(task) ? undefined : volumes.find((each) => awaitsConversion(view, each))
   if (early !== undefined) return { kind: 'wait', reason: `volume ${early.name} is being set up` }
   const homeless = volumes.filter(({ nodeId }) => nodeId === '')
   const isHomed = (volume: SwarmVolume): boolean =>
@@ -172,18 +174,21 @@ function findWait(view: View, volume: SwarmVolume): string | undefined {
 }
 
 /**
- * The copy onto btrfs stops the tasks, which would interrupt a first task that is creating its
+ * A conversion stops the tasks, which would interrupt a first task that is creating its
  * database. So that task waits, unless the copy cannot be made or may take long.
  */
-function awaitsSnapshots(view: View, volume: SwarmVolume): boolean {
+function awaitsConversion(view: View, volume: SwarmVolume): boolean {
   const { claim, hindrance, outcomes, nodeId } = volume
-  if (!lacksSnapshots(volume) || claim?.isFirstUse || hindrance || outcomes.length > 0) return false
+  if (!needsConversion(volume) || claim?.isFirstUse || hindrance || outcomes.length > 0)
+    return false
   const keepsHomeBusy = (each: SwarmVolume): boolean =>
     [each.nodeId, each.operation?.nodeId].includes(nodeId) &&
     each.jobs.some(({ kind, report }) => kind === 'copy' && (report?.bytes ?? 0) >= MIB)
   return (
     isNodeUp(view, nodeId) &&
-    view.nodes.get(nodeId)?.description?.volumeSupport?.btrfs === true &&
+    view.nodes.get(nodeId)?.description?.volumeSupport?.[
+      wantsMirror(volume.settings) ? 'mirrors' : 'btrfs'
+    ] === true &&
     ![...view.volumes.by('phase', 'preparing')].some(keepsHomeBusy) &&
     listVolumeTasks(view, volume).every((task) => task.nodeId === '')
   )
@@ -192,6 +197,8 @@ function awaitsSnapshots(view: View, volume: SwarmVolume): boolean {
 /** Says what a user can do about a volume whose home is down or was removed. */
 export function adviseOnLostHome(view: View, volume: SwarmVolume): string {
   const { name, nodeId } = volume
+  if (hasCompleteMirror(volume) && volume.users.length > 0 && volume.hindrance === '')
+    return 'its mirror takes over by itself: wait, or start that node'
   if (awaitsFailover(view, volume))
     return 'its standby takes over by itself once the old tasks must have stopped: wait, or start that node'
   const command = adviseOnLostData(view, volume)
@@ -216,7 +223,7 @@ function awaitsFailover(view: View, volume: SwarmVolume): boolean {
 export function adviseOnLostData(view: View, volume: SwarmVolume, upHome?: string): string {
   const { name, standbys, backups } = volume
   if (standbys.some(({ snapshot }) => snapshot !== ''))
-    return `switch to its standby with 'tsswarm volume promote ${name}${upHome ? ' --force' : ''}'`
+    return `switch to ${describeStandby(volume)} with 'tsswarm volume promote ${name}${upHome ? ' --force' : ''}'`
   const kept = listAdoptableCopies(view, volume).findLast(({ nodeId }) => isNodeUp(view, nodeId))
   const isBetter =
     kept?.reason !== 'diverged' && (kept?.sinceWallMs ?? 0) > (backups?.succeededWallMs ?? 0)
@@ -225,6 +232,11 @@ export function adviseOnLostData(view: View, volume: SwarmVolume, upHome?: strin
   return backups?.snapshot
     ? `restore its backup with 'tsswarm volume restore ${name} --replace'`
     : `give up its data with 'tsswarm volume adopt ${name} ${upHome ?? 'NODE'} --empty'`
+}
+
+function describeStandby(volume: SwarmVolume): string {
+  if (volume.mirror === undefined) return 'its standby'
+  return hasCompleteMirror(volume) ? 'its mirror' : "its mirror's older data"
 }
 
 function listExternal(view: View, task: Task): readonly string[] {

@@ -8,7 +8,12 @@ import type { Node, Task } from '../../../proto/gen/objects.ts'
 import type { Standby, SwarmVolume, VolumeOutcome } from '../../../proto/gen/volumes.ts'
 import { isWanted } from '../../../proto/task-state.ts'
 import { formatLoss } from '../../../rules/data/loss.ts'
-import { getIntervalMs, needsHome, wantsSnapshots } from '../../../rules/volume-settings.ts'
+import {
+  getIntervalMs,
+  needsHome,
+  wantsMirror,
+  wantsSnapshots,
+} from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
 import { isJob } from '../mode.ts'
 import { nameOfNode } from '../node.ts'
@@ -20,16 +25,20 @@ import { isInDoubt, isSetBack, isUpToDate, listAdoptableCopies } from './copies.
 import { describeDoubt, formatAdoption, referToNode } from './doubt.ts'
 import {
   findNodeVolume,
+  isClosed,
   isHomeLost,
+  isNodeLost,
   isNodeUp,
   listGroup,
   listUnfencedUsers,
   listUserServices,
   listUserTasks,
   nameOfNodeId,
+  needsConversion,
   waitsForHome,
 } from './homes.ts'
 import { findWritingMs } from './loss.ts'
+import { findLinkFailure, hasCompleteMirror } from './mirror-link.ts'
 import { listMissedPaths } from './missed-paths.ts'
 import { adviseOnLostData, adviseOnLostHome, describeHome, UNDER_WAY } from './placement.ts'
 import { keepsQuorumWithout, planFailover } from './promotion.ts'
@@ -82,6 +91,8 @@ export function listVolumeTopics(
     automatic: checkAutomatic,
     failover: checkFailover,
     standbys: checkStandbys,
+    mirror: checkMirror,
+    takeover: checkTakeover,
     [hasFailedBackup(volume, wallMs) ? 'failed-backup' : 'overdue-backup']: checkBackups,
     ...BACKUP_CHECKS,
     mounts: listMissedPaths,
@@ -291,12 +302,13 @@ function isStillDue(view: View, volume: SwarmVolume, { cause }: VolumeOutcome): 
       )
     }
     case 'snapshots':
-      return wantsSnapshots(volume.settings) && !volume.hasSnapshots
+      return needsConversion(volume)
     case 'lost-home':
       return isHomeLost(view, volume)
     case 'request':
     case 'shutdown':
     case 'newer-copy':
+    case 'balance':
     case 'schedule':
       return false
     default:
@@ -392,6 +404,61 @@ function checkStandby(
       `${advice}, or raise the interval`,
     ),
   ]
+}
+
+const checkMirror: Check = (view, volume) => {
+  const { name, nodeId, mirror, settings, hindrance } = volume
+  if (!wantsMirror(settings) || !isNodeUp(view, nodeId)) return []
+  const start = `volume ${name} has only one complete copy`
+  if (mirror === undefined)
+    return hindrance === '' ? [warning(`${start}: its mirror is being set up`, '')] : []
+  const node = nameOfNodeId(view, mirror.nodeId)
+  if (isNodeLost(view, mirror.nodeId))
+    return [
+      problem(
+        `${start}: its mirror on ${node} is down`,
+        'start that node; if it stays away, the managers choose another one',
+      ),
+    ]
+  if (hasCompleteMirror(volume)) return []
+  const failure = findLinkFailure(volume)
+  if (failure !== undefined)
+    return [
+      problem(
+        `${start}: its mirror on ${node} fails: ${failure.error}`,
+        'remove the cause; the managers try again by themselves',
+      ),
+    ]
+  return [
+    (mirror.hasBeenComplete ? problem : warning)(
+      `${start}: its mirror on ${node} is catching up`,
+      `keep ${nameOfNodeId(view, nodeId)} running until 'tsswarm volume status ${name}' shows it in sync`,
+    ),
+  ]
+}
+
+/** Finds what would keep a complete mirror from taking over, or would delay it. */
+const checkTakeover: Check = (view, volume, wallMs) => {
+  const { name, nodeId, mirror, users } = volume
+  if (!hasCompleteMirror(volume) || users.length === 0 || isClosed(volume)) return []
+  if (!isNodeUp(view, nodeId) || !isNodeUp(view, mirror?.nodeId ?? '')) return []
+  const plan = planFailover(view, volume, { now: view.timeMs, wallMs })
+  const advice = keepsQuorumWithout(view, nodeId)
+    ? "give each volume of its tasks a mirror, and let the mirror's node take tasks"
+    : `have at least three managers up, or move the volume to a worker with 'tsswarm volume move ${name} NODE'`
+  if (typeof plan === 'string')
+    return [
+      problem(`volume ${name} has a mirror, but would not fail over, because ${plan}`, advice),
+    ]
+  return listUserServices(view, [volume])
+    .filter(({ spec }) => spec?.task?.disconnect?.stopAfterMs)
+    .map(({ spec }) => spec?.annotations?.name)
+    .map((service) =>
+      warning(
+        `service ${service} has a fence, which delays the failover to its mirror, and stops it while the managers are away`,
+        `a mirror needs none: run 'tsswarm service update --disconnect-stop-after 0 ${service}'`,
+      ),
+    )
 }
 
 const checkBackups: Check = (_view, volume, wallMs) => {

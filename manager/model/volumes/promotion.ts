@@ -7,11 +7,13 @@ import { sortByRank } from '../../../lib/sort-by-rank.ts'
 import type { Node } from '../../../proto/gen/objects.ts'
 import { emptyStandby, type Standby, type SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { formatLoss } from '../../../rules/data/loss.ts'
+import { wantsMirror } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
 import { nameOfNode } from '../node.ts'
 import type { Stamp } from '../task.ts'
 import { isHomeLost, isNodeUp, isShuttingDown, listGroup, nameOfNodeId } from './homes.ts'
 import { findWritingMs, getLossMs } from './loss.ts'
+import { hasCompleteMirror } from './mirror-link.ts'
 import { findUnfitness } from './targets.ts'
 
 export type PromotionPlan = { readonly volumes: readonly SwarmVolume[]; readonly target: Node }
@@ -34,6 +36,7 @@ export function planPromotion(
       .filter(({ id }) => (nodeId ?? id) === id)
       .filter(({ id }) => volumes.every((volume) => getStandby(volume, id).snapshot !== '')),
     ({ id }) => [
+      Number(!volumes.every((each) => hasCompleteMirror(each, id))),
       Number(hasFailedOn(volumes, id)),
       -Math.min(...volumes.map((volume) => getStandby(volume, id).takenMs)),
     ],
@@ -53,11 +56,26 @@ export function planFailover(view: View, volume: SwarmVolume, at: Stamp): Promot
   const { nodeId } = volume
   if (!isHomeLost(view, volume) && !keepsQuorumWithout(view, nodeId))
     return `the swarm would have no quorum of managers without ${nameOfNodeId(view, nodeId)}`
+  if (volume.mirror !== undefined) return planTakeover(view, volume, volume.mirror.nodeId)
   return planPromotion(view, listHomeGroup(view, volume), {
     object: (plan) =>
       plan.volumes.map((each) => findExcess(view, each, plan.target, at)).find(Boolean) ??
       findMixedMoments(plan),
   })
+}
+
+/** A mirror takes over only if it has every acknowledged write of all volumes that the tasks use. */
+export function planTakeover(
+  view: View,
+  volume: SwarmVolume,
+  nodeId: string,
+): PromotionPlan | string {
+  const group = listHomeGroup(view, volume)
+  const behind = group.find((each) => !hasCompleteMirror(each, nodeId))
+  if (behind === undefined) return planPromotion(view, group, { nodeId })
+  return wantsMirror(behind.settings) || behind === volume
+    ? `the mirror of ${behind.name} on ${nameOfNodeId(view, nodeId)} is not complete`
+    : `its tasks also use volume ${behind.name}, which has no mirror`
 }
 
 /** Returns the volumes of the group that have the same home. */
@@ -77,6 +95,7 @@ export function forecastLossMs(
 }
 
 export function findMixedMoments({ volumes, target }: PromotionPlan): string | undefined {
+  if (volumes.every((each) => hasCompleteMirror(each, target.id))) return undefined
   const moments = new Set(volumes.map((each) => getStandby(each, target.id).momentId || each.id))
   if (moments.size < 2) return undefined
   const names = volumes.map(({ name }) => name).toSorted()

@@ -1,9 +1,10 @@
 /** Says whether a node can become the home of a group of volumes, and why not. */
 import type { Node, Task } from '../../../proto/gen/objects.ts'
+import type { VolumeSettings } from '../../../proto/gen/specs.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { compareTaskState } from '../../../proto/task-state.ts'
 import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
-import { wantsSnapshots } from '../../../rules/volume-settings.ts'
+import { wantsMirror, wantsSnapshots } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
 import { nameOfNode } from '../node.ts'
 import { matchesPlacement } from '../outdated-task.ts'
@@ -15,12 +16,14 @@ import { isNodeUp, listUserServices, listVolumeTasks, nameOfNodeId } from './hom
 import { UNDER_WAY } from './placement.ts'
 import { Writers } from './writers.ts'
 
-type Tool = 'rsync' | 'btrfs' | 'restic'
+type Tool = 'rsync' | 'btrfs' | 'restic' | 'mirrors'
 
 const PACKAGES: Readonly<Record<Tool, string>> = {
   rsync: 'rsync: install it there',
   btrfs: 'btrfs: it needs the package btrfs-progs and a kernel with btrfs',
   restic: 'restic: install it there',
+  mirrors:
+    'what mirrors need: install qemu-storage-daemon 7.2 or later (package qemu-system-common, or qemu-img), e2fsprogs and perl there, and use a kernel with FUSE and loop devices',
 }
 
 export function findMissingTool(node: Node, tools: readonly Tool[]): string | undefined {
@@ -32,7 +35,23 @@ export function findMissingTool(node: Node, tools: readonly Tool[]): string | un
 }
 
 export function listRestoreTools({ settings }: SwarmVolume): readonly Tool[] {
-  return wantsSnapshots(settings) ? ['restic', 'btrfs'] : ['restic']
+  return ['restic', ...listStorageTools(settings)]
+}
+
+/** Returns what a node needs to store a volume with these settings. */
+export function listStorageTools(settings: VolumeSettings | undefined): readonly Tool[] {
+  if (wantsMirror(settings)) return ['mirrors']
+  return wantsSnapshots(settings) ? ['btrfs'] : []
+}
+
+/** Returns why the volume could get no mirror. Without a home, any two nodes will do. */
+export function findMirrorObstacle(view: View, homeId: string): string | undefined {
+  const home = view.nodes.get(homeId)
+  const nodes = [...view.nodes.list()]
+  const lacks = nodes.flatMap((node) => findMissingTool(node, ['mirrors']) ?? [])
+  const ofHome = home && findMissingTool(home, ['mirrors', 'rsync'])
+  if (ofHome !== undefined || nodes.length - lacks.length >= 2) return ofHome
+  return lacks[0] ?? 'the swarm has no second node: add one first'
 }
 
 /** Returns why no new operation can read the volume at its home. */
@@ -104,7 +123,7 @@ export function findCopyObstacle(
       const isClosed = home !== target && home?.description?.imagePort === 0
       return [
         home && findMissingTool(home, [tool]),
-        findMissingTool(target, wants ? [tool, 'btrfs'] : [tool]),
+        findMissingTool(target, [tool, ...listStorageTools(volume.settings)]),
         isClosed
           ? `${nameOfNode(home)} has not opened its port for other nodes: turn its setting image-exchange on, and free that port`
           : undefined,

@@ -3,6 +3,7 @@ import { expect, test } from 'vitest'
 import { ENTRIES, loadEntry } from '../../../cli/command-list.ts'
 import { HARMLESS, ISSUED, ISSUED_AS, PRESENT_NAMES } from './commands.ts'
 import { runCareless } from './story.ts'
+import { MIRROR_SEEDS_FROM } from './swarm.ts'
 
 /** These seeds tell stories that few others reach. */
 const RARE = [
@@ -11,7 +12,11 @@ const RARE = [
   10_769, 11_741, 12_927, 14_233, 15_312, 17_685, 41_194, 50_034, 50_142, 50_662, 50_789, 51_152,
   51_801, 61_598, 100_555, 100_941, 103_165,
 ]
-const SEEDS = [...Array.from({ length: 30 }, (_, at) => at + 1), ...RARE]
+const SEEDS = [
+  ...Array.from({ length: 30 }, (_, at) => at + 1),
+  ...Array.from({ length: 20 }, (_, at) => MIRROR_SEEDS_FROM + at),
+  ...RARE,
+]
 
 test('the careless operator issues every command that is not declared to be harmless', async () => {
   const loaded = await Promise.all(ENTRIES.map(loadEntry))

@@ -16,6 +16,24 @@ export const FAULTS: Deeds = {
   'lost quorum': [5, loseQuorum],
 }
 
+export const MIRROR_FAULTS: Deeds = {
+  'killed storage daemon': [6, killStorage],
+  'power cut of two hosts': [
+    3,
+    (operator) => {
+      for (const host of new Set([operator.pickHost(), operator.pick(operator.swarm.hosts)]))
+        cutPower(operator, host)
+    },
+  ],
+}
+
+function killStorage(operator: Operator): void {
+  const role = operator.draw('front', 'back', 'server')
+  const host = role === 'server' ? operator.pick(operator.swarm.hosts) : operator.pickHost()
+  operator.note(`${role} on ${host.name}`)
+  host.volumes.links.kill(role)
+}
+
 function reboot(operator: Operator): void {
   const host = operator.pickHost()
   const awayMs = operator.draw(...AWAY_MS)

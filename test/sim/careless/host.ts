@@ -43,6 +43,7 @@ export class Host {
   isShutOut = false
   /** Whether the host is in a swarm. */
   isJoined = true
+  hasPower = true
   readonly #swarm: Swarm
   readonly #number: number
   readonly #hardware: NodeDescription
@@ -82,6 +83,7 @@ export class Host {
         isCrashLooping: () => false,
       },
     })
+    this.volumes.onKill = (taskId) => this.runtime.kill(taskId)
     this.runtime.onExit = (exit) => this.#step({ kind: 'exited', exit })
   }
 
@@ -115,6 +117,7 @@ export class Host {
     if (this.isUp || !this.isJoined) return
     this.#swarm.trace(`${this.name} starts its daemon`)
     this.#swarm.told.returns(this)
+    this.hasPower = true
     this.#agent = new Agent({
       nodeId: this.nodeId,
       bootId: `${this.name}-boot-${this.#boots}`,
@@ -157,6 +160,7 @@ export class Host {
     this.#sessions.clear()
     this.kill()
     this.runtime.powerCut()
+    this.hasPower = false
     this.#leases = []
     this.#boots++
   }
@@ -187,6 +191,7 @@ export class Host {
     const { nowMs } = this.#swarm.schedule
     if (this.isUp && nowMs >= this.#describedMs + DESCRIBE_MS) this.#describe()
     this.#step()
+    this.volumes.links.tick()
     for (const lease of this.#leases)
       if (nowMs >= getKillBootMs(lease)) this.runtime.kill(lease.task.id)
   }

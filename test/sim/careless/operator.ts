@@ -30,7 +30,7 @@ export class Operator {
     this.swarm = swarm
     this.random = swarm.newRandom()
     this.draw = drawBy(this.random)
-    this.shop = drawShop(this.draw)
+    this.shop = drawShop(this.draw, swarm.hasMirrors)
   }
 
   get view(): View {

@@ -3,6 +3,7 @@ import { getOutlook } from '../../../manager/model/volumes/outlook.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { findNamed, isUp } from '../checkers/volume-facts.ts'
 import type { Copy, Snapshot } from '../volumes/disk.ts'
+import { WRITE_EVERY_MS } from '../volumes/host.ts'
 import type { Host } from './host.ts'
 import { getSpanMs, listData, listNowhere } from './ledger.ts'
 import { IS_OLD } from './old-daemon.ts'
@@ -31,6 +32,33 @@ export function checkOutlooks(swarm: Swarm): void {
     swarm.trace(`doctor says of ${name}: ${loss}; ${lost.length} writes are not saved`)
     swarm.violation(`CO8: doctor promises too much of the ${rescue} of ${name}`)
   }
+}
+
+/** Checks that a running database gets its mirror back, and acknowledges writes, once all is well. */
+export function checkMirrors(swarm: Swarm): void {
+  const isStuck = ({
+    id: volumeId,
+    nodeId,
+    epoch,
+    settings,
+    mirror,
+    hindrance,
+  }: SwarmVolume): boolean => {
+    const volumes = swarm.findHost(nodeId)?.volumes
+    const copy = volumes?.disk.find({ volumeId, epoch })
+    if (!settings?.mirrors || hindrance !== '' || !copy || !volumes?.isUsed(copy)) return false
+    return (
+      !mirror?.link?.isComplete ||
+      (copy.history?.atMs ?? 0) < swarm.schedule.nowMs - 2 * WRITE_EVERY_MS
+    )
+  }
+  const findStuck = (): SwarmVolume | undefined =>
+    [...swarm.group.view.volumes.list()].find(
+      (each) => isStuck(each) && !each.copies.some(({ isNewer }) => isNewer) && !each.search,
+    )
+  for (let rounds = 0; rounds < 40 && findStuck(); rounds++) swarm.run(10_000)
+  const stuck = swarm.group.leader && findStuck()
+  if (stuck) swarm.violation(`CO3: ${stuck.name} stays without its mirror, or without writes`)
 }
 
 /** Checks that each write on a node that is up is in a copy that some command lists. */

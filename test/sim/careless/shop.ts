@@ -33,25 +33,37 @@ export type Shop = {
   readonly constraints: readonly string[]
 }
 
-export function drawShop(draw: Draw): Shop {
-  const settings = drawSettings(draw)
+export function drawShop(draw: Draw, hasMirrors: boolean): Shop {
+  let settings = drawSettings(draw, hasMirrors)
+  while (hasMirrors && !settings.mirrors) settings = drawSettings(draw, hasMirrors)
   return {
     names: draw(['shop_data'], ['shop_data'], ['shop_data', 'shop_wal']),
     settings,
-    stopAfterMs: settings.maxLossMs > 0 ? draw(10_000, 10_000, 10_000, 40_000) : draw(0, 10_000),
+    stopAfterMs:
+      settings.maxLossMs > 0
+        ? draw(10_000, 10_000, 10_000, 40_000)
+        : settings.mirrors
+          ? 0
+          : draw(0, 10_000),
     constraints: draw([], ['node.hostname!=h1']),
   }
 }
 
-export function drawSettings(draw: Draw): VolumeSettings {
+export function drawSettings(draw: Draw, hasMirrors: boolean): VolumeSettings {
   const standby = {
     ...emptyVolumeSettings,
     standbys: draw(1, 1, 2),
     intervalMs: draw(5_000, 10_000),
   }
   const failing = { ...standby, maxLossMs: draw(30_000, 60_000, 120_000) }
-  const settings = draw(emptyVolumeSettings, standby, failing, failing, failing, failing)
-  const backup = { ...BACKUP, everyMs: draw(60_000, 86_400_000), stop: settings.standbys === 0 }
+  const mirrored = { ...emptyVolumeSettings, mirrors: 1 }
+  const best = hasMirrors ? mirrored : failing
+  const settings = draw(emptyVolumeSettings, standby, best, best, best, best)
+  const backup = {
+    ...BACKUP,
+    everyMs: draw(60_000, 86_400_000),
+    stop: settings === emptyVolumeSettings,
+  }
   return {
     ...settings,
     keepOldMs: draw(undefined, 0, 40_000),

@@ -4,10 +4,10 @@
  * all hosts return, and a new deployment shows which data the database gets.
  */
 import { ISSUED } from './commands.ts'
-import { FAULTS } from './faults.ts'
+import { FAULTS, MIRROR_FAULTS } from './faults.ts'
 import { editNode, join, listOutsiders } from './node-commands.ts'
 import { Operator } from './operator.ts'
-import { checkListing, checkOutlooks } from './reports.ts'
+import { checkListing, checkMirrors, checkOutlooks } from './reports.ts'
 import { createSecret, deploy } from './service-commands.ts'
 import { Swarm } from './swarm.ts'
 import { addDestination, backUpSwarm } from './swarm-commands.ts'
@@ -29,6 +29,7 @@ export function runCareless(seed: number, onTrace?: (line: string) => void): Car
     setUp(operator)
     play(operator)
     repair(operator)
+    if (swarm.hasMirrors) checkMirrors(swarm)
     swarm.watcher.checkSwitches()
     for (const name of operator.shop.names) checkListing(swarm, name)
     swarm.told.checkNotifications()
@@ -54,7 +55,7 @@ function setUp(operator: Operator): void {
 /** Each seed leaves out half of the deeds, so that the others meet more often. */
 function play(operator: Operator): void {
   const { swarm, draw } = operator
-  const deeds = Object.entries({ ...ISSUED, ...FAULTS })
+  const deeds = Object.entries({ ...ISSUED, ...FAULTS, ...(swarm.hasMirrors && MIRROR_FAULTS) })
     .filter(([name]) => name === 'stack deploy' || operator.random.split(name).integer(2) === 0)
     .flatMap(([name, [weight, act]]) => Array.from({ length: weight }, () => ({ name, act })))
   while (swarm.schedule.nowMs < STORY_MS) {

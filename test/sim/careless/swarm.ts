@@ -21,6 +21,8 @@ import { Told } from './told.ts'
 const START_WALL_MS = 1_900_000_000_000
 export const EXPIRES_WALL_MS = 2_000_000_000_000
 const TICK_MS = 250
+/** The stories from this seed on have mirrors. */
+export const MIRROR_SEEDS_FROM = 200_000
 
 export class Swarm implements Surroundings<VolumeHost> {
   readonly schedule: Schedule = new Schedule()
@@ -39,6 +41,7 @@ export class Swarm implements Surroundings<VolumeHost> {
     child: () => this.log,
   }
   readonly isTraced: boolean
+  readonly hasMirrors: boolean
   group: Group
   jobFailure: number
   readonly #random: SeededRandom
@@ -48,6 +51,7 @@ export class Swarm implements Surroundings<VolumeHost> {
   constructor(seed: number, onTrace: ((line: string) => void) | undefined) {
     this.#random = newSeededRandom(`careless ${seed}`)
     this.#onTrace = onTrace
+    this.hasMirrors = seed >= MIRROR_SEEDS_FROM
     this.isTraced = onTrace !== undefined
     const draw = drawBy(this.#random)
     const rates = { loss: 0, duplication: 0, delayMeanMs: draw(1, 10), spike: 0 }
@@ -86,6 +90,14 @@ export class Swarm implements Surroundings<VolumeHost> {
   reach(fromId: string, toId: string): VolumeHost | undefined {
     const to = this.findHost(toId)
     return this.findHost(fromId)?.reaches(to) ? to?.volumes : undefined
+  }
+
+  answers(fromId: string, to: string): boolean {
+    const from = this.findHost(fromId)
+    const host = this.hosts.find(({ nodeId, addr }) => to === nodeId || to.startsWith(`${addr}:`))
+    return (
+      from !== undefined && host?.hasPower === true && !this.network.isCut(from.name, host.name)
+    )
   }
 
   run(ms: number): void {

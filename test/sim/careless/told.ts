@@ -103,11 +103,13 @@ export class Told {
         this.#swarm.violation(`CO5: no notification states the loss of the failover of ${name}`)
   }
 
-  #isNotified(name: string, { ageMs, endedWallMs }: VolumeOutcome): boolean {
+  #isNotified(name: string, { ageMs, endedWallMs, usesMirror }: VolumeOutcome): boolean {
     return [...this.#notices.values()].some(
       ({ title, text, wallMs }) =>
         wallMs >= endedWallMs &&
-        [name, formatLoss(ageMs)].every((part) => `${title} ${text}`.includes(part)),
+        [name, usesMirror ? 'no synced write' : formatLoss(ageMs)].every((part) =>
+          `${title} ${text}`.includes(part),
+        ),
     )
   }
 
@@ -119,7 +121,7 @@ export class Told {
     for (const { snapshot } of volume.standbys) this.shownSnapshots.add(snapshot)
     if (was.operation?.kind === 'move' && was.operation.epoch === volume.epoch)
       this.#firstEpochs.set(`${volume.id} ${volume.epoch}`, this.getFirstEpoch(was.id, was.epoch))
-    const isEnded = (['standbys', 'maxLossMs', 'backup'] as const).find(
+    const isEnded = (['standbys', 'mirrors', 'maxLossMs', 'backup'] as const).find(
       (key) => was.settings?.[key] && !settings?.[key],
     )
     if (isEnded && this.setMs.get(name) !== swarm.schedule.nowMs)
@@ -147,9 +149,10 @@ export class Told {
       `${name}: ${kind} for ${cause} to ${toNodeId}: ${error || `done, loss ${ageMs} ms`}`,
     )
     if (error !== '') return
-    this.#swarm.count(`${kind} for ${cause}`)
+    this.#swarm.count(`${kind}${outcome.usesMirror ? ' to a mirror' : ''} for ${cause}`)
     if (kind === 'move' || kind === 'backup') return
-    if (cause === 'request')
+    // A switch to a mirror states that nothing is lost, so it excuses nothing.
+    if (cause === 'request' && !outcome.usesMirror)
       this.state(
         name,
         kind === 'promote' && isBound
@@ -157,11 +160,12 @@ export class Told {
           : { kind: 'choice' },
       )
     if (!isFailover(outcome) || isRestoreDue) return
-    this.state(name, {
-      kind: 'promotion',
-      lossMs: ageMs,
-      isAfterGoodbye: this.#afterGoodbye.has(id),
-    })
+    if (!outcome.usesMirror)
+      this.state(name, {
+        kind: 'promotion',
+        lossMs: ageMs,
+        isAfterGoodbye: this.#afterGoodbye.has(id),
+      })
     if ([...view.destinations.list()].some(({ isPaused }) => !isPaused))
       this.#failovers.push({ name, outcome })
   }

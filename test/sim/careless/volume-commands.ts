@@ -86,7 +86,9 @@ function set(operator: Operator): void {
   const { swarm, draw, random } = operator
   const name = operator.pickName()
   const settings =
-    random.integer(12) === 0 ? { ...emptyVolumeSettings, perNode: true } : drawSettings(draw)
+    random.integer(12) === 0
+      ? { ...emptyVolumeSettings, perNode: true }
+      : drawSettings(draw, swarm.hasMirrors)
   change(operator, { kind: 'set', set: settings }, name, () => {
     swarm.told.setMs.set(name, swarm.schedule.nowMs)
     if (settings.perNode) swarm.told.perNode.add(name)

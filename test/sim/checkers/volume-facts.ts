@@ -108,11 +108,14 @@ export function suitsVolumes(view: View, task: Task, node: Node): boolean {
 /** Describes a volume for the trace. */
 export function describeVolume(volume: SwarmVolume): string {
   const { name, id, nodeId, epoch, claim, operation, users, otherServiceIds, hindrance } = volume
+  const link = volume.mirror?.link
   return [
     `volume ${name} ${id} has epoch ${epoch} on ${nodeId || 'no node'}`,
     claim && `claim ${claim.mode}`,
     operation && `${operation.kind} to ${operation.nodeId} ${operation.phase}`,
     ...volume.standbys.map((standby) => `standby ${standby.nodeId}`),
+    volume.mirror && `mirror ${volume.mirror.nodeId}`,
+    link && `link ${link.id} ${link.isComplete ? 'complete' : 'catching up'} ${link.fault}`,
     ...volume.copies.map((copy) => `${copy.reason} ${copy.epoch} on ${copy.nodeId}`),
     ...users.map(({ serviceId }) => `user ${serviceId}`),
     ...otherServiceIds.map((serviceId) => `other ${serviceId}`),

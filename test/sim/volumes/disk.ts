@@ -15,6 +15,9 @@ export type Copy = {
   epoch: number
   restoreEpoch?: number
   readonly hasSnapshots: boolean
+  readonly hasBlockFile?: boolean
+  /** The link that the block file names. */
+  linkId?: string
   /** The received snapshot from which the copy was made. */
   readonly origin?: Snapshot | undefined
   history: History
@@ -27,7 +30,9 @@ export type Mark = { readonly volumeId: string; readonly epoch: number }
 export type Snapshot = Mark & {
   readonly name: string
   readonly jobId: string
-  readonly history: History
+  /** Only that of a mirror changes. */
+  history: History
+  readonly isMirror?: boolean
   readonly isReceived: boolean
   /** Whether the node has fetched it without the managers. */
   readonly isRepeat: boolean
@@ -100,6 +105,10 @@ export class VolumeDisk {
   /** Returns the snapshot that a promotion takes, as in engine/volumes/data/standby-snapshots.ts. */
   findSnapshot(volumeId: string, name: string): Snapshot | undefined {
     return chooseSnapshot(this.listSnapshots(volumeId), name)
+  }
+
+  findMirror(volumeId: string): Snapshot | undefined {
+    return this.listSnapshots(volumeId).find(({ isMirror }) => isMirror)
   }
 
   addSnapshot(snapshot: Snapshot): void {

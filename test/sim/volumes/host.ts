@@ -13,6 +13,7 @@ import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
 import type { RuntimeVolumes } from '../runtime.ts'
 import { type Copy, type Mark, type Moment, VolumeDisk } from './disk.ts'
 import { SimJob } from './jobs.ts'
+import { SimLinks } from './links.ts'
 import type { Mounted, Surroundings } from './surroundings.ts'
 import { type History, withWrite } from './writes.ts'
 
@@ -34,6 +35,8 @@ export class VolumeHost implements RuntimeVolumes {
   database = ''
   /** Called when the result of `describe` has changed. */
   onChange: (() => void) | undefined
+  onKill: ((taskId: string) => void) | undefined
+  readonly links: SimLinks
   #described: VolumeSupport | undefined
   readonly #world: Surroundings<VolumeHost>
   /** What each running container has mounted, by its task's id. */
@@ -44,6 +47,7 @@ export class VolumeHost implements RuntimeVolumes {
     this.#world = world
     this.nodeId = nodeId
     this.random = random
+    this.links = new SimLinks(world, this)
     this.hasBtrfs = random.integer(6) > 0
   }
 
@@ -53,7 +57,12 @@ export class VolumeHost implements RuntimeVolumes {
       return { name, hasOptions: false, database }
     })
     const copies = this.disk.describeCopies()
-    const tools = { rsync: true, btrfs: this.hasBtrfs, restic: true }
+    const tools = {
+      rsync: true,
+      btrfs: this.hasBtrfs,
+      restic: true,
+      mirrors: this.#world.answers !== undefined,
+    }
     this.#described = { ...tools, volumes, isPartial: false, listsCopies: true, copies }
     return this.#described
   }
@@ -111,11 +120,16 @@ export class VolumeHost implements RuntimeVolumes {
     return this.listMounted().some((mounted) => mounted.copy === copy)
   }
 
+  killUsers(copy: Copy): void {
+    for (const each of this.listMounted()) if (each.copy === copy) this.onKill?.(each.task.id)
+  }
+
   /** Carries out an effect of the agent. `report` gets the progress and the result of a job. */
   apply(effect: VolumeEffect, report: (jobId: string, report: JobReport) => void): void {
     if (effect.kind === 'volume-cancel') this.#jobs.get(effect.jobId)?.cancel()
     else if (effect.kind === 'volume-homes') {
       this.homes = effect.homes
+      this.links.setOrders({ ...effect, report })
       for (const home of effect.homes) if (home.isClaimed) this.open(home)
     } else {
       const { jobId } = effect.order
@@ -133,6 +147,7 @@ export class VolumeHost implements RuntimeVolumes {
     for (const job of this.#jobs.values()) job.abandon()
     this.#jobs.clear()
     this.homes = []
+    this.links.setOrders(undefined)
   }
 
   open({ id, name, epoch, restoreEpoch }: VolumeHome): SwarmError | undefined {
@@ -155,7 +170,7 @@ export class VolumeHost implements RuntimeVolumes {
       return 'this node has a newer copy than the managers know'
     if (other !== undefined && other !== copy && this.isUsed(other))
       return 'a container uses another copy'
-    return this.disk.putInPlace(copy)
+    return this.links.attach(this.disk.putInPlace(copy)) ? copy : 'it waits for the managers'
   }
 
   /** Like Docker, the runtime creates the volumes that are missing. */
@@ -169,14 +184,26 @@ export class VolumeHost implements RuntimeVolumes {
         isWritable,
       }))
     if (mounted.length === 0) return
+    // A real container would not have started without its mount.
+    if (!mounted.every(({ copy }) => this.links.attach(copy))) {
+      this.#world.schedule.after(0, () => this.onKill?.(task.id))
+      return
+    }
     for (const each of mounted) this.#world.watcher.starts(this, each)
     this.#mounted.set(task.id, mounted)
     this.#writeOn(mounted, task.id)
   }
 
   /** Puts an empty copy without a mark in place. */
-  create(name: string, hasSnapshots: boolean): Copy {
-    const copy = this.disk.add({ name, volumeId: '', epoch: 0, hasSnapshots, history: undefined })
+  create(name: string, hasSnapshots: boolean, hasBlockFile = false): Copy {
+    const copy = this.disk.add({
+      name,
+      volumeId: '',
+      epoch: 0,
+      hasBlockFile,
+      hasSnapshots,
+      history: undefined,
+    })
     return this.disk.putInPlace(copy)
   }
 
@@ -188,6 +215,8 @@ export class VolumeHost implements RuntimeVolumes {
 
   powerCut(): void {
     this.#mounted.clear()
+    this.links.kill('server')
+    this.links.kill('front')
     for (const copy of this.disk.list()) copy.history = copy.synced
   }
 
@@ -204,9 +233,10 @@ export class VolumeHost implements RuntimeVolumes {
 
   #write(mounted: Mounted): void {
     const { task, copy, isWritable } = mounted
-    if (!isWritable) return
+    const history = withWrite(copy.history, task.id, this.#world.schedule.nowMs)
+    if (!isWritable || !this.links.pass(copy, history)) return
     copy.synced = copy.history
-    copy.history = withWrite(copy.history, task.id, this.#world.schedule.nowMs)
+    copy.history = history
     this.#world.watcher.wrote(this, mounted)
   }
 }

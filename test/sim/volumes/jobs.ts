@@ -78,9 +78,10 @@ export class SimJob {
     if (found === undefined && claim?.mode === 'existing') return 'there is no such volume'
     if (inPlace !== undefined && inPlace !== found && host.isUsed(inPlace))
       return 'a container uses another copy'
-    const copy = found ?? host.create(name, wantsSnapshots && host.hasBtrfs)
+    const copy =
+      found ?? host.create(name, wantsSnapshots && host.hasBtrfs, this.#order.wantsBlockFile)
     host.disk.putInPlace(Object.assign(copy, { volumeId, epoch }))
-    return { hasSnapshots: copy.hasSnapshots }
+    return { hasSnapshots: copy.hasSnapshots, hasBlockFile: copy.hasBlockFile === true }
   }
 
   #findClaimed(): Copy | undefined {
@@ -96,7 +97,8 @@ export class SimJob {
       name,
       volumeId,
       epoch,
-      hasSnapshots: true,
+      hasSnapshots: !standby.isMirror,
+      hasBlockFile: standby.isMirror === true,
       history: standby.history,
       origin: standby,
     })
@@ -122,6 +124,14 @@ export class SimJob {
     const copy = from.disk.find({ volumeId, epoch: source?.epoch ?? 0 })
     if (copy === undefined || (reader.isFinal && from.isUsed(copy))) {
       this.#end(copy === undefined ? 'the copy is missing at the home' : 'a container uses it')
+      return
+    }
+    if (this.#order.linkId) {
+      if (reader.isFinal)
+        this.#finish(() =>
+          from.links.release(copy, this.#order.linkId) ? this.#promote() : 'the link has ended',
+        )
+      else this.#catchUp(from, copy)
       return
     }
     const { hasSnapshots } = copy
@@ -150,6 +160,7 @@ export class SimJob {
       if (this.#findSource() !== from) return 'the connection to the home broke'
       const isSnapshot = hasSnapshots && this.#order.wantsSnapshots
       if (isSnapshot) disk.addSnapshot(snapshot)
+      if (isSnapshot) this.#giveUpMirror()
       moment.underWay.delete(jobId)
       if (isSnapshot || epoch > 0) disk.staged.delete(volumeId)
       return epoch === 0
@@ -158,16 +169,67 @@ export class SimJob {
     })
   }
 
+  #catchUp(from: VolumeHost, copy: Copy): void {
+    const host = this.#host
+    const { jobId, name, volumeId, baseEpoch, restoreEpoch } = this.#order
+    if (host.disk.findMirror(volumeId)?.jobId === jobId) {
+      this.#end({})
+      return
+    }
+    const link = host.links.serve(volumeId, jobId)
+    if (!from.links.connect(copy, link)) {
+      this.#end('the link has ended')
+      return
+    }
+    const base = host.disk.find({ volumeId, epoch: baseEpoch })
+    if (base !== undefined) host.delete(base)
+    this.#giveUpMirror()
+    host.noteChange()
+    this.#transfer(() => {
+      if (this.#findSource() !== from || link.isDead || copy.linkId !== jobId)
+        return 'the link has ended'
+      const { epoch, history } = copy
+      const moment = { histories: new Map(), underWay: new Set<string>() }
+      link.snapshot = {
+        name,
+        volumeId,
+        epoch,
+        jobId,
+        history,
+        moment,
+        restoreEpoch,
+        isMirror: true,
+        isRepeat: false,
+        isReceived: true,
+      }
+      host.disk.addSnapshot(link.snapshot)
+      host.keepSnapshots(volumeId, [jobId])
+      return {}
+    })
+  }
+
+  #giveUpMirror(): void {
+    const mirror = this.#host.disk.findMirror(this.#order.volumeId)
+    if (mirror === undefined) return
+    this.#world.watcher.deletesSnapshot?.(this.#host, mirror)
+    this.#host.disk.deleteSnapshot(mirror)
+  }
+
   #findSource(): VolumeHost | undefined {
     const from = this.#world.reach(this.#host.nodeId, this.#order.source?.nodeId ?? '')
     return from && this.#world.schedule.nowMs >= from.closedUntilMs ? from : undefined
   }
 
   #promote(): Result {
-    if (this.#findOwn() !== undefined) return {}
-    const snapshot = this.#host.disk.findSnapshot(this.#order.volumeId, this.#order.snapshot)
-    if (snapshot === undefined) return 'the snapshot is missing'
-    return this.#store(snapshot.history, true, snapshot)
+    const { disk, links } = this.#host
+    const { volumeId, linkId } = this.#order
+    const made = this.#findOwn()
+    if (made !== undefined) return { hasBlockFile: made.hasBlockFile === true }
+    const snapshot = disk.findMirror(volumeId) ?? disk.findSnapshot(volumeId, this.#order.snapshot)
+    if (snapshot === undefined || (linkId && linkId !== snapshot.jobId))
+      return 'the snapshot is missing'
+    links.stopServer(volumeId)
+    return this.#store(snapshot.history, !snapshot.isMirror, snapshot)
   }
 
   #backUp(): void {
@@ -175,7 +237,8 @@ export class SimJob {
     const wallMs = this.#world.wallMs()
     const copy = this.#findOwn()
     const history = copy?.history
-    const readsFiles = copy !== undefined && !copy.hasSnapshots && command.length === 0
+    const hasSnapshots = copy?.hasSnapshots || copy?.hasBlockFile
+    const readsFiles = copy !== undefined && !hasSnapshots && command.length === 0
     // A clone can report the end of a running task, and only the node's own check helps then. Other
     // hosts lack that check here, so that it cannot hide a mistake of the managers.
     if (readsFiles && this.#world.wereCloned?.has(this.#host.nodeId) && this.#host.isUsed(copy)) {
@@ -186,7 +249,7 @@ export class SimJob {
       if (copy === undefined) return 'the copy is missing'
       const id = Buffer.from(jobId).toString('hex')
       if (readsFiles) this.#world.watcher.readFiles?.(id, copy, history)
-      const method = copy.hasSnapshots ? 'snapshot' : readsFiles ? 'stopped' : 'live'
+      const method = hasSnapshots ? 'snapshot' : readsFiles ? 'stopped' : 'live'
       const backup: Backup = { id, name, history, owner, method, wallMs, isEmpty: !history }
       this.#world.backups.push(backup)
       return { snapshot: id, facts: toFacts(backup) }
@@ -211,6 +274,8 @@ export class SimJob {
       ...(homes.find(({ id }) => id === volumeId)?.keepSnapshots ?? []),
     ]
     const all = disk.listSnapshots(volumeId)
+    const mirror = disk.findMirror(volumeId)
+    if (mirror && (source || (epoch === 0 && keepSnapshots.length > 0))) kept.push(mirror.jobId)
     const isAhead = all.some((each) => each.epoch > ((source?.epoch ?? epoch) || Infinity))
     const isLast = source !== undefined && !all.some(({ jobId }) => kept.includes(jobId))
     this.#host.keepSnapshots(volumeId, isAhead || isLast ? [...kept, NEWEST_SNAPSHOT] : kept)
@@ -241,9 +306,18 @@ export class SimJob {
     const { name, volumeId, epoch } = this.#order
     if (hasSnapshots && !this.#host.hasBtrfs) return 'this node has no btrfs'
     if (this.#findOwn() !== undefined) return {}
-    const copy = this.#host.disk.add({ name, volumeId, epoch, hasSnapshots, history, origin })
+    const hasBlockFile = (origin ? origin.isMirror : this.#order.wantsBlockFile) === true
+    const copy = this.#host.disk.add({
+      name,
+      volumeId,
+      epoch,
+      hasSnapshots,
+      hasBlockFile,
+      history,
+      origin,
+    })
     this.#world.watcher.made?.(copy)
-    return {}
+    return { hasBlockFile }
   }
 
   #findOwn(): Copy | undefined {

@@ -34,6 +34,8 @@ export interface Surroundings<H> {
   readonly wereCloned?: ReadonlySet<string>
   /** Returns the volumes of the node `toId`, if its daemon answers the node `fromId`. */
   reach(fromId: string, toId: string): H | undefined
+  /** Returns whether the host with this node id or address has power, and `fromId` reaches it. */
+  answers?(fromId: string, to: string): boolean
   wallMs(): number
   trace(line: string): void
 }

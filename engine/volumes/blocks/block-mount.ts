@@ -1,0 +1,177 @@
+import { randomBytes } from 'node:crypto'
+import { readlink, realpath, rename, rm, stat, symlink } from 'node:fs/promises'
+import { basename, join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
+import { defined } from '../../../lib/assert.ts'
+import { raceTimeout } from '../../../lib/io/timeout.ts'
+import { ignoreMissing } from '../../../lib/system-error.ts'
+import type { MirrorAccess } from '../../../proto/gen/volume-streams.ts'
+import type { Commands } from '../commands.ts'
+import { listEntries, runCommand, syncFolders } from '../commands.ts'
+import type { BlockFile } from './block-file.ts'
+import type { LoopMount } from './loop-mount.ts'
+import { findLoopDevice, mountLoop, prepareExport, unmount, unmountLoop } from './loop-mount.ts'
+import {
+  fileNode,
+  nbdExport,
+  readKernelFile,
+  StorageDaemon,
+  TOP,
+  withTop,
+} from './storage-daemon.ts'
+
+export type MirrorPeer = MirrorAccess & { readonly linkId: string; readonly host: string }
+
+/** An NBD client waits this many seconds for its server, which is for good. */
+const PATIENT = { driver: 'nbd', export: TOP, 'reconnect-delay': 2 ** 31 - 1 }
+const BACK = /^(back\.(.*)\.\w+)\.pid$/
+const WAIT_MS = 10_000
+
+export class BlockMount {
+  readonly front: StorageDaemon
+  readonly #host: Commands
+  readonly #file: BlockFile
+  readonly #loop: LoopMount
+  /** A symbolic link to the socket of the back that is in use. */
+  readonly #socket: string
+
+  constructor(host: Commands, file: BlockFile) {
+    this.#host = host
+    this.#file = file
+    this.#loop = { fuse: join(file.run, 'fuse'), root: file.root }
+    this.#socket = join(file.run, 'nbd')
+    this.front = new StorageDaemon(join(file.run, 'front'))
+  }
+
+  get isMounted(): boolean {
+    return findLoopDevice(this.#loop) !== undefined
+  }
+
+  /** Returns the back in use and its link. Undefined if it has ended, or was being replaced. */
+  async findBack(): Promise<
+    { readonly daemon: StorageDaemon; readonly linkId: string } | undefined
+  > {
+    const [back, other] = await this.#listBacks()
+    const socket = await readlink(this.#socket).catch(ignoreMissing)
+    return !other && back?.daemon.isRunning && socket === `${back.daemon.path}.nbd`
+      ? back
+      : undefined
+  }
+
+  /** Returns a text that changes with each request that ends. It is empty if no request waits. */
+  readProgress(): string {
+    const [reads, , , , writes, , , , waiting] = readKernelFile(
+      `${findLoopDevice(this.#loop)}/stat`,
+    )
+      .trim()
+      .split(/\s+/)
+    return Number(waiting) > 0 ? `${reads} ${writes}` : ''
+  }
+
+  /** Mounts the file without a link. */
+  async mount(): Promise<void> {
+    await this.cut()
+    await this.connect(undefined)
+    await this.front.start(this.#host, [
+      ...withTop({ ...PATIENT, server: { type: 'unix', path: this.#socket } }),
+      ['export', await prepareExport(this.#loop, TOP)],
+    ])
+    await mountLoop(this.#host, this.#loop)
+  }
+
+  /** From now on, each write waits for this mirror, or for none. */
+  async connect(peer: MirrorPeer | undefined): Promise<void> {
+    const { run, path } = this.#file
+    const former = await this.#listBacks()
+    const back = new StorageDaemon(
+      join(run, `back.${peer?.linkId ?? ''}.${randomBytes(3).toString('hex')}`),
+    )
+    await back
+      .start(this.#host, [
+        ...(peer ? [await back.storeKey(peer.key, 'client')] : []),
+        ['blockdev', { ...(peer ? bothNode(path, peer) : fileNode(path)), 'node-name': TOP }],
+        ['nbd-server', { addr: { type: 'unix', path: `${back.path}.nbd` } }],
+        ['export', nbdExport(TOP)],
+      ])
+      .catch(async (error: unknown) => {
+        await back.kill()
+        throw error
+      })
+    // QEMU skips a flush if it has written nothing itself, so the former writes are synced here.
+    for (const { daemon } of former) await daemon.pause()
+    await syncFolders(path)
+    await rm(`${this.#socket}.new`, { force: true })
+    await symlink(`${back.path}.nbd`, `${this.#socket}.new`)
+    await rename(`${this.#socket}.new`, this.#socket)
+    for (const { daemon } of former) await daemon.kill()
+  }
+
+  /** Lets the mounted file system take the whole file. The file must have no link. */
+  async expand(): Promise<void> {
+    const { size } = await stat(this.#file.path)
+    const device = `/dev/${basename(await realpath(defined(findLoopDevice(this.#loop), 'it is mounted')))}`
+    await this.connect(undefined)
+    // The front learns the size when a request makes it connect again.
+    await runCommand(this.#host, [
+      'dd',
+      `if=${device}`,
+      'of=/dev/null',
+      'bs=4096',
+      'count=1',
+      'iflag=direct',
+    ])
+    using monitor = await this.front.connect()
+    await monitor.call('block_resize', { 'node-name': TOP, size })
+    // The kernel caches the size of a FUSE file for a second.
+    const signal = AbortSignal.timeout(WAIT_MS)
+    while ((await stat(this.#loop.fuse)).size < size) await delay(100, undefined, { signal })
+    await runCommand(this.#host, ['losetup', '--set-capacity', device])
+    await runCommand(this.#host, ['resize2fs', device])
+  }
+
+  /** Unmounts in order, unless a mirror that has gone makes that wait. */
+  async close(): Promise<void> {
+    if (this.isMounted) await raceTimeout(unmount(this.#host, this.#file.root), WAIT_MS)
+    await this.cut()
+  }
+
+  /** Ends the file system as a power cut would. Afterwards, none of its users can reach the file. */
+  async cut(): Promise<void> {
+    await this.front.kill()
+    for (const { daemon } of await this.#listBacks()) await daemon.kill()
+    await unmountLoop(this.#host, this.#loop)
+  }
+
+  async #listBacks(): Promise<
+    readonly { readonly daemon: StorageDaemon; readonly linkId: string }[]
+  > {
+    const { run } = this.#file
+    return (await listEntries(run)).flatMap((entry) => {
+      const [, name, linkId = ''] = BACK.exec(entry) ?? []
+      return name === undefined ? [] : [{ daemon: new StorageDaemon(join(run, name)), linkId }]
+    })
+  }
+}
+
+/** A write needs both sides. A read must never reach the mirror, which may be catching up. */
+function bothNode(path: string, { host, port }: MirrorPeer): object {
+  const image = {
+    ...PATIENT,
+    'tls-creds': 'tls',
+    server: { type: 'inet', host, port: String(port), 'keep-alive': true },
+  }
+  return {
+    driver: 'quorum',
+    'vote-threshold': 2,
+    'read-pattern': 'fifo',
+    children: [
+      { ...fileNode(path), 'node-name': 'home' },
+      {
+        driver: 'blkdebug',
+        'node-name': 'mirror',
+        image,
+        'inject-error': [{ event: 'none', iotype: 'read' }],
+      },
+    ],
+  }
+}

@@ -1,0 +1,100 @@
+/** A connection to a storage daemon in QMP, the JSON protocol of QEMU. A daemon serves one at a time. */
+
+import { randomBytes } from 'node:crypto'
+import { writeFile } from 'node:fs/promises'
+import { connect, type Socket } from 'node:net'
+import { createInterface } from 'node:readline'
+import { setTimeout as delay } from 'node:timers/promises'
+import { SwarmError } from '../../../lib/errors.ts'
+import { at, type Json, listAt, parseJson, textAt } from '../../../lib/json/json.ts'
+
+const POLL_MS = 20
+/** The block size of the file system. With larger clusters, an overlay would copy outdated data. */
+export const SECTOR_BYTES = 4_096
+
+export class Monitor implements Disposable {
+  onEvent: (name: string, data: Json) => void = () => undefined
+  readonly #socket: Socket
+  readonly #waiting: ((answer: Json) => void)[] = []
+
+  private constructor(path: string) {
+    this.#socket = connect(path)
+      .on('error', () => undefined)
+      .on('close', () => {
+        for (const settle of this.#waiting.splice(0)) settle(undefined)
+      })
+    createInterface({ input: this.#socket })
+      .on('error', () => undefined)
+      .on('line', (line) => {
+        const message = parseJson(line)
+        const event = textAt(message, 'event')
+        if (event !== '') this.onEvent(event, at(message, 'data'))
+        else if (at(message, 'QMP') === undefined) this.#waiting.shift()?.(message)
+      })
+  }
+
+  static async open(path: string): Promise<Monitor> {
+    const monitor = new Monitor(path)
+    await monitor.call('qmp_capabilities')
+    return monitor
+  }
+
+  async call(execute: string, args: object = {}): Promise<Json> {
+    const answer = await new Promise<Json>((resolve) => {
+      if (this.#socket.destroyed) return resolve(undefined)
+      this.#waiting.push(resolve)
+      this.#socket.write(`${JSON.stringify({ execute, arguments: args })}\n`)
+    })
+    const result = at(answer, 'return')
+    if (result !== undefined) return result
+    throw newRefused(execute, textAt(answer, 'error', 'desc') || 'the process has ended')
+  }
+
+  /** Runs a command that starts a job, and completes that job. */
+  async runJob(execute: string, args: object, signal?: AbortSignal): Promise<void> {
+    const id = `job-${randomBytes(4).toString('hex')}`
+    await this.call(execute, { ...args, 'job-id': id })
+    for (let isCompleting = false; ; await delay(POLL_MS, undefined, { signal })) {
+      const job = listAt(await this.call('query-jobs')).find((each) => textAt(each, 'id') === id)
+      const [status, error] = [textAt(job, 'status'), textAt(job, 'error')]
+      if (status === 'ready' && !isCompleting) {
+        isCompleting = true
+        await this.call('job-complete', { id })
+      }
+      if (status !== 'concluded') continue
+      await this.call('job-dismiss', { id })
+      if (error !== '') throw newRefused(execute, error)
+      return
+    }
+  }
+
+  /** Adds the node `name`. It reads from the node `backing`, and keeps its writes in a scratch file. */
+  async addOverlay(
+    name: string,
+    {
+      filename,
+      backing,
+      size,
+    }: { readonly filename: string; readonly backing: string; readonly size: number },
+  ): Promise<void> {
+    await writeFile(filename, '', { mode: 0o600 })
+    const file = scratchNode(filename)
+    await this.runJob('blockdev-create', {
+      options: { driver: 'qcow2', file, size, 'cluster-size': SECTOR_BYTES },
+    })
+    await this.call('blockdev-add', { driver: 'qcow2', 'node-name': name, file, backing })
+  }
+
+  [Symbol.dispose](): void {
+    this.#socket.destroy()
+  }
+}
+
+/** Describes a file that nobody reads after a crash. */
+export function scratchNode(filename: string): object {
+  return { driver: 'file', filename, locking: 'off', cache: { 'no-flush': true } }
+}
+
+function newRefused(command: string, reason: string): SwarmError {
+  return new SwarmError('internal', `${command} failed in qemu-storage-daemon: ${reason}`)
+}

@@ -1,0 +1,139 @@
+/**
+ * One process of `qemu-storage-daemon`. It outlives the daemon and the keeper, so all that is known
+ * about it is in files whose names begin with `path`. `monitor.ts` talks to it.
+ */
+import { existsSync, readFileSync } from 'node:fs'
+import { mkdir, rm, writeFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
+import { refusal } from '../../../lib/errors.ts'
+import type { Commands } from '../commands.ts'
+import { newFailure } from '../commands.ts'
+import { Monitor } from './monitor.ts'
+
+export const PROGRAM = 'qemu-storage-daemon'
+/** The name of each NBD export, and of the node that is exported. */
+export const TOP = 'top'
+
+/** An option of the program, and its value. */
+export type Option = readonly ['blockdev' | 'export' | 'object' | 'nbd-server', object]
+
+const START_MS = 20_000
+const END_MS = 30_000
+const POLL_MS = 2
+/**
+ * Calls prctl(PR_SET_IO_FLUSHER), which Node.js lacks. Without it, the kernel could make the process
+ * wait for memory that only its own writes can free.
+ */
+const FLUSHER = `syscall(${process.arch === 'arm64' ? 167 : 157}, 57, 1, 0, 0, 0); exec @ARGV or die "$ARGV[0]: $!\\n"`
+
+export class StorageDaemon {
+  readonly path: string
+
+  constructor(path: string) {
+    this.path = path
+  }
+
+  get isRunning(): boolean {
+    return this.#findPid() !== undefined
+  }
+
+  get hasKey(): boolean {
+    return existsSync(`${this.path}.tls`)
+  }
+
+  async start(host: Commands, options: readonly Option[]): Promise<void> {
+    const { path } = this
+    await mkdir(dirname(path), { recursive: true, mode: 0o700 })
+    const argv = [
+      ...['perl', '-e', FLUSHER, PROGRAM, '--daemonize', '--pidfile', `${path}.pid`],
+      ...['--chardev', `socket,id=qmp,server=on,wait=off,path=${path.replaceAll(',', ',,')}.qmp`],
+      ...['--monitor', 'chardev=qmp'],
+      ...options.flatMap(([name, value]) => [`--${name}`, JSON.stringify(value)]),
+    ]
+    const { exitCode, stderr } = await host.run(argv, { timeoutMs: START_MS })
+    if (exitCode !== 0) throw newFailure(PROGRAM, exitCode, stderr.replace(/^.*\}: /gm, ''))
+  }
+
+  connect(): Promise<Monitor> {
+    return Monitor.open(`${this.path}.qmp`)
+  }
+
+  /** Resolves when the process answers no more requests. */
+  pause(): Promise<void> {
+    return this.#signal('SIGSTOP', /^State:\s+[TZ]/m)
+  }
+
+  /** Resolves when the last write of the process has ended, which its last thread waits for. */
+  async kill(): Promise<void> {
+    await this.#signal('SIGKILL', /^State:\s+Z.*^Threads:\s+1$/ms)
+    for (const end of ['pid', 'qmp', 'nbd', 'tls'])
+      await rm(`${this.path}.${end}`, { recursive: true, force: true })
+  }
+
+  /** Stores the key of a link, and returns the option that makes it the credentials `tls`. */
+  async storeKey(key: Uint8Array, endpoint: 'client' | 'server'): Promise<Option> {
+    const dir = `${this.path}.tls`
+    await mkdir(dir, { recursive: true, mode: 0o700 })
+    await writeFile(join(dir, 'keys.psk'), `qemu:${Buffer.from(key).toString('hex')}\n`, {
+      mode: 0o600,
+    })
+    const priority = 'NORMAL:-VERS-ALL:+VERS-TLS1.3:-CIPHER-ALL:+AES-128-GCM'
+    return ['object', { 'qom-type': 'tls-creds-psk', id: 'tls', endpoint, dir, priority }]
+  }
+
+  async #signal(signal: NodeJS.Signals, done: RegExp): Promise<void> {
+    const pid = this.#findPid()
+    if (pid === undefined) return
+    process.kill(pid, signal)
+    for (const untilMs = performance.now() + END_MS; performance.now() < untilMs; ) {
+      const status = readKernelFile(`/proc/${pid}/status`)
+      if (status === '' || done.test(status)) return
+      await delay(POLL_MS)
+    }
+    throw refusal(
+      `process ${pid} of ${PROGRAM} does not stop: check the node's disk`,
+      'unavailable',
+    )
+  }
+
+  /** The kernel reuses PIDs, so the process must name this file. */
+  #findPid(): number | undefined {
+    const pid = Number.parseInt(readKernelFile(`${this.path}.pid`), 10)
+    return readKernelFile(`/proc/${pid}/cmdline`).includes(`${this.path}.pid`) ? pid : undefined
+  }
+}
+
+/** Returns whether the installed program has version 7.2 or later, and was built with FUSE. */
+export async function isStorageDaemonFit(host: Commands): Promise<boolean> {
+  const result = await host
+    .run(['sh', '-c', '$0 --version && $0 --help', PROGRAM])
+    .catch(() => undefined)
+  return Number(/version (\d+\.\d).*\]fuse,/s.exec(result?.stdout ?? '')?.[1]) >= 7.2
+}
+
+/** Describes a block file. Two processes have it open while one replaces the other. */
+export function fileNode(filename: string): object {
+  return { driver: 'file', filename, locking: 'off', aio: 'native', cache: { direct: true } }
+}
+
+/** Puts the node `base` under the node `TOP`, so that a snapshot can come between them. */
+export function withTop(base: object): readonly Option[] {
+  return [
+    ['blockdev', { ...base, 'node-name': 'base' }],
+    ['blockdev', { driver: 'raw', 'node-name': TOP, file: 'base' }],
+  ]
+}
+
+export function nbdExport(node: string): object {
+  return { type: 'nbd', id: 'nbd', name: TOP, 'node-name': node, writable: true }
+}
+
+/** Reads a file that is in memory. Returns an empty text if it is gone. */
+export function readKernelFile(path: string): string {
+  try {
+    return readFileSync(path, 'utf8')
+  } catch {
+    return ''
+  }
+}

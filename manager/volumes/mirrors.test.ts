@@ -1,0 +1,180 @@
+/** Tests the choice of mirrors, their links, and the switches of sides. */
+
+import { expect, test } from 'vitest'
+import { MINUTE_MS } from '../../lib/clock.ts'
+import { emptyVolumeOrder, type LinkFault } from '../../proto/gen/volumes.ts'
+import { VolumeSwarm, volumeNode } from '../../test/volume-swarm.ts'
+import { listVolumeProblems } from '../model/volumes/problems.ts'
+
+const settings = { mirrors: 1 }
+
+/** The volume lives on n1, and its mirror on n2 is complete. */
+function newSwarm(mounts = ['data']): VolumeSwarm {
+  const swarm = new VolumeSwarm({
+    nodes: ['n1', 'n2', 'n3'].map((id) => volumeNode(id, { mirrors: true })),
+  })
+  for (const id of ['n2', 'n3']) swarm.setAvailability(id, 'pause')
+  swarm.create('db', { settings, mounts })
+  for (const id of ['n2', 'n3']) swarm.setAvailability(id, 'active')
+  swarm.pass(MINUTE_MS)
+  expect(describeSides(swarm)).toBe('n1 n2 complete')
+  return swarm
+}
+
+function describeSides(swarm: VolumeSwarm, name = 'data'): string {
+  const { nodeId, mirror } = swarm.volume(name)
+  return `${nodeId} ${mirror?.nodeId} ${mirror?.link ? (mirror.link.isComplete ? 'complete' : 'catching up') : 'alone'}`
+}
+
+function report(swarm: VolumeSwarm, nodeId: string, linkFault: LinkFault): void {
+  const { id: volumeId, mirror } = swarm.volume()
+  swarm.finish(
+    nodeId,
+    { ...emptyVolumeOrder, volumeId, jobId: mirror?.link?.id ?? '' },
+    { linkFault },
+  )
+  swarm.pass(0)
+}
+
+function listProblems(swarm: VolumeSwarm): string {
+  return listVolumeProblems(swarm.view, swarm.volume(), swarm.wallMs)
+    .map(({ message }) => message)
+    .join()
+}
+
+test('the volumes of a task fail over together at once, and the old home builds on its copy', () => {
+  const swarm = newSwarm(['data', 'wal'])
+
+  swarm.turn('n1', 'down')
+  expect([swarm.where('db'), describeSides(swarm, 'wal')]).toEqual([['n2'], 'n2 n1 alone'])
+  expect(listProblems(swarm)).toContain('has only one complete copy')
+  swarm.turn('n1', 'ready')
+  swarm.pass(MINUTE_MS)
+
+  expect(swarm.answered.findLast(({ kind }) => kind === 'copy')).toMatchObject({ baseEpoch: 1 })
+  expect([describeSides(swarm), swarm.volume().copies, listProblems(swarm)]).toEqual([
+    'n2 n1 complete',
+    [],
+    '',
+  ])
+})
+
+test('a mirror that is down stays complete until the home asks to write alone', () => {
+  const swarm = newSwarm()
+
+  swarm.turn('n2', 'down')
+  report(swarm, 'n3', 'broken')
+  expect(swarm.orders('n1').homes[0]?.link).toMatchObject({ isComplete: true, isEnding: true })
+  report(swarm, 'n1', 'broken')
+  swarm.turn('n1', 'down')
+  swarm.turn('n2', 'ready')
+  swarm.pass(MINUTE_MS)
+
+  expect(swarm.reasons('db').join()).toMatch(
+    /is not complete: start that node, or switch to its mirror's older data/,
+  )
+})
+
+test('the home is asked to end the link to a mirror that its node no longer lists', () => {
+  const swarm = newSwarm()
+
+  swarm.put(volumeNode('n2', { mirrors: true, listsCopies: true }))
+  swarm.pass(MINUTE_MS)
+
+  expect(swarm.volume().mirror?.link?.isEnding).toBe(true)
+})
+
+test('a mirror that stays away is replaced after five minutes', () => {
+  const swarm = newSwarm()
+  swarm.turn('n2', 'down')
+  report(swarm, 'n1', 'broken')
+
+  swarm.pass(4 * MINUTE_MS)
+  expect(describeSides(swarm)).toBe('n1 n2 alone')
+  swarm.pass(2 * MINUTE_MS)
+
+  expect([describeSides(swarm), swarm.volume().standbys.length]).toEqual(['n1 n3 complete', 1])
+})
+
+test('a drain waits for the mirror to catch up, and then switches sides', () => {
+  const swarm = newSwarm()
+  swarm.held.add('copy')
+  report(swarm, 'n1', 'broken')
+
+  swarm.setAvailability('n1', 'drain')
+  expect([swarm.where('db'), describeSides(swarm)]).toEqual([['n1'], 'n1 n2 catching up'])
+  swarm.release()
+
+  expect([swarm.where('db'), swarm.volume().outcomes.at(-1)?.usesMirror]).toEqual([['n2'], true])
+})
+
+test('a home that has lost its copy never gets to write alone', () => {
+  const swarm = newSwarm()
+  swarm.setAvailability('n2', 'pause')
+
+  report(swarm, 'n1', 'lost')
+  expect(describeSides(swarm)).toBe('n1 n2 complete')
+  swarm.setAvailability('n2', 'active')
+
+  expect(swarm.where('db')).toEqual(['n2'])
+})
+
+test('managers that were forced into a new cluster trust no link from before', () => {
+  const swarm = newSwarm()
+  swarm.held.add('copy')
+
+  swarm.write(
+    [...swarm.view.clusters.list()].map((each) => ({
+      kind: 'update',
+      table: 'clusters',
+      object: { ...each, epoch: each.epoch + 1 },
+    })),
+  )
+  swarm.turn('n1', 'down')
+
+  expect(describeSides(swarm)).toBe('n1 n2 alone')
+})
+
+test.each([
+  ['failover', 'n1'],
+  ['move', 'n2'],
+])('after a %s to a node with another database, the volume ends up on %s', (cause, nodeId) => {
+  const swarm = newSwarm()
+  swarm.create('other', { settings, mounts: ['other'] })
+  if (swarm.volume('other').nodeId !== 'n2') swarm.move('n2', 'other')
+
+  if (cause === 'move') swarm.move('n2')
+  else for (const state of ['down', 'ready'] as const) swarm.turn('n1', state)
+  swarm.pass(9 * MINUTE_MS)
+  expect(swarm.where('db')).toEqual(['n2'])
+  swarm.pass(30 * MINUTE_MS)
+
+  expect([swarm.where('db'), swarm.where('other')]).toEqual([[nodeId], ['n2']])
+})
+
+test('a volume without its setting becomes plain, and loses its mirror', () => {
+  const swarm = newSwarm()
+
+  swarm.set({})
+  swarm.pass(MINUTE_MS)
+
+  expect(swarm.volume()).toMatchObject({ hasBlockFile: false, mirror: undefined, standbys: [] })
+})
+
+test('a further volume without a mirror is a problem', () => {
+  const swarm = newSwarm()
+
+  swarm.update('db', { mounts: ['data', 'wal'] })
+  swarm.pass(MINUTE_MS)
+
+  expect(listProblems(swarm)).toContain('also use volume wal, which has no mirror')
+})
+
+test('a mirror is refused beforehand if the nodes lack its programs, or the settings do not fit', () => {
+  const swarm = new VolumeSwarm()
+
+  expect(() => swarm.set(settings)).toThrow('install qemu-storage-daemon')
+  expect(() => swarm.create('db', { settings })).toThrow('install qemu-storage-daemon')
+  expect(() => swarm.set({ mirrors: 2 })).toThrow('0 or 1')
+  expect(() => swarm.set({ ...settings, standbys: 1 })).toThrow('either a mirror or standbys')
+})

@@ -1,0 +1,169 @@
+/**
+ * Chooses the node for a volume's mirror. That node is also one of the volume's standbys, so the
+ * rules for keeping, finding and promoting their copies hold for it. `mirror-links.ts` connects it.
+ */
+
+import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
+import { sortByRank } from '../../lib/sort-by-rank.ts'
+import type { Node } from '../../proto/gen/objects.ts'
+import type { KeptCopy, Standby, SwarmVolume } from '../../proto/gen/volumes.ts'
+import { emptyStandby, emptyVolumeMirror } from '../../proto/gen/volumes.ts'
+import { NEWEST_SNAPSHOT, wantsMirror } from '../../rules/volume-settings.ts'
+import { isNodeReady } from '../model/node.ts'
+import { matchesPlacement } from '../model/outdated-task.ts'
+import {
+  findListedCopy,
+  hasHomeCopy,
+  isFormerSide,
+  listsAllCopies,
+} from '../model/volumes/copies.ts'
+import { withUntidy } from '../model/volumes/home-change.ts'
+import { isHomeLost, isNodeUp, listGroup, listUserServices } from '../model/volumes/homes.ts'
+import { findLinkFailure, hasCompleteMirror } from '../model/volumes/mirror-link.ts'
+import { listHomeGroup } from '../model/volumes/promotion.ts'
+import { findMirrorObstacle, findMissingTool, findUnfitness } from '../model/volumes/targets.ts'
+import type { View } from '../store/view.ts'
+import type { Moment, Step } from './step.ts'
+
+/** A mirror that could not take over for this long is replaced. A reboot must not cause a full copy. */
+const UNFIT_MAX_MS = 5 * MINUTE_MS
+
+export const chooseMirror: Step = (round, volume) => {
+  const { view, now } = round
+  const { mirror, settings, hasBlockFile, claim, standbys } = volume
+  if (claim !== undefined || !isNodeUp(view, volume.nodeId)) return {}
+  if (!wantsMirror(settings) || !hasBlockFile)
+    return mirror && !mirror.link ? { volumes: [{ ...volume, mirror: undefined }] } : {}
+  const next = mirror?.link ? undefined : findReplacementMirror(round, volume)
+  const node = next ?? view.nodes.get(mirror?.nodeId ?? '')
+  if (node === undefined)
+    return {
+      hindrance: `it has no mirror, because ${findMirrorObstacle(view, volume.nodeId) ?? 'no other active node can run its tasks: check their constraints'}`,
+    }
+  const isWell = next !== undefined || (isFit(view, volume, node) && !findLinkFailure(volume))
+  const unfitSinceMs = isWell ? undefined : (mirror?.unfitSinceMs ?? now)
+  const added = standbys.some(({ nodeId }) => nodeId === node.id)
+    ? []
+    : [{ ...emptyStandby, nodeId: node.id }]
+  return {
+    volumes: [
+      {
+        ...volume,
+        mirror: { ...emptyVolumeMirror, ...mirror, nodeId: node.id, unfitSinceMs },
+        standbys: [...standbys, ...added],
+      },
+    ],
+    // The other nodes and the rest of the group do not bring this volume back to the loop.
+    nextMs: now + (isWell ? MINUTE_MS : 5 * SECOND_MS),
+  }
+}
+
+/** Returns the node that should become the mirror now, unless the present one stays. */
+export function findReplacementMirror(
+  { view, now }: Moment,
+  volume: SwarmVolume,
+): Node | undefined {
+  const { mirror, operation, failures } = volume
+  if ((operation?.kind ?? 'backup') !== 'backup') return undefined
+  // Volumes that share a task can fail over only to a node that has them all.
+  const group = listHomeGroup(view, volume).filter((each) => each.mirror !== undefined)
+  const [first] = group.toSorted((a, b) => (a.id < b.id ? -1 : 1))
+  if (first !== undefined && first.id !== volume.id) {
+    const nodeId = first.mirror?.nodeId ?? ''
+    return nodeId === mirror?.nodeId ? undefined : view.nodes.get(nodeId)
+  }
+  const present = view.nodes.get(mirror?.nodeId ?? '')
+  const unfitSinceMs = Math.min(
+    now,
+    ...group.map((each) =>
+      each.mirror?.nodeId === present?.id ? (each.mirror?.unfitSinceMs ?? now) : now,
+    ),
+  )
+  if (present && isAllowed(view, volume, present) && now < unfitSinceMs + UNFIT_MAX_MS)
+    return undefined
+  const mirrorIds = [...view.volumes.list()].map((each) => each.mirror?.nodeId)
+  const [best] = sortByRank(
+    [...view.nodes.list()].filter((node) => node.id !== present?.id && isFit(view, volume, node)),
+    (node) => [
+      Number(failures.some(({ nodeId }) => nodeId === node.id)),
+      Number(findUnfitness(view, [volume], node) !== undefined),
+      [...view.volumes.by('home', node.id)].length +
+        mirrorIds.filter((id) => id === node.id).length,
+    ],
+  )
+  return best
+}
+
+/** Keeps the list of the copies beside the mirror true, and drops them once the mirror is complete. */
+export const settleMirrors: Step = ({ view, now }, volume) => {
+  const { mirror, standbys, copies, operation, untidyNodeIds } = volume
+  if (mirror === undefined || operation !== undefined) return {}
+  if (hasCompleteMirror(volume) && hasHomeCopy(view, volume)) {
+    const dropped = standbys.filter(({ nodeId }) => nodeId !== mirror.nodeId)
+    const next = {
+      ...volume,
+      standbys: standbys.filter((each) => !dropped.includes(each)),
+      copies: copies.map((copy) =>
+        isFormerSide(copy) && !copy.isDiscarded
+          ? { ...copy, isDiscarded: true, untilMs: now }
+          : copy,
+      ),
+    }
+    return {
+      volumes: [
+        withUntidy(
+          next,
+          dropped.map(({ nodeId }) => nodeId),
+        ),
+      ],
+    }
+  }
+  const isUsedUp = (copy: KeptCopy): boolean =>
+    copy.isFormerSide &&
+    !untidyNodeIds.includes(copy.nodeId) &&
+    listsAllCopies(view.nodes.get(copy.nodeId)) &&
+    findListedCopy(view, volume, copy) === undefined
+  const isStranded = mirror.link === undefined && isHomeLost(view, volume)
+  return {
+    volumes: [
+      {
+        ...volume,
+        copies: copies.filter((copy) => !isUsedUp(copy)),
+        standbys: isStranded
+          ? standbys.map((each) => withListedCopy(view, volume, each))
+          : standbys,
+      },
+    ],
+  }
+}
+
+/** A mirror that was told to catch up is still usable if it has not begun, or has just finished. */
+function withListedCopy(view: View, volume: SwarmVolume, standby: Standby): Standby {
+  const { nodeId, snapshot, takenWallMs } = standby
+  if (snapshot !== '' && snapshot !== NEWEST_SNAPSHOT) return standby
+  const node = view.nodes.get(nodeId)
+  if (!isNodeUp(view, nodeId) || !listsAllCopies(node)) return standby
+  const isListed = node?.description?.volumeSupport?.copies.some(
+    ({ kind, volumeId, epoch }) =>
+      kind === 'standby' && volumeId === volume.id && (takenWallMs > 0 || epoch === volume.epoch),
+  )
+  return isListed
+    ? {
+        ...standby,
+        snapshot: NEWEST_SNAPSHOT,
+        takenWallMs: takenWallMs || (volume.meta?.createdMs ?? 0),
+      }
+    : { ...standby, snapshot: '' }
+}
+
+function isFit(view: View, volume: SwarmVolume, node: Node): boolean {
+  return isNodeReady(node) && node.description?.diskFull !== true && isAllowed(view, volume, node)
+}
+
+function isAllowed(view: View, volume: SwarmVolume, node: Node): boolean {
+  return (
+    node.id !== volume.nodeId &&
+    findMissingTool(node, ['mirrors']) === undefined &&
+    listUserServices(view, listGroup(view, volume)).every((each) => matchesPlacement(each, node))
+  )
+}

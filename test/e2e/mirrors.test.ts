@@ -1,0 +1,102 @@
+/** Runs PostgreSQL and SQLite with mirrors on three hosts. The tests build on each other. */
+
+import { existsSync, readdirSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { tsswarm } from '../../deploy/quickstart/cluster.ts'
+import { findProcesses, kill } from '../../deploy/quickstart/processes.ts'
+import { readKernelFile } from '../../engine/volumes/blocks/storage-daemon.ts'
+import { MIB } from '../../lib/amount.ts'
+import { defined } from '../../lib/assert.ts'
+import { asJson, openCluster } from './cluster.ts'
+import { untilVolume } from './database.ts'
+import { MirrorSite, SITE_FAULTS } from './mirror-faults.ts'
+
+let site: MirrorSite
+
+beforeAll(async () => {
+  site = new MirrorSite(await openCluster(55, { hosts: 3, managers: 3 }))
+  await site.open()
+})
+
+afterAll(() => site.close())
+
+test.each(['power cut of both', 'home cut off', 'killed front'])(
+  'no row is lost, and the mirror takes over: %s',
+  async (name) => {
+    const { mirror } = await site.untilProtected()
+
+    await site.suffer(defined(SITE_FAULTS[name], 'the fault exists'))
+
+    expect(await site.database.home()).toBe(mirror)
+  },
+)
+
+test('the database runs on without daemons and keepers', async () => {
+  const { cluster, database } = site
+  const { server } = await database.untilWritten()
+
+  for (const host of cluster.hosts) await cluster.end(host, 'SIGTERM')
+  const pids = findProcesses(cluster.hosts.map(({ stateDirectory }) => stateDirectory))
+  const keepers = pids.filter((pid) =>
+    /^[^\0]*node\0.*keeper/s.test(readKernelFile(`/proc/${pid}/cmdline`)),
+  )
+  for (const pid of keepers) kill(pid)
+  await database.untilWritten()
+  await Promise.all(cluster.hosts.map((host) => cluster.start(host)))
+  await site.untilProtected()
+
+  expect(keepers).toHaveLength(3)
+  expect((await database.untilWritten()).server).toBe(server)
+})
+
+test('no task starts on a mirror that lacks writes, and the commands name the choices', async () => {
+  const { cluster, database } = site
+  const { home, mirror, third } = await site.untilProtected()
+  const ask = async (...args: readonly string[]): Promise<string> =>
+    (await tsswarm(third, args)).stdout
+  const slow = { timeout: 120_000, interval: 1_000 }
+
+  site.cutPower(mirror)
+  await database.query('create table missed as select generate_series(1, 500000)')
+  await expect.poll(() => ask('doctor'), slow).toContain('has only one complete copy')
+  await site.restorePower(mirror)
+  await vi.waitUntil(
+    () => {
+      const folder = join(mirror.stateDirectory, 'volumes', 'copies')
+      return readdirSync(folder).some(
+        (name) => name.endsWith('.mirror') && !existsSync(join(folder, name, 'copy.json')),
+      )
+    },
+    { ...slow, interval: 10 },
+  )
+  site.cutPower(home)
+
+  await expect
+    .poll(() => ask('service', 'ps', '--no-trunc', 'shop_db'), slow)
+    .toMatch(/does not fail over.*is not complete: start that node, or /)
+  expect(await cluster.listAllContainers([mirror, third])).toEqual(new Map())
+  await site.restorePower(home)
+  await site.untilProtected()
+  expect(await database.listLost()).toEqual([])
+})
+
+test('a move to the mirror copies nothing, and the volume grows', async () => {
+  const { database } = site
+  const { mirror } = await site.untilProtected()
+
+  const moved = JSON.parse(
+    await database.tsswarm('volume', 'move', '--json', 'shop_data', mirror.name),
+  )
+  await database.tsswarm('volume', 'set', 'lite', '--size', '300m')
+  await untilVolume(
+    site.cluster,
+    'lite',
+    'to grow',
+    ({ Usage }) => asJson(Usage)['CapacityBytes'] === 300 * MIB,
+  )
+  await site.untilProtected()
+
+  expect(moved).toMatchObject({ UsesMirror: true, Bytes: 0 })
+  expect([await database.listLost(), await site.sqlite.listLost()]).toEqual([[], []])
+})
