@@ -227,7 +227,7 @@ describe('a standby without a leader', () => {
 
   test('repeats the copies of a group together, once in an interval, and reports nothing', () => {
     const volumes = new Volumes()
-    expect(told(volumes, following(order('a')))).toEqual(['run a'])
+    expect(told(volumes, following(order('a')))).toEqual(['homes 0', 'run a'])
     volumes.report('a', { state: 'done' }, 0)
     expect([rounds(volumes, 4_999), volumes.pump(5_000, false)]).toEqual([[], []])
 

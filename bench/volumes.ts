@@ -3,6 +3,7 @@
  * - `move`: how long a move of a 1 GB volume stops the database, with and without snapshots
  * - `faults`: the same move, while the leader, the source or the target loses power in each phase
  * - `failover`: how long a failover takes and what it loses, after a power cut and in a partition
+ * - `mirrors`: what faults cost PostgreSQL and SQLite on volumes with mirrors
  * - `pgbench`: the throughput on a volume with a mirror or a standby, beside a plain volume
  *
  * The arguments choose among these cases. It needs root on Linux. Option: `--rounds N`.
@@ -13,7 +14,9 @@ import { assert, defined } from '../lib/assert.ts'
 import { type Cluster, openCluster } from '../test/e2e/cluster.ts'
 import { Database, loadPostgres, untilCopied } from '../test/e2e/database.ts'
 import { interruptMove, loseHome, PHASES, VICTIMS } from '../test/e2e/database-faults.ts'
+import { SQLITE } from '../test/e2e/sqlite.ts'
 import { formatTable, printFigures } from './report.ts'
+import { mirrors } from './volumes/mirrors.ts'
 
 const CLUSTER = 53
 const MUST_STOP_MS = 10_000
@@ -26,7 +29,7 @@ const GIGABYTE_SCALE = '40'
 
 type Case = (cluster: Cluster, rounds: number) => Promise<void>
 
-const CASES: Readonly<Record<string, Case>> = { move, faults, failover, pgbench }
+const CASES: Readonly<Record<string, Case>> = { move, faults, failover, mirrors, pgbench }
 
 export async function run(args: readonly string[]): Promise<void> {
   const { values, positionals } = parseArgs({
@@ -40,7 +43,7 @@ export async function run(args: readonly string[]): Promise<void> {
     if (measure === undefined) throw new Error(`the cases are ${Object.keys(CASES).join(', ')}`)
     const cluster = await openCluster(CLUSTER, { hosts: 3, managers: 3 })
     try {
-      await loadPostgres(cluster)
+      await loadPostgres(cluster, SQLITE)
       await measure(cluster, Number(values.rounds))
     } finally {
       cluster.close()

@@ -13,7 +13,16 @@ const LONGEST: readonly string[] = [
   'test/sim/machine.test.ts',
   ...[
     ...['database', 'machine', 'doctor', 'transcripts', 'restore'],
-    ...['migrate', 'database-guide', 'restic', 'install', 'autoscaling', 'follow-tag', 'git'],
+    ...[
+      'mirrors',
+      'migrate',
+      'database-guide',
+      'restic',
+      'install',
+      'autoscaling',
+      'follow-tag',
+      'git',
+    ],
     ...['certificates', 'networks', 'stored-faults', 'standalone', 'keeper', 'health'],
     ...[
       'image-exchange',

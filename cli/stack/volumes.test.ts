@@ -33,6 +33,7 @@ describe('x-tsswarm on a volume', () => {
       snapshots: true,
       sizeBytes: 2 ** 31,
       standbys: 1,
+      mirrors: 0,
       intervalMs: 5_000,
       maxLossMs: 30_000,
       keepOldMs: 0,
@@ -107,6 +108,7 @@ describe('x-tsswarm on a volume', () => {
     [`backup: { ${BACKUP}, timezone: UTC }`, 'a time zone needs a schedule'],
     [`backup: { ${BACKUP}, check_interval: 1s }`, 'the time between checks must be at least'],
     [`backup: { ${BACKUP}, exclude: [" "] }`, 'is empty or has a control character'],
+    ['mirrors: 2', 'volumes.data: mirrors must be 0 or 1'],
     ['standbys: 9', 'volumes.data: standbys must be at most 4'],
   ])('refuses %s', async (settings, message) => {
     swarm = await StackSwarm.start({ files: { key: 'a' } })

@@ -39,6 +39,7 @@ export const RECOMMENDS: readonly string[] = [
   'btrfs-progs',
   'qemu-system-common',
   'e2fsprogs',
+  'perl-base',
   'restic',
   'openssh-client',
   'git',

@@ -1,6 +1,6 @@
 /**
  * Faults for PostgreSQL and SQLite on two mirrored volumes that fail over together. CI runs some of
- * them in `mirrors.test.ts`, and `bench/mirrors.ts` runs them all.
+ * them in `mirrors.test.ts`, and `bench/volumes/mirrors.ts` runs them all.
  */
 
 import { execFileSync } from 'node:child_process'
@@ -13,9 +13,9 @@ import { inNamespace } from '../../engine/network/command.ts'
 import { assert, defined } from '../../lib/assert.ts'
 import { openHostPaths } from '../../node/keeper/host-paths.ts'
 import type { Cluster } from './cluster.ts'
-import { Database, loadPostgres, untilCopied } from './database.ts'
+import { Database, untilCopied } from './database.ts'
 import { POSTGRES_DATA } from './postgres-image.ts'
-import { SQLITE, SQLITE_SERVICE, SqliteClients } from './sqlite.ts'
+import { SQLITE_SERVICE, SqliteClients } from './sqlite.ts'
 import { VolatileDisk } from './volatile-disk.ts'
 import { waitFor } from './waits.ts'
 
@@ -81,9 +81,9 @@ export class MirrorSite {
     return join(this.cluster.state.place.folder, 'disks')
   }
 
+  /** The cluster must have PostgreSQL's image with SQLite. */
   async open(): Promise<void> {
-    const { cluster, database } = this
-    await loadPostgres(cluster, SQLITE)
+    const { database } = this
     await database.deploy({ mirrors: 1, size: '256m' })
     await database.tsswarm('volume', 'set', 'lite', '--mirrors', '1', '--size', '256m')
     const mounts = [
@@ -105,7 +105,6 @@ export class MirrorSite {
   async close(): Promise<void> {
     await Promise.all([this.database.stopWriters(), this.sqlite.stop()])
     unmountBelow([this.#folder])
-    this.cluster.close()
   }
 
   /** Waits until all nodes are up and both mirrors are in sync. */

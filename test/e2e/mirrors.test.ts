@@ -9,17 +9,19 @@ import { readKernelFile } from '../../engine/volumes/blocks/storage-daemon.ts'
 import { MIB } from '../../lib/amount.ts'
 import { defined } from '../../lib/assert.ts'
 import { asJson, openCluster } from './cluster.ts'
-import { untilVolume } from './database.ts'
+import { loadPostgres, untilVolume } from './database.ts'
 import { MirrorSite, SITE_FAULTS } from './mirror-faults.ts'
+import { SQLITE } from './sqlite.ts'
 
 let site: MirrorSite
 
 beforeAll(async () => {
   site = new MirrorSite(await openCluster(55, { hosts: 3, managers: 3 }))
+  await loadPostgres(site.cluster, SQLITE)
   await site.open()
 })
 
-afterAll(() => site.close())
+afterAll(() => site.close().finally(() => site.cluster.close()))
 
 test.each(['power cut of both', 'home cut off', 'killed front'])(
   'no row is lost, and the mirror takes over: %s',

@@ -1,3 +1,12 @@
+/**
+ * The mount of a block file. It has two storage daemons:
+ *
+ *     ext4 ─ loop ─ FUSE ─ front ─ NBD ─ back ─┬─ the block file
+ *                                              └─ NBD over TLS ─ the mirror
+ *
+ * The front repeats each request until some back answers it. So a new back can begin or end a link
+ * under a running database. `../data/home-links.ts` decides when.
+ */
 import { randomBytes } from 'node:crypto'
 import { readlink, realpath, rename, rm, stat, symlink } from 'node:fs/promises'
 import { basename, join } from 'node:path'

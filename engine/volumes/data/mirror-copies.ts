@@ -1,3 +1,7 @@
+/**
+ * The mirrors on this node. Each is the folder `copies/ID.mirror`, which has a marker only while its
+ * file is whole. `home-links.ts` is the other side.
+ */
 import { stat } from 'node:fs/promises'
 import { refusal } from '../../../lib/errors.ts'
 import { KeyedLock } from '../../../lib/io/keyed-lock.ts'

@@ -1,56 +1,32 @@
 /**
- * Measures volumes with mirrors on three managers, while clients record each acknowledged row:
- * - `faults`: each fault of `test/e2e/mirror-faults.ts`, and how long it stops PostgreSQL's writes
- * - `managers`: five minutes without any daemon
- * - `memory`: a task at its memory limit writes 2 GB
- *
- * The arguments choose among these cases. It needs root on Linux. Options: `--rounds N`, and
- * `--fault TEXT` for the faults whose names have this text. `volumes.ts` measures the throughput.
+ * The case `mirrors` of `../volumes.ts`. It causes each fault of `test/e2e/mirror-faults.ts`, lets a
+ * task at its memory limit write 2 GB, and stops all daemons for five minutes.
  */
 
 import { setTimeout as delay } from 'node:timers/promises'
-import { parseArgs } from 'node:util'
-import { usesContainers } from '../deploy/quickstart/cluster.ts'
-import { MINUTE_MS } from '../lib/clock.ts'
-import { openCluster } from '../test/e2e/cluster.ts'
-import { untilVolume } from '../test/e2e/database.ts'
-import { MirrorSite, SITE_FAULTS } from '../test/e2e/mirror-faults.ts'
-import { POSTGRES_IMAGE } from '../test/e2e/postgres-image.ts'
+import { MINUTE_MS } from '../../lib/clock.ts'
+import type { Cluster } from '../../test/e2e/cluster.ts'
+import { untilVolume } from '../../test/e2e/database.ts'
+import { MirrorSite, SITE_FAULTS } from '../../test/e2e/mirror-faults.ts'
+import { POSTGRES_IMAGE } from '../../test/e2e/postgres-image.ts'
 
-const CLUSTER = 53
 const MUST_ANSWER_MS = 15_000
 
-type Options = { readonly rounds: string; readonly fault: string }
-
-const CASES: Readonly<Record<string, (site: MirrorSite, options: Options) => Promise<void>>> = {
-  faults,
-  managers,
-  memory,
-}
-
-export async function run(args: readonly string[]): Promise<void> {
-  const { values, positionals } = parseArgs({
-    args: [...args],
-    options: { rounds: { type: 'string', default: '2' }, fault: { type: 'string', default: '' } },
-    allowPositionals: true,
-  })
-  if (!usesContainers) throw new Error('containers need root on Linux')
-  const names = positionals.length > 0 ? positionals : Object.keys(CASES)
-  if (names.some((name) => !(name in CASES)))
-    throw new Error(`the cases are ${Object.keys(CASES).join(', ')}`)
-  const site = new MirrorSite(await openCluster(CLUSTER, { hosts: 3, managers: 3 }))
+export async function mirrors(cluster: Cluster, rounds: number): Promise<void> {
+  const site = new MirrorSite(cluster)
   try {
     await site.open()
-    for (const name of names) await CASES[name]?.(site, values)
+    await faults(site, rounds)
+    await memory(site)
+    await managers(site)
   } finally {
     await site.close()
   }
 }
 
-async function faults(site: MirrorSite, options: Options): Promise<void> {
-  for (let round = 0; round < Number(options.rounds); round++)
+async function faults(site: MirrorSite, rounds: number): Promise<void> {
+  for (let round = 0; round < rounds; round++)
     for (const [name, fault] of Object.entries(SITE_FAULTS)) {
-      if (!name.includes(options.fault)) continue
       const [roles, leader] = [await site.untilProtected(), await site.cluster.leader()]
       const [role] = Object.entries(roles).find(([, host]) => host === leader) ?? []
       const pauseMs = await site.suffer(fault)
