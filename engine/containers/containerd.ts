@@ -532,7 +532,7 @@ export class ContainerdRuntime implements Runtime {
   async close(): Promise<void> {
     this.#airgap?.close()
     this.#pruner.close()
-    this.volumeData?.close()
+    await this.volumeData?.close()
     this.#lifecycle.close()
     this.#client.close()
   }

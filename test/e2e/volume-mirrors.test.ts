@@ -136,6 +136,8 @@ test('a mirror stays whole until its home connects, and cannot be promoted halfw
   expect(await listKinds(b)).toEqual(['standby'])
   await expect(link(a, b, 'third', breakAfter(4))).rejects.toThrow('too early')
 
+  // The orders still name the link, and the home needs no others to go on.
+  await write(a, 'alone')
   expect(await listKinds(b)).toEqual([])
   await expect(takeOver(b, '')).rejects.toThrow('is missing')
 })

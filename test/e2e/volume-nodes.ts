@@ -72,8 +72,8 @@ export class VolumeNode {
   constructor(id: string, { disk, engine, listing, backups, ...others }: NodeSetup = {}) {
     const root = mkdtempSync(join(tmpdir(), 'tsswarm-data-'))
     const directory = join(root, 'volumes')
-    onTestFinished(() => {
-      this.data.close()
+    onTestFinished(async () => {
+      await this.data.close()
       killAll([root])
       unmountBelow([root])
       rmSync(root, { recursive: true, force: true })

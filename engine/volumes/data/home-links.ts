@@ -51,6 +51,8 @@ type Watch = {
   monitor?: Promise<Monitor | undefined>
 }
 
+type Feed = { readonly file: BlockFile; readonly linkId: string }
+
 const CHECK_MS = 500
 const POLL_MS = 50
 /** How long a mount or a growth waits for the managers to end a link. */
@@ -62,6 +64,9 @@ export class HomeLinks {
   /** These two go by the volume's name. */
   readonly #watches = new Map<string, Watch>()
   readonly #checks = new Set<string>()
+  /** The links whose mirrors have not got all changes yet. */
+  readonly #feeds = new Set<Feed>()
+  readonly #endings = new Set<Promise<void>>()
   /** Undefined until the managers have spoken. */
   #homes: readonly VolumeHome[] | undefined
   #timer: NodeJS.Timeout | undefined
@@ -104,14 +109,22 @@ export class HomeLinks {
         `the home cannot reach port ${access.port} of ${host}: open the TCP ports ${first} to ${last} between the nodes`,
         'failed-precondition',
       )
-    await this.#options.blocks.withMount(file, async (mount) => {
-      if (!(await this.#check(file, mount)) || !mount.isMounted || signal.aborted) throw newEnded()
-      await writeLinkId(file, linkId)
-      await mount.connect({ ...access, host, linkId })
-      await this.#check(file, mount)
-    })
-    yield emptyVolumePart
-    yield* sendChanges(file.path, input, signal)
+    const feed = { file, linkId }
+    try {
+      await this.#options.blocks.withMount(file, async (mount) => {
+        if (!(await this.#check(file, mount)) || !mount.isMounted || signal.aborted)
+          throw newEnded()
+        this.#feeds.add(feed)
+        await writeLinkId(file, linkId)
+        await mount.connect({ ...access, host, linkId })
+        await this.#check(file, mount)
+      })
+      yield emptyVolumePart
+      yield* sendChanges(file.path, input, signal)
+      if (!this.#feeds.delete(feed)) throw newEnded()
+    } finally {
+      await this.#abandon(feed)
+    }
   }
 
   /** Gives the mirror the last writes, and unmounts the file for a switch of sides. */
@@ -143,10 +156,28 @@ export class HomeLinks {
     await rm(note)
   }
 
-  close(): void {
+  /** Complete links go on without the daemon. The others would make writes wait for the next one. */
+  async close(): Promise<void> {
     this.#homes = undefined
     clearTimeout(this.#timer)
     for (const name of this.#watches.keys()) this.#forget(name)
+    await Promise.allSettled([
+      ...[...this.#feeds].map((feed) => this.#abandon(feed)),
+      ...this.#endings,
+    ])
+  }
+
+  /** A mirror that never gets the last part cannot become complete, so this needs no manager. */
+  async #abandon(feed: Feed): Promise<void> {
+    if (!this.#feeds.delete(feed)) return
+    const { file, linkId } = feed
+    const ending = this.#options.blocks.withMount(file, async (mount) => {
+      if ((await readLinkId(file)) !== linkId) return
+      await writeLinkId(file, '')
+      if (mount.isMounted) await mount.connect(undefined)
+    })
+    this.#endings.add(ending)
+    await ending.finally(() => this.#endings.delete(ending))
   }
 
   /** Repeats `work` until it returns true. */

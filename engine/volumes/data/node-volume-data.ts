@@ -142,7 +142,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     const { store } = this.#options
     const blocks = this.#blocks
     const names = await blocks.listNames()
-    this.#links.close()
+    await this.#links.close()
     await raceTimeout(
       Promise.allSettled(names.map((name) => blocks.close(store.folderOf(name)))),
       LAST_SYNC_MS,
@@ -279,13 +279,13 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     })
   }
 
-  close(): void {
+  async close(): Promise<void> {
     clearInterval(this.#reliefTimer)
     this.#sender.setHomes([])
     this.#images.close()
-    this.#links.close()
     this.#mirrors.close()
     this.#databases.close()
+    await this.#links.close()
   }
 
   async #reportCopies({ kind, volumeId, epoch, source, restoreEpoch }: VolumeOrder): Promise<void> {

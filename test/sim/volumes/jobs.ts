@@ -186,8 +186,10 @@ export class SimJob {
     this.#giveUpMirror()
     host.noteChange()
     this.#transfer(() => {
-      if (this.#findSource() !== from || link.isDead || copy.linkId !== jobId)
+      if (this.#findSource() !== from || link.isDead || copy.linkId !== jobId) {
+        if (copy.linkId === jobId) copy.linkId = ''
         return 'the link has ended'
+      }
       const { epoch, history } = copy
       const moment = { histories: new Map(), underWay: new Set<string>() }
       link.snapshot = {
