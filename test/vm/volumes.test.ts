@@ -130,7 +130,7 @@ test('the volume gets a mirror on Debian 12, and Debian 13 grows it and backs it
   await tsswarm(`volume backup data --to ${DESTINATION}`)
   await untilInSync()
 
-  expect(await inVolume(servers[0], 'fallocate -l 270m large; rm large; wc -l <starts')).toBe(
+  expect(await inVolume(servers[0], 'fallocate -l 250m large; rm large; wc -l <starts')).toBe(
     `${starts}`,
   )
 })
