@@ -36,6 +36,7 @@ tests:
       - { series: 'tsswarm_volume_capacity_bytes{volume="db"}', values: 100x30 }
       - { series: 'tsswarm_volume_standbys{volume="db"}', values: 0x5 1x25 }
       - { series: 'tsswarm_volume_standbys_desired{volume="db"}', values: 1x30 }
+      - { series: 'tsswarm_volume_mirror_in_sync{volume="db"}', values: 1x30 }
       - { series: 'tsswarm_volume_standby_age_seconds{volume="db"}', values: 70x30 }
       - { series: 'tsswarm_volume_standby_interval_seconds{volume="db"}', values: 60x30 }
       - { series: 'tsswarm_volume_backup_failed{volume="db"}', values: 0x9 1x10 0x10 }
@@ -88,6 +89,7 @@ tests:
       - { series: 'tsswarm_volume_capacity_bytes{volume="db"}', values: 100x20 }
       - { series: 'tsswarm_volume_standbys{volume="db"}', values: 1x20 }
       - { series: 'tsswarm_volume_standbys_desired{volume="db"}', values: 2x20 }
+      - { series: 'tsswarm_volume_mirror_in_sync{volume="db"}', values: 0x20 }
       - { series: 'tsswarm_volume_standby_age_seconds{volume="db"}', values: 300x20 }
       - { series: 'tsswarm_volume_standby_interval_seconds{volume="db"}', values: 60x20 }
       - { series: 'tsswarm_volume_backup_failed{volume="db"}', values: 1x20 }
@@ -123,6 +125,7 @@ tests:
           - { labels: '{alertname="TsswarmVolumeHomeDown"}', value: 1 }
           - { labels: '{alertname="TsswarmVolumeDataLeftBehind"}', value: 1 }
           - { labels: '{alertname="TsswarmVolumeAlmostFull"}', value: 1 }
+          - { labels: '{alertname="TsswarmMirrorBehind"}', value: 1 }
           - { labels: '{alertname="TsswarmStandbyMissing"}', value: 1 }
           - { labels: '{alertname="TsswarmStandbyBehind"}', value: 1 }
           - { labels: '{alertname="TsswarmBackupFailed"}', value: 2 }

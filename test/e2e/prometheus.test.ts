@@ -16,7 +16,7 @@ import { type ApiServer, newApi } from '../../api/server/server.ts'
 import { callApi } from '../../deploy/quickstart/api.ts'
 import { silentLog } from '../../lib/log.ts'
 import { formatMetrics } from '../../node/metrics.ts'
-import { emptyIpamConfig } from '../../proto/gen/specs.ts'
+import { emptyIpamConfig, emptyVolumeSettings } from '../../proto/gen/specs.ts'
 import { SMALL_WORLD, TestBackend } from '../backend.ts'
 import { cluster, network, storeWith } from '../build.ts'
 import { MEASURED_SCHEDULE, MEASURED_VOLUME, newLeaderMetrics } from '../leader-metrics.ts'
@@ -67,7 +67,15 @@ beforeAll(async () => {
   // routed service is there only for the metrics.
   const { clusters, volumes, services, certificates } = storeWith({
     clusters: [{ ...cluster(), backupSchedule: MEASURED_SCHEDULE }],
-    volumes: [MEASURED_VOLUME],
+    volumes: [
+      MEASURED_VOLUME,
+      {
+        ...MEASURED_VOLUME,
+        id: 'mirrored',
+        name: 'mirrored',
+        settings: { ...emptyVolumeSettings, mirrors: 1 },
+      },
+    ],
     services: [routedService('shop', 'shop.example.com:80')],
     certificates: [issuedCertificate('shop.example.com', Date.now())],
   }).view()

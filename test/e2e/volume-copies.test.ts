@@ -333,6 +333,7 @@ test('the description lists programs and named volumes, and says if the list is 
     rsync: true,
     btrfs: true,
     restic: true,
+    mirrors: true,
     isPartial: false,
     listsCopies: true,
     copies: [
