@@ -28,7 +28,9 @@ export async function promote(given: Invocation): Promise<void> {
   }
   for (const each of group) say(describeLoss(each, findCopy(each, nodeId)))
   const node = findCopy(volume, nodeId)?.Node ?? ''
-  const warning = `The tasks will restart on ${node} without those writes. ${home} keeps its copy aside.`
+  const isInSync = findCopy(volume, nodeId)?.Mirror?.State === 'in-sync'
+  const former = isInSync ? 'becomes the mirror' : 'keeps its copy aside'
+  const warning = `The tasks will restart on ${node} without those writes. ${home} ${former}.`
   await confirmIfInteractive(world, flags, { command: 'volume promote', warning })
   await runOperation(given, 'POST /volumes/:name/promote', {
     name,
