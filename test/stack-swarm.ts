@@ -115,6 +115,7 @@ function newNode(id: string, names: readonly string[]): Node {
     rsync: true,
     btrfs: true,
     restic: true,
+    mirrors: true,
     isPartial: false,
     volumes,
     listsCopies: false,

@@ -163,6 +163,7 @@ const VOLUME_CASES = [
     ['single-writer', 'single_writer', true],
     ['snapshots', 'snapshots', true],
     ['standbys 1', 'standbys', 1],
+    ['mirrors 1', 'mirrors', 1],
     ['keep-old 2d', 'keep_old', '2d'],
   ]),
   ...given({ standbys: 1 }, [
