@@ -332,7 +332,7 @@ need container-init:tini ||
 if installs_with_apt; then
   need wg:wireguard-tools rsync:rsync btrfs:btrfs-progs restic:restic \
     ssh:openssh-client haproxy:haproxy keepalived:keepalived git:git \
-    qemu-storage-daemon:qemu-system-common mkfs.ext4:e2fsprogs || true
+    qemu-storage-daemon:qemu-utils mkfs.ext4:e2fsprogs || true
 fi
 
 need wg:wireguard-tools ||
@@ -347,7 +347,9 @@ need rsync:rsync ||
   say 'Without rsync this host cannot move volumes or keep standbys of them.'
 need btrfs:btrfs-progs mkfs.btrfs:btrfs-progs losetup:mount ||
   say 'Without btrfs this host has no volumes with snapshots.'
-need qemu-storage-daemon:qemu-system-common mkfs.ext4:e2fsprogs perl:perl-base ||
+# Up to Debian 12, the program is in another package.
+need qemu-storage-daemon:qemu-utils mkfs.ext4:e2fsprogs perl:perl-base ||
+  { installs_with_apt && need qemu-storage-daemon:qemu-system-common; } ||
   say 'Without qemu-storage-daemon this host has no volumes with mirrors.'
 need restic:restic ||
   say 'Without restic this host cannot back up or restore volumes.'

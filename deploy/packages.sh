@@ -121,12 +121,12 @@ if command -v apt-get >/dev/null 2>&1; then
 elif command -v dnf >/dev/null 2>&1; then
   manager=dnf
   translate $rpm_names tini=tini-static iproute2=iproute busybox-static=busybox passwd=shadow-utils \
-    qemu-system-common=qemu-img perl-base=perl-interpreter
+    qemu-utils=qemu-img perl-base=perl-interpreter
   by_hand="dnf install $missing"
 elif command -v zypper >/dev/null 2>&1; then
   manager=zypper
   translate $rpm_names tini=catatonit apparmor=apparmor-parser passwd=shadow btrfs-progs=btrfsprogs \
-    qemu-system-common=qemu-img
+    qemu-utils=qemu-img
   by_hand="zypper install $missing"
 else
   commands=

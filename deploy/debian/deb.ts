@@ -37,6 +37,7 @@ export const RECOMMENDS: readonly string[] = [
   'keepalived',
   'rsync',
   'btrfs-progs',
+  'qemu-utils',
   'qemu-system-common',
   'e2fsprogs',
   'perl-base',

@@ -20,6 +20,7 @@ const OPTIONAL_TOOLS = [
   'openssh-client',
   'git',
   'keepalived',
+  'qemu-utils',
   'qemu-system-common',
   'e2fsprogs',
 ]
