@@ -347,9 +347,7 @@ need rsync:rsync ||
   say 'Without rsync this host cannot move volumes or keep standbys of them.'
 need btrfs:btrfs-progs mkfs.btrfs:btrfs-progs losetup:mount ||
   say 'Without btrfs this host has no volumes with snapshots.'
-# Up to Debian 12, the program is in another package.
 need qemu-storage-daemon:qemu-utils mkfs.ext4:e2fsprogs perl:perl-base ||
-  { installs_with_apt && need qemu-storage-daemon:qemu-system-common; } ||
   say 'Without qemu-storage-daemon this host has no volumes with mirrors.'
 need restic:restic ||
   say 'Without restic this host cannot back up or restore volumes.'

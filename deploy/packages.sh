@@ -92,6 +92,10 @@ give_up() {
 # shellcheck disable=SC2086
 install_with_apt() {
   apt-get update -qq || printf 'apt-get update failed, going on with the lists that are there\n' >&2
+  # Before QEMU 8, the storage daemon is in another package.
+  if is_missing qemu-utils && LC_ALL=C apt-cache policy qemu-utils | grep -q 'Candidate: 1:[0-7]\.'; then
+    translate qemu-utils=qemu-system-common
+  fi
   plan=$(apt-get install --simulate --no-install-recommends $missing 2>&1) || fail 1 "$plan"
   removals=$(printf '%s\n' "$plan" | sed -n 's/^Remv //p')
   [ -z "$removals" ] ||
