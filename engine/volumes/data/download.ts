@@ -28,7 +28,7 @@ export class Download implements AsyncDisposable {
   readonly #abort = new AbortController()
   readonly #signal: AbortSignal
   readonly #parts: AsyncIterator<VolumePart>
-  /** What the program or the mirror says to the source. */
+  /** The program or the mirror sends these messages to the source. */
   readonly #answers = Promise.withResolvers<
     AsyncIterable<Uint8Array | VolumeRead> | readonly Uint8Array[]
   >()

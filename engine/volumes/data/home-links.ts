@@ -39,7 +39,7 @@ export type HomeLinksOptions = {
   readonly log: Log
 }
 
-/** What this daemon has seen of one link. */
+/** The daemon keeps this state in memory for each link. */
 type Watch = {
   readonly linkId: string
   progress: string
