@@ -98,7 +98,10 @@ export class BlockMount {
     await back
       .start(this.#host, [
         ...(peer ? [await back.storeKey(peer.key, 'client')] : []),
-        ['blockdev', { ...(peer ? bothNode(path, peer) : fileNode(path)), 'node-name': TOP }],
+        [
+          'blockdev',
+          { ...(peer ? withoutHoles(bothNode(path, peer)) : fileNode(path)), 'node-name': TOP },
+        ],
         ['nbd-server', { addr: { type: 'unix', path: `${back.path}.nbd` } }],
         ['export', nbdExport(TOP)],
       ])
@@ -176,11 +179,31 @@ function bothNode(path: string, { host, port }: MirrorPeer): object {
     children: [
       { ...fileNode(path), 'node-name': 'home' },
       {
-        driver: 'blkdebug',
+        ...refusing('read', image),
         'node-name': 'mirror',
-        image,
-        'inject-error': [{ event: 'none', iotype: 'read' }],
       },
     ],
+  }
+}
+
+/**
+ * The NBD server looks for holes before each read, which would cost a round trip to the mirror. A
+ * `quorum` node answers that there are none if its child refuses the question.
+ */
+function withoutHoles(image: object): object {
+  const children = [refusing('block-status', image)]
+  return { driver: 'quorum', 'vote-threshold': 1, 'read-pattern': 'fifo', children }
+}
+
+/**
+ * QEMU flushes the children of every node, and `blkdebug` would flush its child a second time. The
+ * child must not inherit the setting that prevents this.
+ */
+function refusing(iotype: 'read' | 'block-status', image: object): object {
+  return {
+    driver: 'blkdebug',
+    cache: { 'no-flush': true },
+    image: { ...image, cache: { 'no-flush': false } },
+    'inject-error': [{ event: 'none', iotype }],
   }
 }

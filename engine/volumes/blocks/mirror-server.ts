@@ -54,6 +54,7 @@ export async function listen(
   })
   await runCommand(host, ['fallocate', '--keep-size', '--length', String(OVERLAY_BYTES), filename])
   const port = await bind(monitor, address)
+  await server.disableNagle(host)
   await monitor.call('block-export-add', nbdExport('overlay'))
   return { port, key }
 }

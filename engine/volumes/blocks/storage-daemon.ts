@@ -2,6 +2,7 @@
  * One process of `qemu-storage-daemon`. It outlives the daemon and the keeper, so all that is known
  * about it is in files whose names begin with `path`. `monitor.ts` talks to it.
  */
+import { getDiffieHellman } from 'node:crypto'
 import { existsSync, readFileSync } from 'node:fs'
 import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
@@ -26,6 +27,10 @@ const POLL_MS = 2
  * wait for memory that only its own writes can free.
  */
 const FLUSHER = `syscall(${process.arch === 'arm64' ? 167 : 157}, 57, 1, 0, 0, 0); exec @ARGV or die "$ARGV[0]: $!\\n"`
+
+/** Borrows each descriptor of a process with pidfd_getfd(), and sets TCP_NODELAY on it. */
+const NO_DELAY = `$process = syscall(434, $ARGV[0] + 0, 0); opendir D, "/proc/$ARGV[0]/fd";
+open S, "<&=", syscall(438, $process, $_ + 0, 0) and setsockopt S, 6, 1, 1 for readdir D`
 
 export class StorageDaemon {
   readonly path: string
@@ -59,6 +64,14 @@ export class StorageDaemon {
     return Monitor.open(`${this.path}.qmp`)
   }
 
+  /**
+   * The NBD server of QEMU 7.2 holds the second of two replies back for 40 ms. A connection inherits
+   * this setting from the listening socket. If the kernel refuses, only speed is lost.
+   */
+  async disableNagle(host: Commands): Promise<void> {
+    await host.run(['perl', '-e', NO_DELAY, String(this.#findPid())])
+  }
+
   /** Resolves when the process answers no more requests. */
   pause(): Promise<void> {
     return this.#signal('SIGSTOP', /^State:\s+[TZ]/m)
@@ -78,6 +91,7 @@ export class StorageDaemon {
     await writeFile(join(dir, 'keys.psk'), `qemu:${Buffer.from(key).toString('hex')}\n`, {
       mode: 0o600,
     })
+    if (endpoint === 'server') await writeFile(join(dir, 'dh-params.pem'), formatDhParameters())
     const priority = 'NORMAL:-VERS-ALL:+VERS-TLS1.3:-CIPHER-ALL:+AES-128-GCM'
     return ['object', { 'qom-type': 'tls-creds-psk', id: 'tls', endpoint, dir, priority }]
   }
@@ -136,4 +150,12 @@ export function readKernelFile(path: string): string {
   } catch {
     return ''
   }
+}
+
+/** TLS 1.3 does not use these parameters, but without them QEMU spends seconds on finding a prime. */
+function formatDhParameters(): string {
+  // This is PKCS #3: a sequence of a prime with 2,048 bits and the generator 2.
+  const der = `308201080282010100${getDiffieHellman('modp14').getPrime('hex')}020102`
+  const text = Buffer.from(der, 'hex').toString('base64')
+  return `-----BEGIN DH PARAMETERS-----\n${text}\n-----END DH PARAMETERS-----\n`
 }

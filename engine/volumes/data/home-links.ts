@@ -288,8 +288,8 @@ export class HomeLinks {
     if (monitor === undefined) return undefined
     monitor.onEvent = (event, data) => {
       const [side, reason] = [textAt(data, 'node-name'), textAt(data, 'error')]
-      if (event !== 'QUORUM_REPORT_BAD' || watch.hasFailed || reason.includes('not supported'))
-        return
+      if (event !== 'QUORUM_REPORT_BAD' || (side !== 'home' && side !== 'mirror')) return
+      if (watch.hasFailed || reason.includes('not supported')) return
       this.#options.log.error({ volume, side, reason }, 'a disk of a mirrored volume has failed')
       watch.hasFailed = true
       watch.state = side === 'home' ? 'failed' : 'stalled'
