@@ -7,13 +7,13 @@
  * 3. `closing`: the node says goodbye, so the managers replace its other tasks.
  * 4. `draining`: these tasks serve until the other nodes' load balancers have dropped them.
  */
-import { MINUTE_MS, SECOND_MS } from '../lib/clock.ts'
+import { HOUR_MS, SECOND_MS } from '../lib/clock.ts'
 import type { Task } from '../proto/gen/objects.ts'
 import type { VolumeOrders } from '../proto/gen/volumes.ts'
 import { getGraceMs } from './fence-times.ts'
 
-/** The limit for all phases together. The unit's `TimeoutStopSec` is longer. */
-export const SHUTDOWN_MAX_MS: number = 24 * MINUTE_MS
+/** The limit for all phases together. `node/host-shutdown.ts` makes systemd wait that long. */
+export const SHUTDOWN_MAX_MS: number = 24 * HOUR_MS
 /** The limit for stopping a set of containers. It cuts longer grace periods short. */
 export const STOP_MAX_MS: number = 570 * SECOND_MS
 /** Extra time on top of the grace period, because the kernel may take a while to kill processes. */

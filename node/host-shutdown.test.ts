@@ -3,13 +3,13 @@
  * parallel, and systemd must not stop them earlier.
  */
 import { readFileSync } from 'node:fs'
-import { expect, test, vi } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { getStopMs, SHUTDOWN_MAX_MS, STOP_MAX_MS } from '../agent/host-shutdown.ts'
 import type { Runtime } from '../engine/runtime/runtime.ts'
 import { type Log, silentLog } from '../lib/log.ts'
 import { emptyTask, type Task } from '../proto/gen/objects.ts'
 import { emptyContainerSpec, emptyTaskSpec } from '../proto/gen/specs.ts'
-import { stopContainers } from './host-shutdown.ts'
+import { extendLongShutdown, stopContainers } from './host-shutdown.ts'
 
 const task = (id: string): Task => ({ ...emptyTask, id })
 
@@ -99,8 +99,22 @@ test('systemd stops the daemon first, gives it enough time, and leaves the conta
     expect.arrayContaining(['tsswarm-keeper.service', 'network-online.target', 'local-fs.target']),
   )
   expect(timeout).toMatch(/^\d+min$/)
-  expect(Number.parseInt(timeout, 10) * 60_000).toBeGreaterThan(SHUTDOWN_MAX_MS)
-  expect(SHUTDOWN_MAX_MS - 2 * STOP_MAX_MS).toBeGreaterThanOrEqual(5 * 60_000)
+  expect(Number.parseInt(timeout, 10) * 60_000).toBeGreaterThan(2 * STOP_MAX_MS)
   for (const unit of ['tsswarm.service', 'tsswarm-keeper.service'])
     expect(readSetting(unit, 'KillMode')).toEqual(['process'])
+})
+
+test('only a long shutdown gets more time, and it gets that before systemd ends the daemon', () => {
+  const [timeout = ''] = readSetting('tsswarm.service', 'TimeoutStopSec')
+  const run = vi.fn().mockResolvedValue({ exitCode: 0, stdout: '', stderr: '' })
+  vi.useFakeTimers()
+  onTestFinished(() => void vi.useRealTimers())
+
+  extendLongShutdown({ run }, silentLog)
+  vi.advanceTimersByTime(2 * STOP_MAX_MS)
+  expect(run).not.toHaveBeenCalled()
+  vi.advanceTimersByTime((Number.parseInt(timeout, 10) - 1) * 60_000 - 2 * STOP_MAX_MS)
+
+  const seconds = /TimeoutStopSec=(\d+)/.exec(String(run.mock.lastCall))?.[1]
+  expect(Number(seconds) * 1_000).toBeGreaterThan(SHUTDOWN_MAX_MS)
 })

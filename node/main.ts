@@ -25,7 +25,7 @@ import { RunnerShell } from './backup/runner-shell.ts'
 import { TagShell } from './following/tag-shell.ts'
 import { FollowerShell } from './git/follower-shell.ts'
 import { watchHeldVersion } from './held-version.ts'
-import { isHostShuttingDown } from './host-shutdown.ts'
+import { extendLongShutdown, isHostShuttingDown } from './host-shutdown.ts'
 import { parseAddress } from './io/address.ts'
 import { isDiskFull } from './io/disk-space.ts'
 import { FenceFiles } from './io/fence-files.ts'
@@ -106,7 +106,11 @@ async function main(config: Config, log: Log): Promise<void> {
       await standalone?.leaveSwarm()
       await clean()
     },
-    isHostShuttingDown: () => isHostShuttingDown(keeper),
+    isHostShuttingDown: async () => {
+      const isGoing = await isHostShuttingDown(keeper)
+      if (isGoing) extendLongShutdown(keeper, log)
+      return isGoing
+    },
     listStandalone: () => standalone?.listRunning() ?? [],
   })
   watchOwnAddresses(() => node.identity?.record)

@@ -41,16 +41,16 @@ test.each([
 })
 
 test.each([
-  ['a tenth', 10, { mayShutDown: true }, 'longer than a shutdown can wait'],
+  ['a thousandth', 1, { mayShutDown: true }, 'longer than a shutdown can wait'],
   ['nothing', 0, { mayShutDown: true }, 'longer than a shutdown can wait'],
-  ['half', 50, { isHandingOver: true }, undefined],
+  ['a hundredth', 10, { isHandingOver: true }, undefined],
 ])('the task runs on while %s is copied in five minutes', (_name, bytes, orders, error) => {
   const swarm = withDatabase({})
   const tasks = swarm.running('db')
   swarm.held.add('copy')
   shutDown(swarm)
   for (const order of swarm.orders('n2').orders)
-    swarm.finish('n2', order, { state: 'running', bytes, totalBytes: 100 })
+    swarm.finish('n2', order, { state: 'running', bytes, totalBytes: 1_000 })
 
   swarm.pass(5 * MINUTE_MS - 2_000)
   expect(swarm.orders('n1').isHandingOver).toBe(true)

@@ -2,7 +2,7 @@
  * Moves the volumes of a host that is shutting down. The host waits until each one has left or is
  * marked as staying. A volume that stays loses nothing, but its tasks wait for the host.
  */
-import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
+import { HOUR_MS, MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import { emptyVolumeReport, type SwarmVolume } from '../../proto/gen/volumes.ts'
 import { isUpToDate } from '../model/volumes/copies.ts'
 import { isNodeUp, isShuttingDown } from '../model/volumes/homes.ts'
@@ -12,10 +12,10 @@ import { awaitsMirror, CANCELLED } from './operations.ts'
 import type { Moment, Step } from './step.ts'
 
 /**
- * systemd waits for less than half an hour, and the later passes of a move need time too. A copy that
+ * The host waits for a day at most, and the later passes of a move need time too. A copy that
  * would take longer than `COPY_MAX_MS` is given up once its pace is known.
  */
-const COPY_MAX_MS = 12 * MINUTE_MS
+const COPY_MAX_MS = 12 * HOUR_MS
 const PACE_KNOWN_MS = 5 * MINUTE_MS
 const TOO_SLOW = 'the copy would take longer than a shutdown can wait'
 /** A group stays after this many failed moves within `ATTEMPTS_MS`. */
@@ -62,9 +62,9 @@ function planHandover(
 }
 
 /** A copy of changes has no known size, so it counts as slow only if nothing arrives. */
-function isTooSlow({ operation, jobs }: SwarmVolume, now: number): boolean {
+function isTooSlow({ operation, jobs, mirror }: SwarmVolume, now: number): boolean {
   if (operation?.cause === 'shutdown' && awaitsMirror(operation))
-    return now >= operation.phaseMs + COPY_MAX_MS
+    return now >= operation.phaseMs + (mirror?.link ? COPY_MAX_MS : PACE_KNOWN_MS)
   const job = jobs.find(({ isOfOperation }) => isOfOperation)
   if (job === undefined || operation?.cause !== 'shutdown' || operation.rounds > 0) return false
   const { bytes, totalBytes } = job.report ?? emptyVolumeReport

@@ -1,5 +1,7 @@
 /** Reboots a manager with a lock and a worker with `machine reboot`, on hosts with systemd. */
+import { readFileSync, writeFileSync } from 'node:fs'
 import { afterAll, beforeAll, expect, test } from 'vitest'
+import { EXTEND_SHUTDOWN } from '../../node/host-shutdown.ts'
 import { BareHosts, type Name } from './machine-hosts.ts'
 import { buildOwnArchive } from './release-archive.ts'
 
@@ -57,4 +59,21 @@ test('a host that stays off ends the run, and the next run reboots no host twice
   await Promise.all([run('tsswarm machine reboot --all'), restart('a')])
 
   expect([readBoot('b'), await run(NODES)]).toEqual([second, 'active 0\nactive 0\n'])
+})
+
+test("a long handover outlasts systemd's limits for the daemon and for the shutdown", async () => {
+  // The limits are short here, and a stop command plays the handover.
+  const script = `${EXTEND_SHUTDOWN}; sleep 12; systemctl list-jobs >/run/jobs.new; mv /run/jobs.new /run/jobs`
+  writeFileSync(hosts.pathOn('b', '/run/handover'), script)
+  hosts.runOn(
+    'b',
+    `cd /run/systemd/system; mkdir -p tsswarm.service.d reboot.target.d
+    printf '[Service]\\nTimeoutStopSec=10\\nExecStop=sh -e /run/handover\\n' >tsswarm.service.d/short.conf
+    printf '[Unit]\\nJobTimeoutSec=10\\nAfter=halted.service\\n' >reboot.target.d/short.conf
+    systemctl daemon-reload; systemctl start --no-block reboot.target`,
+  )
+
+  await expect
+    .poll(() => readFileSync(hosts.pathOn('b', '/run/jobs'), 'utf8'))
+    .toMatch(/reboot.target +start +waiting/)
 })

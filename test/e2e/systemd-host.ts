@@ -37,7 +37,7 @@ boot() {
       mount --bind /run/boot-id /proc/sys/kernel/random/boot_id
       mount --bind /dev/null /dev/console
       mount --make-rshared /
-      export container=test SYSTEMD_UNIT_PATH=/etc/systemd/system:/run/systemd/transient:/run/units
+      export container=test SYSTEMD_UNIT_PATH=/etc/systemd/system:/run/systemd/system:/run/systemd/transient:/run/units
       export SYSTEMD_GENERATOR_PATH=/run/none SYSTEMD_ENVIRONMENT_GENERATOR_PATH=/run/none
       exec /lib/systemd/systemd --unit=multi-user.target --log-target=null
     ' >/dev/null 2>&1 &
