@@ -57,6 +57,8 @@ export const SITE_FAULTS: Readonly<Record<string, Fault>> = {
   'killed server': killStorage('mirror', 'server'),
   'full disk at the home': fillDisk('home'),
   'full disk at the mirror': fillDisk('mirror'),
+  'write errors at the home': refuseWrites('home'),
+  'write errors at the mirror': refuseWrites('mirror'),
 }
 
 export class MirrorSite {
@@ -213,6 +215,15 @@ function fillDisk(role: Role): Fault {
     )
     signalStorage(roles.home, 'back', 'KILL')
     return () => rmSync(join(cwd, 'filler'))
+  }
+}
+
+/** ext4 refuses each write to an immutable file, also through a descriptor that is open. */
+function refuseWrites(role: Role): Fault {
+  return async (_site, roles) => {
+    const cwd = join(roles[role].stateDirectory, 'volumes', 'blocks')
+    execFileSync('sh', ['-c', 'chattr +i */*/image'], { cwd })
+    return () => execFileSync('sh', ['-c', 'chattr -i */*/image'], { cwd })
   }
 }
 

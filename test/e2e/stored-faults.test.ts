@@ -32,19 +32,23 @@ test('a service with 400 volumes, which stalls the released manager, can be remo
     Target: `/${at}`,
   }))
   const spec = { Name: 'heavy', TaskTemplate: { ContainerSpec: { Image: IMAGE, Mounts } } }
-  // The released manager may begin to stall before it has answered.
+  // The released manager may stall before it has answered, and then drop the connection.
   const creation = {
     method: 'POST',
     path: '/services/create',
     body: spec,
     timeoutMs: STALL_MS,
   } as const
-  expect(await callApi({ socket: host.socket, ...creation })).toMatchObject({ status: 201 })
+  await callApi({ socket: host.socket, ...creation }).then(
+    (answer) => expect(answer).toMatchObject({ status: 201 }),
+    (error: unknown) => expect(error).toMatchObject({ code: 'ECONNRESET' }),
+  )
   await cluster.end(host, 'SIGKILL')
 
   await cluster.start(host)
 
   await expectToSchedule('first')
+  expect(await mustTsswarm(host, 'service', 'ls')).toContain('heavy')
   await mustTsswarm(host, 'service', 'rm', 'heavy')
   expect(await mustTsswarm(host, 'service', 'ls')).not.toContain('heavy')
 })

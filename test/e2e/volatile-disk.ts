@@ -29,12 +29,16 @@ export class VolatileDisk {
 
   /** The last users of the old mount may still be ending. */
   async restorePower(): Promise<void> {
+    // Other mount namespaces may have copies of both mounts, which end with the mount points.
+    this.#sh('mountpoint -q "$0" || rm -r "$0"; mkdir "$0"')
     await waitFor(
       'a disk without users',
       60_000,
       async () => spawnSync('umount', [join(this.#folder, 'outer')]).status === 0 || undefined,
     )
-    this.#sh('mount -o loop,nobarrier image outer; mount -o loop outer/disk "$0"')
+    this.#sh(
+      'rmdir outer; mkdir outer; mount -o loop,nobarrier image outer; mount -o loop outer/disk "$0"',
+    )
   }
 
   #sh(script: string): void {

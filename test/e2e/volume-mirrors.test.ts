@@ -92,6 +92,32 @@ test('writes wait for a dead mirror until the link ends, and the mirror gets onl
   await expect(takeOver(b, 'first')).rejects.toThrow('was set back')
 })
 
+test('a read needs no answer from the mirror', async () => {
+  const { a, b } = await newPair()
+  a.sh('sync -f .')
+  killStorage(b, 'server')
+
+  expect(a.sh('dd if=old iflag=direct bs=1M status=none | wc -c')).toMatch(`${20 * MIB}`)
+  a.setHome({ link: undefined })
+})
+
+test.for([
+  ['a', 'failed'],
+  ['b', 'broken'],
+] as const)(
+  'a write that the disk of %s refuses fails, and the link is reported as %s',
+  async ([side, fault]) => {
+    const pair = await newPair()
+    const { directory } = pair[side]
+    sh(directory, 'chattr +i blocks/*/*/image')
+
+    const writing = write(pair.a, 'new').finally(() => sh(directory, 'chattr -i blocks/*/*/image'))
+
+    await expect(writing).rejects.toThrow()
+    await expect.poll(() => pair.faults[0], SLOW).toBe(fault)
+  },
+)
+
 test('a mirror that catches up under writes ends with the same blocks, and sides switch back', async () => {
   const { a, b } = await newPair()
   a.setHome({ link: undefined })

@@ -14,7 +14,7 @@ import {
   tsswarm,
 } from './volume-swarm.ts'
 
-const bootServer = useServers({ prefix: 'tsvi', number: 59 })
+const bootServer = useServers({ prefix: 'tsvi', number: 76 })
 
 beforeAll(() => openSwarm(bootServer))
 
