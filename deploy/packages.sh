@@ -95,6 +95,7 @@ install_with_apt() {
   # Before QEMU 8, the storage daemon is in another package.
   if is_missing qemu-utils && LC_ALL=C apt-cache policy qemu-utils | grep -q 'Candidate: 1:[0-7]\.'; then
     translate qemu-utils=qemu-system-common
+    by_hand="apt-get install --no-install-recommends $missing"
   fi
   plan=$(apt-get install --simulate --no-install-recommends $missing 2>&1) || fail 1 "$plan"
   removals=$(printf '%s\n' "$plan" | sed -n 's/^Remv //p')

@@ -47,6 +47,8 @@ export const SITE_FAULTS: Readonly<Record<string, Fault>> = {
     cluster.setLink(home, false)
     const pids = findProcesses([home.stateDirectory, runDirectoryOf(home)])
     for (const pid of pids) kill(pid, 'SIGSTOP')
+    // The hosts share their loop devices, and `mount` asks about each. A front can do nothing alone.
+    signalStorage(home, 'front', 'CONT')
     return () => {
       cluster.setLink(home, true)
       for (const pid of pids) kill(pid, 'SIGCONT')

@@ -61,8 +61,8 @@ export const volumeMutants: readonly Mutant[] = [
   {
     name: 'diverged-copy-expires',
     file: 'manager/model/volumes/home-change.ts',
-    search: "untilMs: former === 'moved' ?",
-    replacement: 'untilMs: former ?',
+    search: "former === 'moved'\n",
+    replacement: 'former\n',
     caughtBy: 'V5',
     why: 'the only copy of the writes that a failover lost is deleted',
   },
