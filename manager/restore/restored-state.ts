@@ -199,7 +199,7 @@ function isNeverRestarted(task: Task): boolean {
 function changeVolume(volume: SwarmVolume, { host, old, wallMs, search }: Restore): Change {
   if (volume.isForgotten) return { kind: 'remove', table: 'volumes', id: volume.id }
   const { survivorIds } = old
-  const { nodeId, epoch, lastEpoch, settings, backups } = volume
+  const { nodeId, epoch, lastEpoch, settings, backups, mirror } = volume
   // The snapshot that a standby had then has long been replaced.
   const standbys = volume.standbys
     .filter((standby) => survivorIds.has(standby.nodeId) && standby.snapshot !== '')
@@ -231,7 +231,11 @@ function changeVolume(volume: SwarmVolume, { host, old, wallMs, search }: Restor
     standbys,
     copies: [...copies, ...givenUp],
     untidyNodeIds: givenUp.length > 0 ? [host.id] : [],
-    mirror: volume.mirror && { ...volume.mirror, link: undefined, unfitSinceMs: undefined },
+    // If any other mirror returns, its data must be found and kept before it can catch up.
+    mirror:
+      mirror && standbys.some((each) => each.nodeId === mirror.nodeId)
+        ? { ...mirror, link: undefined, unfitSinceMs: undefined }
+        : undefined,
     operation: undefined,
     outcomes: [],
     jobs: [],

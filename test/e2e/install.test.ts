@@ -156,6 +156,26 @@ cat $pool/root/file
   expect(output).toBe('rows\n')
 })
 
+test('the uninstaller syncs and unmounts a volume with a mirror, and says how to read it', () => {
+  const output = run(`
+file=/var/lib/tsswarm/volumes/blocks/db/1 run=/run/tsswarm/x/blocks/1
+mkdir -p $file/root $run
+mkfs.ext4 -q $file/image 16m >/dev/null
+touch $run/fuse
+qemu-storage-daemon --daemonize --pidfile $run/front.pid --blockdev file,node-name=top,filename=$file/image \\
+  --export fuse,id=fuse,node-name=top,writable=on,mountpoint=$run/fuse
+mount -o loop $run/fuse $file/root
+echo rows >$file/root/file
+$install --uninstall >/run/said
+ls $file/root
+until_true sh -c '! readlink /proc/[0-9]*/exe | grep qemu'
+sed -n 's/.*To read it, run: //p' /run/said | sh -e
+cat $file/root/file
+`)
+
+  expect(output).toBe('rows\n')
+})
+
 test('the installer installs missing optional packages, and goes on without them', () => {
   // The shell code below hides programs such as `docker-init` from the installer. It also replaces
   // apt-get with a stub that records the requested package.

@@ -91,7 +91,9 @@ export class Ledger implements DataWatcher<VolumeHost> {
   }
 
   /** A database syncs each write, and then acknowledges it. */
-  wrote(_host: VolumeHost, { copy }: Mounted): void {
+  wrote(host: VolumeHost, mounted: Mounted): void {
+    const { copy } = mounted
+    if (this.#isWoken(host, copy)) this.starts(host, { ...mounted, isWritable: false })
     copy.synced = copy.history
     const tenure = this.#ofCopy.get(copy)
     if (tenure !== undefined) tenure.last = copy.history
@@ -141,6 +143,18 @@ export class Ledger implements DataWatcher<VolumeHost> {
   /** Returns whether a task has found other data under the name since the statement. */
   hasSwitched({ name, atMs }: Statement): boolean {
     return this.#switches.some((each) => each.from.copy.name === name && each.atMs >= atMs)
+  }
+
+  /** Whether a restored swarm has given the volume back to a home that its mirror had cut off. */
+  #isWoken({ nodeId }: VolumeHost, copy: Copy): boolean {
+    if (!this.#ofCopy.has(copy) || this.#current.get(copy.name)?.copy === copy) return false
+    const volume = this.#swarm.group.view.volumes.get(copy.volumeId)
+    return (
+      volume?.nodeId === nodeId &&
+      volume.epoch === copy.epoch &&
+      volume.hasBlockFile &&
+      !volume.search
+    )
   }
 
   #listStatements({ from, atMs }: Switch): readonly Statement[] {
