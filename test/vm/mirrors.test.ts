@@ -33,12 +33,12 @@ describe.for([
   [0, 320],
   [1, 384],
 ] as const)('with the home on server %i', ([at, megabytes]) => {
-  beforeAll(async () => {
-    if (at === 0) return
-    await tsswarm('volume move data h2')
-    await expectStartOn(servers[at])
-    await untilInSync()
-  })
+  if (at === 1)
+    test('the sides switch', async () => {
+      await tsswarm('volume move data h2')
+      await expectStartOn(servers[at])
+      await untilInSync()
+    })
 
   test('the volume grows and is backed up without a stop', async () => {
     await tsswarm(`volume set data --size ${megabytes}m`)
