@@ -120,10 +120,23 @@ function restore(operator: Operator): void {
   host.kill()
   swarm.told.loseState()
   for (const name of shop.names) {
+    // The operator has set such a copy aside, and a survivor has the data that it chose instead.
+    const isReplaced = ({
+      volumeId,
+      epoch,
+      history,
+    }: ReturnType<typeof listData>[number]): boolean =>
+      swarm.told.statements.some(
+        (each) => each.name === name && each.kind === 'choice' && each.atMs >= (history?.atMs ?? 0),
+      ) &&
+      survivors
+        .flatMap((each) => listData(each, name))
+        .some((data) => data.volumeId === volumeId && data.epoch > epoch)
     // A snapshot whose partners have not arrived would give a task two moments.
     const listHeld = (survivor: Host): readonly History[] =>
       listData(survivor, name)
         .filter((data) => !('moment' in data) || data.moment.underWay.size === 0)
+        .filter((data) => !isReplaced(data))
         .map(({ history }) => history)
     const held = new Map(survivors.map((each) => [each, listHeld(each)]))
     swarm.told.state(name, { kind: 'restore', held })
