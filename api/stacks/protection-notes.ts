@@ -3,7 +3,7 @@ import { isEqual } from '../../lib/equal.ts'
 import { listRoutes } from '../../manager/model/routes/routes.ts'
 import { findStackName } from '../../manager/model/stacks.ts'
 import { findMissingSecret } from '../../manager/model/volumes/backups.ts'
-import { listLeftOut } from '../../manager/model/volumes/declared-settings.ts'
+import { listLeftOut, listOverridden } from '../../manager/model/volumes/declared-settings.ts'
 import {
   findVolume,
   listMounted,
@@ -82,10 +82,18 @@ export function listKeptSettings(before: Side, later: Side): readonly string[] {
   return listVolumes(later).flatMap((volume) => {
     const kept = listLeftOut(volume)
     const isChanged = !isEqual(findVolume(before.view, volume.name)?.declared, volume.declared)
-    if (kept.length === 0 || !(isOfStack || isChanged)) return []
+    if (!(isOfStack || isChanged)) return []
+    const overridden = listOverridden(volume).join(', ')
+    const note =
+      overridden &&
+      `volume ${volume.name} has other values than this deployment names (${overridden}), because they were changed later: see "tsswarm volume status ${volume.name}"`
+    if (kept.length === 0) return note || []
     const keys = kept.map(({ key }) => (key === 'max_loss' ? 'max_loss with its fence' : key))
     const ends = kept.map(({ end }) => `"${end}"`)
-    return `volume ${volume.name} keeps the settings that this deployment leaves out (${keys.join(', ')}): to end them, write ${ends.join(', ')} in its x-tsswarm, or use "tsswarm volume update"`
+    return [
+      `volume ${volume.name} keeps the settings that this deployment leaves out (${keys.join(', ')}): to end them, write ${ends.join(', ')} in its x-tsswarm, or use "tsswarm volume update"`,
+      note,
+    ].filter(Boolean)
   })
 }
 

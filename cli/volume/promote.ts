@@ -22,7 +22,8 @@ export async function promote(given: Invocation): Promise<void> {
   const home = volume.Home?.Node ?? ''
   const say = flags.has('json') ? () => undefined : world.print
   if (isHomeUp && !flags.has('force')) {
-    say(`${home} is up, so the standby gets the latest writes first, and nothing is lost.`)
+    if (findCopy(volume, nodeId)?.NodeState === 'ready')
+      say(`${home} is up, so the standby gets the latest writes first, and nothing is lost.`)
     // A move fails if the home goes down now, where a promotion would lose writes unannounced.
     return runOperation(given, 'POST /volumes/:name/move', { name, body: { Node: nodeId } })
   }
@@ -70,7 +71,9 @@ function explainMissingCopy(bare: VolumeStatus, name: string, ref: string | unde
   const nodes = holders.map((each) => each.Node).join(', ')
   const reason =
     holders.length === 0
-      ? `no standby has a copy of volume ${own}`
+      ? bare.Settings.Mirrors
+        ? `the mirror of volume ${own} has no usable copy`
+        : `no standby has a copy of volume ${own}`
       : `${ref ?? 'its standby'} has no copy of volume ${own}, which has one on ${nodes}`
   return `volume ${name} cannot be promoted: ${reason}. See 'tsswarm volume status ${own}'`
 }

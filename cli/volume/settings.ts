@@ -1,4 +1,6 @@
 /** `volume update` changes the settings that its flags name, and drops those that depend on them. */
+
+import { formatBytes } from '../../lib/amount.ts'
 import { compact } from '../../lib/json/json.ts'
 import type { BackupSettingsJson, VolumeSettingsJson } from '../../rules/api/volume-settings.ts'
 import type { VolumeStatus } from '../../rules/api/volume-status.ts'
@@ -46,6 +48,11 @@ export async function changeSettings(given: Invocation): Promise<void> {
   if (volume?.Declared !== undefined && volume.Users.length > 0)
     world.warn(
       `WARNING: ${describeDeclarer(volume)} declares the settings of volume ${name}: when that declaration changes, it replaces the settings that it names`,
+    )
+  const capacityBytes = volume?.Usage?.CapacityBytes ?? 0
+  if (flags.isGiven('size') && settings.Size && settings.Size < capacityBytes)
+    world.warn(
+      `WARNING: volume ${name} keeps its ${formatBytes(capacityBytes)}, because a file system does not shrink`,
     )
   if (settings.Mirrors && !volume?.Settings.Mirrors)
     world.warn(

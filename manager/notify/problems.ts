@@ -12,12 +12,14 @@ import {
   type ReportUpdate,
 } from '../../proto/gen/notify.ts'
 import { getProblemKey } from '../model/notify/destinations.ts'
+import { isNodeUp } from '../model/volumes/homes.ts'
 import {
   describeProblem,
   type ListedProblem,
   type Problem,
   QUORUM_KEY,
 } from '../problems/problem.ts'
+import type { View } from '../store/view.ts'
 import { isCoveredByCommit } from './commits.ts'
 import { isExplained } from './deployments.ts'
 import {
@@ -59,7 +61,9 @@ export function surveyProblems(survey: Survey): Findings {
     ({ id, isFailed, changedMs }) =>
       id.startsWith(PREFIX) && (isFailed || present.has(id) || now < changedMs + REMEMBER_MS),
   )
-  const gone = kept.filter(({ id, isFailed }) => isFailed && !present.has(id))
+  const gone = kept.filter(
+    ({ id, isFailed }) => isFailed && !present.has(id) && !isHiddenByHome(view, id),
+  )
   return {
     updates: [
       ...entries.flatMap((entry) => findStart(survey, entry) ?? []),
@@ -149,6 +153,18 @@ function knowsCause(
 function getResultKind({ check }: Problem): NoticeKind {
   if (check === 'backups' || check === 'volumes') return 'backup'
   return check === 'jobs' ? 'job' : 'deployment'
+}
+
+/** Most checks of a volume rest while its home is away. That is no end of their problems. */
+function isHiddenByHome(view: View, id: string): boolean {
+  const [kind, volumeId = ''] = id.split(' ')
+  const volume = kind === `${PREFIX}volume` ? view.volumes.get(volumeId) : undefined
+  return (
+    volume !== undefined &&
+    volume.users.length > 0 &&
+    volume.nodeId !== '' &&
+    !isNodeUp(view, volume.nodeId)
+  )
 }
 
 function findEnd(survey: Survey, stored: Report): ReportUpdate | undefined {

@@ -106,7 +106,7 @@ export function hashText(text: string): string {
 
 /** Splits a message that names its subject first. A quoted name is too short for a title. */
 export function splitMessage(message: string): Pick<Problem, 'title' | 'cause'> {
-  const [title = '', ...cause] = message.split(/(?<!^"[^"]*"): /)
+  const [title = '', ...cause] = message.split(/(?<!^"[^"]*"|^volume \S+): /)
   return { title, cause: cause.join(': ') }
 }
 

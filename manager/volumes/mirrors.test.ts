@@ -4,6 +4,7 @@ import { expect, test } from 'vitest'
 import { MINUTE_MS } from '../../lib/clock.ts'
 import { emptyVolumeOrder, type LinkFault } from '../../proto/gen/volumes.ts'
 import { VolumeSwarm, volumeNode } from '../../test/volume-swarm.ts'
+import { listOverridden } from '../model/volumes/declared-settings.ts'
 import { listVolumeProblems } from '../model/volumes/problems.ts'
 
 const settings = { mirrors: 1 }
@@ -177,4 +178,53 @@ test('a mirror is refused beforehand if the nodes lack its programs, or the sett
   expect(() => swarm.create('db', { settings })).toThrow('install qemu-storage-daemon')
   expect(() => swarm.set({ mirrors: 2 })).toThrow('0 or 1')
   expect(() => swarm.set({ ...settings, standbys: 1 })).toThrow('either a mirror or standbys')
+})
+
+test('an old declaration with a standby keeps the mirror, and doctor says how to end its fence', () => {
+  const swarm = newSwarm()
+
+  swarm.update('db', {
+    settings: { standbys: 1, intervalMs: 5_000, maxLossMs: 60_000 },
+    task: { disconnect: { stopAfterMs: 10_000 } },
+  })
+  swarm.pass(MINUTE_MS)
+
+  expect(describeSides(swarm)).toBe('n1 n2 complete')
+  expect(listOverridden(swarm.volume())).toEqual(['standbys', 'interval', 'max_loss'])
+  expect(listVolumeProblems(swarm.view, swarm.volume(), swarm.wallMs)).toMatchObject([
+    { advice: expect.stringContaining('in the Compose file') },
+  ])
+})
+
+test.each(['ready', 'down'] as const)(
+  'doctor names the command for a drained mirror whose home is %s',
+  (state) => {
+    const swarm = newSwarm()
+
+    swarm.setAvailability('n2', 'drain')
+    swarm.turn('n1', state)
+
+    expect(listVolumeProblems(swarm.view, swarm.volume(), swarm.wallMs)[0]?.advice).toContain(
+      'node update --availability active n2',
+    )
+  },
+)
+
+test('an adoption of the mirror points to the promotion', () => {
+  const adopt = { nodeId: 'n2', empty: false, epoch: 0 }
+
+  expect(() => newSwarm().ask({ kind: 'adopt', adopt })).toThrow('volume promote data n2')
+})
+
+test('a size that was lowered does not make the next copy smaller', () => {
+  const swarm = newSwarm()
+  swarm.held.add('measure')
+  swarm.set({ ...settings, sizeBytes: 2 ** 28 })
+  for (const order of swarm.orders('n1').orders)
+    swarm.finish('n1', order, { capacityBytes: 2 ** 30 })
+  swarm.held.add('copy')
+
+  swarm.move('n3')
+
+  expect(swarm.orders('n3').orders).toMatchObject([{ kind: 'copy', sizeBytes: 2 ** 30 }])
 })

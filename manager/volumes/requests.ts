@@ -2,6 +2,8 @@
  * Handles users' requests about one volume. A handler checks all that is known beforehand, and then
  * only stores the operation. `operations.ts` carries it out.
  */
+
+import { formatBytes } from '../../lib/amount.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
 import type { Node } from '../../proto/gen/objects.ts'
@@ -116,6 +118,16 @@ function set(moment: Moment, name: string, settings: VolumeSettings): SwarmVolum
       ? findMirrorObstacle(view, volume.nodeId)
       : undefined
   refuseIf(obstacle && `volume ${name} cannot get a mirror, because ${obstacle}`)
+  const usedBytes = volume.usage?.usedBytes ?? 0
+  if (
+    wantsMirror(settings) &&
+    !volume.hasBlockFile &&
+    settings.sizeBytes > 0 &&
+    settings.sizeBytes < usedBytes
+  )
+    refuseIf(
+      `volume ${name} held ${formatBytes(usedBytes)} when it was last measured: name a larger size`,
+    )
   const unfenced = listUnfencedUsers(view, [volume])[0]?.spec?.annotations?.name
   if (settings.maxLossMs > 0 && unfenced !== undefined)
     refuseIf(
@@ -157,6 +169,14 @@ function adopt(moment: Moment, volume: SwarmVolume, request: VolumeAdopt): Handl
   refuseBusy(volume)
   refuseIf(findMissingTool(node, []) ?? findUnfitness(view, [volume], node))
   const claim = findClaim(view, volume, node, request)
+  if (
+    claim === undefined &&
+    !request.epoch &&
+    volume.standbys.some((each) => each.nodeId === node.id && each.snapshot !== '')
+  )
+    refuseIf(
+      `${nameOfNode(node)} has a standby or the mirror of volume ${volume.name}: switch to it with 'tsswarm volume promote ${volume.name} ${nameOfNode(node)}'`,
+    )
   if (claim === undefined)
     throw refusal(
       `${nameOfNode(node)} has no such copy of volume ${volume.name}: name a node that has one, or begin without data with --empty`,

@@ -1,8 +1,12 @@
 /** Says where a kept copy comes from, and what a switch to a standby's copy has lost. */
+
+import { isFormerSide } from '../../../manager/model/volumes/copies.ts'
 import type { KeptCopy, VolumeOutcome } from '../../../proto/gen/volumes.ts'
 import { formatLoss } from '../../../rules/data/loss.ts'
 
-export function describeOrigin({ isNewer, isFound, isOfStandby, reason }: KeptCopy): string {
+export function describeOrigin(copy: KeptCopy): string {
+  const { isNewer, isFound, isOfStandby, reason } = copy
+  if (isFormerSide(copy)) return 'overwritten if its node catches up as the mirror; moved'
   const found = isOfStandby ? 'found as a standby' : 'found'
   const kept = isOfStandby ? 'kept from a standby' : reason
   return `${isNewer ? 'may be newer than the current copy, ' : ''}${isFound ? found : kept}`

@@ -47,8 +47,9 @@ function merge(volume: Stored, declared: VolumeSettings | undefined): VolumeSett
   const { off } = declared
   const was = volume.settings ?? emptyVolumeSettings
   const kept = (key: string): VolumeSettings => (off.includes(key) ? emptyVolumeSettings : was)
-  const standbys = declared.standbys || kept('standbys').standbys
   const mirrors = declared.mirrors || kept('mirrors').mirrors
+  // A rollback or an old file may still name the standbys that the mirror has replaced.
+  const standbys = mirrors > declared.mirrors ? 0 : declared.standbys || kept('standbys').standbys
   const backup = mergeBackup(kept('backup').backup, declared.backup, off)
   // The standbys or the mirror that end may have implied the snapshots that the backups read.
   const staysForBackups =
@@ -139,4 +140,15 @@ export function listLeftOut({
     .filter(([key]) => declared.backup !== undefined || !key.startsWith('backup.'))
     .map(([stored, , value]) => [stored.replace(/every$/, 'interval'), value] as const)
     .map(([key, value]) => ({ key, end: `${key}: ${value}` }))
+}
+
+/** Returns the Compose keys that the declaration names, but whose values are not in force. */
+export function listOverridden({
+  settings = emptyVolumeSettings,
+  declared = emptyVolumeSettings,
+}: Stored): readonly string[] {
+  return KEYS.filter(
+    ([key, read]) =>
+      !key.startsWith('backup') && read(declared) && read(declared) !== read(settings),
+  ).map(([key]) => key)
 }

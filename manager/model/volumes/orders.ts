@@ -236,7 +236,13 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
 }
 
 /** The default size is only for a volume's first file, and never grows one. */
-function getOrderedBytes({ settings, usage }: SwarmVolume, { kind }: VolumeJob): number {
+function getOrderedBytes(
+  { settings, usage, hasBlockFile }: SwarmVolume,
+  { kind }: VolumeJob,
+): number {
+  // A size that was lowered must not keep a volume from its own backup, or a mirrored one from a move.
+  if (settings?.sizeBytes && (kind === 'restore' || (kind === 'copy' && hasBlockFile)))
+    return Math.max(settings.sizeBytes, usage?.capacityBytes ?? 0)
   if (settings?.sizeBytes || kind === 'measure') return settings?.sizeBytes ?? 0
   return usage?.capacityBytes || usage?.askedBytes || getSizeBytes(settings)
 }

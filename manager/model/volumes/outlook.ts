@@ -49,7 +49,11 @@ function describeLoss(
           lossMs: 0,
           loss: `no synced write, but ${node} does not take over, because ${plan}`,
         }
-      : { rescue: 'failover', lossMs: 0, loss: `no synced write; ${node} takes over` }
+      : {
+          rescue: 'failover',
+          lossMs: 0,
+          loss: `no synced write; ${node} takes over${volume.users.length === 0 ? ' once a service uses it' : ''}`,
+        }
   }
   const automatic = findAutomatic(view, volume, at)
   const [newest] = volume.standbys

@@ -10,7 +10,7 @@ import { matchesPlacement } from '../outdated-task.ts'
 import { isJobTask } from '../task.ts'
 import { isInDoubt, listAdoptableCopies } from './copies.ts'
 import { findDatabaseByPath } from './databases.ts'
-import { describeDoubt, formatAdoption } from './doubt.ts'
+import { describeDoubt, formatAdoption, referToNode } from './doubt.ts'
 import { findFirstCopy } from './first-copy.ts'
 import {
   findClaimError,
@@ -199,6 +199,8 @@ export function adviseOnLostHome(view: View, volume: SwarmVolume): string {
   const { name, nodeId } = volume
   if (hasCompleteMirror(volume) && volume.users.length > 0 && volume.hindrance === '')
     return 'its mirror takes over by itself: wait, or start that node'
+  const activation = adviseOnIdleMirror(view, volume)
+  if (activation !== undefined) return `start that node, or ${activation}`
   if (awaitsFailover(view, volume))
     return 'its standby takes over by itself once the old tasks must have stopped: wait, or start that node'
   const command = adviseOnLostData(view, volume)
@@ -232,6 +234,13 @@ export function adviseOnLostData(view: View, volume: SwarmVolume, upHome?: strin
   return backups?.snapshot
     ? `restore its backup with 'tsswarm volume restore ${name} --replace'`
     : `give up its data with 'tsswarm volume adopt ${name} ${upHome ?? 'NODE'} --empty'`
+}
+
+/** Returns the next step if only its node's availability keeps a mirror from taking over. */
+export function adviseOnIdleMirror(view: View, volume: SwarmVolume): string | undefined {
+  const node = hasCompleteMirror(volume) ? view.nodes.get(volume.mirror?.nodeId ?? '') : undefined
+  if (node === undefined || node.spec?.availability === 'active') return undefined
+  return `let the mirror's node take tasks with 'tsswarm node update --availability active ${referToNode(view, node.id)}'`
 }
 
 function describeStandby(volume: SwarmVolume): string {

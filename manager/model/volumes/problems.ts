@@ -40,7 +40,13 @@ import {
 import { findWritingMs } from './loss.ts'
 import { findLinkFailure, hasCompleteMirror } from './mirror-link.ts'
 import { listMissedPaths } from './missed-paths.ts'
-import { adviseOnLostData, adviseOnLostHome, describeHome, UNDER_WAY } from './placement.ts'
+import {
+  adviseOnIdleMirror,
+  adviseOnLostData,
+  adviseOnLostHome,
+  describeHome,
+  UNDER_WAY,
+} from './placement.ts'
 import { keepsQuorumWithout, planFailover } from './promotion.ts'
 import { describeOutcome, findReplacement } from './replaced-data.ts'
 import { findSharedWriters } from './shared-writers.ts'
@@ -279,6 +285,8 @@ const checkHindrance: Check = (_view, { name, hindrance, operation, search }) =>
 const checkAutomatic: Check = (view, volume) => {
   const last = volume.outcomes.findLast(({ kind }) => kind !== 'backup')
   if (last === undefined || last.error === '' || !isStillDue(view, volume, last)) return []
+  // The hindrance says this already, and a conversion has no other node to name.
+  if (last.cause === 'snapshots' && volume.hindrance.includes(last.error)) return []
   const what = last.kind === 'promote' ? 'failover' : `automatic ${last.kind}`
   return [
     problem(
@@ -444,7 +452,8 @@ const checkTakeover: Check = (view, volume, wallMs) => {
   if (!isNodeUp(view, nodeId) || !isNodeUp(view, mirror?.nodeId ?? '')) return []
   const plan = planFailover(view, volume, { now: view.timeMs, wallMs })
   const advice = keepsQuorumWithout(view, nodeId)
-    ? "give each volume of its tasks a mirror, and let the mirror's node take tasks"
+    ? (adviseOnIdleMirror(view, volume) ??
+      "give each volume of its tasks a mirror, and let the mirror's node take tasks")
     : `have at least three managers up, or move the volume to a worker with 'tsswarm volume move ${name} NODE'`
   if (typeof plan === 'string')
     return [
@@ -452,11 +461,12 @@ const checkTakeover: Check = (view, volume, wallMs) => {
     ]
   return listUserServices(view, [volume])
     .filter(({ spec }) => spec?.task?.disconnect?.stopAfterMs)
-    .map(({ spec }) => spec?.annotations?.name)
-    .map((service) =>
+    .map(({ spec }) =>
       warning(
-        `service ${service} has a fence, which delays the failover to its mirror, and stops it while the managers are away`,
-        `a mirror needs none: run 'tsswarm service update --disconnect-stop-after 0 ${service}'`,
+        `service ${spec?.annotations?.name} has a fence, which delays the failover to its mirror, and stops it while the managers are away`,
+        spec?.volumes.some(({ settings }) => settings?.maxLossMs)
+          ? 'a mirror needs none: in the Compose file, replace standbys, interval and max_loss with "mirrors: 1", and deploy it'
+          : `a mirror needs none: run 'tsswarm service update --disconnect-stop-after 0 ${spec?.annotations?.name}'`,
       ),
     )
 }

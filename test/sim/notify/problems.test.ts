@@ -5,6 +5,7 @@ import { toRestoredDestination } from '../../../manager/model/notify/destination
 import { SWARM } from '../../../manager/problems/problem.ts'
 import { ProblemWatch } from '../../../manager/problems/problem-watch.ts'
 import { encodeDestination } from '../../../proto/gen/notify.ts'
+import { emptySwarmVolume } from '../../../proto/gen/volumes.ts'
 import { IN_SHOP, problemOf } from './client.ts'
 import { NotifyWorld } from './world.ts'
 
@@ -37,6 +38,22 @@ describe('problems', () => {
     }
     world.run(16 * MINUTE_MS)
     expect(world.arrivals.map(({ status }) => status)).toEqual(statuses)
+  })
+
+  test("a volume's problem does not end because its home is lost", () => {
+    const object = {
+      ...emptySwarmVolume,
+      id: 'v',
+      name: 'data',
+      nodeId: 'lost',
+      users: [{ serviceId: 'db', slot: 0 }],
+    }
+    world.swarm.write([{ kind: 'create', table: 'volumes', object }])
+    world.problems = [problemOf('one copy is left', { key: 'volume v mirror 0' })]
+    world.run(5_000)
+    world.problems = []
+    world.run(MINUTE_MS)
+    expect(world.read()).toEqual(['failed: one copy is left'])
   })
 
   test('a new leader that does not know the problem yet reports neither its end nor its start', () => {
