@@ -159,12 +159,7 @@ function getResultKind({ check }: Problem): NoticeKind {
 function isHiddenByHome(view: View, id: string): boolean {
   const [kind, volumeId = ''] = id.split(' ')
   const volume = kind === `${PREFIX}volume` ? view.volumes.get(volumeId) : undefined
-  return (
-    volume !== undefined &&
-    volume.users.length > 0 &&
-    volume.nodeId !== '' &&
-    !isNodeUp(view, volume.nodeId)
-  )
+  return volume?.isForgotten === false && volume.nodeId !== '' && !isNodeUp(view, volume.nodeId)
 }
 
 function findEnd(survey: Survey, stored: Report): ReportUpdate | undefined {

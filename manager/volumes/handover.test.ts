@@ -71,6 +71,10 @@ test('a backup gives way, and does not count as failed', () => {
   shutDown(swarm)
 
   expect([swarm.where('db'), swarm.volume().backups?.error ?? '']).toEqual([['n2'], ''])
+  expect(swarm.volume().outcomes[0]).toMatchObject({
+    kind: 'backup',
+    error: 'it gave way to another operation',
+  })
 })
 
 test.each<[string, Wanted, (swarm: ListingSwarm) => unknown]>([

@@ -143,7 +143,9 @@ export function abandonOperation(moment: Moment, volume: SwarmVolume): SwarmVolu
   if (!isMember(volume)) return volume
   if (volume.operation.kind !== 'backup') return fail(moment, volume, ABANDONED)
   const ended = end(moment, volume, ABANDONED)
-  return volume.operation.stoppedMs > 0 ? ended : { ...ended, outcomes: volume.outcomes }
+  // The schedule repeats its own backup, but a user must learn what became of a request.
+  const { stoppedMs, cause } = volume.operation
+  return stoppedMs > 0 || cause === 'request' ? ended : { ...ended, outcomes: volume.outcomes }
 }
 
 function isMember(volume: SwarmVolume): volume is Member {

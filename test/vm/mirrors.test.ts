@@ -50,14 +50,14 @@ describe.for([
     expect(await inVolume(servers[at], script)).toBe(`${starts}`)
   })
 
-  test('a writer at its memory limit writes 2 GB over one link', async () => {
+  // An emulator encrypts about 1 MB a second. `bench/volumes/mirrors.ts` writes 2 GB over a fast link.
+  test('a writer at its memory limit neither stalls nor is killed over a slow link', async () => {
     const link = await inVolume(servers[at], 'cd -P .; readlink ../../link')
 
-    for (let round = 0; round < 10; round++)
-      await inVolume(
-        servers[at],
-        'systemd-run --scope -p MemoryMax=16M dd if=/dev/zero of=large bs=1M count=191 conv=fsync,notrunc',
-      )
+    await inVolume(
+      servers[at],
+      'systemd-run --scope -p MemoryMax=16M dd if=/dev/zero of=large bs=1M count=64 conv=fsync',
+    )
 
     expect(await inVolume(servers[at], 'rm large; cd -P .; readlink ../../link')).toBe(link)
   })

@@ -11,6 +11,9 @@ import { SECTOR_BYTES } from './monitor.ts'
  * QEMU 7.2 can read the next FUSE request into the buffer of a write that is under
  * way. With `max_background` at 1, the kernel sends one request at a time. The loop device ends with
  * its last mount.
+ *
+ * Over a slow link, waiting writes would fill a task's memory, and the kernel would kill the task.
+ * `strict_limit` slows the writer down instead. Linux has it since 6.2.
  */
 const SCRIPT = `set -e
 device=$(stat -c %d "$1")
@@ -19,6 +22,7 @@ unshare --mount sh -c 'mount -n -t fusectl none "$0" && echo 1 >"$0/$1/max_backg
   "$1.control" $((device & 255 | device >> 12 & 0xfff00))
 loop=$(losetup --find --show --direct-io=on --sector-size ${SECTOR_BYTES} "$1")
 trap 'losetup --detach "$loop"' EXIT
+echo 1 2>/dev/null >"/sys/block/\${loop#/dev/}/bdi/strict_limit" || :
 mount -t ext4 -o noatime,nodiscard,errors=remount-ro "$loop" "$2"`
 
 /** `fuse` is the file that shows the node, and `root` the folder that shows its files. */

@@ -189,6 +189,8 @@ export class HomeLinks {
       work(mount, await this.#check(file, mount))
     for (const untilMs = performance.now() + PERMIT_MS; performance.now() < untilMs; ) {
       if (await this.#options.blocks.withMount(file, attempt)) return
+      // The mirror's takeover waits for the task that wants this mount.
+      if ((await this.#findHome(file))?.isCutOff) break
       await delay(POLL_MS)
     }
     throw new SwarmError(

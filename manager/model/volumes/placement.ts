@@ -200,7 +200,7 @@ export function adviseOnLostHome(view: View, volume: SwarmVolume): string {
   if (hasCompleteMirror(volume) && volume.users.length > 0 && volume.hindrance === '')
     return 'its mirror takes over by itself: wait, or start that node'
   const activation = adviseOnIdleMirror(view, volume)
-  if (activation !== undefined) return `start that node, or ${activation}`
+  if (activation !== undefined) return activation
   if (awaitsFailover(view, volume))
     return 'its standby takes over by itself once the old tasks must have stopped: wait, or start that node'
   const command = adviseOnLostData(view, volume)

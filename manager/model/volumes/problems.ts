@@ -146,7 +146,10 @@ const checkHome: Check = (view, volume) => {
   const isRemoved = view.nodes.get(nodeId) === undefined
   const lost = `${describeHome(view, volume)}, which ${isRemoved ? 'was removed' : 'is down'}`
   if (users.length === 0) {
-    const advice = `no service uses it: if its data is not needed, run 'tsswarm volume forget ${name}'`
+    const keep = volume.standbys.some(({ snapshot }) => snapshot !== '')
+      ? `keep its other copy with 'tsswarm volume promote ${name}', or `
+      : ''
+    const advice = `no service uses it: ${keep}if its data is not needed, run 'tsswarm volume forget ${name}'`
     return isRemoved ? [warning(lost, advice)] : []
   }
   const ids = users.map(({ serviceId }) => serviceId)
@@ -418,7 +421,7 @@ const checkMirror: Check = (view, volume) => {
   const { name, nodeId, mirror, settings, hindrance } = volume
   if (!wantsMirror(settings) || !isNodeUp(view, nodeId)) return []
   const start = `volume ${name} has only one complete copy`
-  if (mirror === undefined)
+  if (mirror === undefined || view.nodes.get(mirror.nodeId) === undefined)
     return hindrance === '' ? [warning(`${start}: its mirror is being set up`, '')] : []
   const node = nameOfNodeId(view, mirror.nodeId)
   if (isNodeLost(view, mirror.nodeId))

@@ -46,7 +46,7 @@ describe('problems', () => {
       id: 'v',
       name: 'data',
       nodeId: 'lost',
-      users: [{ serviceId: 'db', slot: 0 }],
+      lastEpoch: 1,
     }
     world.swarm.write([{ kind: 'create', table: 'volumes', object }])
     world.problems = [problemOf('one copy is left', { key: 'volume v mirror 0' })]
