@@ -71,14 +71,14 @@ async function deploy(day: Day): Promise<void> {
 async function mirror(day: Day): Promise<void> {
   const { site, measure } = day
   const tallies = await measure('change to mirrors', async () => {
+    await site.run(`cd ${site.hosts.folder}
+      sed -i 's/standbys: 1/standbys: 0/; s/max_loss: .*/mirrors: 1/; /^      interval: 5s/d' compose.yaml`)
+    await site.deploy()
     for (const table of TABLES) {
-      await site.run(`tsswarm volume update shop_${table} --standbys 0 --mirrors 1`)
       await site.until('a mirror', async () =>
         asList((await site.readVolume(table))['Standbys']).some(({ Mirror }) => Mirror),
       )
     }
-    for (const name of ['db', 'redis'])
-      await site.run(`tsswarm service update --disconnect-stop-after 0 shop_${name}`)
   })
   site.hasMirrors = true
   checkRows(day, tallies)
