@@ -23,6 +23,8 @@ const SILENCE_MS = 15 * SECOND_MS
 /** A node without volumes loses nothing if it goes unheard. */
 const IDLE_SILENCE_MS = 3 * SECOND_MS
 const DRAIN_MS = 3 * SECOND_MS
+/** The tasks of the moved volumes are down, so they start before those that still serve here. */
+const HEAD_START_MS = 2 * SECOND_MS
 
 export type HostPhase = 'handing-over' | 'fencing' | 'closing' | 'draining' | 'over'
 
@@ -49,6 +51,7 @@ export class HostShutdown {
   #phase: HostPhase = 'handing-over'
   #sinceMs: number
   #stopMs = 0
+  #hasHandedOver = false
 
   constructor(nowMs: number) {
     this.#sinceMs = nowMs
@@ -56,6 +59,7 @@ export class HostShutdown {
 
   /** Enters the next phase and returns it, if the present one is over. */
   advance(facts: HostFacts): HostPhase | undefined {
+    this.#hasHandedOver ||= facts.orders?.isHandingOver === true
     const next = this.#findNext(facts, facts.nowMs - this.#sinceMs)
     if (next === undefined) return undefined
     this.#phase = next
@@ -70,6 +74,7 @@ export class HostShutdown {
       case 'handing-over':
         return spentMs >= getHandOverMs(facts, isHeard) ? 'fencing' : undefined
       case 'fencing': {
+        if (this.#hasHandedOver && isHeard && spentMs < HEAD_START_MS) return undefined
         const isDone = facts.fenced.length === 0 && (facts.isReported || !isHeard)
         return isDone || spentMs >= this.#stopMs ? 'closing' : undefined
       }

@@ -198,6 +198,8 @@ describe('the shutdown of the host', () => {
     expect([host.underway(), count(host, 'goodbye')]).toEqual([['stop db'], 0])
     host.done('stop db')
     expect(host.reported()).toEqual({ db: 'failed', next: 'failed', web: 'running' })
+    expect(count(host, 'goodbye')).toBe(0)
+    host.wait(1_000)
     expect(host.sent.at(-1)).toEqual({ kind: 'goodbye', goodbye: { returnMs: 0 } })
 
     endStream(host)
