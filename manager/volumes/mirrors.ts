@@ -18,7 +18,13 @@ import {
   listsAllCopies,
 } from '../model/volumes/copies.ts'
 import { withUntidy } from '../model/volumes/home-change.ts'
-import { isHomeLost, isNodeUp, listGroup, listUserServices } from '../model/volumes/homes.ts'
+import {
+  isHomeLost,
+  isNodeLost,
+  isNodeUp,
+  listGroup,
+  listUserServices,
+} from '../model/volumes/homes.ts'
 import { findLinkFailure, hasCompleteMirror } from '../model/volumes/mirror-link.ts'
 import { listHomeGroup } from '../model/volumes/promotion.ts'
 import { findMirrorObstacle, findMissingTool, findUnfitness } from '../model/volumes/targets.ts'
@@ -53,6 +59,12 @@ export const chooseMirror: Step = (round, volume) => {
         standbys: [...standbys, ...added],
       },
     ],
+    hindrance:
+      isNodeLost(view, node.id) &&
+      ![...view.nodes.list()].some((each) => isFit(view, volume, each)) &&
+      now >= (unfitSinceMs ?? now) + UNFIT_MAX_MS
+        ? 'its mirror is not replaced, because no other active node can run its tasks: check their constraints'
+        : undefined,
     // The other nodes and the rest of the group do not bring this volume back to the loop.
     nextMs: now + (isWell ? MINUTE_MS : 5 * SECOND_MS),
   }

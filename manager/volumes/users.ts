@@ -56,8 +56,12 @@ export function reconcileUsers(
   const isOneCopy = (isLimited || settings?.singleWriter === false) && canStayOne(view, next, uses)
   // A survivor of a restore may yet report a database in this volume, so scaling must not free it.
   const isAwaited =
-    known.nodeId === '' && known.users.length > 0 && findAwaitedNode(view) !== undefined
-  const bound = listBound(view, next, uses, isOneCopy || isAwaited)
+    known.nodeId === '' &&
+    known.users.length > 0 &&
+    (findAwaitedNode(view) !== undefined || hasListedCopy(view, name))
+  // A new replica must not start on an empty folder at the target of a move.
+  const isMoving = known.users.length > 0 && known.operation?.kind === 'move'
+  const bound = listBound(view, next, uses, isOneCopy || isAwaited || isMoving)
   const volume: SwarmVolume = {
     ...next,
     labels: (uses[0] && findLabels(view, known, uses[0].service)) ?? known.labels,
@@ -76,6 +80,13 @@ export function reconcileUsers(
       : undefined
   if (!isNeeded) return { kind: 'remove', table: 'volumes', id: stored.id }
   return isEqual(volume, stored) ? undefined : updateVolume(volume)
+}
+
+/** Nodes do not look for a database in the copies that they keep aside. */
+function hasListedCopy(view: View, name: string): boolean {
+  return [...view.nodes.list()].some(({ description }) =>
+    description?.volumeSupport?.copies.some((copy) => copy.name === name && copy.kind !== 'live'),
+  )
 }
 
 /** A new home reports its files late, and a second writer must not start meanwhile. */
