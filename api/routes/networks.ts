@@ -8,7 +8,7 @@ import { type ConfigNetwork, parseMacvlanOptions } from '../../engine/network/co
 import { isPredefinedNetwork, matchesNetworkId } from '../../lib/docker/predefined-networks.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
 import { macOf } from '../../lib/mac.ts'
-import { checkNetworkName, formatTaskName } from '../../manager/model/naming.ts'
+import { checkLocalNetworkName, formatTaskName } from '../../manager/model/naming.ts'
 import {
   HOST_NETWORK,
   hasLeftNetworks,
@@ -171,8 +171,7 @@ function listWarnings(view: View, network: Network): readonly string[] {
 
 function createLocal(api: Api, spec: NetworkSpec): Answer {
   const name = spec.annotations?.name ?? ''
-  // As in Docker, the name of a local network may contain spaces.
-  checkNetworkName(name.replace(/(?<=\S) (?=\S)/g, '-'))
+  checkLocalNetworkName(name)
   if (spec.ingress || spec.configFrom !== '')
     throw refusal(
       'Ingress, ConfigFrom: only for networks of the swarm, add --driver overlay, or --driver macvlan and --scope swarm',

@@ -97,7 +97,7 @@ async function showInfo(api: Api): Promise<Answer> {
     DockerRootDir: local.stateDirectory,
     Plugins: {
       Volume: ['local'],
-      Network: ['host', 'macvlan', 'overlay'],
+      Network: ['bridge', 'host', 'macvlan', 'overlay'],
       Authorization: null,
       Log: LOG_DRIVERS,
     },

@@ -13,6 +13,7 @@ import {
   findExit,
   formatExit,
   formatPorts,
+  listForeignLabels,
   newLabels,
   parseNetworks,
   parsePorts,
@@ -128,7 +129,10 @@ test('parsePorts reverses formatPorts', () => {
   ]
 
   expect(parsePorts(formatPorts(ports))).toEqual(ports)
-  expect(parsePorts('')).toEqual([])
+  expect(parsePorts(new Map())).toEqual([])
+  const many = Array.from({ length: 500 }, () => ports).flat()
+  expect(parsePorts(formatPorts(many))).toEqual(many)
+  expect(listForeignLabels('t', formatPorts(many), new Map())).toEqual([])
 })
 
 test.each([

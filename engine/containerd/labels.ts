@@ -207,7 +207,9 @@ export function listForeignLabels(
   given: ReadonlyMap<string, string> | undefined,
 ): readonly string[] {
   return [...stored.keys()].filter((name) =>
-    STATE_LABELS.includes(name) ? stored.get(name) === given?.get(name) : !isStorable(id, name),
+    STATE_LABELS.includes(name) || name.startsWith(`${PORTS_LABEL}.`)
+      ? stored.get(name) === given?.get(name)
+      : !isStorable(id, name),
   )
 }
 
@@ -226,7 +228,7 @@ export function findAllLabels({ extensions }: Container): ReadonlyMap<string, st
 export function listDamagedLabels(labels: ReadonlyMap<string, string>): readonly string[] {
   const readers: readonly (readonly [string, (text: string) => unknown])[] = [
     [EXIT_LABEL, () => findExit('', labels)],
-    [PORTS_LABEL, findPorts],
+    [PORTS_LABEL, () => findPorts(labels)],
     [NETWORKS_LABEL, findNetworks],
     [STOP_SIGNAL_LABEL, findSignal],
   ]
@@ -280,20 +282,34 @@ function findNetworks(text: string): readonly NetworkAddress[] | undefined {
   return isValid && Array.isArray(at(value, 'networks')) ? networks : undefined
 }
 
-export function formatPorts(ports: readonly PortConfig[]): string {
-  return JSON.stringify({ ports })
+/** Returns the labels for the ports. If one label is too small, it holds the number of further ones. */
+export function formatPorts(ports: readonly PortConfig[]): ReadonlyMap<string, string> {
+  const text = JSON.stringify({ ports })
+  if (Buffer.byteLength(PORTS_LABEL + text) <= LABEL_BYTES_MAX)
+    return new Map([[PORTS_LABEL, text]])
+  const parts =
+    Buffer.from(text)
+      .toString('base64')
+      .match(/.{1,4000}/g) ?? []
+  return new Map([
+    [PORTS_LABEL, String(parts.length)],
+    ...parts.map((part, at) => [`${PORTS_LABEL}.${at}`, part] as const),
+  ])
 }
 
 /**
- * Parses the published ports that `formatPorts` wrote to a label. Returns an empty list if the
- * string is empty or damaged.
+ * Parses the published ports that `formatPorts` wrote. Returns an empty list if the labels are
+ * missing or damaged.
  */
-export function parsePorts(text: string): readonly PortConfig[] {
-  return text === '' ? [] : (findPorts(text) ?? [])
+export function parsePorts(labels: ReadonlyMap<string, string>): readonly PortConfig[] {
+  return labels.get(PORTS_LABEL) ? (findPorts(labels) ?? []) : []
 }
 
-function findPorts(text: string): readonly PortConfig[] | undefined {
-  const value = parseJson(text)
+function findPorts(labels: ReadonlyMap<string, string>): readonly PortConfig[] | undefined {
+  const text = labels.get(PORTS_LABEL) ?? ''
+  const length = Math.min(Number(text) || 0, labels.size)
+  const parts = Array.from({ length }, (_, at) => labels.get(`${PORTS_LABEL}.${at}`))
+  const value = parseJson(Buffer.from(parts.join(''), 'base64').toString() || text)
   const ports = objectsAt(value, 'ports')
   const isValid = ports.every((port) =>
     ['targetPort', 'publishedPort'].every((name) => isInRange(at(port, name), 0, PORT_MAX)),

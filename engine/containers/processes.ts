@@ -24,7 +24,6 @@ import { parseImageCheck } from '../containerd/image-check.ts'
 import {
   ADDRESS_LABEL,
   formatPorts,
-  PORTS_LABEL,
   parseNetworks,
   parseStopSignal,
   STARTED_LABEL,
@@ -186,10 +185,7 @@ export class Processes {
   }
 
   async #markStarted(taskId: string, hostPorts: readonly PortConfig[]): Promise<void> {
-    const labels = new Map([
-      [STARTED_LABEL, new Date().toISOString()],
-      [PORTS_LABEL, formatPorts(hostPorts)],
-    ])
+    const labels = new Map([[STARTED_LABEL, new Date().toISOString()], ...formatPorts(hostPorts)])
     await setLabels(this.#options.client, taskId, labels)
   }
 

@@ -35,7 +35,7 @@ import {
   type OciMount,
   type OciSpec,
 } from '../containerd/spec/oci.ts'
-import { newLimits, SHM, type SpecHost } from '../containerd/spec/spec.ts'
+import { newLimits, SHM, type SpecHost, withoutNetworkDefaults } from '../containerd/spec/spec.ts'
 import { selectSupported } from '../containerd/spec/supported-limits.ts'
 import type { Host } from '../runtime/host.ts'
 import type {
@@ -318,7 +318,8 @@ export class ContainerdStandalone implements StandaloneRuntime {
         `cannot join ${type} namespace of a non running container: ${otherId} is not running`,
       )
     const path = `/proc/${other.pid}/ns/${NAMESPACE_FILES[type]}`
-    await this.#changeSpec(id, (spec) => {
+    await this.#changeSpec(id, (given) => {
+      const spec = type === 'network' ? withoutNetworkDefaults(given) : given
       const others = spec.linux.namespaces.filter((each) => each.type !== type)
       return { ...spec, linux: { ...spec.linux, namespaces: [...others, { type, path }] } }
     })

@@ -44,6 +44,9 @@ export type PublishedPort = {
 
 /** Stands for all interfaces but the loopback one. No interface can have this name. */
 export const OUTER_INTERFACES = '/'
+/** These stand for all addresses of one family. To the keeper, `::` means both families. */
+export const ALL_IPV4 = '0.0.0.0'
+export const ALL_IPV6 = '::0'
 
 /**
  * Returns the host addresses to open a published port on, or undefined for all addresses.
@@ -60,6 +63,8 @@ export function findListenAddresses(
 ): readonly string[] | undefined {
   const { protocol, preserveSource, hostAddress, hostInterface } = port
   if (hostAddress === '' && hostInterface === '') return undefined
+  if (hostAddress === ALL_IPV4) return [ALL_IPV4]
+  if (hostAddress === '::') return [ALL_IPV6]
   const wanted = findAddress(hostAddress)
   const found =
     wanted === undefined
@@ -130,6 +135,7 @@ export function formatRejectRules(ports: readonly PublishedPort[]): readonly str
 function matchPort({ protocol, publishedPort, openOn }: PublishedPort): readonly string[] {
   const match = `${protocol} dport ${publishedPort}`
   if (openOn === undefined) return [match]
+  if (openOn.includes(ALL_IPV4)) return [`meta nfproto ipv4 ${match}`]
   const addresses = formatSet(openOn.filter((address) => !needsProxy(address)))
   return addresses === undefined ? [] : [`ip daddr ${addresses} ${match}`]
 }

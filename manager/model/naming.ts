@@ -14,6 +14,7 @@ const SECRET_NAME_LENGTH_MAX = 64
 
 // The regular expressions for names are written to avoid catastrophic backtracking, which would
 // make the check very slow for some names.
+const LOCAL_NAME_LENGTH_MAX = 255
 const NETWORK_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]*$/
 const PREDEFINED_NETWORKS = ['bridge', 'host', 'none']
 const SECRET_NAME = /^[a-zA-Z0-9](?:[a-zA-Z0-9\-_.]*[a-zA-Z0-9])?$/
@@ -43,6 +44,19 @@ export function checkNetworkName(name: string): void {
   if (name.length > SECRET_NAME_LENGTH_MAX)
     throw refusal(name, `name must be ${SECRET_NAME_LENGTH_MAX} characters or fewer`)
   if (!NETWORK_NAME.test(name)) throw refusal(name, 'name must be valid as a DNS name component')
+  checkLocalNetworkName(name)
+}
+
+/** Docker takes almost any name for a network of one node. */
+export function checkLocalNetworkName(name: string): void {
+  if (name.trim() === '') throw refusal(name, 'name must be provided')
+  if (name.length > LOCAL_NAME_LENGTH_MAX)
+    throw refusal(name, `name must be ${LOCAL_NAME_LENGTH_MAX} characters or fewer`)
+  if (name !== name.trim() || /[/\p{C}]|^\.+$|^container:/u.test(name))
+    throw refusal(
+      name,
+      'name must not be a path or a network mode, or have control characters or outer spaces',
+    )
   if (PREDEFINED_NETWORKS.includes(name))
     throw new SwarmError(
       'permission-denied',

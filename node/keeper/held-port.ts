@@ -8,6 +8,7 @@
  */
 import { createSocket, type Socket as UdpSocket } from 'node:dgram'
 import { connect, createServer, type Server, type Socket } from 'node:net'
+import { ALL_IPV6 } from '../../engine/network/published.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { systemCodeOf } from '../../lib/system-error.ts'
 import { proxyDatagrams } from './datagram-proxy.ts'
@@ -197,7 +198,7 @@ async function listenOn(server: Server, port: HostPort, address: string): Promis
 function listen(server: Server, port: HostPort, host: string): Promise<number> {
   return new Promise((resolve, reject) => {
     server.once('error', reject)
-    server.listen({ port: port.publishedPort, host }, () => {
+    server.listen({ port: port.publishedPort, host, ipv6Only: host === ALL_IPV6 }, () => {
       server.off('error', reject)
       server.on('error', ignore)
       const address = server.address()
@@ -232,7 +233,10 @@ async function openUdp(
 }
 
 function bindUdp(port: HostPort, address: string): Promise<UdpSocket> {
-  const socket = createSocket(address.includes(':') ? 'udp6' : 'udp4')
+  const socket = createSocket({
+    type: address.includes(':') ? 'udp6' : 'udp4',
+    ipv6Only: address === ALL_IPV6,
+  })
   return new Promise((resolve, reject) => {
     socket.once('error', reject)
     socket.bind(port.publishedPort, address, () => {

@@ -123,6 +123,34 @@ test('a container shares the processes and the memory of another', async () => {
   await docker('rm -f tool db')
 })
 
+test("a container joins the network of one that uses the host's", async () => {
+  await docker(`run -d --name outer --network host ${IMAGE} sleep 1000`)
+
+  expect(
+    await docker(`run --rm --network container:outer ${IMAGE} readlink /proc/self/ns/net`),
+  ).toBe(await docker('exec outer readlink /proc/self/ns/net'))
+  await docker('rm -f outer')
+})
+
+test('a container publishes a hundred ports', async () => {
+  await docker(`run -d --name many -p 19000-19099:19000-19099 ${IMAGE} sleep 1000`)
+
+  expect(await docker('port many 19099')).toContain('0.0.0.0:19099')
+  await docker('rm -f many')
+})
+
+test('a local network takes a long name with signs, and its containers find each other', async () => {
+  const name = `_a+b:c@${'n'.repeat(150)}`
+  await docker(`network create ${name}`)
+  await docker(`run -d --name near --network ${name} ${IMAGE} sleep 1000`)
+
+  expect(await docker(`run --rm --network ${name} ${IMAGE} ping -c 1 near`)).toContain(
+    '1 packets received',
+  )
+  await docker('rm -f near')
+  await docker(`network rm ${name}`)
+})
+
 test('a container can do without /dev/shm, protected paths and a cgroup namespace', async () => {
   const flags = '--ipc none --cgroupns host --security-opt systempaths=unconfined'
   const look = 'readlink /proc/self/ns/cgroup; grep -E " /(dev/shm|proc/)" /proc/mounts; true'

@@ -316,6 +316,35 @@ test('published ports, volumes and the network of another container', async () =
   expect(await must(manager, 'volume', 'ls', '-q')).toBe('')
 })
 
+test('two containers take one address family of a port each', async () => {
+  for (const [name, address] of [
+    ['four', '0.0.0.0'],
+    ['six', '[::]'],
+  ] as const) {
+    const serve = `echo ${name} >/a; exec httpd -f -h /`
+    await must(
+      manager,
+      'run',
+      '-d',
+      '--name',
+      name,
+      '-p',
+      `${address}:8099:80`,
+      IMAGE,
+      'sh',
+      '-c',
+      serve,
+    )
+    expect(await must(manager, 'port', name)).toBe(`80/tcp -> ${address}:8099`)
+  }
+
+  const ask = (host: string): Promise<string> => fetchAt(manager, `http://${host}:8099/a`)
+  await expect
+    .poll(() => Promise.all([manager.address, '127.0.0.1', '[::1]'].map(ask)))
+    .toEqual(['four', 'four', 'six'])
+  await must(manager, 'rm', '-f', 'four', 'six')
+})
+
 test('a published port shows the client’s address, and an internal network cannot reach it', async () => {
   const ports = ['-p', '8092:81', '-p', '8092:81/udp']
   await must(manager, 'run', '-d', '--name', 'mirror', ...ports, IMAGE, 'sleep', '1000')

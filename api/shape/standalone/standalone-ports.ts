@@ -16,8 +16,8 @@ export type Binding = { readonly address: string; readonly port: string }
 export type WantedPort = { readonly port: PortConfig; readonly last: number }
 
 const HOST_PORT = /^(\d{1,5})(?:-(\d{1,5}))?$/
-/** The wildcard addresses, which publish a port on all of the node's addresses. */
-const ANY_ADDRESS = ['', '0.0.0.0', '::']
+/** The empty address means all addresses of the node, and the others all of one family. */
+export const WILDCARDS: readonly string[] = ['', '0.0.0.0', '::']
 
 const ofBinding = fieldsOf<Binding>()
 export const bindings: Shape<readonly Binding[]> = list(
@@ -51,7 +51,10 @@ export function newPorts(
 ): readonly WantedPort[] {
   const ports = [...bound].flatMap(([given, wanted]) =>
     parsePorts(given).flatMap((target) =>
-      wanted.map((binding) => newPort(target, binding)).filter(isFirst),
+      wanted
+        .map(joinFamilies)
+        .map((binding) => newPort(target, binding))
+        .filter(isFirst),
     ),
   )
   if (!isAll) return ports
@@ -59,6 +62,16 @@ export function newPorts(
     return !ports.some(({ port }) => isSameTarget(port, target))
   })
   return [...ports, ...others.map((target) => newPort(target, { address: '', port: '' }))]
+}
+
+/** A port that is bound in both families is one port. */
+function joinFamilies(binding: Binding, _at: number, all: readonly Binding[]): Binding {
+  const twins = all.filter(
+    ({ address, port }) => WILDCARDS.includes(address) && port === binding.port,
+  )
+  const isInBoth =
+    twins.includes(binding) && twins.some(({ address }) => address !== binding.address)
+  return isInBoth && Number.parseInt(binding.port, 10) > 0 ? { ...binding, address: '' } : binding
 }
 
 function newPort(
@@ -75,7 +88,8 @@ function newPort(
       ...target,
       publishMode: 'host',
       publishedPort: from,
-      address: ANY_ADDRESS.includes(address) ? '' : address,
+      // SCTP is forwarded over IPv4 only.
+      address: target.protocol === 'sctp' && WILDCARDS.includes(address) ? '' : address,
     },
     last: to > from ? to : 0,
   }

@@ -35,7 +35,7 @@ import {
   parseTmpfs,
   parseVolumesFrom,
 } from './standalone-mounts.ts'
-import { newPorts } from './standalone-ports.ts'
+import { newPorts, WILDCARDS } from './standalone-ports.ts'
 import { type ContainerRequest, type EndpointRequest, NO_ENDPOINT } from './standalone-request.ts'
 
 export type StandaloneSources = {
@@ -223,7 +223,8 @@ export function newWantedStandalone(
   const ports = wantedPorts.map(({ port }) => port)
   withoutPath(() => {
     checkTask(spec)
-    for (const port of ports) checkPort(port)
+    for (const port of ports)
+      checkPort(WILDCARDS.includes(port.address) ? { ...port, address: '' } : port)
   })
   const config = {
     ...pick(json, CONFIG, CONFIG_OPTIONS),

@@ -422,3 +422,12 @@ function bindMount(source: string, destination: string, access: readonly string[
 function systemMount(destination: string, type: string, options: string): OciMount {
   return { destination, type, source: type, options: options.split(' ') }
 }
+
+/** A network namespace that a container joins keeps its settings. It may be the host's. */
+export function withoutNetworkDefaults(spec: OciSpec): OciSpec {
+  const defaults = new Map(Object.entries(NETWORK_SYSCTLS))
+  const own = Object.entries(spec.linux.sysctl).filter(
+    ([name, value]) => defaults.get(name) !== value,
+  )
+  return { ...spec, linux: { ...spec.linux, sysctl: Object.fromEntries(own) } }
+}

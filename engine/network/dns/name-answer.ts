@@ -331,7 +331,8 @@ function append<T>(map: Map<string, T[]>, name: string, values: readonly T[]): v
 }
 
 function fullName([first = '']: readonly string[], network: string): string {
-  return `${first}.${network}`
+  // A local network can have a name that does not fit into DNS.
+  return Buffer.byteLength(network) > 63 ? first : `${first}.${network}`
 }
 
 /** Extracts the address from a reverse DNS query (`4.3.2.1.in-addr.arpa`, or the IPv6 form). */
