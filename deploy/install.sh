@@ -148,13 +148,14 @@ end_processes() {
   done
 }
 
-# Calls the given function once for each network configuration file that tsswarm installs. These
+# Calls the given function once for each configuration file that tsswarm installs. These
 # files tell systemd-networkd and NetworkManager to ignore the containers' interfaces
-# (docs/networking.md).
+# (docs/networking.md), and needrestart to leave the units alone.
 each_host_file() {
   "$1" tsswarm-networkd.network /etc/systemd/network/10-tsswarm.network /etc/systemd
   "$1" tsswarm-link.link /etc/systemd/network/10-tsswarm.link /etc/systemd
   "$1" tsswarm-networkmanager.conf /etc/NetworkManager/conf.d/tsswarm.conf /etc/NetworkManager
+  "$1" tsswarm-needrestart.conf /etc/needrestart/conf.d/tsswarm.conf /etc/needrestart
 }
 
 # Installs a configuration file for another program. Does nothing if that program has no
@@ -223,7 +224,8 @@ put_docker() {
 # Removes all versions except the new one, the previous one, and those that a process still uses.
 remove_old_versions() {
   kept=$(printf '%s/\n' "$target" "$here" "$(readlink "$prefix/previous")")
-  programs=$(readlink /proc/[0-9]*/exe 2>/dev/null || true)
+  # The readlink of Rust coreutils stops at the first link that it cannot read.
+  programs=$(for link in /proc/[0-9]*/exe; do readlink "$link" 2>/dev/null || true; done)
   for folder in "$prefix"/[0-9]*.[0-9]*.[0-9]*; do
     case $kept$programs in *"/${folder##*/}/"*) ;; *) rm -rf "$folder" ;; esac
   done

@@ -88,10 +88,25 @@ give_up() {
   fail "$@" ${explanation:+"$explanation"}
 }
 
+# apt does not wait for the lock of its lists, which a new cloud server holds for minutes.
+update_lists() {
+  waited=0
+  until said=$(LC_ALL=C apt-get update -qq 2>&1); do
+    case $waited:$said in
+      0:*'Could not get lock'*) echo 'waiting for another run of apt' ;;
+      300:*) echo "$said" && return 1 ;;
+      *'Could not get lock'*) ;;
+      *) echo "$said" && return 1 ;;
+    esac
+    sleep 2
+    waited=$((waited + 2))
+  done
+}
+
 # `$missing` is left unquoted below, so that each package name becomes a separate argument.
 # shellcheck disable=SC2086
 install_with_apt() {
-  apt-get update -qq || printf 'apt-get update failed, going on with the lists that are there\n' >&2
+  update_lists || printf 'apt-get update failed, going on with the lists that are there\n' >&2
   # Before QEMU 8, the storage daemon is in another package.
   if is_missing qemu-utils && LC_ALL=C apt-cache policy qemu-utils | grep -q 'Candidate: 1:[0-7]\.'; then
     translate qemu-utils=qemu-system-common

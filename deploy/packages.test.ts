@@ -209,3 +209,20 @@ test.each(['docker-init', 'tini-static', 'catatonit'])(
     expect(run('container-init:p-tini')).toMatchObject({ status: 0, log: '' })
   },
 )
+
+test('the update of the lists waits for another run of apt', () => {
+  command('sleep', `touch ${bin}/free`)
+  command(
+    'apt-get',
+    `cd ${bin}; case $1 in
+update) [ -e free ] || { echo 'E: Could not get lock /var/lib/apt/lists/lock' >&2; exit 100; }; touch lists ;;
+*) [ -e lists ] && touch a && chmod 755 a ;; esac`,
+  )
+
+  const { status, stderr } = spawnSync('/bin/sh', [SCRIPT, 'a:p-a'], {
+    env: { PATH: bin },
+    encoding: 'utf8',
+  })
+
+  expect([status, stderr]).toEqual([0, expect.stringContaining('waiting for another run')])
+})

@@ -144,6 +144,7 @@ describe('a webhook', async () => {
 
   test.each([
     { 'x-hub-signature-256': `sha256=${hex}` },
+    { 'x-hub-signature': `sha256=${hex}` },
     { 'x-gitea-signature': hex },
     { 'x-gitlab-token': secret },
     ofGitLab,

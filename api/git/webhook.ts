@@ -62,6 +62,7 @@ async function isSigned({ headers, body }: Webhook, secret: string): Promise<boo
   const [hex, signed] = [ofBody.digest('hex'), `v1,${ofMessage.digest('base64')}`]
   return (
     isSame(header('x-hub-signature-256'), `sha256=${hex}`) ||
+    isSame(header('x-hub-signature'), `sha256=${hex}`) ||
     isSame(header('x-gitea-signature'), hex) ||
     isSame(header('x-gitlab-token'), secret) ||
     (hasKey &&

@@ -19,6 +19,8 @@ import { systemCodeOf } from '../../lib/system-error.ts'
 import type { World } from '../command.ts'
 import { formatSshAddress, listSshArguments, type SshAddress } from '../ssh/address.ts'
 
+/** cloud-init prints this to standard output instead of letting root in. */
+const OTHER_USER = /^Please login as the user "([\w.-]+)"/m
 /** The login lasts until its input ends, so it never outlives this process. */
 const GREETING = `sh -c 'echo; echo "tsswarm-login $(id -u) $(id -un) $SSH_CONNECTION"; exec cat'`
 /** Runs `ssh`, and then removes the folder of its socket, also after Ctrl-C. */
@@ -98,6 +100,7 @@ export class Login {
     })
     for await (const line of createInterface(master.stdout)) {
       const [word, id, name = '', , , serverIp = ''] = line.split(' ')
+      if (OTHER_USER.test(line)) said.push(line)
       if (word !== 'tsswarm-login') continue
       isOpen = true
       master.stdout.resume()
@@ -206,6 +209,9 @@ async function readSshConfig(address: SshAddress, env: World['env']): Promise<st
 function explainFailedLogin(name: string, said: readonly string[]): string {
   const text = said.join('\n')
   const start = `${name}: cannot log in`
+  const [, user] = OTHER_USER.exec(text) ?? []
+  if (user !== undefined)
+    return `${start}, because the host asks for the user ${user}. Name it as ${user}@HOST`
   if (text.includes('IDENTIFICATION HAS CHANGED'))
     return `${start}, because a host key has changed. If the host was reinstalled, remove its old key with 'ssh-keygen -R HOST'`
   if (text.includes('Host key verification failed'))

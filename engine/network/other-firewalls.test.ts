@@ -28,6 +28,8 @@ test.each([
   ['Docker that lets tasks pass', DOCKER + DOCKER_RULES, ['docker'], ['docker']],
   ['Docker that forwards by itself', DOCKER.replace('DROP', 'ACCEPT'), [], []],
   ['ufw', UFW, ['ufw'], []],
+  ['a chain that only rejects', '-A FORWARD -j REJECT\n', ['reject'], []],
+  ["a user's own rules", '-A FORWARD -s 10.0.0.0/8 -j ACCEPT\n-A FORWARD -j REJECT\n', [], []],
   ['ufw that lets tasks pass', UFW + UFW_RULES, ['ufw'], ['ufw']],
   ['ufw that lacks a rule', UFW + UFW_RULES.replace(/.*DNAT.*\n/, ''), ['ufw'], []],
   ['ufw with rules of another node', UFW + UFW_RULES.replaceAll('tsx', 'tsy'), ['ufw'], []],

@@ -4,11 +4,12 @@
  * every table. So tsswarm changes the other firewalls:
  * - Docker and ufw: it inserts accept rules into their chains. A reload of either program removes
  *   the rules, and the daemon restores them at its next check of the kernel.
+ * - A FORWARD chain that only rejects, as on Oracle Cloud: it inserts the same rules as for ufw.
  * - firewalld: it adds the tasks' interfaces to the `trusted` zone. This change is permanent.
  */
 import { type NetworkCommand, tryRun } from './command.ts'
 
-export type Firewall = 'docker' | 'ufw' | 'firewalld'
+export type Firewall = 'docker' | 'ufw' | 'firewalld' | 'reject'
 
 type IptablesFirewall = Exclude<Firewall, 'firewalld'>
 
@@ -37,15 +38,25 @@ export function readFirewalls(rulesets: Rulesets, linkPrefix: string): FirewallV
   const lines = new Set(rulesets.iptables.split('\n').map((line) => line.trim()))
   const hasRules = (firewall: IptablesFirewall): boolean =>
     listRules(firewall, linkPrefix).every((rule) => lines.has(`-A ${rule.join(' ')}`))
+  const isRejecting = onlyRejects([...lines], linkPrefix)
   const found: readonly (readonly [Firewall, isDropping: boolean, isOpened: boolean])[] = [
     ['docker', lines.has('-P FORWARD DROP') && lines.has('-N DOCKER-USER'), hasRules('docker')],
     ['ufw', lines.has('-A FORWARD -j ufw-before-forward'), hasRules('ufw')],
     ['firewalld', ...readFirewalld(rulesets, linkPrefix)],
+    // Rules that a user has written alike must not be removed as leftovers.
+    ['reject', isRejecting, isRejecting && hasRules('reject')],
   ]
   return {
     droppingFirewalls: found.flatMap(([firewall, isDropping]) => (isDropping ? firewall : [])),
     openedFirewalls: found.flatMap(([firewall, , isOpened]) => (isOpened ? firewall : [])),
   }
+}
+
+/** A user who has written other rules for forwarded packets has decided what may pass. */
+function onlyRejects(lines: readonly string[], linkPrefix: string): boolean {
+  const own = listRules('reject', linkPrefix).map((rule) => `-A ${rule.join(' ')}`)
+  const [first] = lines.filter((line) => line.startsWith('-A FORWARD ') && !own.includes(line))
+  return first?.startsWith('-A FORWARD -j REJECT') === true
 }
 
 /**
@@ -94,7 +105,7 @@ export function formatFirewallRules(
 }
 
 /**
- * Returns the rules that let task traffic through the Docker or ufw firewall. Each entry has a
+ * Returns the rules that let task traffic through a firewall in iptables. Each entry has a
  * chain name and a rule, in `iptables -S` format.
  */
 function listRules(firewall: IptablesFirewall, linkPrefix: string): readonly (readonly string[])[] {
@@ -105,5 +116,6 @@ function listRules(firewall: IptablesFirewall, linkPrefix: string): readonly (re
   // Accept the tasks' DNS queries, which the host redirects to its resolver's port. The rule
   // matches only redirected (DNAT) packets, so tasks still cannot reach the host's other ports.
   const names = ['-i', links, '-m', 'conntrack', '--ctstate', 'DNAT', '-j', 'ACCEPT']
+  if (firewall === 'reject') return [...forward('FORWARD'), ['INPUT', ...names]]
   return [...forward('ufw-before-forward'), ['ufw-before-input', ...names]]
 }

@@ -7,7 +7,7 @@ import { decodeText } from '../../lib/text-file.ts'
 
 const NAME = 'the secret with the credentials'
 const CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g
-/** Git servers identify a token by itself, but they want some user name beside it. */
+/** Most Git servers identify a token by itself, but they want some user name beside it. */
 const TOKEN_USER = 'x-access-token'
 const LOGIN = /^(?:([^\s:\p{C}]+):)?([^\s\p{C}]+)$/u
 
@@ -18,12 +18,13 @@ export type HttpsCredentials = {
 }
 
 /** Reads a line `TOKEN` or `USER:TOKEN`, and certificates. Either may be absent. */
-export function parseHttpsCredentials(bytes: Uint8Array): HttpsCredentials {
+export function parseHttpsCredentials(bytes: Uint8Array, url = ''): HttpsCredentials {
   const text = decodeText(bytes, NAME)
   const authorities = (text.match(CERTIFICATE) ?? []).map((each) => `${each}\n`).join('')
   const rest = text.replace(CERTIFICATE, '').trim()
   if (rest === '' && authorities !== '') return { login: undefined, authorities }
-  const [, user = TOKEN_USER, token] = LOGIN.exec(rest) ?? []
+  const isBitbucket = URL.parse(url)?.hostname === 'bitbucket.org'
+  const [, user = isBitbucket ? 'x-token-auth' : TOKEN_USER, token] = LOGIN.exec(rest) ?? []
   if (token !== undefined) return { login: { user, token }, authorities }
   throw refusal(
     rest.includes('PRIVATE KEY')

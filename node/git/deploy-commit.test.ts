@@ -192,3 +192,9 @@ test("the program deploys a commit with the owner's present rights", async () =>
   ])
   expect([directory, host.runDirectory].flatMap((each) => readdirSync(each))).toEqual([])
 })
+
+test('a token for Bitbucket gets the user name that it needs', () => {
+  expect(
+    parseHttpsCredentials(Buffer.from('abc'), 'https://bitbucket.org/a/b.git').login?.user,
+  ).toBe('x-token-auth')
+})

@@ -95,7 +95,8 @@ export async function withGit<T>(
     )
   }
   try {
-    if (transport === 'https') return await useWith(await prepareHttps(home, credentials))
+    if (transport === 'https')
+      return await useWith(await prepareHttps(home, repository, credentials))
     const keys = parseSshCredentials(credentials ?? new Uint8Array())
     return await withSshAgent({ programs, directory: home, credentials: keys, signal }, (ssh) =>
       useWith({ settings: [], env: { GIT_SSH_COMMAND: ssh.map(quote).join(' ') } }),
@@ -108,9 +109,13 @@ export async function withGit<T>(
   }
 }
 
-async function prepareHttps(home: string, credentials: Uint8Array | undefined): Promise<Access> {
+async function prepareHttps(
+  home: string,
+  url: string,
+  credentials: Uint8Array | undefined,
+): Promise<Access> {
   if (credentials === undefined) return { settings: [], env: {} }
-  const { login, authorities } = parseHttpsCredentials(credentials)
+  const { login, authorities } = parseHttpsCredentials(credentials, url)
   const file = join(home, 'ca.pem')
   await writeFile(file, authorities)
   return {

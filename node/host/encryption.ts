@@ -39,6 +39,9 @@ import type { HostCommands } from '../keeper/client/keeper-client.ts'
 import { applyCommands } from './kernel.ts'
 import { readJson } from './kernel-lists.ts'
 
+/** Ubuntu's AppArmor profile for `wg` lets it write to a pipe, but not to the keeper's socket. */
+const PIPED = ['sh', '-c', 'text=$("$@") && echo "$text"', 'sh']
+
 export type EncryptionOptions = {
   readonly keeper: HostCommands
   readonly hash: string
@@ -183,7 +186,9 @@ export class Encryption {
       await this.#run(['wireguard-go', '--version'])
       await this.#run(['setsid', 'wireguard-go', name])
     }
-    const privateKey = await this.#run(['wg', 'genkey'])
+    // The shell would hide that the program is missing.
+    await this.#run(['wg', '--version'])
+    const privateKey = await this.#run([...PIPED, 'wg', 'genkey'])
     const port = await this.#choosePort(paths.generation)
     await this.#apply(formatPathLink(hash, paths, { port, privateKey }))
   }
@@ -239,7 +244,7 @@ export class Encryption {
       const generation = fields.has('ifalias') ? Number(fields.text('ifalias')) : 0
       return generation > 0 ? [{ name: fields.text('ifname'), generation }] : []
     })
-    const wg = [...inNamespace(namespace), 'wg', 'show']
+    const wg = [...inNamespace(namespace), ...PIPED, 'wg', 'show']
     const found = await Promise.all(
       marked.map(async ({ name, generation }): Promise<PathLink | undefined> => {
         const dump = await keeper.run([...wg, name, 'dump'])

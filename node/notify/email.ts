@@ -1,6 +1,9 @@
 /** Sends a notice as an e-mail. This is the only file that uses nodemailer. */
+
 import { once } from 'node:events'
 import { connect } from 'node:net'
+import { hostname } from 'node:os'
+import { domainToASCII } from 'node:url'
 import { createTransport, type NodemailerError } from 'nodemailer'
 import {
   type DeliveryResult,
@@ -30,6 +33,8 @@ export async function sendMail(
     host,
     port,
     connection,
+    // Without a dot in the host's name, nodemailer would greet as 127.0.0.1, which Google refuses.
+    name: hostname().includes('.') ? hostname() : domainToASCII(sender.split('@').at(-1) ?? ''),
     secure: url.protocol === 'smtps:',
     requireTLS: url.protocol === 'smtp:',
     ignoreTLS: isPlain,

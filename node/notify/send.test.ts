@@ -213,6 +213,18 @@ describe('e-mail', () => {
     },
   )
 
+  test('the greeting names a domain', async () => {
+    const greetings: string[] = []
+    const { host } = await serve({
+      onMailFrom: (_address, { hostNameAppearsAs }, done) => {
+        greetings.push(hostNameAppearsAs)
+        done()
+      },
+    })
+    await send({ ...MAIL, url: `smtp://${host}` })
+    expect(greetings).toEqual([expect.stringMatching(/^[\w-]+\./)])
+  })
+
   test('a server without STARTTLS gets no password, and mail only on request', async () => {
     const open = { disabledCommands: ['STARTTLS'], allowInsecureAuth: true, authOptional: true }
     const { host, mails, logins } = await serve(open)

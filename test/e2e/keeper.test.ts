@@ -355,7 +355,17 @@ test('task traffic is allowed in Docker’s iptables rules while tsswarm runs', 
   expect(iptables('-S')).toBe(before)
 })
 
+function loadRejectRules(): void {
+  outputIn(
+    HOST,
+    'sh',
+    '-ec',
+    'iptables -w -F; iptables -w -A FORWARD -j REJECT --reject-with icmp-host-prohibited',
+  )
+}
+
 test.each([
+  ['a firewall that only rejects', loadRejectRules, loadRejectRules, ['iptables', '-S']],
   ['ufw', () => enableUfw(HOST), () => reloadUfw(HOST), ['iptables', '-S']],
   [
     'firewalld',

@@ -50,7 +50,7 @@ const ABI_LINE = 'abi <abi/3.0>,\n'
  * The AppArmor profile for containers. It denies access to sensitive host resources and allows
  * everything else. Host processes and container runtimes may send signals to the container. `runc`
  * and `crun` are listed explicitly, because newer distributions confine them with their own
- * profiles.
+ * profiles. Ubuntu 26.04 can stack a process's label as `NAME//&unconfined`.
  */
 const PROFILE_TEXT = `profile ${PROFILE} flags=(attach_disconnected,mediate_deleted) {
   network,
@@ -64,6 +64,8 @@ const PROFILE_TEXT = `profile ${PROFILE} flags=(attach_disconnected,mediate_dele
   signal (receive) peer=crun,
   signal (send,receive) peer=${PROFILE},
   ptrace (trace,read,tracedby,readby) peer=${PROFILE},
+  signal (send,receive) peer="${PROFILE}//&*",
+  ptrace (trace,read,tracedby,readby) peer="${PROFILE}//&*",
 
   deny mount,
   deny /proc/kcore rwklx,
