@@ -43,7 +43,7 @@ export function readFirewalls(rulesets: Rulesets, linkPrefix: string): FirewallV
     ['docker', lines.has('-P FORWARD DROP') && lines.has('-N DOCKER-USER'), hasRules('docker')],
     ['ufw', lines.has('-A FORWARD -j ufw-before-forward'), hasRules('ufw')],
     ['firewalld', ...readFirewalld(rulesets, linkPrefix)],
-    // Rules that a user has written alike must not be removed as leftovers.
+    // A user may have written the same rules, so they count as ours only in such a chain.
     ['reject', isRejecting, isRejecting && hasRules('reject')],
   ]
   return {

@@ -50,7 +50,7 @@ describe.for([
     expect(await inVolume(servers[at], script)).toBe(`${starts}`)
   })
 
-  // An emulator encrypts about 1 MB a second. `bench/volumes/mirrors.ts` writes 2 GB over a fast link.
+  // An emulator encrypts less than 1 MB a second. `bench/volumes/mirrors.ts` writes 2 GB over a fast link.
   test('a writer at its memory limit neither stalls nor is killed over a slow link', async () => {
     const link = await inVolume(servers[at], 'cd -P .; readlink ../../link')
 
