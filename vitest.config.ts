@@ -71,7 +71,7 @@ const ALONE = [
 /** Tests whose daemons run no containers, and that spend most of their time waiting for timeouts. */
 const WAITING = [
   ...['disaster', 'disconnect', 'joining', 'new-address', 'root-rotation', 'stalled-main'],
-  ...['idle-memory', 'notifications', 'unknown-leader', 'wrong-clock'],
+  ...['idle-memory', 'notifications', 'slow-link', 'unknown-leader', 'wrong-clock'],
 ].map((name) => `test/e2e/${name}.test.ts`)
 
 const config: ViteUserConfig = {

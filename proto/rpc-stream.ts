@@ -58,7 +58,8 @@ export class RpcStream<In, Out> implements ClientStream<In, Out> {
   }
 
   trySend(message: Out): boolean {
-    if (!this.#isOpen() || this.#waitingBytes >= WINDOW_BYTES) return false
+    if (!this.#isOpen() || this.#waitingBytes >= WINDOW_BYTES || this.#waiters.length > 0)
+      return false
     this.#write(message)
     return true
   }
@@ -96,7 +97,10 @@ export class RpcStream<In, Out> implements ClientStream<In, Out> {
     this.#waitingBytes += bytes.length
     this.#parts.transport.write(bytes, () => {
       this.#waitingBytes -= bytes.length
-      if (this.#waitingBytes < WINDOW_BYTES) this.#wake()
+      // Node.js reads nothing from an HTTP/2 connection while it writes. Without a whole turn of the
+      // event loop between two batches, pings on a slow link would stay unread and time out.
+      if (this.#waitingBytes === 0 && this.#waiters.length > 0)
+        setImmediate(() => setImmediate(() => this.#wake()))
     })
   }
 
