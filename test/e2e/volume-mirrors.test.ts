@@ -92,6 +92,16 @@ test('writes wait for a dead mirror until the link ends, and the mirror gets onl
   await expect(takeOver(b, 'first')).rejects.toThrow('was set back')
 })
 
+test('the mirror holds no reply back, as the algorithm of Nagle would', async () => {
+  const { b } = await newPair()
+  const listOptions = `$process = syscall(434, $ARGV[0] + 0, 0); opendir D, "/proc/$ARGV[0]/fd";
+open S, "<&=", syscall(438, $process, $_ + 0, 0) and print unpack "i", getsockopt S, 6, 1 for readdir D`
+
+  expect(sh(b.directory, `perl -e '${listOptions}' $(cat ../run/blocks/*/server*.pid)`)).toMatch(
+    /^11+$/,
+  )
+})
+
 test('a read needs no answer from the mirror', async () => {
   const { a, b } = await newPair()
   a.sh('sync -f .')
