@@ -142,6 +142,12 @@ describe('progress', () => {
     expect(play(completed, [RUNNING]).end).toEqual({ kind: 'converged' })
   })
 
+  test('a completed update has not converged while no node can take its tasks', () => {
+    const completed = replicated(1, { UpdateStatus: { State: 'completed' } })
+
+    expect(play(completed, [[task(1, 'pending', { err: 'no suitable node' })]]).end).toBeUndefined()
+  })
+
   test('a paused update is a failure with its message', () => {
     const paused = replicated(2, { UpdateStatus: { State: 'paused', Message: 'too many failed' } })
 

@@ -98,7 +98,10 @@ export function progressOf(watch: WatchState, sight: PollResult, ref: string): P
   //
   // The status always belongs to the current update, because each update resets it.
   const hasFailed = attempts.failures.size + attempts.overSinceMs.size > 0
-  if (status === 'completed' && (count.isConverged || !hasFailed))
+  // An update also completes if it only replaces tasks that no node can take.
+  const states = sight.tasks.filter((task) => desired(task) === 'running').map(state)
+  const isStuck = states.includes('pending') && !states.includes('running')
+  if (status === 'completed' && (count.isConverged || !(hasFailed || isStuck)))
     return converged(next, lines, ref)
   if (convergedAtMs === undefined) {
     if (watch.convergedAtMs !== undefined) lines.set('verify', 'verify: Detected task failure')
