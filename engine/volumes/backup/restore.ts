@@ -108,6 +108,8 @@ async function runRestore(
     ...(repository.isAtLeast(12) ? [] : ['--verify']),
     ...(keepsHoles(repository) ? ['--sparse'] : []),
     ...(repository.isAtLeast(16) ? ['--json'] : []),
+    // SELinux gives each file a label, and lets nobody remove it.
+    ...(repository.isAtLeast(18) ? ['--exclude-xattr=security.selinux'] : []),
   ]
   const onText = (line: string): void => {
     if (line.startsWith('ignoring error for ')) throw newFileError(line.replace(/^.*? for /, ''))
@@ -130,6 +132,11 @@ async function runRestore(
 
 function newFileError(text: string): SwarmError {
   if (findCause([text]) === 'full') return newFullError(text)
+  if (text.includes('security.selinux'))
+    return new SwarmError(
+      'failed-precondition',
+      `SELinux refuses the labels of the backup's files: install restic 0.18 or later on the node (${toDetail(text)})`,
+    )
   return new SwarmError('data-loss', `a file could not be restored: ${toDetail(text)}`)
 }
 

@@ -34,6 +34,8 @@ export function rsyncReceiver(folder: string, isFinal: boolean): readonly string
     ...['sh', '-c', OUTER_SHELL, 'sh', 'rsync', '-aHAXS', '--numeric-ids', '--delete', '--inplace'],
     // Without this option, rsync 3.2.3 can write wrong data if it has both --sparse and --inplace.
     '--no-whole-file',
+    // The labels of SELinux belong to each host. With any such rule, rsync needs its default too.
+    ...['--filter=-x security.selinux', '--filter=-x system.*'],
     // A file can change within the second in which it was copied, and keep its size.
     ...(isFinal ? ['--checksum'] : []),
     ...['--no-inc-recursive', '--blocking-io', '--rsh', REMOTE_SHELL, 'source:./', `${folder}/`],
