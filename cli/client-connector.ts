@@ -5,6 +5,7 @@
  */
 import { once } from 'node:events'
 import { connect, isIP, type Socket } from 'node:net'
+import type { Duplex } from 'node:stream'
 import { defined } from '../lib/assert.ts'
 import { messageOf, SwarmError } from '../lib/errors.ts'
 import { systemCodeOf } from '../lib/system-error.ts'
@@ -14,7 +15,7 @@ import type { SshTunnel, SshWorld } from './ssh/tunnel.ts'
 /** How long an endpoint may stay silent if there is another one to try. */
 const PATIENCE_MS = 5_000
 
-export type Dialed = { readonly socket: Socket; readonly endpoint: Endpoint }
+export type Dialed = { readonly socket: Duplex; readonly endpoint: Endpoint }
 
 export class Connector {
   readonly target: Target
@@ -122,7 +123,7 @@ export class Connector {
     endpoint: Endpoint,
     limitMs: number | undefined,
     given: AbortSignal | undefined,
-  ): Promise<Socket> {
+  ): Promise<Duplex> {
     if (endpoint.kind === 'ssh') return (await this.#openTunnel(endpoint, limitMs)).connect(given)
     if (endpoint.kind === 'unix') return until('connect', connect(endpoint.socketPath), given)
     const signal =

@@ -14,6 +14,7 @@
  */
 import { createHash } from 'node:crypto'
 import {
+  existsSync,
   mkdirSync,
   readdirSync,
   readFileSync,
@@ -26,6 +27,7 @@ import {
 } from 'node:fs'
 import { stripTypeScriptTypes } from 'node:module'
 import { basename, dirname, join, relative } from 'node:path'
+
 import { toCommonJs } from './release/common-js.ts'
 import { findVersion, type ProgramFile, readProgram } from './release/program-files.ts'
 
@@ -96,7 +98,7 @@ export function refreshStartCache(
   const name = hash.digest('hex').slice(0, 16)
   const scratch = join(cache, `.${name}.${process.pid}`)
   for (const { path, text } of files) writeTo(join(scratch, path), text)
-  symlinkSync(join(root, 'node_modules'), join(scratch, 'node_modules'))
+  linkLibraries(join(root, 'node_modules'), scratch, root)
   publish(scratch, join(cache, name))
   const before = findCurrent(cache)
   const pointer = join(cache, `.current.${process.pid}`)
@@ -118,11 +120,17 @@ function publish(scratch: string, generation: string): void {
     renameSync(scratch, generation)
   } catch (error) {
     rmSync(scratch, { recursive: true })
-    if (!isExistsError(error)) throw error
+    if (!existsSync(generation)) throw error
     // Touch the cache folder, because cleanup uses its mtime to tell when it was last used.
     const now = new Date()
     utimesSync(generation, now, now)
   }
+}
+
+/** On Windows, a user can make only junctions, and not on every disk. Within `root`, none is needed. */
+function linkLibraries(libraries: string, folder: string, root: string): void {
+  if (process.platform === 'win32' && folder.startsWith(root)) return
+  symlinkSync(libraries, join(folder, 'node_modules'), 'junction')
 }
 
 function isExistsError(error: unknown): boolean {
@@ -193,7 +201,7 @@ async function main(root: string, cache: string): Promise<void> {
   if (!isPackage) return refreshStartCache(root, cache)
   // An installed package may have its libraries next to it, and may be read-only.
   try {
-    symlinkSync(dirname(root), join(cache, 'node_modules'))
+    linkLibraries(dirname(root), cache, root)
   } catch (error) {
     if (!isExistsError(error)) throw error
   }

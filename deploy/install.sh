@@ -317,6 +317,10 @@ esac
 if ! "$here/bin/node" --version >/dev/null 2>&1 && ls /lib/ld-musl-* >/dev/null 2>&1; then
   fail 'this system has musl instead of glibc (Alpine Linux), which tsswarm does not support: use Debian, Ubuntu, Fedora or Rocky Linux'
 fi
+if [ "$(cat /sys/fs/selinux/enforce 2>/dev/null)" = 1 ] && "$here/bin/node" --version >/dev/null 2>&1 &&
+  ! "$here/bin/node" -e '' 2>/dev/null; then
+  fail "SELinux does not let Node.js run: see 'SELinux' in deploy/README.md"
+fi
 version=$("$here/bin/node" -p 'require(process.argv[1]).version' "$here/package.json") ||
   fail "$here is not a release for this processor ($(uname -m)), or this system lacks the library that is named above"
 

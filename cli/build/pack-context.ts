@@ -15,6 +15,7 @@ import { readdir, readlink } from 'node:fs/promises'
 import { join, relative } from 'node:path'
 import { type IgnoreRules, parseIgnoreRules } from '../../lib/dockerfile/ignore.ts'
 import { type TarEntry, type TarWriter, writeTar } from '../../lib/io/tar.ts'
+import { permissionsOf, withSlashes } from '../local-files.ts'
 import { readText } from '../text/read-text.ts'
 
 const CHUNK_BYTES = 65_536
@@ -50,7 +51,7 @@ export function locateDockerfile(
 ): ContextFiles {
   const ownRules = 'path' in source ? findText(`${source.path}.dockerignore`) : undefined
   if ('path' in source && isInside(folder, source.path))
-    return { dockerfile: relative(folder, source.path), ownRules }
+    return { dockerfile: withSlashes(relative(folder, source.path)), ownRules }
   // A Dockerfile from outside the build context is added to the archive under an unused name. The
   // name must be the same in every build, because a new name would invalidate the build cache.
   let name = '.dockerfile.outside'
@@ -61,7 +62,7 @@ export function locateDockerfile(
 
 /** Whether a file is in the folder, and no link leads to it. The target of a link may not be sent. */
 function isInside(folder: string, path: string): boolean {
-  const name = relative(folder, path)
+  const name = withSlashes(relative(folder, path))
   return !name.startsWith('../') && realpathSync(path) === join(realpathSync(folder), name)
 }
 
@@ -159,7 +160,7 @@ async function packFolder(writer: TarWriter, selection: Selection, folder: strin
     const common = {
       ...ENTRY_DEFAULTS,
       name,
-      mode: stat.mode & 0o7777,
+      mode: permissionsOf(stat),
       modifiedMs: Math.floor(stat.mtimeMs),
     }
     if (stat.isDirectory()) {

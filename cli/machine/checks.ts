@@ -84,7 +84,10 @@ export function* judgeSystem(facts: Facts): Generator<Finding> {
     yield { cause: `it has no ${program}`, fix: `install the package ${program}` }
 }
 
-function isAtLeast(version: string, [majorMin, minorMin]: readonly [number, number]): boolean {
+export function isAtLeast(
+  version: string,
+  [majorMin, minorMin]: readonly [number, number],
+): boolean {
   const [major = 0, minor = 0] = version.split('.').map((part) => Number.parseInt(part, 10))
   return major > majorMin || (major === majorMin && minor >= minorMin)
 }

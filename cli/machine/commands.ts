@@ -41,6 +41,27 @@ const addCommand: CommandSpec = {
   run: async (given) => (await import('./add.ts')).addMachines(given),
 }
 
+const cloudInitCommand: CommandSpec = {
+  name: 'cloud-init',
+  summary: 'Print the user data with which a new cloud server joins as a worker',
+  args: '',
+  flags: [
+    {
+      flags: '--expires <DURATION>',
+      help: 'Time in which servers can join with it (default 1h, at most 7d)',
+    },
+    {
+      flags: '--advertise-addr <ADDRESS>',
+      help: 'Interface or address at which nodes reach the server (default: the one that reaches a manager)',
+    },
+  ],
+  examples: [
+    'tsswarm machine cloud-init',
+    'tsswarm machine cloud-init --expires 20m --advertise-addr eth1',
+  ],
+  run: async (given) => (await import('./cloud-init.ts')).printUserData(given),
+}
+
 const lsCommand: CommandSpec = {
   name: 'ls',
   aliases: ['list'],
@@ -91,6 +112,7 @@ const rebootCommand: CommandSpec = {
 
 export const machineCommands: readonly CommandSpec[] = [
   addCommand,
+  cloudInitCommand,
   lsCommand,
   sshCommand,
   rebootCommand,

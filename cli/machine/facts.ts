@@ -20,6 +20,16 @@ echo "hostname=$(uname -n)"
 echo "libc=$(getconf GNU_LIBC_VERSION 2>/dev/null)"
 [ ! -d /run/systemd/system ] || echo systemd=yes
 for program in tar gzip; do has $program || echo "missing=$program"; done
+[ ! -r /etc/os-release ] || (. /etc/os-release; echo "distribution=$ID $VERSION_ID")
+for program in apt-get dnf keepalived restic rsync btrfs wg git; do ! has $program || echo "has=$program"; done
+for call in 'haproxy -v' 'qemu-storage-daemon --version'; do
+  set -- $call
+  ! has $1 || echo "has=$1 $($call | sed -n '1s/.* version \([0-9.]*\).*/\1/p')"
+done
+for module in btrfs wireguard fuse vxlan; do
+  if [ -d /sys/module/$module ] || has $module-go || modprobe -n $module 2>/dev/null; then echo "has=module:$module"; fi
+done
+! ls /etc/yum.repos.d/*epel*.repo >/dev/null 2>&1 || echo has=epel
 for folder in /opt /var/lib/tsswarm; do
   there=$folder
   while [ ! -d "$there" ]; do there=$(dirname "$there"); done
@@ -45,6 +55,10 @@ export type Facts = {
   readonly hostname: string
   /** The version of glibc. It is empty on a system with another C library. */
   readonly glibc: string
+  /** The ID and the version from os-release, such as `ubuntu 24.04`. */
+  readonly distribution: string
+  /** The optional programs, kernel modules and repositories that the host has, some with a version. */
+  readonly abilities: ReadonlyMap<string, string>
   readonly hasSystemd: boolean
   readonly missingPrograms: readonly string[]
   /** How far the host's clock is certainly ahead of this computer's. It is negative if it is behind. */
@@ -89,6 +103,12 @@ export function parseFacts(output: string, ran: { fromMs: number; untilMs: numbe
     kernel: one('kernel'),
     hostname: one('hostname'),
     glibc: one('libc').replace('glibc ', ''),
+    distribution: one('distribution'),
+    abilities: new Map(
+      all('has')
+        .map((line) => line.split(' '))
+        .map(([name = '', version = '']) => [name, version]),
+    ),
     hasSystemd: one('systemd') !== '',
     missingPrograms: all('missing'),
     clockAheadMs: Math.max(0, hostMs - ran.untilMs) + Math.min(0, hostMs + 1_000 - ran.fromMs),

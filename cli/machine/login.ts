@@ -1,14 +1,13 @@
 /**
  * One login to a host with the system's `ssh`, and the scripts that run through it. The user's own
  * configuration, keys and prompts apply to the login. All scripts share its connection, so nothing
- * is asked twice. A script travels on standard input. It is therefore in no process list and in no
- * log of sudo, and the user's login shell does not matter.
+ * is asked twice. If `ssh` cannot share a connection, as on Windows, each script logs in again.
  */
 
 import { type ChildProcessWithoutNullStreams, execFile, spawn } from 'node:child_process'
 import { lookup } from 'node:dns/promises'
 import { once } from 'node:events'
-import { mkdtempSync } from 'node:fs'
+import { existsSync, mkdtempSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
@@ -17,7 +16,9 @@ import { promisify } from 'node:util'
 import { SwarmError } from '../../lib/errors.ts'
 import { systemCodeOf } from '../../lib/system-error.ts'
 import type { World } from '../command.ts'
+import { IS_WINDOWS } from '../local-files.ts'
 import { formatSshAddress, listSshArguments, type SshAddress } from '../ssh/address.ts'
+import { encodeScript, READER } from '../ssh/script.ts'
 
 /** cloud-init prints this to standard output instead of letting root in. */
 const OTHER_USER = /^Please login as the user "([\w.-]+)"/m
@@ -25,14 +26,7 @@ const OTHER_USER = /^Please login as the user "([\w.-]+)"/m
 const GREETING = `sh -c 'echo; echo "tsswarm-login $(id -u) $(id -un) $SSH_CONNECTION"; exec cat'`
 /** Runs `ssh`, and then removes the folder of its socket, also after Ctrl-C. */
 const TIDY_SSH = 'trap : INT TERM HUP; ssh "$@"; status=$?; rm -rf "$0"; exit $status'
-const LOGIN_OPTIONS = [
-  ...['ControlMaster=yes', 'ControlPersist=no', 'RemoteCommand=none', 'ClearAllForwardings=yes'],
-  'ServerAliveInterval=15',
-]
-/** Runs the marked line of its input. It skips a password that sudo has not read. */
-const READER = `sh -c 'while IFS= read -r s; do case $s in ": tsswarm;"*) eval "$(printf %b "$s")"; exit;; esac; done; exit 1'`
-const PRELUDE =
-  ': tsswarm; cd /; umask 022; export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:$PATH; '
+const LOGIN_OPTIONS = ['RemoteCommand=none', 'ClearAllForwardings=yes', 'ServerAliveInterval=15']
 const ERROR_LINES_MAX = 20
 /** The path of a socket has at most 104 bytes on macOS, and `ssh` first uses a longer name. */
 const TMPDIR_LENGTH_MAX = 60
@@ -51,7 +45,8 @@ export class Login {
   /** The host as the user has named it. */
   readonly name: string
   readonly user: User
-  #shared: readonly string[]
+  /** The arguments of `ssh` before a script's command. */
+  #target: readonly string[]
   readonly #env: World['env']
   #sudo = { command: '', input: '' }
   /** Scripts run one after the other, because a server limits the sessions of a connection. */
@@ -61,15 +56,14 @@ export class Login {
   private constructor(
     address: SshAddress,
     user: User,
-    ssh: { master: ChildProcessWithoutNullStreams; socket: string; env: World['env'] },
+    ssh: { master: ChildProcessWithoutNullStreams; target: readonly string[]; env: World['env'] },
   ) {
     this.address = address
     this.name = nameOf(address)
     this.user = user
     this.#master = ssh.master
     this.#env = ssh.env
-    // If the login has ended, the failing proxy keeps `ssh` from starting another one.
-    this.#shared = ['-F', '/dev/null', '-S', ssh.socket, '-o', 'ProxyCommand=false', '-T']
+    this.#target = ssh.target
   }
 
   /**
@@ -82,13 +76,11 @@ export class Login {
     say: (line: string) => void,
   ): Promise<Login> {
     const policy = await listPolicyOptions(address, env)
-    const folder = mkdtempSync(
-      join(tmpdir().length > TMPDIR_LENGTH_MAX ? '/tmp' : tmpdir(), 'tsswarm-'),
-    )
-    const socket = join(folder, 's').replaceAll('%', '%%')
     const options = [...LOGIN_OPTIONS.flatMap((option) => ['-o', option]), ...policy]
-    const args = [...options, '-S', socket, '-T', ...listSshArguments(address), GREETING]
-    const master = spawn('sh', ['-c', TIDY_SSH, folder, ...args], { env })
+    const { master, findTarget } = startMaster(
+      [...options, '-T', ...listSshArguments(address)],
+      env,
+    )
     master.stdin.on('error', () => undefined)
     const closed = once(master, 'close')
     const said: string[] = []
@@ -104,7 +96,11 @@ export class Login {
       if (word !== 'tsswarm-login') continue
       isOpen = true
       master.stdout.resume()
-      return new Login(address, { name, isRoot: id === '0', serverIp }, { master, socket, env })
+      return new Login(
+        address,
+        { name, isRoot: id === '0', serverIp },
+        { master, target: findTarget(), env },
+      )
     }
     await closed
     throw new SwarmError('unavailable', explainFailedLogin(nameOf(address), said))
@@ -115,7 +111,7 @@ export class Login {
     await this.close()
     const other = await Login.open(this.address, this.#env, () => undefined)
     this.#master = other.#master
-    this.#shared = other.#shared
+    this.#target = other.#target
   }
 
   /** Returns the IPv4 address that `ssh` calls. Behind NAT, the host itself does not have it. */
@@ -131,16 +127,15 @@ export class Login {
     // `-k` ignores remembered passwords, so that sudo behaves the same way each time.
     const command = `env LC_ALL=C sudo -k ${password === undefined ? '-n' : '-S -p ""'} `
     const input = password === undefined ? '' : `${password}\n`
-    const outcome = await finish(this.#spawn('host', `${command}sh -c true`), input)
+    const outcome = await finish(this.#spawn(...this.#target, `${command}sh -c true`), input)
     if (outcome.status === 0) this.#sudo = { command, input }
     return outcome
   }
 
   /** Starts a shell script. What the caller writes to the process is the script's input. */
   start(script: string): ChildProcessWithoutNullStreams {
-    const child = this.#spawn('host', this.#sudo.command + READER)
-    const line = (PRELUDE + script).replaceAll('\\', '\\\\').replaceAll('\n', '\\n')
-    child.stdin.write(`${this.#sudo.input}${line}\n`)
+    const child = this.#spawn(...this.#target, this.#sudo.command + READER)
+    child.stdin.write(this.#sudo.input + encodeScript(script))
     return child
   }
 
@@ -161,14 +156,36 @@ export class Login {
 
   async close(): Promise<void> {
     this.#master.stdin.end()
-    await finish(this.#spawn('-O', 'exit', 'host'), '')
+    if (this.#target.includes('-S')) await finish(this.#spawn('-O', 'exit', ...this.#target), '')
+    else this.#master.kill()
   }
 
   #spawn(...args: readonly string[]): ChildProcessWithoutNullStreams {
-    const child = spawn('ssh', [...this.#shared, ...args], { env: this.#env })
+    const child = spawn('ssh', args, { env: this.#env })
     // An `ssh` that ends early closes its input. Its exit status tells why.
     child.stdin.on('error', () => undefined)
     return child
+  }
+}
+
+/** Starts the first `ssh`. After its login, `findTarget` returns the arguments for the later ones. */
+function startMaster(
+  args: readonly string[],
+  env: World['env'],
+): { master: ChildProcessWithoutNullStreams; findTarget: () => readonly string[] } {
+  const alone = ['-o', 'ControlPath=none', ...args]
+  if (IS_WINDOWS)
+    return { master: spawn('ssh', [...alone, GREETING], { env }), findTarget: () => alone }
+  const folder = mkdtempSync(
+    join(tmpdir().length > TMPDIR_LENGTH_MAX ? '/tmp' : tmpdir(), 'tsswarm-'),
+  )
+  const socket = ['-S', join(folder, 's').replaceAll('%', '%%')]
+  const sharing = ['-o', 'ControlMaster=yes', '-o', 'ControlPersist=no', ...socket]
+  // If the login has ended, the failing proxy keeps `ssh` from starting another one.
+  const shared = ['-F', '/dev/null', ...socket, '-o', 'ProxyCommand=false', '-T', 'host']
+  return {
+    master: spawn('sh', ['-c', TIDY_SSH, folder, ...sharing, ...args, GREETING], { env }),
+    findTarget: () => (existsSync(join(folder, 's')) ? shared : alone),
   }
 }
 
@@ -234,5 +251,7 @@ async function finish(child: ChildProcessWithoutNullStreams, input: Input): Prom
   // If the input breaks off, the script sees its early end and fails.
   else pipeline(input, child.stdin).catch(() => undefined)
   const [status] = await once(child, 'close')
-  return { status: typeof status === 'number' ? status : 255, out, err }
+  // Many cloud servers lack their own name in /etc/hosts. The warning would hide a real cause.
+err = err.replace(/^sudo: unable to resolve host .*\n/gm, '')
+return { status: typeof status === 'number' ? status : 255, out, err }
 }

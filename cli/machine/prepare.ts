@@ -7,13 +7,14 @@ import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { type Json, textAt } from '../../lib/json/json.ts'
 import type { World } from '../command.ts'
 import { type Architecture, buildArchive } from '../release/archive.ts'
+import { FIND_INSTALLED_NODE } from '../ssh/script.ts'
 import { type Candidate, findArchitecture, formatProblems, type Problem } from './checks.ts'
+import { forecastGaps } from './forecast.ts'
 import type { Login } from './login.ts'
 import { judgePaths, listPaths, type Peer } from './port-checks.ts'
 import { findBlockedPaths, type Prober } from './port-probe.ts'
 import type { Progress } from './progress.ts'
 import { FIND_UPLOADED_NODE, install, type Release, removeUpload, upload } from './release.ts'
-import { FIND_INSTALLED_NODE } from './remote-daemon.ts'
 
 export type Host = Candidate & { readonly login: Login }
 export type NewHost = Host & {
@@ -40,6 +41,8 @@ export async function prepareHosts(
   job: Preparation,
 ): Promise<readonly NewHost[]> {
   const { progress } = job
+  for (const { name, facts } of hosts)
+    for (const gap of forecastGaps(facts)) progress.say(name, gap)
   const releases = await findReleases(hosts, job)
   const lacking = [...releases].filter(
     ([{ facts }, { version }]) => textAt(facts.info, 'ServerVersion') !== version,

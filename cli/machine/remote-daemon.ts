@@ -19,18 +19,13 @@ import { API_SOCKET } from '../../rules/api-socket.ts'
 import { isRefusedFor, retryOnConflict, rewriteDockerCommands } from '../client.ts'
 import type { World } from '../command.ts'
 import { parseRefusal } from '../daemon-refusal.ts'
+import { FIND_INSTALLED_NODE } from '../ssh/script.ts'
 import type { Login } from './login.ts'
 
 const POLL_MS = 500
 const WAIT_MS = 180_000
 const DEMOTION_MS = 60_000
 const ANSWER_MS = 7_000
-
-/** Shell code that sets `$node` to the Node.js with which the host's tsswarm runs. */
-export const FIND_INSTALLED_NODE: string = `
-command=$(command -v tsswarm) || { echo 'tsswarm is not installed' >&2; exit 1; }
-root=$(dirname "$(readlink -f "$command")")/..
-for node in "$root/bin/node" "$root/node_modules/.bin/node" node; do [ ! -x "$node" ] || break; done`
 
 const PROGRAM = `
 const { text } = require('stream/consumers')

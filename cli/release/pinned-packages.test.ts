@@ -1,6 +1,9 @@
 /** Tests how pinned packages are found and downloaded. A script stands in for npm. */
+
 import { hash } from 'node:crypto'
+import { once } from 'node:events'
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { createServer } from 'node:http'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
@@ -79,9 +82,17 @@ test('readPackages() refuses a download with another checksum', async () => {
   await expect(read()).rejects.toThrow('@x/inner@1.0.0 that does not have the pinned checksum')
 })
 
-test('readPackages() says why it cannot download', async () => {
-  await expect(read()).rejects.toThrow('cannot download @x/inner@1.0.0: npm is not installed')
+test('readPackages() asks the registry itself if npm is not installed', async () => {
+  await using server = createServer(({ url }, response) =>
+    response.end(url === '/@x/inner/-/inner-1.0.0.tgz' ? tarball : ''),
+  )
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  vi.stubEnv('npm_config_registry', `http://127.0.0.1:${Object(server.address()).port}/`)
 
+  expect(await read()).toContain(`${PIN.path}/main.js downloaded`)
+})
+
+test('readPackages() says why it cannot download', async () => {
   put('bin/npm', '#!/bin/sh\necho no route to the registry >&2; exit 1')
   await expect(read()).rejects.toThrow(/check the network.*no route to the registry/s)
 })

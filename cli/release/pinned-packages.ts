@@ -2,7 +2,7 @@
  * Reads the npm packages that a release contains: the libraries and Node.js. `pins.json` repeats
  * their entries of package-lock.json, because npm publishes no lock file. A package that is
  * installed in its pinned version is read from the disk. The user's npm downloads any other one, so
- * the user's registry, proxy and credentials apply.
+ * the user's registry, proxy and credentials apply. Without npm, it comes straight from the registry.
  */
 import { execFile } from 'node:child_process'
 import { createHash } from 'node:crypto'
@@ -15,6 +15,8 @@ import { gunzip } from 'node:zlib'
 import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { readTar } from '../../lib/io/tar.ts'
 import { parseJson, textAt } from '../../lib/json/json.ts'
+import { systemCodeOf } from '../../lib/system-error.ts'
+import { IS_WINDOWS } from '../local-files.ts'
 
 export type Pin = {
   /** The package's folder in a checkout, such as `node_modules/ajv/node_modules/fast-uri`. */
@@ -100,22 +102,35 @@ async function download(specs: readonly string[]): Promise<ReadonlyMap<string, U
   const folder = mkdtempSync(join(tmpdir(), 'tsswarm-download-'))
   const args = ['pack', '--ignore-scripts', '--prefer-offline', '--loglevel=error', ...specs]
   // On Windows, npm is a batch file, which only the command interpreter can start.
-  const [program, first] = process.platform === 'win32' ? ['cmd', ['/c', 'npm']] : ['npm', []]
+  const [program, first] = IS_WINDOWS ? ['cmd', ['/c', 'npm']] : ['npm', []]
   try {
-    await promisify(execFile)(program, [...first, ...args], { cwd: folder })
+    const tarballs = await promisify(execFile)(program, [...first, ...args], { cwd: folder }).then(
+      () => readdirSync(folder).map((name) => readFileSync(join(folder, name))),
+      (error: unknown) =>
+        systemCodeOf(error) === 'ENOENT'
+          ? Promise.all(specs.map(fetchTarball))
+          : Promise.reject(error),
+    )
     return new Map(
-      readdirSync(folder).map((name) => {
-        const tarball = readFileSync(join(folder, name))
-        return [`sha512-${createHash('sha512').update(tarball).digest('base64')}`, tarball]
-      }),
+      tarballs.map((each) => [
+        `sha512-${createHash('sha512').update(each).digest('base64')}`,
+        each,
+      ]),
     )
   } catch (cause) {
-    const isAbsent = cause instanceof Error && 'code' in cause && cause.code === 'ENOENT'
-    const reason = isAbsent
-      ? 'npm is not installed: install it, and try again'
-      : `check the network and npm's settings\n${messageOf(cause).trim()}`
+    const reason = `check the network and npm's settings\n${messageOf(cause).trim()}`
     throw new SwarmError('unavailable', `cannot download ${specs.join(', ')}: ${reason}`, { cause })
   } finally {
     rmSync(folder, { recursive: true, force: true })
   }
+}
+
+async function fetchTarball(spec: string): Promise<Uint8Array> {
+  const registry = process.env['npm_config_registry'] || 'https://registry.npmjs.org'
+  const at = spec.lastIndexOf('@')
+  const name = spec.slice(0, at)
+  const url = `${registry.replace(/\/$/, '')}/${name}/-/${name.split('/').at(-1)}-${spec.slice(at + 1)}.tgz`
+  const response = await fetch(url)
+  if (!response.ok) throw new Error(`${url} answers with status ${response.status}`)
+  return response.bytes()
 }

@@ -2,6 +2,7 @@
 import { loadProject, type Project } from '../../lib/compose/project.ts'
 import type { FileReader } from '../../lib/compose/read-file.ts'
 import type { FlagSpec, Invocation } from '../command.ts'
+import { withSlashes } from '../local-files.ts'
 import { readAll } from '../read-all.ts'
 import { usageError } from '../usage-error.ts'
 import { newFileReader } from './read-files.ts'
@@ -40,7 +41,7 @@ export async function readProject(
     value === undefined ? [] : [[key, value] as const],
   )
   const request = {
-    folder: process.cwd(),
+    folder: withSlashes(process.cwd()),
     files,
     variableFiles: flags.list('env-file'),
     profiles: flags.list('profile'),

@@ -3,9 +3,10 @@
  * along with the stack. A source that cannot be sent yields the reason.
  */
 import { readdirSync, readFileSync, realpathSync, type Stats, statSync } from 'node:fs'
-import { join, relative, sep } from 'node:path'
+import { isAbsolute, join, relative, sep } from 'node:path'
 import { SECRET_BYTES_MAX } from '../../lib/docker/limits.ts'
 import { messageOf } from '../../lib/errors.ts'
+import { permissionsOf } from '../local-files.ts'
 
 /** Each entry is a mount of the container. */
 const ENTRIES_MAX = 100
@@ -68,7 +69,11 @@ export function readSource(root: string, { project, hidden }: Bounds): Source | 
     bytes += stats.size
     if (bytes > BYTES_MAX) throw new Unsendable(`is larger than ${BYTES_MAX / 1e6} MB`)
     if (isPrivate({ stats }) && stats.size >= SECRET_BYTES_MAX) throw has('too large for a secret')
-    files.push({ path, data: readFileSync(real), stats })
+    files.push({
+      path,
+      data: readFileSync(real),
+      stats: { mode: permissionsOf(stats), uid: stats.uid, gid: stats.gid },
+    })
     return false
   }
   try {
@@ -79,5 +84,7 @@ export function readSource(root: string, { project, hidden }: Bounds): Source | 
 }
 
 export function isWithin(path: string, folder: string): boolean {
-  return relative(folder, path).split(sep)[0] !== '..'
+  const way = relative(folder, path)
+  // The way to another drive is absolute.
+  return way.split(sep)[0] !== '..' && !isAbsolute(way)
 }

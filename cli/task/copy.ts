@@ -23,11 +23,13 @@ import {
   unlink,
 } from 'node:fs/promises'
 import { basename, dirname, join, posix, resolve } from 'node:path'
+import { isWindowsAbsolute } from '../../lib/compose/host-path.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import { HardLinks } from '../../lib/io/hard-links.ts'
 import { readTar, type TarEntry, type TarWriter, writeTar } from '../../lib/io/tar.ts'
 import type { Client } from '../client.ts'
 import type { Invocation } from '../command.ts'
+import { IS_WINDOWS, permissionsOf, withSlashes } from '../local-files.ts'
 import { usageError } from '../usage-error.ts'
 import { findContainer } from './relay-stdio.ts'
 
@@ -75,7 +77,8 @@ export async function copy({ args, flags, world, client }: Invocation): Promise<
 /** Parses the source or target of a copy: `web.1:/etc/hosts`, `./file` or `-`. */
 function parseLocation(text: string): CopyLocation {
   const [, task, path] = /^([^/:]+):(.*)$/s.exec(text) ?? []
-  if (task === undefined || text.startsWith('.')) return { task: undefined, path: text }
+  if (task === undefined || text.startsWith('.') || (IS_WINDOWS && isWindowsAbsolute(text)))
+    return { task: undefined, path: withSlashes(text) }
   if (path === undefined || path === '')
     throw usageError(`"${text}" does not specify a path in the container`)
   return { task, path }
@@ -137,7 +140,7 @@ async function packEntry(path: string, packing: PackOptions, writer: TarWriter):
   const { uid, gid } = isOwnerKept ? found : ROOT
   const common = {
     name,
-    mode: found.mode & 0o7777,
+    mode: permissionsOf(found),
     uid,
     gid,
     modifiedMs: Math.max(0, Math.floor(found.mtimeMs)),
@@ -194,7 +197,7 @@ async function unpackLocal(
   let isNamed: boolean | undefined
   const place = (name: string): readonly string[] => {
     const names = name.split('/').filter((part) => part !== '' && part !== '.')
-    if (names.includes('..'))
+    if (names.includes('..') || (IS_WINDOWS && /[\\:]/.test(name)))
       throw new SwarmError('data-loss', `the archive has a path outside the destination: ${name}`)
     isNamed ??= names.length > 0
     return isNamed && (isMerged || !isFolder) ? names.slice(1) : names

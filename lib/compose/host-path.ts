@@ -32,6 +32,10 @@ export function cleanPath(path: string): string {
 }
 
 export function joinPath(folder: string, path: string): string {
+  if (isWindowsAbsolute(`${folder}/`)) {
+    const whole = isWindowsAbsolute(path) ? path : `${folder}/${path}`
+    return cleanPath(whole.slice(0, 2) + whole.slice(2).replaceAll('\\', '/'))
+  }
   return cleanPath(folder === '' ? path : `${folder}/${path}`)
 }
 

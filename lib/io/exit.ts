@@ -12,6 +12,7 @@
  * itself.
  */
 export function exitNow(status: number): never {
-  process.once('exit', () => process.execve?.('/bin/sh', ['sh', '-c', `exit ${status}`], {}))
+  if (process.platform !== 'win32')
+    process.once('exit', () => process.execve?.('/bin/sh', ['sh', '-c', `exit ${status}`], {}))
   process.exit(status)
 }

@@ -153,7 +153,7 @@ function wrap(filename: string): string {
 
 function useModulePack(folder: string, program: string): void {
   const lock = `${import.meta.dirname}/../../node_modules/.package-lock.json`
-  const name = program.split('/').slice(-2).join('-')
+  const name = program.split(/[/\\]/).slice(-2).join('-')
   const stamp = `${statSync(program).ctimeMs} ${statSync(lock, { throwIfNoEntry: false })?.mtimeMs}`
   let pack: Pack | undefined = new Pack(`${folder}/${name}.pack`, stamp)
   const { cache } = createRequire(program)

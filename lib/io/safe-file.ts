@@ -44,7 +44,8 @@ export function removeFileSafely(path: string): void {
 
 /** Makes the creation, renaming and removal of the folder's entries durable. */
 export function syncFolder(path: string): void {
-  withFile(path, 'r', fsyncSync)
+  // Windows refuses to sync a folder.
+  if (process.platform !== 'win32') withFile(path, 'r', fsyncSync)
 }
 
 function withFile(path: string, flags: string, work: (file: number) => void): void {

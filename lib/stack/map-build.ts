@@ -4,7 +4,7 @@
  * `cli/stack/build-images.ts` builds the images.
  */
 
-import { isAbsolute } from '../compose/host-path.ts'
+import { isAbsolute, isWindowsAbsolute } from '../compose/host-path.ts'
 import { formatReference, parseReference } from '../docker/image-reference.ts'
 import { BUILDKIT_HINT } from '../dockerfile/needs-buildkit.ts'
 import { isEqual } from '../equal.ts'
@@ -144,7 +144,7 @@ function checkKeys(build: Json, refuse: ServiceBuild['refuse']): void {
     throw refuse('isolation', 'it only applies to Windows')
   if (listAt(build, 'platforms').length > 1)
     throw refuse('platforms', `a node builds only for its own platform: ${OTHER_TOOL_HINT}`)
-  if (!isAbsolute(textAt(build, 'context')))
+  if (![isAbsolute, isWindowsAbsolute].some((holds) => holds(textAt(build, 'context'))))
     throw refuse('context', 'only a folder is supported: clone the repository, and name its folder')
 }
 

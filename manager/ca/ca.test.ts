@@ -99,7 +99,7 @@ describe('a join', () => {
     ['worker', tokens?.workerToken ?? ''],
     ['manager', tokens?.managerToken ?? ''],
   ] as const)('with the token of a %s makes such a node', (role, token) => {
-    expect(planJoin(view, token)).toBe(role)
+    expect(planJoin(view, token, 0)).toBe(role)
 
     const { changes, reply } = issue({ token, nodeId: 'new', role, availability: 'drain' }, '')
 

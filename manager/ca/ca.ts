@@ -138,8 +138,8 @@ export function getRootCa(view: View): RootCa {
 }
 
 /** Returns the role that a node gets if it joins with this token. */
-export function planJoin(view: View, token: string): NodeRole {
-  return roleOfToken(token, getRootCa(view))
+export function planJoin(view: View, token: string, wallMs: number): NodeRole {
+  return roleOfToken(token, getRootCa(view), wallMs)
 }
 
 /**
@@ -169,7 +169,7 @@ export function planRenewal(view: View, nodeId: string): NodeRole {
 export const handleCertificateIssue: Handle<CertificateIssue> = (view, request, context) => {
   const { nodeId, role, certificatePem, expiresMs } = request
   const isJoin = request.token !== ''
-  const allowed = isJoin ? planJoin(view, request.token) : planRenewal(view, nodeId)
+  const allowed = isJoin ? planJoin(view, request.token, context.wallMs) : planRenewal(view, nodeId)
   if (allowed !== role)
     throw new SwarmError(
       'aborted',

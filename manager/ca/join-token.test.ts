@@ -1,5 +1,6 @@
 /** Tests the format of join tokens, and the role that each token grants. */
 import { expect, test } from 'vitest'
+import { deriveJoinToken } from '../../lib/docker/expiring-token.ts'
 import { newSeededRandom } from '../../lib/random.ts'
 import { emptyRootCa } from '../../proto/gen/objects.ts'
 import { newJoinToken, parseJoinToken, roleOfToken } from './join-token.ts'
@@ -49,13 +50,33 @@ test.each([
 })
 
 test('each token gives its role, and every character counts', () => {
-  expect(roleOfToken(root.workerToken, root)).toBe('worker')
-  expect(roleOfToken(root.managerToken, root)).toBe('manager')
+  expect(roleOfToken(root.workerToken, root, 0)).toBe('worker')
+  expect(roleOfToken(root.managerToken, root, 0)).toBe('manager')
   const wrong = root.managerToken.slice(0, -1) + (root.managerToken.endsWith('0') ? '1' : '0')
   for (const token of [wrong, `${root.managerToken}0`, root.managerToken.slice(0, -1), digest])
-    expect(() => roleOfToken(token, root)).toThrow(/A valid join token is necessary/)
+    expect(() => roleOfToken(token, root, 0)).toThrow(/A valid join token is necessary/)
 })
 
 test('an unfinished cluster accepts no token, not even an empty one', () => {
-  expect(() => roleOfToken('', emptyRootCa)).toThrow(/A valid join token is necessary/)
+  expect(() => roleOfToken('', emptyRootCa, 0)).toThrow(/A valid join token is necessary/)
+})
+
+test('a derived token admits a worker until its end, which its holder cannot move', () => {
+  const [workerToken = '', managerToken = '', rotated = ''] = [...'abc'].map(
+    (letter) => `SWMTKN-1-${'d'.repeat(50)}-${letter.repeat(25)}`,
+  )
+  const own = { ...emptyRootCa, workerToken, managerToken }
+  const token = deriveJoinToken(workerToken, 5_000)
+
+  expect(parseJoinToken(token).digest).toBe('d'.repeat(50))
+  expect(roleOfToken(token, own, 4_999)).toBe('worker')
+  expect(() => roleOfToken(token, own, 5_000)).toThrow('has expired')
+  expect(() => roleOfToken(token, { ...own, workerToken: rotated }, 0)).toThrow(
+    'A valid join token',
+  )
+  expect(() => roleOfToken(deriveJoinToken('', 5_000), emptyRootCa, 0)).toThrow(
+    'A valid join token',
+  )
+  for (const later of [token.replace('-0000005', '-0000009'), deriveJoinToken(token, 9_000)])
+    expect(() => roleOfToken(later, own, 0)).toThrow('A valid join token')
 })

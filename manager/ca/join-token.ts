@@ -4,7 +4,9 @@
  * sending the secret. The secret proves that the node may join, and determines whether it becomes a
  * worker or a manager. Rotating a token changes only its secret.
  */
-import { SwarmError } from '../../lib/errors.ts'
+
+import { deriveJoinToken, readClaimedExpiry } from '../../lib/docker/expiring-token.ts'
+import { refusal, SwarmError } from '../../lib/errors.ts'
 import type { Random } from '../../lib/random.ts'
 import type { RootCa } from '../../proto/gen/objects.ts'
 import type { NodeRole } from '../../proto/gen/types.ts'
@@ -38,11 +40,18 @@ export function parseJoinToken(text: string): JoinToken {
 
 /**
  * Returns the role of a node that joins with this token. Throws SwarmError 'invalid-argument' if
- * the token is not one of the cluster's current join tokens.
+ * the token is not one of the cluster's current join tokens, or has expired.
  */
-export function roleOfToken(token: string, root: RootCa): NodeRole {
+export function roleOfToken(token: string, root: RootCa, wallMs: number): NodeRole {
   if (isSameText(token, root.managerToken)) return 'manager'
   if (isSameText(token, root.workerToken)) return 'worker'
+  const expiresMs = readClaimedExpiry(token)
+  if (root.workerToken !== '' && isSameText(token, deriveJoinToken(root.workerToken, expiresMs))) {
+    if (wallMs < expiresMs) return 'worker'
+    throw refusal(
+      'the join token has expired: print new user data with "tsswarm machine cloud-init"',
+    )
+  }
   throw new SwarmError(
     'invalid-argument',
     'A valid join token is necessary to join this cluster: print it with "tsswarm join-token worker" on a manager',

@@ -45,6 +45,8 @@ export type ListenerOptions = {
   /** Returns the current role of a node, or undefined if the node was removed from the cluster. */
   readonly findRole: (claims: CertificateClaims) => NodeRole | undefined
   readonly log: Log
+  /** Serves a client that asks for HTTP/1.1. It has the limits of a stranger until `admit` is called. */
+  readonly serveHttp?: (socket: TLSSocket, admit: () => void) => void
 }
 
 /** A connected node, and its role at the time it connected. */
@@ -75,7 +77,7 @@ export class Listener {
       streamsMax: STREAMS_MAX,
       sentBytesMax: SESSION_BYTES_MAX,
       keepaliveTimeMs: 10_000,
-      keepaliveTimeoutMs: 5_000,
+      keepaliveTimeoutMs: 10_000,
     })
     const strangers = newInjectedServer({ messageBytesMax: GUEST_BYTES_MAX, streamsMax: 4 })
     this.members = members.server
@@ -93,7 +95,7 @@ export class Listener {
         // Accept TLS clients that have no certificate, because joining nodes have none yet. These
         // clients can call only the join methods.
         rejectUnauthorized: false,
-        ALPNProtocols: ['h2'],
+        ALPNProtocols: this.#options.serveHttp ? ['h2', 'http/1.1'] : ['h2'],
         sessionTimeout: 1,
       },
       (socket) => this.#accept(socket),
@@ -137,7 +139,9 @@ export class Listener {
     socket.on('error', () => socket.destroy())
     socket.on('close', () => this.#sockets.delete(socket))
     const certificate = socket.getPeerX509Certificate()
-    if (certificate === undefined) this.#acceptGuest(socket, this.#injectGuest)
+    const { serveHttp } = this.#options
+    if (serveHttp && socket.alpnProtocol === 'http/1.1') this.#acceptGuest(socket, serveHttp)
+    else if (certificate === undefined) this.#acceptGuest(socket, this.#injectGuest)
     else this.#acceptMember(socket, certificate)
   }
 
@@ -191,7 +195,7 @@ export class Listener {
    * join or receive an error message. The connection is closed after a few seconds, or sooner if
    * the client sends too much data.
    */
-  #acceptGuest(socket: TLSSocket, inject: (socket: TLSSocket) => void): void {
+  #acceptGuest(socket: TLSSocket, inject: (socket: TLSSocket, admit: () => void) => void): void {
     const guest: Guest = { socket, addr: socket.remoteAddress ?? '', sinceMs: performance.now() }
     if (!this.#makeRoomFor(guest)) {
       socket.destroy()
@@ -204,12 +208,12 @@ export class Listener {
       if (socket.bytesRead > GUEST_BYTES_MAX) socket.destroy()
     }, 50)
     meter.unref()
-    socket.on('close', () => {
+    const admit = (): void => {
       clearTimeout(timer)
-      clearInterval(meter)
       this.#guests.delete(guest)
-    })
-    inject(socket)
+    }
+    socket.on('close', admit).on('close', () => clearInterval(meter))
+    inject(socket, admit)
   }
 
   /**

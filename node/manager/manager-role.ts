@@ -8,6 +8,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { systemRandom } from '../../lib/io/random.ts'
 import type { Log } from '../../lib/log.ts'
 import { barredUntilMs, findRole } from '../../manager/ca/authorize.ts'
+import { planJoin } from '../../manager/ca/ca.ts'
 import type { MemberState } from '../../manager/consensus/consensus-interface.ts'
 import { localCaller } from '../../manager/manager.ts'
 import { changedId } from '../../manager/store/change.ts'
@@ -39,6 +40,7 @@ import {
   renewCertificateOf,
 } from './manager-services.ts'
 import { ManagerShell } from './manager-shell.ts'
+import { ReleaseServer } from './release-server.ts'
 import { StreamBroker } from './stream-broker.ts'
 import { serveForwards } from './write-forwarding.ts'
 
@@ -180,7 +182,13 @@ export class ManagerRole {
         this.shell.write({ caller: localCaller, body: { kind: 'notifyChange', notifyChange } }),
       log: options.log.child({ component: 'notify' }),
     })
+    const releases = new ReleaseServer({
+      ...options,
+      checkToken: (token) => planJoin(this.shell.view(), token, Date.now()),
+      log,
+    })
     this.#listener = new Listener({
+      serveHttp: (socket, admit) => releases.serve(socket, admit),
       nodeId: options.nodeId,
       listen: options.listen,
       identity: options.identity,

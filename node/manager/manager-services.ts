@@ -107,7 +107,7 @@ export function addBootstrapService(server: RpcServer, host: RpcHost): void {
         certificatePem: getRootCa(host.view()).certificatePem,
       }),
       issueCertificate: async ({ token, csrPem, availability }) => {
-        const role = planJoin(host.view(), token)
+        const role = planJoin(host.view(), token, Date.now())
         return issue(host, csrPem, {
           token,
           nodeId: newId(host.random),

@@ -24,6 +24,7 @@ import { newCallBackend } from '../api-calls.ts'
 import { CliSwarm } from '../cli-world.ts'
 import { findClients } from '../docker/client.ts'
 import { ROOT } from '../tools.ts'
+import { likeWindows } from './like-windows.ts'
 import { findFreePorts } from './s3-server.ts'
 import { type SshServer, startSshServer } from './ssh-server.ts'
 
@@ -38,6 +39,7 @@ const ENV = {
 
 let swarm: CliSwarm
 let sshd: SshServer
+let strict: SshServer
 
 beforeAll(async () => {
   for (const name of ['bin', 'host-bin', 'later-bin', 'home', 'tmp', 'container', 'run/tsswarm'])
@@ -48,17 +50,31 @@ beforeAll(async () => {
   copyFileSync(join(ROOT, 'deploy/host/docker'), STAND_IN)
   writeScript('host-bin/tsswarm', `PATH='${ENV.PATH}' exec '${TSSWARM}' "$@"`)
   sshd = await startSshServer(folder, [`SetEnv=PATH=${inFolder('host-bin')} HOME=${ENV.HOME}`])
+  mkdirSync(inFolder('strict/run/tsswarm'), { recursive: true })
+  symlinkSync(swarm.host.slice('unix://'.length), inFolder('strict/run/tsswarm/docker.sock'))
+  strict = await startSshServer(inFolder('strict'), [
+    'AllowStreamLocalForwarding=no',
+    `SetEnv=PATH=${join(ROOT, 'cli')}:/bin HOME=${ENV.HOME}`,
+  ])
   const [closedPort] = await findFreePorts(1)
-  writeFileSync(inFolder('known'), sshd.hostKey)
-  writeFileSync(inFolder('wrong'), `[127.0.0.1]:${sshd.port} ${readFileSync(inFolder('user.pub'))}`)
+  writeFileSync(inFolder('known'), sshd.hostKey + strict.hostKey)
+  writeFileSync(
+    inFolder('wrong'),
+    `[127.0.0.1]:${strict.port} ${readFileSync(inFolder('user.pub'))}`,
+  )
   const configuration = `
     Host down
       Port ${closedPort}
+    Host strict
+      Port ${strict.port}
+      IdentityFile ${folder}/strict/user
     Host behind
       ProxyJump m1
     Host unknown trusting
       UserKnownHostsFile ${folder}/known-%n
     Host changed
+      Port ${strict.port}
+      IdentityFile ${folder}/strict/user
       UserKnownHostsFile ${folder}/wrong
     Host trusting changed
       StrictHostKeyChecking no
@@ -81,6 +97,7 @@ afterEach(async () => {
 
 afterAll(async () => {
   await sshd.stop()
+  await strict.stop()
   await swarm.close()
   rmSync(folder, { recursive: true })
 })
@@ -188,6 +205,44 @@ describe('tsswarm with an ssh:// address', () => {
 
     expect([code, out]).toEqual([0, expect.stringContaining('web\n')])
     expect(err).toMatch(/Connection refused.*timed out.*none\.sock does not answer/s)
+  })
+})
+
+describe.each(['a server that forwards no socket', 'Windows'])('tsswarm with %s', (kind) => {
+  const env = {
+    DOCKER_HOST: 'ssh://strict',
+    ...(kind === 'Windows' &&
+      likeWindows(folder, `/usr/bin/ssh -F ${inFolder('ssh-config')}`, ENV.PATH)),
+  }
+
+  test('sends all requests through one relay, and gets output after the end of its input', async () => {
+    const before = strict.countLogins()
+    const input = randomBytes(4_000_000).toString('hex')
+
+    const result = await run(TSSWARM, 'task exec -i here cat', env, input)
+
+    expect({ ...result, out: result.out === input }).toEqual({ code: 0, out: true, err: '' })
+    expect(strict.countLogins() - before).toBe(kind === 'Windows' ? 1 : 2)
+  })
+
+  test.each([
+    ['strict/run/none.sock', 'does not answer'],
+    ['down', 'Connection refused'],
+    ['changed', 'no connection to ssh://changed'],
+  ])('says why %s fails', async (host, message) => {
+    const { code, err } = await run(TSSWARM, `-H ssh://${host} node ls`, env)
+
+    expect([code, err]).toEqual([1, expect.stringContaining(message)])
+  })
+
+  test('leaves no ssh behind if it is killed', async () => {
+    const { child, output } = start(TSSWARM, 'ui --no-open', env)
+    await expect.poll(() => output.out).toContain('/ui/?link=')
+    expect((await fetch(output.out.trim())).status).toBe(200)
+
+    child.kill('SIGKILL')
+
+    await expect.poll(findSsh).toEqual([])
   })
 })
 

@@ -129,7 +129,7 @@ describe('docker stack deploy', () => {
 
 describe('SDK programs using', () => {
   const CALLS_MS = 230_000
-  const VERSION = '0.1.0'
+  const VERSION = '29.0.0'
   const DIFFERENCES = listDifferences('Differences for other clients')
   const ALL_DIFFERENCES = [...differences, ...DIFFERENCES]
   const steps: Step[] = []

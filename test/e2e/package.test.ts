@@ -58,7 +58,9 @@ afterAll(() => {
 })
 
 function tsswarm(...args: readonly string[]) {
-  return spawnSync(join(root, 'cli', 'tsswarm'), ['--host', host, ...args], { encoding: 'utf8' })
+  return spawnSync(join(root, manifest.bin.tsswarm), ['--host', host, ...args], {
+    encoding: 'utf8',
+  })
 }
 
 test('package is small and contains neither generated code nor tests', () => {
@@ -98,11 +100,23 @@ test('package has the version of the checkout, and builds the same archive', asy
   expect(hash('sha256', readFileSync(path))).toBe(hash('sha256', readFileSync(own.path)))
 })
 
+test.each(['darwin', 'win32'])('package starts on %s without any other program', (platform) => {
+  const standIn = `data:text/javascript,Object.defineProperty(process, 'platform', { value: '${platform}' })`
+  const run = (word: string) =>
+    spawnSync(process.execPath, ['--import', standIn, join(root, manifest.bin.tsswarm), word], {
+      env: { ...process.env, PATH: folder },
+      encoding: 'utf8',
+    })
+
+  expect(run('--version').stdout).toMatch(/^tsswarm version /)
+  expect(run('daemon').stderr).toContain('only Linux')
+})
+
 test('package runs a daemon, forms a swarm and starts a service', async () => {
   expect(tsswarm('--version')).toMatchObject({ status: 0, stderr: '' })
   expect(existsSync(join(root, 'proto', 'gen'))).toBe(false)
   daemon = spawn(
-    join(root, 'cli', 'tsswarm'),
+    join(root, manifest.bin.tsswarm),
     [
       ...['daemon', '--state-dir', state, '--api', host, '--runtime', 'process'],
       ...['--listen', `${ADDRESS}:2377`, '--raft-listen', `${ADDRESS}:7946`],

@@ -10,7 +10,7 @@ import { type Archive, buildArchive } from '../../cli/release/archive.ts'
 /** With this `XDG_CACHE_HOME`, the `tsswarm` command uses the same cache. */
 export const CACHE_HOME: string = join(import.meta.dirname, '..', '..', '.cache')
 
-export const NEXT_VERSION = '0.1.0+next'
+export const NEXT_VERSION = '29.0.0+next'
 
 /** Returns the archive for this machine's processor. */
 export function buildOwnArchive(): Promise<Archive> {

@@ -66,7 +66,7 @@ async function replay(
     // output.
     const rename = (text: string): string =>
       text.replaceAll(new RegExp(`\\b${host.name}\\b`, 'g'), 'alpha')
-    outputs.push(newOutput({ stdout: rename(stdout), stderr: rename(stderr), status }, '0.1.0'))
+    outputs.push(newOutput({ stdout: rename(stdout), stderr: rename(stderr), status }, '29.0.0'))
   }
   rmSync(home, { recursive: true })
   return outputs

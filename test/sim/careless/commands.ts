@@ -57,6 +57,7 @@ export const HARMLESS: Lists = {
     ...ofContainers('diff export inspect logs port stats top wait'),
     'container ls',
     'machine ls',
+    'machine cloud-init',
     'notify ls',
   ],
   'it only opens a connection for other commands': ['ui', 'machine ssh', 'system dial-stdio'],

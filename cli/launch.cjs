@@ -1,0 +1,81 @@
+#!/usr/bin/env node
+/**
+ * The command that npm installs. It runs the CLI in this process, from the cache that
+ * `start-cache.ts` builds, so it needs no shell. On Linux, it leaves the daemon, a checkout and an
+ * old Node.js to the script `tsswarm`.
+ */
+const { accessSync, constants, mkdirSync, readFileSync, statSync } = require('node:fs')
+const { basename, dirname, join } = require('node:path')
+
+const root = dirname(__dirname)
+const args = process.argv.slice(2)
+const isPackage = basename(dirname(root)) === 'node_modules'
+const isOld = Number.parseInt(process.versions.node, 10) < 24
+const isForHost = ['daemon', 'keeper'].includes(args[0]) && !['-h', '--help'].includes(args[1])
+
+function fail(message) {
+  process.stderr.write(`tsswarm: ${message}\n`)
+  process.exit(1)
+}
+
+function runScript() {
+  const script = [join(__dirname, 'tsswarm'), ...args]
+  process.removeAllListeners('warning')
+  process.execve?.('/bin/sh', ['sh', ...script], process.env)
+  const child = require('node:child_process').spawn('/bin/sh', script, { stdio: 'inherit' })
+  // A terminal sends Ctrl-C to both processes.
+  process.on('SIGINT', () => require('node:tty').isatty(2) || child.kill('SIGINT'))
+  for (const name of ['SIGTERM', 'SIGHUP']) process.on(name, () => child.kill(name))
+  child.on('exit', (code, name) => process.exit(code ?? 128 + require('node:os').constants.signals[name]))
+}
+
+/** npm replaces all of a package's folders, so the age of one of them stands for all sources. */
+function findTree(cache) {
+  const current = join(cache, 'current')
+  const builtMs = statSync(current, { throwIfNoEntry: false })?.mtimeMs ?? 0
+  if (builtMs > statSync(__dirname).mtimeMs) return join(cache, readFileSync(current, 'utf8').trim())
+}
+
+function isWritable(folder) {
+  try {
+    mkdirSync(folder, { recursive: true })
+    accessSync(folder, constants.W_OK)
+    return true
+  } catch {
+    return false
+  }
+}
+
+function buildTree(cache) {
+  const { status } = require('node:child_process').spawnSync(
+    process.execPath,
+    ['--no-warnings', '--require', join(__dirname, 'strip-types.js'), join(__dirname, 'start-cache.ts'), root, cache],
+    { stdio: ['ignore', 2, 2] },
+  )
+  if (status !== 0) fail(`run tsswarm once as the owner of ${root}, or set XDG_CACHE_HOME to a writable folder`)
+  return join(cache, readFileSync(join(cache, 'current'), 'utf8').trim())
+}
+
+function runCli() {
+  const { env } = process
+  if (process.platform === 'win32') env.HOME ||= require('node:os').homedir()
+  try {
+    // This keeps secrets out of core dumps.
+    require('node:fs').writeFileSync('/proc/self/coredump_filter', '0')
+  } catch {
+    // Only Linux has the setting.
+  }
+  if (!isPackage) return import('./main.ts')
+  const own = join(root, '.cache', 'start')
+  const users = join(env.XDG_CACHE_HOME || join(env.HOME || '/nonexistent', '.cache'), 'tsswarm', root.replace(':', ''))
+  const tree = findTree(own) ?? findTree(users) ?? buildTree(isWritable(own) ? own : users)
+  env.NODE_COMPILE_CACHE = join(tree, 'compiled')
+  require('node:module').enableCompileCache(env.NODE_COMPILE_CACHE)
+process.argv[1] = join(tree, 'cli', 'main.js')
+require(process.argv[1])
+}
+
+if (process.platform === 'linux' && (isOld || isForHost || !isPackage)) runScript()
+else if (isOld) fail(`Node.js 24 or later is needed, and this is ${process.version}: update it`)
+else if (isForHost) fail("only Linux can run the daemon: set up a host with 'tsswarm machine add'")
+else runCli()
