@@ -10,6 +10,7 @@
 import type { LocalBuilds } from '../engine/builds/local-builds.ts'
 import type { ConfigNetwork, ConfigNetworkSpec } from '../engine/network/config-network.ts'
 import type { ContainerHostInfo, LocalImages, LocalVolumes } from '../engine/runtime/node-stores.ts'
+import type { Confinement } from '../engine/runtime/runtime.ts'
 import type { StandaloneContainers } from '../engine/standalone/local-containers.ts'
 import type { StoredSwarmBackups } from '../engine/volumes/backup/backups.ts'
 import type { ApiCaller } from '../manager/model/access/access.ts'
@@ -213,6 +214,8 @@ export type LocalNode = {
   readonly platform: { readonly architecture: string; readonly os: string }
   readonly kernelVersion: string
   readonly cgroupVersion: '1' | '2'
+  /** Absent if the node runs no containers. */
+  readonly confinement?: Confinement | undefined
   readonly operatingSystem: string
   readonly nanoCpus: number
   readonly memoryBytes: number

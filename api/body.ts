@@ -3,6 +3,7 @@
  * Docker, the last value wins if a JSON object has duplicate keys.
  */
 import { refusal, SwarmError } from '../lib/errors.ts'
+import { parseExactly } from '../lib/json/large-numbers.ts'
 
 /**
  * The maximum size of a request body, in bytes. Swarm objects are under 1 MiB. The limit is higher
@@ -22,7 +23,7 @@ export function parseBody(body: Buffer, contentType: string): unknown {
   const text = body.toString('utf8')
   if (text.trim() === '') return undefined
   try {
-    return JSON.parse(text)
+    return parseExactly(text)
   } catch (error) {
     const reason = error instanceof Error ? error.message : ''
     throw new SwarmError(

@@ -25,7 +25,7 @@ export const REFUSED_COMMANDS: Readonly<Record<string, string>> = {
   checkpoint: 'there are no checkpoints',
   compose: "use 'tsswarm stack deploy'",
   manifest: DOCKER_HINT,
-  plugin: 'there are no plugins',
+  plugin: 'run a volume plugin as a service of the host',
   search: DOCKER_HINT,
   trust: 'images are not signed',
 }

@@ -223,6 +223,7 @@ export class NodeBackend implements Backend {
       kernelVersion: release(),
       cgroupVersion: isUnified() ? '2' : '1',
       operatingSystem: this.#osName,
+      confinement: runtime.confinement,
       nanoCpus: own?.description?.resources?.nanoCpus ?? machine.nanoCpus,
       memoryBytes: own?.description?.resources?.memoryBytes ?? machine.memoryBytes,
       engineLabels: config.labels,

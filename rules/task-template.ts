@@ -44,7 +44,7 @@ const ACTION_COST = 30
  * Matches valid hostnames, which may include a domain. The kernel stores at most 64 bytes, and a
  * name in `/etc/hosts` must be a single word.
  */
-const HOSTNAME = /^[a-zA-Z0-9_](?:[a-zA-Z0-9_.-]{0,62}[a-zA-Z0-9_])?$/
+const HOSTNAME = /^[^\s\p{Cc}#]{1,64}$/u
 
 /**
  * Returns the task's container spec with all templates expanded. Throws an `invalid-argument`

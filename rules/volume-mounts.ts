@@ -3,7 +3,7 @@ import { refusal, SwarmError } from '../lib/errors.ts'
 import { emptyTask, type Task } from '../proto/gen/objects.ts'
 import { emptyContainerSpec, type Mount } from '../proto/gen/specs.ts'
 import { expandContainer } from './task-template.ts'
-import { VOLUME_NAME } from './volume-options.ts'
+import { driverOf, VOLUME_NAME } from './volume-options.ts'
 
 export type VolumeMount = {
   /** The name after its templates are expanded. */
@@ -85,4 +85,10 @@ function expand(mount: Mount, task: Mounter, node: string): string | undefined {
     if (error instanceof SwarmError) return undefined
     throw error
   }
+}
+
+/** Returns the volume plugins that a node needs for these tasks. */
+export function listVolumePlugins(spec: Task['spec']): readonly string[] {
+  const drivers = spec?.container?.mounts.map(({ volumeOptions }) => driverOf(volumeOptions)) ?? []
+  return drivers.filter((driver) => driver !== 'local')
 }

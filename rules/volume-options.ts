@@ -12,6 +12,13 @@ export const ANONYMOUS_LABEL = 'com.docker.volume.anonymous'
 export const SHARE_TYPES: readonly string[] = ['nfs', 'nfs4', 'cifs']
 export const VOLUME_NAME: RegExp = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/
 
+export const DRIVER_NAME: RegExp = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}$/
+/**
+ * A plugin's name is stored among the options. All rules for volumes whose data is elsewhere then
+ * hold, and an older node refuses the volume instead of making an empty folder.
+ */
+const DRIVER_OPTION = 'tsswarm.volume-plugin'
+
 export type VolumeRequest = {
   readonly name: string
   readonly labels: ReadonlyMap<string, string>
@@ -44,10 +51,16 @@ const REQUIRED_OPTIONS: ReadonlyMap<string, readonly string[]> = new Map([
 ])
 
 /**
- * Returns the file system to mount for the volume, or undefined if the volume is a plain directory.
+ * Returns the file system to mount for the volume, or undefined for a plain directory or a plugin's volume.
  * If the options are invalid, throws an `invalid-argument` SwarmError with Docker's message.
  */
 export function findVolumeDevice(options: ReadonlyMap<string, string>): VolumeDevice | undefined {
+  const driver = driverOf(options)
+  if (!DRIVER_NAME.test(driver))
+    throw refusal(
+      `invalid volume driver "${driver}": use the name of a plugin's socket in /run/docker/plugins`,
+    )
+  if (driver !== 'local') return undefined
   for (const [name, value] of options) {
     const needs = REQUIRED_OPTIONS.get(name)
     if (name === 'size') throw refusal('quota size requested but no quota support')
@@ -77,4 +90,17 @@ export function checkVolume({ name, options }: VolumeRequest): void {
     if (error instanceof SwarmError) throw refusal(`create ${name}: ${error.message}`)
     throw error
   }
+}
+
+export function driverOf(options: ReadonlyMap<string, string>): string {
+  return options.get(DRIVER_OPTION) ?? 'local'
+}
+
+export function withDriver(
+  options: ReadonlyMap<string, string>,
+  driver: string,
+): ReadonlyMap<string, string> {
+  const all = new Map(options).set(DRIVER_OPTION, driver)
+  if (driver === '' || driver === 'local') all.delete(DRIVER_OPTION)
+  return all
 }

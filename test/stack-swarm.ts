@@ -110,7 +110,7 @@ export class StackSwarm {
 }
 
 function newNode(id: string, names: readonly string[]): Node {
-  const volumes = names.map((name) => ({ name, hasOptions: false, database: '' }))
+  const volumes = names.map((name) => ({ name, hasOptions: false, hasPlugin: false, database: '' }))
   const volumeSupport = {
     rsync: true,
     btrfs: true,

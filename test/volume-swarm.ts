@@ -78,7 +78,9 @@ export function volumeNode(id: string, support: Partial<VolumeSupport> | 'none' 
 
 /** Returns what a node with these volumes reports. */
 export function holding(...names: readonly string[]): Partial<VolumeSupport> {
-  return { volumes: names.map((name) => ({ name, hasOptions: false, database: '' })) }
+  return {
+    volumes: names.map((name) => ({ name, hasOptions: false, hasPlugin: false, database: '' })),
+  }
 }
 
 export function volumeMount(source: string, part: Partial<Mount> = {}): Mount {

@@ -43,6 +43,7 @@ export function withVolumeSupport(
       const volumes = (names[each.id] ?? []).map((name) => ({
         name,
         hasOptions: false,
+        hasPlugin: false,
         database: '',
       }))
       const volumeSupport = {

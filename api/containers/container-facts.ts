@@ -42,7 +42,7 @@ export async function readFacts(api: Api): Promise<FactsReader> {
     listKnownNetworks(api),
   ])
   const configs = await readConfigs(backend.images, images)
-  const mountpoints = new Map(volumes.map(({ name, mountpoint }) => [name, mountpoint]))
+  const volumesByName = new Map(volumes.map((volume) => [volume.name, volume]))
   const standalone = new Map(backend.standalone.list().map((each) => [each.id, each]))
   const links = [...standalone.values()].flatMap(({ id: ownerId, name, options }) =>
     (options?.links ?? []).map(({ containerId: targetId, alias }) => ({
@@ -65,7 +65,7 @@ export async function readFacts(api: Api): Promise<FactsReader> {
         imageLabels: image?.labels ?? new Map(),
         networks: listNetworks(networks, task),
         place: own !== undefined || task.nodeId === nodeId ? backend.findPlace(task.id) : undefined,
-        mountpoints,
+        volumes: volumesByName,
         bridge,
         links,
         standalone: own,

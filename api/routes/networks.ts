@@ -91,6 +91,7 @@ async function listNetworks(api: Api, ask: ApiRequest): Promise<Answer> {
 }
 
 async function inspectNetwork(api: Api, ask: ApiRequest): Promise<Answer> {
+  if (ask.params['id'] === '') return listNetworks(api, ask)
   const view = await findView(api, ask)
   const scope = ask.query.get('scope') ?? ''
   const network = findNetwork(api, view, ask.params['id'] ?? '')

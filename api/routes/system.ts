@@ -96,7 +96,7 @@ async function showInfo(api: Api): Promise<Answer> {
     DriverStatus: [],
     DockerRootDir: local.stateDirectory,
     Plugins: {
-      Volume: ['local'],
+      Volume: ['local', ...(api.backend.volumes.plugins ?? [])],
       Network: ['bridge', 'host', 'macvlan', 'overlay'],
       Authorization: null,
       Log: LOG_DRIVERS,
@@ -107,6 +107,16 @@ async function showInfo(api: Api): Promise<Answer> {
     IndexServerAddress: 'https://index.docker.io/v1/',
     Labels: [...local.engineLabels].map(([key, value]) => `${key}=${value}`),
     CgroupVersion: local.cgroupVersion,
+    ...(local.confinement && {
+      CgroupDriver: local.confinement.cgroupDriver,
+      DefaultRuntime: 'runc',
+      Runtimes: { runc: { path: 'runc' } },
+      SecurityOptions: [
+        ...(local.confinement.hasAppArmor ? ['name=apparmor'] : []),
+        'name=seccomp,profile=builtin',
+        'name=cgroupns',
+      ],
+    }),
     // These kernel feature flags are always reported as true, because older clients print their own
     // warning for each false flag. Real host problems appear in the warnings of the `/info` reply
     // instead.

@@ -100,7 +100,8 @@ describe('volumes', () => {
   })
 
   test.each([
-    [{ Driver: 'nfs' }, 404, 'Driver: volume driver "nfs" is not supported, only "local"'],
+    [{ Driver: 'nonsense' }, 404, 'volume plugin "nonsense" not found'],
+    [{ Driver: '../a' }, 400, 'invalid volume driver'],
     [{ ClusterVolumeSpec: { Group: 'a' } }, 501, 'ClusterVolumeSpec is not supported yet'],
   ])('cannot be created with %j', async (body, status, message) => {
     expect(await client.ask('POST /volumes/create', body)).toMatchObject({

@@ -7,7 +7,12 @@
 
 import { randomBytes } from 'node:crypto'
 import { isCode, SwarmError } from '../../lib/errors.ts'
-import { ANONYMOUS_LABEL, type Volume, type VolumeRequest } from '../../rules/volume-options.ts'
+import {
+  ANONYMOUS_LABEL,
+  driverOf,
+  type Volume,
+  type VolumeRequest,
+} from '../../rules/volume-options.ts'
 import { emitObjectEvent } from '../containers/emit-event.ts'
 import {
   findFlag,
@@ -44,9 +49,9 @@ async function listVolumes({ backend }: Api, ask: ApiRequest): Promise<Answer> {
   const filters = getFilters(ask.query, ['dangling', 'driver', 'label', 'name'])
   const isDangling = findFlag(filters, 'dangling')
   const volumes = (await backend.volumes.list()).filter(
-    ({ name, taskIds, labels: own }) =>
+    ({ name, taskIds, options, labels: own }) =>
       (isDangling === undefined || isDangling === (taskIds.length === 0)) &&
-      passes(filters, 'driver', (value) => value === 'local') &&
+      passes(filters, 'driver', (value) => value === driverOf(options)) &&
       passesPattern(filters, 'name', name) &&
       passesLabels(filters, 'label', own),
   )
@@ -62,14 +67,21 @@ async function createVolume(api: Api, ask: ApiRequest): Promise<Answer> {
   const named = wanted.name === '' ? withoutName(wanted) : wanted
   const isNew = !(await api.backend.volumes.list()).some(({ name }) => name === named.name)
   const volume = await api.backend.volumes.create(named)
-  if (isNew) emitVolumeEvent(api, 'create', volume.name)
+  if (isNew) emitVolumeEvent(api, 'create', volume)
   return json(volumeToJson(volume), 201)
 }
 
 async function removeVolume(api: Api, ask: ApiRequest): Promise<Answer> {
   try {
-    await api.backend.volumes.remove(ask.params['name'] ?? '')
-    emitVolumeEvent(api, 'destroy', ask.params['name'] ?? '')
+    const volume = await api.backend.volumes.get(ask.params['name'] ?? '')
+    const { name, options } = volume
+    if (driverOf(options) !== 'local' && (await listNeeded(api, [volume])).has(name))
+      throw new SwarmError(
+        'already-exists',
+        `remove ${name}: a service mounts the volume, and its plugin may delete the data for all nodes: remove the service first`,
+      )
+    await api.backend.volumes.remove(name)
+    emitVolumeEvent(api, 'destroy', volume)
   } catch (error) {
     const isGone = isCode(error, 'not-found')
     if (!(isGone && isSet(ask.query, 'force'))) throw error
@@ -97,7 +109,8 @@ async function pruneVolumes(api: Api, ask: ApiRequest): Promise<Answer> {
   const kept: string[] = []
   const deleted: string[] = []
   let reclaimed = 0
-  for (const { name } of unused) {
+  for (const volume of unused) {
+    const { name } = volume
     if (needed.has(name) || (await backend.volumes.hadHome?.(name))) {
       kept.push(name)
       continue
@@ -107,7 +120,7 @@ async function pruneVolumes(api: Api, ask: ApiRequest): Promise<Answer> {
     // listed.
     const isRemoved = await backend.volumes.remove(name).then(() => true, ignoreRefusal)
     if (isRemoved === undefined) continue
-    emitVolumeEvent(api, 'destroy', name)
+    emitVolumeEvent(api, 'destroy', volume)
     deleted.push(name)
     reclaimed += bytes ?? 0
   }
@@ -129,8 +142,8 @@ async function listNeeded(
   }
 }
 
-function emitVolumeEvent(api: Api, action: string, id: string): void {
-  emitObjectEvent(api, 'volume', { action, id, attributes: { driver: 'local' } })
+function emitVolumeEvent(api: Api, action: string, { name: id, options }: Volume): void {
+  emitObjectEvent(api, 'volume', { action, id, attributes: { driver: driverOf(options) } })
 }
 
 function ignoreRefusal(error: unknown): undefined {

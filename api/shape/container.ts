@@ -24,6 +24,8 @@ import type { PortConfig } from '../../proto/gen/types.ts'
 import { isTerminal } from '../../proto/task-state.ts'
 import { isStandaloneId } from '../../rules/standalone-id.ts'
 import { expandContainer, type TemplateHost } from '../../rules/task-template.ts'
+import type { Volume } from '../../rules/volume-options.ts'
+import { driverOf } from '../../rules/volume-options.ts'
 import { healthcheck, healthToJson } from './healthcheck.ts'
 import { hostSettingsToJson } from './host-config.ts'
 import { setOf } from './image.ts'
@@ -56,7 +58,7 @@ export type ContainerFacts = {
   readonly imageLabels: ReadonlyMap<string, string>
   readonly networks: readonly ContainerNetwork[]
   /** Maps each volume name to its directory on this node. */
-  readonly mountpoints: ReadonlyMap<string, string>
+  readonly volumes: ReadonlyMap<string, Volume>
   /**
    * The standalone container, for example from `docker run`. Undefined if the container belongs to
    * a service.
@@ -379,12 +381,13 @@ function networkMode(task: Task): string {
 }
 
 export function mountToJson(
-  { type, source, target, readOnly, propagation }: Mount,
-  { mountpoints }: ContainerFacts,
+  { type, source, target, readOnly, propagation, volumeOptions }: Mount,
+  { volumes }: ContainerFacts,
 ): JsonObject {
+  const { mountpoint = '', options = volumeOptions } = volumes.get(source) ?? {}
   const own =
     type === 'volume'
-      ? { Name: source, Source: mountpoints.get(source) ?? '', Driver: 'local', Mode: 'z' }
+      ? { Name: source, Source: mountpoint, Driver: driverOf(options), Mode: 'z' }
       : { Source: type === 'tmpfs' ? '' : source, Mode: '' }
   return {
     Type: type,

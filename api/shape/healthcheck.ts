@@ -25,9 +25,7 @@ export const healthcheck: Shape<Healthcheck> = object(emptyHealthcheck, {
     read: (json, path) => {
       const retries = integer.read(json, path)
       if (retries < 0) throw refusal(path, 'Retries', 'cannot be negative')
-      if (retries > HEALTH_RETRIES_MAX)
-        throw refusal(path, 'Retries', `cannot be more than ${HEALTH_RETRIES_MAX}`)
-      return retries
+      return Math.min(retries, HEALTH_RETRIES_MAX)
     },
   }),
 })

@@ -214,11 +214,7 @@ describe('serviceSpec', () => {
     ['unimplemented', mount({ Type: 'image' }), 'Mounts[0].Type "image"'],
     ['unimplemented', mount({ ImageOptions: { Subpath: 'a' } }), 'Mounts[0].ImageOptions'],
     ['unimplemented', mount({ ClusterOptions: { A: 1 } }), 'Mounts[0].ClusterOptions'],
-    [
-      'unimplemented',
-      mount({ VolumeOptions: { DriverConfig: { Name: 'rclone' } } }),
-      'DriverConfig.Name: volume driver "rclone" is not supported, only "local"',
-    ],
+
     ['invalid-argument', mount({ TmpfsOptions: { Options: [['a', 'b']] } }), 'invalid option: a=b'],
     ['unimplemented', task({ PluginSpec: { Name: 'a' } }), 'TaskTemplate.PluginSpec'],
     ['unimplemented', task({ NetworkAttachmentSpec: { A: 1 } }), 'NetworkAttachmentSpec'],

@@ -73,6 +73,7 @@ import {
   choice,
   count,
   count32,
+  counter,
   decimal,
   durationMs,
   either,
@@ -82,6 +83,7 @@ import {
   fixed,
   flag,
   group,
+  inAnyCase,
   integer,
   labels,
   list,
@@ -94,7 +96,7 @@ import {
   unlessBlank,
   unsupported,
 } from './shape.ts'
-import { volumeDriver } from './volumes/volume-driver.ts'
+import { driverFields } from './volumes/volume-driver.ts'
 import { volumeDeclaration } from './volumes/volume-settings.ts'
 
 type Annotated = { readonly annotations: Annotations | undefined }
@@ -179,10 +181,7 @@ export const mount: Shape<Mount> = object(
     VolumeOptions: group({
       NoCopy: ofMount.some('volumeNoCopy', flag),
       Labels: ofMount.some('volumeLabels', labels),
-      DriverConfig: group({
-        Name: volumeDriver('unimplemented'),
-        Options: ofMount.some('volumeOptions', labels),
-      }),
+      DriverConfig: group(driverFields<'volumeOptions', Mount>('volumeOptions')),
       Subpath: since(145, ofMount.some('volumeSubpath', text)),
     }),
     TmpfsOptions: group({
@@ -389,7 +388,7 @@ export const taskSpec: Shape<TaskSpec> = object(emptyTaskSpec, {
   Placement: ofTask.some('placement', maybe(placement)),
   Networks: ofTask.some('networks', list(network, ['Target'])),
   LogDriver: ofTask.some('logDriver', maybe(logDriver)),
-  ForceUpdate: ofTask.always('forceUpdate', count),
+  ForceUpdate: ofTask.always('forceUpdate', counter),
   Runtime: fixed('container'),
 })
 
@@ -415,10 +414,13 @@ const update: Shape<UpdateConfig> = object(
 const ofPort = fieldsOf<PortConfig>()
 export const portConfig: Shape<PortConfig> = object(emptyPortConfig, {
   Name: ofPort.some('name', text),
-  Protocol: ofPort.always('protocol', choice(PORT_PROTOCOLS, { fallback: 'tcp' })),
+  Protocol: ofPort.always('protocol', inAnyCase(choice(PORT_PROTOCOLS, { fallback: 'tcp' }))),
   TargetPort: ofPort.some('targetPort', count32),
   PublishedPort: ofPort.some('publishedPort', count32),
-  PublishMode: ofPort.always('publishMode', choice(['ingress', 'host'], { fallback: 'ingress' })),
+  PublishMode: ofPort.always(
+    'publishMode',
+    inAnyCase(choice(['ingress', 'host'], { fallback: 'ingress' })),
+  ),
   PreserveSource: since(OWN, ofPort.some('preserveSource', flag)),
   Address: since(OWN, ofPort.some('address', text)),
   Interface: since(OWN, ofPort.some('interface', text)),

@@ -240,10 +240,13 @@ export const flag: Shape<boolean> = {
   isEmpty: (value) => !value,
 }
 
+/** No amount or limit comes near 2^53, so that stands for all larger ones. */
+
 export const integer: Shape<number> = {
   read: (json, path) => {
+    if (JSON.isRawJSON(json)) return Number.MAX_SAFE_INTEGER
     if (typeof json !== 'number' || !Number.isSafeInteger(json))
-      throw refusal(`${path}: must be a whole number below 2^53`)
+      throw refusal(`${path}: must be a whole number of at most 64 bits`)
     return json
   },
   write: (value) => value,
@@ -257,6 +260,13 @@ export const count: Shape<number> = {
     if (value < 0) throw refusal(`${path}: ${value} must not be negative`)
     return value
   },
+}
+
+/** A counter of which only a change matters. Ansible sends the digits of the time. */
+export const counter: Shape<number> = {
+  ...count,
+  read: (json, path) =>
+    JSON.isRawJSON(json) ? Number(BigInt(json.rawJSON) % 10n ** 15n) : count.read(json, path),
 }
 
 export const count32: Shape<number> = {
@@ -282,8 +292,7 @@ export const decimal: Shape<number> = {
  */
 export const durationMs: Shape<number> = {
   read: (json, path) => {
-    if (typeof json === 'number' && json > Number.MAX_SAFE_INTEGER)
-      throw refusal(`${path}: a duration can be at most 104 days`)
+    if (JSON.isRawJSON(json)) return Math.round(Number(json.rawJSON) / 1e6)
     const nanoseconds = integer.read(json, path)
     if (nanoseconds < 0) throw refusal(`${path}: a duration must not be negative`)
     return Math.ceil(nanoseconds / 1e6)
@@ -401,7 +410,7 @@ export function isBlank(json: unknown, depth = 0): boolean {
 }
 
 function readMembers(json: unknown, path: string): ReadonlyMap<string, unknown> {
-  if (!isObject(json))
+  if (!isObject(json) || JSON.isRawJSON(json))
     throw refusal(path === '' ? 'the body must be a JSON object' : `${path}: must be an object`)
   return new Map(Object.entries(json).filter(([, value]) => value !== null))
 }
@@ -477,3 +486,7 @@ function join(path: string, name: string): string {
 }
 
 export type JsonObject = Readonly<Record<string, unknown>>
+
+export function inAnyCase<V>(shape: Shape<V>): Shape<V> {
+  return { ...shape, read: (json, path) => shape.read(text.read(json, path).toLowerCase(), path) }
+}

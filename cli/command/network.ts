@@ -45,7 +45,7 @@ const createCommand: CommandSpec = {
   flags: [
     {
       flags: '-d, --driver <DRIVER>',
-      help: 'Network driver: overlay or macvlan (default overlay)',
+      help: 'Network driver: overlay, macvlan or bridge (default overlay)',
     },
     { flags: '--scope <SCOPE>', help: 'Network scope (default swarm)' },
     {
@@ -97,7 +97,8 @@ const createCommand: CommandSpec = {
       body: {
         Name: args[0] ?? '',
         Driver: flags.text('driver') ?? (isConfigOnly ? '' : 'overlay'),
-        Scope: flags.text('scope') ?? (isConfigOnly ? '' : 'swarm'),
+        Scope:
+          flags.text('scope') ?? (isConfigOnly || flags.text('driver') === 'bridge' ? '' : 'swarm'),
         ConfigOnly: isConfigOnly,
         ConfigFrom: { Network: flags.text('config-from') ?? '' },
         Internal: flags.has('internal'),

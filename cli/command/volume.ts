@@ -49,7 +49,7 @@ const createCommand: CommandSpec = {
     { flags: '--label <KEY=VALUE>', help: 'Set a label on the volume', isList: true },
     {
       flags: '-o, --opt <KEY=VALUE>',
-      help: 'Driver option: type, device or o',
+      help: 'Driver option; the local driver has type, device and o',
       isList: true,
     },
   ],

@@ -84,6 +84,7 @@ export const CONTAINER_FLAGS: readonly FlagSpec[] = inGroups(GROUPS, [
     isList: true,
   },
   { flags: '--tmpfs <TARGET[:OPTIONS]>', help: 'Mount an in-memory directory', isList: true },
+  { flags: '--volume-driver <DRIVER>', help: 'Plugin for the volumes of --volume' },
   { flags: '--volumes-from <CONTAINER>', help: "Use another container's mounts", isList: true },
   { flags: '--read-only', help: "Make the container's root file system read-only" },
   {
@@ -179,7 +180,7 @@ const REASONS: Readonly<Record<string, string>> = {
   'it only applies to Windows': 'cpu-count cpu-percent io-maxbandwidth io-maxiops isolation',
   'containers do not have this setting': [
     'cgroup-parent cpu-rt-period cpu-rt-runtime',
-    'kernel-memory runtime userns volume-driver',
+    'kernel-memory runtime userns',
   ].join(' '),
   'redirect the streams in your shell': 'attach',
   'name the container with --name': 'cidfile',

@@ -49,6 +49,7 @@ const HOST_VALUES: readonly Field[] = [
   ['pid', 'PidMode'],
   ['ipc', 'IpcMode'],
   ['uts', 'UTSMode'],
+  ['volume-driver', 'VolumeDriver'],
   ['cgroupns', 'CgroupnsMode'],
 ]
 const HOST_LISTS: readonly Field[] = [

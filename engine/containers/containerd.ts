@@ -246,6 +246,11 @@ export class ContainerdRuntime implements Runtime {
       expectChange: (name) => this.volumeData?.expectChange(name),
       isMarked: async (folder) => (await findMarker(folder)) !== undefined,
       listUsers: () => listVolumeUsers(client),
+      killUser: (id, reason) => {
+        log.warn({ container: id, reason }, 'killing a container')
+        this.#lifecycle.blameHost(id, reason)
+        return this.inspection.signal(id, constants.signals.SIGKILL)
+      },
       engine,
     })
     const { programs, backups } = options
@@ -401,6 +406,13 @@ export class ContainerdRuntime implements Runtime {
         : new AirgapFolder(client, images, { folder, stateDirectory, host, log })
   }
 
+  get confinement(): Runtime['confinement'] {
+    return {
+      cgroupDriver: this.#options.host.facts.cgroupDriver,
+      hasAppArmor: Boolean(this.#apparmor.profile),
+    }
+  }
+
   async describe(): Promise<RuntimeDescription> {
     const { version } = await this.#client.version.version({}, inNamespace())
     const { platform, resources, warnings } = this.#machine
@@ -416,7 +428,7 @@ export class ContainerdRuntime implements Runtime {
         { type: 'Network', name: 'macvlan' },
         { type: 'Network', name: 'overlay' },
         ...(host.facts.hasWireGuard ? [{ type: 'Network', name: 'wireguard' }] : []),
-        { type: 'Volume', name: 'local' },
+        ...['local', ...this.volumes.plugins].map((name) => ({ type: 'Volume', name })),
       ],
       dataPathMtu: host.facts.mtu,
       otherMtus: host.facts.otherMtus,
@@ -503,7 +515,7 @@ export class ContainerdRuntime implements Runtime {
   }
 
   stop(task: Task, options?: { readonly isHostGoing: boolean }): Promise<void> {
-    if (options?.isHostGoing) this.#lifecycle.blameHost(task.id)
+    if (options?.isHostGoing) this.#lifecycle.blameHost(task.id, 'its host was shut down')
     const graceMs = task.spec?.container?.stopGraceMs
     const stop = { signal: undefined, graceMs }
     return withRetriableErrors(`stop task ${task.id}`, () => this.#processes.stop(task.id, stop))
@@ -532,6 +544,7 @@ export class ContainerdRuntime implements Runtime {
   async close(): Promise<void> {
     this.#airgap?.close()
     this.#pruner.close()
+    this.volumes.close()
     await this.volumeData?.close()
     this.#lifecycle.close()
     this.#client.close()
@@ -581,6 +594,7 @@ export async function openContainerd(options: ContainerdOptions): Promise<Contai
   const mountHost = await readMountHost(options.host)
   const runtime = new ContainerdRuntime(options, client, { apparmor, mountHost })
   await runtime.volumes.clean()
+  runtime.volumes.watchPlugins()
   void runtime.volumeData?.clean()
   await runtime.endLeftovers()
   return runtime

@@ -84,7 +84,7 @@ export class Lifecycle {
   readonly #cleanups = new Map<string, Promise<Exit | undefined>>()
   /** The IDs of exited tasks that hold no resources anymore. A task is never started again. */
   readonly #released = new Set<string>()
-  readonly #stoppedByHost = new Set<string>()
+  readonly #stoppedByHost = new Map<string, string>()
   readonly #oomKills: OomKills
   #onOomKill: ((taskId: string, atMs: number) => void) | undefined
   #onExit: ((exit: Exit) => void) | undefined
@@ -161,9 +161,9 @@ export class Lifecycle {
   }
 
   /** Records the task's coming exit as one that the host's shutdown has caused. */
-  blameHost(taskId: string): void {
+  blameHost(taskId: string, reason: string): void {
     // A standalone container keeps its exit code, as in Docker.
-    if (!isStandaloneId(taskId)) this.#stoppedByHost.add(taskId)
+    if (!isStandaloneId(taskId)) this.#stoppedByHost.set(taskId, reason)
   }
 
   forget(taskId: string): void {
@@ -336,7 +336,7 @@ export class Lifecycle {
     const killedPid = process.exitStatus === SIGKILL_EXIT_CODE ? process.pid : undefined
     const oomKilled = await this.#oomKills.checkExited(record, killedPid)
     const atMs = timestampMs(process.exitedAt)
-    const error = this.#stoppedByHost.has(record.id) ? 'its host was shut down' : ''
+    const error = this.#stoppedByHost.get(record.id) ?? ''
     return { taskId: record.id, exitCode: process.exitStatus, oomKilled, error, atMs }
   }
 

@@ -133,8 +133,8 @@ export type LinkChange = {
   /** Whether the task's namespace already exists, so that only the network link must be created. */
   readonly hasNamespace: boolean
   /**
-   * The N in `ethN` for the interface that connects the task to the host. This interface comes
-   * last, so N equals the number of the task's networks.
+   * The N in `ethN` for the interface that connects the task to the host. It is the lowest that
+   * no network has.
    */
   readonly place: number
   readonly taskId: string

@@ -79,3 +79,8 @@ export function joinLines(lines: readonly string[]): string {
 export function inNamespace(namespace: string): readonly string[] {
   return namespace === '' ? [] : ['nsenter', `--net=/run/netns/${namespace}`, '--']
 }
+
+/** Programs read this setting to learn that a link has no IPv6. A kernel may lack it. */
+export function disableIpv6(namespace: string, link: string): RunCommand {
+  return { ...runSysctls(namespace, '1', [`ipv6/conf/${link}/disable_ipv6`]), mayFail: true }
+}

@@ -30,6 +30,8 @@ export type NetworkPlan = {
   /** Third-party firewalls on this host that drop task traffic unless a rule accepts it. */
   readonly droppingFirewalls: readonly Firewall[]
   readonly closedLinks: ClosedLinks
+  /** The bridge networks whose containers the host can reach at their addresses. */
+  readonly reachedBridges?: readonly string[]
   readonly segments: readonly Segment[]
   /**
    * The virtual IPs of services, by network id. A network has no entry until the managers have sent

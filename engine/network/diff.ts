@@ -398,12 +398,14 @@ function setTable(namespace: string, table: NftTable): NetworkChange {
 }
 
 function addLink(plan: NetworkPlan, link: TaskLink, hasNamespace: boolean): LinkChange {
+  let place = 0
+  while (link.networks.some((network) => network.place === place)) place += 1
   return {
     kind: 'add-link',
     link: linkName(plan.hash, indexIn(plan.pool, link.address)),
     namespace: namespaceName(plan.hash, link.taskId),
     hasNamespace,
-    place: link.networks.length,
+    place,
     taskId: link.taskId,
     address: link.address,
     gateway: plan.gateway,

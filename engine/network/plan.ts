@@ -10,11 +10,13 @@
  * `commands/segment-commands.ts` convert the changes into commands.
  */
 
+import { findSubnet, overlaps } from '../../lib/cidr.ts'
 import type { NetworkInput, NetworkPlan } from './desired-network.ts'
 import { newSandboxTable, SANDBOX } from './ingress.ts'
 import type { NftTable } from './nft-table.ts'
 import { gatewayOf } from './pool.ts'
 import { newSegmentTable } from './segment-table.ts'
+import type { NetworkTable } from './swarm/network-table.ts'
 import { newHostTable } from './table.ts'
 import { newTaskTable } from './task-table.ts'
 
@@ -36,6 +38,24 @@ export function planNetwork(input: NetworkInput, last?: NetworkPlan): NetworkPla
     taskTables: planTaskTables(input, gateway),
     segmentTables: planSegmentTables(input, last),
   }
+}
+
+/** A network that overlaps with one of the host's routes would hide the machines behind that route. */
+export function listReachedBridges(
+  tables: readonly NetworkTable[],
+  routes: readonly string[],
+): readonly string[] {
+  const subnets = routes
+    .flatMap((each) => findSubnet(each) ?? [])
+    .filter(({ prefixLength }) => prefixLength > 1)
+  return tables.flatMap(({ network: { id, spec, ipam } }) => {
+    const own = findSubnet(ipam[0]?.subnet ?? '')
+    return spec?.driver === 'macvlan' ||
+      own === undefined ||
+      subnets.some((each) => overlaps(each, own))
+      ? []
+      : id
+  })
 }
 
 function planTaskTables(

@@ -66,6 +66,8 @@ export function findListenAddresses(
   if (hostAddress === ALL_IPV4) return [ALL_IPV4]
   if (hostAddress === '::') return [ALL_IPV6]
   const wanted = findAddress(hostAddress)
+  // A host has all of 127.0.0.0/8, but lists only one address.
+  const loopback = /^127\.(?!0\.0\.1$)/.test(hostAddress) ? [hostAddress] : []
   const found =
     wanted === undefined
       ? [...linkAddresses].flatMap(([name, addresses]) =>
@@ -73,7 +75,7 @@ export function findListenAddresses(
             ? addresses
             : [],
         )
-      : [...linkAddresses.values()].flat().filter((text) => {
+      : [...linkAddresses.values(), loopback].flat().filter((text) => {
           const address = findAddress(text)
           return address !== undefined && isSameAddress(address, wanted)
         })

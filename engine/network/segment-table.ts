@@ -59,8 +59,13 @@ export function newSegmentTable(
   table?: NetworkTable,
 ): NftTable {
   const served = virtualIps.filter((each) => each.backends.length > 0)
+  const redirects = formatRedirects(table)
   const body = [
-    formatHook('prerouting', 'nat hook prerouting', byFamily(served, 'vmap', goTo)),
+    formatHook('prerouting', 'nat hook prerouting', [
+      ...byFamily(served, 'vmap', goTo),
+      ...redirects.rules,
+    ]),
+    ...redirects.chains,
     ...served.map((each) => formatChain(chainName(each), [formatDnatRule(each)])),
     // A task's connection to a virtual IP can be forwarded back to the same task. The task would
     // drop these packets, because their source address is its own. So replace the source address
@@ -102,6 +107,38 @@ function formatRouteGuard({ endpoints, services }: NetworkTable): string {
     'type filter hook forward priority filter; policy accept;',
     ...rules,
   ])
+}
+
+/**
+ * As in Docker, a task on the ingress network also answers at its published ports. Prometheus
+ * discovers those. A port that is a target too keeps its meaning.
+ */
+function formatRedirects(
+  table: NetworkTable | undefined,
+): Record<'rules' | 'chains', readonly string[]> {
+  if (table?.network.spec?.ingress !== true) return { rules: [], chains: [] }
+  const members = Map.groupBy(table.endpoints.values(), ({ serviceId }) => serviceId)
+  const [verdicts, chains]: [string[], string[]] = [[], []]
+  for (const { id, ports } of [...table.services.values()].sort((a, b) => (a.id < b.id ? -1 : 1))) {
+    const targets = new Set(ports.map(({ protocol, targetPort }) => `${protocol} ${targetPort}`))
+    const rules = ports
+      .filter(({ publishMode, publishedPort }) => publishMode === 'ingress' && publishedPort > 0)
+      .filter(({ protocol, publishedPort }) => !targets.has(`${protocol} ${publishedPort}`))
+      .map(
+        (port) =>
+          `${port.protocol} dport ${port.publishedPort} dnat ip to ip daddr : ${port.targetPort}`,
+      )
+    const tasks = formatSet(listAddresses(members.get(id) ?? [], 'ip'))
+    if (rules.length === 0 || tasks === undefined) continue
+    verdicts.push(`ip daddr ${tasks} goto ports-${chains.length}`)
+    chains.push(formatChain(`ports-${chains.length}`, rules))
+  }
+  const nodes = formatSet(listAddresses(members.get('') ?? [], 'ip'))
+  // The nodes send nearly all connections, and they name the right port already.
+  return {
+    rules: nodes && chains.length > 0 ? [`ip saddr ${nodes} accept`, ...verdicts] : verdicts,
+    chains,
+  }
 }
 
 function listAddresses(endpoints: readonly Endpoint[], family: 'ip' | 'ip6'): readonly string[] {

@@ -9,6 +9,8 @@
  *
  * This table cannot override other programs' tables: packets that they drop stay dropped.
  */
+
+import { withoutPrefixLength } from '../../lib/cidr.ts'
 import { formatClosedLinks } from './blocked-forwarding.ts'
 import type { NetworkInput } from './desired-network.ts'
 import { isOnLan } from './lan.ts'
@@ -51,6 +53,7 @@ export type HostTableInput = Pick<
   | 'vxlanPort'
   | 'probePort'
   | 'closedLinks'
+  | 'reachedBridges'
 > & { readonly gateway: string }
 
 export function newHostTable(input: HostTableInput): NftTable {
@@ -95,11 +98,10 @@ ${formatPublishedMap(ports)}  }
     ]),
     // Skip connections whose destination is a loopback address, because the kernel cannot forward
     // them. A helper process (the keeper) proxies them instead.
-    formatHook(
-      'output',
-      'nat hook output',
-      forward('ip daddr != 127.0.0.0/8 fib daddr type local'),
-    ),
+    formatHook('output', 'nat hook output', [
+      ...forward('ip daddr != 127.0.0.0/8 fib daddr type local'),
+      ...reachBridges(input),
+    ]),
     formatHook('postrouting', 'nat hook postrouting', [
       ...masqueradeLanClients(input),
       ...skipNeighbourSnat(input),
@@ -111,6 +113,20 @@ ${formatPublishedMap(ports)}  }
     ]),
     leads.length === 0 ? '' : formatChain('lead', leads),
   ]
+}
+
+/** The host has no interface on a bridge network, so it reaches a container through its own link. */
+function reachBridges({ links, reachedBridges = [] }: HostTableInput): readonly string[] {
+  const pairs = new Map(
+    links.flatMap(({ address, networks }) =>
+      networks
+        .filter(({ networkId }) => reachedBridges.includes(networkId))
+        .flatMap(({ addresses }) => addresses.slice(0, 1))
+        .map((own) => [withoutPrefixLength(own), address]),
+    ),
+  )
+  const map = formatSet([...pairs].map((pair) => pair.join(' : ')))
+  return map === undefined ? [] : [`dnat ip to ip daddr map ${map}`]
 }
 
 function formatFilters(input: HostTableInput, links: string): readonly string[] {

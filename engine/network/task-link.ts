@@ -24,6 +24,8 @@ export type TaskLink = {
    * such containers.
    */
   readonly isOnBridge?: boolean
+  /** The first N that no `ethN` of a standalone container had at its start. */
+  readonly firstFreePlace?: number
   /**
    * The MAC address and link-local addresses that were requested for a standalone container's
    * interface on the default network.

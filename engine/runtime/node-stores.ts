@@ -25,6 +25,8 @@ import type {
  * The operations on a node's volumes. When they refuse a request, they use Docker's error messages.
  */
 export interface LocalVolumes {
+  /** The volume plugins that have answered lately. */
+  readonly plugins?: readonly string[]
   list(): Promise<readonly Volume[]>
   get(name: string): Promise<Volume>
   /**

@@ -47,6 +47,7 @@ import type { VolumeData } from './volume-data.ts'
 import type { VolumeSharing } from './volume-sharing.ts'
 
 export interface Runtime {
+  readonly confinement?: Confinement | undefined
   readonly name: 'containerd' | 'process'
   /** Manages this node's volumes. Undefined if the runtime has no volumes. */
   readonly volumes?: LocalVolumes
@@ -585,3 +586,5 @@ export type Exit = {
   /** Whether the keeper has stopped the container, because the agent could not enforce its fence. */
   readonly isFenced?: boolean
 }
+
+export type Confinement = { readonly cgroupDriver: string; readonly hasAppArmor: boolean }

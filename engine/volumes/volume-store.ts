@@ -5,7 +5,7 @@
  *
  * A volume's options can specify a device or network share. The device is mounted at `_data` in the
  * volume's folder when the first container that uses the volume is created. It is unmounted when
- * the last such container exits. See docs/mounts.md.
+ * the last such container exits. A plugin's volume is treated like such a device. See docs/mounts.md.
  */
 
 import { randomUUID } from 'node:crypto'
@@ -30,10 +30,12 @@ import type { DamagedRecord } from '../../proto/gen/container-streams.ts'
 import {
   ANONYMOUS_LABEL,
   checkVolume,
+  driverOf,
   findVolumeDevice,
   type Volume,
   type VolumeDevice,
   type VolumeRequest,
+  withDriver,
 } from '../../rules/volume-options.ts'
 import type { DockerEngine, EngineVolume } from '../containerd/docker-engine.ts'
 import { measureFiles } from '../files/measure.ts'
@@ -43,6 +45,8 @@ import type { LocalVolumes } from '../runtime/node-stores.ts'
 import { eraseFolder } from './commands.ts'
 import { mountCommand, mountTimeoutMs, planDeviceMount } from './device-mount.ts'
 import { isWithin, listMountPoints } from './mount-table.ts'
+import { PluginVolume } from './plugin-volumes.ts'
+import { listPlugins } from './plugins.ts'
 import {
   findRecord,
   findRecordDamage,
@@ -63,6 +67,8 @@ export type VolumeStoreOptions = {
   readonly directory: string
   /** Returns all containers that have a record in containerd. */
   readonly listUsers: () => Promise<readonly VolumeUser[]>
+  /** Ends a container whose volume can never work again. */
+  readonly killUser?: (taskId: string, reason: string) => Promise<unknown>
   /**
    * A client for the Docker Engine on this host. If a new tsswarm volume has the same name as a
    * Docker volume, it reuses that volume's files.
@@ -104,6 +110,7 @@ export type VolumeFiles = {
 export type NewVolume = Pick<VolumeRequest, 'labels' | 'options'>
 
 const STAT_TIMEOUT_MS = 10_000
+const PLUGIN_CHECK_MS = 5_000
 
 export class VolumeStore implements LocalVolumes {
   readonly #host: Host
@@ -121,6 +128,11 @@ export class VolumeStore implements LocalVolumes {
   /** The volumes whose files a copy or a backup reads. */
   readonly #holds = new Set<{ readonly folder: string }>()
   #onChange: () => Promise<void> = () => Promise.resolve()
+
+  plugins: readonly string[] = []
+  #timer: NodeJS.Timeout | undefined
+  /** The folders of the plugins' volumes that are being checked. */
+  readonly #checked = new Set<string>()
 
   constructor(host: Host, options: VolumeStoreOptions) {
     this.#host = host
@@ -168,6 +180,24 @@ export class VolumeStore implements LocalVolumes {
   /** Calls `onChange` when a named volume has come or gone. `create` waits for it. */
   watch(onChange: () => Promise<void>): void {
     this.#onChange = onChange
+  }
+
+  /** Keeps `plugins` current, and ends the containers whose plugin has lost their mount. */
+  watchPlugins(): void {
+    const check = async (): Promise<void> => {
+      for (const folder of await this.#listMounted()) void this.#checkPlugin(folder)
+      const before = this.plugins
+      this.plugins = await listPlugins()
+      if (!isEqual(before, this.plugins)) await this.#onChange()
+    }
+    // The next check makes up for a failed one.
+    const tryCheck = (): void => void check().catch(() => undefined)
+    this.#timer = setInterval(tryCheck, PLUGIN_CHECK_MS).unref()
+    tryCheck()
+  }
+
+  close(): void {
+    clearInterval(this.#timer)
   }
 
   /** Has the node describe its volumes again. */
@@ -266,23 +296,26 @@ export class VolumeStore implements LocalVolumes {
    * unmount is retried the next time a container ends.
    */
   async unmountUnused(): Promise<void> {
-    if (!this.#hasMounts) return
-    const { directory } = this.#options
-    const points = await this.#listDevices()
-    const folders = points.map((point) => point.slice(0, point.indexOf('/_data', directory.length)))
-    for (const folder of new Set(folders)) {
+    for (const folder of await this.#listMounted()) {
       // Check whether the volume is in use before taking its lock, to avoid a needless wait.
       // Copying an image's files into the volume can hold the lock for a long time.
       if (await this.#isUsed(folder)) continue
-      const unmounting = this.#lock.run(folder, async () => {
-        if (!(await this.#isUsed(folder))) await this.#unmount(folder)
-      })
-      await unmounting.catch(() => undefined)
+      const plugin = await this.#findPlugin(folder)
+      const unmounting = this.#lock
+        .run(folder, async () => {
+          if (await this.#isUsed(folder)) return
+          await this.#unmount(folder)
+          await plugin?.release()
+        })
+        .catch(() => undefined)
+      // The end of another container must not wait for a plugin that hangs.
+      if (plugin === undefined) await unmounting
     }
   }
 
   async removeAnonymous(taskId: string): Promise<void> {
     const folder = join(this.#options.directory, 'anonymous', taskId)
+    for (const at of await readFolders(folder)) await this.#removeFromPlugin(join(folder, at))
     await this.#delete(folder)
   }
 
@@ -364,6 +397,7 @@ export class VolumeStore implements LocalVolumes {
         throw new SwarmError('already-exists', `remove ${name}: volume is in use - [${taskIds}]`)
       }
       if (folder === this.folderOf(name)) await this.#options.beforeRemove?.(name, folder)
+      await this.#removeFromPlugin(folder)
       await this.#delete(folder)
     })
     await this.#onChange()
@@ -380,6 +414,53 @@ export class VolumeStore implements LocalVolumes {
     const points = await listMountPoints(directory)
     const others = ['pools', 'blocks', 'looks'].map((name) => join(directory, name))
     return points.filter((point) => !others.some((other) => isWithin(point, other)))
+  }
+
+  async #listMounted(): Promise<readonly string[]> {
+    if (!this.#hasMounts) return []
+    const { directory } = this.#options
+    const points = await this.#listDevices()
+    const folders = points.map((point) => point.slice(0, point.indexOf('/_data', directory.length)))
+    return [...new Set(folders)]
+  }
+
+  #pluginOf(folder: string, options: NewVolume['options']): PluginVolume | undefined {
+    if (driverOf(options) === 'local') return undefined
+    const last = basename(folder)
+    const name =
+      folder === this.folderOf(last) ? last : nameAnonymous(basename(dirname(folder)), last)
+    return new PluginVolume(this.#host, name, folder, options)
+  }
+
+  async #findPlugin(folder: string): Promise<PluginVolume | undefined> {
+    const record = await findShownRecord(folder).catch(() => undefined)
+    return record && this.#pluginOf(folder, record.options)
+  }
+
+  async #removeFromPlugin(folder: string): Promise<void> {
+    const plugin = await this.#findPlugin(folder)
+    if (plugin === undefined) return
+    await this.#unmount(folder)
+    await plugin.remove()
+  }
+
+  async #checkPlugin(folder: string): Promise<void> {
+    const plugin = await this.#findPlugin(folder)
+    if (plugin === undefined || this.#checked.has(folder)) return
+    this.#checked.add(folder)
+    await this.#lock.run(folder, () => this.#keepIfAlive(folder, plugin)).catch(() => undefined)
+    this.#checked.delete(folder)
+  }
+
+  /** Returns whether the volume is mounted. A dead mount is removed with its containers. */
+  async #keepIfAlive(folder: string, plugin: PluginVolume): Promise<boolean> {
+    if ((await listMountPoints(folder)).length === 0) return false
+    if (!(await plugin.isDead())) return true
+    const reason = `the plugin of volume ${basename(folder)} has lost its mount`
+    const running = (await this.usersOf(folder)).filter(({ state }) => state === 'started')
+    await Promise.all(running.map(({ taskId }) => this.#options.killUser?.(taskId, reason)))
+    await this.#unmount(folder)
+    return false
   }
 
   async #isUsed(folder: string): Promise<boolean> {
@@ -409,13 +490,16 @@ export class VolumeStore implements LocalVolumes {
         const all = new Map([...known.labels, ...labels])
         await writeRecord(folder, { ...known, labels: all, awaitsLabels: false })
       }
-      if (options.size === 0 || isEqual(options, known.options)) return known
+      const driver = driverOf(known.options)
+      const fitting = [new Map(), withDriver(new Map(), driver), known.options]
+      if (fitting.some((each) => isEqual(options, each))) return known
       const name = basename(folder)
       throw new SwarmError(
         'already-exists',
-        `create ${name}: driver 'local' already has volume '${name}' with other options: volume name must be unique`,
+        `create ${name}: driver '${driver}' already has volume '${name}' with other options: volume name must be unique`,
       )
     }
+    await this.#pluginOf(folder, options)?.create()
     const ofEngine = await this.#findInEngine(folder, { labels, options })
     const record = {
       labels: new Map([...(ofEngine?.labels ?? []), ...labels]),
@@ -450,6 +534,12 @@ export class VolumeStore implements LocalVolumes {
 
   /** Mounts the device specified in the volume's options. Returns false if there is none. */
   async #mount(folder: string, { options, engineOptions }: VolumeRecord): Promise<boolean> {
+    const plugin = this.#pluginOf(folder, options)
+    if (plugin !== undefined) {
+      this.#hasMounts = true
+      if (!(await this.#keepIfAlive(folder, plugin))) await plugin.mount()
+      return true
+    }
     const device = findVolumeDevice(engineOptions ?? options)
     if (device === undefined) {
       await this.#options.attach?.(folder)

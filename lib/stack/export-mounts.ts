@@ -80,7 +80,9 @@ function exportVolume(name: string, options: Json): JsonObject {
   return compact({
     name,
     labels: unlessEmpty(labels),
-    driver: Object.keys(driverOptions).length > 0 ? 'local' : undefined,
+    driver:
+      textAt(options, 'DriverConfig', 'Name') ||
+      (Object.keys(driverOptions).length > 0 ? 'local' : undefined),
     driver_opts: unlessEmpty(driverOptions),
   })
 }

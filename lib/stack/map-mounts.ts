@@ -90,12 +90,7 @@ function namedVolume(volume: Json, path: readonly string[], context: ServiceCont
   const key = textAt(volume, 'source')
   const settings = key === '' ? undefined : at(context.project.model, 'volumes', key)
   const isExternal = at(settings, 'external') === true
-  const driver = textAt(settings, 'driver')
-  if (driver !== '' && driver !== 'local')
-    throw context.project.refuse(
-      ['volumes', key, 'driver'],
-      `the driver "${driver}" is not supported: use local, with its options for NFS or other disks`,
-    )
+  const driver = textAt(settings, 'driver') || 'local'
   if (key === '' && at(volume, 'volume', 'subpath') !== undefined)
     throw refuse(context, path, 'a volume without a name has no subpath')
   const labels = {
@@ -104,12 +99,12 @@ function namedVolume(volume: Json, path: readonly string[], context: ServiceCont
     [STACK_LABEL]: context.stack,
   }
   const driverOptions = objectAt(settings, 'driver_opts')
-  const hasDriver = Object.keys(driverOptions).length > 0
+  const hasDriver = driver !== 'local' || Object.keys(driverOptions).length > 0
   const options = compact({
     NoCopy: at(volume, 'volume', 'nocopy'),
     Subpath: at(volume, 'volume', 'subpath'),
     Labels: isExternal || key === '' ? undefined : labels,
-    DriverConfig: hasDriver ? { Name: 'local', Options: driverOptions } : undefined,
+    DriverConfig: hasDriver ? { Name: driver, Options: driverOptions } : undefined,
   })
   return {
     Source: key === '' ? undefined : nameOfObject(context, 'volumes', key),

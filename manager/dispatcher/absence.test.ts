@@ -185,7 +185,7 @@ test('a node returns with as many copies as fit, and an older swarm stores none'
   const live: NodeCopy = { ...emptyNodeCopy, kind: 'live', name: 'db' }
   const kept = Array.from({ length: 5_000 }, () => ({ ...emptyNodeCopy, name: 'x'.repeat(255) }))
   const copies = [{ ...live, name: '../db' }, ...kept, live]
-  const volumes = [{ name: 'db', hasOptions: false, database: 'PostgreSQL' }]
+  const volumes = [{ name: 'db', hasOptions: false, hasPlugin: false, database: 'PostgreSQL' }]
   const volumeSupport = { ...emptyVolumeSupport, listsCopies: true, copies, volumes }
   const [swarm, older] = [new Swarm(), new Swarm(4)]
   for (const each of [swarm, older]) each.register({ volumeSupport, isShuttingDown: true })

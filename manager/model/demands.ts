@@ -27,9 +27,16 @@ export type Demands = {
    */
   readonly networks: readonly NetworkDemand[]
   readonly platforms: readonly Platform[]
+  readonly volumePlugins: readonly string[]
 }
 
-export type UnmetDemand = 'constraints' | 'network' | 'encryption' | 'mtu' | 'platform'
+export type UnmetDemand =
+  | 'constraints'
+  | 'network'
+  | 'volume-plugin'
+  | 'encryption'
+  | 'mtu'
+  | 'platform'
 
 /**
  * Returns what these networks require of a node, such as support for encryption, without
@@ -58,6 +65,9 @@ export function findUnmetDemand(wanted: Demands, node: Node): UnmetDemand | unde
     if (isSecret && !hasNetworkDriver(node, 'wireguard')) return 'encryption'
     if (mtu > 0 && getNetworkMtu(node, isSecret) < mtu) return 'mtu'
   }
+  for (const driver of wanted.volumePlugins)
+    if (!node.description?.plugins.some(({ type, name }) => type === 'Volume' && name === driver))
+      return 'volume-plugin'
   if (wanted.platforms.length === 0) return undefined
   return wanted.platforms.some((each) => matchesPlatform(node, each)) ? undefined : 'platform'
 }

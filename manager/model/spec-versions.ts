@@ -16,6 +16,7 @@ import type {
   VolumeSettings,
 } from '../../proto/gen/specs.ts'
 import { findNewerFeature } from '../../rules/log-driver.ts'
+import { listVolumePlugins } from '../../rules/volume-mounts.ts'
 import type { View } from '../store/view.ts'
 import { CHANGING_NETWORKS_SINCE, DATA_SAFETY_SINCE, VOLUMES_SINCE } from './cluster-version.ts'
 
@@ -36,6 +37,7 @@ function since(version: number, name: string): SpecFeature {
  */
 export const NEW_FIELDS: Readonly<Record<string, SpecFeature>> = {
   'ServiceSpec.exactDurations': since(3, 'a duration with a fraction of a millisecond'),
+  'ServiceSpec.asGiven': since(5, 'a number of 64 bits'),
   'ServiceSpec.dependencies': since(3, 'Dependencies'),
   'ServiceSpec.networksBesideTask': since(3, 'Networks'),
   'ServiceSpec.task.container.selinux': since(3, 'ContainerSpec.Privileges.SELinuxContext'),
@@ -53,6 +55,7 @@ export const NEW_FIELDS: Readonly<Record<string, SpecFeature>> = {
  * driver, or log options other than the size limits.
  */
 const LOG_DRIVERS_SINCE = 3
+const PLUGINS = since(5, 'a volume plugin')
 
 /** A spec that users can change: a service spec, a node spec or the cluster spec. */
 export type Spec =
@@ -103,6 +106,8 @@ export function findTooNew({ kind, spec }: Spec, version: number): SpecFeature |
     const values = names.reduce<readonly unknown[]>(listMembers, [spec])
     if (values.some((value) => (word === undefined ? isUsed(value) : value === word))) return part
   }
+  if (kind === 'ServiceSpec' && version < PLUGINS.since && listVolumePlugins(spec.task).length > 0)
+    return PLUGINS
   for (const { settings } of kind === 'ServiceSpec' ? spec.volumes : []) {
     const setting = findNewSetting(settings)
     if (setting !== undefined && setting.since > version) return setting

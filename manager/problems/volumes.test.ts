@@ -122,7 +122,9 @@ const REPLACEMENT = {
   endedWallMs: NOW_MS,
 } as const
 const REPLACED = { outcomes: [REPLACEMENT], copies: [DIVERGED] }
-const SAME_NAME = has({ volumes: [{ name: 'data', hasOptions: false, database: '' }] })
+const SAME_NAME = has({
+  volumes: [{ name: 'data', hasOptions: false, hasPlugin: false, database: '' }],
+})
 const MISSING: Part<Task> = { status: { state: 'preparing', error: 'volume data is missing' } }
 
 test.each<[string, Scene]>([

@@ -4,12 +4,13 @@
  * have the same wording and order as in Docker Swarm, because some clients parse them.
  *
  * The limit on replicas per node and the affinities depend on other tasks, so `candidates.ts`
- * checks them. Unlike Docker Swarm, this scheduler does not check volume drivers, log drivers or
+ * checks them. Unlike Docker Swarm, this scheduler does not check log drivers or
  * CSI volumes, because specs that require them are refused earlier.
  */
 import type { Task } from '../../proto/gen/objects.ts'
 import { emptyPlacement, type PlacementStrategy } from '../../proto/gen/specs.ts'
 import type { GenericResource } from '../../proto/gen/types.ts'
+import { listVolumePlugins } from '../../rules/volume-mounts.ts'
 import { parseConstraints } from '../model/constraint.ts'
 import type { Demands, NetworkDemand, UnmetDemand } from '../model/demands.ts'
 import { fitsGeneric } from '../model/generic-resources.ts'
@@ -37,6 +38,7 @@ export const REASONS: readonly Reason[] = [
   'disk',
   'constraints',
   'network',
+  'volume-plugin',
   'encryption',
   'mtu',
   'platform',
@@ -77,6 +79,7 @@ export function newRequirement(
     constraints: parseConstraints(placement),
     networks,
     platforms: placement.platforms,
+    volumePlugins: listVolumePlugins(task.spec),
     ports: hostPortsOf(task),
     strategy: placement.strategy,
   }
@@ -99,7 +102,7 @@ export function requirementKey(task: Task, demands: readonly NetworkDemand[]): s
   const networks = demands
     .map(({ driver, isEncrypted, mtu }) => `${driver}/${isEncrypted ? 1 : 0}/${mtu}`)
     .join()
-  return `${placement?.strategy ?? 'spread'} ${amounts} ${hostPortsOf(task).join()} ${networks} ${lists}`
+  return `${placement?.strategy ?? 'spread'} ${amounts} ${hostPortsOf(task).join()} ${networks} ${listVolumePlugins(task.spec)} ${lists}`
 }
 
 /**
@@ -156,6 +159,8 @@ export function explainReason(reason: Reason, count: number): string {
       return `scheduling constraints not satisfied on ${nodes}`
     case 'network':
       return `missing plugin on ${nodes}`
+    case 'volume-plugin':
+      return `missing plugin on ${nodes}: start the service that provides the volume's driver`
     case 'encryption':
       return `encrypted networks need WireGuard, which is missing on ${nodes}: install wireguard-tools`
     case 'mtu':

@@ -183,8 +183,9 @@ export class Pool {
   }
 
   #fixedReason(info: NodeInfo): Reason | undefined {
-    const { constraints, networks, platforms } = this.requirement
-    if (constraints.length + networks.length + platforms.length === 0) return undefined
+    const { constraints, networks, platforms, volumePlugins } = this.requirement
+    if (constraints.length + networks.length + platforms.length + volumePlugins.length === 0)
+      return undefined
     const { ordinal } = info
     if (this.#checkedNodes[ordinal] !== info.node) {
       const reason = findUnmetDemand(this.requirement, info.node)

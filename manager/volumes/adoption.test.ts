@@ -180,7 +180,11 @@ test('a volume loses its home when the node says that it has driver options', ()
   const swarm = upgrade(beforeUpgrade((id) => volumeNode(id, 'none')))
   turnWaitingOn(swarm)
 
-  swarm.put(volumeNode('n2', { volumes: [{ name: 'data', hasOptions: true, database: '' }] }))
+  swarm.put(
+    volumeNode('n2', {
+      volumes: [{ name: 'data', hasOptions: true, hasPlugin: false, database: '' }],
+    }),
+  )
   const orders = swarm.orders('n2')
   swarm.turn('n2', 'down')
 

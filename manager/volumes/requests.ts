@@ -42,7 +42,7 @@ import {
 } from '../model/volumes/homes.ts'
 import { listUnended } from '../model/volumes/loss.ts'
 import { hasCompleteMirror } from '../model/volumes/mirror-link.ts'
-import { UNDER_WAY } from '../model/volumes/placement.ts'
+import { isOfPlugin, UNDER_WAY } from '../model/volumes/placement.ts'
 import { findMixedMoments, listHomeGroup, planPromotion } from '../model/volumes/promotion.ts'
 import { findSharedWriters } from '../model/volumes/shared-writers.ts'
 import { findMirrorObstacle, findMissingTool, findUnfitness } from '../model/volumes/targets.ts'
@@ -72,6 +72,12 @@ export const handleVolumeChange: Handle<VolumeChange> = (view, request, context)
 
 function handleAction(moment: Moment, { name, action }: VolumeChange): Handled {
   const { view } = moment
+  const isCleanUp = ['cancel', 'discard', 'forget'].includes(action?.kind ?? '')
+  if (!isCleanUp && isOfPlugin(view, name))
+    throw refusal(
+      `a plugin keeps volume ${name}, so the swarm cannot set, move, back up or restore it: use another volume, and copy the files in a container`,
+      'failed-precondition',
+    )
   switch (action?.kind) {
     case 'set': {
       const volume = set(moment, name, action.set)

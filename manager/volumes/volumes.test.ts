@@ -412,7 +412,9 @@ describe("Docker's behaviour", () => {
   })
 
   test('stays for a global service, and for a volume that a node has with driver options', () => {
-    const shared = volumeNode('n2', { volumes: [{ name: 'data', hasOptions: true, database: '' }] })
+    const shared = volumeNode('n2', {
+      volumes: [{ name: 'data', hasOptions: true, hasPlugin: false, database: '' }],
+    })
     const swarm = new VolumeSwarm({ nodes: [volumeNode('n1'), shared] })
 
     swarm.createAll({ db: {}, agent: { mode: 'global', mounts: ['state'] } })

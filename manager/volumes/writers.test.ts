@@ -13,7 +13,9 @@ const START_FIRST = { update: { order: 'start-first', parallelism: 1 } } as cons
 
 function reportDatabase(swarm: VolumeSwarm, nodeId = swarm.volume().nodeId): void {
   swarm.put(
-    volumeNode(nodeId, { volumes: [{ name: 'data', hasOptions: false, database: 'PostgreSQL' }] }),
+    volumeNode(nodeId, {
+      volumes: [{ name: 'data', hasOptions: false, hasPlugin: false, database: 'PostgreSQL' }],
+    }),
   )
 }
 

@@ -25,7 +25,7 @@ import {
 import type { FailedChange, Kernel, KernelView } from '../../engine/network/kernel.ts'
 import { isOnLan, listLans, matchesConfig } from '../../engine/network/lan.ts'
 import { namespaceName, segmentName } from '../../engine/network/names.ts'
-import { planNetwork } from '../../engine/network/plan.ts'
+import { listReachedBridges, planNetwork } from '../../engine/network/plan.ts'
 import { findFreeAddress, gatewayOf } from '../../engine/network/pool.ts'
 import { findListenAddresses, type PublishedPort } from '../../engine/network/published.ts'
 import { planSegments, type Segment } from '../../engine/network/segment.ts'
@@ -80,8 +80,8 @@ export type Attached = {
 }
 
 /**
- * The lowest N in the name `ethN` of an interface that is added to a running container. The
- * container's initial interfaces have lower numbers.
+ * The lowest N in the name `ethN` of an interface that is added to a running container, if an
+ * earlier daemon has named the container's link to the host.
  */
 const HOTPLUG_INDEX_FIRST = 10
 /**
@@ -223,7 +223,10 @@ export class HostNetwork {
     const added = networks.filter(({ networkId }) =>
       kept.every((network) => network.networkId !== networkId),
     )
-    const place = Math.max(HOTPLUG_INDEX_FIRST, ...kept.map((network) => network.place + 1))
+    const place = Math.max(
+      before.firstFreePlace ?? HOTPLUG_INDEX_FIRST,
+      ...kept.map((network) => network.place + 1),
+    )
     const link = {
       ...before,
       isOnBridge,
@@ -563,6 +566,7 @@ export class HostNetwork {
         ...planRouterPorts(this.#routerPorts, this.findLinkAddress(SANDBOX)),
       ],
       droppingFirewalls: view.droppingFirewalls,
+      reachedBridges: listReachedBridges(this.#bridges, view.routes),
       virtualIps: told?.virtualIps ?? new Map(),
       ingressPorts: told && withoutRouterPorts(told.ingress?.ports ?? [], this.#routerPorts),
       dnsPort: this.#dnsPort,
@@ -614,6 +618,7 @@ export class HostNetwork {
       mtu: this.#kernel.view.mtu,
       ...(settings && { settings }),
       isConfined: this.#isInternalOnly(networks),
+      ...(isStandaloneId(taskId) && { firstFreePlace: networks.length + 1 }),
       networks: networks.map((network, place) =>
         this.#newNetworkLink(known.get(network.networkId), network, place),
       ),

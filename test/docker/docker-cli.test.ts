@@ -254,7 +254,7 @@ describe.runIf(isInstalled)('docker', () => {
     const format = '{{json (index .Spec.TaskTemplate.ContainerSpec.Mounts 0).VolumeOptions}}'
     expect(JSON.parse(await docker('service inspect stateful', '--format', format))).toEqual({
       Labels: { of: 'web' },
-      DriverConfig: { Options: { device: 'tmpfs', type: 'tmpfs' } },
+      DriverConfig: { Name: 'local', Options: { device: 'tmpfs', type: 'tmpfs' } },
       Subpath: 'a',
     })
     await docker('service rm stateful')

@@ -349,9 +349,9 @@ test('the description lists programs and named volumes, and says if the list is 
       },
     ],
     volumes: [
-      { name: NAME, hasOptions: false, database: '' },
-      { name: 'old', hasOptions: false, database: '' },
-      { name: 'shared', hasOptions: true, database: '' },
+      { name: NAME, hasOptions: false, hasPlugin: false, database: '' },
+      { name: 'old', hasOptions: false, hasPlugin: false, database: '' },
+      { name: 'shared', hasOptions: true, hasPlugin: false, database: '' },
     ],
   })
   expect((await describeWith(undefined)).isPartial).toBe(true)

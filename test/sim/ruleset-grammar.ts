@@ -41,6 +41,7 @@ const PARTS: readonly RegExp[] = [
   `meta l4proto \\. th dport vmap ${setOf(`${PROTOCOL} \\. ${NUMBER} : ${VERDICT}`)}`,
   `meta l4proto ${oneOrSet(PROTOCOL)}`,
   'meta nfproto ipv[46]',
+  `dnat ip to ip daddr (?:: ${NUMBER}|map ${setOf(`${V4} : ${V4}`)})`,
   `meta pkttype (?:${setOf('(?:host|other)')}|set host)`,
   `${PROTOCOL} dport ${oneOrSet(NUMBER)}`,
   'ct state (?:new|established|related)(?:,(?:new|established|related))*',

@@ -246,8 +246,8 @@ describe('a standalone container', () => {
     await create({ Image: 'hello:1', HostConfig: { Tmpfs } })
 
     expect(client.backend.standalone.list()[0]?.options?.tmpfsOwners).toEqual([
-      { target: '/a', uid: 1, gid: 2 },
-      { target: '/b', uid: 0, gid: 3 },
+      { target: '/a', uid: 1, gid: 2, flags: [] },
+      { target: '/b', uid: 0, gid: 3, flags: [] },
     ])
   })
 
@@ -427,7 +427,7 @@ describe('a standalone container', () => {
     [{ Image: 'hello:1', HostConfig: { Binds: ['a:b'] } }, 400, "mount path: 'b' mount path must"],
     [{ Image: 'hello:1', HostConfig: { Binds: ['a:/b:x'] } }, 400, 'invalid mode: x'],
     [{ Image: 'hello:1', HostConfig: { Binds: ['a:/b', 'c:/b/'] } }, 400, 'Duplicate mount point'],
-    [{ Image: 'hello:1', HostConfig: { Tmpfs: { '/a': 'suid' } } }, 501, 'option "suid" of /a'],
+    [{ Image: 'hello:1', HostConfig: { Tmpfs: { '/a': 'bind' } } }, 400, 'option "bind" of /a'],
     [{ Image: 'hello:1', HostConfig: { Tmpfs: { '/a': 'uid=web' } } }, 400, '"uid=web" of /a'],
     [{ Image: 'hello:1', HostConfig: { Tmpfs: { '/a': 'gid=4294967295' } } }, 400, 'invalid tmpfs'],
     [{ Image: 'hello:1', HostConfig: { Memory: 5 } }, 400, 'Minimum memory limit allowed is 6MB'],

@@ -16,6 +16,7 @@ import {
 } from '../../../lib/docker/platform.ts'
 import { SHORT_ID_LENGTH } from '../../../lib/docker/short-id.ts'
 import { isCode, refusal, SwarmError } from '../../../lib/errors.ts'
+import { parseExactly } from '../../../lib/json/large-numbers.ts'
 import { emptyContainerSpec, emptyResourceRequirements } from '../../../proto/gen/specs.ts'
 import {
   emptyStandaloneOptions,
@@ -229,7 +230,7 @@ async function removeLink(api: Api, name: string): Promise<Answer> {
     throw new SwarmError('not-found', `No such container: ${name}`)
   await standalone.update(container.id, {
     // Clear the outdated `HostConfig.Links`. `docker inspect` shows `options.links` instead.
-    hostConfig: JSON.stringify({ ...JSON.parse(container.hostConfig), Links: null }),
+    hostConfig: JSON.stringify({ ...Object(parseExactly(container.hostConfig)), Links: null }),
     resources: container.task?.spec?.resources ?? emptyResourceRequirements,
     options: { ...options, links },
   })

@@ -41,6 +41,7 @@ import {
 } from '../../query.ts'
 import type { ApiRequest } from '../../request.ts'
 import { type Answer, type Api, done, json, jsonText, type Route, readView } from '../../route.ts'
+import { listAsGiven, withAsGiven } from '../../shape/as-given.ts'
 import { loginToJson } from '../../shape/login.ts'
 import { serviceToJson, serviceToJsonWithDefaults } from '../../shape/objects.ts'
 import { serviceSpec } from '../../shape/service-spec.ts'
@@ -86,8 +87,10 @@ const AS_STORED = {
   networksBesideTask: emptyServiceSpec.networksBesideTask,
 }
 
-const cache = new JsonCache(serviceToJson)
-const cacheWithDefaults = new JsonCache(serviceToJsonWithDefaults)
+const GIVEN_VALUES_VERSION = 5
+
+const cache = newCaches(serviceToJson)
+const cacheWithDefaults = newCaches(serviceToJsonWithDefaults)
 
 export const serviceRoutes: readonly Route[] = [
   { method: 'GET', path: '/services', answer: listServices },
@@ -110,6 +113,17 @@ export function findService(view: View, reference: string): Service {
   )
 }
 
+function newCaches(write: typeof serviceToJson): (ask: ApiRequest) => JsonCache<Service> {
+  const own = new JsonCache(write)
+  const ofDocker = new JsonCache((service: Service) => {
+    const shown = write(service)
+    return service.spec?.asGiven.size
+      ? { ...shown, Spec: withAsGiven(shown['Spec'], service.spec.asGiven) }
+      : shown
+  })
+  return (ask) => (getKnownVersion(ask) === OWN ? own : ofDocker)
+}
+
 async function listServices(api: Api, ask: ApiRequest): Promise<Answer> {
   const filters = getFilters(ask.query, FILTERS)
   const view = await readView(api, ask)
@@ -126,7 +140,7 @@ async function listServices(api: Api, ask: ApiRequest): Promise<Answer> {
   const hasStatus = isSet(ask.query, 'status') && ask.version >= STATUS_VERSION
   const writeClosedPorts = newClosedPortsWriter(view)
   return jsonText(
-    cache.list(services, (service) => ({
+    cache(ask).list(services, (service) => ({
       ...(hasStatus ? { ServiceStatus: serviceStatusToJson(view, service) } : {}),
       ...writeClosedPorts(service),
     })),
@@ -142,7 +156,7 @@ async function inspectService(api: Api, ask: ApiRequest): Promise<Answer> {
     ...newClosedPortsWriter(view)(service),
     ...(login && { RegistryLogin: loginToJson(login) }),
   }
-  return jsonText(texts.text(service, extras))
+  return jsonText(texts(ask).text(service, extras))
 }
 
 async function createService(api: Api, ask: ApiRequest): Promise<Answer> {
@@ -201,7 +215,15 @@ async function updateService(api: Api, ask: ApiRequest): Promise<Answer> {
     service.spec && withoutCredentials(service.spec).task,
   )
   const subjects = lookUpImages(api.backend, isSameTask ? [] : [asked])
-  const written = await writeMerged(api, { id, version, read, asked, registryAuthFrom, canary })
+  const { asGiven } = isOwnClient && isSameTask ? (service.spec ?? asked) : asked
+  const written = await writeMerged(api, {
+    id,
+    version,
+    read,
+    asked: { ...asked, asGiven },
+    registryAuthFrom,
+    canary,
+  })
   const own = [...warnings, ...listSpecWarnings(asked), ...(await renewCredentials(api, asked))]
   return json(
     await describeWritten(api, ask, {
@@ -374,7 +396,10 @@ async function readSpec(api: Api, ask: ApiRequest): Promise<ServiceSpec> {
   const given = serviceSpec.read(ask.body ?? {}, '')
   const [cluster] = (await api.backend.read('stale')).clusters.list()
   const isKept = cluster === undefined || cluster.clusterVersion >= AS_GIVEN_VERSION
-  const spec = isKept ? given : { ...given, ...AS_STORED }
+  const keepsValues =
+    (cluster?.clusterVersion ?? 0) >= GIVEN_VALUES_VERSION && getKnownVersion(ask) !== OWN
+  const asGiven = new Map(keepsValues ? listAsGiven(ask.body, serviceSpec.write(given)) : [])
+  const spec = isKept ? { ...given, asGiven } : { ...given, ...AS_STORED }
   const registryAuth = readRegistryAuth(ask.headers['x-registry-auth'])
   if (registryAuth === '' || spec.task?.container === undefined) return spec
   return { ...spec, task: { ...spec.task, container: { ...spec.task.container, registryAuth } } }

@@ -5,13 +5,18 @@
 import { findBytes } from '../../../lib/amount.ts'
 import { OWNER_ID_MAX } from '../../../lib/docker/limits.ts'
 import { PROPAGATIONS } from '../../../lib/docker/propagation.ts'
-import { refusal, SwarmError } from '../../../lib/errors.ts'
+import { refusal, type SwarmError } from '../../../lib/errors.ts'
 import { trimEndOf } from '../../../lib/trim-end.ts'
 import { emptyMount, type Mount } from '../../../proto/gen/specs.ts'
 import type { TmpfsOwner } from '../../../proto/gen/standalone.ts'
 
 /** Mount options that set SELinux labels. They have no effect on hosts without SELinux. */
 const LABEL_MODES = ['z', 'Z']
+/** Docker uses these only on macOS. */
+const CONSISTENCIES = ['consistent', 'cached', 'delegated']
+/** The options of a tmpfs that go to the runtime as they are. The last one of a kind wins. */
+const TMPFS_FLAG =
+  /^(?:(?:no)?(?:suid|dev|mand|(?:dir|rel|strict)?atime)|(?:a|dir)?sync|defaults|r?(?:private|shared|slave|unbindable)|size=\d+%|nr_(?:inodes|blocks)=\d+[kmgKMG]?|mpol=[\w:=-]+)$/
 
 /**
  * Parses a mount such as `/host:/data:ro`, `name:/data` or `/data`. For a bind mount (the first
@@ -43,7 +48,7 @@ export function parseBind(text: string): Mount {
 function withMode(mount: Mount, mode: string, text: string): Mount {
   const propagation = PROPAGATIONS.find((each) => each === mode)
   if (mode === 'ro') return { ...mount, readOnly: true }
-  if (mode === 'rw' || LABEL_MODES.includes(mode)) return mount
+  if (['rw', ...LABEL_MODES, ...CONSISTENCIES].includes(mode)) return mount
   if (mode === 'nocopy' && mount.type === 'volume') return { ...mount, volumeNoCopy: true }
   if (propagation !== undefined && mount.type === 'bind') return { ...mount, propagation }
   throw refusal(`invalid volume specification: '${text}': invalid mode: ${mode}`)
@@ -63,33 +68,30 @@ export function parseTmpfs(target: string, options: string): Mount {
 }
 
 /**
- * Reads the options `uid` and `gid` of a tmpfs mount. Returns undefined if the mount belongs to
- * root.
+ * Reads the options of a tmpfs mount that services lack. Returns undefined if it has none.
  */
 export function findTmpfsOwner(target: string, options: string): TmpfsOwner | undefined {
-  const owner = { target, uid: 0, gid: 0 }
+  const flags = options.split(',').filter((option) => TMPFS_FLAG.test(option))
+  const owner = { target, uid: 0, gid: 0, flags }
   for (const option of options.split(',')) {
     const [, name, value = ''] = /^(uid|gid)(?:=(.*))?$/s.exec(option) ?? []
     if (name !== 'uid' && name !== 'gid') continue
     if (!/^\d+$/.test(value) || Number(value) > OWNER_ID_MAX) throw invalidTmpfs(target, option)
     owner[name] = Number(value)
   }
-  return owner.uid === 0 && owner.gid === 0 ? undefined : owner
+  return owner.uid + owner.gid + flags.length === 0 ? undefined : owner
 }
 
 function parseTmpfsOption(target: string, option: string): Partial<Mount> {
+  if (TMPFS_FLAG.test(option)) return {}
   const [name = '', value = ''] = option.split('=')
   switch (name) {
     case 'ro':
-      return { readOnly: true }
-    case 'exec':
-      return { tmpfsExec: true }
-    // `rw`, `noexec`, `nosuid` and `nodev` are the tmpfs defaults, so they are ignored.
     case 'rw':
+      return { readOnly: name === 'ro' }
+    case 'exec':
     case 'noexec':
-    case 'nosuid':
-    case 'nodev':
-      return {}
+      return { tmpfsExec: name === 'exec' }
     // The tmpfs options `uid` and `gid` are parsed separately, by `findTmpfsOwner`.
     case 'uid':
     case 'gid':
@@ -100,13 +102,10 @@ function parseTmpfsOption(target: string, option: string): Partial<Mount> {
     case 'size': {
       const tmpfsSizeBytes = findBytes(value)
       if (tmpfsSizeBytes === undefined) throw invalidTmpfs(target, option)
-      return { tmpfsSizeBytes }
+      return { tmpfsSizeBytes: Math.min(tmpfsSizeBytes, Number.MAX_SAFE_INTEGER) }
     }
     default:
-      throw new SwarmError(
-        'unimplemented',
-        `HostConfig.Tmpfs: option "${option}" of ${target} is not supported yet`,
-      )
+      throw invalidTmpfs(target, option)
   }
 }
 

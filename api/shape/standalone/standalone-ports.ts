@@ -2,6 +2,7 @@
  * Parses a standalone container's published ports (`docker run -p` and `-P`). Docker's JSON groups
  * host ports by container port, as in `{"80/tcp": [{"HostIp": "", "HostPort": "8080"}]}`.
  */
+import { findAddress, formatAddress } from '../../../lib/cidr.ts'
 import { refusal } from '../../../lib/errors.ts'
 import { PORT_MAX, PORT_RANGE } from '../../../lib/port.ts'
 import { emptyPortConfig, type PortConfig } from '../../../proto/gen/types.ts'
@@ -15,7 +16,7 @@ export type Binding = { readonly address: string; readonly port: string }
  */
 export type WantedPort = { readonly port: PortConfig; readonly last: number }
 
-const HOST_PORT = /^(\d{1,5})(?:-(\d{1,5}))?$/
+const HOST_PORT = /^(\d{1,9})(?:-(\d{1,9}))?$/
 /** The empty address means all addresses of the node, and the others all of one family. */
 export const WILDCARDS: readonly string[] = ['', '0.0.0.0', '::']
 
@@ -29,7 +30,7 @@ export const bindings: Shape<readonly Binding[]> = list(
 
 /** Reads a port or a range of ports, such as `80`, `53/udp` or `8000-8010/tcp`. */
 export function parsePorts(given: string): readonly Pick<PortConfig, 'targetPort' | 'protocol'>[] {
-  const [, first = '', last = first, protocol = 'tcp'] = PORT_RANGE.exec(given) ?? []
+  const [, first = '', last = first, protocol = 'tcp'] = PORT_RANGE.exec(given.toLowerCase()) ?? []
   const [from, to] = [Number(first), Number(last)]
   if (first === '' || from < 1 || to > PORT_MAX || from > to)
     throw refusal(`invalid port specification: "${given}"`)
@@ -52,6 +53,7 @@ export function newPorts(
   const ports = [...bound].flatMap(([given, wanted]) =>
     parsePorts(given).flatMap((target) =>
       wanted
+        .map(({ address, port }) => ({ address: toUsualForm(address), port: port }))
         .map(joinFamilies)
         .map((binding) => newPort(target, binding))
         .filter(isFirst),
@@ -62,6 +64,11 @@ export function newPorts(
     return !ports.some(({ port }) => isSameTarget(port, target))
   })
   return [...ports, ...others.map((target) => newPort(target, { address: '', port: '' }))]
+}
+
+function toUsualForm(text: string): string {
+  const address = findAddress(text.replace(/^::ffff:(?=\d+\.)/i, ''))
+  return address === undefined ? text : formatAddress(address)
 }
 
 /** A port that is bound in both families is one port. */
@@ -113,4 +120,8 @@ function isSameTarget(
   right: Pick<PortConfig, 'targetPort' | 'protocol'>,
 ): boolean {
   return left.targetPort === right.targetPort && left.protocol === right.protocol
+}
+
+export function withProtocol(port: string): string {
+  return port.includes('/') ? port.toLowerCase() : `${port}/tcp`
 }

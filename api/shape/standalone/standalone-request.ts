@@ -104,6 +104,7 @@ export type ContainerRequest = {
   readonly mounts: readonly RequestedMount[]
   readonly volumes: readonly string[]
   readonly volumesFrom: readonly string[]
+  readonly volumeDriver: string
   readonly tmpfs: ReadonlyMap<string, string>
   readonly extraHosts: readonly string[]
   /** Links to other containers in Docker's format `container:alias`. */
@@ -137,6 +138,7 @@ const NO_REQUEST: ContainerRequest = {
   mounts: [],
   volumes: [],
   volumesFrom: [],
+  volumeDriver: '',
   tmpfs: new Map(),
   extraHosts: [],
   links: [],
@@ -331,7 +333,13 @@ const resourceFields: Fields<ContainerRequest> = {
   DeviceRequests: of.some('requestedDevices', deviceRequests),
   KernelMemory: of.some('kernelMemory', integer),
   KernelMemoryTCP: unsupported(),
-  MemoryReservation: into('reservations', ofAmount.some('memoryBytes', count)),
+  MemoryReservation: into(
+    'reservations',
+    ofAmount.some('memoryBytes', {
+      ...count,
+      read: (json, path) => (json === -1 ? 0 : count.read(json, path)),
+    }),
+  ),
   MemorySwap: of.some('memorySwap', integer),
   MemorySwappiness: into('requirements', ofRequirements.some('memorySwappiness', swappiness)),
   NanoCpus: into('limits', ofAmount.some('nanoCpus', count)),
@@ -407,7 +415,7 @@ const hostFields: Fields<ContainerRequest> = {
   NetworkMode: of.some('networkMode', text),
   PortBindings: of.some('bound', mapOf(bindings, [])),
   AutoRemove: into('options', ofOptions.some('autoRemove', flag)),
-  VolumeDriver: unsupported('local'),
+  VolumeDriver: of.some('volumeDriver', text),
   VolumesFrom: of.some('volumesFrom', list(text)),
   Mounts: of.some('mounts', list(requestedMount)),
   ConsoleSize: of.some('consoleSize', list(count32)),

@@ -9,6 +9,7 @@ import type { ImageDetails, NodeImage } from '../../../engine/runtime/node-image
 import type { WantedEndpoint, WantedStandalone } from '../../../engine/standalone/model/requests.ts'
 import { refusal, SwarmError } from '../../../lib/errors.ts'
 import { isObject } from '../../../lib/json/json.ts'
+import { parseExactly } from '../../../lib/json/large-numbers.ts'
 import { checkTask } from '../../../manager/requests/validate.ts'
 import { checkPort } from '../../../manager/requests/validate-port.ts'
 import {
@@ -22,6 +23,7 @@ import type {
   StandaloneLink,
   StandaloneOptions,
 } from '../../../proto/gen/standalone.ts'
+import { findVolumeDevice, withDriver } from '../../../rules/volume-options.ts'
 import { environmentOf } from '../container.ts'
 import { healthcheck } from '../healthcheck.ts'
 import { SHM_BYTES } from '../host-config.ts'
@@ -35,7 +37,7 @@ import {
   parseTmpfs,
   parseVolumesFrom,
 } from './standalone-mounts.ts'
-import { newPorts, WILDCARDS } from './standalone-ports.ts'
+import { newPorts, WILDCARDS, withProtocol } from './standalone-ports.ts'
 import { type ContainerRequest, type EndpointRequest, NO_ENDPOINT } from './standalone-request.ts'
 
 export type StandaloneSources = {
@@ -236,7 +238,7 @@ export function newWantedStandalone(
     WorkingDir: request.container.dir || details.directory,
     Hostname: spec.container?.hostname ?? '',
     ...setOf('ExposedPorts', [
-      ...new Set([...exposed, ...[...request.bound.keys()].map(withProtocol)]),
+      ...new Set([...request.exposed, ...details.ports.map(withProtocol), ...request.bound.keys()]),
     ]),
     ...setOf('Volumes', [...new Set([...request.volumes, ...details.volumes])]),
     ...(request.container.healthcheck === undefined && details.healthcheck !== undefined
@@ -294,7 +296,7 @@ export function newWantedStandalone(
  * omits are unchanged.
  */
 export function mergeHostConfig(hostConfig: string, json: unknown): string {
-  const before: unknown = JSON.parse(hostConfig)
+  const before: unknown = parseExactly(hostConfig)
   const known = isObject(before) ? before : {}
   return JSON.stringify({ ...known, ...pick(json, {}, Object.keys(HOST_CONFIG)) })
 }
@@ -510,8 +512,12 @@ function newMounts(
   request: ContainerRequest,
   { details, findContainer }: StandaloneSources,
 ): readonly RequestedMount[] {
+  const volumeOptions = withDriver(new Map(), request.volumeDriver)
+  findVolumeDevice(volumeOptions)
   const own = [
-    ...request.binds.map(parseBind),
+    ...request.binds
+      .map(parseBind)
+      .map((mount) => (mount.type === 'volume' ? { ...mount, volumeOptions } : mount)),
     ...request.mounts,
     ...[...request.tmpfs].map(([target, options]) => parseTmpfs(target, options)),
   ]
@@ -524,7 +530,7 @@ function newMounts(
   )
   // These are paths in the container, even if they look like the value of `--volume`.
   const volumes = [...request.volumes, ...details.volumes].map(
-    (target): RequestedMount => ({ ...emptyMount, type: 'volume', target }),
+    (target): RequestedMount => ({ ...emptyMount, type: 'volume', target, volumeOptions }),
   )
   return joinMounts(own, [...inherited, ...volumes])
 }
@@ -546,11 +552,7 @@ function newHostLine(given: string, gateway: string): string {
  */
 function toGraceMs(seconds: number | undefined): number | undefined {
   if (seconds === undefined) return undefined
-  return seconds < 0 ? Number.MAX_SAFE_INTEGER : seconds * 1_000
-}
-
-function withProtocol(port: string): string {
-  return port.includes('/') ? port : `${port}/tcp`
+  return Math.min(seconds < 0 ? Infinity : seconds * 1_000, Number.MAX_SAFE_INTEGER)
 }
 
 /**

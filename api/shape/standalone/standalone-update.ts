@@ -4,6 +4,7 @@
  */
 import { isEqual } from '../../../lib/equal.ts'
 import { refusal } from '../../../lib/errors.ts'
+import { parseExactly } from '../../../lib/json/large-numbers.ts'
 import { findMember, isBlank } from '../shape.ts'
 import { type ContainerRequest, containerRequest, updateRequest } from './standalone-request.ts'
 import { mergeHostConfig } from './standalone-spec.ts'
@@ -47,8 +48,11 @@ export function updateHostConfig(
   const cleared = DISK_LIMITS.filter(
     (name) => version >= API_VERSION_CLEARS_LIMITS && isEqual(findMember(json, name), []),
   )
-  const kept = { ...JSON.parse(before), ...Object.fromEntries(cleared.map((name) => [name, []])) }
-  const merged = JSON.parse(mergeHostConfig(JSON.stringify(kept), json))
+  const kept = {
+    ...Object(parseExactly(before)),
+    ...Object.fromEntries(cleared.map((name) => [name, []])),
+  }
+  const merged = Object(parseExactly(mergeHostConfig(JSON.stringify(kept), json)))
   const pids = findMember(json, 'PidsLimit')
   const isUnlimited =
     typeof pids === 'number' && (pids < 0 || (pids === 0 && version >= API_VERSION_CLEARS_PIDS))
@@ -57,5 +61,5 @@ export function updateHostConfig(
 }
 
 function parseHostConfig(text: string): ContainerRequest {
-  return containerRequest.read({ HostConfig: JSON.parse(text) }, '')
+  return containerRequest.read({ HostConfig: Object(parseExactly(text)) }, '')
 }

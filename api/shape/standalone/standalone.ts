@@ -7,6 +7,7 @@ import { DEFAULT_NETWORK } from '../../../engine/runtime/container-interface.ts'
 import { listAliases } from '../../../engine/standalone/model/aliases.ts'
 import { SHORT_ID_LENGTH } from '../../../lib/docker/short-id.ts'
 import { isObject } from '../../../lib/json/json.ts'
+import { parseExactly } from '../../../lib/json/large-numbers.ts'
 import { bridgeMacOf, macOf } from '../../../lib/mac.ts'
 import { emptyContainerSpec } from '../../../proto/gen/specs.ts'
 import {
@@ -28,6 +29,7 @@ import {
 import { healthToJson } from '../healthcheck.ts'
 import { formatTime, ZERO_TIME } from '../objects.ts'
 import type { JsonObject } from '../shape.ts'
+import { withProtocol } from './standalone-ports.ts'
 
 export function standaloneSummaryToJson(
   container: StandaloneContainer,
@@ -64,6 +66,9 @@ export function standaloneToJson(
   const [path = '', ...args] = listCommand(config)
   const networks = networksToJson(container, facts)
   const isOn = status.state === 'running' || status.state === 'paused'
+  const mac = container.options?.interfaces.get(
+    container.endpoints[0]?.networkId ?? DEFAULT_NETWORK,
+  )?.macAddress
   const links = (facts.links ?? [])
     .filter(({ ownerId }) => ownerId === id)
     .map((link) => `/${link.targetName}:${link.name}`)
@@ -86,7 +91,11 @@ export function standaloneToJson(
     HostConfig: { ...parse(container.hostConfig), ...(links.length > 0 && { Links: links }) },
     GraphDriver: { Name: 'overlayfs', Data: null },
     Mounts: mountsToJson(container, facts),
-    Config: { ...config, Hostname: config['Hostname'] || id.slice(0, SHORT_ID_LENGTH) },
+    Config: {
+      ...config,
+      Hostname: config['Hostname'] || id.slice(0, SHORT_ID_LENGTH),
+      ...(mac && { MacAddress: config['MacAddress'] || mac }),
+    },
     NetworkSettings: {
       Bridge: '',
       SandboxID: isOn ? id : '',
@@ -267,7 +276,7 @@ function defaultNetworkToJson(bridge: JsonObject | undefined): JsonObject {
 function portsToJson(config: JsonObject, ports: readonly PortConfig[]): JsonObject {
   const exposed = isObject(config['ExposedPorts']) ? Object.keys(config['ExposedPorts']) : []
   const shown: Record<string, JsonObject[] | null> = Object.fromEntries(
-    exposed.map((port) => [port, null]),
+    exposed.map((port) => [withProtocol(port), null]),
   )
   for (const port of ports) {
     const target = `${port.targetPort}/${port.protocol}`
@@ -301,6 +310,6 @@ function listCommand(config: JsonObject): readonly string[] {
 }
 
 function parse(text: string): JsonObject {
-  const value: unknown = JSON.parse(text === '' ? '{}' : text)
+  const value: unknown = parseExactly(text === '' ? '{}' : text)
   return isObject(value) ? value : {}
 }

@@ -1,23 +1,29 @@
-/**
- * Rejects all volume drivers except `local`, both in a service's mounts and in `docker volume
- * create`. The error message suggests alternatives.
- */
-import { SwarmError } from '../../../lib/errors.ts'
-import type { Field } from '../shape.ts'
+/** Reads and writes a volume's driver and options, which are stored in one map (`rules/volume-options.ts`). */
 
-/**
- * Returns the JSON codec for a volume's driver field, which must be empty or `local`. For any other
- * driver, parsing throws a SwarmError with the given error code.
- */
-export function volumeDriver<T>(code: 'unimplemented' | 'not-found'): Field<T> {
+import { unlessEmpty } from '../../../lib/stack/mapping.ts'
+import { driverOf, withDriver } from '../../../rules/volume-options.ts'
+import { type Field, labels, text } from '../shape.ts'
+
+type Options = ReadonlyMap<string, string>
+
+/** Returns the fields for the map at `key`. */
+export function driverFields<K extends string, T extends Readonly<Record<K, Options>>>(
+  key: K,
+): Record<'Name' | 'Options', Field<T>> {
   return {
-    read: (value, json, path) => {
-      if (json === null || json === '' || json === 'local') return value
-      throw new SwarmError(
-        code,
-        `${path}: volume driver ${JSON.stringify(json)} is not supported, only "local". It mounts NFS and CIFS shares with the options type, o and device. For other storage, mount it on the nodes and use a bind mount`,
-      )
+    Name: {
+      read: (value, json, path) => ({
+        ...value,
+        [key]: withDriver(value[key], text.read(json ?? '', path)),
+      }),
+      write: (value) => (driverOf(value[key]) === 'local' ? undefined : driverOf(value[key])),
     },
-    write: () => undefined,
+    Options: {
+      read: (value, json, path) => ({
+        ...value,
+        [key]: withDriver(labels.read(json ?? {}, path), driverOf(value[key])),
+      }),
+      write: (value) => unlessEmpty(Object.fromEntries(withDriver(value[key], 'local'))),
+    },
   }
 }

@@ -3,6 +3,7 @@
  * included only for `docker system df`.
  */
 import type { Volume, VolumeRequest } from '../../../rules/volume-options.ts'
+import { driverOf, withDriver } from '../../../rules/volume-options.ts'
 import { formatTime } from '../objects.ts'
 import {
   fieldsOf,
@@ -13,17 +14,16 @@ import {
   text,
   unsupported,
 } from '../shape.ts'
-import { volumeDriver } from './volume-driver.ts'
+import { driverFields } from './volume-driver.ts'
 
 const ofVolume = fieldsOf<VolumeRequest>()
+const driver = driverFields<'options', VolumeRequest>('options')
 export const wantedVolume: Shape<VolumeRequest> = object<VolumeRequest>(
   { name: '', labels: new Map(), options: new Map() },
   {
     Name: ofVolume.some('name', text),
-    // Creating a volume with any driver other than `local` fails with 404. Docker gives the same
-    // status for an unknown driver.
-    Driver: volumeDriver('not-found'),
-    DriverOpts: ofVolume.some('options', labels),
+    Driver: driver.Name,
+    DriverOpts: driver.Options,
     Labels: ofVolume.some('labels', labels),
     ClusterVolumeSpec: unsupported(),
   },
@@ -32,11 +32,11 @@ export const wantedVolume: Shape<VolumeRequest> = object<VolumeRequest>(
 export function volumeToJson(volume: Volume): JsonObject {
   return {
     CreatedAt: formatTime(volume.createdMs),
-    Driver: 'local',
+    Driver: driverOf(volume.options),
     Labels: Object.fromEntries(volume.labels),
     Mountpoint: volume.mountpoint,
     Name: volume.name,
-    Options: Object.fromEntries(volume.options),
+    Options: Object.fromEntries(withDriver(volume.options, 'local')),
     Scope: 'local',
   }
 }

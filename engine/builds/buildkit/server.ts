@@ -119,6 +119,7 @@ export class BuildKitServer implements BuildKitApi {
           { id: 'tsswarm', labels: new Map([[GATEWAY_LABEL, gateway]]), platforms: [platform] },
         ],
       }),
+      listenBuildHistory: () => Promise.reject(needsBuildKit('the history of builds')),
       diskUsage: async ({ filter }) => {
         refuseFilters(filter)
         return { record: listCache(await images.list()).map(toRecord) }

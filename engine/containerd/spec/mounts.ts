@@ -150,11 +150,14 @@ export function newOciMount(mount: PlannedMount, source: string, host: MountHost
   }
 }
 
-/** Adds `uid` and `gid` options to a tmpfs mount if `owners` has an entry for the mount's path. */
+/** Adds the owner and the flags to a tmpfs mount if `owners` has an entry for the mount's path. */
 export function withTmpfsOwner(mount: OciMount, owners: readonly TmpfsOwner[]): OciMount {
   const owner = owners.find(({ target }) => cleanTarget(target) === mount.destination)
   if (owner === undefined) return mount
-  return { ...mount, options: [...mount.options, `uid=${owner.uid}`, `gid=${owner.gid}`] }
+  return {
+    ...mount,
+    options: [...mount.options, `uid=${owner.uid}`, `gid=${owner.gid}`, ...owner.flags],
+  }
 }
 
 /**

@@ -260,7 +260,7 @@ function listMounts(input: SpecInput): readonly OciMount[] {
     ...(input.standalone?.tmpfsOwners ?? []),
     ...input.container.mounts
       .filter(({ tmpfsUid, tmpfsGid }) => tmpfsUid + tmpfsGid > 0)
-      .map(({ target, tmpfsUid: uid, tmpfsGid: gid }) => ({ target, uid, gid })),
+      .map(({ target, tmpfsUid: uid, tmpfsGid: gid }) => ({ target, uid, gid, flags: [] })),
   ]
   const theirs = [
     ...input.mounts.map((mount) => withTmpfsOwner(mount, owners)),

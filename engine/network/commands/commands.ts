@@ -14,6 +14,7 @@ import { bridgeMacOf } from '../../../lib/mac.ts'
 import { isStandaloneId } from '../../../rules/standalone-id.ts'
 import type { LinkChange, MarkChange, NetworkChange, SegmentLinkChange } from '../change.ts'
 import {
+  disableIpv6,
   formatLinkAdd,
   inNamespace,
   joinLines,
@@ -157,6 +158,7 @@ export function formatTaskSide(change: LinkChange): readonly NetworkCommand[] {
       : [tryRun(['ip', '-n', namespace, 'rule', 'delete', 'from', address, 'lookup', ROUTES])]),
     { kind: 'sysctl', path: `net/ipv4/conf/${link}/rp_filter`, value: '1' },
     run(['ip', '-netns', namespace, '-batch', '-'], joinLines(input)),
+    ...(isStandaloneId(change.taskId) ? [disableIpv6(namespace, taskLink)] : []),
   ]
 }
 

@@ -12,8 +12,10 @@
 import { defined } from '../../../lib/assert.ts'
 import { withoutPrefixLength } from '../../../lib/cidr.ts'
 import { macOf } from '../../../lib/mac.ts'
+import { isStandaloneId } from '../../../rules/standalone-id.ts'
 import type { EndpointsChange, NetworkChange, PresentLink, SegmentLinkChange } from '../change.ts'
 import {
+  disableIpv6,
   formatLinkAdd,
   joinLines,
   type NetworkCommand,
@@ -211,7 +213,16 @@ export function formatSegmentTaskSide(
       return runSysctls(namespace, value, [`${folder}/${nameOf(network)}/${key}`])
     }),
   )
-  return [run(['ip', '-n', namespace, '-batch', '-'], joinLines(lines)), ...settings]
+  const withoutIpv6 = changes
+    .filter(
+      ({ taskId, network }) => isStandaloneId(taskId) && !network.addresses.join().includes(':'),
+    )
+    .map(({ network }) => disableIpv6(namespace, nameOf(network)))
+  return [
+    run(['ip', '-n', namespace, '-batch', '-'], joinLines(lines)),
+    ...withoutIpv6,
+    ...settings,
+  ]
 }
 
 function nameOf({ place, options }: SegmentLink): string {

@@ -21,7 +21,10 @@ export function withAllAddresses(
   const placed = container.endpoints.reduce((known, { networkId, ofSwarm, ...wanted }) => {
     const own = known.task?.networks.find((each) => each.networkId === networkId)
     if (ofSwarm || own === undefined || own.addresses.length > 0) return known
-    const addresses = newAddresses(table.getNetwork(networkId), others, wanted)
+    const addresses = keepUsable(
+      container,
+      newAddresses(table.getNetwork(networkId), others, wanted),
+    )
     if (addresses.length === 0) throw newAddressConflict()
     return withBridgeAddresses(known, { networkId, addresses })
   }, container)
@@ -50,7 +53,7 @@ export function withEndpoints(
       return { networkId, addresses: [] }
     const network = table.getNetwork(networkId)
     checkSettings(network, options.interfaces.get(networkId))
-    return { networkId, addresses: newAddresses(network, others, wanted) }
+    return { networkId, addresses: keepUsable(container, newAddresses(network, others, wanted)) }
   })
   const onBridge = options.onBridge || own.length < endpoints.length
   return {
@@ -59,6 +62,14 @@ export function withEndpoints(
     task: { ...task, networks: merge(task.networks, networks) },
     endpoints: merge(container.endpoints, own),
   }
+}
+
+function keepUsable(
+  { task }: StandaloneContainer,
+  addresses: readonly string[],
+): readonly string[] {
+  const isOff = task?.spec?.container?.sysctls.get('net.ipv6.conf.all.disable_ipv6') === '1'
+  return isOff ? addresses.filter((address) => !address.includes(':')) : addresses
 }
 
 /** A replaced item keeps its place, because the order decides the names of the interfaces. */

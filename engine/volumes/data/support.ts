@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import type { Log } from '../../../lib/log.ts'
 import type { NodeCopy, NodeVolume, VolumeSupport } from '../../../proto/gen/objects.ts'
 import { NODE_VOLUMES_MAX } from '../../../rules/node-reports.ts'
-import { ANONYMOUS_LABEL, VOLUME_NAME } from '../../../rules/volume-options.ts'
+import { ANONYMOUS_LABEL, driverOf, VOLUME_NAME } from '../../../rules/volume-options.ts'
 import type { DockerEngine } from '../../containerd/docker-engine.ts'
 import { isStorageDaemonFit, PROGRAM } from '../blocks/storage-daemon.ts'
 import { type Commands, listEntries } from '../commands.ts'
@@ -139,7 +139,12 @@ export class Support {
 function toNodeVolume({ name, options }: Listed, database: string): NodeVolume {
   // A plain volume of a Docker Engine is a bind mount of the Engine's own folder.
   const isOfEngine = options.get('device')?.endsWith(`/volumes/${name}/_data`) === true
-  return { name, hasOptions: options.size > 0 && !isOfEngine, database }
+  return {
+    name,
+    hasOptions: options.size > 0 && !isOfEngine,
+    database,
+    hasPlugin: driverOf(options) !== 'local',
+  }
 }
 
 async function isInstalled(program: string): Promise<boolean> {

@@ -8,7 +8,7 @@ import { SwarmError } from '../../../lib/errors.ts'
 import type { Mount, NetworkSpec, TaskSpec } from '../../../proto/gen/specs.ts'
 import { API_SOCKET } from '../../../rules/api-socket.ts'
 import { isServerDriver } from '../../../rules/log-driver.ts'
-import { SHARE_TYPES } from '../../../rules/volume-options.ts'
+import { driverOf, SHARE_TYPES } from '../../../rules/volume-options.ts'
 import type { View } from '../../store/view.ts'
 import { HOST_NETWORK } from '../networks.ts'
 import { listReferences, REFERENCE_TABLES } from '../references.ts'
@@ -145,6 +145,8 @@ function listMountGrants(mount: Mount): readonly string[] {
  */
 export function listVolumeGrants(options: ReadonlyMap<string, string>): readonly string[] {
   if (options.size === 0) return []
+  // A plugin runs as root, and its options can name any folder.
+  if (driverOf(options) !== 'local') return ['host-path']
   const { type = '', device = '', o = '' } = Object.fromEntries(options)
   if (`${type}${device}${o}`.includes(TEMPLATE) || device.endsWith(READ_ONLY)) return ['host-path']
   const flags = o.split(',')

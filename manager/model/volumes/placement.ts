@@ -250,8 +250,20 @@ function describeStandby(volume: SwarmVolume): string {
 
 function listExternal(view: View, task: Task): readonly string[] {
   const service = view.services.get(task.serviceId)
-  if (service === undefined || service.spec?.volumes.length === 0) return []
+  if (service === undefined) return []
+  // If a service omits the driver of a plugin's volume, another node would make an empty folder.
   return listVolumeMounts(task)
-    .filter((mount) => mount.isMovable && findDeclaration(service, mount)?.external)
+    .filter(
+      (mount) =>
+        mount.isMovable &&
+        (findDeclaration(service, mount)?.external || isOfPlugin(view, mount.name)),
+    )
     .map(({ name }) => name)
+}
+
+export function isOfPlugin(view: View, name: string): boolean {
+  return (
+    !findVolume(view, name)?.nodeId &&
+    [...view.nodes.list()].some((node) => findNodeVolume(node, name)?.hasPlugin)
+  )
 }

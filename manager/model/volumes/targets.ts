@@ -12,7 +12,13 @@ import { isHolding } from '../reservations.ts'
 import { couldAllRunOn } from '../room.ts'
 import { getState } from '../task.ts'
 import { isInDoubt, isSetBack } from './copies.ts'
-import { isNodeUp, listUserServices, listVolumeTasks, nameOfNodeId } from './homes.ts'
+import {
+  findNodeVolume,
+  isNodeUp,
+  listUserServices,
+  listVolumeTasks,
+  nameOfNodeId,
+} from './homes.ts'
 import { UNDER_WAY } from './placement.ts'
 import { Writers } from './writers.ts'
 
@@ -93,6 +99,8 @@ function findMisfit(view: View, volumes: readonly SwarmVolume[], node: Node): st
   const name = nameOfNode(node)
   if (node.spec?.availability !== 'active')
     return `${name} has the availability ${node.spec?.availability}`
+  const hidden = volumes.find((volume) => findNodeVolume(node, volume.name)?.hasPlugin)
+  if (hidden !== undefined) return `${name} has a plugin's volume with the name ${hidden.name}`
   const excluded = listUserServices(view, volumes).find((each) => !matchesPlacement(each, node))
   if (excluded !== undefined)
     return `the constraints of service ${excluded.spec?.annotations?.name} exclude ${name}`

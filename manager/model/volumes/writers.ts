@@ -11,6 +11,7 @@ import type { Mount } from '../../../proto/gen/specs.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { isWanted } from '../../../proto/task-state.ts'
 import { listVolumeMounts, type Mounter } from '../../../rules/volume-mounts.ts'
+import { driverOf } from '../../../rules/volume-options.ts'
 import { nameKey, slotKey } from '../../store/schema.ts'
 import type { View } from '../../store/view.ts'
 import { isHolding } from '../reservations.ts'
@@ -153,6 +154,7 @@ function newTest(
     return (
       (isBound(volume, task) && other.serviceId === task.serviceId) ||
       isOnServer(task, name) ||
+      (node !== undefined && findNodeVolume(node, name)?.hasPlugin === true) ||
       (limit === DECLARED && node !== undefined && findNodeVolume(node, name)?.hasOptions === true)
     )
   }
@@ -201,8 +203,10 @@ export function listWritten(task: Mounter): readonly string[] {
 
 /** Returns whether all nodes reach the same files under this name. */
 export function isOnServer(task: Mounter, name: string): boolean {
-  return listMounts(task, name).some(({ volumeOptions }) =>
-    /^(?:nfs|cifs|smb|ceph|glusterfs)/.test(volumeOptions.get('type') ?? ''),
+  return listMounts(task, name).some(
+    ({ volumeOptions }) =>
+      driverOf(volumeOptions) !== 'local' ||
+      /^(?:nfs|cifs|smb|ceph|glusterfs)/.test(volumeOptions.get('type') ?? ''),
   )
 }
 

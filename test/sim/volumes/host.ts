@@ -54,7 +54,7 @@ export class VolumeHost implements RuntimeVolumes {
   describe(): VolumeSupport {
     const volumes = this.disk.listNames().map((name) => {
       const database = this.disk.findInPlace(name)?.history === undefined ? '' : this.database
-      return { name, hasOptions: false, database }
+      return { name, hasOptions: false, hasPlugin: false, database }
     })
     const copies = this.disk.describeCopies()
     const tools = {

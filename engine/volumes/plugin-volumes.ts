@@ -1,0 +1,114 @@
+/**
+ * Mounts the volumes of plugins (`plugins.ts`) for `volume-store.ts`. The plugin's folder is bound
+ * to the volume's `_data` once, for all containers. A plugin may refuse a repeated call, and may
+ * forget its volumes at a restart, so each step first finds out what is there.
+ */
+import { hash } from 'node:crypto'
+import { hostname } from 'node:os'
+import { join } from 'node:path'
+import { isCode, messageOf, SwarmError } from '../../lib/errors.ts'
+import type { JsonObject } from '../../lib/json/json.ts'
+import { at, isObject, textAt } from '../../lib/json/json.ts'
+import { driverOf, withDriver } from '../../rules/volume-options.ts'
+import type { Commands } from './commands.ts'
+import { callPlugin, greetPlugin } from './plugins.ts'
+
+const LOOK_MS = 10_000
+const UNMOUNTED = 3
+/** An empty folder on the host's own disk is what a failed or hidden mount leaves. */
+const BIND = `for disk in / /var/lib /run "$2"; do
+  if [ "$(stat -Lc %d "$1")" = "$(stat -Lc %d "$disk")" ] && ! mountpoint -q "$1" && [ -z "$(ls -A "$1/")" ]; then exit ${UNMOUNTED}; fi
+done
+mount --bind --make-private "$1" "$2"`
+
+export class PluginVolume {
+  readonly #host: Commands
+  readonly #driver: string
+  readonly #options: JsonObject
+  readonly #data: string
+  readonly #use: { readonly Name: string; readonly ID: string }
+
+  constructor(host: Commands, name: string, folder: string, options: ReadonlyMap<string, string>) {
+    this.#host = host
+    this.#driver = driverOf(options)
+    this.#options = Object.fromEntries(withDriver(options, 'local'))
+    this.#data = join(folder, '_data')
+    this.#use = { Name: name, ID: hash('sha256', `${hostname()} ${folder}`) }
+  }
+
+  async create(): Promise<void> {
+    if (!(await this.#exists()))
+      await callPlugin(this.#driver, 'Create', { Name: this.#use.Name, Opts: this.#options })
+  }
+
+  async mount(): Promise<void> {
+    await this.create().catch((error: unknown) => Promise.reject(this.#newWait(messageOf(error))))
+    await this.release()
+    const path = textAt(await callPlugin(this.#driver, 'Mount', this.#use), 'Mountpoint')
+    const reason = path.startsWith('/') ? await this.#bind(path) : 'it names no folder'
+    if (reason === undefined) return
+    await this.release()
+    throw this.#newWait(reason)
+  }
+
+  /** Tells the plugin that the node no longer uses the volume. */
+  async release(): Promise<void> {
+    await callPlugin(this.#driver, 'Unmount', this.#use).catch(ignoreRefusal)
+  }
+
+  async remove(): Promise<void> {
+    // A caller would take a missing plugin's error for a volume that is gone.
+    const exists = await this.#exists().catch((cause: unknown) => {
+      throw new SwarmError('unavailable', messageOf(cause), { cause })
+    })
+    if (!exists) return
+    await this.release()
+    await callPlugin(this.#driver, 'Remove', { Name: this.#use.Name })
+  }
+
+  /** Returns whether the mount can never work again. Throws if it does not work now, but may. */
+  async isDead(): Promise<boolean> {
+    const { exitCode, stderr } = await this.#run(
+      'env',
+      'LC_ALL=C',
+      'stat',
+      '--file-system',
+      this.#data,
+    )
+    if (exitCode === 0 || /not connected|Stale file|connection abort/.test(stderr))
+      return exitCode !== 0
+    throw this.#newWait(stderr.trim())
+  }
+
+  async #exists(): Promise<boolean> {
+    await greetPlugin(this.#driver)
+    const reply = await callPlugin(this.#driver, 'Get', { Name: this.#use.Name }).catch(
+      ignoreRefusal,
+    )
+    return isObject(at(reply, 'Volume'))
+  }
+
+  async #bind(path: string): Promise<string | undefined> {
+    const { exitCode, stderr } = await this.#run('sh', '-c', BIND, 'sh', path, this.#data)
+    if (exitCode === UNMOUNTED)
+      return `${path} is an empty folder on this node's disk: let the host see the plugin's mounts, or put a file there if the plugin keeps plain folders`
+    return exitCode === 0 ? undefined : stderr.trim()
+  }
+
+  #run(
+    ...argv: readonly string[]
+  ): Promise<{ readonly exitCode: number; readonly stderr: string }> {
+    return this.#host
+      .run(argv, { timeoutMs: LOOK_MS })
+      .catch(() => ({ exitCode: 1, stderr: 'it does not answer' }))
+  }
+
+  #newWait(reason: string): SwarmError {
+    const message = `volume ${this.#use.Name} of plugin "${this.#driver}" cannot be mounted: ${reason}`
+    return new SwarmError('unavailable', message, { retriable: true })
+  }
+}
+
+function ignoreRefusal(error: unknown): undefined {
+  if (!isCode(error, 'failed-precondition')) throw error
+}
