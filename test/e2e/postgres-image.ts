@@ -8,6 +8,7 @@ import {
   buildImage,
   busyboxLayer,
   formatDockerArchive,
+  type ImageDescription,
   type ImageFile,
   imageFile,
   listLibraries,
@@ -42,31 +43,40 @@ export function postgresProgram(name: string): string {
 
 /** Writes the image to an archive that `image load` reads. It can have further programs of this host. */
 export function writePostgresImage(path: string, programs: readonly string[] = []): void {
-  const version = findVersion()
+  const read = (own: readonly string[]): readonly ImageFile[] =>
+    [...new Set([...own, ...programs].flatMap((file) => [file, ...listLibraries(file)]))].map(
+      (file) => imageFile(file.slice(1), readFileSync(file), 0o755),
+    )
+  writeFileSync(path, formatDockerArchive(buildImage(describePostgresImage('/', read))))
+}
+
+/** Takes PostgreSQL from the system in `root`. `read` returns programs with their libraries. */
+export function describePostgresImage(
+  root: string,
+  read: (programs: readonly string[]) => readonly ImageFile[],
+): ImageDescription {
+  const version = findVersion(root)
+  const bin = `/usr/lib/postgresql/${version}/bin`
   const code = [
-    ...PROGRAMS.map(postgresProgram),
-    ...programs,
+    ...PROGRAMS.map((name) => join(bin, name)),
     ...MODULES.map((name) => `/usr/lib/postgresql/${version}/lib/${name}.so`),
   ]
-  const share = `/usr/share/postgresql/${version}`
-  const data = readdirSync(share, { recursive: true, encoding: 'utf8' })
+  const share = `usr/share/postgresql/${version}`
+  const data = readdirSync(join(root, share), { recursive: true, encoding: 'utf8' })
     .map((name) => join(share, name))
     .filter(
-      (file) => !file.includes('/man/') && statSync(file, { throwIfNoEntry: false })?.isFile(),
+      (file) =>
+        !file.includes('/man/') && statSync(join(root, file), { throwIfNoEntry: false })?.isFile(),
     )
-  const files = new Set([
-    ...code,
-    ...code.flatMap(listLibraries),
-    ...data,
-    '/usr/share/zoneinfo/UTC',
-  ])
-  const bin = postgresProgram('')
-  const image = buildImage({
+  return {
     name: POSTGRES_IMAGE,
     layers: [
-      busyboxLayer(),
+      busyboxLayer(join(root, 'bin/busybox')),
       [
-        ...[...files].map((file) => imageFile(file.slice(1), readFileSync(file), 0o755)),
+        ...read(code),
+        ...[...data, 'usr/share/zoneinfo/UTC'].map((file) =>
+          imageFile(file, readFileSync(join(root, file))),
+        ),
         imageFile('etc/passwd', 'root:x:0:0::/root:/bin/sh\npostgres:x:999:999::/tmp:/bin/sh\n'),
         imageFile('etc/group', 'root:x:0:\npostgres:x:999:\n'),
         // A build has no network, so this only checks that the image has what it is to install.
@@ -82,12 +92,11 @@ export function writePostgresImage(path: string, programs: readonly string[] = [
       StopSignal: 'SIGINT',
       Volumes: { [POSTGRES_DATA]: {} },
     },
-  })
-  writeFileSync(path, formatDockerArchive(image))
+  }
 }
 
-function findVersion(): string {
-  return String(Math.max(...readdirSync('/usr/lib/postgresql').map(Number)))
+function findVersion(root = '/'): string {
+  return String(Math.max(...readdirSync(join(root, 'usr/lib/postgresql')).map(Number)))
 }
 
 function ownFolder(path: string): ImageFile {

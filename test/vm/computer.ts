@@ -31,14 +31,23 @@ export class Computer {
     })
   }
 
+  get publicKey(): string {
+    return readFileSync(`${this.#key}.pub`, 'utf8').trim()
+  }
+
+  trust(address: string, hostKey: string): void {
+    appendFileSync(join(this.folder, 'known_hosts'), `${address} ${hostKey}\n`)
+  }
+
   async meet({ machine, address }: Server): Promise<void> {
     const hostKey = await machine.sh(`useradd --create-home --groups sudo admin
       echo 'admin:${PASSWORD}' | chpasswd
       mkdir /home/admin/.ssh
-      echo '${readFileSync(`${this.#key}.pub`, 'utf8')}' >/home/admin/.ssh/authorized_keys
+      echo '${this.publicKey}' >/home/admin/.ssh/authorized_keys
+      ! command -v restorecon >/dev/null || restorecon -R /home
       systemctl start ssh
       cat /etc/ssh/ssh_host_ed25519_key.pub`)
-    appendFileSync(join(this.folder, 'known_hosts'), `${address} ${hostKey}\n`)
+    this.trust(address, hostKey)
   }
 
   /** Runs a shell script, and returns all of its output. An error has that output too. */

@@ -19,8 +19,16 @@ import { homedir } from 'node:os'
 import { dirname, join } from 'node:path'
 import type { System } from './systems.ts'
 
-const CACHE = join(process.env['XDG_CACHE_HOME'] || join(homedir(), '.cache'), 'tsswarm', 'vm')
-const DISK_SIZE = '6G'
+export const CACHE: string = join(
+  process.env['XDG_CACHE_HOME'] || join(homedir(), '.cache'),
+  'tsswarm',
+  'vm',
+)
+const MAKE_DISK = {
+  ext4: 'mke2fs -q -t ext4 -d root disk 6G',
+  xfs: `truncate -s 6G disk; mkfs.xfs -q disk; mount -o loop disk /mnt
+tar -cC root --xattrs . | tar -xC /mnt --numeric-owner --xattrs --xattrs-include='*'; umount /mnt`,
+}
 
 /** The path of a program in every image that replaces systemd. It starts only QEMU's guest agent. */
 export const BARE_INIT = '/sbin/bare-init'
@@ -57,7 +65,9 @@ export function getImage(system: System): Image {
       const [, kind] = /^(vmlinuz|initrd)/.exec(name) ?? []
       if (kind !== undefined) copyFileSync(join(root, 'boot', name), join(into, kind))
     }
-    execFileSync('mke2fs', ['-q', '-t', 'ext4', '-d', root, join(into, 'disk'), DISK_SIZE])
+    execFileSync('unshare', ['--mount', 'sh', '-ec', MAKE_DISK[system.fileSystem ?? 'ext4']], {
+      cwd: into,
+    })
     rmSync(root, { recursive: true })
   })
   return {
@@ -67,7 +77,9 @@ export function getImage(system: System): Image {
   }
 }
 
-function installSystem({ suite, packages, downloads }: System, root: string): void {
+function installSystem(system: System, root: string): void {
+  const { suite, packages, downloads, architecture = 'amd64', setUp } = system
+  if (architecture === 'arm64') emulateArm64()
   const files = `${root}-files`
   for (const [path, text] of Object.entries(FILES)) {
     mkdirSync(dirname(join(files, path)), { recursive: true })
@@ -76,6 +88,8 @@ function installSystem({ suite, packages, downloads }: System, root: string): vo
   const download = `apt-get install --yes --download-only --no-install-recommends ${downloads.join(' ')}`
   bootstrap(suite, root, [
     '--variant=apt',
+    `--architectures=${architecture}`,
+    '--skip=check/qemu',
     `--include=${packages.join()}`,
     `--setup-hook=sync-in ${files} /`,
     // The machines have no access to a mirror, so apt needs the lists and the packages on disk.
@@ -93,6 +107,17 @@ function installSystem({ suite, packages, downloads }: System, root: string): vo
   rmSync(join(root, 'etc/machine-id'), { force: true })
   rmSync(join(root, 'var/lib/dbus/machine-id'), { force: true })
   if (packages.includes('systemd')) execFileSync('chroot', [root, 'systemctl', '-q', 'preset-all'])
+  if (setUp !== undefined) execFileSync('chroot', [root, 'sh', '-ec', setUp], { stdio: 'inherit' })
+}
+
+/** Lets this machine run programs for arm64. With systemd, the emulator's package has done that. */
+export function emulateArm64(): void {
+  execFileSync('sh', [
+    '-ec',
+    `formats=/proc/sys/fs/binfmt_misc
+[ -e $formats/register ] || mount -t binfmt_misc binfmt_misc $formats
+[ -e $formats/qemu-aarch64 ] || cat /usr/lib/binfmt.d/qemu-aarch64.conf >$formats/register`,
+  ])
 }
 
 /** Installs Debian packages in the new folder `root`. */

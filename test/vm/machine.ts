@@ -17,6 +17,10 @@ const BOOT_MS = 15 * 60_000
 const CONSOLE_BYTES_SHOWN = 4_000
 /** QEMU translates code again for each new address, so random addresses slow every program's start. */
 const FASTER = ['mitigations=off', 'norandmaps', 'nokaslr']
+const PROCESSORS = {
+  amd64: { emulator: 'qemu-system-x86_64 -cpu Nehalem', console: 'ttyS0' },
+  arm64: { emulator: 'qemu-system-aarch64 -machine virt -cpu cortex-a72', console: 'ttyAMA0' },
+}
 const PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
 
 export type MachineOptions = {
@@ -33,10 +37,11 @@ export async function bootMachine(options: MachineOptions): Promise<Machine> {
   const { disk, kernel, initrd } = getImage(options.system)
   const folder = mkdtempSync(join(tmpdir(), 'tsswarm-vm-'))
   const socket = join(folder, 'agent.sock')
-  const line = ['root=/dev/vda', 'rw', 'console=ttyS0', 'quiet', 'net.ifnames=0', ...FASTER]
+  const { emulator, console } = PROCESSORS[options.system.architecture ?? 'amd64']
+  const line = ['root=/dev/vda', 'rw', `console=${console}`, 'quiet', 'net.ifnames=0', ...FASTER]
   const argv = [
-    ['--pdeathsig', 'KILL', ...options.prefix, 'qemu-system-x86_64'],
-    ['-nodefaults', '-display', 'none', '-accel', 'tcg', '-cpu', 'Nehalem', '-m', '2048'],
+    ['--pdeathsig', 'KILL', ...options.prefix, ...emulator.split(' ')],
+    ['-nodefaults', '-display', 'none', '-accel', 'tcg', '-m', '2048'],
     ['-kernel', kernel, '-initrd', initrd],
     ['-append', [...line, ...options.kernelArguments].join(' ')],
     ['-drive', `file=${disk},format=raw,if=virtio,snapshot=on`, '-device', 'virtio-rng-pci'],

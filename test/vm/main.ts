@@ -18,6 +18,9 @@ const SERVER_COMMANDS = [
   'nsenter:util-linux',
   'python3:python3',
   'ssh:openssh-client',
+  'qemu-system-aarch64:qemu-system-arm',
+  'qemu-aarch64-static:qemu-user-static',
+  'mkfs.xfs:xfsprogs',
 ]
 
 /** `any-network.test.ts` runs its hosts in namespaces, with this machine's programs. */

@@ -47,7 +47,7 @@ function writeImage(path: string, name: string, files: readonly ImageFile[], con
   )
   const base = [
     ...busyboxLayer(join(root, 'bin/busybox')),
-    ...listProgramFiles(root),
+    ...listProgramFiles(root, PROGRAMS),
     imageFolder('var/lib/nginx'),
   ]
   const image = buildImage({
@@ -58,22 +58,27 @@ function writeImage(path: string, name: string, files: readonly ImageFile[], con
   writeFileSync(path, formatDockerArchive(image))
 }
 
-function listProgramFiles(root: string): readonly ImageFile[] {
+/** Returns programs of the system in `root` with their libraries. */
+export function listProgramFiles(
+  root: string,
+  programs: readonly string[],
+  loader: string = LOADER,
+): readonly ImageFile[] {
   const inRoot = (...argv: readonly string[]): string =>
     execFileSync('chroot', [root, ...argv], { encoding: 'utf8' })
-  const libraries = PROGRAMS.flatMap((program) =>
-    [...inRoot(LOADER, '--list', program).matchAll(/(\/\S+) (?:=>|\()/g)].map(([, path]) => path),
+  const libraries = programs.flatMap((program) =>
+    [...inRoot(loader, '--list', program).matchAll(/(\/\S+) (?:=>|\()/g)].map(([, path]) => path),
   )
-  return [...new Set([...PROGRAMS, ...libraries])].map((path = '') => {
+  return [...new Set([...programs, ...libraries])].map((path = '') => {
     // The root can have absolute links, so the paths are resolved inside of it.
     const real = inRoot('/bin/busybox', 'realpath', path).trim()
     return imageFile(path.slice(1), readFileSync(join(root, real)), 0o755)
   })
 }
 
-function newSettingsFile(answer: string): ImageFile {
+export function newSettingsFile(answer: string, user = 'web www'): ImageFile {
   const text = `daemon off;
-user web www;
+user ${user};
 pid /tmp/nginx.pid;
 events {}
 http {

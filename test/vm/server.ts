@@ -3,7 +3,7 @@
  * checkout's release and the test images in root's home folder, as if a user had copied them there.
  */
 import { execFile, execFileSync } from 'node:child_process'
-import { copyFileSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs'
+import { copyFileSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import { promisify } from 'node:util'
@@ -39,11 +39,12 @@ export type Server = {
 /**
  * Sets up the LAN for a test file. Returns the function that boots the server with a number. With a
  * `clockRate` below 1, time passes more slowly in the servers, so their processors seem faster.
+ * With `userData`, cloud-init sets the server up.
  */
 export function useServers(
   net: Net,
   clockRate = 1,
-): (system: System, number: number) => Promise<Server> {
+): (system: System, number: number, userData?: string) => Promise<Server> {
   // This namespace holds the LAN's bridge.
   const lan = netnsOf(net, 'net')
   const clock =
@@ -78,7 +79,7 @@ export function useServers(
     rmSync(folder, { recursive: true })
   })
 
-  return async (system, number) => {
+  return async (system, number, userData) => {
     const [name, address] = [`h${number}`, addressOf(net, number)]
     const input = `tuntap add ${name} mode tap\nlink set ${name} master br0 up\n`
     execFileSync('ip', ['-n', lan, '-batch', '-'], { input })
@@ -88,16 +89,29 @@ export function useServers(
         `systemd.hostname=${name}`,
         'systemd.firstboot=0',
         'systemd.debug_shell=ttyS1',
+        ...(system.packages.includes('policycoreutils') ? ['security=selinux'] : []),
+        ...(userData === undefined
+          ? []
+          : [
+              'ds=nocloud',
+              'network-config=disabled',
+              `ip=${address}::${gatewayOf(address)}:24::eth0:off`,
+            ]),
       ],
       devices: [
         ['-drive', `file=${files},format=raw,if=virtio,readonly=on`],
         ['-netdev', `tap,id=lan,ifname=${name},script=no,downscript=no`],
         ['-device', `virtio-net-pci,netdev=lan,romfile=,mac=52:54:00:00:00:0${number}`],
+        userData === undefined ? [] : ['-drive', writeSeed(join(folder, name), userData)],
       ].flat(),
       prefix: [...inNamespace(lan), ...clock],
     })
     machines.push(machine)
-    await machine.sh(formatSetUp(address))
+    if (system.packages.includes('network-manager'))
+      await machine.sh(`systemctl start NetworkManager
+nmcli connection add con-name lan type ethernet ifname eth0 ip4 ${address}/24 gw4 ${gatewayOf(address)}
+nmcli connection up lan`)
+    else if (userData === undefined) await machine.sh(formatSetUp(address))
     return {
       name,
       address,
@@ -113,9 +127,24 @@ export function useServers(
   }
 }
 
+function gatewayOf(address: string): string {
+  return address.replace(/\d+$/, '1')
+}
+
+/** Returns the drive from which cloud-init reads the user data. */
+function writeSeed(folder: string, userData: string): string {
+  mkdirSync(folder)
+  writeFileSync(
+    join(folder, 'meta-data'),
+    `instance-id: one\nlocal-hostname: ${basename(folder)}\n`,
+  )
+  writeFileSync(join(folder, 'user-data'), userData)
+  return `file=fat:${folder},file.label=CIDATA,format=raw,if=virtio,readonly=on`
+}
+
 function formatSetUp(address: string): string {
   return `
-printf '[Match]\\nName=eth0\\n[Network]\\nAddress=${address}/24\\nGateway=${address.replace(/\d+$/, '1')}\\n' \\
+printf '[Match]\\nName=eth0\\n[Network]\\nAddress=${address}/24\\nGateway=${gatewayOf(address)}\\n' \\
   >/etc/systemd/network/20-lan.network
 printf '[Socket]\\nListenStream=${API_PORT}\\n[Install]\\nWantedBy=sockets.target\\n' \\
   >/etc/systemd/system/api.socket
