@@ -19,9 +19,9 @@ export const upgradeCommand: CommandSpec = {
     ...[FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_NAMES_FLAG],
   ],
   examples: [
-    'tsswarm upgrade tsswarm-0.2.0-linux-x64.tar.gz',
-    'tsswarm upgrade tsswarm-0.2.0-linux-x64.tar.gz tsswarm-0.2.0-linux-arm64.tar.gz',
-    'tsswarm upgrade --skip node4 --monitor 1m tsswarm-0.2.0-linux-x64.tar.gz',
+    'tsswarm upgrade tsswarm-29.1.0-linux-x64.tar.gz',
+    'tsswarm upgrade tsswarm-29.1.0-linux-x64.tar.gz tsswarm-29.1.0-linux-arm64.tar.gz',
+    'tsswarm upgrade --skip node4 --monitor 1m tsswarm-29.1.0-linux-x64.tar.gz',
   ],
   run: async (given) => (await import('./upgrade.ts')).upgradeSwarm(given),
 }
