@@ -13,7 +13,7 @@ test('the server becomes a ready node', async () => {
   machine = (await rental.boot(LIKE_UBUNTU, 3, await rental.run('machine cloud-init'))).machine
 
   expect(
-    await machine.sh('systemctl start cloud-final || :; tail /var/log/cloud-init-output.log'),
+    await machine.sh('systemctl start cloud-final || :; cat /var/log/cloud-init-output.log'),
   ).toContain('has joined')
   await expect.poll(() => rental.run('node ls')).toMatch(/ h3 +Ready /)
 })
