@@ -22,9 +22,10 @@ test('an encrypted network comes up, although AppArmor confines wg', async () =>
   await machine.sh('tar -xOf /dev/vdb ./nginx-1.tar | tsswarm load')
   await rental.run('network create --driver overlay --opt encrypted safe')
   await rental.run(
-    'service create --name safe --network safe --no-resolve-image --constraint node.hostname==h3 nginx:1',
+    'service create --detach --name safe --network safe --no-resolve-image --constraint node.hostname==h3 nginx:1',
   )
 
+  await expect.poll(() => rental.run('service ls')).toContain('1/1')
   expect(await machine.sh('cat /sys/kernel/security/apparmor/profiles')).toContain('wg (enforce)')
   await expect
     .poll(() =>
