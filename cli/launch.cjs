@@ -26,14 +26,17 @@ function runScript() {
   // A terminal sends Ctrl-C to both processes.
   process.on('SIGINT', () => require('node:tty').isatty(2) || child.kill('SIGINT'))
   for (const name of ['SIGTERM', 'SIGHUP']) process.on(name, () => child.kill(name))
-  child.on('exit', (code, name) => process.exit(code ?? 128 + require('node:os').constants.signals[name]))
+  child.on('exit', (code, name) =>
+    process.exit(code ?? 128 + require('node:os').constants.signals[name]),
+  )
 }
 
 /** npm replaces all of a package's folders, so the age of one of them stands for all sources. */
 function findTree(cache) {
   const current = join(cache, 'current')
   const builtMs = statSync(current, { throwIfNoEntry: false })?.mtimeMs ?? 0
-  if (builtMs > statSync(__dirname).mtimeMs) return join(cache, readFileSync(current, 'utf8').trim())
+  if (builtMs > statSync(__dirname).mtimeMs)
+    return join(cache, readFileSync(current, 'utf8').trim())
 }
 
 function isWritable(folder) {
@@ -49,10 +52,18 @@ function isWritable(folder) {
 function buildTree(cache) {
   const { status } = require('node:child_process').spawnSync(
     process.execPath,
-    ['--no-warnings', '--require', join(__dirname, 'strip-types.js'), join(__dirname, 'start-cache.ts'), root, cache],
+    [
+      '--no-warnings',
+      '--require',
+      join(__dirname, 'strip-types.js'),
+      join(__dirname, 'start-cache.ts'),
+      root,
+      cache,
+    ],
     { stdio: ['ignore', 2, 2] },
   )
-  if (status !== 0) fail(`run tsswarm once as the owner of ${root}, or set XDG_CACHE_HOME to a writable folder`)
+  if (status !== 0)
+    fail(`run tsswarm once as the owner of ${root}, or set XDG_CACHE_HOME to a writable folder`)
   return join(cache, readFileSync(join(cache, 'current'), 'utf8').trim())
 }
 
@@ -67,15 +78,19 @@ function runCli() {
   }
   if (!isPackage) return import('./main.ts')
   const own = join(root, '.cache', 'start')
-  const users = join(env.XDG_CACHE_HOME || join(env.HOME || '/nonexistent', '.cache'), 'tsswarm', root.replace(':', ''))
+  const users = join(
+    env.XDG_CACHE_HOME || join(env.HOME || '/nonexistent', '.cache'),
+    'tsswarm',
+    root.replace(':', ''),
+  )
   const tree = findTree(own) ?? findTree(users) ?? buildTree(isWritable(own) ? own : users)
   env.NODE_COMPILE_CACHE = join(tree, 'compiled')
   require('node:module').enableCompileCache(env.NODE_COMPILE_CACHE)
-process.argv[1] = join(tree, 'cli', 'main.js')
-require(process.argv[1])
+  process.argv[1] = join(tree, 'cli', 'main.js')
+  require(process.argv[1])
 }
 
 if (process.platform === 'linux' && (isOld || isForHost || !isPackage)) runScript()
 else if (isOld) fail(`Node.js 24 or later is needed, and this is ${process.version}: update it`)
 else if (isForHost) fail("only Linux can run the daemon: set up a host with 'tsswarm machine add'")
-else runCli()
+else void runCli()
