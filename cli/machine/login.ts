@@ -252,6 +252,6 @@ async function finish(child: ChildProcessWithoutNullStreams, input: Input): Prom
   else pipeline(input, child.stdin).catch(() => undefined)
   const [status] = await once(child, 'close')
   // Many cloud servers lack their own name in /etc/hosts. The warning would hide a real cause.
-err = err.replace(/^sudo: unable to resolve host .*\n/gm, '')
-return { status: typeof status === 'number' ? status : 255, out, err }
+  err = err.replace(/^sudo: unable to resolve host .*\n/gm, '')
+  return { status: typeof status === 'number' ? status : 255, out, err }
 }
