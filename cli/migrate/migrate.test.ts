@@ -395,7 +395,7 @@ describe('a volume', () => {
       { Driver: 'local', Options: { type: 'nfs', device: ':/d', o: 'addr=nas' } },
       /warning: .* at :\/d/,
     ],
-    [{ Driver: 'rexray' }, /BLOCKED: tsswarm refuses service shop_db: .*rexray/],
+    [{ Driver: 'rexray' }, /BLOCKED: volume data needs the plugin rexray/],
   ])('that was created with %j keeps that', async (driver, pattern) => {
     addService('shop_db', ['beta'], DATA)
     add('beta/volumes', { Name: 'data', ...driver })

@@ -156,7 +156,7 @@ function planVolume(given: Case): VolumePlan {
   const refuse = (text: string): VolumePlan =>
     only(blocker(`volume ${name} ${text}, or leave its data behind with --skip-volume ${name}`))
   const driver = users.map(({ mount }) => at(mount, ...DRIVER)).find((d) => !isLocalStorage(d))
-  if (driver !== undefined) return only(describeStorage(name, driver))
+  if (driver !== undefined) return only(describeStorage(name, driver, target.nodes))
   const present = findNamed(target.volumes, name)
   const isPresent = (present?.Nodes ?? []).length > 0 || present?.Home !== undefined
   if (options.skipped.includes(name))
@@ -268,7 +268,13 @@ function pairCopies(given: Case, fromIds: readonly string[]): readonly VolumeCop
     .map(({ fromId, toId }) => copy(fromId, toId ?? take([...free][0]) ?? ''))
 }
 
-function describeStorage(name: string, driver: Json): Finding {
+function describeStorage(name: string, driver: Json, nodes: readonly Json[]): Finding {
+  const plugin = textAt(driver, 'Name') || 'local'
+  const isOffered = nodes
+    .flatMap((node) => listAt(node, 'Description', 'Engine', 'Plugins'))
+    .some((each) => textAt(each, 'Type') === 'Volume' && textAt(each, 'Name') === plugin)
+  if (plugin !== 'local' && !isOffered)
+    return blocker(`volume ${name} needs the plugin ${plugin}: start it on a new node first`)
   const [type, device] = [textAt(driver, 'Options', 'type'), textAt(driver, 'Options', 'device')]
   if (type === 'tmpfs') return note(`volume ${name} is in memory, and starts empty`)
   const place = device || `the driver ${textAt(driver, 'Name')}`
