@@ -3,7 +3,7 @@
  * and jump hosts apply. One `ssh` forwards a private local socket to it. All connections of a
  * command share that login, and each can be closed in one direction. The host runs no program for
  * this, so the user who logs in must be allowed to open the socket: root, or the group tsswarm.
- * Where no socket can be forwarded, as on Windows or under SELinux, `relay.ts` takes its place.
+ * Windows and SELinux can forbid the forwarding. The tunnel then uses `relay.ts` instead.
  */
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'

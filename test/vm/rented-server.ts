@@ -1,5 +1,5 @@
 /**
- * What must work on every rented server: a route, PostgreSQL with a backup, and a reboot. All
+ * These tests check a route, PostgreSQL with a backup, and a reboot on each rented server. All
  * commands run on the user's computer. The tests build on each other.
  */
 import { get } from 'node:http'
