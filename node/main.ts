@@ -86,6 +86,8 @@ async function main(config: Config, log: Log): Promise<void> {
       imagePort: node.sendsImages ? description.imagePort : 0,
     }
   }
+  const auditFolder = join(config.stateDirectory, 'audit')
+  const audit = new AuditFiles(auditFolder, config.audit, log.child({ component: 'audit' }))
   const node: Node = new Node({
     config,
     loop,
@@ -93,6 +95,7 @@ async function main(config: Config, log: Log): Promise<void> {
     signer: lazySigner,
     runtime,
     keeper,
+    audit,
     leases: new FenceLeases({
       files: new FenceFiles(openHostPaths(config.stateDirectory).runDirectory),
       runtime,
@@ -151,8 +154,6 @@ async function main(config: Config, log: Log): Promise<void> {
       log: log.child({ component: 'logins' }),
     }),
   )
-  const auditFolder = join(config.stateDirectory, 'audit')
-  const audit = new AuditFiles(auditFolder, config.audit, log.child({ component: 'audit' }))
   loop.add(
     new TagShell({
       findManager: () => (node.state === 'active' ? node.manager?.shell : undefined),

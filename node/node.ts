@@ -107,6 +107,7 @@ export type NodeOptions = {
   readonly signer: Signer
   readonly runtime: Runtime
   readonly keeper: LocalManagerOptions['keeper']
+  readonly audit: LocalManagerOptions['audit']
   readonly leases: FenceLeases
   readonly describe: (identity: Described) => Promise<NodeDescription>
   readonly progress: SharedArrayBuffer
@@ -180,6 +181,7 @@ export class Node {
       vault: this.#vault,
       signer,
       keeper: options.keeper,
+      audit: options.audit,
       progress,
       onFatal,
       listManagers,

@@ -40,8 +40,9 @@ join() {
   printf '{"JoinToken":"%s","RemoteAddrs":["%s"],"AdvertiseAddr":"%s"}' "$token" "$1" "$advertise" >request
   status=$(curl -q --silent --show-error --noproxy '*' --unix-socket /run/tsswarm/docker.sock --data @request \
     --header 'Content-Type: application/json' --output reply --write-out '%{http_code}' http://tsswarm/swarm/join) || return 1
-  [ "$status" != 400 ] || fail "$(cat reply)"
-  [ "$status" = 200 ] || { cat reply >&2; tsswarm info --format '{{.Swarm.LocalNodeState}}' | grep -qx active; }
+  message=$(sed -E 's/^\{"message":"(.*)"\}$/\1/; s/\\(["\\])/\1/g' reply)
+  [ "$status" != 400 ] || fail "$message"
+  [ "$status" = 200 ] || { printf '%s\n' "$message" >&2; tsswarm info --format '{{.Swarm.LocalNodeState}}' | grep -qx active; }
 }
 
 with_a_manager() {

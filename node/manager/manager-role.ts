@@ -40,7 +40,7 @@ import {
   renewCertificateOf,
 } from './manager-services.ts'
 import { ManagerShell } from './manager-shell.ts'
-import { ReleaseServer } from './release-server.ts'
+import { ReleaseServer, type ReleaseServerOptions } from './release-server.ts'
 import { StreamBroker } from './stream-broker.ts'
 import { serveForwards } from './write-forwarding.ts'
 
@@ -72,6 +72,7 @@ export type ManagerRoleOptions = {
   readonly log: Log
   readonly signer: Signer
   readonly keeper: IssuerShellOptions['keeper']
+  readonly audit: ReleaseServerOptions['audit']
   readonly progress: SharedArrayBuffer
   readonly isDebug: boolean
   readonly onFatal: (error: unknown) => void
@@ -91,6 +92,7 @@ export class ManagerRole {
   readonly #scaling: AutoscalerShell
   readonly #issuer: IssuerShell
   readonly #notify: NotifyShell
+  readonly #releases: ReleaseServer
   #options: ManagerRoleOptions
   #listener: Listener
   readonly #host: RpcHost
@@ -182,13 +184,13 @@ export class ManagerRole {
         this.shell.write({ caller: localCaller, body: { kind: 'notifyChange', notifyChange } }),
       log: options.log.child({ component: 'notify' }),
     })
-    const releases = new ReleaseServer({
+    this.#releases = new ReleaseServer({
       ...options,
       checkToken: (token) => planJoin(this.shell.view(), token, Date.now()),
       log,
     })
     this.#listener = new Listener({
-      serveHttp: (socket, admit) => releases.serve(socket, admit),
+      serveHttp: (socket, admit) => this.#releases.serve(socket, admit),
       nodeId: options.nodeId,
       listen: options.listen,
       identity: options.identity,
@@ -364,6 +366,7 @@ export class ManagerRole {
     this.#options.loop.remove(this.#scaling)
     this.streams.close()
     await this.#listener.close()
+    this.#releases.close()
   }
 
   async #until(isDone: () => boolean): Promise<void> {

@@ -48,6 +48,7 @@ export type LocalManagerOptions = {
   readonly log: Log
   readonly signer: Signer
   readonly keeper: ManagerRoleOptions['keeper']
+  readonly audit: ManagerRoleOptions['audit']
   readonly progress: SharedArrayBuffer
   /** Returns the addresses of the managers that this node knows. */
   readonly listManagers: (identity: Identity) => readonly string[]
@@ -137,6 +138,7 @@ export class LocalManager {
       log,
       signer,
       keeper: rest.keeper,
+      audit: rest.audit,
       progress: rest.progress,
       onFatal: rest.onFatal,
       isDebug: config.logLevel === 'debug' || config.logLevel === 'trace',

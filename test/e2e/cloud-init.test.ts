@@ -45,6 +45,7 @@ test('an expired token, a rotated one and a false manager get nothing installed'
   await run('tsswarm join-token --rotate worker')
   expect(await boot(rotated)).toMatch(/^failed: .*valid join token/)
   expect(hosts.runOn('b', 'ls -A /opt')).toBe('')
+  expect(await run('tsswarm audit')).toMatch(/denied 403 .*expired.*denied 403 .*valid join/s)
 })
 
 test('a limited token gets no user data', async () => {
@@ -57,11 +58,15 @@ test('a limited token gets no user data', async () => {
 test("a new server joins with the manager's release, and only once", async () => {
   const userData = await run('tsswarm machine cloud-init')
 
+  expect(await boot(userData.replace("advertise=''", 'advertise=eth9'))).toMatch(
+    /^tsswarm: [^{\\]*eth9[^}\\]*$/m,
+  )
   expect(await boot(userData)).toContain('has joined')
 
   await expect
     .poll(() => run("tsswarm node ls --format '{{.Status}} {{.EngineVersion}}'"))
     .toMatch(/^(Ready \S+\n)\1$/)
+  expect(await run('tsswarm audit')).toMatch(/join token +[\d.:f]+ +ok +GET \/release/)
   expect(hosts.countLogins('b')).toBe(0)
   expect(await boot(userData)).toContain('in a swarm already')
   expect(await run('tsswarm machine add b')).toContain('is in the swarm already')
