@@ -35,6 +35,7 @@ import { newRestartReconciler } from './orchestrator/restart.ts'
 import { newStartOrderReconciler } from './orchestrator/start-order.ts'
 import { newTrialReconciler } from './orchestrator/trials.ts'
 import { newUpdateReconciler } from './orchestrator/update.ts'
+import { handleProductionUpdate } from './production.ts'
 import { handleCanaryVerdict, handleServicePromote } from './requests/canary.ts'
 import {
   handleNetworkCreate,
@@ -213,6 +214,8 @@ function dispatch(view: View, request: WriteRequest, context: HandlerContext): H
       return handleRoutingChange(view, body.routingChange, context)
     case 'backupScheduleChange':
       return handleBackupScheduleChange(view, body.backupScheduleChange, context)
+    case 'productionUpdate':
+      return handleProductionUpdate(view, body.productionUpdate, context)
     case 'memberJoin':
       throw new SwarmError('internal', 'membership is changed through Raft, not through the store')
     case undefined:

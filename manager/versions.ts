@@ -116,6 +116,8 @@ export function refuseUnsupported(view: View, { body }: WriteRequest): SwarmErro
     return refuseNewFeature(view, { name: 'routing', since: ROUTES_SINCE })
   if (body?.kind === 'backupScheduleChange')
     return refuseNewFeature(view, { name: 'a schedule for backups', since: 4 })
+  if (body?.kind === 'productionUpdate')
+    return refuseNewFeature(view, { name: 'production', since: 5 })
   const spec = findSpec(body)
   const isAboutCanary =
     body?.kind === 'servicePromote' || (body?.kind === 'serviceUpdate' && body.serviceUpdate.canary)

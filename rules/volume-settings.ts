@@ -100,6 +100,21 @@ export function checkVolumeSettings(settings: VolumeSettings): void {
     )
 }
 
+/** Returns a declaration with stand-ins for what production settings add to it, for its check. */
+export function asInProduction(settings: VolumeSettings): VolumeSettings {
+  const { perNode, snapshots, backup, off } = settings
+  const destination = { repository: '/production', passwordSecret: '-', credentialsSecret: '' }
+  const isScheduled = !off.includes('backup.every')
+  return {
+    ...settings,
+    snapshots: snapshots || !perNode,
+    backup:
+      backup === undefined || backup.destination !== undefined
+        ? backup
+        : { ...backup, destination, everyMs: backup.everyMs || (isScheduled ? DAY_MS : 0) },
+  }
+}
+
 export function checkBackupSettings(backup: BackupSettings): void {
   const { everyMs, atMs, keep, command, service, stop, timezone, timeoutMs, checkEveryMs } = backup
   checkDestination(backup.destination)

@@ -484,6 +484,13 @@ export const CALLS: Readonly<Record<string, Calls>> = {
   'DELETE /tsswarm/v1/destinations/{id}': { id: 'chat' },
   'POST /tsswarm/v1/destinations/{id}/resume': { id: 'chat' },
   'POST /tsswarm/v1/destinations/{id}/test': { id: 'chat' },
+  'GET /tsswarm/v1/production': {},
+  'POST /tsswarm/v1/production': {
+    query: 'plan=1',
+    body: { BackupTo: 's3:s3.example.com/shop', Credentials: 'a2V5cw==', Timezone: 'UTC' },
+    also: { 400: { body: { BackupTo: 'shop' } } },
+  },
+  'DELETE /tsswarm/v1/production': { query: 'plan=1' },
   'GET /tsswarm/v1/backup-schedule': {},
   'POST /tsswarm/v1/backup-schedule': {
     query: 'version=1',

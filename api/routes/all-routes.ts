@@ -34,6 +34,7 @@ import { clusterUsageRoutes } from './swarm/cluster-usage.ts'
 import { historyRoutes } from './swarm/histories.ts'
 import { nodeRoutes } from './swarm/nodes.ts'
 import { notificationRoutes } from './swarm/notifications.ts'
+import { productionRoutes } from './swarm/production.ts'
 import { reservationRoutes } from './swarm/reservations.ts'
 import { routingRoutes } from './swarm/routing.ts'
 import { secretRoutes } from './swarm/secrets.ts'
@@ -101,6 +102,7 @@ export const ROUTES: readonly Route[] = [
   ...routingRoutes,
   ...certificateRoutes,
   ...backupScheduleRoutes,
+  ...productionRoutes,
   ...notificationRoutes,
   ...storedSwarmBackupRoutes,
   ...dashboardRoutes,

@@ -15,6 +15,11 @@ const REFUSED = [
   },
   {
     method: 'POST',
+    path: '/tsswarm/v1/production',
+    hint: 'send all secrets to a destination: run "tsswarm swarm update --production"',
+  },
+  {
+    method: 'POST',
     path: '/tsswarm/v1/stored-backups',
     hint: 'read backups of the swarm: run "tsswarm backup"',
   },

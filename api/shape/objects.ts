@@ -25,6 +25,7 @@ import type {
   Service,
   Task,
 } from '../../proto/gen/objects.ts'
+import type { UpdateOrder } from '../../proto/gen/specs.ts'
 import {
   emptyClusterSpec,
   emptyConfigSpec,
@@ -70,8 +71,8 @@ export function serviceToJson(service: Service): JsonObject {
 }
 
 /** Converts a service to JSON, filling in defaults for any settings that its spec omits. */
-export function serviceToJsonWithDefaults(service: Service): JsonObject {
-  return serviceWith(service, writeWithDefaults(toShownSpec(service) ?? emptyServiceSpec))
+export function serviceToJsonWithDefaults(service: Service, order?: UpdateOrder): JsonObject {
+  return serviceWith(service, writeWithDefaults(toShownSpec(service) ?? emptyServiceSpec, order))
 }
 
 function serviceWith(service: Service, spec: unknown): JsonObject {

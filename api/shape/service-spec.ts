@@ -54,6 +54,7 @@ import {
   type TaskSpec,
   type Ulimit,
   type UpdateConfig,
+  type UpdateOrder,
 } from '../../proto/gen/specs.ts'
 import {
   emptyPortConfig,
@@ -392,6 +393,13 @@ export const taskSpec: Shape<TaskSpec> = object(emptyTaskSpec, {
   Runtime: fixed('container'),
 })
 
+const namedOrder = choice(['stop-first', 'start-first'], { fallback: 'stop-first' })
+/** An order that is unset is left out, so it stays unset if a client sends the settings back. */
+const order: Shape<UpdateOrder> = {
+  ...namedOrder,
+  write: (value) => (value === 'unset' ? undefined : namedOrder.write(value)),
+}
+
 const ofUpdate = fieldsOf<UpdateConfig>()
 const update: Shape<UpdateConfig> = object(
   { ...emptyUpdateConfig, monitorMs: DEFAULT_MONITOR_MS },
@@ -404,10 +412,7 @@ const update: Shape<UpdateConfig> = object(
     ),
     Monitor: unlessBlank(ofUpdate.some('monitorMs', durationMs)),
     MaxFailureRatio: ofUpdate.always('maxFailureRatio', decimal),
-    Order: ofUpdate.always(
-      'order',
-      choice(['stop-first', 'start-first'], { fallback: 'stop-first' }),
-    ),
+    Order: ofUpdate.always('order', order),
   },
 )
 
@@ -594,7 +599,11 @@ export const serviceSpec: Shape<ServiceSpec> = {
  * Returns the spec in JSON with all default values. Clients request this with the query parameter
  * `insertDefaults`.
  */
-export function writeWithDefaults(spec: ServiceSpec): unknown {
+export function writeWithDefaults(spec: ServiceSpec, defaultOrder: UpdateOrder = 'stop-first'): unknown {
+  const fill = (config: UpdateConfig | undefined): UpdateConfig =>
+    config === undefined || config.order === 'unset'
+      ? { ...(config ?? DEFAULT_UPDATE), order: defaultOrder }
+      : config
   const task = spec.task ?? emptyTaskSpec
   const condition = spec.schedule === undefined ? 'any' : 'none'
   const restartPolicy: RestartPolicy = task.restart ?? { ...emptyRestartPolicy, condition }
@@ -615,8 +624,8 @@ export function writeWithDefaults(spec: ServiceSpec): unknown {
       restart: { ...restartPolicy, delayMs: restartPolicy.delayMs ?? RESTART_DELAY_MS },
       placement: task.placement ?? emptyPlacement,
     },
-    update: spec.update ?? DEFAULT_UPDATE,
-    rollback: spec.rollback ?? DEFAULT_UPDATE,
+    update: fill(spec.update),
+    rollback: fill(spec.rollback),
     endpoint: spec.endpoint ?? emptyEndpointSpec,
   }
   return serviceSpec.write(filled)

@@ -2,6 +2,7 @@
  * Converts a stack deployment to and from JSON, and either applies it or plans it as a dry run.
  * These functions are shared by `api/routes/swarm/stacks.ts` and `api/routes/swarm/stack-files.ts`.
  */
+
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
 import { checkStackCounts } from '../../lib/stack/counts.ts'
@@ -21,6 +22,7 @@ import { serviceSpec } from '../shape/service-spec.ts'
 import { list, toJson } from '../shape/shape.ts'
 import { configSpec, secretSpec } from '../shape/specs.ts'
 import { describeData, describeStoredData, lookUpImages, withChanged } from './data-notes.ts'
+import { withUnsetOrder } from './omitted-order.ts'
 import { omitsScale } from './omitted-scale.ts'
 import { newPlanContext } from './plan-context.ts'
 import { changeToJson, describePlan, forecastPlan } from './stack-plan.ts'
@@ -74,7 +76,7 @@ function withNetworkNames(view: View, spec: ServiceSpec): ServiceSpec {
 }
 
 /** Validates a deployment's JSON and converts it to a request for the leader. */
-export function readDeployment(name: string, body: DeploymentBody): StackDeploy {
+export function readDeployment(view: View, name: string, body: DeploymentBody): StackDeploy {
   const { Networks = [], Secrets = [], Configs = [], Services = [], Files = [] } = body
   const objects = {
     networks: list(wantedNetwork)
@@ -83,7 +85,10 @@ export function readDeployment(name: string, body: DeploymentBody): StackDeploy 
     secrets: list(secretSpec).read(Secrets, 'Secrets'),
     configs: list(configSpec).read(Configs, 'Configs'),
     services: Services.map(({ Spec, RegistryAuth = '' }, at) =>
-      withCredentials(serviceSpec.read(Spec, `Services[${at}].Spec`), RegistryAuth),
+      withCredentials(
+        withUnsetOrder(view, Spec, serviceSpec.read(Spec, `Services[${at}].Spec`)),
+        RegistryAuth,
+      ),
     ),
   }
   checkStackCounts((kind) => objects[kind].length)

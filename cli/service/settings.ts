@@ -44,7 +44,6 @@ const UPDATE_DEFAULTS: JsonObject = {
   FailureAction: 'pause',
   Monitor: DEFAULT_MONITOR_MS * MILLISECOND_NS,
   MaxFailureRatio: 0,
-  Order: 'stop-first',
 }
 
 const GROUP_DEFAULTS: readonly (readonly [readonly string[], JsonObject])[] = [

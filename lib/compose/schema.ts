@@ -371,7 +371,7 @@ const backupKeys = object(
     exclude: keepEmpty(texts, []),
     check_interval: durationOrZero,
   },
-  { required: ['to', 'password_secret'], isClosed: true },
+  { isClosed: true },
 )
 
 const volumeExtensionKeys = object(

@@ -84,14 +84,18 @@ function mapBackup(key: string, backup: Json, context: StackContext): Json {
       [...path, 'service'],
       `"${service}" is not an active service that mounts the volume`,
     )
+  const destination = compact({
+    Repository: at(backup, 'to'),
+    PasswordSecret: secretOf('password_secret'),
+    CredentialsSecret: secretOf('credentials_secret'),
+  })
+  const missing = ['to', 'password_secret'].find((member) => at(backup, member) === undefined)
+  if (unlessEmpty(destination) !== undefined && missing !== undefined)
+    throw project.refuse(path, `"${missing}" is required`)
   const time = textAt(backup, 'at')
   const keep = objectAt(backup, 'keep')
   return compact({
-    Destination: compact({
-      Repository: textAt(backup, 'to'),
-      PasswordSecret: secretOf('password_secret'),
-      CredentialsSecret: secretOf('credentials_secret'),
-    }),
+    Destination: unlessEmpty(destination),
     Every: nanoseconds(at(backup, 'interval')),
     At: time === '' ? undefined : nanoseconds(`${time.replace(':', 'h')}m`),
     Keep:

@@ -2,6 +2,7 @@
  * Handles the writes to the schedule of the swarm's own backups. Administrators change the settings
  * and ask for backups. The leader's `runner.ts` records that a backup begins and ends.
  */
+
 import { isEqual } from '../../lib/equal.ts'
 import { refusal } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
@@ -17,6 +18,7 @@ import {
 import type { BackupDestination } from '../../proto/gen/specs.ts'
 import { checkBackupSettings, listSecretNames } from '../../rules/volume-settings.ts'
 import { getBackupSchedule, hasScheduledVolume, toScheduled } from '../model/backup-schedule.ts'
+import { isProduction } from '../model/production.ts'
 import { checkTimezone } from '../model/schedules/cron.ts'
 import {
   findAttemptWallMs,
@@ -26,6 +28,7 @@ import {
 } from '../model/volumes/backups.ts'
 import type { Handle, HandlerContext } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
+import { getFingerprint, mayFollowChange } from './changes.ts'
 
 const TEXT_LENGTH_MAX = 2_000
 
@@ -43,11 +46,12 @@ export const handleBackupScheduleChange: Handle<BackupScheduleChange> = (view, c
 }
 
 /** Returns whether a backup that was asked for, or is due, can begin now. */
-export function canBegin(view: View, wallMs: number): boolean {
+export function canBegin(view: View, wallMs: number, followsChange = false): boolean {
   const schedule = getBackupSchedule(view)
   const { run, settings } = schedule
   const attemptWallMs = findAttemptWallMs(toScheduled(schedule)) ?? Number.POSITIVE_INFINITY
-  const isWanted = run === undefined ? attemptWallMs <= wallMs : run.nodeId === ''
+  const isDue = attemptWallMs <= wallMs || (followsChange && mayFollowChange(view, wallMs))
+  const isWanted = run === undefined ? isDue : run.nodeId === ''
   // Two nodes that create one repository at once leave it unreadable.
   return isWanted && !isCreating(view, settings?.destination?.repository ?? '')
 }
@@ -126,7 +130,10 @@ function request(schedule: BackupSchedule, { random }: HandlerContext): BackupSc
     )
   // A backup that is under way may lack the user's latest changes, so it is no answer. The first
   // one of a schedule gives way, because scripts ask for a backup right after they have set one.
-  const givesWay = schedule.run?.isRequested === false && isFirstBackupDue(toScheduled(schedule))
+  // So does one that follows a change.
+  const givesWay =
+    schedule.run?.isRequested === false &&
+    (isFirstBackupDue(toScheduled(schedule)) || schedule.run.fingerprint !== '')
   const other = givesWay ? undefined : schedule.run
   if (other?.nodeId) throw refuse("a backup of the swarm is under way: see 'tsswarm backup status'")
   const run = other ?? { ...emptyBackupRun, id: newId(random), isRequested: true }
@@ -135,14 +142,17 @@ function request(schedule: BackupSchedule, { random }: HandlerContext): BackupSc
 
 function begin(
   view: View,
-  { nodeId, runnerId }: BackupRunBegin,
+  { nodeId, runnerId, followsChange }: BackupRunBegin,
   { wallMs, random }: HandlerContext,
 ): BackupSchedule {
-  if (!canBegin(view, wallMs)) throw refusal('no backup can begin now', 'failed-precondition')
+  if (!canBegin(view, wallMs, followsChange))
+    throw refusal('no backup can begin now', 'failed-precondition')
   const schedule = getBackupSchedule(view)
   const { run = { ...emptyBackupRun, id: newId(random) }, settings } = schedule
   const repository = settings?.destination?.repository ?? ''
-  return { ...schedule, run: { ...run, nodeId, runnerId, repository, startedWallMs: wallMs } }
+  const fingerprint = isProduction(view) ? getFingerprint(view) : ''
+  const begun = { ...run, nodeId, runnerId, repository, startedWallMs: wallMs, fingerprint }
+  return { ...schedule, run: begun }
 }
 
 function end(

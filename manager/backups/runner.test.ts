@@ -1,4 +1,5 @@
 /** Tests the first backup, the checks and the time limit of the swarm's own schedule. */
+import { emptyProductionUpdate } from '../../proto/gen/production.ts'
 import { expect, test } from 'vitest'
 import { DAY_MS, HOUR_MS } from '../../lib/clock.ts'
 import { type BackupScheduleChange, emptyBackupRunResult } from '../../proto/gen/backup-schedule.ts'
@@ -52,6 +53,27 @@ test('each destination gets a backup at once, and a check then and each week', (
 
   expect(made).toEqual(['/backups checked', 'none', '/backups', '/backups checked'])
   expect(swarm.backUpIfDue()).toBe('/other checked')
+})
+
+test('with production settings, a backup follows each change once the swarm is quiet', () => {
+  const swarm = new Swarm()
+  const productionUpdate = { ...emptyProductionUpdate, isOn: true, backupTo: '/b' }
+  const countIn = (seconds: number): number =>
+    Array.from({ length: seconds / 5 }).filter(() => {
+      swarm.pass(5_000)
+      return swarm.backUpIfDue() !== 'none'
+    }).length
+  swarm.send({ kind: 'productionUpdate', productionUpdate })
+  const made = [countIn(120)]
+
+  swarm.create('db')
+  made.push(countIn(10), countIn(120))
+  swarm.exit('db')
+  made.push(countIn(120))
+  swarm.send({ kind: 'productionUpdate', productionUpdate: emptyProductionUpdate })
+  swarm.create('web', { mounts: [] })
+
+  expect([...made, countIn(120)]).toEqual([1, 0, 1, 0, 0])
 })
 
 test('the first backup gives way to a request, and a backup that hangs fails', () => {

@@ -6,6 +6,7 @@
  * A run that another runner began counts as failed, and waits for the usual retry. If the next
  * leader repeated it at once, a backup that ends its daemon could end one manager after the other.
  */
+
 import { formatMilliseconds } from '../../lib/amount.ts'
 import {
   type BackupRun,
@@ -18,6 +19,7 @@ import type { BackupAccess } from '../../proto/gen/volumes.ts'
 import { getBackupSchedule } from '../model/backup-schedule.ts'
 import { getBackupAccess, getCheckEveryMs, getTimeoutMs } from '../model/volumes/backups.ts'
 import type { View } from '../store/view.ts'
+import { ChangeWatch } from './changes.ts'
 import { canBegin } from './requests.ts'
 
 export type BackupOrder = {
@@ -44,6 +46,7 @@ const INTERRUPTED: BackupRunResult = {
 export class BackupRunner {
   readonly #nodeId: string
   readonly #runnerId: string
+  readonly #changes = new ChangeWatch()
   #job: { readonly runId: string; readonly result?: BackupRunResult } | undefined
 
   constructor(nodeId: string, runnerId: string) {
@@ -62,8 +65,9 @@ export class BackupRunner {
     this.#job = undefined
     if (job !== undefined && job.result === undefined) return { kind: 'abort' }
     if (!isLeading) return undefined
-    if (canBegin(view, wallMs)) {
-      const begin = { nodeId: this.#nodeId, runnerId: this.#runnerId }
+    const followsChange = this.#changes.isDue(view, wallMs)
+    if (canBegin(view, wallMs, followsChange)) {
+      const begin = { nodeId: this.#nodeId, runnerId: this.#runnerId, followsChange }
       return { kind: 'write', change: { body: { kind: 'begin', begin } } }
     }
     const [cluster] = view.clusters.list()

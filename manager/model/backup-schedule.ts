@@ -2,11 +2,13 @@
  * Reads the state of the swarm's own scheduled backups (docs/backups.md). `manager/backups` changes
  * it. The times follow the same rules as for volumes.
  */
+
 import { type BackupSchedule, emptyBackupSchedule } from '../../proto/gen/backup-schedule.ts'
 import { listSecretNames } from '../../rules/volume-settings.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { type ApiCaller, checkAdmin } from './access/access.ts'
+import { findNightlyBackup, getProduction } from './production.ts'
 import { isBackupOverdue, type Scheduled } from './volumes/backups.ts'
 
 export function getBackupSchedule(view: View): BackupSchedule {
@@ -36,8 +38,14 @@ export function isScheduleOverdue(schedule: BackupSchedule, wallMs: number): boo
 }
 
 export function isBackupSecret(view: View, name: string): boolean {
-  const names = listSecretNames(getBackupSchedule(view).settings?.destination)
-  return names.some((each) => nameKey(each) === nameKey(name))
+  const production = getProduction(view)
+  const nightly = production.isOn ? (['volumes', 'swarm'] as const) : []
+  return [
+    getBackupSchedule(view).settings,
+    ...nightly.map((of) => findNightlyBackup(production, of)),
+  ]
+    .flatMap((backup) => listSecretNames(backup?.destination))
+    .some((each) => nameKey(each) === nameKey(name))
 }
 
 /** Returns the repository that the backup under way may be creating. */

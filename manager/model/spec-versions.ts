@@ -45,6 +45,8 @@ export const NEW_FIELDS: Readonly<Record<string, SpecFeature>> = {
   'ServiceSpec.task.container.mounts.tmpfsUid': since(4, 'the uid of a tmpfs'),
   'ServiceSpec.task.container.mounts.tmpfsGid': since(4, 'the gid of a tmpfs'),
   'ServiceSpec.volumes': since(VOLUMES_SINCE, 'Volumes'),
+  'ServiceSpec.update.order=unset': since(5, 'an update without an order'),
+  'ServiceSpec.rollback.order=unset': since(5, 'a rollback without an order'),
   'ServiceSpec.schedule': since(4, 'Schedule'),
   'ClusterSpec.waitsForVolumes': since(VOLUMES_SINCE, 'WaitsForVolumes'),
   'ClusterSpec.encryptsNetworks': since(CHANGING_NETWORKS_SINCE, 'EncryptNetworks'),

@@ -6,9 +6,12 @@
  */
 
 import { emptyUpdateStatus, type Service, type UpdateStatus } from '../../proto/gen/objects.ts'
-import type { UpdateConfig } from '../../proto/gen/specs.ts'
+import type { ServiceSpec, UpdateConfig } from '../../proto/gen/specs.ts'
+import { DEFAULT_UPDATE } from '../../rules/default-update.ts'
+import type { View } from '../store/view.ts'
 import { autoscalingOf } from './autoscaling/replicas.ts'
 import { afterRollback } from './following/tag-failures.ts'
+import { isProduction } from './production.ts'
 
 /** Ends the message of an update that a user has paused. */
 export const ON_REQUEST = 'on request'
@@ -54,6 +57,30 @@ export function isRollback(status: UpdateStatus | undefined): boolean {
 export function findUpdateConfig(service: Service): UpdateConfig | undefined {
   const { spec } = service
   return isRollback(findCurrentStatus(service)) ? spec?.rollback : spec?.update
+}
+
+/** Returns the settings that apply, with the order that the production settings choose. */
+export function getUpdateConfig(view: Pick<View, 'clusters'>, service: Service): UpdateConfig {
+  const own = findUpdateConfig(service)
+  if (own !== undefined && own.order !== 'unset') return own
+  return { ...(own ?? DEFAULT_UPDATE), order: getDefaultOrder(view, service.spec) }
+}
+
+/** Two tasks of a slot may run at once unless they would share files, a port or a device. */
+export function getDefaultOrder(
+  view: Pick<View, 'clusters'>,
+  spec: ServiceSpec | undefined,
+): 'start-first' | 'stop-first' {
+  const { container, networks = [], disconnect } = spec?.task ?? {}
+  const isExclusive =
+    container?.mounts.some(
+      ({ type, source, readOnly }) => type !== 'tmpfs' && source !== '' && !readOnly,
+    ) ||
+    container?.devices.length ||
+    disconnect?.stopAfterMs ||
+    networks.some(({ target }) => target === 'host') ||
+    spec?.endpoint?.ports.some(({ publishMode }) => publishMode === 'host')
+  return isProduction(view) && !isExclusive ? 'start-first' : 'stop-first'
 }
 
 /**

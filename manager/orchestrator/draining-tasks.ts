@@ -16,7 +16,7 @@ import { isFenced } from '../model/disconnect.ts'
 import { isMisplaced, isSameProgram, matchesPlacement } from '../model/outdated-task.ts'
 import { hostPortsOf } from '../model/reservations.ts'
 import { getState } from '../model/task.ts'
-import { findUpdateConfig } from '../model/update-status.ts'
+import { getUpdateConfig } from '../model/update-status.ts'
 import { findLimitedVolume } from '../model/volumes/databases.ts'
 import type { View } from '../store/view.ts'
 import { shareHostNetwork } from './overlap.ts'
@@ -39,7 +39,7 @@ export function isMovable(service: Service): boolean {
  */
 export function mayWaitForRoom(view: View, service: Service, task: Task): boolean {
   const isDrained = view.nodes.get(task.nodeId)?.spec?.availability === 'drain'
-  if (isDrained && (startsFirst(service) || service.spec?.disruptionBudget !== undefined))
+  if (isDrained && (startsFirst(view, service) || service.spec?.disruptionBudget !== undefined))
     return true
   const perNode = hostPortsOf(task).length > 0 ? 1 : service.spec?.task?.placement?.maxReplicas
   const hasFreeSlot = ({ id }: Node): boolean =>
@@ -74,7 +74,7 @@ export function mayRunBeside(
   if (isFenced(before) || isFenced(after) || shareHostNetwork(before, after)) return false
   if (findLimitedVolume(view, after) !== undefined) return false
   const isMove = isLeaving(view, service, before) || isSameProgram(before, service)
-  return startsFirst(service) || (isMove && !hasOwnData(service))
+  return startsFirst(view, service) || (isMove && !hasOwnData(service))
 }
 
 /**
@@ -90,8 +90,8 @@ function hasOwnData({ spec }: Service): boolean {
   )
 }
 
-function startsFirst(service: Service): boolean {
-  return findUpdateConfig(service)?.order === 'start-first'
+function startsFirst(view: View, service: Service): boolean {
+  return getUpdateConfig(view, service).order === 'start-first'
 }
 
 /**

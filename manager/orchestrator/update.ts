@@ -20,7 +20,6 @@ import {
   type UpdateStatus,
 } from '../../proto/gen/objects.ts'
 import type { UpdateConfig } from '../../proto/gen/specs.ts'
-import { DEFAULT_UPDATE } from '../../rules/default-update.ts'
 import { supportsVersion } from '../model/cluster-version.ts'
 import { rollsBackOnFailure } from '../model/following/tag-failures.ts'
 import { withRevision } from '../model/history/service-history.ts'
@@ -34,7 +33,7 @@ import { isHeldBack, isWaiting } from '../model/start-order.ts'
 import { getState } from '../model/task.ts'
 import {
   findCurrentStatus,
-  findUpdateConfig,
+  getUpdateConfig,
   isPaused,
   isRollback,
   isUnderWay,
@@ -132,7 +131,7 @@ function reconcileKey(round: Round, serviceId: string, { waiting, handovers }: M
   // A completed rollback is never resumed. If tasks become outdated afterward, a new update begins.
   const isGoing = status !== undefined && isUnderWay(status)
   const running = isGoing ? status : beginStatus(round, service)
-  const config = findUpdateConfig({ ...service, updateStatus: running }) ?? DEFAULT_UPDATE
+  const config = getUpdateConfig(round.view, { ...service, updateStatus: running })
   const update = { service, status: running, config, works: assessSlots(round, service, config) }
   if (isWaiting(service)) {
     waiting.add(serviceId)

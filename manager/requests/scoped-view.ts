@@ -160,6 +160,9 @@ function showCluster(caller: ApiCaller, { rootCa, ...cluster }: Cluster): Cluste
   return {
     ...cluster,
     backupSchedule: may(caller, 'cluster:read', NO_LABELS) ? cluster.backupSchedule : undefined,
+    production: may(caller, 'cluster:read', NO_LABELS)
+      ? cluster.production
+      : cluster.production && { ...cluster.production, backupTo: '' },
     unlockKey: emptyCluster.unlockKey,
     dataKeySeed: emptyCluster.dataKeySeed,
     rootCa: rootCa && {

@@ -1,10 +1,12 @@
 /** Validates what a service declares about its volumes. */
+
 import { isEqual } from '../../lib/equal.ts'
 import { refusal, withErrorContext } from '../../lib/errors.ts'
 import type { Service } from '../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
 import { listVolumeMounts } from '../../rules/volume-mounts.ts'
 import {
+  asInProduction,
   checkVolumeSettings,
   listSecretNames,
   needsHome,
@@ -12,6 +14,7 @@ import {
 } from '../../rules/volume-settings.ts'
 import { getMostReplicas } from '../model/autoscaling/replicas.ts'
 import { isBackupSecret } from '../model/backup-schedule.ts'
+import { getProduction } from '../model/production.ts'
 import { listVersions } from '../model/references.ts'
 import { checkTimezone } from '../model/schedules/cron.ts'
 import { findContradiction, listLeftOut } from '../model/volumes/declared-settings.ts'
@@ -47,7 +50,7 @@ export function checkDeclarations(spec: ServiceSpec): void {
       if (mount === undefined) throw refusal('the service does not mount it')
       if (seen.has(source)) throw refusal('it is declared twice')
       seen.add(source)
-      if (settings !== undefined) checkVolumeSettings(settings)
+      if (settings !== undefined) checkVolumeSettings(asInProduction(settings))
       checkTimezone(settings?.backup?.timezone)
       if (needsHome(settings) && !mount.isMovable)
         throw refusal(
@@ -82,6 +85,7 @@ export function keepProtection(
   asked: ServiceSpec,
 ): ServiceSpec {
   const isDeclaredAnew = !isEqual(before?.spec?.volumes ?? [], asked.volumes)
+  if (isDeclaredAnew) checkComplete(view, asked)
   for (const { volume, declared } of isDeclaredAnew
     ? listMounted(view, { id: before?.id ?? '', spec: asked })
     : []) {
@@ -100,6 +104,19 @@ export function keepProtection(
       `volume ${name}: its max-loss stays in force and needs a fence, which start-first or the service's disconnect settings exclude: change those, or end it with "max_loss: 0" or 'tsswarm volume update ${name} --max-loss 0'`,
     )
   return spec
+}
+
+/** A declaration may leave out only what the production settings give. */
+function checkComplete(view: View, spec: ServiceSpec): void {
+  const { isOn, backupTo } = getProduction(view)
+  for (const { source, settings } of spec.volumes)
+    withErrorContext(`volume ${source}`, () => {
+      if (settings?.backup && !settings.backup.destination && (!isOn || backupTo === ''))
+        throw refusal(
+          'its backups have no destination: add "to" and "password_secret", or give the swarm one with \'tsswarm swarm update --production --backup-to DESTINATION\'',
+        )
+      if (settings !== undefined && !isOn) checkVolumeSettings(settings)
+    })
 }
 
 function checkNewMirrors(view: View, before: Service | undefined, spec: ServiceSpec): void {

@@ -2,6 +2,7 @@
  * Gives each node its next job for a volume, and takes in the results. A node has at most one job
  * for a volume, so its jobs cannot disturb each other. `model/volumes/orders.ts` adds the details.
  */
+
 import { type Backoff, backoffMs } from '../../lib/backoff.ts'
 import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import { newId } from '../../lib/id.ts'
@@ -31,10 +32,12 @@ import { withUntidy } from '../model/volumes/home-change.ts'
 import { isClosed, isNodeUp, nameOfNodeId } from '../model/volumes/homes.ts'
 import { withLink } from '../model/volumes/mirror-link.ts'
 import { hasEnded } from '../model/volumes/orders.ts'
+import { getAskedBytes } from '../model/volumes/size.ts'
 import { earlier } from '../orchestrator/timers.ts'
 import type { Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
 import { withCheckResult } from './backup-results.ts'
+import { isFillingUnmeasured } from './growth.ts'
 import { awaitsMirror, findOperationJob } from './operations.ts'
 import type { Step } from './step.ts'
 
@@ -42,6 +45,7 @@ const RETRY: Backoff = { baseMs: 2 * SECOND_MS, maxMs: 30 * SECOND_MS }
 /** A new volume is measured early, because its first task fills it. */
 const FIRST_MEASURE_MS = 20 * SECOND_MS
 const MEASURE_MS = 5 * MINUTE_MS
+const FILLING_MEASURE_MS = 2 * SECOND_MS
 /**
  * A move copies again while the tasks run, until a round is this short. The round after it then has
  * little to copy.
@@ -56,6 +60,7 @@ type Wish = {
   readonly kind: VolumeJobKind
   readonly atMs: number
   readonly isOfOperation?: true
+  readonly isUrgent?: true
 }
 
 export const takeReports: Step = (round, volume) => ({
@@ -153,11 +158,7 @@ function listWishes(view: View, volume: SwarmVolume): readonly Wish[] {
   const isLive = homeId !== '' && claim === undefined && !volume.isForgotten
   const check: Wish = volume.isOpening
     ? { nodeId: homeId, kind: 'open', atMs: 0 }
-    : {
-        nodeId: homeId,
-        kind: 'measure',
-        atMs: Math.max(getMeasureMs(volume), getSettledMs(volume)),
-      }
+    : wishMeasurement(view, volume)
   const chores: readonly Wish[] = [
     ...copies
       .filter(({ snapshot }) => snapshot !== '')
@@ -186,6 +187,14 @@ function listWishes(view: View, volume: SwarmVolume): readonly Wish[] {
   ]
 }
 
+function wishMeasurement(view: View, volume: SwarmVolume): Wish {
+  const wish = { nodeId: volume.nodeId, kind: 'measure' } as const
+  const dueMs = Math.max(getMeasureMs(volume), getSettledMs(volume))
+  if (!isFillingUnmeasured(view, volume)) return { ...wish, atMs: dueMs }
+  const soonMs = (volume.usage?.confirmedMs ?? 0) + FILLING_MEASURE_MS
+  return { ...wish, atMs: Math.min(dueMs, soonMs), isUrgent: true }
+}
+
 /** A check can take long, so it gives way to each job at the home except a routine measurement. */
 function withCheck(round: Round, volume: SwarmVolume, wishes: readonly Wish[]): readonly Wish[] {
   const { view, now, wallMs } = round
@@ -193,7 +202,8 @@ function withCheck(round: Round, volume: SwarmVolume, wishes: readonly Wish[]): 
   const dueWallMs = findCheckWallMs(view, volume)
   if (dueWallMs === undefined || !knowsBackupMarks(view, nodeId)) return wishes
   const atHome = wishes.filter((wish) => wish.nodeId === nodeId)
-  const isRoutine = ({ kind, atMs }: Wish): boolean => kind === 'measure' && atMs > 0
+  const isRoutine = ({ kind, atMs, isUrgent }: Wish): boolean =>
+    kind === 'measure' && atMs > 0 && !isUrgent
   const isIdle =
     atHome.some(isRoutine) && atHome.every((each) => isRoutine(each) || each.atMs > now)
   return isIdle ? [...wishes, { nodeId, kind: 'check', atMs: now + dueWallMs - wallMs }] : wishes
@@ -232,8 +242,9 @@ function takesOrders(view: View, nodeId: string): boolean {
 }
 
 /** A measurement also shows that the home has its copy, which lets an old copy expire. */
-function getMeasureMs({ usage = emptyVolumeUsage, settings, copies }: SwarmVolume): number {
-  if (usage.askedBytes !== (settings?.sizeBytes ?? 0)) return 0
+function getMeasureMs(volume: SwarmVolume): number {
+  const { usage = emptyVolumeUsage, copies } = volume
+  if (usage.askedBytes !== getAskedBytes(volume)) return 0
   const expiries = copies.filter((copy) => !isDiscarded(copy)).map(({ untilMs = 0 }) => untilMs)
   return Math.min(usage.nextMs, ...expiries.filter((ms) => ms > usage.confirmedMs))
 }
@@ -304,7 +315,7 @@ function takeOperationReport(
 
 function takeSuccess({ now, wallMs }: Round, volume: SwarmVolume, job: VolumeJob): SwarmVolume {
   const { nodeId, report = emptyVolumeReport } = job
-  const askedBytes = volume.settings?.sizeBytes ?? 0
+  const askedBytes = getAskedBytes(volume)
   const without = (epochs: readonly (number | undefined)[]): readonly KeptCopy[] =>
     volume.copies.filter((copy) => copy.nodeId !== nodeId || !epochs.includes(copy.epoch))
   switch (job.kind) {

@@ -15,6 +15,7 @@ import {
   withLink,
   withoutLink,
 } from '../model/volumes/mirror-link.ts'
+import { getAskedBytes } from '../model/volumes/size.ts'
 import type { View } from '../store/view.ts'
 import { getSettledMs, newJob } from './jobs.ts'
 import { findReplacementMirror } from './mirrors.ts'
@@ -114,6 +115,7 @@ function mayCatchUp(view: View, volume: SwarmVolume): boolean {
 }
 
 /** A home grows its file while it writes alone. */
-function isGrowing({ usage, settings, jobs }: SwarmVolume): boolean {
-  return usage?.askedBytes !== settings?.sizeBytes && jobs.some(({ kind }) => kind === 'measure')
+function isGrowing(volume: SwarmVolume): boolean {
+  const { usage, jobs } = volume
+  return usage?.askedBytes !== getAskedBytes(volume) && jobs.some(({ kind }) => kind === 'measure')
 }

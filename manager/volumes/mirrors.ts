@@ -27,6 +27,7 @@ import {
 } from '../model/volumes/homes.ts'
 import { findLinkFailure, hasCompleteMirror } from '../model/volumes/mirror-link.ts'
 import { listHomeGroup } from '../model/volumes/promotion.ts'
+import { getAskedBytes, getRoomOf } from '../model/volumes/size.ts'
 import { findMirrorObstacle, findMissingTool, findUnfitness } from '../model/volumes/targets.ts'
 import type { View } from '../store/view.ts'
 import type { Moment, Step } from './step.ts'
@@ -98,6 +99,7 @@ export function findReplacementMirror(
     [...view.nodes.list()].filter((node) => node.id !== present?.id && isFit(view, volume, node)),
     (node) => [
       Number(failures.some(({ nodeId }) => nodeId === node.id)),
+      Number(getRoomOf(node) < (volume.usage?.capacityBytes || getAskedBytes(volume))),
       Number(findUnfitness(view, [volume], node) !== undefined),
       [...view.volumes.by('home', node.id)].length +
         mirrorIds.filter((id) => id === node.id).length,

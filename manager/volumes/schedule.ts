@@ -8,7 +8,7 @@ import { isEqual } from '../../lib/equal.ts'
 import type { BackupSettings } from '../../proto/gen/specs.ts'
 import { type BackupStatus, emptyBackupStatus, type SwarmVolume } from '../../proto/gen/volumes.ts'
 import { isWanted } from '../../proto/task-state.ts'
-import { listSecretNames } from '../../rules/volume-settings.ts'
+import { listSecretNames, needsSnapshots } from '../../rules/volume-settings.ts'
 import { getBackupSchedule } from '../model/backup-schedule.ts'
 import { isHolding } from '../model/reservations.ts'
 import { getState, isDead } from '../model/task.ts'
@@ -21,7 +21,13 @@ import {
   getTimeoutMs,
   isFirstBackupDue,
 } from '../model/volumes/backups.ts'
-import { isNodeUp, listUserTasks, listVolumeTasks, nameOfNodeId } from '../model/volumes/homes.ts'
+import {
+  isNodeUp,
+  listUserTasks,
+  listVolumeTasks,
+  nameOfNodeId,
+  needsConversion,
+} from '../model/volumes/homes.ts'
 import { findMissingTool, findSourceObstacle } from '../model/volumes/targets.ts'
 import { earlier } from '../orchestrator/timers.ts'
 import type { View } from '../store/view.ts'
@@ -109,6 +115,7 @@ function isStarting(moment: Moment, volume: SwarmVolume, backup: BackupSettings)
   return (
     volume.claim !== undefined ||
     volume.isOpening ||
+    (needsSnapshots(backup) && needsConversion(volume) && volume.hindrance === '') ||
     // A deployment that has just added the schedule may be about to replace the tasks.
     waitedMs < SECOND_MS ||
     tasks

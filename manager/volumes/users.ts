@@ -16,6 +16,7 @@ import { getMostReplicas } from '../model/autoscaling/replicas.ts'
 import { DATA_SAFETY_SINCE, supportsVersion } from '../model/cluster-version.ts'
 import { isGlobal, isJob } from '../model/mode.ts'
 import { matchesPlacement } from '../model/outdated-task.ts'
+import { isProduction } from '../model/production.ts'
 import { hostPortsOf, isHolding } from '../model/reservations.ts'
 import { findStackName, listStackServices } from '../model/stacks.ts'
 import { findReportedDatabase, findWriterLimit } from '../model/volumes/databases.ts'
@@ -31,6 +32,7 @@ import {
   waitsForHome,
 } from '../model/volumes/homes.ts'
 import { isShared } from '../model/volumes/placement.ts'
+import { protect } from '../model/volumes/protection.ts'
 import type { Change } from '../store/change.ts'
 import type { Round } from '../store/round.ts'
 import { nameKey } from '../store/schema.ts'
@@ -53,7 +55,10 @@ export function reconcileUsers(
   const next = { ...known, declared, settings, database }
   const tasks = uses.map(({ service, slot }) => mounterOf(service, slot || 1))
   const isLimited = findWriterLimit(view, name, tasks, next) !== undefined
-  const isOneCopy = (isLimited || settings?.singleWriter === false) && canStayOne(view, next, uses)
+  // Replicas that write to separate copies could be neither mirrored nor backed up.
+  const isProtected = isProduction(view) && uses.some(({ mount }) => mount.isWritable)
+  const isOneCopy =
+    (isLimited || isProtected || settings?.singleWriter === false) && canStayOne(view, next, uses)
   // A survivor of a restore may yet report a database in this volume, so scaling must not free it.
   const isAwaited =
     known.nodeId === '' &&
@@ -62,16 +67,17 @@ export function reconcileUsers(
   // A new replica must not start on an empty folder at the target of a move.
   const isMoving = known.users.length > 0 && known.operation?.kind === 'move'
   const bound = listBound(view, next, uses, isOneCopy || isAwaited || isMoving)
-  const volume: SwarmVolume = {
+  const used: SwarmVolume = {
     ...next,
     labels: (uses[0] && findLabels(view, known, uses[0].service)) ?? known.labels,
     users: bound.map(({ service, slot }) => ({ serviceId: service.id, slot })),
     otherServiceIds: uses.filter((use) => !bound.includes(use)).map(({ service }) => service.id),
   }
+  const volume = protect(view, used)
   const isNeeded =
     bound.length > 0 ||
     volume.lastEpoch > 0 ||
-    !isEqual(settings, applyDeclared(emptySwarmVolume, declared)) ||
+    hasOwnSettings(volume) ||
     (isLimited && uses.length > 0 && !isShared(view, name, '')) ||
     (uses.length > 0 && settings !== undefined)
   if (stored === undefined)
@@ -80,6 +86,12 @@ export function reconcileUsers(
       : undefined
   if (!isNeeded) return { kind: 'remove', table: 'volumes', id: stored.id }
   return isEqual(volume, stored) ? undefined : updateVolume(volume)
+}
+
+/** Returns whether a user has set what no declaration and no production setting would give again. */
+function hasOwnSettings({ settings, declared, production }: SwarmVolume): boolean {
+  const isGiven = production?.chosen.length === 0 && isEqual(settings, production.given)
+  return !isGiven && !isEqual(settings, applyDeclared(emptySwarmVolume, declared))
 }
 
 /** Nodes do not look for a database in the copies that they keep aside. */

@@ -3,10 +3,12 @@
  * at a time, and makes the first change that one of `STEPS` asks for. That change brings the volume
  * back to the loop, so each step sees a settled result of the steps before it.
  */
+
 import { isEqual } from '../../lib/equal.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { supportsVersion, VOLUMES_SINCE } from '../model/cluster-version.ts'
 import { findVolume, isNodeUp, isShuttingDown } from '../model/volumes/homes.ts'
+import { lacksMirror } from '../model/volumes/protection.ts'
 import { type KeyOutcome, NOTHING, newReconciler } from '../orchestrator/reconciler.ts'
 import { earlier } from '../orchestrator/timers.ts'
 import type { Reconcile, Round } from '../store/round.ts'
@@ -14,6 +16,7 @@ import { adoptCopy } from './adoption.ts'
 import { CopyIndex, type ListedCopy } from './copy-index.ts'
 import { failOver, failOverToMirror, orderMaxLoss } from './failover.ts'
 import { findCopies, findUnknownVolume } from './found-copies.ts'
+import { growIfDue } from './growth.ts'
 import { handOver } from './handover.ts'
 import { issueJobs, takeReports } from './jobs.ts'
 import { beginLink, distrustLink, endLink } from './mirror-links.ts'
@@ -42,6 +45,7 @@ const STEPS: readonly Step[] = [
   adoptCopy,
   restoreIfDue,
   failOver,
+  growIfDue,
   moveIfDue,
   backUpIfDue,
   chooseStandbys,
@@ -133,6 +137,7 @@ function dependsOn(volume: SwarmVolume, nodeIds: ReadonlySet<string>): boolean {
   return (
     !isSettled ||
     volume.search !== undefined ||
+    lacksMirror(volume) ||
     users.length + otherServiceIds.length > 1 ||
     [volume, ...standbys, ...copies].some((each) => nodeIds.has(each.nodeId)) ||
     volume.untidyNodeIds.some((id) => nodeIds.has(id))

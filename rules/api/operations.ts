@@ -13,6 +13,7 @@ import { FOLLOWING } from './following.ts'
 import { LOGINS } from './logins.ts'
 import { NOTIFICATIONS } from './notifications.ts'
 import { PROBLEMS } from './problems.ts'
+import { PRODUCTION } from './production.ts'
 import { ROUTING } from './routes.ts'
 import type { Infer } from './schema.ts'
 import { SERVICES } from './services.ts'
@@ -27,6 +28,7 @@ export const OPERATIONS = {
   ...LOGINS,
   ...NOTIFICATIONS,
   ...PROBLEMS,
+  ...PRODUCTION,
   ...ROUTING,
   ...SERVICES,
   ...STACKS,

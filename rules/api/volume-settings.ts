@@ -19,17 +19,15 @@ const SCHEDULE = {
   CheckEvery: about(duration, 'nanoseconds between trial restores; 0 for none'),
 }
 
+const BACKUP = { ...SCHEDULE, Command: texts, Service: text, Stop: flag, Exclude: texts }
+
 export type ScheduleSettingsJson = Infer<typeof ScheduleSettingsJson>
 export const ScheduleSettingsJson = object({ Destination: DestinationJson }, SCHEDULE)
 
 export type BackupSettingsJson = Infer<typeof BackupSettingsJson>
-export const BackupSettingsJson = object(
-  { Destination: DestinationJson },
-  { ...SCHEDULE, Command: texts, Service: text, Stop: flag, Exclude: texts },
-)
+export const BackupSettingsJson = object({ Destination: DestinationJson }, BACKUP)
 
-export type VolumeSettingsJson = Infer<typeof VolumeSettingsJson>
-export const VolumeSettingsJson = some({
+const SETTINGS = {
   PerNode: flag,
   Snapshots: flag,
   Size: about(count, 'in bytes'),
@@ -40,4 +38,13 @@ export const VolumeSettingsJson = some({
   KeepOld: duration,
   Backup: BackupSettingsJson,
   SingleWriter: flag,
+}
+
+export type VolumeSettingsJson = Infer<typeof VolumeSettingsJson>
+export const VolumeSettingsJson = some(SETTINGS)
+
+/** A service can leave the destination of the backups to the production settings. */
+export const DeclaredSettingsJson = some({
+  ...SETTINGS,
+  Backup: some({ Destination: DestinationJson, ...BACKUP }),
 })

@@ -14,7 +14,7 @@ import {
   texts,
   time,
 } from './schema.ts'
-import { VolumeSettingsJson } from './volume-settings.ts'
+import { DeclaredSettingsJson, VolumeSettingsJson } from './volume-settings.ts'
 
 const PLACE = { NodeID: text, Node: text, NodeState: about(text, "the node's state, or removed") }
 const LOSS = {
@@ -194,7 +194,7 @@ export const VolumeStatus = object(
   {
     Home: PlaceJson,
     Outlook: OutlookJson,
-    Declared: about(VolumeSettingsJson, 'the settings that a service last declared'),
+    Declared: about(DeclaredSettingsJson, 'the settings that a service last declared'),
     Usage: object({ UsedBytes: integer, CapacityBytes: integer, MeasuredAt: time }),
     Operation: OperationJson,
     Hindrance: about(text, 'why something that is due cannot begin'),

@@ -20,6 +20,7 @@ import { listRoutes } from '../../../manager/model/routes/routes.ts'
 import { findSiteOverlaps, formatSiteOverlaps } from '../../../manager/model/site-overlaps.ts'
 import { refuseNewFeature } from '../../../manager/model/spec-versions.ts'
 import { findStackName, withoutCredentials } from '../../../manager/model/stacks.ts'
+import { getDefaultOrder } from '../../../manager/model/update-status.ts'
 import { mergeSpecs, withScaleOf } from '../../../manager/requests/merge-spec.ts'
 import type { View } from '../../../manager/store/view.ts'
 import {
@@ -48,6 +49,7 @@ import { serviceSpec } from '../../shape/service-spec.ts'
 import { type JsonObject, OWN } from '../../shape/shape.ts'
 import { listLabelWarnings } from '../../shape/standalone/standalone-security.ts'
 import { describeStoredData, lookUpImages, type Subjects } from '../../stacks/data-notes.ts'
+import { withUnsetOrder } from '../../stacks/omitted-order.ts'
 import { omitsScale } from '../../stacks/omitted-scale.ts'
 import { newClosedPortsWriter } from '../../swarm/closed-ports.ts'
 import { JsonCache } from '../../swarm/json-cache.ts'
@@ -90,7 +92,10 @@ const AS_STORED = {
 const GIVEN_VALUES_VERSION = 5
 
 const cache = newCaches(serviceToJson)
-const cacheWithDefaults = newCaches(serviceToJsonWithDefaults)
+const cachesWithDefaults = {
+  'stop-first': newCaches((service: Service) => serviceToJsonWithDefaults(service, 'stop-first')),
+  'start-first': newCaches((service: Service) => serviceToJsonWithDefaults(service, 'start-first')),
+}
 
 export const serviceRoutes: readonly Route[] = [
   { method: 'GET', path: '/services', answer: listServices },
@@ -150,7 +155,9 @@ async function listServices(api: Api, ask: ApiRequest): Promise<Answer> {
 async function inspectService(api: Api, ask: ApiRequest): Promise<Answer> {
   const view = await readView(api, ask)
   const service = findService(view, ask.params['id'] ?? '')
-  const texts = isSet(ask.query, 'insertDefaults') ? cacheWithDefaults : cache
+  const texts = isSet(ask.query, 'insertDefaults')
+    ? cachesWithDefaults[getDefaultOrder(view, service.spec)]
+    : cache
   const login = may(ask.caller, 'registry:read') ? findServiceLogin(view, service) : undefined
   const extras = {
     ...newClosedPortsWriter(view)(service),
@@ -393,8 +400,10 @@ async function removeService(api: Api, ask: ApiRequest): Promise<Answer> {
  * cannot store them.
  */
 async function readSpec(api: Api, ask: ApiRequest): Promise<ServiceSpec> {
-  const given = serviceSpec.read(ask.body ?? {}, '')
-  const [cluster] = (await api.backend.read('stale')).clusters.list()
+  const read = serviceSpec.read(ask.body ?? {}, '')
+  const view = await api.backend.read('stale')
+  const given = withUnsetOrder(view, ask.body, read)
+  const [cluster] = view.clusters.list()
   const isKept = cluster === undefined || cluster.clusterVersion >= AS_GIVEN_VERSION
   const keepsValues =
     (cluster?.clusterVersion ?? 0) >= GIVEN_VALUES_VERSION && getKnownVersion(ask) !== OWN

@@ -40,7 +40,7 @@ export const stackFileRoutes: readonly Route[] = [
     const { exportProject, listOmissions } = await import('../../../lib/stack/export-project.ts')
     const view = await readView(api, ask)
     const file = exportProject(name, describeStack(view, name))
-    const notices = await withFile(name, { File: file }, async (request) =>
+    const notices = await withFile(api, name, { File: file }, async (request) =>
       listOmissions((await describeDeployment(api, ask, request)).Changes),
     ).catch((error: unknown) => {
       if (!(error instanceof SwarmError)) throw error
@@ -87,7 +87,7 @@ async function findObstacle(api: Api, ask: ApiRequest, { name, files }: Stack): 
   if (other !== undefined) return 'the stack has several files'
   const usesVariables = /\$[{a-z_]/i.test(file.text.replaceAll('$$', ''))
   try {
-    const plan = await withFile(name, { File: file.text }, (request) =>
+    const plan = await withFile(api, name, { File: file.text }, (request) =>
       describeDeployment(api, ask, request),
     )
     // After an automatic rollback, the user needs this file to correct it.
@@ -112,7 +112,7 @@ async function answerEdit(
   { isPlan }: { readonly isPlan: boolean },
 ): Promise<Reply<'POST /stacks/:name/file/deploy'>> {
   const act = isPlan ? describeDeployment : applyDeployment
-  return withFile(name, body, async (given, notices, logins) => {
+  return withFile(api, name, body, async (given, notices, logins) => {
     const unstored = await logInStack(api.backend, ask.caller, given.name, isPlan ? [] : logins)
     const { request, warnings } = await pinNewImages(api, await prepareVolumes(api.backend, given))
     return {
@@ -127,6 +127,7 @@ async function answerEdit(
  * service are annotated with its line number in the file.
  */
 async function withFile<T>(
+  api: Api,
   name: string,
   { File: file, Expect: expect, Prune: prune = false }: Edit['body'],
   use: (
@@ -143,7 +144,13 @@ async function withFile<T>(
   const { objects, logins, notices, locate } = mapText(name, file, new Budget(BUDGET_CHARACTERS))
   try {
     const files = [{ name: 'compose.yaml', text: file.toWellFormed() }]
-    const request = { ...readDeployment(name, objects), files, prune, expectedRevision: expect }
+    const view = await api.backend.read('stale')
+    const request = {
+      ...readDeployment(view, name, objects),
+      files,
+      prune,
+      expectedRevision: expect,
+    }
     return await use(request, notices, logins)
   } catch (error) {
     throw locate(error)

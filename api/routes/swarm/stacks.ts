@@ -57,7 +57,8 @@ export const stackRoutes: readonly Route[] = [
     describeStack(await readView(api, ask), name),
   ),
   serve('POST /stacks/:name', async (api, ask, { name, plan, body }) => {
-    const request = await prepareVolumes(api.backend, readDeployment(name, body))
+    const view = await api.backend.read('stale')
+    const request = await prepareVolumes(api.backend, readDeployment(view, name, body))
     return (plan ? describeDeployment : applyDeployment)(api, ask, request)
   }),
   serve('POST /stacks/:name/rollback', async (api, ask, input) => {

@@ -70,7 +70,6 @@ export const backupSettings: Shape<BackupSettings, BackupSettingsJson> = declare
     Stop: ofBackup.some('stop', flag),
     Exclude: ofBackup.some('exclude', list(text)),
   },
-  'Destination',
 )
 
 const ofSettings = fieldsOf<VolumeSettings>()

@@ -25,6 +25,7 @@ import { listMountPoints } from '../mount-table.ts'
 import { BackupJobs, type BackupJobsOptions } from './backup-jobs.ts'
 import { Copies, type CopiesOptions } from './copies.ts'
 import { Databases } from './databases.ts'
+import { Filling } from './filling.ts'
 import type { HomeLinksOptions } from './home-links.ts'
 import { HomeLinks } from './home-links.ts'
 import { Inventory } from './inventory.ts'
@@ -48,7 +49,7 @@ export type NodeVolumeDataOptions = Omit<
     SupportOptions &
     BlockFilesOptions &
     HomeLinksOptions,
-  'copies' | 'live' | 'inventory' | 'databases' | 'blocks' | 'links' | 'report'
+  'copies' | 'live' | 'inventory' | 'databases' | 'filling' | 'blocks' | 'links' | 'report'
 >
 
 const RELIEF_RETRY_MS = 5_000
@@ -67,6 +68,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
   readonly #images: WantedImages
   readonly #inventory: Inventory
   readonly #databases: Databases
+  readonly #filling: Filling
   readonly #support: Support
   readonly #looks: Looks
   readonly #blocks: BlockFiles
@@ -90,10 +92,13 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     const inventory = new Inventory({ ...options, copies })
     const findHome = (id: string): VolumeHome | undefined => this.#homes.get(id)
     const live = new LiveCopies({ ...options, copies, inventory, findHome })
-    const databases = new Databases(() => void options.store.reportChange())
+    const reportChange = (): void => void options.store.reportChange()
+    const databases = new Databases(reportChange)
+    const filling = new Filling((name) => options.store.folderOf(name), reportChange)
+    this.#filling = filling
     this.#inventory = inventory
     this.#databases = databases
-    this.#support = new Support({ ...options, inventory, databases })
+    this.#support = new Support({ ...options, inventory, databases, filling })
     this.#looks = new Looks({ ...options, inventory })
     this.#options = options
     this.#copies = copies
@@ -155,6 +160,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
 
   setHomes(homes: readonly VolumeHome[], mirrors: readonly MirrorOrder[] = []): void {
     this.#links.setHomes(homes)
+    this.#filling.setHomes(homes)
     this.#mirrors.setOrders(mirrors)
     for (const mirror of mirrors)
       for (const image of mirror.images) this.#images.provideLater(image, mirror)
@@ -285,6 +291,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     this.#images.close()
     this.#mirrors.close()
     this.#databases.close()
+    this.#filling.close()
     await this.#links.close()
   }
 

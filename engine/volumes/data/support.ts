@@ -1,15 +1,18 @@
 /** Finds out which programs for volumes the node has, and lists its volumes and copies. */
+
 import { access, constants, readFile } from 'node:fs/promises'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import type { Log } from '../../../lib/log.ts'
 import type { NodeCopy, NodeVolume, VolumeSupport } from '../../../proto/gen/objects.ts'
+import { getRoomBytes } from '../../../rules/data/growth.ts'
 import { NODE_VOLUMES_MAX } from '../../../rules/node-reports.ts'
 import { ANONYMOUS_LABEL, driverOf, VOLUME_NAME } from '../../../rules/volume-options.ts'
 import type { DockerEngine } from '../../containerd/docker-engine.ts'
 import { isStorageDaemonFit, PROGRAM } from '../blocks/storage-daemon.ts'
-import { type Commands, listEntries } from '../commands.ts'
+import { type Commands, listEntries, readSpace } from '../commands.ts'
 import { findLocalFiles, findShownRecord } from '../volume-record.ts'
 import type { Databases } from './databases.ts'
+import type { Filling } from './filling.ts'
 import type { Inventory } from './inventory.ts'
 import { exists, isOnBtrfs } from './pools.ts'
 
@@ -18,6 +21,7 @@ export type SupportOptions = {
   readonly directory: string
   readonly inventory: Inventory
   readonly databases: Databases
+  readonly filling: Pick<Filling, 'list'>
   readonly log: Log
   readonly engine?: Pick<DockerEngine, 'listVolumes'> | undefined
 }
@@ -33,6 +37,7 @@ export class Support {
   #hasModule: Promise<boolean> | undefined
   #hasStorageDaemon = false
   #copies: readonly NodeCopy[] = []
+  #roomBytes: number | undefined
 
   constructor(options: SupportOptions) {
     this.#options = options
@@ -44,7 +49,7 @@ export class Support {
   }
 
   async describe(): Promise<VolumeSupport> {
-    const { engine, databases } = this.#options
+    const { engine, databases, filling } = this.#options
     const [rsync, restic, btrfs, isListed, own, ofEngine] = await Promise.all([
       isInstalled('rsync'),
       isInstalled('restic'),
@@ -79,7 +84,19 @@ export class Support {
       listsCopies: true,
       copies,
       mirrors: await this.#canMirror(),
+      roomBytes: await this.#readRoom(),
+      filling: filling.list(),
     }
+  }
+
+  /** The folder of the volumes exists only once there is one. */
+  async #readRoom(): Promise<number | undefined> {
+    const { directory } = this.#options
+    const space = await readSpace(directory)
+      .catch(() => readSpace(dirname(directory)))
+      .catch(() => undefined)
+    if (space !== undefined) this.#roomBytes = getRoomBytes(space, this.#roomBytes)
+    return this.#roomBytes
   }
 
   /** Returns whether it has succeeded. A failing disk must not keep the node from registering. */

@@ -10,9 +10,14 @@ import {
   type VolumeSettings,
 } from '../../../proto/gen/specs.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
-import { checkVolumeSettings, needsHome, needsSnapshots } from '../../../rules/volume-settings.ts'
+import {
+  asInProduction,
+  checkVolumeSettings,
+  needsHome,
+  needsSnapshots,
+} from '../../../rules/volume-settings.ts'
 
-type Stored = Pick<SwarmVolume, 'settings' | 'declared'>
+type Stored = Pick<SwarmVolume, 'settings' | 'declared'> & Partial<Pick<SwarmVolume, 'production'>>
 
 /**
  * Returns the settings that the volume has under this declaration. Requests that contradict the kept
@@ -34,7 +39,8 @@ export function findContradiction(
 ): string | undefined {
   const settings = merge(volume, declared)
   try {
-    if (volume.settings && settings && settings !== volume.settings) checkVolumeSettings(settings)
+    if (volume.settings && settings && settings !== volume.settings)
+      checkVolumeSettings(volume.production ? asInProduction(settings) : settings)
     return undefined
   } catch (error) {
     if (error instanceof SwarmError) return error.message
@@ -75,7 +81,8 @@ function merge(volume: Stored, declared: VolumeSettings | undefined): VolumeSett
   return isEqual(settings, emptyVolumeSettings) ? undefined : settings
 }
 
-function mergeBackup(
+/** Returns the backups under a declaration. One without a destination keeps the present one. */
+export function mergeBackup(
   was: BackupSettings | undefined,
   declared: BackupSettings | undefined,
   off: readonly string[],
@@ -86,9 +93,10 @@ function mergeBackup(
   const hasMethod = declared.stop || declared.command.length > 0
   const { command, service } = hasMethod ? declared : kept('command')
   // A retention deletes backups, so it does not pass to a repository that it was not meant for.
-  const isSamePlace = declared.destination?.repository === was.destination?.repository
+  const destination = declared.destination ?? was.destination
+  const isSamePlace = destination?.repository === was.destination?.repository
   return {
-    destination: declared.destination,
+    destination,
     everyMs,
     atMs: everyMs && (declared.atMs || kept('at').atMs),
     timezone: everyMs > 0 ? declared.timezone || was.timezone : '',

@@ -2,6 +2,7 @@
  * Says which tasks belong to the home of a volume (docs/volumes.md). The control loop in
  * `manager/volumes` writes the objects that these functions read.
  */
+
 import type {
   Node,
   NodeDescription,
@@ -19,6 +20,7 @@ import { getMostReplicas } from '../autoscaling/replicas.ts'
 import { isGlobal, isScheduled } from '../mode.ts'
 import { nameOfNode } from '../node.ts'
 import { getState, isJobTask } from '../task.ts'
+import { getAskedBytes } from './size.ts'
 
 export function findVolume(view: Pick<View, 'volumes'>, name: string): SwarmVolume | undefined {
   const [volume] = view.volumes.by('name', name)
@@ -108,13 +110,9 @@ export function isClosed({ operation }: SwarmVolume): boolean {
 }
 
 /** Returns whether the current copy lacks the form that the settings ask for. */
-export function needsConversion({
-  settings,
-  hasSnapshots,
-  hasBlockFile,
-  usage,
-}: SwarmVolume): boolean {
-  if (usage?.isSizeFixed && usage.capacityBytes < (settings?.sizeBytes ?? 0)) return true
+export function needsConversion(volume: SwarmVolume): boolean {
+  const { settings, hasSnapshots, hasBlockFile, usage } = volume
+  if (usage?.isSizeFixed && usage.capacityBytes < getAskedBytes(volume)) return true
   return (
     (wantsSnapshots(settings) && !hasSnapshots) ||
     (wantsMirror(settings) !== hasBlockFile && !settings?.perNode)

@@ -26,6 +26,7 @@ import { findRetention, getBackupOwner } from './backup-series.ts'
 import { findCommandTask, getBackupAccess } from './backups.ts'
 import { getStampWallMs, isFormerSide, isInDoubt, isUpToDate } from './copies.ts'
 import { isClosed, isNodeUp, isShuttingDown, listUserServices } from './homes.ts'
+import { getAskedBytes, getGrowingBytes } from './size.ts'
 
 /** A node repeats copies together only if they have the same interval. */
 const GROUP_INTERVAL_MS = 5_000
@@ -142,6 +143,7 @@ function toHome(view: View, volume: SwarmVolume): VolumeHome {
     mirrorHost: (mirror?.link && view.nodes.get(mirror.nodeId)?.status?.addr) ?? '',
     isCutOff: operation?.kind === 'promote' && operation.usesMirror && isClosed(volume),
     isInDoubt: volume.hasBlockFile && isInDoubt(volume),
+    growingBytes: getGrowingBytes(volume),
   }
 }
 
@@ -236,14 +238,13 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
 }
 
 /** The default size is only for a volume's first file, and never grows one. */
-function getOrderedBytes(
-  { settings, usage, hasBlockFile }: SwarmVolume,
-  { kind }: VolumeJob,
-): number {
+function getOrderedBytes(volume: SwarmVolume, { kind }: VolumeJob): number {
+  const { settings, usage, hasBlockFile } = volume
+  const askedBytes = getAskedBytes(volume)
   // A size that was lowered must not keep a volume from its own backup, or a mirrored one from a move.
-  if (settings?.sizeBytes && (kind === 'restore' || (kind === 'copy' && hasBlockFile)))
-    return Math.max(settings.sizeBytes, usage?.capacityBytes ?? 0)
-  if (settings?.sizeBytes || kind === 'measure') return settings?.sizeBytes ?? 0
+  if (askedBytes && (kind === 'restore' || (kind === 'copy' && hasBlockFile)))
+    return Math.max(askedBytes, usage?.capacityBytes ?? 0)
+  if (askedBytes || kind === 'measure') return askedBytes
   return usage?.capacityBytes || usage?.askedBytes || getSizeBytes(settings)
 }
 

@@ -2,6 +2,7 @@
  * Says what is wrong with a volume, and what a user can do (docs/doctor-checks.md). `doctor`, the dashboard
  * and `volume status` all show these problems. The view may be limited to what a caller can read.
  */
+
 import { formatBytes, formatMilliseconds } from '../../../lib/amount.ts'
 import { DAY_MS, MINUTE_MS, SECOND_MS } from '../../../lib/clock.ts'
 import type { Node, Task } from '../../../proto/gen/objects.ts'
@@ -50,6 +51,7 @@ import {
 import { keepsQuorumWithout, planFailover } from './promotion.ts'
 import { describeOutcome, findReplacement } from './replaced-data.ts'
 import { findSharedWriters } from './shared-writers.ts'
+import { findGrownBytes, isDueToGrow } from './size.ts'
 
 export type VolumeProblem = {
   /** With a `warning`, the volume works and its data is as safe as its settings ask for. */
@@ -504,14 +506,19 @@ export function hasFailedBackup({ backups, settings }: SwarmVolume, wallMs: numb
   return settings?.backup !== undefined || wallMs < backups.failedWallMs + DAY_MS
 }
 
-const checkSpace: Check = (_view, { name, usage }) => {
+const checkSpace: Check = (view, volume) => {
+  const { name, usage, standbys } = volume
   const { usedBytes = 0, capacityBytes = 0 } = usage ?? {}
   const ratio = capacityBytes === 0 ? 0 : usedBytes / capacityBytes
-  if (ratio <= FULL_RATIO) return []
+  const isStuck = isDueToGrow(volume) && findGrownBytes(view, volume) === undefined
+  if (ratio <= FULL_RATIO && !isStuck) return []
+  const nodes = [volume, ...standbys].map(({ nodeId }) => nameOfNodeId(view, nodeId)).join(' and ')
   return [
     (ratio > CRITICAL_RATIO ? problem : warning)(
       `volume ${name} is ${Math.floor(100 * ratio)}% full: ${formatBytes(usedBytes)} of ${formatBytes(capacityBytes)}`,
-      `give it more room with 'tsswarm volume update ${name} --size SIZE'`,
+      isStuck
+        ? `it cannot grow: free up disk space on ${nodes}`
+        : `give it more room with 'tsswarm volume update ${name} --size SIZE'`,
     ),
   ]
 }

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { ENTRIES, loadEntry } from '../../../cli/command-list.ts'
 import { HARMLESS, ISSUED, ISSUED_AS, PRESENT_NAMES } from './commands.ts'
 import { runCareless } from './story.ts'
-import { MIRROR_SEEDS_FROM } from './swarm.ts'
+import { MIRROR_SEEDS_FROM, PRODUCTION_SEEDS_FROM } from './swarm.ts'
 
 /** These seeds tell stories that few others reach. */
 const RARE = [
@@ -16,6 +16,7 @@ const RARE = [
 const SEEDS = [
   ...Array.from({ length: 30 }, (_, at) => at + 1),
   ...Array.from({ length: 20 }, (_, at) => MIRROR_SEEDS_FROM + at),
+  ...Array.from({ length: 8 }, (_, at) => PRODUCTION_SEEDS_FROM + at),
   ...RARE,
 ]
 

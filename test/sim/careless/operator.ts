@@ -30,7 +30,8 @@ export class Operator {
     this.swarm = swarm
     this.random = swarm.newRandom()
     this.draw = drawBy(this.random)
-    this.shop = drawShop(this.draw, swarm.hasMirrors)
+    const shop = drawShop(this.draw, swarm.hasMirrors)
+    this.shop = swarm.hasProduction ? { ...shop, settings: undefined } : shop
   }
 
   get view(): View {

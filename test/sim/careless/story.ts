@@ -10,7 +10,7 @@ import { Operator } from './operator.ts'
 import { checkListing, checkMirrors, checkOutlooks } from './reports.ts'
 import { createSecret, deploy } from './service-commands.ts'
 import { Swarm } from './swarm.ts'
-import { addDestination, backUpSwarm } from './swarm-commands.ts'
+import { addDestination, backUpSwarm, PRODUCTION_COMMANDS, setProduction } from './swarm-commands.ts'
 
 const STORY_MS = 240_000
 const PAUSES_MS = [250, 250, 1_000, 3_000, 8_000, 15_000] as const
@@ -45,6 +45,8 @@ function setUp(operator: Operator): void {
   swarm.run(2_000)
   operator.do('secret create', createSecret)
   operator.do('notify add', addDestination)
+  if (swarm.hasProduction && operator.random.integer(4) > 0)
+    operator.do('swarm update --production', setProduction)
   swarm.run(250)
   if (operator.random.integer(8) === 0) operator.do('backup create', backUpSwarm)
   operator.do('stack deploy', deploy)
@@ -55,7 +57,7 @@ function setUp(operator: Operator): void {
 /** Each seed leaves out half of the deeds, so that the others meet more often. */
 function play(operator: Operator): void {
   const { swarm, draw } = operator
-  const deeds = Object.entries({ ...ISSUED, ...FAULTS, ...(swarm.hasMirrors && MIRROR_FAULTS) })
+  const deeds = Object.entries({ ...ISSUED, ...FAULTS, ...(swarm.hasMirrors && MIRROR_FAULTS), ...(swarm.hasProduction && PRODUCTION_COMMANDS) })
     .filter(([name]) => name === 'stack deploy' || operator.random.split(name).integer(2) === 0)
     .flatMap(([name, [weight, act]]) => Array.from({ length: weight }, () => ({ name, act })))
   while (swarm.schedule.nowMs < STORY_MS) {

@@ -1,4 +1,5 @@
 /** The careless operator's commands for the whole swarm: its settings, backups and restores. */
+import { emptyProductionUpdate } from '../../../proto/gen/production.ts'
 import { refusal } from '../../../lib/errors.ts'
 import { getCluster } from '../../../manager/ca/ca.ts'
 import { sortOldNodes } from '../../../manager/restore/old-nodes.ts'
@@ -34,6 +35,19 @@ export const SWARM_COMMANDS: Deeds = {
   ],
   'notify add': [1, addDestination],
   'notify resume': [2, resumeDestination],
+}
+
+/** Only the stories with production settings have this use of `swarm update`. */
+export const PRODUCTION_COMMANDS: Deeds = {
+  'swarm update --production': [
+    3,
+    (operator) => setProduction(operator, operator.draw(true, true, false)),
+  ],
+}
+
+export function setProduction(operator: Operator, isOn = true): void {
+  const productionUpdate = { ...emptyProductionUpdate, isOn, backupTo: '/production' }
+  operator.send({ kind: 'productionUpdate', productionUpdate })
 }
 
 export function backUpSwarm(operator: Operator): void {

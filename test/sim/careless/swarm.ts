@@ -23,6 +23,8 @@ export const EXPIRES_WALL_MS = 2_000_000_000_000
 const TICK_MS = 250
 /** The stories from this seed on have mirrors. */
 export const MIRROR_SEEDS_FROM = 200_000
+/** The stories from this seed on have production settings, and a Compose file without settings. */
+export const PRODUCTION_SEEDS_FROM = 300_000
 
 export class Swarm implements Surroundings<VolumeHost> {
   readonly schedule: Schedule = new Schedule()
@@ -42,6 +44,7 @@ export class Swarm implements Surroundings<VolumeHost> {
   }
   readonly isTraced: boolean
   readonly hasMirrors: boolean
+  readonly hasProduction: boolean
   group: Group
   jobFailure: number
   readonly #random: SeededRandom
@@ -52,6 +55,7 @@ export class Swarm implements Surroundings<VolumeHost> {
     this.#random = newSeededRandom(`careless ${seed}`)
     this.#onTrace = onTrace
     this.hasMirrors = seed >= MIRROR_SEEDS_FROM
+    this.hasProduction = seed >= PRODUCTION_SEEDS_FROM
     this.isTraced = onTrace !== undefined
     const draw = drawBy(this.#random)
     const rates = { loss: 0, duplication: 0, delayMeanMs: draw(1, 10), spike: 0 }

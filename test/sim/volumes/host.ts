@@ -7,7 +7,7 @@ import type { JobReport, VolumeEffect } from '../../../agent/volumes.ts'
 import { isEqual } from '../../../lib/equal.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import type { SeededRandom } from '../../../lib/random.ts'
-import type { Task, VolumeSupport } from '../../../proto/gen/objects.ts'
+import { emptyVolumeSupport, type Task, type VolumeSupport } from '../../../proto/gen/objects.ts'
 import type { VolumeHome, VolumeReader } from '../../../proto/gen/volumes.ts'
 import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
 import type { RuntimeVolumes } from '../runtime.ts'
@@ -63,7 +63,7 @@ export class VolumeHost implements RuntimeVolumes {
       restic: true,
       mirrors: this.#world.answers !== undefined,
     }
-    this.#described = { ...tools, volumes, isPartial: false, listsCopies: true, copies }
+    this.#described = { ...emptyVolumeSupport, ...tools, volumes, listsCopies: true, copies }
     return this.#described
   }
 

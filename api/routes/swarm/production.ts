@@ -1,0 +1,42 @@
+/**
+ * Shows and changes the production settings (docs/production.md). Only administrators may change
+ * them, because their destination receives every secret.
+ */
+import { checkUnscoped } from '../../../manager/model/access/access.ts'
+import { DATA_SAFETY_SINCE } from '../../../manager/model/cluster-version.ts'
+import { getProduction } from '../../../manager/model/production.ts'
+import { refuseNewFeature } from '../../../manager/model/spec-versions.ts'
+import { emptyProductionUpdate, type ProductionUpdate } from '../../../proto/gen/production.ts'
+import type { ProductionPlanJson } from '../../../rules/api/production.ts'
+import { type Api, type Route, readView } from '../../route.ts'
+import { serve } from '../../serve.ts'
+import { describeProduction } from '../../swarm/production-plan.ts'
+
+export const productionRoutes: readonly Route[] = [
+  serve('GET /production', async (api, ask) => {
+    checkUnscoped(ask.caller, 'read the production settings')
+    const { isOn, backupTo, timezone } = getProduction(await readView(api, ask))
+    return { Enabled: isOn, BackupTo: backupTo || undefined, Timezone: timezone || undefined }
+  }),
+  serve('POST /production', (api, _ask, { plan = false, body }) => {
+    const { BackupTo: backupTo = '', Credentials = '', Timezone: timezone = '' } = body
+    const credentials = new Uint8Array(Buffer.from(Credentials, 'base64'))
+    return change(api, { isOn: true, backupTo, credentials, timezone }, plan)
+  }),
+  serve('DELETE /production', (api, _ask, { plan = false }) =>
+    change(api, emptyProductionUpdate, plan),
+  ),
+]
+
+async function change(
+  api: Api,
+  productionUpdate: ProductionUpdate,
+  isPlan: boolean,
+): Promise<ProductionPlanJson> {
+  const view = await api.backend.read('linearizable')
+  const tooNew = refuseNewFeature(view, { name: 'production', since: DATA_SAFETY_SINCE })
+  if (tooNew !== undefined) throw tooNew
+  const plan = describeProduction(api, view, productionUpdate)
+  if (!isPlan) await api.backend.write({ kind: 'productionUpdate', productionUpdate })
+  return plan
+}

@@ -1,0 +1,123 @@
+/** Says in words what a change of the production settings does to the swarm. */
+import { formatBytes } from '../../lib/amount.ts'
+import { getBackupSchedule } from '../../manager/model/backup-schedule.ts'
+import { getProduction } from '../../manager/model/production.ts'
+import { getUpdateConfig } from '../../manager/model/update-status.ts'
+import { findVolume, nameOfNodeId, needsConversion } from '../../manager/model/volumes/homes.ts'
+import { getAskedBytes } from '../../manager/model/volumes/size.ts'
+import { findMirrorObstacle, findMissingTool } from '../../manager/model/volumes/targets.ts'
+import { planProduction } from '../../manager/requests/production.ts'
+import { Draft } from '../../manager/store/draft.ts'
+import type { View } from '../../manager/store/view.ts'
+import type { ProductionUpdate } from '../../proto/gen/production.ts'
+import { emptyVolumeSettings } from '../../proto/gen/specs.ts'
+import type { SwarmVolume } from '../../proto/gen/volumes.ts'
+import type { ProductionPlanJson } from '../../rules/api/production.ts'
+import { findRepositoryKind } from '../../rules/volume-settings.ts'
+import type { Api } from '../route.ts'
+import { newPlanContext } from '../stacks/plan-context.ts'
+
+type Line = string | false | undefined
+type Lines = { readonly changes: readonly Line[]; readonly warnings: readonly Line[] }
+
+/** Throws if the request is invalid. */
+export function describeProduction(
+  api: Api,
+  view: View,
+  request: ProductionUpdate,
+): ProductionPlanJson {
+  const { changes, schedule } = planProduction(view, request, newPlanContext(view, api.wallMs()))
+  const draft = new Draft(view)
+  draft.apply(changes)
+  const later = api.backend.forecastVolumes(draft.view, [...view.services.list()])
+  const volumes = [...later.volumes.list()].toSorted((a, b) => (a.name < b.name ? -1 : 1))
+  const parts = [
+    request.isOn ? describeSwarm(view, later, schedule !== undefined) : describeEnd(view),
+    ...(request.isOn ? volumes.map((volume) => describeVolume(view, later, volume)) : []),
+    describeUpdates(view, later),
+  ]
+  const join = (key: keyof Lines): readonly string[] =>
+    parts.flatMap((part) => part[key].flatMap((line) => line || []))
+  return { Changes: join('changes'), Warnings: join('warnings') }
+}
+
+function describeSwarm(view: View, later: View, isScheduled: boolean): Lines {
+  const { backupTo, timezone } = getProduction(later)
+  const [cluster] = view.clusters.list()
+  const own = getBackupSchedule(view).settings?.destination?.repository
+  const obstacle = findMirrorObstacle(later, '')
+  const nodes = [...later.nodes.list()]
+  const managers = nodes.filter(({ member }) => member !== undefined).length
+  return {
+    changes: [
+      !obstacle && 'each new volume gets a mirror on a second host, and grows with its data',
+      backupTo && `volumes are backed up to ${backupTo} every night at 03:00 ${timezone || 'UTC'}`,
+      isScheduled && 'the swarm is backed up there too, every night and after each change',
+      !isScheduled &&
+        own &&
+        `the swarm keeps its backups to ${own}, and adds one after each change`,
+      'a service without a volume or a host port starts its new task before it stops the old one',
+      !cluster?.spec?.waitsForVolumes && 'a task waits for its volume if the home is down',
+    ],
+    warnings: [
+      obstacle && `no volume can have a mirror, because ${obstacle}`,
+      managers < 3 &&
+        "with fewer than three managers, the loss of one stops all failovers: add managers with 'tsswarm machine add --manager HOST'",
+      backupTo === ''
+        ? "no volume is backed up: name a destination with 'tsswarm swarm update --production --backup-to DESTINATION'"
+        : nodes.map((node) => findMissingTool(node, ['restic'])).find(Boolean),
+      findRepositoryKind(backupTo) === 'folder' &&
+        `${backupTo} is lost with its host, unless all hosts have mounted it from another machine`,
+    ],
+  }
+}
+
+function describeEnd(view: View): Lines {
+  const text = 'new volumes get no mirror and no backup; the present ones keep theirs'
+  return { changes: [], warnings: [getProduction(view).isOn && text] }
+}
+
+function describeVolume(view: View, later: View, volume: SwarmVolume): Lines {
+  const { name, nodeId, users, otherServiceIds, settings: is = emptyVolumeSettings } = volume
+  const stored = findVolume(view, name)
+  const was = stored?.settings ?? emptyVolumeSettings
+  if (users.length === 0) {
+    const isSplit = otherServiceIds.length > 0 && !is.perNode
+    return { changes: [], warnings: [isSplit && `volume ${name} has no home, so it gets nothing`] }
+  }
+  const size = `of ${formatBytes(getAskedBytes(volume))}`
+  const isNewPlace = is.backup?.destination?.repository !== was.backup?.destination?.repository
+  const gains = [
+    !stored?.users.length && 'one home for all its tasks',
+    is.mirrors > was.mirrors && `a mirror ${size}`,
+    is.standbys > was.standbys && `a standby ${size}`,
+    is.snapshots && !was.snapshots && `snapshots in a file system ${size}`,
+    isNewPlace && (was.backup ? 'its backups at the new destination' : 'nightly backups'),
+  ].filter(Boolean)
+  const isCopied = nodeId !== '' && needsConversion(volume) && !(stored && needsConversion(stored))
+  return {
+    changes: [gains.length > 0 && `volume ${name} gets ${gains.join(' and ')}`],
+    warnings: [
+      isCopied &&
+        `volume ${name} is copied into a new file system on ${nameOfNodeId(later, nodeId)}, which stops its tasks once`,
+      is.mirrors + is.standbys === 0 &&
+        !volume.production?.chosen.includes('mirrors') &&
+        `volume ${name} gets no second copy, because no two hosts that can run its tasks have the programs and the room for it`,
+      is.backup?.stop &&
+        !was.backup?.stop &&
+        `volume ${name} cannot have snapshots, so each backup stops its tasks, and the first one begins now`,
+    ],
+  }
+}
+
+function describeUpdates(view: View, later: View): Lines {
+  const changed = [...view.services.list()].filter(
+    (each) => getUpdateConfig(view, each).order !== getUpdateConfig(later, each).order,
+  )
+  const names = changed.map(({ spec }) => spec?.annotations?.name).sort()
+  const first = getProduction(later).isOn ? 'start the new task' : 'stop the old task'
+  return {
+    changes: [names.length > 0 && `updates of ${names.join(', ')} ${first} first`],
+    warnings: [],
+  }
+}

@@ -1,0 +1,217 @@
+/** Tests what the production settings give to volumes and updates, and what users can override. */
+import { expect, test } from 'vitest'
+import { MIB } from '../../lib/amount.ts'
+import { defined } from '../../lib/assert.ts'
+import { HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
+import type { VolumeSupport } from '../../proto/gen/objects.ts'
+import { emptyProductionUpdate } from '../../proto/gen/production.ts'
+import { emptyBackupSettings, emptyPortConfig } from '../../proto/gen/specs.ts'
+import type { VolumeOrder, VolumeReport } from '../../proto/gen/volumes.ts'
+import { DEFAULT_UPDATE } from '../../rules/default-update.ts'
+import {
+  backupTo,
+  VolumeSwarm,
+  volumeMount,
+  volumeNode,
+  type Wanted,
+} from '../../test/volume-swarm.ts'
+import { listVolumeProblems } from '../model/volumes/problems.ts'
+import { getAskedBytes } from '../model/volumes/size.ts'
+
+const GIB = 1_024 * MIB
+const FIT = { mirrors: true }
+
+/** Its nodes make a file system of each size that they are asked for. */
+class Swarm extends VolumeSwarm {
+  usedBytes = MIB
+
+  constructor(...supports: readonly Partial<VolumeSupport>[]) {
+    super({ nodes: supports.map((support, at) => volumeNode(`n${at + 1}`, support)) })
+  }
+
+  override finish(nodeId: string, order: VolumeOrder, said: Partial<VolumeReport> = {}): void {
+    const { hasBlockFile, hasSnapshots } = this.volume(order.name)
+    const capacityBytes = hasBlockFile || hasSnapshots ? order.sizeBytes : 0
+    super.finish(nodeId, order, { usedBytes: this.usedBytes, capacityBytes, ...said })
+  }
+
+  turnOn(backupTo = '/b'): this {
+    const productionUpdate = { ...emptyProductionUpdate, isOn: true, backupTo }
+    this.send({ kind: 'productionUpdate', productionUpdate })
+    return this
+  }
+
+  /** Describes the protection that the volume has after a minute. */
+  protection(name = 'data'): string {
+    this.pass(MINUTE_MS)
+    const { settings, mirror, standbys, hasSnapshots, backups } = this.volume(name)
+    const copy = mirror?.link?.isComplete ? 'mirror' : standbys[0]?.snapshot && 'standby'
+    const place = settings?.backup && backups?.repository.split('/')[1]
+    const backup = place && `backup to ${place}${settings?.backup?.stop ? ' with a stop' : ''}`
+    return [copy || (hasSnapshots ? 'snapshots' : 'plain'), backup].filter(Boolean).join(', ')
+  }
+}
+
+test.each<[string, readonly Partial<VolumeSupport>[], string]>([
+  ['two fit hosts', [FIT, FIT], 'mirror, backup to b'],
+  ['hosts without QEMU', [{}, {}], 'standby, backup to b'],
+  ['one host', [FIT], 'snapshots, backup to b'],
+  ['one host without btrfs', [{ btrfs: false }], 'plain, backup to b with a stop'],
+  ['full disks', [0, 0].map(() => ({ ...FIT, roomBytes: GIB })), 'plain, backup to b with a stop'],
+])('a new volume gets the best that %s allow', (_hosts, supports, expected) => {
+  const swarm = new Swarm(...supports).turnOn()
+
+  swarm.create('db')
+
+  expect(swarm.protection()).toBe(expected)
+  expect(swarm.running('db')).toHaveLength(1)
+})
+
+test('a volume gets a mirror when a second host joins, and its backups stop no task any more', () => {
+  const swarm = new Swarm({ ...FIT, btrfs: false }).turnOn()
+  swarm.create('db')
+  expect(swarm.protection()).toBe('plain, backup to b with a stop')
+
+  swarm.write([{ kind: 'create', table: 'nodes', object: volumeNode('n2', FIT) }])
+
+  expect(swarm.protection()).toBe('mirror, backup to b')
+})
+
+test('the first task does not wait for a file system that its home cannot make', () => {
+  const swarm = new Swarm(FIT, FIT).turnOn()
+  swarm.held.add('claim')
+  swarm.create('db')
+  const { nodeId } = swarm.volume()
+
+  swarm.finish(nodeId, defined(swarm.orders(nodeId).orders[0], 'it claims'), { state: 'failed' })
+  swarm.pass(5_000)
+
+  expect(swarm.orders(nodeId).orders).toMatchObject([{ kind: 'claim', wantsBlockFile: false }])
+})
+
+test('existing volumes are protected, follow the destination, and stay so when production ends', () => {
+  const swarm = new Swarm(FIT, FIT)
+  swarm.usedBytes = 5 * GIB
+  swarm.create('db')
+  swarm.create('own', { mounts: ['own'], settings: { backup: backupTo({ everyMs: HOUR_MS }), snapshots: true } })
+  const stages = [swarm.protection(), swarm.turnOn().protection(), swarm.turnOn('/c').protection()]
+
+  swarm.send({ kind: 'productionUpdate', productionUpdate: emptyProductionUpdate })
+  swarm.create('late', { mounts: ['late'] })
+
+  expect(stages).toEqual(['plain', 'mirror, backup to b', 'mirror, backup to c'])
+  expect(['data', 'own', 'late'].map((name) => swarm.protection(name))).toEqual([
+    'mirror, backup to c',
+    'mirror, backup to backups',
+    'plain',
+  ])
+  expect(getAskedBytes(swarm.volume())).toBe(15 * GIB)
+})
+
+test.each<[string, Wanted['settings'] & object, string]>([
+  ['mirrors: 0', { off: ['mirrors'] }, 'snapshots, backup to b'],
+  ['standbys: 1', { standbys: 1 }, 'standby, backup to b'],
+  ['backup: false', { off: ['backup'] }, 'mirror'],
+  ['no copy and no snapshots', { off: ['mirrors', 'snapshots'] }, 'plain, backup to b with a stop'],
+  ['its own destination', { backup: backupTo({ everyMs: HOUR_MS }) }, 'mirror, backup to backups'],
+  ['a stop', { backup: { ...emptyBackupSettings, stop: true } }, 'mirror, backup to b with a stop'],
+])('a declaration with %s overrides production, also after it is left out', (_, settings, is) => {
+  const swarm = new Swarm(FIT, FIT).turnOn()
+
+  swarm.create('db', { settings })
+  expect(swarm.protection()).toBe(is)
+  swarm.update('db', {})
+
+  expect(swarm.protection()).toBe(is)
+})
+
+test('a declaration can name only a size or an interval, unless production is off', () => {
+  const settings = { sizeBytes: 7 * GIB, backup: { ...emptyBackupSettings, everyMs: HOUR_MS } }
+  const swarm = new Swarm(FIT, FIT)
+  expect(() => swarm.create('db', { settings })).toThrow('its backups have no destination')
+  expect(() => swarm.create('db', { settings: { sizeBytes: GIB } })).toThrow('size needs snapshots')
+
+  swarm.turnOn().create('db', { settings })
+  swarm.usedBytes = 6 * GIB
+  swarm.pass(10 * MINUTE_MS)
+
+  expect([swarm.protection(), getAskedBytes(swarm.volume())]).toEqual([
+    'mirror, backup to b',
+    7 * GIB,
+  ])
+  expect(swarm.volume().settings?.backup).toMatchObject({ everyMs: HOUR_MS, keep: { daily: 7 } })
+})
+
+test('protection that a user ends does not come back', () => {
+  const swarm = new Swarm(FIT, FIT).turnOn()
+  swarm.create('db')
+  swarm.pass(MINUTE_MS)
+
+  swarm.set({})
+
+  expect(swarm.turnOn('/c').protection()).not.toMatch(/mirror|backup/)
+})
+
+test('replicas share one protected volume, unless it is a cache', () => {
+  const swarm = new Swarm(FIT, FIT).turnOn()
+
+  swarm.create('web', { replicas: 2 })
+  swarm.create('proxy', { replicas: 2, mounts: ['cache'], settings: { perNode: true } })
+
+  expect([swarm.protection(), swarm.protection('cache')]).toEqual(['mirror, backup to b', 'plain'])
+  expect(['web', 'proxy'].map((name) => new Set(swarm.where(name)).size)).toEqual([1, 2])
+})
+
+test('a volume grows as soon as its home reports it, and as far as both disks have room', () => {
+  const swarm = new Swarm(FIT, FIT).turnOn()
+  swarm.create('db')
+  swarm.pass(MINUTE_MS)
+  const { nodeId, mirror } = swarm.volume()
+  const fill = (usedGib: number, mirrorRoomGib: number): number => {
+    swarm.usedBytes = usedGib * GIB
+    swarm.put(volumeNode(mirror?.nodeId ?? '', { ...FIT, roomBytes: mirrorRoomGib * GIB }))
+    const filling = new Map([['data', swarm.orders(nodeId).homes[0]?.growingBytes ?? 0]])
+    swarm.put(volumeNode(nodeId, { ...FIT, filling }))
+    swarm.pass(3_000)
+    return (swarm.volume().usage?.capacityBytes ?? 0) / GIB
+  }
+
+  expect([fill(1.1, 100), fill(2.1, 2), fill(2.6, 0.1)]).toEqual([4, 5, 5])
+  expect(listVolumeProblems(swarm.view, swarm.volume(), swarm.wallMs)).toMatchObject([
+    { fix: expect.stringContaining('it cannot grow') },
+  ])
+})
+
+test('the secrets of the backups cannot be removed, and a wrong destination changes nothing', () => {
+  const swarm = new Swarm(FIT)
+  expect(() => swarm.turnOn('s3:host/bucket')).toThrow('needs its keys')
+  expect(() => swarm.turnOn('bucket')).toThrow('must be s3:HOST/BUCKET')
+  expect(swarm.view.secrets.size).toBe(1)
+
+  const made = [...swarm.turnOn().view.secrets.list()].filter(({ id }) => id !== 'pw')
+
+  expect(new Set(made.map(({ spec }) => String(spec?.data))).size).toBe(2)
+  for (const { id } of made)
+    expect(() => swarm.send({ kind: 'secretRemove', secretRemove: { id } })).toThrow('is in use')
+})
+
+const HOST_PORT = { ...emptyPortConfig, targetPort: 80, publishMode: 'host' } as const
+
+test.each<[string, Wanted, number]>([
+  ['nothing of its own', {}, 2],
+  ['an unset order', { spec: { update: { ...DEFAULT_UPDATE, order: 'unset' } } }, 2],
+  ['a volume that it only reads', { mounts: [volumeMount('data', { readOnly: true })] }, 2],
+  ['the order stop-first', { spec: { update: DEFAULT_UPDATE } }, 1],
+  ['a volume', { mounts: ['data'] }, 1],
+  ['a host port', { spec: { endpoint: { ports: [HOST_PORT] } } }, 1],
+])('an update of a service with %s runs the right number of tasks at once', (_, wanted, count) => {
+  const swarm = new Swarm(FIT, FIT).turnOn()
+  swarm.create('web', { mounts: [], ...wanted })
+  swarm.pass(MINUTE_MS)
+  swarm.held.add('stop')
+
+  swarm.update('web', { mounts: [], ...wanted, image: 'db:2' })
+  swarm.pass(1_000)
+
+  expect(swarm.running('web')).toHaveLength(count)
+})
