@@ -1,7 +1,7 @@
 /** Changes the production settings and the schedule of the swarm's backups in one log entry. */
 import type { ProductionUpdate } from '../proto/gen/production.ts'
 import { handleBackupScheduleChange } from './backups/requests.ts'
-import { planProduction } from './requests/production.ts'
+import { planProduction } from './requests/production/plan.ts'
 import { Draft } from './store/draft.ts'
 import type { Handle } from './store/handler.ts'
 

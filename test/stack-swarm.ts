@@ -120,6 +120,7 @@ function newNode(id: string, names: readonly string[]): Node {
     volumes,
     listsCopies: false,
     copies: [],
+    filling: new Map(),
   }
   return node({ id, description: { hostname: id.replace('node', 'h'), volumeSupport } })
 }

@@ -13,6 +13,7 @@ import type { Handled } from '../manager/store/handler.ts'
 import { emptyCaller, emptyServiceUpdate, type WriteRequest } from '../proto/gen/control.ts'
 import {
   emptyContainerStatus,
+  emptyVolumeSupport,
   type Node,
   type Service,
   type Task,
@@ -64,13 +65,10 @@ const ANSWER_MS = 10
 /** Returns a node that has all programs. `support` is undefined for a node of an older version. */
 export function volumeNode(id: string, support: Partial<VolumeSupport> | 'none' = {}): Node {
   const all = {
+    ...emptyVolumeSupport,
     rsync: true,
     btrfs: true,
     restic: true,
-    volumes: [],
-    isPartial: false,
-    listsCopies: false,
-    copies: [],
   }
   const volumeSupport = support === 'none' ? undefined : { ...all, ...support }
   return node({ id, description: { imagePort: 7_946, volumeSupport } })

@@ -396,7 +396,8 @@ export const taskSpec: Shape<TaskSpec> = object(emptyTaskSpec, {
 const namedOrder = choice(['stop-first', 'start-first'], { fallback: 'stop-first' })
 /** An order that is unset is left out, so it stays unset if a client sends the settings back. */
 const order: Shape<UpdateOrder> = {
-  ...namedOrder,
+  read: namedOrder.read,
+  isEmpty: (value) => value === 'unset',
   write: (value) => (value === 'unset' ? undefined : namedOrder.write(value)),
 }
 
@@ -599,7 +600,10 @@ export const serviceSpec: Shape<ServiceSpec> = {
  * Returns the spec in JSON with all default values. Clients request this with the query parameter
  * `insertDefaults`.
  */
-export function writeWithDefaults(spec: ServiceSpec, defaultOrder: UpdateOrder = 'stop-first'): unknown {
+export function writeWithDefaults(
+  spec: ServiceSpec,
+  defaultOrder: UpdateOrder = 'stop-first',
+): unknown {
   const fill = (config: UpdateConfig | undefined): UpdateConfig =>
     config === undefined || config.order === 'unset'
       ? { ...(config ?? DEFAULT_UPDATE), order: defaultOrder }

@@ -57,7 +57,8 @@ function write(body: BackupScheduleChange['body']): void {
 /** Does what the leader's runner would do next. */
 function advance(part: Partial<BackupRunResult>): void {
   const { id = '', nodeId } = stored().run ?? {}
-  if (nodeId === '') write({ kind: 'begin', begin: { nodeId: 'node1', runnerId: 'r', followsChange: false } })
+  if (nodeId === '')
+    write({ kind: 'begin', begin: { nodeId: 'node1', runnerId: 'r', followsChange: false } })
   else write({ kind: 'end', end: { id, result: { ...emptyBackupRunResult, ...part } } })
 }
 

@@ -1,8 +1,9 @@
 /** Tests the first backup, the checks and the time limit of the swarm's own schedule. */
-import { emptyProductionUpdate } from '../../proto/gen/production.ts'
+
 import { expect, test } from 'vitest'
 import { DAY_MS, HOUR_MS } from '../../lib/clock.ts'
 import { type BackupScheduleChange, emptyBackupRunResult } from '../../proto/gen/backup-schedule.ts'
+import { emptyProductionUpdate } from '../../proto/gen/production.ts'
 import type { BackupSettings } from '../../proto/gen/specs.ts'
 import { backupTo, VolumeSwarm } from '../../test/volume-swarm.ts'
 import { getCluster } from '../ca/ca.ts'

@@ -1,5 +1,6 @@
 /** Decides how much of a node's list of volumes and copies the managers store. */
 import {
+  emptyVolumeSupport,
   encodeNodeCopy,
   type NodeCopy,
   type NodeDescription,
@@ -11,6 +12,7 @@ import type { View } from '../store/view.ts'
 
 /** A node must fit into one log entry, also with the most volumes and the longest names. */
 const COPIES_BYTES_MAX = 300_000
+const FILLING_MAX = 50
 
 /** A copy that cannot be stored makes the list partial. A refusal would lock its node out. */
 export function toStoredSupport(view: View, support: VolumeSupport): VolumeSupport {
@@ -18,10 +20,16 @@ export function toStoredSupport(view: View, support: VolumeSupport): VolumeSuppo
   const volumes = support.volumes.map((volume) =>
     isSupported && /^[ -~]{0,64}$/.test(volume.database) ? volume : { ...volume, database: '' },
   )
-  if (!isSupported) return { ...support, volumes, listsCopies: false, copies: [], mirrors: false }
+  const { rsync, btrfs, restic } = support
+  if (!isSupported)
+    return { ...emptyVolumeSupport, rsync, btrfs, restic, volumes, isPartial: support.isPartial }
+  const names = new Set(volumes.map(({ name }) => name))
+  const filling = new Map(
+    [...support.filling].filter(([name]) => names.has(name)).slice(0, FILLING_MAX),
+  )
   const copies = takeFitting(support.copies.filter(isPrintable))
   const isPartial = support.isPartial || copies.length < support.copies.length
-  return { ...support, volumes, copies, isPartial }
+  return { ...support, volumes, copies, isPartial, filling }
 }
 
 /** Returns whether the swarm can now store what an earlier cluster version has dropped. */

@@ -30,7 +30,6 @@ import type { FileKind } from '../../rules/file-target.ts'
 import { checkVolumeOwners } from '../model/access/ownership.ts'
 import { checkAutoscale } from '../model/autoscaling/check.ts'
 import { autoscalingOf, keepReplicas } from '../model/autoscaling/replicas.ts'
-import { keepEquivalent } from '../model/equivalent-specs.ts'
 import { isFromFile, keepFollowedImage } from '../model/following/tag-redeployment.ts'
 import { checkTagSettings } from '../model/following/tag-settings.ts'
 import { getFormerSpec } from '../model/history/former-specs.ts'
@@ -40,6 +39,7 @@ import { isScheduled } from '../model/mode.ts'
 import { listVersions } from '../model/references.ts'
 import { readCanaryLabel } from '../model/routes/canary-obstacles.ts'
 import { checkScheduleKept } from '../model/schedules/validate.ts'
+import { keepEquivalent } from '../model/specs/equivalent-specs.ts'
 import {
   endRevisions,
   findStackName,

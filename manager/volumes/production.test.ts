@@ -5,7 +5,8 @@ import { defined } from '../../lib/assert.ts'
 import { HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
 import type { VolumeSupport } from '../../proto/gen/objects.ts'
 import { emptyProductionUpdate } from '../../proto/gen/production.ts'
-import { emptyBackupSettings, emptyPortConfig } from '../../proto/gen/specs.ts'
+import { emptyBackupSettings } from '../../proto/gen/specs.ts'
+import { emptyPortConfig } from '../../proto/gen/types.ts'
 import type { VolumeOrder, VolumeReport } from '../../proto/gen/volumes.ts'
 import { DEFAULT_UPDATE } from '../../rules/default-update.ts'
 import {
@@ -58,7 +59,7 @@ test.each<[string, readonly Partial<VolumeSupport>[], string]>([
   ['one host', [FIT], 'snapshots, backup to b'],
   ['one host without btrfs', [{ btrfs: false }], 'plain, backup to b with a stop'],
   ['full disks', [0, 0].map(() => ({ ...FIT, roomBytes: GIB })), 'plain, backup to b with a stop'],
-])('a new volume gets the best that %s allow', (_hosts, supports, expected) => {
+])('a new volume gets the best protection with %s', (_hosts, supports, expected) => {
   const swarm = new Swarm(...supports).turnOn()
 
   swarm.create('db')
@@ -83,7 +84,10 @@ test('the first task does not wait for a file system that its home cannot make',
   swarm.create('db')
   const { nodeId } = swarm.volume()
 
-  swarm.finish(nodeId, defined(swarm.orders(nodeId).orders[0], 'it claims'), { state: 'failed' })
+  swarm.finish(nodeId, defined(swarm.orders(nodeId).orders[0], 'it claims'), {
+    state: 'failed',
+    error: 'no room',
+  })
   swarm.pass(5_000)
 
   expect(swarm.orders(nodeId).orders).toMatchObject([{ kind: 'claim', wantsBlockFile: false }])
@@ -93,7 +97,10 @@ test('existing volumes are protected, follow the destination, and stay so when p
   const swarm = new Swarm(FIT, FIT)
   swarm.usedBytes = 5 * GIB
   swarm.create('db')
-  swarm.create('own', { mounts: ['own'], settings: { backup: backupTo({ everyMs: HOUR_MS }), snapshots: true } })
+  swarm.create('own', {
+    mounts: ['own'],
+    settings: { backup: backupTo({ everyMs: HOUR_MS }), snapshots: true },
+  })
   const stages = [swarm.protection(), swarm.turnOn().protection(), swarm.turnOn('/c').protection()]
 
   swarm.send({ kind: 'productionUpdate', productionUpdate: emptyProductionUpdate })
@@ -168,8 +175,10 @@ test('a volume grows as soon as its home reports it, and as far as both disks ha
   swarm.pass(MINUTE_MS)
   const { nodeId, mirror } = swarm.volume()
   const fill = (usedGib: number, mirrorRoomGib: number): number => {
-    swarm.usedBytes = usedGib * GIB
-    swarm.put(volumeNode(mirror?.nodeId ?? '', { ...FIT, roomBytes: mirrorRoomGib * GIB }))
+    swarm.usedBytes = Math.round(usedGib * GIB)
+    swarm.put(
+      volumeNode(mirror?.nodeId ?? '', { ...FIT, roomBytes: Math.round(mirrorRoomGib * GIB) }),
+    )
     const filling = new Map([['data', swarm.orders(nodeId).homes[0]?.growingBytes ?? 0]])
     swarm.put(volumeNode(nodeId, { ...FIT, filling }))
     swarm.pass(3_000)
@@ -178,7 +187,7 @@ test('a volume grows as soon as its home reports it, and as far as both disks ha
 
   expect([fill(1.1, 100), fill(2.1, 2), fill(2.6, 0.1)]).toEqual([4, 5, 5])
   expect(listVolumeProblems(swarm.view, swarm.volume(), swarm.wallMs)).toMatchObject([
-    { fix: expect.stringContaining('it cannot grow') },
+    { advice: expect.stringContaining('it cannot grow') },
   ])
 })
 

@@ -63,7 +63,8 @@ describe('a backup', () => {
     const swarm = withDatabase({ on: 'n1', settings: { snapshots: true } })
     const send = (body: BackupScheduleChange['body']): string =>
       swarm.send({ kind: 'backupScheduleChange', backupScheduleChange: { body } }).id ?? ''
-    const begin = (): string => send({ kind: 'begin', begin: { nodeId: 'n2', runnerId: 'r', followsChange: false } })
+    const begin = (): string =>
+      send({ kind: 'begin', begin: { nodeId: 'n2', runnerId: 'r', followsChange: false } })
     const isOrdered = (): boolean => swarm.orders('n1').orders.some(({ kind }) => kind === 'backup')
     const version = getCluster(swarm.view).meta?.version ?? 0
     send({ kind: 'update', update: { settings: backupTo(), version, resume: false } })

@@ -26,11 +26,11 @@ test('a plan names each volume and service and changes nothing, and no file has 
     ]),
   })
   await swarm.postAsDocker('/tsswarm/v1/production', BODY)
-  expect((await swarm.deploy(FILE)).stderr).not.toContain('keeps the settings')
-  expect((await swarm.cli.run('service', 'inspect', '--pretty', 'shop_web')).stdout).toMatch(
+  expect((await swarm.deploy(FILE)).err).not.toContain('keeps the settings')
+  expect((await swarm.cli.run('service', 'inspect', '--pretty', 'shop_web')).out).toMatch(
     /Update order: +start-first/,
   )
-  expect((await swarm.cli.run('volume', 'update', '--mirrors', '0', 'other')).stderr).toContain(
+  expect((await swarm.cli.run('volume', 'update', '--mirrors', '0', 'other')).err).toContain(
     'write "mirrors: 0"',
   )
 })

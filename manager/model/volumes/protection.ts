@@ -168,7 +168,8 @@ function chooseBackup(
   const given = production?.given?.backup
   const own = formed.backup
   const isOurs = [undefined, given?.destination, nightly?.destination].some((each) =>
- isEqual(each, own?.destination))
+    isEqual(each, own?.destination),
+  )
   const { destination = own?.destination, timezone = '' } = nightly ?? {}
   const completed = own?.destination ? own : mergeBackup(nightly, own, declared?.off ?? [])
   if (completed === undefined) return { settings: undefined, given: undefined }

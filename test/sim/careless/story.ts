@@ -10,7 +10,12 @@ import { Operator } from './operator.ts'
 import { checkListing, checkMirrors, checkOutlooks } from './reports.ts'
 import { createSecret, deploy } from './service-commands.ts'
 import { Swarm } from './swarm.ts'
-import { addDestination, backUpSwarm, PRODUCTION_COMMANDS, setProduction } from './swarm-commands.ts'
+import {
+  addDestination,
+  backUpSwarm,
+  PRODUCTION_COMMANDS,
+  setProduction,
+} from './swarm-commands.ts'
 
 const STORY_MS = 240_000
 const PAUSES_MS = [250, 250, 1_000, 3_000, 8_000, 15_000] as const
@@ -57,7 +62,12 @@ function setUp(operator: Operator): void {
 /** Each seed leaves out half of the deeds, so that the others meet more often. */
 function play(operator: Operator): void {
   const { swarm, draw } = operator
-  const deeds = Object.entries({ ...ISSUED, ...FAULTS, ...(swarm.hasMirrors && MIRROR_FAULTS), ...(swarm.hasProduction && PRODUCTION_COMMANDS) })
+  const deeds = Object.entries({
+    ...ISSUED,
+    ...FAULTS,
+    ...(swarm.hasMirrors && MIRROR_FAULTS),
+    ...(swarm.hasProduction && PRODUCTION_COMMANDS),
+  })
     .filter(([name]) => name === 'stack deploy' || operator.random.split(name).integer(2) === 0)
     .flatMap(([name, [weight, act]]) => Array.from({ length: weight }, () => ({ name, act })))
   while (swarm.schedule.nowMs < STORY_MS) {

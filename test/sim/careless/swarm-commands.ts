@@ -1,5 +1,5 @@
 /** The careless operator's commands for the whole swarm: its settings, backups and restores. */
-import { emptyProductionUpdate } from '../../../proto/gen/production.ts'
+
 import { refusal } from '../../../lib/errors.ts'
 import { getCluster } from '../../../manager/ca/ca.ts'
 import { sortOldNodes } from '../../../manager/restore/old-nodes.ts'
@@ -9,6 +9,7 @@ import { newEntry } from '../../../manager/store/entry.ts'
 import { emptyClusterUpdate } from '../../../proto/gen/control.ts'
 import { emptyDestinationSpec } from '../../../proto/gen/notify.ts'
 import { emptyNodeStatus } from '../../../proto/gen/objects.ts'
+import { emptyProductionUpdate } from '../../../proto/gen/production.ts'
 import type { History } from '../volumes/writes.ts'
 import { Group } from './group.ts'
 import type { Host } from './host.ts'

@@ -4,8 +4,8 @@
  * different specs. Switching between the two commands must not restart a stack's tasks.
  */
 
-import { STACK_IMAGE_LABEL } from '../../lib/docker/labels.ts'
-import { isEqual } from '../../lib/equal.ts'
+import { STACK_IMAGE_LABEL } from '../../../lib/docker/labels.ts'
+import { isEqual } from '../../../lib/equal.ts'
 import {
   type ContainerSpec,
   emptyDisconnect,
@@ -20,8 +20,8 @@ import {
   type ResourceRequirements,
   type ServiceSpec,
   type TaskSpec,
-} from '../../proto/gen/specs.ts'
-import { emptyResources } from '../../proto/gen/types.ts'
+} from '../../../proto/gen/specs.ts'
+import { emptyResources } from '../../../proto/gen/types.ts'
 
 /**
  * Normalising functions for some fields of a spec. Each function maps equivalent values of its
