@@ -60,7 +60,7 @@ import { newStateFile } from './io/state-file.ts'
 import { newStateSeal } from './io/state-seal.ts'
 import type { ManagerRole } from './manager/manager-role.ts'
 import { pauseFencedNodes } from './manager/quorum-pause.ts'
-import { resolveAdvertise, resolveDataPath } from './membership/advertise.ts'
+import { resolveAdvertise, resolveDataPath, resolveListen } from './membership/advertise.ts'
 import { CloneGuard } from './membership/clone-guard.ts'
 import { createCluster, type RestoredCluster } from './membership/cluster-creation.ts'
 import { GroupMember, raftAddrOf } from './membership/group-member.ts'
@@ -669,7 +669,7 @@ export class Node {
     // Docker clients send a default listen address when the user specifies none. That default must
     // not override the address in the daemon's settings.
     const isDefault = request.listenAddr === '' || request.listenAddr === LISTEN_DEFAULT
-    const listen = parseAddress(
+    const listen = resolveListen(
       isDefault ? config.listen : request.listenAddr,
       parseAddress(config.listen, CONTROL_PORT).port,
     )

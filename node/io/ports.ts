@@ -55,7 +55,7 @@ export async function explainListenError(error: Error, address: Address): Promis
       `port ${port} is in use by ${holder ?? 'another program'}: ${hint}`,
     )
   }
-  if (code === 'EADDRNOTAVAIL')
+  if (['EADDRNOTAVAIL', 'ENOTFOUND', 'EAI_AGAIN'].includes(code))
     return new SwarmError(
       'failed-precondition',
       `cannot listen on ${formatAddress(address)}: ${host} is not an address of this host`,

@@ -31,6 +31,16 @@ export function resolveAdvertise(
   return formatAddress({ host, port: listen.port })
 }
 
+/** Parses a listen address. As in Docker, the name of an interface stands for its address. */
+export function resolveListen(text: string, defaultPort: number): Address {
+  const { host, port } = parseAddress(text, defaultPort)
+  const interfaces = networkInterfaces()
+  return {
+    host: Object.hasOwn(interfaces, host) ? addressOfInterface(host, interfaces) : host,
+    port,
+  }
+}
+
 /**
  * Returns the data path address, where this node receives overlay traffic. `text` is an IP address
  * or an interface name. If `text` is empty, so is the result.
