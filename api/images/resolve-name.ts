@@ -23,13 +23,16 @@ const ADVERTISE_WAIT_MS = 3_000
 /** The first version in which a node can find a loaded image by its digest, here or on a peer. */
 const EXCHANGE_SINCE = 3
 
+type NamedImage = ResolvedImage & { readonly isOnlyOnNodes?: boolean }
+
 /**
  * Returns the image that a service with this name should run. Throws SwarmError `already-exists` if
  * it is on a node but cannot be shared, so that the caller does not pin the service to its digest.
  */
-export async function resolveName(backend: Backend, request: PullRequest): Promise<ResolvedImage> {
+export async function resolveName(backend: Backend, request: PullRequest): Promise<NamedImage> {
   const { image: name } = request
-  const own = await backend.images.resolveOwn(name)
+  const local = await backend.images.resolveOwn(name)
+  const own = local && { ...local, isOnlyOnNodes: true }
   // A worker cannot read the swarm's state.
   const stale = await backend.read('stale').catch(() => undefined)
   if (stale === undefined) return own ?? backend.images.resolve(request)
@@ -70,11 +73,17 @@ function newStrayBuild(name: string, { node }: HeldImage, detail = ''): SwarmErr
   )
 }
 
-function toResolved(view: View, name: string, { image, node }: HeldImage): ResolvedImage {
+function toResolved(view: View, name: string, { image, node }: HeldImage): NamedImage {
   checkExchange(view, name)
   const { mediaType, digest, sizeBytes, origin } = image
   const platforms = origin?.platforms ?? [node.description?.platform ?? []].flat()
-  return { mediaType, digest, sizeBytes, platforms: platforms.map(normalizePlatform) }
+  return {
+    mediaType,
+    digest,
+    sizeBytes,
+    platforms: platforms.map(normalizePlatform),
+    isOnlyOnNodes: !origin?.pushed,
+  }
 }
 
 /**

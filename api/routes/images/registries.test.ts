@@ -129,6 +129,8 @@ test.each([
   const { body } = await client.ask('GET /distribution/shop:7/json')
 
   expect(body).toMatchObject({ Descriptor: { digest: digestOfBuild(2) } })
+  const terraform = { 'user-agent': 'Go-http-client/1.1' }
+  expect((await client.ask('GET /distribution/shop:7/json', undefined, terraform)).status).toBe(404)
   expect(resolve).not.toHaveBeenCalled()
 })
 

@@ -119,7 +119,7 @@ async function resolveImage({ backend }: Api, ask: ApiRequest): Promise<Answer> 
     stack: ask.query.get('stack') ?? undefined,
     registryAuth: String(ask.headers['x-registry-auth'] ?? ''),
   })
-  const { mediaType, digest, sizeBytes, platforms } = await resolveName(backend, {
+  const { mediaType, digest, sizeBytes, platforms, isOnlyOnNodes } = await resolveName(backend, {
     image,
     registryAuth,
   }).catch((error: unknown) => {
@@ -127,6 +127,10 @@ async function resolveImage({ backend }: Api, ask: ApiRequest): Promise<Answer> 
       throw new SwarmError('unauthenticated', error.message, { cause: error })
     throw error
   })
+  // Terraform pins whatever it finds here, and then takes the digest for a change. Docker Engine
+  // finds only what a registry has. Terraform has no User-Agent of its own, only that of Go.
+  if (isOnlyOnNodes && ask.headers['user-agent']?.includes('Go-http-client/'))
+    throw new SwarmError('not-found', `image ${image} is only on the nodes, and in no registry`)
   return json({
     Descriptor: { mediaType, digest, size: sizeBytes },
     Platforms: platforms.map(platformToJson),

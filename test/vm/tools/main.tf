@@ -42,7 +42,7 @@ resource "docker_service" "site" {
   name = "tf_site"
   task_spec {
     container_spec {
-      image = data.docker_image.site.repo_digest
+      image = "site:1"
       env   = { A = "b" }
       secrets {
         secret_id   = docker_secret.key.id
