@@ -67,7 +67,7 @@ test.each<[string, Partial<ContainerSpec>, string]>([
     'ContainerSpec.Env A: template parsing error: line 1, column 5: there is no such field',
   ],
   ['an open action', { env: ['A={{.Node'] }, 'unclosed action'],
-  ['no host name', { hostname: '{{.Task.Name}} b' }, '"web.2.t1 b" is not a valid host name'],
+  ['no host name', { hostname: '{{.Task.Name}}\nb' }, '"web.2.t1\nb" is not a valid host name'],
   ['a wide one', { env: ['A={{printf "%99999999s" "a"}}'] }, 'at most 1000 wide'],
   [
     'one that takes long',

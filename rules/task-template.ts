@@ -42,9 +42,9 @@ const CHARACTER_COST = 3
 const ACTION_COST = 30
 /**
  * Matches valid hostnames, which may include a domain. The kernel stores at most 64 bytes, and a
- * name in `/etc/hosts` must be a single word.
+ * name must not end its line in `/etc/hosts`. As in Docker, each word is a name there.
  */
-const HOSTNAME = /^[^\s\p{Cc}#]{1,64}$/u
+const HOSTNAME = /^(?:[^\s\p{Cc}#]| ){1,64}$/u
 
 /**
  * Returns the task's container spec with all templates expanded. Throws an `invalid-argument`

@@ -14,11 +14,14 @@ import { API_VERSION_MAX, formatApiVersion } from '../api-version.ts'
 import type { LocalNode } from '../backend.ts'
 import { findStandalone } from '../containers/standalone-task.ts'
 import { NO_CACHE } from '../errors.ts'
+import { getKnownVersion } from '../query.ts'
+import type { ApiRequest } from '../request.ts'
 import { type Answer, type Api, json, type Route } from '../route.ts'
 import { serve, serveRaw } from '../serve.ts'
 import { containerState } from '../shape/container.ts'
 import { clusterToJson } from '../shape/objects.ts'
 import type { JsonObject } from '../shape/shape.ts'
+import { OWN } from '../shape/shape.ts'
 import { listOwn } from './containers/containers.ts'
 
 export const systemRoutes: readonly Route[] = [
@@ -67,7 +70,7 @@ async function showVersion({ backend, versionMin }: Api): Promise<Answer> {
   })
 }
 
-async function showInfo(api: Api): Promise<Answer> {
+async function showInfo(api: Api, ask: ApiRequest): Promise<Answer> {
   const local = api.backend.local()
   const view = local.isManager ? await findView(api) : undefined
   const states = listOwn(api).map(
@@ -134,12 +137,12 @@ async function showInfo(api: Api): Promise<Answer> {
     Debug: false,
     ExperimentalBuild: false,
     LiveRestoreEnabled: true,
-    Swarm: swarmToJson(local, view),
+    Swarm: swarmToJson(local, view, getKnownVersion(ask) === OWN),
     Warnings: [...local.warnings, ...warnOfReplaced(view, local.nodeId)],
   })
 }
 
-function swarmToJson(local: LocalNode, view: View | undefined): JsonObject {
+function swarmToJson(local: LocalNode, view: View | undefined, isOwnClient: boolean): JsonObject {
   const [cluster] = view?.clusters.list() ?? []
   const inactive = local.state === 'inactive'
   return {
@@ -153,7 +156,7 @@ function swarmToJson(local: LocalNode, view: View | undefined): JsonObject {
       : local.managers.map(({ nodeId, addr }) => ({ NodeID: nodeId, Addr: addr })),
     Nodes: view?.nodes.size,
     Managers: view && countManagers(view),
-    Cluster: cluster && clusterToJson(cluster),
+    Cluster: cluster && clusterToJson(cluster, isOwnClient),
   }
 }
 

@@ -7,6 +7,10 @@ import { parseExactly } from '../../lib/json/large-numbers.ts'
 
 const WORDS =
   /\.Mounts\.\d+\.(?:Consistency|BindOptions\.Propagation|VolumeOptions\.DriverConfig\.Name)$/
+const ROUNDED = /\.(?:Retries|HeartbeatPeriod|NodeCertExpiry)$/
+
+/** The first cluster version whose managers can store the values. */
+export const GIVEN_VALUES_SINCE = 5
 
 /** Compares a valid request with the JSON of its spec. Returns both values for each path. */
 export function* listAsGiven(
@@ -14,7 +18,8 @@ export function* listAsGiven(
   stored: unknown,
   path = '',
 ): Generator<[string, string]> {
-  const isLarge = JSON.isRawJSON(given) || (path.endsWith('.Retries') && given !== stored)
+  const isLarge =
+    JSON.isRawJSON(given) || (ROUNDED.test(path) && Boolean(given) && given !== stored)
   if (isLarge ? stored !== undefined : given && stored === undefined && WORDS.test(path))
     yield [path, JSON.stringify({ given, stored })]
   else if (
@@ -26,7 +31,11 @@ export function* listAsGiven(
       yield* listAsGiven(value, Object(stored)[key], `${path}.${key}`)
 }
 
-export function withAsGiven(json: unknown, values: ReadonlyMap<string, string>): unknown {
+export function withAsGiven(
+  json: unknown,
+  values: ReadonlyMap<string, string> = new Map(),
+): unknown {
+  if (values.size === 0) return json
   const copy = structuredClone(json)
   for (const [path, text] of values) {
     const { given, stored } = Object(parseExactly(text))

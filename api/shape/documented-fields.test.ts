@@ -57,7 +57,7 @@ const TASK_STATUS = { ...emptyTaskStatus, container: emptyContainerStatus }
 const SECTIONS: Readonly<Record<string, readonly Known[]>> = {
   Swarm: [
     ...[clusterSpec, initBody, joinRequest].flatMap(({ fields }) => listSent(fields)),
-    ...listReplied(swarmToJson(cluster())),
+    ...listReplied(swarmToJson(cluster(), false)),
   ].filter(isOutsideSpec),
   Nodes: [
     ...listSent(nodeSpec.fields, 'Spec.'),

@@ -39,6 +39,7 @@ import { emptyResources, type GenericResource, type TaskState } from '../../prot
 import { DATA_PATH_PORT } from '../../rules/swarm-ports.ts'
 import type { KnownManager } from '../backend.ts'
 import { autoscalingToJson } from '../swarm/autoscaling-status.ts'
+import { withAsGiven } from './as-given.ts'
 import { followingToJson } from './following.ts'
 import { genericResources } from './placement.ts'
 import { scheduleStatusToJson } from './schedule.ts'
@@ -236,10 +237,11 @@ export function configToJson(config: Config): JsonObject {
 }
 
 /** Returns the cluster details for `GET /info`, without the join tokens. */
-export function clusterToJson(cluster: Cluster): JsonObject {
+export function clusterToJson(cluster: Cluster, isOwnClient: boolean): JsonObject {
+  const spec = clusterSpec.write(cluster.spec ?? emptyClusterSpec)
   return {
     ...headOf(cluster),
-    Spec: clusterSpec.write(cluster.spec ?? emptyClusterSpec),
+    Spec: isOwnClient ? spec : withAsGiven(spec, cluster.spec?.asGiven),
     // The root certificate that all nodes should trust now. Clients compare it with each node's
     // trusted root to find the nodes that still need a new certificate.
     TLSInfo: tlsInfo(
@@ -253,9 +255,9 @@ export function clusterToJson(cluster: Cluster): JsonObject {
 }
 
 /** Returns the cluster details for `GET /swarm`, including the join tokens. */
-export function swarmToJson(cluster: Cluster): JsonObject {
+export function swarmToJson(cluster: Cluster, isOwnClient: boolean): JsonObject {
   return {
-    ...clusterToJson(cluster),
+    ...clusterToJson(cluster, isOwnClient),
     JoinTokens: { Worker: cluster.rootCa?.workerToken, Manager: cluster.rootCa?.managerToken },
   }
 }

@@ -22,6 +22,7 @@ import {
 import {
   choice,
   count,
+  count64,
   fieldsOf,
   flag,
   group,
@@ -58,7 +59,7 @@ const ofPlacement = fieldsOf<Placement>()
 export const placement: Shape<Placement> = object(emptyPlacement, {
   Constraints: ofPlacement.some('constraints', list(text)),
   Preferences: ofPlacement.some('preferences', list(preference)),
-  MaxReplicas: since(140, ofPlacement.some('maxReplicas', count)),
+  MaxReplicas: since(140, ofPlacement.some('maxReplicas', count64)),
   Platforms: ofPlacement.some('platforms', list(platform)),
   Strategy: since(
     OWN,

@@ -74,6 +74,7 @@ import {
   choice,
   count,
   count32,
+  count64,
   counter,
   decimal,
   durationMs,
@@ -356,7 +357,7 @@ const restart: Shape<RestartPolicy> = object(emptyRestartPolicy, {
     choice(['any', 'on-failure', 'none'], { fallback: 'any' }),
   ),
   Delay: ofRestart.some('delayMs', maybe(durationMs)),
-  MaxAttempts: ofRestart.always('maxAttempts', count),
+  MaxAttempts: ofRestart.always('maxAttempts', count64),
   Window: ofRestart.some('windowMs', durationMs),
   MaxDelay: since(OWN, ofRestart.some('maxDelayMs', durationMs)),
 })
@@ -405,7 +406,7 @@ const ofUpdate = fieldsOf<UpdateConfig>()
 const update: Shape<UpdateConfig> = object(
   { ...emptyUpdateConfig, monitorMs: DEFAULT_MONITOR_MS },
   {
-    Parallelism: ofUpdate.always('parallelism', count),
+    Parallelism: ofUpdate.always('parallelism', count64),
     Delay: ofUpdate.some('delayMs', durationMs),
     FailureAction: ofUpdate.always(
       'failureAction',
@@ -460,7 +461,7 @@ const replicatedJob: Shape<ReplicatedJob> = object<ReplicatedJob>(
   { ...emptyReplicatedJob, maxConcurrent: 1, totalCompletions: -1 },
   {
     MaxConcurrent: ofJob.always('maxConcurrent', count),
-    TotalCompletions: ofJob.always('totalCompletions', count),
+    TotalCompletions: ofJob.always('totalCompletions', count64),
   },
 )
 const withCompletions: Shape<ReplicatedJob> = {

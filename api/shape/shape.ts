@@ -8,8 +8,10 @@
  * - Docker fields that tsswarm does not support are rejected with an error that names them.
  * - Unsupported fields are accepted if they are empty, because Docker clients send many of those.
  */
+
 import { refusal, SwarmError } from '../../lib/errors.ts'
 import { isObject, type Json } from '../../lib/json/json.ts'
+import type { RawNumber } from '../../lib/json/large-numbers.ts'
 
 /**
  * A function that adds missing fields to an update from an old client. The client left these fields
@@ -240,11 +242,17 @@ export const flag: Shape<boolean> = {
   isEmpty: (value) => !value,
 }
 
-/** No amount or limit comes near 2^53, so that stands for all larger ones. */
+/** Docker's clients could not decode a reply that has a larger value in a signed field. */
+function readSigned({ rawJSON }: RawNumber, path: string): bigint {
+  if (BigInt(rawJSON) >= 2n ** 63n) throw refusal(`${path}: ${rawJSON} is too large`)
+  return BigInt(rawJSON)
+}
 
+/** No amount or limit comes near 2^53, so that stands for all larger ones. */
 export const integer: Shape<number> = {
   read: (json, path) => {
-    if (JSON.isRawJSON(json)) return Number.MAX_SAFE_INTEGER
+    if (JSON.isRawJSON(json))
+      return Math.min(Number(readSigned(json, path)), Number.MAX_SAFE_INTEGER)
     if (typeof json !== 'number' || !Number.isSafeInteger(json))
       throw refusal(`${path}: must be a whole number of at most 64 bits`)
     return json
@@ -260,6 +268,12 @@ export const count: Shape<number> = {
     if (value < 0) throw refusal(`${path}: ${value} must not be negative`)
     return value
   },
+}
+
+/** A count that is unsigned in Docker's API. */
+export const count64: Shape<number> = {
+  ...count,
+  read: (json, path) => (JSON.isRawJSON(json) ? Number.MAX_SAFE_INTEGER : count.read(json, path)),
 }
 
 /** A counter of which only a change matters. Ansible sends the digits of the time. */
@@ -288,11 +302,11 @@ export const decimal: Shape<number> = {
 
 /**
  * A duration, given in nanoseconds in JSON and stored in milliseconds. It is rounded up so that a
- * very short duration does not become 0.
+ * very short duration does not become 0. A very long one is rounded down, so that it keeps to 63 bits.
  */
 export const durationMs: Shape<number> = {
   read: (json, path) => {
-    if (JSON.isRawJSON(json)) return Math.round(Number(json.rawJSON) / 1e6)
+    if (JSON.isRawJSON(json)) return Number(readSigned(json, path) / 1_000_000n)
     const nanoseconds = integer.read(json, path)
     if (nanoseconds < 0) throw refusal(`${path}: a duration must not be negative`)
     return Math.ceil(nanoseconds / 1e6)

@@ -30,6 +30,8 @@ import {
   choice,
   count,
   count32,
+  count64,
+  counter,
   durationMs,
   either,
   type Field,
@@ -120,9 +122,11 @@ const clusterFields = {
   ),
   Raft: group<ClusterSpec>(
     {
-      SnapshotInterval: unlessBlank(ofCluster.some('snapshotIntervalEntries', count)),
+      SnapshotInterval: unlessBlank(ofCluster.some('snapshotIntervalEntries', count64)),
       KeepOldSnapshots: ofCluster.always('keepOldSnapshots', count),
-      LogEntriesForSlowFollowers: unlessBlank(ofCluster.some('logEntriesForSlowFollowers', count)),
+      LogEntriesForSlowFollowers: unlessBlank(
+        ofCluster.some('logEntriesForSlowFollowers', count64),
+      ),
       // Raft's timeouts are not configurable. Replies always report Docker's values.
       ElectionTick: fixed(10),
       HeartbeatTick: fixed(1),
@@ -142,7 +146,7 @@ const clusterFields = {
       // here, and `readSigningRoot` reads them separately.
       SigningCACert: ignored(),
       SigningCAKey: ignored(),
-      ForceRotate: ofCluster.some('forceRotate', count),
+      ForceRotate: ofCluster.some('forceRotate', counter),
     },
     { isAlways: true },
   ),

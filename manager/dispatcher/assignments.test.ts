@@ -5,7 +5,8 @@
 import { expect, test } from 'vitest'
 import { AssertionError } from '../../lib/assert.ts'
 import type { Task } from '../../proto/gen/objects.ts'
-import type { TaskState } from '../../proto/gen/types.ts'
+import { emptyEndpointSpec } from '../../proto/gen/specs.ts'
+import { emptyPortConfig, type TaskState } from '../../proto/gen/types.ts'
 import { applyTo, cluster, storeWith, task } from '../../test/build.ts'
 import type { Store } from '../store/store.ts'
 import { AssignmentSet } from './assignments.ts'
@@ -126,4 +127,14 @@ test('nothing is sent from an older view', () => {
   expect(set.isBehind(older)).toBe(true)
   expect(set.isBehind(restored)).toBe(false)
   expect(() => set.next(older)).toThrow(AssertionError)
+})
+
+test('an agent gets no port with the target 0', () => {
+  const ports = [0, 80].map((targetPort) => ({ ...emptyPortConfig, targetPort }))
+  const tasks = [{ ...assigned('t1'), endpoint: { ...emptyEndpointSpec, ports } }]
+  const view = storeWith({ clusters: [cluster()], tasks }).view()
+
+  const message = new AssignmentSet('n1', NO_NETWORKS).next(view)
+
+  expect(message?.updates[0]?.endpoint?.ports).toEqual(ports.slice(1))
 })

@@ -248,7 +248,15 @@ export class AssignmentSet {
 
 /** The task of a service that is set aside is still sent, because its agent would otherwise end it. */
 function toAssignment(view: View, task: Task): Task {
-  return isolate('services', task.serviceId, () => withLogin(view, task)) ?? task
+  return withoutPortZero(isolate('services', task.serviceId, () => withLogin(view, task)) ?? task)
+}
+
+/** Nothing can listen on port 0, and a node's proxy could not send to it. */
+function withoutPortZero(task: Task): Task {
+  const { endpoint } = task
+  if (!endpoint?.ports.some(({ targetPort }) => targetPort === 0)) return task
+  const ports = endpoint.ports.filter(({ targetPort }) => targetPort > 0)
+  return { ...task, endpoint: { ...endpoint, ports } }
 }
 
 export function markOf(view: View): AssignmentMark {

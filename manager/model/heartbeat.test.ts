@@ -9,6 +9,7 @@ test.each([
   [4_001, 2_000, 5_000],
   [9_000, 2_000, 5_000],
   [4_001, 30_000, 30_000],
+  [1, 9_223_372_036_854, 60_000],
 ])(
   'with %i nodes and a period of %i ms, agents send a heartbeat every %i ms',
   (count, heartbeatPeriodMs, expected) => {

@@ -7,6 +7,8 @@
 import { HEARTBEAT_PERIOD_MS } from '../../rules/node-reports.ts'
 import type { View } from '../store/view.ts'
 
+/** A longer period acts as this one, so that a dead node is still noticed. */
+export const HEARTBEAT_MAX_MS = 60_000
 /** A ready node is marked as down after this many heartbeat periods without a heartbeat. */
 export const MISSED_PERIODS_MAX = 5
 /**
@@ -33,7 +35,7 @@ export function heartbeatPeriodOf(view: View): number {
 function specifiedPeriodOf(view: View): number {
   for (const cluster of view.clusters.list()) {
     const periodMs = cluster.spec?.heartbeatPeriodMs ?? 0
-    if (periodMs > 0) return periodMs
+    if (periodMs > 0) return Math.min(periodMs, HEARTBEAT_MAX_MS)
   }
   return HEARTBEAT_PERIOD_MS
 }

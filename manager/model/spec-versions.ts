@@ -19,6 +19,7 @@ import { findNewerFeature } from '../../rules/log-driver.ts'
 import { listVolumePlugins } from '../../rules/volume-mounts.ts'
 import type { View } from '../store/view.ts'
 import { CHANGING_NETWORKS_SINCE, DATA_SAFETY_SINCE, VOLUMES_SINCE } from './cluster-version.ts'
+import { HEARTBEAT_MAX_MS } from './heartbeat.ts'
 
 /**
  * A spec field or value that older versions of tsswarm do not know. `since` is the cluster version
@@ -48,6 +49,7 @@ export const NEW_FIELDS: Readonly<Record<string, SpecFeature>> = {
   'ServiceSpec.update.order=unset': since(5, 'an update without an order'),
   'ServiceSpec.rollback.order=unset': since(5, 'a rollback without an order'),
   'ServiceSpec.schedule': since(4, 'Schedule'),
+  'ClusterSpec.asGiven': since(5, 'a number of 64 bits'),
   'ClusterSpec.waitsForVolumes': since(VOLUMES_SINCE, 'WaitsForVolumes'),
   'ClusterSpec.encryptsNetworks': since(CHANGING_NETWORKS_SINCE, 'EncryptNetworks'),
 }
@@ -58,6 +60,8 @@ export const NEW_FIELDS: Readonly<Record<string, SpecFeature>> = {
  */
 const LOG_DRIVERS_SINCE = 3
 const PLUGINS = since(5, 'a volume plugin')
+const PORT_ZERO = since(5, 'the target port 0')
+const SLOW_HEARTBEAT = since(5, 'a heartbeat period above one minute')
 
 /** A spec that users can change: a service spec, a node spec or the cluster spec. */
 export type Spec =
@@ -110,6 +114,15 @@ export function findTooNew({ kind, spec }: Spec, version: number): SpecFeature |
   }
   if (kind === 'ServiceSpec' && version < PLUGINS.since && listVolumePlugins(spec.task).length > 0)
     return PLUGINS
+  const ports = kind === 'ServiceSpec' ? (spec.endpoint?.ports ?? []) : []
+  if (version < PORT_ZERO.since && ports.some(({ targetPort }) => targetPort === 0))
+    return PORT_ZERO
+  if (
+    kind === 'ClusterSpec' &&
+    version < SLOW_HEARTBEAT.since &&
+    spec.heartbeatPeriodMs > HEARTBEAT_MAX_MS
+  )
+    return SLOW_HEARTBEAT
   for (const { settings } of kind === 'ServiceSpec' ? spec.volumes : []) {
     const setting = findNewSetting(settings)
     if (setting !== undefined && setting.since > version) return setting

@@ -72,9 +72,7 @@ describe('handleClusterUpdate()', () => {
       { logDriver: { name: 'splunk', options: new Map() } },
       'TaskDefaults.LogDriver.Name: "splunk" is not supported: use fluentd or syslog',
     ],
-    ['a slow heartbeat', { heartbeatPeriodMs: 60_001 }, 'Dispatcher.HeartbeatPeriod: 60001 ms'],
     ['short certificates', { nodeCertExpiryMs: 3_599_999 }, 'minimum certificate expiry time'],
-    ['long certificates', { nodeCertExpiryMs: 1e12 }, 'maximum certificate expiry time'],
   ]
   test.each(refused)('refuses %s', (_name, part, message) => {
     expect(() => update({ spec: { ...defaultClusterSpec, ...part } })).toThrow(message)

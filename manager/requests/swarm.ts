@@ -3,7 +3,7 @@
  * key. Also checks that the settings are within their limits. The certificate rules are in
  * `manager/ca`.
  */
-import { DAY_MS, MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
+import { SECOND_MS } from '../../lib/clock.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
 import type { Random } from '../../lib/random.ts'
@@ -27,6 +27,7 @@ import { parseLogDriver } from '../../rules/log-driver.ts'
 import { isPublicAddress } from '../../rules/public-address.ts'
 import { CLUSTER_NAME, getCluster, NODE_CERT_EXPIRY_MIN_MS, rotateTokens } from '../ca/ca.ts'
 import { CHANGING_NETWORKS_SINCE } from '../model/cluster-version.ts'
+import { HEARTBEAT_MAX_MS } from '../model/heartbeat.ts'
 import { listSigners, planRotation, signingRoot } from '../model/keys/root-ca.ts'
 import { newUnlockKey } from '../model/keys/unlock-key.ts'
 import { listRigidNodes } from '../model/networks.ts'
@@ -41,7 +42,6 @@ import { checkHeartbeatPeriod } from './validate-disconnect.ts'
 import { checkPools } from './validate-pools.ts'
 
 const HEARTBEAT_MIN_MS = SECOND_MS
-const HEARTBEAT_MAX_MS = MINUTE_MS
 /**
  * The maximum number of old Raft snapshots that users can choose to keep. Snapshots take up disk
  * space on the managers.
@@ -52,7 +52,6 @@ const OLD_SNAPSHOTS_MAX = 100
  * five seconds to answer.
  */
 const EXTERNAL_CAS_MAX = 5
-const NODE_CERT_EXPIRY_MAX_MS = 10 * 365 * DAY_MS
 
 /**
  * The ingress network, which makes published ports reachable on all nodes. Every new swarm gets one
@@ -104,7 +103,7 @@ export const handleClusterUpdate: Handle<ClusterUpdate> = (view, request, { rand
   if (request.spec === undefined)
     throw new SwarmError('invalid-argument', 'the spec of the swarm is missing')
   checkClusterSpec(request.spec)
-  checkHeartbeatPeriod(view, request.spec.heartbeatPeriodMs)
+  checkHeartbeatPeriod(view, Math.min(request.spec.heartbeatPeriodMs, HEARTBEAT_MAX_MS))
   const roles = { worker: request.rotateWorkerToken, manager: request.rotateManagerToken }
   // The store never holds `false`, because an older manager would drop the field.
   const waits = request.spec.waitsForVolumes ?? cluster.spec?.waitsForVolumes
@@ -185,14 +184,12 @@ function checkClusterSpec(spec: ClusterSpec): void {
     throw refusal(
       `Raft.KeepOldSnapshots: ${keepOldSnapshots} snapshots exceed the limit of ${OLD_SNAPSHOTS_MAX}`,
     )
-  if (heartbeatPeriodMs < HEARTBEAT_MIN_MS || heartbeatPeriodMs > HEARTBEAT_MAX_MS)
+  if (heartbeatPeriodMs < HEARTBEAT_MIN_MS)
     throw refusal(
-      `Dispatcher.HeartbeatPeriod: ${heartbeatPeriodMs} ms is not from ${HEARTBEAT_MIN_MS} to ${HEARTBEAT_MAX_MS} ms`,
+      `Dispatcher.HeartbeatPeriod: ${heartbeatPeriodMs} ms is less than ${HEARTBEAT_MIN_MS} ms`,
     )
   if (nodeCertExpiryMs < NODE_CERT_EXPIRY_MIN_MS)
     throw refusal('CAConfig.NodeCertExpiry: minimum certificate expiry time is: 1h0m0s')
-  if (nodeCertExpiryMs > NODE_CERT_EXPIRY_MAX_MS)
-    throw refusal('CAConfig.NodeCertExpiry: maximum certificate expiry time is 10 years (87600h)')
 }
 
 function checkExternalCas({ externalCas }: ClusterSpec): void {

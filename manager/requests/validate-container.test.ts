@@ -55,6 +55,7 @@ test.each<[string, Partial<ContainerSpec>, string]>([
     { dns: { ...emptyDnsConfig, nameservers: ['a'] } },
     'invalid IP address: a',
   ],
+  ['two lines of domains', { dns: { ...emptyDnsConfig, search: ['a\nnameserver b'] } }, 'one line'],
   ['two words', { groups: ['a b'] }, '"a b" is not one word'],
   [
     'a sysctl of the host',

@@ -24,7 +24,10 @@ export function checkHostOptions(container: ContainerSpec, { networks }: TaskSpe
   for (const server of dns?.nameservers ?? [])
     if (findAddress(server) === undefined)
       throw refusal('DNSConfig.Nameservers', `invalid IP address: ${server}`)
-  for (const word of [...(dns?.search ?? []), ...(dns?.options ?? []), ...groups])
+  for (const domain of dns?.search ?? [])
+    if (!/^ *\S[\S ]*$/.test(domain))
+      throw refusal('DNSConfig.Search', `"${domain}" is not one line of domains`)
+  for (const word of [...(dns?.options ?? []), ...groups])
     if (!/^\S+$/.test(word)) throw refusal('DNSConfig, Groups', `"${word}" is not one word`)
   const isOnHost = networks.some(({ target }) => target === HOST_NETWORK)
   const shared = { network: isOnHost, ipc: container.ipcHost }

@@ -27,8 +27,7 @@ const SHARED = ['224.0.0.0/3', 'ff00::/8', 'fe80::/10'].map(parseSubnet)
 
 export function checkPort(port: PortConfig): void {
   const { targetPort, publishedPort, protocol, publishMode } = port
-  if (targetPort < 1 || targetPort > PORT_MAX)
-    throw refusal('TargetPort', `${targetPort} is not from 1 to ${PORT_MAX}`)
+  if (targetPort > PORT_MAX) throw refusal('TargetPort', `${targetPort} is above ${PORT_MAX}`)
   if (publishedPort > PORT_MAX)
     throw refusal('PublishedPort', `${publishedPort} is above ${PORT_MAX}`)
   if (protocol === 'sctp' && publishMode === 'host' && publishedPort === 0)

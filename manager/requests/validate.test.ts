@@ -103,7 +103,7 @@ describe('checkServiceSpec()', () => {
     ['no container', { task: { container: undefined } }, 'ContainerSpec: missing in service spec'],
     ['no image', container({ image: '' }), 'ContainerSpec: image reference must be provided'],
     ['a bad image', container({ image: 'A B' }), 'invalid reference format'],
-    ['a host name', container({ hostname: 'a b' }), 'ContainerSpec.Hostname: "a b"'],
+    ['a host name', container({ hostname: 'a#b' }), 'ContainerSpec.Hostname: "a#b"'],
     ['a relative directory', container({ dir: 'x' }), 'ContainerSpec.Dir: the working directory'],
     ['a stop signal', container({ stopSignal: 'SIGNOPE' }), 'invalid signal: SIGNOPE'],
     ['an entry of env', container({ env: ['=x'] }), 'invalid environment variable: "=x"'],
@@ -378,7 +378,7 @@ describe('checkServiceSpec()', () => {
       ports({ address: '127.0.0.1', preserveSource: true, publishMode: 'ingress' }),
       'client addresses cannot be preserved on "127.0.0.1"',
     ],
-    ['no target port', ports({ targetPort: 0 }), 'EndpointSpec.Ports.TargetPort: 0'],
+    ['a large target', ports({ targetPort: 65_536 }), 'EndpointSpec.Ports.TargetPort: 65536'],
     ['a large port', ports({ publishedPort: 70_000 }), 'Ports.PublishedPort: 70000'],
     ['a port twice', ports({}, { targetPort: 81 }), 'duplicate published ports provided: 8080/tcp'],
     [

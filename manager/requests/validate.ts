@@ -77,6 +77,8 @@ export function checkServiceSpec(spec: ServiceSpec): void {
   checkAnnotations(spec.annotations)
   checkNotifyLabel(spec.annotations?.labels)
   if (spec.mode === undefined) throw refusal('Mode: one of Replicated and Global must be given')
+  checkCpus('Resources.Limits', spec.task?.resources?.limits?.nanoCpus)
+  checkCpus('Resources.Reservations', spec.task?.resources?.reservations?.nanoCpus)
   checkTask(withExpandedTemplates(spec))
   checkPlacement(spec)
   checkDependencies(spec)
@@ -239,9 +241,13 @@ function checkRestart({ delayMs = RESTART_DELAY_MS, maxDelayMs }: RestartPolicy)
   )
 }
 
-function checkAmount(field: string, { nanoCpus, memoryBytes }: Resources): void {
+/** As in Docker, this minimum is for services only. A standalone container may ask for less. */
+function checkCpus(field: string, nanoCpus = 0): void {
   if (nanoCpus !== 0 && nanoCpus < CPU_NANO_MIN)
     throw refusal(`${field}: invalid cpu value ${nanoCpus / 1e9}: Must be at least 0.001`)
+}
+
+function checkAmount(field: string, { memoryBytes }: Resources): void {
   if (memoryBytes !== 0 && memoryBytes < MEMORY_BYTES_MIN)
     throw refusal(`${field}: invalid memory value ${memoryBytes}: Must be at least 4MiB`)
 }

@@ -17,9 +17,6 @@ import { type Cluster, openCluster } from './cluster.ts'
 import { waitFor } from './waits.ts'
 
 const COUNT = Number(process.env['COMPARED_REQUESTS'] ?? 60)
-/** The refusals that docs/docker-api.md explains. */
-const DELIBERATE =
-  /specification: "0\b|TargetPort: 0 |at least 0\.001| x" is not (?:one word|a valid host)/
 let cluster: Cluster
 let engines: Engines
 
@@ -122,8 +119,10 @@ test.for(Object.entries(REQUESTS))(
       const read = (shown: unknown): string =>
         typeof shown === 'string' ? shown : String(project(given, shown))
       const ours = read(await attempt(cluster.host(1).socket, kind, given))
-      if (ours === read(given)) accepted += 1
-      if (ours === read(given) || DELIBERATE.test(ours)) continue
+      if (ours === read(given)) {
+        accepted += 1
+        continue
+      }
       const theirs = await attempt(engines.socket, kind, given)
       if (typeof theirs !== 'string' && read(theirs) !== ours)
         differences.push(`${JSON.stringify(given)}: ${ours}`)
@@ -147,6 +146,39 @@ test('a forced update with the digits of the time reads back, also after scaling
   expect(JSON.stringify(await call(host.socket, 'GET /services/forced'))).toContain(
     '"ForceUpdate":17987294501234567',
   )
+})
+
+test('port 0, a tiny CPU limit and spaces in host names work as on the Engine', async () => {
+  const Ports = ['host', 'ingress'].map((PublishMode, at) => ({
+    Protocol: 'udp',
+    PublishedPort: 20_020 + at,
+    PublishMode,
+  }))
+  const names = { Hostname: 'a x', DNSConfig: { Search: ['s x'] } }
+  const service = { TaskTemplate: { ContainerSpec: names }, EndpointSpec: { Ports } }
+  const container = {
+    Hostname: 'a x',
+    ExposedPorts: { '0/udp': {} },
+    HostConfig: { PortBindings: { '0/udp': [{ HostPort: '20022' }] }, DnsSearch: ['s x'] },
+  }
+  const { socket } = cluster.host(1)
+
+  expect(await attempt(socket, 'services', service)).toMatchObject(service)
+  for (const given of [container, { HostConfig: { NanoCpus: 1 } }])
+    expect(await attempt(socket, 'containers', given)).toMatchObject(given)
+})
+
+test('a swarm with the longest durations signs certificates and runs tasks', async () => {
+  const host = cluster.host(1)
+  const longest = rawNumber('9223372036854775807')
+  const spec = { Dispatcher: { HeartbeatPeriod: longest }, CAConfig: { NodeCertExpiry: longest } }
+  await call(host.socket, 'POST /swarm/leave?force=1')
+
+  await call(host.socket, 'POST /swarm/init', { ListenAddr: 'eth0', Spec: spec })
+  await mustTsswarm(host, 'swarm', 'ca', '--rotate')
+
+  expect(await call(host.socket, 'GET /swarm')).toMatchObject({ Spec: spec })
+  expect(await attempt(host.socket, 'services', {})).toMatchObject({ Name: 'compared' })
 })
 
 test('the server describes itself as tools expect', async () => {

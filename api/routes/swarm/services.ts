@@ -42,7 +42,7 @@ import {
 } from '../../query.ts'
 import type { ApiRequest } from '../../request.ts'
 import { type Answer, type Api, done, json, jsonText, type Route, readView } from '../../route.ts'
-import { listAsGiven, withAsGiven } from '../../shape/as-given.ts'
+import { GIVEN_VALUES_SINCE, listAsGiven, withAsGiven } from '../../shape/as-given.ts'
 import { loginToJson } from '../../shape/login.ts'
 import { serviceToJson, serviceToJsonWithDefaults } from '../../shape/objects.ts'
 import { serviceSpec } from '../../shape/service-spec.ts'
@@ -89,8 +89,6 @@ const AS_STORED = {
   networksBesideTask: emptyServiceSpec.networksBesideTask,
 }
 
-const GIVEN_VALUES_VERSION = 5
-
 const cache = newCaches(serviceToJson)
 const cachesWithDefaults = {
   'stop-first': newCaches((service: Service) => serviceToJsonWithDefaults(service, 'stop-first')),
@@ -122,9 +120,11 @@ function newCaches(write: typeof serviceToJson): (ask: ApiRequest) => JsonCache<
   const own = new JsonCache(write)
   const ofDocker = new JsonCache((service: Service) => {
     const shown = write(service)
-    return service.spec?.asGiven.size
-      ? { ...shown, Spec: withAsGiven(shown['Spec'], service.spec.asGiven) }
-      : shown
+    return {
+      ...shown,
+      Spec: withAsGiven(shown['Spec'], service.spec?.asGiven),
+      PreviousSpec: withAsGiven(shown['PreviousSpec'], service.previousSpec?.asGiven),
+    }
   })
   return (ask) => (getKnownVersion(ask) === OWN ? own : ofDocker)
 }
@@ -356,7 +356,7 @@ async function writeMerged(
  * Returns warnings for service settings that have no effect. They are not rejected, because Docker
  * accepts them.
  */
-function listSpecWarnings({ task, annotations }: ServiceSpec): readonly string[] {
+function listSpecWarnings({ task, annotations, endpoint }: ServiceSpec): readonly string[] {
   const advice = adviseOnCronjob(annotations?.labels)
   const cronjob = advice === undefined ? [] : [`the swarm.cronjob labels ${advice}`]
   const preferences = (task?.placement?.preferences ?? [])
@@ -365,7 +365,12 @@ function listSpecWarnings({ task, annotations }: ServiceSpec): readonly string[]
       ({ label }) =>
         `TaskTemplate.Placement.Preferences: "${label}" is not a label of nodes and has no effect: write node.labels.NAME or engine.labels.NAME`,
     )
-  return [...preferences, ...listLabelWarnings(task?.container), ...cronjob]
+  const ports = endpoint?.ports.some(({ targetPort }) => targetPort === 0)
+    ? [
+        'EndpointSpec.Ports: a port has no TargetPort, so it is not opened: give the port of the task',
+      ]
+    : []
+  return [...preferences, ...ports, ...listLabelWarnings(task?.container), ...cronjob]
 }
 
 /**
@@ -406,7 +411,7 @@ async function readSpec(api: Api, ask: ApiRequest): Promise<ServiceSpec> {
   const [cluster] = view.clusters.list()
   const isKept = cluster === undefined || cluster.clusterVersion >= AS_GIVEN_VERSION
   const keepsValues =
-    (cluster?.clusterVersion ?? 0) >= GIVEN_VALUES_VERSION && getKnownVersion(ask) !== OWN
+    (cluster?.clusterVersion ?? 0) >= GIVEN_VALUES_SINCE && getKnownVersion(ask) !== OWN
   const asGiven = new Map(keepsValues ? listAsGiven(ask.body, serviceSpec.write(given)) : [])
   const spec = isKept ? { ...given, asGiven } : { ...given, ...AS_STORED }
   const registryAuth = readRegistryAuth(ask.headers['x-registry-auth'])

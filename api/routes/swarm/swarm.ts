@@ -7,15 +7,17 @@ import { getCluster } from '../../../manager/ca/ca.ts'
 import { listSigners, signingRoot } from '../../../manager/model/keys/root-ca.ts'
 import { formatUnlockKey, parseUnlockKey } from '../../../manager/model/keys/unlock-key.ts'
 import { checkPools } from '../../../manager/requests/validate-pools.ts'
-import type { NextRoot } from '../../../proto/gen/objects.ts'
+import type { Cluster, NextRoot } from '../../../proto/gen/objects.ts'
 import type { ClusterSpec } from '../../../proto/gen/specs.ts'
 import type { Reply } from '../../../rules/api/operations.ts'
 import type { LocalNode } from '../../backend.ts'
-import { getVersion, isSet } from '../../query.ts'
+import { getKnownVersion, getVersion, isSet } from '../../query.ts'
 import type { ApiRequest } from '../../request.ts'
 import { type Answer, type Api, done, json, type Route, readView } from '../../route.ts'
 import { serve } from '../../serve.ts'
+import { GIVEN_VALUES_SINCE, listAsGiven } from '../../shape/as-given.ts'
 import { swarmToJson } from '../../shape/objects.ts'
+import { OWN } from '../../shape/shape.ts'
 import {
   clusterSpec,
   joinRequest,
@@ -38,7 +40,7 @@ export const swarmRoutes: readonly Route[] = [
 ]
 
 async function inspectSwarm(api: Api, ask: ApiRequest): Promise<Answer> {
-  const swarm = swarmToJson(getCluster(await readView(api, ask)))
+  const swarm = swarmToJson(getCluster(await readView(api, ask)), getKnownVersion(ask) === OWN)
   // A join token would outlive the dashboard session that read it.
   if (ask.caller.isSession !== true) return json(swarm)
   return json({ ...swarm, JoinTokens: { Worker: '', Manager: '' } })
@@ -47,7 +49,12 @@ async function inspectSwarm(api: Api, ask: ApiRequest): Promise<Answer> {
 async function initSwarm(api: Api, ask: ApiRequest): Promise<Answer> {
   const request = readInitRequest(ask.body ?? {})
   checkPools(request)
-  return json(await api.backend.init(request))
+  const spec = keepGiven(request.spec, Object(ask.body).Spec)
+  return json(await api.backend.init({ ...request, spec }))
+}
+
+function keepGiven(spec: ClusterSpec, given: unknown): ClusterSpec {
+  return { ...spec, asGiven: new Map(listAsGiven(given, clusterSpec.write(spec))) }
 }
 
 async function joinSwarm(api: Api, ask: ApiRequest): Promise<Answer> {
@@ -85,13 +92,19 @@ async function leaveSwarm(api: Api, ask: ApiRequest): Promise<Answer> {
 }
 
 async function updateSwarm(api: Api, ask: ApiRequest): Promise<Answer> {
-  const spec = clusterSpec.read(ask.body ?? {}, '')
+  const asked = clusterSpec.read(ask.body ?? {}, '')
+  const cluster = getCluster(await api.backend.read('linearizable'))
+  // tsswarm's own client sends the stored values back, so the given ones stay.
+  const spec =
+    getKnownVersion(ask) === OWN || cluster.clusterVersion < GIVEN_VALUES_SINCE
+      ? { ...asked, asGiven: (cluster.spec ?? asked).asGiven }
+      : keepGiven(asked, ask.body)
   await api.backend.write({
     kind: 'clusterUpdate',
     clusterUpdate: {
       version: getVersion(ask.query),
       spec,
-      nextRoot: await findNextRoot(api, spec, readSigningRoot(ask.body)),
+      nextRoot: await findNextRoot(api, cluster, spec, readSigningRoot(ask.body)),
       rotateWorkerToken: isSet(ask.query, 'rotateWorkerToken'),
       rotateManagerToken: isSet(ask.query, 'rotateManagerToken'),
       rotateUnlockKey: isSet(ask.query, 'rotateManagerUnlockKey'),
@@ -106,13 +119,13 @@ async function updateSwarm(api: Api, ask: ApiRequest): Promise<Answer> {
  */
 async function findNextRoot(
   api: Api,
+  { rootCa, spec }: Cluster,
   wanted: ClusterSpec,
   given: ReturnType<typeof readSigningRoot>,
 ): Promise<NextRoot | undefined> {
   const { certificatePem, keyPem } = given
   if (certificatePem === '' && keyPem !== '')
     throw refusal('if a signing CA key is provided, the signing CA cert must also be provided')
-  const { rootCa, spec } = getCluster(await api.backend.read('linearizable'))
   if (rootCa === undefined) return undefined
   if (certificatePem === '')
     return wanted.forceRotate === spec?.forceRotate

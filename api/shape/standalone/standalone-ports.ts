@@ -28,17 +28,20 @@ export const bindings: Shape<readonly Binding[]> = list(
   ),
 )
 
-/** Reads a port or a range of ports, such as `80`, `53/udp` or `8000-8010/tcp`. */
+/**
+ * Reads a port or a range of ports, such as `80`, `53/udp` or `8000-8010/tcp`. Port 0 is valid, as in
+ * Docker, but is left out, because nothing can listen on it.
+ */
 export function parsePorts(given: string): readonly Pick<PortConfig, 'targetPort' | 'protocol'>[] {
   const [, first = '', last = first, protocol = 'tcp'] = PORT_RANGE.exec(given.toLowerCase()) ?? []
   const [from, to] = [Number(first), Number(last)]
-  if (first === '' || from < 1 || to > PORT_MAX || from > to)
+  if (first === '' || to > PORT_MAX || from > to)
     throw refusal(`invalid port specification: "${given}"`)
   const known = (['tcp', 'udp', 'sctp'] as const).find((each) => each === protocol) ?? 'tcp'
   return Array.from({ length: to - from + 1 }, (_, at) => ({
     targetPort: from + at,
     protocol: known,
-  }))
+  })).filter(({ targetPort }) => targetPort > 0)
 }
 
 /**

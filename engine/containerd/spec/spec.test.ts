@@ -259,6 +259,13 @@ test('a very small CPU limit gets a longer period, because the quota must be at 
   })
 })
 
+test('a CPU limit whose quota is less than a microsecond is no limit, as in Docker', () => {
+  const limits = { ...emptyResources, nanoCpus: 9_999 }
+  const resources = { ...emptyResourceRequirements, limits }
+
+  expect(spec({ task: { ...emptyTaskSpec, resources } }).linux.resources.cpu).toBeUndefined()
+})
+
 test('a service’s mount replaces a default one', () => {
   const own = { destination: '/etc/hosts', type: 'bind', source: '/x', options: ['rbind'] }
   const { mounts } = spec({ mounts: [own], spec: { readOnly: true } })

@@ -368,7 +368,8 @@ export function newLimits({ task, host, standalone }: LimitsInput): Omit<OciReso
     ...(own.oomKillDisable ? { disableOOMKiller: true } : {}),
   }
   const cpu = {
-    ...(nanoCpus > 0 ? newCpuQuota(nanoCpus) : {}),
+    // As in Docker, a quota of less than a microsecond is no limit.
+    ...(nanoCpus >= NANO_CPUS_PER_CPU / CPU_PERIOD_US ? newCpuQuota(nanoCpus) : {}),
     ...(cpus === '' ? {} : { cpus }),
     ...(own.cpuShares > 0 ? { shares: own.cpuShares } : {}),
     ...(own.cpuPeriodUs > 0 ? { period: own.cpuPeriodUs } : {}),
