@@ -1,8 +1,10 @@
-#!/usr/bin/env node
+#!/usr/bin/env -S env${IFS}TSSWARM=1\_/bin/sh\_-c\_"exec\_/bin/sh\_\"\$@\"" node
+// 2>/dev/null; [ ! -d /proc/self ] || exec /bin/sh "$(dirname "$(readlink -f -- "$0")")/tsswarm" "$@"; exec node "$0" "$@"
 /**
- * The command that npm installs. It runs the CLI in this process, from the cache that
- * `start-cache.ts` builds, so it needs no shell. On Linux, it leaves the daemon, a checkout and an
- * old Node.js to the script `tsswarm`.
+ * The command that npm installs. On Linux, the two lines above start the script `tsswarm`, which
+ * needs no `node` in PATH. Other systems give this file to Node.js (docs/contributing/clients.md).
+ * It then runs the CLI in this process, from the cache that `start-cache.ts` builds. On Linux, it
+ * leaves the daemon, a checkout and an old Node.js to the script.
  */
 const { accessSync, constants, mkdirSync, readFileSync, statSync } = require('node:fs')
 const { basename, dirname, join } = require('node:path')

@@ -10,11 +10,13 @@ import {
   mkdtempSync,
   readdirSync,
   readFileSync,
+  realpathSync,
   rmSync,
   statSync,
   symlinkSync,
   writeFileSync,
 } from 'node:fs'
+import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { silentLog } from '../../lib/log.ts'
@@ -110,6 +112,37 @@ test.each(['darwin', 'win32'])('package starts on %s without any other program',
 
   expect(run('--version').stdout).toMatch(/^tsswarm version /)
   expect(run('daemon').stderr).toContain('only Linux')
+})
+
+/** Returns a folder that has only these programs. */
+function newPath(...programs: readonly string[]): string {
+  const path = mkdtempSync(join(folder, 'path-'))
+  for (const name of programs)
+    symlinkSync(name === 'node' ? process.execPath : `/usr/bin/${name}`, join(path, name))
+  return path
+}
+
+test("package starts on Linux through npm's link, without node in PATH", () => {
+  const PATH = newPath('readlink', 'dirname', 'mkdir', 'find', 'head')
+  symlinkSync(join(root, manifest.bin.tsswarm), join(PATH, 'the link'))
+  const run = (word: string) =>
+    spawnSync(join(PATH, 'the link'), [word], { env: { ...process.env, PATH }, encoding: 'utf8' })
+
+  expect(run('--version')).toMatchObject({ status: 0, stderr: '' })
+  expect(run('two $words').stderr).toContain('two $words')
+})
+
+test("npm's shims for Windows start node, and no shell", async () => {
+  const npm = execFileSync('sh', ['-c', 'command -v npm'], { encoding: 'utf8' }).trim()
+  const shim = join(folder, 'shims', 'tsswarm')
+  await createRequire(realpathSync(npm))('cmd-shim')(join(root, manifest.bin.tsswarm), shim)
+  const env = { ...process.env, PATH: newPath('node', 'env', 'dirname', 'sed', 'uname') }
+
+  expect(readFileSync(`${shim}.cmd`, 'utf8')).toMatch(
+    /\n@SET [^%&|<>^\n]*\n.*SET "_prog=node".*"%_prog%" +"%dp0%\S*launch\.cjs" %\*/s,
+  )
+  expect(readFileSync(`${shim}.ps1`, 'utf8')).toMatch(/& "node\$exe" +"\S*launch\.cjs" \$args/)
+  expect(execFileSync(shim, ['--version'], { env, encoding: 'utf8' })).toMatch(/^tsswarm version /)
 })
 
 test('package runs a daemon, forms a swarm and starts a service', async () => {
