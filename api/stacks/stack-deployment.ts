@@ -14,6 +14,7 @@ import type { View } from '../../manager/store/view.ts'
 import { emptyStackDeploy, type StackDeploy, type WriteReply } from '../../proto/gen/control.ts'
 import type { Annotations, ServiceSpec } from '../../proto/gen/specs.ts'
 import type { DeploymentBody, StackChanges, StackJson } from '../../rules/api/stacks.ts'
+import { listUploadWarnings } from '../../rules/plugins/rclone-options.ts'
 import type { ApiRequest } from '../request.ts'
 import type { Api } from '../route.ts'
 import { loginToJson } from '../shape/login.ts'
@@ -122,7 +123,10 @@ export async function applyDeployment(
   const changes = await describeReply(api, stackDeploy.name, reply)
   const subjects = withChanged(reply.objectChanges, await lookup)
   const notes = await describeStoredData(backend, ask, subjects, { before, wantsNotes: true })
-  return { ...changes, ...notes, Warnings: [...reply.warnings, ...notes.Warnings] }
+  const uploads = new Set(
+    stackDeploy.services.flatMap(({ task }) => listUploadWarnings(task?.container)),
+  )
+  return { ...changes, ...notes, Warnings: [...reply.warnings, ...uploads, ...notes.Warnings] }
 }
 
 /** Returns the changes that a deployment would make, without storing them. */

@@ -9,6 +9,7 @@ import { join } from 'node:path'
 import { isCode, messageOf, SwarmError } from '../../lib/errors.ts'
 import type { JsonObject } from '../../lib/json/json.ts'
 import { at, isObject, textAt } from '../../lib/json/json.ts'
+import { withoutUploadDelay } from '../../rules/plugins/rclone-options.ts'
 import { driverOf, withDriver } from '../../rules/volume-options.ts'
 import type { Commands } from './commands.ts'
 import { callPlugin, greetPlugin } from './plugins.ts'
@@ -31,7 +32,7 @@ export class PluginVolume {
   constructor(host: Commands, name: string, folder: string, options: ReadonlyMap<string, string>) {
     this.#host = host
     this.#driver = driverOf(options)
-    this.#options = Object.fromEntries(withDriver(options, 'local'))
+    this.#options = Object.fromEntries(withDriver(withoutUploadDelay(options), 'local'))
     this.#data = join(folder, '_data')
     this.#use = { Name: name, ID: hash('sha256', `${hostname()} ${folder}`) }
   }

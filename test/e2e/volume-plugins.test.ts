@@ -53,6 +53,7 @@ beforeAll(async () => {
     `ssh-keyscan a b >~/.ssh/known_hosts; tsswarm machine add --archive ${path} a b`,
   )
   await tsswarm('load --input image.tar')
+  await tsswarm('load --input image.tar', 'b')
 })
 
 afterAll(() => hosts.close())
@@ -171,4 +172,48 @@ test('a database on a plugin has one writer in the swarm, even if its service om
   const listStates = async (): Promise<string> =>
     (await tsswarm("service ps --format '{{.CurrentState}}' db")).split('\n').sort().join()
   await expect.poll(listStates, RARELY).toMatch(/Pending.*Running/)
+})
+
+test("a task's last write moves with it, although rclone's cache is on", async () => {
+  const mount = `source=cached,target=/data,volume-driver=rclone,volume-opt=remote=${remote},volume-opt=vfs_cache_mode=writes`
+  const script = 'trap "echo saved >/data/last; exit" TERM; cat /data/last; sleep 1d & wait'
+  await tsswarm(
+    `service create --name mover --update-monitor 1ms --constraint node.hostname==a --mount ${mount} web:1 sh -c '${script}'`,
+  )
+  await expect.poll(() => tsswarm('service logs mover 2>&1'), RARELY).toContain('No such file')
+
+  await tsswarm(
+    'service update --detach --constraint-rm node.hostname==a --constraint-add node.hostname==b mover',
+  )
+
+  await expect.poll(() => tsswarm('service logs --raw mover'), RARELY).toBe('saved\n')
+  expect(JSON.parse(await tsswarm("volume inspect --format '{{json .Options}}' cached"))).toEqual({
+    remote,
+    vfs_cache_mode: 'writes',
+  })
+})
+
+test('an upload delay gets a warning', async () => {
+  const slow = STACK.replace('remote:', 'vfs-write-back: 5s, remote:').replace('==b', '==none')
+  writeFileSync(join(hosts.folder, 'compose.yaml'), slow)
+  const mount = `target=/data,volume-driver=rclone,volume-opt=remote=${remote},volume-opt=vfs_write_back=5s`
+
+  for (const words of [
+    'stack deploy --detach slow',
+    `service create --detach --replicas 0 --mount ${mount} web:1`,
+    `container create --mount ${mount} web:1`,
+  ])
+    expect(await tsswarm(`${words} 2>&1`)).toContain('can lose the last writes')
+})
+
+test('a container with a restart policy waits for its plugin', async () => {
+  const inspect = (): Promise<string> =>
+    tsswarm("container inspect --format '{{.State.Status}} {{.State.Error}}' kept", 'b')
+  await tsswarm('run --detach --name kept --restart always -v app_files:/data web:1 sleep 1d', 'b')
+
+  signalPlugin('KILL')
+  await expect.poll(inspect, RARELY).toContain('cannot be mounted')
+  await startPlugin('b')
+
+  await expect.poll(inspect, RARELY).toMatch(/^running/)
 })

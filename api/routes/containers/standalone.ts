@@ -23,6 +23,7 @@ import {
   emptyStandaloneStatus,
   type StandaloneContainer,
 } from '../../../proto/gen/standalone.ts'
+import { listUploadWarnings } from '../../../rules/plugins/rclone-options.ts'
 import { isStandaloneId } from '../../../rules/standalone-id.ts'
 import { listKnownNetworks } from '../../containers/container-facts.ts'
 import {
@@ -141,6 +142,7 @@ async function createContainer(api: Api, ask: ApiRequest): Promise<Answer> {
       ? []
       : warnOfPlatform(details.platform, normalizePlatform(backend.local().platform))),
     ...listLabelWarnings(request.container),
+    ...listUploadWarnings(wanted.spec.container),
   ]
   return json({ Id: id, Warnings: warnings }, 201)
 }

@@ -30,6 +30,7 @@ import {
 } from '../../../proto/gen/control.ts'
 import type { Service } from '../../../proto/gen/objects.ts'
 import { emptyServiceSpec, type ServiceSpec } from '../../../proto/gen/specs.ts'
+import { listUploadWarnings } from '../../../rules/plugins/rclone-options.ts'
 import { renewCredentials } from '../../images/renew-credentials.ts'
 import {
   findObject,
@@ -353,8 +354,8 @@ async function writeMerged(
 }
 
 /**
- * Returns warnings for service settings that have no effect. They are not rejected, because Docker
- * accepts them.
+ * Returns warnings for service settings that have no effect or risk data. They are not rejected,
+ * because Docker accepts them.
  */
 function listSpecWarnings({ task, annotations, endpoint }: ServiceSpec): readonly string[] {
   const advice = adviseOnCronjob(annotations?.labels)
@@ -370,7 +371,8 @@ function listSpecWarnings({ task, annotations, endpoint }: ServiceSpec): readonl
         'EndpointSpec.Ports: a port has no TargetPort, so it is not opened: give the port of the task',
       ]
     : []
-  return [...preferences, ...ports, ...listLabelWarnings(task?.container), ...cronjob]
+  const uploads = listUploadWarnings(task?.container)
+  return [...preferences, ...ports, ...listLabelWarnings(task?.container), ...cronjob, ...uploads]
 }
 
 /**

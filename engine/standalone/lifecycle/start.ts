@@ -1,6 +1,7 @@
 /** The rules for starting a container, at a user's request or under its restart policy. */
 
 import { assert } from '../../../lib/assert.ts'
+import { SwarmError } from '../../../lib/errors.ts'
 import { isOnSwarm, withJoinedNetworks } from '../model/attachments.ts'
 import { afterFailure, afterStart } from '../model/container-state.ts'
 import { withLinks } from '../model/links.ts'
@@ -122,13 +123,14 @@ function giveUp(table: Table, entry: Entry, cause: unknown): Plan {
 }
 
 /**
- * Schedules another attempt after a container on a swarm network has failed to start. The container
- * needs an address from the managers, and they may be unreachable for a while.
+ * Schedules another attempt after a failure that may pass. A volume's plugin may start late, and
+ * the managers, which give out the addresses of swarm networks, may be unreachable for a while.
  */
 function retry(table: Table, entry: Entry, error: unknown): Plan {
   table.options.log.warn({ container: entry.id, error }, 'could not restart a container')
   const isOver = table.isClosed || entry.presence === 'removed' || getStatus(entry).stopped
-  if (isOver || !isOnSwarm(entry.container)) return []
+  const isTemporary = error instanceof SwarmError && error.retriable
+  if (isOver || !(isTemporary || isOnSwarm(entry.container))) return []
   table.changeStatus(entry, { state: 'restarting' })
   // The restart backoff depends on how long the container ran. A failed start counts as zero run
   // time.
