@@ -85,6 +85,8 @@ test('a task waits until its node has the plugin, and then reads the file', asyn
 })
 
 test('a service that omits the driver gets no empty folder on another node', async () => {
+  // The managers know of the volume only once its node has reported it.
+  await expect.poll(() => tsswarm('volume status'), RARELY).toMatch(/app_files.*external/i)
   await tsswarm(
     'service create --detach --name careless --constraint node.hostname==a --mount source=app_files,target=/data web:1',
   )
