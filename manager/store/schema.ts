@@ -30,6 +30,7 @@ import type { StoreChange } from '../../proto/gen/store.ts'
 import { emptySwarmVolume } from '../../proto/gen/volumes.ts'
 import { awaitsAddresses } from '../../proto/task-state.ts'
 import { isRouted } from '../../rules/routes/service-routes.ts'
+import { listVolumePlugins } from '../../rules/volume-mounts.ts'
 
 export type Index<T> = {
   readonly name: string
@@ -83,6 +84,7 @@ const TABLES = {
     ),
     index('routed', ({ spec }) => (isRouted(spec?.annotations?.labels) ? 'routed' : undefined)),
     index('scheduled', ({ spec }) => spec?.schedule && 'scheduled'),
+    index('plugins', ({ spec }) => listVolumePlugins(spec?.task)[0] && 'plugins'),
   ]),
   tasks: table(emptyTask, (task) => ({ kind: 'task', task }), [
     index('service', (task) => textOf(task.serviceId)),

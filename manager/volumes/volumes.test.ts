@@ -1,4 +1,5 @@
 /** Tests which volumes get a home, and that their tasks stay there. */
+import { withDriver } from '../../rules/volume-options.ts'
 import { describe, expect, test } from 'vitest'
 import { HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
 import { emptyPortConfig } from '../../proto/gen/types.ts'
@@ -421,6 +422,18 @@ describe("Docker's behaviour", () => {
 
     expect([swarm.where('db').length, swarm.where('agent').length]).toEqual([1, 2])
     expect([...swarm.view.volumes.list()]).toEqual([])
+  })
+
+  test('gives no empty volume to a service that forgets the plugin which another one names', () => {
+    const volumeOptions = withDriver(new Map(), 'rclone')
+    const swarm = new VolumeSwarm()
+
+    swarm.createAll({ web: { mounts: [volumeMount('data', { volumeOptions })] }, tool: {} })
+    expect(swarm.reasons('tool')).toEqual(['no usable node has the external volume data'])
+    const volumes = [{ name: 'data', hasOptions: true, hasPlugin: true, database: '' }]
+    swarm.put(volumeNode('n2', { volumes }))
+
+    expect(swarm.where('tool')).toEqual(['n2'])
   })
 
   test('returns with per-node, which frees a waiting task and the former home', () => {

@@ -3,6 +3,7 @@ import { MIB } from '../../../lib/amount.ts'
 import type { Node, Task } from '../../../proto/gen/objects.ts'
 import type { OperationKind, SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
+import { driverOf } from '../../../rules/volume-options.ts'
 import { wantsMirror } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
 import { supportsVersion, VOLUMES_SINCE } from '../cluster-version.ts'
@@ -133,7 +134,10 @@ export function describeHome(view: View, { name, nodeId }: SwarmVolume): string 
 export function isShared(view: View, name: string, homeId: string): boolean {
   const home = view.nodes.get(homeId)
   const nodes = homeId === '' ? [...view.nodes.list()] : home === undefined ? [] : [home]
-  return nodes.some((node) => findNodeVolume(node, name)?.hasOptions)
+  return (
+    nodes.some((node) => findNodeVolume(node, name)?.hasOptions) ||
+    (homeId === '' && isMountedWithPlugin(view, name))
+  )
 }
 
 /** The control loop may not have stored a volume yet that the task's service gives a home. */
@@ -264,6 +268,16 @@ function listExternal(view: View, task: Task): readonly string[] {
 export function isOfPlugin(view: View, name: string): boolean {
   return (
     !findVolume(view, name)?.nodeId &&
-    [...view.nodes.list()].some((node) => findNodeVolume(node, name)?.hasPlugin)
+    ([...view.nodes.list()].some((node) => findNodeVolume(node, name)?.hasPlugin) ||
+      isMountedWithPlugin(view, name))
+  )
+}
+
+/** A node reports a plugin's volume only once a task has used it. */
+function isMountedWithPlugin(view: View, name: string): boolean {
+  return [...view.services.by('plugins', 'plugins')].some(({ spec }) =>
+    spec?.task?.container?.mounts.some(
+      ({ source, volumeOptions }) => source === name && driverOf(volumeOptions) !== 'local',
+    ),
   )
 }
