@@ -11,8 +11,27 @@ export type CommitOrder = {
   readonly variableFiles: readonly string[]
   readonly variables: readonly (readonly [string, string])[]
   readonly prune: boolean
+  readonly missing: readonly MissingPath[]
 }
 
+/** A submodule or a file in Git LFS that is not fetched, or a link that was removed. */
+export type MissingPath = {
+  /** The path from the root. */
+  readonly path: string
+  readonly isFolder: boolean
+  /** Whether it is known that it cannot be had. */
+  readonly isTried: boolean
+}
+
+export type CommitNeeds = {
+  /** Positions in the order's `missing`. */
+  readonly indexes: readonly number[]
+  /** Whether the stack can do without them: they are in a build context, but no Dockerfile names them. */
+  readonly isOptional: boolean
+}
+
+/** Files are missing. The last line of the output is a `CommitNeeds`, and the program is run again. */
+export const EXIT_INCOMPLETE = 66
 /** The commit cannot be deployed. */
 export const EXIT_REFUSED = 65
 /** A registry or the leader did not answer, so a later attempt may succeed. */

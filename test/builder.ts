@@ -13,7 +13,8 @@ import { newStepContainer } from '../api/shape/standalone/standalone-step.ts'
 import type { HostPrograms } from '../engine/builds/context.ts'
 import type { BuildKitInputs, BuildRequest } from '../engine/builds/local-builds.ts'
 import { NodeBuilds } from '../engine/builds/node-builds.ts'
-import { newestSteps, STEP_LABEL } from '../engine/images/build-images.ts'
+import { STEP_LABEL } from '../engine/containerd/labels.ts'
+import { newestSteps } from '../engine/images/build-images.ts'
 import type {
   BuildImage,
   BuildStep,

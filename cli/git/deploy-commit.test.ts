@@ -1,5 +1,5 @@
 /** Tests that the files of a commit reach nothing else on the manager that deploys them. */
-import { symlinkSync } from 'node:fs'
+import { mkdirSync, symlinkSync } from 'node:fs'
 import { expect, onTestFinished, test } from 'vitest'
 import { isBytes } from '../../api/body.ts'
 import { parseRegistryAuth } from '../../lib/docker/registry-auth.ts'
@@ -13,6 +13,7 @@ import { Connector } from '../client-connector.ts'
 import { parseEndpoint } from '../client-endpoint.ts'
 import { readAll } from '../read-all.ts'
 import { deployCommit } from './deploy-commit.ts'
+import { findNeeds } from './missing-files.ts'
 import { newQuietWorld } from './quiet-world.ts'
 
 const OUTSIDE = {
@@ -34,7 +35,7 @@ async function setUp(files: Readonly<Record<string, string>>) {
   const client = new Client(new Connector({ endpoints, tls: undefined, token: undefined }, world))
   const root = swarm.pathOf('repo')
   const order = { socket: '', root, stack: 'shop', prune: false }
-  const lists = { files: [], profiles: [], variableFiles: [], variables: [] }
+  const lists = { files: [], profiles: [], variableFiles: [], variables: [], missing: [] }
   const deploy = (more: Partial<CommitOrder> = {}) =>
     deployCommit({ world, client }, { ...order, ...lists, ...more })
   return { swarm, root, deploy, output }
@@ -85,24 +86,56 @@ test('the search for a Compose file ends at the root, and .env cannot redirect i
   await expect(deploy()).rejects.toThrow('outside of the repository')
 })
 
-test.each(['/', '../../host', 'up/../host', './.././../host'])(
-  'a link to %s is refused',
-  async (target) => {
-    const { root, deploy } = await setUp({ 'compose.yaml': withWeb('init: true') })
-    symlinkSync('..', `${root}/sub/up`)
-    symlinkSync(target, `${root}/sub/link`)
+const MISSING = ['theme/', 'web/logo.png', 'tools/python'].map((name) => ({
+  path: name.replace(/\/$/, ''),
+  isFolder: name.endsWith('/'),
+  isTried: name === 'tools/python',
+}))
+const ALL = 'theme web/logo.png tools/python'
+const OPTIONAL = 'optional theme web/logo.png'
 
-    await expect(deploy()).rejects.toThrow('the link sub/link may lead out of the repository')
+test.each([
+  ['init: true', '', '', 'nothing'],
+  ['env_file: theme/a.env', '', '', 'theme'],
+  ['env_file: [{ path: sub/link/a.env, required: false }]', '', '', 'theme'],
+  ['env_file: tools/python', '', '', 'tools/python'],
+  ['extends: { file: theme/a.yaml, service: a }', '', '', 'theme'],
+  ['volumes: ["./web:/web:ro"]', '', '', 'web/logo.png'],
+  ['volumes: ["./sub:/sub:ro"]', '', '', 'theme'],
+  ['build: theme/app', '', '', 'theme'],
+  ['build: { dockerfile: tools/python }', '', '', 'tools/python'],
+  ['build: { context: web, dockerfile: ../Dockerfile }', 'COPY . /', '', 'web/logo.png'],
+  ['build: .', 'COPY . /', '', ALL],
+  ['build: .', 'COPY $DIR /', '', ALL],
+  ['build: .', 'RUN --mount=target=/src make', '', ALL],
+  ['build: .', 'FROM hugo:onbuild', '', ALL],
+  ['build: .', 'COPY . /', 'theme/*\ntools', 'web/logo.png'],
+  ['build: .', 'COPY . /', '*\n!theme/a.css', 'theme'],
+  ['build: .', 'COPY ["t*e/a.css", "/"]', '', 'theme'],
+  ['build: .', 'COPY sub/link /', '', 'theme'],
+  ['build: .', 'ADD web/*.png /', '', 'web/logo.png'],
+  ['build: .', 'COPY package*.json web/*.html /', '', OPTIONAL],
+  ['build: .', 'COPY --from=other . /\nRUN --mount=type=cache,target=/c make', '', OPTIONAL],
+])(
+  'a service with %s, %j and the ignore rules %j asks for %s',
+  async (keys, steps, rules, asked) => {
+    const { root, deploy } = await setUp({
+      'compose.yaml': withWeb(keys),
+      Dockerfile: `FROM scratch\n${steps}`,
+      '.dockerignore': rules,
+      'web/logo.png': 'a pointer',
+    })
+    mkdirSync(`${root}/theme`)
+    symlinkSync('../theme', `${root}/sub/link`)
+
+    const needs = await deploy({ missing: MISSING }).catch(
+      (error: unknown) => findNeeds(error) ?? Promise.reject(error),
+    )
+
+    const paths = needs ? needs.indexes.map((index) => MISSING[index]?.path) : ['nothing']
+    expect([...(needs?.isOptional ? ['optional'] : []), ...paths].join(' ')).toBe(asked)
   },
 )
-
-test('a link cannot hide behind a name that is not UTF-8', async () => {
-  const { root, deploy } = await setUp({ 'compose.yaml': withWeb('init: true') })
-  symlinkSync('sub', `${root}/\uFFFD`)
-  symlinkSync('../host', Buffer.concat([Buffer.from(`${root}/`), Buffer.of(0xff)]))
-
-  await expect(deploy()).rejects.toThrow('may lead out of the repository')
-})
 
 test('files and links within the repository work, also above the Compose file', async () => {
   const file = withWeb('env_file: link, volumes: ["../sub:/sub:ro"], environment: [A, HOME]')

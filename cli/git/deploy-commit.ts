@@ -8,15 +8,16 @@ import type { CommitOrder } from '../../rules/commit-order.ts'
 import type { Flags, Invocation } from '../command.ts'
 import { prepareDeployment } from '../stack/deploy.ts'
 import { printNotes } from '../stack/print-notes.ts'
-import { checkLinks, newConfinedReader } from './confinement.ts'
+import { newConfinedReader } from './confinement.ts'
+import { MissingFiles } from './missing-files.ts'
 
 export async function deployCommit(
   { world, client }: Pick<Invocation, 'world' | 'client'>,
   order: CommitOrder,
 ): Promise<void> {
   const { root, stack, files, profiles, variableFiles } = order
-  checkLinks(root)
-  const read = newConfinedReader(root)
+  const missing = new MissingFiles(order)
+  const read = newConfinedReader(root, missing)
   const environment = new Map(order.variables)
   const request = { folder: root, files, profiles, variableFiles, environment }
   const project = loadProject({ ...request, name: stack, isStack: true }, read)
@@ -33,6 +34,7 @@ export async function deployCommit(
     list: () => [],
   }
   const source = { project, read, stack, isPlan: false, repository: root }
+  missing.checkProject(source)
   const { send } = await prepareDeployment({ flags, world, client }, source)
   printNotes(world, await send())
 }

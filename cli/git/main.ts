@@ -4,12 +4,18 @@
  * neither block the daemon nor use up its memory.
  */
 import { isCode, messageOf } from '../../lib/errors.ts'
-import { type CommitOrder, EXIT_REFUSED, EXIT_UNAVAILABLE } from '../../rules/commit-order.ts'
+import {
+  type CommitOrder,
+  EXIT_INCOMPLETE,
+  EXIT_REFUSED,
+  EXIT_UNAVAILABLE,
+} from '../../rules/commit-order.ts'
 import { Client } from '../client.ts'
 import { Connector } from '../client-connector.ts'
 import { parseEndpoint } from '../client-endpoint.ts'
 import { readAllText } from '../read-all.ts'
 import { deployCommit } from './deploy-commit.ts'
+import { findNeeds } from './missing-files.ts'
 import { newQuietWorld } from './quiet-world.ts'
 
 const order: CommitOrder = JSON.parse(await readAllText(process.stdin))
@@ -20,6 +26,12 @@ const client = new Client(new Connector({ endpoints, tls: undefined, token: unde
 try {
   await deployCommit({ world, client }, order)
 } catch (error) {
-  process.stderr.write(messageOf(error).replaceAll(`${order.root}/`, ''))
-  process.exitCode = isCode(error, 'unavailable') ? EXIT_UNAVAILABLE : EXIT_REFUSED
+  const needs = findNeeds(error)
+  if (needs !== undefined) {
+    process.stdout.write(`\n${JSON.stringify(needs)}`)
+    process.exitCode = EXIT_INCOMPLETE
+  } else {
+    process.stderr.write(messageOf(error).replaceAll(`${order.root}/`, ''))
+    process.exitCode = isCode(error, 'unavailable') ? EXIT_UNAVAILABLE : EXIT_REFUSED
+  }
 }

@@ -76,6 +76,11 @@ export const AIRGAP_LABEL = 'io.tsswarm.airgap'
 /** Marks an image that `docker build`, `commit` or `import` created, and copies of one. */
 export const BUILT_LABEL = 'io.tsswarm.built'
 /**
+ * The image label for the build cache. Its value has three parts: the cache key of the build step,
+ * the ID of the resulting image, and the creation time in milliseconds.
+ */
+export const STEP_LABEL = 'io.tsswarm.build.key'
+/**
  * Marks an image that was pulled without credentials, so other nodes can fetch it without
  * credentials too. Images pulled by older versions lack this label and are treated as private.
  */

@@ -11,6 +11,7 @@ import { isCode, SwarmError } from '../../lib/errors.ts'
 import { type JsonObject, parseJsonObject, textsAt } from '../../lib/json/json.ts'
 import type { Mount } from '../../proto/gen/containerd/types.ts'
 import { type ContainerdClient, ignoreNotFound, inNamespace } from '../containerd/client.ts'
+import { STEP_LABEL } from '../containerd/labels.ts'
 import { removeMountTraces } from '../containerd/mount-traces.ts'
 import { findUpperDir, type Rootfs } from '../containerd/rootfs.ts'
 import { decodeSpec } from '../containerd/spec/oci.ts'
@@ -44,11 +45,6 @@ export type BuildImagesOptions = {
   readonly directory: string
 }
 
-/**
- * The image label for the build cache. Its value has three parts: the cache key of the build step,
- * the ID of the resulting image, and the creation time in milliseconds.
- */
-export const STEP_LABEL = 'io.tsswarm.build.key'
 /** The image label that holds the ID of a build step's parent image. */
 export const PARENT_LABEL = 'io.tsswarm.build.parent'
 /** The exit code that `tar` returns if a file changed while it was being read. */
@@ -129,6 +125,7 @@ class Build implements ImageBuild {
     const { directory, limits, images } = this.#options
     this.#lease ??= images.openLease(`build-${randomUUID()}`)
     const leaseId = await this.#lease
+    await images.makeRoom()
     return runWithLimitCheck(
       () => findDiskFullError('the build', directory, limits),
       this.#signal,

@@ -9,7 +9,7 @@ import { afterEach, describe, expect, test, vi } from 'vitest'
 import { SwarmError } from '../../lib/errors.ts'
 import { silentLog } from '../../lib/log.ts'
 import type { ContainerdClient } from '../containerd/client.ts'
-import { AIRGAP_LABEL, BUILT_LABEL } from '../containerd/labels.ts'
+import { AIRGAP_LABEL, BUILT_LABEL, STEP_LABEL } from '../containerd/labels.ts'
 import type { FindBuiltName } from '../runtime/image-sharing.ts'
 import { UNNAMED } from '../runtime/node-image.ts'
 import { ContainerdImageStore, type ImageStoreOptions } from './image-store.ts'
@@ -171,7 +171,7 @@ test('a user can prune a built image, but not a loaded one', async () => {
   expect([...(await pruner.listKept())]).toEqual([loaded.name, 'docker.io/library/db:2'])
 })
 
-test('a built image is never removed automatically, even if the disk is full', async () => {
+test('the newest build is never removed automatically, even if the disk is full', async () => {
   const built = record('docker.io/library/shop:7', OLD, AIRGAP_LABEL, BUILT_LABEL)
   const { pruner, known } = newImages([built], 2)
 
@@ -179,6 +179,87 @@ test('a built image is never removed automatically, even if the disk is full', a
   await pruner.prune()
 
   expect(known.has(built.name)).toBe(true)
+})
+
+describe('old builds', () => {
+  const SHOP = 'docker.io/library/shop'
+  const digestAt = (at: number): string => `sha256:${String(at).repeat(64)}`
+
+  /** Builds the tags in their order, and returns those that are left after a clean-up. */
+  async function prune(
+    tags: string,
+    prepare: (parts: ReturnType<typeof newImages>) => unknown = () => undefined,
+    freeRatioMin = 2,
+  ) {
+    const records = tags.split(' ').flatMap((text, at) => {
+      const [tag, origin] = text.split('=')
+      const labels = origin === 'loaded' ? [AIRGAP_LABEL] : [AIRGAP_LABEL, BUILT_LABEL]
+      const time = { seconds: at, nanos: 0 }
+      const step = record(`${UNNAMED}@${digestAt(at)}`, digestAt(at), STEP_LABEL)
+      const tagged = record(`${SHOP}:${tag}`, digestAt(at), ...labels)
+      return [
+        ...(origin === 'committed' ? [] : [step]),
+        { ...tagged, createdAt: time, updatedAt: time },
+      ]
+    })
+    const parts = newImages(records, freeRatioMin)
+    await prepare(parts)
+    for (const name of parts.known.keys()) await parts.pruner.markUnused(name)
+    await parts.pruner.prune()
+    const names = [...parts.known.keys()]
+    const left = names.flatMap((name) => (name.includes('@') ? [] : name.slice(SHOP.length + 1)))
+    return { left: left.join(' '), steps: names.filter((name) => name.startsWith(UNNAMED)).length }
+  }
+
+  test.each([
+    ['1 2 3', '3'],
+    ['3 v1.2.0', 'v1.2.0'],
+    ['main-3f9c2a1 main-7654321 3f9c2a1b', 'main-7654321 3f9c2a1b'],
+    ['1-alpine 1-debian 2-alpine', '1-debian 2-alpine'],
+    ['prod debug latest py310 py311', 'prod debug latest py310 py311'],
+    ['1=loaded 2=committed 3 4', '1 2 4'],
+    ['1 2=loaded', '1 2'],
+  ])('of the tags %s, a full disk leaves %s', async (tags, left) => {
+    expect(await prune(tags)).toMatchObject({ left })
+  })
+
+  test('go with their last steps, and the managers hear of it', async () => {
+    const told = vi.fn(async () => undefined)
+
+    const result = await prune('1 2 3', ({ images }) =>
+      vi.spyOn(images, 'tagsChanged').mockImplementation(told),
+    )
+
+    expect(result).toEqual({ left: '3', steps: 1 })
+    expect(told).toHaveBeenCalledOnce()
+  })
+
+  test('stay for a week while there is room', async () => {
+    expect(await prune('1 2', undefined, 0)).toEqual({ left: '1 2', steps: 2 })
+  })
+
+  test('stay while a service needs them, or the managers cannot say', async () => {
+    const down = new SwarmError('unavailable', 'no manager')
+
+    expect(
+      await prune('1 2 3', ({ pruner }) => pruner.askBeforeCleanUp(async () => [`${SHOP}:1`])),
+    ).toEqual({ left: '1 3', steps: 2 })
+    expect(
+      await prune('1 2 3', ({ pruner }) => pruner.askBeforeCleanUp(() => Promise.reject(down))),
+    ).toEqual({ left: '1 2 3', steps: 3 })
+  })
+
+  test('go after a week, unless a task has used them by digest since', async () => {
+    const pinned = record(`${SHOP}@${digestAt(0)}`, digestAt(0))
+    const age = async ({ known, pruner }: ReturnType<typeof newImages>): Promise<void> => {
+      const clock = vi.spyOn(Date, 'now').mockReturnValue(Date.now() - 169 * HOUR_MS)
+      for (const name of known.keys()) await pruner.markUsed(name, undefined)
+      clock.mockRestore()
+      known.set(pinned.name, pinned)
+    }
+
+    expect(await prune('1 2 3', age, 0)).toEqual({ left: '1 3', steps: 2 })
+  })
 })
 
 test.each([

@@ -189,6 +189,7 @@ export class Images {
     this.#content = new Content(client)
     this.#sources = new ImageSources(registry)
     this.#downloads = new Downloads(client, this.#sources, this.#content)
+    options.pruner.afterCleanUp(() => void this.tagsChanged())
   }
 
   /**
@@ -206,6 +207,11 @@ export class Images {
 
   askBeforeCleanUp(listNeeded: ListNeeded): void {
     this.#options.pruner.askBeforeCleanUp(listNeeded)
+  }
+
+  /** Removes unused images if the disk is too full. */
+  makeRoom(): Promise<void> {
+    return this.#options.pruner.pruneIfDiskLow()
   }
 
   tagsChanged(): Promise<void> {
@@ -636,7 +642,7 @@ export class Images {
     await this.#downloads.fetchBlob(manifest.config, { fetch, leaseId })
     const config = await this.#readConfig(manifest.config, name)
     if (!fetch.isCopy) this.#requirePlatform(name, config, fetch.platform)
-    await this.#options.pruner.pruneIfDiskLow()
+    await this.makeRoom()
     const image = await runWithLimitCheck(
       () => findDiskFullError(name, this.#options.directory, this.#options.limits),
       signal,

@@ -1,9 +1,10 @@
 /**
- * Removes unused images periodically, and also before a pull if the disk is too full.
+ * Removes unused images periodically, and also before a pull or a build step if the disk is too full.
  * `STATE/images.json` records which services used which images. `retention.ts` selects the images
  * to remove, and containerd's garbage collector removes their layers. Images imported from offline
  * archives (`airgap.ts`) are never removed, because no registry has them. Nor are other images
- * that may be in no registry, as long as a service names them.
+ * that may be in no registry, as long as a service names them. A tagged build is removed only after
+ * a newer version has superseded it (`old-builds.ts`).
  */
 import { readFile, rename, statfs, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -21,6 +22,7 @@ import {
   type LabelledImage,
 } from '../containerd/labels.ts'
 import type { ListNeeded } from '../runtime/image-sharing.ts'
+import { digestOf, isHeldBy, listOldBuilds } from './old-builds.ts'
 import { type ImageUse, type ImageUser, listRemovable } from './retention.ts'
 
 export type Retention = {
@@ -66,6 +68,7 @@ export class Pruner {
   /** Images that are being removed, by name. */
   readonly #removals = new Map<string, Promise<void>>()
   #askManagers: ListNeeded = async () => []
+  #onRemoved: () => void = () => undefined
   #unaskedUntilMs = 0
   #pruning: Promise<void> | undefined
   /**
@@ -171,6 +174,11 @@ export class Pruner {
     return new Set(images.map(({ name }) => name).filter((name) => !spare.has(name)))
   }
 
+  /** Sets the function that is called after a clean-up has removed images. */
+  afterCleanUp(onRemoved: () => void): void {
+    this.#onRemoved = onRemoved
+  }
+
   askBeforeCleanUp(listNeeded: ListNeeded): void {
     this.#askManagers = listNeeded
   }
@@ -228,21 +236,45 @@ export class Pruner {
     await this.#loaded
     const { unusedMsMax, settledMs, freeRatioMin, freeRatioWanted } = this.#options.retention
     const users = await this.#listUsers()
-    const images = await this.#listImages(users, ({ labels }) => labels.has(AIRGAP_LABEL))
+    const { images: records } = await this.#client.images.list({ filters: [] }, inNamespace())
+    const old = listOldBuilds(records)
+    const images = await this.#listImages(
+      users,
+      ({ name, labels }) => labels.has(AIRGAP_LABEL) && !old.has(name),
+    )
     let isFull = (await this.#freeRatio()) < freeRatioMin
     const due = listRemovable(images, users).filter(
       ({ usedMs }) => isFull || Date.now() - usedMs >= unusedMsMax,
     )
     const needed = await this.listNeeded(due.map(({ name }) => name))
-    for (const { name, usedMs } of due) {
+    const dueByName = new Map(due.map((each) => [each.name, each]))
+    const left = new Map(records.map((each) => [each.name, each]))
+    const byDigest = Map.groupBy(records, digestOf)
+    const listOthers = (name: string) => {
+      const record = left.get(name)
+      const same = (record && byDigest.get(digestOf(record))) ?? []
+      return same.filter((each) => each !== record && left.has(each.name))
+    }
+    // The space of a build is only free once its tag and then its other names are gone.
+    const ordered = due.flatMap((each) => [
+      each,
+      ...(old.has(each.name) ? listOthers(each.name) : []).flatMap(
+        ({ name }) => dueByName.get(name) ?? [],
+      ),
+    ])
+    for (const { name, usedMs } of ordered) {
+      const record = left.get(name)
+      if (record === undefined || isHeldBy(record, listOthers(name), dueByName)) continue
       const isWanted = this.#uses.get(name)?.usedMs !== usedMs
       const unusedMs = Date.now() - usedMs
       if (isWanted || needed.has(name) || unusedMs < settledMs) continue
       if (unusedMs < unusedMsMax && !isFull) continue
       await this.#remove(name, 'unused image removed')
+      left.delete(name)
       isFull = isFull && (await this.#freeRatio()) < freeRatioWanted
     }
     await this.#save()
+    if (left.size < records.length) this.#onRemoved()
   }
 
   async #listUsers(): Promise<readonly ImageUser[]> {

@@ -14,7 +14,7 @@ export type Advice = { readonly message: string; readonly fix: string }
 const FREE_BYTES_MIN: number = 1024 ** 3
 const FREE_RATIO_MIN = 0.05
 export const DISK_FIX =
-  'remove what is not needed there, or put the state directory on a larger disk'
+  "remove what is not needed there, such as unused images with 'tsswarm image prune --all' on that host, or put the state directory on a larger disk"
 
 const DROPPED: Readonly<Record<Traffic, string>> = {
   tunnel: 'overlay network packets from other nodes',

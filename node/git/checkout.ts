@@ -1,8 +1,11 @@
-/** Finds the newest commit of a branch, and downloads the files of that commit without its history. */
-import { mkdir, writeFile } from 'node:fs/promises'
+/**
+ * Finds the newest commit of a branch, and downloads the files of one commit without its history.
+ * `commit-files.ts` adds the submodules and the files in Git LFS.
+ */
+import { chmod, mkdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { MIB } from '../../lib/amount.ts'
-import { SwarmError } from '../../lib/errors.ts'
+import { messageOf, refusal, SwarmError } from '../../lib/errors.ts'
 import type { Git } from './git.ts'
 
 const FILES_MAX = 100_000
@@ -10,15 +13,31 @@ const TREE_BYTES_MAX = 1024 * MIB
 const SHA1_LENGTH = 40
 /** These attributes would make files grow after their sizes were checked. */
 const ATTRIBUTES = '* -ident -working-tree-encoding\n'
+const FETCH = ['fetch', '--quiet', '--no-tags', '--no-recurse-submodules']
+const ALL_REFS = ['refs/heads/*:refs/heads/*', 'refs/tags/*:refs/tags/*']
 
 export type Branch = { readonly repository: string; readonly branch: string }
+
+export type Size = { readonly files: number; readonly bytes: number }
+
+export type Submodule = {
+  readonly path: string
+  readonly commit: string
+  /** The address as `.gitmodules` has it. Empty if it has none. */
+  readonly url: string
+}
 
 export type Checkout = {
   /** The folder with the commit's files. It has no `.git`. */
   readonly root: string
-  readonly subject: string
-  readonly submodules: readonly string[]
+  /** The size of these files, together with those that were there before. */
+  readonly total: Size
+  readonly submodules: readonly Submodule[]
+  /** The server that `.lfsconfig` names, or an empty string. */
+  readonly lfsUrl: string
 }
+
+type Clone = (...args: readonly string[]) => Promise<string>
 
 /** Returns the id of the branch's newest commit. */
 export async function findHead(git: Git, { repository, branch }: Branch): Promise<string> {
@@ -41,31 +60,104 @@ export async function checkOut(
   git: Git,
   { repository, branch, commit }: Branch & { readonly commit: string },
   folder: string,
-): Promise<Checkout | undefined> {
-  const [objects, root] = [join(folder, 'objects'), join(folder, 'files')]
-  const inside = (...args: readonly string[]) => git([`--git-dir=${objects}`, ...args], folder)
-  await mkdir(root, { recursive: true, mode: 0o700 })
+): Promise<(Checkout & { readonly subject: string }) | undefined> {
+  const clone = await newClone(git, commit, folder)
+  await clone(...FETCH, '--depth=1', '--', repository, `refs/heads/${branch}`)
+  const described = await clone('log', '-1', '--format=%H %<(200,trunc)%s', 'FETCH_HEAD')
+  if (!described.startsWith(`${commit} `)) return undefined
+  const checkout = await writeFiles(clone, commit, folder, { files: 0, bytes: 0 })
+  return { ...checkout, subject: described.slice(commit.length).trim() }
+}
+
+/** Like `checkOut`, for a commit that need not be a branch's newest. `used` counts as its size too. */
+export async function checkOutPinned(
+  git: Git,
+  { repository, commit }: { readonly repository: string; readonly commit: string },
+  folder: string,
+  used: Size,
+): Promise<Checkout> {
+  const clone = await newClone(git, commit, folder)
+  try {
+    await clone(...FETCH, '--depth=1', '--', repository, commit)
+  } catch (error) {
+    if (!/unadvertised object|not our ref/.test(messageOf(error))) throw error
+    // With Git's older protocol, a server sends such a commit only as a part of the history.
+    await clone(...FETCH, '--', repository, ...ALL_REFS)
+    if ((await clone('rev-list', '--ignore-missing', '--max-count=1', commit, '--')) === '')
+      throw refusal(`its repository has no commit ${commit}: push that commit`, 'not-found')
+  }
+  return writeFiles(clone, commit, folder, used)
+}
+
+/** Returns the sum of two sizes. Throws SwarmError `resource-exhausted` if it exceeds the limits. */
+export function addSize(used: Size, more: Size): Size {
+  const total = { files: used.files + more.files, bytes: used.bytes + more.bytes }
+  if (total.files <= FILES_MAX && total.bytes <= TREE_BYTES_MAX) return total
+  throw new SwarmError(
+    'resource-exhausted',
+    `the commit is too large: it may have ${FILES_MAX} files and folders with ${TREE_BYTES_MAX / MIB} MiB`,
+  )
+}
+
+async function newClone(git: Git, commit: string, folder: string): Promise<Clone> {
+  const objects = join(folder, 'objects')
+  await mkdir(folder, { recursive: true, mode: 0o700 })
   const format = commit.length === SHA1_LENGTH ? [] : ['--object-format=sha256']
   await git(['init', '--quiet', '--bare', '--template=', ...format, objects], folder)
   await mkdir(join(objects, 'info'))
   await writeFile(join(objects, 'info', 'attributes'), ATTRIBUTES)
-  const only = ['--depth=1', '--no-tags', '--no-recurse-submodules']
-  await inside('fetch', '--quiet', ...only, '--', repository, `refs/heads/${branch}`)
-  const described = await inside('log', '-1', '--format=%H %<(200,trunc)%s', 'FETCH_HEAD')
-  if (!described.startsWith(`${commit} `)) return undefined
-  const submodules = checkTree(await inside('ls-tree', '-r', '-t', '-l', '-z', commit))
-  await inside(`--work-tree=${root}`, 'read-tree', '--reset', '-u', commit)
-  return { root, subject: described.slice(commit.length).trim(), submodules }
+  return (...args) => git([`--git-dir=${objects}`, ...args], folder)
 }
 
-/** A small download can repeat one file or folder very often. Returns the paths of submodules. */
-function checkTree(listing: string): readonly string[] {
+async function writeFiles(
+  clone: Clone,
+  commit: string,
+  folder: string,
+  used: Size,
+): Promise<Checkout> {
+  const listing = await clone('ls-tree', '-r', '-t', '-l', '-z', commit)
   const entries = listing.split('\0', FILES_MAX + 2).slice(0, -1)
+  // A small download can repeat one file or folder very often.
   const bytes = entries.reduce((sum, entry) => sum + Number(/ (\d+)\t/.exec(entry)?.[1] ?? 0), 0)
-  if (entries.length > FILES_MAX || bytes > TREE_BYTES_MAX)
-    throw new SwarmError(
-      'resource-exhausted',
-      `the commit is too large: it may have ${FILES_MAX} files and folders with ${TREE_BYTES_MAX / MIB} MiB`,
-    )
-  return entries.flatMap((entry) => /^160000 [^\t]*\t(.*)/s.exec(entry)?.[1] ?? [])
+  const total = addSize(used, { files: entries.length, bytes })
+  const root = join(folder, 'files')
+  await mkdir(root)
+  // The folder of a submodule goes into images, so its mode must not depend on the daemon's umask.
+  await chmod(root, 0o755)
+  await clone(`--work-tree=${root}`, 'read-tree', '--reset', '-u', commit)
+  const readSettings = async (name: string): Promise<ReadonlyMap<string, string>> => {
+    if (!listing.includes(`\t${name}\0`)) return new Map()
+    // An invalid file must not stop a stack that needs nothing of it.
+    const flags = ['--no-includes', '--null', '--list', `--blob=${commit}:${name}`]
+    return parseSettings(await clone('config', ...flags).catch(() => ''))
+  }
+  const submodules = listSubmodules(entries, await readSettings('.gitmodules'))
+  const lfs = await readSettings('.lfsconfig')
+  await rm(join(folder, 'objects'), { recursive: true })
+  const lfsUrl = lfs.get('lfs.url') ?? lfs.get('remote.origin.lfsurl') ?? ''
+  return { root, total, submodules, lfsUrl }
+}
+
+function parseSettings(text: string): ReadonlyMap<string, string> {
+  return new Map(
+    text.split('\0', FILES_MAX).map((setting) => {
+      const [key = '', value = ''] = setting.split(/\n(.*)/s)
+      return [key, value]
+    }),
+  )
+}
+
+function listSubmodules(
+  entries: readonly string[],
+  settings: ReadonlyMap<string, string>,
+): readonly Submodule[] {
+  const urls = new Map(
+    [...settings]
+      .filter(([key]) => /^submodule\..*\.path$/s.test(key))
+      .map(([key, path]) => [path, settings.get(key.replace(/path$/, 'url'))]),
+  )
+  return entries.flatMap((entry) => {
+    const [, commit, path = ''] = /^160000 commit (\w+)[^\t]*\t(.*)/s.exec(entry) ?? []
+    return commit === undefined ? [] : { path, commit, url: urls.get(path) ?? '' }
+  })
 }

@@ -1,8 +1,9 @@
 /**
- * Reads the secret with which git logs in over HTTPS (docs/deploy-from-git.md). An error never
+ * Reads the secret with which git logs in (docs/deploy-from-git.md). An error never
  * quotes the secret.
  */
 import { refusal } from '../../lib/errors.ts'
+import { listTrustedAuthorities } from '../../lib/io/trusted-authorities.ts'
 import { decodeText } from '../../lib/text-file.ts'
 
 const NAME = 'the secret with the credentials'
@@ -17,11 +18,29 @@ export type HttpsCredentials = {
   readonly authorities: string
 }
 
+/** Returns the certificates in a secret, and its other text with the same line numbers. */
+export function splitAuthorities(bytes: Uint8Array = new Uint8Array()): {
+  readonly authorities: string
+  readonly rest: string
+} {
+  const text = decodeText(bytes, NAME)
+  return {
+    authorities: (text.match(CERTIFICATE) ?? []).map((each) => `${each}\n`).join(''),
+    rest: text.replace(CERTIFICATE, (each) => each.replace(/.+/g, '')),
+  }
+}
+
+/** Returns credentials for another server. They have only the CAs of the secret and of the host. */
+export function withoutLogin(bytes: Uint8Array | undefined): Uint8Array | undefined {
+  const { authorities } = splitAuthorities(bytes)
+  if (authorities === '') return undefined
+  return Buffer.from(authorities + listTrustedAuthorities().join('\n'))
+}
+
 /** Reads a line `TOKEN` or `USER:TOKEN`, and certificates. Either may be absent. */
 export function parseHttpsCredentials(bytes: Uint8Array, url = ''): HttpsCredentials {
-  const text = decodeText(bytes, NAME)
-  const authorities = (text.match(CERTIFICATE) ?? []).map((each) => `${each}\n`).join('')
-  const rest = text.replace(CERTIFICATE, '').trim()
+  const { authorities, rest: text } = splitAuthorities(bytes)
+  const rest = text.trim()
   if (rest === '' && authorities !== '') return { login: undefined, authorities }
   const isBitbucket = URL.parse(url)?.hostname === 'bitbucket.org'
   const [, user = isBitbucket ? 'x-token-auth' : TOKEN_USER, token] = LOGIN.exec(rest) ?? []

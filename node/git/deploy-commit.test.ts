@@ -1,21 +1,33 @@
 /** Tests the real git against a local HTTPS server, and the program that deploys a commit. */
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import {
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, describe, expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
-import { findBranch } from '../../manager/model/following/branches.ts'
+import { ADMIN } from '../../manager/model/access/access.ts'
+import { checkGitServer, findBranch } from '../../manager/model/following/branches.ts'
 import { emptyBranchChecked } from '../../proto/gen/branches.ts'
 import { GIT_TOKEN, GitRepository, startGitServer } from '../../test/git-server.ts'
 import { newLocalPrograms } from '../../test/local-programs.ts'
 import { TokenWorld } from '../../test/token-world.ts'
+import { listSubmoduleAddresses } from './addresses.ts'
 import { checkOut, findHead } from './checkout.ts'
+import { CommitFiles } from './commit-files.ts'
 import { parseHttpsCredentials } from './credentials.ts'
 import { deployCommit } from './deploy-commit.ts'
 import { type Git, withGit } from './git.ts'
 
 const root = mkdtempSync(join(tmpdir(), 'git-'))
 const server = await startGitServer(root)
+const other = await startGitServer(root)
 const host = { programs: newLocalPrograms(root), runDirectory: join(root, 'run') }
 const { signal } = new AbortController()
 const CREDENTIALS = `${GIT_TOKEN}\n${server.authority}`
@@ -25,6 +37,7 @@ const remoteOf = (name: string) => ({ repository: server.url + name, branch: 'ma
 
 afterAll(() => {
   server.close()
+  other.close()
   rmSync(root, { recursive: true })
 })
 
@@ -38,10 +51,189 @@ function checkOutOf(name: string, commit: string) {
   return withRemote(name, (git) => checkOut(git, { ...remoteOf(name), commit }, folder))
 }
 
+function checkHost(name: string): void {
+  checkGitServer({ ...ADMIN, isAdmin: false, grants: ['git-server=127.0.0.1'] }, name)
+}
+
+let repositories = 0
+
+function newRepository(prefix = 'r'): GitRepository & { readonly name: string } {
+  const name = `${prefix}${++repositories}`
+  return Object.assign(new GitRepository(join(root, name)), { name })
+}
+
+/** Commits the files, and fetches all that is missing in that commit. */
+async function fetchAll(
+  repository: ReturnType<typeof newRepository>,
+  added: Readonly<Record<string, string>> = {},
+  isOptional = false,
+) {
+  const commit = repository.commit('one', added)
+  const credentials = Buffer.from(CREDENTIALS + other.authority)
+  const source = { ...remoteOf(repository.name), commit, credentials, checkHost }
+  const files = new CommitFiles(host, source, mkdtempSync(join(root, 'files-')), signal)
+  await files.open()
+  const read = (name: string): string => readFileSync(join(files.root, name), 'utf8')
+  for (;;) {
+    const indexes = files.listMissing().flatMap(({ isTried }, at) => (isTried ? [] : at))
+    const failure = await files.fetch({ indexes, isOptional })
+    if (failure !== undefined || indexes.length === 0) return { files, failure, read }
+  }
+}
+
+describe('a submodule', () => {
+  test('has the files of its pinned commit, with its own submodules and LFS files', async () => {
+    const [outer, theme, font] = [newRepository(), newRepository(), newRepository('public')]
+    const pointer = font.storeLarge('the font')
+    theme.pin('font', other.url + font.name, font.commit('one', { 'a.woff': pointer }))
+    symlinkSync('../../top', join(theme.folder, 'inside'))
+    symlinkSync('../../../top', join(theme.folder, 'outside'))
+    outer.pin('web/theme', `../${theme.name}`, theme.commit('old', { 'a.css': 'old' }))
+    theme.commit('new', { 'a.css': 'new' })
+
+    const { files, failure, read } = await fetchAll(outer, { top: 'top' })
+
+    expect(failure).toBeUndefined()
+    expect(['a.css', 'font/a.woff', 'inside'].map((name) => read(`web/theme/${name}`))).toEqual([
+      'old',
+      'the font',
+      'top',
+    ])
+    expect(statSync(join(files.root, 'web/theme')).mode & 0o777).toBe(0o755)
+    expect(files.listMissing()).toMatchObject([{ path: 'web/theme/outside', isTried: true }])
+    expect(other.authorized).toEqual([])
+  })
+
+  test.each([
+    ['../none', 'check the address'],
+    [`${other.url}shop`, "only the followed repository's server gets the credentials"],
+    [`${server.url.replace('127.0.0.1', 'localhost')}shop`, '--grant git-server=localhost'],
+    [`file://${shop.folder}`, 'invalid address'],
+    [shop.folder, 'invalid address'],
+    ['ext::true', 'invalid address'],
+  ])('at %s refuses the commit', async (url, message) => {
+    const outer = newRepository()
+    outer.pin('in', url, first)
+
+    const { failure } = await fetchAll(outer)
+
+    expect(failure).toEqual({ isRefused: true, error: expect.stringContaining(message) })
+    expect(failure?.error).toContain('the stack needs the submodule in: ')
+    expect(other.authorized).toEqual([])
+  })
+
+  test('whose commit was not pushed refuses the commit, unless it is optional', async () => {
+    const outer = newRepository()
+    outer.pin('in', '../shop', 'a'.repeat(40))
+
+    const [needed, optional] = [await fetchAll(outer), await fetchAll(outer, {}, true)]
+
+    expect(needed.failure).toEqual({ isRefused: true, error: expect.stringContaining('push that') })
+    expect(optional.failure).toBeUndefined()
+    expect(optional.files.formatNotes()).toContain('goes on without the submodule in: ')
+  })
+
+  test('whose server is down is tried again', async () => {
+    const [outer, down] = [newRepository(), await startGitServer(root)]
+    down.close()
+    outer.pin('in', `${down.url}shop`, first)
+
+    expect((await fetchAll(outer)).failure).toMatchObject({ isRefused: false })
+  })
+
+  test.each([
+    ['../b.git', 'https://h/x/a.git', ['https://h/x/b.git']],
+    ['./b', 'https://h/x/a/', ['https://h/x/a/b']],
+    ['../../y/b', 'git@h:x/a.git', ['git@h:y/b']],
+    ['../b', 'ssh://git@h:22/x/a', ['ssh://git@h:22/x/b']],
+    ['https://ada@h/x/b', 'https://h/x/a', ['https://h/x/b']],
+    ['git@h:x/b.git', 'https://h:8443/x/a', ['https://h:8443/x/b.git']],
+    ['https://h/x/b', 'git@h:x/a', ['git@h:x/b', 'https://h/x/b']],
+    ['git@other:x/b', 'git@h:x/a', ['https://other/x/b']],
+  ])('at %s in %s is fetched from %j', (url, followed, addresses) => {
+    expect(listSubmoduleAddresses(url, { parent: followed, followed })).toEqual(addresses)
+  })
+})
+
+describe('a file in Git LFS', () => {
+  test('replaces its pointer, also if there are more than one request can name', async () => {
+    const repository = newRepository()
+    const names = Array.from({ length: 101 }, (_, at) => `${at}.png`)
+    const pointers = names.map((name) => [name, repository.storeLarge(`data of ${name}`)])
+
+    const { files, read } = await fetchAll(repository, Object.fromEntries(pointers))
+
+    expect(names.map(read)).toEqual(names.map((name) => `data of ${name}`))
+    expect(statSync(join(files.root, '0.png')).mode & 0o777).toBe(0o644)
+  })
+
+  test.each<[string, (store: GitRepository['storeLarge']) => string]>([
+    ['git lfs push', (store) => store('a').replace(/sha256:.{8}/, 'sha256:00000000')],
+    ['other data', (store) => store('a', 'b')],
+    ['other data', (store) => store('a', 'a'.repeat(100_000))],
+    ['may have 256 MiB', (store) => store('a').replace('size 1', 'size 300000000')],
+  ])('that cannot be had refuses the commit with "%s"', async (message, newPointer) => {
+    const repository = newRepository()
+    const pointer = newPointer(repository.storeLarge.bind(repository))
+
+    const { failure } = await fetchAll(repository, { 'a.png': pointer })
+
+    expect(failure).toEqual({ isRefused: true, error: expect.stringContaining(message) })
+    expect(failure?.error).toContain('the stack needs the LFS file a.png: ')
+  })
+
+  test('counts for the size of the commit', async () => {
+    const repository = newRepository()
+    const pointer = repository.storeLarge('a').replace('size 1', 'size 250000000')
+    const added = Object.fromEntries([...'abcde'].map((name) => [name, pointer]))
+
+    expect((await fetchAll(repository, added)).failure?.error).toContain('with 1024 MiB')
+  })
+
+  test.each([
+    [other.url, 'status 401'],
+    [other.url.replace('https://', `${server.url}away/`), 'status 401'],
+    [other.url.replace('127.0.0.1', 'localhost'), '--grant git-server=localhost'],
+    [other.url.replace('https://127.0.0.1', `${server.url}away/localhost`), '--grant git-server'],
+    [other.url.replace('https', 'http'), 'only with HTTPS'],
+    [`${server.url}shop/archive?`, 'status 401'],
+  ])(
+    'gets neither the token nor a way past the grant from .lfsconfig: %s',
+    async (url, message) => {
+      const repository = newRepository()
+      const { failure } = await fetchAll(repository, {
+        '.lfsconfig': `[lfs]\nurl = ${url}${repository.name}/info/lfs`,
+        'a.png': repository.storeLarge('a'),
+      })
+
+      expect(failure).toEqual({ isRefused: true, error: expect.stringContaining(message) })
+      expect(other.authorized).toEqual([])
+    },
+  )
+})
+
+test('the links that could lead out of the repository are removed', async () => {
+  const repository = newRepository()
+  const outwards = ['/', '../../host', 'up/../host', './.././../host']
+  mkdirSync(join(repository.folder, 'sub'))
+  symlinkSync('..', join(repository.folder, 'sub/up'))
+  for (const [at, target] of outwards.entries())
+    symlinkSync(target, join(repository.folder, `sub/${at}`))
+  // A name that is not UTF-8 looks like this one after it is decoded.
+  symlinkSync('sub', `${repository.folder}/\uFFFD`)
+  symlinkSync('../host', Buffer.concat([Buffer.from(`${repository.folder}/`), Buffer.of(0xff)]))
+
+  const { files } = await fetchAll(repository)
+
+  expect(readdirSync(files.root)).toEqual(['sub', '\uFFFD'])
+  expect(readdirSync(join(files.root, 'sub'))).toEqual(['up'])
+  expect(files.listMissing()).toHaveLength(outwards.length + 1)
+})
+
 describe('a check', () => {
   test('finds the commit of exactly this branch, and leaves no file', async () => {
-    const other = shop.git(['commit-tree', '-m', 'other', 'HEAD^{tree}'])
-    shop.git(['branch', 'a/refs/heads/main', other])
+    const decoy = shop.git(['commit-tree', '-m', 'other', 'HEAD^{tree}'])
+    shop.git(['branch', 'a/refs/heads/main', decoy])
 
     expect(await withRemote('shop', (git) => findHead(git, remoteOf('shop')))).toBe(first)
     expect(readdirSync(host.runDirectory)).toEqual([])
@@ -90,20 +282,6 @@ describe('a checkout', () => {
 
   test('is not made if the branch has moved on', async () => {
     expect(await checkOutOf('shop', 'a'.repeat(40))).toBeUndefined()
-  })
-
-  test('leaves a submodule empty, and asks nobody for it', async () => {
-    const outer = new GitRepository(join(root, 'outer'))
-    outer.commit('one', {
-      '.gitmodules': `[submodule "in"]\npath = in\nurl = ${server.url}inner\n`,
-    })
-    outer.git(['update-index', '--add', '--cacheinfo', `160000,${first},in`])
-    outer.git(['commit', '-m', 'two'])
-
-    const checkout = await checkOutOf('outer', outer.git(['rev-parse', 'HEAD']))
-
-    expect(checkout?.submodules).toEqual(['in'])
-    expect(server.asked.filter((path) => path.includes('inner'))).toEqual([])
   })
 
   test('is refused if a file exceeds the limit that git runs with', async () => {
@@ -162,7 +340,7 @@ test("the program deploys a commit with the owner's present rights", async () =>
       defined(branch.commits[0], 'a run'),
       defined(branch.following.owner, 'ci'),
     ]
-    const job = { branch, run, owner, credentials: Buffer.from(CREDENTIALS) }
+    const job = { branch, run, owner, credentials: Buffer.from(CREDENTIALS), checkHost }
     return deployCommit(
       { ...host, directory, serveDelegated: world.api.serveDelegated },
       job,
@@ -172,19 +350,38 @@ test("the program deploys a commit with the owner's present rights", async () =>
 
   const refused = await push('Take the host', 'image: web:1, privileged: true')
   await ci('POST /tsswarm/v1/stacks/app/follow/resume')
-  const deployed = await push('Say hello', 'image: web:1, command: [echo, "$GIT_COMMIT", "$PATH."]')
+  repository.pin('theme', '../shop', first)
+  repository.pin('unused', '../none', first)
+  symlinkSync('/usr/bin/python3', join(repository.folder, 'python'))
+  const linked = await push('Read a link', 'image: web:1, env_file: python')
+  await ci('POST /tsswarm/v1/stacks/app/follow/resume')
+  const deployed = await push(
+    'Say hello',
+    'image: web:1, command: [echo, "$GIT_COMMIT", "$PATH."], volumes: ["./theme/a.txt:/a:ro"]',
+  )
 
   expect(refused).toMatchObject({
     isRefused: true,
     error: expect.stringContaining('--grant privileged'),
   })
+  expect(linked).toMatchObject({
+    isRefused: true,
+    error: expect.stringContaining('the stack needs the link python: it may lead out'),
+  })
   expect(deployed).toMatchObject({ error: '', log: expect.stringContaining('PATH is not set') })
   const { head } = getBranch()
   expect(await world.succeed('GET /services/app_web')).toMatchObject({
-    Spec: { TaskTemplate: { ContainerSpec: { Args: ['echo', head, '.'] } } },
+    Spec: {
+      TaskTemplate: {
+        ContainerSpec: { Args: ['echo', head, '.'], Configs: [{ File: { Name: '/a' } }] },
+      },
+    },
   })
   expect(await world.succeed('GET /tsswarm/v1/stacks/app/history')).toMatchObject([
-    { Author: 'ci', Changes: [`commit ${head.slice(0, 7)} (Say hello)`, 'web: created'] },
+    {
+      Author: 'ci',
+      Changes: expect.arrayContaining([`commit ${head.slice(0, 7)} (Say hello)`, 'web: created']),
+    },
   ])
   expect(world.audited.filter(({ From }) => From === 'swarm')).toMatchObject([
     { User: 'ci', Object: 'app', Result: 'denied' },

@@ -1,6 +1,7 @@
 /**
  * Downloads a commit, and runs the program that deploys it (`cli/git/main.ts`). That program reaches
  * the API through a socket of its own, on which it has the rights of the following's owner.
+ * If it asks for submodules or files in Git LFS, they are fetched, and it runs again.
  */
 import { once } from 'node:events'
 import { mkdir, mkdtemp, readlink, rm } from 'node:fs/promises'
@@ -16,13 +17,20 @@ import { LOG_LENGTH_MAX } from '../../manager/git/reports.ts'
 import type { Branch } from '../../manager/model/following/branches.ts'
 import { type CommitBuilt, type CommitRun, emptyCommitBuilt } from '../../proto/gen/branches.ts'
 import type { FollowOwner } from '../../proto/gen/following.ts'
-import { type CommitOrder, EXIT_REFUSED, EXIT_UNAVAILABLE } from '../../rules/commit-order.ts'
+import {
+  type CommitNeeds,
+  type CommitOrder,
+  EXIT_INCOMPLETE,
+  EXIT_REFUSED,
+  EXIT_UNAVAILABLE,
+} from '../../rules/commit-order.ts'
 import { COMMIT_VARIABLE } from '../../rules/git-settings.ts'
-import { type Checkout, checkOut } from './checkout.ts'
-import { type GitHost, withGit } from './git.ts'
+import { CommitFiles, type CommitSource } from './commit-files.ts'
+import type { GitHost } from './git.ts'
 
-const DOWNLOAD_MS = 10 * MINUTE_MS
 const BUILD_MINUTES = 60
+/** The most characters that one path adds to a `CommitNeeds`. */
+const INDEX_LENGTH_MAX = 7
 const PROGRAM = fileURLToPath(new URL('../../cli/git/main.ts', import.meta.url))
 /** The folder of this package, or the one in which npm has put its libraries beside it. */
 const CODE_FOLDER = join(PROGRAM, '../../..').replace(/(?<=\/node_modules)\/.*/, '')
@@ -34,30 +42,41 @@ export type CommitHost = GitHost & {
   readonly serveDelegated: (connection: Socket, delegation: Delegation) => void
 }
 
-export type CommitJob = {
+export type CommitJob = Pick<CommitSource, 'credentials' | 'checkHost'> & {
   readonly branch: Branch
   readonly run: CommitRun
   readonly owner: FollowOwner
-  readonly credentials: Uint8Array | undefined
 }
 
 type Result = Omit<CommitBuilt, 'runId'>
+
+type Attempt = Pick<CommitOrder, 'root' | 'missing'> & {
+  readonly subject: string
+  readonly late: AbortSignal
+}
 
 export async function deployCommit(
   host: CommitHost,
   job: CommitJob,
   signal: AbortSignal,
 ): Promise<Result> {
-  const { branch, run, credentials } = job
+  const { branch, run, credentials, checkHost } = job
   await mkdir(host.directory, { recursive: true, mode: 0o700 })
   // A manager that leads again repeats its run, while the first attempt may still remove its files.
   const folder = await mkdtemp(`${host.directory}/`)
-  const target = { ...branch.settings, commit: run.commit }
+  const source = { ...branch.settings, commit: run.commit, credentials, checkHost }
   try {
-    const checkout = await withGit(host, { ...target, credentials }, DOWNLOAD_MS, signal, (git) =>
-      checkOut(git, target, folder),
-    )
-    return checkout ? await runProgram(host, job, checkout, signal) : emptyCommitBuilt
+    const files = new CommitFiles(host, source, folder, signal)
+    const subject = await files.open()
+    if (subject === undefined) return emptyCommitBuilt
+    const late = AbortSignal.timeout(BUILD_MINUTES * MINUTE_MS)
+    for (;;) {
+      const attempt = { root: files.root, missing: files.listMissing(), subject, late }
+      const result = await runProgram(host, job, attempt, signal)
+      if (!('indexes' in result)) return { ...result, log: result.log + files.formatNotes() }
+      const failure = await files.fetch(result)
+      if (failure !== undefined) return { ...failure, log: '', subject }
+    }
   } catch (error) {
     const isRefused = isCode(error, 'resource-exhausted')
     return { ...emptyCommitBuilt, error: messageOf(error) || 'the cause is unknown', isRefused }
@@ -69,9 +88,9 @@ export async function deployCommit(
 async function runProgram(
   { programs, runDirectory, serveDelegated }: CommitHost,
   { branch: { stack, settings }, run, owner }: CommitJob,
-  { root, subject, submodules }: Checkout,
+  { root, missing, subject, late }: Attempt,
   signal: AbortSignal,
-): Promise<Result> {
+): Promise<Result | CommitNeeds> {
   await mkdir(runDirectory, { recursive: true, mode: 0o700 })
   const home = await mkdtemp(`${runDirectory}/`)
   const socket = join(home, 'api')
@@ -79,7 +98,6 @@ async function runProgram(
   const server = createServer((connection) => serveDelegated(connection, delegation))
   try {
     await once(server.listen(socket), 'listening')
-    const late = AbortSignal.timeout(BUILD_MINUTES * MINUTE_MS)
     const { NODE_COMPILE_CACHE } = process.env
     const reads = [
       ...(await listCodeFolders()),
@@ -105,18 +123,20 @@ async function runProgram(
       variableFiles,
       variables,
       prune,
+      missing,
     }
-    let log = submodules.length > 0 ? `note: submodules stay empty: ${submodules.join(', ')}\n` : ''
+    let log = ''
     const closed = new Promise((resolve) => io.once('close', resolve))
     io.setEncoding('utf8').on('data', (text: string) => {
-      log = `${log}${text}`.slice(-LOG_LENGTH_MAX)
+      log = `${log}${text}`.slice(-LOG_LENGTH_MAX - INDEX_LENGTH_MAX * missing.length)
     })
     io.end(JSON.stringify(order))
     const [{ code, stderr }] = await Promise.all([ended, closed])
+    if (code === EXIT_INCOMPLETE) return JSON.parse(log.slice(log.lastIndexOf('\n') + 1))
     const cause = late.aborted
       ? { error: `it was not built within ${BUILD_MINUTES} minutes`, isRefused: true }
       : explainExit(code, stderr)
-    return { ...cause, log: stripVTControlCharacters(log), subject }
+    return { ...cause, log: stripVTControlCharacters(log.slice(-LOG_LENGTH_MAX)), subject }
   } finally {
     server.close()
     await rm(home, { recursive: true, force: true })

@@ -7,7 +7,12 @@ import { newId } from '../../lib/id.ts'
 import { systemRandom } from '../../lib/io/random.ts'
 import { BranchFollower, type FollowerEffect } from '../../manager/git/follower.ts'
 import { localCaller } from '../../manager/manager.ts'
-import { type Branch, findSecretData } from '../../manager/model/following/branches.ts'
+import {
+  type Branch,
+  checkGitServer,
+  findSecretData,
+} from '../../manager/model/following/branches.ts'
+import { getOwnerRights } from '../../manager/model/following/owner.ts'
 import type { CommitRun } from '../../proto/gen/branches.ts'
 import { emptyCommitBuilt } from '../../proto/gen/branches.ts'
 import type { StackRollback } from '../../proto/gen/control.ts'
@@ -135,7 +140,9 @@ export class FollowerShell implements LoopPart {
     const credentials = findSecretData(view, settings.credentialsSecret)
     const owner = defined(following.owner, 'a following has an owner')
     const { deployCommit } = await import('./deploy-commit.ts')
-    const result = await deployCommit(host, { branch, run, owner, credentials }, signal)
+    const checkHost = (name: string): void =>
+      checkGitServer(getOwnerRights(shell.view(), owner, Date.now()), name)
+    const result = await deployCommit(host, { branch, run, owner, credentials, checkHost }, signal)
     const facts = { stack, commit: run.commit }
     if (result.error !== '' && !signal.aborted)
       log.warn({ ...facts, reason: result.error }, 'a commit was not deployed')

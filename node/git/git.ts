@@ -14,9 +14,10 @@ import { MIB } from '../../lib/amount.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { quote } from '../../lib/shell/quote.ts'
 import { parseRepository } from '../../rules/git-settings.ts'
-import { parseHttpsCredentials } from './credentials.ts'
+import { parseHttpsCredentials, splitAuthorities } from './credentials.ts'
 
-const FILE_BYTES_MAX = 256 * MIB
+export const FILE_BYTES_MAX: number = 256 * MIB
+export const TOKEN_HINT = 'store a valid token as the credentials'
 const MEMORY_KIB_MAX = 2 * MIB
 const OUTPUT_BYTES_MAX = 32 * MIB
 const BLOCK_BYTES = 512
@@ -39,10 +40,18 @@ const SETTINGS = [
 const HELPER = `credential.helper=!f() { printf 'username=%s\\npassword=%s\\n' "$LOGIN" "$TOKEN"; }; f`
 const HINTS: readonly (readonly [RegExp, string])[] = [
   [/returned error: 30\d/, 'redirects are not followed, so use the exact address, often with .git'],
-  [/could not read Username|Authentication failed/, 'store a valid token as the credentials'],
+  [/could not read Username|Authentication failed/, TOKEN_HINT],
   [/certificate/i, "add the certificate of the server's CA to the credentials"],
   [/Host key verification/, "put the output of 'ssh-keyscan HOST' into the credentials"],
   [/Permission denied \(/, 'add the public key to the repository as a deploy key'],
+  [
+    /git-lfs-authenticate/,
+    'the server does not offer LFS over SSH, so turn that on, or follow its HTTPS address',
+  ],
+  [
+    /not found|not be found|does not appear to be a git repo|returned error: 40[134]/i,
+    'check the address, and that the credentials may read this repository',
+  ],
 ]
 
 export type GitHost = {
@@ -59,10 +68,13 @@ export type GitRemote = {
 
 /**
  * Runs git in a folder, outside of which it sees no data. Returns its output.
- * Throws SwarmError `resource-exhausted` if
- * it exceeds a limit, and `unavailable` for any other failure.
+ * Throws SwarmError `resource-exhausted` if it exceeds a limit, `not-found` if the user must change
+ * something first, and `unavailable` for any other failure.
  */
 export type Git = (args: readonly string[], folder?: string) => Promise<string>
+
+/** `ssh` runs a command on the server of a remote with an SSH address. */
+export type UseGit<T> = (git: Git, ssh: (args: readonly string[]) => Promise<string>) => Promise<T>
 
 type Access = { readonly settings: readonly string[]; readonly env: Record<string, string> }
 
@@ -72,14 +84,14 @@ export async function withGit<T>(
   { repository, credentials }: GitRemote,
   timeoutMs: number,
   cancel: AbortSignal,
-  use: (git: Git) => Promise<T>,
+  use: UseGit<T>,
 ): Promise<T> {
   const late = AbortSignal.timeout(timeoutMs)
   const signal = AbortSignal.any([cancel, late])
   const { transport } = parseRepository(repository)
   await mkdir(runDirectory, { recursive: true, mode: 0o700 })
   const home = await mkdtemp(`${runDirectory}/`)
-  const useWith = (access: Access): Promise<T> => {
+  const useWith = (access: Access, ssh: readonly string[] = []): Promise<T> => {
     const settings = [...SETTINGS, ...access.settings].flatMap((each) => ['-c', each])
     const env = {
       ...access.env,
@@ -90,16 +102,18 @@ export async function withGit<T>(
       GIT_ALLOW_PROTOCOL: transport,
       GIT_TERMINAL_PROMPT: '0',
     }
-    return use((args, cwd = home) =>
-      run(programs, [...settings, ...args], home, { signal, env, cwd }),
+    return use(
+      (args, cwd = home) =>
+        run(programs, ['git', ...settings, ...args], home, { signal, env, cwd }),
+      (args) => run(programs, [...ssh, ...args], home, { signal, env, cwd: home }),
     )
   }
   try {
     if (transport === 'https')
       return await useWith(await prepareHttps(home, repository, credentials))
-    const keys = parseSshCredentials(credentials ?? new Uint8Array())
+    const keys = parseSshCredentials(Buffer.from(splitAuthorities(credentials).rest))
     return await withSshAgent({ programs, directory: home, credentials: keys, signal }, (ssh) =>
-      useWith({ settings: [], env: { GIT_SSH_COMMAND: ssh.map(quote).join(' ') } }),
+      useWith({ settings: [], env: { GIT_SSH_COMMAND: ssh.map(quote).join(' ') } }, ssh),
     )
   } catch (error) {
     if (!late.aborted) throw error
@@ -126,15 +140,16 @@ async function prepareHttps(
 
 async function run(
   programs: Programs,
-  args: readonly string[],
+  command: readonly string[],
   home: string,
   options: Required<Parameters<Programs['start']>[1]>,
 ): Promise<string> {
   const flooded = new AbortController()
   const signal = AbortSignal.any([options.signal, flooded.signal])
-  const argv = ['sh', '-c', LIMITED, 'sh', 'git', ...args]
+  const argv = ['sh', '-c', LIMITED, 'sh', ...command]
   const { cwd } = options
-  const sandbox = { program: 'git', reads: [home], writes: [cwd], isClient: true, cwd }
+  const [program = ''] = command
+  const sandbox = { program, reads: [home], writes: [cwd], isClient: true, cwd }
   const { io, ended } = await programs.start(sandboxed(argv, sandbox), { ...options, signal })
   const pieces: Buffer[] = []
   let bytes = 0
@@ -149,12 +164,12 @@ async function run(
   if (flooded.signal.aborted)
     throw new SwarmError('resource-exhausted', 'the repository has too many files or branches')
   if (code === 0) return Buffer.concat(pieces).toString()
+  if (code === NOT_INSTALLED && program === 'git')
+    throw new SwarmError('unavailable', 'git is not installed: install it on every manager')
   throw newFailure(code, stderr)
 }
 
 function newFailure(code: number, stderr: string): SwarmError {
-  if (code === NOT_INSTALLED)
-    return new SwarmError('unavailable', 'git is not installed: install it on every manager')
   const lines = stderr.split(/[\r\n]+/).map((line) => line.replace(/^(?:fatal|error): /, '').trim())
   // A server's own lines must not decide that a commit has failed.
   const own = lines.filter((line) => !line.startsWith('remote:'))
@@ -168,5 +183,6 @@ function newFailure(code: number, stderr: string): SwarmError {
   )
   const cause = said.slice(-3).join('; ').replace(/\.$/, '') || `git ended with exit code ${code}`
   const [, hint] = HINTS.find(([pattern]) => pattern.test(stderr)) ?? []
-  return new SwarmError('unavailable', hint === undefined ? cause : `${cause}: ${hint}`)
+  if (hint === undefined) return new SwarmError('unavailable', cause)
+  return new SwarmError('not-found', `${cause}: ${hint}`)
 }

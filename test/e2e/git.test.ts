@@ -1,11 +1,12 @@
 /**
  * Follows docs/deploy-from-git.md on one host, with a local Git server and a stack that builds its
- * image. Pushes a good commit, a broken one and a good one. Also reaches a repository over SSH.
+ * image. Pushes a good commit, a broken one and a good one. The last has a submodule with a file in
+ * Git LFS. Also reaches a repository over SSH.
  */
 import { execFile } from 'node:child_process'
 import { createHmac } from 'node:crypto'
 import { once } from 'node:events'
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -15,6 +16,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { mustTsswarm } from '../../deploy/quickstart/cluster.ts'
 import { uplinkAddressOf } from '../../deploy/quickstart/hosts.ts'
 import { checkOut, findHead } from '../../node/git/checkout.ts'
+import { CommitFiles } from '../../node/git/commit-files.ts'
 import { withGit } from '../../node/git/git.ts'
 import { GIT_TOKEN, GitRepository, type GitServer, startGitServer } from '../git-server.ts'
 import { newLocalPrograms } from '../local-programs.ts'
@@ -132,7 +134,17 @@ test('polling brings the next good commit, and not the broken one again', async 
   const asked = server.asked.length
   await expect.poll(() => server.asked.length).toBeGreaterThan(asked + 4)
 
-  await untilResult(repository.commit('Mend it', { version: 'good 2\n' }), 'deployed')
+  const theme = new GitRepository(join(root, 'theme.git'))
+  repository.pin(
+    'theme',
+    '../theme.git',
+    theme.commit('one', { next: theme.storeLarge('good 2\n') }),
+  )
+  repository.pin('unused', '../gone.git', first)
+  symlinkSync('/usr/bin/python3', join(repository.folder, 'python'))
+  const Dockerfile = FILES.Dockerfile.replace('COPY version /', 'COPY theme/next /version')
+
+  await untilResult(repository.commit('Mend it', { Dockerfile }), 'deployed')
 
   await expectRunning('good 2')
   await expect
@@ -162,4 +174,34 @@ test('git logs in over SSH with the key, and only to the server that the secret 
   await expect(fetchWith(newKeyPair(join(root, 'other')).publicKey)).rejects.toThrow('ssh-keyscan')
   expect(ssh.countLogins()).toBe(0)
   expect(await fetchWith(ssh.hostKey)).toMatchObject({ subject: expect.stringMatching(/\w/) })
+})
+
+test('a submodule at an old commit and its LFS file come over SSH', async () => {
+  const folder = join(root, 'sshd')
+  mkdirSync(folder)
+  const [outer, inner] = [new GitRepository(`${root}/outer`), new GitRepository(`${root}/inner`)]
+  outer.pin('in', '../inner', inner.commit('old', { 'a.png': inner.storeLarge('old') }))
+  inner.commit('new', { 'a.png': inner.storeLarge('new') })
+  const header = { Authorization: `Basic ${btoa(`lfs:${GIT_TOKEN}`)}` }
+  const reply = JSON.stringify({ href: `${server.url}inner/info/lfs`, header })
+  const script = `#!/bin/sh\n[ "$*" = '${inner.folder} download' ] && echo '${reply}'\n`
+  writeFileSync(join(folder, 'git-lfs-authenticate'), script, { mode: 0o755 })
+  // This server does not accept GIT_PROTOCOL, so git speaks its older protocol.
+  const ssh = await startSshServer(folder, [`SetEnv=PATH=${folder}:/usr/bin:/bin`])
+  onTestFinished(ssh.stop)
+  const source = {
+    repository: `ssh://root@127.0.0.1:${ssh.port}${outer.folder}`,
+    branch: 'main',
+    commit: outer.commit('one'),
+    credentials: Buffer.from(`${ssh.privateKey}${ssh.hostKey}${server.authority}`),
+    checkHost: () => undefined,
+  }
+  const host = { programs: newLocalPrograms(root), runDirectory: join(root, 'agents') }
+  const files = new CommitFiles(host, source, join(root, 'files'), new AbortController().signal)
+  const needs = { indexes: [0], isOptional: false }
+
+  await files.open()
+
+  expect([await files.fetch(needs), await files.fetch(needs)]).toEqual([undefined, undefined])
+  expect(readFileSync(join(files.root, 'in/a.png'), 'utf8')).toBe('old')
 })

@@ -125,6 +125,11 @@ export function checkBranchScope(caller: ApiCaller, stack: string): void {
     )
 }
 
+/** Throws unless the caller may have the leader fetch a submodule or an LFS file from this host. */
+export function checkGitServer(caller: ApiCaller, host: string): void {
+  checkGrants(caller, [`git-server=${host}`], `fetch files from ${host}`)
+}
+
 /** Throws unless the caller may have the leader contact this server with these secrets. */
 export function checkFollower(
   view: View,
