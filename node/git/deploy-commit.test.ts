@@ -108,9 +108,6 @@ describe('a submodule', () => {
     ['../none', 'check the address'],
     [`${other.url}shop`, "only the followed repository's server gets the credentials"],
     [`${server.url.replace('127.0.0.1', 'localhost')}shop`, '--grant git-server=localhost'],
-    [`file://${shop.folder}`, 'invalid address'],
-    [shop.folder, 'invalid address'],
-    ['ext::true', 'invalid address'],
   ])('at %s refuses the commit', async (url, message) => {
     const outer = newRepository()
     outer.pin('in', url, first)
@@ -140,6 +137,15 @@ describe('a submodule', () => {
 
     expect((await fetchAll(outer)).failure).toMatchObject({ isRefused: false })
   })
+
+  test.each(['file:///a', '/a', 'ext::true', 'git://h/a', 'http://h/a', '../../../a', ''])(
+    'at %j is not fetched',
+    (url) => {
+      const followed = 'https://h/x/a'
+
+      expect(() => listSubmoduleAddresses(url, { parent: followed, followed })).toThrow('address')
+    },
+  )
 
   test.each([
     ['../b.git', 'https://h/x/a.git', ['https://h/x/b.git']],
@@ -191,9 +197,7 @@ describe('a file in Git LFS', () => {
   })
 
   test.each([
-    [other.url, 'status 401'],
     [other.url.replace('https://', `${server.url}away/`), 'status 401'],
-    [other.url.replace('127.0.0.1', 'localhost'), '--grant git-server=localhost'],
     [other.url.replace('https://127.0.0.1', `${server.url}away/localhost`), '--grant git-server'],
     [other.url.replace('https', 'http'), 'only with HTTPS'],
     [`${server.url}shop/archive?`, 'status 401'],

@@ -252,6 +252,24 @@ test('clean-ups spare a copy of a built image while a service may name it', asyn
   expect(await list()).toEqual(['last'])
 })
 
+test('a build on a full disk removes the superseded versions that no service needs', async () => {
+  const imageRetention = { settledMs: 0, freeRatioMin: 2, freeRatioWanted: 2 }
+
+  await host.withRuntime({ imageRetention }, async (runtime) => {
+    runtime.sharing.askBeforeCleanUp(async () => ['docker.io/library/shop:1'])
+    for (const key of ['1', '2', 'debug', '3', '4']) {
+      const build = runtime.building.open(forever)
+      const step = { parent: undefined, key, config: {}, author: '', createdBy: key }
+      await build.tag(await build.add({ ...step, files: { kind: 'none' } }), `shop:${key}`)
+      await build.close()
+    }
+  })
+
+  const names = await host.ctr('images', 'list', '-q')
+  expect(names.match(/(?<=shop:)\w+/g)).toEqual(['1', '3', '4', 'debug'])
+  expect(names.match(/@sha256/g)).toHaveLength(4)
+})
+
 /** Returns another node that has the image. */
 function newPeer(image: BuiltImage, isUnpublished: boolean): ImagePeer {
   return {
