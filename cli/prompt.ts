@@ -47,6 +47,20 @@ export class Prompt {
   }
 }
 
+/** The output may go to a file or a pipe. The question must still be seen, and the answer hidden. */
+export function withPromptOnStderr(world: World): World {
+  if (world.terminal !== undefined || !world.isStdinTty) return world
+  const makeRaw = (): (() => void) => {
+    process.stdin.setRawMode(true)
+    return () => void process.stdin.setRawMode(false)
+  }
+  return Object.create(world, {
+    terminal: { value: { makeRaw } },
+    write: { value: (text: string) => void world.writeBytes('stderr', Buffer.from(text)) },
+    print: { value: world.warn },
+  })
+}
+
 /** A terminal in raw mode passes backspaces on instead of processing them. */
 function applyBackspaces(line: string): string {
   const kept: string[] = []

@@ -13,6 +13,7 @@ import { emptyRole, emptyToken } from '../proto/gen/access.ts'
 import { emptyFollowedBranch } from '../proto/gen/branches.ts'
 import { emptyDestination, emptyDestinationSpec } from '../proto/gen/notify.ts'
 import { emptyCanary } from '../proto/gen/objects.ts'
+import { emptyProductionUpdate } from '../proto/gen/production.ts'
 import { emptyFailure, emptyHostCertificate, emptyRouting } from '../proto/gen/routes.ts'
 import { emptyJobRun, emptyJobSchedule, emptyScheduleStatus } from '../proto/gen/schedules.ts'
 import { emptyContainerSpec, emptyNetworkSpec, emptyTaskSpec } from '../proto/gen/specs.ts'
@@ -135,6 +136,8 @@ export type Call = {
   readonly lacksRouting?: boolean
   /** Whether the swarm has a destination for its own backups. */
   readonly hasSchedule?: boolean
+  /** Whether the swarm's backups have a destination and a password. */
+  readonly hasDestination?: boolean
 }
 /**
  * The sample requests for one API operation. The main request succeeds. `also` holds one request
@@ -148,6 +151,7 @@ const NODE = { Role: 'worker', Availability: 'active' }
 const FILE = { Name: 'new', Data: 'eA==' }
 const ROLE = { Permissions: ['service:read'] }
 const BACKUP = { Destination: { Repository: '/backups', PasswordSecret: 'key' } }
+const STORED = { From: { Repository: '/backups', Password: 'eA==' }, SwarmID: 'cluster1' }
 const BAD_FILTER = { query: 'filters=x' }
 const RESOLVED = {
   mediaType: 'application/vnd.oci.image.manifest.v1+json',
@@ -511,6 +515,24 @@ export const CALLS: Readonly<Record<string, Calls>> = {
       },
     ]),
   ),
+  'POST /tsswarm/v1/stored-backups/restore': {
+    query: 'plan=1',
+    body: STORED,
+    also: {
+      400: { body: {} },
+      404: { body: { ...STORED, SwarmID: 'other' } },
+      503: { query: '' },
+    },
+  },
+  'POST /tsswarm/v1/stored-backups/probe': {
+    body: { BackupTo: '/backups' },
+    also: { 400: { body: { BackupTo: 's3:host/bucket', Credentials: btoa('wrong') } } },
+  },
+  'POST /tsswarm/v1/backup/recovery-file': {
+    hasDestination: true,
+    body: { Context: 'shop' },
+    also: { 400: { hasDestination: false } },
+  },
   'GET /tsswarm/v1/overview': { query: 'history=web' },
   'POST /tsswarm/v1/services/{id}/pause': { id: 'stuck', also: { 400: { id: 'web' } } },
   'POST /tsswarm/v1/services/{id}/resume': { id: 'stuck', also: { 400: { id: 'web' } } },
@@ -626,6 +648,7 @@ export async function newCallBackend({
   hasVolumes = false,
   lacksRouting = false,
   hasSchedule = false,
+  hasDestination = false,
 }: Call = {}): Promise<TestBackend> {
   const front = network({ id: 'front', keyGeneration: keys, ...named('front') })
   const backupSchedule = hasSchedule ? MEASURED_SCHEDULE : undefined
@@ -647,6 +670,10 @@ export async function newCallBackend({
     await backend.volumes.create({ name, labels: new Map(), options: new Map() })
   await backend.volumes.refer('used', 'here')
   await addStandalone(backend)
+  if (hasDestination) {
+    const productionUpdate = { ...emptyProductionUpdate, isOn: true, backupTo: '/backups' }
+    await backend.write({ kind: 'productionUpdate', productionUpdate })
+  }
   return backend
 }
 

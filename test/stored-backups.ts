@@ -2,6 +2,9 @@
 import type { Backend } from '../api/backend.ts'
 import type { StoredSwarmBackup } from '../engine/volumes/backup/backups.ts'
 import { refusal } from '../lib/errors.ts'
+import { getBackupSchedule } from '../manager/model/backup-schedule.ts'
+import type { View } from '../manager/store/view.ts'
+import { type BackupScheduleChange, emptyBackupRunResult } from '../proto/gen/backup-schedule.ts'
 import type { BackupAccess } from '../proto/gen/volumes.ts'
 
 type Stored = Backend['storedBackups']
@@ -14,6 +17,15 @@ export class TestStoredBackups implements Stored {
   ]
   isBreaking = false
   readonly asked: BackupAccess[] = []
+  /** The places that were tested, each with its keys. Keys with the word `wrong` are refused. */
+  readonly probed: string[] = []
+
+  async probePlace(place: string, credentials: Uint8Array): Promise<void> {
+    const keys = Buffer.from(credentials).toString()
+    this.probed.push(`${place} ${keys}`)
+    if (keys.includes('wrong'))
+      throw refusal(`the server of ${place} refused the S3 keys`, 'permission-denied')
+  }
 
   async listSwarmBackups(access: BackupAccess): Promise<readonly StoredSwarmBackup[]> {
     this.asked.push(access)
@@ -26,4 +38,19 @@ export class TestStoredBackups implements Stored {
     if (this.isBreaking) throw refusal('the server cannot be reached', 'unavailable')
     yield Buffer.from(id)
   }
+}
+
+/** Does what the leader's runner would do next with a backup that was asked for. */
+export function advanceBackup(
+  backend: Pick<Backend, 'write'> & { readonly store: { view(): View } },
+  error = '',
+): void {
+  const { run } = getBackupSchedule(backend.store.view())
+  if (run === undefined) return
+  const result = { ...emptyBackupRunResult, snapshot: 'cccc3333', error }
+  const body: BackupScheduleChange['body'] =
+    run.nodeId === ''
+      ? { kind: 'begin', begin: { nodeId: 'node1', runnerId: 'r', followsChange: false } }
+      : { kind: 'end', end: { id: run.id, result } }
+  void backend.write({ kind: 'backupScheduleChange', backupScheduleChange: { body } })
 }

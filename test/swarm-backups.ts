@@ -31,7 +31,9 @@ export function newTestBackups(backend: Pick<Backend, 'read' | 'local'>): SwarmB
         services: [],
         warnings: [],
       },
+      nodes: [{ id: 'old1', name: 'alpha', addrs: [] }],
     }),
+    isAnswering: async () => false,
     restore: async () => {
       if (backend.local().state === 'inactive') return 'node9'
       throw new SwarmError('unavailable', 'This node is already part of a swarm.')

@@ -1,6 +1,6 @@
 /** Converts the report about a backup file to the API's JSON. */
 
-import type { Row } from '../../manager/restore/forecast.ts'
+import { PAUSES, type Row } from '../../manager/restore/forecast.ts'
 import type { BackupReportJson } from '../../rules/api/backups.ts'
 import type { BackupReport } from './swarm-backups.ts'
 
@@ -30,4 +30,10 @@ export function reportToJson({
     Services: forecast.services.map(toJson),
     Warnings: forecast.warnings,
   }
+}
+
+/** Leaves out the warnings about paused backups and notifications. */
+export function withoutPauses(report: BackupReportJson): BackupReportJson {
+  const pauses: readonly string[] = Object.values(PAUSES)
+  return { ...report, Warnings: report.Warnings.filter((each) => !pauses.includes(each)) }
 }

@@ -14,6 +14,8 @@ export interface SwarmBackups {
    * about which nothing is known. With `host`, it means this one, which must be in no swarm.
    */
   check(upload: BackupUpload, host: HostRequest | undefined): Promise<BackupReport>
+  /** Returns whether this node reaches a node of a backup at one of its addresses. */
+  isAnswering(node: OldNode): Promise<boolean>
   /** Makes this node the only manager of the swarm in the file. Returns the node's id. */
   restore(upload: BackupUpload, host: HostRequest): Promise<string>
 }
@@ -38,6 +40,14 @@ export type BackupReport = {
   readonly clusterId: string
   readonly counts: Readonly<Record<'secrets' | 'configs' | 'tokens' | 'certificates', number>>
   readonly forecast: Forecast
+  readonly nodes: readonly OldNode[]
+}
+
+/** A node in a backup, with the addresses at which it listened. */
+export type OldNode = {
+  readonly id: string
+  readonly name: string
+  readonly addrs: readonly string[]
 }
 
 export type BackupForm = {

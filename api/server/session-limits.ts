@@ -39,6 +39,11 @@ const REFUSED = [
     path: '/tsswarm/v1/backup/create',
     hint: 'read all secrets in a backup: run "tsswarm backup create"',
   },
+  {
+    method: 'POST',
+    path: '/tsswarm/v1/backup/recovery-file',
+    hint: 'read the keys of the backups: run "tsswarm backup recovery-file"',
+  },
 ]
 
 /**

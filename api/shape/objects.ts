@@ -251,6 +251,7 @@ export function clusterToJson(cluster: Cluster, isOwnClient: boolean): JsonObjec
     DefaultAddrPool: cluster.addressPools.length === 0 ? DEFAULT_POOLS : cluster.addressPools,
     SubnetSize: cluster.subnetSize || DEFAULT_SUBNET_SIZE,
     DataPathPort: cluster.dataPathPort || DATA_PATH_PORT,
+    Production: cluster.production?.isOn || undefined,
   }
 }
 

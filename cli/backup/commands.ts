@@ -24,6 +24,15 @@ const verifyCommand: CommandSpec = {
   run: async (given) => (await import('./verify.ts')).verifyBackup(given),
 }
 
+const recoveryFileCommand: CommandSpec = {
+  name: 'recovery-file',
+  summary: "Write the file with which 'machine restore' brings the swarm back",
+  args: '[file]',
+  flags: [],
+  examples: ['tsswarm backup recovery-file', 'tsswarm backup recovery-file /media/stick/shop.txt'],
+  run: async (given) => (await import('./recovery-file.ts')).writeRecoveryFile(given),
+}
+
 export const backupCommands: readonly CommandSpec[] = [
   createCommand,
   verifyCommand,
@@ -36,4 +45,5 @@ export const backupCommands: readonly CommandSpec[] = [
     examples: ['tsswarm backup restore swarm.backup --survivor h3'],
   }),
   ...scheduleCommands,
+  recoveryFileCommand,
 ]

@@ -5,8 +5,8 @@ import { isCode, messageOf, refusal } from '../../lib/errors.ts'
 import { timeAt } from '../../lib/json/json.ts'
 import type { BackupRunJson, BackupScheduleJson } from '../../rules/api/backups.ts'
 import type { ScheduleSettingsJson } from '../../rules/api/volume-settings.ts'
-import { retryOnConflict } from '../client.ts'
-import type { Flags, Invocation } from '../command.ts'
+import { type Client, retryOnConflict } from '../client.ts'
+import type { Flags, Invocation, World } from '../command.ts'
 import { untilInterrupted } from '../interrupt.ts'
 import { formatLines } from '../pretty/lines.ts'
 import { listBackupLines } from '../pretty/volume-settings.ts'
@@ -120,7 +120,8 @@ export async function backUpNow(given: Invocation): Promise<void> {
   let missing = ''
   if (!flags.has('detach'))
     await untilInterrupted(world, async (signal) => {
-      const run = await waitForRun(given, id, signal)
+      const show = isJson || flags.has('quiet') ? () => undefined : newDisplay(world)
+      const run = await waitForRun(given, { id, signal, show, pollMs: POLL_INTERVAL_MS })
       const summary = `Backup ${describeSuccess(run)} is stored in ${run.Repository ?? ''}.`
       last = isJson ? JSON.stringify(run) : summary
       missing = run.MissingImages ?? ''
@@ -132,16 +133,21 @@ export async function backUpNow(given: Invocation): Promise<void> {
     )
 }
 
-async function waitForRun(
-  given: Invocation,
-  id: string,
-  signal: AbortSignal,
+type Wait = {
+  readonly id: string
+  readonly signal: AbortSignal
+  readonly show: (lines: ReadonlyMap<string, string>) => void
+  readonly pollMs: number
+}
+
+/** Returns the run when it has succeeded, and throws if it fails. */
+export async function waitForRun(
+  { world, client }: { readonly world: World; readonly client: Pick<Client, 'ask'> },
+  { id, signal, show, pollMs }: Wait,
 ): Promise<BackupRunJson> {
-  const { flags, world, client } = given
-  const show = flags.has('json') || flags.has('quiet') ? () => undefined : newDisplay(world)
   const fail = (message: string): Error => refusal(message, 'failed-precondition')
   const startMs = world.nowMs()
-  for (let seenMs = startMs; ; await world.sleep(POLL_INTERVAL_MS, signal)) {
+  for (let seenMs = startMs; ; await world.sleep(pollMs, signal)) {
     signal.throwIfAborted()
     const schedule = await client.ask('GET /backup-schedule', {}).catch((error: unknown) => {
       if (!isCode(error, 'unavailable')) throw error

@@ -107,5 +107,6 @@ function clusterLines(cluster: Json): readonly Line[] {
     ['Root Rotation In Progress', String(flagAt(cluster, 'RootRotationInProgress'))],
     ['Wait For Volumes', String(flagAt(spec, 'WaitForVolumes'))],
     ['Encrypt Networks', String(flagAt(spec, 'EncryptNetworks'))],
+    ['Production', String(flagAt(cluster, 'Production'))],
   ]
 }

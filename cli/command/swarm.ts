@@ -16,6 +16,7 @@ import {
   textAt,
   textsAt,
 } from '../../lib/json/json.ts'
+import { checkProductionFlags, PRODUCTION_FLAGS } from '../backup/production-flags.ts'
 import { type Client, retryOnConflict } from '../client.ts'
 import { type CommandSpec, type FlagSpec, type Flags, nameOfFlag, type World } from '../command.ts'
 import { confirmIfInteractive, YES_FLAG } from '../confirm.ts'
@@ -313,14 +314,31 @@ const updateCommand: CommandSpec = {
   name: 'update',
   summary: "Update the swarm's settings",
   args: '',
-  flags: UPDATE_FLAGS,
+  flags: [
+    ...UPDATE_FLAGS,
+    ...[
+      ...PRODUCTION_FLAGS,
+      { flags: '--plan', help: 'Only print what --production or --production=false would do' },
+      YES_FLAG,
+    ].map((flag) => ({ ...flag, group: 'Production' })),
+  ],
   examples: [
+    'tsswarm swarm update --production --backup-to s3:s3.example.com/shop',
     'tsswarm swarm update --task-history-limit 10',
     'tsswarm swarm update --log-opt max-size=10m --log-opt max-file=3',
   ],
-  run: async ({ flags, world, client }) => {
-    if (UPDATE_FLAGS.every(({ flags: flag }) => !flags.isGiven(nameOfFlag(flag))))
-      throw usageError('no setting was given')
+  run: async (given) => {
+    const { flags, world, client } = given
+    const setting = UPDATE_FLAGS.map((flag) => nameOfFlag(flag.flags)).find(flags.isGiven)
+    checkProductionFlags(flags)
+    if (flags.isGiven('production')) {
+      if (setting !== undefined)
+        throw usageError(`--${setting} cannot be used with --production: run two commands`)
+      return (await import('../backup/update-production.ts')).updateProduction(given)
+    }
+    const stray = ['plan', 'yes'].find(flags.isGiven)
+    if (stray !== undefined) throw usageError(`--${stray} can only be used with --production`)
+    if (setting === undefined) throw usageError('no setting was given')
     const waits = compact({ WaitForVolumes: flags.choice('wait-for-volumes') })
     const edit = (spec: JsonObject): JsonObject => ({ ...withSettings(spec, flags), ...waits })
     await updateSwarm(client, { edit, rotate: undefined })

@@ -82,7 +82,7 @@ test('the port serves the page, but no data without a session', async () => {
 test('a session can neither send the secrets to a destination nor read a backup', async () => {
   const { ask } = await signIn(await start())
 
-  for (const path of ['backup-schedule', 'stored-backups/fetch'])
+  for (const path of ['backup-schedule', 'stored-backups/fetch', 'backup/recovery-file'])
     expect(await (await ask(`POST /tsswarm/v1/${path}`)).text()).toContain('a session cannot')
 })
 

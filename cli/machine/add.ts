@@ -1,56 +1,47 @@
 /**
  * `machine add` turns hosts into nodes. It logs in, judges the hosts (`checks.ts`), installs
- * tsswarm (`prepare.ts`), creates or joins the swarm, and saves the context. Each step looks at
- * what is there, so a second run continues where the first one has ended.
+ * tsswarm (`prepare.ts`), creates or joins the swarm (`form-swarm.ts`), and may turn the production
+ * settings on (`production.ts`). A second run continues where the first one has ended.
  */
 
 import { defined } from '../../lib/assert.ts'
-import {
-  flagAt,
-  type Json,
-  type JsonObject,
-  numberAt,
-  objectAt,
-  textAt,
-} from '../../lib/json/json.ts'
-import { quote } from '../../lib/shell/quote.ts'
+import { flagAt, numberAt, objectAt, textAt } from '../../lib/json/json.ts'
 import { isPublicAddress } from '../../rules/public-address.ts'
-import type { Invocation, World } from '../command.ts'
-import { findSetting } from '../context/choice.ts'
-import { type Context, findContext, saveContext, useContext } from '../context/store.ts'
+import { findKeySource } from '../backup/keys.ts'
+import { readWish } from '../backup/production.ts'
+import { checkProductionFlags } from '../backup/production-flags.ts'
+import type { Invocation } from '../command.ts'
+import { findContext } from '../context/store.ts'
+import { Prompt, withPromptOnStderr } from '../prompt.ts'
 import { parseLabels } from '../service/label.ts'
-import { formatSshAddress, parseSshAddress } from '../ssh/address.ts'
+import { parseSshAddress } from '../ssh/address.ts'
 import { usageError } from '../usage-error.ts'
-import { chooseAddress, findOwnNode, judgeHosts } from './checks.ts'
-import { readFacts } from './facts.ts'
+import { findOwnNode, judgeHosts } from './checks.ts'
+import { formSwarm, isEncrypting, reportEncryption } from './form-swarm.ts'
 import { printMachines } from './list.ts'
 import type { Login } from './login.ts'
 import { Logins } from './logins.ts'
 import { listPorts } from './port-checks.ts'
-import { forAll, type Host, type NewHost, prepareHosts, refuse } from './prepare.ts'
+import { examine, forAll, type NewHost, prepareHosts, refuse, withAddresses } from './prepare.ts'
+import { checkSwarm, enableProduction, probeHosts } from './production.ts'
 import { Progress } from './progress.ts'
 import { readGivenReleases } from './release.ts'
-import { awaitNode, callDaemon, listNodes, updateNode } from './remote-daemon.ts'
-import { chooseContextToAddTo, withMachine } from './saved-machines.ts'
+import { callDaemon, listNodes } from './remote-daemon.ts'
+import { chooseContextToAddTo } from './saved-machines.ts'
 import { becomeRoot } from './sudo.ts'
-
-type Job = {
-  readonly world: World
-  readonly progress: Progress
-  readonly context: Context
-  readonly isManagerWanted: boolean
-  readonly labels: JsonObject
-  /** The settings of a new swarm. */
-  readonly spec: JsonObject | undefined
-}
 
 export async function addMachines(given: Invocation): Promise<void> {
   const { args, flags, world } = given
+  const stray = ['drill', 'backup'].find(flags.isGiven)
+  if (stray !== undefined) throw usageError(`--${stray} belongs to 'tsswarm machine restore'`)
+  checkProductionFlags(flags)
   const addresses = args.map(parseSshAddress)
   const labels = parseLabels(flags.list('label'), 'label')
   const archives = await readGivenReleases(flags.list('archive'))
   const network = flags.text('advertise-addr')
   const context = await chooseContextToAddTo(given)
+  const wish = flags.has('production') ? readWish(flags, world, context.name) : undefined
+  const readKeys = findKeySource(flags, world)
   const progress = new Progress(world, flags)
   const logins = new Logins(world, progress)
   try {
@@ -60,7 +51,11 @@ export async function addMachines(given: Invocation): Promise<void> {
       context.addresses.length === 0
         ? undefined
         : await logins.openManager(context.name, context.addresses)
-    await becomeRoot([...opened], world)
+    // Nothing can be asked earlier, because this process would compete with `ssh` for the keyboard.
+    const prompt = new Prompt(withPromptOnStderr(world))
+    const keys = await readKeys(prompt, (text) => progress.say('destination', text))
+    const setup = wish && { wish, keys, world, progress }
+    await becomeRoot([...opened], world, prompt)
     const hosts = await forAll([...opened], (login) => examine(login, world, progress))
 
     const first = defined(hosts[0], 'the command has a host')
@@ -75,6 +70,7 @@ export async function addMachines(given: Invocation): Promise<void> {
       throw usageError(
         "--encrypt-networks is for a new swarm: change this one with 'tsswarm swarm update --encrypt-networks'",
       )
+    if (setup) await checkSwarm(setup, login)
     const encrypts = (all: readonly NewHost[]): boolean =>
       login ? isEncrypting(swarm) : (choice ?? all.some(({ ip }) => isPublicAddress(ip)))
 
@@ -93,6 +89,8 @@ export async function addMachines(given: Invocation): Promise<void> {
       },
     )
 
+    if (setup) await probeHosts(setup, [...opened])
+
     // The first host decides by its own address, so a release that knows no such setting works too.
     const isUsual = encrypts(newcomers) === isPublicAddress(newcomers[0]?.ip ?? '')
     const spec =
@@ -100,122 +98,10 @@ export async function addMachines(given: Invocation): Promise<void> {
     const job = { world, progress, context, labels, spec, isManagerWanted: flags.has('manager') }
     await formSwarm(hosts, newcomers, login, job)
     await reportEncryption(login ?? first.login, newcomers, progress)
+    if (setup) await enableProduction(setup, login ?? first.login)
     const all = await listNodes(login ?? first.login)
     printMachines(world, flags, findContext(world.env, context.name) ?? context, all)
   } finally {
     await logins.close()
   }
-}
-
-async function examine(login: Login, world: World, progress: Progress): Promise<Host> {
-  const facts = await progress.during(login.name, 'checking', () => readFacts(login, world))
-  const calledIp = await login.findCalledIp()
-  return { name: login.name, login, facts, serverIp: login.user.serverIp, calledIp }
-}
-
-function withAddresses(host: Host, network: string | undefined): NewHost {
-  const ip = defined(chooseAddress(host, network), 'it was checked')
-  const outerIp = network === undefined && host.calledIp !== ip ? host.calledIp : undefined
-  return { ...host, ip, outerIp }
-}
-
-function isEncrypting(swarm: Json): boolean {
-  return flagAt(swarm, 'Cluster', 'Spec', 'EncryptNetworks')
-}
-
-async function reportEncryption(
-  manager: Login,
-  newcomers: readonly NewHost[],
-  progress: Progress,
-): Promise<void> {
-  if (!newcomers.some(({ ip }) => isPublicAddress(ip))) return
-  const isOn = isEncrypting(objectAt(await callDaemon(manager, 'GET', '/info'), 'Swarm'))
-  const off =
-    "WARNING: its networks cross the internet unencrypted. To change that, run 'tsswarm swarm update --encrypt-networks'"
-  progress.say('swarm', isOn ? 'it encrypts all traffic between its nodes' : off)
-}
-
-/** Without a manager, the first host creates the swarm. */
-async function formSwarm(
-  hosts: readonly Host[],
-  newcomers: readonly NewHost[],
-  known: Login | undefined,
-  job: Job,
-): Promise<void> {
-  const manager = known ?? defined(hosts[0], 'the command has a host').login
-  const admit = async ({ name, login }: Host): Promise<void> => {
-    const ip = newcomers.find((each) => each.login === login)?.ip
-    if (ip === undefined) job.progress.say(name, 'is in the swarm already')
-    else if (login === manager)
-      await job.progress.during(name, 'creating the swarm', () =>
-        callDaemon(login, 'POST', '/swarm/init', { AdvertiseAddr: ip, Spec: job.spec }),
-      )
-    else await job.progress.during(name, 'joining', () => join(login, ip, manager, job))
-    await complete(login, manager, job)
-  }
-  const others = hosts.filter(({ login }) => login !== manager)
-  for (const host of hosts) if (host.login === manager) await admit(host)
-  if (!job.isManagerWanted) await forAll(others, admit)
-  // Each new manager changes the quorum, so the next one waits until it is reachable.
-  else for (const host of others) await admit(host)
-}
-
-async function join(login: Login, ip: string, manager: Login, job: Job): Promise<void> {
-  const swarm = await callDaemon(manager, 'GET', '/swarm')
-  const nodes = await listNodes(manager)
-  await callDaemon(login, 'POST', '/swarm/join', {
-    AdvertiseAddr: ip,
-    RemoteAddrs: nodes.filter(isReachable).map((node) => textAt(node, 'ManagerStatus', 'Addr')),
-    JoinToken: textAt(swarm, 'JoinTokens', job.isManagerWanted ? 'Manager' : 'Worker'),
-  })
-}
-
-/** Gives a member its labels and its role, waits until it is ready, and saves it in the context. */
-async function complete(login: Login, manager: Login, job: Job): Promise<void> {
-  const { world, progress, labels, isManagerWanted } = job
-  const { name } = login
-  const id = textAt(await callDaemon(login, 'GET', '/info'), 'Swarm', 'NodeID')
-  const isChanged = await updateNode(manager, id, (spec) => ({
-    ...spec,
-    Role: isManagerWanted ? 'manager' : spec['Role'],
-    Labels: { ...objectAt(spec, 'Labels'), ...labels },
-  }))
-  if (isChanged) progress.say(name, 'updated its labels or its role')
-  const isReached = (node: Json): boolean =>
-    textAt(node, 'Status', 'State') === 'ready' &&
-    (textAt(node, 'Spec', 'Role') === 'worker' || isReachable(node))
-  const node = await progress.during(name, 'waiting until the node is ready', () =>
-    awaitNode(manager, world, { id, name, what: 'ready', isReached }),
-  )
-  if (isReachable(node)) await admitToSocket(login, progress)
-  remember(login, node, job)
-}
-
-/** A context reaches the daemon without sudo, so the user must be in the socket's group. */
-async function admitToSocket(login: Login, progress: Progress): Promise<void> {
-  if (login.user.isRoot) return
-  const user = quote(login.user.name)
-  const script = `id -nG -- ${user} | tr ' ' '\\n' | grep -qx tsswarm || { usermod -aG tsswarm -- ${user} && echo added; }`
-  if ((await login.run('usermod', script)).endsWith('added\n'))
-    progress.say(login.name, `${login.user.name} is now in the group tsswarm, which equals root`)
-}
-
-function remember(login: Login, node: Json, { world, progress, context }: Job): void {
-  const before = findContext(world.env, context.name)
-  const machine = {
-    name: textAt(node, 'Description', 'Hostname'),
-    nodeId: textAt(node, 'ID'),
-    address: formatSshAddress(login.address),
-  }
-  const after = withMachine(before ?? context, machine, isReachable(node))
-  if (JSON.stringify(after) !== JSON.stringify(before)) saveContext(world.env, after)
-  if (before !== undefined) return
-  useContext(world.env, context.name)
-  const rival = findSetting({ host: undefined, context: undefined }, world.env)?.source
-  const use = rival === undefined ? 'now use' : `use once you unset ${rival}`
-  progress.say(login.name, `is saved in the context "${context.name}", which commands ${use}`)
-}
-
-function isReachable(node: Json): boolean {
-  return textAt(node, 'ManagerStatus', 'Reachability') === 'reachable'
 }

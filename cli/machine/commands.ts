@@ -1,8 +1,30 @@
 /** Declares the commands of `tsswarm machine`, which sets up hosts as nodes over SSH. */
+import { PRODUCTION_FLAGS } from '../backup/production-flags.ts'
 import type { CommandSpec, FlagSpec } from '../command.ts'
 import { FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_NAMES_FLAG } from '../text/list.ts'
 
 const LIST_FLAGS: readonly FlagSpec[] = [FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_NAMES_FLAG]
+
+const HOST_FLAGS: readonly FlagSpec[] = [
+    { flags: '--label <KEY=VALUE>', help: 'Add a label to the nodes', isList: true },
+    {
+      flags: '--advertise-addr <NETWORK>',
+      help: 'Interface or subnet between the nodes, or "public" (default: the address that SSH reaches)',
+    },
+    {
+      flags: '--archive <FILE>',
+      help: 'Release to install, one for each processor (default: build this version)',
+      isList: true,
+    },
+]
+
+const RESTORE_FLAGS: readonly FlagSpec[] = [
+  {
+    flags: '--drill',
+    help: 'Practise beside the running swarm: resume no backups, and use another context',
+  },
+  { flags: '--backup <ID>', help: "The swarm's backup to restore (default: the newest)" },
+]
 
 const addCommand: CommandSpec = {
   name: 'add',
@@ -13,32 +35,48 @@ const addCommand: CommandSpec = {
       flags: '--manager',
       help: "Make the hosts managers (a new swarm's first host always is one)",
     },
-    { flags: '--label <KEY=VALUE>', help: 'Add a label to the nodes', isList: true },
-    {
-      flags: '--advertise-addr <NETWORK>',
-      help: 'Interface or subnet between the nodes, or "public" (default: the address that SSH reaches)',
-    },
+    ...HOST_FLAGS,
     {
       flags: '--encrypt-networks',
       help: "Encrypt a new swarm's networks (default: if the hosts have public addresses)",
     },
     {
-      flags: '--archive <FILE>',
-      help: 'Release to install, one for each processor (default: build this version)',
-      isList: true,
-    },
-    {
       flags: '--context <NAME>',
       help: 'Context of the swarm. A new name creates a swarm (default: the current one, or "swarm")',
     },
+    ...PRODUCTION_FLAGS,
+    { flags: '--restore <FILE>', help: 'Same as machine restore', isHidden: true },
+    ...RESTORE_FLAGS.map((flag) => ({ ...flag, isHidden: true })),
     ...LIST_FLAGS,
   ],
   examples: [
+    'tsswarm machine add --manager a b c --production --backup-to s3:s3.example.com/shop',
     'tsswarm machine add --manager root@10.0.0.1 root@10.0.0.2 root@10.0.0.3',
     'tsswarm machine add --label disk=ssd admin@db.example.com:2222',
     'tsswarm machine add --context staging --advertise-addr eth1 root@staging.example.com',
   ],
-  run: async (given) => (await import('./add.ts')).addMachines(given),
+  run: async (given) => {
+    const file = given.flags.text('restore')
+    if (file === undefined) return (await import('./add.ts')).addMachines(given)
+    return (await import('./restore.ts')).restoreByFlag(given, file)
+  },
+}
+
+const restoreCommand: CommandSpec = {
+  name: 'restore',
+  summary: 'Bring a lost swarm back on new hosts, from its recovery file',
+  args: '<file> <host...>',
+  flags: [
+    ...RESTORE_FLAGS,
+    ...HOST_FLAGS,
+    { flags: '--context <NAME>', help: 'Context of the swarm (default: the one in the file)' },
+    ...LIST_FLAGS,
+  ],
+  examples: [
+    'tsswarm machine restore shop.txt root@10.0.0.1 root@10.0.0.2 root@10.0.0.3',
+    'tsswarm machine restore --drill shop.txt root@spare.example.com',
+  ],
+  run: async (given) => (await import('./restore.ts')).restoreMachines(given),
 }
 
 const cloudInitCommand: CommandSpec = {
@@ -116,5 +154,6 @@ export const machineCommands: readonly CommandSpec[] = [
   lsCommand,
   sshCommand,
   rebootCommand,
+  restoreCommand,
   rmCommand,
 ]

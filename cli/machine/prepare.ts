@@ -8,7 +8,14 @@ import { type Json, textAt } from '../../lib/json/json.ts'
 import type { World } from '../command.ts'
 import { type Architecture, buildArchive } from '../release/archive.ts'
 import { FIND_INSTALLED_NODE } from '../ssh/script.ts'
-import { type Candidate, findArchitecture, formatProblems, type Problem } from './checks.ts'
+import {
+  type Candidate,
+  chooseAddress,
+  findArchitecture,
+  formatProblems,
+  type Problem,
+} from './checks.ts'
+import { readFacts } from './facts.ts'
 import { forecastGaps } from './forecast.ts'
 import type { Login } from './login.ts'
 import { judgePaths, listPaths, type Peer } from './port-checks.ts'
@@ -33,6 +40,18 @@ export type Preparation = {
   /** The swarm that exists already: its nodes, and the login to one manager. */
   readonly nodes: readonly Json[]
   readonly manager: { readonly login: Login; readonly nodeId: string } | undefined
+}
+
+export async function examine(login: Login, world: World, progress: Progress): Promise<Host> {
+  const facts = await progress.during(login.name, 'checking', () => readFacts(login, world))
+  const calledIp = await login.findCalledIp()
+  return { name: login.name, login, facts, serverIp: login.user.serverIp, calledIp }
+}
+
+export function withAddresses(host: Host, network: string | undefined): NewHost {
+  const ip = defined(chooseAddress(host, network), 'it was checked')
+  const outerIp = network === undefined && host.calledIp !== ip ? host.calledIp : undefined
+  return { ...host, ip, outerIp }
 }
 
 /** Returns the hosts with the addresses at which they reach each other. */

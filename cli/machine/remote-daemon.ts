@@ -14,9 +14,15 @@ import {
   textAt,
 } from '../../lib/json/json.ts'
 import { quote } from '../../lib/shell/quote.ts'
-import type { Key, Reply } from '../../rules/api/operations.ts'
+import type { Input, Key, Reply } from '../../rules/api/operations.ts'
 import { API_SOCKET } from '../../rules/api-socket.ts'
-import { isRefusedFor, retryOnConflict, rewriteDockerCommands } from '../client.ts'
+import {
+  type Client,
+  isRefusedFor,
+  retryOnConflict,
+  rewriteDockerCommands,
+  toRequest,
+} from '../client.ts'
 import type { World } from '../command.ts'
 import { parseRefusal } from '../daemon-refusal.ts'
 import { FIND_INSTALLED_NODE } from '../ssh/script.ts'
@@ -121,6 +127,26 @@ export function readOperation<K extends Key & `GET ${string}`>(
 ): Promise<Reply<K>>
 export function readOperation(login: Login, key: string): Promise<unknown> {
   return callDaemon(login, 'GET', key.replace('GET ', '/tsswarm/v1'))
+}
+
+/** Returns what code that was written for a client needs to call operations through a login. */
+export function newAsker(login: Login): Pick<Client, 'ask'> {
+  function ask<K extends Key>(key: K, input: NoInfer<Input<K>>): Promise<Reply<K>>
+  async function ask(key: Key, input: Input<Key>): Promise<unknown> {
+    const { method, path, query, body } = toRequest(key, input)
+    const parameters = new URLSearchParams(
+      Object.entries(query).map(([name, value]): [string, string] => [name, String(value)]),
+    )
+    const target = parameters.size === 0 ? path : `${path}?${parameters}`
+    try {
+      const text = method === 'POST' ? JSON.stringify(body ?? {}) : ''
+      return await send(login, { method, path: target, body: text })
+    } catch (error) {
+      if (!(error instanceof SwarmError && error.retriable)) throw error
+      throw new SwarmError('unavailable', error.message, { retriable: true })
+    }
+  }
+  return { ask }
 }
 
 /** Removes a worker. A missing node is no error, because an earlier attempt may have removed it. */

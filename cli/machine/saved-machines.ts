@@ -14,7 +14,7 @@ import {
 } from '../context/store.ts'
 import { usageError } from '../usage-error.ts'
 
-const FIRST_CONTEXT = 'swarm'
+export const FIRST_CONTEXT = 'swarm'
 
 export function getChosenContext({ hostFlags, world }: Invocation): Context {
   const setting = findSetting(hostFlags, world.env)

@@ -1,7 +1,7 @@
 /** Lets SSH sessions run commands as root with sudo. It asks for a password if a host needs one. */
 import { SwarmError } from '../../lib/errors.ts'
 import type { World } from '../command.ts'
-import { Prompt } from '../prompt.ts'
+import { Prompt, withPromptOnStderr } from '../prompt.ts'
 import type { Login, Outcome } from './login.ts'
 
 const ATTEMPTS_MAX = 3
@@ -11,8 +11,11 @@ const NOT_FOUND_STATUS = 127
  * Makes the logins run their scripts as root. One password serves all hosts that accept it. No
  * login may be opened afterwards, because this process then competes with `ssh` for the keyboard.
  */
-export async function becomeRoot(logins: readonly Login[], world: World): Promise<void> {
-  const prompt = new Prompt(withPromptOnStderr(world))
+export async function becomeRoot(
+  logins: readonly Login[],
+  world: World,
+  prompt: Prompt = new Prompt(withPromptOnStderr(world)),
+): Promise<void> {
   let known: string | undefined
   for (const login of logins.filter(({ user }) => !user.isRoot)) {
     const plain = await login.trySudo(undefined)
@@ -50,18 +53,4 @@ function refusalOf({ name, user }: Login, { status, err }: Outcome): SwarmError 
     'permission-denied',
     `${name}: ${user.name} is not root, and ${cause}, or log in as root`,
   )
-}
-
-/** The output may go to a file or a pipe. The question must still be seen, and the answer hidden. */
-function withPromptOnStderr(world: World): World {
-  if (world.terminal !== undefined || !world.isStdinTty) return world
-  const makeRaw = (): (() => void) => {
-    process.stdin.setRawMode(true)
-    return () => void process.stdin.setRawMode(false)
-  }
-  return Object.create(world, {
-    terminal: { value: { makeRaw } },
-    write: { value: (text: string) => void world.writeBytes('stderr', Buffer.from(text)) },
-    print: { value: world.warn },
-  })
 }

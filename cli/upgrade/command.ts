@@ -4,8 +4,8 @@ import { FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_NAMES_FLAG } from '../text/list.ts'
 
 export const upgradeCommand: CommandSpec = {
   name: 'upgrade',
-  summary: 'Upgrade the nodes of the current context over SSH, one after the other',
-  args: '<archive...>',
+  summary: 'Upgrade the nodes over SSH to this version or that of the archives, one after the other',
+  args: '[archive...]',
   flags: [
     { flags: '--skip <NODE>', help: 'Leave a node as it is', isList: true },
     {
@@ -19,9 +19,9 @@ export const upgradeCommand: CommandSpec = {
     ...[FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_NAMES_FLAG],
   ],
   examples: [
-    'tsswarm upgrade tsswarm-29.1.0-linux-x64.tar.gz',
+    'tsswarm upgrade',
     'tsswarm upgrade tsswarm-29.1.0-linux-x64.tar.gz tsswarm-29.1.0-linux-arm64.tar.gz',
-    'tsswarm upgrade --skip node4 --monitor 1m tsswarm-29.1.0-linux-x64.tar.gz',
+    'tsswarm upgrade --skip node4 --monitor 1m',
   ],
   run: async (given) => (await import('./upgrade.ts')).upgradeSwarm(given),
 }

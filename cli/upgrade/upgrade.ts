@@ -7,7 +7,7 @@ import { randomUUID } from 'node:crypto'
 import { defined } from '../../lib/assert.ts'
 import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { type Json, textAt } from '../../lib/json/json.ts'
-import type { Invocation } from '../command.ts'
+import type { Invocation, World } from '../command.ts'
 import type { Context } from '../context/store.ts'
 import { findArchitecture } from '../machine/checks.ts'
 import { readFacts } from '../machine/facts.ts'
@@ -20,10 +20,12 @@ import { removeUpload, upload } from '../machine/release.ts'
 import { nameOfNode } from '../machine/removal-checks.ts'
 import { getChosenContext } from '../machine/saved-machines.ts'
 import { becomeRoot } from '../machine/sudo.ts'
+import { buildArchive } from '../release/archive.ts'
 import { parseSshAddress } from '../ssh/address.ts'
-import { readTarget } from './archives.ts'
+import { readTarget, type Target } from './archives.ts'
 import { listFenceWarnings } from './fences.ts'
 import { Managers, pause } from './managers.ts'
+import { judgeDowngrade, listArchitectures, listBuildWarnings } from './own-version.ts'
 import {
   findSkipped,
   isManager,
@@ -51,12 +53,17 @@ export async function upgradeSwarm(given: Invocation): Promise<void> {
   const monitorMs = readMs(flags, 'monitor', '10s')
   const context = getChosenContext(given)
   const progress = new Progress(world, flags)
-  const target = await progress.during('release', 'reading', () => readTarget(args))
+  const read = (files: readonly string[]): Promise<Target> =>
+    progress.during('release', 'reading', () => readTarget(files))
+  const named = args.length === 0 ? undefined : await read(args)
   const logins = new Logins(world, progress)
   try {
     const { manager, nodes } = await logins.openManager(context.name, context.addresses)
-    const plan = { target, skipped: findSkipped(flags.list('skip'), nodes) }
-    refuse(judgeAccess(nodes, context.machines, plan))
+    const skipping = { skipped: findSkipped(flags.list('skip'), nodes) }
+    refuse(judgeAccess(nodes, context.machines, skipping))
+    const target =
+      named ?? (await read(await buildOwn(listIncluded(nodes, skipping), world, progress)))
+    const plan = { ...skipping, target }
     const hosts: Host[] = []
     const managerLogins = [manager]
     for (const node of listIncluded(nodes, plan)) {
@@ -80,7 +87,7 @@ export async function upgradeSwarm(given: Invocation): Promise<void> {
       monitorMs,
     }
     try {
-      await prepare(hosts, job)
+      await prepare(hosts, job, named === undefined)
       printMachines(world, flags, context, await upgradeNodes(hosts, job))
     } finally {
       await Promise.allSettled(hosts.map(({ login }) => removeUpload(login, folder)))
@@ -88,6 +95,19 @@ export async function upgradeSwarm(given: Invocation): Promise<void> {
   } finally {
     await logins.close()
   }
+}
+
+/** Returns the archives of this command's version for the processors of the nodes. */
+async function buildOwn(
+  nodes: readonly Json[],
+  { env }: World,
+  progress: Progress,
+): Promise<readonly string[]> {
+  const onProgress = (text: string): void => progress.say('release', text)
+  const paths: string[] = []
+  for (const architecture of listArchitectures(nodes))
+    paths.push((await buildArchive(architecture, { env, onProgress })).path)
+  return paths
 }
 
 async function logIn(node: Json, { machines }: Context, logins: Logins): Promise<Host> {
@@ -98,7 +118,7 @@ async function logIn(node: Json, { machines }: Context, logins: Logins): Promise
 }
 
 /** Checks all hosts, and uploads the release to those that lack it. */
-async function prepare(hosts: readonly Host[], job: Upgrade): Promise<void> {
+async function prepare(hosts: readonly Host[], job: Upgrade, isOwn: boolean): Promise<void> {
   const { world, progress, target } = job
   await endOtherTrials(hosts, job)
   await forAll(hosts, ({ login }) => login.run('ending an earlier pause', RESUME_SCRIPT))
@@ -109,7 +129,9 @@ async function prepare(hosts: readonly Host[], job: Upgrade): Promise<void> {
     facts: await readFacts(host.login, world),
     state: await readHostState(host.login),
   }))
+  if (isOwn) refuse(judgeDowngrade(examined, job))
   refuse(judgeHosts(examined, job))
+  if (isOwn) for (const warning of listBuildWarnings(examined, job)) world.warn(warning)
   const versions = new Map(examined.map(({ id, state }) => [id, state.clusterVersion]))
   for (const warning of listFenceWarnings(await job.managers.readSwarm(nodes), versions, job))
     world.warn(warning)

@@ -40,6 +40,13 @@ export type ForecastOptions = {
   readonly wallMs: number
 }
 
+/** The warnings about what `machine restore` resumes by itself. */
+export const PAUSES = {
+  backups: "scheduled backups are paused after the restore, until you run 'tsswarm backup resume'",
+  notifications:
+    "notifications are paused after the restore, until you run 'tsswarm notify resume NAME'",
+} as const
+
 type Situation = ForecastOptions & { readonly before: View; readonly view: View }
 type Fate<K extends Exclude<keyof Forecast, 'warnings'>> = Omit<Forecast[K][number], 'name'>
 
@@ -209,9 +216,8 @@ function listWarnings(situation: Situation, homed: readonly SwarmVolume[]): read
     host.description?.hostname !== '' &&
       restored.map((each) => findMissingTool(host, listRestoreTools(each))).find(Boolean),
     getBackupSchedule(view).isPaused &&
-      "scheduled backups are paused after the restore, until you run 'tsswarm backup resume'",
-    view.destinations.size > 0 &&
-      "notifications are paused after the restore, until you run 'tsswarm notify resume NAME'",
+      PAUSES.backups,
+    view.destinations.size > 0 && PAUSES.notifications,
     view.branches.size > 0 &&
       "stacks follow no branch after the restore, until you run 'tsswarm stack follow resume STACK'",
     about(

@@ -5,6 +5,7 @@ import type {
   BackupUpload,
   HostRequest,
   NewBackup,
+  OldNode,
   SwarmBackups,
 } from '../../api/backup/swarm-backups.ts'
 import type { ImagePartRequest, ImagePartStream } from '../../engine/runtime/image-sharing.ts'
@@ -76,6 +77,10 @@ export class NodeBackups implements SwarmBackups {
   async check(upload: BackupUpload, request: HostRequest | undefined): Promise<BackupReport> {
     const host = request && (await this.#options.node.planRestore(request))
     return (await import('./restore.ts')).checkBackup(upload, host)
+  }
+
+  async isAnswering(node: OldNode): Promise<boolean> {
+    return (await import('./answering.ts')).isAnswering(node)
   }
 
   async restore(upload: BackupUpload, request: HostRequest): Promise<string> {

@@ -23,6 +23,7 @@ import { newExternalSigner } from '../io/external-ca.ts'
 import type { Signer } from '../io/signing.ts'
 import { signCertificate } from '../manager/sign-certificate.ts'
 import type { RestoredCluster } from '../membership/cluster-creation.ts'
+import { toOldNode } from './answering.ts'
 import { type OpenBackup, withBackup } from './contents.ts'
 
 export type RestoreOptions = {
@@ -48,7 +49,8 @@ export function checkBackup(upload: BackupUpload, host: Node | undefined): Promi
       tokens: tokens.size,
       certificates: certificates.size,
     }
-    return { catalog: backup.catalog, clusterId: getCluster(view).id, counts, forecast }
+    const nodes = [...view.nodes.list()].map(toOldNode)
+    return { catalog: backup.catalog, clusterId: getCluster(view).id, counts, forecast, nodes }
   })
 }
 

@@ -36,7 +36,8 @@ export function identify(
   return promise
 }
 
-function findClaims(socket: TLSSocket): CertificateClaims | undefined {
+/** Returns what the certificate of the other side says, if it is that of a node. */
+export function findClaims(socket: TLSSocket): CertificateClaims | undefined {
   try {
     return readClaims(socket.getPeerX509Certificate()?.raw ?? '')
   } catch {

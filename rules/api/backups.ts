@@ -74,6 +74,15 @@ const BackupScheduleJson = object(
 export type AccessJson = Infer<typeof AccessJson>
 const AccessJson = object({ Repository: text }, { Password: base64, Credentials: base64 })
 
+export type StoredRestorePlanJson = Infer<typeof StoredRestorePlanJson>
+const StoredRestorePlanJson = object({
+  Backup: about(text, 'the ID of the chosen backup'),
+  Report: about(BackupReportJson, 'without the warnings about paused backups and notifications'),
+  OldNodes: list(
+    object({ ID: text, Name: text, Answers: about(flag, 'whether this node still reaches it') }),
+  ),
+})
+
 const query = object({ version: about(count, 'the Version.Index that was read') })
 const asForInit = about(text, 'as for /swarm/init')
 const content = 'application/octet-stream'
@@ -117,6 +126,14 @@ export const BACKUPS = {
     reply: either(BackupReportJson, object({ NodeID: text })),
     refusals: { 400: UNREADABLE, 503: 'this node is in a swarm' },
     ...UPLOAD,
+  },
+  'POST /backup/recovery-file': {
+    id: 'createRecoveryFile',
+    permission: 'admin',
+    summary: "The recovery file, with the password and the keys of the swarm's own backups",
+    body: some({ Context: about(text, "the name of the user's context") }),
+    reply: object({ SwarmID: text, Repository: text, Text: text }),
+    refusals: { 400: 'the swarm has no destination for its backups' },
   },
   'GET /backup-schedule': {
     id: 'inspectBackupSchedule',
@@ -168,6 +185,33 @@ export const BACKUPS = {
     body: some({ From: AccessJson, Backup: about(text, 'the newest if absent') }),
     content,
     refusals: { 400: NO_ACCESS, 404: 'there is no such repository or backup' },
+    isPatient: true,
+  },
+  'POST /stored-backups/restore': {
+    id: 'restoreStoredBackup',
+    permission: 'admin',
+    summary: "Makes this node the only manager of a swarm, from that swarm's newest stored backup",
+    query: some({ plan: about(flag, 'only return what would happen; this works in a swarm too') }),
+    body: object(
+      { From: AccessJson, SwarmID: text },
+      { Backup: about(text, 'the newest if absent'), AdvertiseAddr: asForInit },
+    ),
+    reply: either(StoredRestorePlanJson, object({ NodeID: text })),
+    refusals: {
+      400: `${NO_ACCESS}, or the backup is damaged or too new`,
+      404: 'there is no such repository or backup',
+      503: 'this node is in a swarm',
+    },
+    refusesUnknownParameters: true,
+    isPatient: true,
+  },
+  'POST /stored-backups/probe': {
+    id: 'probeBackupDestination',
+    permission: 'admin',
+    summary:
+      'Writes, reads and deletes at a destination from this node, also without a swarm. An empty repository tsswarm-test stays there.',
+    body: object({ BackupTo: text }, { Credentials: base64 }),
+    refusals: { 400: 'the test has failed' },
     isPatient: true,
   },
 } as const satisfies Operations

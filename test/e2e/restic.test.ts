@@ -490,6 +490,20 @@ describe('S3', () => {
     )
   })
 
+  test('the test of a destination passes only with the right keys and bucket', async () => {
+    const { credentials, endpoint, repository } = server
+    const probe = (place: string, keys: string): Promise<void> =>
+      backups.probePlace(place, Buffer.from(keys), options.signal)
+
+    await probe(repository, credentials)
+
+    await expect(probe(repository, credentials.replace('_KEY=', '_KEY=x'))).rejects.toThrow(
+      'refused the S3 keys',
+    )
+    await expect(probe(repository, server.readerCredentials)).rejects.toThrow('refused the S3 keys')
+    await expect(probe(`${endpoint}/other`, credentials)).rejects.toThrow('does not exist')
+  })
+
   test('a server that does not answer fails the backup', async () => {
     process.kill(server.pid, 'SIGSTOP')
 

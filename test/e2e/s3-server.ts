@@ -26,6 +26,7 @@ const VERSION = '4.18'
 const HOME = join(ROOT, '.cache', `seaweedfs-${VERSION}`)
 const WEED = join(HOME, 'bin', 'weed')
 const KEY_ID = 'tsswarmtest'
+const READER_ID = 'tsswarmreader'
 const KEY = 'secret/of+the=test'
 const BUCKET = 'backups'
 const PORT_FLAGS = ['s3', 'master', 'volume', 'filer'].flatMap((part) => [
@@ -47,6 +48,8 @@ export type S3Server = {
   readonly repository: string
   /** The contents of the secret with the keys. */
   readonly credentials: string
+  /** Keys that may only list and read. */
+  readonly readerCredentials: string
   readonly pid: number
   /** Kills the server and deletes its data. */
   readonly stop: () => Promise<void>
@@ -69,7 +72,11 @@ export async function startS3Server(options: S3Options = {}): Promise<S3Server> 
   if (obstacle !== undefined) throw new Error(obstacle)
   const folder = mkdtempSync(join(tmpdir(), 'tsswarm-s3-'))
   const credentials = [{ accessKey: KEY_ID, secretKey: KEY }]
-  const identities = [{ name: 'test', credentials, actions: ['Admin', 'Read', 'Write', 'List'] }]
+  const reader = [{ accessKey: READER_ID, secretKey: KEY }]
+  const identities = [
+    { name: 'test', credentials, actions: ['Admin', 'Read', 'Write', 'List'] },
+    { name: 'reader', credentials: reader, actions: ['Read', 'List'] },
+  ]
   writeFileSync(join(folder, 's3.json'), JSON.stringify({ identities }))
   const ports = await findFreePorts(PORT_FLAGS.length)
   const [program = '', ...args] = [
@@ -95,6 +102,7 @@ export async function startS3Server(options: S3Options = {}): Promise<S3Server> 
     endpoint: `s3:${url}`,
     repository: `s3:${url}/${BUCKET}`,
     credentials: `AWS_ACCESS_KEY_ID=${KEY_ID}\nAWS_SECRET_ACCESS_KEY=${KEY}\n`,
+    readerCredentials: `AWS_ACCESS_KEY_ID=${READER_ID}\nAWS_SECRET_ACCESS_KEY=${KEY}\n`,
     pid: child.pid,
     stop: async () => {
       child.kill('SIGKILL')

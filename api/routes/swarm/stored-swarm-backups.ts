@@ -1,16 +1,23 @@
 /**
- * Lists and fetches the backups of swarms in a repository. This node runs restic itself. A request
- * that brings its own password and keys needs no swarm, so it works on a new host after a disaster.
+ * Lists, fetches and restores the backups of swarms in a repository, and makes the recovery file.
+ * This node runs restic itself. A request that brings its own password and keys needs no swarm, so it
+ * works on a new host after a disaster.
  */
 import type { StoredSwarmBackup } from '../../../engine/volumes/backup/backups.ts'
+import { parsePassword } from '../../../engine/volumes/backup/credentials.ts'
 import { isCode, messageOf, refusal } from '../../../lib/errors.ts'
+import { decodeText } from '../../../lib/text-file.ts'
 import { getBackupSchedule } from '../../../manager/model/backup-schedule.ts'
 import { getBackupAccess } from '../../../manager/model/volumes/backups.ts'
 import type { BackupAccess } from '../../../proto/gen/volumes.ts'
 import type { AccessJson } from '../../../rules/api/backups.ts'
-import { findRepositoryKind } from '../../../rules/volume-settings.ts'
+import type { Input, Reply } from '../../../rules/api/operations.ts'
+import { formatRecoveryFile } from '../../../rules/data/recovery-file.ts'
+import { probePlace, readAccess } from '../../backup/destination.ts'
+import { reportToJson, withoutPauses } from '../../backup/report-json.ts'
 import type { Api, Route } from '../../route.ts'
 import { serve, serveRaw } from '../../serve.ts'
+import { readInitRequest } from '../../shape/specs.ts'
 
 const LIST_MS = 180_000
 
@@ -36,14 +43,64 @@ export const storedSwarmBackupRoutes: readonly Route[] = [
       open: (signal) => api.backend.storedBackups.readSwarmBackup(listing.access, id, signal),
     }
   }),
+  serve('POST /stored-backups/restore', (api, _ask, input) => restore(api, input)),
+  serve('POST /stored-backups/probe', (api, _ask, { body: { BackupTo, Credentials } }) =>
+    probePlace(api, BackupTo, readAccess({ Repository: BackupTo, Credentials }).credentials),
+  ),
+  serve('POST /backup/recovery-file', async (api, _ask, { body }) => {
+    const advice = "set one with 'tsswarm swarm update --production --backup-to DESTINATION'"
+    const { repository, password, credentials } = await getOwnAccess(api, advice)
+    const swarmId = api.backend.local().clusterId
+    const Text = formatRecoveryFile({
+      swarmId,
+      context: body.Context ?? '',
+      repository,
+      password: parsePassword(password),
+      credentials: decodeText(credentials, 'the secret with the credentials'),
+    })
+    return { SwarmID: swarmId, Repository: repository, Text }
+  }),
 ]
+
+async function restore(
+  api: Api,
+  { plan = false, body }: Input<'POST /stored-backups/restore'>,
+): Promise<Reply<'POST /stored-backups/restore'>> {
+  const { backend } = api
+  const host = readInitRequest({ AdvertiseAddr: body.AdvertiseAddr ?? '' })
+  const { access, backups: all } = await readRepository(api, body.From)
+  const backups = all.filter(({ swarmId }) => swarmId === body.SwarmID)
+  const { id } = chooseBackup({ access, backups }, body.Backup ?? '')
+  const over = new AbortController()
+  const upload = {
+    file: backend.storedBackups.readSwarmBackup(access, id, over.signal),
+    password: Buffer.from(parsePassword(access.password)),
+    survivors: [],
+  }
+  try {
+    if (!plan) return { NodeID: await backend.backups.restore(upload, host) }
+    const isFree = backend.local().state === 'inactive'
+    const report = await backend.backups.check(upload, isFree ? host : undefined)
+    const OldNodes = await Promise.all(
+      report.nodes.map(async (node) => ({
+        ID: node.id,
+        Name: node.name,
+        Answers: await backend.backups.isAnswering(node),
+      })),
+    )
+    return { Backup: id, Report: withoutPauses(reportToJson(report)), OldNodes }
+  } finally {
+    over.abort()
+  }
+}
 
 type Listing = { readonly access: BackupAccess; readonly backups: readonly StoredSwarmBackup[] }
 
 async function readRepository(api: Api, from: AccessJson | undefined): Promise<Listing> {
   const { backend } = api
   const { hostname, clusterId } = backend.local()
-  const access = from === undefined ? await getOwnAccess(api) : readAccess(from)
+  const access =
+    from === undefined ? await getOwnAccess(api, 'name one with --from') : readAccess(from)
   const signal = AbortSignal.timeout(LIST_MS)
   const all = await backend.storedBackups.listSwarmBackups(access, signal).catch((error) => {
     if (signal.aborted) throw refusal(`${access.repository} does not answer`, 'deadline-exceeded')
@@ -59,29 +116,11 @@ async function readRepository(api: Api, from: AccessJson | undefined): Promise<L
   }
 }
 
-async function getOwnAccess({ backend }: Api): Promise<BackupAccess> {
+async function getOwnAccess({ backend }: Api, advice: string): Promise<BackupAccess> {
   const view = await backend.read('linearizable')
   const destination = getBackupSchedule(view).settings?.destination
   if (destination !== undefined) return getBackupAccess(view, destination)
-  throw refusal('the swarm has no destination for backups: name one with --from')
-}
-
-function readAccess({ Repository, Password = '', Credentials = '' }: AccessJson): BackupAccess {
-  const decode = (text: string): Uint8Array => new Uint8Array(Buffer.from(text, 'base64'))
-  const access = {
-    repository: Repository,
-    password: decode(Password),
-    credentials: decode(Credentials),
-  }
-  const kind = findRepositoryKind(access.repository)
-  // The message leaves the value out, because a URL may contain a password.
-  if (kind === undefined)
-    throw refusal('the repository must be /PATH, sftp:USER@HOST:PATH or s3:HOST/BUCKET[/PATH]')
-  if (kind === 'folder' && access.credentials.length > 0)
-    throw refusal('a folder takes no credentials')
-  if (kind !== 'folder' && access.credentials.length === 0)
-    throw refusal(`${kind.toUpperCase()} needs credentials: add --credentials-file`)
-  return access
+  throw refusal(`the swarm has no destination for backups: ${advice}`)
 }
 
 function chooseBackup({ access, backups }: Listing, id: string): StoredSwarmBackup {

@@ -85,6 +85,11 @@ export type StoredSwarmBackup = Omit<StoredBackup, 'marks'> & { readonly swarmId
 
 export interface StoredSwarmBackups {
   backUpSwarm(request: SwarmBackupRequest, signal: AbortSignal): Promise<SwarmBackupResult>
+  /**
+   * Throws unless files can be written, read and deleted below `place`. It leaves an empty repository
+   * there, which later tests use too. Two nodes must not make the first test at once.
+   */
+  probePlace(place: string, credentials: Uint8Array, signal: AbortSignal): Promise<void>
   /** Lists the backups of all swarms in the repository, oldest first. */
   listSwarmBackups(access: BackupAccess, signal: AbortSignal): Promise<readonly StoredSwarmBackup[]>
   /** Returns the file of a listed backup. The stream throws unless the file is complete. */

@@ -31,7 +31,7 @@ import type {
   SwarmBackupResult,
 } from './backups.ts'
 import { checkRepository, newSink, tryRestore } from './check.ts'
-import { hasCause } from './failures.ts'
+import { hasCause, newFailure } from './failures.ts'
 import { listBackups, listSnapshots, type Snapshot } from './listing.ts'
 import { whileLocked } from './locks.ts'
 import { readPlace } from './place.ts'
@@ -43,6 +43,8 @@ import { copySwarmFile, listSeriesFlags, SWARM_TAG, saveSwarmFile } from './swar
 
 /** A command line has a limit. The next backups remove the rest. */
 const EXPIRED_MAX = 500
+/** The repository for tests never holds a backup, so its password is no secret. */
+const TEST_NAME = 'tsswarm-test'
 
 export type ResticOptions = {
   readonly programs: Programs
@@ -89,6 +91,22 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
       await this.#createIfMissing(repository, access)
       // This command writes a lock, as a backup does.
       await whileLocked(() => repository.runUnlocking(['list', 'keys']), signal)
+    })
+  }
+
+  async probePlace(place: string, credentials: Uint8Array, signal: AbortSignal): Promise<void> {
+    const address = `${place}/${TEST_NAME}`
+    const access = { repository: address, password: Buffer.from(TEST_NAME), credentials }
+    // restic succeeds even if it cannot delete its lock.
+    const onText = (line: string): void => {
+      if (/^Remove\(|error while unlocking/.test(line)) throw newFailure(address, [line])
+    }
+    await this.#use(access, signal, async (repository) => {
+      await this.#createIfMissing(repository, access)
+      await repository.run(['list', 'keys'], { onText })
+    }).catch((error: unknown) => {
+      if (!hasCause(error, 'password', 'damaged')) throw error
+      throw refusal(`${address} is damaged: delete it, because it serves only for tests`)
     })
   }
 

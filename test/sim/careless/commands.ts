@@ -27,7 +27,7 @@ export const PRESENT_NAMES: Readonly<Record<string, string>> = {
 
 /** For each issued command, the others that have its effect on the swarm. */
 export const ISSUED_AS: Lists = {
-  'swarm init': ['init', 'backup restore'],
+  'swarm init': ['init', 'backup restore', 'machine restore'],
   'swarm join': ['join', 'machine add'],
   'swarm leave': ['leave'],
   'node rm': ['machine rm'],
@@ -44,7 +44,7 @@ export const ISSUED_AS: Lists = {
 export const HARMLESS: Lists = {
   'it only reads': [
     ...of('', 'info doctor events version audit completion __complete ps images history save'),
-    ...of('backup', 'verify ls fetch status'),
+    ...of('backup', 'verify ls fetch status recovery-file'),
     ...of('node', 'ls inspect ps reservations'),
     ...of('service', 'history inspect logs ls ps runs'),
     ...of('stack', 'config export history logs ls plan ps services'),

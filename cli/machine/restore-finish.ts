@@ -1,0 +1,150 @@
+/**
+ * The steps of `machine restore` after all hosts have joined: it removes the lost nodes, waits for
+ * the data and the services, resumes what the restore has paused, and says what is left to do.
+ */
+import { messageOf } from '../../lib/errors.ts'
+import { type Json, listAt, objectAt, textAt } from '../../lib/json/json.ts'
+import type { StoredRestorePlanJson } from '../../rules/api/backups.ts'
+import { backUp } from '../backup/production.ts'
+import { retryOnConflict } from '../client.ts'
+import type { World } from '../command.ts'
+import { describeSuccess } from '../volume/phrases.ts'
+import type { Login } from './login.ts'
+import type { Host } from './prepare.ts'
+import type { Progress } from './progress.ts'
+import { callDaemon, deleteNode, listNodes, newAsker, updateNode } from './remote-daemon.ts'
+import { nameOfNode } from './removal-checks.ts'
+import {
+  listMissingCopies,
+  listMissingVolumes,
+  listStartingServices,
+  SERVICE_PATIENCE_MS,
+  waitFor,
+} from './restore-wait.ts'
+
+type Session = {
+  readonly world: World
+  readonly progress: Progress
+  readonly manager: Login
+  readonly hosts: readonly Pick<Host, 'calledIp' | 'serverIp'>[]
+}
+
+type Restore = {
+  readonly plan: StoredRestorePlanJson
+  /** The IDs of the lost nodes. */
+  readonly oldIds: readonly string[]
+  readonly isDrill: boolean
+}
+
+/** `notes` say what the user must still do. `failures` make the command fail. */
+export type Ending = { readonly notes: readonly string[]; readonly failures: readonly string[] }
+
+export async function finishRestore(session: Session, restore: Restore): Promise<Ending> {
+  const { progress, manager, hosts } = session
+  const client = newAsker(manager)
+  const listVolumes = () => client.ask('GET /volumes', {})
+  await removeLostNodes(session, restore.oldIds)
+  const lost = await waitFor(session, {
+    what: 'the volumes',
+    look: async () => listMissingVolumes(await listVolumes()),
+  })
+  for (const { Name, Outcomes } of await listVolumes()) {
+    const restored = Outcomes.findLast(({ Kind, Error: error }) => Kind === 'restore' && !error)
+    if (restored !== undefined) progress.say('swarm', `volume ${Name} ${describeSuccess(restored)}`)
+  }
+  const stopped = await waitFor(session, {
+    what: 'the services',
+    look: async () => listStartingServices(await listServices(manager), await listVolumes()),
+    patienceMs: SERVICE_PATIENCE_MS,
+  })
+  const single = await waitFor(session, {
+    what: 'the mirrors',
+    look: async () => listMissingCopies(await listVolumes()),
+    ...(hosts.length === 1 && { patienceMs: 0 }),
+  })
+  const notes = [
+    ...restore.plan.Report.Warnings.map((warning) => `WARNING: ${warning}`),
+    ...single.map(({ name, text }) => `WARNING: volume ${name} has only one copy (${text})`),
+    ...stopped.map(
+      ({ name, text }) =>
+        `WARNING: service ${name} is not back (${text}): see 'tsswarm service ps ${name}'`,
+    ),
+    ...(await listChores(session, restore.isDrill)),
+  ]
+  const failures = lost.map(({ name, text }) => `volume ${name} did not come back: ${text}`)
+  if (lost.length > 0)
+    failures.push("The swarm is restored, but the services of these volumes wait: see 'tsswarm doctor'.")
+  // The volumes that are back need their backups, even if others are missing.
+  if (!restore.isDrill) failures.push(...(await resume(session)))
+  return { notes, failures }
+}
+
+async function listServices(manager: Login): Promise<readonly Json[]> {
+  return listAt(await callDaemon(manager, 'GET', '/services?status=true'))
+}
+
+/** A new host with the name of a lost node first gets its labels, because constraints need them. */
+async function removeLostNodes(session: Session, oldIds: readonly string[]): Promise<void> {
+  const { world, progress, manager } = session
+  const nodes = await listNodes(manager)
+  const lost = nodes.filter(
+    (node) => oldIds.includes(textAt(node, 'ID')) && textAt(node, 'Status', 'State') === 'down',
+  )
+  for (const node of lost) {
+    const heir = nodes.find((each) => !lost.includes(each) && nameOfNode(each) === nameOfNode(node))
+    if (heir !== undefined)
+      await updateNode(manager, textAt(heir, 'ID'), (spec) => ({
+        ...spec,
+        Labels: { ...objectAt(node, 'Spec', 'Labels'), ...objectAt(spec, 'Labels') },
+      }))
+    await deleteNode(manager, world, textAt(node, 'ID'))
+    progress.say('swarm', `removed the lost node ${nameOfNode(node)}`)
+  }
+}
+
+/** Returns the failure of the first backup, if there is one. */
+async function resume({ world, progress, manager }: Session): Promise<readonly string[]> {
+  const client = newAsker(manager)
+  for (const { ID: id, Name, State } of await client.ask('GET /destinations', {})) {
+    if (State !== 'paused') continue
+    await client.ask('POST /destinations/:id/resume', { id })
+    progress.say('swarm', `resumed the notifications to ${Name}`)
+  }
+  await retryOnConflict(async () => {
+    const version = (await client.ask('GET /backup-schedule', {})).Version.Index
+    await client.ask('POST /backup-schedule', { version, body: { Resume: true } })
+  })
+  progress.say('swarm', 'resumed the backups, and the recovery file stays valid')
+  return backUp({ client, world, progress }).then(
+    () => [],
+    (error: unknown) => [`the swarm is restored, but has no new backup: ${messageOf(error)}`],
+  )
+}
+
+async function listChores({ manager, hosts }: Session, isDrill: boolean): Promise<string[]> {
+  const client = newAsker(manager)
+  const key = textAt(await callDaemon(manager, 'GET', '/swarm/unlockkey'), 'UnlockKey')
+  const locks = key === '' ? [] : [`after a restart, a manager needs the unlock key ${key}`]
+  if (isDrill)
+    return [
+      ...locks,
+      'this is a drill, so its backups and notifications stay paused. Change no DNS record, resume nothing, and delete its hosts afterwards',
+    ]
+  const jobs = (await listServices(manager))
+    .filter((service) => textAt(service, 'ScheduleStatus', 'Paused') === 'restored')
+    .map((service) => textAt(service, 'Spec', 'Name'))
+  const floating = (await client.ask('GET /problems', {}))
+    .filter(({ Key }) => Key === 'routing floating')
+    .map(({ Title, Fix }) => `${Title}: ${Fix}`)
+  const { Routes } = await client.ask('GET /routes', {})
+  const names = [...new Set(Routes.map(({ Host }) => Host))].join(', ')
+  const ips = hosts.map(({ calledIp, serverIp }) => calledIp ?? serverIp).join(', ')
+  return [
+    ...locks,
+    ...floating,
+    ...(jobs.length > 0
+      ? [`scheduled jobs are paused until you run 'tsswarm service resume ${jobs.join(' ')}'`]
+      : []),
+    `if the addresses have changed, point your DNS records${names && ` for ${names}`} to ${ips}`,
+  ]
+}
