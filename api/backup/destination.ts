@@ -1,7 +1,7 @@
 /** Reads the access to a destination of backups from a request, and tests it from this node. */
 import { MINUTE_MS } from '../../lib/clock.ts'
 import { messageOf, refusal, SwarmError } from '../../lib/errors.ts'
-import { getProduction, findNightlyBackup } from '../../manager/model/production.ts'
+import { findNightlyBackup, getProduction } from '../../manager/model/production.ts'
 import { getBackupAccess } from '../../manager/model/volumes/backups.ts'
 import { planProduction, trimPlace } from '../../manager/requests/production.ts'
 import { Draft } from '../../manager/store/draft.ts'

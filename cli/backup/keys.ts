@@ -27,7 +27,9 @@ export function findKeySource(flags: Flags, { env, isStdinTty }: World): KeySour
     if (kind === 'folder') throw usageError('a folder has no keys: leave --credentials-file out')
     const bytes = readBytes(path, `--credentials-file ${path}`)
     if (bytes.length === 0 || bytes.length > BYTES_MAX)
-      throw usageError(`--credentials-file ${path} is ${bytes.length === 0 ? 'empty' : 'too large'}`)
+      throw usageError(
+        `--credentials-file ${path} is ${bytes.length === 0 ? 'empty' : 'too large'}`,
+      )
     return async () => bytes.toString('base64')
   }
   if (kind === 'sftp')

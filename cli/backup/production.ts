@@ -69,7 +69,9 @@ export function listPlanLines({ Changes, Warnings }: ProductionPlanJson): readon
 
 /** Has one daemon write, read and delete at the destination. */
 export async function probe(client: Asker, BackupTo: string, Credentials: string): Promise<void> {
-  await client.ask('POST /stored-backups/probe', { body: { BackupTo, Credentials } }).catch(explainAge)
+  await client
+    .ask('POST /stored-backups/probe', { body: { BackupTo, Credentials } })
+    .catch(explainAge)
 }
 
 /** Rethrows an error. A daemon that does not know an operation says only that it is not found. */

@@ -47,7 +47,9 @@ export async function updateProduction(given: Invocation): Promise<void> {
   const Credentials = await readKeys(prompt, (text) => progress.say('destination', text))
   const failures =
     place !== undefined && (Credentials !== '' || isFolder)
-      ? await progress.during('destination', 'testing', () => probeNodes(client, place, Credentials))
+      ? await progress.during('destination', 'testing', () =>
+          probeNodes(client, place, Credentials),
+        )
       : []
   for (const failure of failures) progress.say('destination', `WARNING: ${failure}`)
   const done = await client.ask('POST /production', { body: { ...settings, Credentials } })

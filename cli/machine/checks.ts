@@ -43,7 +43,9 @@ export function findOwnNode({ info }: Facts, nodes: readonly Json[]): Json {
   return nodes.find((node) => textAt(node, 'ID') === textAt(info, 'Swarm', 'NodeID'))
 }
 
-export function findArchitecture({ processor }: Pick<Facts, 'processor'>): Architecture | undefined {
+export function findArchitecture({
+  processor,
+}: Pick<Facts, 'processor'>): Architecture | undefined {
   return ARCHITECTURES[processor]
 }
 

@@ -6,16 +6,16 @@ import { FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_NAMES_FLAG } from '../text/list.ts'
 const LIST_FLAGS: readonly FlagSpec[] = [FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_NAMES_FLAG]
 
 const HOST_FLAGS: readonly FlagSpec[] = [
-    { flags: '--label <KEY=VALUE>', help: 'Add a label to the nodes', isList: true },
-    {
-      flags: '--advertise-addr <NETWORK>',
-      help: 'Interface or subnet between the nodes, or "public" (default: the address that SSH reaches)',
-    },
-    {
-      flags: '--archive <FILE>',
-      help: 'Release to install, one for each processor (default: build this version)',
-      isList: true,
-    },
+  { flags: '--label <KEY=VALUE>', help: 'Add a label to the nodes', isList: true },
+  {
+    flags: '--advertise-addr <NETWORK>',
+    help: 'Interface or subnet between the nodes, or "public" (default: the address that SSH reaches)',
+  },
+  {
+    flags: '--archive <FILE>',
+    help: 'Release to install, one for each processor (default: build this version)',
+    isList: true,
+  },
 ]
 
 const RESTORE_FLAGS: readonly FlagSpec[] = [

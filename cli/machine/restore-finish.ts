@@ -73,7 +73,9 @@ export async function finishRestore(session: Session, restore: Restore): Promise
   ]
   const failures = lost.map(({ name, text }) => `volume ${name} did not come back: ${text}`)
   if (lost.length > 0)
-    failures.push("The swarm is restored, but the services of these volumes wait: see 'tsswarm doctor'.")
+    failures.push(
+      "The swarm is restored, but the services of these volumes wait: see 'tsswarm doctor'.",
+    )
   // The volumes that are back need their backups, even if others are missing.
   if (!restore.isDrill) failures.push(...(await resume(session)))
   return { notes, failures }

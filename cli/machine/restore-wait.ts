@@ -65,8 +65,7 @@ export function listMissingCopies(volumes: readonly VolumeStatus[]): readonly Pe
     .map(({ Name: name, Standbys: [first], Failures }) => ({
       name,
       text: Failures[0]?.Error ?? first?.Mirror?.Text ?? 'it has no second copy yet',
-      isMoving:
-        Failures.length === 0 && first !== undefined && first.Mirror?.State !== 'behind',
+      isMoving: Failures.length === 0 && first !== undefined && first.Mirror?.State !== 'behind',
     }))
 }
 

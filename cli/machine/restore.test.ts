@@ -273,7 +273,10 @@ describe('the wait after a restore', () => {
       Problems: [],
       ...more,
     }) as unknown as VolumeStatus
-  const mirrored = (State: string) => ({ Settings: { Mirrors: 1 }, Standbys: [{ Mirror: { State } }] })
+  const mirrored = (State: string) => ({
+    Settings: { Mirrors: 1 },
+    Standbys: [{ Mirror: { State } }],
+  })
   const volumes = [
     volume('plain', {}),
     volume('unused', { State: 'home-removed', Users: [] }),

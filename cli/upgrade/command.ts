@@ -4,7 +4,8 @@ import { FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_NAMES_FLAG } from '../text/list.ts'
 
 export const upgradeCommand: CommandSpec = {
   name: 'upgrade',
-  summary: 'Upgrade the nodes over SSH to this version or that of the archives, one after the other',
+  summary:
+    'Upgrade the nodes over SSH to this version or that of the archives, one after the other',
   args: '[archive...]',
   flags: [
     { flags: '--skip <NODE>', help: 'Leave a node as it is', isList: true },

@@ -19,7 +19,9 @@ test.each([
   const node = { Description: { Hostname: 'a', Engine: { EngineVersion: version } } }
   const hosts = [{ node, state: { clusterVersion: store } }]
 
-  expect([judgeDowngrade(hosts, plan).length, listBuildWarnings(hosts, plan).length]).toEqual(counts)
+  expect([judgeDowngrade(hosts, plan).length, listBuildWarnings(hosts, plan).length]).toEqual(
+    counts,
+  )
 })
 
 test('a release is built for each processor of the nodes', () => {

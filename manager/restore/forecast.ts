@@ -215,8 +215,7 @@ function listWarnings(situation: Situation, homed: readonly SwarmVolume[]): read
     // A backup that is only verified has no host yet.
     host.description?.hostname !== '' &&
       restored.map((each) => findMissingTool(host, listRestoreTools(each))).find(Boolean),
-    getBackupSchedule(view).isPaused &&
-      PAUSES.backups,
+    getBackupSchedule(view).isPaused && PAUSES.backups,
     view.destinations.size > 0 && PAUSES.notifications,
     view.branches.size > 0 &&
       "stacks follow no branch after the restore, until you run 'tsswarm stack follow resume STACK'",

@@ -26,7 +26,8 @@ export const PRODUCTION = {
   'POST /production': {
     id: 'enableProduction',
     permission: 'admin',
-    summary: 'Turns the production settings on, or changes them. A field that is left out stays.',
+    summary:
+      'Turns the production settings on, or changes them. A field that is left out stays. This node first tests the destination.',
     query,
     body: some({
       BackupTo: about(text, 's3:HOST/BUCKET[/PATH], sftp:USER@HOST:PATH or /PATH'),
@@ -34,7 +35,7 @@ export const PRODUCTION = {
       Timezone: about(text, 'of the nightly backups'),
     }),
     reply: ProductionPlanJson,
-    refusals: { 400: 'a setting is invalid, and nothing was changed' },
+    refusals: { 400: 'a setting is invalid or the test has failed, and nothing was changed' },
     refusesUnknownParameters: true,
     isPatient: true,
   },

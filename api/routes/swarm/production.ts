@@ -8,6 +8,7 @@ import { getProduction } from '../../../manager/model/production.ts'
 import { refuseNewFeature } from '../../../manager/model/spec-versions.ts'
 import { emptyProductionUpdate, type ProductionUpdate } from '../../../proto/gen/production.ts'
 import type { ProductionPlanJson } from '../../../rules/api/production.ts'
+import { probeProduction } from '../../backup/destination.ts'
 import { type Api, type Route, readView } from '../../route.ts'
 import { serve } from '../../serve.ts'
 import { describeProduction } from '../../swarm/production-plan.ts'
@@ -37,6 +38,8 @@ async function change(
   const tooNew = refuseNewFeature(view, { name: 'production', since: DATA_SAFETY_SINCE })
   if (tooNew !== undefined) throw tooNew
   const plan = describeProduction(api, view, productionUpdate)
-  if (!isPlan) await api.backend.write({ kind: 'productionUpdate', productionUpdate })
+  if (isPlan) return plan
+  await probeProduction(api, view, productionUpdate)
+  await api.backend.write({ kind: 'productionUpdate', productionUpdate })
   return plan
 }
