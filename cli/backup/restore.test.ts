@@ -153,6 +153,7 @@ beforeAll(async () => {
   backend.backups = {
     create: (password) => create(password),
     check: (upload, request) => checkBackup(upload, request && host),
+    isAnswering: async () => false,
     restore: async (upload) => {
       restored = await prepareRestore(upload, host, { images: { load }, signer, log: silentLog })
       return restored.certificates.claims.nodeId

@@ -2,7 +2,7 @@
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterEach, beforeEach, expect, test } from 'vitest'
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { getBackupSchedule } from '../../manager/model/backup-schedule.ts'
 import { getProduction } from '../../manager/model/production.ts'
 import { type CliOptions, type CliResult, CliSwarm, runCli } from '../../test/cli-world.ts'
@@ -44,9 +44,13 @@ function run(line: string, { env = KEYS, ...options }: CliOptions = {}): Promise
 const stored = () => getProduction(world.backend.store.view())
 
 test('it asks, tests the typed keys, writes a private file and waits for a backup', async () => {
-  const { code, out, err } = await run(ON, { env: {}, answer: 'y\nid\nkey\n' })
+  const makeRaw = vi.fn(() => () => undefined)
+  const terminal = { makeRaw, size: () => ({ width: 80, height: 24 }), onResize: makeRaw }
+
+  const { code, out, err } = await run(ON, { env: {}, answer: 'y\nid\nkey\n', terminal })
 
   expect([code, out]).toEqual([0, expect.stringContaining('volumes are backed up to s3:s3.test')])
+  expect(makeRaw).toHaveBeenCalledTimes(2)
   expect(err).toContain('WARNING: beta: ')
   expect(world.backend.storedBackups.probed).toContain(`s3:s3.test/shop ${KEY_LINES}`)
   expect(stored().timezone).toBe(new Intl.DateTimeFormat().resolvedOptions().timeZone)
@@ -66,7 +70,7 @@ test.each<[string, number, string, CliOptions?]>([
   [ON, 1, 'cancelled', { answer: 'n\n' }],
   [`${ON} --json`, 125, 'cannot ask'],
   [`${ON} -y`, 125, 'no terminal to ask for the keys', { env: {}, stdin: 'id\nkey\n' }],
-  [`${ON} -y`, 1, 'alpha: the server of', { env: { ...KEYS, AWS_ACCESS_KEY_ID: 'wrong' } }],
+  [`${ON} -y`, 1, 'refused the S3 keys', { env: { ...KEYS, AWS_ACCESS_KEY_ID: 'wrong' } }],
   [`${ON} -y --recovery-file ~/none/file`, 125, 'its folder is missing'],
   [`${ON} -y --recovery-file ~`, 125, 'no intact recovery file'],
   [`${ON} -y --timezone Mars/Olympus`, 125, 'is unknown'],

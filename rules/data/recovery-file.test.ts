@@ -32,6 +32,7 @@ test('any password comes back as it was', () => {
 
       expect(parseRecoveryFile(text, 'f').password).toBe(password)
     }),
+    { numRuns: 100 },
   )
 })
 
