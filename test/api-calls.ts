@@ -432,6 +432,7 @@ export const CALLS: Readonly<Record<string, Calls>> = {
   },
   'POST /tsswarm/v1/examine': {},
   'GET /tsswarm/v1/problems': {},
+  'GET /tsswarm/v1/protection': {},
   'GET /tsswarm/v1/tasks/{id}/health': {
     id: 'here',
     also: {

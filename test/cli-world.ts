@@ -120,8 +120,10 @@ export class CliSwarm {
     return swarm
   }
 
-  run(...args: readonly string[]): Promise<CliResult> {
-    return runCli(this.host, args)
+  /** Leaves out the table with which each deployment ends. Its own tests call `runCli`. */
+  async run(...args: readonly string[]): Promise<CliResult> {
+    const result = await runCli(this.host, args)
+    return { ...result, err: result.err.replace(/\nSERVICE +SURVIVES.*/s, '') }
   }
 
   /** Runs a command with `--json` and returns its parsed output. */

@@ -35,6 +35,7 @@ import { historyRoutes } from './swarm/histories.ts'
 import { nodeRoutes } from './swarm/nodes.ts'
 import { notificationRoutes } from './swarm/notifications.ts'
 import { productionRoutes } from './swarm/production.ts'
+import { protectionRoute } from './swarm/protection.ts'
 import { reservationRoutes } from './swarm/reservations.ts'
 import { routingRoutes } from './swarm/routing.ts'
 import { secretRoutes } from './swarm/secrets.ts'
@@ -92,6 +93,7 @@ export const ROUTES: readonly Route[] = [
   ...signalRoutes,
   ...examineRoutes,
   ...problemRoutes,
+  protectionRoute,
   ...reservationRoutes,
   ...stackRoutes,
   ...stackFollowingRoutes,

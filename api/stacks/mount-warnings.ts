@@ -9,20 +9,13 @@ import { parseConstraints } from '../../manager/model/constraint.ts'
 import { isGlobal, isJob } from '../../manager/model/mode.ts'
 import { matchesPlacement } from '../../manager/model/outdated-task.ts'
 import { findStackName } from '../../manager/model/stacks.ts'
+import { isSystemPath } from '../../manager/model/survival/system-paths.ts'
 import { findLimitedVolume } from '../../manager/model/volumes/databases.ts'
 import { isSoleUser, mounterOf } from '../../manager/model/volumes/homes.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { Service } from '../../proto/gen/objects.ts'
 import type { Mount } from '../../proto/gen/specs.ts'
 import { listVolumeMounts } from '../../rules/volume-mounts.ts'
-
-/** Paths that every host has, and that hold no data of a service. */
-const SYSTEM_PATHS = [
-  /^\/(?:etc|var|var\/log|tmp|usr)?$|\.sock(?:et)?$/,
-  /^\/(?:dev|proc|sys|run|boot|s?bin|lib(?:64)?|usr\/(?:s?bin|lib|share\/zoneinfo))(?:\/|$)/,
-  /^\/var\/(?:run|lib\/(?:docker|containerd|tsswarm))(?:\/|$)/,
-  /^\/etc\/(?:localtime|timezone|hosts|hostname|resolv\.conf|machine-id|passwd|group|ssl\/certs)$/,
-]
 
 export function listMountWarnings(
   view: View,
@@ -105,7 +98,7 @@ function listOverlaps(view: View, service: Service): readonly string[] {
 function listWrittenPaths(service: Service): readonly string[] {
   const binds = mountsOf(service).filter(({ type, readOnly }) => type === 'bind' && !readOnly)
   const sources = new Set(binds.map(({ source }) => clean(source)))
-  return [...sources].filter((source) => !SYSTEM_PATHS.some((each) => each.test(source)))
+  return [...sources].filter((source) => !isSystemPath(source))
 }
 
 function clean(path: string): string {

@@ -1,7 +1,7 @@
 /**
  * `tsswarm doctor` checks all nodes and prints any problems with suggested fixes (docs/doctor.md).
  * The daemon runs the checks and decides what counts as a problem. The exit code is 1 if any are
- * found. The report also says what each volume would lose.
+ * found. The report also says what the loss of a host would do to each service and volume.
  */
 import { isCode, messageOf, SwarmError } from '../../lib/errors.ts'
 import type { ExaminedJson, FindingJson, ProblemText } from '../../rules/api/problems.ts'
@@ -14,6 +14,7 @@ import {
   SCOPE_ROLE,
 } from '../pretty/examination.ts'
 import { isOfSwarm } from '../pretty/outlooks.ts'
+import { hasSeriousWeakness } from '../pretty/protection.ts'
 import { canRedraw, newPaint } from '../text/colour.ts'
 import { escapeLine } from '../text/control-characters.ts'
 import { exitWith } from '../usage-error.ts'
@@ -41,19 +42,23 @@ async function examine(given: Invocation): Promise<void> {
   })
   const carrier = nodes.find(({ role }) => role === 'manager' || role === SCOPE_ROLE)
   const examined = await Promise.all(
-    nodes.map((node) => (node === carrier ? withVolumes(client, node) : node)),
+    nodes.map(async (node) =>
+      node === carrier ? withProtection(client, await withVolumes(client, node)) : node,
+    ),
   )
   if (flags.has('json')) {
-    const report = examined.map(({ id, name, role, findings, volumes }) => ({
+    const report = examined.map(({ id, name, role, findings, volumes, protection }) => ({
       ID: id,
       Name: name,
       Role: role,
       Findings: findings,
       Volumes: volumes,
+      Protection: protection,
     }))
     world.print(JSON.stringify(report, undefined, 2))
   } else world.write(`${formatExamination(examined, newPaint(world), world.columns)}\n`)
-  if (countProblems(examined) > 0) throw exitWith(1)
+  const isExposed = examined.some(({ protection }) => hasSeriousWeakness(protection))
+  if (countProblems(examined) > 0 || isExposed) throw exitWith(1)
 }
 
 async function examineNodes({
@@ -109,11 +114,30 @@ async function withVolumes(client: Client, node: ExaminedNode): Promise<Examined
       Name: volume.Name,
       Home: volume.Home,
       Outlook: volume.Outlook,
+      Users: volume.Users,
     }))
     return { ...node, volumes }
   } catch (error) {
     if (!(error instanceof SwarmError)) throw error
     const finding = { Check: 'volumes', Result: 'unknown', Message: messageOf(error), Advice: '' }
+    return { ...node, findings: [...node.findings, finding] }
+  }
+}
+
+async function withProtection(client: Client, node: ExaminedNode): Promise<ExaminedNode> {
+  try {
+    const protection = await client.ask('GET /protection', {}, { query: { consistency: 'stale' } })
+    return { ...node, protection }
+  } catch (error) {
+    if (!(error instanceof SwarmError)) throw error
+    // A released daemon lacks the operation, and a token may lack the right.
+    if (isCode(error, 'not-found') || isCode(error, 'permission-denied')) return node
+    const finding = {
+      Check: 'protection',
+      Result: 'unknown',
+      Message: messageOf(error),
+      Advice: '',
+    }
     return { ...node, findings: [...node.findings, finding] }
   }
 }

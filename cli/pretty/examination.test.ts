@@ -110,13 +110,19 @@ test('the command combines partial reports, and exits with 1 if there is a probl
   ]
   const body = Buffer.from(lines.map((line) => `${JSON.stringify(line)}\n`).join(''))
   const daemon = await ScriptedDaemon.start(({ call }) => ({
+    // A released daemon does not know the table of services.
+    status: call.includes('/protection') ? 404 : 200,
     body: call.endsWith('examine') ? body : [],
   }))
 
   const plain = await daemon.run(['doctor'])
   const json = await daemon.run(['doctor', '--json'])
 
-  const calls = ['POST /tsswarm/v1/examine', 'GET /tsswarm/v1/volumes?consistency=stale']
+  const calls = [
+    'POST /tsswarm/v1/examine',
+    'GET /tsswarm/v1/volumes?consistency=stale',
+    'GET /tsswarm/v1/protection?consistency=stale',
+  ]
   expect(daemon.calls).toEqual([...calls, ...calls])
   expect(plain).toMatchObject({
     code: 1,

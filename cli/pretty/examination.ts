@@ -4,9 +4,11 @@
  * cause on other nodes.
  */
 import type { FindingJson } from '../../rules/api/problems.ts'
+import type { ProtectionJson } from '../../rules/api/protection.ts'
 import type { Colour, Paint } from '../text/colour.ts'
 import { wrap } from '../text/wrap.ts'
-import { formatOutlooks, type JudgedVolume, listGaps } from './outlooks.ts'
+import { formatOutlooks, type JudgedVolume, listGaps, listUntold } from './outlooks.ts'
+import { formatProtection, hasSeriousWeakness, listShownRows } from './protection.ts'
 
 /** The report adds the result `follows`, and moves consequences into their causes. */
 type Finding = Omit<FindingJson, 'Result'> & {
@@ -22,6 +24,8 @@ export type ExaminedNode = {
   readonly findings: readonly Finding[]
   /** The volumes of the swarm, which one entry of the report carries. */
   readonly volumes?: readonly JudgedVolume[]
+  /** The table of services, which the same entry carries. */
+  readonly protection?: ProtectionJson
 }
 
 /** The role of the only entry in the report for a token that may not examine nodes. */
@@ -67,7 +71,12 @@ export function formatExamination(
   const isUnread = nodes.some(({ findings }) =>
     findings.some((each) => checkOf(each) === 'volumes' && each.Result === 'unknown'),
   )
-  const gaps = isUnread ? 'the volumes were not examined' : listGaps(volumes).join(', and ')
+  const protection = nodes.find((node) => node.protection?.Services.length)?.protection
+  const untold = listUntold(volumes, protection ? listShownRows(protection) : [])
+  const gaps = [
+    ...(isUnread ? ['the volumes were not examined'] : listGaps(volumes)),
+    ...(problems === 0 || hasSeriousWeakness(protection) ? countWeaknesses(protection) : []),
+  ].join(', and ')
   const end = `${isScoped ? 'no node examined' : counted}, ${count}${gaps && `, ${problems === 0 ? 'but' : 'and'} ${gaps}`}`
   const format = (node: ExaminedNode): string => formatNode(node, paint, columns)
   const swarm = (isQuorum: boolean): readonly string[] => {
@@ -94,10 +103,21 @@ export function formatExamination(
       .filter(({ findings }) => (nodes.length === 1 && !isScoped) || findings.length > 0)
       .map(format),
     ...swarm(false),
-    ...(volumes.length === 0 ? [] : [formatOutlooks(volumes, paint, columns)]),
+    ...(untold.length === 0 ? [] : [formatOutlooks(untold, paint, columns)]),
+    ...(protection === undefined ? [] : [formatProtection(protection, columns).join('\n')]),
     ...(note === undefined ? [] : [wrap(note, columns).join('\n')]),
     wrap(end, columns).join('\n'),
   ].join('\n\n')
+}
+
+function countWeaknesses(protection: ProtectionJson | undefined): readonly string[] {
+  const { Weaknesses = [], Omitted = 0 } = protection ?? {}
+  const serious = Weaknesses.filter(({ IsSerious }) => IsSerious).length
+  const all = Weaknesses.length === 1 ? '1 weakness' : `${Weaknesses.length} weaknesses`
+  return [
+    ...(Weaknesses.length === 0 ? [] : [serious === 0 ? all : `${all} (${serious} serious)`]),
+    ...(Omitted === 0 ? [] : [`${Omitted} services were not judged`]),
+  ]
 }
 
 /** Moves each consequence from the managers' list into the finding that explains it. */

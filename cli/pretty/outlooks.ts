@@ -2,11 +2,12 @@
  * Formats what each volume would lose if its home died now, and how far back its backups go. The
  * daemon writes the sentences. `doctor` and `volume status` print them.
  */
+import type { ServiceProtectionJson } from '../../rules/api/protection.ts'
 import type { VolumeStatus } from '../../rules/api/volume-status.ts'
 import type { Paint } from '../text/colour.ts'
 import { wrap } from '../text/wrap.ts'
 
-export type JudgedVolume = Pick<VolumeStatus, 'Name' | 'Home' | 'Outlook'>
+export type JudgedVolume = Pick<VolumeStatus, 'Name' | 'Home' | 'Outlook' | 'Users'>
 
 const SHOWN_MAX = 20
 /** The kinds of protection, the worst first. */
@@ -28,6 +29,20 @@ export function listOutlookLines(volume: JudgedVolume): readonly (readonly [stri
 /** Returns whether the volume has a home or a service. Other volumes belong to their nodes. */
 export function isOfSwarm(volume: VolumeStatus): boolean {
   return volume.Home !== undefined || volume.Users.length > 0
+}
+
+/** Returns the volumes about which these rows of the table of services leave something to say. */
+export function listUntold(
+  volumes: readonly JudgedVolume[],
+  rows: readonly ServiceProtectionJson[],
+): readonly JudgedVolume[] {
+  return volumes.filter((volume) => {
+    const own = rows.filter(({ ID }) => volume.Users.some(({ ServiceID }) => ServiceID === ID))
+    const protection = protectionOf(volume)
+    // Only this section says how the data of a service that does not survive comes back.
+    const isPlain = ['none', 'exempt'].includes(protection)
+    return protection === 'partial' || !own.some(({ Survives }) => isPlain || Survives === 'yes')
+  })
 }
 
 /** Returns the section of `doctor`, with the volumes that have the most to lose. */

@@ -1,9 +1,11 @@
 /**
  * Sends a stack change to the daemon, prints the result, and waits for all services to converge.
  */
+import type { ProtectionJson } from '../../rules/api/protection.ts'
 import type { StackChanges } from '../../rules/api/stacks.ts'
 import type { Invocation } from '../command.ts'
 import { parseDuration } from '../text/units.ts'
+import { awaitProtection } from './announce-protection.ts'
 import { printNotes } from './print-notes.ts'
 import { waitForStack } from './wait-for-stack.ts'
 
@@ -20,18 +22,21 @@ export async function changeStack(
   const timeoutMs =
     timeout === undefined ? Number.POSITIVE_INFINITY : parseDuration(timeout, 'timeout') / 1e6
   const reply = await send()
-  if (flags.has('json')) world.print(JSON.stringify(reply))
-  else printChanges(reply, world.print)
+  if (!flags.has('json')) printChanges(reply, world.print)
   printNotes(world, reply)
-  if (flags.has('detach')) return
   const services = reply.Changes.filter(
     (change) => change.Kind === 'service' && change.Action !== 'remove',
   )
-  await waitForStack({ world, client }, services, {
-    isQuiet: flags.has('json') || flags.has('quiet'),
-    timeoutMs,
-    isRollback,
-  })
+  const isQuiet = flags.has('json') || flags.has('quiet')
+  let Protection: ProtectionJson | undefined
+  try {
+    if (!flags.has('detach'))
+      await waitForStack({ world, client }, services, { isQuiet, timeoutMs, isRollback })
+    if (flags.has('json') && !isRollback)
+      Protection = await awaitProtection({ flags, world, client }, reply.Name)
+  } finally {
+    if (flags.has('json')) world.print(JSON.stringify({ ...reply, Protection }))
+  }
 }
 
 const VERBS: Readonly<Record<string, string>> = {

@@ -41,6 +41,7 @@ import { pinImage } from '../service/image-digest.ts'
 import { findRegistryAuth } from '../service/registry-auth.ts'
 import { parseChoice, parseCount } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
+import { announceProtection } from './announce-protection.ts'
 import { withProjectFiles } from './bind-mounts.ts'
 import { type BuiltImages, buildImages } from './build-images.ts'
 import { changeStack } from './change-stack.ts'
@@ -93,6 +94,7 @@ export async function deployStack(
     given,
     routed.map((spec) => textAt(spec, 'Name')),
   )
+  await announceProtection(given, stack)
 }
 
 /** Builds and pins the project's images, and returns the function that sends the deployment. */

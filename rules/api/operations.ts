@@ -14,6 +14,7 @@ import { LOGINS } from './logins.ts'
 import { NOTIFICATIONS } from './notifications.ts'
 import { PROBLEMS } from './problems.ts'
 import { PRODUCTION } from './production.ts'
+import { PROTECTION } from './protection.ts'
 import { ROUTING } from './routes.ts'
 import type { Infer } from './schema.ts'
 import { SERVICES } from './services.ts'
@@ -29,6 +30,7 @@ export const OPERATIONS = {
   ...NOTIFICATIONS,
   ...PROBLEMS,
   ...PRODUCTION,
+  ...PROTECTION,
   ...ROUTING,
   ...SERVICES,
   ...STACKS,

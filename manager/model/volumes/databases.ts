@@ -35,7 +35,7 @@ export function findDatabaseByPath(task: Mounter, name: string): string | undefi
     .find(Boolean)
 }
 
-function findDatabaseAt({ image, env }: ContainerSpec, target: string): string | undefined {
+export function findDatabaseAt({ image, env }: ContainerSpec, target: string): string | undefined {
   if (env.some((each) => `${each}/`.startsWith(`PGDATA=${target}/`))) return 'PostgreSQL'
   return FOLDERS.find(([, folder, own]) => folder.test(target) && (own?.test(image) ?? true))?.[0]
 }

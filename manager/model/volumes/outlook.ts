@@ -120,7 +120,7 @@ function describeReach(volume: SwarmVolume, at: Stamp): Pick<Outlook, 'reachMs' 
 }
 
 /** Rounds down, so that the text promises no older backup than there is. */
-function formatReach(ms: number): string {
+export function formatReach(ms: number): string {
   if (ms >= 2 * DAY_MS) return `${Math.floor(ms / DAY_MS)} days`
   if (ms >= 2 * HOUR_MS) return `${Math.floor(ms / HOUR_MS)} hours`
   return ms >= 2 * MINUTE_MS ? `${Math.floor(ms / MINUTE_MS)} minutes` : 'a moment'

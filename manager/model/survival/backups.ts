@@ -1,0 +1,108 @@
+/** Judges the backups of a volume, and the swarm's own backup that a restore of them needs. */
+import { MINUTE_MS } from '../../../lib/clock.ts'
+import { emptyBackupStatus, type SwarmVolume } from '../../../proto/gen/volumes.ts'
+import { wantsFileSystem } from '../../../rules/volume-settings.ts'
+import { getBackupSchedule, isScheduleOverdue } from '../backup-schedule.ts'
+import { isProduction } from '../production.ts'
+import { hasOwnBackup, isBackupOverdue } from '../volumes/backups.ts'
+import { formatReach, type Outlook } from '../volumes/outlook.ts'
+import type { Finding, Weakness } from './finding.ts'
+import type { Survey } from './survey.ts'
+
+const SET_DESTINATION = 'tsswarm swarm update --production --backup-to DESTINATION'
+const RESUME = {
+  Kind: 'backup',
+  Message: 'all backups are paused since the swarm was restored',
+  Command: 'tsswarm backup resume',
+}
+/** With production settings, the swarm backs itself up within this time after a change. */
+const FOLLOW_MS = 15 * MINUTE_MS
+
+export function judgeBackups(survey: Survey, volume: SwarmVolume, { reachMs }: Outlook): Finding {
+  const { isEmpty, checkError } = volume.backups ?? emptyBackupStatus
+  const weakness = findWeakness(survey, volume)
+  const pending =
+    weakness === undefined && !hasOwnBackup(volume)
+      ? `the first backup of volume ${volume.name}`
+      : undefined
+  if (reachMs !== undefined) {
+    const text = reachMs < 2 * MINUTE_MS ? 'just begun' : `${formatReach(reachMs)} back`
+    return { backups: { ms: reachMs, text }, weakness, pending }
+  }
+  if (pending !== undefined) return { backups: { ms: -1, text: 'being set up' }, pending }
+  // A volume without data loses nothing, so it does not hide the backups of the others.
+  if (isEmpty && weakness === undefined) return { backups: { ms: Infinity, text: 'no data yet' } }
+  return { backups: { ms: -2, text: checkError === '' ? 'none' : 'damaged' }, weakness }
+}
+
+function findWeakness({ view, sight }: Survey, volume: SwarmVolume): Weakness | undefined {
+  const { name, settings, production, declared } = volume
+  const { error, checkError, place, isOfOtherData } = volume.backups ?? emptyBackupStatus
+  const found = (text: string, Command: string): Weakness => ({
+    Kind: 'backup',
+    Message: `volume ${name} ${text}`,
+    Command,
+  })
+  const update = `tsswarm volume update ${name}`
+  const again = `tsswarm volume backup ${name}`
+  const stop = wantsFileSystem(settings) ? '' : ' --backup-stop'
+  const elsewhere = `${update} --backup-to REPOSITORY --password-secret SECRET`
+  if (settings?.backup === undefined) {
+    if (!production?.chosen.includes('backup')) return found('has no backups', SET_DESTINATION)
+    return {
+      ...found('has its backups turned off', `${elsewhere} --backup-interval 24h${stop}`),
+      Compose: declared?.off.includes('backup')
+        ? `volume ${name}: remove "backup: false" from its x-tsswarm`
+        : undefined,
+    }
+  }
+  if (settings.backup.everyMs === 0)
+    return found('has no scheduled backups', `${update} --backup-interval 24h`)
+  if (getBackupSchedule(view).isPaused) return RESUME
+  if (error !== '') return found(`could not be backed up: ${error}`, again)
+  if (checkError !== '') return found(`has backups that failed their check: ${checkError}`, again)
+  if (isOfOtherData) return found('has no backup of its adopted copy', again)
+  if (isBackupOverdue(volume, sight.wallMs)) return found('has an overdue backup', again)
+  if (!hasOwnBackup(volume) || place !== 'own-disk') return undefined
+  const isGiven = isProduction(view) && declared?.backup?.destination === undefined
+  return found('has its backups on its own disk', isGiven ? SET_DESTINATION : elsewhere)
+}
+
+/** The result has `backups` if the swarm has no backup that knows those of the volume. */
+export function judgeSwarmBackup({ view, sight }: Survey, volume: SwarmVolume): Finding {
+  if (volume.settings?.backup === undefined && !volume.backups?.succeededWallMs) return {}
+  if (!sight.seesSwarmBackups)
+    return { note: "A restore on new hosts needs the swarm's own backup, which you may not read." }
+  const schedule = getBackupSchedule(view)
+  const { settings, succeeded, failed, isPaused } = schedule
+  const sinceWallMs = getKnownWallMs(volume)
+  const isMisplaced = succeeded?.result?.place === 'own-disk'
+  // Until the volume has a backup, the swarm's has nothing to know.
+  const isKnown = (succeeded?.startedWallMs ?? 0) >= sinceWallMs || !volume.backups?.succeededWallMs
+  if (succeeded !== undefined && isKnown && !isMisplaced) return {}
+  const isDue = succeeded
+    ? isProduction(view) && sight.wallMs < sinceWallMs + FOLLOW_MS
+    : !isScheduleOverdue(schedule, sight.wallMs)
+  if (settings?.everyMs && isDue && !(failed || isPaused || isMisplaced))
+    return { backups: { ms: -1, text: 'being set up' }, pending: "the swarm's own backup" }
+  const backups = { ms: -1, text: 'not of the swarm' }
+  if (isPaused) return { backups, weakness: RESUME }
+  const cause = isMisplaced
+    ? "its last one is on a manager's own disk"
+    : (failed?.result?.error ?? (succeeded ? 'its last one is older' : 'it has none'))
+  return {
+    backups,
+    weakness: {
+      Kind: 'swarm-backup',
+      Message: `the backups of volumes need a backup of the swarm, which holds their passwords: ${cause}`,
+      Command: settings === undefined || isMisplaced ? SET_DESTINATION : 'tsswarm backup run',
+    },
+  }
+}
+
+/** Returns the time from which a backup of the swarm knows where those of the volume are. */
+function getKnownWallMs({ backups = emptyBackupStatus }: SwarmVolume): number {
+  const { scheduledWallMs, succeededWallMs, count, isEmpty } = backups
+  const isFirst = count <= 1 && !isEmpty && succeededWallMs < scheduledWallMs + FOLLOW_MS
+  return Math.max(scheduledWallMs, isFirst ? succeededWallMs : 0)
+}

@@ -1,0 +1,186 @@
+/** Judges a volume that has a home, by its mirror or standbys. `backups.ts` judges its backups. */
+import { MIB } from '../../../lib/amount.ts'
+import { MINUTE_MS } from '../../../lib/clock.ts'
+import { emptyVolumeSettings } from '../../../proto/gen/specs.ts'
+import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
+import { formatLoss } from '../../../rules/data/loss.ts'
+import { getIntervalMs, wantsMirror } from '../../../rules/volume-settings.ts'
+import type { View } from '../../store/view.ts'
+import { isProduction } from '../production.ts'
+import { isInDoubt } from '../volumes/copies.ts'
+import {
+  isHomeLost,
+  isNodeLost,
+  listGroup,
+  listUnfencedUsers,
+  nameOfNodeId,
+} from '../volumes/homes.ts'
+import { findLinkFailure, hasCompleteMirror } from '../volumes/mirror-link.ts'
+import { getOutlook, type Outlook } from '../volumes/outlook.ts'
+import { planFailover } from '../volumes/promotion.ts'
+import { findMirrorObstacle } from '../volumes/targets.ts'
+import { judgeBackups, judgeSwarmBackup } from './backups.ts'
+import {
+  ADD_HOST,
+  BEING_SET_UP,
+  type Finding,
+  fails,
+  isUnsure,
+  nameOf,
+  type Weakness,
+} from './finding.ts'
+import type { Survey } from './survey.ts'
+
+const GIB = 1_024 * MIB
+const VOLUME_STEPS = 100
+/** A volume with more data than this needs more than the default size. */
+const SMALL_BYTES = 5 * GIB
+
+export function judgeHome(
+  survey: Survey,
+  volume: SwarmVolume,
+  isStuck: boolean,
+): readonly Finding[] {
+  const { view, nodes, managers, at } = survey
+  const group = listGroup(view, volume)
+  survey.spend(VOLUME_STEPS + 10 * group.length * (1 + survey.listHeld(volume.nodeId).length))
+  const outlook = getOutlook(view, volume, at)
+  const backups = judgeBackups(survey, volume, outlook)
+  const swarm = judgeSwarmBackup(survey, volume)
+  if (nodes.length === 0 || isInDoubt(volume)) {
+    const survival = isUnsure('its newest copy is not known')
+    return [{ survival, loss: { level: 'unknown', text: 'unknown' } }, backups, swarm]
+  }
+  const copies = judgeCopies(survey, volume, { group, outlook, isStuck })
+  // The password of the backups is a secret of the swarm, and so is lost with its only manager.
+  const isLocked =
+    outlook.rescue === 'backup' &&
+    swarm.backups !== undefined &&
+    managers.every(({ id }) => id === volume.nodeId)
+  const isLost = outlook.rescue === 'none' || isLocked
+  const isComing = [copies, isLocked ? swarm : backups].some(({ pending }) => pending)
+  const IsSerious = isLost && !isComing && !volume.backups?.isEmpty && !isChosen(volume)
+  const lost = { level: 'all', text: isComing ? 'all data, for now' : 'all data' } as const
+  return [
+    ...[copies, backups, swarm].map(({ weakness, ...finding }) => ({
+      ...finding,
+      weakness: weakness && { ...weakness, IsSerious },
+    })),
+    { loss: isLost ? lost : describeLoss(outlook) },
+  ]
+}
+
+function describeLoss({ lossMs = 0 }: Outlook): NonNullable<Finding['loss']> {
+  return lossMs === 0
+    ? { level: 'nothing', text: 'no synced write' }
+    : { level: 'writes', text: `up to ${formatLoss(lossMs)} of writes`, ms: lossMs }
+}
+
+function isChosen({ production, settings }: SwarmVolume): boolean {
+  return production?.chosen.includes('mirrors') === true && settings?.backup === undefined
+}
+
+type Known = {
+  readonly group: readonly SwarmVolume[]
+  readonly outlook: Outlook
+  readonly isStuck: boolean
+}
+
+function judgeCopies(survey: Survey, volume: SwarmVolume, known: Known): Finding {
+  const { view, nodes, at } = survey
+  const { name, nodeId, settings } = volume
+  const { group, outlook, isStuck } = known
+  if (isHomeLost(view, volume)) return { survival: fails(`${nameOfNodeId(view, nodeId)} is lost`) }
+  if (outlook.rescue === 'failover') {
+    const text = `yes, ${hasCompleteMirror(volume) ? 'mirror' : 'standby'} takes over`
+    return { survival: { level: 'yes', text } }
+  }
+  const survival = fails(
+    outlook.rescue === 'standby' ? 'no automatic failover' : 'one copy of its data',
+  )
+  if (nodes.length === 1) return { survival }
+  if (hasCompleteMirror(volume) && !isNodeLost(view, volume.mirror?.nodeId ?? '')) {
+    const behind = group.filter((each) => !hasCompleteMirror(each))
+    if (behind.length > 0 && behind.every((each) => isCopying(view, each)))
+      return { survival: BEING_SET_UP }
+    // Another weakness names the volume that lacks a mirror, or what holds the tasks back.
+    if (behind.length > 0 || isStuck) return { survival }
+    const mirror = view.nodes.get(volume.mirror?.nodeId ?? '')
+    const isResting = mirror !== undefined && mirror.spec?.availability !== 'active'
+    const Message = `the mirror of volume ${name} would not take over, because ${planFailover(view, volume, at)}`
+    const Command = isResting ? `tsswarm node update --availability active ${mirror.id}` : ADD_HOST
+    return { survival, weakness: { Kind: 'volume', Message, Command } }
+  }
+  survey.spend(nodes.length)
+  const obstacle = findMirrorObstacle(view, nodeId)
+  if (isCopying(view, volume) && !(wantsMirror(settings) && obstacle)) {
+    const pending = `the ${wantsMirror(settings) ? 'mirror' : 'standby'} of volume ${name}`
+    return {
+      survival: wantsMirror(settings) || settings?.maxLossMs ? BEING_SET_UP : survival,
+      pending,
+    }
+  }
+  const advice = advise(view, volume, obstacle)
+  return { survival, weakness: { Kind: 'volume', ...advice } }
+}
+
+/** Returns whether a mirror or a first standby is on its way, and nothing is known to hinder it. */
+function isCopying(view: View, volume: SwarmVolume): boolean {
+  const { settings, standbys } = volume
+  const isWanted =
+    wantsMirror(settings) ||
+    ((settings?.standbys ?? 0) > 0 && standbys.every(({ snapshot }) => snapshot === ''))
+  return isWanted && findHindrance(view, volume) === undefined
+}
+
+function findHindrance(view: View, volume: SwarmVolume): string | undefined {
+  const { hindrance, mirror, standbys, failures, settings } = volume
+  const lost = [mirror, ...standbys].find((each) => each && isNodeLost(view, each.nodeId))
+  const failure = wantsMirror(settings)
+    ? findLinkFailure(volume)
+    : failures.find(({ kind }) => kind === 'copy')
+  return hindrance || (lost && `${nameOfNodeId(view, lost.nodeId)} is down`) || failure?.error
+}
+
+function advise(
+  view: View,
+  volume: SwarmVolume,
+  obstacle: string | undefined,
+): Omit<Weakness, 'Kind'> {
+  const { name, settings = emptyVolumeSettings, declared, production, usage } = volume
+  const update = `tsswarm volume update ${name}`
+  const hindrance = findHindrance(view, volume)
+  if (wantsMirror(settings)) {
+    const Message = `volume ${name} has no complete mirror: ${obstacle ?? hindrance}`
+    return { Message, Command: obstacle || findLinkFailure(volume) ? '' : ADD_HOST }
+  }
+  if (obstacle !== undefined && settings.standbys > 0 && settings.maxLossMs === 0 && !hindrance) {
+    const minutes = Math.ceil((3 * getIntervalMs(settings)) / MINUTE_MS) + 2
+    const fences = listUnfencedUsers(view, [volume]).map(
+      (service) => `tsswarm service update --disconnect-stop-after 10s ${nameOf(service)} && `,
+    )
+    return {
+      Message: `the standby of volume ${name} takes over only by hand`,
+      Command: `${fences.join('')}${update} --max-loss ${minutes}m`,
+    }
+  }
+  if (obstacle !== undefined)
+    return { Message: `volume ${name} can have no mirror, because ${obstacle}`, Command: '' }
+  if (isProduction(view) && production !== undefined && !production.chosen.includes('mirrors'))
+    return {
+      Message: `volume ${name} has no mirror, because no second node that its tasks may use has room for it`,
+      Command: ADD_HOST,
+    }
+  const usedBytes = usage?.usedBytes ?? 0
+  const needsSize = usedBytes > SMALL_BYTES && settings.sizeBytes === 0 && !isProduction(view)
+  const size = needsSize ? ` --size ${Math.ceil((2 * usedBytes) / GIB)}g` : ''
+  const isDeclared =
+    declared !== undefined && (declared.off.includes('mirrors') || declared.standbys > 0)
+  return {
+    Message: `volume ${name} has no mirror`,
+    Command: `${update} --mirrors 1${settings.standbys > 0 ? ' --standbys 0' : ''}${size}`,
+    Compose: isDeclared
+      ? `volume ${name}: write "mirrors: 1" in its x-tsswarm, without standbys`
+      : undefined,
+  }
+}

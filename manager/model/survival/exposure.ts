@@ -1,0 +1,126 @@
+/** Judges the ports and routes of a service: who can reach them, also after the loss of a host. */
+import type { Node, Service } from '../../../proto/gen/objects.ts'
+import type { PortConfig } from '../../../proto/gen/types.ts'
+import { isPublicAddress } from '../../../rules/public-address.ts'
+import { isGlobal } from '../mode.ts'
+import { HOST_NETWORK, listPorts } from '../networks.ts'
+import { nameOfNode } from '../node.ts'
+import { getRoutingSpec, listRoutes } from '../routes/routes.ts'
+import { type Finding, fails, nameOf, quote, toUpdate } from './finding.ts'
+import type { Subject } from './restart.ts'
+import { hasPublicAddress, type Survey } from './survey.ts'
+
+const DATABASES: ReadonlyMap<number, string> = new Map([
+  [1433, 'SQL Server'],
+  [1521, 'Oracle'],
+  [2379, 'etcd'],
+  [3306, 'MySQL or MariaDB'],
+  [5432, 'PostgreSQL'],
+  [5984, 'CouchDB'],
+  [6379, 'Redis'],
+  [6432, 'PgBouncer'],
+  [7687, 'Neo4j'],
+  [8086, 'InfluxDB'],
+  [9042, 'Cassandra'],
+  [9200, 'Elasticsearch'],
+  [11211, 'Memcached'],
+  [26257, 'CockroachDB'],
+  [27017, 'MongoDB'],
+])
+const EVERYWHERE = 'all addresses of the hosts'
+
+export function judgeExposure(survey: Survey, subject: Subject): readonly Finding[] {
+  const ports = listPorts(subject.service)
+  survey.spend(ports.length * (1 + subject.running.length))
+  return [
+    ...judgeRoutes(survey, subject.service),
+    ...ports.flatMap((port) => judgePort(survey, subject, port)),
+    ...judgeHostNetwork(survey, subject),
+  ]
+}
+
+function judgeRoutes({ view, nodes, routers }: Survey, service: Service): readonly Finding[] {
+  const open = listRoutes(view, service.spec).map(({ host, path }) => ({ open: host + path }))
+  if (open.length === 0 || nodes.length < 2) return open
+  const { floatingAddress, trustedProxies, nodeLabel } = getRoutingSpec(view)
+  if (routers.length < 2) {
+    const weakness = {
+      Kind: 'route',
+      Message: 'fewer than two nodes answer for routes',
+      Command: nodeLabel && `tsswarm node update --label-add ${quote(nodeLabel)} NODE`,
+    }
+    return [...open, { survival: { ...fails('no second router'), isRunning: true }, weakness }]
+  }
+  if (floatingAddress !== '')
+    return [...open, { note: `A route survives only if its name points to ${floatingAddress}.` }]
+  if (trustedProxies.length > 0)
+    return [...open, { note: 'A route survives only if its load balancer checks the routers.' }]
+  const weakness = {
+    Kind: 'route',
+    Message:
+      'the DNS name of a route still points to a host that is lost: point it to a floating address',
+    Command: 'tsswarm route update --floating-address ADDRESS',
+  }
+  return [...open, { caveat: 'but DNS does not follow', weakness }]
+}
+
+function judgePort(survey: Survey, subject: Subject, port: PortConfig): readonly Finding[] {
+  const { service, running } = subject
+  const { publishedPort, targetPort, protocol, publishMode, address } = port
+  if (port.interface === 'lo' || address === '::1' || address.startsWith('127.')) return []
+  const isHostMode = publishMode === 'host'
+  const limit = port.interface || (['0.0.0.0', '::'].includes(address) ? '' : address)
+  const exposed = isHostMode ? findPublicHost(survey, subject) : survey.publicNodes[0]
+  const isPublic = limit === '' ? exposed !== undefined : isPublicAddress(address)
+  const place = limit || (isPublic ? 'the internet' : EVERYWHERE)
+  const shown = `${publishedPort || 'any port'}${protocol === 'tcp' ? '' : `/${protocol}`}`
+  const found: Finding[] = [{ open: `${shown} on ${place}` }]
+  const database = DATABASES.get(targetPort) ?? DATABASES.get(publishedPort)
+  const target = `target=${targetPort},protocol=${protocol}`
+  if (database !== undefined && protocol === 'tcp' && (isPublic || limit === '')) {
+    const where = isPublic ? `the public address of ${limit || nameOfHost(exposed)}` : EVERYWHERE
+    const weakness = {
+      Kind: 'database-port',
+      Message: `${nameOf(service)} opens port ${publishedPort || targetPort} of ${database} on ${where}: other services reach it without that`,
+      IsSerious: isPublic,
+      ...toUpdate(service, ['--publish-rm', `${targetPort}`], `remove ${targetPort} from ports`),
+    }
+    return [...found, { weakness }]
+  }
+  const isOnOne = new Set(running.map(({ nodeId }) => nodeId)).size === 1
+  if (survey.nodes.length < 2) return found
+  if (!isHostMode || isGlobal(service) || !isOnOne)
+    return [...found, { note: 'The clients of a published port must try another host themselves.' }]
+  const published = publishedPort === 0 ? target : `published=${publishedPort},${target}`
+  const flags = ['--publish-rm', `${target},mode=host`, '--publish-add', published]
+  const weakness = {
+    Kind: 'host-port',
+    Message: `${nameOf(service)} opens ${shown} only on the host of its task, so its address changes`,
+    ...toUpdate(service, flags, `remove "mode: host" from its port ${targetPort}`),
+  }
+  return [...found, { survival: { ...fails('its port moves'), isRunning: true }, weakness }]
+}
+
+function judgeHostNetwork(survey: Survey, subject: Subject): readonly Finding[] {
+  const { service, running } = subject
+  if (!service.spec?.task?.networks.some(({ target }) => target === HOST_NETWORK)) return []
+  const exposed = findPublicHost(survey, subject)
+  const open = `its ports on ${exposed ? 'the internet' : EVERYWHERE}`
+  const port = running[0]?.status?.container?.exposedPorts.find((each) => DATABASES.has(each))
+  const where = exposed ? `the public address of ${nameOfNode(exposed)}` : EVERYWHERE
+  const weakness = {
+    Kind: 'database-port',
+    Message: `${nameOf(service)} uses the host's network, so it can open port ${port} of ${DATABASES.get(port ?? 0)} on ${where}`,
+    IsSerious: exposed !== undefined,
+    ...toUpdate(service, ['--network-rm', HOST_NETWORK], "use a network other than the host's"),
+  }
+  return [{ open, weakness: port === undefined ? undefined : weakness }]
+}
+
+function findPublicHost({ view }: Survey, { running }: Subject): Node | undefined {
+  return running.flatMap(({ nodeId }) => view.nodes.get(nodeId) ?? []).find(hasPublicAddress)
+}
+
+function nameOfHost(node: Node | undefined): string {
+  return node === undefined ? 'a host' : nameOfNode(node)
+}

@@ -1,0 +1,71 @@
+/** A Finding is one fact about a service. `survival.ts` joins them into a row of the table. */
+import type { Service } from '../../../proto/gen/objects.ts'
+import type { ServiceProtectionJson, WeaknessJson } from '../../../rules/api/protection.ts'
+import { findStackName } from '../stacks.ts'
+
+export type Survival = {
+  readonly level: ServiceProtectionJson['Survives']
+  readonly text: string
+  /** Whether the service runs again all the same, so that those which need it do too. */
+  readonly isRunning?: boolean
+}
+
+export type Weakness = Omit<WeaknessJson, 'Services' | 'IsSerious'> & {
+  readonly IsSerious?: boolean
+}
+
+export type Finding = {
+  readonly survival?: Survival | undefined
+  /** Limits a survival that is otherwise certain. */
+  readonly caveat?: string
+  readonly loss?: {
+    readonly level: ServiceProtectionJson['Loses']
+    readonly text: string
+    readonly ms?: number
+  }
+  /** `ms` is how far they go back, and negative if there is none. */
+  readonly backups?: { readonly ms: number; readonly text: string }
+  readonly open?: string
+  readonly weakness?: Weakness | undefined
+  readonly pending?: string | undefined
+  readonly note?: string
+}
+
+export const ADD_HOST = 'tsswarm machine add HOST'
+
+export function fails(reason: string): Survival {
+  return { level: 'no', text: `no: ${reason}` }
+}
+
+export function isUnsure(reason: string): Survival {
+  return { level: 'unknown', text: `unknown: ${reason}` }
+}
+
+export const BEING_SET_UP: Survival = { level: 'pending', text: 'being set up' }
+
+export function nameOf({ spec }: Service): string {
+  return spec?.annotations?.name ?? ''
+}
+
+/** Returns the service's key in its Compose file. */
+export function keyOf(service: Service): string {
+  const prefix = `${findStackName(service)}_`
+  const name = nameOf(service)
+  return name.startsWith(prefix) ? name.slice(prefix.length) : name
+}
+
+/** Returns a `service update`, and the change without which the next deployment would undo it. */
+export function toUpdate(
+  service: Service,
+  flags: readonly string[],
+  change: string,
+): Pick<Weakness, 'Command' | 'Compose'> {
+  return {
+    Command: ['tsswarm service update', ...flags.map(quote), nameOf(service)].join(' '),
+    Compose: findStackName(service) && `services.${keyOf(service)}: ${change}`,
+  }
+}
+
+export function quote(word: string): string {
+  return /^[\w.,:/=@-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`
+}
