@@ -91,7 +91,7 @@ function mapBackup(key: string, backup: Json, context: StackContext): Json {
   })
   const missing = ['to', 'password_secret'].find((member) => at(backup, member) === undefined)
   if (unlessEmpty(destination) !== undefined && missing !== undefined)
-    throw project.refuse(path, `"${missing}" is required`)
+    throw project.refuse(path, `${missing} is missing`)
   const time = textAt(backup, 'at')
   const keep = objectAt(backup, 'keep')
   return compact({
