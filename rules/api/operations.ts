@@ -18,6 +18,7 @@ import { PROTECTION } from './protection.ts'
 import { ROUTING } from './routes.ts'
 import type { Infer } from './schema.ts'
 import { SERVICES } from './services.ts'
+import { STACK_SETTINGS } from './stack-settings.ts'
 import { STACKS } from './stacks.ts'
 import { VOLUMES } from './volumes.ts'
 
@@ -34,6 +35,7 @@ export const OPERATIONS = {
   ...ROUTING,
   ...SERVICES,
   ...STACKS,
+  ...STACK_SETTINGS,
   ...VOLUMES,
 }
 

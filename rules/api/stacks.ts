@@ -69,13 +69,31 @@ export type PlanJson = Infer<typeof PlanJson>
 export const PlanJson = object(PLAN, NOTES)
 
 export type StackChanges = Infer<typeof StackChanges>
-const StackChanges = object({ ...PLAN, Revision }, DETAILS)
+export const StackChanges = object({ ...PLAN, Revision }, DETAILS)
 
 export type StackJson = Infer<typeof StackJson>
 const StackJson = object({ Name: text, Revision, ...OBJECTS }, { Registries: list(LoginJson) })
 
+export const ROUTE_FIELDS = {
+  Service: about(text, 'as the Compose file names it'),
+  Route: about(text, 'HOST[/PATH][:PORT] and its options'),
+}
+
+export type RouteEdit = Infer<typeof RouteEdit>
+export const RouteEdit = some({
+  Add: about(list(object(ROUTE_FIELDS)), 'each replaces a route with the same host and path'),
+  Remove: about(texts, 'the names of routes'),
+})
+
 export type DeploymentBody = Infer<typeof DeploymentBody>
-export const DeploymentBody = some({ ...OBJECTS, Files, Prune: flag, ExpectedRevision: integer })
+export const DeploymentBody = some({
+  ...OBJECTS,
+  Files,
+  Prune: flag,
+  ExpectedRevision: integer,
+  RouteEdit: about(RouteEdit, 'changes the routes that the stack remembers'),
+  EnvRevision: about(count, 'the revision of the stored variables that the specs were made with'),
+})
 
 export type RevisionJson = Infer<typeof RevisionJson>
 export const RevisionJson = object(
