@@ -11,6 +11,7 @@ const RENAMED: Readonly<Record<string, string>> = {
   'backup update --every': '--interval',
   'registry login --renew-every': '--renew-interval',
   'route settings': 'update',
+  'stack env set': 'update',
   'volume set': 'update',
   'volume update --backup-every': '--backup-interval',
   'volume update --check-every': '--check-interval',
@@ -23,7 +24,8 @@ export function respell({ entry, commands }: Loaded, words: readonly string[]): 
   // The flags of an action take no values, and may stand before it.
   const at = rest.findIndex((word) => word === '--' || !word.startsWith('-'))
   const others = rest.toSpliced(at, 1)
-  const action = commands.find(({ name }) => name === `${first} ${rest[at]}`)
+  const verb = RENAMED[`${entry.name} ${first} ${rest[at]}`] ?? rest[at]
+  const action = commands.find(({ name }) => name === `${first} ${verb}`)
   if (action && isMeant(action, others)) return [action.name, ...others]
   const name = RENAMED[`${entry.name} ${first}`] ?? first
   const rename = (flag: string): string => RENAMED[`${entry.name} ${name} ${flag}`] ?? flag

@@ -14,7 +14,13 @@ import { handleNodeLeave, handleNodeRegister, handleStatusReport } from './dispa
 import { handleCloneReport } from './dispatcher/reported-clones.ts'
 import { handleBranchReport } from './git/reports.ts'
 import { handleBranchChange } from './git/requests.ts'
-import { deployStack, removeStack, rollBackStack, withServiceRollback } from './git/stack-writes.ts'
+import {
+  changeStackSettings,
+  deployStack,
+  removeStack,
+  rollBackStack,
+  withServiceRollback,
+} from './git/stack-writes.ts'
 import { handleLoginChange } from './logins/requests.ts'
 import { fitSpecs } from './model/history/former-specs.ts'
 import { occasionOf, withRevision } from './model/history/service-history.ts'
@@ -174,6 +180,8 @@ function dispatch(view: View, request: WriteRequest, context: HandlerContext): H
       return rollBackStack(view, body.stackRollback, context)
     case 'stackRemove':
       return removeStack(view, body.stackRemove, context)
+    case 'stackSettingsChange':
+      return changeStackSettings(view, body.stackSettingsChange, context)
     case 'branchChange':
       return handleBranchChange(view, body.branchChange, context)
     case 'branchReport':

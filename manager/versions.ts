@@ -22,6 +22,7 @@ import {
   refuseNewFeature,
   type Spec,
 } from './model/spec-versions.ts'
+import { STACK_SETTINGS_SINCE } from './model/stack-settings/settings.ts'
 import type { Outcome, Round } from './store/round.ts'
 import type { View } from './store/view.ts'
 
@@ -85,6 +86,14 @@ export function refuseUnsupported(view: View, { body }: WriteRequest): SwarmErro
     body.stackDeploy.services.some(({ volumes }) => volumes[0])
   )
     return refuseNewFeature(view, { name: 'x-tsswarm on a volume', since: VOLUMES_SINCE })
+  if (
+    body?.kind === 'stackSettingsChange' ||
+    (body?.kind === 'stackDeploy' && body.stackDeploy.routeEdit)
+  ) {
+    const name = "storing a stack's routes or variables"
+    const unsupported = refuseNewFeature(view, { name, since: STACK_SETTINGS_SINCE })
+    if (unsupported !== undefined) return unsupported
+  }
   if (isAboutStacks(body))
     return (
       refuseNewFeature(view, { name: 'tsswarm stack', since: 3 }) ??

@@ -17,6 +17,7 @@ import { emptyProductionUpdate } from '../proto/gen/production.ts'
 import { emptyFailure, emptyHostCertificate, emptyRouting } from '../proto/gen/routes.ts'
 import { emptyJobRun, emptyJobSchedule, emptyScheduleStatus } from '../proto/gen/schedules.ts'
 import { emptyContainerSpec, emptyNetworkSpec, emptyTaskSpec } from '../proto/gen/specs.ts'
+import { emptyEnvRevision, emptyStackSettings } from '../proto/gen/stack-settings.ts'
 import { emptyStandaloneOptions } from '../proto/gen/standalone.ts'
 import { DEFAULT_BRANCH_SETTINGS } from '../rules/git-settings.ts'
 import { type ApiClient, member } from './api-client.ts'
@@ -77,6 +78,14 @@ const WORLD = {
       id: 'branch1',
       stack: 'shop',
       settings: { ...DEFAULT_BRANCH_SETTINGS, repository: REPOSITORY, webhookSecret: 'hook' },
+    },
+  ],
+  stackSettings: [
+    {
+      ...emptyStackSettings,
+      id: 'settings1',
+      stack: 'new',
+      revisions: [2, 1].map((number) => ({ ...emptyEnvRevision, number })),
     },
   ],
   tokens: [{ ...emptyToken, id: 'token1', name: 'ci', role: 'view' }],
@@ -585,6 +594,21 @@ export const CALLS: Readonly<Record<string, Calls>> = {
       },
     ]),
   ),
+  'GET /tsswarm/v1/stacks/{name}/settings': { id: 'new' },
+  'POST /tsswarm/v1/stacks/{name}/routes': {
+    id: 'new',
+    body: { Add: [{ Service: 'a', Route: 'new.example.com:80' }] },
+    also: { 400: { body: { Remove: ['none.example.com'] } } },
+  },
+  'POST /tsswarm/v1/stacks/{name}/env': {
+    id: 'shop',
+    body: { File: 'db.env', Text: 'A=1', Set: { B: '2' }, Replace: true },
+    also: { 400: { body: { Remove: ['NONE'] } } },
+  },
+  'DELETE /tsswarm/v1/stacks/{name}/env': { id: 'new', also: { 404: { id: 'none' } } },
+  'POST /tsswarm/v1/stacks/{name}/env/rollback': { id: 'new', also: { 404: { id: 'none' } } },
+  'POST /tsswarm/v1/stacks/{name}/env/deploy': { id: 'new' },
+  'POST /tsswarm/v1/stacks/{name}/env/values': { id: 'new' },
   'GET /tsswarm/v1/branches': { query: 'stack=shop' },
   'POST /tsswarm/v1/stacks/{name}/follow': {
     id: 'shop',

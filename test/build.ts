@@ -196,6 +196,8 @@ export function storeWith(world: World = {}): Store {
   for (const object of world.stacks ?? []) changes.push({ kind: 'create', table: 'stacks', object })
   for (const object of world.branches ?? [])
     changes.push({ kind: 'create', table: 'branches', object })
+  for (const object of world.stackSettings ?? [])
+    changes.push({ kind: 'create', table: 'stackSettings', object })
   for (const object of world.tokens ?? []) changes.push({ kind: 'create', table: 'tokens', object })
   for (const object of world.roles ?? []) changes.push({ kind: 'create', table: 'roles', object })
   for (const object of world.apiCas ?? []) changes.push({ kind: 'create', table: 'apiCas', object })

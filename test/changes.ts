@@ -57,6 +57,7 @@ export function modelOf(view: View): Model {
     networks: byId(view.networks.list()),
     stacks: byId(view.stacks.list()),
     branches: byId(view.branches.list()),
+    stackSettings: byId(view.stackSettings.list()),
     tokens: byId(view.tokens.list()),
     roles: byId(view.roles.list()),
     apiCas: byId(view.apiCas.list()),

@@ -144,6 +144,7 @@ export class EventTranslator {
       case 'reports':
       case 'routings':
       case 'certificates':
+      case 'stackSettings':
       // A change to a stack emits no event. The changes to its services emit their own events.
       case 'stacks':
         return undefined

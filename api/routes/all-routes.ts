@@ -44,6 +44,7 @@ import { servicePlanRoutes } from './swarm/service-plans.ts'
 import { serviceRunRoutes } from './swarm/service-runs.ts'
 import { serviceRoutes } from './swarm/services.ts'
 import { stackFollowingRoutes } from './swarm/stack-following.ts'
+import { stackSettingsRoutes } from './swarm/stack-settings.ts'
 import { stackRoutes } from './swarm/stacks.ts'
 import { storedSwarmBackupRoutes } from './swarm/stored-swarm-backups.ts'
 import { swarmRoutes } from './swarm/swarm.ts'
@@ -97,6 +98,7 @@ export const ROUTES: readonly Route[] = [
   ...reservationRoutes,
   ...stackRoutes,
   ...stackFollowingRoutes,
+  ...stackSettingsRoutes,
   ...servicePlanRoutes,
   ...serviceActionRoutes,
   ...serviceRunRoutes,

@@ -13,7 +13,8 @@ import { planDeployment } from '../../manager/requests/stacks.ts'
 import type { View } from '../../manager/store/view.ts'
 import { emptyStackDeploy, type StackDeploy, type WriteReply } from '../../proto/gen/control.ts'
 import type { Annotations, ServiceSpec } from '../../proto/gen/specs.ts'
-import type { DeploymentBody, StackChanges, StackJson } from '../../rules/api/stacks.ts'
+import type { StackRouteEdit } from '../../proto/gen/stack-settings.ts'
+import type { DeploymentBody, RouteEdit, StackChanges, StackJson } from '../../rules/api/stacks.ts'
 import { listUploadWarnings } from '../../rules/plugins/rclone-options.ts'
 import type { ApiRequest } from '../request.ts'
 import type { Api } from '../route.ts'
@@ -26,6 +27,7 @@ import { describeData, describeStoredData, lookUpImages, withChanged } from './d
 import { withUnsetOrder } from './omitted-order.ts'
 import { omitsScale } from './omitted-scale.ts'
 import { newPlanContext } from './plan-context.ts'
+import { withSettingsNotes } from './settings-notes.ts'
 import { changeToJson, describePlan, forecastPlan } from './stack-plan.ts'
 
 /** Returns a stack's objects in the format of a deploy request, without secret data. */
@@ -100,6 +102,8 @@ export function readDeployment(view: View, name: string, body: DeploymentBody): 
     name,
     prune: body.Prune ?? false,
     expectedRevision: body.ExpectedRevision,
+    routeEdit: body.RouteEdit && readRouteEdit(body.RouteEdit),
+    envRevision: body.EnvRevision,
     files: Files.map(({ Name, Text }) => ({
       name: Name.toWellFormed(),
       text: Text.toWellFormed(),
@@ -108,6 +112,10 @@ export function readDeployment(view: View, name: string, body: DeploymentBody): 
       .filter((_, at) => omitsScale(Services[at]?.Spec))
       .map(({ annotations }) => annotations?.name ?? ''),
   }
+}
+
+export function readRouteEdit({ Add = [], Remove = [] }: RouteEdit): StackRouteEdit {
+  return { add: Add.map((each) => ({ service: each.Service, text: each.Route })), remove: Remove }
 }
 
 /** Deploys a stack, and returns what was changed. It does not wait for the tasks. */
@@ -126,7 +134,9 @@ export async function applyDeployment(
   const uploads = new Set(
     stackDeploy.services.flatMap(({ task }) => listUploadWarnings(task?.container)),
   )
-  return { ...changes, ...notes, Warnings: [...reply.warnings, ...uploads, ...notes.Warnings] }
+  const Warnings = [...reply.warnings, ...uploads, ...notes.Warnings]
+  const result = { ...changes, ...notes, Warnings }
+  return withSettingsNotes(await backend.read('stale'), stackDeploy, result)
 }
 
 /** Returns the changes that a deployment would make, without storing them. */
@@ -139,13 +149,13 @@ export async function describeDeployment(
   const view = await api.backend.read('linearizable')
   const plan = planDeployment(view, request, newPlanContext(view, api.wallMs()))
   const later = forecastPlan(api.backend, plan)
-  return {
+  return withSettingsNotes(plan.after, request, {
     Name: request.name,
     Revision: listRevisions(view, request.name)[0]?.revision ?? 0,
     ChangedSince: listChangedSince(view, request.name),
     Changes: describePlan(view, plan, later),
     ...describeData(ask, { now: view, later }, withChanged(plan.outcomes, subjects)),
-  }
+  })
 }
 
 function withCredentials(spec: ServiceSpec, registryAuth: string): ServiceSpec {

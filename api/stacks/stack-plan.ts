@@ -6,9 +6,12 @@
 
 import { defined } from '../../lib/assert.ts'
 import { isObject, type Json } from '../../lib/json/json.ts'
+import { newValueHider } from '../../lib/stack/stored-env.ts'
 import { toShownSpec } from '../../manager/model/autoscaling/replicas.ts'
 import { isScheduled } from '../../manager/model/mode.ts'
 import { newDirtyTest } from '../../manager/model/outdated-task.ts'
+import { listStoredValues } from '../../manager/model/stack-settings/settings.ts'
+import { findStackName } from '../../manager/model/stacks.ts'
 import type { PlannedChanges } from '../../manager/requests/stacks.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { ObjectChange } from '../../proto/gen/control.ts'
@@ -44,12 +47,15 @@ export function describePlan(
     const [service, next] = [view.services.get(id), after.services.get(id)]
     const placement = next === undefined ? {} : describePlacement(view, later, id)
     if (service === undefined) return { ...head, ...placement }
+    const hideStored = newValueHider(listStoredValues(view, findStackName(service) ?? ''))
     return {
       ...head,
       Fields:
         next === undefined
           ? []
-          : listDifferences(specOf(service), specOf(next), '').map(withoutValues),
+          : listDifferences(specOf(service), specOf(next), '').map((field) =>
+              withoutValues(field, hideStored),
+            ),
       Restarts: countRestarts(view, service, next),
       ...placement,
     }
@@ -66,16 +72,19 @@ const PASSWORD = /(pass|passwd|password|secret|token)=[^,\s]+/gi
 /**
  * Redacts likely passwords from the preview of a stack deployment. Previews can be shared widely,
  * for example in a code review. Environment variables lose their values and keep only their names.
- * In all other spec fields, only patterns such as `password=…` are redacted.
+ * In all other spec fields, only stored variables and patterns such as `password=…` are redacted.
  */
-function withoutValues({ Path, Before, After }: Difference): Difference {
+function withoutValues(
+  { Path, Before, After }: Difference,
+  hideStored: (text: string) => string,
+): Difference {
   const isEnvironment = Path === 'TaskTemplate.ContainerSpec.Env'
   const hide = (value: Json): Json => {
     if (Array.isArray(value)) return value.map(hide)
     if (isObject(value))
       return Object.fromEntries(Object.entries(value).map(([key, each]) => [key, hide(each)]))
     if (typeof value !== 'string') return value
-    return isEnvironment ? value.replace(/=.*/s, '=…') : value.replace(PASSWORD, '$1=…')
+    return isEnvironment ? value.replace(/=.*/s, '=…') : hideStored(value).replace(PASSWORD, '$1=…')
   }
   return {
     Path,

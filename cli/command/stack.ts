@@ -17,10 +17,14 @@ import { filterFlag, readFilters } from '../filters.ts'
 import { withActions } from '../follow/action-commands.ts'
 import { noteBranches } from '../git/branches.ts'
 import { stackFollowCommand } from '../git/command.ts'
+import { inGroups } from '../help-groups.ts'
 import { LOG_FLAGS } from '../log-flags.ts'
 import { newHistoryCommand } from '../service/history.ts'
+import { envCommands } from '../stack/env-commands.ts'
 import { printNotes } from '../stack/print-notes.ts'
 import { PROJECT_FLAGS, readProject } from '../stack/project-flags.ts'
+import { STACK_ROUTE_FLAGS } from '../stack/route-flags.ts'
+import { WAIT_FLAGS } from '../stack/wait-flags.ts'
 import { fetchNames, printTasks, warnOfWaits } from '../task-table.ts'
 import {
   FORMAT_FLAG,
@@ -34,13 +38,8 @@ import {
 import { parseCount } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
 
-const WAIT_FLAGS: readonly FlagSpec[] = [
-  { flags: '-d, --detach', help: 'Exit without waiting for the services to converge' },
-  { flags: '--timeout <DURATION>', help: 'Maximum time to wait, such as 10m' },
-  { flags: '-q, --quiet', help: 'Do not show progress' },
-]
-
 const DEPLOY_FLAGS: readonly FlagSpec[] = [
+  ...STACK_ROUTE_FLAGS,
   { flags: '--rebuild', help: 'Build images even if their files have not changed' },
   { flags: '--no-build', help: 'Use existing images instead of building' },
   { flags: '--traefik', help: 'Turn Traefik labels into routes' },
@@ -91,16 +90,17 @@ const deployCommand: CommandSpec = {
   aliases: ['up'],
   summary: 'Create or update a stack from Compose files',
   args: '[STACK]',
-  flags: [
+  flags: inGroups({ Routes: 'route* traefik' }, [
     ...PROJECT_FLAGS,
     ...DEPLOY_FLAGS,
     { flags: '--plan', help: 'Only show what would change, like tsswarm stack plan' },
     { flags: '--no-store-files', help: 'Do not store the Compose files with the revision' },
     { flags: '--atomic', help: 'Roll back the whole stack if a service fails' },
     ...WAIT_FLAGS,
-  ],
+  ]),
   examples: [
     'tsswarm stack deploy',
+    'tsswarm stack deploy --route web=shop.example.com shop',
     'tsswarm stack deploy -f compose.yaml --prune shop',
     'tsswarm stack deploy -f compose.yaml --timeout 10m --expect 3 shop',
     'tsswarm stack deploy -f compose.yaml --atomic --timeout 10m shop',
@@ -276,6 +276,7 @@ export const stackCommands: readonly CommandSpec[] = [
   rmCommand,
   rollbackCommand,
   servicesCommand,
+  ...envCommands,
 ]
 
 function nothingFound(name = ''): Error {

@@ -4,6 +4,7 @@ import { isCode, refusal } from '../../lib/errors.ts'
 import { compact } from '../../lib/json/json.ts'
 import { splitVariable } from '../../lib/variable.ts'
 import type { BranchJson, BranchSettingsJson } from '../../rules/api/following.ts'
+import type { RouteEdit } from '../../rules/api/stacks.ts'
 import { shortCommit } from '../../rules/git-settings.ts'
 import {
   type FlagSpec,
@@ -13,6 +14,8 @@ import {
   nameOfFlag,
 } from '../command.ts'
 import { UNAVAILABLE_MAX_MS } from '../service/wait.ts'
+import { printNotes } from '../stack/print-notes.ts'
+import { readRouteFlags } from '../stack/route-edit.ts'
 import { parseDuration } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
 import { formatSource, getBranch } from './branches.ts'
@@ -29,8 +32,10 @@ type Action = (typeof ACTIONS)[number]
 export async function runFollow(given: Invocation, settings: readonly FlagSpec[]): Promise<void> {
   const { args, flags, client } = given
   const action = chooseAction(given, settings)
-  if (action === undefined) return listBranches(given)
   const body = readSettings(flags)
+  const routes = readRouteFlags(flags)
+  if (routes !== undefined) await changeRoutes(given, action, routes)
+  if (action === undefined) return routes === undefined ? listBranches(given) : undefined
   await forEachArgument(args, async (stack) => {
     if (action === 'commits') return printCommits(given, await getBranch(client, stack))
     if (action === 'off') {
@@ -47,6 +52,23 @@ export async function runFollow(given: Invocation, settings: readonly FlagSpec[]
     if (action !== 'pause' && !flags.has('detach')) await awaitCheck(given, stack)
     else printResult(given, await getBranch(client, stack), stack)
   })
+}
+
+/** The routes are no setting of the following, so they can change without `--repository`. */
+async function changeRoutes(
+  { args: [name, other], flags, world, client }: Invocation,
+  action: Action | undefined,
+  body: RouteEdit,
+): Promise<void> {
+  if (name === undefined || other !== undefined)
+    throw usageError('--route and --route-rm need the name of one stack')
+  if (action !== undefined && action !== 'repository')
+    throw usageError(`--${action} cannot be used with --route or --route-rm`)
+  if (flags.isGiven('format') || flags.has('no-trunc'))
+    throw usageError('--format and --no-trunc are for the list, not for --route')
+  const reply = await client.ask('POST /stacks/:name/routes', { name, body })
+  if (action === undefined) world.print(flags.has('json') ? JSON.stringify(reply) : name)
+  if (!flags.has('quiet') && !flags.has('json')) printNotes(world, reply)
 }
 
 function chooseAction(

@@ -3,6 +3,7 @@
 import type { CommandSpec, FlagSpec } from '../command.ts'
 import { ACTION_FLAGS } from '../follow/action-commands.ts'
 import { inGroups } from '../help-groups.ts'
+import { STACK_ROUTE_FLAGS } from '../stack/route-flags.ts'
 import { FORMAT_FLAG, NO_TRUNC_FLAG } from '../text/list.ts'
 
 const SETTING_FLAGS: readonly FlagSpec[] = [
@@ -23,7 +24,7 @@ const SETTING_FLAGS: readonly FlagSpec[] = [
 
 const GROUPS = {
   Repository: 'repository branch *-secret interval',
-  Deployment: 'file profile env* prune',
+  Deployment: 'file profile env* prune route*',
 }
 
 export const stackFollowCommand: CommandSpec = {
@@ -33,6 +34,7 @@ export const stackFollowCommand: CommandSpec = {
   flags: inGroups(GROUPS, [
     { flags: '--repository <URL>', help: 'Follow this repository; replaces all earlier settings' },
     ...SETTING_FLAGS,
+    ...STACK_ROUTE_FLAGS,
     ...ACTION_FLAGS,
     { flags: '--off', help: 'End the following, and leave the stack as it is' },
     { flags: '--commits', help: 'Show the settings, the last commits and the last output' },

@@ -204,6 +204,21 @@ test("lookups, base images and pushes use the stack's login", async () => {
   expect(used.map((auth) => parseRegistryAuth(auth)?.username)).toEqual(['shop', 'shop', 'shop'])
 })
 
+test("a commit gets the stack's stored variables, and its errors do not quote them", async () => {
+  const file = withWeb('env_file: .env, user: $A, stop_grace_period: $WAIT')
+  const { swarm, deploy } = await setUp({ 'compose.yaml': file })
+  await swarm.cli.run('stack', 'env', 'update', 'shop', 'A=stored', 'WAIT=hunter2')
+  await expect(deploy()).rejects.toThrow(/stop_grace_period.*…/)
+  await swarm.cli.run('stack', 'env', 'update', 'shop', 'WAIT=1s')
+
+  await deploy({ variables: [['A', 'flag']] })
+
+  expect(swarm.getService('web').spec?.task?.container).toMatchObject({
+    env: ['A=stored', 'WAIT=1s'],
+    user: 'flag',
+  })
+})
+
 test('only --prune removes a service', async () => {
   const { swarm, deploy } = await setUp({ 'compose.yaml': withWeb('init: true') })
   await swarm.deploy()

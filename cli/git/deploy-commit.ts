@@ -3,23 +3,43 @@
  * the environment nor any other file of the manager on which this runs.
  */
 import { loadProject } from '../../lib/compose/project.ts'
+import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { at } from '../../lib/json/json.ts'
+import { newValueHider } from '../../lib/stack/stored-env.ts'
 import type { CommitOrder } from '../../rules/commit-order.ts'
 import type { Flags, Invocation } from '../command.ts'
 import { prepareDeployment } from '../stack/deploy.ts'
 import { printNotes } from '../stack/print-notes.ts'
+import { fetchSettings, type StoredSettings } from '../stack/stored-settings.ts'
 import { newConfinedReader } from './confinement.ts'
 import { MissingFiles } from './missing-files.ts'
 
-export async function deployCommit(
-  { world, client }: Pick<Invocation, 'world' | 'client'>,
+type Context = Pick<Invocation, 'world' | 'client'>
+
+export async function deployCommit({ world, client }: Context, order: CommitOrder): Promise<void> {
+  const stored = await fetchSettings(client, order.stack)
+  // Whoever may read the stack sees the notes and the cause of a failure, which can quote a value.
+  const hide = newValueHider([...stored.env.values()].flatMap((file) => [...file.values()]))
+  const warn = (line: string): void => world.warn(hide(line))
+  await deployFiles({ world: { ...world, warn }, client }, order, stored).catch(
+    (error: unknown) => {
+      const message = hide(messageOf(error))
+      if (message === messageOf(error)) throw error
+      throw new SwarmError(error instanceof SwarmError ? error.code : 'unknown', message)
+    },
+  )
+}
+
+async function deployFiles(
+  { world, client }: Context,
   order: CommitOrder,
+  stored: StoredSettings,
 ): Promise<void> {
   const { root, stack, files, profiles, variableFiles } = order
   const missing = new MissingFiles(order)
   const read = newConfinedReader(root, missing)
   const environment = new Map(order.variables)
-  const request = { folder: root, files, profiles, variableFiles, environment }
+  const request = { folder: root, files, profiles, variableFiles, environment, stored: stored.env }
   const project = loadProject({ ...request, name: stack, isStack: true }, read)
   for (const notice of project.notices) world.warn(`note: ${notice}`)
   if (at(project.model, 'x-tsswarm', 'follow') !== undefined)
@@ -33,7 +53,7 @@ export async function deployCommit(
     text: (name) => (name === 'resolve-image' ? 'changed' : undefined),
     list: () => [],
   }
-  const source = { project, read, stack, isPlan: false, repository: root }
+  const source = { project, read, stack, isPlan: false, repository: root, stored }
   missing.checkProject(source)
   const { send } = await prepareDeployment({ flags, world, client }, source)
   printNotes(world, await send())

@@ -4,7 +4,9 @@
  * for all services to converge.
  */
 
+import { readProjectName } from '../../lib/compose/project.ts'
 import { STACK_IMAGE_LABEL, STACK_LABEL } from '../../lib/docker/labels.ts'
+import { formatServiceName } from '../../lib/docker/names.ts'
 import { IMAGE, PLATFORMS } from '../../lib/docker/spec-paths.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import {
@@ -46,13 +48,18 @@ import { withProjectFiles } from './bind-mounts.ts'
 import { type BuiltImages, buildImages } from './build-images.ts'
 import { changeStack } from './change-stack.ts'
 import type { ShownPlan } from './print-plan.ts'
-import { type ReadProject, readProject } from './project-flags.ts'
+import { loadAndNote, type ReadProject, readProjectFlags } from './project-flags.ts'
+import { prepareRoutes, readRouteFlags } from './route-edit.ts'
+import { fetchSettings, type StoredSettings } from './stored-settings.ts'
 import { withTraefik } from './traefik-flag.ts'
 
 type CommandContext = Pick<Invocation, 'flags' | 'world' | 'client'>
 
 type Source = ReadProject &
-  Pick<StackContext, 'stack' | 'repository'> & { readonly isPlan: boolean }
+  Pick<StackContext, 'stack' | 'repository'> & {
+    readonly isPlan: boolean
+    readonly stored: StoredSettings
+  }
 
 type Prepared = {
   readonly objects: StackObjects
@@ -72,9 +79,17 @@ export async function deployStack(
   { isPlan }: { readonly isPlan: boolean },
 ): Promise<void> {
   const { args, flags } = given
-  const { project, read } = await readProject(given, args[0], args[0] !== undefined)
-  const stack = args[0] ?? project.name
-  const { objects, built, send } = await prepareDeployment(given, { project, read, stack, isPlan })
+  const { request: asked, read } = await readProjectFlags(given, args[0])
+  const request = { ...asked, isStack: args[0] !== undefined }
+  const stack = args[0] ?? readProjectName(request, read)
+  const stored = await fetchSettings(given.client, stack)
+  const { project } = loadAndNote(
+    given.world,
+    { ...request, name: stack, stored: stored.env },
+    read,
+  )
+  const source = { project, read, stack, isPlan, stored }
+  const { objects, built, send } = await prepareDeployment(given, source)
   const following = mapFollowing(project.model)
   const follow = async (): Promise<void> =>
     following &&
@@ -90,17 +105,18 @@ export async function deployStack(
   } else await changeStack(given, send)
   await follow()
   const routed = objects.Services.filter((spec) => isRouted(labelsAt(spec, 'Labels')))
-  await announceRoutes(
-    given,
-    routed.map((spec) => textAt(spec, 'Name')),
-  )
+  const remembered = [...stored.Routes, ...(readRouteFlags(flags)?.Add ?? [])]
+  await announceRoutes(given, [
+    ...routed.map((spec) => textAt(spec, 'Name')),
+    ...remembered.map(({ Service }) => formatServiceName(stack, Service)),
+  ])
   await announceProtection(given, stack)
 }
 
 /** Builds and pins the project's images, and returns the function that sends the deployment. */
 export async function prepareDeployment(
   given: CommandContext,
-  { isPlan, ...source }: Source,
+  { isPlan, stored, ...source }: Source,
 ): Promise<Prepared> {
   const { flags, world, client } = given
   const { project, read, stack, repository } = source
@@ -112,6 +128,7 @@ export async function prepareDeployment(
     throw usageError('--rebuild and --no-build cannot be used together')
   const builds = flags.has('no-build') ? [] : listBuilds(context)
   const ExpectedRevision = expectedRevision(flags.text('expect'))
+  const RouteEdit = prepareRoutes(flags, { project, stack, stored })
   const objects = await withProjectFiles(mapped, context, client)
   const logins = listLogins(context)
   for (const text of formatNotes(notes)) world.warn(`note: ${text}`)
@@ -122,6 +139,8 @@ export async function prepareDeployment(
     Services: await pinServices(objects, built.pins, given, repository !== undefined),
     Prune: flags.has('prune') || undefined,
     ExpectedRevision,
+    RouteEdit,
+    EnvRevision: stored.envRevision,
   })
   const size = JSON.stringify(deployment).length
   if (size > BODY_BYTES_MAX)

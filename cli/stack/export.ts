@@ -3,7 +3,7 @@
  * the stack. The manager then compares the file with the stack. The command prints a note about
  * settings that the file fails to reproduce. With `--original`, it prints the stored files instead.
  */
-import { SwarmError } from '../../lib/errors.ts'
+import { isCode, SwarmError } from '../../lib/errors.ts'
 import { exportProject, listOmissions } from '../../lib/stack/export-project.ts'
 import { mapText } from '../../lib/stack/map-text.ts'
 import type { Reply } from '../../rules/api/operations.ts'
@@ -33,6 +33,13 @@ export async function exportStack({ args, flags, world, client }: Invocation): P
     plan: true,
   })
   for (const note of listOmissions(plan.Changes)) world.warn(`note: ${note}`)
+  const settings = await client
+    .ask('GET /stacks/:name/settings', { name: stack })
+    .catch((error) => {
+      if (!isCode(error, 'not-found')) throw error
+    })
+  for (const { Service, Name } of settings?.Routes ?? [])
+    world.warn(`note: the file lacks the route ${Service}=${Name}, which the stack remembers`)
 }
 
 function formatOriginal(stack: string, reply: Reply<'GET /stacks/:name/original'>): string {

@@ -1,7 +1,7 @@
 /** The flags that select a Compose project's files, and a function that loads the project. */
-import { loadProject, type Project } from '../../lib/compose/project.ts'
+import { loadProject, type Project, type ProjectRequest } from '../../lib/compose/project.ts'
 import type { FileReader } from '../../lib/compose/read-file.ts'
-import type { FlagSpec, Invocation } from '../command.ts'
+import type { FlagSpec, Invocation, World } from '../command.ts'
 import { withSlashes } from '../local-files.ts'
 import { readAll } from '../read-all.ts'
 import { usageError } from '../usage-error.ts'
@@ -32,8 +32,21 @@ export type ReadProject = { readonly project: Project; readonly read: FileReader
 export async function readProject(
   { flags, world }: Pick<Invocation, 'flags' | 'world'>,
   name: string | undefined,
-  isStack = false,
 ): Promise<ReadProject> {
+  const { request, read } = await readProjectFlags({ flags, world }, name)
+  return loadAndNote(world, request, read)
+}
+
+export function loadAndNote(world: World, request: ProjectRequest, read: FileReader): ReadProject {
+  const project = loadProject(request, read)
+  for (const notice of project.notices) world.warn(`note: ${notice}`)
+  return { project, read }
+}
+
+export async function readProjectFlags(
+  { flags, world }: Pick<Invocation, 'flags' | 'world'>,
+  name: string | undefined,
+): Promise<{ readonly request: ProjectRequest; readonly read: FileReader }> {
   const files = [...flags.list('file'), ...flags.list('compose-file')]
   if (files.filter((file) => file === '-').length > 1)
     throw usageError('standard input (-) can be used as a Compose file only once')
@@ -46,12 +59,8 @@ export async function readProject(
     variableFiles: flags.list('env-file'),
     profiles: flags.list('profile'),
     name,
-    isStack,
     environment: new Map(environment),
   }
   const stdin = files.includes('-') ? await readAll(world.stdin) : undefined
-  const read = newFileReader(stdin)
-  const project = loadProject(request, read)
-  for (const notice of project.notices) world.warn(`note: ${notice}`)
-  return { project, read }
+  return { request, read: newFileReader(stdin) }
 }

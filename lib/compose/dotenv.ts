@@ -33,6 +33,7 @@ export type DotenvSource = {
   /** The variables from previously read env files. Values in the current file can refer to them. */
   readonly earlier: ReadonlyMap<string, string>
   readonly budget: Substitution['budget']
+  readonly onMissing?: Substitution['onMissing']
 }
 
 export function parseDotenv(text: string, source: DotenvSource): ReadonlyMap<string, string> {
@@ -154,12 +155,13 @@ class DotenvParser {
   }
 
   #expand(value: string, at: number, isTrimmed = true): string {
-    const { lookup, earlier, budget } = this.#source
+    const { lookup, earlier, budget, onMissing } = this.#source
     try {
       return substitute(isTrimmed ? value.trimEnd() : value, {
         lookup: (name) => lookup(name) ?? this.#found.get(name) ?? earlier.get(name),
         budget,
         isSecret: true,
+        ...(onMissing && { onMissing }),
       })
     } catch (error) {
       throw error instanceof SwarmError ? this.#refuse(at, error.message) : error

@@ -18,7 +18,7 @@ import {
   refuseNode,
   withEntry,
 } from './node.ts'
-import { type LoadContext, readText } from './read-file.ts'
+import { type LoadContext, readText, withStored } from './read-file.ts'
 import type { Environment } from './resolve-environment.ts'
 import { toAbsolute } from './resolve-paths.ts'
 import { INCLUDE_SHAPE } from './schema.ts'
@@ -83,7 +83,9 @@ function locate(
   const variables = readVariables(
     files.length > 0 || findNode(item, 'env_file') !== undefined
       ? files.map((each) => toAbsolute(each, from))
-      : [joinPath(projectFolder, '.env')].filter((each) => loading.read(each) !== undefined),
+      : [joinPath(projectFolder, '.env')].filter(
+          (each) => loading.stored.has(each) || loading.read(each) !== undefined,
+        ),
     environment,
     loading,
   )
@@ -106,13 +108,15 @@ export function readVariables(
 ): Environment {
   const found = new Map<string, string>()
   for (const path of paths) {
-    const variables = parseDotenv(readText(path, loading), {
+    const stored = loading.stored.get(path)
+    const isOnlyStored = stored !== undefined && loading.read(path) === undefined
+    const variables = parseDotenv(isOnlyStored ? '' : readText(path, loading), {
       file: showPath(path, loading.shownFrom),
-      lookup: (name) => environment.get(name),
+      lookup: (name) => environment.get(name) ?? stored?.get(name),
       earlier: found,
       budget: loading.budget,
     })
-    for (const [name, value] of variables) found.set(name, value)
+    for (const [name, value] of withStored(variables, stored, loading)) found.set(name, value)
   }
   return found
 }

@@ -50,7 +50,7 @@ export function loadFiles(files: Files, loading: LoadContext): MapNode {
   // Check again that the Compose file uses no relative paths. The first check could not inspect
   // mounts written in short form. They have now been expanded to long form, which shows whether a
   // source is a relative path.
-  if (loading.isSelfContained) checkSelfContained(complete)
+  if (loading.isSelfContained) checkSelfContained(complete, loading.stored)
   const absolute = resolvePaths(complete, { folder: files.folder, home: loading.home })
   return expectMap(resolveEnvironment(absolute, files.environment))
 }
@@ -60,7 +60,7 @@ function addFile(before: MapNode, path: string, files: Files, loading: LoadConte
   for (const document of readDocuments(path, loading)) {
     const written = expectMap(interpolate(document, newSubstitution(files.environment, loading)))
     const file = expectMap(renameFormerKeys(written, loading.notices))
-    if (loading.isSelfContained) checkSelfContained(file)
+    if (loading.isSelfContained) checkSelfContained(file, loading.stored)
     const including = { ...files, includedBy: [...files.includedBy, path] }
     const whole = addIncludes(file, including, loading, (included) => loadFiles(included, loading))
     const extended = extendServices(whole, {

@@ -28,7 +28,15 @@ import {
   withEntry,
 } from './node.ts'
 import { normalizeProject } from './normalize.ts'
-import { type FileReader, type LoadContext, newSubstitution, readDocuments } from './read-file.ts'
+import {
+  type FileReader,
+  type LoadContext,
+  listOverridden,
+  newSubstitution,
+  readDocuments,
+  type StoredEnv,
+  withStored,
+} from './read-file.ts'
 import type { Environment } from './resolve-environment.ts'
 import { PROJECT_SHAPE } from './schema.ts'
 import { addServiceFiles } from './service-files.ts'
@@ -52,6 +60,8 @@ export type ProjectRequest = {
   readonly isStack?: boolean
   /** The process's environment variables. They take precedence over variables from env files. */
   readonly environment: Environment
+  /** The stack's stored variables. The paths begin at the project's folder. */
+  readonly stored?: StoredEnv | undefined
 }
 
 export type Project = {
@@ -84,8 +94,20 @@ const OVERRIDE_NAMES = [
 const STACK_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_-]*$/
 
 export function loadProject(request: ProjectRequest, read: FileReader): Project {
-  const loading: LoadContext = {
+  const loading = newLoading(request, read)
+  return loadLocated(request, locateProject(request, loading), loading)
+}
+
+/** Returns the project's name without loading it, for which its stored variables may be needed. */
+export function readProjectName(request: ProjectRequest, read: FileReader): string {
+  const loading = newLoading(request, read)
+  return chooseName({ ...locateProject(request, loading), request }, loading)
+}
+
+function newLoading(request: ProjectRequest, read: FileReader): LoadContext {
+  return {
     read,
+    stored: new Map(),
     budget: new Budget(),
     notices: new Set(),
     shownFrom: request.folder,
@@ -93,24 +115,30 @@ export function loadProject(request: ProjectRequest, read: FileReader): Project 
     isSelfContained: false,
     parsed: new Map(),
   }
-  return loadLocated(request, locateProject(request, loading), loading)
+}
+
+function inFolder(loading: LoadContext, { stored }: ProjectRequest, folder: string): LoadContext {
+  const files = [...(stored ?? [])].map(([path, own]) => [joinPath(folder, path), own] as const)
+  return { ...loading, stored: new Map(files) }
 }
 
 export type TextRequest = {
   readonly name: string
   readonly text: string
   readonly budget: Budget
+  readonly stored?: StoredEnv | undefined
 }
 
 /**
  * Loads a project from the text of one Compose file. Error messages call this file `compose.yaml`.
- * No environment variables are available for `${NAME}` interpolation. Keys that refer to other
- * files are refused.
+ * Only stored variables are available for `${NAME}` and `env_file`. Keys that refer to other files
+ * are refused.
  */
-export function loadText({ name, text, budget }: TextRequest): Project {
+export function loadText({ name, text, budget, stored }: TextRequest): Project {
   const path = '/compose.yaml'
   const loading: LoadContext = {
     read: (asked) => (asked === path ? new TextEncoder().encode(text) : undefined),
+    stored: new Map(),
     budget,
     notices: new Set(),
     shownFrom: '/',
@@ -118,13 +146,14 @@ export function loadText({ name, text, budget }: TextRequest): Project {
     isSelfContained: true,
     parsed: new Map(),
   }
-  const located = { paths: [path], folder: '/', environment: new Map<string, string>() }
-  const request = { ...located, files: [path], variableFiles: [], profiles: [] }
+  const located = { paths: [path], folder: '/', environment: new Map(stored?.get('.env')) }
+  const request = { ...located, files: [path], variableFiles: [], profiles: [], stored }
   return loadLocated({ ...request, name, isStack: true }, located, loading)
 }
 
-function loadLocated(request: ProjectRequest, located: Located, loading: LoadContext): Project {
+function loadLocated(request: ProjectRequest, located: Located, given: LoadContext): Project {
   const { paths, folder, environment } = located
+  const loading = inFolder(given, request, folder)
   const name = chooseName({ request, paths, folder, environment }, loading)
   const variables = new Map(environment).set('COMPOSE_PROJECT_NAME', name)
   const merged = loadFiles({ paths, folder, environment: variables, includedBy: [] }, loading)
@@ -155,7 +184,11 @@ function locateProject(request: ProjectRequest, loading: LoadContext): Located {
   const toPath = (path: string): string =>
     path === '-' || isAbsolute(path) ? path : joinPath(request.folder, path)
   const given = request.files.map(toPath)
-  const outside = new Map(request.environment).set('PWD', request.folder)
+  const stored: Environment = request.stored?.get('.env') ?? new Map()
+  const overridden = listOverridden(stored, request.environment)
+  if (overridden !== '')
+    loading.notices.add(`the environment overrides stored variables: ${overridden}`)
+  const outside = new Map([...stored, ...request.environment]).set('PWD', request.folder)
   const first = folderOfProject(given, request.folder)
   const early = addVariables(request, first, outside, loading)
   const paths = given.length > 0 ? given : findFiles(request.folder, early, loading).map(toPath)
@@ -187,7 +220,8 @@ function addVariables(
     given.length > 0
       ? given.map((path) => joinIfRelative(request.folder, path))
       : usual.filter((path) => loading.read(path) !== undefined)
-  return new Map([...readVariables(files, environment, loading), ...environment])
+  const found = readVariables(files, environment, inFolder(loading, request, folder))
+  return new Map([...withStored(found, request.stored?.get('.env'), loading), ...environment])
 }
 
 function joinIfRelative(folder: string, path: string): string {

@@ -16,9 +16,14 @@ import type { Substitution } from './template.ts'
 /** Returns the content of a file, or undefined if the file does not exist. */
 export type FileReader = (path: string) => Uint8Array | undefined
 
+/** The variables that a stack stores, by the path of their env file (docs/stack-settings.md). */
+export type StoredEnv = ReadonlyMap<string, Environment>
+
 /** The state shared across all files while a project is loading. */
 export type LoadContext = {
   readonly read: FileReader
+  /** The paths are absolute. Each file's stored variables override its own, and it may be missing. */
+  readonly stored: StoredEnv
   readonly budget: Budget
   /** Warnings about values that the user probably forgot to provide, such as unset variables. */
   readonly notices: Set<string>
@@ -67,6 +72,23 @@ export function readDocuments(path: string, loading: LoadContext): readonly Node
     }
   loading.parsed.set(path, documents)
   return documents
+}
+
+/** Returns an env file's variables with the stored ones in their place, and notes what that changes. */
+export function withStored(
+  own: Environment,
+  stored: Environment | undefined,
+  loading: LoadContext,
+): Environment {
+  const names = listOverridden(own, stored ?? new Map())
+  if (names !== '') loading.notices.add(`stored variables override those of an env file: ${names}`)
+  return new Map([...own, ...(stored ?? [])])
+}
+
+/** Returns the names to which `strong` gives other values, as a text. */
+export function listOverridden(weak: Environment, strong: Environment): string {
+  const names = [...weak].filter(([name, value]) => (strong.get(name) ?? value) !== value)
+  return names.map(([name]) => name).join(', ')
 }
 
 export function newSubstitution(environment: Environment, loading: LoadContext): Substitution {

@@ -14,7 +14,7 @@ import {
   type Path,
   refuseNode,
 } from './node.ts'
-import { type LoadContext, readText } from './read-file.ts'
+import { type LoadContext, readText, withStored } from './read-file.ts'
 import type { Environment } from './resolve-environment.ts'
 
 export type ServiceSource = {
@@ -54,24 +54,35 @@ function readVariableFiles(
     const place = [...servicePath, 'env_file', `[${index}]`]
     const required = findNode(file, 'required')
     const isOptional = required?.kind === 'value' && required.text === 'false'
-    if (loading.read(path) === undefined) {
+    const stored = loading.stored.get(path)
+    const isMissing = loading.read(path) === undefined
+    if (isMissing && stored === undefined) {
       if (isOptional) continue
-      throw refuseNode(file, place, `there is no file ${showPath(path, loading.shownFrom)}`)
+      const hint = 'create it, or store its variables with "tsswarm stack env update"'
+      throw refuseNode(
+        file,
+        place,
+        `there is no file ${showPath(path, loading.shownFrom)}: ${hint}`,
+      )
     }
     const format = findText(findNode(file, 'format')) ?? ''
     if (format !== '' && format !== 'raw' && format !== '.env')
       throw refuseNode(file, place, `unknown format "${format}": leave it out, or write raw`)
     const parse = format === 'raw' ? parseRawVariables : parseDotenv
-    const variables = parse(readText(path, loading), {
+    const variables = parse(isMissing ? '' : readText(path, loading), {
       file: showPath(path, loading.shownFrom),
       lookup: (name) => {
         const value = own[name]
-        return environment.get(name) ?? (typeof value === 'string' ? value : undefined)
+        return (
+          environment.get(name) ??
+          stored?.get(name) ??
+          (typeof value === 'string' ? value : undefined)
+        )
       },
       earlier: found,
       budget: loading.budget,
     })
-    for (const [name, value] of variables) found.set(name, value)
+    for (const [name, value] of withStored(variables, stored, loading)) found.set(name, value)
   }
   return found
 }

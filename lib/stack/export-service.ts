@@ -5,6 +5,7 @@
  */
 
 import { STACK_IMAGE_LABEL, STACK_LABEL } from '../docker/labels.ts'
+import { isRememberedLabel } from '../docker/route-labels.ts'
 import { CONTAINER, PLACEMENT, RESOURCES } from '../docker/spec-paths.ts'
 import {
   at,
@@ -118,7 +119,7 @@ function exportImage(spec: Json): string {
 
 function withoutStackLabels(labels: Json): JsonObject {
   const { [STACK_LABEL]: _stack, [STACK_IMAGE_LABEL]: _image, ...rest } = objectAt(labels)
-  return rest
+  return Object.fromEntries(Object.entries(rest).filter(([key]) => !isRememberedLabel(key)))
 }
 
 /**

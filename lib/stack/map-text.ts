@@ -1,12 +1,13 @@
 /**
  * Converts the text of a single Compose file to a deployment request. The text must not refer to
- * other files or to environment variables. Such a text comes from `stack export`, or from a client
- * that cannot parse Compose files itself.
+ * other files, and has only the stack's stored variables. It comes from `stack export`, or from a
+ * client that cannot parse Compose files itself.
  */
 
 import type { DeploymentBody } from '../../rules/api/stacks.ts'
 import { Budget } from '../compose/budget.ts'
 import { loadText } from '../compose/project.ts'
+import type { StoredEnv } from '../compose/read-file.ts'
 import { findSubject } from '../docker/refusals.ts'
 import { SwarmError } from '../errors.ts'
 import { objectAt } from '../json/json.ts'
@@ -36,8 +37,13 @@ export type MappedText = {
  * Converts the text of a Compose file to the objects of a stack. Throws an error with the line
  * number if the text is invalid or refers to other files.
  */
-export function mapText(stack: string, text: string, budget: Budget = new Budget()): MappedText {
-  const project = loadText({ name: stack, text, budget })
+export function mapText(
+  stack: string,
+  text: string,
+  budget: Budget = new Budget(),
+  stored?: StoredEnv,
+): MappedText {
+  const project = loadText({ name: stack, text, budget, stored })
   checkStackCounts((kind) => Object.keys(objectAt(project.model, kind)).length)
   const notes: Notes = new Map()
   if (mapFollowing(project.model) !== undefined)

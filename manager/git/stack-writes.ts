@@ -1,7 +1,9 @@
 /**
- * Adds to the deployment, rollback and removal of a stack what they mean for the branch that it
- * follows. A commit counts as deployed in the same write that deploys it, so it is deployed once.
+ * Adds to the deployment, rollback and removal of a stack, and to a change of its variables, what
+ * they mean for the branch that it follows. A commit counts as deployed in the same write that
+ * deploys it, so it is deployed once.
  */
+import { isEqual } from '../../lib/equal.ts'
 import { isCode, messageOf, refusal } from '../../lib/errors.ts'
 import type {
   ServiceUpdate,
@@ -9,21 +11,26 @@ import type {
   StackRemove,
   StackRollback,
 } from '../../proto/gen/control.ts'
+import type { StackSettingsChange } from '../../proto/gen/stack-settings.ts'
 import { shortCommit } from '../../rules/git-settings.ts'
 import { ADMIN, getCaller } from '../model/access/access.ts'
 import {
   type Branch,
+  checkFollower,
   findActiveRun,
   findBranch,
   isBranchInScope,
   putBranch,
   toPaused,
+  withoutBuild,
   withRun,
 } from '../model/following/branches.ts'
 import { judgeCommit } from '../model/following/commit-verdict.ts'
-import { limitText } from '../model/following/state.ts'
+import { newOwner } from '../model/following/owner.ts'
+import { limitText, withCheckRequest } from '../model/following/state.ts'
 import { findRollbackTarget } from '../model/history/stack-history.ts'
 import { findStackName, listRevisions, listStackServices } from '../model/stacks.ts'
+import { handleSettingsChange } from '../requests/stack-settings/change.ts'
 import { handleStackDeploy, handleStackRemove, handleStackRollback } from '../requests/stacks.ts'
 import { Draft } from '../store/draft.ts'
 import type { Handle, Handled, HandlerContext } from '../store/handler.ts'
@@ -136,6 +143,45 @@ export const removeStack: Handle<StackRemove> = (view, request, context) => {
   if (!isBranchInScope(caller, request.name) && listStackServices(view, request.name).length === 0)
     return handled
   return { ...handled, changes: [{ kind: 'remove', table: 'branches', id }, ...handled.changes] }
+}
+
+/** With other variables, the same commit is another deployment. */
+export const changeStackSettings: Handle<StackSettingsChange> = (view, request, context) => {
+  const handled = handleSettingsChange(view, request, context)
+  const branch = findBranch(view, request.stack)
+  const kind = request.body?.kind
+  if (branch === undefined || handled.changes.length === 0) return handled
+  // Running services get a route at once. The first commit may have been refused for a wrong one.
+  if (kind === 'routes')
+    return listStackServices(view, request.stack).length > 0
+      ? handled
+      : withBranch(handled, toDueAgain(branch))
+  const caller = getCaller(view, context.identity ?? ADMIN, context.wallMs)
+  const sender = newOwner(view, context.identity)
+  // A variable can choose an image or a mount, so it must not be deployed with another's rights.
+  const takesOver = !caller.isAdmin && !isEqual(sender, branch.following.owner)
+  if (takesOver) checkFollower(view, caller, branch)
+  const owner = takesOver ? sender : branch.following.owner
+  const owned = { ...branch, following: { ...branch.following, owner } }
+  const warnings = takesOver
+    ? [`stack ${request.stack} now follows its branch with the rights of ${sender.name}`]
+    : []
+  // The removal of all variables is a clean-up, which must not empty those of running services.
+  const changed = kind === 'envRemove' ? withoutBuild(owned) : toDueAgain(owned)
+  return withBranch({ ...handled, reply: { ...handled.reply, warnings } }, changed)
+}
+
+/** Ends the attempt under way, and forgets all results except that a user went back from a commit. */
+function toDueAgain(before: Branch): Branch {
+  const idle = withoutBuild(before)
+  const branch = findActiveRun(idle)
+    ? withRun(idle, { state: 'replaced', specVersions: new Map() })
+    : idle
+  const failed = branch.following.failed.filter(({ version }) =>
+    branch.commits.some(({ commit, state }) => commit === version && state === 'reverted'),
+  )
+  const following = withCheckRequest({ ...branch.following, deployed: '', failed })
+  return { ...branch, following, turn: branch.turn + 1 }
 }
 
 /** A large deployment takes several log entries, and has happened only with the last one. */

@@ -31,6 +31,7 @@ const OBJECT_BYTES_MAX: Readonly<Record<TableName, number>> = {
   networks: 256_000,
   stacks: CHANGES_BYTES_MAX,
   branches: CHANGES_BYTES_MAX,
+  stackSettings: CHANGES_BYTES_MAX,
   tokens: CHANGES_BYTES_MAX,
   roles: CHANGES_BYTES_MAX,
   apiCas: CHANGES_BYTES_MAX,

@@ -37,6 +37,7 @@ import { checkBranchScope } from '../model/following/branches.ts'
 import { findBuilderMark } from '../model/images/builders.ts'
 import { checkLoginChange } from '../model/logins/rights.ts'
 import { listReferences, listVersions, REFERENCE_TABLES } from '../model/references.ts'
+import { readSettings } from '../model/stack-settings/settings.ts'
 import { listStackServices } from '../model/stacks.ts'
 import { findFallback, isSameWorkload } from '../model/workload.ts'
 import { type Change, changedId } from '../store/change.ts'
@@ -55,6 +56,7 @@ import {
   withScopeLabels,
 } from './restricted-volumes.ts'
 import { isStackInScope, labelsOf, scopeView } from './scoped-view.ts'
+import { checkRememberedRoutes, checkSettingsRequest } from './stack-settings/restricted.ts'
 
 type Body = Write['body']
 type Annotated = { readonly annotations: Annotations | undefined }
@@ -82,6 +84,7 @@ const PERMISSIONS: Readonly<Partial<Record<Body['kind'], Permission>>> = {
   stackDeploy: 'stack:update',
   stackRollback: 'stack:update',
   stackRemove: 'stack:delete',
+  stackSettingsChange: 'stack:update',
   branchChange: 'stack:update',
   nodeUpdate: 'node:update',
   nodeRemove: 'node:delete',
@@ -135,6 +138,8 @@ function checkRequest(view: View, caller: ApiCaller, body: Body): void {
   if (isVolume) checkVolumeRequest(view, caller, body.volumeChange)
   if (body.kind === 'loginChange') checkLoginRequest(view, caller, body.loginChange)
   if (body.kind === 'branchChange') checkBranchScope(caller, body.branchChange.stack)
+  if (body.kind === 'stackSettingsChange')
+    checkSettingsRequest(view, caller, body.stackSettingsChange)
   const stack = findStack(body)
   if (stack !== undefined) checkStack(view, caller, stack)
 }
@@ -156,6 +161,7 @@ function checkLoginRequest(view: View, caller: ApiCaller, { body }: LoginChange)
 function findStack(body: Body): string | undefined {
   if (body.kind === 'stackDeploy') return body.stackDeploy.name
   if (body.kind === 'stackRollback') return body.stackRollback.name
+  if (body.kind === 'stackSettingsChange') return body.stackSettingsChange.stack
   return body.kind === 'stackRemove' ? body.stackRemove.name : undefined
 }
 
@@ -172,6 +178,8 @@ function checkStack(view: View, caller: ApiCaller, name: string): void {
   // Whoever creates the first service of a stack can use its logins.
   if (services.length === 0 && [...view.logins.list()].some(({ spec }) => spec?.stack === name))
     throw newDenial(caller, `may not create stack ${name}, which has a login to a registry`)
+  if (services.length === 0 && readSettings(view, name).id !== '')
+    throw newDenial(caller, `may not create stack ${name}, which has routes or variables`)
   if (services.length === 0 && listOwners(view).some(({ stacks }) => stacks.includes(name)))
     throw newDenial(caller, `may not create stack ${name}, which another token names`)
 }
@@ -207,6 +215,9 @@ function checkChange(write: Write, change: Change): void {
       return
     case 'branches':
       // Only requests that name the stack change its branch, and `checkRequest` has checked those.
+      return
+    case 'stackSettings':
+      checkRememberedRoutes(write, id)
       return
     case 'nodes': {
       const [was, is] = [before.nodes.get(id), after.nodes.get(id)]

@@ -12,6 +12,7 @@ import { isBranchInScope } from '../model/following/branches.ts'
 import { newLoginFilter } from '../model/logins/rights.ts'
 import { showDestination } from '../model/notify/destinations.ts'
 import { withoutCertificateKeys, withoutRoutingKeys } from '../model/routes/keys.ts'
+import { showSettings } from '../model/stack-settings/settings.ts'
 import { mapTables } from '../store/schema.ts'
 import type { TableName, Tables, TableView, TableViews, View } from '../store/view.ts'
 import type { Delivery, StoreEvent } from '../store/watch.ts'
@@ -38,6 +39,7 @@ const MAY_READ: Readers = {
     (spec?.ingress === true && may(caller, 'network:read')),
   stacks: (caller, stack) => may(caller, 'stack:read') && isStackInScope(caller, stack),
   branches: (caller, { stack }) => may(caller, 'stack:read') && isBranchInScope(caller, stack),
+  stackSettings: () => false,
   tokens: () => false,
   roles: () => false,
   apiCas: () => false,
@@ -106,6 +108,9 @@ export function scopeView(view: View, caller: ApiCaller): View {
     tasks: isWhole ? view.tasks : scope('tasks'),
     secrets: new FilteredTable(view.secrets, (secret) => showSecret(view, caller, secret)),
     destinations: new FilteredTable(view.destinations, (each) => showDestination(caller, each)),
+    stackSettings: new FilteredTable(view.stackSettings, (each) =>
+      showSettings(view, caller, each),
+    ),
     logins: new FilteredTable(view.logins, newLoginFilter(view, caller)),
     // Whoever sees a route may learn about its middlewares and its certificate, but gets no key.
     routings: new FilteredTable(view.routings, withoutRoutingKeys),

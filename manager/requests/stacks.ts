@@ -24,6 +24,7 @@ import {
   type SecretSpec,
   type ServiceSpec,
 } from '../../proto/gen/specs.ts'
+import type { StackSettings } from '../../proto/gen/stack-settings.ts'
 import { NO_CANARY } from '../../rules/canary.ts'
 import { ENCRYPTED_OPTION } from '../../rules/encryption.ts'
 import type { FileKind } from '../../rules/file-target.ts'
@@ -36,6 +37,8 @@ import { occasionOf } from '../model/history/service-history.ts'
 import { findRollbackTarget } from '../model/history/stack-history.ts'
 import { listAttachments } from '../model/networks.ts'
 import { listVersions, REFERENCE_TABLES, REFERENCE_TABLES as TABLES } from '../model/references.ts'
+import { withStackRoutes } from '../model/stack-settings/route-labels.ts'
+import { putSettings, readSettings } from '../model/stack-settings/settings.ts'
 import { endRevisions, findStackName, listRevisions, listStackServices } from '../model/stacks.ts'
 import type { Change } from '../store/change.ts'
 import { Draft } from '../store/draft.ts'
@@ -55,6 +58,8 @@ import {
   listFormerSpecs,
   saveOtherChanges,
 } from './stack-revisions.ts'
+import { checkAddedRoutes, updateRoutedServices, withRouteEdit } from './stack-settings/routes.ts'
+import { checkEnvRevision } from './stack-settings/variables.ts'
 import { checkUnused } from './validate-references.ts'
 import { checkRoutes } from './validate-routes.ts'
 import {
@@ -79,6 +84,7 @@ export const handleStackDeploy: Handle<StackDeploy> = (view, request, context) =
   // separate revision first, so that rolling back this deployment restores those changes too.
   const saved = saveOtherChanges(draft, name, context)
   const formerRevision = listRevisions(draft.view, name)[0]?.revision ?? 0
+  const settings = deploySettings(draft, request, context)
   const outcomes = request.networks.map((spec) => deployNetwork(draft, spec, context))
   const files = (['secret', 'config'] as const).flatMap((kind) =>
     request[TABLES[kind]].map((spec) => deployFile(draft, { kind, spec }, context)),
@@ -87,13 +93,32 @@ export const handleStackDeploy: Handle<StackDeploy> = (view, request, context) =
   // Pruned services are removed before new services are created, so that the new ones can publish
   // the same ports.
   const removed = request.prune ? prune(draft, request) : []
-  const services = keepScales(view, request).map((spec) => withReferences(draft, spec))
+  const services = keepScales(view, request).map((spec) =>
+    withStackRoutes(view, settings, withReferences(draft, spec)),
+  )
   outcomes.push(...deployServices(draft, { name, services }, context), ...removed)
+  // A route can belong to a service that these files leave out.
+  if (request.routeEdit) outcomes.push(...updateRoutedServices(draft, settings, context))
+  checkAddedRoutes(view, draft.view, settings)
   outcomes.push(...updateOtherUsers(draft, files, context.now))
   const objectChanges = applyDependencies(view, draft, outcomes, context.now)
   const revision = { name, reason: context.reason ?? '', files: request.files }
   addRevision(draft, revision, occasionOf(saved, context), context.random)
   return { changes: draft.changes, reply: { id: name, objectChanges, formerRevision } }
+}
+
+/** Stores what the deployment changes in the stack's settings, and returns them. */
+function deploySettings(
+  draft: Draft,
+  { name, routeEdit, envRevision }: StackDeploy,
+  { random }: HandlerContext,
+): StackSettings {
+  const stored = readSettings(draft.view, name)
+  checkEnvRevision(stored, envRevision)
+  const deployedRevision = envRevision === stored.revisions[0]?.number ? (envRevision ?? 0) : 0
+  const edited = routeEdit ? withRouteEdit(draft.view, stored, routeEdit) : stored
+  draft.apply(putSettings(draft.view, { ...edited, deployedRevision }, random))
+  return edited
 }
 
 /** Returns the specs to deploy. A service without a count of its own keeps the one that it has. */
@@ -193,7 +218,7 @@ export type PlannedChanges = {
 
 /**
  * Redeploys the services of an earlier revision, with the secret and config versions that they used
- * at the time.
+ * at the time. They get the routes that the stack remembers now.
  */
 export const handleStackRollback: Handle<StackRollback> = (view, request, context) => {
   const { name } = request
@@ -219,7 +244,12 @@ export const handleStackRollback: Handle<StackRollback> = (view, request, contex
   // Other clients might have changed the stack since its last deployment. Save the current state as
   // a revision before rolling back, so that those changes can be restored later.
   const saved = saveOtherChanges(draft, name, context)
-  const stack = { name, services: listFormerSpecs(view, wanted), isRollback: true }
+  const settings = readSettings(view, name)
+  draft.apply(putSettings(view, { ...settings, deployedRevision: 0 }, context.random))
+  const services = listFormerSpecs(view, wanted).map((spec) =>
+    withStackRoutes(view, settings, spec),
+  )
+  const stack = { name, services, isRollback: true }
   if (stack.services.length === 0)
     throw new SwarmError(
       'failed-precondition',
@@ -241,9 +271,13 @@ export const handleStackRollback: Handle<StackRollback> = (view, request, contex
 
 /**
  * Removes the services, secrets and configs of a stack. The client must remove its networks later,
- * when the tasks have stopped.
+ * when the tasks have stopped. The stored variables stay, because the data in volumes may need them.
  */
-export const handleStackRemove: Handle<StackRemove> = (view, { name, expectedRevision }) => {
+export const handleStackRemove: Handle<StackRemove> = (
+  view,
+  { name, expectedRevision },
+  { random },
+) => {
   checkExpected(name, listRevisions(view, name)[0], expectedRevision)
   const draft = new Draft(view)
   const outcomes: ObjectChange[] = []
@@ -270,6 +304,12 @@ export const handleStackRemove: Handle<StackRemove> = (view, { name, expectedRev
       if (!isListed) outcomes.push(outcomeOf(kind, nameOf(spec), id, 'remove'))
     }
   draft.apply(endRevisions(view, name))
+  const settings = readSettings(view, name)
+  draft.apply(putSettings(view, { ...settings, routes: [], deployedRevision: 0 }, random))
+  if (settings.revisions.length > 0)
+    warnings.add(
+      `the stored variables of stack ${name} stay: remove them with "tsswarm stack env rm --all ${name}"`,
+    )
   checkNetworksUnused(draft.view, name)
   return {
     changes: draft.changes,

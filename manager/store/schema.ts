@@ -26,6 +26,7 @@ import {
 } from '../../proto/gen/objects.ts'
 import { emptyHostCertificate, emptyRouting } from '../../proto/gen/routes.ts'
 import type { Annotations } from '../../proto/gen/specs.ts'
+import { emptyStackSettings } from '../../proto/gen/stack-settings.ts'
 import type { StoreChange } from '../../proto/gen/store.ts'
 import { emptySwarmVolume } from '../../proto/gen/volumes.ts'
 import { awaitsAddresses } from '../../proto/task-state.ts'
@@ -146,6 +147,11 @@ const TABLES = {
     unique('name', ({ spec }) => spec && nameKey(spec.name)),
   ]),
   reports: table(emptyReport, (report) => ({ kind: 'report', report }), []),
+  stackSettings: table(
+    emptyStackSettings,
+    (stackSettings) => ({ kind: 'stackSettings', stackSettings }),
+    [unique('stack', ({ stack }) => stack)],
+  ),
 }
 
 export type TableName = keyof typeof TABLES

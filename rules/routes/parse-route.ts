@@ -3,8 +3,8 @@
  * `route-options.ts` reads the options.
  */
 import { findAddress } from '../../lib/cidr.ts'
-import { findFields } from '../../lib/docker/csv.ts'
-import { refusal } from '../../lib/errors.ts'
+import { findFields, formatFields } from '../../lib/docker/csv.ts'
+import { refusal, SwarmError } from '../../lib/errors.ts'
 import { PORT_MAX } from '../../lib/port.ts'
 import { emptyRoute, type Route } from '../../proto/gen/routes.ts'
 import {
@@ -12,6 +12,7 @@ import {
   ANY_HOST,
   countHeaderBytes,
   endsTls,
+  getRouteKey,
   HOST_LABEL,
   HOST_LENGTH_MAX,
   isStream,
@@ -36,6 +37,18 @@ export function parseRoute(text: string, middlewares: Middlewares): Route {
   if (route.path === '' && route.match !== 'exact') return { ...route, match: 'segments' }
   const isWhole = route.match !== 'segments' && /\/(?::\d+)?$/.test(target)
   return { ...route, path: isWhole || route.path === '' ? `${route.path}/` : route.path }
+}
+
+/** Returns the name of a route as `route ls` shows it. Such a name or a bad route stands for itself. */
+export function getRouteName(text: string): string {
+  try {
+    const [target = '', ...options] = parseRouteFields(text)
+    const matches = options.filter((option) => /^match\s*=/i.test(option))
+    return getRouteKey(parseRoute(formatFields([target, ...matches]), new Map()))
+  } catch (error) {
+    if (error instanceof SwarmError) return text
+    throw error
+  }
 }
 
 export function parseRouteFields(text: string): readonly string[] {

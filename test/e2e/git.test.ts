@@ -30,11 +30,12 @@ const FILES = {
   'compose.yaml': `services:
   web:
     build: .
+    env_file: .env
     stop_grace_period: 0s
     healthcheck: { test: grep good /version, interval: 300ms, retries: 1 }
     deploy: { update_config: { monitor: 1s }, restart_policy: { delay: 0s } }
 `,
-  Dockerfile: `FROM ${IMAGE}\nCOPY version /\nCMD cat /version && sleep 1000\n`,
+  Dockerfile: `FROM ${IMAGE}\nCOPY version /\nCMD cat /version && echo $WORD && sleep 1000\n`,
   version: 'good 1\n',
 }
 
@@ -58,6 +59,7 @@ beforeAll(async () => {
   await once(receiver.listen(0, address), 'listening')
   const url = `http://${address}:${asJson(receiver.address())['port']}/`
   await mustTsswarm(cluster.host(1), 'notify', 'add', 'test', url)
+  await mustTsswarm(cluster.host(1), 'stack', 'env', 'update', 'shop', 'WORD=first')
   guide = new Guide(PAGE.replaceAll('https://git.example.com/acme/', server.url), cluster, {})
   writeFileSync(join(guide.folder, 'token.txt'), `${GIT_TOKEN}\n${server.authority}`)
 })
@@ -154,6 +156,15 @@ test('polling brings the next good commit, and not the broken one again', async 
     { Commits: [{ State: 'deployed' }, { State: 'rolled-back' }, { State: 'deployed' }] },
   ])
   expect(cluster.readLog(cluster.host(1))).not.toContain(GIT_TOKEN)
+})
+
+test('a change of the stored variables deploys the commit again', async () => {
+  await expectRunning('first')
+
+  await mustTsswarm(cluster.host(1), 'stack', 'env', 'update', 'shop', 'WORD=second')
+  await mustTsswarm(cluster.host(1), 'stack', 'follow', 'run', 'shop')
+
+  await expectRunning('second')
 })
 
 test('git logs in over SSH with the key, and only to the server that the secret names', async () => {

@@ -30,6 +30,7 @@ const SCOPED: readonly TableName[] = [
   'networks',
   'stacks',
   'branches',
+  'stackSettings',
   'volumes',
 ]
 const ACCESS: readonly TableName[] = [

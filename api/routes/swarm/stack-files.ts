@@ -2,6 +2,7 @@
  * Shows, plans and deploys stacks in Compose file format. This is for clients that have no Compose
  * library, such as browsers. The server converts the Compose file to the deploy request that
  * `stacks.ts` uses. A Compose file cannot refer to the server's files or environment variables.
+ * It gets the variables that its stack stores.
  *
  * The Compose library is loaded lazily to save memory in an idle daemon.
  */
@@ -10,12 +11,16 @@ import { Budget } from '../../../lib/compose/budget.ts'
 import { STACK_IMAGE_LABEL } from '../../../lib/docker/labels.ts'
 import { refusal, SwarmError } from '../../../lib/errors.ts'
 import type { StackLogin } from '../../../lib/stack/map-logins.ts'
+import { toStoredEnv } from '../../../lib/stack/stored-env.ts'
 import { checkMay } from '../../../manager/model/access/access.ts'
+import { readSettings } from '../../../manager/model/stack-settings/settings.ts'
 import { listRevisions, listStackServices } from '../../../manager/model/stacks.ts'
 import type { StackDeploy } from '../../../proto/gen/control.ts'
 import type { Stack } from '../../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
+import { type EnvRevision, emptyEnvRevision } from '../../../proto/gen/stack-settings.ts'
 import type { Input, Reply } from '../../../rules/api/operations.ts'
+import type { StackChanges } from '../../../rules/api/stacks.ts'
 import { logInStack } from '../../logins/log-in.ts'
 import type { ApiRequest } from '../../request.ts'
 import { type Api, type Route, readView } from '../../route.ts'
@@ -77,21 +82,42 @@ export const stackFileRoutes: readonly Route[] = [
   ),
 ]
 
+/** Deploys the stack's stored file with its newest variables. Returns the reason if it cannot. */
+export async function deployStoredFile(
+  api: Api,
+  ask: ApiRequest,
+  name: string,
+): Promise<StackChanges | string> {
+  const [stack] = listRevisions(await api.backend.read('linearizable'), name)
+  if (stack === undefined) return 'no file is stored'
+  const obstacle = await findObstacle(api, ask, stack, { isExact: true })
+  if (obstacle !== '') return obstacle
+  const body = { File: stack.files[0]?.text ?? '', Expect: stack.revision }
+  const { Notices, ...changes } = await answerEdit(api, ask, { name, body }, { isPlan: false })
+  return { ...changes, Notes: [...Notices, ...(changes.Notes ?? [])] }
+}
+
 /**
  * Returns why the revision's file is no basis for an edit, or an empty text if it is one. The
- * deployment may have used variables, other files or flags that the text alone does not have.
+ * deployment may have used variables, other files or flags that the managers do not have. The stored
+ * variables may have changed since, so it is enough that one of their revisions explains the stack.
  */
-async function findObstacle(api: Api, ask: ApiRequest, { name, files }: Stack): Promise<string> {
+async function findObstacle(
+  api: Api,
+  ask: ApiRequest,
+  { name, files }: Stack,
+  { isExact }: { readonly isExact: boolean } = { isExact: false },
+): Promise<string> {
   const [file, other] = files
   if (file === undefined) return 'no file is stored'
   if (other !== undefined) return 'the stack has several files'
-  const usesVariables = /\$[{a-z_]/i.test(file.text.replaceAll('$$', ''))
-  try {
-    const plan = await withFile(api, name, { File: file.text }, (request) =>
+  const usesVariables = /\$[{a-z_]|env_file/i.test(file.text.replaceAll('$$', ''))
+  const compare = async ({ variables }: EnvRevision): Promise<string> => {
+    const plan = await withFile(api, name, { File: file.text, variables }, (request) =>
       describeDeployment(api, ask, request),
     )
     // After an automatic rollback, the user needs this file to correct it.
-    const explained = usesVariables ? [] : (plan.ChangedSince ?? [])
+    const explained = usesVariables || isExact ? [] : (plan.ChangedSince ?? [])
     const differing = plan.Changes.filter(({ Action, Fields }) =>
       Action === 'update' ? Fields?.[0] : Action !== 'none',
     )
@@ -99,10 +125,18 @@ async function findObstacle(api: Api, ask: ApiRequest, { name, files }: Stack): 
       .filter((each) => !explained.includes(each))
     if (differing.length === 0) return ''
     return `without the variables and flags of its deployment, it would change ${differing.join(', ')}`
-  } catch (error) {
-    if (!(error instanceof SwarmError)) throw error
-    return error.message
   }
+  const { revisions } = readSettings(await api.backend.read('linearizable'), name)
+  let first: string | undefined
+  for (const revision of [...revisions, emptyEnvRevision]) {
+    const obstacle = await compare(revision).catch((error: unknown) => {
+      if (!(error instanceof SwarmError)) throw error
+      return error.message
+    })
+    if (obstacle === '') return ''
+    first ??= obstacle
+  }
+  return first ?? ''
 }
 
 async function answerEdit(
@@ -112,11 +146,13 @@ async function answerEdit(
   { isPlan }: { readonly isPlan: boolean },
 ): Promise<Reply<'POST /stacks/:name/file/deploy'>> {
   const act = isPlan ? describeDeployment : applyDeployment
-  return withFile(api, name, body, async (given, notices, logins) => {
+  const { revisions } = readSettings(await api.backend.read('linearizable'), name)
+  const { number: envRevision, variables } = revisions[0] ?? emptyEnvRevision
+  return withFile(api, name, { ...body, variables }, async (given, notices, logins) => {
     const unstored = await logInStack(api.backend, ask.caller, given.name, isPlan ? [] : logins)
     const { request, warnings } = await pinNewImages(api, await prepareVolumes(api.backend, given))
     return {
-      ...(await act(api, ask, request)),
+      ...(await act(api, ask, { ...request, envRevision })),
       Notices: [...notices, ...unstored, ...warnings],
     }
   })
@@ -129,7 +165,12 @@ async function answerEdit(
 async function withFile<T>(
   api: Api,
   name: string,
-  { File: file, Expect: expect, Prune: prune = false }: Edit['body'],
+  {
+    File: file,
+    Expect: expect,
+    Prune: prune = false,
+    variables = [],
+  }: Edit['body'] & Partial<Pick<EnvRevision, 'variables'>>,
   use: (
     request: StackDeploy,
     notices: readonly string[],
@@ -141,7 +182,12 @@ async function withFile<T>(
       `the file is larger than ${FILE_BYTES_MAX / 1024} KiB: deploy it with "tsswarm stack deploy"`,
     )
   const { mapText } = await import('../../../lib/stack/map-text.ts')
-  const { objects, logins, notices, locate } = mapText(name, file, new Budget(BUDGET_CHARACTERS))
+  const { objects, logins, notices, locate } = mapText(
+    name,
+    file,
+    new Budget(BUDGET_CHARACTERS),
+    toStoredEnv(variables),
+  )
   try {
     const files = [{ name: 'compose.yaml', text: file.toWellFormed() }]
     const view = await api.backend.read('stale')

@@ -8,6 +8,7 @@
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import { findBranch } from '../../../manager/model/following/branches.ts'
+import { readSettings } from '../../../manager/model/stack-settings/settings.ts'
 import { findStackName, listRevisions } from '../../../manager/model/stacks.ts'
 import { planRollback } from '../../../manager/requests/stacks.ts'
 import {
@@ -96,7 +97,8 @@ export const stackRoutes: readonly Route[] = [
     const reply = await api.backend.write({ kind: 'stackRemove', stackRemove })
     if (
       reply.objectChanges.length + reply.warnings.length + networks.length === 0 &&
-      !findBranch(before, name)
+      !findBranch(before, name) &&
+      readSettings(before, name).id === ''
     )
       throw new SwarmError('not-found', `nothing found in stack: ${name}`)
     const removed: ObjectChange[] = [...reply.objectChanges]

@@ -19,6 +19,7 @@ export const ROUTES_MAX = 2_000
 export const ROUTES_BYTES_MAX: number = 4 * MIB
 export const LOGINS_MAX = 1_000
 export const BRANCHES_MAX = 200
+export const STACK_SETTINGS_MAX = 1_000
 export const DYNAMIC_PORT_MIN = 30_000
 export const DYNAMIC_PORT_MAX = 32_767
 
@@ -52,6 +53,12 @@ const LIMITS: readonly Limit[] = [
     max: BRANCHES_MAX,
     table: 'branches',
     list: (view) => [...view.branches.list()].map(({ stack }) => ofStack(stack)),
+  },
+  {
+    what: 'stacks with routes or variables',
+    max: STACK_SETTINGS_MAX,
+    table: 'stackSettings',
+    list: (view) => [...view.stackSettings.list()].map(({ stack }) => ofStack(stack)),
   },
 ]
 

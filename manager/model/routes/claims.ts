@@ -58,13 +58,16 @@ export function findCollision(route: Route, other: Route): string | undefined {
 
 /** Returns a port that the service publishes, and that routers need while the swarm has routes. */
 export function findRouterPort(view: View, service: Service): PortConfig | undefined {
+  return listPorts(service).find((port) => isRouterPort(view, port))
+}
+
+export function isRouterPort(view: View, port: PortConfig): boolean {
   const { httpPort, httpsPort, nodeLabel } = getRoutingSpec(view)
-  return listPorts(service).find(
-    ({ protocol, publishedPort, publishMode }) =>
-      protocol === 'tcp' &&
-      [httpPort || HTTP_PORT, httpsPort || HTTPS_PORT].includes(publishedPort) &&
-      // A port in host mode may be on a node that is no router.
-      (publishMode === 'ingress' || nodeLabel === ''),
+  return (
+    port.protocol === 'tcp' &&
+    [httpPort || HTTP_PORT, httpsPort || HTTPS_PORT].includes(port.publishedPort) &&
+    // A port in host mode may be on a node that is no router.
+    (port.publishMode === 'ingress' || nodeLabel === '')
   )
 }
 

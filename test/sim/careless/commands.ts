@@ -33,7 +33,11 @@ export const ISSUED_AS: Lists = {
   'node rm': ['machine rm'],
   // The operator also reboots hosts, drained or not.
   'node update': ['machine reboot'],
-  'stack deploy': [...ofFollowing('stack'), 'migrate'],
+  'stack deploy': [
+    ...ofFollowing('stack'),
+    ...of('stack env', 'update rm rollback deploy'),
+    'migrate',
+  ],
   'service update': [...ofFollowing('service'), 'secret update', 'config update'],
   'backup schedule': ['backup resume'],
   'task kill': ['task stop', ...ofContainers('kill stop restart rm')],
@@ -48,6 +52,8 @@ export const HARMLESS: Lists = {
     ...of('node', 'ls inspect ps reservations'),
     ...of('service', 'history inspect logs ls ps runs'),
     ...of('stack', 'config export history logs ls plan ps services'),
+    ...of('stack env', 'ls history'),
+    'stack env',
     ...of('task', 'stats top'),
     ...of('volume', 'inspect ls status backups look'),
     ...of('secret', 'ls inspect'),

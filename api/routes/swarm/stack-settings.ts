@@ -1,0 +1,111 @@
+/** Shows and changes a stack's remembered routes and stored variables (docs/stack-settings.md). */
+import { cleanPath } from '../../../lib/compose/host-path.ts'
+import { DEFAULT_ENV_FILE, toStoredEnv } from '../../../lib/stack/stored-env.ts'
+import { findBranch } from '../../../manager/model/following/branches.ts'
+import {
+  findActiveRoute,
+  listRoutable,
+} from '../../../manager/model/stack-settings/route-labels.ts'
+import { checkNamesStack, readSettings } from '../../../manager/model/stack-settings/settings.ts'
+import type { EnvEdit, StackSettingsChange } from '../../../proto/gen/stack-settings.ts'
+import type { EnvEditJson, EnvResult } from '../../../rules/api/stack-settings.ts'
+import { getRouteName } from '../../../rules/routes/parse-route.ts'
+import { type Api, type Route, readView } from '../../route.ts'
+import { serve } from '../../serve.ts'
+import { formatTime } from '../../shape/objects.ts'
+import { describeEnvEffect, listRouteNotes } from '../../stacks/settings-notes.ts'
+import { readRouteEdit } from '../../stacks/stack-deployment.ts'
+import { changeToJson } from '../../stacks/stack-plan.ts'
+import { deployStoredFile } from './stack-files.ts'
+
+export const stackSettingsRoutes: readonly Route[] = [
+  serve('GET /stacks/:name/settings', async (api, ask, { name }) => {
+    const view = await readView(api, ask)
+    const { routes, revisions, deployedRevision } = readSettings(view, name)
+    return {
+      Services: listRoutable(view, name),
+      Routes: routes.map((route) => ({
+        Service: route.service,
+        Route: route.text,
+        Name: getRouteName(route.text),
+        Active: findActiveRoute(view, name, route) !== undefined,
+      })),
+      Variables: (revisions[0]?.variables ?? []).map((v) => ({ File: v.file, Name: v.name })),
+      Revision: revisions[0]?.number ?? 0,
+      DeployedRevision: deployedRevision,
+      History: revisions.map(({ number, createdMs, author, changes }) => ({
+        Revision: number,
+        CreatedAt: formatTime(createdMs),
+        Author: author,
+        Changes: changes,
+      })),
+    }
+  }),
+  serve('POST /stacks/:name/routes', async (api, _ask, { name, body }) => {
+    const reply = await write(api, name, { kind: 'routes', routes: readRouteEdit(body) })
+    const Notes = listRouteNotes(await api.backend.read('linearizable'), name)
+    return { Name: name, Changes: reply.objectChanges.map(changeToJson), Notes }
+  }),
+  serve('POST /stacks/:name/env', async (api, _ask, { name, body }) =>
+    changeEnv(api, name, { kind: 'env', env: await readEnvEdit(api, name, body) }),
+  ),
+  serve('DELETE /stacks/:name/env', (api, _ask, { name }) =>
+    write(api, name, { kind: 'envRemove', envRemove: {} }),
+  ),
+  serve('POST /stacks/:name/env/rollback', (api, _ask, { name, revision = 0 }) =>
+    changeEnv(api, name, { kind: 'envRollback', envRollback: { revision } }),
+  ),
+  serve('POST /stacks/:name/env/deploy', async (api, ask, { name }) => {
+    checkNamesStack(ask.caller, name, 'deploy the variables')
+    const view = await api.backend.read('linearizable')
+    const effect = describeEnvEffect(view, name)
+    if (findBranch(view, name) !== undefined) return effect
+    const Deployment = await deployStoredFile(api, ask, name)
+    const { Revision } = effect
+    if (typeof Deployment !== 'string')
+      return { Revision, Effect: 'deployed', Message: 'the stack was deployed again', Deployment }
+    const Message = `the variables apply at the next "tsswarm stack deploy", because the managers cannot repeat the last one: ${Deployment}`
+    return effect.Effect === 'deployed' ? effect : { Revision, Effect: 'later', Message }
+  }),
+  serve('POST /stacks/:name/env/values', async (api, ask, { name }) => {
+    checkNamesStack(ask.caller, name, 'read the variables')
+    const [newest] = readSettings(await api.backend.read('linearizable'), name).revisions
+    const variables = newest?.variables ?? []
+    return {
+      Revision: newest?.number ?? 0,
+      Variables: variables.map((v) => ({ File: v.file, Name: v.name, Value: v.value })),
+    }
+  }),
+]
+
+async function readEnvEdit(api: Api, stack: string, body: EnvEditJson): Promise<EnvEdit> {
+  const file = body.File ?? DEFAULT_ENV_FILE
+  const replaces = body.Replace ?? false
+  const values = new Map<string, string>()
+  if (body.Text !== undefined) {
+    const { parseEnvText } = await import('../../../lib/stack/env-text.ts')
+    const [newest] = readSettings(await api.backend.read('linearizable'), stack).revisions
+    const stored = toStoredEnv(newest?.variables ?? [])
+    const earlier = new Map(
+      [DEFAULT_ENV_FILE, cleanPath(file)].flatMap((each) => [...(stored.get(each) ?? [])]),
+    )
+    for (const [name, value] of parseEnvText(body.Text, { isRaw: body.Raw ?? false, earlier }))
+      values.set(name, value)
+  }
+  for (const [name, value] of Object.entries(body.Set ?? {})) values.set(name, value.toWellFormed())
+  const remove = body.Remove ?? []
+  return { file: file.toWellFormed(), replaces, remove, values, expectedRevision: body.Expect }
+}
+
+async function changeEnv(
+  api: Api,
+  stack: string,
+  body: StackSettingsChange['body'],
+): Promise<EnvResult> {
+  const { warnings } = await write(api, stack, body)
+  return { ...describeEnvEffect(await api.backend.read('linearizable'), stack), Warnings: warnings }
+}
+
+function write(api: Api, stack: string, body: StackSettingsChange['body']) {
+  return api.backend.write({ kind: 'stackSettingsChange', stackSettingsChange: { stack, body } })
+}

@@ -1,0 +1,22 @@
+/** Helpers for the variables that a stack stores (docs/stack-settings.md). */
+import type { StoredEnv } from '../compose/read-file.ts'
+
+/** The variables of this env file also fill in `${NAME}`. */
+export const DEFAULT_ENV_FILE = '.env'
+/** Shorter values, such as `true` and `80`, occur in too many texts to be hidden. */
+const HIDDEN_LENGTH_MIN = 6
+
+type Variable = { readonly file: string; readonly name: string; readonly value: string }
+
+export function toStoredEnv(variables: readonly Variable[]): StoredEnv {
+  const files = [...Map.groupBy(variables, ({ file }) => file)]
+  return new Map(files.map(([file, own]) => [file, new Map(own.map((v) => [v.name, v.value]))]))
+}
+
+/** Returns a function that replaces these values in a text with an ellipsis. */
+export function newValueHider(values: readonly string[]): (text: string) => string {
+  const hidden = [...new Set(values)]
+    .filter(({ length }) => length >= HIDDEN_LENGTH_MIN)
+    .sort((left, right) => right.length - left.length)
+  return (text) => hidden.reduce((rest, value) => rest.replaceAll(value, '…'), text)
+}

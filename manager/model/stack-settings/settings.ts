@@ -1,0 +1,75 @@
+/**
+ * Reads and stores a stack's remembered routes and stored variables, and says who may see them
+ * (docs/stack-settings.md). `requests/stack-settings` changes them.
+ */
+import { isEqual } from '../../../lib/equal.ts'
+import { refusal } from '../../../lib/errors.ts'
+import { newId } from '../../../lib/id.ts'
+import type { Random } from '../../../lib/random.ts'
+import { emptyStackSettings, type StackSettings } from '../../../proto/gen/stack-settings.ts'
+import type { Change } from '../../store/change.ts'
+import type { View } from '../../store/view.ts'
+import { type ApiCaller, isInScope, isScoped, may, newDenial } from '../access/access.ts'
+import { STACK_SETTINGS_MAX } from '../access/shares.ts'
+import { listStackServices } from '../stacks.ts'
+
+/** The cluster version from which the managers store the settings of stacks. */
+export const STACK_SETTINGS_SINCE = 5
+
+/** Returns the stored settings, or else empty ones without an ID. */
+export function readSettings(view: View, stack: string): StackSettings {
+  const [stored] = view.stackSettings.by('stack', stack)
+  return stored ?? { ...emptyStackSettings, stack }
+}
+
+/** Returns the changes that store the settings. Empty settings are removed. */
+export function putSettings(view: View, object: StackSettings, random: Random): readonly Change[] {
+  const { id, stack, routes, revisions } = object
+  if (isEqual(readSettings(view, stack), object)) return []
+  if (routes.length + revisions.length === 0)
+    return id === '' ? [] : [{ kind: 'remove', table: 'stackSettings', id }]
+  if (id !== '') return [{ kind: 'update', table: 'stackSettings', object }]
+  if (view.stackSettings.size >= STACK_SETTINGS_MAX)
+    throw refusal(`${STACK_SETTINGS_MAX} stacks have routes or variables, which is the limit`)
+  return [{ kind: 'create', table: 'stackSettings', object: { ...object, id: newId(random) } }]
+}
+
+/** Returns the values of all revisions, so that a text can be shown without them. */
+export function listStoredValues(view: View, stack: string): readonly string[] {
+  const { revisions } = readSettings(view, stack)
+  return revisions.flatMap(({ variables }) => variables.map(({ value }) => value))
+}
+
+/** A token with a scope of labels could get a stack's variables by adding a service to it. */
+function namesStack(caller: ApiCaller, stack: string): boolean {
+  return !isScoped(caller) || caller.stacks.includes(stack)
+}
+
+export function checkNamesStack(caller: ApiCaller, stack: string, action: string): void {
+  if (!namesStack(caller, stack))
+    throw newDenial(caller, `may not ${action} of stack ${stack}: this needs --stack ${stack}`)
+}
+
+/**
+ * Returns the settings as the caller may see them. Whoever may deploy a stack gets the values,
+ * because a deployment could put them into any service.
+ */
+export function showSettings(
+  view: View,
+  caller: ApiCaller,
+  settings: StackSettings,
+): StackSettings | undefined {
+  const mayDeploy = may(caller, 'stack:update')
+  if (!mayDeploy && !may(caller, 'stack:read')) return undefined
+  if (!namesStack(caller, settings.stack)) {
+    const services = listStackServices(view, settings.stack)
+    const isOwn = services.every(({ spec }) => isInScope(caller, spec?.annotations?.labels))
+    return isOwn && services.length > 0 ? { ...settings, revisions: [] } : undefined
+  }
+  if (mayDeploy) return settings
+  const revisions = settings.revisions.map((revision) => ({
+    ...revision,
+    variables: revision.variables.map((variable) => ({ ...variable, value: '' })),
+  }))
+  return { ...settings, revisions }
+}

@@ -1,0 +1,34 @@
+/** Handles the requests that change a stack's remembered routes or stored variables. */
+import { refusal } from '../../../lib/errors.ts'
+import type { StackSettings, StackSettingsChange } from '../../../proto/gen/stack-settings.ts'
+import { putSettings, readSettings } from '../../model/stack-settings/settings.ts'
+import type { Handle, Handled } from '../../store/handler.ts'
+import { checkStackName } from '../stacks.ts'
+import { handleRouteEdit } from './routes.ts'
+import { withEnvEdit, withEnvRollback } from './variables.ts'
+
+export const handleSettingsChange: Handle<StackSettingsChange> = (view, request, context) => {
+  const { stack, body } = request
+  checkStackName(stack)
+  const settings = readSettings(view, stack)
+  const store = (changed: StackSettings): Handled => ({
+    changes: putSettings(view, changed, context.random),
+    reply: { id: stack },
+  })
+  switch (body?.kind) {
+    case 'routes':
+      return handleRouteEdit(view, stack, body.routes, context)
+    case 'env':
+      return store(withEnvEdit(settings, body.env, context))
+    case 'envRollback':
+      return store(withEnvRollback(settings, body.envRollback, context))
+    case 'envRemove':
+      if (settings.revisions.length === 0)
+        throw refusal(`stack ${stack} has no stored variables`, 'not-found')
+      return store({ ...settings, revisions: [], deployedRevision: 0 })
+    case undefined:
+      throw refusal('this version does not know the type of the request')
+    default:
+      return body satisfies never
+  }
+}

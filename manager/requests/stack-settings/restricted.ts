@@ -1,0 +1,31 @@
+/** Authorises changes to the settings of a stack. `restricted-write.ts` calls these checks. */
+import { newRememberedLabels } from '../../../lib/docker/route-labels.ts'
+import { emptyServiceSpec, type ServiceSpec } from '../../../proto/gen/specs.ts'
+import type { StackSettings, StackSettingsChange } from '../../../proto/gen/stack-settings.ts'
+import { type ApiCaller, checkMay } from '../../model/access/access.ts'
+import { checkNamesStack } from '../../model/stack-settings/settings.ts'
+import { listStackServices } from '../../model/stacks.ts'
+import type { View } from '../../store/view.ts'
+import { checkMentions, type Write } from '../claimed-names.ts'
+
+export function checkSettingsRequest(
+  view: View,
+  caller: ApiCaller,
+  { stack, body }: StackSettingsChange,
+): void {
+  if (body?.kind === 'envRemove') checkMay(caller, 'stack:delete')
+  if (body?.kind !== 'routes') checkNamesStack(caller, stack, 'change the variables')
+  else if (listStackServices(view, stack).length === 0)
+    checkNamesStack(caller, stack, 'change the routes')
+}
+
+/** An administrator may make the first deployment, so a route is checked when it is stored. */
+export function checkRememberedRoutes(write: Write, id: string): void {
+  const [was, is] = [write.before.stackSettings.get(id), write.after.stackSettings.get(id)]
+  checkMentions(write, toSpec(was), toSpec(is))
+}
+
+function toSpec(settings: StackSettings | undefined): ServiceSpec {
+  const labels = newRememberedLabels((settings?.routes ?? []).map(({ text }) => text))
+  return { ...emptyServiceSpec, annotations: { name: '', labels } }
+}

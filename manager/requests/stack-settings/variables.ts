@@ -1,0 +1,124 @@
+/** Makes the revisions of a stack's stored variables. No message here contains a value. */
+import { cleanPath, isAbsolute } from '../../../lib/compose/host-path.ts'
+import { isEqual } from '../../../lib/equal.ts'
+import { refusal } from '../../../lib/errors.ts'
+import { DEFAULT_ENV_FILE } from '../../../lib/stack/stored-env.ts'
+import type {
+  EnvEdit,
+  EnvRollback,
+  StackSettings,
+  StoredVariable,
+} from '../../../proto/gen/stack-settings.ts'
+import { ADMIN } from '../../model/access/access.ts'
+import { limitChanges } from '../../model/history/changes.ts'
+import type { HandlerContext } from '../../store/handler.ts'
+
+/** All revisions are in one object, which must fit into a log entry. */
+const REVISIONS_MAX = 10
+const VARIABLES_MAX = 500
+const BYTES_MAX = 64 * 1024
+const NAME = /^[\p{L}\p{N}_.[\]-]{1,255}$/u
+const FILE = /^[^\p{Cc}\\]{1,255}$/u
+
+export function withEnvEdit(
+  settings: StackSettings,
+  edit: EnvEdit,
+  context: HandlerContext,
+): StackSettings {
+  const { stack, revisions } = settings
+  const { number = 0, variables: before = [] } = revisions[0] ?? {}
+  if ((edit.expectedRevision ?? number) !== number)
+    throw refusal(
+      `the variables of stack ${stack} have revision ${number}, not ${edit.expectedRevision}: somebody else has changed them in the meantime`,
+      'aborted',
+    )
+  const file = cleanPath(edit.file)
+  if (!FILE.test(file) || isAbsolute(file) || file === '.')
+    throw refusal(
+      'invalid name of the env file: write its path from the folder of the Compose file, such as .env or db/prod.env',
+    )
+  // A line of a key that was pasted by mistake must not be repeated.
+  if (![...edit.values.keys(), ...edit.remove].every((name) => NAME.test(name)))
+    throw refusal('invalid name of a variable: use up to 255 letters, digits, _, . and -')
+  for (const [name, value] of edit.values)
+    if (value.includes('\0')) throw refusal(`variable ${name} has a NUL character: use a secret`)
+  const own = new Set(before.filter((each) => each.file === file).map(({ name }) => name))
+  const missing = edit.remove.find((name) => !own.has(name))
+  if (missing !== undefined)
+    throw refusal(
+      `stack ${stack} has no variable ${missing} in ${file}: see "tsswarm stack env ls ${stack}"`,
+    )
+  const gone = edit.replaces ? own : new Set([...edit.remove, ...edit.values.keys()])
+  const variables = [
+    ...before.filter((each) => each.file !== file || !gone.has(each.name)),
+    ...[...edit.values].map(([name, value]) => ({ file, name, value })),
+  ].sort((left, right) => (keyOf(left) < keyOf(right) ? -1 : 1))
+  const bytes = variables.reduce((sum, v) => sum + Buffer.byteLength(v.file + v.name + v.value), 0)
+  if (variables.length > VARIABLES_MAX || bytes > BYTES_MAX)
+    throw refusal(
+      `a stack stores at most ${VARIABLES_MAX} variables with ${BYTES_MAX / 1024} KiB together: put large values into secrets`,
+    )
+  return withRevision(settings, { variables, reasons: [] }, context)
+}
+
+export function withEnvRollback(
+  settings: StackSettings,
+  { revision }: EnvRollback,
+  context: HandlerContext,
+): StackSettings {
+  const { stack, revisions } = settings
+  const wanted = revision === 0 ? revisions[1] : revisions.find(({ number }) => number === revision)
+  if (wanted === undefined)
+    throw refusal(
+      `the variables of stack ${stack} have no ${revision === 0 ? 'previous revision' : `revision ${revision}`}: they have ${revisions.map(({ number }) => number).join(', ') || 'none'}`,
+      'not-found',
+    )
+  const reasons = [`rollback to ${wanted.number}`]
+  return withRevision(settings, { variables: wanted.variables, reasons }, context)
+}
+
+/** Throws if a deployment was made with other variables than those that the stack has. */
+export function checkEnvRevision(
+  { stack, revisions: [newest] }: StackSettings,
+  used: number | undefined,
+): void {
+  if (used === undefined || !newest?.variables.length || newest.number === used) return
+  throw refusal(
+    used === 0
+      ? `stack ${stack} has stored variables, and this deployment was made without them: deploy again, with a token that has stack:read and --stack ${stack}`
+      : `the variables of stack ${stack} have changed during the deployment: deploy again`,
+    'failed-precondition',
+  )
+}
+
+function withRevision(
+  settings: StackSettings,
+  {
+    variables,
+    reasons,
+  }: { readonly variables: readonly StoredVariable[]; readonly reasons: readonly string[] },
+  { wallMs, author = ADMIN.name }: HandlerContext,
+): StackSettings {
+  const { number = 0, variables: before = [] } = settings.revisions[0] ?? {}
+  if (isEqual(before, variables)) return settings
+  const changes = limitChanges([...reasons, ...describeChanges(before, variables)])
+  const newest = { number: number + 1, createdMs: wallMs, author, changes, variables }
+  return { ...settings, revisions: [newest, ...settings.revisions].slice(0, REVISIONS_MAX) }
+}
+
+function describeChanges(
+  before: readonly StoredVariable[],
+  after: readonly StoredVariable[],
+): readonly string[] {
+  const was = new Map(before.map((each) => [keyOf(each), each.value]))
+  const is = new Map(after.map((each) => [keyOf(each), each.value]))
+  return Object.entries({
+    added: [...is.keys()].filter((key) => !was.has(key)),
+    changed: [...is.keys()].filter((key) => was.has(key) && was.get(key) !== is.get(key)),
+    removed: [...was.keys()].filter((key) => !is.has(key)),
+  }).flatMap(([verb, keys]) => (keys.length === 0 ? [] : [`${verb} ${keys.join(' ')}`]))
+}
+
+function keyOf({ file, name }: StoredVariable): string {
+  return file === DEFAULT_ENV_FILE ? name : `${file}:${name}`
+}
