@@ -26,7 +26,7 @@ export function respell({ entry, commands }: Loaded, words: readonly string[]): 
   const others = rest.toSpliced(at, 1)
   const verb = RENAMED[`${entry.name} ${first} ${rest[at]}`] ?? rest[at]
   const action = commands.find(({ name }) => name === `${first} ${verb}`)
-  if (action && isMeant(action, others)) return [action.name, ...others]
+  if (action && (first !== 'follow' || isMeant(action, others))) return [action.name, ...others]
   const name = RENAMED[`${entry.name} ${first}`] ?? first
   const rename = (flag: string): string => RENAMED[`${entry.name} ${name} ${flag}`] ?? flag
   return [name, ...rest.map((word) => word.replace(/^--[a-z-]+(?==|$)/, rename))]

@@ -2,7 +2,6 @@
 import type { CommandSpec, FlagSpec } from '../command.ts'
 import { YES_FLAG } from '../confirm.ts'
 import { FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_NAMES_FLAG } from '../text/list.ts'
-import { usageError } from '../usage-error.ts'
 import { WAIT_FLAGS } from './wait-flags.ts'
 
 const FILE_FLAG: FlagSpec = {
@@ -10,7 +9,6 @@ const FILE_FLAG: FlagSpec = {
   help: 'Stored env file, as env_file names it (default .env)',
 }
 const LIST_FLAGS = [FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_NAMES_FLAG]
-const ACTIONS = ['deploy', 'history', 'ls', 'rm', 'rollback', 'set', 'update']
 
 const COMMANDS: readonly CommandSpec[] = [
   {
@@ -19,11 +17,7 @@ const COMMANDS: readonly CommandSpec[] = [
     args: '<stack>',
     flags: LIST_FLAGS,
     examples: ['tsswarm stack env shop'],
-    run: async (given) => {
-      const [word = ''] = given.args
-      if (ACTIONS.includes(word)) throw usageError(`'env ${word}' needs the name of a stack`)
-      await (await import('./env.ts')).listVariables(given)
-    },
+    run: async (given) => (await import('./env.ts')).listVariables(given),
   },
   {
     name: 'env ls',
