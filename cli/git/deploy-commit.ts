@@ -3,7 +3,6 @@
  * the environment nor any other file of the manager on which this runs.
  */
 import { loadProject } from '../../lib/compose/project.ts'
-import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { at } from '../../lib/json/json.ts'
 import { newValueHider } from '../../lib/stack/stored-env.ts'
 import type { CommitOrder } from '../../rules/commit-order.ts'
@@ -21,13 +20,12 @@ export async function deployCommit({ world, client }: Context, order: CommitOrde
   // Whoever may read the stack sees the notes and the cause of a failure, which can quote a value.
   const hide = newValueHider([...stored.env.values()].flatMap((file) => [...file.values()]))
   const warn = (line: string): void => world.warn(hide(line))
-  await deployFiles({ world: { ...world, warn }, client }, order, stored).catch(
-    (error: unknown) => {
-      const message = hide(messageOf(error))
-      if (message === messageOf(error)) throw error
-      throw new SwarmError(error instanceof SwarmError ? error.code : 'unknown', message)
-    },
-  )
+  try {
+    await deployFiles({ world: { ...world, warn }, client }, order, stored)
+  } catch (error) {
+    if (error instanceof Error) error.message = hide(error.message)
+    throw error
+  }
 }
 
 async function deployFiles(
