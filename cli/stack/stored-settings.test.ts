@@ -272,7 +272,7 @@ test('an older cluster deploys as before, and refuses routes and variables', asy
 
 test('a released daemon gets a deployment, but no route that it would ignore', async () => {
   const daemon = await ScriptedDaemon.start(({ call }) =>
-    call.endsWith('/settings')
+    call !== 'POST /tsswarm/v1/stacks/shop'
       ? { status: 404, body: { message: 'page not found' } }
       : { body: { Name: 'shop', Revision: 1, Changes: [] } },
   )
