@@ -26,10 +26,13 @@ export function volumeToRow(view: View, volume: SwarmVolume, wallMs: number): Vo
 
 function listSettings(settings: VolumeSettings): VolumeRow['SettingTexts'] {
   const { sizeBytes, standbys, intervalMs, maxLossMs, singleWriter, backup } = settings
-  const { everyMs, atMs, timezone, timeoutMs, exclude, checkEveryMs } =
+  const { everyMs, atMs, timezone, timeoutMs, exclude, checkEveryMs, keep, stop, command } =
     backup ?? emptyBackupSettings
   const duration = (ms = 0): string => (ms === 0 ? '' : formatMilliseconds(ms))
   const time = `${new Date(atMs).toISOString().slice(11, 16)} ${timezone || 'UTC'}`
+  const kept = (['last', 'daily', 'weekly', 'monthly'] as const).flatMap((rule) =>
+    keep?.[rule] ? [`${keep[rule]} ${rule}`] : [],
+  )
   return Object.entries({
     Size: sizeBytes === 0 ? '' : formatBytes(sizeBytes),
     Mirrors: String(settings.mirrors || ''),
@@ -39,6 +42,8 @@ function listSettings(settings: VolumeSettings): VolumeRow['SettingTexts'] {
     'Single writer': String(singleWriter ?? ''),
     'Backup to': backup?.destination?.repository ?? '',
     'Backup interval': everyMs === 0 ? '' : `${duration(everyMs)}, from ${time}`,
+    'Backups kept': backup === undefined ? '' : kept.join(', ') || 'all',
+    'Backup method': stop ? 'with the tasks stopped' : command.length > 0 ? 'after a command' : '',
     'Backup timeout': duration(timeoutMs),
     'Backup excludes': exclude.join(', '),
     'Check interval': checkEveryMs === 0 ? 'never' : duration(checkEveryMs),

@@ -9,6 +9,7 @@ import { join } from 'node:path'
 import type { Browser, Locator, Page } from 'playwright-core'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import { type Host, mustTsswarm } from '../../deploy/quickstart/cluster.ts'
+import { uplinkAddressOf } from '../../deploy/quickstart/hosts.ts'
 import {
   buildImage,
   busyboxLayer,
@@ -16,7 +17,8 @@ import {
   pushImage,
 } from '../../deploy/quickstart/image.ts'
 import { type DashboardLink, launchBrowser, openLink } from '../browser.ts'
-import { asJson, type Cluster, IMAGE, openCluster, serviceSpec } from './cluster.ts'
+import { GIT_TOKEN, GitRepository, type GitServer, startGitServer } from '../git-server.ts'
+import { asJson, asList, type Cluster, IMAGE, openCluster, serviceSpec } from './cluster.ts'
 import { REGISTRY_USER } from './image-host.ts'
 import { waitFor } from './waits.ts'
 
@@ -419,6 +421,258 @@ test('a user creates a service with a route, promotes its canary, scales it and 
   await confirm('Remove')
 
   await expectText(page.getByRole('table', { name: 'Services' }), /^(?!.*extra).*shop_cart/s)
+})
+
+describe('without the command line', () => {
+  const COMPOSE = `services:
+  web:
+    image: ${QUICK_IMAGE}
+    command: [sh, -c, 'echo "word=$$WORD db=$$DB had=$$(cat /data/word)"; echo $$WORD >/data/word; httpd -p 80; ${STOPPABLE}']
+    environment: { WORD: '\${WORD}' }
+    env_file: db.env
+    volumes: ['data:/data']
+    deploy: { update_config: { monitor: 1s } }
+volumes:
+  data:
+`
+  let git: GitServer | undefined
+  const dialog = (): Locator => page.getByRole('dialog')
+  const fill = (label: string | RegExp, text: string): Promise<void> =>
+    dialog().getByLabel(label).fill(text)
+  const tableOf = (name: string): Locator => page.getByRole('table', { name, exact: true })
+  const get = (path: string): Promise<unknown> => cluster.call(cluster.host(1), 'GET', path)
+  const listSecrets = async (): Promise<readonly unknown[]> =>
+    asList(await get('/secrets')).map((secret) => asJson(secret['Spec'])['Name'])
+  const expectRefusal = async (verb: string, text: string | RegExp): Promise<void> => {
+    await button(verb, dialog()).click()
+    await expectText(dialog().getByRole('alert'), text)
+  }
+  const expectStart = async (line: string): Promise<void> => {
+    const readLog = async (): Promise<unknown> => {
+      const [task] = await cluster.untilRunning(cluster.host(1), 'cafe_web', 1)
+      return get(`/tasks/${task?.id}/logs?stdout=1`)
+    }
+    await expect.poll(readLog, { timeout: WAIT_MS, interval: 250 }).toContain(`${line}\n`)
+  }
+  const lookTwice = async (name: string): Promise<void> => {
+    for (const [width, height] of [
+      [390, 844],
+      [1_440, 900],
+    ] as const) {
+      await page.setViewportSize({ width, height })
+      await look(page, name)
+    }
+  }
+
+  afterAll(() => git?.close())
+
+  test('a user creates a stack from Git, and corrects its token', async () => {
+    const root = join(cluster.state.place.folder, 'git')
+    new GitRepository(join(root, 'cafe.git')).commit(MARKUP, { 'prod.yaml': COMPOSE })
+    git = await startGitServer(root, uplinkAddressOf(cluster.state.place.net))
+    const { url, authority } = git
+    const enterToken = async (token: string): Promise<void> => {
+      await fill(/^Token/, token)
+      await dialog().getByText('private certificate authority').click()
+      await fill('Certificate of the authority', authority)
+    }
+    await visit('stacks')
+    await button('New stack from Git').click()
+    await fill(/^Name/, 'cafe')
+    await fill(/^Repository/, 'git.test/cafe')
+    await fill(/^Compose files/, 'prod.yaml')
+    await fill(/^Routes/, 'web=cafe.test:80')
+    await lookTwice('git-new')
+    await enterToken('wrong')
+    await dialog().getByText('Variables and env files').click()
+    await fill('Variables of .env', 'WORD=one')
+    await fill('Path of another env file', 'db.env')
+    const file = { name: 'db.env', mimeType: 'text/plain' }
+    await dialog()
+      .getByLabel('Load a file')
+      .last()
+      .setInputFiles({ ...file, buffer: Buffer.from('\ufeffDB=main\r\n', 'utf16le') })
+    await expect
+      .poll(() => page.getByLabel('Variables of that file').inputValue())
+      .toBe('DB=main\n')
+    await expectRefusal('Create', 'invalid address of the repository')
+    await lookTwice('git-new-refused')
+    expect(await listSecrets()).toEqual([])
+    expect(await get('/tsswarm/v1/stacks/cafe/settings')).toMatchObject({ Revision: 0, Routes: [] })
+    await fill(/^Repository/, `${url}cafe.git`)
+    await confirm('Create')
+    await expectText(page.getByRole('main'), /not deployed.*store a valid token/s)
+    await lookTwice('git-failed')
+    await visit('stacks')
+    await expectText(tableOf('Stacks'), /cafe\s+not deployed/)
+    await page.getByRole('link', { name: 'cafe' }).click()
+
+    await button('Change repository').click()
+    await dialog().getByLabel('Enter other credentials').check()
+    await enterToken(GIT_TOKEN)
+    await lookTwice('git-change')
+    await confirm('Save')
+
+    await expectText(tableOf('Commits'), /deployed\s+<img src=x/)
+    await expectStart('word=one db=main had=')
+    expect(await page.locator('main img').count()).toBe(0)
+  })
+
+  test('a user sees the weaknesses of a stack, and the commands that a session may not replace', async () => {
+    await expectText(tableOf('Protection'), /cafe_web\s+no: .*all data\s+none\s+\S*cafe\.test/s)
+    await expectText(page.getByRole('list', { name: 'Weaknesses' }), /cafe_data.*tsswarm \w+/s)
+    await lookTwice('stack-protection')
+    await visit('cluster')
+    const protection = page.getByRole('region', { name: 'Protection' })
+    await expectText(protection, /production settings off.*cafe_web/s)
+    await lookTwice('home-protection')
+
+    await protection.getByText('Production settings and the recovery file').click()
+
+    await expectText(protection, /only on the command line:\s+tsswarm swarm update --production/)
+    await protection.getByText('tsswarm backup recovery-file').scrollIntoViewIfNeeded()
+    await lookTwice('home-production')
+    const statuses = await page.evaluate(`import("/ui/data/api.js").then(({ call }) =>
+      Promise.all(["POST /production", "POST /backup/recovery-file"].map((key) =>
+        call(key, { body: {} }).catch(({ status }) => status))))`)
+    expect(statuses).toEqual([403, 403])
+  })
+
+  test('a user sets up the backups of a volume, and makes one', async () => {
+    await visit('stacks/cafe')
+    await tableOf('Volumes').getByRole('link', { name: 'not set up' }).click()
+    await button('Set up backups').click()
+    await fill(/^Destination/, 's3:no-bucket')
+    await fill('Access key ID', 'id')
+    await fill('Secret access key', 'key')
+    await dialog().getByRole('button', { name: 'Save' }).click()
+    expect(await dialog().locator('input:invalid').getAttribute('type')).toBe('checkbox')
+    await dialog().getByLabel('I have stored it').check()
+    await lookTwice('backup-setup')
+    await expectRefusal('Save', 'the destination of a backup must be')
+    expect(await listSecrets()).not.toContainEqual(expect.stringContaining('backup'))
+    await fill(/^Destination/, join(cluster.state.place.folder, 'backups'))
+    await fill('Keep weekly', '')
+    await lookTwice('backup-setup-refused')
+    await confirm('Save')
+    await expectText(
+      page.getByRole('main'),
+      /3 last, 7 daily, 6 monthly.*cafe_data_backup-password/s,
+    )
+
+    await button('Back up').click()
+    await confirm('Back up')
+
+    await expectText(tableOf('Backups'), 'with the tasks stopped')
+    await lookTwice('backups')
+  })
+
+  test('a user changes the variables and routes of a stack that follows a branch', async () => {
+    await visit('stacks/cafe/variables')
+    await button('Change WORD in .env').click()
+    await fill('New value', 'two')
+    await confirm('Save')
+    await expectText(tableOf('Revisions'), /Revision 3 deployed.*changed WORD/s)
+    await expectStart('word=two db=main had=one')
+    await lookTwice('stack-variables')
+    await visit('stacks/cafe/routes')
+    await button('Change cafe.test').click()
+    await fill(/^Route/, 'no host')
+    await expectRefusal('Save', 'no host')
+    await lookTwice('stack-route-refused')
+    await fill(/^Route/, 'www.cafe.test:80')
+
+    await confirm('Save')
+
+    await expectText(tableOf('Routes'), /^(?!.*\scafe\.test).*www\.cafe\.test\s+cafe_web/s)
+    await expectText(tableOf('Remembered routes'), /www\.cafe\.test:80\s+web\s+active/)
+    await lookTwice('stack-routes')
+  })
+
+  test('a viewer sees the variables, routes and backups, but no value and no action', async () => {
+    const viewer = await signIn('--role', 'view')
+    const screens = [
+      ['stacks/cafe', /Commit.*Survives a lost host/s],
+      ['stacks/cafe/variables', /^(?!.*\btwo\b).*WORD.*Revision 3/s],
+      ['stacks/cafe/routes', 'active'],
+      ['volumes/cafe_data/backups', /Made.*with the tasks stopped/s],
+    ] as const
+    for (const [path, text] of screens) {
+      await visit(path, viewer)
+      await expectText(viewer.getByRole('main'), text)
+
+      const buttons = await viewer.locator('main button:not(th *, .copyable *)').allInnerTexts()
+      expect(buttons.filter((each) => each !== 'Refresh')).toEqual([])
+    }
+    await viewer.close()
+  })
+
+  test('a user restores a backup into a new volume, and in place', async () => {
+    const restore = page.getByRole('button', { name: /^Restore \w{8}$/ }).last()
+    await visit('volumes/cafe_data/backups')
+    await restore.click()
+    await fill('Name of the new volume', 'cafe_data')
+    await expectRefusal('Restore', 'volume cafe_data exists')
+    await fill('Name of the new volume', 'cafe_copy')
+    await confirm('Restore')
+    await page.getByRole('heading', { name: 'cafe_copy', exact: true }).waitFor()
+    await expectText(tableOf('Recent operations'), /restore\s+done/)
+    await visit('volumes/cafe_data/backups')
+    await restore.click()
+    await dialog().getByRole('combobox').selectOption({ label: 'in place of the present data' })
+    await expectText(dialog(), /present data of cafe_data on h\d.* is set aside.*cafe_web restart/s)
+    await lookTwice('restore')
+
+    await confirm('Replace the data')
+
+    await expectText(page.getByRole('main'), /Backup \w{8} was restored/)
+    // The former task has stopped by now. It wrote "two", so only the backup has "one".
+    await expectStart('word=two db=main had=one')
+    await page.getByRole('link', { name: 'Overview' }).click()
+    await tableOf('Kept copies').waitFor()
+    await cluster.call(cluster.host(1), 'DELETE', '/tsswarm/v1/stacks/cafe')
+  })
+
+  test('a user stores variables for a stack from the editor, rolls them back and deploys them', async () => {
+    const setVariables = async (text: string): Promise<void> => {
+      await button('Set variables').click()
+      await fill(/^Variables/, text)
+      await lookTwice('stack-variables-set')
+      await confirm('Save')
+    }
+    const expectHost = (Hostname: string): Promise<void> =>
+      expect
+        .poll(() => get('/services/bar_site'))
+        .toMatchObject({ Spec: { TaskTemplate: { ContainerSpec: { Hostname } } } })
+    await visit('stacks?new=1')
+    await page.getByLabel('Name').fill('bar')
+    await setVariables('HOST=first')
+    await page
+      .getByLabel('Compose file')
+      .fill(`services:\n  site: { image: '${QUICK_IMAGE}', scale: 0, hostname: '\${HOST}' }\n`)
+    await button('Show plan').click()
+    await button('Deploy').click()
+    await page.getByRole('link', { name: 'Variables' }).click()
+    await expectHost('first')
+    await setVariables('HOST=second\nOTHER=x')
+    await button('Remove OTHER in .env').click()
+    await confirm('Remove')
+    await expectText(page.getByRole('main'), 'Revision 3 of the variables is not deployed yet')
+    await lookTwice('stack-variables-pending')
+
+    await button('Deploy').click()
+    await confirm('Deploy')
+    await expectHost('second')
+    await button('Roll back to revision 1').click()
+    await confirm('Roll back')
+    await button('Deploy').click()
+    await confirm('Deploy')
+
+    await expectHost('first')
+    await button('Remove all').click()
+    await confirm('Remove')
+    await expectText(page.getByRole('main'), 'No stored variables')
+  })
 })
 
 test('a user finds a node with the keyboard and drains it', async () => {

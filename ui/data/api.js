@@ -14,11 +14,17 @@ export const isSignedOut = signal(false)
 
 export class ApiError extends Error {
   /** @param {Refusal} refusal @param {number} status */
-  constructor({ message, line }, status) {
+  constructor({ message, line, reason }, status) {
     super(message)
     this.line = line
+    this.reason = reason
     this.status = status
   }
+}
+
+/** Returns whether the request has certainly changed nothing. @param {unknown} error */
+export function isRefusal(error) {
+  return error instanceof ApiError && error.status < 500
 }
 
 /**

@@ -66,3 +66,9 @@ export function splitLines(text) {
     .map((line) => line.trim())
     .filter(Boolean)
 }
+
+/** Encodes a text as the data of a secret or a config. @param {string} text */
+export function encodeBase64(text) {
+  const bytes = Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte))
+  return btoa(bytes.join(''))
+}

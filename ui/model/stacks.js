@@ -1,12 +1,15 @@
-/** Derives the stacks from service labels. */
+/** Derives the stacks from service labels, and from the branches that wait for a first deployment. */
 import { compareText, isJob, sortByName, stackOf } from './cluster-state.js'
 import { statusOfService } from './status.js'
 
+/** @import { BranchJson } from '../../rules/api/following.ts' */
 /** @import { ClusterState } from './cluster-state.js' */
 /** @import { Status, Tone } from './status.js' */
 
 /** @type {Tone[]} */
 const WORST_FIRST = ['failed', 'waiting', 'starting', 'running', 'stopped']
+/** @type {Status} */
+const FAILED = { tone: 'failed', word: 'not deployed' }
 
 /** Returns the stacks by name. The name of a stack is also its ID. @param {ClusterState} state */
 export function listStacks(state) {
@@ -34,4 +37,23 @@ function combine(statuses) {
     return { tone, word: 'down' }
   if (tone === 'failed' || tone === 'waiting') return { tone, word: 'degraded' }
   return { tone, word: tone === 'starting' ? 'deploying' : tone }
+}
+
+/** Returns the stack of a branch that has no services yet. @param {BranchJson} branch @returns {ReturnType<typeof listStacks>[number]} */
+export function toUndeployedStack(branch) {
+  const { Stack, State, Checking, Commits } = branch
+  /** @type {Status} */
+  const idle =
+    State === 'deploying' || Checking || (State === 'following' && branch.Deployed === '')
+      ? { tone: 'starting', word: 'deploying' }
+      : { tone: 'stopped', word: State === 'paused' ? 'paused' : 'no services' }
+  const status = findBranchFault(branch) ? FAILED : idle
+  const updatedMs = Commits[0] ? Date.parse(Commits[0].StartedAt) : 0
+  return { ID: Stack, services: [], status, running: 0, desired: 0, updatedMs }
+}
+
+/** Returns why the newest commit of the branch is not deployed, if that needs a user. @param {BranchJson} branch */
+export function findBranchFault({ State, Message, Head, Failed }) {
+  const hasFailed = State === 'following' && Failed.includes(Head)
+  return hasFailed || State === 'failing' || State === 'denied' ? Message : ''
 }

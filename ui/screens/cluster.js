@@ -1,6 +1,6 @@
 /**
- * The dashboard's home screen: current problems, a few totals, and which node runs which tasks
- * (`node-map.js`).
+ * The dashboard's home screen: current problems, a few totals, what a lost host would cost
+ * (`protection.js`), and which node runs which tasks (`node-map.js`).
  */
 import { may } from '../data/caller.js'
 import { doctor, runDoctor } from '../data/doctor.js'
@@ -10,12 +10,15 @@ import { isJob, nameOfNode } from '../model/cluster-state.js'
 import { formatBytes, plural } from '../model/format.js'
 import { isPresent, statusOfNode, statusOfService, statusOfTask } from '../model/status.js'
 import { Ago, ErrorBox, Heading } from '../widgets/basics.js'
+import { lazy } from '../widgets/loading.js'
 import { TaskBar } from '../widgets/task-bar.js'
 import { NodeMap } from './node-map.js'
 import { Problems } from './problems.js'
 
 /** @import { ClusterState } from '../model/cluster-state.js' */
 /** @import { Tone } from '../model/status.js' */
+
+const Protection = lazy(async () => (await import('./protection.js')).Protection)
 
 /** @param {{ state: ClusterState }} props */
 export function ClusterScreen({ state }) {
@@ -27,6 +30,7 @@ export function ClusterScreen({ state }) {
     <${Problems} />
     <${Totals} state=${state} />
     <${Backups} state=${state} />
+    ${may('service:read') && html`<${Protection} state=${state} />`}
     <${NodeMap} state=${state} />`
 }
 

@@ -4,6 +4,7 @@ import { ask, send } from '../data/api.js'
 import { may } from '../data/caller.js'
 import { html } from '../html.js'
 import { sortByName } from '../model/cluster-state.js'
+import { encodeBase64 } from '../model/format.js'
 import { Ago, Empty, ErrorBox, Heading, Loading } from '../widgets/basics.js'
 import { Tabs } from '../widgets/details.js'
 import { ActionDialog, DialogButton, NoteDialog } from '../widgets/dialog.js'
@@ -126,8 +127,7 @@ function CreateDialog({ kind, onClose }) {
   const [name, setName] = useState('')
   const [text, setText] = useState('')
   const run = async () => {
-    const bytes = Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte))
-    await send(`POST /${kind}s/create`, { body: { Name: name, Data: btoa(bytes.join('')) } })
+    await send(`POST /${kind}s/create`, { body: { Name: name, Data: encodeBase64(text) } })
     notify('running', `Created ${name}.`)
   }
   return html`

@@ -44,7 +44,15 @@ export function RouteSection({ state, service }) {
   return html`<${Section} title="Routes">${routeTable(state, routes, 'service')}<//>`
 }
 
-/** @param {ClusterState} state @param {Route[]} rows @param {'routes' | 'service'} on */
+/** Shows nothing if none of a stack's services has a route. @param {{ state: ClusterState, services: Service[] }} props */
+export function ServedRoutes({ state, services }) {
+  const ids = new Set(services.map(({ ID }) => ID))
+  const routes = sortByName(state.routes).filter(({ ServiceID }) => ids.has(ServiceID))
+  if (routes.length === 0) return undefined
+  return html`<${Section} title="Served routes">${routeTable(state, routes, 'stack')}<//>`
+}
+
+/** @param {ClusterState} state @param {Route[]} rows @param {'routes' | 'stack' | 'service'} on */
 function routeTable({ services }, rows, on) {
   const traffic = sumTraffic(usage.value.Routes, ({ Service, Route }) => `${Service} ${Route}`)
   /** @type {Column<Route>} */
@@ -63,7 +71,7 @@ function routeTable({ services }, rows, on) {
     hasFilter: on === 'routes',
     columns: [
       { title: 'Route', value: ({ Name }) => Name, show: showRoute },
-      ...(on === 'routes' ? [serviceColumn] : []),
+      ...(on === 'service' ? [] : [serviceColumn]),
       {
         title: 'Healthy tasks',
         width: 11,

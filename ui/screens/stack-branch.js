@@ -1,19 +1,18 @@
 /** Shows the Git branch that a stack follows, its last commits, and the buttons that steer it. */
-import { useEffect, useState } from 'preact/hooks'
-import { isActive } from '../data/activity.js'
 import { call } from '../data/api.js'
 import { may } from '../data/caller.js'
 import { html } from '../html.js'
 import { STACK_LABEL } from '../model/cluster-state.js'
+import { findBranchFault } from '../model/stacks.js'
 import { Ago, Badge } from '../widgets/basics.js'
 import { Facts, Section } from '../widgets/details.js'
 import { ActionDialog, DialogButton } from '../widgets/dialog.js'
-import { useLoaded } from '../widgets/loading.js'
 import { table } from '../widgets/table.js'
+import { RepositoryDialog } from './stack-git.js'
 
+/** @import { ClusterState } from '../model/cluster-state.js' */
 /** @typedef {import('../../rules/api/following.ts').BranchJson} Branch */
 
-const REFRESH_MS = 2_000
 const COMMITS_SHOWN = 5
 /** @type {Readonly<Record<string, string>>} */
 const TONES = {
@@ -40,45 +39,38 @@ const ACTIONS = {
   },
 }
 
-/** Shows nothing if the stack follows no branch. @param {{ stack: string }} props */
-export function StackBranch({ stack }) {
-  const [round, setRound] = useState(0)
-  const { value } = useLoaded(
-    (signal) => call('GET /branches', { stack }, { signal }),
-    [stack, round],
-  )
-  const [branch] = value ?? []
-  useEffect(() => {
-    const timer = setInterval(() => isActive.peek() && setRound((last) => last + 1), REFRESH_MS)
-    return () => clearInterval(timer)
-  }, [value])
-  if (branch === undefined) return undefined
-  const { Settings, State, Message, Owner, Head, Failed, Commits } = branch
+/** @param {{ state: ClusterState, branch: Branch, reload: () => void }} props */
+export function StackBranch({ state, branch, reload }) {
+  const { Stack: stack, Settings, State, Message, Owner, Head, Failed, Commits } = branch
+  // The stack's screen shows a fault at its top.
+  const hasFault = findBranchFault(branch) !== ''
   const offered = [
     State === 'paused' || State === 'denied' ? 'resume' : 'check',
     ...(Failed.includes(Head) ? ['retry'] : []),
     ...(State === 'paused' ? [] : ['pause']),
   ]
-  const buttons =
+  const buttons = Object.entries(ACTIONS)
+    .filter(([path]) => offered.includes(path))
+    .map(
+      ([path, action]) =>
+        html`<${DialogButton} key=${path} label=${action.label} dialog=${BranchDialog} ...${{ stack, path, action }} />`,
+    )
+  const tools =
     may('stack:update', { [STACK_LABEL]: stack }) &&
-    Object.entries(ACTIONS)
-      .filter(([path]) => offered.includes(path))
-      .map(
-        ([path, action]) =>
-          html`<${DialogButton} key=${path} label=${action.label} dialog=${BranchDialog} ...${{ stack, path, action }} />`,
-      )
+    html`${buttons}${may('service:update') && html`<${DialogButton} label="Change repository" dialog=${RepositoryDialog} stored=${Settings} ...${{ state, stack, reload }} />`}`
   const [newest] = Commits
   return html`
-    <${Section} title="Git" tools=${buttons}>
+    <${Section} title="Git" tools=${tools}>
       <${Facts} facts=${[
         ['Repository', html`<code>${Settings.Repository}</code>`],
         ['Branch', Settings.Branch],
+        ['Compose files', Settings.Files?.join(', ')],
         ['State', badge(State)],
         ['Owner', Owner],
       ]} />
-      ${Message && html`<p class="muted" role="status">${Message}</p>`}
+      ${Message && !hasFault && html`<p class="muted" role="status">${Message}</p>`}
       ${newest && commitTable(Commits)}
-      ${newest?.Log && html`<details><summary>Output of ${newest.Commit.slice(0, 7)}</summary><pre class="card">${newest.Log}</pre></details>`}
+      ${newest?.Log && html`<details open=${hasFault || newest.State === 'building'}><summary>Output of ${newest.Commit.slice(0, 7)}</summary><pre class="card">${newest.Log}</pre></details>`}
     <//>`
 }
 

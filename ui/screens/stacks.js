@@ -1,17 +1,24 @@
 /** The list of stacks. With `?new=1` in the URL, it shows the editor for a new stack. */
 import { useState } from 'preact/hooks'
+import { call } from '../data/api.js'
 import { may } from '../data/caller.js'
 import { html } from '../html.js'
+import { compareText, STACK_LABEL } from '../model/cluster-state.js'
 import { plural } from '../model/format.js'
-import { listStacks } from '../model/stacks.js'
+import { listStacks, toUndeployedStack } from '../model/stacks.js'
 import { href, readQuery } from '../router.js'
 import { Ago, Badge, Empty, Heading } from '../widgets/basics.js'
+import { DialogButton } from '../widgets/dialog.js'
 import { Field } from '../widgets/fields.js'
+import { usePolled } from '../widgets/loading.js'
 import { table } from '../widgets/table.js'
 import { StackEditor } from './stack-editor.js'
+import { NewGitStackDialog } from './stack-git.js'
+import { SetVariablesDialog } from './stack-variables.js'
 
 /** @import { ClusterState } from '../model/cluster-state.js' */
 
+const BRANCHES_POLL_MS = 10_000
 const EXAMPLE = `services:
   web:
     image: nginx:alpine
@@ -23,11 +30,26 @@ const EXAMPLE = `services:
 
 /** @param {{ state: ClusterState }} props */
 export function StacksScreen({ state }) {
+  const isNew = may('stack:update') && readQuery('new') !== ''
+  return isNew ? html`<${NewStack} />` : html`<${StackList} state=${state} />`
+}
+
+/** @param {{ state: ClusterState }} props */
+function StackList({ state }) {
   const mayDeploy = may('stack:update')
-  if (mayDeploy && readQuery('new') !== '') return html`<${NewStack} />`
-  const rows = listStacks(state)
+  const { value: branches = [] } = usePolled(
+    (signal) => call('GET /branches', {}, { signal }),
+    [],
+    BRANCHES_POLL_MS,
+  )
+  const deployed = listStacks(state)
+  const waiting = branches.filter(({ Stack }) => !deployed.some(({ ID }) => ID === Stack))
+  const rows = [...deployed, ...waiting.map(toUndeployedStack)].sort((a, b) =>
+    compareText(a.ID, b.ID),
+  )
   return html`
     <${Heading} title="Stacks" summary=${plural(rows.length, 'stack')}>
+      ${mayDeploy && may('service:update') && html`<${DialogButton} label="New stack from Git" dialog=${NewGitStackDialog} state=${state} />`}
       ${mayDeploy && html`<a class="button primary" href="#/stacks?new=1">New stack</a>`}
     <//>
     ${
@@ -58,7 +80,7 @@ export function StacksScreen({ state }) {
               {
                 title: 'Updated',
                 value: ({ updatedMs }) => updatedMs,
-                show: ({ updatedMs }) => html`<${Ago} ms=${updatedMs} />`,
+                show: ({ updatedMs }) => updatedMs > 0 && html`<${Ago} ms=${updatedMs} />`,
               },
             ],
           })
@@ -68,7 +90,9 @@ export function StacksScreen({ state }) {
 function NewStack() {
   const [name, setName] = useState('')
   return html`
-    <${Heading} title="New stack" above=${html`<a href="#/stacks">Stacks</a>`} />
+    <${Heading} title="New stack" above=${html`<a href="#/stacks">Stacks</a>`}>
+      ${name && may('stack:update', { [STACK_LABEL]: name }) && html`<${DialogButton} label="Set variables" dialog=${SetVariablesDialog} stack=${name} />`}
+    <//>
     <${StackEditor} name=${name} file=${EXAMPLE} revision=${0} isEditable>
       <${Field} label="Name" required value=${name} onValue=${setName} />
     <//>`

@@ -96,6 +96,7 @@ export function showStandbys(state, { Standbys }) {
 }
 
 /** @param {Volume} volume */
-export function showBackup({ Backups: { LastAt }, Settings }) {
-  return LastAt ? html`<${Ago} ms=${Date.parse(LastAt)} />` : Settings.Backup && 'none yet'
+export function showBackup({ Name, Backups: { LastAt }, Settings }) {
+  const none = Settings.Backup ? 'none yet' : 'not set up'
+  return html`<a href=${href('volumes', Name, 'backups')}>${LastAt ? html`<${Ago} ms=${Date.parse(LastAt)} />` : none}</a>`
 }

@@ -4,9 +4,10 @@ import { html } from '../html.js'
 import { sortByName } from '../model/cluster-state.js'
 import { statusOfVolume } from '../model/volumes.js'
 import { Ago, Badge, Empty, Heading } from '../widgets/basics.js'
-import { Facts, nodeLink, Section } from '../widgets/details.js'
+import { Facts, nodeLink, Section, Tabs } from '../widgets/details.js'
 import { table } from '../widgets/table.js'
 import { VolumeActions } from './volume-actions.js'
+import { BackupsTab } from './volume-backups.js'
 import { VolumeCopies } from './volume-copies.js'
 import {
   formatSize,
@@ -17,7 +18,7 @@ import {
   VolumeTable,
 } from './volume-table.js'
 
-/** @import { ClusterState } from '../model/cluster-state.js' */
+/** @import { ClusterState, Volume } from '../model/cluster-state.js' */
 
 /** @param {{ state: ClusterState }} props */
 export function VolumesScreen({ state }) {
@@ -33,11 +34,26 @@ export function VolumesScreen({ state }) {
     }`
 }
 
-/** @param {{ state: ClusterState, name: string }} props */
-export function VolumeScreen({ state, name }) {
+/** @param {{ state: ClusterState, name: string, tab: string }} props */
+export function VolumeScreen({ state, name, tab }) {
   const volume = [...state.volumes.values()].find(({ Name }) => Name === name)
   if (volume === undefined)
     return html`<${Empty} title=${`Volume ${name} has no home`}>It was removed, each node keeps its own copy, or you may not see it.<//>`
+  return html`
+    <${Heading} title=${name} above=${html`<a href="#/volumes">Volumes</a>`} status=${statusOfVolume(volume)}>
+      <${VolumeActions} state=${state} volume=${volume} />
+    <//>
+    ${volume.Problems.map(
+      ({ Severity, Message, Advice }) =>
+        html`<p class="box ${Severity === 'warning' ? 'waiting' : 'failed'}"><strong>${Message}</strong>${Advice && `\n${Advice}`}</p>`,
+    )}
+    ${volume.Operation && html`<section class="card rollout" aria-label="Operation" role="status"><${Progress} state=${state} volume=${volume} /></section>`}
+    <${Tabs} path=${['volumes', name]} current=${tab} tabs=${[['', 'Overview'], ['backups', 'Backups']]} />
+    <${tab === 'backups' ? BackupsTab : Overview} ...${{ state, volume }} />`
+}
+
+/** @param {{ state: ClusterState, volume: Volume }} props */
+function Overview({ state, volume }) {
   const { CheckedAt, LastAt } = volume.Backups
   const facts = [
     ['Home', nodeLink(state, volume.Home?.NodeID ?? '')],
@@ -55,14 +71,6 @@ export function VolumeScreen({ state, name }) {
     ['Going back', volume.Outlook?.GoingBack],
   ]
   return html`
-    <${Heading} title=${name} above=${html`<a href="#/volumes">Volumes</a>`} status=${statusOfVolume(volume)}>
-      <${VolumeActions} state=${state} volume=${volume} />
-    <//>
-    ${volume.Problems.map(
-      ({ Severity, Message, Advice }) =>
-        html`<p class="box ${Severity === 'warning' ? 'waiting' : 'failed'}"><strong>${Message}</strong>${Advice && `\n${Advice}`}</p>`,
-    )}
-    ${volume.Operation && html`<section class="card rollout" aria-label="Operation" role="status"><${Progress} state=${state} volume=${volume} /></section>`}
     <${Facts} facts=${facts} />
     <${Section} title="Outlook"><${Facts} facts=${outlook} /><//>
     <${VolumeCopies} state=${state} volume=${volume} />

@@ -42,16 +42,41 @@ export function TokenField(props) {
   return html`<${Field} type="password" required pattern=" *TSWTKN-[!-~]+ *" placeholder="TSWTKN-…" title="A token begins with TSWTKN-" ...${props} />`
 }
 
+/** A multi-line field that can also be filled from a file on the user's computer. @param {Parameters<typeof Field>[0]} props */
+export function FileField(props) {
+  /** @param {InputEvent} event */
+  const onChange = async ({ currentTarget }) => {
+    const [file] = currentTarget.files ?? []
+    if (file === undefined) return
+    const bytes = new Uint8Array(await file.arrayBuffer())
+    // PowerShell writes UTF-16.
+    props.onValue(new TextDecoder(bytes[0] === 0xff ? 'utf-16le' : 'utf-8').decode(bytes))
+    currentTarget.value = ''
+  }
+  return html`
+    <div class="file-field">
+      <${Field} ...${props} />
+      <label>Load a file<input class="hidden" type="file" onChange=${onChange} /></label>
+    </div>`
+}
+
+/** The two parts of a secret for SSH. @param {{ bind: (key: 'privateKey' | 'serverKey') => object }} props */
+export function SshKeyFields({ bind }) {
+  return html`
+    <${FileField} label="Private key" hint="without a passphrase" required rows=${3} ...${bind('privateKey')} />
+    <${FileField} label="Key of the server" hint="as ssh-keyscan prints it" required rows=${2} placeholder="HOST ssh-ed25519 AAAA…" ...${bind('serverKey')} />`
+}
+
 /** A drop-down list that looks like a `Field`. @param {Parameters<typeof Select>[0]} props */
 export function SelectField(props) {
   return html`<${Select} look="field" ...${props} />`
 }
 
-/** @param {{ label: string, isOn: boolean, onValue: (isOn: boolean) => void }} props */
-export function Checkbox({ label, isOn, onValue }) {
+/** @param {{ label: string, isOn: boolean, required?: boolean, onValue: (isOn: boolean) => void }} props */
+export function Checkbox({ label, isOn, required, onValue }) {
   /** @param {InputEvent} event */
   const onChange = (event) => onValue(event.currentTarget.checked)
-  return html`<label class="inline"><input type="checkbox" checked=${isOn} onChange=${onChange} />${label}</label>`
+  return html`<label class="inline"><input type="checkbox" checked=${isOn} required=${required} onChange=${onChange} />${label}</label>`
 }
 
 /** @param {{ name: string, label: string }} props */
