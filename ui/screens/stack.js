@@ -68,7 +68,7 @@ export function StackScreen({ state, name, tab }) {
     <${Heading} title=${name} above=${html`<a href="#/stacks">Stacks</a>`} ...${{ status, summary }}>
       ${may('stack:delete', labels) && html`<${DialogButton} label="Remove" look="risky" dialog=${RemoveDialog} stack=${name} count=${services.length} />`}
     <//>
-    ${fault && html`<p class="box failed" role="status"><strong>The branch is not deployed:</strong> ${fault}</p>`}
+    ${fault && html`<p class="box failed" role="status"><strong>The deployment from Git has failed:</strong> ${fault}</p>`}
     <${Tabs} path=${['stacks', name]} current=${tab} tabs=${tabs} />
     ${tab === '' && overview}
     ${tab === 'file' && html`<${FileTab} ...${{ name, isEditable }} />`}
