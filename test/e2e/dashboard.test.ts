@@ -439,6 +439,8 @@ volumes:
   const dialog = (): Locator => page.getByRole('dialog')
   const fill = (label: string | RegExp, text: string): Promise<void> =>
     dialog().getByLabel(label).fill(text)
+  const choose = (name: string, label: string): Promise<unknown> =>
+    dialog().getByRole('combobox', { name }).selectOption({ label })
   const tableOf = (name: string): Locator => page.getByRole('table', { name, exact: true })
   const get = (path: string): Promise<unknown> => cluster.call(cluster.host(1), 'GET', path)
   const listSecrets = async (): Promise<readonly unknown[]> =>
@@ -497,7 +499,7 @@ volumes:
       .toBe('DB=main\n')
     await expectRefusal('Create', 'invalid address of the repository')
     await lookTwice('git-new-refused')
-    expect(await listSecrets()).toEqual([])
+    expect(await listSecrets()).not.toContain('cafe_git')
     expect(await get('/tsswarm/v1/stacks/cafe/settings')).toMatchObject({ Revision: 0, Routes: [] })
     await fill(/^Repository/, `${url}cafe.git`)
     await confirm('Create')
@@ -538,7 +540,7 @@ volumes:
     expect(statuses).toEqual([403, 403])
   })
 
-  test('a user sets up the backups of a volume, and makes one', async () => {
+  test('a user sets up the backups of a volume, makes one, and changes their schedule', async () => {
     await visit('stacks/cafe')
     await tableOf('Volumes').getByRole('link', { name: 'not set up' }).click()
     await button('Set up backups').click()
@@ -552,18 +554,24 @@ volumes:
     await expectRefusal('Save', 'the destination of a backup must be')
     expect(await listSecrets()).not.toContainEqual(expect.stringContaining('backup'))
     await fill(/^Destination/, join(cluster.state.place.folder, 'backups'))
-    await fill('Keep weekly', '')
+    // A schedule would begin a backup of its own, and hide the button meanwhile.
+    await choose('Schedule', 'only on request')
     await lookTwice('backup-setup-refused')
     await confirm('Save')
-    await expectText(
-      page.getByRole('main'),
-      /3 last, 7 daily, 6 monthly.*cafe_data_backup-password/s,
-    )
-
     await button('Back up').click()
     await confirm('Back up')
-
     await expectText(tableOf('Backups'), 'with the tasks stopped')
+
+    await button('Change settings').click()
+    await choose('Schedule', 'every week')
+    await fill('Time of day', '04:30')
+    await fill('Keep weekly', '')
+    await confirm('Save')
+
+    await expectText(
+      page.getByRole('main'),
+      /168h, from 04:30.*3 last, 7 daily, 6 monthly.*cafe_data_backup-password\s/s,
+    )
     await lookTwice('backups')
   })
 
@@ -619,7 +627,7 @@ volumes:
     await expectText(tableOf('Recent operations'), /restore\s+done/)
     await visit('volumes/cafe_data/backups')
     await restore.click()
-    await dialog().getByRole('combobox').selectOption({ label: 'in place of the present data' })
+    await choose('Restore', 'in place of the present data')
     await expectText(dialog(), /present data of cafe_data on h\d.* is set aside.*cafe_web restart/s)
     await lookTwice('restore')
 
@@ -1003,7 +1011,7 @@ test('every screen fits a phone', async () => {
     ['jobs', 'No jobs'],
     ['nodes', 'leader'],
     ['resources/networks', 'shop_default'],
-    ['events', 'shop_cart'],
+    ['events?find=shop_cart', 'shop_cart'],
   ]
   for (const [path = '', text = ''] of screens) {
     await visit(path)

@@ -82,7 +82,7 @@ export function BackupSettingsDialog({ state, volume, onClose }) {
       ${
         isNewPassword &&
         html`
-          <${Field} label="Password" hint=${isStored ? 'the one that the repository has; this does not change it' : 'a repository that exists needs its own'} required ...${bind('password')} />
+          <${Field} label="Password" hint=${isStored ? 'the one that the repository has; this does not change it' : 'if the repository exists, enter its password'} required ...${bind('password')} />
           <div class="box waiting section">
             <p><strong>Keep this password outside of the swarm.</strong> No backup can be read without it, and it is not shown again.</p>
             <${Copyable} text=${form.password} what="password" />
@@ -140,7 +140,7 @@ function ScheduleFields({ form, bind, volume }) {
       ${
         form.every !== '0' &&
         html`<div class="columns-of-fields">
-          <${Field} label="From" required type="time" ...${bind('at')} />
+          <${Field} label="Time of day" required type="time" ...${bind('at')} />
           <${Field} label="Time zone" placeholder="UTC" ...${bind('timezone')} />
         </div>`
       }
@@ -164,7 +164,7 @@ function MethodFields({ form, bind, volume }) {
     ['command', 'after a command that writes a dump'],
   ]
   const note = {
-    stop: 'The tasks stop during each backup. With a schedule, the first one begins at once.',
+    stop: 'The tasks stop during each backup. A schedule makes the first one now.',
     snapshot:
       !hasFileSystem(volume.Settings) &&
       'This turns on snapshots, which need btrfs on the home. The volume is copied into a file system of 10 GiB, which stops its tasks once.',
