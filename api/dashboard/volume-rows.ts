@@ -28,7 +28,8 @@ function listSettings(settings: VolumeSettings): VolumeRow['SettingTexts'] {
   const { sizeBytes, standbys, intervalMs, maxLossMs, singleWriter, backup } = settings
   const { everyMs, atMs, timezone, timeoutMs, exclude, checkEveryMs, keep, stop, command } =
     backup ?? emptyBackupSettings
-  const duration = (ms = 0): string => ms === 0 ? '' : formatMilliseconds(ms).replace(/(?<=[hm])(?:0m)?0s$/, '')
+  const duration = (ms = 0): string =>
+    ms === 0 ? '' : formatMilliseconds(ms).replace(/(?<=[hm])(?:0m)?0s$/, '')
   const time = `${new Date(atMs).toISOString().slice(11, 16)} ${timezone || 'UTC'}`
   const kept = (['last', 'daily', 'weekly', 'monthly'] as const).flatMap((rule) =>
     keep?.[rule] ? [`${keep[rule]} ${rule}`] : [],

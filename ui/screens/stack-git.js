@@ -4,6 +4,7 @@ import { call, isRefusal } from '../data/api.js'
 import { may } from '../data/caller.js'
 import { withNewSecrets } from '../data/secrets.js'
 import { html } from '../html.js'
+import { splitLines } from '../model/format.js'
 import {
   canKeepSecret,
   describeFollowing,
@@ -11,7 +12,6 @@ import {
   toGitForm,
   usesSsh,
 } from '../model/git-form.js'
-import { splitLines } from '../model/format.js'
 import { chooseSecretName } from '../model/secrets.js'
 import { listStacks } from '../model/stacks.js'
 import { href } from '../router.js'

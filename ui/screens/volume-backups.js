@@ -79,7 +79,12 @@ function BackupList({ state, volume }) {
           show: ({ CreatedAt }) => html`<${Ago} ms=${Date.parse(CreatedAt)} />`,
         },
         { title: 'ID', width: 10, show: ({ ID }) => html`<code>${ID.slice(0, 8)}</code>` },
-        { title: 'Size', width: 10, show: ({ Size }) => Size === undefined ? html`<span class="muted">unknown</span>` : formatBytes(Size) },
+        {
+          title: 'Size',
+          width: 10,
+          show: ({ Size }) =>
+            Size === undefined ? html`<span class="muted">unknown</span>` : formatBytes(Size),
+        },
         { title: 'Method', show: describeBackup },
         {
           title: '',
