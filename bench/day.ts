@@ -5,6 +5,7 @@
  * - `--steps drain,reboot` runs only these steps, in this order.
  * - `--released` measures the last release instead of this checkout.
  * - `--floating` sends all requests through a floating address (`day/floating-steps.ts`).
+ * - `--production` sets the swarm up with the README's two commands (`day/production-steps.ts`).
  * - `--logs FOLDER` saves the daemons' logs, the requests, the notifications and the last state.
  */
 import { copyFileSync, existsSync, mkdirSync, writeFileSync } from 'node:fs'
@@ -16,6 +17,8 @@ import { LAST_RELEASE, makeReleasedArchive } from '../test/released-tree.ts'
 import { Client } from './day/client.ts'
 import { FLOATING_STEPS } from './day/floating-steps.ts'
 import { installPackages } from './day/images.ts'
+import { ProductionSite } from './day/production-site.ts'
+import { PRODUCTION_STEPS } from './day/production-steps.ts'
 import { FLOATING, NODES, Site } from './day/site.ts'
 import { type Day, STEPS, type Tallies } from './day/steps.ts'
 import { type Call, TABLES, type Tally, tally } from './day/tally.ts'
@@ -31,12 +34,15 @@ export async function run(args: readonly string[]): Promise<void> {
       steps: { type: 'string' },
       released: { type: 'boolean' },
       floating: { type: 'boolean' },
+      production: { type: 'boolean' },
       logs: { type: 'string' },
     },
   })
   if (values.floating && values.released)
     throw new Error('the last release has no floating address')
-  const steps = values.floating ? FLOATING_STEPS : STEPS
+  if (values.production && (values.floating || values.released))
+    throw new Error('--production excludes --floating and --released')
+  const steps = values.floating ? FLOATING_STEPS : values.production ? PRODUCTION_STEPS : STEPS
   const known = Object.keys(steps).filter(
     (name) => !values.released || !['upgrade', 'mirror'].includes(name),
   )
@@ -50,11 +56,11 @@ export async function run(args: readonly string[]): Promise<void> {
     : (await buildOwnArchive()).path
   const first =
     names.includes('upgrade') && !values.floating ? makeReleasedArchive(LAST_RELEASE) : archive
-  const site = new Site()
+  const site = values.production ? new ProductionSite() : new Site()
   const client = new Client(
     values.floating
       ? [`${FLOATING}:80`]
-      : NODES.map((name) => `${site.hosts.addressOf(name)}:8080`),
+      : NODES.map((name) => `${site.hosts.addressOf(name)}:${values.production ? 443 : 8080}`),
   )
   const rows = [HEAD]
   const live = async (): Promise<void> => {

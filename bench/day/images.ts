@@ -19,6 +19,7 @@ const PACKAGES = [
   ...['containerd:containerd', 'runc:runc', 'nft:nftables', 'ip:iproute2', 'conntrack:conntrack'],
   ...['journalctl:systemd', 'ssh:openssh-client', 'sshd:openssh-server', 'sudo:sudo', 'git:git'],
   ...['rsync:rsync', 'restic:restic', 'btrfs:btrfs-progs', 'busybox:busybox-static'],
+  ...['haproxy:haproxy', 'pebble:pebble', 'curl:curl'],
   ...[
     'pg_ctlcluster:postgresql',
     'redis-server:redis-server',

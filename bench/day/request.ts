@@ -6,9 +6,12 @@ import { once } from 'node:events'
 import { request } from 'node:http'
 import { connect, type Socket } from 'node:net'
 import { text } from 'node:stream/consumers'
+import { connect as connectTls } from 'node:tls'
 
 /** The host name of the shop's route. */
 export const HOST = 'shop.test'
+/** Port 443 serves this name. Its certificate is checked once, with curl. */
+export const PUBLIC_HOST = 'shop.example.com'
 const CONNECT_MS = 250
 const ANSWER_MS = 5_000
 
@@ -19,11 +22,16 @@ export async function send(
   path: string,
   timeoutMs: number = ANSWER_MS,
 ): Promise<string> {
-  const socket = await connectToAny(hosts)
+  const plain = await connectToAny(hosts)
+  const host = plain.remotePort === 443 ? PUBLIC_HOST : HOST
+  const socket =
+    host === HOST
+      ? plain
+      : connectTls({ socket: plain, servername: host, rejectUnauthorized: false })
   const signal = AbortSignal.timeout(timeoutMs)
   return new Promise((resolve, reject) => {
     request(
-      { method, path, signal, headers: { host: HOST }, createConnection: () => socket },
+      { method, path, signal, headers: { host }, createConnection: () => socket },
       (response) =>
         text(response).then(
           (body) => (response.statusCode === 200 ? resolve(body) : reject(new Error(body))),

@@ -22,18 +22,19 @@ import { TABLES, type Table } from './tally.ts'
 export const NODES: readonly Name[] = ['a', 'b', 'c']
 export const DROP_INS = '/etc/systemd/system/tsswarm.service.d'
 
-const NET = { prefix: 'day', number: 70 }
+export const NET = { prefix: 'day', number: 70 }
 export const FLOATING: string = addressOf(NET, 50)
 const WEBHOOK_PORT = 18_070
 const WAIT_MS = 180_000
-const TASKS = 5
 
 type Json = Readonly<Record<string, unknown>>
 
 export class Site {
   hasMirrors = false
+  readonly isProduction: boolean = false
   readonly hosts: BareHosts = new BareHosts(NET, NODES, 'disk')
   readonly notifications: string[] = []
+  protected readonly tasks: number = 5
   readonly #webhook = createServer(async (request, response) => {
     this.notifications.push(await text(request).catch(String))
     response.end()
@@ -43,24 +44,38 @@ export class Site {
   /** Installs a release archive, and deploys the shop with that release's command. */
   async open(archive: string): Promise<void> {
     const { hosts } = this
-    writeImages(hosts.folder)
     mkdirSync(join(hosts.folder, 'backups'))
     copyFileSync(join(SHOP, 'compose.yaml'), join(hosts.folder, 'compose.yaml'))
-    await hosts.start()
+    await this.startHosts()
     await once(this.#webhook.listen(WEBHOOK_PORT, uplinkAddressOf(NET)), 'listening')
-    for (const name of NODES) {
-      const unit = `[Service]\nStandardOutput=append:${this.logOf(name)}`
-      hosts.runOn(name, `mkdir ${DROP_INS}; echo '${unit}' >${DROP_INS}/log.conf`)
-    }
-    const { status, output } =
-      await hosts.runScript(`ssh-keyscan -t ed25519 ${NODES.join(' ')} >~/.ssh/known_hosts
-      tsswarm machine add --manager --archive '${archive}' ${NODES.join(' ')}`)
+    const { status, output } = await hosts.runScript(
+      `tsswarm machine add --manager --archive '${archive}' ${NODES.join(' ')}`,
+    )
     if (status !== 0) throw new Error(output)
-    const load = `for image in ${hosts.folder}/*.tar; do tsswarm load --input $image; done`
-    await Promise.all(NODES.map((name) => hosts.runBeside(name, load)))
+    await this.loadImages()
     await this.run(`for name in db backup; do echo throwaway | tsswarm secret create \${name}_password -; done
       tsswarm notify add monitor http://${uplinkAddressOf(NET)}:${WEBHOOK_PORT}`)
     await this.deploy()
+  }
+
+  protected async startHosts(): Promise<void> {
+    writeImages(this.hosts.folder)
+    await this.hosts.start()
+    await this.meetHosts()
+  }
+
+  /** Sends the daemons' logs to files, and lets the user's computer trust the hosts. */
+  protected async meetHosts(): Promise<void> {
+    for (const name of NODES) {
+      const unit = `[Service]\nStandardOutput=append:${this.logOf(name)}`
+      this.hosts.runOn(name, `mkdir ${DROP_INS}; echo '${unit}' >${DROP_INS}/log.conf`)
+    }
+    await this.hosts.runScript(`ssh-keyscan -t ed25519 ${NODES.join(' ')} >~/.ssh/known_hosts`)
+  }
+
+  protected async loadImages(): Promise<void> {
+    const load = `for image in ${this.hosts.folder}/*.tar; do tsswarm load --input $image; done`
+    await Promise.all(NODES.map((name) => this.hosts.runBeside(name, load)))
   }
 
   /** Gives the shop a route, and the swarm a floating address. */
@@ -161,6 +176,6 @@ export class Site {
         const { State, Standbys } = await this.readVolume(table)
         return State === 'ready' && asList(Standbys).some((standby) => isFresh(standby, sinceMs))
       })
-    await this.until('all tasks', async () => (await this.listRunning()).length === TASKS)
+    await this.until('all tasks', async () => (await this.listRunning()).length === this.tasks)
   }
 }

@@ -132,6 +132,8 @@ async function powercut({ site, measure, check }: Day): Promise<void> {
     }
     if (site.hasMirrors) {
       check(`no ${table} are lost`, lost.length === 0)
+      // Its single web task may have been on that host too.
+      if (site.isProduction) continue
       check(
         `at most ${FAILOVER_MS_MAX / 1000} s without ${table}`,
         tallies[table].silentMs <= FAILOVER_MS_MAX,
@@ -175,6 +177,7 @@ export function checkRows({ check }: Day, tallies: Tallies): void {
 
 function checkHandover(day: Day, tallies: Tallies): void {
   checkRows(day, tallies)
+  if (day.site.isProduction) return
   const maxMs = day.site.hasMirrors ? MIRRORED_SILENT_MS_MAX : SILENT_MS_MAX
   day.check(
     `at most ${maxMs / 1000} s without writes`,

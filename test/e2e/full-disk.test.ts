@@ -7,7 +7,7 @@ import { readFileSync, statfsSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { type Host, tsswarm } from '../../deploy/quickstart/cluster.ts'
-import { type Cluster, openCluster } from './cluster.ts'
+import { type Cluster, IMAGE, openCluster } from './cluster.ts'
 
 let cluster: Cluster
 let host: Host
@@ -92,4 +92,19 @@ test('a host that boots with a full disk runs its tasks when there is space agai
   )
   const log = readFileSync(join(cluster.state.place.folder, 'h1.log'), 'utf8')
   expect(log).not.toContain('overlayfs does not work')
+})
+
+test('production settings say that a disk has no room for a copy, and the task runs without one', async () => {
+  const run = async (words: string): Promise<string> => {
+    const { code, stdout, stderr } = await tsswarm(host, words.split(' '))
+    expect(code, stderr).toBe(0)
+    return stdout + stderr
+  }
+  await run(`service create --name db --mount source=data,target=/data ${IMAGE}`)
+  const before = await cluster.untilRunning(host, 'db', 1)
+
+  expect(await run('swarm update --production --yes')).toMatch(/volume data gets no second copy/)
+
+  expect(await run('volume status --format {{.State}} data')).toBe('ready\n')
+  expect(await cluster.untilRunning(host, 'db', 1)).toEqual(before)
 })

@@ -17,7 +17,7 @@ const unread = GUIDE.split(/^## /m).slice(1)
 let hosts: BareHosts
 
 beforeAll(() => {
-  hosts = new BareHosts(NET)
+  hosts = new BareHosts(NET, [...NODES, 'gate'], 'disk')
   return hosts.start()
 })
 

@@ -21,6 +21,10 @@ const SERVER_COMMANDS = [
   'qemu-system-aarch64:qemu-system-arm',
   'qemu-aarch64-static:qemu-user-static',
   'mkfs.xfs:xfsprogs',
+  'mariadbd:mariadb-server-core',
+  'mariadb:mariadb-client-core',
+  'redis-server:redis-server',
+  'sqlite3:sqlite3',
 ]
 
 /** `any-network.test.ts` runs its hosts in namespaces, with this machine's programs. */

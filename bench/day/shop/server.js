@@ -13,7 +13,7 @@ const TIMEOUT_MS = 1_000
 const db = new pg.Pool({
   host: 'db',
   user: 'postgres',
-  password: readFileSync('/run/secrets/db_password', 'utf8').trim(),
+  password: process.env.DB_PASSWORD ?? readFileSync('/run/secrets/db_password', 'utf8').trim(),
   connectionTimeoutMillis: TIMEOUT_MS,
   query_timeout: 2 * TIMEOUT_MS,
 })

@@ -1,0 +1,109 @@
+/**
+ * The swarm of `bench/day.ts --production`, which the README's two commands set up. SeaweedFS stands
+ * in for S3, and Pebble for Let's Encrypt.
+ */
+import { copyFileSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { uplinkAddressOf } from '../../deploy/quickstart/hosts.ts'
+import { asJson, asList } from '../../test/e2e/cluster.ts'
+import { Pebble, TestDns } from '../../test/e2e/pebble.ts'
+import { type S3Server, startS3Server } from '../../test/e2e/s3-server.ts'
+import { PUBLIC_HOST } from './request.ts'
+import { NET, NODES, Site } from './site.ts'
+import { TABLES } from './tally.ts'
+
+const ACME_PORT = 14_000
+
+export class ProductionSite extends Site {
+  override hasMirrors = true
+  override readonly isProduction = true
+  /** The time from the first command until all is protected, without the loading of base images. */
+  setUpMs = 0
+  protected override readonly tasks = 3
+  readonly #project = join(this.hosts.home, 'shop')
+  #s3: S3Server | undefined
+  #dns: TestDns | undefined
+  #pebble: Pebble | undefined
+  #archive = ''
+  #releases = 0
+
+  override async open(archive: string): Promise<void> {
+    const { hosts } = this
+    const place = { net: NET, folder: hosts.folder }
+    this.#archive = archive
+    await this.startHosts()
+    this.#s3 = await startS3Server({ address: uplinkAddressOf(NET) })
+    this.#dns = new TestDns(place, hosts.addressOf('a'))
+    this.#pebble = await Pebble.start(place, this.#dns, ACME_PORT)
+    mkdirSync(this.#project)
+    copyFileSync(
+      join(import.meta.dirname, 'production', 'compose.yaml'),
+      join(this.#project, 'compose.yaml'),
+    )
+    writeFileSync(join(this.#project, '.env'), 'POSTGRES_PASSWORD=throwaway\n')
+    writeFileSync(join(hosts.home, 'keys'), this.#s3.credentials)
+    writeFileSync(join(hosts.home, 'root.pem'), this.#pebble.root)
+    const addingMs = Date.now()
+    await this.#type(`export $(cat ~/keys)
+      tsswarm machine add --manager --archive '${archive}' ${NODES.join(' ')} --production --backup-to ${this.#s3.repository}`)
+    this.setUpMs = Date.now() - addingMs
+    await this.loadImages()
+    await this.run(`tsswarm route update ${this.#pebble.flags.join(' ')}`)
+    const deployingMs = Date.now()
+    await this.deploy(`--route web=${PUBLIC_HOST}`)
+    await this.untilProtected()
+    this.setUpMs += Date.now() - deployingMs
+  }
+
+  override async deploy(flags = ''): Promise<void> {
+    const dockerfile = `FROM shop:1\nENV RELEASE=${++this.#releases}\nEXPOSE 80\n`
+    writeFileSync(join(this.#project, 'Dockerfile'), dockerfile)
+    await this.#type(`tsswarm stack deploy ${flags} shop`)
+  }
+
+  /** Waits for the certificate, the mirrors, the volumes' backups, and the swarm's after those. */
+  async untilProtected(): Promise<void> {
+    const visit = `curl -sf --cacert ~/root.pem --connect-to ::a: https://${PUBLIC_HOST}/page`
+    await this.until('HTTPS', async () => (await this.hosts.runScript(visit)).status === 0)
+    await this.untilSettled()
+    await this.until('a table without a weakness', async () => {
+      const { Services, Pending } = asJson(await this.read('/tsswarm/v1/protection'))
+      return String(Pending) === '' && asList(Services).every(({ Survives }) => Survives === 'yes')
+    })
+    const backups = await Promise.all(
+      TABLES.map(async (table) => asJson((await this.readVolume(table))['Backups'])['LastAt']),
+    )
+    await this.until('a backup of the swarm', async () => {
+      const { Succeeded = {} } = asJson(await this.read('/tsswarm/v1/backup-schedule'))
+      const startedMs = Date.parse(String(asJson(Succeeded)['StartedAt']))
+      return backups.every((time) => Date.parse(String(time)) < startedMs)
+    })
+  }
+
+  /** Replaces all hosts with empty ones, and restores the swarm from its recovery file. */
+  async recover(): Promise<void> {
+    const { hosts } = this
+    await Promise.all(NODES.map((name) => hosts.cutPower(name)))
+    for (const name of NODES) rmSync(join(hosts.folder, `${name}.disk`), { recursive: true })
+    await Promise.all(NODES.map((name) => hosts.powerOn(name)))
+    await this.meetHosts()
+    await this.#type(
+      `tsswarm machine add --archive '${this.#archive}' --restore ~/.local/share/tsswarm/recovery/* ${NODES.join(' ')}`,
+    )
+    await this.untilProtected()
+  }
+
+  override async close(): Promise<void> {
+    this.#pebble?.signal('SIGKILL')
+    this.#dns?.close()
+    await this.#s3?.stop()
+    await super.close()
+  }
+
+  /** Runs a command on the user's computer, and shows what the user would see. */
+  async #type(script: string): Promise<void> {
+    const { status, output } = await this.hosts.runScript(`cd ${this.#project}; ${script}`)
+    process.stdout.write(output.replaceAll(/^(?=.)/gm, '  | '))
+    if (status !== 0) throw new Error(`the command has ended with code ${status}`)
+  }
+}
