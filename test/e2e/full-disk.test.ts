@@ -96,8 +96,8 @@ test('a host that boots with a full disk runs its tasks when there is space agai
 
 test('production settings say that a disk has no room for a copy, and the task runs without one', async () => {
   const run = async (words: string): Promise<string> => {
-    const { code, stdout, stderr } = await tsswarm(host, words.split(' '))
-    expect(code, stderr).toBe(0)
+    const { exitCode, stdout, stderr } = await tsswarm(host, words.split(' '))
+    expect(exitCode, stderr).toBe(0)
     return stdout + stderr
   }
   await run(`service create --name db --mount source=data,target=/data ${IMAGE}`)
