@@ -27,7 +27,7 @@ for call in 'haproxy -v' 'qemu-storage-daemon --version'; do
   ! has $1 || echo "has=$1 $($call | sed -n '1s/.* version \([0-9.]*\).*/\1/p')"
 done
 for module in btrfs wireguard fuse vxlan; do
-  if [ -d /sys/module/$module ] || has $module-go || modprobe -n $module 2>/dev/null; then echo "has=module:$module"; fi
+  if [ -d /sys/module/$module ] || grep -qw $module /proc/filesystems || has $module-go || modprobe -n $module 2>/dev/null; then echo "has=module:$module"; fi
 done
 ! ls /etc/yum.repos.d/*epel*.repo >/dev/null 2>&1 || echo has=epel
 for folder in /opt /var/lib/tsswarm; do

@@ -97,7 +97,10 @@ test('the first deployment logs in and pins its image, and a new password change
   await deploy(newFile(WITH_SECRET), 'first', 'plan')
   expect(listStored()).toEqual([])
 
-  expect(await deploy(newFile(WITH_SECRET))).toMatchObject({ code: 0, err: '' })
+  expect(await deploy(newFile(WITH_SECRET))).toMatchObject({
+    code: 0,
+    err: expect.stringMatching(/^\nSERVICE +SURVIVES/),
+  })
   const { services, secrets } = swarm.backend.store.view()
   expect([...services.list()][0]?.spec?.task?.container?.image).toBe(`${IMAGE}@${DIGEST}`)
   expect([listStored(), secrets.size]).toEqual([['r.example shop hunter2'], 0])

@@ -6,16 +6,16 @@ import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import { sha256 } from '../../lib/crypto.ts'
 import { getBackupSchedule } from '../model/backup-schedule.ts'
 import { isProduction } from '../model/production.ts'
-import { getRetryPauseMs } from '../model/volumes/backups.ts'
+import { getRetryPauseMs, isFirstBackupDue } from '../model/volumes/backups.ts'
 import { getAskedBytes } from '../model/volumes/size.ts'
 import type { View } from '../store/view.ts'
 
 /** A backup waits until nothing has changed for this long, or for `WAIT_MAX_MS` in all. */
-const QUIET_MS = 15 * SECOND_MS
+const QUIET_MS = 10 * SECOND_MS
 const WAIT_MAX_MS = 10 * MINUTE_MS
 const PAUSE_MIN_MS = 30 * SECOND_MS
-/** Backups after changes take at most a tenth of the leader's time. */
-const PAUSE_RATIO = 10
+/** Backups after changes take at most a quarter of the leader's time. */
+const PAUSE_RATIO = 3
 
 /** Returns a digest of what users have set up. Tasks and states do not count. */
 export function getFingerprint(view: View): string {
@@ -46,6 +46,11 @@ export function mayFollowChange(view: View, wallMs: number): boolean {
   return wallMs >= succeeded.endedWallMs + (succeeded.result?.isChecked ? PAUSE_MIN_MS : pauseMs)
 }
 
+/** The first backup of a volume is a change too, so one backup of the swarm follows all of them. */
+function awaitsVolume(view: View): boolean {
+  return [...view.volumes.list()].some((each) => isFirstBackupDue(each) && !each.backups?.error)
+}
+
 export class ChangeWatch {
   #seen = { fingerprint: '', wallMs: 0 }
   #changedWallMs: number | undefined
@@ -54,7 +59,7 @@ export class ChangeWatch {
   isDue(view: View, wallMs: number): boolean {
     if (Math.abs(wallMs - this.#seen.wallMs) < QUIET_MS || !isProduction(view)) return false
     const fingerprint = getFingerprint(view)
-    const isQuiet = fingerprint === this.#seen.fingerprint
+    const isQuiet = fingerprint === this.#seen.fingerprint && !awaitsVolume(view)
     const isSaved = fingerprint === getBackupSchedule(view).succeeded?.fingerprint
     this.#seen = { fingerprint, wallMs }
     this.#changedWallMs = isSaved ? undefined : (this.#changedWallMs ?? wallMs)

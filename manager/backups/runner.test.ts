@@ -67,8 +67,11 @@ test('with production settings, a backup follows each change once the swarm is q
   swarm.send({ kind: 'productionUpdate', productionUpdate })
   const made = [countIn(120)]
 
+  swarm.held.add('backup')
   swarm.create('db')
-  made.push(countIn(10), countIn(120))
+  made.push(countIn(120))
+  swarm.release()
+  made.push(countIn(120))
   swarm.exit('db')
   made.push(countIn(120))
   swarm.send({ kind: 'productionUpdate', productionUpdate: emptyProductionUpdate })
