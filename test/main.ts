@@ -2,8 +2,8 @@
  * Runs the tests in two parts. `npm test` runs the short one, `--rest` the other, and `--all` both.
  * - The short part has Biome, the compiler, the unit and conformance tests, a few seeds of the
  *   simulator, and the end-to-end tests of the main job.
- * - The rest has the other end-to-end tests and seeds, the generated tests, the kernel test and the
- *   manual's site.
+ * - The rest has the other end-to-end tests, more seeds, the generated tests and the manual's site.
+ * - Only `--all` has all seeds and the kernel test, for which CI has no time.
  *
  * On Debian, a part installs the packages that it needs (`packages.ts`). The output says what is left
  * out, and ends with the summary of `summary.ts`. A run with no tests counts as failed. `npm test --
@@ -35,7 +35,9 @@ const PACKAGES = join(ROOT, 'deploy', 'packages.sh')
 const GENERATED = ['test/fuzz/', 'test/guards/']
 /** The simulator's tests use no real clock, so they can wait for idle CPU time. */
 const SIMULATED = 'test/sim/'
+const DASHBOARD = 'test/e2e/dashboard.test.ts'
 const SHORT_SEEDS = 3
+const REST_SEEDS = 12
 const SEEDS = 36
 const TOOL_CHARACTERS_MAX = 2_000
 
@@ -66,7 +68,7 @@ async function main(args: readonly string[]): Promise<number> {
   mkdirSync(REPORTS, { recursive: true })
   const phases = [
     ...(part === '--rest' ? [] : await runShort()),
-    ...(part === '--short' ? [] : await runRest()),
+    ...(part === '--short' ? [] : await runRest(part === '--all')),
   ]
   const { passed, failed } = sumUp(phases)
   writeFileSync(
@@ -77,6 +79,8 @@ async function main(args: readonly string[]): Promise<number> {
     leftOut.unshift(
       `most end-to-end tests, the generated tests, ${SEEDS - SHORT_SEEDS} seeds, the kernel and the manual's site ('npm run test:all')`,
     )
+  if (part === '--rest')
+    leftOut.unshift(`${SEEDS - REST_SEEDS} seeds and the kernel ('npm run test:all')`)
   for (const each of leftOut) say(`left out: ${each}`)
   say(formatSummary(phases, performance.now()))
   return failed === 0 && passed > 0 ? 0 : 1
@@ -95,7 +99,7 @@ async function runShort(): Promise<readonly Phase[]> {
   return [...tools, await unit, await simulator, ...e2e]
 }
 
-async function runRest(): Promise<readonly Phase[]> {
+async function runRest(isAll: boolean): Promise<readonly Phase[]> {
   const simulated = runProject('simulated', {
     selection: ['--project=unit*', '--testTimeout=3000000', SIMULATED],
     isBeside: true,
@@ -104,7 +108,7 @@ async function runRest(): Promise<readonly Phase[]> {
   })
   const simulator = simulated.then(async (first) => [
     first,
-    await runSimulator(SHORT_SEEDS + 1, SEEDS - SHORT_SEEDS),
+    await runSimulator(SHORT_SEEDS + 1, (isAll ? SEEDS : REST_SEEDS) - SHORT_SEEDS),
   ])
   const selection = ['--project=unit*', ...GENERATED]
   const unready = prepare('e2e', findObstacle(), [...SHORT_COMMANDS, ...OTHER_COMMANDS])
@@ -117,13 +121,12 @@ async function runRest(): Promise<readonly Phase[]> {
   const shared = await runProject('e2e')
   // The tests that allow no second cluster leave one core idle.
   const generated = runProject('generated', { selection, isBeside: true, workers: 1 })
-  const kernel = generated.then(
-    async () =>
-      prepare('kernel', findVmObstacle(), VM_COMMANDS) ?? [
-        await runProject('kernel', { isBeside: true }),
-      ],
-  )
-  const alone = runProject('e2e-alone')
+  const kernel = generated.then(() => (isAll ? runKernel() : []))
+  // Chromium aborts its requests when one of the waiting tests creates a network interface.
+  const dashboard = await runProject('dashboard', { selection: ['--project=e2e-alone', DASHBOARD] })
+  const alone = runProject('e2e-alone', {
+    selection: ['--project=e2e-alone', `--exclude=${DASHBOARD}`],
+  })
   await Promise.race([alone, kernel])
   const waiting = await runProject('e2e-waiting', { isBeside: true })
   return [
@@ -131,10 +134,16 @@ async function runRest(): Promise<readonly Phase[]> {
     site,
     shared,
     await generated,
+    dashboard,
     await alone,
     waiting,
     ...(await kernel),
   ]
+}
+
+async function runKernel(): Promise<readonly Phase[]> {
+  const unready = prepare('kernel', findVmObstacle(), VM_COMMANDS)
+  return unready ?? [await runProject('kernel', { isBeside: true })]
 }
 
 /** Installs the commands of a project. If it cannot run, this returns the phases in its place. */

@@ -107,7 +107,7 @@ export const SETTING_FLAGS: readonly FlagSpec[] = [
   { flags: '--update-delay <DURATION>', help: 'Delay between task updates (default 0s)' },
   {
     flags: '--update-order <ORDER>',
-    help: 'Update order: stop-first or start-first (default stop-first)',
+    help: 'Update order: stop-first or start-first (default stop-first, unless production settings choose)',
   },
   {
     flags: '--update-monitor <DURATION>',
@@ -137,7 +137,7 @@ export const SETTING_FLAGS: readonly FlagSpec[] = [
   { flags: '--rollback-delay <DURATION>', help: 'Delay between task rollbacks (default 0s)' },
   {
     flags: '--rollback-order <ORDER>',
-    help: 'Rollback order: stop-first or start-first (default stop-first)',
+    help: 'Rollback order: stop-first or start-first (default stop-first, unless production settings choose)',
   },
   {
     flags: '--rollback-monitor <DURATION>',

@@ -63,9 +63,14 @@ export function testFirstHour(getHosts: () => BareHosts, net: Net): void {
   })
 
   afterAll(async () => {
-    pebble?.signal('SIGKILL')
-    dns?.close()
-    await s3?.stop()
+    // The other tests of these hosts expect no stack.
+    await run('tsswarm stack rm shop; tsswarm swarm update --production=false --yes').finally(
+      () => {
+        pebble?.signal('SIGKILL')
+        dns?.close()
+        return s3?.stop()
+      },
+    )
   })
 
   test('Create the swarm', async ({ task }) => {
@@ -123,15 +128,5 @@ export function testFirstHour(getHosts: () => BareHosts, net: Net): void {
 
     expect(hosts.runOn('a', 'tsswarm --version')).toContain(NEXT_VERSION)
     expect(readFileSync(join(folder, 'visits'), 'utf8')).toMatch(/^(?:We are open\.\n){10,}$/)
-  })
-
-  test('the stack and its volume can be removed, which leaves the hosts to the other tests', async () => {
-    await run('tsswarm stack rm shop; tsswarm swarm update --production=false --yes')
-
-    await vi.waitFor(() =>
-      run(
-        "tsswarm --node $(tsswarm volume status --format '{{.Home.Node}}' shop_data) volume rm shop_data",
-      ),
-    )
   })
 }
