@@ -22,7 +22,6 @@ const UPDATE = {
   FailureAction: 'pause',
   Monitor: 5e9,
   MaxFailureRatio: 0,
-  Order: 'stop-first',
 }
 
 type Row = readonly [readonly string[], readonly (readonly [readonly string[], Json])[]]

@@ -97,7 +97,9 @@ test.each<[string, (asked: number) => Told, readonly string[], number, RegExp]>(
   const daemon = await ScriptedDaemon.start(({ call }) =>
     call.includes('/protection')
       ? answer(++asked)
-      : { body: { Name: 'app', Revision: 1, Changes: [] } },
+      : call === 'POST /tsswarm/v1/stacks/app'
+        ? { body: { Name: 'app', Revision: 1, Changes: [] } }
+        : { status: 404, body: { message: 'page not found' } },
   )
   onTestFinished(() => daemon.close())
 

@@ -59,7 +59,7 @@ test("a new server joins with the manager's release, and only once", async () =>
   const userData = await run('tsswarm machine cloud-init')
 
   expect(await boot(userData.replace("advertise=''", 'advertise=eth9'))).toMatch(
-    /^tsswarm: [^{\\]*eth9[^}\\]*$/m,
+    /^failed: tsswarm: [^{\\]*eth9[^}\\]*$/m,
   )
   expect(await boot(userData)).toContain('has joined')
 
