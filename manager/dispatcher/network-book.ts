@@ -374,7 +374,9 @@ function hostnameOf(task: Task, { description }: Node): string {
     platform: description?.platform ?? emptyPlatform,
   }
   try {
-    return expandContainer({ ...emptyContainerSpec, hostname }, task, host).hostname
+    const expanded = expandContainer({ ...emptyContainerSpec, hostname }, task, host).hostname
+    // A container may have a name with spaces, but no other task could look that up.
+    return expanded.includes(' ') ? '' : expanded
   } catch (error) {
     // The agent rejects such a task and reports the reason.
     if (error instanceof SwarmError) return ''

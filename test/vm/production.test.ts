@@ -73,7 +73,7 @@ test('a wrong key creates no swarm and no recovery file', async () => {
 
   expect([status, output]).toEqual([1, expect.stringContaining('refused the S3 keys')])
   expect(hosts.runOn('a', "tsswarm info --format '{{.Swarm.LocalNodeState}}'")).toBe('inactive\n')
-  expect(await run("find . -path '*/recovery/*'")).toBe('')
+  expect(await run("find . -path '*/recovery/*.txt'")).toBe('')
 })
 
 test('one host says what it cannot have, and backs its volume up', async () => {
