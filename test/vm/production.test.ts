@@ -88,7 +88,7 @@ test('one host says what it cannot have, and backs its volume up', async () => {
   await expect.poll(() => run('tsswarm volume backups sqlite_data'), SOON).toContain('snapshot')
 })
 
-const CLAIMS = `cache yes all
+const CLAIMS = `cache no all
 mariadb yes nothing
 sqlite yes nothing
 uploads yes nothing
