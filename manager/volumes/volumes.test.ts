@@ -1,8 +1,9 @@
 /** Tests which volumes get a home, and that their tasks stay there. */
-import { withDriver } from '../../rules/volume-options.ts'
+
 import { describe, expect, test } from 'vitest'
 import { HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
 import { emptyPortConfig } from '../../proto/gen/types.ts'
+import { withDriver } from '../../rules/volume-options.ts'
 import {
   holding,
   VolumeSwarm,

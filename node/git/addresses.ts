@@ -3,6 +3,7 @@
  * come from a commit, so nothing here trusts them. `commit-files.ts` does the fetching.
  */
 import { refusal } from '../../lib/errors.ts'
+import { trimEndOf } from '../../lib/trim-end.ts'
 import { parseRepository, type Repository } from '../../rules/git-settings.ts'
 
 const PARTS = /^(\w+:\/\/[^/]*\/|[^@]*@(?:\[.*?\]|[^:]*):)(.*)$/s
@@ -15,7 +16,7 @@ type Address = Repository & {
 
 function parseAddress(address: string): Address {
   const [, server = '', path = ''] = PARTS.exec(address) ?? []
-  return { ...parseRepository(address), server, path: path.replace(/\/+$/, '') }
+  return { ...parseRepository(address), server, path: trimEndOf(path, '/') }
 }
 
 /** Returns whether the credentials for the followed repository may be used for this address. */
@@ -71,7 +72,7 @@ export function splitSshAddress(address: string): {
   readonly path: string
 } {
   const { server, host, path } = parseAddress(address)
-  const [, user] = /([\w.-]+)@/.exec(server) ?? []
+  const [, user] = /^(?:\w+:\/\/)?([\w.-]+)@/.exec(server) ?? []
   const [, port] = /:(\d+)\/$/.exec(server) ?? []
   const flags = [...(user ? ['-l', user] : []), ...(port ? ['-p', port] : [])]
   return {

@@ -157,7 +157,7 @@ function listSubmodules(
       .map(([key, path]) => [path, settings.get(key.replace(/path$/, 'url'))]),
   )
   return entries.flatMap((entry) => {
-    const [, commit, path = ''] = /^160000 commit (\w+)[^\t]*\t(.*)/s.exec(entry) ?? []
+    const [, commit, path = ''] = /^160000 commit (\w+)(?: [^\t]*)?\t(.*)/s.exec(entry) ?? []
     return commit === undefined ? [] : { path, commit, url: urls.get(path) ?? '' }
   })
 }

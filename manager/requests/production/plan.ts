@@ -2,6 +2,7 @@
 import { isEqual } from '../../../lib/equal.ts'
 import { refusal } from '../../../lib/errors.ts'
 import { newId } from '../../../lib/id.ts'
+import { trimEndOf } from '../../../lib/trim-end.ts'
 import { emptyProduction, type ProductionUpdate } from '../../../proto/gen/production.ts'
 import { type BackupSettings, emptyAnnotations, emptySecretSpec } from '../../../proto/gen/specs.ts'
 import { checkBackupSettings, findRepositoryKind } from '../../../rules/volume-settings.ts'
@@ -59,8 +60,7 @@ export function planProduction(
 
 /** Returns the place without a slash at its end. Throws if it cannot hold a repository. */
 export function trimPlace(backupTo: string): string {
-  let place = backupTo
-  while (place.endsWith('/')) place = place.slice(0, -1)
+  const place = trimEndOf(backupTo, '/')
   if (findRepositoryKind(place) === undefined)
     throw refusal(
       'the destination of the backups must be s3:HOST/BUCKET[/PATH], sftp:USER@HOST:PATH or /PATH',
