@@ -118,6 +118,7 @@ test('existing volumes are protected, follow the destination, and stay so when p
 test.each<[string, Wanted['settings'] & object, string]>([
   ['mirrors: 0', { off: ['mirrors'] }, 'snapshots, backup to b'],
   ['standbys: 1', { standbys: 1 }, 'standby, backup to b'],
+  ['no copy and no backup', { off: ['mirrors', 'backup'] }, 'plain'],
   ['backup: false', { off: ['backup'] }, 'mirror'],
   ['no copy and no snapshots', { off: ['mirrors', 'snapshots'] }, 'plain, backup to b with a stop'],
   ['its own destination', { backup: backupTo({ everyMs: HOUR_MS }) }, 'mirror, backup to backups'],

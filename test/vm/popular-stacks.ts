@@ -17,6 +17,10 @@ export type PopularStack = {
   readonly read: string
 }
 
+/** As in the official image, a first run creates the files. They survive no crash before its end. */
+const MARIADB = `set -- mariadbd --user=root --skip-grant-tables --datadir=/var/lib/mysql --socket=/socket --innodb-log-file-size=8M
+[ -e /var/lib/mysql/ibdata1 ] || "$@" --bootstrap </dev/null
+exec "$@"`
 const IDLE = 'command: [sleep, 1d], stop_signal: SIGKILL'
 
 export const POPULAR_STACKS = {
@@ -70,9 +74,7 @@ export function writePopularImages(path: string): void {
     })
   const images = [
     build('mariadb:10', ['/usr/sbin/mariadbd', '/usr/bin/mariadb'], {
-      Cmd: 'mariadbd --user=root --skip-grant-tables --datadir=/var/lib/mysql --socket=/socket --innodb-log-file-size=8M'.split(
-        ' ',
-      ),
+      Cmd: ['sh', '-ec', MARIADB],
       Volumes: { '/var/lib/mysql': {} },
     }),
     build('redis:7', ['/usr/bin/redis-server', '/usr/bin/redis-cli'], {

@@ -41,9 +41,12 @@ export function protect(view: View, volume: SwarmVolume): SwarmVolume {
   const firstBytes = getFirstBytes(volume.usage?.usedBytes ?? 0)
   const ownBytes = settings.sizeBytes || declared.sizeBytes
   const neededBytes = ownBytes || Math.max(firstBytes, volume.usage?.capacityBytes ?? 0)
-  const form = chooseForm(view, volume, chosen, neededBytes)
-  const formed = { ...settings, ...form }
   const isEnded = chosen.includes('backup') && settings.backup === undefined
+  const best = chooseForm(view, volume, chosen, neededBytes)
+  // Snapshots alone serve only backups, and getting them would stop the tasks for nothing.
+  const isBackedUp = settings.backup !== undefined || (nightly !== undefined && !isEnded)
+  const form = { ...best, snapshots: best.snapshots && (isBackedUp || settings.snapshots) }
+  const formed = { ...settings, ...form }
   const backup = chooseBackup(volume, formed, isEnded ? undefined : nightly)
   const next: VolumeSettings = {
     ...formed,
