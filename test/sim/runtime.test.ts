@@ -98,7 +98,7 @@ test('a start that the runtime has begun completes without its daemon', () => {
 
 test('a template that managers accepted and no agent can expand is a violation', () => {
   const { run, operate, problems } = newRuntime()
-  const hostname = '{{.Service.Name}} {{.Task.Slot}}'
+  const hostname = '{{.Service.Name}}#{{.Task.Slot}}'
 
   operate('start', task({ id: 't1', spec: { container: { image: 'web:1', hostname } } }))
   run(1_000)
