@@ -17,7 +17,7 @@ type Context = Pick<Invocation, 'world' | 'client'>
 
 export async function deployCommit({ world, client }: Context, order: CommitOrder): Promise<void> {
   const stored = await fetchSettings(client, order.stack)
-  // Whoever may read the stack sees the notes and the cause of a failure, which can quote a value.
+  // Each reader of the stack sees its notes and errors, and those can quote a stored value.
   const hide = newValueHider([...stored.env.values()].flatMap((file) => [...file.values()]))
   const warn = (line: string): void => world.warn(hide(line))
   try {

@@ -66,7 +66,7 @@ export class MissingFiles {
     for (const service of Object.values(objectAt(source.project.model, 'services')))
       for (const mount of listAt(service, 'volumes'))
         if (textAt(mount, 'type') === 'bind') this.#addMount(textAt(mount, 'source'))
-    // What is needed comes first, because all downloads share the limits.
+    // The needed files come first, because all downloads share the limits.
     ask(this.#needed, false)
     ask(this.#optional, true)
   }

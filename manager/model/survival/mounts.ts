@@ -88,8 +88,8 @@ function judgeUnmounted({ service, tasks, running }: Subject): readonly Finding[
 }
 
 /**
- * Whoever mounts an anonymous volume, or only some `VOLUME`s of an image, probably means to lose the
- * files. That does not hold for a database.
+ * A user who mounts an anonymous volume, or only some `VOLUME`s of an image, probably does not need
+ * those files. That does not hold for a database.
  */
 function judgeScratch(
   service: Service,
