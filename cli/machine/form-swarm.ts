@@ -53,11 +53,12 @@ export async function formSwarm(
   const admit = async ({ name, login }: Host): Promise<void> => {
     const ip = newcomers.find((each) => each.login === login)?.ip
     if (ip === undefined) job.progress.say(name, 'is in the swarm already')
-    else if (login === manager)
+    else if (login !== manager)
+      await job.progress.during(name, 'joining', () => join(login, ip, manager, job))
+    else if (known === undefined)
       await job.progress.during(name, 'creating the swarm', () =>
         callDaemon(login, 'POST', '/swarm/init', { AdvertiseAddr: ip, Spec: job.spec }),
       )
-    else await job.progress.during(name, 'joining', () => join(login, ip, manager, job))
     await complete(login, manager, job)
   }
   const others = hosts.filter(({ login }) => login !== manager)

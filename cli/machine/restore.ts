@@ -140,9 +140,8 @@ export async function restoreMachines(given: Invocation): Promise<void> {
     const context = { name, addresses: machines.map(({ address }) => address), machines }
     saveContext(world.env, context)
     if (!isDrill) useContext(world.env, name)
-    const joining = newcomers.filter(({ login }) => login !== manager)
     const job = { world, progress, context, labels, spec: undefined, isManagerWanted: true }
-    await formSwarm(hosts, joining, manager, job)
+    await formSwarm(hosts, newcomers, manager, job)
     await reportEncryption(manager, newcomers, progress)
 
     const session = { world, progress, manager, hosts }
