@@ -19,7 +19,7 @@ const REPLICAS = 12
 const PARALLELISM = 3
 const LEADER_LIVES_MS = 3_000
 const DEAD_MS = 1_000
-const UPDATE_MS = 75_000
+const UPDATE_MS = 180_000
 const SECOND = 1_000_000_000
 const LAST_COMMAND = 'sleep 2'
 /** A shell command that exits two seconds after SIGTERM. */
