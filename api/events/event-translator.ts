@@ -24,6 +24,7 @@ import { listDestinationEvents } from './destination-events.ts'
 import { type Attributes, listChanged, NO_FACTS, NO_LABELS, type SwarmEvent } from './event.ts'
 import { toLoginEvent } from './login-events.ts'
 import { listRunEvents } from './run-events.ts'
+import { listSettingsEvents } from './settings-events.ts'
 import { type CompactTaskEvent, TaskEventBuilder } from './task-events.ts'
 import { listVolumeEvents } from './volume-events.ts'
 
@@ -109,6 +110,7 @@ export class EventTranslator {
    */
   toEvents(event: StoreEvent): readonly (SwarmEvent | CompactTaskEvent)[] {
     if (event.table === 'branches') return listBranchEvents(event.before, event.after)
+    if (event.table === 'stackSettings') return listSettingsEvents(event.before, event.after)
     if (event.table === 'volumes') return listVolumeEvents(event.before, event.after, this.#nameOf)
     if (event.table === 'destinations') return listDestinationEvents(event.before, event.after)
     if (event.table === 'clusters') return listBackupEvents(event.before, event.after, this.#nameOf)
@@ -119,7 +121,9 @@ export class EventTranslator {
   }
 
   #toEvent(
-    event: StoreEvent<Exclude<TableName, 'branches' | 'volumes' | 'clusters' | 'destinations'>>,
+    event: StoreEvent<
+      Exclude<TableName, 'branches' | 'volumes' | 'clusters' | 'destinations' | 'stackSettings'>
+    >,
   ): SwarmEvent | CompactTaskEvent | undefined {
     switch (event.table) {
       case 'services':
@@ -144,7 +148,6 @@ export class EventTranslator {
       case 'reports':
       case 'routings':
       case 'certificates':
-      case 'stackSettings':
       // A change to a stack emits no event. The changes to its services emit their own events.
       case 'stacks':
         return undefined

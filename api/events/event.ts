@@ -11,7 +11,7 @@ type DataAction = 'home' | 'diverge' | `${OperationKind}: ${'started' | 'succeed
 
 type RunAction = `run: ${'started' | Exclude<RunResult, 'running'>}`
 
-type StackAction = 'follow' | `commit: ${CommitState}`
+type StackAction = 'follow' | 'variables' | 'routes' | `commit: ${CommitState}`
 
 export type SwarmEvent = {
   readonly type:

@@ -1,7 +1,11 @@
 /** Tests the routes that a stack remembers and the variables that it stores, through the commands. */
 import { rmSync, writeFileSync } from 'node:fs'
 import { afterEach, beforeEach, describe, expect, onTestFinished, test } from 'vitest'
+import { listSettingsEvents } from '../../api/events/settings-events.ts'
 import { isRouteLabel } from '../../lib/docker/route-labels.ts'
+import { newFacts } from '../../manager/problems/facts.ts'
+import { findProblems } from '../../manager/problems/sources.ts'
+import type { StackSettings } from '../../proto/gen/stack-settings.ts'
 import { network } from '../../test/build.ts'
 import { runCli, ScriptedDaemon } from '../../test/cli-world.ts'
 import { StackSwarm } from '../../test/stack-swarm.ts'
@@ -246,6 +250,39 @@ describe('stored variables', () => {
     expect((await run('env ls shop')).err).toContain('revision 3 of the variables is not deployed')
     expect((await run('env deploy -d shop')).out).toContain('shop_web: updated')
     expect(getEnv()).toEqual(['A=3', 'B=2'])
+  })
+
+  test('are a warning in doctor while the running stack lacks them', async () => {
+    const findWarnings = () => findProblems(newFacts(swarm.view(), 0)).map(({ title }) => title)
+    const warning = 'the stored variables of stack shop are not deployed'
+    await run('env update shop A=1')
+    expect(findWarnings()).not.toContain(warning)
+    await swarm.deploy(SIMPLE)
+
+    await run('env update shop A=2')
+    expect(findWarnings()).toContain(warning)
+
+    await swarm.deploy()
+    expect(findWarnings()).not.toContain(warning)
+  })
+
+  test('and routes have an event for each change, without a value', async () => {
+    const states: (StackSettings | undefined)[] = []
+    const note = () => states.push([...swarm.view().stackSettings.list()][0])
+    for (const act of [
+      () => run('env update shop A=1'),
+      () => swarm.deploy(SIMPLE, ...ROUTE),
+      () => run('env rm --all shop'),
+    ])
+      await act().then(note)
+
+    const events = states.flatMap((each, at) => listSettingsEvents(states[at - 1], each))
+
+    expect(events.map(({ action, attributes }) => [action, attributes])).toEqual([
+      ['variables', { name: 'shop', revision: '1' }],
+      ['routes', { name: 'shop' }],
+      ['variables', { name: 'shop', revision: '0' }],
+    ])
   })
 
   test('outlive their stack, which forgets its routes', async () => {

@@ -24,6 +24,7 @@ import { findQuotaProblems } from './quotas.ts'
 import { findFloatingProblems } from './routing/floating.ts'
 import { findScheduleProblems } from './scheduled-jobs.ts'
 import { findServiceProblems } from './services.ts'
+import { findVariableProblems } from './stack-variables.ts'
 
 const SOURCES: readonly FindProblems[] = [
   // `CHECKS` orders the list. If two problems have the same key, the one from further up counts.
@@ -36,6 +37,7 @@ const SOURCES: readonly FindProblems[] = [
   findNameServerProblems,
   findPortProblems,
   findServiceProblems,
+  findVariableProblems,
   findImageProblems,
   findStrayBuilds,
   findBackupProblems,
