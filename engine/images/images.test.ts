@@ -196,9 +196,9 @@ describe('old builds', () => {
       const labels = origin === 'loaded' ? [AIRGAP_LABEL] : [AIRGAP_LABEL, BUILT_LABEL]
       const time = { seconds: at, nanos: 0 }
       const step = record(`${UNNAMED}@${digestAt(at)}`, digestAt(at), STEP_LABEL)
-      const tagged = record(`${SHOP}:${tag}`, digestAt(at), ...labels)
+      const tagged = record(`${SHOP}:${tag}`, digestAt(origin === 'first' ? 0 : at), ...labels)
       return [
-        ...(origin === 'committed' ? [] : [step]),
+        ...(origin === 'committed' || origin === 'first' ? [] : [{ ...step, createdAt: time }]),
         { ...tagged, createdAt: time, updatedAt: time },
       ]
     })
@@ -219,6 +219,7 @@ describe('old builds', () => {
     ['prod debug latest py310 py311', 'prod debug latest py310 py311'],
     ['1=loaded 2=committed 3 4', '1 2 4'],
     ['1 2=loaded', '1 2'],
+    ['1 2 3 1.0.1=first', '1 3 1.0.1'],
   ])('of the tags %s, a full disk leaves %s', async (tags, left) => {
     expect(await prune(tags)).toMatchObject({ left })
   })

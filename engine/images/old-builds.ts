@@ -11,7 +11,8 @@ const VERSION_WORD = /^(?:v?\d+|g?[\da-f]{7,})$/
 /** Returns the names of the superseded tags. `records` are all of containerd's image records. */
 export function listOldBuilds(records: readonly Image[]): ReadonlySet<string> {
   // The result of `commit` or `import` has no step of a build, and cannot be made again.
-  const built = new Set(records.filter(isStep).map(digestOf))
+  const built = new Map(records.filter(isStep).map((step) => [digestOf(step), step.createdAt]))
+  const builtMs = (tag: Image): number => toMs(built.get(digestOf(tag)))
   const tags = records.filter(
     (each) => isOwnTag(each) && each.labels.has(BUILT_LABEL) && built.has(digestOf(each)),
   )
@@ -19,8 +20,11 @@ export function listOldBuilds(records: readonly Image[]): ReadonlySet<string> {
   return new Set(
     [...series.values()].flatMap((versions) => {
       const newest = versions.reduce((a, b) => (toMs(b.createdAt) > toMs(a.createdAt) ? b : a))
+      // The newest tag may be a second name of an older build.
+      const last = versions.reduce((a, b) => (builtMs(b) > builtMs(a) ? b : a), newest)
+      const kept = [newest, last].map(digestOf)
       const isOld = (each: Image): boolean =>
-        toMs(each.updatedAt) < toMs(newest.createdAt) && digestOf(each) !== digestOf(newest)
+        toMs(each.updatedAt) < toMs(newest.createdAt) && !kept.includes(digestOf(each))
       return versions.filter(isOld).map(({ name }) => name)
     }),
   )
