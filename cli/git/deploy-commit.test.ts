@@ -115,12 +115,13 @@ test.each([
   ['build: .', 'COPY sub/link /', '', 'theme'],
   ['build: .', 'ADD web/*.png /', '', 'web/logo.png'],
   ['build: .', 'COPY package*.json web/*.html /', '', OPTIONAL],
+  ['build: ., configs: [a]', 'COPY package*.json /', '', 'theme'],
   ['build: .', 'COPY --from=other . /\nRUN --mount=type=cache,target=/c make', '', OPTIONAL],
 ])(
   'a service with %s, %j and the ignore rules %j asks for %s',
   async (keys, steps, rules, asked) => {
     const { root, deploy } = await setUp({
-      'compose.yaml': withWeb(keys),
+      'compose.yaml': withWeb(keys, 'configs: { a: { file: theme/a.conf } }'),
       Dockerfile: `FROM scratch\n${steps}`,
       '.dockerignore': rules,
       'web/logo.png': 'a pointer',

@@ -58,7 +58,7 @@ export class MissingFiles {
     ask(this.#needed, false)
   }
 
-  /** Throws `Incomplete` if something is missing in a mounted folder or a build context. */
+  /** Throws `Incomplete` if something is missing in a mount, a secret, a config or a build context. */
   checkProject(source: Omit<StackContext, 'notes'>): void {
     if (this.#gaps.size === 0) return
     for (const build of listBuilds({ ...source, notes: new Map() }))
@@ -66,6 +66,9 @@ export class MissingFiles {
     for (const service of Object.values(objectAt(source.project.model, 'services')))
       for (const mount of listAt(service, 'volumes'))
         if (textAt(mount, 'type') === 'bind') this.#addMount(textAt(mount, 'source'))
+    for (const section of ['secrets', 'configs'])
+      for (const object of Object.values(objectAt(source.project.model, section)))
+        this.#addMount(textAt(object, 'file'))
     // The needed files come first, because all downloads share the limits.
     ask(this.#needed, false)
     ask(this.#optional, true)
