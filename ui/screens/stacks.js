@@ -31,7 +31,7 @@ const EXAMPLE = `services:
 /** @param {{ state: ClusterState }} props */
 export function StacksScreen({ state }) {
   const isNew = may('stack:update') && readQuery('new') !== ''
-  return isNew ? html`<${NewStack} />` : html`<${StackList} state=${state} />`
+  return isNew ? html`<${NewStack} state=${state} />` : html`<${StackList} state=${state} />`
 }
 
 /** @param {{ state: ClusterState }} props */
@@ -87,11 +87,13 @@ function StackList({ state }) {
     }`
 }
 
-function NewStack() {
+/** @param {{ state: ClusterState }} props */
+function NewStack({ state }) {
   const [name, setName] = useState('')
+  const isFree = name !== '' && !listStacks(state).some(({ ID }) => ID === name)
   return html`
     <${Heading} title="New stack" above=${html`<a href="#/stacks">Stacks</a>`}>
-      ${name && may('stack:update', { [STACK_LABEL]: name }) && html`<${DialogButton} label="Set variables" dialog=${SetVariablesDialog} stack=${name} />`}
+      ${isFree && may('stack:update', { [STACK_LABEL]: name }) && html`<${DialogButton} label="Set variables" dialog=${SetVariablesDialog} stack=${name} />`}
     <//>
     <${StackEditor} name=${name} file=${EXAMPLE} revision=${0} isEditable>
       <${Field} label="Name" required value=${name} onValue=${setName} />

@@ -1,7 +1,7 @@
 /** The dialog that sets up the backups of a volume. Its password and keys become secrets. */
 import { useState } from 'preact/hooks'
 import { ApiError, call } from '../data/api.js'
-import { may } from '../data/caller.js'
+import { caller, may } from '../data/caller.js'
 import { withNewSecrets } from '../data/secrets.js'
 import { html } from '../html.js'
 import {
@@ -65,7 +65,9 @@ export function BackupSettingsDialog({ state, volume, onClose }) {
     keys: isNewKeys ? chooseSecretName(state.secrets.values(), Name, 'backup-keys') : undefined,
   }
   const run = async () => {
-    await withNewSecrets(listBackupSecrets(form, names), Labels[STACK_LABEL] ?? '', () =>
+    // Every token for the stack could read a secret of the stack, and `stack rm` could remove it.
+    const stack = caller.peek()?.Stacks.length ? (Labels[STACK_LABEL] ?? '') : ''
+    await withNewSecrets(listBackupSecrets(form, names), stack, () =>
       editSettings(Name, (present) => withBackups(present, form, names)),
     )
     notify('running', `Saved the backup settings of ${Name}.`)

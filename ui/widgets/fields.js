@@ -1,6 +1,7 @@
 /** Form fields. The components whose names begin with `Query` store their value in the URL. */
 import { useState } from 'preact/hooks'
 import { html } from '../html.js'
+import { findFileText } from '../model/file-text.js'
 import { readQuery, setQuery } from '../router.js'
 
 /** @typedef {{ currentTarget: HTMLInputElement }} InputEvent */
@@ -44,19 +45,21 @@ export function TokenField(props) {
 
 /** A multi-line field that can also be filled from a file on the user's computer. @param {Parameters<typeof Field>[0]} props */
 export function FileField(props) {
+  const [error, setError] = useState('')
   /** @param {InputEvent} event */
   const onChange = async ({ currentTarget }) => {
     const [file] = currentTarget.files ?? []
     if (file === undefined) return
-    const bytes = new Uint8Array(await file.arrayBuffer())
-    // PowerShell writes UTF-16.
-    props.onValue(new TextDecoder(bytes[0] === 0xff ? 'utf-16le' : 'utf-8').decode(bytes))
+    const text = findFileText(new Uint8Array(await file.arrayBuffer()))
+    setError(text === undefined ? `${file.name} is not text in UTF-8: save it as that` : '')
+    if (text !== undefined) props.onValue(text)
     currentTarget.value = ''
   }
   return html`
     <div class="file-field">
       <${Field} ...${props} />
       <label>Load a file<input class="hidden" type="file" onChange=${onChange} /></label>
+      ${error && html`<p class="box failed" role="alert">${error}</p>`}
     </div>`
 }
 
