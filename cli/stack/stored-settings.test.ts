@@ -173,6 +173,20 @@ describe('stored variables', () => {
   })
 
   test.each([
+    [withWeb('env_file: [db.env, .env]'), 'a later env file overrides stored variables: A'],
+    [
+      `${withWeb('secrets: [a]')}secrets: { a: { file: db.env } }`,
+      'db.env as it is, without its stored variables',
+    ],
+    [withWeb('volumes: ["./db.env:/db.env:ro"]'), 'db.env as it is, without its stored variables'],
+  ])('have a note where a local file takes their place: %#', async (file, note) => {
+    swarm.write({ '.env': 'A=local', 'db.env': 'A=local' })
+    await run('env update --file db.env shop A=stored')
+
+    expect((await swarm.deploy(file)).err).toContain(note)
+  })
+
+  test.each([
     ['a byte-order mark', Buffer.from('\uFEFFA=ü\r\n'), 'A=ü'],
     ['UTF-16', Buffer.from('\uFEFF# a\r\nexport A="ü"\r\n', 'utf16le'), 'A=ü'],
     ['a reference', Buffer.from("B='$x'\nA=1$B"), 'A=1$x'],

@@ -7,6 +7,7 @@ import { refusal, SwarmError } from '../errors.ts'
 import { findHiddenCharacter } from '../text-file.ts'
 import { type Lookup, type Substitution, substitute } from './template.ts'
 
+const NO_VALUE = 'the variable has no value: write NAME=value, and put several lines in quotes'
 const SPACE = /[^\S\n]*/y
 const KEY = /[\p{L}\p{N}_.[\]-]/u
 const ESCAPE = /\\(?:[abcfnrtv$"\\]|0\d{0,3})/g
@@ -34,6 +35,8 @@ export type DotenvSource = {
   readonly earlier: ReadonlyMap<string, string>
   readonly budget: Substitution['budget']
   readonly onMissing?: Substitution['onMissing']
+  /** Refuses a name without `=`, which would otherwise take its value from `lookup`. */
+  readonly needsValues?: true
 }
 
 export function parseDotenv(text: string, source: DotenvSource): ReadonlyMap<string, string> {
@@ -46,7 +49,7 @@ export function parseDotenv(text: string, source: DotenvSource): ReadonlyMap<str
  */
 export function parseRawVariables(
   text: string,
-  { file, lookup }: DotenvSource,
+  { file, lookup, needsValues }: DotenvSource,
 ): ReadonlyMap<string, string> {
   const found = new Map<string, string>()
   for (const [index, line] of text.split('\n').entries()) {
@@ -56,6 +59,7 @@ export function parseRawVariables(
     const name = equals < 0 ? start : start.slice(0, equals)
     if (name === '' || /\s/.test(name))
       throw refusal(`${file}: line ${index + 1}: the name of the variable is empty or has a space`)
+    if (equals < 0 && needsValues) throw refusal(`${file}: line ${index + 1}: ${NO_VALUE}`)
     const value = equals < 0 ? lookup(name) : start.slice(equals + 1)
     if (value !== undefined) found.set(name, value)
   }
@@ -81,6 +85,7 @@ class DotenvParser {
         const reason = 'the name has a space and no value: a variable has the form NAME=value'
         throw this.#refuse(start, reason)
       }
+      if (!hasValue && this.#source.needsValues) throw this.#refuse(start, NO_VALUE)
       const value = hasValue ? this.#readValue() : this.#source.lookup(name)
       if (value !== undefined) this.#found.set(name, value)
     }

@@ -6,6 +6,7 @@
 
 import { PROJECT_NAME } from '../docker/names.ts'
 import { SwarmError } from '../errors.ts'
+import { listAt } from '../json/json.ts'
 import { Budget } from './budget.ts'
 import { at, checkConsistency, entriesAt } from './consistency.ts'
 import { folderOf, isAbsolute, joinPath, nameOf, showPath } from './host-path.ts'
@@ -325,9 +326,26 @@ function buildModel(project: Source, loading: LoadContext): Project {
     ...withoutUnused({ ...printed, services: complete }),
     ...Object.fromEntries(extensions.map(([key, node]) => [key, toJson(node)])),
   }
+  noteLocalCopies(model, loading)
   const budget = loading.budget.newStackBudget()
   const [paths, notices] = [[...loading.parsed.keys()], [...loading.notices]]
   return { name, folder, paths, model, source: reduced, notices, budget, refuse }
+}
+
+/** The stack stores only the variables of an env file, so its text comes from the project's folder. */
+function noteLocalCopies(model: JsonObject, { stored, notices, shownFrom }: LoadContext): void {
+  if (stored.size === 0) return
+  const files = ['secrets', 'configs'].flatMap((section) =>
+    entriesAt(model, section).map(([, object]) => at(object, 'file')),
+  )
+  const mounts = entriesAt(model, 'services').flatMap(([, service]) =>
+    listAt(service, 'volumes').map((mount) => at(mount, 'source')),
+  )
+  for (const path of [...files, ...mounts])
+    if (typeof path === 'string' && stored.has(path))
+      notices.add(
+        `a secret, config or mount gets ${showPath(path, shownFrom)} as it is, without its stored variables`,
+      )
 }
 
 /** Copies `scale` to `deploy.replicas`, because both keys have the same meaning. */

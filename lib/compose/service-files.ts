@@ -14,7 +14,7 @@ import {
   type Path,
   refuseNode,
 } from './node.ts'
-import { type LoadContext, readText, withStored } from './read-file.ts'
+import { type LoadContext, listOverridden, readText, withStored } from './read-file.ts'
 import type { Environment } from './resolve-environment.ts'
 
 export type ServiceSource = {
@@ -49,6 +49,7 @@ function readVariableFiles(
 ): Environment {
   const own = (service['environment'] ?? {}) as JsonObject
   const found = new Map<string, string>()
+  const allStored = new Map<string, string>()
   for (const [index, file] of itemsOf(findNode(node, 'env_file')).entries()) {
     const path = findText(findNode(file, 'path')) ?? ''
     const place = [...servicePath, 'env_file', `[${index}]`]
@@ -83,7 +84,10 @@ function readVariableFiles(
       budget: loading.budget,
     })
     for (const [name, value] of withStored(variables, stored, loading)) found.set(name, value)
+    for (const [name, value] of stored ?? []) allStored.set(name, value)
   }
+  const lost = listOverridden(allStored, found)
+  if (lost !== '') loading.notices.add(`a later env file overrides stored variables: ${lost}`)
   return found
 }
 

@@ -21,6 +21,7 @@ export function parseEnvText(
   const found = (isRaw ? parseRawVariables : parseDotenv)(decodeText(bytes, FILE), {
     file: FILE,
     lookup: () => undefined,
+    needsValues: true,
     earlier,
     budget: new Budget(4 * TEXT_BYTES_MAX),
     onMissing: () => {

@@ -5,6 +5,7 @@
  */
 import { isEqual } from '../../lib/equal.ts'
 import { isCode, messageOf, refusal } from '../../lib/errors.ts'
+import type { CommitRun } from '../../proto/gen/branches.ts'
 import type {
   ServiceUpdate,
   StackDeploy,
@@ -54,21 +55,32 @@ export const deployStack: Handle<StackDeploy> = (view, request, context) => {
     ({ id, specVersion }) => view.services.get(id)?.specVersion !== specVersion,
   )
   const following = { ...branch.following, deployed: run.commit, trouble: undefined }
+  const unjudged = findUnjudgedRun(view, branch)
+  const commits = branch.commits.map((each) => ({ ...each, specVersions: new Map() }))
   return withBranch(
     handled,
     withRun(
-      { ...branch, following },
+      { ...branch, following, commits },
       {
         state: 'deploying',
         subject,
         deployedClusterMs: context.now,
         revision: listRevisions(after, name)[0]?.revision ?? 0,
-        formerRevision: handled.reply.formerRevision ?? 0,
-        formerCommit: branch.following.deployed,
-        specVersions: new Map(changed.map(({ id, specVersion }) => [id, specVersion])),
+        formerRevision: unjudged?.formerRevision ?? handled.reply.formerRevision ?? 0,
+        formerCommit: unjudged?.formerCommit ?? branch.following.deployed,
+        specVersions: new Map([
+          ...(unjudged?.specVersions ?? []),
+          ...changed.map(({ id, specVersion }) => [id, specVersion] as const),
+        ]),
       },
     ),
   )
+}
+
+/** Returns the stack's present deployment, if new variables have ended it before its verdict. */
+function findUnjudgedRun(view: View, { stack, commits }: Branch): CommitRun | undefined {
+  const revision = listRevisions(view, stack)[0]?.revision
+  return commits.find((run) => run.specVersions.size > 0 && run.revision === revision)
 }
 
 /** The API reports an exceeded limit like a busy leader, so the commit would be built forever. */
@@ -156,6 +168,11 @@ export const changeStackSettings: Handle<StackSettingsChange> = (view, request, 
     return listStackServices(view, request.stack).length > 0
       ? handled
       : withBranch(handled, toDueAgain(branch))
+  if (kind === 'envRemove' && branch.following.pause === 'none')
+    throw refusal(
+      `stack ${request.stack} follows a branch, whose next commit would be deployed without the variables: first run "tsswarm stack follow pause ${request.stack}"`,
+      'failed-precondition',
+    )
   const caller = getCaller(view, context.identity ?? ADMIN, context.wallMs)
   const sender = newOwner(view, context.identity)
   // A variable can choose an image or a mount, so it must not be deployed with another's rights.
@@ -166,17 +183,15 @@ export const changeStackSettings: Handle<StackSettingsChange> = (view, request, 
   const warnings = takesOver
     ? [`stack ${request.stack} now follows its branch with the rights of ${sender.name}`]
     : []
-  // The removal of all variables is a clean-up, which must not empty those of running services.
-  const changed = kind === 'envRemove' ? withoutBuild(owned) : toDueAgain(owned)
+  const changed = kind === 'envRemove' ? owned : toDueAgain(owned)
   return withBranch({ ...handled, reply: { ...handled.reply, warnings } }, changed)
 }
 
 /** Ends the attempt under way, and forgets all results except that a user went back from a commit. */
 function toDueAgain(before: Branch): Branch {
   const idle = withoutBuild(before)
-  const branch = findActiveRun(idle)
-    ? withRun(idle, { state: 'replaced', specVersions: new Map() })
-    : idle
+  // The run keeps its services, which the next one must judge too.
+  const branch = findActiveRun(idle) ? withRun(idle, { state: 'replaced' }) : idle
   const failed = branch.following.failed.filter(({ version }) =>
     branch.commits.some(({ commit, state }) => commit === version && state === 'reverted'),
   )

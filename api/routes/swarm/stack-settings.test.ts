@@ -1,9 +1,11 @@
 /** Tests who reaches a stack's routes and variables, and how the editor and a branch use them. */
 import { beforeEach, describe, expect, test } from 'vitest'
 import { defined } from '../../../lib/assert.ts'
-import { findBranch } from '../../../manager/model/following/branches.ts'
+import { findBranch, labelsOfStack, putBranch } from '../../../manager/model/following/branches.ts'
 import { type CommitState, emptyCommitRun } from '../../../proto/gen/branches.ts'
+import { emptyStackDeploy } from '../../../proto/gen/control.ts'
 import { member } from '../../../test/api-client.ts'
+import { service } from '../../../test/build.ts'
 import { specOf, TokenWorld } from '../../../test/token-world.ts'
 
 const STACKS = '/tsswarm/v1/stacks'
@@ -52,6 +54,16 @@ describe('a token', () => {
     expect(JSON.stringify(world.audited)).not.toContain('hunter2')
   })
 
+  test('that may not read services sees no option of a route', async () => {
+    await world.succeed(`POST ${PATH}/routes`, routeTo('shop.test:80,response-header=Key:hunter2'))
+    await world.succeed('POST /tsswarm/v1/roles', { Name: 'stacks', Permissions: ['stack:read'] })
+    const ask = await world.asNew({ Role: 'stacks' })
+
+    expect((await ask(`GET ${PATH}/settings`)).body).toMatchObject({
+      Routes: [{ Route: 'shop.test' }],
+    })
+  })
+
   test('that cannot read the variables cannot deploy without them', async () => {
     const Labels = { 'com.docker.stack.namespace': 'shop' }
     const ask = await world.asNew({ Role: 'deploy', Labels })
@@ -83,6 +95,9 @@ test.each([
   [{ Set: { 'A B': '1' } }, 'invalid name of a variable'],
   [{ Set: { A: '\0' } }, 'NUL character'],
   [{ Text: 'A="open' }, 'line 1: unterminated'],
+  [{ Text: 'A=1\nPASSWORD' }, 'line 2: the variable has no value'],
+  [{ Text: 'A=1\nPASSWORD', Raw: true }, 'line 2: the variable has no value'],
+  [{ Text: 'COMPOSE_FILE=../bank/compose.yaml' }, 'COMPOSE_FILE cannot be stored'],
   [{ Remove: ['NONE'] }, 'has no variable NONE in .env'],
 ])('the change %j is refused', async (body, message) => {
   expect((await world.admin(`POST ${PATH}/env`, body)).text).toContain(message)
@@ -156,6 +171,39 @@ describe('a followed branch', () => {
     expect(await world.succeed(`POST ${PATH}/env`, { Set: { A: '1' } })).toMatchObject({ Effect })
     expect(getBranch().commits.map((run) => run.state)).toEqual(states)
     expect(getBranch().following.checksRequested).toBe(following.checksRequested + 1)
+  })
+
+  test('keeps its variables until it is paused', async () => {
+    expect((await world.admin(`DELETE ${PATH}/env`)).text).toContain('stack follow pause shop')
+    await world.succeed(`POST ${PATH}/follow/pause`)
+
+    expect((await world.admin(`DELETE ${PATH}/env`)).status).toBe(204)
+  })
+
+  test('judges the services of a commit whose deployment new variables have cut short', async () => {
+    const deploy = (id: string, workerImage: string) => {
+      const branch = getBranch()
+      const commits = [{ ...emptyCommitRun, id, commit: 'abc' }, ...branch.commits]
+      world.backend.commit([putBranch({ ...branch, commits })])
+      const services = Object.entries({ web: 'broken', worker: workerImage }).flatMap(
+        ([name, image]) => {
+          const annotations = { name: `shop_${name}`, labels: labelsOfStack('shop') }
+          return service({ spec: { annotations, task: { container: { image } } } }).spec ?? []
+        },
+      )
+      const stackDeploy = { ...emptyStackDeploy, name: 'shop', commitRunId: id, services }
+      return world.backend.write({ kind: 'stackDeploy', stackDeploy })
+    }
+    await deploy('first', 'worker:1')
+    const { formerRevision, specVersions } = defined(getBranch().commits[0], 'a run')
+
+    await world.succeed(`POST ${PATH}/env`, { Set: { A: '1' } })
+    await deploy('second', 'worker:2')
+
+    const [run] = getBranch().commits
+    expect([...specVersions.keys()]).toHaveLength(2)
+    expect([...(run?.specVersions.keys() ?? [])]).toEqual([...specVersions.keys()])
+    expect(run).toMatchObject({ state: 'deploying', formerRevision })
   })
 
   test('never deploys the variables of a token with the rights of another', async () => {

@@ -1,6 +1,7 @@
 /** Shows and changes a stack's remembered routes and stored variables (docs/stack-settings.md). */
 import { cleanPath } from '../../../lib/compose/host-path.ts'
 import { DEFAULT_ENV_FILE, toStoredEnv } from '../../../lib/stack/stored-env.ts'
+import { may } from '../../../manager/model/access/access.ts'
 import { findBranch } from '../../../manager/model/following/branches.ts'
 import {
   findActiveRoute,
@@ -26,7 +27,8 @@ export const stackSettingsRoutes: readonly Route[] = [
       Services: listRoutable(view, name),
       Routes: routes.map((route) => ({
         Service: route.service,
-        Route: route.text,
+        // The options can hold passwords, which only the readers of the service may see.
+        Route: may(ask.caller, 'service:read') ? route.text : getRouteName(route.text),
         Name: getRouteName(route.text),
         Active: findActiveRoute(view, name, route) !== undefined,
       })),

@@ -18,6 +18,8 @@ const REVISIONS_MAX = 10
 const VARIABLES_MAX = 500
 const BYTES_MAX = 64 * 1024
 const NAME = /^[\p{L}\p{N}_.[\]-]{1,255}$/u
+/** These would choose files on the computer of whoever deploys next. */
+const LOCAL_NAMES = ['COMPOSE_FILE', 'COMPOSE_PATH_SEPARATOR']
 const FILE = /^[^\p{Cc}\\]{1,255}$/u
 
 export function withEnvEdit(
@@ -40,6 +42,9 @@ export function withEnvEdit(
   // A line of a key that was pasted by mistake must not be repeated.
   if (![...edit.values.keys(), ...edit.remove].every((name) => NAME.test(name)))
     throw refusal('invalid name of a variable: use up to 255 letters, digits, _, . and -')
+  const local = LOCAL_NAMES.find((name) => edit.values.has(name))
+  if (local !== undefined)
+    throw refusal(`${local} cannot be stored: leave it out, and name the Compose files with -f`)
   for (const [name, value] of edit.values)
     if (value.includes('\0')) throw refusal(`variable ${name} has a NUL character: use a secret`)
   const own = new Set(before.filter((each) => each.file === file).map(({ name }) => name))
