@@ -4,11 +4,13 @@
  */
 import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import { sha256 } from '../../lib/crypto.ts'
+import type { Meta } from '../../proto/gen/objects.ts'
 import { getBackupSchedule } from '../model/backup-schedule.ts'
 import { isProduction } from '../model/production.ts'
 import { getRetryPauseMs, isFirstBackupDue } from '../model/volumes/backups.ts'
 import { getAskedBytes } from '../model/volumes/size.ts'
-import type { View } from '../store/view.ts'
+import { TABLE_NAMES } from '../store/schema.ts'
+import type { TableName, Tables, TableViews, View } from '../store/view.ts'
 
 /** A backup waits until nothing has changed for this long, or for `WAIT_MAX_MS` in all. */
 const QUIET_MS = 10 * SECOND_MS
@@ -17,23 +19,50 @@ const PAUSE_MIN_MS = 30 * SECOND_MS
 /** Backups after changes take at most a quarter of the leader's time. */
 const PAUSE_RATIO = 3
 
-/** Returns a digest of what users have set up. Tasks and states do not count. */
+const toVersion = ({ meta }: { readonly meta: Meta | undefined }): unknown => meta?.version
+
+/** What users have set up in each table, apart from creating the object. States do not count. */
+const SET_UP: { readonly [K in TableName]: ((object: Tables[K]) => unknown) | undefined } = {
+  secrets: toVersion,
+  configs: toVersion,
+  tokens: toVersion,
+  roles: toVersion,
+  apiCas: toVersion,
+  routings: toVersion,
+  stackSettings: toVersion,
+  clusters: ({ spec, production }) => [spec, production],
+  nodes: ({ spec }) => spec,
+  networks: ({ spec }) => spec,
+  destinations: ({ spec }) => spec,
+  branches: ({ settings }) => settings,
+  logins: ({ generation }) => generation,
+  services: ({ specVersion }) => specVersion,
+  stacks: () => '',
+  certificates: () => '',
+  volumes: (volume) => {
+    const { nodeId, settings, backups } = volume
+    return [nodeId !== '', settings, getAskedBytes(volume), backups?.repository, backups?.series]
+  },
+  tasks: undefined,
+  reports: undefined,
+}
+
+/** Returns a digest of what users have set up. */
 export function getFingerprint(view: View): string {
-  const { secrets, configs, networks, tokens, roles, nodes, logins, destinations, stacks } = view
-  const lines = [
-    ...[secrets, configs, networks, tokens, roles, nodes, logins, destinations, stacks].flatMap(
-      (table) => [...table.list()].map(({ id }) => id),
-    ),
-    ...[...view.branches.list(), ...view.certificates.list()].map(({ id }) => id),
-    ...[...view.services.list()].map(({ id, specVersion }) => `${id} ${specVersion}`),
-    ...[...view.volumes.list()].map((volume) => {
-      const { id, nodeId, backups } = volume
-      return [id, nodeId !== '', getAskedBytes(volume), backups?.repository, backups?.series].join()
-    }),
-  ]
+  const lines = TABLE_NAMES.flatMap((table) => describe(view, table))
   return sha256(new TextEncoder().encode(lines.sort().join('\n')))
     .subarray(0, 16)
     .reduce((text, byte) => text + byte.toString(16).padStart(2, '0'), '')
+}
+
+function describe<K extends TableName>(view: TableViews, table: K): readonly string[] {
+  const pick = SET_UP[table]
+  if (pick === undefined) return []
+  return [...view[table].list()].map((object) =>
+    JSON.stringify([object.id, pick(object)], (_, value) =>
+      value instanceof Map ? [...value] : value,
+    ),
+  )
 }
 
 /** Returns whether a backup after a change may begin now. */

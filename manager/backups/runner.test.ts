@@ -5,9 +5,11 @@ import { DAY_MS, HOUR_MS } from '../../lib/clock.ts'
 import { type BackupScheduleChange, emptyBackupRunResult } from '../../proto/gen/backup-schedule.ts'
 import { emptyProductionUpdate } from '../../proto/gen/production.ts'
 import type { BackupSettings } from '../../proto/gen/specs.ts'
+import { emptyEnvEdit } from '../../proto/gen/stack-settings.ts'
 import { backupTo, VolumeSwarm } from '../../test/volume-swarm.ts'
 import { getCluster } from '../ca/ca.ts'
 import { getBackupSchedule } from '../model/backup-schedule.ts'
+import { getFingerprint } from './changes.ts'
 import { BackupRunner, type RunnerEffect } from './runner.ts'
 
 class Swarm extends VolumeSwarm {
@@ -78,6 +80,27 @@ test('with production settings, a backup follows each change once the swarm is q
   swarm.create('web', { mounts: [] })
 
   expect([...made, countIn(120)]).toEqual([1, 0, 1, 0, 0])
+})
+
+test.each<[string, (swarm: Swarm) => unknown]>([
+  [
+    'a stored variable',
+    (swarm) => {
+      const env = { ...emptyEnvEdit, file: '.env', values: new Map([['A', '1']]) }
+      const stackSettingsChange = { stack: 'shop', body: { kind: 'env', env } } as const
+      swarm.send({ kind: 'stackSettingsChange', stackSettingsChange })
+    },
+  ],
+  ['a setting of a node', (swarm) => swarm.setAvailability('n2', 'pause')],
+  ['a setting of a volume', (swarm) => swarm.set({ backup: backupTo() })],
+])('%s is a change that the next backup must have', (_, change) => {
+  const swarm = new Swarm()
+  swarm.create('db')
+  const before = getFingerprint(swarm.view)
+
+  change(swarm)
+
+  expect(getFingerprint(swarm.view)).not.toBe(before)
 })
 
 test('the first backup gives way to a request, and a backup that hangs fails', () => {
