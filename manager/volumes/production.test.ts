@@ -16,6 +16,8 @@ import {
   volumeNode,
   type Wanted,
 } from '../../test/volume-swarm.ts'
+import { getCluster } from '../ca/ca.ts'
+import { getBackupSchedule, toRestoredSchedule } from '../model/backup-schedule.ts'
 import { listVolumeProblems } from '../model/volumes/problems.ts'
 import { getAskedBytes } from '../model/volumes/size.ts'
 
@@ -203,6 +205,18 @@ test('the secrets of the backups cannot be removed, and a wrong destination chan
   expect(new Set(made.map(({ spec }) => String(spec?.data))).size).toBe(2)
   for (const { id } of made)
     expect(() => swarm.send({ kind: 'secretRemove', secretRemove: { id } })).toThrow('is in use')
+})
+
+test("a restored swarm makes no backup by hand at the original's destination", () => {
+  const swarm = new Swarm(FIT).turnOn()
+  swarm.create('db')
+  swarm.pass(MINUTE_MS)
+  const cluster = getCluster(swarm.view)
+  const backupSchedule = toRestoredSchedule(getBackupSchedule(swarm.view))
+  swarm.write([{ kind: 'update', table: 'clusters', object: { ...cluster, backupSchedule } }])
+
+  expect(() => swarm.ask({ kind: 'backup', backup: { settings: undefined } })).toThrow('--to')
+  swarm.ask({ kind: 'backup', backup: { settings: backupTo() } })
 })
 
 const HOST_PORT = { ...emptyPortConfig, targetPort: 80, publishMode: 'host' } as const

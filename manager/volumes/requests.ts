@@ -27,7 +27,9 @@ import {
   listSecretNames,
   wantsMirror,
 } from '../../rules/volume-settings.ts'
+import { getBackupSchedule } from '../model/backup-schedule.ts'
 import { nameOfNode } from '../model/node.ts'
+import { findNightlyBackup, getProduction } from '../model/production.ts'
 import { checkTimezone } from '../model/schedules/cron.ts'
 import { planRestoreTerms } from '../model/volumes/backup-series.ts'
 import { findMissingSecret } from '../model/volumes/backups.ts'
@@ -236,6 +238,12 @@ function backUp(
     throw refusal(`volume ${volume.name} has no destination for backups: name one with --to`)
   checkBackupSettings(backup)
   checkTimezone(backup.timezone)
+  const shared = findNightlyBackup(getProduction(moment.view), 'volumes')?.destination?.repository
+  if (getBackupSchedule(moment.view).isPaused && backup.destination?.repository === shared)
+    throw refusal(
+      "this swarm was restored, and shares its destination with the original: name another one with --to. If it replaces the original, run 'tsswarm backup resume'",
+      'failed-precondition',
+    )
   const plan = planBackup(moment.view, volume, backup)
   if (typeof plan === 'string') throw refusal(plan, 'failed-precondition')
   return beginOperation(moment, [volume], () => ({ ...plan, cause: 'request' }))
