@@ -16,7 +16,7 @@ import { MissingFiles } from './missing-files.ts'
 type Context = Pick<Invocation, 'world' | 'client'>
 
 export async function deployCommit({ world, client }: Context, order: CommitOrder): Promise<void> {
-  const stored = await fetchSettings(client, order.stack)
+  const stored = await fetchSettings({ world, client }, order.stack)
   // Each reader of the stack sees its notes and errors, and those can quote a stored value.
   const hide = newValueHider([...stored.env.values()].flatMap((file) => [...file.values()]))
   const warn = (line: string): void => world.warn(hide(line))

@@ -70,7 +70,7 @@ test.each([
   ['docker-swarm=yes\ntcp=0949', 'Docker swarm', 'docker swarm leave'],
   [inSwarm('active'), 'another swarm', 'tsswarm leave --force'],
   [inSwarm('locked', ''), 'locked', 'tsswarm swarm unlock'],
-  [inSwarm('pending', ''), 'still joining', 'wait'],
+  [inSwarm('pending', ''), 'still joining or restoring', 'again in a minute'],
   ['identity=yes\ninfo=', 'no daemon answers', 'systemctl start tsswarm'],
   ['hostname=old', 'another node with the name old', 'tsswarm machine rm old'],
 ])('a host with %j fails', (lines, cause, fix) => {

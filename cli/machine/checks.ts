@@ -120,7 +120,10 @@ function* judgeOccupants(facts: Facts, { ports }: Plan): Generator<Finding> {
     yield { cause: 'it is a locked manager', fix: "run 'tsswarm swarm unlock' on the host" }
   else if (state === 'error') yield { cause: 'it is a clone of a node', fix: leave }
   else if (state === 'pending')
-    yield { cause: 'it is still joining a swarm', fix: `wait a minute, or ${leave}` }
+    yield {
+      cause: 'it is still joining or restoring a swarm',
+      fix: `run this command again in a minute. To give that swarm up, ${leave}`,
+    }
   else if (state !== '' && state !== 'inactive')
     yield {
       cause: 'it belongs to another swarm, or was removed from this one',

@@ -82,7 +82,7 @@ export async function deployStack(
   const { request: asked, read } = await readProjectFlags(given, args[0])
   const request = { ...asked, isStack: args[0] !== undefined }
   const stack = args[0] ?? readProjectName(request, read)
-  const stored = await fetchSettings(given.client, stack)
+  const stored = await fetchSettings(given, stack)
   const { project } = loadAndNote(
     given.world,
     { ...request, name: stack, stored: stored.env },

@@ -303,7 +303,7 @@ describe('stored variables', () => {
     await run('env update shop A=1')
     await swarm.deploy(withWeb(`${PORTS}\n    environment: [A]`), ...ROUTE)
 
-    expect((await run('rm shop')).err).toContain('tsswarm stack env rm --all shop')
+    expect((await run('rm shop')).err).toMatch(/forgets the route shop\.test.*env rm --all shop/s)
     await swarm.deploy()
     expect([getEnv(), listRoutes()]).toEqual([['A=1'], []])
 

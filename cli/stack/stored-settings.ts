@@ -1,9 +1,9 @@
 /** Fetches what a stack keeps beside its Compose files, for a deployment (docs/stack-settings.md). */
 import type { StoredEnv } from '../../lib/compose/read-file.ts'
-import { isCode } from '../../lib/errors.ts'
+import { isCode, messageOf } from '../../lib/errors.ts'
 import { toStoredEnv } from '../../lib/stack/stored-env.ts'
 import type { StackSettingsJson } from '../../rules/api/stack-settings.ts'
-import type { Client } from '../client.ts'
+import type { Invocation } from '../command.ts'
 
 export type StoredSettings = Pick<StackSettingsJson, 'Routes' | 'Services'> & {
   readonly env: StoredEnv
@@ -12,19 +12,25 @@ export type StoredSettings = Pick<StackSettingsJson, 'Routes' | 'Services'> & {
 }
 
 /** A caller who may not read them gets none. The leader refuses its deployment if there are any. */
-export async function fetchSettings(client: Client, name: string): Promise<StoredSettings> {
+export async function fetchSettings(
+  { client, world }: Pick<Invocation, 'client' | 'world'>,
+  name: string,
+): Promise<StoredSettings> {
+  let hasVariables = false
   try {
     const { Routes, Services, ...shown } = await client.ask('GET /stacks/:name/settings', { name })
+    hasVariables = shown.Variables.length > 0
     // The audit log records each call for the values.
-    const { Revision, Variables } =
-      shown.Variables.length === 0
-        ? { Revision: shown.Revision, Variables: [] }
-        : await client.ask('POST /stacks/:name/env/values', { name })
+    const { Revision, Variables } = hasVariables
+      ? await client.ask('POST /stacks/:name/env/values', { name })
+      : { Revision: shown.Revision, Variables: [] }
     const env = toStoredEnv(Variables.map((v) => ({ file: v.File, name: v.Name, value: v.Value })))
     return { Routes, Services, env, envRevision: Revision }
   } catch (error) {
     const isOld = isCode(error, 'not-found')
     if (!isOld && !isCode(error, 'permission-denied')) throw error
+    if (hasVariables)
+      world.warn(`note: the stack's stored variables are left out: ${messageOf(error)}`)
     return { Routes: [], Services: [], env: new Map(), envRevision: isOld ? undefined : 0 }
   }
 }

@@ -28,6 +28,7 @@ import type { StackSettings } from '../../proto/gen/stack-settings.ts'
 import { NO_CANARY } from '../../rules/canary.ts'
 import { ENCRYPTED_OPTION } from '../../rules/encryption.ts'
 import type { FileKind } from '../../rules/file-target.ts'
+import { getRouteName } from '../../rules/routes/parse-route.ts'
 import { checkTakeover } from '../model/access/ownership.ts'
 import { toShownSpec } from '../model/autoscaling/replicas.ts'
 import { isBackupSecret } from '../model/backup-schedule.ts'
@@ -306,6 +307,10 @@ export const handleStackRemove: Handle<StackRemove> = (
   draft.apply(endRevisions(view, name))
   const settings = readSettings(view, name)
   draft.apply(putSettings(view, { ...settings, routes: [], deployedRevision: 0 }, random))
+  for (const { service, text } of settings.routes)
+    warnings.add(
+      `stack ${name} forgets the route ${getRouteName(text)}: a new deployment needs --route ${service}=ROUTE again`,
+    )
   if (settings.revisions.length > 0)
     warnings.add(
       `the stored variables of stack ${name} stay: remove them with "tsswarm stack env rm --all ${name}"`,
