@@ -12,6 +12,8 @@ import {
 } from '../../proto/gen/volumes.ts'
 import { ListingSwarm } from '../../test/listing-swarm.ts'
 import { backupTo, VolumeSwarm, type Wanted } from '../../test/volume-swarm.ts'
+import { getCluster } from '../ca/ca.ts'
+import { getBackupSchedule, toRestoredSchedule } from '../model/backup-schedule.ts'
 import { listVolumeProblems } from '../model/volumes/problems.ts'
 
 const KEEP = { last: 1, daily: 0, weekly: 0, monthly: 0 }
@@ -45,6 +47,12 @@ class Swarm extends ListingSwarm {
       .map(({ severity, message, advice }) => `${severity} ${message} | ${advice}`)
       .join('\n')
   }
+}
+
+function pauseBackups(swarm: VolumeSwarm): void {
+  const backupSchedule = toRestoredSchedule(getBackupSchedule(swarm.view), true)
+  const object = { ...getCluster(swarm.view), backupSchedule }
+  swarm.write([{ kind: 'update', table: 'clusters', object }])
 }
 
 function restore(swarm: VolumeSwarm, part: Partial<VolumeRestore> = {}): unknown {
@@ -195,6 +203,7 @@ describe('a check', () => {
 test.each<[string, (swarm: Swarm) => unknown, boolean, boolean]>([
   ['a move', (swarm) => swarm.move('n2'), false, false],
   ['a restore', (swarm) => restore(swarm), true, true],
+  ['a restore in a drill', (swarm) => [pauseBackups(swarm), restore(swarm)], true, false],
   ['an empty volume', (swarm) => swarm.ask(ADOPT_EMPTY), true, false],
   [
     'a standby that is older than the backup',

@@ -14,6 +14,7 @@ const KINDS: Readonly<Record<string, Partial<MarkedBackup>>> = {
   namesake: { owner: { ...OWNER, volumeId: 'v3' } },
   restored: { owner: RESTORED },
   emptied: { owner: EMPTIED },
+  paused: { owner: { ...RESTORED, isContinued: false } },
 }
 
 function choose(ids: string, terms: Partial<RestoreTerms>, snapshot = ''): string {
@@ -36,6 +37,7 @@ test.each<[string, Partial<RestoreTerms>, string]>([
   ['own', { assumesLive: true }, 'own'],
   ['foreign own restored', { owner: RESTORED }, 'restored'],
   ['own restored', { isAutomatic: true }, 'restored'],
+  ['own paused', { owner: RESTORED }, 'paused'],
   ['own emptied', { owner: EMPTIED, isAutomatic: true }, 'emptied'],
 ])('of "%s", a restore with %j takes %s', (ids, terms, id) => {
   expect(choose(ids, terms)).toBe(id)
@@ -51,6 +53,7 @@ test.each<[string, Partial<RestoreTerms>, RegExp]>([
   ['own emptied', { owner: EMPTIED }, /not clear/],
   ['own emptied', { isAutomatic: true }, /not clear/],
   ['own restored', {}, /not clear/],
+  ['own paused', { isAutomatic: true }, /not clear/],
   ['namesake foreign', { allowsForeign: true }, /not clear/],
   ['own live', { isAutomatic: true }, /--allow-inconsistent/],
   ['released', { assumesLive: true }, /--allow-inconsistent/],

@@ -93,7 +93,10 @@ function findRival<T extends MarkedBackup>(
   newest: T,
   { owner: own = emptyBackupOwner, isAutomatic }: RestoreTerms,
 ): T | undefined {
-  const { volumeId, series, isContinued } = newest.owner
+  const { volumeId, series } = newest.owner
+  // A restored swarm does not mark its backups as continued while they are paused.
+  const isOwnSeries = getOrigin(newest.owner, own) === 'this-volume'
+  const isContinued = newest.owner.isContinued || (isOwnSeries && own.isContinued)
   const isOfSeries = ({ owner }: T): boolean => getOrigin(owner, newest.owner) === 'this-volume'
   const newestAt = backups.indexOf(newest)
   const earlier = backups.slice(0, backups.findIndex(isOfSeries))

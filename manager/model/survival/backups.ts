@@ -12,7 +12,8 @@ import type { Survey } from './survey.ts'
 const SET_DESTINATION = 'tsswarm swarm update --production --backup-to DESTINATION'
 const RESUME = {
   Kind: 'backup',
-  Message: 'all backups are paused since the swarm was restored',
+  Message:
+    'all backups are paused since the swarm was restored: resume them unless this is a drill',
   Command: 'tsswarm backup resume',
 }
 /** With production settings, the swarm backs itself up within this time after a change. */

@@ -7,6 +7,7 @@ import type { BackupRetention } from '../../../proto/gen/specs.ts'
 import { emptyBackupStatus, type SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { describeLiveRefusal } from '../../../rules/data/backup-choice.ts'
 import type { View } from '../../store/view.ts'
+import { getBackupSchedule } from '../backup-schedule.ts'
 import { DATA_SAFETY_SINCE, supportsVersion } from '../cluster-version.ts'
 
 type Consent = Pick<RestoreTerms, 'isAutomatic' | 'allowsForeign' | 'allowsLive'>
@@ -21,6 +22,12 @@ export function getBackupOwner(view: View, volume: SwarmVolume | undefined): Bac
   const [cluster] = view.clusters.list()
   const { series, isContinued } = volume?.backups ?? emptyBackupStatus
   return { swarmId: cluster?.id ?? '', volumeId: volume?.id ?? '', series, isContinued }
+}
+
+/** A swarm whose backups are paused may be a drill, so no other swarm may take its data unasked. */
+export function getNewBackupOwner(view: View, volume: SwarmVolume): BackupOwner {
+  const owner = getBackupOwner(view, volume)
+  return getBackupSchedule(view).isPaused ? { ...owner, isContinued: false } : owner
 }
 
 /** Begins a series for a volume that has just got other data. */

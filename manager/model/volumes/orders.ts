@@ -22,7 +22,7 @@ import { isolate } from '../../store/runner.ts'
 import type { View } from '../../store/view.ts'
 import { findRegistryAuth, toImageUse } from '../logins/logins.ts'
 import { getPeerAddr } from '../node.ts'
-import { findRetention, getBackupOwner } from './backup-series.ts'
+import { findRetention, getNewBackupOwner } from './backup-series.ts'
 import { findCommandTask, getBackupAccess } from './backups.ts'
 import { getStampWallMs, isFormerSide, isInDoubt, isUpToDate } from './copies.ts'
 import { isClosed, isNodeUp, isShuttingDown, listUserServices } from './homes.ts'
@@ -225,7 +225,7 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
       return {
         ...order,
         access,
-        owner: getBackupOwner(view, volume),
+        owner: getNewBackupOwner(view, volume),
         keep: findRetention(view, volume),
         exclude: backup?.exclude ?? [],
         command,
