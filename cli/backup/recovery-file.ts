@@ -6,6 +6,7 @@ import { randomUUID } from 'node:crypto'
 import { existsSync, mkdirSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { Readable } from 'node:stream'
+import { isEqual } from '../../lib/equal.ts'
 import { messageOf } from '../../lib/errors.ts'
 import { type Json, textAt } from '../../lib/json/json.ts'
 import { describeReadError } from '../../lib/text-file.ts'
@@ -40,6 +41,17 @@ export function readRecoveryFile(path: string): Recovery {
   }
 }
 
+/** Throws if the swarm's file on this computer has another destination than the user's copy. */
+export function checkCurrent({ swarmId, context, repository }: Recovery, env: World['env']): void {
+  if (!env['XDG_DATA_HOME'] && !env['HOME']) return
+  const path = getPath({ path: undefined, env, context }, swarmId)
+  const saved = findRecovery(path)
+  if (saved?.swarmId === swarmId && saved.repository !== repository)
+    throw usageError(
+      `this copy of the recovery file is probably outdated, because ${path} has the destination ${saved.repository}: restore with that file, or move it away to use this copy`,
+    )
+}
+
 /** Throws unless the file can be written. `swarmId` is empty for a swarm that does not exist yet. */
 export function checkRecoveryPlace(place: RecoveryPlace, swarmId: string): void {
   const path = getPath(place, swarmId)
@@ -56,7 +68,7 @@ export function checkRecoveryPlace(place: RecoveryPlace, swarmId: string): void 
   }
   const found = statSync(path, { throwIfNoEntry: false })
   if (found === undefined || (found.isFile() && found.size === 0)) return
-  const owner = found.isFile() ? findOwner(path) : undefined
+  const owner = found.isFile() ? findRecovery(path)?.swarmId : undefined
   if (owner === undefined) throw refuse('would replace something that is no intact recovery file')
   if (owner !== swarmId) throw refuse(`would replace that of another swarm (${owner})`)
 }
@@ -70,11 +82,13 @@ export async function saveRecoveryFile(
   const { SwarmID, Text } = await client.ask('POST /backup/recovery-file', { body })
   checkRecoveryPlace(place, SwarmID)
   const path = getPath(place, SwarmID)
+  const isChanged = differs(findRecovery(path), parseRecoveryFile(Text, path))
   await saveFile(path, Readable.from([Buffer.from(Text)]))
   const project = place.path === undefined ? undefined : findProject(dirname(resolve(path)))
   const notes = [
     `the recovery file is ${path}`,
     'keep a copy in a safe place, such as a password manager: no backup can be read without it',
+    isChanged && 'WARNING: the file has changed, so replace your copies of it',
     project &&
       `WARNING: the file is in the project ${project}, where a commit or a build could publish it`,
   ]
@@ -118,9 +132,16 @@ function createOwnFolder(folder: string): void {
   writeFileSync(join(folder, '.gitignore'), '*\n')
 }
 
-function findOwner(path: string): string | undefined {
+function differs(
+  old: Recovery | undefined,
+  { repository, password, credentials }: Recovery,
+): boolean {
+  return old !== undefined && !isEqual(old, { ...old, repository, password, credentials })
+}
+
+function findRecovery(path: string): Recovery | undefined {
   try {
-    return readRecoveryFile(path).swarmId
+    return readRecoveryFile(path)
   } catch {
     return undefined
   }

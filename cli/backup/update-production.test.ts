@@ -98,10 +98,14 @@ test('only named keys replace the stored ones, and the file follows', async () =
   const { password } = readRecoveryFile(file)
   writeFileSync(join(home, 'keys'), Buffer.from('\uFEFFAWS_ACCESS_KEY_ID=new\r\n', 'utf16le'))
 
-  await run('swarm update --production -y', { env: { ...KEYS, AWS_ACCESS_KEY_ID: 'other' } })
+  const same = await run('swarm update --production -y', {
+    env: { ...KEYS, AWS_ACCESS_KEY_ID: 'other' },
+  })
   expect(readRecoveryFile(file).credentials).toBe(KEY_LINES)
-  const { out } = await run('swarm update --production -y --json --credentials-file ~/keys')
+  const { err } = await run('swarm update --production -y --credentials-file ~/keys')
+  const { out } = await run('swarm update --production -y --json')
 
+  expect([same.err, err].map((each) => each.includes('replace your copies'))).toEqual([false, true])
   expect(JSON.parse(out)).toMatchObject({ RecoveryFile: file })
   expect(readRecoveryFile(file)).toMatchObject({ password, credentials: 'AWS_ACCESS_KEY_ID=new\n' })
   expect(stored().timezone).toBe('Asia/Tokyo')

@@ -100,7 +100,7 @@ async function removeLostNodes(session: Session, oldIds: readonly string[]): Pro
         Labels: { ...objectAt(node, 'Spec', 'Labels'), ...objectAt(spec, 'Labels') },
       }))
     await deleteNode(manager, world, textAt(node, 'ID'))
-    progress.say('swarm', `removed the lost node ${nameOfNode(node)}`)
+    progress.say('swarm', `the restored swarm has forgotten the old node ${nameOfNode(node)}`)
   }
 }
 

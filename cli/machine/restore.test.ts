@@ -2,7 +2,7 @@
  * Tests `machine add --production` and `machine restore` on one host. Its daemon is the real API on a
  * TestBackend, and its login answers the scripts without running them.
  */
-import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { request } from 'node:http'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -186,6 +186,16 @@ describe('machine restore', () => {
       beInside()
       return 'node1'
     }
+  })
+
+  test('refuses a copy of the file from before a change of the destination', async () => {
+    const folder = join(home, '.local/share/tsswarm/recovery')
+    mkdirSync(folder, { recursive: true })
+    const newer = formatRecoveryFile({ ...RECOVERY, repository: '/newer' })
+    writeFileSync(join(folder, 'shop-cluster1.txt'), newer)
+
+    expect((await run('restore ~/file new')).err).toContain('has the destination /newer')
+    expect(scripts).toEqual([])
   })
 
   test('replaces the lost nodes and the context, and resumes, also after an interruption', async () => {

@@ -13,7 +13,7 @@ import type { Input } from '../../rules/api/operations.ts'
 import type { Recovery } from '../../rules/data/recovery-file.ts'
 import { isPublicAddress } from '../../rules/public-address.ts'
 import { PRODUCTION_NAMES } from '../backup/production-flags.ts'
-import { getSwarmId, readRecoveryFile } from '../backup/recovery-file.ts'
+import { checkCurrent, getSwarmId, readRecoveryFile } from '../backup/recovery-file.ts'
 import type { Invocation, World } from '../command.ts'
 import { findSetting } from '../context/choice.ts'
 import { checkContextName, findContext, saveContext, useContext } from '../context/store.ts'
@@ -64,6 +64,7 @@ export async function restoreMachines(given: Invocation): Promise<void> {
   const { flags, world } = given
   const [path = '', ...names] = given.args
   const recovery = readRecoveryFile(path)
+  checkCurrent(recovery, world.env)
   const addresses = names.map(parseSshAddress)
   const labels = parseLabels(flags.list('label'), 'label')
   const archives = await readGivenReleases(flags.list('archive'))

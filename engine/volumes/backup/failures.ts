@@ -100,7 +100,7 @@ const RULES: readonly Rule[] = [
     's3-keys',
     /signature we calculated|access key id you provided|InvalidAccessKeyId|SignatureDoesNotMatch|token has expired|access denied|403 forbidden/i,
     'permission-denied',
-    'the server of REPOSITORY refused the S3 keys: check the secret with the credentials, and the rights of the keys',
+    'the server of REPOSITORY refused the S3 keys: check the keys and their rights',
   ],
   [
     'clock',
