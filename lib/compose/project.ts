@@ -6,7 +6,7 @@
 
 import { PROJECT_NAME } from '../docker/names.ts'
 import { SwarmError } from '../errors.ts'
-import { listAt } from '../json/json.ts'
+import { listAt, textAt } from '../json/json.ts'
 import { Budget } from './budget.ts'
 import { at, checkConsistency, entriesAt } from './consistency.ts'
 import { folderOf, isAbsolute, joinPath, nameOf, showPath } from './host-path.ts'
@@ -339,7 +339,7 @@ function noteLocalCopies(model: JsonObject, { stored, notices, shownFrom }: Load
     entriesAt(model, section).map(([, object]) => at(object, 'file')),
   )
   const mounts = entriesAt(model, 'services').flatMap(([, service]) =>
-    listAt(service, 'volumes').map((mount) => at(mount, 'source')),
+    listAt(service, 'volumes').map((mount) => textAt(mount, 'source')),
   )
   for (const path of [...files, ...mounts])
     if (typeof path === 'string' && stored.has(path))
