@@ -2,8 +2,8 @@
  * Runs the tests in two parts. `npm test` runs the short one, `--rest` the other, and `--all` both.
  * - The short part has Biome, the compiler, the unit and conformance tests, a few seeds of the
  *   simulator, and the end-to-end tests of the main job.
- * - The rest has the other end-to-end tests, more seeds, the generated tests and the manual's site.
- * - Only `--all` has all seeds and the kernel test, for which CI has no time.
+ * - The rest has most other end-to-end tests, the generated tests and the manual's site.
+ * - Only `--all` has `long-files.ts`, more seeds and the kernel test, for which CI has no time.
  *
  * On Debian, a part installs the packages that it needs (`packages.ts`). The output says what is left
  * out, and ends with the summary of `summary.ts`. A run with no tests counts as failed. `npm test --
@@ -22,6 +22,7 @@ import {
 } from 'node:fs'
 import { join } from 'node:path'
 import { installS3Server } from './e2e/s3-server.ts'
+import { LONG_FILES } from './long-files.ts'
 import { OTHER_COMMANDS, SHORT_COMMANDS } from './packages.ts'
 import { formatSummary, type Phase, sumUp } from './summary.ts'
 import type { Report } from './summary-reporter.ts'
@@ -37,7 +38,6 @@ const GENERATED = ['test/fuzz/', 'test/guards/']
 const SIMULATED = 'test/sim/'
 const DASHBOARD = 'test/e2e/dashboard.test.ts'
 const SHORT_SEEDS = 3
-const REST_SEEDS = 12
 const SEEDS = 36
 const TOOL_CHARACTERS_MAX = 2_000
 
@@ -80,7 +80,9 @@ async function main(args: readonly string[]): Promise<number> {
       `most end-to-end tests, the generated tests, ${SEEDS - SHORT_SEEDS} seeds, the kernel and the manual's site ('npm run test:all')`,
     )
   if (part === '--rest')
-    leftOut.unshift(`${SEEDS - REST_SEEDS} seeds and the kernel ('npm run test:all')`)
+    leftOut.unshift(
+      `${LONG_FILES.length} long end-to-end files, ${SEEDS - SHORT_SEEDS} seeds and the kernel ('npm run test:all')`,
+    )
   for (const each of leftOut) say(`left out: ${each}`)
   say(formatSummary(phases, performance.now()))
   return failed === 0 && passed > 0 ? 0 : 1
@@ -108,7 +110,7 @@ async function runRest(isAll: boolean): Promise<readonly Phase[]> {
   })
   const simulator = simulated.then(async (first) => [
     first,
-    await runSimulator(SHORT_SEEDS + 1, (isAll ? SEEDS : REST_SEEDS) - SHORT_SEEDS),
+    ...(isAll ? [await runSimulator(SHORT_SEEDS + 1, SEEDS - SHORT_SEEDS)] : []),
   ])
   const selection = ['--project=unit*', ...GENERATED]
   const unready = prepare('e2e', findObstacle(), [...SHORT_COMMANDS, ...OTHER_COMMANDS])
@@ -118,14 +120,15 @@ async function runRest(isAll: boolean): Promise<readonly Phase[]> {
   const s3Obstacle = installS3Server()
   if (s3Obstacle !== undefined) say(s3Obstacle)
   const site = await runProject('site')
-  const shared = await runProject('e2e')
+  const excluded = isAll ? [] : LONG_FILES.map((path) => `--exclude=${path}`)
+  const shared = await runProject('e2e', { selection: ['--project=e2e', ...excluded] })
   // The tests that allow no second cluster leave one core idle.
   const generated = runProject('generated', { selection, isBeside: true, workers: 1 })
   const kernel = generated.then(() => (isAll ? runKernel() : []))
   // Chromium aborts its requests when one of the waiting tests creates a network interface.
   const dashboard = await runProject('dashboard', { selection: ['--project=e2e-alone', DASHBOARD] })
   const alone = runProject('e2e-alone', {
-    selection: ['--project=e2e-alone', `--exclude=${DASHBOARD}`],
+    selection: ['--project=e2e-alone', `--exclude=${DASHBOARD}`, ...excluded],
   })
   await Promise.race([alone, kernel])
   const waiting = await runProject('e2e-waiting', { isBeside: true })

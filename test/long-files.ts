@@ -1,0 +1,10 @@
+/**
+ * Lists the end-to-end files that only `npm run test:all` runs, because CI has 50 minutes. CI keeps
+ * the long files about data, backups, the first hour and the upgrade of released versions.
+ */
+export const LONG_FILES: readonly string[] = [
+  ...['autoscaling', 'certificates', 'cloud-init', 'database-guide', 'doctor', 'engine-comparison'],
+  ...['follow-tag', 'git', 'health', 'image-exchange', 'install', 'keeper', 'kill'],
+  ...['machine-reboot', 'migrate', 'networks', 'rebuild', 'registry-logins', 'renumbered-lan'],
+  ...['restic', 'standalone', 'stored-faults', 'transcripts', 'upgrade-guide', 'volume-plugins'],
+].map((name) => `test/e2e/${name}.test.ts`)
