@@ -1,9 +1,10 @@
 /**
- * Defines nine groups of tests, called projects:
+ * Defines ten groups of tests, called projects:
  * - `unit`: tests that need neither root nor a container runtime. The files share a few processes.
  * - `unit-isolated`: unit tests that need a process of their own (`test/unit-files.ts`).
  * - `e2e`: end-to-end tests, which simulate hosts with network namespaces and need root on Linux.
  *   They spend much of their time waiting, so two files run at once.
+ * - `e2e-long`: more of those, for which CI has no time.
  * - `e2e-main`: the end-to-end tests of the main job, which `npm test` runs.
  * - `e2e-waiting`: end-to-end tests that use little CPU time, so they run beside `e2e-alone`.
  * - `e2e-alone`: end-to-end tests that must run without other load.
@@ -14,6 +15,7 @@
 
 import { join } from 'node:path'
 import type { ViteUserConfig } from 'vitest/config'
+import { LONG_FILES } from './test/long-files.ts'
 import { LongestFirst } from './test/sequencer.ts'
 import { listUnitFiles, needsOwnProcess } from './test/unit-files.ts'
 
@@ -95,7 +97,16 @@ const config: ViteUserConfig = {
           ...e2e,
           name: 'e2e',
           include: ['test/e2e/**/*.test.ts'],
-          exclude: [...MAIN, ...WAITING, ...ALONE],
+          exclude: [...MAIN, ...WAITING, ...ALONE, ...LONG_FILES],
+          maxWorkers: 2,
+          sequence: { groupOrder: 1 },
+        },
+      },
+      {
+        test: {
+          ...e2e,
+          name: 'e2e-long',
+          include: LONG_FILES.filter((path) => !ALONE.includes(path)),
           maxWorkers: 2,
           sequence: { groupOrder: 1 },
         },

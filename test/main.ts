@@ -120,15 +120,17 @@ async function runRest(isAll: boolean): Promise<readonly Phase[]> {
   const s3Obstacle = installS3Server()
   if (s3Obstacle !== undefined) say(s3Obstacle)
   const site = await runProject('site')
-  const excluded = isAll ? [] : LONG_FILES.map((path) => `--exclude=${path}`)
-  const shared = await runProject('e2e', { selection: ['--project=e2e', ...excluded] })
+  const shared = await runProject('e2e', {
+    selection: ['--project=e2e', ...(isAll ? ['--project=e2e-long'] : [])],
+  })
   // The tests that allow no second cluster leave one core idle.
   const generated = runProject('generated', { selection, isBeside: true, workers: 1 })
   const kernel = generated.then(() => (isAll ? runKernel() : []))
   // Chromium aborts its requests when one of the waiting tests creates a network interface.
   const dashboard = await runProject('dashboard', { selection: ['--project=e2e-alone', DASHBOARD] })
+  const excluded = [DASHBOARD, ...(isAll ? [] : LONG_FILES)].map((path) => `--exclude=${path}`)
   const alone = runProject('e2e-alone', {
-    selection: ['--project=e2e-alone', `--exclude=${DASHBOARD}`, ...excluded],
+    selection: ['--project=e2e-alone', ...excluded],
   })
   await Promise.race([alone, kernel])
   const waiting = await runProject('e2e-waiting', { isBeside: true })
