@@ -123,7 +123,8 @@ test('a member of one swarm does not join another', async () => {
   ).toMatch(/^root@a.example.com: it belongs to another swarm/m)
 })
 
-describe('the first hour', () => testFirstHour(() => hosts, NET))
+// A step waits for mirrors and backups, which take minutes on a busy machine.
+describe('the first hour', { timeout: 600_000 }, () => testFirstHour(() => hosts, NET))
 
 test('Log in to a machine', async ({ task }) => {
   expect(await follow(task.name)).toMatch(/% \/var\/lib$/m)
