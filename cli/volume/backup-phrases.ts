@@ -7,7 +7,7 @@ const METHODS: Readonly<Record<string, string>> = {
   live: 'from files that could change, on which a database may be corrupt',
 }
 const ORIGINS: Readonly<Record<string, string>> = {
-  'replaced-data': 'before the data was last replaced',
+  'replaced-data': 'before or after a replacement of the data',
   'other-volume': 'of another volume of this name',
   'other-swarm': 'by another swarm',
 }
