@@ -73,7 +73,8 @@ export function findWritingMs(
     ...services.map(({ spec }) => spec?.task),
   ]
   if (specs.length === 0 && volume.users.length === 0) return undefined
-  let longestMs = 0
+  // The managers forget the tasks of a removed service, although one may still be stopping.
+  let longestMs = specs.length === 0 ? getStopGraceMs(undefined) : 0
   for (const spec of specs) {
     const stopAfterMs = spec?.disconnect?.stopAfterMs ?? 0
     if (stopAfterMs === 0) return undefined

@@ -122,7 +122,7 @@ export class Told {
     if (was.operation?.kind === 'move' && was.operation.epoch === volume.epoch)
       this.#firstEpochs.set(`${volume.id} ${volume.epoch}`, this.getFirstEpoch(was.id, was.epoch))
     const isEnded = (['standbys', 'mirrors', 'maxLossMs', 'backup'] as const).find(
-      (key) => was.settings?.[key] && !settings?.[key],
+      (key) => was.settings?.[key] && !settings?.[key] && !isReplanned(was, volume, key),
     )
     if (isEnded && this.setMs.get(name) !== swarm.schedule.nowMs)
       swarm.violation(`CO3: ${name} loses its setting ${isEnded}, and nobody has asked for that`)
@@ -173,4 +173,11 @@ export class Told {
 
 function isFailover({ kind, cause }: Pick<VolumeOutcome, 'kind' | 'cause'>): boolean {
   return kind === 'promote' && cause === 'lost-home'
+}
+
+/** Production settings may give up a mirror that the volume lacks, and a standby for a mirror. */
+function isReplanned(was: SwarmVolume, is: SwarmVolume, key: string): boolean {
+  if (!was.production || was.production.chosen.includes('mirrors')) return false
+  if (key === 'mirrors') return !is.hasBlockFile
+  return key === 'standbys' && Boolean(is.settings?.mirrors)
 }
