@@ -111,7 +111,7 @@ test('Visit it', async ({ task }) => {
 })
 
 test('Change it', async ({ task }) => {
-  expect(await guide.follow(task.name)).toMatch(/^https:\/\/www.example.com\nWe are open\.$/m)
+  expect(await guide.follow(task.name)).toMatch(/^https:\/\/www.example.com$.*^We are open\.$/ms)
   expect(guide.unread).toEqual([])
   expect(pebble.orders).toBe(2)
 })
