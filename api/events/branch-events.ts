@@ -9,22 +9,33 @@ export function listBranchEvents(
   is: FollowedBranch | undefined,
 ): readonly SwarmEvent[] {
   const name = (is ?? was)?.stack ?? ''
-  const toEvent = (action: SwarmEvent['action'], facts: Attributes): SwarmEvent => {
-    const attributes = Object.fromEntries(
-      Object.entries({ name, ...facts }).filter(([, text]) => text),
-    )
-    const labels = labelsOfStack(name)
-    return { type: 'stack', action, id: name, attributes, labels, container: undefined }
-  }
   const [before, after] = [was, is].map(summarize)
   const states = new Map(was?.commits.map(({ id, state }) => [id, state]))
   const changed = (is?.commits ?? []).filter(({ id, state }) => states.get(id) !== state)
   return [
     ...changed.map(({ commit, subject, state, revision, error }) =>
-      toEvent(`commit: ${state}`, { commit, subject, revision: String(revision || ''), error }),
+      newStackEvent(name, `commit: ${state}`, {
+        commit,
+        subject,
+        revision: String(revision || ''),
+        error,
+      }),
     ),
-    ...(isEqual(before, after) ? [] : [toEvent('follow', after ?? { state: 'off' })]),
+    ...(isEqual(before, after) ? [] : [newStackEvent(name, 'follow', after ?? { state: 'off' })]),
   ]
+}
+
+/** Returns an event of the type `stack`, without the facts that are empty. */
+export function newStackEvent(
+  name: string,
+  action: SwarmEvent['action'],
+  facts: Attributes,
+): SwarmEvent {
+  const attributes = Object.fromEntries(
+    Object.entries({ name, ...facts }).filter(([, text]) => text),
+  )
+  const labels = labelsOfStack(name)
+  return { type: 'stack', action, id: name, attributes, labels, container: undefined }
 }
 
 /** The commits have events of their own, so a deployment is no change of this state. */

@@ -1,8 +1,8 @@
 /** Derives the events of a stack's stored variables and remembered routes (docs/events.md). */
 import { isEqual } from '../../lib/equal.ts'
-import { labelsOfStack } from '../../manager/model/following/branches.ts'
 import { emptyStackSettings, type StackSettings } from '../../proto/gen/stack-settings.ts'
-import type { Attributes, SwarmEvent } from './event.ts'
+import { newStackEvent } from './branch-events.ts'
+import type { SwarmEvent } from './event.ts'
 
 /** An event has no variable and no route, because both can hold passwords. */
 export function listSettingsEvents(
@@ -10,14 +10,9 @@ export function listSettingsEvents(
   is: StackSettings = emptyStackSettings,
 ): readonly SwarmEvent[] {
   const name = is.stack || was.stack
-  const toEvent = (action: SwarmEvent['action'], facts: Attributes): SwarmEvent => {
-    const attributes = { name, ...facts }
-    const labels = labelsOfStack(name)
-    return { type: 'stack', action, id: name, attributes, labels, container: undefined }
-  }
   const [before = 0, after = 0] = [was, is].map(({ revisions }) => revisions[0]?.number)
   return [
-    ...(before === after ? [] : [toEvent('variables', { revision: String(after) })]),
-    ...(isEqual(was.routes, is.routes) ? [] : [toEvent('routes', {})]),
+    ...(before === after ? [] : [newStackEvent(name, 'variables', { revision: String(after) })]),
+    ...(isEqual(was.routes, is.routes) ? [] : [newStackEvent(name, 'routes', {})]),
   ]
 }

@@ -21,7 +21,10 @@ const PAUSE_RATIO = 3
 
 const toVersion = ({ meta }: { readonly meta: Meta | undefined }): unknown => meta?.version
 
-/** What users have set up in each table, apart from creating the object. States do not count. */
+/**
+ * Each function selects the fields of an object that users set. The fingerprint has those fields and
+ * the object's ID, but no runtime status. It leaves out the tables without a function.
+ */
 const SET_UP: { readonly [K in TableName]: ((object: Tables[K]) => unknown) | undefined } = {
   secrets: toVersion,
   configs: toVersion,
