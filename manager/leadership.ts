@@ -124,8 +124,9 @@ export class Leadership {
     const refusal = from === undefined ? undefined : this.#nodeStatus.findRefusal(view, from)
     if (refusal !== undefined) throw new SwarmError('failed-precondition', refusal)
     const handled = this.#config.handle(view, request, context)
-    if (request.body?.kind === 'nodeRegister')
-      this.#nodeStatus.noteRegistration(request.body.nodeRegister.nodeId)
+    const { body } = request
+    if (body?.kind === 'nodeRegister') this.#nodeStatus.noteContact(body.nodeRegister.nodeId)
+    if (body?.kind === 'statusReport') this.#nodeStatus.noteContact(body.statusReport.nodeId)
     return handled
   }
 

@@ -90,7 +90,7 @@ class Swarm {
       bootId,
       bootMs,
     })
-    this.status.noteRegistration('n1')
+    this.status.noteContact('n1')
   }
 
   leave(part: Partial<NodeLeave>): void {

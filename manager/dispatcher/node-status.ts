@@ -143,8 +143,11 @@ export class NodeStatus {
     if (!this.#isPaused) this.#nowMs = this.#time.at(nowMs)
   }
 
-  /** An agent counts its registration as contact, even if none of its heartbeats arrives. */
-  noteRegistration(nodeId: string): void {
+  /**
+   * An agent counts its registration as contact, even if none of its heartbeats arrives. A report
+   * counts too: a task whose end it reports has written until then, and has no fence any more.
+   */
+  noteContact(nodeId: string): void {
     this.#contacts.note(nodeId)
   }
 

@@ -6,11 +6,12 @@
  * The reaper also marks a task as orphaned if the task's node was removed, or is still down a day
  * after the task was told to stop. No node will report such a task's end.
  */
-import { DAY_MS } from '../../lib/clock.ts'
+import { DAY_MS, HOUR_MS } from '../../lib/clock.ts'
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
 import { compareTaskState, isTerminal, isWanted } from '../../proto/task-state.ts'
 import { getState, isDead, isJobTask, withDesired, withManagerState } from '../model/task.ts'
 import { isUnderWay } from '../model/update-status.ts'
+import { mayWriteOn } from '../model/volumes/loss.ts'
 import type { Change } from '../store/change.ts'
 import type { Reconcile, Round } from '../store/round.ts'
 import { slotKey } from '../store/schema.ts'
@@ -73,9 +74,7 @@ function reconcileTask(round: Round, taskId: string): KeyOutcome {
   return {
     changes,
     nextMs:
-      inWayMs > round.now
-        ? inWayMs
-        : (getOrphanMs(round.view, task) ?? getExpiryMs(round.view, task)),
+      inWayMs > round.now ? inWayMs : (getOrphanMs(round, task) ?? getExpiryMs(round.view, task)),
     more: key === undefined ? [] : [key],
   }
 }
@@ -103,11 +102,11 @@ function getExpiryMs(view: View, task: Task): number | undefined {
   return view.nodes.get(task.nodeId) === undefined ? task.desiredClusterMs + DAY_MS : undefined
 }
 
-function isOverdue({ view, now }: Round, task: Task): boolean {
+function isOverdue(round: Round, task: Task): boolean {
   if (task.nodeId === '') return false
-  if (view.nodes.get(task.nodeId) === undefined) return true
-  const orphanMs = getOrphanMs(view, task)
-  return orphanMs !== undefined && orphanMs <= now
+  if (round.view.nodes.get(task.nodeId) === undefined) return true
+  const orphanMs = getOrphanMs(round, task)
+  return orphanMs !== undefined && orphanMs <= round.now
 }
 
 /**
@@ -124,11 +123,13 @@ function getBlockingUntilMs(view: View, task: Task): number {
  * Returns the time at which to mark a task as orphaned because its node has been down for too long.
  * Returns undefined unless the node is down and the task has been told to stop but has not ended.
  */
-function getOrphanMs(view: View, task: Task): number | undefined {
+function getOrphanMs({ view, now }: Round, task: Task): number | undefined {
   if (isWanted(task.desiredState) || isDead(task)) return undefined
   const node: Node | undefined = view.nodes.get(task.nodeId)
   if (node?.status?.state !== 'down') return undefined
-  return Math.max(task.desiredClusterMs + ORPHAN_MS, getFencedUntilMs(view, task) ?? 0)
+  const dueMs = Math.max(task.desiredClusterMs + ORPHAN_MS, getFencedUntilMs(view, task) ?? 0)
+  // An orphan may be deleted, and the stated loss of its volume would then miss its writes.
+  return dueMs <= now && mayWriteOn(view, task) ? now + HOUR_MS : dueMs
 }
 
 function orphan(round: Round, task: Task): Change {

@@ -1,6 +1,6 @@
 /** Tests switches to a standby, by request and after the loss of the home. */
 import { describe, expect, test } from 'vitest'
-import { HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
+import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
 import { emptyMember } from '../../proto/gen/types.ts'
 import { ListingSwarm, SILENCE_MS } from '../../test/listing-swarm.ts'
 import { volumeMount, type Wanted } from '../../test/volume-swarm.ts'
@@ -134,6 +134,41 @@ describe('a failover', () => {
 
     expect(swarm.volume()).toMatchObject({ nodeId: 'n1', hindrance: expect.stringMatching(reason) })
     expect(swarm.reasons('db')).toEqual([expect.stringMatching(reason)])
+  })
+})
+
+describe('a removed service without a fence, on a home that is cut off', () => {
+  function withRemovedWriter(): ListingSwarm {
+    const swarm = withDatabase()
+    swarm.create('app')
+    swarm.cutPower()
+    swarm.remove('app')
+    swarm.pass(MINUTE_MS)
+    swarm.advance(2 * DAY_MS)
+    swarm.pass(MINUTE_MS)
+    return swarm
+  }
+  const listNames = (swarm: ListingSwarm): readonly (string | undefined)[] =>
+    [...swarm.view.tasks.list()].map((task) => task.serviceAnnotations?.name)
+
+  test('still hinders a failover after two days', () => {
+    expect(withRemovedWriter().volume()).toMatchObject({
+      nodeId: 'n1',
+      hindrance: expect.stringContaining('service app has no --disconnect-stop-after'),
+    })
+  })
+
+  test.each([false, true])('leaves the loss unknown (the home is removed: %s)', (isRemoved) => {
+    const swarm = withRemovedWriter()
+    if (isRemoved) swarm.removeNode('n1')
+    swarm.pass(MINUTE_MS)
+
+    swarm.ask(PROMOTE)
+    swarm.pass(MINUTE_MS)
+    swarm.advance(HOUR_MS)
+
+    expect(swarm.volume().outcomes).toMatchObject([{ error: '', isBound: false }])
+    expect(listNames(swarm)).not.toContain('app')
   })
 })
 

@@ -5,10 +5,10 @@ import { getKillAfterMs } from '../../../rules/data/fence.ts'
 import { NEWEST_SNAPSHOT } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
 import { AWAITED, RESTORED } from '../absence.ts'
-import { getStopGraceMs, STOP_MARGIN_MS } from '../disconnect.ts'
+import { getStopGraceMs, isFenced, STOP_MARGIN_MS } from '../disconnect.ts'
 import { isJob } from '../mode.ts'
 import { getState, isDead, type Stamp } from '../task.ts'
-import { listUserServices, listVolumeTasks } from './homes.ts'
+import { listTaskVolumes, listUserServices, listVolumeTasks } from './homes.ts'
 import { hasCompleteMirror } from './mirror-link.ts'
 
 /** The home's clock may be 10 % slow. */
@@ -50,11 +50,13 @@ function getStrayMs(view: View, volume: SwarmVolume): number {
 
 /**
  * Returns whether a fence is known to end the home's writes. A restored swarm knows nothing of a home
- * that it has not seen: that node may have put its fences off, or the volume may have moved on.
+ * that it has not seen: that node may have put its fences off, or the volume may have moved on. The
+ * tasks of a removed home are forgotten, so nothing is known of it either.
  */
 export function isWritingBound(view: View, volume: SwarmVolume, standby: Standby): boolean {
-  const message = view.nodes.get(volume.nodeId)?.status?.message
-  const isUnseen = message === AWAITED || message === RESTORED
+  const home = view.nodes.get(volume.nodeId)
+  const message = home?.status?.message
+  const isUnseen = home === undefined || message === AWAITED || message === RESTORED
   return !isUnseen && findWritingMs(view, volume, standby) !== undefined
 }
 
@@ -73,8 +75,7 @@ export function findWritingMs(
     ...services.map(({ spec }) => spec?.task),
   ]
   if (specs.length === 0 && volume.users.length === 0) return undefined
-  // The managers forget the tasks of a removed service, although one may still be stopping.
-  let longestMs = specs.length === 0 ? getStopGraceMs(undefined) : 0
+  let longestMs = 0
   for (const spec of specs) {
     const stopAfterMs = spec?.disconnect?.stopAfterMs ?? 0
     if (stopAfterMs === 0) return undefined
@@ -93,4 +94,9 @@ export function listUnended(view: View, volumes: readonly SwarmVolume[]): readon
       (task) => task.nodeId === volume.nodeId && (!isDead(task) || getState(task) === 'orphaned'),
     ),
   )
+}
+
+/** Returns whether nothing ends this task's writes to a volume's home while its node is cut off. */
+export function mayWriteOn(view: View, task: Task): boolean {
+  return !isFenced(task) && listTaskVolumes(view, task).some(({ nodeId }) => nodeId === task.nodeId)
 }
