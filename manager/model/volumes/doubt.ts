@@ -74,8 +74,9 @@ function describeEarlierData(view: View, volume: SwarmVolume): Doubt | undefined
       }
     )
   }
-  const mayBeNewer = ({ volumeId, epoch, kind }: NodeCopy): boolean =>
-    volumeId === live.volumeId ? epoch > live.epoch : kind !== 'kept'
+  // The epochs of two volumes cannot be compared, and a switch keeps its new copy aside at first.
+  const mayBeNewer = ({ volumeId, epoch }: NodeCopy): boolean =>
+    volumeId !== live.volumeId || epoch > live.epoch
   const rival = [...view.nodes.list()].find((node) => listEarlier(node).some(mayBeNewer))
   return (
     rival && {

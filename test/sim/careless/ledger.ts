@@ -40,6 +40,7 @@ export class Ledger implements DataWatcher<VolumeHost> {
   readonly #current = new Map<string, Tenure>()
   readonly #ofCopy = new Map<Copy, Tenure>()
   readonly #switches: Switch[] = []
+  readonly #blocked = new Set<Copy>()
   readonly discarded: Data[] = []
 
   constructor(swarm: Swarm) {
@@ -79,11 +80,16 @@ export class Ledger implements DataWatcher<VolumeHost> {
     const from = this.#current.get(name)
     const mark = `${copy.volumeId}/${copy.epoch}`
     if (from?.copy === copy && from.mark === mark) return
+    // An agent may start a task that the managers have given up meanwhile.
+    const isLate = this.#swarm.group.view.tasks.get(task.id)?.desiredState !== 'running'
+    // A mirror that has taken over should block its writes. If one gets through, it has started.
+    if (isLate && isWritable && copy.hasBlockFile && volume?.nodeId !== host.nodeId) {
+      this.#blocked.add(copy)
+      return
+    }
     const discarded = this.discarded.map((each) => each.history)
     if (from !== undefined)
       this.#switches.push({ from, found: history, atMs, taskId: task.id, discarded })
-    // An agent may start a task that the managers have given up meanwhile.
-    const isLate = this.#swarm.group.view.tasks.get(task.id)?.desiredState !== 'running'
     const sinceMs = isLate ? (from?.sinceMs ?? 0) : atMs
     const tenure = { host, copy, mark, sinceMs, last: history }
     this.#current.set(name, tenure)
@@ -93,7 +99,8 @@ export class Ledger implements DataWatcher<VolumeHost> {
   /** A database syncs each write, and then acknowledges it. */
   wrote(host: VolumeHost, mounted: Mounted): void {
     const { copy } = mounted
-    if (this.#isWoken(host, copy)) this.starts(host, { ...mounted, isWritable: false })
+    if (this.#blocked.delete(copy) || this.#isWoken(host, copy))
+      this.starts(host, { ...mounted, isWritable: false })
     copy.synced = copy.history
     const tenure = this.#ofCopy.get(copy)
     if (tenure !== undefined) tenure.last = copy.history
