@@ -68,8 +68,12 @@ export class Ledger implements DataWatcher<VolumeHost> {
     )
     // `volume status` shows a service that cannot run beside the database, and has data of its own.
     const [volume] = this.#swarm.group.view.volumes.by('name', name)
-    if (volume?.users[0] && volume.otherServiceIds.includes(task.serviceId) && copy.epoch === 0)
-      return
+    const isApart = volume?.otherServiceIds.includes(task.serviceId) && copy.epoch === 0
+    if (isApart && volume?.users[0]) return
+    // A database that is scaled before its files are found gets separate volumes, with a warning.
+    const young = this.#current.get(name)?.last
+    if (isApart && young && young.count <= YOUNG_WRITES && !volume?.database)
+      this.#swarm.told.perNode.add(name)
     if (this.#swarm.told.perNode.has(name)) {
       this.#ofCopy.delete(copy)
       return
