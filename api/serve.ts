@@ -38,8 +38,9 @@ export function serveRaw<K extends Key>(key: K, handle: NoInfer<Handler<Input<K>
   }
 }
 
-function readInput<K extends Key>(key: K, ask: ApiRequest): Input<K>
-function readInput(key: Key, ask: ApiRequest): unknown {
+/** Validates a request, and returns the operation's input. */
+export function readInput<K extends Key>(key: K, ask: ApiRequest): Input<K>
+export function readInput(key: Key, ask: ApiRequest): unknown {
   const { query, body, isStreamed, ignoresUnknownFields, refusesUnknownParameters }: Operation =
     OPERATIONS[key]
   const fields = query?.entries ?? {}

@@ -2,6 +2,7 @@
  * The CLI's client for the daemon's HTTP API. It sends requests, and turns refusals into
  * SwarmErrors with Docker's messages. `client-connector.ts` opens its connections.
  */
+import { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import type { Reason } from '../lib/docker/refusals.ts'
 import { type Code, SwarmError } from '../lib/errors.ts'
@@ -243,6 +244,8 @@ export class Client {
   async takeOver(path: string, call: Call): Promise<Connection> {
     try {
       const { socket, request } = await this.#open('POST', path, call)
+      call.signal?.addEventListener('abort', () => socket.destroy(), { once: true })
+      if (socket instanceof Socket) socket.setNoDelay()
       const reply = await upgrade(socket, request)
       if (reply.status !== 101) throw this.#refusalOf(reply.status, await readAllText(reply.body))
       return { socket, received: reply.body }

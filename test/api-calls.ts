@@ -424,6 +424,11 @@ export const CALLS: Readonly<Record<string, Calls>> = {
     keys: 1,
     also: { 400: { keys: 2 }, 404: { keys: 0 } },
   },
+  'POST /tsswarm/v1/services/{id}/forward': {
+    id: 'web',
+    query: 'port=80',
+    also: { 400: { query: 'port=81' }, 409: { id: 'tagged' } },
+  },
   'POST /tsswarm/v1/exec/{id}/kill': {
     id: 'running',
     query: 'signal=TERM',

@@ -5,9 +5,10 @@
 
 import { open } from 'node:fs/promises'
 import { posix } from 'node:path'
-import { Readable } from 'node:stream'
+import { PassThrough, Readable } from 'node:stream'
 import type { ContainerStream } from '../api/backend.ts'
 import { resolveUser } from '../engine/containerd/spec/user.ts'
+import { chooseAddresses } from '../engine/containers/forward/listeners.ts'
 import { O_PATH, type OpenedFile, openInRoot } from '../engine/files/open-in-root.ts'
 import { chooseForm, pack, packContents } from '../engine/files/pack.ts'
 import { unpack } from '../engine/files/unpack.ts'
@@ -22,6 +23,7 @@ import type {
   RuntimeDescription,
   Session,
   Stop,
+  TaskPorts,
   TerminalSize,
 } from '../engine/runtime/runtime.ts'
 import { SwarmError } from '../lib/errors.ts'
@@ -294,14 +296,25 @@ export class TestContainers {
   isDeaf = false
   readonly stops: (Stop & { readonly taskId: string })[] = []
   readonly streams: ContainerStreams
+  /** By default, only port 80 is open, and it closes each connection at once. */
+  ports: TaskPorts | undefined = {
+    connect: async ({ port, onlyCheck }) => {
+      chooseAddresses([{ address: '0.0.0.0', port: 80 }], port)
+      return onlyCheck ? undefined : new PassThrough().end()
+    },
+  }
   /** Returns a description of the node. Tests may replace this function. */
   describe: () => Promise<RuntimeDescription> = () => Promise.resolve(DESCRIPTION)
 
   /** Creates the simulated containers. `root` is the temporary directory for their files. */
   constructor(root = '/nonexistent', diagnosis?: Diagnosis, apiSocket?: string) {
     const inspection = new TestInspection(root, this)
+    const getPorts = (): TaskPorts | undefined => this.ports
     this.streams = new ContainerStreams({
       runtime: {
+        get ports() {
+          return getPorts()
+        },
         exec: (_taskId, exec) => this.#exec(exec),
         inspection,
         volumeSharing: {

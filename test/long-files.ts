@@ -7,4 +7,5 @@ export const LONG_FILES: readonly string[] = [
   ...['follow-tag', 'git', 'health', 'image-exchange', 'install', 'keeper', 'kill'],
   ...['machine-reboot', 'migrate', 'networks', 'rebuild', 'registry-logins', 'renumbered-lan'],
   ...['restic', 'standalone', 'stored-faults', 'transcripts', 'upgrade-guide', 'volume-plugins'],
+  'forward',
 ].map((name) => `test/e2e/${name}.test.ts`)

@@ -128,6 +128,8 @@ export function serviceToRow(
       Protocol: port.protocol,
       Mode: port.publishMode,
     })),
+    ExposedPort: active.find((task) => getState(task) === 'running')?.status?.container
+      ?.exposedPorts[0],
     ClosedPorts: closed.map(({ node, port }) => ({
       Node: node.id,
       Warning: describeClosedPort(port),

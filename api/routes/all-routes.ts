@@ -12,6 +12,7 @@ import { attachRoutes, attachTakeovers } from './containers/attach.ts'
 import { commitRoutes } from './containers/commits.ts'
 import { containerRoutes } from './containers/containers.ts'
 import { execRoutes, execTakeovers } from './containers/execs.ts'
+import { forwardRoute, forwardTakeover } from './containers/forwards.ts'
 import { signalRoutes } from './containers/signals.ts'
 import { standaloneRoutes } from './containers/standalone.ts'
 import { usageRoutes } from './containers/usage.ts'
@@ -86,6 +87,7 @@ export const ROUTES: readonly Route[] = [
   ...containerRoutes,
   ...standaloneRoutes,
   ...execRoutes,
+  forwardRoute,
   ...archiveRoutes,
   ...usageRoutes,
   ...clusterUsageRoutes,
@@ -118,6 +120,7 @@ export const ROUTES: readonly Route[] = [
  */
 export const TAKEOVERS: readonly TakeoverRoute[] = [
   ...execTakeovers,
+  forwardTakeover,
   ...attachTakeovers,
   ...browserLoginTakeovers,
   ...buildTakeovers,

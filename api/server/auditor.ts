@@ -43,7 +43,7 @@ export type Attempt = {
   caller: ApiCaller
   /** Whether the request was admitted and read, so that its route may have run. */
   isRun: boolean
-  subject: Pick<AuditEntry, 'Object' | 'Command' | 'Quota'>
+  subject: Pick<AuditEntry, 'Object' | 'Command' | 'Port' | 'Quota'>
 }
 
 export function newAttempt(
@@ -87,8 +87,10 @@ export class Auditor {
       reference === '' ? undefined : await api.backend.read('stale').catch(() => undefined)
     const command = path.endsWith('/exec') ? findMember(ask.body, 'Cmd') : undefined
     const [program] = Array.isArray(command) ? command : []
+    const port = path.endsWith('/forward') ? Number(ask.query.get('port') ?? Number.NaN) : undefined
     attempt.subject = {
       Object: (view && findName(view, reference)) || reference || findNewName(ask),
+      ...(Number.isSafeInteger(port) && { Port: port }),
       ...(path.startsWith('/tsswarm/v1/tokens') && describeQuota(ask.body)),
       ...(typeof program === 'string' && {
         Command: program.split(/\s/)[0]?.slice(0, TEXT_LENGTH_MAX) ?? '',

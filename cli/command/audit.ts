@@ -52,6 +52,7 @@ function formatEntry(entry: AuditEntry): string {
   const skipped = entry.Skipped ?? 0
   const details = [
     entry.Command,
+    entry.Port && `port ${entry.Port}`,
     entry.Quota && `quota: ${entry.Quota}`,
     entry.Reason,
     skipped > 0 && `${skipped} similar requests were left out`,

@@ -36,6 +36,7 @@ import { runCommand, runsCommand } from '../schedule/commands.ts'
 import { isScheduled, summarizeSchedule } from '../schedule/status.ts'
 import { withClosedNote } from '../service/closed-ports.ts'
 import { CREATE_FLAGS, REFUSED, UPDATE_FLAGS, WAIT_FLAGS } from '../service/flags.ts'
+import { forwardCommand } from '../service/forward-command.ts'
 import { newHistoryCommand } from '../service/history.ts'
 import { printNotes } from '../stack/print-notes.ts'
 import {
@@ -431,6 +432,7 @@ const logsCommand: CommandSpec = {
 export const serviceCommands: readonly CommandSpec[] = [
   createCommand,
   ...withActions(serviceFollowCommand, 'service'),
+  forwardCommand,
   newHistoryCommand('service', 'web'),
   inspectCommand,
   logsCommand,

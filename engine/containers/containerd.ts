@@ -77,10 +77,11 @@ import { ContainerdInspection } from './container-inspection.ts'
 import { ContainerRoot } from './container-root.ts'
 import { ExecProcesses } from './exec-processes.ts'
 import { Execs } from './execs.ts'
+import { ContainerPorts, checkOwnNetwork } from './forward/task-ports.ts'
 import { type AppArmor, loadAppArmor } from './host/apparmor.ts'
 import { Cgroups } from './host/cgroup.ts'
 import { type Machine, readMachine } from './host/machine.ts'
-import { Lifecycle } from './lifecycle.ts'
+import { isAlive, Lifecycle, notRunning } from './lifecycle.ts'
 import { Preparation } from './preparation.ts'
 import { Probes } from './probes.ts'
 import { Processes } from './processes.ts'
@@ -165,6 +166,7 @@ export class ContainerdRuntime implements Runtime {
   readonly #probes: Probes
   readonly #execs: Execs
   readonly inspection: ContainerInspection
+  readonly ports: ContainerPorts
   readonly #airgap: AirgapFolder | undefined
   readonly #pruner: Pruner
   readonly #freezer: Freezer
@@ -290,7 +292,13 @@ export class ContainerdRuntime implements Runtime {
     const contents = new SecretFiles(host, join(runDirectory, 'contents'))
     const memory = new SharedMemory(host, join(runDirectory, 'shm'))
     const roots = new LimitedRoots(host, join(stateDirectory, 'roots'))
+    this.ports = new ContainerPorts({
+      programs,
+      runDirectory,
+      getPid: (id) => this.#getNetworkPid(id),
+    })
     const lifecycle = new Lifecycle({
+      ports: this.ports,
       client,
       host,
       cgroups,
@@ -546,8 +554,16 @@ export class ContainerdRuntime implements Runtime {
     this.#pruner.close()
     this.volumes.close()
     await this.volumeData?.close()
+    await this.ports.close()
     this.#lifecycle.close()
     this.#client.close()
+  }
+
+  async #getNetworkPid(taskId: string): Promise<number> {
+    const process = await this.#lifecycle.findProcess(taskId)
+    if (process === undefined || !isAlive(process)) throw notRunning(taskId)
+    await checkOwnNetwork(process.pid)
+    return process.pid
   }
 
   /**

@@ -33,12 +33,14 @@ import type { LogShipping } from '../logs/log-shipping.ts'
 import type { Host } from '../runtime/host.ts'
 import type { Container, Exit } from '../runtime/runtime.ts'
 import type { ContainerVolumes } from '../volumes/volumes.ts'
+import type { ContainerPorts } from './forward/task-ports.ts'
 import type { Cgroups } from './host/cgroup.ts'
 import { OomKills } from './oom-kills.ts'
 import type { SecretFiles } from './secret-files.ts'
 import type { SharedMemory } from './shared-memory.ts'
 
 export type LifecycleOptions = {
+  readonly ports: Pick<ContainerPorts, 'end'>
   readonly client: ContainerdClient
   readonly host: Host
   readonly cgroups: Cgroups
@@ -216,6 +218,7 @@ export class Lifecycle {
     await host.closeLogs(taskId)
     logShipping?.end(taskId)
     await host.closePorts(taskId)
+    await this.#options.ports.end(taskId)
     await host.detachNetwork(taskId)
   }
 

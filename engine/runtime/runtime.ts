@@ -6,12 +6,14 @@
  * decides which call comes next.
  */
 
+import type { Duplex } from 'node:stream'
 import type {
   Barrier,
   ContainerUsage,
   DamagedRecord,
   FileChange,
   FileStat,
+  ForwardPort,
   HeldNetwork,
   HostHealth,
   OpenProbe,
@@ -134,6 +136,8 @@ export interface Runtime {
    * does not run tasks in containers.
    */
   readonly inspection?: ContainerInspection
+  /** Undefined if tasks have no networks of their own. */
+  readonly ports?: TaskPorts | undefined
   /**
    * Sends the stop signal to the container, and kills all of its processes if it is still running
    * after the grace period. Resolves when all of them have exited. With `isHostGoing`, the exit is
@@ -564,6 +568,14 @@ export interface ContainerInspection {
    * command.
    */
   listProcesses(taskId: string, psArgs: string): Promise<ProcessTable>
+}
+
+export interface TaskPorts {
+  /**
+   * Connects to a TCP server of a running task, and returns a link with the frames of
+   * `lib/io/carried-socket.ts`. A check returns none. Throws a SwarmError that names the obstacle.
+   */
+  connect(wanted: ForwardPort): Promise<Duplex | undefined>
 }
 
 export type FileWriting = Omit<WriteFiles, 'taskId'>

@@ -31,12 +31,12 @@ import type { BidiStream, ClientStream } from '../../proto/rpc.ts'
 import { newStreamPair } from '../io/stream-pair.ts'
 import type { HealthMonitor } from '../problems/health-monitor.ts'
 import { REPORT_MS, UsageMeter } from '../usage/usage-meter.ts'
-import { connectApi } from './api-connection.ts'
 import { type ExamineOptions, examine } from './examinations.ts'
+import { connectApi, forwardPort } from './socket-streams.ts'
 import { lookAtCopy } from './volume-jobs.ts'
 
 export type ContainerStreamsOptions = ExamineOptions & {
-  readonly runtime: Pick<Runtime, 'exec' | 'inspection' | 'listBackups' | 'networks'> &
+  readonly runtime: Pick<Runtime, 'exec' | 'inspection' | 'listBackups' | 'networks' | 'ports'> &
     Parameters<typeof lookAtCopy>[0]
   readonly log: Log
   readonly dial: (addr: string) => Channel
@@ -142,6 +142,8 @@ export class ContainerStreams {
   ): Promise<void> {
     if (wanted?.kind === 'exec') return this.#exec(wanted.exec, stream, messages)
     if (wanted?.kind === 'connectApi') return connectApi(this.#options.apiSocket, stream, messages)
+    if (wanted?.kind === 'forwardPort')
+      return forwardPort(this.#options.runtime.ports, wanted.forwardPort, { stream, messages })
     if (wanted?.kind === 'followNodeUsage') {
       const { wantsHealth } = wanted.followNodeUsage
       await Promise.all([this.#reportUsage(stream), wantsHealth && this.#reportHealth(stream)])

@@ -67,6 +67,7 @@ const AuditEntry = object(
   },
   {
     Command: about(text, 'for an exec: the program, without its arguments'),
+    Port: about(integer, 'for a forwarded connection: the port of the task'),
     Quota: about(text, 'the quota that a token gets'),
     Reason: about(text, 'why the request was denied'),
     Skipped: about(integer, "the caller's similar requests that were left out before this one"),

@@ -62,6 +62,8 @@ export type ServiceRow = {
   /** The image of the previous spec. Empty if the service cannot be rolled back. */
   readonly PreviousImage: string
   readonly Ports: readonly PortRow[]
+  /** The first TCP port that the image of a running task exposes. */
+  readonly ExposedPort?: number | undefined
   /** The published ports that a node could not open, each with that node's ID and warning. */
   readonly ClosedPorts: readonly { readonly Node: string; readonly Warning: string }[]
   /** The IDs of the networks that the service uses. */

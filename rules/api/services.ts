@@ -1,8 +1,10 @@
 /** Declares the operations on services, tasks and containers that Docker's API lacks. */
 
+import { PORT_MAX } from '../../lib/port.ts'
 import type { Operations } from './operation.ts'
 import {
   about,
+  between,
   choice,
   docker,
   type Infer,
@@ -133,6 +135,20 @@ export const SERVICES = {
       400: 'the command is invalid',
       404: 'there is no such node or standalone container',
       409: 'the container is not running',
+    },
+  },
+  'POST /services/:id/forward': {
+    id: 'checkServicePort',
+    permission: 'container:exec',
+    summary:
+      "Checks that a port of a service's task can be reached. With `Upgrade: tcp`, it connects.",
+    query: object({ port: about(between(1, PORT_MAX), 'the TCP port in the task') }),
+    refusesUnknownParameters: true,
+    reply: object({ Task: about(text, 'its name'), Node: about(text, 'its name, or its id') }),
+    refusals: {
+      400: 'nothing listens on the port, or the task has no network of its own',
+      ...MISSING,
+      409: 'the service has no running task',
     },
   },
   'POST /exec/:id/kill': {

@@ -6,7 +6,7 @@ import { isJob, nameOfNode, pathOf, sortByName, stackOf } from '../model/cluster
 import { shortImage } from '../model/format.js'
 import { countOfService, isPresent, statusOfService } from '../model/status.js'
 import { href, readQuery } from '../router.js'
-import { Ago, Empty, Heading, Loading } from '../widgets/basics.js'
+import { Ago, Command, Empty, Heading, Loading } from '../widgets/basics.js'
 import { Facts, labelTags, portLinks, Section, Tabs } from '../widgets/details.js'
 import { QueryCheckbox } from '../widgets/fields.js'
 import { LoadCharts } from '../widgets/load-charts.js'
@@ -84,6 +84,7 @@ function Overview({ state, service, tasks }) {
     ${service.Tag && html`<${FollowedTag} service=${service} tag=${service.Tag} />`}
     ${service.Schedule && html`<${Schedule} service=${service} schedule=${service.Schedule} />`}
     <${RouteSection} state=${state} service=${service} />
+    <${Forward} service=${service} />
     <${RecentErrors} ...${{ state, service, tasks }} />
     <${Section} title="Tasks" tools=${!isOver && html`<${QueryCheckbox} name="ended" label="Show ended tasks" />`}>
       <${TaskTable} state=${state} tasks=${hasHistory ? tasks : tasks.filter(isPresent)} on="service" />
@@ -91,6 +92,19 @@ function Overview({ state, service, tasks }) {
     <${Autoscaling} service=${service} />
     <${VolumeSection} state=${state} volumes=${sortByName(state.volumes).filter(({ Users }) => Users.some(({ ServiceID }) => ServiceID === service.ID))} />
     <${LoadCharts} kind="service" id=${service.ID} />`
+}
+
+/** @param {{ service: Service }} props */
+function Forward({ service }) {
+  if (service.Running === 0 || isJob(service) || !may('container:exec', service.Labels)) return
+  const port =
+    service.ExposedPort ?? service.Ports.find(({ Protocol }) => Protocol === 'tcp')?.Target
+  // Only root can open the first 1,024 ports on Linux.
+  const ports = port === undefined ? 'PORT' : port < 1_024 ? `${port + 8_000}:${port}` : `${port}`
+  return html`
+    <${Section} title="Connect from your computer">
+      <${Command} words=${['service', 'forward', service.Name, ports]} />
+    <//>`
 }
 
 /** @param {ClusterState} state @param {Service} service */

@@ -69,6 +69,7 @@ export const HARMLESS: Lists = {
   'it only opens a connection for other commands': ['ui', 'machine ssh', 'system dial-stdio'],
   'it acts inside a container, like the program there': [
     ...of('task', 'exec attach cp'),
+    'service forward',
     ...ofContainers('exec attach cp'),
   ],
   'it changes only containers, and keeps named volumes': [
