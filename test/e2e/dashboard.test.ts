@@ -206,6 +206,7 @@ test('a user watches a rollout, pauses it and rolls it back', async () => {
   })
   const before = await cluster.untilRunning(cluster.host(1), 'api', 2)
   await visit('services/api')
+  await expectText(page.getByRole('main'), 'tsswarm service forward api ')
   const rollout = page.getByRole('region', { name: 'Rollout' })
 
   await button('Update').click()

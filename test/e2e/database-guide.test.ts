@@ -49,6 +49,10 @@ test('Deploy it', async ({ task }) => {
   await setOthers('active')
 })
 
+test('Connect to it', async ({ task }) => {
+  expect(await guide.follow(task.name)).toMatch(/^ tea$/m)
+})
+
 test('Move it', async ({ task }) => {
   expect(await guide.follow(task.name)).toMatch(/^ tea$/m)
   expect((await cluster.listContainers(cluster.host(2))).size).toBe(1)

@@ -6,7 +6,7 @@ import { type ChildProcess, execFile, execFileSync, spawn } from 'node:child_pro
 import { once } from 'node:events'
 import * as fs from 'node:fs'
 import { connect, type Socket } from 'node:net'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { Readable } from 'node:stream'
 import { text } from 'node:stream/consumers'
@@ -15,6 +15,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { mustTsswarm, sleep, TSSWARM, tsswarm } from '../../deploy/quickstart/cluster.ts'
 import * as images from '../../deploy/quickstart/image.ts'
 import { readText } from '../../lib/io/read-text.ts'
+import { openHostPaths } from '../../node/keeper/host-paths.ts'
 import { LAST_RELEASE, makeReleasedTree } from '../released-tree.ts'
 import { type Cluster, IMAGE, openCluster } from './cluster.ts'
 import { describePostgresImage, postgresProgram } from './postgres-image.ts'
@@ -27,7 +28,7 @@ const run = promisify(execFile)
 type Env = Readonly<Record<string, string>>
 
 let cluster: Cluster
-let sshd: SshServer
+const sshServers: SshServer[] = []
 let contexts: Readonly<Record<string, Env>>
 
 const admin = (...args: string[]): Promise<string> => mustTsswarm(cluster.host(1), ...args)
@@ -37,7 +38,7 @@ const inFolder = (...names: string[]): string => join(cluster.state.place.folder
 function writeBareImage(path: string): void {
   const data = fs.mkdtempSync('/var/tmp/tsswarm-forward-')
   const initdb = ['-D', data, '-U', 'postgres', '--no-sync', '--locale=C']
-  const owner = ['--reuid=nobody', '--clear-groups']
+  const owner = ['--reuid=nobody', '--clear-groups', 'env', 'TZ=UTC']
   fs.chownSync(data, Number(execFileSync('id', ['-u', 'nobody'])), 0)
   execFileSync('setpriv', [...owner, postgresProgram('initdb'), ...initdb], {
     cwd: data,
@@ -53,18 +54,33 @@ function writeBareImage(path: string): void {
     return { ...file, uid: 999, gid: 999 }
   })
   fs.rmSync(data, { recursive: true })
-  const { layers, config } = describePostgresImage('/', ([server = '']) =>
-    [server, ...images.listLibraries(server)].map((file) =>
+  const { layers, config } = describePostgresImage('/', (programs) =>
+    [...programs, ...images.listLibraries(postgresProgram('postgres'))].map((file) =>
       images.imageFile(file.slice(1), fs.readFileSync(file), 0o755),
     ),
   )
-  const Cmd = ['postgres', '-D', '/data', '-h', '127.0.0.1', '-k', '', '-l', '-c', 'timezone=UTC']
+  const Cmd = ['postgres', '-D', '/data', '-h', '127.0.0.1', '-k', '', '-l']
   const image = images.buildImage({
     name: 'bare:1',
     layers: [...layers.slice(1), files],
     config: { ...config, Cmd, User: '999', Volumes: {}, ExposedPorts: { '5432/tcp': {} } },
   })
   fs.writeFileSync(path, images.formatDockerArchive(image))
+}
+
+/** Starts an SSH server, and returns the variables with which a command reaches the manager through it. */
+async function openSsh(name: string, settings: readonly string[]): Promise<Env> {
+  const folder = inFolder(name)
+  fs.mkdirSync(folder)
+  const server = await startSshServer(folder, settings)
+  sshServers.push(server)
+  fs.writeFileSync(join(folder, 'known'), server.hostKey)
+  const ssh = `/usr/bin/ssh -F /dev/null -i ${folder}/user -o UserKnownHostsFile=${folder}/known`
+  fs.writeFileSync(join(folder, 'ssh'), `#!/bin/sh\nexec ${ssh} "$@"`, { mode: 0o755 })
+  return {
+    TSSWARM_HOST: `ssh://root@127.0.0.1:${server.port}${cluster.host(1).socket}`,
+    PATH: `${folder}:${process.env['PATH']}`,
+  }
 }
 
 beforeAll(async () => {
@@ -77,13 +93,6 @@ beforeAll(async () => {
   await admin('node', 'update', '--availability', 'active', 'h1')
   const servers = `nc -ll -p 1 -e wc -c & nc -ll -p 2 -e dd if=/dev/zero bs=1M count=1024 status=none`
   await admin('service', 'create', '--name', 'pipes', ...ON_WORKER, IMAGE, 'sh', '-c', servers)
-  fs.mkdirSync(inFolder('ssh'))
-  sshd = await startSshServer(inFolder('ssh'), [])
-  fs.writeFileSync(inFolder('ssh', 'known'), sshd.hostKey)
-  const options = `-F /dev/null -i ${inFolder('ssh', 'user')} -o UserKnownHostsFile=${inFolder('ssh', 'known')}`
-  fs.writeFileSync(inFolder('ssh', 'ssh'), `#!/bin/sh\nexec /usr/bin/ssh ${options} "$@"`, {
-    mode: 0o755,
-  })
   const { socket, address } = cluster.host(1)
   contexts = {
     unix: { TSSWARM_HOST: `unix://${socket}` },
@@ -91,16 +100,17 @@ beforeAll(async () => {
       TSSWARM_HOST: `tcp://${address}:2376`,
       TSSWARM_TOKEN: (await admin('token', 'create', 'ada', '--role', 'operator')).trim(),
     },
-    ssh: {
-      TSSWARM_HOST: `ssh://root@127.0.0.1:${sshd.port}${socket}`,
-      PATH: `${inFolder('ssh')}:${process.env['PATH']}`,
-    },
+    ssh: await openSsh('ssh', []),
+    relay: await openSsh('relay', [
+      'AllowStreamLocalForwarding=no',
+      `SetEnv=PATH=${dirname(TSSWARM)}:/bin`,
+    ]),
   }
   await untilListening('db', 5_432)
 })
 
 afterAll(async () => {
-  await sshd?.stop()
+  for (const server of sshServers) await server.stop()
   cluster.close()
 })
 
@@ -139,14 +149,17 @@ async function greet(port: number): Promise<Socket> {
 }
 
 function listWorkers(): readonly number[] {
+  const folders = cluster.hosts.map((host) => openHostPaths(host.stateDirectory).runDirectory)
   return fs
     .readdirSync('/proc')
     .filter((pid) => /^\d+$/.test(pid))
     .filter((pid) => {
       const [program = '', ...args] = readText(`/proc/${pid}/cmdline`).split('\0')
-      return program.endsWith('node') && args.some((arg) => arg.includes('forward-worker'))
+      return (
+        program.endsWith('node') &&
+        folders.some((folder) => args.join(' ').includes(`forward-worker.js ${folder}/`))
+      )
     })
-    .filter((pid) => readText(`/proc/${pid}/cmdline`).includes('/run/tsswarm/'))
     .map(Number)
 }
 
@@ -154,6 +167,32 @@ function readMegabytes(pid: number, field: 'VmRSS' | 'VmHWM' | 'RssAnon'): numbe
   const status = readText(`/proc/${pid}/status`)
   return Math.round(Number(new RegExp(`${field}:\\s+(\\d+)`).exec(status)?.[1]) * 0.001_024)
 }
+
+// This test comes first, because earlier transfers would hide the growth.
+test('1 GiB reaches a slow reader with little memory in each process', async () => {
+  const { local, child } = await forward('token', 'pipes', 2)
+  const pids = [child.pid ?? 0, ...cluster.hosts.map(({ pid }) => pid), ...listWorkers()]
+  // This sets each process's peak back to its present size.
+  for (const pid of pids) fs.writeFileSync(`/proc/${pid}/clear_refs`, '5')
+  const before = pids.map((pid) => readMegabytes(pid, 'VmRSS'))
+  const startMs = performance.now()
+  let bytes = 0
+  let pauses = 0
+
+  for await (const data of connect(local, '127.0.0.1')) {
+    bytes += data.length
+    if (bytes > (pauses * GIB) / 100) await sleep(pauses++ === 1 ? 5_000 : 100)
+  }
+
+  const extra = pids.map((pid, at) => readMegabytes(pid, 'VmHWM') - (before[at] ?? 0))
+  const workers = listWorkers().map((pid) => readMegabytes(pid, 'RssAnon'))
+  const seconds = Math.round((performance.now() - startMs) / 1_000)
+  console.log(
+    `${seconds} s; extra MB of command, manager, node, workers: ${extra}; own: ${workers}`,
+  )
+  expect([bytes, workers.length]).toEqual([GIB, 2])
+  expect(Math.max(...extra, ...workers)).toBeLessThan(50)
+})
 
 test.each(['unix', 'token', 'ssh'])('psql with TLS connects 100 times over %s', async (context) => {
   const { local } = await forward(context, 'db', 5_432)
@@ -184,7 +223,7 @@ test('the image has no shell, and the audit log has each connection', async () =
   expect(lines.filter((line) => entry.test(line)).length).toBeGreaterThan(120)
 })
 
-test.each(['unix', 'token', 'ssh'])(
+test.each(['unix', 'token', 'ssh', 'relay'])(
   'a server answers after a half-close over %s',
   async (context) => {
     const { local } = await forward(context, 'pipes', 1)
@@ -195,31 +234,6 @@ test.each(['unix', 'token', 'ssh'])(
     expect(await text(socket)).toBe('100000000\n')
   },
 )
-
-test('1 GiB reaches a slow reader with little memory in each process', async () => {
-  const { local, child } = await forward('token', 'pipes', 2)
-  const pids = [child.pid ?? 0, ...cluster.hosts.map(({ pid }) => pid), ...listWorkers()]
-  // This sets each process's peak back to its present size.
-  for (const pid of pids) fs.writeFileSync(`/proc/${pid}/clear_refs`, '5')
-  const before = pids.map((pid) => readMegabytes(pid, 'VmRSS'))
-  const startMs = performance.now()
-  let bytes = 0
-  let pauses = 0
-
-  for await (const data of connect(local, '127.0.0.1')) {
-    bytes += data.length
-    if (bytes > (pauses * GIB) / 100) await sleep(pauses++ === 1 ? 5_000 : 100)
-  }
-
-  const extra = pids.map((pid, at) => readMegabytes(pid, 'VmHWM') - (before[at] ?? 0))
-  const workers = listWorkers().map((pid) => readMegabytes(pid, 'RssAnon'))
-  const seconds = Math.round((performance.now() - startMs) / 1_000)
-  console.log(
-    `${seconds} s; extra MB of command, manager, node, workers: ${extra}; own: ${workers}`,
-  )
-  expect(bytes).toBe(GIB)
-  expect(Math.max(...extra, ...workers)).toBeLessThan(50)
-})
 
 test('the next connection works after a replaced task and after a volume move', async () => {
   const { local } = await forward('ssh', 'db', 5_432)
@@ -241,7 +255,7 @@ test('removing the token closes its connections within 2 s', async () => {
   const remote = await forward('token', 'pipes', 1)
   const counting = connect(remote.local, '127.0.0.1').resume()
   const findCounter = (): Promise<string> => admin('task', 'top', 'pipes.1')
-  await expect.poll(findCounter).toMatch(/\d wc -c$/m)
+  await expect.poll(findCounter).toMatch(/\d +wc -c$/m)
   const cut = [await greet(local.local), counting].map((socket) => once(socket, 'error'))
 
   await cluster.call(cluster.host(1), 'DELETE', '/tsswarm/v1/tokens/ada')
@@ -251,7 +265,7 @@ test('removing the token closes its connections within 2 s', async () => {
   const tookMs = Math.round(performance.now() - startMs)
   console.log(`the connections closed after ${tookMs} ms`)
   expect(tookMs).toBeLessThan(2_000)
-  await expect.poll(findCounter).not.toMatch(/\d wc -c$/m)
+  await expect.poll(findCounter).not.toMatch(/\d +wc -c$/m)
 })
 
 test("the ports of a task's host stay out of reach", async () => {

@@ -1,9 +1,10 @@
 /** Follows a guide in `docs/` word for word: it saves each file and runs each command of the page. */
-import { execFile } from 'node:child_process'
+import { execFile, spawn } from 'node:child_process'
+import { once } from 'node:events'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
-import { expect } from 'vitest'
+import { expect, onTestFinished } from 'vitest'
 import { TSSWARM } from '../../deploy/quickstart/cluster.ts'
 import type { Cluster } from './cluster.ts'
 
@@ -36,6 +37,12 @@ export class Guide {
 
   async #run(script: string): Promise<string> {
     const options = { cwd: this.folder, env: this.#env }
+    if (script.startsWith('tsswarm service forward')) {
+      // The reader leaves this command running, and goes on in another terminal.
+      const child = spawn('sh', ['-c', `exec ${script}`], options)
+      onTestFinished(() => void child.kill())
+      return String(await Promise.race([once(child.stdout, 'data'), once(child, 'exit')]))
+    }
     const run = promisify(execFile)('sh', ['-ec', `exec </dev/null 2>&1\n${script}`], options)
     return (await run.catch((error) => Promise.reject(new Error(`${error}${error.stdout}`)))).stdout
   }

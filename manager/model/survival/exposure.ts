@@ -81,7 +81,7 @@ function judgePort(survey: Survey, subject: Subject, port: PortConfig): readonly
     const where = isPublic ? `the public address of ${limit || nameOfHost(exposed)}` : EVERYWHERE
     const weakness = {
       Kind: 'database-port',
-      Message: `${nameOf(service)} opens port ${publishedPort || targetPort} of ${database} on ${where}: other services reach it without that, and you can with "tsswarm service forward ${nameOf(service)} ${targetPort}"`,
+      Message: `${nameOf(service)} opens port ${publishedPort || targetPort} of ${database} on ${where}: other services reach it without that, and you can use "tsswarm service forward ${nameOf(service)} ${targetPort}"`,
       IsSerious: isPublic,
       ...toUpdate(service, ['--publish-rm', `${targetPort}`], `remove ${targetPort} from ports`),
     }
