@@ -11,6 +11,7 @@ const UNGUARDED_RUN = /(?:\.run\(|runCommand\([\w.#]+,)\s*\[\s*'(?:restic|rsync|
 /** The files that break the letter of the rule. */
 const EXCEPTIONS: Readonly<Record<string, string>> = {
   'engine/builds/sources.ts': 'its callers put the command into a sandbox',
+  'engine/containers/forward/task-ports.ts': 'its worker opens no file of a user',
   'engine/volumes/data/download.ts': 'transfer-programs.ts puts the command into a sandbox',
   'engine/volumes/data/sender.ts': 'the same holds here',
   'node/host/kernel-view.ts': "it reads only the kernel's settings",

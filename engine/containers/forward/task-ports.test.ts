@@ -1,4 +1,4 @@
-/** Tests what a node decides before it forwards a connection. `cli/service` tests the whole path. */
+/** Tests what a node decides before it forwards a connection. `cli/forward` tests the whole path. */
 import { expect, test } from 'vitest'
 import { checkRoom } from './forward-limits.ts'
 import { chooseAddresses, parseListener } from './listeners.ts'
