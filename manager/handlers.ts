@@ -28,6 +28,7 @@ import { isScheduled } from './model/mode.ts'
 import { checkObjectSizes } from './model/object-size.ts'
 import { checkVolumeCounts } from './model/volumes/counts.ts'
 import { handleNotifyChange } from './notify/requests.ts'
+import { handleRouteVerdict } from './notify/route-verdict.ts'
 import { newCanaryReconciler } from './orchestrator/canary.ts'
 import { newDrainReconciler } from './orchestrator/drain.ts'
 import { newEnforcer } from './orchestrator/enforcer.ts'
@@ -136,6 +137,8 @@ function dispatch(view: View, request: WriteRequest, context: HandlerContext): H
       return handleServiceFollow(view, body.serviceFollow, context)
     case 'canaryVerdict':
       return handleCanaryVerdict(view, body.canaryVerdict, context)
+    case 'routeVerdict':
+      return handleRouteVerdict(view, body.routeVerdict, context)
     case 'scaleVerdict':
       return handleScaleVerdict(view, body.scaleVerdict, context)
     case 'serviceRemove':

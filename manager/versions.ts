@@ -6,10 +6,12 @@
  */
 import { SwarmError } from '../lib/errors.ts'
 import type { WriteRequest } from '../proto/gen/control.ts'
+import type { NotifyChange } from '../proto/gen/notify.ts'
 import type { VolumeSettings } from '../proto/gen/specs.ts'
 import {
   BUILDERS_SINCE,
   CLUSTER_VERSION,
+  FAILING_ROUTES_SINCE,
   ROUTES_SINCE,
   supportsVersion,
   VOLUMES_SINCE,
@@ -21,6 +23,7 @@ import {
   findUnsupported,
   refuseNewFeature,
   type Spec,
+  type SpecFeature,
 } from './model/spec-versions.ts'
 import { STACK_SETTINGS_SINCE } from './model/stack-settings/settings.ts'
 import type { Outcome, Round } from './store/round.ts'
@@ -118,7 +121,9 @@ export function refuseUnsupported(view: View, { body }: WriteRequest): SwarmErro
   if (body?.kind === 'volumeChange')
     return refuseNewFeature(view, { name: 'managing volumes', since: VOLUMES_SINCE })
   if (body?.kind === 'notifyChange')
-    return refuseNewFeature(view, { name: 'sending notifications', since: 4 })
+    return refuseNewFeature(view, getNotifyFeature(body.notifyChange))
+  if (body?.kind === 'routeVerdict')
+    return refuseNewFeature(view, { name: 'a failing route', since: FAILING_ROUTES_SINCE })
   if (body?.kind === 'loginChange')
     return refuseNewFeature(view, { name: 'a login of the swarm', since: 4 })
   if (body?.kind === 'routingChange')
@@ -134,6 +139,14 @@ export function refuseUnsupported(view: View, { body }: WriteRequest): SwarmErro
     ? refuseNewFeature(view, { name: 'a canary', since: ROUTES_SINCE })
     : undefined
   return unsupported ?? (spec && findUnsupported(view, spec))
+}
+
+function getNotifyFeature({ body }: NotifyChange): SpecFeature {
+  const spec = body?.kind === 'add' ? body.add : undefined
+  if (spec && !['webhook', 'slack', 'ntfy', 'email'].includes(spec.type))
+    return { name: `the type ${spec.type}`, since: FAILING_ROUTES_SINCE }
+  if (spec?.getsLogs) return { name: 'sending log lines', since: FAILING_ROUTES_SINCE }
+  return { name: 'sending notifications', since: 4 }
 }
 
 function isAboutStacks(body: WriteRequest['body']): boolean {

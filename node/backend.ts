@@ -30,6 +30,7 @@ import { expectedNetworks } from '../manager/expected-networks.ts'
 import { localCaller } from '../manager/manager.ts'
 import { ADMIN } from '../manager/model/access/access.ts'
 import { getPasswordData } from '../manager/model/logins/rights.ts'
+import { identifySwarm } from '../manager/model/notify/swarm-name.ts'
 import { forecastTasks, forecastVolumes } from '../manager/placement-forecast.ts'
 import type { View } from '../manager/store/view.ts'
 import type { Delivery } from '../manager/store/watch.ts'
@@ -338,7 +339,7 @@ export class NodeBackend implements Backend {
   }
 
   sendNotice(spec: DestinationSpec, notice: Notice): Promise<DeliveryResult> {
-    return sendNotice(spec, notice, this.local().clusterId)
+    return sendNotice(spec, notice, identifySwarm(this.#manager().shell.view()))
   }
 
   listBackups(request: BackupsRequest): Promise<BackupListing> {

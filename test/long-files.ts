@@ -8,4 +8,5 @@ export const LONG_FILES: readonly string[] = [
   ...['machine-reboot', 'migrate', 'networks', 'rebuild', 'registry-logins', 'renumbered-lan'],
   ...['restic', 'standalone', 'stored-faults', 'transcripts', 'upgrade-guide', 'volume-plugins'],
   'forward',
+  'failing-sites',
 ].map((name) => `test/e2e/${name}.test.ts`)

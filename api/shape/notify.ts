@@ -8,7 +8,8 @@ import {
 import type { NotifyBody, NotifyJson } from '../../rules/api/notifications.ts'
 import { formatTime } from './objects.ts'
 
-export function destinationFromJson(json: NotifyBody): DestinationSpec {
+/** Anybody who guesses a topic of ntfy can read it, so it gets log lines only on request. */
+export function destinationFromJson(json: NotifyBody, canSendLogs: boolean): DestinationSpec {
   return {
     name: json.Name,
     type: json.Type || 'webhook',
@@ -21,6 +22,7 @@ export function destinationFromJson(json: NotifyBody): DestinationSpec {
     kinds: json.Kinds ?? [],
     stacks: json.Stacks ?? [],
     failuresOnly: json.FailuresOnly ?? false,
+    getsLogs: json.Logs ?? (canSendLogs && json.Type !== 'ntfy' && json.Type !== 'heartbeat'),
   }
 }
 
@@ -35,6 +37,7 @@ export function destinationToJson(destination: Destination): NotifyJson {
     Kinds: spec.kinds,
     Stacks: spec.stacks,
     FailuresOnly: spec.failuresOnly,
+    Logs: spec.getsLogs,
     State: isPaused ? 'paused' : failure ? 'failing' : 'ok',
     Queued: destination.queue.length,
     Dropped: destination.dropped,

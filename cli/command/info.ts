@@ -4,6 +4,7 @@
  */
 
 import { formatBytes, formatDuration } from '../../lib/amount.ts'
+import { RESTORED_LABEL, SWARM_NAME_LABEL } from '../../lib/docker/swarm-name.ts'
 import { at, flagAt, type Json, listAt, numberAt, textAt, textsAt } from '../../lib/json/json.ts'
 import { rewriteDockerCommands } from '../client.ts'
 import type { CommandSpec, World } from '../command.ts'
@@ -66,6 +67,8 @@ function swarmLines(swarm: Json): readonly Line[] {
     error,
     ['Is Manager', String(isManager)],
     ['ClusterID', textAt(cluster, 'ID')],
+    ['Name', textAt(cluster, 'Spec', 'Labels', SWARM_NAME_LABEL)],
+    ['Restored On', textAt(cluster, 'Spec', 'Labels', RESTORED_LABEL)],
     ['Managers', isManager ? String(numberAt(swarm, 'Managers')) : ''],
     ['Nodes', isManager ? String(numberAt(swarm, 'Nodes')) : ''],
     // Workers omit the swarm's settings, because only managers know them.

@@ -4,6 +4,7 @@
  * server chooses the defaults for omitted flags, even for `init`.
  */
 
+import { RESTORED_LABEL, SWARM_NAME_LABEL } from '../../lib/docker/swarm-name.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import {
   compact,
@@ -57,6 +58,7 @@ const ADDRESS_FLAGS: readonly FlagSpec[] = [
 ]
 
 const SETTING_FLAGS: readonly FlagSpec[] = [
+  { flags: '--name <NAME>', help: 'Name of the swarm in its notifications' },
   {
     flags: '--autolock',
     help: 'Require the unlock key when a manager starts (--autolock=false turns this off)',
@@ -100,7 +102,7 @@ const INIT_GROUPS = {
   'This node': '*-addr availability',
   Networks: 'default-addr-* data-path-port',
   Security: 'autolock encrypt-networks cert-expiry external-ca',
-  Managers: 'dispatcher-heartbeat max-snapshots snapshot-interval force-new-cluster',
+  Managers: 'name dispatcher-heartbeat max-snapshots snapshot-interval force-new-cluster',
   Tasks: 'task-history-limit log-*',
 }
 
@@ -324,6 +326,7 @@ const updateCommand: CommandSpec = {
   ],
   examples: [
     'tsswarm swarm update --production --backup-to s3:s3.example.com/shop',
+    'tsswarm swarm update --name production',
     'tsswarm swarm update --task-history-limit 10',
     'tsswarm swarm update --log-opt max-size=10m --log-opt max-file=3',
   ],
@@ -453,7 +456,13 @@ function withSettings(spec: JsonObject, flags: Flags): JsonObject {
     .map(([section, values]) => [section, compact(values)] as const)
     .filter(([, values]) => Object.keys(values).length > 0)
     .map(([section, values]) => [section, { ...objectAt(spec, section), ...values }] as const)
-  const own = compact({ EncryptNetworks: flags.choice('encrypt-networks') })
+  const name = flags.text('name')
+  // A new name also ends the mark of a restore. An empty one brings the default back.
+  const naming = { [SWARM_NAME_LABEL]: name || undefined, [RESTORED_LABEL]: undefined }
+  const own = compact({
+    EncryptNetworks: flags.choice('encrypt-networks'),
+    Labels: name === undefined ? undefined : compact({ ...objectAt(spec, 'Labels'), ...naming }),
+  })
   const settings = compact({ ...spec, ...Object.fromEntries(sections), ...own })
   return objectAt(applyLogDriver(settings, flags, 'TaskDefaults'))
 }

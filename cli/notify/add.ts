@@ -9,14 +9,29 @@ import { Prompt } from '../prompt.ts'
 import { readPem } from '../text/read-text.ts'
 import { usageError } from '../usage-error.ts'
 
-const TYPES = ['webhook', 'slack', 'ntfy', 'email'] as const
-const TYPES_BY_HOST = new Map<string, NotifyJson['Type']>([
+const TYPES = [
+  'webhook',
+  'slack',
+  'discord',
+  'teams',
+  'telegram',
+  'ntfy',
+  'email',
+  'heartbeat',
+] as const
+/** A domain stands for its subdomains too. */
+const TYPES_BY_DOMAIN: readonly (readonly [string, NotifyJson['Type']])[] = [
   ['hooks.slack.com', 'slack'],
+  ['discord.com', 'discord'],
+  ['discordapp.com', 'discord'],
+  ['api.powerplatform.com', 'teams'],
+  ['api.telegram.org', 'telegram'],
   ['ntfy.sh', 'ntfy'],
-])
+  ['hc-ping.com', 'heartbeat'],
+]
 
 export const ADD_FLAGS: readonly FlagSpec[] = [
-  { flags: '--type <TYPE>', help: 'webhook, slack, ntfy or email (default: by the URL)' },
+  { flags: '--type <TYPE>', help: `${TYPES.join(', ')} (default: by the URL)` },
   {
     flags: '--kind <KIND>',
     help: 'Send only this kind: problem, deployment, job or backup',
@@ -24,6 +39,10 @@ export const ADD_FLAGS: readonly FlagSpec[] = [
   },
   { flags: '--stack <STACK>', help: 'Send only what concerns this stack', isList: true },
   { flags: '--failures-only', help: 'Send a success only if it ends a failure' },
+  {
+    flags: '--logs',
+    help: "Add a failing site's last log lines (default, except for ntfy; --logs=false turns this off)",
+  },
   { flags: '--user <USER>', help: 'Log in as this user, with a password from the standard input' },
   { flags: '--bearer', help: 'Log in with a token from the standard input' },
   { flags: '--ca <FILE>', help: "Trust this CA for the server's certificate" },
@@ -69,14 +88,18 @@ export async function readDestination({ args, flags, world }: Invocation): Promi
     Kinds: split('kind'),
     Stacks: split('stack'),
     FailuresOnly: flags.has('failures-only'),
+    Logs: flags.choice('logs'),
   })
 }
 
 function guessType(url: string): NotifyJson['Type'] {
   if (url.toLowerCase().startsWith('smtp')) return 'email'
-  return TYPES_BY_HOST.get(URL.parse(url)?.hostname ?? '') ?? 'webhook'
+  const { hostname = '', pathname = '' } = URL.parse(url) ?? {}
+  // Discord also takes Slack's format, at this path.
+  if (hostname.includes('discord') && pathname.endsWith('/slack')) return 'slack'
+  return TYPES_BY_DOMAIN.find(([domain]) => `.${hostname}`.endsWith(`.${domain}`))?.[1] ?? 'webhook'
 }
 
 function isSecret(url: string, type: string): boolean {
-  return type === 'slack' || type === 'ntfy' || Boolean(URL.parse(url)?.search)
+  return (type !== 'webhook' && type !== 'email') || Boolean(URL.parse(url)?.search)
 }

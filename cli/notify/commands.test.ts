@@ -2,8 +2,11 @@
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { listDestinationEvents } from '../../api/events/destination-events.ts'
 import { defined } from '../../lib/assert.ts'
+import { getCluster } from '../../manager/ca/ca.ts'
 import { toRestoredDestination } from '../../manager/model/notify/destinations.ts'
+import { identifySwarm, withRestoredMark } from '../../manager/model/notify/swarm-name.ts'
 import type { Destination } from '../../proto/gen/notify.ts'
+import { node } from '../../test/build.ts'
 import { type CliResult, CliSwarm, runCli } from '../../test/cli-world.ts'
 import { StackSwarm } from '../../test/stack-swarm.ts'
 import { TokenWorld } from '../../test/token-world.ts'
@@ -45,8 +48,8 @@ test('secrets come from the standard input, and no list shows them', async () =>
       .map((line) => line.trim().split(/ {2,}/)),
   ).toEqual([
     ['NAME', 'TYPE', 'TO', 'GETS', 'STATE', 'LAST MESSAGE'],
-    ['chat', 'slack', 'https://hooks.slack.com', 'problems, jobs of shop', 'ok'],
-    ['mail', 'email', 'b@example.com', 'everything (failures only)', 'ok'],
+    ['chat', 'slack', 'https://hooks.slack.com', 'problems, jobs of shop, with logs', 'ok'],
+    ['mail', 'email', 'b@example.com', 'everything (failures only), with logs', 'ok'],
     ['phone', 'ntfy', 'https://ntfy.sh', 'everything', 'ok'],
   ])
   expect((await notify('ls --json')).out).not.toContain('hunter2')
@@ -65,6 +68,8 @@ test.each([
   ['a https://a.example --kind jobs', /invalid kind "jobs": use problem/],
   ['a https://a.example --type sms', /invalid --type/],
   ['a https://a.example --to b@example.com', /only e-mail has/],
+  ['a https://hc-ping.com/hunter2', /contains a secret/],
+  ['a https://discord.com/api/webhooks/1/hunter2', /contains a secret/],
   ['a/b https://a.example', /invalid name/],
   ['a smtp://mail.example', /add --from and --to/],
   [`a ${MAIL} --to b@example.com\nBcc:c@example.com`, /invalid address/],
@@ -146,4 +151,70 @@ test('the Compose key becomes a label, which survives an export and is checked',
   } finally {
     await swarm.close()
   }
+})
+
+test.each([
+  ['', 'https://discord.com/api/webhooks/1/hunter2', 'discord', true],
+  ['', 'https://discord.com/api/webhooks/1/hunter2/slack', 'slack', true],
+  [' --logs=false', 'https://a.environment.api.powerplatform.com/a?sig=1', 'teams', false],
+  ['', 'https://api.telegram.org/bot1:hunter2/sendMessage?chat_id=-5', 'telegram', true],
+  ['', 'https://ntfy.sh/a', 'ntfy', false],
+  [' --logs', 'https://ntfy.sh/a', 'ntfy', true],
+  ['', 'https://hc-ping.com/hunter2', 'heartbeat', false],
+])('add%s with %s has the type %s', async (flags, url, type, getsLogs) => {
+  const { err } = await notify(`add a${flags}`, `${url}\n`)
+  expect(stored().spec).toMatchObject({ type, getsLogs })
+  expect(err.includes('log lines')).toBe(getsLogs && flags === '')
+})
+
+test.each([
+  ['--type heartbeat --stack shop', 'https://a.example/hunter2', /carries no messages/],
+  ['--type heartbeat --logs', 'https://a.example/hunter2', /carries no messages/],
+  ['--type teams --bearer', 'https://a.example/a\nhunter2', /is its own login/],
+  ['--type telegram', 'https://a.example/bot1:hunter2/sendMessage', /chat_id=CHAT/],
+  [
+    '--type telegram',
+    'https://a.example/hunter2/sendMessage?chat_id=1&parse_mode=HTML',
+    /no other/,
+  ],
+])('add %s with %j is refused', async (flags, stdin, message) => {
+  const { err } = await notify(`add a ${flags}`, `${stdin}\n`)
+  expect(err).toMatch(message)
+  expect(err).not.toContain('hunter2')
+})
+
+test('beside older managers, only the older types work, and without log lines', async () => {
+  const object = { ...getCluster(world.backend.store.view()), clusterVersion: 4 }
+  world.backend.commit([{ kind: 'update', table: 'clusters', object }])
+  for (const flags of ['--type teams', '--type heartbeat', '--logs'])
+    expect((await notify(`add a ${flags}`, `${SLACK}\n`)).err).toMatch(/needs cluster version 5/)
+  await notify('add a', `${SLACK}\n`)
+  expect(stored().spec).toMatchObject({ type: 'slack', getsLogs: false })
+})
+
+test('a restored swarm sends no heartbeat, not even as a test', async () => {
+  await notify('add alive', 'https://hc-ping.com/hunter2\n')
+  world.backend.commit([toRestoredDestination(stored())])
+  expect((await notify('test alive')).err).toMatch(/would hide an outage.*notify resume alive/)
+  expect(world.backend.notices).toEqual([])
+})
+
+test('a swarm gets a name as a label, and loses it again', async () => {
+  const rename = (name: string) => runCli(cli.host, ['swarm', 'update', '--name', name])
+  const getName = (): string => identifySwarm(world.backend.store.view()).name
+  const cluster = getCluster(world.backend.store.view())
+  const unnamed = getName()
+  expect(unnamed).toMatch(new RegExp(`^[\\w-]+-${cluster.id.slice(0, 4)}$`))
+  const spare = node({ description: { hostname: 'spare.example.com' } })
+  const spec = withRestoredMark(defined(cluster.spec, 'a spec'), spare)
+  world.backend.commit([{ kind: 'update', table: 'clusters', object: { ...cluster, spec } }])
+  expect(getName()).toBe(`${unnamed}, restored on spare`)
+
+  expect((await rename('<!here>')).err).toMatch(/invalid name of the swarm/)
+  await rename('production')
+  await runCli(cli.host, ['swarm', 'update', '--task-history-limit', '3'])
+  expect(getName()).toBe('production')
+  expect(getCluster(world.backend.store.view()).spec?.annotations?.name).toBe('default')
+  await rename('')
+  expect(getName()).toBe(unnamed)
 })

@@ -8,11 +8,12 @@ import { printDestinations } from './list.ts'
 export const notifyCommands: readonly CommandSpec[] = [
   {
     name: 'add',
-    summary: 'Send problems and results to a webhook, Slack, ntfy or by e-mail',
+    summary: 'Send problems and results to a chat, a webhook or by e-mail, or send a heartbeat',
     args: '<name> [url]',
     flags: ADD_FLAGS,
     examples: [
       'tsswarm notify add chat --type slack',
+      'tsswarm notify add alive --type heartbeat',
       'tsswarm notify add monitor https://monitor.example.com/hook',
       'tsswarm notify add mail smtp://mail.example.com --user swarm --from swarm@example.com --to ops@example.com',
     ],
@@ -23,6 +24,10 @@ export const notifyCommands: readonly CommandSpec[] = [
       })
       if (flags.has('json')) return world.print(JSON.stringify(added))
       world.print(args[0] ?? '')
+      if (added.Logs && !flags.isGiven('logs'))
+        world.warn(
+          'A message about a failing site has its last log lines. --logs=false leaves them out.',
+        )
       world.warn(`Try it with: tsswarm notify test ${args[0]}`)
     },
   },

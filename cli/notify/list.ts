@@ -48,10 +48,11 @@ export function printDestinations(
 }
 
 function describeFilter(destination: NotifyJson): string {
+  if (destination.Type === 'heartbeat') return 'a heartbeat'
   const kinds = destination.Kinds.map((kind) => `${kind}s`)
   const stacks = destination.Stacks.join(', ')
   const failures = destination.FailuresOnly === true ? ' (failures only)' : ''
-  return `${kinds.join(', ') || 'everything'}${stacks && ` of ${stacks}`}${failures}`
+  return `${kinds.join(', ') || 'everything'}${stacks && ` of ${stacks}`}${failures}${destination.Logs ? ', with logs' : ''}`
 }
 
 function describeState(destination: NotifyJson): string {

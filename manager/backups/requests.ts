@@ -18,6 +18,7 @@ import {
 import type { BackupDestination } from '../../proto/gen/specs.ts'
 import { checkBackupSettings, listSecretNames } from '../../rules/volume-settings.ts'
 import { getBackupSchedule, hasScheduledVolume, toScheduled } from '../model/backup-schedule.ts'
+import { withRestoredMark } from '../model/notify/swarm-name.ts'
 import { isProduction } from '../model/production.ts'
 import { checkTimezone } from '../model/schedules/cron.ts'
 import {
@@ -39,8 +40,11 @@ export const handleBackupScheduleChange: Handle<BackupScheduleChange> = (view, c
   if (body?.kind === 'update' && body.update.version !== cluster.meta?.version)
     throw refusal('update out of sequence: read the schedule again', 'aborted')
   const backupSchedule = apply(view, change, context)
+  // A drill never resumes its backups, so this swarm has replaced the original.
+  const isResumed = body?.kind === 'update' && body.update.resume
+  const spec = isResumed && cluster.spec ? withRestoredMark(cluster.spec, undefined) : cluster.spec
   return {
-    changes: [{ kind: 'update', table: 'clusters', object: { ...cluster, backupSchedule } }],
+    changes: [{ kind: 'update', table: 'clusters', object: { ...cluster, spec, backupSchedule } }],
     reply: { id: backupSchedule.run?.id ?? '' },
   }
 }

@@ -31,3 +31,5 @@ export const FRONT_DOOR_SINCE = 5
  * address.
  */
 export const CHANGING_NETWORKS_SINCE = 5
+/** The first version with failing routes, heartbeats, and messages for Discord, Teams and Telegram. */
+export const FAILING_ROUTES_SINCE = 5

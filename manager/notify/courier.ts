@@ -4,6 +4,8 @@
  * It stores an attempt before it sends, which a former leader cannot do. If it loses the leadership
  * while it sends, it still passes the outcome on, and the next leader waits for that. So a notice
  * arrives twice only if a manager dies or is cut off between the delivery and its record.
+ *
+ * A heartbeat takes the same way, so each one proves that a quorum has just stored a write.
  */
 import { SECOND_MS } from '../../lib/clock.ts'
 import type {
@@ -14,11 +16,12 @@ import type {
   Notice,
   NotifyChange,
 } from '../../proto/gen/notify.ts'
-import { SEND_TIMEOUT_MS } from '../model/notify/destinations.ts'
+import { isHeartbeat, LOGS_TIMEOUT_MS, SEND_TIMEOUT_MS } from '../model/notify/destinations.ts'
+import { findNext } from './queue.ts'
 
 /** An attempt that took longer to store is given up, because another leader may have taken over. */
 const START_MS = 5 * SECOND_MS
-const TAKE_OVER_MS: number = START_MS + SEND_TIMEOUT_MS + 3 * SECOND_MS
+const TAKE_OVER_MS: number = START_MS + LOGS_TIMEOUT_MS + SEND_TIMEOUT_MS + 3 * SECOND_MS
 
 export type CourierTime = { readonly now: number; readonly monotonicMs: number }
 export type Errand =
@@ -42,8 +45,8 @@ export class Courier {
 
   /** Returns the next thing to do. The caller must not call again until that has ended. */
   tick(destination: Destination, isLeading: boolean, time: CourierTime): Errand | undefined {
-    const { id: destinationId, spec, queue, attemptId, dropped, meta } = destination
-    const [first] = queue
+    const { id: destinationId, spec, attemptId, dropped, meta } = destination
+    const first = findNext(destination)
     const outcome = this.#outcome
     if (outcome !== undefined && isAwaited(destination, outcome))
       return { kind: 'write', change: { body: { kind: 'outcome', outcome } } }
@@ -73,7 +76,9 @@ export class Courier {
   }
 }
 
-function isAwaited({ queue, attemptId }: Destination, outcome: DeliveryOutcome): boolean {
+function isAwaited(destination: Destination, outcome: DeliveryOutcome): boolean {
+  const { queue, attemptId } = destination
+  if (isHeartbeat(destination)) return attemptId === outcome.attemptId
   const isDelivered = outcome.result?.error === ''
   return queue[0]?.id === outcome.noticeId && (isDelivered || attemptId === outcome.attemptId)
 }

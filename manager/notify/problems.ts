@@ -22,6 +22,7 @@ import {
 import type { View } from '../store/view.ts'
 import { isCoveredByCommit } from './commits.ts'
 import { isExplained } from './deployments.ts'
+import { withOutage } from './outage.ts'
 import {
   abridge,
   type Findings,
@@ -52,7 +53,7 @@ type Entry = {
 
 export function surveyProblems(survey: Survey): Findings {
   const { view, now, problems } = survey
-  const entries = problems.flatMap(listEntries)
+  const entries = problems.flatMap((problem) => listEntries(view, problem))
   const present = new Set([
     ...entries.map(({ id }) => id),
     ...problems.flatMap(({ consequences }) => consequences.map(({ key }) => PREFIX + key)),
@@ -77,7 +78,7 @@ export function surveyProblems(survey: Survey): Findings {
  * Lists the entries to report for a problem. A destination that is limited to a stack gets only the
  * consequences of a node's problem for that stack.
  */
-function listEntries(problem: ListedProblem): readonly Entry[] {
+function listEntries(view: View, problem: ListedProblem): readonly Entry[] {
   const { key, title, cause, fix, subject, consequences, sinceMs } = problem
   const text = joinLines([
     cause && `Cause: ${cause}`,
@@ -97,7 +98,7 @@ function listEntries(problem: ListedProblem): readonly Entry[] {
     const message = { ...root, title: first.title, text, stack }
     return { id: `${PREFIX}${key} in ${stack}`, problem: { ...first, sinceMs }, message, root }
   })
-  return [{ id: PREFIX + key, problem, message: root }, ...ofStacks]
+  return [{ id: PREFIX + key, problem, message: withOutage(view, problem, root) }, ...ofStacks]
 }
 
 function findStart(survey: Survey, entry: Entry): ReportUpdate | undefined {

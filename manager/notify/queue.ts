@@ -6,23 +6,40 @@ import {
   type DeliveryOutcome,
   type DeliveryResult,
   type Destination,
+  type DestinationType,
   emptyDeliveryResult,
+  emptyNotice,
   encodeNotice,
   type Notice,
 } from '../../proto/gen/notify.ts'
+import { isHeartbeat } from '../model/notify/destinations.ts'
 import type { HandlerContext } from '../store/handler.ts'
 
 /** The full queues of all destinations fit into one log entry. */
 const QUEUE_BYTES_MAX = 32_000
 const TITLE_LENGTH_MAX = 250
-/** Even with three bytes for each character, a text fits into the 4,096 bytes of ntfy. */
+/** With its log lines, a text still fits into the 4,096 characters of Discord and Telegram. */
 const TEXT_LENGTH_MAX = 1_200
 const ERROR_LENGTH_MAX = 300
 const GIVE_UP_MS = DAY_MS
 const BACKOFF = { baseMs: 2 * SECOND_MS, maxMs: 5 * MINUTE_MS }
 const RETRY_AFTER_MS_MAX = HOUR_MS
-/** Slack allows one message per second. */
-const SLACK_PAUSE_MS = SECOND_MS
+/** These pauses keep a series of messages within the rate that a service allows for one channel. */
+const PAUSES_MS: Partial<Record<DestinationType, number>> = {
+  slack: SECOND_MS,
+  teams: SECOND_MS,
+  discord: 2 * SECOND_MS,
+  telegram: 3 * SECOND_MS,
+}
+/** A monitor that expects a heartbeat every minute then overlooks a change of the leader. */
+const HEARTBEAT_MS = 30 * SECOND_MS
+const HEARTBEAT: Notice = { ...emptyNotice, id: 'heartbeat', key: 'heartbeat', title: 'heartbeat' }
+
+/** Returns what the destination gets next. */
+export function findNext(destination: Destination): Notice | undefined {
+  if (destination.isPaused) return undefined
+  return isHeartbeat(destination) ? HEARTBEAT : destination.queue[0]
+}
 
 /** Returns the notice with texts that every destination accepts. */
 export function withSafeTexts(notice: Notice): Notice {
@@ -48,15 +65,18 @@ export function applyOutcome(
   { attemptId, noticeId, dropped, result = emptyDeliveryResult }: DeliveryOutcome,
   { now, wallMs, random }: HandlerContext,
 ): Destination {
-  const [first, ...rest] = destination.queue
-  if (first?.id !== noticeId) return destination
+  const first = findNext(destination)
+  const rest = destination.queue.slice(1)
+  const isBeat = isHeartbeat(destination)
+  if (first?.id !== noticeId || (isBeat && attemptId !== destination.attemptId)) return destination
+  const pauseMs = isBeat ? HEARTBEAT_MS : PAUSES_MS[destination.spec?.type ?? 'webhook']
   // A delivery counts even if a later leader has begun its own attempt.
   if (result.error === '')
     return {
       ...destination,
       queue: rest,
       attemptId: '',
-      nextMs: destination.spec?.type === 'slack' ? now + SLACK_PAUSE_MS : 0,
+      nextMs: pauseMs === undefined ? 0 : now + pauseMs,
       failure: undefined,
       dropped: Math.max(0, destination.dropped - dropped),
       deliveredTitle: first.title,
@@ -71,7 +91,8 @@ export function applyOutcome(
     ...destination,
     queue,
     attemptId: '',
-    nextMs: now + getRetryDelayMs(count + 1, result, random),
+    // A growing pause would let the monitor raise its alarm long after it can be reached again.
+    nextMs: now + Math.max(getRetryDelayMs(isBeat ? 1 : count + 1, result, random), pauseMs ?? 0),
     failure: { error: toLine(result.error, ERROR_LENGTH_MAX), count: count + 1, sinceWallMs },
     dropped: destination.dropped + destination.queue.length - queue.length,
   }
@@ -84,7 +105,7 @@ export function getRetryDelayMs(count: number, result: DeliveryResult, random: R
 }
 
 /** Errors of tasks contain their output, so control characters become spaces. */
-function toLine(text: string, lengthMax: number): string {
+export function toLine(text: string, lengthMax: number): string {
   return cut(text.replace(/[\p{Cc}\u2028-\u202e\u2066-\u2069]+/gu, ' ').trim(), lengthMax)
 }
 

@@ -5,6 +5,7 @@
  */
 import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import { emptyReportUpdate, type ReportUpdate } from '../../proto/gen/notify.ts'
+import { isHeartbeat } from '../model/notify/destinations.ts'
 import { surveyDeployments } from './deployments.ts'
 import { surveyFailovers } from './failovers.ts'
 import { surveyProblems } from './problems.ts'
@@ -43,7 +44,9 @@ export class Reporter {
       this.#timers.set(key, sinceMs)
       return monotonicMs - sinceMs >= ms
     }
-    const destinations = [...view.destinations.list()].filter(({ isPaused }) => !isPaused)
+    const destinations = [...view.destinations.list()].filter(
+      (each) => !each.isPaused && !isHeartbeat(each),
+    )
     const troubledIds = new Set(
       problems
         .flatMap((problem) => [problem, ...problem.consequences])

@@ -51,7 +51,7 @@ export function judgeRollout(at: Moment, service: Service, reportedVersion: numb
 }
 
 /** Scaling adds entries to a history too, even in the middle of an update. */
-function isDeployed({ changes }: Revision): boolean {
+export function isDeployed({ changes }: Revision): boolean {
   return changes.length !== 1 || !changes[0]?.startsWith('replicas ')
 }
 

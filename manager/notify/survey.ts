@@ -20,7 +20,7 @@ export type Survey = {
   readonly view: View
   /** The cluster time. */
   readonly now: number
-  /** The destinations that are not paused. */
+  /** The destinations that get messages and are not paused. */
   readonly destinations: readonly Destination[]
   readonly problems: readonly ListedProblem[]
   /** The IDs of the subjects of all problems and their consequences, without warnings. */
@@ -37,7 +37,8 @@ export type Findings = {
   readonly neededIds: readonly string[]
 }
 
-export type Message = Pick<Notice, 'kind' | 'status' | 'title' | 'text' | 'stack'>
+export type Message = Pick<Notice, 'kind' | 'status' | 'title' | 'text' | 'stack'> &
+  Partial<Pick<Notice, 'logServiceId'>>
 
 export function wants(
   { spec }: Destination,
@@ -45,7 +46,8 @@ export function wants(
 ): boolean {
   const allows = (list: readonly string[], value: string): boolean =>
     list.length === 0 || list.includes(value)
-  return spec !== undefined && allows(spec.kinds, kind) && allows(spec.stacks, stack)
+  if (spec === undefined || spec.type === 'heartbeat') return false
+  return allows(spec.kinds, kind) && allows(spec.stacks, stack)
 }
 
 /** Returns whether the destination knows of the report's failure, and not of its end. */

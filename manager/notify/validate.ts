@@ -7,6 +7,7 @@ const NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}$/
 const STACK = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}$/
 const ADDRESS = /^[\w.!#$%&'*+/=?^`{|}~-]{1,64}@[a-zA-Z0-9][a-zA-Z0-9.-]{0,99}$/
 const MAIL_SCHEMES = ['smtp:', 'smtps:', 'smtp+insecure:']
+const TELEGRAM_PARAMETERS = ['chat_id', 'message_thread_id']
 const TEXT_LENGTH_MAX = 2_000
 const CA_LENGTH_MAX = 8_000
 const LIST_LENGTH_MAX = 20
@@ -29,6 +30,21 @@ export function checkDestinationSpec(spec: DestinationSpec): void {
   const url = parseUrl(spec.url)
   if (spec.type === 'email') checkMail(spec, url)
   else checkWeb(spec, url)
+  if (spec.type === 'heartbeat' && (kinds[0] || stacks[0] || spec.failuresOnly || spec.getsLogs))
+    throw refusal(
+      'a heartbeat carries no messages: leave out --kind, --stack, --failures-only and --logs',
+    )
+  if (['discord', 'teams', 'telegram'].includes(spec.type) && spec.password !== '')
+    throw refusal(`a URL of type ${spec.type} is its own login: leave out --user and --bearer`)
+  if (spec.type === 'telegram') checkTelegram(url)
+}
+
+function checkTelegram({ pathname, searchParams }: URL): void {
+  const isKnown = [...searchParams.keys()].every((name) => TELEGRAM_PARAMETERS.includes(name))
+  if (!pathname.endsWith('/sendMessage') || !searchParams.get('chat_id') || !isKnown)
+    throw refusal(
+      `write the URL like https://api.telegram.org/botTOKEN/sendMessage?chat_id=CHAT, with no other parameters than ${TELEGRAM_PARAMETERS.join(', ')}`,
+    )
 }
 
 function parseUrl(text: string): URL {

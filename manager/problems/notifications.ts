@@ -15,11 +15,14 @@ function findProblem(destination: Destination): Problem | undefined {
   const { spec, isPaused, failure, dropped } = destination
   const name = spec?.name
   const about = { key: getProblemKey(destination), check: 'notifications', subject: SWARM } as const
+  const isBeat = spec?.type === 'heartbeat'
   if (isPaused)
     return {
       ...about,
       severity: 'warning',
-      title: `the notifications to ${name} are paused`,
+      title: isBeat
+        ? `the heartbeat to ${name} is paused`
+        : `the notifications to ${name} are paused`,
       cause: 'the swarm was restored from a backup',
       fix: `if it replaces the original, run 'tsswarm notify resume ${name}'`,
     }
@@ -27,7 +30,7 @@ function findProblem(destination: Destination): Problem | undefined {
   return {
     ...about,
     severity: 'problem',
-    title: `notifications do not reach ${name}`,
+    title: `${isBeat ? 'the heartbeat does' : 'notifications do'} not reach ${name}`,
     cause: failure.error,
     fix: `remove the cause and run 'tsswarm notify test ${name}', or remove the destination with 'tsswarm notify rm ${name}'`,
     delayMs: DELAY_MS,

@@ -73,6 +73,8 @@ export type Problem = {
   readonly delayMs?: number
   /** Set for a failed deployment, job run or backup. Notifications report those as results. */
   readonly isResult?: true
+  /** Set if a service's routes do not work. Its message has the last deployment and log lines. */
+  readonly isOutage?: true
 }
 
 export type ListedProblem = Problem & {

@@ -20,6 +20,7 @@ import type { View } from '../store/view.ts'
 import type { Facts } from './facts.ts'
 import { keyOfLogin } from './logins.ts'
 import { keyOfNode, type Problem, QUORUM_KEY, subjectOfService } from './problem.ts'
+import { keyOfFailure } from './routing/failures.ts'
 import { checkRoutes, type RouteEffect } from './routing/routes.ts'
 import { adviseOnTask } from './task-advice.ts'
 import {
@@ -118,9 +119,10 @@ function findLack(context: Context, service: Service, tasks: readonly Task[]): r
   const histories = listHistories(view, service, tasks)
   const loop = findLoop(histories, wallMs)
   if (running >= desired && loop === undefined) return []
-  const problem = newProblem(service, 'tasks')
-  const { name } = problem.subject
   const effect = effects.get(service.id)
+  const problem: Problem = { ...newProblem(service, 'tasks'), ...(effect && { isOutage: true }) }
+  const { name } = problem.subject
+  const causeKey = service.routeFailure?.causeKey
   const title = `"${name}" has ${running} of ${desired} tasks running${effect ? `, so ${effect.text}` : ''}`
   const volume = waits.get(service.id)
   const wait = volume?.text ?? tasks.map((task) => describeTaskWait(view, task)).find(Boolean)
@@ -130,6 +132,8 @@ function findLack(context: Context, service: Service, tasks: readonly Task[]): r
     ...(volume?.key === undefined ? [] : [volume.key]),
     `update ${service.id}`,
     ...listOutsideCauses(context, service, blocked ? [blocked] : late),
+    // A program that answers with errors often fails its health check later.
+    ...(causeKey === '' ? [keyOfFailure(service.id)] : []),
   ]
   if (volume?.key !== undefined)
     return [{ ...problem, title, cause: volume.text, follows, delayMs: DELAYS_MS.blocked }]
@@ -140,6 +144,8 @@ function findLack(context: Context, service: Service, tasks: readonly Task[]): r
     )
     const delayMs = isDone ? Number.POSITIVE_INFINITY : DELAYS_MS.starting
     const waiting = { title, cause: wait ?? '', follows: [...follows, QUORUM_KEY], delayMs }
+    // A slow start is no longer harmless once visitors get errors because of it.
+    if (causeKey === problem.key) return [{ ...problem, ...waiting, delayMs: DELAYS_MS.failed }]
     return [{ ...problem, ...waiting, severity: 'warning' }]
   }
   const task = pending.explain(blocked)

@@ -69,6 +69,9 @@ function updateSettings(
     'a client header': spec.clientHeader !== '',
     'a size of headers': spec.maxHeaderBytes > 0,
     'a floating address': spec.floatingAddress !== '',
+    'a middleware with alert': [...spec.middlewares.values()].some((options) =>
+      /\balert ?=/i.test(options),
+    ),
     'a middleware with approve, preflight or idempotent': [...spec.middlewares.values()].some(
       (options) => /\b(?:approve|preflight|idempotent)\b/i.test(options),
     ),

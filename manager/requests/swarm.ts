@@ -4,6 +4,7 @@
  * `manager/ca`.
  */
 import { SECOND_MS } from '../../lib/clock.ts'
+import { isSwarmName, SWARM_NAME_LABEL } from '../../lib/docker/swarm-name.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
 import type { Random } from '../../lib/random.ts'
@@ -176,6 +177,11 @@ function checkClusterSpec(spec: ClusterSpec): void {
   if (spec.annotations?.name !== CLUSTER_NAME)
     throw refusal(`Name: modification of cluster name "${CLUSTER_NAME}" is not allowed`)
   checkAnnotations(spec.annotations)
+  const name = spec.annotations.labels.get(SWARM_NAME_LABEL)
+  if (name !== undefined && !isSwarmName(name))
+    throw refusal(
+      `invalid name of the swarm ${JSON.stringify(name.slice(0, 100))}: use letters, digits, ".", "-" and "_", up to 63`,
+    )
   checkSize('spec of the swarm', encodeClusterSpec(spec), ANNOTATIONS_BYTES_MAX)
   parseLogDriver(spec.logDriver, 'TaskDefaults.LogDriver')
   checkExternalCas(spec)

@@ -62,6 +62,7 @@ function checkService(view: View, service: Service): void {
   requireFrontDoor(view, {
     preflight: routes.some(({ allowsPreflight }) => allowsPreflight),
     idempotent: routes.some(({ isIdempotent }) => isIdempotent),
+    alert: routes.some(({ alertPercent }) => alertPercent !== undefined),
     'a route for all hosts': routes.some(({ host }) => host === ANY_HOST),
     'an international host':
       routes.some(({ host }) => host.includes('xn--')) &&

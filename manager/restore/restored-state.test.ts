@@ -18,6 +18,7 @@ import {
   type Wanted,
 } from '../../test/volume-swarm.ts'
 import { getCluster } from '../ca/ca.ts'
+import { identifySwarm } from '../model/notify/swarm-name.ts'
 import { findFloating } from '../model/routes/floating.ts'
 import { getState } from '../model/task.ts'
 import { findFloatingProblems } from '../problems/routing/floating.ts'
@@ -249,6 +250,21 @@ test('notifications are paused, and the forecast says so', () => {
 
   expect(restore(swarm).warnings.join()).toContain('tsswarm notify resume')
   expect([...swarm.view.destinations.list()]).toMatchObject([{ isPaused: true }])
+})
+
+test('messages name the restore until the backups are resumed', () => {
+  const swarm = new VolumeSwarm()
+  restore(swarm)
+  expect(identifySwarm(swarm.view).name).toMatch(/, restored on \w+/)
+
+  const version = getCluster(swarm.view).meta?.version ?? 0
+  const update = { settings: undefined, resume: true, version }
+  swarm.send({
+    kind: 'backupScheduleChange',
+    backupScheduleChange: { body: { kind: 'update', update } },
+  })
+
+  expect(identifySwarm(swarm.view).name).not.toContain('restored')
 })
 
 test('a service waits for its database, a completed job stays done, and others start', () => {

@@ -21,6 +21,7 @@ import { withPause } from '../model/following/state.ts'
 import { listFollowed } from '../model/following/tag-status.ts'
 import { revoke } from '../model/keys/revocation.ts'
 import { toRestoredDestination } from '../model/notify/destinations.ts'
+import { withRestoredMark } from '../model/notify/swarm-name.ts'
 import { giveUpFloating } from '../model/routes/floating.ts'
 import { listScheduledJobs, toRestoredJob } from '../model/schedules/runs.ts'
 import { getState, isJobTask, withStatus } from '../model/task.ts'
@@ -53,7 +54,7 @@ export function listRestoreChanges(
     ...changeNodes(view, host, old),
     ...changeTasks(view, old),
     ...[...view.branches.list()].map(toRestoredBranch),
-    ...pauseFollowedTags(view),
+    ...changeServices(view),
     ...giveUpFloating(view),
     ...listScheduledJobs(view).map(
       (job): Change => ({ kind: 'update', table: 'services', object: toRestoredJob(job, wallMs) }),
@@ -86,7 +87,7 @@ function changeCluster(view: View, host: Node, { replaced }: OldNodes, wallMs: n
     // The old managers are shut out, so they must not hold the version back.
     clusterVersion: Math.max(stored.clusterVersion, host.description?.version ?? 0),
     // Otherwise a task would start on an empty volume, since its home is down.
-    spec: stored.spec && { ...stored.spec, waitsForVolumes: true },
+    spec: stored.spec && withRestoredMark({ ...stored.spec, waitsForVolumes: true }, host),
     backupSchedule: toRestoredSchedule(getBackupSchedule(view), hasScheduledVolume(view)),
   }
   return { kind: 'update', table: 'clusters', object }
@@ -100,14 +101,21 @@ function getUnusedEpoch(last: number, wallMs: number): number {
   return Math.max(last + 1, Math.floor(wallMs / SECOND_MS))
 }
 
-/** A restored swarm may be a drill, which must run the images of the backup. */
-function pauseFollowedTags(view: View): readonly Change[] {
-  return listFollowed(view)
+/**
+ * A restored swarm may be a drill, which must run the images of the backup. Its routes have not
+ * failed yet.
+ */
+function changeServices(view: View): readonly Change[] {
+  const paused = listFollowed(view)
     .filter(({ following }) => following.pause === 'none')
-    .map(({ service, following }) => {
-      const object = { ...service, following: withPause(following, 'restore') }
-      return { kind: 'update', table: 'services', object }
-    })
+    .map(({ service, following }) => ({ ...service, following: withPause(following, 'restore') }))
+  const failing = [...view.services.list()].filter(({ routeFailure }) => routeFailure)
+  const changed = new Map([...failing, ...paused].map((service) => [service.id, service]))
+  return [...changed.values()].map((service) => ({
+    kind: 'update',
+    table: 'services',
+    object: { ...service, routeFailure: undefined },
+  }))
 }
 
 /** An old manager keeps its role. If it returns, it is shut out, and keeps its newer log. */

@@ -164,6 +164,9 @@ export class ManagerRole {
           caller: localCaller,
           body: { kind: 'canaryVerdict', canaryVerdict },
         }),
+      problems: this.problems.watch,
+      writeFailure: (routeVerdict) =>
+        this.shell.write({ caller: localCaller, body: { kind: 'routeVerdict', routeVerdict } }),
     })
     this.#issuer = new IssuerShell({
       runner,
@@ -180,6 +183,7 @@ export class ManagerRole {
       view: () => this.shell.view(),
       status: () => this.shell.status(),
       problems: this.problems.watch,
+      readLogs: (request) => this.logs.subscribe(request),
       write: (notifyChange) =>
         this.shell.write({ caller: localCaller, body: { kind: 'notifyChange', notifyChange } }),
       log: options.log.child({ component: 'notify' }),

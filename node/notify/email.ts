@@ -5,6 +5,7 @@ import { connect } from 'node:net'
 import { hostname } from 'node:os'
 import { domainToASCII } from 'node:url'
 import { createTransport, type NodemailerError } from 'nodemailer'
+import type { SwarmIdentity } from '../../manager/model/notify/swarm-name.ts'
 import {
   type DeliveryResult,
   type DestinationSpec,
@@ -19,7 +20,7 @@ const PORTS: Readonly<Record<string, number>> = { 'smtp:': 587, 'smtps:': 465 }
 export async function sendMail(
   { url: text, user, password, caPem, sender, recipients }: DestinationSpec,
   notice: Notice,
-  swarmId: string,
+  swarm: SwarmIdentity,
   signal: AbortSignal,
 ): Promise<DeliveryResult> {
   const url = new URL(text)
@@ -46,8 +47,8 @@ export async function sendMail(
     await transport.sendMail({
       from: { name: 'tsswarm', address: sender },
       to: recipients.map((address) => ({ name: '', address })),
-      subject: formatTitle(notice),
-      text: `${notice.text}\n\nSwarm: ${swarmId}\n`.trimStart(),
+      subject: formatTitle(notice, swarm),
+      text: `${notice.text}\n\nSwarm: ${swarm.id}\n`.trimStart(),
       date: new Date(notice.wallMs),
       messageId: `<${notice.id}@${sender.split('@').at(-1)}>`,
       headers: { 'Auto-Submitted': 'auto-generated' },

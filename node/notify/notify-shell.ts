@@ -5,6 +5,7 @@ import { systemRandom } from '../../lib/io/random.ts'
 import { removeFileSafely, writeFileSafely } from '../../lib/io/safe-file.ts'
 import type { Log } from '../../lib/log.ts'
 import type { ManagerStatus } from '../../manager/manager-interface.ts'
+import { identifySwarm } from '../../manager/model/notify/swarm-name.ts'
 import { Notifier, type NotifierEffect } from '../../manager/notify/notifier.ts'
 import type { ProblemWatch } from '../../manager/problems/problem-watch.ts'
 import type { Runner } from '../../manager/store/runner.ts'
@@ -18,6 +19,7 @@ import {
 } from '../../proto/gen/notify.ts'
 import type { LoopPart, RoundTime } from '../io/main-loop.ts'
 import { runJob } from '../jobs/run-job.ts'
+import { type ReadLogs, readLogTail } from './log-tail.ts'
 import { sendNotice } from './send.ts'
 
 export type NotifyShellOptions = {
@@ -28,6 +30,7 @@ export type NotifyShellOptions = {
   readonly view: () => View
   readonly status: () => ManagerStatus
   readonly problems: Pick<ProblemWatch, 'listed' | 'isComplete'>
+  readonly readLogs: ReadLogs
   readonly write: (change: NotifyChange) => Promise<unknown>
   readonly log: Log
 }
@@ -84,13 +87,17 @@ export class NotifyShell implements LoopPart {
   }
 
   async #perform(notifier: Notifier, effect: NotifierEffect): Promise<void> {
-    const { write, clusterId, log } = this.#options
+    const { write, view, readLogs, log } = this.#options
     if (effect.kind === 'send') {
       const { spec, notice } = effect
-      const result = await sendNotice(spec, notice, clusterId)
+      const hasLogs = spec.getsLogs && notice.logServiceId !== ''
+      const tail = hasLogs ? `\n${await readLogTail(view(), readLogs, notice)}` : ''
+      const whole = { ...notice, text: notice.text + tail }
+      const result = await sendNotice(spec, whole, identifySwarm(view()))
       const facts = { destination: spec.name, key: notice.key, id: notice.id }
-      if (result.error === '') log.info(facts, 'notification sent')
-      else log.warn({ ...facts, reason: result.error }, 'a notification was not delivered')
+      if (result.error !== '')
+        log.warn({ ...facts, reason: result.error }, 'a notification was not delivered')
+      else if (spec.type !== 'heartbeat') log.info(facts, 'notification sent')
       notifier.sent(effect.key, result)
       this.#tickedMs = -Infinity
       return

@@ -40,8 +40,13 @@ async function listen(server: Server): Promise<string> {
   return `127.0.0.1:${typeof address === 'object' && address?.port}`
 }
 
-function send(spec: Partial<DestinationSpec>, timeoutMs?: number) {
-  return sendNotice({ ...emptyDestinationSpec, ...spec }, NOTICE, 'swarm1', timeoutMs)
+function send(spec: Partial<DestinationSpec>, timeoutMs?: number, notice = NOTICE) {
+  return sendNotice(
+    { ...emptyDestinationSpec, ...spec },
+    notice,
+    { id: 'swarm1', name: 'prod' },
+    timeoutMs,
+  )
 }
 
 describe('HTTP', () => {
@@ -73,6 +78,7 @@ describe('HTTP', () => {
       Text: NOTICE.text,
       Stack: 'shop',
       SwarmID: 'swarm1',
+      SwarmName: 'prod',
       Time: '2026-01-02T00:00:00.000Z',
     })
   })
@@ -81,7 +87,7 @@ describe('HTTP', () => {
     const { url, requests } = await serve()
     await send({ type: 'slack', url })
     expect(JSON.parse(requests[0]?.body ?? '').text).toBe(
-      ":red_circle: größe &lt;!channel&gt; @ here\n```\nCause: a &amp; '''b'''\n```",
+      ":red_circle: [prod] größe &lt;!channel&gt; @ here\n```\nCause: a &amp; '''b'''\n```",
     )
   })
 
@@ -93,7 +99,7 @@ describe('HTTP', () => {
     ])
     expect(Object.fromEntries(new URL(requests[0]?.url ?? '', url).searchParams)).toEqual({
       priority: '5',
-      title: NOTICE.title,
+      title: `[prod] ${NOTICE.title}`,
       tags: 'red_circle',
     })
   })
@@ -115,6 +121,107 @@ describe('HTTP', () => {
         retryAfterMs: ms,
       })
       expect(requests).toHaveLength(1)
+    },
+  )
+
+  const HOSTILE = {
+    ...NOTICE,
+    title: '[a](http://b) <@1> @everyone',
+    text: '| ``` 😀 @all\n| {{{DATE(2020-01-01T00:00:00Z)}} **b**',
+  }
+
+  test('Discord gets no markup and no mentions, at the version that counts in seconds', async () => {
+    const { server, requests } = await serve()
+    await send(
+      { type: 'discord', url: `${server}/api/webhooks/1/a?thread_id=2` },
+      undefined,
+      HOSTILE,
+    )
+    expect(requests[0]?.url).toBe('/api/v10/webhooks/1/a?thread_id=2&wait=true')
+    expect(JSON.parse(requests[0]?.body ?? '')).toEqual({
+      content: String.raw`🔴 \[prod\] \[a\](http\://b) \<\@1\> \@everyone`,
+      embeds: [{ description: `\`\`\`\n${HOSTILE.text.replace('```', "'''")}\n\`\`\`` }],
+      allowed_mentions: { parse: [] },
+    })
+  })
+
+  test('Teams gets a card of plain text runs, within 28 kB', async () => {
+    const { url, requests } = await serve(202, '')
+    await send({ type: 'teams', url }, undefined, HOSTILE)
+    await send({ type: 'teams', url }, undefined, { ...NOTICE, text: '€\n'.repeat(1_500) })
+    const texts = [
+      `🔴 [prod] ${HOSTILE.title}`,
+      '| ``` 😀 @all',
+      expect.stringMatching(/^\| \{ \{ \{D/),
+    ]
+    const body = texts.map((text) => ({
+      type: 'RichTextBlock',
+      inlines: [{ type: 'TextRun', text }],
+    }))
+    const contentType = 'application/vnd.microsoft.card.adaptive'
+    expect(JSON.parse(requests[0]?.body ?? '')).toMatchObject({
+      type: 'message',
+      attachments: [{ contentType, content: { type: 'AdaptiveCard', body } }],
+    })
+    expect(Buffer.byteLength(requests[1]?.body ?? '')).toBeLessThan(28_000)
+  })
+
+  test('Telegram gets the chat, and the whole text as one block', async () => {
+    const { server, requests } = await serve()
+    await send(
+      { type: 'telegram', url: `${server}/bot1:a/sendMessage?chat_id=-5` },
+      undefined,
+      HOSTILE,
+    )
+    const head = '🔴 [prod] [a](http://b) <@ 1> @ everyone\n'
+    expect(requests[0]?.url).toBe('/bot1:a/sendMessage')
+    expect(JSON.parse(requests[0]?.body ?? '')).toEqual({
+      chat_id: '-5',
+      text: head + HOSTILE.text,
+      entities: [{ type: 'pre', offset: head.length, length: HOSTILE.text.length }],
+      link_preview_options: { is_disabled: true },
+    })
+  })
+
+  test('ntfy gets at most 4,096 bytes', async () => {
+    const { url, requests } = await serve()
+    await send({ type: 'ntfy', url }, undefined, { ...NOTICE, text: '€'.repeat(3_000) })
+    expect(Buffer.byteLength(requests[0]?.body ?? '')).toBeLessThanOrEqual(4_096)
+  })
+
+  test.each([
+    ['discord', 429, '{"message": "Slow down.", "retry_after": 0.25}', /Slow down.$/, false, 250],
+    [
+      'discord',
+      404,
+      '{"message": "Unknown Webhook", "code": 10015}',
+      /Webhook: check the URL/,
+      false,
+      0,
+    ],
+    ['discord', 400, '{"message": "Invalid Form Body", "code": 50035}', /Form Body$/, true, 0],
+    [
+      'telegram',
+      429,
+      '{"description":"wait","parameters":{"retry_after":34}}',
+      /wait$/,
+      false,
+      34_000,
+    ],
+    ['telegram', 400, '{"description":"Bad Request: chat not found"}', /check chat_id/, false, 0],
+    ['telegram', 400, '{"description":"Bad Request: message is too long"}', /long$/, true, 0],
+    ['teams', 400, '{"error":{"code":"WorkflowTriggerIsNotEnabled"}}', /Enabled: turn/, false, 0],
+    ['heartbeat', 200, 'OK', /^$/, false, 0],
+    ['heartbeat', 200, '{"ok":true}', /^$/, false, 0],
+    ['heartbeat', 200, 'OK (not found)', /ignored the heartbeat: not found$/, false, 0],
+    ['heartbeat', 200, '{"ok":false,"msg":"not active"}', /heartbeat: not active$/, false, 0],
+  ] as const)(
+    '%s answers %i with %s',
+    async (type, status, body, error, isRefused, retryAfterMs) => {
+      const { url, requests } = await serve(status, body)
+      const result = await send({ type, url })
+      expect(result).toEqual({ error: expect.stringMatching(error), isRefused, retryAfterMs })
+      expect(requests[0]?.body === '').toBe(type === 'heartbeat')
     },
   )
 
@@ -210,6 +317,7 @@ describe('e-mail', () => {
       expect([mails, logins]).toMatchObject([[{ isSecure: true, count: 2 }], ['u']])
       expect(mails[0]?.data).toMatch(/^Message-ID: <id1@example.com>/m)
       expect(mails[0]?.data).toContain(NOTICE.text)
+      expect(mails[0]?.data).toMatch(/^Subject: .*prod/m)
     },
   )
 

@@ -2,6 +2,7 @@
 import { messageOf } from '../../lib/errors.ts'
 import { withTimeout } from '../../lib/io/timeout.ts'
 import { formatServer, SEND_TIMEOUT_MS } from '../../manager/model/notify/destinations.ts'
+import type { SwarmIdentity } from '../../manager/model/notify/swarm-name.ts'
 import {
   type DeliveryResult,
   type DestinationSpec,
@@ -18,14 +19,14 @@ const HINTS: readonly (readonly [RegExp, string])[] = [
 export async function sendNotice(
   spec: DestinationSpec,
   notice: Notice,
-  swarmId: string,
+  swarm: SwarmIdentity,
   timeoutMs: number = SEND_TIMEOUT_MS,
 ): Promise<DeliveryResult> {
   const over = new AbortController()
   const send = async (): Promise<DeliveryResult> =>
     spec.type === 'email'
-      ? (await import('./email.ts')).sendMail(spec, notice, swarmId, over.signal)
-      : (await import('./http.ts')).postNotice(spec, notice, swarmId, over.signal)
+      ? (await import('./email.ts')).sendMail(spec, notice, swarm, over.signal)
+      : (await import('./http.ts')).sendRequest(spec, notice, swarm, over.signal)
   const newError = (): Error => new Error(`no answer within ${timeoutMs / 1000} s`)
   const result = await withTimeout(send(), timeoutMs, newError).catch((error: unknown) => ({
     ...emptyDeliveryResult,

@@ -31,11 +31,13 @@ async function newWorld() {
       streams.set(nodeId, far)
       return { ...near, close: () => near.cancel() }
     },
+    problems: { listed: [], isComplete: true },
+    writeFailure: async () => undefined,
     isLeading: () => leader.isLeading,
     write: async (verdict) => leader.verdicts.push(verdict),
   })
   const round = async (monotonicMs: number): Promise<void> => {
-    collector.round({ monotonicMs })
+    collector.round({ monotonicMs, wallMs: monotonicMs })
     await settle()
   }
   const report = async (...parts: Partial<RouteCount>[]): Promise<void> => {

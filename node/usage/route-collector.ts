@@ -1,15 +1,18 @@
 /**
  * Runs on a manager and collects the routers' counts of requests, while the swarm has routes. Each
- * router sends a report every 2 s, and `api/route-usage.ts` stores them. `canary-judge.ts`
- * gets them too, and this file writes its verdicts.
+ * router sends a report every 2 s, and `api/route-usage.ts` stores them. `canary-judge.ts` and
+ * `failure-judge.ts` get them too, and this file writes their verdicts.
  */
 import { RouteUsageBook } from '../../api/route-usage.ts'
 import { CanaryJudge } from '../../manager/model/routes/canary-judge.ts'
 import { listCheckedCounts } from '../../manager/model/routes/route-counts.ts'
 import { getRoutingSpec, isRouter, listRoutedServices } from '../../manager/model/routes/routes.ts'
+import type { ListTime } from '../../manager/problems/problem-list.ts'
+import type { Listing } from '../../manager/problems/routing/failure-causes.ts'
+import { FailureJudge } from '../../manager/problems/routing/failure-judge.ts'
 import type { Runner } from '../../manager/store/runner.ts'
 import type { View } from '../../manager/store/view.ts'
-import type { CanaryVerdict } from '../../proto/gen/control.ts'
+import type { CanaryVerdict, RouteVerdict } from '../../proto/gen/control.ts'
 import type { Node } from '../../proto/gen/objects.ts'
 import { runJob } from '../jobs/run-job.ts'
 import { type CollectorOptions, NodeFollowers } from './node-followers.ts'
@@ -21,6 +24,8 @@ export type RouteCollectorOptions = CollectorOptions & {
   readonly runner: Runner
   readonly isLeading: () => boolean
   readonly write: (verdict: CanaryVerdict) => Promise<unknown>
+  readonly problems: Listing
+  readonly writeFailure: (verdict: RouteVerdict) => Promise<unknown>
 }
 
 export class RouteCollector {
@@ -28,6 +33,7 @@ export class RouteCollector {
   readonly #options: RouteCollectorOptions
   readonly #followers: NodeFollowers
   readonly #judge = new CanaryJudge()
+  readonly #failures = new FailureJudge()
   #judgedMs = -Infinity
   #prunedMs = -Infinity
 
@@ -45,15 +51,21 @@ export class RouteCollector {
         const counts = listCheckedCounts(options.view(), body.routeUsage)
         this.book.add(counts, nowMs)
         this.#judge.add(counts)
+        this.#failures.add(counts)
         options.figures.addRequests(nodeId, { counts, periodMs: body.routeUsage.periodMs }, nowMs)
         return true
       },
     })
   }
 
-  round({ monotonicMs }: { readonly monotonicMs: number }): void {
+  round(time: ListTime): void {
+    const { monotonicMs } = time
     this.#followers.round(monotonicMs)
-    if (monotonicMs - this.#judgedMs >= JUDGE_MS) this.#judgeCanaries(monotonicMs)
+    if (monotonicMs - this.#judgedMs >= JUDGE_MS) {
+      this.#judgedMs = monotonicMs
+      this.#judgeCanaries(monotonicMs)
+      this.#judgeRoutes(time)
+    }
     if (monotonicMs - this.#prunedMs < PRUNE_MS) return
     this.#prunedMs = monotonicMs
     this.book.prune(this.#options.view())
@@ -63,9 +75,20 @@ export class RouteCollector {
     this.#followers.close()
   }
 
+  #judgeRoutes(time: ListTime): void {
+    const { runner, view, isLeading, problems, writeFailure, log } = this.#options
+    runJob(runner, 'verdicts on routes', {
+      tick: () => this.#failures.judge(view(), problems, time).filter(() => isLeading()),
+      // A verdict that is lost comes again.
+      perform: (verdict) =>
+        writeFailure(verdict).catch((error: unknown) =>
+          log.debug({ service: verdict.id, error: String(error) }, 'could not judge a route'),
+        ),
+    })
+  }
+
   #judgeCanaries(nowMs: number): void {
     const { runner, view, isLeading, write, log } = this.#options
-    this.#judgedMs = nowMs
     runJob(runner, 'verdicts on canaries', {
       tick: () => this.#judge.judge(view(), nowMs).filter(() => isLeading()),
       // A verdict that is lost comes again in the next round.

@@ -13,7 +13,16 @@ import {
   time,
 } from './schema.ts'
 
-const TYPES = ['webhook', 'slack', 'ntfy', 'email'] as const
+const TYPES = [
+  'webhook',
+  'slack',
+  'discord',
+  'teams',
+  'telegram',
+  'ntfy',
+  'email',
+  'heartbeat',
+] as const
 const FILTER = {
   Kinds: about(texts, 'empty for all'),
   Stacks: about(texts, 'empty for the whole swarm'),
@@ -24,7 +33,15 @@ const MAIL = { From: text, To: texts }
 export type NotifyBody = Infer<typeof NotifyBody>
 const NotifyBody = object(
   { Name: text, URL: text },
-  { Type: choice('', ...TYPES), User: text, Password: text, CA: text, ...MAIL, ...FILTER },
+  {
+    Type: choice('', ...TYPES),
+    User: text,
+    Password: text,
+    CA: text,
+    ...MAIL,
+    ...FILTER,
+    Logs: about(flag, 'whether messages may have log lines; by default they may, except for ntfy'),
+  },
 )
 
 export type NotifyJson = Infer<typeof NotifyJson>
@@ -39,7 +56,14 @@ const NotifyJson = object(
     Queued: about(integer, 'the messages that wait'),
     Dropped: about(integer, 'the messages given up since the last delivery'),
   },
-  { ...MAIL, Error: text, FailingSince: time, LastTitle: text, LastSentAt: time },
+  {
+    ...MAIL,
+    Logs: about(flag, 'whether messages may have log lines'),
+    Error: text,
+    FailingSince: time,
+    LastTitle: text,
+    LastSentAt: time,
+  },
 )
 
 const refusals = { 404: 'there is no such destination' }
@@ -57,7 +81,7 @@ export const NOTIFICATIONS = {
     summary: 'Adds a destination',
     body: NotifyBody,
     status: 201,
-    reply: object({ ID: text }),
+    reply: object({ ID: text }, { Logs: about(flag, 'whether messages may have log lines') }),
     refusals: { 400: 'a setting is invalid', 409: 'the name is in use' },
   },
   'DELETE /destinations/:id': {
@@ -77,6 +101,6 @@ export const NOTIFICATIONS = {
     permission: 'admin',
     summary: 'Sends a test message from this manager, without retries',
     reply: object({ Node: text, Delivered: flag }, { Error: text }),
-    refusals,
+    refusals: { ...refusals, 400: 'it is a paused heartbeat' },
   },
 } as const satisfies Operations

@@ -70,6 +70,11 @@ const OPTIONS: Readonly<Record<string, Option>> = {
     return { maxBodyBytes }
   },
   rate: (_, value) => parseRate(value),
+  alert: (_, value) => {
+    if (!/^(?:off|(?:[1-9]\d?|100)%)$/.test(value))
+      throw refusal('write a share of errors from 1% to 100%, or off')
+    return { alertPercent: value === 'off' ? 0 : Number.parseInt(value, 10) }
+  },
   approve: (_, value) => ({ approvalPath: parsePath(value) }),
 }
 

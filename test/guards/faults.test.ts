@@ -372,6 +372,7 @@ function runJobs(runner: Runner, view: () => View): number {
       clusterId: 'c',
       stateDirectory: directory,
       problems: { listed: [], isComplete: true },
+      readLogs: async function* () {},
     }),
     new ProblemShell({
       ...shell,

@@ -20,9 +20,16 @@ const TONES = { ok: 'running', failing: 'failed', paused: 'waiting' }
 /** @type {Record<string, { label: string, example: string }>} */
 const TYPES = {
   slack: { label: 'Slack', example: 'https://hooks.slack.com/services/…' },
+  discord: { label: 'Discord', example: 'https://discord.com/api/webhooks/…' },
+  teams: { label: 'Teams', example: 'https://….api.powerplatform.com/…' },
+  telegram: {
+    label: 'Telegram',
+    example: 'https://api.telegram.org/botTOKEN/sendMessage?chat_id=CHAT',
+  },
   ntfy: { label: 'ntfy', example: 'https://ntfy.sh/TOPIC' },
   webhook: { label: 'Webhook', example: 'https://HOST/PATH' },
   email: { label: 'E-mail', example: 'smtp://HOST:587' },
+  heartbeat: { label: 'Heartbeat', example: 'https://hc-ping.com/…' },
 }
 
 /** @param {{ tabs: unknown }} props */
@@ -83,9 +90,10 @@ function listButtons(destination, reload) {
 }
 
 /** @param {Destination} destination */
-function describeFilter({ Kinds, Stacks, FailuresOnly }) {
+function describeFilter({ Type, Kinds, Stacks, FailuresOnly, Logs }) {
+  if (Type === 'heartbeat') return 'a heartbeat'
   const kinds = Kinds.map((kind) => `${kind}s`).join(', ') || 'everything'
-  return `${kinds}${Stacks.length > 0 ? ` of ${Stacks.join(', ')}` : ''}${FailuresOnly ? ' (failures only)' : ''}`
+  return `${kinds}${Stacks.length > 0 ? ` of ${Stacks.join(', ')}` : ''}${FailuresOnly ? ' (failures only)' : ''}${Logs ? ', with logs' : ''}`
 }
 
 /** @param {DialogProps} props */
@@ -94,9 +102,11 @@ function AddDialog({ reload, onClose }) {
   const [form, bind] = useForm({ ...texts, Type: 'slack' })
   const [Kinds, setKinds] = useState(KINDS)
   const [FailuresOnly, setFailuresOnly] = useState(false)
+  const [logs, setLogs] = useState(/** @type {boolean | undefined} */ (undefined))
   const { Name, Type } = form
+  const isBeat = Type === 'heartbeat'
   const isMail = Type === 'email'
-  const hasLogin = Type !== 'slack'
+  const hasLogin = !['slack', 'discord', 'teams', 'telegram'].includes(Type)
   const body = {
     Name,
     Type: /** @type {Destination['Type']} */ (Type),
@@ -105,9 +115,10 @@ function AddDialog({ reload, onClose }) {
     Password: hasLogin ? form.Password : '',
     From: isMail ? form.From : '',
     To: isMail ? split(form.To) : [],
-    Kinds: Kinds.length === KINDS.length ? [] : Kinds,
-    Stacks: split(form.Stacks),
-    FailuresOnly,
+    Kinds: isBeat || Kinds.length === KINDS.length ? [] : Kinds,
+    Stacks: isBeat ? [] : split(form.Stacks),
+    FailuresOnly: !isBeat && FailuresOnly,
+    ...(!isBeat && logs !== undefined && { Logs: logs }),
   }
   const words = [
     ...['notify', 'add', Name || 'NAME', '--type', Type],
@@ -116,16 +127,24 @@ function AddDialog({ reload, onClose }) {
     ...body.To.flatMap((each) => ['--to', each]),
     ...body.Kinds.flatMap((each) => ['--kind', each]),
     ...body.Stacks.flatMap((each) => ['--stack', each]),
-    ...(FailuresOnly ? ['--failures-only'] : []),
+    ...(body.FailuresOnly ? ['--failures-only'] : []),
+    ...(body.Logs === undefined ? [] : [`--logs=${body.Logs}`]),
   ]
   const run = async () => {
-    if (Kinds.length === 0) throw new Error('choose at least one kind of message')
+    if (!isBeat && Kinds.length === 0) throw new Error('choose at least one kind of message')
     await call('POST /destinations', { body })
     reload()
   }
   /** @param {string} kind @param {boolean} isOn */
   const choose = (kind, isOn) =>
     setKinds(KINDS.filter((each) => (each === kind ? isOn : Kinds.includes(each))))
+  const filters = html`
+    <${Field} label="Stacks" hint="empty for the whole swarm" ...${bind('Stacks')} />
+    <div class="row">
+      ${KINDS.map((kind) => html`<${Checkbox} label=${`${kind}s`} isOn=${Kinds.includes(kind)} onValue=${(/** @type {boolean} */ isOn) => choose(kind, isOn)} />`)}
+    </div>
+    <${Checkbox} label="Send a success only if it ends a failure" isOn=${FailuresOnly} onValue=${setFailuresOnly} />
+    <${Checkbox} label="Add the last log lines of a failing site" isOn=${logs ?? Type !== 'ntfy'} onValue=${setLogs} />`
   return html`
     <${ActionDialog} title="New destination" verb="Add" ...${{ words, run, onClose }}>
       <${Field} label="Name" required ...${bind('Name')} />
@@ -133,11 +152,7 @@ function AddDialog({ reload, onClose }) {
       <${Field} label="URL" hint="only its host is shown later" required placeholder=${TYPES[Type]?.example} ...${bind('URL')} />
       ${isMail && html`<${Field} label="Sender" required ...${bind('From')} /><${Field} label="Recipients" hint="separated by commas" required ...${bind('To')} />`}
       ${hasLogin && html`<${Field} label="User" hint="optional" ...${bind('User')} /><${Field} label="Password" hint=${isMail ? 'optional' : 'or a token, without a user'} type="password" autocomplete="new-password" ...${bind('Password')} />`}
-      <${Field} label="Stacks" hint="empty for the whole swarm" ...${bind('Stacks')} />
-      <div class="row">
-        ${KINDS.map((kind) => html`<${Checkbox} label=${`${kind}s`} isOn=${Kinds.includes(kind)} onValue=${(/** @type {boolean} */ isOn) => choose(kind, isOn)} />`)}
-      </div>
-      <${Checkbox} label="Send a success only if it ends a failure" isOn=${FailuresOnly} onValue=${setFailuresOnly} />
+      ${isBeat ? html`<p>The leader calls this URL every 30 seconds. Let your monitor raise an alarm when the calls stop.</p>` : filters}
     <//>`
 }
 

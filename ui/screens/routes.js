@@ -23,7 +23,7 @@ import { listProblems, ProblemBoxes } from './problems.js'
 /** @param {{ state: ClusterState }} props */
 export function RoutesScreen({ state }) {
   const routes = sortByName(state.routes)
-  const problems = listProblems(({ Key }) => Key.startsWith('routing '))
+  const problems = listProblems(({ Key }) => /^(?:routing|failing-routes) /.test(Key))
   const holder = [...state.nodes.values()].find(({ HoldsFloating }) => HoldsFloating)
   const floating = holder ? `, and the floating address is on ${holder.Name}` : ''
   const words = ['service', 'create', '--name', 'web', '--route', 'web.localhost', 'nginx:alpine']

@@ -7,6 +7,7 @@ import { X509Certificate } from 'node:crypto'
 import { refusal } from '../../../lib/errors.ts'
 import { newId } from '../../../lib/id.ts'
 import { systemRandom } from '../../../lib/io/random.ts'
+import { FAILING_ROUTES_SINCE, supportsVersion } from '../../../manager/model/cluster-version.ts'
 import { nameKey } from '../../../manager/store/schema.ts'
 import {
   type Destination,
@@ -24,9 +25,11 @@ export const notificationRoutes: readonly Route[] = [
     const all = [...(await readView(api, ask)).destinations.list()]
     return all.sort((a, b) => (nameOf(a) < nameOf(b) ? -1 : 1)).map(destinationToJson)
   }),
-  serve('POST /destinations', async (api, _ask, { body }) => {
+  serve('POST /destinations', async (api, ask, { body }) => {
     if (body.CA) checkCa(body.CA)
-    return { ID: await write(api, { kind: 'add', add: destinationFromJson(body) }) }
+    const canSendLogs = supportsVersion(await readView(api, ask), FAILING_ROUTES_SINCE)
+    const add = destinationFromJson(body, canSendLogs)
+    return { ID: await write(api, { kind: 'add', add }), Logs: add.getsLogs }
   }),
   serve('DELETE /destinations/:id', async (api, ask) =>
     write(api, { kind: 'removeId', removeId: (await getDestination(api, ask)).id }),
@@ -35,7 +38,11 @@ export const notificationRoutes: readonly Route[] = [
     write(api, { kind: 'resumeId', resumeId: (await getDestination(api, ask)).id }),
   ),
   serve('POST /destinations/:id/test', async (api, ask) => {
-    const { id, spec = emptyDestinationSpec, failure } = await getDestination(api, ask)
+    const { id, spec = emptyDestinationSpec, failure, isPaused } = await getDestination(api, ask)
+    if (isPaused && spec.type === 'heartbeat')
+      throw refusal(
+        `this swarm was restored, and its heartbeat would hide an outage of the original: if it replaces the original, run 'tsswarm notify resume ${spec.name}'`,
+      )
     const { hostname } = api.backend.local()
     const { error } = await api.backend.sendNotice(spec, {
       ...emptyNotice,

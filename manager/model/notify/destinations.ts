@@ -8,6 +8,13 @@ import { type ApiCaller, isScoped, may } from '../access/access.ts'
 
 /** The longest time that one delivery may take. */
 export const SEND_TIMEOUT_MS = 10_000
+/** The longest time that a delivery may wait for log lines before it begins. */
+export const LOGS_TIMEOUT_MS = 3_000
+
+/** A heartbeat gets no messages. Its monitor raises the alarm when the requests stop. */
+export function isHeartbeat({ spec }: Destination): boolean {
+  return spec?.type === 'heartbeat'
+}
 
 /** Returns the key of the problem that the destination has while its messages do not arrive. */
 export function getProblemKey({ id }: Destination): string {

@@ -35,6 +35,7 @@ import {
   WARNING_DELAY_MS,
 } from '../problem.ts'
 import { countReplicas } from '../task-failures.ts'
+import { checkFailure, keyOfFailure } from './failures.ts'
 
 /** A router starts, and a new task joins the ingress network, within this time. */
 const DELAY_MS = 15_000
@@ -67,6 +68,7 @@ export function checkRoutes({ view, wallMs }: Facts): RouteProblems {
     ...checkDemand(view, wallMs),
     ...ofTasks,
     ...[...listRoutedServices(view)].flatMap(checkCanary),
+    ...[...listRoutedServices(view)].flatMap(checkFailure),
   ]
   return { problems, effects }
 }
@@ -179,7 +181,7 @@ function checkTasks(view: View, statuses: readonly RouteStatus[]): RouteProblems
       const message = `${describeUnserved(own)}: "${name}" has no task that routers can reach`
       const advice = `see tsswarm service ps --no-trunc ${name}`
       const problem = newProblem('route-tasks', 'warning', message, advice, service)
-      problems.push({ ...problem, delayMs: WARNING_DELAY_MS })
+      problems.push({ ...problem, follows: [keyOfFailure(service.id)], delayMs: WARNING_DELAY_MS })
     }
   }
   return { problems: [...problems, ...checkStopped(stopped)], effects }

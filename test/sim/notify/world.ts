@@ -200,7 +200,7 @@ export class NotifyWorld {
   #arrive(manager: SimManager, to: string, notice: Notice): void {
     const name = `${to} ${notice.id}`
     const isRepeated = this.arrivals.some((each) => each.to === to && each.id === notice.id)
-    if (isRepeated && !this.#excused.delete(name))
+    if (isRepeated && notice.key !== 'heartbeat' && !this.#excused.delete(name))
       throw new Error(`N1: "${notice.title}" arrives twice`)
     if (!this.#hasLeader(manager) && notice.key !== 'quorum') this.#excused.add(name)
     manager.delivered = [...manager.delivered.slice(-5), name]
