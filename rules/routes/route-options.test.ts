@@ -52,7 +52,7 @@ test.each<[string, Partial<Route>]>([
 
 test.each([
   ['', 'option "" is unknown'],
-  ['alow=::1', 'option "alow" is unknown: use one of allow, approve, compress'],
+  ['alow=::1', 'option "alow" is unknown: use one of alert, allow, approve, compress'],
   ['constructor=x', 'is unknown'],
   ['allow', 'option allow: it needs a value'],
   ['compress=false', 'takes no value'],

@@ -8,6 +8,7 @@ import { createServer, get } from 'node:http'
 import { json } from 'node:stream/consumers'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { mustTsswarm, sleep, tsswarm } from '../../deploy/quickstart/cluster.ts'
+import { uplinkAddressOf } from '../../deploy/quickstart/hosts.ts'
 import { asJson, type Cluster, IMAGE, openCluster } from './cluster.ts'
 
 const SLOW = { timeout: 120_000, interval: 250 }
@@ -47,9 +48,9 @@ function listAboutSites(to = '/all'): readonly Readonly<Record<string, unknown>>
 
 beforeAll(async () => {
   cluster = await openCluster(63, { hosts: 3, managers: 3 })
-  const gateway = cluster.host(1).address.replace(/\d+$/, '1')
-  await once(server.listen(0, gateway), 'listening')
-  const origin = `http://${gateway}:${asJson(server.address())['port']}`
+  const outside = uplinkAddressOf(cluster.state.place.net)
+  await once(server.listen(0, outside), 'listening')
+  const origin = `http://${outside}:${asJson(server.address())['port']}`
   await run('swarm update --name production')
   await vi.waitFor(() => run(`notify add all ${origin}/all --logs`), SLOW)
   await run(`notify add plain ${origin}/plain --logs=false`)

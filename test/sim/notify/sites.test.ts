@@ -16,6 +16,9 @@ import { countOf, routerNode } from '../../routed-objects.ts'
 const FAILS = `failed: route ${ROUTE} of "shop_web" fails`
 const ENDED = FAILS.replace('failed', 'resolved')
 
+const NOWHERE = { placement: { constraints: ['node.labels.none==1'] } }
+const DATABASE = '"shop_db" has 0 of 2 tasks running'
+
 const newManager = () => ({
   judge: new FailureJudge(),
   watch: new ProblemWatch(),
@@ -69,12 +72,12 @@ function setAlert(value: string): void {
   shop.update('old', undefined, { labels: { [ROUTE_LABEL]: `${ROUTE}:80,alert=${value}` } })
 }
 
-function deployWithDatabase(web: string, image: string): void {
-  const spec = shop.specOf(image)
+function deployWithDatabase(canRun: boolean): void {
+  const spec = shop.specOf('old', { task: canRun ? {} : NOWHERE })
   const { labels } = defined(spec.annotations, 'a name')
   const own = new Map([...labels].filter(([key]) => key !== ROUTE_LABEL))
   const database = { ...spec, annotations: { name: 'shop_db', labels: own } }
-  const services = [shop.specOf(web), database]
+  const services = [shop.specOf('old', { task: {} }), database]
   shop.send({ kind: 'stackDeploy', stackDeploy: { ...emptyStackDeploy, name: 'shop', services } })
 }
 
@@ -176,25 +179,25 @@ test('tasks that do not start give one message if visitors come, and it ends wit
 })
 
 test('a database that fails explains it, also for a manager that starts later', () => {
-  deployWithDatabase('old', 'crash')
+  deployWithDatabase(false)
   run(120, 100)
   managers = [newManager(), newManager()]
   run(120, 100)
-  expect(read()).toEqual(['failed: "shop_db" keeps failing'])
+  expect(read()).toEqual([`failed: ${DATABASE}`])
   expect(managers[0]?.watch.listed.flatMap(({ consequences }) => consequences)).toMatchObject([
     { title: expect.stringContaining('fails') },
   ])
 
-  deployWithDatabase('old', 'fixed')
+  deployWithDatabase(true)
   run(240, 100)
-  expect(read().slice(1).sort()).toEqual([FAILS, 'resolved: "shop_db" keeps failing'])
+  expect(read().slice(1).sort()).toEqual([FAILS, `resolved: ${DATABASE}`])
 })
 
 test('an old problem, beside which the site has worked, hides nothing', () => {
-  deployWithDatabase('old', 'crash')
+  deployWithDatabase(false)
   run(200, 0)
   run(60, 100)
-  expect(read()).toEqual(['failed: "shop_db" keeps failing', FAILS])
+  expect(read()).toEqual([`failed: ${DATABASE}`, FAILS])
 })
 
 test('a node that takes tasks down with it explains it', () => {
@@ -206,9 +209,12 @@ test('a node that takes tasks down with it explains it', () => {
   expect(read()).toEqual([expect.stringMatching(/^failed: node \S+ is down/)])
 })
 
-test('tasks that begin to fail later add no message', () => {
+test('tasks that go missing later add no message', () => {
   run(60, 100)
-  shop.update('crash', undefined, { spec: { update: { failureAction: 'continue' } } })
+  shop.update('new', undefined, { task: NOWHERE, replicas: 3 })
   run(200, 100)
+  expect(managers[0]?.watch.listed[0]?.consequences).toMatchObject([
+    { key: `tasks ${shop.web.id}` },
+  ])
   expect(read()).toEqual([FAILS])
 })
