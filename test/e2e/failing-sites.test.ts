@@ -79,7 +79,7 @@ test('errors and a wrong port give one message each, and a scanner and silence g
   await run('service update --env-add VERSION=bad shop')
 
   await expect.poll(() => listAboutSites('/plain'), SLOW).toHaveLength(2)
-  await expect.poll(listAboutSites, SLOW).toHaveLength(2)
+  await expect.poll(() => listAboutSites(), SLOW).toHaveLength(2)
   console.log(Date.now() - startMs, listAboutSites())
 
   const shop = { Title: 'route shop.test of "shop" fails', SwarmName: 'production' }
@@ -91,7 +91,7 @@ test('errors and a wrong port give one message each, and a scanner and silence g
 
 test('without visitors and with a new leader, both stay, and a rollback ends one', async () => {
   clearInterval(visitors)
-  console.log((await cluster.leader()).name)
+  expect((await cluster.leader()).name).toBe('h1')
   await cluster.end(cluster.host(1), 'SIGKILL')
   await expect.poll(() => received.map(({ body }) => body['Title']).join(), SLOW).toMatch(/h1/)
   await sleep(60_000)

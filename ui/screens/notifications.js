@@ -1,6 +1,6 @@
 /** Lists the destinations of notifications. Administrators add, test, resume and remove them. */
 import { useState } from 'preact/hooks'
-import { call } from '../data/api.js'
+import { ask, call } from '../data/api.js'
 import { isAdmin } from '../data/caller.js'
 import { html } from '../html.js'
 import { plural } from '../model/format.js'
@@ -38,13 +38,21 @@ export function Notifications({ tabs }) {
     (signal) => call('GET /destinations', {}, { signal }),
     [],
   )
+  const swarm = usePolled((signal) => ask('GET /swarm', { signal }), [])
   return html`
-    <${Heading} title="Notifications">
+    <${Heading} title="Notifications" summary=${swarm.value && describeName(swarm.value)}>
       ${isAdmin() && html`<${DialogButton} label="New destination" look="primary" dialog=${AddDialog} reload=${reload} />`}
     <//>
     ${tabs}
     <${ErrorBox} error=${error} />
     ${value ? showDestinations(value, reload) : !error && html`<${Loading} />`}`
+}
+
+/** @param {{ Spec?: { Labels?: Record<string, string> } }} swarm */
+function describeName({ Spec }) {
+  const { 'tsswarm.name': name, 'tsswarm.restored': host } = Spec?.Labels ?? {}
+  if (!name) return "Name this swarm in its messages with 'tsswarm swarm update --name NAME'"
+  return `Messages call this swarm ${name}${host ? `, restored on ${host}` : ''}`
 }
 
 /** @param {readonly Destination[]} rows @param {() => void} reload */

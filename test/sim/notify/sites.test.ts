@@ -211,7 +211,8 @@ test('a node that takes tasks down with it explains it', () => {
 
 test('tasks that go missing later add no message', () => {
   run(60, 100)
-  shop.update('new', undefined, { task: NOWHERE, replicas: 3 })
+  const spec = { update: { failureAction: 'continue' } } as const
+  shop.update('new', undefined, { task: NOWHERE, replicas: 3, spec })
   run(200, 100)
   expect(managers[0]?.watch.listed[0]?.consequences).toMatchObject([
     { key: `tasks ${shop.web.id}` },
