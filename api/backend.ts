@@ -149,10 +149,15 @@ export interface Backend {
   forecastVolumes(view: View, services: readonly Service[]): View
   /**
    * Returns the CPU and memory usage history of nodes and services, as collected by this manager.
-   * `nowMs` is the current time, from the same clock as the samples' timestamps. Throws
-   * `unavailable` if this node is not a manager.
+   * `nowMs` is the current time, from the same clock as the reports' timestamps. `untilFilled` gives
+   * a manager that has just started a moment to get its past. Throws `unavailable` if this node is
+   * not a manager.
    */
-  usage(): { readonly history: UsageHistory; readonly nowMs: number }
+  usage(): {
+    readonly history: UsageHistory
+    readonly nowMs: number
+    readonly untilFilled: () => Promise<void>
+  }
   /**
    * Returns the requests of each route and version, as this manager has counted them. Throws
    * `unavailable` if this node is not a manager.

@@ -1,25 +1,24 @@
 /**
- * Keeps the CPU and memory usage of nodes and services for 24 hours, in a fixed amount of memory.
- * Each manager has its own history, which is not replicated and is lost when the daemon stops.
- * `node/usage/usage-collector.ts` gets the reports from the nodes.
+ * Keeps the current usage of nodes and services, and its history of 30 days: the means
+ * (`usage-series.ts`) and the marks (`usage-marks.ts`). Each manager has its own, outside of the
+ * Raft log. `node/usage/usage-collector.ts` gets the reports from the nodes, and
+ * `node/usage/history-shell.ts` saves the history and fills its gaps from the other managers.
  */
 
+import { getRoutingSpec, isRouter, listRoutedServices } from '../manager/model/routes/routes.ts'
 import type { View } from '../manager/store/view.ts'
 import type { NodeUsage } from '../proto/gen/container-streams.ts'
+import type { UsageKind, UsageMark, UsagePage, UsageRecord } from '../proto/gen/usage-history.ts'
+import type { RouteFigures } from './route-usage.ts'
+import { findMarks, limitMarks, listRunningServices, type Subject } from './usage-marks.ts'
+import { type Pair, type Point, UsageSeries } from './usage-series.ts'
 
-export const HISTORY_MS: number = 24 * 60 * 60 * 1_000
-/**
- * The number of data points in each of the two histories, one for the last hour and one for the
- * last day.
- */
-const POINTS = 360
-/** The last hour has one point every 10 s, and the last day has one point every 4 minutes. */
-const FINE_STEP_MS = 10_000
-const COARSE_STEP_MS = HISTORY_MS / POINTS
-/** The maximum number of services with a usage history. Each history takes 6 KB. */
-export const SERVICE_HISTORIES_MAX = 4_000
+/** The maximum number of series of each kind. Each takes 15 kB. */
+export const SERIES_MAX = 4_000
 /** How long a node's usage report stays valid. After that, the node's usage is unknown. */
 export const REPORT_LIFE_MS = 30_000
+/** A page is small enough for one gRPC message, and for one turn of the main thread. */
+const PAGE_RECORDS = 16
 
 export type Load = {
   /** The number of processor cores in use. */
@@ -27,24 +26,27 @@ export type Load = {
   readonly memoryBytes: number
 }
 
-export type Subject = { readonly kind: 'node' | 'service'; readonly id: string }
-
-export type Point = {
-  /** The time since the start of the interval that this data point covers, in milliseconds. */
-  readonly ageMs: number
-  /** The mean usage in the interval. Undefined if nothing was reported. */
-  readonly load: Load | undefined
+export type Sample = {
+  readonly monotonicMs: number
+  readonly wallMs: number
+  /** The nodes that this manager expects reports from. */
+  readonly followedIds: readonly string[]
+  readonly routes: readonly RouteFigures[]
 }
 
+type Key = Pick<UsageRecord, 'kind' | 'id'>
 type Report = { readonly usage: NodeUsage; readonly atMs: number }
+type Entry = Pick<UsageRecord, 'kind' | 'id' | 'index'> & {
+  series: UsageSeries | undefined
+  marks: readonly UsageMark[]
+}
 
-/**
- * Records the CPU and memory usage of nodes and services. All times are in milliseconds on a
- * monotonic clock.
- */
+/** Records the usage of nodes and services. Each `nowMs` is on a monotonic clock. */
 export class UsageHistory {
   readonly #reports = new Map<string, Report>()
-  readonly #series = { node: new Map<string, Series>(), service: new Map<string, Series>() }
+  readonly #entries = new Map<string, Entry>()
+  readonly #seriesCounts = { node: 0, service: 0, requests: 0 }
+  readonly #marked = new WeakSet<object>()
 
   /** Stores a node's latest CPU and memory reading. `sample` later adds it to the history. */
   report(nodeId: string, usage: NodeUsage, nowMs: number): void {
@@ -73,25 +75,85 @@ export class UsageHistory {
 
   /**
    * Adds the current usage to the history, and deletes the history of removed nodes and services.
-   * The caller must call this at least every 10 s.
+   * The caller must call this every `SAMPLE_MS`.
    */
-  sample(view: View, nowMs: number): void {
-    const { node: nodes, service: services } = this.#series
-    for (const known of [this.#reports, nodes])
-      for (const id of known.keys()) if (view.nodes.get(id) === undefined) known.delete(id)
-    for (const id of services.keys()) if (view.services.get(id) === undefined) services.delete(id)
-    for (const [id, usage] of this.listNodes(nowMs)) addTo(nodes, id, toLoad(usage), nowMs)
-    for (const [id, load] of this.listServices(view, nowMs))
-      if (services.has(id) || services.size < SERVICE_HISTORIES_MAX)
-        addTo(services, id, load, nowMs)
+  sample(view: View, { monotonicMs, wallMs, followedIds, routes }: Sample): void {
+    this.#prune(view)
+    const add = (kind: UsageKind, id: string, figures: Pair): void =>
+      this.#findSeries(this.#enter({ kind, id }, view.index))?.add(figures, wallMs)
+    const nodes = this.listNodes(monotonicMs)
+    if (nodes.size === 0) return
+    for (const [id, usage] of nodes) add('node', id, toPair(toLoad(usage)))
+    // A sum that lacks a node would look like a drop in the load. A gap can be filled later.
+    const silentIds = followedIds.filter((id) => !nodes.has(id))
+    const partialIds = new Set(silentIds.flatMap((id) => listRunningServices(view, id)))
+    for (const [id, load] of this.listServices(view, monotonicMs))
+      if (!partialIds.has(id)) add('service', id, toPair(load))
+    if (!hasRouter(view, followedIds) || hasRouter(view, silentIds)) return
+    for (const [id, rates] of sumRequests(view, routes)) add('requests', id, rates)
   }
 
-  /**
-   * Returns the data points for the last `spanMs`, at the finest resolution that covers that span.
-   */
-  read({ kind, id }: Subject, spanMs: number, nowMs: number): readonly Point[] {
-    const { fine, coarse } = this.#series[kind].get(id) ?? newSeries()
-    return (spanMs <= FINE_STEP_MS * POINTS ? fine : coarse).read(spanMs, nowMs)
+  /** Keeps the marks that the stored objects show at present. */
+  mark(view: View, wallMs: number): void {
+    for (const found of findMarks(view, this.#marked))
+      addMarks(this.#enter(found, view.index), found.marks, wallMs)
+  }
+
+  /** Returns the points of the last `spanMs`, oldest first. */
+  read(key: Key, spanMs: number, wallMs: number): readonly Point[] {
+    return (this.#entries.get(formatKey(key))?.series ?? new UsageSeries()).read(spanMs, wallMs)
+  }
+
+  listMarks(subject: Subject): readonly UsageMark[] {
+    return this.#entries.get(formatKey(subject))?.marks ?? []
+  }
+
+  /** Encodes what has happened since `sinceMs`. The history may change between two pages. */
+  *listPages(sinceMs: number): Generator<UsagePage> {
+    const entries = [...this.#entries.values()]
+    for (let at = 0; at < entries.length; at += PAGE_RECORDS)
+      yield {
+        records: entries.slice(at, at + PAGE_RECORDS).map(({ series, marks, ...rest }) => ({
+          ...rest,
+          means: series?.encode(sinceMs) ?? [],
+          marks: marks.filter(({ wallMs }) => wallMs >= sinceMs),
+        })),
+      }
+  }
+
+  /** Takes in a page from the file or from another manager. */
+  merge(view: View, { records }: UsagePage, wallMs: number): void {
+    for (const record of records) {
+      if (isRemoved(view, record)) continue
+      const entry = this.#enter(record, record.index)
+      if (record.means.length > 0) this.#findSeries(entry)?.merge(record.means, wallMs)
+      addMarks(entry, record.marks, wallMs)
+    }
+  }
+
+  #prune(view: View): void {
+    for (const id of this.#reports.keys())
+      if (view.nodes.get(id) === undefined) this.#reports.delete(id)
+    for (const [key, entry] of this.#entries) {
+      if (!isRemoved(view, entry)) continue
+      this.#entries.delete(key)
+      if (entry.series !== undefined) this.#seriesCounts[entry.kind] -= 1
+    }
+  }
+
+  #enter({ kind, id }: Key, index: number): Entry {
+    const key = formatKey({ kind, id })
+    const entry = this.#entries.get(key) ?? { kind, id, index, series: undefined, marks: [] }
+    this.#entries.set(key, entry)
+    return entry
+  }
+
+  #findSeries(entry: Entry): UsageSeries | undefined {
+    if (entry.series === undefined && this.#seriesCounts[entry.kind] < SERIES_MAX) {
+      entry.series = new UsageSeries()
+      this.#seriesCounts[entry.kind] += 1
+    }
+    return entry.series
   }
 }
 
@@ -99,68 +161,39 @@ export function toLoad(usage: Pick<NodeUsage, 'millicores' | 'memoryBytes'>): Lo
   return { cpu: usage.millicores / 1_000, memoryBytes: usage.memoryBytes }
 }
 
-type Series = { readonly fine: RingBuffer; readonly coarse: RingBuffer }
-
-function newSeries(): Series {
-  return { fine: new RingBuffer(FINE_STEP_MS), coarse: new RingBuffer(COARSE_STEP_MS) }
+function toPair({ cpu, memoryBytes }: Load): Pair {
+  return [cpu, memoryBytes]
 }
 
-function addTo(all: Map<string, Series>, id: string, load: Load, nowMs: number): void {
-  const series = all.get(id) ?? newSeries()
-  all.set(id, series)
-  series.fine.add(load, nowMs)
-  series.coarse.add(load, nowMs)
+function formatKey({ kind, id }: Key): string {
+  return `${kind} ${id}`
 }
 
-/**
- * Stores the mean CPU and memory usage for each recent time interval. NaN marks an interval without
- * samples.
- */
-class RingBuffer {
-  readonly #stepMs: number
-  readonly #cpu = new Float32Array(POINTS).fill(Number.NaN)
-  readonly #memory = new Float32Array(POINTS).fill(Number.NaN)
-  /**
-   * The index of the most recent interval that has a usage sample. An interval's index is its start
-   * time divided by its length. The next field counts that interval's samples.
-   */
-  #latest = -1
-  #samples = 0
+/** A manager that starts or catches up has an old state, which lacks the newer objects. */
+function isRemoved(view: View, { kind, id, index }: Entry | UsageRecord): boolean {
+  return view.index >= index && (kind === 'node' ? view.nodes : view.services).get(id) === undefined
+}
 
-  constructor(stepMs: number) {
-    this.#stepMs = stepMs
-  }
+function addMarks(entry: Entry, marks: readonly UsageMark[], wallMs: number): void {
+  if (marks.length === 0) return
+  const distinct = new Map(
+    [...entry.marks, ...marks].map((mark) => [`${mark.kind} ${mark.wallMs} ${mark.nodeId}`, mark]),
+  )
+  entry.marks = limitMarks([...distinct.values()], wallMs)
+}
 
-  add({ cpu, memoryBytes }: Load, nowMs: number): void {
-    const interval = Math.floor(nowMs / this.#stepMs)
-    for (let each = Math.max(this.#latest + 1, interval - POINTS); each < interval; each++)
-      this.#cpu[each % POINTS] = Number.NaN
-    this.#samples = interval === this.#latest ? this.#samples + 1 : 1
-    this.#latest = interval
-    this.#addToMean(this.#cpu, cpu)
-    this.#addToMean(this.#memory, memoryBytes)
-  }
+function hasRouter(view: View, nodeIds: readonly string[]): boolean {
+  const spec = getRoutingSpec(view)
+  return nodeIds.flatMap((id) => view.nodes.get(id) ?? []).some((node) => isRouter(spec, node))
+}
 
-  /** Returns the data points, oldest first. */
-  read(spanMs: number, nowMs: number): readonly Point[] {
-    const count = Math.min(POINTS, Math.ceil(spanMs / this.#stepMs))
-    const first = Math.floor(nowMs / this.#stepMs) - count + 1
-    return Array.from({ length: count }, (_, offset) => ({
-      ageMs: nowMs - (first + offset) * this.#stepMs,
-      load: this.#find(first + offset),
-    }))
+/** Returns the requests and errors per second of each service that has a route. */
+function sumRequests(view: View, routes: readonly RouteFigures[]): ReadonlyMap<string, Pair> {
+  const sums = new Map<string, Pair>([...listRoutedServices(view)].map(({ id }) => [id, [0, 0]]))
+  for (const { serviceId, recent } of routes) {
+    const sum = sums.get(serviceId)
+    if (sum !== undefined)
+      sums.set(serviceId, [sum[0] + recent.requestsPerSecond, sum[1] + recent.errorsPerSecond])
   }
-
-  #addToMean(values: Float32Array, value: number): void {
-    const at = this.#latest % POINTS
-    const mean = this.#samples === 1 ? 0 : (values[at] ?? 0)
-    values[at] = mean + (value - mean) / this.#samples
-  }
-
-  #find(interval: number): Load | undefined {
-    if (interval < 0 || interval > this.#latest) return undefined
-    const cpu = this.#cpu[interval % POINTS] ?? Number.NaN
-    const memoryBytes = this.#memory[interval % POINTS] ?? 0
-    return Number.isNaN(cpu) ? undefined : { cpu, memoryBytes }
-  }
+  return sums
 }

@@ -374,7 +374,9 @@ export class NodeBackend implements Backend {
   }
 
   usage(): ReturnType<Backend['usage']> {
-    return { history: this.#manager().usage.history, nowMs: systemClock.monotonicMs() }
+    const { usage, pastUsage } = this.#manager()
+    const untilFilled = (): Promise<void> => pastUsage.untilFilled()
+    return { history: usage.history, nowMs: systemClock.monotonicMs(), untilFilled }
   }
 
   routeUsage(): ReturnType<Backend['routeUsage']> {

@@ -322,7 +322,7 @@ export class TestBackend implements Backend {
   }
 
   usage(): ReturnType<Backend['usage']> {
-    return { history: this.usageHistory, nowMs: this.usageNowMs }
+    return { history: this.usageHistory, nowMs: this.usageNowMs, untilFilled: async () => {} }
   }
 
   routeUsage(): ReturnType<Backend['routeUsage']> {

@@ -9,4 +9,5 @@ export const LONG_FILES: readonly string[] = [
   ...['restic', 'standalone', 'stored-faults', 'transcripts', 'upgrade-guide', 'volume-plugins'],
   'forward',
   'failing-sites',
+  'charts',
 ].map((name) => `test/e2e/${name}.test.ts`)

@@ -2,9 +2,9 @@
 import { formatMilliseconds } from '../../lib/amount.ts'
 import { DAY_MS, HOUR_MS, MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import { FAILING_ROUTES_SINCE, supportsVersion } from '../model/cluster-version.ts'
+import { isDeployed } from '../model/history/changes.ts'
 import type { ListedProblem } from '../problems/problem.ts'
 import type { View } from '../store/view.ts'
-import { isDeployed } from './rollout.ts'
 import { joinLines, type Message } from './survey.ts'
 
 /** The log is read when the message is sent, so the managers never store its lines. */

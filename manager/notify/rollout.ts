@@ -5,6 +5,7 @@
  */
 import type { Revision, Service, Task } from '../../proto/gen/objects.ts'
 import { isWanted } from '../../proto/task-state.ts'
+import { isDeployed } from '../model/history/changes.ts'
 import { gatherEvidence, isOwnFailure, judgeService, type Moment } from '../model/history/result.ts'
 import { isJob } from '../model/mode.ts'
 import { findStackName, listRevisions } from '../model/stacks.ts'
@@ -48,11 +49,6 @@ export function judgeRollout(at: Moment, service: Service, reportedVersion: numb
   const result = judgeService(at, service)
   if (result === 'failed') return { ...found, state: isJob(service) ? 'failed' : 'failing' }
   return { ...found, state: result === 'succeeded' && isSteady(at, service) ? 'succeeded' : 'busy' }
-}
-
-/** Scaling adds entries to a history too, even in the middle of an update. */
-export function isDeployed({ changes }: Revision): boolean {
-  return changes.length !== 1 || !changes[0]?.startsWith('replicas ')
 }
 
 function isStackRollback(view: View, service: Service, revision: Revision | undefined): boolean {

@@ -78,6 +78,9 @@ export const EPOCH_FIRST = 1
 /** The name prefix of folders with old Raft logs that were set aside instead of deleted. */
 export const SET_ASIDE_PREFIX = 'raft.set-aside-'
 
+/** The folder in the state directory with a manager's usage history. */
+export const USAGE_FOLDER = 'usage'
+
 const RECORD_FILE = 'node.json'
 const REMEDY =
   'restore the folder, or remove it and join again (on a manager: remove the node from the cluster first)'
@@ -129,8 +132,8 @@ export function saveIdentity(vault: KeyVault, identity: Identity): void {
 }
 
 /**
- * Removes the keys, Raft logs and task state of the node's former cluster. Also finishes an
- * interrupted removal.
+ * Removes the keys, Raft logs, usage history and task state of the node's former cluster. Also
+ * finishes an interrupted removal.
  */
 export function removeIdentity(stateDirectory: string): void {
   // Remove the file that holds the Raft id before removing the Raft log. If a crash left the id
@@ -139,7 +142,7 @@ export function removeIdentity(stateDirectory: string): void {
   // Also remove the old Raft logs that were set aside. Their encryption key is removed too, so they
   // would be unreadable.
   for (const name of existsSync(stateDirectory) ? readdirSync(stateDirectory) : [])
-    if (name === LOG_FOLDER || name.startsWith(SET_ASIDE_PREFIX))
+    if (name === LOG_FOLDER || name === USAGE_FOLDER || name.startsWith(SET_ASIDE_PREFIX))
       rmSync(join(stateDirectory, name), { recursive: true, force: true })
   rmSync(join(stateDirectory, 'agent'), { recursive: true, force: true })
   rmSync(join(stateDirectory, IDENTITY_FOLDER), { recursive: true, force: true })

@@ -4,6 +4,7 @@
  * collect logs, collect resource usage, and connect users to containers, and it gets the
  * certificates of routes.
  */
+import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { systemRandom } from '../../lib/io/random.ts'
 import type { Log } from '../../lib/log.ts'
@@ -18,6 +19,7 @@ import type { CertificateReply } from '../../proto/gen/ca.ts'
 import type { RaftHealth } from '../../proto/gen/container-streams.ts'
 import { RAFT_PORT } from '../../rules/swarm-ports.ts'
 import { IssuerShell, type IssuerShellOptions } from '../certificates/issuer-shell.ts'
+import { USAGE_FOLDER } from '../identity/identity.ts'
 import type { ImageServer } from '../images/image-server.ts'
 import { parseAddress } from '../io/address.ts'
 import { readClaims } from '../io/certificate.ts'
@@ -30,6 +32,8 @@ import { LogBroker } from '../logs/log-broker.ts'
 import { NotifyShell } from '../notify/notify-shell.ts'
 import { ProblemShell } from '../problems/problem-shell.ts'
 import { AutoscalerShell } from '../usage/autoscaler-shell.ts'
+import { HistoryFile } from '../usage/history-file.ts'
+import { HistoryShell, readPeer } from '../usage/history-shell.ts'
 import { RouteCollector } from '../usage/route-collector.ts'
 import { UsageCollector } from '../usage/usage-collector.ts'
 import { ConsensusPort } from './consensus-port.ts'
@@ -88,6 +92,7 @@ export class ManagerRole {
   readonly streams: StreamBroker
   readonly problems: ProblemShell
   readonly usage: UsageCollector
+  readonly pastUsage: HistoryShell
   readonly routeUsage: RouteCollector
   readonly #scaling: AutoscalerShell
   readonly #issuer: IssuerShell
@@ -152,9 +157,20 @@ export class ManagerRole {
       view: () => this.shell.view(),
       readRaft: () => this.readRaftHealth(),
     })
-    this.usage = new UsageCollector(collecting, (nodeId, health) =>
-      this.problems.report(nodeId, health),
+    this.usage = new UsageCollector(
+      { ...collecting, listRoutes: (nowMs) => this.routeUsage.book.list(nowMs) },
+      (nodeId, health) => this.problems.report(nodeId, health),
     )
+    this.pastUsage = new HistoryShell({
+      history: this.usage.history,
+      file: new HistoryFile(join(options.stateDirectory, USAGE_FOLDER), () => this.#options.keys),
+      nodeId: options.nodeId,
+      view: () => this.shell.view(),
+      now: () => options.loop.now(),
+      listMembers: () => this.shell.status().members,
+      readPeer: (member, request, signal) => readPeer(member, options.identity(), request, signal),
+      log,
+    })
     this.routeUsage = new RouteCollector({
       runner,
       ...collecting,
@@ -268,6 +284,7 @@ export class ManagerRole {
     options.loop.add(this.problems)
     options.loop.add(this.#notify)
     options.loop.add(this.usage)
+    options.loop.add(this.pastUsage)
     options.loop.add(this.routeUsage)
     options.loop.add(this.#scaling)
   }
@@ -340,8 +357,9 @@ export class ManagerRole {
     this.#port?.overrideAddress(nodeId, host)
   }
 
-  /** Sets the Raft log's encryption keys. New data is encrypted with the newest key. */
+  /** Sets the keys of the Raft log and the usage history. New data gets the newest key. */
   setDataKeys(keys: DataKeys): void {
+    this.#options = { ...this.#options, keys }
     this.#port?.setDataKeys(keys)
   }
 
@@ -365,12 +383,14 @@ export class ManagerRole {
     this.#options.loop.remove(this.#notify)
     this.#options.loop.remove(this.usage)
     this.usage.close()
+    this.#options.loop.remove(this.pastUsage)
     this.#options.loop.remove(this.routeUsage)
     this.routeUsage.close()
     this.#options.loop.remove(this.#scaling)
     this.streams.close()
     await this.#listener.close()
     this.#releases.close()
+    await this.pastUsage.close()
   }
 
   async #until(isDone: () => boolean): Promise<void> {
@@ -406,6 +426,7 @@ export class ManagerRole {
       publishLogs: (nodeId, messages) => logs.publish(nodeId, messages),
       acceptStream: (nodeId, stream) => streams.accept(nodeId, stream),
       listMembers: () => shell.status().members,
+      readUsage: (request) => this.pastUsage.serve(request),
     }
   }
 }

@@ -45,6 +45,11 @@ import { imagePeersService } from '../../proto/gen/images.ts'
 import { type LogMessage, logsService } from '../../proto/gen/logs.ts'
 import type { QuorumStatus } from '../../proto/gen/notify.ts'
 import type { Member, NodeRole } from '../../proto/gen/types.ts'
+import {
+  type UsagePage,
+  type UsageRequest,
+  usageHistoriesService,
+} from '../../proto/gen/usage-history.ts'
 import { volumeHomesService, volumePlacesService } from '../../proto/gen/volume-streams.ts'
 import { addService, type RpcServer } from '../../proto/grpc.ts'
 import type { BidiStream, CallContext } from '../../proto/rpc.ts'
@@ -92,6 +97,7 @@ export type RpcHost = {
     stream: BidiStream<FromContainer, ToContainer>,
   ) => Promise<void>
   readonly listMembers: () => readonly Member[]
+  readonly readUsage: (request: UsageRequest) => AsyncIterable<UsagePage>
 }
 
 /**
@@ -233,6 +239,16 @@ export function addMemberServices(server: RpcServer, host: RpcHost): void {
     server,
     containerStreamsService,
     { open: (stream, call) => host.acceptStream(callerOf(call, anyRole).nodeId, stream) },
+    options,
+  )
+  addService(
+    server,
+    usageHistoriesService,
+    {
+      read: async (request, stream) => {
+        for await (const page of host.readUsage(request)) await stream.send(page)
+      },
+    },
     options,
   )
   addService(

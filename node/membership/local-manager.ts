@@ -4,6 +4,8 @@
  * State watchers stay registered while the manager is stopped. `role-changes.ts` decides when this
  * node is a manager. `manager/manager-role.ts` implements the running manager.
  */
+import { rmSync } from 'node:fs'
+import { join } from 'node:path'
 import { SwarmError } from '../../lib/errors.ts'
 import { withTimeout } from '../../lib/io/timeout.ts'
 import type { Log } from '../../lib/log.ts'
@@ -12,7 +14,7 @@ import { localCaller } from '../../manager/manager.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { Delivery } from '../../manager/store/watch.ts'
 import { loadDataKeys } from '../identity/data-keys.ts'
-import { type Identity, transportOf } from '../identity/identity.ts'
+import { type Identity, transportOf, USAGE_FOLDER } from '../identity/identity.ts'
 import type { KeyVault } from '../identity/key-vault.ts'
 import type { OwnIdentity } from '../identity/own-identity.ts'
 import type { ImageExchange } from '../images/image-exchange.ts'
@@ -222,9 +224,10 @@ export class LocalManager {
     )
   }
 
-  /** Deletes the Raft log after this node has left the Raft group. */
+  /** Deletes the Raft log and the usage history after this node has left the Raft group. */
   forgetMember(): void {
-    const { vault, identity, member } = this.#options
+    const { config, vault, identity, member } = this.#options
+    rmSync(join(config.stateDirectory, USAGE_FOLDER), { recursive: true, force: true })
     // Decrypt the node's keys on disk. The node is now a worker, and autolock encrypts only the
     // keys of managers.
     vault.setLock(undefined)

@@ -78,6 +78,11 @@ export class NodeFollowers {
     this.#openDueStreams()
   }
 
+  /** Returns the nodes that should report, whether they do or not. */
+  listIds(): readonly string[] {
+    return [...this.#followers.keys()]
+  }
+
   close(): void {
     for (const { stream } of this.#followers.values()) stream?.close()
     this.#followers.clear()

@@ -32,6 +32,7 @@ function newWorld(nodes: readonly Node[]) {
     random: newSeededRandom('usage'),
     log: silentLog,
     figures: new Figures(),
+    listRoutes: () => [],
     open: async (nodeId) => {
       asked.push(nodeId)
       if (nodeId.startsWith('mute')) await new Promise(() => undefined)
@@ -41,7 +42,7 @@ function newWorld(nodes: readonly Node[]) {
     },
   })
   const round = async (monotonicMs: number): Promise<void> => {
-    collector.round({ monotonicMs })
+    collector.round({ monotonicMs, wallMs: monotonicMs })
     await settle()
   }
   return { world, asked, streams, collector, round }
@@ -59,7 +60,7 @@ test('a manager records the reports of ready nodes, and does not ask older nodes
   await round(5_000)
 
   expect(asked).toEqual(['a'])
-  expect(collector.history.read({ kind: 'node', id: 'a' }, 1, 5_000)[0]?.load?.cpu).toBe(2)
+  expect(collector.history.read({ kind: 'node', id: 'a' }, 1, 5_000)[0]?.means?.[0]).toBe(2)
 })
 
 test('a broken stream is opened again after a backoff', async () => {

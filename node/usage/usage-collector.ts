@@ -3,26 +3,37 @@
  * every 10 s (`usage-meter.ts`), and `api/usage-history.ts` stores them.
  */
 
+import type { RouteFigures } from '../../api/route-usage.ts'
 import { REPORT_LIFE_MS, UsageHistory } from '../../api/usage-history.ts'
-import type { View } from '../../manager/store/view.ts'
+import { SAMPLE_MS } from '../../api/usage-series.ts'
 import type { HostHealth } from '../../proto/gen/container-streams.ts'
+import type { RoundTime } from '../io/main-loop.ts'
 import { type CollectorOptions, NodeFollowers } from './node-followers.ts'
 
 /**
  * The lowest cluster version (feature level) that a node must support to report its resource usage.
  */
 const USAGE_VERSION = 3
-const SAMPLE_MS = 5_000
+/** A node's object shows an outage only while the node is down. */
+const MARK_MS = 1_000
+
+export type UsageCollectorOptions = CollectorOptions & {
+  readonly listRoutes: (nowMs: number) => readonly RouteFigures[]
+}
 
 export class UsageCollector {
   readonly history: UsageHistory = new UsageHistory()
-  readonly #view: () => View
+  readonly #options: UsageCollectorOptions
   readonly #followers: NodeFollowers
   #sampledMs = -Infinity
+  #marked = { atMs: -Infinity, index: -1 }
 
   /** The reports about a node's health come on the same stream, and go to `onHealth`. */
-  constructor(options: CollectorOptions, onHealth?: (nodeId: string, health: HostHealth) => void) {
-    this.#view = options.view
+  constructor(
+    options: UsageCollectorOptions,
+    onHealth?: (nodeId: string, health: HostHealth) => void,
+  ) {
+    this.#options = options
     this.#followers = new NodeFollowers(options, {
       name: 'resource usage',
       request: {
@@ -43,11 +54,18 @@ export class UsageCollector {
     })
   }
 
-  round({ monotonicMs }: { readonly monotonicMs: number }): void {
+  round({ monotonicMs, wallMs }: Omit<RoundTime, 'isOver'>): void {
     this.#followers.round(monotonicMs)
+    const view = this.#options.view()
+    if (monotonicMs - this.#marked.atMs >= MARK_MS && view.index !== this.#marked.index) {
+      this.#marked = { atMs: monotonicMs, index: view.index }
+      this.history.mark(view, wallMs)
+    }
     if (monotonicMs - this.#sampledMs < SAMPLE_MS) return
     this.#sampledMs = monotonicMs
-    this.history.sample(this.#view(), monotonicMs)
+    const followedIds = this.#followers.listIds()
+    const routes = this.#options.listRoutes(monotonicMs)
+    this.history.sample(view, { monotonicMs, wallMs, followedIds, routes })
   }
 
   close(): void {

@@ -27,6 +27,12 @@ const LOAD = {
 }
 const means = list(unchecked<number | null | undefined>({ type: ['number', 'null'] }))
 
+const UsageMark = object({
+  Time: about(integer, 'in Unix seconds'),
+  Kind: choice('deployment', 'failover', 'outage'),
+  Text: text,
+})
+
 export type RouteUsage = Infer<typeof RouteUsage>
 const RouteUsage = object({
   Service: about(text, 'the id of the service'),
@@ -115,9 +121,20 @@ export const CLUSTER = {
     query: some({
       node: about(text, 'the name or id of a node'),
       service: about(text, 'the name or id of a service'),
-      seconds: about(between(1, 86_400), 'how far the history goes back; default: an hour'),
+      seconds: about(between(1, 2_592_000), 'how far back, up to 30 days; default: an hour'),
     }),
-    reply: object({ Times: about(list(integer), 'in Unix seconds'), Cpu: means, Memory: means }),
+    reply: object(
+      {
+        Times: about(list(integer), 'the start of each interval, in Unix seconds'),
+        Cpu: means,
+        Memory: means,
+        Marks: about(list(UsageMark), 'oldest first'),
+      },
+      {
+        Requests: about(means, 'per second, on all routes of a service; absent without figures'),
+        Errors: about(means, 'the same, for the requests with a status from 500 or no answer'),
+      },
+    ),
     refusals: { 400: 'a parameter is missing or invalid', 404: 'there is no such node or service' },
   },
   'GET /reservations': {

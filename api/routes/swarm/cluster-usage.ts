@@ -1,16 +1,18 @@
 /**
  * Returns the CPU and memory usage of nodes and services: the current figures, and their history
- * of up to 24 hours. The current figures include the requests of routes.
+ * of up to 30 days. The current figures include the requests of routes.
  * `api/routes/containers/usage.ts` returns the usage of single containers.
  */
 import { refusal } from '../../../lib/errors.ts'
 import type { View } from '../../../manager/store/view.ts'
+import type { UsageMark } from '../../../proto/gen/usage-history.ts'
 import type { RouteUsage } from '../../../rules/api/cluster.ts'
 import type { Input } from '../../../rules/api/operations.ts'
 import type { Route } from '../../route.ts'
 import type { RouteFigures } from '../../route-usage.ts'
 import { serve } from '../../serve.ts'
-import { type Load, type Subject, toLoad } from '../../usage-history.ts'
+import { type Load, toLoad, type UsageHistory } from '../../usage-history.ts'
+import { limitMarks, type Subject } from '../../usage-marks.ts'
 import { findNode } from './nodes.ts'
 import { findService } from './services.ts'
 
@@ -49,22 +51,64 @@ export const clusterUsageRoutes: readonly Route[] = [
     }
   }),
   serve('GET /usage/history', async (api, _ask, { seconds = SECONDS_DEFAULT, ...query }) => {
-    const subject = getSubject(await api.backend.read('stale'), query)
-    const { history, nowMs } = api.backend.usage()
-    const points = history.read(subject, seconds * 1_000, nowMs)
+    const view = await api.backend.read('stale')
+    const subject = getSubject(view, query)
+    const { history, untilFilled } = api.backend.usage()
+    await untilFilled()
     const wallMs = api.wallMs()
-    const loads = points.map(({ load }) => load && loadToJson(load))
+    const points = history.read(subject, seconds * 1_000, wallMs)
+    const requests = history.read({ kind: 'requests', id: subject.id }, seconds * 1_000, wallMs)
+    const hasRequests = requests.some(({ means }) => means !== undefined)
+    const marks = listMarks(view, history, subject).filter(
+      (mark) => mark.wallMs >= wallMs - seconds * 1_000 && mark.wallMs <= wallMs,
+    )
     // Points without a measurement are undefined here, and become `null` in the JSON arrays.
     return {
-      Times: points.map(({ ageMs }) => Math.round((wallMs - ageMs) / 1_000)),
-      Cpu: loads.map((load) => load?.Cpu),
-      Memory: loads.map((load) => load?.Memory),
+      Times: points.map((point) => point.wallMs / 1_000),
+      Cpu: points.map(({ means }) => means && round(means[0])),
+      Memory: points.map(({ means }) => means && Math.round(means[1])),
+      Requests: hasRequests ? requests.map(({ means }) => means && round(means[0])) : undefined,
+      Errors: hasRequests ? requests.map(({ means }) => means && round(means[1])) : undefined,
+      Marks: limitMarks(marks, wallMs).map((mark) => ({
+        Time: Math.floor(mark.wallMs / 1_000),
+        Kind: mark.kind,
+        Text: `${mark.prefix}${describeMark(view, mark)}`,
+      })),
     }
   }),
 ]
 
+/** A node also gets the marks of the services that have tasks on it, if the caller may read them. */
+function listMarks(
+  view: View,
+  history: UsageHistory,
+  subject: Subject,
+): readonly (UsageMark & { readonly prefix: string })[] {
+  const tasks = subject.kind === 'node' ? [...view.tasks.by('node', subject.id)] : []
+  const ofServices = [...new Set(tasks.map(({ serviceId }) => serviceId))].flatMap((id) => {
+    const name = view.services.get(id)?.spec?.annotations?.name
+    const marks = name === undefined ? [] : history.listMarks({ kind: 'service', id })
+    return marks
+      .filter(({ kind }) => kind !== 'outage')
+      .map((mark) => ({ ...mark, prefix: `${name}: ` }))
+  })
+  return [...history.listMarks(subject).map((mark) => ({ ...mark, prefix: '' })), ...ofServices]
+}
+
+/** Names only the nodes and volumes that are in the caller's view. */
+function describeMark(view: View, { kind, text, nodeId, volumeId }: UsageMark): string {
+  if (kind === 'deployment') return text
+  const hostname = view.nodes.get(nodeId)?.description?.hostname
+  if (kind === 'outage') return `${hostname ? `node ${hostname}` : 'a node'} went down`
+  const name = view.volumes.get(volumeId)?.name
+  return `${name ? `volume ${name}` : 'a volume'} failed over to ${hostname || 'another node'}`
+}
+
+function round(amount: number): number {
+  return Math.round(amount * 1_000) / 1_000
+}
+
 function requestsToJson({ serviceId, route, version, recent }: RouteFigures): RouteUsage {
-  const round = (amount: number): number => Math.round(amount * 1_000) / 1_000
   return {
     Service: serviceId,
     Route: route,
@@ -76,7 +120,7 @@ function requestsToJson({ serviceId, route, version, recent }: RouteFigures): Ro
 }
 
 function loadToJson({ cpu, memoryBytes }: Load): { readonly Cpu: number; readonly Memory: number } {
-  return { Cpu: Math.round(cpu * 1_000) / 1_000, Memory: Math.round(memoryBytes) }
+  return { Cpu: round(cpu), Memory: Math.round(memoryBytes) }
 }
 
 function getSubject(view: View, { node, service }: Input<'GET /usage/history'>): Subject {

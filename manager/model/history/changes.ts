@@ -6,6 +6,7 @@ import { AUTOSCALE_LABEL } from '../../../lib/docker/autoscale-label.ts'
 import { STACK_IMAGE_LABEL } from '../../../lib/docker/labels.ts'
 import { isEqual } from '../../../lib/equal.ts'
 import { BUILD_LABEL } from '../../../lib/stack/mapping.ts'
+import type { Revision } from '../../../proto/gen/objects.ts'
 import { emptyContainerSpec, emptyTaskSpec, type ServiceSpec } from '../../../proto/gen/specs.ts'
 
 const CHANGES_MAX = 10
@@ -44,6 +45,11 @@ export function describeChanges(
       .filter(([key, value]) => !isEqual(was.others.get(key), value))
       .map(([key]) => toWords(key)),
   ]
+}
+
+/** Returns whether an entry is more than a scaling, which can happen in the middle of an update. */
+export function isDeployed({ changes }: Revision): boolean {
+  return changes.length !== 1 || !changes[0]?.startsWith('replicas ')
 }
 
 /** Cuts the texts down to what a history stores. */
