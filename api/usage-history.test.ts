@@ -83,14 +83,18 @@ test('a period without samples from a node is a gap, not stale values from an ho
   expect(readCpu(history, 60_000, 3_649_000)).toEqual([1, ...Array(4).fill(undefined), 2])
 })
 
-test('a service has a gap while a node with one of its tasks does not report', () => {
+test.each([
+['ready', ['n1', 'n2']],
+['disconnected', ['n1']],
+] as const)('a service has a gap while a %s node with its task is silent', (nodeState, followedIds) => {
   const tasks = [task({ serviceId: 's1', nodeId: 'n2', status: { state: 'running' } })]
-  const state = storeWith({ ...WORLD, tasks }).view()
+  const nodes = [node({ id: 'n1' }), node({ id: 'n2', status: { state: nodeState } })]
+  const state = storeWith({ ...WORLD, tasks, nodes }).view()
   const history = new UsageHistory()
   history.report('n1', usage(1_000, ['s1']), 0)
-  history.sample(state, at(0, { followedIds: ['n1', 'n2'] }))
+  history.sample(state, at(0, { followedIds }))
   history.report('n2', usage(1_000, ['s1']), 0)
-  history.sample(state, at(10_000, { followedIds: ['n1', 'n2'] }))
+  history.sample(state, at(10_000, { followedIds }))
 
   expect(history.read(S1, 20_000, 10_000).map(({ means }) => means?.[0])).toEqual([undefined, 2])
 })

@@ -85,7 +85,8 @@ export class UsageHistory {
     if (nodes.size === 0) return
     for (const [id, usage] of nodes) add('node', id, toPair(toLoad(usage)))
     // A sum that lacks a node would look like a drop in the load. A gap can be filled later.
-    const silentIds = followedIds.filter((id) => !nodes.has(id))
+    const away = [...view.nodes.list()].filter(({ status }) => status?.state === 'disconnected')
+    const silentIds = [...followedIds, ...away.map(({ id }) => id)].filter((id) => !nodes.has(id))
     const partialIds = new Set(silentIds.flatMap((id) => listRunningServices(view, id)))
     for (const [id, load] of this.listServices(view, monotonicMs))
       if (!partialIds.has(id)) add('service', id, toPair(load))
