@@ -84,20 +84,23 @@ test('a period without samples from a node is a gap, not stale values from an ho
 })
 
 test.each([
-['ready', ['n1', 'n2']],
-['disconnected', ['n1']],
-] as const)('a service has a gap while a %s node with its task is silent', (nodeState, followedIds) => {
-  const tasks = [task({ serviceId: 's1', nodeId: 'n2', status: { state: 'running' } })]
-  const nodes = [node({ id: 'n1' }), node({ id: 'n2', status: { state: nodeState } })]
-  const state = storeWith({ ...WORLD, tasks, nodes }).view()
-  const history = new UsageHistory()
-  history.report('n1', usage(1_000, ['s1']), 0)
-  history.sample(state, at(0, { followedIds }))
-  history.report('n2', usage(1_000, ['s1']), 0)
-  history.sample(state, at(10_000, { followedIds }))
+  ['ready', ['n1', 'n2']],
+  ['disconnected', ['n1']],
+] as const)(
+  'a service has a gap while a %s node with its task is silent',
+  (nodeState, followedIds) => {
+    const tasks = [task({ serviceId: 's1', nodeId: 'n2', status: { state: 'running' } })]
+    const nodes = [node({ id: 'n1' }), node({ id: 'n2', status: { state: nodeState } })]
+    const state = storeWith({ ...WORLD, tasks, nodes }).view()
+    const history = new UsageHistory()
+    history.report('n1', usage(1_000, ['s1']), 0)
+    history.sample(state, at(0, { followedIds }))
+    history.report('n2', usage(1_000, ['s1']), 0)
+    history.sample(state, at(10_000, { followedIds }))
 
-  expect(history.read(S1, 20_000, 10_000).map(({ means }) => means?.[0])).toEqual([undefined, 2])
-})
+    expect(history.read(S1, 20_000, 10_000).map(({ means }) => means?.[0])).toEqual([undefined, 2])
+  },
+)
 
 test('an idle route has no requests, and a silent router leaves a gap', () => {
   const nodes = ['n1', 'n2'].map((id) => node({ id, description: { router: {} } }))
