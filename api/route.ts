@@ -5,6 +5,7 @@
  * Routes declare the paths of the Docker Engine API without a version prefix such as `/v1.41`. The
  * server accepts each path with or without that prefix.
  */
+
 import type { Duplex } from 'node:stream'
 import { refusal } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
@@ -13,6 +14,7 @@ import type { View } from '../manager/store/view.ts'
 import type { Operation } from '../rules/api/operation.ts'
 import type { ApiSigner } from './access/api-signer.ts'
 import type { AuditLog } from './access/audit-log.ts'
+import type { JobPasses } from './access/job-passes.ts'
 import type { Backend } from './backend.ts'
 import type { ExecTable } from './containers/exec-table.ts'
 import type { BrowserSessions } from './dashboard/browser-sessions.ts'
@@ -31,6 +33,7 @@ export type Api = {
   readonly specs: SpecHistory
   readonly execs: ExecTable
   readonly sessions: BrowserSessions
+  readonly passes: JobPasses
   /**
    * Serves the API on a connection whose requests each need credentials. Resolves when the
    * connection ends.

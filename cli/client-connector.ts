@@ -3,12 +3,14 @@
  * down, it goes on to the next one. It does so only before it hands out a connection, so no request
  * is ever sent twice. `client.ts` sends the requests.
  */
+
 import { once } from 'node:events'
 import { connect, isIP, type Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { defined } from '../lib/assert.ts'
 import { messageOf, SwarmError } from '../lib/errors.ts'
 import { systemCodeOf } from '../lib/system-error.ts'
+import type { AskForPass, JobPass } from './ci/job-pass.ts'
 import type { Endpoint, Target } from './client-endpoint.ts'
 import type { SshTunnel, SshWorld } from './ssh/tunnel.ts'
 
@@ -22,6 +24,7 @@ export class Connector {
   readonly #world: SshWorld
   readonly #tunnels = new Map<Endpoint, SshTunnel>()
   readonly #warnings = new Set<string>()
+  #pass: Promise<JobPass> | undefined
   #index = 0
   #hasConnected = false
   #isClosed = false
@@ -68,6 +71,14 @@ export class Connector {
     }
   }
 
+  /** Returns the token or the job's pass for the next request, if the client has one. */
+  async findBearer(ask: AskForPass): Promise<string | undefined> {
+    const { token, identity } = this.target
+    if (identity === undefined) return token?.text
+    this.#pass ??= import('./ci/job-pass.ts').then(({ JobPass }) => new JobPass(identity, ask))
+    return (await this.#pass).get()
+  }
+
   /** Tells the connector that a connection broke, so that it checks the daemon before the next. */
   doubt(): void {
     this.#tunnels.get(this.endpoint)?.doubt()
@@ -76,11 +87,13 @@ export class Connector {
   /** Ends every `ssh` that this connector has started. */
   async close(): Promise<void> {
     this.#isClosed = true
+    await this.#pass?.then((pass) => pass.close())
     await Promise.all([...this.#tunnels.values()].map((tunnel) => tunnel.close()))
   }
 
   /** Turns the error of a connection into a SwarmError that says what the user can do. */
-  explain(cause: unknown, { host }: Endpoint): unknown {
+  explain(cause: unknown, endpoint: Endpoint): unknown {
+    const { host } = endpoint
     if (cause instanceof SwarmError || !(cause instanceof Error)) return cause
     const code = systemCodeOf(cause)
     if (code === 'EACCES' || code === 'EPERM')
@@ -88,6 +101,13 @@ export class Connector {
         'permission-denied',
         `permission denied at ${host}: use sudo, or become a member of the group tsswarm`,
         { cause, facts: { isSocketClosed: true } },
+      )
+    const isHttps = endpoint.kind === 'tcp' && endpoint.isHttps === true
+    if (isHttps && code === 'ECONNRESET' && !this.#hasConnected)
+      return new SwarmError(
+        'unavailable',
+        `${host} closed the connection at once: it has no certificate yet, or reaches no manager. "tsswarm doctor" on a manager says why`,
+        { cause },
       )
     if (code === 'ENOENT' || code === 'ECONNREFUSED')
       return new SwarmError(
@@ -133,6 +153,8 @@ export class Connector {
     const { hostname, port } = endpoint
     const { tls, token } = this.target
     const server = { host: hostname, port, servername: isIP(hostname) ? '' : hostname }
+    if (tls === undefined && endpoint.isHttps)
+      return (await import('./pinned-tls.ts')).connectPublic(server, token?.fingerprint, signal)
     if (tls === undefined && token !== undefined)
       return (await import('./pinned-tls.ts')).connectPinned(server, token.fingerprint, signal)
     if (tls === undefined) return until('connect', connect({ host: hostname, port }), signal)

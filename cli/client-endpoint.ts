@@ -2,7 +2,9 @@
  * Turns the addresses of daemons into endpoints, and adds the certificates and the token from the
  * flags and the environment. `context/choice.ts` decides which addresses a command uses.
  */
+
 import { parseApiToken } from '../lib/api-token.ts'
+import { findIdentitySource, type IdentitySource } from './ci/identity-source.ts'
 import { chooseDaemon, findSetting } from './context/choice.ts'
 import { readContexts } from './context/store.ts'
 import type { HostFlags } from './host-options.ts'
@@ -17,7 +19,13 @@ export type Endpoint = {
   readonly host: string
 } & (
   | { readonly kind: 'unix'; readonly socketPath: string }
-  | { readonly kind: 'tcp'; readonly hostname: string; readonly port: number }
+  | {
+      readonly kind: 'tcp'
+      readonly hostname: string
+      readonly port: number
+      /** Whether the server may have a certificate from one of the system's authorities. */
+      readonly isHttps?: boolean
+    }
   | { readonly kind: 'ssh'; readonly address: SshAddress }
 )
 
@@ -29,6 +37,8 @@ export type Target = {
   readonly tls: { readonly ca: string; readonly cert: string; readonly key: string } | undefined
   /** The access token from TSSWARM_TOKEN, and the CA fingerprint that is embedded in the token. */
   readonly token: { readonly text: string; readonly fingerprint: string } | undefined
+  /** Where a CI job without other credentials gets its identity. */
+  readonly identity?: IdentitySource | undefined
 }
 
 /**
@@ -41,10 +51,19 @@ export function findTarget(flags: HostFlags, env: Env): Target {
   const hasTlsFlag = [flags.tlscacert, flags.tlscert, flags.tlskey].some(Boolean)
   if (hasTlsFlag && endpoints.every(({ kind }) => kind === 'ssh'))
     throw usageError('--tlscacert, --tlscert and --tlskey do not apply to ssh://: leave them out')
+  const ports = endpoints.flatMap((each) => (each.kind === 'tcp' ? each : []))
+  // A CI job often has DOCKER_CERT_PATH for its own Docker daemon.
+  const isPublic = ports.every(({ host }) => !/:\d+\/?$/.test(host)) || env['TSSWARM_ID_TOKEN']
+  const own = isPublic ? { ...env, DOCKER_CERT_PATH: undefined } : env
+  const tls = ports.length > 0 ? readTls(flags, own) : undefined
+  const token = readToken(env['TSSWARM_TOKEN']?.trim() ?? '')
+  if (tls !== undefined || token !== undefined) return { endpoints, tls, token }
+  const isHttps = endpoints.every((each) => each.kind === 'tcp' && each.isHttps)
   return {
     endpoints,
-    tls: endpoints.some(({ kind }) => kind === 'tcp') ? readTls(flags, env) : undefined,
-    token: readToken(env['TSSWARM_TOKEN']?.trim() ?? ''),
+    tls,
+    token,
+    identity: findIdentitySource(env, isHttps ? addresses[0] : undefined),
   }
 }
 
@@ -53,12 +72,15 @@ export function parseEndpoint(host: string, source: string): Endpoint {
   if (host.startsWith('ssh://')) return { kind: 'ssh', host, address: parseSshAddress(host) }
   const socketPath = /^unix:\/\/(\/.+)$/.exec(host)?.[1]
   if (socketPath !== undefined) return { kind: 'unix', host, socketPath }
-  const [, hostname, port] = /^(?:tcp|https):\/\/(\[[^\]]+\]|[^:/]+):(\d+)\/?$/.exec(host) ?? []
+  const isHttps = host.startsWith('https://')
+  const [, hostname, port = isHttps ? '443' : undefined] =
+    /^(?:tcp|https):\/\/(\[[^\]]+\]|[^:/]+)(?::(\d+))?\/?$/.exec(host) ?? []
   if (hostname === undefined || port === undefined)
     throw usageError(
-      `${source}: "${host}" is not ssh://[USER@]HOST, tcp://HOST:PORT or unix:///PATH`,
+      `${source}: "${host}" is not ssh://[USER@]HOST, https://HOST, tcp://HOST:PORT or unix:///PATH`,
     )
-  return { kind: 'tcp', host, hostname: hostname.replace(/^\[|\]$/g, ''), port: Number(port) }
+  const name = hostname.replace(/^\[|\]$/g, '')
+  return { kind: 'tcp', host, hostname: name, port: Number(port), ...(isHttps && { isHttps }) }
 }
 
 function readToken(text: string): Target['token'] {

@@ -27,7 +27,11 @@ const CODES: ReadonlyMap<number, Code> = new Map([
 ])
 
 const EXPECTATION_FAILED = 417
+const PASS_MS = 60_000
 const URL_LENGTH_MAX = 16 * 1_024
+
+/** A job gets its credentials here, so this request needs none. */
+const PASSES_PATH = '/tsswarm/v1/passes'
 
 /** The requests that change the membership of whichever node receives them. */
 const MEMBERSHIP_PATHS = [
@@ -125,6 +129,8 @@ export class Client {
   at(hostname: string): Client | undefined {
     const { endpoint, target } = this.#connector
     if (endpoint.kind !== 'tcp' || target.endpoints.length > 1) return undefined
+    // The routers behind the API's host choose a manager themselves.
+    if (endpoint.isHttps && (endpoint.port === 443 || target.identity)) return undefined
     const host = `tcp://${hostname.includes(':') ? `[${hostname}]` : hostname}:${endpoint.port}`
     const connector = this.#connector.to({ ...endpoint, host, hostname })
     return new Client(connector, this.#consistency, this.node)
@@ -293,6 +299,7 @@ export class Client {
         'invalid-argument',
         'a name or filter is too long: a request may have 16 KiB of them',
       )
+    const bearer = path === PASSES_PATH ? undefined : await this.#findBearer()
     const { socket, endpoint } = await this.#connector.connect(call.signal)
     if (endpoint !== this.#connector.target.endpoints[0] && MEMBERSHIP_PATHS.includes(path)) {
       socket.destroy()
@@ -301,11 +308,21 @@ export class Client {
         `this command would change ${endpoint.host} instead of the context's first manager: name the node with --host`,
       )
     }
-    return { socket, request: this.#request(endpoint, method, path, call) }
+    return { socket, request: this.#request(endpoint, bearer, { ...call, method, path }) }
   }
 
-  #request(endpoint: Endpoint, method: string, path: string, call: Call): HttpRequest {
-    const { token } = this.#connector.target
+  #findBearer(): Promise<string | undefined> {
+    return this.#connector.findBearer((body) => {
+      const signal = AbortSignal.timeout(PASS_MS)
+      return new Client(this.#connector).ask('POST /passes', { body }, { signal })
+    })
+  }
+
+  #request(
+    endpoint: Endpoint,
+    bearer: string | undefined,
+    { method, path, ...call }: Call & { readonly method: string; readonly path: string },
+  ): HttpRequest {
     const isStale = method === 'GET' && this.#consistency === 'stale'
     const query = { ...call.query, ...(isStale ? { consistency: 'stale' } : {}) }
     return {
@@ -317,7 +334,7 @@ export class Client {
         // that Docker clients do not know.
         'User-Agent': 'tsswarm',
         Host: endpoint.kind === 'tcp' ? `${endpoint.hostname}:${endpoint.port}` : 'tsswarm',
-        ...(token === undefined ? {} : { Authorization: `Bearer ${token.text}` }),
+        ...(bearer === undefined ? {} : { Authorization: `Bearer ${bearer}` }),
         ...(method === 'POST' ? { 'Content-Type': 'application/json' } : {}),
         // The `Tsswarm-Node` header names the node that should handle the request. An older daemon
         // would ignore that header and run the command on its own node. The client therefore also

@@ -7,7 +7,7 @@
 export const HOST_OPTIONS = [
   [
     '-H, --host <ADDRESS>',
-    'Daemon to connect to: ssh://USER@HOST, tcp://HOST:PORT or unix:///PATH (env TSSWARM_HOST, DOCKER_HOST)',
+    'Daemon to connect to: ssh://USER@HOST, https://HOST, tcp://HOST:PORT or unix:///PATH (env TSSWARM_HOST, DOCKER_HOST)',
   ],
   ['-c, --context <NAME>', 'Saved context to connect to (env TSSWARM_CONTEXT)'],
   ['--tlscacert <FILE>', 'CA certificates for verifying a tcp:// daemon'],

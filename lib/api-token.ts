@@ -6,6 +6,12 @@
 
 export const TOKEN_PREFIX = 'TSWTKN-'
 
+/** The issuers of the identities of CI jobs, on which anybody can run a job. */
+export const GITHUB_ISSUER = 'https://token.actions.githubusercontent.com'
+export const GITLAB_ISSUER = 'https://gitlab.com'
+/** A job's pass works for this long. The job can renew it (docs/deploy-from-ci.md). */
+export const PASS_LIFE_MS: number = 15 * 60_000
+
 export type ApiToken = {
   /** The SHA-256 hash of the CA's certificate, as 64 hexadecimal digits. */
   readonly fingerprint: string

@@ -5,12 +5,14 @@
  * and exits, and systemd or another supervisor restarts it.
  */
 
+import { transportOf } from './identity/identity.ts'
 import { watchOwnAddresses } from './io/own-address.ts'
+import { ApiRelay } from './manager/api-relay.ts'
 import '../lib/io/module-pack.ts'
 import { mkdirSync } from 'node:fs'
 import { createServer } from 'node:http'
 import { join } from 'node:path'
-import { newApi } from '../api/server/server.ts'
+import { type ApiServer, newApi } from '../api/server/server.ts'
 import { logReplacedData } from '../api/swarm/replaced-data.ts'
 import { SwarmError } from '../lib/errors.ts'
 import { systemClock } from '../lib/io/clock.ts'
@@ -71,8 +73,13 @@ async function main(config: Config, log: Log): Promise<void> {
     },
   })
   loop.start()
+  const relay = new ApiRelay({
+    findIdentity: () => node.identity && transportOf(node.identity),
+    listManagers: () => node.listManagers().map(({ addr }) => addr),
+    log: log.child({ component: 'api' }),
+  })
   const { runtime, networks, keeper, logShipping, backups, programs, listHostWarnings, clean } =
-    await openRuntime(config, log)
+    await openRuntime(config, log, (client) => void relay.pass(client))
   // This call only validates the settings: it throws if the operator has reserved so much CPU or
   // memory that none is left for tasks. Otherwise the error would appear only later, each time the
   // node reports its resources.
@@ -96,6 +103,7 @@ async function main(config: Config, log: Log): Promise<void> {
     runtime,
     keeper,
     audit,
+    serveApi: (connection) => api.servePublic(connection),
     leases: new FenceLeases({
       files: new FenceFiles(openHostPaths(config.stateDirectory).runDirectory),
       runtime,
@@ -164,7 +172,7 @@ async function main(config: Config, log: Log): Promise<void> {
     }),
   )
   const issuer = { backend, signer: lazyApiSigner, wallMs: Date.now, log }
-  const api = newApi({
+  const api: ApiServer = newApi({
     audit,
     signer: lazyApiSigner,
     backend,

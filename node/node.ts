@@ -108,6 +108,7 @@ export type NodeOptions = {
   readonly runtime: Runtime
   readonly keeper: LocalManagerOptions['keeper']
   readonly audit: LocalManagerOptions['audit']
+  readonly serveApi: LocalManagerOptions['serveApi']
   readonly leases: FenceLeases
   readonly describe: (identity: Described) => Promise<NodeDescription>
   readonly progress: SharedArrayBuffer
@@ -182,6 +183,7 @@ export class Node {
       signer,
       keeper: options.keeper,
       audit: options.audit,
+      serveApi: options.serveApi,
       progress,
       onFatal,
       listManagers,

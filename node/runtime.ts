@@ -4,6 +4,7 @@
  * the host features that the keeper has detected.
  */
 
+import type { Socket } from 'node:net'
 import { availableParallelism, hostname, totalmem } from 'node:os'
 import type { LocalNetworks } from '../api/backend.ts'
 import { untilContainerdAnswers } from '../engine/containerd/client.ts'
@@ -55,7 +56,11 @@ export type OpenedRuntime = {
  * Opens the container runtime of this node and starts the keeper, the daemon's helper process.
  * Resolves when both are ready.
  */
-export async function openRuntime(config: Config, log: Log): Promise<OpenedRuntime> {
+export async function openRuntime(
+  config: Config,
+  log: Log,
+  onApiClient: (client: Socket) => void,
+): Promise<OpenedRuntime> {
   const paths = openHostPaths(config.stateDirectory)
   const keeper = new KeeperClient({ paths, log: log.child({ component: 'keeper' }) })
   const logShipping = new NodeLogShipping(paths.logDirectory, log.child({ component: 'logs' }))
@@ -83,6 +88,7 @@ export async function openRuntime(config: Config, log: Log): Promise<OpenedRunti
   const host = await openKeeperHost({
     paths,
     keeper,
+    onApiClient,
     refusedPorts: refusedPorts(config),
     wireguardPort: config.wireguardPort,
     log: log.child({ component: 'network' }),

@@ -38,6 +38,7 @@ const HOMES: Readonly<Record<string, readonly string[]>> = {
   nodemailer: ['node/notify/email.ts'],
   scslre: ['*.test.ts'],
   'smtp-server': ['*.test.ts'],
+  jose: ['api/access/identity-checker.ts'],
   pino: ['node/io/log.ts'],
   '@peculiar/x509': ['node/io/signer.ts', 'test/', 'proto/grpc.test.ts'],
   'reflect-metadata': ['node/io/signer.ts', 'test/', 'proto/grpc.test.ts'],

@@ -31,7 +31,7 @@ const NAME_PARAMETERS = ['name', 'fromImage', 'repo', 't']
  * Routes that the audit log skips, because they change nothing or are part of a command that was
  * already recorded.
  */
-const UNRECORDED = /\/(?:resize|plan|connection)$|^\/exec\/:id\/json$/
+const UNRECORDED = /\/(?:resize|plan|connection|passes)$|^\/exec\/:id\/json$/
 
 /** An in-flight request. Its fields are filled in as it is processed. */
 export type Attempt = {
@@ -117,6 +117,7 @@ export class Auditor {
       User: caller.name,
       Role: caller.role,
       TokenID: caller === NOBODY ? '' : caller.tokenId,
+      ...(caller.job !== undefined && { Job: caller.job }),
       From: findOrigin(attempt),
       Action: formatAction(attempt),
       ...subject,

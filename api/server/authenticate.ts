@@ -3,6 +3,7 @@
  * including connection upgrades and requests forwarded to another node. An invalid token costs only
  * one lookup and one hash, and never involves another node.
  */
+
 import { hash } from 'node:crypto'
 import type { IncomingMessage } from 'node:http'
 import type { Socket } from 'node:net'
@@ -19,13 +20,14 @@ import {
 } from '../../manager/model/access/access.ts'
 import type { View } from '../../manager/store/view.ts'
 import { findDelegation } from '../access/delegation.ts'
+import { PASS_PREFIX } from '../access/job-passes.ts'
 import { findSessionSecret } from '../dashboard/browser-sessions.ts'
 import type { Api } from '../route.ts'
 import { checkSameOrigin, isWebSocket } from './cross-site.ts'
 import { findForwarded } from './forwarded-caller.ts'
 import { findAdmissionError, isTrusted } from './listen.ts'
 
-export type Gate = Pick<Api, 'backend' | 'sessions' | 'wallMs'>
+export type Gate = Pick<Api, 'backend' | 'sessions' | 'passes' | 'wallMs'>
 
 /**
  * Returns the caller of a request. Throws SwarmError `unauthenticated` if the credentials are
@@ -60,6 +62,7 @@ export async function authenticate(gate: Gate, request: IncomingMessage): Promis
       'this request needs a token: set TSSWARM_TOKEN, or send the header "Authorization: Bearer TOKEN"',
     )
   const view = await readState(gate)
+  if (bearer?.startsWith(PASS_PREFIX)) return gate.passes.getCaller(view, bearer, request)
   const tokenId =
     certificateHash === undefined
       ? findBearer(view, bearer ?? '')

@@ -59,6 +59,7 @@ export function findForwarded({ headers, socket }: IncomingMessage): Forwarded |
       quota: quotaFromJson(parse(QuotaJson, json['quota'], true)),
     }),
     isSession: flagAt(json, 'isSession'),
+    ...(json['job'] !== undefined && { job: textAt(json, 'job') }),
   }
   return { caller, from: textAt(json, 'from') }
 }

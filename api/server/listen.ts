@@ -10,7 +10,7 @@
  */
 import { chmodSync, chownSync, mkdirSync, readFileSync } from 'node:fs'
 import { rm, stat } from 'node:fs/promises'
-import type { IncomingMessage, RequestListener } from 'node:http'
+import type { IncomingMessage, RequestListener, ServerOptions } from 'node:http'
 import { createServer, type Server } from 'node:http'
 import { createServer as createTlsServer, type Server as HttpsServer } from 'node:https'
 import { connect, type Socket } from 'node:net'
@@ -108,15 +108,8 @@ export type Requests = {
   readonly isUpgrade: (request: IncomingMessage) => boolean
 }
 
-/**
- * Starts a server on this address. Throws SwarmError `failed-precondition` if the address is
- * already in use.
- */
-export async function listen(
-  listener: ApiListener,
-  { onRequest, isUpgrade }: Requests,
-): Promise<Listening> {
-  const options = {
+export function serverOptionsOf({ isUpgrade }: Requests): ServerOptions {
+  return {
     keepAliveTimeout: KEEP_ALIVE_MS,
     shouldUpgradeCallback: isUpgrade,
     // Only the headers have a timeout. The request body has none, because image and file uploads
@@ -124,6 +117,15 @@ export async function listen(
     requestTimeout: 0,
     headersTimeout: HEADERS_MS,
   }
+}
+
+/**
+ * Starts a server on this address. Throws SwarmError `failed-precondition` if the address is
+ * already in use.
+ */
+export async function listen(listener: ApiListener, requests: Requests): Promise<Listening> {
+  const { onRequest } = requests
+  const options = serverOptionsOf(requests)
   switch (listener.kind) {
     case 'unix': {
       const server = createServer(options, onRequest)

@@ -16,6 +16,7 @@ import type { ApiCaller } from '../../manager/model/access/access.ts'
 import type { ApiSigner } from '../access/api-signer.ts'
 import type { AuditLog } from '../access/audit-log.ts'
 import { type Delegation, delegate } from '../access/delegation.ts'
+import { JobPasses } from '../access/job-passes.ts'
 import {
   API_VERSION_MAX,
   API_VERSION_MIN,
@@ -39,7 +40,14 @@ import { withNames } from '../swarm/named-ids.ts'
 import { SpecHistory } from '../swarm/spec-history.ts'
 import { drain } from './drain.ts'
 import { type Admission, Guard } from './guard.ts'
-import { type ApiListener, distrust, type Listening, listen, type Requests } from './listen.ts'
+import {
+  type ApiListener,
+  distrust,
+  type Listening,
+  listen,
+  type Requests,
+  serverOptionsOf,
+} from './listen.ts'
 import {
   findForwarding,
   forwardConnection,
@@ -47,6 +55,7 @@ import {
   isForwardingExpected,
 } from './node-forward.ts'
 import { closeWithConnection } from './pipelined.ts'
+import { servePublicHost } from './public-host.ts'
 import { readBody } from './read-body.ts'
 import { LISTENERS_MAX, serveTunnel } from './relayed.ts'
 import { sendStream } from './stream.ts'
@@ -74,6 +83,8 @@ export type ApiServer = {
   listen(listener: ApiListener): Promise<void>
   /** Serves a connection with the rights of a following's owner. */
   serveDelegated(connection: Duplex, delegation: Delegation): void
+  /** Serves a connection that a router has passed on for the API's host. */
+  servePublic(connection: Duplex): void
   /** Stops accepting requests, and gives in-flight requests a short grace period. */
   close(): Promise<void>
   /** Answers a request without a network connection. Only tests use this function. */
@@ -117,6 +128,7 @@ export function newApi({
     specs,
     execs: new ExecTable(wallMs),
     sessions: new BrowserSessions(wallMs),
+    passes: new JobPasses(backend, wallMs),
     receiveWebhook: (stack, webhook) => receiveWebhook(backend, stack, webhook),
     serveUntrusted: (connection) => serveTunnel(relayed, connection),
     wallMs,
@@ -176,6 +188,8 @@ export function newApi({
   relayed.on('connection', (connection) => guard.guests.add(connection))
   // As on the local socket, the upload of a build may take any time.
   const delegated = createServer({ requestTimeout: 0 }, requests.onRequest)
+  const routed = createServer(serverOptionsOf(requests), requests.onRequest)
+  handleSpecialRequests(routed)
   return {
     listen: async (listener) => {
       await app.ready()
@@ -192,6 +206,15 @@ export function newApi({
       delegate(connection, delegation)
       distrust(connection)
       delegated.emit('connection', connection)
+    },
+    servePublic: (connection) => {
+      const serving = servePublicHost(backend, connection, (socket) => {
+        connections.add(socket)
+        socket.once('close', () => connections.delete(socket))
+        guard.guests.add(socket.setMaxListeners(LISTENERS_MAX))
+        routed.emit('connection', socket)
+      })
+      contain(serving, connection)
     },
     close: async () => {
       events.close()

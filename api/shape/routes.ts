@@ -43,6 +43,7 @@ export const routingSpec: Shape<RoutingSpec, RoutingJson> = declared(emptyRoutin
   AccessLog: of.some('accessLog', flag),
   FloatingAddress: of.some('floatingAddress', text),
   FloatingHook: of.some('floatingHook', text),
+  APIHost: of.some('apiHost', text),
   ACME: of.some('acme', maybe(acmeSpec)),
   Middlewares: of.some('middlewares', labels),
 })

@@ -54,6 +54,7 @@ function formatEntry(entry: AuditEntry): string {
     entry.Command,
     entry.Port && `port ${entry.Port}`,
     entry.Quota && `quota: ${entry.Quota}`,
+    entry.Job && `job: ${entry.Job}`,
     entry.Reason,
     skipped > 0 && `${skipped} similar requests were left out`,
   ]

@@ -2,11 +2,14 @@
  * `tsswarm token` manages the API tokens of people and pipelines (docs/access.md).
  * `token create` prints only the new token on stdout, so that scripts can capture it.
  */
+
 import { findBytes, findDuration, findNanoCpus } from '../../lib/amount.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { compact, type Json, timeAt } from '../../lib/json/json.ts'
 import type { CallerJson, QuotaJson, TokenChange, TokenJson } from '../../rules/api/access.ts'
+import type { Input } from '../../rules/api/operations.ts'
 import { formatQuota, quotaFromJson } from '../../rules/quota.ts'
+import { formatTrust, parseTrust, TRUST_FLAGS } from '../ci/trust-flags.ts'
 import { type CommandSpec, type FlagSpec, forEachArgument, type Invocation } from '../command.ts'
 import { confirm, FORCE_FLAG } from '../confirm.ts'
 import { checkContextName, writeContext } from '../docker-context.ts'
@@ -26,6 +29,7 @@ const QUOTA_COLUMNS = [
   { cell: '{{.Quota}}', weight: 3, widthMin: 12 },
   { cell: '{{.Usage}}', weight: 2, widthMin: 12 },
 ]
+const TRUST_COLUMN = { cell: '{{.Trusts}}', weight: 4, widthMin: 24 }
 const LIMIT_FLAGS: readonly FlagSpec[] = [
   { flags: '--stack <STACK>', help: 'Limit the token to this stack', isList: true },
   {
@@ -85,11 +89,13 @@ export const tokenCommands: readonly CommandSpec[] = [
         flags: '--docker-host <ADDRESS>',
         help: "Address for the Docker context: tcp://HOST:PORT (default: this manager's address)",
       },
+      ...TRUST_FLAGS,
     ],
     examples: [
       'tsswarm token create ci --role deploy --stack shop --expires 90d',
       'tsswarm token create ci --role deploy --stack shop --max-tasks 20 --max-memory 8g',
       'tsswarm token create ada --role deploy --stack shop --docker-context shop',
+      'tsswarm token create shop-main --role deploy --stack shop --trust-github 123456 --trust-branch main',
     ],
     run: createToken,
   },
@@ -108,6 +114,7 @@ export const tokenCommands: readonly CommandSpec[] = [
         help: 'Remove what a flag has set, such as stack or expires',
         isList: true,
       },
+      ...TRUST_FLAGS,
     ],
     examples: [
       'tsswarm token update ci --stack shop --stack blog --expires 90d',
@@ -139,7 +146,7 @@ export const tokenCommands: readonly CommandSpec[] = [
   },
   {
     name: 'whoami',
-    summary: 'Show the permissions of the token in TSSWARM_TOKEN',
+    summary: 'Show the permissions of the token in TSSWARM_TOKEN, or of this CI job',
     args: '',
     flags: [],
     examples: ['tsswarm token whoami'],
@@ -171,7 +178,9 @@ async function createToken(invocation: Invocation): Promise<void> {
     Labels: parseLabels(flags.list('label'), 'label'),
     Quota: parseQuota(invocation),
     LifetimeSeconds: parseLifetime(flags.text('expires')),
+    Trust: parseTrust(flags),
   }
+  if (wanted.Trust !== undefined) return createTrustingToken(invocation, wanted)
   const context = await planContext(invocation)
   const body = { ...wanted, ClientCertificate: context !== undefined }
   const created = await client.ask('POST /tokens', { body })
@@ -191,6 +200,27 @@ async function createToken(invocation: Invocation): Promise<void> {
   if (context !== undefined) world.warn(`Use the context with "docker --context ${context.name}".`)
 }
 
+async function createTrustingToken(
+  { flags, world, client }: Invocation,
+  body: Input<'POST /tokens'>['body'],
+): Promise<void> {
+  if (flags.isGiven('docker-context') || flags.isGiven('docker-host'))
+    throw usageError('a token with a trust rule has no secret for a Docker context')
+  const created = await client.ask('POST /tokens', { body })
+  // An older manager ignores the rule, and creates a secret.
+  if (created.Token !== '') {
+    await client.ask('DELETE /tokens/:name', { name: created.ID })
+    throw new Error('this manager has an older version, and knows no trust rules: upgrade it')
+  }
+  if (flags.has('json')) return world.print(JSON.stringify(created, undefined, 2))
+  world.print(body.Name)
+  world.warn(
+    created.Address.startsWith('https://')
+      ? `The token has no secret. A job that it trusts needs only TSSWARM_HOST=${created.Address}.`
+      : 'The token has no secret. Jobs need HTTPS: see "tsswarm route update --api-host HOST".',
+  )
+}
+
 async function updateToken(invocation: Invocation): Promise<void> {
   const { args, flags, world, client } = invocation
   const [name = ''] = args
@@ -207,19 +237,24 @@ async function updateToken(invocation: Invocation): Promise<void> {
       Labels: given('label', parseLabels(flags.list('label'), 'label')),
       Grants: given('grant', flags.list('grant')),
       LifetimeSeconds: given('expires', parseLifetime(flags.text('expires'))),
+      Trust: parseTrust(flags),
       ...parseQuota(invocation),
     }),
     ...cleared,
   )
   const amounts = compact({ Tasks, NanoCPUs, MemoryBytes })
-  // The API replaces a quota as a whole, so the amounts without a flag are sent again.
-  const readQuota = async (): Promise<QuotaJson> => {
+  const readToken = async (): Promise<TokenJson> => {
     const tokens = await client.ask('GET /tokens', {})
     const known = tokens.find((token) => token.Name === name || token.ID === name)
     if (known === undefined) throw new SwarmError('not-found', `token ${name} not found`)
-    return { ...known.Quota, ...amounts }
+    return known
   }
-  const Quota = Object.keys(amounts).length === 0 ? undefined : await readQuota()
+  // An older manager would ignore the rule.
+  if (body.Trust !== undefined && (await readToken()).Trust === undefined)
+    throw new Error(`token ${name} has a secret, so it takes no trust rule: create another one`)
+  // The API replaces a quota as a whole, so the amounts without a flag are sent again.
+  const Quota =
+    Object.keys(amounts).length === 0 ? undefined : { ...(await readToken()).Quota, ...amounts }
   if (Quota === undefined && Object.keys(body).length === 0)
     throw usageError('nothing would change: give a flag, such as --role or --expires')
   await client.ask('POST /tokens/:name', { name, body: { ...body, Quota } })
@@ -289,6 +324,7 @@ async function listTokens({ flags, world, client }: Invocation): Promise<void> {
       Grants: token.Grants.join(','),
       Quota: formatAmounts(token.Quota),
       Usage: formatAmounts(token.Usage),
+      Trusts: formatTrust(token.Trust),
       CreatedAt: formatAgo(timeAt(token.CreatedAt), nowMs),
       Expires: formatExpiry(timeAt(token.ExpiresAt), nowMs),
     })),
@@ -302,6 +338,7 @@ async function listTokens({ flags, world, client }: Invocation): Promise<void> {
       Expires: 'EXPIRES',
       Quota: 'QUOTA',
       Usage: 'USAGE',
+      Trusts: 'TRUSTS',
     },
     columns: [
       { cell: '{{.Name}}', weight: 6, widthMin: 12, cut: 'middle' },
@@ -311,6 +348,7 @@ async function listTokens({ flags, world, client }: Invocation): Promise<void> {
       { cell: '{{.CreatedAt}}', weight: 1 },
       { cell: '{{.Expires}}', weight: 4 },
       ...(tokens.some((token) => token.Quota !== undefined) ? QUOTA_COLUMNS : []),
+      ...(tokens.some((token) => token.Trust !== undefined) ? [TRUST_COLUMN] : []),
     ],
     quiet: '{{.Name}}',
     raw: { name: 'Name', role: 'Role', scope: 'Scope', expires: 'Expires' },
@@ -335,6 +373,7 @@ async function showCaller({ flags, world, client }: Invocation): Promise<void> {
   if (flags.has('json')) return world.print(JSON.stringify(caller, undefined, 2))
   world.print(`Name:    ${caller.Name}`)
   world.print(`Role:    ${caller.Role}`)
+  if (caller.Job !== undefined) world.print(`Job:     ${caller.Job}`)
   world.print(`Scope:   ${formatScope(caller)}`)
   world.print(`Grants:  ${caller.Grants.join(', ') || 'none'}`)
   world.print(`Quota:   ${formatAmounts(caller.Quota) || 'none'}`)

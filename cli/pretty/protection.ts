@@ -32,19 +32,24 @@ export function hasSeriousWeakness(protection: ProtectionJson | undefined): bool
 
 /** Returns escaped lines. Only a command is longer than `columns`, so that it can be copied. */
 export function formatProtection(protection: ProtectionJson, columns = COLUMNS_MAX): string[] {
-  const { Services, Omitted, Weaknesses, Pending, Notes } = protection
+  const { Services, Omitted, Weaknesses, Pending, Notes, API } = protection
   const width = Math.min(columns, COLUMNS_MAX)
   const rows = listShownRows(protection)
   const more = Services.length - rows.length
   const pending = Pending.length > 0 ? [`Being set up: ${formatSome(Pending, LISTED_MAX)}.`] : []
+  const api =
+    API === undefined ? [] : [[['(the API)'], ['-'], ['-'], ['-'], [URL.parse(API)?.host ?? API]]]
   const remarks = [
     ...(more > 0 ? [`${more} more services are in the output of --json.`] : []),
     ...(Omitted > 0 ? [`${Omitted} more services were not judged: the swarm is too large.`] : []),
     ...pending,
     ...Notes,
+    ...(API === undefined
+      ? []
+      : [`The API is open to the internet at ${API}, for callers with a token.`]),
   ]
   return [
-    ...formatTable([HEADER.map((title) => [title]), ...rows.map(toCells)], width),
+    ...formatTable([HEADER.map((title) => [title]), ...rows.map(toCells), ...api], width),
     ...(remarks.length > 0 ? ['', ...remarks.flatMap((text) => wrap(text, width))] : []),
     ...formatWeaknesses(Weaknesses, width),
   ].map(escapeLine)

@@ -68,6 +68,13 @@ const SETTINGS: readonly Setting[] = [
     unset: '',
   },
   {
+    name: 'api-host',
+    value: 'HOST',
+    help: 'Serve the API under this name with a public certificate; callers need a token',
+    path: ['APIHost'],
+    unset: '',
+  },
+  {
     name: 'proxy-protocol',
     help: 'Expect the PROXY protocol from trusted proxies',
     path: ['ProxyProtocol'],
@@ -182,6 +189,7 @@ export const updateCommand: CommandSpec = {
   ],
   examples: [
     'tsswarm route update --acme-email ops@example.com --node-label edge',
+    'tsswarm route update --api-host api.example.com',
     'tsswarm route update --middleware-add office=allow=192.0.2.0/24',
   ],
   run: changeSettings,

@@ -6,9 +6,11 @@
 import type { Route, RouterSettings } from '../../proto/gen/routes.ts'
 import { HTTPS_PORT, isStream } from '../../rules/routes/route.ts'
 import { formatIsHttps } from './client.ts'
+import { TO_API } from './maps.ts'
 import { IS_APPROVAL } from './on-demand.ts'
 import { REFUSE_DOT_SEGMENTS } from './path-guard.ts'
 import { POSTGRES_REPLAY } from './postgres.ts'
+import { API_CLIENTS_SOCKET } from './process.ts'
 import { HAS_TLS, IS_REPEATABLE } from './relay.ts'
 import type { PlannedRoute } from './route-plan.ts'
 import { HOLD_MS } from './script.ts'
@@ -63,6 +65,15 @@ export function formatBackend(
   ])
   const hasUsers = users.length > 0 && planned.fault === undefined
   return backend + (hasUsers ? formatSection(`userlist ${name}`, users) : '')
+}
+
+/** Returns the backend that gives the API's connections to the daemon, with each client's address. */
+export function formatApiBackend({ route }: PlannedRoute): string {
+  return formatSection(`backend ${TO_API} from tcp`, [
+    ...formatClientData(route),
+    ...formatRateCheck(route, 'reject').map((action) => `tcp-request content ${action}`),
+    `server local unix@/${API_CLIENTS_SOCKET} send-proxy`,
+  ])
 }
 
 function formatRules(planned: PlannedRoute, settings: RouterSettings): readonly string[] {

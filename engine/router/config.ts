@@ -19,7 +19,7 @@ import { LIVE_MAP, type ServerPlan } from './servers.ts'
 import { SPARES } from './spares.ts'
 import { formatSection } from './syntax.ts'
 
-/** The empty folder that is the workers' root directory. */
+/** The workers' root directory. It is empty, apart from the socket for the API's clients. */
 export const JAIL = 'empty'
 /** The user and group `nobody`. */
 const NOBODY = 65_534

@@ -11,8 +11,8 @@
  */
 
 import type { RouterSettings } from '../../proto/gen/routes.ts'
-import { isStream } from '../../rules/routes/route.ts'
-import { IS_CANARY, LOGINS, NOT_FOUND } from './backend.ts'
+import { API_SERVICE_ID, isStream } from '../../rules/routes/route.ts'
+import { formatApiBackend, IS_CANARY, LOGINS, NOT_FOUND } from './backend.ts'
 import { CERTIFICATE_LIST } from './certificates.ts'
 import {
   formatForwarding,
@@ -167,6 +167,7 @@ function formatStreamFrontends(plan: RoutePlan, id: string): readonly string[] {
       `bind abns@${id}-${TO_TCP} accept-proxy ${TLS} alpn postgresql`,
       ...choose('ssl_fc_sni', MAPS.tcp),
     ]),
+    ...plan.routes.filter(({ serviceId }) => serviceId === API_SERVICE_ID).map(formatApiBackend),
     ...[TO_WEB, TO_TCP].map((name) =>
       formatSection(`backend ${name} from tcp`, [
         'tcp-request content set-log-level silent',

@@ -5,7 +5,13 @@
  * A request's key is its host, its path and `?`, which no path contains. The longest entry that the
  * key begins with wins, which gives the order of `compareRoutes`.
  */
-import { ANY_HOST, endsTls, isStream, isWildcard } from '../../rules/routes/route.ts'
+import {
+  ANY_HOST,
+  API_SERVICE_ID,
+  endsTls,
+  isStream,
+  isWildcard,
+} from '../../rules/routes/route.ts'
 import { isGuarded, type PlannedRoute, type RoutePlan } from './route-plan.ts'
 import { when } from './syntax.ts'
 
@@ -32,6 +38,7 @@ export const UNKNOWN = 'unknown'
 export const MISDIRECTED = 'misdirected'
 export const TO_WEB = 'to-web'
 export const TO_TCP = 'to-tcp'
+export const TO_API = 'to-api'
 export const ON_DEMAND = 'demand'
 
 type Entry = readonly [key: string, value: string]
@@ -46,6 +53,7 @@ export function listMaps({ routes }: RoutePlan): ReadonlyMap<string, ReadonlyMap
   const streams = routes.filter(({ route }) => isStream(route))
   const certified = routes.filter(({ route }) => endsTls(route))
   const approving = routes.filter(({ route }) => route.approvalPath !== '')
+  const api = routes.filter(({ serviceId }) => serviceId === API_SERVICE_ID)
   const byPath = (getValue: (route: PlannedRoute) => string): readonly Entry[] =>
     routes.flatMap((each) => listKeys(each).map((key): Entry => [key, getValue(each)]))
   const guards = byPath((each) => (isGuarded(each) && !isStream(each.route) ? each.name : 'open'))
@@ -57,13 +65,14 @@ export function listMaps({ routes }: RoutePlan): ReadonlyMap<string, ReadonlyMap
       MAPS.hosts,
       [
         ...byHost(approving, () => ON_DEMAND),
-        ...byHost(certified, () => 'swarm'),
+        ...byHost([...certified, ...api], () => 'swarm'),
         ...byHost(routes, () => 'task'),
       ],
     ],
     [
       MAPS.sni,
       [
+        ...byHost(api, () => TO_API),
         ...byHost(streams, ({ route, name }) => (route.scheme === 'tls' ? name : TO_TCP)),
         ...byHost(certified, () => TO_WEB),
       ],

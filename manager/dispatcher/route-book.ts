@@ -15,6 +15,7 @@ import {
 } from '../../proto/gen/routes.ts'
 import { HTTP_PORT, HTTPS_PORT } from '../../rules/routes/route.ts'
 import { isRouted } from '../../rules/routes/service-routes.ts'
+import { findApiService } from '../model/routes/api-host.ts'
 import { getCanaryPercent } from '../model/routes/canary.ts'
 import { listServedHosts, newCertificateFinder } from '../model/routes/certificates.ts'
 import { findFloating } from '../model/routes/floating.ts'
@@ -100,19 +101,20 @@ export class RouteBook {
 }
 
 function buildTable(view: View, before: RouterTable | undefined): RouterTable | undefined {
+  const spec = getRoutingSpec(view)
   const routed = [...listRoutedServices(view)]
     .flatMap(
       (service) =>
         isolate('services', service.id, () => ({
           id: service.id,
           name: service.spec?.annotations?.name ?? '',
-          routes: listRoutes(view, service.spec),
+          routes: listRoutes(view, service.spec).filter(({ host }) => host !== spec.apiHost),
           canaryPercent: getCanaryPercent(service),
         })) ?? [],
     )
     .filter(({ routes }) => routes.length > 0)
-  if (routed.length === 0) return undefined
-  const spec = getRoutingSpec(view)
+  const api = findApiService(view)
+  if (routed.length === 0 && api === undefined) return undefined
   const { httpPort, httpsPort, trustedProxies, proxyProtocol, accessLog } = spec
   const settings = {
     httpPort: httpPort || HTTP_PORT,
@@ -126,7 +128,7 @@ function buildTable(view: View, before: RouterTable | undefined): RouterTable | 
     floating: findFloating(view),
     thumbprint: findRouting(view)?.account?.thumbprint ?? '',
   }
-  const services = keepEqual(before?.services, routed)
+  const services = keepEqual(before?.services, api ? [...routed, api] : routed)
   const certificates = keepEqual(before?.certificates, listCertificates(view, routed))
   const isSame = services === before?.services && certificates === before.certificates
   return isSame && isEqual(settings, before.settings)
@@ -143,7 +145,9 @@ function listCertificates(
   const usable = [...view.certificates.list()].flatMap(
     (each) => isolate('certificates', each.id, () => toUsable(each)) ?? [],
   )
-  const hosts = listServedHosts(view, routes, usable)
+  // The managers end TLS for the API themselves.
+  const { apiHost } = getRoutingSpec(view)
+  const hosts = [...listServedHosts(view, routes, usable)].filter((host) => host !== apiHost)
   const used = Map.groupBy(hosts, newCertificateFinder(view, usable))
   const isOnDemand = routes.some(({ approvalPath }) => approvalPath !== '')
   return [...used].flatMap(([certificate, hosts]) => {

@@ -68,6 +68,7 @@ function updateSettings(
   requireFrontDoor(view, {
     'a client header': spec.clientHeader !== '',
     'a size of headers': spec.maxHeaderBytes > 0,
+    'a host for the API': spec.apiHost !== '',
     'a floating address': spec.floatingAddress !== '',
     'a middleware with alert': [...spec.middlewares.values()].some((options) =>
       /\balert ?=/i.test(options),

@@ -3,6 +3,7 @@
  * (docs/access.md). The manager that receives a request generates the secrets and keys. Only a hash
  * of a token's secret enters the Raft log.
  */
+
 import { refusal, SwarmError } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
 import {
@@ -25,6 +26,7 @@ import {
   VERBS,
 } from '../model/access/access.ts'
 import { checkGrant } from '../model/access/grants.ts'
+import { checkTrust } from '../model/access/trust.ts'
 import { type Change, requireVersion } from '../store/change.ts'
 import type { Handle } from '../store/handler.ts'
 import { nameKey } from '../store/schema.ts'
@@ -48,11 +50,15 @@ export const handleTokenCreate: Handle<TokenCreate> = (view, request, { random }
 
 /** Changes the rights of a token. Its holder keeps the secret, and has the new rights at once. */
 export const handleTokenUpdate: Handle<TokenUpdate> = (view, { token = emptyToken }) => {
-  const { id, meta, role, stacks, labels, grants, quota, expiresMs } = token
+  const { id, meta, role, stacks, labels, grants, quota, expiresMs, trust } = token
   const known = view.tokens.get(id)
   if (known === undefined) throw new SwarmError('not-found', `token ${id} not found`)
   requireVersion(known, meta?.version ?? 0)
-  const object = { ...known, role, stacks, labels, grants, quota, expiresMs }
+  if ((trust === undefined) !== (known.trust === undefined))
+    throw refusal(
+      `token ${known.name} cannot change between a secret and a trust rule: create another one`,
+    )
+  const object = { ...known, role, stacks, labels, grants, quota, expiresMs, trust }
   checkToken(view, object)
   return { changes: [{ kind: 'update', table: 'tokens', object }], reply: { id } }
 }
@@ -73,6 +79,7 @@ function checkToken(view: View, token: Token): void {
   if (token.stacks.includes('') || token.labels.has(''))
     throw refusal('the name of a stack or label is empty')
   for (const grant of token.grants) checkGrant(grant)
+  checkTrust(view, token)
 }
 
 export const handleTokenRemove: Handle<TokenRemove> = (view, { id }) => {

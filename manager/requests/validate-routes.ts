@@ -118,9 +118,16 @@ export function checkClaims(view: View, services: Iterable<Service>): void {
   if (all.reduce((sum, route) => sum + encodeRoute(route).length, 0) > ROUTES_BYTES_MAX)
     throw refusal(`the options of all routes may have at most ${formatBytes(ROUTES_BYTES_MAX)}`)
   const listNeighbours = newNeighbourFinder(view)
+  const { apiHost } = getRoutingSpec(view)
   for (const service of services)
-    for (const route of listRoutes(view, service.spec))
+    for (const route of listRoutes(view, service.spec)) {
+      if (route.host === apiHost)
+        throw refusal(
+          `the API and service ${nameOf(service)} cannot both have the host ${apiHost}: give one of them another host`,
+          'already-exists',
+        )
       for (const other of listNeighbours(route.host)) checkClaim({ route, service }, other)
+    }
 }
 
 function checkClaim({ route, service }: Claim, other: Claim): void {
@@ -160,6 +167,7 @@ export function checkRouterPorts(view: View, services: Iterable<Service>): void 
 }
 
 function hasRoutes(view: View): boolean {
+  if (getRoutingSpec(view).apiHost !== '') return true
   for (const { spec } of listRoutedServices(view))
     if (listRoutes(view, spec).length > 0) return true
   return false

@@ -53,7 +53,7 @@ import { newKernel } from './kernel.ts'
 import { NeighbourLimit } from './neighbour-limit.ts'
 import { findListener, withPortUser } from './port-users.ts'
 import { DataPathProbes } from './probes/data-path-probes.ts'
-import { Router } from './router/router.ts'
+import { Router, type RouterOptions } from './router/router.ts'
 import { installRuncProgram } from './runc-program.ts'
 
 /** On hosts with systemd-resolved, this file lists the real name servers. */
@@ -79,6 +79,8 @@ export type KeeperHostOptions = {
    * host's network namespace.
    */
   readonly isProbing?: boolean
+  /** Without it, the router closes the connections to the API's host. */
+  readonly onApiClient?: RouterOptions['onApiClient']
   readonly log: Log
 }
 
@@ -223,6 +225,7 @@ export class KeeperHost implements Host {
       findPortUser: (port) => this.#findPortUser(port),
       onPorts: (ports) => network.setRouterPorts(ports),
       onChange: () => this.#onChange(),
+      onApiClient: options.onApiClient ?? ((client) => client.destroy()),
       log,
     })
     this.#paths = options.paths

@@ -14,7 +14,12 @@ import type { CertificateClaims } from '../../manager/ca/claims.ts'
 import type { NodeRole } from '../../proto/gen/types.ts'
 import { newInjectedServer, type RpcServer, SESSION_BYTES_MAX } from '../../proto/grpc.ts'
 import { parseAddress } from './address.ts'
-import { MANAGER_SERVER_NAME, type TransportIdentity, tlsOptionsOf } from './node-tls.ts'
+import {
+  API_PROTOCOL,
+  MANAGER_SERVER_NAME,
+  type TransportIdentity,
+  tlsOptionsOf,
+} from './node-tls.ts'
 import { TlsGate } from './tls-gate.ts'
 
 const GUESTS_MAX = 64
@@ -47,6 +52,8 @@ export type ListenerOptions = {
   readonly log: Log
   /** Serves a client that asks for HTTP/1.1. It has the limits of a stranger until `admit` is called. */
   readonly serveHttp?: (socket: TLSSocket, admit: () => void) => void
+  /** Serves a client of the API that a member of the cluster passes on. */
+  readonly serveApi?: (socket: TLSSocket) => void
 }
 
 /** A connected node, and its role at the time it connected. */
@@ -88,6 +95,7 @@ export class Listener {
 
   /** Starts listening for connections. Resolves with the port number. */
   async listen(): Promise<number> {
+    const { serveHttp, serveApi } = this.#options
     const server = createServer(
       {
         ...tlsOptionsOf(this.#options.identity()),
@@ -95,7 +103,11 @@ export class Listener {
         // Accept TLS clients that have no certificate, because joining nodes have none yet. These
         // clients can call only the join methods.
         rejectUnauthorized: false,
-        ALPNProtocols: this.#options.serveHttp ? ['h2', 'http/1.1'] : ['h2'],
+        ALPNProtocols: [
+          'h2',
+          ...(serveHttp ? ['http/1.1'] : []),
+          ...(serveApi ? [API_PROTOCOL] : []),
+        ],
         sessionTimeout: 1,
       },
       (socket) => this.#accept(socket),
@@ -179,7 +191,8 @@ export class Listener {
       if (ofNode.size === 0 && this.#membersOf.get(nodeId) === ofNode)
         this.#membersOf.delete(nodeId)
     })
-    this.#injectMember(socket)
+    if (socket.alpnProtocol === API_PROTOCOL) this.#options.serveApi?.(socket)
+    else this.#injectMember(socket)
   }
 
   #findClaims(certificate: X509Certificate): CertificateClaims | undefined {

@@ -10,6 +10,13 @@ import type { ChannelCredentials } from '../../proto/grpc.ts'
  */
 export const MANAGER_SERVER_NAME = 'swarm-manager'
 
+/**
+ * The protocol (ALPN) with which a router passes a client of the API to a manager. The manager first
+ * sends one of the greetings, and then reads the client's bytes.
+ */
+export const API_PROTOCOL = 'tsswarm-api'
+export const API_GREETINGS = { withLeader: 'L', withoutLeader: 'N' } as const
+
 export type TlsCredentials = Extract<ChannelCredentials, { readonly kind: 'tls' }>
 
 /** Returns the gRPC credentials for calling a node whose certificate contains `serverName`. */

@@ -5,6 +5,7 @@
  * certificates of routes.
  */
 import { join } from 'node:path'
+import type { Duplex } from 'node:stream'
 import { setTimeout as delay } from 'node:timers/promises'
 import { systemRandom } from '../../lib/io/random.ts'
 import type { Log } from '../../lib/log.ts'
@@ -26,7 +27,7 @@ import { readClaims } from '../io/certificate.ts'
 import { newExternalSigner } from '../io/external-ca.ts'
 import { Listener } from '../io/listener.ts'
 import type { MainLoop } from '../io/main-loop.ts'
-import type { TransportIdentity } from '../io/node-tls.ts'
+import { API_GREETINGS, type TransportIdentity } from '../io/node-tls.ts'
 import type { Signer } from '../io/signing.ts'
 import { LogBroker } from '../logs/log-broker.ts'
 import { NotifyShell } from '../notify/notify-shell.ts'
@@ -77,6 +78,8 @@ export type ManagerRoleOptions = {
   readonly signer: Signer
   readonly keeper: IssuerShellOptions['keeper']
   readonly audit: ReleaseServerOptions['audit']
+  /** Serves a connection that a router has passed on for the API's host. */
+  readonly serveApi: (connection: Duplex) => void
   readonly progress: SharedArrayBuffer
   readonly isDebug: boolean
   readonly onFatal: (error: unknown) => void
@@ -211,6 +214,11 @@ export class ManagerRole {
     })
     this.#listener = new Listener({
       serveHttp: (socket, admit) => this.#releases.serve(socket, admit),
+      serveApi: (socket) => {
+        const { withLeader, withoutLeader } = API_GREETINGS
+        socket.setNoDelay().write(this.shell.status().leaderId === 0 ? withoutLeader : withLeader)
+        options.serveApi(socket)
+      },
       nodeId: options.nodeId,
       listen: options.listen,
       identity: options.identity,

@@ -51,6 +51,7 @@ export type LocalManagerOptions = {
   readonly signer: Signer
   readonly keeper: ManagerRoleOptions['keeper']
   readonly audit: ManagerRoleOptions['audit']
+  readonly serveApi: ManagerRoleOptions['serveApi']
   readonly progress: SharedArrayBuffer
   /** Returns the addresses of the managers that this node knows. */
   readonly listManagers: (identity: Identity) => readonly string[]
@@ -141,6 +142,7 @@ export class LocalManager {
       signer,
       keeper: rest.keeper,
       audit: rest.audit,
+      serveApi: rest.serveApi,
       progress: rest.progress,
       onFatal: rest.onFatal,
       isDebug: config.logLevel === 'debug' || config.logLevel === 'trace',

@@ -29,14 +29,25 @@ export const QuotaJson = some({ Tasks: count, NanoCPUs: count, MemoryBytes: coun
 const SCOPE = { Stacks: texts, Labels: labels, Grants: texts }
 const Quota = about(QuotaJson, 'what the services in the scope may use; 0 means no limit')
 const Usage = about(QuotaJson, 'what the services in the scope use; absent without a quota')
-const LIMITS = { ...SCOPE, Quota, LifetimeSeconds: count }
+const Job = about(text, 'the repository and run of a CI job that has signed in with its identity')
+
+export type TrustJson = Infer<typeof TrustJson>
+const TrustJson = object(
+  {
+    Issuer: about(text, 'the https:// URL of an OpenID Connect provider'),
+    Claims: about(mapOf(texts), 'the allowed values by claim; a final * stands for any rest'),
+  },
+  { Audience: about(text, "default: the URL of the API's host") },
+)
+const Trust = about(TrustJson, 'the CI jobs that get the rights of a token without a secret')
+const LIMITS = { ...SCOPE, Quota, LifetimeSeconds: count, Trust }
 const Address = about(text, 'where this node accepts tokens; empty if nowhere')
 const ca = object({ Certificate: text, Fingerprint: text, Address })
 
 export type TokenJson = Infer<typeof TokenJson>
 const TokenJson = object(
   { ID: text, Name: text, Role: text, ...SCOPE, CreatedAt: time, HasCertificate: flag },
-  { ExpiresAt: about(time, 'absent if the token never expires'), Quota, Usage },
+  { ExpiresAt: about(time, 'absent if the token never expires'), Quota, Usage, Trust },
 )
 
 export type TokenChange = Infer<typeof TokenChange>
@@ -48,7 +59,7 @@ const RoleJson = object({ Name: text, BuiltIn: flag, Permissions: texts })
 export type CallerJson = Infer<typeof CallerJson>
 const CallerJson = object(
   { Name: text, Role: text, Allowed: about(mapOf(texts), 'verbs by kind'), ...SCOPE },
-  { Quota, Usage },
+  { Quota, Usage, Job },
 )
 
 export type AuditEntry = Infer<typeof AuditEntry>
@@ -66,6 +77,7 @@ const AuditEntry = object(
     Status: integer,
   },
   {
+    Job,
     Command: about(text, 'for an exec: the program, without its arguments'),
     Port: about(integer, 'for a forwarded connection: the port of the task'),
     Quota: about(text, 'the quota that a token gets'),
@@ -96,7 +108,7 @@ export const ACCESS = {
     misspelt: { ExpiresAt: 'LifetimeSeconds' },
     status: 201,
     reply: object(
-      { ID: text, Token: text, Address, CACertificate: text },
+      { ID: text, Token: about(text, 'empty with a trust rule'), Address, CACertificate: text },
       { Certificate: text, Key: text },
     ),
     refusals: { 400: 'a field is invalid' },
@@ -114,6 +126,27 @@ export const ACCESS = {
     permission: 'admin',
     summary: 'Removes a token and aborts its open requests',
     refusals: { 404: 'there is no such token' },
+  },
+  'POST /passes': {
+    id: 'createPass',
+    permission: 'public',
+    summary: "Exchanges a CI job's identity for a pass with the rights of the token that trusts it",
+    body: object(
+      { Identity: about(text, 'the identity token of the job') },
+      {
+        Name: about(text, 'the token to use, if several trust the job'),
+        Pass: about(
+          text,
+          'a valid pass for this identity, to renew it; the identity may have expired',
+        ),
+      },
+    ),
+    status: 201,
+    reply: object({ Pass: about(text, 'a bearer token for all managers'), ExpiresAt: time }),
+    refusals: {
+      400: 'several tokens trust the job',
+      401: 'the identity or the pass is not valid, or no token trusts the job',
+    },
   },
   'GET /roles': {
     id: 'listRoles',

@@ -48,14 +48,17 @@ const WeaknessJson = object(
 )
 
 export type ProtectionJson = Infer<typeof ProtectionJson>
-const ProtectionJson = object({
-  Production: about(flag, 'whether the swarm has production settings'),
-  Services: about(list(ServiceProtectionJson), 'by name'),
-  Omitted: about(count, 'the number of further services, which were not judged'),
-  Weaknesses: about(list(WeaknessJson), 'the serious ones first'),
-  Pending: about(texts, 'the mirrors and first backups that are being set up'),
-  Notes: about(texts, 'the limits of the table that no command removes'),
-})
+const ProtectionJson = object(
+  {
+    Production: about(flag, 'whether the swarm has production settings'),
+    Services: about(list(ServiceProtectionJson), 'by name'),
+    Omitted: about(count, 'the number of further services, which were not judged'),
+    Weaknesses: about(list(WeaknessJson), 'the serious ones first'),
+    Pending: about(texts, 'the mirrors and first backups that are being set up'),
+    Notes: about(texts, 'the limits of the table that no command removes'),
+  },
+  { API: about(text, 'the URL at which the API is open to the internet; absent for one stack') },
+)
 
 export const PROTECTION = {
   'GET /protection': {

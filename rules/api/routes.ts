@@ -73,6 +73,7 @@ const RoutingJson = some({
   AccessLog: flag,
   FloatingAddress: about(text, 'an IPv4 address that one healthy router holds'),
   FloatingHook: about(text, 'the program with which a router tells the provider'),
+  APIHost: about(text, 'the host name under which the routers serve this API'),
   ACME: AcmeJson,
   Middlewares: labels,
 })

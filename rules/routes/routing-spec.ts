@@ -4,7 +4,7 @@ import { findAddress, findHostAddress } from '../../lib/cidr.ts'
 import { refusal, withErrorContext } from '../../lib/errors.ts'
 import { PORT_MAX } from '../../lib/port.ts'
 import { type AcmeSpec, emptyRoute, type RoutingSpec } from '../../proto/gen/routes.ts'
-import { parseRouteFields } from './parse-route.ts'
+import { parseHost, parseRouteFields } from './parse-route.ts'
 import { HEADER_BYTES, HEADER_BYTES_MAX, HTTP_PORT, HTTPS_PORT } from './route.ts'
 import { applyOptions, findMiddleware, parseClients } from './route-options.ts'
 
@@ -46,7 +46,15 @@ export function parseRoutingSpec(spec: RoutingSpec): RoutingSpec {
   if (acme !== undefined) checkAcme(acme)
   checkFloating(spec)
   const subnets = withErrorContext('trusted proxies', () => trustedProxies.map(parseClients))
-  return { ...spec, clientHeader, trustedProxies: [...new Set(subnets)] }
+  const apiHost = withErrorContext('the host of the API', () => parseApiHost(spec.apiHost))
+  return { ...spec, clientHeader, apiHost, trustedProxies: [...new Set(subnets)] }
+}
+
+function parseApiHost(text: string): string {
+  if (text === '') return ''
+  if (text.length > TEXT_LENGTH_MAX || /[*/:]/.test(text) || !text.includes('.'))
+    throw refusal('it must be one name without a scheme, port or path, such as api.example.com')
+  return parseHost(text)
 }
 
 function checkFloating({ floatingAddress: address, floatingHook: hook }: RoutingSpec): void {

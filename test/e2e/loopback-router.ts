@@ -177,6 +177,7 @@ export class LoopbackRouter {
 
   #newRouter(ports: readonly number[]): Router {
     return new Router({
+      onApiClient: (client) => client.destroy(),
       paths: this.paths,
       keeper: this.keeper,
       ports,

@@ -45,6 +45,13 @@ export function formatQuota({ Quota, Usage }) {
     .join(', ')
 }
 
+/** Says how the token's callers prove who they are. @param {Token} token */
+export function formatProof({ Trust }) {
+  if (Trust === undefined) return 'secret'
+  const claims = Object.entries(Trust.Claims).map(([name, values]) => `${name}=${values.join('|')}`)
+  return `jobs of ${Trust.Issuer.replace('https://', '')} with ${claims.join(' ')}`
+}
+
 /** @param {Token} token @param {number} nowMs */
 export function isExpired({ ExpiresAt }, nowMs) {
   return ExpiresAt !== undefined && Date.parse(ExpiresAt) <= nowMs

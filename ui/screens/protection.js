@@ -57,6 +57,7 @@ export function Protection({ state, stack }) {
         <span>${summarizeSurvival(Services)} ${groups.length > 0 && `There ${value.Weaknesses.length === 1 ? 'is 1 weakness' : `are ${value.Weaknesses.length} weaknesses`}.`}</span>
       </p>
       ${rows.length > 0 && protectionTable(state, isShort ? rows.slice(0, SHORT_ROWS) : rows)}
+      ${value.API && html`<p>The API is open to the internet at <code>${value.API}</code>, for callers with a token.</p>`}
       ${Omitted > 0 && html`<p class="muted">The swarm is too large, so the table leaves out ${plural(Omitted, 'service')}. The screen of each stack has all of its own.</p>`}
       ${Pending.length > 0 && html`<p class="muted">Being set up: ${joinSome(Pending, ', ')}.</p>`}
       ${groups.length > 0 && html`<${Weaknesses} groups=${isShort ? groups.slice(0, SHORT_WEAKNESSES) : groups} />`}

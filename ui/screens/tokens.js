@@ -8,7 +8,14 @@ import { caller } from '../data/caller.js'
 import { nowMs } from '../data/cluster.js'
 import { html } from '../html.js'
 import { compareText } from '../model/cluster-state.js'
-import { describeChange, formatQuota, formatScope, isExpired, toForm } from '../model/tokens.js'
+import {
+  describeChange,
+  formatProof,
+  formatQuota,
+  formatScope,
+  isExpired,
+  toForm,
+} from '../model/tokens.js'
 import { Badge, Command, Copyable, Empty } from '../widgets/basics.js'
 import { ActionDialog, DialogButton, NoteDialog, rowButton } from '../widgets/dialog.js'
 import { Field, SelectField, TokenField, useForm } from '../widgets/fields.js'
@@ -39,6 +46,9 @@ export function Tokens(access) {
       { title: 'Name', value: ({ Name }) => Name },
       { title: 'Role', width: 10, value: ({ Role }) => Role },
       { title: 'Scope', value: formatScope },
+      ...(access.tokens.some(({ Trust }) => Trust)
+        ? [{ title: 'Trusts', value: formatProof }]
+        : []),
       { title: 'Quota', value: formatQuota },
       {
         title: 'Grants',

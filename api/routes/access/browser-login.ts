@@ -5,13 +5,15 @@
  */
 
 import { refusal } from '../../../lib/errors.ts'
-import { narrow } from '../../../manager/model/access/access.ts'
+import { narrow, newDenial } from '../../../manager/model/access/access.ts'
 import { findSessionSecret } from '../../dashboard/browser-sessions.ts'
 import type { Api, Route, Takeover, TakeoverRoute } from '../../route.ts'
 import { serve } from '../../serve.ts'
 
 export const browserLoginRoutes: readonly Route[] = [
   serve('POST /ui/links', async (api, { caller }, { role = '' }) => {
+    if (caller.job !== undefined)
+      throw newDenial(caller, 'may not create a link for a job, because a session would outlive it')
     const identity = narrow(caller, role)
     // Only managers can create login links. Reading the cluster state enforces this rule, because the
     // read throws on any other node.

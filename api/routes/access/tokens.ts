@@ -2,6 +2,7 @@
  * Creates, lists, changes and removes API tokens and roles, and shows the API's certificate authority
  * (docs/access.md). A token's secret is returned only once, when the token is created.
  */
+
 import { randomBytes } from 'node:crypto'
 import { formatApiToken } from '../../../lib/api-token.ts'
 import { sha256 } from '../../../lib/crypto.ts'
@@ -9,8 +10,17 @@ import { isEqual } from '../../../lib/equal.ts'
 import { refusal, SwarmError } from '../../../lib/errors.ts'
 import { BUILT_IN_ROLES } from '../../../manager/model/access/access.ts'
 import { newUsageMeter } from '../../../manager/model/access/quota.ts'
-import { type ApiCa, emptyQuota, emptyToken, type Token } from '../../../proto/gen/access.ts'
-import { TokenChange } from '../../../rules/api/access.ts'
+import { checkTrust } from '../../../manager/model/access/trust.ts'
+import { findApiUrl } from '../../../manager/model/routes/api-host.ts'
+import type { View } from '../../../manager/store/view.ts'
+import {
+  type ApiCa,
+  emptyQuota,
+  emptyToken,
+  type Token,
+  type TrustRule,
+} from '../../../proto/gen/access.ts'
+import { TokenChange, type TrustJson } from '../../../rules/api/access.ts'
 import type { Input, Reply } from '../../../rules/api/operations.ts'
 import { quotaFromJson, quotaToJson } from '../../../rules/quota.ts'
 import { fingerprintOf, getApiCa, putApiCa } from '../../access/api-ca.ts'
@@ -39,6 +49,7 @@ export const tokenRoutes: readonly Route[] = [
       HasCertificate: token.certificateHash !== '',
       Quota: token.quota && quotaToJson(token.quota),
       Usage: token.quota && quotaToJson(measure(token)),
+      Trust: token.trust && trustToJson(token.trust),
     }))
   }),
   serve('POST /tokens', (api, _ask, { body }) => createToken(api, body)),
@@ -51,13 +62,14 @@ export const tokenRoutes: readonly Route[] = [
     // A mistyped name must not give rights to the token whose ID happens to begin like it.
     if (name !== known.name && name !== known.id)
       throw new SwarmError('not-found', `token ${name} not found`)
-    const token = withChange(known, body, api.wallMs())
+    const token = withChange(await readView(api, ask), known, body, api.wallMs())
     await api.backend.write({ kind: 'tokenUpdate', tokenUpdate: { token } })
   }),
   serve('DELETE /tokens/:name', async (api, ask) => {
     const { id } = await getToken(api, ask)
     await api.backend.write({ kind: 'tokenRemove', tokenRemove: { id } })
   }),
+  serve('POST /passes', ({ passes }, _ask, { body }) => passes.issue(body)),
   serve('GET /roles', async (api, ask) => {
     const stored = [...(await readView(api, ask)).roles.list()]
     return [
@@ -85,7 +97,10 @@ async function createToken(
   body: Input<'POST /tokens'>['body'],
 ): Promise<Reply<'POST /tokens'>> {
   const nowMs = api.wallMs()
-  const wanted = withChange({ ...emptyToken, name: body.Name }, body, nowMs)
+  const view = await api.backend.read('linearizable')
+  const wanted = withChange(view, { ...emptyToken, name: body.Name }, body, nowMs)
+  // An older leader would store the rule without a check.
+  checkTrust(view, wanted)
   const ca = await getApiCa(api)
   // `getApiCa` might have just created the CA that signs the API server's certificate. Wait until
   // the server has such a certificate, so that clients can verify it.
@@ -107,16 +122,16 @@ async function createToken(
   const { id } = await api.backend.write({ kind: 'tokenCreate', tokenCreate: { token } })
   return {
     ID: id,
-    Token: formatApiToken({ fingerprint: fingerprintOf(ca), id, secret }),
-    Address: api.findTokenAddress() ?? '',
+    Token: token.trust ? '' : formatApiToken({ fingerprint: fingerprintOf(ca), id, secret }),
+    Address: findApiUrl(view) ?? api.findTokenAddress() ?? '',
     CACertificate: ca.certificatePem,
     Certificate: client?.certificatePem,
     Key: client?.keyPem,
   }
 }
 
-function withChange(token: Token, change: TokenChange, nowMs: number): Token {
-  const { Role, Stacks, Labels, Grants, Quota, LifetimeSeconds: seconds } = change
+function withChange(view: View, token: Token, change: TokenChange, nowMs: number): Token {
+  const { Role, Stacks, Labels, Grants, Quota, Trust, LifetimeSeconds: seconds } = change
   const quota = Quota ? quotaFromJson(Quota) : token.quota
   return {
     ...token,
@@ -126,7 +141,18 @@ function withChange(token: Token, change: TokenChange, nowMs: number): Token {
     grants: Grants ?? token.grants,
     quota: isEqual(quota, emptyQuota) ? undefined : quota,
     expiresMs: seconds === undefined ? token.expiresMs : expiryOf(seconds, nowMs),
+    trust: Trust ? trustFromJson(Trust, findApiUrl(view) ?? token.trust?.audience) : token.trust,
   }
+}
+
+function trustFromJson({ Issuer, Audience, Claims }: TrustJson, usualAudience = ''): TrustRule {
+  const claims = Object.entries(Claims).map(([name, values]) => ({ name, values }))
+  return { issuer: Issuer, audience: Audience ?? usualAudience, claims }
+}
+
+function trustToJson({ issuer, audience, claims }: TrustRule): TrustJson {
+  const Claims = Object.fromEntries(claims.map(({ name, values }) => [name, values]))
+  return { Issuer: issuer, Audience: audience, Claims }
 }
 
 function expiryOf(lifetimeSeconds: number, nowMs: number): number {

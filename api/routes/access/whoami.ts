@@ -20,6 +20,7 @@ export const whoamiRoute: Route = serve('GET /whoami', async (api, { caller }) =
   return {
     Name: caller.name,
     Role: caller.role,
+    Job: caller.job,
     Allowed: Object.fromEntries(allowed),
     Stacks: caller.stacks,
     Labels: Object.fromEntries(caller.labels),

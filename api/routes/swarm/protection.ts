@@ -1,5 +1,7 @@
 /** `GET /tsswarm/v1/protection` says what the loss of a host does to services (docs/protection.md). */
+
 import { isScoped, may } from '../../../manager/model/access/access.ts'
+import { findApiUrl } from '../../../manager/model/routes/api-host.ts'
 import { listStackServices } from '../../../manager/model/stacks.ts'
 import { judgeServices } from '../../../manager/model/survival/survival.ts'
 import { type Route, readView } from '../../route.ts'
@@ -8,9 +10,10 @@ import { serve } from '../../serve.ts'
 export const protectionRoute: Route = serve('GET /protection', async (api, ask, { stack }) => {
   const view = await readView(api, ask)
   const services = stack === undefined ? [...view.services.list()] : listStackServices(view, stack)
-  return judgeServices(view, services, {
+  const judged = judgeServices(view, services, {
     wallMs: api.wallMs(),
     isScoped: isScoped(ask.caller),
     seesSwarmBackups: may(ask.caller, 'cluster:read', new Map()),
   })
+  return { ...judged, API: stack === undefined ? findApiUrl(view) : undefined }
 })

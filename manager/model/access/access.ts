@@ -51,6 +51,8 @@ export type ApiCaller = Identity & {
   readonly quota?: Quota | undefined
   /** Whether the caller is a browser that has signed in to the dashboard. */
   readonly isSession?: boolean
+  /** The repository and run of a CI job that has signed in with its identity. */
+  readonly job?: string
 }
 
 /** The stacks and labels that limit a caller or token. */

@@ -2,11 +2,12 @@
 import type { HostCertificate, Route } from '../../../proto/gen/routes.ts'
 import { ANY_HOST, endsTls, getWildcard, needsCertificate } from '../../../rules/routes/route.ts'
 import type { View } from '../../store/view.ts'
-import { listRoutedServices, listRoutes } from './routes.ts'
+import { getRoutingSpec, listRoutedServices, listRoutes } from './routes.ts'
 
-/** Returns the hosts whose routes need a certificate, sorted. */
+/** Returns the hosts whose routes need a certificate, and that of the API, sorted. */
 export function listCertifiedHosts(view: View, routes = listAllRoutes(view)): readonly string[] {
-  return [...new Set(routes.filter(needsCertificate).map(({ host }) => host))].sort()
+  const hosts = routes.filter(needsCertificate).map(({ host }) => host)
+  return [...new Set([...hosts, getRoutingSpec(view).apiHost])].filter(Boolean).sort()
 }
 
 /** Returns the hosts that routes name, and those that a route for all hosts has a certificate for. */

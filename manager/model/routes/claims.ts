@@ -78,9 +78,13 @@ export function isRouterPort(view: View, port: PortConfig): boolean {
 export function findRouteObstacle(view: View, service: Service): string | undefined {
   const { routes, error } = readRoutes(service.previousSpec, getRoutingSpec(view).middlewares)
   if (error !== '') return `has a route that no longer works: ${error}`
+  const { apiHost } = getRoutingSpec(view)
+  if (routes.some(({ host }) => host === apiHost))
+    return `has a route on ${apiHost}, which now serves the API`
   const others = [...view.services.list()].filter(({ id }) => id !== service.id)
   const own = findRouterPort(view, { ...service, spec: service.previousSpec })
-  if (own && (routes.length > 0 || others.some(({ spec }) => listRoutes(view, spec).length > 0)))
+  const isRouting = apiHost !== '' || routes.length > 0
+  if (own && (isRouting || others.some(({ spec }) => listRoutes(view, spec).length > 0)))
     return `publishes port ${own.publishedPort}, which routes now need`
   if (routes.length === 0) return undefined
   const [port] = others.flatMap((other) => findRouterPort(view, other) ?? [])

@@ -2,6 +2,7 @@
  * Describes each route for people: its tasks, its certificate, and what keeps it from working.
  * `route ls`, `doctor`, the dashboard and the metrics all show this.
  */
+
 import { DAY_MS } from '../../../lib/clock.ts'
 import type { Service, Task } from '../../../proto/gen/objects.ts'
 import type { Failure, HostCertificate, Route } from '../../../proto/gen/routes.ts'
@@ -20,6 +21,7 @@ import { listAttachments } from '../networks.ts'
 import { nameOfNode } from '../node.ts'
 import { getState } from '../task.ts'
 import { findAccount, getAcmeSpec, getNextOrderMs } from './acme.ts'
+import { listOlderRouters } from './api-host.ts'
 import { newCertificateFinder } from './certificates.ts'
 import {
   findRouting,
@@ -196,15 +198,17 @@ export function listRoutingProblems(view: View): readonly RoutingProblem[] {
   }
   const visible = read.flatMap(({ routes }) => routes)
   // A caller who may not read nodes sees none.
-  if (view.nodes.size === 0 || visible.length === 0) return problems
+  if (view.nodes.size === 0 || (visible.length === 0 && spec.apiHost === '')) return problems
   const chosen = [...view.nodes.list()].filter(
     (node) => isChosenRouter(spec, node) && node.status?.state !== 'down',
   )
+  const older = new Set(listOlderRouters(view).map(({ id }) => id))
   const failing = chosen.flatMap((node) => {
     if (node.description === undefined) return []
     const error =
       node.description.router?.error ?? 'a router needs a newer tsswarm and the runtime containerd'
-    return error === '' ? [] : { node, error: withoutHiddenRoute(error, visible) }
+    if (error !== '') return { node, error: withoutHiddenRoute(error, visible) }
+    return older.has(node.id) ? { node, error: 'the host of the API needs a newer tsswarm' } : []
   })
   const isError = failing.length === chosen.length
   for (const [error, group] of Map.groupBy(failing, (each) => each.error)) {

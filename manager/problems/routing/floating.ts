@@ -39,7 +39,7 @@ function checkRestored(view: View): readonly Problem[] {
 function checkHolders(view: View, address: string, routers: readonly Node[]): readonly Problem[] {
   const [routed] = listRoutedServices(view)
   const title = `the floating address ${address}`
-  if (routed === undefined) {
+  if (routed === undefined && getRoutingSpec(view).apiHost === '') {
     const cause = 'routers run only while the swarm has a route'
     return [newProblem('floating', 'warning', `nobody holds ${title}`, cause, 'add a route')]
   }

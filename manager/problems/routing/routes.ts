@@ -64,7 +64,7 @@ export function checkRoutes({ view, wallMs }: Facts): RouteProblems {
   const { problems: ofTasks, effects } = checkTasks(view, statuses)
   const problems = [
     ...general.map((problem) => toProblem(view, problem)),
-    ...checkCertificates(view, statuses, hasNoRouter),
+    ...checkCertificates(view, statuses, hasNoRouter, wallMs),
     ...checkDemand(view, wallMs),
     ...ofTasks,
     ...[...listRoutedServices(view)].flatMap(checkCanary),
@@ -95,10 +95,14 @@ function checkCertificates(
   view: View,
   statuses: readonly RouteStatus[],
   hasNoRouter: boolean,
+  wallMs: number,
 ): readonly Problem[] {
   const hosts = new Map<string, HostStatus>()
   for (const { route, certificate } of statuses)
     if (certificate?.problem) hosts.set(route.host, { ...certificate, host: route.host })
+  const { apiHost } = getRoutingSpec(view)
+  const ofApi = apiHost && getCertificateStatus(view, newCertificateFinder(view)(apiHost), wallMs)
+  if (ofApi && ofApi.problem !== '') hosts.set(apiHost, { ...ofApi, host: apiHost })
   const addresses = new Set([...view.nodes.list()].map(({ status }) => status?.addr))
   const isRoutersFault = ({ state, problem }: HostStatus): boolean =>
     hasNoRouter &&

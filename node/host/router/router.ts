@@ -7,6 +7,7 @@
  * the passes, the router watches the floating address, new host names, and upgrades.
  */
 
+import type { Socket } from 'node:net'
 import type { RouteTable } from '../../../engine/network/swarm/route-table.ts'
 import { findProgramFault, type Processes } from '../../../engine/router/answers.ts'
 import type { CertificateFile } from '../../../engine/router/certificates.ts'
@@ -24,9 +25,11 @@ import type { Endpoint } from '../../../proto/gen/dispatcher.ts'
 import { emptyRouterStatus, type RouterStatus } from '../../../proto/gen/objects.ts'
 import type { RouteUsage } from '../../../proto/gen/routes.ts'
 import { OUTDATED } from '../../../rules/node-reports.ts'
+import { API_SERVICE_ID } from '../../../rules/routes/route.ts'
 import { runsOldCode } from '../../io/old-code.ts'
 import type { KeeperClient } from '../../keeper/client/keeper-client.ts'
 import type { HostPaths } from '../../keeper/host-paths.ts'
+import { ApiClients } from './api-clients.ts'
 import { Approvals } from './approvals.ts'
 import { CheckedPlans } from './checked-plans.ts'
 import { CurrentWorker } from './current-worker.ts'
@@ -58,6 +61,8 @@ export type RouterOptions = {
   readonly onPorts: (ports: readonly number[]) => Promise<void>
   /** Called whenever `status` changes. */
   readonly onChange: () => void
+  /** Gets each connection to the API's host. It begins with a line of the PROXY protocol. */
+  readonly onApiClient: (client: Socket) => void
   readonly log: Log
 }
 
@@ -78,6 +83,7 @@ export class Router {
   readonly #meter: RouteMeter
   readonly #floating: FloatingAddress
   readonly #approvals: Approvals
+  readonly #apiClients: ApiClients
   readonly #passes = new CoalescedRuns(() => this.#pass())
   /** Undefined until the managers have told this daemon whether the node routes anything. */
   #wanted: { readonly input: RouterInput | undefined } | undefined
@@ -106,6 +112,7 @@ export class Router {
     this.#meter = new RouteMeter(this.#master, log)
     this.#floating = new FloatingAddress(keeper)
     this.#approvals = new Approvals(paths.routerDirectory)
+    this.#apiClients = new ApiClients(paths.routerDirectory, options.onApiClient)
   }
 
   /** Why the node does not serve all of its routes, with the next step. Empty if it does. */
@@ -243,6 +250,7 @@ export class Router {
   async #stop(): Promise<void> {
     if (this.#isStopped) return
     await this.#setPorts([])
+    this.#apiClients.close()
     await this.#options.keeper.stopRouter()
     this.#written = undefined
     this.#worker = undefined
@@ -271,6 +279,8 @@ export class Router {
     if (running === undefined) await this.#checkProgram()
     await this.#checkPorts([httpPort, httpsPort])
     await this.#files.open()
+    if (table.services.has(API_SERVICE_ID)) await this.#apiClients.open()
+    else this.#apiClients.close()
     const loaded = (await running?.listCertificates()) ?? new Set()
     const certificates = await this.#plans.checkCertificates(table, loaded)
     this.#files.writeCertificates(certificates.files)
