@@ -4,6 +4,8 @@
  * (`statuses.test.ts`) or with random mutations (`fuzz/requests.ts`).
  */
 
+import { hash } from 'node:crypto'
+import { formatPass } from '../api/access/job-passes.ts'
 import type { PullEvent, PullRequest } from '../engine/runtime/node-image.ts'
 import { SwarmError } from '../lib/errors.ts'
 import { writeTar } from '../lib/io/tar.ts'
@@ -40,6 +42,24 @@ const web = service({
 })
 const deployed = web.spec === undefined ? [] : [web.spec]
 const REPOSITORY = 'https://git.example.com/shop.git'
+const TRUSTING = {
+  ...emptyToken,
+  id: 'token2',
+  name: 'job',
+  role: 'view',
+  trust: { issuer: 'https://ci.invalid', audience: 'a', claims: [{ name: 'sub', values: ['a'] }] },
+}
+/** A renewal asks no issuer. */
+const RENEWAL = {
+  Identity: 'identity',
+  Pass: formatPass(TRUSTING, {
+    tokenId: TRUSTING.id,
+    job: 'a',
+    identityHash: hash('sha256', 'identity', 'base64url'),
+    checkedMs: Date.UTC(2099, 0),
+    expiresMs: Date.UTC(2099, 0),
+  }),
+}
 const WORLD = {
   ...SMALL_WORLD,
   clusters: [cluster({ rootCa: {}, spec: { autolockManagers: true }, unlockKey: UNLOCK_KEY })],
@@ -88,7 +108,7 @@ const WORLD = {
       revisions: [2, 1].map((number) => ({ ...emptyEnvRevision, number })),
     },
   ],
-  tokens: [{ ...emptyToken, id: 'token1', name: 'ci', role: 'view' }],
+  tokens: [{ ...emptyToken, id: 'token1', name: 'ci', role: 'view' }, TRUSTING],
   roles: [{ ...emptyRole, id: 'role1', name: 'own' }],
   logins: [login('quay.io')],
   secrets: [
@@ -384,6 +404,10 @@ export const CALLS: Readonly<Record<string, Calls>> = {
     also: { 400: { body: {} } },
   },
   'DELETE /tsswarm/v1/tokens/{name}': { id: 'ci' },
+  'POST /tsswarm/v1/passes': {
+    body: RENEWAL,
+    also: { 400: { body: {} }, 401: { body: { Identity: 'wrong' } } },
+  },
   'GET /tsswarm/v1/roles': {},
   'POST /tsswarm/v1/roles': { body: { Name: 'new', ...ROLE }, also: { 400: { body: {} } } },
   'POST /tsswarm/v1/roles/{name}': { id: 'own', body: ROLE, also: { 400: { id: 'view' } } },

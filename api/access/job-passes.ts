@@ -66,11 +66,7 @@ export class JobPasses {
     const expiresMs = Math.min(this.#wallMs() + PASS_LIFE_MS, known.checkedMs + RENEWALS_MS)
     const pass: Pass = { ...known, expiresMs }
     if (body.Pass !== undefined) this.#noteRenewal(pass)
-    const text = Buffer.from(JSON.stringify(pass)).toString('base64url')
-    return {
-      Pass: `${PASS_PREFIX}${text}.${sign(token, text)}`,
-      ExpiresAt: new Date(expiresMs).toISOString(),
-    }
+    return { Pass: formatPass(token, pass), ExpiresAt: new Date(expiresMs).toISOString() }
   }
 
   /**
@@ -133,6 +129,11 @@ export class JobPasses {
     const names = trusting.slice(0, 10).map(({ name }) => name)
     throw refusal(`the tokens ${names.join(', ')} all trust this job: set TSSWARM_TOKEN_NAME`)
   }
+}
+
+export function formatPass(token: Token, pass: Pass): string {
+  const text = Buffer.from(JSON.stringify(pass)).toString('base64url')
+  return `${PASS_PREFIX}${text}.${sign(token, text)}`
 }
 
 function readPass(view: View, bearer: string): Pass {

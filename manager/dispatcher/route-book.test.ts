@@ -124,3 +124,19 @@ test('a drained router keeps its routes, and knows that it is leaving', () => {
   expect([router.table?.settings.isLeaving, router.table?.services.size]).toEqual([true, 2])
   expect(router.apply(set('active'))).toMatchObject({ settings: { isLeaving: false } })
 })
+
+test("a router gets the API's host without its key, and no service's route on it", () => {
+  const router = new Router()
+  const spec = { ...emptyRoutingSpec, apiHost: 'api.example.com' }
+  const listHosts = () =>
+    [...(router.table?.services.values() ?? [])].map(({ id, routes }) => [id, routes[0]?.host])
+
+  router.apply(
+    { kind: 'create', table: 'routings', object: { ...emptyRouting, id: 'r', spec } },
+    certified('api.example.com', 'acme'),
+    routed('old', 'api.example.com'),
+  )
+  expect(listHosts()).toEqual([['api', 'api.example.com']])
+  router.apply(routed('all', '*:80,approve=/ok'))
+  expect([listHosts().length, router.listKeys()]).toEqual([2, []])
+})

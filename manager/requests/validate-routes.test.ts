@@ -358,3 +358,27 @@ test.each(['one.customers.test', '*.customers.test'])(
     expect(await add(host)).toContain('a service outside its scope uses that host')
   },
 )
+
+describe("the API's host", () => {
+  const both = 'cannot both have the host api.example.com'
+
+  test('belongs to no stack, whichever comes first', async () => {
+    await deploy(world.admin, 'blog', routed('blog', 'web', ['blog.example.com/a']))
+
+    expect(await setRouting({ APIHost: 'blog.example.com' })).toContain('cannot both have the host')
+    expect(await setRouting({ APIHost: 'API.example.com' })).toBe('')
+    for (const route of ['api.example.com', 'api.example.com/path', 'api.example.com:80,http=only'])
+      expect(await deploy(world.admin, 'shop', routed('shop', 'web', [route]))).toContain(both)
+  })
+
+  test("needs the routers' ports, and shows in the table of protection", async () => {
+    await setRouting({ APIHost: 'api.example.com', HTTPSPort: 8443 })
+
+    expect(await deploy(world.admin, 'shop', routed('shop', 'web', [], publishing(8443)))).toContain('routes need port 8443')
+    expect(await world.succeed('GET /tsswarm/v1/protection')).toMatchObject({ API: 'https://api.example.com:8443' })
+  })
+
+  test.each(['*.example.com', 'https://api.example.com', 'api', '192.0.2.1', 'a b.example.com'])('cannot be %s', async (APIHost) => {
+    expect(await setRouting({ APIHost })).toContain('the host of the API')
+  })
+})

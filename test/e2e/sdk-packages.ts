@@ -1,4 +1,4 @@
-/** Installs the npm packages that the programs in `test/docker/sdk` need. */
+/** Installs the npm packages that only some tests need, such as those of `test/docker/sdk`. */
 import { execFile } from 'node:child_process'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
@@ -9,6 +9,10 @@ export const SDK: string = join(import.meta.dirname, '..', 'docker', 'sdk')
 const INSTALL = '[ -f node_modules/.package-lock.json ] || npm ci --ignore-scripts --omit=optional'
 
 /** Installs the packages unless they are there. A lock lets test files call this concurrently. */
-export async function installSdkPackages(): Promise<void> {
-  await promisify(execFile)('flock', [SDK, 'sh', '-c', INSTALL], { cwd: SDK })
+export async function installPackages(folder: string): Promise<void> {
+  await promisify(execFile)('flock', [folder, 'sh', '-c', INSTALL], { cwd: folder })
+}
+
+export function installSdkPackages(): Promise<void> {
+  return installPackages(SDK)
 }
