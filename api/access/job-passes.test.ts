@@ -13,6 +13,7 @@ import { Client } from '../../cli/client.ts'
 import { Connector } from '../../cli/client-connector.ts'
 import { findTarget } from '../../cli/client-endpoint.ts'
 import { collectHostFlags } from '../../cli/host-options.ts'
+import { readAllText } from '../../cli/read-all.ts'
 import { HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
 import type { JsonObject } from '../../lib/json/json.ts'
 import { lazyApiSigner } from '../../node/io/lazy-signer.ts'
@@ -27,7 +28,13 @@ vi.mock('../../lib/io/trusted-authorities.ts', () => ({
 
 const CA = await lazyApiSigner.createCa(Date.now())
 const SERVER = await lazyApiSigner.issue(
-  { usage: 'server', commonName: 'api', hosts: ['api.test', '127.0.0.1'], nowMs: Date.now(), notAfterMs: undefined },
+  {
+    usage: 'server',
+    commonName: 'api',
+    hosts: ['api.test', '127.0.0.1'],
+    nowMs: Date.now(),
+    notAfterMs: undefined,
+  },
   CA,
 )
 const VISITOR = '192.0.2.7'
@@ -65,7 +72,11 @@ const onGitLab = (claims: JsonObject = {}): Record<string, string> => ({
   TSSWARM_ID_TOKEN: issuer.issue({ ...GITLAB_JOB, aud: host, ...claims }),
 })
 
-function deploy(service: string, flags: readonly string[], options: CliOptions): Promise<CliResult> {
+function deploy(
+  service: string,
+  flags: readonly string[],
+  options: CliOptions,
+): Promise<CliResult> {
   const file = join(folder, 'compose.yaml')
   writeFileSync(file, `services: { web: { image: "web:1", ${service} } }`)
   return runCli(host, ['stack', 'deploy', '--file', file, ...flags, 'shop'], options)
@@ -105,44 +116,74 @@ afterEach(async () => {
 test.each([
   ['GitHub', onGitHub, 'main', 'acme/shop run 1701 on refs/heads/main'],
   ['GitLab', onGitLab, 'lab', 'acme/shop run 55 on main'],
-])('a job on %s deploys without a secret, and the audit log names it', async (_, variables, User, Job) => {
-  const env = { ...variables(), ...(User === 'lab' && { DOCKER_CERT_PATH: '/none' }) }
+])(
+  'a job on %s deploys without a secret, and the audit log names it',
+  async (_, variables, User, Job) => {
+    const env = { ...variables(), ...(User === 'lab' && { DOCKER_CERT_PATH: '/none' }) }
 
-  expect(await deploy('', ['--detach'], { env })).toMatchObject({ code: 0 })
+    expect(await deploy('', ['--detach'], { env })).toMatchObject({ code: 0 })
 
-  expect(world.audited.at(-1)).toMatchObject({ User, Job, From: VISITOR, Object: 'shop', Result: 'ok' })
-  expect((await runCli(host, ['token', 'ls'], { env })).err).toContain('needs the role admin')
-})
+    expect(world.audited.at(-1)).toMatchObject({
+      User,
+      Job,
+      From: VISITOR,
+      Object: 'shop',
+      Result: 'ok',
+    })
+    expect((await runCli(host, ['token', 'ls'], { env })).err).toContain('needs the role admin')
+  },
+)
 
 test('the host needs a token, and ends with its setting', async () => {
   const env = { TSSWARM_TOKEN: await world.createToken({ Role: 'view' }) }
 
   expect((await runCli(host, ['service', 'ls'])).err).toContain('this request needs a token')
   expect(await runCli(host, ['service', 'ls'], { env })).toMatchObject({ code: 0 })
-  expect((await runCli(host.replace('https', 'tcp'), ['service', 'ls'], { env })).err).toContain('token was not sent')
-  expect((await runCli(host.replace('127.0.0.1', 'localhost'), ['service', 'ls'], { env })).err).toContain('is not trusted')
+  expect((await runCli(host.replace('https', 'tcp'), ['service', 'ls'], { env })).err).toContain(
+    'token was not sent',
+  )
+  expect(
+    (await runCli(host.replace('127.0.0.1', 'localhost'), ['service', 'ls'], { env })).err,
+  ).toContain('is not trusted')
   await admin('route update --api-host=')
-  expect((await runCli(host, ['service', 'ls'], { env })).err).toContain('closed the connection at once')
+  expect((await runCli(host, ['service', 'ls'], { env })).err).toContain(
+    'closed the connection at once',
+  )
 })
 
 test.each<[string, () => string, string]>([
   ['another repository', () => identityOf({ repository_id: '43' }), 'repository_id=43'],
   ['another branch', () => identityOf({ ref: 'refs/heads/main2' }), 'ref=refs/heads/main2'],
   ['another audience', () => identityOf({ aud: 'https://other.test' }), 'aud=https://other.test'],
-  ["a stranger's pull request", () => identityOf({ event_name: 'pull_request_target' }), 'no token trusts'],
-  ['a tag with the name of the branch', () => issuer.issue({ ...GITLAB_JOB, aud: host, ref_type: 'tag' }), 'no token trusts'],
+  [
+    "a stranger's pull request",
+    () => identityOf({ event_name: 'pull_request_target' }),
+    'no token trusts',
+  ],
+  [
+    'a tag with the name of the branch',
+    () => issuer.issue({ ...GITLAB_JOB, aud: host, ref_type: 'tag' }),
+    'no token trusts',
+  ],
   ['an expired identity', () => identityOf({ exp: Math.floor(Date.now() / 1_000) }), 'has expired'],
   ['an identity that never expires', () => identityOf({ exp: undefined }), '"exp"'],
   ['an unsigned identity', () => identityOf({}, 'none'), 'not signed'],
   ['an identity for a shared key', () => identityOf({}, 'HS256'), 'not signed'],
-  ['a wrong signature', () => identityOf().replace(/[^.]+$/, identityOf().split('.')[2] ?? ''), 'signature'],
+  [
+    'a wrong signature',
+    () => identityOf().replace(/[^.]+$/, identityOf().split('.')[2] ?? ''),
+    'signature',
+  ],
   ['other text', () => 'text', 'not valid'],
   ['a huge identity', () => identityOf({ pad: 'x'.repeat(20_000) }), 'too long'],
 ])('%s gets status 401', async (_, newIdentity, reason) => {
   const { status, body } = await askForPass({ Identity: newIdentity() })
 
   expect([status, member(body, 'message')]).toEqual([401, expect.stringContaining(reason)])
-  expect(world.audited.at(-1)).toMatchObject({ Result: 'denied', Action: 'POST /tsswarm/v1/passes' })
+  expect(world.audited.at(-1)).toMatchObject({
+    Result: 'denied',
+    Action: 'POST /tsswarm/v1/passes',
+  })
 })
 
 test('a manager asks no issuer that no rule names', async () => {
@@ -172,17 +213,24 @@ test.each<[string, RequestListener]>([
   ['status 302', (_, response) => response.writeHead(302, { location: '/elsewhere' }).end()],
   ['too large', (_, response) => response.end(' '.repeat(300_000))],
   ['another URL', (_, response) => response.end('{}')],
-  ['not on its own host', (_, response) => response.end(JSON.stringify({ issuer: issuer.url, jwks_uri: `${host}/keys` }))],
-])('ordinary tokens work while the provider fails: %s', { timeout: 30_000 }, async (reason, fault) => {
-  const token = await world.createToken({ Role: 'view' })
-  issuer.fault = fault
-  const asking = [1, 2, 3].map(() => askForPass({ Identity: identityOf() }))
+  [
+    'not on its own host',
+    (_, response) => response.end(JSON.stringify({ issuer: issuer.url, jwks_uri: `${host}/keys` })),
+  ],
+])(
+  'ordinary tokens work while the provider fails: %s',
+  { timeout: 30_000 },
+  async (reason, fault) => {
+    const token = await world.createToken({ Role: 'view' })
+    issuer.fault = fault
+    const asking = [1, 2, 3].map(() => askForPass({ Identity: identityOf() }))
 
-  expect(await statusOf(token)).toBe(200)
-  for (const reply of await Promise.all(asking))
-    expect(reply).toMatchObject({ status: 503, text: expect.stringContaining(reason) })
-  expect(issuer.asked).toHaveLength(1)
-})
+    expect(await statusOf(token)).toBe(200)
+    for (const reply of await Promise.all(asking))
+      expect(reply).toMatchObject({ status: 503, text: expect.stringContaining(reason) })
+    expect(issuer.asked).toHaveLength(1)
+  },
+)
 
 test('known keys last for an hour while the provider is down', async () => {
   const body = { Identity: identityOf({ exp: Date.now() / 1_000 + 7_200 }) }
@@ -229,7 +277,8 @@ test('a pass opens no session, and ends with its rule or its token', async () =>
 
 test('a job that two tokens trust must name one', async () => {
   await trust('create other --role view --trust-github 42 --trust-branch main')
-  const whoami = (env: object) => runCli(host, ['token', 'whoami'], { env: { ...onGitHub(), ...env } })
+  const whoami = (env: object) =>
+    runCli(host, ['token', 'whoami'], { env: { ...onGitHub(), ...env } })
 
   expect((await whoami({})).err).toContain('set TSSWARM_TOKEN_NAME')
   expect((await whoami({ TSSWARM_TOKEN_NAME: 'other' })).out).toMatch(/other\n.*view\nJob: +acme/)
@@ -245,29 +294,44 @@ test('the job for a merged pull request gets only the token for pull requests', 
 test.each([
   ['GitHub', onGitHub],
   ['GitLab', onGitLab],
-])('a rollout on %s goes on for over 30 minutes, even without the provider', { timeout: 60_000 }, async (_, variables) => {
-  vi.useFakeTimers({ toFake: ['Date'] })
-  const beginMs = Date.now()
-  const onSleep = (): void => {
-    issuer.fault = (request) => request.socket.destroy()
-    vi.setSystemTime(Date.now() + 3 * MINUTE_MS)
-  }
-  const stuck = 'deploy: { placement: { constraints: [node.labels.none==1] } }'
+])(
+  'a rollout on %s goes on for over 30 minutes, even without the provider',
+  { timeout: 60_000 },
+  async (_, variables) => {
+    vi.useFakeTimers({ toFake: ['Date'] })
+    const beginMs = Date.now()
+    const onSleep = (): void => {
+      issuer.fault = (request) => request.socket.destroy()
+      vi.setSystemTime(Date.now() + 3 * MINUTE_MS)
+    }
+    const stuck = 'deploy: { placement: { constraints: [node.labels.none==1] } }'
 
-  const { err } = await deploy(stuck, ['--timeout', '5s'], { env: variables(), onSleep })
+    const { err } = await deploy(stuck, ['--timeout', '5s'], { env: variables(), onSleep })
 
-  expect(err).toContain('did not converge in time')
-  expect(Date.now() - beginMs).toBeGreaterThan(30 * MINUTE_MS)
-  expect(world.audited.filter(({ Result }) => Result === 'denied')).toEqual([])
-})
+    expect(err).toContain('did not converge in time')
+    expect(Date.now() - beginMs).toBeGreaterThan(30 * MINUTE_MS)
+    expect(world.audited.filter(({ Result }) => Result === 'denied')).toEqual([])
+  },
+)
 
 test('a silent stream lasts while its command renews the pass, and no longer', async () => {
   vi.useFakeTimers({ toFake: ['Date', 'setInterval', 'clearInterval'] })
-  const target = findTarget(collectHostFlags(() => undefined), { ...onGitLab(), TSSWARM_HOST: host })
-  const client = new Client(new Connector(target, { env: {}, warn: vi.fn(), write: vi.fn(), columns: undefined, nowMs: Date.now }))
+  const target = findTarget(
+    collectHostFlags(() => undefined),
+    { ...onGitLab(), TSSWARM_HOST: host },
+  )
+  const client = new Client(
+    new Connector(target, {
+      env: {},
+      warn: vi.fn(),
+      write: vi.fn(),
+      columns: undefined,
+      nowMs: Date.now,
+    }),
+  )
   const begun = Promise.withResolvers<unknown>()
   let isOpen = true
-  const reading = Array.fromAsync(client.stream('/events', { onBegin: begun.resolve })).catch(() => {
+  const reading = readAllText(client.stream('/events', { onBegin: begun.resolve })).catch(() => {
     isOpen = false
   })
   await begun.promise
@@ -289,7 +353,10 @@ test('a silent stream lasts while its command renews the pass, and no longer', a
 test.each([
   ['--trust-audience a', 'name the jobs with'],
   ['--trust-issuer https://ci.test', 'would admit every user'],
-  ['--trust-issuer https://ci.test --trust-claim ref=main --trust-claim aud=a', 'would admit every user'],
+  [
+    '--trust-issuer https://ci.test --trust-claim ref=main --trust-claim aud=a',
+    'would admit every user',
+  ],
   ['--trust-issuer https://ci.test --trust-claim sub=*', 'would admit every user'],
   ['--trust-issuer http://ci.test --trust-claim sub=a', 'must be an https:// URL'],
   ['--trust-issuer https://gitlab.com --trust-claim project_path=a/b', 'needs an exact project_id'],
@@ -313,7 +380,9 @@ test("a rule has the API's host as its audience, and no token with a secret take
   await admin('token create old --role view')
 
   expect(await admin(`token create new --role view ${rule}`)).toMatchObject({ out: 'new\n' })
-  expect((await admin('token ls --no-trunc')).out).toContain('repository_id=9 ref=refs/heads/main event_name=push|workflow_dispatch|schedule aud=https://api.test ')
+  expect((await admin('token ls --no-trunc')).out).toContain(
+    'repository_id=9 ref=refs/heads/main event_name=push|workflow_dispatch|schedule aud=https://api.test ',
+  )
   expect((await admin(`token update old ${rule}`)).err).toContain('has a secret')
   await admin('route update --api-host=')
   expect((await admin(`token create third --role view ${rule}`)).err).toContain('needs an audience')

@@ -51,6 +51,18 @@ test('a swarm without routes, or with a good one, has no problem', () => {
   expect([...examine({ services: [] }), ...examine({})]).toEqual([])
 })
 
+test("the API's host needs a certificate, and routers of this version", () => {
+  const routings = [{ ...emptyRouting, id: 'r', spec: { ...emptyRoutingSpec, apiHost: HOST } }]
+  const on = (version: number, certificates: readonly HostCertificate[]): string => {
+    const nodes = [node({ id: 'n1', description: { version, router: { error: '' } } })]
+    return judge({ services: [], routings, nodes, certificates }).join()
+  }
+
+  expect(on(5, [])).toBe('')
+  expect(on(4, [])).toContain('the host of the API needs a newer tsswarm')
+  expect(on(5, [failedCertificate(HOST, 'no address')])).toContain(`no certificate for ${HOST}`)
+})
+
 describe('a certificate', () => {
   const failed = failedCertificate(HOST, 'no address')
   const lasting = (days: number) => issuedCertificate(HOST, NOW_MS + days * DAY_MS)

@@ -114,11 +114,14 @@ test('later options and settings are refused until all managers can read them', 
   world.backend.commit([{ kind: 'update', table: 'clusters', object }])
   const add = (text: string) => deploy(world.admin, 'shop', routed('shop', 'web', [text]))
   const login = 'user=ann:$1$salt$0123456789012345678901'
+  const Trust = { Issuer: 'https://ci.test', Audience: 'a', Claims: { sub: ['a'] } }
 
   for (const refusal of [
     await add('bücher.test'),
     await add(`a.test,${login},preflight`),
     await setRouting({ MaxHeaderBytes: 65_536 }),
+    await setRouting({ APIHost: 'api.example.com' }),
+    (await world.admin('POST /tsswarm/v1/tokens', { Name: 'a', Role: 'view', Trust })).text,
     await setRouting({ TrustedProxies: ['192.0.2.1'], ClientHeader: 'Forwarded' }),
     await setRouting({ Middlewares: { login: `${login},preflight` } }),
   ])
@@ -374,11 +377,18 @@ describe("the API's host", () => {
   test("needs the routers' ports, and shows in the table of protection", async () => {
     await setRouting({ APIHost: 'api.example.com', HTTPSPort: 8443 })
 
-    expect(await deploy(world.admin, 'shop', routed('shop', 'web', [], publishing(8443)))).toContain('routes need port 8443')
-    expect(await world.succeed('GET /tsswarm/v1/protection')).toMatchObject({ API: 'https://api.example.com:8443' })
+    expect(
+      await deploy(world.admin, 'shop', routed('shop', 'web', [], publishing(8443))),
+    ).toContain('routes need port 8443')
+    expect(await world.succeed('GET /tsswarm/v1/protection')).toMatchObject({
+      API: 'https://api.example.com:8443',
+    })
   })
 
-  test.each(['*.example.com', 'https://api.example.com', 'api', '192.0.2.1', 'a b.example.com'])('cannot be %s', async (APIHost) => {
-    expect(await setRouting({ APIHost })).toContain('the host of the API')
-  })
+  test.each(['*.example.com', 'https://api.example.com', 'api', '192.0.2.1', 'a b.example.com'])(
+    'cannot be %s',
+    async (APIHost) => {
+      expect(await setRouting({ APIHost })).toContain('the host of the API')
+    },
+  )
 })

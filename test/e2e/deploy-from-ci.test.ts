@@ -95,7 +95,11 @@ beforeAll(async () => {
     hosts: 2,
     managers: 1,
     flags: ['--insecure-registry', '198.18.0.0/15'],
-    environment: { NODE_EXTRA_CA_CERTS: join(FOLDER, 'issuer-ca.pem'), no_proxy: '*', NO_PROXY: '*' },
+    environment: {
+      NODE_EXTRA_CA_CERTS: join(FOLDER, 'issuer-ca.pem'),
+      no_proxy: '*',
+      NO_PROXY: '*',
+    },
     prepare: async () => write('issuer-ca.pem', authority.cert),
   })
   execFileSync('ip', ['link', 'delete', `${cluster.state.place.net.prefix}-up`])
@@ -106,8 +110,14 @@ beforeAll(async () => {
   write('hosts', `127.0.0.1 localhost\n${cluster.host(2).address} ${NAMES.join(' ')}\n`)
   write('registry.yml', `version: 0.1\nstorage: {inmemory: {}}\nhttp: {addr: "${address}:5000"}`)
   write('.gitconfig', '[user]\nname = a\nemail = a@example.test')
-  write('shop/Dockerfile', `FROM ${IMAGE}\nCOPY version /www/version\nEXPOSE 80\nSTOPSIGNAL SIGKILL\nCMD ["httpd", "-f", "-h", "/www"]`)
-  write('shop/compose.yaml', `services: { web: { image: "\${IMAGE}", build: ., deploy: { update_config: { monitor: 1s } } } }`)
+  write(
+    'shop/Dockerfile',
+    `FROM ${IMAGE}\nCOPY version /www/version\nEXPOSE 80\nSTOPSIGNAL SIGKILL\nCMD ["httpd", "-f", "-h", "/www"]`,
+  )
+  write(
+    'shop/compose.yaml',
+    `services: { web: { image: "\${IMAGE}", build: ., deploy: { update_config: { monitor: 1s } } } }`,
+  )
   write('shop/.github/workflows/deploy.yaml', readWorkflow('github-previews.yaml'))
   serve('docker-registry', 'serve', 'registry.yml')
   serve(process.execPath, join(PROVIDERS, 'providers.mjs'), address)
@@ -117,7 +127,10 @@ beforeAll(async () => {
   await admin('route update --api-host api.example.test')
   write('ca.pem', await vi.waitFor(() => admin('cert ca'), WAIT))
   appendFileSync(join(FOLDER, 'ca.pem'), authority.cert)
-  await vi.waitFor(async () => expect(await run(`curl -sS ${API}/services`)).toContain('needs a token'), WAIT)
+  await vi.waitFor(
+    async () => expect(await run(`curl -sS ${API}/services`)).toContain('needs a token'),
+    WAIT,
+  )
 }, LONG.timeout)
 
 afterAll(() => {
@@ -136,13 +149,19 @@ test("the API's host serves builds, streams, upgraded connections and webhooks",
 
   expect(output).toMatch(/through\nafter its end\n.*service create/s)
   expect(await admin('audit')).toMatch(new RegExp(`ada +${address} +ok +POST /build`))
-  expect(await run(`tsswarm doctor || true`, { TSSWARM_TOKEN })).toMatch(/\(the API\) .* api.example.test/)
+  expect(await run(`tsswarm doctor || true`, { TSSWARM_TOKEN })).toMatch(
+    /\(the API\) .* api.example.test/,
+  )
 
   write('hook', 'secret')
   await admin(`secret create hook ${FOLDER}/hook`)
-  await admin(`stack follow --detach --repository https://${address}:1/a.git --webhook-secret hook hooked`)
+  await admin(
+    `stack follow --detach --repository https://${address}:1/a.git --webhook-secret hook hooked`,
+  )
   const post = (signature: string): Promise<string> =>
-    run(`curl -sS -o /dev/null -w '%{http_code}' -H 'X-Hub-Signature-256: sha256=${signature}' -d body ${API}/tsswarm/v1/stacks/hooked/follow/webhook`)
+    run(
+      `curl -sS -o /dev/null -w '%{http_code}' -H 'X-Hub-Signature-256: sha256=${signature}' -d body ${API}/tsswarm/v1/stacks/hooked/follow/webhook`,
+    )
   expect(await post(createHmac('sha256', 'secret').update('body').digest('hex'))).toBe('202')
   expect(await post('wrong')).toBe('401')
 })
@@ -151,9 +170,15 @@ test('the workflow for GitHub deploys a preview, ends it, and rolls out', LONG, 
   await createTokens('github', 9443)
   const act = (event: string, payload: JsonObject, claims: JsonObject): Promise<string> => {
     write('event.json', JSON.stringify(payload))
-    const job = newJobVariables(`https://${address}:9443`, { ...PUSH_TO_MAIN, event_name: event, ...claims })
+    const job = newJobVariables(`https://${address}:9443`, {
+      ...PUSH_TO_MAIN,
+      event_name: event,
+      ...claims,
+    })
     const flags = Object.entries(job).map(([name, value]) => `--env '${name}=${value}'`)
-    return run(`act ${event} --eventpath ../event.json --platform ubuntu-latest=-self-hosted --no-cache-server --secret GITHUB_TOKEN=token ${flags.join(' ')}`)
+    return run(
+      `act ${event} --eventpath ../event.json --platform ubuntu-latest=-self-hosted --no-cache-server --secret GITHUB_TOKEN=token ${flags.join(' ')}`,
+    )
   }
   const pull = (action: string, full_name = 'acme/shop'): JsonObject => ({
     action,
@@ -172,23 +197,45 @@ test('the workflow for GitHub deploys a preview, ends it, and rolls out', LONG, 
   await act('push', { ref: 'refs/heads/main' }, {})
   await expect.poll(() => visit('shop'), WAIT).toBe('merged')
 
-  expect(await admin('audit')).toMatch(/github-main .* shop \(job: acme\/shop run 1701 on refs\/heads\/main\)/)
+  expect(await admin('audit')).toMatch(
+    /github-main .* shop \(job: acme\/shop run 1701 on refs\/heads\/main\)/,
+  )
 })
 
 test('the jobs for GitLab do the same with the identities of a real provider', LONG, async () => {
   await createTokens('gitlab', 9444)
   const file = parse(readWorkflow('gitlab-previews.yaml'))
-  const runJobs = async (names: readonly string[], sha: string, claims: JsonObject): Promise<void> => {
-    const given = { project_id: '42', project_path: 'acme/shop', pipeline_id: '9', ref_type: 'branch', ...claims }
+  const runJobs = async (
+    names: readonly string[],
+    sha: string,
+    claims: JsonObject,
+  ): Promise<void> => {
+    const given = {
+      project_id: '42',
+      project_path: 'acme/shop',
+      pipeline_id: '9',
+      ref_type: 'branch',
+      ...claims,
+    }
     const predefined = `export CI_REGISTRY=${address}:5000 CI_REGISTRY_USER=ci CI_REGISTRY_PASSWORD=a CI_REGISTRY_IMAGE=${address}:5000/acme/shop CI_COMMIT_SHA=${sha} CI_MERGE_REQUEST_IID=8`
-    const variables = [...labelsAt(file, 'variables')].map(([name, value]) => `export ${name}="${value}"`)
+    const variables = [...labelsAt(file, 'variables')].map(
+      ([name, value]) => `export ${name}="${value}"`,
+    )
     for (const name of names) {
       const job = { ...file[textAt(file, name, 'extends')], ...file[name] }
       const identities = Object.keys(job.id_tokens ?? {}).map(
         (variable) =>
           `export ${variable}=$(curl -sS -u runner:secret -H 'job-claims: ${JSON.stringify(given)}' -d grant_type=client_credentials -d resource=${job.id_tokens[variable].aud} https://${address}:9444/token | cut -d '"' -f 4)`,
       )
-      await run([predefined, ...variables, ...identities, ...textsAt(job, 'before_script'), ...textsAt(job, 'script')].join('\n'))
+      await run(
+        [
+          predefined,
+          ...variables,
+          ...identities,
+          ...textsAt(job, 'before_script'),
+          ...textsAt(job, 'script'),
+        ].join('\n'),
+      )
     }
   }
   const request = { pipeline_source: 'merge_request_event', ref: 'new' }

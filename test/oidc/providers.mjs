@@ -25,7 +25,11 @@ const provider = new Provider(`https://${address}:9444`, {
     clientCredentials: { enabled: true },
     resourceIndicators: {
       enabled: true,
-      getResourceServerInfo: (_context, audience) => ({ audience, scope: '', accessTokenFormat: 'jwt' }),
+      getResourceServerInfo: (_context, audience) => ({
+        audience,
+        scope: '',
+        accessTokenFormat: 'jwt',
+      }),
     },
   },
   ttl: { ClientCredentials: 3600 },
