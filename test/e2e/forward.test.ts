@@ -208,7 +208,7 @@ test.each(['unix', 'token', 'ssh'])('psql with TLS connects 100 times over %s', 
     socket.resetAndDestroy()
   }
 
-  console.log(`${context}: first answer after ${timesMs.toSorted((a, b) => a - b)[10]} ms (median)`)
+  console.log(`${context}: first answer after ${timesMs.toSorted((a, b) => a - b)} ms`)
   expect(await psql(local, USES_TLS)).toBe('t')
   // A connection is quick because it starts no process.
   expect(workers).toEqual(expect.arrayContaining([...listWorkers()]))

@@ -270,7 +270,9 @@ async function pruneContainers(api: Api, ask: ApiRequest): Promise<Answer> {
 async function connectContainer(api: Api, { params, body }: ApiRequest): Promise<Answer> {
   // Look up the container before validating the rest of the request, so that "no such container"
   // takes precedence over other errors, as in Docker.
-  const container = await getStandalone(api, { id: String(findMember(body, 'Container') ?? '') })
+  const named = findMember(body, 'Container') ?? ''
+  if (typeof named !== 'string') throw refusal('Container: must be the name or ID of a container')
+  const container = await getStandalone(api, { id: named })
   const { endpoint } = connection.read(body ?? {}, '')
   const network = getNetwork(api, await listKnownNetworks(api), params['id'] ?? '')
   if (network.id === 'bridge' && endpoint.links.length > 0)
