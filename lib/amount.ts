@@ -86,6 +86,12 @@ export function formatMilliseconds(milliseconds: number): string {
   return formatDuration(milliseconds * 1e6)
 }
 
+/** Formats a duration as a user would type it: `3d`, `71h`, `1h30m`. */
+export function formatLifetime(seconds: number): string {
+  if (seconds > 0 && seconds % 86_400 === 0) return `${seconds / 86_400}d`
+  return formatDuration(seconds * 1e9).replace(/m0s$/, 'm').replace(/h0m$/, 'h')
+}
+
 /** Formats a memory size like Docker, with four significant digits and binary units: `7.637GiB`. */
 export function formatBytes(bytes: number): string {
   return formatAmount(bytes, 1024, ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'])

@@ -42,6 +42,7 @@ import { newRestartReconciler } from './orchestrator/restart.ts'
 import { newStartOrderReconciler } from './orchestrator/start-order.ts'
 import { newTrialReconciler } from './orchestrator/trials.ts'
 import { newUpdateReconciler } from './orchestrator/update.ts'
+import { newExpiryReconciler } from './previews/expiry.ts'
 import { handleProductionUpdate } from './production.ts'
 import { handleCanaryVerdict, handleServicePromote } from './requests/canary.ts'
 import {
@@ -67,6 +68,7 @@ import {
   handleServiceRemove,
   handleServiceUpdate,
 } from './requests/services.ts'
+import { withPreviews } from './requests/stack-settings/preview-volumes.ts'
 import { handleClusterCreate, handleClusterUpdate } from './requests/swarm.ts'
 import {
   handleApiCaPut,
@@ -95,7 +97,8 @@ import { newVolumeReconciler } from './volumes/volumes.ts'
 export function handleWrite(view: View, request: WriteRequest, context: HandlerContext): Handled {
   const authored = { ...context, author: findAuthor(view, request) }
   const handled = dispatch(view, request, authored)
-  const { changes, reply } = withTagFollowings(view, request, handled, context.wallMs)
+  const { changes: own, reply } = withTagFollowings(view, request, handled, context.wallMs)
+  const changes = withPreviews(view, own, context.random)
   checkObjectSizes(view, changes)
   checkVolumeCounts(view, changes)
   const recorded = changes.map((change) =>
@@ -269,5 +272,6 @@ export function newLoops(): readonly Loop[] {
     { name: 'trials', reconcile: newTrialReconciler() },
     { name: 'reaper', reconcile: newReaper() },
     { name: 'replaced', reconcile: newReplacedReconciler() },
+    { name: 'previews', reconcile: newExpiryReconciler(), tables: ['stackSettings'] },
   ]
 }

@@ -5,6 +5,7 @@
  * can no longer join.
  */
 import { SwarmError } from '../lib/errors.ts'
+import type { Token } from '../proto/gen/access.ts'
 import type { WriteRequest } from '../proto/gen/control.ts'
 import type { NotifyChange } from '../proto/gen/notify.ts'
 import type { VolumeSettings } from '../proto/gen/specs.ts'
@@ -25,6 +26,7 @@ import {
   type Spec,
   type SpecFeature,
 } from './model/spec-versions.ts'
+import { PREVIEWS_SINCE } from './model/stack-settings/previews.ts'
 import { STACK_SETTINGS_SINCE } from './model/stack-settings/settings.ts'
 import type { Outcome, Round } from './store/round.ts'
 import type { View } from './store/view.ts'
@@ -81,6 +83,9 @@ export function findDowngrade(view: View, version: number = CLUSTER_VERSION): st
  * support yet (see `model/spec-versions.ts`).
  */
 export function refuseUnsupported(view: View, { body }: WriteRequest): SwarmError | undefined {
+  const name = findPreviewFeature(body)
+  const tooNew = name && refuseNewFeature(view, { name, since: PREVIEWS_SINCE })
+  if (tooNew) return tooNew
   const setting = findNewSetting(findSettings(body))
   if (setting !== undefined) return refuseNewFeature(view, setting)
   if (
@@ -147,6 +152,17 @@ function getNotifyFeature({ body }: NotifyChange): SpecFeature {
     return { name: `the type ${spec.type}`, since: FAILING_ROUTES_SINCE }
   if (spec?.getsLogs) return { name: 'sending log lines', since: FAILING_ROUTES_SINCE }
   return { name: 'sending notifications', since: 4 }
+}
+
+function findPreviewFeature(body: WriteRequest['body']): string | undefined {
+  const hasPattern = ({ token }: { readonly token: Token | undefined }): boolean =>
+    token?.stacks.some((each) => each.includes('*')) === true
+  if (body?.kind === 'stackDeploy' && body.stackDeploy.expiresMs > 0) return 'an expiry'
+  if (body?.kind === 'tokenCreate' && hasPattern(body.tokenCreate)) return 'a pattern of stacks'
+  if (body?.kind === 'tokenUpdate' && hasPattern(body.tokenUpdate)) return 'a pattern of stacks'
+  const routing = body?.kind === 'routingChange' ? body.routingChange.body : undefined
+  const hasWildcard = routing?.kind === 'update' && routing.update.spec?.acme?.wildcards[0]
+  return hasWildcard ? 'a shared wildcard certificate' : undefined
 }
 
 function isAboutStacks(body: WriteRequest['body']): boolean {

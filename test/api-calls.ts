@@ -19,7 +19,7 @@ import { emptyProductionUpdate } from '../proto/gen/production.ts'
 import { emptyFailure, emptyHostCertificate, emptyRouting } from '../proto/gen/routes.ts'
 import { emptyJobRun, emptyJobSchedule, emptyScheduleStatus } from '../proto/gen/schedules.ts'
 import { emptyContainerSpec, emptyNetworkSpec, emptyTaskSpec } from '../proto/gen/specs.ts'
-import { emptyEnvRevision, emptyStackSettings } from '../proto/gen/stack-settings.ts'
+import { emptyEnvRevision, emptyPreview, emptyStackSettings } from '../proto/gen/stack-settings.ts'
 import { emptyStandaloneOptions } from '../proto/gen/standalone.ts'
 import { DEFAULT_BRANCH_SETTINGS } from '../rules/git-settings.ts'
 import { type ApiClient, member } from './api-client.ts'
@@ -106,6 +106,12 @@ const WORLD = {
       id: 'settings1',
       stack: 'new',
       revisions: [2, 1].map((number) => ({ ...emptyEnvRevision, number })),
+    },
+    {
+      ...emptyStackSettings,
+      id: 'settings2',
+      stack: 'pr-1',
+      preview: { ...emptyPreview, id: 'preview1', untilMs: 1e12 },
     },
   ],
   tokens: [{ ...emptyToken, id: 'token1', name: 'ci', role: 'view' }, TRUSTING],
@@ -623,6 +629,8 @@ export const CALLS: Readonly<Record<string, Calls>> = {
       },
     ]),
   ),
+  'POST /tsswarm/v1/stacks/{name}/expire': { id: 'none' },
+  'DELETE /tsswarm/v1/stacks/{name}/expiry': { id: 'pr-1', also: { 404: { id: 'none' } } },
   'GET /tsswarm/v1/stacks/{name}/settings': { id: 'new' },
   'POST /tsswarm/v1/stacks/{name}/routes': {
     id: 'new',

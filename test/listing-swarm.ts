@@ -82,7 +82,10 @@ function carryOut(all: readonly NodeCopy[], order: VolumeOrder): readonly NodeCo
     case 'open':
       return [...others, ...standbys, ...files.map(place)]
     case 'tidy': {
-      const rest = files.filter((copy) => !discardEpochs.includes(copy.epoch)).map(place)
+      const rest = files
+        .filter((copy) => !discardEpochs.includes(copy.epoch))
+        .filter((copy) => copy.kind !== 'live' || order.previewId === '')
+        .map(place)
       return [...others, ...(order.keepSnapshots.length > 0 ? standbys : []), ...rest]
     }
     case 'copy':

@@ -11,4 +11,5 @@ export const LONG_FILES: readonly string[] = [
   'forward',
   'failing-sites',
   'charts',
+  'previews',
 ].map((name) => `test/e2e/${name}.test.ts`)

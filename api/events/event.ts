@@ -11,7 +11,14 @@ type DataAction = 'home' | 'diverge' | `${OperationKind}: ${'started' | 'succeed
 
 type RunAction = `run: ${'started' | Exclude<RunResult, 'running'>}`
 
-type StackAction = 'follow' | 'variables' | 'routes' | `commit: ${CommitState}`
+type StackAction =
+  | 'follow'
+  | 'variables'
+  | 'routes'
+  | 'expiry'
+  | 'keep'
+  | 'expire'
+  | `commit: ${CommitState}`
 
 export type SwarmEvent = {
   readonly type:

@@ -5,6 +5,7 @@
  * data.
  */
 import type { IncomingMessage } from 'node:http'
+import { formatLifetime } from '../../lib/amount.ts'
 import { type ApiCaller, NOBODY } from '../../manager/model/access/access.ts'
 import { describeLogin } from '../../manager/model/logins/logins.ts'
 import { formatTaskName } from '../../manager/model/naming.ts'
@@ -43,7 +44,7 @@ export type Attempt = {
   caller: ApiCaller
   /** Whether the request was admitted and read, so that its route may have run. */
   isRun: boolean
-  subject: Pick<AuditEntry, 'Object' | 'Command' | 'Port' | 'Quota'>
+  subject: Pick<AuditEntry, 'Object' | 'Command' | 'Port' | 'Quota' | 'Expires'>
 }
 
 export function newAttempt(
@@ -92,6 +93,7 @@ export class Auditor {
       Object: (view && findName(view, reference)) || reference || findNewName(ask),
       ...(Number.isSafeInteger(port) && { Port: port }),
       ...(path.startsWith('/tsswarm/v1/tokens') && describeQuota(ask.body)),
+      ...(path === '/tsswarm/v1/stacks/:name' && describeLifetime(ask.body)),
       ...(typeof program === 'string' && {
         Command: program.split(/\s/)[0]?.slice(0, TEXT_LENGTH_MAX) ?? '',
       }),
@@ -171,6 +173,12 @@ function isPlan({ request, route }: Attempt): boolean {
   return (
     route?.operation?.query?.entries['plan'] !== undefined && isSet(parseQuery(request.url), 'plan')
   )
+}
+
+function describeLifetime(body: unknown): Pick<AuditEntry, 'Expires'> {
+  const seconds = findMember(body, 'ExpiresSeconds')
+  const isGiven = typeof seconds === 'number' && seconds > 0 && seconds < 2 ** 32
+  return isGiven ? { Expires: formatLifetime(seconds) } : {}
 }
 
 function findSavedImage({ route, params }: Attempt): string | undefined {

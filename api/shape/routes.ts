@@ -29,6 +29,7 @@ const acmeSpec: Shape<AcmeSpec, AcmeJson> = declared(emptyAcmeSpec, {
   Root: ofAcme.some('rootPem', text),
   DNSHook: ofAcme.some('dnsHook', text),
   Resolver: ofAcme.some('resolver', text),
+  Wildcards: ofAcme.some('wildcards', list(text)),
 })
 
 const of = fieldsOf<RoutingSpec>()

@@ -11,6 +11,7 @@ import type { StackDeploy } from '../../proto/gen/control.ts'
 import type { EnvResult } from '../../rules/api/stack-settings.ts'
 import type { PlanJson } from '../../rules/api/stacks.ts'
 import { getRouteName } from '../../rules/routes/parse-route.ts'
+import { describePreview } from './preview-notes.ts'
 
 /** Returns a note for each route. It leaves the options out, because they can hold passwords. */
 export function listRouteNotes(after: View, stack: string): readonly string[] {
@@ -26,17 +27,19 @@ export function listRouteNotes(after: View, stack: string): readonly string[] {
 
 /** Adds the notes and warnings about the settings to a deployment's plan or result. */
 export function withSettingsNotes<T extends PlanJson>(
-  after: View,
-  { name, envRevision }: StackDeploy,
+  { before, after }: Readonly<Record<'before' | 'after', View>>,
+  request: StackDeploy,
   reply: T,
 ): T {
+  const { name, envRevision } = request
+  const preview = describePreview(before, after, request)
   const ignores =
     envRevision === undefined && readSettings(after, name).revisions[0]?.variables[0] !== undefined
   const warning = `stack ${name} has stored variables, and this client has not used them: upgrade it, or deploy with "tsswarm stack deploy"`
   return {
     ...reply,
-    Notes: [...listRouteNotes(after, name), ...(reply.Notes ?? [])],
-    Warnings: [...(ignores ? [warning] : []), ...(reply.Warnings ?? [])],
+    Notes: [...listRouteNotes(after, name), ...(reply.Notes ?? []), ...preview.Notes],
+    Warnings: [...(ignores ? [warning] : []), ...(reply.Warnings ?? []), ...preview.Warnings],
   }
 }
 

@@ -3,6 +3,7 @@
  * These functions are shared by `api/routes/swarm/stacks.ts` and `api/routes/swarm/stack-files.ts`.
  */
 
+import { SECOND_MS } from '../../lib/clock.ts'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
 import { checkStackCounts } from '../../lib/stack/counts.ts'
@@ -104,6 +105,8 @@ export function readDeployment(view: View, name: string, body: DeploymentBody): 
     expectedRevision: body.ExpectedRevision,
     routeEdit: body.RouteEdit && readRouteEdit(body.RouteEdit),
     envRevision: body.EnvRevision,
+    expiresMs: Math.min(body.ExpiresSeconds ?? 0, 2 ** 32) * SECOND_MS,
+    makesPreview: body.MakePreview ?? false,
     files: Files.map(({ Name, Text }) => ({
       name: Name.toWellFormed(),
       text: Text.toWellFormed(),
@@ -136,7 +139,7 @@ export async function applyDeployment(
   )
   const Warnings = [...reply.warnings, ...uploads, ...notes.Warnings]
   const result = { ...changes, ...notes, Warnings }
-  return withSettingsNotes(await backend.read('stale'), stackDeploy, result)
+  return withSettingsNotes({ before, after: await backend.read('stale') }, stackDeploy, result)
 }
 
 /** Returns the changes that a deployment would make, without storing them. */
@@ -149,7 +152,7 @@ export async function describeDeployment(
   const view = await api.backend.read('linearizable')
   const plan = planDeployment(view, request, newPlanContext(view, api.wallMs()))
   const later = forecastPlan(api.backend, plan)
-  return withSettingsNotes(plan.after, request, {
+  return withSettingsNotes({ before: view, after: plan.after }, request, {
     Name: request.name,
     Revision: listRevisions(view, request.name)[0]?.revision ?? 0,
     ChangedSince: listChangedSince(view, request.name),

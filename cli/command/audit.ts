@@ -55,6 +55,7 @@ function formatEntry(entry: AuditEntry): string {
     entry.Port && `port ${entry.Port}`,
     entry.Quota && `quota: ${entry.Quota}`,
     entry.Job && `job: ${entry.Job}`,
+    entry.Expires && `expires in ${entry.Expires}`,
     entry.Reason,
     skipped > 0 && `${skipped} similar requests were left out`,
   ]

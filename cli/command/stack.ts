@@ -21,6 +21,7 @@ import { inGroups } from '../help-groups.ts'
 import { LOG_FLAGS } from '../log-flags.ts'
 import { newHistoryCommand } from '../service/history.ts'
 import { envCommands } from '../stack/env-commands.ts'
+import { expireCommand, formatExpiry, keepCommand } from '../stack/previews.ts'
 import { printNotes } from '../stack/print-notes.ts'
 import { PROJECT_FLAGS, readProject } from '../stack/project-flags.ts'
 import { STACK_ROUTE_FLAGS } from '../stack/route-flags.ts'
@@ -44,6 +45,11 @@ const DEPLOY_FLAGS: readonly FlagSpec[] = [
   { flags: '--no-build', help: 'Use existing images instead of building' },
   { flags: '--traefik', help: 'Turn Traefik labels into routes' },
   { flags: '--prune', help: 'Remove services that are no longer in the Compose files' },
+  {
+    flags: '--expires <DURATION>',
+    help: 'Make a preview, which removes itself and its new volumes after this time, such as 3d',
+  },
+  { flags: '--make-preview', help: 'Let --expires apply to a stack that exists' },
   {
     flags: '--expect <REVISION>',
     help: 'Fail unless the stack is at this revision (0: a new stack)',
@@ -101,6 +107,7 @@ const deployCommand: CommandSpec = {
   examples: [
     'tsswarm stack deploy',
     'tsswarm stack deploy --route web=shop.example.com shop',
+    'tsswarm stack deploy --expires 3d --route web=pr-42.preview.example.com shop-pr-42',
     'tsswarm stack deploy -f compose.yaml --prune shop',
     'tsswarm stack deploy -f compose.yaml --timeout 10m --expect 3 shop',
     'tsswarm stack deploy -f compose.yaml --atomic --timeout 10m shop',
@@ -192,12 +199,14 @@ const lsCommand: CommandSpec = {
         Name: stack.Name,
         Services: String(stack.Services),
         Revision: stack.Revision === 0 ? '' : String(stack.Revision),
+        Expires: formatExpiry(stack.Preview, world.nowMs()),
       })),
-      headings: { Name: 'NAME', Services: 'SERVICES', Revision: 'REVISION' },
+      headings: { Name: 'NAME', Services: 'SERVICES', Revision: 'REVISION', Expires: 'EXPIRES' },
       columns: [
         { cell: '{{.Name}}', weight: 6, widthMin: 16, cut: 'middle' },
         { cell: '{{.Services}}', weight: 1 },
         { cell: '{{.Revision}}', weight: 1 },
+        ...(stacks.some(({ Preview }) => Preview) ? [{ cell: '{{.Expires}}', weight: 2 }] : []),
       ],
       quiet: '{{.Name}}',
       raw: { name: 'Name', services: 'Services', revision: 'Revision' },
@@ -266,9 +275,11 @@ const rmCommand: CommandSpec = {
 export const stackCommands: readonly CommandSpec[] = [
   configCommand,
   deployCommand,
+  expireCommand,
   exportCommand,
   ...withActions(stackFollowCommand, 'stack'),
   newHistoryCommand('stack', 'shop'),
+  keepCommand,
   logsCommand,
   lsCommand,
   planCommand,

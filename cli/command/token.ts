@@ -31,7 +31,11 @@ const QUOTA_COLUMNS = [
 ]
 const TRUST_COLUMN = { cell: '{{.Trusts}}', weight: 4, widthMin: 24 }
 const LIMIT_FLAGS: readonly FlagSpec[] = [
-  { flags: '--stack <STACK>', help: 'Limit the token to this stack', isList: true },
+  {
+    flags: '--stack <STACK>',
+    help: 'Limit the token to this stack, or to a pattern such as shop-pr-*',
+    isList: true,
+  },
   {
     flags: '-l, --label <KEY=VALUE>',
     help: 'Limit the token to objects with all of these labels',

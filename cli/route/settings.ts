@@ -2,6 +2,7 @@
 
 import { at, type Json, objectAt, setAt } from '../../lib/json/json.ts'
 import type { AcmeJson, RoutingJson } from '../../rules/api/routes.ts'
+import { parseHost } from '../../rules/routes/parse-route.ts'
 import { HEADER_BYTES } from '../../rules/routes/route.ts'
 import { parseClients } from '../../rules/routes/route-options.ts'
 import type { CommandSpec, Flags, Invocation } from '../command.ts'
@@ -175,6 +176,18 @@ export const updateCommand: CommandSpec = {
       ...(path[0] === 'ACME' && { group: 'Certificates' }),
     })),
     {
+      flags: '--acme-wildcard-add <WILDCARD>',
+      help: 'Serve all hosts under this wildcard with one certificate',
+      isList: true,
+      group: 'Certificates',
+    },
+    {
+      flags: '--acme-wildcard-rm <WILDCARD>',
+      help: 'Give each of those hosts its own certificate again',
+      isList: true,
+      group: 'Certificates',
+    },
+    {
       flags: '--trusted-proxy-add <SUBNET>',
       help: "Believe this load balancer about a client's address",
       isList: true,
@@ -217,6 +230,7 @@ async function changeSettings({ flags, world, client }: Invocation): Promise<voi
       const value = at(spec, ...path)
       return [name, value === undefined ? unset : isHidden ? '(set)' : String(value)]
     }),
+    ...(spec.ACME?.Wildcards ?? []).map((wildcard) => ['acme-wildcard', wildcard]),
     ...(spec.TrustedProxies ?? []).map((subnet) => ['trusted-proxy', subnet]),
     ...Object.entries(spec.Middlewares ?? {}).map(([name, options]) => [
       'middleware',
@@ -237,6 +251,16 @@ function editSettings(before: RoutingJson, flags: Flags): Json {
     const given = text === '' ? undefined : (parse?.(text, name) ?? text)
     spec = setAt(spec, path, value === undefined ? flags.has(name) : given)
   }
+  const { add, remove } = readListEdit(flags, 'update', 'acme-wildcard')
+  const [shared, removed] = [before.ACME?.Wildcards ?? [], remove.map(parseHost)]
+  const unshared = removed.find((host) => !shared.includes(host))
+  if (unshared !== undefined) throw usageError(`${unshared} is not a shared wildcard`)
+  if (add.length + remove.length > 0)
+    spec = setAt(
+      spec,
+      ['ACME', 'Wildcards'],
+      [...shared.filter((host) => !removed.includes(host)), ...add],
+    )
   const proxies = readListEdit(flags, 'update', 'trusted-proxy')
   let subnets = before.TrustedProxies ?? []
   for (const text of proxies.remove) {

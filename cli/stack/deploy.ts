@@ -47,6 +47,7 @@ import { announceProtection } from './announce-protection.ts'
 import { withProjectFiles } from './bind-mounts.ts'
 import { type BuiltImages, buildImages } from './build-images.ts'
 import { changeStack } from './change-stack.ts'
+import { readExpiry } from './previews.ts'
 import type { ShownPlan } from './print-plan.ts'
 import { loadAndNote, type ReadProject, readProjectFlags } from './project-flags.ts'
 import { prepareRoutes, readRouteFlags } from './route-edit.ts'
@@ -79,6 +80,9 @@ export async function deployStack(
   { isPlan }: { readonly isPlan: boolean },
 ): Promise<void> {
   const { args, flags } = given
+  // The project's own name is usually that of production.
+  if (flags.isGiven('expires') && args[0] === undefined)
+    throw usageError('--expires needs the name of the preview, such as shop-pr-42')
   const { request: asked, read } = await readProjectFlags(given, args[0])
   const request = { ...asked, isStack: args[0] !== undefined }
   const stack = args[0] ?? readProjectName(request, read)
@@ -90,7 +94,11 @@ export async function deployStack(
   )
   const source = { project, read, stack, isPlan, stored }
   const { objects, built, send } = await prepareDeployment(given, source)
-  const following = mapFollowing(project.model)
+  const declared = mapFollowing(project.model)
+  const isPreview = flags.isGiven('expires') || (stored.Preview && stored.Services.length > 0)
+  if (declared && isPreview)
+    given.world.warn('note: a preview does not follow the branch in the file')
+  const following = isPreview ? undefined : declared
   const follow = async (): Promise<void> =>
     following &&
     (await import('../git/declared.ts')).followDeclared(given, stack, following, isPlan)
@@ -128,6 +136,7 @@ export async function prepareDeployment(
     throw usageError('--rebuild and --no-build cannot be used together')
   const builds = flags.has('no-build') ? [] : listBuilds(context)
   const ExpectedRevision = expectedRevision(flags.text('expect'))
+  const expiry = readExpiry(flags, stored)
   const RouteEdit = prepareRoutes(flags, { project, stack, stored })
   const objects = await withProjectFiles(mapped, context, client)
   const logins = listLogins(context)
@@ -140,6 +149,7 @@ export async function prepareDeployment(
     Prune: flags.has('prune') || undefined,
     ExpectedRevision,
     RouteEdit,
+    ...expiry,
     EnvRevision: stored.envRevision,
   })
   const size = JSON.stringify(deployment).length

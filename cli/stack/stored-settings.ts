@@ -5,7 +5,7 @@ import { toStoredEnv } from '../../lib/stack/stored-env.ts'
 import type { StackSettingsJson } from '../../rules/api/stack-settings.ts'
 import type { Invocation } from '../command.ts'
 
-export type StoredSettings = Pick<StackSettingsJson, 'Routes' | 'Services'> & {
+export type StoredSettings = Pick<StackSettingsJson, 'Routes' | 'Services' | 'Preview'> & {
   readonly env: StoredEnv
   /** Undefined if the daemon is too old to store settings. */
   readonly envRevision: number | undefined
@@ -25,7 +25,7 @@ export async function fetchSettings(
       ? await client.ask('POST /stacks/:name/env/values', { name })
       : { Revision: shown.Revision, Variables: [] }
     const env = toStoredEnv(Variables.map((v) => ({ file: v.File, name: v.Name, value: v.Value })))
-    return { Routes, Services, env, envRevision: Revision }
+    return { Routes, Services, env, envRevision: Revision, Preview: shown.Preview }
   } catch (error) {
     const isOld = isCode(error, 'not-found')
     if (!isOld && !isCode(error, 'permission-denied')) throw error

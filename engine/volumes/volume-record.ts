@@ -3,8 +3,9 @@
  * created by older tsswarm versions lack this file and are treated as having no labels.
  */
 
-import { readFile, rename, stat, writeFile } from 'node:fs/promises'
+import { readdir, readFile, rename, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { PREVIEW_LABEL } from '../../lib/docker/labels.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import { at, flagAt, integerAt, isObject, labelsAt, parseJson } from '../../lib/json/json.ts'
 import { ignoreMissing } from '../../lib/system-error.ts'
@@ -31,6 +32,40 @@ const DAMAGE_ADVICE =
 /** Returns the record of a volume that is made before a container mounts it. */
 export function newBlankRecord(): VolumeRecord {
   return { labels: new Map(), options: new Map(), createdMs: Date.now(), awaitsLabels: true }
+}
+
+/**
+ * Returns the record of a volume that exists, after a mount has asked for it. A preview's label
+ * never gets onto older files, and goes for good when anything else uses the volume.
+ */
+export async function toUsedRecord(
+  folder: string,
+  known: VolumeRecord,
+  mount: Pick<VolumeRecord, 'labels' | 'options'>,
+): Promise<VolumeRecord> {
+  const isFirst = mount.options.size === 0 && known.awaitsLabels === true
+  const labels = new Map([...known.labels, ...(isFirst ? mount.labels : [])])
+  const previewId = labels.get(PREVIEW_LABEL)
+  const isShared =
+    previewId !== undefined &&
+    (previewId !== mount.labels.get(PREVIEW_LABEL) || (isFirst && !(await isEmpty(folder))))
+  if (isShared) labels.delete(PREVIEW_LABEL)
+  if (isFirst) return { ...known, labels, awaitsLabels: false }
+  return isShared ? { ...known, labels } : known
+}
+
+/** Returns whether the end of this preview may delete the volume. One that was never used may go too. */
+export async function isOfPreview(folder: string, previewId: string): Promise<boolean> {
+  const record = await findShownRecord(folder)
+  if (record === undefined || record.options.size > 0 || record.engineOptions) return false
+  return record.awaitsLabels ? isEmpty(folder) : record.labels.get(PREVIEW_LABEL) === previewId
+}
+
+function isEmpty(folder: string): Promise<boolean> {
+  return readdir(join(folder, '_data')).then(
+    (entries) => entries.length === 0,
+    () => false,
+  )
 }
 
 /** Returns where a volume's files are on the node's disk, unless options put them elsewhere. */

@@ -52,6 +52,7 @@ import {
   findRecordDamage,
   findShownRecord,
   newBlankRecord,
+  toUsedRecord,
   type VolumeRecord,
   writeRecord,
 } from './volume-record.ts'
@@ -387,10 +388,12 @@ export class VolumeStore implements LocalVolumes {
     return this.get(name)
   }
 
-  async remove(name: string): Promise<void> {
+  /** `isMeant` is asked while nothing else can begin to use the volume. */
+  async remove(name: string, isMeant?: (folder: string) => Promise<boolean>): Promise<void> {
     const { mountpoint } = await this.get(name)
     const folder = join(mountpoint, '..')
     await this.#lock.run(folder, async () => {
+      if (isMeant !== undefined && !(await isMeant(folder))) return
       const users = await this.usersOf(folder)
       if (users.length > 0) {
         const taskIds = users.map(({ taskId }) => taskId).join(', ')
@@ -486,10 +489,8 @@ export class VolumeStore implements LocalVolumes {
   async #ensure(folder: string, { labels, options }: NewVolume): Promise<VolumeRecord> {
     const known = await findRecord(folder)
     if (known !== undefined) {
-      if (options.size === 0 && known.awaitsLabels) {
-        const all = new Map([...known.labels, ...labels])
-        await writeRecord(folder, { ...known, labels: all, awaitsLabels: false })
-      }
+      const used = await toUsedRecord(folder, known, { labels, options })
+      if (used !== known) await writeRecord(folder, used)
       const driver = driverOf(known.options)
       const fitting = [new Map(), withDriver(new Map(), driver), known.options]
       if (fitting.some((each) => isEqual(options, each))) return known

@@ -12,3 +12,6 @@ export const SERVICE_NAME_LABEL = 'com.docker.swarm.service.name'
 export const TASK_LABEL = 'com.docker.swarm.task'
 export const TASK_ID_LABEL = 'com.docker.swarm.task.id'
 export const TASK_NAME_LABEL = 'com.docker.swarm.task.name'
+
+/** Marks a volume that a preview has created, and that nothing else has used (docs/previews.md). */
+export const PREVIEW_LABEL = 'tsswarm.preview'

@@ -1,6 +1,6 @@
 /** Converts a service's mounts back to Compose format. */
 
-import { STACK_LABEL } from '../docker/labels.ts'
+import { PREVIEW_LABEL, STACK_LABEL } from '../docker/labels.ts'
 import {
   at,
   compact,
@@ -74,7 +74,7 @@ function exportMount(mount: Json, names: Names, volumes: VolumeSections): Json {
  * created separately, so it is marked as `external`.
  */
 function exportVolume(name: string, options: Json): JsonObject {
-  const { [STACK_LABEL]: stack, ...labels } = objectAt(options, 'Labels')
+  const { [STACK_LABEL]: stack, [PREVIEW_LABEL]: _preview, ...labels } = objectAt(options, 'Labels')
   if (stack === undefined) return { name, external: true }
   const driverOptions = objectAt(options, 'DriverConfig', 'Options')
   return compact({

@@ -4,9 +4,12 @@
  */
 import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import { sha256 } from '../../lib/crypto.ts'
+import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import type { Meta } from '../../proto/gen/objects.ts'
+import type { Annotations } from '../../proto/gen/specs.ts'
 import { getBackupSchedule } from '../model/backup-schedule.ts'
 import { isProduction } from '../model/production.ts'
+import { findPreview, hasPreview, isPreviewVolume } from '../model/stack-settings/previews.ts'
 import { getRetryPauseMs, isFirstBackupDue } from '../model/volumes/backups.ts'
 import { getAskedBytes } from '../model/volumes/size.ts'
 import { TABLE_NAMES } from '../store/schema.ts'
@@ -18,6 +21,8 @@ const WAIT_MAX_MS = 10 * MINUTE_MS
 const PAUSE_MIN_MS = 30 * SECOND_MS
 /** Backups after changes take at most a quarter of the leader's time. */
 const PAUSE_RATIO = 3
+
+type Labelled = { readonly spec: { readonly annotations: Annotations | undefined } | undefined }
 
 const toVersion = ({ meta }: { readonly meta: Meta | undefined }): unknown => meta?.version
 
@@ -50,6 +55,23 @@ const SET_UP: { readonly [K in TableName]: ((object: Tables[K]) => unknown) | un
   reports: undefined,
 }
 
+const isLabelledPreview = (view: View, { spec }: Labelled): boolean =>
+  findPreview(view, spec?.annotations?.labels.get(STACK_LABEL)) !== undefined
+
+/** Finds the objects that come and go with previews, and that are worth no backup of their own. */
+const IS_PASSING: { readonly [K in TableName]?: (view: View, object: Tables[K]) => boolean } = {
+  services: isLabelledPreview,
+  secrets: isLabelledPreview,
+  configs: isLabelledPreview,
+  networks: isLabelledPreview,
+  stackSettings: (_view, settings) => hasPreview(settings),
+  logins: (view, { spec }) => findPreview(view, spec?.stack) !== undefined,
+  // A removed stack leaves a revision without services.
+  stacks: (view, { name, services }) =>
+    services.length === 0 || findPreview(view, name) !== undefined,
+  volumes: (view, { name, previewId }) => previewId !== '' || isPreviewVolume(view, name),
+}
+
 /** Returns a digest of what users have set up. */
 export function getFingerprint(view: View): string {
   const lines = TABLE_NAMES.flatMap((table) => describe(view, table))
@@ -58,10 +80,12 @@ export function getFingerprint(view: View): string {
     .reduce((text, byte) => text + byte.toString(16).padStart(2, '0'), '')
 }
 
-function describe<K extends TableName>(view: TableViews, table: K): readonly string[] {
+function describe<K extends TableName>(view: View, table: K): readonly string[] {
   const pick = SET_UP[table]
   if (pick === undefined) return []
-  return [...view[table].list()].map((object) =>
+  const tables: TableViews = view
+  const lasting = [...tables[table].list()].filter((object) => !IS_PASSING[table]?.(view, object))
+  return lasting.map((object) =>
     JSON.stringify([object.id, pick(object)], (_, value) =>
       value instanceof Map ? [...value] : value,
     ),

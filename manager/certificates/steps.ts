@@ -13,7 +13,11 @@ import {
 import { isLocalHost } from '../../rules/routes/route.ts'
 import { ROUTES_SINCE, supportsVersion } from '../model/cluster-version.ts'
 import { findAccount, getAcmeChangedMs, getAcmeSpec, getNextOrderMs } from '../model/routes/acme.ts'
-import { listCertifiedHosts, newCertificateFinder } from '../model/routes/certificates.ts'
+import {
+  getOrderedName,
+  listCertifiedHosts,
+  newCertificateFinder,
+} from '../model/routes/certificates.ts'
 import { findDemand } from '../model/routes/on-demand.ts'
 import { findRouting } from '../model/routes/routes.ts'
 import { isolate } from '../store/runner.ts'
@@ -47,7 +51,12 @@ export function listWork(view: View, wallMs: number): readonly Work[] {
   if (!supportsVersion(view, ROUTES_SINCE)) return []
   const findCertificate = newCertificateFinder(view)
   const demand = findDemand(view, wallMs)
-  const needed = [...listCertifiedHosts(view), ...(demand?.admitted ?? [])]
+  const hosts = [...listCertifiedHosts(view), ...(demand?.admitted ?? [])]
+  const ordered = [
+    ...getAcmeSpec(view).wildcards,
+    ...hosts.map((host) => getOrderedName(view, host)),
+  ]
+  const needed = [...new Set(ordered)]
     .map((host) => findCertificate(host) ?? newCertificate(host))
     .filter(({ source }) => source !== 'user')
   const names = new Set(needed.map(({ name }) => name))

@@ -21,6 +21,7 @@ import {
 } from '../model/following/branches.ts'
 import { getOwnerRights, newOwner } from '../model/following/owner.ts'
 import { withCheckRequest, withResume } from '../model/following/state.ts'
+import { findPreview } from '../model/stack-settings/previews.ts'
 import { checkStackName } from '../requests/stacks.ts'
 import type { Change } from '../store/change.ts'
 import type { Handle, HandlerContext } from '../store/handler.ts'
@@ -49,6 +50,11 @@ function follow(
 ): Change {
   checkStackName(stack)
   checkBranchSettings(settings)
+  if (findPreview(view, stack) !== undefined)
+    throw refusal(
+      `stack ${stack} expires, so it cannot follow a branch: first run 'tsswarm stack keep ${stack}'`,
+      'failed-precondition',
+    )
   const known = findBranch(view, stack)
   if (known === undefined && view.branches.size >= BRANCHES_MAX)
     throw refusal(`${BRANCHES_MAX} stacks follow a branch, which is the limit`)

@@ -12,6 +12,8 @@ import type { View } from '../store/view.ts'
 import { autoscalingOf } from './autoscaling/replicas.ts'
 import { afterRollback } from './following/tag-failures.ts'
 import { isProduction } from './production.ts'
+import { findPreview } from './stack-settings/previews.ts'
+import { findStackName } from './stacks.ts'
 
 /** Ends the message of an update that a user has paused. */
 export const ON_REQUEST = 'on request'
@@ -60,7 +62,10 @@ export function findUpdateConfig(service: Service): UpdateConfig | undefined {
 }
 
 /** Returns the settings that apply, with the order that the production settings choose. */
-export function getUpdateConfig(view: Pick<View, 'clusters'>, service: Service): UpdateConfig {
+export function getUpdateConfig(
+  view: Pick<View, 'clusters' | 'stackSettings'>,
+  service: Service,
+): UpdateConfig {
   const own = findUpdateConfig(service)
   if (own !== undefined && own.order !== 'unset') return own
   return { ...(own ?? DEFAULT_UPDATE), order: getDefaultOrder(view, service.spec) }
@@ -68,7 +73,7 @@ export function getUpdateConfig(view: Pick<View, 'clusters'>, service: Service):
 
 /** Two tasks of a slot may run at once unless they would share files, a port or a device. */
 export function getDefaultOrder(
-  view: Pick<View, 'clusters'>,
+  view: Pick<View, 'clusters' | 'stackSettings'>,
   spec: ServiceSpec | undefined,
 ): 'start-first' | 'stop-first' {
   const { container, networks = [], disconnect } = spec?.task ?? {}
@@ -80,7 +85,8 @@ export function getDefaultOrder(
     disconnect?.stopAfterMs ||
     networks.some(({ target }) => target === 'host') ||
     spec?.endpoint?.ports.some(({ publishMode }) => publishMode === 'host')
-  return isProduction(view) && !isExclusive ? 'start-first' : 'stop-first'
+  const applies = isProduction(view) && findPreview(view, findStackName({ spec })) === undefined
+  return applies && !isExclusive ? 'start-first' : 'stop-first'
 }
 
 /**

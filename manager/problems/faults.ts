@@ -73,6 +73,7 @@ function describe(view: View, { table, id }: Fault): string {
   const name =
     (login && describeLogin(login)) ??
     view.certificates.get(id)?.name ??
+    view.stackSettings.get(id)?.stack ??
     view.destinations.get(id)?.spec?.name
   return `${table.slice(0, -1)} ${name ?? id}`
 }

@@ -24,7 +24,7 @@ import { findQuotaProblems } from './quotas.ts'
 import { findFloatingProblems } from './routing/floating.ts'
 import { findScheduleProblems } from './scheduled-jobs.ts'
 import { findServiceProblems } from './services.ts'
-import { findVariableProblems } from './stack-variables.ts'
+import { findPreviewProblems, findVariableProblems } from './stack-settings.ts'
 
 const SOURCES: readonly FindProblems[] = [
   // `CHECKS` orders the list. If two problems have the same key, the one from further up counts.
@@ -38,6 +38,7 @@ const SOURCES: readonly FindProblems[] = [
   findPortProblems,
   findServiceProblems,
   findVariableProblems,
+  findPreviewProblems,
   findImageProblems,
   findStrayBuilds,
   findBackupProblems,

@@ -17,6 +17,7 @@ import {
 } from '../../rules/routes/route.ts'
 import { type ApiCaller, isInScope, isScoped, newDenial } from '../model/access/access.ts'
 import { checkGrants, isOwnName, newForeignStackFinder } from '../model/access/grants.ts'
+import { includesStack } from '../model/access/stack-patterns.ts'
 import { type Claim, listAddedRoutes, newNeighbourFinder } from '../model/routes/claims.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
@@ -50,7 +51,7 @@ export function checkName(
   const stack = annotations?.labels.get(STACK_LABEL) ?? ''
   // The names of a stack's services always contain an underscore.
   const isFree = kind === 'service' && !name.includes('_')
-  if (isFree || !caller.stacks.includes(stack) || isOwnName(before, caller, name)) return
+  if (isFree || !includesStack(caller.stacks, stack) || isOwnName(before, caller, name)) return
   const action = `create ${kind} ${name}, whose name does not begin with ${stack}_`
   checkGrants(caller, [`${kind}=${name}`], action)
 }

@@ -15,6 +15,7 @@ import {
   type Permission,
 } from '../model/access/access.ts'
 import { checkGrants, isOwnName, listNeededGrants } from '../model/access/grants.ts'
+import { listStacksOfName } from '../model/access/stack-patterns.ts'
 import { checkBackupSecret } from '../model/backup-schedule.ts'
 import { listVersions } from '../model/references.ts'
 import { applyDeclared } from '../model/volumes/declared-settings.ts'
@@ -97,8 +98,7 @@ export function withScopeLabels(caller: ApiCaller, change: Change): Change {
   if (change.table !== 'volumes' || change.kind !== 'create') return change
   const { name, labels } = change.object
   if (isInScope(caller, labels)) return change
-  const owners = caller.stacks.filter((each) => name.startsWith(`${each}_`))
-  const stack = owners.toSorted((a, b) => b.length - a.length)[0] ?? caller.stacks[0]
+  const stack = listStacksOfName(caller.stacks, name)[0] ?? caller.stacks[0]
   const own = stack === undefined ? caller.labels : new Map([[STACK_LABEL, stack]])
   return { ...change, object: { ...change.object, labels: own } }
 }

@@ -32,6 +32,7 @@ import {
 import { findSquatter, listOwners } from '../model/access/ownership.ts'
 import { checkQuota } from '../model/access/quota.ts'
 import { checkShares } from '../model/access/shares.ts'
+import { includesStack } from '../model/access/stack-patterns.ts'
 import { checkBackupSecret } from '../model/backup-schedule.ts'
 import { checkBranchScope } from '../model/following/branches.ts'
 import { findBuilderMark } from '../model/images/builders.ts'
@@ -56,7 +57,11 @@ import {
   withScopeLabels,
 } from './restricted-volumes.ts'
 import { isStackInScope, labelsOf, scopeView } from './scoped-view.ts'
-import { checkRememberedRoutes, checkSettingsRequest } from './stack-settings/restricted.ts'
+import {
+  checkMayExpire,
+  checkRememberedRoutes,
+  checkSettingsRequest,
+} from './stack-settings/restricted.ts'
 
 type Body = Write['body']
 type Annotated = { readonly annotations: Annotations | undefined }
@@ -140,6 +145,8 @@ function checkRequest(view: View, caller: ApiCaller, body: Body): void {
   if (body.kind === 'branchChange') checkBranchScope(caller, body.branchChange.stack)
   if (body.kind === 'stackSettingsChange')
     checkSettingsRequest(view, caller, body.stackSettingsChange)
+  if (body.kind === 'stackDeploy' && body.stackDeploy.expiresMs > 0)
+    checkMayExpire(caller, body.stackDeploy.name)
   const stack = findStack(body)
   if (stack !== undefined) checkStack(view, caller, stack)
 }
@@ -170,7 +177,7 @@ function findStack(body: Body): string | undefined {
  * every service in the stack must have those labels.
  */
 function checkStack(view: View, caller: ApiCaller, name: string): void {
-  if (!isScoped(caller) || caller.stacks.includes(name)) return
+  if (!isScoped(caller) || includesStack(caller.stacks, name)) return
   const isOwn = ({ spec }: Service): boolean => isInScope(caller, labelsOf(spec))
   const services = listStackServices(view, name)
   if (caller.labels.size === 0 || !services.every(isOwn))
@@ -180,7 +187,7 @@ function checkStack(view: View, caller: ApiCaller, name: string): void {
     throw newDenial(caller, `may not create stack ${name}, which has a login to a registry`)
   if (services.length === 0 && readSettings(view, name).id !== '')
     throw newDenial(caller, `may not create stack ${name}, which has routes or variables`)
-  if (services.length === 0 && listOwners(view).some(({ stacks }) => stacks.includes(name)))
+  if (services.length === 0 && listOwners(view).some(({ stacks }) => includesStack(stacks, name)))
     throw newDenial(caller, `may not create stack ${name}, which another token names`)
 }
 

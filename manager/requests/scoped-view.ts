@@ -7,6 +7,7 @@ import { type Cluster, emptyCluster, type Secret, type Stack } from '../../proto
 import type { Annotations } from '../../proto/gen/specs.ts'
 import { type ApiCaller, isInScope, isScoped, may } from '../model/access/access.ts'
 import { hasGrant } from '../model/access/grants.ts'
+import { includesStack } from '../model/access/stack-patterns.ts'
 import { isBackupSecret } from '../model/backup-schedule.ts'
 import { isBranchInScope } from '../model/following/branches.ts'
 import { newLoginFilter } from '../model/logins/rights.ts'
@@ -77,7 +78,7 @@ export function mayReadShared(
 }
 
 export function isStackInScope(caller: ApiCaller, { name, services }: Stack): boolean {
-  if (!isScoped(caller) || caller.stacks.includes(name)) return true
+  if (!isScoped(caller) || includesStack(caller.stacks, name)) return true
   return caller.labels.size > 0 && services.every((spec) => isInScope(caller, labelsOf(spec)))
 }
 

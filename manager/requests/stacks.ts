@@ -59,6 +59,7 @@ import {
   listFormerSpecs,
   saveOtherChanges,
 } from './stack-revisions.ts'
+import { deployPreview } from './stack-settings/previews.ts'
 import { checkAddedRoutes, updateRoutedServices, withRouteEdit } from './stack-settings/routes.ts'
 import { checkEnvRevision } from './stack-settings/variables.ts'
 import { checkUnused } from './validate-references.ts'
@@ -85,7 +86,8 @@ export const handleStackDeploy: Handle<StackDeploy> = (view, request, context) =
   // separate revision first, so that rolling back this deployment restores those changes too.
   const saved = saveOtherChanges(draft, name, context)
   const formerRevision = listRevisions(draft.view, name)[0]?.revision ?? 0
-  const settings = deploySettings(draft, request, context)
+  const { preview, services: specs } = deployPreview(view, request, context)
+  const settings = deploySettings(draft, request, preview, context)
   const outcomes = request.networks.map((spec) => deployNetwork(draft, spec, context))
   const files = (['secret', 'config'] as const).flatMap((kind) =>
     request[TABLES[kind]].map((spec) => deployFile(draft, { kind, spec }, context)),
@@ -94,7 +96,7 @@ export const handleStackDeploy: Handle<StackDeploy> = (view, request, context) =
   // Pruned services are removed before new services are created, so that the new ones can publish
   // the same ports.
   const removed = request.prune ? prune(draft, request) : []
-  const services = keepScales(view, request).map((spec) =>
+  const services = keepScales(view, { ...request, services: specs }).map((spec) =>
     withStackRoutes(view, settings, withReferences(draft, spec)),
   )
   outcomes.push(...deployServices(draft, { name, services }, context), ...removed)
@@ -112,13 +114,14 @@ export const handleStackDeploy: Handle<StackDeploy> = (view, request, context) =
 function deploySettings(
   draft: Draft,
   { name, routeEdit, envRevision }: StackDeploy,
+  preview: StackSettings['preview'],
   { random }: HandlerContext,
 ): StackSettings {
   const stored = readSettings(draft.view, name)
   checkEnvRevision(stored, envRevision)
   const deployedRevision = envRevision === stored.revisions[0]?.number ? (envRevision ?? 0) : 0
   const edited = routeEdit ? withRouteEdit(draft.view, stored, routeEdit) : stored
-  draft.apply(putSettings(draft.view, { ...edited, deployedRevision }, random))
+  draft.apply(putSettings(draft.view, { ...edited, deployedRevision, preview }, random))
   return edited
 }
 
@@ -311,7 +314,11 @@ export const handleStackRemove: Handle<StackRemove> = (
     warnings.add(
       `stack ${name} forgets the route ${getRouteName(text)}: a new deployment needs --route ${service}=ROUTE again`,
     )
-  if (settings.revisions.length > 0)
+  if (settings.preview !== undefined)
+    warnings.add(
+      `the volumes of preview ${name} stay until it expires: delete them now with "tsswarm stack expire ${name}", or keep them with "tsswarm stack keep ${name}"`,
+    )
+  else if (settings.revisions.length > 0)
     warnings.add(
       `the stored variables of stack ${name} stay: remove them with "tsswarm stack env rm --all ${name}"`,
     )

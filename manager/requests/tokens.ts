@@ -26,6 +26,7 @@ import {
   VERBS,
 } from '../model/access/access.ts'
 import { checkGrant } from '../model/access/grants.ts'
+import { findPatternStart } from '../model/access/stack-patterns.ts'
 import { checkTrust } from '../model/access/trust.ts'
 import { type Change, requireVersion } from '../store/change.ts'
 import type { Handle } from '../store/handler.ts'
@@ -78,6 +79,11 @@ function checkToken(view: View, token: Token): void {
     throw refusal('the role admin can create tokens, so it takes no quota: use the role operator')
   if (token.stacks.includes('') || token.labels.has(''))
     throw refusal('the name of a stack or label is empty')
+  for (const stack of token.stacks.filter((each) => each.includes('*')))
+    if (findPatternStart(stack) === undefined)
+      throw refusal(
+        `invalid pattern of stacks "${stack}": write the beginning of their names and one * at the end, such as shop-pr-*`,
+      )
   for (const grant of token.grants) checkGrant(grant)
   checkTrust(view, token)
 }

@@ -135,6 +135,7 @@ const TABLES = {
     index('home', ({ nodeId, isForgotten }) => (isForgotten ? undefined : textOf(nodeId))),
     index('operation', ({ operation }) => operation?.id),
     index('phase', ({ operation }) => operation?.phase),
+    index('preview', ({ previewId }) => textOf(previewId)),
     index('busy', ({ jobs }) => (jobs.length > 0 ? 'busy' : undefined)),
   ]),
   routings: table(emptyRouting, (routing) => ({ kind: 'routing', routing }), []),
@@ -150,7 +151,10 @@ const TABLES = {
   stackSettings: table(
     emptyStackSettings,
     (stackSettings) => ({ kind: 'stackSettings', stackSettings }),
-    [unique('stack', ({ stack }) => stack)],
+    [
+      unique('stack', ({ stack }) => stack),
+      index('preview', ({ preview }) => preview && 'preview'),
+    ],
   ),
 }
 

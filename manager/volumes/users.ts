@@ -18,6 +18,7 @@ import { isGlobal, isJob } from '../model/mode.ts'
 import { matchesPlacement } from '../model/outdated-task.ts'
 import { isProduction } from '../model/production.ts'
 import { hostPortsOf, isHolding } from '../model/reservations.ts'
+import { isPreviewVolume, listPrefixes } from '../model/stack-settings/previews.ts'
 import { findStackName, listStackServices } from '../model/stacks.ts'
 import { findReportedDatabase, findWriterLimit } from '../model/volumes/databases.ts'
 import { applyDeclared } from '../model/volumes/declared-settings.ts'
@@ -56,7 +57,8 @@ export function reconcileUsers(
   const tasks = uses.map(({ service, slot }) => mounterOf(service, slot || 1))
   const isLimited = findWriterLimit(view, name, tasks, next) !== undefined
   // Replicas that write to separate copies could be neither mirrored nor backed up.
-  const isProtected = isProduction(view) && uses.some(({ mount }) => mount.isWritable)
+  const isProtected =
+    isProduction(view) && !isPreviewVolume(view, name) && uses.some(({ mount }) => mount.isWritable)
   const isOneCopy =
     (isLimited || isProtected || settings?.singleWriter === false) && canStayOne(view, next, uses)
   // A survivor of a restore may yet report a database in this volume, so scaling must not free it.
@@ -142,8 +144,9 @@ function findLabels(
   // The search below reads all services, so it is not repeated.
   if (isEqual(labels, user.spec?.annotations?.labels)) return labels
   const own = findStackName(user)
-  const prefixes = [...name.matchAll(/_/g)].map(({ index }) => name.slice(0, index))
-  const stack = prefixes.findLast((each) => each === own || listStackServices(view, each)[0])
+  const stack = listPrefixes(name).findLast(
+    (each) => each === own || listStackServices(view, each)[0],
+  )
   if (stack === undefined || stack === own) return user.spec?.annotations?.labels
   return new Map([[STACK_LABEL, stack]])
 }

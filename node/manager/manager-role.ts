@@ -38,6 +38,7 @@ import { HistoryShell, readPeer } from '../usage/history-shell.ts'
 import { RouteCollector } from '../usage/route-collector.ts'
 import { UsageCollector } from '../usage/usage-collector.ts'
 import { ConsensusPort } from './consensus-port.ts'
+import { newExpiryAudit } from './expiry-audit.ts'
 import {
   addBootstrapService,
   addMemberServices,
@@ -263,7 +264,9 @@ export class ManagerRole {
     )
     this.#port = port
     shell.attach(port)
+    const auditExpiry = newExpiryAudit({ ...options, isLeading: () => shell.status().isLeading })
     shell.watch((changes, view) => {
+      auditExpiry(changes, view)
       this.logs.applied(changes, view)
       this.problems.watch.applied(changes)
       this.#issuer.applied(changes)

@@ -81,6 +81,7 @@ const AuditEntry = object(
     Command: about(text, 'for an exec: the program, without its arguments'),
     Port: about(integer, 'for a forwarded connection: the port of the task'),
     Quota: about(text, 'the quota that a token gets'),
+    Expires: about(text, 'the lifetime that a deployment gives to a preview'),
     Reason: about(text, 'why the request was denied'),
     Skipped: about(integer, "the caller's similar requests that were left out before this one"),
   },

@@ -59,6 +59,7 @@ const AcmeJson = some({
   Root: text,
   DNSHook: text,
   Resolver: text,
+  Wildcards: about(texts, 'such as *.example.com; one certificate serves all hosts under each'),
 })
 
 export type RoutingJson = Infer<typeof RoutingJson>

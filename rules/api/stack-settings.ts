@@ -18,29 +18,32 @@ import {
   texts,
   time,
 } from './schema.ts'
-import { PlanJson, ROUTE_FIELDS, RouteEdit, StackChanges } from './stacks.ts'
+import { PlanJson, PreviewJson, ROUTE_FIELDS, RouteEdit, StackChanges } from './stacks.ts'
 
 const VARIABLE = { File: about(text, 'the env file that has it, such as .env'), Name: text }
 const Revision = about(integer, 'the newest revision of the variables, or 0')
 
 export type StackSettingsJson = Infer<typeof StackSettingsJson>
-const StackSettingsJson = object({
-  Services: about(texts, "the stack's services, as the Compose file names them"),
-  Routes: list(
-    object({
-      ...ROUTE_FIELDS,
-      Name: about(text, 'the host and path, by which the route is removed'),
-      Active: about(flag, 'whether its service has it now'),
-    }),
-  ),
-  Variables: about(list(object(VARIABLE)), 'without their values'),
-  Revision,
-  DeployedRevision: about(integer, 'the one that the last deployment used, or 0'),
-  History: about(
-    list(object({ Revision: integer, CreatedAt: time, Author: text, Changes: texts })),
-    'the revisions of the variables, newest first',
-  ),
-})
+const StackSettingsJson = object(
+  {
+    Services: about(texts, "the stack's services, as the Compose file names them"),
+    Routes: list(
+      object({
+        ...ROUTE_FIELDS,
+        Name: about(text, 'the host and path, by which the route is removed'),
+        Active: about(flag, 'whether its service has it now'),
+      }),
+    ),
+    Variables: about(list(object(VARIABLE)), 'without their values'),
+    Revision,
+    DeployedRevision: about(integer, 'the one that the last deployment used, or 0'),
+    History: about(
+      list(object({ Revision: integer, CreatedAt: time, Author: text, Changes: texts })),
+      'the revisions of the variables, newest first',
+    ),
+  },
+  { Preview: PreviewJson },
+)
 
 export type EnvResult = Infer<typeof EnvResult>
 const EnvResult = object(

@@ -65,6 +65,17 @@ const OBJECTS = {
 }
 const Files = about(list(object({ Name: text, Text: text })), 'the original Compose files')
 
+export type PreviewJson = Infer<typeof PreviewJson>
+export const PreviewJson = object({
+  State: about(
+    choice('waiting', 'held', 'ending'),
+    'it expires at that time, a restore of the swarm has stopped its time, or it is being removed',
+  ),
+  ExpiresAt: time,
+  LifetimeSeconds: about(integer, 'the time that each deployment gives it'),
+  Volumes: about(texts, 'the volumes that are deleted with it'),
+})
+
 export type PlanJson = Infer<typeof PlanJson>
 export const PlanJson = object(PLAN, NOTES)
 
@@ -92,6 +103,8 @@ export const DeploymentBody = some({
   Prune: flag,
   ExpectedRevision: integer,
   RouteEdit: about(RouteEdit, 'changes the routes that the stack remembers'),
+  ExpiresSeconds: about(count, 'makes the stack a preview, which removes itself after this time'),
+  MakePreview: about(flag, 'lets a stack that exists become a preview'),
   EnvRevision: about(count, 'the revision of the stored variables that the specs were made with'),
 })
 
@@ -129,7 +142,12 @@ export const STACKS = {
     id: 'listStacks',
     permission: 'stack:read',
     summary: 'All stacks by name, including those created by Docker clients',
-    reply: list(object({ Name: text, Services: integer, Revision, UpdatedAt: time })),
+    reply: list(
+      object(
+        { Name: text, Services: integer, Revision, UpdatedAt: time },
+        { Preview: PreviewJson },
+      ),
+    ),
   },
   'GET /stacks/:name': {
     id: 'showStack',
@@ -156,6 +174,26 @@ export const STACKS = {
     reply: StackChanges,
     refusals: ROLLBACK.refusals,
     isPatient: true,
+  },
+  'POST /stacks/:name/expire': {
+    id: 'expireStack',
+    permission: 'stack:delete',
+    summary: 'Removes a preview now, with the volumes that it has created, and waits for that',
+    reply: object({
+      Name: text,
+      Result: about(
+        choice('removed', 'ending', 'absent'),
+        'it is gone, the managers go on removing it, or there was no such stack',
+      ),
+      ...NOTES,
+    }),
+    isPatient: true,
+  },
+  'DELETE /stacks/:name/expiry': {
+    id: 'keepStack',
+    permission: 'stack:update',
+    summary: 'Makes a preview an ordinary stack, which does not expire',
+    refusals: { 404: 'the stack is no preview' },
   },
   'POST /stacks/:name/rollback': {
     id: 'rollBackStack',

@@ -5,11 +5,19 @@ import { refusal, withErrorContext } from '../../lib/errors.ts'
 import { PORT_MAX } from '../../lib/port.ts'
 import { type AcmeSpec, emptyRoute, type RoutingSpec } from '../../proto/gen/routes.ts'
 import { parseHost, parseRouteFields } from './parse-route.ts'
-import { HEADER_BYTES, HEADER_BYTES_MAX, HTTP_PORT, HTTPS_PORT } from './route.ts'
+import {
+  HEADER_BYTES,
+  HEADER_BYTES_MAX,
+  HTTP_PORT,
+  HTTPS_PORT,
+  isLocalHost,
+  isWildcard,
+} from './route.ts'
 import { applyOptions, findMiddleware, parseClients } from './route-options.ts'
 
 const PROXIES_MAX = 100
 const MIDDLEWARES_MAX = 64
+const WILDCARDS_MAX = 20
 const TEXT_LENGTH_MAX = 1_024
 const ROOT_LENGTH_MAX = 65_536
 
@@ -47,7 +55,13 @@ export function parseRoutingSpec(spec: RoutingSpec): RoutingSpec {
   checkFloating(spec)
   const subnets = withErrorContext('trusted proxies', () => trustedProxies.map(parseClients))
   const apiHost = withErrorContext('the host of the API', () => parseApiHost(spec.apiHost))
-  return { ...spec, clientHeader, apiHost, trustedProxies: [...new Set(subnets)] }
+  return {
+    ...spec,
+    acme: acme && { ...acme, wildcards: parseWildcards(acme) },
+    clientHeader,
+    apiHost,
+    trustedProxies: [...new Set(subnets)],
+  }
 }
 
 function parseApiHost(text: string): string {
@@ -100,6 +114,18 @@ function checkAcme({ rootPem, ...acme }: AcmeSpec): void {
     (rootPem !== '' && !rootPem.includes('BEGIN CERTIFICATE'))
   )
     throw refusal("the ACME server's root must be certificates in PEM format, of at most 64 KiB")
+}
+
+function parseWildcards({ wildcards, dnsHook }: AcmeSpec): readonly string[] {
+  if (wildcards.length > WILDCARDS_MAX)
+    throw refusal(`there may be at most ${WILDCARDS_MAX} shared wildcards`)
+  const hosts = wildcards.map((text) => parseHost(text.slice(0, TEXT_LENGTH_MAX)))
+  for (const host of hosts) {
+    if (!isWildcard(host)) throw refusal(`${host} is no wildcard: write '*.${host}'`)
+    if (dnsHook === '' && !isLocalHost(host))
+      throw refusal(`the certificate for ${host} needs a TXT record: add --acme-dns-hook PROGRAM`)
+  }
+  return [...new Set(hosts)]
 }
 
 function isServer(text: string): boolean {

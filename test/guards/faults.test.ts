@@ -78,6 +78,7 @@ async function newWorld(): Promise<TokenWorld> {
     Name: 'chat',
     URL: 'https://chat.example/a',
   })
+  await world.succeed('POST /tsswarm/v1/stacks/pr', { ExpiresSeconds: 86_400 })
   const version = (generation: number) =>
     secret({ id: `key${generation}`, generation, spec: { annotations: { name: 'key' } } })
   world.backend.commit([

@@ -117,6 +117,7 @@ const VALID: Readonly<Record<string, Valid>> = {
   'POST /tsswarm/v1/volumes/{name}/set': BACKUP,
   'POST /tsswarm/v1/tokens': {
     Stacks: list((at) => `s${at}`),
+    'Stacks patterns': list((at) => `s${at}*`),
     Labels: map('a#', 'b'),
     Grants: list((at) => `secret=s${at}`),
   },

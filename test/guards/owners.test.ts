@@ -21,6 +21,34 @@ test('no kind of object gets two owners, whoever comes first', async () => {
   expect(await findSharedNames()).toEqual([])
 })
 
+test.each(['a_e*', 'a_eu*'])('the pattern %s owns the names of its stacks', async (pattern) => {
+  expect(await findSharedNames(pattern)).toEqual([])
+})
+
+test.each([
+  ['pr-*', 'pr-1', 'pr-1_my_data', 201],
+  ['pr-*', 'pr-1', 'pr-1_data{{.Task.Slot}}', 201],
+  ['pr-*', 'pr-1', 'pr_data', 403],
+  ['pr-*', 'pr-1', 'pr-1', 403],
+  ['pr-*', 'pr-1', 'pr-{{.Task.Slot}}_data', 403],
+  ['pr-*', 'PR-1', 'PR-1_data', 403],
+  // Another token has the pattern a_pr-*.
+  ['a_pr-1', 'a_pr-1', 'a_pr-1_my_data', 201],
+  ['a', 'a', 'a_pr-1', 201],
+  ['a', 'a', 'a_PR-1_data', 403],
+  ['a', 'a', 'a_{{"pr-1_data"}}', 403],
+  ['a', 'a', 'a_pr-1{{"_data"}}', 403],
+])('the scope %s lets stack %s mount %s with status %i', async (scope, stack, Source, status) => {
+  const world = new TokenWorld()
+  await world.createToken({ Role: 'deploy', Stacks: ['a_pr-*'] })
+  const ask = await world.asNew({ Role: 'deploy', Stacks: [scope] })
+  const Mounts = [{ Type: 'volume', Source, Target: '/d' }]
+
+  const reply = await ask('POST /services/create', specOf(stack, 'db', { Mounts }))
+
+  expect(reply.status, reply.text).toBe(status)
+})
+
 test('the search finds the secrets and the login that the last release gives away', async () => {
   expect(await callReleased(new URL('./owners.ts', import.meta.url), 'findSharedNames')).toEqual(
     expect.arrayContaining([

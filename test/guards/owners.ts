@@ -17,6 +17,11 @@ const INTRUDERS = {
     stack: 'a',
     Labels: { [STACK_LABEL]: 'a' },
   },
+  'a pattern for shorter names': {
+    token: { Stacks: ['a', 'a-*', 'a_x*'] },
+    stack: 'a',
+    Labels: { [STACK_LABEL]: 'a' },
+  },
   'a label': { token: { Labels: TEAM }, stack: 'x', Labels: TEAM },
   'a label and the stack': {
     token: { Labels: TEAM },
@@ -88,8 +93,8 @@ async function deploy(
   )
 }
 
-/** Describes the cases in which both got the name, or neither. */
-export async function findSharedNames(): Promise<readonly string[]> {
+/** Describes the cases in which both got the name, or neither. The owner's token may have a pattern. */
+export async function findSharedNames(ownerScope = STACK): Promise<readonly string[]> {
   const found: string[] = []
   for (const [kind, claim] of Object.entries(CLAIMS))
     for (const [scope, intruder] of Object.entries(INTRUDERS))
@@ -102,7 +107,7 @@ export async function findSharedNames(): Promise<readonly string[]> {
       ]) {
         // An administrator may give a login to the stack of a team.
         if (kind.endsWith('login') && order === 'intruder, administrator') continue
-        const winners = await play(claim, intruder, order.split(', '))
+        const winners = await play(claim, intruder, order.split(', '), ownerScope)
         // A token reserves the names of its stack, but no host.
         const isReserved = order.startsWith('token') && kind !== 'route'
         if (winners.length !== 1 || (isReserved && winners[0] !== 'owner'))
@@ -115,13 +120,14 @@ async function play(
   claim: Claim,
   { token, ...place }: (typeof INTRUDERS)[keyof typeof INTRUDERS],
   steps: readonly string[],
+  ownerScope: string,
 ): Promise<readonly string[]> {
   const world = new TokenWorld()
   const intruder = { ...place, ask: await world.asNew({ Role: 'deploy', ...token }) }
   const owner = { stack: STACK, Labels: { [STACK_LABEL]: STACK }, ask: world.admin }
   const winners: string[] = []
   for (const step of steps)
-    if (step === 'token') owner.ask = await world.asNew({ Role: 'deploy', Stacks: [STACK] })
+    if (step === 'token') owner.ask = await world.asNew({ Role: 'deploy', Stacks: [ownerScope] })
     else if (await claim(step === 'intruder' ? intruder : owner, step !== 'intruder'))
       winners.push(step)
   await world.api.close()

@@ -31,8 +31,15 @@ export function may(permission, labels) {
   if (labels === undefined) return true
   const { Stacks, Labels } = caller.value
   const wanted = Object.entries(Labels)
-  if (Stacks.length + wanted.length === 0 || Stacks.includes(labels[STACK_LABEL] ?? '')) return true
+  if (Stacks.length + wanted.length === 0 || namesStack(labels[STACK_LABEL] ?? '')) return true
   return wanted.length > 0 && wanted.every(([key, value]) => labels[key] === value)
+}
+
+/** Returns whether the user's scope names the stack, or has a pattern for it. @param {string} stack */
+export function namesStack(stack) {
+  return (caller.value?.Stacks ?? []).some((each) =>
+    /^.+\*$/.test(each) ? stack.startsWith(each.slice(0, -1)) : each === stack,
+  )
 }
 
 export function isAdmin() {

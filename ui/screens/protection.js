@@ -42,6 +42,8 @@ export function Protection({ state, stack }) {
   if (value === undefined)
     return html`<${Section} title="Protection">${error ? html`<${ErrorBox} error=${error} />` : html`<${Loading} />`}<//>`
   const { Services, Omitted, Pending, Notes } = value
+  // A preview has no rows.
+  if (stack && Services.length === 0) return undefined
   const groups = groupWeaknesses(value.Weaknesses)
   const canShorten = !stack && (Services.length > SHORT_ROWS || groups.length > SHORT_WEAKNESSES)
   const isShort = canShorten && !isOpen

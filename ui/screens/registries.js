@@ -1,6 +1,6 @@
 /** Lists, stores and removes the swarm's logins to registries. No answer contains a password. */
 import { call } from '../data/api.js'
-import { caller, isAdmin, may } from '../data/caller.js'
+import { caller, isAdmin, may, namesStack } from '../data/caller.js'
 import { html } from '../html.js'
 import { pathOf, sortByName } from '../model/cluster-state.js'
 import { listStacks } from '../model/stacks.js'
@@ -37,14 +37,15 @@ export function Registries({ state, tabs }) {
  * @param {ClusterState} state
  */
 function listOwners(state) {
-  const stacks = [...listStacks(state).map(({ ID }) => ID), ...(caller.value?.Stacks ?? [])]
+  const named = (caller.value?.Stacks ?? []).filter((each) => !each.endsWith('*'))
+  const stacks = [...listStacks(state).map(({ ID }) => ID), ...named]
   return [...new Set(['', ...stacks])].filter(mayChange)
 }
 
 /** A user with a scope may change only the logins of the stacks that it names. @param {string} stack */
 function mayChange(stack) {
   if (stack === '') return may('stack:update', {}) && may('cluster:update')
-  return may('stack:update', {}) || (may('stack:update') && caller.value?.Stacks.includes(stack))
+  return may('stack:update', {}) || (may('stack:update') && namesStack(stack))
 }
 
 /** @param {ClusterState} state @param {readonly Login[]} logins @param {() => void} reload */

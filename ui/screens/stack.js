@@ -20,6 +20,7 @@ import { Protection } from './protection.js'
 import { serviceTable } from './services.js'
 import { StackBranch } from './stack-branch.js'
 import { FileTab } from './stack-file.js'
+import { PreviewBox } from './stack-preview.js'
 import { RoutesTab } from './stack-routes.js'
 import { VariablesTab } from './stack-variables.js'
 import { VolumeSection } from './volume-table.js'
@@ -69,6 +70,7 @@ export function StackScreen({ state, name, tab }) {
       ${may('stack:delete', labels) && html`<${DialogButton} label="Remove" look="risky" dialog=${RemoveDialog} stack=${name} count=${services.length} />`}
     <//>
     ${fault && html`<p class="box failed" role="status"><strong>The deployment from Git has failed:</strong> ${fault}</p>`}
+    <${PreviewBox} stack=${name} updatedMs=${updatedMs} />
     <${Tabs} path=${['stacks', name]} current=${tab} tabs=${tabs} />
     ${tab === '' && overview}
     ${tab === 'file' && html`<${FileTab} ...${{ name, isEditable }} />`}

@@ -14,6 +14,7 @@ import { usePolled } from '../widgets/loading.js'
 import { table } from '../widgets/table.js'
 import { StackEditor } from './stack-editor.js'
 import { NewGitStackDialog } from './stack-git.js'
+import { formatExpiry, usePreviews } from './stack-preview.js'
 import { SetVariablesDialog } from './stack-variables.js'
 
 /** @import { ClusterState } from '../model/cluster-state.js' */
@@ -43,6 +44,12 @@ function StackList({ state }) {
     BRANCHES_POLL_MS,
   )
   const deployed = listStacks(state)
+  const { previews } = usePreviews(deployed.length)
+  const expires = {
+    title: 'Expires',
+    value: (/** @type {{ ID: string }} */ { ID }) => previews.get(ID)?.ExpiresAt ?? '',
+    show: (/** @type {{ ID: string }} */ { ID }) => formatExpiry(previews.get(ID)),
+  }
   const waiting = branches.filter(({ Stack }) => !deployed.some(({ ID }) => ID === Stack))
   const rows = [...deployed, ...waiting.map(toUndeployedStack)].sort((a, b) =>
     compareText(a.ID, b.ID),
@@ -82,6 +89,7 @@ function StackList({ state }) {
                 value: ({ updatedMs }) => updatedMs,
                 show: ({ updatedMs }) => updatedMs > 0 && html`<${Ago} ms=${updatedMs} />`,
               },
+              ...([...previews.values()].some(Boolean) ? [expires] : []),
             ],
           })
     }`

@@ -1,23 +1,35 @@
-/** Shows and changes a stack's remembered routes and stored variables (docs/stack-settings.md). */
+/** Shows and changes a stack's remembered routes, stored variables and expiry (docs/stack-settings.md). */
+
+import { MINUTE_MS } from '../../../lib/clock.ts'
 import { cleanPath } from '../../../lib/compose/host-path.ts'
 import { DEFAULT_ENV_FILE, toStoredEnv } from '../../../lib/stack/stored-env.ts'
 import { may } from '../../../manager/model/access/access.ts'
 import { findBranch } from '../../../manager/model/following/branches.ts'
 import {
+  describeRemoval,
+  hasPreview,
+  waitsOnlyForNodes,
+} from '../../../manager/model/stack-settings/previews.ts'
+import {
   findActiveRoute,
   listRoutable,
 } from '../../../manager/model/stack-settings/route-labels.ts'
 import { checkNamesStack, readSettings } from '../../../manager/model/stack-settings/settings.ts'
+import type { View } from '../../../manager/store/view.ts'
 import type { EnvEdit, StackSettingsChange } from '../../../proto/gen/stack-settings.ts'
 import type { EnvEditJson, EnvResult } from '../../../rules/api/stack-settings.ts'
 import { getRouteName } from '../../../rules/routes/parse-route.ts'
 import { type Api, type Route, readView } from '../../route.ts'
 import { serve } from '../../serve.ts'
 import { formatTime } from '../../shape/objects.ts'
+import { describeStaying, findPreviewJson } from '../../stacks/preview-notes.ts'
 import { describeEnvEffect, listRouteNotes } from '../../stacks/settings-notes.ts'
 import { readRouteEdit } from '../../stacks/stack-deployment.ts'
 import { changeToJson } from '../../stacks/stack-plan.ts'
+import { untilState } from '../../swarm/await-state.ts'
 import { deployStoredFile } from './stack-files.ts'
+
+const REMOVAL_WAIT_MS = 2 * MINUTE_MS
 
 export const stackSettingsRoutes: readonly Route[] = [
   serve('GET /stacks/:name/settings', async (api, ask, { name }) => {
@@ -41,7 +53,27 @@ export const stackSettingsRoutes: readonly Route[] = [
         Author: author,
         Changes: changes,
       })),
+      Preview: findPreviewJson(view, name),
     }
+  }),
+  serve('DELETE /stacks/:name/expiry', (api, _ask, { name }) =>
+    write(api, name, { kind: 'keep', keep: {} }),
+  ),
+  serve('POST /stacks/:name/expire', async (api, _ask, { name }) => {
+    const Notes = describeStaying(await api.backend.read('linearizable'), name)
+    const { id } = await write(api, name, { kind: 'expire', expire: {} })
+    if (id === '') return { Name: name, Result: 'absent', Notes: [], Warnings: [] }
+    await api.backend.read('linearizable')
+    const isSettled = (view: View): boolean => {
+      const settings = readSettings(view, name)
+      return !hasPreview(settings) || waitsOnlyForNodes(view, settings)
+    }
+    await untilState(api.backend, isSettled, REMOVAL_WAIT_MS)
+    const view = await api.backend.read('stale')
+    const settings = readSettings(view, name)
+    if (!hasPreview(settings)) return { Name: name, Result: 'removed', Notes, Warnings: [] }
+    const warning = `the managers go on removing stack ${name}: ${describeRemoval(view, settings)}`
+    return { Name: name, Result: 'ending', Notes, Warnings: [warning] }
   }),
   serve('POST /stacks/:name/routes', async (api, _ask, { name, body }) => {
     const reply = await write(api, name, { kind: 'routes', routes: readRouteEdit(body) })

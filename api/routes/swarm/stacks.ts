@@ -8,6 +8,7 @@
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import { findBranch } from '../../../manager/model/following/branches.ts'
+import { listPreviews } from '../../../manager/model/stack-settings/previews.ts'
 import { readSettings } from '../../../manager/model/stack-settings/settings.ts'
 import { findStackName, listRevisions } from '../../../manager/model/stacks.ts'
 import { planRollback } from '../../../manager/requests/stacks.ts'
@@ -23,6 +24,7 @@ import { formatTime } from '../../shape/objects.ts'
 import { describeData, describeStoredData, withChanged } from '../../stacks/data-notes.ts'
 import { prepareVolumes } from '../../stacks/external-volumes.ts'
 import { newPlanContext } from '../../stacks/plan-context.ts'
+import { findPreviewJson } from '../../stacks/preview-notes.ts'
 import {
   applyDeployment,
   describeDeployment,
@@ -38,6 +40,8 @@ export const stackRoutes: readonly Route[] = [
   serve('GET /stacks', async (api, ask) => {
     const view = await readView(api, ask)
     const stacks = new Map<string, { count: number; updatedMs: number }>()
+    for (const { stack, meta } of listPreviews(view))
+      stacks.set(stack, { count: 0, updatedMs: meta?.updatedMs ?? 0 })
     for (const service of view.services.list()) {
       const name = findStackName(service)
       if (name === undefined) continue
@@ -52,6 +56,7 @@ export const stackRoutes: readonly Route[] = [
       Services: count,
       Revision: listRevisions(view, name)[0]?.revision ?? 0,
       UpdatedAt: formatTime(updatedMs),
+      Preview: findPreviewJson(view, name),
     }))
   }),
   serve('GET /stacks/:name', async (api, ask, { name }) =>

@@ -7,6 +7,7 @@ import { parseDeviceRule } from '../../../engine/containerd/spec/device-rule.ts'
 import { DEFAULT_NETWORK } from '../../../engine/runtime/container-interface.ts'
 import type { ImageDetails, NodeImage } from '../../../engine/runtime/node-image.ts'
 import type { WantedEndpoint, WantedStandalone } from '../../../engine/standalone/model/requests.ts'
+import { PREVIEW_LABEL } from '../../../lib/docker/labels.ts'
 import { refusal, SwarmError } from '../../../lib/errors.ts'
 import { isObject } from '../../../lib/json/json.ts'
 import { parseExactly } from '../../../lib/json/large-numbers.ts'
@@ -524,6 +525,7 @@ function newMounts(
   const inherited = request.volumesFrom.map(parseVolumesFrom).flatMap(({ container, isReadOnly }) =>
     findContainer(container)
       .mounts.filter(({ type }) => type !== 'tmpfs')
+      .map(withoutPreview)
       .map((mount) =>
         isReadOnly && mount.type !== 'image' ? { ...mount, readOnly: true } : mount,
       ),
@@ -533,6 +535,15 @@ function newMounts(
     (target): RequestedMount => ({ ...emptyMount, type: 'volume', target, volumeOptions }),
   )
   return joinMounts(own, [...inherited, ...volumes])
+}
+
+/** A volume that a container shares with a task must not go with that task's preview. */
+function withoutPreview(mount: RequestedMount): RequestedMount {
+  if (mount.type !== 'volume') return mount
+  return {
+    ...mount,
+    volumeLabels: new Map([...mount.volumeLabels].filter(([key]) => key !== PREVIEW_LABEL)),
+  }
 }
 
 /**

@@ -22,6 +22,7 @@ import { BlockMount } from '../blocks/block-mount.ts'
 import { dropBlockSnapshot } from '../blocks/block-snapshot.ts'
 import { measureDiskUse, readSpace } from '../commands.ts'
 import { listMountPoints } from '../mount-table.ts'
+import { isOfPreview } from '../volume-record.ts'
 import { BackupJobs, type BackupJobsOptions } from './backup-jobs.ts'
 import { Copies, type CopiesOptions } from './copies.ts'
 import { Databases } from './databases.ts'
@@ -380,6 +381,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
       epoch === order.epoch || epoch === this.#homes.get(volumeId)?.epoch
     // At the home, a newer copy means that the managers have gone back in time. `open` reports it.
     const isNewer = (epoch: number): boolean => order.epoch !== 0 && epoch > order.epoch
+    if (order.previewId !== '') await this.#erase(order)
     // Keys come first, because the live copy could get one of them when it is set aside.
     for (const key of order.discardKeys) {
       const found = await this.#inventory.find(order.name, key)
@@ -396,6 +398,14 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     await copies.sweep()
     await this.#pruneSnapshots(order)
     return {}
+  }
+
+  async #erase({ name, volumeId, previewId }: VolumeOrder): Promise<void> {
+    const { store } = this.#options
+    const isMeant = async (folder: string): Promise<boolean> =>
+      ((await findMarker(folder))?.volumeId ?? volumeId) === volumeId &&
+      (await isOfPreview(folder, previewId))
+    if (await isMeant(store.folderOf(name))) await store.remove(name, isMeant)
   }
 
   async #pruneSnapshots(order: VolumeOrder): Promise<void> {

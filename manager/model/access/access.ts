@@ -9,6 +9,7 @@ import { SwarmError } from '../../../lib/errors.ts'
 import type { Identity, Quota, Token } from '../../../proto/gen/access.ts'
 import { nameKey } from '../../store/schema.ts'
 import type { View } from '../../store/view.ts'
+import { includesStack } from './stack-patterns.ts'
 
 export type { Identity } from '../../../proto/gen/access.ts'
 
@@ -239,7 +240,7 @@ export function isScoped({ stacks, labels }: Scope): boolean {
 
 /** Returns whether an object with these labels is in the caller's scope. */
 export function isInScope(caller: Scope, labels: Labels = NO_LABELS): boolean {
-  if (!isScoped(caller) || caller.stacks.includes(labels.get(STACK_LABEL) ?? '')) return true
+  if (!isScoped(caller) || includesStack(caller.stacks, labels.get(STACK_LABEL) ?? '')) return true
   if (caller.labels.size === 0) return false
   for (const [name, value] of caller.labels) if (labels.get(name) !== value) return false
   return true

@@ -15,6 +15,12 @@ import { listReferences, REFERENCE_TABLES } from '../references.ts'
 import { findStackName } from '../stacks.ts'
 import { type ApiCaller, isInScope, isScoped, newDenial } from './access.ts'
 import { findVolumeOwner, listOwners } from './ownership.ts'
+import {
+  findPatternStart,
+  findStackOfName,
+  includesStack,
+  listStacksOfName,
+} from './stack-patterns.ts'
 
 const PLAIN_GRANTS = [
   ...['privileged', 'unconfined', 'host-namespaces', 'host-network', 'api-socket'],
@@ -200,7 +206,7 @@ function listForeignGrants(view: View, caller: ApiCaller, task: TaskSpec): reado
   }
   // A volume stays with its stack if a stack with a longer name comes later.
   const isOwned = (source: string): boolean =>
-    caller.stacks.includes(findVolumeOwner(view, source)?.get(STACK_LABEL) ?? '')
+    includesStack(caller.stacks, findVolumeOwner(view, source)?.get(STACK_LABEL) ?? '')
   const volumes = (task.container?.mounts ?? [])
     .filter(({ type, source }) => type === 'volume' && source !== '' && !isOwned(source))
     .filter(({ source }) => !isOwnName(view, caller, source, findStack) || isLeftBehind(source))
@@ -219,9 +225,7 @@ export function isOwnName(
   name: string,
   findStack: (name: string) => string | undefined = newForeignStackFinder(view, caller),
 ): boolean {
-  return (
-    caller.stacks.some((stack) => name.startsWith(`${stack}_`)) && findStack(name) === undefined
-  )
+  return listStacksOfName(caller.stacks, name).length > 0 && findStack(name) === undefined
 }
 
 /**
@@ -238,28 +242,34 @@ export function newForeignStackFinder(
   let stacks: ReadonlyMap<string, string> | undefined
   return (name) => {
     stacks ??= listForeignStacks(view, caller)
-    const own = caller.stacks.filter((stack) => name.startsWith(`${stack}_`))
-    const ownLength = Math.max(0, ...own.map((stack) => stack.length))
+    const ownLength = listStacksOfName(caller.stacks, name)[0]?.length ?? 0
     const [fixed = '', template] = name.toLowerCase().split(TEMPLATE)
-    for (const [prefix, stack] of stacks) {
-      if (stack.length <= ownLength) continue
-      if (fixed.startsWith(prefix) || (template !== undefined && prefix.startsWith(fixed)))
-        return stack
+    for (const [entry, stack] of stacks) {
+      const found = findStackOfName(entry, fixed)
+      if (found !== undefined && found.length > ownLength) return stack
+      if (found !== undefined || template === undefined) continue
+      // The template could complete the prefix.
+      const start = findPatternStart(entry)
+      const mayMatch =
+        start === undefined
+          ? entry.length > ownLength && entry.startsWith(fixed)
+          : start.startsWith(fixed) || fixed.startsWith(start)
+      if (mayMatch) return stack
     }
     return undefined
   }
 }
 
-/** Returns the stacks of other users, by the lowercase prefix of their objects' names. */
+/** Returns the stacks and patterns of other users, by their lowercase forms. */
 function listForeignStacks(view: View, caller: ApiCaller): ReadonlyMap<string, string> {
   const { own = [], other = [] } = Object.groupBy(view.services.list(), ({ spec }) =>
     isInScope(caller, spec?.annotations?.labels) ? 'own' : 'other',
   )
   const deployed = other.flatMap((service) => findStackName(service) ?? [])
-  const ownStacks = new Set([...caller.stacks, ...own.map(findStackName)])
+  const ownStacks = new Set(own.map(findStackName))
   // A token reserves the names of its stacks before their first deployment.
   const reserved = [...(caller.labels.size > 0 ? listOwners(view) : view.tokens.list())]
     .flatMap(({ stacks }) => stacks)
-    .filter((stack) => !ownStacks.has(stack))
-  return new Map([...deployed, ...reserved].map((stack) => [`${stack.toLowerCase()}_`, stack]))
+    .filter((stack) => !ownStacks.has(stack) && !includesStack(caller.stacks, stack))
+  return new Map([...deployed, ...reserved].map((stack) => [stack.toLowerCase(), stack]))
 }

@@ -16,6 +16,7 @@ import { listReferences } from '../references.ts'
 import { findStackName, listStackServices } from '../stacks.ts'
 import { findDeclaration, findVolume, mounterOf } from '../volumes/homes.ts'
 import { findPermissions, isInScope, isScoped, type Labels } from './access.ts'
+import { includesStack } from './stack-patterns.ts'
 
 type Stored = {
   readonly id: string
@@ -89,7 +90,7 @@ export function findVolumeOwner(view: View, name: string): Labels | undefined {
 /** Returns a service that only tokens have written which reach the stack through their labels. */
 export function findSquatter(view: View, stack: string): Service | undefined {
   const others = listOwners(view).filter(
-    ({ stacks, labels }) => labels.size > 0 && !stacks.includes(stack),
+    ({ stacks, labels }) => labels.size > 0 && !includesStack(stacks, stack),
   )
   const names = new Set(others.map(({ name }) => name))
   return listStackServices(view, stack).find(({ history }) => {

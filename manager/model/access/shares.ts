@@ -55,7 +55,7 @@ const LIMITS: readonly Limit[] = [
     list: (view) => [...view.branches.list()].map(({ stack }) => ofStack(stack)),
   },
   {
-    what: 'stacks with routes or variables',
+    what: 'stacks with routes, variables or an expiry',
     max: STACK_SETTINGS_MAX,
     table: 'stackSettings',
     list: (view) => [...view.stackSettings.list()].map(({ stack }) => ofStack(stack)),

@@ -23,6 +23,7 @@ import {
   newDenial,
 } from '../access/access.ts'
 import { checkGrants, hasGrant } from '../access/grants.ts'
+import { includesStack } from '../access/stack-patterns.ts'
 import { checkBackupSecret } from '../backup-schedule.ts'
 import { listVersions } from '../references.ts'
 import { findOwnerFault } from './owner.ts'
@@ -114,7 +115,7 @@ export function findSecretData(view: View, name: string): Uint8Array | undefined
 
 /** A scope of labels does not say whose a stack is before it has services. */
 export function isBranchInScope(caller: ApiCaller, stack: string): boolean {
-  return !isScoped(caller) || caller.stacks.includes(stack)
+  return !isScoped(caller) || includesStack(caller.stacks, stack)
 }
 
 export function checkBranchScope(caller: ApiCaller, stack: string): void {

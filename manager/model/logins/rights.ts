@@ -13,6 +13,7 @@ import {
   newDenial,
 } from '../access/access.ts'
 import { checkGrants } from '../access/grants.ts'
+import { includesStack } from '../access/stack-patterns.ts'
 import { checkBackupSecret } from '../backup-schedule.ts'
 import { listVersions } from '../references.ts'
 import { findStackName } from '../stacks.ts'
@@ -28,7 +29,7 @@ export function newLoginFilter(
 ): (login: RegistryLogin) => RegistryLogin | undefined {
   let ownStacks: ReadonlySet<string | undefined> | undefined
   const mayUse = (stack: string): boolean => {
-    if (stack === '' || !isScoped(caller) || caller.stacks.includes(stack)) return true
+    if (stack === '' || !isScoped(caller) || includesStack(caller.stacks, stack)) return true
     if (caller.labels.size === 0) return false
     ownStacks ??= new Set(
       [...view.services.list()]
@@ -54,7 +55,7 @@ export function checkLoginChange(
   if (stack === '') {
     checkUnscoped(caller, 'change a login of the whole swarm')
     checkMay(caller, 'cluster:update')
-  } else if (isScoped(caller) && !caller.stacks.includes(stack))
+  } else if (isScoped(caller) && !includesStack(caller.stacks, stack))
     throw newDenial(caller, `may not change the logins of stack ${stack}`)
   if (helper !== '') checkAdmin(caller, 'run a credential helper on the managers')
 }

@@ -5,6 +5,7 @@
 import type { Destination, DestinationSpec } from '../../../proto/gen/notify.ts'
 import type { Change } from '../../store/change.ts'
 import { type ApiCaller, isScoped, may } from '../access/access.ts'
+import { includesStack } from '../access/stack-patterns.ts'
 
 /** The longest time that one delivery may take. */
 export const SEND_TIMEOUT_MS = 10_000
@@ -37,7 +38,8 @@ export function showDestination(
 ): Destination | undefined {
   const { spec } = destination
   if (spec === undefined || !may(caller, 'cluster:read')) return undefined
-  const isOwn = spec.stacks.length > 0 && spec.stacks.every((each) => caller.stacks.includes(each))
+  const isOwn =
+    spec.stacks.length > 0 && spec.stacks.every((each) => includesStack(caller.stacks, each))
   if (isScoped(caller) && !isOwn) return undefined
   return {
     ...destination,

@@ -2,6 +2,7 @@
 import type { HostCertificate, Route } from '../../../proto/gen/routes.ts'
 import { ANY_HOST, endsTls, getWildcard, needsCertificate } from '../../../rules/routes/route.ts'
 import type { View } from '../../store/view.ts'
+import { getAcmeSpec } from './acme.ts'
 import { getRoutingSpec, listRoutedServices, listRoutes } from './routes.ts'
 
 /** Returns the hosts whose routes need a certificate, and that of the API, sorted. */
@@ -38,7 +39,8 @@ function listOtherHosts(
 /**
  * Returns a function that finds the certificate of a host. A user's certificate comes first, even
  * after it has expired, so that no name is sent to an authority by surprise. Among several, the one
- * that lasts longest is chosen.
+ * that lasts longest is chosen. A host under a shared wildcard keeps a certificate that it has, until
+ * the wildcard has one.
  */
 export function newCertificateFinder(
   view: View,
@@ -52,7 +54,17 @@ export function newCertificateFinder(
       for (const host of certificate.issued?.hosts ?? [])
         own.set(host, chooseLonger(own.get(host), certificate) ?? certificate)
   }
-  return (host) => chooseLonger(own.get(host), own.get(getWildcard(host))) ?? managed.get(host)
+  const findManaged = (host: string): HostCertificate | undefined => {
+    const [shared, single] = [managed.get(getOrderedName(view, host)), managed.get(host)]
+    return shared?.issued === undefined && single?.issued !== undefined ? single : shared
+  }
+  return (host) => chooseLonger(own.get(host), own.get(getWildcard(host))) ?? findManaged(host)
+}
+
+/** Returns the name for which the leader gets the host's certificate. */
+export function getOrderedName(view: View, host: string): string {
+  const wildcard = getWildcard(host)
+  return getAcmeSpec(view).wildcards.includes(wildcard) ? wildcard : host
 }
 
 function chooseLonger(

@@ -11,6 +11,7 @@ import type { Change } from '../../store/change.ts'
 import type { View } from '../../store/view.ts'
 import { type ApiCaller, isInScope, isScoped, may, newDenial } from '../access/access.ts'
 import { STACK_SETTINGS_MAX } from '../access/shares.ts'
+import { includesStack } from '../access/stack-patterns.ts'
 import { listStackServices } from '../stacks.ts'
 
 /** The cluster version from which the managers store the settings of stacks. */
@@ -24,13 +25,15 @@ export function readSettings(view: View, stack: string): StackSettings {
 
 /** Returns the changes that store the settings. Empty settings are removed. */
 export function putSettings(view: View, object: StackSettings, random: Random): readonly Change[] {
-  const { id, stack, routes, revisions } = object
+  const { id, stack, routes, revisions, preview } = object
   if (isEqual(readSettings(view, stack), object)) return []
-  if (routes.length + revisions.length === 0)
+  if (routes.length + revisions.length === 0 && preview === undefined)
     return id === '' ? [] : [{ kind: 'remove', table: 'stackSettings', id }]
   if (id !== '') return [{ kind: 'update', table: 'stackSettings', object }]
   if (view.stackSettings.size >= STACK_SETTINGS_MAX)
-    throw refusal(`${STACK_SETTINGS_MAX} stacks have routes or variables, which is the limit`)
+    throw refusal(
+      `${STACK_SETTINGS_MAX} stacks have routes, variables or an expiry, which is the limit`,
+    )
   return [{ kind: 'create', table: 'stackSettings', object: { ...object, id: newId(random) } }]
 }
 
@@ -42,7 +45,7 @@ export function listStoredValues(view: View, stack: string): readonly string[] {
 
 /** A token with a scope of labels could get a stack's variables by adding a service to it. */
 function namesStack(caller: ApiCaller, stack: string): boolean {
-  return !isScoped(caller) || caller.stacks.includes(stack)
+  return !isScoped(caller) || includesStack(caller.stacks, stack)
 }
 
 export function checkNamesStack(caller: ApiCaller, stack: string, action: string): void {

@@ -18,6 +18,7 @@ import { needsSnapshots, wantsFileSystem } from '../../../rules/volume-settings.
 import type { View } from '../../store/view.ts'
 import { matchesPlacement } from '../outdated-task.ts'
 import { findNightlyBackup, getProduction } from '../production.ts'
+import { isPreviewVolume } from '../stack-settings/previews.ts'
 import { isInDoubt } from './copies.ts'
 import { mergeBackup } from './declared-settings.ts'
 import { findClaimError, isHomeLost, listGroup, listUserServices } from './homes.ts'
@@ -34,8 +35,8 @@ export function protect(view: View, volume: SwarmVolume): SwarmVolume {
   const { settings = emptyVolumeSettings, declared = emptyVolumeSettings } = volume
   const { given = emptyVolumeSettings, sizeBytes } = volume.production ?? emptyVolumeProduction
   const nightly = findNightlyBackup(production, 'volumes')
-  if (!production.isOn || volume.users.length === 0 || isBusy(view, volume))
-    return withDestination(volume, nightly)
+  const isExempt = volume.users.length === 0 || isPreviewVolume(view, volume.name)
+  if (!production.isOn || isExempt || isBusy(view, volume)) return withDestination(volume, nightly)
   const chosen = listChosen(volume)
   const hasForm = volume.hasBlockFile || volume.hasSnapshots
   const firstBytes = getFirstBytes(volume.usage?.usedBytes ?? 0)

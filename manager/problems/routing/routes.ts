@@ -8,7 +8,7 @@ import type { Service } from '../../../proto/gen/objects.ts'
 import { isWildcard } from '../../../rules/routes/route.ts'
 import { findAccount } from '../../model/routes/acme.ts'
 import { describeCanary } from '../../model/routes/canary.ts'
-import { newCertificateFinder } from '../../model/routes/certificates.ts'
+import { getOrderedName, newCertificateFinder } from '../../model/routes/certificates.ts'
 import { findDemand, ON_DEMAND_MAX } from '../../model/routes/on-demand.ts'
 import { getRoutingSpec, isChosenRouter, listRoutedServices } from '../../model/routes/routes.ts'
 import {
@@ -159,8 +159,9 @@ function adviseRetry(view: View, first: HostStatus, group: readonly HostStatus[]
     certificate?.failure !== undefined ||
     (certificate?.source === 'acme' && findAccount(view)?.failure !== undefined)
   if (!hasFailed) return retryMs > 0 ? 'the leader orders more as soon as it may' : ''
-  const names = group.slice(0, NAMED_MAX).map(({ host }) => (isWildcard(host) ? `'${host}'` : host))
-  const which = group.length > NAMED_MAX ? ' some' : ''
+  const ordered = [...new Set(group.map(({ host }) => getOrderedName(view, host)))]
+  const names = ordered.slice(0, NAMED_MAX).map((host) => (isWildcard(host) ? `'${host}'` : host))
+  const which = ordered.length > NAMED_MAX ? ' some' : ''
   return `the leader tries again by itself; to try${which} now: tsswarm cert retry ${names.join(' ')}`
 }
 

@@ -1,9 +1,10 @@
-/** Handles the requests that change a stack's remembered routes or stored variables. */
+/** Handles the requests that change a stack's remembered routes, stored variables or expiry. */
 import { refusal } from '../../../lib/errors.ts'
 import type { StackSettings, StackSettingsChange } from '../../../proto/gen/stack-settings.ts'
 import { putSettings, readSettings } from '../../model/stack-settings/settings.ts'
 import type { Handle, Handled } from '../../store/handler.ts'
 import { checkStackName } from '../stacks.ts'
+import { expirePreview, keepPreview } from './previews.ts'
 import { handleRouteEdit } from './routes.ts'
 import { withEnvEdit, withEnvRollback } from './variables.ts'
 
@@ -26,6 +27,10 @@ export const handleSettingsChange: Handle<StackSettingsChange> = (view, request,
       if (settings.revisions.length === 0)
         throw refusal(`stack ${stack} has no stored variables`, 'not-found')
       return store({ ...settings, revisions: [], deployedRevision: 0 })
+    case 'keep':
+      return keepPreview(view, stack, context)
+    case 'expire':
+      return expirePreview(view, stack, context)
     case undefined:
       throw refusal('this version does not know the type of the request')
     default:

@@ -14,9 +14,18 @@ export function checkSettingsRequest(
   { stack, body }: StackSettingsChange,
 ): void {
   if (body?.kind === 'envRemove') checkMay(caller, 'stack:delete')
-  if (body?.kind !== 'routes') checkNamesStack(caller, stack, 'change the variables')
+  if (body?.kind === 'expire') checkMayExpire(caller, stack)
+  else if (body?.kind === 'keep') checkNamesStack(caller, stack, 'end the expiry')
+  else if (body?.kind !== 'routes') checkNamesStack(caller, stack, 'change the variables')
   else if (listStackServices(view, stack).length === 0)
     checkNamesStack(caller, stack, 'change the routes')
+}
+
+/** The leader removes a preview without a caller, so whoever asks for that needs the rights now. */
+export function checkMayExpire(caller: ApiCaller, stack: string): void {
+  checkNamesStack(caller, stack, 'set the expiry')
+  for (const kind of ['stack', 'service', 'secret', 'config', 'network', 'data'] as const)
+    checkMay(caller, `${kind}:delete`)
 }
 
 /** An administrator may make the first deployment, so a route is checked when it is stored. */

@@ -1,9 +1,9 @@
 /** Runs some seeds of the careless operator, and checks that it knows every command of the CLI. */
 import { expect, test } from 'vitest'
 import { ENTRIES, loadEntry } from '../../../cli/command-list.ts'
-import { HARMLESS, ISSUED, ISSUED_AS, PRESENT_NAMES } from './commands.ts'
+import { HARMLESS, ISSUED, ISSUED_AS, ISSUED_LATER, PRESENT_NAMES } from './commands.ts'
 import { runCareless } from './story.ts'
-import { MIRROR_SEEDS_FROM, PRODUCTION_SEEDS_FROM } from './swarm.ts'
+import { PREVIEW_SEEDS_FROM, MIRROR_SEEDS_FROM, PRODUCTION_SEEDS_FROM } from './swarm.ts'
 
 /** These seeds tell stories that few others reach. */
 const RARE = [
@@ -17,6 +17,7 @@ const SEEDS = [
   ...Array.from({ length: 30 }, (_, at) => at + 1),
   ...Array.from({ length: 20 }, (_, at) => MIRROR_SEEDS_FROM + at),
   ...Array.from({ length: 8 }, (_, at) => PRODUCTION_SEEDS_FROM + at),
+  ...Array.from({ length: 8 }, (_, at) => PREVIEW_SEEDS_FROM + at),
   ...RARE,
 ]
 
@@ -26,7 +27,7 @@ test('the careless operator issues every command that is not declared to be harm
     isGroup ? commands.map(({ name }) => `${entry.name} ${name}`) : entry.name,
   )
   const issued = Object.keys(ISSUED).map((name) => PRESENT_NAMES[name] ?? name)
-  const known = [issued, ...Object.values(ISSUED_AS), ...Object.values(HARMLESS)]
+  const known = [issued, ISSUED_LATER, ...Object.values(ISSUED_AS), ...Object.values(HARMLESS)]
 
   expect(known.flat().toSorted(), 'sort each command in commands.ts').toEqual(offered.toSorted())
   expect(Object.keys(ISSUED)).toEqual(expect.arrayContaining(Object.keys(ISSUED_AS)))

@@ -8,6 +8,7 @@ import type { Deeds } from './operator.ts'
 import { SERVICE_COMMANDS } from './service-commands.ts'
 import { SWARM_COMMANDS } from './swarm-commands.ts'
 import { VOLUME_COMMANDS } from './volume-commands.ts'
+import { PREVIEW_COMMANDS } from './preview-commands.ts'
 
 type Lists = Readonly<Record<string, readonly string[]>>
 
@@ -17,6 +18,9 @@ export const ISSUED: Deeds = {
   ...NODE_COMMANDS,
   ...SWARM_COMMANDS,
 }
+
+/** Only the stories with previews have these, so that the other stories stay as they are. */
+export const ISSUED_LATER: readonly string[] = Object.keys(PREVIEW_COMMANDS).filter((name) => !name.includes('--'))
 
 /** A deed's name seeds its random draws, so it stays when its command gets another name. */
 export const PRESENT_NAMES: Readonly<Record<string, string>> = {

@@ -3,6 +3,7 @@
  * operator has asked for that, or within a loss that the swarm has stated (`told.ts`). The number
  * in a code is that of the rule in docs/volumes.md.
  */
+import type { VolumeOrder } from '../../../proto/gen/volumes.ts'
 import type { Copy, Snapshot } from '../volumes/disk.ts'
 import type { VolumeHost } from '../volumes/host.ts'
 import type { DataWatcher, Mounted } from '../volumes/surroundings.ts'
@@ -62,6 +63,7 @@ export class Ledger implements DataWatcher<VolumeHost> {
 
   starts(host: VolumeHost, { task, copy, isWritable }: Mounted): void {
     const { name, history } = copy
+    if (this.#swarm.hasPreviews) this.#swarm.expiries.starts(task)
     const atMs = this.#swarm.schedule.nowMs
     this.#swarm.trace(
       `${host.nodeId} runs ${task.id} on ${name} epoch ${copy.epoch} with ${history?.count ?? 0} writes`,
@@ -109,6 +111,10 @@ export class Ledger implements DataWatcher<VolumeHost> {
     const tenure = this.#ofCopy.get(copy)
     if (tenure !== undefined) tenure.last = copy.history
     this.#swarm.count('acknowledged writes')
+  }
+
+  erases(host: VolumeHost, order: VolumeOrder): boolean {
+    return this.#swarm.expiries.erases(host, order)
   }
 
   deletes(host: VolumeHost, copy: Copy): void {

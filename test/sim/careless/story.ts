@@ -16,7 +16,9 @@ import {
   PRODUCTION_COMMANDS,
   setProduction,
 } from './swarm-commands.ts'
+import { PREVIEW_COMMANDS } from './preview-commands.ts'
 
+const ALWAYS = ['stack deploy', 'stack deploy --expires']
 const STORY_MS = 240_000
 const PAUSES_MS = [250, 250, 1_000, 3_000, 8_000, 15_000] as const
 /** The operator often comes to a fault only when the swarm has dealt with it. */
@@ -35,6 +37,7 @@ export function runCareless(seed: number, onTrace?: (line: string) => void): Car
     play(operator)
     repair(operator)
     if (swarm.hasMirrors) checkMirrors(swarm)
+    if (swarm.hasPreviews) swarm.expiries.checkEnded()
     swarm.watcher.checkSwitches()
     for (const name of operator.shop.names) checkListing(swarm, name)
     swarm.told.checkNotifications()
@@ -67,8 +70,9 @@ function play(operator: Operator): void {
     ...FAULTS,
     ...(swarm.hasMirrors && MIRROR_FAULTS),
     ...(swarm.hasProduction && PRODUCTION_COMMANDS),
+    ...(swarm.hasPreviews && PREVIEW_COMMANDS),
   })
-    .filter(([name]) => name === 'stack deploy' || operator.random.split(name).integer(2) === 0)
+    .filter(([name]) => ALWAYS.includes(name) || operator.random.split(name).integer(2) === 0)
     .flatMap(([name, [weight, act]]) => Array.from({ length: weight }, () => ({ name, act })))
   while (swarm.schedule.nowMs < STORY_MS) {
     const { name, act } = draw(...deeds)

@@ -17,6 +17,7 @@ import { Group } from './group.ts'
 import { Host } from './host.ts'
 import { Ledger } from './ledger.ts'
 import { Told } from './told.ts'
+import { Expiries } from './expiries.ts'
 
 const START_WALL_MS = 1_900_000_000_000
 export const EXPIRES_WALL_MS = 2_000_000_000_000
@@ -25,6 +26,8 @@ const TICK_MS = 250
 export const MIRROR_SEEDS_FROM = 200_000
 /** The stories from this seed on have production settings, and a Compose file without settings. */
 export const PRODUCTION_SEEDS_FROM = 300_000
+/** The stories from this seed on also have a preview. */
+export const PREVIEW_SEEDS_FROM = 400_000
 
 export class Swarm implements Surroundings<VolumeHost> {
   readonly schedule: Schedule = new Schedule()
@@ -34,6 +37,7 @@ export class Swarm implements Surroundings<VolumeHost> {
   readonly backups: Backup[] = []
   readonly told: Told = new Told(this)
   readonly watcher: Ledger = new Ledger(this)
+  readonly expiries: Expiries = new Expiries(this)
   readonly violations: Set<string> = new Set()
   /** How often each command, fault and operation has occurred. */
   readonly counts: Map<string, number> = new Map()
@@ -45,6 +49,7 @@ export class Swarm implements Surroundings<VolumeHost> {
   readonly isTraced: boolean
   readonly hasMirrors: boolean
   readonly hasProduction: boolean
+  readonly hasPreviews: boolean
   group: Group
   jobFailure: number
   readonly #random: SeededRandom
@@ -56,6 +61,7 @@ export class Swarm implements Surroundings<VolumeHost> {
     this.#onTrace = onTrace
     this.hasMirrors = seed >= MIRROR_SEEDS_FROM
     this.hasProduction = seed >= PRODUCTION_SEEDS_FROM
+    this.hasPreviews = seed >= PREVIEW_SEEDS_FROM
     this.isTraced = onTrace !== undefined
     const draw = drawBy(this.#random)
     const rates = { loss: 0, duplication: 0, delayMeanMs: draw(1, 10), spike: 0 }

@@ -285,7 +285,11 @@ export class SimJob {
 
   #tidy(): Result {
     const host = this.#host
-    const { name, volumeId, epoch, discardEpochs, discardKeys = [] } = this.#order
+    const { name, volumeId, epoch, discardEpochs, discardKeys = [], previewId } = this.#order
+    const isErased = previewId && this.#world.watcher.erases?.(host, this.#order)
+    const erased = isErased ? host.disk.findInPlace(name) : undefined
+    if (erased !== undefined && host.isUsed(erased)) return 'a container uses the volume'
+    if (erased !== undefined) host.delete(erased)
     const inPlace = host.disk.findInPlace(name)
     if (inPlace?.volumeId === volumeId && (epoch === 0 || inPlace.epoch < epoch)) {
       if (host.isUsed(inPlace)) return 'a container uses the old copy'

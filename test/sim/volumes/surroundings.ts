@@ -1,5 +1,6 @@
 /** What the volumes of a simulated host need from their cluster. `H` is the type of the hosts. */
 import type { Task } from '../../../proto/gen/objects.ts'
+import type { VolumeOrder } from '../../../proto/gen/volumes.ts'
 import type { MarkedBackup } from '../../../rules/data/backup-choice.ts'
 import type { Schedule } from '../schedule.ts'
 import type { Copy, Snapshot } from './disk.ts'
@@ -20,6 +21,8 @@ export interface DataWatcher<H> {
   wrote(host: H, mounted: Mounted): void
   deletes(host: H, copy: Copy): void
   deletesSnapshot?(host: H, snapshot: Snapshot): void
+  /** Returns whether the host's volume has the label of the preview that the order names. */
+  erases?(host: H, order: VolumeOrder): boolean
   made?(copy: Copy): void
   readFiles?(backupId: string, copy: Copy, history: History): void
 }

@@ -1,0 +1,110 @@
+/** Tests what a token with a pattern of stacks may do with previews, and with production. */
+import { expect, test } from 'vitest'
+import { member } from '../../../test/api-client.ts'
+import { type Asker, inStack, specOf, TokenWorld } from '../../../test/token-world.ts'
+
+const STACKS = '/tsswarm/v1/stacks'
+const CI = { Role: 'deploy', Stacks: ['shop-pr-*'] }
+
+function deploy(ask: Asker, stack: string, container: object = {}, more: object = {}) {
+  const Services = [{ Spec: specOf(stack, 'web', container) }]
+  return ask(`POST ${STACKS}/${stack}`, { Services, ExpiresSeconds: 30 * 86_400, ...more })
+}
+
+test("a pattern reaches its own stacks, and nothing of production's", async () => {
+  const world = await new TokenWorld().deploy()
+  await world.succeed(`POST ${STACKS}/shop/routes`, {
+    Add: [{ Service: 'web', Route: 'shop.test:80' }],
+  })
+  await world.succeed(`POST ${STACKS}/shop/env`, { Set: { A: 'b' } })
+  const ci = await world.asNew(CI)
+  const File = { Name: 'x', UID: '0', GID: '0', Mode: 256 }
+  const route = (Route: string) => ({ RouteEdit: { Add: [{ Service: 'web', Route }] } })
+  const mount = (Source: string) => ({ Mounts: [{ Type: 'volume', Source, Target: '/d' }] })
+  const login = { Username: 'u', Password: 'p' }
+
+  const allowed = [
+    await deploy(ci, 'shop-pr-1', mount('shop-pr-1_data'), route('pr-1.shop.test:80')),
+    await ci(`POST ${STACKS}/shop-pr-2/env`, { Set: { A: 'b' } }),
+    await ci(`POST ${STACKS}/shop-pr-2/env/values`),
+    await ci('POST /tsswarm/v1/registries/r.example?stack=shop-pr-2', login),
+  ]
+  const refused = [
+    await deploy(ci, 'shop'),
+    await deploy(ci, 'shop-pr'),
+    await deploy(ci, 'shop-pr-3', { Secrets: [{ SecretName: 'shop_key', File }] }),
+    await deploy(
+      ci,
+      'shop-pr-3',
+      {},
+      { Secrets: [{ ...inStack('shop', 'key'), Data: btoa('x') }] },
+    ),
+    await deploy(ci, 'shop-pr-3', mount('shop_data')),
+    await deploy(ci, 'shop-pr-3', {}, route('shop.test/pay:80')),
+    await ci(`POST ${STACKS}/shop/env/values`),
+    await ci(`POST ${STACKS}/shop/expire`),
+    await ci(`DELETE ${STACKS}/shop/expiry`),
+    await ci('POST /tsswarm/v1/registries/r.example?stack=shop', login),
+  ]
+
+  expect(allowed.filter(({ status }) => status >= 400)).toEqual([])
+  expect(refused.map(({ status }) => status)).toEqual(refused.map(() => 403))
+  expect((await ci('GET /secrets/shop_key')).status).toBe(404)
+  expect((await ci(`GET ${STACKS}`)).body).toMatchObject([
+    { Name: 'shop-pr-1', Preview: { State: 'waiting', Volumes: ['shop-pr-1_data'] } },
+  ])
+  expect(world.audited).toContainEqual(
+    expect.objectContaining({ Object: 'shop-pr-1', Expires: '30d' }),
+  )
+})
+
+test('one quota counts all stacks of a pattern', async () => {
+  const world = new TokenWorld()
+  const ci = await world.asNew({ ...CI, Quota: { Tasks: 2 } })
+
+  const replies = [
+    await deploy(ci, 'shop-pr-1'),
+    await deploy(ci, 'shop-pr-2'),
+    await deploy(ci, 'shop-pr-3'),
+  ]
+
+  expect(replies.map(({ status }) => status)).toEqual([200, 200, 403])
+  expect(member((await ci(`POST ${STACKS}/shop-pr-1/expire`)).body, 'Result')).toBe('removed')
+  expect((await deploy(ci, 'shop-pr-3')).status).toBe(200)
+})
+
+test.each(['*', 'a*b', 'a**', '*a', 'a b*'])('the pattern "%s" is refused', async (pattern) => {
+  const body = { Name: 'ci', Role: 'deploy', Stacks: [pattern] }
+
+  expect((await new TokenWorld().admin('POST /tsswarm/v1/tokens', body)).text).toContain(
+    'invalid pattern',
+  )
+})
+
+test('an expiry needs the rights to delete, and a scope that names the stack', async () => {
+  const world = new TokenWorld()
+  const Permissions = ['stack:*', 'service:read', 'service:create', 'service:update']
+  await world.succeed('POST /tsswarm/v1/roles', { Name: 'add', Permissions })
+  const adder = await world.asNew({ Role: 'add' })
+  const team = await world.asNew({ Role: 'deploy', Labels: { team: 'x' } })
+  await deploy(world.admin, 'pr')
+
+  expect((await deploy(adder, 'new')).text).toContain('lacks the permission service:delete')
+  expect((await adder(`POST ${STACKS}/pr/expire`)).text).toContain('service:delete')
+  expect((await deploy(team, 'new')).text).toContain('this needs --stack new')
+})
+
+test('a preview follows no branch, and is not in the table of protection', async () => {
+  const world = new TokenWorld()
+  const follow = { Repository: 'https://git.example.com/a' }
+  await deploy(world.admin, 'pr')
+  await world.succeed(`POST ${STACKS}/main/follow`, follow)
+
+  expect((await world.admin(`POST ${STACKS}/pr/follow`, follow)).text).toContain('cannot follow')
+  expect((await deploy(world.admin, 'main', {}, { MakePreview: true })).text).toContain(
+    'cannot expire',
+  )
+  expect(await world.succeed('GET /tsswarm/v1/protection')).toMatchObject({ Services: [] })
+  await world.succeed(`DELETE ${STACKS}/pr/expiry`)
+  expect(await world.succeed('GET /tsswarm/v1/protection')).toMatchObject({ Services: [{}] })
+})

@@ -1,0 +1,89 @@
+/** Describes a preview, and what a deployment means for it (docs/previews.md). */
+import { formatLifetime } from '../../lib/amount.ts'
+import { SECOND_MS } from '../../lib/clock.ts'
+import {
+  findPreview,
+  getPreviewState,
+  listServiceMounts,
+} from '../../manager/model/stack-settings/previews.ts'
+import { listStackServices } from '../../manager/model/stacks.ts'
+import { findDeclaration } from '../../manager/model/volumes/homes.ts'
+import type { View } from '../../manager/store/view.ts'
+import type { StackDeploy } from '../../proto/gen/control.ts'
+import type { PreviewJson } from '../../rules/api/stacks.ts'
+import { needsHome } from '../../rules/volume-settings.ts'
+import { formatTime } from '../shape/objects.ts'
+
+type Texts = Readonly<Record<'Notes' | 'Warnings', readonly string[]>>
+
+const NAMED_MAX = 10
+
+export function findPreviewJson(view: View, stack: string): PreviewJson | undefined {
+  const preview = findPreview(view, stack)
+  if (preview === undefined) return undefined
+  const State = getPreviewState(view, preview)
+  return {
+    State,
+    ExpiresAt: formatTime(preview.untilWallMs),
+    LifetimeSeconds: Math.floor(preview.lifetimeMs / SECOND_MS),
+    Volumes: State === 'held' ? [] : preview.volumes,
+  }
+}
+
+export function describePreview(before: View, after: View, request: StackDeploy): Texts {
+  const { name, expiresMs, services } = request
+  const preview = findPreviewJson(after, name)
+  if (preview === undefined) {
+    const ended = `stack ${name} was a preview that has been removed, and this new one does not expire`
+    return { Notes: findPreview(before, name) ? [ended] : [], Warnings: [] }
+  }
+  if (preview.State === 'held')
+    return {
+      Notes: [`preview ${name} does not expire until it is deployed with --expires`],
+      Warnings: [],
+    }
+  const { Volumes, LifetimeSeconds, ExpiresAt } = preview
+  const data = Volumes.length === 0 ? '' : `, and the data in ${formatVolumes(Volumes)} is deleted`
+  const time = `${ExpiresAt.slice(0, 16).replace('T', ' ')} UTC`
+  const expiry = `stack ${name} expires in ${formatLifetime(LifetimeSeconds)} (${time})${data}`
+  const isProtected = services.some(({ volumes }) =>
+    volumes.some(({ source, settings }) => needsHome(settings) && Volumes.includes(source)),
+  )
+  const shared = listStaying(after, name, true).filter((each) => !each.startsWith(`${name}_`))
+  return {
+    Notes: [
+      ...(expiresMs > 0 ? [expiry] : []),
+      ...describeStaying(after, name),
+      ...(isProtected ? ['the volumes of a preview get no mirrors, standbys or backups'] : []),
+    ],
+    Warnings: [
+      ...(expiresMs > 0 ? [] : [`${expiry}: to keep it, run "tsswarm stack keep ${name}"`]),
+      ...(shared.length === 0
+        ? []
+        : [
+            `every stack from this file gets the same data in ${formatVolumes(shared)}: remove the key "name" to give each preview its own`,
+          ]),
+    ],
+  }
+}
+
+/** Names the volumes that the preview mounts, but does not delete. */
+export function describeStaying(view: View, stack: string): readonly string[] {
+  const names = listStaying(view, stack, false)
+  return names.length === 0 ? [] : [`the expiry does not delete ${formatVolumes(names)}`]
+}
+
+function listStaying(view: View, stack: string, isUndeclared: boolean): readonly string[] {
+  const own = new Set(findPreviewJson(view, stack)?.Volumes)
+  const names = listStackServices(view, stack).flatMap((service) =>
+    listServiceMounts(service)
+      .filter((mount) => !isUndeclared || !findDeclaration(service, mount)?.external)
+      .map(({ name, source, isMovable }) => (isMovable ? name : source)),
+  )
+  return [...new Set(names)].filter((name) => !own.has(name))
+}
+
+function formatVolumes(names: readonly string[]): string {
+  const more = names.length > NAMED_MAX ? ` and ${names.length - NAMED_MAX} more` : ''
+  return `${names.length === 1 ? 'volume' : 'volumes'} ${names.slice(0, NAMED_MAX).join(', ')}${more}`
+}

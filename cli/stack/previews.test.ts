@@ -1,0 +1,106 @@
+/** Tests what the commands for previews say. */
+import { expect, onTestFinished, test } from 'vitest'
+import { PREVIEW_LABEL } from '../../lib/docker/labels.ts'
+import { CLUSTER_VERSION } from '../../manager/model/cluster-version.ts'
+import { node } from '../../test/build.ts'
+import { StackSwarm } from '../../test/stack-swarm.ts'
+
+const FILE = `
+x-tsswarm: { follow: { repository: "https://git.example.com/shop" } }
+services: { db: { image: "db:1", volumes: ["data:/data", "files:/files"] } }
+volumes:
+  data: { x-tsswarm: { standbys: 1 } }
+  files: { name: files }
+`
+const WEB = 'services: { web: { image: "web:1" } }'
+
+async function start(clusterVersion = CLUSTER_VERSION): Promise<StackSwarm> {
+  const swarm = await StackSwarm.start({ clusterVersion })
+  onTestFinished(() => swarm.close())
+  for (const known of swarm.view().nodes.list()) {
+    const object = node({
+      ...known,
+      description: { ...known.description, version: clusterVersion },
+    })
+    swarm.cli.backend.commit([{ kind: 'update', table: 'nodes', object }])
+  }
+  return swarm
+}
+
+test.each([[[]], [['--plan']]])('a deployment %o says what goes and what stays', async (flags) => {
+  const swarm = await start()
+
+  const { err } = await swarm.deploy(FILE, '--expires', '3d', ...flags)
+
+  expect(err).toMatch(
+    /note: stack shop expires in 3d \(.* UTC\), and the data in volume shop_data is deleted/,
+  )
+  expect(err).toContain('note: the expiry does not delete volume files')
+  expect(err).toContain('warning: every stack from this file gets the same data in volume files')
+  expect(err).toContain('get no mirrors, standbys or backups')
+  expect(err).toContain('does not follow the branch')
+  expect(swarm.view().branches.size).toBe(0)
+})
+
+test('a deployment without the flag warns, and the export has no mark', async () => {
+  const swarm = await start()
+  await swarm.deploy(FILE, '--expires', '3d')
+
+  const { err, code } = await swarm.deploy()
+
+  expect([code, err]).toEqual([
+    0,
+    expect.stringMatching(/warning: stack shop expires in 3d.*stack keep shop/),
+  ])
+  expect((await swarm.cli.run('stack', 'export', 'shop')).out).not.toContain(PREVIEW_LABEL)
+})
+
+test('ls shows the expiry until keep ends it', async () => {
+  const swarm = await start()
+  await swarm.deploy(WEB, '--expires', '3d')
+  expect((await swarm.cli.run('stack', 'ls')).out).toMatch(/EXPIRES\nshop +1 +1 +(in|soon)/)
+
+  expect((await swarm.cli.run('stack', 'keep', 'shop')).out).toBe('stack shop: does not expire\n')
+
+  expect((await swarm.cli.run('stack', 'ls')).out).not.toContain('EXPIRES')
+  expect((await swarm.cli.run('stack', 'expire', 'shop')).err).toContain('is no preview')
+})
+
+test('expire can be repeated', async () => {
+  const swarm = await start()
+  await swarm.deploy(WEB, '--expires', '3d')
+
+  expect(await swarm.cli.run('stack', 'expire', 'shop')).toMatchObject({
+    code: 0,
+    out: 'stack shop: removed\n',
+  })
+  expect(await swarm.cli.run('stack', 'expire', 'shop')).toMatchObject({
+    code: 0,
+    out: 'stack shop: nothing to remove\n',
+  })
+})
+
+test.each([
+  [['--expires', '0'], 'must be a duration'],
+  [['--expires', 'never'], 'stack keep'],
+  [['--expires', '366d'], '1s to 365d'],
+  [['--make-preview'], 'needs --expires'],
+])('the flags %o are refused', async (flags, message) => {
+  expect((await (await start()).deploy(WEB, ...flags)).err).toContain(message)
+})
+
+test('--expires needs a name', async () => {
+  const { err } = await (await start()).cli.run('stack', 'deploy', '--expires', '3d')
+
+  expect(err).toContain('needs the name of the preview')
+})
+
+test('older managers get no expiry and no pattern', async () => {
+  const swarm = await start(CLUSTER_VERSION - 1)
+  const token = await swarm.cli.run('token', 'create', 'ci', '--role', 'view', '--stack', 'a-*')
+
+  expect((await swarm.deploy(WEB, '--expires', '3d')).err).toContain(
+    'an expiry needs cluster version',
+  )
+  expect(token.err).toContain('a pattern of stacks needs cluster version')
+})

@@ -1,0 +1,118 @@
+/**
+ * Reads the previews, which are stacks that remove themselves (docs/previews.md).
+ * `requests/stack-settings/previews.ts` changes them, and `manager/previews` removes them.
+ */
+import { STACK_LABEL } from '../../../lib/docker/labels.ts'
+import type { Service, Task } from '../../../proto/gen/objects.ts'
+import type { Preview, StackSettings } from '../../../proto/gen/stack-settings.ts'
+import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
+import { listVolumeMounts, type VolumeMount } from '../../../rules/volume-mounts.ts'
+import type { View } from '../../store/view.ts'
+import { getMostReplicas } from '../autoscaling/replicas.ts'
+import { hasLeftNetworks } from '../networks.ts'
+import { isNodeLost, mounterOf, nameOfNodeId } from '../volumes/homes.ts'
+
+/** The cluster version that previews, patterns of stacks and shared wildcards need. */
+export const PREVIEWS_SINCE = 5
+
+export type PreviewSettings = StackSettings & { readonly preview: Preview }
+
+export function listPreviews(view: View): readonly PreviewSettings[] {
+  return [...view.stackSettings.by('preview', 'preview')].filter(hasPreview)
+}
+
+export function hasPreview(settings: StackSettings | undefined): settings is PreviewSettings {
+  return settings?.preview !== undefined
+}
+
+export function findPreview(
+  view: Pick<View, 'stackSettings'>,
+  stack: string | undefined,
+): Preview | undefined {
+  const [settings] = stack === undefined ? [] : view.stackSettings.by('stack', stack)
+  return settings?.preview
+}
+
+/** A restored swarm holds its previews, because a user may have kept one since the backup. */
+export function getPreviewState(view: View, preview: Preview): 'waiting' | 'held' | 'ending' {
+  if (preview.clusterEpoch !== getClusterEpoch(view)) return 'held'
+  return preview.end === 'none' ? 'waiting' : 'ending'
+}
+
+export function getClusterEpoch(view: View): number {
+  const [cluster] = view.clusters.list()
+  return cluster?.epoch ?? 0
+}
+
+/** Returns the stacks whose prefix a name has. */
+export function listPrefixes(name: string): readonly string[] {
+  return [...name.matchAll(/_/g)].map(({ index }) => name.slice(0, index))
+}
+
+/** Returns whether the volume of this name goes with a preview. */
+export function isPreviewVolume(view: View, name: string): boolean {
+  return listPrefixes(name).some((stack) => findPreview(view, stack)?.volumes.includes(name))
+}
+
+/** Returns whether a user has asked for copies or backups of the volume. No expiry ends those. */
+export function isProtectedByUser({ settings }: SwarmVolume): boolean {
+  return Boolean(settings?.mirrors || settings?.standbys || settings?.backup)
+}
+
+/** Returns the named volumes that the service mounts in any of its slots. */
+export function listServiceMounts(service: Pick<Service, 'id' | 'spec'>): readonly VolumeMount[] {
+  const first = listVolumeMounts(mounterOf(service, 1))
+  const isOfSlot = ({ isPerSlot, isMovable }: VolumeMount): boolean => isPerSlot && isMovable
+  if (!first.some(isOfSlot)) return first
+  const { mode } = service.spec ?? {}
+  const slots =
+    mode?.kind === 'replicatedJob'
+      ? mode.replicatedJob.totalCompletions
+      : getMostReplicas(service.spec)
+  const others = Array.from({ length: Math.max(0, slots - 1) }, (_, at) =>
+    listVolumeMounts(mounterOf(service, at + 2)).filter(isOfSlot),
+  )
+  return [...first, ...others.flat()]
+}
+
+export function listMountedNames(view: View): ReadonlySet<string> {
+  return new Set([...view.services.list()].flatMap(listServiceMounts).map(({ name }) => name))
+}
+
+/** Returns the tasks of the stack that have a node, and may still run there. */
+export function listLingeringTasks(view: View, stack: string): readonly Task[] {
+  return [...view.tasks.list()].filter(
+    (task) =>
+      task.serviceAnnotations?.labels.get(STACK_LABEL) === stack &&
+      view.nodes.get(task.nodeId) !== undefined &&
+      !hasLeftNetworks(task),
+  )
+}
+
+/** Returns whether all of a removal is done that does not need a node which is down. */
+export function waitsOnlyForNodes(view: View, settings: PreviewSettings): boolean {
+  if (settings.preview.volumes.length > 0) return false
+  const nodeIds = listAwaitedNodes(view, settings)
+  return nodeIds.length > 0 && nodeIds.every((id) => isNodeLost(view, id))
+}
+
+/** Says what the removal of a preview waits for. */
+export function describeRemoval(view: View, settings: PreviewSettings): string {
+  const away = listAwaitedNodes(view, settings).find((id) => isNodeLost(view, id))
+  if (away !== undefined)
+    return `it waits until node ${nameOfNodeId(view, away)} returns or is removed`
+  const failure = [...view.volumes.by('preview', settings.preview.id)]
+    .flatMap(({ failures }) => failures)
+    .find(({ kind }) => kind === 'tidy')
+  return failure === undefined
+    ? 'it waits for its tasks and volumes'
+    : `${nameOfNodeId(view, failure.nodeId)} cannot delete a volume yet (${failure.error})`
+}
+
+function listAwaitedNodes(view: View, { stack, preview }: PreviewSettings): readonly string[] {
+  const ofVolumes = [...view.volumes.by('preview', preview.id)].flatMap(
+    ({ untidyNodeIds, copies }) => [...untidyNodeIds, ...copies.map(({ nodeId }) => nodeId)],
+  )
+  const ofTasks = listLingeringTasks(view, stack).map(({ nodeId }) => nodeId)
+  return [...ofVolumes, ...ofTasks].filter((id) => view.nodes.get(id) !== undefined)
+}

@@ -1,0 +1,60 @@
+/** Finds the stacks whose services lack the stored variables, and previews that do not end. */
+import { findBranch, labelsOfStack } from '../model/following/branches.ts'
+import { describeRemoval, getPreviewState, listPreviews } from '../model/stack-settings/previews.ts'
+import { findStackName } from '../model/stacks.ts'
+import type { Facts } from './facts.ts'
+import { type Problem, WARNING_DELAY_MS } from './problem.ts'
+
+/** A stack that follows a branch is deployed by itself, and `branches.ts` reports its failures. */
+export function findVariableProblems({ view }: Facts): readonly Problem[] {
+  const changed = [...view.stackSettings.list()].filter(
+    ({ revisions: [newest], deployedRevision }) =>
+      newest?.variables[0] !== undefined && newest.number !== deployedRevision,
+  )
+  if (changed.length === 0) return []
+  const deployed = new Set([...view.services.list()].map(findStackName))
+  return changed
+    .filter(({ stack }) => deployed.has(stack) && findBranch(view, stack) === undefined)
+    .map(({ stack }) => ({
+      key: `variables ${stack}`,
+      check: 'services',
+      severity: 'warning',
+      subject: { kind: 'stack', id: stack, name: stack, labels: labelsOfStack(stack) },
+      title: `the stored variables of stack ${stack} are not deployed`,
+      cause: 'they have changed since its last deployment, or the stack was rolled back',
+      fix: `in the folder of its Compose file, run: tsswarm stack deploy ${stack}`,
+      delayMs: WARNING_DELAY_MS,
+    }))
+}
+
+export function findPreviewProblems({ view }: Facts): readonly Problem[] {
+  return listPreviews(view).flatMap((settings): readonly Problem[] => {
+    const { stack, preview } = settings
+    const state = getPreviewState(view, preview)
+    if (state === 'waiting') return []
+    const common = {
+      key: `preview ${stack} ${state}`,
+      check: 'services',
+      severity: 'warning',
+      subject: { kind: 'stack', id: stack, name: stack, labels: labelsOfStack(stack) },
+    } as const
+    if (state === 'held')
+      return [
+        {
+          ...common,
+          title: `preview ${stack} does not expire`,
+          cause: 'the swarm was restored, so its expiry may be outdated',
+          fix: `run 'tsswarm stack expire ${stack}' or 'tsswarm stack keep ${stack}'; its volumes stay either way`,
+        },
+      ]
+    return [
+      {
+        ...common,
+        title: `preview ${stack} has expired, but is not removed yet`,
+        cause: describeRemoval(view, settings),
+        fix: 'remove the cause; the managers go on by themselves',
+        delayMs: WARNING_DELAY_MS,
+      },
+    ]
+  })
+}

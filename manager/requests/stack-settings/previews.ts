@@ -1,0 +1,165 @@
+/**
+ * Handles the requests that give a stack an expiry, renew it, end it, or bring it forward
+ * (docs/previews.md). `preview-volumes.ts` decides which volumes go with the stack.
+ */
+import { DAY_MS, SECOND_MS } from '../../../lib/clock.ts'
+import { PREVIEW_LABEL } from '../../../lib/docker/labels.ts'
+import { refusal } from '../../../lib/errors.ts'
+import { newId } from '../../../lib/id.ts'
+import type { StackDeploy } from '../../../proto/gen/control.ts'
+import { emptyVolumeSettings, type Mount, type ServiceSpec } from '../../../proto/gen/specs.ts'
+import { emptyPreview, type Preview } from '../../../proto/gen/stack-settings.ts'
+import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
+import { findBranch } from '../../model/following/branches.ts'
+import { nameOfNode } from '../../model/node.ts'
+import {
+  getClusterEpoch,
+  getPreviewState,
+  hasPreview,
+  PREVIEWS_SINCE,
+} from '../../model/stack-settings/previews.ts'
+import { putSettings, readSettings } from '../../model/stack-settings/settings.ts'
+import { listStackServices } from '../../model/stacks.ts'
+import { findVolume, mounterOf } from '../../model/volumes/homes.ts'
+import type { Change } from '../../store/change.ts'
+import type { Handled, HandlerContext } from '../../store/handler.ts'
+import type { View } from '../../store/view.ts'
+import { checkNotEnding, trackVolumes } from './preview-volumes.ts'
+
+const LIFETIME_MAX_DAYS = 365
+
+/** Returns the stack's preview after a deployment, and the specs to deploy for it. */
+export function deployPreview(
+  view: View,
+  request: StackDeploy,
+  context: HandlerContext,
+): { readonly preview: Preview | undefined; readonly services: readonly ServiceSpec[] } {
+  const renewed = renew(view, request, context)
+  const services = request.services.map((spec) => withMarks(spec, request.name, renewed))
+  if (renewed === undefined) return { preview: undefined, services }
+  const preview = trackVolumes(
+    view,
+    { ...readSettings(view, request.name), preview: renewed },
+    services.map((spec) => ({ id: 'service', spec })),
+  )
+  const own = new Set(preview.volumes)
+  return { preview, services: services.map((spec) => withoutProtection(spec, own)) }
+}
+
+function renew(view: View, request: StackDeploy, context: HandlerContext): Preview | undefined {
+  const { name, expiresMs, makesPreview } = request
+  const settings = readSettings(view, name)
+  if (hasPreview(settings)) checkNotEnding(view, settings)
+  const known = settings.preview
+  if (expiresMs === 0 && makesPreview) throw refusal('--make-preview needs --expires')
+  if (expiresMs === 0) {
+    // A stack that takes the name of a removed preview has not asked for an expiry.
+    if (known === undefined || listStackServices(view, name).length === 0) return undefined
+    if (getPreviewState(view, known) === 'held') return known
+  } else checkExpiry(view, request, known)
+  const lifetimeMs = expiresMs || (known?.lifetimeMs ?? 0)
+  const [untilMs, untilWallMs] = [context.now + lifetimeMs, context.wallMs + lifetimeMs]
+  return { ...toCurrent(view, known, context), lifetimeMs, untilMs, untilWallMs }
+}
+
+function checkExpiry(view: View, request: StackDeploy, known: Preview | undefined): void {
+  const { name, expiresMs, makesPreview } = request
+  if (expiresMs < SECOND_MS || expiresMs > LIFETIME_MAX_DAYS * DAY_MS)
+    throw refusal(`a stack must expire after 1s to ${LIFETIME_MAX_DAYS}d: change --expires`)
+  if (known !== undefined) return
+  if (findBranch(view, name) !== undefined)
+    throw refusal(
+      `stack ${name} follows a branch, so it cannot expire: give the preview another name`,
+      'failed-precondition',
+    )
+  if (!makesPreview && listStackServices(view, name).length > 0)
+    throw refusal(
+      `stack ${name} exists and does not expire: give the preview another name, or add --make-preview if this stack is to remove itself`,
+      'failed-precondition',
+    )
+  const old = [...view.nodes.list()].find(
+    ({ description }) => description !== undefined && description.version < PREVIEWS_SINCE,
+  )
+  if (old !== undefined)
+    throw refusal(
+      `node ${nameOfNode(old)} could not delete the volumes of a preview: upgrade it first`,
+      'failed-precondition',
+    )
+}
+
+/** A preview that a restore has held begins anew, so the volumes that it has now stay. */
+function toCurrent(view: View, known: Preview | undefined, { random }: HandlerContext): Preview {
+  if (known !== undefined && getPreviewState(view, known) !== 'held') return known
+  return { ...emptyPreview, id: newId(random), clusterEpoch: getClusterEpoch(view) }
+}
+
+/** Marks the mounts of the volumes that a preview may create, and takes the mark from all others. */
+function withMarks(spec: ServiceSpec, stack: string, preview: Preview | undefined): ServiceSpec {
+  const { task } = spec
+  if (task?.container === undefined) return spec
+  const isMarked = ({ volumeLabels }: Mount): boolean => volumeLabels.has(PREVIEW_LABEL)
+  if (preview === undefined && !task.container.mounts.some(isMarked)) return spec
+  const own = new Set(
+    listVolumeMounts(mounterOf({ id: 'service', spec }, 1))
+      .filter(({ name, isMovable }) => isMovable && name.startsWith(`${stack}_`))
+      .map(({ source }) => source),
+  )
+  for (const { source, external } of spec.volumes) if (external) own.delete(source)
+  const mounts = task.container.mounts.map((mount) => {
+    const volumeLabels = new Map([...mount.volumeLabels].filter(([key]) => key !== PREVIEW_LABEL))
+    if (preview && mount.type === 'volume' && own.has(mount.source))
+      volumeLabels.set(PREVIEW_LABEL, preview.id)
+    return { ...mount, volumeLabels }
+  })
+  return { ...spec, task: { ...task, container: { ...task.container, mounts } } }
+}
+
+/** A Compose file that production shares must not mirror or back up each preview. */
+function withoutProtection(spec: ServiceSpec, own: ReadonlySet<string>): ServiceSpec {
+  const sources = new Set(
+    listVolumeMounts(mounterOf({ id: 'service', spec }, 1))
+      .filter(({ name }) => own.has(name))
+      .map(({ source }) => source),
+  )
+  const volumes = spec.volumes.flatMap((declared) => {
+    if (!sources.has(declared.source)) return declared
+    const { perNode = false, singleWriter } = declared.settings ?? {}
+    if (!perNode && singleWriter === undefined) return []
+    return { ...declared, settings: { ...emptyVolumeSettings, perNode, singleWriter } }
+  })
+  return { ...spec, volumes }
+}
+
+/** Makes a preview an ordinary stack. */
+export function keepPreview(view: View, stack: string, { random }: HandlerContext): Handled {
+  const settings = readSettings(view, stack)
+  if (!hasPreview(settings)) throw refusal(`stack ${stack} is no preview`, 'not-found')
+  checkNotEnding(view, settings)
+  // The control loop looks at a volume that is written, and gives it the production settings.
+  const volumes = settings.preview.volumes
+    .flatMap((name) => findVolume(view, name) ?? [])
+    .map((object): Change => ({ kind: 'update', table: 'volumes', object }))
+  const changes = [...putSettings(view, { ...settings, preview: undefined }, random), ...volumes]
+  return { changes, reply: { id: stack } }
+}
+
+/** Lets a preview expire now. The reply has no id if nothing is left of the stack. */
+export function expirePreview(view: View, stack: string, context: HandlerContext): Handled {
+  const settings = readSettings(view, stack)
+  if (!hasPreview(settings)) {
+    if (listStackServices(view, stack).length === 0) return { changes: [], reply: {} }
+    throw refusal(
+      `stack ${stack} is no preview, so it cannot expire: remove it with 'tsswarm stack rm ${stack}', which keeps its volumes`,
+      'failed-precondition',
+    )
+  }
+  const current = toCurrent(view, settings.preview, context)
+  const preview: Preview =
+    current.end === 'none'
+      ? { ...current, end: 'requested', untilMs: context.now, untilWallMs: context.wallMs }
+      : current
+  return {
+    changes: putSettings(view, { ...settings, preview }, context.random),
+    reply: { id: stack },
+  }
+}
