@@ -89,7 +89,9 @@ export function formatMilliseconds(milliseconds: number): string {
 /** Formats a duration as a user would type it: `3d`, `71h`, `1h30m`. */
 export function formatLifetime(seconds: number): string {
   if (seconds > 0 && seconds % 86_400 === 0) return `${seconds / 86_400}d`
-  return formatDuration(seconds * 1e9).replace(/m0s$/, 'm').replace(/h0m$/, 'h')
+  return formatDuration(seconds * 1e9)
+    .replace(/m0s$/, 'm')
+    .replace(/h0m$/, 'h')
 }
 
 /** Formats a memory size like Docker, with four significant digits and binary units: `7.637GiB`. */

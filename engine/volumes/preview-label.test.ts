@@ -4,10 +4,20 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { PREVIEW_LABEL } from '../../lib/docker/labels.ts'
-import { isOfPreview, newBlankRecord, toUsedRecord, type VolumeRecord, writeRecord } from './volume-record.ts'
+import {
+  isOfPreview,
+  newBlankRecord,
+  toUsedRecord,
+  type VolumeRecord,
+  writeRecord,
+} from './volume-record.ts'
 
 const labelsOf = (id: string) => new Map(id === '' ? [] : [[PREVIEW_LABEL, id]])
-const made = (id: string): VolumeRecord => ({ labels: labelsOf(id), options: new Map(), createdMs: 1 })
+const made = (id: string): VolumeRecord => ({
+  labels: labelsOf(id),
+  options: new Map(),
+  createdMs: 1,
+})
 
 test.each<[string, VolumeRecord, boolean, readonly string[], boolean]>([
   ['that it has created', made('a'), true, ['a'], true],
@@ -18,7 +28,13 @@ test.each<[string, VolumeRecord, boolean, readonly string[], boolean]>([
   ['that a container has used in between', made('a'), true, ['', 'a'], false],
   ['that was restored', newBlankRecord(), true, [], false],
   ['that was restored and then mounted', newBlankRecord(), true, ['a'], false],
-  ["of Docker's Engine", { ...made('a'), engineOptions: new Map([['o', 'bind']]) }, true, [], false],
+  [
+    "of Docker's Engine",
+    { ...made('a'), engineOptions: new Map([['o', 'bind']]) },
+    true,
+    [],
+    false,
+  ],
 ])('a preview and a volume %s', async (_case, first, hasFiles, mounts, isDeleted) => {
   const folder = mkdtempSync(join(tmpdir(), 'preview-label-'))
   onTestFinished(() => rmSync(folder, { recursive: true }))

@@ -61,7 +61,18 @@ function deploy(name: string, home: Host, lifetime: string): Promise<string> {
   const path = join(cluster.state.place.folder, 'compose.yaml')
   writeFileSync(path, FILE.replace('$HOME_NODE', home.name).replace('[NAME]', `[NAME=${name}]`))
   const route = `web=${name}.preview.example.com:80`
-  return mustTsswarm(home, 'stack', 'deploy', '-f', path, '--expires', lifetime, '--route', route, name)
+  return mustTsswarm(
+    home,
+    'stack',
+    'deploy',
+    '-f',
+    path,
+    '--expires',
+    lifetime,
+    '--route',
+    route,
+    name,
+  )
 }
 
 /** Returns the status and the text of a page, whose certificate it has verified. */
@@ -94,9 +105,22 @@ test('two previews have separate data, and one leaves only the volumes that othe
   await run('volume', 'create', 'seed')
   await deploy('pr-1', home, '1h')
   await deploy('pr-2', home, '1h')
-  for (const name of ['pr-1', 'pr-2']) await expect.poll(() => visit(home, name), SLOW).toBe(`200 ${name}`)
+  for (const name of ['pr-1', 'pr-2'])
+    await expect.poll(() => visit(home, name), SLOW).toBe(`200 ${name}`)
   await run('run', '--rm', '--network', 'none', '-v', 'pr-2_uploads:/u', IMAGE, 'touch', '/u/mine')
-  await run('service', 'create', '--name', 'tool', '--mount', 'source=pr-2_borrowed,target=/b', '--stop-grace-period', '1s', IMAGE, 'sleep', '1000')
+  await run(
+    'service',
+    'create',
+    '--name',
+    'tool',
+    '--mount',
+    'source=pr-2_borrowed,target=/b',
+    '--stop-grace-period',
+    '1s',
+    IMAGE,
+    'sleep',
+    '1000',
+  )
   await run('service', 'rm', 'tool')
   expect(listFolders('pr-2')).toHaveLength(6)
 

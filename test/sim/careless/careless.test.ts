@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { ENTRIES, loadEntry } from '../../../cli/command-list.ts'
 import { HARMLESS, ISSUED, ISSUED_AS, ISSUED_LATER, PRESENT_NAMES } from './commands.ts'
 import { runCareless } from './story.ts'
-import { PREVIEW_SEEDS_FROM, MIRROR_SEEDS_FROM, PRODUCTION_SEEDS_FROM } from './swarm.ts'
+import { MIRROR_SEEDS_FROM, PREVIEW_SEEDS_FROM, PRODUCTION_SEEDS_FROM } from './swarm.ts'
 
 /** These seeds tell stories that few others reach. */
 const RARE = [

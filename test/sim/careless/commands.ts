@@ -5,10 +5,10 @@
  */
 import { NODE_COMMANDS } from './node-commands.ts'
 import type { Deeds } from './operator.ts'
+import { PREVIEW_COMMANDS } from './preview-commands.ts'
 import { SERVICE_COMMANDS } from './service-commands.ts'
 import { SWARM_COMMANDS } from './swarm-commands.ts'
 import { VOLUME_COMMANDS } from './volume-commands.ts'
-import { PREVIEW_COMMANDS } from './preview-commands.ts'
 
 type Lists = Readonly<Record<string, readonly string[]>>
 
@@ -20,7 +20,9 @@ export const ISSUED: Deeds = {
 }
 
 /** Only the stories with previews have these, so that the other stories stay as they are. */
-export const ISSUED_LATER: readonly string[] = Object.keys(PREVIEW_COMMANDS).filter((name) => !name.includes('--'))
+export const ISSUED_LATER: readonly string[] = Object.keys(PREVIEW_COMMANDS).filter(
+  (name) => !name.includes('--'),
+)
 
 /** A deed's name seeds its random draws, so it stays when its command gets another name. */
 export const PRESENT_NAMES: Readonly<Record<string, string>> = {

@@ -51,7 +51,8 @@ export class Expiries {
     const isOwn = listMissing(history, undefined).every(
       ({ taskId }) => this.#marks.get(`${taskId} ${name}`) === previewId,
     )
-    const isEarly = swarm.schedule.nowMs < (this.#givenUpMs.get(name.split('_')[0] ?? '') ?? Infinity)
+    const isEarly =
+      swarm.schedule.nowMs < (this.#givenUpMs.get(name.split('_')[0] ?? '') ?? Infinity)
     const reason =
       (first && this.#spared.get(first)) ??
       (isEarly ? 'has time left' : isOwn ? undefined : 'has writes from outside the preview')

@@ -39,8 +39,15 @@ export const PREVIEW_COMMANDS: Deeds = {
   ],
 }
 
-function newService(stack: string, names: readonly string[], constraints: string[] = []): ServiceSpec {
-  const spec = newDatabase({ names, settings: undefined, stopAfterMs: 0, constraints }, 'postgres:17')
+function newService(
+  stack: string,
+  names: readonly string[],
+  constraints: string[] = [],
+): ServiceSpec {
+  const spec = newDatabase(
+    { names, settings: undefined, stopAfterMs: 0, constraints },
+    'postgres:17',
+  )
   return { ...spec, annotations: { name: `${stack}_db`, labels: new Map([[STACK_LABEL, stack]]) } }
 }
 
@@ -54,7 +61,9 @@ function deploy(operator: Operator, expiresMs: number): void {
   const services = [{ ...spec, mode }]
   const stackDeploy = { ...emptyStackDeploy, name: PREVIEW, services, expiresMs, makesPreview }
   const sentMs = swarm.schedule.nowMs
-  swarm.trace(`$ ${JSON.stringify([spec.task?.container?.mounts.map(({ source }) => source), mode?.kind, expiresMs])}`)
+  swarm.trace(
+    `$ ${JSON.stringify([spec.task?.container?.mounts.map(({ source }) => source), mode?.kind, expiresMs])}`,
+  )
   if (expiresMs > 0) swarm.expiries.giveUp(PREVIEW, sentMs + expiresMs)
   operator.send({ kind: 'stackDeploy', stackDeploy })
 }
@@ -84,5 +93,7 @@ function borrow(operator: Operator): void {
     () => swarm.expiries.spare([name], 'another stack uses or has used'),
   )
   const stackRemove = { ...emptyStackRemove, name: 'other' }
-  operator.later(draw(500, 30_000, 1_000_000), () => operator.send({ kind: 'stackRemove', stackRemove }))
+  operator.later(draw(500, 30_000, 1_000_000), () =>
+    operator.send({ kind: 'stackRemove', stackRemove }),
+  )
 }

@@ -7,6 +7,7 @@ import { ISSUED } from './commands.ts'
 import { FAULTS, MIRROR_FAULTS } from './faults.ts'
 import { editNode, join, listOutsiders } from './node-commands.ts'
 import { Operator } from './operator.ts'
+import { PREVIEW_COMMANDS } from './preview-commands.ts'
 import { checkListing, checkMirrors, checkOutlooks } from './reports.ts'
 import { createSecret, deploy } from './service-commands.ts'
 import { Swarm } from './swarm.ts'
@@ -16,7 +17,6 @@ import {
   PRODUCTION_COMMANDS,
   setProduction,
 } from './swarm-commands.ts'
-import { PREVIEW_COMMANDS } from './preview-commands.ts'
 
 const ALWAYS = ['stack deploy', 'stack deploy --expires']
 const STORY_MS = 240_000

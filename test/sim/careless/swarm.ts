@@ -13,11 +13,11 @@ import { Schedule } from '../schedule.ts'
 import type { VolumeHost } from '../volumes/host.ts'
 import type { Backup, Surroundings } from '../volumes/surroundings.ts'
 import { drawBy } from '../workload/draw.ts'
+import { Expiries } from './expiries.ts'
 import { Group } from './group.ts'
 import { Host } from './host.ts'
 import { Ledger } from './ledger.ts'
 import { Told } from './told.ts'
-import { Expiries } from './expiries.ts'
 
 const START_WALL_MS = 1_900_000_000_000
 export const EXPIRES_WALL_MS = 2_000_000_000_000
