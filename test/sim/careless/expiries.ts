@@ -1,6 +1,6 @@
 /**
  * Judges the managers' orders to delete the volumes of previews (docs/previews.md). A node also checks a
- * label, but an order counts as wrong even if that check would save the data.
+ * label, but an order that the managers could know to be wrong counts even if the label saves the data.
  */
 import { PREVIEW_LABEL } from '../../../lib/docker/labels.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
@@ -9,6 +9,8 @@ import type { VolumeHost } from '../volumes/host.ts'
 import { type History, listMissing, type Write } from '../volumes/writes.ts'
 import { listData } from './ledger.ts'
 import type { Swarm } from './swarm.ts'
+
+const LOSSES = ['swarm init', 'swarm leave', 'node rm']
 
 export class Expiries {
   readonly #swarm: Swarm
@@ -48,19 +50,24 @@ export class Expiries {
     const swarm = this.#swarm
     const history = host.disk.findInPlace(name)?.history
     const first = findFirst(history)
-    const isOwn = listMissing(history, undefined).every(
-      ({ taskId }) => this.#marks.get(`${taskId} ${name}`) === previewId,
-    )
-    const isEarly =
-      swarm.schedule.nowMs < (this.#givenUpMs.get(name.split('_')[0] ?? '') ?? Infinity)
+    const isOwn = (data: { readonly history: History }): boolean =>
+      listMissing(data.history, undefined).every(
+        ({ taskId }) => this.#marks.get(`${taskId} ${name}`) === previewId,
+      )
+    const hasLabel = isOwn({ history })
+    // Only the label can save a volume that the managers have forgotten, or whose node they have.
+    const mayBeUnknown = LOSSES.some((deed) => swarm.counts.has(deed))
+    const stack = name.split('_')[0] ?? ''
+    const isEarly = swarm.schedule.nowMs < (this.#givenUpMs.get(stack) ?? Infinity)
     const reason =
       (first && this.#spared.get(first)) ??
-      (isEarly ? 'has time left' : isOwn ? undefined : 'has writes from outside the preview')
-    if (reason !== undefined) swarm.violation(`CO9: an expiry deletes ${name}, which ${reason}`)
-    swarm.count('expired copies')
-    swarm.watcher.discard(swarm.hosts.flatMap((each) => listData(each, name)))
+      (isEarly ? 'has time left' : hasLabel ? undefined : 'has writes from outside the preview')
+    if (reason !== undefined && (hasLabel || !mayBeUnknown))
+      swarm.violation(`CO9: an expiry deletes ${name}, which ${reason}`)
+    swarm.count(hasLabel ? 'expired copies' : 'copies that their label has saved')
+    swarm.watcher.discard(swarm.hosts.flatMap((each) => listData(each, name)).filter(isOwn))
     swarm.told.state(name, { kind: 'choice' })
-    return isOwn
+    return hasLabel
   }
 
   /** Checks that no removal is stuck once all hosts are back. */

@@ -11,6 +11,7 @@ import { type History, listMissing, type Write } from '../volumes/writes.ts'
 import type { Host } from './host.ts'
 import type { Swarm } from './swarm.ts'
 import type { Statement } from './told.ts'
+import { STACK } from './shop.ts'
 
 /** Nodes look for the files of a database at intervals, so a younger one may be unknown. */
 const YOUNG_WRITES = 60
@@ -118,6 +119,8 @@ export class Ledger implements DataWatcher<VolumeHost> {
   }
 
   deletes(host: VolumeHost, copy: Copy): void {
+    // A preview's global service has volumes without a home, which `volume prune` may remove.
+    if (copy.epoch === 0 && this.#swarm.hasPreviews && !copy.name.startsWith(STACK)) return
     this.#checkDeletion(host, copy, 'a copy')
   }
 
