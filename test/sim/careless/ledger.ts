@@ -9,9 +9,9 @@ import type { VolumeHost } from '../volumes/host.ts'
 import type { DataWatcher, Mounted } from '../volumes/surroundings.ts'
 import { type History, listMissing, type Write } from '../volumes/writes.ts'
 import type { Host } from './host.ts'
+import { STACK } from './shop.ts'
 import type { Swarm } from './swarm.ts'
 import type { Statement } from './told.ts'
-import { STACK } from './shop.ts'
 
 /** Nodes look for the files of a database at intervals, so a younger one may be unknown. */
 const YOUNG_WRITES = 60

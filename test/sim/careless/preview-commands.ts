@@ -57,7 +57,8 @@ function deploy(operator: Operator, expiresMs: number): void {
   for (const name of NAMES) swarm.told.perNode.add(name)
   const spec = newService(PREVIEW, [...new Set([draw(...NAMES), draw(...NAMES)])])
   const [present] = operator.view.services.by('name', `${PREVIEW}_db`)
-  const mode = present?.spec?.mode ?? draw(spec.mode, spec.mode, { kind: 'global', global: {} } as const)
+  const mode =
+    present?.spec?.mode ?? draw(spec.mode, spec.mode, { kind: 'global', global: {} } as const)
   const makesPreview = expiresMs > 0 && draw(true, false)
   const services = [{ ...spec, mode }]
   const stackDeploy = { ...emptyStackDeploy, name: PREVIEW, services, expiresMs, makesPreview }
