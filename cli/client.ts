@@ -2,6 +2,7 @@
  * The CLI's client for the daemon's HTTP API. It sends requests, and turns refusals into
  * SwarmErrors with Docker's messages. `client-connector.ts` opens its connections.
  */
+import { addAbortListener } from 'node:events'
 import { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import type { Reason } from '../lib/docker/refusals.ts'
@@ -250,7 +251,7 @@ export class Client {
   async takeOver(path: string, call: Call): Promise<Connection> {
     try {
       const { socket, request } = await this.#open('POST', path, call)
-      call.signal?.addEventListener('abort', () => socket.destroy(), { once: true })
+      closeOnAbort(socket, call.signal)
       if (socket instanceof Socket) socket.setNoDelay()
       const reply = await upgrade(socket, request)
       if (reply.status !== 101) throw this.#refusalOf(reply.status, await readAllText(reply.body))
@@ -283,8 +284,7 @@ export class Client {
 
   async #send(method: string, path: string, call: Call): Promise<HttpReply> {
     const { socket, request } = await this.#open(method, path, call)
-    if (call.signal?.aborted) socket.destroy()
-    call.signal?.addEventListener('abort', () => socket.destroy(), { once: true })
+    closeOnAbort(socket, call.signal)
     return exchange(socket, request)
   }
 
@@ -443,4 +443,11 @@ const SHARED_COMMANDS =
  */
 export function rewriteDockerCommands(message: string): string {
   return message.replaceAll(SHARED_COMMANDS, '$1tsswarm ')
+}
+
+/** The listener ends with the connection, because one signal can outlast many of them. */
+function closeOnAbort(socket: Duplex, signal: AbortSignal | undefined): void {
+  if (signal === undefined) return
+  const listener = addAbortListener(signal, () => socket.destroy())
+  socket.once('close', () => listener[Symbol.dispose]())
 }

@@ -175,7 +175,7 @@ test.each<[string, () => string, string]>([
     'signature',
   ],
   ['other text', () => 'text', 'not valid'],
-  ['a huge identity', () => identityOf({ pad: 'x'.repeat(20_000) }), 'too long'],
+  ['a huge identity', () => identityOf({ pad: 'x'.repeat(13_000) }), 'too long'],
 ])('%s gets status 401', async (_, newIdentity, reason) => {
   const { status, body } = await askForPass({ Identity: newIdentity() })
 
@@ -184,6 +184,23 @@ test.each<[string, () => string, string]>([
     Result: 'denied',
     Action: 'POST /tsswarm/v1/passes',
   })
+})
+
+test('a job with a long identity signs in', async () => {
+  const result = await runCli(host, ['token', 'whoami'], {
+    env: onGitLab({ groups_direct: ['group'.repeat(2_000)] }),
+  })
+
+  expect(result).toMatchObject({ code: 0, out: expect.stringContaining('lab') })
+})
+
+test('a rule with a ref of its own still refuses the events that strangers can cause', async () => {
+  await trust('create tags --role deploy --trust-github 74 --trust-claim ref=refs/heads/*')
+  const statusFor = async (event_name: string): Promise<number> =>
+    (await askForPass({ Identity: identityOf({ repository_id: '74', event_name }), Name: 'tags' }))
+      .status
+
+  expect([await statusFor('push'), await statusFor('issue_comment')]).toEqual([201, 401])
 })
 
 test('a manager asks no issuer that no rule names', async () => {
@@ -257,7 +274,7 @@ test('a pass lasts 15 minutes, and only its identity renews it, for six hours', 
   expect((await askForPass({ Identity, Pass: first })).status).toBe(401)
   for (; world.aheadMs < 6 * HOUR_MS - 10 * MINUTE_MS; world.aheadMs += 10 * MINUTE_MS)
     Pass = await getPass({ Identity, Pass })
-  expect([await statusOf(Pass), (await askForPass({ Identity, Pass })).status]).toEqual([200, 401])
+  expect([await statusOf(Pass), (await askForPass({ Identity, Pass })).status]).toEqual([201, 401])
   world.aheadMs = 6 * HOUR_MS
   expect(await statusOf(Pass)).toBe(401)
 })

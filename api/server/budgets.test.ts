@@ -110,8 +110,8 @@ test('connections to nodes count until they close or fail', async () => {
 test('a caller without a token may send only a small body', async () => {
   const tunnel = await openTunnel()
 
-  tunnel.write('POST /tsswarm/v1/ui/sessions HTTP/1.1\r\nHost: x\r\nContent-Length: 5000\r\n\r\n')
-  tunnel.write(' '.repeat(5_000))
+  tunnel.write('POST /tsswarm/v1/ui/sessions HTTP/1.1\r\nHost: x\r\nContent-Length: 25000\r\n\r\n')
+  tunnel.write(' '.repeat(25_000))
 
   expect(String(await once(tunnel, 'data'))).toContain('HTTP/1.1 413 ')
 })

@@ -3,14 +3,14 @@
  * after a short time. If there are too many, the oldest one is closed, so that a new client always
  * gets its chance to authenticate.
  */
-import type { Duplex } from 'node:stream'
 
 export const GUEST_TIMEOUT_MS = 15_000
 export const GUESTS_PER_ADDRESS_MAX = 512
 const GUESTS_MAX = 2_048
 
 type Guest = { readonly address: string; readonly timer: NodeJS.Timeout }
-type Connection = Pick<Duplex, 'destroy'> & {
+type Connection = {
+  destroy(): void
   readonly remoteAddress?: string | undefined
   once(event: 'close', listener: () => void): void
 }

@@ -9,6 +9,7 @@ import { createServer, type TLSSocket } from 'node:tls'
 import { newCertificateFinder } from '../../manager/model/routes/certificates.ts'
 import { getRoutingSpec } from '../../manager/model/routes/routes.ts'
 import type { Backend } from '../backend.ts'
+import type { Guests } from './guests.ts'
 import { distrust } from './listen.ts'
 
 const HANDSHAKE_MS = 10_000
@@ -19,6 +20,7 @@ const PROXY_LINE_BYTES_MAX = 107
 /** Calls `onSecure` after the handshake. The connection ends when the swarm gives the host up. */
 export async function servePublicHost(
   backend: Pick<Backend, 'read'>,
+  guests: Guests,
   outer: Duplex,
   onSecure: (socket: TLSSocket) => void,
 ): Promise<void> {
@@ -37,9 +39,12 @@ export async function servePublicHost(
   const host = view && getRoutingSpec(view).apiHost
   const issued = host ? newCertificateFinder(view)(host)?.issued : undefined
   if (remoteAddress === undefined || issued === undefined || outer.destroyed) return end()
+  const handshake = { remoteAddress, destroy: end, once: outer.once.bind(outer) }
+  guests.add(handshake)
   const tls = { cert: issued.chainPem, key: issued.keyPem, minVersion: 'TLSv1.2' } as const
   const server = createServer({ ...tls, ALPNProtocols: ['http/1.1'] }, (socket) => {
     clearTimeout(deadline)
+    guests.delete(handshake)
     current = socket
     distrust(socket)
     // The audit log and the limits need the client's address, and not the router's.

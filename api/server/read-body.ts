@@ -9,8 +9,8 @@ import { newHttpError } from '../errors.ts'
 import type { Admission } from './guard.ts'
 
 const LIMITS = { bytesMax: BODY_BYTES_MAX, timeoutMs: 300_000 }
-/** A caller without credentials only ever needs to send the code of a sign-in link. */
-const GUEST_LIMITS = { bytesMax: 4_096, timeoutMs: 10_000 }
+/** A caller without credentials only ever needs to send a sign-in code or a job's identity. */
+const GUEST_LIMITS = { bytesMax: 20 * 1_024, timeoutMs: 10_000 }
 /** Each piece of a body costs memory too, and a client can send a body byte by byte. */
 const CHUNK_BYTES = 256
 

@@ -208,7 +208,7 @@ export function newApi({
       delegated.emit('connection', connection)
     },
     servePublic: (connection) => {
-      const serving = servePublicHost(backend, connection, (socket) => {
+      const serving = servePublicHost(backend, guard.guests, connection, (socket) => {
         connections.add(socket)
         socket.once('close', () => connections.delete(socket))
         guard.guests.add(socket.setMaxListeners(LISTENERS_MAX))

@@ -87,11 +87,7 @@ export function parseTrust(flags: Flags): TrustJson | undefined {
     throw usageError('a pull request must not have the rights of a branch: create two tokens')
   if (branches.length === 0 && !isForPullRequests && own['ref'] === undefined)
     throw usageError('add --trust-branch BRANCH or --trust-pull-requests')
-  const limits = isForPullRequests
-    ? system.ofPullRequests
-    : branches.length > 0
-      ? system.ofBranches(branches)
-      : {}
+  const limits = isForPullRequests ? system.ofPullRequests : system.ofBranches(branches)
   return { ...rule, Claims: { [system.idClaim]: [id], ...limits, ...own } }
 }
 

@@ -46,6 +46,8 @@ const COMPRESSED_TYPES = [
   ),
   'image/svg+xml',
 ]
+/** One address must not take all of a router's connections to the API. */
+const API_CONNECTIONS_PER_ADDRESS_MAX = 512
 export const IS_CANARY = '{ var(txn.canary) -m found }'
 /** The table of correct logins. Only a reload changes a route's users, and that empties it. */
 export const LOGINS = 'logins'
@@ -70,8 +72,9 @@ export function formatBackend(
 /** Returns the backend that gives the API's connections to the daemon, with each client's address. */
 export function formatApiBackend({ route }: PlannedRoute): string {
   return formatSection(`backend ${TO_API} from tcp`, [
-    ...formatClientData(route),
+    ...formatClientData(route, ',conn_cur'),
     ...formatRateCheck(route, 'reject').map((action) => `tcp-request content ${action}`),
+    `tcp-request content reject if { sc0_conn_cur gt ${API_CONNECTIONS_PER_ADDRESS_MAX} }`,
     `server local unix@/${API_CLIENTS_SOCKET} send-proxy`,
   ])
 }
@@ -160,13 +163,16 @@ function formatLogin({ name, route }: PlannedRoute): readonly string[] {
 }
 
 /** Returns the address lists, and the table that counts each client's requests. */
-function formatClientData({ allowed, denied, rate, ratePeriodMs }: Route): readonly string[] {
+function formatClientData(
+  { allowed, denied, rate, ratePeriodMs }: Route,
+  more = '',
+): readonly string[] {
   return [
     ...formatClients('allowed', allowed),
     ...formatClients('denied', denied),
     ...when(
       rate > 0,
-      `stick-table type ipv6 size 100k expire ${2 * ratePeriodMs}ms store gpc0_rate(${ratePeriodMs}ms)`,
+      `stick-table type ipv6 size 100k expire ${2 * ratePeriodMs}ms store gpc0_rate(${ratePeriodMs}ms)${more}`,
     ),
   ]
 }

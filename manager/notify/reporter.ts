@@ -65,7 +65,8 @@ export class Reporter {
 
 function listUpdates(survey: Survey): readonly ReportUpdate[] {
   const { view, destinations } = survey
-  if (destinations.length === 0) return view.destinations.size > 0 ? [] : listRemovals(survey, [])
+  if (destinations.length === 0)
+    return [...view.destinations.list()].every(isHeartbeat) ? listRemovals(survey, []) : []
   const all = [
     surveyFailovers(survey),
     surveyDeployments(survey),

@@ -51,3 +51,23 @@ test.each([
 
   expect([await ask(), await ask()]).toEqual([expected, expected])
 })
+
+test('a silent client is closed when the manager drops it', async () => {
+  const server = createServer({ ...tls, ALPNProtocols: [API_PROTOCOL] }, (socket) => {
+    socket.on('error', () => undefined).write('L')
+    socket.once('data', () => socket.destroy())
+  })
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  onTestFinished(() => void server.close())
+  const addrs = [`127.0.0.1:${(server.address() as AddressInfo).port}`]
+  const options = { findIdentity: () => identity, listManagers: () => addrs, log: silentLog }
+  const [client, passed] = duplexPair()
+  client
+    .on('error', () => undefined)
+    .resume()
+    .write('hello')
+
+  await new ApiRelay(options).pass(passed)
+
+  await expect.poll(() => passed.destroyed).toBe(true)
+})

@@ -61,6 +61,8 @@ export class ApiRelay {
       from.pipe(to)
       from.once('close', () => to.end(() => to.destroy()))
     }
+    // A stranger whom the manager has dropped would otherwise keep its place by staying silent.
+    client.once('finish', () => client.destroy())
   }
 
   async #findManager(client: Duplex): Promise<TLSSocket | undefined> {

@@ -49,11 +49,12 @@ export function findCause(
   return recent.find(isCause)?.key ?? ''
 }
 
-/** Returns whether the stored failure has a cause, and that has ended. */
+/** Returns whether the stored failure has a cause that has ended, or that a deployment has outdated. */
 export function hasCauseEnded(view: View, listing: Listing, service: Service): boolean {
   const causeKey = service.routeFailure?.causeKey ?? ''
   if (causeKey === '' || !listing.isComplete) return false
   if (causeKey === keyOfTasks(service) && hasNoTask(view, service)) return false
+  if (service.routeFailure?.trialMs !== (service.trial?.startedClusterMs ?? 0)) return true
   return !listing.listed.some((each) => withConsequences(each).some(({ key }) => key === causeKey))
 }
 

@@ -209,6 +209,16 @@ test('a node that takes tasks down with it explains it', () => {
   expect(read()).toEqual([expect.stringMatching(/^failed: node \S+ is down/)])
 })
 
+test('a node that stays down does not explain a later deployment that fails', () => {
+  const object = defined(shop.world.view.nodes.get(shop.listUp()[0]?.nodeId ?? ''), 'a node')
+  const status = { ...defined(object.status, 'a status'), state: 'down' } as const
+  shop.world.write([{ kind: 'update', table: 'nodes', object: { ...object, status } }])
+  run(200, 100)
+  shop.update('new')
+  run(200, 100)
+  expect(read().slice(1)).toContainEqual(FAILS)
+})
+
 test('tasks that go missing later add no message', () => {
   run(60, 100)
   const spec = { update: { failureAction: 'continue' } } as const
