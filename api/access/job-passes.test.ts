@@ -274,7 +274,7 @@ test('a pass lasts 15 minutes, and only its identity renews it, for six hours', 
   expect((await askForPass({ Identity, Pass: first })).status).toBe(401)
   for (; world.aheadMs < 6 * HOUR_MS - 10 * MINUTE_MS; world.aheadMs += 10 * MINUTE_MS)
     Pass = await getPass({ Identity, Pass })
-  expect([await statusOf(Pass), (await askForPass({ Identity, Pass })).status]).toEqual([201, 401])
+  expect([await statusOf(Pass), (await askForPass({ Identity, Pass })).status]).toEqual([200, 401])
   world.aheadMs = 6 * HOUR_MS
   expect(await statusOf(Pass)).toBe(401)
 })

@@ -56,3 +56,18 @@ test.each([
 
   expect(() => parseRoutingSpec(spec)).toThrow(message)
 })
+
+test("a host's own certificate is renewed while the wildcard cannot be had", () => {
+  const world = new CertificateWorld(1)
+  const [host = ''] = HOSTS
+  world.route([host])
+  world.run(HOUR_MS)
+  // The hook reports success, but sets no record.
+  world.authority.txtRecords.add = () => world.authority.txtRecords
+
+  world.setAcme(SHARED)
+  world.run(100 * DAY_MS)
+
+  expect(world.find(WILDCARD)?.issued).toBeUndefined()
+  expect(world.find(host)?.issued?.expiresMs).toBeGreaterThan(world.wallMs)
+})

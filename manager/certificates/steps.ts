@@ -55,6 +55,8 @@ export function listWork(view: View, wallMs: number): readonly Work[] {
   const ordered = [
     ...getAcmeSpec(view).wildcards,
     ...hosts.map((host) => getOrderedName(view, host)),
+    // A host's own certificate is renewed until its wildcard has one.
+    ...hosts.filter((host) => findCertificate(host)?.name === host),
   ]
   const needed = [...new Set(ordered)]
     .map((host) => findCertificate(host) ?? newCertificate(host))

@@ -2,7 +2,12 @@
 import { expect, test } from 'vitest'
 import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
 import { PREVIEW_LABEL, STACK_LABEL } from '../../lib/docker/labels.ts'
-import { emptyStackDeploy, emptyStackRemove, type StackDeploy } from '../../proto/gen/control.ts'
+import {
+  emptyStackDeploy,
+  emptyStackRemove,
+  emptyStackRollback,
+  type StackDeploy,
+} from '../../proto/gen/control.ts'
 import { emptyProductionUpdate } from '../../proto/gen/production.ts'
 import { emptyNetworkAttachment, emptyNetworkSpec, emptySecretSpec } from '../../proto/gen/specs.ts'
 import { emptyEnvEdit } from '../../proto/gen/stack-settings.ts'
@@ -287,6 +292,37 @@ test('the variables stay with a volume that stays', () => {
   swarm.change('expire')
 
   expect(readSettings(swarm.view, 'pr')).toMatchObject({ preview: undefined, revisions: [{}] })
+})
+
+test('the variables of an earlier stack stay, also if its volume has another name', () => {
+  const swarm = new Swarm()
+  swarm.storeVariable()
+  swarm.deploy({ mounts: ['pgdata'] }, NO_EXPIRY).removeStack()
+
+  swarm.deploy({ mounts: ['pgdata'] }).change('expire')
+
+  expect(readSettings(swarm.view, 'pr')).toMatchObject({ preview: undefined, revisions: [{}] })
+})
+
+test.each([
+  [NO_EXPIRY, true],
+  [{}, false],
+])('after the first deployment %o, a rollback ends the expiry: %s', (first, stays) => {
+  const swarm = new Swarm().deploy({}, first).deploy({ image: 'db:2' }, { makesPreview: true })
+
+  swarm.send({ kind: 'stackRollback', stackRollback: { ...emptyStackRollback, name: 'pr' } })
+  swarm.pass(2 * LIFETIME_MS)
+
+  expect(swarm.exists).toBe(stays)
+})
+
+test('the volumes of a held preview get the protection that their file asks for', () => {
+  const swarm = new Swarm().deploy()
+  swarm.raiseEpoch()
+
+  swarm.deploy({ on: ANY, settings: { standbys: 1 } }, NO_EXPIRY).pass(MINUTE_MS)
+
+  expect(swarm.volume(DATA).settings).toMatchObject({ standbys: 1 })
 })
 
 test('a network stays if another service uses it', () => {

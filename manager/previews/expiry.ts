@@ -86,7 +86,7 @@ function takeStep(round: Round, settings: PreviewSettings): readonly Change[] {
   if (tasks.length > 0 || [...view.volumes.by('preview', preview.id)].length > 0)
     return draft.changes
   // The database in a volume that stays may need the stored passwords.
-  const revisions = hasVolume(view, stack) ? settings.revisions : []
+  const revisions = preview.keepsVariables || hasVolume(view, stack) ? settings.revisions : []
   const rest = { ...settings, preview: undefined, routes: [], revisions, deployedRevision: 0 }
   return [...draft.changes, ...putSettings(view, rest, random)]
 }

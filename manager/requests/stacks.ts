@@ -249,7 +249,10 @@ export const handleStackRollback: Handle<StackRollback> = (view, request, contex
   // a revision before rolling back, so that those changes can be restored later.
   const saved = saveOtherChanges(draft, name, context)
   const settings = readSettings(view, name)
-  draft.apply(putSettings(view, { ...settings, deployedRevision: 0 }, context.random))
+  // Whoever undoes a deployment with `--make-preview` expects the stack to stay.
+  const isKept = settings.preview?.wasOrdinary === true && settings.preview.end === 'none'
+  const preview = isKept ? undefined : settings.preview
+  draft.apply(putSettings(view, { ...settings, deployedRevision: 0, preview }, context.random))
   const services = listFormerSpecs(view, wanted).map((spec) =>
     withStackRoutes(view, settings, spec),
   )
@@ -270,7 +273,8 @@ export const handleStackRollback: Handle<StackRollback> = (view, request, contex
     occasionOf(saved, context),
     context.random,
   )
-  return { changes: draft.changes, reply: { id: name, objectChanges } }
+  const warnings = isKept ? [`stack ${name} was no preview at first, and no longer expires`] : []
+  return { changes: draft.changes, reply: { id: name, objectChanges, warnings } }
 }
 
 /**

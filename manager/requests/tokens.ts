@@ -84,6 +84,11 @@ function checkToken(view: View, token: Token): void {
       throw refusal(
         `invalid pattern of stacks "${stack}": write the beginning of their names and one * at the end, such as shop-pr-*`,
       )
+  const wide = token.stacks.find((each) => each.includes('_') && /[^-]\*$/.test(each))
+  if (wide !== undefined)
+    throw refusal(
+      `the pattern "${wide}" would take the volumes and secrets of stack ${wide.split('_')[0]}: end it with -*, as in shop-pr-*`,
+    )
   for (const grant of token.grants) checkGrant(grant)
   checkTrust(view, token)
 }

@@ -21,8 +21,16 @@ test('no kind of object gets two owners, whoever comes first', async () => {
   expect(await findSharedNames()).toEqual([])
 })
 
-test.each(['a_e*', 'a_eu*'])('the pattern %s owns the names of its stacks', async (pattern) => {
-  expect(await findSharedNames(pattern)).toEqual([])
+test('a pattern owns the names of its stacks', async () => {
+  expect(await findSharedNames('a_e-*')).toEqual([])
+})
+
+test.each(['shop_*', 'shop_pr*'])('the pattern %s is refused', async (pattern) => {
+  const token = { Name: 'wide', Role: 'deploy', Stacks: [pattern] }
+
+  const { status, text } = await new TokenWorld().admin('POST /tsswarm/v1/tokens', token)
+
+  expect([status, text]).toEqual([400, expect.stringContaining('secrets of stack shop')])
 })
 
 test.each([

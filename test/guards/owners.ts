@@ -1,5 +1,5 @@
 /**
- * Lets an intruder and the owner of the stack `a_eu` claim the same name, for each kind of object,
+ * Lets an intruder and the owner of the stack `a_e-u` claim the same name, for each kind of object,
  * each kind of scope and both orders. The second one must be refused.
  */
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
@@ -8,7 +8,7 @@ import { type Asker, TokenWorld } from '../token-world.ts'
 type Claimant = { readonly ask: Asker; readonly Labels: object; readonly stack: string }
 type Claim = (claimant: Claimant, isOwner: boolean) => Promise<boolean>
 
-const STACK = 'a_eu'
+const STACK = 'a_e-u'
 const Name = `${STACK}_x`
 const TEAM = { team: 'x' }
 const INTRUDERS = {
@@ -18,7 +18,7 @@ const INTRUDERS = {
     Labels: { [STACK_LABEL]: 'a' },
   },
   'a pattern for shorter names': {
-    token: { Stacks: ['a', 'a-*', 'a_x*'] },
+    token: { Stacks: ['a', 'a-*', 'a_x-*'] },
     stack: 'a',
     Labels: { [STACK_LABEL]: 'a' },
   },

@@ -51,7 +51,10 @@ export function listPrefixes(name: string): readonly string[] {
 
 /** Returns whether the volume of this name goes with a preview. */
 export function isPreviewVolume(view: View, name: string): boolean {
-  return listPrefixes(name).some((stack) => findPreview(view, stack)?.volumes.includes(name))
+  return listPrefixes(name).some((stack) => {
+    const preview = findPreview(view, stack)
+    return preview?.volumes.includes(name) && getPreviewState(view, preview) !== 'held'
+  })
 }
 
 /** Returns whether a user has asked for copies or backups of the volume. No expiry ends those. */

@@ -8,7 +8,11 @@ import { refusal } from '../../../lib/errors.ts'
 import { newId } from '../../../lib/id.ts'
 import type { StackDeploy } from '../../../proto/gen/control.ts'
 import { emptyVolumeSettings, type Mount, type ServiceSpec } from '../../../proto/gen/specs.ts'
-import { emptyPreview, type Preview } from '../../../proto/gen/stack-settings.ts'
+import {
+  emptyPreview,
+  type Preview,
+  type StackSettings,
+} from '../../../proto/gen/stack-settings.ts'
 import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
 import { findBranch } from '../../model/following/branches.ts'
 import { nameOfNode } from '../../model/node.ts'
@@ -19,7 +23,7 @@ import {
   PREVIEWS_SINCE,
 } from '../../model/stack-settings/previews.ts'
 import { putSettings, readSettings } from '../../model/stack-settings/settings.ts'
-import { listStackServices } from '../../model/stacks.ts'
+import { getLastNumber, listStackServices } from '../../model/stacks.ts'
 import { findVolume, mounterOf } from '../../model/volumes/homes.ts'
 import type { Change } from '../../store/change.ts'
 import type { Handled, HandlerContext } from '../../store/handler.ts'
@@ -42,7 +46,7 @@ export function deployPreview(
     { ...readSettings(view, request.name), preview: renewed },
     services.map((spec) => ({ id: 'service', spec })),
   )
-  const own = new Set(preview.volumes)
+  const own = new Set(getPreviewState(view, preview) === 'held' ? [] : preview.volumes)
   return { preview, services: services.map((spec) => withoutProtection(spec, own)) }
 }
 
@@ -59,7 +63,7 @@ function renew(view: View, request: StackDeploy, context: HandlerContext): Previ
   } else checkExpiry(view, request, known)
   const lifetimeMs = expiresMs || (known?.lifetimeMs ?? 0)
   const [untilMs, untilWallMs] = [context.now + lifetimeMs, context.wallMs + lifetimeMs]
-  return { ...toCurrent(view, known, context), lifetimeMs, untilMs, untilWallMs }
+  return { ...toCurrent(view, settings, context), lifetimeMs, untilMs, untilWallMs }
 }
 
 function checkExpiry(view: View, request: StackDeploy, known: Preview | undefined): void {
@@ -88,9 +92,16 @@ function checkExpiry(view: View, request: StackDeploy, known: Preview | undefine
 }
 
 /** A preview that a restore has held begins anew, so the volumes that it has now stay. */
-function toCurrent(view: View, known: Preview | undefined, { random }: HandlerContext): Preview {
+function toCurrent(view: View, settings: StackSettings, { random }: HandlerContext): Preview {
+  const { stack, revisions, preview: known } = settings
   if (known !== undefined && getPreviewState(view, known) !== 'held') return known
-  return { ...emptyPreview, id: newId(random), clusterEpoch: getClusterEpoch(view) }
+  return {
+    ...emptyPreview,
+    id: newId(random),
+    clusterEpoch: getClusterEpoch(view),
+    wasOrdinary: known === undefined && listStackServices(view, stack).length > 0,
+    keepsVariables: revisions.length > 0 && getLastNumber(view, stack) > 0,
+  }
 }
 
 /** Marks the mounts of the volumes that a preview may create, and takes the mark from all others. */
@@ -153,7 +164,7 @@ export function expirePreview(view: View, stack: string, context: HandlerContext
       'failed-precondition',
     )
   }
-  const current = toCurrent(view, settings.preview, context)
+  const current = toCurrent(view, settings, context)
   const preview: Preview =
     current.end === 'none'
       ? { ...current, end: 'requested', untilMs: context.now, untilWallMs: context.wallMs }
