@@ -116,6 +116,19 @@ test('Change it', async ({ task }) => {
   expect(pebble.orders).toBe(2)
 })
 
+test("the API's host gets a certificate, and outlasts the manager that serves it", async () => {
+  const ask = (host: Host): Promise<string> => readSerial(host, 'api.example.com').catch(String)
+  await tsswarm('route', 'update', '--api-host', 'api.example.com')
+  for (const host of cluster.hosts) await expect.poll(() => ask(host), SLOW).toContain('status 401')
+
+  await cluster.end(cluster.host(1), 'SIGKILL')
+  expect(await ask(cluster.host(3))).toContain('status 401')
+
+  await cluster.start(cluster.host(1))
+  await cluster.untilReady(cluster.host(1), 3)
+  await tsswarm('route', 'update', '--api-host', '')
+})
+
 test('another authority needs a binding, issues a wildcard, and renews without closing a connection', async () => {
   pebble.signal('SIGKILL')
   pebble = await Pebble.start(cluster.state.place, dns, 14_002, {
