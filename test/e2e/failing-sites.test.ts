@@ -75,12 +75,10 @@ test('errors and a wrong port give one message each, and a scanner and silence g
     for (const host of ['shop.test', 'port.test']) visit(host, '/cgi-bin/page')
     for (const host of ['scanned.test', 'unknown.test']) visit(host, '/wp-login.php')
   }, 500)
-  const startMs = Date.now()
   await run('service update --env-add VERSION=bad shop')
 
   await expect.poll(() => listAboutSites('/plain'), SLOW).toHaveLength(2)
   await expect.poll(() => listAboutSites(), SLOW).toHaveLength(2)
-  console.log(Date.now() - startMs, listAboutSites())
 
   const shop = { Title: 'route shop.test of "shop" fails', SwarmName: 'production' }
   const Text = expect.stringMatching(/Last deployment: .*VERSION.*\| no such column/s)

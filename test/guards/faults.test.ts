@@ -6,6 +6,7 @@ import { newSession } from '../../manager/dispatcher/session.ts'
 import { SessionUpdates } from '../../manager/dispatcher/session-updates.ts'
 import { handleWrite, newLoops } from '../../manager/handlers.ts'
 import { Leadership } from '../../manager/leadership.ts'
+import { FailureJudge } from '../../manager/problems/routing/failure-judge.ts'
 import { ClusterIndex } from '../../manager/scheduler/cluster-index.ts'
 import type { Runner } from '../../manager/store/runner.ts'
 import type { Store } from '../../manager/store/store.ts'
@@ -21,6 +22,7 @@ import { ProblemShell } from '../../node/problems/problem-shell.ts'
 import { AutoscalerShell } from '../../node/usage/autoscaler-shell.ts'
 import { emptyCaller, emptyServiceCreate, type WriteRequest } from '../../proto/gen/control.ts'
 import { type Assignments, emptyAssignments } from '../../proto/gen/dispatcher.ts'
+import { emptyRouteFailure } from '../../proto/gen/objects.ts'
 import { decodeStoreEntry } from '../../proto/gen/store.ts'
 import { emptySwarmVolume } from '../../proto/gen/volumes.ts'
 import { WALL_MS } from '../backend.ts'
@@ -79,6 +81,11 @@ async function newWorld(): Promise<TokenWorld> {
     URL: 'https://chat.example/a',
   })
   await world.succeed('POST /tsswarm/v1/stacks/pr', { ExpiresSeconds: 86_400 })
+  for (const { id, meta } of world.backend.store.view().services.by('name', 'web')) {
+    const failure = { ...emptyRouteFailure, routes: ['a.example.com'] }
+    const routeVerdict = { id, version: meta?.version ?? 0, failure }
+    await world.backend.write({ kind: 'routeVerdict', routeVerdict })
+  }
   const version = (generation: number) =>
     secret({ id: `key${generation}`, generation, spec: { annotations: { name: 'key' } } })
   world.backend.commit([
@@ -312,6 +319,7 @@ describe.each(HARMS)('%s for one object', (_, harm) => {
     ['certificates', 'certificate a.example.com'],
     ['notifications', 'service '],
     ['problems', 'service '],
+    ['verdicts on routes', 'service web'],
   ])('in the job for %s', async (name, subject) => {
     const view = (await newWorld()).backend.store.view()
     const runner = newTestRunner(() => view)
@@ -366,6 +374,12 @@ function runJobs(runner: Runner, view: () => View): number {
       repositories: { backUpSwarm: wait },
     }),
     new AutoscalerShell(shell),
+    {
+      round: (time) =>
+        runner.run('verdicts on routes', () =>
+          new FailureJudge().judge(view(), { listed: [], isComplete: true }, time),
+        ),
+    },
     new IssuerShell({ ...shell, keeper: { run: wait } }),
     new NotifyShell({
       ...shell,
