@@ -128,6 +128,12 @@ const WORLD = {
       id: 'destination1',
       spec: { ...emptyDestinationSpec, name: 'chat', url: 'https://chat.example/hook' },
     },
+    {
+      ...emptyDestination,
+      id: 'destination2',
+      spec: { ...emptyDestinationSpec, name: 'alive', type: 'heartbeat', url: 'https://a.example' },
+      isPaused: true,
+    },
   ],
   certificates: [
     { ...emptyHostCertificate, id: 'cert1', name: 'a.example.com', failure: emptyFailure },
@@ -532,7 +538,7 @@ export const CALLS: Readonly<Record<string, Calls>> = {
   },
   'DELETE /tsswarm/v1/destinations/{id}': { id: 'chat' },
   'POST /tsswarm/v1/destinations/{id}/resume': { id: 'chat' },
-  'POST /tsswarm/v1/destinations/{id}/test': { id: 'chat' },
+  'POST /tsswarm/v1/destinations/{id}/test': { id: 'chat', also: { 400: { id: 'alive' } } },
   'GET /tsswarm/v1/production': {},
   'POST /tsswarm/v1/production': {
     query: 'plan=1',

@@ -22,7 +22,7 @@ type Variables = Readonly<Record<string, string>>
 const TOOLS = join(import.meta.dirname, '../../.cache/ci-tools')
 const EXAMPLES = join(import.meta.dirname, '../../deploy/ci')
 const PROVIDERS = join(import.meta.dirname, '../oidc')
-const FOLDER = '/var/tmp/tsswarm-cluster-76/ci'
+const FOLDER = '/var/tmp/tsswarm-cluster-69/ci'
 const API = 'https://api.example.test'
 const NAMES = ['api', 'shop', 'pr-7.preview', 'pr-8.preview'].map((name) => `${name}.example.test`)
 const WAIT = { timeout: 90_000 }
@@ -91,7 +91,7 @@ beforeAll(async () => {
     execFileSync('micromamba', ['create', '-qy', '-p', TOOLS, '-c', 'conda-forge', ...tools])
   await installPackages(PROVIDERS)
   const authority = await TestAuthority.create()
-  cluster = await openCluster(76, {
+  cluster = await openCluster(69, {
     hosts: 2,
     managers: 1,
     flags: ['--insecure-registry', '198.18.0.0/15'],
