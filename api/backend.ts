@@ -20,9 +20,9 @@ import type { View } from '../manager/store/view.ts'
 import type { Delivery } from '../manager/store/watch.ts'
 import type { FromContainer, StoredBackup, ToContainer } from '../proto/gen/container-streams.ts'
 import type { WriteReply, WriteRequest } from '../proto/gen/control.ts'
-import type { NetworkChange } from '../proto/gen/dispatcher.ts'
+import type { KeptSelector, NetworkChange } from '../proto/gen/dispatcher.ts'
 import type { LoginCredentials, LoginSpec } from '../proto/gen/logins.ts'
-import type { LogLine } from '../proto/gen/logs.ts'
+import type { KeptOrigin, LogLine } from '../proto/gen/logs.ts'
 import type { DeliveryResult, DestinationSpec, Notice } from '../proto/gen/notify.ts'
 import type { Health, Network, NextRoot, RootCa, Service, Task } from '../proto/gen/objects.ts'
 import type { BackupDestination, ClusterSpec } from '../proto/gen/specs.ts'
@@ -323,6 +323,14 @@ export type LogsRequest = {
    * Cannot be combined with `follow`.
    */
   readonly untilMs: number
+  /** What Docker's routes cannot ask for. Its `serviceIds` take the place of `serviceId`. */
+  readonly search?: {
+    /** If not empty, only the lines that contain this text are read. */
+    readonly grep: string
+    readonly serviceIds: readonly string[]
+    /** The logs of removed tasks that are read too. */
+    readonly kept: KeptSelector | undefined
+  }
   readonly signal: AbortSignal
 }
 
@@ -333,6 +341,8 @@ export type LogEvent =
       readonly taskId: string
       /** One or more log lines that a task wrote at the same time. */
       readonly line: LogLine
+      /** Present if the task has been removed. */
+      readonly origin?: KeptOrigin | undefined
     }
   /** Tells the user that some log lines could not be read. */
   | { readonly kind: 'gap'; readonly message: string }

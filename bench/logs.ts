@@ -5,6 +5,7 @@
  * daemon and the keeper (the process that writes the logs). Background load affects the results, so
  * compare only numbers from the same run.
  *
+ * With the argument `search`, it runs `logs/search.ts` instead.
  * It creates its own simulated host and needs root on Linux. Options:
  * - `--seconds N`: how long the reader is suspended
  * - `--rate MB`: the output rate in MB/s, instead of 20 and 50. 0 means no limit.
@@ -33,6 +34,7 @@ import { openHostPaths } from '../node/keeper/host-paths.ts'
 import { form, newBenchFolder } from './cluster/loopback.ts'
 import { raisePriority } from './cluster/priority.ts'
 import { type CpuTime, cpuSince, cpuTimeOf, residentMb } from './cluster/processes.ts'
+import { measureSearch } from './logs/search.ts'
 import { printFigures } from './report.ts'
 
 const WAIT_MS = 180_000
@@ -70,6 +72,7 @@ BEGIN {
 type Load = { readonly lineBytes: number; readonly rate: number }
 
 export async function run(args: readonly string[]): Promise<void> {
+  if (args[0] === 'search') return measureSearch(args.slice(1))
   const { values } = parseArgs({
     args: [...args],
     options: {

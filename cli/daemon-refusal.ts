@@ -27,6 +27,11 @@ export function parseRefusal(text: string): Refusal {
   return { reason: findReason(message), ...subject, ...sent, message }
 }
 
+/** Returns whether the daemon is too old to know the request's path. */
+export function lacksRoute(error: DaemonRefusal): boolean {
+  return error.refusal.message === 'page not found'
+}
+
 /** Returns whether a build failed because a released daemon took its secrets for a URL. */
 export function lacksBuildSecrets(error: unknown): boolean {
   return messageOf(error).includes(`"${INPUTS_REMOTE}" is not the URL`)

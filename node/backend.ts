@@ -288,7 +288,7 @@ export class NodeBackend implements Backend {
     const { node, runtime } = this.#options
     // A worker finds only its own containers, and no services.
     const isLocal = isStandaloneId(id) || (node.manager === undefined && request.serviceId === '')
-    if (isLocal) return readLocalLogs(runtime, id, request)
+    if (isLocal && request.search === undefined) return readLocalLogs(runtime, id, request)
     return this.#manager().logs.subscribe(request)
   }
 

@@ -40,6 +40,7 @@ import { VERSION } from './io/version.ts'
 import { openHostPaths } from './keeper/host-paths.ts'
 import { protectFromOomKiller } from './keeper/oom-score.ts'
 import { RenewerShell } from './logins/renewer-shell.ts'
+import { openKeptLogs } from './logs/open-kept-logs.ts'
 import { Node, type NodeOptions } from './node.ts'
 import { openBuilds } from './open-builds.ts'
 import { openStandalone } from './open-standalone.ts'
@@ -84,11 +85,14 @@ async function main(config: Config, log: Log): Promise<void> {
   // memory that none is left for tasks. Otherwise the error would appear only later, each time the
   // node reports its resources.
   offered((await runtime.describe()).resources, config)
+  const { logDirectory } = openHostPaths(config.stateDirectory)
+  const keptLogs = openKeptLogs(logDirectory, config, log.child({ component: 'logs' }))
   const standalone = await openStandalone({ runtime, config, log })
   const describe: NodeOptions['describe'] = async (identity) => {
     const description = await describeNode(runtime, config, identity)
     return {
       ...description,
+      warnings: [...description.warnings, ...keptLogs.warnings],
       attachments: standalone?.listAttachments() ?? [],
       imagePort: node.sendsImages ? description.imagePort : 0,
     }
@@ -104,6 +108,7 @@ async function main(config: Config, log: Log): Promise<void> {
     keeper,
     audit,
     serveApi: (connection) => api.servePublic(connection),
+    keptLogs,
     leases: new FenceLeases({
       files: new FenceFiles(openHostPaths(config.stateDirectory).runDirectory),
       runtime,
@@ -114,6 +119,7 @@ async function main(config: Config, log: Log): Promise<void> {
     progress,
     onFatal: fatal,
     onLeft: async () => {
+      await keptLogs.clear()
       await standalone?.leaveSwarm()
       await clean()
     },

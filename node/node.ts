@@ -11,6 +11,7 @@ import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { InitRequest, JoinRequest, KnownManager } from '../api/backend.ts'
 import type { HostRequest } from '../api/backup/swarm-backups.ts'
+import type { KeptLogs } from '../engine/logs/kept/kept-logs.ts'
 import type { Runtime } from '../engine/runtime/runtime.ts'
 import { defined } from '../lib/assert.ts'
 import { SwarmError } from '../lib/errors.ts'
@@ -110,6 +111,7 @@ export type NodeOptions = {
   readonly audit: LocalManagerOptions['audit']
   readonly serveApi: LocalManagerOptions['serveApi']
   readonly leases: FenceLeases
+  readonly keptLogs: KeptLogs
   readonly describe: (identity: Described) => Promise<NodeDescription>
   readonly progress: SharedArrayBuffer
   readonly onFatal: (error: unknown) => void
@@ -700,6 +702,7 @@ export class Node {
       runtime,
       loop,
       leases: this.#options.leases,
+      keptLogs: this.#options.keptLogs,
       log: log.child({ component: 'agent' }),
       stateDirectory: config.stateDirectory,
       apiSocket: findApiSocket(config),

@@ -443,6 +443,10 @@ export const CALLS: Readonly<Record<string, Calls>> = {
   'DELETE /tsswarm/v1/ui/links/{id}': { id: 'link' },
   'POST /tsswarm/v1/ui/sessions': { code: 'code', also: { 401: { code: 'wrong' } } },
   'DELETE /tsswarm/v1/ui/sessions': {},
+  'GET /tsswarm/v1/logs': {
+    query: 'service=web&grep=error',
+    also: { 400: { query: '' }, 404: { query: 'stack=none' } },
+  },
   'GET /tsswarm/v1/usage': {},
   'GET /tsswarm/v1/usage/history': {
     query: 'service=web',

@@ -12,4 +12,5 @@ export const LONG_FILES: readonly string[] = [
   'failing-sites',
   'charts',
   'previews',
+  'kept-logs',
 ].map((name) => `test/e2e/${name}.test.ts`)

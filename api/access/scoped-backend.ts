@@ -58,6 +58,17 @@ export function scopeBackend(
           scopeView(view, caller),
         ),
       ),
+    logs: ({ search, ...request }) => {
+      if (search === undefined) return backend.logs(request)
+      // Only the nodes know the labels of removed tasks, so they check the scope.
+      const scoped = search.kept && {
+        ...search.kept,
+        scopeStacks: caller.stacks,
+        scopeLabels: caller.labels,
+      }
+      const kept = may(caller, 'service:read') ? scoped : undefined
+      return backend.logs({ ...request, search: { ...search, kept } })
+    },
     listContainers: () => backend.listContainers().filter((task) => mayRead(caller, 'tasks', task)),
     listNetworks: () => backend.listNetworks().filter((each) => mayRead(caller, 'networks', each)),
     openContainer: async (nodeId) => {

@@ -25,6 +25,7 @@ import { imageTransferRoutes } from './images/image-transfers.ts'
 import { imageRoutes } from './images/images.ts'
 import { loginRoutes } from './images/logins.ts'
 import { registryRoutes } from './images/registries.ts'
+import { logSearchRoute } from './log-search.ts'
 import { logRoutes } from './logs.ts'
 import { networkRoutes } from './networks.ts'
 import { overviewRoutes } from './overview.ts'
@@ -69,6 +70,7 @@ export const ROUTES: readonly Route[] = [
   ...serviceRoutes,
   ...taskRoutes,
   ...logRoutes,
+  logSearchRoute,
   ...secretRoutes,
   ...networkRoutes,
   ...volumeRoutes,

@@ -106,19 +106,14 @@ function showLogs(
   { tasks, serviceId, ownerId, hasTerminal }: Subject,
 ): Answer {
   const { query, version } = ask
-  const untilMs = parseTime(query.get('until') ?? '', 'until') ?? 0
+  const extent = readExtent(api, query, ownerId === undefined)
   const wanted = {
+    ...extent,
     taskIds: listReadable(tasks),
     serviceId,
-    untilMs,
-    follow:
-      isSet(query, 'follow') &&
-      !tasks.some((task) => isStandaloneId(task.id) && isDown(api, task)) &&
-      (untilMs === 0 || untilMs > api.wallMs()),
+    follow: extent.follow && !tasks.some((task) => isStandaloneId(task.id) && isDown(api, task)),
     stdout: isSet(query, 'stdout'),
     stderr: isSet(query, 'stderr'),
-    tail: parseTail(query.get('tail') ?? '', ownerId === undefined),
-    sinceMs: parseTime(query.get('since') ?? '', 'since') ?? 0,
   }
   if (!wanted.stdout && !wanted.stderr)
     throw refusal('Bad parameters: you must choose at least one stream')
@@ -136,6 +131,21 @@ function showLogs(
   }
 }
 
+/** Reads the parameters that say which part of a log is wanted. */
+export function readExtent(
+  api: Api,
+  query: URLSearchParams,
+  isOfContainer: boolean,
+): Pick<LogsRequest, 'follow' | 'tail' | 'sinceMs' | 'untilMs'> {
+  const untilMs = parseTime(query.get('until') ?? '', 'until') ?? 0
+  return {
+    untilMs,
+    follow: isSet(query, 'follow') && (untilMs === 0 || untilMs > api.wallMs()),
+    tail: parseTail(query.get('tail') ?? '', isOfContainer),
+    sinceMs: parseTime(query.get('since') ?? '', 'since') ?? 0,
+  }
+}
+
 type Format = {
   readonly ownerId: string | undefined
   readonly isFramed: boolean
@@ -145,7 +155,8 @@ type Format = {
   readonly tasks: ReadonlyMap<string, Task>
 }
 
-function listReadable(tasks: readonly Task[]): readonly string[] {
+/** Returns the IDs of the tasks whose log driver stores lines. Throws if no task's does. */
+export function listReadable(tasks: readonly Task[]): readonly string[] {
   const readable = tasks.filter(
     ({ spec, logDriver }) => !isUnreadable(spec?.logDriver ?? logDriver),
   )
@@ -163,8 +174,7 @@ async function* streamLogs(
 ): AsyncGenerator<Uint8Array> {
   const gaps: string[] = []
   const findAttributes = newAttributeFinder(format.tasks, gaps)
-  const hasEnd = request.follow && request.untilMs > 0
-  for await (const event of hasEnd ? followUntil(api, request) : api.backend.logs(request)) {
+  for await (const event of readEvents(api, request)) {
     if (event.kind === 'gap') gaps.push(event.message)
     else yield* formatLines(event, format, findAttributes(event.taskId))
   }
@@ -176,6 +186,12 @@ async function* streamLogs(
     `Error grabbing logs: warning: incomplete log stream. some logs could not be retrieved for the following reasons: ${reasons}\n`,
   )
   yield format.isFramed ? frame(STREAMS.error, warning) : warning
+}
+
+export function readEvents(api: Api, request: LogsRequest): AsyncIterable<LogEvent> {
+  return request.follow && request.untilMs > 0
+    ? followUntil(api, request)
+    : api.backend.logs(request)
 }
 
 /**
@@ -203,9 +219,9 @@ async function* followUntil(api: Api, request: LogsRequest): AsyncGenerator<LogE
  * Converts a batch of log lines to Docker's format. This is a hot path that can see hundreds of
  * thousands of lines per second.
  */
-function* formatLines(
+export function* formatLines(
   { line, nodeId, taskId }: Extract<LogEvent, { kind: 'line' }>,
-  format: Format,
+  format: Omit<Format, 'tasks'>,
   attributes: readonly string[],
 ): Generator<Uint8Array> {
   const time = format.hasTime ? `${formatNanoTime(line.timestampMs, line.timestampNs)} ` : ''
@@ -260,7 +276,7 @@ function formatNanoTime(ms: number, ns: number): string {
  * Returns a function that finds a task's attributes. It computes them at the task's first line, so
  * that many tasks do not block the thread at once. If that fails, it adds the reason to `gaps`.
  */
-function newAttributeFinder(
+export function newAttributeFinder(
   tasks: Format['tasks'],
   gaps: string[],
 ): (taskId: string) => readonly string[] {
@@ -310,9 +326,13 @@ function attributesOf(task: Task, test: NameTest): readonly string[] {
     ...listAttributes(options, origin, test),
     ...(tag === '' ? [] : [['tag', tag]]),
   ]
-  const encode = (text = ''): string =>
+  return attributes.map(([name = '', value = '']) => encodeDetail(name, value))
+}
+
+export function encodeDetail(name: string, value: string): string {
+  const encode = (text: string): string =>
     encodeURIComponent(text.toWellFormed()).replaceAll('%20', '+')
-  return attributes.map(([name, value]) => `${encode(name)}=${encode(value)}`)
+  return `${encode(name)}=${encode(value)}`
 }
 
 /**

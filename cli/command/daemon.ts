@@ -93,6 +93,10 @@ export const daemonCommand: CommandSpec = {
       flags: '--docker-engine <ADDRESS>',
       help: 'Use the images and volumes of the Docker Engine at unix:///PATH (default: none)',
     },
+    {
+      flags: '--kept-logs-max-size <SIZE>',
+      help: 'Disk space for the logs of removed tasks, or 0 to keep none (default 1g)',
+    },
     { flags: '--audit-max-size <SIZE>', help: 'Disk space for the audit log (default 100m)' },
     { flags: '--audit-max-age <DURATION>', help: 'How long to keep audit entries (default 90d)' },
     {

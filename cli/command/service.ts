@@ -422,7 +422,11 @@ const logsCommand: CommandSpec = {
     { flags: '--raw', help: 'Show log lines without formatting' },
     { flags: '--run <NUMBER>', help: 'Only show this run of a scheduled job, or last' },
   ],
-  examples: ['tsswarm service logs -f web', 'tsswarm service logs --tail 20 --since 10m web'],
+  examples: [
+    'tsswarm service logs -f web',
+    'tsswarm service logs --tail 20 --since 10m web',
+    "tsswarm service logs --grep 'order 4711' web",
+  ],
   run: async (invocation) => {
     const { printLogs } = await import('../service/logs.ts')
     await printLogs(invocation)

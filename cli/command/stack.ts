@@ -178,7 +178,11 @@ const logsCommand: CommandSpec = {
   summary: 'Show logs from all or selected services in a stack',
   args: '<stack> [service...]',
   flags: LOG_FLAGS,
-  examples: ['tsswarm stack logs -f shop', 'tsswarm stack logs --tail 20 --since 10m shop web db'],
+  examples: [
+    'tsswarm stack logs -f shop',
+    'tsswarm stack logs --tail 20 --since 10m shop web db',
+    'tsswarm stack logs --grep timeout --since 24h shop',
+  ],
   run: async (invocation) => {
     const { printStackLogs } = await import('../stack/logs.ts')
     await printStackLogs(invocation)

@@ -141,7 +141,46 @@ describe('service logs', () => {
     expect(swarm.backend.logsRequest).toMatchObject({ taskIds: [taskId], follow: true, tail: -1 })
   })
 
+  test.each([
+    [[], 'old.2.abcdefghijkl@alpha    | bye\n'],
+    [['--no-task-ids', '--no-resolve'], 's9.2@node1    | bye\n'],
+  ])('%j names a task of a removed service', async (flags, out) => {
+    const line = { ...emptyLogLine, text: Buffer.from('bye\n') }
+    const origin = { serviceId: 's9', serviceName: 'old', place: '2' }
+    swarm.backend.logEvents = [
+      { kind: 'line', nodeId: 'node1', taskId: 'abcdefghijklmn', line, origin },
+    ]
+
+    expect(await swarm.run('service', 'logs', '--grep', 'by', ...flags, 'old')).toEqual({
+      code: 0,
+      out,
+      err: '',
+    })
+    expect(swarm.backend.logsRequest?.search).toMatchObject({
+      grep: 'by',
+      kept: { names: ['old'] },
+    })
+  })
+
+  test.each([
+    [['--grep', ''], 'needs a text'],
+    [['--grep', 'a\nb'], 'line break'],
+    [['--grep', 'x'.repeat(1_025)], 'longer than 1024 bytes'],
+    [['--grep', 'x', '--tail', '10001'], 'at most 10000'],
+  ])('refuses the search %#', async (flags, message) => {
+    expect((await swarm.run('service', 'logs', ...flags, 'web')).err).toContain(message)
+  })
+
+  test('an unknown service is not said to be missing while a node is silent', async () => {
+    swarm.backend.logEvents = [{ kind: 'gap', message: 'node beta is not available' }]
+
+    expect((await swarm.run('service', 'logs', 'nothing')).err).toContain(
+      'unless a silent node has its logs: node beta is not available',
+    )
+  })
+
   test('an unknown service or task is named in the error', async () => {
+    swarm.backend.logEvents = []
     expect(await swarm.run('service', 'logs', 'nothing')).toEqual({
       code: 1,
       out: '',
@@ -149,9 +188,11 @@ describe('service logs', () => {
     })
   })
 
-  test('a line of a removed task has IDs instead of names', async () => {
+  test('from an older daemon, a line of a removed task has IDs instead of names', async () => {
     const details = 'com.docker.swarm.node.id=n9,com.docker.swarm.task.id=t9'
     const daemon = await ScriptedDaemon.start(({ call }) => {
+      if (call.includes('/tsswarm/v1/logs'))
+        return { status: 404, body: { message: 'page not found' } }
       if (call.includes('/logs?')) return { body: frame(1, `${details} last words\n`) }
       return { body: call === 'GET /services/web' ? { ID: 'abc' } : [] }
     })

@@ -4,14 +4,20 @@
  */
 
 import { STREAMS } from '../../lib/docker/frames.ts'
-import { NODE_ID_LABEL, SERVICE_ID_LABEL, TASK_ID_LABEL } from '../../lib/docker/labels.ts'
+import {
+  NODE_ID_LABEL,
+  SERVICE_ID_LABEL,
+  TASK_ID_LABEL,
+  TASK_NAME_LABEL,
+} from '../../lib/docker/labels.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import { flagAt, type Json, listAt, numberAt, textAt } from '../../lib/json/json.ts'
+import { NEWLINE } from '../../lib/lines.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import type { Invocation } from '../command.ts'
-import { readFrames, readLines } from '../frames.ts'
-import { untilInterrupted } from '../interrupt.ts'
+import { type Frame, readFrames, readLines } from '../frames.ts'
 import { readLogQuery } from '../log-flags.ts'
+import { readLogs } from '../logs/read-logs.ts'
 import { fetchNames, type Names, taskName } from '../task-table.ts'
 import { escapeControls, escapeLine } from '../text/control-characters.ts'
 import { shortId } from '../text/table.ts'
@@ -28,35 +34,41 @@ export async function printLogs(invocation: Invocation): Promise<void> {
   else for (const id of ids) await printSource(invocation, id)
 }
 
-async function printSource({ flags, world, client }: Invocation, ref: string): Promise<void> {
+async function printSource(invocation: Invocation, ref: string): Promise<void> {
+  const { flags, world, client } = invocation
   const source = await findSource(client, ref)
   const isRaw = flags.has('raw')
   const format = isRaw || flags.has('json') ? undefined : newPrefixer(client, source, flags)
-  await untilInterrupted(world, async (signal) => {
-    const chunks = client.stream(`${source.path}/logs`, {
-      query: { ...readLogQuery(flags, world.nowMs()), details: isRaw ? undefined : '1' },
-      signal,
-    })
-    const pieces = source.hasTerminal ? readLines(chunks) : readFrames(chunks)
-    for await (const { stream, data } of pieces) {
-      const line = data.toString('utf8').replace(/\r?\n$/, '')
-      if (stream === STREAMS.error) world.warn(line)
-      else if (flags.has('json'))
-        world.print(
-          JSON.stringify(partsOf(line, { stream, isRaw, hasTime: flags.has('timestamps') })),
-        )
-      else {
-        // A long line arrives in several frames, which `--raw` must not separate.
-        const isVerbatim = isRaw && !source.hasTerminal
-        const shown = isVerbatim ? data : Buffer.from(`${(await format?.(line)) ?? line}\n`)
-        // Container output is passed through without escaping control characters.
-        await world.writeBytes(stream === STREAMS.stderr ? 'stderr' : 'stdout', shown)
-      }
+  const print = async ({ stream, data }: Frame): Promise<void> => {
+    const line = data.toString('utf8').replace(/\r?\n$/, '')
+    if (stream === STREAMS.error) world.warn(line)
+    else if (flags.has('json'))
+      world.print(
+        JSON.stringify(partsOf(line, { stream, isRaw, hasTime: flags.has('timestamps') })),
+      )
+    else {
+      // A long line arrives in several frames, which `--raw` must not separate.
+      const isVerbatim = isRaw && !(source?.hasTerminal && data.at(-1) === NEWLINE)
+      const shown = isVerbatim ? data : Buffer.from(`${(await format?.(line)) ?? line}\n`)
+      // Container output is passed through without escaping control characters.
+      await world.writeBytes(stream === STREAMS.stderr ? 'stderr' : 'stdout', shown)
     }
+  }
+  await readLogs(invocation, {
+    query: { service: source?.id ?? ref, details: !isRaw },
+    print,
+    printFromOlderDaemon: async (signal) => {
+      if (source === undefined) throw new SwarmError('not-found', `no such task or service: ${ref}`)
+      const query = { ...readLogQuery(flags, world.nowMs()), details: isRaw ? undefined : '1' }
+      const chunks = client.stream(`${source.path}/logs`, { query, signal })
+      for await (const frame of source.hasTerminal ? readLines(chunks) : readFrames(chunks))
+        await print(frame)
+    },
   })
 }
 
 type Source = {
+  readonly id: string
   readonly path: string
   readonly serviceId: string
   readonly replicas: number
@@ -67,20 +79,21 @@ type Source = {
   readonly hasTerminal: boolean
 }
 
-async function findSource(client: Client, ref: string): Promise<Source> {
+/** Returns undefined if the managers know no such service or task. The nodes may still keep its logs. */
+async function findSource(client: Client, ref: string): Promise<Source | undefined> {
   const name = encodeURIComponent(ref)
   const service = await orNotFound(client.get(`/services/${name}`))
   if (service !== undefined) {
     const id = textAt(service, 'ID')
     const replicas = numberAt(service, 'Spec', 'Mode', 'Replicated', 'Replicas')
     const hasTerminal = flagAt(service, 'Spec', 'TaskTemplate', 'ContainerSpec', 'TTY')
-    return { path: `/services/${id}`, serviceId: id, replicas, hasTerminal }
+    return { id, path: `/services/${id}`, serviceId: id, replicas, hasTerminal }
   }
   const task = await orNotFound(client.get(`/tasks/${name}`))
-  if (task === undefined) throw new SwarmError('not-found', `no such task or service: ${ref}`)
+  if (task === undefined) return undefined
   const hasTerminal = flagAt(task, 'Spec', 'ContainerSpec', 'TTY')
   const [id, serviceId] = [textAt(task, 'ID'), textAt(task, 'ServiceID')]
-  return { path: `/tasks/${id}`, serviceId, replicas: 1, hasTerminal }
+  return { id, path: `/tasks/${id}`, serviceId, replicas: 1, hasTerminal }
 }
 
 async function orNotFound(reply: Promise<Json>): Promise<Json> {
@@ -134,50 +147,63 @@ function partsOf(
  */
 function newPrefixer(
   client: Client,
-  source: Source,
+  source: Source | undefined,
   flags: Invocation['flags'],
 ): (line: string) => Promise<string> {
   const prefixes = new Map<string, string>()
-  const width = String(source.replicas).length
+  const width = String(source?.replicas ?? 1).length
+  let names: Names | undefined
   return async (line) => {
     const { time, details, text } = splitDetails(line, flags.has('timestamps'))
     const task = details.get(TASK_ID_LABEL) ?? ''
     const node = details.get(NODE_ID_LABEL) ?? ''
+    // Only the line of a removed task has the task's name, such as `web.1`.
+    const removed = details.get(TASK_NAME_LABEL)
     if (!prefixes.has(task)) {
-      const names = await fetchNames(client)
-      for (const [id, prefix] of await listPrefixes(client, { source, flags, names, width }))
-        prefixes.set(id, prefix)
+      const serviceId = details.get(SERVICE_ID_LABEL) ?? source?.serviceId ?? ''
+      names = (removed === undefined ? undefined : names) ?? (await fetchNames(client))
+      const place = removed?.slice(removed.lastIndexOf('.') + 1) ?? ''
+      const name = flags.has('no-resolve') ? `${serviceId}.${place}` : removed
+      const style = { flags, names, width }
+      prefixes.set(task, `${task}@${node}`)
+      if (removed !== undefined && name !== undefined)
+        prefixes.set(task, formatPrefix({ id: task, name, nodeId: node, slot: place }, style))
+      else
+        for (const [id, prefix] of await listPrefixes(client, serviceId, style))
+          prefixes.set(id, prefix)
     }
-    const prefix = prefixes.get(task) ?? `${task}@${node}`
+    const prefix = prefixes.get(task) ?? ''
     const extra = flags.has('details') ? `${formatDetails(details)} ` : ''
     return `${time === '' ? '' : `${time} `}${escapeLine(prefix)}    | ${escapeControls(extra)}${text}`
   }
 }
 
+type Style = { readonly flags: Invocation['flags']; readonly names: Names; readonly width: number }
+
 async function listPrefixes(
   client: Client,
-  given: {
-    readonly source: Source
-    readonly flags: Invocation['flags']
-    readonly names: Names
-    readonly width: number
-  },
+  serviceId: string,
+  style: Style,
 ): Promise<ReadonlyMap<string, string>> {
-  const { source, flags, names, width } = given
-  const filters = encodeFilters({ service: [source.serviceId] })
-  const isById = flags.has('no-resolve')
+  const filters = encodeFilters({ service: [serviceId] })
+  const services = style.flags.has('no-resolve') ? new Map() : style.names.services
   return new Map(
-    listAt(await client.get('/tasks', { filters })).map((task) => {
-      const id = textAt(task, 'ID')
-      const nodeId = textAt(task, 'NodeID')
-      const taskId = flags.has('no-trunc') ? id : shortId(id)
-      const name = taskName(task, isById ? new Map() : names.services)
-      const label = flags.has('no-task-ids') ? name : `${name}.${taskId}`
-      const node = (isById ? undefined : names.nodes.get(nodeId)) ?? nodeId
+    listAt(await orNotFound(client.get('/tasks', { filters }))).map((task) => {
+      const [id, nodeId] = [textAt(task, 'ID'), textAt(task, 'NodeID')]
       const slot = String(numberAt(task, 'Slot'))
-      return [id, `${label}@${node}${' '.repeat(Math.max(0, width - slot.length))}`]
+      return [id, formatPrefix({ id, nodeId, slot, name: taskName(task, services) }, style)]
     }),
   )
+}
+
+function formatPrefix(
+  { id, name, nodeId, slot }: Readonly<Record<'id' | 'name' | 'nodeId' | 'slot', string>>,
+  { flags, names, width }: Style,
+): string {
+  const taskId = flags.has('no-trunc') ? id : shortId(id)
+  const label = flags.has('no-task-ids') ? name : `${name}.${taskId}`
+  const node = (flags.has('no-resolve') ? undefined : names.nodes.get(nodeId)) ?? nodeId
+  return `${label}@${node}${' '.repeat(Math.max(0, width - slot.length))}`
 }
 
 function formatDetails(details: ReadonlyMap<string, string>): string {

@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { LogEvent } from '../../api/backend.ts'
 import { emptyLogLine } from '../../proto/gen/logs.ts'
-import { CliSwarm } from '../../test/cli-world.ts'
+import { CliSwarm, ScriptedDaemon } from '../../test/cli-world.ts'
 import { mergeSorted } from './merge-sorted.ts'
 
 const START_MS = 1_700_000_000_000
@@ -17,20 +17,16 @@ beforeEach(async () => {
   // Each service writes a line every two seconds, and the services take turns.
   swarm.backend.logs = async function* (request): AsyncGenerator<LogEvent> {
     const view = swarm.backend.store.view()
-    const name = view.services.get(request.serviceId)?.spec?.annotations?.name ?? ''
-    const [task] = view.tasks.by('service', request.serviceId)
-    for (const seconds of name === 'shop_db' ? [0, 2, 4] : [1, 3, 5])
-      yield {
-        kind: 'line',
-        nodeId: task?.nodeId ?? '',
-        taskId: task?.id ?? '',
-        line: {
-          ...emptyLogLine,
-          timestampMs: START_MS + seconds * 1_000,
-          text: Buffer.from(`line ${seconds}\n`),
-        },
-      }
-    if (name === 'shop_db') yield { kind: 'gap', message: 'node beta is down' }
+    const tasks = request.taskIds.flatMap((id) => view.tasks.get(id) ?? [])
+    for (const seconds of [0, 1, 2, 3, 4, 5]) {
+      const name = seconds % 2 === 0 ? 'shop_db' : 'shop_web'
+      const task = tasks.find(({ serviceAnnotations }) => serviceAnnotations?.name === name)
+      if (task === undefined) continue
+      const text = Buffer.from(`line ${seconds}\n`)
+      const line = { ...emptyLogLine, timestampMs: START_MS + seconds * 1_000, text }
+      yield { kind: 'line', nodeId: task.nodeId, taskId: task.id, line }
+    }
+    if (tasks.length === 2) yield { kind: 'gap', message: 'node beta is down' }
   }
 })
 
@@ -44,7 +40,7 @@ test('prints the lines of all services in the order of their times', async () =>
   expect(lines.map((line) => line.split('line ')[1])).toEqual(['0', '1', '2', '3', '4', '5'])
   expect(lines[0]).toMatch(/^shop_db\.1@(?:alpha|beta) +\| line 0$/)
   expect(lines[1]).toMatch(/^shop_web\.1@(?:alpha|beta) +\| line 1$/)
-  expect(err).toMatch(/^shop_db: .*node beta is down\n$/)
+  expect(err).toBe('warning: some logs are missing: node beta is down\n')
 })
 
 test.each([
@@ -57,10 +53,10 @@ test.each([
   expect(out.trim().split('\n')).toHaveLength(count)
 })
 
-test('fails if the log of a service cannot be read', async () => {
+test('refuses an invalid --tail', async () => {
   const { code, err } = await swarm.run('stack', 'logs', '--tail', 'x', 'shop')
 
-  expect([code, err]).toEqual([1, expect.stringContaining('shop_web: ')])
+  expect([code, err]).toEqual([1, expect.stringContaining('tail value')])
 })
 
 test('names an unknown stack or service', async () => {
@@ -68,6 +64,39 @@ test('names an unknown stack or service', async () => {
   expect((await swarm.run('stack', 'logs', 'shop', 'x')).err).toBe(
     'no such service in stack shop: x\n',
   )
+})
+
+test('a search that has missed a node fails, and one that has not succeeds', async () => {
+  expect((await swarm.run('stack', 'logs', '--grep', 'line', 'shop')).code).toBe(1)
+  expect((await swarm.run('stack', 'logs', '--grep', 'line', 'shop', 'web')).code).toBe(0)
+})
+
+test('reads each service from an older daemon, and refuses to search there', async () => {
+  const line = (at: number) =>
+    `2026-01-01T00:00:0${at}.000000000Z com.docker.swarm.node.id=n${at},com.docker.swarm.task.id=t${at} line ${at}\n`
+  const services = ['a', 'b'].map((ID) => ({
+    ID,
+    Spec: { Name: `shop_${ID}`, TaskTemplate: { ContainerSpec: { TTY: true } } },
+  }))
+  const daemon = await ScriptedDaemon.start(({ call }) => {
+    if (call.includes('/tsswarm/v1/logs'))
+      return { status: 404, body: { message: 'page not found' } }
+    if (call.includes('/logs?')) return { body: Buffer.from(line(call.includes('/a/') ? 2 : 1)) }
+    return { body: call.startsWith('GET /services?') ? services : [] }
+  })
+
+  const [read, search] = [
+    await daemon.run(['stack', 'logs', 'shop']),
+    await daemon.run(['stack', 'logs', '--grep', 'x', 'shop']),
+  ]
+  await daemon.close()
+
+  expect(read.out).toBe('shop_b@n1 | line 1\nshop_a@n2 | line 2\n')
+  expect(search).toEqual({
+    code: 1,
+    out: '',
+    err: expect.stringContaining('older version and cannot search'),
+  })
 })
 
 test('mergeSorted() keeps the order of items with the same key', async () => {

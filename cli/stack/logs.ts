@@ -4,17 +4,23 @@
  */
 
 import { STREAMS } from '../../lib/docker/frames.ts'
-import { NODE_ID_LABEL, STACK_LABEL, TASK_ID_LABEL } from '../../lib/docker/labels.ts'
+import {
+  NODE_ID_LABEL,
+  SERVICE_NAME_LABEL,
+  STACK_LABEL,
+  TASK_ID_LABEL,
+  TASK_NAME_LABEL,
+} from '../../lib/docker/labels.ts'
 import { formatServiceName } from '../../lib/docker/names.ts'
 import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { flagAt, type Json, listAt, textAt } from '../../lib/json/json.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import type { Invocation } from '../command.ts'
-import { readFrames, readLines } from '../frames.ts'
-import { untilInterrupted } from '../interrupt.ts'
+import { type Frame, readFrames, readLines } from '../frames.ts'
 import { readLogQuery } from '../log-flags.ts'
+import { readLogs } from '../logs/read-logs.ts'
 import { splitDetails } from '../service/logs.ts'
-import { fetchNames, taskName } from '../task-table.ts'
+import { fetchNames, type Names, taskName } from '../task-table.ts'
 import { escapeLine } from '../text/control-characters.ts'
 import { exitWith } from '../usage-error.ts'
 import { mergeSorted } from './merge-sorted.ts'
@@ -30,20 +36,20 @@ type Line = {
   readonly task: string
   readonly node: string
   readonly text: string
+  /** The name of the task, such as `shop_web.1`, if the task has been removed. */
+  readonly removed: string | undefined
 }
 
 /**
- * Prints the stack's logs. Without `--follow`, it returns after the last existing line. The exit
- * code is 1 if any service's log could not be read.
+ * Prints the stack's logs. Without `--follow`, it returns after the last existing line.
  */
-export async function printStackLogs({ args, flags, world, client }: Invocation): Promise<void> {
+export async function printStackLogs(invocation: Invocation): Promise<void> {
+  const { args, flags, world, client } = invocation
   const [stack = '', ...names] = args
-  const services = await findServices(client, stack, names)
-  const query = { ...readLogQuery(flags, world.nowMs()), details: '1', timestamps: '1' }
   const prefixOf = newPrefixes(client, stack)
   const print = async (line: Line): Promise<void> => {
     if (flags.has('json')) {
-      const { stream, ...parts } = line
+      const { stream, removed: _, ...parts } = line
       return world.print(
         JSON.stringify({ stream: stream === STREAMS.stderr ? 'stderr' : 'stdout', ...parts }),
       )
@@ -53,22 +59,45 @@ export async function printStackLogs({ args, flags, world, client }: Invocation)
     // Container output is passed through without escaping control characters.
     await world.writeBytes(line.stream === STREAMS.stderr ? 'stderr' : 'stdout', Buffer.from(text))
   }
+  await readLogs(invocation, {
+    query: { stack, service: names.join(','), details: true, timestamps: true },
+    print: (frame) => print(toLine(frame)),
+    printFromOlderDaemon: (signal) => printEachService(invocation, print, signal),
+  })
+}
+
+function toLine({ stream, data }: Frame): Line {
+  const { time, details, text } = splitDetails(data.toString().replace(/\r?\n$/, ''), true)
+  const [service = '', task = '', node = '', removed] = [
+    SERVICE_NAME_LABEL,
+    TASK_ID_LABEL,
+    NODE_ID_LABEL,
+    TASK_NAME_LABEL,
+  ].map((name) => details.get(name))
+  return { stream, time, service, task, node, text, removed }
+}
+
+/** Reads each service through Docker's route. The exit code is 1 if one cannot be read. */
+async function printEachService(
+  { args: [stack = '', ...names], flags, world, client }: Invocation,
+  print: (line: Line) => Promise<void>,
+  signal: AbortSignal,
+): Promise<void> {
+  const query = { ...readLogQuery(flags, world.nowMs()), details: '1', timestamps: '1' }
   let hasFailed = false
   const fail = (): void => {
     hasFailed = true
   }
-  await untilInterrupted(world, async (signal) => {
-    const readers = services.map((service) =>
-      readService(client, service, { query, signal, warn: world.warn, fail }),
+  const readers = (await findServices(client, stack, names)).map((service) =>
+    readService(client, service, { query, signal, warn: world.warn, fail }),
+  )
+  if (flags.has('follow'))
+    await Promise.all(
+      readers.map(async (lines) => {
+        for await (const line of lines) await print(line)
+      }),
     )
-    if (flags.has('follow'))
-      await Promise.all(
-        readers.map(async (lines) => {
-          for await (const line of lines) await print(line)
-        }),
-      )
-    else for await (const line of mergeSorted(readers, ({ time }) => time)) await print(line)
-  })
+  else for await (const line of mergeSorted(readers, ({ time }) => time)) await print(line)
   if (hasFailed) throw exitWith(1)
 }
 
@@ -117,14 +146,8 @@ async function* readService(
     const chunks = client.stream(`/services/${textAt(service, 'ID')}/logs`, { query, signal })
     const hasTerminal = flagAt(service, 'Spec', 'TaskTemplate', 'ContainerSpec', 'TTY')
     for await (const { stream, data } of hasTerminal ? readLines(chunks) : readFrames(chunks)) {
-      const line = data.toString('utf8').replace(/\r?\n$/, '')
-      if (stream === STREAMS.error) {
-        warn(`${name}: ${line}`)
-        continue
-      }
-      const { time, details, text } = splitDetails(line, true)
-      const [task = '', node = ''] = [details.get(TASK_ID_LABEL), details.get(NODE_ID_LABEL)]
-      yield { stream, time, service: name, task, node, text }
+      if (stream === STREAMS.error) warn(`${name}: ${data.toString().trimEnd()}`)
+      else yield { ...toLine({ stream, data }), service: name }
     }
   } catch (error) {
     if (signal.aborted || !(error instanceof SwarmError)) throw error
@@ -141,21 +164,21 @@ function newPrefixes(client: Client, stack: string): (line: Line) => Promise<str
   const prefixes = new Map<string, string>()
   let width = 0
   const filters = encodeFilters({ label: [`${STACK_LABEL}=${stack}`] })
-  return async ({ task, node, service }) => {
+  let known: Names | undefined
+  return async ({ task, node, service, removed }) => {
     if (!prefixes.has(task)) {
-      const [names, tasks] = await Promise.all([
-        fetchNames(client),
-        client.get('/tasks', { filters }),
-      ])
-      for (const each of listAt(tasks)) {
+      // There can be thousands of removed tasks, so they cause no new lookups.
+      const isLookedUp = removed === undefined || known === undefined
+      const names = (isLookedUp ? undefined : known) ?? (await fetchNames(client))
+      known = names
+      for (const each of isLookedUp ? listAt(await client.get('/tasks', { filters })) : []) {
         const nodeId = textAt(each, 'NodeID')
         const host = names.nodes.get(nodeId) ?? nodeId
         prefixes.set(textAt(each, 'ID'), `${taskName(each, names.services)}@${host}`)
       }
-      // The managers have removed this task, so its name cannot be looked up. Cache `service@node`
-      // as the prefix for its log lines. Otherwise, each remaining line would trigger another
-      // lookup.
-      if (!prefixes.has(task)) prefixes.set(task, `${service}@${names.nodes.get(node) ?? node}`)
+      // The managers have removed this task, so its name cannot be looked up.
+      if (!prefixes.has(task))
+        prefixes.set(task, `${removed ?? service}@${names.nodes.get(node) ?? node}`)
       for (const { length } of prefixes.values()) width = Math.max(width, length)
     }
     return (prefixes.get(task) ?? '').padEnd(width)

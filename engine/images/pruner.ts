@@ -21,6 +21,7 @@ import {
   isUnpublishedImage,
   type LabelledImage,
 } from '../containerd/labels.ts'
+import { makeRoom } from '../runtime/expendable-files.ts'
 import type { ListNeeded } from '../runtime/image-sharing.ts'
 import { digestOf, isHeldBy, listOldBuilds } from './old-builds.ts'
 import { type ImageUse, type ImageUser, listRemovable } from './retention.ts'
@@ -345,6 +346,8 @@ export class Pruner {
   }
 
   async #freeRatio(): Promise<number> {
+    // The logs of removed tasks go before any image.
+    await makeRoom(this.#options.stateDirectory)
     const { bavail, blocks } = await statfs(this.#options.stateDirectory)
     return blocks === 0 ? 1 : bavail / blocks
   }

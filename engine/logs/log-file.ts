@@ -94,16 +94,24 @@ export function frameLogPiece(
  */
 export function readLogPiece(bytes: Uint8Array, offset: number): ReadPiece | undefined {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
-  const end = recordEnd(view, offset)
+  const end = findRecordEnd(view, offset)
   if (end === undefined) return undefined
-  const flags = view.getUint8(offset + 4)
-  const piece: LogPiece = {
-    stream: (flags & STDERR_FLAG) === 0 ? 'stdout' : 'stderr',
+  const { stream, timestampMs, timestampNs } = readStampAt(view, offset)
+  const text = bytes.subarray(offset + LOG_HEAD_BYTES, end - LOG_TAIL_BYTES)
+  return { piece: { stream, timestampMs, timestampNs, text }, end }
+}
+
+/** Returns the stream and the time of the record that starts at `offset`. */
+export function readStampAt(view: DataView, offset: number): Omit<LogPiece, 'text'> {
+  return {
+    stream: isStderrAt(view, offset) ? 'stderr' : 'stdout',
     timestampMs: view.getFloat64(offset + 5, true),
     timestampNs: view.getUint32(offset + 13, true),
-    text: bytes.subarray(offset + LOG_HEAD_BYTES, end - LOG_TAIL_BYTES),
   }
-  return { piece, end }
+}
+
+export function isStderrAt(view: DataView, offset: number): boolean {
+  return (view.getUint8(offset + 4) & STDERR_FLAG) !== 0
 }
 
 /**
@@ -128,7 +136,7 @@ export function readLogPieceBefore(
  * Returns the end offset of the record that starts at `offset`. Returns undefined if the record is
  * incomplete or corrupt (its two length fields differ).
  */
-function recordEnd(view: DataView, offset: number): number | undefined {
+export function findRecordEnd(view: DataView, offset: number): number | undefined {
   if (offset + LOG_HEAD_BYTES + LOG_TAIL_BYTES > view.byteLength) return undefined
   const length = view.getUint32(offset, true)
   const end = offset + LOG_HEAD_BYTES + length + LOG_TAIL_BYTES

@@ -6,7 +6,7 @@
  * memory at a time.
  */
 import { randomUUID } from 'node:crypto'
-import { type FileHandle, open, readdir, rm } from 'node:fs/promises'
+import { type FileHandle, open, readdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { createGunzip } from 'node:zlib'
@@ -45,8 +45,25 @@ export type ReadPieces = {
   readonly isAfterGap: boolean
 }
 
+/** The output in some records, and the length of these records in the file. */
+export type PiecesAt = { readonly pieces: readonly LogPiece[]; readonly length: number }
+
+export interface PieceReader {
+  /** Returns no pieces only if no complete record starts at `offset`. */
+  read(file: FileHandle, offset: number): Promise<PiecesAt>
+}
+
+const ALL_PIECES: PieceReader = {
+  read: async (file, offset) => {
+    const read = parsePieces(await readAt(file, offset, READ_BYTES))
+    noteStreamed(read.length)
+    return read
+  },
+}
+
 export class LogFiles {
   readonly #folder: string
+  readonly #reader: PieceReader
   #file: FileHandle | undefined
   #index = 0
   #offset = 0
@@ -54,8 +71,9 @@ export class LogFiles {
   /** The highest log file sequence number that this reader has seen. */
   #newest = 0
 
-  constructor(folder: string) {
+  constructor(folder: string, reader: PieceReader = ALL_PIECES) {
     this.#folder = folder
+    this.#reader = reader
   }
 
   get isOpen(): boolean {
@@ -106,9 +124,8 @@ export class LogFiles {
   }
 
   async #readPieces(file: FileHandle): Promise<readonly LogPiece[]> {
-    const { pieces, length } = parsePieces(await readAt(file, this.#offset, READ_BYTES))
+    const { pieces, length } = await this.#reader.read(file, this.#offset)
     this.#offset += length
-    noteStreamed(length)
     const [first, ...others] = pieces
     if (first === undefined || this.#skipBytes === 0) return pieces
     const text = first.text.subarray(this.#skipBytes)
@@ -163,8 +180,9 @@ export async function findStart(
       // The log files are checked from newest to oldest. If this file begins before the requested
       // time, no older file is needed.
       const head = readLogPiece(await readAt(opened, 0, READ_BYTES), 0)
+      // A line that a search must find can begin in the file before.
       if (head !== undefined && head.piece.timestampMs < sinceMs)
-        return { index, offset: 0, skipBytes: 0 }
+        return { index: options.grep ? Math.max(first, index - 1) : index, offset: 0, skipBytes: 0 }
     }
   }
   return { index: first, offset: 0, skipBytes: 0 }
@@ -236,10 +254,7 @@ async function findEnd(file: FileHandle): Promise<number> {
   }
 }
 
-function parsePieces(bytes: Uint8Array): {
-  readonly pieces: readonly LogPiece[]
-  readonly length: number
-} {
+function parsePieces(bytes: Uint8Array): PiecesAt {
   const pieces: LogPiece[] = []
   let length = 0
   for (let read = readLogPiece(bytes, 0); read !== undefined; read = readLogPiece(bytes, length)) {
@@ -249,14 +264,14 @@ function parsePieces(bytes: Uint8Array): {
   return { pieces, length }
 }
 
-function countLines(text: Uint8Array): number {
+export function countLines(text: Uint8Array): number {
   let lines = 0
   for (let at = text.indexOf(NEWLINE); at >= 0; at = text.indexOf(NEWLINE, at + 1)) lines += 1
   return lines
 }
 
 /** Returns the number of bytes in the first `lines` lines of the text. */
-function skipLines(text: Uint8Array, lines: number): number {
+export function skipLines(text: Uint8Array, lines: number): number {
   let at = 0
   for (let skipped = 0; skipped < lines; skipped++) at = text.indexOf(NEWLINE, at) + 1
   return at
@@ -281,18 +296,21 @@ async function openFile(folder: string, index: number): Promise<FileHandle | und
 
 /** Decompresses a log file to a temporary file, which is deleted on close. */
 async function openCompressed(folder: string, path: string): Promise<FileHandle> {
-  const compressed = await open(`${path}${COMPRESSED_SUFFIX}`, 'r')
+  await using compressed = await open(`${path}${COMPRESSED_SUFFIX}`, 'r')
   const temporary = join(folder, `reading-${randomUUID()}`)
+  const file = await open(temporary, 'wx+', 0o600)
   try {
-    const file = await open(temporary, 'wx+', 0o600)
+    await rm(temporary, { force: true })
+    // A write stream would hold on to the file, so that closing it would never finish.
     await pipeline(
       compressed.createReadStream(),
-      createGunzip(),
-      file.createWriteStream({ autoClose: false }),
+      createGunzip({ chunkSize: READ_BYTES }),
+      (chunks) => writeFile(file, chunks),
     )
     return file
-  } finally {
-    await rm(temporary, { force: true })
+  } catch (error) {
+    await file.close()
+    throw error
   }
 }
 
@@ -325,5 +343,7 @@ export type LogOptions = {
    * files are reported as an error instead of as an empty log.
    */
   readonly isStarted?: boolean
+  /** If not empty, only the lines that contain this text are returned, and count for `tail`. */
+  readonly grep?: string
   readonly signal: AbortSignal
 }

@@ -2,9 +2,10 @@
  * Tests reading a container's log files: all lines, the last ones, time ranges, rotation, growing
  * files, and files that are removed before they were read.
  */
-import { appendFileSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs'
+import { appendFileSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { gzipSync } from 'node:zlib'
 import { afterAll, expect, test } from 'vitest'
 import { encodeLogPiece, logFileName } from './log-file.ts'
 import type { LogOptions } from './log-files.ts'
@@ -51,6 +52,14 @@ const everything: LogOptions = {
   untilMs: 0,
   signal: new AbortController().signal,
 }
+
+test('a compressed file is read to its end', async () => {
+  const folder = newFolder({ 2: [[2, 'b\n']] })
+  writeFileSync(join(folder, `${logFileName(1)}.gz`), gzipSync(encode([1, 'a\n'])))
+
+  expect(await read(folder)).toBe('a\nb\n')
+  expect(await read(folder, { tail: 2 })).toBe('a\nb\n')
+})
 
 test.each<[Partial<LogOptions>, string]>([
   [{}, 'a\nb\n!x\ncd\ne\nf'],

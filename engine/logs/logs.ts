@@ -1,13 +1,23 @@
 /**
  * Reads a container's output from the log files written by the keeper, a helper process. It can
- * return all output, the last lines or a time range, and can follow new output while the container
- * runs. If log files are removed before a slow reader gets to them, an extra line reports the
+ * return all output, the last lines, a time range or the lines with a text, and can follow new output
+ * while the container runs. If log files are removed before a slow reader gets to them, an extra line reports the
  * missing time range.
  */
 import { setTimeout as delay } from 'node:timers/promises'
+import { NEWLINE } from '../../lib/lines.ts'
+import { LineFinder } from './line-finder.ts'
 import { LineJoiner } from './line-joiner.ts'
 import type { LogPiece } from './log-file.ts'
-import { findStart, isWanted, LogFiles, type LogOptions, newRemovedError } from './log-files.ts'
+import {
+  countLines,
+  findStart,
+  isWanted,
+  LogFiles,
+  type LogOptions,
+  newRemovedError,
+  skipLines,
+} from './log-files.ts'
 
 export type LogSource = {
   /** The folder with the task's log files. It may not exist yet. */
@@ -37,12 +47,61 @@ export async function* readLogs(
   // if the container keeps writing.
   const nowMs = given.follow ? 0 : Date.now() + CLOCK_SKEW_MS
   const options = given.untilMs === 0 ? { ...given, untilMs: nowMs } : given
-  const files = new LogFiles(source.folder)
+  const finder = options.grep ? new LineFinder(options.grep, options) : undefined
+  if (finder !== undefined && options.tail >= 0) return yield* readLastMatches(source, options)
+  const joiner: ReadMode['joiner'] = finder
+    ? { add: (piece) => (piece.text.length > 0 ? piece : undefined), end: () => finder.end() }
+    : new LineJoiner()
+  const files = new LogFiles(source.folder, finder)
   try {
     await files.begin(await findStart(source.folder, options))
-    yield* streamPieces(source, files, options)
+    yield* streamPieces(source, files, options, { joiner, pollMs: POLL_MS })
   } finally {
     await files.close()
+  }
+}
+
+/** Returns the time of the log's oldest record, or undefined if the log is empty. */
+export async function findFirstMs(folder: string): Promise<number | undefined> {
+  const files = new LogFiles(folder)
+  try {
+    const { signal } = new AbortController()
+    const all = { follow: false, stdout: true, stderr: true, tail: -1, sinceMs: 0, untilMs: 0 }
+    await files.begin(await findStart(folder, { ...all, signal }))
+    const [first] = (await files.read())?.pieces ?? []
+    return first && Math.floor(first.timestampMs)
+  } finally {
+    await files.close()
+  }
+}
+
+/**
+ * Returns the last `tail` matching lines. A first search finds the time at which they begin, and a
+ * second one reads them, so that no lines wait in memory.
+ */
+async function* readLastMatches(
+  source: LogSource,
+  options: LogOptions,
+): AsyncGenerator<LogPiece, void> {
+  const startMs = Date.now()
+  const last: { readonly timestampMs: number; lines: number }[] = []
+  let surplus = -options.tail
+  const earlier = options.tail > 0 ? readLogs(source, { ...options, tail: -1, follow: false }) : []
+  for await (const { timestampMs, text } of earlier) {
+    const lines = countLines(text)
+    const newest = last.at(-1)
+    if (newest?.timestampMs === timestampMs) newest.lines += lines
+    else last.push({ timestampMs, lines })
+    surplus += lines
+    while ((last[0]?.lines ?? Infinity) <= surplus) surplus -= last.shift()?.lines ?? 0
+  }
+  if (last.length === 0 && !options.follow) return
+  const sinceMs = last[0]?.timestampMs ?? Math.max(options.sinceMs, startMs - CLOCK_SKEW_MS)
+  for await (const piece of readLogs(source, { ...options, tail: -1, sinceMs })) {
+    const skipped = piece.timestampMs === sinceMs ? Math.min(surplus, countLines(piece.text)) : 0
+    const text = piece.text.subarray(skipLines(piece.text, skipped))
+    if (skipped > 0) surplus -= skipped
+    if (text.length > 0) yield { ...piece, text }
   }
 }
 
@@ -82,7 +141,7 @@ async function* streamPieces(
   source: LogSource,
   files: LogFiles,
   options: LogOptions,
-  { joiner, pollMs }: ReadMode = { joiner: new LineJoiner(), pollMs: POLL_MS },
+  { joiner, pollMs }: ReadMode,
 ): AsyncGenerator<LogPiece, void> {
   const { follow, signal, untilMs } = options
   let readMs = 0
@@ -126,5 +185,6 @@ function newGapWarning(fromMs: number, next: LogPiece): LogPiece {
 }
 
 function withNewline(piece: LogPiece): LogPiece {
+  if (piece.text.at(-1) === NEWLINE) return piece
   return { ...piece, text: Buffer.concat([piece.text, Buffer.from('\n')]) }
 }

@@ -4,6 +4,7 @@ import { formatDiskSize, MIB } from '../../lib/amount.ts'
 import { HOUR_MS } from '../../lib/clock.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { ignoreMissing } from '../../lib/system-error.ts'
+import { makeRoom } from '../runtime/expendable-files.ts'
 import type { Host } from '../runtime/host.ts'
 import { type Sandbox, sandboxed } from '../runtime/sandbox.ts'
 
@@ -92,6 +93,7 @@ export async function readSpace(path: string): Promise<Space> {
 
 /** Throws SwarmError `resource-exhausted` unless the disk of `path` has room for `bytes` more. */
 export async function requireRoom(path: string, bytes: number, name: string): Promise<void> {
+  await makeRoom(path, bytes + RESERVE_BYTES)
   const { freeBytes } = await readSpace(path)
   if (bytes + RESERVE_BYTES <= freeBytes) return
   throw new SwarmError(
@@ -104,6 +106,7 @@ export async function requireRoom(path: string, bytes: number, name: string): Pr
 export function watchRoom(path: string, reason: Error): Disposable & { signal: AbortSignal } {
   const abort = new AbortController()
   const check = async (): Promise<void> => {
+    await makeRoom(path)
     const space = await readSpace(path).catch(() => undefined)
     if (space !== undefined && space.freeBytes < RESERVE_BYTES) abort.abort(reason)
   }

@@ -5,15 +5,17 @@
  * then opens a stream to this manager.
  *
  * In follow mode, this class also requests the logs of new tasks as soon as their containers start.
- * A broken stream resumes after the last line received.
+ * A broken stream resumes after the last line received. Any node may keep logs of removed tasks, so a
+ * subscription that wants those asks every node for them, once.
  *
  * The log lines themselves do not pass through this class. The caller handles the streams and their
  * flow control. User-facing messages match Docker Swarm's.
  */
 import { Outbox } from '../../lib/outbox.ts'
-import type { AgentCommand } from '../../proto/gen/dispatcher.ts'
+import type { AgentCommand, KeptSelector } from '../../proto/gen/dispatcher.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import { compareTaskState } from '../../proto/task-state.ts'
+import { isUnreadable } from '../../rules/log-driver.ts'
 import { type Change, changedId } from '../store/change.ts'
 import type { View } from '../store/view.ts'
 
@@ -25,6 +27,8 @@ const SUBSCRIPTIONS_MAX = 5_000
 /** The timeout for a node to open its log stream after it is asked for logs. */
 const DIAL_TIMEOUT_MS = 10_000
 const RETRY_MS = 1_000
+/** Takes the place of a task ID in a request for the logs of removed tasks. */
+export const KEPT_LOGS = ''
 
 export type LogSelector = {
   readonly serviceIds: readonly string[]
@@ -45,6 +49,13 @@ export type LogRequest = {
   readonly sinceMs: number
   /** Log lines newer than this wall-clock time (in milliseconds) are skipped. 0 means no limit. */
   readonly untilMs: number
+  /**
+   * If not empty, the nodes send only the lines that contain this text. It is absent for Docker's
+   * clients, which stop reading at a warning.
+   */
+  readonly grep?: string
+  /** The logs of removed tasks that are wanted too. */
+  readonly kept?: KeptSelector | undefined
 }
 
 export type LogsInput =
@@ -65,9 +76,9 @@ export type LogsInput =
   | { readonly kind: 'cancel'; readonly id: string }
   /**
    * An agent opened its log stream, and the first message arrived. `ask` is the id of the log
-   * request.
+   * request. An older agent can neither search nor keep logs.
    */
-  | { readonly kind: 'started'; readonly ask: string }
+  | { readonly kind: 'started'; readonly ask: string; readonly isOlder?: boolean }
   /**
    * The node has stopped sending the task's log. `error` says why the log is incomplete, or is
    * empty if the log is complete.
@@ -98,6 +109,8 @@ export type LogsOutput =
     }
   /** A log request to a node was completed or abandoned. Its stream is no longer needed. */
   | { readonly kind: 'closed'; readonly ask: string }
+  /** Some lines are missing from a search that follows, and that may therefore never end. */
+  | { readonly kind: 'warning'; readonly id: string; readonly warning: string }
   /**
    * The subscription has ended. `warning` says why some lines are missing, or is empty if none are
    * missing.
@@ -170,6 +183,8 @@ type Subscription = {
    * warning when the subscription ends.
    */
   readonly reasons: Set<string>
+  /** The reasons that the client has got already. */
+  readonly told: Set<string>
 }
 
 /**
@@ -212,7 +227,7 @@ export class Logs {
         this.#cancel(input.id)
         break
       case 'started':
-        this.#start(input.ask)
+        this.#start(input.ask, input.isOlder ?? false)
         break
       case 'task-ended':
         this.#endTask(input.ask, input.taskId, input.error)
@@ -284,11 +299,14 @@ export class Logs {
       lost: new Map(),
       seen: new Set(),
       reasons: new Set(),
+      told: new Set(),
     }
     this.#subscriptions.set(id, subscription)
     for (const taskId of selector.taskIds)
       if (!this.#exists(taskId)) subscription.reasons.add(`task ${taskId} has been removed`)
-    this.#requestLogs(subscription, this.#select(subscription), request)
+    const tasks = this.#select(subscription)
+    this.#requestLogs(subscription, tasks, request)
+    if (request.kept !== undefined) this.#requestKept(subscription, request.kept, tasks)
     this.#endIfComplete(subscription)
   }
 
@@ -302,16 +320,31 @@ export class Logs {
     }
   }
 
-  #start(ask: string): void {
-    const asked = this.#subscriptions.get(subscriptionOf(ask))?.asks.get(ask)
-    if (asked !== undefined) asked.dialMs = undefined
+  #start(ask: string, isOlder: boolean): void {
+    const subscription = this.#subscriptions.get(subscriptionOf(ask))
+    const asked = subscription?.asks.get(ask)
+    if (subscription === undefined || asked === undefined) return
+    asked.dialMs = undefined
+    const { grep } = subscription.request
+    if (!isOlder || !(grep || asked.open.has(KEPT_LOGS))) return
+    if (grep) this.#warn(subscription, `node ${asked.nodeId} cannot search until it is upgraded`)
+    this.#close(subscription, ask)
+    this.#endIfComplete(subscription)
+  }
+
+  #warn({ id, request, reasons, told }: Subscription, warning: string): void {
+    if (!request.follow || request.grep === undefined) reasons.add(warning)
+    else if (!told.has(warning)) {
+      told.add(warning)
+      this.#outbox.push({ kind: 'warning', id, warning })
+    }
   }
 
   #endTask(ask: string, taskId: string, error: string): void {
     const subscription = this.#subscriptions.get(subscriptionOf(ask))
     const asked = subscription?.asks.get(ask)
     if (subscription === undefined || asked === undefined || !asked.open.delete(taskId)) return
-    if (error !== '') subscription.reasons.add(`node ${asked.nodeId}: ${error}`)
+    if (error !== '') this.#warn(subscription, `node ${asked.nodeId}: ${error}`)
     if (asked.open.size === 0) this.#close(subscription, ask)
     this.#endIfComplete(subscription)
   }
@@ -325,7 +358,7 @@ export class Logs {
     const asked = subscription?.asks.get(ask)
     if (subscription === undefined || asked === undefined) return
     this.#close(subscription, ask)
-    if (subscription.request.follow) {
+    if (subscription.request.follow && !asked.open.has(KEPT_LOGS)) {
       const retryMs = this.#nowMs + RETRY_MS
       const isBegun = asked.dialMs === undefined
       for (const taskId of asked.open) {
@@ -333,7 +366,7 @@ export class Logs {
         const extent = isBegun ? { tail: -1, sinceMs } : asked.extent
         subscription.lost.set(taskId, { nodeId: asked.nodeId, extent, retryMs })
       }
-    } else subscription.reasons.add(`node ${asked.nodeId} ${what}`)
+    } else this.#warn(subscription, `node ${asked.nodeId} ${what}`)
     this.#endIfComplete(subscription)
   }
 
@@ -410,8 +443,13 @@ export class Logs {
       // In follow mode, ask the agent for logs only once the task has a container. If asked
       // earlier, it would assume that the task ended.
       if (request.follow && !hasLog(task)) continue
+      if (isUnreadable(task.spec?.logDriver ?? task.logDriver)) {
+        seen.add(id)
+        continue
+      }
       if (compareTaskState(task.status?.state ?? 'new', 'assigned') < 0 || nodeId === '') {
-        reasons.add(`task ${id} has not been scheduled`)
+        // Such a task has written nothing, so a search misses nothing.
+        if (!request.grep) reasons.add(`task ${id} has not been scheduled`)
         continue
       }
       seen.add(id)
@@ -424,14 +462,25 @@ export class Logs {
       this.#requestFromNode(subscription, nodeId, { taskIds, extent })
   }
 
+  #requestKept(subscription: Subscription, selector: KeptSelector, tasks: readonly Task[]): void {
+    const byNode = Map.groupBy(tasks, ({ nodeId }) => nodeId)
+    for (const { id, status } of this.#view.nodes.list()) {
+      const kept = { ...selector, exceptTaskIds: byNode.get(id)?.map((task) => task.id) ?? [] }
+      if (status?.state === 'ready')
+        this.#requestFromNode(subscription, id, { taskIds: [], extent: subscription.request }, kept)
+      else this.#warn(subscription, `node ${id} is not available`)
+    }
+  }
+
   #requestFromNode(
     subscription: Subscription,
     nodeId: string,
     { taskIds, extent }: { readonly taskIds: readonly string[]; readonly extent: LogExtent },
+    kept?: KeptSelector,
   ): void {
     const id = `${subscription.id}/${this.#newId()}`
     const dialMs = this.#nowMs + DIAL_TIMEOUT_MS
-    const asked = new Set(taskIds)
+    const asked = new Set(kept === undefined ? taskIds : [KEPT_LOGS])
     subscription.asks.set(id, { nodeId, taskIds: asked, open: new Set(asked), dialMs, extent })
     const { tail, sinceMs } = extent
     const startedTaskIds = taskIds.filter((taskId) => {
@@ -439,8 +488,10 @@ export class Logs {
       return task?.status?.container !== undefined
     })
     const addr = this.#addr()
-    const { request } = subscription
-    const logs = { ...request, tail, sinceMs, texts: true, id, addr, taskIds, startedTaskIds }
+    const { grep = '', ...request } = subscription.request
+    const follow = request.follow && kept === undefined
+    const wanted = { ...request, follow, tail, sinceMs, grep, kept }
+    const logs = { ...wanted, texts: true, id, addr, taskIds, startedTaskIds }
     const command: AgentCommand = { body: { kind: 'logs', logs } }
     this.#outbox.push({ kind: 'command', ask: id, nodeId, command })
   }

@@ -7,6 +7,7 @@
 import { Agent, type AgentInput, type AgentOutput } from '../../agent/agent.ts'
 import type { NetworkUpdate } from '../../agent/networks.ts'
 import type { Operation, OperationResult } from '../../agent/task.ts'
+import type { KeptLogs } from '../../engine/logs/kept/kept-logs.ts'
 import type { ProbeResult } from '../../engine/runtime/health.ts'
 import type { Exit, PullProgress, Runtime } from '../../engine/runtime/runtime.ts'
 import { messageOf, SwarmError } from '../../lib/errors.ts'
@@ -58,6 +59,7 @@ export type AgentShellOptions = {
   readonly stateDirectory: string
   /** Undefined if there is no keeper, as in benchmarks. */
   readonly leases?: FenceLeases
+  readonly keptLogs?: KeptLogs
   /** The unix socket of this node's HTTP API. Undefined if the API has no unix socket. */
   readonly apiSocket: string | undefined
   readonly identity: () => TransportIdentity
@@ -99,6 +101,8 @@ export class AgentShell implements LoopPart {
     this.#logs = new LogPublisher({
       nodeId: options.nodeId,
       runtime: options.runtime,
+      keptLogs: options.keptLogs,
+      listTasks: () => this.listContainers(),
       log: options.log,
       dial: (addr) => this.#dialChannel(addr),
     })
@@ -455,6 +459,7 @@ export class AgentShell implements LoopPart {
         await runtime.stop(task)
         return { kind: 'done' }
       default:
+        await this.#options.keptLogs?.keep(task)
         await runtime.remove(task.id)
         this.#options.leases?.forget(task.id)
         return { kind: 'done' }

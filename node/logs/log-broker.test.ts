@@ -56,8 +56,8 @@ function newWorld() {
 function messagesOf(ask: string, taskId: string, text: string): readonly LogMessage[] {
   const line = { ...LINE, text: Buffer.from(text) }
   return [
-    { body: { kind: 'start', start: { subscriptionId: ask, nodeId: '' } } },
-    { body: { kind: 'lines', lines: { taskId, lines: [line] } } },
+    { body: { kind: 'start', start: { subscriptionId: ask, nodeId: '', canSearch: true } } },
+    { body: { kind: 'lines', lines: { taskId, lines: [line], origin: undefined } } },
     { body: { kind: 'end', end: { taskId, error: '' } } },
   ]
 }
@@ -113,8 +113,8 @@ test('a follower gets each line once although the stream breaks', async () => {
     broker.publish(
       'n1',
       say([
-        { body: { kind: 'start', start: { subscriptionId: ask, nodeId: '' } } },
-        { body: { kind: 'lines', lines: { taskId: 't1', lines: sent } } },
+        { body: { kind: 'start', start: { subscriptionId: ask, nodeId: '', canSearch: true } } },
+        { body: { kind: 'lines', lines: { taskId: 't1', lines: sent, origin: undefined } } },
       ]),
     )
 

@@ -10,6 +10,7 @@ import { newId } from '../../lib/id.ts'
 import { noteStreamed } from '../../lib/io/buffer-garbage.ts'
 import { systemRandom } from '../../lib/io/random.ts'
 import {
+  KEPT_LOGS,
   Logs,
   type LogsInput,
   type LogsOutput,
@@ -18,9 +19,11 @@ import {
 import type { Change } from '../../manager/store/change.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { AgentCommand } from '../../proto/gen/dispatcher.ts'
-import type { LogMessage } from '../../proto/gen/logs.ts'
+import type { LogLines, LogMessage } from '../../proto/gen/logs.ts'
 import type { LoopPart, MainLoop, RoundTime } from '../io/main-loop.ts'
 import { LogReader } from './log-reader.ts'
+
+const NAME = /^[\w.-]{1,255}$/
 
 export type LogBrokerOptions = {
   readonly addr: () => string
@@ -77,11 +80,21 @@ export class LogBroker implements LoopPart {
     // The log request id is unknown, because either the client disconnected or the agent made it
     // up. End the stream the same way in both cases, so that agents cannot probe for valid ids.
     if (taskIds === undefined || reader === undefined) return
-    this.#step({ kind: 'started', ask })
+    const isOlder = start?.kind === 'start' && !start.start.canSearch
+    this.#step({ kind: 'started', ask, isOlder })
+    // An older agent would send all lines instead of the matching ones.
+    if (this.#logs.findRequested(ask, nodeId) === undefined) return
     try {
       for await (const { body } of { [Symbol.asyncIterator]: () => stream }) {
         if (!this.#readers.has(subscriptionOf(ask))) return
-        if (body?.kind === 'lines' && taskIds.has(body.lines.taskId)) {
+        if (body?.kind === 'lines' && taskIds.has(KEPT_LOGS)) {
+          const { taskId, lines, origin } = body.lines
+          if (!this.#isOwnRemoved(nodeId, body.lines)) continue
+          for (const line of lines) {
+            noteStreamed(line.text.length)
+            await reader.push(ask, { kind: 'line', nodeId, taskId, line, origin })
+          }
+        } else if (body?.kind === 'lines' && taskIds.has(body.lines.taskId)) {
           const { taskId, lines } = body.lines
           for (const line of lines) {
             noteStreamed(line.text.length)
@@ -108,13 +121,15 @@ export class LogBroker implements LoopPart {
     const reader = new LogReader(request.follow)
     this.#readers.set(id, reader)
     this.#startsMs.set(id, this.#options.loop.now().wallMs)
-    const { taskIds, serviceId, follow, stdout, stderr, tail, sinceMs, untilMs } = request
+    const { taskIds, serviceId, follow, stdout, stderr, tail, sinceMs, untilMs, search } = request
+    const serviceIds = search?.serviceIds ?? (serviceId === '' ? [] : [serviceId])
+    const wanted = { follow, stdout, stderr, tail, sinceMs, untilMs }
     try {
       this.#step({
         kind: 'subscribe',
         id,
-        selector: { serviceIds: serviceId === '' ? [] : [serviceId], nodeIds: [], taskIds },
-        request: { follow, stdout, stderr, tail, sinceMs, untilMs },
+        selector: { serviceIds, nodeIds: [], taskIds },
+        request: search ? { ...wanted, grep: search.grep, kept: search.kept } : wanted,
       })
       yield* reader.events(request.signal)
     } finally {
@@ -128,6 +143,14 @@ export class LogBroker implements LoopPart {
   /** Ends all client log streams. Called when this node's manager stops. */
   close(): void {
     for (const reader of this.#readers.values()) reader.end('this node is no longer a manager')
+  }
+
+  /** A node must not speak for another node's task, or put odd names into a line's details. */
+  #isOwnRemoved(nodeId: string, { taskId, origin }: LogLines): boolean {
+    if (origin === undefined) return false
+    const { serviceId, serviceName, place } = origin
+    const isNamed = [taskId, serviceId, serviceName, place].every((name) => NAME.test(name))
+    return isNamed && (this.#options.view().tasks.get(taskId)?.nodeId ?? nodeId) === nodeId
   }
 
   #step(input: LogsInput): void {
@@ -145,6 +168,10 @@ export class LogBroker implements LoopPart {
   #apply(output: LogsOutput): void {
     if (output.kind === 'end') {
       this.#readers.get(output.id)?.end(output.warning)
+      return
+    }
+    if (output.kind === 'warning') {
+      this.#readers.get(output.id)?.warn(output.warning)
       return
     }
     const reader = this.#readers.get(subscriptionOf(output.ask))

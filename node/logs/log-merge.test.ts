@@ -60,8 +60,20 @@ test('mergeByTime() reads only one item ahead from each source, and closes all s
   expect([early.isClosed, late.isClosed]).toEqual([true, true])
 })
 
-test('mergeByTime() reads very many sources one after another', async () => {
+test('mergeByTime() merges at most 64 sources at once, and does not count empty ones', async () => {
   const sources = Array.from({ length: 65 }, (_, at) => new Source(`s${100 - at}`, 's500'))
+  const empty = Array.from({ length: 100 }, () => new Source())
 
-  expect(await merge(sources)).toMatch(/^s100 s500 s99 s500 .* s36 s500$/)
+  expect(await merge([...empty, ...sources])).toMatch(/^s37 s38 .* s100 s500 s36( s500){64}$/)
+})
+
+test('mergeByTime() sorts any number of sources that follow one another', async () => {
+  const times = Array.from({ length: 500 }, (_, at) => 2 * at)
+  const sources = times.map((ms) =>
+    Object.assign(new Source(`s${ms}`, `s${ms + 3}`), { beganMs: ms }),
+  )
+
+  const merged = (await merge(sources.toReversed())).split(' ').map((name) => Number(name.slice(1)))
+
+  expect(merged).toEqual(times.flatMap((ms) => [ms, ms + 3]).sort((a, b) => a - b))
 })

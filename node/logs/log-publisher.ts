@@ -6,14 +6,19 @@
  * A slow manager slows down the reading of log files, but never blocks a container. If a task's log
  * cannot be read, the error is sent after that task's lines.
  */
+import type { KeptLogs } from '../../engine/logs/kept/kept-logs.ts'
 import type { LogPiece } from '../../engine/logs/log-file.ts'
+import type { LogOptions } from '../../engine/logs/log-files.ts'
 import type { Runtime } from '../../engine/runtime/runtime.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { raceTimeout } from '../../lib/io/timeout.ts'
 import type { Log } from '../../lib/log.ts'
-import type { LogSubscription } from '../../proto/gen/dispatcher.ts'
-import { type LogMessage, logsService } from '../../proto/gen/logs.ts'
+import { KEPT_LOGS } from '../../manager/dispatcher/logs.ts'
+import type { KeptSelector, LogSubscription } from '../../proto/gen/dispatcher.ts'
+import { type KeptOrigin, type LogMessage, logsService } from '../../proto/gen/logs.ts'
+import type { Task } from '../../proto/gen/objects.ts'
 import { type Channel, newClient } from '../../proto/grpc.ts'
+import { listKeptSources } from './kept-sources.ts'
 import { mergeByTime, type Timed } from './log-merge.ts'
 import { SharedChannels } from './shared-channels.ts'
 
@@ -24,7 +29,10 @@ const FLUSH_MS = 50
 
 export type LogPublisherOptions = {
   readonly nodeId: string
-  readonly runtime: Runtime
+  readonly runtime: Pick<Runtime, 'logs'>
+  /** Undefined if the node has no state directory, as in benchmarks. */
+  readonly keptLogs: KeptLogs | undefined
+  readonly listTasks: () => readonly Task[]
   readonly log: Log
   readonly dial: (addr: string) => Channel
 }
@@ -36,7 +44,12 @@ type Send = (message: LogMessage) => Promise<void>
  * of its log.
  */
 type Part =
-  | { readonly kind: 'piece'; readonly taskId: string; readonly piece: LogPiece }
+  | {
+      readonly kind: 'piece'
+      readonly taskId: string
+      readonly piece: LogPiece
+      readonly origin?: KeptOrigin
+    }
   | { readonly kind: 'end'; readonly taskId: string; readonly error: string }
 
 /**
@@ -95,12 +108,16 @@ export class LogPublisher {
     abort.signal.addEventListener('abort', () => stream.cancel(), { once: true })
     try {
       const send: Send = (message) => stream.send(message)
-      const { id, taskIds } = subscription
-      await send({
-        body: { kind: 'start', start: { subscriptionId: id, nodeId: this.#options.nodeId } },
-      })
-      const logs = taskIds.map((taskId) => this.#read(taskId, subscription, abort.signal))
-      const sequences = subscription.follow ? logs : [mergeByTime(logs, timeOf)]
+      const { id, taskIds, startedTaskIds, kept } = subscription
+      const start = { subscriptionId: id, nodeId: this.#options.nodeId, canSearch: true }
+      await send({ body: { kind: 'start', start } })
+      const { follow, stdout, stderr, tail, sinceMs, untilMs, grep } = subscription
+      const options = { follow, stdout, stderr, tail, sinceMs, untilMs, grep, signal: abort.signal }
+      const logs = taskIds.map((taskId) =>
+        this.#read(taskId, { ...options, isStarted: startedTaskIds.includes(taskId) }),
+      )
+      if (kept !== undefined) logs.push(this.#readKept(kept, options))
+      const sequences = follow ? logs : [mergeByTime(logs, timeOf)]
       await Promise.all(sequences.map((parts) => publishParts(parts, send)))
       stream.end()
       // Keep the gRPC stream open until the manager confirms that it has received all log lines.
@@ -115,23 +132,55 @@ export class LogPublisher {
    * Yields a task's output, followed by an end marker. The marker carries the error if the log
    * could not be read.
    */
-  async *#read(
-    taskId: string,
-    subscription: LogSubscription,
-    signal: AbortSignal,
-  ): AsyncGenerator<Part, void> {
+  async *#read(taskId: string, options: LogOptions): AsyncGenerator<Part, void> {
     let error = ''
     try {
-      const { follow, stdout, stderr, tail, sinceMs, untilMs, startedTaskIds } = subscription
-      const isStarted = startedTaskIds.includes(taskId)
-      const options = { follow, stdout, stderr, tail, sinceMs, untilMs, isStarted, signal }
-      for await (const piece of this.#options.runtime.logs(taskId, options))
-        yield { kind: 'piece', taskId, piece }
+      for await (const piece of this.#open(taskId, options)) yield { kind: 'piece', taskId, piece }
     } catch (cause) {
-      error = cause instanceof SwarmError ? cause.message : 'the log could not be read'
+      error = describe(cause)
     }
-    if (!signal.aborted) yield { kind: 'end', taskId, error }
+    if (!options.signal.aborted) yield { kind: 'end', taskId, error }
   }
+
+  /** Yields the output of the selected removed tasks, followed by one end marker for all. */
+  async *#readKept(selector: KeptSelector, options: LogOptions): AsyncGenerator<Part, void> {
+    const { nodeId, keptLogs, listTasks } = this.#options
+    const read = (taskId: string, given: LogOptions) => this.#open(taskId, given)
+    let error = ''
+    try {
+      const node = keptLogs && { nodeId, keptLogs, listTasks, read }
+      const sources = (node ? await listKeptSources(node, selector, options) : []).map(
+        ({ owner: { taskId, serviceId, serviceName, place, beganMs }, tail }) => ({
+          beganMs,
+          async *[Symbol.asyncIterator](): AsyncGenerator<Part, void> {
+            const origin = { serviceId, serviceName, place }
+            try {
+              if (options.signal.aborted) return
+              for await (const piece of read(taskId, { ...options, tail }))
+                yield { kind: 'piece', taskId, piece, origin }
+            } catch (cause) {
+              // One damaged log must not hide the others.
+              error = describe(cause)
+            }
+          },
+        }),
+      )
+      yield* mergeByTime(sources, timeOf)
+    } catch (cause) {
+      error = describe(cause)
+    }
+    if (!options.signal.aborted) yield { kind: 'end', taskId: KEPT_LOGS, error }
+  }
+
+  /** A task can be removed between a manager's request and the read. */
+  #open(taskId: string, options: LogOptions): AsyncIterable<LogPiece> {
+    const { runtime, keptLogs } = this.#options
+    return keptLogs?.has(taskId) ? keptLogs.read(taskId, options) : runtime.logs(taskId, options)
+  }
+}
+
+function describe(cause: unknown): string {
+  return cause instanceof SwarmError ? cause.message : 'the log could not be read'
 }
 
 async function publishParts(parts: AsyncIterable<Part>, send: Send): Promise<void> {
@@ -139,8 +188,9 @@ async function publishParts(parts: AsyncIterable<Part>, send: Send): Promise<voi
     const [first] = batch
     if (first === undefined) continue
     const { taskId } = first
+    const origin = first.kind === 'piece' ? first.origin : undefined
     const lines = batch.flatMap((part) => (part.kind === 'piece' ? [part.piece] : []))
-    if (lines.length > 0) await send({ body: { kind: 'lines', lines: { taskId, lines } } })
+    if (lines.length > 0) await send({ body: { kind: 'lines', lines: { taskId, lines, origin } } })
     const end = batch.at(-1)
     if (end?.kind === 'end')
       await send({ body: { kind: 'end', end: { taskId, error: end.error } } })

@@ -47,6 +47,11 @@ export class LogReader {
     await this.#queues.get(ask)?.push(event)
   }
 
+  /** Tells a client that follows about missing lines at once. */
+  warn(message: string): void {
+    void this.#common?.push({ kind: 'gap', message })
+  }
+
   close(ask: string): void {
     if (this.#common === undefined) this.#queues.get(ask)?.end()
     else this.#queues.delete(ask)
@@ -85,18 +90,18 @@ export class LogReader {
   }
 }
 
-class Queue implements AsyncIterable<LineEvent> {
-  #waiting: LineEvent[] = []
+class Queue implements AsyncIterable<LogEvent> {
+  #waiting: LogEvent[] = []
   #bytes = 0
   #isEnded = false
   #isCancelled = false
   #wakeReader: () => void = () => undefined
   #wakeWriters: (() => void)[] = []
 
-  async push(event: LineEvent): Promise<void> {
+  async push(event: LogEvent): Promise<void> {
     if (this.#isCancelled) return
     this.#waiting.push(event)
-    this.#bytes += LINE_BYTES + event.line.text.length
+    this.#bytes += LINE_BYTES + (event.kind === 'line' ? event.line.text.length : 0)
     this.#wakeReader()
     if (this.#bytes >= WAITING_BYTES)
       await new Promise<void>((resolve) => this.#wakeWriters.push(resolve))
@@ -113,7 +118,7 @@ class Queue implements AsyncIterable<LineEvent> {
     this.end()
   }
 
-  async *[Symbol.asyncIterator](): AsyncGenerator<LineEvent, void> {
+  async *[Symbol.asyncIterator](): AsyncGenerator<LogEvent, void> {
     for (;;) {
       yield* this.#take()
       if (this.#waiting.length > 0) continue
@@ -124,7 +129,7 @@ class Queue implements AsyncIterable<LineEvent> {
     }
   }
 
-  #take(): readonly LineEvent[] {
+  #take(): readonly LogEvent[] {
     const taken = this.#waiting
     this.#waiting = []
     this.#bytes = 0
@@ -135,6 +140,6 @@ class Queue implements AsyncIterable<LineEvent> {
   }
 }
 
-function timeOf({ line }: LineEvent): Timed {
-  return line
+function timeOf(event: LogEvent): Timed {
+  return event.kind === 'line' ? event.line : { timestampMs: 0, timestampNs: 0 }
 }

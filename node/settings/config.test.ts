@@ -127,6 +127,7 @@ describe('invalid settings are refused by name', () => {
     [['--api', 'unix://relative'], /--api "unix:\/\/relative" is neither/],
     [['--api', 'tcp://'], /--api "tcp:\/\/" is neither/],
     [['--api-name', 'a b'], /--api-name "a b" is not a valid host name/],
+    [['--kept-logs-max-size', 'much'], /--kept-logs-max-size "much" is not a valid amount/],
     [['--audit-max-size', '1k'], /--audit-max-size "1k" is not a size/],
     [['--audit-max-age', 'soon'], /--audit-max-age "soon" is not a duration/],
     [['--audit-log-driver', 'local'], /--audit-log-driver "local" must be one of/],

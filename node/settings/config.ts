@@ -28,6 +28,8 @@ export type Config = {
   /** Additional names for the server certificate of the API's HTTPS listener. */
   readonly apiNames: readonly string[]
   readonly audit: AuditSettings
+  /** The disk space for the logs of removed tasks. With 0, none are kept. */
+  readonly keptLogsBytesMax: number
   /**
    * The certificate files for mutual TLS on `tcp://` listeners. Without them, these listeners
    * authenticate clients with tokens.
@@ -79,6 +81,7 @@ const DEFAULTS = {
   'raft-listen': `0.0.0.0:${RAFT_PORT}`,
   'advertise-addr': '',
   'log-level': 'info',
+  'kept-logs-max-size': '1g',
 }
 
 const OPTIONS = {
@@ -89,6 +92,7 @@ const OPTIONS = {
   'audit-max-age': { type: 'string' },
   'audit-log-driver': { type: 'string' },
   'audit-log-opt': { type: 'string', multiple: true },
+  'kept-logs-max-size': { type: 'string' },
   'api-tls-ca': { type: 'string' },
   'api-tls-cert': { type: 'string' },
   'api-tls-key': { type: 'string' },
@@ -146,6 +150,7 @@ export function parseConfig(args: readonly string[]): Config {
       driver: textOf(values, 'audit-log-driver'),
       options: listOf(values, 'audit-log-opt'),
     }),
+    keptLogsBytesMax: amountOf(values, 'kept-logs-max-size', findBytes, 'like 500m or 2g, or 0'),
     apiTls: tlsOf(values),
     apiVersionMin: apiVersionOf(values),
     listen: addressOf(values, 'listen', CONTROL_PORT) ?? DEFAULTS.listen,

@@ -11,6 +11,7 @@ import { BACKUPS } from './backups.ts'
 import { CLUSTER } from './cluster.ts'
 import { FOLLOWING } from './following.ts'
 import { LOGINS } from './logins.ts'
+import { LOGS } from './logs.ts'
 import { NOTIFICATIONS } from './notifications.ts'
 import { PROBLEMS } from './problems.ts'
 import { PRODUCTION } from './production.ts'
@@ -28,6 +29,7 @@ export const OPERATIONS = {
   ...CLUSTER,
   ...FOLLOWING,
   ...LOGINS,
+  ...LOGS,
   ...NOTIFICATIONS,
   ...PROBLEMS,
   ...PRODUCTION,

@@ -247,6 +247,31 @@ test('a user follows, pauses and filters the logs of all tasks', async () => {
   expect(page.url()).toMatch(/logs\?find=RED$/)
 })
 
+test('a user searches the logs of a service, and of a removed stack', async () => {
+  const command = ['sh', '-c', `echo other; echo last words; ${STOPPABLE}`]
+  await create({
+    ...serviceSpec({ name: 'past_web', command }),
+    Labels: { 'com.docker.stack.namespace': 'past' },
+  })
+  await visit('services/past_web/logs')
+  const log = page.getByRole('log')
+  await expectText(log, 'last words')
+  const search = async (text: string): Promise<void> => {
+    await page.getByLabel('Text in all logs').fill(text)
+    await button('Search logs').click()
+  }
+
+  await search('absent')
+  await expectText(log, 'No line contains this text')
+  await cluster.call(cluster.host(1), 'DELETE', '/services/past_web')
+  await page.getByText('There is no such service').waitFor()
+  await visit('stacks/past/logs')
+  await expectText(log, 'other')
+  await search('words')
+
+  await expect.poll(() => log.innerText()).toMatch(/^\w+ \d+ \S+ past_web\S* last words$/)
+})
+
 test('a user opens a shell in a task on another node', async () => {
   const worker = await cluster.nodeOf(cluster.host(1), cluster.host(2))
   const tasks = await cluster.untilRunning(cluster.host(1), 'web', 2)

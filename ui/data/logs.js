@@ -1,8 +1,8 @@
-/** Follows the logs of a service, a task or a container, and keeps their newest lines. */
+/** Follows the logs of a service, a task or a container, and keeps their newest lines. Also searches logs. */
 import { useEffect, useRef, useState } from 'preact/hooks'
 import { LINES_MAX, mergeLines, newLogParser } from '../model/log-lines.js'
 import { isActive } from './activity.js'
-import { keepFollowing, readChunks, send } from './api.js'
+import { formatRequest, keepFollowing, readChunks, send } from './api.js'
 
 /** @import { Line, LogLine } from '../model/log-lines.js' */
 
@@ -17,6 +17,29 @@ const FORMAT = 'stdout=1&stderr=1&timestamps=1&details=1'
 export async function readLastLines(task, count, signal) {
   const response = await send(`GET /tasks/${task}/logs?${FORMAT}&tail=${count}`, { signal })
   return mergeLines([], newParser(response)(new Uint8Array(await response.arrayBuffer())))
+}
+
+/**
+ * Searches on the nodes, also in the logs of removed tasks. `missing` says which logs were not read.
+ * @param {{ stack?: string, service?: string, grep: string, tail: string }} wanted
+ * @param {AbortSignal} signal
+ */
+export async function searchLogs(wanted, signal) {
+  const request = formatRequest('GET /logs', { ...wanted, timestamps: true, details: true })
+  const response = await send(request, { signal })
+  const parse = newParser(response)
+  /** @type {LogLine[]} */
+  let found = []
+  for await (const chunk of readChunks(response))
+    found = [...found, ...parse(chunk)].slice(-LINES_MAX - 1)
+  const missing = found.filter(({ task }) => task === '').map(({ text }) => text)
+  return {
+    lines: mergeLines(
+      [],
+      found.filter(({ task }) => task !== ''),
+    ),
+    missing,
+  }
 }
 
 /** @param {Response} response */

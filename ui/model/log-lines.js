@@ -9,6 +9,7 @@ import { splitStyles } from './ansi.js'
  * @typedef {object} LogLine
  * @property {string} time with nine decimal places, so times can be compared as text
  * @property {string} task the ID of the task; empty for a message of the manager
+ * @property {string} [name] in a search, the name of the removed task, or else of the service
  * @property {string} text
  * @property {boolean} isError whether the task wrote the line to its standard error
  *
@@ -21,6 +22,8 @@ const STDERR = 2
 const NEWLINE = 10
 const PREFIX = /^(\d{4}-\S+Z) (\S*) /
 const TASK = /com\.docker\.swarm\.task\.id=(\w+)/
+const TASK_NAME = /com\.docker\.swarm\.task\.name=([\w.-]+)/
+const SERVICE_NAME = /com\.docker\.swarm\.service\.name=([\w.-]+)/
 /** Log lines longer than this are truncated, because they would slow the page down. */
 const LENGTH_MAX = 16_384
 
@@ -63,7 +66,8 @@ function parseLine(raw, isError) {
   const [prefix = '', time = '', details = ''] = PREFIX.exec(raw) ?? []
   const text = raw.slice(prefix.length).replace(/\r?\n$/, '')
   const cut = text.length > LENGTH_MAX ? `${text.slice(0, LENGTH_MAX)}…` : text
-  return { time, task: TASK.exec(details)?.[1] ?? '', text: cut, isError }
+  const name = (TASK_NAME.exec(details) ?? SERVICE_NAME.exec(details))?.[1]
+  return { time, task: TASK.exec(details)?.[1] ?? '', ...(name && { name }), text: cut, isError }
 }
 
 /**

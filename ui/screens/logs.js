@@ -1,20 +1,22 @@
 /**
  * Shows the merged logs of a service's tasks, or the log of a standalone container. It follows new
- * lines until the user scrolls up.
+ * lines until the user scrolls up. A search runs on the nodes, and includes the logs of removed tasks.
  */
 import { useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks'
-import { useLogs } from '../data/logs.js'
+import { searchLogs, useLogs } from '../data/logs.js'
 import { html } from '../html.js'
 import { splitStyles } from '../model/ansi.js'
 import { nameOfNode, nameOfTask } from '../model/cluster-state.js'
 import { escapeControls, plural } from '../model/format.js'
 import { LINES_MAX } from '../model/log-lines.js'
 import { hasEnded } from '../model/status.js'
-import { readQuery } from '../router.js'
-import { Command } from '../widgets/basics.js'
+import { readQuery, setQuery } from '../router.js'
+import { Command, Loading } from '../widgets/basics.js'
 import { QueryCheckbox, QueryInput, QuerySelect } from '../widgets/fields.js'
+import { useLoaded } from '../widgets/loading.js'
 import { sortTasks } from './task-table.js'
 
+/** @import { ClusterState } from '../model/cluster-state.js' */
 /** @import { Line } from '../model/log-lines.js' */
 /** @import { ContainerProps } from './container.js' */
 /** @import { TabProps } from './service.js' */
@@ -27,11 +29,20 @@ import { sortTasks } from './task-table.js'
 const BLOCK_LINES = 100
 const FIRST_LINES = 3_000
 const TAIL_MAX = 1_000
+/** Without a text to search for, this many lines of each task are shown. */
+const LAST_LINES = 100
 const END_PIXELS = 24
 const TASK_COLOURS = [4, 2, 5, 3, 6]
 
 /** @param {TabProps} props */
 export function LogsTab({ state, service, tasks }) {
+  if (readQuery('grep') !== '')
+    return html`<${LogSearch} state=${state} kind="service" name=${service.Name} />`
+  return html`<${FollowedLogs} ...${{ state, service, tasks }} />`
+}
+
+/** @param {TabProps} props */
+function FollowedLogs({ state, service, tasks }) {
   const task = tasks.find(({ ID }) => ID === readQuery('task'))?.ID
   const placed = sortTasks(state, tasks).filter(({ Node }) => Node !== '')
   // Task names are cached, because a task's log lines stay on screen after the task is removed.
@@ -51,9 +62,75 @@ export function LogsTab({ state, service, tasks }) {
       <${QueryInput} name="find" label="Filter lines" />
       <${QuerySelect} name="task" label="Task" options=${[['', 'all tasks'], ...options]} />
       <${QueryCheckbox} name="wrap" label="Wrap lines" />
+      <${SearchForm} />
     </div>
     <${LogView} key=${task} path=${task ? `/tasks/${task}` : `/services/${service.ID}`} name=${service.Name} ...${{ tail, sources }} />
     <${Command} words=${['service', 'logs', '--follow', task ?? service.Name]} />`
+}
+
+/** @param {{ onSearch?: () => void }} props */
+function SearchForm({ onSearch }) {
+  const [text, setText] = useState(readQuery('grep'))
+  /** @param {Event} event */
+  const onSubmit = (event) => {
+    event.preventDefault()
+    setQuery('grep', text)
+    onSearch?.()
+  }
+  /** @param {{ currentTarget: HTMLInputElement }} event */
+  const onInput = ({ currentTarget }) => setText(currentTarget.value)
+  return html`
+    <form class="row" role="search" onSubmit=${onSubmit}>
+      <input type="search" aria-label="Text in all logs" placeholder="Text in all logs" value=${text} onInput=${onInput} />
+      <button type="submit">Search logs</button>
+    </form>`
+}
+
+/** The stack or service may have been removed. @param {{ state: ClusterState, kind: 'stack' | 'service', name: string }} props */
+export function LogSearch({ state, kind, name }) {
+  const grep = readQuery('grep')
+  const tail = String(grep ? TAIL_MAX : LAST_LINES)
+  const [round, setRound] = useState(0)
+  const key = JSON.stringify([kind, name, grep, round])
+  return html`
+    <div class="toolbar">
+      <${SearchForm} onSearch=${() => setRound(round + 1)} />
+      <${QueryCheckbox} name="wrap" label="Wrap lines" />
+    </div>
+    <${Found} key=${key} ...${{ state, kind, name, grep, tail }} />
+    <${Command} words=${[kind, 'logs', '--tail', tail, ...(grep ? [`--grep=${grep}`] : []), name]} />`
+}
+
+/** @param {{ state: ClusterState, kind: string, name: string, grep: string, tail: string }} props */
+function Found({ state, kind, name, grep, tail }) {
+  const { value, error } = useLoaded(
+    (signal) => searchLogs({ [kind]: name, grep, tail }, signal),
+    [],
+  )
+  if (error) return html`<p class="box failed" role="status">${error}</p>`
+  if (value === undefined) return html`<${Loading} />`
+  const { lines, missing } = value
+  /** @type {Sources} */
+  const sources = new Map()
+  for (const line of lines) {
+    if (sources.has(line.task)) continue
+    const task = state.tasks.get(line.task)
+    const colour = TASK_COLOURS[sources.size % TASK_COLOURS.length] ?? 0
+    sources.set(line.task, { name: task ? nameOfTask(state, task) : (line.name ?? ''), colour })
+  }
+  const blocks = Map.groupBy(lines, ({ number }) => Math.floor(number / BLOCK_LINES))
+  return html`
+    ${missing.map((text) => html`<p class="box failed" role="status">${text}</p>`)}
+    <div class="card logs">
+      <div class="row">
+        <span class="muted">${plural(lines.length, 'line')}, at most the last ${tail} of each task${lines.length === LINES_MAX && ', older ones were dropped'}</span>
+        <span class="row end"><button onClick=${() => download(`${name}.log`, lines, sources)}>Download</button></span>
+      </div>
+      <div class="pane ${readQuery('wrap') && 'wrap'}" role="log" aria-live="off" aria-label="Log lines" tabindex="0">
+        ${[...blocks].map(([key, own]) => html`<${Block} key=${key} lines=${own} find=${grep.toLowerCase()} sources=${sources} hasDate />`)}
+        ${lines.length === 0 && html`<p class="muted">${grep ? 'No line contains this text. Case matters.' : 'No output yet.'}</p>`}
+      </div>
+    </div>`
 }
 
 /** @param {ContainerProps} props */
@@ -113,22 +190,22 @@ function LogView({ path, node, name, tail, sources }) {
     </div>`
 }
 
-/** @param {{ lines: Line[], sources: Sources, find: string }} props */
-function Block({ lines, sources, find }) {
+/** @param {{ lines: Line[], sources: Sources, find: string, hasDate?: boolean }} props */
+function Block({ lines, sources, find, hasDate = false }) {
   const isNamed = lines.every(({ task }) => sources.has(task))
   return useMemo(
     () =>
-      html`<div class="block" style=${{ '--lines': lines.length }}>${lines.map((line) => showLine(line, sources, find))}</div>`,
+      html`<div class="block" style=${{ '--lines': lines.length }}>${lines.map((line) => showLine(line, sources, find, hasDate))}</div>`,
     [lines[0], lines.at(-1), lines.length, find, isNamed],
   )
 }
 
-/** @param {Line} line @param {Sources} sources @param {string} find */
-function showLine({ number, time, task, text, isError }, sources, find) {
+/** @param {Line} line @param {Sources} sources @param {string} find @param {boolean} hasDate */
+function showLine({ number, time, task, text, isError }, sources, find, hasDate) {
   const source = sources.get(task)
   return html`
     <div key=${number} class=${isError ? 'stderr' : undefined}>
-      <time title=${time}>${time && new Date(time).toTimeString().slice(0, 8)}</time>${' '}
+      <time title=${time}>${hasDate && `${new Date(time).toDateString().slice(4, 10)} `}${time && new Date(time).toTimeString().slice(0, 8)}</time>${' '}
       <b class="ansi-${source?.colour}" title=${task}>${source?.name ?? task.slice(0, 12)}</b>${' '}
       ${splitStyles(text).map((part) => html`<span class="ansi-${part.colour} ${part.isBold ? 'bold' : ''}">${markMatches(part.text, find)}</span>`)}
     </div>`

@@ -33,11 +33,17 @@ const TABS = new Map([
   ['settings', lazy(async () => (await import('./service-settings.js')).SettingsTab)],
 ])
 
+const LogSearch = lazy(async () => (await import('./logs.js')).LogSearch)
+
 /** @param {{ state: ClusterState, name: string, tab: string }} props */
 export function ServiceScreen({ state, name, tab }) {
   const service = [...state.services.values()].find(({ Name }) => Name === name)
+  if (service === undefined && tab === 'logs')
+    return html`
+      <${Heading} title=${name} above=${html`<a href="#/services">Services</a>`} summary="There is no such service, but the nodes may still keep its logs." />
+      <${LogSearch} kind="service" ...${{ state, name }} />`
   if (service === undefined)
-    return html`<${Empty} title=${`There is no service ${name}`}>It was removed, or you may not see it.<//>`
+    return html`<${Empty} title=${`There is no service ${name}`}>It was removed, or you may not see it. The nodes may still keep <a href=${href('services', name, 'logs')}>its logs</a>.<//>`
   const tasks = [...state.tasks.values()].filter((task) => task.Service === service.ID)
   const [section = ''] = pathOf(service)
   const stack = stackOf(service)

@@ -13,7 +13,7 @@ import { href } from '../router.js'
 import { Ago, Empty, Heading, Loading } from '../widgets/basics.js'
 import { Tabs } from '../widgets/details.js'
 import { ActionDialog, DialogButton } from '../widgets/dialog.js'
-import { usePolled } from '../widgets/loading.js'
+import { lazy, usePolled } from '../widgets/loading.js'
 import { notify } from '../widgets/notices.js'
 import { StackHistoryTab } from './history.js'
 import { Protection } from './protection.js'
@@ -28,6 +28,7 @@ import { VolumeSection } from './volume-table.js'
 /** @import { ClusterState } from '../model/cluster-state.js' */
 
 const BRANCH_POLL_MS = 2_000
+const LogSearch = lazy(async () => (await import('./logs.js')).LogSearch)
 
 /** @param {{ state: ClusterState, name: string, tab: string }} props */
 export function StackScreen({ state, name, tab }) {
@@ -40,7 +41,7 @@ export function StackScreen({ state, name, tab }) {
   const stack =
     listStacks(state).find(({ ID }) => ID === name) ?? (branch && toUndeployedStack(branch))
   if (stack === undefined && value === undefined && error === '') return html`<${Loading} />`
-  if (stack === undefined) return html`<${MissingStack} ...${{ name, tab }} />`
+  if (stack === undefined) return html`<${MissingStack} ...${{ state, name, tab }} />`
   const { services, status, running, desired, updatedMs } = stack
   const isDeployed = services.length > 0
   const labels = services[0]?.Labels ?? { [STACK_LABEL]: name }
@@ -60,6 +61,7 @@ export function StackScreen({ state, name, tab }) {
     <${VolumeSection} ...${{ state, volumes }} />`
   const tabs = [
     ['', 'Services'],
+    isDeployed && may('service:logs', labels) && ['logs', 'Logs'],
     isDeployed && ['file', 'File'],
     ['variables', 'Variables'],
     ['routes', 'Routes'],
@@ -73,19 +75,20 @@ export function StackScreen({ state, name, tab }) {
     <${PreviewBox} stack=${name} updatedMs=${updatedMs} />
     <${Tabs} path=${['stacks', name]} current=${tab} tabs=${tabs} />
     ${tab === '' && overview}
+    ${tab === 'logs' && html`<${LogSearch} kind="stack" ...${{ state, name }} />`}
     ${tab === 'file' && html`<${FileTab} ...${{ name, isEditable }} />`}
     ${tab === 'variables' && html`<${VariablesTab} stack=${name} ...${{ updatedMs, branch }} />`}
     ${tab === 'routes' && html`<${RoutesTab} stack=${name} ...${{ state, services, updatedMs, isEditable }} />`}
     ${tab === 'history' && html`<${StackHistoryTab} ...${{ name, updatedMs, isEditable }} />`}`
 }
 
-/** The variables of a stack stay after its removal, and can be stored before its first deployment. @param {{ name: string, tab: string }} props */
-function MissingStack({ name, tab }) {
-  if (tab !== 'variables')
-    return html`<${Empty} title=${`There is no stack ${name}`}>It was removed, or you may not see it. It may still have <a href=${href('stacks', name, 'variables')}>stored variables</a>.<//>`
+/** The variables of a stack stay after its removal, and can be stored before its first deployment. @param {{ state: ClusterState, name: string, tab: string }} props */
+function MissingStack({ state, name, tab }) {
+  if (tab !== 'variables' && tab !== 'logs')
+    return html`<${Empty} title=${`There is no stack ${name}`}>It was removed, or you may not see it. It may still have <a href=${href('stacks', name, 'variables')}>stored variables</a> and <a href=${href('stacks', name, 'logs')}>logs</a>.<//>`
   return html`
     <${Heading} title=${name} above=${html`<a href="#/stacks">Stacks</a>`} summary="This stack is not deployed." />
-    <${VariablesTab} stack=${name} updatedMs=${0} />`
+    ${tab === 'logs' ? html`<${LogSearch} kind="stack" ...${{ state, name }} />` : html`<${VariablesTab} stack=${name} updatedMs=${0} />`}`
 }
 
 /** @param {{ stack: string, count: number, onClose: () => void }} props */

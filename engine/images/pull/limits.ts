@@ -3,9 +3,11 @@
  * such limits, so this file monitors disk usage while an image is downloaded and unpacked, and
  * cancels the work if usage gets too high.
  */
+
 import { statfs } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
 import { SwarmError } from '../../../lib/errors.ts'
+import { makeRoom } from '../../runtime/expendable-files.ts'
 
 export type ImageLimits = {
   readonly freeBytesMin: number
@@ -25,6 +27,7 @@ export async function findDiskFullError(
   folder: string,
   { freeBytesMin }: Pick<ImageLimits, 'freeBytesMin'>,
 ): Promise<SwarmError | undefined> {
+  await makeRoom(folder)
   const { bavail, bsize, files, ffree } = await statfs(folder)
   const freeBytes = bavail * bsize
   const facts = { image, freeBytes }

@@ -1,9 +1,11 @@
 /** Restores one backup of a repository into a folder. */
+
 import { mkdtemp, readdir, rename, rm, statfs } from 'node:fs/promises'
 import { MIB } from '../../../lib/amount.ts'
 import { SECOND_MS } from '../../../lib/clock.ts'
 import { isCode, messageOf, SwarmError } from '../../../lib/errors.ts'
 import { type Json, numberAt, textAt } from '../../../lib/json/json.ts'
+import { countExpendable } from '../../runtime/expendable-files.ts'
 import type { Programs } from '../../runtime/programs.ts'
 import { sandboxed } from '../../runtime/sandbox.ts'
 import type { JobOptions } from '../../runtime/volume-data.ts'
@@ -42,7 +44,7 @@ export function keepsHoles(repository: Repository): boolean {
 /** Returns whether `bytes` would take less than half of the room that the disk can spare. */
 export async function hasSpareRoom(folder: string, bytes: number): Promise<boolean> {
   const { bavail, bsize } = await statfs(folder)
-  return 2 * bytes + SPARE_BYTES <= bavail * bsize
+  return 2 * bytes + SPARE_BYTES <= bavail * bsize + (await countExpendable(folder))
 }
 
 /** Restores the backup into the empty `folder`. */

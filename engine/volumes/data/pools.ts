@@ -3,6 +3,7 @@
  * is a subvolume if the node's disk has btrfs, and otherwise a file system in a preallocated loop file.
  * Data that shares nothing with a pool gets a new one, so that it cannot fill the old one.
  */
+
 import { randomBytes } from 'node:crypto'
 import {
   mkdir,
@@ -21,6 +22,7 @@ import { isCode, messageOf, SwarmError } from '../../../lib/errors.ts'
 import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
 import type { Log } from '../../../lib/log.ts'
 import { ignoreMissing } from '../../../lib/system-error.ts'
+import { makeRoom } from '../../runtime/expendable-files.ts'
 import {
   type Commands,
   eraseFolder,
@@ -248,6 +250,7 @@ async function chooseReserve(
   takenBytes: number,
 ): Promise<number> {
   const bytes = Math.min(Math.ceil(sizeBytes / 2 / MIB) * MIB, RESERVE_BYTES_MAX)
+  await makeRoom(folder, sizeBytes + 2 * bytes - takenBytes)
   const { freeBytes } = await readSpace(folder)
   return sizeBytes + 2 * bytes <= freeBytes + takenBytes ? bytes : 0
 }

@@ -8,6 +8,7 @@ import { getRoomBytes } from '../../../rules/data/growth.ts'
 import { NODE_VOLUMES_MAX } from '../../../rules/node-reports.ts'
 import { ANONYMOUS_LABEL, driverOf, VOLUME_NAME } from '../../../rules/volume-options.ts'
 import type { DockerEngine } from '../../containerd/docker-engine.ts'
+import { countExpendable } from '../../runtime/expendable-files.ts'
 import { isStorageDaemonFit, PROGRAM } from '../blocks/storage-daemon.ts'
 import { type Commands, listEntries, readSpace } from '../commands.ts'
 import { findLocalFiles, findShownRecord } from '../volume-record.ts'
@@ -95,7 +96,9 @@ export class Support {
     const space = await readSpace(directory)
       .catch(() => readSpace(dirname(directory)))
       .catch(() => undefined)
-    if (space !== undefined) this.#roomBytes = getRoomBytes(space, this.#roomBytes)
+    if (space === undefined) return this.#roomBytes
+    const freeBytes = space.freeBytes + (await countExpendable(directory))
+    this.#roomBytes = getRoomBytes({ ...space, freeBytes }, this.#roomBytes)
     return this.#roomBytes
   }
 

@@ -1,0 +1,52 @@
+/**
+ * Reads logs for `service logs` and `stack logs`, including those of removed tasks. An older daemon
+ * has only Docker's routes, which cannot search.
+ */
+import { STREAMS } from '../../lib/docker/frames.ts'
+import { SwarmError } from '../../lib/errors.ts'
+import type { Input } from '../../rules/api/operations.ts'
+import type { Invocation } from '../command.ts'
+import { DaemonRefusal, lacksRoute } from '../daemon-refusal.ts'
+import { type Frame, readFrames } from '../frames.ts'
+import { untilInterrupted } from '../interrupt.ts'
+import { readLogQuery } from '../log-flags.ts'
+import { exitWith, usageError } from '../usage-error.ts'
+
+export type LogReading = {
+  /** The parameters that select the services, and the format of the lines. */
+  readonly query: Input<'GET /logs'>
+  readonly print: (frame: Frame) => Promise<void>
+  readonly printFromOlderDaemon: (signal: AbortSignal) => Promise<void>
+}
+
+/** A search that has missed some logs ends with the exit code 1, so that no script trusts it. */
+export async function readLogs(
+  { flags, world, client }: Invocation,
+  { query, print, printFromOlderDaemon }: LogReading,
+): Promise<void> {
+  const grep = flags.text('grep')
+  if (grep === '') throw usageError('--grep needs a text to search for')
+  const { tail, since, until } = readLogQuery(flags, world.nowMs())
+  const [follow, timestamps] = [flags.has('follow'), flags.has('timestamps')]
+  const input = { tail, since, until, follow, timestamps, grep, ...query }
+  await untilInterrupted(world, async (signal) => {
+    let isComplete = true
+    try {
+      for await (const frame of readFrames(client.askForBytes('GET /logs', input, { signal })))
+        if (frame.stream !== STREAMS.error) await print(frame)
+        else {
+          isComplete = false
+          world.warn(frame.data.toString().trimEnd())
+        }
+    } catch (error) {
+      if (!(error instanceof DaemonRefusal) || error.code !== 'not-found') throw error
+      if (!lacksRoute(error)) throw new SwarmError('not-found', error.refusal.message)
+      if (grep === undefined) return printFromOlderDaemon(signal)
+      throw new SwarmError(
+        'unimplemented',
+        `the daemon at ${client.host} runs an older version and cannot search: upgrade it, or leave out --grep`,
+      )
+    }
+    if (grep !== undefined && !isComplete) throw exitWith(1)
+  })
+}
