@@ -98,9 +98,9 @@ export function handleWrite(view: View, request: WriteRequest, context: HandlerC
   const authored = { ...context, author: findAuthor(view, request) }
   const handled = dispatch(view, request, authored)
   const { changes: own, reply } = withTagFollowings(view, request, handled, context.wallMs)
+  checkVolumeCounts(view, own)
   const changes = withPreviews(view, own, context.random)
   checkObjectSizes(view, changes)
-  checkVolumeCounts(view, changes)
   const recorded = changes.map((change) =>
     change.table === 'services' && change.kind !== 'remove'
       ? { ...change, object: withRevision(occasionOf(view, authored), change.object) }

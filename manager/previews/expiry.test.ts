@@ -344,6 +344,12 @@ test('a stack that exists neither gains an expiry nor expires without the flag',
   expect(() => swarm.change('expire')).toThrow('is no preview')
 })
 
+test('a huge number of volumes is refused before their names are listed', () => {
+  const wanted = { mounts: ['pr_{{.Task.Slot}}'], replicas: 2 ** 40 }
+
+  expect(() => new Swarm().deploy(wanted)).toThrow('at most 2000 volumes')
+})
+
 test('a node of an older version keeps previews away', () => {
   const swarm = new Swarm()
   swarm.describe('n2', { version: CLUSTER_VERSION - 1 })

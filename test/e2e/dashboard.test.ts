@@ -337,6 +337,30 @@ volumes:
   await expectText(page.getByRole('table', { name: 'Volumes' }), /shop_data\s+h\d\s+shop_cart/)
 })
 
+test('a user keeps one preview, and lets another expire', async () => {
+  for (const name of ['pr-1', 'pr-2']) {
+    const Labels = { 'com.docker.stack.namespace': name }
+    const Services = [{ Spec: { ...serviceSpec({ name: `${name}_web`, replicas: 0 }), Labels } }]
+    const body = { Services, ExpiresSeconds: 7_200 }
+    await cluster.call(cluster.host(1), 'POST', `/tsswarm/v1/stacks/${name}`, body)
+  }
+  await visit('stacks')
+  await expectText(page.getByRole('row', { name: /pr-1/ }), /in \d/)
+
+  await visit('stacks/pr-1')
+  await expectText(page.getByRole('main'), /This stack is a preview. It removes itself in \d/)
+  await look(page, 'preview')
+  await button('Keep').click()
+  await confirm('Keep')
+  await button('Keep').waitFor({ state: 'detached' })
+  await visit('stacks/pr-2')
+  await button('Expire now').click()
+  await confirm('Expire')
+
+  await expectText(page.getByRole('main'), /There is no stack pr-2/)
+  await cluster.call(cluster.host(1), 'DELETE', '/tsswarm/v1/stacks/pr-1')
+})
+
 test('the file of a stack hides the values of variables until the user asks', async () => {
   await visit('stacks/shop/file?file=generated')
   const file = page.getByLabel('Compose file')

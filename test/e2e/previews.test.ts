@@ -168,6 +168,9 @@ test('sixty previews cause one order', async () => {
     await cluster.call(host, 'POST', `/tsswarm/v1/stacks/${name}`, body)
   }
 
-  for (const name of names) await expect.poll(() => visit(host, name), SLOW).toMatch(/^503/)
+  // A route without a task answers late, so the visits go together.
+  const visitAll = (): Promise<readonly string[]> =>
+    Promise.all(names.map((name) => visit(host, name)))
+  await expect.poll(visitAll, SLOW).toEqual(names.map(() => expect.stringMatching(/^503/)))
   expect(pebble.orders).toBe(1)
 })

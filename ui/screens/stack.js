@@ -107,6 +107,6 @@ function RemoveDialog({ stack, count, onClose }) {
   }
   return html`
     <${ActionDialog} title=${`Remove ${stack}`} verb="Remove" isDestructive words=${['stack', 'rm', stack]} ...${{ run, onClose }}>
-      <p>This removes ${plural(count, 'service')}, and the networks, secrets and configs of the stack. It forgets its routes, and follows no branch any more. Volumes and stored variables stay.</p>
+      <p>This removes ${plural(count, 'service')}, and the networks, secrets and configs of the stack. It forgets its routes, and follows no branch any more. Volumes and stored variables stay, those of a preview only until it expires.</p>
     <//>`
 }

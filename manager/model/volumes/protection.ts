@@ -35,8 +35,8 @@ export function protect(view: View, volume: SwarmVolume): SwarmVolume {
   const { settings = emptyVolumeSettings, declared = emptyVolumeSettings } = volume
   const { given = emptyVolumeSettings, sizeBytes } = volume.production ?? emptyVolumeProduction
   const nightly = findNightlyBackup(production, 'volumes')
-  const isExempt = volume.users.length === 0 || isPreviewVolume(view, volume.name)
-  if (!production.isOn || isExempt || isBusy(view, volume)) return withDestination(volume, nightly)
+  const applies = production.isOn && volume.users.length > 0 && !isPreviewVolume(view, volume.name)
+  if (!applies || isBusy(view, volume)) return withDestination(volume, nightly)
   const chosen = listChosen(volume)
   const hasForm = volume.hasBlockFile || volume.hasSnapshots
   const firstBytes = getFirstBytes(volume.usage?.usedBytes ?? 0)

@@ -108,11 +108,15 @@ export function trackVolumes(
   const volumes = [...known, ...unknown.filter((name) => !present.has(name))]
     .filter((name) => !shared.has(name))
     .sort()
-  if (volumes.length > VOLUMES_MAX)
-    throw refusal(
-      `a preview may create at most ${VOLUMES_MAX} volumes, not ${volumes.length}: use fewer, or end it with 'tsswarm stack expire ${stack}' and deploy it again`,
-    )
+  checkPreviewVolumes(stack, volumes.length)
   return { ...preview, volumes }
+}
+
+export function checkPreviewVolumes(stack: string, count: number): void {
+  if (count > VOLUMES_MAX)
+    throw refusal(
+      `a preview may have at most ${VOLUMES_MAX} volumes, not ${count}: use fewer. Those of earlier deployments count until 'tsswarm stack expire ${stack}'`,
+    )
 }
 
 function listPresentNames(view: View): ReadonlySet<string> {

@@ -24,11 +24,12 @@ import {
 } from '../../model/stack-settings/previews.ts'
 import { putSettings, readSettings } from '../../model/stack-settings/settings.ts'
 import { getLastNumber, listStackServices } from '../../model/stacks.ts'
+import { countVolumes } from '../../model/volumes/counts.ts'
 import { findVolume, mounterOf } from '../../model/volumes/homes.ts'
 import type { Change } from '../../store/change.ts'
 import type { Handled, HandlerContext } from '../../store/handler.ts'
 import type { View } from '../../store/view.ts'
-import { checkNotEnding, trackVolumes } from './preview-volumes.ts'
+import { checkNotEnding, checkPreviewVolumes, trackVolumes } from './preview-volumes.ts'
 
 const LIFETIME_MAX_DAYS = 365
 
@@ -41,6 +42,11 @@ export function deployPreview(
   const renewed = renew(view, request, context)
   const services = request.services.map((spec) => withMarks(spec, request.name, renewed))
   if (renewed === undefined) return { preview: undefined, services }
+  // The specs are not validated yet, and each replica can have its own volumes.
+  checkPreviewVolumes(
+    request.name,
+    services.reduce((sum, spec) => sum + countVolumes(spec), 0),
+  )
   const preview = trackVolumes(
     view,
     { ...readSettings(view, request.name), preview: renewed },
