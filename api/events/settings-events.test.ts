@@ -1,3 +1,4 @@
+/** Tests the events of a preview. */
 import { expect, test } from 'vitest'
 import { emptyPreview, emptyStackSettings, type Preview } from '../../proto/gen/stack-settings.ts'
 import { listSettingsEvents } from './settings-events.ts'
