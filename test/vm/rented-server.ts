@@ -1,6 +1,6 @@
 /**
- * These tests check a route, PostgreSQL with a backup, and a reboot on each rented server. All
- * commands run on the user's computer. The tests build on each other.
+ * These tests check a route, PostgreSQL with a backup, a forwarded port, a reboot and kept logs on
+ * each rented server. All commands run on the user's computer. The tests build on each other.
  */
 import { get } from 'node:http'
 import { text } from 'node:stream/consumers'
@@ -127,10 +127,30 @@ export function testShop(rental: Rental, getServer: () => Server, architecture =
     await untilRow()
   })
 
+  test('a forwarded port leads to a task', async () => {
+    const output = await rental.computer.run(`${TSSWARM} service forward --json web 0:80 >forward &
+      trap "kill $!" EXIT
+      until port=$(grep -Po '"LocalPort": ?\\K\\d+' forward); do kill -0 $!; sleep 1; done
+      curl --silent --noproxy '*' http://127.0.0.1:$port`)
+
+    expect(output).toBe(architecture)
+  })
+
   test('the route and the row are back after a reboot', async () => {
     await getServer().machine.reboot()
 
     await expect.poll(() => fetchSite(getServer().address)).toBe(architecture)
     await untilRow()
+  })
+
+  test('a line is found after its service was removed', async () => {
+    await create(`--name once --restart-condition none ${rental.image} echo needle`)
+    const search = (): Promise<string> => rental.run('service logs --grep needle once')
+    await expect.poll(search, { interval: 15_000 }).toContain('| needle')
+
+    await rental.run('service rm once')
+
+    await expect.poll(() => rental.run('ps --all'), { interval: 15_000 }).not.toContain('once')
+    expect(await search()).toContain('| needle')
   })
 }
