@@ -224,3 +224,6 @@ function checkFlag(text: string | undefined, field: string): void {
 function isTrue(text: string): boolean {
   return findFlag(text) === true
 }
+
+/** Ends the warning of `GET /logs` about a service whose log cannot be read. */
+export const STORES_NOTHING = 'stores nothing on the nodes'

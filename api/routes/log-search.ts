@@ -10,7 +10,7 @@ import { isCode, refusal, SwarmError } from '../../lib/errors.ts'
 import type { View } from '../../manager/store/view.ts'
 import { emptyKeptSelector } from '../../proto/gen/dispatcher.ts'
 import type { Service, Task } from '../../proto/gen/objects.ts'
-import { isUnreadable } from '../../rules/log-driver.ts'
+import { isUnreadable, STORES_NOTHING } from '../../rules/log-driver.ts'
 import type { LogsRequest } from '../backend.ts'
 import { frame } from '../containers/frame.ts'
 import { type Api, type Route, readView } from '../route.ts'
@@ -161,7 +161,7 @@ async function* streamSearch(
   const known = new Map(tasks.map((task) => [task.id, task]))
   const unreadable = tasks
     .filter(({ spec, logDriver }) => isUnreadable(spec?.logDriver ?? logDriver))
-    .map((task) => `the log driver of ${task.serviceAnnotations?.name} stores nothing on the nodes`)
+    .map((task) => `the log driver of ${task.serviceAnnotations?.name} ${STORES_NOTHING}`)
   const gaps = [...new Set(unreadable)]
   const findAttributes = newAttributeFinder(format.hasDetails ? known : new Map(), gaps)
   const takeWarning = async (): Promise<Uint8Array> => {

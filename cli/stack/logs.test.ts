@@ -53,6 +53,19 @@ test.each([
   expect(out.trim().split('\n')).toHaveLength(count)
 })
 
+test('fails if the log of a service cannot be read, and prints the others', async () => {
+  const flags = ['--label', 'com.docker.stack.namespace=shop', '--log-driver', 'none']
+  await swarm.run('service', 'create', '--detach', ...flags, '--name', 'shop_quiet', 'x')
+
+  const { code, out, err } = await swarm.run('stack', 'logs', 'shop')
+
+  expect([code, out, err]).toEqual([
+    1,
+    expect.stringContaining('line 5'),
+    expect.stringContaining('shop_quiet stores nothing'),
+  ])
+})
+
 test('refuses an invalid --tail', async () => {
   const { code, err } = await swarm.run('stack', 'logs', '--tail', 'x', 'shop')
 
