@@ -131,7 +131,7 @@ const WORLD = {
     {
       ...emptyDestination,
       id: 'destination2',
-      spec: { ...emptyDestinationSpec, name: 'alive', type: 'heartbeat', url: 'https://a.example' },
+      spec: { ...emptyDestinationSpec, name: 'alive', type: 'heartbeat' as const },
       isPaused: true,
     },
   ],

@@ -36,11 +36,12 @@ const replica = (serviceId: string, id: string, slot: number, nodeId = 'node2') 
 const WORLD = {
   ...SMALL_WORLD,
   nodes: [...(SMALL_WORLD.nodes ?? []), node({ id: 'node3', status: { state: 'down' } })],
-  services: ['db', 'idle', 'root'].map((id) =>
+  services: ['db', 'idle', 'root', 'drained'].map((id) =>
     service({ id, spec: { annotations: annotations(id) } }),
   ),
   tasks: [
     { ...replica('db', 'stopping', 1), desiredState: 'shutdown' as const },
+    { ...replica('drained', 'old', 1), desiredState: 'shutdown' as const },
     replica('db', 'lost', 1, 'node3'),
     replica('db', 'later', 3),
     replica('db', 'first', 2),
@@ -251,6 +252,7 @@ test('each obstacle is named with the next step, and the check opens no connecti
 
   expect(await fail('db', port)).toMatch(/local port \d+ is in use: .*service forward db 0:\d+/)
   expect(await fail('db', closed)).toMatch(/db.2.first on beta: nothing listens on TCP port .*open/)
+  expect(await fail('drained', closed)).toContain('drained.1.old on beta: nothing listens')
   expect(await fail('idle', port)).toContain('no running task: "tsswarm service ps idle" shows why')
   expect(await fail('none', port)).toContain('service none not found')
   containers.ports = undefined

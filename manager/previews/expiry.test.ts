@@ -1,5 +1,6 @@
 /** Tests when a preview expires, and above all which volumes stay. */
 import { expect, test } from 'vitest'
+import { describeOutlook } from '../../api/shape/volumes/volume-outlook.ts'
 import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
 import { PREVIEW_LABEL, STACK_LABEL } from '../../lib/docker/labels.ts'
 import {
@@ -323,6 +324,17 @@ test('the volumes of a held preview get the protection that their file asks for'
   swarm.deploy({ on: ANY, settings: { standbys: 1 } }, NO_EXPIRY).pass(MINUTE_MS)
 
   expect(swarm.volume(DATA).settings).toMatchObject({ standbys: 1 })
+})
+
+test("doctor counts a preview's volume as unprotected only after keep", () => {
+  const swarm = new Swarm().deploy()
+  const read = (): string =>
+    describeOutlook(swarm.view, swarm.volume(DATA), swarm.wallMs).Protection
+  const before = read()
+
+  swarm.change('keep')
+
+  expect([before, read()]).toEqual(['exempt', 'none'])
 })
 
 test('a network stays if another service uses it', () => {

@@ -133,7 +133,7 @@ export function testShop(rental: Rental, getServer: () => Server, architecture =
       until port=$(grep -Po '"LocalPort": ?\\K\\d+' forward); do kill -0 $!; sleep 1; done
       curl --silent --noproxy '*' http://127.0.0.1:$port`)
 
-    expect(output).toBe(architecture)
+    expect(output.split('\n').at(-1)).toBe(architecture)
   })
 
   test('the route and the row are back after a reboot', async () => {

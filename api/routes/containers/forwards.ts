@@ -85,16 +85,20 @@ async function findTask(api: Api, reference: string): Promise<{ view: View; task
   return read('stale').catch(() => read('linearizable'))
 }
 
-/** Chooses the first replica that runs, so that all connections of a client reach the same task. */
+/**
+ * Chooses the first replica that runs, so that all connections of a client reach the same task. One
+ * that is to end comes last, but counts: in a drain, a database runs on until its volume can move.
+ */
 function chooseTask(view: View, reference: string): Task {
   const isReachable = ({ nodeId }: Task): boolean => {
     const node = view.nodes.get(nodeId)
     return node === undefined || isNodeReady(node)
   }
+  const rank = ({ desiredState }: Task): number => (isWanted(desiredState) ? 0 : 1)
   const [task] = [...view.tasks.by('service', findService(view, reference).id)]
-    .filter((each) => getState(each) === 'running' && isWanted(each.desiredState))
+    .filter((each) => getState(each) === 'running')
     .filter(isReachable)
-    .toSorted((a, b) => a.slot - b.slot || compareAge(a, b))
+    .toSorted((a, b) => rank(a) - rank(b) || a.slot - b.slot || compareAge(a, b))
   if (task !== undefined) return task
   throw new SwarmError(
     'already-exists',

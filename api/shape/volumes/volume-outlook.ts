@@ -3,6 +3,7 @@
  * `manager/model/volumes/outlook.ts` judges the standbys and backups. This file adds the volumes
  * without a home, and the data that is not in the volume.
  */
+import { isPreviewVolume } from '../../../manager/model/stack-settings/previews.ts'
 import { isInDoubt } from '../../../manager/model/volumes/copies.ts'
 import { findNodeVolume } from '../../../manager/model/volumes/homes.ts'
 import { hasCompleteMirror } from '../../../manager/model/volumes/mirror-link.ts'
@@ -54,6 +55,8 @@ function findOtherAnswer(
   const { id, name, nodeId, settings, users, otherServiceIds, copies } = volume
   const perNode = 'each node has its own files, and you lose those of the node that dies'
   if (settings?.perNode) return ['exempt', '', perNode]
+  if (isPreviewVolume(view, name))
+    return ['exempt', '', 'you lose all data, which belongs to a preview and expires with it']
   // Every swarm has a node. A caller who may read none must not take the standbys for lost.
   const [anyNode] = view.nodes.list()
   if (anyNode === undefined)
