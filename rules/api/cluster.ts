@@ -128,9 +128,9 @@ export const CLUSTER = {
         Times: about(list(integer), 'the start of each interval, in Unix seconds'),
         Cpu: means,
         Memory: means,
-        Marks: about(list(UsageMark), 'oldest first'),
       },
       {
+        Marks: about(list(UsageMark), 'oldest first; absent if the daemon is older'),
         Requests: about(means, 'per second, on all routes of a service; absent without figures'),
         Errors: about(means, 'the same, for the requests with a status from 500 or no answer'),
       },

@@ -8,7 +8,7 @@ export function listBreaks(released: unknown, current: unknown): readonly string
 
 /**
  * Yields the path of each value in `wanted` that is missing or different in `found`. Human-readable
- * text is not compared, and lists in `found` may have extra elements.
+ * text is not compared, lists in `found` may have extra elements, and a maximum may have risen.
  */
 function* listMissing(wanted: unknown, found: unknown, path: string): Generator<string> {
   if (Array.isArray(wanted)) {
@@ -18,7 +18,8 @@ function* listMissing(wanted: unknown, found: unknown, path: string): Generator<
     for (const [key, value] of Object.entries(wanted))
       if (!TEXTS.includes(key) || typeof value !== 'string')
         yield* listMissing(value, readKeyword(found, key), `${path}/${key}`)
-  } else if (wanted !== found) yield path
+  } else if (wanted !== found && !(path.endsWith('/maximum') && Number(found) > Number(wanted)))
+    yield path
 }
 
 /** Yields what the current document demands of released clients or of released daemons. */
