@@ -323,7 +323,7 @@ export type LogsRequest = {
    * Cannot be combined with `follow`.
    */
   readonly untilMs: number
-  /** What Docker's routes cannot ask for. Its `serviceIds` take the place of `serviceId`. */
+  /** Docker's routes never set this field. If it is set, its `serviceIds` replace `serviceId`. */
   readonly search?: {
     /** If not empty, only the lines that contain this text are read. */
     readonly grep: string

@@ -37,7 +37,7 @@ export type Target = {
   readonly tls: { readonly ca: string; readonly cert: string; readonly key: string } | undefined
   /** The access token from TSSWARM_TOKEN, and the CA fingerprint that is embedded in the token. */
   readonly token: { readonly text: string; readonly fingerprint: string } | undefined
-  /** Where a CI job without other credentials gets its identity. */
+  /** A CI job without other credentials gets its identity token from this source. */
   readonly identity?: IdentitySource | undefined
 }
 

@@ -249,7 +249,7 @@ export const handleStackRollback: Handle<StackRollback> = (view, request, contex
   // a revision before rolling back, so that those changes can be restored later.
   const saved = saveOtherChanges(draft, name, context)
   const settings = readSettings(view, name)
-  // Whoever undoes a deployment with `--make-preview` expects the stack to stay.
+  // A rollback ends an expiry that `--make-preview` has set, so that the stack is not removed later.
   const isKept = settings.preview?.wasOrdinary === true && settings.preview.end === 'none'
   const preview = isKept ? undefined : settings.preview
   draft.apply(putSettings(view, { ...settings, deployedRevision: 0, preview }, context.random))

@@ -67,7 +67,7 @@ async function listOwners(
     (stack === '' || owner.stack === stack) &&
     (names.length === 0 || names.some((name) => hasName(owner, name)))
   const kept = await keptLogs.list()
-  // The managers delete a task a moment before this node hears of it.
+  // Stopping tasks count too, because the managers may have deleted one whose log is not kept yet.
   const owners: LogOwner[] = listTasks()
     .filter((task) => compareTaskState(task.desiredState, 'running') > 0 && !keptLogs.has(task.id))
     .filter(({ spec, logDriver }) => !isUnreadable(spec?.logDriver ?? logDriver))

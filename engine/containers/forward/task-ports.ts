@@ -117,7 +117,7 @@ export class ContainerPorts implements TaskPorts {
   }
 }
 
-/** Throws if the process shares the daemon's network, where a port may belong to any program. */
+/** Throws if the process is in the host's network namespace, because any program may listen there. */
 export async function checkOwnNetwork(pid: number): Promise<void> {
   const [own, host] = await Promise.all(
     [pid, 'self'].map((each) => readlink(`/proc/${each}/ns/net`).catch(ignore)),

@@ -38,7 +38,7 @@ const VERDICTS_MAX = 20
 
 type Period = { readonly endMs: number; readonly requests: number; readonly errors: number }
 
-/** What this manager has seen of one route. Its times are monotonic. */
+/** A tally counts the requests and errors of one route. Its times are from the monotonic clock. */
 type Tally = {
   requests: number
   errors: number

@@ -8,7 +8,8 @@ export function listBreaks(released: unknown, current: unknown): readonly string
 
 /**
  * Yields the path of each value in `wanted` that is missing or different in `found`. Human-readable
- * text is not compared, lists in `found` may have extra elements, and a maximum may have risen.
+ * text is not compared, and lists in `found` may have extra elements. A query parameter may accept a
+ * higher maximum.
  */
 function* listMissing(wanted: unknown, found: unknown, path: string): Generator<string> {
   if (Array.isArray(wanted)) {
@@ -18,7 +19,10 @@ function* listMissing(wanted: unknown, found: unknown, path: string): Generator<
     for (const [key, value] of Object.entries(wanted))
       if (!TEXTS.includes(key) || typeof value !== 'string')
         yield* listMissing(value, readKeyword(found, key), `${path}/${key}`)
-  } else if (wanted !== found && !(path.endsWith('/maximum') && Number(found) > Number(wanted)))
+  } else if (
+    wanted !== found &&
+    !(path === 'query/schema/maximum' && Number(found) > Number(wanted))
+  )
     yield path
 }
 
@@ -64,7 +68,7 @@ function* listFormBreaks(
 
 function findMatches(wanted: unknown, list: unknown): readonly unknown[] {
   return (Array.isArray(list) ? list : []).filter(
-    (each) => [...listMissing(wanted, each, '')].length === 0,
+    (each) => [...listMissing(wanted, each, Object(wanted).in ?? '')].length === 0,
   )
 }
 
