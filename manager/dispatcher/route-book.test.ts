@@ -136,7 +136,7 @@ test("a router gets the API's host without its key, and no service's route on it
     certified('api.example.com', 'acme'),
     routed('old', 'api.example.com'),
   )
-  expect(listHosts()).toEqual([['api', 'api.example.com']])
+  expect(listHosts()).toEqual([['swarmapi', 'api.example.com']])
   router.apply(routed('all', '*:80,approve=/ok'))
   expect([listHosts().length, router.listKeys()]).toEqual([2, []])
 })

@@ -6,7 +6,7 @@ export const HTTPS_PORT = 443
 /** The host of a route for all hosts that have no other one. */
 export const ANY_HOST = '*'
 /** Routers get the API's host as a route of a service with this ID, which no real service has. */
-export const API_SERVICE_ID = 'api'
+export const API_SERVICE_ID = 'swarmapi'
 /** The most hosts for which one router wants a certificate at once. */
 export const APPROVED_HOSTS_MAX = 20
 /** VRRP has too few priorities to tell more routers apart. */
