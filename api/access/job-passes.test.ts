@@ -8,6 +8,7 @@ import { createServer as createHttpServer, type RequestListener, type Server } f
 import { type AddressInfo, createServer, type Server as NetServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { PassThrough } from 'node:stream'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { Client } from '../../cli/client.ts'
 import { Connector } from '../../cli/client-connector.ts'
@@ -21,6 +22,7 @@ import { member } from '../../test/api-client.ts'
 import { type CliOptions, type CliResult, runCli } from '../../test/cli-world.ts'
 import { GitHubIssuer, newJobVariables, PUSH_TO_MAIN } from '../../test/oidc/github.ts'
 import { TokenWorld } from '../../test/token-world.ts'
+import { GUESTS_PER_ADDRESS_MAX } from '../server/guests.ts'
 
 vi.mock('../../lib/io/trusted-authorities.ts', () => ({
   listTrustedAuthorities: () => [CA.certificatePem],
@@ -409,4 +411,19 @@ test('an identity is sent only over HTTPS', async () => {
   const { err } = await runCli(`unix://${folder}/api.sock`, ['service', 'ls'], { env: onGitLab() })
 
   expect(err).toContain('only over HTTPS')
+})
+
+test('an address with too many unfinished handshakes loses its oldest', async () => {
+  const open = (): PassThrough => {
+    const connection = new PassThrough()
+    connection.write(`PROXY TCP4 ${VISITOR} 192.0.2.1 5000 443\r\n`)
+    world.api.servePublic(connection)
+    return connection
+  }
+
+  const connections = Array.from({ length: GUESTS_PER_ADDRESS_MAX + 1 }, open)
+
+  await vi.waitFor(() => expect(connections[0]?.destroyed).toBe(true), { timeout: 5_000 })
+  expect(connections.filter(({ destroyed }) => destroyed)).toHaveLength(1)
+  for (const connection of connections) connection.destroy()
 })

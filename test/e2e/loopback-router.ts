@@ -59,6 +59,7 @@ export class LoopbackRouter {
   readonly httpPort: number
   readonly httpsPort: number
   router: Router
+  onApiClient: (client: Socket) => void = (client) => client.destroy()
   readonly #folder = mkdtempSync('/var/tmp/tsswarm-e2e-')
   readonly #servers = new Map<string, { readonly server: Server; readonly sockets: Set<Socket> }>()
   #table = routeTable({ services: {} })
@@ -177,7 +178,7 @@ export class LoopbackRouter {
 
   #newRouter(ports: readonly number[]): Router {
     return new Router({
-      onApiClient: (client) => client.destroy(),
+      onApiClient: (client) => this.onApiClient(client),
       paths: this.paths,
       keeper: this.keeper,
       ports,

@@ -25,6 +25,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test,
 import { mergeCounts } from '../../engine/router/usage.ts'
 import type { Endpoint } from '../../proto/gen/dispatcher.ts'
 import type { RouteCount } from '../../proto/gen/routes.ts'
+import { API_SERVICE_ID } from '../../rules/routes/route.ts'
 import { route } from '../route-world.ts'
 import { type Asked, echo, LoopbackRouter, newCertificate } from './loopback-router.ts'
 
@@ -500,6 +501,29 @@ describe('changes', () => {
     expect(await world.sendRaw(line + request, '127.0.1.1')).toContain('for":"192.0.2.7"')
     expect(await world.sendRaw(line + request)).toMatch(/^HTTP\/1.1 400/)
     expect(await world.sendRaw(request)).toContain('for":"127.0.0.1"')
+  })
+
+  test('one address has at most 512 connections to the API', async () => {
+    const reached: net.Socket[] = []
+    const clients: net.Socket[] = []
+    onTestFinished(() => {
+      for (const socket of [...clients, ...reached]) socket.destroy()
+    })
+    world.onApiClient = (socket) => reached.push(socket.on('error', () => undefined))
+    await world.serve({ services: { [API_SERVICE_ID]: ['api.test,scheme=tls,rate=1000/10s'] } }, [])
+    const open = (localAddress: string): net.Socket => {
+      const socket = net.connect({ host: '127.0.0.1', port: world.httpsPort, localAddress })
+      clients.push(tls.connect({ socket, servername: 'api.test' }).on('error', () => undefined))
+      return socket
+    }
+
+    for (let count = 0; count < 512; count++) open('127.0.0.1')
+    await expect.poll(() => reached.length, { timeout: 30_000 }).toBe(512)
+    const refused = open('127.0.0.1')
+    await new Promise((resolve) => refused.once('close', resolve))
+    open('127.0.0.2')
+
+    await expect.poll(() => String(reached[512]?.read())).toMatch(/^PROXY TCP4 127\.0\.0\.2 /)
   })
 
   test('HAProxy outlives the daemon and the keeper, and returns after a crash', async () => {
