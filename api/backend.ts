@@ -29,6 +29,7 @@ import type { BackupDestination, ClusterSpec } from '../proto/gen/specs.ts'
 import type { Availability } from '../proto/gen/types.ts'
 import type { SwarmBackups } from './backup/swarm-backups.ts'
 import type { RouteFigures } from './route-usage.ts'
+import type { PlannedWrite } from './stacks/foreseen-refusal.ts'
 import type { UsageHistory } from './usage-history.ts'
 
 export interface Backend {
@@ -145,6 +146,8 @@ export interface Backend {
    * resulting cluster state without storing it.
    */
   forecastTasks(view: View, serviceIds: ReadonlySet<string>): View
+  /** Returns why this write would be refused. Only the backend of a limited caller has it. */
+  foreseeRefusal?(body: PlannedWrite, wallMs: number): Promise<string | undefined>
   /** Returns the state in which the volumes of these services know their settings and users. */
   forecastVolumes(view: View, services: readonly Service[]): View
   /**

@@ -71,6 +71,8 @@ export type FlagSpec = {
   readonly help: string
   /** Whether the flag can be repeated to build a list of values. */
   readonly isList?: boolean
+  /** What to do instead of repeating the flag. Without this, the last value counts, as in Docker. */
+  readonly ifRepeated?: string
   /** The heading in the help (`help-groups.ts`). */
   readonly group?: string
   /** Whether this is a former spelling, which works but is shown nowhere. */
@@ -164,10 +166,16 @@ export function addCommand(
   command.action(() => start(spec, { args: command.args, flags: readFlags(command, flags) }))
 }
 
-function addFlag(command: Command, { flags, help, isList, group, isHidden }: FlagSpec): void {
+function addFlag(command: Command, spec: FlagSpec): void {
+  const { flags, help, isList, ifRepeated, group, isHidden } = spec
   const option = new Option(flags, help).hideHelp(isHidden ?? false)
   const heading = `${group ?? 'Options'}:`
   if (isList) option.argParser((value: string, before: unknown) => [...asTexts(before), value])
+  if (ifRepeated !== undefined)
+    option.argParser((value: string, before: unknown) => {
+      if (before === undefined) return value
+      throw usageError(`--${nameOfFlag(flags)} can be given only once: ${ifRepeated}`)
+    })
   command.addOption(option.helpGroup(heading))
   // Register a hidden `--no-flag` form for each boolean flag. `normalizeSwitches` needs this form,
   // because it rewrites the user's `--flag=false` to `--no-flag`.

@@ -5,7 +5,11 @@ import { parseTimestamp } from './text/units.ts'
 /** The flags that `service logs` and `stack logs` have in common. */
 export const LOG_FLAGS: readonly FlagSpec[] = [
   { flags: '-f, --follow', help: 'Show new lines as they are written' },
-  { flags: '--grep <TEXT>', help: 'Only show lines that contain TEXT; the nodes search for it' },
+  {
+    flags: '--grep <TEXT>',
+    help: 'Only show lines that contain TEXT; the nodes search for it',
+    ifRepeated: 'search for the rarer text, and pipe the result to grep',
+  },
   { flags: '-n, --tail <N>', help: 'Only show the last N lines of each task (default all)' },
   {
     flags: '--since <TIME>',

@@ -21,6 +21,8 @@ import { checkBackupListing } from '../../manager/requests/restricted-volumes.ts
 import { mayRead, scopeDelivery, scopeView } from '../../manager/requests/scoped-view.ts'
 import { emptyCaller } from '../../proto/gen/control.ts'
 import type { Backend } from '../backend.ts'
+import { foreseeRefusal } from '../stacks/foreseen-refusal.ts'
+import { newPlanContext } from '../stacks/plan-context.ts'
 
 type Body = Parameters<Backend['write']>[0]
 
@@ -51,6 +53,11 @@ export function scopeBackend(
   return override(backend, {
     read: async (consistency) => scopeView(await backend.read(consistency), caller),
     write: (body) => backend.write(withIdentity(caller, body)),
+    foreseeRefusal: async (body, wallMs) => {
+      const view = await backend.read('stale')
+      const identity = { tokenId: caller.tokenId, narrowedTo: caller.narrowedTo }
+      return foreseeRefusal(view, { identity, body }, newPlanContext(view, wallMs))
+    },
     watch: (onDeliveries) =>
       backend.watch((deliveries, view) =>
         onDeliveries(

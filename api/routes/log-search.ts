@@ -51,7 +51,8 @@ export const logSearchRoute: Route = serveRaw('GET /logs', async (api, ask, inpu
   // Only the nodes know whether a removed service has existed.
   for (const name of listUnknown(view, subject, stack, references)) {
     const alone = findSubject(view, stack, name === '' ? [] : [name])
-    if (alone.tasks.length === 0) await requireKept(api, toRequest(alone, stack, ''), stack, name)
+    if (alone.tasks.length === 0)
+      await requireKept(api, toRequest(alone, stack, ''), describeMissing(stack, name, grep))
   }
   if (stack === '') listReadable(subject.tasks)
   const wanted = { ...extent, ...toRequest(subject, stack, grep) }
@@ -135,8 +136,15 @@ function toRequest({ services, tasks, names }: Subject, stack: string, grep: str
   }
 }
 
+function describeMissing(stack: string, name: string, grep: string): string {
+  if (stack === '') return `no such task or service: ${name}`
+  if (name !== '') return `no such service in stack ${stack}: ${name}`
+  // In a search, Docker's wording would read as if no line matched.
+  return `${grep === '' ? 'nothing found in stack' : 'no such stack'}: ${stack}`
+}
+
 /** Throws unless a node keeps a line that the caller may read. */
-async function requireKept(api: Api, wanted: Wanted, stack: string, name = ''): Promise<void> {
+async function requireKept(api: Api, wanted: Wanted, message: string): Promise<void> {
   const signal = new AbortController().signal
   const anyLine = { ...wanted, follow: false, tail: 1, sinceMs: 0, untilMs: 0, signal }
   const gaps: string[] = []
@@ -144,9 +152,6 @@ async function requireKept(api: Api, wanted: Wanted, stack: string, name = ''): 
     if (event.kind === 'line') return
     gaps.push(event.message)
   }
-  const ofStack =
-    name === '' ? `nothing found in stack: ${stack}` : `no such service in stack ${stack}: ${name}`
-  const message = stack === '' ? `no such task or service: ${name}` : ofStack
   if (gaps.length === 0) throw new SwarmError('not-found', message)
   const reasons = await withNames(api.backend, gaps.join(', '))
   throw new SwarmError('unavailable', `${message}, unless a silent node has its logs: ${reasons}`)

@@ -1,6 +1,7 @@
 /** Describes a preview, and what a deployment means for it (docs/previews.md). */
 import { formatLifetime } from '../../lib/amount.ts'
 import { SECOND_MS } from '../../lib/clock.ts'
+import { isProduction } from '../../manager/model/production.ts'
 import {
   findPreview,
   getPreviewState,
@@ -70,7 +71,17 @@ export function describePreview(before: View, after: View, request: StackDeploy)
 /** Names the volumes that the preview mounts, but does not delete. */
 export function describeStaying(view: View, stack: string): readonly string[] {
   const names = listStaying(view, stack, false)
-  return names.length === 0 ? [] : [`the expiry does not delete ${formatVolumes(names)}`]
+  if (names.length === 0) return []
+  return [
+    `the expiry does not delete ${formatVolumes(names)}, because it deletes only what the preview has created and uses alone: to delete the data later, run "tsswarm --node NODE volume rm NAME"`,
+  ]
+}
+
+/** Says what happens to the volumes of a preview that becomes an ordinary stack. */
+export function describeKeeping(view: View, stack: string): readonly string[] {
+  const names = findPreviewJson(view, stack)?.Volumes ?? []
+  if (names.length === 0 || !isProduction(view)) return []
+  return [`production settings now apply to ${formatVolumes(names)}, which stops the tasks once`]
 }
 
 function listStaying(view: View, stack: string, isUndeclared: boolean): readonly string[] {

@@ -28,6 +28,7 @@ import { describeData, describeStoredData, lookUpImages, withChanged } from './d
 import { withUnsetOrder } from './omitted-order.ts'
 import { omitsScale } from './omitted-scale.ts'
 import { newPlanContext } from './plan-context.ts'
+import { withRefusal } from './plan-refusal.ts'
 import { withSettingsNotes } from './settings-notes.ts'
 import { changeToJson, describePlan, forecastPlan } from './stack-plan.ts'
 
@@ -152,13 +153,14 @@ export async function describeDeployment(
   const view = await api.backend.read('linearizable')
   const plan = planDeployment(view, request, newPlanContext(view, api.wallMs()))
   const later = forecastPlan(api.backend, plan)
-  return withSettingsNotes({ before: view, after: plan.after }, request, {
+  const described = withSettingsNotes({ before: view, after: plan.after }, request, {
     Name: request.name,
     Revision: listRevisions(view, request.name)[0]?.revision ?? 0,
     ChangedSince: listChangedSince(view, request.name),
     Changes: describePlan(view, plan, later),
     ...describeData(ask, { now: view, later }, withChanged(plan.outcomes, subjects)),
   })
+  return withRefusal(api, { kind: 'stackDeploy', stackDeploy: request }, described)
 }
 
 function withCredentials(spec: ServiceSpec, registryAuth: string): ServiceSpec {

@@ -164,6 +164,7 @@ describe('service logs', () => {
 
   test.each([
     [['--grep', ''], 'needs a text'],
+    [['--grep', 'a', '--grep', 'b'], 'only once'],
     [['--grep', 'a\nb'], 'line break'],
     [['--grep', 'x'.repeat(1_025)], 'longer than 1024 bytes'],
     [['--grep', 'x', '--tail', '10001'], 'at most 10000'],

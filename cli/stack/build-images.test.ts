@@ -170,3 +170,9 @@ test.each([
 
   expect(await deploy()).toMatchObject({ code: 1, err: expect.stringContaining(message) })
 })
+
+test('a caller that may not build is told the other way', async () => {
+  swarm.backend.build = () => Promise.reject(new SwarmError('permission-denied', 'no'))
+
+  expect((await deploy()).err).toContain('add --no-build')
+})

@@ -31,6 +31,8 @@ import { isWithin } from './read-source.ts'
 
 type CommandContext = Pick<Invocation, 'flags' | 'world' | 'client'>
 
+const BUILD_ELSEWHERE = 'push the image to a registry, name it in "image", and add --no-build'
+
 export type BuiltImages = {
   /**
    * Maps each image's name to the fields that a service spec needs in order to run exactly this
@@ -143,7 +145,9 @@ async function buildImage(
       else await world.writeBytes('stdout', Buffer.from(formatBuildLine(line)))
   } catch (error) {
     await world.writeBytes('stderr', Buffer.from(held.join('')))
-    const failure = build.refuse('', `image ${build.image} could not be built: ${messageOf(error)}`)
+    const advice = isCode(error, 'permission-denied') ? `: ${BUILD_ELSEWHERE}` : ''
+    const reason = `image ${build.image} could not be built: ${messageOf(error)}${advice}`
+    const failure = build.refuse('', reason)
     throw isCode(error, 'unavailable') ? new SwarmError(error.code, failure.message) : failure
   }
   const digests = new Map<string, string>()

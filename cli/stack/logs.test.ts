@@ -74,6 +74,7 @@ test('refuses an invalid --tail', async () => {
 
 test('names an unknown stack or service', async () => {
   expect((await swarm.run('stack', 'logs', 'none')).err).toBe('nothing found in stack: none\n')
+  expect((await swarm.run('stack', 'logs', '--grep', 'x', 'none')).err).toContain('no such stack')
   expect((await swarm.run('stack', 'logs', 'shop', 'x')).err).toBe(
     'no such service in stack shop: x\n',
   )

@@ -2,7 +2,7 @@
 import { expect, onTestFinished, test } from 'vitest'
 import { PREVIEW_LABEL } from '../../lib/docker/labels.ts'
 import { CLUSTER_VERSION } from '../../manager/model/cluster-version.ts'
-import { node } from '../../test/build.ts'
+import { cluster, node } from '../../test/build.ts'
 import { StackSwarm } from '../../test/stack-swarm.ts'
 
 const FILE = `
@@ -63,7 +63,20 @@ test('ls shows the expiry until keep ends it', async () => {
   expect((await swarm.cli.run('stack', 'keep', 'shop')).out).toBe('stack shop: does not expire\n')
 
   expect((await swarm.cli.run('stack', 'ls')).out).not.toContain('EXPIRES')
-  expect((await swarm.cli.run('stack', 'expire', 'shop')).err).toContain('is no preview')
+  expect((await swarm.cli.run('stack', 'expire', 'shop')).err).toMatch(/^Error.* is no preview/)
+  expect((await swarm.cli.run('stack', 'keep', 'shpo')).err).toContain('no such stack: shpo')
+})
+
+test('keep says that production settings stop the tasks', async () => {
+  const swarm = await start()
+  const [known] = swarm.view().clusters.list()
+  const object = cluster({ ...known, production: { isOn: true } })
+  swarm.cli.backend.commit([{ kind: 'update', table: 'clusters', object }])
+  await swarm.deploy(FILE, '--expires', '3d')
+
+  const { err } = await swarm.cli.run('stack', 'keep', 'shop')
+
+  expect(err).toContain('apply to volume shop_data, which stops the tasks once')
 })
 
 test('expire can be repeated', async () => {

@@ -22,8 +22,12 @@ export const expireCommand: CommandSpec = {
   examples: ['tsswarm stack expire shop-pr-42'],
   run: ({ args, flags, world, client }) =>
     forEachArgument(args, async (name) => {
-      if (!flags.has('json')) world.warn(`waiting for the tasks and volumes of ${name}`)
-      const reply = await client.ask('POST /stacks/:name/expire', { name })
+      const slow = setTimeout(() => {
+        if (!flags.has('json')) world.warn(`waiting for the tasks and volumes of ${name}`)
+      }, SECOND_MS)
+      const reply = await client
+        .ask('POST /stacks/:name/expire', { name })
+        .finally(() => clearTimeout(slow))
       printNotes(world, reply)
       world.print(
         flags.has('json') ? JSON.stringify(reply) : `stack ${name}: ${RESULTS[reply.Result]}`,
@@ -39,10 +43,9 @@ export const keepCommand: CommandSpec = {
   examples: ['tsswarm stack keep shop-pr-42'],
   run: ({ args, flags, world, client }) =>
     forEachArgument(args, async (name) => {
-      await client.ask('DELETE /stacks/:name/expiry', { name })
-      world.print(
-        flags.has('json') ? JSON.stringify({ Name: name }) : `stack ${name}: does not expire`,
-      )
+      const reply = await client.ask('DELETE /stacks/:name/expiry', { name })
+      printNotes(world, reply)
+      world.print(flags.has('json') ? JSON.stringify(reply) : `stack ${name}: does not expire`)
     }),
 }
 

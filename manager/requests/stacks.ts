@@ -59,7 +59,7 @@ import {
   listFormerSpecs,
   saveOtherChanges,
 } from './stack-revisions.ts'
-import { deployPreview } from './stack-settings/previews.ts'
+import { checkPreviewPorts, deployPreview } from './stack-settings/previews.ts'
 import { checkAddedRoutes, updateRoutedServices, withRouteEdit } from './stack-settings/routes.ts'
 import { checkEnvRevision } from './stack-settings/variables.ts'
 import { checkUnused } from './validate-references.ts'
@@ -99,6 +99,7 @@ export const handleStackDeploy: Handle<StackDeploy> = (view, request, context) =
   const services = keepScales(view, { ...request, services: specs }).map((spec) =>
     withStackRoutes(view, settings, withReferences(draft, spec)),
   )
+  if (preview !== undefined) checkPreviewPorts(view, name, services)
   outcomes.push(...deployServices(draft, { name, services }, context), ...removed)
   // A route can belong to a service that these files leave out.
   if (request.routeEdit) outcomes.push(...updateRoutedServices(draft, settings, context))

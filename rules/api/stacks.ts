@@ -193,6 +193,7 @@ export const STACKS = {
     id: 'keepStack',
     permission: 'stack:update',
     summary: 'Makes a preview an ordinary stack, which does not expire',
+    reply: object({ Name: text, ...NOTES }),
     refusals: { 404: 'the stack is no preview' },
   },
   'POST /stacks/:name/rollback': {

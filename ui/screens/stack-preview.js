@@ -64,7 +64,7 @@ function KeepDialog({ stack, reload, onClose }) {
   }
   return html`
     <${ActionDialog} title=${`Keep ${stack}`} verb="Keep" words=${['stack', 'keep', stack]} ...${{ run, onClose }}>
-      <p>This makes it an ordinary stack, which does not expire.</p>
+      <p>This makes it an ordinary stack, which does not expire. With production settings, its volumes get their protection now, which stops their tasks once.</p>
     <//>`
 }
 

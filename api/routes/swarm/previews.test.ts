@@ -108,3 +108,50 @@ test('a preview follows no branch, and is not in the table of protection', async
   await world.succeed(`DELETE ${STACKS}/pr/expiry`)
   expect(await world.succeed('GET /tsswarm/v1/protection')).toMatchObject({ Services: [{}] })
 })
+
+test('a plan warns of exactly the refusal that the deployment gets', async () => {
+  const world = await new TokenWorld().deploy()
+  await world.succeed(`POST ${STACKS}/shop/routes`, {
+    Add: [{ Service: 'web', Route: 'shop.test:80' }],
+  })
+  const ci = await world.asNew({ ...CI, Quota: { Tasks: 1 } })
+  const web = (stack: string, container = {}) => [{ Spec: specOf(stack, 'web', container) }]
+  const Mounts = [{ Type: 'volume', Source: 'shop_data', Target: '/d' }]
+  const RouteEdit = { Add: [{ Service: 'web', Route: 'shop.test:80' }] }
+  const warn = async (call: string, body: object) => member((await ci(call, body)).body, 'Warnings')
+
+  for (const [stack, body] of [
+    ['shop-pr-1', { Services: web('shop-pr-1', { Mounts }) }],
+    ['shop-pr-1', { Services: web('shop-pr-1'), RouteEdit }],
+    ['shop-pr-1', { Services: [...web('shop-pr-1'), { Spec: specOf('shop-pr-1', 'db') }] }],
+    ['other', { Services: web('other'), ExpiresSeconds: 60 }],
+  ] as const) {
+    const warnings = await warn(`POST ${STACKS}/${stack}?plan=1`, body)
+    const refusal = member((await ci(`POST ${STACKS}/${stack}`, body)).body, 'message')
+    expect(warnings).toContain(`this would be refused: ${refusal}`)
+  }
+  const Spec = specOf('shop-pr-1', 'web', { Mounts })
+  expect(String(await warn('POST /tsswarm/v1/services/plan', { Spec }))).toContain('--grant volume')
+  expect(await warn(`POST ${STACKS}/shop-pr-1?plan=1`, { Services: web('shop-pr-1') })).toEqual([])
+})
+
+test('a preview with the port of another stack is told what to do', async () => {
+  const world = new TokenWorld()
+  const EndpointSpec = { Ports: [{ TargetPort: 80, PublishedPort: 8080 }] }
+  const publish = (stack: string) =>
+    deploy(
+      world.admin,
+      stack,
+      {},
+      { Services: [{ Spec: { ...specOf(stack, 'web'), EndpointSpec } }] },
+    )
+
+  expect([(await publish('pr-1')).status, (await publish('pr-1')).status]).toEqual([200, 200])
+  expect((await publish('pr-2')).text).toContain('port 8080 is in use outside of this preview')
+})
+
+test('a build is refused for the scope, not for the quota', async () => {
+  const ci = await new TokenWorld().asNew({ ...CI, Quota: { Tasks: 1 } })
+
+  expect((await ci('POST /build')).text).toContain('because it has a scope')
+})

@@ -4,14 +4,15 @@
  * the request instead of making the change.
  */
 
-import { handleServiceCreate, handleServiceUpdate } from '../../../manager/requests/services.ts'
 import { planServices } from '../../../manager/requests/stacks.ts'
 import { emptyServiceUpdate } from '../../../proto/gen/control.ts'
 import type { Route } from '../../route.ts'
 import { serve } from '../../serve.ts'
 import { serviceSpec } from '../../shape/service-spec.ts'
 import { describeData, lookUpImages, withChanged } from '../../stacks/data-notes.ts'
+import { handlePlanned, type PlannedWrite } from '../../stacks/foreseen-refusal.ts'
 import { newPlanContext } from '../../stacks/plan-context.ts'
+import { withRefusal } from '../../stacks/plan-refusal.ts'
 import { describePlan, forecastPlan } from '../../stacks/stack-plan.ts'
 import { findService } from './services.ts'
 
@@ -22,29 +23,26 @@ export const servicePlanRoutes: readonly Route[] = [
     const view = await api.backend.read('linearizable')
     const context = newPlanContext(view, api.wallMs())
     const service = id === '' ? undefined : findService(view, id)
-    const { changes } =
-      service === undefined
-        ? handleServiceCreate(view, { spec }, context)
-        : handleServiceUpdate(
-            view,
-            {
-              ...emptyServiceUpdate,
-              id: service.id,
-              version: service.meta?.version ?? 0,
-              spec,
-              canary: canary || undefined,
-            },
-            context,
-          )
+    const serviceUpdate = service && {
+      ...emptyServiceUpdate,
+      id: service.id,
+      version: service.meta?.version ?? 0,
+      spec,
+      canary: canary || undefined,
+    }
+    const write: PlannedWrite = serviceUpdate
+      ? { kind: 'serviceUpdate', serviceUpdate }
+      : { kind: 'serviceCreate', serviceCreate: { spec } }
+    const { changes } = handlePlanned(view, write, context)
     const plan = planServices(view, changes)
     const later = forecastPlan(api.backend, plan)
     // The handler names a service that has no name.
     const name = spec.annotations?.name || (plan.outcomes[0]?.name ?? '')
-    return {
+    return withRefusal(api, write, {
       Name: spec.annotations?.name ?? '',
       Changes: describePlan(view, plan, later),
       ...describeData(ask, { now: view, later }, new Map([[name, paths]])),
-    }
+    })
   }),
   serve('POST /services/:id/rollback/plan', async (api, ask, { id: reference, revision = 0 }) => {
     const view = await api.backend.read('linearizable')
@@ -56,19 +54,16 @@ export const servicePlanRoutes: readonly Route[] = [
       rollback: true,
       revision,
     }
-    const { changes, reply } = handleServiceUpdate(
-      view,
-      request,
-      newPlanContext(view, api.wallMs()),
-    )
+    const write: PlannedWrite = { kind: 'serviceUpdate', serviceUpdate: request }
+    const { changes, reply } = handlePlanned(view, write, newPlanContext(view, api.wallMs()))
     const plan = planServices(view, changes)
     const later = forecastPlan(api.backend, plan)
     const { Warnings, Notes } = describeData(ask, { now: view, later }, withChanged(plan.outcomes))
-    return {
+    return withRefusal(api, write, {
       Name: spec?.annotations?.name ?? '',
       Changes: describePlan(view, plan, later),
       Warnings: [...(reply.warnings ?? []), ...Warnings],
       Notes,
-    }
+    })
   }),
 ]

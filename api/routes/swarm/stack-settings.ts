@@ -22,7 +22,7 @@ import { getRouteName } from '../../../rules/routes/parse-route.ts'
 import { type Api, type Route, readView } from '../../route.ts'
 import { serve } from '../../serve.ts'
 import { formatTime } from '../../shape/objects.ts'
-import { describeStaying, findPreviewJson } from '../../stacks/preview-notes.ts'
+import { describeKeeping, describeStaying, findPreviewJson } from '../../stacks/preview-notes.ts'
 import { describeEnvEffect, listRouteNotes } from '../../stacks/settings-notes.ts'
 import { readRouteEdit } from '../../stacks/stack-deployment.ts'
 import { changeToJson } from '../../stacks/stack-plan.ts'
@@ -56,9 +56,11 @@ export const stackSettingsRoutes: readonly Route[] = [
       Preview: findPreviewJson(view, name),
     }
   }),
-  serve('DELETE /stacks/:name/expiry', (api, _ask, { name }) =>
-    write(api, name, { kind: 'keep', keep: {} }),
-  ),
+  serve('DELETE /stacks/:name/expiry', async (api, _ask, { name }) => {
+    const Notes = describeKeeping(await api.backend.read('linearizable'), name)
+    await write(api, name, { kind: 'keep', keep: {} })
+    return { Name: name, Notes, Warnings: [] }
+  }),
   serve('POST /stacks/:name/expire', async (api, _ask, { name }) => {
     const Notes = describeStaying(await api.backend.read('linearizable'), name)
     const { id } = await write(api, name, { kind: 'expire', expire: {} })

@@ -24,6 +24,7 @@ import { formatTime } from '../../shape/objects.ts'
 import { describeData, describeStoredData, withChanged } from '../../stacks/data-notes.ts'
 import { prepareVolumes } from '../../stacks/external-volumes.ts'
 import { newPlanContext } from '../../stacks/plan-context.ts'
+import { withRefusal } from '../../stacks/plan-refusal.ts'
 import { findPreviewJson } from '../../stacks/preview-notes.ts'
 import {
   applyDeployment,
@@ -86,12 +87,13 @@ export const stackRoutes: readonly Route[] = [
     const view = await api.backend.read('linearizable')
     const plan = planRollback(view, request, newPlanContext(view, api.wallMs()))
     const later = forecastPlan(api.backend, plan)
-    return {
+    const described = {
       Name: request.name,
       Revision: listRevisions(view, request.name)[0]?.revision ?? 0,
       Changes: describePlan(view, plan, later),
       ...describeData(ask, { now: view, later }, withChanged(plan.outcomes)),
     }
+    return withRefusal(api, { kind: 'stackRollback', stackRollback: request }, described)
   }),
   serve('DELETE /stacks/:name', async (api, ask, { name, expected }) => {
     const stackRemove = { name, expectedRevision: expected }

@@ -11,6 +11,7 @@ import type { View } from '../../store/view.ts'
 import { getMostReplicas } from '../autoscaling/replicas.ts'
 import { hasLeftNetworks } from '../networks.ts'
 import { isNodeLost, mounterOf, nameOfNodeId } from '../volumes/homes.ts'
+import { getClusterEpoch } from '../volumes/mirror-link.ts'
 
 /** The cluster version that previews, patterns of stacks and shared wildcards need. */
 export const PREVIEWS_SINCE = 5
@@ -37,11 +38,6 @@ export function findPreview(
 export function getPreviewState(view: View, preview: Preview): 'waiting' | 'held' | 'ending' {
   if (preview.clusterEpoch !== getClusterEpoch(view)) return 'held'
   return preview.end === 'none' ? 'waiting' : 'ending'
-}
-
-export function getClusterEpoch(view: View): number {
-  const [cluster] = view.clusters.list()
-  return cluster?.epoch ?? 0
 }
 
 /** Returns the stacks whose prefix a name has. */

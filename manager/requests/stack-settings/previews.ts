@@ -15,17 +15,14 @@ import {
 } from '../../../proto/gen/stack-settings.ts'
 import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
 import { findBranch } from '../../model/following/branches.ts'
+import { findTakenPort } from '../../model/networks.ts'
 import { nameOfNode } from '../../model/node.ts'
-import {
-  getClusterEpoch,
-  getPreviewState,
-  hasPreview,
-  PREVIEWS_SINCE,
-} from '../../model/stack-settings/previews.ts'
+import { getPreviewState, hasPreview, PREVIEWS_SINCE } from '../../model/stack-settings/previews.ts'
 import { putSettings, readSettings } from '../../model/stack-settings/settings.ts'
-import { getLastNumber, listStackServices } from '../../model/stacks.ts'
+import { findStackName, getLastNumber, listStackServices } from '../../model/stacks.ts'
 import { countVolumes } from '../../model/volumes/counts.ts'
 import { findVolume, mounterOf } from '../../model/volumes/homes.ts'
+import { getClusterEpoch } from '../../model/volumes/mirror-link.ts'
 import type { Change } from '../../store/change.ts'
 import type { Handled, HandlerContext } from '../../store/handler.ts'
 import type { View } from '../../store/view.ts'
@@ -54,6 +51,17 @@ export function deployPreview(
   )
   const own = new Set(getPreviewState(view, preview) === 'held' ? [] : preview.volumes)
   return { preview, services: services.map((spec) => withoutProtection(spec, own)) }
+}
+
+/** Throws if another stack or service has a port that the preview publishes. */
+export function checkPreviewPorts(view: View, stack: string, specs: readonly ServiceSpec[]): void {
+  for (const { annotations, endpoint } of specs) {
+    const taken = findTakenPort(view, endpoint, '')
+    if (taken === undefined || findStackName(taken.service) === stack) continue
+    throw refusal(
+      `service ${annotations?.name}: port ${taken.port.publishedPort} is in use outside of this preview: publish no fixed port, and reach the service with --route or "tsswarm service forward"`,
+    )
+  }
 }
 
 function renew(view: View, request: StackDeploy, context: HandlerContext): Preview | undefined {
@@ -150,7 +158,10 @@ function withoutProtection(spec: ServiceSpec, own: ReadonlySet<string>): Service
 /** Makes a preview an ordinary stack. */
 export function keepPreview(view: View, stack: string, { random }: HandlerContext): Handled {
   const settings = readSettings(view, stack)
-  if (!hasPreview(settings)) throw refusal(`stack ${stack} is no preview`, 'not-found')
+  if (!hasPreview(settings)) {
+    const exists = listStackServices(view, stack).length > 0
+    throw refusal(exists ? `stack ${stack} is no preview` : `no such stack: ${stack}`, 'not-found')
+  }
   checkNotEnding(view, settings)
   // The control loop looks at a volume that is written, and gives it the production settings.
   const volumes = settings.preview.volumes
