@@ -114,6 +114,7 @@ export class AgentShell implements LoopPart {
     this.streams = new ContainerStreams({
       runtime: options.runtime,
       stateDirectory: options.stateDirectory,
+      keptLogs: options.keptLogs,
       apiSocket: options.apiSocket,
       health: options.health,
       listTasks: () => this.listContainers(),

@@ -29,6 +29,7 @@ export type ExamineOptions = {
     'describe' | 'diagnosis' | 'ping' | 'listDamaged' | 'listVolumeWarnings'
   >
   readonly stateDirectory: string
+  readonly keptLogs?: { readonly warnings: readonly string[] } | undefined
 }
 
 type DoctorClient = {
@@ -84,7 +85,7 @@ function getDiagnosis({ runtime }: ExamineOptions): Diagnosis {
 }
 
 async function reportHost(
-  { runtime, stateDirectory }: ExamineOptions,
+  { runtime, stateDirectory, keptLogs }: ExamineOptions,
   addrs: readonly string[],
 ): Promise<HostReport> {
   const [isAnswering] = await Promise.all([
@@ -98,7 +99,7 @@ async function reportHost(
     runtime.diagnosis?.listBarriers() ?? [],
   ])
   return {
-    warnings: described?.warnings ?? [],
+    warnings: [...(described?.warnings ?? []), ...(keptLogs?.warnings ?? [])],
     stateDirectory,
     connections,
     barriers,

@@ -1,9 +1,9 @@
 /** Tests on two hosts that logs outlive their tasks, and who can find them. */
-import { execFile } from 'node:child_process'
-import { existsSync, readdirSync, statSync, writeFileSync } from 'node:fs'
+import { execFile, execFileSync } from 'node:child_process'
+import { existsSync, mkdirSync, readdirSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { type Host, mustTsswarm, tsswarm } from '../../deploy/quickstart/cluster.ts'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { type Cluster, IMAGE, openCluster, serviceSpec } from './cluster.ts'
@@ -173,4 +173,28 @@ test('a node that leaves the swarm deletes its kept logs', async () => {
   await mustTsswarm(worker, 'swarm', 'leave')
 
   expect(existsSync(join(worker.stateDirectory, 'kept-logs'))).toBe(false)
+})
+
+test('a full disk takes the kept logs, and doctor says so', async () => {
+  const small = await openCluster(18, {
+    hosts: 1,
+    managers: 1,
+    prepare: async ({ stateDirectory }) => {
+      mkdirSync(stateDirectory, { recursive: true })
+      execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=2g,mode=700', 'tmpfs', stateDirectory])
+    },
+  })
+  onTestFinished(() => small.close())
+  const host = small.host(1)
+  const folder = join(host.stateDirectory, 'kept-logs')
+  const count = (): number => (existsSync(folder) ? readdirSync(folder).length : 0)
+  const command = ['sh', '-c', `echo word; ${SLEEP}`]
+  await mustTsswarm(host, 'service', 'create', '--name', 'web', IMAGE, ...command)
+  await mustTsswarm(host, 'service', 'rm', 'web')
+  await until('the kept log', async () => count() === 1)
+
+  execFileSync('fallocate', ['--length', '1200M', join(host.stateDirectory, 'filler')])
+
+  await until('the deletion', async () => count() === 0)
+  expect((await tsswarm(host, ['doctor'])).stdout).toContain('deleted early')
 })

@@ -94,7 +94,7 @@ test('a crash loop loses its own oldest logs once there are too many', async () 
 })
 
 test('logs go while the disk has less than 15 % free, and a warning says so', async () => {
-  const world = new KeptWorld()
+  const world = new KeptWorld({ sparedBytes: 0 })
   await world.keep('small', ['x\n'])
   await world.keep('large', [LARGE])
   world.freeBytes = 0.15 * DISK_BYTES + 20_000
@@ -108,6 +108,17 @@ test('logs go while the disk has less than 15 % free, and a warning says so', as
   world.freeBytes = DISK_BYTES
   await world.logs.trim()
   expect(world.logs.warnings).toEqual([])
+})
+
+test('small logs stay on a large disk until it has less than 1 GiB free', async () => {
+  const world = new KeptWorld()
+  world.freeBytes = 0.08 * DISK_BYTES
+  await world.keep('small', ['x\n'])
+  expect([await listNames(world), world.logs.warnings]).toEqual([['small'], []])
+
+  world.freeBytes = 2 ** 29
+  await world.logs.trim()
+  expect([await listNames(world), world.logs.warnings.length]).toEqual([[], 1])
 })
 
 test('logs give their space to a request only if that makes it fit', async () => {

@@ -24,6 +24,8 @@ const LOGS_MAX = 5_000
 /** Images are pruned below the same share (`engine/containers/containerd.ts`), after the logs. */
 const FREE_RATIO_MIN = 0.15
 const FREE_BYTES_MIN: number = 1_024 * MIB
+/** Logs up to this size would free nothing that counts, so they stay above `FREE_BYTES_MIN`. */
+const SPARED_BYTES: number = 64 * MIB
 /** A file or a folder takes whole blocks of about this size. */
 const BLOCK_BYTES = 4_096
 
@@ -38,6 +40,7 @@ export type KeptLogsOptions = {
   readonly bytesMax: number
   readonly log: Log
   readonly logsMax?: number
+  readonly sparedBytes?: number
   readonly wallMs?: () => number
   readonly readDisk?: () => Promise<Disk>
 }
@@ -52,11 +55,18 @@ export class KeptLogs {
   /** Changes to the folder run one after another. */
   #changes: Promise<void> = Promise.resolve()
   #bytes = 0
+  /** Whether logs were deleted for lack of room, and the disk has not had room since. */
   #isShortOfRoom = false
 
   constructor(options: KeptLogsOptions) {
     const readDisk = () => statfs(options.logDirectory)
-    this.#options = { logsMax: LOGS_MAX, wallMs: Date.now, readDisk, ...options }
+    this.#options = {
+      logsMax: LOGS_MAX,
+      sparedBytes: SPARED_BYTES,
+      wallMs: Date.now,
+      readDisk,
+      ...options,
+    }
     void this.#change(() => this.#load())
   }
 
@@ -159,18 +169,20 @@ export class KeptLogs {
   }
 
   async #trim(freeBytes: number): Promise<void> {
-    const { bytesMax, logsMax, wallMs } = this.#options
+    const { bytesMax, logsMax, sparedBytes, wallMs } = this.#options
     const oldestMs = wallMs() - KEPT_MS
     for (const log of this.#logs.values()) if (log.keptMs < oldestMs) await this.#delete(log)
     while (this.#logs.size > logsMax) await this.#delete(this.#choose(() => 1))
     while (this.#bytes > bytesMax) await this.#deleteOldestFile()
     while (this.#logs.size > 0 || this.#isShortOfRoom) {
       const disk = await this.#options.readDisk()
-      this.#isShortOfRoom = isShortOfRoom(disk)
+      const isLow = disk.bavail < FREE_RATIO_MIN * disk.blocks
+      const mustYield = isAlmostFull(disk) || (isLow && this.#bytes > sparedBytes)
+      this.#isShortOfRoom = mustYield || (isLow && this.#isShortOfRoom)
       const missingBytes = freeBytes - disk.bavail * disk.bsize
       // No log is given up for a request that would not fit anyway.
       const isNeeded = missingBytes > 0 && missingBytes <= this.#bytes
-      if (this.#logs.size === 0 || !(this.#isShortOfRoom || isNeeded)) return
+      if (this.#logs.size === 0 || !(mustYield || isNeeded)) return
       await this.#deleteOldestFile()
     }
   }
@@ -195,7 +207,6 @@ export class KeptLogs {
   }
 }
 
-function isShortOfRoom({ bavail, blocks, bsize, ffree, files }: Disk): boolean {
-  const freeBytesMin = Math.max(FREE_BYTES_MIN, FREE_RATIO_MIN * blocks * bsize)
-  return bavail * bsize < freeBytesMin || ffree < FREE_RATIO_MIN * files
+function isAlmostFull({ bavail, bsize, ffree, files }: Disk): boolean {
+  return bavail * bsize < FREE_BYTES_MIN || ffree < FREE_RATIO_MIN * files
 }
