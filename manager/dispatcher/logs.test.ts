@@ -246,3 +246,16 @@ test('readers beyond the limit are refused', () => {
     { kind: 'end', id: 'more', warning: expect.stringContaining('5000') },
   ])
 })
+
+test('a search does not miss the tasks of a node that was removed', () => {
+  const store = world()
+  applyTo(
+    store,
+    ['n1', 'n2'].map((id): Change => ({ kind: 'remove', table: 'nodes', id })),
+  )
+  const logs = logsOf(store)
+
+  logs.step({ kind: 'subscribe', id: 's', selector: OF_WEB, request: { ...REQUEST, grep: 'x' } })
+
+  expect(take(logs)).toEqual([{ kind: 'end', id: 's', warning: '' }])
+})

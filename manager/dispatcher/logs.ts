@@ -453,8 +453,10 @@ export class Logs {
         continue
       }
       seen.add(id)
-      if (this.#view.nodes.get(nodeId)?.status?.state === 'ready')
-        byNode.set(nodeId, [...(byNode.get(nodeId) ?? []), id])
+      const node = this.#view.nodes.get(nodeId)
+      // A node that was removed will never answer, so no reader should try again.
+      if (node === undefined && request.grep !== undefined) continue
+      if (node?.status?.state === 'ready') byNode.set(nodeId, [...(byNode.get(nodeId) ?? []), id])
       else if (request.follow) lost.set(id, { nodeId, extent, retryMs: this.#nowMs })
       else reasons.add(`node ${nodeId} is not available`)
     }
