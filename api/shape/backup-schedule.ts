@@ -1,6 +1,5 @@
 /** Converts the schedule of the swarm's own backups to JSON. */
-import { getBackupSchedule, toScheduled } from '../../manager/model/backup-schedule.ts'
-import { findAttemptWallMs } from '../../manager/model/volumes/backups.ts'
+import { findNextBackupWallMs, getBackupSchedule } from '../../manager/model/backup-schedule.ts'
 import { nameOfNodeId } from '../../manager/model/volumes/homes.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { BackupRun } from '../../proto/gen/backup-schedule.ts'
@@ -9,13 +8,12 @@ import { backupSettings } from './volumes/volume-settings.ts'
 
 export function scheduleToJson(view: View): BackupScheduleJson {
   const [cluster] = view.clusters.list()
-  const schedule = getBackupSchedule(view)
-  const { settings, isPaused, run, succeeded, failed } = schedule
+  const { settings, isPaused, run, succeeded, failed } = getBackupSchedule(view)
   return {
     Version: { Index: cluster?.meta?.version ?? 0 },
     Settings: settings && backupSettings.write(settings),
     Paused: isPaused,
-    NextAt: run ? undefined : formatTime(findAttemptWallMs(toScheduled(schedule))),
+    NextAt: run ? undefined : formatTime(findNextBackupWallMs(view)),
     Running: run && runToJson(view, run),
     Succeeded: succeeded && runToJson(view, succeeded),
     Failed: failed && runToJson(view, failed),

@@ -8,7 +8,7 @@ import type { BackupSettings } from '../../proto/gen/specs.ts'
 import { emptyEnvEdit } from '../../proto/gen/stack-settings.ts'
 import { backupTo, VolumeSwarm } from '../../test/volume-swarm.ts'
 import { getCluster } from '../ca/ca.ts'
-import { getBackupSchedule } from '../model/backup-schedule.ts'
+import { findNextBackupWallMs, getBackupSchedule } from '../model/backup-schedule.ts'
 import { getFingerprint } from './changes.ts'
 import { BackupRunner, type RunnerEffect } from './runner.ts'
 
@@ -114,4 +114,29 @@ test('the first backup gives way to a request, and a backup that hangs fails', (
 
   expect(swarm.tickRunner()).toEqual({ kind: 'abort' })
   expect(getBackupSchedule(swarm.view).failed?.result?.error).toContain('did not end within 1h')
+})
+
+test('after a failed backup of a change, the next one begins at the time that is shown', () => {
+  const swarm = new Swarm()
+  const productionUpdate = { ...emptyProductionUpdate, isOn: true, backupTo: '/b' }
+  const untilStart = (): string => {
+    for (;;) {
+      swarm.pass(5_000)
+      const effect = swarm.tickRunner()
+      if (effect?.kind === 'start') return effect.order.runId
+    }
+  }
+  const end = (runId: string, error: string): void => {
+    swarm.runner.ended(runId, { ...emptyBackupRunResult, error })
+    swarm.tickRunner()
+  }
+  swarm.send({ kind: 'productionUpdate', productionUpdate })
+  end(untilStart(), '')
+  swarm.create('web', { mounts: [] })
+  end(untilStart(), 'no answer')
+  const shownMs = findNextBackupWallMs(swarm.view) ?? 0
+
+  untilStart()
+
+  expect(Math.abs(swarm.wallMs - shownMs)).toBeLessThanOrEqual(15_000)
 })

@@ -8,8 +8,13 @@ import { listSecretNames } from '../../rules/volume-settings.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { type ApiCaller, checkAdmin } from './access/access.ts'
-import { findNightlyBackup, getProduction } from './production.ts'
-import { isBackupOverdue, type Scheduled } from './volumes/backups.ts'
+import { findNightlyBackup, getProduction, isProduction } from './production.ts'
+import {
+  findAttemptWallMs,
+  getRetryPauseMs,
+  isBackupOverdue,
+  type Scheduled,
+} from './volumes/backups.ts'
 
 export function getBackupSchedule(view: View): BackupSchedule {
   const [cluster] = view.clusters.list()
@@ -73,4 +78,14 @@ export function toRestoredSchedule(
 export function checkBackupSecret(view: View, caller: ApiCaller, verb: string, name: string): void {
   if (isBackupSecret(view, name))
     checkAdmin(caller, `${verb} secret ${name}, which protects the backups of the swarm`)
+}
+
+/** Returns when the next backup begins. One that has failed to save a change is repeated early. */
+export function findNextBackupWallMs(view: View): number | undefined {
+  const schedule = getBackupSchedule(view)
+  const { scheduledWallMs, succeeded, failed, failures } = schedule
+  const attemptWallMs = findAttemptWallMs(toScheduled(schedule))
+  if (!isProduction(view) || scheduledWallMs === 0 || !succeeded || !failed) return attemptWallMs
+  if (failed.fingerprint === succeeded.fingerprint) return attemptWallMs
+  return Math.min(attemptWallMs ?? Infinity, failed.endedWallMs + getRetryPauseMs(failures))
 }
