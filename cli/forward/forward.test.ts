@@ -9,7 +9,7 @@ import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { buffer, text } from 'node:stream/consumers'
-import { afterAll, afterEach, beforeEach, expect, onTestFinished, test } from 'vitest'
+import { afterAll, afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest'
 import { ContainerPorts } from '../../engine/containers/forward/task-ports.ts'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -271,4 +271,24 @@ test('a manager that lacks the route is named as older', async () => {
   const { err } = await runCli(daemon.host, ['service', 'forward', 'db', '5432'])
 
   expect(err).toMatch(/the daemon at .* runs an older version.*"tsswarm upgrade"/)
+})
+
+test('a connection that gets no answer causes a warning', async () => {
+  const { open, stop } = await start(await serve(echo))
+  const openQuietly = async (): Promise<Socket> => (await open()).on('error', () => undefined)
+  await ping(await openQuietly())
+  const asked = Promise.withResolvers<void>()
+  swarm.backend.openContainer = () => {
+    asked.resolve()
+    return new Promise(() => undefined)
+  }
+  vi.useFakeTimers({ toFake: ['setTimeout'] })
+  onTestFinished(() => void vi.useRealTimers())
+
+  await openQuietly()
+  await asked.promise
+  vi.advanceTimersByTime(5_000)
+  vi.useRealTimers()
+
+  expect((await stop()).err).toContain('a connection waits for the manager')
 })

@@ -19,8 +19,16 @@ const LOOPBACK = '127.0.0.1'
 /** This is above the node's limit, whose refusal has a message. */
 const CONNECTIONS_MAX = 200
 const PATIENCE_MS = 1_000
+const SILENCE_MS = 5_000
+const NO_ANSWER =
+  'a connection waits for the manager or the node: if a host has failed, start this command again'
 
 type Target = { readonly id: string; readonly port: number }
+type Carrying = {
+  readonly target: Target
+  readonly signal: AbortSignal
+  readonly onSlow: () => void
+}
 
 /** Forwards connections until a signal arrives, or until the daemon refuses the credentials. */
 export async function forward({ args, flags, world, client }: Invocation): Promise<void> {
@@ -37,19 +45,21 @@ export async function forward({ args, flags, world, client }: Invocation): Promi
   const leaving = new AbortController()
   const sockets = new Set<Socket>()
   let lastProblem = ''
+  const warn = (problem: string): void => {
+    // A client that keeps trying would repeat the same line.
+    if (problem !== lastProblem) world.warn(`WARNING: ${problem}`)
+    lastProblem = problem
+  }
   const server = createServer({ allowHalfOpen: true, noDelay: true }, async (socket) => {
     sockets.add(socket.on('error', () => undefined).once('close', () => sockets.delete(socket)))
     try {
-      await carry(socket, client, { target, signal: leaving.signal })
+      await carry(socket, client, { target, signal: leaving.signal, onSlow: () => warn(NO_ANSWER) })
       lastProblem = ''
     } catch (error) {
       resetSocket(socket)
       if (leaving.signal.aborted) return
       if (isCode(error, 'unauthenticated')) return stopped.reject(error)
-      const problem = messageOf(await explain(error, client, id))
-      // A client that keeps trying would repeat the same line.
-      if (problem !== lastProblem) world.warn(`WARNING: ${problem}`)
-      lastProblem = problem
+      warn(messageOf(await explain(error, client, id)))
     }
   })
   const LocalPort = await listen(server, local, target)
@@ -75,11 +85,14 @@ export async function forward({ args, flags, world, client }: Invocation): Promi
 async function carry(
   socket: Socket,
   client: Client,
-  { target, signal }: { readonly target: Target; readonly signal: AbortSignal },
+  { target, signal, onSlow }: Carrying,
 ): Promise<void> {
   const { path, query } = toRequest(KEY, target)
+  const slow = setTimeout(onSlow, SILENCE_MS)
   // A signal of its own keeps the listeners of many connections off the command's signal.
-  const link = await client.takeOver(path, { query, signal: AbortSignal.any([signal]) })
+  const link = await client
+    .takeOver(path, { query, signal: AbortSignal.any([signal]) })
+    .finally(() => clearTimeout(slow))
   const ending = await carrySocket(socket, link.socket, link.received)
   // After a clean end, the daemon closes the link when the task has got the last bytes.
   if (ending !== 'closed') link.socket.destroy()
