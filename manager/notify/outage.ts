@@ -1,8 +1,12 @@
 /** Adds what helps with a site that fails to the message about it: its last deployment, and its log. */
 import { formatMilliseconds } from '../../lib/amount.ts'
 import { DAY_MS, HOUR_MS, MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
+import type { Service } from '../../proto/gen/objects.ts'
+import { getReplicas } from '../model/autoscaling/replicas.ts'
 import { FAILING_ROUTES_SINCE, supportsVersion } from '../model/cluster-version.ts'
 import { isDeployed } from '../model/history/changes.ts'
+import { formatNames } from '../model/routes/status.ts'
+import { findStackName, listStackServices } from '../model/stacks.ts'
 import type { ListedProblem } from '../problems/problem.ts'
 import type { View } from '../store/view.ts'
 import { joinLines, type Message } from './survey.ts'
@@ -18,7 +22,19 @@ export function withOutage(view: View, problem: ListedProblem, message: Message)
     revision &&
     `Last deployment: ${formatLead(problem.sinceMs - revision.createdMs)}${by}${changes}`
   const logServiceId = supportsVersion(view, FAILING_ROUTES_SINCE) ? service.id : ''
-  return { ...message, text: joinLines([message.text, line]), logServiceId }
+  return {
+    ...message,
+    text: joinLines([message.text, describeStopped(view, service), line]),
+    logServiceId,
+  }
+}
+
+/** A service that is scaled to 0 is no problem, so nothing else would name it. */
+function describeStopped(view: View, service: Service): string | undefined {
+  const stopped = listStackServices(view, findStackName(service) ?? '')
+    .filter((each) => each.spec?.mode?.kind === 'replicated' && getReplicas(each) === 0)
+    .map(({ spec }) => spec?.annotations?.name ?? '')
+  return stopped.length === 0 ? undefined : `Scaled to 0 in its stack: ${formatNames(stopped)}`
 }
 
 function formatLead(ms: number): string {

@@ -8,7 +8,7 @@ import { ROUTE_LABEL } from '../../../lib/docker/route-labels.ts'
 import { Reporter } from '../../../manager/notify/reporter.ts'
 import { ProblemWatch } from '../../../manager/problems/problem-watch.ts'
 import { FailureJudge } from '../../../manager/problems/routing/failure-judge.ts'
-import { emptyStackDeploy } from '../../../proto/gen/control.ts'
+import { emptyServiceUpdate, emptyStackDeploy } from '../../../proto/gen/control.ts'
 import { emptyDestinationSpec, type Notice } from '../../../proto/gen/notify.ts'
 import { CanaryWorld, ROUTE } from '../../canary-world.ts'
 import { countOf, routerNode } from '../../routed-objects.ts'
@@ -191,6 +191,25 @@ test('a database that fails explains it, also for a manager that starts later', 
   deployWithDatabase(true)
   run(240, 100)
   expect(read().slice(1).sort()).toEqual([FAILS, `resolved: ${DATABASE}`])
+})
+
+test('the message names a database that was scaled to 0', () => {
+  deployWithDatabase(true)
+  run(100, 0)
+  const [database] = shop.world.view.services.by('name', 'shop_db')
+  const { id, meta, spec } = defined(database, 'the database')
+  const mode = { kind: 'replicated', replicated: { replicas: 0 } } as const
+  const update = {
+    ...emptyServiceUpdate,
+    id,
+    version: meta?.version ?? 0,
+    spec: spec && { ...spec, mode },
+  }
+  shop.send({ kind: 'serviceUpdate', serviceUpdate: update })
+
+  run(60, 100)
+
+  expect(listNotices().at(-1)?.text).toContain('Scaled to 0 in its stack: shop_db')
 })
 
 test('an old problem, beside which the site has worked, hides nothing', () => {
