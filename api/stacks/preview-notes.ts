@@ -5,6 +5,7 @@ import { isProduction } from '../../manager/model/production.ts'
 import {
   findPreview,
   getPreviewState,
+  listLostVolumes,
   listServiceMounts,
 } from '../../manager/model/stack-settings/previews.ts'
 import { listStackServices } from '../../manager/model/stacks.ts'
@@ -51,6 +52,7 @@ export function describePreview(before: View, after: View, request: StackDeploy)
     volumes.some(({ source, settings }) => needsHome(settings) && Volumes.includes(source)),
   )
   const shared = listStaying(after, name, true).filter((each) => !each.startsWith(`${name}_`))
+  const lost = listLostVolumes(before, name).map((volume) => volume.name)
   return {
     Notes: [
       ...(expiresMs > 0 ? [expiry] : []),
@@ -59,6 +61,11 @@ export function describePreview(before: View, after: View, request: StackDeploy)
     ],
     Warnings: [
       ...(expiresMs > 0 ? [] : [`${expiry}: to keep it, run "tsswarm stack keep ${name}"`]),
+      ...(lost.length === 0
+        ? []
+        : [
+            `the restore has not brought back ${formatVolumes(lost)}, so the preview begins without that data`,
+          ]),
       ...(shared.length === 0
         ? []
         : [
@@ -85,7 +92,8 @@ export function describeKeeping(view: View, stack: string): readonly string[] {
 }
 
 function listStaying(view: View, stack: string, isUndeclared: boolean): readonly string[] {
-  const own = new Set(findPreviewJson(view, stack)?.Volumes)
+  const lost = listLostVolumes(view, stack).map(({ name }) => name)
+  const own = new Set([...(findPreviewJson(view, stack)?.Volumes ?? []), ...lost])
   const names = listStackServices(view, stack).flatMap((service) =>
     listServiceMounts(service)
       .filter((mount) => !isUndeclared || !findDeclaration(service, mount)?.external)

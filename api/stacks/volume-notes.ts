@@ -94,6 +94,11 @@ function describeHome({ now, later }: Views, volume: SwarmVolume): Note {
   if (nodeId === '') return { text: `volume ${name} will live on the node of its first task` }
   const home = nameOfNodeId(later, nodeId)
   if (!findVolume(now, name)?.nodeId) return { text: `volume ${name} will live on ${home}` }
+  // A caller who may not read nodes sees none.
+  if (later.nodes.get(nodeId) === undefined && [...later.nodes.list()].length > 0) {
+    const text = `volume ${name} lives on ${home}, which was removed: see "tsswarm volume status ${name}"`
+    return { text, isWarning: true }
+  }
   const group = listGroup(later, volume)
   const users = listUserServices(later, group)
   const node = later.nodes.get(nodeId)

@@ -2,6 +2,7 @@
  * The steps of `machine restore` after all hosts have joined: it removes the lost nodes, waits for
  * the data and the services, resumes what the restore has paused, and says what is left to do.
  */
+import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { messageOf } from '../../lib/errors.ts'
 import { type Json, listAt, objectAt, textAt } from '../../lib/json/json.ts'
 import type { StoredRestorePlanJson } from '../../rules/api/backups.ts'
@@ -42,7 +43,17 @@ export type Ending = { readonly notes: readonly string[]; readonly failures: rea
 export async function finishRestore(session: Session, restore: Restore): Promise<Ending> {
   const { progress, manager, hosts } = session
   const client = newAsker(manager)
-  const listVolumes = () => client.ask('GET /volumes', {})
+  const { previews, serviceIds } = await findPreviews(manager)
+  // Previews have no backups, so nothing waits for them.
+  const listVolumes = async () =>
+    (await client.ask('GET /volumes', {})).filter(
+      ({ Users, Settings }) =>
+        Settings.Backup ||
+        !Users.every(({ ServiceID }) => serviceIds.has(ServiceID)) ||
+        Users.length === 0,
+    )
+  const listLasting = async () =>
+    (await listServices(manager)).filter((service) => !serviceIds.has(textAt(service, 'ID')))
   await removeLostNodes(session, restore.oldIds)
   const lost = await waitFor(session, {
     what: 'the volumes',
@@ -54,7 +65,7 @@ export async function finishRestore(session: Session, restore: Restore): Promise
   }
   const stopped = await waitFor(session, {
     what: 'the services',
-    look: async () => listStartingServices(await listServices(manager), await listVolumes()),
+    look: async () => listStartingServices(await listLasting(), await listVolumes()),
     patienceMs: SERVICE_PATIENCE_MS,
   })
   const single = await waitFor(session, {
@@ -69,6 +80,10 @@ export async function finishRestore(session: Session, restore: Restore): Promise
       ({ name, text }) =>
         `WARNING: service ${name} is not back (${text}): see 'tsswarm service ps ${name}'`,
     ),
+    ...previews.map(
+      (name) =>
+        `preview ${name} is held, and has no backups: deploy it again with --expires, or run 'tsswarm stack expire ${name}'`,
+    ),
     ...(await listChores(session, restore.isDrill)),
   ]
   const failures = lost.map(({ name, text }) => `volume ${name} did not come back: ${text}`)
@@ -79,6 +94,15 @@ export async function finishRestore(session: Session, restore: Restore): Promise
   // The volumes that are back need their backups, even if others are missing.
   if (!restore.isDrill) failures.push(...(await resume(session)))
   return { notes, failures }
+}
+
+async function findPreviews(manager: Login) {
+  const stacks = await newAsker(manager).ask('GET /stacks', {})
+  const previews = stacks.filter(({ Preview }) => Preview).map(({ Name }) => Name)
+  const services = (await listServices(manager)).filter((service) =>
+    previews.includes(textAt(service, 'Spec', 'Labels', STACK_LABEL)),
+  )
+  return { previews, serviceIds: new Set(services.map((service) => textAt(service, 'ID'))) }
 }
 
 async function listServices(manager: Login): Promise<readonly Json[]> {

@@ -269,6 +269,22 @@ describe('machine restore', () => {
     expect([code, err]).toEqual([1, expect.stringContaining('volume data did not come back')])
     expect(getBackupSchedule(view()).isPaused).toBe(false)
   })
+
+  test('a preview without its volume is named, and fails nothing', async () => {
+    const Mounts = [{ Type: 'volume', Source: 'pr_data', Target: '/data' }]
+    const Services = [{ Spec: specOf('pr', 'db', { Mounts }) }, { Spec: specOf('pr', 'web') }]
+    beInside()
+    await world.succeed('POST /tsswarm/v1/stacks/pr', { Services, ExpiresSeconds: 3_600 })
+    const [volume] = view().volumes.list()
+    const object = { ...defined(volume, 'the service has a volume'), nodeId: 'old1' }
+    backend.commit([{ kind: 'update', table: 'volumes', object }])
+    beOutside()
+
+    const { code, out, err } = await run('restore ~/file new')
+
+    expect([code, out + err]).toEqual([0, expect.stringContaining('preview pr is held')])
+    expect(out + err).not.toContain('pr_web')
+  })
 })
 
 describe('the wait after a restore', () => {

@@ -401,6 +401,51 @@ test('doctor names a preview that a restore holds, and its volumes outlast it', 
   expect([swarm.exists, swarm.erased, swarm.listTitles()]).toEqual([false, [], []])
 })
 
+function loseHome(): Swarm {
+  const swarm = new Swarm().deploy({ on: ANY })
+  swarm.raiseEpoch()
+  swarm.removeNode(findVolume(swarm.view, DATA)?.nodeId ?? '')
+  swarm.pass(MINUTE_MS)
+  return swarm
+}
+
+test('a held preview whose volume is lost is one problem, until an expiry starts it empty', () => {
+  const swarm = loseHome()
+  const titles = listNow(swarm.view, swarm.wallMs).map(({ title }) => title)
+  expect(titles.filter((title) => title.includes('pr'))).toEqual([
+    `preview pr has lost the data in ${DATA}`,
+  ])
+  swarm.deploy({ on: ANY }, NO_EXPIRY).pass(MINUTE_MS)
+  expect(swarm.running('pr_db')).toEqual([])
+
+  swarm.deploy({ on: ANY }).pass(MINUTE_MS)
+  const home = swarm.running('pr_db')[0]?.nodeId
+  swarm.pass(LIFETIME_MS)
+
+  expect(swarm.erased).toEqual([`${home} ${DATA}`])
+})
+
+test('a held preview leaves no record of a lost volume, so its name works again', () => {
+  const swarm = loseHome()
+
+  swarm.change('expire')
+  expect([swarm.view.volumes.size, swarm.erased]).toEqual([0, []])
+
+  swarm.deploy({ on: ANY }).pass(MINUTE_MS)
+  expect(swarm.running('pr_db')).toHaveLength(1)
+})
+
+test('a held preview does not start empty while its home is only down', () => {
+  const swarm = new Swarm().deploy({ on: ANY })
+  const { id, nodeId = '' } = findVolume(swarm.view, DATA) ?? {}
+  swarm.raiseEpoch()
+  swarm.turn(nodeId, 'down')
+
+  swarm.deploy({ on: ANY }).pass(MINUTE_MS)
+
+  expect(findVolume(swarm.view, DATA)).toMatchObject({ id, nodeId })
+})
+
 test('stack rm keeps the volumes until the time is over', () => {
   const swarm = new Swarm().deploy()
   swarm.removeStack()

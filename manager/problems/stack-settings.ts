@@ -1,7 +1,15 @@
 /** Finds the stacks whose services lack the stored variables, and previews that do not end. */
 import { findBranch, labelsOfStack } from '../model/following/branches.ts'
-import { describeRemoval, getPreviewState, listPreviews } from '../model/stack-settings/previews.ts'
+import { formatNames } from '../model/routes/status.ts'
+import {
+  describeRemoval,
+  getPreviewState,
+  listLostVolumes,
+  listPrefixes,
+  listPreviews,
+} from '../model/stack-settings/previews.ts'
 import { findStackName } from '../model/stacks.ts'
+import type { View } from '../store/view.ts'
 import type { Facts } from './facts.ts'
 import { type Problem, WARNING_DELAY_MS } from './problem.ts'
 
@@ -27,6 +35,13 @@ export function findVariableProblems({ view }: Facts): readonly Problem[] {
     }))
 }
 
+/** Returns the keys of the previews' problems that explain why this volume has no home. */
+export function listLosingPreviews(view: View, name: string): readonly string[] {
+  return listPrefixes(name)
+    .filter((stack) => listLostVolumes(view, stack).some((volume) => volume.name === name))
+    .map((stack) => `preview ${stack} held`)
+}
+
 export function findPreviewProblems({ view }: Facts): readonly Problem[] {
   return listPreviews(view).flatMap((settings): readonly Problem[] => {
     const { stack, preview } = settings
@@ -38,6 +53,17 @@ export function findPreviewProblems({ view }: Facts): readonly Problem[] {
       severity: 'warning',
       subject: { kind: 'stack', id: stack, name: stack, labels: labelsOfStack(stack) },
     } as const
+    const lost = listLostVolumes(view, stack).map(({ name }) => name)
+    if (lost.length > 0)
+      return [
+        {
+          ...common,
+          severity: 'problem',
+          title: `preview ${stack} has lost the data in ${formatNames(lost)}`,
+          cause: 'the swarm was restored, and previews have no backups',
+          fix: `deploy it again with --expires to begin without data, or run 'tsswarm stack expire ${stack}'`,
+        },
+      ]
     if (state === 'held')
       return [
         {

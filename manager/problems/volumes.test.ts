@@ -16,6 +16,7 @@ import {
   emptyKeptCopy,
   emptySwarmVolume,
   emptyVolumeFailure,
+  emptyVolumeMirror,
   emptyVolumeOperation,
   emptyVolumeOutcome,
   emptyVolumeUsage,
@@ -369,4 +370,14 @@ describe('a task that runs with other data', () => {
 
     expect(errorOf({ volume: { ...REPLACED, outcomes } })).toBe('')
   })
+})
+
+test('a mirror that is down is an effect of its node', () => {
+  const mirror = { ...emptyVolumeMirror, nodeId: 'h2', hasBeenComplete: true }
+  const view = viewOf({ h2: DOWN, volume: { ...set({ mirrors: 1 }), mirror } })
+
+  const listed = listNow(view, NOW_MS).filter(({ severity }) => severity === 'problem')
+
+  expect(listed.map(({ subject }) => subject.kind)).toEqual(['node'])
+  expect(listed[0]?.consequences.map(summarize).join()).toContain('only one complete copy')
 })

@@ -10,6 +10,7 @@ import {
   listVolumeTopics,
   type VolumeProblem,
 } from '../model/volumes/problems.ts'
+import { keepsQuorumWithout } from '../model/volumes/promotion.ts'
 import { isolate } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
 import type { Facts } from './facts.ts'
@@ -22,6 +23,7 @@ import {
   subjectOfService,
   WARNING_DELAY_MS,
 } from './problem.ts'
+import { listLosingPreviews } from './stack-settings.ts'
 
 /** Why a volume keeps the tasks of a service from running, and the key of that problem if it is one. */
 export type VolumeWait = { readonly text: string; readonly key: string | undefined }
@@ -56,7 +58,7 @@ export function checkVolumes({ view, wallMs, suspects }: Facts): VolumeProblems 
       ...listVolumeTopics(view, volume, wallMs),
     ]) ?? [])
       for (const [at, each] of found.entries()) {
-        const more = describeTopic(volume, topic)
+        const more = describeTopic(view, volume, topic)
         const own = add(
           `volume ${id} ${topic} ${at}`,
           { kind: 'volume', id, name, labels },
@@ -83,11 +85,22 @@ export function checkVolumes({ view, wallMs, suspects }: Facts): VolumeProblems 
   return { problems: [...problems.values(), ...recommendWaiting(view, volumes)], waits }
 }
 
-function describeTopic(volume: SwarmVolume, topic: string): Pick<Problem, 'follows' | 'isResult'> {
-  const { nodeId, standbys } = volume
+function describeTopic(
+  view: View,
+  volume: SwarmVolume,
+  topic: string,
+): Pick<Problem, 'follows' | 'isResult'> {
+  const { name, nodeId, standbys, mirror } = volume
   if (topic === 'failed-backup') return { isResult: true }
   if (topic === 'standbys') return { follows: standbys.map((each) => keyOfNode(each.nodeId)) }
-  const isOfHome = ['home', 'hindrance', 'automatic', 'overdue-backup'].includes(topic)
+  if (topic === 'mirror' && mirror) return { follows: [keyOfNode(mirror.nodeId)] }
+  if (topic === 'takeover' || topic === 'failover') {
+    const managers = keepsQuorumWithout(view, nodeId) ? [] : view.nodes.by('manager', 'manager')
+    const ids = [...standbys.map((each) => each.nodeId), ...[...managers].map(({ id }) => id)]
+    return { follows: ids.map(keyOfNode) }
+  }
+  if (topic === 'home') return { follows: [keyOfNode(nodeId), ...listLosingPreviews(view, name)] }
+  const isOfHome = ['hindrance', 'automatic', 'overdue-backup'].includes(topic)
   return isOfHome ? { follows: [keyOfNode(nodeId)] } : {}
 }
 

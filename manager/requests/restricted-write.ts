@@ -246,7 +246,7 @@ function checkChange(write: Write, change: Change): void {
       return
     case 'volumes':
       // A volume takes the others that its tasks use along, and they may have another scope.
-      if (!isInScope(caller, after.volumes.get(id)?.labels))
+      if (!isInScope(caller, (after.volumes.get(id) ?? before.volumes.get(id))?.labels))
         throw newDenial(caller, `may not change a volume that lacks ${formatScope(caller)}`)
       return
     case 'logins':

@@ -59,7 +59,7 @@ import {
   listFormerSpecs,
   saveOtherChanges,
 } from './stack-revisions.ts'
-import { checkPreviewPorts, deployPreview } from './stack-settings/previews.ts'
+import { checkPreviewPorts, deployPreview, dropLostVolumes } from './stack-settings/previews.ts'
 import { checkAddedRoutes, updateRoutedServices, withRouteEdit } from './stack-settings/routes.ts'
 import { checkEnvRevision } from './stack-settings/variables.ts'
 import { checkUnused } from './validate-references.ts'
@@ -88,6 +88,7 @@ export const handleStackDeploy: Handle<StackDeploy> = (view, request, context) =
   const formerRevision = listRevisions(draft.view, name)[0]?.revision ?? 0
   const { preview, services: specs } = deployPreview(view, request, context)
   const settings = deploySettings(draft, request, preview, context)
+  draft.apply(dropLostVolumes(view, request))
   const outcomes = request.networks.map((spec) => deployNetwork(draft, spec, context))
   const files = (['secret', 'config'] as const).flatMap((kind) =>
     request[TABLES[kind]].map((spec) => deployFile(draft, { kind, spec }, context)),

@@ -1,6 +1,12 @@
 /** Tests what a token with a pattern of stacks may do with previews, and with production. */
 import { expect, test } from 'vitest'
+import { defined } from '../../../lib/assert.ts'
+import { getCluster } from '../../../manager/ca/ca.ts'
+import { findVolume } from '../../../manager/model/volumes/homes.ts'
+import type { Change } from '../../../manager/store/change.ts'
+import { emptyVolumeSupport } from '../../../proto/gen/objects.ts'
 import { member } from '../../../test/api-client.ts'
+import { cluster, node } from '../../../test/build.ts'
 import { type Asker, inStack, specOf, TokenWorld } from '../../../test/token-world.ts'
 
 const STACKS = '/tsswarm/v1/stacks'
@@ -154,4 +160,34 @@ test('a build is refused for the scope, not for the quota', async () => {
   const ci = await new TokenWorld().asNew({ ...CI, Quota: { Tasks: 1 } })
 
   expect((await ci('POST /build')).text).toContain('because it has a scope')
+})
+
+test('a job starts the lost volume of its held preview empty, and is told so', async () => {
+  const world = new TokenWorld()
+  const { backend } = world
+  const ci = await world.asNew(CI)
+  const Mounts = [{ Type: 'volume', Source: 'shop-pr-1_data', Target: '/d' }]
+  await deploy(ci, 'shop-pr-1', { Mounts })
+  const view = backend.store.view()
+  const volume = { ...defined(findVolume(view, 'shop-pr-1_data'), 'a volume'), nodeId: 'gone' }
+  const volumeSupport = { ...emptyVolumeSupport, isPartial: false }
+  backend.commit([
+    {
+      kind: 'update',
+      table: 'clusters',
+      object: cluster({ ...getCluster(view), epoch: 9, spec: { waitsForVolumes: true } }),
+    },
+    { kind: 'update', table: 'volumes', object: volume },
+    ...[...view.nodes.list()].map((each): Change => {
+      const object = node({ ...each, description: { ...each.description, volumeSupport } })
+      return { kind: 'update', table: 'nodes', object }
+    }),
+  ])
+  const kept = await deploy(world.admin, 'shop-pr-1', { Mounts }, { ExpiresSeconds: undefined })
+  expect(kept.text).not.toContain('begins without')
+
+  const { text } = await deploy(ci, 'shop-pr-1', { Mounts })
+
+  expect(text).toContain('not brought back volume shop-pr-1_data')
+  expect(backend.store.view().volumes.get(volume.id)).toBeUndefined()
 })

@@ -10,7 +10,7 @@ import { listVolumeMounts, type VolumeMount } from '../../../rules/volume-mounts
 import type { View } from '../../store/view.ts'
 import { getMostReplicas } from '../autoscaling/replicas.ts'
 import { hasLeftNetworks } from '../networks.ts'
-import { isNodeLost, mounterOf, nameOfNodeId } from '../volumes/homes.ts'
+import { findVolume, isNodeLost, mayHaveVolume, mounterOf, nameOfNodeId } from '../volumes/homes.ts'
 import { getClusterEpoch } from '../volumes/mirror-link.ts'
 
 /** The cluster version that previews, patterns of stacks and shared wildcards need. */
@@ -51,6 +51,30 @@ export function isPreviewVolume(view: View, name: string): boolean {
     const preview = findPreview(view, stack)
     return preview?.volumes.includes(name) && getPreviewState(view, preview) !== 'held'
   })
+}
+
+/**
+ * Returns the volumes of a held preview whose home was removed, and of which the swarm knows no
+ * other data. A preview that begins anew starts them empty.
+ */
+export function listLostVolumes(view: View, stack: string): readonly SwarmVolume[] {
+  const preview = findPreview(view, stack)
+  if (preview === undefined || getPreviewState(view, preview) !== 'held') return []
+  const nodes = [...view.nodes.list()]
+  // A caller who may not read nodes sees none.
+  if (nodes.length === 0) return []
+  const isOnNode = (name: string): boolean =>
+    nodes.some(
+      (node) =>
+        mayHaveVolume(node, name) ||
+        node.description?.volumeSupport?.copies.some((copy) => copy.name === name),
+    )
+  return preview.volumes
+    .flatMap((name) => findVolume(view, name) ?? [])
+    .filter(({ nodeId }) => nodeId !== '' && view.nodes.get(nodeId) === undefined)
+    .filter(({ standbys, copies, backups }) => !standbys[0] && !copies[0] && !backups?.snapshot)
+    .filter(({ search, operation }) => search === undefined && operation === undefined)
+    .filter((volume) => !isProtectedByUser(volume) && !isOnNode(volume.name))
 }
 
 /** Returns whether a user has asked for copies or backups of the volume. No expiry ends those. */

@@ -17,7 +17,12 @@ import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
 import { findBranch } from '../../model/following/branches.ts'
 import { findTakenPort } from '../../model/networks.ts'
 import { nameOfNode } from '../../model/node.ts'
-import { getPreviewState, hasPreview, PREVIEWS_SINCE } from '../../model/stack-settings/previews.ts'
+import {
+  getPreviewState,
+  hasPreview,
+  listLostVolumes,
+  PREVIEWS_SINCE,
+} from '../../model/stack-settings/previews.ts'
 import { putSettings, readSettings } from '../../model/stack-settings/settings.ts'
 import { findStackName, getLastNumber, listStackServices } from '../../model/stacks.ts'
 import { countVolumes } from '../../model/volumes/counts.ts'
@@ -51,6 +56,12 @@ export function deployPreview(
   )
   const own = new Set(getPreviewState(view, preview) === 'held' ? [] : preview.volumes)
   return { preview, services: services.map((spec) => withoutProtection(spec, own)) }
+}
+
+/** Lets a held preview that is deployed with an expiry start its lost volumes empty. */
+export function dropLostVolumes(view: View, { name, expiresMs }: StackDeploy): readonly Change[] {
+  const lost = expiresMs > 0 ? listLostVolumes(view, name) : []
+  return lost.map(({ id }) => ({ kind: 'remove', table: 'volumes', id }))
 }
 
 /** Throws if another stack or service has a port that the preview publishes. */
@@ -105,7 +116,7 @@ function checkExpiry(view: View, request: StackDeploy, known: Preview | undefine
     )
 }
 
-/** A preview that a restore has held begins anew, so the volumes that it has now stay. */
+/** A preview that a restore has held begins anew, so the volumes that still have data stay. */
 function toCurrent(view: View, settings: StackSettings, { random }: HandlerContext): Preview {
   const { stack, revisions, preview: known } = settings
   if (known !== undefined && getPreviewState(view, known) !== 'held') return known
@@ -113,6 +124,7 @@ function toCurrent(view: View, settings: StackSettings, { random }: HandlerConte
     ...emptyPreview,
     id: newId(random),
     clusterEpoch: getClusterEpoch(view),
+    volumes: listLostVolumes(view, stack).map(({ name }) => name),
     wasOrdinary: known === undefined && listStackServices(view, stack).length > 0,
     keepsVariables: revisions.length > 0 && getLastNumber(view, stack) > 0,
   }
