@@ -60,13 +60,16 @@ function hasOtherData(volume: SwarmVolume): boolean {
   )
 }
 
+/** A node's list can be behind, so each node that is up is asked for a volume without a home. */
 function listHolders(
   view: View,
   { name, nodeId }: SwarmVolume,
   tasks: readonly Task[],
 ): readonly string[] {
   const listed = [...view.nodes.list()].filter((node) =>
-    isNodeUp(view, node.id) ? mayHaveVolume(node, name) : findNodeVolume(node, name),
+    isNodeUp(view, node.id)
+      ? nodeId === '' || mayHaveVolume(node, name)
+      : findNodeVolume(node, name),
   )
   const users = tasks.filter((task) => listVolumeMounts(task).some((mount) => mount.name === name))
   return [nodeId, ...listed.map(({ id }) => id), ...users.map((task) => task.nodeId)].filter((id) =>

@@ -165,14 +165,14 @@ test('the volumes of later slots, of an earlier file, and the old copy of a move
   expect([swarm.view.volumes.size, swarm.copies('n1')]).toEqual([0, []])
 })
 
-test('each node deletes its copy of a volume without a home', () => {
+test('a volume without a home is deleted on each node, also if a list is behind', () => {
   const swarm = new Swarm().deploy({ mode: 'global' })
   for (const id of ['n1', 'n3'])
     swarm.describe(id, volumeNode(id, { listsCopies: true, ...holding(DATA) }).description ?? {})
 
   swarm.change('expire')
 
-  expect(swarm.erased).toEqual([`n1 ${DATA}`, `n3 ${DATA}`])
+  expect(swarm.erased).toEqual(['n1', 'n2', 'n3'].map((id) => `${id} ${DATA}`))
 })
 
 test('a home that is down deletes the volume when it returns, and the name waits for that', () => {
