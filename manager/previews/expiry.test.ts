@@ -175,6 +175,15 @@ test('a volume without a home is deleted on each node, also if a list is behind'
   expect(swarm.erased).toEqual(['n1', 'n2', 'n3'].map((id) => `${id} ${DATA}`))
 })
 
+test('a kept volume that no node has listed yet does not go with the next preview', () => {
+  const swarm = new Swarm().deploy({ mode: 'global' }).deploy({ mode: 'global', mounts: [] })
+  swarm.change('keep')
+
+  swarm.deploy({ mode: 'global' }, { makesPreview: true }).change('expire')
+
+  expect([swarm.exists, swarm.erased]).toEqual([false, []])
+})
+
 test('a home that is down deletes the volume when it returns, and the name waits for that', () => {
   const swarm = new Swarm().deploy()
   swarm.turn('n1', 'down')

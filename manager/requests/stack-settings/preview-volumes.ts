@@ -22,7 +22,7 @@ import {
   type PreviewSettings,
 } from '../../model/stack-settings/previews.ts'
 import { putSettings, readSettings } from '../../model/stack-settings/settings.ts'
-import { findStackName, listStackServices } from '../../model/stacks.ts'
+import { findStackName, listRevisions, listStackServices } from '../../model/stacks.ts'
 import { findDeclaration, findVolume } from '../../model/volumes/homes.ts'
 import type { Change } from '../../store/change.ts'
 import { Draft } from '../../store/draft.ts'
@@ -104,7 +104,7 @@ export function trackVolumes(
       if (mount.name.startsWith(`${stack}_`)) (isOwn(service, mount) ? own : shared).add(mount.name)
   const known = new Set(preview.volumes)
   const unknown = [...own].filter((name) => !known.has(name) && !findVolume(before, name))
-  const present = unknown.length === 0 ? known : listPresentNames(before)
+  const present = unknown.length === 0 ? known : listPresentNames(before, stack)
   const volumes = [...known, ...unknown.filter((name) => !present.has(name))]
     .filter((name) => !shared.has(name))
     .sort()
@@ -119,12 +119,17 @@ export function checkPreviewVolumes(stack: string, count: number): void {
     )
 }
 
-function listPresentNames(view: View): ReadonlySet<string> {
+/** The nodes' lists can be behind, so the volumes of the stack's revisions count too. */
+function listPresentNames(view: View, stack: string): ReadonlySet<string> {
   const listed = [...view.nodes.list()].flatMap(({ description }) => {
     const { volumes = [], copies = [] } = description?.volumeSupport ?? {}
     return [...volumes, ...copies].map(({ name }) => name)
   })
-  return new Set([...listed, ...listMountedNames(view)])
+  const former = listRevisions(view, stack)
+    .flatMap(({ services }) => services)
+    .flatMap((spec) => listServiceMounts({ id: 'service', spec }))
+    .map(({ name }) => name)
+  return new Set([...listed, ...former, ...listMountedNames(view)])
 }
 
 function isTakenOver(volume: SwarmVolume): boolean {
