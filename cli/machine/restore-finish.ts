@@ -131,16 +131,17 @@ async function removeLostNodes(session: Session, oldIds: readonly string[]): Pro
 /** Returns the failure of the first backup, if there is one. */
 async function resume({ world, progress, manager }: Session): Promise<readonly string[]> {
   const client = newAsker(manager)
-  for (const { ID: id, Name, State } of await client.ask('GET /destinations', {})) {
-    if (State !== 'paused') continue
-    await client.ask('POST /destinations/:id/resume', { id })
-    progress.say('swarm', `resumed the notifications to ${Name}`)
-  }
   await retryOnConflict(async () => {
     const version = (await client.ask('GET /backup-schedule', {})).Version.Index
     await client.ask('POST /backup-schedule', { version, body: { Resume: true } })
   })
   progress.say('swarm', 'resumed the backups, and the recovery file stays valid')
+  // The paused backups are a problem, of which nobody needs a message.
+  for (const { ID: id, Name, State } of await client.ask('GET /destinations', {})) {
+    if (State !== 'paused') continue
+    await client.ask('POST /destinations/:id/resume', { id })
+    progress.say('swarm', `resumed the notifications to ${Name}`)
+  }
   return backUp({ client, world, progress }).then(
     () => [],
     (error: unknown) => [`the swarm is restored, but has no new backup: ${messageOf(error)}`],

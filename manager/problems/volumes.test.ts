@@ -381,3 +381,14 @@ test('a mirror that is down is an effect of its node', () => {
   expect(listed.map(({ subject }) => subject.kind)).toEqual(['node'])
   expect(listed[0]?.consequences.map(summarize).join()).toContain('only one complete copy')
 })
+
+test('a mirror on a node that shuts down is not listed before that node', () => {
+  const mirror = { ...emptyVolumeMirror, nodeId: 'h2', hasBeenComplete: true }
+  const volume = { ...set({ mirrors: 1 }), mirror }
+  const delayOf = (isShuttingDown: boolean) =>
+    checkVolumes(
+      newFacts(viewOf({ h2: { description: { isShuttingDown } }, volume }), NOW_MS),
+    ).problems.map(({ delayMs }) => delayMs)
+
+  expect([delayOf(false), delayOf(true)]).toEqual([[5_000], [120_000]])
+})

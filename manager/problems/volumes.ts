@@ -3,7 +3,7 @@
  * file adds what concerns the whole swarm.
  */
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
-import { isClosed, waitsForHome } from '../model/volumes/homes.ts'
+import { isClosed, isShuttingDown, waitsForHome } from '../model/volumes/homes.ts'
 import { UNDER_WAY } from '../model/volumes/placement.ts'
 import {
   findExternalProblem,
@@ -89,11 +89,15 @@ function describeTopic(
   view: View,
   volume: SwarmVolume,
   topic: string,
-): Pick<Problem, 'follows' | 'isResult'> {
+): Pick<Problem, 'follows' | 'isResult' | 'delayMs'> {
   const { name, nodeId, standbys, mirror } = volume
   if (topic === 'failed-backup') return { isResult: true }
   if (topic === 'standbys') return { follows: standbys.map((each) => keyOfNode(each.nodeId)) }
-  if (topic === 'mirror' && mirror) return { follows: [keyOfNode(mirror.nodeId)] }
+  if (topic === 'mirror' && mirror) {
+    // A node that shuts down leaves its mirrors before it is a problem itself.
+    const delay = isShuttingDown(view, mirror.nodeId) && { delayMs: WARNING_DELAY_MS }
+    return { follows: [keyOfNode(mirror.nodeId)], ...delay }
+  }
   if (topic === 'takeover' || topic === 'failover') {
     const managers = keepsQuorumWithout(view, nodeId) ? [] : view.nodes.by('manager', 'manager')
     const ids = [...standbys.map((each) => each.nodeId), ...[...managers].map(({ id }) => id)]
