@@ -17,7 +17,13 @@ import {
 import { putSettings } from '../model/stack-settings/settings.ts'
 import { isDiscarded, isUpToDate } from '../model/volumes/copies.ts'
 import { withUntidy } from '../model/volumes/home-change.ts'
-import { findNodeVolume, findVolume, isNodeUp, mayHaveVolume } from '../model/volumes/homes.ts'
+import {
+  findNodeVolume,
+  findVolume,
+  isNodeLost,
+  isNodeUp,
+  mayHaveVolume,
+} from '../model/volumes/homes.ts'
 import { CHANGES_PER_ROUND } from '../orchestrator/reconciler.ts'
 import type { Change } from '../store/change.ts'
 import type { Round } from '../store/round.ts'
@@ -60,17 +66,16 @@ function hasOtherData(volume: SwarmVolume): boolean {
   )
 }
 
-/** A node's list can be behind, so each node that is up is asked for a volume without a home. */
+/** A node's list can be behind, so each node that is not down is asked for a volume without a home. */
 function listHolders(
   view: View,
   { name, nodeId }: SwarmVolume,
   tasks: readonly Task[],
 ): readonly string[] {
-  const listed = [...view.nodes.list()].filter((node) =>
-    isNodeUp(view, node.id)
-      ? nodeId === '' || mayHaveVolume(node, name)
-      : findNodeVolume(node, name),
-  )
+  const listed = [...view.nodes.list()].filter((node) => {
+    if (nodeId === '' && !isNodeLost(view, node.id)) return true
+    return isNodeUp(view, node.id) ? mayHaveVolume(node, name) : findNodeVolume(node, name)
+  })
   const users = tasks.filter((task) => listVolumeMounts(task).some((mount) => mount.name === name))
   return [nodeId, ...listed.map(({ id }) => id), ...users.map((task) => task.nodeId)].filter((id) =>
     isUpToDate(view, id),

@@ -175,6 +175,17 @@ test('a volume without a home is deleted on each node, also if a list is behind'
   expect(swarm.erased).toEqual(['n1', 'n2', 'n3'].map((id) => `${id} ${DATA}`))
 })
 
+test('a node whose daemon restarts deletes a volume that it has not listed', () => {
+  const swarm = new Swarm().deploy({ mode: 'global' })
+  swarm.turn('n2', 'disconnected')
+  swarm.change('expire')
+
+  swarm.turn('n2', 'ready')
+  swarm.pass(MINUTE_MS)
+
+  expect(swarm.erased).toContain(`n2 ${DATA}`)
+})
+
 test('a kept volume that no node has listed yet does not go with the next preview', () => {
   const swarm = new Swarm().deploy({ mode: 'global' }).deploy({ mode: 'global', mounts: [] })
   swarm.change('keep')
