@@ -97,6 +97,22 @@ test('a mirror that stays away is replaced after five minutes', () => {
   expect([describeSides(swarm), swarm.volume().standbys.length]).toEqual(['n1 n3 complete', 1])
 })
 
+test('a former side that was away stays if the home and its new mirror are lost meanwhile', () => {
+  const swarm = newSwarm()
+  swarm.turn('n1', 'down')
+  swarm.pass(10 * MINUTE_MS)
+  expect(describeSides(swarm)).toBe('n2 n3 complete')
+
+  for (const id of ['n3', 'n2']) swarm.turn(id, 'down')
+  swarm.turn('n1', 'ready')
+  swarm.pass(MINUTE_MS)
+  expect(swarm.volume().copies).toMatchObject([{ nodeId: 'n1', isDiscarded: false }])
+
+  for (const id of ['n2', 'n3']) swarm.turn(id, 'ready')
+  swarm.pass(10 * MINUTE_MS)
+  expect(swarm.volume().copies).toEqual([])
+})
+
 test('a drain waits for the mirror to catch up, and then switches sides', () => {
   const swarm = newSwarm()
   swarm.held.add('copy')

@@ -117,10 +117,9 @@ export const settleMirrors: Step = ({ view, now }, volume) => {
     const next = {
       ...volume,
       standbys: standbys.filter((each) => !dropped.includes(each)),
+      // A former side expires like any old copy, so it stays if the home is lost before it is deleted.
       copies: copies.map((copy) =>
-        isFormerSide(copy) && !copy.isDiscarded
-          ? { ...copy, isDiscarded: true, untilMs: now }
-          : copy,
+        isFormerSide(copy) && (copy.untilMs ?? 0) > now ? { ...copy, untilMs: now } : copy,
       ),
     }
     return {
