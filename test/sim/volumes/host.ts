@@ -176,6 +176,7 @@ export class VolumeHost implements RuntimeVolumes {
   /** Like Docker, the runtime creates the volumes that are missing. */
   started(task: Task): void {
     if (this.isClone) return
+    const count = this.disk.listNames().length
     const mounted = listVolumeMounts(task)
       .filter(({ isMovable }) => isMovable)
       .map(({ name, isWritable }) => ({
@@ -184,6 +185,8 @@ export class VolumeHost implements RuntimeVolumes {
         isWritable,
       }))
     if (mounted.length === 0) return
+    // A real node lists a volume as soon as it has created it.
+    if (this.disk.listNames().length > count) this.noteChange()
     // A real container would not have started without its mount.
     if (!mounted.every(({ copy }) => this.links.attach(copy))) {
       this.#world.schedule.after(0, () => this.onKill?.(task.id))
