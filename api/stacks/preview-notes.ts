@@ -80,7 +80,7 @@ export function describeStaying(view: View, stack: string): readonly string[] {
   const names = listStaying(view, stack, false)
   if (names.length === 0) return []
   return [
-    `the expiry does not delete ${formatVolumes(names)}, because it deletes only what the preview has created and uses alone: to delete the data later, run "tsswarm --node NODE volume rm NAME"`,
+    `the expiry does not delete ${formatVolumes(names)}, because it deletes only what the preview has created and uses alone: if nothing else needs that data afterwards, run "tsswarm --node NODE volume rm NAME"`,
   ]
 }
 
