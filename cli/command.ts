@@ -71,7 +71,10 @@ export type FlagSpec = {
   readonly help: string
   /** Whether the flag can be repeated to build a list of values. */
   readonly isList?: boolean
-  /** What to do instead of repeating the flag. Without this, the last value counts, as in Docker. */
+  /**
+   * If this is set, the command refuses a repeated flag, and the error ends with this advice.
+   * Otherwise the last value counts, as in Docker.
+   */
   readonly ifRepeated?: string
   /** The heading in the help (`help-groups.ts`). */
   readonly group?: string

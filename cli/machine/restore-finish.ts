@@ -136,7 +136,7 @@ async function resume({ world, progress, manager }: Session): Promise<readonly s
     await client.ask('POST /backup-schedule', { version, body: { Resume: true } })
   })
   progress.say('swarm', 'resumed the backups, and the recovery file stays valid')
-  // The paused backups are a problem, of which nobody needs a message.
+  // Notifications resume last, so that they do not report the paused backups as a problem.
   for (const { ID: id, Name, State } of await client.ask('GET /destinations', {})) {
     if (State !== 'paused') continue
     await client.ask('POST /destinations/:id/resume', { id })

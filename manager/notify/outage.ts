@@ -29,7 +29,7 @@ export function withOutage(view: View, problem: ListedProblem, message: Message)
   }
 }
 
-/** A service that is scaled to 0 is no problem, so nothing else would name it. */
+/** Names the stack's services that are scaled to 0, because `doctor` does not report those. */
 function describeStopped(view: View, service: Service): string | undefined {
   const stopped = listStackServices(view, findStackName(service) ?? '')
     .filter((each) => each.spec?.mode?.kind === 'replicated' && getReplicas(each) === 0)

@@ -86,8 +86,8 @@ async function findTask(api: Api, reference: string): Promise<{ view: View; task
 }
 
 /**
- * Chooses the first replica that runs, so that all connections of a client reach the same task. One
- * that is to end comes last, but counts: in a drain, a database runs on until its volume can move.
+ * Chooses the first replica that runs, so that all connections of a client reach the same task. A task
+ * that should stop is the last choice. During a drain, a database runs on until its volume can move.
  */
 function chooseTask(view: View, reference: string): Task {
   const isReachable = ({ nodeId }: Task): boolean => {

@@ -24,7 +24,7 @@ const LOGS_MAX = 5_000
 /** Images are pruned below the same share (`engine/containers/containerd.ts`), after the logs. */
 const FREE_RATIO_MIN = 0.15
 const FREE_BYTES_MIN: number = 1_024 * MIB
-/** Logs up to this size would free nothing that counts, so they stay above `FREE_BYTES_MIN`. */
+/** Deleting so little would not help, so this much stays while `FREE_BYTES_MIN` are free. */
 const SPARED_BYTES: number = 64 * MIB
 /** A file or a folder takes whole blocks of about this size. */
 const BLOCK_BYTES = 4_096
