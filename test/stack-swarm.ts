@@ -27,7 +27,7 @@ export class StackSwarm {
   /** The nodes have the ids `node1`, `node2` and so on, and the hostnames `h1`, `h2` and so on. */
   static async start(options: Options = {}): Promise<StackSwarm> {
     const { files = {}, clusterVersion = CLUSTER_VERSION, nodes = 3 } = options
-    const spec = { waitsForVolumes: clusterVersion === CLUSTER_VERSION }
+    const spec = { waitsForVolumes: clusterVersion >= 5 }
     const backend = new TestBackend({
       clusters: [cluster({ clusterVersion, spec })],
       nodes: Array.from({ length: nodes }, (_, at) => newNode(`node${at + 1}`, [])),

@@ -109,7 +109,7 @@ test('--expires needs a name', async () => {
 })
 
 test('older managers get no expiry and no pattern', async () => {
-  const swarm = await start(CLUSTER_VERSION - 1)
+  const swarm = await start(4)
   const token = await swarm.cli.run('token', 'create', 'ci', '--role', 'view', '--stack', 'a-*')
 
   expect((await swarm.deploy(WEB, '--expires', '3d')).err).toContain(

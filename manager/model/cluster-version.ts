@@ -6,7 +6,7 @@
 import type { View } from '../store/view.ts'
 
 /** The newest cluster version whose data this build can read and write. */
-export const CLUSTER_VERSION = 5
+export const CLUSTER_VERSION = 6
 /** The cluster version from which the managers store volumes. */
 export const VOLUMES_SINCE = 4
 /** The cluster version from which the managers store the histories of services and stacks. */
@@ -33,3 +33,5 @@ export const FRONT_DOOR_SINCE = 5
 export const CHANGING_NETWORKS_SINCE = 5
 /** The first version with failing routes, heartbeats, and messages for Discord, Teams and Telegram. */
 export const FAILING_ROUTES_SINCE = 5
+/** The first version in which the managers judge deployments, and volumes are filled from folders. */
+export const SAFE_DEPLOYMENTS_SINCE = 6

@@ -7,6 +7,7 @@ import { emptyProduction, type Production } from '../../proto/gen/production.ts'
 import { type BackupSettings, emptyBackupSettings } from '../../proto/gen/specs.ts'
 import { findRepositoryKind } from '../../rules/volume-settings.ts'
 import type { View } from '../store/view.ts'
+import { SAFE_DEPLOYMENTS_SINCE } from './cluster-version.ts'
 
 /** The swarm's backup comes last, so that it knows those of the volumes. */
 const AT_MS = { volumes: 3 * HOUR_MS, swarm: 4 * HOUR_MS } as const
@@ -18,6 +19,15 @@ export function getProduction(view: Pick<View, 'clusters'>): Production {
 
 export function isProduction(view: Pick<View, 'clusters'>): boolean {
   return getProduction(view).isOn
+}
+
+/**
+ * Returns whether the defaults apply that refuse or undo what earlier releases accepted. An upgrade
+ * alone does not turn them on: the production settings must be stated again.
+ */
+export function hasSafeguards(view: Pick<View, 'clusters'>): boolean {
+  const { isOn, statedVersion } = getProduction(view)
+  return isOn && statedVersion >= SAFE_DEPLOYMENTS_SINCE
 }
 
 /**

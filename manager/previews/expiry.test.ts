@@ -384,7 +384,7 @@ test('a huge number of volumes is refused before their names are listed', () => 
 
 test('a node of an older version keeps previews away', () => {
   const swarm = new Swarm()
-  swarm.describe('n2', { version: CLUSTER_VERSION - 1 })
+  swarm.describe('n2', { version: 4 })
 
   expect(() => swarm.deploy()).toThrow('node n2 could not delete')
 })
