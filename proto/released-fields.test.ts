@@ -7,8 +7,7 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import protobuf from 'protobufjs'
 import { expect, test } from 'vitest'
-
-const RELEASE = '2745ba0'
+import { LAST_RELEASE } from '../test/released-tree.ts'
 
 function git(...args: readonly string[]): string {
   return execFileSync('git', args, { cwd: import.meta.dirname, encoding: 'utf8' })
@@ -20,10 +19,10 @@ function listMessages(text: string): readonly protobuf.Type[] {
 }
 
 test('each new field has a higher number than the released fields of its message', () => {
-  const files = git('ls-tree', '--name-only', RELEASE)
+  const files = git('ls-tree', '--name-only', LAST_RELEASE)
     .split('\n')
     .filter((name) => name.endsWith('.proto'))
-  const released = files.flatMap((name) => listMessages(git('show', `${RELEASE}:./${name}`)))
+  const released = files.flatMap((name) => listMessages(git('show', `${LAST_RELEASE}:./${name}`)))
   const present = files.flatMap((name) =>
     listMessages(readFileSync(join(import.meta.dirname, name), 'utf8')),
   )

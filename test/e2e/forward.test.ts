@@ -16,7 +16,7 @@ import { mustTsswarm, sleep, TSSWARM, tsswarm } from '../../deploy/quickstart/cl
 import * as images from '../../deploy/quickstart/image.ts'
 import { readText } from '../../lib/io/read-text.ts'
 import { openHostPaths } from '../../node/keeper/host-paths.ts'
-import { LAST_RELEASE, makeReleasedTree } from '../released-tree.ts'
+import { makeReleasedTree } from '../released-tree.ts'
 import { type Cluster, IMAGE, openCluster } from './cluster.ts'
 import { describePostgresImage, postgresProgram } from './postgres-image.ts'
 import { type SshServer, startSshServer } from './ssh-server.ts'
@@ -285,7 +285,7 @@ test('a killed daemon leaves no worker, and a released one is named as older', a
   await cluster.end(cluster.host(2), 'SIGKILL')
   await expect.poll(() => listWorkers().length).toBeLessThan(workers)
 
-  await cluster.start(cluster.host(2), makeReleasedTree(LAST_RELEASE))
+  await cluster.start(cluster.host(2), makeReleasedTree('2745ba0'))
 
   await expect
     .poll(

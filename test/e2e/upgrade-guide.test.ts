@@ -10,6 +10,7 @@ import { basename, join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
 import { buildImage, busyboxLayer, formatOciArchive } from '../../deploy/quickstart/image.ts'
+import { HELD_VERSION_FILE } from '../../rules/held-version.ts'
 import { LAST_RELEASE, makeReleasedArchive } from '../released-tree.ts'
 import { followSection } from './guide.ts'
 import { BareHosts, type Name } from './machine-hosts.ts'
@@ -19,7 +20,7 @@ import { buildOwnArchive } from './release-archive.ts'
 const GUIDE = readFileSync(join(import.meta.dirname, '../../docs/upgrades.md'), 'utf8')
 const LOAD = join(import.meta.dirname, 'steady-load/main.ts')
 const NODES = ['a', 'b', 'c', 'd', 'e'] as const
-const OLD = '0.1.0+e40a53a9'
+const OLD = '29.0.0+5f64694a'
 const BROKEN = '29.0.0+broken'
 const PORT = 8_087
 const SLOW_MS = 900_000
@@ -160,9 +161,8 @@ test('a broken version stops at the first node and is taken back', async () => {
   const output = await run('tsswarm upgrade --timeout 5s broken.tar.gz', 1)
 
   expect(output.match(/^\w(?=: installing)/gm)).toEqual(['d'])
-  expect(output).toMatch(
-    /not healthy after 5 s\n.*^ {2}stuck$.*^d is healthy with 0.1.0\S+ again/ms,
-  )
+  expect(output).toMatch(/not healthy after 5 s\n.*^ {2}stuck$.*^d is healthy with /ms)
+  expect(output).toContain(`d is healthy with ${OLD} again`)
   expect(listVersions()).toEqual([OLD, OLD, OLD, OLD, OLD])
   expect(hosts.runOn('d', 'tsswarm --version')).toContain(` ${OLD}\n`)
   for (const name of NODES) expect(hosts.runOn(name, 'ls -A /opt')).toBe('tsswarm\n')
@@ -194,9 +194,7 @@ test('without the command, the last manager takes a crashed version back, and re
     until grep -q 'a: is healthy' log; do kill -0 $! || { cat log; exit 1; }; sleep 0.2; done
     kill -9 $!`)
   expect(listVersions()).toEqual([version, version, version, version, version])
-  expect(hosts.runOn('b', '! tsswarm volume set notes --single-writer 2>&1')).toContain(
-    'stays at version 4',
-  )
+  expect(hosts.runOn('a', `cat ${HELD_VERSION_FILE}`)).toBe('5')
   const snapshots = listSnapshots()
   await expect
     .poll(() => {

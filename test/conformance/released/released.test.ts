@@ -8,7 +8,13 @@ import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import { defined } from '../../../lib/assert.ts'
+import { newSeededRandom } from '../../../lib/random.ts'
+import { ControlLoops } from '../../../manager/control-loops.ts'
 import { getCaller } from '../../../manager/model/access/access.ts'
+import { isTrusting } from '../../../manager/model/access/trust.ts'
+import { findPreview } from '../../../manager/model/stack-settings/previews.ts'
+import { newExpiryReconciler } from '../../../manager/previews/expiry.ts'
+import { Draft } from '../../../manager/store/draft.ts'
 import { ApiClient, member } from '../../api-client.ts'
 import { runCli } from '../../cli-world.ts'
 import { listBreaks } from './openapi-breaks.ts'
@@ -48,7 +54,7 @@ const releases = listReleases()
 test(`${releases.length === 0 ? `absent, looked for in ${FOLDER}` : 'are there'}`, () => {
   if (process.env['CI'] !== undefined || releases.length > 0)
     expect(releases.map((release) => basename(release))).toEqual(
-      expect.arrayContaining(['1e3fb36', '8ae8887', '2745ba0']),
+      expect.arrayContaining(['1e3fb36', '8ae8887', '2745ba0', 'ef670a8']),
     )
 })
 
@@ -153,12 +159,15 @@ describe.each(releases)('%s', (release) => {
     test('the volumes keep their homes, settings, standbys, copies and history', async () => {
       const homed = listExpected(release, 'volume-status').filter(({ Home }) => Home !== undefined)
       // These values depend on the clock, or changed with each copy after the recording.
-      const passing = ['Version', 'TakenAt', 'Age', 'Loss', 'Until', 'Problems', 'Nodes']
+      const passing = [
+        ...['Version', 'TakenAt', 'Age', 'Loss', 'LossText', 'Until', 'Problems', 'Nodes'],
+        ...['AtRisk', 'IfHomeDies', 'GoingBack'],
+      ]
       const lasting = JSON.stringify(homed, (key, value) =>
         passing.includes(key) ? undefined : value,
       )
 
-      expect(homed).toHaveLength(2)
+      expect(Object.keys(byId(homed))).toEqual(expect.arrayContaining(['shop_notes', 'shop_rows']))
       expect(byId(await get('h1', '/tsswarm/v1/volumes'))).toMatchObject(byId(JSON.parse(lasting)))
     })
 
@@ -205,6 +214,63 @@ describe.each(releases)('%s', (release) => {
       expect(view.tokens.get(String(ID))?.secretHash).toHaveLength(32)
     }
   })
+
+  if (!['8ae8887', '2745ba0'].includes(commit)) {
+    test.each(HOSTS)('%s knows that the mirror is in sync and takes over', async (name) => {
+      const ledger = byId(await get(name, '/tsswarm/v1/volumes'))['ledger']
+      const recorded = byId(listExpected(release, 'volume-status'))['ledger']
+
+      expect(member(ledger, 'Standbys.0.Mirror.State')).toBe('in-sync')
+      expect(member(ledger, 'Outlook')).toEqual(member(recorded, 'Outlook'))
+    })
+
+    test('the stored variable keeps its value', async () => {
+      const { body } = await hostOf('h2').client.ask('POST /tsswarm/v1/stacks/shop/env/values')
+
+      expect(body).toMatchObject({
+        Revision: 1,
+        Variables: [{ File: '.env', Name: 'GREETING', Value: 'grüß dich' }],
+      })
+    })
+
+    test('the token for a CI identity trusts the same jobs, and no others', () => {
+      const { ID } = defined(
+        listExpected(release, 'tokens').find(({ Name }) => Name === 'pipeline'),
+        'the token was recorded',
+      )
+      const token = hostOf('h2').client.backend.store.view().tokens.get(String(ID))
+      const rule = defined(token?.trust, 'the token has a rule')
+      const job = { iss: 'https://127.0.0.1:9', aud: 'shop', sub: 'shop' }
+
+      expect(isTrusting(rule, job)).toBe(true)
+      expect(isTrusting(rule, { ...job, sub: 'other' })).toBe(false)
+    })
+
+    test('the preview stays until its time, and then goes without harm to other stacks', () => {
+      const view = hostOf('h2').client.backend.store.view()
+      const { untilMs } = defined(findPreview(view, 'shop-pr-1'), 'the stack is a preview')
+      const listServicesAt = (now: number): readonly string[] => {
+        const draft = new Draft(view)
+        const loops = new ControlLoops([{ name: 'expiry', reconcile: newExpiryReconciler() }])
+        // The first round ends the preview, and the second one removes its services.
+        for (let round = 0; round < 2; round++) {
+          loops.wake('expiry')
+          const run = loops.runNext({
+            view: draft.view,
+            now,
+            wallMs: now,
+            random: newSeededRandom(1),
+          })
+          draft.apply(run?.outcome.changes ?? [])
+        }
+        return [...draft.view.services.list()].map(({ spec }) => spec?.annotations?.name ?? '')
+      }
+      const before = listServicesAt(untilMs - 1)
+
+      expect(before).toContain('shop-pr-1_web')
+      expect(listServicesAt(untilMs)).toEqual(before.filter((name) => name !== 'shop-pr-1_web'))
+    })
+  }
 
   // This test is the last one, because it changes the store.
   test('the stack rolls back to its first revision, with the earlier secret', async () => {
