@@ -1,0 +1,26 @@
+/** What a runtime sees when it looks at a running task. `agent/observations.ts` decides when to look. */
+import type { Task } from '../../proto/gen/objects.ts'
+
+export type Look = {
+  readonly task: Task
+  /** The container's first process. */
+  readonly pid: number
+  /** Whether to examine the task's writable volumes too. That can take some seconds. */
+  readonly includesVolumes: boolean
+}
+
+export type Observation = {
+  /** The TCP ports that others can reach. Undefined if the task has no network of its own. */
+  readonly ports: readonly number[] | undefined
+  /** The TCP ports that are open only on localhost. */
+  readonly localPorts: readonly number[]
+  /** As in `Activity`. Undefined if the volumes were not examined. */
+  readonly volumeUse: string | undefined
+}
+
+/** The result of a look that could not tell anything. */
+export const NOTHING_OBSERVED: Observation = {
+  ports: undefined,
+  localPorts: [],
+  volumeUse: undefined,
+}
