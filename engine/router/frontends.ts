@@ -26,6 +26,7 @@ import { formatLookup, MAPS, MISDIRECTED, READ_PLACE, TO_TCP, TO_WEB, UNKNOWN } 
 import { findApprover, formatApproval, formatWaiting } from './on-demand.ts'
 import { formatCaseGuard, formatPathGuard, IS_UNUSUAL } from './path-guard.ts'
 import { POSTGRES_GREETING } from './postgres.ts'
+import { PROBE_SECTIONS } from './probes.ts'
 import { LISTENERS } from './process.ts'
 import { formatRelay, formatRelayRules, HANDOVER_SOCKET_ID, HAS_TLS, PROTOCOLS } from './relay.ts'
 import type { RoutePlan } from './route-plan.ts'
@@ -96,6 +97,7 @@ export function formatFrontends(plan: RoutePlan, id: string): string {
     ]),
     ...(readsName ? formatStreamFrontends(plan, id) : []),
     ...(approver ? formatApproval(approver) : []),
+    PROBE_SECTIONS,
   ].join('')
 }
 
