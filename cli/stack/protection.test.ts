@@ -219,12 +219,12 @@ test('a route that is given again without its address list says so', async () =>
   expect(err).toContain('route a.example.com loses allow, and lets more clients in')
 })
 
-test('scaling warns of a second writer, unless the volume is declared shared', async () => {
+test('scaling warns of a second writer only if the volume allows one', async () => {
   await deploySafely()
   const scale = async (count: number): Promise<string> =>
     (await swarm.cli.run('service', 'scale', '-d', `shop_db=${count}`)).err
 
-  expect(await scale(2)).toContain('shop_db.1 and shop_db.2 can write to volume shop_data at once')
+  expect(await scale(2)).toBe('')
   await swarm.cli.run('volume', 'set', 'shop_data', '--single-writer')
   expect(await scale(3)).toContain('volume shop_data is declared single-writer')
   await swarm.cli.run('volume', 'set', 'shop_data', '--single-writer=false')

@@ -11,9 +11,10 @@ import {
   type VolumeRestore,
 } from '../../proto/gen/volumes.ts'
 import { ListingSwarm } from '../../test/listing-swarm.ts'
-import { backupTo, VolumeSwarm, type Wanted } from '../../test/volume-swarm.ts'
+import { backupTo, VolumeSwarm, volumeMount, type Wanted } from '../../test/volume-swarm.ts'
 import { getCluster } from '../ca/ca.ts'
 import { getBackupSchedule, toRestoredSchedule } from '../model/backup-schedule.ts'
+import { judgeServices } from '../model/survival/survival.ts'
 import { listVolumeProblems } from '../model/volumes/problems.ts'
 
 const KEEP = { last: 1, daily: 0, weekly: 0, monthly: 0 }
@@ -24,6 +25,7 @@ const BACK_UP = { kind: 'backup', backup: { settings: undefined } } as const
 /** Its database is backed up daily, next in 23 hours. */
 class Swarm extends ListingSwarm {
   facts: Partial<BackupFacts> = {}
+  isInconclusive = false
 
   constructor(part: Partial<BackupSettings> = {}, wanted: Wanted = {}) {
     super()
@@ -35,11 +37,18 @@ class Swarm extends ListingSwarm {
 
   override finish(nodeId: string, order: VolumeOrder, said: Partial<VolumeReport> = {}): void {
     const facts = order.access && { ...emptyBackupFacts, ...this.facts }
-    super.finish(nodeId, order, { facts, ...said })
+    super.finish(nodeId, order, { facts, isInconclusive: this.isInconclusive, ...said })
   }
 
   done(kind: VolumeJobKind): readonly VolumeOrder[] {
     return this.answered.filter((order) => order.kind === kind)
+  }
+
+  readTable(): readonly string[] {
+    const sight = { wallMs: this.wallMs, isScoped: false, seesSwarmBackups: false }
+    const { Services, Weaknesses } = judgeServices(this.view, [this.service('db')], sight)
+    const ofBackups = Weaknesses.filter(({ Kind }) => Kind === 'backup')
+    return [Services[0]?.Backups ?? '', ...ofBackups.map(({ Message }) => Message)]
   }
 
   problems(): string {
@@ -143,7 +152,7 @@ test.each([
 )
 
 test.each([
-  [{ isEmpty: true }, /^problem the last backup of volume data holds no data/],
+  [{ isEmpty: true, count: 1 }, /^problem the last backup of volume data holds no data/],
   [{ place: 'own-disk' }, /^problem .* is on the disk of the node that made it, in \/backups/],
   [{ place: 'other-disk' }, /^warning .* is on another disk/],
 ] as const)('a backup with %j is reported until a better one is made', (facts, expected) => {
@@ -159,7 +168,50 @@ test.each([
   expect(swarm.problems()).toBe('')
 })
 
+test.each([
+  ['/uploads', /^$/],
+  ['/var/lib/redis', /^$/],
+  ['/var/lib/mysql', /^problem .* holds no data, although it is the folder of MySQL/],
+])('a volume at %s that has never had data', (target, later) => {
+  const swarm = new Swarm({}, { mounts: [volumeMount('data', { target })] })
+  swarm.facts = { isEmpty: true }
+
+  swarm.pass(30 * MINUTE_MS)
+  expect([swarm.problems(), swarm.readTable()]).toEqual(['', ['no data yet']])
+  swarm.pass(2 * HOUR_MS)
+
+  expect(swarm.problems()).toMatch(later)
+})
+
 describe('a check', () => {
+  test('that gets no answer finds no damage, and is a problem only if that repeats', () => {
+    const swarm = new Swarm()
+    swarm.isInconclusive = true
+    swarm.failing.set('check', 'timed out')
+
+    swarm.pass(MINUTE_MS)
+    expect([swarm.problems(), swarm.readTable()]).toEqual(['', ['not checked']])
+    swarm.pass(11 * MINUTE_MS)
+    expect(swarm.problems()).toMatch(/^problem .* cannot be checked: timed out/)
+    expect(swarm.readTable()).toEqual(['not checked', expect.stringContaining('cannot be checked')])
+
+    swarm.failing.clear()
+    swarm.pass(HOUR_MS)
+    expect([swarm.problems(), swarm.readTable()]).toEqual(['', [expect.stringMatching(/ back$/)]])
+  })
+
+  test('that gets no answer does not hide the damage that an earlier one has found', () => {
+    const swarm = new Swarm()
+    swarm.failing.set('check', 'lost data')
+    swarm.pass(MINUTE_MS)
+
+    swarm.isInconclusive = true
+    swarm.failing.set('check', 'timed out')
+    swarm.pass(HOUR_MS)
+
+    expect(swarm.readTable()).toEqual(['damaged', expect.stringContaining('lost data')])
+  })
+
   test.each([
     [undefined, 1],
     [HOUR_MS, 3],

@@ -7,6 +7,7 @@ import {
   type VolumeOperation,
   type VolumeReport,
 } from '../../proto/gen/volumes.ts'
+import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../model/cluster-version.ts'
 import { knowsBackupMarks, withNewSeries } from '../model/volumes/backup-series.ts'
 import { getCheckEveryMs, getRetryPauseMs } from '../model/volumes/backups.ts'
 import { findVolume } from '../model/volumes/homes.ts'
@@ -15,7 +16,13 @@ import type { Moment } from './step.ts'
 
 /** After a backup, its node frees the space of old ones, which would disturb a check. */
 const CHECK_DELAY_MS = 30 * SECOND_MS
-const UNCHECKED = { checkedWallMs: 0, checkDueWallMs: 0, checkError: '', checkFailures: 0 }
+const UNCHECKED = {
+  checkedWallMs: 0,
+  checkDueWallMs: 0,
+  checkError: '',
+  checkObstacle: '',
+  checkFailures: 0,
+}
 
 /** `error` is empty if the backup has succeeded. */
 export function withBackupResult(
@@ -39,7 +46,7 @@ export function withBackupResult(
   const isNew = isFirst || backups.repository !== repository || (backups.isEmpty && !isEmpty)
   const before = isNew ? { ...backups, ...UNCHECKED } : backups
   const isUnchecked = before.checkedWallMs + before.checkDueWallMs === 0
-  const isRepair = before.checkError !== '' && operation.cause === 'request'
+  const isRepair = before.checkFailures > 0 && operation.cause === 'request'
   const needsCheck = (isUnchecked || isRepair) && knowsBackupMarks(view, volume.nodeId)
   const made = {
     succeededWallMs: operation.startedWallMs,
@@ -67,9 +74,14 @@ export function withCheckAfter(
 }
 
 export function withCheckResult(
-  wallMs: number,
+  { view, wallMs }: Pick<Moment, 'view' | 'wallMs'>,
   volume: SwarmVolume,
-  { state, error, facts }: Pick<VolumeReport, 'state' | 'error' | 'facts'>,
+  {
+    state,
+    error,
+    facts,
+    isInconclusive,
+  }: Pick<VolumeReport, 'state' | 'error' | 'facts' | 'isInconclusive'>,
 ): SwarmVolume {
   const { backups = emptyBackupStatus, settings } = volume
   if (state === 'done') {
@@ -80,7 +92,11 @@ export function withCheckResult(
   const checkFailures = backups.checkFailures + 1
   const checkDueWallMs =
     wallMs + Math.min(getRetryPauseMs(checkFailures), getCheckEveryMs(settings?.backup), DAY_MS)
-  return { ...volume, backups: { ...backups, checkError: error, checkFailures, checkDueWallMs } }
+  const found =
+    isInconclusive && supportsVersion(view, SAFE_DEPLOYMENTS_SINCE)
+      ? { checkObstacle: error }
+      : { checkError: error, checkObstacle: '' }
+  return { ...volume, backups: { ...backups, ...found, checkFailures, checkDueWallMs } }
 }
 
 /** Begins a series of backups if the operation of `before` has replaced data that a backup holds. */

@@ -275,7 +275,7 @@ export function takeReport(round: Round, stored: SwarmVolume, job: VolumeJob): S
         : stored.stamp,
   }
   if (job.isOfOperation) return takeOperationReport(round, volume, job)
-  if (kind === 'check') return withCheckResult(round.wallMs, volume, report)
+  if (kind === 'check') return withCheckResult(round, volume, report)
   if (report.state === 'done') return takeSuccess(round, volume, job)
   const count = (last?.count ?? 0) + 1
   const retryMs = round.now + backoffMs(count, round.random, RETRY)

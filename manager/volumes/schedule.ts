@@ -54,7 +54,8 @@ export const backUpIfDue: Step = (round, volume, listed) => {
   return { ...result, nextMs: earlier(result.nextMs, limit.nextMs) }
 }
 
-const endIfLate: Step = ({ now, wallMs }, volume) => {
+const endIfLate: Step = (round, volume) => {
+  const { now } = round
   const { operation, jobs } = volume
   const job = jobs.find(({ kind }) => ['probe', 'backup', 'check'].includes(kind))
   if (job === undefined) return {}
@@ -67,8 +68,8 @@ const endIfLate: Step = ({ now, wallMs }, volume) => {
     return { volumes: [{ ...volume, operation: { ...operation, error } }] }
   }
   const ended = { ...volume, jobs: jobs.filter((each) => each !== job) }
-  const report = { state: 'failed', error: late, facts: undefined } as const
-  return { volumes: [withCheckResult(wallMs, ended, report)] }
+  const report = { state: 'failed', error: late, facts: undefined, isInconclusive: true } as const
+  return { volumes: [withCheckResult(round, ended, report)] }
 }
 
 const beginIfDue: Step = (round, volume) => {

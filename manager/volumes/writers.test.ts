@@ -187,7 +187,7 @@ test('replicas that already have their data on several nodes keep it', () => {
 test('writers that began before the rule applied go on, can restart, and are reported', () => {
   const swarm = new VolumeSwarm()
   swarm.createAll({ db: {}, helper: {} })
-  expect(findSharedWriters(swarm.view, swarm.volume())?.kind).toBe('undeclared')
+  expect(findSharedWriters(swarm.view, swarm.volume())).toBeUndefined()
   const helper = swarm.running('helper')
   reportDatabase(swarm)
   swarm.pass(1_000)

@@ -3,7 +3,7 @@
 import type { JobReport, VolumeEffect } from '../../agent/volumes.ts'
 import type { JobResult, VolumeData } from '../../engine/runtime/volume-data.ts'
 import type { VolumeSharing } from '../../engine/runtime/volume-sharing.ts'
-import { messageOf, SwarmError } from '../../lib/errors.ts'
+import { isCode, messageOf, SwarmError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import type { FromContainer, LookAtCopy, ToContainer } from '../../proto/gen/container-streams.ts'
 import type { VolumeOrder } from '../../proto/gen/volumes.ts'
@@ -52,7 +52,9 @@ export class VolumeJobs {
       (done): JobReport => ({ ...done, state: 'done' }),
       (error: unknown): JobReport => {
         if (!abort.signal.aborted) log.warn({ volume, job, error }, 'a job for a volume failed')
-        return { state: 'failed', error: messageOf(error) }
+        const isDamage = isCode(error, 'data-loss') || isCode(error, 'not-found')
+        const isInconclusive = job === 'check' && !isDamage
+        return { state: 'failed', error: messageOf(error), isInconclusive }
       },
     )
     this.#running.delete(jobId)

@@ -282,7 +282,7 @@ function backupsToJson(volume: SwarmVolume, wallMs: number): VolumeStatus['Backu
     OldestAt: format(status.oldestWallMs),
     Count: status.count || undefined,
     CheckedAt: format(status.checkedWallMs),
-    CheckError: status.checkError || undefined,
+    CheckError: status.checkError || status.checkObstacle || undefined,
     FailedAt: format(failedWallMs),
     Error: error || undefined,
     NextAt: format(findAttemptWallMs(volume)),

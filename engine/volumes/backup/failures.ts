@@ -5,6 +5,8 @@
 import { type Code, SwarmError } from '../../../lib/errors.ts'
 
 const DETAIL_LENGTH_MAX = 300
+const CHECK_FAILED = /repository contains errors/
+const SILENCE = /connection (?:refused|reset|lost)|timed out|timeout|no route to host/i
 
 export type Cause =
   | 'password'
@@ -50,7 +52,7 @@ const RULES: readonly Rule[] = [
   ],
   [
     'damaged',
-    /repository contains errors/,
+    CHECK_FAILED,
     'data-loss',
     "REPOSITORY has lost data: run 'restic rebuild-index', make a new backup, and remove the backups that 'restic check' still faults",
   ],
@@ -178,5 +180,8 @@ export function toDetail(line: string): string {
 }
 
 function findRule(lines: readonly string[]): Rule | undefined {
-  return RULES.find(([, sign]) => lines.some((line) => sign.test(line)))
+  // `restic check` also counts the files that a silent server did not send as errors.
+  const isSilent = lines.some((line) => SILENCE.test(line))
+  const telling = isSilent ? lines.filter((line) => !CHECK_FAILED.test(line)) : lines
+  return RULES.find(([, sign]) => telling.some((line) => sign.test(line)))
 }

@@ -4,6 +4,7 @@ import { emptyBackupStatus, type SwarmVolume } from '../../../proto/gen/volumes.
 import { wantsFileSystem } from '../../../rules/volume-settings.ts'
 import { getBackupSchedule, isScheduleOverdue } from '../backup-schedule.ts'
 import { isProduction } from '../production.ts'
+import { findLastingObstacle } from '../volumes/backup-checks.ts'
 import { hasOwnBackup, isBackupOverdue } from '../volumes/backups.ts'
 import { formatReach, type Outlook } from '../volumes/outlook.ts'
 import type { Finding, Weakness } from './finding.ts'
@@ -20,12 +21,21 @@ const RESUME = {
 const FOLLOW_MS = 15 * MINUTE_MS
 
 export function judgeBackups(survey: Survey, volume: SwarmVolume, { reachMs }: Outlook): Finding {
-  const { isEmpty, checkError } = volume.backups ?? emptyBackupStatus
+  const { isEmpty, checkError, checkObstacle } = volume.backups ?? emptyBackupStatus
   const weakness = findWeakness(survey, volume)
   const pending =
     weakness === undefined && !hasOwnBackup(volume)
       ? `the first backup of volume ${volume.name}`
       : undefined
+  if (reachMs !== undefined && checkObstacle !== '') {
+    const note = `The backups of volume ${volume.name} will be checked again: ${checkObstacle}`
+    return {
+      backups: { ms: 0, text: 'not checked' },
+      weakness,
+      pending,
+      ...(!weakness && { note }),
+    }
+  }
   if (reachMs !== undefined) {
     const text = reachMs < 2 * MINUTE_MS ? 'just begun' : `${formatReach(reachMs)} back`
     return { backups: { ms: reachMs, text }, weakness, pending }
@@ -62,6 +72,8 @@ function findWeakness({ view, sight }: Survey, volume: SwarmVolume): Weakness | 
   if (getBackupSchedule(view).isPaused) return RESUME
   if (error !== '') return found(`could not be backed up: ${error}`, again)
   if (checkError !== '') return found(`has backups that failed their check: ${checkError}`, again)
+  const obstacle = findLastingObstacle(volume)
+  if (obstacle !== undefined) return found(`has backups that cannot be checked: ${obstacle}`, again)
   if (isOfOtherData) return found('has no backup of its adopted copy', again)
   if (isBackupOverdue(volume, sight.wallMs)) return found('has an overdue backup', again)
   if (!hasOwnBackup(volume) || place !== 'own-disk') return undefined
@@ -75,7 +87,7 @@ export function judgeSwarmBackup({ view, sight }: Survey, volume: SwarmVolume): 
   if (!sight.seesSwarmBackups)
     return { note: "A restore on new hosts needs the swarm's own backup, which you may not read." }
   const schedule = getBackupSchedule(view)
-  const { settings, succeeded, failed, isPaused } = schedule
+  const { settings, succeeded, failed, failures, run, isPaused } = schedule
   const sinceWallMs = getKnownWallMs(volume)
   const isMisplaced = succeeded?.result?.place === 'own-disk'
   // Until the volume has a backup, the swarm's has nothing to know.
@@ -84,7 +96,9 @@ export function judgeSwarmBackup({ view, sight }: Survey, volume: SwarmVolume): 
   const isDue = succeeded
     ? isProduction(view) && sight.wallMs < sinceWallMs + FOLLOW_MS
     : !isScheduleOverdue(schedule, sight.wallMs)
-  if (settings?.everyMs && isDue && !(failed || isPaused || isMisplaced))
+  // A change of the leader ends a backup, and the next attempt usually succeeds.
+  const isUnderWay = run !== undefined && failures <= 1
+  if (settings?.everyMs && (isUnderWay || (isDue && !failed)) && !isPaused && !isMisplaced)
     return { backups: { ms: -1, text: 'being set up' }, pending: "the swarm's own backup" }
   const backups = { ms: -1, text: 'not of the swarm' }
   if (isPaused) return { backups, weakness: RESUME }

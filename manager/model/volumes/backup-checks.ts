@@ -17,3 +17,10 @@ export function findCheckWallMs(view: View, volume: SwarmVolume): number | undef
 export function getCheckDelayDays(view: View, volume: SwarmVolume, wallMs: number): number {
   return (wallMs - (findCheckWallMs(view, volume) ?? wallMs)) / DAY_MS
 }
+
+/** Returns why the backups cannot be checked. One attempt without an answer is no reason to worry. */
+export function findLastingObstacle({
+  backups = emptyBackupStatus,
+}: SwarmVolume): string | undefined {
+  return (backups.checkFailures > 1 && backups.checkObstacle) || undefined
+}

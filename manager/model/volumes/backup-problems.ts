@@ -6,8 +6,9 @@ import { DAY_MS, HOUR_MS } from '../../../lib/clock.ts'
 import type { RepositoryPlace } from '../../../proto/gen/backups.ts'
 import { emptyBackupStatus, type SwarmVolume } from '../../../proto/gen/volumes.ts'
 import type { View } from '../../store/view.ts'
-import { findCheckWallMs, getCheckDelayDays } from './backup-checks.ts'
+import { findCheckWallMs, findLastingObstacle, getCheckDelayDays } from './backup-checks.ts'
 import { hasOwnBackup, isBackupOverdue } from './backups.ts'
+import { findUsersDatabase } from './databases.ts'
 
 type Found = {
   readonly severity: 'problem' | 'warning'
@@ -33,12 +34,19 @@ const checkHanging: Check = (_view, volume, wallMs) => {
   ]
 }
 
-const checkEmpty: Check = (_view, volume) => {
+/** A volume for uploads can stay empty for months. A database writes its files when it first starts. */
+const checkEmpty: Check = (view, volume) => {
   const { name, backups } = volume
   if (!hasOwnBackup(volume) || !backups?.isEmpty) return []
+  const isOld = backups.succeededWallMs >= backups.scheduledWallMs + HOUR_MS
+  const database = isOld ? findUsersDatabase(view, volume) : ''
+  // Redis is often a cache that saves nothing.
+  const lacksDatabase = database !== '' && database !== 'Redis'
+  if (backups.count === 0 && !lacksDatabase) return []
+  const surprise = backups.count > 0 ? 'earlier ones do' : `it is the folder of ${database}`
   return [
     problem(
-      `the last backup of volume ${name} holds no data`,
+      `the last backup of volume ${name} holds no data, although ${surprise}`,
       `check that the volume is mounted where its service writes; when it has data, run 'tsswarm volume backup ${name}'`,
     ),
   ]
@@ -68,6 +76,14 @@ const checkTrial: Check = (view, volume, wallMs) => {
       problem(
         `the backups of volume ${name} failed their check: ${backups.checkError}`,
         `no old backup is removed meanwhile: remove the cause, and run 'tsswarm volume backup ${name}', after which the check is repeated`,
+      ),
+    ]
+  const obstacle = findLastingObstacle(volume)
+  if (obstacle !== undefined)
+    return [
+      problem(
+        `the backups of volume ${name} cannot be checked: ${obstacle}`,
+        `no damage was found, and no old backup is removed meanwhile: remove the cause, and run 'tsswarm volume backup ${name}', after which the check is repeated`,
       ),
     ]
   if (getCheckDelayDays(view, volume, wallMs) < CHECK_LATE_DAYS) return []

@@ -39,9 +39,10 @@ export function withNewSeries(view: View, volume: SwarmVolume, isContinued: bool
 
 /** Returns the retention for the backup under way, unless it could remove the last good backups. */
 export function findRetention(view: View, volume: SwarmVolume): BackupRetention | undefined {
-  const { series, checkError } = volume.backups ?? emptyBackupStatus
+  const { series, checkError, checkObstacle } = volume.backups ?? emptyBackupStatus
   const mixesSeries = series > 0 && !knowsBackupMarks(view, volume.nodeId)
-  return mixesSeries || checkError !== '' ? undefined : volume.operation?.backup?.keep
+  const isInDoubt = checkError !== '' || checkObstacle !== ''
+  return mixesSeries || isInDoubt ? undefined : volume.operation?.backup?.keep
 }
 
 /** Returns the terms for a restore on the node, none if it would not obey them, or a refusal. */

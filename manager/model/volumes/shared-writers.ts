@@ -1,4 +1,7 @@
-/** Describes a volume that several tasks want to write to, for deployments and for `doctor`. */
+/**
+ * Describes a volume that allows one writer and has several, for deployments and for `doctor`.
+ * Services share other volumes on purpose, such as one for uploads.
+ */
 import type { Service } from '../../../proto/gen/objects.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import type { Mounter } from '../../../rules/volume-mounts.ts'
@@ -14,9 +17,9 @@ export type SharedWriters = {
   /**
    * `writing`: the volume allows one writer, but several began before that applied, or a
    * database's replicas share it.
-   * `waiting`: it allows one, and the others wait. `undeclared`: nobody has said that sharing is safe.
+   * `waiting`: it allows one, and the others wait.
    */
-  readonly kind: 'writing' | 'waiting' | 'undeclared'
+  readonly kind: 'writing' | 'waiting'
   readonly cause: string
   readonly fix: string
 }
@@ -25,6 +28,7 @@ export function findSharedWriters(view: View, volume: SwarmVolume): SharedWriter
   const { name, settings, users } = volume
   if (settings?.singleWriter === false) return findReplicatedDatabase(view, volume)
   const limit = findWriterLimit(view, name, [], volume)
+  if (limit === undefined) return undefined
   const findPair = (all: readonly Mounter[]): string | undefined => {
     const tasks = all.filter((task) => listWritten(task).includes(name))
     for (const a of tasks)
@@ -34,7 +38,7 @@ export function findSharedWriters(view: View, volume: SwarmVolume): SharedWriter
     return undefined
   }
   const mounters = listMounters(view, volume)
-  const running = (limit === undefined ? [] : mounters)
+  const running = mounters
     .flatMap(({ service, slot }) => [...listUserTasks(view, { serviceId: service.id, slot })])
     .filter((task) => getState(task) === 'running' && task.desiredState === 'running')
   const writing = [...Map.groupBy(running, ({ nodeId }) => nodeId).values()]
@@ -59,16 +63,10 @@ export function findSharedWriters(view: View, volume: SwarmVolume): SharedWriter
       ),
   )
   if (pair === undefined) return undefined
-  if (limit !== undefined)
-    return {
-      kind: 'waiting',
-      cause: `volume ${name} ${limit}, so one of ${pair} waits while the other runs`,
-      fix,
-    }
   return {
-    kind: 'undeclared',
-    cause: `${pair} can write to volume ${name} at once, which damages a database`,
-    fix: `allow one writer with 'tsswarm volume update ${name} --single-writer', or confirm the sharing with --single-writer=false`,
+    kind: 'waiting',
+    cause: `volume ${name} ${limit}, so one of ${pair} waits while the other runs`,
+    fix,
   }
 }
 
