@@ -31,6 +31,7 @@ import { newPlanContext } from './plan-context.ts'
 import { withRefusal } from './plan-refusal.ts'
 import { withSettingsNotes } from './settings-notes.ts'
 import { changeToJson, describePlan, forecastPlan } from './stack-plan.ts'
+import { statesNoRollback } from './stated-failure-action.ts'
 
 /** Returns a stack's objects in the format of a deploy request, without secret data. */
 export function describeStack(view: View, name: string): StackJson {
@@ -112,6 +113,9 @@ export function readDeployment(view: View, name: string, body: DeploymentBody): 
       name: Name.toWellFormed(),
       text: Text.toWellFormed(),
     })),
+    keepsFailed: objects.services
+      .filter((_, at) => body.NoRollback || statesNoRollback(Services[at]?.Spec))
+      .map(({ annotations }) => annotations?.name ?? ''),
     keepsScale: objects.services
       .filter((_, at) => omitsScale(Services[at]?.Spec))
       .map(({ annotations }) => annotations?.name ?? ''),

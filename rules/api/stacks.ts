@@ -18,6 +18,7 @@ import {
   time,
   unchecked,
 } from './schema.ts'
+import { VerificationJson } from './verification.ts'
 
 export const CHANGED_KINDS = ['network', 'secret', 'config', 'service'] as const
 
@@ -101,6 +102,7 @@ export const DeploymentBody = some({
   ...OBJECTS,
   Files,
   Prune: flag,
+  NoRollback: about(flag, 'keeps the managers from rolling the deployment back if it fails'),
   ExpectedRevision: integer,
   RouteEdit: about(RouteEdit, 'changes the routes that the stack remembers'),
   ExpiresSeconds: about(count, 'makes the stack a preview, which removes itself after this time'),
@@ -118,7 +120,11 @@ export const RevisionJson = object(
     Restorable: about(flag, 'whether a rollback can be asked to restore it'),
     Changes: texts,
   },
-  { CreatedAt: time, Files: about(integer, 'for a stack: the number of stored Compose files') },
+  {
+    CreatedAt: time,
+    Files: about(integer, 'for a stack: the number of stored Compose files'),
+    Verification: VerificationJson,
+  },
 )
 
 export const revision = about(count, 'the last one that worked if absent')
