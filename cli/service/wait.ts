@@ -6,7 +6,7 @@
  */
 
 import { isCode, SwarmError } from '../../lib/errors.ts'
-import { type Json, listAt, setAt, textAt } from '../../lib/json/json.ts'
+import { at, type Json, listAt, setAt, textAt } from '../../lib/json/json.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import type { World } from '../command.ts'
 import { canRedraw, newPaint } from '../text/colour.ts'
@@ -174,7 +174,12 @@ async function pollService(world: World, client: Client, id: string): Promise<Po
     client.get('/tasks', { filters }),
     client.get('/nodes'),
   ])
-  return { service, tasks: listAt(tasks), nodes: listAt(nodes), nowMs: world.nowMs() }
+  // A stack's rollback restores a job's spec without running it, so its last run is not up to date.
+  const isJob = at(service, 'JobStatus') !== undefined
+  const ran = isJob
+    ? await client.get('/tasks', { filters: encodeFilters({ service: [id] }) })
+    : tasks
+  return { service, tasks: listAt(ran), nodes: listAt(nodes), nowMs: world.nowMs() }
 }
 
 /**
