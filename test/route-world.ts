@@ -15,6 +15,7 @@ export type RouteWorld = {
   readonly settings?: Partial<RouterSettings>
   readonly certificates?: readonly RouterCertificate[]
   readonly canaryPercent?: number
+  readonly isUpdating?: boolean
 }
 
 export function route(text: string, part: Partial<Route> = {}): Route {
@@ -22,13 +23,13 @@ export function route(text: string, part: Partial<Route> = {}): Route {
 }
 
 export function routeTable(world: RouteWorld): RouteTable {
-  const { services, settings, certificates = [], canaryPercent = 0 } = world
+  const { services, settings, certificates = [], canaryPercent = 0, isUpdating = false } = world
   return {
     settings: { ...emptyRouterSettings, ...settings },
     services: new Map(
       Object.entries(services).map(([id, texts]) => {
         const routes = texts.map((each) => (typeof each === 'string' ? route(each) : each))
-        return [id, { id, name: id, routes, canaryPercent }]
+        return [id, { id, name: id, routes, canaryPercent, isUpdating }]
       }),
     ),
     certificates: new Map(certificates.map((each) => [each.id, each])),

@@ -73,6 +73,7 @@ import { Subpaths } from '../volumes/subpaths.ts'
 import { VolumeStore } from '../volumes/volume-store.ts'
 import { listVolumeUsers } from '../volumes/volume-users.ts'
 import { ContainerVolumes } from '../volumes/volumes.ts'
+import { observeContainer } from './activity/observe.ts'
 import { ContainerdInspection } from './container-inspection.ts'
 import { ContainerRoot } from './container-root.ts'
 import { ExecProcesses } from './exec-processes.ts'
@@ -167,6 +168,7 @@ export class ContainerdRuntime implements Runtime {
   readonly #execs: Execs
   readonly inspection: ContainerInspection
   readonly ports: ContainerPorts
+  readonly observe: NonNullable<Runtime['observe']>
   readonly #airgap: AirgapFolder | undefined
   readonly #pruner: Pruner
   readonly #freezer: Freezer
@@ -292,6 +294,7 @@ export class ContainerdRuntime implements Runtime {
     const contents = new SecretFiles(host, join(runDirectory, 'contents'))
     const memory = new SharedMemory(host, join(runDirectory, 'shm'))
     const roots = new LimitedRoots(host, join(stateDirectory, 'roots'))
+    this.observe = (look) => observeContainer(look, () => cgroups.listPids(look.task.id))
     this.ports = new ContainerPorts({
       programs,
       runDirectory,

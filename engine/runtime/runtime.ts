@@ -45,6 +45,7 @@ import type { RouteTable } from '../network/swarm/route-table.ts'
 import type { ImageBuilding } from './image-building.ts'
 import type { ImageSharing } from './image-sharing.ts'
 import type { ContainerHostInfo, LocalImages, LocalVolumes } from './node-stores.ts'
+import type { Look, Observation } from './observation.ts'
 import type { VolumeData } from './volume-data.ts'
 import type { VolumeSharing } from './volume-sharing.ts'
 
@@ -138,6 +139,8 @@ export interface Runtime {
   readonly inspection?: ContainerInspection
   /** Undefined if tasks have no networks of their own. */
   readonly ports?: TaskPorts | undefined
+  /** Looks at a task, and returns undefined if it has exited. Absent if tasks are plain processes. */
+  readonly observe?: (look: Look) => Promise<Observation | undefined>
   /**
    * Sends the stop signal to the container, and kills all of its processes if it is still running
    * after the grace period. Resolves when all of them have exited. With `isHostGoing`, the exit is

@@ -26,6 +26,7 @@ import {
   listRoutedServices,
   listRoutes,
 } from '../model/routes/routes.ts'
+import { isUnderWay } from '../model/update-status.ts'
 import { type Change, changedId } from '../store/change.ts'
 import { isolate } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
@@ -110,6 +111,7 @@ function buildTable(view: View, before: RouterTable | undefined): RouterTable | 
           name: service.spec?.annotations?.name ?? '',
           routes: listRoutes(view, service.spec).filter(({ host }) => host !== spec.apiHost),
           canaryPercent: getCanaryPercent(service),
+          isUpdating: isUnderWay(service.updateStatus) && service.canary === undefined,
         })) ?? [],
     )
     .filter(({ routes }) => routes.length > 0)

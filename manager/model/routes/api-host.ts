@@ -24,7 +24,7 @@ export function findApiService(view: View): RoutedService | undefined {
   const { apiHost: host } = getRoutingSpec(view)
   if (host === '') return undefined
   const route = { ...emptyRoute, ...LIMIT, host, scheme: 'tls' } as const
-  return { id: API_SERVICE_ID, name: 'API', routes: [route], canaryPercent: 0 }
+  return { id: API_SERVICE_ID, name: 'API', routes: [route], canaryPercent: 0, isUpdating: false }
 }
 
 /** Returns the routers whose release cannot pass connections to the API. */
