@@ -1,3 +1,4 @@
+/** Tests that several refusals become one error of a limited size. */
 import { expect, test } from 'vitest'
 import { refusal, SwarmError } from './errors.ts'
 import { mapOrRefuse, runOrRefuse } from './refusal-list.ts'

@@ -19,6 +19,16 @@ class RefusalList extends SwarmError {
   }
 }
 
+/** Returns the single refusals that an error lists. */
+export function listRefusals(error: SwarmError): readonly SwarmError[] {
+  return error instanceof RefusalList ? error.refusals : [error]
+}
+
+/** Returns one error that lists all of these single refusals. */
+export function joinRefusals(first: SwarmError, others: readonly SwarmError[]): SwarmError {
+  return others.length === 0 ? first : new RefusalList(first, [first, ...others])
+}
+
 /**
  * Works like `Array.map`, but goes on if `work` throws a SwarmError, and throws all of them at the
  * end. An error with the fact `isFatal` is thrown at once.
@@ -33,14 +43,14 @@ export function mapOrRefuse<T, R>(items: Iterable<T>, work: (item: T, index: num
     } catch (error) {
       if (!(error instanceof SwarmError) || error.facts['isFatal'] === true) throw error
       refusals ??= new Map()
-      for (const each of error instanceof RefusalList ? error.refusals : [error])
+      for (const each of listRefusals(error))
         if (!refusals.has(each.message)) refusals.set(each.message, each)
       if (refusals.size > LISTED_MAX) break
     }
   }
   const [first, ...others] = refusals?.values() ?? []
   if (first === undefined) return results
-  throw others.length === 0 ? first : new RefusalList(first, [first, ...others])
+  throw joinRefusals(first, others)
 }
 
 /** Runs all steps and returns their results, or throws the refusals of all of them. */

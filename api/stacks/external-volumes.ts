@@ -1,7 +1,8 @@
 /** Prepares the external volumes of a deployment for the leader, which refuses missing ones. */
 import { SECOND_MS } from '../../lib/clock.ts'
 import { supportsVersion, VOLUMES_SINCE } from '../../manager/model/cluster-version.ts'
-import { findMissingVolume } from '../../manager/model/volumes/external.ts'
+import { listMissingVolumes } from '../../manager/model/volumes/external.ts'
+import { checkExternalVolumes } from '../../manager/requests/validate-volumes.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { StackDeploy } from '../../proto/gen/control.ts'
 import type { Backend } from '../backend.ts'
@@ -15,9 +16,13 @@ export async function prepareVolumes(backend: Backend, request: StackDeploy): Pr
   if (request.services.every(({ volumes }) => volumes.length === 0)) return request
   const view = await backend.read('linearizable')
   if (!supportsVersion(view, VOLUMES_SINCE)) return withoutExternal(request)
-  const hasAll = (now: View): boolean =>
-    request.services.every((spec) => findMissingVolume(now, spec) === undefined)
-  if (!hasAll(view)) await untilState(backend, hasAll, REPORT_MS)
+  const hasAll = (now: View): boolean => listMissingVolumes(now, request.services).length === 0
+  if (hasAll(view)) return request
+  await untilState(backend, hasAll, REPORT_MS)
+  // The leader stops at the first service, and names it so that a client can show the line.
+  const later = await backend.read('stale')
+  if (listMissingVolumes(later, request.services).length > 1)
+    checkExternalVolumes(later, ...request.services)
   return request
 }
 

@@ -4,6 +4,7 @@
  */
 import { loadProject } from '../../lib/compose/project.ts'
 import { at } from '../../lib/json/json.ts'
+import { newRestCheck } from '../../lib/stack/map-project.ts'
 import { newValueHider } from '../../lib/stack/stored-env.ts'
 import type { CommitOrder } from '../../rules/commit-order.ts'
 import type { Flags, Invocation } from '../command.ts'
@@ -38,7 +39,8 @@ async function deployFiles(
   const read = newConfinedReader(root, missing)
   const environment = new Map(order.variables)
   const request = { folder: root, files, profiles, variableFiles, environment, stored: stored.env }
-  const project = loadProject({ ...request, name: stack, isStack: true }, read)
+  const checkRest = newRestCheck({ stack, read, repository: root })
+  const project = loadProject({ ...request, name: stack, isStack: true, checkRest }, read)
   for (const notice of project.notices) world.warn(`note: ${notice}`)
   if (at(project.model, 'x-tsswarm', 'follow') !== undefined)
     world.warn('note: x-tsswarm.follow has no effect in a commit')

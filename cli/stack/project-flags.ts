@@ -1,6 +1,7 @@
 /** The flags that select a Compose project's files, and a function that loads the project. */
 import { loadProject, type Project, type ProjectRequest } from '../../lib/compose/project.ts'
 import type { FileReader } from '../../lib/compose/read-file.ts'
+import { newRestCheck } from '../../lib/stack/map-project.ts'
 import type { FlagSpec, Invocation, World } from '../command.ts'
 import { withSlashes } from '../local-files.ts'
 import { readAll } from '../read-all.ts'
@@ -34,10 +35,19 @@ export async function readProject(
   name: string | undefined,
 ): Promise<ReadProject> {
   const { request, read } = await readProjectFlags({ flags, world }, name)
-  return loadAndNote(world, request, read)
+  return load(world, request, read)
 }
 
-export function loadAndNote(world: World, request: ProjectRequest, read: FileReader): ReadProject {
+/** Does the same for a deployment, whose error also lists the keys that a cluster does not support. */
+export function loadAndNote(
+  world: World,
+  request: ProjectRequest & { readonly name: string },
+  read: FileReader,
+): ReadProject {
+  return load(world, { ...request, checkRest: newRestCheck({ stack: request.name, read }) }, read)
+}
+
+function load(world: World, request: ProjectRequest, read: FileReader): ReadProject {
   const project = loadProject(request, read)
   for (const notice of project.notices) world.warn(`note: ${notice}`)
   return { project, read }

@@ -49,6 +49,7 @@ export class Budget {
       throw new SwarmError(
         'invalid-argument',
         'the project is too large: its files, aliases and variables together exceed the limit',
+        { facts: { isFatal: true } },
       )
   }
 

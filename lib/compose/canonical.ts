@@ -2,6 +2,7 @@
  * Expands short forms in a Compose file to long forms, such as `build: .` to a map with a context,
  * and fills in their defaults. The values have already been validated against the schema.
  */
+import { mapOrRefuse } from '../refusal-list.ts'
 import type { Budget } from './budget.ts'
 import { namesToMap, toDependencies } from './merge.ts'
 import {
@@ -173,9 +174,9 @@ function toDeviceRequests(node: Node): Node {
 
 function toPorts(node: Node, path: Path, budget: Budget): Node {
   if (node.kind !== 'list') return node
-  const items = node.items.flatMap((item, index) =>
+  const items = mapOrRefuse(node.items, (item, index) =>
     item.kind === 'value' ? parsePorts(item, [...path, `[${index}]`], budget) : [item],
-  )
+  ).flat()
   return { ...node, items }
 }
 

@@ -3,6 +3,7 @@
  * places agree. Services with an inactive profile are skipped.
  */
 
+import { mapOrRefuse, runOrRefuse } from '../refusal-list.ts'
 import { findCycle } from './dependency-cycle.ts'
 import type { Json, JsonObject, Path } from './node.ts'
 
@@ -37,16 +38,9 @@ export function entriesAt(
 
 export function checkConsistency(checked: CheckContext): void {
   const containers = new Map<string, string>()
-  for (const [name, service] of entriesAt(checked.model, 'services')) {
-    checkImage(name, service, checked)
-    checkBuild(name, service, checked)
-    checkReferences(name, service, checked)
-    checkScale(name, service, checked)
-    checkLimits(name, service, checked)
-    checkMounts(name, service, checked)
-    checkCommands(name, service, checked)
+  const checkContainerName = (name: string, service: Json): void => {
     const container = at(service, 'container_name')
-    if (typeof container !== 'string') continue
+    if (typeof container !== 'string') return
     const other = containers.get(container)
     if (other !== undefined)
       throw checked.refuse(
@@ -55,7 +49,17 @@ export function checkConsistency(checked: CheckContext): void {
       )
     containers.set(container, name)
   }
-  checkDependencies(checked)
+  const checks = [
+    ...[checkImage, checkBuild, checkReferences, checkNetworkMode, checkScale, checkLimits],
+    ...[checkMounts, checkCommands, checkContainerName, checkDependencies],
+  ]
+  runOrRefuse(
+    () =>
+      mapOrRefuse(entriesAt(checked.model, 'services'), ([name, service]) =>
+        mapOrRefuse(checks, (check) => check(name, service, checked)),
+      ),
+    () => checkCycles(checked),
+  )
 }
 
 function checkImage(name: string, service: Json, { refuse }: CheckContext): void {
@@ -96,23 +100,29 @@ function checkSource(
 }
 
 function checkReferences(name: string, service: Json, checked: CheckContext): void {
-  const { model, refuse } = checked
-  const path = ['services', name]
-  for (const section of ['networks', 'models'])
-    for (const [reference] of entriesAt(service, section))
-      if (at(model, section, reference) === undefined)
-        throw refuse([...path, section, reference], `"${reference}" is not defined in ${section}`)
+  const references = ['networks', 'models', 'secrets', 'configs', 'volumes'].flatMap((section) =>
+    entriesAt(service, section).map(([key, reference]) => ({ section, key, reference })),
+  )
+  mapOrRefuse(references, ({ section, key, reference }) => {
+    const path = ['services', name, section, key]
+    if (section === 'networks' || section === 'models')
+      checkSource(path, section, { source: key }, checked)
+    else if (section !== 'volumes' || isNamedVolume(reference))
+      checkSource(path, section, reference, checked)
+  })
+}
+
+function isNamedVolume(mount: Json): boolean {
+  return at(mount, 'type') === 'volume' && at(mount, 'source') !== undefined
+}
+
+function checkNetworkMode(name: string, service: Json, { model, refuse }: CheckContext): void {
+  const path = ['services', name, 'network_mode']
   if (at(service, 'network_mode') !== undefined && at(service, 'networks') !== undefined)
-    throw refuse([...path, 'network_mode'], 'network_mode and networks are mutually exclusive')
+    throw refuse(path, 'network_mode and networks are mutually exclusive')
   const owner = /^service:(.*)/.exec(String(at(service, 'network_mode') ?? ''))?.[1]
   if (owner !== undefined && at(model, 'services', owner) === undefined)
-    throw refuse([...path, 'network_mode'], `there is no service "${owner}"`)
-  for (const section of ['secrets', 'configs'])
-    for (const [index, reference] of entriesAt(service, section))
-      checkSource([...path, section, index], section, reference, checked)
-  for (const [index, volume] of entriesAt(service, 'volumes'))
-    if (at(volume, 'type') === 'volume' && at(volume, 'source') !== undefined)
-      checkSource([...path, 'volumes', index], 'volumes', volume, checked)
+    throw refuse(path, `there is no service "${owner}"`)
 }
 
 function checkScale(name: string, service: Json, { refuse }: CheckContext): void {
@@ -181,22 +191,23 @@ function checkCommands(name: string, service: Json, { refuse }: CheckContext): v
   }
 }
 
-function checkDependencies({ model, disabled, refuse }: CheckContext): void {
-  const graph = new Map<string, readonly string[]>()
-  for (const [name, service] of entriesAt(model, 'services')) {
-    const dependencies = entriesAt(service, 'depends_on')
-    for (const [other, dependency] of dependencies) {
-      if (at(model, 'services', other) !== undefined) continue
-      const isOptional = disabled.has(other) && at(dependency, 'required') === false
-      if (isOptional) continue
-      const reason = disabled.has(other) ? 'its profile is not active' : 'there is no such service'
-      throw refuse(['services', name, 'depends_on', other], `"${other}": ${reason}`)
-    }
-    graph.set(
+function checkDependencies(name: string, service: Json, checked: CheckContext): void {
+  const { model, disabled, refuse } = checked
+  mapOrRefuse(entriesAt(service, 'depends_on'), ([other, dependency]) => {
+    const isOptional = disabled.has(other) && at(dependency, 'required') === false
+    if (isOptional || at(model, 'services', other) !== undefined) return
+    const reason = disabled.has(other) ? 'its profile is not active' : 'there is no such service'
+    throw refuse(['services', name, 'depends_on', other], `"${other}": ${reason}`)
+  })
+}
+
+function checkCycles({ model, refuse }: CheckContext): void {
+  const graph = new Map(
+    entriesAt(model, 'services').map(([name, service]) => [
       name,
-      dependencies.map(([other]) => other),
-    )
-  }
+      entriesAt(service, 'depends_on').map(([other]) => other),
+    ]),
+  )
   const cycle = findCycle(graph)
   if (cycle !== undefined)
     throw refuse(

@@ -3,7 +3,9 @@
  * later steps can cite them in errors. Trees are immutable: a step that changes something creates
  * new nodes.
  */
-import { SwarmError } from '../errors.ts'
+
+import { type ErrorOptions, SwarmError } from '../errors.ts'
+import { mapOrRefuse } from '../refusal-list.ts'
 
 export type SourceLocation = { readonly file: string; readonly line: number }
 
@@ -119,9 +121,12 @@ export function mapChildren(
 ): Node {
   if (node.kind === 'value') return node
   if (node.kind === 'list')
-    return { ...node, items: node.items.map((item, at) => change(item, [...path, `[${at}]`])) }
+    return {
+      ...node,
+      items: mapOrRefuse(node.items, (item, at) => change(item, [...path, `[${at}]`])),
+    }
   const entries = new Map<string, Node>()
-  for (const [name, entry] of node.entries) entries.set(name, change(entry, [...path, name]))
+  mapOrRefuse(node.entries, ([name, entry]) => entries.set(name, change(entry, [...path, name])))
   return { ...node, entries }
 }
 
@@ -154,7 +159,24 @@ export function refuseNode(
   cause?: unknown,
 ): SwarmError {
   const where = path.length === 0 ? '' : `${formatPath(path)}: `
-  return refuseAt(node.place, `${where}${reason}`, cause)
+  const { message } = refuseAt(node.place, `${where}${reason}`)
+  return new KeyRefusal(message, path, { cause, facts: node.place })
+}
+
+/** A refusal that knows which key of the Compose file is at fault. */
+export class KeyRefusal extends SwarmError {
+  readonly path: Path
+
+  constructor(message: string, path: Path, options: ErrorOptions) {
+    super('invalid-argument', message, options)
+    this.path = path
+  }
+}
+
+/** Returns an error about the entry `name` of a map. The message names only the map. */
+export function refuseEntry(entry: Node, path: Path, name: string, reason: string): SwarmError {
+  const { message, facts } = refuseNode(entry, path, reason)
+  return new KeyRefusal(message, [...path, name], { facts })
 }
 
 export function refuseAt(place: SourceLocation, reason: string, cause?: unknown): SwarmError {

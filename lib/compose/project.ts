@@ -7,6 +7,8 @@
 import { PROJECT_NAME } from '../docker/names.ts'
 import { SwarmError } from '../errors.ts'
 import { listAt, textAt } from '../json/json.ts'
+import { mapOrRefuse, runOrRefuse } from '../refusal-list.ts'
+import { loadOrListFaults } from './all-faults.ts'
 import { Budget } from './budget.ts'
 import { at, checkConsistency, entriesAt } from './consistency.ts'
 import { folderOf, isAbsolute, joinPath, nameOf, showPath } from './host-path.ts'
@@ -17,14 +19,13 @@ import {
   entriesOf,
   findNode,
   findText,
-  formatPath,
   type Json,
   type JsonObject,
   locationOf,
   type MapNode,
   type Node,
   type Path,
-  refuseAt,
+  refuseNode,
   toJson,
   withEntry,
 } from './node.ts'
@@ -63,6 +64,8 @@ export type ProjectRequest = {
   readonly environment: Environment
   /** The stack's stored variables. The paths begin at the project's folder. */
   readonly stored?: StoredEnv | undefined
+  /** If the files are refused, this gets their valid rest. Its refusals are listed too. */
+  readonly checkRest?: ((rest: Project) => void) | undefined
 }
 
 export type Project = {
@@ -95,8 +98,10 @@ const OVERRIDE_NAMES = [
 const STACK_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_-]*$/
 
 export function loadProject(request: ProjectRequest, read: FileReader): Project {
-  const loading = newLoading(request, read)
-  return loadLocated(request, locateProject(request, loading), loading)
+  return loadOrListFaults((skipped) => {
+    const loading = { ...newLoading(request, read), skipped }
+    return loadLocated(request, locateProject(request, loading), loading)
+  }, request.checkRest)
 }
 
 /** Returns the project's name without loading it, for which its stored variables may be needed. */
@@ -115,6 +120,7 @@ function newLoading(request: ProjectRequest, read: FileReader): LoadContext {
     home: request.environment.get('HOME'),
     isSelfContained: false,
     parsed: new Map(),
+    skipped: [],
   }
 }
 
@@ -123,7 +129,7 @@ function inFolder(loading: LoadContext, { stored }: ProjectRequest, folder: stri
   return { ...loading, stored: new Map(files) }
 }
 
-export type TextRequest = {
+export type TextRequest = Pick<ProjectRequest, 'checkRest'> & {
   readonly name: string
   readonly text: string
   readonly budget: Budget
@@ -135,9 +141,9 @@ export type TextRequest = {
  * Only stored variables are available for `${NAME}` and `env_file`. Keys that refer to other files
  * are refused.
  */
-export function loadText({ name, text, budget, stored }: TextRequest): Project {
+export function loadText({ name, text, budget, stored, checkRest }: TextRequest): Project {
   const path = '/compose.yaml'
-  const loading: LoadContext = {
+  const loadingOf = (skipped: readonly Path[]): LoadContext => ({
     read: (asked) => (asked === path ? new TextEncoder().encode(text) : undefined),
     stored: new Map(),
     budget,
@@ -146,10 +152,14 @@ export function loadText({ name, text, budget, stored }: TextRequest): Project {
     home: undefined,
     isSelfContained: true,
     parsed: new Map(),
-  }
+    skipped,
+  })
   const located = { paths: [path], folder: '/', environment: new Map(stored?.get('.env')) }
   const request = { ...located, files: [path], variableFiles: [], profiles: [], stored }
-  return loadLocated({ ...request, name, isStack: true }, located, loading)
+  return loadOrListFaults(
+    (skipped) => loadLocated({ ...request, name, isStack: true }, located, loadingOf(skipped)),
+    checkRest,
+  )
 }
 
 function loadLocated(request: ProjectRequest, located: Located, given: LoadContext): Project {
@@ -305,25 +315,30 @@ function buildModel(project: Source, loading: LoadContext): Project {
       : source
   const refuse = (path: Path, reason: string): SwarmError => {
     const shown = path.map((part) => (/^\d+$/.test(part) ? `[${part}]` : part))
-    return refuseAt(locationOf(reduced, path), `${formatPath(shown)}: ${reason}`)
+    return refuseNode({ place: locationOf(reduced, path) }, shown, reason)
   }
   const printed = PROJECT_SHAPE.print(reduced, []) as JsonObject
-  checkConsistency({ model: printed, disabled, refuse })
-  const complete = Object.fromEntries(
-    entriesAt(printed, 'services').map(([each, service]) => [
-      each,
-      addServiceFiles(
-        withReplicas(service as JsonObject),
-        { path: ['services', each], node: active.get(each) ?? source, environment },
-        loading,
+  const [, complete] = runOrRefuse(
+    () => checkConsistency({ model: printed, disabled, refuse }),
+    () =>
+      mapOrRefuse(
+        entriesAt(printed, 'services'),
+        ([each, service]) =>
+          [
+            each,
+            addServiceFiles(
+              withReplicas(service as JsonObject),
+              { path: ['services', each], node: active.get(each) ?? source, environment },
+              loading,
+            ),
+          ] as const,
       ),
-    ]),
   )
   const extensions = [...entriesOf(source)].filter(
     ([key]) => key.startsWith('x-') && key !== 'x-tsswarm',
   )
   const model = {
-    ...withoutUnused({ ...printed, services: complete }),
+    ...withoutUnused({ ...printed, services: Object.fromEntries(complete) }),
     ...Object.fromEntries(extensions.map(([key, node]) => [key, toJson(node)])),
   }
   noteLocalCopies(model, loading)

@@ -5,9 +5,10 @@
 
 import { SwarmError } from '../errors.ts'
 import { decodeText } from '../text-file.ts'
+import { withoutKey } from './all-faults.ts'
 import { type Budget, FILE_BYTES_MAX } from './budget.ts'
 import { showPath } from './host-path.ts'
-import type { Node } from './node.ts'
+import type { Node, Path } from './node.ts'
 import { parseYaml } from './parse-yaml.ts'
 import type { Environment } from './resolve-environment.ts'
 import { listRewritten } from './scalar.ts'
@@ -36,6 +37,8 @@ export type LoadContext = {
    */
   readonly isSelfContained: boolean
   readonly parsed: Map<string, readonly Node[]>
+  /** The keys that are left out of all files, because they were refused (`all-faults.ts`). */
+  readonly skipped: readonly Path[]
 }
 
 /**
@@ -64,7 +67,9 @@ export function readDocuments(path: string, loading: LoadContext): readonly Node
   for (const document of known ?? []) loading.budget.spendTree(document)
   if (known !== undefined) return known
   const name = showPath(path, loading.shownFrom)
-  const documents = parseYaml(readText(path, loading), name, loading.budget)
+  const documents = parseYaml(readText(path, loading), name, loading.budget).map((document) =>
+    loading.skipped.reduce(withoutKey, document),
+  )
   for (const document of documents)
     for (const notice of listRewritten(document)) {
       loading.budget.spendText(notice.length)

@@ -2,6 +2,7 @@
  * Adds the variables from `env_file` and the labels from `label_file` to a service. Variables and
  * labels set in the Compose file itself take precedence.
  */
+import { mapOrRefuse } from '../refusal-list.ts'
 import { parseDotenv, parseRawVariables } from './dotenv.ts'
 import { showPath } from './host-path.ts'
 import {
@@ -50,7 +51,7 @@ function readVariableFiles(
   const own = (service['environment'] ?? {}) as JsonObject
   const found = new Map<string, string>()
   const allStored = new Map<string, string>()
-  for (const [index, file] of itemsOf(findNode(node, 'env_file')).entries()) {
+  mapOrRefuse(itemsOf(findNode(node, 'env_file')), (file, index) => {
     const path = findText(findNode(file, 'path')) ?? ''
     const place = [...servicePath, 'env_file', `[${index}]`]
     const required = findNode(file, 'required')
@@ -58,7 +59,7 @@ function readVariableFiles(
     const stored = loading.stored.get(path)
     const isMissing = loading.read(path) === undefined
     if (isMissing && stored === undefined) {
-      if (isOptional) continue
+      if (isOptional) return
       const hint = 'create it, or store its variables with "tsswarm stack env update"'
       throw refuseNode(
         file,
@@ -85,7 +86,7 @@ function readVariableFiles(
     })
     for (const [name, value] of withStored(variables, stored, loading)) found.set(name, value)
     for (const [name, value] of stored ?? []) allStored.set(name, value)
-  }
+  })
   const lost = listOverridden(allStored, found)
   if (lost !== '') loading.notices.add(`a later env file overrides stored variables: ${lost}`)
   return found

@@ -5,14 +5,17 @@
  */
 
 import { formatDuration } from '../amount.ts'
+import { mapOrRefuse } from '../refusal-list.ts'
 import { findNanoseconds, findSize, splitCommand } from './amounts.ts'
 import { parseBoolean } from './interpolate.ts'
 import {
+  entriesOf,
   isNull,
   type Json,
   type MapNode,
   type Node,
   type Path,
+  refuseEntry,
   refuseNode,
   toJson,
   valueText,
@@ -230,13 +233,16 @@ export function list(
     check: (node, path) => {
       expectTypes(node, path, ['list'])
       if (node.kind !== 'list') return
-      for (const [index, each] of node.items.entries()) item.check(each, [...path, `[${index}]`])
+      mapOrRefuse(node.items, (each, index) => item.check(each, [...path, `[${index}]`]))
       if (isUnique) checkUnique(node.items, path)
     },
     print: (node, path) => {
       if (node.kind === 'value') return isNull(node) ? undefined : [valueText(node)]
       if (node.kind !== 'list' || node.items.length === 0) return undefined
-      return node.items.map((each, index) => item.print(each, [...path, `[${index}]`]) ?? '')
+      return mapOrRefuse(
+        node.items,
+        (each, index) => item.print(each, [...path, `[${index}]`]) ?? '',
+      )
     },
   }
 }
@@ -308,14 +314,14 @@ export function mapOf(entry: Shape, { names = NAME, keepsEmpty = false }: MapRul
     check: (node, path) => {
       expectTypes(node, path, ['map'])
       if (node.kind !== 'map') return
-      for (const [name, each] of node.entries) {
+      mapOrRefuse(node.entries, ([name, each]) => {
         if (!names.test(name)) throw refuseNode(each, path, `"${name}" is not allowed as a name`)
         entry.check(each, [...path, name])
-      }
+      })
     },
     print: (node, path) => {
       if (node.kind !== 'map' || node.entries.size === 0) return undefined
-      const printed = sortByName(node).map(([name, each]) => {
+      const printed = mapOrRefuse(sortByName(node), ([name, each]) => {
         const value = entry.print(each, [...path, name])
         return [name, value ?? (keepsEmpty ? null : undefined)] as const
       })
@@ -353,19 +359,24 @@ export function object(
     check: (node, path) => {
       expectTypes(node, path, ['map'])
       if (node.kind !== 'map') return
-      for (const [name, entry] of node.entries) {
+      mapOrRefuse(node.entries, ([name, entry]) => {
         const shape = known.get(name)
         if (shape !== undefined) shape.check(entry, [...path, name])
         else if (isClosed || !name.startsWith('x-'))
-          throw refuseNode(entry, path, `unknown key "${name}"${suggest(name, [...known.keys()])}`)
-      }
+          throw refuseEntry(
+            entry,
+            path,
+            name,
+            `unknown key "${name}"${suggest(name, [...known.keys()])}`,
+          )
+      })
       for (const name of required)
         if (!node.entries.has(name)) throw refuseNode(node, path, `${name} is missing`)
     },
     print: (node, path) => {
       if (node.kind !== 'map') return undefined
       return toObject(
-        [...known].map(([name, shape]) => {
+        mapOrRefuse(known, ([name, shape]) => {
           const entry = node.entries.get(name)
           const value = entry === undefined ? undefined : shape.print(entry, [...path, name])
           return [name, value ?? shape.absent] as const
@@ -423,8 +434,7 @@ export function pairs({ keepsEmpty = false, types = PAIR_VALUES }: PairRules = {
     check: (node, path) => {
       expectTypes(node, path, ['map', 'list'])
       if (node.kind === 'list') texts.check(node, path)
-      for (const [name, each] of node.kind === 'map' ? node.entries : [])
-        expectTypes(each, [...path, name], types)
+      mapOrRefuse(entriesOf(node), ([name, each]) => expectTypes(each, [...path, name], types))
     },
     print: (node, path) => {
       if (node.kind === 'value') return undefined

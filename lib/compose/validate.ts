@@ -2,20 +2,25 @@
  * Checks rules that involve several keys of one Compose object, such as mutually exclusive keys.
  * The schema checks key names and types, and `consistency.ts` checks references between objects.
  */
+
 import { findAddress } from '../cidr.ts'
+import { mapOrRefuse } from '../refusal-list.ts'
 import { entriesOf, findNode, findText, isNull, itemsOf, type Node, refuseNode } from './node.ts'
 
 const EXTERNAL_KEYS = new Set(['name', 'external'])
 
 export function validateObjects(project: Node): void {
-  for (const [name, volume] of entriesOf(findNode(project, 'volumes')))
-    checkExternal(volume, ['volumes', name])
-  for (const [name, config] of entriesOf(findNode(project, 'configs')))
-    checkSource(config, ['configs', name], ['file', 'environment', 'content'])
-  for (const [name, secret] of entriesOf(findNode(project, 'secrets')))
-    checkSource(secret, ['secrets', name], ['file', 'environment'])
-  for (const [name, service] of entriesOf(findNode(project, 'services')))
-    checkService(service, ['services', name])
+  const checks: Readonly<Record<string, (node: Node, path: readonly string[]) => void>> = {
+    volumes: checkExternal,
+    configs: (node, path) => checkSource(node, path, ['file', 'environment', 'content']),
+    secrets: (node, path) => checkSource(node, path, ['file', 'environment']),
+    services: checkService,
+  }
+  mapOrRefuse(Object.entries(checks), ([section, check]) =>
+    mapOrRefuse(entriesOf(findNode(project, section)), ([name, node]) =>
+      check(node, [section, name]),
+    ),
+  )
 }
 
 /** Whether a network, volume, secret or config is marked as external. */

@@ -10,6 +10,7 @@ import { BUILDKIT_HINT } from '../dockerfile/needs-buildkit.ts'
 import { isEqual } from '../equal.ts'
 import type { SwarmError } from '../errors.ts'
 import { at, type Json, listAt, objectAt, textAt, textsAt } from '../json/json.ts'
+import { mapOrRefuse } from '../refusal-list.ts'
 import { readData } from './file-data.ts'
 import { note, type StackContext, toUlimits } from './mapping.ts'
 
@@ -63,8 +64,8 @@ export function listBuilds(context: StackContext): readonly ServiceBuild[] {
   >()
   const refuseKey = (name: string, key: string, reason: string): SwarmError =>
     context.project.refuse(['services', name, 'build', ...(key === '' ? [] : [key])], reason)
-  for (const [name, service] of Object.entries(objectAt(context.project.model, 'services'))) {
-    if (at(service, 'build') === undefined) continue
+  mapOrRefuse(Object.entries(objectAt(context.project.model, 'services')), ([name, service]) => {
+    if (at(service, 'build') === undefined) return
     checkKeys(at(service, 'build'), (key, reason) => refuseKey(name, key, reason))
     for (const key of WITHOUT_EFFECT.filter((each) => at(service, 'build', each) !== undefined))
       note({ ...context, name }, `build.${key}`, 'has no effect: the node uses its own cache')
@@ -79,7 +80,7 @@ export function listBuilds(context: StackContext): readonly ServiceBuild[] {
     if (other === undefined) builds.set(fullNameOf(build.image), { ...build, name })
     else if (!isEqual(other, { ...build, name: other.name }))
       throw refuseKey(name, '', `service ${other.name} builds ${build.image} with other settings`)
-  }
+  })
   return [...builds.values()].map(({ name, references, ...build }) => ({
     ...build,
     secrets: new Map(

@@ -13,6 +13,7 @@ import {
   textAt,
   textsAt,
 } from '../json/json.ts'
+import { mapOrRefuse } from '../refusal-list.ts'
 import { stripStack } from './export-names.ts'
 import {
   nameOfObject,
@@ -74,7 +75,7 @@ function toAttachment(key: string, details: Json, context: ServiceContext): Json
 
 /** Converts the published ports. A port with an IP address is bound only to that address. */
 export const mapPorts: Rule = (value, context): readonly Setting[] => {
-  const ports = listAt(value).map((port, index) => toPort(port, index, context))
+  const ports = mapOrRefuse(listAt(value), (port, index) => toPort(port, index, context))
   return [[['EndpointSpec', 'Ports'], ports]]
 }
 

@@ -3,11 +3,13 @@
  * External objects are only referenced, not created.
  */
 
+import type { Project } from '../compose/project.ts'
 import { STACK_LABEL } from '../docker/labels.ts'
 import { CONFIG_BYTES_MAX, SECRET_BYTES_MAX } from '../docker/limits.ts'
 import { formatServiceName } from '../docker/names.ts'
 import { SwarmError } from '../errors.ts'
 import { at, compact, type Json, type JsonObject, listAt, objectAt, textAt } from '../json/json.ts'
+import { mapOrRefuse, runOrRefuse } from '../refusal-list.ts'
 import { readData } from './file-data.ts'
 import { imageOf, listBuildOnlySecrets } from './map-build.ts'
 import { listAwaited } from './map-deploy.ts'
@@ -40,17 +42,25 @@ export function mapProject(context: StackContext): StackObjects {
   noteUnmounted(context)
   const awaited = listAwaited(project.model)
   const buildOnly = listBuildOnlySecrets(project.model)
-  return {
-    Networks: own('networks').map(([key, network]) => mapNetwork(key, network, context)),
-    Secrets: own('secrets')
-      .filter(([key]) => !buildOnly.has(key))
-      .map(([key, secret]) => mapFile('secrets', key, secret, context)),
-    Configs: own('configs').map(([key, config]) => mapFile('configs', key, config, context)),
-    Services: Object.entries(objectAt(project.model, 'services')).flatMap(([name, service]) => {
-      const complete = { ...objectAt(service), image: imageOf(context.stack, name, service) }
-      return mapWithHooks({ ...context, name, service: complete, awaited })
-    }),
-  }
+  const secrets = own('secrets').filter(([key]) => !buildOnly.has(key))
+  const [Networks, Secrets, Configs, Services] = runOrRefuse(
+    () => mapOrRefuse(own('networks'), ([key, network]) => mapNetwork(key, network, context)),
+    () => mapOrRefuse(secrets, ([key, secret]) => mapFile('secrets', key, secret, context)),
+    () => mapOrRefuse(own('configs'), ([key, config]) => mapFile('configs', key, config, context)),
+    () =>
+      mapOrRefuse(Object.entries(objectAt(project.model, 'services')), ([name, service]) => {
+        const complete = { ...objectAt(service), image: imageOf(context.stack, name, service) }
+        return mapWithHooks({ ...context, name, service: complete, awaited })
+      }).flat(),
+  )
+  return { Networks, Secrets, Configs, Services }
+}
+
+/** Returns the `checkRest` for loading a stack's files, so that unsupported keys are listed too. */
+export function newRestCheck(
+  context: Omit<StackContext, 'project' | 'notes'>,
+): (project: Project) => void {
+  return (project) => mapProject({ ...context, project, notes: new Map() })
 }
 
 /** Refuses keys such as `a.b` and `a-b`, which would result in one service. */

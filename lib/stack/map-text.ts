@@ -15,7 +15,7 @@ import { checkStackCounts } from './counts.ts'
 import { locateError } from './locate-error.ts'
 import { mapFollowing } from './map-following.ts'
 import { listLogins, type StackLogin } from './map-logins.ts'
-import { mapProject } from './map-project.ts'
+import { mapProject, newRestCheck } from './map-project.ts'
 import { formatNotes, type Notes, note } from './mapping.ts'
 
 export type MappedText = {
@@ -43,7 +43,9 @@ export function mapText(
   budget: Budget = new Budget(),
   stored?: StoredEnv,
 ): MappedText {
-  const project = loadText({ name: stack, text, budget, stored })
+  const read = (): undefined => undefined
+  const checkRest = newRestCheck({ stack, read })
+  const project = loadText({ name: stack, text, budget, stored, checkRest })
   checkStackCounts((kind) => Object.keys(objectAt(project.model, kind)).length)
   const notes: Notes = new Map()
   if (mapFollowing(project.model) !== undefined)
@@ -52,7 +54,7 @@ export function mapText(
       'x-tsswarm.follow',
       'has no effect here: use "tsswarm stack follow"',
     )
-  const context = { project, stack, notes, read: () => undefined }
+  const context = { project, stack, notes, read }
   const { Services, ...others } = mapProject(context)
   return {
     logins: listLogins(context),

@@ -18,7 +18,7 @@ import { getProduction } from '../model/production.ts'
 import { listVersions } from '../model/references.ts'
 import { checkTimezone } from '../model/schedules/cron.ts'
 import { findContradiction, listLeftOut } from '../model/volumes/declared-settings.ts'
-import { findMissingVolume } from '../model/volumes/external.ts'
+import { listMissingVolumes } from '../model/volumes/external.ts'
 import { findDeclaration, findVolume, listMounted, mounterOf } from '../model/volumes/homes.ts'
 import { findUnfencedVolume, withKeptFence } from '../model/volumes/kept-fence.ts'
 import { findMirrorObstacle } from '../model/volumes/targets.ts'
@@ -142,12 +142,16 @@ export function findBackedUpVolume(view: View, secretName: string): string | und
   )?.name
 }
 
-export function checkExternalVolumes(view: View, spec: ServiceSpec): void {
-  const name = findMissingVolume(view, spec)
-  if (name !== undefined)
-    throw refusal(
-      `volume ${name}: it is external, but no node has it: run "tsswarm volume create ${name}" on the node that is to hold it, restore it from a backup, or remove "external"`,
-    )
+/** Throws one error for all external volumes of these services that no node has. */
+export function checkExternalVolumes(view: View, ...specs: readonly ServiceSpec[]): void {
+  const names = listMissingVolumes(view, specs)
+  const [name] = names
+  if (name === undefined) return
+  throw refusal(
+    names.length === 1
+      ? `volume ${name}: it is external, but no node has it: run "tsswarm volume create ${name}" on the node that is to hold it, restore it from a backup, or remove "external"`
+      : `the volumes ${names.join(', ')} are external, but no node has them: run "tsswarm volume create NAME" for each on the node that is to hold it, restore them from backups, or remove "external"`,
+  )
 }
 
 /** Returns the names of the secrets that the backups of the service's volumes need. */

@@ -5,12 +5,16 @@ import { nameKey } from '../../store/schema.ts'
 import type { View } from '../../store/view.ts'
 import { findDeclaration, findVolume, mayHaveVolume, mounterOf } from './homes.ts'
 
-/** Returns the name of an external volume of the service that no node has. */
-export function findMissingVolume(view: View, spec: ServiceSpec): string | undefined {
-  if (!spec.volumes.some(({ external }) => external)) return undefined
+/** Returns the names of the external volumes of these services that no node has. */
+export function listMissingVolumes(view: View, specs: readonly ServiceSpec[]): readonly string[] {
+  return [...new Set(specs.flatMap((spec) => listMissing(view, spec)))].sort()
+}
+
+function listMissing(view: View, spec: ServiceSpec): readonly string[] {
+  if (!spec.volumes.some(({ external }) => external)) return []
   const nodes = [...view.nodes.list()]
   // A caller who may not read nodes sees none.
-  if (nodes.length === 0) return undefined
+  if (nodes.length === 0) return []
   const [known] = view.services.by('name', nameKey(spec.annotations?.name ?? ''))
   const service = { id: known?.id ?? 'service', spec }
   const exists = (name: string): boolean => {
@@ -18,7 +22,10 @@ export function findMissingVolume(view: View, spec: ServiceSpec): string | undef
     return nodeId !== '' || operation !== undefined || nodes.some((n) => mayHaveVolume(n, name))
   }
   // Later slots of a name per slot wait for their volumes, like those that scaling adds.
-  return listVolumeMounts(mounterOf(service, 1)).find(
-    (mount) => mount.isMovable && findDeclaration(service, mount)?.external && !exists(mount.name),
-  )?.name
+  return listVolumeMounts(mounterOf(service, 1))
+    .filter(
+      (mount) =>
+        mount.isMovable && findDeclaration(service, mount)?.external && !exists(mount.name),
+    )
+    .map(({ name }) => name)
 }
