@@ -47,6 +47,14 @@ const mounting = (part: Partial<Mount>): Shop => ({
 const publishing = (part: Partial<PortConfig>): Shop => ({
   spec: { endpoint: { ports: [{ ...emptyPortConfig, publishMode: 'ingress', ...part }] } },
 })
+const routedAndPublishing = (part: Partial<PortConfig>): Shop => ({
+  spec: {
+    ...publishing({ publishedPort: 8080, ...part }).spec,
+    annotations: { labels: new Map([...SHOP, ['tsswarm.route', 'a.example.com:80']]) },
+  },
+})
+const ROUTED = 'yes, restarts elsewhere, but DNS does not follow | nothing |  | a.example.com,'
+const FLOAT = 'route update --floating-address ADDRESS'
 const reserving = (gib: number) => ({
   task: { resources: { reservations: { memoryBytes: gib * 2 ** 30 } } },
 })
@@ -361,6 +369,27 @@ const CASES: readonly (readonly [string, Shop, string, ...string[]])[] = [
     },
     'yes, restarts elsewhere, but DNS does not follow | nothing |  | a.example.com',
     'route update --floating-address ADDRESS',
+  ],
+  [
+    'a plain port beside a route',
+    routedAndPublishing({ targetPort: 80 }),
+    `${ROUTED}8080 on all addresses of the hosts`,
+    FLOAT,
+    `${UPDATE} --publish-rm 80 shop_db`,
+  ],
+  [
+    'a plain port beside a route, on a public address',
+    { ...routedAndPublishing({ targetPort: 80 }), nodes: PUBLIC },
+    `${ROUTED}8080 on the internet`,
+    `!${UPDATE} --publish-rm 80 shop_db`,
+    FLOAT,
+  ],
+  ['another port beside a route', routedAndPublishing({ targetPort: 22 }), ROUTED, FLOAT],
+  [
+    'a plain port beside a route, on one private address',
+    routedAndPublishing({ targetPort: 80, address: '10.0.0.1' }),
+    ROUTED,
+    FLOAT,
   ],
 ]
 

@@ -1,11 +1,13 @@
 /** Judges the ports and routes of a service: who can reach them, also after the loss of a host. */
 import type { Node, Service } from '../../../proto/gen/objects.ts'
+import type { Route } from '../../../proto/gen/routes.ts'
 import type { PortConfig } from '../../../proto/gen/types.ts'
 import { isPublicAddress } from '../../../rules/public-address.ts'
+import { endsTls, needsExposedPort } from '../../../rules/routes/route.ts'
 import { isGlobal } from '../mode.ts'
 import { HOST_NETWORK, listPorts } from '../networks.ts'
 import { nameOfNode } from '../node.ts'
-import { getRoutingSpec, listRoutes } from '../routes/routes.ts'
+import { getExposedPort, getRoutingSpec, listRoutes } from '../routes/routes.ts'
 import { type Finding, fails, nameOf, quote, toUpdate } from './finding.ts'
 import type { Subject } from './restart.ts'
 import { hasPublicAddress, type Survey } from './survey.ts'
@@ -77,8 +79,8 @@ function judgePort(survey: Survey, subject: Subject, port: PortConfig): readonly
   const found: Finding[] = [{ open: `${shown} on ${place}` }]
   const database = DATABASES.get(targetPort) ?? DATABASES.get(publishedPort)
   const target = `target=${targetPort},protocol=${protocol}`
+  const where = isPublic ? `the public address of ${limit || nameOfHost(exposed)}` : EVERYWHERE
   if (database !== undefined && protocol === 'tcp' && (isPublic || limit === '')) {
-    const where = isPublic ? `the public address of ${limit || nameOfHost(exposed)}` : EVERYWHERE
     const weakness = {
       Kind: 'database-port',
       Message: `${nameOf(service)} opens port ${publishedPort || targetPort} of ${database} on ${where}: other services reach it without that, and you can use "tsswarm service forward ${nameOf(service)} ${targetPort}"`,
@@ -87,6 +89,20 @@ function judgePort(survey: Survey, subject: Subject, port: PortConfig): readonly
     }
     return [...found, { weakness }]
   }
+  const route = isPublic || limit === '' ? findBypassedRoute(survey, subject, port) : undefined
+  if (route !== undefined)
+    found.push({
+      weakness: {
+        Kind: 'plain-port',
+        Message: `${nameOf(service)} also answers on port ${shown} of ${where}, without the HTTPS and the options of its route ${route.host}${route.path}`,
+        IsSerious: isPublic,
+        ...toUpdate(
+          service,
+          ['--publish-rm', isHostMode ? `${target},mode=host` : `${targetPort}`],
+          `remove ${targetPort} from ports`,
+        ),
+      },
+    })
   const isOnOne = new Set(running.map(({ nodeId }) => nodeId)).size === 1
   if (survey.nodes.length < 2) return found
   if (!isHostMode || isGlobal(service) || !isOnOne)
@@ -99,6 +115,22 @@ function judgePort(survey: Survey, subject: Subject, port: PortConfig): readonly
     ...toUpdate(service, flags, `remove "mode: host" from its port ${targetPort}`),
   }
   return [...found, { survival: { ...fails('its port moves'), isRunning: true }, weakness }]
+}
+
+/** Returns a route with HTTPS that leads to the same port of the container as this published one. */
+function findBypassedRoute(
+  { view }: Survey,
+  { service, running }: Subject,
+  { protocol, targetPort }: PortConfig,
+): Route | undefined {
+  if (protocol !== 'tcp') return undefined
+  const isExposed = running.some((task) => getExposedPort(task) === targetPort)
+  return listRoutes(view, service.spec).find(
+    (route) =>
+      endsTls(route) &&
+      route.scheme !== 'https' &&
+      (needsExposedPort(route) ? isExposed : route.port === targetPort),
+  )
 }
 
 function judgeHostNetwork(survey: Survey, subject: Subject): readonly Finding[] {
