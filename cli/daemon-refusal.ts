@@ -36,3 +36,8 @@ export function lacksRoute(error: DaemonRefusal): boolean {
 export function lacksBuildSecrets(error: unknown): boolean {
   return messageOf(error).includes(`"${INPUTS_REMOTE}" is not the URL`)
 }
+
+/** Returns whether a registry has denied a push. The reply is a stream, so it has only words. */
+export function isPushDenied(error: unknown): boolean {
+  return messageOf(error).includes('push access denied')
+}

@@ -5,8 +5,11 @@ import { join } from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { BuildRequest } from '../../engine/builds/local-builds.ts'
+import { newDenial } from '../../engine/images/registry/refusal.ts'
+import { parseReference } from '../../lib/docker/image-reference.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { type CliResult, CliSwarm } from '../../test/cli-world.ts'
+import { newNodeImage } from '../../test/images.ts'
 
 const FILE = `services:
   web:
@@ -175,4 +178,42 @@ test('a caller that may not build is told the other way', async () => {
   swarm.backend.build = () => Promise.reject(new SwarmError('permission-denied', 'no'))
 
   expect((await deploy()).err).toContain('add --no-build')
+})
+
+const PUBLISHED = 'services:\n  web: { build: app, image: registry.example.com/team/web }'
+
+test('a published image is pulled if the folder has no Dockerfile', async () => {
+  write({ 'compose.yaml': PUBLISHED })
+  rmSync(join(folder, 'app/Dockerfile'))
+
+  expect(await deploy()).toMatchObject({ code: 0, err: expect.stringContaining('is pulled') })
+  expect([requests, listImages()]).toEqual([[], ['registry.example.com/team/web']])
+})
+
+function denyPushes(): void {
+  write({ 'compose.yaml': PUBLISHED })
+  const { images } = swarm.backend
+  const built = { mediaType: '', digest: `sha256:${'01'.repeat(32)}`, sizeBytes: 1, platforms: [] }
+  images.registry.set('registry.example.com/team/web', built)
+  images.known = [newNodeImage('a', ['registry.example.com/team/web'])]
+  images.push = () => {
+    const reference = parseReference('registry.example.com/team/web')
+    throw newDenial({ reference, credentials: undefined, push: {} })
+  }
+}
+
+test('an image that is built without a login to its registry stays in the swarm', async () => {
+  denyPushes()
+
+  expect(await deploy()).toMatchObject({ code: 0, err: expect.stringContaining('is not pushed') })
+  expect(listImages()).toEqual([expect.stringContaining('team/web:latest@sha256:0101')])
+  rmSync(join(folder, 'app/Dockerfile'))
+  expect((await deploy()).err).toContain('there is no file')
+})
+
+test("a push that is denied to the swarm's login stops the deployment", async () => {
+  denyPushes()
+  await swarm.run('registry', 'login', '-u', 'ci', '-p', 'secret', 'registry.example.com')
+
+  expect(await deploy()).toMatchObject({ code: 1, err: expect.stringContaining('access denied') })
 })

@@ -13,6 +13,7 @@ import { formatFamiliar, parseReference } from '../../lib/docker/image-reference
 import { IMAGE, PLATFORMS } from '../../lib/docker/spec-paths.ts'
 import { isCode, messageOf, SwarmError } from '../../lib/errors.ts'
 import { at, type Json, parseJson, setAt, textAt } from '../../lib/json/json.ts'
+import { mapOrRefuse } from '../../lib/refusal-list.ts'
 import { fullNameOf, type ServiceBuild } from '../../lib/stack/map-build.ts'
 import { BUILD_LABEL, PLANNED_DIGEST, type StackContext } from '../../lib/stack/mapping.ts'
 import {
@@ -24,8 +25,10 @@ import {
 } from '../build/pack-context.ts'
 import { formatBuildLine, requestBuild } from '../build/request-build.ts'
 import type { Invocation } from '../command.ts'
+import { isPushDenied } from '../daemon-refusal.ts'
 import { transfer } from '../image/transfer.ts'
 import { pinImage } from '../service/image-digest.ts'
+import { findRegistryAuth } from '../service/registry-auth.ts'
 import { listDeployed } from './deployed-specs.ts'
 import { isWithin } from './read-source.ts'
 
@@ -54,8 +57,15 @@ export async function buildImages(
     repository,
   }: Pick<StackContext, 'stack' | 'repository'> & { readonly isPlan: boolean },
 ): Promise<BuiltImages> {
-  const sources = builds.map((build) => ({ build, files: locateFiles(build, repository) }))
   const deployed = builds.length === 0 ? [] : await listDeployed(given.client, stack)
+  const sources = mapOrRefuse(builds, (build) => {
+    if (repository !== undefined || !isPulledInstead(build, deployed))
+      return [{ build, files: locateFiles(build, repository) }]
+    given.world.warn(
+      `note: ${build.folder} has no Dockerfile, so ${build.image} is pulled and not built`,
+    )
+    return []
+  }).flat()
   const pins = new Map<string, Json>()
   const changed: ServiceBuild[] = []
   for (const { build, files } of sources) {
@@ -76,6 +86,27 @@ export async function buildImages(
     pins.set(fullNameOf(build.image), setAt(pin, ['Labels', BUILD_LABEL], label))
   }
   return { pins, changed }
+}
+
+/**
+ * People often download only a project's Compose file, whose image is published too. A stack that
+ * has built the image before has lost its sources, and is refused.
+ */
+function isPulledInstead(build: ServiceBuild, deployed: readonly Json[]): boolean {
+  const { image, folder, dockerfile, inline, isAlways } = build
+  return (
+    image.includes('/') &&
+    !isAlways &&
+    inline === undefined &&
+    dockerfile === 'Dockerfile' &&
+    findDockerfile(resolve(folder, dockerfile)) === undefined &&
+    findBuilt(build, deployed) === undefined
+  )
+}
+
+/** Returns a deployed service that runs an earlier build of the image. */
+function findBuilt({ image }: ServiceBuild, deployed: readonly Json[]): Json {
+  return deployed.find((spec) => readLabel(spec).image.startsWith(withDigest(image, '')))
 }
 
 function locateFiles(
@@ -119,9 +150,9 @@ function withDigest(image: string, digest: string): string {
  * Returns placeholder image settings for `stack plan`, which builds nothing. They copy the deployed
  * service's list of platforms.
  */
-function planImage({ image }: ServiceBuild, deployed: readonly Json[]): Json {
-  const former = deployed.find((spec) => readLabel(spec).image.startsWith(withDigest(image, '')))
-  return newPin(withDigest(image, PLANNED_DIGEST), at(former, ...PLATFORMS))
+function planImage(build: ServiceBuild, deployed: readonly Json[]): Json {
+  const former = findBuilt(build, deployed)
+  return newPin(withDigest(build.image, PLANNED_DIGEST), at(former, ...PLATFORMS))
 }
 
 async function buildImage(
@@ -150,7 +181,7 @@ async function buildImage(
     const failure = build.refuse('', reason)
     throw isCode(error, 'unavailable') ? new SwarmError(error.code, failure.message) : failure
   }
-  const digests = new Map<string, string>()
+  const digests = new Map<string, string | undefined>()
   for (const name of build.pushed) {
     if (!isQuiet) world.print(`image ${name}: pushing`)
     digests.set(name, await push(given, name, stack))
@@ -158,25 +189,49 @@ async function buildImage(
   return pinBuilt(given, build, digests.get(build.image))
 }
 
-/** Pushes an image and returns its registry digest. A failure says nothing about the project. */
+/**
+ * Pushes an image and returns its registry digest. A failure says nothing about the project. The
+ * result is undefined if the repository is somebody else's, as in a project's published file.
+ */
 async function push(
   { world, client }: CommandContext,
   name: string,
   stack: string,
-): Promise<string> {
+): Promise<string | undefined> {
   const { registry, repository, tag } = parseReference(name)
   let digest = ''
   const print = (line: string): void => {
     digest = textAt(parseJson(line), 'aux', 'Digest') || digest
   }
   const path = `/images/${encodeURI(`${registry}/${repository}`)}/push`
-  await transfer({ client, env: world.env, print, isJson: true }, path, {
-    query: { tag, stack },
-    name,
-  }).catch((cause: unknown) => {
-    throw new SwarmError('unavailable', messageOf(cause), { cause })
-  })
-  return digest
+  try {
+    await transfer({ client, env: world.env, print, isJson: true }, path, {
+      query: { tag, stack },
+      name,
+    })
+    return digest
+  } catch (cause) {
+    if (!isPushDenied(cause) || (await mayHaveLogin({ world, client }, name, stack)))
+      throw new SwarmError('unavailable', messageOf(cause), { cause })
+    world.warn(
+      `note: ${name} is not pushed, because there is no login for ${registry}: the nodes get it from each other`,
+    )
+    return undefined
+  }
+}
+
+/** Returns false only if neither the user nor the swarm has a login for the image's registry. */
+async function mayHaveLogin(
+  { world, client }: Omit<CommandContext, 'flags'>,
+  name: string,
+  stack: string,
+): Promise<boolean> {
+  if (findRegistryAuth(name, world.env) !== '') return true
+  const { registry } = parseReference(name)
+  const logins = await client.ask('GET /registries', {}).catch(() => undefined)
+  return (
+    logins?.some((each) => each.Registry === registry && ['', stack].includes(each.Stack)) ?? true
+  )
 }
 
 /**
