@@ -40,6 +40,7 @@ const CONTENTS_WORK_MAX = 10_000_000
 /** The work that is charged for parsing one character, and for one `{{…}}`. */
 const CHARACTER_COST = 3
 const ACTION_COST = 30
+const ESCAPE_HINT = '; if the text is not a template, write {{"{{"}} for each {{'
 /**
  * Matches valid hostnames, which may include a domain. The kernel stores at most 64 bytes, and a
  * name must not end its line in `/etc/hosts`. As in Docker, each word is a name there.
@@ -65,9 +66,13 @@ export function expandContainer(
       if (!(cause instanceof SwarmError)) throw cause
       // The error says which field of the container spec is invalid. It omits the field's value,
       // because an environment variable may contain a password.
-      throw new SwarmError('invalid-argument', `ContainerSpec.${field}: ${cause.message}`, {
-        cause,
-      })
+      throw new SwarmError(
+        'invalid-argument',
+        `ContainerSpec.${field}: ${cause.message}${ESCAPE_HINT}`,
+        {
+          cause,
+        },
+      )
     }
   }
   const expandValues = (

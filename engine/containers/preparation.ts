@@ -49,7 +49,7 @@ import type { Cgroups } from './host/cgroup.ts'
 import { readDevices } from './host/devices.ts'
 import { findInit } from './host/init-program.ts'
 import type { SecretFiles } from './secret-files.ts'
-import { writeTaskFiles } from './task-files.ts'
+import { type TaskFilePaths, writeTaskFiles } from './task-files.ts'
 
 export type PreparationOptions = {
   readonly client: ContainerdClient
@@ -152,22 +152,37 @@ export class Preparation {
    * Recreates the network and files of an exited standalone container, so that it can be restarted.
    */
   async renew(task: Task, standalone: StandaloneOptions): Promise<NetworkAttachment> {
-    const { host, taskDirectory, templateHost } = this.#options
+    const { host, templateHost } = this.#options
     const container = containerOf(task, templateHost)
     const options = newNetworkOptions(task, container, standalone)
     const network = await host.attachNetwork(task.id, options)
-    await writeTaskFiles(join(taskDirectory, task.id), options.hostname, network, container)
+    await this.#writeFiles(task, options.hostname, network, container)
     return network
   }
 
   /** Applies changed network settings to a running standalone container. */
   async reconnect(task: Task, standalone: StandaloneOptions): Promise<void> {
-    const { host, taskDirectory, templateHost } = this.#options
+    const { host, templateHost } = this.#options
     const container = containerOf(task, templateHost)
     const options = newNetworkOptions(task, container, standalone)
     const network = await host.changeNetwork(task.id, options)
-    if (network !== undefined)
-      await writeTaskFiles(join(taskDirectory, task.id), options.hostname, network, container)
+    if (network !== undefined) await this.#writeFiles(task, options.hostname, network, container)
+  }
+
+  #writeFiles(
+    task: Task,
+    hostname: string,
+    network: NetworkAttachment,
+    container: ContainerSpec,
+  ): Promise<TaskFilePaths> {
+    const { host, taskDirectory } = this.#options
+    const { gateway } = host.facts.bridge
+    return writeTaskFiles(
+      join(taskDirectory, task.id),
+      hostname,
+      { ...network, gateway },
+      container,
+    )
   }
 
   async #assemble(
@@ -182,7 +197,7 @@ export class Preparation {
     },
   ): Promise<Parts> {
     const { spec, container, image } = wanted
-    const { host, rootfs, volumes, cgroups, specHost, taskDirectory } = this.#options
+    const { host, rootfs, volumes, cgroups, specHost } = this.#options
     const { hostname } = wanted.network
     const mounts = planMounts(
       container.mounts,
@@ -208,8 +223,7 @@ export class Preparation {
       await this.#options.roots.prepare(task.id, container.rootSizeBytes)
     await createDockerenv(await this.#options.roots.apply(task.id, root))
     const network = await host.attachNetwork(task.id, wanted.network)
-    const folder = join(taskDirectory, task.id)
-    const files = await writeTaskFiles(folder, hostname, network, container)
+    const files = await this.#writeFiles(task, hostname, network, container)
     const contents = this.#options.contents.listMounts(task.id, listFileTargets(container))
     const ociSpec = newSpec({
       task: spec,

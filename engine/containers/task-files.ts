@@ -5,6 +5,7 @@
  */
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { HOST_GATEWAY, isGatewayLine } from '../../lib/docker/host-gateway.ts'
 import type { ContainerSpec } from '../../proto/gen/specs.ts'
 import type { NetworkAttachment } from '../runtime/host.ts'
 import { withDns } from './resolv-conf.ts'
@@ -30,12 +31,12 @@ export function listTaskFiles(folder: string): TaskFilePaths {
 /**
  * Writes the container's /etc/hosts, /etc/hostname and /etc/resolv.conf, and returns their paths.
  * If the container uses the host's network, its /etc/hosts begins with the contents of the host's
- * file.
+ * file. `gateway` is the address at which containers reach this node.
  */
 export async function writeTaskFiles(
   folder: string,
   hostname: string,
-  network: NetworkAttachment,
+  network: NetworkAttachment & { readonly gateway: string },
   spec: Pick<ContainerSpec, 'hosts' | 'dns'>,
 ): Promise<TaskFilePaths> {
   await mkdir(folder, { recursive: true, mode: 0o755 })
@@ -44,7 +45,9 @@ export async function writeTaskFiles(
     network.netnsPath === undefined
       ? await readFile('/etc/hosts', 'utf8').catch(() => formatHosts(hostname, undefined))
       : formatHosts(hostname, network.ownAddress)
-  const further = spec.hosts.map((line) => `${line}\n`).join('')
+  const further = spec.hosts
+    .map((line) => `${isGatewayLine(line) ? line.replace(HOST_GATEWAY, network.gateway) : line}\n`)
+    .join('')
   await writeFile(paths.hosts, `${hosts}${further}`, { mode: 0o644 })
   await writeFile(paths.hostname, `${hostname}\n`, { mode: 0o644 })
   await writeFile(paths.resolvConf, withDns(network.resolvConf, spec.dns), { mode: 0o644 })

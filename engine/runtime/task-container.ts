@@ -8,6 +8,7 @@
  */
 
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
+import { DOCKER_SOCKETS } from '../../lib/docker/sockets.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import type { ContainerSpec, Mount } from '../../proto/gen/specs.ts'
@@ -17,9 +18,6 @@ import { expandContainer, type TemplateHost } from '../../rules/task-template.ts
 export type ContainerHost = TemplateHost & {
   readonly apiSocket?: string | undefined
 }
-
-/** The paths where programs expect to find Docker's API socket. */
-const DOCKER_SOCKETS = ['/var/run/docker.sock', '/run/docker.sock']
 
 /**
  * Returns the container settings of the task. Throws SwarmError `invalid-argument` if the task has

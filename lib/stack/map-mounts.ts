@@ -1,6 +1,8 @@
 /** Converts the volumes and the tmpfs mounts of a Compose service to the API's format. */
+
 import { findSize } from '../compose/amounts.ts'
 import { STACK_LABEL } from '../docker/labels.ts'
+import { DOCKER_SOCKETS } from '../docker/sockets.ts'
 import {
   at,
   compact,
@@ -11,6 +13,7 @@ import {
   textAt,
   textsAt,
 } from '../json/json.ts'
+import { mapOrRefuse } from '../refusal-list.ts'
 import {
   nameOfObject,
   note,
@@ -21,6 +24,9 @@ import {
 } from './mapping.ts'
 
 const MOUNTS = ['TaskTemplate', 'ContainerSpec', 'Mounts']
+
+const SOCKET_NOTE =
+  "is tsswarm's API on the task's node. Even with :ro, it gives root access to that node, and on a manager to all nodes. It lists only that node's containers, so a service that looks for others needs them there: give them all a constraint such as node.hostname==NODE"
 
 /** The API's bind options for each way to treat the mounts below a bind mount's source. */
 export const RECURSIVE_MODES: Readonly<Record<string, JsonObject>> = {
@@ -34,7 +40,7 @@ export const mapVolumes: Rule = (value, context) => [
   [
     MOUNTS,
     // Each mount copies its volume's labels, so charge it before the next one is created.
-    listAt(value).map((volume, index) =>
+    mapOrRefuse(listAt(value), (volume, index) =>
       context.project.budget.spendJson(toMount(volume, ['volumes', String(index)], context)),
     ),
   ],
@@ -55,6 +61,8 @@ function toMount(volume: Json, path: readonly string[], context: ServiceContext)
     note(context, 'volumes.consistency', 'has no effect on Linux')
   const isReadOnly = at(volume, 'read_only') === true ? true : undefined
   const mount = { Type: type, Target: target, ReadOnly: isReadOnly }
+  if (type === 'bind' && DOCKER_SOCKETS.includes(textAt(volume, 'source')))
+    note(context, "Docker's socket", SOCKET_NOTE)
   if (type === 'bind')
     return compact({
       ...mount,

@@ -24,6 +24,8 @@ import {
   textAt,
   textsAt,
 } from '../json/json.ts'
+import { mapOrRefuse } from '../refusal-list.ts'
+import { toEnvValue } from './env-templates.ts'
 import { isImplicitJob, mapDeploy, modeOf } from './map-deploy.ts'
 import { mapNetworkMode, mapNetworks, mapPorts } from './map-endpoint.ts'
 import {
@@ -253,13 +255,12 @@ export function mapService(context: ServiceContext): Json {
       'the service',
       `is named ${fullName}, and other services still reach it as ${name}`,
     )
-  const settings: Setting[] = []
-  for (const [key, value] of Object.entries(objectAt(service))) {
-    if (value === null) continue
+  const settings = mapOrRefuse(Object.entries(objectAt(service)), ([key, value]) => {
+    if (value === null) return []
     const rule = Object.hasOwn(SERVICE_RULES, key) ? SERVICE_RULES[key] : undefined
     if (rule === undefined) throw refuse(context, [key], 'is not supported')
-    settings.push(...rule(value, context))
-  }
+    return rule(value, context)
+  }).flat()
   const isJoined = ([path]: Setting): boolean => MERGED_LISTS.includes(path.at(-1) ?? '')
   const joined = MERGED_LISTS.map((list): Setting => {
     const parts = settings.filter(([path]) => path.at(-1) === list)
@@ -337,7 +338,9 @@ function mapCommand(value: Json, context: ServiceContext): readonly Setting[] {
  */
 function mapEnvironment(value: Json): readonly Setting[] {
   const entries = Object.entries(objectAt(value))
-  const variables = entries.map(([name, each]) => (each === null ? name : `${name}=${each}`))
+  const variables = entries.map(([name, each]) =>
+    each === null ? name : `${name}=${toEnvValue(String(each))}`,
+  )
   return [[[...CONTAINER, 'Env'], variables.sort()]]
 }
 
@@ -394,15 +397,9 @@ function toDevice(device: Json): JsonObject {
 }
 
 /** Converts `extra_hosts` to `/etc/hosts` lines, which put the address first. */
-function mapHosts(value: Json, context: ServiceContext): readonly Setting[] {
-  const hosts = textsAt(value).map((entry, index) => {
+function mapHosts(value: Json): readonly Setting[] {
+  const hosts = textsAt(value).map((entry) => {
     const [host = '', address = ''] = entry.split('=')
-    if (address === 'host-gateway')
-      throw refuse(
-        context,
-        ['extra_hosts', String(index)],
-        'host-gateway is not supported: tasks run on many nodes, so name the address',
-      )
     return `${address} ${host}`
   })
   return [[[...CONTAINER, 'Hosts'], hosts]]

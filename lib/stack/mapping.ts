@@ -49,6 +49,9 @@ export type Rule = (value: Json, context: ServiceContext) => readonly Setting[]
  */
 export const BUILD_LABEL = 'tsswarm.build'
 
+/** A note names at most this many services. */
+const NAMES_MAX = 8
+
 /** The placeholder digest that `stack plan` uses for images that a real deployment would build. */
 export const PLANNED_DIGEST: string = `sha256:${'0'.repeat(64)}`
 
@@ -76,7 +79,11 @@ export function note(
 }
 
 export function formatNotes(notes: Notes): readonly string[] {
-  return [...notes].map(([text, services]) => `${[...services].join(', ')}: ${text}`)
+  return [...notes].map(([text, services]) => {
+    const names = [...services]
+    const rest = names.length > NAMES_MAX ? names.splice(NAMES_MAX - 1).length : 0
+    return `${names.join(', ')}${rest > 0 ? ` and ${rest} more` : ''}: ${text}`
+  })
 }
 
 /** Returns the spec with the given settings. Settings whose value is undefined are omitted. */

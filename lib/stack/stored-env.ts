@@ -1,5 +1,6 @@
 /** Helpers for the variables that a stack stores (docs/stack-settings.md). */
 import type { StoredEnv } from '../compose/read-file.ts'
+import { escapeTemplates } from './env-templates.ts'
 
 /** The variables of this env file also fill in `${NAME}`. */
 export const DEFAULT_ENV_FILE = '.env'
@@ -17,6 +18,7 @@ export function toStoredEnv(variables: readonly Variable[]): StoredEnv {
 export function newValueHider(values: readonly string[]): (text: string) => string {
   const hidden = [...new Set(values)]
     .filter(({ length }) => length >= HIDDEN_LENGTH_MIN)
+    .flatMap((value) => [value, escapeTemplates(value)])
     .sort((left, right) => right.length - left.length)
   return (text) => hidden.reduce((rest, value) => rest.replaceAll(value, '…'), text)
 }

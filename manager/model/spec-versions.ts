@@ -6,6 +6,7 @@
  * The fields that every manager supports are listed in `test/released-specs.ts`. They make up the
  * base feature level, cluster version 2. A test fails if a field is listed neither here nor there.
  */
+import { isGatewayLine } from '../../lib/docker/host-gateway.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { isObject } from '../../lib/json/json.ts'
 import type {
@@ -18,7 +19,12 @@ import type {
 import { findNewerFeature } from '../../rules/log-driver.ts'
 import { listVolumePlugins } from '../../rules/volume-mounts.ts'
 import type { View } from '../store/view.ts'
-import { CHANGING_NETWORKS_SINCE, DATA_SAFETY_SINCE, VOLUMES_SINCE } from './cluster-version.ts'
+import {
+  CHANGING_NETWORKS_SINCE,
+  DATA_SAFETY_SINCE,
+  SAFE_DEPLOYMENTS_SINCE,
+  VOLUMES_SINCE,
+} from './cluster-version.ts'
 import { HEARTBEAT_MAX_MS } from './heartbeat.ts'
 
 /**
@@ -61,6 +67,7 @@ export const NEW_FIELDS: Readonly<Record<string, SpecFeature>> = {
 const LOG_DRIVERS_SINCE = 3
 const PLUGINS = since(5, 'a volume plugin')
 const PORT_ZERO = since(5, 'the target port 0')
+const GATEWAY = since(SAFE_DEPLOYMENTS_SINCE, 'host-gateway as the address of an extra host')
 const SLOW_HEARTBEAT = since(5, 'a heartbeat period above one minute')
 
 /** A spec that users can change: a service spec, a node spec or the cluster spec. */
@@ -117,6 +124,8 @@ export function findTooNew({ kind, spec }: Spec, version: number): SpecFeature |
   const ports = kind === 'ServiceSpec' ? (spec.endpoint?.ports ?? []) : []
   if (version < PORT_ZERO.since && ports.some(({ targetPort }) => targetPort === 0))
     return PORT_ZERO
+  const hosts = kind === 'ServiceSpec' ? (spec.task?.container?.hosts ?? []) : []
+  if (version < GATEWAY.since && hosts.some(isGatewayLine)) return GATEWAY
   if (
     kind === 'ClusterSpec' &&
     version < SLOW_HEARTBEAT.since &&

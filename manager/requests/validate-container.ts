@@ -2,7 +2,9 @@
  * Validates these container options: extra /etc/hosts entries, DNS servers, groups, sysctls,
  * ulimits, OOM scores and seccomp profiles. The error messages are those of Docker and runc.
  */
+
 import { findAddress } from '../../lib/cidr.ts'
+import { isGatewayLine } from '../../lib/docker/host-gateway.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { ContainerSpec, TaskSpec, Ulimit } from '../../proto/gen/specs.ts'
 import { parseSeccompProfile } from '../../rules/seccomp-profile.ts'
@@ -43,7 +45,8 @@ export function checkHostOptions(container: ContainerSpec, { networks }: TaskSpe
 
 function checkHost(line: string): void {
   const [address = '', ...names] = line.split(/[ \t]+/)
-  if (findAddress(address) !== undefined && names.length > 0 && !/[\n\0#]/.test(line)) return
+  const hasAddress = isGatewayLine(line) || findAddress(address) !== undefined
+  if (hasAddress && names.length > 0 && !/[\n\0#]/.test(line)) return
   throw refusal('Hosts', `"${line}" is not an IP address and names`)
 }
 

@@ -3,10 +3,12 @@
  * omits a setting, such as the command, the image supplies it. The result holds what the node needs
  * to create the container, plus the client's original settings for `docker inspect`.
  */
+
 import { parseDeviceRule } from '../../../engine/containerd/spec/device-rule.ts'
 import { DEFAULT_NETWORK } from '../../../engine/runtime/container-interface.ts'
 import type { ImageDetails, NodeImage } from '../../../engine/runtime/node-image.ts'
 import type { WantedEndpoint, WantedStandalone } from '../../../engine/standalone/model/requests.ts'
+import { HOST_GATEWAY } from '../../../lib/docker/host-gateway.ts'
 import { PREVIEW_LABEL } from '../../../lib/docker/labels.ts'
 import { refusal, SwarmError } from '../../../lib/errors.ts'
 import { isObject } from '../../../lib/json/json.ts'
@@ -70,7 +72,6 @@ export type StandaloneSources = {
 
 /** Docker's clients use these names for the default network of a node. */
 const BRIDGE = ['', 'default', 'bridge']
-const HOST_GATEWAY = 'host-gateway'
 const NO_LIMIT = -1
 
 const CONFIG: JsonObject = {
