@@ -23,7 +23,7 @@ export async function confirm(world: World, flags: Flags, deed: Confirmation): P
     throw new Error(
       `${deed.command} asks for confirmation before it removes anything, and standard input is not a terminal: add --force`,
     )
-  await ask(world, deed)
+  await askToContinue(world, deed)
 }
 
 /**
@@ -35,7 +35,7 @@ export async function confirmIfInteractive(
   flags: Flags,
   deed: Confirmation,
 ): Promise<void> {
-  if (world.isStdinTty && !flags.has('yes')) await ask(world, deed)
+  if (world.isStdinTty && !flags.has('yes')) await askToContinue(world, deed)
 }
 
 /**
@@ -59,7 +59,10 @@ export async function listPresent(
 }
 
 /** Prompts on stderr, because stdout may be piped to another program. */
-async function ask(world: World, { command, warning }: Confirmation): Promise<void> {
+export async function askToContinue(
+  world: World,
+  { command, warning }: Confirmation,
+): Promise<void> {
   const question = `WARNING! ${warning}\nAre you sure you want to continue? [y/N] `
   await world.writeBytes('stderr', Buffer.from(question))
   for await (const chunk of world.stdin) {

@@ -6,7 +6,9 @@
  */
 import { newSeededRandom } from '../lib/random.ts'
 import type { Service } from '../proto/gen/objects.ts'
+import { emptyVolumeMirror } from '../proto/gen/volumes.ts'
 import { isWanted } from '../proto/task-state.ts'
+import { wantsMirror } from '../rules/volume-settings.ts'
 import { ControlLoops } from './control-loops.ts'
 import { newLoops } from './handlers.ts'
 import { supportsVersion, VOLUMES_SINCE } from './model/cluster-version.ts'
@@ -17,6 +19,7 @@ import { listMounted } from './model/volumes/homes.ts'
 import type { Change } from './store/change.ts'
 import { Draft } from './store/draft.ts'
 import type { View } from './store/view.ts'
+import { findReplacementMirror } from './volumes/mirrors.ts'
 import { MountIndex } from './volumes/mount-index.ts'
 import { reconcileUsers } from './volumes/users.ts'
 
@@ -51,7 +54,20 @@ export function forecastTasks(view: View, serviceIds: ReadonlySet<string>): View
     draft.apply(run.outcome.changes)
     loops.noteChanges(run.outcome.changes, run.name)
   }
+  addMirrors(draft)
   return draft.view
+}
+
+/** The control loop chooses a mirror only after the home has made the volume's file. */
+function addMirrors(draft: Draft): void {
+  const now = draft.view.timeMs
+  for (const volume of [...draft.view.volumes.list()]) {
+    if (volume.nodeId === '' || volume.mirror || !wantsMirror(volume.settings)) continue
+    const node = findReplacementMirror({ view: draft.view, now }, volume)
+    if (node === undefined) continue
+    const object = { ...volume, mirror: { ...emptyVolumeMirror, nodeId: node.id } }
+    draft.apply([{ kind: 'update', table: 'volumes', object }])
+  }
 }
 
 /**

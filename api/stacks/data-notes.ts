@@ -5,13 +5,14 @@
  */
 import { SECOND_MS } from '../../lib/clock.ts'
 import { parseReference } from '../../lib/docker/image-reference.ts'
+import { SwarmError } from '../../lib/errors.ts'
 import { raceTimeout } from '../../lib/io/timeout.ts'
 import { PLANNED_DIGEST } from '../../lib/stack/mapping.ts'
 import { may } from '../../manager/model/access/access.ts'
 import { ImageHolders } from '../../manager/model/images/holders.ts'
 import { isJob } from '../../manager/model/mode.ts'
 import { isWaiting } from '../../manager/model/start-order.ts'
-import { listTaskVolumes, mounterOf } from '../../manager/model/volumes/homes.ts'
+import { listMounted, listTaskVolumes, mounterOf } from '../../manager/model/volumes/homes.ts'
 import { nameKey } from '../../manager/store/schema.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { ObjectChange } from '../../proto/gen/control.ts'
@@ -19,9 +20,11 @@ import type { Service } from '../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
 import { isWanted } from '../../proto/task-state.ts'
 import { listVolumeMounts } from '../../rules/volume-mounts.ts'
+import { wantsFileSystem, wantsMirror } from '../../rules/volume-settings.ts'
 import type { Backend } from '../backend.ts'
 import type { ApiRequest } from '../request.ts'
 import { untilState } from '../swarm/await-state.ts'
+import { listDiskNotes } from './disk-notes.ts'
 import { listMountWarnings } from './mount-warnings.ts'
 import {
   listEndingMounts,
@@ -79,11 +82,11 @@ export function withChanged(
 
 /**
  * `later` is the state that the control loops will make of the request. `before` is the state without
- * the request, if `now` has it already.
+ * the request, if `now` has it already. `placed` has the nodes of all volumes, if `later` lacks some.
  */
 export function describeData(
   { caller }: Pick<ApiRequest, 'caller'>,
-  views: { readonly before?: View; readonly now: View; readonly later: View },
+  views: Readonly<Record<'now' | 'later', View> & Partial<Record<'before' | 'placed', View>>>,
   subjects: Subjects,
 ): DataNotes {
   const services = listServices(views.later, subjects)
@@ -94,15 +97,17 @@ export function describeData(
   const view = views.before ?? views.now
   const before = { view, services: listServices(view, subjects) }
   const later = { view: views.later, services }
+  const disk = listDiskNotes(view, views.placed ?? views.later, seesData ? services : [])
   return {
     Warnings: [
       ...listEndingRoutes(before, later),
       ...(seesData ? listEndingMounts(before, later) : []),
       ...(seesData ? listEndingProtection(before, later) : []),
       ...Warnings,
+      ...disk.Warnings,
       ...listMountWarnings(views.later, services, pathsOf),
     ],
-    Notes: [...Notes, ...(seesData ? listKeptSettings(before, later) : [])],
+    Notes: [...Notes, ...disk.Notes, ...(seesData ? listKeptSettings(before, later) : [])],
   }
 }
 
@@ -130,7 +135,26 @@ export async function describeStoredData(
     await untilState(backend, isDecided, HOME_MS)
     views = await look()
   }
-  return describeData(ask, { ...views, before }, subjects)
+  const placed = wantsNotes ? forecastCopies(backend, views.later, subjects) : views.later
+  return describeData(ask, { ...views, before, placed }, subjects)
+}
+
+/** A mirror, and the volume of a service that waits for another one, get their nodes after the reply. */
+function forecastCopies(backend: Backend, view: View, subjects: Subjects): View {
+  const waiting = listServices(view, subjects).filter((service) =>
+    listMounted(view, service).some(
+      ({ volume: { nodeId, settings, mirror } }) =>
+        wantsFileSystem(settings) && (nodeId === '' || (wantsMirror(settings) && !mirror)),
+    ),
+  )
+  if (waiting.length === 0) return view
+  try {
+    return backend.forecastTasks(view, new Set(waiting.map(({ id }) => id)))
+  } catch (error) {
+    // The change is stored, so a forecast that takes too long must not fail its reply.
+    if (error instanceof SwarmError) return view
+    throw error
+  }
 }
 
 /** Returns whether the service has a node, or gets none soon. */

@@ -2,6 +2,7 @@
 import { formatLifetime } from '../../lib/amount.ts'
 import { SECOND_MS } from '../../lib/clock.ts'
 import { isProduction } from '../../manager/model/production.ts'
+import { toPreviewRequest } from '../../manager/model/stack-settings/preview-isolation.ts'
 import {
   findPreview,
   getPreviewState,
@@ -33,7 +34,8 @@ export function findPreviewJson(view: View, stack: string): PreviewJson | undefi
 }
 
 export function describePreview(before: View, after: View, request: StackDeploy): Texts {
-  const { name, expiresMs, services } = request
+  const isolated = toPreviewRequest(before, request)
+  const { name, expiresMs, services } = isolated.request
   const preview = findPreviewJson(after, name)
   if (preview === undefined) {
     const ended = `stack ${name} was a preview that has been removed, and this new one does not expire`
@@ -41,7 +43,10 @@ export function describePreview(before: View, after: View, request: StackDeploy)
   }
   if (preview.State === 'held')
     return {
-      Notes: [`preview ${name} does not expire until it is deployed with --expires`],
+      Notes: [
+        `preview ${name} does not expire until it is deployed with --expires`,
+        ...isolated.notes,
+      ],
       Warnings: [],
     }
   const { Volumes, LifetimeSeconds, ExpiresAt } = preview
@@ -56,6 +61,7 @@ export function describePreview(before: View, after: View, request: StackDeploy)
   return {
     Notes: [
       ...(expiresMs > 0 ? [expiry] : []),
+      ...isolated.notes,
       ...describeStaying(after, name),
       ...(isProtected ? ['the volumes of a preview get no mirrors, standbys or backups'] : []),
     ],
@@ -69,7 +75,7 @@ export function describePreview(before: View, after: View, request: StackDeploy)
       ...(shared.length === 0
         ? []
         : [
-            `every stack from this file gets the same data in ${formatVolumes(shared)}: remove the key "name" to give each preview its own`,
+            `the preview has mounted ${formatVolumes(shared)} before and keeps that data, which other stacks from this file may share: for data of its own, deploy the preview under a new name`,
           ]),
     ],
   }

@@ -1,6 +1,7 @@
 /** Says what a stack's remembered routes and stored variables mean for a deployment. */
 import { ROUTE_PORT_LABEL } from '../../lib/docker/route-labels.ts'
 import { findBranch, isDue } from '../../manager/model/following/branches.ts'
+import { findPreview } from '../../manager/model/stack-settings/previews.ts'
 import {
   findActiveRoute,
   findRoutedService,
@@ -20,7 +21,8 @@ export function listRouteNotes(after: View, stack: string): readonly string[] {
     const service = findRoutedService(after, stack, route)
     if (service === undefined) return `${start} ${route.service}, which is not deployed`
     const { port = 0 } = findActiveRoute(after, stack, route) ?? {}
-    const replaces = service.spec?.annotations?.labels.has(ROUTE_PORT_LABEL)
+    const replaces =
+      service.spec?.annotations?.labels.has(ROUTE_PORT_LABEL) && !findPreview(after, stack)
     return `${start} ${port > 0 ? `port ${port} of ` : ''}${route.service}${replaces ? ', in place of its published HTTP port' : ''}`
   })
 }

@@ -10,6 +10,7 @@ import { checkStackCounts } from '../../lib/stack/counts.ts'
 import { areStorable, ORIGINAL_LIMIT } from '../../lib/stack/original-files.ts'
 import { listVersions } from '../../manager/model/references.ts'
 import { listChangedSince, listRevisions, listStackServices } from '../../manager/model/stacks.ts'
+import { formatSwaps, listSwaps } from '../../manager/model/volumes/swaps.ts'
 import { planDeployment } from '../../manager/requests/stacks.ts'
 import type { View } from '../../manager/store/view.ts'
 import { emptyStackDeploy, type StackDeploy, type WriteReply } from '../../proto/gen/control.ts'
@@ -104,6 +105,7 @@ export function readDeployment(view: View, name: string, body: DeploymentBody): 
     ...objects,
     name,
     prune: body.Prune ?? false,
+    leavesVolumes: body.LeaveVolumes ?? [],
     expectedRevision: body.ExpectedRevision,
     routeEdit: body.RouteEdit && readRouteEdit(body.RouteEdit),
     envRevision: body.EnvRevision,
@@ -157,14 +159,20 @@ export async function describeDeployment(
   const view = await api.backend.read('linearizable')
   const plan = planDeployment(view, request, newPlanContext(view, api.wallMs()))
   const later = forecastPlan(api.backend, plan)
+  const swaps = listSwaps({ before: view, after: plan.after }, request.name)
+  const open = swaps.filter(({ volume }) => !request.leavesVolumes.includes(volume))
+  const data = describeData(ask, { now: view, later }, withChanged(plan.outcomes, subjects))
   const described = withSettingsNotes({ before: view, after: plan.after }, request, {
     Name: request.name,
     Revision: listRevisions(view, request.name)[0]?.revision ?? 0,
     ChangedSince: listChangedSince(view, request.name),
     Changes: describePlan(view, plan, later),
-    ...describeData(ask, { now: view, later }, withChanged(plan.outcomes, subjects)),
+    Notes: data.Notes,
+    Warnings: [...(open[0] ? [formatSwaps(open)] : []), ...data.Warnings],
+    Swaps: open[0] && open.map(({ volume, text }) => ({ Volume: volume, Message: text })),
   })
-  return withRefusal(api, { kind: 'stackDeploy', stackDeploy: request }, described)
+  const confirmed = { ...request, leavesVolumes: swaps.map(({ volume }) => volume) }
+  return withRefusal(api, { kind: 'stackDeploy', stackDeploy: confirmed }, described)
 }
 
 function withCredentials(spec: ServiceSpec, registryAuth: string): ServiceSpec {

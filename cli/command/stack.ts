@@ -46,6 +46,11 @@ const DEPLOY_FLAGS: readonly FlagSpec[] = [
   { flags: '--traefik', help: 'Turn Traefik labels into routes' },
   { flags: '--prune', help: 'Remove services that are no longer in the Compose files' },
   {
+    flags: '--leave-volume <NAME>',
+    help: 'Confirm that services start without the data of this volume',
+    isList: true,
+  },
+  {
     flags: '--expires <DURATION>',
     help: 'Make a preview, which removes itself and its new volumes after this time, such as 3d',
   },

@@ -7,10 +7,11 @@ import { StackSwarm } from '../../test/stack-swarm.ts'
 
 const FILE = `
 x-tsswarm: { follow: { repository: "https://git.example.com/shop" } }
-services: { db: { image: "db:1", volumes: ["data:/data", "files:/files"] } }
+services: { db: { image: "db:1", volumes: ["data:/data", "files:/files", "nfs:/nfs"] } }
 volumes:
   data: { x-tsswarm: { standbys: 1 } }
   files: { name: files }
+  nfs: { driver_opts: { type: nfs, device: ":/shop", o: addr=192.0.2.1 } }
 `
 const WEB = 'services: { web: { image: "web:1" } }'
 
@@ -33,10 +34,10 @@ test.each([[[]], [['--plan']]])('a deployment %o says what goes and what stays',
   const { err } = await swarm.deploy(FILE, '--expires', '3d', ...flags)
 
   expect(err).toMatch(
-    /note: stack shop expires in 3d \(.* UTC\), and the data in volume shop_data is deleted/,
+    /note: stack shop expires in 3d \(.* UTC\), and the data in volumes shop_data, shop_files is deleted/,
   )
-  expect(err).toContain('note: the expiry does not delete volume files')
-  expect(err).toContain('warning: every stack from this file gets the same data in volume files')
+  expect(err).toContain('note: the expiry does not delete volume shop_nfs')
+  expect(err).toContain('note: the preview gets its own volume shop_files in place of files')
   expect(err).toContain('get no mirrors, standbys or backups')
   expect(err).toContain('does not follow the branch')
   expect(swarm.view().branches.size).toBe(0)
@@ -76,7 +77,7 @@ test('keep says that production settings stop the tasks', async () => {
 
   const { err } = await swarm.cli.run('stack', 'keep', 'shop')
 
-  expect(err).toContain('apply to volume shop_data, which stops the tasks once')
+  expect(err).toContain('apply to volumes shop_data, shop_files, which stops the tasks once')
 })
 
 test('expire can be repeated', async () => {

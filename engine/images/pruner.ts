@@ -4,15 +4,17 @@
  * to remove, and containerd's garbage collector removes their layers. Images imported from offline
  * archives (`airgap.ts`) are never removed, because no registry has them. Nor are other images
  * that may be in no registry, as long as a service names them. A tagged build is removed only after
- * a newer version has superseded it (`old-builds.ts`).
+ * a newer version has superseded it (`old-builds.ts`), or its preview has ended (`preview-builds.ts`).
  */
 import { readFile, rename, statfs, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { SERVICE_ID_LABEL } from '../../lib/docker/labels.ts'
+import { PREVIEW_TAG } from '../../lib/docker/preview-tags.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { integerAt, objectAt, parseJsonObject } from '../../lib/json/json.ts'
 import type { Log } from '../../lib/log.ts'
+import type { Image } from '../../proto/gen/containerd/images.ts'
 import { type ContainerdClient, ignoreNotFound, inNamespace } from '../containerd/client.ts'
 import { listRecords } from '../containerd/container-records.ts'
 import {
@@ -24,6 +26,7 @@ import {
 import { makeRoom } from '../runtime/expendable-files.ts'
 import type { ListNeeded } from '../runtime/image-sharing.ts'
 import { digestOf, isHeldBy, listOldBuilds } from './old-builds.ts'
+import { isPreviewBuild, keyOf, PreviewBuilds } from './preview-builds.ts'
 import { type ImageUse, type ImageUser, listRemovable } from './retention.ts'
 
 export type Retention = {
@@ -52,6 +55,8 @@ export type PrunerOptions = {
 
 /** After the managers could not be asked, a clean-up of many images does not wait for them again. */
 const UNASKED_MS = 10_000
+/** A node that has no build of a preview asks the managers nothing at these times. */
+const PREVIEW_LOOK_MS = 3_000
 
 type Use = { usedMs: number; readonly services: Map<string, number> }
 
@@ -60,6 +65,7 @@ export class Pruner {
   readonly #options: PrunerOptions
   readonly #closed = new AbortController()
   readonly #uses = new Map<string, Use>()
+  readonly #previews = new PreviewBuilds()
   readonly #loaded: Promise<void>
   /**
    * The image for each task whose container is being created, by task ID. These images must not be
@@ -91,7 +97,8 @@ export class Pruner {
     this.#loaded = this.#load().catch((error: unknown) =>
       options.log.warn({ error }, 'the record of used images could not be read'),
     )
-    void this.#pruneLoop()
+    void this.#repeat(options.retention.lookMs, () => this.prune())
+    void this.#repeat(PREVIEW_LOOK_MS, () => this.#prunePreviews())
   }
 
   close(): void {
@@ -222,15 +229,38 @@ export class Pruner {
     if ((await this.#freeRatio()) < this.#options.retention.freeRatioMin) await this.prune()
   }
 
-  async #pruneLoop(): Promise<void> {
+  async #repeat(pauseMs: number, work: () => Promise<void>): Promise<void> {
     const { signal } = this.#closed
     while (!signal.aborted) {
-      await delay(this.#options.retention.lookMs, undefined, { signal }).catch(() => undefined)
+      await delay(pauseMs, undefined, { signal }).catch(() => undefined)
       if (signal.aborted) return
-      await this.prune().catch((error: unknown) => {
+      await work().catch((error: unknown) => {
         if (!signal.aborted) this.#options.log.warn({ error }, 'images could not be pruned')
       })
     }
+  }
+
+  async #prunePreviews(): Promise<void> {
+    const list = async (): Promise<readonly Image[]> => {
+      const filters = [`name~=":${PREVIEW_TAG}"`]
+      const { images } = await this.#client.images.list({ filters }, inNamespace())
+      return images.filter(isPreviewBuild)
+    }
+    // These looks are frequent, so the clean-up of all images reports what fails.
+    const tags = await list().catch(() => [])
+    if (tags.length === 0) return
+    const asked = tags.map((tag) => ({ name: tag.name, digest: digestOf(tag) }))
+    const needed = await this.#askManagers(asked).catch(() => undefined)
+    if (needed === undefined) return
+    const times = { nowMs: Date.now(), waitMs: this.#options.retention.settledMs }
+    const ended = this.#previews.listEnded(tags, new Set(needed), times)
+    if (ended.length === 0) return
+    const users = await this.#listUsers()
+    const used = new Set([...users.map(({ image }) => image), ...this.#claims.values()])
+    const present = new Set((await list()).map(keyOf))
+    const due = ended.filter((tag) => present.has(keyOf(tag)) && !used.has(tag.name))
+    for (const { name } of due) await this.#remove(name, 'image of a preview removed')
+    if (due.length > 0) this.#onRemoved()
   }
 
   async #prune(): Promise<void> {

@@ -10,6 +10,7 @@ const WORDS = [
   ['no-image', 'No such image'],
   ['no-container', 'No such container'],
   ['tls-only', 'TLS connections only'],
+  ['leaves-volume', '--leave-volume '],
 ] as const
 
 export type Reason = (typeof WORDS)[number][0]

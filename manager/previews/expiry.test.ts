@@ -232,7 +232,13 @@ test.each<[string, (swarm: Swarm) => unknown]>([
   ['is external', (swarm) => [have(swarm, 'n1'), swarm.deploy({ external: true })]],
   ['has become external', (swarm) => swarm.deploy().deploy({ external: true })],
   ['was on a node before', (swarm) => [have(swarm, 'n1'), swarm.deploy()]],
-  ['has no prefix', (swarm) => swarm.deploy({ mounts: ['shop_data'] })],
+  [
+    'has no prefix',
+    (swarm) =>
+      swarm
+        .deploy({ mounts: ['shop_data'] }, NO_EXPIRY)
+        .deploy({ mounts: ['shop_data'] }, { makesPreview: true }),
+  ],
   [
     'has driver options',
     (swarm) => {
@@ -269,7 +275,10 @@ test.each<[string, (swarm: Swarm) => unknown]>([
   ],
   [
     'was used by another preview',
-    (swarm) => swarm.deploy().deploy({ mounts: [DATA] }, { name: 'other', expiresMs: MINUTE_MS }),
+    (swarm) =>
+      swarm
+        .deploy()
+        .deploy({ mounts: [DATA], external: true }, { name: 'other', expiresMs: MINUTE_MS }),
   ],
   [
     'was used by a service that has copied the label',

@@ -38,9 +38,11 @@ import { occasionOf } from '../model/history/service-history.ts'
 import { findRollbackTarget } from '../model/history/stack-history.ts'
 import { listAttachments } from '../model/networks.ts'
 import { listVersions, REFERENCE_TABLES, REFERENCE_TABLES as TABLES } from '../model/references.ts'
+import { toPreviewRequest } from '../model/stack-settings/preview-isolation.ts'
 import { withStackRoutes } from '../model/stack-settings/route-labels.ts'
 import { putSettings, readSettings } from '../model/stack-settings/settings.ts'
 import { endRevisions, findStackName, listRevisions, listStackServices } from '../model/stacks.ts'
+import { checkSwaps } from '../model/volumes/swaps.ts'
 import type { Change } from '../store/change.ts'
 import { Draft } from '../store/draft.ts'
 import type { Handle, HandlerContext } from '../store/handler.ts'
@@ -59,7 +61,7 @@ import {
   listFormerSpecs,
   saveOtherChanges,
 } from './stack-revisions.ts'
-import { checkPreviewPorts, deployPreview, dropLostVolumes } from './stack-settings/previews.ts'
+import { deployPreview, dropLostVolumes } from './stack-settings/previews.ts'
 import { checkAddedRoutes, updateRoutedServices, withRouteEdit } from './stack-settings/routes.ts'
 import { checkEnvRevision } from './stack-settings/variables.ts'
 import { checkUnused } from './validate-references.ts'
@@ -75,9 +77,17 @@ export function checkStackName(name: string): void {
     throw refusal(`invalid stack name "${name}": use letters, digits, - and _, up to 62`)
 }
 
-export const handleStackDeploy: Handle<StackDeploy> = (view, request, context) => {
-  const { name } = request
+export const handleStackDeploy: Handle<StackDeploy> = (view, given, context) => {
+  const handled = deploy(view, given, context)
+  const after = viewAfter(view, handled.changes)
+  checkSwaps({ before: view, after }, given.name, given.leavesVolumes)
+  return handled
+}
+
+const deploy: Handle<StackDeploy> = (view, given, context) => {
+  const { name } = given
   checkStackName(name)
+  const { request } = toPreviewRequest(view, given)
   const [current] = listRevisions(view, name)
   checkExpected(name, current, request.expectedRevision)
   checkServiceList(name, request.services)
@@ -100,7 +110,6 @@ export const handleStackDeploy: Handle<StackDeploy> = (view, request, context) =
   const services = keepScales(view, { ...request, services: specs }).map((spec) =>
     withStackRoutes(view, settings, withReferences(draft, spec)),
   )
-  if (preview !== undefined) checkPreviewPorts(view, name, services)
   outcomes.push(...deployServices(draft, { name, services }, context), ...removed)
   // A route can belong to a service that these files leave out.
   if (request.routeEdit) outcomes.push(...updateRoutedServices(draft, settings, context))
@@ -170,14 +179,14 @@ function applyDependencies(
 
 /**
  * Returns the changes that a deployment would make, and the resulting cluster state. Nothing is
- * stored.
+ * stored, so it needs no confirmation.
  */
 export function planDeployment(
   view: View,
   request: StackDeploy,
   context: HandlerContext,
 ): PlannedChanges {
-  const { changes, reply } = handleStackDeploy(view, request, context)
+  const { changes, reply } = deploy(view, request, context)
   return { outcomes: reply.objectChanges ?? [], after: viewAfter(view, changes) }
 }
 

@@ -73,7 +73,7 @@ export const chooseMirror: Step = (round, volume) => {
 
 /** Returns the node that should become the mirror now, unless the present one stays. */
 export function findReplacementMirror(
-  { view, now }: Moment,
+  { view, now }: Pick<Moment, 'view' | 'now'>,
   volume: SwarmVolume,
 ): Node | undefined {
   const { mirror, operation, failures } = volume

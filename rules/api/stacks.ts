@@ -56,6 +56,10 @@ const Revision = about(integer, 'the number of the last deployment, or 0')
 const DETAILS = {
   ...NOTES,
   FormerRevision: about(integer, 'for a deployment: the revision with the previous state, or 0'),
+  Swaps: about(
+    list(object({ Volume: text, Message: text })),
+    'for a plan: volumes whose data a service would lose. The deployment needs them in LeaveVolumes',
+  ),
   ChangedSince: about(texts, 'for a plan: services that were changed in other ways since then'),
 }
 const OBJECTS = {
@@ -64,6 +68,10 @@ const OBJECTS = {
   Configs: list(docker('ConfigSpec')),
   Services: list(object({ Spec: docker('ServiceSpec') }, { RegistryAuth: text })),
 }
+const LeaveVolumes = about(
+  texts,
+  'confirms that services may start without the data of these volumes',
+)
 const Files = about(list(object({ Name: text, Text: text })), 'the original Compose files')
 
 export type PreviewJson = Infer<typeof PreviewJson>
@@ -102,6 +110,7 @@ export const DeploymentBody = some({
   ...OBJECTS,
   Files,
   Prune: flag,
+  LeaveVolumes,
   NoRollback: about(flag, 'keeps the managers from rolling the deployment back if it fails'),
   ExpectedRevision: integer,
   RouteEdit: about(RouteEdit, 'changes the routes that the stack remembers'),
@@ -137,7 +146,7 @@ const ROLLBACK = {
   refusals: { 400: 'the revision is not a number', ...refusals },
 }
 const EDIT = {
-  body: object({ File: text }, { Expect: integer, Prune: flag }),
+  body: object({ File: text }, { Expect: integer, Prune: flag, LeaveVolumes }),
   ignoresUnknownFields: true,
   reply: object({ ...PLAN, Revision, Notices: about(texts, 'such as unused keys') }, DETAILS),
   refusals: { 400: 'the file is invalid or too large, and the stack was not changed' },

@@ -25,15 +25,21 @@ export function StackEditor({ name, file, revision, isEditable, isGenerated, chi
   const shown = showsValues ? text : hidden
   const [isPruning, setPruning] = useState(false)
   const [progress, setProgress] = useState(/** @type {Progress} */ ({}))
+  const [confirmed, setConfirmed] = useState('')
   const body = { File: text, Expect: revision, Prune: isPruning }
   const input = JSON.stringify([name, body])
   const plan = progress.input === input ? progress.plan : undefined
+  const left = [...new Set(plan?.Swaps?.map(({ Volume }) => Volume))]
+  const LeaveVolumes = confirmed === input ? left : []
   /** @param {'plan' | 'deploy'} step */
   const run = async (step) => {
     if (progress.busy) return
     setProgress({ ...progress, busy: step })
     try {
-      const reply = await call(`POST /stacks/:name/file/${step}`, { name, body })
+      const reply = await call(`POST /stacks/:name/file/${step}`, {
+        name,
+        body: step === 'plan' ? body : { ...body, LeaveVolumes },
+      })
       setProgress({ input, plan: reply })
       if (step === 'plan') return
       notify('running', `Deployed revision ${reply.Revision} of ${name}.`)
@@ -60,6 +66,7 @@ export function StackEditor({ name, file, revision, isEditable, isGenerated, chi
     '-c',
     'compose.yaml',
     ...(isPruning ? ['--prune'] : []),
+    ...LeaveVolumes.flatMap((volume) => ['--leave-volume', volume]),
     name || 'NAME',
   ]
   return html`
@@ -77,9 +84,10 @@ export function StackEditor({ name, file, revision, isEditable, isGenerated, chi
             <${Checkbox} label="Remove services that are no longer in the file" isOn=${isPruning} onValue=${setPruning} />
             <${ErrorBox} error=${progress.error} />
             ${plan ? html`<${PlanReply} ...${plan} />` : html`<p class="muted">See what your file would change before you deploy it.</p>`}
+            ${left.length > 0 && html`<${Checkbox} label=${`Start without the data in ${left.join(', ')}`} isOn=${confirmed === input} onValue=${(/** @type {boolean} */ isOn) => setConfirmed(isOn ? input : '')} />`}
             <div class="row">
               <button class=${plan ? '' : 'primary'}>${progress.busy === 'plan' ? 'Planning…' : 'Show plan'}</button>
-              ${plan && html`<button type="button" class="primary" onClick=${() => run('deploy')}>${progress.busy === 'deploy' ? 'Deploying…' : 'Deploy'}</button>`}
+              ${plan && html`<button type="button" class="primary" disabled=${LeaveVolumes.length < left.length} onClick=${() => run('deploy')}>${progress.busy === 'deploy' ? 'Deploying…' : 'Deploy'}</button>`}
             </div>
             <${Command} words=${words} />
           </div>`

@@ -27,6 +27,8 @@ test("a pattern reaches its own stacks, and nothing of production's", async () =
   const File = { Name: 'x', UID: '0', GID: '0', Mode: 256 }
   const route = (Route: string) => ({ RouteEdit: { Add: [{ Service: 'web', Route }] } })
   const mount = (Source: string) => ({ Mounts: [{ Type: 'volume', Source, Target: '/d' }] })
+  const Volumes = [{ Source: 'shop_data', External: true }]
+  const external = { ...specOf('shop-pr-3', 'web', mount('shop_data')), Volumes }
   const login = { Username: 'u', Password: 'p' }
 
   const allowed = [
@@ -45,7 +47,7 @@ test("a pattern reaches its own stacks, and nothing of production's", async () =
       {},
       { Secrets: [{ ...inStack('shop', 'key'), Data: btoa('x') }] },
     ),
-    await deploy(ci, 'shop-pr-3', mount('shop_data')),
+    await deploy(ci, 'shop-pr-3', {}, { Services: [{ Spec: external }] }),
     await deploy(ci, 'shop-pr-3', {}, route('shop.test/pay:80')),
     await ci(`POST ${STACKS}/shop/env/values`),
     await ci(`POST ${STACKS}/shop/expire`),
@@ -139,21 +141,6 @@ test('a plan warns of exactly the refusal that the deployment gets', async () =>
   const Spec = specOf('shop-pr-1', 'web', { Mounts })
   expect(String(await warn('POST /tsswarm/v1/services/plan', { Spec }))).toContain('--grant volume')
   expect(await warn(`POST ${STACKS}/shop-pr-1?plan=1`, { Services: web('shop-pr-1') })).toEqual([])
-})
-
-test('a preview with the port of another stack is told what to do', async () => {
-  const world = new TokenWorld()
-  const EndpointSpec = { Ports: [{ TargetPort: 80, PublishedPort: 8080 }] }
-  const publish = (stack: string) =>
-    deploy(
-      world.admin,
-      stack,
-      {},
-      { Services: [{ Spec: { ...specOf(stack, 'web'), EndpointSpec } }] },
-    )
-
-  expect([(await publish('pr-1')).status, (await publish('pr-1')).status]).toEqual([200, 200])
-  expect((await publish('pr-2')).text).toContain('port 8080 is in use outside of this preview')
 })
 
 test('a build is refused for the scope, not for the quota', async () => {

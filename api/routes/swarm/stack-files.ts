@@ -169,6 +169,7 @@ async function withFile<T>(
     File: file,
     Expect: expect,
     Prune: prune = false,
+    LeaveVolumes: leavesVolumes = [],
     variables = [],
   }: Edit['body'] & Partial<Pick<EnvRevision, 'variables'>>,
   use: (
@@ -195,6 +196,7 @@ async function withFile<T>(
       ...readDeployment(view, name, objects),
       files,
       prune,
+      leavesVolumes,
       expectedRevision: expect,
     }
     return await use(request, notices, logins)

@@ -93,7 +93,7 @@ export function withStackRoutes(
 }
 
 /** Returns 0 if only the image can tell the port, and undefined if there are several. */
-function choosePort(view: View, spec: ServiceSpec): number | undefined {
+export function choosePort(view: View, spec: ServiceSpec): number | undefined {
   const httpPorts = [HTTP_PORT, getRoutingSpec(view).httpPort || HTTP_PORT]
   const published = listTcp(spec).find(({ publishedPort }) => httpPorts.includes(publishedPort))
   const known = published?.targetPort ?? Number(spec.annotations?.labels.get(ROUTE_PORT_LABEL))

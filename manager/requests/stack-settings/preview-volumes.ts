@@ -10,6 +10,8 @@ import type { Service } from '../../../proto/gen/objects.ts'
 import type { Preview } from '../../../proto/gen/stack-settings.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import type { VolumeMount } from '../../../rules/volume-mounts.ts'
+import { hasSafeguards } from '../../model/production.ts'
+import { PreviewClaims } from '../../model/stack-settings/preview-claims.ts'
 import {
   describeRemoval,
   getPreviewState,
@@ -57,6 +59,7 @@ export function withPreviews(
     const settings = readSettings(draft.view, stack)
     if (!hasPreview(settings)) continue
     if (stacks.has(stack)) checkNotEnding(view, settings)
+    if (stacks.has(stack) && hasSafeguards(view)) checkOwnData(view, stack, services)
     for (const { name } of view.volumes.by('preview', settings.preview.id))
       if (names.has(name))
         throw refusal(
@@ -74,6 +77,25 @@ export function withPreviews(
     draft.apply(putSettings(draft.view, { ...settings, preview }, random))
   }
   return draft.changes
+}
+
+/**
+ * Throws if a service of the preview would begin to write to the data of another stack. A deployment
+ * gives a preview its own data, but `service update` and Docker's client say exactly what they want.
+ */
+function checkOwnData(view: View, stack: string, services: readonly Service[]): void {
+  const claims = new PreviewClaims(view, stack)
+  for (const { spec } of services.filter((each) => findStackName(each) === stack))
+    for (const mount of spec?.task?.container?.mounts ?? []) {
+      const { source, readOnly } = mount
+      if (readOnly || spec?.volumes.some((each) => each.source === source && each.external))
+        continue
+      if (claims.isForeign(mount))
+        throw refusal(
+          `service ${spec?.annotations?.name}: a preview must not write to ${source}, which is in use outside of it: mount it read-only, or declare an external volume in the Compose file`,
+          'failed-precondition',
+        )
+    }
 }
 
 export function checkNotEnding(view: View, settings: PreviewSettings): void {

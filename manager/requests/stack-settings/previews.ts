@@ -15,7 +15,6 @@ import {
 } from '../../../proto/gen/stack-settings.ts'
 import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
 import { findBranch } from '../../model/following/branches.ts'
-import { findTakenPort } from '../../model/networks.ts'
 import { nameOfNode } from '../../model/node.ts'
 import {
   getPreviewState,
@@ -24,7 +23,7 @@ import {
   PREVIEWS_SINCE,
 } from '../../model/stack-settings/previews.ts'
 import { putSettings, readSettings } from '../../model/stack-settings/settings.ts'
-import { findStackName, getLastNumber, listStackServices } from '../../model/stacks.ts'
+import { getLastNumber, listStackServices } from '../../model/stacks.ts'
 import { countVolumes } from '../../model/volumes/counts.ts'
 import { findVolume, mounterOf } from '../../model/volumes/homes.ts'
 import { getClusterEpoch } from '../../model/volumes/mirror-link.ts'
@@ -62,17 +61,6 @@ export function deployPreview(
 export function dropLostVolumes(view: View, { name, expiresMs }: StackDeploy): readonly Change[] {
   const lost = expiresMs > 0 ? listLostVolumes(view, name) : []
   return lost.map(({ id }) => ({ kind: 'remove', table: 'volumes', id }))
-}
-
-/** Throws if another stack or service has a port that the preview publishes. */
-export function checkPreviewPorts(view: View, stack: string, specs: readonly ServiceSpec[]): void {
-  for (const { annotations, endpoint } of specs) {
-    const taken = findTakenPort(view, endpoint, '')
-    if (taken === undefined || findStackName(taken.service) === stack) continue
-    throw refusal(
-      `service ${annotations?.name}: port ${taken.port.publishedPort} is in use outside of this preview: publish no fixed port, and reach the service with --route or "tsswarm service forward"`,
-    )
-  }
 }
 
 function renew(view: View, request: StackDeploy, context: HandlerContext): Preview | undefined {

@@ -1,0 +1,86 @@
+/**
+ * Says how much disk each node reserves for the new volumes of a deployment, and whether that fits
+ * (docs/production.md). `data-notes.ts` calls it.
+ */
+import { formatBytes } from '../../lib/amount.ts'
+import { findVolume, listMounted, nameOfNodeId } from '../../manager/model/volumes/homes.ts'
+import { getAskedBytes, getRoomOf } from '../../manager/model/volumes/size.ts'
+import type { View } from '../../manager/store/view.ts'
+import type { Service } from '../../proto/gen/objects.ts'
+import type { SwarmVolume } from '../../proto/gen/volumes.ts'
+import { getSizeBytes, wantsFileSystem } from '../../rules/volume-settings.ts'
+
+const NAMED_MAX = 10
+
+/** `before` has the room that the nodes had without the volumes, and `later` has their nodes. */
+export function listDiskNotes(
+  before: View,
+  later: View,
+  services: readonly Service[],
+): Readonly<Record<'Notes' | 'Warnings', readonly string[]>> {
+  const mounted = new Set(
+    services.flatMap((service) => listMounted(later, service).map(({ volume }) => volume)),
+  )
+  const added = [...mounted].filter(
+    ({ name, settings }) => wantsFileSystem(settings) && !isReserved(findVolume(before, name)),
+  )
+  const copies = added.flatMap((volume) => listCopies(volume))
+  const shares = [...Map.groupBy(copies, ({ nodeId }) => nodeId)]
+    .map(([nodeId, each]) => ({
+      node: nodeId && nameOfNodeId(later, nodeId),
+      bytes: each.reduce((sum, { bytes }) => sum + bytes, 0),
+      roomBytes: getRoomOf(before.nodes.get(nodeId)),
+    }))
+    .sort((a, b) => Number(!a.node) - Number(!b.node) || (a.node < b.node ? -1 : 1))
+  const short = shares.filter(({ bytes, roomBytes }) => bytes > roomBytes)
+  const isKnown = shares.every(({ roomBytes }) => Number.isFinite(roomBytes))
+  const places = shares.slice(0, NAMED_MAX).map(({ node, bytes, roomBytes }) => {
+    const room = Number.isFinite(roomBytes) ? ` (room for ${formatBytes(roomBytes)})` : ''
+    return `${formatBytes(bytes)} on ${node || 'nodes that are not chosen yet'}${room}`
+  })
+  const more = shares.length > NAMED_MAX ? `, and more on ${shares.length - NAMED_MAX} nodes` : ''
+  const subject = added.length === 1 ? `volume ${added[0]?.name}` : `${added.length} volumes`
+  const verdict = isKnown && short.length === 0 ? ', which fits' : ''
+  const cramped = [...mounted].filter(
+    (volume) => !findVolume(before, volume.name)?.nodeId && lacksRoom(before, volume),
+  )
+  return {
+    Notes: added[0] ? [`${subject} will reserve ${places.join(', ')}${more}${verdict}`] : [],
+    Warnings: [
+      ...short.map(
+        ({ node, bytes, roomBytes }) =>
+          `the volumes may not fit on ${node}, which must reserve ${formatBytes(bytes)} and has room for ${formatBytes(roomBytes)}: free some space there, or give them a smaller "size" in x-tsswarm`,
+      ),
+      ...cramped.map(
+        ({ name, production }) =>
+          `volume ${name} gets no mirror, because the nodes lack the room for ${formatBytes(production?.sizeBytes ?? 0)}: free some space, or give it a smaller "size" in x-tsswarm`,
+      ),
+    ],
+  }
+}
+
+function isReserved(volume: SwarmVolume | undefined): boolean {
+  return volume !== undefined && volume.nodeId !== '' && wantsFileSystem(volume.settings)
+}
+
+/** The id is empty for a copy that has no node yet. */
+function listCopies(
+  volume: SwarmVolume,
+): readonly { readonly nodeId: string; readonly bytes: number }[] {
+  const { nodeId, settings, mirror, standbys } = volume
+  const bytes = getAskedBytes(volume) || getSizeBytes(settings)
+  const others = mirror ? [mirror] : standbys
+  const length = (settings?.mirrors ?? 0) + (settings?.standbys ?? 0)
+  const nodeIds = [nodeId, ...Array.from({ length }, (_, at) => others[at]?.nodeId ?? '')]
+  return nodeIds.map((id) => ({ nodeId: id, bytes }))
+}
+
+/** Returns whether the production settings have found no two nodes with room for the volume. */
+function lacksRoom(view: View, { nodeId, settings, production }: SwarmVolume): boolean {
+  if (production === undefined || production.chosen.includes('mirrors')) return false
+  if (settings?.mirrors || settings?.standbys) return false
+  const nodes = [...view.nodes.list()]
+  const roomy = nodes.filter((node) => getRoomOf(node) >= production.sizeBytes)
+  const isHomeFull = getRoomOf(view.nodes.get(nodeId)) < production.sizeBytes
+  return nodes.length > 1 && (roomy.length < 2 || isHomeFull)
+}

@@ -1,0 +1,268 @@
+/**
+ * Turns the deployment of a file for production into that of a preview (docs/previews.md). The
+ * preview gets its own volumes, networks, secrets and configs, and leaves out fixed ports and hosts.
+ * `preview-claims.ts` says which of those it may keep.
+ */
+import { sha256 } from '../../../lib/crypto.ts'
+import { STACK_LABEL } from '../../../lib/docker/labels.ts'
+import { isRouteLabel, ROUTE_PORT_LABEL, TRAEFIK_LABEL } from '../../../lib/docker/route-labels.ts'
+import { stripStack } from '../../../lib/stack/export-names.ts'
+import type { StackDeploy } from '../../../proto/gen/control.ts'
+import {
+  type Annotations,
+  emptyMount,
+  type FileReference,
+  type Mount,
+  type ServiceSpec,
+  type VolumeDeclaration,
+} from '../../../proto/gen/specs.ts'
+import { getRouteKey } from '../../../rules/routes/route.ts'
+import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
+import { nameKey } from '../../store/schema.ts'
+import type { View } from '../../store/view.ts'
+import { listRoutes } from '../routes/routes.ts'
+import { listStackServices } from '../stacks.ts'
+import { mounterOf } from '../volumes/homes.ts'
+import {
+  findPlaceClaim,
+  isTraefikLabel,
+  listHostClaims,
+  PreviewClaims,
+  toPortClaim,
+} from './preview-claims.ts'
+import { findPreview } from './previews.ts'
+import { choosePort } from './route-labels.ts'
+
+/** The limit for the names of networks, secrets and configs. */
+const NAME_LENGTH_MAX = 63
+/** The managers cannot look at a host, so only its name can tell a file from a folder. */
+const FILE_PATH = /[^/]\.(?!d$)[a-z]\w{0,6}$|\/(?:\.env|\w+file)$/
+
+type Kind = 'volume' | 'network' | 'secret' | 'config'
+type Named = { readonly annotations: Annotations | undefined }
+
+/** Returns the request unchanged unless it deploys a preview. The notes say what has changed. */
+export function toPreviewRequest(
+  view: View,
+  request: StackDeploy,
+): { readonly request: StackDeploy; readonly notes: readonly string[] } {
+  const { name, expiresMs } = request
+  const isRunning = findPreview(view, name) && listStackServices(view, name).length > 0
+  if (expiresMs === 0 && !isRunning) return { request, notes: [] }
+  const isolation = new Isolation(view, request)
+  const isolated = {
+    ...request,
+    networks: isolation.toNetworks(request.networks),
+    secrets: request.secrets.map((spec) => isolation.rename('secret', spec)),
+    configs: request.configs.map((spec) => isolation.rename('config', spec)),
+    services: request.services.map((spec) => isolation.toService(spec)),
+  }
+  return { request: isolated, notes: [...isolation.notes] }
+}
+
+class Isolation {
+  readonly notes = new Set<string>()
+  readonly #view: View
+  readonly #stack: string
+  readonly #claims: PreviewClaims
+  /** The names that the request has, as `KIND NAME`. A new name must differ from all of them. */
+  readonly #given: ReadonlySet<string>
+  /** The sources of the mounts that are not read-only. */
+  readonly #written: ReadonlySet<string>
+  readonly #renamed = new Map<string, string>()
+  readonly #withoutSubnets = new Set<string>()
+
+  constructor(view: View, { name, networks, secrets, configs, services }: StackDeploy) {
+    this.#view = view
+    this.#stack = name
+    this.#claims = new PreviewClaims(view, name)
+    const mounts = services.flatMap(({ task }) => task?.container?.mounts ?? [])
+    this.#written = new Set(mounts.flatMap(({ source, readOnly }) => (readOnly ? [] : source)))
+    this.#given = new Set([
+      ...mounts.map(({ source }) => `volume ${source}`),
+      ...networks.map((spec) => `network ${nameOf(spec)}`),
+      ...secrets.map((spec) => `secret ${nameOf(spec)}`),
+      ...configs.map((spec) => `config ${nameOf(spec)}`),
+    ])
+  }
+
+  rename<T extends Named>(kind: Exclude<Kind, 'volume'>, spec: T): T {
+    const name = nameOf(spec)
+    if (spec.annotations === undefined || !this.#needsOwn(kind, name, name)) return spec
+    const own = this.#newName(kind, name)
+    this.#renamed.set(`${kind} ${name}`, own)
+    this.notes.add(`the preview gets its own ${kind} ${own} in place of ${name}`)
+    return { ...spec, annotations: { ...spec.annotations, name: own } }
+  }
+
+  toNetworks(networks: StackDeploy['networks']): StackDeploy['networks'] {
+    return networks.map((given) => {
+      const spec = this.rename('network', given)
+      const name = nameOf(spec)
+      // A network cannot change, so the first deployment decides.
+      const [known] = this.#view.networks.by('name', nameKey(name))
+      const isDropped = known
+        ? known.spec?.ipam.length === 0
+        : given.ipam.some(({ subnet }) => this.#claims.mustGiveUp(`subnet ${subnet}`))
+      if (!isDropped || given.ipam.length === 0) return spec
+      this.#withoutSubnets.add(name)
+      this.notes.add(`the preview leaves out the fixed subnets and addresses of network ${name}`)
+      return { ...spec, ipam: [] }
+    })
+  }
+
+  /** Call it after the functions for the other objects. */
+  toService(given: ServiceSpec): ServiceSpec {
+    const spec = this.#withoutPorts(this.#withoutHosts(given))
+    const { task } = spec
+    if (task?.container === undefined) return spec
+    const refer = (kind: Kind, reference: FileReference): FileReference => {
+      const name = this.#renamed.get(`${kind} ${reference.name}`)
+      return name === undefined ? reference : { ...reference, name, id: '' }
+    }
+    const networks = task.networks.map((each) => {
+      const target = this.#renamed.get(`network ${each.target}`) ?? each.target
+      return { ...each, target, addresses: this.#withoutSubnets.has(target) ? [] : each.addresses }
+    })
+    const mounts = task.container.mounts.map((mount) => this.#toMount(spec, mount))
+    const sources = new Map(task.container.mounts.map(({ source }, at) => [source, mounts[at]]))
+    const container = {
+      ...task.container,
+      mounts,
+      secrets: task.container.secrets.map((each) => refer('secret', each)),
+      configs: task.container.configs.map((each) => refer('config', each)),
+    }
+    const volumes = spec.volumes.map((each) =>
+      this.#toDeclaration({ ...each, source: sources.get(each.source)?.source ?? each.source }),
+    )
+    return { ...spec, volumes, task: { ...task, networks, container } }
+  }
+
+  #toMount(spec: ServiceSpec, mount: Mount): Mount {
+    const { type, source } = mount
+    if (type === 'bind') return this.#toBind(mount)
+    const isExternal = spec.volumes.some((each) => each.source === source && each.external)
+    if (type !== 'volume' || source === '' || isExternal) return mount
+    const place = findPlaceClaim(mount)
+    if (place !== undefined && this.#written.has(source) && this.#mustLeave(place)) {
+      // A node may know the old name, and would apply its options again.
+      const own = this.#newName('volume', `${stripStack(source, this.#stack)}-local`)
+      this.notes.add(
+        `the preview gets the empty volume ${own} in place of ${source}, whose driver options name data outside of it: to share that data, mark the volume as external`,
+      )
+      return { ...mount, source: own, volumeOptions: new Map(), volumeSubpath: '' }
+    }
+    const expanded = listVolumeMounts(mounterOf({ id: 'service', spec }, 1))
+    const name = expanded.find((each) => each.source === source)?.name ?? source
+    if (!this.#needsOwn('volume', source, name)) return mount
+    const own = this.#newName('volume', source)
+    this.notes.add(
+      `the preview gets its own volume ${own} in place of ${source}: to share the data, mark the volume as external`,
+    )
+    return { ...mount, source: own }
+  }
+
+  #toBind(mount: Mount): Mount {
+    const { source, target, readOnly } = mount
+    const place = findPlaceClaim(mount)
+    if (place === undefined) return mount
+    const path = place.slice('path '.length)
+    // A reader must see what another service of the preview writes there.
+    if (!this.#written.has(source) || !this.#mustLeave(place)) return mount
+    if (target.startsWith('/etc/') || [path, target].every((each) => FILE_PATH.test(each))) {
+      if (!readOnly) this.notes.add(`the preview mounts ${source} read-only`)
+      return { ...mount, readOnly: true }
+    }
+    const own = this.#newName('volume', `host${path.replace(/[^\w.]+/g, '-')}`)
+    this.notes.add(
+      `the preview gets the empty volume ${own} in place of the folder ${source}: to read that folder, mount it read-only`,
+    )
+    const volumeLabels = new Map([[STACK_LABEL, this.#stack]])
+    return { ...emptyMount, type: 'volume', source: own, target, readOnly, volumeLabels }
+  }
+
+  /** The settings of an external volume, such as its backups, are those of the stack that owns it. */
+  #toDeclaration(declared: VolumeDeclaration): VolumeDeclaration {
+    const { settings, external } = declared
+    if (external) return { ...declared, settings: undefined }
+    const { backup } = settings ?? {}
+    if (settings === undefined || backup?.destination === undefined) return declared
+    const toOwn = (name: string): string => this.#renamed.get(`secret ${name}`) ?? name
+    const destination = {
+      ...backup.destination,
+      passwordSecret: toOwn(backup.destination.passwordSecret),
+      credentialsSecret: toOwn(backup.destination.credentialsSecret),
+    }
+    return { ...declared, settings: { ...settings, backup: { ...backup, destination } } }
+  }
+
+  #withoutHosts(spec: ServiceSpec): ServiceSpec {
+    const { annotations, task } = spec
+    const claims = listHostClaims(this.#view, spec)
+    if (annotations === undefined || !claims.some((claim) => this.#mustLeave(claim))) return spec
+    const routes = listRoutes(this.#view, spec)
+    const what =
+      routes.length === 0
+        ? 'Traefik labels'
+        : `${routes.length === 1 ? 'route' : 'routes'} ${routes.map(getRouteKey).join(', ')}`
+    const service = stripStack(annotations.name, this.#stack)
+    this.notes.add(
+      `the preview leaves out the ${what} of ${service}: only --route ${service}=HOST gives it a host`,
+    )
+    const isKept = ([key]: readonly [string, string]): boolean =>
+      !isRouteLabel(key) && key !== TRAEFIK_LABEL && !isTraefikLabel(key)
+    const labels = new Map([...annotations.labels].filter(isKept))
+    const container = task?.container && {
+      ...task.container,
+      labels: new Map([...task.container.labels].filter(([key]) => !isTraefikLabel(key))),
+    }
+    const rest = { ...spec, annotations: { ...annotations, labels } }
+    return withRoutePort(task ? { ...rest, task: { ...task, container } } : rest, routes[0]?.port)
+  }
+
+  #withoutPorts(spec: ServiceSpec): ServiceSpec {
+    const { endpoint } = spec
+    const fixed = (endpoint?.ports ?? []).filter(
+      (port) => port.publishedPort > 0 && this.#claims.mustGiveUp(toPortClaim(port)),
+    )
+    if (endpoint === undefined || fixed.length === 0) return spec
+    const numbers = [...new Set(fixed.map(({ publishedPort }) => publishedPort))]
+    this.notes.add(
+      `the preview leaves out the published ${numbers.length === 1 ? 'port' : 'ports'} ${numbers.join(', ')} of ${stripStack(nameOf(spec), this.#stack)}: reach it with --route or "tsswarm service forward"`,
+    )
+    const ports = endpoint.ports.filter((port) => !fixed.includes(port))
+    return withRoutePort(
+      { ...spec, endpoint: { ...endpoint, ports } },
+      choosePort(this.#view, spec),
+    )
+  }
+
+  #needsOwn(kind: Kind, given: string, name: string): boolean {
+    return !name.startsWith(`${this.#stack}_`) && this.#claims.needsOwnName(`${kind} ${given}`)
+  }
+
+  #mustLeave(claim: string): boolean {
+    return this.#claims.mustGiveUp(claim) && !this.#claims.isMeantForPreview(claim)
+  }
+
+  #newName(kind: Kind, name: string): string {
+    const own = `${this.#stack}_${name}`
+    const isLong = kind !== 'volume' && own.length > NAME_LENGTH_MAX
+    if (!isLong && !this.#given.has(`${kind} ${own}`)) return own
+    const [a = 0, b = 0, c = 0] = sha256(new TextEncoder().encode(name))
+    const suffix = `-${((a << 16) | (b << 8) | c).toString(16)}`
+    return `${isLong ? own.slice(0, NAME_LENGTH_MAX - suffix.length) : own}${suffix}`
+  }
+}
+
+/** A route of `--route` that names no port takes the one that the file has used. */
+function withRoutePort(spec: ServiceSpec, port: number | undefined): ServiceSpec {
+  const { annotations } = spec
+  if (!port || annotations === undefined || annotations.labels.has(ROUTE_PORT_LABEL)) return spec
+  const labels = new Map([...annotations.labels, [ROUTE_PORT_LABEL, String(port)]])
+  return { ...spec, annotations: { ...annotations, labels } }
+}
+
+function nameOf({ annotations }: Named): string {
+  return annotations?.name ?? ''
+}

@@ -1,0 +1,93 @@
+/**
+ * Finds the volumes whose data a deployment would take from a service, as a mistyped name does
+ * (docs/stack-data.md). With the safeguards, the user must confirm each of them.
+ */
+import { refusal } from '../../../lib/errors.ts'
+import type { Service } from '../../../proto/gen/objects.ts'
+import type { VolumeMount } from '../../../rules/volume-mounts.ts'
+import type { View } from '../../store/view.ts'
+import { hasSafeguards } from '../production.ts'
+import { findPreview, listServiceMounts } from '../stack-settings/previews.ts'
+import { findStackName, listStackServices } from '../stacks.ts'
+import { findDeclaration, findNodeVolume, findVolume, listUserServices } from './homes.ts'
+
+export type Swap = { readonly volume: string; readonly text: string }
+
+type Views = Readonly<Record<'before' | 'after', View>>
+type Use = VolumeMount & { readonly service: Service; readonly target: string }
+
+/** Throws unless the user has confirmed each swap with the name of the volume that it leaves. */
+export function checkSwaps(views: Views, stack: string, confirmed: readonly string[]): void {
+  const open = listSwaps(views, stack).filter(({ volume }) => !confirmed.includes(volume))
+  if (open.length > 0) throw refusal(formatSwaps(open), 'failed-precondition')
+}
+
+export function formatSwaps(swaps: readonly Swap[]): string {
+  const flags = new Set(swaps.map(({ volume }) => `--leave-volume ${volume}`))
+  return `${swaps.map(({ text }) => text).join('; ')}: correct the file, or confirm this once with "tsswarm stack deploy ${[...flags].join(' ')}", which deletes no data`
+}
+
+export function listSwaps({ before, after }: Views, stack: string): readonly Swap[] {
+  if (!hasSafeguards(before) || findPreview(after, stack) !== undefined) return []
+  const [was, is] = [listUses(before, stack), listUses(after, stack)]
+  const [formerNames, names] = [was, is].map((uses) => new Set(uses.map(({ name }) => name)))
+  const byService = Map.groupBy(is, ({ service }) => service.id)
+  const ofNewServices = is.filter(({ service }) => !before.services.get(service.id))
+  const swaps = was.flatMap((old): readonly Swap[] => {
+    const { name, source, target, isWritable, isMovable } = old
+    const service = after.services.get(old.service.id)
+    const uses = service ? (byService.get(service.id) ?? []) : ofNewServices
+    const successor = uses.find((use) => use.target === target)
+    // Fewer replicas leave the volumes of their slots, but change no mount.
+    if (!isWritable || !isMovable || successor?.source === source) return []
+    if (successor !== undefined && successor.name === name) return []
+    if (!existsAnywhere(before, name)) return []
+    const isLeft = !names?.has(name)
+    // A new image may keep its data in another folder.
+    const isGained = (use: Use): boolean => use.isWritable && !formerNames?.has(use.name)
+    const next = successor ?? (service && isLeft ? uses.find(isGained) : undefined)
+    if (next === undefined) {
+      const mounts = service?.spec?.task?.container?.mounts
+      const isDropped = mounts?.every((each) => each.target !== target || each.type !== 'bind')
+      const text = `${nameOf(service)} would start without the data in volume ${name}`
+      return isDropped && isLeft ? [{ volume: name, text }] : []
+    }
+    const flaw = (service || isLeft) && describeSuccessor(before, stack, next)
+    const text = `${nameOf(next.service)} would swap volume ${name} for ${next.name}, ${flaw}`
+    return flaw ? [{ volume: name, text }] : []
+  })
+  return [...new Map(swaps.map((swap) => [swap.text, swap])).values()]
+}
+
+/** Returns nothing for a volume that has data already, such as a restored copy. */
+function describeSuccessor(view: View, stack: string, use: Use): string | undefined {
+  if (!use.isMovable || findDeclaration(use.service, use)?.external) return undefined
+  if (!existsAnywhere(view, use.name)) return 'which is new and empty'
+  const volume = findVolume(view, use.name)
+  const users = listUserServices(view, volume ? [volume] : [])
+  if (users.some((user) => findStackName(user) !== stack))
+    return 'which is in use outside the stack'
+  return undefined
+}
+
+/** No node knows at each moment whether a volume is empty, so one that exists counts as data. */
+function existsAnywhere(view: View, name: string): boolean {
+  const volume = findVolume(view, name)
+  if (volume !== undefined && volume.nodeId !== '' && !volume.isForgotten) return true
+  return [...view.nodes.list()].some((node) => findNodeVolume(node, name) !== undefined)
+}
+
+function listUses(view: View, stack: string): readonly Use[] {
+  return listStackServices(view, stack).flatMap((service) => {
+    const mounts = service.spec?.task?.container?.mounts ?? []
+    return listServiceMounts(service).flatMap((mount) =>
+      mounts
+        .filter(({ type, source }) => type === 'volume' && source === mount.source)
+        .map(({ target }) => ({ ...mount, service, target })),
+    )
+  })
+}
+
+function nameOf(service: Service | undefined): string {
+  return service?.spec?.annotations?.name ?? ''
+}

@@ -1,0 +1,44 @@
+/** A fake swarm with production settings, for tests of what the commands say about stacks. */
+import { onTestFinished } from 'vitest'
+import { CLUSTER_VERSION } from '../manager/model/cluster-version.ts'
+import { emptyVolumeSupport } from '../proto/gen/objects.ts'
+import { cluster, node } from './build.ts'
+import { type CliOptions, type CliResult, runCli } from './cli-world.ts'
+import { StackSwarm } from './stack-swarm.ts'
+
+type Options = { readonly statedVersion?: number; readonly roomBytes?: number }
+
+export async function startProduction(options: Options = {}): Promise<StackSwarm> {
+  const { statedVersion = CLUSTER_VERSION, roomBytes } = options
+  const swarm = await StackSwarm.start()
+  onTestFinished(() => swarm.close())
+  for (const known of swarm.view().nodes.list()) {
+    const support = known.description?.volumeSupport ?? emptyVolumeSupport
+    const volumeSupport = { ...support, roomBytes }
+    const description = { ...known.description, version: CLUSTER_VERSION, volumeSupport }
+    swarm.cli.backend.commit([
+      { kind: 'update', table: 'nodes', object: node({ ...known, description }) },
+    ])
+  }
+  await swarm.cli.run('network', 'create', '--ingress', '--driver', 'overlay', 'ingress')
+  stateProduction(swarm, statedVersion)
+  return swarm
+}
+
+export function stateProduction(swarm: StackSwarm, statedVersion: number): void {
+  const [known] = swarm.view().clusters.list()
+  const object = cluster({ ...known, production: { isOn: true, statedVersion } })
+  swarm.cli.backend.commit([{ kind: 'update', table: 'clusters', object }])
+}
+
+/** `words` are the flags and the name of the stack. It does not wait for tasks. */
+export function deployAs(
+  swarm: StackSwarm,
+  file: string,
+  words: string,
+  options: CliOptions = {},
+): Promise<CliResult> {
+  swarm.write({ 'compose.yaml': file })
+  const usual = ['--resolve-image', 'never', '--detach', '--file', swarm.pathOf('compose.yaml')]
+  return runCli(swarm.cli.host, ['stack', 'deploy', ...usual, ...words.split(' ')], options)
+}
