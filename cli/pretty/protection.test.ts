@@ -469,6 +469,35 @@ test('a change to a service of a stack names the line of its Compose file', () =
   )
 })
 
+test.each([
+  { container: { env: ['VIRTUAL_HOST=a.example.com'] }, on: ['h2'], isMissed: true },
+  { container: { labels: new Map([['traefik.enable', 'true']]) }, on: ['h2'], isMissed: true },
+  { container: { labels: new Map([['traefik.enable', 'false']]) }, on: ['h2'], isMissed: false },
+  { container: { env: ['VIRTUAL_HOST=a.example.com'] }, on: ['h1', 'h2'], isMissed: false },
+  { container: {}, on: ['h2'], isMissed: false },
+])("a proxy with Docker's socket misses a backend on $on: $isMissed", (backend) => {
+  const { container, on, isMissed } = backend
+  const mounts = [volumeMount('/var/run/docker.sock', { type: 'bind' })]
+  const { spec } = publishing({ targetPort: 80, publishedPort: 80 })
+  const others = [{ key: 'web', on, spec: { task: { container } } }]
+
+  const found = judgeShop({
+    key: 'proxy',
+    spec: { ...spec, task: { container: { mounts } } },
+    others,
+  })
+
+  expect(found.Weaknesses.map(({ Message, Command: command }) => `${Message} ${command}`)).toEqual(
+    isMissed
+      ? [
+          expect.stringMatching(
+            /^shop_proxy cannot find shop_web.*==h1 shop_proxy && .*==h1 shop_web$/,
+          ),
+        ]
+      : [],
+  )
+})
+
 test('a service survives no better than those that it needs', () => {
   const needing = (service: string, optional = false) => ({
     dependencies: [{ ...emptyServiceDependency, service, optional }],

@@ -8,6 +8,7 @@ import { isGlobal } from '../mode.ts'
 import { HOST_NETWORK, listPorts } from '../networks.ts'
 import { nameOfNode } from '../node.ts'
 import { getExposedPort, getRoutingSpec, listRoutes } from '../routes/routes.ts'
+import { judgeDiscovery } from './discovery.ts'
 import { type Finding, fails, nameOf, quote, toUpdate } from './finding.ts'
 import type { Subject } from './restart.ts'
 import { hasPublicAddress, type Survey } from './survey.ts'
@@ -38,6 +39,7 @@ export function judgeExposure(survey: Survey, subject: Subject): readonly Findin
     ...judgeRoutes(survey, subject.service),
     ...ports.flatMap((port) => judgePort(survey, subject, port)),
     ...judgeHostNetwork(survey, subject),
+    ...judgeDiscovery(survey, subject),
   ]
 }
 
