@@ -174,3 +174,21 @@ test("Docker's socket gets one note, which names a few of many services", async 
 
   expect(err).toMatch(/^note: a, b, c, d, e, f, g and 3 more: Docker's socket .*root access.*\n$/)
 })
+
+test('a short hostname and the alias of a link are names of their service', async () => {
+  await swarm.deploy(`services:
+  app: { image: a, hostname: shop.example.com, links: ["db:mysql"], runtime: runc }
+  runner: { image: a, hostname: run1 }
+  copy: { image: a, hostname: db }
+  db: { image: a }`)
+  const aliasesOf = (key: string): unknown => swarm.getService(key).spec?.task?.networks[0]?.aliases
+
+  expect(['app', 'runner', 'copy', 'db'].map(aliasesOf)).toEqual([
+    ['app'],
+    ['runner', 'run1'],
+    ['copy'],
+    ['db', 'mysql'],
+  ])
+  const exported = await swarm.cli.run('stack', 'export', 'shop')
+  expect((await swarm.deploy(exported.out)).out).toContain('nothing has changed')
+})

@@ -24,6 +24,7 @@ import {
   type Setting,
   unlessEmpty,
 } from './mapping.ts'
+import { listImpliedAliases } from './service-aliases.ts'
 
 export const mapNetworkMode: Rule = (value, context) => {
   if (value === 'host') return [[NETWORKS, [{ Target: 'host' }]]]
@@ -35,13 +36,19 @@ export const mapNetworkMode: Rule = (value, context) => {
 }
 
 export const mapNetworks: Rule = (value, context) => {
+  const implied = listImpliedAliases(context)
   const attachments = Object.entries(objectAt(value)).map(([key, details]) =>
-    toAttachment(key, details, context),
+    toAttachment(key, details, implied, context),
   )
   return [[NETWORKS, attachments]]
 }
 
-function toAttachment(key: string, details: Json, context: ServiceContext): JsonObject {
+function toAttachment(
+  key: string,
+  details: Json,
+  implied: readonly string[],
+  context: ServiceContext,
+): JsonObject {
   const path = ['networks', key]
   const target = nameOfObject(context, 'networks', key)
   if (target === 'host') return { Target: target }
@@ -67,7 +74,7 @@ function toAttachment(key: string, details: Json, context: ServiceContext): Json
   const names = [name, exported, textAt(service, 'container_name') || name]
   return compact({
     Target: target,
-    Aliases: [...new Set([...names, ...textsAt(details, 'aliases')])],
+    Aliases: [...new Set([...names, ...textsAt(details, 'aliases'), ...implied])],
     Addresses: unlessEmpty(addresses.filter((address) => address !== '')),
     DriverOpts: unlessEmpty(options),
   })

@@ -26,7 +26,7 @@ import {
 const MOUNTS = ['TaskTemplate', 'ContainerSpec', 'Mounts']
 
 const SOCKET_NOTE =
-  "is tsswarm's API on the task's node. Even with :ro, it gives root access to that node, and on a manager to all nodes. It lists only that node's containers, so a service that looks for others needs them there: give them all a constraint such as node.hostname==NODE"
+  "is tsswarm's API on the task's node. Even with :ro, it gives root access to that node, and on a manager to all nodes. It lists only that node's containers, and those that it starts can join only networks with attachable: true"
 
 /** The API's bind options for each way to treat the mounts below a bind mount's source. */
 export const RECURSIVE_MODES: Readonly<Record<string, JsonObject>> = {

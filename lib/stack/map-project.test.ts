@@ -228,7 +228,7 @@ describe('keys of a service', () => {
     ['dns_search: ["a b"]', '"a b" is not one word'],
     ['entrypoint: []', 'an empty entrypoint'],
     ['restart: maybe', '"maybe" is not a restart policy'],
-    ['links: ["worker:www"]', 'the alias "www"'],
+    ['links: ["worker:web"]', 'the alias "web" also means another service'],
     ['volumes: [{ type: image, source: a, target: /b }]', 'mounts of type image'],
     ['deploy: { mode: global, replicas: 2 }', 'a global service has one task on each node'],
     ['memswap_limit: 1g', 'it needs mem_limit'],

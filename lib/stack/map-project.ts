@@ -16,6 +16,7 @@ import { listAwaited } from './map-deploy.ts'
 import { mapWithHooks } from './map-hooks.ts'
 import { noteUnmounted } from './map-volumes.ts'
 import { note, type StackContext, unlessEmpty } from './mapping.ts'
+import { listLinked } from './service-aliases.ts'
 
 export type StackObjects = {
   readonly Networks: readonly Json[]
@@ -41,6 +42,7 @@ export function mapProject(context: StackContext): StackObjects {
   checkNames(context)
   noteUnmounted(context)
   const awaited = listAwaited(project.model)
+  const linked = listLinked(project.model)
   const buildOnly = listBuildOnlySecrets(project.model)
   const secrets = own('secrets').filter(([key]) => !buildOnly.has(key))
   const [Networks, Secrets, Configs, Services] = runOrRefuse(
@@ -50,7 +52,7 @@ export function mapProject(context: StackContext): StackObjects {
     () =>
       mapOrRefuse(Object.entries(objectAt(project.model, 'services')), ([name, service]) => {
         const complete = { ...objectAt(service), image: imageOf(context.stack, name, service) }
-        return mapWithHooks({ ...context, name, service: complete, awaited })
+        return mapWithHooks({ ...context, name, service: complete, awaited, linked })
       }).flat(),
   )
   return { Networks, Secrets, Configs, Services }

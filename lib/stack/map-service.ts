@@ -51,6 +51,7 @@ import {
   toUlimits,
   unlessEmpty,
 } from './mapping.ts'
+import { mapLinks } from './service-aliases.ts'
 
 const NAME_LENGTH_MAX = 63
 
@@ -209,7 +210,7 @@ export const SERVICE_RULES: Readonly<Record<string, Rule>> = {
   ),
   read_only: to(...CONTAINER, 'ReadOnly'),
   restart: mapRestart,
-  runtime: notSupported('runtime', 'all nodes use runc; for GPUs use gpus'),
+  runtime: onlyDefault('runtime', ['runc'], 'all nodes use runc; for GPUs use gpus'),
   // `scale` sets the replica count. It is read along with the service's mode, so there is nothing
   // to do here.
   scale: ignoreSilently,
@@ -425,24 +426,6 @@ function mapNamespace(key: string, member: string): Rule {
     if (value === 'host') return [[[...CONTAINER, member], 'host']]
     throw refuse(context, [key], `"${value}" is not supported: ${NAMESPACE}`)
   }
-}
-
-/**
- * Adds a note that Compose's `links` key has no effect, because services on the same network
- * already find each other by name. Throws if a link has an alias.
- */
-function mapLinks(value: Json, context: ServiceContext): readonly Setting[] {
-  for (const [index, link] of textsAt(value).entries()) {
-    const [service = '', alias = service] = link.split(':')
-    if (alias !== service)
-      throw refuse(
-        context,
-        ['links', String(index)],
-        `the alias "${alias}" is not supported here: add it to the networks of ${service}`,
-      )
-  }
-  note(context, 'links', 'has no effect: services on a network find each other by name')
-  return []
 }
 
 function mapQuota(_value: Json, { service }: ServiceContext): readonly Setting[] {

@@ -38,6 +38,8 @@ export type ServiceContext = StackContext & {
    * `service_completed_successfully`.
    */
   readonly awaited: ReadonlySet<string>
+  /** The services that each alias in the `links` of any service stands for. */
+  readonly linked: ReadonlyMap<string, ReadonlySet<string>>
 }
 
 /** Converts the value of one Compose key to settings in the service's spec. */

@@ -99,6 +99,7 @@ function listUnsupported(): readonly Row[] {
         name: 'web',
         service: {},
         awaited: new Set(),
+        linked: new Map(),
         read: () => undefined,
       })
       return [...notes.keys()].map((note) => `note: ${note}`)[0]
