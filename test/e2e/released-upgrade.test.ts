@@ -1,14 +1,15 @@
 /**
- * Tests a rolling upgrade from older released versions, host by host, and a downgrade of one
+ * Tests a rolling upgrade from released versions, host by host, and a downgrade of one
  * host. No task may be replaced, and DNS names, published ports, secrets and logs must work on all
- * hosts at every step. `upgrade-guide.test.ts` starts from the latest released version.
+ * hosts at every step. `upgrade-guide.test.ts` does the same with `tsswarm upgrade`.
  */
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import { type Host, mustTsswarm, sleep } from '../../deploy/quickstart/cluster.ts'
-import { makeReleasedTree } from '../released-tree.ts'
+import { LAST_RELEASE, makeReleasedTree } from '../released-tree.ts'
 import { type Cluster, IMAGE, openCluster } from './cluster.ts'
+import { untilCopied } from './database.ts'
 import { waitFor } from './waits.ts'
 import { findWebFailure } from './web-load.ts'
 
@@ -216,6 +217,38 @@ describe('from 8ae8887', () => {
   test('all hosts are upgraded in turn', async () => {
     for (const host of cluster.hosts) await changeTo(host)
     await endLoad()
+    await expectNewTasksToWork()
+  })
+})
+
+describe(`from ${LAST_RELEASE}`, () => {
+  beforeAll(() => openReleased(LAST_RELEASE))
+  afterAll(close)
+
+  test('all hosts are upgraded in turn, and the mirror gets the writes of both versions', async () => {
+    const first = cluster.host(1)
+    const inLedger = (script: string): Promise<string> =>
+      mustTsswarm(first, 'task', 'exec', 'ledger.1', 'sh', '-c', script)
+    await mustTsswarm(first, 'volume', 'set', 'ledger', '--mirrors', '1', '--size', '256m')
+    const flags = [
+      '--name',
+      'ledger',
+      '--mount',
+      'source=ledger,target=/d',
+      '--stop-signal',
+      'KILL',
+    ]
+    await mustTsswarm(first, 'service', 'create', '--quiet', ...flags, IMAGE)
+    await untilCopied(cluster, 'ledger')
+    await inLedger('echo old >/d/a; sync')
+
+    for (const host of cluster.hosts) await changeTo(host)
+    await endLoad()
+
+    await inLedger('echo new >>/d/a; sync')
+    await mustTsswarm(first, 'volume', 'move', 'ledger', await untilCopied(cluster, 'ledger'))
+    await cluster.untilRunning(first, 'ledger', 1)
+    expect(await inLedger('cat /d/a')).toMatch(/^old\nnew$/m)
     await expectNewTasksToWork()
   })
 })
