@@ -13,6 +13,7 @@ const root = mkdtempSync(join(tmpdir(), 'tsswarm-search-'))
 afterAll(() => rmSync(root, { recursive: true }))
 const newFolder = (): string => mkdtempSync(join(root, 'log-'))
 
+const RED = '\x1b[31m'
 const ALL = { follow: false, stdout: true, stderr: true, tail: -1, sinceMs: 0, untilMs: 0 }
 
 function write(
@@ -44,7 +45,8 @@ async function search(
 }
 
 test('finds what a model finds, wherever records and files divide the lines', async () => {
-  const text = fc.string({ unit: fc.constantFrom('a', 'b', 'é', '\n'), minLength: 1, maxLength: 8 })
+  const unit = fc.constantFrom('a', 'b', 'é', '\n', RED, '\x1b[', '31m')
+  const text = fc.string({ unit, minLength: 1, maxLength: 8 })
   const record = fc.record({
     text,
     isError: fc.boolean(),
@@ -52,7 +54,7 @@ test('finds what a model finds, wherever records and files divide the lines', as
     isInNextFile: fc.boolean(),
   })
   const wanted = fc.record({
-    grep: fc.constantFrom('a', 'ab', 'bé', 'aba'),
+    grep: fc.constantFrom('a', 'ab', 'bé', 'aba', '31'),
     stderr: fc.boolean(),
     tail: fc.integer({ min: -1, max: 4 }),
   })
@@ -79,7 +81,7 @@ test('finds what a model finds, wherever records and files divide the lines', as
         const whole = `${begun.get(isError)}${text}`.split('\n')
         begun.set(isError, whole.pop() ?? '')
         if (options.stderr || !isError)
-          lines.push(...whole.filter((line) => line.includes(options.grep)))
+          lines.push(...whole.filter((line) => line.replaceAll(RED, '').includes(options.grep)))
       }
       const last = options.tail < 0 ? lines : lines.slice(Math.max(0, lines.length - options.tail))
 
@@ -110,6 +112,26 @@ test.each([0, 3, 6])(
 
     expect(found.split('needle')).toHaveLength(2)
     expect(found.length).toBeLessThan(3 * LOG_PIECE_BYTES)
+  },
+)
+
+test('finds the text that a terminal shows, and returns it with its colours', async () => {
+  const folder = newFolder()
+  const lines = [`${RED}ERROR\x1b[0m payment failed\n`, '\x1b[1;38:5:9m\x1b[KERROR\x1b[m pay\n']
+  write(folder, 1, `${lines.join('')}${RED}ERROR\x1b[0m other\n`)
+
+  expect(await search(folder, 'ERROR pay')).toBe(lines.join(''))
+  expect(await search(folder, '[0m')).toBe('')
+  expect(await search(folder, '\x1b[0m pay')).toBe(lines[0])
+})
+
+test.each([3, 5, 8, 10])(
+  'finds a coloured text that begins %i bytes before the cut of an endless line',
+  async (before) => {
+    const folder = newFolder()
+    write(folder, 1, `${'x'.repeat(2 * LOG_PIECE_BYTES - before)}nee${RED}dle${'y'.repeat(99)}`)
+
+    expect((await search(folder, 'needle')).replaceAll(RED, '').split('needle')).toHaveLength(2)
   },
 )
 

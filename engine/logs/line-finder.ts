@@ -1,7 +1,8 @@
 /**
  * Finds the lines of a task's log that contain a text. It searches the raw bytes of the files, and
  * splits only the records with a hit into lines. A line can span several records (`log-file.ts`), so
- * the unfinished line of each stream is carried over. `log-files.ts` supplies the files.
+ * the unfinished line of each stream is carried over. Colour codes do not count, because a terminal
+ * does not show them. `log-files.ts` supplies the files.
  */
 import type { FileHandle } from 'node:fs/promises'
 import { MIB } from '../../lib/amount.ts'
@@ -27,6 +28,11 @@ const UNFINISHED_BYTES_MAX: number = 64 * 1024
 const CHUNKS_MAX = 2
 const LINE_END = Buffer.from('\n')
 const NOTHING = Buffer.alloc(0)
+const ESCAPE = '\x1b'
+const ESCAPE_BYTE = 0x1b
+/** Programs such as grep and gcc also erase the rest of the line after they set a colour. */
+const COLOUR = new RegExp(`${ESCAPE}\\[[\\d;:]{0,60}[mK]`, 'g')
+const BEGUN_COLOUR = new RegExp(`${ESCAPE}(?:\\[[\\d;:]{0,60})?$`)
 
 type Stamp = Omit<LogPiece, 'text'>
 type Unfinished = Stamp & { readonly text: Buffer }
@@ -37,6 +43,8 @@ let chunkCount = 0
 
 export class LineFinder implements PieceReader {
   readonly #text: Buffer
+  /** A text that has a colour code itself is compared with the raw bytes. */
+  readonly #skipsColours: boolean
   readonly #options: LogOptions
   /** The unfinished lines of stdout and stderr. */
   readonly #unfinished: (Unfinished | undefined)[] = [undefined, undefined]
@@ -46,6 +54,7 @@ export class LineFinder implements PieceReader {
 
   constructor(text: string, options: LogOptions) {
     this.#text = Buffer.from(text)
+    this.#skipsColours = !text.includes(ESCAPE)
     this.#options = options
   }
 
@@ -73,14 +82,14 @@ export class LineFinder implements PieceReader {
   /** Returns the unfinished lines that match. Called at the end of the log. */
   end(): readonly LogPiece[] {
     for (const line of this.#unfinished.splice(0, 2, undefined, undefined))
-      if (line?.text.includes(this.#text)) this.#add(line, [line.text, LINE_END])
+      if (line && this.#isIn(line.text)) this.#add(line, [line.text, LINE_END])
     return this.#take()
   }
 
   /** Searches the complete records in `bytes`, and returns the length of those that it has searched. */
   #search(bytes: Buffer): number {
     const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
-    let [at, last, hit] = [0, 0, -1]
+    let [at, last, hit, colour] = [0, 0, -1, this.#skipsColours ? -1 : bytes.length]
     while (this.#foundBytes < FOUND_BYTES_MAX) {
       const next = findRecordEnd(view, at)
       if (next === undefined) break
@@ -89,9 +98,12 @@ export class LineFinder implements PieceReader {
       const end = next - LOG_TAIL_BYTES
       if (hit < start) hit = bytes.indexOf(this.#text, start)
       if (hit < 0) hit = bytes.length
+      if (colour < start) colour = bytes.indexOf(ESCAPE_BYTE, start)
+      if (colour < 0) colour = bytes.length
+      const hasHit = colour < end ? this.#isIn(bytes.subarray(start, end)) : hit < end
       const slot = isStderrAt(view, at) ? 1 : 0
-      if (hit < end || bytes[end - 1] !== NEWLINE || this.#unfinished[slot] !== undefined)
-        this.#searchRecord(bytes.subarray(start, end), readStampAt(view, at), hit < end)
+      if (hasHit || bytes[end - 1] !== NEWLINE || this.#unfinished[slot] !== undefined)
+        this.#searchRecord(bytes.subarray(start, end), readStampAt(view, at), hasHit)
       last = at
       at = next
     }
@@ -112,24 +124,40 @@ export class LineFinder implements PieceReader {
     if (begun.length > 0 && wholeEnd > 0) {
       from = text.indexOf(NEWLINE) + 1
       const line = Buffer.concat([begun, text.subarray(0, from)])
-      if (line.includes(this.#text)) lines.push(line)
+      if (this.#isIn(line)) lines.push(line)
       begun = NOTHING
     }
+    const isColoured = hasHit && this.#skipsColours && text.includes(ESCAPE_BYTE)
     while (hasHit && from < wholeEnd) {
-      const hit = text.indexOf(this.#text, from)
+      const hit = isColoured ? from : text.indexOf(this.#text, from)
       if (hit < 0 || hit >= wholeEnd) break
+      const start = isColoured ? from : text.lastIndexOf(NEWLINE, hit) + 1
       from = text.indexOf(NEWLINE, hit) + 1
-      lines.push(text.subarray(text.lastIndexOf(NEWLINE, hit) + 1, from))
+      const line = text.subarray(start, from)
+      if (!isColoured || this.#isIn(line)) lines.push(line)
     }
     // This copies the bytes, because the chunk is used again.
     let rest = Buffer.concat([begun, text.subarray(wholeEnd)])
     if (rest.length > UNFINISHED_BYTES_MAX) {
-      if (rest.includes(this.#text)) lines.push(rest, LINE_END)
-      // The text may begin in this part and end in the next one.
-      rest = Buffer.from(rest.subarray(rest.length - this.#text.length + 1))
+      const shown = this.#toShown(rest)
+      if (shown.includes(this.#text)) lines.push(rest, LINE_END)
+      // The text, and a colour code in it, may begin in this part and end in the next one.
+      const [code = ''] = (this.#skipsColours && BEGUN_COLOUR.exec(shown.toString('latin1'))) || []
+      const keptBytes = this.#text.length - 1 + code.length
+      rest = Buffer.from(shown.subarray(Math.max(0, shown.length - keptBytes)))
     }
     this.#unfinished[slot] = rest.length === 0 ? undefined : { ...stamp, text: rest }
     if (lines.length > 0) this.#add(stamp, lines)
+  }
+
+  #isIn(bytes: Buffer): boolean {
+    return this.#toShown(bytes).includes(this.#text)
+  }
+
+  /** Latin-1 keeps each byte as it is, also within a character that a record divides. */
+  #toShown(bytes: Buffer): Buffer {
+    if (!this.#skipsColours || !bytes.includes(ESCAPE_BYTE)) return bytes
+    return Buffer.from(bytes.toString('latin1').replace(COLOUR, ''), 'latin1')
   }
 
   #add(stamp: Stamp, lines: readonly Buffer[]): void {
