@@ -36,9 +36,18 @@ test('any password comes back as it was', () => {
   )
 })
 
+test('curly quotes are straightened in any value, and those of the original are kept', () => {
+  const recovery = { ...RECOVERY, password: " it's \u201Cmine\u201D" }
+  const edited = formatRecoveryFile(recovery).replaceAll('"', '\u201D').replaceAll("'", '\u2019')
+
+  expect(parseRecoveryFile(edited, 'f')).toEqual(recovery)
+})
+
 test.each([
   ['CRLF and a byte-order mark', Buffer.from(`\uFEFF${TEXT.replaceAll('\n', '\r\n')}`)],
   ['UTF-16', Buffer.from(`\uFEFF${TEXT}`, 'utf16le')],
+  ['curly quotes', Buffer.from(TEXT.replace(/"(.*)"/g, '\u201C$1\u201D'))],
+  ['German quotes', Buffer.from(TEXT.replace(/"(.*)"/g, '\u201E$1\u201C'))],
   ['spaces and empty lines', Buffer.from(TEXT.replaceAll('\n', '  \n\n  '))],
 ])('a file with %s is read', (_what, bytes) => {
   expect(parseRecoveryFile(decodeText(bytes, 'f'), 'f')).toEqual(RECOVERY)
@@ -51,6 +60,7 @@ test.each([
   ['its last line is not "end"', TEXT.slice(0, -12)],
   ['line 10 is not of the form', TEXT.replace('# secret', '\nsecret')],
   ['line 9 has a no-break space', TEXT.replace('# secret', '#\u00A0secret')],
+  ['line 9 has a dash or an ellipsis', TEXT.replace('# secret', '\u2014secret')],
   ['lacks the line "password"', TEXT.replace(/^password.*/m, '')],
   ['lacks the lines "keys"', TEXT.replace(/^keys.*/gm, '')],
   ['two lines "swarm"', TEXT.replace('context:', 'swarm:')],

@@ -51,11 +51,16 @@ function formatLine(name: string, value: string): string {
   return `${name}: ${JSON.stringify(value).replace(/[^ -~]/g, toEscape)}`
 }
 
+/** tsswarm writes only ASCII, so a curly quote is the work of an editor. */
+function withStraightQuotes(text: string): string {
+  return text.replace(/[\u201C-\u201F\u00AB\u00BB]/g, '"').replace(/[\u2018-\u201B]/g, "'")
+}
+
 /** `text` has been decoded by `decodeText`. `path` names the file in errors. */
 export function parseRecoveryFile(text: string, path: string): Recovery {
   const lines = text
     .split('\n')
-    .map((line, at) => ({ text: line.trim(), number: at + 1 }))
+    .map((line, at) => ({ text: withStraightQuotes(line.trim()), number: at + 1 }))
     .filter((line) => line.text !== '' && !line.text.startsWith('#'))
   const [, first, format = ''] = LINE.exec(lines[0]?.text ?? '') ?? []
   if (first !== FIRST_NAME)
@@ -68,6 +73,8 @@ export function parseRecoveryFile(text: string, path: string): Recovery {
   const entries = lines.slice(1, -1).map((line) => {
     const hidden = findHiddenCharacter(line.text)
     if (hidden !== undefined) throw damaged(`line ${line.number} has ${hidden}`)
+    if (/[\u2010-\u2015\u2026]/.test(line.text))
+      throw damaged(`line ${line.number} has a dash or an ellipsis in place of hyphens or dots`)
     const [, name, rest = ''] = LINE.exec(line.text) ?? []
     const value = rest.trim().startsWith('"') ? parseJson(rest) : rest.trim()
     if (name === undefined || typeof value !== 'string')

@@ -57,6 +57,7 @@ test.each([
   ['hush', 'line 1 must be NAME=value'],
   [`${ENV}LD_PRELOAD=hush`, 'line 3 must be NAME=value'],
   ['AWS_ACCESS_KEY_ID="hush', 'line 1 must be NAME=value'],
+  ['AWS_ACCESS_KEY_ID=\u201Chush\u201D', 'line 1 has curly quotes'],
   ['AWS_SECRET_ACCESS_KEY=hush', 'needs a line AWS_ACCESS_KEY_ID='],
   ['AWS_ACCESS_KEY_ID=hush\nAWS_SECRET_ACCESS_KEY=', 'needs a line AWS_SECRET_ACCESS_KEY='],
   [`${ENV}AWS_ACCESS_KEY_ID=hush`, 'two values for AWS_ACCESS_KEY_ID'],

@@ -12,6 +12,7 @@ const S3_REQUIRED = ['AWS_ACCESS_KEY_ID', 'AWS_SECRET_ACCESS_KEY']
 const S3_REGION = 'AWS_DEFAULT_REGION'
 const S3_NAMES = [...S3_REQUIRED, 'AWS_SESSION_TOKEN', S3_REGION]
 const S3_LINE = /^(?:export\s+)?(\w+)\s*=(?:\s*(?:"([^"]*)"|'([^']*)'|([^\s"']+)))?(?:\s+#.*)?$/
+const CURLY_QUOTE = /[\u2018-\u201F\u00AB\u00BB]/
 const PRIVATE_KEY = /^-----BEGIN ([A-Z ]*PRIVATE KEY)-----$.*?^-----END \1-----$/ms
 const HOST_KEY =
   /^((?:@cert-authority\s+)?[^\s@]\S*\s+)?((?:ssh|ecdsa)-\S+\s+AAAA[\w+/]+=*)(?:\s|$)/
@@ -38,6 +39,8 @@ export function parseS3Credentials(bytes: Uint8Array): Readonly<Record<string, s
   for (const [at, line] of readLines(bytes).entries()) {
     if (/^(?:$|[#;]|\[.*\]$)/.test(line)) continue
     const [, written = '', double, single, plain = ''] = S3_LINE.exec(line) ?? []
+    if (CURLY_QUOTE.test(plain))
+      throw refusal(`${CREDENTIALS}: line ${at + 1} has curly quotes: remove them`)
     const name = written.toUpperCase().replace(/^(?:AWS_)?REGION$/, S3_REGION)
     const value = double ?? single ?? plain
     if (!S3_NAMES.includes(name))
