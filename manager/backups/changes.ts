@@ -7,10 +7,10 @@ import { sha256 } from '../../lib/crypto.ts'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import type { Meta } from '../../proto/gen/objects.ts'
 import type { Annotations } from '../../proto/gen/specs.ts'
-import { getBackupSchedule } from '../model/backup-schedule.ts'
+import { getBackupSchedule, getRetryWallMs } from '../model/backup-schedule.ts'
 import { isProduction } from '../model/production.ts'
 import { findPreview, hasPreview, isPreviewVolume } from '../model/stack-settings/previews.ts'
-import { getRetryPauseMs, isFirstBackupDue } from '../model/volumes/backups.ts'
+import { isFirstBackupDue } from '../model/volumes/backups.ts'
 import { getAskedBytes } from '../model/volumes/size.ts'
 import { TABLE_NAMES } from '../store/schema.ts'
 import type { TableName, Tables, TableViews, View } from '../store/view.ts'
@@ -94,9 +94,10 @@ function describe<K extends TableName>(view: View, table: K): readonly string[] 
 
 /** Returns whether a backup after a change may begin now. */
 export function mayFollowChange(view: View, wallMs: number): boolean {
-  const { scheduledWallMs, succeeded, failed, failures } = getBackupSchedule(view)
+  const schedule = getBackupSchedule(view)
+  const { scheduledWallMs, succeeded, failed } = schedule
   if (!isProduction(view) || scheduledWallMs === 0 || succeeded === undefined) return false
-  if (failed !== undefined) return wallMs >= failed.endedWallMs + getRetryPauseMs(failures)
+  if (failed !== undefined) return wallMs >= getRetryWallMs(schedule)
   const tookMs = succeeded.endedWallMs - succeeded.startedWallMs
   const pauseMs = Math.min(Math.max(PAUSE_MIN_MS, PAUSE_RATIO * tookMs), 6 * WAIT_MAX_MS)
   return wallMs >= succeeded.endedWallMs + (succeeded.result?.isChecked ? PAUSE_MIN_MS : pauseMs)

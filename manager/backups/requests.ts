@@ -17,16 +17,16 @@ import {
 } from '../../proto/gen/backup-schedule.ts'
 import type { BackupDestination } from '../../proto/gen/specs.ts'
 import { checkBackupSettings, listSecretNames } from '../../rules/volume-settings.ts'
-import { getBackupSchedule, hasScheduledVolume, toScheduled } from '../model/backup-schedule.ts'
+import {
+  findScheduledWallMs,
+  getBackupSchedule,
+  hasScheduledVolume,
+  toScheduled,
+} from '../model/backup-schedule.ts'
 import { withRestoredMark } from '../model/notify/swarm-name.ts'
 import { isProduction } from '../model/production.ts'
 import { checkTimezone } from '../model/schedules/cron.ts'
-import {
-  findAttemptWallMs,
-  findMissingSecret,
-  isCreating,
-  isFirstBackupDue,
-} from '../model/volumes/backups.ts'
+import { findMissingSecret, isCreating, isFirstBackupDue } from '../model/volumes/backups.ts'
 import type { Handle, HandlerContext } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
 import { getFingerprint, mayFollowChange } from './changes.ts'
@@ -53,7 +53,7 @@ export const handleBackupScheduleChange: Handle<BackupScheduleChange> = (view, c
 export function canBegin(view: View, wallMs: number, followsChange = false): boolean {
   const schedule = getBackupSchedule(view)
   const { run, settings } = schedule
-  const attemptWallMs = findAttemptWallMs(toScheduled(schedule)) ?? Number.POSITIVE_INFINITY
+  const attemptWallMs = findScheduledWallMs(schedule) ?? Number.POSITIVE_INFINITY
   const isDue = attemptWallMs <= wallMs || (followsChange && mayFollowChange(view, wallMs))
   const isWanted = run === undefined ? isDue : run.nodeId === ''
   // Two nodes that create one repository at once leave it unreadable.

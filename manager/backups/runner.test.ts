@@ -13,7 +13,7 @@ import { getFingerprint } from './changes.ts'
 import { BackupRunner, type RunnerEffect } from './runner.ts'
 
 class Swarm extends VolumeSwarm {
-  readonly runner = new BackupRunner('n1', 'r')
+  runner = new BackupRunner('n1', 'r')
 
   changeSchedule(body: BackupScheduleChange['body']): void {
     this.send({ kind: 'backupScheduleChange', backupScheduleChange: { body } })
@@ -139,4 +139,32 @@ test('after a failed backup of a change, the next one begins at the time that is
   untilStart()
 
   expect(Math.abs(swarm.wallMs - shownMs)).toBeLessThanOrEqual(15_000)
+})
+
+test.each([
+  ['the first backup', false],
+  ['the backup of a change', true],
+])('%s is soon repeated after each change of the leader, with growing pauses', (_, isChange) => {
+  const swarm = new Swarm()
+  const productionUpdate = { ...emptyProductionUpdate, isOn: true, backupTo: '/b' }
+  swarm.send({ kind: 'productionUpdate', productionUpdate })
+  if (isChange) {
+    swarm.backUpIfDue()
+    swarm.create('web', { mounts: [] })
+  }
+  const countSecondsToStart = (): number => {
+    let seconds = 0
+    for (; swarm.tickRunner()?.kind !== 'start'; seconds += 10) swarm.pass(10_000)
+    return seconds
+  }
+  countSecondsToStart()
+
+  const pauses = [1, 2, 3].map((term) => {
+    swarm.pass(1_000)
+    swarm.runner = new BackupRunner('n2', `r${term}`)
+    swarm.tickRunner()
+    return [((findNextBackupWallMs(swarm.view) ?? 0) - swarm.wallMs) / 1_000, countSecondsToStart()]
+  })
+
+  expect(pauses).toEqual([10, 20, 40].map((seconds) => [seconds, seconds]))
 })

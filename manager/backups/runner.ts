@@ -3,8 +3,8 @@
  * compares the stored run with its own job at each tick, so a write that is lost is simply sent
  * again. `requests.ts` refuses the writes that an outdated view causes.
  *
- * A run that another runner began counts as failed, and waits for the usual retry. If the next
- * leader repeated it at once, a backup that ends its daemon could end one manager after the other.
+ * A run that another runner began counts as failed, and is repeated after a short pause that doubles.
+ * Without a pause, a backup that ends its daemon could end one manager after the other.
  */
 
 import { formatMilliseconds } from '../../lib/amount.ts'
@@ -16,7 +16,7 @@ import {
 } from '../../proto/gen/backup-schedule.ts'
 import type { BackupRetention, BackupSettings } from '../../proto/gen/specs.ts'
 import type { BackupAccess } from '../../proto/gen/volumes.ts'
-import { getBackupSchedule } from '../model/backup-schedule.ts'
+import { getBackupSchedule, INTERRUPTION } from '../model/backup-schedule.ts'
 import { getBackupAccess, getCheckEveryMs, getTimeoutMs } from '../model/volumes/backups.ts'
 import type { View } from '../store/view.ts'
 import { ChangeWatch } from './changes.ts'
@@ -38,10 +38,7 @@ export type RunnerEffect =
   | { readonly kind: 'start'; readonly order: BackupOrder }
   | { readonly kind: 'abort' }
 
-const INTERRUPTED: BackupRunResult = {
-  ...emptyBackupRunResult,
-  error: 'it was interrupted, because the leader changed or restarted',
-}
+const INTERRUPTED: BackupRunResult = { ...emptyBackupRunResult, error: INTERRUPTION }
 
 export class BackupRunner {
   readonly #nodeId: string

@@ -3,6 +3,7 @@
  * it. The times follow the same rules as for volumes.
  */
 
+import { SECOND_MS } from '../../lib/clock.ts'
 import { type BackupSchedule, emptyBackupSchedule } from '../../proto/gen/backup-schedule.ts'
 import { listSecretNames } from '../../rules/volume-settings.ts'
 import { nameKey } from '../store/schema.ts'
@@ -11,10 +12,16 @@ import { type ApiCaller, checkAdmin } from './access/access.ts'
 import { findNightlyBackup, getProduction, isProduction } from './production.ts'
 import {
   findAttemptWallMs,
+  findDueWallMs,
   getRetryPauseMs,
   isBackupOverdue,
   type Scheduled,
 } from './volumes/backups.ts'
+
+/** The error of a backup that another leader began. */
+export const INTERRUPTION = 'it was interrupted, because the leader changed or restarted'
+/** A daemon that a backup has ended is running again after this time. */
+const INTERRUPTED_PAUSE_MS = 10 * SECOND_MS
 
 export function getBackupSchedule(view: View): BackupSchedule {
   const [cluster] = view.clusters.list()
@@ -36,6 +43,24 @@ export function toScheduled(schedule: BackupSchedule): Scheduled {
       isEmpty: false,
     },
   }
+}
+
+/** Returns when a failed backup may be repeated. The pause doubles with each failure in a row. */
+export function getRetryWallMs({ failed, failures }: BackupSchedule): number {
+  const isInterrupted = failed?.result?.error === INTERRUPTION
+  const pauseMs = isInterrupted
+    ? INTERRUPTED_PAUSE_MS * 2 ** Math.max(0, failures - 1)
+    : getRetryPauseMs(failures)
+  return (failed?.endedWallMs ?? 0) + pauseMs
+}
+
+/** Returns when the next scheduled backup begins, or its next attempt. */
+export function findScheduledWallMs(schedule: BackupSchedule): number | undefined {
+  const scheduled = toScheduled(schedule)
+  const attemptWallMs = findAttemptWallMs(scheduled)
+  if (attemptWallMs === undefined || schedule.failed?.result?.error !== INTERRUPTION)
+    return attemptWallMs
+  return Math.min(attemptWallMs, Math.max(findDueWallMs(scheduled) ?? 0, getRetryWallMs(schedule)))
 }
 
 export function isScheduleOverdue(schedule: BackupSchedule, wallMs: number): boolean {
@@ -83,9 +108,9 @@ export function checkBackupSecret(view: View, caller: ApiCaller, verb: string, n
 /** Returns when the next backup begins. One that has failed to save a change is repeated early. */
 export function findNextBackupWallMs(view: View): number | undefined {
   const schedule = getBackupSchedule(view)
-  const { scheduledWallMs, succeeded, failed, failures } = schedule
-  const attemptWallMs = findAttemptWallMs(toScheduled(schedule))
+  const { scheduledWallMs, succeeded, failed } = schedule
+  const attemptWallMs = findScheduledWallMs(schedule)
   if (!isProduction(view) || scheduledWallMs === 0 || !succeeded || !failed) return attemptWallMs
   if (failed.fingerprint === succeeded.fingerprint) return attemptWallMs
-  return Math.min(attemptWallMs ?? Infinity, failed.endedWallMs + getRetryPauseMs(failures))
+  return Math.min(attemptWallMs ?? Infinity, getRetryWallMs(schedule))
 }

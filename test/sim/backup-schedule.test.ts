@@ -194,16 +194,16 @@ test('a failed backup is repeated with growing pauses, and is overdue after an h
   expect(isScheduleOverdue(world.schedule, world.wallMs)).toBe(false)
 })
 
-test('the next leader does not repeat an interrupted backup at once', () => {
+test('the next leader repeats an interrupted backup within a minute', () => {
   const world = new ScheduleWorld(1, DAY_MS, HOUR_MS)
   const dueMs = world.wallMs + HOUR_MS
   world.run(HOUR_MS + 2 * STEP_MS)
 
   world.elect()
-  world.run(MINUTE_MS)
+  world.run(STEP_MS)
   expect(world.schedule.failed?.result?.error).toContain('the leader changed')
   world.run(HOUR_MS)
 
-  expect(listStartMinutes(world, dueMs)).toEqual([-60, 0, 11])
+  expect(listStartMinutes(world, dueMs)).toEqual([-60, 0, 1])
   expect(world.schedule.succeeded?.nodeId).toBe('m1')
 })
