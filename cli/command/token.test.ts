@@ -38,6 +38,13 @@ test('a token with a custom role is created, used, listed and removed', async ()
   expect((await cli('node ls', env)).err).toContain('the token is not valid')
 })
 
+test('a token that nobody can use over the network names the setting that is missing', async () => {
+  const { err } = await cli('token create anna --role deploy --stack shop')
+
+  expect(err).toContain('tsswarm route update --api-host HOST')
+  await cli('token rm anna')
+})
+
 test('a quota is set with flags, and shown in the list and to its holder', async () => {
   const flags = '--max-tasks 20 --max-cpu 2.5 --max-memory 8g'
   const env = { TSSWARM_TOKEN: (await cli(`token create q --role deploy ${flags}`)).out }

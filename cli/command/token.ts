@@ -198,7 +198,7 @@ async function createToken(invocation: Invocation): Promise<void> {
   const address = created.Address
   world.warn(
     address === ''
-      ? 'The token is shown only once. This manager does not accept tokens over the network yet: start it with --api tcp://0.0.0.0:2376.'
+      ? 'The token is shown only once. The swarm does not accept tokens over the network yet: run "tsswarm route update --api-host HOST" with a DNS name that points to it.'
       : `The token is shown only once. Use it with TSSWARM_HOST=${address} TSSWARM_TOKEN=<token>.`,
   )
   if (context !== undefined) world.warn(`Use the context with "docker --context ${context.name}".`)
