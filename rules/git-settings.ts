@@ -6,10 +6,11 @@ import { DAY_MS, MINUTE_MS, SECOND_MS } from '../lib/clock.ts'
 import { cleanPath } from '../lib/compose/host-path.ts'
 import { refusal } from '../lib/errors.ts'
 import { type BranchSettings, emptyBranchSettings } from '../proto/gen/branches.ts'
+import { DEFAULT_BRANCH } from './default-branch.ts'
 
 export const DEFAULT_BRANCH_SETTINGS: BranchSettings = {
   ...emptyBranchSettings,
-  branch: 'main',
+  branch: DEFAULT_BRANCH,
   everyMs: MINUTE_MS,
 }
 /** The variable that holds the commit's id in the Compose files. */
@@ -57,7 +58,7 @@ export function checkBranchSettings(settings: BranchSettings): void {
     throw refusal(`a following can have ${ITEMS_MAX} files, profiles and variables of each kind`)
   if (texts.some((text) => text.length > TEXT_LENGTH_MAX || text.includes('\0')))
     throw refusal(`a setting can have ${TEXT_LENGTH_MAX} characters, and no NUL character`)
-  if (BAD_BRANCH.test(branch)) throw refusal(`"${branch}" is not the name of a branch`)
+  if (BAD_BRANCH.test(branch)) throw refusal(`"${branch}" is not the name of a branch or a tag`)
   for (const path of [...files, ...variableFiles])
     if (/^(?:\/|\.\.?(?:\/|$)|-$)/.test(cleanPath(path)))
       throw refusal(`"${path}" is not a file of the repository: write its path from the root`)

@@ -3,6 +3,7 @@ import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { isCode, refusal, SwarmError } from '../../lib/errors.ts'
 import { type Json, textAt } from '../../lib/json/json.ts'
 import type { BranchJson } from '../../rules/api/following.ts'
+import { DEFAULT_BRANCH } from '../../rules/default-branch.ts'
 import type { Client } from '../client.ts'
 import type { Invocation } from '../command.ts'
 
@@ -24,7 +25,8 @@ export function findBranch(client: Client, stack: string): Promise<BranchJson | 
 }
 
 export function formatSource(branch: Pick<BranchJson, 'Settings'>): string {
-  return `${branch.Settings.Repository}#${branch.Settings.Branch ?? ''}`
+  const { Repository, Branch = DEFAULT_BRANCH } = branch.Settings
+  return Branch === DEFAULT_BRANCH ? Repository : `${Repository}#${Branch}`
 }
 
 /** Prints why the stacks of these tasks do not run the newest commits of their branches. */

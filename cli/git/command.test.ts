@@ -53,7 +53,7 @@ test('a commit that does not build ends the command with its output and the next
 
   expect(code).toBe(1)
   expect(err.split('\n')).toEqual([
-    `checking ${URL}#main`,
+    `checking ${URL}`,
     'building commit abcdef0',
     'cc: oops',
     'shop: commit abcdef0 is not tried again: exit code 2',
@@ -75,7 +75,25 @@ test('a repository that cannot be reached is an error, and shows in the list', a
   })
 
   expect([code, err]).toEqual([1, expect.stringContaining('stack shop cannot follow: no route')])
-  expect((await follow()).out).toMatch(/^shop +https:\S+#main +- +failing +local +no route$/m)
+  expect((await follow()).out).toMatch(/^shop +https:\S+\.git +- +failing +local +no route$/m)
+})
+
+test('a stack follows the default branch, unless it has been following main there', async () => {
+  const followAt = async (url: string, ...args: readonly string[]): Promise<string> => {
+    await follow('--detach', '--repository', url, ...args, 'shop')
+    return getBranch().settings.branch
+  }
+  expect(await followAt(URL, '--branch', 'main')).toBe('main')
+  // The repository may have no such branch, because no commit was found.
+  expect(await followAt(URL)).toBe('HEAD')
+
+  await followAt(URL, '--branch', 'main')
+  const { turn, following } = getBranch()
+  const { checksRequested } = following
+  report({ kind: 'checked', checked: { ...emptyBranchChecked, turn, checksRequested, head: HEAD } })
+
+  expect(await followAt(URL)).toBe('main')
+  expect(await followAt(`${URL}.other`)).toBe('HEAD')
 })
 
 test.each([

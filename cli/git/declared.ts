@@ -2,6 +2,7 @@
 import { isEqual } from '../../lib/equal.ts'
 import { compact, type Json, type JsonObject } from '../../lib/json/json.ts'
 import type { BranchSettingsJson } from '../../rules/api/following.ts'
+import { DEFAULT_BRANCH, FORMER_DEFAULT_BRANCH } from '../../rules/default-branch.ts'
 import { DEFAULT_BRANCH_SETTINGS } from '../../rules/git-settings.ts'
 import type { Invocation } from '../command.ts'
 import { findBranch, formatSource } from './branches.ts'
@@ -13,9 +14,10 @@ export async function followDeclared(
   declared: BranchSettingsJson,
   isPlan: boolean,
 ): Promise<void> {
-  const { branch: Branch, everyMs } = DEFAULT_BRANCH_SETTINGS
-  const Settings = { Branch, Interval: everyMs * 1e6, ...declared }
-  if (isEqual(withoutEmpty(Settings), (await findBranch(client, stack))?.Settings)) return
+  const Settings = { Interval: DEFAULT_BRANCH_SETTINGS.everyMs * 1e6, ...declared }
+  const stored = (await findBranch(client, stack))?.Settings
+  const names = declared.Branch ? [declared.Branch] : [DEFAULT_BRANCH, FORMER_DEFAULT_BRANCH]
+  if (names.some((Branch) => isEqual(withoutEmpty({ ...Settings, Branch }), stored))) return
   if (!isPlan) await client.ask('POST /stacks/:name/follow', { name: stack, body: Settings })
   const verb = isPlan ? 'would follow' : 'now follows'
   world.warn(`note: stack ${stack} ${verb} ${formatSource({ Settings })}`)

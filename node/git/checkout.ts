@@ -1,11 +1,12 @@
 /**
- * Finds the newest commit of a branch, and downloads the files of one commit without its history.
+ * Finds the commit of a branch or a tag, and downloads the files of one commit without its history.
  * `commit-files.ts` adds the submodules and the files in Git LFS.
  */
 import { chmod, mkdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { MIB } from '../../lib/amount.ts'
 import { messageOf, refusal, SwarmError } from '../../lib/errors.ts'
+import { DEFAULT_BRANCH } from '../../rules/default-branch.ts'
 import type { Git } from './git.ts'
 
 const FILES_MAX = 100_000
@@ -14,6 +15,8 @@ const SHA1_LENGTH = 40
 /** These attributes would make files grow after their sizes were checked. */
 const ATTRIBUTES = '* -ident -working-tree-encoding\n'
 const FETCH = ['fetch', '--quiet', '--no-tags', '--no-recurse-submodules']
+const HEADS = 'refs/heads/'
+const TAGS = 'refs/tags/'
 const ALL_REFS = ['refs/heads/*:refs/heads/*', 'refs/tags/*:refs/tags/*']
 
 export type Branch = { readonly repository: string; readonly branch: string }
@@ -39,16 +42,33 @@ export type Checkout = {
 
 type Clone = (...args: readonly string[]) => Promise<string>
 
-/** Returns the id of the branch's newest commit. */
-export async function findHead(git: Git, { repository, branch }: Branch): Promise<string> {
-  const ref = `refs/heads/${branch}`
-  const listed = await git(['ls-remote', '--heads', '--', repository, ref])
-  const [id] = listed.split('\n').flatMap((line) => (line.endsWith(`\t${ref}`) ? line : []))
-  const [commit] = /^(?:[\da-f]{40}|[\da-f]{64})(?=\t)/.exec(id ?? '') ?? []
-  if (commit !== undefined) return commit
-  throw new SwarmError(
+/** Returns the id of the branch's newest commit, or of the tag's commit. */
+export async function findHead(git: Git, branch: Branch): Promise<string> {
+  return (await getRef(git, branch)).commit
+}
+
+async function getRef(
+  git: Git,
+  { repository, branch }: Branch,
+): Promise<{ readonly ref: string; readonly commit: string }> {
+  const isFull = branch === DEFAULT_BRANCH || branch.startsWith(TAGS)
+  for (const ref of isFull ? [branch] : [HEADS + branch, TAGS + branch]) {
+    const kind = ref === DEFAULT_BRANCH ? [] : [ref.startsWith(TAGS) ? '--tags' : '--heads']
+    // A tag with a message is an object of its own, and the name with `^{}` gives its commit.
+    const names = [`${ref}^{}`, ref]
+    const lines = (await git(['ls-remote', ...kind, '--', repository, ...names])).split('\n')
+    const [line = ''] = names.flatMap((name) => lines.filter((each) => each.endsWith(`\t${name}`)))
+    const [commit] = /^(?:[\da-f]{40}|[\da-f]{64})(?=\t)/.exec(line) ?? []
+    if (commit !== undefined) return { ref, commit }
+  }
+  if (branch === DEFAULT_BRANCH)
+    throw refusal('the repository has no default branch: push one, or name a branch', 'not-found')
+  const listed = await git(['ls-remote', '--symref', '--', repository, DEFAULT_BRANCH])
+  const [, own] = /^ref: refs\/heads\/([!-~]{1,200})\tHEAD$/m.exec(listed) ?? []
+  const example = own === undefined ? '' : `, such as its default branch ${own}`
+  throw refusal(
+    `the repository has no branch or tag ${branch}: push it, or name another${example}`,
     'not-found',
-    `the repository has no branch ${branch}: push it, or name another`,
   )
 }
 
@@ -61,8 +81,9 @@ export async function checkOut(
   { repository, branch, commit }: Branch & { readonly commit: string },
   folder: string,
 ): Promise<(Checkout & { readonly subject: string }) | undefined> {
+  const { ref } = await getRef(git, { repository, branch })
   const clone = await newClone(git, commit, folder)
-  await clone(...FETCH, '--depth=1', '--', repository, `refs/heads/${branch}`)
+  await clone(...FETCH, '--depth=1', '--', repository, ref)
   const described = await clone('log', '-1', '--format=%H %<(200,trunc)%s', 'FETCH_HEAD')
   if (!described.startsWith(`${commit} `)) return undefined
   const checkout = await writeFiles(clone, commit, folder, { files: 0, bytes: 0 })

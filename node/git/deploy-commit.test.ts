@@ -255,10 +255,40 @@ describe('a check', () => {
     await expect(found).rejects.toThrow(message)
   })
 
-  test('names a missing branch', async () => {
+  test('names a missing branch, and the default one', async () => {
     const found = withRemote('shop', (git) => findHead(git, { ...remoteOf('shop'), branch: 'x' }))
 
-    await expect(found).rejects.toThrow('the repository has no branch x')
+    await expect(found).rejects.toThrow(/has no branch or tag x: .* its default branch main$/)
+  })
+
+  test('says that a repository has no commit yet', async () => {
+    const { name } = newRepository()
+    const found = withRemote(name, (git) => findHead(git, { ...remoteOf(name), branch: 'HEAD' }))
+
+    await expect(found).rejects.toThrow('the repository has no default branch')
+  })
+
+  test.each([
+    ['the default branch', 'HEAD', 'new'],
+    ['a tag', 'plain', 'old'],
+    ['a tag with a message', 'signed', 'old'],
+    ['a branch before a tag of its name', 'master', 'new'],
+    ['a tag by its full name', 'refs/tags/master', 'old'],
+  ])('finds %s, and its checkout has that commit', async (_, branch, subject) => {
+    const repository = newRepository()
+    repository.commit('old', { a: 'old' })
+    for (const tag of [['plain'], ['-m', 'a release', 'signed'], ['master']])
+      repository.git(['tag', ...tag])
+    repository.commit('new', { a: 'new' })
+    repository.git(['branch', '--move', 'master'])
+    const remote = { ...remoteOf(repository.name), branch }
+
+    const checkout = await withRemote(repository.name, async (git) => {
+      const commit = await findHead(git, remote)
+      return checkOut(git, { ...remote, commit }, mkdtempSync(join(root, 'checkout-')))
+    })
+
+    expect(checkout?.subject).toBe(subject)
   })
 
   test('uses no other transport than that of the address', async () => {

@@ -20,7 +20,7 @@ export type BranchSettingsJson = Infer<typeof BranchSettingsJson>
 const BranchSettingsJson = object(
   { Repository: text },
   {
-    Branch: text,
+    Branch: about(text, 'a branch or a tag; HEAD stands for the default branch'),
     Files: texts,
     Profiles: texts,
     EnvFiles: texts,

@@ -9,7 +9,7 @@ import { joinParts } from './secrets.js'
 export function toGitForm(stored) {
   return {
     repository: stored?.Repository ?? '',
-    branch: stored?.Branch ?? 'main',
+    branch: stored?.Branch === 'HEAD' ? '' : (stored?.Branch ?? ''),
     files: stored?.Files?.join(', ') ?? '',
     token: '',
     authority: '',
@@ -48,7 +48,7 @@ export function describeFollowing(form, { stored, keepsSecret, secretName }) {
   const body = {
     ...stored,
     Repository: form.repository.trim(),
-    Branch: form.branch.trim(),
+    Branch: form.branch.trim() || undefined,
     Files: splitLines(form.files.replaceAll(',', '\n')),
     CredentialsSecret: (keepsSecret ? stored?.CredentialsSecret : secrets[0]?.name) ?? '',
   }
@@ -56,7 +56,7 @@ export function describeFollowing(form, { stored, keepsSecret, secretName }) {
   const flags = Object.entries({
     // An address with a login in it is refused, and must not be shown a second time.
     repository: [body.Repository.replace(/^(https:\/\/)[^/]*@/i, '$1') || 'URL'],
-    branch: [body.Branch === 'main' ? '' : body.Branch],
+    branch: [body.Branch],
     file: body.Files,
     'credentials-secret': [body.CredentialsSecret],
     'webhook-secret': [body.WebhookSecret],

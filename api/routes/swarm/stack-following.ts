@@ -1,6 +1,10 @@
 /** Lets stacks follow the branches of Git repositories (docs/deploy-from-git.md). */
-import { toBranch } from '../../../manager/model/following/branches.ts'
+
+import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../../../manager/model/cluster-version.ts'
+import { findBranch, toBranch } from '../../../manager/model/following/branches.ts'
+import type { View } from '../../../manager/store/view.ts'
 import type { BranchAction, BranchChange } from '../../../proto/gen/branches.ts'
+import { DEFAULT_BRANCH, FORMER_DEFAULT_BRANCH } from '../../../rules/default-branch.ts'
 import { branchSettings, branchToJson } from '../../git/branch-json.ts'
 import { type Api, type Route, readView } from '../../route.ts'
 import { serve } from '../../serve.ts'
@@ -14,9 +18,12 @@ export const stackFollowingRoutes: readonly Route[] = [
     found.sort((left, right) => (left.stack < right.stack ? -1 : 1))
     return found.map((each) => branchToJson(view, ask.caller, toBranch(each)))
   }),
-  serve('POST /stacks/:name/follow', (api, _ask, { name, body }) =>
-    write(api, name, { kind: 'follow', follow: branchSettings.read(body, '') }),
-  ),
+  serve('POST /stacks/:name/follow', async (api, _ask, { name, body }) => {
+    const settings = branchSettings.read(body, '')
+    const branch =
+      body.Branch ?? chooseBranch(await api.backend.read('linearizable'), name, settings.repository)
+    return write(api, name, { kind: 'follow', follow: { ...settings, branch } })
+  }),
   serve('DELETE /stacks/:name/follow', (api, _ask, { name }) => act(api, name, 'remove')),
   serve('POST /stacks/:name/follow/pause', (api, _ask, { name }) => act(api, name, 'pause')),
   serve('POST /stacks/:name/follow/resume', (api, _ask, { name, retry }) =>
@@ -27,6 +34,16 @@ export const stackFollowingRoutes: readonly Route[] = [
     Checking: await api.receiveWebhook(name, ask),
   })),
 ]
+
+/** A stack that has followed `main` stays there, so that the same command deploys the same code. */
+function chooseBranch(view: View, stack: string, repository: string): string {
+  const { settings, head } = findBranch(view, stack) ?? {}
+  const staysOnMain =
+    settings?.repository === repository && settings.branch === FORMER_DEFAULT_BRANCH && head !== ''
+  return staysOnMain || !supportsVersion(view, SAFE_DEPLOYMENTS_SINCE)
+    ? FORMER_DEFAULT_BRANCH
+    : DEFAULT_BRANCH
+}
 
 function act(api: Api, stack: string, action: BranchAction): Promise<void> {
   return write(api, stack, { kind: 'action', action })
