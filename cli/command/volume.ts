@@ -6,8 +6,8 @@
 import { formatDiskSize } from '../../lib/amount.ts'
 import { labelsAt, listAt, numberAt, textAt } from '../../lib/json/json.ts'
 import { encodeFilters } from '../client.ts'
-import { type CommandSpec, forEachArgument } from '../command.ts'
-import { confirm, confirmIfInteractive, FORCE_FLAG, listPresent, YES_FLAG } from '../confirm.ts'
+import type { CommandSpec } from '../command.ts'
+import { confirm, FORCE_FLAG, YES_FLAG } from '../confirm.ts'
 import { filterFlag, pruneFilterFlag, readFilters } from '../filters.ts'
 import { INSPECT_FLAGS, inspect } from '../inspect.ts'
 import { parseLabels } from '../service/label.ts'
@@ -124,9 +124,10 @@ const inspectCommand: CommandSpec = {
   examples: ["tsswarm volume inspect -f '{{.Mountpoint}}' data"],
   run: async ({ args, flags, world, client }) => {
     const { formatVolume } = await import('../pretty/volume.ts')
+    const { inspectVolume } = await import('../volume/elsewhere.ts')
     await inspect(world, flags, {
       refs: args,
-      find: (ref) => client.get(`/volumes/${encodeURIComponent(ref)}`),
+      find: (ref) => inspectVolume(client, ref),
       formatPretty: formatVolume,
     })
   },
@@ -135,22 +136,11 @@ const inspectCommand: CommandSpec = {
 const rmCommand: CommandSpec = {
   name: 'rm',
   aliases: ['remove'],
-  summary: 'Remove volumes and their data from this node',
+  summary: 'Remove volumes and their data',
   args: '<volume...>',
   flags: [{ flags: '-f, --force', help: 'Ignore missing volumes' }, YES_FLAG],
   examples: ['tsswarm volume rm data'],
-  run: async ({ args, flags, world, client }) => {
-    const lost = world.isStdinTty ? await listPresent(client, '/volumes', args) : []
-    if (lost.length > 0) {
-      const warning = `This will remove all data in ${lost.join(', ')}.`
-      await confirmIfInteractive(world, flags, { command: 'volume rm', warning })
-    }
-    await forEachArgument(args, async (ref) => {
-      const query = flags.has('force') ? { force: '1' } : {}
-      await client.delete(`/volumes/${encodeURIComponent(ref)}`, query)
-      world.print(flags.has('json') ? JSON.stringify({ Name: ref }) : ref)
-    })
-  },
+  run: async (given) => (await import('../volume/remove.ts')).removeVolumes(given),
 }
 
 const pruneCommand: CommandSpec = {

@@ -46,7 +46,10 @@ export function judgeVolumes(
       return volume.Nodes.filter(isLeaving).map((place) => ({
         host: place.Node,
         cause: `it has its own volume ${name}, of which no other node has a copy`,
-        fix: `save the data and run 'tsswarm volume rm ${name}' on the host, ${orForce}`,
+        fix:
+          place.NodeState === 'ready'
+            ? `save the data and run 'tsswarm --node ${place.Node} volume rm ${name}', ${orForce}`
+            : `start the host to save the data, ${orForce}`,
       }))
     if (home && isLeaving(home))
       return {

@@ -1,0 +1,49 @@
+/**
+ * `volume rm` removes the connected node's volume, as in Docker. If only one other node has the
+ * volume, it is removed there. That needs the user's consent, because a script that tidies each
+ * host must not delete another host's data.
+ */
+import { isCode, SwarmError } from '../../lib/errors.ts'
+import type { PlaceJson } from '../../rules/api/volume-status.ts'
+import { forEachArgument, type Invocation } from '../command.ts'
+import { confirmIfInteractive, listPresent } from '../confirm.ts'
+import { describeWhereabouts, findWhereabouts, type Whereabouts } from './elsewhere.ts'
+
+export async function removeVolumes({ args, flags, world, client }: Invocation): Promise<void> {
+  const isForced = flags.has('force')
+  const hasConsent = world.isStdinTty || flags.has('yes')
+  const present = hasConsent || isForced ? await listPresent(client, '/volumes', args) : args
+  const missing = new Map<string, Whereabouts | undefined>()
+  for (const name of args.filter((each) => !present.includes(each)))
+    missing.set(name, await findWhereabouts(client, name))
+  const findPlace = (name: string): PlaceJson | undefined => {
+    const [place, other] = missing.get(name)?.places ?? []
+    const mayLeave = !isForced && client.node === undefined && other === undefined
+    return mayLeave && place?.NodeState === 'ready' ? place : undefined
+  }
+
+  const lost = args.flatMap((name) => {
+    const place = findPlace(name)
+    if (place !== undefined) return `${name} (on ${place.Node})`
+    return present.includes(name) ? name : []
+  })
+  if (lost.length > 0) {
+    const warning = `This will remove all data in ${lost.join(', ')}.`
+    await confirmIfInteractive(world, flags, { command: 'volume rm', warning })
+  }
+
+  await forEachArgument(args, async (name) => {
+    const place = findPlace(name)
+    const asked = place === undefined ? client : client.atNode(place.NodeID)
+    await asked
+      .delete(`/volumes/${encodeURIComponent(name)}`, isForced ? { force: '1' } : {})
+      .catch(async (error: unknown) => {
+        const isMissing = place === undefined && isCode(error, 'not-found')
+        const found = isMissing ? await findWhereabouts(client, name) : undefined
+        throw found ? new SwarmError('not-found', describeWhereabouts(found, 'rm')) : error
+      })
+    const spared = isForced ? missing.get(name) : undefined
+    if (spared !== undefined) world.warn(`WARNING: ${describeWhereabouts(spared, 'rm')}`)
+    world.print(flags.has('json') ? JSON.stringify({ Name: name }) : name)
+  })
+}
