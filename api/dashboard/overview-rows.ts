@@ -5,6 +5,7 @@
 
 import { NANO_CPUS_PER_CPU } from '../../lib/amount.ts'
 import type { PortClosedOn } from '../../manager/model/closed-ports.ts'
+import { findBranch } from '../../manager/model/following/branches.ts'
 import { listAttachments, listPorts } from '../../manager/model/networks.ts'
 import { nameOfNode } from '../../manager/model/node.ts'
 import { newDirtyTest } from '../../manager/model/outdated-task.ts'
@@ -12,6 +13,7 @@ import { listReferences } from '../../manager/model/references.ts'
 import { getReservations } from '../../manager/model/resources.ts'
 import { countCanaryTasks } from '../../manager/model/routes/canary.ts'
 import { holdsFloating } from '../../manager/model/routes/floating.ts'
+import { findStackName, listRevisions } from '../../manager/model/stacks.ts'
 import { getState, isOfOldIteration } from '../../manager/model/task.ts'
 import { findCurrentStatus } from '../../manager/model/update-status.ts'
 import type { View } from '../../manager/store/view.ts'
@@ -173,7 +175,22 @@ function findRollout(view: View, service: Service, active: readonly Task[]): Rol
     Started: status.startedMs,
     Completed: status.completedMs,
     UpToDate: active.filter((task) => getState(task) === 'running' && !isOld(task)).length,
+    Revision: service.specVersion,
+    Commit: findCommit(view, service),
   }
+}
+
+function findCommit(view: View, service: Service): string | undefined {
+  const stack = findStackName(service)
+  const branch = stack === undefined ? undefined : findBranch(view, stack)
+  if (branch === undefined) return undefined
+  const name = service.spec?.annotations?.name
+  // Later revisions of the stack have the same spec if they left the service alone.
+  const first = listRevisions(view, branch.stack).findLast(({ services, specVersions }) => {
+    const at = services.findIndex(({ annotations }) => annotations?.name === name)
+    return specVersions[at] === service.specVersion
+  })
+  return first && branch.commits.find(({ revision }) => revision === first.revision)?.commit
 }
 
 /**

@@ -83,6 +83,10 @@ export type Rollout = {
   readonly Completed: number
   /** The number of running tasks that use the current spec. */
   readonly UpToDate: number
+  /** The revision of the service that is rolled out, as its history numbers it. */
+  readonly Revision: number
+  /** The commit of a followed branch that has made this revision. */
+  readonly Commit?: string | undefined
 }
 
 /** The tag or the range of versions that a service follows. */

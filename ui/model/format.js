@@ -44,6 +44,16 @@ export function shortImage(image) {
 }
 
 /**
+ * Like `shortImage`, but keeps the start of the digest if only that tells it from `other`.
+ * @param {string} image @param {string} other
+ */
+export function shortImageBeside(image, other) {
+  const name = shortImage(image)
+  const [, digest] = /@\w+:(\w{1,12})/.exec(image) ?? []
+  return digest && image !== other && name === shortImage(other) ? `${name}@${digest}` : name
+}
+
+/**
  * Formats a `tsswarm` command line, and quotes its arguments for a shell.
  * @param {readonly string[]} words
  */

@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest'
 import { splitStyles } from './ansi.js'
 import { applyLine, findNode } from './cluster-state.js'
 import { describeEvent } from './events.js'
-import { escapeControls, formatBytes, formatCommand } from './format.js'
+import { escapeControls, formatBytes, formatCommand, shortImageBeside } from './format.js'
 import { LINES_MAX, mergeLines, newLogParser } from './log-lines.js'
 import { readCondition } from './released-nodes.js'
 import {
@@ -91,6 +91,7 @@ const ROLLOUT = {
   Started: 1,
   Completed: 0,
   UpToDate: 0,
+  Revision: 2,
 }
 const Canary = { Percent: 10, Running: 1, Desired: 1, IsReady: true }
 const ROLLED_BACK = { ...ROLLOUT, State: 'rollback-completed', Completed: 2 }
@@ -444,4 +445,12 @@ test('the values of variables in a Compose file are hidden, also over several li
 `
 
   expect(hideVariables(file.replace(/[<>]/g, ''))).toBe(file.replace(/<.*>/g, '••••••'))
+})
+
+test.each([
+  ['web:latest@sha256:0123456789abcdef', 'web:latest@sha256:fe', 'web:latest@0123456789ab'],
+  ['web:2@sha256:0123456789abcdef', 'web:1@sha256:fe', 'web:2'],
+  ['web:latest', 'web:latest@sha256:fe', 'web:latest'],
+])('beside another image, %s shows its digest only if it must: %s', (image, other, shown) => {
+  expect(shortImageBeside(image, other)).toBe(shown)
 })

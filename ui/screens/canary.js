@@ -3,7 +3,7 @@ import { call } from '../data/api.js'
 import { may } from '../data/caller.js'
 import { usage } from '../data/usage.js'
 import { html } from '../html.js'
-import { shortImage } from '../model/format.js'
+import { shortImageBeside } from '../model/format.js'
 import { sumTraffic } from '../model/routes.js'
 import { Ago } from '../widgets/basics.js'
 import { Section } from '../widgets/details.js'
@@ -40,7 +40,8 @@ export function Canary({ service, canary }) {
           { title: 'Version', width: 10, show: ({ ID }) => ID },
           {
             title: 'Image',
-            show: ({ image }) => html`<code title=${image}>${shortImage(image)}</code>`,
+            show: ({ image }) =>
+              html`<code title=${image}>${shortImageBeside(image, image === service.Image ? service.PreviousImage : service.Image)}</code>`,
           },
           {
             title: 'Tasks',

@@ -2,7 +2,7 @@
 import { nowMs } from '../data/cluster.js'
 import { html } from '../html.js'
 import { nameOfNode } from '../model/cluster-state.js'
-import { formatDuration, shortImage } from '../model/format.js'
+import { formatDuration, shortImageBeside } from '../model/format.js'
 import { describeTask, statusOfRollout, statusOfTask } from '../model/status.js'
 import { listSegments, listSlots } from '../model/timeline.js'
 import { Ago, Badge } from '../widgets/basics.js'
@@ -25,7 +25,7 @@ const SLOTS_SHOWN = 20
 export function Rollout({ state, service, tasks }) {
   const { Rollout: rollout, Desired, Image, PreviousImage } = service
   if (rollout === undefined) return undefined
-  const { Started, Completed, UpToDate, Message, IsPlain } = rollout
+  const { Started, Completed, UpToDate, Message, IsPlain, Revision, Commit } = rollout
   const status = statusOfRollout(rollout)
   const endMs = Math.max(Completed || nowMs.value, Started + 1)
   const done = Math.min(UpToDate, Desired)
@@ -35,7 +35,8 @@ export function Rollout({ state, service, tasks }) {
         <div class="row">
           <span role="status"><${Badge} ...${status} /></span>
           <strong>${done} of ${Desired} up to date</strong>
-          ${PreviousImage !== '' && PreviousImage !== Image && html`<code>${shortImage(PreviousImage)} → ${shortImage(Image)}</code>`}
+          <span>revision ${Revision}${Commit && html`, commit <code title=${Commit}>${Commit.slice(0, 7)}</code>`}</span>
+          ${PreviousImage !== '' && PreviousImage !== Image && html`<code>${shortImageBeside(PreviousImage, Image)} → ${shortImageBeside(Image, PreviousImage)}</code>`}
           <span class="muted end">started <${Ago} ms=${Started} />${Completed > 0 && `, took ${formatDuration(Completed - Started)}`}</span>
         </div>
         <span class="bar"><i class=${status.tone} style=${{ width: `${(100 * done) / (Desired || 1)}%` }} /></span>
