@@ -7,7 +7,7 @@ import { createServer } from 'node:http'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
-import { type Pin, readPackages } from './pinned-packages.ts'
+import { type Pin, readPackages, toDependency } from './pinned-packages.ts'
 import { packTarball } from './tarball.ts'
 
 const tarball = await packTarball(
@@ -67,6 +67,16 @@ test('readPackages() reads a package that npm has installed in another place', a
   install('1.0.0')
 
   expect(await read()).toEqual([`${PIN.path}/main.js installed`])
+})
+
+test('readPackages() reads a nested package that npm has installed under its alias', async () => {
+  install('1.0.1')
+  const [alias, spec] = toDependency(PIN)
+  put(`node_modules/tsswarm/node_modules/${alias}/package.json`, '{"version":"1.0.0"}')
+  put(`node_modules/tsswarm/node_modules/${alias}/main.js`, 'alias')
+
+  expect(spec).toBe('npm:@x/inner@1.0.0')
+  expect(await read()).toEqual([`${PIN.path}/main.js alias`])
 })
 
 test('readPackages() downloads a package that is installed in another version', async () => {

@@ -1,8 +1,9 @@
 /**
  * Reads the npm packages that a release contains: the libraries and Node.js. `pins.json` repeats
  * their entries of package-lock.json, because npm publishes no lock file. A package that is
- * installed in its pinned version is read from the disk. The user's npm downloads any other one, so
- * the user's registry, proxy and credentials apply. Without npm, it comes straight from the registry.
+ * installed in its pinned version is read from the disk. package.json names all of these versions,
+ * so that npm installs them. The user's npm downloads any other package, so the user's registry,
+ * proxy and credentials apply. Without npm, it comes straight from the registry.
  */
 import { execFile } from 'node:child_process'
 import { createHash } from 'node:crypto'
@@ -78,9 +79,20 @@ function specOf(pin: Pin): string {
   return `${nameOf(pin)}@${pin.version}`
 }
 
-/** Looks in two places of each folder, because npm may nest a package or move it to the top. */
+/**
+ * Returns the name and the value of the dependency in package.json that makes npm install the pin.
+ * A name can have only one version there, so a nested package gets an alias.
+ */
+export function toDependency(pin: Pin): readonly [string, string] {
+  const name = nameOf(pin)
+  if (pin.path === `node_modules/${name}`) return [name, pin.version]
+  return [`pinned-${name.replace('@', '').replace('/', '-')}-${pin.version}`, `npm:${specOf(pin)}`]
+}
+
+/** Looks in several places of each folder, because npm may nest a package or move it to the top. */
 function findInstalled(pin: Pin, folder: string): string | undefined {
-  const found = [join(folder, pin.path), join(folder, 'node_modules', nameOf(pin))].find((path) => {
+  const tops = [nameOf(pin), toDependency(pin)[0]].map((name) => join(folder, 'node_modules', name))
+  const found = [join(folder, pin.path), ...tops].find((path) => {
     const manifest = join(path, 'package.json')
     if (!existsSync(manifest)) return false
     return textAt(parseJson(readFileSync(manifest, 'utf8')), 'version') === pin.version

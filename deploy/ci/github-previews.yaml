@@ -34,7 +34,7 @@ jobs:
     timeout-minutes: 60
     steps:
       - name: Install tsswarm
-        run: command -v tsswarm || npm install --global "$TSSWARM_PACKAGE"
+        run: command -v tsswarm || npm install --global --allow-git=all --allow-remote=all "$TSSWARM_PACKAGE"
       - if: github.event.action != 'closed'
         uses: actions/checkout@v4
         with:

@@ -39,7 +39,7 @@ build:
     TSSWARM_ID_TOKEN:
       aud: $TSSWARM_HOST
   before_script:
-    - command -v tsswarm || npm install --global "$TSSWARM_PACKAGE"
+    - command -v tsswarm || npm install --global --allow-git=all --allow-remote=all "$TSSWARM_PACKAGE"
 
 preview:
   extends: .swarm
