@@ -3,6 +3,7 @@
  * removal waits for them. Otherwise the removal fails immediately.
  */
 import { expect, test, vi } from 'vitest'
+import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import { ApiClient } from '../../test/api-client.ts'
 import { SMALL_WORLD, TestBackend } from '../../test/backend.ts'
@@ -16,6 +17,11 @@ const WEB: Part<Task> = {
   networks: [{ networkId: 'front', addresses: ['10.0.0.4/24'] }],
 }
 const STOPPED = task({ ...WEB, desiredState: 'shutdown', status: { state: 'shutdown' } })
+const DOWN = node({ id: 'node2', description: { hostname: 'h2' }, status: { state: 'down' } })
+const OF_STACK = network({
+  id: 'front',
+  spec: { annotations: { name: 'shop_front', labels: new Map([[STACK_LABEL, 'shop']]) } },
+})
 
 function newClient(part: World): ApiClient {
   const front = network({ id: 'front', spec: { annotations: { name: 'front' } } })
@@ -47,23 +53,21 @@ test.each([
 })
 
 test.each([
-  ['that are wanted', { tasks: [task(WEB)], services: [service({ id: 'web' })] }],
+  ['that are wanted', { tasks: [task(WEB)], services: [service({ id: 'web' })] }, ''],
   [
     'of a node that is away',
-    {
-      tasks: [task(WEB)],
-      nodes: [
-        ...(SMALL_WORLD.nodes ?? []).slice(0, 1),
-        node({ id: 'node2', status: { state: 'down' } }),
-      ],
-    },
+    { tasks: [task(WEB)], nodes: [...(SMALL_WORLD.nodes ?? []).slice(0, 1), DOWN] },
+    ' on node h2, which is down',
   ],
-] as const)('DELETE /networks/{id} is refused at once because of tasks %s', async (_name, part) => {
-  expect(await newClient(part).ask('DELETE /networks/front')).toMatchObject({
-    status: 400,
-    body: { message: 'network front is in use by task web.1.t1' },
-  })
-})
+] as const)(
+  'DELETE /networks/{id} is refused at once because of tasks %s',
+  async (_name, part, more) => {
+    expect(await newClient(part).ask('DELETE /networks/front')).toMatchObject({
+      status: 400,
+      body: { message: `network front is in use by task web.1.t1${more}` },
+    })
+  },
+)
 
 test('DELETE /networks/{id} waits as long as a task may take to stop', async () => {
   const slow = task({
@@ -81,4 +85,32 @@ test('DELETE /networks/{id} waits as long as a task may take to stop', async () 
   expect((await removing).status).toBe(204)
   expect(Math.max(...timers.mock.calls.map(([, ms]) => ms ?? 0))).toBeGreaterThan(300_000)
   timers.mockRestore()
+})
+
+test("the removal of a stack's network waits only for the nodes that stay up", async () => {
+  const near = { ...WEB, id: 't2', nodeId: 'node1' }
+  const client = newClient({ networks: [OF_STACK], tasks: [task(WEB), task(near)] })
+
+  const removing = client.ask('DELETE /networks/front')
+  await client.ask('GET /networks/front')
+  client.backend.commit([{ kind: 'update', table: 'nodes', object: DOWN }])
+  await client.ask('GET /networks/front')
+  const stopped = task({ ...near, desiredState: 'shutdown', status: { state: 'shutdown' } })
+  client.backend.commit([{ kind: 'update', table: 'tasks', object: stopped }])
+
+  expect((await removing).status).toBe(204)
+})
+
+test('the removal of a stack succeeds while a node is down, and names it each time', async () => {
+  const client = newClient({ networks: [OF_STACK], tasks: [task(WEB)] })
+  client.backend.commit([{ kind: 'update', table: 'nodes', object: DOWN }])
+  // The backend's agents would also stop the tasks of a node that is down.
+  vi.spyOn(client.backend, 'play').mockReturnValue()
+  const Warnings = [expect.stringMatching(/on node h2, which is down: network shop_front stays/)]
+
+  for (let round = 0; round < 2; round++)
+    expect(await client.ask('DELETE /tsswarm/v1/stacks/shop')).toMatchObject({
+      status: 200,
+      body: { Changes: [], Warnings },
+    })
 })

@@ -4,13 +4,17 @@
  * stopping, and it does not retry.
  *
  * The removal does not wait for tasks on unreachable nodes, because those nodes cannot report that
- * a task has stopped.
+ * a task has stopped. A stack's network then stays (`manager/orchestrator/leftover-networks.ts`).
  */
 
 import { getStopGraceMs } from '../../manager/model/disconnect.ts'
-import { hasLeftNetworks } from '../../manager/model/networks.ts'
+import {
+  holdsNetwork,
+  isLeaving,
+  isOnAbsentNode,
+  listHolders,
+} from '../../manager/model/networks.ts'
 import type { View } from '../../manager/store/view.ts'
-import { isWanted } from '../../proto/task-state.ts'
 import type { Backend } from '../backend.ts'
 import { untilState } from './await-state.ts'
 
@@ -26,36 +30,13 @@ export async function untilTasksLeave(
   view: View,
   networkId: string,
 ): Promise<void> {
-  const leaving = [...view.tasks.list()]
-    .filter((task) => isOn(view, task.id, networkId))
-    .map(({ id }) => id)
-  if (leaving.length === 0 || !willEndSoon(view, leaving)) return
-  const graceMs = leaving.map((id) => getStopGraceMs(view.tasks.get(id)?.spec))
-  const hasLeft = (now: View): boolean => !leaving.some((id) => isOn(now, id, networkId))
+  const holders = listHolders(view, networkId)
+  const isAwaited = (now: View, id: string): boolean => {
+    const task = now.tasks.get(id)
+    return task !== undefined && holdsNetwork(task, networkId) && !isOnAbsentNode(now, task)
+  }
+  const hasLeft = (now: View): boolean => !holders.some(({ id }) => isAwaited(now, id))
+  if (hasLeft(view) || !holders.every((task) => isLeaving(view, task))) return
+  const graceMs = holders.map(({ spec }) => getStopGraceMs(spec))
   await untilState(backend, hasLeft, Math.max(...graceMs) + MARGIN_MS)
-}
-
-function isOn(view: View, taskId: string, networkId: string): boolean {
-  const task = view.tasks.get(taskId)
-  return (
-    task !== undefined &&
-    !hasLeftNetworks(task) &&
-    task.networks.some((network) => network.networkId === networkId)
-  )
-}
-
-/**
- * Returns whether all of these tasks are likely to end soon. That requires two things of each task:
- * - It was told to stop, or its service was removed.
- * - Its node is reachable.
- */
-function willEndSoon(view: View, taskIds: readonly string[]): boolean {
-  return taskIds.every((id) => {
-    const task = view.tasks.get(id)
-    if (task === undefined) return true
-    const isUnwanted =
-      !isWanted(task.desiredState) || view.services.get(task.serviceId) === undefined
-    const isAway = task.nodeId !== '' && view.nodes.get(task.nodeId)?.status?.state !== 'ready'
-    return isUnwanted && !isAway
-  })
 }

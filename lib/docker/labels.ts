@@ -15,3 +15,5 @@ export const TASK_NAME_LABEL = 'com.docker.swarm.task.name'
 
 /** Marks a volume that a preview has created, and that nothing else has used (docs/previews.md). */
 export const PREVIEW_LABEL = 'tsswarm.preview'
+/** Marks a removed stack's network that the managers remove once its last task has ended. */
+export const LEFTOVER_LABEL = 'tsswarm.leftover'

@@ -4,6 +4,7 @@
  * The special network "host", which is the node's own network, is never included.
  */
 
+import { LEFTOVER_LABEL, STACK_LABEL } from '../../lib/docker/labels.ts'
 import { MTU_OPTION } from '../../lib/docker/network-options.ts'
 import type { Network, NetworkAddress, Node, Service, Task } from '../../proto/gen/objects.ts'
 import type {
@@ -17,6 +18,7 @@ import type { PortConfig } from '../../proto/gen/types.ts'
 import { isTerminal, isWanted } from '../../proto/task-state.ts'
 import { ENCRYPTED_OPTION } from '../../rules/encryption.ts'
 import { isRouted } from '../../rules/routes/service-routes.ts'
+import type { Change } from '../store/change.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { CHANGING_NETWORKS_SINCE } from './cluster-version.ts'
@@ -213,4 +215,46 @@ export function listUndecidedNetworks(view: View): readonly Network[] {
   return [...view.networks.list()].filter(
     (network) => !isMacvlan(network) && network.spec?.options.has(ENCRYPTED_OPTION) !== true,
   )
+}
+
+/** Returns the tasks that may still have an address in the network. */
+export function listHolders(view: View, id: string): readonly Task[] {
+  return [...view.tasks.list()].filter((task) => holdsNetwork(task, id))
+}
+
+export function holdsNetwork(task: Task, id: string): boolean {
+  return !hasLeftNetworks(task) && task.networks.some(({ networkId }) => networkId === id)
+}
+
+/** Returns whether the task was told to stop, or its service was removed. */
+export function isLeaving(view: View, task: Task): boolean {
+  return !isWanted(task.desiredState) || view.services.get(task.serviceId) === undefined
+}
+
+/** Returns whether the task's node cannot report its end for now. */
+export function isOnAbsentNode(view: View, { nodeId }: Task): boolean {
+  return nodeId !== '' && view.nodes.get(nodeId)?.status?.state !== 'ready'
+}
+
+/** Returns whether only absent nodes keep a stack's network (`orchestrator/leftover-networks.ts`). */
+export function mayBeLeftOver(view: View, { spec }: Network, holders: readonly Task[]): boolean {
+  return (
+    spec?.annotations?.labels.has(STACK_LABEL) === true &&
+    holders.every((task) => isLeaving(view, task) && isOnAbsentNode(view, task))
+  )
+}
+
+export function isLeftover(network: Network | undefined): boolean {
+  return network?.spec?.annotations?.labels.has(LEFTOVER_LABEL) === true
+}
+
+/** Returns the change that sets or removes the mark, if one is needed. */
+export function markLeftover(network: Network, isMarked: boolean): readonly Change[] {
+  const { spec } = network
+  if (spec?.annotations === undefined || isLeftover(network) === isMarked) return []
+  const labels = new Map(spec.annotations.labels)
+  if (isMarked) labels.set(LEFTOVER_LABEL, '')
+  else labels.delete(LEFTOVER_LABEL)
+  const object = { ...network, spec: { ...spec, annotations: { ...spec.annotations, labels } } }
+  return [{ kind: 'update', table: 'networks', object }]
 }

@@ -4,11 +4,13 @@
  * get the desired state `remove`, and are deleted once no node can still be running them.
  *
  * The reaper also marks a task as orphaned if the task's node was removed, or is still down a day
- * after the task was told to stop. No node will report such a task's end.
+ * after the task was told to stop. No node will report such a task's end. It also removes the
+ * networks that only such tasks have kept (`leftover-networks.ts`).
  */
 import { DAY_MS, HOUR_MS } from '../../lib/clock.ts'
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
 import { compareTaskState, isTerminal, isWanted } from '../../proto/task-state.ts'
+import { isLeftover } from '../model/networks.ts'
 import { getState, isDead, isJobTask, withDesired, withManagerState } from '../model/task.ts'
 import { isUnderWay } from '../model/update-status.ts'
 import { mayWriteOn } from '../model/volumes/loss.ts'
@@ -16,6 +18,7 @@ import type { Change } from '../store/change.ts'
 import type { Reconcile, Round } from '../store/round.ts'
 import { slotKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
+import { planLeftover } from './leftover-networks.ts'
 import { getFencedUntilMs } from './lost-tasks.ts'
 import { isSlotKey, type KeyOutcome, NOTHING, newReconciler, serviceOfKey } from './reconciler.ts'
 import { findDone, getMaxAttempts, isAttempt } from './restart-policy.ts'
@@ -28,6 +31,7 @@ export const ORPHAN_MS: number = DAY_MS
  * Swarm's default.
  */
 const HISTORY_LIMIT = 5
+const NETWORK_KEY = 'network:'
 
 /**
  * Creates the reaper, the control loop that cleans up tasks:
@@ -39,9 +43,16 @@ const HISTORY_LIMIT = 5
 export function newReaper(): Reconcile {
   return newReconciler({
     listTouched,
-    reconcileKey: (round, key) =>
-      isSlotKey(key) ? trimSlot(round, key) : reconcileTask(round, key),
-    subjectOf: (key) => (isSlotKey(key) ? serviceOfKey(key) : { table: 'tasks', id: key }),
+    reconcileKey: (round, key) => {
+      if (key.startsWith(NETWORK_KEY))
+        return { changes: planLeftover(round.view, key.slice(NETWORK_KEY.length)) }
+      return isSlotKey(key) ? trimSlot(round, key) : reconcileTask(round, key)
+    },
+    subjectOf: (key) => {
+      if (key.startsWith(NETWORK_KEY))
+        return { table: 'networks', id: key.slice(NETWORK_KEY.length) }
+      return isSlotKey(key) ? serviceOfKey(key) : { table: 'tasks', id: key }
+    },
     keysPerRound: 500,
   })
 }
@@ -52,7 +63,8 @@ export function newReaper(): Reconcile {
  * because tasks created by a rolling update can be deleted only after the update ends.
  */
 function listTouched({ view, changed }: Round): Iterable<string> {
-  if (changed.all || changed.ids.clusters.size > 0) return listIds(view.tasks.list())
+  if (changed.all || changed.ids.clusters.size > 0)
+    return [...listIds(view.tasks.list()), ...listLeftoverKeys(view, listIds(view.networks.list()))]
   const ids = new Set(changed.ids.tasks)
   for (const nodeId of changed.ids.nodes)
     for (const id of listIds(view.tasks.by('node', nodeId))) ids.add(id)
@@ -61,8 +73,12 @@ function listTouched({ view, changed }: Round): Iterable<string> {
   return ids
 }
 
-function listIds(tasks: Iterable<Task>): readonly string[] {
-  return [...tasks].map((task) => task.id)
+function listIds(objects: Iterable<{ readonly id: string }>): readonly string[] {
+  return [...objects].map(({ id }) => id)
+}
+
+function listLeftoverKeys(view: View, networkIds: readonly string[]): readonly string[] {
+  return networkIds.filter((id) => isLeftover(view.networks.get(id))).map((id) => NETWORK_KEY + id)
 }
 
 function reconcileTask(round: Round, taskId: string): KeyOutcome {
@@ -70,12 +86,13 @@ function reconcileTask(round: Round, taskId: string): KeyOutcome {
   if (task === undefined) return NOTHING
   const changes = planCleanup(round, task)
   const key = changes.length === 0 && isDead(task) ? slotKey(task) : undefined
+  const networkIds = task.networks.map(({ networkId }) => networkId)
   const inWayMs = getBlockingUntilMs(round.view, task)
   return {
     changes,
     nextMs:
       inWayMs > round.now ? inWayMs : (getOrphanMs(round, task) ?? getExpiryMs(round.view, task)),
-    more: key === undefined ? [] : [key],
+    more: [...(key === undefined ? [] : [key]), ...listLeftoverKeys(round.view, networkIds)],
   }
 }
 

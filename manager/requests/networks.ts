@@ -9,7 +9,7 @@ import { MTU_OPTION } from '../../lib/docker/network-options.ts'
 import { refusal } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
 import type { NetworkCreate, NetworkRemove, NetworkRotateKeys } from '../../proto/gen/control.ts'
-import { emptyNetwork, type Network } from '../../proto/gen/objects.ts'
+import { emptyNetwork, type Network, type Task } from '../../proto/gen/objects.ts'
 import {
   type Annotations,
   emptyNetworkSpec,
@@ -20,7 +20,16 @@ import { ENCRYPTED_OPTION } from '../../rules/encryption.ts'
 import { IPV6_MTU_MIN } from '../../rules/vxlan.ts'
 import { rotateKeys } from '../model/keys/network-keys.ts'
 import { checkNetworkName, formatTaskName } from '../model/naming.ts'
-import { findIngress, hasLeftNetworks, listAttachments, usesIngress } from '../model/networks.ts'
+import {
+  findIngress,
+  isOnAbsentNode,
+  listAttachments,
+  listHolders,
+  markLeftover,
+  mayBeLeftOver,
+  usesIngress,
+} from '../model/networks.ts'
+import { nameOfNode } from '../model/node.ts'
 import { isUnderWay } from '../model/update-status.ts'
 import type { Handle } from '../store/handler.ts'
 import { nameKey } from '../store/schema.ts'
@@ -86,9 +95,12 @@ export const handleNetworkRemove: Handle<NetworkRemove> = (view, { id }) => {
     if (attachments.some(({ target }) => target === id))
       throw inUse(`service ${service}`, spec?.annotations)
   }
-  for (const task of view.tasks.list())
-    if (!hasLeftNetworks(task) && task.networks.some(({ networkId }) => networkId === id))
-      throw inUse(`task ${formatTaskName(task)}`, task.serviceAnnotations)
+  const holders = listHolders(view, id)
+  const task = holders.find((each) => !isOnAbsentNode(view, each)) ?? holders[0]
+  if (task !== undefined && !mayBeLeftOver(view, network, holders)) {
+    const absence = isOnAbsentNode(view, task) ? ` on ${describeAbsence(view, [task])}` : ''
+    throw inUse(`task ${formatTaskName(task)}${absence}`, task.serviceAnnotations)
+  }
   for (const { attachedAddresses, description } of view.nodes.list()) {
     const user = attachedAddresses.find(({ address }) => address?.networkId === id)
     if (user === undefined) continue
@@ -96,7 +108,20 @@ export const handleNetworkRemove: Handle<NetworkRemove> = (view, { id }) => {
       description?.attachments.find(({ containerId }) => containerId === user.containerId) ?? {}
     throw inUse(`container ${container} on node ${description?.hostname}`, undefined)
   }
-  return { changes: [{ kind: 'remove', table: 'networks', id }], reply: { id } }
+  if (task === undefined)
+    return { changes: [{ kind: 'remove', table: 'networks', id }], reply: { id } }
+  const warning = `tasks may still run on ${describeAbsence(view, holders)}: network ${name} stays until they have stopped or that node is removed, and then goes by itself`
+  return { changes: markLeftover(network, true), reply: { id, warnings: [warning] } }
+}
+
+function describeAbsence(view: View, tasks: readonly Task[]): string {
+  const names = [...new Set(tasks.map(({ nodeId }) => nodeId))].map((id) => {
+    const node = view.nodes.get(id)
+    return node === undefined ? id : nameOfNode(node)
+  })
+  return names.length === 1
+    ? `node ${names[0]}, which is down`
+    : `nodes ${names.sort().join(', ')}, which are down`
 }
 
 /**

@@ -98,11 +98,13 @@ function RemoveDialog({ stack, count, onClose }) {
     // Show errors as a notice too, because the dialog may already be closed. The dialog closes as
     // soon as the stack disappears from the screen, but removing the stack's networks can fail
     // after that.
-    await call('DELETE /stacks/:name', { name: stack }).catch((error) => {
+    const { Warnings = [] } = await call('DELETE /stacks/:name', { name: stack }).catch((error) => {
       notify('failed', `Cannot remove ${stack}: ${error.message}`)
       throw error
     })
     notify('running', `Removed ${stack}.`)
+    // The dialog has announced what the other warnings say.
+    for (const warning of Warnings) if (warning.startsWith('tasks may')) notify('waiting', warning)
     if (location.hash === screen) location.hash = href('stacks')
   }
   return html`

@@ -109,17 +109,20 @@ export const stackRoutes: readonly Route[] = [
     )
       throw new SwarmError('not-found', `nothing found in stack: ${name}`)
     const removed: ObjectChange[] = [...reply.objectChanges]
+    const warnings = [...reply.warnings]
     // The networks go last, because the tasks use them until they have stopped.
     for (const { id, spec } of networks) {
       await untilTasksLeave(api.backend, await api.backend.read('linearizable'), id)
-      await api.backend.write({ kind: 'networkRemove', networkRemove: { id } })
-      removed.push({ kind: 'network', name: spec?.annotations?.name ?? '', id, action: 'remove' })
+      const left = await api.backend.write({ kind: 'networkRemove', networkRemove: { id } })
+      warnings.push(...left.warnings)
+      if (left.warnings.length === 0)
+        removed.push({ kind: 'network', name: spec?.annotations?.name ?? '', id, action: 'remove' })
     }
     return {
       Name: name,
       Revision: 0,
       Changes: removed.map(changeToJson),
-      Warnings: reply.warnings.length > 0 ? reply.warnings : undefined,
+      Warnings: warnings.length > 0 ? warnings : undefined,
     }
   }),
   ...stackFileRoutes,
