@@ -33,6 +33,7 @@ import {
 import { volumeMount } from '../../test/volume-swarm.ts'
 import { addCommand } from '../command.ts'
 import { loadAll } from '../command-list.ts'
+import { formatProtection } from './protection.ts'
 
 function judge(view: View, isScoped = false): ProtectionJson {
   const sight = { wallMs: WALL_MS, isScoped, seesSwarmBackups: !isScoped }
@@ -496,6 +497,13 @@ test.each([
         ]
       : [],
   )
+})
+
+test('long names stay distinct in a narrow table', () => {
+  const others = ['mails', 'uploads'].map((end) => ({ key: `background-worker-for-${end}` }))
+  const lines = formatProtection(judgeShop({ others }), 60)
+
+  expect(lines.join('\n')).toMatch(/^….*-mails .*^….*-uploads /ms)
 })
 
 test('a service survives no better than those that it needs', () => {

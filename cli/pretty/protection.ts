@@ -67,6 +67,11 @@ function toCells(row: ServiceProtectionJson): readonly (readonly string[])[] {
   return [[Name], [Survival], [Loss], [Backups || '-'], open]
 }
 
+/** The names of a stack's services differ at their ends. */
+function cutStart(name: string, max: number): string {
+  return name.length <= max ? name : `…${name.slice(1 - max)}`
+}
+
 /** Narrows the widest column until the table fits. A long cell goes on in the next line. */
 function formatTable(rows: readonly (readonly (readonly string[])[])[], width: number): string[] {
   const widths = HEADER.map((_, at) =>
@@ -79,7 +84,9 @@ function formatTable(rows: readonly (readonly (readonly string[])[])[], width: n
   }
   const lines = rows.flatMap((row) => {
     const cells = widths.map((max, at) =>
-      (row[at] ?? []).flatMap((text) => wrap(text, max)).map((line) => ellipsis(line, max)),
+      (row[at] ?? [])
+        .flatMap((text) => wrap(text, max))
+        .map((line) => (at === 0 ? cutStart : ellipsis)(line, max)),
     )
     const length = Math.max(...cells.map((cell) => cell.length))
     return Array.from({ length }, (_, line) => cells.map((cell) => cell[line] ?? ''))
