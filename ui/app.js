@@ -109,6 +109,7 @@ function Screen({ screen, name, tab }) {
 function Navigation({ path }) {
   const [isOpen, setOpen] = useState(false)
   const count = problems.value.length
+  const isSerious = problems.value.some(({ Severity }) => Severity === 'problem')
   const offered = SECTIONS.filter(
     ({ needs, isOffered }) => (!needs || may(needs)) && (!isOffered || isOffered()),
   )
@@ -120,7 +121,7 @@ function Navigation({ path }) {
         (section, at) => html`
           <a href=${href(section.path)} class=${at < PHONE_SECTIONS ? undefined : 'further'} aria-current=${section.path === path ? 'page' : undefined} onClick=${() => setOpen(false)}>
             <${Icon} name=${section.path} />${section.label}
-            ${section.path === 'cluster' && count > 0 && html`<span class="count">${count}<span class="hidden"> problems</span></span>`}
+            ${section.path === 'cluster' && count > 0 && html`<span class=${isSerious ? 'count' : 'count mild'}>${count}<span class="hidden"> problems</span></span>`}
           </a>`,
       )}
       ${

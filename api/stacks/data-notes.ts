@@ -13,6 +13,7 @@ import { ImageHolders } from '../../manager/model/images/holders.ts'
 import { isJob } from '../../manager/model/mode.ts'
 import { isWaiting } from '../../manager/model/start-order.ts'
 import { listMounted, listTaskVolumes, mounterOf } from '../../manager/model/volumes/homes.ts'
+import { isLeftOutOnPurpose } from '../../manager/model/volumes/missed-paths.ts'
 import { nameKey } from '../../manager/store/schema.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { ObjectChange } from '../../proto/gen/control.ts'
@@ -92,8 +93,11 @@ export function describeData(
   const services = listServices(views.later, subjects)
   const seesData = may(caller, 'data:read')
   const { Warnings, Notes } = listVolumeNotes(views, seesData ? services : [])
-  const pathsOf = ({ spec }: Service): readonly string[] =>
-    subjects.get(spec?.annotations?.name ?? '') ?? []
+  const pathsOf = ({ spec }: Service): readonly string[] => {
+    const paths = subjects.get(spec?.annotations?.name ?? '') ?? []
+    const container = spec?.task?.container
+    return paths.filter((path) => !container || !isLeftOutOnPurpose(container, paths, path))
+  }
   const view = views.before ?? views.now
   const before = { view, services: listServices(view, subjects) }
   const later = { view: views.later, services }

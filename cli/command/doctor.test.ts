@@ -73,6 +73,17 @@ test.each<[string, Part, string, string, string]>([
     BARE,
   ],
   [
+    'a standby, and backups that have found no data yet',
+    {
+      ...STANDBY,
+      ...saved({ isEmpty: true, count: 0, oldestWallMs: 0, repository: '' }),
+      settings: { ...emptyVolumeSettings, ...STANDBY.settings, backup: backupTo() },
+    },
+    PROMOTE,
+    'no backup with data',
+    '',
+  ],
+  [
     'a cache',
     { settings: { ...emptyVolumeSettings, perNode: true } },
     'each node',

@@ -3,7 +3,7 @@
  * file, a pull request would replace the image that production runs or follows.
  */
 import type { Project } from '../../lib/compose/project.ts'
-import { toPreviewImage } from '../../lib/docker/preview-tags.ts'
+import { toPreviewImage } from '../../lib/stack/preview-tags.ts'
 import { at, type Json, objectAt, textAt, textsAt } from '../../lib/json/json.ts'
 import { fullNameOf, imageOf } from '../../lib/stack/map-build.ts'
 import type { Flags } from '../command.ts'

@@ -1,6 +1,6 @@
 /** Tests when the tag of a preview's build goes. */
 import { expect, test } from 'vitest'
-import { toPreviewImage } from '../../lib/docker/preview-tags.ts'
+import { toPreviewImage } from '../../lib/stack/preview-tags.ts'
 import { emptyImage, type Image } from '../../proto/gen/containerd/images.ts'
 import { BUILT_LABEL } from '../containerd/labels.ts'
 import { isPreviewBuild, PreviewBuilds } from './preview-builds.ts'

@@ -2,7 +2,7 @@
  * Selects the tags of the builds whose preview has ended (docs/previews.md). `pruner.ts` asks the
  * managers which of these tags a service or a revision needs, and removes the others.
  */
-import { isPreviewImage } from '../../lib/docker/preview-tags.ts'
+import { isPreviewImage } from '../../lib/stack/preview-tags.ts'
 import type { Image } from '../../proto/gen/containerd/images.ts'
 import { BUILT_LABEL } from '../containerd/labels.ts'
 import { digestOf } from './old-builds.ts'

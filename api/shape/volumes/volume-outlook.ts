@@ -4,13 +4,14 @@
  * without a home, and the data that is not in the volume.
  */
 import { isPreviewVolume } from '../../../manager/model/stack-settings/previews.ts'
+import { hasOwnBackup } from '../../../manager/model/volumes/backups.ts'
 import { isInDoubt } from '../../../manager/model/volumes/copies.ts'
 import { findNodeVolume } from '../../../manager/model/volumes/homes.ts'
 import { hasCompleteMirror } from '../../../manager/model/volumes/mirror-link.ts'
 import { listMissedPaths } from '../../../manager/model/volumes/missed-paths.ts'
 import { getOutlook } from '../../../manager/model/volumes/outlook.ts'
 import type { View } from '../../../manager/store/view.ts'
-import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
+import { emptyBackupStatus, type SwarmVolume } from '../../../proto/gen/volumes.ts'
 import type { OutlookJson } from '../../../rules/api/volume-status.ts'
 import { formatLoss } from '../../../rules/data/loss.ts'
 
@@ -33,9 +34,14 @@ export function describeOutlook(view: View, volume: SwarmVolume, wallMs: number)
       GoingBack:
         reachMs === undefined ? GoingBack : `no backup of ${missed}; of the volume, ${GoingBack}`,
     }
-  const withStandby = reachMs === undefined ? 'standby' : 'both'
+  // The backups of a volume that has had no data yet are as good as they can be.
+  const { isEmpty, count, checkError, place } = volume.backups ?? emptyBackupStatus
+  const isNew =
+    hasOwnBackup(volume) && isEmpty && count === 0 && checkError === '' && place !== 'own-disk'
+  const withStandby = reachMs === undefined && !isNew ? 'standby' : 'both'
+  const alone = rescue === 'backup' || isNew ? 'backup' : 'none'
   return {
-    Protection: rescue === 'none' || rescue === 'backup' ? rescue : withStandby,
+    Protection: rescue === 'none' || rescue === 'backup' ? alone : withStandby,
     AtRisk:
       lossMs === undefined
         ? 'all data'

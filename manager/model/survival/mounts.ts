@@ -13,6 +13,7 @@ import { isGlobal, isJob } from '../mode.ts'
 import { hostPortsOf } from '../reservations.ts'
 import { findDatabaseAt, findDatabaseByPath, findWriterLimit } from '../volumes/databases.ts'
 import { findVolume, listMounted, mounterOf } from '../volumes/homes.ts'
+import { isLeftOutOnPurpose } from '../volumes/missed-paths.ts'
 import { isShared } from '../volumes/placement.ts'
 import { findMirrorObstacle } from '../volumes/targets.ts'
 import { judgeHome } from './copies.ts'
@@ -75,21 +76,18 @@ function judgeUnmounted({ service, tasks, running }: Subject): readonly Finding[
   const targets = service.spec?.task?.container?.mounts.map(({ target }) => clean(target)) ?? []
   const reported = new Set(running.flatMap(({ status }) => status?.container?.imageVolumes ?? []))
   const paths = [...reported].map(clean)
-  const isAnyMounted = paths.some((path) => targets.includes(path))
+  const container = service.spec?.task?.container
   return paths
     .filter((path) => !targets.includes(path))
     .flatMap((path) => {
-      const isBelowMount = targets.some((target) => path.startsWith(`${target}/`))
-      return judgeScratch(service, path, {
-        isMounted: false,
-        isMeant: isAnyMounted && !isBelowMount,
-      })
+      const isMeant = container !== undefined && isLeftOutOnPurpose(container, paths, path)
+      return judgeScratch(service, path, { isMounted: false, isMeant })
     })
 }
 
 /**
- * A user who mounts an anonymous volume, or only some `VOLUME`s of an image, probably does not need
- * those files. That does not hold for a database.
+ * `isMeant` says that the user probably does not need the files. A database still starts empty,
+ * which is serious unless it is a cache.
  */
 function judgeScratch(
   service: Service,
@@ -99,7 +97,8 @@ function judgeScratch(
   const container = service.spec?.task?.container
   if (container === undefined || isJob(service)) return []
   const loss = { level: 'all', text: `files in ${path}` } as const
-  if (isMeant && findDatabaseAt(container, clean(path)) === undefined) return [{ loss }]
+  const isDatabase = findDatabaseAt(container, clean(path)) !== undefined
+  if (isMeant && !isDatabase) return [{ loss }]
   const what = isMounted ? 'an anonymous volume' : 'a VOLUME of its image without a mount'
   return [
     {
@@ -109,7 +108,7 @@ function judgeScratch(
       weakness: {
         Kind: 'mount',
         Message: `${nameOf(service)} loses ${path}, ${what}, whenever a task is replaced: save its files first, or mount a tmpfs there if they are not needed`,
-        IsSerious: true,
+        IsSerious: isMounted || !isMeant,
         ...toNamedVolume(service, path, isMounted),
       },
     },

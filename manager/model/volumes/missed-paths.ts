@@ -4,9 +4,11 @@
  */
 import { cleanPath } from '../../../lib/compose/host-path.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
+import type { ContainerSpec, Mount } from '../../../proto/gen/specs.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
 import type { View } from '../../store/view.ts'
+import { findDatabaseAt } from './databases.ts'
 import { listUserTasks } from './homes.ts'
 
 export type MissedPath = {
@@ -26,6 +28,29 @@ export function listMissedPaths(view: View, volume: SwarmVolume): readonly Misse
       if (startOf(task) > (last ? startOf(last) : 0)) last = task
     return last?.status?.container?.imageVolumes.length ? checkTask(last, volume.name) : []
   })
+}
+
+/**
+ * Returns whether the user probably does not need the files at a `VOLUME` of the image that has no
+ * mount. `declared` are all of those paths. The user has mounted another one, or runs a cache.
+ */
+export function isLeftOutOnPurpose(
+  container: ContainerSpec,
+  declared: readonly string[],
+  given: string,
+): boolean {
+  const path = clean(given)
+  const targets = container.mounts.map(({ target }) => clean(target))
+  if (targets.some((target) => path.startsWith(`${target}/`))) return false
+  const database = findDatabaseAt(container, path)
+  if (database === undefined) return declared.some((each) => targets.includes(clean(each)))
+  const line = [...container.command, ...container.args].join(' ')
+  const isMeantToSave = /--appendonly yes|--save ["']?[1-9]/.test(line)
+  return database === 'Redis' && !isMeantToSave && !container.mounts.some(isWritableVolume)
+}
+
+function isWritableVolume({ type, readOnly }: Mount): boolean {
+  return type === 'volume' && !readOnly
 }
 
 function checkTask(task: Task, name: string): readonly MissedPath[] {
