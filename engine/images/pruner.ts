@@ -10,7 +10,7 @@ import { readFile, rename, statfs, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { SERVICE_ID_LABEL } from '../../lib/docker/labels.ts'
-import { PREVIEW_TAG } from '../../lib/stack/preview-tags.ts'
+import { isPreviewImage, PREVIEW_TAG } from '../../lib/stack/preview-tags.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { integerAt, objectAt, parseJsonObject } from '../../lib/json/json.ts'
 import type { Log } from '../../lib/log.ts'
@@ -55,7 +55,6 @@ export type PrunerOptions = {
 
 /** After the managers could not be asked, a clean-up of many images does not wait for them again. */
 const UNASKED_MS = 10_000
-/** A node that has no build of a preview asks the managers nothing at these times. */
 const PREVIEW_LOOK_MS = 3_000
 
 type Use = { usedMs: number; readonly services: Map<string, number> }
@@ -77,6 +76,8 @@ export class Pruner {
   #askManagers: ListNeeded = async () => []
   #onRemoved: () => void = () => undefined
   #unaskedUntilMs = 0
+  /** When the node last had, or began to store, a build of a preview. Unknown until the first look. */
+  #previewSeenMs: number | undefined
   #pruning: Promise<void> | undefined
   /**
    * A promise that settles when the latest write to `images.json` has finished. The next write
@@ -111,6 +112,7 @@ export class Pruner {
    */
   async markUsed(name: string, serviceId: string | undefined): Promise<void> {
     await this.#loaded
+    if (isPreviewImage(name)) this.#previewSeenMs = performance.now()
     const known = this.#uses.get(name)
     const isNew = known === undefined || (serviceId !== undefined && !known.services.has(serviceId))
     const use = known ?? { usedMs: 0, services: new Map<string, number>() }
@@ -241,18 +243,22 @@ export class Pruner {
   }
 
   async #prunePreviews(): Promise<void> {
+    const { settledMs } = this.#options.retention
+    if (performance.now() > (this.#previewSeenMs ?? Infinity) + settledMs) return
     const list = async (): Promise<readonly Image[]> => {
       const filters = [`name~=":${PREVIEW_TAG}"`]
       const { images } = await this.#client.images.list({ filters }, inNamespace())
       return images.filter(isPreviewBuild)
     }
     // These looks are frequent, so the clean-up of all images reports what fails.
-    const tags = await list().catch(() => [])
+    const tags = await list().catch(() => undefined)
+    if (tags === undefined) return
+    this.#previewSeenMs = tags.length > 0 ? performance.now() : (this.#previewSeenMs ?? -Infinity)
     if (tags.length === 0) return
     const asked = tags.map((tag) => ({ name: tag.name, digest: digestOf(tag) }))
     const needed = await this.#askManagers(asked).catch(() => undefined)
     if (needed === undefined) return
-    const times = { nowMs: Date.now(), waitMs: this.#options.retention.settledMs }
+    const times = { nowMs: Date.now(), waitMs: settledMs }
     const ended = this.#previews.listEnded(tags, new Set(needed), times)
     if (ended.length === 0) return
     const users = await this.#listUsers()

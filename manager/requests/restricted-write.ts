@@ -38,6 +38,7 @@ import { checkBranchScope } from '../model/following/branches.ts'
 import { findBuilderMark } from '../model/images/builders.ts'
 import { checkLoginChange } from '../model/logins/rights.ts'
 import { listReferences, listVersions, REFERENCE_TABLES } from '../model/references.ts'
+import { toPreviewRequest } from '../model/stack-settings/preview-isolation.ts'
 import { readSettings } from '../model/stack-settings/settings.ts'
 import { listStackServices } from '../model/stacks.ts'
 import { findFallback, isSameWorkload } from '../model/workload.ts'
@@ -403,10 +404,11 @@ function checkNamed(view: View, caller: ApiCaller, body: Body): void {
   if (body.kind === 'configUpdate')
     check('config', body.configUpdate.id, view.configs.get(body.configUpdate.id)?.spec)
   if (body.kind !== 'stackDeploy') return
+  const { request } = toPreviewRequest(view, body.stackDeploy)
   for (const kind of ['secret', 'config'] as const)
-    for (const name of body.stackDeploy[REFERENCE_TABLES[kind]].map(nameOf))
+    for (const name of request[REFERENCE_TABLES[kind]].map(nameOf))
       for (const { spec } of listVersions(view, kind, name).slice(-1)) check(kind, name, spec)
-  for (const name of body.stackDeploy.networks.map(nameOf))
+  for (const name of request.networks.map(nameOf))
     for (const { spec } of view.networks.by('name', nameKey(name)))
       if (!isInScope(caller, labelsOf(spec)) && !hasGrant(caller, `network=${nameOf(spec)}`))
         check('network', name, spec)

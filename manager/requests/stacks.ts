@@ -37,6 +37,7 @@ import { hasJobFailed } from '../model/history/result.ts'
 import { occasionOf } from '../model/history/service-history.ts'
 import { findRollbackTarget } from '../model/history/stack-history.ts'
 import { listAttachments } from '../model/networks.ts'
+import { hasSafeguards } from '../model/production.ts'
 import { listVersions, REFERENCE_TABLES, REFERENCE_TABLES as TABLES } from '../model/references.ts'
 import { toPreviewRequest } from '../model/stack-settings/preview-isolation.ts'
 import { withStackRoutes } from '../model/stack-settings/route-labels.ts'
@@ -79,6 +80,7 @@ export function checkStackName(name: string): void {
 
 export const handleStackDeploy: Handle<StackDeploy> = (view, given, context) => {
   const handled = deploy(view, given, context)
+  if (!hasSafeguards(view)) return handled
   const after = viewAfter(view, handled.changes)
   checkSwaps({ before: view, after }, given.name, given.leavesVolumes)
   return handled

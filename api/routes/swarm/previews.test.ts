@@ -12,6 +12,8 @@ import { type Asker, inStack, specOf, TokenWorld } from '../../../test/token-wor
 const STACKS = '/tsswarm/v1/stacks'
 const CI = { Role: 'deploy', Stacks: ['shop-pr-*'] }
 
+const KEY = { ...inStack('shop', 'key'), Data: btoa('x') }
+
 function deploy(ask: Asker, stack: string, container: object = {}, more: object = {}) {
   const Services = [{ Spec: specOf(stack, 'web', container) }]
   return ask(`POST ${STACKS}/${stack}`, { Services, ExpiresSeconds: 30 * 86_400, ...more })
@@ -41,12 +43,7 @@ test("a pattern reaches its own stacks, and nothing of production's", async () =
     await deploy(ci, 'shop'),
     await deploy(ci, 'shop-pr'),
     await deploy(ci, 'shop-pr-3', { Secrets: [{ SecretName: 'shop_key', File }] }),
-    await deploy(
-      ci,
-      'shop-pr-3',
-      {},
-      { Secrets: [{ ...inStack('shop', 'key'), Data: btoa('x') }] },
-    ),
+    await deploy(ci, 'shop-pr-3', {}, { Secrets: [KEY], ExpiresSeconds: undefined }),
     await deploy(ci, 'shop-pr-3', {}, { Services: [{ Spec: external }] }),
     await deploy(ci, 'shop-pr-3', {}, route('shop.test/pay:80')),
     await ci(`POST ${STACKS}/shop/env/values`),
@@ -64,6 +61,23 @@ test("a pattern reaches its own stacks, and nothing of production's", async () =
   expect(world.audited).toContainEqual(
     expect.objectContaining({ Object: 'shop-pr-1', Expires: '30d' }),
   )
+})
+
+test("a pattern deploys a file with production's names, and gets objects of its own", async () => {
+  const world = await new TokenWorld().deploy()
+  const ci = await world.asNew(CI)
+  const before = await world.succeed('GET /secrets/shop_key')
+  const container = {
+    Secrets: [{ SecretName: 'shop_key', File: { Name: 'x', UID: '0', GID: '0', Mode: 256 } }],
+    Mounts: [{ Type: 'volume', Source: 'shop_data', Target: '/d' }],
+  }
+  const Secrets = [{ ...KEY, Labels: inStack('shop-pr-1', 'key').Labels }]
+
+  const { status, text } = await deploy(ci, 'shop-pr-1', container, { Secrets })
+
+  expect([status, text]).toEqual([200, expect.stringContaining('own secret shop-pr-1_shop_key')])
+  expect(text).toContain('own volume shop-pr-1_shop_data')
+  expect(await world.succeed('GET /secrets/shop_key')).toEqual(before)
 })
 
 test('one quota counts all stacks of a pattern', async () => {
