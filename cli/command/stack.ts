@@ -6,13 +6,7 @@
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { type Json, listAt } from '../../lib/json/json.ts'
 import { encodeFilters } from '../client.ts'
-import {
-  type CommandSpec,
-  type FlagSpec,
-  type Flags,
-  forEachArgument,
-  readFlag,
-} from '../command.ts'
+import { type CommandSpec, type FlagSpec, type Flags, readFlag } from '../command.ts'
 import { filterFlag, readFilters } from '../filters.ts'
 import { withActions } from '../follow/action-commands.ts'
 import { noteBranches } from '../git/branches.ts'
@@ -22,8 +16,8 @@ import { LOG_FLAGS } from '../log-flags.ts'
 import { newHistoryCommand } from '../service/history.ts'
 import { envCommands } from '../stack/env-commands.ts'
 import { expireCommand, formatExpiry, keepCommand } from '../stack/previews.ts'
-import { printNotes } from '../stack/print-notes.ts'
 import { PROJECT_FLAGS, readProject } from '../stack/project-flags.ts'
+import { rmCommand } from '../stack/remove-command.ts'
 import { STACK_ROUTE_FLAGS } from '../stack/route-flags.ts'
 import { WAIT_FLAGS } from '../stack/wait-flags.ts'
 import { fetchNames, printTasks, warnOfWaits } from '../task-table.ts'
@@ -263,23 +257,6 @@ const servicesCommand: CommandSpec = {
     if (services.length === 0) throw nothingFound(args[0])
     printServices(world, flags, services)
   },
-}
-
-const rmCommand: CommandSpec = {
-  name: 'rm',
-  aliases: ['remove', 'down'],
-  summary: 'Remove stacks and their networks, secrets and configs',
-  args: '<stack...>',
-  flags: [],
-  refused: { detach: 'networks can only be removed after the tasks have stopped' },
-  examples: ['tsswarm stack rm shop'],
-  run: ({ args, flags, world, client }) =>
-    forEachArgument(args, async (name) => {
-      const reply = await client.ask('DELETE /stacks/:name', { name })
-      printNotes(world, reply)
-      if (flags.has('json')) return world.print(JSON.stringify(reply))
-      for (const change of reply.Changes) world.print(`${change.Kind} ${change.Name}: removed`)
-    }),
 }
 
 export const stackCommands: readonly CommandSpec[] = [

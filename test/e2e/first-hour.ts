@@ -64,7 +64,7 @@ export function testFirstHour(getHosts: () => BareHosts, net: Net): void {
 
   afterAll(async () => {
     // The other tests of these hosts expect no stack.
-    await run('tsswarm stack rm shop; tsswarm swarm update --production=false --yes').finally(
+    await run('tsswarm stack rm --yes shop; tsswarm swarm update --production=false --yes').finally(
       () => {
         pebble?.signal('SIGKILL')
         dns?.close()
