@@ -7,6 +7,7 @@
  */
 
 import type { Now, ProbeResult } from '../engine/runtime/health.ts'
+import type { Observation } from '../engine/runtime/observation.ts'
 import type { Container, Exit, PullProgress } from '../engine/runtime/runtime.ts'
 import { assert } from '../lib/assert.ts'
 import type { SwarmError } from '../lib/errors.ts'
@@ -94,7 +95,8 @@ export type AgentInput =
    */
   | { readonly kind: 'pull-progress'; readonly id: number; readonly progress: PullProgress }
   | { readonly kind: 'probe-done'; readonly id: number; readonly result: ProbeResult }
-  | { readonly kind: 'listening'; readonly taskId: string }
+  /** `seen` is undefined if the look has failed. */
+  | { readonly kind: 'observed'; readonly taskId: string; readonly seen: Observation | undefined }
   /** The progress or the result of a job for a volume. */
   | { readonly kind: 'volume-report'; readonly jobId: string; readonly report: JobReport }
   | { readonly kind: 'exited'; readonly exit: Exit }
@@ -144,7 +146,7 @@ export type AgentOutput =
    * `probe-done` input, even if the check was cancelled.
    */
   | Extract<WorkerEffect, { readonly kind: 'probe' }>
-  /** Asks whether a task listens on a TCP port. If so, the caller sends a `listening` input. */
+  /** Tells the caller to look at a running task. The caller must then send an `observed` input. */
   | Extract<WorkerEffect, { readonly kind: 'check-listening' }>
   /**
    * Tells the caller to write `state` to disk, replacing the agent's saved state. When the write is
@@ -326,8 +328,8 @@ export class Agent {
       case 'probe-done':
         this.#worker.probeDone(input.id, input.result, this.#now)
         break
-      case 'listening':
-        this.#worker.listening(input.taskId)
+      case 'observed':
+        this.#worker.observed(input.taskId, input.seen, this.#now.nowMs)
         break
       case 'volume-report':
         this.#reportVolume(input.jobId, input.report)

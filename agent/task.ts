@@ -633,12 +633,14 @@ function afterStart(record: TaskRecord, started: Started | undefined, wallMs: nu
  * Marks a task as `running` after its container has started. Used only for tasks without a health
  * check.
  *
- * A task that is attached to a network is left in `starting` for a short time. This lets its
- * program open its ports before the load balancer sends it connections.
+ * A task that is attached to a network, or whose predecessor listened, is left in `starting`. This
+ * lets its program open its ports before it gets connections (`settling.ts`).
  */
 function asRunning(record: TaskRecord, wallMs: number): TaskRecord {
   const { state } = record.status
-  if (state === 'running' || (state === 'starting' && isOnNetworks(record))) return record
+  const mustSettle =
+    isOnNetworks(record) || (record.task.succession?.listeningPorts.length ?? 0) > 0
+  if (state === 'running' || (state === 'starting' && mustSettle)) return record
   return transition(record, { state: 'running', wallMs })
 }
 

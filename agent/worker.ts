@@ -19,6 +19,7 @@ import {
   type ProbeResult,
   scheduleForTask,
 } from '../engine/runtime/health.ts'
+import type { Look, Observation } from '../engine/runtime/observation.ts'
 import type { Container, Exit, Probe, PullProgress } from '../engine/runtime/runtime.ts'
 import { assert } from '../lib/assert.ts'
 import { type Backoff, backoffMs } from '../lib/backoff.ts'
@@ -38,7 +39,8 @@ import { compareTaskState, isTerminal, isWanted } from '../proto/task-state.ts'
 import { listVolumeMounts } from '../rules/volume-mounts.ts'
 import { Dependencies } from './dependencies.ts'
 import type { DurableState } from './durable-state.ts'
-import { beginCheck, explainWait, isSettled, newSettling, type Settling } from './settling.ts'
+import { Observations, withObservation } from './observations.ts'
+import { judgeSettling, newSettling, observePorts, type Settling } from './settling.ts'
 import {
   adopt,
   begin,
@@ -101,7 +103,7 @@ export type WorkerEffect =
       readonly task: Task
       readonly probe: Probe
     }
-  | { readonly kind: 'check-listening'; readonly taskId: string; readonly pid: number }
+  | { readonly kind: 'check-listening'; readonly look: Look }
   | { readonly kind: 'cancel'; readonly id: number }
   | { readonly kind: 'report'; readonly taskId: string; readonly status: TaskStatus }
   /** The task was removed from this node, and there is nothing more to report about it. */
@@ -167,6 +169,7 @@ export class Worker {
   readonly #random: Random
   readonly #log: Log
   readonly #dependencies = new Dependencies()
+  readonly #observations = new Observations()
   readonly #entries = new Map<string, Entry>()
   /**
    * The tasks that may have work to do. A task that runs steadily and has reported its status is
@@ -391,9 +394,15 @@ export class Worker {
       this.#update(entry, observeProbe(entry.record, result, now))
   }
 
-  listening(taskId: string): void {
+  /** Records the result of a look. `seen` is undefined if the look has failed. */
+  observed(taskId: string, seen: Observation | undefined, nowMs: number): void {
     const entry = this.#entries.get(taskId)
-    if (entry?.settling !== undefined) entry.settling = { ...entry.settling, checkMs: undefined }
+    if (entry !== undefined && seen !== undefined) {
+      if (entry.settling !== undefined) entry.settling = observePorts(entry.settling, seen, nowMs)
+      const record = withObservation(entry.record, seen)
+      if (record !== entry.record) this.#update(entry, record)
+    }
+    this.#observations.end(taskId, entry?.record, seen, nowMs)
   }
 
   exited(exit: Exit, wallMs: number): void {
@@ -466,9 +475,12 @@ export class Worker {
         this.#proceed(entry, effects, now)
         this.#probe(entry, effects, now)
       }
+      this.#observations.watch(entry.record, now.nowMs)
       this.#report(entry, effects)
       if (isSteady(entry.record) && entry.record.status === entry.reported) this.#busy.delete(entry)
     }
+    const looks = this.#observations.takeDue((id) => this.#entries.get(id)?.record, now.nowMs)
+    for (const look of looks) effects.push({ kind: 'check-listening', look })
     this.#dependencies.release(() => this.#listWaiting())
     return effects
   }
@@ -540,10 +552,11 @@ export class Worker {
 
   #update(entry: Entry, record: TaskRecord): void {
     if (mustBeDurable(entry.record, record)) entry.version = this.#durable.touch()
-    // Also save the record when the task becomes `running` or its health changes, so that a
-    // restarted daemon knows the task's state and health. The agent does not wait for this write.
+    // Also save the record when the task becomes `running`, or its health or activity changes, so
+    // that a restarted daemon knows them. The agent does not wait for this write.
     else if (!isRunning(entry.record) && isRunning(record)) this.#durable.touch()
     else if (entry.record.status.health !== record.status.health) this.#durable.touch()
+    else if (entry.record.status.activity !== record.status.activity) this.#durable.touch()
     entry.record = record
     this.#busy.add(entry)
   }
@@ -555,13 +568,19 @@ export class Worker {
       if (step === undefined) return
       switch (step.kind) {
         case 'become':
-          if (isAboutToStart(entry.record, step.record) && !this.#mayWrite(entry)) return
+          if (
+            isAboutToStart(entry.record, step.record) &&
+            !(this.#mayWrite(entry) && this.#findsVolumesFree(entry, effects, now.nowMs))
+          )
+            return
           this.#update(entry, step.record)
           break
-        case 'settle':
-          if (!this.#settle(entry, effects, now.nowMs)) return
-          this.#update(entry, step.record)
+        case 'settle': {
+          const settled = this.#settle(entry, step.record, effects, now.nowMs)
+          if (settled === undefined) return
+          this.#update(entry, settled)
           break
+        }
         case 'operate':
           if (this.#mayOperate(entry, step.operation, now.nowMs))
             effects.push(this.#operate(entry, step.operation))
@@ -588,17 +607,24 @@ export class Worker {
     }
   }
 
-  /** Returns whether the started task counts as running now. */
-  #settle(entry: Entry, effects: WorkerEffect[], nowMs: number): boolean {
-    const { task, status } = entry.record
-    entry.settling ??= newSettling(task, nowMs)
-    if (isSettled(entry.settling, nowMs)) return true
-    const checking = beginCheck(entry.settling, nowMs)
-    if (checking === undefined) return false
-    entry.settling = checking
-    effects.push({ kind: 'check-listening', taskId: task.id, pid: status.container?.pid ?? 0 })
-    this.#update(entry, explainWait(entry.record, checking, nowMs))
-    return false
+  /** Returns the record with which a started task goes on, or undefined if it has to wait. */
+  #settle(
+    entry: Entry,
+    running: TaskRecord,
+    effects: WorkerEffect[],
+    nowMs: number,
+  ): TaskRecord | undefined {
+    const { record } = entry
+    entry.settling ??= newSettling({ ...record.task, status: record.status }, nowMs)
+    const outcome = judgeSettling(entry.settling, nowMs)
+    if (outcome.kind === 'running') return running
+    if (outcome.kind === 'failed')
+      return { ...record, ending: { state: 'failed', error: outcome.error } }
+    const look = entry.settling.awaited && this.#observations.takeEager(record, nowMs)
+    if (look !== undefined) effects.push({ kind: 'check-listening', look })
+    if (outcome.reason !== '' && outcome.reason !== record.status.error)
+      this.#update(entry, { ...record, status: { ...record.status, error: outcome.reason } })
+    return undefined
   }
 
   /**
@@ -672,6 +698,26 @@ export class Worker {
           ({ name, isWritable }) => isWritable && names.includes(name),
         ))
     return this.#volumes.findHomes(task) !== undefined && ![...this.#busy].some(isInTheWay)
+  }
+
+  /**
+   * Returns whether the earlier tasks of the slot leave their volumes free, if the task depends on
+   * that. One that does not reports it, and the managers then stop it.
+   */
+  #findsVolumesFree({ record: { task } }: Entry, effects: WorkerEffect[], nowMs: number): boolean {
+    if (!task.succession?.needsFreeVolumes) return true
+    const names = listVolumeMounts(task).map(({ name }) => name)
+    return [...this.#entries.values()].every(({ record }) => {
+      const isEarlier = record.task.serviceId === task.serviceId && record.task.slot === task.slot
+      const mayRun = record.container === 'running' || record.status.state === 'starting'
+      const shares = (): boolean =>
+        listVolumeMounts(record.task).some(({ name }) => names.includes(name))
+      if (!isEarlier || !mayRun || !shares()) return true
+      const answer =
+        record.container === 'running' && this.#observations.checkVolumes(record, nowMs)
+      if (typeof answer === 'object') effects.push({ kind: 'check-listening', look: answer })
+      return answer === true
+    })
   }
 
   #hasDrained(entry: Entry, nowMs: number): boolean {

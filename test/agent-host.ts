@@ -3,7 +3,9 @@
  * complete, and can inspect what the agent sends. This file also has helpers that build task lists,
  * containers and saved agent states.
  */
+
 import { Agent, type AgentInput, type AgentNow, type AgentOutput } from '../agent/agent.ts'
+import type { Look } from '../engine/runtime/observation.ts'
 import type { Container } from '../engine/runtime/runtime.ts'
 import { SwarmError } from '../lib/errors.ts'
 import { silentLog } from '../lib/log.ts'
@@ -72,6 +74,8 @@ export class Host {
   /** The grace period of each `stop` operation. */
   readonly stopGraces: (number | undefined)[] = []
   readonly cancelled: number[] = []
+  /** The looks at tasks that the test has not answered. */
+  readonly looks: Look[] = []
   persists: Extract<AgentOutput, { kind: 'persist' }>[] = []
   /** The state that the agent last wrote to its simulated disk. */
   saved: Uint8Array | undefined
@@ -217,6 +221,7 @@ export class Host {
     } else if (output.kind === 'persist')
       this.persists.push({ ...output, state: output.state.slice() })
     else if (output.kind === 'cancel') this.cancelled.push(output.id)
+    else if (output.kind === 'check-listening') this.looks.push(output.look)
     else if (output.kind === 'probe') this.probes.push(output.id)
     else if (output.kind === 'send') {
       this.sent.push(output.message.body)

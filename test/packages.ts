@@ -49,6 +49,7 @@ export const OTHER_COMMANDS: readonly string[] = [
   'pg_ctlcluster:postgresql',
   'pgbackrest:pgbackrest',
   'sqlite3:sqlite3',
+  'nginx:nginx',
   'rclone:rclone',
   'fusermount:fuse3',
   'qemu-storage-daemon:qemu-system-common',

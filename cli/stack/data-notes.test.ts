@@ -184,35 +184,34 @@ test.each([
   const warning =
     /^warning: .*shop_db can start on another node, where \/srv\/db has other data.*\n$/
 
-  for (const err of await planAndDeploy(fileOf(db))) expect(err).toMatch(isWarned ? warning : /^$/)
+  for (const err of await planAndDeploy(fileOf(db)))
+    expect(err).toMatch(isWarned ? warning : /^(?!.*warning)/s)
 })
 
 describe('start-first', () => {
-  const WARNING = 'with start-first, two tasks of db write to volume w during an update'
+  const WARNING = 'with start-first, two tasks of db write to /srv/w during an update'
   const FLAGS = ['--update-order', 'start-first', '--constraint', 'node.hostname==h2']
 
-  test('means two writers, as service create, update and their plans say', async () => {
+  test('on a folder of the host warns, in service create, update and their plans', async () => {
     swarm = await StackSwarm.start()
     const update = ['service', 'update', '--detach', '--env-add', 'V=2']
-    const mount = [...FLAGS, '--mount', 'src=w,dst=/data', 'x']
+    const mount = [...FLAGS, '--mount', 'type=bind,src=/srv/w,dst=/data', 'x']
 
     for (const args of [
       [...CREATE, '--plan', ...mount],
       [...CREATE, ...mount],
       [...update, '--plan', 'db'],
       [...update, 'db'],
-    ]) {
-      const { err } = await swarm.cli.run(...args)
-      expect(err).toContain(WARNING)
-      expect(err).toMatch(/^note: volume w (lives|will live) on h2\n/)
-    }
+    ])
+      expect((await swarm.cli.run(...args)).err).toContain(WARNING)
   })
 
   test.each([
+    [['--mount', 'src=w,dst=/data']],
     [['--mount', 'src=w,dst=/data,ro']],
     [['--mount', 'src=w,dst=/data', '--replicas', '2']],
     [['--mount', 'dst=/data']],
-  ])('adds no writer with %j', async (flags) => {
+  ])('gets no warning with %j', async (flags) => {
     swarm = await StackSwarm.start()
     const { code, err } = await swarm.cli.run(...CREATE, ...FLAGS, ...flags, 'x')
 
@@ -221,10 +220,14 @@ describe('start-first', () => {
 
   test('reaches a Docker client as a warning, without the notes', async () => {
     swarm = await StackSwarm.start()
-    const Mounts = [{ Type: 'volume', Source: 'w', Target: '/data' }]
+    const Mounts = [
+      { Type: 'volume', Source: 'w', Target: '/data' },
+      { Type: 'bind', Source: '/srv/w', Target: '/more' },
+    ]
+    const Placement = { Constraints: ['node.hostname==h2'] }
     const spec = {
       Name: 'db',
-      TaskTemplate: { ContainerSpec: { Image: 'x', Mounts } },
+      TaskTemplate: { ContainerSpec: { Image: 'x', Mounts }, Placement },
       UpdateConfig: { Order: 'start-first' },
     }
 

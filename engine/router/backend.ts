@@ -4,7 +4,7 @@
  */
 
 import type { Route, RouterSettings } from '../../proto/gen/routes.ts'
-import { HTTPS_PORT, isStream } from '../../rules/routes/route.ts'
+import { HTTPS_PORT, isStream, UPDATE_HOLD_MS } from '../../rules/routes/route.ts'
 import { formatIsHttps } from './client.ts'
 import { TO_API } from './maps.ts'
 import { IS_APPROVAL } from './on-demand.ts'
@@ -14,7 +14,7 @@ import { API_CLIENTS_SOCKET } from './process.ts'
 import { HAS_TLS, IS_REPEATABLE } from './relay.ts'
 import type { PlannedRoute } from './route-plan.ts'
 import { HOLD_MS } from './script.ts'
-import { formatServer, type Server } from './servers.ts'
+import { formatHolds, formatServer, type Server } from './servers.ts'
 import {
   formatAnswer,
   formatClients,
@@ -92,11 +92,11 @@ function formatStream(route: Route): readonly string[] {
   const actions = [
     ...formatAddressCheck(route, 'reject'),
     ...formatRateCheck(route, 'reject'),
-    'lua.hold if { nbsrv eq 0 }',
+    ...formatHolds('{ nbsrv eq 0 }'),
   ]
   return [
     ...formatClientData(route),
-    `tcp-request inspect-delay ${2 * HOLD_MS}ms`,
+    `tcp-request inspect-delay ${UPDATE_HOLD_MS + HOLD_MS}ms`,
     ...actions.map((action) => `tcp-request content ${action}`),
     ...when(route.scheme === 'tls', POSTGRES_REPLAY),
   ]

@@ -31,7 +31,7 @@ import { LISTENERS } from './process.ts'
 import { formatRelay, formatRelayRules, HANDOVER_SOCKET_ID, HAS_TLS, PROTOCOLS } from './relay.ts'
 import type { RoutePlan } from './route-plan.ts'
 import { HOLD_MS } from './script.ts'
-import { CANARY_SLOTS, LIVE_MAP } from './servers.ts'
+import { CANARY_SLOTS, formatHolds, LIVE_MAP } from './servers.ts'
 import { formatAnswer, formatSection, quote, when } from './syntax.ts'
 
 const TLS = `ssl crt-list ${CERTIFICATE_LIST}`
@@ -138,7 +138,8 @@ function formatRouting(plan: RoutePlan): readonly string[] {
 function formatHandOver(settings: RouterSettings): readonly string[] {
   return [
     `set-var(req.holds) var(txn.route),map_str(${MAPS.holds}) if ${HAS_NO_TASK} !${IS_CANARY}`,
-    `lua.hold if { var(req.holds) -m str both } || { var(req.holds) -m str https } ${formatIsHttps(settings)}`,
+    `set-var(req.holds) str(both) if { var(req.holds) -m str https } ${formatIsHttps(settings)}`,
+    ...formatHolds(`{ var(req.holds) -m str both } ${HAS_NO_TASK}`),
     `set-var-fmt(txn.route) successor-%[${formatProtocol(settings)}] if { stopping }`,
   ]
 }

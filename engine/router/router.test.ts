@@ -102,6 +102,7 @@ describe('routes', () => {
 
   test.each<[string, boolean, RouteWorld]>([
     ['a canary’s share', false, { services: SERVICES, canaryPercent: 5 }],
+    ['an update’s state', false, { services: SERVICES, isUpdating: true }],
     ['the account', false, { services: SERVICES, settings: { thumbprint: 'a' } }],
     ['an option', true, { services: { web: ['a.test,compress'] } }],
     ['a host', true, { services: { web: ['b.test'] } }],

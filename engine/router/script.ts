@@ -10,7 +10,7 @@
 import { POSTGRES_SCRIPT } from './postgres.ts'
 
 export const SCRIPT_FILE = 'router.lua'
-/** How long a request waits for a route that has no task. */
+/** How long a request waits for a route that has no task. During an update, it waits several times. */
 export const HOLD_MS = 20_000
 const PAUSE_MS = 50
 const LINGER_MS = 1_000

@@ -7,14 +7,17 @@ import { findAddress } from '../../lib/cidr.ts'
 import { PORT_MAX } from '../../lib/port.ts'
 import type { Endpoint } from '../../proto/gen/dispatcher.ts'
 import type { Route } from '../../proto/gen/routes.ts'
+import { UPDATE_HOLD_MS } from '../../rules/routes/route.ts'
 import type { RouteTable } from '../network/swarm/route-table.ts'
 import { findApprover, listRenewals } from './on-demand.ts'
 import { isPlainId, type PlannedRoute, type RoutePlan } from './route-plan.ts'
+import { HOLD_MS } from './script.ts'
 
 export const LIVE_MAP = 'live.map'
 /** A request that asks for the canary picks one of this many entries, which name its tasks. */
 export const CANARY_SLOTS = 8
 const WEIGHT_MAX = 256
+const IS_UPDATING = `{ var(txn.route),field(1,_),concat(/updating),map_str(${LIVE_MAP}) -m found }`
 
 /** A task behind a route. Its name in HAProxy is the task's ID. */
 export type Server = {
@@ -53,11 +56,21 @@ export function planServers(
     const tasks = byService.get(serviceId) ?? []
     const percent = Math.min(services.get(serviceId)?.canaryPercent ?? 0, 100)
     backends.set(name, { route, servers: listServers(planned, tasks, percent) })
+    if (services.get(serviceId)?.isUpdating) values.set(`${name.split('_')[0]}/updating`, 'yes')
     const canaries = tasks.filter(({ canary }) => canary)
     for (let slot = 0; slot < CANARY_SLOTS && canaries.length > 0; slot++)
       values.set(`${name.split('_')[0]}/${slot}`, canaries[slot % canaries.length]?.id ?? '')
   }
   return { backends, taskIds: new Set(ready.map(({ id }) => id)), values }
+}
+
+/** Returns the actions that hold a request if `condition` holds, and go on for as long as an update does. */
+export function formatHolds(condition: string): readonly string[] {
+  const again = `lua.hold if ${condition} ${IS_UPDATING} !{ stopping }`
+  return [
+    `lua.hold if ${condition}`,
+    ...Array.from({ length: UPDATE_HOLD_MS / HOLD_MS - 1 }, () => again),
+  ]
 }
 
 /** Returns what follows a server's name, both in the configuration and in `add server`. */

@@ -14,6 +14,7 @@ import { SwarmError } from '../../lib/errors.ts'
 import { PORT_MAX } from '../../lib/port.ts'
 import type { NodeLeave, NodeRegister, StatusReport } from '../../proto/gen/control.ts'
 import type {
+  Activity,
   ClosedPort,
   Health,
   HelloTime,
@@ -32,6 +33,7 @@ import {
   EXPOSED_PORTS_MAX,
   IMAGE_COPIES_MAX,
   IMAGE_VARIANTS_MAX,
+  LISTENING_PORTS_MAX,
   LOADED_IMAGES_MAX,
 } from '../../rules/node-reports.ts'
 import { AWAITED, SHUT_DOWN, toDownNode } from '../model/absence.ts'
@@ -39,6 +41,7 @@ import {
   DATA_SAFETY_SINCE,
   FRONT_DOOR_SINCE,
   ROUTES_SINCE,
+  SAFE_DEPLOYMENTS_SINCE,
   supportsVersion,
   VOLUMES_SINCE,
 } from '../model/cluster-version.ts'
@@ -68,6 +71,7 @@ const NETWORKS_MAX = 16
 const HEALTH_RESULTS_MAX = 5
 const WARNINGS_MAX = 100
 const IMAGE_VOLUMES_MAX = 8
+const VOLUME_USE_LENGTH_MAX = 200
 /**
  * Empty values for the node description fields that were added in cluster version 3. Older managers
  * do not know these fields. Until the cluster is upgraded to version 3, these empty values
@@ -290,7 +294,9 @@ function shortenPaths(paths: readonly string[]): readonly string[] {
   return paths.filter((path) => /^\P{Cc}{1,200}$/u.test(path)).slice(0, IMAGE_VOLUMES_MAX)
 }
 
-function toSupportedStatus(view: View, status: TaskStatus): TaskStatus {
+function toSupportedStatus(view: View, reported: TaskStatus): TaskStatus {
+  const { activity } = reported
+  const status = activity ? { ...reported, activity: toStoredActivity(view, activity) } : reported
   const { container } = status
   if (container === undefined) return status
   const startedMs = supportsVersion3(view) ? container.startedMs : 0
@@ -301,6 +307,14 @@ function toSupportedStatus(view: View, status: TaskStatus): TaskStatus {
     ? shortenPaths(container.imageVolumes)
     : []
   return { ...status, container: { ...container, startedMs, exposedPorts, imageVolumes } }
+}
+
+/** A container chooses the names of its files, and users see them in their terminals. */
+function toStoredActivity(view: View, activity: Activity): Activity | undefined {
+  if (!supportsVersion(view, SAFE_DEPLOYMENTS_SINCE)) return undefined
+  const ports = activity.listeningPorts.filter((port) => port > 0 && port <= PORT_MAX)
+  const volumeUse = activity.volumeUse.slice(-VOLUME_USE_LENGTH_MAX).replace(/\p{C}/gu, '?')
+  return { listeningPorts: ports.slice(0, LISTENING_PORTS_MAX), volumeUse }
 }
 
 /**

@@ -352,9 +352,9 @@ function endpointOf(
     serviceId: task.serviceId,
     name: formatTaskName(task),
     serving: isUp && !task.canary,
-    // Only tasks with a health check are announced as starting. Others start too quickly to justify
-    // a message to every node on the network.
-    starting: isMeantToRun && !task.canary && getState(task) === 'starting' && hasHealthCheck(task),
+    // Only tasks that wait for a health check or a port are announced as starting. Others start too
+    // quickly to justify a message to every node on the network.
+    starting: isMeantToRun && !task.canary && getState(task) === 'starting' && isAwaited(task),
     // A replaced task is still meant to run for as long as it can be reinstated.
     lost: isDown && (task.lostClusterMs > 0 || task.desiredState !== 'running'),
     // Unrelated services share the ingress network, and a host name could hide an outside name.
@@ -388,7 +388,8 @@ function hostnameOf(task: Task, { description }: Node): string {
  * Returns whether the task has a health check. For a check that only the image defines, returns
  * false until the first result arrives.
  */
-function hasHealthCheck({ spec, status }: Task): boolean {
+function isAwaited({ spec, status, succession }: Task): boolean {
+  if (succession?.listeningPorts.length) return true
   const [first] = spec?.container?.healthcheck?.test ?? []
   return status?.health !== undefined || (first !== undefined && first !== 'NONE')
 }

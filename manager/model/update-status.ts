@@ -6,7 +6,7 @@
  */
 
 import { emptyUpdateStatus, type Service, type UpdateStatus } from '../../proto/gen/objects.ts'
-import type { ServiceSpec, UpdateConfig } from '../../proto/gen/specs.ts'
+import type { Mount, ServiceSpec, UpdateConfig } from '../../proto/gen/specs.ts'
 import { DEFAULT_UPDATE } from '../../rules/default-update.ts'
 import type { View } from '../store/view.ts'
 import { autoscalingOf } from './autoscaling/replicas.ts'
@@ -71,22 +71,43 @@ export function getUpdateConfig(
   return { ...(own ?? DEFAULT_UPDATE), order: getDefaultOrder(view, service.spec) }
 }
 
-/** Two tasks of a slot may run at once unless they would share files, a port or a device. */
+/**
+ * Two tasks of a slot may run at once unless they would share files, a port or a device. The files of
+ * volumes may turn out to be free (`succession/shared-volumes.ts`).
+ */
 export function getDefaultOrder(
   view: Pick<View, 'clusters' | 'stackSettings'>,
   spec: ServiceSpec | undefined,
 ): 'start-first' | 'stop-first' {
+  const isExclusive = listWrittenMounts(spec).length > 0 || findExclusiveUse(spec) !== undefined
+  return choosesOrder(view, spec) && !isExclusive ? 'start-first' : 'stop-first'
+}
+
+/** Returns whether the production settings choose the order of a service that names none. */
+export function choosesOrder(
+  view: Pick<View, 'clusters' | 'stackSettings'>,
+  spec: ServiceSpec | undefined,
+): boolean {
+  return isProduction(view) && findPreview(view, findStackName({ spec })) === undefined
+}
+
+/** Returns the writable mounts whose files outlive a task. */
+export function listWrittenMounts(spec: ServiceSpec | undefined): readonly Mount[] {
+  return (spec?.task?.container?.mounts ?? []).filter(
+    ({ type, source, readOnly }) => type !== 'tmpfs' && source !== '' && !readOnly,
+  )
+}
+
+/** Returns what keeps two tasks of a slot apart, however they use their volumes. */
+export function findExclusiveUse(spec: ServiceSpec | undefined): string | undefined {
   const { container, networks = [], disconnect } = spec?.task ?? {}
-  const isExclusive =
-    container?.mounts.some(
-      ({ type, source, readOnly }) => type !== 'tmpfs' && source !== '' && !readOnly,
-    ) ||
-    container?.devices.length ||
-    disconnect?.stopAfterMs ||
-    networks.some(({ target }) => target === 'host') ||
-    spec?.endpoint?.ports.some(({ publishMode }) => publishMode === 'host')
-  const applies = isProduction(view) && findPreview(view, findStackName({ spec })) === undefined
-  return applies && !isExclusive ? 'start-first' : 'stop-first'
+  const path = listWrittenMounts(spec).find(({ type }) => type !== 'volume')?.source
+  if (path !== undefined) return `it can write to ${path} on its host`
+  if (container?.devices.length) return 'it uses a device'
+  if (disconnect?.stopAfterMs) return 'its fence promises that it never runs twice'
+  if (networks.some(({ target }) => target === 'host')) return 'it uses the network of its host'
+  const hasHostPort = spec?.endpoint?.ports.some(({ publishMode }) => publishMode === 'host')
+  return hasHostPort ? 'it publishes a port in host mode' : undefined
 }
 
 /**

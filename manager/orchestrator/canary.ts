@@ -18,6 +18,7 @@ import { newDirtyTest } from '../model/outdated-task.ts'
 import { countCanaryTasks } from '../model/routes/canary.ts'
 import { findRouteObstacle } from '../model/routes/claims.ts'
 import { isWaiting } from '../model/start-order.ts'
+import { withSuccession } from '../model/succession/succession.ts'
 import { getState, newTask, withDesired } from '../model/task.ts'
 import { findCurrentStatus, isPaused, rollBack } from '../model/update-status.ts'
 import type { Change } from '../store/change.ts'
@@ -80,7 +81,9 @@ function reconcileRunning(
     .map((slot) => {
       const after = slots.find(({ number }) => number === slot)?.tasks.at(-1)
       const origin = { slot, nodeId: '', desired: 'running', after, madeByUpdate: true } as const
-      return createTask({ ...newTask(service, origin, round), canary: true })
+      const made = { ...newTask(service, origin, round), canary: true }
+      const stable = [...view.tasks.by('slot', `${service.id}/${slot}`)].find(isUp)
+      return createTask(withSuccession(view, service, made, stable))
     })
   const isReady = up.length >= (mayLag(service) ? 1 : count)
   const servingPercent = isReady ? (canary.settings?.percent ?? 0) : canary.servingPercent

@@ -14,6 +14,7 @@ import type { Service, Task } from '../../proto/gen/objects.ts'
 import { isTaskDirty } from '../model/outdated-task.ts'
 import { toStable, type Version } from '../model/routes/canary.ts'
 import { isHeldBack, versionFor } from '../model/start-order.ts'
+import { withSuccession } from '../model/succession/succession.ts'
 import { newTask } from '../model/task.ts'
 import { isResuming, waitsForOperation } from '../model/volumes/placement.ts'
 import type { Change } from '../store/change.ts'
@@ -227,8 +228,9 @@ function getRecheckMs({ now }: Round, staying: readonly Task[]): number | undefi
 }
 
 function prepareSuccessor({ round, service }: Drain, slot: Slot, task: Task): Change {
+  const version = versionFor(service, task)
   const made = newTask(
-    versionFor(service, task),
+    version,
     {
       slot: slot.number,
       nodeId: '',
@@ -238,5 +240,5 @@ function prepareSuccessor({ round, service }: Drain, slot: Slot, task: Task): Ch
     },
     round,
   )
-  return createTask(made)
+  return createTask(withSuccession(round.view, version, made, task))
 }

@@ -15,6 +15,7 @@ import { getMostReplicas } from '../model/autoscaling/replicas.ts'
 import { isFenced } from '../model/disconnect.ts'
 import { isMisplaced, isSameProgram, matchesPlacement } from '../model/outdated-task.ts'
 import { hostPortsOf } from '../model/reservations.ts'
+import { mayShareVolumes, waitsForVolumes } from '../model/succession/shared-volumes.ts'
 import { getState } from '../model/task.ts'
 import { getUpdateConfig } from '../model/update-status.ts'
 import { findLimitedVolume } from '../model/volumes/databases.ts'
@@ -61,9 +62,10 @@ function countReplicas(view: View, service: Service, nodeId: string): number {
  * matching rule applies:
  * - No, if either task must never overlap with another (fencing).
  * - No, if both use the same node's host network.
- * - No, if the new task writes to a volume that allows only one writer.
+ * - No, if the new task writes to a volume that allows only one writer, or waits for its files.
  * - Yes, if the service uses start-first updates.
  * - Yes, if only the node changes, unless the service has a single replica with writable storage.
+ * - Yes, if the production settings choose the order, and the old task leaves its volumes free.
  * - Otherwise no.
  */
 export function mayRunBeside(
@@ -72,9 +74,10 @@ export function mayRunBeside(
   { before, after }: { readonly before: Task; readonly after: Task },
 ): boolean {
   if (isFenced(before) || isFenced(after) || shareHostNetwork(before, after)) return false
-  if (findLimitedVolume(view, after) !== undefined) return false
+  if (findLimitedVolume(view, after) !== undefined || waitsForVolumes(before, after)) return false
   const isMove = isLeaving(view, service, before) || isSameProgram(before, service)
-  return startsFirst(view, service) || (isMove && !hasOwnData(service))
+  if (startsFirst(view, service) || (isMove && !hasOwnData(service))) return true
+  return !isMove && mayShareVolumes(view, service, before, after)
 }
 
 /**

@@ -6,10 +6,12 @@
  * new ones. If a node is drained, down or no longer eligible, its tasks are shut down. The node
  * gets a new task when it becomes eligible again.
  */
+
 import type { Node, Service, Task } from '../../proto/gen/objects.ts'
 import { isTerminal, isWanted } from '../../proto/task-state.ts'
 import { isGlobal, isScheduled } from '../model/mode.ts'
 import { matchesPlacement } from '../model/outdated-task.ts'
+import { withSuccession } from '../model/succession/succession.ts'
 import { getState, isOfOldIteration, newTask } from '../model/task.ts'
 import type { Reconcile, Round } from '../store/round.ts'
 import { slotKey } from '../store/schema.ts'
@@ -117,7 +119,7 @@ export function reconcileNode(
   const isReturning = tasks.length > 0 && (service.spec?.dependencies.length ?? 0) > 0
   const desired = isReturning ? 'ready' : desiredInSlot(round, service, all)
   const made = newTask(service, { slot: 0, nodeId, desired, after: all.at(-1) }, round)
-  return { changes: [createTask(made)] }
+  return { changes: [createTask(withSuccession(round.view, service, made, all.at(-1)))] }
 }
 
 /**

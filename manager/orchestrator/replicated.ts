@@ -16,6 +16,7 @@ import type { Service, Task } from '../../proto/gen/objects.ts'
 import { isWanted } from '../../proto/task-state.ts'
 import { getReplicas } from '../model/autoscaling/replicas.ts'
 import { toStable } from '../model/routes/canary.ts'
+import { withSuccession } from '../model/succession/succession.ts'
 import { getState, newTask } from '../model/task.ts'
 import { mustLeaveVolume } from '../model/volumes/homes.ts'
 import type { Change } from '../store/change.ts'
@@ -30,6 +31,7 @@ import {
   desiredInSlot,
   endTasks,
   isFilled,
+  isUp,
   listSlots,
   listSlotTasks,
   listWanted,
@@ -60,22 +62,32 @@ function reconcileKey(round: Round, serviceId: string): KeyOutcome {
     filled.length > replicas ? keepSlots(round.view, { service, slots: filled }, replicas) : filled
   const used = new Set(kept.map((slot) => slot.number))
   const created: Change[] = []
+  const sibling = kept.find(({ tasks }) => tasks.some(isUp))?.tasks.find(isUp)
   for (let number = 1; used.size < replicas && created.length < CHANGES_PER_ROUND; number++) {
     if (used.has(number)) continue
     used.add(number)
-    created.push(createInSlot(round, service, number))
+    created.push(createInSlot(round, service, number, sibling))
   }
   const given = slots.filter((slot) => !used.has(slot.number))
   const ended = given.flatMap((slot) => endTasks(slot.tasks, 'remove', round.now))
   return { changes: [...ended, ...created], more: used.size < replicas ? [service.id] : [] }
 }
 
-/** Creates a task in a slot. If an old task is still stopping there, the new task waits for it. */
-function createInSlot(round: Round, service: Service, number: number): Change {
+/**
+ * Creates a task in a slot. If an old task is still stopping there, the new task waits for it. It is
+ * expected to listen where its running `sibling` does.
+ */
+function createInSlot(
+  round: Round,
+  service: Service,
+  number: number,
+  sibling: Task | undefined,
+): Change {
   const others = listSlotTasks(round.view, `${service.id}/${number}`)
   const desired = desiredInSlot(round, service, others)
   const after = others.at(-1)
-  return createTask(newTask(service, { slot: number, nodeId: '', desired, after }, round))
+  const made = newTask(service, { slot: number, nodeId: '', desired, after }, round)
+  return createTask(withSuccession(round.view, service, made, sibling))
 }
 
 /** Returns the slots to keep when the service is scaled down to `count` replicas. */

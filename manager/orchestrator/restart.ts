@@ -17,6 +17,7 @@
  * moves tasks off a drained node, if possible without an interruption. `global.ts` handles the
  * tasks of global services on lost or drained nodes.
  */
+
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import { compareTaskState, isTerminal } from '../../proto/task-state.ts'
 import { isKept, wasFenced } from '../model/disconnect.ts'
@@ -26,6 +27,7 @@ import { countRestarts, getRestartDelayMs } from '../model/restart-delay.ts'
 import { listAbsences } from '../model/returning-dependencies.ts'
 import { toVersionOf } from '../model/routes/canary.ts'
 import { isHeldBack, isWaiting, mayHaveAbandonedTasks, versionFor } from '../model/start-order.ts'
+import { withSuccession } from '../model/succession/succession.ts'
 import {
   getState,
   isExcusedFailure,
@@ -289,7 +291,7 @@ export function replaceTask(
     },
     round,
   )
-  return [lost, createTask(successor)]
+  return [lost, createTask(withSuccession(round.view, version, successor, task))]
 }
 
 /**
@@ -420,5 +422,6 @@ function replaceUnstarted(
     },
     round,
   )
-  return [...endTasks([task], 'shutdown', round.now), createTask(successor)]
+  const next = withSuccession(round.view, service, successor, task)
+  return [...endTasks([task], 'shutdown', round.now), createTask(next)]
 }

@@ -20,10 +20,12 @@
  * A slot without a running task skips `waiting` and is `current` at once. It occupies its worker
  * until the new task has run.
  */
+
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import type { UpdateConfig } from '../../proto/gen/specs.ts'
 import { isWanted } from '../../proto/task-state.ts'
 import { wasFenced } from '../model/disconnect.ts'
+import { withSuccession } from '../model/succession/succession.ts'
 import { getState, isDead, isExcusedFailure, newTask, wasEnforced } from '../model/task.ts'
 import { findCurrentStatus } from '../model/update-status.ts'
 import { waitsForOperation } from '../model/volumes/placement.ts'
@@ -279,5 +281,6 @@ export function replaceInSlot(
     },
     round,
   )
-  return [...endings, createTask(made)]
+  const [before = after] = listBestFirst(old)
+  return [...endings, createTask(withSuccession(round.view, service, made, before))]
 }

@@ -9,6 +9,7 @@ import type { NetworkUpdate } from '../../agent/networks.ts'
 import type { Operation, OperationResult } from '../../agent/task.ts'
 import type { KeptLogs } from '../../engine/logs/kept/kept-logs.ts'
 import type { ProbeResult } from '../../engine/runtime/health.ts'
+import { type Look, NOTHING_OBSERVED } from '../../engine/runtime/observation.ts'
 import type { Exit, PullProgress, Runtime } from '../../engine/runtime/runtime.ts'
 import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
@@ -38,7 +39,6 @@ import {
   type TransportIdentity,
 } from '../io/node-tls.ts'
 import { toDialAddress } from '../io/own-address.ts'
-import { hasListener } from '../io/ports.ts'
 import type { StateFile } from '../io/state-file.ts'
 import { LogPublisher } from '../logs/log-publisher.ts'
 import type { HealthMonitor } from '../problems/health-monitor.ts'
@@ -257,7 +257,7 @@ export class AgentShell implements LoopPart {
         this.#probe(output)
         break
       case 'check-listening':
-        void this.#checkListening(output.taskId, output.pid)
+        void this.#look(output.look)
         break
       case 'cancel':
         this.#operations.get(output.id)?.abort()
@@ -437,8 +437,13 @@ export class AgentShell implements LoopPart {
     })
   }
 
-  async #checkListening(taskId: string, pid: number): Promise<void> {
-    if ((await hasListener(pid)) && !this.#isEnded) this.#step({ kind: 'listening', taskId })
+  async #look(look: Look): Promise<void> {
+    const { runtime, log } = this.#options
+    const taskId = look.task.id
+    const seen = await (runtime.observe?.(look) ?? Promise.resolve(NOTHING_OBSERVED)).catch(
+      (error: unknown) => void log.warn({ task: taskId, error }, 'could not look at a task'),
+    )
+    if (!this.#isEnded) this.#step({ kind: 'observed', taskId, seen })
   }
 
   async #run(

@@ -10,16 +10,9 @@ import { systemCodeOf } from '../../lib/system-error.ts'
 import { type Address, formatAddress } from './address.ts'
 
 const TCP_LISTEN = '0A'
-/** 127.0.0.0/8, the same mapped into IPv6, and ::1, as a little-endian kernel prints them. */
-const LOOPBACK = /^(?:(?:0{16}FFFF0000)?\w{6}7F|0{24}01000000):/
 
 /** `local` is the address and the port, in hexadecimal. */
 type Listener = { readonly local: string; readonly inode: string }
-
-/** Returns whether the network namespace of the process has a TCP port that others can reach. */
-export async function hasListener(pid: number): Promise<boolean> {
-  return (await listListeners(pid)).some(({ local }) => !LOOPBACK.test(local))
-}
 
 /**
  * Checks that this host can listen on all of these addresses, and throws a descriptive error if
@@ -86,14 +79,14 @@ async function findHolder(port: number): Promise<string | undefined> {
  */
 async function findSockets(port: number): Promise<ReadonlySet<string>> {
   const suffix = `:${port.toString(16).toUpperCase().padStart(4, '0')}`
-  const own = (await listListeners('self')).filter(({ local }) => local.endsWith(suffix))
+  const own = (await listListeners()).filter(({ local }) => local.endsWith(suffix))
   return new Set(own.map(({ inode }) => `socket:[${inode}]`))
 }
 
-async function listListeners(pid: number | 'self'): Promise<readonly Listener[]> {
+async function listListeners(): Promise<readonly Listener[]> {
   const found: Listener[] = []
   for (const table of ['tcp', 'tcp6']) {
-    const text = await readFile(`/proc/${pid}/net/${table}`, 'utf8').catch(() => '')
+    const text = await readFile(`/proc/self/net/${table}`, 'utf8').catch(() => '')
     for (const line of text.split('\n').slice(1)) {
       const fields = line.trim().split(/\s+/)
       const [, local = '', , state] = fields

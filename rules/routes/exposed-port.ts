@@ -27,14 +27,20 @@ export function checkExposedPorts(
   labels: ReadonlyMap<string, string> | undefined,
   ports: readonly number[],
 ): void {
-  const all = [...(labels ?? [])]
-  // Each route is read alone, so that one with a middleware does not hide the others.
-  const own = all.filter(([key]) => isRouteLabel(key)).map((label) => [label])
-  const problem = [...own, all.filter(([key]) => !isRouteLabel(key))]
-    .flatMap((group) => listPlainRoutes(new Map(group)))
+  const problem = listOwnRoutes(labels)
     .map((route) => findPortProblem(route, ports))
     .find((each) => each !== undefined)
   if (problem !== undefined) throw refusal(problem)
+}
+
+/** Returns the routes in a service's labels that a node can read. */
+export function listOwnRoutes(labels: ReadonlyMap<string, string> | undefined): readonly Route[] {
+  const all = [...(labels ?? [])]
+  // Each route is read alone, so that one with a middleware does not hide the others.
+  const own = all.filter(([key]) => isRouteLabel(key)).map((label) => [label])
+  return [...own, all.filter(([key]) => !isRouteLabel(key))].flatMap((group) =>
+    listPlainRoutes(new Map(group)),
+  )
 }
 
 /** A node does not know the middlewares. The managers report the problems of routes that use one. */

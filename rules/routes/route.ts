@@ -22,6 +22,8 @@ export const HOST_LABEL: RegExp = /^[a-z\d](?:[a-z\d-]{0,61}[a-z\d])?$/
 /** The size of HAProxy's own record of a header. */
 const HEADER_RECORD_BYTES = 8
 
+/** How long a request waits for a route that has no task, while its service is being updated. */
+export const UPDATE_HOLD_MS = 120_000
 /** No public authority issues certificates for names under these domains. */
 export const LOCAL_DOMAINS: readonly string[] = ['test', 'localhost', 'internal']
 

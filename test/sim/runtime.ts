@@ -11,6 +11,7 @@ import type { Operation, OperationKind, OperationResult } from '../../agent/task
 import type { NetworkTable } from '../../engine/network/swarm/network-table.ts'
 import { listFiles } from '../../engine/runtime/container-files.ts'
 import type { ProbeResult } from '../../engine/runtime/health.ts'
+import type { Look, Observation } from '../../engine/runtime/observation.ts'
 import type { Container, Contents, Exit, Probe } from '../../engine/runtime/runtime.ts'
 import { containerOf } from '../../engine/runtime/task-container.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -19,6 +20,7 @@ import { emptyTask, type Task } from '../../proto/gen/objects.ts'
 import type { PortConfig } from '../../proto/gen/types.ts'
 import type { VolumeHome } from '../../proto/gen/volumes.ts'
 import { type AilmentRates, Ailments, isBroken, NO_AILMENTS } from './ailment.ts'
+import { findProgram, observeProgram } from './programs.ts'
 import type { Schedule } from './schedule.ts'
 
 export type RuntimeRates = {
@@ -91,6 +93,7 @@ type SimContainer = {
   hostPorts: readonly PortConfig[]
   state: 'created' | 'running' | 'exited'
   exit: Exit | undefined
+  startedMs?: number
 }
 
 export type ContainersCopy = ReadonlyMap<string, Readonly<SimContainer>>
@@ -165,6 +168,17 @@ export class SimRuntime {
     return [...this.#containers.values()]
       .filter((container) => container.state === 'running')
       .map((container) => container.task)
+  }
+
+  /** Returns for how long the task's container has been running, or undefined if it does not run. */
+  findAgeMs(taskId: string): number | undefined {
+    const { state, startedMs = 0 } = this.#containers.get(taskId) ?? {}
+    return state === 'running' ? this.#schedule.nowMs - startedMs : undefined
+  }
+
+  observe({ task, includesVolumes }: Look): Observation | undefined {
+    const ageMs = this.findAgeMs(task.id)
+    return ageMs === undefined ? undefined : observeProgram(task, ageMs, includesVolumes)
   }
 
   get size(): number {
@@ -431,6 +445,7 @@ export class SimRuntime {
       return { kind: 'failed', error: lack }
     }
     container.state = 'running'
+    container.startedMs = this.#schedule.nowMs
     this.#volumes?.started(task)
     container.hostPorts = this.#openPorts(task)
     this.ailments.started(task, this.#schedule.nowMs)
@@ -439,6 +454,8 @@ export class SimRuntime {
     const isHopeless = this.rates.hasBrokenImages && isBroken(task)
     if (isHopeless || this.#world.isCrashLooping(task.serviceId))
       this.#after(50, 500, () => this.#end(task.id, 1))
+    const { exitsMs = Infinity } = findProgram(task) ?? {}
+    if (exitsMs < Infinity) this.#after(exitsMs, 50, () => this.#end(task.id, 1))
     const { hostPorts } = container
     return { kind: 'started', started: { containerId: task.id, pid: 1, hostPorts } }
   }

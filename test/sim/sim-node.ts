@@ -1376,7 +1376,11 @@ export class SimNode {
         break
       }
       case 'check-listening':
-        this.#daemon?.agent.step({ kind: 'listening', taskId: output.taskId })
+        this.#daemon?.agent.step({
+          kind: 'observed',
+          taskId: output.look.task.id,
+          seen: this.runtime.observe(output.look),
+        })
         break
       case 'probe': {
         const daemon = this.#daemon

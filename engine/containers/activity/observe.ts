@@ -50,8 +50,10 @@ async function findVolumeUse(
   listPids: () => readonly number[],
 ): Promise<string> {
   const folders: string[] = []
-  for (const { type, source, target, readOnly } of task.spec?.container?.mounts ?? []) {
-    if (type !== 'volume' || source === '' || readOnly) continue
+  for (const { type, source, target, readOnly, volumeOptions } of task.spec?.container?.mounts ??
+    []) {
+    // A volume with options may be on a server that hangs. It has no home, so it is never shared.
+    if (type !== 'volume' || source === '' || readOnly || volumeOptions.size > 0) continue
     const mounted = await followPath(`/proc/${pid}/root`, target, { isLastFollowed: true })
     await using handle = mounted.handle
     const found = await findStateFile(handle, mounted.path)

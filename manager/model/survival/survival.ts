@@ -4,6 +4,7 @@
  * this folder each judge one part, and the worst finding counts. The view may be limited to what a
  * caller can read.
  */
+
 import type { Service } from '../../../proto/gen/objects.ts'
 import { isWanted } from '../../../proto/task-state.ts'
 import type {
@@ -22,6 +23,7 @@ import { type Finding, isUnsure, keyOf, nameOf, type Survival } from './finding.
 import { judgeMounts } from './mounts.ts'
 import { judgeRestart } from './restart.ts'
 import { type Sight, Survey } from './survey.ts'
+import { judgeUpdates } from './updates.ts'
 
 /** This is about a second of work. It suffices for 10,000 usual services on 1,000 nodes. */
 const STEPS_MAX = 1_200_000
@@ -90,6 +92,7 @@ function judgeService(survey: Survey, service: Service): Judged {
     ...restart,
     ...judgeMounts(survey, subject, isStuck),
     ...judgeExposure(survey, subject),
+    ...judgeUpdates(survey, subject),
     ...(isHidden ? [{ survival: isUnsure('needs a service outside your scope') }] : []),
   ]
   const needs = [...awaited, ...listCalled(view, service)].flatMap((each) => each ?? [])

@@ -6,8 +6,10 @@
  * Each agent connects to a stub manager. The stub sends task lists to the agent, forwards reports
  * and heartbeats to the leader, and acknowledges committed reports.
  */
+
 import { Agent, type AgentOutput } from '../../../agent/agent.ts'
 import type { Operation, OperationResult } from '../../../agent/task.ts'
+import { NOTHING_OBSERVED } from '../../../engine/runtime/observation.ts'
 import type { Container } from '../../../engine/runtime/runtime.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import { silentLog } from '../../../lib/log.ts'
@@ -201,7 +203,7 @@ export class SoloAgent {
         this.#operations.push({ ...output, isCancelled: false })
         break
       case 'check-listening':
-        this.#agent.step({ kind: 'listening', taskId: output.taskId })
+        this.#agent.step({ kind: 'observed', taskId: output.look.task.id, seen: NOTHING_OBSERVED })
         break
       case 'probe':
         this.#probes.push(output.id)

@@ -1,0 +1,146 @@
+/**
+ * Decides when to look at the running tasks, and turns what was seen into their `Activity`. From that,
+ * the managers tell a successor where to listen, and whether it may start first.
+ *
+ * A program changes most soon after its start, so the looks become rarer with its age. A decision
+ * that cannot rest on an old look asks for a new one.
+ */
+import type { Look, Observation } from '../engine/runtime/observation.ts'
+import { MINUTE_MS, SECOND_MS } from '../lib/clock.ts'
+import { isEqual } from '../lib/equal.ts'
+import { emptyActivity } from '../proto/gen/objects.ts'
+import { isTerminal } from '../proto/task-state.ts'
+import { LISTENING_PORTS_MAX } from '../rules/node-reports.ts'
+import { listVolumeMounts } from '../rules/volume-mounts.ts'
+import type { TaskRecord } from './task.ts'
+
+/** The first look comes early enough for the report that the task runs. */
+const FIRST_MS = 300
+const PAUSE_MAX_MS = 2 * MINUTE_MS
+const SILENT_PAUSE = { minMs: SECOND_MS, ofAge: 0.1 } as const
+const LISTENING_PAUSE = { minMs: 5 * SECOND_MS, ofAge: 0.5 } as const
+/** The pause between two looks at a task whose ports are awaited. */
+const EAGER_MS = 200
+/** How long a look at the volumes is good enough to start a second task. */
+const FRESH_MS = 2 * SECOND_MS
+/** Regular looks begin in rounds, so that a node with many tasks spreads them out. */
+const ROUND_MS = 200
+const ROUND_LOOKS_MAX = 5
+
+type Watched = {
+  readonly sinceMs: number
+  dueMs: number
+  endedMs: number
+  underWay: Look | undefined
+  volumes: { readonly atMs: number; readonly areFree: boolean } | undefined
+}
+
+export class Observations {
+  readonly #watched = new Map<string, Watched>()
+  #nextRoundMs = Number.POSITIVE_INFINITY
+
+  /** Looks at the task regularly from now on, for as long as its container runs. */
+  watch(record: TaskRecord, nowMs: number): void {
+    if (isObservable(record)) this.#get(record, nowMs)
+  }
+
+  /** Returns the regular looks that are due. */
+  takeDue(findRecord: (taskId: string) => TaskRecord | undefined, nowMs: number): readonly Look[] {
+    if (nowMs < this.#nextRoundMs) return []
+    const looks: Look[] = []
+    let nextMs = Number.POSITIVE_INFINITY
+    // A volume that hangs must not tie up more than one of the daemon's threads.
+    let isReading = [...this.#watched.values()].some(({ underWay }) => underWay?.includesVolumes)
+    for (const [taskId, watched] of this.#watched) {
+      const record = findRecord(taskId)
+      if (watched.underWay !== undefined) continue
+      if (record === undefined || !isObservable(record)) this.#watched.delete(taskId)
+      else if (nowMs < watched.dueMs || looks.length === ROUND_LOOKS_MAX)
+        nextMs = Math.min(nextMs, watched.dueMs)
+      else if (isReading && mayShareVolumes(record)) nextMs = nowMs
+      else {
+        isReading ||= mayShareVolumes(record)
+        looks.push(begin(watched, record, mayShareVolumes(record)))
+      }
+    }
+    this.#nextRoundMs = Math.max(nextMs, nowMs + ROUND_MS)
+    return looks
+  }
+
+  /** Returns a look at the ports of a task that is about to listen, if one is due. */
+  takeEager(record: TaskRecord, nowMs: number): Look | undefined {
+    const watched = this.#get(record, nowMs)
+    const isDue = watched.underWay === undefined && nowMs >= watched.endedMs + EAGER_MS
+    return isDue ? begin(watched, record, false) : undefined
+  }
+
+  /** Returns whether the task has just held no file of its volumes, or the look that must tell. */
+  checkVolumes(record: TaskRecord, nowMs: number): boolean | Look {
+    const watched = this.#get(record, nowMs)
+    const { volumes, underWay } = watched
+    if (volumes !== undefined && nowMs - volumes.atMs <= FRESH_MS) return volumes.areFree
+    return underWay === undefined && begin(watched, record, true)
+  }
+
+  /** Ends a look. `record` already has what was seen, and is undefined if the task is gone. */
+  end(
+    taskId: string,
+    record: TaskRecord | undefined,
+    seen: Observation | undefined,
+    nowMs: number,
+  ): void {
+    const watched = this.#watched.get(taskId)
+    if (watched === undefined) return
+    if (watched.underWay?.includesVolumes)
+      watched.volumes = { atMs: nowMs, areFree: seen?.volumeUse === '' }
+    const { minMs, ofAge } = record?.status.activity ? LISTENING_PAUSE : SILENT_PAUSE
+    const pauseMs = Math.min(Math.max(minMs, (nowMs - watched.sinceMs) * ofAge), PAUSE_MAX_MS)
+    const isUnexamined = record !== undefined && mayShareVolumes(record) && !watched.volumes
+    watched.dueMs = nowMs + (isUnexamined ? 0 : pauseMs)
+    watched.endedMs = nowMs
+    watched.underWay = undefined
+    this.#nextRoundMs = Math.min(this.#nextRoundMs, Math.max(watched.dueMs, nowMs + ROUND_MS))
+  }
+
+  #get({ task }: TaskRecord, nowMs: number): Watched {
+    const known = this.#watched.get(task.id)
+    if (known !== undefined) return known
+    const dueMs = nowMs + FIRST_MS
+    const endedMs = Number.NEGATIVE_INFINITY
+    const watched = { sinceMs: nowMs, dueMs, endedMs, underWay: undefined, volumes: undefined }
+    this.#watched.set(task.id, watched)
+    this.#nextRoundMs = Math.min(this.#nextRoundMs, dueMs)
+    return watched
+  }
+}
+
+/** Returns the record with what was seen. Each change is a write to the Raft log, so few are made. */
+export function withObservation(record: TaskRecord, seen: Observation): TaskRecord {
+  const { status } = record
+  if (isTerminal(status.state)) return record
+  const before = status.activity ?? emptyActivity
+  const { ports = [], volumeUse = before.volumeUse } = seen
+  const activity = {
+    // A program closes its ports when it stops, and its successor must still open them.
+    listeningPorts: ports.length > 0 ? ports.slice(0, LISTENING_PORTS_MAX) : before.listeningPorts,
+    volumeUse: volumeUse && (before.volumeUse || volumeUse),
+  }
+  return isEqual(activity, before) ? record : { ...record, status: { ...status, activity } }
+}
+
+function begin(watched: Watched, { task, status }: TaskRecord, includesVolumes: boolean): Look {
+  watched.underWay = { task, pid: status.container?.pid ?? 0, includesVolumes }
+  return watched.underWay
+}
+
+function isObservable({ task, status, container }: TaskRecord): boolean {
+  return container === 'running' && !isTerminal(status.state) && task.jobIteration === 0
+}
+
+/** Only a task that listens has clients who would notice a pause. */
+function mayShareVolumes({ task, status }: TaskRecord): boolean {
+  return (
+    (status.activity?.listeningPorts.length ?? 0) > 0 &&
+    listVolumeMounts(task).some(({ isWritable, isMovable }) => isWritable && isMovable)
+  )
+}

@@ -1,0 +1,31 @@
+/** Finds the ports on which a task is meant to listen. Managers and agents compare them between tasks. */
+import type { Task } from '../../proto/gen/objects.ts'
+import { listOwnRoutes } from './exposed-port.ts'
+
+/** A task has at most this many declared ports, of which those of its routes come first. */
+const DECLARED_PORTS_MAX = 64
+/** Parsing routes is slow, and all tasks of a version share their labels. */
+const known = new WeakMap<object, readonly number[]>()
+
+/** Returns the ports to which the task's routes lead, apart from those that use a middleware. */
+export function listRoutePorts({ serviceAnnotations, status }: Task): readonly number[] {
+  const labels = serviceAnnotations?.labels
+  if (labels === undefined) return []
+  const named =
+    known.get(labels) ??
+    listOwnRoutes(labels).flatMap(({ port, redirect }) => (redirect === undefined ? port : []))
+  known.set(labels, named)
+  const exposed = status?.container?.exposedPorts ?? []
+  return [...new Set(named.flatMap((port) => port || (exposed.length === 1 ? exposed : [])))]
+}
+
+/** Returns the TCP ports that the task's routes, its published ports and its image name. */
+export function listDeclaredPorts(task: Task): readonly number[] {
+  const published = (task.endpoint?.ports ?? []).filter(({ protocol }) => protocol === 'tcp')
+  const ports = new Set([
+    ...listRoutePorts(task),
+    ...(task.status?.container?.exposedPorts ?? []),
+    ...published.map(({ targetPort }) => targetPort),
+  ])
+  return [...ports].slice(0, DECLARED_PORTS_MAX)
+}
