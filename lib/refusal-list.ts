@@ -5,7 +5,7 @@
 import { SwarmError } from './errors.ts'
 
 /** The checks stop after this many refusals, so that a large input cannot cause a large error. */
-const LISTED_MAX = 50
+export const LISTED_MAX = 50
 
 /** Has the code and the facts of its first refusal. */
 class RefusalList extends SwarmError {

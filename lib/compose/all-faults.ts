@@ -5,7 +5,7 @@
  */
 import { assert } from '../assert.ts'
 import { SwarmError } from '../errors.ts'
-import { joinRefusals, listRefusals } from '../refusal-list.ts'
+import { joinRefusals, LISTED_MAX, listRefusals } from '../refusal-list.ts'
 import { entriesOf, KeyRefusal, type Node, newMap, newValue, type Path, withEntry } from './node.ts'
 
 /** Each round gets one step further, and loading has about this many steps. */
@@ -46,7 +46,7 @@ export function loadOrListFaults<T>(
         if (key !== undefined) skipped.set(JSON.stringify(key), key)
       }
     }
-    if (isLoaded || skipped.size === lost.length) break
+    if (isLoaded || skipped.size === lost.length || found.size > LISTED_MAX) break
   }
   const [first, ...others] = [
     ...Map.groupBy(found.values(), ({ facts }) => facts['file']).values(),
