@@ -3,9 +3,9 @@
  * file, a pull request would replace the image that production runs or follows.
  */
 import type { Project } from '../../lib/compose/project.ts'
-import { toPreviewImage } from '../../lib/stack/preview-tags.ts'
 import { at, type Json, objectAt, textAt, textsAt } from '../../lib/json/json.ts'
 import { fullNameOf, imageOf } from '../../lib/stack/map-build.ts'
+import { toPreviewImage } from '../../lib/stack/preview-tags.ts'
 import type { Flags } from '../command.ts'
 import type { StoredSettings } from './stored-settings.ts'
 
