@@ -147,7 +147,7 @@ export type AgentOutput =
    */
   | Extract<WorkerEffect, { readonly kind: 'probe' }>
   /** Tells the caller to look at a running task. The caller must then send an `observed` input. */
-  | Extract<WorkerEffect, { readonly kind: 'check-listening' }>
+  | Extract<WorkerEffect, { readonly kind: 'look' }>
   /**
    * Tells the caller to write `state` to disk, replacing the agent's saved state. When the write is
    * done, the caller sends the agent a `persisted` input. Only one write is in progress at a time.

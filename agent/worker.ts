@@ -103,7 +103,7 @@ export type WorkerEffect =
       readonly task: Task
       readonly probe: Probe
     }
-  | { readonly kind: 'check-listening'; readonly look: Look }
+  | { readonly kind: 'look'; readonly look: Look }
   | { readonly kind: 'cancel'; readonly id: number }
   | { readonly kind: 'report'; readonly taskId: string; readonly status: TaskStatus }
   /** The task was removed from this node, and there is nothing more to report about it. */
@@ -480,7 +480,7 @@ export class Worker {
       if (isSteady(entry.record) && entry.record.status === entry.reported) this.#busy.delete(entry)
     }
     const looks = this.#observations.takeDue((id) => this.#entries.get(id)?.record, now.nowMs)
-    for (const look of looks) effects.push({ kind: 'check-listening', look })
+    for (const look of looks) effects.push({ kind: 'look', look })
     this.#dependencies.release(() => this.#listWaiting())
     return effects
   }
@@ -621,7 +621,7 @@ export class Worker {
     if (outcome.kind === 'failed')
       return { ...record, ending: { state: 'failed', error: outcome.error } }
     const look = entry.settling.awaited && this.#observations.takeEager(record, nowMs)
-    if (look !== undefined) effects.push({ kind: 'check-listening', look })
+    if (look !== undefined) effects.push({ kind: 'look', look })
     if (outcome.reason !== '' && outcome.reason !== record.status.error)
       this.#update(entry, { ...record, status: { ...record.status, error: outcome.reason } })
     return undefined
@@ -715,7 +715,7 @@ export class Worker {
       if (!isEarlier || !mayRun || !shares()) return true
       const answer =
         record.container === 'running' && this.#observations.checkVolumes(record, nowMs)
-      if (typeof answer === 'object') effects.push({ kind: 'check-listening', look: answer })
+      if (typeof answer === 'object') effects.push({ kind: 'look', look: answer })
       return answer === true
     })
   }

@@ -221,7 +221,7 @@ export class Host {
     } else if (output.kind === 'persist')
       this.persists.push({ ...output, state: output.state.slice() })
     else if (output.kind === 'cancel') this.cancelled.push(output.id)
-    else if (output.kind === 'check-listening') this.looks.push(output.look)
+    else if (output.kind === 'look') this.looks.push(output.look)
     else if (output.kind === 'probe') this.probes.push(output.id)
     else if (output.kind === 'send') {
       this.sent.push(output.message.body)

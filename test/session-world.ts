@@ -587,7 +587,7 @@ export class SessionWorld {
         )
         break
       // Ignore agent outputs for features that this simulation omits, such as health checks.
-      case 'check-listening':
+      case 'look':
       case 'probe':
       case 'cancel':
       case 'command':

@@ -27,6 +27,7 @@ import type { ApiRequest } from '../request.ts'
 import { untilState } from '../swarm/await-state.ts'
 import { listDiskNotes } from './disk-notes.ts'
 import { listMountWarnings } from './mount-warnings.ts'
+import { listPauses } from './pause-notes.ts'
 import {
   listEndingMounts,
   listEndingProtection,
@@ -109,9 +110,14 @@ export function describeData(
       ...(seesData ? listEndingProtection(before, later) : []),
       ...Warnings,
       ...disk.Warnings,
-      ...listMountWarnings(views.later, services, pathsOf),
+      ...listMountWarnings(views.later, services, pathsOf, view),
     ],
-    Notes: [...Notes, ...disk.Notes, ...(seesData ? listKeptSettings(before, later) : [])],
+    Notes: [
+      ...Notes,
+      ...disk.Notes,
+      ...listPauses(view, views.later, services),
+      ...(seesData ? listKeptSettings(before, later) : []),
+    ],
   }
 }
 

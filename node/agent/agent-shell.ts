@@ -256,7 +256,7 @@ export class AgentShell implements LoopPart {
       case 'probe':
         this.#probe(output)
         break
-      case 'check-listening':
+      case 'look':
         void this.#look(output.look)
         break
       case 'cancel':

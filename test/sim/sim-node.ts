@@ -1375,7 +1375,7 @@ export class SimNode {
         daemon?.cancels.set(output.id, cancel)
         break
       }
-      case 'check-listening':
+      case 'look':
         this.#daemon?.agent.step({
           kind: 'observed',
           taskId: output.look.task.id,

@@ -303,7 +303,13 @@ export class Host {
       case 'done':
         this.#afterEnd?.()
         break
-      case 'check-listening':
+      case 'look':
+        step({
+          kind: 'observed',
+          taskId: output.look.task.id,
+          seen: this.runtime.observe(output.look),
+        })
+        break
       case 'probe':
       case 'command':
       case 'node-changed':

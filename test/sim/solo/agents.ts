@@ -202,7 +202,7 @@ export class SoloAgent {
       case 'operation':
         this.#operations.push({ ...output, isCancelled: false })
         break
-      case 'check-listening':
+      case 'look':
         this.#agent.step({ kind: 'observed', taskId: output.look.task.id, seen: NOTHING_OBSERVED })
         break
       case 'probe':
