@@ -1,4 +1,5 @@
 /** Finds the named volumes that a task mounts, before the task has a node. */
+import { FILES_LABEL, FOLDER_LABEL } from '../lib/docker/labels.ts'
 import { refusal, SwarmError } from '../lib/errors.ts'
 import { emptyTask, type Task } from '../proto/gen/objects.ts'
 import { emptyContainerSpec, type Mount } from '../proto/gen/specs.ts'
@@ -10,6 +11,8 @@ export type VolumeMount = {
   readonly name: string
   readonly source: string
   readonly isWritable: boolean
+  /** Whether it stands in for a folder, whose files all replicas share. */
+  readonly isFolder: boolean
   /** Whether each slot of the service has its own name. */
   readonly isPerSlot: boolean
   /**
@@ -67,6 +70,7 @@ function readMounts(task: Mounter, mounts: readonly Mount[]): readonly VolumeMou
       name,
       source,
       isWritable: !readOnly,
+      isFolder: mount.volumeLabels.has(FOLDER_LABEL),
       isPerSlot: isFixed && name !== expand(mount, { ...task, slot: task.slot + 1 }, 'a'),
       isMovable: isFixed && volumeOptions.size === 0,
     }
@@ -91,4 +95,9 @@ function expand(mount: Mount, task: Mounter, node: string): string | undefined {
 export function listVolumePlugins(spec: Task['spec']): readonly string[] {
   const drivers = spec?.container?.mounts.map(({ volumeOptions }) => driverOf(volumeOptions)) ?? []
   return drivers.filter((driver) => driver !== 'local')
+}
+
+/** Returns whether a node must fill a mount of these tasks from their image. Older nodes cannot. */
+export function mountsImageFiles(spec: Task['spec']): boolean {
+  return spec?.container?.mounts.some(({ volumeLabels }) => volumeLabels.has(FILES_LABEL)) ?? false
 }

@@ -28,7 +28,7 @@ import { cluster, config, login, network, secret, service, stack, task } from '.
 import { TestContainers } from './container-processes.ts'
 import { newNodeImage } from './images.ts'
 import { MEASURED_SCHEDULE } from './leader-metrics.ts'
-import { withVolumes } from './volume-world.ts'
+import { withImport, withVolumes } from './volume-world.ts'
 
 const running = { state: 'running', container: { containerId: 'here', pid: 7 } } as const
 const ended = { state: 'complete', container: { containerId: 'ended' } } as const
@@ -173,6 +173,8 @@ export type Call = {
   readonly keys?: number
   /** Whether the swarm has the volumes of `volume-world.ts`. */
   readonly hasVolumes?: boolean
+  /** As with `hasVolumes`, but the busy volumes wait for an upload. */
+  readonly hasImport?: boolean
   /** Whether the swarm has no settings for routes, and no local CA. */
   readonly lacksRouting?: boolean
   /** Whether the swarm has a destination for its own backups. */
@@ -515,6 +517,17 @@ export const CALLS: Readonly<Record<string, Calls>> = {
         body: { ...BACKUP, Source: 'shop_files', Backup: 'abcd', Node: 'beta', Replace: true },
         also: { 404: { body: { Node: 'none' } }, 409: { body: BACKUP } },
       },
+      import: {
+        body: {
+          Node: 'beta',
+          Bytes: 1,
+          Fingerprint: 'x',
+          Replace: true,
+          Beside: ['a'],
+          Constraints: ['node.role==worker'],
+        },
+        also: { 404: { body: { Node: 'none' } }, 409: { body: {} } },
+      },
       cancel: { id: 'shop_busy', body: {} },
       look: { body: { Node: 'beta', Epoch: 1, Path: '/', Mode: 'list' } },
       discard: { body: { Node: 'beta' } },
@@ -529,6 +542,13 @@ export const CALLS: Readonly<Record<string, Calls>> = {
       },
     ]),
   ),
+  'POST /tsswarm/v1/volumes/{name}/upload': {
+    id: 'shop_busy',
+    query: 'operation=shop3',
+    body: Buffer.from('x'),
+    hasImport: true,
+    also: { 400: { query: 'other=1' }, 404: { query: 'operation=none' } },
+  },
   'POST /tsswarm/v1/backup/create': WITH_PASSWORD,
   'POST /tsswarm/v1/backup/verify': { ...WITH_PASSWORD, body: Buffer.from('x') },
   'POST /tsswarm/v1/backup/restore': { ...WITH_PASSWORD, body: Buffer.from('x'), node: 'outside' },
@@ -718,6 +738,7 @@ export async function newCallBackend({
   root = import.meta.dirname,
   keys = 0,
   hasVolumes = false,
+  hasImport = false,
   lacksRouting = false,
   hasSchedule = false,
   hasDestination = false,
@@ -726,7 +747,9 @@ export async function newCallBackend({
   const backupSchedule = hasSchedule ? MEASURED_SCHEDULE : undefined
   const clusters = WORLD.clusters.map((each) => ({ ...each, backupSchedule }))
   const world = { ...WORLD, clusters, networks: [front], routings: lacksRouting ? [] : [ROUTING] }
-  const backend = new TestBackend(hasVolumes ? withVolumes(world) : world)
+  const backend = new TestBackend(
+    hasImport ? withImport(world) : hasVolumes ? withVolumes(world) : world,
+  )
   const users = [{ taskId: 'here', isRunning: true }]
   backend.images.known = [
     newNodeImage('a', ['docker.io/library/web:1']),

@@ -6,6 +6,7 @@
 import { open } from 'node:fs/promises'
 import { posix } from 'node:path'
 import { PassThrough, Readable } from 'node:stream'
+import { finished } from 'node:stream/promises'
 import type { ContainerStream } from '../api/backend.ts'
 import { resolveUser } from '../engine/containerd/spec/user.ts'
 import { chooseAddresses } from '../engine/containers/forward/listeners.ts'
@@ -319,6 +320,7 @@ export class TestContainers {
         inspection,
         volumeSharing: {
           look: (wanted) => Readable.from([Buffer.from(`${JSON.stringify(wanted)}\n`)]),
+          upload: (_wanted, archive) => finished(Readable.from(archive).resume()),
         },
         listBackups: async () => [
           { id: '1a2b3c4d', wallMs: 1_700_000_000_000, bytes: 7, marks: undefined },

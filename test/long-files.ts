@@ -13,4 +13,5 @@ export const LONG_FILES: readonly string[] = [
   'charts',
   'previews',
   'kept-logs',
+  'folders',
 ].map((name) => `test/e2e/${name}.test.ts`)

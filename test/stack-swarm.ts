@@ -122,5 +122,8 @@ function newNode(id: string, names: readonly string[]): Node {
     copies: [],
     filling: new Map(),
   }
-  return node({ id, description: { hostname: id.replace('node', 'h'), volumeSupport } })
+  return node({
+    id,
+    description: { hostname: id.replace('node', 'h'), version: CLUSTER_VERSION, volumeSupport },
+  })
 }

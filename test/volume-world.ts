@@ -9,6 +9,7 @@ import {
   emptyVolumeSettings,
 } from '../proto/gen/specs.ts'
 import {
+  emptyImportedFiles,
   emptySwarmVolume,
   emptyVolumeOperation,
   emptyVolumeReport,
@@ -112,6 +113,19 @@ export function withVolumes(world: World): World {
     ]
   })
   return { ...withVolumeSupport(world), volumes }
+}
+
+/** As `withVolumes`, but each `STACK_busy` waits for the upload of an import. */
+export function withImport(world: World): World {
+  const { volumes = [], ...rest } = withVolumes(world)
+  const importing = { kind: 'import', files: emptyImportedFiles } as const
+  return {
+    ...rest,
+    volumes: volumes.map(({ operation, ...volume }) => ({
+      ...volume,
+      operation: operation && { ...operation, ...importing },
+    })),
+  }
 }
 
 /** Reports on each job once, with success unless `report` says otherwise, and runs the managers. */

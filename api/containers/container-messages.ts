@@ -65,3 +65,33 @@ export async function* outputOf(
     stream.close()
   }
 }
+
+/** Sends an archive as input, and returns when the node has taken all of it. */
+export async function sendArchive(
+  stream: ContainerStream,
+  body: AsyncIterable<Uint8Array>,
+): Promise<void> {
+  const sending = sendInput(stream, body)
+  // Ignore errors from sending the archive. Sending can fail because the container's node
+  // rejected the archive, and then the node's reply has the more useful error.
+  sending.catch(() => undefined)
+  const messages = stream[Symbol.asyncIterator]()
+  const ended = awaitEnd(messages)
+  // Wait for the node's reply, but stop if the upload fails, for example because the client
+  // disconnected. After a failed upload, the node would never reply, because it is still waiting
+  // for the rest of the archive.
+  await Promise.race([ended, sending.then(() => ended)])
+}
+
+async function sendInput(stream: ContainerStream, body: AsyncIterable<Uint8Array>): Promise<void> {
+  for await (const data of body)
+    await stream.send({ body: { kind: 'input', input: { data, end: false } } })
+  await stream.send({ body: { kind: 'input', input: { data: new Uint8Array(), end: true } } })
+}
+
+async function awaitEnd(messages: AsyncIterator<FromContainer>): Promise<void> {
+  while ((await nextMessage(messages))?.kind !== 'exit') {
+    // Wait for the `exit` message, with which the container's node confirms that it has received
+    // the whole archive.
+  }
+}

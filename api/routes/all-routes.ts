@@ -56,6 +56,7 @@ import { volumeBackupRoutes } from './swarm/volume-backups.ts'
 import { volumeChangeRoutes } from './swarm/volume-changes.ts'
 import { volumeLookRoutes } from './swarm/volume-looks.ts'
 import { volumeStatusRoutes } from './swarm/volume-status.ts'
+import { volumeUploadRoutes } from './swarm/volume-uploads.ts'
 import { systemRoutes } from './system.ts'
 import { volumeRoutes } from './volumes.ts'
 
@@ -78,6 +79,7 @@ export const ROUTES: readonly Route[] = [
   ...volumeChangeRoutes,
   ...volumeBackupRoutes,
   ...volumeLookRoutes,
+  ...volumeUploadRoutes,
   ...imageTransferRoutes,
   ...imageRoutes,
   ...buildRoutes,

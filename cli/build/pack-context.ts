@@ -14,11 +14,9 @@ import {
 import { readdir, readlink } from 'node:fs/promises'
 import { join, relative } from 'node:path'
 import { type IgnoreRules, parseIgnoreRules } from '../../lib/dockerfile/ignore.ts'
-import { type TarEntry, type TarWriter, writeTar } from '../../lib/io/tar.ts'
+import { joinPieces, type TarEntry, type TarWriter, writeTar } from '../../lib/io/tar.ts'
 import { permissionsOf, withSlashes } from '../local-files.ts'
 import { readText } from '../text/read-text.ts'
-
-const CHUNK_BYTES = 65_536
 
 export type ExtraFile = { readonly name: string; readonly text: string }
 
@@ -71,22 +69,8 @@ function findText(path: string): string | undefined {
 }
 
 /** Returns the build context as a tar stream. */
-export async function* packContext(
-  folder: string,
-  files: ContextFiles,
-): AsyncGenerator<Uint8Array> {
-  // Each file yields several tiny pieces. Sending them one by one would cost more than the build.
-  let pieces: Uint8Array[] = []
-  let bytes = 0
-  for await (const piece of writeTar((writer) => addFiles(writer, folder, files))) {
-    pieces.push(piece)
-    bytes += piece.length
-    if (bytes < CHUNK_BYTES) continue
-    yield Buffer.concat(pieces)
-    pieces = []
-    bytes = 0
-  }
-  if (bytes > 0) yield Buffer.concat(pieces)
+export function packContext(folder: string, files: ContextFiles): AsyncGenerator<Uint8Array> {
+  return joinPieces(writeTar((writer) => addFiles(writer, folder, files)))
 }
 
 /** Feeds the files of the build context into a hash, ignoring their modification times. */

@@ -167,6 +167,27 @@ const restoreCommand: CommandSpec = {
   run: async (given) => (await import('../volume/requests.ts')).restore(given),
 }
 
+const importCommand: CommandSpec = {
+  name: 'import',
+  summary: 'Fill a volume from a folder of this computer, or move a NODE:/PATH into it',
+  args: '<volume> <folder>',
+  flags: [
+    { flags: '--node <NODE>', help: 'Node that becomes the home of an upload' },
+    { flags: '--replace', help: 'Fill a volume that has data, and keep that data aside' },
+    {
+      flags: '--allow-inconsistent',
+      help: 'Accept the files of a database that was not shut down',
+    },
+    YES_FLAG,
+    { flags: '-q, --quiet', help: 'Do not show progress' },
+  ],
+  examples: [
+    'tsswarm volume import shop_uploads ./uploads',
+    'tsswarm volume import shop_data node1:/srv/shop/data',
+  ],
+  run: async (given) => (await import('../volume/import.ts')).importFolder(given),
+}
+
 const adoptCommand: CommandSpec = {
   name: 'adopt',
   summary: "Make a node's copy of a volume the current one",
@@ -186,7 +207,7 @@ const adoptCommand: CommandSpec = {
 
 const cancelCommand: CommandSpec = {
   name: 'cancel',
-  summary: 'End the move, promotion, backup or restore of a volume',
+  summary: 'End the move, promotion, backup, restore or import of a volume',
   args: '<volume>',
   flags: [DETACH_FLAG],
   examples: ['tsswarm volume cancel shop_data'],
@@ -216,5 +237,5 @@ const forgetCommand: CommandSpec = {
 
 export const volumeDataCommands: readonly CommandSpec[] = [
   ...[statusCommand, updateCommand, moveCommand, promoteCommand, backupCommand, backupsCommand],
-  ...[restoreCommand, adoptCommand, cancelCommand, discardCommand, forgetCommand],
+  ...[restoreCommand, importCommand, adoptCommand, cancelCommand, discardCommand, forgetCommand],
 ].map((spec) => ({ ...spec, isSwarmWide: true }))

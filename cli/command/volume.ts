@@ -176,7 +176,7 @@ const pruneCommand: CommandSpec = {
 const lookCommand: CommandSpec = {
   name: 'look',
   summary: "List, download or mount the files in a node's copy of a volume",
-  args: '<volume> <node> [path]',
+  args: '<volume> [node] [path]',
   flags: [
     { flags: '--copy <NUMBER>', help: "Kept copy to look at, as 'volume status' numbers it" },
     { flags: '-o, --output <FILE>', help: 'Write a tar archive, or - for standard output' },
@@ -186,7 +186,7 @@ const lookCommand: CommandSpec = {
     QUIET_NAMES_FLAG,
   ],
   examples: [
-    'tsswarm volume look shop_data node2',
+    'tsswarm volume look shop_data -o data.tar',
     'tsswarm volume look shop_data node2 uploads --copy 1 -o uploads.tar',
   ],
   run: async (given) => (await import('../volume/look.ts')).look(given),

@@ -5,8 +5,8 @@
 import { basename, dirname, resolve } from 'node:path'
 import type { FileReader } from '../../lib/compose/read-file.ts'
 import { refusal } from '../../lib/errors.ts'
+import { isWithin } from '../stack/folders/read-source.ts'
 import { newFileReader } from '../stack/read-files.ts'
-import { isWithin } from '../stack/read-source.ts'
 import type { MissingFiles } from './missing-files.ts'
 
 /** The loader also looks for these names in the folders above the project. */

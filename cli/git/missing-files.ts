@@ -14,7 +14,7 @@ import type { StackContext } from '../../lib/stack/mapping.ts'
 import { decodeText } from '../../lib/text-file.ts'
 import type { CommitNeeds, CommitOrder, MissingPath } from '../../rules/commit-order.ts'
 import { findDockerfile } from '../build/pack-context.ts'
-import { isWithin } from '../stack/read-source.ts'
+import { isWithin } from '../stack/folders/read-source.ts'
 
 const LINKS_MAX = 40
 /** Only a pattern for everything in a folder matches this name. */

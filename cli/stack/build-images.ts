@@ -30,7 +30,7 @@ import { transfer } from '../image/transfer.ts'
 import { pinImage } from '../service/image-digest.ts'
 import { findRegistryAuth } from '../service/registry-auth.ts'
 import { listDeployed } from './deployed-specs.ts'
-import { isWithin } from './read-source.ts'
+import { isWithin } from './folders/read-source.ts'
 
 type CommandContext = Pick<Invocation, 'flags' | 'world' | 'client'>
 

@@ -4,8 +4,10 @@
  * for all services to converge.
  */
 
+import { DeploymentRequest } from './deployment-request.ts'
+import { runOrRefuse } from '../../lib/refusal-list.ts'
 import { readProjectName } from '../../lib/compose/project.ts'
-import { STACK_IMAGE_LABEL, STACK_LABEL } from '../../lib/docker/labels.ts'
+import { FILES_LABEL, STACK_IMAGE_LABEL, STACK_LABEL } from '../../lib/docker/labels.ts'
 import { formatServiceName } from '../../lib/docker/names.ts'
 import { IMAGE, PLATFORMS } from '../../lib/docker/spec-paths.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -44,9 +46,12 @@ import { findRegistryAuth } from '../service/registry-auth.ts'
 import { parseChoice, parseCount } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
 import { announceProtection } from './announce-protection.ts'
-import { withProjectFiles } from './bind-mounts.ts'
 import { type BuiltImages, buildImages } from './build-images.ts'
 import { changeStack } from './change-stack.ts'
+import { withProjectFiles } from './folders/bind-mounts.ts'
+import { withFolderImage } from './folders/folder-images.ts'
+import { uploadFolders } from './folders/folder-uploads.ts'
+import { isPreviewOf, withPreviewImages } from './preview-images.ts'
 import { readExpiry } from './previews.ts'
 import type { ShownPlan } from './print-plan.ts'
 import { loadAndNote, type ReadProject, readProjectFlags } from './project-flags.ts'
@@ -92,10 +97,10 @@ export async function deployStack(
     { ...request, name: stack, stored: stored.env },
     read,
   )
-  const source = { project, read, stack, isPlan, stored }
+  const source = { project: withPreviewImages(project, { flags, stack, stored }), read, stack, isPlan, stored }
   const { objects, built, send } = await prepareDeployment(given, source)
   const declared = mapFollowing(project.model)
-  const isPreview = flags.isGiven('expires') || (stored.Preview && stored.Services.length > 0)
+  const isPreview = isPreviewOf(flags, stored)
   if (declared && isPreview)
     given.world.warn('note: a preview does not follow the branch in the file')
   const following = isPreview ? undefined : declared
@@ -130,23 +135,41 @@ export async function prepareDeployment(
   const { project, read, stack, repository } = source
   const notes: Notes = new Map()
   const context = { ...source, notes }
-  const plain = mapProject(context)
+  const [plain, builds] = runOrRefuse(
+    () => mapProject(context),
+    () => (flags.has('no-build') ? [] : listBuilds(context)),
+  )
   const mapped = flags.has('traefik') ? { ...plain, Services: withTraefik(plain.Services) } : plain
   if (flags.has('rebuild') && flags.has('no-build'))
     throw usageError('--rebuild and --no-build cannot be used together')
-  const builds = flags.has('no-build') ? [] : listBuilds(context)
   const ExpectedRevision = expectedRevision(flags.text('expect'))
   const expiry = readExpiry(flags, stored)
   const RouteEdit = prepareRoutes(flags, { project, stack, stored })
-  const objects = await withProjectFiles(mapped, context, client)
+  const isPreview = isPreviewOf(flags, stored)
+  const files = await withProjectFiles(mapped, context, { client, isPreview })
+  const { objects, uploads } = files
   const logins = listLogins(context)
   for (const text of formatNotes(notes)) world.warn(`note: ${text}`)
+  for (const line of files.messages) world.warn(line)
   await storeStackLogins(given, logins, { stack, isPlan })
   const built = await buildImages(given, builds, { stack, isPlan, repository })
+  const Services = []
+  for (const each of await pinServices(objects, built.pins, given, repository !== undefined)) {
+    const large = files.large.filter(
+      ({ spec }) => textAt(spec, 'Name') === textAt(each.Spec, 'Name'),
+    )
+    const Spec = await withFolderImage(given, each.Spec, large, {
+      deployed: files.deployed,
+      isPlan,
+      isPreview,
+    })
+    Services.push({ ...each, Spec: objectAt(Spec) })
+  }
   const deployment = compact({
     ...objects,
-    Services: await pinServices(objects, built.pins, given, repository !== undefined),
+    Services,
     Prune: flags.has('prune') || undefined,
+    NoRollback: flags.has('no-rollback') || undefined,
     ExpectedRevision,
     RouteEdit,
     ...expiry,
@@ -165,13 +188,19 @@ export async function prepareDeployment(
       `note: the Compose files are too large to be stored with the revision: the limit is ${ORIGINAL_LIMIT}, or less in a very large stack`,
     )
   const body = fits && Files.length > 0 ? { ...deployment, Files } : deployment
-  const send = (): Promise<StackChanges> =>
-    client
-      .ask('POST /stacks/:name', { name: stack, plan: isPlan, body })
-      .catch((error: unknown) => {
-        if (!(error instanceof DaemonRefusal)) throw error
-        throw locateError(error, error.refusal, { project, stack, services: objects.Services })
-      })
+  const request = new DeploymentRequest(given, stack, body)
+  const locate = (error: unknown): never => {
+    if (!(error instanceof DaemonRefusal)) throw error
+    throw locateError(error, error.refusal, { project, stack, services: objects.Services })
+  }
+  const send = async (): Promise<StackChanges> => {
+    if (!isPlan && uploads.length > 0) {
+      // A stack that is refused must not wait for its upload, or leave a copy that grows old.
+      await request.check().catch(locate)
+      await uploadFolders(given, uploads, objects.Services)
+    }
+    return request.send(isPlan).catch(locate)
+  }
   return { objects, built, send }
 }
 
@@ -183,7 +212,9 @@ export async function prepareDeployment(
 function withBuilds(plan: StackChanges, { changed }: BuiltImages): ShownPlan {
   const changes = plan.Changes.map((change) => {
     if (change.Fields === undefined) return change
-    const fields = change.Fields.filter((field) => field.Path !== `Labels.${BUILD_LABEL}`)
+    const fields = change.Fields.filter(
+      (field) => ![BUILD_LABEL, FILES_LABEL].some((label) => field.Path === `Labels.${label}`),
+    )
     const text = JSON.stringify(fields).replaceAll(`@${PLANNED_DIGEST}`, ' (new build)')
     return { ...change, Fields: JSON.parse(text) }
   })

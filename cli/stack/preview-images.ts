@@ -10,7 +10,11 @@ import type { Flags } from '../command.ts'
 import type { StoredSettings } from './stored-settings.ts'
 
 /** It gives the image another digest than production's build of the same files, which must stay. */
-const IMAGE_LABEL = 'tsswarm.built-for'
+export const IMAGE_LABEL = 'tsswarm.built-for'
+
+export function isPreviewOf(flags: Flags, { Preview, Services }: StoredSettings): boolean {
+  return flags.isGiven('expires') || (Preview !== undefined && Services.length > 0)
+}
 
 /** Returns the project unchanged unless this deployment builds images for a preview. */
 export function withPreviewImages(
@@ -21,8 +25,7 @@ export function withPreviewImages(
     stored,
   }: { readonly flags: Flags; readonly stack: string; readonly stored: StoredSettings },
 ): Project {
-  const isPreview = flags.isGiven('expires') || (stored.Preview && stored.Services.length > 0)
-  if (!isPreview || flags.has('no-build')) return project
+  if (!isPreviewOf(flags, stored) || flags.has('no-build')) return project
   const services = Object.entries(objectAt(project.model, 'services'))
   const built = new Set(
     services

@@ -26,7 +26,7 @@ export async function getNodeId(client: Client, ref: string): Promise<string> {
 
 /** Sends a request, prints its warnings, and returns the id of its operation, if it has one. */
 export async function sendChange<K extends VolumeChangeKey>(
-  { client, world }: Invocation,
+  { client, world }: Pick<Invocation, 'client' | 'world'>,
   key: K,
   input: NoInfer<Input<K>>,
 ): Promise<string> {

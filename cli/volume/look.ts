@@ -1,4 +1,5 @@
 /** `volume look` lists, downloads or mounts the files in any copy of a volume. */
+
 import { formatBytes } from '../../lib/amount.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Input } from '../../rules/api/operations.ts'
@@ -8,11 +9,13 @@ import { untilInterrupted } from '../interrupt.ts'
 import { printListing, sortByName } from '../text/list.ts'
 import { parseCount } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
+import { getVolume } from './calls.ts'
 import { formatMinute } from './phrases.ts'
 
 const LOOK = 'POST /volumes/:name/look'
 
-export async function look(given: Invocation): Promise<void> {
+export async function look(asked: Invocation): Promise<void> {
+  const given = await withHome(asked)
   const { flags, world } = given
   const output = flags.text('output')
   const [form, other] = ['output', 'mount', 'format', 'quiet', 'no-trunc'].filter(flags.isGiven)
@@ -25,6 +28,14 @@ export async function look(given: Invocation): Promise<void> {
   const archive = given.client.askForBytes(LOOK, toInput(given, 'archive'))
   if (output !== '-') return writeAtomically(output, archive)
   for await (const data of archive) await world.writeBytes('stdout', data)
+}
+
+async function withHome(given: Invocation): Promise<Invocation> {
+  const [name = '', node] = given.args
+  if (node !== undefined) return given
+  const { Home } = await getVolume(given.client, name)
+  if (Home === undefined) throw usageError(`volume ${name} has no home: name a node that has it`)
+  return { ...given, args: [name, Home.Node] }
 }
 
 function toInput(

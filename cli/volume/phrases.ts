@@ -51,7 +51,7 @@ export function describeStep(volume: VolumeStatus): string {
   const operation = volume.Operation
   const [kind, phase] = [operation?.Kind ?? '', operation?.Phase ?? '']
   const node = operation?.To.Node ?? ''
-  if (phase === 'stopping') return 'stopping the tasks'
+  if (phase === 'stopping' && operation?.From !== undefined) return 'stopping the tasks'
   if (operation?.IsProbing) return 'testing the destination'
   if (kind === 'backup') return `backing up on ${node}`
   if (operation?.UsesMirror) {
@@ -60,7 +60,8 @@ export function describeStep(volume: VolumeStatus): string {
   }
   if (kind === 'move')
     return phase === 'finishing' ? `copying the rest to ${node}` : `copying to ${node}`
-  if (phase === 'finishing' || kind === 'adopt') return `switching to ${node}`
+  if (phase !== 'preparing' || kind === 'adopt') return `switching to ${node}`
+  if (kind === 'import') return `storing the files on ${node}`
   return kind === 'restore' ? `restoring on ${node}` : `preparing the copy on ${node}`
 }
 
@@ -81,6 +82,7 @@ export function describeSuccess(outcome: OutcomeJson): string {
   if (kind === 'backup') return `was backed up as ${backup}${describeEmptiness(facts)}`
   if (kind === 'restore')
     return `was restored on ${to} from backup ${backup}${describeRestored(facts, formatMinute(facts?.CreatedAt))}`
+  if (kind === 'import') return `was filled on ${to}`
   if (kind === 'adopt') return `switched to the copy on ${to}`
   if (kind === 'promote') {
     if (outcome.UsesMirror) return `switched to its mirror on ${to}, and lost no synced write`

@@ -31,7 +31,8 @@ const POLL_INTERVAL_MS = 200
 const PLAIN_INTERVAL_MS = 10_000
 
 type Lines = ReadonlyMap<string, string>
-type Wait = Invocation & {
+type CommandContext = Pick<Invocation, 'flags' | 'world' | 'client'>
+type Wait = CommandContext & {
   readonly id: string
   readonly signal: AbortSignal
   readonly show: (lines: Lines) => void
@@ -66,6 +67,20 @@ export async function waitForEnd(given: Invocation, id: string): Promise<boolean
     hasEnded = true
   })
   return hasEnded
+}
+
+/** Waits for an operation that is one step of a command. Returns its result, and throws if it fails. */
+export function awaitOperation(
+  given: CommandContext,
+  {
+    name,
+    id,
+    signal = new AbortController().signal,
+  }: { readonly name: string; readonly id: string; readonly signal?: AbortSignal },
+): Promise<string> {
+  const { flags, world } = given
+  const show = flags.has('json') || flags.has('quiet') ? () => undefined : newDisplay(world)
+  return follow({ ...given, id, signal, show }, name)
 }
 
 async function follow(wait: Wait, name: string): Promise<string> {

@@ -217,7 +217,7 @@ export class Preparation {
     for (const warning of warnings)
       this.#options.log.warn({ task: task.id, warning }, 'a resource setting has no effect')
     requireCpus(common.cpusetCpus, cgroups)
-    const ociMounts = await volumes.prepare(task.id, mounts, image.chainId)
+    const ociMounts = await volumes.prepare(task.id, mounts, image.chainId, user)
     const root = await this.#prepareRoot(task.id, image, wanted.rootLabels)
     if (container.rootSizeBytes > 0)
       await this.#options.roots.prepare(task.id, container.rootSizeBytes)

@@ -38,6 +38,8 @@ export type UnpackRules = {
   readonly replacesKinds?: boolean
   /** The owner of all unpacked files. If undefined, they keep the owners in the archive. */
   readonly owner?: Pick<TarEntry, 'uid' | 'gid'> | undefined
+  /** If true, the archive's entry `.` sets the owner and the permissions of the destination. */
+  readonly setsTop?: boolean
 }
 
 /**
@@ -48,7 +50,7 @@ export async function unpack(
   root: string,
   folder: string,
   archive: AsyncIterable<Uint8Array>,
-  { replacesKinds = false, owner }: UnpackRules = {},
+  { replacesKinds = false, owner, setsTop = false }: UnpackRules = {},
 ): Promise<void> {
   const { handle } = await openInRoot(root, folder, { isLastFollowed: true })
   try {
@@ -65,6 +67,10 @@ export async function unpack(
   try {
     for await (const { entry: given, data } of readTar(joined(first.value, pieces))) {
       const entry = { ...given, ...owner }
+      if (setsTop && entry.kind === 'folder' && namesOf(entry.name).length === 0) {
+        await using top = await open(`${root}/${folder}`, constants.O_DIRECTORY)
+        await setAttributes(top, entry)
+      }
       await using file = await make(root, folder, entry, { replacesKinds, made })
       if (file === undefined) continue
       for await (const piece of data) await file.appendFile(piece)

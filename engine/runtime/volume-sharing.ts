@@ -2,7 +2,7 @@
  * The interfaces between the volumes of a node and the rest of the swarm. The code in `node/volumes`
  * connects both to the network. `proto/volume-streams.proto` describes the messages.
  */
-import type { LookAtCopy } from '../../proto/gen/container-streams.ts'
+import type { LookAtCopy, UploadToVolume } from '../../proto/gen/container-streams.ts'
 import type { VolumePart, VolumeRead } from '../../proto/gen/volume-streams.ts'
 import type { VolumeSource } from '../../proto/gen/volumes.ts'
 
@@ -27,4 +27,6 @@ export interface VolumeSharing {
   serve(nodeId: string): VolumeExchange
   /** Mounts a copy read-only, and yields what the request's mode asks for. */
   look(wanted: LookAtCopy, signal: AbortSignal): AsyncIterable<Uint8Array>
+  /** Gives an `import` job its archive, and resolves when the job has unpacked all of it. */
+  upload(wanted: UploadToVolume, archive: AsyncIterable<Uint8Array>): Promise<void>
 }

@@ -3,9 +3,11 @@
  * copies the image's files into new volumes. `volume-store.ts` manages the volumes
  * themselves.
  */
+
 import { mkdir, readdir, rename, rm, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { isCode, SwarmError } from '../../lib/errors.ts'
+import { FILES_LABEL, FOLDER_LABEL } from '../../lib/docker/labels.ts'
+import { isCode, refusal, SwarmError } from '../../lib/errors.ts'
 import type { Mount } from '../../proto/gen/specs.ts'
 import { findInRoot, type Rootfs } from '../containerd/rootfs.ts'
 import {
@@ -18,6 +20,7 @@ import {
 import type { OciMount } from '../containerd/spec/oci.ts'
 import type { Host } from '../runtime/host.ts'
 import { copyInto } from './copy-into.ts'
+import { type Owner, prepareFolder } from './folder-mounts.ts'
 import { nameImageMount } from './image-mounts.ts'
 import { readMountOf } from './mount-table.ts'
 import type { Subpaths } from './subpaths.ts'
@@ -49,6 +52,7 @@ export class ContainerVolumes {
     taskId: string,
     mounts: readonly PlannedMount[],
     chainId: string,
+    user: Owner = { uid: 0, gid: 0 },
   ): Promise<readonly OciMount[]> {
     const { store, mountHost } = this.#options
     store.reserve(taskId, listVolumeNames(mounts))
@@ -59,6 +63,7 @@ export class ContainerVolumes {
         taskId,
         at,
         chainId,
+        user,
         part: parts.findIndex(({ target }) => target === mount.target),
       })
       prepared.push(newOciMount(mount, source, mountHost))
@@ -146,6 +151,8 @@ export class ContainerVolumes {
     const { name, copyUp, subpath } = mount
     const folder = store.folderOf(name ?? { taskId, at })
     return store.use(folder, mount, async ({ data, isDevice, isSubvolume }) => {
+      if (name !== undefined && mount.labels.has(FOLDER_LABEL))
+        await prepareFolder(data, subpath, mount.readOnly ? undefined : id.user)
       if (copyUp && chainId !== '' && (await this.#mayFill(folder))) {
         if (subpath !== '') await this.#fillSubpath(mount, id, data)
         else if (isDevice) await this.#fillInPlace(mount, chainId, data)
@@ -170,11 +177,11 @@ export class ContainerVolumes {
    * then replaces the volume's folder. Containers cannot see the staging folder, so they cannot
    * interfere with the copy.
    */
-  async #fill({ target }: VolumeMount, chainId: string, data: string): Promise<void> {
+  async #fill(mount: VolumeMount, chainId: string, data: string): Promise<void> {
     if ((await readdir(data)).length > 0) return
     const staged = join(dirname(data), '_copy')
     await rm(staged, { recursive: true, force: true })
-    await this.#withImageFolder(chainId, target, async (source) => {
+    await this.#withImageFolder(chainId, mount, async (source) => {
       await mkdir(staged)
       await copyInto(this.#options.host, source, staged)
       // The volume's folder is empty at this point, and `rename` can replace an empty folder
@@ -198,18 +205,22 @@ export class ContainerVolumes {
     }
   }
 
-  async #fillInPlace({ target }: VolumeMount, chainId: string, to: string): Promise<void> {
-    await this.#withImageFolder(chainId, target, (from) => copyInto(this.#options.host, from, to))
+  async #fillInPlace(mount: VolumeMount, chainId: string, to: string): Promise<void> {
+    await this.#withImageFolder(chainId, mount, (from) => copyInto(this.#options.host, from, to))
   }
 
   async #withImageFolder(
     chainId: string,
-    target: string,
+    { target, labels }: VolumeMount,
     use: (folder: string) => Promise<void>,
   ): Promise<void> {
     await this.#options.rootfs.withImageRoot(chainId, async (root) => {
-      const source = await findInRoot(root, target)
+      const source = await findInRoot(root, labels.get(FILES_LABEL) ?? target)
       if (source !== undefined && (await stat(source)).isDirectory()) await use(source)
+      else if (labels.has(FILES_LABEL))
+        throw refusal(
+          `the image lacks the project's files for ${target}: change the image with 'tsswarm stack deploy', which adds them`,
+        )
     })
   }
 }
@@ -222,6 +233,7 @@ type MountId = {
   readonly taskId: string
   readonly at: number
   readonly chainId: string
+  readonly user: Owner
   readonly part: number
 }
 

@@ -17,3 +17,7 @@ export const TASK_NAME_LABEL = 'com.docker.swarm.task.name'
 export const PREVIEW_LABEL = 'tsswarm.preview'
 /** Marks a removed stack's network that the managers remove once its last task has ended. */
 export const LEFTOVER_LABEL = 'tsswarm.leftover'
+/** Marks a volume mount that stands in for the folder in its value (docs/folders.md). */
+export const FOLDER_LABEL = 'tsswarm.folder'
+/** Names the folder of the task's image whose files fill an anonymous volume. */
+export const FILES_LABEL = 'tsswarm.files'

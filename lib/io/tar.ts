@@ -48,6 +48,7 @@ export type TarWriter = {
 
 type Pieces = AsyncIterable<Uint8Array> | Iterable<Uint8Array>
 
+const CHUNK_BYTES = 65_536
 const ID_MAX = 2 ** 32 - 1
 
 const TYPES = {
@@ -188,4 +189,19 @@ function headerOf({ name, kind, sizeBytes, modifiedMs, target, ...owner }: TarEn
     mtime: new Date(modifiedMs),
     linkname: target,
   }
+}
+
+/** Joins the tiny pieces that each file yields. Sending them one by one would cost more than the files. */
+export async function* joinPieces(archive: Pieces): AsyncGenerator<Uint8Array> {
+  let pieces: Uint8Array[] = []
+  let bytes = 0
+  for await (const piece of archive) {
+    pieces.push(piece)
+    bytes += piece.length
+    if (bytes < CHUNK_BYTES) continue
+    yield Buffer.concat(pieces)
+    pieces = []
+    bytes = 0
+  }
+  if (bytes > 0) yield Buffer.concat(pieces)
 }

@@ -8,6 +8,7 @@
 import type { Network, Node } from '../../proto/gen/objects.ts'
 import type { Platform } from '../../proto/gen/types.ts'
 import { isEncrypted } from '../../rules/encryption.ts'
+import { SAFE_DEPLOYMENTS_SINCE } from './cluster-version.ts'
 import { type Constraint, matchesConstraints } from './constraint.ts'
 import { isMacvlan } from './networks.ts'
 import { getNetworkMtu, hasNetworkDriver, matchesPlatform } from './node.ts'
@@ -28,12 +29,14 @@ export type Demands = {
   readonly networks: readonly NetworkDemand[]
   readonly platforms: readonly Platform[]
   readonly volumePlugins: readonly string[]
+  readonly mountsImageFiles: boolean
 }
 
 export type UnmetDemand =
   | 'constraints'
   | 'network'
   | 'volume-plugin'
+  | 'version'
   | 'encryption'
   | 'mtu'
   | 'platform'
@@ -68,6 +71,8 @@ export function findUnmetDemand(wanted: Demands, node: Node): UnmetDemand | unde
   for (const driver of wanted.volumePlugins)
     if (!node.description?.plugins.some(({ type, name }) => type === 'Volume' && name === driver))
       return 'volume-plugin'
+  if (wanted.mountsImageFiles && (node.description?.version ?? 0) < SAFE_DEPLOYMENTS_SINCE)
+    return 'version'
   if (wanted.platforms.length === 0) return undefined
   return wanted.platforms.some((each) => matchesPlatform(node, each)) ? undefined : 'platform'
 }

@@ -49,8 +49,15 @@ export function checkVolumeRequest(view: View, caller: ApiCaller, request: Volum
     if (!isEqual(destination, source?.settings?.backup?.destination))
       checkGrants(caller, listDestinationGrants(view, caller, destination), 'read backups there')
   }
+  const folder = action?.kind === 'fill' ? (action.fill.files?.folder ?? '') : ''
+  if (folder !== '')
+    checkGrants(
+      caller,
+      [folder.endsWith(':ro') ? 'host-path' : `host-path=${folder}:ro`],
+      `import ${folder}`,
+    )
   // Files of the caller's choice can be code that a privileged service runs.
-  if (action?.kind === 'restore' || action?.kind === 'adopt')
+  if (action?.kind === 'restore' || action?.kind === 'adopt' || action?.kind === 'fill')
     checkServices(view, caller, reach, `replace the data in volume ${name}`)
 }
 

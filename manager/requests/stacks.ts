@@ -43,6 +43,7 @@ import { toPreviewRequest } from '../model/stack-settings/preview-isolation.ts'
 import { withStackRoutes } from '../model/stack-settings/route-labels.ts'
 import { putSettings, readSettings } from '../model/stack-settings/settings.ts'
 import { endRevisions, findStackName, listRevisions, listStackServices } from '../model/stacks.ts'
+import { withMovedFolders } from '../model/volumes/moved-folders.ts'
 import { checkSwaps } from '../model/volumes/swaps.ts'
 import type { Change } from '../store/change.ts'
 import { Draft } from '../store/draft.ts'
@@ -109,9 +110,10 @@ const deploy: Handle<StackDeploy> = (view, given, context) => {
   // Pruned services are removed before new services are created, so that the new ones can publish
   // the same ports.
   const removed = request.prune ? prune(draft, request) : []
-  const services = keepScales(view, { ...request, services: specs }).map((spec) =>
-    withStackRoutes(view, settings, withReferences(draft, spec)),
-  )
+  const services = keepScales(view, {
+    ...request,
+    services: withMovedFolders(view, name, specs),
+  }).map((spec) => withStackRoutes(view, settings, withReferences(draft, spec)))
   outcomes.push(...deployServices(draft, { name, services }, context), ...removed)
   // A route can belong to a service that these files leave out.
   if (request.routeEdit) outcomes.push(...updateRoutedServices(draft, settings, context))
@@ -266,7 +268,7 @@ export const handleStackRollback: Handle<StackRollback> = (view, request, contex
   const isKept = settings.preview?.wasOrdinary === true && settings.preview.end === 'none'
   const preview = isKept ? undefined : settings.preview
   draft.apply(putSettings(view, { ...settings, deployedRevision: 0, preview }, context.random))
-  const services = listFormerSpecs(view, wanted).map((spec) =>
+  const services = withMovedFolders(view, name, listFormerSpecs(view, wanted)).map((spec) =>
     withStackRoutes(view, settings, spec),
   )
   const stack = { name, services, isRollback: true }

@@ -10,7 +10,7 @@
 import type { Task } from '../../proto/gen/objects.ts'
 import { emptyPlacement, type PlacementStrategy } from '../../proto/gen/specs.ts'
 import type { GenericResource } from '../../proto/gen/types.ts'
-import { listVolumePlugins } from '../../rules/volume-mounts.ts'
+import { listVolumePlugins, mountsImageFiles } from '../../rules/volume-mounts.ts'
 import { parseConstraints } from '../model/constraint.ts'
 import type { Demands, NetworkDemand, UnmetDemand } from '../model/demands.ts'
 import { fitsGeneric } from '../model/generic-resources.ts'
@@ -39,6 +39,7 @@ export const REASONS: readonly Reason[] = [
   'constraints',
   'network',
   'volume-plugin',
+  'version',
   'encryption',
   'mtu',
   'platform',
@@ -80,6 +81,7 @@ export function newRequirement(
     networks,
     platforms: placement.platforms,
     volumePlugins: listVolumePlugins(task.spec),
+    mountsImageFiles: mountsImageFiles(task.spec),
     ports: hostPortsOf(task),
     strategy: placement.strategy,
   }
@@ -102,7 +104,7 @@ export function requirementKey(task: Task, demands: readonly NetworkDemand[]): s
   const networks = demands
     .map(({ driver, isEncrypted, mtu }) => `${driver}/${isEncrypted ? 1 : 0}/${mtu}`)
     .join()
-  return `${placement?.strategy ?? 'spread'} ${amounts} ${hostPortsOf(task).join()} ${networks} ${listVolumePlugins(task.spec)} ${lists}`
+  return `${placement?.strategy ?? 'spread'} ${amounts} ${hostPortsOf(task).join()} ${networks} ${listVolumePlugins(task.spec)} ${mountsImageFiles(task.spec)} ${lists}`
 }
 
 /**
@@ -161,6 +163,8 @@ export function explainReason(reason: Reason, count: number): string {
       return `missing plugin on ${nodes}`
     case 'volume-plugin':
       return `missing plugin on ${nodes}: start the service that provides the volume's driver`
+    case 'version':
+      return `a large folder of the project needs a newer tsswarm on ${nodes}: run tsswarm upgrade`
     case 'encryption':
       return `encrypted networks need WireGuard, which is missing on ${nodes}: install wireguard-tools`
     case 'mtu':

@@ -183,9 +183,9 @@ export class Pool {
   }
 
   #fixedReason(info: NodeInfo): Reason | undefined {
-    const { constraints, networks, platforms, volumePlugins } = this.requirement
-    if (constraints.length + networks.length + platforms.length + volumePlugins.length === 0)
-      return undefined
+    const { constraints, networks, platforms, volumePlugins, mountsImageFiles } = this.requirement
+    const count = constraints.length + networks.length + platforms.length + volumePlugins.length
+    if (count === 0 && !mountsImageFiles) return undefined
     const { ordinal } = info
     if (this.#checkedNodes[ordinal] !== info.node) {
       const reason = findUnmetDemand(this.requirement, info.node)

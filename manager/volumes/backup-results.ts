@@ -103,7 +103,8 @@ export function withCheckResult(
 export function withSeriesAfter(view: View, before: SwarmVolume, after: SwarmVolume): SwarmVolume {
   const { operation, standbys, backups } = before
   if (operation?.kind === 'restore') return withNewSeries(view, after, !operation.facts?.isEmpty)
-  if (operation?.kind === 'adopt') {
+  if (operation?.kind === 'import' && before.nodeId === '') return after
+  if (operation?.kind === 'adopt' || operation?.kind === 'import') {
     const adopted = {
       ...after,
       backups: after.backups && { ...after.backups, isOfOtherData: true },

@@ -374,6 +374,7 @@ function takeSuccess({ now, wallMs }: Round, volume: SwarmVolume, job: VolumeJob
     case 'probe':
     case 'check':
     case 'restore':
+    case 'import':
       return volume
     default:
       return job.kind satisfies never

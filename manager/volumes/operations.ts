@@ -1,5 +1,5 @@
 /**
- * Carries out moves, promotions, restores, adoptions and backups. All go through the same phases:
+ * Carries out moves, promotions, restores, imports, adoptions and backups. All go through the same phases:
  *
  *     preparing ──▶ stopping ──▶ finishing ──▶ one log entry names the new home and epoch
  *         └────────────┴─────────────┴───────▶ any failure: the volume stays as it was
@@ -69,7 +69,7 @@ export function beginOperation(
   return volumes.map((volume) => {
     const plan = planFor(volume)
     const replaced =
-      ['promote', 'restore', 'adopt'].includes(plan.kind) && !plan.usesMirror
+      ['promote', 'restore', 'import', 'adopt'].includes(plan.kind) && !plan.usesMirror
         ? listHolders(view, volume)
         : []
     const spareEpochs = replaced
@@ -246,7 +246,10 @@ function withPhase(member: Member, phase: VolumeOperation['phase'], now: number)
 
 function commit(round: Round, member: Member): SwarmVolume {
   const { operation } = member
-  const ended = end(round, member, '')
+  const { files } = operation
+  // The stack's files go on naming the folder, whatever fills the volume later.
+  const imported = member.imported?.replacesFolder ? member.imported : (files ?? member.imported)
+  const ended = { ...end(round, member, ''), imported }
   if (operation.kind === 'backup') return withBackupResult(round, ended, operation, '')
   return withSeriesAfter(
     round.view,

@@ -53,6 +53,7 @@ import type { Handle, Handled } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
 import { discardCopies, forgetVolume } from './discards.ts'
 import { beginPromotion, findBusy, findUnfenced } from './failover.ts'
+import { beginImport } from './imports.ts'
 import { beginMove, planMove } from './moves.ts'
 import { beginOperation, CANCELLED } from './operations.ts'
 import { chooseRestoreNode, listRestoreNodes, warnOfPartners } from './restores.ts'
@@ -100,6 +101,12 @@ function handleAction(moment: Moment, { name, action }: VolumeChange): Handled {
       return store(view, backUp(moment, getVolume(view, name), action.backup))
     case 'restore':
       return restore(moment, findOrMake(moment, name), action.restore)
+    case 'fill': {
+      const volume = findOrMake(moment, name)
+      refuseBusy(volume)
+      const warnings = [...warnOfWriters(view, volume), ...warnOfStandby(view, volume)]
+      return store(view, beginImport(moment, volume, action.fill), warnings)
+    }
     case 'cancel':
       return store(view, [cancel(getVolume(view, name))])
     case 'discard':

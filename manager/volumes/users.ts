@@ -59,8 +59,10 @@ export function reconcileUsers(
   // Replicas that write to separate copies could be neither mirrored nor backed up.
   const isProtected =
     isProduction(view) && !isPreviewVolume(view, name) && uses.some(({ mount }) => mount.isWritable)
+  const isFolder = uses.some(({ mount }) => mount.isFolder)
   const isOneCopy =
-    (isLimited || isProtected || settings?.singleWriter === false) && canStayOne(view, next, uses)
+    (isLimited || isProtected || isFolder || settings?.singleWriter === false) &&
+    canStayOne(view, next, uses)
   // A survivor of a restore may yet report a database in this volume, so scaling must not free it.
   const isAwaited =
     known.nodeId === '' &&

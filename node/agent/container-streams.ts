@@ -33,7 +33,7 @@ import type { HealthMonitor } from '../problems/health-monitor.ts'
 import { REPORT_MS, UsageMeter } from '../usage/usage-meter.ts'
 import { type ExamineOptions, examine } from './examinations.ts'
 import { connectApi, forwardPort } from './socket-streams.ts'
-import { lookAtCopy } from './volume-jobs.ts'
+import { lookAtCopy, uploadToVolume } from './volume-jobs.ts'
 
 export type ContainerStreamsOptions = ExamineOptions & {
   readonly runtime: Pick<Runtime, 'exec' | 'inspection' | 'listBackups' | 'networks' | 'ports'> &
@@ -152,6 +152,10 @@ export class ContainerStreams {
     if (wanted?.kind === 'followRouteUsage') return this.#reportRouteUsage(stream)
     if (wanted?.kind === 'lookAtCopy')
       return lookAtCopy(this.#options.runtime, wanted.lookAtCopy, stream)
+    if (wanted?.kind === 'uploadToVolume') {
+      await uploadToVolume(this.#options.runtime, wanted.uploadToVolume, inputOf(messages))
+      return stream.send(DONE)
+    }
     if (wanted?.kind === 'listBackups') return this.#listBackups(wanted.listBackups, stream)
     if (await examine(wanted, this.#options, { stream, messages })) return
     const { inspection } = this.#options.runtime

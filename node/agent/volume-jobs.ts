@@ -1,11 +1,16 @@
-/** Carries out the agent's effects for volumes, and the managers' requests to look at a copy. */
+/** Carries out the agent's effects for volumes, and the managers' requests to look at a copy or fill one. */
 
 import type { JobReport, VolumeEffect } from '../../agent/volumes.ts'
 import type { JobResult, VolumeData } from '../../engine/runtime/volume-data.ts'
 import type { VolumeSharing } from '../../engine/runtime/volume-sharing.ts'
 import { isCode, messageOf, SwarmError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
-import type { FromContainer, LookAtCopy, ToContainer } from '../../proto/gen/container-streams.ts'
+import type {
+  FromContainer,
+  LookAtCopy,
+  ToContainer,
+  UploadToVolume,
+} from '../../proto/gen/container-streams.ts'
 import type { VolumeOrder } from '../../proto/gen/volumes.ts'
 import type { BidiStream } from '../../proto/rpc.ts'
 
@@ -14,6 +19,8 @@ export type VolumeJobsOptions = {
   readonly log: Log
   readonly report: (jobId: string, report: JobReport) => void
 }
+
+type VolumeRuntime = { readonly volumeSharing?: Pick<VolumeSharing, 'look' | 'upload'> }
 
 export class VolumeJobs {
   readonly #options: VolumeJobsOptions
@@ -63,20 +70,31 @@ export class VolumeJobs {
 }
 
 export async function lookAtCopy(
-  { volumeSharing }: { readonly volumeSharing?: Pick<VolumeSharing, 'look'> },
+  runtime: VolumeRuntime,
   wanted: LookAtCopy,
   stream: BidiStream<ToContainer, FromContainer>,
 ): Promise<void> {
-  if (volumeSharing === undefined)
-    throw new SwarmError('unimplemented', 'this node has no volumes: use the containerd runtime')
   // The manager waits for this message, so it comes only when the copy and the path are found.
   let started: Promise<void> | undefined
   const start = (): Promise<void> => stream.send({ body: { kind: 'started', started: { pid: 0 } } })
-  for await (const data of volumeSharing.look(wanted, stream.signal)) {
+  for await (const data of getSharing(runtime).look(wanted, stream.signal)) {
     started ??= start()
     await started
     await stream.send({ body: { kind: 'output', output: { kind: 'stdout', data } } })
   }
   await (started ?? start())
   await stream.send({ body: { kind: 'exit', exit: { exitCode: 0 } } })
+}
+
+export async function uploadToVolume(
+  runtime: VolumeRuntime,
+  wanted: UploadToVolume,
+  archive: AsyncIterable<Uint8Array>,
+): Promise<void> {
+  await getSharing(runtime).upload(wanted, archive)
+}
+
+function getSharing({ volumeSharing }: VolumeRuntime): NonNullable<VolumeRuntime['volumeSharing']> {
+  if (volumeSharing !== undefined) return volumeSharing
+  throw new SwarmError('unimplemented', 'this node has no volumes: use the containerd runtime')
 }

@@ -5,7 +5,14 @@ import { about, base64, flag, type Infer, object, some, text, texts } from './sc
 export type ProductionJson = Infer<typeof ProductionJson>
 const ProductionJson = object(
   { Enabled: flag },
-  { BackupTo: about(text, 'the place above the repositories of the backups'), Timezone: text },
+  {
+    BackupTo: about(text, 'the place above the repositories of the backups'),
+    Timezone: text,
+    Safeguards: about(
+      flag,
+      'whether the defaults apply that refuse or undo a deployment; absent until all managers know them',
+    ),
+  },
 )
 
 export type ProductionPlanJson = Infer<typeof ProductionPlanJson>

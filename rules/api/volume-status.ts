@@ -40,7 +40,7 @@ const PlaceJson = object(PLACE)
 
 const OPERATION = {
   ID: text,
-  Kind: choice('move', 'promote', 'restore', 'adopt', 'backup'),
+  Kind: choice('move', 'promote', 'restore', 'adopt', 'backup', 'import'),
   Cause: choice(
     'request',
     'drain',
@@ -156,7 +156,7 @@ export const VolumeStatus = object(
     State: choice(
       ...(['ready', 'new', 'setting-up', 'home-down', 'home-removed', 'needs-restore'] as const),
       ...(['searching', 'per-node', 'external-storage'] as const),
-      ...(['moving', 'promoting', 'restoring', 'adopting', 'backing-up'] as const),
+      ...(['moving', 'promoting', 'restoring', 'adopting', 'backing-up', 'importing'] as const),
     ),
     Nodes: about(list(PlaceJson), 'the nodes that report a volume of this name'),
     Labels: labels,
@@ -197,6 +197,14 @@ export const VolumeStatus = object(
     Declared: about(DeclaredSettingsJson, 'the settings that a service last declared'),
     Usage: object({ UsedBytes: integer, CapacityBytes: integer, MeasuredAt: time }),
     Operation: OperationJson,
+    Imported: about(
+      object({
+        Folder: about(text, 'empty after an upload'),
+        Fingerprint: text,
+        ReplacesFolder: flag,
+      }),
+      'the request of the last import that succeeded',
+    ),
     Hindrance: about(text, 'why something that is due cannot begin'),
   },
 )

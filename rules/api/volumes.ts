@@ -43,7 +43,10 @@ const LookLine = either(
 )
 
 /** The requests that store a change. A client follows its operation in the volume's status. */
-export type VolumeChangeKey = Exclude<keyof typeof VOLUMES, `GET ${string}` | `${string}/look`>
+export type VolumeChangeKey = Exclude<
+  keyof typeof VOLUMES,
+  `GET ${string}` | `${string}/${'look' | 'upload'}`
+>
 
 const INVALID = 'the request is invalid, or the state of the volume does not allow it'
 const CHANGE = {
@@ -117,6 +120,36 @@ export const VOLUMES = {
     }),
     ...CHANGE,
     refusals: { ...CHANGE.refusals, 409: 'the volume has a home, and Replace is not set' },
+  },
+  'POST /volumes/:name/import': {
+    id: 'importVolume',
+    permission: 'data:update',
+    summary:
+      'Fills a volume from a folder of a node. Without Folder, an upload must begin within a minute.',
+    body: some({
+      Node: text,
+      Folder: about(text, 'an absolute path on Node'),
+      Bytes: about(count, 'the room that the upload needs'),
+      Fingerprint: about(text, "any text, which the volume's status shows afterwards"),
+      Replace: flag,
+      AllowInconsistent: about(flag, 'accept a Folder that looks like that of a running database'),
+      ReplacesFolder: about(flag, "mount the volume wherever its stack's deployments name Folder"),
+      Beside: about(texts, 'volumes whose home is preferred'),
+      Constraints: about(texts, 'for the home, as for a service'),
+    }),
+    ...CHANGE,
+    refusals: { ...CHANGE.refusals, 409: 'the volume exists, and Replace is not set' },
+  },
+  'POST /volumes/:name/upload': {
+    id: 'uploadToVolume',
+    permission: 'data:update',
+    summary: 'Gives an import the tar archive in the body. Its entry "." describes the top folder.',
+    query: object({ operation: about(text, 'the ID of the import') }),
+    reply: object({}),
+    refusals: { 400: 'the archive is invalid', 404: 'no such import waits for an upload' },
+    refusesUnknownParameters: true,
+    isPatient: true,
+    isStreamed: true,
   },
   'POST /volumes/:name/cancel': {
     id: 'cancelVolume',

@@ -9,6 +9,7 @@ const BUSY = {
   move: 'moving',
   promote: 'promoting',
   restore: 'restoring',
+  import: 'importing',
   adopt: 'adopting',
   backup: 'backing up',
 }

@@ -13,7 +13,7 @@ import type {
 } from '../../../proto/gen/container-streams.ts'
 import type { ContainerStream } from '../../backend.ts'
 import { isBytes } from '../../body.ts'
-import { nextMessage, outputOf } from '../../containers/container-messages.ts'
+import { nextMessage, outputOf, sendArchive } from '../../containers/container-messages.ts'
 import { emitContainerEvent } from '../../containers/emit-event.ts'
 import { findStandalone } from '../../containers/standalone-task.ts'
 import { getKnownVersion, isSet } from '../../query.ts'
@@ -122,16 +122,7 @@ async function writeFiles(api: Api, ask: ApiRequest): Promise<Answer> {
     await stream.send({
       body: { kind: 'writeFiles', writeFiles: { taskId: task.id, folder, ...rules } },
     })
-    const sending = sendInput(stream, ask.body)
-    // Ignore errors from sending the archive. Sending can fail because the container's node
-    // rejected the archive, and then the node's reply has the more useful error.
-    sending.catch(() => undefined)
-    const messages = stream[Symbol.asyncIterator]()
-    const ended = awaitEnd(messages)
-    // Wait for the node's reply, but stop if the upload fails, for example because the client
-    // disconnected. After a failed upload, the node would never reply, because it is still waiting
-    // for the rest of the archive.
-    await Promise.race([ended, sending.then(() => ended)])
+    await sendArchive(stream, ask.body)
     emitContainerEvent(api, task.id, 'extract-to-dir')
     return done()
   } catch (error) {
@@ -196,19 +187,6 @@ function pathOf(ask: ApiRequest): string {
   const path = ask.query.get('path') ?? ''
   if (path === '') throw refusal('bad parameter: path cannot be empty')
   return path.startsWith('/') ? path : `/${path}`
-}
-
-async function sendInput(stream: ContainerStream, body: AsyncIterable<Uint8Array>): Promise<void> {
-  for await (const data of body)
-    await stream.send({ body: { kind: 'input', input: { data, end: false } } })
-  await stream.send({ body: { kind: 'input', input: { data: new Uint8Array(), end: true } } })
-}
-
-async function awaitEnd(messages: AsyncIterator<FromContainer>): Promise<void> {
-  while ((await nextMessage(messages))?.kind !== 'exit') {
-    // Wait for the `exit` message, with which the container's node confirms that it has received
-    // the whole archive.
-  }
 }
 
 function encodeStat({ name, sizeBytes, mode, modifiedMs, target }: FileStat): string {

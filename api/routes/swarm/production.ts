@@ -3,8 +3,12 @@
  * them, because their destination receives every secret.
  */
 import { checkUnscoped } from '../../../manager/model/access/access.ts'
-import { DATA_SAFETY_SINCE } from '../../../manager/model/cluster-version.ts'
-import { getProduction } from '../../../manager/model/production.ts'
+import {
+  DATA_SAFETY_SINCE,
+  SAFE_DEPLOYMENTS_SINCE,
+  supportsVersion,
+} from '../../../manager/model/cluster-version.ts'
+import { getProduction, hasSafeguards } from '../../../manager/model/production.ts'
 import { refuseNewFeature } from '../../../manager/model/spec-versions.ts'
 import { emptyProductionUpdate, type ProductionUpdate } from '../../../proto/gen/production.ts'
 import type { ProductionPlanJson } from '../../../rules/api/production.ts'
@@ -16,8 +20,14 @@ import { describeProduction } from '../../swarm/production-plan.ts'
 export const productionRoutes: readonly Route[] = [
   serve('GET /production', async (api, ask) => {
     checkUnscoped(ask.caller, 'read the production settings')
-    const { isOn, backupTo, timezone } = getProduction(await readView(api, ask))
-    return { Enabled: isOn, BackupTo: backupTo || undefined, Timezone: timezone || undefined }
+    const view = await readView(api, ask)
+    const { isOn, backupTo, timezone } = getProduction(view)
+    return {
+      Enabled: isOn,
+      BackupTo: backupTo || undefined,
+      Timezone: timezone || undefined,
+      Safeguards: supportsVersion(view, SAFE_DEPLOYMENTS_SINCE) ? hasSafeguards(view) : undefined,
+    }
   }),
   serve('POST /production', (api, _ask, { plan = false, body }) => {
     const { BackupTo: backupTo = '', Credentials = '', Timezone: timezone = '' } = body

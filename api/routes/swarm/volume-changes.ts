@@ -50,6 +50,22 @@ export const volumeChangeRoutes: readonly Route[] = [
       allowInconsistent: body.AllowInconsistent ?? false,
     },
   })),
+  newRoute('POST /volumes/:name/import', async ({ body }, findId) => ({
+    kind: 'fill',
+    fill: {
+      files: {
+        folder: body.Folder ?? '',
+        bytes: body.Bytes ?? 0,
+        fingerprint: body.Fingerprint ?? '',
+        allowInconsistent: body.AllowInconsistent ?? false,
+        replacesFolder: body.ReplacesFolder ?? false,
+      },
+      nodeId: await findId(body.Node),
+      replace: body.Replace ?? false,
+      besideNames: body.Beside ?? [],
+      constraints: body.Constraints ?? [],
+    },
+  })),
   newRoute('POST /volumes/:name/cancel', async () => ({ kind: 'cancel', cancel: {} })),
   newRoute('POST /volumes/:name/discard', async ({ body: { Node, Epoch = 0 } }, findId) => ({
     kind: 'discard',

@@ -52,6 +52,7 @@ const BUSY_STATES: Readonly<Record<OperationKind, VolumeStatus['State']>> = {
   move: 'moving',
   promote: 'promoting',
   restore: 'restoring',
+  import: 'importing',
   adopt: 'adopting',
   backup: 'backing-up',
 }
@@ -68,7 +69,7 @@ export function describeVolume(
   wallMs: number,
 ): Omit<VolumeStatus, 'Group'> {
   const { volume, nodeIds } = known
-  const { name, nodeId, usage, declared } = volume
+  const { name, nodeId, usage, declared, imported } = volume
   const { lossMs, ...outlook } = describeOutlook(view, volume, wallMs)
   const problems = problemsToJson(view, volume, wallMs)
   return {
@@ -110,6 +111,11 @@ export function describeVolume(
       }),
     ),
     Operation: operationToJson(view, volume),
+    Imported: imported && {
+      Folder: imported.folder,
+      Fingerprint: imported.fingerprint,
+      ReplacesFolder: imported.replacesFolder,
+    },
     Outcomes: volume.outcomes.map((outcome) => outcomeToJson(view, outcome)),
     Failures: volume.failures.map((failure) => ({
       ...placeToJson(view, failure.nodeId),

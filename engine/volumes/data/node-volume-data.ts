@@ -8,7 +8,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { refusal } from '../../../lib/errors.ts'
 import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
 import { raceTimeout } from '../../../lib/io/timeout.ts'
-import type { LookAtCopy } from '../../../proto/gen/container-streams.ts'
+import type { LookAtCopy, UploadToVolume } from '../../../proto/gen/container-streams.ts'
 import type { VolumeSupport } from '../../../proto/gen/objects.ts'
 import type { MirrorOrder, VolumeHome, VolumeOrder } from '../../../proto/gen/volumes.ts'
 import { VOLUME_NAME } from '../../../rules/volume-options.ts'
@@ -29,6 +29,7 @@ import { Databases } from './databases.ts'
 import { Filling } from './filling.ts'
 import type { HomeLinksOptions } from './home-links.ts'
 import { HomeLinks } from './home-links.ts'
+import { Imports } from './imports.ts'
 import { Inventory } from './inventory.ts'
 import { LiveCopies } from './live-copies.ts'
 import { Looks } from './looks.ts'
@@ -66,6 +67,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
   readonly #sender: Sender
   readonly #receiver: Receiver
   readonly #backupJobs: BackupJobs
+  readonly #imports: Imports
   readonly #images: WantedImages
   readonly #inventory: Inventory
   readonly #databases: Databases
@@ -110,6 +112,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     this.#sender = new Sender({ ...options, live, inventory })
     this.#receiver = new Receiver({ ...options, copies })
     this.#backupJobs = new BackupJobs({ ...options, copies, live })
+    this.#imports = new Imports({ ...options, copies })
     this.#images = new WantedImages(options)
   }
 
@@ -124,6 +127,10 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
   look(wanted: LookAtCopy, signal: AbortSignal): AsyncIterable<Uint8Array> {
     checkNames(wanted.name, [])
     return this.#looks.look(wanted, signal)
+  }
+
+  upload(wanted: UploadToVolume, archive: AsyncIterable<Uint8Array>): Promise<void> {
+    return this.#imports.upload(wanted, archive)
   }
 
   describe(): Promise<VolumeSupport> {
@@ -223,6 +230,8 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
         return this.#withStamp(order, () => this.#backUp(order, options))
       case 'restore':
         return this.#backupJobs.restore(order, options)
+      case 'import':
+        return this.#imports.run(order, options)
       case 'probe':
         return this.#backupJobs.probe(order, options)
       case 'check':

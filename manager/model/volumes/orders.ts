@@ -214,6 +214,8 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
         : { ...order, epoch: unmade.epoch, snapshot: unmade.snapshot }
     case 'restore':
       return { ...order, epoch, snapshot, sourceName, access, terms: operation?.terms }
+    case 'import':
+      return { ...order, epoch, files: operation?.files }
     case 'probe':
       return { ...order, access }
     case 'check': {
@@ -243,7 +245,7 @@ function getOrderedBytes(volume: SwarmVolume, { kind }: VolumeJob): number {
   const { settings, usage, hasBlockFile } = volume
   const askedBytes = getAskedBytes(volume)
   // A size that was lowered must not keep a volume from its own backup, or a mirrored one from a move.
-  if (askedBytes && (kind === 'restore' || (kind === 'copy' && hasBlockFile)))
+  if (askedBytes && (kind === 'restore' || kind === 'import' || (kind === 'copy' && hasBlockFile)))
     return Math.max(askedBytes, usage?.capacityBytes ?? 0)
   if (askedBytes || kind === 'measure') return askedBytes
   return usage?.capacityBytes || usage?.askedBytes || getSizeBytes(settings)

@@ -51,6 +51,7 @@ export const UNDER_WAY: Readonly<Record<OperationKind, string>> = {
   move: 'being moved',
   promote: 'switching to a standby',
   restore: 'being restored',
+  import: 'being filled',
   adopt: 'switching to another copy',
   backup: 'being backed up',
 }
@@ -165,7 +166,7 @@ function findWait(view: View, volume: SwarmVolume): string | undefined {
   if (volume.isRestoreDue)
     return `volume ${name} waits for its data${volume.hindrance && `; ${volume.hindrance}`}`
   if (needsRestore)
-    return `the restore of volume ${name} failed: repeat it, or begin without data with 'tsswarm volume adopt ${name} NODE --empty'`
+    return `the ${nameFailedFilling(volume)} of volume ${name} failed: repeat it, or begin without data with 'tsswarm volume adopt ${name} NODE --empty'`
   if (nodeId === '') return findFirstCopy(view, volume) && `volume ${name} is being set up`
   if (!isHomeLost(view, volume)) {
     const error = findClaimError(volume)
@@ -280,4 +281,9 @@ function isMountedWithPlugin(view: View, name: string): boolean {
       ({ source, volumeOptions }) => source === name && driverOf(volumeOptions) !== 'local',
     ),
   )
+}
+
+/** Returns what was to create a volume that has `needsRestore`. */
+export function nameFailedFilling({ outcomes }: SwarmVolume): 'import' | 'restore' {
+  return outcomes.at(-1)?.kind === 'import' ? 'import' : 'restore'
 }

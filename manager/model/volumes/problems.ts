@@ -46,6 +46,7 @@ import {
   adviseOnLostData,
   adviseOnLostHome,
   describeHome,
+  nameFailedFilling,
   UNDER_WAY,
 } from './placement.ts'
 import { keepsQuorumWithout, planFailover } from './promotion.ts'
@@ -234,7 +235,7 @@ const checkRestore: Check = (_view, volume) => {
   if (!needsRestore || isRestoreDue || operation !== undefined) return []
   return [
     stoppage(
-      `the restore of volume ${name} failed: ${outcomes.at(-1)?.error}`,
+      `the ${nameFailedFilling(volume)} of volume ${name} failed: ${outcomes.at(-1)?.error}`,
       `repeat it, begin without data with 'tsswarm volume adopt ${name} NODE --empty', or run 'tsswarm volume forget ${name}'`,
     ),
   ]

@@ -30,12 +30,16 @@ type Form = Pick<VolumeSettings, 'mirrors' | 'standbys' | 'snapshots'>
 const PLAIN: Form = { mirrors: 0, standbys: 0, snapshots: false }
 
 /** Returns the volume with the settings that production gives it now. */
-export function protect(view: View, volume: SwarmVolume): SwarmVolume {
+export function protect(
+  view: View,
+  volume: SwarmVolume,
+  isUsed: boolean = volume.users.length > 0,
+): SwarmVolume {
   const production = getProduction(view)
   const { settings = emptyVolumeSettings, declared = emptyVolumeSettings } = volume
   const { given = emptyVolumeSettings, sizeBytes } = volume.production ?? emptyVolumeProduction
   const nightly = findNightlyBackup(production, 'volumes')
-  const applies = production.isOn && volume.users.length > 0 && !isPreviewVolume(view, volume.name)
+  const applies = production.isOn && isUsed && !isPreviewVolume(view, volume.name)
   if (!applies || isBusy(view, volume)) return withDestination(volume, nightly)
   const chosen = listChosen(volume)
   const hasForm = volume.hasBlockFile || volume.hasSnapshots

@@ -21,7 +21,7 @@ export function findReplacement(
   wallMs: number,
 ): VolumeOutcome | undefined {
   const last = outcomes.findLast(
-    ({ kind, error }) => error === '' && (kind === 'adopt' || kind === 'restore'),
+    ({ kind, error }) => error === '' && ['adopt', 'restore', 'import'].includes(kind),
   )
   if (last === undefined || !isReplacement(last)) return undefined
   const left = copies.filter(({ nodeId }) => nodeId === last.fromNodeId)

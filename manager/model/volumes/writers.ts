@@ -216,8 +216,14 @@ export function shareFiles(name: string, left: Mounter, right: Mounter): boolean
     listMounts(task, name).map(({ volumeSubpath }) =>
       `/${volumeSubpath}/`.replace(/\/(?:\.?\/)+/g, '/'),
     )
+  const both = [left, right]
+  // A project that mounts `./data` beside `./data/db` has always left the database's files alone.
+  const mayNest =
+    both.every((task) =>
+      listVolumeMounts(task).some((each) => each.name === name && each.isFolder),
+    ) && !both.every((task) => findDatabaseByPath(task, name))
   return foldersOf(left).some((a) =>
-    foldersOf(right).some((b) => a.startsWith(b) || b.startsWith(a)),
+    foldersOf(right).some((b) => (mayNest ? a === b : a.startsWith(b) || b.startsWith(a))),
   )
 }
 

@@ -157,6 +157,7 @@ function listPresentNames(view: View, stack: string): ReadonlySet<string> {
 function isTakenOver(volume: SwarmVolume): boolean {
   const kind = volume.operation?.kind
   return (
-    !volume.isForgotten && (isProtectedByUser(volume) || kind === 'restore' || kind === 'adopt')
+    !volume.isForgotten &&
+    (isProtectedByUser(volume) || kind === 'restore' || kind === 'import' || kind === 'adopt')
   )
 }

@@ -3,7 +3,12 @@ import { expect, test } from 'vitest'
 import { ENTRIES, loadEntry } from '../../../cli/command-list.ts'
 import { HARMLESS, ISSUED, ISSUED_AS, ISSUED_LATER, PRESENT_NAMES } from './commands.ts'
 import { runCareless } from './story.ts'
-import { MIRROR_SEEDS_FROM, PREVIEW_SEEDS_FROM, PRODUCTION_SEEDS_FROM } from './swarm.ts'
+import {
+  IMPORT_SEEDS_FROM,
+  MIRROR_SEEDS_FROM,
+  PREVIEW_SEEDS_FROM,
+  PRODUCTION_SEEDS_FROM,
+} from './swarm.ts'
 
 /** These seeds tell stories that few others reach. */
 const RARE = [
@@ -18,6 +23,7 @@ const SEEDS = [
   ...Array.from({ length: 20 }, (_, at) => MIRROR_SEEDS_FROM + at),
   ...Array.from({ length: 8 }, (_, at) => PRODUCTION_SEEDS_FROM + at),
   ...Array.from({ length: 8 }, (_, at) => PREVIEW_SEEDS_FROM + at),
+  ...Array.from({ length: 8 }, (_, at) => IMPORT_SEEDS_FROM + at),
   ...RARE,
 ]
 

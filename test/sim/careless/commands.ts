@@ -8,7 +8,7 @@ import type { Deeds } from './operator.ts'
 import { PREVIEW_COMMANDS } from './preview-commands.ts'
 import { SERVICE_COMMANDS } from './service-commands.ts'
 import { SWARM_COMMANDS } from './swarm-commands.ts'
-import { VOLUME_COMMANDS } from './volume-commands.ts'
+import { IMPORT_COMMANDS, VOLUME_COMMANDS } from './volume-commands.ts'
 
 type Lists = Readonly<Record<string, readonly string[]>>
 
@@ -19,10 +19,11 @@ export const ISSUED: Deeds = {
   ...SWARM_COMMANDS,
 }
 
-/** Only the stories with previews have these, so that the other stories stay as they are. */
-export const ISSUED_LATER: readonly string[] = Object.keys(PREVIEW_COMMANDS).filter(
-  (name) => !name.includes('--'),
-)
+/** Only the stories from certain seeds on have these, so that the other stories stay as they are. */
+export const ISSUED_LATER: readonly string[] = Object.keys({
+  ...PREVIEW_COMMANDS,
+  ...IMPORT_COMMANDS,
+}).filter((name) => !name.includes('--'))
 
 /** A deed's name seeds its random draws, so it stays when its command gets another name. */
 export const PRESENT_NAMES: Readonly<Record<string, string>> = {

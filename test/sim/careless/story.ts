@@ -3,6 +3,7 @@
  * database as the guide says, and then types commands without looking while hosts fail. At the end
  * all hosts return, and a new deployment shows which data the database gets.
  */
+
 import { ISSUED } from './commands.ts'
 import { FAULTS, MIRROR_FAULTS } from './faults.ts'
 import { editNode, join, listOutsiders } from './node-commands.ts'
@@ -17,6 +18,7 @@ import {
   PRODUCTION_COMMANDS,
   setProduction,
 } from './swarm-commands.ts'
+import { IMPORT_COMMANDS } from './volume-commands.ts'
 
 const ALWAYS = ['stack deploy', 'stack deploy --expires']
 const STORY_MS = 240_000
@@ -71,6 +73,7 @@ function play(operator: Operator): void {
     ...(swarm.hasMirrors && MIRROR_FAULTS),
     ...(swarm.hasProduction && PRODUCTION_COMMANDS),
     ...(swarm.hasPreviews && PREVIEW_COMMANDS),
+    ...(swarm.hasImports && IMPORT_COMMANDS),
   })
     .filter(([name]) => ALWAYS.includes(name) || operator.random.split(name).integer(2) === 0)
     .flatMap(([name, [weight, act]]) => Array.from({ length: weight }, () => ({ name, act })))

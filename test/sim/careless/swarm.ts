@@ -28,6 +28,7 @@ export const MIRROR_SEEDS_FROM = 200_000
 export const PRODUCTION_SEEDS_FROM = 300_000
 /** The stories from this seed on also have a preview. */
 export const PREVIEW_SEEDS_FROM = 400_000
+export const IMPORT_SEEDS_FROM = 500_000
 
 export class Swarm implements Surroundings<VolumeHost> {
   readonly schedule: Schedule = new Schedule()
@@ -50,6 +51,7 @@ export class Swarm implements Surroundings<VolumeHost> {
   readonly hasMirrors: boolean
   readonly hasProduction: boolean
   readonly hasPreviews: boolean
+  readonly hasImports: boolean
   group: Group
   jobFailure: number
   readonly #random: SeededRandom
@@ -62,6 +64,7 @@ export class Swarm implements Surroundings<VolumeHost> {
     this.hasMirrors = seed >= MIRROR_SEEDS_FROM
     this.hasProduction = seed >= PRODUCTION_SEEDS_FROM
     this.hasPreviews = seed >= PREVIEW_SEEDS_FROM
+    this.hasImports = seed >= IMPORT_SEEDS_FROM
     this.isTraced = onTrace !== undefined
     const draw = drawBy(this.#random)
     const rates = { loss: 0, duplication: 0, delayMeanMs: draw(1, 10), spike: 0 }

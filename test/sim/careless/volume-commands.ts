@@ -1,9 +1,14 @@
 /** The careless operator's `volume` commands. Each records the data that it asks to give up. */
+
 import { refusal } from '../../../lib/errors.ts'
 import { findNeeded } from '../../../manager/model/clean-up.ts'
 import { planRelease } from '../../../manager/volumes/release.ts'
 import { emptyVolumeSettings } from '../../../proto/gen/specs.ts'
-import { emptyVolumeRestore, type VolumeChange } from '../../../proto/gen/volumes.ts'
+import {
+  emptyVolumeImport,
+  emptyVolumeRestore,
+  type VolumeChange,
+} from '../../../proto/gen/volumes.ts'
 import type { Host } from './host.ts'
 import { listData } from './ledger.ts'
 import { IS_OLD } from './old-daemon.ts'
@@ -27,6 +32,8 @@ export const VOLUME_COMMANDS: Deeds = {
   'volume discard': [2, discard],
   'volume forget': [2, forget],
 }
+
+export const IMPORT_COMMANDS: Deeds = { 'volume import': [6, fill] }
 
 function change(
   operator: Operator,
@@ -127,6 +134,12 @@ function restore(operator: Operator): void {
     allowInconsistent: draw(true, false),
   }
   change(operator, { kind: 'restore', restore }, name)
+}
+
+function fill(operator: Operator): void {
+  const { draw } = operator
+  const [nodeId, replace] = [draw('', '', pickNodeId(operator)), draw(true, true, true, false)]
+  change(operator, { kind: 'fill', fill: { ...emptyVolumeImport, nodeId, replace } })
 }
 
 function adopt(operator: Operator): void {

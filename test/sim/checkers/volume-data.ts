@@ -31,6 +31,7 @@ const LANDMARKS: Readonly<Record<VolumeOutcome['kind'], Line>> = {
   move: 'volumes moved',
   promote: 'standbys promoted',
   restore: 'volumes restored',
+  import: 'volumes restored',
   adopt: 'copies adopted',
   backup: 'volumes backed up',
 }

@@ -62,6 +62,7 @@ export class SimJob {
     else if (kind === 'copy') this.#copy(this.#world.schedule.nowMs + ASK_MAX_MS)
     else if (kind === 'backup') this.#backUp()
     else if (kind === 'restore') this.#transfer(() => this.#restore())
+    else if (kind === 'import') this.#transfer(() => this.#import())
     else if (kind === 'probe' || kind === 'check') this.#transfer(() => ({}))
     else if (kind === 'claim') this.#finish(() => this.#claim())
     else if (kind === 'open') this.#finish(() => this.#open())
@@ -265,6 +266,12 @@ export class SimJob {
     if (typeof backup === 'string') return backup
     const stored = this.#store(backup.history, wantsSnapshots)
     return typeof stored === 'string' ? stored : { snapshot: backup.id, facts: toFacts(backup) }
+  }
+
+  /** The files of a folder hold no write of a task. */
+  #import(): Result {
+    const stored = this.#store(undefined, this.#order.wantsSnapshots)
+    return typeof stored === 'string' ? stored : {}
   }
 
   /** The newest snapshot stays if the managers are behind it, or if a copy would leave none. */

@@ -1,8 +1,8 @@
 /** Converts a file or folder of the project to configs, secrets and mounts of a service. */
 import { createHash } from 'node:crypto'
 import { posix } from 'node:path'
-import { STACK_LABEL } from '../../lib/docker/labels.ts'
-import { compact, type JsonObject } from '../../lib/json/json.ts'
+import { STACK_LABEL } from '../../../lib/docker/labels.ts'
+import { compact, type JsonObject } from '../../../lib/json/json.ts'
 import { isPrivate, type Source, type SourceFile } from './read-source.ts'
 
 const NAME_LENGTH_MAX = 64
@@ -44,13 +44,13 @@ export function toSentFiles(
 /**
  * Returns the tmpfs that hides the image's files at the target of a folder, as a bind mount does,
  * and one for each empty folder. They are read-only, because a write would be lost with the task.
+ * `isScratch` says that such a loss does no harm.
  */
-export function toFolderMounts(source: Source, { target }: Place): readonly JsonObject[] {
+export function toFolderMounts(source: Source, { target }: Place, isScratch: boolean): readonly JsonObject[] {
   return (source.isFolder ? ['', ...source.emptyFolders] : []).map((path) => ({
     Type: 'tmpfs',
     Target: posix.join(target, path),
-    ReadOnly: true,
-    TmpfsOptions: { Mode: 0o555 },
+    ...(isScratch ? { TmpfsOptions: { Mode: 0o777 } } : { ReadOnly: true, TmpfsOptions: { Mode: 0o555 } }),
   }))
 }
 

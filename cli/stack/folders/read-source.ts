@@ -4,13 +4,13 @@
  */
 import { readdirSync, readFileSync, realpathSync, type Stats, statSync } from 'node:fs'
 import { isAbsolute, join, relative, sep } from 'node:path'
-import { SECRET_BYTES_MAX } from '../../lib/docker/limits.ts'
-import { messageOf } from '../../lib/errors.ts'
-import { permissionsOf } from '../local-files.ts'
+import { SECRET_BYTES_MAX } from '../../../lib/docker/limits.ts'
+import { messageOf } from '../../../lib/errors.ts'
+import { permissionsOf } from '../../local-files.ts'
 
 /** Each entry is a mount of the container. */
-const ENTRIES_MAX = 100
-const BYTES_MAX = 1_000_000
+export const ENTRIES_MAX = 100
+export const BYTES_MAX = 1_000_000
 
 /** `path` is relative to the source. It is empty if the source is the file itself. */
 export type SourceFile = {
@@ -32,26 +32,35 @@ type Bounds = {
   readonly hidden: ReadonlySet<string>
 }
 
-class Unsendable extends Error {}
+export type Obstacle = { readonly reason: string; readonly kind: 'missing' | 'large' | 'other' }
+
+class Unsendable extends Error {
+  readonly kind: Obstacle['kind']
+
+  constructor(reason: string, kind: Obstacle['kind'] = 'other') {
+    super(reason)
+    this.kind = kind
+  }
+}
 
 /** Returns whether only the file's owner or group may read it. Such a file becomes a secret. */
 export function isPrivate({ stats }: Pick<SourceFile, 'stats'>): boolean {
   return (stats.mode & 0o004) === 0
 }
 
-export function readSource(root: string, { project, hidden }: Bounds): Source | string {
+export function readSource(root: string, { project, hidden }: Bounds): Source | Obstacle {
   const files: SourceFile[] = []
   const emptyFolders: string[] = []
   let [entries, bytes] = [0, 0]
   const count = (): void => {
-    if (++entries > ENTRIES_MAX) throw new Unsendable(`has more than ${ENTRIES_MAX} files`)
+    if (++entries > ENTRIES_MAX) throw new Unsendable(`has more than ${ENTRIES_MAX} files`, 'large')
   }
   const visit = (path: string, above: readonly string[]): boolean => {
     const has = (what: string): Unsendable =>
       new Unsendable(path === '' ? `is ${what}` : `contains ${path}, which is ${what}`)
     const stats = statSync(join(root, path), { throwIfNoEntry: false })
     if (stats === undefined)
-      throw path === '' ? new Unsendable('does not exist') : has('a broken link')
+      throw path === '' ? new Unsendable('does not exist', 'missing') : has('a broken link')
     const real = realpathSync(join(root, path))
     if (![root, project].some((folder) => isWithin(real, realpathSync(folder))))
       throw has('a link that leaves the project')
@@ -67,7 +76,7 @@ export function readSource(root: string, { project, hidden }: Bounds): Source | 
     if (!stats.isFile()) throw has('neither a file nor a folder')
     count()
     bytes += stats.size
-    if (bytes > BYTES_MAX) throw new Unsendable(`is larger than ${BYTES_MAX / 1e6} MB`)
+    if (bytes > BYTES_MAX) throw new Unsendable(`is larger than ${BYTES_MAX / 1e6} MB`, 'large')
     if (isPrivate({ stats }) && stats.size >= SECRET_BYTES_MAX) throw has('too large for a secret')
     files.push({
       path,
@@ -79,7 +88,8 @@ export function readSource(root: string, { project, hidden }: Bounds): Source | 
   try {
     return { isFolder: visit('', []), files, emptyFolders }
   } catch (error) {
-    return error instanceof Unsendable ? error.message : `cannot be read (${messageOf(error)})`
+    if (error instanceof Unsendable) return { reason: error.message, kind: error.kind }
+    return { reason: `cannot be read (${messageOf(error)})`, kind: 'other' }
   }
 }
 

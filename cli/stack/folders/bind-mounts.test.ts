@@ -2,10 +2,10 @@
 import { chmodSync, mkdirSync, symlinkSync } from 'node:fs'
 import { basename, relative } from 'node:path'
 import { afterEach, describe, expect, test } from 'vitest'
-import { listFiles } from '../../engine/runtime/container-files.ts'
-import { emptyContainerSpec, type Mount } from '../../proto/gen/specs.ts'
-import { task } from '../../test/build.ts'
-import { StackSwarm } from '../../test/stack-swarm.ts'
+import { listFiles } from '../../../engine/runtime/container-files.ts'
+import { emptyContainerSpec, type Mount } from '../../../proto/gen/specs.ts'
+import { task } from '../../../test/build.ts'
+import { StackSwarm } from '../../../test/stack-swarm.ts'
 
 let swarm: StackSwarm
 afterEach(() => swarm.close())
@@ -121,22 +121,11 @@ test('a folder is sent with its modes, links and empty parts, but not what other
   expect((await swarm.deploy(exported.out)).out).toContain('nothing has changed')
 })
 
-const MANY = Object.fromEntries(Array.from({ length: 101 }, (_, at) => [`d/${at}`, 'x']))
-
 test.each<readonly [string, Record<string, string>, string]>([
-  [
-    './d:/d:ro',
-    {},
-    './d does not exist, and the nodes do not have it: for data, use a named volume',
-  ],
-  ['./d:/var/lib/postgresql/data', { 'd/PG_VERSION': '17' }, './d looks like data'],
-  ['./pgdata:/x', { 'pgdata/a': '' }, 'if web only reads it, add :ro'],
-  ['./d:/config', { 'd/a.yaml': 'x', 'd/app.db': 'x' }, 'looks like data'],
-  ['./d:/x', { 'd/.gitkeep': '\n' }, 'looks like data'],
-  ['./acme.json:/x', { 'acme.json': '{}' }, 'looks like data'],
-  ['./d:/d:ro', { 'd/.git/HEAD': 'x' }, './d has no files'],
-  ['./d:/d:ro', MANY, './d has more than 100 files'],
-  ['./d:/d:ro', { d: 'x'.repeat(1_000_001) }, './d is larger than 1 MB'],
+  ['./d.conf:/d:ro', {}, './d.conf does not exist: create it'],
+  ['./d.conf:/d', {}, './d.conf does not exist: create it'],
+  ['.:/app', { 'app.db': 'x' }, 'holds data: mount a folder with the data alone'],
+  ['./d:/s/d:ro, named:/s', { d: 'x'.repeat(1_000_001) }, 'its target is in another mount'],
   ['~/.ssh:/d:ro', {}, 'is in your home folder'],
 ])('%s is refused (case %#)', async (volume, files, message) => {
   swarm = await StackSwarm.start({ files })
@@ -161,9 +150,9 @@ test.each([
 })
 
 test.each(['', ':ro'])('a sent folder%s is read-only, so no write is lost', async (mode) => {
-  swarm = await StackSwarm.start({ files: { 'uploads/sample': 'x' } })
-  mkdirSync(swarm.pathOf('uploads/new'))
-  const { err } = await swarm.deploy(fileOf(`./uploads:/u${mode}`))
+  swarm = await StackSwarm.start({ files: { 'theme/sample': 'x' } })
+  mkdirSync(swarm.pathOf('theme/new'))
+  const { err } = await swarm.deploy(fileOf(`./theme:/u${mode}`))
 
   expect(err.includes('writes to it fail')).toBe(mode === '')
   expect(mountsOf()).toMatchObject([

@@ -1,0 +1,98 @@
+/** Tests which deployments need a confirmation, because a service would start without its data. */
+import { expect, test } from 'vitest'
+import { deployAs, startProduction } from '../../test/production-swarm.ts'
+import type { StackSwarm } from '../../test/stack-swarm.ts'
+
+const SWAP = 'shop_db would swap volume shop_pgdata for shop_pg_data, which is new and empty'
+
+function fileOf(mounts: string, service = 'db'): string {
+  return `services: { ${service}: { image: x, volumes: [${mounts}] } }
+volumes: { pgdata: , pg_data: , copy: { name: copy }, theirs: { name: other_pgdata } }`
+}
+
+async function start(options = {}): Promise<StackSwarm> {
+  const swarm = await startProduction(options)
+  await deployAs(swarm, fileOf('pgdata:/d'), 'shop')
+  return swarm
+}
+
+function getSource(swarm: StackSwarm): string | undefined {
+  return swarm.getService('db').spec?.task?.container?.mounts[0]?.source
+}
+
+test.each([
+  ['a mistyped name', fileOf('pg_data:/d'), SWAP],
+  ['a new name at a new folder', fileOf('pg_data:/e'), SWAP],
+  ['the old volume at another folder', fileOf('pg_data:/d, pgdata:/old'), SWAP],
+  ['a renamed service', fileOf('pg_data:/d', 'pg'), SWAP.replace('shop_db', 'shop_pg')],
+  ['a forgotten mount', fileOf(''), 'shop_db would start without the data in volume shop_pgdata'],
+  ['an anonymous volume', fileOf('/d'), 'would start without the data'],
+  ["another stack's volume", fileOf('theirs:/d'), 'other_pgdata, which is in use outside'],
+])('%s is refused until the flag names the volume', async (_case, file, text) => {
+  const swarm = await start()
+  await deployAs(swarm, fileOf('pgdata:/d'), 'other')
+
+  const plan = await deployAs(swarm, file, '--prune --plan shop')
+  const refused = await deployAs(swarm, file, '--prune --leave-volume wrong shop')
+
+  expect([plan.code, refused.code, getSource(swarm)]).toEqual([2, 1, 'shop_pgdata'])
+  for (const { err } of [plan, refused])
+    expect(err).toMatch(new RegExp(`${text}.*--leave-volume shop_pgdata`))
+  expect((await deployAs(swarm, file, '--prune --leave-volume shop_pgdata shop')).code).toBe(0)
+})
+
+test.each([
+  ['a further volume', fileOf('pgdata:/d, pg_data:/e')],
+  ['another folder', fileOf('pgdata:/e')],
+  ['a volume with data', fileOf('copy:/d')],
+  ['a folder of the host', fileOf('/srv/db:/d')],
+  ['a renamed service', fileOf('pgdata:/d', 'pg')],
+  ['a removed service', fileOf('', 'web')],
+])('%s needs no confirmation', async (_case, file) => {
+  const swarm = await start()
+  swarm.reportVolumes('node1', ['copy'])
+
+  expect(await deployAs(swarm, file, '--prune shop')).toMatchObject({ code: 0 })
+})
+
+test.each([
+  ['y\n', 0, 'shop_pg_data'],
+  ['\n', 1, 'shop_pgdata'],
+])('a terminal asks, and gets the answer %j', async (answer, code, source) => {
+  const swarm = await start()
+
+  const result = await deployAs(swarm, fileOf('pg_data:/d'), 'shop', { answer })
+
+  expect(result.err).toContain(`WARNING! ${SWAP}`)
+  expect([result.code, getSource(swarm)]).toEqual([code, source])
+})
+
+test('a rollback needs no confirmation', async () => {
+  const swarm = await start()
+  await deployAs(swarm, fileOf('pgdata:/d, pg_data:/e'), 'shop')
+
+  const { code } = await swarm.cli.run('stack', 'rollback', '--detach', '--revision', '1', 'shop')
+
+  expect([code, swarm.getService('db').spec?.task?.container?.mounts.length]).toEqual([0, 1])
+})
+
+test('production settings of an earlier release only warn', async () => {
+  const swarm = await start({ statedVersion: 5 })
+
+  const { code, err } = await deployAs(swarm, fileOf('pg_data:/d'), 'shop')
+
+  expect([code, err]).toEqual([0, expect.stringContaining('no longer mounts volume shop_pgdata')])
+})
+
+test("the dashboard's editor is refused too, and its plan names the volumes", async () => {
+  const swarm = await start()
+  const post = (step: string, more = {}): Promise<unknown> =>
+    swarm.postAsDocker(`/tsswarm/v1/stacks/shop/file/${step}`, {
+      File: fileOf('pg_data:/d'),
+      ...more,
+    })
+
+  expect(await post('plan')).toMatchObject({ Swaps: [{ Volume: 'shop_pgdata', Message: SWAP }] })
+  expect(await post('deploy')).toMatchObject({ reason: 'leaves-volume' })
+  expect(await post('deploy', { LeaveVolumes: ['shop_pgdata'] })).toMatchObject({ Revision: 2 })
+})

@@ -1,0 +1,108 @@
+/**
+ * Guesses whether the services keep data in the source of a writable bind mount, because most
+ * Compose files mark no mount as read-only. A wrong guess loses nothing: a sent file refuses every
+ * write, and a deployment warns if the folder of a volume has changed.
+ */
+import { statSync } from 'node:fs'
+import { posix } from 'node:path'
+import { type FolderEntry, type FolderListing, listFolder } from '../../../lib/io/folder-listing.ts'
+import { systemCodeOf } from '../../../lib/system-error.ts'
+import type { Bind } from './binds.ts'
+import { BYTES_MAX, ENTRIES_MAX, type Source } from './read-source.ts'
+
+/** The beginning of a source's listing. Only a container's user can read many a database. */
+export type Glance = FolderListing | 'missing' | 'unreadable'
+
+const DATA_FILE =
+  /\.(?:db|sqlite3?|mdb|rdb|aof|wal|log)$|(?:^|\/)(?:PG_VERSION|ibdata1|WiredTiger|acme\.json)$/
+/** Docker would create a folder of such a name, which no program expects. */
+const FILE_NAME =
+  /\.(?:conf|cnf|cfg|ini|env|json|ya?ml|toml|xml|properties|template|sql|sh|py|js|php|html|txt|pem|crt|key|db|sqlite3?)$|file$/i
+const DATA_WORDS: ReadonlySet<string> = new Set([
+  ...['data', 'db', 'database', 'pgdata', 'appdata', 'storage', 'store', 'state', 'cache', 'tmp'],
+  ...['upload', 'uploads', 'media', 'files', 'attachments', 'documents', 'library', 'content'],
+  ...['photos', 'downloads', 'consume', 'export', 'log', 'logs', 'backup', 'backups'],
+  'letsencrypt',
+])
+/** Many images keep all their state in one of these. */
+const DATA_TARGET = /^\/(?:config|var\/log(?:\/.*)?|var\/lib\/[^/]+)\/?$/
+/** Programs only read these. */
+const READ_TARGET = /^\/(?:docker-entrypoint|usr\/share\/nginx\/html|usr\/local\/apache2\/htdocs)/
+const SETTINGS_TARGET = /^(?:\/usr\/local)?\/etc\//
+
+export function glanceAt(source: string): Promise<Glance> {
+  return listFolder(source, 20 * ENTRIES_MAX).catch((error: unknown) =>
+    systemCodeOf(error) === 'ENOENT' ? 'missing' : 'unreadable',
+  )
+}
+
+export function isNamedLikeFile(source: string): boolean {
+  return FILE_NAME.test(posix.basename(source))
+}
+
+export function isFile(glance: Glance): boolean {
+  return typeof glance !== 'string' && glance.entries[0]?.stats.isFile() === true
+}
+
+/** Returns whether there is nothing to upload. */
+export function isBare(glance: Glance): boolean {
+  if (typeof glance === 'string') return glance === 'missing'
+  return !isFile(glance) && glance.entries.slice(1).every(isPlaceholder)
+}
+
+/** Returns whether the source has the files of a database or a log. */
+export function hasDataFiles({ path, entries }: FolderListing): boolean {
+  return entries.some(({ name }) => DATA_FILE.test(name || path))
+}
+
+export function hasDataFile(source: string, { files }: Source): boolean {
+  return files.some(({ path }) => DATA_FILE.test(path || source))
+}
+
+/** Returns whether the service is likely to write its settings into the folder at each start. */
+export function isFilledFromTemplates({ isReadOnly, target }: Bind, { files }: Source): boolean {
+  const hasTemplate = files.some(({ path }) => /\.(?:template|tmpl)$/.test(path))
+  return hasTemplate && !isReadOnly && SETTINGS_TARGET.test(target)
+}
+
+/** Returns whether only the owner of the project has put files there. */
+export function isOwnWork(listing: FolderListing, project: string): boolean {
+  const { uid } = statSync(project, { bigint: true })
+  return listing.entries.every(({ stats }) => stats.uid === uid)
+}
+
+/** `writers` are the writable mounts of one source. `wasSent` says that it is deployed as files. */
+export function looksLikeData(
+  writers: readonly Bind[],
+  glance: Glance,
+  { project, wasSent }: { readonly project: string; readonly wasSent: boolean },
+): boolean {
+  const [first] = writers
+  if (first === undefined) return false
+  if (glance === 'unreadable') return true
+  if (glance === 'missing') return !wasSent && !isNamedLikeFile(first.source)
+  const files = glance.entries.filter(({ stats }) => !stats.isDirectory())
+  const bytes = files.reduce((sum, { stats }) => sum + Number(stats.size), 0)
+  // In an image, such a file would take writes and lose them.
+  if (hasDataFiles(glance) || (isFile(glance) && bytes > BYTES_MAX)) return true
+  if (wasSent) return false
+  const isAll = (pattern: RegExp): boolean => writers.every(({ target }) => pattern.test(target))
+  const isWaiting = files.every((each) => each.stats.size === 0n || isPlaceholder(each))
+  if (isFile(glance)) return isWaiting && !isAll(SETTINGS_TARGET)
+  if (isWaiting) return true
+  if (isAll(READ_TARGET)) return false
+  if (writers.some(isNamedLikeData)) return true
+  if (isAll(SETTINGS_TARGET)) return false
+  return !isOwnWork(glance, project) || files.length > ENTRIES_MAX || bytes > BYTES_MAX
+}
+
+function isNamedLikeData({ source, target }: Bind): boolean {
+  const words = [source, target].flatMap((path) =>
+    posix.basename(path).toLowerCase().split(/[-_.]/),
+  )
+  return DATA_TARGET.test(target) || words.some((word) => DATA_WORDS.has(word))
+}
+
+function isPlaceholder({ name }: FolderEntry): boolean {
+  return /^\.(?:gitkeep|gitignore|keep|DS_Store)$/.test(posix.basename(name))
+}

@@ -1,0 +1,314 @@
+/** Tests which folders of a Compose project become volumes, and when their files are uploaded. */
+import { homedir } from 'node:os'
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { chmodSync, linkSync, mkdirSync, openSync, rmSync, symlinkSync } from 'node:fs'
+import { afterEach, expect, onTestFinished, test } from 'vitest'
+import { readTar } from '../../../lib/io/tar.ts'
+import { findVolume } from '../../../manager/model/volumes/homes.ts'
+import type { FromContainer } from '../../../proto/gen/container-streams.ts'
+import { type CliResult, runCli } from '../../../test/cli-world.ts'
+import { StackSwarm } from '../../../test/stack-swarm.ts'
+import { reportJobs } from '../../../test/volume-world.ts'
+import { nameOfVolume } from './folder-volumes.ts'
+
+type Files = Readonly<Record<string, string>>
+
+let swarm: StackSwarm
+/** The entries of each archive that a node has received, as `NAME MODE TEXT`. */
+let uploads: string[][]
+let onUpload: () => void
+afterEach(() => swarm.close())
+
+async function start(files: Files = {}, nodes = 3): Promise<void> {
+  swarm = await StackSwarm.start({ files, nodes })
+  uploads = []
+  onUpload = () => undefined
+  swarm.cli.backend.container = () => {
+    const pieces: Uint8Array[] = []
+    const ended = Promise.withResolvers<void>()
+    return {
+      signal: new AbortController().signal,
+      close: () => undefined,
+      send: async ({ body }) => {
+        if (body?.kind !== 'input') return
+        if (pieces.push(body.input.data) === 1) onUpload()
+        if (body.input.end) ended.resolve()
+      },
+      async *[Symbol.asyncIterator](): AsyncGenerator<FromContainer> {
+        await ended.promise
+        const lines: string[] = []
+        for await (const { entry, data } of readTar(pieces)) {
+          let text = entry.target
+          for await (const piece of data) text += Buffer.from(piece).toString('utf8', 0, 20)
+          lines.push(`${entry.name} ${entry.mode.toString(8)} ${text}`.trim())
+        }
+        uploads.push(lines)
+        yield { body: { kind: 'exit', exit: { exitCode: 0 } } }
+      },
+    }
+  }
+}
+
+function run(...args: readonly string[]): Promise<CliResult> {
+  return runCli(swarm.cli.host, args, { onSleep: () => reportJobs(swarm.cli.backend) })
+}
+
+/** Deploys a service for each key, with these mounts. */
+function deploy(mounts: Files, ...flags: readonly string[]): Promise<CliResult> {
+  const lines = Object.entries(mounts).map(
+    ([key, text]) => `  ${key}: { image: x, volumes: [${text}] }`,
+  )
+  swarm.write({ 'compose.yaml': ['services:', ...lines].join('\n') })
+  const usual = ['--resolve-image', 'never', '--detach', '--file', swarm.pathOf('compose.yaml')]
+  return run('stack', 'deploy', ...usual, ...flags, 'shop')
+}
+
+function mountsOf(key = 'web'): readonly string[] {
+  return (swarm.getService(key).spec?.task?.container?.mounts ?? []).map(
+    ({ type, source, volumeSubpath, target, readOnly }) =>
+      `${source || type}${volumeSubpath && `/${volumeSubpath}`}:${target}${readOnly ? ':ro' : ''}`,
+  )
+}
+
+const MANY = Object.fromEntries(Array.from({ length: 101 }, (_, at) => [`d/${at}`, 'x']))
+
+test.each<readonly [string, Files, string, number]>([
+  ['./d:/x', {}, 'shop_dir.d:/x', 0],
+  ['./a/b.c:/x', {}, `${nameOfVolume('shop', 'a/b.c')}:/x`, 0],
+  ['"$SOURCE_OF_TEST:/x"', { '.env': 'SOURCE_OF_TEST=./a/b' }, 'shop_dir.a.b:/x', 0],
+  ['./d:/x', { 'd/.gitkeep': '\n' }, 'shop_dir.d:/x', 0],
+  ['./d:/x', { 'd/a/.gitkeep': '' }, 'shop_dir.d:/x', 1],
+  ['./d:/x', { 'd/PG_VERSION': '17' }, 'shop_dir.d:/x', 1],
+  ['./d:/etc/x', { 'd/a.yaml': 'x', 'd/app.db': 'x' }, 'shop_dir.d:/etc/x', 1],
+  ['./uploads:/x', { 'uploads/a.png': 'x' }, 'shop_dir.uploads:/x', 1],
+  ['./wp-content:/x', { 'wp-content/index.php': 'x' }, 'shop_dir.wp-content:/x', 1],
+  ['./d:/config', { 'd/a.yaml': 'x' }, 'shop_dir.d:/config', 1],
+  ['./d:/x', MANY, 'shop_dir.d:/x', 1],
+  ['./acme.json:/x', { 'acme.json': '{}' }, `${nameOfVolume('shop', 'acme.json')}/acme.json:/x`, 1],
+  ['./d:/x', { 'd/a.conf': 'x' }, 'tmpfs:/x:ro', 0],
+  ['./data/nginx:/etc/nginx', { 'data/nginx/a.conf': 'x' }, 'tmpfs:/etc/nginx:ro', 0],
+  [
+    './db:/docker-entrypoint-initdb.d',
+    { 'db/a.sql': 'x' },
+    'tmpfs:/docker-entrypoint-initdb.d:ro',
+    0,
+  ],
+  ['./uploads:/x:ro', { 'uploads/a.png': 'x' }, 'tmpfs:/x:ro', 0],
+  ['./d:/etc/nginx/conf.d', { 'd/a.conf.template': 'x' }, 'tmpfs:/etc/nginx/conf.d', 0],
+  ['./d/:/x/', {}, 'shop_dir.d:/x', 0],
+  ['~/no-such-photos:/x', { '.env': `HOME=${homedir()}` }, `${nameOfVolume('shop', '~/no-such-photos')}:/x`, 0],
+  ['./certs:/x:ro', {}, 'tmpfs:/x:ro', 0],
+])('%s is mounted as expected (case %#)', async (mount, files, expected, count) => {
+  await start(files)
+
+  expect(await deploy({ web: mount })).toMatchObject({ code: 0 })
+  expect([mountsOf(), uploads.length]).toEqual([[expected], count])
+  expect((await deploy({ web: mount })).out).toContain('nothing has changed')
+})
+
+test('no two paths get the same volume', async () => {
+  await start()
+  const paths = ['a/b', 'a.b', 'a-b', 'a b', 'a_b', '../a/b', 'A/b', 'ä/b', 'ö/b', 'x'.repeat(300)]
+  const names = paths.map((path) => nameOfVolume('shop', path))
+
+  expect(new Set(names).size).toBe(paths.length)
+  for (const name of names) expect(name).toMatch(/^shop_dir\.[\w.-]{1,70}$/)
+})
+
+test('a folder is uploaded once with its modes and links, and a later change gets a warning', async () => {
+  await start({ 'db/PG_VERSION': '17', 'db/base/1': 'rows' })
+  for (const [name, mode] of [
+    ['db', 0o700],
+    ['db/base', 0o750],
+    ['db/PG_VERSION', 0o600],
+    ['db/base/1', 0o640],
+  ] as const)
+    chmodSync(swarm.pathOf(name), mode)
+  linkSync(swarm.pathOf('db/base/1'), swarm.pathOf('db/base/2'))
+  symlinkSync('/elsewhere', swarm.pathOf('db/link'))
+  const first = await deploy({ web: './db:/x' })
+  const second = await deploy({ web: './db:/x' })
+  swarm.write({ 'db/base/1': 'ROWS' })
+  const third = await deploy({ web: './db:/x' })
+  rmSync(swarm.pathOf('db'), { recursive: true })
+  const fourth = await deploy({ web: './db:/x' })
+
+  expect(uploads).toEqual([
+    [
+      '. 700',
+      './PG_VERSION 600 17',
+      './base 750',
+      './link 777 /elsewhere',
+      './base/1 640 rows',
+      './base/2 640 ./base/1',
+    ],
+  ])
+  expect(first.out).toContain('./db: uploading to shop_dir.db')
+  expect(first.err).toContain("get it out with 'tsswarm volume look shop_dir.db -o FILE.tar'")
+  expect(second.err).toContain('web: ./db is kept in volume shop_dir.db')
+  expect(
+    [second, third, fourth].map(({ err }) => err.includes('warning: ./db has changed')),
+  ).toEqual([false, true, false])
+  expect(mountsOf()).toEqual(['shop_dir.db:/x'])
+})
+
+test('nested folders and services with one source share a volume, also after the outer mount has gone', async () => {
+  await start({ 'data/app.db': 'x' })
+  const inner = { worker: './data/uploads:/u', proxy: './data/certs:/c:ro, ./data:/all:ro' }
+  await deploy({ web: './data:/d', ...inner })
+  expect(['web', 'worker', 'proxy'].flatMap(mountsOf)).toEqual([
+    'shop_dir.data:/d',
+    'shop_dir.data/uploads:/u',
+    'shop_dir.data/certs:/c:ro',
+    'shop_dir.data:/all:ro',
+  ])
+
+  await deploy({ worker: inner.worker })
+  expect([mountsOf('worker'), uploads.length]).toEqual([['shop_dir.data/uploads:/u'], 1])
+})
+
+test('a later mount of an outer folder shows the volume of an inner one', async () => {
+  await start({ 'app.conf': 'x' })
+  await deploy({ db: './data/db:/x' })
+  reportJobs(swarm.cli.backend)
+  await deploy({ db: './data/db:/x', web: './data:/d', code: '.:/app' })
+
+  expect(['db', 'web'].flatMap(mountsOf)).toEqual([
+    'shop_dir.data.db:/x',
+    'shop_dir.data:/d',
+    'shop_dir.data.db:/d/db',
+  ])
+  expect(mountsOf('code').toSorted()).toEqual([
+    'shop_dir.data.db:/app/data/db:ro',
+    'shop_dir.data:/app/data:ro',
+    'tmpfs:/app:ro',
+  ])
+})
+
+test('a plan, a refused stack and a preview upload nothing', async () => {
+  await start({ 'data/app.db': 'x' })
+  const refused = await deploy({ web: './data:/d' }, '--expect', '7')
+  const plan = await run(
+    'stack',
+    'plan',
+    '--resolve-image',
+    'never',
+    '--file',
+    swarm.pathOf('compose.yaml'),
+    'shop',
+  )
+  const preview = await deploy({ web: './data:/d' }, '--expires', '1h')
+
+  expect([refused.code, plan.code, preview.code, uploads]).toEqual([1, 2, 0, []])
+  expect(plan.err).toContain('./data is uploaded once')
+  expect(preview.err).toContain('because a preview gets no data')
+})
+
+test.each(['postmaster.pid', 'ibtmp1', 'mongod.lock'])(
+  'a database with the file %s needs consent',
+  async (name) => {
+    await start({ [`data/${name}`]: '1' })
+
+    expect((await deploy({ web: './data:/d' })).err).toContain('is running or was not shut down')
+    expect([swarm.view().volumes.size, swarm.view().services.size]).toEqual([0, 0])
+    await run('volume', 'import', '--allow-inconsistent', 'shop_dir.data', swarm.pathOf('data'))
+    const { code, err } = await deploy({ web: './data:/d' })
+    expect([code, uploads.length], err).toEqual([0, 1])
+  },
+)
+
+test('a folder in which a program has a file open for writing is refused, even with consent', async () => {
+  await start({ 'data/app.db': 'x' })
+  const child = spawn('sleep', ['1000'], {
+    stdio: ['ignore', openSync(swarm.pathOf('data/app.db'), 'r+')],
+  })
+  onTestFinished(() => void child.kill())
+  await once(child, 'spawn')
+  const { err } = await run('volume', 'import', '--allow-inconsistent', 'a', swarm.pathOf('data'))
+
+  expect(err).toMatch(/is in use by .* \(process \d+\)/)
+  expect(uploads).toEqual([])
+})
+
+test('an upload fails if the folder changes meanwhile, and the next deployment repeats it', async () => {
+  await start({ 'data/a': 'x'.repeat(20_000_000) })
+  onUpload = () => swarm.write({ 'data/b': 'late' })
+  const failed = await deploy({ web: './data:/d' })
+  swarm.cli.backend.play()
+
+  expect(failed.err).toContain(
+    './data was not uploaded, and no service has changed: ./data has changed while',
+  )
+  expect(findVolume(swarm.view(), 'shop_dir.data')).toMatchObject({
+    needsRestore: true,
+    nodeId: '',
+  })
+  onUpload = () => undefined
+  await deploy({ web: './data:/d' })
+  expect(uploads).toEqual([expect.arrayContaining([expect.stringMatching(/^\.\/b \d+ late/)])])
+})
+
+test.each([':ro', ''])(
+  'a site%s that was not built does not replace the deployed one',
+  async (mode) => {
+    await start({ 'dist/index.html': 'x' })
+    await deploy({ web: `./dist:/www${mode}` })
+    rmSync(swarm.pathOf('dist'), { recursive: true })
+    const missing = await deploy({ web: `./dist:/www${mode}` })
+    mkdirSync(swarm.pathOf('dist'))
+    const empty = await deploy({ web: `./dist:/www${mode}` })
+
+    expect(missing.err).toContain('./dist does not exist, but the service has files from it')
+    expect(empty.err).toContain('./dist has no files, but the service has files from it')
+  },
+)
+
+test('one error names every mount that is refused', async () => {
+  await start({ 'db/postmaster.pid': '1' })
+  const { err } = await deploy({
+    web: './a.conf:/a, ./b.yaml:/b:ro, ./db:/c, { type: bind, source: d, target: /d }',
+  })
+
+  expect(err.match(/^.*\.\/(?:a\.conf|b\.yaml|db|d) /gm)).toHaveLength(4)
+})
+
+test('a stack stays on the volume into which a folder of a host was moved', async () => {
+  await start()
+  const mounts = { web: '/srv/data:/d, /srv/data/a:/a:ro, /srv/data2:/other' }
+  await deploy(mounts)
+  swarm.cli.backend.play()
+  const [nodeId = ''] = swarm.listNodeIds('web')
+  const moved = await runCli(
+    swarm.cli.host,
+    ['volume', 'import', 'shop_data', `${nodeId}:/srv/data/`],
+    {
+      onSleep: () => reportJobs(swarm.cli.backend),
+    },
+  )
+  const expected = ['shop_data:/d', 'shop_data/a:/a:ro', '/srv/data2:/other']
+
+  expect([moved.code, mountsOf()], moved.err).toEqual([0, expected])
+  expect((await deploy(mounts)).out).toContain('nothing has changed')
+  await run('stack', 'rollback', '--detach', '--revision', '1', 'shop')
+  expect(mountsOf()).toEqual(expected)
+})
+
+test('the services start again with their folder if its copy fails', async () => {
+  await start()
+  await deploy({ web: '/srv/data:/d' })
+  swarm.cli.backend.play()
+  const [nodeId = ''] = swarm.listNodeIds('web')
+  const { err } = await runCli(
+    swarm.cli.host,
+    ['volume', 'import', 'shop_data', `${nodeId}:/srv/data`],
+    {
+      onSleep: () =>
+        reportJobs(swarm.cli.backend, () => ({ state: 'failed', error: 'the disk is full' })),
+    },
+  )
+
+  expect(err).toContain('the disk is full')
+  expect(mountsOf()).toEqual(['/srv/data:/d'])
+  expect(swarm.getService('web').spec?.mode).toMatchObject({ replicated: { replicas: 1 } })
+})
