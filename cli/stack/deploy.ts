@@ -4,8 +4,6 @@
  * for all services to converge.
  */
 
-import { DeploymentRequest } from './deployment-request.ts'
-import { runOrRefuse } from '../../lib/refusal-list.ts'
 import { readProjectName } from '../../lib/compose/project.ts'
 import { FILES_LABEL, STACK_IMAGE_LABEL, STACK_LABEL } from '../../lib/docker/labels.ts'
 import { formatServiceName } from '../../lib/docker/names.ts'
@@ -21,6 +19,7 @@ import {
   setAt,
   textAt,
 } from '../../lib/json/json.ts'
+import { runOrRefuse } from '../../lib/refusal-list.ts'
 import { locateError } from '../../lib/stack/locate-error.ts'
 import { fullNameOf, listBuilds } from '../../lib/stack/map-build.ts'
 import { mapFollowing } from '../../lib/stack/map-following.ts'
@@ -48,6 +47,7 @@ import { usageError } from '../usage-error.ts'
 import { announceProtection } from './announce-protection.ts'
 import { type BuiltImages, buildImages } from './build-images.ts'
 import { changeStack } from './change-stack.ts'
+import { DeploymentRequest } from './deployment-request.ts'
 import { withProjectFiles } from './folders/bind-mounts.ts'
 import { withFolderImage } from './folders/folder-images.ts'
 import { uploadFolders } from './folders/folder-uploads.ts'
@@ -97,7 +97,13 @@ export async function deployStack(
     { ...request, name: stack, stored: stored.env },
     read,
   )
-  const source = { project: withPreviewImages(project, { flags, stack, stored }), read, stack, isPlan, stored }
+  const source = {
+    project: withPreviewImages(project, { flags, stack, stored }),
+    read,
+    stack,
+    isPlan,
+    stored,
+  }
   const { objects, built, send } = await prepareDeployment(given, source)
   const declared = mapFollowing(project.model)
   const isPreview = isPreviewOf(flags, stored)

@@ -212,7 +212,10 @@ function decide(bind: Bind, around: Surroundings, { project, stack }: StackConte
   else if (isScratch) bind.say('has templates, so it takes new files, and loses them with the task')
   else sayReadOnly()
   const place = { stack, path, target }
-  return { mounts: [...toFolderMounts(sent, place, isScratch), ...inner], files: toSentFiles(sent, place) }
+  return {
+    mounts: [...toFolderMounts(sent, place, isScratch), ...inner],
+    files: toSentFiles(sent, place),
+  }
 }
 
 function checkLarge(large: LargeSource, reason: string, { hasSafeguards }: Swarm): void {

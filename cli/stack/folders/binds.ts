@@ -1,6 +1,5 @@
 /** Finds the bind mounts whose source is on the client's machine, such as `./app.conf`. */
 import { homedir } from 'node:os'
-import { withSlashes } from '../../local-files.ts'
 import { posix } from 'node:path'
 import { findNode, itemsOf } from '../../../lib/compose/node.ts'
 import { FILES_LABEL } from '../../../lib/docker/labels.ts'
@@ -11,6 +10,7 @@ import { mapOrRefuse } from '../../../lib/refusal-list.ts'
 import { findServiceKey, note, type StackContext } from '../../../lib/stack/mapping.ts'
 import { locateFile } from '../../../rules/file-target.ts'
 import { findSubpath } from '../../../rules/folder-mounts.ts'
+import { withSlashes } from '../../local-files.ts'
 import { isWithin } from './read-source.ts'
 
 export const MOUNTS: readonly string[] = [...CONTAINER, 'Mounts']

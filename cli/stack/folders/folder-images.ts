@@ -3,10 +3,10 @@
  * reach every node, follow deployments and rollbacks, and are in the swarm's backups. A node copies
  * them from the image into a read-only volume of the task.
  */
-import { toPreviewImage } from '../../../lib/docker/preview-tags.ts'
-import { IMAGE_LABEL } from '../preview-images.ts'
+
 import { createHash } from 'node:crypto'
 import { FILES_LABEL, STACK_LABEL } from '../../../lib/docker/labels.ts'
+import { toPreviewImage } from '../../../lib/docker/preview-tags.ts'
 import { IMAGE, PLATFORMS } from '../../../lib/docker/spec-paths.ts'
 import { messageOf } from '../../../lib/errors.ts'
 import { type FolderListing, listFolder } from '../../../lib/io/folder-listing.ts'
@@ -17,6 +17,7 @@ import { findSubpath } from '../../../rules/folder-mounts.ts'
 import { requestBuild } from '../../build/request-build.ts'
 import { pinImage } from '../../service/image-digest.ts'
 import { addListing, type CommandContext, newProgress } from '../../volume/upload.ts'
+import { IMAGE_LABEL } from '../preview-images.ts'
 import { type Bind, findDeployedSpec } from './binds.ts'
 
 export type LargeSource = Bind & {
@@ -24,7 +25,11 @@ export type LargeSource = Bind & {
   readonly hidden: ReadonlySet<string>
 }
 
-type Options = { readonly deployed: readonly Json[]; readonly isPlan: boolean; readonly isPreview: boolean }
+type Options = {
+  readonly deployed: readonly Json[]
+  readonly isPlan: boolean
+  readonly isPreview: boolean
+}
 
 /** A single file is copied to its target, and needs no mount. */
 export function toImageMounts(large: LargeSource, stack: string): readonly Json[] {

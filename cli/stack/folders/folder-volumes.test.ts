@@ -1,8 +1,9 @@
 /** Tests which folders of a Compose project become volumes, and when their files are uploaded. */
-import { homedir } from 'node:os'
+
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { chmodSync, linkSync, mkdirSync, openSync, rmSync, symlinkSync } from 'node:fs'
+import { homedir } from 'node:os'
 import { afterEach, expect, onTestFinished, test } from 'vitest'
 import { readTar } from '../../../lib/io/tar.ts'
 import { findVolume } from '../../../manager/model/volumes/homes.ts'
@@ -97,7 +98,12 @@ test.each<readonly [string, Files, string, number]>([
   ['./uploads:/x:ro', { 'uploads/a.png': 'x' }, 'tmpfs:/x:ro', 0],
   ['./d:/etc/nginx/conf.d', { 'd/a.conf.template': 'x' }, 'tmpfs:/etc/nginx/conf.d', 0],
   ['./d/:/x/', {}, 'shop_dir.d:/x', 0],
-  ['~/no-such-photos:/x', { '.env': `HOME=${homedir()}` }, `${nameOfVolume('shop', '~/no-such-photos')}:/x`, 0],
+  [
+    '~/no-such-photos:/x',
+    { '.env': `HOME=${homedir()}` },
+    `${nameOfVolume('shop', '~/no-such-photos')}:/x`,
+    0,
+  ],
   ['./certs:/x:ro', {}, 'tmpfs:/x:ro', 0],
 ])('%s is mounted as expected (case %#)', async (mount, files, expected, count) => {
   await start(files)

@@ -40,7 +40,8 @@ export function nameOfVolume(stack: string, path: string): string {
   if (/^[\w/-]+$/.test(path) && path.length <= PATH_LENGTH_MAX) return `${stack}_dir.${name}`
   const hash = createHash('sha256').update(path).digest('hex').slice(0, 8)
   const readable = name
-    .replace(/^~/, 'home').replaceAll(/[^\w.-]/g, '-')
+    .replace(/^~/, 'home')
+    .replaceAll(/[^\w.-]/g, '-')
     .replace(/^\.+/, '')
     .slice(-PATH_LENGTH_MAX)
   // No plain path yields two dots in a row.

@@ -46,11 +46,17 @@ export function toSentFiles(
  * and one for each empty folder. They are read-only, because a write would be lost with the task.
  * `isScratch` says that such a loss does no harm.
  */
-export function toFolderMounts(source: Source, { target }: Place, isScratch: boolean): readonly JsonObject[] {
+export function toFolderMounts(
+  source: Source,
+  { target }: Place,
+  isScratch: boolean,
+): readonly JsonObject[] {
   return (source.isFolder ? ['', ...source.emptyFolders] : []).map((path) => ({
     Type: 'tmpfs',
     Target: posix.join(target, path),
-    ...(isScratch ? { TmpfsOptions: { Mode: 0o777 } } : { ReadOnly: true, TmpfsOptions: { Mode: 0o555 } }),
+    ...(isScratch
+      ? { TmpfsOptions: { Mode: 0o777 } }
+      : { ReadOnly: true, TmpfsOptions: { Mode: 0o555 } }),
   }))
 }
 

@@ -65,7 +65,8 @@ function describeSuccessor(view: View, stack: string, use: Use): string | undefi
   if (!existsAnywhere(view, use.name)) return 'which is new and empty'
   const volume = findVolume(view, use.name)
   // A renamed folder would bring back the files that the project had on its first day.
-  const isUploaded = volume?.users.length === 0 && volume.outcomes.some(({ kind }) => kind === 'import')
+  const isUploaded =
+    volume?.users.length === 0 && volume.outcomes.some(({ kind }) => kind === 'import')
   if (isUploaded && use.isFolder) return 'which has only uploaded files'
   const users = listUserServices(view, volume ? [volume] : [])
   if (users.some((user) => findStackName(user) !== stack))
