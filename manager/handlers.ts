@@ -86,6 +86,8 @@ import type { Handled, HandlerContext } from './store/handler.ts'
 import type { View } from './store/view.ts'
 import { handleServiceFollow } from './tags/requests.ts'
 import { withTagFollowings } from './tags/user-changes.ts'
+import { handleRouteTroubles, withVerification } from './verification/requests.ts'
+import { newVerificationReconciler } from './verification/verifier.ts'
 import { refuseUnsupported } from './versions.ts'
 import { withDrainWarnings, withRemovalWarnings } from './volumes/departures.ts'
 import { handleVolumeChange } from './volumes/requests.ts'
@@ -95,9 +97,9 @@ import { newVolumeReconciler } from './volumes/volumes.ts'
  * Returns the changes and the reply for a request. Throws a SwarmError if the request is refused.
  */
 export function handleWrite(view: View, request: WriteRequest, context: HandlerContext): Handled {
-  const authored = { ...context, author: findAuthor(view, request) }
+  const authored = { ...context, author: findAuthor(view, request) ?? context.author }
   const handled = dispatch(view, request, authored)
-  const { changes: own, reply } = withTagFollowings(view, request, handled, context.wallMs)
+  const { changes: own, reply } = withTagFollowings(view, request, handled, authored)
   checkVolumeCounts(view, own)
   const changes = withPreviews(view, own, context.random)
   checkObjectSizes(view, changes)
@@ -141,7 +143,9 @@ function dispatch(view: View, request: WriteRequest, context: HandlerContext): H
     case 'canaryVerdict':
       return handleCanaryVerdict(view, body.canaryVerdict, context)
     case 'routeVerdict':
-      return handleRouteVerdict(view, body.routeVerdict, context)
+      return body.routeVerdict.deployment === undefined
+        ? handleRouteVerdict(view, body.routeVerdict, context)
+        : handleRouteTroubles(view, body.routeVerdict.deployment, context)
     case 'scaleVerdict':
       return handleScaleVerdict(view, body.scaleVerdict, context)
     case 'serviceRemove':
@@ -181,7 +185,12 @@ function dispatch(view: View, request: WriteRequest, context: HandlerContext): H
     case 'networkRotateKeys':
       return handleNetworkRotateKeys(view, body.networkRotateKeys, context)
     case 'stackDeploy':
-      return deployStack(view, body.stackDeploy, context)
+      return withVerification(
+        view,
+        body.stackDeploy,
+        context,
+        deployStack(view, body.stackDeploy, context),
+      )
     case 'stackRollback':
       return rollBackStack(view, body.stackRollback, context)
     case 'stackRemove':
@@ -270,6 +279,12 @@ export function newLoops(): readonly Loop[] {
       completes: true,
     },
     { name: 'trials', reconcile: newTrialReconciler() },
+    // This loop comes before the reaper, which may delete the tasks that show a failure.
+    {
+      name: 'verification',
+      reconcile: newVerificationReconciler(handleWrite),
+      tables: ['stacks', 'services', 'tasks', 'nodes'],
+    },
     { name: 'reaper', reconcile: newReaper() },
     { name: 'replaced', reconcile: newReplacedReconciler() },
     { name: 'previews', reconcile: newExpiryReconciler(), tables: ['stackSettings'] },

@@ -51,6 +51,7 @@ export function newHost(calls: Partial<Host> = {}): Host {
     leaveRouting: () => Promise.resolve(),
     endRouting: () => Promise.resolve(),
     followRouteUsage: async function* () {},
+    probeRoutes: async () => [],
     readSiteRoutes: () => Promise.resolve([]),
     detachNetwork: refuse,
     openPorts: refuse,

@@ -1,4 +1,5 @@
 /** `tsswarm service history` and `tsswarm stack history`, which list revisions. */
+import type { RevisionJson } from '../../rules/api/stacks.ts'
 import type { CommandSpec } from '../command.ts'
 import { FORMAT_FLAG, NO_TRUNC_FLAG, printListing } from '../text/list.ts'
 
@@ -28,7 +29,7 @@ export function newHistoryCommand(kind: 'service' | 'stack', example: string): C
           CreatedAt: (each.CreatedAt ?? '').replace(/\.\d+Z$/, 'Z'),
           Author: each.Author || '-',
           Result: `${each.Result}${each.RollbackTarget ? ' (rollback target)' : ''}`,
-          Changes: each.Changes.join('; '),
+          Changes: [...describeFailure(each), ...each.Changes].join('; '),
         })),
         headings: {
           Revision: 'REVISION',
@@ -57,4 +58,8 @@ export function newHistoryCommand(kind: 'service' | 'stack', example: string): C
       })
     },
   }
+}
+
+function describeFailure({ Verification }: RevisionJson): readonly string[] {
+  return Verification?.State === 'failed' ? [Verification.Reason, ...Verification.Notes] : []
 }

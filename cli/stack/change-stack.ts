@@ -1,13 +1,17 @@
 /**
  * Sends a stack change to the daemon, prints the result, and waits for all services to converge.
  */
+import { isCode, messageOf, refusal } from '../../lib/errors.ts'
 import type { ProtectionJson } from '../../rules/api/protection.ts'
 import type { StackChanges } from '../../rules/api/stacks.ts'
 import type { Invocation } from '../command.ts'
 import { parseDuration } from '../text/units.ts'
 import { awaitProtection } from './announce-protection.ts'
 import { printNotes } from './print-notes.ts'
+import { RolledBackError, waitForDeployment } from './wait-for-deployment.ts'
 import { waitForStack } from './wait-for-stack.ts'
+
+type Kind = { readonly isRollback?: boolean; readonly isAtomic?: boolean }
 
 /**
  * Sends the request that changes a stack, and prints the changes. Unless `--detach` was given, it
@@ -16,7 +20,7 @@ import { waitForStack } from './wait-for-stack.ts'
 export async function changeStack(
   { flags, world, client }: Pick<Invocation, 'flags' | 'world' | 'client'>,
   send: () => Promise<StackChanges>,
-  { isRollback = false }: { readonly isRollback?: boolean } = {},
+  { isRollback = false, isAtomic = false }: Kind = {},
 ): Promise<void> {
   const timeout = flags.text('timeout')
   const timeoutMs =
@@ -30,13 +34,24 @@ export async function changeStack(
   const isQuiet = flags.has('json') || flags.has('quiet')
   let Protection: ProtectionJson | undefined
   try {
-    if (!flags.has('detach'))
+    if (isRollback && !flags.has('detach'))
       await waitForStack({ world, client }, services, { isQuiet, timeoutMs, isRollback })
+    else if (!flags.has('detach'))
+      await waitForDeployment({ world, client }, reply, { isQuiet, timeoutMs }).catch((error) => {
+        throw isAtomic ? error : withAdvice(error, reply)
+      })
     if (flags.has('json') && !isRollback)
       Protection = await awaitProtection({ flags, world, client }, reply.Name)
   } finally {
     if (flags.has('json')) world.print(JSON.stringify({ ...reply, Protection }))
   }
+}
+
+function withAdvice(error: unknown, { Name, Revision, FormerRevision = 0 }: StackChanges): unknown {
+  const canGoBack = FormerRevision > 0 && Revision > 1 && !(error instanceof RolledBackError)
+  return canGoBack && isCode(error, 'failed-precondition')
+    ? refusal(`${messageOf(error)}\nto go back, run: tsswarm stack rollback ${Name}`, 'failed-precondition')
+    : error
 }
 
 const VERBS: Readonly<Record<string, string>> = {

@@ -7,6 +7,7 @@ import type { StackChanges } from '../../rules/api/stacks.ts'
 import type { Invocation } from '../command.ts'
 import { usageError } from '../usage-error.ts'
 import { changeStack } from './change-stack.ts'
+import { RolledBackError } from './wait-for-deployment.ts'
 
 type CommandContext = Pick<Invocation, 'flags' | 'world' | 'client'>
 
@@ -23,17 +24,19 @@ export async function deployAtomically(
     throw usageError(
       '--atomic and --detach cannot be used together: the command must wait to detect failures',
     )
+  if (flags.has('no-rollback')) throw usageError('--atomic and --no-rollback cannot be used together')
   let reply: StackChanges | undefined
   try {
-    await changeStack(given, async () => {
+    const sendAndKeep = async (): Promise<StackChanges> => {
       reply = await send()
       return reply
-    })
+    }
+    await changeStack(given, sendAndKeep, { isAtomic: true })
   } catch (error) {
     const former = reply?.FormerRevision ?? 0
     const reached = reply?.Revision ?? 0
     // If nothing was deployed or no service changed, there is nothing to roll back.
-    if (reached === former) throw error
+    if (reached === former || error instanceof RolledBackError) throw error
     const reason = messageOf(error)
     try {
       if (former === 0) {

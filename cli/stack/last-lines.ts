@@ -1,6 +1,6 @@
 /** Reads the last log lines of a service's failed task, to help explain a failed deployment. */
 import { SwarmError } from '../../lib/errors.ts'
-import { flagAt, listAt, textAt } from '../../lib/json/json.ts'
+import { flagAt, type Json, listAt, textAt } from '../../lib/json/json.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import { readFrames, readLines } from '../frames.ts'
 import { escapeLine } from '../text/control-characters.ts'
@@ -19,23 +19,44 @@ export async function readLastLines(
   serviceId: string,
   taskIds?: readonly string[],
 ): Promise<readonly string[]> {
+  const filters = encodeFilters({ service: [serviceId] })
+  const [task] = listAt(await client.get('/tasks', { filters }).catch(ignoreRefusal))
+    .filter((each) => ['failed', 'rejected'].includes(textAt(each, 'Status', 'State')))
+    .filter((each) => taskIds?.includes(textAt(each, 'ID')) ?? true)
+    .toSorted((a, b) => Date.parse(textAt(b, 'UpdatedAt')) - Date.parse(textAt(a, 'UpdatedAt')))
+  // A rejected task has no log, and that of an earlier failure would mislead.
+  if (textAt(task, 'Status', 'State') !== 'failed') return []
+  return readLog(client, textAt(task, 'ID'), task)
+}
+
+/** Returns the last log lines of a task, or none if they cannot be read. */
+export async function readTaskLines(
+  client: Pick<Client, 'get' | 'stream'>,
+  id: string,
+): Promise<readonly string[]> {
+  return readLog(client, id, await client.get(`/tasks/${id}`).catch(ignoreRefusal))
+}
+
+async function readLog(
+  client: Pick<Client, 'stream'>,
+  id: string,
+  task: Json,
+): Promise<readonly string[]> {
   const lines: string[] = []
   try {
-    const filters = encodeFilters({ service: [serviceId] })
-    const [task] = listAt(await client.get('/tasks', { filters }))
-      .filter((each) => ['failed', 'rejected'].includes(textAt(each, 'Status', 'State')))
-      .filter((each) => taskIds?.includes(textAt(each, 'ID')) ?? true)
-      .toSorted((a, b) => Date.parse(textAt(b, 'UpdatedAt')) - Date.parse(textAt(a, 'UpdatedAt')))
-    // A rejected task has no log, and that of an earlier failure would mislead.
-    if (textAt(task, 'Status', 'State') !== 'failed') return []
     const query = { stdout: '1', stderr: '1', tail: String(LINES_MAX) }
     const signal = AbortSignal.timeout(TIMEOUT_MS)
-    const chunks = client.stream(`/tasks/${textAt(task, 'ID')}/logs`, { query, signal })
+    const chunks = client.stream(`/tasks/${id}/logs`, { query, signal })
     const read = flagAt(task, 'Spec', 'ContainerSpec', 'TTY') ? readLines : readFrames
     for await (const { data } of read(chunks))
       lines.push(escapeLine(data.toString().trimEnd().slice(0, LINE_LENGTH_MAX)))
   } catch (error) {
-    if (!(error instanceof SwarmError)) throw error
+    ignoreRefusal(error)
   }
   return lines
+}
+
+function ignoreRefusal(error: unknown): undefined {
+  if (!(error instanceof SwarmError)) throw error
+  return undefined
 }

@@ -1,5 +1,6 @@
 /** Tests the deployments that follow a rollback, which restores a job's spec without running it. */
 import { expect, onTestFinished, test } from 'vitest'
+import { isJob } from '../../manager/model/mode.ts'
 import { getState, withStatus } from '../../manager/model/task.ts'
 import { emptyTaskStatus } from '../../proto/gen/objects.ts'
 import { StackSwarm } from '../../test/stack-swarm.ts'
@@ -14,7 +15,7 @@ services:
 function completeJobs({ cli: { backend } }: StackSwarm): void {
   const view = backend.store.view()
   for (const task of view.tasks.list()) {
-    if (task.desiredState !== 'complete' || getState(task) === 'complete') continue
+    if (!isJob(view.services.get(task.serviceId) ?? { spec: undefined }) || getState(task) !== 'running') continue
     const object = withStatus(task, { ...emptyTaskStatus, state: 'complete' }, view.timeMs)
     backend.commit([{ kind: 'update', table: 'tasks', object }])
   }

@@ -24,7 +24,13 @@ type Options = {
    * jobs, so the command does not wait for them.
    */
   readonly isRollback: boolean
+  /** Ends the wait without a result. */
+  readonly signal?: AbortSignal
 }
+
+export const CONTINUING = 'Operation continuing in background.'
+
+type Change = Pick<ChangeJson, 'ID' | 'Name' | 'Action'>
 
 /**
  * Waits until all services converge or the user interrupts the wait. If any services fail, throws
@@ -32,10 +38,11 @@ type Options = {
  */
 export async function waitForStack(
   { world, client }: { readonly world: World; readonly client: Client },
-  changes: readonly ChangeJson[],
-  { isQuiet, timeoutMs, isRollback }: Options,
-): Promise<void> {
+  changes: readonly Change[],
+  { isQuiet, timeoutMs, isRollback, signal }: Options,
+): Promise<{ readonly isInterrupted: boolean }> {
   const ended = new AbortController()
+  signal?.addEventListener('abort', () => ended.abort('overruled'))
   const endMs = world.nowMs() + timeoutMs
   const release = world.onInterrupt(() => ended.abort('interrupt'))
   const display = isQuiet ? () => undefined : newDisplay(world)
@@ -49,7 +56,7 @@ export async function waitForStack(
     display(new Map([...lines].filter(([, text]) => text !== '')))
     if (world.nowMs() > endMs) ended.abort('timeout')
   }
-  const watch = async (change: ChangeJson): Promise<void> => {
+  const watch = async (change: Change): Promise<void> => {
     const name = change.Name
     let isBlocked = false
     let isPostponed = false
@@ -93,7 +100,9 @@ export async function waitForStack(
   }
   for (const name of isQuiet ? [] : canaries) world.print(formatNextSteps(name))
   if (failures.length > 0) throw new SwarmError('failed-precondition', failures.join('\n'))
-  if (ended.signal.reason === 'interrupt') world.print('Operation continuing in background.')
+  const isInterrupted = ended.signal.reason === 'interrupt'
+  if (isInterrupted) world.print(CONTINUING)
+  return { isInterrupted }
 }
 
 /**
@@ -102,7 +111,7 @@ export async function waitForStack(
  */
 async function findSettled(
   client: Client,
-  changes: readonly ChangeJson[],
+  changes: readonly Change[],
 ): Promise<ReadonlySet<string>> {
   const unchanged = new Set(changes.filter((each) => each.Action === 'none').map((each) => each.ID))
   if (unchanged.size === 0) return new Set()
@@ -128,7 +137,7 @@ async function findSettled(
  * service, the CLI skips the usual monitoring period, and stops waiting as soon as all of the
  * service's tasks are running.
  */
-function firstWatch(change: ChangeJson): WatchState {
+function firstWatch(change: Change): WatchState {
   if (change.Action !== 'none') return newWatch
   return { ...newWatch, convergedAtMs: 0, wantsRollback: true }
 }

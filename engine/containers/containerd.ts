@@ -327,6 +327,7 @@ export class ContainerdRuntime implements Runtime {
       set: (told) => host.setNetworks(told),
       watch: (onChange) => host.watchNetworks(onChange),
       followRouteUsage: (signal) => host.followRouteUsage(signal),
+      probeRoutes: (probes) => host.probeRoutes(probes),
       leaveRouting: () => host.leaveRouting(),
       endRouting: () => host.endRouting(),
     }

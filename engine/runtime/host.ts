@@ -11,6 +11,7 @@
 
 import type { ClosedPort, NetworkAddress, PathKey, RouterStatus } from '../../proto/gen/objects.ts'
 import type { RouteUsage } from '../../proto/gen/routes.ts'
+import type { RouteProbe } from '../../proto/gen/verification.ts'
 import type { PortConfig } from '../../proto/gen/types.ts'
 import type { LogLimits } from '../../rules/log-driver.ts'
 import type { ContainerInterface } from './container-interface.ts'
@@ -72,6 +73,7 @@ export interface Host {
   endRouting(): Promise<void>
   /** Yields what the router has counted every 2 s, until the signal aborts. */
   followRouteUsage(signal: AbortSignal): AsyncIterable<RouteUsage>
+  probeRoutes(probes: readonly RouteProbe[]): Promise<readonly RouteProbe[]>
   /**
    * Reads the kernel's routing table and returns the IPv4 destination subnets, excluding the
    * default route.

@@ -33,6 +33,7 @@ import type {
   VolumeSupport,
 } from '../../proto/gen/objects.ts'
 import type { RouteUsage } from '../../proto/gen/routes.ts'
+import type { RouteProbe } from '../../proto/gen/verification.ts'
 import type { Healthcheck } from '../../proto/gen/specs.ts'
 import type { StandaloneOptions } from '../../proto/gen/standalone.ts'
 import type { Platform, PortConfig, Resources } from '../../proto/gen/types.ts'
@@ -253,6 +254,8 @@ export interface Networks {
   watch(onChange: () => void): void
   /** Yields what the router has counted every 2 s. Absent if the runtime has no router. */
   readonly followRouteUsage?: (signal: AbortSignal) => AsyncIterable<RouteUsage>
+  /** Sends one request to a task of each route, and returns the results. */
+  readonly probeRoutes?: (probes: readonly RouteProbe[]) => Promise<readonly RouteProbe[]>
   /** At the host's shutdown: sends clients to other routers, and lets open requests finish. */
   readonly leaveRouting?: () => Promise<void>
   /** At the end of the host's shutdown: closes the router's ports and connections. */

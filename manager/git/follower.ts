@@ -202,10 +202,11 @@ export class BranchFollower {
     { view, monotonicMs }: Round,
   ): FollowerEffect | undefined {
     const now = this.#clock.clusterMs + monotonicMs - this.#clock.seenMs
-    const { kind } = judgeCommit({ view, now }, branch.stack, run)
+    const verdict = judgeCommit({ view, now }, branch.stack, run)
+    const { kind } = verdict
     if (kind === 'open' || kind === 'held') return undefined
     const rollbackError = rollbackRefusal?.runId === run.id ? rollbackRefusal.error : ''
-    if (kind !== 'failed' || !canRollBack(run) || rollbackError !== '')
+    if (kind !== 'failed' || !canRollBack(run, verdict) || rollbackError !== '')
       return newReport(branch, { kind: 'judged', judged: { runId: run.id, rollbackError } })
     const target = { name: branch.stack, revision: run.formerRevision, commitRunId: run.id }
     return { kind: 'roll back', branch, request: { ...emptyStackRollback, ...target } }

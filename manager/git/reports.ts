@@ -23,7 +23,7 @@ import {
   withoutBuild,
   withRun,
 } from '../model/following/branches.ts'
-import { judgeCommit } from '../model/following/commit-verdict.ts'
+import { judgeCommit, type Verdict } from '../model/following/commit-verdict.ts'
 import { limitText, withCheckRequest, withFailed, withTrouble } from '../model/following/state.ts'
 import type { Handle, HandlerContext } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
@@ -140,7 +140,7 @@ function noteVerdict(
   const verdict = judgeCommit({ view, now }, branch.stack, run)
   if (verdict.kind === 'deployed' || verdict.kind === 'replaced')
     return withRun(branch, { state: verdict.kind, specVersions: new Map() })
-  if (verdict.kind !== 'failed' || (rollbackError === '' && canRollBack(run))) throw newOutdated()
+  if (verdict.kind !== 'failed' || (rollbackError === '' && canRollBack(run, verdict))) throw newOutdated()
   const reason = rollbackError
     ? `the rollback was refused (${rollbackError}) after ${verdict.reason}`
     : verdict.reason
@@ -148,6 +148,7 @@ function noteVerdict(
 }
 
 /** A new stack has nothing to go back to. It stays, so that its logs can be read. */
-export function canRollBack({ formerRevision, revision }: CommitRun): boolean {
-  return formerRevision !== 0 && formerRevision !== revision
+export function canRollBack({ formerRevision, revision }: CommitRun, verdict: Verdict): boolean {
+  const isKept = verdict.kind === 'failed' && verdict.isKept === true
+  return formerRevision !== 0 && formerRevision !== revision && !isKept
 }

@@ -29,7 +29,9 @@ import {
 import { judgeCommit } from '../model/following/commit-verdict.ts'
 import { newOwner } from '../model/following/owner.ts'
 import { limitText, withCheckRequest } from '../model/following/state.ts'
+import { MANAGERS } from '../model/history/service-history.ts'
 import { findRollbackTarget } from '../model/history/stack-history.ts'
+import { planUndo } from '../model/history/undo.ts'
 import { findStackName, listRevisions, listStackServices } from '../model/stacks.ts'
 import { handleSettingsChange } from '../requests/stack-settings/change.ts'
 import { handleStackDeploy, handleStackRemove, handleStackRollback } from '../requests/stacks.ts'
@@ -98,6 +100,7 @@ export const rollBackStack: Handle<StackRollback> = (view, request, context) => 
   const branch = findBranch(view, name)
   if (commitRunId === '') {
     const handled = handleStackRollback(view, request, context)
+    if (context.author === MANAGERS) return handled
     const target = request.revision || findRollbackTarget({ view, now }, name) || 0
     return branch ? withBranch(handled, afterUserRollback(branch, target, wallMs)) : handled
   }
@@ -108,9 +111,11 @@ export const rollBackStack: Handle<StackRollback> = (view, request, context) => 
   if (verdict.kind !== 'failed') throw newOutdated()
   const reason = `commit ${shortCommit(run.commit)} failed`
   const following = { ...branch.following, deployed: run.formerCommit }
+  const undo = planUndo(view, name, request.revision, verdict.culpritId ?? '')
+  const explained = [verdict.reason, ...undo.notes].join('; ')
   return withBranch(
-    handleStackRollback(view, request, { ...context, reason }),
-    withFailure({ ...branch, following }, 'rolled-back', { reason: verdict.reason, wallMs }),
+    handleStackRollback(undo.view, request, { ...context, reason }),
+    withFailure({ ...branch, following }, 'rolled-back', { reason: explained, wallMs }),
   )
 }
 

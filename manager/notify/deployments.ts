@@ -35,6 +35,7 @@ import {
   wantsSuccess,
   wasTold,
 } from './survey.ts'
+import { describeFailedVerification, isUnverified } from './verifications.ts'
 
 /** Changes that are further apart do not wait for each other, so a canary holds up nothing else. */
 const GAP_MS = MINUTE_MS
@@ -113,20 +114,20 @@ function findResult(
   const { view, now, destinations } = survey
   const stack = getStack(unit.services[0]?.spec?.annotations?.labels)
   const commit = findLastCommit(view, stack)
-  // The following judges a commit. Only tasks that keep failing may be listed before that.
-  if (commit?.state === 'deploying') {
+  const toldMs = Math.max(sinceMs, unit.stored?.changedMs ?? 0)
+  const unverified = describeFailedVerification(view, stack, toldMs)
+  // The managers judge the whole deployment. Only tasks that keep failing may be listed before that.
+  if (unverified === undefined && (commit?.state === 'deploying' || isUnverified(view, stack))) {
     const failing = rollouts.filter(({ state }) => state === 'failing')
     return findFailure(survey, unit, failing)
   }
-  const failure = describeFailedCommit(
-    stack,
-    commit,
-    Math.max(sinceMs, unit.stored?.changedMs ?? 0),
-  )
+  const failure = unverified ?? describeFailedCommit(stack, commit, toldMs)
   if (failure === undefined)
     return findFailure(survey, unit, rollouts) ?? findSuccess(survey, unit, rollouts)
   const ids = listIds(destinations.filter((each) => wants(each, failure)))
-  const report = { ...withVersions(unit, rollouts, true), destinationIds: ids }
+  // A deployment that has begun since gets a message of its own.
+  const covered = isUnverified(view, stack) ? [] : rollouts
+  const report = { ...withVersions(unit, covered, true), destinationIds: ids }
   return newUpdate(view, { ...report, isFailed: true, changedMs: now }, failure, ids)
 }
 

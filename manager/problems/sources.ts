@@ -21,6 +21,7 @@ import { findOverlayProblems } from './overlay.ts'
 import { findPortProblems } from './ports.ts'
 import type { Problem } from './problem.ts'
 import { findQuotaProblems } from './quotas.ts'
+import { findDeploymentProblems } from './routing/deployments.ts'
 import { findFloatingProblems } from './routing/floating.ts'
 import { findScheduleProblems } from './scheduled-jobs.ts'
 import { findServiceProblems } from './services.ts'
@@ -37,6 +38,7 @@ const SOURCES: readonly FindProblems[] = [
   findNameServerProblems,
   findPortProblems,
   findServiceProblems,
+  findDeploymentProblems,
   findVariableProblems,
   findPreviewProblems,
   findImageProblems,

@@ -10,10 +10,11 @@ import { encodeRoute } from '../../proto/gen/routes.ts'
 import { isWanted } from '../../proto/task-state.ts'
 import { findPortProblem } from '../../rules/routes/exposed-port.ts'
 import { isInternationalHost } from '../../rules/routes/parse-route.ts'
+import { findProbePath } from '../model/routes/watched-routes.ts'
 import { ANY_HOST, getRouteKey, needsExposedPort } from '../../rules/routes/route.ts'
 import { isRouted } from '../../rules/routes/service-routes.ts'
 import { ROUTES_BYTES_MAX, ROUTES_MAX } from '../model/access/shares.ts'
-import { FRONT_DOOR_SINCE, ROUTES_SINCE } from '../model/cluster-version.ts'
+import { FRONT_DOOR_SINCE, ROUTES_SINCE, SAFE_DEPLOYMENTS_SINCE } from '../model/cluster-version.ts'
 import { isJob } from '../model/mode.ts'
 import { findIngress, HOST_NETWORK } from '../model/networks.ts'
 import {
@@ -68,6 +69,12 @@ function checkService(view: View, service: Service): void {
       routes.some(({ host }) => host.includes('xn--')) &&
       labels.some(([key, value]) => /route/i.test(key) && isInternationalHost(value)),
   })
+  const tooNew =
+    routes.some(({ probePath }) => probePath !== undefined) &&
+    refuseNewFeature(view, { name: 'the option probe', since: SAFE_DEPLOYMENTS_SINCE })
+  if (tooNew) throw tooNew
+  if (routes.some((route) => route.probePath && findProbePath(route) === undefined))
+    throw refusal('the option probe needs a route that passes HTTP requests to a task')
   if (isJob(service)) throw refusal('a job cannot have routes, because its tasks end')
   if (service.spec?.task?.networks.some(({ target }) => target === HOST_NETWORK))
     throw refusal('routers cannot reach tasks on the network "host": use another network, or none')

@@ -22,10 +22,11 @@ import {
 import { isOlderImage } from '../model/following/tag-redeployment.ts'
 import { findTagSettings } from '../model/following/tag-settings.ts'
 import { checkMayFollow } from '../model/following/tag-status.ts'
+import { MANAGERS } from '../model/history/service-history.ts'
 import { findStackName } from '../model/stacks.ts'
 import { findCurrentStatus, isRollback } from '../model/update-status.ts'
 import { Draft } from '../store/draft.ts'
-import type { Handled } from '../store/handler.ts'
+import type { Handled, HandlerContext } from '../store/handler.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 
@@ -48,11 +49,12 @@ export function withTagFollowings(
   view: View,
   { body: outer }: WriteRequest,
   handled: Handled,
-  wallMs: number,
+  { wallMs, author }: HandlerContext,
 ): Handled {
   const restricted = outer?.kind === 'restricted' ? outer.restricted : undefined
   const body = restricted === undefined ? outer : restricted.request?.body
-  const isFromUser = restricted !== undefined || FROM_USERS.includes(body?.kind ?? '')
+  const isFromUser =
+    author !== MANAGERS && (restricted !== undefined || FROM_USERS.includes(body?.kind ?? ''))
   let after: View | undefined
   const getAfter = (): View => {
     after ??= applyAll(view, handled)
@@ -93,8 +95,8 @@ function chooseFollowing(
   if (isRollbackRequest(body)) {
     const at = { message: 'a user rolled it back', wallMs }
     const left = (before && afterRollback(before, after.spec, at)) ?? emptyFollowing
-    // The managers roll a failed commit back by themselves, and its failure may have any cause.
-    if (body?.kind === 'stackRollback' && body.stackRollback.commitRunId !== '')
+    // The managers roll a failed deployment back by themselves, and its failure may have any cause.
+    if (body?.kind === 'stackRollback' && (body.stackRollback.commitRunId !== '' || !sender))
       return { ...left, failed: before?.following?.failed ?? [] }
     return withPause(withoutFailure(left, after), 'rollback')
   }

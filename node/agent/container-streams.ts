@@ -150,6 +150,11 @@ export class ContainerStreams {
       return
     }
     if (wanted?.kind === 'followRouteUsage') return this.#reportRouteUsage(stream)
+    if (wanted?.kind === 'probeRoutes') {
+      const { networks } = this.#options.runtime
+      const probes = (await networks?.probeRoutes?.(wanted.probeRoutes.probes)) ?? []
+      return stream.send({ body: { kind: 'probedRoutes', probedRoutes: { probes } } })
+    }
     if (wanted?.kind === 'lookAtCopy')
       return lookAtCopy(this.#options.runtime, wanted.lookAtCopy, stream)
     if (wanted?.kind === 'uploadToVolume') {

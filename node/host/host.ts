@@ -33,6 +33,7 @@ import { RESOLV_CONF } from '../../lib/linux-paths.ts'
 import type { Log } from '../../lib/log.ts'
 import type { ClosedPort, NetworkAddress, RouterStatus } from '../../proto/gen/objects.ts'
 import type { RouteUsage } from '../../proto/gen/routes.ts'
+import type { RouteProbe } from '../../proto/gen/verification.ts'
 import type { PortConfig } from '../../proto/gen/types.ts'
 import type { LogLimits } from '../../rules/log-driver.ts'
 import { OUTDATED } from '../../rules/node-reports.ts'
@@ -377,6 +378,10 @@ export class KeeperHost implements Host {
 
   followRouteUsage(signal: AbortSignal): AsyncIterable<RouteUsage> {
     return this.#router.followUsage(signal)
+  }
+
+  probeRoutes(probes: readonly RouteProbe[]): Promise<readonly RouteProbe[]> {
+    return this.#router.probe(probes)
   }
 
   #skipUnreachable(): void {

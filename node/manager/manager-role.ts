@@ -39,6 +39,7 @@ import { RouteCollector } from '../usage/route-collector.ts'
 import { UsageCollector } from '../usage/usage-collector.ts'
 import { ConsensusPort } from './consensus-port.ts'
 import { newExpiryAudit } from './expiry-audit.ts'
+import { newRollbackAudit } from './rollback-audit.ts'
 import {
   addBootstrapService,
   addMemberServices,
@@ -265,8 +266,10 @@ export class ManagerRole {
     this.#port = port
     shell.attach(port)
     const auditExpiry = newExpiryAudit({ ...options, isLeading: () => shell.status().isLeading })
+    const auditRollback = newRollbackAudit({ ...options, isLeading: () => shell.status().isLeading })
     shell.watch((changes, view) => {
       auditExpiry(changes, view)
+      auditRollback(changes, view)
       this.logs.applied(changes, view)
       this.problems.watch.applied(changes)
       this.#issuer.applied(changes)

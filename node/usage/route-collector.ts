@@ -1,7 +1,7 @@
 /**
  * Runs on a manager and collects the routers' counts of requests, while the swarm has routes. Each
- * router sends a report every 2 s, and `api/route-usage.ts` stores them. `canary-judge.ts` and
- * `failure-judge.ts` get them too, and this file writes their verdicts.
+ * router sends a report every 2 s, and `api/route-usage.ts` stores them. `canary-judge.ts`,
+ * `failure-judge.ts` and `route-watch.ts` get them too, and this file writes their verdicts.
  */
 import { RouteUsageBook } from '../../api/route-usage.ts'
 import { CanaryJudge } from '../../manager/model/routes/canary-judge.ts'
@@ -12,10 +12,12 @@ import type { Listing } from '../../manager/problems/routing/failure-causes.ts'
 import { FailureJudge } from '../../manager/problems/routing/failure-judge.ts'
 import type { Runner } from '../../manager/store/runner.ts'
 import type { View } from '../../manager/store/view.ts'
-import type { CanaryVerdict, RouteVerdict } from '../../proto/gen/control.ts'
+import { RouteWatch } from '../../manager/verification/route-watch.ts'
+import { type CanaryVerdict, emptyRouteVerdict, type RouteVerdict } from '../../proto/gen/control.ts'
 import type { Node } from '../../proto/gen/objects.ts'
 import { runJob } from '../jobs/run-job.ts'
 import { type CollectorOptions, NodeFollowers } from './node-followers.ts'
+import { RouteProber } from './route-prober.ts'
 
 const PRUNE_MS = 10_000
 const JUDGE_MS = 1_000
@@ -34,11 +36,15 @@ export class RouteCollector {
   readonly #followers: NodeFollowers
   readonly #judge = new CanaryJudge()
   readonly #failures = new FailureJudge()
+  readonly #watch = new RouteWatch()
+  readonly #prober: RouteProber
+  #time: ListTime = { monotonicMs: 0, wallMs: 0 }
   #judgedMs = -Infinity
   #prunedMs = -Infinity
 
   constructor(options: RouteCollectorOptions) {
     this.#options = options
+    this.#prober = new RouteProber(options)
     this.#followers = new NodeFollowers(options, {
       name: 'route usage',
       request: { kind: 'followRouteUsage', followRouteUsage: {} },
@@ -52,6 +58,7 @@ export class RouteCollector {
         this.book.add(counts, nowMs)
         this.#judge.add(counts)
         this.#failures.add(counts)
+        this.#watch.add(counts, this.#time)
         options.figures.addRequests(nodeId, { counts, periodMs: body.routeUsage.periodMs }, nowMs)
         return true
       },
@@ -60,11 +67,14 @@ export class RouteCollector {
 
   round(time: ListTime): void {
     const { monotonicMs } = time
+    this.#time = time
     this.#followers.round(monotonicMs)
     if (monotonicMs - this.#judgedMs >= JUDGE_MS) {
       this.#judgedMs = monotonicMs
       this.#judgeCanaries(monotonicMs)
       this.#judgeRoutes(time)
+      this.#judgeDeployments(time)
+      this.#probe(monotonicMs)
     }
     if (monotonicMs - this.#prunedMs < PRUNE_MS) return
     this.#prunedMs = monotonicMs
@@ -84,6 +94,33 @@ export class RouteCollector {
         writeFailure(verdict).catch((error: unknown) =>
           log.debug({ service: verdict.id, error: String(error) }, 'could not judge a route'),
         ),
+    })
+  }
+
+  #judgeDeployments(time: ListTime): void {
+    const { runner, view, isLeading, writeFailure, log } = this.#options
+    runJob(runner, 'routes of deployments', {
+      tick: () => this.#watch.judge(view(), isLeading(), time),
+      // A finding that is lost comes again.
+      perform: (deployment) =>
+        writeFailure({ ...emptyRouteVerdict, deployment }).catch((error: unknown) =>
+          log.debug({ error: String(error) }, 'could not judge the routes of a deployment'),
+        ),
+    })
+  }
+
+  #probe(nowMs: number): void {
+    const { runner, view, isLeading } = this.#options
+    runJob(runner, 'probes of routes', {
+      tick: () => {
+        const nodeId = isLeading() ? this.#prober.findRouter(listRouters(view())) : undefined
+        const sent = nodeId === undefined ? [] : this.#watch.planProbes(view(), nowMs)
+        return nodeId === undefined || sent.length === 0 ? [] : [{ nodeId, sent }]
+      },
+      perform: async ({ nodeId, sent }) => {
+        const results = await this.#prober.probe(nodeId, sent)
+        this.#failures.addProbes(this.#watch.probed(view(), { sent, results }, this.#time))
+      },
     })
   }
 

@@ -75,6 +75,7 @@ const OPTIONS: Readonly<Record<string, Option>> = {
       throw refusal('write a share of errors from 1% to 100%, or off')
     return { alertPercent: value === 'off' ? 0 : Number.parseInt(value, 10) }
   },
+  probe: (_, value) => ({ probePath: value === 'off' ? '' : parsePath(value) }),
   approve: (_, value) => ({ approvalPath: parsePath(value) }),
 }
 

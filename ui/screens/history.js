@@ -95,11 +95,25 @@ function History({ kind, name, updatedMs, actions }) {
         { title: 'Author', width: 12, value: (row) => row.Author },
         {
           title: 'Changes',
-          show: (row) => row.Changes.map((change) => html`<div class="change">${change}</div>`),
+          show: (row) =>
+            [...describeVerification(row), ...row.Changes].map(
+              (change) => html`<div class="change">${change}</div>`,
+            ),
         },
         { title: '', width: 13, show: actions },
       ],
     })}`
+}
+
+/** @param {import('../../rules/api/stacks.ts').RevisionJson} revision */
+function describeVerification({ Verification }) {
+  if (Verification === undefined || Verification.Reason === '') return []
+  const { State, Reason, Obstacle, Notes, RestoredRevision } = Verification
+  if (State !== 'failed') return [`Not verified yet: ${Reason}`]
+  const end = RestoredRevision
+    ? [`The managers rolled back to revision ${RestoredRevision}.`]
+    : Obstacle === '' ? [] : [`The managers did not roll back, because ${Obstacle}.`]
+  return [`Failed: ${Reason}`, ...end, ...Notes]
 }
 
 /** @param {{ stack: string, revision: number, onClose: () => void }} props */

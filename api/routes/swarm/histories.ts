@@ -18,6 +18,7 @@ import type { RevisionJson } from '../../../rules/api/stacks.ts'
 import { type Route, readView } from '../../route.ts'
 import { serve } from '../../serve.ts'
 import { formatTime } from '../../shape/objects.ts'
+import { findVerificationJson } from '../../stacks/verification-json.ts'
 import { findService } from './services.ts'
 
 export const historyRoutes: readonly Route[] = [
@@ -41,6 +42,9 @@ export const historyRoutes: readonly Route[] = [
     return answer(history, findRollbackTarget(at, name), ({ number }) => ({
       Restorable: isChanged || number !== revisions[0]?.revision,
       Files: revisions.find(({ revision }) => revision === number)?.files.length,
+      Verification: revisions
+        .filter(({ revision }) => revision === number)
+        .map((stack) => findVerificationJson(at, stack))[0],
     }))
   }),
 ]
@@ -60,7 +64,7 @@ function estimateMoment(view: View, services: readonly Service[], wallMs: number
 function answer(
   history: readonly Revision[],
   target: number | undefined,
-  describe: (entry: Revision) => Pick<RevisionJson, 'Restorable' | 'Files'>,
+  describe: (entry: Revision) => Pick<RevisionJson, 'Restorable' | 'Files' | 'Verification'>,
 ): readonly RevisionJson[] {
   return history.map((entry) => ({
     Revision: entry.number,

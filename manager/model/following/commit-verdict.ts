@@ -1,144 +1,39 @@
 /**
- * Judges the deployment of a commit by the services that it created or changed, much as
- * `stack deploy --atomic` does while it waits. It reads only the store, so a new leader goes on.
+ * Judges the deployment of a commit by the services that it created or changed, and by its
+ * verification if it has one. It reads only the store, so a new leader goes on.
  */
-import { MINUTE_MS, SECOND_MS } from '../../../lib/clock.ts'
 import type { CommitRun } from '../../../proto/gen/branches.ts'
-import type { Canary, Service, Task } from '../../../proto/gen/objects.ts'
-import { isWanted } from '../../../proto/task-state.ts'
-import {
-  gatherEvidence,
-  hasJobFailed,
-  isOwnFailure,
-  judgeService,
-  type Moment,
-} from '../history/result.ts'
-import { isJob, isScheduled } from '../mode.ts'
+import { judgeProgress } from '../history/deployment-progress.ts'
+import type { Moment } from '../history/result.ts'
 import { listRevisions } from '../stacks.ts'
-import { isWaiting, replacesTasks } from '../start-order.ts'
-import { getState } from '../task.ts'
-import {
-  findCurrentStatus,
-  isPaused,
-  isRollback,
-  isUnderWay,
-  ON_REQUEST,
-} from '../update-status.ts'
-
-/** A service without tasks looks finished, so the control loops get this long to create them. */
-const SETTLE_MS = 2 * SECOND_MS
-/** A service that does not run fails when nothing has moved for this long. */
-const START_MS = 10 * MINUTE_MS
-/** A new service often crashes once or twice until its database is up. */
-const FAILURES_MAX = 3
 
 export type Verdict =
   | { readonly kind: 'deployed' | 'replaced' }
   /** `held` has no result either, and waits for a user. */
-  | { readonly kind: 'failed' | 'open' | 'held'; readonly reason: string }
-
-/** `busy` ends by itself. `starting` may never end, so it has a time limit. */
-type Finding = {
-  readonly kind: 'done' | 'failed' | 'held' | 'busy' | 'starting'
-  readonly text: string
-}
-
-const DONE: Finding = { kind: 'done', text: '' }
+  | { readonly kind: 'open' | 'held'; readonly reason: string }
+  | {
+      readonly kind: 'failed'
+      readonly reason: string
+      readonly culpritId: string | undefined
+      /** Whether the commit stays although there is a revision to go back to. */
+      readonly isKept: boolean
+    }
 
 export function judgeCommit(at: Moment, stack: string, run: CommitRun): Verdict {
   const [revision] = listRevisions(at.view, stack)
   if (revision?.revision !== run.revision) return { kind: 'replaced' }
-  const services = [...run.specVersions.keys()].flatMap((id) => at.view.services.get(id) ?? [])
-  const findings = services.map((service) => {
-    const name = service.spec?.annotations?.name
-    const spec = revision.services.find(({ annotations }) => annotations?.name === name)
-    const { kind, text } =
-      spec !== undefined && replacesTasks({ ...service, spec }, service)
-        ? judgeReplaced(at, service, run)
-        : judgeCurrent(at, service, run)
-    return { kind, text: `service ${name} ${text}` }
-  })
-  const find = (kind: Finding['kind']) => findings.find((each) => each.kind === kind)?.text
-  const [failure, busy, held, starting] = (['failed', 'busy', 'held', 'starting'] as const).map(
-    find,
-  )
-  if (failure !== undefined) return { kind: 'failed', reason: failure }
-  if (busy !== undefined) return { kind: 'open', reason: busy }
-  if (held !== undefined) return { kind: 'held', reason: held }
-  const movedMs = services.reduce((ms, each) => Math.max(ms, getMovedMs(at, each)), 0)
-  const isLate = at.now >= Math.max(run.deployedClusterMs, movedMs) + START_MS
-  if (starting !== undefined) return { kind: isLate ? 'failed' : 'open', reason: starting }
-  const isEarly = services.length > 0 && at.now < run.deployedClusterMs + SETTLE_MS
-  return isEarly ? { kind: 'open', reason: '' } : { kind: 'deployed' }
-}
-
-/** The service has rolled itself back, or somebody has updated it since. */
-function judgeReplaced(at: Moment, service: Service, run: CommitRun): Finding {
-  const version = run.specVersions.get(service.id)
-  const status = findCurrentStatus(service)
-  const hasFailed =
-    isRollback(status) &&
-    service.history.some(({ number, result }) => number >= (version ?? 0) && result === 'failed')
-  return hasFailed ? newFailure(at, service, run, 'was rolled back') : DONE
-}
-
-function judgeCurrent(at: Moment, service: Service, run: CommitRun): Finding {
-  const { view, now } = at
-  // A deployment only stores a scheduled job. Its last run may be that of an earlier commit.
-  if (isScheduled(service)) return DONE
-  const status = findCurrentStatus(service)
-  if (isPaused(status))
-    return status?.message.endsWith(ON_REQUEST)
-      ? { kind: 'held', text: 'has a paused update' }
-      : newFailure(at, service, run, 'could not be updated')
-  if (isWaiting(service)) return { kind: 'starting', text: 'waits for other services' }
-  if (service.canary !== undefined) return judgeCanary(service.canary)
-  const tasks = [...view.tasks.by('service', service.id)]
-  const wanted = tasks.filter(({ desiredState }) => isWanted(desiredState))
-  const reason = wanted.find((task) => task.status?.error)?.status?.error
-  const starting: Finding = {
-    kind: 'starting',
-    text: `is not running${reason ? `: ${reason}` : ''}`,
+  const { kind, reason, service } = judgeProgress(at, revision, run)
+  if (kind === 'failed' || kind === 'late')
+    return { kind: 'failed', reason, culpritId: service?.id, isKept: false }
+  const { verification } = revision
+  if (verification?.state === 'failed' && verification.isCommit) {
+    const { reason, obstacle, culpritId } = verification
+    const isKept = obstacle !== ''
+    const explained = isKept ? `${reason}; it was not rolled back, because ${obstacle}` : reason
+    return { kind: 'failed', reason: explained, culpritId, isKept }
   }
-  if (isJob(service)) {
-    if (hasJobFailed(view, service)) return newFailure(at, service, run, 'has failed')
-    if (judgeService(at, service) === 'succeeded') return DONE
-    const isRunning = tasks.some((task) => getState(task) === 'running')
-    return isRunning ? { kind: 'busy', text: 'is running' } : starting
-  }
-  if (isUnderWay(status)) return { kind: 'busy', text: 'is being updated' }
-  const failures = listFailures(at, service, run).length
-  const { steadyMs } = gatherEvidence(view, service)
-  if (now >= steadyMs || wanted.length + failures === 0) return DONE
-  const isHopeless = wanted.length === 0 || failures >= FAILURES_MAX * wanted.length
-  return isHopeless && steadyMs === Infinity
-    ? newFailure(at, service, run, 'does not start')
-    : starting
-}
-
-function newFailure(at: Moment, service: Service, run: CommitRun, what: string): Finding {
-  const last = listFailures(at, service, run).at(-1)?.status?.error
-  const cause = last || findCurrentStatus(service)?.message
-  return { kind: 'failed', text: cause ? `${what}: ${cause}` : what }
-}
-
-/** Returns the tasks that the deployment created and that have failed, oldest first. */
-function listFailures({ view }: Moment, { id }: Service, run: CommitRun): readonly Task[] {
-  return [...view.tasks.by('service', id)]
-    .filter((task) => task.createdClusterMs >= run.deployedClusterMs && isOwnFailure(task))
-    .sort((left, right) => left.endedClusterMs - right.endedClusterMs)
-}
-
-/** Returns when the service's update or job ended, for which others may have waited. */
-function getMovedMs({ view }: Moment, service: Service): number {
-  if (isScheduled(service)) return 0
-  if (!isJob(service)) return findCurrentStatus(service)?.convergedClusterMs ?? 0
-  const tasks = [...view.tasks.by('service', service.id)]
-  return tasks.reduce((ms, { endedClusterMs }) => Math.max(ms, endedClusterMs), 0)
-}
-
-function judgeCanary({ isReady, settings, failure }: Canary): Finding {
-  return isReady && settings?.isAutomatic !== true && failure === ''
-    ? { kind: 'held', text: 'has a canary that waits for promotion' }
-    : { kind: 'busy', text: 'has a canary' }
+  if (kind !== 'done') return { kind: kind === 'held' ? 'held' : 'open', reason }
+  return verification?.state === 'open'
+    ? { kind: 'open', reason: 'the managers watch the new version' }
+    : { kind: 'deployed' }
 }

@@ -30,6 +30,9 @@ import { judgeService, type Moment } from './result.ts'
 /** The number of entries in a service's history. */
 const HISTORY_MAX = 10
 
+/** The author of a change that the managers have made by themselves. */
+export const MANAGERS = ''
+
 /** When a change was made, and by whom. `view` is the state before the change. */
 export type Occasion = Moment & { readonly wallMs: number; readonly author: string }
 

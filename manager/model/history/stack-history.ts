@@ -12,6 +12,7 @@ import { nameKey } from '../../store/schema.ts'
 import { listChangedSince, listRevisions, listStackServices } from '../stacks.ts'
 import { replacesTasks } from '../start-order.ts'
 import { judgeService, type Moment } from './result.ts'
+import { isStillFailed } from './verification.ts'
 
 /** Returns an entry for each stored revision of the stack, newest first. */
 export function listStackHistory(at: Moment, name: string): readonly Revision[] {
@@ -48,13 +49,16 @@ export function findLastGood(history: readonly Revision[]): Revision | undefined
   return candidates.find(({ result }) => result !== 'unfinished') ?? candidates[0]
 }
 
-function judgeRevision(at: Moment, { services, specVersions }: Stack): RevisionResult {
+function judgeRevision(at: Moment, stack: Stack): RevisionResult {
+  const { services, specVersions, verification } = stack
+  if (isStillFailed(at, stack)) return 'failed'
   const results = services.map((spec, index) => {
     const [service] = at.view.services.by('name', nameKey(spec.annotations?.name ?? ''))
     if (service === undefined) return 'unknown'
     if (!replacesTasks({ ...service, spec }, service)) return judgeService(at, service)
     return service.history.find(({ number }) => number === specVersions[index])?.result ?? 'unknown'
   })
+  if (verification?.state === 'open') results.push('unfinished')
   return (
     (['failed', 'unfinished', 'unknown'] as const).find((each) => results.includes(each)) ??
     'succeeded'

@@ -4,23 +4,23 @@
  * (`failures.ts`), and a manager that has seen no request yet cannot end it.
  *
  * Requests are judged in periods of 10 s. A period without requests says nothing, so a quiet site is
- * judged more slowly, and silence alone ends a failure only after a day.
+ * judged more slowly, and silence alone ends a failure only after a day. The leader's probes stand in
+ * for missing visitors, but they ask for one page only, so they never speak against the visitors.
  */
 import { DAY_MS, MINUTE_MS, SECOND_MS } from '../../../lib/clock.ts'
 import { isEqual } from '../../../lib/equal.ts'
-import type { RouteVerdict } from '../../../proto/gen/control.ts'
+import { emptyRouteVerdict, type RouteVerdict } from '../../../proto/gen/control.ts'
 import type { RouteFailure, Service } from '../../../proto/gen/objects.ts'
+import type { RouteProbe } from '../../../proto/gen/verification.ts'
 import { getRouteKey } from '../../../rules/routes/route.ts'
-import { getReplicas } from '../../model/autoscaling/replicas.ts'
 import { FAILING_ROUTES_SINCE, supportsVersion } from '../../model/cluster-version.ts'
 import type { CheckedCount } from '../../model/routes/route-counts.ts'
-import { listRoutes } from '../../model/routes/routes.ts'
+import { listWatchedRoutes } from '../../model/routes/watched-routes.ts'
 import { isolate } from '../../store/runner.ts'
 import type { View } from '../../store/view.ts'
 import type { ListTime } from '../problem-list.ts'
 import { findCause, hasCauseEnded, type Listing } from './failure-causes.ts'
 
-const PERCENT_DEFAULT = 25
 const PERIOD_MS = 10 * SECOND_MS
 /** A route fails if `BAD_MIN` of its last `PERIODS` periods were bad, all within `WINDOW_MS`. */
 const PERIODS = 6
@@ -50,6 +50,12 @@ type Tally = {
   /** The number of periods in a row that were good, and that were at least not bad. */
   goodRun: number
   fairRun: number
+  /** The probes of the open period. */
+  probes: { requests: number; errors: number }
+  hasProbeWorked: boolean
+  /** When a probe last failed, and the end of the last period that was good for visitors. */
+  probeFailedMs: number
+  visitedMs: number
 }
 
 export class FailureJudge {
@@ -61,12 +67,25 @@ export class FailureJudge {
 
   add(counts: readonly CheckedCount[]): void {
     for (const { serviceId, route, requests, errors } of counts) {
-      const own = this.#tallies.get(serviceId) ?? new Map<string, Tally>()
-      const tally = own.get(route) ?? newTally()
-      this.#tallies.set(serviceId, own.set(route, tally))
+      const tally = this.#getTally(serviceId, route)
       tally.requests += requests
       tally.errors += errors
     }
+  }
+
+  addProbes(results: readonly RouteProbe[]): void {
+    for (const { serviceId, route, error } of results) {
+      const { probes } = this.#getTally(serviceId, route)
+      probes.requests += 1
+      probes.errors += Number(error !== '')
+    }
+  }
+
+  #getTally(serviceId: string, route: string): Tally {
+    const own = this.#tallies.get(serviceId) ?? new Map<string, Tally>()
+    const tally = own.get(route) ?? newTally()
+    this.#tallies.set(serviceId, own.set(route, tally))
+    return tally
   }
 
   /** Returns the verdicts that the store lacks. Every manager must call it about once a second. */
@@ -83,11 +102,11 @@ export class FailureJudge {
       if (routeFailure === undefined && !(isClosing && this.#tallies.has(id))) continue
       isolate('services', id, () => {
         const limits = listLimits(view, service)
-        if (isClosing) this.#closePeriod(id, limits, time.monotonicMs)
+        if (isClosing) this.#closePeriod(service, limits, time.monotonicMs)
         if (verdicts.length >= VERDICTS_MAX) return
         const failure = this.#findFailure({ view, listing, time }, service, limits)
         if (!isEqual(failure, routeFailure))
-          verdicts.push({ id, version: meta?.version ?? 0, failure })
+          verdicts.push({ ...emptyRouteVerdict, id, version: meta?.version ?? 0, failure })
       })
     }
     return supportsVersion(view, FAILING_ROUTES_SINCE) ? verdicts : []
@@ -103,10 +122,12 @@ export class FailureJudge {
     }
   }
 
-  #closePeriod(serviceId: string, limits: ReadonlyMap<string, number>, endMs: number): void {
-    const own = this.#tallies.get(serviceId)
+  #closePeriod(service: Service, limits: ReadonlyMap<string, number>, endMs: number): void {
+    const own = this.#tallies.get(service.id)
     for (const [route, tally] of own ?? []) {
-      const { requests, errors } = tally
+      const probes = takeProbes(tally, service, endMs)
+      const hasVisitors = tally.requests > 0
+      const { requests, errors } = hasVisitors ? tally : probes
       const limit = limits.get(route)
       if (limit === undefined) own?.delete(route)
       if (limit === undefined || requests === 0) continue
@@ -116,6 +137,7 @@ export class FailureJudge {
       const isGood = !isBad(period, limit / 2)
       tally.fairRun = isBad(period, limit) ? 0 : tally.fairRun + 1
       tally.goodRun = isGood ? tally.goodRun + 1 : 0
+      if (isGood && hasVisitors) tally.visitedMs = endMs
       tally[isGood ? 'goodMs' : 'troubledMs'] = endMs
     }
   }
@@ -144,19 +166,28 @@ export class FailureJudge {
     const sum = (key: keyof Period): number => bad.reduce((all, each) => all + each[key], 0)
     const goodMs = Math.max(...failing.map(({ tally }) => tally.goodMs))
     const causeKey = findCause(view, listing, service, time.wallMs - (nowMs - goodMs))
-    return { routes, requests: sum('requests'), errors: sum('errors'), causeKey, trialMs }
+    const failsProbes = failing.some(({ tally }) => nowMs - tally.probeFailedMs <= CALM_MS)
+    const [requests, errors] = [sum('requests'), sum('errors')]
+    return { routes, requests, errors, causeKey, trialMs, failsProbes }
   }
 }
 
 /** Returns the share of errors, in percent, at which each watched route fails. */
 function listLimits(view: View, service: Service): ReadonlyMap<string, number> {
-  const isStopped = service.spec?.mode?.kind === 'replicated' && getReplicas(service) === 0
-  const routes = isStopped ? [] : listRoutes(view, service.spec)
-  return new Map(
-    routes
-      .map((route) => [getRouteKey(route), route.alertPercent ?? PERCENT_DEFAULT] as const)
-      .filter(([, percent]) => percent > 0),
-  )
+  const watched = listWatchedRoutes(view, service)
+  return new Map(watched.map(({ route, percent }) => [getRouteKey(route), percent]))
+}
+
+/** Ends the period of the probes, and returns those that count. */
+function takeProbes(tally: Tally, { routeFailure }: Service, endMs: number): Tally['probes'] {
+  const { probes } = tally
+  tally.probes = { requests: 0, errors: 0 }
+  tally.hasProbeWorked ||= probes.errors < probes.requests
+  // Some sites always fail at the probe's path, and serve their visitors all the same.
+  const isMisleading = !tally.hasProbeWorked && endMs - tally.visitedMs <= WINDOW_MS
+  if (probes.errors > 0 && !isMisleading) tally.probeFailedMs = endMs
+  const counts = routeFailure?.failsProbes || endMs - tally.probeFailedMs <= CALM_MS
+  return counts && !isMisleading ? probes : { requests: 0, errors: 0 }
 }
 
 function isBad({ requests, errors }: Period, percent: number): boolean {
@@ -173,6 +204,7 @@ function hasRecovered(tally: Tally, goodMin: number, seenMs: number, nowMs: numb
 }
 
 function newTally(): Tally {
-  const times = { goodMs: -Infinity, troubledMs: -Infinity }
-  return { requests: 0, errors: 0, periods: [], ...times, goodRun: 0, fairRun: 0 }
+  const times = { goodMs: -Infinity, troubledMs: -Infinity, probeFailedMs: -Infinity, visitedMs: -Infinity }
+  const probing = { probes: { requests: 0, errors: 0 }, hasProbeWorked: false }
+  return { requests: 0, errors: 0, periods: [], ...times, ...probing, goodRun: 0, fairRun: 0 }
 }

@@ -24,6 +24,7 @@ import type { Log } from '../../../lib/log.ts'
 import type { Endpoint } from '../../../proto/gen/dispatcher.ts'
 import { emptyRouterStatus, type RouterStatus } from '../../../proto/gen/objects.ts'
 import type { RouteUsage } from '../../../proto/gen/routes.ts'
+import type { RouteProbe } from '../../../proto/gen/verification.ts'
 import { OUTDATED } from '../../../rules/node-reports.ts'
 import { API_SERVICE_ID } from '../../../rules/routes/route.ts'
 import { runsOldCode } from '../../io/old-code.ts'
@@ -36,6 +37,7 @@ import { CurrentWorker } from './current-worker.ts'
 import { awaitHandover, awaitOpenRequests, isUpgrading, tellUpgrade } from './departure.ts'
 import { FloatingAddress } from './floating-address.ts'
 import { MasterSocket } from './master-socket.ts'
+import { probeRoutes } from './probes.ts'
 import { RouteMeter } from './route-meter.ts'
 import { RouterFiles } from './router-files.ts'
 
@@ -175,6 +177,15 @@ export class Router {
 
   followUsage(signal: AbortSignal): AsyncIterable<RouteUsage> {
     return this.#meter.follow(signal)
+  }
+
+  async probe(probes: readonly RouteProbe[]): Promise<readonly RouteProbe[]> {
+    const input = this.#wanted?.input
+    if (input === undefined || this.#worker === undefined) return []
+    const { plan } = this.#plans.plan(input.table)
+    const canaryIds = new Set(input.endpoints.filter(({ canary }) => canary).map(({ id }) => id))
+    const served = { plan, servers: this.#planServers(plan, input), canaryIds }
+    return probeRoutes(this.#options.paths.routerDirectory, served, probes)
   }
 
   async #pass(): Promise<void> {

@@ -1,0 +1,159 @@
+/**
+ * Waits for the services of a deployment, and for the managers' verification of it
+ * (docs/failed-deployments.md). The managers decide and roll back. The command only reports.
+ */
+import { isCode, messageOf, SwarmError } from '../../lib/errors.ts'
+import { listAt, textAt } from '../../lib/json/json.ts'
+import { STACK_LABEL } from '../../lib/docker/labels.ts'
+import type { StackChanges } from '../../rules/api/stacks.ts'
+import type { VerificationJson } from '../../rules/api/verification.ts'
+import { type Client, encodeFilters } from '../client.ts'
+import type { World } from '../command.ts'
+import { newDisplay, UNAVAILABLE_MAX_MS } from '../service/wait.ts'
+import { escapeLine } from '../text/control-characters.ts'
+import { readTaskLines } from './last-lines.ts'
+import { CONTINUING, waitForStack } from './wait-for-stack.ts'
+
+const POLL_MS = 500
+/** After a service has failed, the command waits this long for the managers to agree. */
+const VERDICT_MS = 10_000
+
+type Context = { readonly world: World; readonly client: Client }
+type Options = { readonly isQuiet: boolean; readonly timeoutMs: number }
+type Look = () => Promise<VerificationJson | undefined>
+
+/** The error of a deployment that the managers have rolled back already. */
+export class RolledBackError extends SwarmError {}
+
+/** Throws `failed-precondition` if the deployment fails. */
+export async function waitForDeployment(
+  context: Context,
+  reply: StackChanges,
+  options: Options,
+): Promise<void> {
+  const { world } = context
+  const endMs = world.nowMs() + options.timeoutMs
+  const services = reply.Changes.filter((each) => each.Kind === 'service' && each.Action !== 'remove')
+  const look = newLook(context, reply)
+  const first = await look()
+  const isOutdated = reply.Revision === reply.FormerRevision && first?.State !== 'open'
+  if (first === undefined || isOutdated) {
+    await waitForStack(context, services, { ...options, isRollback: false })
+    return
+  }
+  const over = new AbortController()
+  const [watched] = await Promise.allSettled([
+    waitForStack(context, services, { ...options, isRollback: false, signal: over.signal }).finally(
+      () => over.abort(),
+    ),
+    // The wait below meets an error of this one again.
+    poll(world, look, over.signal, ({ State }) => State === 'failed').then(() => over.abort()),
+  ])
+  if (watched.status === 'fulfilled' && watched.value.isInterrupted) return
+  const untilMs = watched.status === 'rejected' ? world.nowMs() + VERDICT_MS : Infinity
+  const isQuiet = options.isQuiet || watched.status === 'rejected'
+  const last = await awaitEnd(world, look, { name: reply.Name, isQuiet, endMs: Math.min(endMs, untilMs) })
+  if (last === 'interrupted' && watched.status === 'fulfilled') return world.print(CONTINUING)
+  const verification = last === 'interrupted' ? undefined : last
+  if (verification?.State === 'failed')
+    throw await explain(context, reply.Name, verification, { ...options, timeoutMs: endMs - world.nowMs() })
+  const isOpen = verification?.State === 'open'
+  if (watched.status === 'fulfilled' && !isOpen) return
+  const reason =
+    watched.status === 'rejected'
+      ? messageOf(watched.reason)
+      : `stack ${reply.Name} was not verified in time: ${verification?.Reason}`
+  const goesOn = isOpen && verification.Obstacle === ''
+  const note = goesOn ? '\nthe managers go on watching the deployment, and roll it back if it fails' : ''
+  throw new SwarmError('failed-precondition', reason + note)
+}
+
+async function awaitEnd(
+  world: World,
+  look: Look,
+  { name, isQuiet, endMs }: { readonly name: string; readonly isQuiet: boolean; readonly endMs: number },
+): Promise<VerificationJson | 'interrupted' | undefined> {
+  const interrupted = new AbortController()
+  const release = world.onInterrupt(() => interrupted.abort())
+  const display = isQuiet ? () => undefined : newDisplay(world)
+  const texts = { passed: 'verified', replaced: 'changed again before it was verified', failed: '', held: '' }
+  try {
+    const last = await poll(world, look, interrupted.signal, ({ State, Reason }) => {
+      const text = State === 'open' ? Reason : texts[State]
+      if (text !== '') display(new Map([[name, `stack ${name}: ${escapeLine(text)}`]]))
+      return State !== 'open' || world.nowMs() > endMs
+    })
+    return interrupted.signal.aborted ? 'interrupted' : last
+  } finally {
+    release()
+  }
+}
+
+/** Returns undefined if the signal aborts, or if the revision is gone. */
+async function poll(
+  world: World,
+  look: Look,
+  signal: AbortSignal,
+  isOver: (verification: VerificationJson) => boolean,
+): Promise<VerificationJson | undefined> {
+  for (let seenMs = world.nowMs(); !signal.aborted; await world.sleep(POLL_MS, signal)) {
+    try {
+      const verification = await look()
+      if (verification === undefined || isOver(verification)) return verification
+      seenMs = world.nowMs()
+    } catch (error) {
+      if (!isCode(error, 'unavailable') || world.nowMs() - seenMs > UNAVAILABLE_MAX_MS) throw error
+    }
+  }
+  return undefined
+}
+
+/** An older manager verifies nothing, and may not even have a history. */
+function newLook({ client }: Context, { Name: name, Revision }: StackChanges): Look {
+  return async () => {
+    const history = await client.ask('GET /stacks/:name/history', { name }).catch((error) => {
+      if (isCode(error, 'not-found') || isCode(error, 'unimplemented')) return []
+      throw error
+    })
+    return history.find((each) => each.Revision === Revision)?.Verification
+  }
+}
+
+/** Returns the error for a failed verification, once its rollback has ended. */
+async function explain(
+  context: Context,
+  name: string,
+  { Reason, Obstacle, Tasks, Notes, RestoredRevision }: VerificationJson,
+  options: Options,
+): Promise<SwarmError> {
+  const { world, client } = context
+  const logs = await Promise.all(
+    Tasks.map(async ({ ID, Service }) =>
+      (await readTaskLines(client, ID)).map((line) => `  ${Service} | ${line}`),
+    ),
+  )
+  const lines = [`the deployment of stack ${name} has failed: ${escapeLine(Reason)}`, ...logs.flat()]
+  if (Reason.includes(': GET /'))
+    lines.push('if that answer is normal, give the route the option probe=PATH or probe=off')
+  if (RestoredRevision === undefined) {
+    if (Obstacle !== '') lines.push(`the managers did not roll it back, because ${Obstacle}`)
+    return new SwarmError('failed-precondition', lines.join('\n'))
+  }
+  world.warn(`the deployment failed, so the managers roll stack ${name} back`)
+  const filters = encodeFilters({ label: [`${STACK_LABEL}=${name}`] })
+  const result = await client
+    .get('/services', { filters })
+    .then((list) => {
+      const services = listAt(list).map((each) => ({
+        ID: textAt(each, 'ID'),
+        Name: textAt(each, 'Spec', 'Name'),
+        Action: 'none' as const,
+      }))
+      return waitForStack(context, services, { ...options, isRollback: true })
+    })
+    .then(
+      ({ isInterrupted }) => `revision ${RestoredRevision} ${isInterrupted ? 'is being' : 'was'} restored`,
+      (error: unknown) => `the rollback to revision ${RestoredRevision} has not ended well: ${messageOf(error)}`,
+    )
+  return new RolledBackError('failed-precondition', [...lines, result, ...Notes].join('\n'))
+}

@@ -1,0 +1,73 @@
+/** Says what the managers' rollback of a failed deployment leaves as it is, for the sake of data. */
+import type { Service, Stack } from '../../../proto/gen/objects.ts'
+import type { ServiceSpec } from '../../../proto/gen/specs.ts'
+import { Draft } from '../../store/draft.ts'
+import type { View } from '../../store/view.ts'
+import { isJob, isScheduled } from '../mode.ts'
+import { isSameProgram } from '../outdated-task.ts'
+import { hasSafeguards } from '../production.ts'
+import { listRevisions, listStackServices } from '../stacks.ts'
+import { getState } from '../task.ts'
+import { findDatabaseAt } from '../volumes/databases.ts'
+
+export type Undo = {
+  /** The state in which to roll back. Its target revision has the specs to restore. */
+  readonly view: View
+  readonly notes: readonly string[]
+}
+
+/** `culpritId` is the service that has failed, or ''. It is always restored. */
+export function planUndo(view: View, name: string, number: number, culpritId: string): Undo {
+  const revisions = listRevisions(view, name)
+  const target = revisions.find(({ revision }) => revision === number)
+  if (target === undefined) return { view, notes: [] }
+  const services = listStackServices(view, name)
+  const kept = services.filter(
+    (each) => hasSafeguards(view) && each.id !== culpritId && isUpgraded(view, each, target),
+  )
+  const specs = target.services.map(
+    (spec) => kept.find((each) => nameOf(each.spec) === nameOf(spec))?.spec ?? spec,
+  )
+  const draft = new Draft(view)
+  draft.apply([{ kind: 'update', table: 'stacks', object: { ...target, services: specs } }])
+  const notes = [
+    ...services
+      .filter((each) => hasRun(view, each, revisions[0]))
+      .map(({ spec }) => `job ${nameOf(spec)} has run, and its changes to the data stay`),
+    ...kept.map(
+      ({ spec }) =>
+        `service ${nameOf(spec)} keeps its new version, which may have converted the database's files`,
+    ),
+  ]
+  return { view: draft.view, notes }
+}
+
+/** An older version of a database may refuse or damage the files that a newer one has opened. */
+function isUpgraded(view: View, service: Service, target: Stack): boolean {
+  const container = service.spec?.task?.container
+  const former = target.services.find((spec) => nameOf(spec) === nameOf(service.spec))
+  if (container === undefined || former === undefined || isJob(service)) return false
+  return (
+    former.task?.container?.image !== container.image &&
+    container.mounts.some((mount) => !mount.readOnly && findDatabaseAt(container, mount.target)) &&
+    [...view.tasks.by('service', service.id)].some(
+      (task) => getState(task) === 'running' && isSameProgram(task, service),
+    )
+  )
+}
+
+/** A job that ends at once is never seen running, so an exit counts too. */
+function hasRun(view: View, service: Service, failed: Stack | undefined): boolean {
+  if (!isJob(service) || isScheduled(service)) return false
+  return (
+    failed?.verification?.specVersions.has(service.id) === true &&
+    [...view.tasks.by('service', service.id)].some(
+      (task) =>
+        isSameProgram(task, service) && ['running', 'complete', 'failed'].includes(getState(task)),
+    )
+  )
+}
+
+function nameOf(spec: ServiceSpec | undefined): string {
+  return spec?.annotations?.name ?? ''
+}

@@ -1,0 +1,234 @@
+/**
+ * Judges a deployment whose verification is open (docs/failed-deployments.md). It has passed once its
+ * services run, and neither their tasks nor the stack's routes have failed for the time of the watch.
+ * The result follows from the store alone. `manager/verification` stores it, and rolls back.
+ */
+import { MINUTE_MS, SECOND_MS } from '../../../lib/clock.ts'
+import type { Node, Service, Stack, Task } from '../../../proto/gen/objects.ts'
+import type { RouteTrouble, Verification } from '../../../proto/gen/verification.ts'
+import { isTerminal, isWanted } from '../../../proto/task-state.ts'
+import { nameKey, slotKey } from '../../store/schema.ts'
+import type { View } from '../../store/view.ts'
+import { isJob, isScheduled } from '../mode.ts'
+import { nameOfNode } from '../node.ts'
+import { listRevisions } from '../stacks.ts'
+import { isWaiting } from '../start-order.ts'
+import { getState } from '../task.ts'
+import { findCurrentStatus, isUnderWay } from '../update-status.ts'
+import { isNodeUp } from '../volumes/homes.ts'
+import { type Deployment, isReplaced, judgeProgress, listFailures } from './deployment-progress.ts'
+import type { Moment } from './result.ts'
+
+/** A new site may install itself for this long, and a site may wait this long for a host. */
+const PATIENCE_MS = 3 * MINUTE_MS
+/** A failure is fresh for this long. Later, only what still fails counts against the revision. */
+export const FRESH_MS: number = 10 * MINUTE_MS
+const TASKS_MAX = 3
+
+export type Failure = {
+  readonly kind: 'failed'
+  readonly reason: string
+  /** Why a rollback would not help, or ''. */
+  readonly obstacle: string
+  readonly culpritId: string
+  readonly tasks: Verification['tasks']
+}
+
+export type Judgement =
+  | { readonly kind: 'passed' | 'replaced' }
+  /** `nextMs` is the cluster time at which time alone may change the result. */
+  | { readonly kind: 'open' | 'held'; readonly reason: string; readonly nextMs?: number }
+  | Failure
+
+type Case = Moment & {
+  readonly verification: Verification
+  readonly deployment: Deployment
+  /** All services of the revision, and those that the deployment has changed. */
+  readonly services: readonly Service[]
+  readonly changed: readonly Service[]
+}
+
+export function judgeVerification(at: Moment, stack: Stack, verification: Verification): Judgement {
+  const { view, now } = at
+  const { specVersions, startedClusterMs, watchMs } = verification
+  const services = listServices(view, stack)
+  // A rollback would undo what somebody has changed since.
+  const isOvertaken =
+    listRevisions(view, stack.name)[0]?.id !== stack.id ||
+    services.length < stack.services.length ||
+    services.some((each) => isReplaced(stack, each) && each.history[0]?.author !== '')
+  if (isOvertaken) return { kind: 'replaced' }
+  const deployment = { specVersions, deployedClusterMs: startedClusterMs }
+  const changed = services.filter(({ id }) => specVersions.has(id))
+  const given = { ...at, verification, deployment, services, changed }
+  const { kind, reason, service } = judgeProgress(at, stack, deployment)
+  if (service !== undefined && (kind === 'failed' || kind === 'late'))
+    return blame(given, service, reason, kind === 'late' ? findOutage(given) : undefined)
+  if (kind === 'held') return { kind, reason }
+  const crash = findCrash(given)
+  if (crash !== undefined) return crash
+  if (kind === 'busy') return { kind: 'open', reason }
+  if (kind !== 'done') return { kind: 'open', reason, nextMs: now + SECOND_MS }
+  const upsMs = changed.map((each) => getUpMs(given, each))
+  const settledMs = Math.max(startedClusterMs, ...upsMs.filter(Number.isFinite))
+  const [worst] = verification.troubles
+    .map((trouble) => ({ trouble, endMs: getDeadlineMs(given, trouble, settledMs) }))
+    .sort((left, right) => left.endMs - right.endMs)
+  if (worst !== undefined)
+    return now < worst.endMs
+      ? { kind: 'open', reason: describeTrouble(worst.trouble), nextMs: now + SECOND_MS }
+      : blameRoute(given, worst.trouble)
+  const nextMs = settledMs + watchMs
+  const watching = `watching the new version for ${Math.round(watchMs / SECOND_MS)} s`
+  return now < nextMs ? { kind: 'open', reason: watching, nextMs } : { kind: 'passed' }
+}
+
+/** Returns whether the revision's verification has failed, and the stack has not recovered since. */
+export function isStillFailed({ view, now }: Moment, stack: Stack): boolean {
+  const { verification } = stack
+  if (verification?.state !== 'failed') return false
+  return (
+    now < verification.endedClusterMs + FRESH_MS ||
+    listServices(view, stack).some(({ routeFailure }) => routeFailure !== undefined)
+  )
+}
+
+/** Returns whether the leader is about to roll the deployment back. */
+export function isRollbackDue(verification: Verification): boolean {
+  const { state, obstacle, rollbackRevision, isCommit } = verification
+  return state === 'failed' && obstacle === '' && rollbackRevision === 0 && !isCommit
+}
+
+/** Returns the services of the revision that still exist. */
+export function listServices(view: View, { services }: Stack): readonly Service[] {
+  return services.flatMap((spec) => [
+    ...view.services.by('name', nameKey(spec.annotations?.name ?? '')),
+  ])
+}
+
+/**
+ * One crash fails an update, as it does while the update monitors the task. A task may crash until
+ * the other services have started, or while a host is down. Then it must fail repeatedly.
+ */
+function findCrash(given: Case): Failure | undefined {
+  const { view, changed, deployment } = given
+  for (const service of changed) {
+    if (isJob(service) || findCurrentStatus(service)?.state !== 'completed') continue
+    const failures = listFailures(given, service, deployment)
+    if (failures.length === 0 || findOutage(given) !== undefined) continue
+    const others = changed.filter((each) => each !== service)
+    const isAlone = others.every(({ id }) =>
+      [...view.tasks.by('service', id)].filter(isLive).every((task) => getState(task) === 'running'),
+    )
+    const fromMs = Math.max(isAlone ? 0 : Infinity, ...others.map((each) => getUpMs(given, each)))
+    const crashes = failures.filter(({ endedClusterMs }) => endedClusterMs > fromMs)
+    const slots = new Set([...view.tasks.by('service', service.id)].map(slotKey)).size
+    const last = crashes.at(-1)
+    if (!last || crashes.length / slots <= (service.spec?.update?.maxFailureRatio ?? 0)) continue
+    const lifetimeMs = last.endedClusterMs - (last.runningClusterMs || last.endedClusterMs)
+    const after = `has crashed after ${Math.round(lifetimeMs / SECOND_MS)} s`
+    return blame(given, service, `service ${nameOf(service)} ${after}: ${last.status?.error}`)
+  }
+  return undefined
+}
+
+/**
+ * Returns since when the service has been up without a failure, or when its job ended. It is Infinity
+ * until then. A task that exits with 0 and is restarted does not move the time.
+ */
+function getUpMs(given: Case, service: Service): number {
+  if (isScheduled(service)) return 0
+  const tasks = [...given.view.tasks.by('service', service.id)]
+  if (isJob(service))
+    return tasks.some(isLive) ? Infinity : Math.max(0, ...tasks.map((each) => each.endedClusterMs))
+  const status = findCurrentStatus(service)
+  const isStarting = isWaiting(service) || (isUnderWay(status) && status?.convergedClusterMs === 0)
+  if (isStarting) return Infinity
+  const failedMs = listFailures(given, service, given.deployment).at(-1)?.endedClusterMs ?? 0
+  const fromMs = Math.max(failedMs, service.trial?.startedClusterMs ?? 0)
+  return [...Map.groupBy(tasks, slotKey).values()]
+    .map((slot) => Math.min(...slot.map((each) => each.runningClusterMs).filter((ms) => ms >= fromMs)))
+    .reduce((most, ms) => (ms === Infinity ? most : Math.max(most, ms)), failedMs)
+}
+
+/** Returns when errors that go on fail the deployment. */
+function getDeadlineMs(given: Case, trouble: RouteTrouble, settledMs: number): number {
+  const { view, verification } = given
+  const fromMs = Math.max(settledMs, trouble.sinceClusterMs)
+  const lastMs = fromMs + Math.max(PATIENCE_MS, verification.watchMs)
+  if (verification.newRoutes.includes(trouble.route) || findOutage(given)) return lastMs
+  // After a host has gone or returned, the site gets its time anew, from the last start of a task.
+  const tasks = listTasks(given)
+  const turns = tasks
+    .map(({ nodeId }) => view.nodes.get(nodeId)?.stateSinceMs ?? 0)
+    .filter((ms) => ms > verification.startedClusterMs - PATIENCE_MS)
+  const times = turns.length === 0 ? [] : [...turns, ...tasks.map((each) => each.runningClusterMs)]
+  const calmMs = times.reduce((most, ms) => Math.max(most, ms), fromMs)
+  return Math.min(lastMs, calmMs + verification.watchMs)
+}
+
+/** Returns a node that is not ready, and for lack of which a service of the stack does not run. */
+function findOutage(given: Case): Node | undefined {
+  const { view, services, deployment } = given
+  for (const service of services) {
+    const tasks = [...view.tasks.by('service', service.id)]
+    const isServing = tasks.some(
+      (task) => isLive(task) && getState(task) === 'running' && isNodeUp(view, task.nodeId),
+    )
+    // A version that crashes by itself is not excused by a task that was lost long ago.
+    if (isServing || isJob(service) || listFailures(given, service, deployment).length > 0) continue
+    const lost = tasks.find(
+      (task) => task.nodeId !== '' && !isNodeUp(view, task.nodeId) && !isTerminal(getState(task)),
+    )
+    if (lost !== undefined) return view.nodes.get(lost.nodeId)
+  }
+  return undefined
+}
+
+function blame(given: Case, service: Service, reason: string, outage?: Node): Failure {
+  const failedBefore = given.verification.failedBeforeIds.includes(service.id)
+  const before = failedBefore ? `service ${nameOf(service)} was failing before the deployment` : ''
+  const last = listFailures(given, service, given.deployment).at(-1)
+  // A rejected task has no log.
+  const tasks = nameTasks(last !== undefined && getState(last) === 'failed' ? [last] : [])
+  const obstacle = describeOutage(outage) || before
+  return { kind: 'failed', reason, obstacle, culpritId: service.id, tasks }
+}
+
+/** A proxy may only pass the errors of another service on, so each changed service gives a log. */
+function blameRoute(given: Case, trouble: RouteTrouble): Failure {
+  const { view, services, changed } = given
+  const routed = services.filter(({ id }) => id === trouble.serviceId)
+  const live = [...new Set([...changed.filter((each) => !isJob(each)), ...routed])]
+    .flatMap(({ id }) => [...view.tasks.by('service', id)].find(isLive) ?? [])
+  const tasks = nameTasks(live.slice(0, TASKS_MAX))
+  const before = trouble.isOld ? 'the route was failing before the deployment' : ''
+  const obstacle = describeOutage(findOutage(given)) || before
+  return { kind: 'failed', reason: describeTrouble(trouble), obstacle, culpritId: '', tasks }
+}
+
+function nameTasks(tasks: readonly Task[]): Verification['tasks'] {
+  return new Map(tasks.map(({ id, serviceAnnotations }) => [id, serviceAnnotations?.name ?? '']))
+}
+
+function describeTrouble({ route, symptom }: RouteTrouble): string {
+  return `route ${route} fails: ${symptom}`
+}
+
+function describeOutage(node: Node | undefined): string {
+  return node === undefined ? '' : `node ${nameOfNode(node)} is down, which may be the cause`
+}
+
+function listTasks({ view, services }: Case): readonly Task[] {
+  return services
+    .flatMap(({ id }) => [...view.tasks.by('service', id)])
+    .filter((task) => !isTerminal(getState(task)))
+}
+
+function isLive(task: Task): boolean {
+  return isWanted(task.desiredState) && !isTerminal(getState(task))
+}
+
+function nameOf({ id, spec }: Service): string {
+  return spec?.annotations?.name ?? id
+}
