@@ -174,6 +174,7 @@ export async function follow(
       case 'nodeUsage':
       case 'hostHealth':
       case 'routeUsage':
+      case 'probedRoutes':
       case 'backups':
       case undefined:
         break

@@ -50,7 +50,10 @@ export async function changeStack(
 function withAdvice(error: unknown, { Name, Revision, FormerRevision = 0 }: StackChanges): unknown {
   const canGoBack = FormerRevision > 0 && Revision > 1 && !(error instanceof RolledBackError)
   return canGoBack && isCode(error, 'failed-precondition')
-    ? refusal(`${messageOf(error)}\nto go back, run: tsswarm stack rollback ${Name}`, 'failed-precondition')
+    ? refusal(
+        `${messageOf(error)}\nto go back, run: tsswarm stack rollback ${Name}`,
+        'failed-precondition',
+      )
     : error
 }
 

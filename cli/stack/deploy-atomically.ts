@@ -24,7 +24,8 @@ export async function deployAtomically(
     throw usageError(
       '--atomic and --detach cannot be used together: the command must wait to detect failures',
     )
-  if (flags.has('no-rollback')) throw usageError('--atomic and --no-rollback cannot be used together')
+  if (flags.has('no-rollback'))
+    throw usageError('--atomic and --no-rollback cannot be used together')
   let reply: StackChanges | undefined
   try {
     const sendAndKeep = async (): Promise<StackChanges> => {

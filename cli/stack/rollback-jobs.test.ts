@@ -15,7 +15,11 @@ services:
 function completeJobs({ cli: { backend } }: StackSwarm): void {
   const view = backend.store.view()
   for (const task of view.tasks.list()) {
-    if (!isJob(view.services.get(task.serviceId) ?? { spec: undefined }) || getState(task) !== 'running') continue
+    if (
+      !isJob(view.services.get(task.serviceId) ?? { spec: undefined }) ||
+      getState(task) !== 'running'
+    )
+      continue
     const object = withStatus(task, { ...emptyTaskStatus, state: 'complete' }, view.timeMs)
     backend.commit([{ kind: 'update', table: 'tasks', object }])
   }

@@ -2,9 +2,10 @@
  * Waits for the services of a deployment, and for the managers' verification of it
  * (docs/failed-deployments.md). The managers decide and roll back. The command only reports.
  */
+
+import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { isCode, messageOf, SwarmError } from '../../lib/errors.ts'
 import { listAt, textAt } from '../../lib/json/json.ts'
-import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import type { StackChanges } from '../../rules/api/stacks.ts'
 import type { VerificationJson } from '../../rules/api/verification.ts'
 import { type Client, encodeFilters } from '../client.ts'
@@ -33,7 +34,9 @@ export async function waitForDeployment(
 ): Promise<void> {
   const { world } = context
   const endMs = world.nowMs() + options.timeoutMs
-  const services = reply.Changes.filter((each) => each.Kind === 'service' && each.Action !== 'remove')
+  const services = reply.Changes.filter(
+    (each) => each.Kind === 'service' && each.Action !== 'remove',
+  )
   const look = newLook(context, reply)
   const first = await look()
   const isOutdated = reply.Revision === reply.FormerRevision && first?.State !== 'open'
@@ -52,11 +55,18 @@ export async function waitForDeployment(
   if (watched.status === 'fulfilled' && watched.value.isInterrupted) return
   const untilMs = watched.status === 'rejected' ? world.nowMs() + VERDICT_MS : Infinity
   const isQuiet = options.isQuiet || watched.status === 'rejected'
-  const last = await awaitEnd(world, look, { name: reply.Name, isQuiet, endMs: Math.min(endMs, untilMs) })
+  const last = await awaitEnd(world, look, {
+    name: reply.Name,
+    isQuiet,
+    endMs: Math.min(endMs, untilMs),
+  })
   if (last === 'interrupted' && watched.status === 'fulfilled') return world.print(CONTINUING)
   const verification = last === 'interrupted' ? undefined : last
   if (verification?.State === 'failed')
-    throw await explain(context, reply.Name, verification, { ...options, timeoutMs: endMs - world.nowMs() })
+    throw await explain(context, reply.Name, verification, {
+      ...options,
+      timeoutMs: endMs - world.nowMs(),
+    })
   const isOpen = verification?.State === 'open'
   if (watched.status === 'fulfilled' && !isOpen) return
   const reason =
@@ -64,19 +74,30 @@ export async function waitForDeployment(
       ? messageOf(watched.reason)
       : `stack ${reply.Name} was not verified in time: ${verification?.Reason}`
   const goesOn = isOpen && verification.Obstacle === ''
-  const note = goesOn ? '\nthe managers go on watching the deployment, and roll it back if it fails' : ''
+  const note = goesOn
+    ? '\nthe managers go on watching the deployment, and roll it back if it fails'
+    : ''
   throw new SwarmError('failed-precondition', reason + note)
 }
 
 async function awaitEnd(
   world: World,
   look: Look,
-  { name, isQuiet, endMs }: { readonly name: string; readonly isQuiet: boolean; readonly endMs: number },
+  {
+    name,
+    isQuiet,
+    endMs,
+  }: { readonly name: string; readonly isQuiet: boolean; readonly endMs: number },
 ): Promise<VerificationJson | 'interrupted' | undefined> {
   const interrupted = new AbortController()
   const release = world.onInterrupt(() => interrupted.abort())
   const display = isQuiet ? () => undefined : newDisplay(world)
-  const texts = { passed: 'verified', replaced: 'changed again before it was verified', failed: '', held: '' }
+  const texts = {
+    passed: 'verified',
+    replaced: 'changed again before it was verified',
+    failed: '',
+    held: '',
+  }
   try {
     const last = await poll(world, look, interrupted.signal, ({ State, Reason }) => {
       const text = State === 'open' ? Reason : texts[State]
@@ -132,7 +153,10 @@ async function explain(
       (await readTaskLines(client, ID)).map((line) => `  ${Service} | ${line}`),
     ),
   )
-  const lines = [`the deployment of stack ${name} has failed: ${escapeLine(Reason)}`, ...logs.flat()]
+  const lines = [
+    `the deployment of stack ${name} has failed: ${escapeLine(Reason)}`,
+    ...logs.flat(),
+  ]
   if (Reason.includes(': GET /'))
     lines.push('if that answer is normal, give the route the option probe=PATH or probe=off')
   if (RestoredRevision === undefined) {
@@ -152,8 +176,10 @@ async function explain(
       return waitForStack(context, services, { ...options, isRollback: true })
     })
     .then(
-      ({ isInterrupted }) => `revision ${RestoredRevision} ${isInterrupted ? 'is being' : 'was'} restored`,
-      (error: unknown) => `the rollback to revision ${RestoredRevision} has not ended well: ${messageOf(error)}`,
+      ({ isInterrupted }) =>
+        `revision ${RestoredRevision} ${isInterrupted ? 'is being' : 'was'} restored`,
+      (error: unknown) =>
+        `the rollback to revision ${RestoredRevision} has not ended well: ${messageOf(error)}`,
     )
   return new RolledBackError('failed-precondition', [...lines, result, ...Notes].join('\n'))
 }

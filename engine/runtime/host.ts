@@ -11,8 +11,8 @@
 
 import type { ClosedPort, NetworkAddress, PathKey, RouterStatus } from '../../proto/gen/objects.ts'
 import type { RouteUsage } from '../../proto/gen/routes.ts'
-import type { RouteProbe } from '../../proto/gen/verification.ts'
 import type { PortConfig } from '../../proto/gen/types.ts'
+import type { RouteProbe } from '../../proto/gen/verification.ts'
 import type { LogLimits } from '../../rules/log-driver.ts'
 import type { ContainerInterface } from './container-interface.ts'
 import type { BridgeAddresses, BridgeNetworks, DesiredNetworks, Diagnosis } from './runtime.ts'

@@ -33,10 +33,10 @@ import type {
   VolumeSupport,
 } from '../../proto/gen/objects.ts'
 import type { RouteUsage } from '../../proto/gen/routes.ts'
-import type { RouteProbe } from '../../proto/gen/verification.ts'
 import type { Healthcheck } from '../../proto/gen/specs.ts'
 import type { StandaloneOptions } from '../../proto/gen/standalone.ts'
 import type { Platform, PortConfig, Resources } from '../../proto/gen/types.ts'
+import type { RouteProbe } from '../../proto/gen/verification.ts'
 import type { BackupAccess } from '../../proto/gen/volumes.ts'
 import type { LinkOptions } from '../../rules/link-options.ts'
 import type { LogPiece } from '../logs/log-file.ts'

@@ -140,7 +140,8 @@ function noteVerdict(
   const verdict = judgeCommit({ view, now }, branch.stack, run)
   if (verdict.kind === 'deployed' || verdict.kind === 'replaced')
     return withRun(branch, { state: verdict.kind, specVersions: new Map() })
-  if (verdict.kind !== 'failed' || (rollbackError === '' && canRollBack(run, verdict))) throw newOutdated()
+  if (verdict.kind !== 'failed' || (rollbackError === '' && canRollBack(run, verdict)))
+    throw newOutdated()
   const reason = rollbackError
     ? `the rollback was refused (${rollbackError}) after ${verdict.reason}`
     : verdict.reason

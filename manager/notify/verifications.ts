@@ -10,7 +10,9 @@ import { joinLines, type Message } from './survey.ts'
 /** Returns whether the managers have yet to say how the stack's deployment has ended. */
 export function isUnverified(view: View, stack: string): boolean {
   const verification = listRevisions(view, stack)[0]?.verification
-  return verification !== undefined && (verification.state === 'open' || isRollbackDue(verification))
+  return (
+    verification !== undefined && (verification.state === 'open' || isRollbackDue(verification))
+  )
 }
 
 /** Returns undefined unless a deployment has failed after the cluster time `sinceMs`. */
@@ -32,7 +34,9 @@ export function describeFailedVerification(
   const title = `the deployment of stack ${stack} has failed${isUndone ? ', and is rolled back' : ''}`
   const text = joinLines([
     `Cause: ${reason}`,
-    isUndone ? `Restored: revision ${formerRevision}` : `It is not rolled back, because ${obstacle}`,
+    isUndone
+      ? `Restored: revision ${formerRevision}`
+      : `It is not rolled back, because ${obstacle}`,
     ...notes.map((note) => `Note: ${note}`),
     changes[0] && `Changes: ${changes.join('; ')}`,
     author && `By: ${author}`,

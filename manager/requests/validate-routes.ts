@@ -10,7 +10,6 @@ import { encodeRoute } from '../../proto/gen/routes.ts'
 import { isWanted } from '../../proto/task-state.ts'
 import { findPortProblem } from '../../rules/routes/exposed-port.ts'
 import { isInternationalHost } from '../../rules/routes/parse-route.ts'
-import { findProbePath } from '../model/routes/watched-routes.ts'
 import { ANY_HOST, getRouteKey, needsExposedPort } from '../../rules/routes/route.ts'
 import { isRouted } from '../../rules/routes/service-routes.ts'
 import { ROUTES_BYTES_MAX, ROUTES_MAX } from '../model/access/shares.ts'
@@ -29,6 +28,7 @@ import {
   listRoutes,
   readRoutes,
 } from '../model/routes/routes.ts'
+import { findProbePath } from '../model/routes/watched-routes.ts'
 import { refuseNewFeature } from '../model/spec-versions.ts'
 import { findStackName } from '../model/stacks.ts'
 import type { View } from '../store/view.ts'

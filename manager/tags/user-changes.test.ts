@@ -77,7 +77,7 @@ describe('pauses', () => {
     const request = { caller: emptyCaller, body: { kind: 'stackRollback', stackRollback } } as const
     const handled = handleStackRollback(view, stackRollback, context)
 
-    shop.world.write(withTagFollowings(view, request, handled, wallMs).changes)
+    shop.world.write(withTagFollowings(view, request, handled, context).changes)
 
     expect([shop.image, shop.run(60).image]).toEqual(['app:1.2.0@a1', 'app:1.5.0@a5'])
   })

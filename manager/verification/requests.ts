@@ -117,7 +117,11 @@ function open(
     specVersions: new Map(changed.map(({ id, specVersion }) => [id, specVersion])),
     watchMs: getWatchMs(changed, usualMs, routes.length > 0),
     formerRevision,
-    obstacle: findObstacle(deployed, changed, formerRevision === current.revision ? 0 : formerRevision),
+    obstacle: findObstacle(
+      deployed,
+      changed,
+      formerRevision === current.revision ? 0 : formerRevision,
+    ),
     failedBeforeIds:
       inherited?.failedBeforeIds ??
       were
@@ -158,7 +162,8 @@ function findObstacle(
   const isStated = changed.some(({ spec }) =>
     request.keepsFailed.includes(spec?.annotations?.name ?? ''),
   )
-  const isForAll = request.services.length > 0 && request.keepsFailed.length >= request.services.length
+  const isForAll =
+    request.services.length > 0 && request.keepsFailed.length >= request.services.length
   return isStated || isForAll ? '--no-rollback or a failure_action asks to keep it' : ''
 }
 

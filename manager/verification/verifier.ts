@@ -88,7 +88,15 @@ function rollBack(
   const stackRollback = { ...emptyStackRollback, name, revision: formerRevision }
   const request = { caller: emptyCaller, body: { kind: 'stackRollback', stackRollback } } as const
   const reason = `revision ${revision} failed`
-  const context = { now, wallMs, random, caller: emptyCaller, managers: [], author: MANAGERS, reason }
+  const context = {
+    now,
+    wallMs,
+    random,
+    caller: emptyCaller,
+    managers: [],
+    author: MANAGERS,
+    reason,
+  }
   let changes: readonly Change[]
   try {
     changes = mergeChanges(handleWrite(undo.view, request, context).changes)

@@ -39,7 +39,6 @@ import { RouteCollector } from '../usage/route-collector.ts'
 import { UsageCollector } from '../usage/usage-collector.ts'
 import { ConsensusPort } from './consensus-port.ts'
 import { newExpiryAudit } from './expiry-audit.ts'
-import { newRollbackAudit } from './rollback-audit.ts'
 import {
   addBootstrapService,
   addMemberServices,
@@ -48,6 +47,7 @@ import {
 } from './manager-services.ts'
 import { ManagerShell } from './manager-shell.ts'
 import { ReleaseServer, type ReleaseServerOptions } from './release-server.ts'
+import { newRollbackAudit } from './rollback-audit.ts'
 import { StreamBroker } from './stream-broker.ts'
 import { serveForwards } from './write-forwarding.ts'
 
@@ -266,7 +266,10 @@ export class ManagerRole {
     this.#port = port
     shell.attach(port)
     const auditExpiry = newExpiryAudit({ ...options, isLeading: () => shell.status().isLeading })
-    const auditRollback = newRollbackAudit({ ...options, isLeading: () => shell.status().isLeading })
+    const auditRollback = newRollbackAudit({
+      ...options,
+      isLeading: () => shell.status().isLeading,
+    })
     shell.watch((changes, view) => {
       auditExpiry(changes, view)
       auditRollback(changes, view)

@@ -13,7 +13,11 @@ import { FailureJudge } from '../../manager/problems/routing/failure-judge.ts'
 import type { Runner } from '../../manager/store/runner.ts'
 import type { View } from '../../manager/store/view.ts'
 import { RouteWatch } from '../../manager/verification/route-watch.ts'
-import { type CanaryVerdict, emptyRouteVerdict, type RouteVerdict } from '../../proto/gen/control.ts'
+import {
+  type CanaryVerdict,
+  emptyRouteVerdict,
+  type RouteVerdict,
+} from '../../proto/gen/control.ts'
 import type { Node } from '../../proto/gen/objects.ts'
 import { runJob } from '../jobs/run-job.ts'
 import { type CollectorOptions, NodeFollowers } from './node-followers.ts'

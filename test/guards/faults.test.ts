@@ -83,7 +83,7 @@ async function newWorld(): Promise<TokenWorld> {
   await world.succeed('POST /tsswarm/v1/stacks/pr', { ExpiresSeconds: 86_400 })
   for (const { id, meta } of world.backend.store.view().services.by('name', 'web')) {
     const failure = { ...emptyRouteFailure, routes: ['a.example.com'] }
-    const routeVerdict = { id, version: meta?.version ?? 0, failure }
+    const routeVerdict = { id, version: meta?.version ?? 0, failure, deployment: undefined }
     await world.backend.write({ kind: 'routeVerdict', routeVerdict })
   }
   const version = (generation: number) =>

@@ -105,14 +105,16 @@ function History({ kind, name, updatedMs, actions }) {
     })}`
 }
 
-/** @param {import('../../rules/api/stacks.ts').RevisionJson} revision */
+/** @param {Revision} revision */
 function describeVerification({ Verification }) {
   if (Verification === undefined || Verification.Reason === '') return []
   const { State, Reason, Obstacle, Notes, RestoredRevision } = Verification
   if (State !== 'failed') return [`Not verified yet: ${Reason}`]
   const end = RestoredRevision
     ? [`The managers rolled back to revision ${RestoredRevision}.`]
-    : Obstacle === '' ? [] : [`The managers did not roll back, because ${Obstacle}.`]
+    : Obstacle === ''
+      ? []
+      : [`The managers did not roll back, because ${Obstacle}.`]
   return [`Failed: ${Reason}`, ...end, ...Notes]
 }
 

@@ -5,13 +5,6 @@
 import { MINUTE_MS, SECOND_MS } from '../../../lib/clock.ts'
 import type { Canary, Service, Stack, Task } from '../../../proto/gen/objects.ts'
 import { isWanted } from '../../../proto/task-state.ts'
-import {
-  gatherEvidence,
-  hasJobFailed,
-  isOwnFailure,
-  judgeService,
-  type Moment,
-} from './result.ts'
 import { isJob, isScheduled } from '../mode.ts'
 import { isWaiting, replacesTasks } from '../start-order.ts'
 import { getState } from '../task.ts'
@@ -22,6 +15,7 @@ import {
   isUnderWay,
   ON_REQUEST,
 } from '../update-status.ts'
+import { gatherEvidence, hasJobFailed, isOwnFailure, judgeService, type Moment } from './result.ts'
 
 /** A service without tasks looks finished, so the control loops get this long to create them. */
 const SETTLE_MS = 2 * SECOND_MS

@@ -118,7 +118,9 @@ function findCrash(given: Case): Failure | undefined {
     if (failures.length === 0 || findOutage(given) !== undefined) continue
     const others = changed.filter((each) => each !== service)
     const isAlone = others.every(({ id }) =>
-      [...view.tasks.by('service', id)].filter(isLive).every((task) => getState(task) === 'running'),
+      [...view.tasks.by('service', id)]
+        .filter(isLive)
+        .every((task) => getState(task) === 'running'),
     )
     const fromMs = Math.max(isAlone ? 0 : Infinity, ...others.map((each) => getUpMs(given, each)))
     const crashes = failures.filter(({ endedClusterMs }) => endedClusterMs > fromMs)
@@ -147,7 +149,9 @@ function getUpMs(given: Case, service: Service): number {
   const failedMs = listFailures(given, service, given.deployment).at(-1)?.endedClusterMs ?? 0
   const fromMs = Math.max(failedMs, service.trial?.startedClusterMs ?? 0)
   return [...Map.groupBy(tasks, slotKey).values()]
-    .map((slot) => Math.min(...slot.map((each) => each.runningClusterMs).filter((ms) => ms >= fromMs)))
+    .map((slot) =>
+      Math.min(...slot.map((each) => each.runningClusterMs).filter((ms) => ms >= fromMs)),
+    )
     .reduce((most, ms) => (ms === Infinity ? most : Math.max(most, ms)), failedMs)
 }
 
@@ -199,8 +203,9 @@ function blame(given: Case, service: Service, reason: string, outage?: Node): Fa
 function blameRoute(given: Case, trouble: RouteTrouble): Failure {
   const { view, services, changed } = given
   const routed = services.filter(({ id }) => id === trouble.serviceId)
-  const live = [...new Set([...changed.filter((each) => !isJob(each)), ...routed])]
-    .flatMap(({ id }) => [...view.tasks.by('service', id)].find(isLive) ?? [])
+  const live = [...new Set([...changed.filter((each) => !isJob(each)), ...routed])].flatMap(
+    ({ id }) => [...view.tasks.by('service', id)].find(isLive) ?? [],
+  )
   const tasks = nameTasks(live.slice(0, TASKS_MAX))
   const before = trouble.isOld ? 'the route was failing before the deployment' : ''
   const obstacle = describeOutage(findOutage(given)) || before

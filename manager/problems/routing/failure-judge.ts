@@ -204,7 +204,12 @@ function hasRecovered(tally: Tally, goodMin: number, seenMs: number, nowMs: numb
 }
 
 function newTally(): Tally {
-  const times = { goodMs: -Infinity, troubledMs: -Infinity, probeFailedMs: -Infinity, visitedMs: -Infinity }
+  const times = {
+    goodMs: -Infinity,
+    troubledMs: -Infinity,
+    probeFailedMs: -Infinity,
+    visitedMs: -Infinity,
+  }
   const probing = { probes: { requests: 0, errors: 0 }, hasProbeWorked: false }
   return { requests: 0, errors: 0, periods: [], ...times, ...probing, goodRun: 0, fairRun: 0 }
 }

@@ -90,7 +90,11 @@ function get(
   const { host = '', ...headers } = listHeaders(route, prefix)
   const getOverHttp2 = (connection: Socket): void => {
     const session = connectHttp2('http://task', { createConnection: () => connection })
-    const place = { ':path': path, ':authority': host, ':scheme': connection === socket ? 'http' : 'https' }
+    const place = {
+      ':path': path,
+      ':authority': host,
+      ':scheme': connection === socket ? 'http' : 'https',
+    }
     const stream = session.on('error', fail).request({ ...place, ...headers })
     stream.on('response', (head) => answer(head[':status'])).on('error', fail)
     stream.on('close', () => session.close()).resume()
