@@ -13,6 +13,10 @@ import { NET, NODES, Site } from './site.ts'
 import { TABLES } from './tally.ts'
 
 const ACME_PORT = 14_000
+/** The file that the folder holds before the first deployment. Each upload holds its own name. */
+export const FIRST_UPLOAD = 'logo'
+
+type Typed = Awaited<ReturnType<Site['hosts']['runScript']>>
 
 export class ProductionSite extends Site {
   override hasMirrors = true
@@ -40,6 +44,8 @@ export class ProductionSite extends Site {
       join(import.meta.dirname, 'production', 'compose.yaml'),
       join(this.#project, 'compose.yaml'),
     )
+    mkdirSync(join(this.#project, 'uploads'))
+    writeFileSync(join(this.#project, 'uploads', FIRST_UPLOAD), FIRST_UPLOAD)
     writeFileSync(join(this.#project, '.env'), 'POSTGRES_PASSWORD=throwaway\n')
     writeFileSync(join(hosts.home, 'keys'), this.#s3.credentials)
     writeFileSync(join(hosts.home, 'root.pem'), this.#pebble.root)
@@ -56,15 +62,27 @@ export class ProductionSite extends Site {
   }
 
   override async deploy(flags = ''): Promise<void> {
-    const dockerfile = `FROM shop:1\nENV RELEASE=${++this.#releases}\nEXPOSE 80\n`
-    writeFileSync(join(this.#project, 'Dockerfile'), dockerfile)
+    this.#writeRelease(false)
     await this.#type(`tsswarm stack deploy ${flags} shop`)
+  }
+
+  /** Deploys a version whose home page asks for a column that does not exist. */
+  deployBroken(): Promise<Typed> {
+    this.#writeRelease(true)
+    return this.#try('tsswarm stack deploy shop')
+  }
+
+  /** Returns the page, or undefined if the request fails. */
+  async visit(path: string, method = 'GET'): Promise<string | undefined> {
+    const { status, output } = await this.hosts.runScript(
+      `curl -sf -X ${method} --cacert ~/root.pem --connect-to ::a: https://${PUBLIC_HOST}${path}`,
+    )
+    return status === 0 ? output : undefined
   }
 
   /** Waits for the certificate, the mirrors, the volumes' backups, and the swarm's after those. */
   async untilProtected(): Promise<void> {
-    const visit = `curl -sf --cacert ~/root.pem --connect-to ::a: https://${PUBLIC_HOST}/page`
-    await this.until('HTTPS', async () => (await this.hosts.runScript(visit)).status === 0)
+    await this.until('HTTPS', async () => (await this.visit('/page')) !== undefined)
     await this.untilSettled()
     await this.until('a table without a weakness', async () => {
       const { Services, Pending } = asJson(await this.read('/tsswarm/v1/protection'))
@@ -100,10 +118,20 @@ export class ProductionSite extends Site {
     await super.close()
   }
 
-  /** Runs a command on the user's computer, and shows what the user would see. */
+  #writeRelease(isBroken: boolean): void {
+    const variables = `RELEASE=${++this.#releases}${isBroken ? ' IS_BROKEN=1' : ''}`
+    writeFileSync(join(this.#project, 'Dockerfile'), `FROM shop:1\nENV ${variables}\nEXPOSE 80\n`)
+  }
+
   async #type(script: string): Promise<void> {
-    const { status, output } = await this.hosts.runScript(`cd ${this.#project}; ${script}`)
-    process.stdout.write(output.replaceAll(/^(?=.)/gm, '  | '))
+    const { status } = await this.#try(script)
     if (status !== 0) throw new Error(`the command has ended with code ${status}`)
+  }
+
+  /** Runs a command on the user's computer, and shows what the user would see. */
+  async #try(script: string): Promise<Typed> {
+    const typed = await this.hosts.runScript(`cd ${this.#project}; ${script}`)
+    process.stdout.write(typed.output.replaceAll(/^(?=.)/gm, '  | '))
+    return typed
   }
 }

@@ -7,7 +7,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { get } from 'node:http'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { mustTsswarm, tsswarm } from '../../deploy/quickstart/cluster.ts'
 import {
   buildImage,
@@ -107,18 +107,16 @@ function writeNginxImage(path: string): void {
 }
 
 beforeAll(async () => {
-  cluster = await openCluster(74, { hosts: 1, managers: 1 })
+  cluster = await openCluster(85, { hosts: 1, managers: 1 })
   const archive = join(cluster.state.place.folder, 'nginx.tar')
   writeNginxImage(archive)
   await mustTsswarm(cluster.host(1), 'image', 'load', '--input', archive)
   await mustTsswarm(cluster.host(1), 'swarm', 'update', '--production', '--yes')
   const sites = [...CASES, GOOD, DETACHED]
-  for (const site of sites) {
-    const { exitCode, stderr } = await deploy(site, 'old', '--detach')
-    expect(exitCode, stderr).toBe(0)
-  }
+  const results = await Promise.all(sites.map((site) => deploy(site, 'old', '--detach')))
+  for (const { exitCode, stderr } of results) expect(exitCode, stderr).toBe(0)
   for (const site of sites)
-    await expect.poll(() => readVerification(site, 1), SLOW).toMatchObject({ State: 'passed' })
+    await vi.waitFor(async () => expect(await readVerification(site, 1)).toMatchObject({ State: 'passed' }), SLOW)
 }, TEST_MS)
 
 afterAll(() => cluster?.close())

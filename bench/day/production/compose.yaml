@@ -5,6 +5,7 @@ services:
     environment:
       DB_PASSWORD: ${POSTGRES_PASSWORD}
     ports: ['8080:80']
+    volumes: [./uploads:/uploads]
     depends_on: [db, redis]
   db:
     image: postgres:17

@@ -3,6 +3,7 @@
  * answers a write only after its database has. It repeats no query, so the client sees each failure.
  */
 import { readFileSync } from 'node:fs'
+import { readFile, writeFile } from 'node:fs/promises'
 import { createServer } from 'node:http'
 import { setTimeout as delay } from 'node:timers/promises'
 import Redis from 'ioredis'
@@ -27,7 +28,10 @@ const redis = new Redis({
 for (const client of [db, redis]) client.on('error', (error) => console.error(error.message))
 
 const routes = {
+  'GET ': () => (process.env.IS_BROKEN ? db.query('select price from orders') : 'shop'),
   'GET page': () => process.env.RELEASE,
+  'PUT uploads': (name) => writeFile(`/uploads/${name}`, name, { flush: true }),
+  'GET uploads': (name) => readFile(`/uploads/${name}`),
   'PUT tables': () => db.query('create table if not exists orders (id integer primary key)'),
   'PUT orders': (id) => db.query('insert into orders values ($1)', [id]),
   'GET orders': async () =>
@@ -50,6 +54,7 @@ const server = createServer(async ({ method, url }, response) => {
     const result = await routes[`${method} ${name}`](id)
     response.end(method === 'GET' ? result : '')
   } catch (error) {
+    if (name === '') console.error(error.message)
     response.writeHead(503).end(error.message)
   }
 }).listen(80)

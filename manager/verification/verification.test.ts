@@ -1,0 +1,395 @@
+/**
+ * Tests the way from a deployment to its verdict, its rollback and its messages, with the real
+ * handlers and control loops. An image's name says what its tasks do: `crash` fails after 3 s,
+ * `dying` after 20 s, and `error` answers each probe with 500.
+ */
+import { beforeEach, expect, test } from 'vitest'
+import { defined } from '../../lib/assert.ts'
+import { STACK_LABEL } from '../../lib/docker/labels.ts'
+import { ROUTE_LABEL } from '../../lib/docker/route-labels.ts'
+import { emptyRouteVerdict, emptyStackDeploy, type StackDeploy } from '../../proto/gen/control.ts'
+import { emptyDestinationSpec } from '../../proto/gen/notify.ts'
+import type { Task } from '../../proto/gen/objects.ts'
+import { emptyProduction } from '../../proto/gen/production.ts'
+import { emptyMount, type ServiceSpec } from '../../proto/gen/specs.ts'
+import { type Part, service } from '../../test/build.ts'
+import { CanaryWorld, ROUTE } from '../../test/canary-world.ts'
+import { countOf, routerNode } from '../../test/routed-objects.ts'
+import { CLUSTER_VERSION } from '../model/cluster-version.ts'
+import { listStackHistory } from '../model/history/stack-history.ts'
+import { listRevisions, listStackServices } from '../model/stacks.ts'
+import { getState } from '../model/task.ts'
+import { Reporter } from '../notify/reporter.ts'
+import { newFacts } from '../problems/facts.ts'
+import { ProblemWatch } from '../problems/problem-watch.ts'
+import { findDeploymentProblems } from '../problems/routing/deployments.ts'
+import { FailureJudge } from '../problems/routing/failure-judge.ts'
+import { PROBES_MAX, RouteWatch } from './route-watch.ts'
+
+const ROLLED_BACK = 'the deployment of stack shop has failed, and is rolled back'
+
+const newLeader = () => ({
+  routes: new RouteWatch(),
+  judge: new FailureJudge(),
+  problems: new ProblemWatch(),
+  reporter: new Reporter(),
+})
+
+let shop: CanaryWorld
+let leader: ReturnType<typeof newLeader>
+/** Whether the probes fail for a reason outside of the stack. */
+let isBroken: boolean
+/** The share of errors among the visitors' requests. Without it, there are no visitors. */
+let visitors: number | undefined
+let probes: number
+
+beforeEach(() => {
+  shop = new CanaryWorld({ replicas: 1 }, { nodes: ['n1', 'n2', 'n3'].map((id) => routerNode(id)) })
+  shop.world.isWallMoving = true
+  leader = newLeader()
+  isBroken = false
+  visitors = undefined
+  setSafeguards(true)
+  deploy({ web: 'old', app: 'old' })
+  run(40)
+  const add = { ...emptyDestinationSpec, name: 'all', url: 'https://a.example' }
+  const kinds = ['deployment', 'problem']
+  shop.send({ kind: 'notifyChange', notifyChange: { body: { kind: 'add', add: { ...add, kinds } } } })
+  run(2)
+  probes = 0
+})
+
+function setSafeguards(isOn: boolean): void {
+  const [cluster] = shop.world.view.clusters.list()
+  const production = { ...emptyProduction, isOn, statedVersion: CLUSTER_VERSION }
+  const object = { ...defined(cluster, 'the cluster'), production }
+  shop.world.write([{ kind: 'update', table: 'clusters', object }])
+}
+
+/** `web` has the route, `migrate` is a job, and `db` has the files of a database. */
+function deploy(
+  images: Readonly<Record<string, string>>,
+  { route = '', spec, request }: { route?: string; spec?: Part<ServiceSpec>; request?: Partial<StackDeploy> } = {},
+): void {
+  const services = Object.entries(images).map(([key, image]) => {
+    const labels = new Map([[STACK_LABEL, 'shop']])
+    if (key === 'web') labels.set(ROUTE_LABEL, `${ROUTE}:80${route}`)
+    const data = { ...emptyMount, type: 'bind', source: '/db', target: '/var/lib/mysql' } as const
+    const job = { kind: 'replicatedJob', replicatedJob: { maxConcurrent: 1, totalCompletions: 1 } } as const
+    const made = service({
+      spec: {
+        annotations: { name: `shop_${key}`, labels },
+        mode: key === 'migrate' ? job : { kind: 'replicated', replicated: { replicas: 1 } },
+        task: { container: { image, mounts: key === 'db' ? [data] : [] } },
+        ...spec,
+      },
+    })
+    return defined(made.spec, 'the spec')
+  })
+  const stackDeploy = { ...emptyStackDeploy, name: 'shop', services, ...request }
+  shop.send({ kind: 'stackDeploy', stackDeploy })
+}
+
+function run(seconds: number): void {
+  const { world } = shop
+  for (let second = 0; second < seconds; second++) {
+    shop.run(1)
+    for (const task of listRunning()) {
+      const isOver = imageOf(task) === 'dying' && world.now >= task.runningClusterMs + 20_000
+      if (isOver) world.report(task.id, 'failed', { error: 'exit 1' })
+      if (task.serviceAnnotations?.name === 'shop_migrate') world.report(task.id, 'complete')
+    }
+    const { routes, judge, problems, reporter } = leader
+    const time = { monotonicMs: world.now, wallMs: world.wallMs }
+    const counts = visitors === undefined ? [] : [{ ...countOf(shop.web.id, ROUTE), errors: visitors / 5 }]
+    routes.add(counts, time)
+    judge.add(counts)
+    const fails = isBroken || listRunning().some((task) => imageOf(task) === 'error')
+    const sent = routes.planProbes(world.view, world.now)
+    probes += sent.length
+    const results = sent.map((each) => ({ ...each, error: fails ? 'GET / got the status 500' : '' }))
+    judge.addProbes(routes.probed(world.view, { sent, results }, time))
+    for (const deployment of routes.judge(world.view, true, time))
+      shop.send({ kind: 'routeVerdict', routeVerdict: { ...emptyRouteVerdict, deployment } })
+    problems.applied(undefined)
+    problems.search(world.view, time)
+    for (const routeVerdict of judge.judge(world.view, problems, time))
+      shop.send({ kind: 'routeVerdict', routeVerdict })
+    const { listed, isComplete } = problems
+    const sight = { view: world.view, now: world.now, problems: listed, isComplete }
+    const report = { updates: reporter.tick(sight, world.now) }
+    if (report.updates.length > 0)
+      shop.send({ kind: 'notifyChange', notifyChange: { body: { kind: 'report', report } } })
+  }
+}
+
+function listRunning(): readonly Task[] {
+  return [...shop.world.view.tasks.by('desired', 'running')].filter((each) => getState(each) === 'running')
+}
+
+function imageOf({ spec }: Task): string {
+  return spec?.container?.image ?? ''
+}
+
+function readImages(): Readonly<Record<string, unknown>> {
+  return Object.fromEntries(
+    listStackServices(shop.world.view, 'shop').map(({ spec }) => [
+      spec?.annotations?.name.replace('shop_', ''),
+      spec?.task?.container?.image,
+    ]),
+  )
+}
+
+/** Returns the newest verification. */
+function read() {
+  return listRevisions(shop.world.view, 'shop').find((each) => each.verification)?.verification
+}
+
+function listNotices() {
+  return [...shop.world.view.destinations.list()].flatMap(({ queue }) => queue)
+}
+
+function listTitles(): readonly string[] {
+  return listNotices()
+    .map(({ title }) => title)
+    .filter((title) => /stack shop|route /.test(title))
+}
+
+function listProblems(): readonly string[] {
+  return findDeploymentProblems(newFacts(shop.world.view, shop.world.wallMs)).map(({ title }) => title)
+}
+
+test('a good version is reported only after 30 s, and the probes then slow down', () => {
+  deploy({ web: 'old', app: 'new' })
+  run(29)
+  expect([read()?.state, listTitles()]).toEqual(['open', []])
+  run(10)
+  expect([read()?.state, listTitles()]).toEqual(['passed', ['stack shop was deployed']])
+  probes = 0
+  run(300)
+  expect(probes).toBe(5)
+})
+
+test.each([
+  ['crash', 15, /service shop_\w+ could not be updated: exit 1/],
+  ['dying', 30, /service shop_\w+ has crashed after 20 s: exit 1/],
+  ['error', 40, /route shop.test fails: GET \/ got the status 500/],
+])('the version "%s" is rolled back within %i s, once and with one message', (image, seconds, reason) => {
+  for (const [at, key] of ['web', 'app'].entries()) {
+    deploy({ web: 'old', app: 'old', [key]: image })
+    run(seconds)
+    expect(readImages()).toEqual({ web: 'old', app: 'old' })
+    expect(read()).toMatchObject({ state: 'failed', reason: expect.stringMatching(reason) })
+    const [rollback, failed] = listStackHistory(shop.world, 'shop')
+    expect([rollback?.author, failed?.result]).toEqual(['', 'failed'])
+    expect(rollback?.changes[0]).toMatch(/^rollback to \d, because revision \d failed/)
+    run(200)
+    expect(listStackHistory(shop.world, 'shop')[0]?.number).toBe(rollback?.number)
+    expect(listTitles()).toEqual(Array(at + 1).fill(ROLLED_BACK))
+  }
+})
+
+test.each([1, 10, 25, 33])('a leader that begins after %i s rolls back too', (seconds) => {
+  deploy({ web: 'old', app: 'error' })
+  run(seconds)
+  shop.world.changeLeader()
+  leader = newLeader()
+  run(45 - seconds)
+  expect(readImages()).toEqual({ web: 'old', app: 'old' })
+})
+
+test('doctor lists a rollback until the next deployment, even of the old file', () => {
+  deploy({ web: 'crash', app: 'old' })
+  run(60)
+  expect(listProblems()).toEqual([expect.stringContaining('was rolled back to revision 2')])
+  deploy({ web: 'old', app: 'old' })
+  expect(listProblems()).toEqual([])
+})
+
+test('errors that only visitors get fail it too, but a few do not', () => {
+  visitors = 20
+  deploy({ web: 'new', app: 'old' })
+  run(45)
+  expect(read()?.state).toBe('passed')
+  deploy({ web: 'newer', app: 'old' })
+  visitors = 100
+  run(45)
+  expect(readImages()).toMatchObject({ web: 'new' })
+})
+
+test('a site that needs a moment to warm up passes', () => {
+  deploy({ web: 'new', app: 'old' })
+  isBroken = true
+  run(22)
+  isBroken = false
+  run(20)
+  expect(read()?.state).toBe('passed')
+})
+
+test('a bad version right after a rollback is rolled back again', () => {
+  deploy({ web: 'error', app: 'old' })
+  while (read()?.state === 'open') run(1)
+  deploy({ web: 'old', app: 'error' })
+  run(60)
+  expect(readImages()).toEqual({ web: 'old', app: 'old' })
+})
+
+test('two deployments in a row go back to the last one that was verified', () => {
+  deploy({ web: 'error', app: 'old' })
+  run(10)
+  deploy({ web: 'error', app: 'new', extra: 'new' })
+  run(60)
+  expect(readImages()).toEqual({ web: 'old', app: 'old' })
+})
+
+test.each([
+  ['without safeguards', () => setSafeguards(false), {}, /no production settings/],
+  ['on request', () => {}, { keepsFailed: ['shop_web'] }, /--no-rollback/],
+  ['if the site failed before', () => { isBroken = true; run(100) }, {}, /was failing before/],
+])('a failed deployment stays %s', (_, prepare, request, obstacle) => {
+  prepare()
+  deploy({ web: 'error', app: 'old' }, { request })
+  run(60)
+  expect(read()).toMatchObject({ state: 'failed', obstacle: expect.stringMatching(obstacle) })
+  expect(readImages()).toMatchObject({ web: 'error' })
+  expect(listTitles()).toContain('the deployment of stack shop has failed')
+  expect(listTitles()).not.toContain('stack shop was deployed')
+})
+
+test('the same file fails again while its failure is fresh', () => {
+  const request = { keepsFailed: ['shop_web'] }
+  deploy({ web: 'error', app: 'old' }, { request })
+  run(60)
+  deploy({ web: 'error', app: 'old' }, { request })
+  expect(read()?.state).toBe('open')
+  run(60)
+  expect(read()?.state).toBe('failed')
+})
+
+test('the failure action of an unchanged service keeps nothing', () => {
+  deploy({ web: 'error', app: 'old' }, { request: { keepsFailed: ['shop_app'] } })
+  run(60)
+  expect(readImages()).toMatchObject({ web: 'old' })
+})
+
+test('a service that rolls itself back takes the rest of the stack along', () => {
+  const spec = { update: { parallelism: 1, monitorMs: 5_000, failureAction: 'rollback' } } as const
+  deploy({ web: 'crash', app: 'new' }, { spec })
+  run(30)
+  expect(readImages()).toEqual({ web: 'old', app: 'old' })
+})
+
+test('a first deployment gets three minutes to answer, and then stays for its logs', () => {
+  shop.send({ kind: 'stackRemove', stackRemove: { name: 'shop', expectedRevision: undefined } })
+  deploy({ web: 'error' })
+  run(170)
+  expect([read()?.state, listTitles()]).toEqual(['open', []])
+  run(20)
+  expect(read()).toMatchObject({ state: 'failed', obstacle: expect.stringMatching(/no earlier/) })
+  expect(readImages()).toEqual({ web: 'error' })
+})
+
+test.each([',alert=off', ',probe=off'])('a route with %s is not probed', (route) => {
+  deploy({ web: 'error', app: 'old' }, { route })
+  run(45)
+  expect([read()?.state, probes]).toEqual(['passed', 0])
+})
+
+test('a path that always fails does not count while the visitors are served', () => {
+  leader = newLeader()
+  isBroken = true
+  visitors = 0
+  run(100)
+  deploy({ web: 'new', app: 'old' })
+  run(100)
+  expect(listTitles()).toEqual(['stack shop was deployed'])
+})
+
+test.each([
+  [100, 'passed'],
+  [250, 'failed'],
+])('a host that another service needs is down for %i s: it has %s, and stays', (seconds, state) => {
+  const spec = { task: { container: { image: 'old' }, placement: { constraints: ['node.id==n3'] } } }
+  deploy({ app: 'old' }, { spec })
+  run(200)
+  deploy({ web: 'new' })
+  run(10)
+  shop.world.turnNode('n3', 'down')
+  isBroken = true
+  run(seconds)
+  shop.world.turnNode('n3', 'ready')
+  run(15)
+  isBroken = false
+  run(40)
+  expect([read()?.state, readImages()['web']]).toEqual([state, 'new'])
+})
+
+test('a change by a user ends the verification, so that no rollback undoes it', () => {
+  deploy({ web: 'old', app: 'error' })
+  run(10)
+  shop.update('fix')
+  run(60)
+  expect([read()?.state, readImages()]).toEqual(['replaced', { web: 'fix', app: 'error' }])
+})
+
+test('a rollback leaves a migration and an upgraded database, and says so', () => {
+  deploy({ migrate: 'v1', db: 'v1' })
+  run(60)
+  deploy({ web: 'error', migrate: 'v2', db: 'v2' })
+  run(60)
+  expect(readImages()).toEqual({ web: 'old', app: 'old', migrate: 'v1', db: 'v2' })
+  expect(listNotices().at(-1)?.text).toMatch(/job shop_migrate has run.*shop_db keeps its new/s)
+  const [job] = shop.world.view.services.by('name', 'shop_migrate')
+  expect(job?.jobStatus?.iteration).toBe(2)
+})
+
+test('a database that does not start is rolled back itself', () => {
+  deploy({ db: 'v1' })
+  run(60)
+  deploy({ db: 'crash' })
+  run(30)
+  expect(readImages()).toMatchObject({ db: 'v1' })
+})
+
+test('a site without visitors raises the alarm, which names the last deployment of its stack', () => {
+  deploy({ app: 'new' })
+  run(60)
+  isBroken = true
+  run(130)
+  expect(listNotices().at(-1)).toMatchObject({
+    title: `route ${ROUTE} of "shop_web" fails`,
+    text: expect.stringMatching(/Last deployment: \dm.* shop_app: image old -> new/),
+  })
+  isBroken = false
+  run(150)
+  expect(listNotices().at(-1)?.status).toBe('resolved')
+})
+
+test('good probes neither hide nor end the errors of rare visitors', () => {
+  for (let minute = 0; minute < 7; minute++) {
+    visitors = 100
+    run(1)
+    visitors = undefined
+    run(59)
+  }
+  run(600)
+  expect(listNotices().map(({ status }) => status)).toEqual(['failed'])
+})
+
+test('with 900 routes, each gets a probe about every five minutes', () => {
+  const labelsOf = (at: number) =>
+    new Map(Array.from({ length: 100 }, (_, index) => [`${ROUTE_LABEL}.r${index}`, `s${at}-${index}.test:80`]))
+  for (let at = 0; at < 9; at++)
+    deploy({ [`s${at}`]: 'old' }, { spec: { annotations: { name: `shop_s${at}`, labels: new Map([[STACK_LABEL, 'shop'], ...labelsOf(at)]) } } })
+  run(10)
+  expect(probes).toBeLessThanOrEqual(10 * PROBES_MAX)
+  run(40)
+  const routes = new RouteWatch()
+  let count = 0
+  for (let second = 0; second < 400; second += 5) {
+    const sent = routes.planProbes(shop.world.view, 1_000 * second)
+    routes.probed(shop.world.view, { sent, results: sent }, { monotonicMs: 0, wallMs: 0 })
+    count += sent.length
+  }
+  expect(count).toBe(2 * 901)
+})
