@@ -130,13 +130,16 @@ async function poll(
 }
 
 /** An older manager verifies nothing, and may not even have a history. */
-function newLook({ client }: Context, { Name: name, Revision }: StackChanges): Look {
+function newLook({ client }: Context, reply: StackChanges): Look {
+  const { Name: name, Revision, FormerRevision = 0 } = reply
+  // The reply has the newest revision, which may be the rollback already.
+  const number = FormerRevision === 0 ? Revision : Math.min(Revision, FormerRevision + 1)
   return async () => {
     const history = await client.ask('GET /stacks/:name/history', { name }).catch((error) => {
       if (isCode(error, 'not-found') || isCode(error, 'unimplemented')) return []
       throw error
     })
-    return history.find((each) => each.Revision === Revision)?.Verification
+    return history.find((each) => each.Revision === number)?.Verification
   }
 }
 

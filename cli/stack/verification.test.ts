@@ -1,0 +1,98 @@
+/** Tests what `stack deploy` says about the managers' verification of a deployment. */
+import { expect, onTestFinished, test } from 'vitest'
+import { defined } from '../../lib/assert.ts'
+import { CLUSTER_VERSION } from '../../manager/model/cluster-version.ts'
+import { listRevisions } from '../../manager/model/stacks.ts'
+import { emptyProduction } from '../../proto/gen/production.ts'
+import { emptyRouteTrouble } from '../../proto/gen/verification.ts'
+import type { CliResult } from '../../test/cli-world.ts'
+import { StackSwarm } from '../../test/stack-swarm.ts'
+
+const FAILED = 'the deployment of stack shop has failed: route shop.test fails: no luck'
+
+async function start(): Promise<StackSwarm> {
+  const swarm = await StackSwarm.start()
+  onTestFinished(() => swarm.close())
+  const [cluster] = swarm.view().clusters.list()
+  const production = { ...emptyProduction, isOn: true, statedVersion: CLUSTER_VERSION }
+  const object = { ...defined(cluster, 'the cluster'), production }
+  swarm.cli.backend.commit([{ kind: 'update', table: 'clusters', object }])
+  await swarm.deploy('services: { web: { image: "web:1" } }')
+  return swarm
+}
+
+/** From now on, the leader finds errors on a route as soon as a verification opens. */
+function breakRoute(swarm: StackSwarm): void {
+  const { backend } = swarm.cli
+  const play = backend.play.bind(backend)
+  backend.play = () => {
+    const [stack] = listRevisions(swarm.view(), 'shop')
+    if (stack?.verification?.state === 'open') {
+      const troubles = [{ ...emptyRouteTrouble, route: 'shop.test', symptom: 'no luck' }]
+      const object = { ...stack, verification: { ...stack.verification, troubles } }
+      backend.commit([{ kind: 'update', table: 'stacks', object }])
+    }
+    play()
+  }
+}
+
+function deploy(swarm: StackSwarm, keys: string, ...flags: readonly string[]): Promise<CliResult> {
+  swarm.write({ 'compose.yaml': `services: { web: { image: "web:2", ${keys} } }` })
+  const usual = ['--resolve-image', 'never', '--file', swarm.pathOf('compose.yaml')]
+  return swarm.cli.run('stack', 'deploy', ...usual, ...flags, 'shop')
+}
+
+function readImage(swarm: StackSwarm): string | undefined {
+  return swarm.getService('web').spec?.task?.container?.image
+}
+
+test('a good deployment says that it was verified', async () => {
+  const result = await deploy(await start(), '')
+
+  expect(result).toMatchObject({ code: 0, out: expect.stringContaining('stack shop: verified') })
+})
+
+test.each([
+  ['', []],
+  ['', ['--atomic']],
+  ['deploy: { update_config: { parallelism: 2 } }', []],
+])('with "%s" and %j, a failure is rolled back once, and is in the history', async (keys, flags) => {
+  const swarm = await start()
+  breakRoute(swarm)
+
+  const { code, err } = await deploy(swarm, keys, ...flags)
+
+  expect([code, readImage(swarm)]).toEqual([1, 'web:1'])
+  expect(err).toContain(`${FAILED}\nrevision 1 was restored`)
+  expect(err).not.toContain('stack rollback')
+  const format = ['--format', '{{.Revision}}|{{.Author}}|{{.Result}}|{{.Changes}}']
+  const { out } = await swarm.cli.run('stack', 'history', ...format, 'shop')
+  expect(out).toMatch(/^3\|-\|succeeded\|rollback to 1, because revision 2 failed/)
+  expect(out).toContain('2|local|failed|route shop.test fails: no luck; web: image')
+})
+
+test.each([
+  ['', ['--no-rollback']],
+  ['deploy: { update_config: { failure_action: pause } }', []],
+  ['deploy: { update_config: { failure_action: continue } }', []],
+])('with "%s" and %j, a failure stays, and the error names the way back', async (keys, flags) => {
+  const swarm = await start()
+  breakRoute(swarm)
+
+  const { code, err } = await deploy(swarm, keys, ...flags)
+
+  expect([code, readImage(swarm)]).toEqual([1, 'web:2'])
+  expect(err).toContain(`${FAILED}\nthe managers did not roll it back, because --no-rollback`)
+  expect(err).toContain('to go back, run: tsswarm stack rollback shop')
+})
+
+test('--atomic rolls back what the managers keep', async () => {
+  const swarm = await start()
+  breakRoute(swarm)
+
+  const keys = 'deploy: { update_config: { failure_action: pause } }'
+  const { code, err } = await deploy(swarm, keys, '--atomic')
+
+  expect([code, readImage(swarm)]).toEqual([1, 'web:1'])
+  expect(err).toContain('the previous state was restored')
+})
