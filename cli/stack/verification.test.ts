@@ -82,7 +82,7 @@ test.each([
   const { code, err } = await deploy(swarm, keys, ...flags)
 
   expect([code, readImage(swarm)]).toEqual([1, 'web:2'])
-  expect(err).toContain(`${FAILED}\nthe managers did not roll it back, because --no-rollback`)
+  expect(err).toContain(`${FAILED}\nthe managers did not roll the stack back, because --no-rollback`)
   expect(err).toContain('to go back, run: tsswarm stack rollback shop')
 })
 

@@ -18,6 +18,7 @@ import { CONTINUING, waitForStack } from './wait-for-stack.ts'
 const POLL_MS = 500
 /** After a service has failed, the command waits this long for the managers to agree. */
 const VERDICT_MS = 10_000
+const LOG_ATTEMPTS = 3
 
 type Context = { readonly world: World; readonly client: Client }
 type Options = { readonly isQuiet: boolean; readonly timeoutMs: number }
@@ -44,13 +45,15 @@ export async function waitForDeployment(
     await waitForStack(context, services, { ...options, isRollback: false })
     return
   }
+  // After a rollback, the services show the old version's progress.
   const over = new AbortController()
+  const isUndone = (each: VerificationJson | undefined) => each?.RestoredRevision !== undefined
+  const isOverruled = async (): Promise<boolean> => isUndone(await look().catch(() => undefined))
+  const waiting = { ...options, isRollback: false, signal: over.signal, isOverruled }
   const [watched] = await Promise.allSettled([
-    waitForStack(context, services, { ...options, isRollback: false, signal: over.signal }).finally(
-      () => over.abort(),
-    ),
+    waitForStack(context, services, waiting).finally(() => over.abort()),
     // The wait below meets an error of this one again.
-    poll(world, look, over.signal, ({ State }) => State === 'failed').then(() => over.abort()),
+    poll(world, look, over.signal, isUndone).then((last) => last && over.abort()),
   ])
   if (watched.status === 'fulfilled' && watched.value.isInterrupted) return
   const untilMs = watched.status === 'rejected' ? world.nowMs() + VERDICT_MS : Infinity
@@ -62,11 +65,12 @@ export async function waitForDeployment(
   })
   if (last === 'interrupted' && watched.status === 'fulfilled') return world.print(CONTINUING)
   const verification = last === 'interrupted' ? undefined : last
-  if (verification?.State === 'failed')
-    throw await explain(context, reply.Name, verification, {
-      ...options,
-      timeoutMs: endMs - world.nowMs(),
-    })
+  if (verification?.State === 'failed') {
+    const seen = watched.status === 'rejected' && !isUndone(verification) && watched.reason
+    const lines = seen ? [messageOf(seen)] : await describeFailure(context, reply.Name, verification)
+    const rest = { ...options, timeoutMs: endMs - world.nowMs() }
+    throw await explain(context, { name: reply.Name, lines }, verification, rest)
+  }
   const isOpen = verification?.State === 'open'
   if (watched.status === 'fulfilled' && !isOpen) return
   const reason =
@@ -143,28 +147,41 @@ function newLook({ client }: Context, reply: StackChanges): Look {
   }
 }
 
+async function describeFailure(
+  { world, client }: Context,
+  name: string,
+  { Reason, Tasks }: VerificationJson,
+): Promise<readonly string[]> {
+  const logs = await Promise.all(
+    Tasks.map(async ({ ID, Service }) => {
+      let lines = await readTaskLines(client, ID)
+      // The task's node is busy with the rollback, and may not have answered in time.
+      for (let attempt = 1; lines.length === 0 && attempt < LOG_ATTEMPTS; attempt++) {
+        await world.sleep(POLL_MS, new AbortController().signal)
+        lines = await readTaskLines(client, ID)
+      }
+      return lines.map((line) => `  ${Service} | ${line}`)
+    }),
+  )
+  const hint = 'if that answer is normal, give the route the option probe=PATH or probe=off'
+  return [
+    `the deployment of stack ${name} has failed: ${escapeLine(Reason)}`,
+    ...logs.flat(),
+    ...(Reason.includes(': GET /') ? [hint] : []),
+  ]
+}
+
 /** Returns the error for a failed verification, once its rollback has ended. */
 async function explain(
   context: Context,
-  name: string,
-  { Reason, Obstacle, Tasks, Notes, RestoredRevision }: VerificationJson,
+  { name, lines }: { readonly name: string; readonly lines: readonly string[] },
+  { Obstacle, Notes, RestoredRevision }: VerificationJson,
   options: Options,
 ): Promise<SwarmError> {
   const { world, client } = context
-  const logs = await Promise.all(
-    Tasks.map(async ({ ID, Service }) =>
-      (await readTaskLines(client, ID)).map((line) => `  ${Service} | ${line}`),
-    ),
-  )
-  const lines = [
-    `the deployment of stack ${name} has failed: ${escapeLine(Reason)}`,
-    ...logs.flat(),
-  ]
-  if (Reason.includes(': GET /'))
-    lines.push('if that answer is normal, give the route the option probe=PATH or probe=off')
   if (RestoredRevision === undefined) {
-    if (Obstacle !== '') lines.push(`the managers did not roll it back, because ${Obstacle}`)
-    return new SwarmError('failed-precondition', lines.join('\n'))
+    const kept = Obstacle === '' ? [] : [`the managers did not roll the stack back, because ${Obstacle}`]
+    return new SwarmError('failed-precondition', [...lines, ...kept].join('\n'))
   }
   world.warn(`the deployment failed, so the managers roll stack ${name} back`)
   const filters = encodeFilters({ label: [`${STACK_LABEL}=${name}`] })

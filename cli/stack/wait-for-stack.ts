@@ -26,6 +26,8 @@ type Options = {
   readonly isRollback: boolean
   /** Ends the wait without a result. */
   readonly signal?: AbortSignal
+  /** Returns whether a service that has converged has only done so with its old version. */
+  readonly isOverruled?: () => Promise<boolean>
 }
 
 export const CONTINUING = 'Operation continuing in background.'
@@ -39,7 +41,7 @@ type Change = Pick<ChangeJson, 'ID' | 'Name' | 'Action'>
 export async function waitForStack(
   { world, client }: { readonly world: World; readonly client: Client },
   changes: readonly Change[],
-  { isQuiet, timeoutMs, isRollback, signal }: Options,
+  { isQuiet, timeoutMs, isRollback, signal, isOverruled }: Options,
 ): Promise<{ readonly isInterrupted: boolean }> {
   const ended = new AbortController()
   signal?.addEventListener('abort', () => ended.abort('overruled'))
@@ -80,6 +82,7 @@ export async function waitForStack(
     }
     try {
       const { hasConverged, hasCanary } = await watchService(world, client, wait)
+      if (hasConverged && (await isOverruled?.())) return
       if (hasCanary) canaries.add(name)
       if (hasCanary || isPostponed) undecided.add(name)
       else if (hasConverged) show(name, 'converged')
