@@ -14,4 +14,5 @@ export const LONG_FILES: readonly string[] = [
   'previews',
   'kept-logs',
   'folders',
+  'first-deployment',
 ].map((name) => `test/e2e/${name}.test.ts`)

@@ -95,7 +95,7 @@ const deployCommand: CommandSpec = {
   aliases: ['up'],
   summary: 'Create or update a stack from Compose files',
   args: '[STACK]',
-  flags: inGroups({ Routes: 'route* traefik' }, [
+  flags: inGroups({ Routes: 'route* traefik', Failures: 'atomic no-rollback timeout' }, [
     ...PROJECT_FLAGS,
     ...DEPLOY_FLAGS,
     { flags: '--plan', help: 'Only show what would change, like tsswarm stack plan' },

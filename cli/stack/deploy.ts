@@ -175,7 +175,7 @@ export async function prepareDeployment(
     ...objects,
     Services,
     Prune: flags.has('prune') || undefined,
-    NoRollback: flags.has('no-rollback') || undefined,
+    NoRollback: (!isPlan && flags.has('no-rollback')) || undefined,
     ExpectedRevision,
     RouteEdit,
     ...expiry,

@@ -7,7 +7,7 @@
 import { constants } from 'node:fs'
 import { type FileHandle, open, readlink } from 'node:fs/promises'
 import { SwarmError } from '../../lib/errors.ts'
-import { PATH_LENGTH_MAX } from '../../lib/linux-paths.ts'
+import { namesOf, PATH_LENGTH_MAX } from '../../lib/linux-paths.ts'
 import { systemCodeOf } from '../../lib/system-error.ts'
 
 /**
@@ -166,10 +166,6 @@ export function entryOf(folder: FileHandle | undefined, name: string): string {
  */
 export function fdPathOf(handle: FileHandle): string {
   return `/proc/self/fd/${handle.fd}`
-}
-
-export function namesOf(path: string): readonly string[] {
-  return path.split('/').filter((name) => name !== '' && name !== '.')
 }
 
 const REFUSALS: ReadonlyMap<string, readonly [SwarmError['code'], string]> = new Map([

@@ -3,6 +3,7 @@
  * that folder. Links are resolved as the container sees them (`open-in-root.ts`), so no file
  * outside the container can be written.
  */
+import { namesOf } from '../../lib/linux-paths.ts'
 import { constants } from 'node:fs'
 import {
   type FileHandle,
@@ -22,7 +23,7 @@ import { systemCodeOf } from '../../lib/system-error.ts'
 import {
   entryOf,
   fdPathOf,
-  namesOf,
+  
   newDanglingLink,
   O_PATH,
   openInRoot,

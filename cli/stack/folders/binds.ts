@@ -9,7 +9,7 @@ import { at, type Json, listAt, textAt } from '../../../lib/json/json.ts'
 import { mapOrRefuse } from '../../../lib/refusal-list.ts'
 import { findServiceKey, note, type StackContext } from '../../../lib/stack/mapping.ts'
 import { locateFile } from '../../../rules/file-target.ts'
-import { findSubpath } from '../../../rules/folder-mounts.ts'
+import { findSubpath } from '../../../lib/linux-paths.ts'
 import { withSlashes } from '../../local-files.ts'
 import { isWithin } from './read-source.ts'
 

@@ -13,7 +13,7 @@ import { type FolderListing, listFolder } from '../../../lib/io/folder-listing.t
 import { joinPieces, type TarWriter, writeTar } from '../../../lib/io/tar.ts'
 import { at, type Json, objectAt, setAt, textAt } from '../../../lib/json/json.ts'
 import { applyAll, PLANNED_DIGEST } from '../../../lib/stack/mapping.ts'
-import { findSubpath } from '../../../rules/folder-mounts.ts'
+import { findSubpath } from '../../../lib/linux-paths.ts'
 import { requestBuild } from '../../build/request-build.ts'
 import { pinImage } from '../../service/image-digest.ts'
 import { addListing, type CommandContext, newProgress } from '../../volume/upload.ts'

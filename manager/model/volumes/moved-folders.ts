@@ -4,7 +4,7 @@
  */
 import { FOLDER_LABEL, STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { emptyMount, type Mount, type ServiceSpec } from '../../../proto/gen/specs.ts'
-import { findSubpath } from '../../../rules/folder-mounts.ts'
+import { findSubpath } from '../../../lib/linux-paths.ts'
 import type { View } from '../../store/view.ts'
 
 export function withMovedFolders(
