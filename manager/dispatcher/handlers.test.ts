@@ -384,6 +384,27 @@ test('a delayed status with the same state does not remove the container’s dat
   expect(counts).toEqual([0, 1])
 })
 
+test('a task’s activity is stored during an upgrade too, without control characters', () => {
+  const view = storeWith({
+    clusters: [cluster({ clusterVersion: 5 })],
+    nodes: [node({ id: 'n1' })],
+    tasks: [task({ id: 't1', nodeId: 'n1', status: { state: 'starting' } })],
+  }).view()
+  const activity = { listeningPorts: [80, 70_000], volumeUse: '/data/\n.db is a database' }
+  const status = { ...emptyTaskStatus, state: 'running' as const, activity }
+  const report = {
+    nodeId: 'n1',
+    instance: '',
+    updates: [{ taskId: 't1', status }],
+    volumeReports: [],
+  }
+
+  const stored = { listeningPorts: [80], volumeUse: '/data/?.db is a database' }
+  expect(handleStatusReport(view, report, CONTEXT).changes).toMatchObject([
+    { object: { status: { activity: stored } } },
+  ])
+})
+
 test('too many statuses are refused', () => {
   const updates = Array.from({ length: 1_025 }, () => ({ taskId: 't', status: emptyTaskStatus }))
   const view = storeWith({ nodes: [node({ id: 'n1' })] }).view()

@@ -41,7 +41,6 @@ import {
   DATA_SAFETY_SINCE,
   FRONT_DOOR_SINCE,
   ROUTES_SINCE,
-  SAFE_DEPLOYMENTS_SINCE,
   supportsVersion,
   VOLUMES_SINCE,
 } from '../model/cluster-version.ts'
@@ -311,7 +310,9 @@ function toSupportedStatus(view: View, reported: TaskStatus): TaskStatus {
 
 /** A container chooses the names of its files, and users see them in their terminals. */
 function toStoredActivity(view: View, activity: Activity): Activity | undefined {
-  if (!supportsVersion(view, SAFE_DEPLOYMENTS_SINCE)) return undefined
+  // An agent reports this only once, which can be before the last manager is upgraded. The first
+  // update after that needs it, and the managers of these versions keep fields they do not know.
+  if (!supportsVersion(view, VOLUMES_SINCE)) return undefined
   const ports = activity.listeningPorts.filter((port) => port > 0 && port <= PORT_MAX)
   const volumeUse = activity.volumeUse.slice(-VOLUME_USE_LENGTH_MAX).replace(/\p{C}/gu, '?')
   return { listeningPorts: ports.slice(0, LISTENING_PORTS_MAX), volumeUse }

@@ -1,0 +1,37 @@
+/** Tests what a new task is told about the one before it. */
+import { expect, test } from 'vitest'
+import { emptyTaskStatus, emptyUpdateStatus, type Task } from '../../../proto/gen/objects.ts'
+import { emptyProduction } from '../../../proto/gen/production.ts'
+import { cluster, service, storeWith, task } from '../../../test/build.ts'
+import { LISTEN_WITHIN_MS, withSuccession } from './succession.ts'
+
+const activity = { listeningPorts: [80], volumeUse: '' }
+const WEB = { ...service({ id: 'web' }), specVersion: 2 }
+const OLD: Task = {
+  ...task({ id: 'old', serviceId: 'web', nodeId: 'n1' }),
+  spec: undefined,
+  specVersion: 1,
+  runningClusterMs: 1,
+  status: { ...emptyTaskStatus, state: 'running', activity },
+}
+const ROLLBACK = { ...emptyUpdateStatus, state: 'rollback-started', targetSpecVersion: 2 } as const
+
+function follow(before: Task, { clusterVersion = 6, statedVersion = 6, subject = WEB } = {}): Task {
+  const production = { ...emptyProduction, isOn: true, statedVersion }
+  const view = storeWith({ clusters: [{ ...cluster({ clusterVersion }), production }] }).view()
+  return withSuccession(view, subject, task({ id: 'new', serviceId: 'web' }), before)
+}
+
+test.each([
+  ['a new version', LISTEN_WITHIN_MS, follow(OLD)],
+  ['the next attempt of a new version', LISTEN_WITHIN_MS, follow(follow(OLD))],
+  ['a restart', 0, follow({ ...OLD, specVersion: 2 })],
+  ['a rollback', 0, follow(OLD, { subject: { ...WEB, updateStatus: ROLLBACK } })],
+  ['a new version under the settings of an earlier release', 0, follow(OLD, { statedVersion: 0 })],
+])('%s waits for the old port, with the limit %i', (_, listenWithinMs, { succession }) => {
+  expect(succession).toMatchObject({ listeningPorts: [80], listenWithinMs })
+})
+
+test('older managers store no succession', () => {
+  expect(follow(OLD, { clusterVersion: 5 }).succession).toBeUndefined()
+})
