@@ -222,33 +222,30 @@ describe('from 8ae8887', () => {
 })
 
 describe(`from ${LAST_RELEASE}`, () => {
+  const run = (...args: readonly string[]): Promise<string> => mustTsswarm(cluster.host(1), ...args)
+  const inLedger = (script: string): Promise<string> =>
+    run('task', 'exec', 'ledger.1', 'sh', '-c', script)
   beforeAll(() => openReleased(LAST_RELEASE))
   afterAll(close)
 
-  test('all hosts are upgraded in turn, and the mirror gets the writes of both versions', async () => {
-    const first = cluster.host(1)
-    const inLedger = (script: string): Promise<string> =>
-      mustTsswarm(first, 'task', 'exec', 'ledger.1', 'sh', '-c', script)
-    await mustTsswarm(first, 'volume', 'set', 'ledger', '--mirrors', '1', '--size', '256m')
-    const flags = [
-      '--name',
-      'ledger',
-      '--mount',
-      'source=ledger,target=/d',
-      '--stop-signal',
-      'KILL',
-    ]
-    await mustTsswarm(first, 'service', 'create', '--quiet', ...flags, IMAGE)
+  test('the released version gives a volume a mirror', async () => {
+    await run('volume', 'set', 'ledger', '--mirrors', '1', '--size', '256m')
+    const flags = ['--mount', 'source=ledger,target=/d', '--stop-grace-period', '0s']
+    await run('service', 'create', '--quiet', '--name', 'ledger', ...flags, IMAGE)
     await untilCopied(cluster, 'ledger')
     await inLedger('echo old >/d/a; sync')
+  })
 
-    for (const host of cluster.hosts) await changeTo(host)
+  test.each([1, 2, 3])('host %i is upgraded', (number) => changeTo(cluster.host(number)))
+
+  test('the mirror has the writes of both versions, and no request has failed', async () => {
     await endLoad()
-
     await inLedger('echo new >>/d/a; sync')
-    await mustTsswarm(first, 'volume', 'move', 'ledger', await untilCopied(cluster, 'ledger'))
-    await cluster.untilRunning(first, 'ledger', 1)
+
+    await run('volume', 'move', 'ledger', await untilCopied(cluster, 'ledger'))
+
+    await cluster.untilRunning(cluster.host(1), 'ledger', 1)
     expect(await inLedger('cat /d/a')).toMatch(/^old\nnew$/m)
-    await expectNewTasksToWork()
+    expect(failures).toEqual([])
   })
 })

@@ -10,7 +10,6 @@ import { basename, join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
 import { buildImage, busyboxLayer, formatOciArchive } from '../../deploy/quickstart/image.ts'
-import { HELD_VERSION_FILE } from '../../rules/held-version.ts'
 import { LAST_RELEASE, makeReleasedArchive } from '../released-tree.ts'
 import { followSection } from './guide.ts'
 import { BareHosts, type Name } from './machine-hosts.ts'
@@ -194,7 +193,8 @@ test('without the command, the last manager takes a crashed version back, and re
     until grep -q 'a: is healthy' log; do kill -0 $! || { cat log; exit 1; }; sleep 0.2; done
     kill -9 $!`)
   expect(listVersions()).toEqual([version, version, version, version, version])
-  expect(hosts.runOn('a', `cat ${HELD_VERSION_FILE}`)).toBe('5')
+  const tooNew = 'tsswarm service update -d --host-add node:host-gateway shop_idle'
+  expect(hosts.runOn('b', `! ${tooNew} 2>&1`)).toContain('stays at version 5')
   const snapshots = listSnapshots()
   await expect
     .poll(() => {
