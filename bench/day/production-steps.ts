@@ -59,7 +59,9 @@ async function disaster({ site, measure, check }: Day): Promise<void> {
   assert(site instanceof ProductionSite, 'the swarm has production settings')
   const backupMs = Date.now()
   const tallies = await measure('loss of all hosts', async () => {
-    await site.run([...TABLES, 'uploads'].map((name) => `tsswarm volume backup shop_${name}`).join('\n'))
+    await site.run(
+      [...TABLES, 'uploads'].map((name) => `tsswarm volume backup shop_${name}`).join('\n'),
+    )
     await site.recover()
   })
   check(

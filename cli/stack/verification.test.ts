@@ -56,20 +56,23 @@ test.each([
   ['', []],
   ['', ['--atomic']],
   ['deploy: { update_config: { parallelism: 2 } }', []],
-])('with "%s" and %j, a failure is rolled back once, and is in the history', async (keys, flags) => {
-  const swarm = await start()
-  breakRoute(swarm)
+])(
+  'with "%s" and %j, a failure is rolled back once, and is in the history',
+  async (keys, flags) => {
+    const swarm = await start()
+    breakRoute(swarm)
 
-  const { code, err } = await deploy(swarm, keys, ...flags)
+    const { code, err } = await deploy(swarm, keys, ...flags)
 
-  expect([code, readImage(swarm)]).toEqual([1, 'web:1'])
-  expect(err).toContain(`${FAILED}\nrevision 1 was restored`)
-  expect(err).not.toContain('stack rollback')
-  const format = ['--format', '{{.Revision}}|{{.Author}}|{{.Result}}|{{.Changes}}']
-  const { out } = await swarm.cli.run('stack', 'history', ...format, 'shop')
-  expect(out).toMatch(/^3\|-\|succeeded\|rollback to 1, because revision 2 failed/)
-  expect(out).toContain('2|local|failed|route shop.test fails: no luck; web: image')
-})
+    expect([code, readImage(swarm)]).toEqual([1, 'web:1'])
+    expect(err).toContain(`${FAILED}\nrevision 1 was restored`)
+    expect(err).not.toContain('stack rollback')
+    const format = ['--format', '{{.Revision}}|{{.Author}}|{{.Result}}|{{.Changes}}']
+    const { out } = await swarm.cli.run('stack', 'history', ...format, 'shop')
+    expect(out).toMatch(/^3\|-\|succeeded\|rollback to 1, because revision 2 failed/)
+    expect(out).toContain('2|local|failed|route shop.test fails: no luck; web: image')
+  },
+)
 
 test.each([
   ['', ['--no-rollback']],
@@ -82,7 +85,9 @@ test.each([
   const { code, err } = await deploy(swarm, keys, ...flags)
 
   expect([code, readImage(swarm)]).toEqual([1, 'web:2'])
-  expect(err).toContain(`${FAILED}\nthe managers did not roll the stack back, because --no-rollback`)
+  expect(err).toContain(
+    `${FAILED}\nthe managers did not roll the stack back, because --no-rollback`,
+  )
   expect(err).toContain('to go back, run: tsswarm stack rollback shop')
 })
 

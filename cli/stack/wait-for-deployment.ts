@@ -67,7 +67,9 @@ export async function waitForDeployment(
   const verification = last === 'interrupted' ? undefined : last
   if (verification?.State === 'failed') {
     const seen = watched.status === 'rejected' && !isUndone(verification) && watched.reason
-    const lines = seen ? [messageOf(seen)] : await describeFailure(context, reply.Name, verification)
+    const lines = seen
+      ? [messageOf(seen)]
+      : await describeFailure(context, reply.Name, verification)
     const rest = { ...options, timeoutMs: endMs - world.nowMs() }
     throw await explain(context, { name: reply.Name, lines }, verification, rest)
   }
@@ -180,7 +182,8 @@ async function explain(
 ): Promise<SwarmError> {
   const { world, client } = context
   if (RestoredRevision === undefined) {
-    const kept = Obstacle === '' ? [] : [`the managers did not roll the stack back, because ${Obstacle}`]
+    const kept =
+      Obstacle === '' ? [] : [`the managers did not roll the stack back, because ${Obstacle}`]
     return new SwarmError('failed-precondition', [...lines, ...kept].join('\n'))
   }
   world.warn(`the deployment failed, so the managers roll stack ${name} back`)

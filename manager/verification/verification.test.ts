@@ -54,7 +54,10 @@ beforeEach(() => {
   run(40)
   const add = { ...emptyDestinationSpec, name: 'all', url: 'https://a.example' }
   const kinds = ['deployment', 'problem']
-  shop.send({ kind: 'notifyChange', notifyChange: { body: { kind: 'add', add: { ...add, kinds } } } })
+  shop.send({
+    kind: 'notifyChange',
+    notifyChange: { body: { kind: 'add', add: { ...add, kinds } } },
+  })
   run(2)
   probes = 0
 })
@@ -69,13 +72,20 @@ function setSafeguards(isOn: boolean): void {
 /** `web` has the route, `migrate` is a job, and `db` has the files of a database. */
 function deploy(
   images: Readonly<Record<string, string>>,
-  { route = '', spec, request }: { route?: string; spec?: Part<ServiceSpec>; request?: Partial<StackDeploy> } = {},
+  {
+    route = '',
+    spec,
+    request,
+  }: { route?: string; spec?: Part<ServiceSpec>; request?: Partial<StackDeploy> } = {},
 ): void {
   const services = Object.entries(images).map(([key, image]) => {
     const labels = new Map([[STACK_LABEL, 'shop']])
     if (key === 'web') labels.set(ROUTE_LABEL, `${ROUTE}:80${route}`)
     const data = { ...emptyMount, type: 'bind', source: '/db', target: '/var/lib/mysql' } as const
-    const job = { kind: 'replicatedJob', replicatedJob: { maxConcurrent: 1, totalCompletions: 1 } } as const
+    const job = {
+      kind: 'replicatedJob',
+      replicatedJob: { maxConcurrent: 1, totalCompletions: 1 },
+    } as const
     const made = service({
       spec: {
         annotations: { name: `shop_${key}`, labels },
@@ -101,13 +111,17 @@ function run(seconds: number): void {
     }
     const { routes, judge, problems, reporter } = leader
     const time = { monotonicMs: world.now, wallMs: world.wallMs }
-    const counts = visitors === undefined ? [] : [{ ...countOf(shop.web.id, ROUTE), errors: visitors / 5 }]
+    const counts =
+      visitors === undefined ? [] : [{ ...countOf(shop.web.id, ROUTE), errors: visitors / 5 }]
     routes.add(counts, time)
     judge.add(counts)
     const fails = isBroken || listRunning().some((task) => imageOf(task) === 'error')
     const sent = routes.planProbes(world.view, world.now)
     probes += sent.length
-    const results = sent.map((each) => ({ ...each, error: fails ? 'GET / got the status 500' : '' }))
+    const results = sent.map((each) => ({
+      ...each,
+      error: fails ? 'GET / got the status 500' : '',
+    }))
     judge.addProbes(routes.probed(world.view, { sent, results }, time))
     for (const deployment of routes.judge(world.view, true, time))
       shop.send({ kind: 'routeVerdict', routeVerdict: { ...emptyRouteVerdict, deployment } })
@@ -124,7 +138,9 @@ function run(seconds: number): void {
 }
 
 function listRunning(): readonly Task[] {
-  return [...shop.world.view.tasks.by('desired', 'running')].filter((each) => getState(each) === 'running')
+  return [...shop.world.view.tasks.by('desired', 'running')].filter(
+    (each) => getState(each) === 'running',
+  )
 }
 
 function imageOf({ spec }: Task): string {
@@ -156,7 +172,9 @@ function listTitles(): readonly string[] {
 }
 
 function listProblems(): readonly string[] {
-  return findDeploymentProblems(newFacts(shop.world.view, shop.world.wallMs)).map(({ title }) => title)
+  return findDeploymentProblems(newFacts(shop.world.view, shop.world.wallMs)).map(
+    ({ title }) => title,
+  )
 }
 
 test('a good version is reported only after 30 s, and the probes then slow down', () => {
@@ -174,20 +192,23 @@ test.each([
   ['crash', 15, /service shop_\w+ could not be updated: exit 1/],
   ['dying', 30, /service shop_\w+ has crashed after 20 s: exit 1/],
   ['error', 40, /route shop.test fails: GET \/ got the status 500/],
-])('the version "%s" is rolled back within %i s, once and with one message', (image, seconds, reason) => {
-  for (const [at, key] of ['web', 'app'].entries()) {
-    deploy({ web: 'old', app: 'old', [key]: image })
-    run(seconds)
-    expect(readImages()).toEqual({ web: 'old', app: 'old' })
-    expect(read()).toMatchObject({ state: 'failed', reason: expect.stringMatching(reason) })
-    const [rollback, failed] = listStackHistory(shop.world, 'shop')
-    expect([rollback?.author, failed?.result]).toEqual(['', 'failed'])
-    expect(rollback?.changes[0]).toMatch(/^rollback to \d, because revision \d failed/)
-    run(200)
-    expect(listStackHistory(shop.world, 'shop')[0]?.number).toBe(rollback?.number)
-    expect(listTitles()).toEqual(Array(at + 1).fill(ROLLED_BACK))
-  }
-})
+])(
+  'the version "%s" is rolled back within %i s, once and with one message',
+  (image, seconds, reason) => {
+    for (const [at, key] of ['web', 'app'].entries()) {
+      deploy({ web: 'old', app: 'old', [key]: image })
+      run(seconds)
+      expect(readImages()).toEqual({ web: 'old', app: 'old' })
+      expect(read()).toMatchObject({ state: 'failed', reason: expect.stringMatching(reason) })
+      const [rollback, failed] = listStackHistory(shop.world, 'shop')
+      expect([rollback?.author, failed?.result]).toEqual(['', 'failed'])
+      expect(rollback?.changes[0]).toMatch(/^rollback to \d, because revision \d failed/)
+      run(200)
+      expect(listStackHistory(shop.world, 'shop')[0]?.number).toBe(rollback?.number)
+      expect(listTitles()).toEqual(Array(at + 1).fill(ROLLED_BACK))
+    }
+  },
+)
 
 test.each([1, 10, 25, 33])('a leader that begins after %i s rolls back too', (seconds) => {
   deploy({ web: 'old', app: 'error' })
@@ -245,7 +266,15 @@ test('two deployments in a row go back to the last one that was verified', () =>
 test.each([
   ['without safeguards', () => setSafeguards(false), {}, /no production settings/],
   ['on request', () => {}, { keepsFailed: ['shop_web'] }, /--no-rollback/],
-  ['if the site failed before', () => { isBroken = true; run(100) }, {}, /was failing before/],
+  [
+    'if the site failed before',
+    () => {
+      isBroken = true
+      run(100)
+    },
+    {},
+    /was failing before/,
+  ],
 ])('a failed deployment stays %s', (_, prepare, request, obstacle) => {
   prepare()
   deploy({ web: 'error', app: 'old' }, { request })
@@ -309,7 +338,9 @@ test.each([
   [100, 'passed'],
   [250, 'failed'],
 ])('a host that another service needs is down for %i s: it has %s, and stays', (seconds, state) => {
-  const spec = { task: { container: { image: 'old' }, placement: { constraints: ['node.id==n3'] } } }
+  const spec = {
+    task: { container: { image: 'old' }, placement: { constraints: ['node.id==n3'] } },
+  }
   deploy({ app: 'old' }, { spec })
   run(200)
   deploy({ web: 'new' })
@@ -378,9 +409,24 @@ test('good probes neither hide nor end the errors of rare visitors', () => {
 
 test('with 900 routes, each gets a probe about every five minutes', () => {
   const labelsOf = (at: number) =>
-    new Map(Array.from({ length: 100 }, (_, index) => [`${ROUTE_LABEL}.r${index}`, `s${at}-${index}.test:80`]))
+    new Map(
+      Array.from({ length: 100 }, (_, index) => [
+        `${ROUTE_LABEL}.r${index}`,
+        `s${at}-${index}.test:80`,
+      ]),
+    )
   for (let at = 0; at < 9; at++)
-    deploy({ [`s${at}`]: 'old' }, { spec: { annotations: { name: `shop_s${at}`, labels: new Map([[STACK_LABEL, 'shop'], ...labelsOf(at)]) } } })
+    deploy(
+      { [`s${at}`]: 'old' },
+      {
+        spec: {
+          annotations: {
+            name: `shop_s${at}`,
+            labels: new Map([[STACK_LABEL, 'shop'], ...labelsOf(at)]),
+          },
+        },
+      },
+    )
   run(10)
   expect(probes).toBeLessThanOrEqual(10 * PROBES_MAX)
   run(40)

@@ -116,39 +116,50 @@ beforeAll(async () => {
   const results = await Promise.all(sites.map((site) => deploy(site, 'old', '--detach')))
   for (const { exitCode, stderr } of results) expect(exitCode, stderr).toBe(0)
   for (const site of sites)
-    await vi.waitFor(async () => expect(await readVerification(site, 1)).toMatchObject({ State: 'passed' }), SLOW)
+    await vi.waitFor(
+      async () => expect(await readVerification(site, 1)).toMatchObject({ State: 'passed' }),
+      SLOW,
+    )
 }, TEST_MS)
 
 afterAll(() => cluster?.close())
 
-test('a version that crashes at once, after 20 s, or answers only 500 fails the command, and the old one serves', async () => {
-  const good = deploy(GOOD, 'new')
-  await deploy(DETACHED, 'failing', '--detach')
-  await Promise.all(
-    CASES.map(async ({ version, reason, ...site }) => {
-      const { exitCode, stdout, stderr } = await deploy(site, version)
+test(
+  'a version that crashes at once, after 20 s, or answers only 500 fails the command, and the old one serves',
+  async () => {
+    const good = deploy(GOOD, 'new')
+    await deploy(DETACHED, 'failing', '--detach')
+    await Promise.all(
+      CASES.map(async ({ version, reason, ...site }) => {
+        const { exitCode, stdout, stderr } = await deploy(site, version)
 
-      const said = `${site.name}\n${stdout}${stderr}`
-      expect.soft(exitCode, said).toBe(1)
-      expect.soft(stderr, said).toMatch(reason)
-      expect.soft(stderr, said).toContain(`${site.name}_app | version ${version} starts`)
-      expect.soft(stderr, said).toContain('revision 1 was restored')
-      expect.soft(await visit(site), said).toBe('old')
-    }),
-  )
+        const said = `${site.name}\n${stdout}${stderr}`
+        expect.soft(exitCode, said).toBe(1)
+        expect.soft(stderr, said).toMatch(reason)
+        expect.soft(stderr, said).toContain(`${site.name}_app | version ${version} starts`)
+        expect.soft(stderr, said).toContain('revision 1 was restored')
+        expect.soft(await visit(site), said).toBe('old')
+      }),
+    )
 
-  expect(await good).toMatchObject({ exitCode: 0, stdout: expect.stringMatching(/: verified/) })
-  expect(await visit(GOOD)).toBe('new')
-}, TEST_MS)
+    expect(await good).toMatchObject({ exitCode: 0, stdout: expect.stringMatching(/: verified/) })
+    expect(await visit(GOOD)).toBe('new')
+  },
+  TEST_MS,
+)
 
-test('the managers roll back without the command, and doctor and the audit log say so', async () => {
-  await expect
-    .poll(() => readVerification(DETACHED, 2), SLOW)
-    .toMatchObject({ State: 'failed', RestoredRevision: 1 })
-  await expect.poll(() => visit(DETACHED), SLOW).toBe('old')
+test(
+  'the managers roll back without the command, and doctor and the audit log say so',
+  async () => {
+    await expect
+      .poll(() => readVerification(DETACHED, 2), SLOW)
+      .toMatchObject({ State: 'failed', RestoredRevision: 1 })
+    await expect.poll(() => visit(DETACHED), SLOW).toBe('old')
 
-  expect(JSON.stringify(await tsswarm(cluster.host(1), ['doctor']))).toContain(
-    'the deployment of stack detached has failed, and was rolled back to revision 1',
-  )
-  expect(await mustTsswarm(cluster.host(1), 'audit')).toMatch(/roll back stack +detached/)
-}, TEST_MS)
+    expect(JSON.stringify(await tsswarm(cluster.host(1), ['doctor']))).toContain(
+      'the deployment of stack detached has failed, and was rolled back to revision 1',
+    )
+    expect(await mustTsswarm(cluster.host(1), 'audit')).toMatch(/roll back stack +detached/)
+  },
+  TEST_MS,
+)
