@@ -1,6 +1,7 @@
 /** Tests that the backups of a volume count only if they can be restored. */
 import { describe, expect, test } from 'vitest'
 import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
+import { emptyBackupRun, emptyBackupSchedule } from '../../proto/gen/backup-schedule.ts'
 import { type BackupFacts, emptyBackupFacts } from '../../proto/gen/backups.ts'
 import type { BackupSettings } from '../../proto/gen/specs.ts'
 import {
@@ -16,6 +17,7 @@ import { getCluster } from '../ca/ca.ts'
 import { getBackupSchedule, toRestoredSchedule } from '../model/backup-schedule.ts'
 import { judgeServices } from '../model/survival/survival.ts'
 import { listVolumeProblems } from '../model/volumes/problems.ts'
+import { Draft } from '../store/draft.ts'
 
 const KEEP = { last: 1, daily: 0, weekly: 0, monthly: 0 }
 const ELSEWHERE = { repository: '/other', passwordSecret: 'pw', credentialsSecret: '' }
@@ -181,6 +183,28 @@ test.each([
   swarm.pass(2 * HOUR_MS)
 
   expect(swarm.problems()).toMatch(later)
+})
+
+test.each([
+  [1, 'being set up'],
+  [2, 'not of the swarm'],
+])("the table says of the swarm's backup that runs after %i failures: %s", (failures, text) => {
+  const swarm = new Swarm()
+  swarm.pass(MINUTE_MS)
+  const runs = { run: emptyBackupRun, failed: emptyBackupRun }
+  const backupSchedule = {
+    ...emptyBackupSchedule,
+    ...runs,
+    failures,
+    settings: backupTo({ everyMs: DAY_MS }),
+  }
+  const draft = new Draft(swarm.view)
+  draft.apply([
+    { kind: 'update', table: 'clusters', object: { ...getCluster(swarm.view), backupSchedule } },
+  ])
+  const sight = { wallMs: swarm.wallMs, isScoped: false, seesSwarmBackups: true }
+
+  expect(judgeServices(draft.view, [swarm.service('db')], sight).Services[0]?.Backups).toBe(text)
 })
 
 describe('a check', () => {
