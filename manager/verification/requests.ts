@@ -108,7 +108,8 @@ function open(
   const known = new Set(listKeys(before, were))
   const isNew = (key: string): boolean => !known.has(key) || !!inherited?.newRoutes.includes(key)
   const undone = listRevisions(before, request.name)[1]?.verification
-  const isAftermath = !prior && undone?.state === 'failed' && now < undone.endedClusterMs + AFTERMATH_MS
+  const isAftermath =
+    !prior && undone?.state === 'failed' && now < undone.endedClusterMs + AFTERMATH_MS
   const usualMs = isGuarded || formerRevision > 0 ? WATCH_MS : 0
   return {
     ...emptyVerification,

@@ -107,7 +107,7 @@ function writeNginxImage(path: string): void {
 }
 
 beforeAll(async () => {
-  cluster = await openCluster(65, { hosts: 1, managers: 1 })
+  cluster = await openCluster(31, { hosts: 1, managers: 1 })
   const archive = join(cluster.state.place.folder, 'nginx.tar')
   writeNginxImage(archive)
   await mustTsswarm(cluster.host(1), 'image', 'load', '--input', archive)

@@ -22,8 +22,9 @@ import { ProblemShell } from '../../node/problems/problem-shell.ts'
 import { AutoscalerShell } from '../../node/usage/autoscaler-shell.ts'
 import { emptyCaller, emptyServiceCreate, type WriteRequest } from '../../proto/gen/control.ts'
 import { type Assignments, emptyAssignments } from '../../proto/gen/dispatcher.ts'
-import { emptyRouteFailure } from '../../proto/gen/objects.ts'
+import { emptyRouteFailure, emptyStack } from '../../proto/gen/objects.ts'
 import { decodeStoreEntry } from '../../proto/gen/store.ts'
+import { emptyVerification } from '../../proto/gen/verification.ts'
 import { emptySwarmVolume } from '../../proto/gen/volumes.ts'
 import { WALL_MS } from '../backend.ts'
 import { login, network, secret, service, storeWith, task } from '../build.ts'
@@ -96,6 +97,11 @@ async function newWorld(): Promise<TokenWorld> {
     },
     { kind: 'create', table: 'secrets', object: version(0) },
     { kind: 'create', table: 'secrets', object: version(1) },
+    {
+      kind: 'create',
+      table: 'stacks',
+      object: { ...emptyStack, id: 'new', verification: emptyVerification },
+    },
   ])
   return world
 }

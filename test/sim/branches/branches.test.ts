@@ -223,7 +223,7 @@ test('a quiet branch and a server that stays down cause no writes', () => {
 
   Object.assign(world, { isServerDown: true, checks: 0 })
   world.run(HOUR_MS)
-  expect(world.messages.slice(1)).toEqual(['failed: stack shop cannot follow branch main'])
+  expect(world.messages.slice(1)).toEqual(['failed: stack shop cannot follow branch HEAD'])
   expect(world.view.index - quiet, 'the trouble and its message').toBe(2)
   expect(world.checks).toBeLessThan(20)
   expect(describeBranch(world.branch).state).toBe('failing')
