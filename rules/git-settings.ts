@@ -6,7 +6,7 @@ import { DAY_MS, MINUTE_MS, SECOND_MS } from '../lib/clock.ts'
 import { cleanPath } from '../lib/compose/host-path.ts'
 import { refusal } from '../lib/errors.ts'
 import { type BranchSettings, emptyBranchSettings } from '../proto/gen/branches.ts'
-import { DEFAULT_BRANCH } from './default-branch.ts'
+import { DEFAULT_BRANCH } from './git/default-branch.ts'
 
 export const DEFAULT_BRANCH_SETTINGS: BranchSettings = {
   ...emptyBranchSettings,

@@ -3,7 +3,7 @@ import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { isCode, refusal, SwarmError } from '../../lib/errors.ts'
 import { type Json, textAt } from '../../lib/json/json.ts'
 import type { BranchJson } from '../../rules/api/following.ts'
-import { DEFAULT_BRANCH } from '../../rules/default-branch.ts'
+import { DEFAULT_BRANCH } from '../../rules/git/default-branch.ts'
 import type { Client } from '../client.ts'
 import type { Invocation } from '../command.ts'
 

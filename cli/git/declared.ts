@@ -2,7 +2,7 @@
 import { isEqual } from '../../lib/equal.ts'
 import { compact, type Json, type JsonObject } from '../../lib/json/json.ts'
 import type { BranchSettingsJson } from '../../rules/api/following.ts'
-import { DEFAULT_BRANCH, FORMER_DEFAULT_BRANCH } from '../../rules/default-branch.ts'
+import { DEFAULT_BRANCH, FORMER_DEFAULT_BRANCH } from '../../rules/git/default-branch.ts'
 import { DEFAULT_BRANCH_SETTINGS } from '../../rules/git-settings.ts'
 import type { Invocation } from '../command.ts'
 import { findBranch, formatSource } from './branches.ts'

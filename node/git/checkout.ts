@@ -6,7 +6,7 @@ import { chmod, mkdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { MIB } from '../../lib/amount.ts'
 import { messageOf, refusal, SwarmError } from '../../lib/errors.ts'
-import { DEFAULT_BRANCH } from '../../rules/default-branch.ts'
+import { DEFAULT_BRANCH } from '../../rules/git/default-branch.ts'
 import type { Git } from './git.ts'
 
 const FILES_MAX = 100_000

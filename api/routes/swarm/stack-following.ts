@@ -4,7 +4,7 @@ import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../../../manager/model/
 import { findBranch, toBranch } from '../../../manager/model/following/branches.ts'
 import type { View } from '../../../manager/store/view.ts'
 import type { BranchAction, BranchChange } from '../../../proto/gen/branches.ts'
-import { DEFAULT_BRANCH, FORMER_DEFAULT_BRANCH } from '../../../rules/default-branch.ts'
+import { DEFAULT_BRANCH, FORMER_DEFAULT_BRANCH } from '../../../rules/git/default-branch.ts'
 import { branchSettings, branchToJson } from '../../git/branch-json.ts'
 import { type Api, type Route, readView } from '../../route.ts'
 import { serve } from '../../serve.ts'
