@@ -17,7 +17,8 @@ async function start(): Promise<StackSwarm> {
   const production = { ...emptyProduction, isOn: true, statedVersion: CLUSTER_VERSION }
   const object = { ...defined(cluster, 'the cluster'), production }
   swarm.cli.backend.commit([{ kind: 'update', table: 'clusters', object }])
-  await swarm.deploy('services: { web: { image: "web:1" } }')
+  const first = await swarm.deploy('services: { web: { image: "web:1" } }')
+  expect(first.code, first.err).toBe(0)
   return swarm
 }
 
