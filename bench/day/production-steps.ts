@@ -60,7 +60,7 @@ async function disaster({ site, measure, check }: Day): Promise<void> {
   const backupMs = Date.now()
   const tallies = await measure('loss of all hosts', async () => {
     await site.run(
-      [...TABLES, 'uploads'].map((name) => `tsswarm volume backup shop_${name}`).join('\n'),
+      [...TABLES, 'dir.uploads'].map((name) => `tsswarm volume backup shop_${name}`).join('\n'),
     )
     await site.recover()
   })
