@@ -4,11 +4,8 @@ import { refusal } from '../../../lib/errors.ts'
 import { findNeeded } from '../../../manager/model/clean-up.ts'
 import { planRelease } from '../../../manager/volumes/release.ts'
 import { emptyVolumeSettings } from '../../../proto/gen/specs.ts'
-import {
-  emptyVolumeImport,
-  emptyVolumeRestore,
-  type VolumeChange,
-} from '../../../proto/gen/volumes.ts'
+import * as messages from '../../../proto/gen/volumes.ts'
+import { emptyVolumeRestore, type VolumeChange } from '../../../proto/gen/volumes.ts'
 import type { Host } from './host.ts'
 import { listData } from './ledger.ts'
 import { IS_OLD } from './old-daemon.ts'
@@ -139,7 +136,8 @@ function restore(operator: Operator): void {
 function fill(operator: Operator): void {
   const { draw } = operator
   const [nodeId, replace] = [draw('', '', pickNodeId(operator)), draw(true, true, true, false)]
-  change(operator, { kind: 'fill', fill: { ...emptyVolumeImport, nodeId, replace } })
+  // The released code lacks this message, so an import by its name would fail there.
+  change(operator, { kind: 'fill', fill: { ...messages.emptyVolumeImport, nodeId, replace } })
 }
 
 function adopt(operator: Operator): void {
