@@ -14,5 +14,7 @@ export const LONG_FILES: readonly string[] = [
   'previews',
   'kept-logs',
   'folders',
+  'succession',
+  'failed-deployments',
   'first-deployment',
 ].map((name) => `test/e2e/${name}.test.ts`)

@@ -1,7 +1,7 @@
 /** Says in words what a change of the production settings does to the swarm. */
 import { formatBytes } from '../../lib/amount.ts'
 import { getBackupSchedule } from '../../manager/model/backup-schedule.ts'
-import { getProduction } from '../../manager/model/production.ts'
+import { getProduction, hasSafeguards } from '../../manager/model/production.ts'
 import { getUpdateConfig } from '../../manager/model/update-status.ts'
 import { findVolume, nameOfNodeId, needsConversion } from '../../manager/model/volumes/homes.ts'
 import { getAskedBytes } from '../../manager/model/volumes/size.ts'
@@ -56,7 +56,10 @@ function describeSwarm(view: View, later: View, isScheduled: boolean): Lines {
       !isScheduled &&
         own &&
         `the swarm keeps its backups to ${own}, and adds one after each change`,
-      'a service without a volume or a host port starts its new task before it stops the old one',
+      hasSafeguards(later)
+        ? 'an update starts the new task first, unless that could harm data or needs a host port'
+        : 'a service without a volume or a host port starts its new task before it stops the old one',
+      hasSafeguards(later) && 'a failed deployment is rolled back, and a swapped volume needs a confirmation',
       !cluster?.spec?.waitsForVolumes && 'a task waits for its volume if the home is down',
     ],
     warnings: [

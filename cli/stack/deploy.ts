@@ -19,7 +19,7 @@ import {
   setAt,
   textAt,
 } from '../../lib/json/json.ts'
-import { runOrRefuse } from '../../lib/refusal-list.ts'
+import { runOrRefuse } from '../../lib/compose/faults/refusal-list.ts'
 import { locateError } from '../../lib/stack/locate-error.ts'
 import { fullNameOf, listBuilds } from '../../lib/stack/map-build.ts'
 import { mapFollowing } from '../../lib/stack/map-following.ts'

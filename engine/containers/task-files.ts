@@ -5,7 +5,7 @@
  */
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { HOST_GATEWAY, isGatewayLine } from '../../lib/docker/host-gateway.ts'
+import { HOST_GATEWAY, isGatewayLine } from '../../lib/docker/network-options.ts'
 import type { ContainerSpec } from '../../proto/gen/specs.ts'
 import type { NetworkAttachment } from '../runtime/host.ts'
 import { withDns } from './resolv-conf.ts'

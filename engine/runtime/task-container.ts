@@ -8,7 +8,7 @@
  */
 
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
-import { DOCKER_SOCKETS } from '../../lib/docker/sockets.ts'
+import { DOCKER_SOCKETS } from '../../lib/docker/defaults.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import type { ContainerSpec, Mount } from '../../proto/gen/specs.ts'

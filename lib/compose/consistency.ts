@@ -3,7 +3,7 @@
  * places agree. Services with an inactive profile are skipped.
  */
 
-import { mapOrRefuse, runOrRefuse } from '../refusal-list.ts'
+import { mapOrRefuse, runOrRefuse } from './faults/refusal-list.ts'
 import { findCycle } from './dependency-cycle.ts'
 import type { Json, JsonObject, Path } from './node.ts'
 

@@ -5,7 +5,7 @@
  */
 
 import { type ErrorOptions, SwarmError } from '../errors.ts'
-import { mapOrRefuse } from '../refusal-list.ts'
+import { mapOrRefuse } from './faults/refusal-list.ts'
 
 export type SourceLocation = { readonly file: string; readonly line: number }
 

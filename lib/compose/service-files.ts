@@ -2,7 +2,7 @@
  * Adds the variables from `env_file` and the labels from `label_file` to a service. Variables and
  * labels set in the Compose file itself take precedence.
  */
-import { mapOrRefuse } from '../refusal-list.ts'
+import { mapOrRefuse } from './faults/refusal-list.ts'
 import { parseDotenv, parseRawVariables } from './dotenv.ts'
 import { showPath } from './host-path.ts'
 import {

@@ -5,7 +5,7 @@
  */
 
 import { formatDuration } from '../amount.ts'
-import { mapOrRefuse } from '../refusal-list.ts'
+import { mapOrRefuse } from './faults/refusal-list.ts'
 import { findNanoseconds, findSize, splitCommand } from './amounts.ts'
 import { parseBoolean } from './interpolate.ts'
 import {

@@ -4,7 +4,7 @@
  */
 
 import { findAddress } from '../cidr.ts'
-import { mapOrRefuse } from '../refusal-list.ts'
+import { mapOrRefuse } from './faults/refusal-list.ts'
 import { entriesOf, findNode, findText, isNull, itemsOf, type Node, refuseNode } from './node.ts'
 
 const EXTERNAL_KEYS = new Set(['name', 'external'])

@@ -12,3 +12,5 @@ export const RESTART_DELAY_MS = 5_000
 export const DEFAULT_MONITOR_MS = 5_000
 /** The permissions of a secret's or config's file in a container. */
 export const DEFAULT_FILE_MODE = 0o444
+/** The paths where programs expect to find Docker's API socket. */
+export const DOCKER_SOCKETS: readonly string[] = ['/var/run/docker.sock', '/run/docker.sock']

@@ -10,7 +10,7 @@ import { BUILDKIT_HINT } from '../dockerfile/needs-buildkit.ts'
 import { isEqual } from '../equal.ts'
 import type { SwarmError } from '../errors.ts'
 import { at, type Json, listAt, objectAt, textAt, textsAt } from '../json/json.ts'
-import { mapOrRefuse } from '../refusal-list.ts'
+import { mapOrRefuse } from '../compose/faults/refusal-list.ts'
 import { readData } from './file-data.ts'
 import { note, type StackContext, toUlimits } from './mapping.ts'
 

@@ -13,7 +13,7 @@ import {
   textAt,
   textsAt,
 } from '../json/json.ts'
-import { mapOrRefuse } from '../refusal-list.ts'
+import { mapOrRefuse } from '../compose/faults/refusal-list.ts'
 import { stripStack } from './export-names.ts'
 import {
   nameOfObject,

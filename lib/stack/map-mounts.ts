@@ -2,7 +2,7 @@
 
 import { findSize } from '../compose/amounts.ts'
 import { STACK_LABEL } from '../docker/labels.ts'
-import { DOCKER_SOCKETS } from '../docker/sockets.ts'
+import { DOCKER_SOCKETS } from '../docker/defaults.ts'
 import {
   at,
   compact,
@@ -13,7 +13,7 @@ import {
   textAt,
   textsAt,
 } from '../json/json.ts'
-import { mapOrRefuse } from '../refusal-list.ts'
+import { mapOrRefuse } from '../compose/faults/refusal-list.ts'
 import {
   nameOfObject,
   note,

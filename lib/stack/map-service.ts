@@ -24,7 +24,7 @@ import {
   textAt,
   textsAt,
 } from '../json/json.ts'
-import { mapOrRefuse } from '../refusal-list.ts'
+import { mapOrRefuse } from '../compose/faults/refusal-list.ts'
 import { toEnvValue } from './env-templates.ts'
 import { isImplicitJob, mapDeploy, modeOf } from './map-deploy.ts'
 import { mapNetworkMode, mapNetworks, mapPorts } from './map-endpoint.ts'

@@ -6,7 +6,7 @@
  * The fields that every manager supports are listed in `test/released-specs.ts`. They make up the
  * base feature level, cluster version 2. A test fails if a field is listed neither here nor there.
  */
-import { isGatewayLine } from '../../lib/docker/host-gateway.ts'
+import { isGatewayLine } from '../../lib/docker/network-options.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { isObject } from '../../lib/json/json.ts'
 import type {

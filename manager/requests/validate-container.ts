@@ -4,7 +4,7 @@
  */
 
 import { findAddress } from '../../lib/cidr.ts'
-import { isGatewayLine } from '../../lib/docker/host-gateway.ts'
+import { isGatewayLine } from '../../lib/docker/network-options.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { ContainerSpec, TaskSpec, Ulimit } from '../../proto/gen/specs.ts'
 import { parseSeccompProfile } from '../../rules/seccomp-profile.ts'

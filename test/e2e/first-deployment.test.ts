@@ -60,7 +60,7 @@ function deploy(words: string, file = FILE): ReturnType<typeof tsswarm> {
 }
 
 beforeAll(async () => {
-  cluster = await openCluster(76, { hosts: 3, managers: 3 })
+  cluster = await openCluster(22, { hosts: 3, managers: 3 })
   const address = uplinkAddressOf(cluster.state.place.net)
   s3 = await startS3Server({ address })
   await once(hook.listen(HOOK_PORT, address), 'listening')

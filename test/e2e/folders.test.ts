@@ -19,7 +19,7 @@ let cluster: Cluster
 let project: string
 
 beforeAll(async () => {
-  cluster = await openCluster(74, { hosts: 3, managers: 3 })
+  cluster = await openCluster(20, { hosts: 3, managers: 3 })
   project = join(cluster.state.place.folder, 'project')
   chmodSync(cluster.state.place.folder, 0o755)
   await loadPostgres(cluster)

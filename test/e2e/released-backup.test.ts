@@ -89,7 +89,7 @@ test.each(releases)('a new host restores the swarm and the volume of %s', async 
 test.each(productions)(
   'a bare host restores the production swarm of %s from its recovery file',
   async (release) => {
-    const hosts = new BareHosts({ prefix: 'recovery', number: 231 }, ['a'], 'disk')
+    const hosts = new BareHosts({ prefix: 'recovery', number: 132 }, ['a'], 'disk')
     onTestFinished(() => hosts.close())
     const [archive] = await Promise.all([buildOwnArchive(), hosts.start()])
     const backups = join(release, 'production-backups.tar.xz')

@@ -98,7 +98,7 @@ async function update(name: string, version: string, script: string): Promise<st
 }
 
 beforeAll(async () => {
-  cluster = await openCluster(84, { hosts: 2, managers: 1 })
+  cluster = await openCluster(25, { hosts: 2, managers: 1 })
   const files = [
     ...[NGINX, ...listLibraries(NGINX)].map((file) =>
       imageFile(file.slice(1), readFileSync(file), 0o755),

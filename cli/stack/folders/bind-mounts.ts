@@ -19,7 +19,7 @@ import {
   textAt,
   textsAt,
 } from '../../../lib/json/json.ts'
-import { mapOrRefuse, runOrRefuse } from '../../../lib/refusal-list.ts'
+import { mapOrRefuse, runOrRefuse } from '../../../lib/compose/faults/refusal-list.ts'
 import type { StackObjects } from '../../../lib/stack/map-project.ts'
 import { applyAll, type StackContext, unlessEmpty } from '../../../lib/stack/mapping.ts'
 import type { VolumeStatus } from '../../../rules/api/volume-status.ts'

@@ -2,7 +2,7 @@
  * Judges a proxy that finds its backends through Docker's socket. The socket lists only the
  * containers of its own node, so a backend on another node gets no requests.
  */
-import { DOCKER_SOCKETS } from '../../../lib/docker/sockets.ts'
+import { DOCKER_SOCKETS } from '../../../lib/docker/defaults.ts'
 import type { Service } from '../../../proto/gen/objects.ts'
 import { isWanted } from '../../../proto/task-state.ts'
 import { listPorts } from '../networks.ts'

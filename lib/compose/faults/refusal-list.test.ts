@@ -1,6 +1,6 @@
 /** Tests that several refusals become one error of a limited size. */
 import { expect, test } from 'vitest'
-import { refusal, SwarmError } from './errors.ts'
+import { refusal, SwarmError } from '../../errors.ts'
 import { mapOrRefuse, runOrRefuse } from './refusal-list.ts'
 
 function half(number: number): number {

@@ -2,7 +2,7 @@
  * Runs checks that do not depend on each other, and reports all of their refusals in one error,
  * one on each line. The user can then fix everything at once. Calls may be nested.
  */
-import { SwarmError } from './errors.ts'
+import { SwarmError } from '../../errors.ts'
 
 /** The checks stop after this many refusals, so that a large input cannot cause a large error. */
 export const LISTED_MAX = 50

@@ -3,10 +3,10 @@
  * the next step needs a valid result. So the refused keys are left out, and the rest is loaded
  * again. A project that loads only in this way is never returned.
  */
-import { assert } from '../assert.ts'
-import { SwarmError } from '../errors.ts'
-import { joinRefusals, LISTED_MAX, listRefusals } from '../refusal-list.ts'
-import { entriesOf, KeyRefusal, type Node, newMap, newValue, type Path, withEntry } from './node.ts'
+import { assert } from '../../assert.ts'
+import { SwarmError } from '../../errors.ts'
+import { joinRefusals, LISTED_MAX, listRefusals } from './refusal-list.ts'
+import { entriesOf, KeyRefusal, type Node, newMap, newValue, type Path, withEntry } from '../node.ts'
 
 /** Each round gets one step further, and loading has about this many steps. */
 const ROUNDS_MAX = 8

@@ -1,7 +1,0 @@
-/** In place of an extra host's address, this word means the node that runs the container. */
-export const HOST_GATEWAY = 'host-gateway'
-
-/** Returns whether a line of `ContainerSpec.Hosts` has that word as its address. */
-export function isGatewayLine(line: string): boolean {
-  return line.split(/[ \t]/, 1)[0] === HOST_GATEWAY
-}
