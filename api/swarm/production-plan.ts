@@ -59,7 +59,8 @@ function describeSwarm(view: View, later: View, isScheduled: boolean): Lines {
       hasSafeguards(later)
         ? 'an update starts the new task first, unless that could harm data or needs a host port'
         : 'a service without a volume or a host port starts its new task before it stops the old one',
-      hasSafeguards(later) && 'a failed deployment is rolled back, and a swapped volume needs a confirmation',
+      hasSafeguards(later) &&
+        'a failed deployment is rolled back, and a swapped volume needs a confirmation',
       !cluster?.spec?.waitsForVolumes && 'a task waits for its volume if the home is down',
     ],
     warnings: [

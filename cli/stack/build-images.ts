@@ -9,11 +9,11 @@
 import { createHash } from 'node:crypto'
 import { statSync } from 'node:fs'
 import { resolve } from 'node:path'
+import { mapOrRefuse } from '../../lib/compose/faults/refusal-list.ts'
 import { formatFamiliar, parseReference } from '../../lib/docker/image-reference.ts'
 import { IMAGE, PLATFORMS } from '../../lib/docker/spec-paths.ts'
 import { isCode, messageOf, SwarmError } from '../../lib/errors.ts'
 import { at, type Json, parseJson, setAt, textAt } from '../../lib/json/json.ts'
-import { mapOrRefuse } from '../../lib/compose/faults/refusal-list.ts'
 import { fullNameOf, type ServiceBuild } from '../../lib/stack/map-build.ts'
 import { BUILD_LABEL, PLANNED_DIGEST, type StackContext } from '../../lib/stack/mapping.ts'
 import {

@@ -4,6 +4,7 @@
  * for all services to converge.
  */
 
+import { runOrRefuse } from '../../lib/compose/faults/refusal-list.ts'
 import { readProjectName } from '../../lib/compose/project.ts'
 import { FILES_LABEL, STACK_IMAGE_LABEL, STACK_LABEL } from '../../lib/docker/labels.ts'
 import { formatServiceName } from '../../lib/docker/names.ts'
@@ -19,7 +20,6 @@ import {
   setAt,
   textAt,
 } from '../../lib/json/json.ts'
-import { runOrRefuse } from '../../lib/compose/faults/refusal-list.ts'
 import { locateError } from '../../lib/stack/locate-error.ts'
 import { fullNameOf, listBuilds } from '../../lib/stack/map-build.ts'
 import { mapFollowing } from '../../lib/stack/map-following.ts'

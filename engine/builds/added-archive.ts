@@ -1,11 +1,12 @@
 /** Finds out whether a source of ADD is an archive, and what it contains. `copy.ts` unpacks it. */
-import { namesOf } from '../../lib/linux-paths.ts'
+
 import { randomUUID } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { isCode, refusal } from '../../lib/errors.ts'
+import { namesOf } from '../../lib/linux-paths.ts'
 import { decompress } from '../files/compression.ts'
-import {  } from '../files/open-in-root.ts'
+import {} from '../files/open-in-root.ts'
 import { sandboxed } from '../runtime/sandbox.ts'
 import { FILES_MS, type HostPrograms, isArchive } from './context.ts'
 import type { Entry, Source } from './sources.ts'

@@ -2,7 +2,7 @@
  * Copies files into an image for COPY and ADD. It follows Docker's rules for where they go, and for
  * what they may replace. `sources.ts` selects the files.
  */
-import { namesOf } from '../../lib/linux-paths.ts'
+
 import { randomUUID } from 'node:crypto'
 import {
   chmod,
@@ -22,9 +22,10 @@ import { basename, dirname, join } from 'node:path'
 import { FOLDER_MODE, type ModeChange } from '../../lib/dockerfile/file-mode.ts'
 import { joinPath } from '../../lib/dockerfile/settings.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
+import { namesOf } from '../../lib/linux-paths.ts'
 import { systemCodeOf } from '../../lib/system-error.ts'
 import { findInRoot } from '../containerd/rootfs.ts'
-import { checkPath, LINKS_MAX,  newDanglingLink, toRefusal } from '../files/open-in-root.ts'
+import { checkPath, LINKS_MAX, newDanglingLink, toRefusal } from '../files/open-in-root.ts'
 import { type Sandbox, sandboxed } from '../runtime/sandbox.ts'
 import { type AddedArchive, findArchive } from './added-archive.ts'
 import { CAPABILITY_FLAGS, FILES_MS, type HostPrograms } from './context.ts'

@@ -2,11 +2,12 @@
  * Removes the empty files and folders that the runtime created as mount points in a container's
  * root, such as /etc/hosts. Otherwise they would end up in images created from the container.
  */
-import { namesOf } from '../../lib/linux-paths.ts'
+
 import type { Stats } from 'node:fs'
 import { lstat, readdir, readlink, rm, rmdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { LINKS_MAX,  } from '../files/open-in-root.ts'
+import { namesOf } from '../../lib/linux-paths.ts'
+import { LINKS_MAX } from '../files/open-in-root.ts'
 
 /**
  * Removes empty mount points from a container's writable layer (`written`), unless they also exist

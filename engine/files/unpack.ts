@@ -3,7 +3,7 @@
  * that folder. Links are resolved as the container sees them (`open-in-root.ts`), so no file
  * outside the container can be written.
  */
-import { namesOf } from '../../lib/linux-paths.ts'
+
 import { constants } from 'node:fs'
 import {
   type FileHandle,
@@ -19,11 +19,11 @@ import {
 } from 'node:fs/promises'
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import { readTar, type TarEntry } from '../../lib/io/tar.ts'
+import { namesOf } from '../../lib/linux-paths.ts'
 import { systemCodeOf } from '../../lib/system-error.ts'
 import {
   entryOf,
   fdPathOf,
-  
   newDanglingLink,
   O_PATH,
   openInRoot,

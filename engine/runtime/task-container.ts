@@ -7,8 +7,8 @@
  * comma-separated names. These variables override those that the service sets.
  */
 
-import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { DOCKER_SOCKETS } from '../../lib/docker/defaults.ts'
+import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import type { ContainerSpec, Mount } from '../../proto/gen/specs.ts'

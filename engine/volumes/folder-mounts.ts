@@ -3,11 +3,12 @@
  * create a missing folder, so a missing subpath is created too. Containers can change the volume
  * meanwhile, so each step goes through an open folder.
  */
-import { namesOf } from '../../lib/linux-paths.ts'
+
 import { chmod, chown, type FileHandle, mkdir, opendir } from 'node:fs/promises'
 import { isCode } from '../../lib/errors.ts'
+import { namesOf } from '../../lib/linux-paths.ts'
 import { systemCodeOf } from '../../lib/system-error.ts'
-import { entryOf, fdPathOf,  } from '../files/open-in-root.ts'
+import { entryOf, fdPathOf } from '../files/open-in-root.ts'
 import { openWithin } from './open-within.ts'
 
 export type Owner = { readonly uid: number; readonly gid: number }

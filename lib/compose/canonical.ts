@@ -2,8 +2,9 @@
  * Expands short forms in a Compose file to long forms, such as `build: .` to a map with a context,
  * and fills in their defaults. The values have already been validated against the schema.
  */
-import { mapOrRefuse } from './faults/refusal-list.ts'
+
 import type { Budget } from './budget.ts'
+import { mapOrRefuse } from './faults/refusal-list.ts'
 import { namesToMap, toDependencies } from './merge.ts'
 import {
   findNode,

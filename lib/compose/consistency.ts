@@ -3,8 +3,8 @@
  * places agree. Services with an inactive profile are skipped.
  */
 
-import { mapOrRefuse, runOrRefuse } from './faults/refusal-list.ts'
 import { findCycle } from './dependency-cycle.ts'
+import { mapOrRefuse, runOrRefuse } from './faults/refusal-list.ts'
 import type { Json, JsonObject, Path } from './node.ts'
 
 export type CheckContext = {

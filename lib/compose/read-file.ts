@@ -5,8 +5,8 @@
 
 import { SwarmError } from '../errors.ts'
 import { decodeText } from '../text-file.ts'
-import { withoutKey } from './faults/all-faults.ts'
 import { type Budget, FILE_BYTES_MAX } from './budget.ts'
+import { withoutKey } from './faults/all-faults.ts'
 import { showPath } from './host-path.ts'
 import type { Node, Path } from './node.ts'
 import { parseYaml } from './parse-yaml.ts'

@@ -2,8 +2,9 @@
  * Adds the variables from `env_file` and the labels from `label_file` to a service. Variables and
  * labels set in the Compose file itself take precedence.
  */
-import { mapOrRefuse } from './faults/refusal-list.ts'
+
 import { parseDotenv, parseRawVariables } from './dotenv.ts'
+import { mapOrRefuse } from './faults/refusal-list.ts'
 import { showPath } from './host-path.ts'
 import {
   findNode,

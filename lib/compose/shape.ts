@@ -5,8 +5,8 @@
  */
 
 import { formatDuration } from '../amount.ts'
-import { mapOrRefuse } from './faults/refusal-list.ts'
 import { findNanoseconds, findSize, splitCommand } from './amounts.ts'
+import { mapOrRefuse } from './faults/refusal-list.ts'
 import { parseBoolean } from './interpolate.ts'
 import {
   entriesOf,

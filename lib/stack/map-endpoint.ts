@@ -1,5 +1,6 @@
 /** Converts the networks and the published ports of a Compose service to the API's format. */
 
+import { mapOrRefuse } from '../compose/faults/refusal-list.ts'
 import { formatServiceName } from '../docker/names.ts'
 import { INTERFACE_NAME_OPTION } from '../docker/network-options.ts'
 import { NETWORKS } from '../docker/spec-paths.ts'
@@ -13,7 +14,6 @@ import {
   textAt,
   textsAt,
 } from '../json/json.ts'
-import { mapOrRefuse } from '../compose/faults/refusal-list.ts'
 import { stripStack } from './export-names.ts'
 import {
   nameOfObject,

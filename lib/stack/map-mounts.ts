@@ -1,8 +1,9 @@
 /** Converts the volumes and the tmpfs mounts of a Compose service to the API's format. */
 
 import { findSize } from '../compose/amounts.ts'
-import { STACK_LABEL } from '../docker/labels.ts'
+import { mapOrRefuse } from '../compose/faults/refusal-list.ts'
 import { DOCKER_SOCKETS } from '../docker/defaults.ts'
+import { STACK_LABEL } from '../docker/labels.ts'
 import {
   at,
   compact,
@@ -13,7 +14,6 @@ import {
   textAt,
   textsAt,
 } from '../json/json.ts'
-import { mapOrRefuse } from '../compose/faults/refusal-list.ts'
 import {
   nameOfObject,
   note,

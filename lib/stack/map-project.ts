@@ -3,13 +3,13 @@
  * External objects are only referenced, not created.
  */
 
+import { mapOrRefuse, runOrRefuse } from '../compose/faults/refusal-list.ts'
 import type { Project } from '../compose/project.ts'
 import { STACK_LABEL } from '../docker/labels.ts'
 import { CONFIG_BYTES_MAX, SECRET_BYTES_MAX } from '../docker/limits.ts'
 import { formatServiceName } from '../docker/names.ts'
 import { SwarmError } from '../errors.ts'
 import { at, compact, type Json, type JsonObject, listAt, objectAt, textAt } from '../json/json.ts'
-import { mapOrRefuse, runOrRefuse } from '../compose/faults/refusal-list.ts'
 import { readData } from './file-data.ts'
 import { imageOf, listBuildOnlySecrets } from './map-build.ts'
 import { listAwaited } from './map-deploy.ts'

@@ -6,6 +6,7 @@
  * - It refuses the key with an error that gives the line number.
  */
 
+import { mapOrRefuse } from '../compose/faults/refusal-list.ts'
 import { chooseCapabilities } from '../docker/capability-lists.ts'
 import { STACK_IMAGE_LABEL, STACK_LABEL } from '../docker/labels.ts'
 import { formatServiceName, SERVICE_NAME } from '../docker/names.ts'
@@ -24,7 +25,6 @@ import {
   textAt,
   textsAt,
 } from '../json/json.ts'
-import { mapOrRefuse } from '../compose/faults/refusal-list.ts'
 import { toEnvValue } from './env-templates.ts'
 import { isImplicitJob, mapDeploy, modeOf } from './map-deploy.ts'
 import { mapNetworkMode, mapNetworks, mapPorts } from './map-endpoint.ts'

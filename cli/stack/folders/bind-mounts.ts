@@ -4,6 +4,7 @@
  * as configs or in an image. A bind mount stays only where a node may have data in it.
  */
 import { existsSync, statSync } from 'node:fs'
+import { mapOrRefuse, runOrRefuse } from '../../../lib/compose/faults/refusal-list.ts'
 import { AUTOSCALE_LABEL } from '../../../lib/docker/autoscale-label.ts'
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { CONTAINER, PLACEMENT } from '../../../lib/docker/spec-paths.ts'
@@ -19,11 +20,10 @@ import {
   textAt,
   textsAt,
 } from '../../../lib/json/json.ts'
-import { mapOrRefuse, runOrRefuse } from '../../../lib/compose/faults/refusal-list.ts'
+import { findSubpath } from '../../../lib/linux-paths.ts'
 import type { StackObjects } from '../../../lib/stack/map-project.ts'
 import { applyAll, type StackContext, unlessEmpty } from '../../../lib/stack/mapping.ts'
 import type { VolumeStatus } from '../../../rules/api/volume-status.ts'
-import { findSubpath } from '../../../lib/linux-paths.ts'
 import type { Client } from '../../client.ts'
 import { listDeployed } from '../deployed-specs.ts'
 import { type Bind, findDeployedSpec, listBinds, listTargets, MOUNTS, wasSent } from './binds.ts'

@@ -1,15 +1,15 @@
 /** Finds the bind mounts whose source is on the client's machine, such as `./app.conf`. */
 import { homedir } from 'node:os'
 import { posix } from 'node:path'
+import { mapOrRefuse } from '../../../lib/compose/faults/refusal-list.ts'
 import { findNode, itemsOf } from '../../../lib/compose/node.ts'
 import { FILES_LABEL } from '../../../lib/docker/labels.ts'
 import { CONTAINER } from '../../../lib/docker/spec-paths.ts'
 import type { SwarmError } from '../../../lib/errors.ts'
 import { at, type Json, listAt, textAt } from '../../../lib/json/json.ts'
-import { mapOrRefuse } from '../../../lib/compose/faults/refusal-list.ts'
+import { findSubpath } from '../../../lib/linux-paths.ts'
 import { findServiceKey, note, type StackContext } from '../../../lib/stack/mapping.ts'
 import { locateFile } from '../../../rules/file-target.ts'
-import { findSubpath } from '../../../lib/linux-paths.ts'
 import { withSlashes } from '../../local-files.ts'
 import { isWithin } from './read-source.ts'
 

@@ -5,8 +5,16 @@
  */
 import { assert } from '../../assert.ts'
 import { SwarmError } from '../../errors.ts'
+import {
+  entriesOf,
+  KeyRefusal,
+  type Node,
+  newMap,
+  newValue,
+  type Path,
+  withEntry,
+} from '../node.ts'
 import { joinRefusals, LISTED_MAX, listRefusals } from './refusal-list.ts'
-import { entriesOf, KeyRefusal, type Node, newMap, newValue, type Path, withEntry } from '../node.ts'
 
 /** Each round gets one step further, and loading has about this many steps. */
 const ROUNDS_MAX = 8

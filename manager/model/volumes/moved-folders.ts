@@ -3,8 +3,8 @@
  * file and the earlier revisions still name the folder, whose data is old by now.
  */
 import { FOLDER_LABEL, STACK_LABEL } from '../../../lib/docker/labels.ts'
-import { emptyMount, type Mount, type ServiceSpec } from '../../../proto/gen/specs.ts'
 import { findSubpath } from '../../../lib/linux-paths.ts'
+import { emptyMount, type Mount, type ServiceSpec } from '../../../proto/gen/specs.ts'
 import type { View } from '../../store/view.ts'
 
 export function withMovedFolders(
