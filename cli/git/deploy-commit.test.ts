@@ -155,12 +155,16 @@ test('files and links within the repository work, also above the Compose file', 
 })
 
 test('a folder for data is not mounted from the checkout, although the swarm has one node', async () => {
-  const { deploy } = await setUp({
+  const { swarm, deploy } = await setUp({
     'compose.yaml': withWeb('volumes: ["./data:/data"]'),
-    'data/a.db': 'x',
+    'data/.gitkeep': '',
   })
 
-  await expect(deploy()).rejects.toThrow('looks like data')
+  await deploy()
+
+  expect(swarm.getService('web').spec?.task?.container?.mounts).toMatchObject([
+    { type: 'volume', source: 'shop_dir.data' },
+  ])
 })
 
 test('a commit can neither run a credential helper nor change what is followed', async () => {
