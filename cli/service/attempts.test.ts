@@ -145,6 +145,13 @@ describe('the wait for a service', () => {
     ])
   })
 
+  test.each(['set up', 'moved', 'backed up'])('waits while a volume is being %s', (step) => {
+    const err = `no suitable node (volume data is being ${step})`
+    const waiting = task({ state: 'pending', err })
+
+    expect(endsOf(play(service(), times(300, () => [waiting])))).toEqual([])
+  })
+
   test('fails if an update completed without running tasks', () => {
     const completed = service({ Condition: 'none' }, { State: 'completed' })
     const failed = task({ state: 'failed', desired: 'shutdown', err: CRASH })

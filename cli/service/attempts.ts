@@ -21,6 +21,9 @@ const SUCCESSOR_TIMEOUT_MS = 1_500
  */
 const STUCK_TIMEOUT_MS = 30_000
 
+/** An operation on a volume ends by itself, and takes as long as its data needs. */
+const VOLUME_AT_WORK = /^no suitable node \(volume \S+ is (?:being|switching) [\w ]+\)$/
+
 type Failures = {
   readonly ids: ReadonlySet<string>
   readonly error: string
@@ -165,7 +168,7 @@ function isStuck(task: Json): boolean {
   // A pending task with the desired state `ready` is not stuck. It is just waiting for the previous
   // task in its slot to end.
   const isWaiting = state === 'preparing' || (state === 'pending' && desiredOf(task) !== 'ready')
-  return isWaiting && isWanted(task) && errorOf(task) !== ''
+  return isWaiting && isWanted(task) && errorOf(task) !== '' && !VOLUME_AT_WORK.test(errorOf(task))
 }
 
 /** Whether the task has ended and will not be started again. */

@@ -32,6 +32,9 @@ const FLUSHER = `syscall(${process.arch === 'arm64' ? 167 : 157}, 57, 1, 0, 0, 0
 const NO_DELAY = `$process = syscall(434, $ARGV[0] + 0, 0); opendir D, "/proc/$ARGV[0]/fd";
 open S, "<&=", syscall(438, $process, $_ + 0, 0) and setsockopt S, 6, 1, 1 for readdir D`
 
+/** Each process takes 1,024 of the kernel's AIO events, and several may start at once. */
+const AIO_EVENTS_SPARE = 16_384
+
 export class StorageDaemon {
   readonly path: string
 
@@ -50,6 +53,7 @@ export class StorageDaemon {
   async start(host: Commands, options: readonly Option[]): Promise<void> {
     const { path } = this
     await mkdir(dirname(path), { recursive: true, mode: 0o700 })
+    await reserveAio(host)
     const argv = [
       ...['perl', '-e', FLUSHER, PROGRAM, '--daemonize', '--pidfile', `${path}.pid`],
       ...['--chardev', `socket,id=qmp,server=on,wait=off,path=${path.replaceAll(',', ',,')}.qmp`],
@@ -116,6 +120,14 @@ export class StorageDaemon {
     const pid = Number.parseInt(readKernelFile(`${this.path}.pid`), 10)
     return readKernelFile(`/proc/${pid}/cmdline`).includes(`${this.path}.pid`) ? pid : undefined
   }
+}
+
+/** The kernel's default suffices for about 30 mirrors. If it cannot be raised, QEMU names the cause. */
+async function reserveAio(host: Commands): Promise<void> {
+  const read = (name: string): number => Number(readKernelFile(`/proc/sys/fs/${name}`))
+  const wanted = read('aio-nr') + AIO_EVENTS_SPARE
+  if (wanted > read('aio-max-nr'))
+    await host.run(['sh', '-c', 'echo "$0" >/proc/sys/fs/aio-max-nr', String(2 * wanted)])
 }
 
 /** Returns whether the installed program has version 7.2 or later, and was built with FUSE. */
