@@ -96,3 +96,13 @@ test("the dashboard's editor is refused too, and its plan names the volumes", as
   expect(await post('deploy')).toMatchObject({ reason: 'leaves-volume' })
   expect(await post('deploy', { LeaveVolumes: ['shop_pgdata'] })).toMatchObject({ Revision: 2 })
 })
+
+test('a renamed folder is refused', async () => {
+  const swarm = await startProduction({})
+  await deployAs(swarm, fileOf('./uploads:/d'), 'shop')
+
+  const { err } = await deployAs(swarm, fileOf('./media:/d'), 'shop')
+
+  expect(err).toContain('for shop_dir.media, which lacks what the service has written')
+  expect(getSource(swarm)).toBe('shop_dir.uploads')
+})

@@ -28,6 +28,10 @@ export async function changeStack(
   const reply = await send()
   if (!flags.has('json')) printChanges(reply, world.print)
   printNotes(world, reply)
+  if (isRollback && reply.Changes.every(({ Action }) => Action === 'none'))
+    world.warn(
+      `note: that version runs already: to go further back, see 'tsswarm stack history ${reply.Name}', and add --revision`,
+    )
   const services = reply.Changes.filter(
     (change) => change.Kind === 'service' && change.Action !== 'remove',
   )

@@ -24,7 +24,7 @@ const SERVICE: readonly Row[] = [
   ['user u', 'user', 'u'],
   ['group-add g', 'group_add', ['g']],
   ['workdir /w', 'working_dir', '/w'],
-  ['hostname h', 'hostname', 'h'],
+  ['hostname h.example.com', 'hostname', 'h.example.com'],
   ['read-only', 'read_only', true],
   ['tty', 'tty', true],
   ['interactive', 'stdin_open', true],

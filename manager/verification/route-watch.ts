@@ -3,6 +3,7 @@
  * deployment is verified (docs/failed-deployments.md). It uses the probes and the routers' counts.
  * `node/usage/route-prober.ts` sends the probes. Times are from the monotonic clock, unless named.
  */
+import { hasSafeguards } from '../model/production.ts'
 import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import { isEqual } from '../../lib/equal.ts'
 import type { Service } from '../../proto/gen/objects.ts'
@@ -51,6 +52,8 @@ type Memory = {
   /** The last error of a probe, until enough probes have succeeded. */
   error: string
   goodRun: number
+  /** The path at which a probe has found a page, or ''. */
+  pagePath: string
   /** Since when all probes have failed, and since when visitors have got too many errors. */
   probesFailWallMs: number | undefined
   visitsFailWallMs: number | undefined
@@ -88,7 +91,7 @@ export class RouteWatch {
       if (path === undefined || memory.isProbing || nowMs - memory.sentMs < everyMs) return []
       // A service without a running task has a problem of its own, or is only starting.
       if (!hasRunningTask(view, service)) return []
-      const probe = { serviceId: service.id, route: getRouteKey(route), path, error: '' }
+      const probe = { serviceId: service.id, route: getRouteKey(route), path, error: '', isMissing: false }
       return { probe, memory, isDeployed }
     })
     due.sort((a, b) => +b.isDeployed - +a.isDeployed || a.memory.sentMs - b.memory.sentMs || 0)
@@ -115,11 +118,13 @@ export class RouteWatch {
       // A new leader knows only from the store that the route has been failing.
       const isKnown = memory.answeredMs < 0 && service.routeFailure?.routes.includes(route)
       memory.answeredMs = monotonicMs
-      memory.goodRun = result.error === '' ? memory.goodRun + 1 : 0
+      const isDeployed = deployed.has(findStackName(service) ?? '')
+      const error = result.error || findLostPage(memory, result, isDeployed && hasSafeguards(view))
+      memory.goodRun = error === '' ? memory.goodRun + 1 : 0
       memory.probesFailWallMs =
-        result.error === '' ? undefined : (memory.probesFailWallMs ?? (isKnown ? 0 : wallMs))
-      if (result.error !== '' || memory.goodRun >= GOOD_MIN) memory.error = limitText(result.error)
-      return deployed.has(findStackName(service) ?? '') ? [] : [result]
+        error === '' ? undefined : (memory.probesFailWallMs ?? (isKnown ? 0 : wallMs))
+      if (error !== '' || memory.goodRun >= GOOD_MIN) memory.error = limitText(error)
+      return isDeployed ? [] : [result]
     })
   }
 
@@ -180,6 +185,14 @@ type Watched = {
   readonly memory: Memory
 }
 
+/** Many APIs have no home page, so a 404 is an error only if a deployment has brought it. */
+function findLostPage(memory: Memory, { path, isMissing }: RouteProbe, counts: boolean): string {
+  if (isMissing && counts && memory.pagePath === path)
+    return `GET ${path} got the status 404, and found a page before`
+  memory.pagePath = isMissing ? '' : path
+  return ''
+}
+
 function findTrouble(
   memory: Memory,
   { blamedFromWallMs }: Verification,
@@ -225,6 +238,7 @@ function newMemory(): Memory {
     answeredMs: -Infinity,
     error: '',
     goodRun: 0,
+    pagePath: '',
     probesFailWallMs: undefined,
     visitsFailWallMs: undefined,
     servedWallMs: 0,

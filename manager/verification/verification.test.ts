@@ -1,7 +1,7 @@
 /**
  * Tests the way from a deployment to its verdict, its rollback and its messages, with the real
  * handlers and control loops. An image's name says what its tasks do: `crash` fails after 3 s,
- * `dying` after 20 s, and `error` answers each probe with 500.
+ * `dying` after 20 s, and `error` answers each probe with 500. `blank` answers 404.
  */
 import { beforeEach, expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
@@ -121,6 +121,7 @@ function run(seconds: number): void {
     const results = sent.map((each) => ({
       ...each,
       error: fails ? 'GET / got the status 500' : '',
+      isMissing: listRunning().some((task) => imageOf(task).startsWith('blank')),
     }))
     judge.addProbes(routes.probed(world.view, { sent, results }, time))
     for (const deployment of routes.judge(world.view, true, time))
@@ -438,4 +439,16 @@ test('with 900 routes, each gets a probe about every five minutes', () => {
     count += sent.length
   }
   expect(count).toBe(2 * 901)
+})
+
+test('a home page that a deployment loses fails it, but a site without one can be deployed', () => {
+  deploy({ web: 'blank', app: 'old' })
+  run(120)
+  expect([readImages()['web'], read()?.reason]).toEqual(['old', expect.stringContaining('404')])
+
+  deploy({ web: 'blank', app: 'old' }, { request: { keepsFailed: ['shop_web', 'shop_app'] } })
+  run(180)
+  deploy({ web: 'blank2', app: 'old' })
+  run(120)
+  expect([readImages()['web'], read()?.state]).toEqual(['blank2', 'passed'])
 })

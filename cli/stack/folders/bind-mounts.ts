@@ -221,7 +221,7 @@ function decide(bind: Bind, around: Surroundings, { project, stack }: StackConte
 function checkLarge(large: LargeSource, reason: string, { hasSafeguards }: Swarm): void {
   if (hasSafeguards === undefined)
     throw large.refuse(
-      `${reason}, so it must be added to the image, which needs upgraded managers and the right to build: use a Dockerfile and a registry`,
+      `${reason}, so it must be added to the image, and either your token may not build or the managers are too old: use a Dockerfile and a registry`,
     )
   const outer = listAt(large.spec, ...MOUNTS).find((each) =>
     findSubpath(large.target, textAt(each, 'Target')),

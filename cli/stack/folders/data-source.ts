@@ -80,17 +80,16 @@ export function looksLikeData(
   const [first] = writers
   if (first === undefined) return false
   if (glance === 'unreadable') return true
-  if (glance === 'missing') return !wasSent && !isNamedLikeFile(first.source)
+  const isAll = (pattern: RegExp): boolean => writers.every(({ target }) => pattern.test(target))
+  if (glance === 'missing') return !wasSent && !isAll(READ_TARGET) && !isNamedLikeFile(first.source)
   const files = glance.entries.filter(({ stats }) => !stats.isDirectory())
   const bytes = files.reduce((sum, { stats }) => sum + Number(stats.size), 0)
   // In an image, such a file would take writes and lose them.
   if (hasDataFiles(glance) || (isFile(glance) && bytes > BYTES_MAX)) return true
-  if (wasSent) return false
-  const isAll = (pattern: RegExp): boolean => writers.every(({ target }) => pattern.test(target))
+  if (wasSent || isAll(READ_TARGET)) return false
   const isWaiting = files.every((each) => each.stats.size === 0n || isPlaceholder(each))
   if (isFile(glance)) return isWaiting && !isAll(SETTINGS_TARGET)
   if (isWaiting) return true
-  if (isAll(READ_TARGET)) return false
   if (writers.some(isNamedLikeData)) return true
   if (isAll(SETTINGS_TARGET)) return false
   return !isOwnWork(glance, project) || files.length > ENTRIES_MAX || bytes > BYTES_MAX

@@ -117,7 +117,7 @@ async function describeChange(
   const what =
     state === 'changed'
       ? `warning: ${shown} has changed since its upload`
-      : `note: ${shown} has files that were not uploaded`
+      : `${Imported ? 'note' : 'warning'}: ${shown} has files that were not uploaded`
   return `${what}, and volume ${name} stays as it is: if the services only read the folder, add :ro; to replace their data with it, run 'tsswarm volume import --replace ${name} ${shown}'`
 }
 

@@ -104,6 +104,7 @@ test.each<readonly [string, Files, string, number]>([
     `${nameOfVolume('shop', '~/no-such-photos')}:/x`,
     0,
   ],
+  ['./dist:/usr/share/nginx/html', {}, 'tmpfs:/usr/share/nginx/html:ro', 0],
   ['./certs:/x:ro', {}, 'tmpfs:/x:ro', 0],
 ])('%s is mounted as expected (case %#)', async (mount, files, expected, count) => {
   await start(files)

@@ -62,12 +62,14 @@ export function listSwaps({ before, after }: Views, stack: string): readonly Swa
 /** Returns nothing for a volume that has data already, such as a restored copy. */
 function describeSuccessor(view: View, stack: string, use: Use): string | undefined {
   if (!use.isMovable || findDeclaration(use.service, use)?.external) return undefined
-  if (!existsAnywhere(view, use.name)) return 'which is new and empty'
   const volume = findVolume(view, use.name)
-  // A renamed folder would bring back the files that the project had on its first day.
+  const isNew = !existsAnywhere(view, use.name)
   const isUploaded =
     volume?.users.length === 0 && volume.outcomes.some(({ kind }) => kind === 'import')
-  if (isUploaded && use.isFolder) return 'which has only uploaded files'
+  // A renamed folder would bring back the files that the project had on its first day.
+  if (use.isFolder && (isNew || isUploaded))
+    return 'which lacks what the service has written (keep the former path, even if that folder is gone)'
+  if (isNew) return 'which is new and empty'
   const users = listUserServices(view, volume ? [volume] : [])
   if (users.some((user) => findStackName(user) !== stack))
     return 'which is in use outside the stack'

@@ -50,24 +50,25 @@ export async function probeRoutes(
     } catch {
       return []
     }
-    const error = await ask(socket, task.address, planned.route, probe.path)
-    return [{ ...probe, error: error && `GET ${probe.path} ${error}` }]
+    const answer = await ask(socket, task.address, planned.route, probe.path)
+    const isGood = typeof answer === 'number' && (answer < 500 || answer === NOT_IMPLEMENTED)
+    const symptom = typeof answer === 'number' ? `got the status ${answer}` : answer
+    return [{ ...probe, error: isGood ? '' : `GET ${probe.path} ${symptom}`, isMissing: answer === 404 }]
   }
   return (await Promise.all(probes.map(send))).flat()
 }
 
-/** Returns what went wrong, or ''. */
-function ask(socket: Socket, address: string, route: Route, asked: string): Promise<string> {
+/** Returns the status, or says why there is none. */
+function ask(socket: Socket, address: string, route: Route, asked: string): Promise<number | string> {
   return new Promise((resolve) => {
     const timer = setTimeout(() => end(`got no answer in ${ANSWER_MS / 1_000} s`), ANSWER_MS)
-    const end = (error: string): void => {
+    const end = (result: number | string): void => {
       clearTimeout(timer)
       setTimeout(() => socket.destroy(), BODY_MS).unref()
-      resolve(error)
+      resolve(result)
     }
     const fail = (): void => end('got no answer')
-    const answer = (status = 0): void =>
-      end(status < 500 || status === NOT_IMPLEMENTED ? '' : `got the status ${status}`)
+    const answer = (status = 0): void => end(status)
     socket.on('error', fail).on('close', fail)
     socket.write(formatProbeLine(address), () => {
       try {
