@@ -1,4 +1,5 @@
 /** Says what a stack's remembered routes and stored variables mean for a deployment. */
+
 import { ROUTE_PORT_LABEL } from '../../lib/docker/route-labels.ts'
 import { findBranch, isDue } from '../../manager/model/following/branches.ts'
 import { findPreview } from '../../manager/model/stack-settings/previews.ts'
@@ -12,6 +13,7 @@ import type { StackDeploy } from '../../proto/gen/control.ts'
 import type { EnvResult } from '../../rules/api/stack-settings.ts'
 import type { PlanJson } from '../../rules/api/stacks.ts'
 import { getRouteName } from '../../rules/routes/parse-route.ts'
+import { describeFormerData } from './former-data-notes.ts'
 import { describePreview } from './preview-notes.ts'
 
 /** Returns a note for each route. It leaves the options out, because they can hold passwords. */
@@ -35,13 +37,24 @@ export function withSettingsNotes<T extends PlanJson>(
 ): T {
   const { name, envRevision } = request
   const preview = describePreview(before, after, request)
+  const former = describeFormerData(before, after, name)
   const ignores =
     envRevision === undefined && readSettings(after, name).revisions[0]?.variables[0] !== undefined
   const warning = `stack ${name} has stored variables, and this client has not used them: upgrade it, or deploy with "tsswarm stack deploy"`
   return {
     ...reply,
-    Notes: [...listRouteNotes(after, name), ...(reply.Notes ?? []), ...preview.Notes],
-    Warnings: [...(ignores ? [warning] : []), ...(reply.Warnings ?? []), ...preview.Warnings],
+    Notes: [
+      ...listRouteNotes(after, name),
+      ...(reply.Notes ?? []),
+      ...former.Notes,
+      ...preview.Notes,
+    ],
+    Warnings: [
+      ...(ignores ? [warning] : []),
+      ...(reply.Warnings ?? []),
+      ...former.Warnings,
+      ...preview.Warnings,
+    ],
   }
 }
 

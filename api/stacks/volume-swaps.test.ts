@@ -106,3 +106,16 @@ test('a renamed folder is refused', async () => {
   expect(err).toContain('for shop_dir.media, which lacks what the service has written')
   expect(getSource(swarm)).toBe('shop_dir.uploads')
 })
+
+test.each([
+  ['pg_data:/d', true],
+  ['pgdata:/d', false],
+  ['pgdata:/d, pg_data:/e', false],
+])('after stack rm, %s gets a warning: %s', async (mounts, isWarned) => {
+  const swarm = await start()
+  await swarm.cli.run('stack', 'rm', 'shop')
+
+  const { err } = await deployAs(swarm, fileOf(mounts), 'shop')
+
+  expect(err.includes('no longer mounts its data in shop_pgdata')).toBe(isWarned)
+})

@@ -2,7 +2,7 @@
  * `tsswarm stack deploy --atomic`: if any service fails, the whole deployment is rolled back. A
  * newly created stack is removed.
  */
-import { messageOf, SwarmError } from '../../lib/errors.ts'
+import { isCode, messageOf, SwarmError } from '../../lib/errors.ts'
 import type { StackChanges } from '../../rules/api/stacks.ts'
 import type { Invocation } from '../command.ts'
 import { usageError } from '../usage-error.ts'
@@ -37,7 +37,8 @@ export async function deployAtomically(
     const former = reply?.FormerRevision ?? 0
     const reached = reply?.Revision ?? 0
     // If nothing was deployed or no service changed, there is nothing to roll back.
-    if (reached === former || error instanceof RolledBackError) throw error
+    if (reached === former || error instanceof RolledBackError || isCode(error, 'cancelled'))
+      throw error
     const reason = messageOf(error)
     try {
       if (former === 0) {

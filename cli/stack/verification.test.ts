@@ -5,7 +5,7 @@ import { CLUSTER_VERSION } from '../../manager/model/cluster-version.ts'
 import { listRevisions } from '../../manager/model/stacks.ts'
 import { emptyProduction } from '../../proto/gen/production.ts'
 import { emptyRouteTrouble } from '../../proto/gen/verification.ts'
-import type { CliResult } from '../../test/cli-world.ts'
+import { type CliResult, runCli } from '../../test/cli-world.ts'
 import { StackSwarm } from '../../test/stack-swarm.ts'
 
 const FAILED = 'the deployment of stack shop has failed: route shop.test fails: no luck'
@@ -102,3 +102,23 @@ test('--atomic rolls back what the managers keep', async () => {
   expect([code, readImage(swarm)]).toEqual([1, 'web:1'])
   expect(err).toContain('the previous state was restored')
 })
+
+test.each([[[]], [['--atomic']]])(
+  'Ctrl-C during the watch is no success, and undoes nothing (%j)',
+  async (flags) => {
+    const swarm = await start()
+    swarm.write({ 'compose.yaml': 'services: { web: { image: "web:2" } }' })
+    const file = ['--resolve-image', 'never', '--file', swarm.pathOf('compose.yaml')]
+
+    const { code, err } = await runCli(
+      swarm.cli.host,
+      ['stack', 'deploy', ...file, ...flags, 'shop'],
+      {
+        onSleep: (interrupt) => interrupt(),
+      },
+    )
+
+    expect([code, readImage(swarm)]).toEqual([1, 'web:2'])
+    expect(err).toContain('stack shop is not verified yet')
+  },
+)

@@ -13,7 +13,7 @@ import type { World } from '../command.ts'
 import { newDisplay, UNAVAILABLE_MAX_MS } from '../service/wait.ts'
 import { escapeLine } from '../text/control-characters.ts'
 import { readTaskLines } from './last-lines.ts'
-import { CONTINUING, waitForStack } from './wait-for-stack.ts'
+import { waitForStack } from './wait-for-stack.ts'
 
 const POLL_MS = 500
 /** After a service has failed, the command waits this long for the managers to agree. */
@@ -55,7 +55,7 @@ export async function waitForDeployment(
     // The wait below meets an error of this one again.
     poll(world, look, over.signal, isUndone).then((last) => last && over.abort()),
   ])
-  if (watched.status === 'fulfilled' && watched.value.isInterrupted) return
+  if (watched.status === 'fulfilled' && watched.value.isInterrupted) throw newUnverified(reply)
   const untilMs = watched.status === 'rejected' ? world.nowMs() + VERDICT_MS : Infinity
   const isQuiet = options.isQuiet || watched.status === 'rejected'
   const last = await awaitEnd(world, look, {
@@ -63,7 +63,7 @@ export async function waitForDeployment(
     isQuiet,
     endMs: Math.min(endMs, untilMs),
   })
-  if (last === 'interrupted' && watched.status === 'fulfilled') return world.print(CONTINUING)
+  if (last === 'interrupted' && watched.status === 'fulfilled') throw newUnverified(reply)
   const verification = last === 'interrupted' ? undefined : last
   if (verification?.State === 'failed') {
     const seen = watched.status === 'rejected' && !isUndone(verification) && watched.reason
@@ -84,6 +84,14 @@ export async function waitForDeployment(
     ? '\nthe managers go on watching the deployment, and roll it back if it fails'
     : ''
   throw new SwarmError('failed-precondition', reason + note)
+}
+
+/** A script must not go on as if the new version worked. */
+function newUnverified({ Name }: StackChanges): SwarmError {
+  return new SwarmError(
+    'cancelled',
+    `stack ${Name} is not verified yet: the managers go on watching it, and 'tsswarm stack history ${Name}' shows the result`,
+  )
 }
 
 async function awaitEnd(

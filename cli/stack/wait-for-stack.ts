@@ -30,7 +30,7 @@ type Options = {
   readonly isOverruled?: () => Promise<boolean>
 }
 
-export const CONTINUING = 'Operation continuing in background.'
+const CONTINUING = 'Operation continuing in background.'
 
 type Change = Pick<ChangeJson, 'ID' | 'Name' | 'Action'>
 

@@ -3,7 +3,7 @@ import { createReadStream, readFileSync } from 'node:fs'
 import { readlink } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { formatBytes } from '../../lib/amount.ts'
-import { messageOf, refusal } from '../../lib/errors.ts'
+import { isCode, messageOf, refusal } from '../../lib/errors.ts'
 import { checkAtRest, checkUnchanged } from '../../lib/io/folder-at-rest.ts'
 import {
   countFileBytes,
@@ -100,7 +100,11 @@ export async function sendUpload(
   } catch (error) {
     // The node would wait a minute for an upload that has not begun.
     await given.client.ask('POST /volumes/:name/cancel', { name, body: {} }).catch(() => undefined)
-    throw error
+    if (!isCode(error, 'unavailable') && !isCode(error, 'cancelled')) throw error
+    throw refusal(
+      `the upload has lost its node (${messageOf(error)}), and volume ${name} got none of the files: run the command again`,
+      'unavailable',
+    )
   } finally {
     progress.end()
   }
@@ -164,10 +168,9 @@ function describeFailure(error: unknown, shown: string): unknown {
   return code.startsWith('E') ? refusal(`${shown} cannot be read: ${messageOf(error)}`) : error
 }
 
+type Pieces = AsyncIterable<Uint8Array> | Iterable<Uint8Array>
 type Progress = {
-  readonly count: (
-    data: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
-  ) => AsyncIterable<Uint8Array>
+  readonly count: (data: Pieces) => AsyncIterable<Uint8Array>
   readonly end: () => void
 }
 
@@ -179,18 +182,24 @@ export function newProgress(
   const total = listings.reduce((sum, each) => sum + countFileBytes(each), 0)
   const show = flags.has('quiet') || flags.has('json') ? () => undefined : newDisplay(world)
   const everyMs = canRedraw(world) ? PROGRESS_MS.terminal : PROGRESS_MS.plain
-  let [bytes, shownMs] = [0, world.nowMs()]
+  const filesMax = listings.reduce((sum, { entries }) => sum + entries.length, 0)
+  let [bytes, files, shownMs] = [0, 0, world.nowMs()]
   show(new Map([[title, `${title}: ${formatBytes(total)}`]]))
-  return {
-    async *count(data) {
-      for await (const piece of data) {
-        bytes += piece.length
-        if (world.nowMs() - shownMs >= everyMs) {
-          shownMs = world.nowMs()
-          show(new Map([[title, `${title}: ${formatBytes(bytes)} of ${formatBytes(total)}`]]))
-        }
-        yield piece
+  async function* count(data: Pieces): AsyncGenerator<Uint8Array> {
+    for await (const piece of data) {
+      bytes += piece.length
+      if (world.nowMs() - shownMs >= everyMs) {
+        shownMs = world.nowMs()
+        const done = `${formatBytes(bytes)} of ${formatBytes(total)}, ${files} of ${filesMax} files`
+        show(new Map([[title, `${title}: ${done}`]]))
       }
+      yield piece
+    }
+  }
+  return {
+    count: (data) => {
+      files = Math.min(files + 1, filesMax)
+      return count(data)
     },
     end: () => show(new Map()),
   }

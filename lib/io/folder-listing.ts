@@ -25,7 +25,8 @@ export async function listFolder(
 ): Promise<FolderListing> {
   const path = await realpath(given)
   const read = async (name: string): Promise<FolderEntry> => {
-    if (name.includes('\uFFFD')) throw refusal(`the name of ${join(given, name)} is not UTF-8: rename the file`)
+    if (name.includes('\uFFFD'))
+      throw refusal(`the name of ${join(given, name)} is not UTF-8: rename the file`)
     return { name, stats: await lstat(join(path, name), { bigint: true }) }
   }
   const entries = [await read('')]

@@ -3,7 +3,7 @@
  * deployment is verified (docs/failed-deployments.md). It uses the probes and the routers' counts.
  * `node/usage/route-prober.ts` sends the probes. Times are from the monotonic clock, unless named.
  */
-import { hasSafeguards } from '../model/production.ts'
+
 import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import { isEqual } from '../../lib/equal.ts'
 import type { Service } from '../../proto/gen/objects.ts'
@@ -18,6 +18,7 @@ import { getRouteKey } from '../../rules/routes/route.ts'
 import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../model/cluster-version.ts'
 import { limitText } from '../model/following/state.ts'
 import { listServices } from '../model/history/verification.ts'
+import { hasSafeguards } from '../model/production.ts'
 import type { CheckedCount } from '../model/routes/route-counts.ts'
 import { listRoutedServices } from '../model/routes/routes.ts'
 import { findProbePath, listWatchedRoutes } from '../model/routes/watched-routes.ts'
@@ -91,7 +92,13 @@ export class RouteWatch {
       if (path === undefined || memory.isProbing || nowMs - memory.sentMs < everyMs) return []
       // A service without a running task has a problem of its own, or is only starting.
       if (!hasRunningTask(view, service)) return []
-      const probe = { serviceId: service.id, route: getRouteKey(route), path, error: '', isMissing: false }
+      const probe = {
+        serviceId: service.id,
+        route: getRouteKey(route),
+        path,
+        error: '',
+        isMissing: false,
+      }
       return { probe, memory, isDeployed }
     })
     due.sort((a, b) => +b.isDeployed - +a.isDeployed || a.memory.sentMs - b.memory.sentMs || 0)

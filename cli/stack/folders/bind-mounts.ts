@@ -46,8 +46,8 @@ type Swarm = {
   readonly volumes: ReadonlyMap<string, VolumeStatus>
   /** The reply of `/info`, if the daemon runs on the client's machine. */
   readonly local: Json
-  /** Undefined if the managers are too old to know them, or if the caller may not ask. */
-  readonly hasSafeguards: boolean | undefined
+  /** It matters only with `local`, and is false without it. */
+  readonly hasSafeguards: boolean
 }
 
 type Outcome = {
@@ -105,7 +105,7 @@ export async function withProjectFiles(
       }).flat(),
   )
   const fresh = volumes.find(({ status }) => status === undefined)
-  if (fresh !== undefined)
+  if (fresh !== undefined && !isPreview)
     warn(
       `note: the data of these folders lives in the swarm from now on, and no deployment overwrites it: get it out with 'tsswarm volume look ${fresh.name} -o FILE.tar'`,
     )
@@ -125,14 +125,15 @@ async function readSwarm(client: Client, { stack, repository }: StackContext): P
   const unlessHidden = (error: unknown): undefined => {
     if (!isCode(error, 'not-found') && !isCode(error, 'permission-denied')) throw error
   }
+  const isLocal = client.isLocal && repository === undefined
   const [deployed, volumes = [], local, production] = await Promise.all([
     listDeployed(client, stack),
     client.ask('GET /volumes', {}).catch(unlessHidden),
-    client.isLocal && repository === undefined ? client.get('/info') : undefined,
-    client.ask('GET /production', {}).catch(unlessHidden),
+    isLocal ? client.get('/info') : undefined,
+    isLocal ? client.ask('GET /production', {}).catch(unlessHidden) : undefined,
   ])
   const byName = new Map(volumes.map((each) => [each.Name, each]))
-  return { deployed, volumes: byName, local, hasSafeguards: production?.Safeguards }
+  return { deployed, volumes: byName, local, hasSafeguards: production?.Safeguards === true }
 }
 
 /** The managers mount the volume in place of a folder that `volume import` has moved. */
@@ -196,7 +197,7 @@ function decide(bind: Bind, around: Surroundings, { project, stack }: StackConte
   }
   if ('reason' in found && found.kind === 'large') {
     const large = { ...bind, isFolder: statSync(source).isDirectory(), hidden }
-    checkLarge(large, found.reason, swarm)
+    checkLarge(large, found.reason)
     sayReadOnly()
     return { mounts: [...toImageMounts(large, stack), ...inner], large }
   }
@@ -218,11 +219,7 @@ function decide(bind: Bind, around: Surroundings, { project, stack }: StackConte
   }
 }
 
-function checkLarge(large: LargeSource, reason: string, { hasSafeguards }: Swarm): void {
-  if (hasSafeguards === undefined)
-    throw large.refuse(
-      `${reason}, so it must be added to the image, and either your token may not build or the managers are too old: use a Dockerfile and a registry`,
-    )
+function checkLarge(large: LargeSource, reason: string): void {
   const outer = listAt(large.spec, ...MOUNTS).find((each) =>
     findSubpath(large.target, textAt(each, 'Target')),
   )

@@ -7,7 +7,7 @@
 import { createHash } from 'node:crypto'
 import { FILES_LABEL, STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { IMAGE, PLATFORMS } from '../../../lib/docker/spec-paths.ts'
-import { messageOf } from '../../../lib/errors.ts'
+import { isCode, messageOf } from '../../../lib/errors.ts'
 import { type FolderListing, listFolder } from '../../../lib/io/folder-listing.ts'
 import { joinPieces, type TarWriter, writeTar } from '../../../lib/io/tar.ts'
 import { at, type Json, objectAt, setAt, textAt } from '../../../lib/json/json.ts'
@@ -124,6 +124,17 @@ async function build(
   const { tag, pack, listings } = files
   const stack = textAt(spec, 'Labels', STACK_LABEL)
   const query = new URLSearchParams({ t: tag, forcerm: '1', q: '1', stack })
+  const production = await given.client.ask('GET /production', {}).catch((error: unknown) => {
+    if (isCode(error, 'not-found')) return undefined
+    if (!isCode(error, 'permission-denied')) throw error
+    throw refuse(
+      'is too large for configs, and your token may not add it to the image: use a Dockerfile and a registry',
+    )
+  })
+  if (production?.Safeguards === undefined)
+    throw refuse(
+      'is too large for configs, and only an upgraded swarm can add it to the image: run tsswarm upgrade',
+    )
   const progress = newProgress(given, `${shown}: adding to image ${tag}`, listings)
   const context = writeTar((writer) =>
     pack({ add: (entry, data = []) => writer.add(entry, progress.count(data)) }),

@@ -1,4 +1,6 @@
 /** Uploads a folder into its volume before the first deployment, and never again. */
+import { existsSync, lstatSync } from 'node:fs'
+import { dirname } from 'node:path'
 import { PLACEMENT } from '../../../lib/docker/spec-paths.ts'
 import { isCode, messageOf, SwarmError } from '../../../lib/errors.ts'
 import { listFolder } from '../../../lib/io/folder-listing.ts'
@@ -46,6 +48,8 @@ export async function planUpload(
     throw first.refuse(
       `has no files here, and its upload has failed: deploy from the computer that has them, or give them up with 'tsswarm volume forget ${name}'`,
     )
+  if (glance === 'missing' && isBehindBrokenLink(source))
+    throw first.refuse('is behind a broken link: mount its disk, or remove the link to begin empty')
   if (glance === 'missing' && !binds.some(mayCreate))
     throw first.refuse('does not exist: create the folder, or set bind.create_host_path')
   if (isBare(glance) || isPreview) {
@@ -99,6 +103,13 @@ export async function uploadFolders(
       )
     }
   }
+}
+
+function isBehindBrokenLink(path: string): boolean {
+  if (existsSync(path) || path === dirname(path)) return false
+  return (
+    lstatSync(path, { throwIfNoEntry: false }) !== undefined || isBehindBrokenLink(dirname(path))
+  )
 }
 
 function isUnfilled({ State, Nodes, Outcomes }: VolumeStatus): boolean {

@@ -271,6 +271,15 @@ test.each([':ro', ''])(
   },
 )
 
+test('a link to a disk that is not mounted does not become an empty volume', async () => {
+  await start()
+  symlinkSync('/no/such/disk', swarm.pathOf('disk'))
+
+  expect((await deploy({ web: './disk/data:/d' })).err).toContain(
+    './disk/data is behind a broken link',
+  )
+})
+
 test('one error names every mount that is refused', async () => {
   await start({ 'db/postmaster.pid': '1' })
   const { err } = await deploy({
@@ -297,6 +306,7 @@ test('a stack stays on the volume into which a folder of a host was moved', asyn
 
   expect([moved.code, mountsOf()], moved.err).toEqual([0, expected])
   expect((await deploy(mounts)).out).toContain('nothing has changed')
+  expect((await deploy(mounts)).err).toContain('the folder /srv/data is kept in volume shop_data')
   await run('stack', 'rollback', '--detach', '--revision', '1', 'shop')
   expect(mountsOf()).toEqual(expected)
 })

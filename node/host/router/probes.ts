@@ -53,13 +53,20 @@ export async function probeRoutes(
     const answer = await ask(socket, task.address, planned.route, probe.path)
     const isGood = typeof answer === 'number' && (answer < 500 || answer === NOT_IMPLEMENTED)
     const symptom = typeof answer === 'number' ? `got the status ${answer}` : answer
-    return [{ ...probe, error: isGood ? '' : `GET ${probe.path} ${symptom}`, isMissing: answer === 404 }]
+    return [
+      { ...probe, error: isGood ? '' : `GET ${probe.path} ${symptom}`, isMissing: answer === 404 },
+    ]
   }
   return (await Promise.all(probes.map(send))).flat()
 }
 
 /** Returns the status, or says why there is none. */
-function ask(socket: Socket, address: string, route: Route, asked: string): Promise<number | string> {
+function ask(
+  socket: Socket,
+  address: string,
+  route: Route,
+  asked: string,
+): Promise<number | string> {
   return new Promise((resolve) => {
     const timer = setTimeout(() => end(`got no answer in ${ANSWER_MS / 1_000} s`), ANSWER_MS)
     const end = (result: number | string): void => {
