@@ -4,6 +4,7 @@
  */
 import { expect, test } from 'vitest'
 import { MINUTE_MS } from '../../../lib/clock.ts'
+import { listRevisions } from '../../../manager/model/stacks.ts'
 import { MIGRATE_WITHIN_MS } from '../../../manager/model/succession/succession.ts'
 import { getState } from '../../../manager/model/task.ts'
 import { isUnderWay } from '../../../manager/model/update-status.ts'
@@ -50,6 +51,11 @@ class Site {
 
   get service(): Service | undefined {
     return [...this.operator.view.services.list()][0]
+  }
+
+  /** The managers roll a failed deployment back. */
+  get hasNewestVersion(): boolean {
+    return this.service?.spec?.task?.container?.image === `web:${this.#version}`
   }
 
   get tasks(): readonly Task[] {
@@ -108,7 +114,8 @@ test.each([1, 2, 3, 4, 5, 6])('no version takes over before it listens (seed %i)
     const exitsMs = listensMs === NEVER ? draw(0, 20_000, NEVER) : NEVER
     site.deploy({ ...GOOD, listensMs, exitsMs }, { killsDaemon: draw(true, false) })
 
-    expect(site.service?.updateStatus?.state === 'completed').toBe(listensMs !== NEVER)
+    expect(site.hasNewestVersion).toBe(listensMs !== NEVER)
+    expect(site.service?.updateStatus?.state).toBe('completed')
     expect(site).toMatchObject({ outageMs: 0, hasServedEarly: false })
   }
 })
@@ -118,7 +125,9 @@ test('a version that never listens fails its update, which says why', () => {
 
   site.deploy({ ...GOOD, listensMs: NEVER })
 
-  expect(site.service?.updateStatus?.message).toContain('did not listen on TCP port 3000 within 5m')
+  const [, failed] = listRevisions(site.operator.view, STACK)
+  expect(failed?.verification?.reason).toContain('did not listen on TCP port 3000 within 5m')
+  expect(site.hasNewestVersion).toBe(false)
 })
 
 // The last times fall between the last regular look and the deployment.
