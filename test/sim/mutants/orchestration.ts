@@ -86,8 +86,8 @@ export const orchestrationMutants: readonly Mutant[] = [
       'const remembered = new Set<string>()\nexport function newRestartReconciler(): Reconcile {\n  remembered.clear()\n',
     also: [
       {
-        search: '  return [lost, createTask(successor)]\n',
-        replacement: '  remembered.add(successor.id)\n  return [lost, createTask(successor)]\n',
+        search: '  return [lost, createTask(',
+        replacement: '  remembered.add(successor.id)\n  return [lost, createTask(',
       },
       {
         search: 'Math.max(freeMs, held.startAfterMs)',
