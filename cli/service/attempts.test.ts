@@ -149,7 +149,14 @@ describe('the wait for a service', () => {
     const err = `no suitable node (volume data is being ${step})`
     const waiting = task({ state: 'pending', err })
 
-    expect(endsOf(play(service(), times(300, () => [waiting])))).toEqual([])
+    expect(
+      endsOf(
+        play(
+          service(),
+          times(300, () => [waiting]),
+        ),
+      ),
+    ).toEqual([])
   })
 
   test('fails if an update completed without running tasks', () => {
