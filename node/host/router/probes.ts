@@ -20,6 +20,8 @@ const ANSWER_MS = 10_000
 const BODY_MS = 1_000
 /** This status only says that the task does not know GET. */
 const NOT_IMPLEMENTED = 501
+/** A route may set these headers, but HTTP/2 forbids them. A probe does not need them. */
+const CONNECTION_HEADERS = ['keep-alive', 'proxy-connection', 'http2-settings']
 
 type Headers = Readonly<Record<string, string>>
 
@@ -78,21 +80,17 @@ function ask(
     const answer = (status = 0): void => end(status)
     socket.on('error', fail).on('close', fail)
     socket.write(formatProbeLine(address), () => {
-      try {
-        get(socket, route, asked, { answer, fail })
-      } catch {
-        fail()
-      }
+      get(socket, route, asked, { answer, fail }).catch(fail)
     })
   })
 }
 
-function get(
+async function get(
   socket: Socket,
   route: Route,
   asked: string,
   { answer, fail }: { readonly answer: (status?: number) => void; readonly fail: () => void },
-): void {
+): Promise<void> {
   const prefix = route.stripPrefixes.find((each) => asked.startsWith(each))
   const path = prefix === undefined ? asked : asked.slice(prefix.length).replace(/^\/?/, '/')
   const { host = '', ...headers } = listHeaders(route, prefix)
@@ -119,9 +117,9 @@ function get(
     // The router does not verify a task's certificate either.
     const options = { socket, rejectUnauthorized: false, ALPNProtocols: ['h2', 'http/1.1'] }
     const secure = connectTls({ ...options, servername: getHost(route) }).on('error', fail)
-    secure.on('secureConnect', () =>
-      (secure.alpnProtocol === 'h2' ? getOverHttp2 : getOverHttp1)(secure),
-    )
+    await once(secure, 'secureConnect')
+    if (secure.alpnProtocol === 'h2') getOverHttp2(secure)
+    else getOverHttp1(secure)
   }
 }
 
@@ -139,7 +137,11 @@ function listHeaders(route: Route, prefix: string | undefined): Headers {
     'x-forwarded-prefix': prefix ?? '',
     ...Object.fromEntries(route.requestHeaders),
   }
-  return Object.fromEntries(Object.entries(all).filter(([, value]) => value !== ''))
+  return Object.fromEntries(
+    Object.entries(all).filter(
+      ([name, value]) => value !== '' && !CONNECTION_HEADERS.includes(name),
+    ),
+  )
 }
 
 function getHost({ host }: Route): string {
