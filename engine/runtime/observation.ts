@@ -1,4 +1,4 @@
-/** What a runtime sees when it looks at a running task. `agent/observations.ts` decides when to look. */
+/** A runtime reports a task's open ports and its use of volumes with these types. `agent/observations.ts` schedules the checks. */
 import type { Task } from '../../proto/gen/objects.ts'
 
 export type Look = {

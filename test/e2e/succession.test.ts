@@ -77,6 +77,7 @@ async function visitDuring(
         longestMs = Math.max(longestMs, performance.now() - startMs)
       }),
     )
+    // This sets the rate of visits. The loop ends when `act` does.
     await sleep(250)
   }
   await acting

@@ -90,7 +90,7 @@ function placeOf({ target, isFolder }: LargeSource): string {
   return isFolder ? `/.tsswarm-files/${hash}` : target
 }
 
-/** What another mount hides keeps only its folder, which is that mount's place. */
+/** Lists the files to copy. It leaves out `.git` and the files that other mounts cover, but keeps their mount points. */
 async function listSource({ source, hidden, refuse }: LargeSource): Promise<FolderListing> {
   const listing = await listFolder(source).catch((error: unknown) => {
     throw refuse(`cannot be read (${messageOf(error)})`)

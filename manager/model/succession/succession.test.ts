@@ -1,4 +1,4 @@
-/** Tests what a new task is told about the one before it. */
+/** Tests that a replacement task inherits the old task's ports, and when it gets a deadline to listen on them. */
 import { expect, test } from 'vitest'
 import { emptyTaskStatus, emptyUpdateStatus, type Task } from '../../../proto/gen/objects.ts'
 import { emptyProduction } from '../../../proto/gen/production.ts'
