@@ -116,6 +116,20 @@ test.each<[string, Task, 'down' | 'ready', readonly Entry[], string | undefined]
     ],
     undefined,
   ],
+  [
+    'and ends although its node is back',
+    kept({ lostClusterMs: 5 }),
+    'ready',
+    [{ atMs: 3_000, tasks: [made(), kept({ ...ended, lostClusterMs: 5 })] }],
+    'D4',
+  ],
+  [
+    'and ends with its canary, whose promotion keeps the replacement',
+    kept({ lostClusterMs: 5, canary: true }),
+    'ready',
+    [{ atMs: 3_000, tasks: [made(), kept({ ...ended, lostClusterMs: 5 })] }],
+    undefined,
+  ],
   ['and forgotten', kept({ lostClusterMs: 5 }), 'ready', [{ atMs: 67_000, tasks: [] }], 'D4'],
 ])('a task is replaced %s', (_name, first, state, entries, rule) => {
   const problems = play(first, state, entries)

@@ -106,6 +106,8 @@ function* checkReturn({ before, after }: Step, was: Task, is: Task): Iterable<st
   }
   const service = after.services.get(is.serviceId)
   if (is.desiredState !== 'shutdown' || service === undefined || stateOf(is) !== 'running') return
+  // When a canary ends, only those of its tasks stay that serve at that moment.
+  if (was.canary && !is.canary) return
   const mayReturn = mayBeKept(before, service, was) && mayBeKept(after, service, was)
   if (!mayReturn || !slot.some(isKeptFor) || mustFollow({ before, after }, was)) return
   if (after.nodes.get(is.nodeId)?.status?.state === 'ready')
