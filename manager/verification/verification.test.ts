@@ -5,6 +5,7 @@
  */
 import { beforeEach, expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
+import { CANARY_LABEL } from '../../lib/docker/canary-label.ts'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { ROUTE_LABEL } from '../../lib/docker/route-labels.ts'
 import { emptyRouteVerdict, emptyStackDeploy, type StackDeploy } from '../../proto/gen/control.ts'
@@ -373,6 +374,38 @@ test('a rollback leaves a migration and an upgraded database, and says so', () =
   expect(listNotices().at(-1)?.text).toMatch(/job shop_migrate has run.*shop_db keeps its new/s)
   const [job] = shop.world.view.services.by('name', 'shop_migrate')
   expect(job?.jobStatus?.iteration).toBe(2)
+})
+
+test('a rollback leaves a database that is still converting its files', () => {
+  deploy({ db: 'v1' })
+  run(60)
+  deploy({ app: 'crash', db: 'hang' })
+  run(30)
+  expect(readImages()).toMatchObject({ app: 'old', db: 'hang' })
+})
+
+test('crashes of the old version during a canary do not count against the new one', () => {
+  shop.deploy('new', { labels: { [CANARY_LABEL]: '50%' } })
+  for (const _ of [1, 2]) {
+    run(15)
+    const stable = listRunning().find((task) => task.serviceId === shop.web.id && !task.canary)
+    shop.world.report(defined(stable, 'the stable task').id, 'failed', { error: 'exit 1' })
+  }
+  run(15)
+  shop.promote()
+  run(60)
+  expect([read()?.state, readImages()['web']]).toEqual(['passed', 'new'])
+})
+
+test("a short watch outlasts the visitors' errors from before the new task ran", () => {
+  deploy({ web: 'new' }, { spec: { update: { monitorMs: 10_000 } } })
+  visitors = 100
+  while (!listRunning().some((task) => imageOf(task) === 'new')) run(1)
+  // The routers' counts arrive a little late.
+  run(2)
+  visitors = undefined
+  run(40)
+  expect([read()?.state, readImages()['web']]).toEqual(['passed', 'new'])
 })
 
 test('a database that does not start is rolled back itself', () => {

@@ -124,8 +124,11 @@ function newFailure(at: Moment, service: Service, run: Deployment, what: string)
 
 /** Returns the tasks that the deployment created and that have failed, oldest first. */
 export function listFailures({ view }: Moment, { id }: Service, run: Deployment): readonly Task[] {
+  // The old version still gets new tasks during a canary, and while the service waits for others.
+  const version = run.specVersions.get(id) ?? 0
   return [...view.tasks.by('service', id)]
-    .filter((task) => task.createdClusterMs >= run.deployedClusterMs && isOwnFailure(task))
+    .filter((task) => task.createdClusterMs >= run.deployedClusterMs && task.specVersion >= version)
+    .filter(isOwnFailure)
     .sort((left, right) => left.endedClusterMs - right.endedClusterMs)
 }
 

@@ -9,6 +9,7 @@ import { hasSafeguards } from '../production.ts'
 import { listRevisions, listStackServices } from '../stacks.ts'
 import { getState } from '../task.ts'
 import { findDatabaseAt } from '../volumes/databases.ts'
+import { isOwnFailure } from './result.ts'
 
 export type Undo = {
   /** The state in which to roll back. Its target revision has the specs to restore. */
@@ -51,7 +52,10 @@ function isUpgraded(view: View, service: Service, target: Stack): boolean {
     former.task?.container?.image !== container.image &&
     container.mounts.some((mount) => !mount.readOnly && findDatabaseAt(container, mount.target)) &&
     [...view.tasks.by('service', service.id)].some(
-      (task) => getState(task) === 'running' && isSameProgram(task, service),
+      (task) =>
+        (getState(task) === 'starting' || task.runningClusterMs > 0) &&
+        !isOwnFailure(task) &&
+        isSameProgram(task, service),
     )
   )
 }

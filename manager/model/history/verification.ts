@@ -23,6 +23,8 @@ import type { Moment } from './result.ts'
 const PATIENCE_MS = 3 * MINUTE_MS
 /** A failure is fresh for this long. Later, only what still fails counts against the revision. */
 export const FRESH_MS: number = 10 * MINUTE_MS
+/** The errors of visitors are reported for this long after they have ended. */
+const ECHO_MS = 15 * SECOND_MS
 const TASKS_MAX = 3
 
 export type Failure = {
@@ -168,7 +170,7 @@ function getDeadlineMs(given: Case, trouble: RouteTrouble, settledMs: number): n
     .filter((ms) => ms > verification.startedClusterMs - PATIENCE_MS)
   const times = turns.length === 0 ? [] : [...turns, ...tasks.map((each) => each.runningClusterMs)]
   const calmMs = times.reduce((most, ms) => Math.max(most, ms), fromMs)
-  return Math.min(lastMs, calmMs + verification.watchMs)
+  return Math.min(lastMs, calmMs + Math.max(verification.watchMs, ECHO_MS))
 }
 
 /** Returns a node that is not ready, and for lack of which a service of the stack does not run. */
