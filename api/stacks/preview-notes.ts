@@ -1,6 +1,7 @@
 /** Describes a preview, and what a deployment means for it (docs/previews.md). */
 import { formatLifetime } from '../../lib/amount.ts'
 import { SECOND_MS } from '../../lib/clock.ts'
+import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../../manager/model/cluster-version.ts'
 import { isProduction } from '../../manager/model/production.ts'
 import { toPreviewRequest } from '../../manager/model/stack-settings/preview-isolation.ts'
 import {
@@ -75,7 +76,9 @@ export function describePreview(before: View, after: View, request: StackDeploy)
       ...(shared.length === 0
         ? []
         : [
-            `the preview has mounted ${formatVolumes(shared)} before and keeps that data, which other stacks from this file may share: for data of its own, deploy the preview under a new name`,
+            supportsVersion(before, SAFE_DEPLOYMENTS_SINCE)
+              ? `the preview has mounted ${formatVolumes(shared)} before and keeps that data, which other stacks from this file may share: for data of its own, deploy the preview under a new name`
+              : `every stack from this file gets the same data in ${formatVolumes(shared)}: upgrade all nodes, or remove the key "name"`,
           ]),
     ],
   }

@@ -20,6 +20,7 @@ import { getRouteKey } from '../../../rules/routes/route.ts'
 import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
 import { nameKey } from '../../store/schema.ts'
 import type { View } from '../../store/view.ts'
+import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../cluster-version.ts'
 import { listRoutes } from '../routes/routes.ts'
 import { listStackServices } from '../stacks.ts'
 import { mounterOf } from '../volumes/homes.ts'
@@ -48,7 +49,9 @@ export function toPreviewRequest(
 ): { readonly request: StackDeploy; readonly notes: readonly string[] } {
   const { name, expiresMs } = request
   const isRunning = findPreview(view, name) && listStackServices(view, name).length > 0
-  if (expiresMs === 0 && !isRunning) return { request, notes: [] }
+  // An older leader would give the preview the shared data back.
+  if ((expiresMs === 0 && !isRunning) || !supportsVersion(view, SAFE_DEPLOYMENTS_SINCE))
+    return { request, notes: [] }
   const isolation = new Isolation(view, request)
   const isolated = {
     ...request,
