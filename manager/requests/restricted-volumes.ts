@@ -49,11 +49,13 @@ export function checkVolumeRequest(view: View, caller: ApiCaller, request: Volum
     if (!isEqual(destination, source?.settings?.backup?.destination))
       checkGrants(caller, listDestinationGrants(view, caller, destination), 'read backups there')
   }
-  const folder = action?.kind === 'fill' ? (action.fill.files?.folder ?? '') : ''
+  const { folder = '', replacesFolder } = (action?.kind === 'fill' && action.fill.files) || {}
+  // Whoever fills the volume that replaces a folder decides what the folder's users read.
+  const access = replacesFolder ? '' : ':ro'
   if (folder !== '')
     checkGrants(
       caller,
-      [folder.endsWith(':ro') ? 'host-path' : `host-path=${folder}:ro`],
+      [folder.endsWith(':ro') ? 'host-path' : `host-path=${folder}${access}`],
       `import ${folder}`,
     )
   // Files of the caller's choice can be code that a privileged service runs.

@@ -2,16 +2,18 @@
 import { expect, test } from 'vitest'
 import { MIB } from '../../lib/amount.ts'
 import { MINUTE_MS } from '../../lib/clock.ts'
-import { FOLDER_LABEL } from '../../lib/docker/labels.ts'
+import { FOLDER_LABEL, STACK_LABEL } from '../../lib/docker/labels.ts'
+import { emptyStackDeploy } from '../../proto/gen/control.ts'
 import type { Node, VolumeSupport } from '../../proto/gen/objects.ts'
 import { emptyProductionUpdate } from '../../proto/gen/production.ts'
+import { emptyMount } from '../../proto/gen/specs.ts'
 import {
   emptyImportedFiles,
   emptyVolumeImport,
   type VolumeImport,
 } from '../../proto/gen/volumes.ts'
 import { cluster, node } from '../../test/build.ts'
-import { holding, VolumeSwarm, volumeMount, volumeNode } from '../../test/volume-swarm.ts'
+import { holding, specOf, VolumeSwarm, volumeMount, volumeNode } from '../../test/volume-swarm.ts'
 import { CLUSTER_VERSION } from '../model/cluster-version.ts'
 
 const GIB = 1_024 * MIB
@@ -120,12 +122,44 @@ test.each<[string, () => Swarm, Partial<VolumeImport>]>([
   ['no node satisfies', () => new Swarm(), { constraints: ['node.id==n9'] }],
   ['needs its node', () => new Swarm(), { files: { ...emptyImportedFiles, folder: '/a' } }],
   [
+    'names no folder to replace',
+    () => new Swarm(),
+    { files: { ...emptyImportedFiles, replacesFolder: true } },
+  ],
+  [
     'an absolute path',
     () => new Swarm(),
     { nodeId: 'n1', files: { ...emptyImportedFiles, folder: '/a/../b' } },
   ],
 ])('an import is refused: %s', (message, newSwarm, request) => {
   expect(() => newSwarm().fill(request)).toThrow(message)
+})
+
+test('a moved folder does not replace the folder with the same path on another node', () => {
+  const swarm = new Swarm()
+  const labels = new Map([[STACK_LABEL, 'shop']])
+  const mounts = [{ ...emptyMount, type: 'bind', source: '/srv/db', target: '/d' } as const]
+  const services = ['n1', 'n2'].map((id) =>
+    specOf(`shop_${id}`, {
+      mounts,
+      task: { placement: { constraints: [`node.id==${id}`] } },
+      spec: { annotations: { name: `shop_${id}`, labels } },
+    }),
+  )
+  const stackDeploy = { ...emptyStackDeploy, name: 'shop', services }
+  swarm.send({ kind: 'stackDeploy', stackDeploy })
+  swarm.pass(MINUTE_MS)
+  const files = { ...emptyImportedFiles, folder: '/srv/db', replacesFolder: true }
+  swarm.fill({ nodeId: 'n1', files })
+  swarm.pass(MINUTE_MS)
+  swarm.write([{ kind: 'update', table: 'volumes', object: { ...swarm.volume(), labels } }])
+
+  swarm.send({ kind: 'stackDeploy', stackDeploy })
+
+  const sources = ['shop_n1', 'shop_n2'].map(
+    (name) => swarm.service(name).spec?.task?.container?.mounts[0]?.source,
+  )
+  expect(sources).toEqual(['data', '/srv/db'])
 })
 
 test("replicas share a folder's volume also without production settings", () => {

@@ -19,6 +19,7 @@ import { nameOfNode } from '../model/node.ts'
 import { refuseNewFeature } from '../model/spec-versions.ts'
 import { isInDoubt } from '../model/volumes/copies.ts'
 import { findNodeVolume, findVolume, listGroup } from '../model/volumes/homes.ts'
+import { listOtherServices } from '../model/volumes/moved-folders.ts'
 import { protect } from '../model/volumes/protection.ts'
 import { getRoomOf } from '../model/volumes/size.ts'
 import {
@@ -52,16 +53,19 @@ export function beginImport(
     throw refusal(`volume ${volume.name} cannot be filled: ${reason}`, 'failed-precondition')
   }
   const formed = withForm(view, volume, node, files.bytes)
-  const plan = { kind: 'import', cause: 'request', nodeId: node.id, files } as const
+  const otherServices = files.replacesFolder ? listOtherServices(view, files.folder, node.id) : []
+  const stored = { ...files, otherServices }
+  const plan = { kind: 'import', cause: 'request', nodeId: node.id, files: stored } as const
   return beginOperation(moment, [{ ...formed, needsRestore: volume.nodeId === '' }], () => plan)
 }
 
 function checkRequest(view: View, request: VolumeImport): void {
-  const { folder, fingerprint } = request.files ?? emptyImportedFiles
+  const { folder, fingerprint, replacesFolder } = request.files ?? emptyImportedFiles
   const feature = { name: 'the import of a folder', since: SAFE_DEPLOYMENTS_SINCE }
   const tooNew = refuseNewFeature(view, feature)
   if (tooNew !== undefined) throw tooNew
   if (folder !== '' && request.nodeId === '') throw refusal('a folder needs its node')
+  if (replacesFolder && folder === '') throw refusal('the import names no folder to replace')
   const isPlain = folder.startsWith('/') && !/\0|\/\.\.(?:\/|$)/.test(folder)
   if (folder !== '' && (!isPlain || folder.length > PATH_LENGTH_MAX))
     throw refusal('the folder must be an absolute path without ".."')

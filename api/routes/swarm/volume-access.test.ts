@@ -94,6 +94,13 @@ describe('a token for one stack', () => {
     await expectDenial(restore('blog_gone'), '--grant volume=blog_gone')
   })
 
+  test('puts a volume in the place of a folder only if it may write to that folder', async () => {
+    const shop = await world.asNew({ ...SHOP, Grants: ['host-path=/srv:ro'] })
+    const body = { Node: 'alpha', Folder: '/srv', ReplacesFolder: true }
+
+    await expectDenial(shop(`POST ${VOLUMES}/shop_moved/import`, body), '--grant host-path=/srv')
+  })
+
   test('creates volumes only with its prefix, and then sees them', async () => {
     const shop = await world.asNew(SHOP)
 

@@ -59,6 +59,7 @@ export const volumeChangeRoutes: readonly Route[] = [
         fingerprint: body.Fingerprint ?? '',
         allowInconsistent: body.AllowInconsistent ?? false,
         replacesFolder: body.ReplacesFolder ?? false,
+        otherServices: [],
       },
       nodeId: await findId(body.Node),
       replace: body.Replace ?? false,

@@ -6,6 +6,7 @@ import { FOLDER_LABEL, STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { findSubpath } from '../../../lib/linux-paths.ts'
 import { emptyMount, type Mount, type ServiceSpec } from '../../../proto/gen/specs.ts'
 import type { View } from '../../store/view.ts'
+import { isDead } from '../task.ts'
 
 export function withMovedFolders(
   view: View,
@@ -17,12 +18,12 @@ export function withMovedFolders(
       imported?.replacesFolder && !isForgotten && labels.get(STACK_LABEL) === stack,
   )
   if (moved.length === 0) return specs
-  const replace = (mount: Mount): Mount => {
+  const replace = (service: string, mount: Mount): Mount => {
     const { type, source, target, readOnly } = mount
     for (const { name, imported } of type === 'bind' ? moved : []) {
       const folder = imported?.folder ?? ''
       const volumeSubpath = findSubpath(source, folder)
-      if (volumeSubpath === undefined) continue
+      if (volumeSubpath === undefined || imported?.otherServices.includes(service)) continue
       const volumeLabels = new Map([
         [STACK_LABEL, stack],
         [FOLDER_LABEL, folder],
@@ -36,7 +37,21 @@ export function withMovedFolders(
     const { task, mode } = spec
     // Each node has its own folder for a global service.
     if (task?.container === undefined || mode?.kind === 'global') return spec
-    const container = { ...task.container, mounts: task.container.mounts.map(replace) }
+    const mounts = task.container.mounts.map((each) => replace(spec.annotations?.name ?? '', each))
+    const container = { ...task.container, mounts }
     return { ...spec, task: { ...task, container } }
+  })
+}
+
+/** Returns the services that have mounted the path only on other nodes, where it is another folder. */
+export function listOtherServices(view: View, folder: string, nodeId: string): readonly string[] {
+  return [...view.services.list()].flatMap(({ id, spec }) => {
+    const isUser = spec?.task?.container?.mounts.some(
+      ({ type, source }) => type === 'bind' && findSubpath(source, folder) !== undefined,
+    )
+    const placed = isUser ? [...view.tasks.by('service', id)].filter((task) => task.nodeId) : []
+    const live = placed.filter((task) => !isDead(task))
+    const nodeIds = (live.length > 0 ? live : placed).map((task) => task.nodeId)
+    return nodeIds.length > 0 && !nodeIds.includes(nodeId) ? (spec?.annotations?.name ?? []) : []
   })
 }
