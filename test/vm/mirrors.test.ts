@@ -22,7 +22,8 @@ async function untilInSync(): Promise<void> {
   await expect.poll(() => status('{{.State}} {{.Standbys}}')).toMatch(/^ready .*in sync/)
 }
 
-test('the volume gets a mirror on Debian 12', async () => {
+test('the volume gets a mirror on Debian 12, although the kernel has no AIO events left', async () => {
+  for (const { machine } of servers) await machine.sh('echo 1 >/proc/sys/fs/aio-max-nr')
   await tsswarm('volume set data --mirrors 1 --size 256m')
 
   await expectStartOn(servers[0])
