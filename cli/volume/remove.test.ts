@@ -29,7 +29,12 @@ test.each([AT_HOME, ALONE])('a confirmed removal happens at the node of %j', asy
 
   expect(asked).toMatchObject({ code: 0, out: 'trial\n', nodes: ['id-h2'] })
   expect(asked.err).toContain('all data in trial (on h2)')
-  expect(await run(status, 'volume rm --yes trial')).toMatchObject({ code: 0, nodes: ['id-h2'] })
+  for (const options of [{}, { answer: 'y\n' }])
+    expect(await run(status, 'volume rm --yes trial', options)).toMatchObject({
+      code: 1,
+      nodes: [],
+      err: expect.stringContaining("run 'tsswarm --node h2 volume rm trial'"),
+    })
   expect(await run(status, 'volume rm trial', { answer: 'n\n' })).toMatchObject({
     code: 1,
     nodes: [],
@@ -53,7 +58,7 @@ test.each([
 })
 
 test('a removal never leaves the node that the user has named', async () => {
-  expect(await run(AT_HOME, '--node h1 volume rm --yes trial')).toMatchObject({
+  expect(await run(AT_HOME, '--node h1 volume rm trial', { answer: 'y\n' })).toMatchObject({
     code: 1,
     nodes: ['h1'],
     err: expect.stringContaining('--node h2'),

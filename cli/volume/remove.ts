@@ -1,7 +1,7 @@
 /**
  * `volume rm` removes the connected node's volume, as in Docker. If only one other node has the
- * volume, it is removed there. That needs the user's consent, because a script that tidies each
- * host must not delete another host's data.
+ * volume, it is removed there. The user must answer a question first, because a script that tidies
+ * each host must not delete another host's data.
  */
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import type { PlaceJson } from '../../rules/api/volume-status.ts'
@@ -11,8 +11,8 @@ import { describeWhereabouts, findWhereabouts, type Whereabouts } from './elsewh
 
 export async function removeVolumes({ args, flags, world, client }: Invocation): Promise<void> {
   const isForced = flags.has('force')
-  const hasConsent = world.isStdinTty || flags.has('yes')
-  const present = hasConsent || isForced ? await listPresent(client, '/volumes', args) : args
+  const isAsking = world.isStdinTty && !flags.has('yes')
+  const present = isAsking || isForced ? await listPresent(client, '/volumes', args) : args
   const missing = new Map<string, Whereabouts | undefined>()
   for (const name of args.filter((each) => !present.includes(each)))
     missing.set(name, await findWhereabouts(client, name))
