@@ -2,6 +2,7 @@
 import { onTestFinished } from 'vitest'
 import { CLUSTER_VERSION } from '../manager/model/cluster-version.ts'
 import { emptyVolumeSupport } from '../proto/gen/objects.ts'
+import { emptyProduction } from '../proto/gen/production.ts'
 import { cluster, node } from './build.ts'
 import { type CliOptions, type CliResult, runCli } from './cli-world.ts'
 import { StackSwarm } from './stack-swarm.ts'
@@ -27,7 +28,10 @@ export async function startProduction(options: Options = {}): Promise<StackSwarm
 
 export function stateProduction(swarm: StackSwarm, statedVersion: number): void {
   const [known] = swarm.view().clusters.list()
-  const object = cluster({ ...known, production: { isOn: true, statedVersion } })
+  const object = cluster({
+    ...known,
+    production: { ...emptyProduction, isOn: true, statedVersion },
+  })
   swarm.cli.backend.commit([{ kind: 'update', table: 'clusters', object }])
 }
 

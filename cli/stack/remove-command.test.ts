@@ -1,7 +1,7 @@
 /** Tests the question of `stack rm`. */
-import { expect, onTestFinished, test } from 'vitest'
+import { expect, test } from 'vitest'
 import { runCli } from '../../test/cli-world.ts'
-import { StackSwarm } from '../../test/stack-swarm.ts'
+import { startProduction } from '../../test/production-swarm.ts'
 
 const QUESTION = /^WARNING! .* shop \(1 service\).*volumes stay\.\n.*\[y\/N\] /
 
@@ -12,12 +12,20 @@ test.each([
   ['shop', { stdin: 'n\n' }, 0, /^$/, 0],
   ['shopp', { answer: 'n\n' }, 1, /^[^!]*nothing found in stack: shopp/, 1],
 ])('stack rm %s with %j exits with %i', async (words, typed, code, err, services) => {
-  const swarm = await StackSwarm.start()
-  onTestFinished(() => swarm.close())
+  const swarm = await startProduction()
   await swarm.deploy('services: { web: { image: web } }')
 
   const result = await runCli(swarm.cli.host, ['stack', 'rm', ...words.split(' ')], typed)
 
   expect(result).toMatchObject({ code, err: expect.stringMatching(err) })
   expect(swarm.view().services.size).toBe(services)
+})
+
+test('stack rm asks nothing without safeguards', async () => {
+  const swarm = await startProduction({ statedVersion: 0 })
+  await swarm.deploy('services: { web: { image: web } }')
+
+  const result = await runCli(swarm.cli.host, ['stack', 'rm', 'shop'], { answer: 'n\n' })
+
+  expect([result.code, result.err, swarm.view().services.size]).toEqual([0, '', 0])
 })

@@ -3,6 +3,7 @@ import type { StoredEnv } from '../../lib/compose/read-file.ts'
 import { isCode, messageOf } from '../../lib/errors.ts'
 import { toStoredEnv } from '../../lib/stack/stored-env.ts'
 import type { StackSettingsJson } from '../../rules/api/stack-settings.ts'
+import type { Client } from '../client.ts'
 import type { Invocation } from '../command.ts'
 
 export type StoredSettings = Pick<StackSettingsJson, 'Routes' | 'Services' | 'Preview'> & {
@@ -32,5 +33,15 @@ export async function fetchSettings(
     if (hasVariables)
       world.warn(`note: the stack's stored variables are left out: ${messageOf(error)}`)
     return { Routes: [], Services: [], env: new Map(), envRevision: isOld ? undefined : 0 }
+  }
+}
+
+/** Returns whether the safeguards apply. A token with a scope cannot read the production settings. */
+export async function fetchSafeguards(client: Client, name: string): Promise<boolean> {
+  try {
+    return (await client.ask('GET /stacks/:name/settings', { name })).Safeguards === true
+  } catch (error) {
+    if (isCode(error, 'not-found') || isCode(error, 'permission-denied')) return false
+    throw error
   }
 }

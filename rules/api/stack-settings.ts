@@ -42,7 +42,10 @@ const StackSettingsJson = object(
       'the revisions of the variables, newest first',
     ),
   },
-  { Preview: PreviewJson },
+  {
+    Preview: PreviewJson,
+    Safeguards: about(flag, 'present if the safeguards of the production settings apply'),
+  },
 )
 
 export type EnvResult = Infer<typeof EnvResult>
