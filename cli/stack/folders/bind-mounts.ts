@@ -26,6 +26,7 @@ import { applyAll, type StackContext, unlessEmpty } from '../../../lib/stack/map
 import type { VolumeStatus } from '../../../rules/api/volume-status.ts'
 import type { Client } from '../../client.ts'
 import { listDeployed } from '../deployed-specs.ts'
+import { fetchSafeguards } from '../stored-settings.ts'
 import { type Bind, findDeployedSpec, listBinds, listTargets, MOUNTS, wasSent } from './binds.ts'
 import { hasDataFile, isFilledFromTemplates, isNamedLikeFile } from './data-source.ts'
 import { type LargeSource, toImageMounts } from './folder-images.ts'
@@ -46,7 +47,6 @@ type Swarm = {
   readonly volumes: ReadonlyMap<string, VolumeStatus>
   /** The reply of `/info`, if the daemon runs on the client's machine. */
   readonly local: Json
-  /** It matters only with `local`, and is false without it. */
   readonly hasSafeguards: boolean
 }
 
@@ -126,14 +126,14 @@ async function readSwarm(client: Client, { stack, repository }: StackContext): P
     if (!isCode(error, 'not-found') && !isCode(error, 'permission-denied')) throw error
   }
   const isLocal = client.isLocal && repository === undefined
-  const [deployed, volumes = [], local, production] = await Promise.all([
+  const [deployed, volumes = [], local, hasSafeguards] = await Promise.all([
     listDeployed(client, stack),
     client.ask('GET /volumes', {}).catch(unlessHidden),
     isLocal ? client.get('/info') : undefined,
-    isLocal ? client.ask('GET /production', {}).catch(unlessHidden) : undefined,
+    fetchSafeguards(client, stack),
   ])
   const byName = new Map(volumes.map((each) => [each.Name, each]))
-  return { deployed, volumes: byName, local, hasSafeguards: production?.Safeguards === true }
+  return { deployed, volumes: byName, local, hasSafeguards }
 }
 
 /** The managers mount the volume in place of a folder that `volume import` has moved. */

@@ -81,6 +81,10 @@ export function listTargets(spec: Json): readonly string[] {
   return [...listAt(spec, ...MOUNTS).map((each) => textAt(each, 'Target')), ...listFiles(spec)]
 }
 
+export function isGlobal({ spec }: Pick<Bind, 'spec'>): boolean {
+  return at(spec, 'Mode', 'Global') !== undefined
+}
+
 export function findDeployedSpec({ spec }: Bind, deployed: readonly Json[]): Json {
   return deployed.find((each) => textAt(each, 'Name') === textAt(spec, 'Name'))
 }

@@ -6,15 +6,16 @@
 import { statSync } from 'node:fs'
 import { posix } from 'node:path'
 import { type FolderEntry, type FolderListing, listFolder } from '../../../lib/io/folder-listing.ts'
+import { findSubpath } from '../../../lib/linux-paths.ts'
 import { systemCodeOf } from '../../../lib/system-error.ts'
-import type { Bind } from './binds.ts'
-import { BYTES_MAX, ENTRIES_MAX, type Source } from './read-source.ts'
+import { type Bind, isGlobal, listTargets } from './binds.ts'
+import { BYTES_MAX, ENTRIES_MAX, readSource, type Source } from './read-source.ts'
 
 /** The beginning of a source's listing. Only a container's user can read many a database. */
 export type Glance = FolderListing | 'missing' | 'unreadable'
 
 const DATA_FILE =
-  /\.(?:db|sqlite3?|mdb|rdb|aof|wal|log)$|(?:^|\/)(?:PG_VERSION|ibdata1|WiredTiger|acme\.json)$/
+  /\.(?:db|sqlite3?|mdb|rdb|aof|wal|log)$|(?:^|\/)(?:PG_VERSION|postmaster\.pid|ibdata1|ibtmp1|WiredTiger|mongod\.lock|acme\.json)$/
 /** Docker would create a folder of such a name, which no program expects. */
 const FILE_NAME =
   /\.(?:conf|cnf|cfg|ini|env|json|ya?ml|toml|xml|properties|template|sql|sh|py|js|php|html|txt|pem|crt|key|db|sqlite3?)$|file$/i
@@ -24,6 +25,8 @@ const DATA_WORDS: ReadonlySet<string> = new Set([
   ...['photos', 'downloads', 'consume', 'export', 'log', 'logs', 'backup', 'backups'],
   'letsencrypt',
 ])
+/** Projects also give these names to their own files. */
+const VAGUE_WORDS: ReadonlySet<string> = new Set(['content', 'files', 'library', 'store'])
 /** Many images keep all their state in one of these. */
 const DATA_TARGET = /^\/(?:config|var\/log(?:\/.*)?|var\/lib\/[^/]+)\/?$/
 /** Programs only read these. */
@@ -95,11 +98,46 @@ export function looksLikeData(
   return !isOwnWork(glance, project) || files.length > ENTRIES_MAX || bytes > BYTES_MAX
 }
 
-function isNamedLikeData({ source, target }: Bind): boolean {
-  const words = [source, target].flatMap((path) =>
-    posix.basename(path).toLowerCase().split(/[-_.]/),
+/**
+ * Returns whether the mounts of a source that looks like data get its files as configs all the same.
+ * That is better than a guess that leaves a preview without its settings, or refuses a global service.
+ */
+export function isSentAnyway(
+  sharers: readonly Bind[],
+  project: string,
+  { hasSafeguards, isPreview }: Readonly<Record<'hasSafeguards' | 'isPreview', boolean>>,
+): boolean {
+  if (hasSafeguards && !isPreview && !sharers.every(isGlobal)) return false
+  return sharers.every((bind) => {
+    if (bind.isInHome) return false
+    const inner = listTargets(bind.spec).flatMap((each) => findSubpath(each, bind.target) || [])
+    const found = readSource(bind.source, { project, hidden: new Set(inner) })
+    if ('reason' in found) return false
+    if (bind.isReadOnly) return true
+    const isWaiting = found.files.every(
+      ({ path, data }) => data.length === 0 || posix.basename(path).startsWith('.git'),
+    )
+    if (isWaiting || hasDataFile(bind.source, found)) return false
+    return !hasSafeguards || !isPlainlyData(bind, found)
+  })
+}
+
+function isPlainlyData({ source, target }: Bind, { files }: Source): boolean {
+  const folders = files.flatMap(({ path }) => path.split('/').slice(0, -1))
+  const words = [source, target, ...folders].flatMap(listWords)
+  return (
+    (DATA_TARGET.test(target) && target.startsWith('/var/')) ||
+    words.some((word) => DATA_WORDS.has(word) && !VAGUE_WORDS.has(word))
   )
+}
+
+function isNamedLikeData({ source, target }: Bind): boolean {
+  const words = [source, target].flatMap(listWords)
   return DATA_TARGET.test(target) || words.some((word) => DATA_WORDS.has(word))
+}
+
+function listWords(path: string): readonly string[] {
+  return posix.basename(path).toLowerCase().split(/[-_.]/)
 }
 
 function isPlaceholder({ name }: FolderEntry): boolean {

@@ -4,7 +4,7 @@ import { dirname } from 'node:path'
 import { PLACEMENT } from '../../../lib/docker/spec-paths.ts'
 import { isCode, messageOf, SwarmError } from '../../../lib/errors.ts'
 import { listFolder } from '../../../lib/io/folder-listing.ts'
-import { at, type Json, listAt, textAt, textsAt } from '../../../lib/json/json.ts'
+import { type Json, listAt, textAt, textsAt } from '../../../lib/json/json.ts'
 import type { StackContext } from '../../../lib/stack/mapping.ts'
 import type { VolumeStatus } from '../../../rules/api/volume-status.ts'
 import {
@@ -15,7 +15,7 @@ import {
   type Upload,
 } from '../../volume/upload.ts'
 import { awaitOperation } from '../../volume/wait.ts'
-import { type Bind, MOUNTS } from './binds.ts'
+import { isGlobal, MOUNTS } from './binds.ts'
 import { hasDataFiles, isBare, isOwnWork } from './data-source.ts'
 import { type FolderVolume, mayCreate } from './folder-volumes.ts'
 
@@ -152,8 +152,4 @@ function describeUsers(
       for (const text of textsAt(spec, ...PLACEMENT, 'Constraints')) constraints.add(text)
     }
   return { Beside: [...names].slice(1, 200), Constraints: [...constraints] }
-}
-
-function isGlobal({ spec }: Pick<Bind, 'spec'>): boolean {
-  return at(spec, 'Mode', 'Global') !== undefined
 }

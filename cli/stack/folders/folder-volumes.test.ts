@@ -6,9 +6,11 @@ import { chmodSync, linkSync, mkdirSync, openSync, rmSync, symlinkSync } from 'n
 import { homedir } from 'node:os'
 import { afterEach, expect, onTestFinished, test } from 'vitest'
 import { readTar } from '../../../lib/io/tar.ts'
+import { CLUSTER_VERSION } from '../../../manager/model/cluster-version.ts'
 import { findVolume } from '../../../manager/model/volumes/homes.ts'
 import type { FromContainer } from '../../../proto/gen/container-streams.ts'
 import { type CliResult, runCli } from '../../../test/cli-world.ts'
+import { stateProduction } from '../../../test/production-swarm.ts'
 import { StackSwarm } from '../../../test/stack-swarm.ts'
 import { reportJobs } from '../../../test/volume-world.ts'
 import { nameOfVolume } from './folder-volumes.ts'
@@ -108,10 +110,39 @@ test.each<readonly [string, Files, string, number]>([
   ['./certs:/x:ro', {}, 'tmpfs:/x:ro', 0],
 ])('%s is mounted as expected (case %#)', async (mount, files, expected, count) => {
   await start(files)
+  stateProduction(swarm, CLUSTER_VERSION)
 
   expect(await deploy({ web: mount })).toMatchObject({ code: 0 })
   expect([mountsOf(), uploads.length]).toEqual([[expected], count])
   expect((await deploy({ web: mount })).out).toContain('nothing has changed')
+})
+
+test.each<readonly [string, string, string, boolean]>([
+  ['old', './config:/config', 'config/app.yml', true],
+  ['old', './media:/x', 'media/a.png', true],
+  ['old', './data:/x', 'data/WiredTiger', false],
+  ['old preview', './uploads:/x', 'uploads/a.png', true],
+  ['old preview', './config:/config', 'config/app.db', false],
+  ['preview', './config:/config', 'config/app.yml', true],
+  ['preview', './content:/x', 'content/a.md', true],
+  ['preview', './config:/config', 'config/app.db', false],
+  ['preview', './uploads:/x', 'uploads/a.png', false],
+  ['preview', './d:/var/lib/app', 'd/a', false],
+  ['preview', './wp-content:/x', 'wp-content/uploads/a.png', false],
+  ['global', './config:/config', 'config/app.yml', true],
+])('in the case "%s", %s with %s is sent: %s', async (kind, mount, file, isSent) => {
+  await start({ [file]: 'x' })
+  stateProduction(swarm, kind.includes('old') ? 0 : CLUSTER_VERSION)
+  const mode = kind === 'global' ? 'global' : 'replicated'
+  const text = `services: { web: { image: x, volumes: ["${mount}"], deploy: { mode: ${mode} } } }`
+  swarm.write({ 'compose.yaml': text })
+  const usual = ['--resolve-image', 'never', '--detach', '--file', swarm.pathOf('compose.yaml')]
+  const expiry = kind.includes('preview') ? ['--expires', '1h'] : []
+
+  const { code, err } = await run('stack', 'deploy', ...usual, ...expiry, 'shop')
+
+  expect([code, swarm.view().configs.size], err).toEqual([0, Number(isSent)])
+  expect(mountsOf()).toEqual([expect.stringMatching(isSent ? /^tmpfs:/ : /^shop_dir\./)])
 })
 
 test('no two paths get the same volume', async () => {

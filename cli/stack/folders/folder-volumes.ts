@@ -11,7 +11,14 @@ import { findSubpath } from '../../../lib/linux-paths.ts'
 import type { StackContext } from '../../../lib/stack/mapping.ts'
 import type { VolumeStatus } from '../../../rules/api/volume-status.ts'
 import { type Bind, listTargets, locate, wasSent } from './binds.ts'
-import { type Glance, glanceAt, isBare, isFile, looksLikeData } from './data-source.ts'
+import {
+  type Glance,
+  glanceAt,
+  isBare,
+  isFile,
+  isSentAnyway,
+  looksLikeData,
+} from './data-source.ts'
 import { isWithin } from './read-source.ts'
 
 /** A source that is a volume of its own, and all mounts of it or of its parts. */
@@ -29,6 +36,7 @@ export type Situation = {
   readonly deployed: readonly Json[]
   readonly volumes: ReadonlyMap<string, VolumeStatus>
   readonly isPreview: boolean
+  readonly hasSafeguards: boolean
   /** Whether the mounts of one source stay bind mounts, because this host is their only node. */
   readonly staysHere: (sharers: readonly Bind[]) => boolean
 }
@@ -69,7 +77,11 @@ export async function listFolderVolumes(
     if (repository !== undefined && own.glance !== 'missing') checkInside(sharers, repository)
     const writers = sharers.filter(({ isReadOnly }) => !isReadOnly)
     const isSent = sharers.some((each) => wasSent(each, situation.deployed))
-    const isData = looksLikeData(writers, own.glance, { project: project.folder, wasSent: isSent })
+    const mayBeData = looksLikeData(writers, own.glance, {
+      project: project.folder,
+      wasSent: isSent,
+    })
+    const isData = mayBeData && !isSentAnyway(sharers, project.folder, situation)
     const lacksFiles = isBare(own.glance) && !isSent
     const outerPaths = listOuterPaths(path)
     const mounted = outerPaths.flatMap((each) => found.get(each) ?? [])[0]
@@ -78,7 +90,8 @@ export async function listFolderVolumes(
     if (own.status && (writers.length > 0 || lacksFiles || (mounted && !isSent))) volume = own
     // A preview's volumes begin empty, so it would lack the project's files in them.
     else if (mounted && (isData || lacksFiles || !situation.isPreview)) volume = mounted
-    else if (former !== undefined && (isData || lacksFiles)) volume = await open(former)
+    else if (former !== undefined && ((situation.isPreview ? isData : mayBeData) || lacksFiles))
+      volume = await open(former)
     else if (isData && !situation.staysHere(sharers)) volume = own
     if (volume === undefined) continue
     volume.binds.push(...sharers)
