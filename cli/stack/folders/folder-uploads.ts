@@ -121,8 +121,10 @@ async function describeChange(
   { name, shown, source, glance }: FolderVolume,
   { Imported }: VolumeStatus,
 ): Promise<string | undefined> {
-  const listing = isBare(glance) ? undefined : await listFolder(source).catch(() => undefined)
-  if (listing === undefined || Imported?.Folder) return undefined
+  if (isBare(glance) || Imported?.Folder) return undefined
+  const listing = await listFolder(source).catch(messageOf)
+  if (typeof listing === 'string')
+    return `note: ${shown} could not be compared with its upload, and volume ${name} stays as it is: ${listing}`
   const state = compareFolder(listing, Imported?.Fingerprint ?? '')
   if (state === 'same') return undefined
   const what =

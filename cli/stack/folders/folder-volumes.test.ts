@@ -2,7 +2,15 @@
 
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { chmodSync, linkSync, mkdirSync, openSync, rmSync, symlinkSync } from 'node:fs'
+import {
+  chmodSync,
+  linkSync,
+  mkdirSync,
+  openSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
 import { homedir } from 'node:os'
 import { afterEach, expect, onTestFinished, test } from 'vitest'
 import { readTar } from '../../../lib/io/tar.ts'
@@ -189,6 +197,18 @@ test('a folder is uploaded once with its modes and links, and a later change get
     [second, third, fourth].map(({ err }) => err.includes('warning: ./db has changed')),
   ).toEqual([false, true, false])
   expect(mountsOf()).toEqual(['shop_dir.db:/x'])
+})
+
+test('a folder that cannot be listed any more gets a note', async () => {
+  await start({ 'db/PG_VERSION': '17' })
+  await deploy({ web: './db:/x' })
+  // Root may read every folder, but nobody can list this name.
+  writeFileSync(Buffer.concat([Buffer.from(swarm.pathOf('db/a')), Buffer.of(255)]), '')
+
+  expect(await deploy({ web: './db:/x' })).toMatchObject({
+    code: 0,
+    err: expect.stringContaining('note: ./db could not be compared with its upload'),
+  })
 })
 
 test('nested folders and services with one source share a volume, also after the outer mount has gone', async () => {
