@@ -25,6 +25,7 @@ const POLL_INTERVAL_MS = 200
  * election or a daemon restart normally takes less time.
  */
 export const UNAVAILABLE_MAX_MS = 30_000
+const RETRY_MS = 500
 
 export type WaitOptions = {
   readonly id: string
@@ -221,4 +222,15 @@ function newTerminalDisplay(world: World): (lines: ReadonlyMap<string, string>) 
     world.write(`${up}${drawn}\x1b[J`)
     height = lines.size
   }
+}
+
+/** Repeats a request while the daemon is unavailable, and throws if the outage lasts too long. */
+export async function outlastOutage<T>(world: World, send: () => Promise<T>): Promise<T> {
+  const endMs = world.nowMs() + UNAVAILABLE_MAX_MS
+  for (; ; await world.sleep(RETRY_MS, new AbortController().signal))
+    try {
+      return await send()
+    } catch (error) {
+      if (!isCode(error, 'unavailable') || world.nowMs() > endMs) throw error
+    }
 }

@@ -10,7 +10,7 @@ import type { StackChanges } from '../../rules/api/stacks.ts'
 import type { VerificationJson } from '../../rules/api/verification.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import type { World } from '../command.ts'
-import { newDisplay, UNAVAILABLE_MAX_MS } from '../service/wait.ts'
+import { newDisplay, outlastOutage, UNAVAILABLE_MAX_MS } from '../service/wait.ts'
 import { escapeLine } from '../text/control-characters.ts'
 import { readTaskLines } from './last-lines.ts'
 import { waitForStack } from './wait-for-stack.ts'
@@ -39,7 +39,7 @@ export async function waitForDeployment(
     (each) => each.Kind === 'service' && each.Action !== 'remove',
   )
   const look = newLook(context, reply)
-  const first = await look()
+  const first = await outlastOutage(world, look)
   const isOutdated = reply.Revision === reply.FormerRevision && first?.State !== 'open'
   if (first === undefined || isOutdated) {
     await waitForStack(context, services, { ...options, isRollback: false })
@@ -196,8 +196,7 @@ async function explain(
   }
   world.warn(`the deployment failed, so the managers roll stack ${name} back`)
   const filters = encodeFilters({ label: [`${STACK_LABEL}=${name}`] })
-  const result = await client
-    .get('/services', { filters })
+  const result = await outlastOutage(world, () => client.get('/services', { filters }))
     .then((list) => {
       const services = listAt(list).map((each) => ({
         ID: textAt(each, 'ID'),

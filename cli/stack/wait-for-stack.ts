@@ -11,7 +11,7 @@ import type { Client } from '../client.ts'
 import type { World } from '../command.ts'
 import { formatNextSteps } from '../service/canary-progress.ts'
 import { newWatch } from '../service/progress.ts'
-import { newDisplay, watchService } from '../service/wait.ts'
+import { newDisplay, outlastOutage, watchService } from '../service/wait.ts'
 import { listAwaitedNames } from '../service/waits.ts'
 import type { WatchState } from '../service/watch-state.ts'
 import { readLastLines } from './last-lines.ts'
@@ -95,7 +95,7 @@ export async function waitForStack(
     }
   }
   try {
-    const settled = await findSettled(client, changes)
+    const settled = await outlastOutage(world, () => findSettled(client, changes))
     for (const name of settled) show(name, 'converged')
     await Promise.all(changes.filter((each) => !settled.has(each.Name)).map(watch))
   } finally {
