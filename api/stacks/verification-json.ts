@@ -13,7 +13,9 @@ export function findVerificationJson(at: Moment, stack: Stack): VerificationJson
   if (state === 'open') {
     const judgement = judgeVerification(at, stack, verification)
     const State = judgement.kind === 'held' ? 'held' : 'open'
-    return { ...shown, State, Reason: 'reason' in judgement ? judgement.reason : '' }
+    const Reason = 'reason' in judgement ? judgement.reason : ''
+    const HasRouteErrors = verification.troubles.length > 0 || undefined
+    return { ...shown, State, Reason, HasRouteErrors }
   }
   const Tasks = [...tasks].map(([ID, Service]) => ({ ID, Service }))
   const RestoredRevision = rollbackRevision > 0 ? formerRevision : undefined

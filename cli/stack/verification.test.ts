@@ -1,11 +1,13 @@
 /** Tests what `stack deploy` says about the managers' verification of a deployment. */
 import { expect, onTestFinished, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
+import { SwarmError } from '../../lib/errors.ts'
 import { CLUSTER_VERSION } from '../../manager/model/cluster-version.ts'
 import { listRevisions } from '../../manager/model/stacks.ts'
 import { emptyProduction } from '../../proto/gen/production.ts'
 import { emptyRouteTrouble } from '../../proto/gen/verification.ts'
 import { type CliResult, runCli } from '../../test/cli-world.ts'
+import { stateProduction } from '../../test/production-swarm.ts'
 import { StackSwarm } from '../../test/stack-swarm.ts'
 
 const FAILED = 'the deployment of stack shop has failed: route shop.test fails: no luck'
@@ -122,3 +124,56 @@ test.each([[[]], [['--atomic']]])(
     expect(err).toContain('stack shop is not verified yet')
   },
 )
+
+test.each([
+  [0, false, 0, 'web:2'],
+  [0, true, 1, 'web:1'],
+  [CLUSTER_VERSION, false, 1, 'web:1'],
+])(
+  'with settings of version %i and a failing route (%s), a timeout during the watch exits with %i',
+  async (version, isFailing, code, image) => {
+    const swarm = await start()
+    stateProduction(swarm, version)
+    await swarm.cli.run('network', 'create', '--ingress', '--driver', 'overlay', 'ingress')
+    const { backend } = swarm.cli
+    const play = backend.play.bind(backend)
+    const troubles = isFailing ? [{ ...emptyRouteTrouble, route: 'shop.test', symptom: 'no' }] : []
+    backend.play = () => {
+      const [stack] = listRevisions(swarm.view(), 'shop')
+      if (stack?.verification?.state === 'open') {
+        const verification = { ...stack.verification, troubles, watchMs: 1e12 }
+        backend.commit([{ kind: 'update', table: 'stacks', object: { ...stack, verification } }])
+      }
+      play()
+    }
+
+    const flags = ['--atomic', '--timeout', '30s', '--route', 'web=shop.test:80']
+    const result = await deploy(swarm, '', ...flags)
+
+    expect([result.code, readImage(swarm)], result.err).toEqual([code, image])
+    expect(result.err).toContain(code === 0 ? 'go on watching' : 'was not verified in time')
+  },
+)
+
+test('a change of the leader right after a deployment does not fail it', async () => {
+  const swarm = await start()
+  const { backend } = swarm.cli
+  const read = backend.read.bind(backend)
+  let isDown = true
+  backend.read = async (...args) => {
+    const isHistory = new Error().stack?.includes('histories.ts')
+    if (isDown && isHistory) throw new SwarmError('unavailable', 'no leader')
+    return read(...args)
+  }
+  swarm.write({ 'compose.yaml': 'services: { web: { image: "web:2" } }' })
+  const file = ['--resolve-image', 'never', '--file', swarm.pathOf('compose.yaml')]
+
+  const result = await runCli(swarm.cli.host, ['stack', 'deploy', ...file, 'shop'], {
+    onSleep: () => {
+      isDown = false
+      backend.play()
+    },
+  })
+
+  expect(result).toMatchObject({ code: 0, out: expect.stringContaining('stack shop: verified') })
+})

@@ -13,6 +13,7 @@ import type { World } from '../command.ts'
 import { newDisplay, outlastOutage, UNAVAILABLE_MAX_MS } from '../service/wait.ts'
 import { escapeLine } from '../text/control-characters.ts'
 import { readTaskLines } from './last-lines.ts'
+import { fetchSafeguards } from './stored-settings.ts'
 import { waitForStack } from './wait-for-stack.ts'
 
 const POLL_MS = 500
@@ -75,6 +76,11 @@ export async function waitForDeployment(
   }
   const isOpen = verification?.State === 'open'
   if (watched.status === 'fulfilled' && !isOpen) return
+  const isWatched = watched.status === 'fulfilled' && isOpen && !verification.HasRouteErrors
+  if (isWatched && !(await outlastOutage(world, () => fetchSafeguards(context.client, reply.Name))))
+    return world.warn(
+      `note: stack ${reply.Name} runs, but --timeout has ended the wait: the managers go on watching it, and 'tsswarm stack history ${reply.Name}' shows the result`,
+    )
   const reason =
     watched.status === 'rejected'
       ? messageOf(watched.reason)

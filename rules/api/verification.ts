@@ -1,5 +1,5 @@
 /** Declares what the history of a stack says about the verification of a deployment. */
-import { about, choice, type Infer, integer, list, object, text, texts } from './schema.ts'
+import { about, choice, flag, type Infer, integer, list, object, text, texts } from './schema.ts'
 
 export type VerificationJson = Infer<typeof VerificationJson>
 export const VerificationJson = object(
@@ -13,5 +13,8 @@ export const VerificationJson = object(
     Tasks: about(list(object({ ID: text, Service: text })), 'their logs may explain the failure'),
     Notes: about(texts, 'what the rollback has not undone'),
   },
-  { RestoredRevision: about(integer, 'the revision to which the managers have rolled back') },
+  {
+    RestoredRevision: about(integer, 'the revision to which the managers have rolled back'),
+    HasRouteErrors: about(flag, 'present while the verification is open and a route has errors'),
+  },
 )
