@@ -5,12 +5,13 @@
 import { posix } from 'node:path'
 import { FOLDER_LABEL, STACK_LABEL } from '../../lib/docker/labels.ts'
 import { CONTAINER } from '../../lib/docker/spec-paths.ts'
-import { refusal } from '../../lib/errors.ts'
+import { isCode, messageOf, refusal, SwarmError } from '../../lib/errors.ts'
 import { at, compact, type Json, listAt, numberAt, setAt, textAt } from '../../lib/json/json.ts'
 import { findSubpath } from '../../lib/linux-paths.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import type { Invocation } from '../command.ts'
 import { confirmIfInteractive } from '../confirm.ts'
+import { outlastOutage } from '../service/wait.ts'
 import { waitForStack } from '../stack/wait-for-stack.ts'
 import { getNodeId, sendChange } from './calls.ts'
 import { awaitOperation } from './wait.ts'
@@ -34,19 +35,21 @@ export async function moveFolder(given: Invocation, asked: Move): Promise<void> 
     })
   const stop = new AbortController()
   const release = world.onInterrupt(() => stop.abort())
-  let result: string | undefined
-  try {
-    if (services.length > 0 && !flags.has('quiet') && !flags.has('json'))
-      world.print(`stopping ${names}`)
-    await stopServices(given, services, stop.signal)
-    result = await copy(given, move, services.length > 0, stop.signal)
-  } finally {
-    for (const service of services)
-      await update(client, service, (spec) =>
-        withReplicas(result === undefined ? spec : withVolume(spec, move), replicasOf(service)),
-      )
-    release()
+  if (services.length > 0 && !flags.has('quiet') && !flags.has('json'))
+    world.print(`stopping ${names}`)
+  const [copied] = await Promise.allSettled([
+    stopServices(given, services, stop.signal).then(() =>
+      copy(given, move, services.length > 0, stop.signal),
+    ),
+  ])
+  const isCopied = copied.status === 'fulfilled'
+  const failures = await startServices(given, services, isCopied ? move : undefined)
+  release()
+  if (failures.length > 0) {
+    const first = isCopied ? copied.value : messageOf(copied.reason)
+    throw new SwarmError('failed-precondition', [first, ...failures].join('\n'))
   }
+  if (!isCopied) throw copied.reason
   const changed = services.map((service) => ({
     Kind: 'service' as const,
     Action: 'update' as const,
@@ -59,7 +62,7 @@ export async function moveFolder(given: Invocation, asked: Move): Promise<void> 
     timeoutMs: Number.POSITIVE_INFINITY,
     isRollback: false,
   })
-  world.print(result)
+  world.print(copied.value)
   if (services.length > 0)
     world.warn(
       `note: ${names} and later deployments of their stack use the volume in place of ${move.folder}. The folder stays on ${move.node} until you delete it.`,
@@ -113,31 +116,78 @@ async function listUsers(client: Client, { node, folder }: Move): Promise<readon
 }
 
 async function stopServices(
-  { client, world }: Invocation,
+  given: Invocation,
   services: readonly Json[],
   signal: AbortSignal,
 ): Promise<void> {
-  for (const service of services) await update(client, service, (spec) => withReplicas(spec, 0))
+  const { client, world } = given
+  for (const service of services) await update(given, service, (spec) => withReplicas(spec, 0))
   for (const service of services)
-    while ((await listTasks(client, service)).some(isLive)) {
+    while ((await outlastOutage(world, () => listTasks(client, service))).some(isLive)) {
       if (signal.aborted) throw refusal('the import was cancelled', 'cancelled')
       await world.sleep(POLL_MS, signal)
     }
 }
 
-async function update(client: Client, service: Json, change: (spec: Json) => Json): Promise<void> {
-  const path = `/services/${textAt(service, 'ID')}`
-  for (let attempt = 1; ; attempt++) {
-    const now = await client.get(path)
-    const query = { version: String(numberAt(now, 'Version', 'Index')) }
+/** Returns a line for each service that has not started. Without `move`, they keep the folder. */
+async function startServices(
+  given: Invocation,
+  services: readonly Json[],
+  move: Move | undefined,
+): Promise<readonly string[]> {
+  const failures: string[] = []
+  for (const service of services) {
+    const replicas = replicasOf(service)
+    if (move === undefined && replicas === undefined) continue
     try {
-      await client.post(`${path}/update`, { query, body: change(at(now, 'Spec')) })
-      return
+      await update(given, service, (spec) =>
+        withReplicas(move ? withVolume(spec, move) : spec, replicas),
+      )
     } catch (error) {
-      // The managers write to a service too.
-      if (attempt === 5) throw error
+      const name = textAt(service, 'Spec', 'Name')
+      const mounts = move ? listMountFlags(at(service, 'Spec'), move) : []
+      const flags = replicas === undefined ? mounts : [...mounts, `--replicas ${replicas}`]
+      const state = replicas === undefined ? 'still mounts the folder' : 'is still stopped'
+      failures.push(
+        `service ${name} ${state} (${messageOf(error)}): run 'tsswarm service update ${flags.join(' ')} ${name}'`,
+      )
     }
   }
+  return failures
+}
+
+/** A service that only got its replicas back would write to the folder again. */
+function listMountFlags(spec: Json, { name, folder }: Move): readonly string[] {
+  return listAt(spec, ...MOUNTS).flatMap((mount) => {
+    const part = findPart(mount, folder)
+    if (part === undefined) return []
+    const fields = [
+      `type=volume,source=${name},target=${textAt(mount, 'Target')},volume-nocopy`,
+      ...(part === '' ? [] : [`volume-subpath=${part}`]),
+      ...(at(mount, 'ReadOnly') === true ? ['readonly'] : []),
+    ]
+    return `--mount-add ${fields.join()}`
+  })
+}
+
+async function update(
+  { client, world }: Invocation,
+  service: Json,
+  change: (spec: Json) => Json,
+): Promise<void> {
+  const path = `/services/${textAt(service, 'ID')}`
+  const send = async (): Promise<void> => {
+    const now = await client.get(path)
+    const query = { version: String(numberAt(now, 'Version', 'Index')) }
+    await client.post(`${path}/update`, { query, body: change(at(now, 'Spec')) })
+  }
+  for (let attempt = 1; ; attempt++)
+    try {
+      return await outlastOutage(world, send)
+    } catch (error) {
+      // The managers write to a service too.
+      if (attempt === 5 || isCode(error, 'unavailable')) throw error
+    }
 }
 
 function withVolume(spec: Json, { name, folder }: Move): Json {

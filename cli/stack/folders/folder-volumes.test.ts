@@ -12,7 +12,8 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { homedir } from 'node:os'
-import { afterEach, expect, onTestFinished, test } from 'vitest'
+import { afterEach, expect, onTestFinished, test, vi } from 'vitest'
+import { SwarmError } from '../../../lib/errors.ts'
 import { readTar } from '../../../lib/io/tar.ts'
 import { CLUSTER_VERSION } from '../../../manager/model/cluster-version.ts'
 import { findVolume } from '../../../manager/model/volumes/homes.ts'
@@ -380,3 +381,49 @@ test('the services start again with their folder if its copy fails', async () =>
   expect(mountsOf()).toEqual(['/srv/data:/d'])
   expect(swarm.getService('web').spec?.mode).toMatchObject({ replicated: { replicas: 1 } })
 })
+
+test.each([
+  ['failed', 8, /the disk is full\n$/, 1],
+  [
+    'failed',
+    Infinity,
+    /the disk is full\n.*shop_a .*'tsswarm service update --replicas 1 shop_a'/,
+    0,
+  ],
+  [
+    'done',
+    Infinity,
+    /--mount-add type=volume,source=shop_data,target=\/d\S* --replicas 1 shop_a'/,
+    0,
+  ],
+])(
+  'after a copy that is %s, %d refusals stop no other service',
+  async (end, count, text, replicas) => {
+    await start({}, 1)
+    await deploy({ a: '/srv/data:/d', b: '/srv/data:/d' })
+    const { backend } = swarm.cli
+    backend.play()
+    const write = backend.write.bind(backend)
+    let refusals = 0
+    vi.spyOn(backend, 'write').mockImplementation(async (request) => {
+      const isStart = /"shop_a".*"replicas":1/.test(JSON.stringify(request))
+      if (isStart && refusals++ < count) throw new SwarmError('unavailable', 'no leader')
+      return write(request)
+    })
+    const fail = () => ({ state: 'failed', error: 'the disk is full' }) as const
+
+    const { err } = await runCli(
+      swarm.cli.host,
+      ['volume', 'import', 'shop_data', 'h1:/srv/data'],
+      {
+        onSleep: () => reportJobs(backend, end === 'failed' ? fail : undefined),
+      },
+    )
+
+    expect(err).toMatch(text)
+    expect(['a', 'b'].map((key) => swarm.getService(key).spec?.mode)).toMatchObject([
+      { replicated: { replicas } },
+      { replicated: { replicas: 1 } },
+    ])
+  },
+)
