@@ -78,7 +78,7 @@ test('a repository that cannot be reached is an error, and shows in the list', a
   expect((await follow()).out).toMatch(/^shop +https:\S+\.git +- +failing +local +no route$/m)
 })
 
-test('a stack follows the default branch, unless it has been following main there', async () => {
+test('a stack follows the default branch, unless it has followed main or only its URL changes', async () => {
   const followAt = async (url: string, ...args: readonly string[]): Promise<string> => {
     await follow('--detach', '--repository', url, ...args, 'shop')
     return getBranch().settings.branch
@@ -93,7 +93,12 @@ test('a stack follows the default branch, unless it has been following main ther
   report({ kind: 'checked', checked: { ...emptyBranchChecked, turn, checksRequested, head: HEAD } })
 
   expect(await followAt(URL)).toBe('main')
-  expect(await followAt(`${URL}.other`)).toBe('HEAD')
+  expect(await followAt(`${URL}.other`)).toBe('main')
+
+  await followAt(URL, '--branch', 'next')
+  expect(await followAt(`${URL}.other`)).toBe('next')
+  await swarm.deploy(`${SERVICES}x-tsswarm: { follow: { repository: "${URL}" } }`)
+  expect(getBranch().settings.branch).toBe('main')
 })
 
 test.each([

@@ -7,7 +7,7 @@ import { STACK_ROUTE_FLAGS } from '../stack/route-flags.ts'
 import { FORMAT_FLAG, NO_TRUNC_FLAG } from '../text/list.ts'
 
 const SETTING_FLAGS: readonly FlagSpec[] = [
-  { flags: '--branch <NAME>', help: 'Branch or tag to follow (default: the default branch)' },
+  { flags: '--branch <NAME>', help: 'Branch or tag to follow (default: main, or else HEAD)' },
   { flags: '--credentials-secret <SECRET>', help: 'Secret with a token, or with SSH keys' },
   { flags: '--webhook-secret <SECRET>', help: 'Secret with which the Git server signs webhooks' },
   { flags: '--interval <DURATION>', help: 'Time between checks, or 0 for none (default 1m)' },

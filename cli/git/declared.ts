@@ -18,9 +18,15 @@ export async function followDeclared(
   const stored = (await findBranch(client, stack))?.Settings
   const names = declared.Branch ? [declared.Branch] : [DEFAULT_BRANCH, FORMER_DEFAULT_BRANCH]
   if (names.some((Branch) => isEqual(withoutEmpty({ ...Settings, Branch }), stored))) return
-  if (!isPlan) await client.ask('POST /stacks/:name/follow', { name: stack, body: Settings })
+  // With a new URL, the daemon would keep a branch that the file does not name any more.
+  const isDropped =
+    !declared.Branch &&
+    stored?.Repository !== declared.Repository &&
+    !names.includes(stored?.Branch ?? DEFAULT_BRANCH)
+  const body = isDropped ? { ...Settings, Branch: FORMER_DEFAULT_BRANCH } : Settings
+  if (!isPlan) await client.ask('POST /stacks/:name/follow', { name: stack, body })
   const verb = isPlan ? 'would follow' : 'now follows'
-  world.warn(`note: stack ${stack} ${verb} ${formatSource({ Settings })}`)
+  world.warn(`note: stack ${stack} ${verb} ${formatSource({ Settings: body })}`)
 }
 
 function withoutEmpty(settings: JsonObject): Json {

@@ -6,7 +6,7 @@ import { chmod, mkdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { MIB } from '../../lib/amount.ts'
 import { messageOf, refusal, SwarmError } from '../../lib/errors.ts'
-import { DEFAULT_BRANCH } from '../../rules/git/default-branch.ts'
+import { DEFAULT_BRANCH, FORMER_DEFAULT_BRANCH } from '../../rules/git/default-branch.ts'
 import type { Git } from './git.ts'
 
 const FILES_MAX = 100_000
@@ -51,8 +51,8 @@ async function getRef(
   git: Git,
   { repository, branch }: Branch,
 ): Promise<{ readonly ref: string; readonly commit: string }> {
-  const isFull = branch === DEFAULT_BRANCH || branch.startsWith(TAGS)
-  for (const ref of isFull ? [branch] : [HEADS + branch, TAGS + branch]) {
+  const named = branch.startsWith(TAGS) ? [branch] : [HEADS + branch, TAGS + branch]
+  for (const ref of branch === DEFAULT_BRANCH ? [HEADS + FORMER_DEFAULT_BRANCH, branch] : named) {
     const kind = ref === DEFAULT_BRANCH ? [] : [ref.startsWith(TAGS) ? '--tags' : '--heads']
     // A tag with a message is an object of its own, and the name with `^{}` gives its commit.
     const names = [`${ref}^{}`, ref]

@@ -261,6 +261,16 @@ describe('a check', () => {
     await expect(found).rejects.toThrow(/has no branch or tag x: .* its default branch main$/)
   })
 
+  test('prefers main to the default branch of the repository', async () => {
+    const repository = newRepository()
+    const main = repository.commit('old', { a: 'old' })
+    repository.git(['checkout', '--quiet', '-b', 'develop'])
+    repository.commit('new', { a: 'new' })
+    const remote = { ...remoteOf(repository.name), branch: 'HEAD' }
+
+    expect(await withRemote(repository.name, (git) => findHead(git, remote))).toBe(main)
+  })
+
   test('says that a repository has no commit yet', async () => {
     const { name } = newRepository()
     const found = withRemote(name, (git) => findHead(git, { ...remoteOf(name), branch: 'HEAD' }))

@@ -20,7 +20,7 @@ export type BranchSettingsJson = Infer<typeof BranchSettingsJson>
 const BranchSettingsJson = object(
   { Repository: text },
   {
-    Branch: about(text, 'a branch or a tag; HEAD stands for the default branch'),
+    Branch: about(text, 'a branch or a tag; HEAD stands for main, or else the default branch'),
     Files: texts,
     Profiles: texts,
     EnvFiles: texts,

@@ -63,7 +63,10 @@ export function StackBranch({ state, branch, reload }) {
     <${Section} title="Git" tools=${tools}>
       <${Facts} facts=${[
         ['Repository', html`<code>${Settings.Repository}</code>`],
-        ['Branch', Settings.Branch === 'HEAD' ? 'the default branch' : Settings.Branch],
+        [
+          'Branch',
+          Settings.Branch === 'HEAD' ? 'main, or else the default branch' : Settings.Branch,
+        ],
         ['Compose files', Settings.Files?.join(', ')],
         ['State', badge(State)],
         ['Owner', Owner],

@@ -123,7 +123,7 @@ function useRepositoryForm(state, stack, stored) {
   const fields = html`
     <${Field} label="Repository" hint="an HTTPS or SSH address" required placeholder="https://git.example.com/acme/shop.git" ...${bind('repository')} />
     <div class="halves">
-      <${Field} label="Branch or tag" placeholder="the default branch" ...${bind('branch')} />
+      <${Field} label="Branch or tag" placeholder="main, or else the default branch" ...${bind('branch')} />
       <${Field} label="Compose files" hint="separated by commas" placeholder="compose.yaml" ...${bind('files')} />
     </div>
     ${mayStore && canKeep && html`<${Checkbox} label=${`Enter other credentials than those in ${stored?.CredentialsSecret}`} isOn=${isReplacing} onValue=${setReplacing} />`}

@@ -35,11 +35,11 @@ export const stackFollowingRoutes: readonly Route[] = [
   })),
 ]
 
-/** A stack that has followed `main` stays there, so that the same command deploys the same code. */
+/** A stack keeps its branch when its repository moves. One that has followed `main` stays there. */
 function chooseBranch(view: View, stack: string, repository: string): string {
   const { settings, head } = findBranch(view, stack) ?? {}
-  const staysOnMain =
-    settings?.repository === repository && settings.branch === FORMER_DEFAULT_BRANCH && head !== ''
+  if (settings !== undefined && settings.repository !== repository) return settings.branch
+  const staysOnMain = settings?.branch === FORMER_DEFAULT_BRANCH && head !== ''
   return staysOnMain || !supportsVersion(view, SAFE_DEPLOYMENTS_SINCE)
     ? FORMER_DEFAULT_BRANCH
     : DEFAULT_BRANCH
