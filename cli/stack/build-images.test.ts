@@ -8,6 +8,8 @@ import type { BuildRequest } from '../../engine/builds/local-builds.ts'
 import { newDenial } from '../../engine/images/registry/refusal.ts'
 import { parseReference } from '../../lib/docker/image-reference.ts'
 import { SwarmError } from '../../lib/errors.ts'
+import { CLUSTER_VERSION } from '../../manager/model/cluster-version.ts'
+import { cluster, node } from '../../test/build.ts'
 import { type CliResult, CliSwarm } from '../../test/cli-world.ts'
 import { newNodeImage } from '../../test/images.ts'
 
@@ -216,4 +218,72 @@ test("a push that is denied to the swarm's login stops the deployment", async ()
   await swarm.run('registry', 'login', '-u', 'ci', '-p', 'secret', 'registry.example.com')
 
   expect(await deploy()).toMatchObject({ code: 1, err: expect.stringContaining('access denied') })
+})
+
+/** Returns the tags and the context of each build of the preview `shop-pr-42`. */
+async function buildPreview(services: string, hasSafeguards: boolean) {
+  const [known] = swarm.backend.store.view().clusters.list()
+  const production = { isOn: hasSafeguards, statedVersion: CLUSTER_VERSION }
+  const object = cluster({ ...known, clusterVersion: CLUSTER_VERSION, production })
+  swarm.backend.commit([{ kind: 'update', table: 'clusters', object }])
+  for (const each of swarm.backend.store.view().nodes.list()) {
+    const description = { ...each.description, version: CLUSTER_VERSION }
+    swarm.backend.commit([
+      { kind: 'update', table: 'nodes', object: node({ ...each, description }) },
+    ])
+  }
+  const builds: { readonly names: string; readonly files: string }[] = []
+  swarm.backend.build = async ({ names, context }) => {
+    const files = context && Symbol.asyncIterator in context ? String(await buffer(context)) : ''
+    const short = names.map((name) => name.replace('docker.io/library/', ''))
+    builds.push({ names: short.join(), files })
+    const found = {
+      mediaType: '',
+      digest: `sha256:${'02'.repeat(32)}`,
+      sizeBytes: 1,
+      platforms: [],
+    }
+    for (const name of short) swarm.backend.images.registry.set(name, found)
+    return found.digest
+  }
+  write({ 'compose.yaml': `services: { ${services} }` })
+  const flags = ['--detach', '--expires', '1h', '--file', join(folder, 'compose.yaml')]
+  const { code, err } = await swarm.run('stack', 'deploy', ...flags, 'shop-pr-42')
+  expect(code, err).toBe(0)
+  return builds
+}
+
+test.each([
+  ['shop:pr-42', true, 'shop:pr-42'],
+  ['shop-pr-42-web:1', true, 'shop-pr-42-web:1'],
+  ['shop:pr-421', true, 'shop:tsswarm-preview.shop-pr-42.pr-421'],
+  ['shop:42', true, 'shop:tsswarm-preview.shop-pr-42.42'],
+  ['shop:1', false, 'shop:1'],
+  ['shop-web', false, 'shop-web:tsswarm-preview.shop-pr-42'],
+  ['', false, 'shop-pr-42-web:tsswarm-preview.shop-pr-42'],
+])('a preview builds "%s" (safeguards: %s) as %s', async (image, hasSafeguards, names) => {
+  await deploy()
+  const web = `web: { build: app, ${image && `image: "${image}"`} }`
+
+  expect(await buildPreview(web, hasSafeguards)).toMatchObject([{ names }])
+})
+
+const OWN_BASE = 'base:tsswarm-preview.shop-pr-42'
+
+test.each([
+  ['FROM base AS a', `FROM ${OWN_BASE} AS a`],
+  ['FROM --platform=linux/amd64 \\\n base:latest', `\n ${OWN_BASE}`],
+  ['ARG A=base\nARG TAG=1\nFROM $A:$TAG', `FROM ${OWN_BASE}`],
+  ['FROM x\nCOPY --from=base /a /a', `--from=${OWN_BASE} /a`],
+  ['FROM x\nRUN --mount=from=base,target=/a ls', `from=${OWN_BASE},target`],
+  ['FROM x AS base\nFROM base', undefined],
+  ['FROM x\nRUN python <<END\nfrom base import a\nEND', undefined],
+])("%j builds on the preview's own image", async (dockerfile, expected) => {
+  write({ 'app/second': dockerfile })
+  const second = 'b: { build: { context: app, dockerfile: second, args: { TAG: latest } } }'
+
+  const [, build] = await buildPreview(`a: { build: app, image: base }, ${second}`, true)
+
+  if (expected === undefined) expect(build?.files).not.toContain(OWN_BASE)
+  else expect(build?.files).toContain(expected)
 })

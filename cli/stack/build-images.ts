@@ -31,6 +31,7 @@ import { pinImage } from '../service/image-digest.ts'
 import { findRegistryAuth } from '../service/registry-auth.ts'
 import { listDeployed } from './deployed-specs.ts'
 import { isWithin } from './folders/read-source.ts'
+import { type OwnImages, withOwnBases } from './preview-images.ts'
 
 type CommandContext = Pick<Invocation, 'flags' | 'world' | 'client'>
 
@@ -55,12 +56,16 @@ export async function buildImages(
     stack,
     isPlan,
     repository,
-  }: Pick<StackContext, 'stack' | 'repository'> & { readonly isPlan: boolean },
+    ownImages,
+  }: Pick<StackContext, 'stack' | 'repository'> & {
+    readonly isPlan: boolean
+    readonly ownImages: OwnImages
+  },
 ): Promise<BuiltImages> {
   const deployed = builds.length === 0 ? [] : await listDeployed(given.client, stack)
   const sources = mapOrRefuse(builds, (build) => {
     if (repository !== undefined || !isPulledInstead(build, deployed))
-      return [{ build, files: locateFiles(build, repository) }]
+      return [{ build, files: withOwnBases(locateFiles(build, repository), build, ownImages) }]
     given.world.warn(
       `note: ${build.folder} has no Dockerfile, so ${build.image} is pulled and not built`,
     )

@@ -51,7 +51,7 @@ import { DeploymentRequest } from './deployment-request.ts'
 import { withProjectFiles } from './folders/bind-mounts.ts'
 import { withFolderImage } from './folders/folder-images.ts'
 import { uploadFolders } from './folders/folder-uploads.ts'
-import { isPreviewOf, withPreviewImages } from './preview-images.ts'
+import { chooseOwnImages, isPreviewOf, type OwnImages, withOwnImages } from './preview-images.ts'
 import { readExpiry } from './previews.ts'
 import type { ShownPlan } from './print-plan.ts'
 import { loadAndNote, type ReadProject, readProjectFlags } from './project-flags.ts'
@@ -65,6 +65,7 @@ type Source = ReadProject &
   Pick<StackContext, 'stack' | 'repository'> & {
     readonly isPlan: boolean
     readonly stored: StoredSettings
+    readonly ownImages?: OwnImages
   }
 
 type Prepared = {
@@ -97,8 +98,10 @@ export async function deployStack(
     { ...request, name: stack, stored: stored.env },
     read,
   )
+  const ownImages = await chooseOwnImages(given, project, { stack, stored })
   const source = {
-    project: withPreviewImages(project, { flags, stack, stored }),
+    project: withOwnImages(project, stack, ownImages),
+    ownImages,
     read,
     stack,
     isPlan,
@@ -135,7 +138,7 @@ export async function deployStack(
 /** Builds and pins the project's images, and returns the function that sends the deployment. */
 export async function prepareDeployment(
   given: CommandContext,
-  { isPlan, stored, ...source }: Source,
+  { isPlan, stored, ownImages = new Map(), ...source }: Source,
 ): Promise<Prepared> {
   const { flags, world, client } = given
   const { project, read, stack, repository } = source
@@ -158,7 +161,7 @@ export async function prepareDeployment(
   for (const text of formatNotes(notes)) world.warn(`note: ${text}`)
   for (const line of files.messages) world.warn(line)
   await storeStackLogins(given, logins, { stack, isPlan })
-  const built = await buildImages(given, builds, { stack, isPlan, repository })
+  const built = await buildImages(given, builds, { stack, isPlan, repository, ownImages })
   const Services = []
   for (const each of await pinServices(objects, built.pins, given, repository !== undefined)) {
     const large = files.large.filter(
