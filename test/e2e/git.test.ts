@@ -108,7 +108,7 @@ test('the guide deploys the first commit, and shows, pauses and resumes the foll
   await guide.follow('Pause, resume and check')
   await guide.follow('Deploy at once with a webhook')
 
-  expect(shown).toMatch(new RegExp(`shop \\S+ +${short} +following +local`))
+  expect(shown).toMatch(new RegExp(`shop +\\S+shop.git +${short} +following +local`))
   expect(shown).toContain('COPY version /')
   expect(shown).toContain(`commit ${short} (Open the shop)`)
 })
