@@ -130,6 +130,7 @@ function open(
         .filter((each) => judgeService({ view: before, now }, each) === 'failed')
         .map(({ id }) => id),
     newRoutes: routes.filter(isNew).slice(0, NEW_ROUTES_MAX),
+    pages: inherited?.pages ?? [],
     isCommit: request.commitRunId !== '',
   }
 }
@@ -182,6 +183,6 @@ export const handleRouteTroubles: Handle<RouteTroubles> = (view, request, { now 
     const known = stored.troubles.find(({ route }) => route === trouble.route)
     return { ...trouble, sinceClusterMs: known?.sinceClusterMs ?? now }
   })
-  const object = { ...stack, verification: { ...stored, troubles } }
+  const object = { ...stack, verification: { ...stored, troubles, pages: request.pages } }
   return { changes: [{ kind: 'update', table: 'stacks', object }], reply: {} }
 }

@@ -42,6 +42,7 @@ const STALE_MS = 30 * SECOND_MS
 /** The clocks of two managers differ a little. */
 const SKEW_MS = 2 * SECOND_MS
 const TROUBLES_MAX = 10
+const PAGES_MAX = 100
 
 type Time = { readonly monotonicMs: number; readonly wallMs: number }
 type Sample = { readonly atMs: number; requests: number; errors: number }
@@ -125,7 +126,9 @@ export class RouteWatch {
       // A new leader knows only from the store that the route has been failing.
       const isKnown = memory.answeredMs < 0 && service.routeFailure?.routes.includes(route)
       memory.answeredMs = monotonicMs
-      const isDeployed = deployed.has(findStackName(service) ?? '')
+      const verification = deployed.get(findStackName(service) ?? '')
+      const isDeployed = verification !== undefined
+      if (verification?.pages.includes(`${route} ${result.path}`)) memory.pagePath = result.path
       const error = result.error || findLostPage(memory, result, isDeployed && hasSafeguards(view))
       memory.goodRun = error === '' ? memory.goodRun + 1 : 0
       memory.probesFailWallMs =
@@ -150,20 +153,27 @@ export class RouteWatch {
     return [...view.stacks.list()].flatMap((stack) => {
       const { id, verification } = stack
       if (verification?.state !== 'open') return []
-      const troubles = listServices(view, stack)
-        .flatMap((service) =>
-          listWatchedRoutes(view, service).flatMap(({ route }) => {
-            const key = getRouteKey(route)
-            const memory = this.#memories.get(keyOf(service.id, key))
-            const stored = verification.troubles.find((each) => each.route === key)
-            const found = memory && findTrouble(memory, verification, nowMs)
-            if (found) return stored ?? { ...found, serviceId: service.id, route: key }
-            // A new leader must see the route work before it ends what its predecessor has found.
-            return (isNew && (memory?.goodRun ?? 0) < GOOD_MIN && stored) || []
-          }),
-        )
+      const routes = listServices(view, stack).flatMap((service) =>
+        listWatchedRoutes(view, service).map(({ route }) => {
+          const key = getRouteKey(route)
+          return { key, serviceId: service.id, memory: this.#memories.get(keyOf(service.id, key)) }
+        }),
+      )
+      const troubles = routes
+        .flatMap(({ key, serviceId, memory }) => {
+          const stored = verification.troubles.find((each) => each.route === key)
+          const found = memory && findTrouble(memory, verification, nowMs)
+          if (found) return stored ?? { ...found, serviceId, route: key }
+          // A new leader must see the route work before it ends what its predecessor has found.
+          return (isNew && (memory?.goodRun ?? 0) < GOOD_MIN && stored) || []
+        })
         .slice(0, TROUBLES_MAX)
-      return isEqual(troubles, verification.troubles) ? [] : [{ revisionId: id, troubles }]
+      const seen = routes.flatMap(({ key, memory }) =>
+        memory?.pagePath && hasSafeguards(view) ? `${key} ${memory.pagePath}` : [],
+      )
+      const pages = [...new Set([...verification.pages, ...seen])].slice(0, PAGES_MAX)
+      const isStored = isEqual([troubles, pages], [verification.troubles, verification.pages])
+      return isStored ? [] : [{ revisionId: id, troubles, pages }]
     })
   }
 
@@ -218,9 +228,13 @@ function findTrouble(
   return { symptom: error, isOld: isOld(probesFailWallMs), sinceClusterMs: 0 }
 }
 
-function listDeployedStacks(view: View): ReadonlySet<string> {
-  const open = [...view.stacks.list()].filter(({ verification }) => verification?.state === 'open')
-  return new Set(open.map(({ name }) => name))
+/** Returns the open verifications by the names of their stacks. */
+function listDeployedStacks(view: View): ReadonlyMap<string, Verification> {
+  return new Map(
+    [...view.stacks.list()].flatMap(({ name, verification }) =>
+      verification?.state === 'open' ? [[name, verification]] : [],
+    ),
+  )
 }
 
 function hasRunningTask(view: View, { id }: Service): boolean {

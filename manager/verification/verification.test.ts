@@ -485,3 +485,11 @@ test('a home page that a deployment loses fails it, but a site without one can b
   run(120)
   expect([readImages()['web'], read()?.state]).toEqual(['blank2', 'passed'])
 })
+
+test.each([1, 10, 25])('a leader that begins after %i s knows of the lost page too', (seconds) => {
+  deploy({ web: 'blank', app: 'old' })
+  run(seconds)
+  leader = newLeader()
+  run(120)
+  expect([readImages()['web'], read()?.reason]).toEqual(['old', expect.stringContaining('404')])
+})

@@ -52,6 +52,7 @@ function verify(round: Round, stack: Stack, verification: Verification): KeyOutc
   const ended = {
     ...verification,
     troubles: [],
+    pages: [],
     endedClusterMs: round.now,
     endedWallMs: round.wallMs,
   }
