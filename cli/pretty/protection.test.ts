@@ -183,7 +183,7 @@ const CASES: readonly (readonly [string, Shop, string, ...string[]])[] = [
     'a writable bind mount',
     mounting({ type: 'bind', source: '/srv/db' }),
     'no: data in a host folder | files in /srv/db | none',
-    `!${UPDATE} --mount-rm /data ${NAMED}`,
+    '!volume import shop_db-data h1:/srv/db',
   ],
   ['a socket', mounting({ type: 'bind', source: '/run/x.sock' }), RESTARTS],
   [
@@ -421,7 +421,7 @@ function toWords(line: string): readonly string[] {
 }
 
 /** These need SSH or real nodes, so they are only parsed. */
-const PARSED = /^tsswarm (?:machine add|node promote|volume backup|backup run)/
+const PARSED = /^tsswarm (?:machine add|node promote|volume backup|volume import|backup run)/
 
 async function parse([group, name, ...rest]: readonly string[]): Promise<void> {
   const loaded = (await loadAll()).find(({ entry }) => entry.name === group)

@@ -75,8 +75,8 @@ export function parseMount(text: string, flag: string): JsonObject {
 }
 
 /**
- * Returns the mounts after an update. An added mount replaces the one with the same target.
- * Removals are applied last.
+ * Returns the mounts after an update. An added mount replaces the one with the same target, even if
+ * that target is removed too. Docker's client would leave the service without either.
  */
 export function editMounts(mounts: readonly Json[], edit: ListEdit): readonly Json[] {
   const added = edit.add.map((text) => parseMount(text, 'mount-add'))
@@ -88,7 +88,7 @@ export function editMounts(mounts: readonly Json[], edit: ListEdit): readonly Js
     targets.add(target)
     byTarget.set(target, mount)
   }
-  for (const target of edit.remove) byTarget.delete(target)
+  for (const target of edit.remove) if (!targets.has(target)) byTarget.delete(target)
   return [...byTarget.values()]
 }
 

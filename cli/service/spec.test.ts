@@ -581,6 +581,11 @@ describe('service update', () => {
     [['--dns-add', '10.0.0.9'], container('DNSConfig'), { Nameservers: ['10.0.0.9'] }],
     [['--max-unavailable', '0'], ['DisruptionBudget'], undefined],
     [['--mount-rm', '/v'], container('Mounts'), []],
+    [
+      ['--mount-rm', '/v', '--mount-add', 'type=tmpfs,target=/v'],
+      container('Mounts'),
+      [{ Type: 'tmpfs', Target: '/v' }],
+    ],
     [['--limit-memory', '1g'], ['TaskTemplate', 'Resources', 'Limits'], { MemoryBytes: 2 ** 30 }],
     [
       [

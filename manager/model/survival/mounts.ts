@@ -8,8 +8,10 @@ import type { Mount } from '../../../proto/gen/specs.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { listVolumeMounts, type VolumeMount } from '../../../rules/volume-mounts.ts'
 import { driverOf, SHARE_TYPES } from '../../../rules/volume-options.ts'
+import type { View } from '../../store/view.ts'
 import { getMostReplicas } from '../autoscaling/replicas.ts'
 import { isGlobal, isJob } from '../mode.ts'
+import { nameOfNode } from '../node.ts'
 import { hostPortsOf } from '../reservations.ts'
 import { findDatabaseAt, findDatabaseByPath, findWriterLimit } from '../volumes/databases.ts'
 import { findVolume, listMounted, mounterOf } from '../volumes/homes.ts'
@@ -17,7 +19,7 @@ import { isLeftOutOnPurpose } from '../volumes/missed-paths.ts'
 import { isShared } from '../volumes/placement.ts'
 import { findMirrorObstacle } from '../volumes/targets.ts'
 import { judgeHome } from './copies.ts'
-import { type Finding, fails, isUnsure, keyOf, nameOf, toUpdate } from './finding.ts'
+import { type Finding, fails, isUnsure, keyOf, nameOf, quote, toUpdate } from './finding.ts'
 import type { Subject } from './restart.ts'
 import type { Survey } from './survey.ts'
 import { isSystemPath } from './system-paths.ts'
@@ -50,7 +52,7 @@ export function judgeMounts(
       ...judgeRedis(service, volume),
     ]),
     ...mounts.flatMap((mount) => {
-      if (mount.type === 'bind') return judgeBind(service, mount)
+      if (mount.type === 'bind') return judgeBind(survey.view, subject, mount)
       if (mount.type !== 'volume') return []
       if (mount.volumeOptions.size > 0) return judgeOptions(service, mount)
       if (mount.source === '')
@@ -109,17 +111,20 @@ function judgeScratch(
         Kind: 'mount',
         Message: `${nameOf(service)} loses ${path}, ${what}, whenever a task is replaced: save its files first, or mount a tmpfs there if they are not needed`,
         IsSerious: isMounted || !isMeant,
-        ...toNamedVolume(service, path, isMounted),
+        ...toNamedVolume(service, path),
       },
     },
   ]
 }
 
-function judgeBind(service: Service, mount: Mount): readonly Finding[] {
+function judgeBind(view: View, { service, running }: Subject, mount: Mount): readonly Finding[] {
   const source = clean(mount.source)
   if (isSystemPath(source)) return []
   if (mount.readOnly)
     return isGlobal(service) ? [] : [{ survival: isUnsure(`each host needs ${source}`) }]
+  const node = view.nodes.get(running[0]?.nodeId ?? '')
+  const place = quote(`${node === undefined ? 'NODE' : nameOfNode(node)}:${source}`)
+  const isMovable = !isGlobal(service) && new Set(running.map(({ nodeId }) => nodeId)).size < 2
   return [
     {
       survival: fails('data in a host folder'),
@@ -127,9 +132,13 @@ function judgeBind(service: Service, mount: Mount): readonly Finding[] {
       backups: NO_BACKUPS,
       weakness: {
         Kind: 'mount',
-        Message: `${nameOf(service)} writes to ${source} on its host, which has no copy and no backup: use a volume, and copy the files into it`,
+        Message: `${nameOf(service)} writes to ${source} on its host, which has no copy and no backup: ${isMovable ? 'move the folder into a volume' : 'use a volume, and copy the files into it'}`,
         IsSerious: true,
-        ...toNamedVolume(service, mount.target, true),
+        ...(isMovable
+          ? {
+              Command: `tsswarm volume import ${nameOf(service)}${toSuffix(mount.target)} ${place}`,
+            }
+          : toNamedVolume(service, mount.target)),
       },
     },
   ]
@@ -143,27 +152,25 @@ function judgeOptions(service: Service, mount: Mount): readonly Finding[] {
   const weakness = {
     Kind: 'mount',
     Message: `volume ${source} is ${options.get('device')} on each host, and the swarm neither copies it nor backs it up: use a plain volume, and copy the files into it`,
-    ...toNamedVolume(service, target, true),
+    ...toNamedVolume(service, target),
   }
   return [{ ...ON_STORAGE, weakness }]
 }
 
-function toNamedVolume(
-  service: Service,
-  path: string,
-  isMounted: boolean,
-): ReturnType<typeof toUpdate> {
-  const suffix = `-${clean(path)
+function toNamedVolume(service: Service, path: string): ReturnType<typeof toUpdate> {
+  const key = keyOf(service) + toSuffix(path)
+  return toUpdate(
+    service,
+    ['--mount-add', `type=volume,source=${nameOf(service)}${toSuffix(path)},target=${path}`],
+    `mount "${key}:${path}" in its volumes, and add "${key}:" to the volumes of the file`,
+  )
+}
+
+function toSuffix(path: string): string {
+  return `-${clean(path)
     .split('/')
     .at(-1)
     ?.replaceAll(/[^\w.-]/g, '-')}`
-  const key = keyOf(service) + suffix
-  const added = ['--mount-add', `type=volume,source=${nameOf(service)}${suffix},target=${path}`]
-  return toUpdate(
-    service,
-    isMounted ? ['--mount-rm', path, ...added] : added,
-    `mount "${key}:${path}" in its volumes, and add "${key}:" to the volumes of the file`,
-  )
 }
 
 function judgeHomeless(
