@@ -112,10 +112,21 @@ test.each([
   ['pgdata:/d', false],
   ['pgdata:/d, pg_data:/e', false],
 ])('after stack rm, %s gets a warning: %s', async (mounts, isWarned) => {
-  const swarm = await start()
+  const swarm = await start({ statedVersion: 0 })
   await swarm.cli.run('stack', 'rm', 'shop')
 
   const { err } = await deployAs(swarm, fileOf(mounts), 'shop')
 
   expect(err.includes('no longer mounts its data in shop_pgdata')).toBe(isWarned)
+})
+
+test('stack rm is no way around the confirmation', async () => {
+  const swarm = await start()
+  await swarm.cli.run('stack', 'rm', 'shop')
+
+  const refused = await deployAs(swarm, fileOf('pg_data:/d'), 'shop')
+  const confirmed = await deployAs(swarm, fileOf('pg_data:/d'), '--leave-volume shop_pgdata shop')
+
+  expect([refused.code, confirmed.code]).toEqual([1, 0])
+  expect(refused.err).toMatch(/without the data in volume shop_pgdata.*--leave-volume shop_pgdata/)
 })

@@ -2,6 +2,7 @@
  * Finds the volumes whose data a deployment would take from a service, as a mistyped name does
  * (docs/stack-data.md). With the safeguards, the user must confirm each of them.
  */
+import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { refusal } from '../../../lib/errors.ts'
 import type { Service } from '../../../proto/gen/objects.ts'
 import type { VolumeMount } from '../../../rules/volume-mounts.ts'
@@ -56,7 +57,27 @@ export function listSwaps({ before, after }: Views, stack: string): readonly Swa
     const text = `${nameOf(next.service)} would swap volume ${name} for ${next.name}, ${flaw}`
     return flaw ? [{ volume: name, text }] : []
   })
-  return [...new Map(swaps.map((swap) => [swap.text, swap])).values()]
+  const abandoned = listAbandoned({ before, after }, stack).map((volume) => ({
+    volume,
+    text: `stack ${stack} would start with a new volume, and without the data in volume ${volume}`,
+  }))
+  return [...new Map([...swaps, ...abandoned].map((swap) => [swap.text, swap])).values()]
+}
+
+/**
+ * Returns the volumes that a stack does not mount again when it returns with a new one. After `stack
+ * rm`, no service shows which volume a mistyped or renamed one replaces.
+ */
+export function listAbandoned({ before, after }: Views, stack: string): readonly string[] {
+  if (listStackServices(before, stack).length > 0) return []
+  const own = [...before.volumes.list()].filter(
+    ({ labels, nodeId, isForgotten }) =>
+      labels.get(STACK_LABEL) === stack && nodeId !== '' && !isForgotten,
+  )
+  const mounted = new Set(listUses(after, stack).map(({ name }) => name))
+  const gainsVolume = mounted.difference(new Set(own.map(({ name }) => name))).size > 0
+  const left = own.filter(({ name, users }) => !mounted.has(name) && users.length === 0)
+  return gainsVolume ? left.map(({ name }) => name) : []
 }
 
 /** Returns nothing for a volume that has data already, such as a restored copy. */
