@@ -107,7 +107,7 @@ export function describeData(
     Warnings: [
       ...listEndingRoutes(before, later),
       ...(seesData ? listEndingMounts(before, later) : []),
-      ...(seesData ? listEndingProtection(before, later) : []),
+      ...(seesData ? listEndingProtection(caller, before, later) : []),
       ...Warnings,
       ...disk.Warnings,
       ...listMountWarnings(views.later, services, pathsOf, view),

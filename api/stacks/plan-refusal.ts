@@ -12,5 +12,6 @@ export async function withRefusal<T extends PlanJson>(
 ): Promise<T> {
   const refusal = await backend.foreseeRefusal?.(body, wallMs())
   if (refusal === undefined) return plan
-  return { ...plan, Warnings: [`this would be refused: ${refusal}`, ...(plan.Warnings ?? [])] }
+  const Warnings = [`this would be refused: ${refusal}`, ...(plan.Warnings ?? [])]
+  return { ...plan, Warnings, Refusal: refusal }
 }

@@ -1,5 +1,7 @@
 /** Says which routes, mounts, copies and backups a change ends, and which omitted settings stay. */
 import { isEqual } from '../../lib/equal.ts'
+import { type ApiCaller, isScoped, may } from '../../manager/model/access/access.ts'
+import { isOwnName } from '../../manager/model/access/grants.ts'
 import { listRoutes } from '../../manager/model/routes/routes.ts'
 import { findStackName } from '../../manager/model/stacks.ts'
 import { findMissingSecret } from '../../manager/model/volumes/backups.ts'
@@ -45,7 +47,11 @@ export function listEndingRoutes(before: Side, later: Side): readonly string[] {
   )
 }
 
-export function listEndingProtection(before: Side, later: Side): readonly string[] {
+export function listEndingProtection(
+  caller: ApiCaller,
+  before: Side,
+  later: Side,
+): readonly string[] {
   const names = new Set([before, later].flatMap(listVolumes).map(({ name }) => name))
   return [...names].flatMap((name) => {
     const [was, is] = [before, later].map(({ view }) => findVolume(view, name))
@@ -53,7 +59,7 @@ export function listEndingProtection(before: Side, later: Side): readonly string
     const texts = [
       ...describeSettings(later.view, was, is),
       ...describeBackups(was.settings?.backup, is.settings?.backup),
-      ...describeNeeds(before.view, later.view, was, is),
+      ...describeNeeds(caller, before.view, later.view, was, is),
     ]
     return texts.flatMap((text) => (text ? [`volume ${name}: ${text}`] : []))
   })
@@ -135,7 +141,13 @@ function describeBackups(was: BackupSettings | undefined, is: BackupSettings | u
 }
 
 /** Describes the settings that stay, but lack something that they need. */
-function describeNeeds(before: View, later: View, was: SwarmVolume, is: SwarmVolume): Texts {
+function describeNeeds(
+  caller: ApiCaller,
+  before: View,
+  later: View,
+  was: SwarmVolume,
+  is: SwarmVolume,
+): Texts {
   const { backup, maxLossMs } = is.settings ?? emptyVolumeSettings
   if (listUserServices(later, [is]).length === 0)
     return [
@@ -144,10 +156,12 @@ function describeNeeds(before: View, later: View, was: SwarmVolume, is: SwarmVol
         'its scheduled backups end until a service mounts it again',
     ]
   const unfenced = listUnfencedUsers(later, [is])[0]?.spec?.annotations?.name
-  // The caller may be unable to see a secret, so only a volume that comes back into use is checked.
+  const isVisible = (name: string): boolean =>
+    may(caller, 'secret:read') && (!isScoped(caller) || isOwnName(later, caller, name))
+  // Only the secrets of a volume that is out of use can have been removed.
   const missing =
     listUserServices(before, [was]).length === 0 &&
-    findMissingSecret(later, listSecretNames(backup?.destination))
+    findMissingSecret(later, listSecretNames(backup?.destination).filter(isVisible))
   return [
     maxLossMs > 0 &&
       unfenced &&

@@ -34,7 +34,8 @@ export class DeploymentRequest {
   /** Throws if the plan is refused, or if it needs a confirmation that the user does not give. */
   async check(): Promise<void> {
     const { world } = this.#given
-    const { Swaps = [] } = await this.#post(true)
+    const { Swaps = [], Refusal } = await this.#post(true)
+    if (Refusal !== undefined) throw refusal(Refusal, 'failed-precondition')
     if (Swaps.length === 0) return
     const text = Swaps.map(({ Message }) => Message).join('; ')
     const names = [...new Set(Swaps.map(({ Volume }) => Volume))]

@@ -51,6 +51,7 @@ const PLAN = { Name: text, Changes: list(ChangeJson) }
 const NOTES = {
   Warnings: about(texts, 'dangers to data, and surprises'),
   Notes: about(texts, 'where the volumes live'),
+  Refusal: about(text, 'for a plan: why the caller may not carry it out'),
 }
 const Revision = about(integer, 'the number of the last deployment, or 0')
 const DETAILS = {

@@ -427,3 +427,19 @@ test.each([
     ])
   },
 )
+
+test('nothing is uploaded for a deployment that the token may not make', async () => {
+  await start({
+    'd/PG_VERSION': '17',
+    'compose.yaml': 'services: { web: { image: x, privileged: true, volumes: [./d:/x] } }',
+  })
+  const token = await run('token', 'create', 'ci', '--role', 'deploy', '--stack', 'shop')
+  const flags = ['--resolve-image', 'never', '--detach', '--file', swarm.pathOf('compose.yaml')]
+
+  const { code, err } = await runCli(swarm.cli.host, ['stack', 'deploy', ...flags, 'shop'], {
+    env: { TSSWARM_TOKEN: token.out },
+    onSleep: () => reportJobs(swarm.cli.backend),
+  })
+
+  expect([code, err, uploads]).toEqual([1, expect.stringContaining('--grant privileged'), []])
+})
