@@ -51,11 +51,12 @@ const PLAN = { Name: text, Changes: list(ChangeJson) }
 const NOTES = {
   Warnings: about(texts, 'dangers to data, and surprises'),
   Notes: about(texts, 'where the volumes live'),
-  Refusal: about(text, 'for a plan: why the caller may not carry it out'),
 }
 const Revision = about(integer, 'the number of the last deployment, or 0')
+const Refusal = about(text, 'for a plan: why the caller may not carry it out')
 const DETAILS = {
   ...NOTES,
+  Refusal,
   FormerRevision: about(integer, 'for a deployment: the revision with the previous state, or 0'),
   Swaps: about(
     list(object({ Volume: text, Message: text })),
@@ -87,7 +88,7 @@ export const PreviewJson = object({
 })
 
 export type PlanJson = Infer<typeof PlanJson>
-export const PlanJson = object(PLAN, NOTES)
+export const PlanJson = object(PLAN, { ...NOTES, Refusal })
 
 export type StackChanges = Infer<typeof StackChanges>
 export const StackChanges = object({ ...PLAN, Revision }, DETAILS)

@@ -75,7 +75,8 @@ export function listAbandoned({ before, after }: Views, stack: string): readonly
       labels.get(STACK_LABEL) === stack && nodeId !== '' && !isForgotten,
   )
   const mounted = new Set(listUses(after, stack).map(({ name }) => name))
-  const gainsVolume = mounted.difference(new Set(own.map(({ name }) => name))).size > 0
+  const known = new Set(own.map(({ name }) => name))
+  const gainsVolume = [...mounted].some((name) => !known.has(name))
   const left = own.filter(({ name, users }) => !mounted.has(name) && users.length === 0)
   return gainsVolume ? left.map(({ name }) => name) : []
 }

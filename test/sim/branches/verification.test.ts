@@ -29,7 +29,7 @@ function deployUntilRunning(world: BranchWorld): void {
 function failRoute(world: BranchWorld, isOld: boolean): void {
   const revisionId = listRevisions(world.view, STACK)[0]?.id ?? ''
   const troubles = [{ ...emptyRouteTrouble, route: 'shop.test', symptom: 'no luck', isOld }]
-  const routeVerdict = { ...emptyRouteVerdict, deployment: { revisionId, troubles } }
+  const routeVerdict = { ...emptyRouteVerdict, deployment: { revisionId, troubles, pages: [] } }
   world.send({ kind: 'routeVerdict', routeVerdict })
 }
 
