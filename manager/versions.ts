@@ -109,7 +109,12 @@ export function refuseUnsupported(view: View, { body }: WriteRequest): SwarmErro
         .map((spec) => findUnsupported(view, { kind: 'ServiceSpec', spec }))
         .find((error) => error !== undefined)
     )
-  // An older leader would not enforce the quota.
+  // An older leader would enforce neither of these limits.
+  if (
+    (body?.kind === 'tokenCreate' && body.tokenCreate.token?.previewsOnly) ||
+    (body?.kind === 'tokenUpdate' && body.tokenUpdate.token?.previewsOnly)
+  )
+    return refuseNewFeature(view, { name: 'a token for previews only', since: 6 })
   if (body?.kind === 'tokenCreate' && body.tokenCreate.token?.quota !== undefined)
     return refuseNewFeature(view, { name: 'a quota', since: 4 })
   if (body?.kind === 'tokenUpdate')

@@ -281,6 +281,12 @@ test('a pass lasts 15 minutes, and only its identity renews it, for six hours', 
   expect(await statusOf(Pass)).toBe(401)
 })
 
+test('an identity whose claim is an odd object is refused like any other', async () => {
+  const Identity = identityOf({ ref: { toString: 1, valueOf: 1 } })
+
+  expect((await askForPass({ Identity })).status).toBe(401)
+})
+
 test('a pass opens no session, and ends with its rule or its token', async () => {
   const pass = await getPass({ Identity: identityOf() })
   expect((await world.as(pass)('POST /tsswarm/v1/ui/links')).status).toBe(403)
@@ -289,7 +295,9 @@ test('a pass opens no session, and ends with its rule or its token', async () =>
 
   await trust('update main --trust-github 42 --trust-branch release/*')
   expect(await statusOf(pass)).toBe(401)
-  const next = await getPass({ Identity: identityOf({ ref: 'refs/heads/release/2' }) })
+  await trust('update main --trust-github 42 --trust-branch main')
+  expect(await statusOf(pass)).toBe(401)
+  const next = await getPass({ Identity: identityOf() })
   await admin('token rm main')
   expect(await statusOf(next)).toBe(401)
 })
@@ -381,6 +389,10 @@ test.each([
   ['--trust-issuer https://gitlab.com --trust-claim project_path=a/b', 'needs an exact project_id'],
   ['--trust-issuer https://gitlab.com --trust-claim project_id=1', 'must limit the jobs'],
   ['--trust-github 1 --trust-branch a --trust-claim repository_id=*', 'an exact repository_id'],
+  [
+    '--trust-issuer https://gitlab.com --trust-claim project_id=1 --trust-claim ref=*',
+    'must limit the jobs',
+  ],
   ['--trust-github acme/shop --trust-branch main', 'needs a number'],
   ['--trust-github 1', 'add --trust-branch'],
   ['--trust-github 1 --trust-gitlab 1', 'either GitHub or GitLab'],

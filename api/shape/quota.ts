@@ -7,6 +7,7 @@ export function describeQuota(body: unknown): { readonly Quota?: string } {
   const [tasks = 0, nanoCpus = 0, memoryBytes = 0] = ['Tasks', 'NanoCPUs', 'MemoryBytes']
     .map((name) => findMember(findMember(body, 'Quota'), name))
     .map((value) => (typeof value === 'number' ? value : 0))
-  const text = formatQuota({ tasks, nanoCpus, memoryBytes })
+  const previews = findMember(body, 'PreviewsOnly') === true ? 'only previews' : ''
+  const text = [formatQuota({ tasks, nanoCpus, memoryBytes }), previews].filter(Boolean).join(', ')
   return text === '' ? {} : { Quota: text }
 }

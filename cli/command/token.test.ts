@@ -127,3 +127,13 @@ test('the audit log warns about a node that cannot be reached', async () => {
     err: 'WARNING: the entries of node beta are missing: node node2 cannot be reached\n',
   })
 })
+
+test('a token is limited to previews, and freed again', async () => {
+  expect((await cli('token create pr --role deploy --previews-only')).err).toContain('add --stack')
+  await cli('token create pr --role deploy --stack pr-* --previews-only')
+
+  expect((await cli('token ls')).out).toContain('only previews')
+  expect(world.audited).toContainEqual(expect.objectContaining({ Quota: 'only previews' }))
+  await cli('token update pr --clear previews-only')
+  expect((await cli('token ls')).out).not.toContain('only previews')
+})

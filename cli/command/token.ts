@@ -58,6 +58,7 @@ const LIMIT_FLAGS: readonly FlagSpec[] = [
     flags: '--max-memory <SIZE>',
     help: 'Most memory that these tasks may have as limits, such as 8g',
   },
+  { flags: '--previews-only', help: 'Let the token deploy only stacks that expire' },
   {
     flags: '--expires <DURATION>',
     help: 'Lifetime from now, such as 12h or 90d (a new token is unlimited by default)',
@@ -71,6 +72,7 @@ const CLEARED: Readonly<Record<string, TokenChange & QuotaJson>> = {
   'max-tasks': { Tasks: 0 },
   'max-cpu': { NanoCPUs: 0 },
   'max-memory': { MemoryBytes: 0 },
+  'previews-only': { PreviewsOnly: false },
   expires: { LifetimeSeconds: 0 },
 }
 
@@ -181,6 +183,7 @@ async function createToken(invocation: Invocation): Promise<void> {
     Grants: flags.list('grant'),
     Labels: parseLabels(flags.list('label'), 'label'),
     Quota: parseQuota(invocation),
+    PreviewsOnly: flags.has('previews-only') || undefined,
     LifetimeSeconds: parseLifetime(flags.text('expires')),
     Trust: parseTrust(flags),
   }
@@ -241,6 +244,7 @@ async function updateToken(invocation: Invocation): Promise<void> {
       Labels: given('label', parseLabels(flags.list('label'), 'label')),
       Grants: given('grant', flags.list('grant')),
       LifetimeSeconds: given('expires', parseLifetime(flags.text('expires'))),
+      PreviewsOnly: given('previews-only', flags.has('previews-only')),
       Trust: parseTrust(flags),
       ...parseQuota(invocation),
     }),
@@ -324,7 +328,7 @@ async function listTokens({ flags, world, client }: Invocation): Promise<void> {
       ID: token.ID,
       Name: token.Name,
       Role: token.Role,
-      Scope: formatScope(token),
+      Scope: formatScope(token) + (token.PreviewsOnly ? ', only previews' : ''),
       Grants: token.Grants.join(','),
       Quota: formatAmounts(token.Quota),
       Usage: formatAmounts(token.Usage),

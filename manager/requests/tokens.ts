@@ -4,6 +4,7 @@
  * of a token's secret enters the Raft log.
  */
 
+import { isEqual } from '../../lib/equal.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
 import {
@@ -36,6 +37,7 @@ import { checkSize } from './validate.ts'
 
 const NAME = /^[a-zA-Z0-9][\w.@-]{0,63}$/
 const TOKEN_BYTES_MAX = 4_096
+const PASS_KEY_BYTES = 32
 const TOKENS_MAX = 10_000
 const ROLES_MAX = 1_000
 
@@ -50,8 +52,9 @@ export const handleTokenCreate: Handle<TokenCreate> = (view, request, { random }
 }
 
 /** Changes the rights of a token. Its holder keeps the secret, and has the new rights at once. */
-export const handleTokenUpdate: Handle<TokenUpdate> = (view, { token = emptyToken }) => {
-  const { id, meta, role, stacks, labels, grants, quota, expiresMs, trust } = token
+export const handleTokenUpdate: Handle<TokenUpdate> = (view, request, { random }) => {
+  const token = request.token ?? emptyToken
+  const { id, meta, role, stacks, labels, grants, quota, expiresMs, trust, previewsOnly } = token
   const known = view.tokens.get(id)
   if (known === undefined) throw new SwarmError('not-found', `token ${id} not found`)
   requireVersion(known, meta?.version ?? 0)
@@ -59,7 +62,10 @@ export const handleTokenUpdate: Handle<TokenUpdate> = (view, { token = emptyToke
     throw refusal(
       `token ${known.name} cannot change between a secret and a trust rule: create another one`,
     )
-  const object = { ...known, role, stacks, labels, grants, quota, expiresMs, trust }
+  // A new key ends the passes of the former rule for good, even if that rule returns.
+  const secretHash = isEqual(trust, known.trust) ? known.secretHash : random.bytes(PASS_KEY_BYTES)
+  const rights = { role, stacks, labels, grants, quota, previewsOnly }
+  const object = { ...known, ...rights, expiresMs, trust, secretHash }
   checkToken(view, object)
   return { changes: [{ kind: 'update', table: 'tokens', object }], reply: { id } }
 }
@@ -77,6 +83,8 @@ function checkToken(view: View, token: Token): void {
     throw refusal('the role admin may do everything, so it takes no stacks, labels or grants')
   if (token.role === 'admin' && token.quota !== undefined)
     throw refusal('the role admin can create tokens, so it takes no quota: use the role operator')
+  if (token.previewsOnly && token.stacks.length === 0)
+    throw refusal("a token for previews needs their names: add --stack, as in --stack 'shop-pr-*'")
   if (token.stacks.includes('') || token.labels.has(''))
     throw refusal('the name of a stack or label is empty')
   for (const stack of token.stacks.filter((each) => each.includes('*')))

@@ -40,14 +40,21 @@ const TrustJson = object(
   { Audience: about(text, "default: the URL of the API's host") },
 )
 const Trust = about(TrustJson, 'the CI jobs that get the rights of a token without a secret')
-const LIMITS = { ...SCOPE, Quota, LifetimeSeconds: count, Trust }
+const PreviewsOnly = about(flag, 'whether the token may deploy only stacks that expire')
+const LIMITS = { ...SCOPE, Quota, LifetimeSeconds: count, Trust, PreviewsOnly }
 const Address = about(text, 'where this node accepts tokens; empty if nowhere')
 const ca = object({ Certificate: text, Fingerprint: text, Address })
 
 export type TokenJson = Infer<typeof TokenJson>
 const TokenJson = object(
   { ID: text, Name: text, Role: text, ...SCOPE, CreatedAt: time, HasCertificate: flag },
-  { ExpiresAt: about(time, 'absent if the token never expires'), Quota, Usage, Trust },
+  {
+    ExpiresAt: about(time, 'absent if the token never expires'),
+    Quota,
+    Usage,
+    Trust,
+    PreviewsOnly,
+  },
 )
 
 export type TokenChange = Infer<typeof TokenChange>

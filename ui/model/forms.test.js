@@ -26,6 +26,13 @@ test('the form of a token sends only what the user has changed', () => {
   })
 })
 
+test('the form limits a token to previews', () => {
+  expect(describeChange({ ...toForm(TOKEN), 'previews-only': 'true' }, TOKEN)).toEqual({
+    body: { PreviewsOnly: true },
+    flags: ['--previews-only'],
+  })
+})
+
 test('a new token gets the limits in its form, unless it is an administrator', () => {
   const form = { ...toForm(), stack: 'shop, blog', label: ' team=a=b \n\n' }
   const LifetimeSeconds = 90 * 86_400

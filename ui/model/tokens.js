@@ -5,8 +5,8 @@ import { formatBytes, formatCores, splitLines } from './format.js'
 /** @typedef {import('../../rules/api/access.ts').TokenJson} Token */
 /**
  * The keys are the flags of `tsswarm token`. `expires` is a number of days, empty for never, or
- * `kept`. `max-memory` is in MiB.
- * @typedef {Record<'role' | 'stack' | 'label' | 'grant' | 'expires' | 'max-tasks' | 'max-cpu' | 'max-memory', string>} TokenForm
+ * `kept`. `max-memory` is in MiB. `previews-only` is `true` or empty.
+ * @typedef {Record<'role' | 'stack' | 'label' | 'grant' | 'expires' | 'max-tasks' | 'max-cpu' | 'max-memory' | 'previews-only', string>} TokenForm
  */
 
 const MIB = 2 ** 20
@@ -21,6 +21,7 @@ const BLANK = {
   'max-tasks': '',
   'max-cpu': '',
   'max-memory': '',
+  'previews-only': '',
 }
 
 /** @type {readonly [keyof Amounts, string, (amount: number) => string][]} */
@@ -31,10 +32,9 @@ const RESOURCES = [
 ]
 
 /** @param {Token} token */
-export function formatScope({ Stacks, Labels }) {
-  return (
-    [...Stacks.map((stack) => `stack ${stack}`), ...listLabels(Labels)].join(', ') || 'everything'
-  )
+export function formatScope({ Stacks, Labels, PreviewsOnly }) {
+  const scope = [...Stacks.map((stack) => `stack ${stack}`), ...listLabels(Labels)]
+  return [...scope, ...(PreviewsOnly ? ['only previews'] : [])].join(', ') || 'everything'
 }
 
 /** @param {Token} token */
@@ -70,6 +70,7 @@ export function toForm(token) {
     'max-tasks': String(Tasks || ''),
     'max-cpu': String(NanoCPUs / 1e9 || ''),
     'max-memory': String(MemoryBytes / MIB || ''),
+    'previews-only': token.PreviewsOnly ? 'true' : '',
   }
 }
 
@@ -93,6 +94,7 @@ export function describeChange(given, token) {
     'max-tasks': splitLines(form['max-tasks']),
     'max-cpu': splitLines(form['max-cpu']),
     'max-memory': splitLines(form['max-memory']).map((amount) => `${amount}m`),
+    'previews-only': splitLines(form['previews-only']),
   }
   const keys = /** @type {(keyof TokenForm)[]} */ (Object.keys(values))
   const changed = keys.filter((key) => form[key] !== before[key])
@@ -113,11 +115,12 @@ export function describeChange(given, token) {
       ...(changed.includes('grant') && { Grants: values.grant }),
       ...(changed.includes('expires') && { LifetimeSeconds: Number(form.expires) * DAY_SECONDS }),
       ...(changed.some((key) => key.startsWith('max-')) && { Quota }),
+      ...(changed.includes('previews-only') && { PreviewsOnly: form['previews-only'] !== '' }),
     },
     flags: changed.flatMap((key) =>
       values[key].length === 0 && token !== undefined
         ? ['--clear', key]
-        : values[key].flatMap((value) => [`--${key}`, value]),
+        : values[key].flatMap((value) => [`--${key}`, ...(key === 'previews-only' ? [] : [value])]),
     ),
   }
 }

@@ -133,6 +133,7 @@ function TokenDialog({ tokens, roles, reload, onCreated, onClose, ...props }) {
         form.role !== 'admin' &&
         html`
           <${Field} label="Limit to stacks" hint="optional" placeholder="shop blog" ...${bind('stack')} />
+          <${SelectField} label="May deploy" options=${[['', 'any stack'], ['true', 'only previews']]} ...${bind('previews-only')} />
           <div class="halves">
             <${Field} label="Limit to labels" hint="KEY=value per line" rows=${2} ...${bind('label')} />
             <${Field} label="Grants" hint="one per line" placeholder="host-path=/srv/data" rows=${2} ...${bind('grant')} />

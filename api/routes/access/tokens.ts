@@ -49,6 +49,7 @@ export const tokenRoutes: readonly Route[] = [
       HasCertificate: token.certificateHash !== '',
       Quota: token.quota && quotaToJson(token.quota),
       Usage: token.quota && quotaToJson(measure(token)),
+      PreviewsOnly: token.previewsOnly || undefined,
       Trust: token.trust && trustToJson(token.trust),
     }))
   }),
@@ -140,6 +141,7 @@ function withChange(view: View, token: Token, change: TokenChange, nowMs: number
     labels: Labels ? new Map(Object.entries(Labels)) : token.labels,
     grants: Grants ?? token.grants,
     quota: isEqual(quota, emptyQuota) ? undefined : quota,
+    previewsOnly: change.PreviewsOnly ?? token.previewsOnly,
     expiresMs: seconds === undefined ? token.expiresMs : expiryOf(seconds, nowMs),
     trust: Trust ? trustFromJson(Trust, findApiUrl(view) ?? token.trust?.audience) : token.trust,
   }

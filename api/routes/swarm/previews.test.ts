@@ -92,6 +92,25 @@ test('while an older manager could lead, a preview is not promised data of its o
   expect(text).toContain('upgrade all nodes')
 })
 
+test('a token for previews only can make no lasting service', async () => {
+  const world = new TokenWorld()
+  const ci = await world.asNew({ ...CI, PreviewsOnly: true })
+
+  expect((await deploy(ci, 'shop-pr-1')).status).toBe(200)
+  const refused = [
+    await deploy(ci, 'shop-pr-2', {}, { ExpiresSeconds: undefined }),
+    await ci('POST /services/create', specOf('shop-pr-2', 'web')),
+    await ci(`DELETE ${STACKS}/shop-pr-1/expiry`),
+  ]
+
+  for (const reply of refused)
+    expect(reply).toMatchObject({ status: 403, text: expect.stringContaining('only previews') })
+  const again = await deploy(ci, 'shop-pr-1', { Image: 'web:2' }, { ExpiresSeconds: undefined })
+  expect(again.status).toBe(200)
+  await world.succeed(`DELETE ${STACKS}/shop-pr-1/expiry`)
+  expect((await ci(`DELETE ${STACKS}/shop-pr-1`)).status).toBeLessThan(300)
+})
+
 test('one quota counts all stacks of a pattern', async () => {
   const world = new TokenWorld()
   const ci = await world.asNew({ ...CI, Quota: { Tasks: 2 } })

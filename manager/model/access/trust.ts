@@ -3,6 +3,7 @@
  * (docs/deploy-from-ci.md). `api/access/job-passes.ts` verifies the identity first.
  */
 import { GITHUB_ISSUER, GITLAB_ISSUER } from '../../../lib/api-token.ts'
+import { isEqual } from '../../../lib/equal.ts'
 import { refusal } from '../../../lib/errors.ts'
 import { at, type Json, type JsonObject } from '../../../lib/json/json.ts'
 import type { RequiredClaim, Token, TrustRule } from '../../../proto/gen/access.ts'
@@ -23,7 +24,7 @@ const ANYBODYS = [
 const SHOWN = ['aud', 'repository_id', 'project_id', 'ref', 'event_name', 'pipeline_source']
 
 /** Throws if the token has a rule that is invalid, or that would admit strangers. */
-export function checkTrust(view: View, { trust, role, certificateHash }: Token): void {
+export function checkTrust(view: View, { id, trust, role, certificateHash }: Token): void {
   if (trust === undefined) return
   const unsupported = refuseNewFeature(view, { name: 'a trust rule', since: TRUST_SINCE })
   if (unsupported !== undefined) throw unsupported
@@ -41,7 +42,8 @@ export function checkTrust(view: View, { trust, role, certificateHash }: Token):
   for (const { name, values } of claims)
     if (!isText(name) || values.length === 0 || !values.every(isText))
       throw refusal('each claim of a trust rule needs a name and a value, in one line')
-  checkOwner(issuer, claims)
+  // A rule that an earlier version has accepted must not keep its token's rights from changing.
+  if (!isEqual(trust, view.tokens.get(id)?.trust)) checkOwner(issuer, claims)
 }
 
 function checkOwner(issuer: string, claims: readonly RequiredClaim[]): void {
@@ -58,7 +60,9 @@ function checkOwner(issuer: string, claims: readonly RequiredClaim[]): void {
     throw refusal(
       `a rule for ${issuer} needs an exact ${id}, because anybody can run jobs there, and a name can pass to a stranger`,
     )
-  if (id !== undefined && !claims.some(({ name }) => OCCASIONS.includes(name)))
+  const limits = ({ name, values }: RequiredClaim): boolean =>
+    OCCASIONS.includes(name) && !values.some((value) => ['*', 'refs/*'].includes(value))
+  if (id !== undefined && !claims.some(limits))
     throw refusal(`a rule for ${issuer} must limit the jobs by one of ${OCCASIONS.join(', ')}`)
 }
 
@@ -93,7 +97,12 @@ export function describeJob(claims: JsonObject): string {
 
 /** Lists the claims that rules usually name, so that a refused job can be compared with them. */
 export function describeClaims(claims: JsonObject): string {
-  const text = (value: Json): string => [value].flat().join(' ').slice(0, DESCRIPTION_LENGTH_MAX)
+  const text = (value: Json): string =>
+    [value]
+      .flat()
+      .map((each) => (typeof each === 'string' ? each : JSON.stringify(each)))
+      .join(' ')
+      .slice(0, DESCRIPTION_LENGTH_MAX)
   const shown = [...SHOWN, ...(claims['ref'] === undefined ? ['sub'] : [])]
   return shown.flatMap((name) => (claims[name] ? `${name}=${text(claims[name])}` : [])).join(', ')
 }

@@ -3,6 +3,7 @@ import { newRememberedLabels } from '../../../lib/docker/route-labels.ts'
 import { emptyServiceSpec, type ServiceSpec } from '../../../proto/gen/specs.ts'
 import type { StackSettings, StackSettingsChange } from '../../../proto/gen/stack-settings.ts'
 import { type ApiCaller, checkMay } from '../../model/access/access.ts'
+import { checkMayKeep } from '../../model/access/previews-only.ts'
 import { checkNamesStack } from '../../model/stack-settings/settings.ts'
 import { listStackServices } from '../../model/stacks.ts'
 import type { View } from '../../store/view.ts'
@@ -14,6 +15,7 @@ export function checkSettingsRequest(
   { stack, body }: StackSettingsChange,
 ): void {
   if (body?.kind === 'envRemove') checkMay(caller, 'stack:delete')
+  if (body?.kind === 'keep') checkMayKeep(view, caller, stack)
   if (body?.kind === 'expire') checkMayExpire(caller, stack)
   else if (body?.kind === 'keep') checkNamesStack(caller, stack, 'end the expiry')
   else if (body?.kind !== 'routes') checkNamesStack(caller, stack, 'change the variables')
