@@ -30,9 +30,9 @@ const TEXT_LENGTH_MAX = 300
 const NAME_PARAMETERS = ['name', 'fromImage', 'repo', 't']
 /**
  * Routes that the audit log skips, because they change nothing or are part of a command that was
- * already recorded.
+ * already recorded. The plan of a Compose file is recorded, because it reads stored variables.
  */
-const UNRECORDED = /\/(?:resize|plan|connection|passes)$|^\/exec\/:id\/json$/
+const UNRECORDED = /\/(?:resize|(?<!\/file\/)plan|connection|passes)$|^\/exec\/:id\/json$/
 
 /** An in-flight request. Its fields are filled in as it is processed. */
 export type Attempt = {

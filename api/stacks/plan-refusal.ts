@@ -1,17 +1,32 @@
 /** Warns in a plan that the caller may not carry it out. A token that may only plan still gets one. */
 
+import { ADMIN } from '../../manager/model/access/access.ts'
+import { listAuthors } from '../../manager/requests/stack-settings/authors.ts'
 import type { PlanJson } from '../../rules/api/stacks.ts'
 import type { Api } from '../route.ts'
-import type { PlannedWrite } from './foreseen-refusal.ts'
+import { foreseeRefusal, type PlannedWrite } from './foreseen-refusal.ts'
+import { newPlanContext } from './plan-context.ts'
 
 /** Adds the refusal that the write would get to the plan's warnings. */
 export async function withRefusal<T extends PlanJson>(
-  { backend, wallMs }: Api,
+  api: Api,
   body: PlannedWrite,
   plan: T,
 ): Promise<T> {
-  const refusal = await backend.foreseeRefusal?.(body, wallMs())
+  const refusal = await (api.backend.foreseeRefusal?.(body, api.wallMs()) ??
+    foreseeForAdmin(api, body))
   if (refusal === undefined) return plan
   const Warnings = [`this would be refused: ${refusal}`, ...(plan.Warnings ?? [])]
   return { ...plan, Warnings, Refusal: refusal }
+}
+
+/** An administrator is refused only for the rights of those who have stored variables. */
+async function foreseeForAdmin(
+  { backend, wallMs }: Api,
+  body: PlannedWrite,
+): Promise<string | undefined> {
+  if (body.kind !== 'stackDeploy') return undefined
+  const view = await backend.read('stale')
+  if (listAuthors(view, body.stackDeploy).length === 0) return undefined
+  return foreseeRefusal(view, { identity: ADMIN, body }, newPlanContext(view, wallMs()))
 }

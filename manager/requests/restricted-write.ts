@@ -136,6 +136,17 @@ export function handleRestricted(
   return { ...handled, reply: { ...handled.reply, objectChanges } }
 }
 
+/**
+ * Checks a deployment for a caller who has not sent it, but has supplied some of its input. Only
+ * the objects that an input can shape count, and no quota does.
+ */
+export function checkInfluence(write: Write, changes: readonly Change[]): void {
+  for (const change of changes)
+    if (['services', 'secrets', 'configs', 'networks'].includes(change.table))
+      checkChange(write, change)
+  checkCredentials(write, changes)
+}
+
 function checkRequest(view: View, caller: ApiCaller, body: Body): void {
   const isVolume = body.kind === 'volumeChange'
   const permission = isVolume ? getVolumePermission(body.volumeChange) : PERMISSIONS[body.kind]
@@ -304,7 +315,7 @@ function checkSpec(write: Write, was: ServiceSpec | undefined, is: ServiceSpec):
  * automatically restart a service B that depends on A. The restart skips the access check, so that
  * the user who updates A needs no access to B.
  */
-function isDependentRestart(was: ServiceSpec, is: ServiceSpec): boolean {
+export function isDependentRestart(was: ServiceSpec, is: ServiceSpec): boolean {
   const task = is.task && { ...is.task, forceUpdate: was.task?.forceUpdate ?? 0 }
   return was.dependencies.length > 0 && isEqual(was, { ...is, task })
 }

@@ -63,6 +63,7 @@ import {
   listFormerSpecs,
   saveOtherChanges,
 } from './stack-revisions.ts'
+import { checkVariableAuthors } from './stack-settings/authors.ts'
 import { deployPreview, dropLostVolumes } from './stack-settings/previews.ts'
 import { checkAddedRoutes, updateRoutedServices, withRouteEdit } from './stack-settings/routes.ts'
 import { checkEnvRevision } from './stack-settings/variables.ts'
@@ -81,6 +82,7 @@ export function checkStackName(name: string): void {
 
 export const handleStackDeploy: Handle<StackDeploy> = (view, given, context) => {
   const handled = deploy(view, given, context)
+  checkVariableAuthors(view, given, handled.changes, context)
   if (!hasSafeguards(view)) return handled
   const after = viewAfter(view, handled.changes)
   checkSwaps({ before: view, after }, given.name, given.leavesVolumes)

@@ -2,7 +2,7 @@
  * Shows, plans and deploys stacks in Compose file format. This is for clients that have no Compose
  * library, such as browsers. The server converts the Compose file to the deploy request that
  * `stacks.ts` uses. A Compose file cannot refer to the server's files or environment variables.
- * It gets the variables that its stack stores.
+ * It gets the variables that its stack stores, and errors and notices hide their values.
  *
  * The Compose library is loaded lazily to save memory in an idle daemon.
  */
@@ -11,7 +11,8 @@ import { Budget } from '../../../lib/compose/budget.ts'
 import { STACK_IMAGE_LABEL } from '../../../lib/docker/labels.ts'
 import { refusal, SwarmError } from '../../../lib/errors.ts'
 import type { StackLogin } from '../../../lib/stack/map-logins.ts'
-import { toStoredEnv } from '../../../lib/stack/stored-env.ts'
+import type { MappedText } from '../../../lib/stack/map-text.ts'
+import { newValueHider, toStoredEnv } from '../../../lib/stack/stored-env.ts'
 import { checkMay } from '../../../manager/model/access/access.ts'
 import { readSettings } from '../../../manager/model/stack-settings/settings.ts'
 import { listRevisions, listStackServices } from '../../../manager/model/stacks.ts'
@@ -183,13 +184,11 @@ async function withFile<T>(
       `the file is larger than ${FILE_BYTES_MAX / 1024} KiB: deploy it with "tsswarm stack deploy"`,
     )
   const { mapText } = await import('../../../lib/stack/map-text.ts')
-  const { objects, logins, notices, locate } = mapText(
-    name,
-    file,
-    new Budget(BUDGET_CHARACTERS),
-    toStoredEnv(variables),
-  )
+  const hide = newValueHider(variables.map(({ value }) => value))
+  let mapped: MappedText | undefined
   try {
+    mapped = mapText(name, file, new Budget(BUDGET_CHARACTERS), toStoredEnv(variables))
+    const { objects, logins, notices } = mapped
     const files = [{ name: 'compose.yaml', text: file.toWellFormed() }]
     const view = await api.backend.read('stale')
     const request = {
@@ -199,9 +198,14 @@ async function withFile<T>(
       leavesVolumes,
       expectedRevision: expect,
     }
-    return await use(request, notices, logins)
-  } catch (error) {
-    throw locate(error)
+    return await use(request, notices.map(hide), logins)
+  } catch (thrown) {
+    const error = mapped?.locate(thrown) ?? thrown
+    if (!(error instanceof SwarmError)) throw error
+    const { code, message, facts, retriable } = error
+    throw hide(message) === message
+      ? error
+      : new SwarmError(code, hide(message), { facts, retriable })
   }
 }
 

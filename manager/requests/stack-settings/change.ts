@@ -20,9 +20,9 @@ export const handleSettingsChange: Handle<StackSettingsChange> = (view, request,
     case 'routes':
       return handleRouteEdit(view, stack, body.routes, context)
     case 'env':
-      return store(withEnvEdit(settings, body.env, context))
+      return store(withEnvEdit(view, settings, body.env, context))
     case 'envRollback':
-      return store(withEnvRollback(settings, body.envRollback, context))
+      return store(withEnvRollback(view, settings, body.envRollback, context))
     case 'envRemove':
       if (settings.revisions.length === 0)
         throw refusal(`stack ${stack} has no stored variables`, 'not-found')

@@ -2,7 +2,6 @@
 import { cleanPath, isAbsolute } from '../../../lib/compose/host-path.ts'
 import { isEqual } from '../../../lib/equal.ts'
 import { refusal } from '../../../lib/errors.ts'
-import { DEFAULT_ENV_FILE } from '../../../lib/stack/stored-env.ts'
 import type {
   EnvEdit,
   EnvRollback,
@@ -11,7 +10,16 @@ import type {
 } from '../../../proto/gen/stack-settings.ts'
 import { ADMIN } from '../../model/access/access.ts'
 import { limitChanges } from '../../model/history/changes.ts'
+import {
+  keyOf,
+  listSenders,
+  readWriters,
+  toEnvWriters,
+  toValues,
+  type Writers,
+} from '../../model/stack-settings/writers.ts'
 import type { HandlerContext } from '../../store/handler.ts'
+import type { View } from '../../store/view.ts'
 
 /** All revisions are in one object, which must fit into a log entry. */
 const REVISIONS_MAX = 10
@@ -23,6 +31,7 @@ const LOCAL_NAMES = ['COMPOSE_FILE', 'COMPOSE_PATH_SEPARATOR']
 const FILE = /^[^\p{Cc}\\]{1,255}$/u
 
 export function withEnvEdit(
+  view: View,
   settings: StackSettings,
   edit: EnvEdit,
   context: HandlerContext,
@@ -63,10 +72,19 @@ export function withEnvEdit(
     throw refusal(
       `a stack stores at most ${VARIABLES_MAX} variables with ${BYTES_MAX / 1024} KiB together: put large values into secrets`,
     )
-  return withRevision(settings, { variables, reasons: [] }, context)
+  const [sender, present] = [listSenders(view, context), readWriters(view, revisions)]
+  const values = toValues(before)
+  const writers = new Map(present)
+  for (const [name, value] of edit.values) {
+    const key = keyOf({ file, name })
+    // A token that repeats an administrator's value has chosen nothing.
+    if (values.get(key) !== value || present.get(key)?.length) writers.set(key, sender)
+  }
+  return withRevision(view, settings, { variables, writers, reasons: [] }, context)
 }
 
 export function withEnvRollback(
+  view: View,
   settings: StackSettings,
   { revision }: EnvRollback,
   context: HandlerContext,
@@ -79,15 +97,26 @@ export function withEnvRollback(
       'not-found',
     )
   const reasons = [`rollback to ${wanted.number}`]
-  return withRevision(settings, { variables: wanted.variables, reasons }, context)
+  const { variables } = wanted
+  const former = readWriters(view, revisions.slice(revisions.indexOf(wanted)))
+  const [sender, values] = [listSenders(view, context), toValues(revisions[0]?.variables ?? [])]
+  const writers = new Map(readWriters(view, revisions))
+  // One caller has chosen the value, and another may have chosen that it comes back.
+  for (const [key, value] of toValues(variables))
+    if (values.get(key) !== value) writers.set(key, [...(former.get(key) ?? []), ...sender])
+  return withRevision(view, settings, { variables, writers, reasons }, context)
 }
 
 /** Throws if a deployment was made with other variables than those that the stack has. */
 export function checkEnvRevision(
-  { stack, revisions: [newest] }: StackSettings,
+  { stack, revisions }: StackSettings,
   used: number | undefined,
 ): void {
-  if (used === undefined || !newest?.variables.length || newest.number === used) return
+  const [newest] = revisions
+  if (used === undefined || used === newest?.number) return
+  // Only a revision that is still stored tells whose rights apply to its variables.
+  const isKnown = used === 0 || revisions.some(({ number }) => number === used)
+  if (isKnown && !newest?.variables.length) return
   throw refusal(
     used === 0
       ? `stack ${stack} has stored variables, and this deployment was made without them: deploy again, with a token that has stack:read and --stack ${stack}`
@@ -96,34 +125,40 @@ export function checkEnvRevision(
   )
 }
 
+type Content = {
+  readonly variables: readonly StoredVariable[]
+  readonly writers: Writers
+  readonly reasons: readonly string[]
+}
+
 function withRevision(
+  view: View,
   settings: StackSettings,
-  {
-    variables,
-    reasons,
-  }: { readonly variables: readonly StoredVariable[]; readonly reasons: readonly string[] },
+  { variables, writers: byKey, reasons }: Content,
   { wallMs, author = ADMIN.name }: HandlerContext,
 ): StackSettings {
   const { number = 0, variables: before = [] } = settings.revisions[0] ?? {}
-  if (isEqual(before, variables)) return settings
-  const changes = limitChanges([...reasons, ...describeChanges(before, variables)])
-  const newest = { number: number + 1, createdMs: wallMs, author, changes, variables }
+  const present = readWriters(view, settings.revisions)
+  const confirmed = variables
+    .map(keyOf)
+    .filter((key) => !isEqual(present.get(key) ?? [], byKey.get(key) ?? []))
+  if (isEqual(before, variables) && confirmed.length === 0) return settings
+  const changes = limitChanges([...reasons, ...describeChanges(before, variables, confirmed)])
+  const writers = toEnvWriters(variables, byKey)
+  const newest = { number: number + 1, createdMs: wallMs, author, changes, variables, writers }
   return { ...settings, revisions: [newest, ...settings.revisions].slice(0, REVISIONS_MAX) }
 }
 
 function describeChanges(
   before: readonly StoredVariable[],
   after: readonly StoredVariable[],
+  confirmed: readonly string[],
 ): readonly string[] {
-  const was = new Map(before.map((each) => [keyOf(each), each.value]))
-  const is = new Map(after.map((each) => [keyOf(each), each.value]))
+  const [was, is] = [toValues(before), toValues(after)]
   return Object.entries({
     added: [...is.keys()].filter((key) => !was.has(key)),
     changed: [...is.keys()].filter((key) => was.has(key) && was.get(key) !== is.get(key)),
+    confirmed: confirmed.filter((key) => was.get(key) === is.get(key)),
     removed: [...was.keys()].filter((key) => !is.has(key)),
   }).flatMap(([verb, keys]) => (keys.length === 0 ? [] : [`${verb} ${keys.join(' ')}`]))
-}
-
-function keyOf({ file, name }: StoredVariable): string {
-  return file === DEFAULT_ENV_FILE ? name : `${file}:${name}`
 }

@@ -1,0 +1,143 @@
+/** Tests that a stack's stored variables keep the rights of their authors, and stay hidden. */
+import { beforeEach, describe, expect, test } from 'vitest'
+import { readSettings } from '../../../manager/model/stack-settings/settings.ts'
+import { member } from '../../../test/api-client.ts'
+import { type Asker, specOf, TokenWorld } from '../../../test/token-world.ts'
+
+const PATH = '/tsswarm/v1/stacks/pr'
+const TOKEN = { Name: 'ci', Role: 'deploy', Stacks: ['pr'] }
+const fileOf = (web: string, rest = '') =>
+  `services: { web: { image: web, ${web.replaceAll('%', '$')} } }\n${rest.replaceAll('%', '$')}`
+const MOUNT = fileOf("volumes: ['%{DATA:-data}:/data']", 'volumes: { data: {} }')
+let world: TokenWorld
+let ci: Asker
+
+const set = async (ask: Asker, values: object) =>
+  expect((await ask(`POST ${PATH}/env`, { Set: values })).status).toBe(200)
+const deploy = (File: string) => world.admin(`POST ${PATH}/file/deploy`, { File })
+
+beforeEach(async () => {
+  world = await new TokenWorld().deploy()
+  ci = await world.asNew(TOKEN)
+})
+
+describe("a token's variable", () => {
+  test("mounts no host path in an administrator's deployment, until an administrator sets it", async () => {
+    await deploy(MOUNT)
+    await set(ci, { DATA: '/root/private' })
+    await set(world.admin, { LOG_LEVEL: 'debug' })
+
+    const refused = await world.admin(`POST ${PATH}/env/deploy`)
+    const plan = await world.succeed(`POST ${PATH}/file/plan`, { File: MOUNT })
+
+    expect(refused.status).toBe(403)
+    expect(refused.text).toMatch(/\(DATA\) from token ci.*host-path=….*stack env update pr/)
+    expect(member(plan, 'Refusal')).toContain('(DATA) from token ci')
+    await set(world.admin, { DATA: '/root/private' })
+    expect(await world.succeed(`POST ${PATH}/env/deploy`)).toMatchObject({ Effect: 'deployed' })
+  })
+
+  test.each([
+    ['true', fileOf('privileged: %A'), '--grant privileged'],
+    ['blog_key', fileOf('secrets: [s]', 'secrets: { s: { external: true, name: %A } }'), 'secret='],
+    ['blog_key', fileOf('configs: [c]', 'configs: { c: { content: x, name: %A } }'), 'config'],
+    [
+      'blog_net',
+      fileOf('networks: [n]', 'networks: { n: { external: true, name: %A } }'),
+      'network=',
+    ],
+    ['blog_data', fileOf("volumes: ['data:/v']", 'volumes: { data: { name: %A } }'), 'volume='],
+    ['blog.test', fileOf("deploy: { labels: { tsswarm.route: '%A/a:80' } }"), 'may not add route'],
+  ])('%s is refused in %s', async (A, File, cause) => {
+    const Add = [{ Service: 'web', Route: 'blog.test:80' }]
+    await world.succeed('POST /tsswarm/v1/stacks/blog/routes', { Add })
+    await set(ci, { A })
+
+    expect((await deploy(File)).text).toMatch(new RegExp(`from token ci.*${cause}`))
+  })
+
+  test('may use the grants of its author, until the token is removed', async () => {
+    const Grants = ['host-path']
+    await set(await world.asNew({ ...TOKEN, Name: 'ops', Grants }), { DATA: '/srv' })
+    expect((await deploy(MOUNT)).status).toBe(200)
+
+    await world.succeed('DELETE /tsswarm/v1/tokens/ops')
+
+    expect((await deploy(MOUNT)).status).toBe(200)
+    expect((await deploy(MOUNT.replace(':/data', ':/other'))).text).toContain(
+      'no longer has access',
+    )
+    expect((await deploy(fileOf('user: nobody'))).status).toBe(200)
+  })
+
+  test('leaves an unchanged privileged service deployable, and cannot choose its code', async () => {
+    const File = fileOf("environment: ['A=%A'] }, agent: { privileged: true, image: '%{B:-agent}'")
+    await deploy(File)
+
+    await set(ci, { A: '1' })
+    expect(await world.succeed(`POST ${PATH}/env/deploy`)).toMatchObject({ Effect: 'deployed' })
+    await set(ci, { B: 'other' })
+    expect((await deploy(File)).text).toContain('--grant privileged')
+  })
+
+  test('does not block a route that an administrator has given to the stack', async () => {
+    const routeTo = (Route: string) => ({ Add: [{ Service: 'web', Route }] })
+    await world.succeed('POST /tsswarm/v1/stacks/blog/routes', routeTo('blog.test:80'))
+    await world.succeed(`POST ${PATH}/routes`, routeTo('blog.test/pr:80'))
+    await set(ci, { A: '1' })
+
+    expect((await deploy(MOUNT)).status).toBe(200)
+  })
+
+  test.each(['token', 'administrator'])(
+    "has the token's rights if the %s wrote it and the other rolls back",
+    async (writer) => {
+      const [first, second] = writer === 'token' ? [ci, world.admin] : [world.admin, ci]
+      await set(first, { DATA: '/etc' })
+      await set(world.admin, { DATA: 'data' })
+      await second(`POST ${PATH}/env/rollback`)
+
+      expect((await deploy(MOUNT)).text).toContain('(DATA) from token ci')
+    },
+  )
+
+  test('has the rights of the named token if an older leader has stored it', async () => {
+    await set(ci, { DATA: '/etc' })
+    await set(world.admin, { A: '1' })
+    const settings = readSettings(world.backend.store.view(), 'pr')
+    const revisions = settings.revisions.map((each) => ({ ...each, writers: undefined }))
+    const object = { ...settings, revisions }
+    world.backend.commit([{ kind: 'update', table: 'stackSettings', object }])
+
+    expect((await deploy(MOUNT)).text).toContain('(DATA) from token ci')
+    await set(world.admin, { B: '1' })
+    expect((await deploy(MOUNT)).text).toContain('(DATA) from token ci')
+  })
+
+  test('cannot lose its author by being removed during a deployment', async () => {
+    await set(ci, { DATA: '/etc' })
+    await ci(`DELETE ${PATH}/env`)
+    const Services = [{ Spec: specOf('pr', 'web') }]
+
+    const reply = await world.admin(`POST ${PATH}`, { Services, EnvRevision: 1 })
+
+    expect(reply.text).toContain('have changed during the deployment')
+  })
+})
+
+test.each(["user: '%{NONE:?%{PASSWORD}}'", 'stop_grace_period: %PASSWORD'])(
+  'the plan of a file with %s is recorded, and its error hides the value',
+  async (web) => {
+    await set(world.admin, { PASSWORD: 'hunter2' })
+
+    const { text } = await ci(`POST ${PATH}/file/plan`, { File: fileOf(web) })
+
+    expect(text).toContain('…')
+    expect(text).not.toContain('hunter2')
+    expect(world.audited.at(-1)).toMatchObject({
+      User: 'ci',
+      Action: 'POST /tsswarm/v1/stacks/:name/file/plan',
+      Object: 'pr',
+    })
+  },
+)

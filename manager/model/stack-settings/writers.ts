@@ -1,0 +1,104 @@
+/**
+ * Tells which callers with limited rights have written each stored variable of a stack.
+ * `requests/stack-settings/authors.ts` checks deployments with their rights.
+ */
+import { DEFAULT_ENV_FILE } from '../../../lib/stack/stored-env.ts'
+import type {
+  EnvRevision,
+  EnvWriter,
+  EnvWriters,
+  StoredVariable,
+} from '../../../proto/gen/stack-settings.ts'
+import type { HandlerContext } from '../../store/handler.ts'
+import type { View } from '../../store/view.ts'
+import { ADMIN, getCaller, NOBODY } from '../access/access.ts'
+
+export type Writer = Omit<EnvWriter, 'positions'>
+/** The writers by the key of a variable. An administrator's variable has none. */
+export type Writers = ReadonlyMap<string, readonly Writer[]>
+
+/** Returns the name under which messages show a variable. It is unique in a revision. */
+export function keyOf({ file, name }: Pick<StoredVariable, 'file' | 'name'>): string {
+  return file === DEFAULT_ENV_FILE ? name : `${file}:${name}`
+}
+
+export function toValues(variables: readonly StoredVariable[]): ReadonlyMap<string, string> {
+  return new Map(variables.map((each) => [keyOf(each), each.value]))
+}
+
+/** Returns the sender of a request as the only writer, or none for an administrator. */
+export function listSenders(
+  view: View,
+  { identity = ADMIN, wallMs }: HandlerContext,
+): readonly Writer[] {
+  const { isAdmin, tokenId, narrowedTo, name } = getCaller(view, identity, wallMs)
+  return isAdmin ? [] : [{ tokenId, narrowedTo, name }]
+}
+
+/** Returns the writers of the first of these revisions. The others are those before it. */
+export function readWriters(view: View, revisions: readonly EnvRevision[]): Writers {
+  if (revisions[0]?.writers !== undefined)
+    return decodeWriters(revisions[0].variables, revisions[0].writers)
+  const known: Known[] = []
+  for (const { author, variables, writers } of revisions.toReversed()) {
+    const values = toValues(variables)
+    known.unshift({
+      values,
+      writers: writers
+        ? decodeWriters(variables, writers)
+        : inferWriters(view, author, values, known),
+    })
+  }
+  return known[0]?.writers ?? new Map()
+}
+
+type Known = { readonly values: ReadonlyMap<string, string>; readonly writers: Writers }
+
+function decodeWriters(variables: readonly StoredVariable[], { limited }: EnvWriters): Writers {
+  const keys = variables.map(keyOf)
+  const writers = new Map<string, readonly Writer[]>()
+  for (const { tokenId, narrowedTo, name, positions } of limited)
+    for (const key of positions.flatMap((at) => keys[at] ?? []))
+      writers.set(key, [...(writers.get(key) ?? []), { tokenId, narrowedTo, name }])
+  return writers
+}
+
+/** Returns the stored form, which names each writer once. */
+export function toEnvWriters(variables: readonly StoredVariable[], writers: Writers): EnvWriters {
+  const pairs = variables.flatMap((variable, at) =>
+    (writers.get(keyOf(variable)) ?? []).map((writer) => ({ writer, at })),
+  )
+  const groups = Map.groupBy(
+    pairs,
+    ({ writer }) => `${writer.tokenId} ${writer.narrowedTo} ${writer.name}`,
+  )
+  const limited = [...groups.values()].flatMap((group) =>
+    group
+      .slice(0, 1)
+      .map(({ writer }) => ({ ...writer, positions: [...new Set(group.map(({ at }) => at))] })),
+  )
+  return { limited }
+}
+
+/**
+ * An older leader has stored only the name of each revision's author. A value then counts as
+ * written by the token that has this name now, and by whoever had stored the same value before.
+ */
+function inferWriters(
+  view: View,
+  author: string,
+  values: Known['values'],
+  older: readonly Known[],
+): Writers {
+  const token = [...view.tokens.list()].find(({ name }) => name === author)
+  const isAdmin = token === undefined ? author === ADMIN.name : token.role === 'admin'
+  const own = isAdmin
+    ? []
+    : [{ tokenId: token?.id ?? NOBODY.tokenId, narrowedTo: '', name: author }]
+  const listWriters = (key: string, value: string): readonly Writer[] => {
+    const same = older.find((each) => each.values.get(key) === value)
+    const isKept = same !== undefined && same === older[0]
+    return [...(same?.writers.get(key) ?? []), ...(isKept ? [] : own)]
+  }
+  return new Map([...values].map(([key, value]) => [key, listWriters(key, value)]))
+}
