@@ -14,11 +14,12 @@ import {
   emptyRevision,
   emptyStack,
   encodeStack,
+  type FilesAuthor,
   type Service,
   type Stack,
 } from '../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
-import { HISTORY_SINCE, supportsVersion } from '../model/cluster-version.ts'
+import { HISTORY_SINCE, SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../model/cluster-version.ts'
 import { describeChanges, limitChanges } from '../model/history/changes.ts'
 import type { Occasion } from '../model/history/service-history.ts'
 import { findLastGood, listStackHistory } from '../model/history/stack-history.ts'
@@ -91,6 +92,7 @@ type NewRevision = {
   readonly reason?: string
   /** The Compose files that led to the services. Absent if no deployment did. */
   readonly files?: readonly ComposeFile[]
+  readonly filesAuthor?: FilesAuthor
 }
 
 /**
@@ -100,7 +102,7 @@ type NewRevision = {
  */
 export function addRevision(
   draft: Draft,
-  { name, reason, files }: NewRevision,
+  { name, reason, files, filesAuthor }: NewRevision,
   at: Occasion,
   random: Random,
 ): void {
@@ -117,8 +119,8 @@ export function addRevision(
     current?.services.length === services.length &&
     services.every((spec, index) => isSameSpec(spec, current.services[index]))
   if (isSame) {
-    const object = files === undefined ? current : withFiles(view, current, files)
-    if (!isEqual(object.files, current.files))
+    const object = files === undefined ? current : withFiles(view, current, files, filesAuthor)
+    if (!isEqual([object.files, object.filesAuthor], [current.files, current.filesAuthor]))
       draft.apply([{ kind: 'update', table: 'stacks', object }])
     return
   }
@@ -145,17 +147,23 @@ export function addRevision(
     ...listTombstones(view, name),
   ]
   draft.apply([
-    { kind: 'create', table: 'stacks', object: withFiles(view, object, files ?? []) },
+    { kind: 'create', table: 'stacks', object: withFiles(view, object, files ?? [], filesAuthor) },
     ...old.map(({ id }) => ({ kind: 'remove', table: 'stacks', id }) as const),
   ])
 }
 
 /** The files are only a record, so a revision goes without them if it has no room for them. */
-function withFiles(view: View, stack: Stack, files: readonly ComposeFile[]): Stack {
-  const whole = { ...stack, files }
+function withFiles(
+  view: View,
+  stack: Stack,
+  files: readonly ComposeFile[],
+  author: FilesAuthor | undefined,
+): Stack {
+  const hasAuthor = files.length > 0 && supportsVersion(view, SAFE_DEPLOYMENTS_SINCE)
+  const whole = { ...stack, files, filesAuthor: hasAuthor ? author : undefined }
   const fits =
     supportsVersion(view, HISTORY_SINCE) && encodeStack(whole).length <= REVISION_BYTES_MAX
-  return fits ? whole : { ...stack, files: [] }
+  return fits ? whole : { ...stack, files: [], filesAuthor: undefined }
 }
 
 /** Returns one text for each service that differs between the revisions. */

@@ -42,6 +42,7 @@ import { listVersions, REFERENCE_TABLES, REFERENCE_TABLES as TABLES } from '../m
 import { toPreviewRequest } from '../model/stack-settings/preview-isolation.ts'
 import { withStackRoutes } from '../model/stack-settings/route-labels.ts'
 import { putSettings, readSettings } from '../model/stack-settings/settings.ts'
+import { getSender, readFilesAuthor } from '../model/stack-settings/writers.ts'
 import { endRevisions, findStackName, listRevisions, listStackServices } from '../model/stacks.ts'
 import { withMovedFolders } from '../model/volumes/moved-folders.ts'
 import { checkSwaps } from '../model/volumes/swaps.ts'
@@ -63,7 +64,7 @@ import {
   listFormerSpecs,
   saveOtherChanges,
 } from './stack-revisions.ts'
-import { checkVariableAuthors } from './stack-settings/authors.ts'
+import { checkAuthors } from './stack-settings/authors.ts'
 import { deployPreview, dropLostVolumes } from './stack-settings/previews.ts'
 import { checkAddedRoutes, updateRoutedServices, withRouteEdit } from './stack-settings/routes.ts'
 import { checkEnvRevision } from './stack-settings/variables.ts'
@@ -82,7 +83,7 @@ export function checkStackName(name: string): void {
 
 export const handleStackDeploy: Handle<StackDeploy> = (view, given, context) => {
   const handled = deploy(view, given, context)
-  checkVariableAuthors(view, given, handled.changes, context)
+  checkAuthors(view, given, handled.changes, context)
   if (!hasSafeguards(view)) return handled
   const after = viewAfter(view, handled.changes)
   checkSwaps({ before: view, after }, given.name, given.leavesVolumes)
@@ -122,7 +123,9 @@ const deploy: Handle<StackDeploy> = (view, given, context) => {
   checkAddedRoutes(view, draft.view, settings)
   outcomes.push(...updateOtherUsers(draft, files, context.now))
   const objectChanges = applyDependencies(view, draft, outcomes, context.now)
-  const revision = { name, reason: context.reason ?? '', files: request.files }
+  const filesAuthor =
+    request.repeatsFile && current ? readFilesAuthor(view, current) : getSender(view, context)
+  const revision = { name, reason: context.reason ?? '', files: request.files, filesAuthor }
   addRevision(draft, revision, occasionOf(saved, context), context.random)
   return { changes: draft.changes, reply: { id: name, objectChanges, formerRevision } }
 }
@@ -286,7 +289,7 @@ export const handleStackRollback: Handle<StackRollback> = (view, request, contex
   const reason = `rollback to ${wanted.revision}${context.reason ? `, because ${context.reason}` : ''}`
   addRevision(
     draft,
-    { name, reason, files: wanted.files },
+    { name, reason, files: wanted.files, filesAuthor: readFilesAuthor(view, wanted) },
     occasionOf(saved, context),
     context.random,
   )

@@ -94,7 +94,12 @@ export async function deployStoredFile(
   const obstacle = await findObstacle(api, ask, stack, { isExact: true })
   if (obstacle !== '') return obstacle
   const body = { File: stack.files[0]?.text ?? '', Expect: stack.revision }
-  const { Notices, ...changes } = await answerEdit(api, ask, { name, body }, { isPlan: false })
+  const { Notices, ...changes } = await answerEdit(
+    api,
+    ask,
+    { name, body },
+    { isPlan: false, repeatsFile: true },
+  )
   return { ...changes, Notes: [...Notices, ...(changes.Notes ?? [])] }
 }
 
@@ -144,7 +149,7 @@ async function answerEdit(
   api: Api,
   ask: ApiRequest,
   { name, body }: Edit,
-  { isPlan }: { readonly isPlan: boolean },
+  { isPlan, repeatsFile = false }: { readonly isPlan: boolean; readonly repeatsFile?: boolean },
 ): Promise<Reply<'POST /stacks/:name/file/deploy'>> {
   const act = isPlan ? describeDeployment : applyDeployment
   const { revisions } = readSettings(await api.backend.read('linearizable'), name)
@@ -153,7 +158,7 @@ async function answerEdit(
     const unstored = await logInStack(api.backend, ask.caller, given.name, isPlan ? [] : logins)
     const { request, warnings } = await pinNewImages(api, await prepareVolumes(api.backend, given))
     return {
-      ...(await act(api, ask, { ...request, envRevision })),
+      ...(await act(api, ask, { ...request, envRevision, repeatsFile })),
       Notices: [...notices, ...unstored, ...warnings],
     }
   })

@@ -125,6 +125,21 @@ describe("a token's variable", () => {
   })
 })
 
+test("a token's stored file keeps its rights, until an administrator deploys it in the editor", async () => {
+  const File = fileOf("user: '%{A:-a}', privileged: '%{DEBUG:-false}'")
+  expect((await ci(`POST ${PATH}/file/deploy`, { File })).status).toBe(200)
+  await set(world.admin, { A: 'b' })
+  expect(await world.succeed(`POST ${PATH}/env/deploy`)).toMatchObject({ Effect: 'deployed' })
+  await set(world.admin, { DEBUG: 'true' })
+
+  expect((await world.admin(`POST ${PATH}/env/deploy`)).text).toMatch(
+    /is from token ci.*--grant privileged/,
+  )
+  expect((await deploy(File)).status).toBe(200)
+  await set(world.admin, { A: 'c' })
+  expect(await world.succeed(`POST ${PATH}/env/deploy`)).toMatchObject({ Effect: 'deployed' })
+})
+
 test.each(["user: '%{NONE:?%{PASSWORD}}'", 'stop_grace_period: %PASSWORD'])(
   'the plan of a file with %s is recorded, and its error hides the value',
   async (web) => {

@@ -1,8 +1,9 @@
 /**
- * Tells which callers with limited rights have written each stored variable of a stack.
+ * Tells who has written each stored variable of a stack, and its stored Compose file.
  * `requests/stack-settings/authors.ts` checks deployments with their rights.
  */
 import { DEFAULT_ENV_FILE } from '../../../lib/stack/stored-env.ts'
+import type { Stack } from '../../../proto/gen/objects.ts'
 import type {
   EnvRevision,
   EnvWriter,
@@ -17,6 +18,8 @@ export type Writer = Omit<EnvWriter, 'positions'>
 /** The writers by the key of a variable. An administrator's variable has none. */
 export type Writers = ReadonlyMap<string, readonly Writer[]>
 
+const ADMINISTRATOR: Writer = { tokenId: '', narrowedTo: '', name: '' }
+
 /** Returns the name under which messages show a variable. It is unique in a revision. */
 export function keyOf({ file, name }: Pick<StoredVariable, 'file' | 'name'>): string {
   return file === DEFAULT_ENV_FILE ? name : `${file}:${name}`
@@ -26,13 +29,26 @@ export function toValues(variables: readonly StoredVariable[]): ReadonlyMap<stri
   return new Map(variables.map((each) => [keyOf(each), each.value]))
 }
 
-/** Returns the sender of a request as the only writer, or none for an administrator. */
-export function listSenders(
-  view: View,
-  { identity = ADMIN, wallMs }: HandlerContext,
-): readonly Writer[] {
+/** Returns the sender of a request. All administrators count as the same writer. */
+export function getSender(view: View, { identity = ADMIN, wallMs }: HandlerContext): Writer {
   const { isAdmin, tokenId, narrowedTo, name } = getCaller(view, identity, wallMs)
-  return isAdmin ? [] : [{ tokenId, narrowedTo, name }]
+  return isAdmin ? ADMINISTRATOR : { tokenId, narrowedTo, name }
+}
+
+/** Returns a list with this writer, or an empty one for an administrator. */
+export function listLimited(writer: Writer): readonly Writer[] {
+  return writer.tokenId === '' && writer.narrowedTo === '' ? [] : [writer]
+}
+
+export function readFilesAuthor(view: View, { filesAuthor, history }: Stack): Writer {
+  return filesAuthor ?? inferWriter(view, history[0]?.author ?? ADMIN.name)
+}
+
+/** An older leader has stored only an author's name. The token that has this name now counts. */
+function inferWriter(view: View, name: string): Writer {
+  const token = [...view.tokens.list()].find((each) => each.name === name)
+  const isAdmin = token === undefined ? name === ADMIN.name : token.role === 'admin'
+  return isAdmin ? ADMINISTRATOR : { tokenId: token?.id ?? NOBODY.tokenId, narrowedTo: '', name }
 }
 
 /** Returns the writers of the first of these revisions. The others are those before it. */
@@ -80,21 +96,14 @@ export function toEnvWriters(variables: readonly StoredVariable[], writers: Writ
   return { limited }
 }
 
-/**
- * An older leader has stored only the name of each revision's author. A value then counts as
- * written by the token that has this name now, and by whoever had stored the same value before.
- */
+/** In an older leader's revision, a value belongs to whoever brought it in, also before a rollback. */
 function inferWriters(
   view: View,
   author: string,
   values: Known['values'],
   older: readonly Known[],
 ): Writers {
-  const token = [...view.tokens.list()].find(({ name }) => name === author)
-  const isAdmin = token === undefined ? author === ADMIN.name : token.role === 'admin'
-  const own = isAdmin
-    ? []
-    : [{ tokenId: token?.id ?? NOBODY.tokenId, narrowedTo: '', name: author }]
+  const own = listLimited(inferWriter(view, author))
   const listWriters = (key: string, value: string): readonly Writer[] => {
     const same = older.find((each) => each.values.get(key) === value)
     const isKept = same !== undefined && same === older[0]

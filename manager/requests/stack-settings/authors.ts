@@ -1,7 +1,7 @@
 /**
- * Checks a deployment with the rights of everybody who has written one of its stored variables
- * (docs/stack-settings.md). The leader gets finished specs and cannot tell where a value went. So
- * each author must be allowed everything that the deployment changes, and nothing that it keeps.
+ * Checks a deployment with the rights of everybody who has written one of its stored variables, or
+ * the stored file that it repeats (docs/stack-settings.md). The leader gets finished specs and cannot
+ * tell where a value went. So each author needs the rights for everything that the deployment changes.
  */
 import { isEqual } from '../../../lib/equal.ts'
 import { SwarmError } from '../../../lib/errors.ts'
@@ -21,10 +21,13 @@ import { withStackRoutes } from '../../model/stack-settings/route-labels.ts'
 import { listStoredValues, readSettings } from '../../model/stack-settings/settings.ts'
 import {
   keyOf,
+  listLimited,
+  readFilesAuthor,
   readWriters,
   toEnvWriters,
   type Writer,
 } from '../../model/stack-settings/writers.ts'
+import { listRevisions } from '../../model/stacks.ts'
 import type { Change } from '../../store/change.ts'
 import { Draft } from '../../store/draft.ts'
 import type { HandlerContext } from '../../store/handler.ts'
@@ -33,20 +36,27 @@ import { checkInfluence, isDependentRestart } from '../restricted-write.ts'
 
 const KEYS_SHOWN_MAX = 10
 
+/** The author of the stored file has no keys. */
 type Author = Writer & { readonly keys: readonly string[] }
 
-/** Returns the callers with limited rights whose variables a deployment was made with. */
-export function listAuthors(view: View, { name, envRevision = 0 }: StackDeploy): readonly Author[] {
+/** Returns the callers with limited rights whose stored inputs a deployment was made with. */
+export function listAuthors(
+  view: View,
+  { name, envRevision = 0, repeatsFile }: StackDeploy,
+): readonly Author[] {
   const revisions = readSettings(view, name).revisions.filter(({ number }) => number <= envRevision)
   const variables = revisions[0]?.variables ?? []
   const keys = variables.map(keyOf)
-  return toEnvWriters(variables, readWriters(view, revisions)).limited.map(
+  const ofVariables = toEnvWriters(variables, readWriters(view, revisions)).limited.map(
     ({ positions, ...writer }) => ({ ...writer, keys: positions.flatMap((at) => keys[at] ?? []) }),
   )
+  const [stack] = repeatsFile ? listRevisions(view, name) : []
+  const ofFile = stack === undefined ? [] : listLimited(readFilesAuthor(view, stack))
+  return [...ofVariables, ...ofFile.map((writer) => ({ ...writer, keys: [] }))]
 }
 
-/** Throws SwarmError `permission-denied` if the author of a variable may not make these changes. */
-export function checkVariableAuthors(
+/** Throws SwarmError `permission-denied` if the author of an input may not make these changes. */
+export function checkAuthors(
   view: View,
   stackDeploy: StackDeploy,
   all: readonly Change[],
@@ -82,7 +92,7 @@ export function checkVariableAuthors(
   }
 }
 
-/** Returns the part of a change that a variable can have caused. */
+/** Returns the part of a change that an input can have caused. */
 function toInfluenced(view: View, change: Change): readonly Change[] {
   if (change.table !== 'services' || change.kind === 'remove') return [change]
   const [was, is] = [view.services.get(change.object.id)?.spec, change.object.spec]
@@ -114,5 +124,7 @@ function formatRefusal(
   const others = keys.length - KEYS_SHOWN_MAX
   const shown = `${keys.slice(0, KEYS_SHOWN_MAX).join(', ')}${others > 0 ? ` and ${others} more` : ''}`
   const gone = isGone ? ', which no longer has access and counts as having no grants' : ''
+  if (keys.length === 0)
+    return `the stored file of stack ${stack} is from token ${name}${gone}, and keeps its rights: ${cause}. An administrator who reads the file and deploys it with "tsswarm stack deploy" or the editor becomes its author`
   return `stack ${stack} has stored variables (${shown}) from token ${name}${gone}, and they keep its rights: ${cause}. An administrator who sets the values with "tsswarm stack env update ${stack} NAME=VALUE" becomes their author`
 }

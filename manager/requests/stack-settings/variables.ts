@@ -11,8 +11,9 @@ import type {
 import { ADMIN } from '../../model/access/access.ts'
 import { limitChanges } from '../../model/history/changes.ts'
 import {
+  getSender,
   keyOf,
-  listSenders,
+  listLimited,
   readWriters,
   toEnvWriters,
   toValues,
@@ -72,7 +73,7 @@ export function withEnvEdit(
     throw refusal(
       `a stack stores at most ${VARIABLES_MAX} variables with ${BYTES_MAX / 1024} KiB together: put large values into secrets`,
     )
-  const [sender, present] = [listSenders(view, context), readWriters(view, revisions)]
+  const [sender, present] = [listLimited(getSender(view, context)), readWriters(view, revisions)]
   const values = toValues(before)
   const writers = new Map(present)
   for (const [name, value] of edit.values) {
@@ -99,7 +100,10 @@ export function withEnvRollback(
   const reasons = [`rollback to ${wanted.number}`]
   const { variables } = wanted
   const former = readWriters(view, revisions.slice(revisions.indexOf(wanted)))
-  const [sender, values] = [listSenders(view, context), toValues(revisions[0]?.variables ?? [])]
+  const [sender, values] = [
+    listLimited(getSender(view, context)),
+    toValues(revisions[0]?.variables ?? []),
+  ]
   const writers = new Map(readWriters(view, revisions))
   // One caller has chosen the value, and another may have chosen that it comes back.
   for (const [key, value] of toValues(variables))
