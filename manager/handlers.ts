@@ -22,6 +22,7 @@ import {
   withServiceRollback,
 } from './git/stack-writes.ts'
 import { handleLoginChange } from './logins/requests.ts'
+import { withMirrorPorts } from './model/claims/port-checks.ts'
 import { fitSpecs } from './model/history/former-specs.ts'
 import { occasionOf, withRevision } from './model/history/service-history.ts'
 import { isScheduled } from './model/mode.ts'
@@ -122,14 +123,12 @@ function dispatch(view: View, request: WriteRequest, context: HandlerContext): H
   if (unspoken !== undefined) throw unspoken
   switch (body?.kind) {
     case 'serviceCreate':
-      return handleServiceCreate(view, body.serviceCreate, context)
-    case 'serviceUpdate':
-      return withServiceRollback(
-        view,
-        body.serviceUpdate,
-        context,
-        handleServiceUpdate(view, body.serviceUpdate, context),
-      )
+      return withMirrorPorts(view, handleServiceCreate(view, body.serviceCreate, context))
+    case 'serviceUpdate': {
+      const updated = handleServiceUpdate(view, body.serviceUpdate, context)
+      const checked = body.serviceUpdate.rollback ? updated : withMirrorPorts(view, updated)
+      return withServiceRollback(view, body.serviceUpdate, context, checked)
+    }
     case 'servicePause':
       return isScheduled(view.services.get(body.servicePause.id))
         ? handleSchedulePause(view, body.servicePause, context)
@@ -189,7 +188,7 @@ function dispatch(view: View, request: WriteRequest, context: HandlerContext): H
         view,
         body.stackDeploy,
         context,
-        deployStack(view, body.stackDeploy, context),
+        withMirrorPorts(view, deployStack(view, body.stackDeploy, context)),
       )
     case 'stackRollback':
       return rollBackStack(view, body.stackRollback, context)

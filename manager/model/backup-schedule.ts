@@ -5,11 +5,11 @@
 
 import { SECOND_MS } from '../../lib/clock.ts'
 import { type BackupSchedule, emptyBackupSchedule } from '../../proto/gen/backup-schedule.ts'
-import { listSecretNames } from '../../rules/volume-settings.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { type ApiCaller, checkAdmin } from './access/access.ts'
-import { findNightlyBackup, getProduction, isProduction } from './production.ts'
+import { CLAIMS } from './claims/table.ts'
+import { isProduction } from './production.ts'
 import {
   findAttemptWallMs,
   findDueWallMs,
@@ -68,14 +68,7 @@ export function isScheduleOverdue(schedule: BackupSchedule, wallMs: number): boo
 }
 
 export function isBackupSecret(view: View, name: string): boolean {
-  const production = getProduction(view)
-  const nightly = production.isOn ? (['volumes', 'swarm'] as const) : []
-  return [
-    getBackupSchedule(view).settings,
-    ...nightly.map((of) => findNightlyBackup(production, of)),
-  ]
-    .flatMap((backup) => listSecretNames(backup?.destination))
-    .some((each) => nameKey(each) === nameKey(name))
+  return CLAIMS.secrets(view).has(nameKey(name))
 }
 
 /** Returns the repository that the backup under way may be creating. */

@@ -4,8 +4,12 @@
  */
 import { DAY_MS, HOUR_MS } from '../../lib/clock.ts'
 import { emptyProduction, type Production } from '../../proto/gen/production.ts'
-import { type BackupSettings, emptyBackupSettings } from '../../proto/gen/specs.ts'
-import { findRepositoryKind } from '../../rules/volume-settings.ts'
+import {
+  type BackupDestination,
+  type BackupSettings,
+  emptyBackupSettings,
+} from '../../proto/gen/specs.ts'
+import { findRepositoryKind, listSecretNames } from '../../rules/volume-settings.ts'
 import type { View } from '../store/view.ts'
 import { SAFE_DEPLOYMENTS_SINCE } from './cluster-version.ts'
 
@@ -53,4 +57,12 @@ export function findNightlyBackup(
     timezone,
     keep,
   }
+}
+
+/** Returns the secrets of a volume's destination that present or earlier production settings made. */
+export function listNightlySecrets(destination: BackupDestination | undefined): readonly string[] {
+  const prefix = /\/(tsswarm-\w+)\/volumes$/.exec(destination?.repository ?? '')?.[1]
+  if (prefix === undefined) return []
+  const made = [`${prefix}-volumes-password`, `${prefix}-keys`]
+  return listSecretNames(destination).filter((name) => made.includes(name))
 }

@@ -2,23 +2,21 @@
  * Keeps a caller with a scope from taking or blocking names that belong to others (docs/access.md).
  * A caller claims a name by creating an object, by giving a service an alias on a shared network,
  * by naming a service in an affinity, or by adding a route. `restricted-write.ts` calls these checks.
+ * `model/claims/table.ts` knows the owners of hosts.
  */
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { isEqual } from '../../lib/equal.ts'
 import type { WriteRequest } from '../../proto/gen/control.ts'
 import type { Route } from '../../proto/gen/routes.ts'
 import type { Annotations, ServiceSpec } from '../../proto/gen/specs.ts'
-import {
-  ANY_HOST,
-  compareRoutes,
-  getRouteKey,
-  getWildcard,
-  matchesPath,
-} from '../../rules/routes/route.ts'
+import { ANY_HOST, compareRoutes, getRouteKey, matchesPath } from '../../rules/routes/route.ts'
 import { type ApiCaller, isInScope, isScoped, newDenial } from '../model/access/access.ts'
 import { checkGrants, isOwnName, newForeignStackFinder } from '../model/access/grants.ts'
 import { includesStack } from '../model/access/stack-patterns.ts'
-import { type Claim, listAddedRoutes, newNeighbourFinder } from '../model/routes/claims.ts'
+import type { HostClaim, Owner } from '../model/claims/hosts.ts'
+import { checkPorts } from '../model/claims/port-checks.ts'
+import { CLAIMS } from '../model/claims/table.ts'
+import { listAddedRoutes } from '../model/routes/claims.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { labelsOf } from './scoped-view.ts'
@@ -56,8 +54,9 @@ export function checkName(
   checkGrants(caller, [`${kind}=${name}`], action)
 }
 
-/** Refuses the new affinities, aliases and routes of a service if they reach into another scope. */
+/** Refuses the new ports, affinities, aliases and routes of a service if others own them. */
 export function checkMentions(write: Write, was: ServiceSpec | undefined, is: ServiceSpec): void {
+  checkPorts(write.before, write.caller, was, is)
   if (!isScoped(write.caller)) return
   checkAffinities(write, was, is)
   checkAliases(write, was, is)
@@ -75,24 +74,31 @@ function checkHosts(
 ): void {
   const added = listAddedRoutes(before, was, is)
   if (added.length === 0) return
-  const listNeighbours = newNeighbourFinder(before)
-  const isOwn = ({ service }: Claim): boolean => isInScope(caller, labelsOf(service.spec))
-  const ofAll = listNeighbours(ANY_HOST)
-  // The route `*` uses each host that has a certificate and no route. A wildcard would take it too.
-  const hostsOfAll = new Set(
-    (ofAll.length === 0 ? [] : [...before.certificates.list()])
-      .filter(({ name, issued }) => issued !== undefined && listNeighbours(name).length === 0)
-      .flatMap(({ name }) => [name, getWildcard(name)]),
-  )
+  const owned = new Map<Owner, boolean>()
+  const isOwn = ({ owner }: HostClaim): boolean => {
+    const isIn = owned.get(owner) ?? owner.every((labels) => isInScope(caller, labels))
+    owned.set(owner, isIn)
+    return isIn
+  }
   for (const route of added) {
-    const neighbours = [...listNeighbours(route.host), ...(hostsOfAll.has(route.host) ? ofAll : [])]
+    // A remembered route keeps others away, but gives no right to a host that they have got since.
+    const neighbours = CLAIMS.hosts(before)(route.host).filter(
+      (claim) => claim.kind !== 'remembered' || !isOwn(claim),
+    )
     if (route.host === ANY_HOST && !neighbours.some(isOwn))
       throw newDenial(
         caller,
         `may not add route ${getRouteKey(route)}: it takes all hosts, so an administrator must add it`,
       )
     if (neighbours.every(isOwn)) continue
-    const sameHost = neighbours.filter((claim) => claim.route.host === route.host)
+    if (neighbours.some(({ kind }) => kind === 'api'))
+      throw newDenial(
+        caller,
+        `may not add route ${getRouteKey(route)}: the API uses that host, so choose another`,
+      )
+    const sameHost = neighbours.flatMap((claim) =>
+      'route' in claim && claim.host === route.host ? claim : [],
+    )
     // The routers choose a route with its case, and its guard without.
     const isBelowOwn = [(each: Route) => each, inLowerCase].every((spell) => {
       // This route would get the requests today.

@@ -353,7 +353,7 @@ test.each(['one.customers.test', '*.customers.test'])(
       ...emptyHostCertificate,
       id: 'c',
       name: 'one.customers.test',
-      issued: emptyIssuedCertificate,
+      issued: { ...emptyIssuedCertificate, hosts: ['one.customers.test'] },
     }
     world.backend.commit([{ kind: 'create', table: 'certificates', object }])
 

@@ -13,7 +13,7 @@ import {
   wantsMirror,
 } from '../../rules/volume-settings.ts'
 import { getMostReplicas } from '../model/autoscaling/replicas.ts'
-import { isBackupSecret } from '../model/backup-schedule.ts'
+import { CLAIMS } from '../model/claims/table.ts'
 import { getProduction } from '../model/production.ts'
 import { listVersions } from '../model/references.ts'
 import { checkTimezone } from '../model/schedules/cron.ts'
@@ -22,6 +22,7 @@ import { listMissingVolumes } from '../model/volumes/external.ts'
 import { findDeclaration, findVolume, listMounted, mounterOf } from '../model/volumes/homes.ts'
 import { findUnfencedVolume, withKeptFence } from '../model/volumes/kept-fence.ts'
 import { findMirrorObstacle } from '../model/volumes/targets.ts'
+import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 
 /** The managers store an object for each of these volumes. */
@@ -168,7 +169,7 @@ export function checkBackupSecrets(view: View, spec: ServiceSpec): void {
 
 /** Throws if the backups of the swarm, or of a volume that a service mounts, need the secret. */
 export function checkUnusedByBackups(view: View, secretName: string): void {
-  if (isBackupSecret(view, secretName))
+  if (CLAIMS.secrets(view).get(nameKey(secretName)) === 'active')
     throw refusal(`secret '${secretName}' is in use by the backups of the swarm`)
   for (const { name, settings, users } of view.volumes.list()) {
     const names = listSecretNames(settings?.backup?.destination).map((each) => each.toLowerCase())

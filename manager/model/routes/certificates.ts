@@ -24,7 +24,8 @@ function listAllRoutes(view: View): readonly Route[] {
   return [...listRoutedServices(view)].flatMap(({ spec }) => listRoutes(view, spec))
 }
 
-function listOtherHosts(
+/** Returns the hosts and wildcards of the certificates that the route `*` serves. */
+export function listOtherHosts(
   routes: readonly Route[],
   certificates: readonly HostCertificate[],
 ): readonly string[] {

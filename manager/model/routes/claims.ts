@@ -28,16 +28,27 @@ export function listAddedRoutes(
   return listRoutes(view, is).filter((route) => !kept.has(getRouteKey(route)))
 }
 
-/**
- * Returns a function that lists the routes whose host can match the same request as this one: those
- * of the host itself, of its wildcard, and for a wildcard those of the hosts under it.
- */
-export function newNeighbourFinder(view: View): (host: string) => readonly Claim[] {
-  const claims = [...listRoutedServices(view)].flatMap((service) =>
+export function listRouteClaims(view: View): readonly Claim[] {
+  return [...listRoutedServices(view)].flatMap((service) =>
     listRoutes(view, service.spec).map((route) => ({ route, service })),
   )
-  const byHost = Map.groupBy(claims, ({ route }) => route.host)
-  const byWildcard = Map.groupBy(claims, ({ route }) => getWildcard(route.host))
+}
+
+/** Returns a function that lists the routes whose host can match the same request as this one. */
+export function newNeighbourFinder(view: View): (host: string) => readonly Claim[] {
+  return indexByHost(listRouteClaims(view), ({ route }) => route.host)
+}
+
+/**
+ * Returns a function that lists the entries of a host itself, of its wildcard, and for a wildcard
+ * those of the hosts under it.
+ */
+export function indexByHost<T>(
+  entries: readonly T[],
+  hostOf: (entry: T) => string,
+): (host: string) => readonly T[] {
+  const byHost = Map.groupBy(entries, hostOf)
+  const byWildcard = Map.groupBy(entries, (entry) => getWildcard(hostOf(entry)))
   return (host) => {
     if (isWildcard(host)) return byWildcard.get(host) ?? []
     const wildcard = host.includes('.') ? byHost.get(getWildcard(host)) : undefined

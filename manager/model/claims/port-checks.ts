@@ -1,0 +1,52 @@
+/**
+ * Keeps services from newly publishing the ports that the swarm itself needs (docs/mirrors.md). A
+ * service that has such a port keeps it.
+ */
+import { refusal } from '../../../lib/errors.ts'
+import type { ServiceSpec } from '../../../proto/gen/specs.ts'
+import { MIRROR_PORTS } from '../../../rules/data/mirror.ts'
+import type { Handled } from '../../store/handler.ts'
+import type { View } from '../../store/view.ts'
+import { type ApiCaller, newDenial } from '../access/access.ts'
+import { hasSafeguards } from '../production.ts'
+import { listAddedPorts } from './ports.ts'
+import { CLAIMS } from './table.ts'
+
+/** Refuses a new port of the swarm to a caller with limited rights. */
+export function checkPorts(
+  view: View,
+  caller: ApiCaller,
+  was: ServiceSpec | undefined,
+  is: ServiceSpec,
+): void {
+  for (const port of listAddedPorts(was, is)) {
+    const owner = CLAIMS.ports(view).get(port)
+    if (owner !== undefined)
+      throw newDenial(caller, `may not publish port ${port}, which ${owner} need: choose another`)
+  }
+}
+
+/**
+ * Refuses a new use of the mirrors' ports if the swarm has safeguards, and otherwise adds a warning.
+ * Each node refuses the ports of its own listeners.
+ */
+export function withMirrorPorts(view: View, handled: Handled): Handled {
+  const { first, last } = MIRROR_PORTS
+  // A deployment can change a service twice, and only the result counts.
+  const specs = new Map<string, ServiceSpec | undefined>()
+  for (const change of handled.changes)
+    if (change.table === 'services' && change.kind !== 'remove')
+      specs.set(change.object.id, change.object.spec)
+  const added = [...specs].flatMap(([id, spec]) => {
+    const port = listAddedPorts(view.services.get(id)?.spec, spec).find(
+      (each) => CLAIMS.ports(view).get(each) === 'mirrors',
+    )
+    return port === undefined
+      ? []
+      : `service ${spec?.annotations?.name} publishes port ${port}, which mirrors of volumes need: choose a port outside ${first} to ${last}`
+  })
+  if (added[0] === undefined) return handled
+  if (hasSafeguards(view)) throw refusal(added[0])
+  const warnings = [...(handled.reply.warnings ?? []), ...added]
+  return { ...handled, reply: { ...handled.reply, warnings } }
+}
