@@ -32,6 +32,17 @@ import type { RouteFigures } from './route-usage.ts'
 import type { PlannedWrite } from './stacks/foreseen-refusal.ts'
 import type { UsageHistory } from './usage-history.ts'
 
+/** Predicts what the control loops will do. Only `runPlan` hands it out, because it could stall. */
+export interface Forecaster {
+  /**
+   * Simulates scheduling the given services with the specs that they have in `view`. Returns the
+   * resulting cluster state without storing it.
+   */
+  forecastTasks(view: View, serviceIds: ReadonlySet<string>): View
+  /** Returns the state in which the volumes of these services know their settings and users. */
+  forecastVolumes(view: View, services: readonly Service[]): View
+}
+
 export interface Backend {
   /**
    * This node's own volumes. This field and the four below work even if the node is not in a swarm.
@@ -142,14 +153,13 @@ export interface Backend {
    */
   expectedNetworks(view: View): (nodeId: string) => readonly NetworkChange[]
   /**
-   * Simulates scheduling the given services with the specs that they have in `view`. Returns the
-   * resulting cluster state without storing it.
+   * Runs the synchronous work of a plan, or of the notes on a change, under a time limit. Throws
+   * `resource-exhausted` if the work takes too long. The work can be broken off anywhere, without its
+   * `finally` blocks. So it must change nothing shared, and may cache only finished values.
    */
-  forecastTasks(view: View, serviceIds: ReadonlySet<string>): View
+  runPlan<T>(work: (forecaster: Forecaster) => T): Promise<T>
   /** Returns why this write would be refused. Only the backend of a limited caller has it. */
   foreseeRefusal?(body: PlannedWrite, wallMs: number): Promise<string | undefined>
-  /** Returns the state in which the volumes of these services know their settings and users. */
-  forecastVolumes(view: View, services: readonly Service[]): View
   /**
    * Returns the CPU and memory usage history of nodes and services, as collected by this manager.
    * `nowMs` is the current time, from the same clock as the reports' timestamps. `untilFilled` gives

@@ -9,6 +9,7 @@ import type {
   BackupListing,
   BackupsRequest,
   ContainerStream,
+  Forecaster,
   InitRequest,
   JoinRequest,
   LocalNetworks,
@@ -38,12 +39,13 @@ import type { WriteReply, WriteRequest } from '../proto/gen/control.ts'
 import type { NetworkChange } from '../proto/gen/dispatcher.ts'
 import type { LoginCredentials, LoginSpec } from '../proto/gen/logins.ts'
 import type { DeliveryResult, DestinationSpec, Notice } from '../proto/gen/notify.ts'
-import type { Health, Network, Service, Task } from '../proto/gen/objects.ts'
+import type { Health, Network, Task } from '../proto/gen/objects.ts'
 import { isStandaloneId } from '../rules/standalone-id.ts'
 import { ContainerStreams } from './agent/container-streams.ts'
 import { NodeBackups } from './backup/node-backups.ts'
 import { parseAddress } from './io/address.ts'
 import { VERSION } from './io/version.ts'
+import { PlanBudget } from './jobs/plan-budget.ts'
 import { systemStopwatch } from './jobs/stopwatch.ts'
 import { isUnified } from './keeper/cgroup.ts'
 import { readLocalLogs } from './local-logs.ts'
@@ -180,8 +182,6 @@ const noBuilds: LocalBuilds = {
   build: async () => refuseImages(),
 }
 
-const FORECAST_MS = 8_000
-
 export class NodeBackend implements Backend {
   readonly volumes: LocalVolumes
   readonly networks: LocalNetworks
@@ -192,6 +192,7 @@ export class NodeBackend implements Backend {
   readonly storedBackups: Backend['storedBackups']
   #options: BackendOptions
   readonly #osName = readOsName()
+  readonly #plans = new PlanBudget(systemStopwatch)
 
   constructor(options: BackendOptions) {
     this.#options = options
@@ -346,27 +347,9 @@ export class NodeBackend implements Backend {
     return listStoredBackups(this, request)
   }
 
-  forecastTasks(view: View, serviceIds: ReadonlySet<string>): View {
-    return this.#forecast(() => forecastTasks(view, serviceIds))
-  }
-
-  forecastVolumes(view: View, services: readonly Service[]): View {
-    return this.#manager().shell.runner.spare(() => forecastVolumes(view, services))
-  }
-
-  /** A forecast runs the control loops, so it could stall like them. */
-  #forecast(work: () => View): View {
-    let result: View | undefined
-    this.#manager().shell.runner.spare(() =>
-      systemStopwatch.runFor(FORECAST_MS, () => {
-        result = work()
-      }),
-    )
-    if (result !== undefined) return result
-    throw new SwarmError(
-      'resource-exhausted',
-      'the plan takes too long: plan fewer services at once',
-    )
+  async runPlan<T>(work: (forecaster: Forecaster) => T): Promise<T> {
+    const { runner } = this.#manager().shell
+    return this.#plans.run(runner, () => work({ forecastTasks, forecastVolumes }))
   }
 
   expectedNetworks(view: View): (nodeId: string) => readonly NetworkChange[] {

@@ -9,6 +9,7 @@ import type {
   BackupListing,
   BackupsRequest,
   ContainerStream,
+  Forecaster,
   InitRequest,
   JoinRequest,
   LocalNode,
@@ -67,7 +68,6 @@ import {
   type Health,
   type Network,
   type RootCa,
-  type Service,
   type Task,
 } from '../proto/gen/objects.ts'
 import { isTerminal } from '../proto/task-state.ts'
@@ -237,12 +237,8 @@ export class TestBackend implements Backend {
     return listStoredBackups(this, request)
   }
 
-  forecastTasks(view: View, serviceIds: ReadonlySet<string>): View {
-    return forecastTasks(view, serviceIds)
-  }
-
-  forecastVolumes(view: View, services: readonly Service[]): View {
-    return forecastVolumes(view, services)
+  async runPlan<T>(work: (forecaster: Forecaster) => T): Promise<T> {
+    return work({ forecastTasks, forecastVolumes })
   }
 
   expectedNetworks(view: View): ReturnType<Backend['expectedNetworks']> {

@@ -56,7 +56,9 @@ export function scopeBackend(
     foreseeRefusal: async (body, wallMs) => {
       const view = await backend.read('stale')
       const identity = { tokenId: caller.tokenId, narrowedTo: caller.narrowedTo }
-      return foreseeRefusal(view, { identity, body }, newPlanContext(view, wallMs))
+      return backend.runPlan(() =>
+        foreseeRefusal(view, { identity, body }, newPlanContext(view, wallMs)),
+      )
     },
     watch: (onDeliveries) =>
       backend.watch((deliveries, view) =>

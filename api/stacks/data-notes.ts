@@ -45,6 +45,8 @@ export type Subjects = ReadonlyMap<string, readonly string[]>
 const LOOKUP_MS = 2 * SECOND_MS
 /** How long a reply waits for the scheduler to choose the home of a new volume. */
 const HOME_MS = SECOND_MS
+export const UNCHECKED =
+  'the change is stored, but the check of what it does to data has not finished: look at "tsswarm volume status"'
 
 /** Looks up the images of the services. It never fails, and gives up on an image that is slow. */
 export async function lookUpImages(
@@ -121,8 +123,20 @@ export function describeData(
   }
 }
 
+/** Returns a handler for the error of a plan that was ended. A stored change must still get its reply. */
+export function ifEnded<T>(fallback: T): (error: unknown) => T {
+  return (error) => {
+    if (error instanceof SwarmError && error.code === 'resource-exhausted') return fallback
+    throw error
+  }
+}
+
 /** Describes the services of a request that the managers have just stored. */
-export async function describeStoredData(
+export function describeStoredData(...call: Parameters<typeof gatherNotes>): Promise<DataNotes> {
+  return gatherNotes(...call).catch(ifEnded({ Warnings: [UNCHECKED], Notes: [] }))
+}
+
+async function gatherNotes(
   backend: Backend,
   ask: Pick<ApiRequest, 'caller'>,
   subjects: Subjects,
@@ -133,7 +147,8 @@ export async function describeStoredData(
     const services = [now, before]
       .flatMap((view) => listServices(view, subjects))
       .filter((service) => listVolumeMounts(mounterOf(service, 1)).length > 0)
-    return { now, later: services.length === 0 ? now : backend.forecastVolumes(now, services) }
+    if (services.length === 0) return { now, later: now }
+    return { now, later: await backend.runPlan((each) => each.forecastVolumes(now, services)) }
   }
   let views = await look()
   const { later } = views
@@ -145,12 +160,12 @@ export async function describeStoredData(
     await untilState(backend, isDecided, HOME_MS)
     views = await look()
   }
-  const placed = wantsNotes ? forecastCopies(backend, views.later, subjects) : views.later
-  return describeData(ask, { ...views, before, placed }, subjects)
+  const placed = wantsNotes ? await forecastCopies(backend, views.later, subjects) : views.later
+  return backend.runPlan(() => describeData(ask, { ...views, before, placed }, subjects))
 }
 
 /** A mirror, and the volume of a service that waits for another one, get their nodes after the reply. */
-function forecastCopies(backend: Backend, view: View, subjects: Subjects): View {
+async function forecastCopies(backend: Backend, view: View, subjects: Subjects): Promise<View> {
   const waiting = listServices(view, subjects).filter((service) =>
     listMounted(view, service).some(
       ({ volume: { nodeId, settings, mirror } }) =>
@@ -158,13 +173,8 @@ function forecastCopies(backend: Backend, view: View, subjects: Subjects): View 
     ),
   )
   if (waiting.length === 0) return view
-  try {
-    return backend.forecastTasks(view, new Set(waiting.map(({ id }) => id)))
-  } catch (error) {
-    // The change is stored, so a forecast that takes too long must not fail its reply.
-    if (error instanceof SwarmError) return view
-    throw error
-  }
+  const ids = new Set(waiting.map(({ id }) => id))
+  return backend.runPlan((each) => each.forecastTasks(view, ids)).catch(ifEnded(view))
 }
 
 /** Returns whether the service has a node, or gets none soon. */

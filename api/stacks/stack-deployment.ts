@@ -25,7 +25,14 @@ import { wantedNetwork } from '../shape/network.ts'
 import { serviceSpec } from '../shape/service-spec.ts'
 import { list, toJson } from '../shape/shape.ts'
 import { configSpec, secretSpec } from '../shape/specs.ts'
-import { describeData, describeStoredData, lookUpImages, withChanged } from './data-notes.ts'
+import {
+  describeData,
+  describeStoredData,
+  ifEnded,
+  lookUpImages,
+  UNCHECKED,
+  withChanged,
+} from './data-notes.ts'
 import { withUnsetOrder } from './omitted-order.ts'
 import { omitsScale } from './omitted-scale.ts'
 import { newPlanContext } from './plan-context.ts'
@@ -146,7 +153,10 @@ export async function applyDeployment(
   )
   const Warnings = [...reply.warnings, ...uploads, ...notes.Warnings]
   const result = { ...changes, ...notes, Warnings }
-  return withSettingsNotes({ before, after: await backend.read('stale') }, stackDeploy, result)
+  const after = await backend.read('stale')
+  return backend
+    .runPlan(() => withSettingsNotes({ before, after }, stackDeploy, result))
+    .catch(ifEnded({ ...result, Warnings: [...new Set([...Warnings, UNCHECKED])] }))
 }
 
 /** Returns the changes that a deployment would make, without storing them. */
@@ -157,21 +167,24 @@ export async function describeDeployment(
 ): Promise<StackChanges> {
   const subjects = await lookUpImages(api.backend, request.services)
   const view = await api.backend.read('linearizable')
-  const plan = planDeployment(view, request, newPlanContext(view, api.wallMs()))
-  const later = forecastPlan(api.backend, plan)
-  const swaps = listSwaps({ before: view, after: plan.after }, request.name)
-  const open = swaps.filter(({ volume }) => !request.leavesVolumes.includes(volume))
-  const data = describeData(ask, { now: view, later }, withChanged(plan.outcomes, subjects))
-  const described = withSettingsNotes({ before: view, after: plan.after }, request, {
-    Name: request.name,
-    Revision: listRevisions(view, request.name)[0]?.revision ?? 0,
-    ChangedSince: listChangedSince(view, request.name),
-    Changes: describePlan(view, plan, later),
-    Notes: data.Notes,
-    Warnings: [...(open[0] ? [formatSwaps(open)] : []), ...data.Warnings],
-    Swaps: open[0] && open.map(({ volume, text }) => ({ Volume: volume, Message: text })),
+  const { confirmed, described } = await api.backend.runPlan((forecaster) => {
+    const plan = planDeployment(view, request, newPlanContext(view, api.wallMs()))
+    const later = forecastPlan(forecaster, plan)
+    const swaps = listSwaps({ before: view, after: plan.after }, request.name)
+    const open = swaps.filter(({ volume }) => !request.leavesVolumes.includes(volume))
+    const data = describeData(ask, { now: view, later }, withChanged(plan.outcomes, subjects))
+    const described = withSettingsNotes({ before: view, after: plan.after }, request, {
+      Name: request.name,
+      Revision: listRevisions(view, request.name)[0]?.revision ?? 0,
+      ChangedSince: listChangedSince(view, request.name),
+      Changes: describePlan(view, plan, later),
+      Notes: data.Notes,
+      Warnings: [...(open[0] ? [formatSwaps(open)] : []), ...data.Warnings],
+      Swaps: open[0] && open.map(({ volume, text }) => ({ Volume: volume, Message: text })),
+    })
+    const confirmed = { ...request, leavesVolumes: swaps.map(({ volume }) => volume) }
+    return { confirmed, described }
   })
-  const confirmed = { ...request, leavesVolumes: swaps.map(({ volume }) => volume) }
   return withRefusal(api, { kind: 'stackDeploy', stackDeploy: confirmed }, described)
 }
 

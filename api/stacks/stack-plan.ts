@@ -20,16 +20,16 @@ import { emptyServiceSpec } from '../../proto/gen/specs.ts'
 import { isWanted } from '../../proto/task-state.ts'
 import type { ChangeJson, Difference } from '../../rules/api/stacks.ts'
 import { CHANGED_KINDS } from '../../rules/api/stacks.ts'
-import type { Backend } from '../backend.ts'
+import type { Forecaster } from '../backend.ts'
 import { serviceSpec } from '../shape/service-spec.ts'
 import { toJson } from '../shape/shape.ts'
 import { describePlacement } from './plan-placement.ts'
 
 /** Returns the state that the cluster would reach after the changes. */
-export function forecastPlan(backend: Backend, { outcomes, after }: PlannedChanges): View {
+export function forecastPlan(forecaster: Forecaster, { outcomes, after }: PlannedChanges): View {
   const changed = outcomes.filter(({ kind, action }) => kind === 'service' && action !== 'none')
   const ids = new Set(changed.map(({ id }) => id))
-  return ids.size === 0 ? after : backend.forecastTasks(after, ids)
+  return ids.size === 0 ? after : forecaster.forecastTasks(after, ids)
 }
 
 /**
@@ -41,13 +41,16 @@ export function describePlan(
   { outcomes, after }: PlannedChanges,
   later: View,
 ): readonly ChangeJson[] {
+  const hiders = new Map<string, (text: string) => string>()
   return outcomes.map(({ kind, name, id, action }) => {
     const head = changeToJson({ kind, name, id: action === 'create' ? '' : id, action })
     if (kind !== 'service' || action === 'none') return head
     const [service, next] = [view.services.get(id), after.services.get(id)]
     const placement = next === undefined ? {} : describePlacement(view, later, id)
     if (service === undefined) return { ...head, ...placement }
-    const hideStored = newValueHider(listStoredValues(view, findStackName(service) ?? ''))
+    const stack = findStackName(service) ?? ''
+    const hideStored = hiders.get(stack) ?? newValueHider(listStoredValues(view, stack))
+    hiders.set(stack, hideStored)
     return {
       ...head,
       Fields:
@@ -136,7 +139,8 @@ function missingFrom(
   others: readonly string[] = [],
   items: readonly string[] = [],
 ): readonly string[] {
-  return items.filter((item) => !others.includes(item))
+  const known = new Set(others)
+  return items.filter((item) => !known.has(item))
 }
 
 export function changeToJson({ kind, name, id, action }: ObjectChange): ChangeJson {

@@ -14,7 +14,7 @@ import { emptyVolumeSettings } from '../../proto/gen/specs.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import type { ProductionPlanJson } from '../../rules/api/production.ts'
 import { findRepositoryKind } from '../../rules/volume-settings.ts'
-import type { Api } from '../route.ts'
+import type { Forecaster } from '../backend.ts'
 import { newPlanContext } from '../stacks/plan-context.ts'
 
 type Line = string | false | undefined
@@ -22,14 +22,15 @@ type Lines = { readonly changes: readonly Line[]; readonly warnings: readonly Li
 
 /** Throws if the request is invalid. */
 export function describeProduction(
-  api: Api,
+  forecaster: Forecaster,
   view: View,
   request: ProductionUpdate,
+  wallMs: number,
 ): ProductionPlanJson {
-  const { changes, schedule } = planProduction(view, request, newPlanContext(view, api.wallMs()))
+  const { changes, schedule } = planProduction(view, request, newPlanContext(view, wallMs))
   const draft = new Draft(view)
   draft.apply(changes)
-  const later = api.backend.forecastVolumes(draft.view, [...view.services.list()])
+  const later = forecaster.forecastVolumes(draft.view, [...view.services.list()])
   const volumes = [...later.volumes.list()].toSorted((a, b) => (a.name < b.name ? -1 : 1))
   const parts = [
     request.isOn ? describeSwarm(view, later, schedule !== undefined) : describeEnd(view),

@@ -1,5 +1,6 @@
 /** Helpers for the variables that a stack stores (docs/stack-settings.md). */
 import type { StoredEnv } from '../compose/read-file.ts'
+import { newWordFinder } from '../text/word-finder.ts'
 import { escapeTemplates } from './env-templates.ts'
 
 /** The variables of this env file also fill in `${NAME}`. */
@@ -16,9 +17,11 @@ export function toStoredEnv(variables: readonly Variable[]): StoredEnv {
 
 /** Returns a function that replaces these values in a text with an ellipsis. */
 export function newValueHider(values: readonly string[]): (text: string) => string {
-  const hidden = [...new Set(values)]
-    .filter(({ length }) => length >= HIDDEN_LENGTH_MIN)
-    .flatMap((value) => [value, escapeTemplates(value)])
-    .sort((left, right) => right.length - left.length)
-  return (text) => hidden.reduce((rest, value) => rest.replaceAll(value, '…'), text)
+  const long = values.filter(({ length }) => length >= HIDDEN_LENGTH_MIN)
+  const find = newWordFinder([...new Set([...long, ...long.map(escapeTemplates)])])
+  return (text) => {
+    const spans = find(text)
+    const heads = spans.map(({ start }, at) => `${text.slice(spans[at - 1]?.end ?? 0, start)}…`)
+    return heads.join('') + text.slice(spans.at(-1)?.end ?? 0)
+  }
 }

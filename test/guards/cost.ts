@@ -72,8 +72,8 @@ async function judge(
   return `size ${size} takes ${Math.round(totalMs)} ms, and a tenth of it ${Math.round(tenthMs)} ms`
 }
 
-async function measure({ operation, grow }: Growth, size: number): Promise<Cost> {
-  const call = CALLS[operation] ?? {}
+async function measure({ operation, grow, query, prepare }: Growth, size: number): Promise<Cost> {
+  const call = { ...CALLS[operation], ...(query !== undefined && { query }) }
   backend = await newCallBackend(call)
   backend.node = { ...backend.node, ...NODES[call.node ?? 'manager'] }
   backend.commit([
@@ -83,6 +83,10 @@ async function measure({ operation, grow }: Growth, size: number): Promise<Cost>
       object: network({ id: 'ingress', spec: { ingress: true } }),
     },
   ])
+  for (const [line, body] of prepare?.(size) ?? []) {
+    const { status, text } = await client.askUnchecked(line, JSON.stringify(body), {})
+    if (status >= 400) throw new Error(`${line}: ${text}`)
+  }
   // The control loops run after the reply, one step at a time.
   let hasWritten = false
   backend.play = () => {

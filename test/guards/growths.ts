@@ -12,6 +12,9 @@ export type Growth = {
   readonly name: string
   /** Returns the request's body. The size counts items, or hundreds of characters. */
   readonly grow: (size: number) => unknown
+  readonly query?: string
+  /** Returns the requests that make the store large before the measured one. */
+  readonly prepare?: (size: number) => readonly (readonly [line: string, body: unknown])[]
 }
 
 type Path = readonly string[]
@@ -133,6 +136,41 @@ const VALID: Readonly<Record<string, Valid>> = {
 }
 
 export function listGrowths(): readonly Growth[] {
+  return [...listSingles(), ...listPairs()]
+}
+
+/** A plan compares the request with the store, so its cost could be the product of their sizes. */
+function listPairs(): readonly Growth[] {
+  const stack = 'POST /tsswarm/v1/stacks/new'
+  const Labels = { 'com.docker.stack.namespace': 'new' }
+  const stackOf = (letter: string, size: number): unknown => {
+    const ContainerSpec = { Image: 'nginx', Args: list((at) => `${letter}${at}`)(size) }
+    return { Services: [{ Spec: { Name: 'new_a', Labels, TaskTemplate: { ContainerSpec } } }] }
+  }
+  const revise = (size: number, revision: number) => {
+    const entries = Array.from({ length: size / 10 }, (_, at) => [
+      `A${at}`,
+      `value${revision}-${at}`,
+    ])
+    return [`${stack}/env`, { Set: Object.fromEntries(entries.slice(0, 500)) }] as const
+  }
+  const stored: Readonly<Record<string, NonNullable<Growth['prepare']>>> = {
+    arguments: (size) => [[stack, stackOf('b', size)]],
+    variables: (size) => [
+      [stack, stackOf('b', 1)],
+      ...Array.from({ length: 10 }, (_, revision) => revise(size, revision)),
+    ],
+  }
+  return Object.entries(stored).map(([name, prepare]) => ({
+    operation: 'POST /tsswarm/v1/stacks/{name}',
+    name: `plan of arguments with stored ${name}`,
+    grow: (size) => stackOf('a', size),
+    query: 'plan=1',
+    prepare,
+  }))
+}
+
+function listSingles(): readonly Growth[] {
   return Object.entries(CALLS).flatMap(([operation, { body }]) => {
     if (!isObject(body) || body instanceof Buffer) return []
     const valid = Object.entries(VALID[operation] ?? {}).map(([name, make]) =>

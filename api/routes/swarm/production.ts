@@ -47,7 +47,9 @@ async function change(
   const view = await api.backend.read('linearizable')
   const tooNew = refuseNewFeature(view, { name: 'production', since: DATA_SAFETY_SINCE })
   if (tooNew !== undefined) throw tooNew
-  const plan = describeProduction(api, view, productionUpdate)
+  const plan = await api.backend.runPlan((forecaster) =>
+    describeProduction(forecaster, view, productionUpdate, api.wallMs()),
+  )
   if (isPlan) return plan
   await probeProduction(api, view, productionUpdate)
   await api.backend.write({ kind: 'productionUpdate', productionUpdate })

@@ -18,7 +18,7 @@ import { findService } from './services.ts'
 
 export const servicePlanRoutes: readonly Route[] = [
   serve('POST /services/plan', async (api, ask, { canary, body: { Spec, ID: id = '' } }) => {
-    const spec = serviceSpec.read(Spec, 'Spec')
+    const spec = await api.backend.runPlan(() => serviceSpec.read(Spec, 'Spec'))
     const [paths = []] = (await lookUpImages(api.backend, [spec])).values()
     const view = await api.backend.read('linearizable')
     const context = newPlanContext(view, api.wallMs())
@@ -33,16 +33,19 @@ export const servicePlanRoutes: readonly Route[] = [
     const write: PlannedWrite = serviceUpdate
       ? { kind: 'serviceUpdate', serviceUpdate }
       : { kind: 'serviceCreate', serviceCreate: { spec } }
-    const { changes } = handlePlanned(view, write, context)
-    const plan = planServices(view, changes)
-    const later = forecastPlan(api.backend, plan)
-    // The handler names a service that has no name.
-    const name = spec.annotations?.name || (plan.outcomes[0]?.name ?? '')
-    return withRefusal(api, write, {
-      Name: spec.annotations?.name ?? '',
-      Changes: describePlan(view, plan, later),
-      ...describeData(ask, { now: view, later }, new Map([[name, paths]])),
+    const described = await api.backend.runPlan((forecaster) => {
+      const { changes } = handlePlanned(view, write, context)
+      const plan = planServices(view, changes)
+      const later = forecastPlan(forecaster, plan)
+      // The handler names a service that has no name.
+      const name = spec.annotations?.name || (plan.outcomes[0]?.name ?? '')
+      return {
+        Name: spec.annotations?.name ?? '',
+        Changes: describePlan(view, plan, later),
+        ...describeData(ask, { now: view, later }, new Map([[name, paths]])),
+      }
     })
+    return withRefusal(api, write, described)
   }),
   serve('POST /services/:id/rollback/plan', async (api, ask, { id: reference, revision = 0 }) => {
     const view = await api.backend.read('linearizable')
@@ -55,15 +58,22 @@ export const servicePlanRoutes: readonly Route[] = [
       revision,
     }
     const write: PlannedWrite = { kind: 'serviceUpdate', serviceUpdate: request }
-    const { changes, reply } = handlePlanned(view, write, newPlanContext(view, api.wallMs()))
-    const plan = planServices(view, changes)
-    const later = forecastPlan(api.backend, plan)
-    const { Warnings, Notes } = describeData(ask, { now: view, later }, withChanged(plan.outcomes))
-    return withRefusal(api, write, {
-      Name: spec?.annotations?.name ?? '',
-      Changes: describePlan(view, plan, later),
-      Warnings: [...(reply.warnings ?? []), ...Warnings],
-      Notes,
+    const described = await api.backend.runPlan((forecaster) => {
+      const { changes, reply } = handlePlanned(view, write, newPlanContext(view, api.wallMs()))
+      const plan = planServices(view, changes)
+      const later = forecastPlan(forecaster, plan)
+      const { Warnings, Notes } = describeData(
+        ask,
+        { now: view, later },
+        withChanged(plan.outcomes),
+      )
+      return {
+        Name: spec?.annotations?.name ?? '',
+        Changes: describePlan(view, plan, later),
+        Warnings: [...(reply.warnings ?? []), ...Warnings],
+        Notes,
+      }
     })
+    return withRefusal(api, write, described)
   }),
 ]

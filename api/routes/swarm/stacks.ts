@@ -65,7 +65,8 @@ export const stackRoutes: readonly Route[] = [
   ),
   serve('POST /stacks/:name', async (api, ask, { name, plan, body }) => {
     const view = await api.backend.read('stale')
-    const request = await prepareVolumes(api.backend, readDeployment(view, name, body))
+    const given = await api.backend.runPlan(() => readDeployment(view, name, body))
+    const request = await prepareVolumes(api.backend, given)
     return (plan ? describeDeployment : applyDeployment)(api, ask, request)
   }),
   serve('POST /stacks/:name/rollback', async (api, ask, input) => {
@@ -85,14 +86,16 @@ export const stackRoutes: readonly Route[] = [
   serve('POST /stacks/:name/rollback/plan', async (api, ask, input) => {
     const request = toRollback(input)
     const view = await api.backend.read('linearizable')
-    const plan = planRollback(view, request, newPlanContext(view, api.wallMs()))
-    const later = forecastPlan(api.backend, plan)
-    const described = {
-      Name: request.name,
-      Revision: listRevisions(view, request.name)[0]?.revision ?? 0,
-      Changes: describePlan(view, plan, later),
-      ...describeData(ask, { now: view, later }, withChanged(plan.outcomes)),
-    }
+    const described = await api.backend.runPlan((forecaster) => {
+      const plan = planRollback(view, request, newPlanContext(view, api.wallMs()))
+      const later = forecastPlan(forecaster, plan)
+      return {
+        Name: request.name,
+        Revision: listRevisions(view, request.name)[0]?.revision ?? 0,
+        Changes: describePlan(view, plan, later),
+        ...describeData(ask, { now: view, later }, withChanged(plan.outcomes)),
+      }
+    })
     return withRefusal(api, { kind: 'stackRollback', stackRollback: request }, described)
   }),
   serve('DELETE /stacks/:name', async (api, ask, { name, expected }) => {
