@@ -28,5 +28,6 @@ async function foreseeForAdmin(
   if (body.kind !== 'stackDeploy') return undefined
   const view = await backend.read('stale')
   if (listAuthors(view, body.stackDeploy).length === 0) return undefined
-  return foreseeRefusal(view, { identity: ADMIN, body }, newPlanContext(view, wallMs()))
+  const context = newPlanContext(view, wallMs())
+  return backend.runPlan(() => foreseeRefusal(view, { identity: ADMIN, body }, context))
 }
