@@ -93,7 +93,7 @@ describe('mount', () => {
     expect(() => parseMount(text, 'mount')).toThrow(message)
   })
 
-  test('editMounts() adds and replaces by target, then removes', () => {
+  test('editMounts() adds and replaces by target, and removes no mount that it adds', () => {
     const before = [
       { Type: 'volume', Target: '/a' },
       { Type: 'volume', Target: '/b' },
@@ -103,6 +103,7 @@ describe('mount', () => {
     expect(editMounts(before, change)).toEqual([
       { Type: 'volume', Source: 'x', Target: '/b' },
       { Type: 'volume', Target: '/c' },
+      { Type: 'volume', Target: '/d' },
     ])
     expect(() => editMounts([], { add: ['target=/a', 'target=/a'], remove: [] })).toThrow(
       /duplicate/,
