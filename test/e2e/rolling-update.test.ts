@@ -13,6 +13,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { callApi } from '../../deploy/quickstart/api.ts'
 import { sleep } from '../../deploy/quickstart/cluster.ts'
 import { asJson, asList, type Cluster, openCluster, serviceSpec } from './cluster.ts'
+import { slowDownHeartbeats } from './skipped-nodes.ts'
 import { waitFor } from './waits.ts'
 
 const REPLICAS = 12
@@ -31,6 +32,8 @@ let cluster: Cluster
 
 beforeAll(async () => {
   cluster = await openCluster(12, { hosts: 3, managers: 3 })
+  // A daemon that restarts slowly must not count as down, because its tasks would be replaced too.
+  await slowDownHeartbeats(cluster)
 })
 
 afterAll(() => cluster.close())
