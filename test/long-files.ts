@@ -1,6 +1,6 @@
 /**
  * Lists the end-to-end files that only `npm run test:all` runs, because CI has 50 minutes. CI keeps
- * the long files about data, backups, the first hour and the upgrade of released versions.
+ * the long files about data, backups and the upgrade of released versions.
  */
 export const LONG_FILES: readonly string[] = [
   ...['autoscaling', 'certificates', 'cloud-init', 'database-guide', 'doctor', 'engine-comparison'],
@@ -17,4 +17,5 @@ export const LONG_FILES: readonly string[] = [
   'succession',
   'failed-deployments',
   'first-deployment',
+  ...['machine', 'contexts', 'run-options', 'package'],
 ].map((name) => `test/e2e/${name}.test.ts`)
