@@ -57,7 +57,7 @@ export async function chooseOwnImages(
       .filter((service) => textAt(service, 'Spec', 'Labels', STACK_LABEL) !== stack)
       .map((service) => findFullName(textAt(service, 'Spec', ...IMAGE).replace(/@.*/, ''))),
   )
-  // Only a preview's own tag goes when the preview ends, so a name that nobody has chosen gets one.
+  // An image without a name in the file always gets the preview's tag, so that it is removed later.
   const own = built.filter(
     ({ image, isWritten }) =>
       !isWritten || taken.has(fullNameOf(image)) || (hasSafeguards && !namesPreview(image, stack)),

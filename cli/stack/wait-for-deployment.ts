@@ -79,7 +79,7 @@ export async function waitForDeployment(
   const isWatched = watched.status === 'fulfilled' && isOpen && !verification.HasRouteErrors
   if (isWatched && !(await outlastOutage(world, () => fetchSafeguards(context.client, reply.Name))))
     return world.warn(
-      `note: stack ${reply.Name} runs, but --timeout has ended the wait: the managers go on watching it, but nothing rolls it back, and 'tsswarm stack history ${reply.Name}' shows the result`,
+      `note: stack ${reply.Name} runs, but --timeout has ended the wait: the managers go on watching it without a rollback, and 'tsswarm stack history ${reply.Name}' shows the result`,
     )
   const reason =
     watched.status === 'rejected'

@@ -8,6 +8,7 @@ import { CONTAINER } from '../../lib/docker/spec-paths.ts'
 import { isCode, messageOf, refusal, SwarmError } from '../../lib/errors.ts'
 import { at, compact, type Json, listAt, numberAt, setAt, textAt } from '../../lib/json/json.ts'
 import { findSubpath } from '../../lib/linux-paths.ts'
+import { quote } from '../../lib/shell/quote.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import type { Invocation } from '../command.ts'
 import { confirmIfInteractive } from '../confirm.ts'
@@ -149,7 +150,7 @@ async function startServices(
       const flags = replicas === undefined ? mounts : [...mounts, `--replicas ${replicas}`]
       const state = replicas === undefined ? 'still mounts the folder' : 'is still stopped'
       failures.push(
-        `service ${name} ${state} (${messageOf(error)}): run 'tsswarm service update ${flags.join(' ')} ${name}'`,
+        `service ${name} ${state} (${messageOf(error)}): run "tsswarm service update ${flags.join(' ')} ${name}"`,
       )
     }
   }
@@ -166,7 +167,7 @@ function listMountFlags(spec: Json, { name, folder }: Move): readonly string[] {
       ...(part === '' ? [] : [`volume-subpath=${part}`]),
       ...(at(mount, 'ReadOnly') === true ? ['readonly'] : []),
     ]
-    return `--mount-add ${fields.join()}`
+    return `--mount-add ${quote(fields.join())}`
   })
 }
 

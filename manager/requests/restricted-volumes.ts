@@ -50,7 +50,8 @@ export function checkVolumeRequest(view: View, caller: ApiCaller, request: Volum
       checkGrants(caller, listDestinationGrants(view, caller, destination), 'read backups there')
   }
   const { folder = '', replacesFolder } = (action?.kind === 'fill' && action.fill.files) || {}
-  // Whoever fills the volume that replaces a folder decides what the folder's users read.
+  // If the volume replaces the folder, services read the caller's files in its place. The caller
+  // therefore needs the grant to write to the folder.
   const access = replacesFolder ? '' : ':ro'
   if (folder !== '')
     checkGrants(

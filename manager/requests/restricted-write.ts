@@ -30,6 +30,7 @@ import {
   listNetworkGrants,
 } from '../model/access/grants.ts'
 import { findSquatter, listOwners } from '../model/access/ownership.ts'
+import { checkOnlyPreviews } from '../model/access/previews-only.ts'
 import { checkQuota } from '../model/access/quota.ts'
 import { checkShares } from '../model/access/shares.ts'
 import { includesStack } from '../model/access/stack-patterns.ts'
@@ -125,8 +126,10 @@ export function handleRestricted(
   const write = { caller, before: view, after: draft.view, body: request.body }
   for (const change of handled.changes) checkChange(write, change)
   checkCredentials(write, handled.changes)
-  if (handled.changes.some(({ table }) => table === 'services' || table === 'nodes'))
+  if (handled.changes.some(({ table }) => table === 'services' || table === 'nodes')) {
+    checkOnlyPreviews(caller, view, write.after)
     checkQuota(caller, view, write.after)
+  }
   checkShares(write, handled.changes)
   // A deployment also lists the services of others that restart because they depend on it.
   const objectChanges = (handled.reply.objectChanges ?? []).filter(({ kind, id }) => {

@@ -387,13 +387,13 @@ test.each([
   [
     'failed',
     Infinity,
-    /the disk is full\n.*shop_a .*'tsswarm service update --replicas 1 shop_a'/,
+    /the disk is full\n.*shop_a .*"tsswarm service update --replicas 1 shop_a"/,
     0,
   ],
   [
     'done',
     Infinity,
-    /--mount-add type=volume,source=shop_data,target=\/d\S* --replicas 1 shop_a'/,
+    /--mount-add 'type=volume,source=shop_data,target=\/d\S*' --replicas 1 shop_a"/,
     0,
   ],
 ])(

@@ -18,7 +18,6 @@ import { RUNS_AT_ONCE_MAX } from '../schedules/runs.ts'
 import { getState } from '../task.ts'
 import { findFallback } from '../workload.ts'
 import { type ApiCaller, isInScope, newDenial, type Scope } from './access.ts'
-import { checkOnlyPreviews } from './previews-only.ts'
 
 type Resource = 'tasks' | 'nanoCpus' | 'memoryBytes'
 
@@ -49,10 +48,9 @@ function measureUsage(view: View, services: readonly Service[]): Quota {
 
 /**
  * Throws SwarmError `permission-denied` if a write takes the caller above its quota, or further
- * above it, or breaks its limit to previews. `before` and `after` are the states around the write.
+ * above it. `before` and `after` are the states around the write.
  */
 export function checkQuota(caller: ApiCaller, before: View, after: View): void {
-  checkOnlyPreviews(caller, before, after)
   const { quota } = caller
   if (quota === undefined) return
   const [old, services] = [listServices(before, caller), listServices(after, caller)]

@@ -43,7 +43,10 @@ export function withMovedFolders(
   })
 }
 
-/** Returns the services that have mounted the path only on other nodes, where it is another folder. */
+/**
+ * Lists the services that bind-mount this path, but whose tasks are all on other nodes. The path
+ * holds different data on those nodes, so these services must keep their bind mounts.
+ */
 export function listOtherServices(view: View, folder: string, nodeId: string): readonly string[] {
   return [...view.services.list()].flatMap(({ id, spec }) => {
     const isUser = spec?.task?.container?.mounts.some(
