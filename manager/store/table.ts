@@ -101,6 +101,12 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
     return this.#size
   }
 
+  /** Two tables with the same stamp have the same objects. Each change gives a new one. */
+  get stamp(): object {
+    this.#share()
+    return this.#rows
+  }
+
   get(id: string): Tables[K] | undefined {
     const recent = this.#recent?.get(id)
     if (recent !== undefined) return recent

@@ -1,8 +1,9 @@
 /**
  * The table of claims says who owns a host name, a port or a secret (docs/access.md). It is derived
  * from the stored objects, so it cannot fall behind them. Each part is built when a check first
- * reads it, and once for each view. `hosts.ts`, `ports.ts` and `secrets.ts` build the parts.
+ * reads it, and again after a change. `hosts.ts`, `ports.ts` and `secrets.ts` build the parts.
  */
+import { newDerived } from '../../store/derived.ts'
 import type { View } from '../../store/view.ts'
 import { type HostClaims, newHostClaims } from './hosts.ts'
 import { newPortClaims, type PortClaims } from './ports.ts'
@@ -13,16 +14,7 @@ export const CLAIMS: {
   readonly ports: (view: View) => PortClaims
   readonly secrets: (view: View) => SecretClaims
 } = {
-  hosts: oncePerView(newHostClaims),
-  ports: oncePerView(newPortClaims),
-  secrets: oncePerView(newSecretClaims),
-}
-
-function oncePerView<T extends object>(build: (view: View) => T): (view: View) => T {
-  const built = new WeakMap<View, T>()
-  return (view) => {
-    const part = built.get(view) ?? build(view)
-    built.set(view, part)
-    return part
-  }
+  hosts: newDerived(['services', 'routings', 'certificates', 'stackSettings'], newHostClaims),
+  ports: newDerived(['nodes', 'clusters'], newPortClaims),
+  secrets: newDerived(['volumes', 'clusters'], newSecretClaims),
 }
