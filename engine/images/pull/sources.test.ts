@@ -104,6 +104,18 @@ test('a node whose transfer fails is not asked again, and the next source resume
   expect(world.asked).toEqual(['n1 0', 'registry'])
 })
 
+test('the only node with an image resumes its interrupted transfer if the registry cannot', async () => {
+  const world = new World()
+  world.isRegistryDown = true
+  world.add('n1', 'lay', new Error('no progress'))
+  const fetch = world.fetch(`shop@${DIGEST}`)
+  await expect(textOf((await world.sources.openBlob(fetch, DIGEST, 0)).chunks)).rejects.toThrow()
+
+  await world.sources.openBlob(fetch, DIGEST, 3)
+
+  expect(world.asked).toEqual(['n1 0', 'registry', 'n1 3'])
+})
+
 test('a digest is read from other nodes first, and a tag from the registry', async () => {
   const world = new World()
   world.add('n1', MANIFEST)

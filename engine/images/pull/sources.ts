@@ -119,7 +119,7 @@ async function withWhereabouts(
   return new SwarmError(code, message, { cause, retriable, facts })
 }
 
-/** Reads one image's blobs from other nodes. A node that fails is not used again for this image. */
+/** Reads one image's blobs from other nodes. A node that fails is passed over until `reset`. */
 export class PeerReader {
   readonly #peers: ImagePeers
   readonly #image: string
@@ -259,9 +259,9 @@ export class PeerReader {
   }
 
   /**
-   * Relays image data from another node. If that node fails, it is not used again for this image.
-   * The method then throws a retriable error, so that the download resumes from a different node or
-   * the registry.
+   * Relays image data from another node. If that node fails, the method throws a retriable error, so
+   * that the download resumes from a different node or the registry. If neither has the image, the
+   * same node is asked again.
    */
   async *#watch(
     peer: ImagePeer,
@@ -273,6 +273,7 @@ export class PeerReader {
     } catch (cause) {
       if (signal.aborted) throw cause
       this.#fail(peer, cause)
+      this.#hasSkipped = true
       throw new SwarmError('unavailable', `the transfer from node ${peer.nodeId} was interrupted`, {
         cause,
         retriable: true,
