@@ -533,6 +533,24 @@ test('a service survives no better than those that it needs', () => {
   ])
 })
 
+test.each([
+  ['DB_HOST=postgres', 'back', 'no: needs db'],
+  ['URL=postgres://u:p@Postgres:5432/x', 'back', 'no: needs db'],
+  ['URL=postgres://u:cGFzcw==@db/x', 'back', 'no: needs db'],
+  ['DB_HOST=postgres', 'front', 'yes, restarts elsewhere'],
+])('%s on the network %s, beside a database with an alias: %s', (variable, target, expected) => {
+  const alias = { ...emptyNetworkAttachment, target: 'back', aliases: ['postgres'] }
+  const networks = [{ ...emptyNetworkAttachment, target }]
+
+  const { Services } = judgeShop({
+    volume: PLAIN,
+    spec: { task: { networks: [alias] } },
+    others: [{ key: 'app', spec: { task: { networks, container: { env: [variable] } } } }],
+  })
+
+  expect(Services[0]?.Survival).toBe(expected)
+})
+
 test('a caller who cannot see all tasks or any node gets no claim that rests on them', () => {
   expect(judgeShop({ spec: reserving(1) }, true).Services[0]?.Survives).toBe('unknown')
   expect(judgeShop({ volume: SAFE, nodes: [] }).Services[0]).toMatchObject({

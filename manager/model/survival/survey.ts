@@ -4,7 +4,7 @@
  * that `survival.ts` can stop in a very large swarm.
  */
 import { sortByRank } from '../../../lib/sort-by-rank.ts'
-import type { Node, Task } from '../../../proto/gen/objects.ts'
+import type { Node, Service, Task } from '../../../proto/gen/objects.ts'
 import { isWanted } from '../../../proto/task-state.ts'
 import { isPublicAddress } from '../../../rules/public-address.ts'
 import { listVolumePlugins } from '../../../rules/volume-mounts.ts'
@@ -32,6 +32,9 @@ type Evacuation = {
   readonly isCrowded: boolean
 }
 
+/** The services that have an alias, by the lowercase alias and the ID of its network. */
+type Aliases = ReadonlyMap<string, readonly { readonly service: Service }[]>
+
 export class Survey {
   readonly view: View
   readonly sight: Sight
@@ -46,6 +49,7 @@ export class Survey {
   readonly routers: readonly Node[]
   readonly images: ImageHolders
   #steps = 0
+  #aliases: Aliases | undefined
   readonly #eligible = new Map<string, readonly Node[]>()
   readonly #held = new Map<string, readonly Task[]>()
   readonly #evacuations = new Map<string, Evacuation>()
@@ -89,6 +93,25 @@ export class Survey {
     const nodes = this.readyNodes.filter((node) => isEligible(this.view, node, task))
     this.#eligible.set(key, nodes)
     return nodes
+  }
+
+  /** Returns the services that the caller reaches by an alias, such as a `container_name`. */
+  listByAlias(caller: Service, alias: string): readonly Service[] {
+    this.#aliases ??= this.#indexAliases()
+    const networks = caller.spec?.task?.networks ?? []
+    const found = networks.flatMap(({ target }) => this.#aliases?.get(keyOf(alias, target)) ?? [])
+    this.spend(networks.length + found.length)
+    return found.map(({ service }) => service)
+  }
+
+  #indexAliases(): Aliases {
+    const all = [...this.view.services.list()].flatMap((service) =>
+      (service.spec?.task?.networks ?? []).flatMap(({ target, aliases }) =>
+        aliases.map((alias) => ({ key: keyOf(alias, target), service })),
+      ),
+    )
+    this.spend(all.length)
+    return Map.groupBy(all, ({ key }) => key)
   }
 
   listHeld(nodeId: string): readonly Task[] {
@@ -140,6 +163,10 @@ export class Survey {
 /** A node behind one-to-one NAT counts if it advertises its public address. */
 export function hasPublicAddress(node: Node): boolean {
   return isPublicAddress(node.status?.addr ?? '') || isPublicAddress(getDataPathAddr(node))
+}
+
+function keyOf(alias: string, networkId: string): string {
+  return `${alias.toLowerCase()} ${networkId}`
 }
 
 function findFrom<T>(all: readonly T[], first: number, test: (each: T) => boolean): T | undefined {

@@ -95,20 +95,26 @@ function judgeService(survey: Survey, service: Service): Judged {
     ...judgeUpdates(survey, subject),
     ...(isHidden ? [{ survival: isUnsure('needs a service outside your scope') }] : []),
   ]
-  const needs = [...awaited, ...listCalled(view, service)].flatMap((each) => each ?? [])
+  const needs = [...awaited, ...listCalled(survey, service)].flatMap((each) => each ?? [])
   return { service, findings, needs: needs.filter(({ id }) => id !== service.id) }
 }
 
 /** Many Compose files have no `depends_on`, and name a service only as a host in a variable. */
-function listCalled(view: View, service: Service): readonly (Service | undefined)[] {
+function listCalled(survey: Survey, service: Service): readonly Service[] {
+  const { view } = survey
   const stack = findStackName(service)
-  return (service.spec?.task?.container?.env ?? []).flatMap((variable) => {
-    const [key = '', value = ''] = variable.split('=', 2)
+  const hosts = (service.spec?.task?.container?.env ?? []).flatMap((variable) => {
+    const [key = ''] = variable.split('=', 1)
+    const value = variable.slice(key.length + 1)
     const [, authority = /HOST|ADDR|SERVER/.test(key) ? value : ''] = value.split('://', 2)
-    const host = authority.split('/', 1)[0]?.split('@').at(-1)?.split(':', 1)[0]
-    if (!host) return []
-    return (stack && findService(view, `${stack}_${host}`)) || findService(view, host) || []
+    return authority.split('/', 1)[0]?.split('@').at(-1)?.split(':', 1)[0] || []
   })
+  return [...new Set(hosts)].flatMap(
+    (host) =>
+      (stack && findService(view, `${stack}_${host}`)) ||
+      findService(view, host) ||
+      survey.listByAlias(service, host),
+  )
 }
 
 function findService(view: View, name: string): Service | undefined {
