@@ -10,7 +10,7 @@ import type { Annotations } from '../../proto/gen/specs.ts'
 import { getBackupSchedule, getRetryWallMs } from '../model/backup-schedule.ts'
 import { isProduction } from '../model/production.ts'
 import { findPreview, hasPreview, isPreviewVolume } from '../model/stack-settings/previews.ts'
-import { isFirstBackupDue } from '../model/volumes/backups.ts'
+import { getKnownWallMs, isFirstBackupDue } from '../model/volumes/backups.ts'
 import { getAskedBytes } from '../model/volumes/size.ts'
 import { TABLE_NAMES } from '../store/schema.ts'
 import type { TableName, Tables, TableViews, View } from '../store/view.ts'
@@ -108,6 +108,19 @@ function awaitsVolume(view: View): boolean {
   return [...view.volumes.list()].some((each) => isFirstBackupDue(each) && !each.backups?.error)
 }
 
+/**
+ * Returns whether the protection table waits for a later backup of the swarm. A volume's first
+ * backup with data can cause that, although it changes nothing in the fingerprint.
+ */
+function missesVolume(view: View, startedWallMs: number, wallMs: number): boolean {
+  return [...view.volumes.list()].some((volume) => {
+    const knownWallMs = getKnownWallMs(volume)
+    // After the clock was set back, no backup could be late enough.
+    const isMissed = startedWallMs < knownWallMs && knownWallMs <= wallMs
+    return isMissed && !IS_PASSING.volumes?.(view, volume)
+  })
+}
+
 export class ChangeWatch {
   #seen = { fingerprint: '', wallMs: 0 }
   #changedWallMs: number | undefined
@@ -117,7 +130,9 @@ export class ChangeWatch {
     if (Math.abs(wallMs - this.#seen.wallMs) < QUIET_MS || !isProduction(view)) return false
     const fingerprint = getFingerprint(view)
     const isQuiet = fingerprint === this.#seen.fingerprint && !awaitsVolume(view)
-    const isSaved = fingerprint === getBackupSchedule(view).succeeded?.fingerprint
+    const { succeeded } = getBackupSchedule(view)
+    const isSaved =
+      fingerprint === succeeded?.fingerprint && !missesVolume(view, succeeded.startedWallMs, wallMs)
     this.#seen = { fingerprint, wallMs }
     this.#changedWallMs = isSaved ? undefined : (this.#changedWallMs ?? wallMs)
     return !isSaved && (isQuiet || wallMs >= (this.#changedWallMs ?? wallMs) + WAIT_MAX_MS)

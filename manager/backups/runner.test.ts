@@ -1,19 +1,29 @@
 /** Tests the first backup, the checks and the time limit of the swarm's own schedule. */
 
 import { expect, test } from 'vitest'
-import { DAY_MS, HOUR_MS } from '../../lib/clock.ts'
+import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
 import { type BackupScheduleChange, emptyBackupRunResult } from '../../proto/gen/backup-schedule.ts'
+import { type BackupFacts, emptyBackupFacts } from '../../proto/gen/backups.ts'
 import { emptyProductionUpdate } from '../../proto/gen/production.ts'
 import type { BackupSettings } from '../../proto/gen/specs.ts'
 import { emptyEnvEdit } from '../../proto/gen/stack-settings.ts'
-import { backupTo, VolumeSwarm } from '../../test/volume-swarm.ts'
+import type { VolumeOrder, VolumeReport } from '../../proto/gen/volumes.ts'
+import { ListingSwarm } from '../../test/listing-swarm.ts'
+import { backupTo } from '../../test/volume-swarm.ts'
 import { getCluster } from '../ca/ca.ts'
 import { findNextBackupWallMs, getBackupSchedule } from '../model/backup-schedule.ts'
+import { judgeServices } from '../model/survival/survival.ts'
 import { getFingerprint } from './changes.ts'
 import { BackupRunner, type RunnerEffect } from './runner.ts'
 
-class Swarm extends VolumeSwarm {
+class Swarm extends ListingSwarm {
   runner = new BackupRunner('n1', 'r')
+  facts: Partial<BackupFacts> = {}
+
+  override finish(nodeId: string, order: VolumeOrder, said: Partial<VolumeReport> = {}): void {
+    const facts = order.access && { ...emptyBackupFacts, ...this.facts }
+    super.finish(nodeId, order, { facts, ...said })
+  }
 
   changeSchedule(body: BackupScheduleChange['body']): void {
     this.send({ kind: 'backupScheduleChange', backupScheduleChange: { body } })
@@ -80,6 +90,27 @@ test('with production settings, a backup follows each change once the swarm is q
   swarm.create('web', { mounts: [] })
 
   expect([...made, countIn(120)]).toEqual([1, 0, 1, 0, 0])
+})
+
+test("one backup follows a volume's first data, if the volume was empty at its first backup", () => {
+  const swarm = new Swarm()
+  const productionUpdate = { ...emptyProductionUpdate, isOn: true, backupTo: '/b' }
+  const countIn = (minutes: number): number =>
+    Array.from({ length: minutes * 4 }).filter(() => {
+      swarm.pass(MINUTE_MS / 4)
+      return swarm.backUpIfDue() !== 'none'
+    }).length
+  swarm.send({ kind: 'productionUpdate', productionUpdate })
+  swarm.facts = { isEmpty: true }
+  swarm.create('db')
+  countIn(5)
+  swarm.facts = { count: 1 }
+
+  const made = countIn(25)
+
+  const sight = { wallMs: swarm.wallMs, isScoped: false, seesSwarmBackups: true }
+  const { Services } = judgeServices(swarm.view, [swarm.service('db')], sight)
+  expect([made, Services[0]?.Backups]).toEqual([1, expect.stringMatching(/ back$/)])
 })
 
 test.each<[string, (swarm: Swarm) => unknown]>([

@@ -5,7 +5,7 @@ import { wantsFileSystem } from '../../../rules/volume-settings.ts'
 import { getBackupSchedule, isScheduleOverdue } from '../backup-schedule.ts'
 import { isProduction } from '../production.ts'
 import { findLastingObstacle } from '../volumes/backup-checks.ts'
-import { hasOwnBackup, isBackupOverdue } from '../volumes/backups.ts'
+import { FOLLOW_MS, getKnownWallMs, hasOwnBackup, isBackupOverdue } from '../volumes/backups.ts'
 import { formatReach, type Outlook } from '../volumes/outlook.ts'
 import type { Finding, Weakness } from './finding.ts'
 import type { Survey } from './survey.ts'
@@ -17,8 +17,6 @@ const RESUME = {
     'all backups are paused since the swarm was restored: resume them unless this is a drill',
   Command: 'tsswarm backup resume',
 }
-/** With production settings, the swarm backs itself up within this time after a change. */
-const FOLLOW_MS = 15 * MINUTE_MS
 
 export function judgeBackups(survey: Survey, volume: SwarmVolume, { reachMs }: Outlook): Finding {
   const { isEmpty, checkError, checkObstacle } = volume.backups ?? emptyBackupStatus
@@ -113,11 +111,4 @@ export function judgeSwarmBackup({ view, sight }: Survey, volume: SwarmVolume): 
       Command: settings === undefined || isMisplaced ? SET_DESTINATION : 'tsswarm backup run',
     },
   }
-}
-
-/** Returns the time from which a backup of the swarm knows where those of the volume are. */
-function getKnownWallMs({ backups = emptyBackupStatus }: SwarmVolume): number {
-  const { scheduledWallMs, succeededWallMs, count, isEmpty } = backups
-  const isFirst = count <= 1 && !isEmpty && succeededWallMs < scheduledWallMs + FOLLOW_MS
-  return Math.max(scheduledWallMs, isFirst ? succeededWallMs : 0)
 }

@@ -16,6 +16,8 @@ import { getState } from '../task.ts'
 import { getNextBackupMs } from './backup-times.ts'
 import { listVolumeTasks } from './homes.ts'
 
+/** With production settings, the swarm backs itself up within this time after a change. */
+export const FOLLOW_MS: number = 15 * MINUTE_MS
 const RETRY_MS = 10 * MINUTE_MS
 const LATE_MS = HOUR_MS
 const CHECK_EVERY_MS = 7 * DAY_MS
@@ -60,6 +62,14 @@ export function hasOwnBackup({ settings, backups }: Scheduled): boolean {
 /** Returns whether the backup that is due is the one with which a schedule begins. */
 export function isFirstBackupDue(volume: Scheduled): boolean {
   return findDueWallMs(volume) === (volume.backups?.scheduledWallMs ?? 0)
+}
+
+/** Returns the time from which a backup of the swarm knows where those of the volume are. */
+export function getKnownWallMs({ backups }: SwarmVolume): number {
+  if (backups === undefined) return 0
+  const { scheduledWallMs, succeededWallMs, count, isEmpty } = backups
+  const isFirst = count <= 1 && !isEmpty && succeededWallMs < scheduledWallMs + FOLLOW_MS
+  return Math.max(scheduledWallMs, isFirst ? succeededWallMs : 0)
 }
 
 /** Returns the wall-clock time of the next attempt, which is later after each failure. */
