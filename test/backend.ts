@@ -166,6 +166,8 @@ export class TestBackend implements Backend {
   /** The messages that this node would have sent, and the error that each of them gets. */
   readonly notices: { readonly spec: DestinationSpec; readonly notice: Notice }[] = []
   noticeError = ''
+  /** Lowering this saves time if a loop always has a timer, as that of volumes does. */
+  stepsMax: number = STEPS_MAX
   readonly #watchers = new Set<() => void>()
   readonly #loops = new ControlLoops(newLoops())
   #now = 1_000
@@ -367,7 +369,7 @@ export class TestBackend implements Backend {
 
   /** Runs the control loops and the simulated agents in turn, until nothing changes. */
   play(): void {
-    for (let step = 0; step < STEPS_MAX; step++) {
+    for (let step = 0; step < this.stepsMax; step++) {
       const before = this.store.view().index
       for (;;) {
         const run = this.#loops.runNext({

@@ -17,8 +17,8 @@ const MARK = '?released'
  * Returns the URL under which such a module imports the released product. Files that
  * the release lacks come from this tree.
  */
-export function useReleasedCode(url: string): string {
-  const tree = new URL('..', pathToFileURL(makeReleasedTree(COMMIT))).href
+export function useReleasedCode(url: string, commit: string = COMMIT): string {
+  const tree = new URL('..', pathToFileURL(makeReleasedTree(commit))).href
   registerHooks({
     resolve: (specifier, context, next) => {
       const found = next(specifier, context)
@@ -35,13 +35,23 @@ export function useReleasedCode(url: string): string {
  * Calls a function of such a module, and returns its result as JSON. That takes a process of its own,
  * because the test runner's modules bypass the hook.
  */
-export async function callReleased(
+export function callReleased(
+  url: URL,
+  name: string,
+  ...args: readonly unknown[]
+): Promise<unknown> {
+  return callRelease(COMMIT, url, name, ...args)
+}
+
+/** Does what `callReleased` does, with the release of this commit. */
+export async function callRelease(
+  commit: string,
   url: URL,
   name: string,
   ...args: readonly unknown[]
 ): Promise<unknown> {
   const program = `const { useReleasedCode } = await import(${JSON.stringify(import.meta.url)})
-    const module = await import(useReleasedCode('${url}'))
+    const module = await import(useReleasedCode('${url}', '${commit}'))
     const result = await module.${name}(...${JSON.stringify(args)})
     process.stdout.write(JSON.stringify(result), () => process.exit())`
   const run = promisify(execFile)(process.execPath, ['--input-type=module', '--eval', program])

@@ -1,0 +1,58 @@
+/**
+ * Two tokens and an administrator run random commands. Neither token may read, change, block or
+ * answer for anything of the others, or reach the host. A finding lists the fewest commands that show it.
+ */
+import fc from 'fast-check'
+import { expect, test } from 'vitest'
+import { findPermission } from '../../api/access/permissions.ts'
+import { ROUTES } from '../../api/routes/all-routes.ts'
+import { newSeededRandom } from '../../lib/random.ts'
+import { generateEach } from './two-tokens/commands.ts'
+import { formatFinding, newRound, play, shrink } from './two-tokens/search.ts'
+
+const ROUNDS = Number(process.env['TSSWARM_TOKEN_ROUNDS'] ?? 4)
+/** A token with a scope has no use for these permissions, or needs a real container for them. */
+const OTHER_PERMISSIONS = /^(?:admin|(?:container|image|volume|node|cluster):)/
+/** The writes that the test does not generate, each with the reason. */
+const LEFT_OUT: Readonly<Record<string, string>> = {
+  'POST /auth': 'it stores nothing',
+  'POST /tsswarm/v1/passes':
+    'it needs an issuer of identities, and a pass has the rights of its token',
+  'POST /tsswarm/v1/stacks/:name/follow/webhook': 'it takes no token',
+  'POST /tsswarm/v1/volumes/:name/upload': 'it needs a node that takes files',
+  'POST /tsswarm/v1/ui/links': 'a session has the rights of its token',
+  'DELETE /tsswarm/v1/ui/links/:id': 'a session has the rights of its token',
+  'POST /tsswarm/v1/ui/sessions': 'a session has the rights of its token',
+  'DELETE /tsswarm/v1/ui/sessions': 'a session has the rights of its token',
+}
+
+test.each(Array.from({ length: ROUNDS }, (_, round) => round))(
+  'no token gets at the others in round %i',
+  async (round) => {
+    const finding = await play(newRound(`${fc.readConfigureGlobal().seed}/${round}`))
+
+    expect(finding && formatFinding(await shrink(finding))).toBeUndefined()
+  },
+)
+
+test('each write that a token may send is generated, or is left out with a reason', async () => {
+  const sent: string[] = []
+  const finding = await play(generateEach(newSeededRandom('each')), ([fault], { exchanges }) => {
+    for (const { request } of exchanges)
+      sent.push(request.replace(/ \/v[\d.]+\//, ' /').replace(/\?.*/, ''))
+    return fault
+  })
+  const missing = ROUTES.filter(
+    (route) =>
+      !['GET', 'HEAD'].includes(route.method) &&
+      !OTHER_PERMISSIONS.test(findPermission(route) ?? 'admin'),
+  )
+    .map(({ method, path }) => `${method} ${path}`)
+    .filter(
+      (operation) =>
+        !sent.some((each) => new RegExp(`^${operation.replace(/:\w+/g, '[^/]+')}$`).test(each)),
+    )
+
+  expect(finding && formatFinding(finding)).toBeUndefined()
+  expect(missing.sort()).toEqual(Object.keys(LEFT_OUT).sort())
+})
