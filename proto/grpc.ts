@@ -29,9 +29,9 @@ const MESSAGE_BYTES_MAX = 4 * 1024 * 1024
 export const SESSION_BYTES_MAX: number = 64 * 1024 * 1024
 /**
  * The maximum length of an error message. gRPC sends it in one header, and HTTP/2 accepts at most
- * 64 KiB of headers.
+ * 64 KiB of headers. An encoded character takes up to 9 bytes.
  */
-const DETAILS_LENGTH_MAX = 2_048
+const DETAILS_LENGTH_MAX = 6_144
 const RETRIABLE_KEY = 'tsswarm-retriable'
 const RECONNECT_MIN_MS = 100
 const RECONNECT_MAX_MS = 2_000

@@ -2,7 +2,6 @@
 import { SECOND_MS } from '../../lib/clock.ts'
 import { supportsVersion, VOLUMES_SINCE } from '../../manager/model/cluster-version.ts'
 import { listMissingVolumes } from '../../manager/model/volumes/external.ts'
-import { checkExternalVolumes } from '../../manager/requests/validate-volumes.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { StackDeploy } from '../../proto/gen/control.ts'
 import type { Backend } from '../backend.ts'
@@ -17,12 +16,7 @@ export async function prepareVolumes(backend: Backend, request: StackDeploy): Pr
   const view = await backend.read('linearizable')
   if (!supportsVersion(view, VOLUMES_SINCE)) return withoutExternal(request)
   const hasAll = (now: View): boolean => listMissingVolumes(now, request.services).length === 0
-  if (hasAll(view)) return request
-  await untilState(backend, hasAll, REPORT_MS)
-  // The leader stops at the first service, and names it so that a client can show the line.
-  const later = await backend.read('stale')
-  if (listMissingVolumes(later, request.services).length > 1)
-    checkExternalVolumes(later, ...request.services)
+  if (!hasAll(view)) await untilState(backend, hasAll, REPORT_MS)
   return request
 }
 

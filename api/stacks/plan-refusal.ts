@@ -1,7 +1,10 @@
 /** Warns in a plan that the caller may not carry it out. A token that may only plan still gets one. */
 
+import { SwarmError } from '../../lib/errors.ts'
 import { ADMIN } from '../../manager/model/access/access.ts'
+import { RefusedDeployment } from '../../manager/requests/refused-deployment.ts'
 import { listAuthors } from '../../manager/requests/stack-settings/authors.ts'
+import type { StackDeploy } from '../../proto/gen/control.ts'
 import type { PlanJson } from '../../rules/api/stacks.ts'
 import type { Api } from '../route.ts'
 import { foreseeRefusal, type PlannedWrite } from './foreseen-refusal.ts'
@@ -18,6 +21,18 @@ export async function withRefusal<T extends PlanJson>(
   if (refusal === undefined) return plan
   const Warnings = [`this would be refused: ${refusal}`, ...(plan.Warnings ?? [])]
   return { ...plan, Warnings, Refusal: refusal }
+}
+
+/** Throws the error of a plan. If the caller also lacks rights, it lists those too. */
+export async function throwWithDenials(
+  api: Api,
+  stackDeploy: StackDeploy,
+  error: unknown,
+): Promise<never> {
+  if (!(error instanceof RefusedDeployment)) throw error
+  const all = await api.backend.foreseeRefusal?.({ kind: 'stackDeploy', stackDeploy }, api.wallMs())
+  // A single line has the same fault, or says that the caller may only plan.
+  throw all?.includes('\n') ? new SwarmError(error.code, all) : error
 }
 
 /** An administrator is refused only for the rights of those who have stored variables. */

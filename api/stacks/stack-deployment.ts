@@ -4,6 +4,7 @@
  */
 
 import { SECOND_MS } from '../../lib/clock.ts'
+import { mapOrRefuse } from '../../lib/compose/faults/refusal-list.ts'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
 import { checkStackCounts } from '../../lib/stack/counts.ts'
@@ -36,7 +37,7 @@ import {
 import { withUnsetOrder } from './omitted-order.ts'
 import { omitsScale } from './omitted-scale.ts'
 import { newPlanContext } from './plan-context.ts'
-import { withRefusal } from './plan-refusal.ts'
+import { throwWithDenials, withRefusal } from './plan-refusal.ts'
 import { withSettingsNotes } from './settings-notes.ts'
 import { changeToJson, describePlan, forecastPlan } from './stack-plan.ts'
 import { statesNoRollback } from './stated-failure-action.ts'
@@ -98,7 +99,7 @@ export function readDeployment(view: View, name: string, body: DeploymentBody): 
       .map(({ isConfigOnly: _isConfigOnly, scope: _scope, ...spec }) => spec),
     secrets: list(secretSpec).read(Secrets, 'Secrets'),
     configs: list(configSpec).read(Configs, 'Configs'),
-    services: Services.map(({ Spec, RegistryAuth = '' }, at) =>
+    services: mapOrRefuse(Services, ({ Spec, RegistryAuth = '' }, at) =>
       withCredentials(
         withUnsetOrder(view, Spec, serviceSpec.read(Spec, `Services[${at}].Spec`)),
         RegistryAuth,
@@ -167,24 +168,26 @@ export async function describeDeployment(
 ): Promise<StackChanges> {
   const subjects = await lookUpImages(api.backend, request.services)
   const view = await api.backend.read('linearizable')
-  const { confirmed, described } = await api.backend.runPlan((forecaster) => {
-    const plan = planDeployment(view, request, newPlanContext(view, api.wallMs()))
-    const later = forecastPlan(forecaster, plan)
-    const swaps = listSwaps({ before: view, after: plan.after }, request.name)
-    const open = swaps.filter(({ volume }) => !request.leavesVolumes.includes(volume))
-    const data = describeData(ask, { now: view, later }, withChanged(plan.outcomes, subjects))
-    const described = withSettingsNotes({ before: view, after: plan.after }, request, {
-      Name: request.name,
-      Revision: listRevisions(view, request.name)[0]?.revision ?? 0,
-      ChangedSince: listChangedSince(view, request.name),
-      Changes: describePlan(view, plan, later),
-      Notes: data.Notes,
-      Warnings: [...(open[0] ? [formatSwaps(open)] : []), ...data.Warnings],
-      Swaps: open[0] && open.map(({ volume, text }) => ({ Volume: volume, Message: text })),
+  const { confirmed, described } = await api.backend
+    .runPlan((forecaster) => {
+      const plan = planDeployment(view, request, newPlanContext(view, api.wallMs()))
+      const later = forecastPlan(forecaster, plan)
+      const swaps = listSwaps({ before: view, after: plan.after }, request.name)
+      const open = swaps.filter(({ volume }) => !request.leavesVolumes.includes(volume))
+      const data = describeData(ask, { now: view, later }, withChanged(plan.outcomes, subjects))
+      const described = withSettingsNotes({ before: view, after: plan.after }, request, {
+        Name: request.name,
+        Revision: listRevisions(view, request.name)[0]?.revision ?? 0,
+        ChangedSince: listChangedSince(view, request.name),
+        Changes: describePlan(view, plan, later),
+        Notes: data.Notes,
+        Warnings: [...(open[0] ? [formatSwaps(open)] : []), ...data.Warnings],
+        Swaps: open[0] && open.map(({ volume, text }) => ({ Volume: volume, Message: text })),
+      })
+      const confirmed = { ...request, leavesVolumes: swaps.map(({ volume }) => volume) }
+      return { confirmed, described }
     })
-    const confirmed = { ...request, leavesVolumes: swaps.map(({ volume }) => volume) }
-    return { confirmed, described }
-  })
+    .catch((error: unknown) => throwWithDenials(api, request, error))
   return withRefusal(api, { kind: 'stackDeploy', stackDeploy: confirmed }, described)
 }
 

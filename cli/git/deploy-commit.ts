@@ -2,13 +2,15 @@
  * Deploys the files of a commit as `tsswarm stack deploy --detach` would. The project gets neither
  * the environment nor any other file of the manager on which this runs.
  */
-import { loadProject } from '../../lib/compose/project.ts'
+import type { RestOptions } from '../../lib/compose/faults/all-faults.ts'
+import { loadProject, type Project } from '../../lib/compose/project.ts'
 import { at } from '../../lib/json/json.ts'
 import { newRestCheck } from '../../lib/stack/map-project.ts'
 import { newValueHider } from '../../lib/stack/stored-env.ts'
 import type { CommitOrder } from '../../rules/commit-order.ts'
 import type { Flags, Invocation } from '../command.ts'
 import { prepareDeployment } from '../stack/deploy.ts'
+import { type Files, withLaterFaults } from '../stack/later-faults.ts'
 import { printNotes } from '../stack/print-notes.ts'
 import { fetchSettings, type StoredSettings } from '../stack/stored-settings.ts'
 import { newConfinedReader } from './confinement.ts'
@@ -40,12 +42,34 @@ async function deployFiles(
   const environment = new Map(order.variables)
   const request = { folder: root, files, profiles, variableFiles, environment, stored: stored.env }
   const checkRest = newRestCheck({ stack, read, repository: root })
-  const project = loadProject({ ...request, name: stack, isStack: true, checkRest }, read)
+  const load = (options: RestOptions<Project>): Project =>
+    loadProject({ ...request, name: stack, isStack: true, ...options }, read)
+  const commit = { read, stack, isPlan: false, repository: root, stored }
+  const source: Files = {
+    ...commit,
+    // A file that is not fetched yet must not count as missing.
+    reload: (options) =>
+      load({
+        ...options,
+        checkRest: (rest, lost) => {
+          missing.checkProject({ ...commit, project: rest })
+          options.checkRest?.(rest, lost)
+        },
+      }),
+  }
+  const given = { flags: newFlags(order), world, client }
+  const project = await withLaterFaults(given, source, () => load({ checkRest }))
   for (const notice of project.notices) world.warn(`note: ${notice}`)
   if (at(project.model, 'x-tsswarm', 'follow') !== undefined)
     world.warn('note: x-tsswarm.follow has no effect in a commit')
+  missing.checkProject({ ...commit, project })
+  const { send } = await prepareDeployment(given, { ...source, project })
+  printNotes(world, await send())
+}
+
+function newFlags(order: CommitOrder): Flags {
   const has = (name: string): boolean => name === 'prune' && order.prune
-  const flags: Flags = {
+  return {
     has,
     isGiven: has,
     choice: () => undefined,
@@ -53,8 +77,4 @@ async function deployFiles(
     text: (name) => (name === 'resolve-image' ? 'changed' : undefined),
     list: () => [],
   }
-  const source = { project, read, stack, isPlan: false, repository: root, stored }
-  missing.checkProject(source)
-  const { send } = await prepareDeployment({ flags, world, client }, source)
-  printNotes(world, await send())
 }

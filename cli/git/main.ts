@@ -31,7 +31,10 @@ try {
     process.stdout.write(`\n${JSON.stringify(needs)}`)
     process.exitCode = EXIT_INCOMPLETE
   } else {
-    process.stderr.write(messageOf(error).replaceAll(`${order.root}/`, ''))
+    const message = messageOf(error).replaceAll(`${order.root}/`, '')
+    // The managers store only the start of a cause, so the log gets the whole list of faults.
+    if (message.includes('\n')) process.stdout.write(`${message}\n`)
+    process.stderr.write(message)
     process.exitCode = isCode(error, 'unavailable') ? EXIT_UNAVAILABLE : EXIT_REFUSED
   }
 }

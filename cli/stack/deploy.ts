@@ -5,7 +5,7 @@
  */
 
 import { runOrRefuse } from '../../lib/compose/faults/refusal-list.ts'
-import { readProjectName } from '../../lib/compose/project.ts'
+import { loadProject, readProjectName } from '../../lib/compose/project.ts'
 import { FILES_LABEL, STACK_IMAGE_LABEL, STACK_LABEL } from '../../lib/docker/labels.ts'
 import { formatServiceName } from '../../lib/docker/names.ts'
 import { IMAGE, PLATFORMS } from '../../lib/docker/spec-paths.ts'
@@ -25,13 +25,7 @@ import { fullNameOf, listBuilds } from '../../lib/stack/map-build.ts'
 import { mapFollowing } from '../../lib/stack/map-following.ts'
 import { listLogins } from '../../lib/stack/map-logins.ts'
 import { mapProject, type StackObjects } from '../../lib/stack/map-project.ts'
-import {
-  BUILD_LABEL,
-  formatNotes,
-  type Notes,
-  PLANNED_DIGEST,
-  type StackContext,
-} from '../../lib/stack/mapping.ts'
+import { BUILD_LABEL, formatNotes, type Notes, PLANNED_DIGEST } from '../../lib/stack/mapping.ts'
 import { areStorable, listOriginalFiles, ORIGINAL_LIMIT } from '../../lib/stack/original-files.ts'
 import type { StackChanges, StackJson } from '../../rules/api/stacks.ts'
 import { isRouted } from '../../rules/routes/service-routes.ts'
@@ -51,22 +45,18 @@ import { DeploymentRequest } from './deployment-request.ts'
 import { withProjectFiles } from './folders/bind-mounts.ts'
 import { withFolderImage } from './folders/folder-images.ts'
 import { uploadFolders } from './folders/folder-uploads.ts'
+import { checkAhead, type Files, withLaterFaults, withoutNotes } from './later-faults.ts'
 import { chooseOwnImages, isPreviewOf, type OwnImages, withOwnImages } from './preview-images.ts'
 import { readExpiry } from './previews.ts'
 import type { ShownPlan } from './print-plan.ts'
 import { loadAndNote, type ReadProject, readProjectFlags } from './project-flags.ts'
 import { prepareRoutes, readRouteFlags } from './route-edit.ts'
-import { fetchSettings, type StoredSettings } from './stored-settings.ts'
+import { fetchSettings } from './stored-settings.ts'
 import { withTraefik } from './traefik-flag.ts'
 
 type CommandContext = Pick<Invocation, 'flags' | 'world' | 'client'>
 
-type Source = ReadProject &
-  Pick<StackContext, 'stack' | 'repository'> & {
-    readonly isPlan: boolean
-    readonly stored: StoredSettings
-    readonly ownImages?: OwnImages
-  }
+type Source = ReadProject & Files & { readonly ownImages?: OwnImages }
 
 type Prepared = {
   readonly objects: StackObjects
@@ -93,20 +83,19 @@ export async function deployStack(
   const request = { ...asked, isStack: args[0] !== undefined }
   const stack = args[0] ?? readProjectName(request, read)
   const stored = await fetchSettings(given, stack)
-  const { project } = loadAndNote(
-    given.world,
-    { ...request, name: stack, stored: stored.env },
-    read,
-  )
-  const ownImages = await chooseOwnImages(given, project, { stack, stored })
-  const source = {
-    project: withOwnImages(project, stack, ownImages),
-    ownImages,
+  const named = { ...request, name: stack, stored: stored.env }
+  const files: Files = {
     read,
     stack,
     isPlan,
     stored,
+    reload: (options) => loadProject({ ...named, ...options }, read),
   }
+  const { project } = await withLaterFaults(given, files, () =>
+    loadAndNote(given.world, named, read),
+  )
+  const ownImages = await chooseOwnImages(given, project, { stack, stored })
+  const source = { ...files, project: withOwnImages(project, stack, ownImages), ownImages }
   const { objects, built, send } = await prepareDeployment(given, source)
   const declared = mapFollowing(project.model)
   const isPreview = isPreviewOf(flags, stored)
@@ -136,17 +125,17 @@ export async function deployStack(
 }
 
 /** Builds and pins the project's images, and returns the function that sends the deployment. */
-export async function prepareDeployment(
-  given: CommandContext,
-  { isPlan, stored, ownImages = new Map(), ...source }: Source,
-): Promise<Prepared> {
+export async function prepareDeployment(given: CommandContext, whole: Source): Promise<Prepared> {
   const { flags, world, client } = given
-  const { project, read, stack, repository } = source
+  const { project, read, stack, repository, isPlan, stored, ownImages = new Map() } = whole
   const notes: Notes = new Map()
-  const context = { ...source, notes }
-  const [plain, builds] = runOrRefuse(
-    () => mapProject(context),
-    () => (flags.has('no-build') ? [] : listBuilds(context)),
+  const context = { project, read, stack, repository, notes }
+  const [plain, builds, logins] = await withLaterFaults(given, whole, () =>
+    runOrRefuse(
+      () => mapProject(context),
+      () => (flags.has('no-build') ? [] : listBuilds(context)),
+      () => listLogins(context),
+    ),
   )
   const mapped = flags.has('traefik') ? { ...plain, Services: withTraefik(plain.Services) } : plain
   if (flags.has('rebuild') && flags.has('no-build'))
@@ -155,35 +144,46 @@ export async function prepareDeployment(
   const expiry = readExpiry(flags, stored)
   const RouteEdit = prepareRoutes(flags, { project, stack, stored })
   const isPreview = isPreviewOf(flags, stored)
-  const files = await withProjectFiles(mapped, context, { client, isPreview })
+  const files = await withLaterFaults(given, whole, () =>
+    withProjectFiles(mapped, context, { client, isPreview }),
+  )
   const { objects, uploads } = files
-  const logins = listLogins(context)
   for (const text of formatNotes(notes)) world.warn(`note: ${text}`)
   for (const line of files.messages) world.warn(line)
-  await storeStackLogins(given, logins, { stack, isPlan })
-  const built = await buildImages(given, builds, { stack, isPlan, repository, ownImages })
-  const Services = []
-  for (const each of await pinServices(objects, built.pins, given, repository !== undefined)) {
-    const large = files.large.filter(
-      ({ spec }) => textAt(spec, 'Name') === textAt(each.Spec, 'Name'),
-    )
-    const Spec = await withFolderImage(given, each.Spec, large, {
-      deployed: files.deployed,
-      isPlan,
-      isPreview,
+  const assemble = async (stage: 'trial' | 'real') => {
+    const isTrial = stage === 'trial'
+    const acting = isTrial ? withoutNotes(given) : given
+    const options = { isPlan: isPlan || isTrial, isPreview, deployed: files.deployed }
+    const build = (): Promise<BuiltImages> =>
+      buildImages(acting, builds, { stack, isPlan: options.isPlan, repository, ownImages })
+    const built = await (options.isPlan ? withLaterFaults(given, whole, build) : build())
+    const Services = []
+    const lookup = { needsAnswer: repository !== undefined, isTrial }
+    for (const each of await pinServices(objects, built.pins, acting, lookup)) {
+      const large = files.large.filter(
+        ({ spec }) => textAt(spec, 'Name') === textAt(each.Spec, 'Name'),
+      )
+      const Spec = await withFolderImage(acting, each.Spec, large, options)
+      Services.push({ ...each, Spec: objectAt(Spec) })
+    }
+    const deployment = compact({
+      ...objects,
+      Services,
+      Prune: flags.has('prune') || undefined,
+      NoRollback: (!options.isPlan && flags.has('no-rollback')) || undefined,
+      ExpectedRevision,
+      RouteEdit,
+      ...expiry,
+      EnvRevision: stored.envRevision,
     })
-    Services.push({ ...each, Spec: objectAt(Spec) })
+    return { built, deployment }
   }
-  const deployment = compact({
-    ...objects,
-    Services,
-    Prune: flags.has('prune') || undefined,
-    NoRollback: (!isPlan && flags.has('no-rollback')) || undefined,
-    ExpectedRevision,
-    RouteEdit,
-    ...expiry,
-    EnvRevision: stored.envRevision,
-  })
+  const origin = { project, stack, services: objects.Services }
+  // A stack that is refused must not wait for its builds, or leave images and logins behind.
+  if (!isPlan && builds.length + logins.length + files.large.length > 0)
+    await checkAhead(given, (await assemble('trial')).deployment, { ...origin, isPlan })
+  await storeStackLogins(given, logins, { stack, isPlan })
+  const { built, deployment } = await assemble('real')
   const size = JSON.stringify(deployment).length
   if (size > BODY_BYTES_MAX)
     throw new SwarmError(
@@ -200,7 +200,7 @@ export async function prepareDeployment(
   const request = new DeploymentRequest(given, stack, body)
   const locate = (error: unknown): never => {
     if (!(error instanceof DaemonRefusal)) throw error
-    throw locateError(error, error.refusal, { project, stack, services: objects.Services })
+    throw locateError(error, error.refusal, origin)
   }
   const send = async (): Promise<StackChanges> => {
     if (!isPlan && uploads.length > 0) {
@@ -244,7 +244,7 @@ async function pinServices(
   { Services }: StackObjects,
   built: BuiltImages['pins'],
   { flags, world, client }: CommandContext,
-  needsAnswer: boolean,
+  { needsAnswer, isTrial }: { readonly needsAnswer: boolean; readonly isTrial: boolean },
 ): Promise<StackJson['Services']> {
   const choice = parseChoice(flags.text('resolve-image') ?? 'always', 'resolve-image', [
     'always',
@@ -268,7 +268,8 @@ async function pinServices(
     Services.map(async (spec) => {
       const image = textAt(spec, ...IMAGE)
       const auth = flags.has('with-registry-auth') ? findRegistryAuth(image, world.env) : ''
-      const isKept = choice === 'never' || deployed.get(textAt(spec, 'Name')) === image
+      // A trial asks no registry, because the stack's logins are not stored yet.
+      const isKept = isTrial || choice === 'never' || deployed.get(textAt(spec, 'Name')) === image
       const own = built.size === 0 ? undefined : built.get(fullNameOf(image))
       const pinned = own ?? (isKept ? undefined : await pin(image, auth))
       return compact({

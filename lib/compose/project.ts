@@ -9,7 +9,7 @@ import { SwarmError } from '../errors.ts'
 import { listAt, textAt } from '../json/json.ts'
 import { Budget } from './budget.ts'
 import { at, checkConsistency, entriesAt } from './consistency.ts'
-import { loadOrListFaults } from './faults/all-faults.ts'
+import { loadOrListFaults, type RestOptions } from './faults/all-faults.ts'
 import { mapOrRefuse, runOrRefuse } from './faults/refusal-list.ts'
 import { folderOf, isAbsolute, joinPath, nameOf, showPath } from './host-path.ts'
 import { readVariables } from './include.ts'
@@ -43,7 +43,7 @@ import type { Environment } from './resolve-environment.ts'
 import { PROJECT_SHAPE } from './schema.ts'
 import { addServiceFiles } from './service-files.ts'
 
-export type ProjectRequest = {
+export type ProjectRequest = RestOptions<Project> & {
   /** The absolute path of the working directory. */
   readonly folder: string
   /**
@@ -64,8 +64,6 @@ export type ProjectRequest = {
   readonly environment: Environment
   /** The stack's stored variables. The paths begin at the project's folder. */
   readonly stored?: StoredEnv | undefined
-  /** If the files are refused, this gets their valid rest. Its refusals are listed too. */
-  readonly checkRest?: ((rest: Project) => void) | undefined
 }
 
 export type Project = {
@@ -101,7 +99,7 @@ export function loadProject(request: ProjectRequest, read: FileReader): Project 
   return loadOrListFaults((skipped) => {
     const loading = { ...newLoading(request, read), skipped }
     return loadLocated(request, locateProject(request, loading), loading)
-  }, request.checkRest)
+  }, request)
 }
 
 /** Returns the project's name without loading it, for which its stored variables may be needed. */
@@ -129,7 +127,7 @@ function inFolder(loading: LoadContext, { stored }: ProjectRequest, folder: stri
   return { ...loading, stored: new Map(files) }
 }
 
-export type TextRequest = Pick<ProjectRequest, 'checkRest'> & {
+export type TextRequest = RestOptions<Project> & {
   readonly name: string
   readonly text: string
   readonly budget: Budget
@@ -141,7 +139,7 @@ export type TextRequest = Pick<ProjectRequest, 'checkRest'> & {
  * Only stored variables are available for `${NAME}` and `env_file`. Keys that refer to other files
  * are refused.
  */
-export function loadText({ name, text, budget, stored, checkRest }: TextRequest): Project {
+export function loadText({ name, text, budget, stored, ...options }: TextRequest): Project {
   const path = '/compose.yaml'
   const loadingOf = (skipped: readonly Path[]): LoadContext => ({
     read: (asked) => (asked === path ? new TextEncoder().encode(text) : undefined),
@@ -158,7 +156,7 @@ export function loadText({ name, text, budget, stored, checkRest }: TextRequest)
   const request = { ...located, files: [path], variableFiles: [], profiles: [], stored }
   return loadOrListFaults(
     (skipped) => loadLocated({ ...request, name, isStack: true }, located, loadingOf(skipped)),
-    checkRest,
+    options,
   )
 }
 

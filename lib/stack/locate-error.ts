@@ -3,8 +3,9 @@
  * some values that the Compose loader accepts, such as invalid constraints. It cannot give the line
  * itself, because it receives only the specs.
  */
+import { RefusalList } from '../compose/faults/refusal-list.ts'
 import type { Project } from '../compose/project.ts'
-import type { Subject } from '../docker/refusals.ts'
+import { findSubject, type Subject } from '../docker/refusals.ts'
 import { SwarmError } from '../errors.ts'
 import { type Json, objectAt, textAt } from '../json/json.ts'
 import { findServiceKey } from './mapping.ts'
@@ -17,10 +18,28 @@ export type Origin = {
 }
 
 /**
- * Adds the Compose file and line to an error about a service or one of its volumes. Other errors
- * are returned unchanged.
+ * Adds the Compose file and line to each refusal about a service or one of its volumes. Other
+ * refusals stay as they are. `sent` is what the manager has answered, with a refusal on each line.
  */
 export function locateError(
+  error: SwarmError,
+  sent: Subject & { readonly message: string },
+  origin: Origin,
+): SwarmError {
+  const lines = sent.message.split('\n')
+  if (lines.length === 1) return locateRefusal(error, sent, origin)
+  const { code, facts } = error
+  const [first = error, ...others] = lines.map((line) =>
+    locateRefusal(new SwarmError(code, line, { facts }), findSubject(line), origin),
+  )
+  return new RefusalList(
+    first,
+    [first, ...others],
+    [first, ...others].map(({ message }) => message).join('\n'),
+  )
+}
+
+function locateRefusal(
   error: SwarmError,
   { service, serviceIndex, volume, fault }: Subject,
   { project, stack, services }: Origin,

@@ -6,7 +6,8 @@
 
 import type { DeploymentBody } from '../../rules/api/stacks.ts'
 import { Budget } from '../compose/budget.ts'
-import { loadText } from '../compose/project.ts'
+import type { RestOptions } from '../compose/faults/all-faults.ts'
+import { loadText, type Project, type TextRequest } from '../compose/project.ts'
 import type { StoredEnv } from '../compose/read-file.ts'
 import { findSubject } from '../docker/refusals.ts'
 import { SwarmError } from '../errors.ts'
@@ -15,8 +16,9 @@ import { checkStackCounts } from './counts.ts'
 import { locateError } from './locate-error.ts'
 import { mapFollowing } from './map-following.ts'
 import { listLogins, type StackLogin } from './map-logins.ts'
-import { mapProject, newRestCheck } from './map-project.ts'
+import { mapProject, newRestCheck, type StackObjects } from './map-project.ts'
 import { formatNotes, type Notes, note } from './mapping.ts'
+import { findValidRest, isOpenList } from './valid-rest.ts'
 
 export type MappedText = {
   /**
@@ -55,14 +57,36 @@ export function mapText(
       'has no effect here: use "tsswarm stack follow"',
     )
   const context = { project, stack, notes, read }
-  const { Services, ...others } = mapProject(context)
+  const objects = mapProject(context)
   return {
+    ...toRequest(project, stack, objects),
     logins: listLogins(context),
-    objects: { ...others, Services: Services.map((Spec) => ({ Spec })) },
     notices: [...project.notices, ...project.budget.spendJson(formatNotes(notes))],
-    locate: (error) =>
-      error instanceof SwarmError
-        ? locateError(error, findSubject(error.message), { project, stack, services: Services })
-        : error,
+  }
+}
+
+/** Converts the valid rest of a text that `mapText` has refused with `error`, if it has one. */
+export function mapValidRest(
+  error: unknown,
+  request: Omit<TextRequest, keyof RestOptions<Project>>,
+): Pick<MappedText, 'objects' | 'locate'> | undefined {
+  if (!isOpenList(error)) return undefined
+  const context = { stack: request.name, read: (): undefined => undefined }
+  const rest = findValidRest((options) => loadText({ ...request, ...options }), context)
+  return rest && toRequest(rest.project, request.name, rest.objects)
+}
+
+function toRequest(
+  project: Project,
+  stack: string,
+  { Services: services, ...others }: StackObjects,
+): Pick<MappedText, 'objects' | 'locate'> {
+  return {
+    objects: { ...others, Services: services.map((Spec) => ({ Spec })) },
+    locate: (error) => {
+      if (!(error instanceof SwarmError)) return error
+      const { message } = error
+      return locateError(error, { ...findSubject(message), message }, { project, stack, services })
+    },
   }
 }

@@ -124,17 +124,26 @@ export function findTakenPort(
   endpoint: EndpointSpec | undefined,
   id: string,
 ): TakenPort | undefined {
+  const [first] = listTakenPorts(view, endpoint, id)
+  return first
+}
+
+/** Yields all of these conflicts. */
+export function* listTakenPorts(
+  view: View,
+  endpoint: EndpointSpec | undefined,
+  id: string,
+): Generator<TakenPort> {
   const ports = endpoint?.ports ?? []
-  if (ports.length === 0) return undefined
+  if (ports.length === 0) return
   for (const service of view.services.list()) {
     if (service.id === id) continue
     const taken = listPorts(service)
     for (const port of ports) {
       const inWay = taken.find((each) => isConflicting(port, each))
-      if (inWay !== undefined) return { port, inWay, service }
+      if (inWay !== undefined) yield { port, inWay, service }
     }
   }
-  return undefined
 }
 
 /**

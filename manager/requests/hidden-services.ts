@@ -3,6 +3,7 @@
  * handlers do not know the caller, so they give such errors two wordings. `restricted-write.ts`
  * then chooses one.
  */
+import { listRefusals, Refusals } from '../../lib/compose/faults/refusal-list.ts'
 import { type Code, SwarmError } from '../../lib/errors.ts'
 import type { Annotations } from '../../proto/gen/specs.ts'
 import { type ApiCaller, may } from '../model/access/access.ts'
@@ -24,18 +25,20 @@ export class ConflictError extends SwarmError {
   }
 }
 
-/** Runs `work`. If it throws an error that names a hidden service, throws one without names. */
-export function withoutHiddenNames<T>(caller: ApiCaller, work: () => T): T {
-  try {
-    return work()
-  } catch (error) {
-    if (!(error instanceof SwarmError)) throw error
-    const wordings = findWordings(error)
-    const isShown = (service: Annotations | undefined): boolean =>
-      may(caller, 'service:read', service?.labels ?? new Map())
-    if (wordings === undefined || wordings.services.every(isShown)) throw error
-    throw new SwarmError(error.code, error.message.split(wordings.named).join(wordings.unnamed))
+/** Returns the error with no name of a hidden service in any of its refusals. */
+export function withoutHiddenNames(caller: ApiCaller, error: SwarmError): SwarmError {
+  const isShown = (service: Annotations | undefined): boolean =>
+    may(caller, 'service:read', service?.labels ?? new Map())
+  const refusals = new Refusals()
+  for (const each of listRefusals(error)) {
+    const wordings = findWordings(each)
+    if (wordings === undefined || wordings.services.every(isShown)) refusals.add(each)
+    else
+      refusals.add(
+        new SwarmError(each.code, each.message.split(wordings.named).join(wordings.unnamed)),
+      )
   }
+  return refusals.toError() ?? error
 }
 
 function findWordings(error: unknown): Wordings | undefined {

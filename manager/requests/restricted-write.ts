@@ -3,6 +3,7 @@
  * request as usual, and then checks each resulting change. As a result, the same rules cover every
  * way of changing an object, including rollbacks, stack deployments and new secret versions.
  */
+import { Refusals, runOrRefuse } from '../../lib/compose/faults/refusal-list.ts'
 import { parseReference } from '../../lib/docker/image-reference.ts'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { isEqual } from '../../lib/equal.ts'
@@ -51,6 +52,7 @@ import type { View } from '../store/view.ts'
 import { checkMentions, checkName, type ScopedKind, type Write } from './claimed-names.ts'
 import { listChanged } from './dependencies.ts'
 import { withoutHiddenNames } from './hidden-services.ts'
+import { RefusedDeployment } from './refused-deployment.ts'
 import { listCopies } from './registry-auth.ts'
 import {
   checkDeclared,
@@ -66,6 +68,7 @@ import {
 } from './stack-settings/restricted.ts'
 
 type Body = Write['body']
+type CheckedWrite = Write & { readonly refusedIds?: ReadonlySet<string> | undefined }
 type Annotated = { readonly annotations: Annotations | undefined }
 
 /** The permission required for each kind of request. Unlisted requests are admin-only. */
@@ -119,24 +122,51 @@ export function handleRestricted(
   checkNamed(view, caller, request.body)
   // New credentials replace only those that the caller can see.
   const seen = request.body.kind === 'registryAuthRenew' ? scopeView(view, caller) : view
-  const { changes, reply } = withoutHiddenNames(caller, () => handle(seen, request, context))
+  const refusals = new Refusals()
+  const { body } = request
+  const { changes, reply, refusedIds } = handleOrRefuse(caller, refusals, () =>
+    handle(seen, request, context),
+  )
   const handled = { changes: changes.map((change) => withScopeLabels(caller, change)), reply }
   const draft = new Draft(view)
   draft.apply(handled.changes)
-  const write = { caller, before: view, after: draft.view, body: request.body }
-  for (const change of handled.changes) checkChange(write, change)
-  checkCredentials(write, handled.changes)
+  const write = { caller, before: view, after: draft.view, body, refusedIds }
+  const check = (work: () => void): void =>
+    body.kind === 'stackDeploy' ? refusals.attempt(work) : work()
+  // A revision is outside of the scope if one of its services is, and that is listed already.
+  for (const change of handled.changes)
+    if (change.table !== 'stacks' || refusals.isEmpty) check(() => checkChange(write, change))
+  // This check names services, so they must have passed the check of their scope.
+  if (refusals.isEmpty) check(() => checkCredentials(write, handled.changes))
   if (handled.changes.some(({ table }) => table === 'services' || table === 'nodes')) {
-    checkOnlyPreviews(caller, view, write.after)
-    checkQuota(caller, view, write.after)
+    check(() => checkOnlyPreviews(caller, view, write.after))
+    check(() => checkQuota(caller, view, write.after))
   }
-  checkShares(write, handled.changes)
+  check(() => checkShares(write, handled.changes))
+  refusals.throwAny()
   // A deployment also lists the services of others that restart because they depend on it.
   const objectChanges = (handled.reply.objectChanges ?? []).filter(({ kind, id }) => {
     const service = kind === 'service' ? write.after.services.get(id) : undefined
     return service === undefined || isInScope(caller, labelsOf(service.spec))
   })
   return { ...handled, reply: { ...handled.reply, objectChanges } }
+}
+
+/** A refused deployment adds to `refusals`, and the rights for its other parts are still checked. */
+function handleOrRefuse(
+  caller: ApiCaller,
+  refusals: Refusals,
+  handle: () => Handled,
+): Handled & Pick<CheckedWrite, 'refusedIds'> {
+  try {
+    return handle()
+  } catch (error) {
+    if (!(error instanceof SwarmError)) throw error
+    const shown = withoutHiddenNames(caller, error)
+    if (!(error instanceof RefusedDeployment)) throw shown
+    refusals.add(shown)
+    return { changes: error.changes, reply: {}, refusedIds: error.refusedIds }
+  }
 }
 
 /**
@@ -206,7 +236,7 @@ function checkStack(view: View, caller: ApiCaller, name: string): void {
     throw newDenial(caller, `may not create stack ${name}, which another token names`)
 }
 
-function checkChange(write: Write, change: Change): void {
+function checkChange(write: CheckedWrite, change: Change): void {
   const { caller, before, after } = write
   const id = changedId(change)
   switch (change.table) {
@@ -287,12 +317,22 @@ function checkChange(write: Write, change: Change): void {
   }
 }
 
-function checkService(write: Write, was: Service | undefined, is: Service | undefined): void {
+function checkService(
+  write: CheckedWrite,
+  was: Service | undefined,
+  is: Service | undefined,
+): void {
   if (was?.spec !== undefined && is?.spec !== undefined && isDependentRestart(was.spec, is.spec))
     return
   checkObject(write, 'service', was?.spec, is?.spec)
   if (is?.spec === undefined) return
-  checkSpec(write, was?.spec, is.spec)
+  const { spec } = is
+  // A port or a host that is in use is listed already, and its claim would list it again.
+  if (write.refusedIds?.has(is.id)) {
+    checkUse(write, was?.spec, spec)
+    return
+  }
+  checkSpec(write, was?.spec, spec)
   // A caller can make an update fail. An automatic rollback is therefore the caller's change too.
   const fallback = findFallback(is)
   if (was !== undefined && fallback !== undefined && !isEqual(fallback, findFallback(was)))
@@ -300,8 +340,14 @@ function checkService(write: Write, was: Service | undefined, is: Service | unde
 }
 
 function checkSpec(write: Write, was: ServiceSpec | undefined, is: ServiceSpec): void {
+  runOrRefuse(
+    () => checkMentions(write, was, is),
+    () => checkUse(write, was, is),
+  )
+}
+
+function checkUse(write: Write, was: ServiceSpec | undefined, is: ServiceSpec): void {
   const { caller, after } = write
-  checkMentions(write, was, is)
   checkDeclared(after, caller, was, is)
   // A service with privileged settings can be deployed only by a caller with special permissions
   // (grants). The caller also needs those grants to change what the containers run, because the

@@ -19,7 +19,6 @@ import { emptyObjectChange } from '../../proto/gen/control.ts'
 import type { Network, Service, Stack } from '../../proto/gen/objects.ts'
 import {
   emptyPlacement,
-  type FileReference,
   type NetworkSpec,
   type SecretSpec,
   type ServiceSpec,
@@ -38,12 +37,13 @@ import { occasionOf } from '../model/history/service-history.ts'
 import { findRollbackTarget } from '../model/history/stack-history.ts'
 import { listAttachments } from '../model/networks.ts'
 import { hasSafeguards } from '../model/production.ts'
-import { listVersions, REFERENCE_TABLES, REFERENCE_TABLES as TABLES } from '../model/references.ts'
+import { listVersions, REFERENCE_TABLES as TABLES } from '../model/references.ts'
 import { toPreviewRequest } from '../model/stack-settings/preview-isolation.ts'
 import { withStackRoutes } from '../model/stack-settings/route-labels.ts'
 import { putSettings, readSettings } from '../model/stack-settings/settings.ts'
 import { getSender, readFilesAuthor } from '../model/stack-settings/writers.ts'
 import { endRevisions, findStackName, listRevisions, listStackServices } from '../model/stacks.ts'
+import { listMissingVolumes } from '../model/volumes/external.ts'
 import { withMovedFolders } from '../model/volumes/moved-folders.ts'
 import { checkSwaps } from '../model/volumes/swaps.ts'
 import type { Change } from '../store/change.ts'
@@ -55,6 +55,7 @@ import { checkNoCycle, forgetRemoved, listChanged, restartDependents } from './d
 import { ConflictError } from './hidden-services.ts'
 import { withScaleOf } from './merge-spec.ts'
 import { handleNetworkCreate } from './networks.ts'
+import { DeploymentFaults } from './refused-deployment.ts'
 import { putVersion } from './secrets.ts'
 import { changeSpec, createService, referToVersions } from './services.ts'
 import {
@@ -105,9 +106,17 @@ const deploy: Handle<StackDeploy> = (view, given, context) => {
   const { preview, services: specs } = deployPreview(view, request, context)
   const settings = deploySettings(draft, request, preview, context)
   draft.apply(dropLostVolumes(view, request))
-  const outcomes = request.networks.map((spec) => deployNetwork(draft, spec, context))
+  const faults = new DeploymentFaults()
+  // One refusal names all missing volumes. A single one is refused with its service.
+  const lacksVolumes = listMissingVolumes(view, specs).length > 1
+  if (lacksVolumes) faults.refusals.attempt(() => checkExternalVolumes(view, ...specs))
+  const outcomes = request.networks.flatMap((spec) =>
+    faults.attemptObject('network', nameOf(spec), () => deployNetwork(draft, spec, context)),
+  )
   const files = (['secret', 'config'] as const).flatMap((kind) =>
-    request[TABLES[kind]].map((spec) => deployFile(draft, { kind, spec }, context)),
+    request[TABLES[kind]].flatMap((spec) =>
+      faults.attemptObject(kind, nameOf(spec), () => deployFile(draft, { kind, spec }, context)),
+    ),
   )
   outcomes.push(...files.map(({ outcome }) => outcome))
   // Pruned services are removed before new services are created, so that the new ones can publish
@@ -116,12 +125,21 @@ const deploy: Handle<StackDeploy> = (view, given, context) => {
   const services = keepScales(view, {
     ...request,
     services: withMovedFolders(view, name, specs),
-  }).map((spec) => withStackRoutes(view, settings, withReferences(draft, spec)))
-  outcomes.push(...deployServices(draft, { name, services }, context), ...removed)
-  // A route can belong to a service that these files leave out.
-  if (request.routeEdit) outcomes.push(...updateRoutedServices(draft, settings, context))
-  checkAddedRoutes(view, draft.view, settings)
+  }).map((spec) => {
+    const complete = faults.withReferences(draft.view, spec)
+    return faults.refusals.attempt(() => withStackRoutes(view, settings, complete)) ?? complete
+  })
+  const stack = { name, services, lacksVolumes }
+  outcomes.push(...deployServices(draft, stack, faults, context), ...removed)
+  // These checks need the services as they would be stored.
+  if (faults.refusals.isEmpty)
+    faults.refusals.attempt(() => {
+      // A route can belong to a service that these files leave out.
+      if (request.routeEdit) outcomes.push(...updateRoutedServices(draft, settings, context))
+      checkAddedRoutes(view, draft.view, settings)
+    })
   outcomes.push(...updateOtherUsers(draft, files, context.now))
+  checkResult(view, draft, faults)
   const objectChanges = applyDependencies(view, draft, outcomes, context.now)
   const filesAuthor =
     request.repeatsFile && current ? readFilesAuthor(view, current) : getSender(view, context)
@@ -154,9 +172,19 @@ function keepScales(view: View, { services, keepsScale }: StackDeploy): readonly
   })
 }
 
+/** Throws all faults of a deployment, with a cycle of dependencies and routes that cannot work. */
+function checkResult(view: View, draft: Draft, faults: DeploymentFaults): void {
+  const changed = listChanged(draft.changes)
+  faults.refusals.attempt(() => checkNoCycle(draft.view, changed))
+  faults.refusals.attempt(() =>
+    checkRoutes(view, draft.view, changed, (service, check) =>
+      faults.attemptRoutes(service, check),
+    ),
+  )
+  faults.throwAny(draft.changes)
+}
+
 /**
- * Runs at the end of a deployment. Throws if the dependencies between services form a cycle, or if
- * a route cannot work.
  * Restarts each service that is configured to restart when one of its dependencies changes.
  *
  * Returns `outcomes`, the list of results shown to the user, with the restarted services added.
@@ -168,8 +196,6 @@ function applyDependencies(
   outcomes: readonly ObjectChange[],
   now: number,
 ): readonly ObjectChange[] {
-  checkNoCycle(draft.view, listChanged(draft.changes))
-  checkRoutes(view, draft.view, listChanged(draft.changes))
   const restarts = restartDependents(view, draft, now)
   draft.apply(restarts)
   draft.apply(forgetRemoved(view, draft))
@@ -283,7 +309,9 @@ export const handleStackRollback: Handle<StackRollback> = (view, request, contex
       `revision ${wanted.revision} of stack ${name} has only jobs that were removed, and a rollback does not run jobs: deploy its Compose file again`,
     )
   const removed = prune(draft, stack)
-  const outcomes = [...deployServices(draft, stack, context), ...removed]
+  const faults = new DeploymentFaults()
+  const outcomes = [...deployServices(draft, stack, faults, context), ...removed]
+  checkResult(view, draft, faults)
   const objectChanges = applyDependencies(view, draft, outcomes, context.now)
   finishRollback(view, draft, name)
   const reason = `rollback to ${wanted.revision}${context.reason ? `, because ${context.reason}` : ''}`
@@ -492,33 +520,13 @@ function updateOtherUsers(
     .map(({ object }) => outcomeOf('service', nameOf(object.spec), object.id, 'update'))
 }
 
-/**
- * A service can reference a secret or config by name, without an ID. Fills in the ID of the newest
- * version for each such reference.
- */
-function withReferences({ view }: Draft, spec: ServiceSpec): ServiceSpec {
-  const { task } = spec
-  if (task?.container === undefined) return spec
-  const container = { ...task.container }
-  for (const kind of ['secret', 'config'] as const) {
-    const complete = (reference: FileReference): FileReference => {
-      if (reference.id !== '') return reference
-      const newest = listVersions(view, kind, reference.name).at(-1)
-      if (newest === undefined) throw refusal(`${kind} not found: ${reference.name}`)
-      return { ...reference, id: newest.id }
-    }
-    Object.assign(container, {
-      [REFERENCE_TABLES[kind]]: task.container[REFERENCE_TABLES[kind]].map(complete),
-    })
-  }
-  return { ...spec, task: { ...task, container } }
-}
-
 type StackServices = {
   readonly name: string
   readonly services: readonly ServiceSpec[]
   /** A rollback begins no canary, and its specs do not get the present registry credentials. */
   readonly isRollback?: boolean
+  /** Whether the missing external volumes are refused already. */
+  readonly lacksVolumes?: boolean
 }
 
 /**
@@ -529,7 +537,8 @@ type StackServices = {
  */
 function deployServices(
   draft: Draft,
-  { name: stack, services, isRollback = false }: StackServices,
+  { name: stack, services, isRollback = false, lacksVolumes = false }: StackServices,
+  faults: DeploymentFaults,
   context: HandlerContext,
 ): readonly ObjectChange[] {
   const checked = new Draft(draft.view)
@@ -538,15 +547,34 @@ function deployServices(
   for (const spec of services)
     for (const known of draft.view.services.by('name', nameKey(nameOf(spec))))
       if (findStackName(known) === stack) replace(withoutPorts(known))
-  return services.map((spec) => {
-    const wanted = { stack, spec, isRollback }
-    const { changes, outcome } = deployService(draft.view, checked.view, wanted, context)
-    draft.apply(changes)
-    if (outcome.action === 'create') checked.apply(changes)
-    else
-      for (const service of draft.view.services.by('name', nameKey(nameOf(spec)))) replace(service)
-    return outcome
-  })
+  const deployOne = (spec: ServiceSpec): readonly ObjectChange[] => {
+    const key = nameKey(nameOf(spec))
+    const subject = `service ${nameOf(spec)}`
+    const [known] = draft.view.services.by('name', key)
+    if (!lacksVolumes)
+      faults.refusals.attempt(() => checkExternalVolumes(draft.view, spec), subject)
+    if (known !== undefined && findStackName(known) !== stack) {
+      const message = 'a service with this name belongs to somebody else'
+      faults.refusals.add(new SwarmError('already-exists', message), subject)
+      return []
+    }
+    const apply = (changes: readonly Change[]): void => {
+      draft.apply(changes)
+      if (known === undefined) checked.apply(changes)
+      else for (const service of draft.view.services.by('name', key)) replace(service)
+    }
+    try {
+      const wanted = { known, spec, isRollback }
+      const { changes, outcome } = deployService(draft.view, checked.view, wanted, context)
+      apply(changes)
+      return [outcome]
+    } catch (error) {
+      if (!(error instanceof SwarmError)) throw error
+      apply([faults.refuseService(checked.view, { known, spec, error }, context)])
+      return []
+    }
+  }
+  return services.flatMap(deployOne)
 }
 
 /**
@@ -569,34 +597,29 @@ function deployService(
   view: View,
   others: View,
   {
-    stack,
+    known,
     spec,
     isRollback,
-  }: { readonly stack: string; readonly spec: ServiceSpec; readonly isRollback: boolean },
+  }: {
+    readonly known: Service | undefined
+    readonly spec: ServiceSpec
+    readonly isRollback: boolean
+  },
   context: HandlerContext,
 ): { readonly changes: readonly Change[]; readonly outcome: ObjectChange } {
   const name = nameOf(spec)
-  const [known] = view.services.by('name', nameKey(name))
-  try {
-    checkExternalVolumes(view, spec)
-    if (known === undefined) {
-      const { changes, reply } = createService(others, { spec }, context)
-      return { changes, outcome: outcomeOf('service', name, reply.id ?? '', 'create') }
-    }
-    if (findStackName(known) !== stack)
-      throw new SwarmError('already-exists', 'a service with this name belongs to somebody else')
-    const newest = isRollback ? spec : keepFollowedImage(known, spec)
-    const kept = keepForceUpdate(known, keepDigest(known, newest))
-    const keepsJob = !hasJobFailed(view, known)
-    const canary = isRollback ? NO_CANARY : ''
-    const change = { service: known, spec: kept, keepsJob, hasCredentials: isRollback, canary }
-    const changes = changeSpec(others, change, context)
-    const action = changes.length === 0 ? 'none' : 'update'
-    return { changes, outcome: outcomeOf('service', name, known.id, action) }
-  } catch (error) {
-    if (!(error instanceof SwarmError)) throw error
-    throw new SwarmError(error.code, `service ${name}: ${error.message}`, { cause: error })
+  if (known === undefined) {
+    const { changes, reply } = createService(others, { spec }, context)
+    return { changes, outcome: outcomeOf('service', name, reply.id ?? '', 'create') }
   }
+  const newest = isRollback ? spec : keepFollowedImage(known, spec)
+  const kept = keepForceUpdate(known, keepDigest(known, newest))
+  const keepsJob = !hasJobFailed(view, known)
+  const canary = isRollback ? NO_CANARY : ''
+  const change = { service: known, spec: kept, keepsJob, hasCredentials: isRollback, canary }
+  const changes = changeSpec(others, change, context)
+  const action = changes.length === 0 ? 'none' : 'update'
+  return { changes, outcome: outcomeOf('service', name, known.id, action) }
 }
 
 /**

@@ -14,6 +14,7 @@ import {
   HOST_NETWORK,
   isIngressPublished,
   isMacvlan,
+  type TakenPort,
 } from '../model/networks.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
@@ -47,7 +48,7 @@ export function resolveNetworks(view: View, spec: ServiceSpec): ServiceSpec {
       )
     return spec
   }
-  const networks = task.networks.map((attachment) => resolve(view, attachment))
+  const networks = task.networks.map((attachment) => resolveAttachment(view, attachment))
   const ids = networks.map(({ target }) => target)
   const twice = ids.find((id, at) => ids.indexOf(id) !== at)
   if (twice !== undefined)
@@ -75,18 +76,21 @@ export function checkPublished(view: View, spec: ServiceSpec, id: string): void 
       'failed-precondition',
     )
   const taken = findTakenPort(view, spec.endpoint, id)
-  if (taken === undefined) return
-  const { port, inWay, service } = taken
+  if (taken !== undefined) throw refuseTakenPort(taken)
+}
+
+export function refuseTakenPort({ port, inWay, service }: TakenPort): ConflictError {
   const how = inWay.publishMode === 'ingress' ? 'an ingress port' : 'a host-published port'
   const name = service.spec?.annotations?.name ?? ''
-  throw new ConflictError('invalid-argument', {
+  return new ConflictError('invalid-argument', {
     named: `port '${port.publishedPort}' is already in use by service '${name}' (${service.id}) as ${how}`,
     unnamed: `port '${port.publishedPort}' is already in use by another service`,
     services: [service.spec?.annotations],
   })
 }
 
-function resolve(view: View, attachment: NetworkAttachment): NetworkAttachment {
+/** Returns the attachment with the ID of its network, or throws if the service cannot have it. */
+export function resolveAttachment(view: View, attachment: NetworkAttachment): NetworkAttachment {
   const [named] = view.networks.by('name', nameKey(attachment.target))
   const network = view.networks.get(attachment.target) ?? named
   if (network === undefined && NODE_NETWORKS.includes(attachment.target))

@@ -34,8 +34,18 @@ import { findStackName } from '../model/stacks.ts'
 import type { View } from '../store/view.ts'
 import { ConflictError } from './hidden-services.ts'
 
+/** Runs a check of one service. A deployment keeps the refusal, and goes on. */
+type Attempt = (service: Service, check: () => void) => void
+
+const runCheck: Attempt = (_service, check) => check()
+
 /** Throws if one of the changed services has routes that cannot work, or takes the routers' ports. */
-export function checkRoutes(before: View, after: View, changed: readonly Service[]): void {
+export function checkRoutes(
+  before: View,
+  after: View,
+  changed: readonly Service[],
+  attempt: Attempt = runCheck,
+): void {
   // A deployment can change a service twice, and only the result counts.
   const edited = changed
     .flatMap(({ id }) => after.services.get(id) ?? [])
@@ -46,12 +56,14 @@ export function checkRoutes(before: View, after: View, changed: readonly Service
     })
   const routed = edited.filter(({ spec }) => isRouted(spec?.annotations?.labels))
   for (const service of routed)
-    withErrorContext(`service ${nameOf(service)}`, () => {
-      checkService(after, service)
-      checkNewPorts(before, after, service)
-    })
-  if (routed.length > 0) checkClaims(after, routed)
-  checkRouterPorts(after, hasRoutes(before) ? edited : after.services.list())
+    attempt(service, () =>
+      withErrorContext(`service ${nameOf(service)}`, () => {
+        checkService(after, service)
+        checkNewPorts(before, after, service)
+      }),
+    )
+  if (routed.length > 0) checkClaims(after, routed, attempt)
+  checkRouterPorts(after, hasRoutes(before) ? edited : after.services.list(), attempt)
 }
 
 function checkService(view: View, service: Service): void {
@@ -118,7 +130,11 @@ export function requireFrontDoor(view: View, features: Readonly<Record<string, b
 }
 
 /** Throws if a route of these services collides with another route, or if there are too many. */
-export function checkClaims(view: View, services: Iterable<Service>): void {
+export function checkClaims(
+  view: View,
+  services: Iterable<Service>,
+  attempt: Attempt = runCheck,
+): void {
   const all = [...listRoutedServices(view)].flatMap(({ spec }) => listRoutes(view, spec))
   if (all.length > ROUTES_MAX)
     throw refusal(`a swarm may have at most ${ROUTES_MAX} routes: a wildcard can replace many`)
@@ -126,19 +142,24 @@ export function checkClaims(view: View, services: Iterable<Service>): void {
     throw refusal(`the options of all routes may have at most ${formatBytes(ROUTES_BYTES_MAX)}`)
   const listNeighbours = newNeighbourFinder(view)
   const { apiHost } = getRoutingSpec(view)
+  // Two routes that collide are one fault.
+  const refused = new Set<Claim['route']>()
   for (const service of services)
-    for (const route of listRoutes(view, service.spec)) {
-      if (route.host === apiHost)
-        throw refusal(
-          `the API and service ${nameOf(service)} cannot both have the host ${apiHost}: give one of them another host`,
-          'already-exists',
-        )
-      for (const other of listNeighbours(route.host)) checkClaim({ route, service }, other)
-    }
+    for (const route of listRoutes(view, service.spec))
+      attempt(service, () => {
+        refused.add(route)
+        if (route.host === apiHost)
+          throw refusal(
+            `the API and service ${nameOf(service)} cannot both have the host ${apiHost}: give one of them another host`,
+            'already-exists',
+          )
+        for (const other of listNeighbours(route.host))
+          if (!refused.has(other.route)) checkClaim({ route, service }, other)
+        refused.delete(route)
+      })
 }
 
 function checkClaim({ route, service }: Claim, other: Claim): void {
-  if (other.route === route) return
   // Each route would make the routers refuse the requests for the other one as ambiguous.
   const isTwin =
     route.path.length === other.route.path.length &&
@@ -158,17 +179,23 @@ function checkClaim({ route, service }: Claim, other: Claim): void {
 }
 
 /** Throws if the swarm has routes, and one of these services publishes a port of the routers. */
-export function checkRouterPorts(view: View, services: Iterable<Service>): void {
+export function checkRouterPorts(
+  view: View,
+  services: Iterable<Service>,
+  attempt: Attempt = runCheck,
+): void {
   if (!hasRoutes(view)) return
   for (const service of services) {
     const port = findRouterPort(view, service)
     if (port === undefined) continue
     const say = (who: string): string =>
       `routes need port ${port.publishedPort}, and ${who} publishes it: give that service a route instead, or choose other ports with "tsswarm route update"`
-    throw new ConflictError('invalid-argument', {
-      named: say(`service ${nameOf(service)}`),
-      unnamed: say('another service'),
-      services: [service.spec?.annotations],
+    attempt(service, () => {
+      throw new ConflictError('invalid-argument', {
+        named: say(`service ${nameOf(service)}`),
+        unnamed: say('another service'),
+        services: [service.spec?.annotations],
+      })
     })
   }
 }

@@ -71,27 +71,39 @@ const DUMMY_ID = 'x'.repeat(25)
 const DUMMY_TASK = { id: DUMMY_ID, nodeId: DUMMY_ID, serviceId: DUMMY_ID, slot: 1 }
 const DUMMY_HOST = { hostname: 'node', platform: { architecture: 'x86_64', os: 'linux' } }
 
+/** Runs checks that do not depend on each other. It may stop at the first refusal, or list all. */
+type RunChecks = (...checks: readonly (() => void)[]) => unknown
+
+const runInTurn: RunChecks = (...checks) => {
+  for (const check of checks) check()
+}
+
 /** Throws if a service with this spec could not run. The error names the invalid field. */
-export function checkServiceSpec(spec: ServiceSpec): void {
-  checkServiceName(spec.annotations?.name ?? '')
-  checkAnnotations(spec.annotations)
-  checkNotifyLabel(spec.annotations?.labels)
-  if (spec.mode === undefined) throw refusal('Mode: one of Replicated and Global must be given')
-  checkCpus('Resources.Limits', spec.task?.resources?.limits?.nanoCpus)
-  checkCpus('Resources.Reservations', spec.task?.resources?.reservations?.nanoCpus)
-  checkTask(withExpandedTemplates(spec))
-  checkPlacement(spec)
-  checkDependencies(spec)
-  checkReplicas(spec)
-  checkJob(spec)
-  checkSchedule(spec)
-  checkDisconnect(spec)
-  checkSlotVolumes(spec)
-  checkDeclarations(spec)
-  if (spec.update !== undefined) checkUpdate(spec.update, 'UpdateConfig')
-  if (spec.rollback !== undefined) checkRollback(spec.rollback)
-  if (spec.endpoint !== undefined) checkEndpoint(spec.endpoint)
-  checkSize('service spec', encodeServiceSpec(spec), SERVICE_SPEC_BYTES_MAX)
+export function checkServiceSpec(spec: ServiceSpec, run: RunChecks = runInTurn): void {
+  const { annotations, task, update, rollback, endpoint } = spec
+  run(
+    () => checkServiceName(annotations?.name ?? ''),
+    () => checkAnnotations(annotations),
+    () => checkNotifyLabel(annotations?.labels),
+    () => {
+      if (spec.mode === undefined) throw refusal('Mode: one of Replicated and Global must be given')
+    },
+    () => checkCpus('Resources.Limits', task?.resources?.limits?.nanoCpus),
+    () => checkCpus('Resources.Reservations', task?.resources?.reservations?.nanoCpus),
+    () => checkTask(withExpandedTemplates(spec), run),
+    () => checkPlacement(spec),
+    () => checkDependencies(spec),
+    () => checkReplicas(spec),
+    () => checkJob(spec),
+    () => checkSchedule(spec),
+    () => checkDisconnect(spec),
+    () => checkSlotVolumes(spec),
+    () => checkDeclarations(spec),
+    () => update && checkUpdate(update, 'UpdateConfig'),
+    () => rollback && checkRollback(rollback),
+    () => endpoint && checkEndpoint(endpoint),
+    () => checkSize('service spec', encodeServiceSpec(spec), SERVICE_SPEC_BYTES_MAX),
+  )
 }
 
 /**
@@ -116,39 +128,60 @@ function withExpandedTemplates({ annotations, task = emptyTaskSpec }: ServiceSpe
   return { ...task, container: expandContainer(task.container, tried, DUMMY_HOST) }
 }
 
-export function checkTask(task: TaskSpec): void {
-  if (task.container === undefined) throw refusal('ContainerSpec: missing in service spec')
-  checkContainer(task.container, task)
-  if (task.resources !== undefined) checkResources(task.resources)
-  if (task.restart !== undefined) checkRestart(task.restart)
-  parseLogDriver(task.logDriver)
+export function checkTask(task: TaskSpec, run: RunChecks = runInTurn): void {
+  const { container, resources, restart } = task
+  if (container === undefined) throw refusal('ContainerSpec: missing in service spec')
+  run(
+    () => checkImage(container),
+    () => checkDir(container),
+    () => checkStopSignal(container),
+    () => checkLabelsAndEnv(container),
+    () => checkCapabilities(container),
+    () => checkCommand(container),
+    () => container.healthcheck && checkHealthcheck(container.healthcheck),
+    () => checkMounts(container.mounts),
+    () => checkReferences(container),
+    () => checkHostOptions(container, task),
+    () => checkHostAccess(container),
+    () => resources && checkResources(resources),
+    () => restart && checkRestart(restart),
+    () => parseLogDriver(task.logDriver),
+  )
 }
 
-function checkContainer(container: ContainerSpec, task: TaskSpec): void {
-  const { image, dir, stopSignal } = container
+function checkImage({ image }: ContainerSpec): void {
   if (image === '') throw refusal('ContainerSpec: image reference must be provided')
   parseReference(image)
+}
+
+function checkDir({ dir }: ContainerSpec): void {
   if (dir !== '' && !dir.startsWith('/'))
     throw refusal(`ContainerSpec.Dir: the working directory "${dir}" must be an absolute path`)
+}
+
+function checkStopSignal({ stopSignal }: ContainerSpec): void {
   if (stopSignal !== '' && findSignal(stopSignal) === undefined)
     throw refusal(`ContainerSpec.StopSignal: invalid signal: ${stopSignal}`)
-  for (const [key, value] of container.labels)
+}
+
+function checkLabelsAndEnv({ labels, env }: ContainerSpec): void {
+  for (const [key, value] of labels)
     if (hasZero(key) || hasZero(value))
       throw refusal(`ContainerSpec.Labels: "${key}" must not contain a zero byte`)
-  for (const entry of container.env) checkEnv(entry)
-  for (const capability of [...container.capabilityAdd, ...container.capabilityDrop])
+  for (const entry of env) checkEnv(entry)
+}
+
+function checkCapabilities({ capabilityAdd, capabilityDrop }: ContainerSpec): void {
+  for (const capability of [...capabilityAdd, ...capabilityDrop])
     if (findCapability(capability) === undefined)
       throw refusal(
         `ContainerSpec.CapabilityAdd, CapabilityDrop: unknown capability "${capability}"`,
       )
-  for (const text of [...container.command, ...container.args, container.user, dir])
-    if (hasZero(text))
-      throw refusal('ContainerSpec: Command, Args, User and Dir must not contain a zero byte')
-  if (container.healthcheck !== undefined) checkHealthcheck(container.healthcheck)
-  checkMounts(container.mounts)
-  checkReferences(container)
-  checkHostOptions(container, task)
-  checkHostAccess(container)
+}
+
+function checkCommand({ command, args, user, dir }: ContainerSpec): void {
+  if ([...command, ...args, user, dir].some(hasZero))
+    throw refusal('ContainerSpec: Command, Args, User and Dir must not contain a zero byte')
 }
 
 function checkEnv(entry: string): void {

@@ -8,6 +8,7 @@
  */
 
 import { Budget } from '../../../lib/compose/budget.ts'
+import { Refusals } from '../../../lib/compose/faults/refusal-list.ts'
 import { STACK_IMAGE_LABEL } from '../../../lib/docker/labels.ts'
 import { refusal, SwarmError } from '../../../lib/errors.ts'
 import type { StackLogin } from '../../../lib/stack/map-logins.ts'
@@ -154,19 +155,32 @@ async function answerEdit(
   const act = isPlan ? describeDeployment : applyDeployment
   const { revisions } = readSettings(await api.backend.read('linearizable'), name)
   const { number: envRevision, variables } = revisions[0] ?? emptyEnvRevision
-  return withFile(api, name, { ...body, variables }, async (given, notices, logins) => {
-    const unstored = await logInStack(api.backend, ask.caller, given.name, isPlan ? [] : logins)
-    const { request, warnings } = await pinNewImages(api, await prepareVolumes(api.backend, given))
-    return {
-      ...(await act(api, ask, { ...request, envRevision, repeatsFile })),
-      Notices: [...notices, ...unstored, ...warnings],
-    }
-  })
+  return withFile(
+    api,
+    name,
+    { ...body, variables },
+    async (given, notices, logins) => {
+      const unstored = await logInStack(api.backend, ask.caller, given.name, isPlan ? [] : logins)
+      const { request, warnings } = await pinNewImages(
+        api,
+        await prepareVolumes(api.backend, given),
+      )
+      return {
+        ...(await act(api, ask, { ...request, envRevision, repeatsFile })),
+        Notices: [...notices, ...unstored, ...warnings],
+      }
+    },
+    async (rest) => {
+      const { Refusal } = await describeDeployment(api, ask, { ...rest, envRevision, repeatsFile })
+      if (Refusal !== undefined && !isPlan) throw refusal(Refusal)
+    },
+  )
 }
 
 /**
  * Converts a Compose file to a deploy request and passes it to the `use` callback. Errors about a
- * service are annotated with its line number in the file.
+ * service are annotated with its line number in the file. If the file is refused, `checkRest` gets
+ * its valid rest, and its refusals are listed too.
  */
 async function withFile<T>(
   api: Api,
@@ -183,16 +197,33 @@ async function withFile<T>(
     notices: readonly string[],
     logins: readonly StackLogin[],
   ) => Promise<T>,
+  checkRest?: (rest: StackDeploy) => Promise<void>,
 ): Promise<T> {
   if (Buffer.byteLength(file) > FILE_BYTES_MAX)
     throw refusal(
       `the file is larger than ${FILE_BYTES_MAX / 1024} KiB: deploy it with "tsswarm stack deploy"`,
     )
-  const { mapText } = await import('../../../lib/stack/map-text.ts')
+  const { mapText, mapValidRest } = await import('../../../lib/stack/map-text.ts')
   const hide = newValueHider(variables.map(({ value }) => value))
+  const [budget, stored] = [new Budget(BUDGET_CHARACTERS), toStoredEnv(variables)]
+  const withRest = async (error: unknown): Promise<unknown> => {
+    const rest = checkRest && mapValidRest(error, { name, text: file, budget, stored })
+    if (rest === undefined) return error
+    const refusals = new Refusals()
+    refusals.add(error)
+    try {
+      await checkRest?.({
+        ...readDeployment(await api.backend.read('stale'), name, rest.objects),
+        prune,
+      })
+    } catch (thrown) {
+      refusals.add(rest.locate(thrown))
+    }
+    return refusals.toError()
+  }
   let mapped: MappedText | undefined
   try {
-    mapped = mapText(name, file, new Budget(BUDGET_CHARACTERS), toStoredEnv(variables))
+    mapped = mapText(name, file, budget, stored)
     const { objects, logins, notices } = mapped
     const files = [{ name: 'compose.yaml', text: file.toWellFormed() }]
     const view = await api.backend.read('stale')
@@ -205,7 +236,7 @@ async function withFile<T>(
     }
     return await use(request, notices.map(hide), logins)
   } catch (thrown) {
-    const error = mapped?.locate(thrown) ?? thrown
+    const error = mapped === undefined ? await withRest(thrown) : mapped.locate(thrown)
     if (!(error instanceof SwarmError)) throw error
     const { code, message, facts, retriable } = error
     throw hide(message) === message

@@ -20,7 +20,6 @@ import { joinRefusals, LISTED_MAX, listRefusals } from './refusal-list.ts'
 const ROUNDS_MAX = 8
 
 const OBJECTS = ['networks', 'volumes', 'secrets', 'configs']
-/** A service that has lost one of these keys can be refused for that alone. */
 const NEEDED_KEYS = [
   'build',
   'command',
@@ -31,10 +30,17 @@ const NEEDED_KEYS = [
   'x-tsswarm',
 ]
 
+export type RestOptions<T> = {
+  /** If the files are refused, this gets their valid rest. Its refusals are listed too. */
+  readonly checkRest?: ((rest: T, lost: readonly Path[]) => void) | undefined
+  /** If true, `checkRest` also gets files that load, and is called until it accepts their rest. */
+  readonly seeksRest?: boolean
+}
+
 /** Returns the result of `load`, or throws all refusals in the order of their lines. */
 export function loadOrListFaults<T>(
   load: (skipped: readonly Path[]) => T,
-  checkRest: ((rest: T) => void) | undefined,
+  { checkRest, seeksRest = false }: RestOptions<T>,
 ): T {
   const found = new Map<string, SwarmError>()
   const skipped = new Map<string, Path>()
@@ -43,9 +49,10 @@ export function loadOrListFaults<T>(
     let isLoaded = false
     try {
       const project = load(lost)
+      if (round === 0 && !seeksRest) return project
+      isLoaded = !seeksRest
+      checkRest?.(project, lost)
       if (round === 0) return project
-      isLoaded = true
-      checkRest?.(project)
     } catch (error) {
       if (!(error instanceof SwarmError)) throw error
       for (const each of listRefusals(error)) {
@@ -92,9 +99,12 @@ function findSkippable(refusal: SwarmError): Path | undefined {
 function standsAlone(refusal: SwarmError, lost: readonly Path[]): boolean {
   if (!(refusal instanceof KeyRefusal)) return refusal.facts['line'] !== undefined
   const [section, name] = refusal.path
-  return !lost.some(
-    (path) => path[0] === section && path[1] === name && NEEDED_KEYS.includes(path[2] ?? ''),
-  )
+  return !lost.some((path) => path[0] === section && path[1] === name && isNeededKey(path))
+}
+
+/** Returns whether a service that has lost this key can be refused for that alone. */
+export function isNeededKey([, , key = '']: Path): boolean {
+  return NEEDED_KEYS.includes(key)
 }
 
 function lineOf({ facts }: SwarmError): number {

@@ -4,6 +4,7 @@
  * does not matter who created a service.
  */
 
+import { Refusals } from '../../../lib/compose/faults/refusal-list.ts'
 import type { Quota } from '../../../proto/gen/access.ts'
 import type { Service } from '../../../proto/gen/objects.ts'
 import type { ServiceSpec, TaskSpec } from '../../../proto/gen/specs.ts'
@@ -54,9 +55,11 @@ export function checkQuota(caller: ApiCaller, before: View, after: View): void {
   const { quota } = caller
   if (quota === undefined) return
   const [old, services] = [listServices(before, caller), listServices(after, caller)]
+  const refusals = new Refusals()
   for (const resource of RESOURCES.filter((each) => quota[each] > 0)) {
     if (resource !== 'tasks')
-      for (const service of services) checkLimited(caller, { before, after, service }, resource)
+      for (const service of services)
+        refusals.attempt(() => checkLimited(caller, { before, after, service }, resource))
     const [was, is] = [sum(before, old, resource), sum(after, services, resource)]
     if (is.held <= Math.max(quota[resource], was.held)) continue
     // One deployment may move resources between services, although the old tasks keep theirs for a
@@ -70,11 +73,11 @@ export function checkQuota(caller: ApiCaller, before: View, after: View): void {
       is.asked > quota[resource]
         ? 'scale down or remove services, or ask an administrator for a larger quota'
         : 'wait until the updates of its services have completed'
-    throw newDenial(
-      caller,
-      `has a quota of ${max}, and its services would use ${wanted}: ${advice}`,
+    refusals.add(
+      newDenial(caller, `has a quota of ${max}, and its services would use ${wanted}: ${advice}`),
     )
   }
+  refusals.throwAny()
 }
 
 /** Refuses more tasks without a limit, because each of them could use a whole node. */

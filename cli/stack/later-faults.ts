@@ -1,0 +1,112 @@
+/**
+ * Adds the faults that the later stages of a deployment would find to the error of an earlier one:
+ * those of builds, of mounted files, and the managers' refusals. Nothing is built or changed.
+ */
+import type { RestOptions } from '../../lib/compose/faults/all-faults.ts'
+import { Refusals } from '../../lib/compose/faults/refusal-list.ts'
+import type { Project } from '../../lib/compose/project.ts'
+import { SwarmError } from '../../lib/errors.ts'
+import { compact, type Json, listAt, objectAt, setAt, textAt } from '../../lib/json/json.ts'
+import { locateError, type Origin } from '../../lib/stack/locate-error.ts'
+import { listBuilds } from '../../lib/stack/map-build.ts'
+import type { StackContext } from '../../lib/stack/mapping.ts'
+import { findValidRest, isOpenList } from '../../lib/stack/valid-rest.ts'
+import type { DeploymentBody } from '../../rules/api/stacks.ts'
+import type { Invocation } from '../command.ts'
+import { DaemonRefusal } from '../daemon-refusal.ts'
+import { buildImages } from './build-images.ts'
+import { withProjectFiles } from './folders/bind-mounts.ts'
+import { MOUNTS } from './folders/binds.ts'
+import { isPreviewOf } from './preview-images.ts'
+import { readExpiry } from './previews.ts'
+import type { StoredSettings } from './stored-settings.ts'
+
+type CommandContext = Pick<Invocation, 'flags' | 'world' | 'client'>
+
+export type Files = Pick<StackContext, 'stack' | 'repository' | 'read'> & {
+  readonly isPlan: boolean
+  readonly stored: StoredSettings
+  /** Loads the project again. */
+  readonly reload: (options: RestOptions<Project>) => unknown
+}
+
+/** With other statuses, the plan has failed and says nothing about the stack. */
+const REFUSED: readonly unknown[] = [400, 403, 409, 501]
+
+/** Runs a stage. If it refuses the files, the error also lists the faults of the other stages. */
+export async function withLaterFaults<T>(
+  given: CommandContext,
+  files: Files,
+  stage: () => T | Promise<T>,
+): Promise<T> {
+  try {
+    return await stage()
+  } catch (error) {
+    if (!isOpenList(error)) throw error
+    const refusals = new Refusals()
+    refusals.add(error)
+    await checkRest(withoutNotes(given), files, refusals)
+    throw refusals.toError()
+  }
+}
+
+/** Throws the refusals that a plan foresees. The deployment itself is checked again. */
+export async function checkAhead(
+  { client }: CommandContext,
+  body: DeploymentBody,
+  origin: Origin & { readonly isPlan: boolean },
+): Promise<void> {
+  const { Refusal } = await client
+    .ask('POST /stacks/:name', { name: origin.stack, plan: true, body })
+    .catch((error: unknown) => {
+      if (!(error instanceof SwarmError)) throw error
+      if (error instanceof DaemonRefusal && REFUSED.includes(error.facts['status']))
+        throw locateError(error, error.refusal, origin)
+      return { Refusal: undefined }
+    })
+  // A token that may only plan gets this for every file.
+  if (Refusal === undefined || origin.isPlan) return
+  const error = new SwarmError('permission-denied', Refusal)
+  throw locateError(error, { message: Refusal }, origin)
+}
+
+/** Returns a context for a trial, whose notes the real run prints. */
+export function withoutNotes(given: CommandContext): CommandContext {
+  return { ...given, world: { ...given.world, warn: () => undefined } }
+}
+
+async function checkRest(given: CommandContext, files: Files, refusals: Refusals): Promise<void> {
+  const { flags, client } = given
+  const { stack, repository, read, stored, isPlan } = files
+  const rest = findValidRest(files.reload, files)
+  if (rest === undefined) return
+  const { project } = rest
+  const context = { project, stack, repository, read, notes: new Map() }
+  const keep = (error: unknown): undefined => {
+    if (!(error instanceof SwarmError)) throw error
+    if (isOpenList(error)) refusals.add(error)
+  }
+  const builds = flags.has('no-build') ? [] : (refusals.attempt(() => listBuilds(context)) ?? [])
+  await buildImages(given, builds, { stack, repository, isPlan: true, ownImages: new Map() }).catch(
+    keep,
+  )
+  const isPreview = isPreviewOf(flags, stored)
+  const sent = await withProjectFiles(rest.objects, context, { client, isPreview }).catch(keep)
+  const services = sent?.objects.Services ?? rest.objects.Services.map(withoutBinds)
+  const body = compact({
+    ...(sent?.objects ?? rest.objects),
+    Services: services.map((spec) => ({ Spec: objectAt(spec) })),
+    Prune: flags.has('prune') || undefined,
+    ...readExpiry(flags, stored),
+    EnvRevision: stored.envRevision,
+  })
+  await checkAhead(given, body, { project, stack, services, isPlan }).catch((error: unknown) =>
+    refusals.add(error),
+  )
+}
+
+/** A folder of the project is no path of a host, and needs no grant. */
+function withoutBinds(spec: Json): Json {
+  const mounts = listAt(spec, ...MOUNTS).filter((mount) => textAt(mount, 'Type') !== 'bind')
+  return setAt(spec, MOUNTS, mounts)
+}

@@ -1,0 +1,76 @@
+/**
+ * Converts what is valid in a refused Compose project, so that the managers can be asked for their
+ * refusals too. The rest is only ever planned. It lacks whatever could be refused only because
+ * another part is missing.
+ */
+import { isNeededKey, type RestOptions } from '../compose/faults/all-faults.ts'
+import { LISTED_MAX, listRefusals } from '../compose/faults/refusal-list.ts'
+import type { Path } from '../compose/node.ts'
+import type { Project } from '../compose/project.ts'
+import { CONTAINER, NETWORKS } from '../docker/spec-paths.ts'
+import { SwarmError } from '../errors.ts'
+import { type Json, listAt, textAt } from '../json/json.ts'
+import { mapProject, type StackObjects } from './map-project.ts'
+import { applyAll, findServiceKey, type StackContext, unlessEmpty } from './mapping.ts'
+
+export type ValidRest = { readonly project: Project; readonly objects: StackObjects }
+
+/** Where a service's spec names the objects of each section. */
+const REFERENCES: readonly (readonly [section: string, list: Path, name: string])[] = [
+  ['networks', NETWORKS, 'Target'],
+  ['secrets', [...CONTAINER, 'Secrets'], 'SecretName'],
+  ['configs', [...CONTAINER, 'Configs'], 'ConfigName'],
+  ['volumes', [...CONTAINER, 'Mounts'], 'Source'],
+  ['volumes', ['Volumes'], 'Source'],
+]
+
+/** Returns whether the error is about a place in the files, and can list more. */
+export function isOpenList(error: unknown): error is SwarmError {
+  if (!(error instanceof SwarmError) || error.facts['isFatal'] === true) return false
+  return error.facts['line'] !== undefined && listRefusals(error).length < LISTED_MAX
+}
+
+/** Loads the project again. Returns undefined if no part of it can be converted. */
+export function findValidRest(
+  load: (options: RestOptions<Project>) => unknown,
+  context: Omit<StackContext, 'project' | 'notes'>,
+): ValidRest | undefined {
+  let rest: ValidRest | undefined
+  const checkRest = (project: Project, lost: readonly Path[]): void => {
+    const objects = mapProject({ ...context, project, notes: new Map() })
+    const Services = withoutLost(objects.Services, lost, { project, stack: context.stack })
+    rest = { project, objects: { ...objects, Services } }
+  }
+  try {
+    load({ checkRest, seeksRest: true })
+  } catch (error) {
+    if (!(error instanceof SwarmError)) throw error
+  }
+  return rest
+}
+
+function withoutLost(
+  services: readonly Json[],
+  lost: readonly Path[],
+  { project, stack }: Pick<StackContext, 'project' | 'stack'>,
+): readonly Json[] {
+  const broken = new Set(lost.filter(isNeededKey).map(([, key]) => key))
+  const names = new Set(
+    lost.map(
+      ([section = '', key = '']) => `${section} ${textAt(project.model, section, key, 'name')}`,
+    ),
+  )
+  return services
+    .filter((spec) => !broken.has(findServiceKey(project, stack, textAt(spec, 'Name'))))
+    .map((spec) =>
+      applyAll(
+        spec,
+        REFERENCES.filter(([, list]) => unlessEmpty(listAt(spec, ...list))).map(
+          ([section, list, name]) => [
+            list,
+            listAt(spec, ...list).filter((each) => !names.has(`${section} ${textAt(each, name)}`)),
+          ],
+        ),
+      ),
+    )
+}
