@@ -192,3 +192,38 @@ test('a short hostname and the alias of a link are names of their service', asyn
   const exported = await swarm.cli.run('stack', 'export', 'shop')
   expect((await swarm.deploy(exported.out)).out).toContain('nothing has changed')
 })
+
+describe("a service that mounts a database's volume", () => {
+  const ONCE = 'restart: on-failure, entrypoint: sh -xc "chown -R 1001 /data/db"'
+
+  /** Returns the services that get a node, and the deployment's warnings. */
+  async function deployBeside(image: string, target: string, helper: string) {
+    const mount = `image: ${image}, volumes: ["rows:${target}"]`
+    const { code, err } = await swarm.deploy(`services:
+  a-owner: { ${mount}, ${helper} }
+  b-init: { ${mount}, ${helper.replace('chown -R 1001 /data/db', 'mongosh mongodb://db')} }
+  db: { ${mount}, restart: always, entrypoint: [sh, -ec, "exec mongod --replSet rs"] }
+volumes: { rows: {} }`)
+    expect(code).toBe(0)
+    return { nodeIds: swarm.listNodeIds('a-owner', 'b-init', 'db').filter(Boolean), err }
+  }
+
+  test('runs beside MongoDB if it is a one-shot script', async () => {
+    const { nodeIds, err } = await deployBeside('mongo', '/data/db', ONCE)
+
+    expect([nodeIds.length, new Set(nodeIds).size]).toEqual([3, 1])
+    expect(err).not.toContain('waits while')
+  })
+
+  test.each([
+    ['starts a server', 'mongo', '/data/db', 'restart: "no", entrypoint: sh -c "mongod --repair"'],
+    ["runs the image's entry point", 'mongo', '/data/db', 'restart: "no", command: sh -c true'],
+    ['never ends', 'mongo', '/data/db', ONCE.replace('on-failure', 'always')],
+    ['is beside a database without a lock', 'postgres', '/var/lib/postgresql/data', ONCE],
+  ])('waits for its turn if it %s', async (_, image, target, helper) => {
+    const { nodeIds, err } = await deployBeside(image, target, helper)
+
+    expect(nodeIds).toHaveLength(1)
+    expect(err).toContain('waits while')
+  })
+})

@@ -10,6 +10,7 @@ import { getMostReplicas } from '../autoscaling/replicas.ts'
 import { isGlobal } from '../mode.ts'
 import { getState } from '../task.ts'
 import { DECLARED, findDatabaseByPath, findWriterLimit, listMounters } from './databases.ts'
+import { isHelperPair } from './helper-tasks.ts'
 import { listUserTasks, mounterOf } from './homes.ts'
 import { adviseOnWriters, areOrdered, listWritten, nameOfSlot, shareFiles } from './writers.ts'
 
@@ -33,7 +34,12 @@ export function findSharedWriters(view: View, volume: SwarmVolume): SharedWriter
     const tasks = all.filter((task) => listWritten(task).includes(name))
     for (const a of tasks)
       for (const b of tasks)
-        if (a !== b && !areOrdered(view, a, b) && (limit === DECLARED || shareFiles(name, a, b)))
+        if (
+          a !== b &&
+          !areOrdered(view, a, b) &&
+          !isHelperPair(volume, limit, a, b) &&
+          (limit === DECLARED || shareFiles(name, a, b))
+        )
           return [a, b].map(nameOfSlot).sort().join(' and ')
     return undefined
   }

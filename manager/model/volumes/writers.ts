@@ -24,6 +24,7 @@ import {
   findWriterLimit,
   listMounters,
 } from './databases.ts'
+import { isHelperPair } from './helper-tasks.ts'
 import { findNodeVolume, findVolume, isNodeUp, listUserTasks, mounterOf } from './homes.ts'
 
 /** The tasks that want to write to one volume. */
@@ -148,6 +149,7 @@ function newTest(
   const isRival = (other: Task): boolean =>
     !isOwn(other) &&
     !areOrdered(view, task, other) &&
+    !isHelperPair(volume, limit, task, other) &&
     (limit === DECLARED || (shareFiles(name, task, other) && !ranBeside(view, task, other)))
   const isOneCopy = (other: Task): boolean => {
     const node = view.nodes.get(other.nodeId)
