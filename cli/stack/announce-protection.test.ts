@@ -8,7 +8,14 @@ import type { ProtectionJson } from '../../rules/api/protection.ts'
 import { TestBackend } from '../../test/backend.ts'
 import { service } from '../../test/build.ts'
 import { CliSwarm, runCli, ScriptedDaemon, type Told } from '../../test/cli-world.ts'
-import { IN_PRODUCTION, PLAIN, SAFE, type Shop, shopWorld } from '../../test/survival-world.ts'
+import {
+  host,
+  IN_PRODUCTION,
+  PLAIN,
+  SAFE,
+  type Shop,
+  shopWorld,
+} from '../../test/survival-world.ts'
 
 const FILE = `services:
   web: { image: nginx, ports: ["8080:80"], depends_on: [a-database-with-a-very-long-name] }
@@ -155,4 +162,23 @@ test('a token for one stack sees only its services, and nothing of the backups o
   expect(out).toMatch(/^shop_db +yes, mirror takes over/m)
   expect(out).toContain('which you may not read')
   expect(out).not.toContain('blog')
+})
+
+test.each<[string, Shop]>([
+  [
+    'a volume that lacks its mirror',
+    { volume: { ...PLAIN, settings: SAFE.settings, hindrance: 'no node suits' } },
+  ],
+  [
+    'no other active node',
+    { nodes: [host(1), ...[2, 3].map((at) => host(at, { spec: { availability: 'drain' } }))] },
+  ],
+])('a pinned service with %s is not told to add a host', async (_, shop) => {
+  const spec = { task: { placement: { constraints: ['node.id==h1'] } } }
+  const swarm = await start({ ...shop, spec })
+
+  const { out } = await swarm.run('doctor')
+
+  expect(out).toContain('--constraint-rm node.id==h1 shop_db')
+  expect(out).not.toContain('machine add HOST')
 })

@@ -22,6 +22,8 @@ import { findMirrorObstacle } from '../volumes/targets.ts'
 import { judgeBackups, judgeSwarmBackup } from './backups.ts'
 import {
   ADD_HOST,
+  listPins,
+  toConstraintRemoval,
   BEING_SET_UP,
   type Finding,
   fails,
@@ -108,8 +110,10 @@ function judgeCopies(survey: Survey, volume: SwarmVolume, known: Known): Finding
     const mirror = view.nodes.get(volume.mirror?.nodeId ?? '')
     const isResting = mirror !== undefined && mirror.spec?.availability !== 'active'
     const Message = `the mirror of volume ${name} would not take over, because ${planFailover(view, volume, at)}`
-    const Command = isResting ? `tsswarm node update --availability active ${mirror.id}` : ADD_HOST
-    return { survival, weakness: { Kind: 'volume', Message, Command } }
+    const advice = isResting
+      ? { Message, Command: `tsswarm node update --availability active ${mirror.id}` }
+      : adviseSecondNode(view, volume, Message)
+    return { survival, weakness: { Kind: 'volume', ...advice } }
   }
   survey.spend(nodes.length)
   const obstacle = findMirrorObstacle(view, nodeId)
@@ -142,6 +146,22 @@ function findHindrance(view: View, volume: SwarmVolume): string | undefined {
   return hindrance || (lost && `${nameOfNodeId(view, lost.nodeId)} is down`) || failure?.error
 }
 
+/** Another host is of no use to a volume whose service is pinned to one node. */
+function adviseSecondNode(
+  view: View,
+  { users }: SwarmVolume,
+  Message: string,
+): Omit<Weakness, 'Kind'> {
+  const pinned = users
+    .flatMap(({ serviceId }) => view.services.get(serviceId) ?? [])
+    .find((service) => listPins(service).length > 0)
+  if (pinned === undefined) return { Message, Command: ADD_HOST }
+  return {
+    Message: `${Message}, and a constraint pins ${nameOf(pinned)} to one node`,
+    ...toConstraintRemoval(pinned, listPins(pinned)),
+  }
+}
+
 function advise(
   view: View,
   volume: SwarmVolume,
@@ -152,7 +172,9 @@ function advise(
   const hindrance = findHindrance(view, volume)
   if (wantsMirror(settings)) {
     const Message = `volume ${name} has no complete mirror: ${obstacle ?? hindrance}`
-    return { Message, Command: obstacle || findLinkFailure(volume) ? '' : ADD_HOST }
+    return obstacle || findLinkFailure(volume)
+      ? { Message, Command: '' }
+      : adviseSecondNode(view, volume, Message)
   }
   if (obstacle !== undefined && settings.standbys > 0 && settings.maxLossMs === 0 && !hindrance) {
     const minutes = Math.ceil((3 * getIntervalMs(settings)) / MINUTE_MS) + 2
@@ -167,10 +189,11 @@ function advise(
   if (obstacle !== undefined)
     return { Message: `volume ${name} can have no mirror, because ${obstacle}`, Command: '' }
   if (isProduction(view) && production !== undefined && !production.chosen.includes('mirrors'))
-    return {
-      Message: `volume ${name} has no mirror, because no second node that its tasks may use has room for it`,
-      Command: ADD_HOST,
-    }
+    return adviseSecondNode(
+      view,
+      volume,
+      `volume ${name} has no mirror, because no second node that its tasks may use has room for it`,
+    )
   const usedBytes = usage?.usedBytes ?? 0
   const needsSize = usedBytes > SMALL_BYTES && settings.sizeBytes === 0 && !isProduction(view)
   const size = needsSize ? ` --size ${Math.ceil((2 * usedBytes) / GIB)}g` : ''

@@ -1,6 +1,7 @@
 /** A Finding is one fact about a service. `survival.ts` joins them into a row of the table. */
 import type { Service } from '../../../proto/gen/objects.ts'
 import type { ServiceProtectionJson, WeaknessJson } from '../../../rules/api/protection.ts'
+import { parseConstraint } from '../constraint.ts'
 import { findStackName } from '../stacks.ts'
 
 export type Survival = {
@@ -64,6 +65,23 @@ export function toUpdate(
     Command: ['tsswarm service update', ...flags.map(quote), nameOf(service)].join(' '),
     Compose: findStackName(service) && `services.${keyOf(service)}: ${change}`,
   }
+}
+
+/** Returns the constraints that name one node, which a new host could never meet. */
+export function listPins({ spec }: Service): readonly string[] {
+  return (spec?.task?.placement?.constraints ?? []).filter((text) => {
+    const { key, operator } = parseConstraint(text)
+    return operator === '==' && /^node\.(?:id|hostname)$/i.test(key)
+  })
+}
+
+export function toConstraintRemoval(
+  service: Service,
+  constraints: readonly string[],
+): Pick<Weakness, 'Command' | 'Compose'> {
+  const flags = constraints.flatMap((text) => ['--constraint-rm', text])
+  const change = `remove ${constraints.join(' and ')} from deploy.placement.constraints`
+  return toUpdate(service, flags, change)
 }
 
 export function quote(word: string): string {

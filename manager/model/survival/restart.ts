@@ -13,6 +13,8 @@ import { getState } from '../task.ts'
 import { isNodeUp } from '../volumes/homes.ts'
 import {
   ADD_HOST,
+  listPins,
+  toConstraintRemoval,
   BEING_SET_UP,
   type Finding,
   fails,
@@ -158,20 +160,15 @@ function describePlacement(survey: Survey, service: Service, task: Task): Findin
   const { placement = emptyPlacement, ...spec } = task.spec ?? emptyTaskSpec
   const free = { ...task, spec: { ...spec, placement: { ...placement, constraints: [] } } }
   const node = survey.listEligible(free).find(isOther)
-  if (node !== undefined) {
-    const unmet = placement.constraints.filter(
-      (text) => !matchesConstraints([parseConstraint(text)], node),
-    )
-    const flags = unmet.flatMap((text) => ['--constraint-rm', text])
+  const unmet =
+    node === undefined
+      ? listPins(service)
+      : placement.constraints.filter((text) => !matchesConstraints([parseConstraint(text)], node))
+  if (unmet.length > 0)
     return found('its constraints', {
       Message: `the constraints of ${name} allow no second node`,
-      ...toUpdate(
-        service,
-        flags,
-        `remove ${unmet.join(' and ')} from deploy.placement.constraints`,
-      ),
+      ...toConstraintRemoval(service, unmet),
     })
-  }
   if (survey.readyNodes.some(isOther))
     return found('no other node suits it', {
       Message: `no other node has free disk space and the platform, volume plugins and network drivers that ${name} needs`,
