@@ -64,3 +64,22 @@ test('a removal never leaves the node that the user has named', async () => {
     err: expect.stringContaining('--node h2'),
   })
 })
+
+test.each([
+  ['exited', { 'com.docker.swarm.service.name': 'db' }, true],
+  ['running', { 'com.docker.swarm.service.name': 'db' }, false],
+  ['exited', {}, false],
+])('a removal says how to get rid of ended tasks (%s, %j)', async (State, Labels, isAdvised) => {
+  const message = 'remove trial: volume is in use - [t1]'
+  const daemon = await ScriptedDaemon.start(({ call }) =>
+    call.startsWith('DELETE')
+      ? { status: 409, body: { message } }
+      : { body: [{ Id: 't1', State, Labels }] },
+  )
+  onTestFinished(() => daemon.close())
+
+  const { code, err } = await runCli(daemon.host, ['volume', 'rm', 'trial'])
+
+  expect([code, err.includes(message)]).toEqual([1, true])
+  expect(err.includes("'tsswarm service rm db'")).toBe(isAdvised)
+})

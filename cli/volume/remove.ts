@@ -3,8 +3,11 @@
  * volume, it is removed there. The user must answer a question first, because a script that tidies
  * each host must not delete another host's data.
  */
+import { SERVICE_NAME_LABEL } from '../../lib/docker/labels.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
+import { listAt, textAt } from '../../lib/json/json.ts'
 import type { PlaceJson } from '../../rules/api/volume-status.ts'
+import type { Client } from '../client.ts'
 import { forEachArgument, type Invocation } from '../command.ts'
 import { confirmIfInteractive, listPresent } from '../confirm.ts'
 import { describeWhereabouts, findWhereabouts, type Whereabouts } from './elsewhere.ts'
@@ -38,6 +41,7 @@ export async function removeVolumes({ args, flags, world, client }: Invocation):
     await asked
       .delete(`/volumes/${encodeURIComponent(name)}`, isForced ? { force: '1' } : {})
       .catch(async (error: unknown) => {
+        if (isCode(error, 'already-exists')) throw await withNextStep(asked, name, error)
         const isMissing = place === undefined && isCode(error, 'not-found')
         const found = isMissing ? await findWhereabouts(client, name) : undefined
         throw found ? new SwarmError('not-found', describeWhereabouts(found, 'rm')) : error
@@ -46,4 +50,17 @@ export async function removeVolumes({ args, flags, world, client }: Invocation):
     if (spared !== undefined) world.warn(`WARNING: ${describeWhereabouts(spared, 'rm')}`)
     world.print(flags.has('json') ? JSON.stringify({ Name: name }) : name)
   })
+}
+
+/** The daemon names only the IDs of containers, as Docker does, even if their tasks have ended. */
+async function withNextStep(client: Client, name: string, error: SwarmError): Promise<SwarmError> {
+  const query = { all: '1', filters: JSON.stringify({ volume: [name] }) }
+  const users = listAt(await client.get('/containers/json', query).catch(() => undefined)).filter(
+    (each) => error.message.includes(textAt(each, 'Id')),
+  )
+  const services = new Set(users.map((each) => textAt(each, 'Labels', SERVICE_NAME_LABEL)))
+  const haveEnded = users.every((each) => ['exited', 'dead'].includes(textAt(each, 'State')))
+  if (users.length === 0 || !haveEnded || services.has('')) return error
+  const advice = `these tasks have ended, but the task history keeps their containers: run 'tsswarm service rm ${[...services].join(' ')}' unless that is done, and try again in a few seconds. A service that no longer mounts the volume can stay if you shorten the history for a moment, with 'tsswarm swarm update --task-history-limit 0'`
+  return new SwarmError(error.code, `${error.message}: ${advice}`, { facts: error.facts })
 }
