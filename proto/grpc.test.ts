@@ -294,7 +294,7 @@ describe('errors', () => {
     ['half a surrogate pair', 'bad \ud800 text', 'bad \ufffd text'],
     ['nothing', '', ''],
     ['a line break', 'a\r\nb', 'a\r\nb'],
-    ['too much', 'ä'.repeat(100_000), 'ä'.repeat(2_048)],
+    ['too much', '€'.repeat(100_000), '€'.repeat(6_144)],
   ])('a message with %s arrives', async (_, message, expected) => {
     const { client } = await serve({
       ask: async () => {
