@@ -3,6 +3,7 @@
  * order from standard input, and is an ordinary client of the API. As a process of its own, it can
  * neither block the daemon nor use up its memory.
  */
+import { RefusalList } from '../../lib/compose/faults/refusal-list.ts'
 import { isCode, messageOf } from '../../lib/errors.ts'
 import {
   type CommitOrder,
@@ -33,7 +34,7 @@ try {
   } else {
     const message = messageOf(error).replaceAll(`${order.root}/`, '')
     // The managers store only the start of a cause, so the log gets the whole list of faults.
-    if (message.includes('\n')) process.stdout.write(`${message}\n`)
+    if (error instanceof RefusalList) process.stdout.write(`${message}\n`)
     process.stderr.write(message)
     process.exitCode = isCode(error, 'unavailable') ? EXIT_UNAVAILABLE : EXIT_REFUSED
   }

@@ -112,12 +112,17 @@ test('a long list ends with the number of the other faults', async () => {
   expect([lines.length, lines.at(-1)]).toEqual([51, 'and 30 more'])
 })
 
-test('two services with one port or one route are one fault each', async () => {
+test('a port or a route that is taken is one fault of each later service', async () => {
   const file = `services:
   a: &a { image: a, ports: ["90:1"], x-tsswarm: { routes: ["a.example.com:80"] } }
-  b: *a`
+  b: *a
+  c: { image: c, ports: ["90:1"] }`
 
-  expectFaults(await listFaults('deploy', file), [/port '90'/, /route a.example.com/])
+  expectFaults(await listFaults('deploy', file), [
+    /\.b: port '90'/,
+    /\.c: port '90'/,
+    /route a.example.com/,
+  ])
 })
 
 const MIXED = `services:

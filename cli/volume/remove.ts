@@ -55,9 +55,7 @@ export async function removeVolumes({ args, flags, world, client }: Invocation):
 /** The daemon names only the IDs of containers, as Docker does, even if their tasks have ended. */
 async function withNextStep(client: Client, name: string, error: SwarmError): Promise<SwarmError> {
   const query = { all: '1', filters: JSON.stringify({ volume: [name] }) }
-  const users = listAt(await client.get('/containers/json', query).catch(() => undefined)).filter(
-    (each) => error.message.includes(textAt(each, 'Id')),
-  )
+  const users = listAt(await client.get('/containers/json', query).catch(() => undefined))
   const services = new Set(users.map((each) => textAt(each, 'Labels', SERVICE_NAME_LABEL)))
   const haveEnded = users.every((each) => ['exited', 'dead'].includes(textAt(each, 'State')))
   if (users.length === 0 || !haveEnded || services.has('')) return error

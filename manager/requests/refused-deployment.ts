@@ -12,7 +12,12 @@ import {
 import { messageOf, refusal, SwarmError } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
 import { emptyService, type Service } from '../../proto/gen/objects.ts'
-import type { FileReference, NetworkAttachment, ServiceSpec } from '../../proto/gen/specs.ts'
+import {
+  encodeServiceSpec,
+  type FileReference,
+  type NetworkAttachment,
+  type ServiceSpec,
+} from '../../proto/gen/specs.ts'
 import type { FileKind } from '../../rules/file-target.ts'
 import { HOST_NETWORK, listTakenPorts } from '../model/networks.ts'
 import { listVersions } from '../model/references.ts'
@@ -20,7 +25,7 @@ import { type Change, changedId } from '../store/change.ts'
 import type { HandlerContext } from '../store/handler.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
-import { checkServiceSpec } from './validate.ts'
+import { checkServiceSpec, SERVICE_SPEC_BYTES_MAX } from './validate.ts'
 import { refuseTakenPort, resolveAttachment } from './validate-networks.ts'
 import { withoutUnmounted } from './validate-volumes.ts'
 
@@ -105,14 +110,19 @@ export class DeploymentFaults {
     view: View,
     { known, spec, error }: RefusedService,
     context: HandlerContext,
-  ): Change {
+  ): readonly Change[] {
     const id = known?.id ?? newId(context.random)
+    const subject = `service ${spec.annotations?.name}`
+    this.refusals.add(error, subject)
+    // Only the limit of its size bounds the work that a spec causes in the later checks.
+    if (encodeServiceSpec(spec).length > SERVICE_SPEC_BYTES_MAX) return []
     const own = new Refusals()
     own.attempt(() =>
       checkServiceSpec(known?.spec ? withoutUnmounted(known.spec, spec) : spec, runOrRefuse),
     )
+    const ports = new Set(spec.endpoint?.ports)
     for (const taken of listTakenPorts(view, spec.endpoint, id)) {
-      own.add(refuseTakenPort(taken))
+      if (ports.delete(taken.port)) own.add(refuseTakenPort(taken))
       this.#refusedIds.add(id)
     }
     const resolve = (each: NetworkAttachment): NetworkAttachment | undefined =>
@@ -121,10 +131,11 @@ export class DeploymentFaults {
     const found = own.toError()
     const all = found === undefined ? [] : listRefusals(found)
     if (!all.some(({ message }) => message === error.message)) this.#uncheckedIds.add(id)
-    for (const each of [error, ...all]) this.refusals.add(each, `service ${spec.annotations?.name}`)
-    const standIn = { ...spec, task: spec.task && { ...spec.task, networks } }
+    for (const each of all) this.refusals.add(each, subject)
+    const endpoint = spec.endpoint && { ...spec.endpoint, ports: [...ports] }
+    const standIn = { ...spec, endpoint, task: spec.task && { ...spec.task, networks } }
     const object = { ...(known ?? emptyService), id, spec: standIn }
-    return { kind: known === undefined ? 'create' : 'update', table: 'services', object }
+    return [{ kind: known === undefined ? 'create' : 'update', table: 'services', object }]
   }
 
   /** Throws if anything was refused. `changes` are those of the whole deployment. */

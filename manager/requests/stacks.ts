@@ -570,7 +570,7 @@ function deployServices(
       return [outcome]
     } catch (error) {
       if (!(error instanceof SwarmError)) throw error
-      apply([faults.refuseService(checked.view, { known, spec, error }, context)])
+      apply(faults.refuseService(checked.view, { known, spec, error }, context))
       return []
     }
   }
