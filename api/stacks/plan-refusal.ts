@@ -2,7 +2,7 @@
 
 import { SwarmError } from '../../lib/errors.ts'
 import { ADMIN } from '../../manager/model/access/access.ts'
-import { RefusedDeployment } from '../../manager/requests/refused-deployment.ts'
+import { RefusedDeployment } from '../../manager/requests/faults/refused-deployment.ts'
 import { listAuthors } from '../../manager/requests/stack-settings/authors.ts'
 import type { StackDeploy } from '../../proto/gen/control.ts'
 import type { PlanJson } from '../../rules/api/stacks.ts'

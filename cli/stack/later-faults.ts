@@ -10,7 +10,7 @@ import { compact, type Json, listAt, objectAt, setAt, textAt } from '../../lib/j
 import { locateError, type Origin } from '../../lib/stack/locate-error.ts'
 import { listBuilds } from '../../lib/stack/map-build.ts'
 import type { StackContext } from '../../lib/stack/mapping.ts'
-import { findValidRest, isOpenList } from '../../lib/stack/valid-rest.ts'
+import { findValidRest, isOpenList } from '../../lib/stack/faults/valid-rest.ts'
 import type { DeploymentBody } from '../../rules/api/stacks.ts'
 import type { Invocation } from '../command.ts'
 import { DaemonRefusal } from '../daemon-refusal.ts'

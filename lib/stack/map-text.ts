@@ -18,7 +18,7 @@ import { mapFollowing } from './map-following.ts'
 import { listLogins, type StackLogin } from './map-logins.ts'
 import { mapProject, newRestCheck, type StackObjects } from './map-project.ts'
 import { formatNotes, type Notes, note } from './mapping.ts'
-import { findValidRest, isOpenList } from './valid-rest.ts'
+import { findValidRest, isOpenList } from './faults/valid-rest.ts'
 
 export type MappedText = {
   /**

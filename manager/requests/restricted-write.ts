@@ -52,7 +52,7 @@ import type { View } from '../store/view.ts'
 import { checkMentions, checkName, type ScopedKind, type Write } from './claimed-names.ts'
 import { listChanged } from './dependencies.ts'
 import { withoutHiddenNames } from './hidden-services.ts'
-import { RefusedDeployment } from './refused-deployment.ts'
+import { RefusedDeployment } from './faults/refused-deployment.ts'
 import { listCopies } from './registry-auth.ts'
 import {
   checkDeclared,

@@ -55,7 +55,7 @@ import { checkNoCycle, forgetRemoved, listChanged, restartDependents } from './d
 import { ConflictError } from './hidden-services.ts'
 import { withScaleOf } from './merge-spec.ts'
 import { handleNetworkCreate } from './networks.ts'
-import { DeploymentFaults } from './refused-deployment.ts'
+import { DeploymentFaults } from './faults/refused-deployment.ts'
 import { putVersion } from './secrets.ts'
 import { changeSpec, createService, referToVersions } from './services.ts'
 import {

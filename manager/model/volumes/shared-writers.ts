@@ -10,7 +10,7 @@ import { getMostReplicas } from '../autoscaling/replicas.ts'
 import { isGlobal } from '../mode.ts'
 import { getState } from '../task.ts'
 import { DECLARED, findDatabaseByPath, findWriterLimit, listMounters } from './databases.ts'
-import { isHelperPair } from './helper-tasks.ts'
+import { isHelperPair } from '../succession/helper-tasks.ts'
 import { listUserTasks, mounterOf } from './homes.ts'
 import { adviseOnWriters, areOrdered, listWritten, nameOfSlot, shareFiles } from './writers.ts'
 

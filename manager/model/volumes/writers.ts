@@ -24,7 +24,7 @@ import {
   findWriterLimit,
   listMounters,
 } from './databases.ts'
-import { isHelperPair } from './helper-tasks.ts'
+import { isHelperPair } from '../succession/helper-tasks.ts'
 import { findNodeVolume, findVolume, isNodeUp, listUserTasks, mounterOf } from './homes.ts'
 
 /** The tasks that want to write to one volume. */

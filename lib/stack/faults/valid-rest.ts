@@ -3,15 +3,15 @@
  * refusals too. The rest is only ever planned. It lacks whatever could be refused only because
  * another part is missing.
  */
-import { isNeededKey, type RestOptions } from '../compose/faults/all-faults.ts'
-import { LISTED_MAX, listRefusals } from '../compose/faults/refusal-list.ts'
-import type { Path } from '../compose/node.ts'
-import type { Project } from '../compose/project.ts'
-import { CONTAINER, NETWORKS } from '../docker/spec-paths.ts'
-import { SwarmError } from '../errors.ts'
-import { type Json, listAt, textAt } from '../json/json.ts'
-import { mapProject, type StackObjects } from './map-project.ts'
-import { applyAll, findServiceKey, type StackContext, unlessEmpty } from './mapping.ts'
+import { isNeededKey, type RestOptions } from '../../compose/faults/all-faults.ts'
+import { LISTED_MAX, listRefusals } from '../../compose/faults/refusal-list.ts'
+import type { Path } from '../../compose/node.ts'
+import type { Project } from '../../compose/project.ts'
+import { CONTAINER, NETWORKS } from '../../docker/spec-paths.ts'
+import { SwarmError } from '../../errors.ts'
+import { type Json, listAt, textAt } from '../../json/json.ts'
+import { mapProject, type StackObjects } from '../map-project.ts'
+import { applyAll, findServiceKey, type StackContext, unlessEmpty } from '../mapping.ts'
 
 export type ValidRest = { readonly project: Project; readonly objects: StackObjects }
 

@@ -1,7 +1,7 @@
 /**
  * Recognises the one-shot scripts that projects run beside MongoDB, for example to fix the owner of
  * its files or to initiate its replica set. They wait for the server or it waits for them, so the
- * rule of one writer (`writers.ts`) would block both.
+ * rule of one writer (`volumes/writers.ts`) would block both.
  *
  * A spec cannot prove what a script does. The exception is safe because MongoDB locks its files in
  * the kernel, so that a second server on the same host refuses to start. PostgreSQL and Redis have

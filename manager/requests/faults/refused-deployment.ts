@@ -8,26 +8,26 @@ import {
   RefusalList,
   Refusals,
   runOrRefuse,
-} from '../../lib/compose/faults/refusal-list.ts'
-import { messageOf, refusal, SwarmError } from '../../lib/errors.ts'
-import { newId } from '../../lib/id.ts'
-import { emptyService, type Service } from '../../proto/gen/objects.ts'
+} from '../../../lib/compose/faults/refusal-list.ts'
+import { messageOf, refusal, SwarmError } from '../../../lib/errors.ts'
+import { newId } from '../../../lib/id.ts'
+import { emptyService, type Service } from '../../../proto/gen/objects.ts'
 import {
   encodeServiceSpec,
   type FileReference,
   type NetworkAttachment,
   type ServiceSpec,
-} from '../../proto/gen/specs.ts'
-import type { FileKind } from '../../rules/file-target.ts'
-import { HOST_NETWORK, listTakenPorts } from '../model/networks.ts'
-import { listVersions } from '../model/references.ts'
-import { type Change, changedId } from '../store/change.ts'
-import type { HandlerContext } from '../store/handler.ts'
-import { nameKey } from '../store/schema.ts'
-import type { View } from '../store/view.ts'
-import { checkServiceSpec, SERVICE_SPEC_BYTES_MAX } from './validate.ts'
-import { refuseTakenPort, resolveAttachment } from './validate-networks.ts'
-import { withoutUnmounted } from './validate-volumes.ts'
+} from '../../../proto/gen/specs.ts'
+import type { FileKind } from '../../../rules/file-target.ts'
+import { HOST_NETWORK, listTakenPorts } from '../../model/networks.ts'
+import { listVersions } from '../../model/references.ts'
+import { type Change, changedId } from '../../store/change.ts'
+import type { HandlerContext } from '../../store/handler.ts'
+import { nameKey } from '../../store/schema.ts'
+import type { View } from '../../store/view.ts'
+import { checkServiceSpec, SERVICE_SPEC_BYTES_MAX } from '../validate.ts'
+import { refuseTakenPort, resolveAttachment } from '../validate-networks.ts'
+import { withoutUnmounted } from '../validate-volumes.ts'
 
 /** Also has the changes of the refused deployment, so that the caller's rights can be checked. */
 export class RefusedDeployment extends RefusalList {
