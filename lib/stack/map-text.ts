@@ -13,12 +13,12 @@ import { findSubject } from '../docker/refusals.ts'
 import { SwarmError } from '../errors.ts'
 import { objectAt } from '../json/json.ts'
 import { checkStackCounts } from './counts.ts'
+import { findValidRest, isOpenList } from './faults/valid-rest.ts'
 import { locateError } from './locate-error.ts'
 import { mapFollowing } from './map-following.ts'
 import { listLogins, type StackLogin } from './map-logins.ts'
 import { mapProject, newRestCheck, type StackObjects } from './map-project.ts'
 import { formatNotes, type Notes, note } from './mapping.ts'
-import { findValidRest, isOpenList } from './faults/valid-rest.ts'
 
 export type MappedText = {
   /**

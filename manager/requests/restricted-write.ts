@@ -51,8 +51,8 @@ import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { checkMentions, checkName, type ScopedKind, type Write } from './claimed-names.ts'
 import { listChanged } from './dependencies.ts'
-import { withoutHiddenNames } from './hidden-services.ts'
 import { RefusedDeployment } from './faults/refused-deployment.ts'
+import { withoutHiddenNames } from './hidden-services.ts'
 import { listCopies } from './registry-auth.ts'
 import {
   checkDeclared,

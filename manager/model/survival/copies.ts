@@ -22,13 +22,13 @@ import { findMirrorObstacle } from '../volumes/targets.ts'
 import { judgeBackups, judgeSwarmBackup } from './backups.ts'
 import {
   ADD_HOST,
-  listPins,
-  toConstraintRemoval,
   BEING_SET_UP,
   type Finding,
   fails,
   isUnsure,
+  listPins,
   nameOf,
+  toConstraintRemoval,
   type Weakness,
 } from './finding.ts'
 import type { Survey } from './survey.ts'

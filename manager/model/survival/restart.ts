@@ -13,13 +13,13 @@ import { getState } from '../task.ts'
 import { isNodeUp } from '../volumes/homes.ts'
 import {
   ADD_HOST,
-  listPins,
-  toConstraintRemoval,
   BEING_SET_UP,
   type Finding,
   fails,
   isUnsure,
+  listPins,
   nameOf,
+  toConstraintRemoval,
   toUpdate,
   type Weakness,
 } from './finding.ts'

@@ -16,6 +16,7 @@ import { nameKey, slotKey } from '../../store/schema.ts'
 import type { View } from '../../store/view.ts'
 import { isHolding } from '../reservations.ts'
 import { isHeldBack } from '../start-order.ts'
+import { isHelperPair } from '../succession/helper-tasks.ts'
 import { isDead, isJobTask } from '../task.ts'
 import {
   DECLARED,
@@ -24,7 +25,6 @@ import {
   findWriterLimit,
   listMounters,
 } from './databases.ts'
-import { isHelperPair } from '../succession/helper-tasks.ts'
 import { findNodeVolume, findVolume, isNodeUp, listUserTasks, mounterOf } from './homes.ts'
 
 /** The tasks that want to write to one volume. */
