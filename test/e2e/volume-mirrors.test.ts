@@ -77,6 +77,14 @@ test('a promoted mirror has each synced write, and the old home acknowledges no 
   await expect.poll(() => a.users, SLOW).toEqual([])
 })
 
+test("the home's key opens no second connection once the link is made", async () => {
+  const { a, b } = await newPair()
+  const readKey = ({ directory }: VolumeNode): string =>
+    sh(directory, 'cat ../run/blocks/*/*.tls/keys.psk')
+
+  expect(readKey(b)).not.toBe(readKey(a))
+})
+
 test('writes wait for a dead mirror until the link ends, and the mirror gets only the changes', async () => {
   const { a, b, faults } = await newPair()
   const written = vi.fn()

@@ -21,6 +21,8 @@ import type { Monitor } from './monitor.ts'
 import { fileNode, nbdExport, StorageDaemon, TOP, withTop } from './storage-daemon.ts'
 
 const KEY_BYTES = 32
+/** QEMU also counts connections without a key. `spendKey` leaves only one with a key. */
+const CONNECTIONS_MAX = 1_000
 /** The overlay has this much room in advance, because a failed write would reach the database. */
 const OVERLAY_BYTES = 64 * MIB
 
@@ -59,6 +61,14 @@ export async function listen(
   return { port, key }
 }
 
+/**
+ * Lets no further connection in, once the home has its own. With a second one, a late write of the
+ * first could overtake a newer one. The server reads its key again for each handshake.
+ */
+export async function spendKey(file: BlockFile): Promise<void> {
+  await serverOf(file).storeKey(randomBytes(KEY_BYTES), 'server')
+}
+
 /** Moves the overlay into the file, which takes all later writes itself. */
 export async function mergeOverlay(file: BlockFile, signal: AbortSignal): Promise<void> {
   using monitor = await serverOf(file).connect()
@@ -91,8 +101,11 @@ async function bind(monitor: Monitor, host: string): Promise<number> {
   for (let port: number = first; port <= last; port++)
     try {
       const addr = { type: 'inet', data: { host, port: String(port) } }
-      // With a second connection, a late write of the first could overtake a newer one.
-      await monitor.call('nbd-server-start', { addr, 'tls-creds': 'tls', 'max-connections': 1 })
+      await monitor.call('nbd-server-start', {
+        addr,
+        'tls-creds': 'tls',
+        'max-connections': CONNECTIONS_MAX,
+      })
       return port
     } catch (error) {
       if (!messageOf(error).includes('in use')) throw error

@@ -15,7 +15,7 @@ import type { VolumeExchange } from '../../runtime/volume-sharing.ts'
 import type { BlockFile } from '../blocks/block-file.ts'
 import { receiveChanges } from '../blocks/catch-up.ts'
 import { knock } from '../blocks/knock.ts'
-import { listen, mergeOverlay, serverOf, stopServer } from '../blocks/mirror-server.ts'
+import { listen, mergeOverlay, serverOf, spendKey, stopServer } from '../blocks/mirror-server.ts'
 import { syncFolders, watchRoom } from '../commands.ts'
 import type { VolumeRecord } from '../volume-record.ts'
 import { findShownRecord, newBlankRecord, writeRecord } from '../volume-record.ts'
@@ -77,6 +77,7 @@ export class MirrorCopies {
           access: await listen(host, file, order.source?.addr.startsWith('[') ? '::' : '0.0.0.0'),
         })
         await download.next()
+        await spendKey(file)
         await this.#giveUp(base, folder)
         const bytes = await receiveChanges(
           file.path,
