@@ -8,12 +8,13 @@
 
 import type { NetworkTable } from '../engine/network/swarm/network-table.ts'
 import { changeRouteTable, type RouteTable } from '../engine/network/swarm/route-table.ts'
-import { changeTable } from '../engine/network/swarm/table-changes.ts'
+import { changeMap, changeTable } from '../engine/network/swarm/table-changes.ts'
 import type { DesiredNetworks } from '../engine/runtime/runtime.ts'
 import { ZERO_MARK } from '../proto/assignment-mark.ts'
-import type { AssignmentMark, Assignments } from '../proto/gen/dispatcher.ts'
+import type { AssignmentMark, Assignments, ShieldedHost } from '../proto/gen/dispatcher.ts'
 import type { Network, Task } from '../proto/gen/objects.ts'
 import { type LinkOptions, parseStoredLinkOptions } from '../rules/link-options.ts'
+import { REACHABLE, type Reachable } from '../rules/swarm-ports.ts'
 
 /**
  * A request to configure the node's networks in the kernel. `told` is the desired state, as told by
@@ -25,6 +26,7 @@ export class Networks {
   readonly #nodeId: string
   #tables: ReadonlyMap<string, NetworkTable> = new Map()
   #routes: RouteTable | undefined
+  #shielded: ReadonlyMap<string, ShieldedHost> | undefined
   /**
    * The sequence number of the last manager message that changed a network. Undefined once the
    * change is handed to the runtime.
@@ -36,9 +38,18 @@ export class Networks {
   }
 
   /** Applies the changes of networks and routes that the managers sent along with the node's tasks. */
-  accept({ full, networks, removedNetworkIds, router, mark = ZERO_MARK }: Assignments): void {
-    if (!full && router === undefined && networks.length + removedNetworkIds.length === 0) return
-    if (full) this.#routes = undefined
+  accept(message: Assignments): void {
+    const { full, networks, removedNetworkIds, router, shield, mark = ZERO_MARK } = message
+    const isChanged =
+      (router ?? shield) !== undefined ||
+      networks.length + removedNetworkIds.length > 0 ||
+      message.updates.some(({ spec }) => spec?.container?.reach.length)
+    if (!full && !isChanged) return
+    if (full) [this.#routes, this.#shielded] = [undefined, undefined]
+    if (shield !== undefined)
+      this.#shielded = shield.isOn
+        ? changeMap(this.#shielded, shield.hosts, shield.removedIds)
+        : undefined
     if (router !== undefined) this.#routes = changeRouteTable(this.#routes, router)
     const tables = new Map(full ? [] : this.#tables)
     for (const id of removedNetworkIds) tables.delete(id)
@@ -57,13 +68,14 @@ export class Networks {
   leave(): void {
     this.#tables = new Map()
     this.#routes = undefined
+    this.#shielded = undefined
     this.#pendingMark = ZERO_MARK
   }
 
   /**
    * Returns the desired configuration of this node's networks, or undefined if the managers have
    * sent no network change since the last call. They send such a change with every new task on a
-   * network. `tasks` supplies each task's DNS servers and interface options.
+   * network. `tasks` supplies each task's DNS servers, interface options and reach.
    */
   take(tasks: () => Iterable<Task>): NetworkUpdate | undefined {
     const mark = this.#pendingMark
@@ -71,7 +83,10 @@ export class Networks {
     this.#pendingMark = undefined
     const nameServers = new Map<string, readonly string[]>()
     const linkOptions = new Map<string, ReadonlyMap<string, LinkOptions>>()
+    const granted: Record<Reachable, string[]> = { 'swarm-ports': [], 'cloud-metadata': [] }
     for (const { id, networks, spec } of tasks()) {
+      for (const name of REACHABLE)
+        if (spec?.container?.reach.includes(name)) granted[name].push(id)
       const own = spec?.container?.dns?.nameservers ?? []
       if (networks.length > 0 && own.length > 0) nameServers.set(id, own)
       const wanted = spec?.networks.filter(({ driverOptions }) => driverOptions.size > 0) ?? []
@@ -83,7 +98,15 @@ export class Networks {
     }
     const tables = [...this.#tables.values()]
     return {
-      told: { tables, routes: this.#routes, nodeId: this.#nodeId, nameServers, linkOptions },
+      told: {
+        tables,
+        routes: this.#routes,
+        nodeId: this.#nodeId,
+        nameServers,
+        linkOptions,
+        shielded: this.#shielded,
+        granted,
+      },
       mark,
     }
   }

@@ -157,6 +157,7 @@ async function refuseStandalone(): Promise<never> {
 const noStandalone: StandaloneContainers = {
   listWarnings: () => [],
   bridge: { subnet: '', gateway: '' },
+  hasSafeguards: false,
   list: () => [],
   create: refuseStandalone,
   start: refuseStandalone,

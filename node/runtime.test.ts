@@ -10,7 +10,7 @@ import { silentLog } from '../lib/log.ts'
 import { versionService } from '../proto/gen/containerd/version.ts'
 import { emptyResources } from '../proto/gen/types.ts'
 import { addService, newServer } from '../proto/grpc.ts'
-import { awaitContainerd, offered, refusedPorts } from './runtime.ts'
+import { awaitContainerd, describeListeners, offered, refusedPorts } from './runtime.ts'
 
 const machine = { ...emptyResources, nanoCpus: 2e9, memoryBytes: 4_096 }
 
@@ -55,4 +55,14 @@ test('the daemon waits for an external containerd that starts late, and says so'
 
   await ready
   expect(warn.mock.calls[0]?.[0]).toMatchObject({ socket })
+})
+
+test.each([
+  ['0.0.0.0:9323', [2378, 12377, 17946, 9323]],
+  ['127.0.0.1:9323', [2378, 12377, 17946]],
+  [undefined, [2378, 12377, 17946]],
+])('a node with metrics at %s reports the ports %j', (metrics, ports) => {
+  const config = { listen: '0.0.0.0:12377', raftListen: '0.0.0.0:17946', metrics }
+
+  expect(describeListeners(config, 2378, {}).ports).toEqual(ports)
 })

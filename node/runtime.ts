@@ -5,7 +5,7 @@
  */
 
 import type { Socket } from 'node:net'
-import { availableParallelism, hostname, totalmem } from 'node:os'
+import { availableParallelism, hostname, networkInterfaces, totalmem } from 'node:os'
 import type { LocalNetworks } from '../api/backend.ts'
 import { untilContainerdAnswers } from '../engine/containerd/client.ts'
 import { openContainerd } from '../engine/containers/containerd.ts'
@@ -17,10 +17,10 @@ import type { StoredSwarmBackups } from '../engine/volumes/backup/backups.ts'
 import { ResticBackups } from '../engine/volumes/backup/restic-backups.ts'
 import { SwarmError } from '../lib/errors.ts'
 import type { Log } from '../lib/log.ts'
-import { emptyNodeDescription, type NodeDescription } from '../proto/gen/objects.ts'
+import { emptyNodeDescription, type Listeners, type NodeDescription } from '../proto/gen/objects.ts'
 import type { Resources } from '../proto/gen/types.ts'
 import { isStandaloneId } from '../rules/standalone-id.ts'
-import { CONTROL_PORT, DATA_PATH_PORT, RAFT_PORT } from '../rules/swarm-ports.ts'
+import { CONTROL_PORT, DATA_PATH_PORT, LISTENERS_MAX, RAFT_PORT } from '../rules/swarm-ports.ts'
 import { readReportedVersion } from './held-version.ts'
 import { openKeeperHost } from './host/host.ts'
 import { startRepairLoop } from './host/repair-loop.ts'
@@ -186,7 +186,32 @@ export async function describeNode(
     volumeSupport: described.volumeSupport,
     router: described.router,
     outdated: described.outdated ?? [],
+    listeners: describeListeners(config, port, networkInterfaces()),
     version: readReportedVersion(),
+  }
+}
+
+/** Returns where a container could reach this daemon. The API is left out, because it has tokens. */
+export function describeListeners(
+  { listen, raftListen, metrics }: Pick<Config, 'listen' | 'raftListen' | 'metrics'>,
+  advertisedPort: number,
+  interfaces: ReturnType<typeof networkInterfaces>,
+): Listeners {
+  const addresses = Object.values(interfaces)
+    .flatMap((each) => each ?? [])
+    .filter(({ family, internal }) => family === 'IPv4' && !internal)
+    .map(({ address }) => address)
+  const ports = [
+    advertisedPort,
+    parseAddress(listen, CONTROL_PORT).port,
+    parseAddress(raftListen, RAFT_PORT).port,
+    ...(metrics === undefined || /^(?:127\.|localhost:|\[::1\])/.test(metrics)
+      ? []
+      : [parseAddress(metrics, 0).port]),
+  ]
+  return {
+    addresses: [...new Set(addresses)].slice(0, LISTENERS_MAX.addresses),
+    ports: [...new Set(ports)],
   }
 }
 

@@ -17,5 +17,6 @@ export const LONG_FILES: readonly string[] = [
   'succession',
   'failed-deployments',
   'first-deployment',
+  'shield',
   ...['machine', 'contexts', 'run-options', 'package'],
 ].map((name) => `test/e2e/${name}.test.ts`)

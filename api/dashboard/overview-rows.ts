@@ -123,6 +123,7 @@ export function serviceToRow(
     Autoscaling: autoscalingToJson(service),
     Tag: toTagRow(service),
     Schedule: scheduleToRow(service),
+    Reach: spec?.task?.container?.reach ?? [],
     PreviousImage: previousSpec?.task?.container?.image ?? '',
     Ports: listPorts(service).map((port) => ({
       Published: port.publishedPort,

@@ -473,6 +473,7 @@ function jsonSpec(): fc.Arbitrary<unknown> {
         { minLength: 1, maxLength: 2 },
       ),
       ShmSize: number,
+      Reach: words,
       StorageOpt: fc.record({ size: number.map(String) }),
       PidMode: fc.constant('host'),
       IpcMode: fc.constant('host'),

@@ -293,6 +293,7 @@ const container: Shape<ContainerSpec> = object(emptyContainerSpec, {
     OWN,
     ofContainer.some('ipcHost', either('private', 'host', ['none', 'shareable'])),
   ),
+  Reach: since(OWN, ofContainer.some('reach', list(text))),
   StorageOpt: since(
     OWN,
     group({ size: ofContainer.some('rootSizeBytes', size) }, { isOptions: true }),

@@ -62,6 +62,9 @@ function describeSwarm(view: View, later: View, isScheduled: boolean): Lines {
         : 'a service without a volume or a host port starts its new task before it stops the old one',
       hasSafeguards(later) &&
         'a failed deployment is rolled back, and a swapped volume needs a confirmation',
+      hasSafeguards(later) &&
+        !hasSafeguards(view) &&
+        "containers no longer reach the swarm's own ports or the cloud's metadata address, unless their service has --reach",
       !cluster?.spec?.waitsForVolumes && 'a task waits for its volume if the home is down',
     ],
     warnings: [

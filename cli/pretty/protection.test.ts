@@ -5,7 +5,11 @@ import { judgeServices } from '../../manager/model/survival/survival.ts'
 import type { View } from '../../manager/store/view.ts'
 import { emptyBackupSchedule } from '../../proto/gen/backup-schedule.ts'
 import { emptyVolumeSupport } from '../../proto/gen/objects.ts'
-import { emptyProductionUpdate, emptyVolumeProduction } from '../../proto/gen/production.ts'
+import {
+  emptyProduction,
+  emptyProductionUpdate,
+  emptyVolumeProduction,
+} from '../../proto/gen/production.ts'
 import { emptyJobSchedule } from '../../proto/gen/schedules.ts'
 import {
   emptyNetworkAttachment,
@@ -578,4 +582,16 @@ test.each([
 
   expect([Services.length + Omitted, Omitted > 0]).toEqual([10_000, isCut])
   expect(Services.every(({ Survives }) => Survives === 'yes')).toBe(true)
+})
+
+test('with safeguards, the notes name what a service may reach, and a node that closes nothing', () => {
+  const spec = { task: { container: { reach: ['cloud-metadata'] } } }
+  const listNotes = (statedVersion: number): string => {
+    const production = { ...emptyProduction, isOn: true, statedVersion }
+    const nodes = [host(1, { description: { version: 5 } }), host(2), host(3)]
+    return judgeShop({ spec, nodes, cluster: { production } }).Notes.join('\n')
+  }
+
+  expect(listNotes(6)).toMatch(/may reach cloud-metadata\.\n.*until that node is upgraded/)
+  expect(listNotes(5)).not.toMatch(/may reach|is upgraded/)
 })

@@ -180,6 +180,7 @@ function containerLines(container: Json): readonly Line[] {
     ['Stop Signal', textAt(container, 'StopSignal')],
     ['Stop Grace Period', durationAt(container, 'StopGracePeriod')],
     ['Groups', textsAt(container, 'Groups').join(' ')],
+    ['Reach', textsAt(container, 'Reach').join(', ')],
     ['Hosts', textsAt(container, 'Hosts').join(', ')],
     ['Capabilities Added', textsAt(container, 'CapabilityAdd').join(', ')],
     ['Capabilities Dropped', textsAt(container, 'CapabilityDrop').join(', ')],

@@ -202,7 +202,7 @@ const GROUPS = {
   Updates: 'force update-* max-unavailable canary promote*',
   Rollbacks: 'rollback*',
   Jobs: 'max-concurrent schedule* timezone',
-  Security: 'user group* cap-* security-opt privileged pid ipc sysctl*',
+  Security: 'user group* cap-* security-opt privileged pid ipc sysctl* reach*',
   Logs: 'log-*',
 }
 
@@ -240,6 +240,11 @@ export const CREATE_FLAGS: readonly FlagSpec[] = inGroups(GROUPS, [
   {
     flags: '--anti-affinity <SERVICE>',
     help: 'Avoid nodes that run this service: service=NAME',
+    isList: true,
+  },
+  {
+    flags: '--reach <WHAT>',
+    help: 'Let the tasks reach what production settings close: swarm-ports or cloud-metadata',
     isList: true,
   },
   {
@@ -360,6 +365,12 @@ export const UPDATE_FLAGS: readonly FlagSpec[] = inGroups(GROUPS, [
   { flags: '--dns-option-rm <OPTION>', help: 'Remove a DNS resolver option', isList: true },
   { flags: '--group-add <GROUP>', help: 'Add the user to a supplementary group', isList: true },
   { flags: '--group-rm <GROUP>', help: 'Remove the user from a supplementary group', isList: true },
+  {
+    flags: '--reach-add <WHAT>',
+    help: 'Let the tasks reach swarm-ports or cloud-metadata',
+    isList: true,
+  },
+  { flags: '--reach-rm <WHAT>', help: 'Take back swarm-ports or cloud-metadata', isList: true },
   { flags: '--sysctl-add <KEY=VALUE>', help: 'Add or change a kernel parameter', isList: true },
   { flags: '--sysctl-rm <KEY>', help: 'Remove a kernel parameter', isList: true },
   { flags: '--ulimit-add <NAME=SOFT[:HARD]>', help: 'Add or change a ulimit', isList: true },

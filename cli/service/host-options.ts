@@ -25,6 +25,7 @@ const LIST_FLAGS = [
   ['dns-search', ['DNSConfig', 'Search']],
   ['dns-option', ['DNSConfig', 'Options']],
   ['group', ['Groups']],
+  ['reach', ['Reach']],
 ] as const
 
 export function applyHostOptions(spec: Json, flags: Flags, verb: Verb): Json {

@@ -162,6 +162,7 @@ const CREATE: readonly Row[] = [
     [[[...CONTAINER, 'Ulimits'], [{ Name: 'nofile', Soft: 5, Hard: 6 }]]],
   ],
   [['--ulimit', 'core=-1'], [[[...CONTAINER, 'Ulimits'], [{ Name: 'core', Soft: -1, Hard: -1 }]]]],
+  [['--reach', 'swarm-ports'], [[[...CONTAINER, 'Reach'], ['swarm-ports']]]],
   [['--oom-score-adj', '-5'], [[[...CONTAINER, 'OomScoreAdj'], -5]]],
   [['--no-healthcheck'], [[[...CONTAINER, 'Healthcheck'], { Test: ['NONE'] }]]],
   [['--health-retries', '2'], [[[...CONTAINER, 'Healthcheck'], { Retries: 2 }]]],

@@ -96,6 +96,7 @@ const SERVICE: readonly Row[] = [
   ['privileged', 'privileged', true],
   ['pid host', 'pid', 'host'],
   ['ipc host', 'ipc', 'host'],
+  ['reach-add swarm-ports', 'x-tsswarm.reach', ['swarm-ports']],
   ['sysctl-add net.core.somaxconn=9', 'sysctls', ['net.core.somaxconn=9']],
   ['mount-add type=tmpfs,target=/t', 'volumes', [{ type: 'tmpfs', target: '/t' }]],
   ['secret-add pw', 'secrets', [{ source: 'pw', target: 'pw' }]],

@@ -91,6 +91,10 @@ export class ContainerdStandalone implements StandaloneRuntime {
     return this.#options.host.facts.bridge
   }
 
+  get hasSafeguards(): boolean {
+    return this.#options.host.facts.hasShield === true
+  }
+
   get routes(): readonly string[] {
     return this.#options.host.facts.routes
   }

@@ -9,6 +9,7 @@ import type { Firewall } from './other-firewalls.ts'
 import type { PublishedPort } from './published.ts'
 import type { Segment } from './segment.ts'
 import type { VirtualIp } from './segment-table.ts'
+import type { Shield } from './shield.ts'
 import type { TaskLink } from './task-link.ts'
 
 export type NetworkPlan = {
@@ -32,6 +33,8 @@ export type NetworkPlan = {
   readonly closedLinks: ClosedLinks
   /** The bridge networks whose containers the host can reach at their addresses. */
   readonly reachedBridges?: readonly string[]
+  /** Absent if containers may reach the swarm's ports and the cloud's metadata service. */
+  readonly shield?: Shield | undefined
   readonly segments: readonly Segment[]
   /**
    * The virtual IPs of services, by network id. A network has no entry until the managers have sent

@@ -5,6 +5,7 @@
  * - It drops all other connections to tasks.
  * - It accepts an overlay network's VXLAN packets only from nodes on that network.
  * - It drops VXLAN packets from tasks, because a task could forge them.
+ * - With production settings, it keeps tasks from the swarm's own ports (`shield.ts`).
  * - It passes the answers to this node's VXLAN probes to the daemon.
  *
  * This table cannot override other programs' tables: packets that they drop stay dropped.
@@ -25,6 +26,7 @@ import {
 } from './nft-table.ts'
 import { formatProbeRedirect } from './probe-packet.ts'
 import { formatDnatRules, formatPublishedMap, formatRejectRules } from './published.ts'
+import { formatShield } from './shield.ts'
 
 /**
  * The nftables expression for a packet's VXLAN network id (VNI): 24 bits, at an offset of 96 bits
@@ -54,6 +56,7 @@ export type HostTableInput = Pick<
   | 'probePort'
   | 'closedLinks'
   | 'reachedBridges'
+  | 'shield'
 > & { readonly gateway: string }
 
 export function newHostTable(input: HostTableInput): NftTable {
@@ -131,10 +134,13 @@ function reachBridges({ links, reachedBridges = [] }: HostTableInput): readonly 
 
 function formatFilters(input: HostTableInput, links: string): readonly string[] {
   const refusals = formatRejectRules(input.ports)
+  const shielding = input.shield === undefined ? [] : [`iifname ${links} jump shield`]
   return [
+    input.shield === undefined ? '' : formatShield(input.shield, input.links),
     formatHook('forward', 'filter hook forward', [
       dropVxlanFromTasks(input),
       ...confineForwarded(input),
+      ...shielding,
       `oifname ${links} ct state established,related accept`,
       `oifname ${links} ct status dnat accept`,
       ...acceptNeighbours(input),
@@ -145,6 +151,7 @@ function formatFilters(input: HostTableInput, links: string): readonly string[] 
       dropVxlanFromTasks(input),
       ...guardTunnels(input),
       ...confineLocal(input),
+      ...shielding,
       ...refusals,
     ]),
     refusals.length === 0 ? '' : formatChain('refuse', REFUSE),

@@ -130,6 +130,8 @@ export type HostFacts = {
   readonly cgroupParent: string
   /** The MTU of the network link with the default route, in bytes. */
   readonly mtu: number
+  /** Whether the managers have turned the shield on (`engine/network/shield.ts`). It changes too. */
+  readonly hasShield?: boolean
   /** As in `NodeDescription`. It is refreshed too. */
   readonly outdated?: readonly string[]
   /** Maps an address to the MTU of its interface, if that differs from `mtu`. */

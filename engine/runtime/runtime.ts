@@ -23,6 +23,7 @@ import type {
   StoredBackup,
   WriteFiles,
 } from '../../proto/gen/container-streams.ts'
+import type { ShieldedHost } from '../../proto/gen/dispatcher.ts'
 import type {
   ClosedPort,
   NetworkAddress,
@@ -41,6 +42,7 @@ import type { BackupAccess } from '../../proto/gen/volumes.ts'
 import type { LinkOptions } from '../../rules/link-options.ts'
 import type { LogPiece } from '../logs/log-file.ts'
 import type { LogOptions } from '../logs/log-files.ts'
+import type { Shield } from '../network/shield.ts'
 import type { NetworkTable } from '../network/swarm/network-table.ts'
 import type { RouteTable } from '../network/swarm/route-table.ts'
 import type { ImageBuilding } from './image-building.ts'
@@ -179,6 +181,8 @@ export interface StandaloneRuntime {
    * them.
    */
   readonly routes: readonly string[]
+  /** Whether the node is in a swarm whose production settings have their safeguards. */
+  readonly hasSafeguards: boolean
   /** Creates the container from an image that is already on this node, but starts nothing. */
   prepare(task: Task, options: StandaloneOptions): Promise<void>
   /** Starts the container. An exited container keeps its files and can be started again. */
@@ -320,6 +324,10 @@ export type DesiredNetworks = {
    * network. Interfaces without options have no entry.
    */
   readonly linkOptions?: ReadonlyMap<string, ReadonlyMap<string, LinkOptions>>
+  /** The hosts whose ports containers must not reach. Absent if the swarm has no safeguards. */
+  readonly shielded?: ReadonlyMap<string, ShieldedHost> | undefined
+  /** The ids of the tasks that pass the shield. */
+  readonly granted?: Shield['granted']
 }
 
 /**

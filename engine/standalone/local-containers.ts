@@ -25,6 +25,8 @@ export interface StandaloneContainers {
    * The subnet of this node's default network `bridge`, and the node's own address in this subnet.
    */
   readonly bridge: { readonly subnet: string; readonly gateway: string }
+  /** Whether the node is in a swarm whose production settings have their safeguards. */
+  readonly hasSafeguards: boolean
   list(): readonly StandaloneContainer[]
   /**
    * Creates a container. Its image must already be on the node. If the request contains no name,

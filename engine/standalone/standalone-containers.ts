@@ -59,6 +59,10 @@ export class NodeStandalone implements StandaloneContainers {
     return this.#options.runtime.standalone.bridge
   }
 
+  get hasSafeguards(): boolean {
+    return this.#options.runtime.standalone.hasSafeguards
+  }
+
   /**
    * Loads the containers from disk and asks the runtime which ones are running. Then applies their
    * restart policies, starting containers in the background.

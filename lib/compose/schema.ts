@@ -332,6 +332,7 @@ const extensionKeys = object(
       { isClosed: true },
     ),
     preserve_source: flag({ types: ['boolean'] }),
+    reach: texts,
     restart_max_delay: duration(),
     routes: texts,
     schedule: either({

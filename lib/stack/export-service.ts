@@ -333,6 +333,7 @@ function exportExtensions(spec: Json, { stack }: Names): JsonObject {
     schedule: exportSchedule(at(spec, 'Schedule')),
     max_unavailable: at(spec, 'DisruptionBudget', 'MaxUnavailable'),
     preserve_source: ports.some((port) => at(port, 'PreserveSource') === true) || undefined,
+    reach: unlessEmpty(listAt(spec, ...CONTAINER, 'Reach')),
     restart_max_delay: formatDuration(at(spec, 'TaskTemplate', 'RestartPolicy', 'MaxDelay')),
     disconnect: unlessEmpty(
       compact({

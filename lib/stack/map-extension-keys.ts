@@ -11,7 +11,7 @@ import { CANARY_LABEL, formatCanaryParts } from '../docker/canary-label.ts'
 import { FOLLOW_LABEL, formatFollowParts } from '../docker/follow-label.ts'
 import { formatServiceName } from '../docker/names.ts'
 import { NOTIFY_LABEL } from '../docker/notify-label.ts'
-import { PLACEMENT } from '../docker/spec-paths.ts'
+import { CONTAINER, PLACEMENT } from '../docker/spec-paths.ts'
 import { at, compact, type Json, type JsonObject, textsAt } from '../json/json.ts'
 import { nanoseconds, type Rule, refuse, type ServiceContext, unlessEmpty } from './mapping.ts'
 
@@ -32,6 +32,7 @@ export const mapExtensionKeys: Rule = (value, context) => {
     [[...PLACEMENT, 'Strategy'], at(value, 'placement', 'strategy')],
     [[...PLACEMENT, 'Rebalance'], at(value, 'placement', 'rebalance')],
     [[...PLACEMENT, 'Affinities'], unlessEmpty(affinities)],
+    [[...CONTAINER, 'Reach'], unlessEmpty(textsAt(value, 'reach'))],
     [['TaskTemplate', 'RestartPolicy', 'MaxDelay'], nanoseconds(at(value, 'restart_max_delay'))],
   ]
 }

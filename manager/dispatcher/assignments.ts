@@ -18,6 +18,7 @@ import {
   type AssignmentMark,
   type Assignments,
   emptyAssignments,
+  type ShieldChange,
 } from '../../proto/gen/dispatcher.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import type { RouterChange } from '../../proto/gen/routes.ts'
@@ -32,6 +33,7 @@ import { Dependencies } from './dependencies.ts'
 import type { NetworkBook, Touched } from './network-book.ts'
 import type { RouteBook, RouterTable } from './route-book.ts'
 import { SessionNetworks } from './session-networks.ts'
+import type { ShieldBook, ShieldTable } from './shield-book.ts'
 
 export class AssignmentSet {
   readonly #nodeId: string
@@ -56,12 +58,15 @@ export class AssignmentSet {
   readonly #routes: RouteBook | undefined
   /** The table of routes that this session last sent to the node. */
   #routed: RouterTable | undefined
+  readonly #shield: ShieldBook | undefined
+  #shielded: ShieldTable | undefined
 
   /**
-   * Starts tracking the assignments of one node. `book` holds the addresses in all networks, and
-   * `routes` what routers serve. The caller must keep both up to date.
+   * Starts tracking the assignments of one node. `book` holds the addresses in all networks,
+   * `routes` what routers serve, and `shield` the nodes' ports. The caller must keep them up to date.
    */
-  constructor(nodeId: string, book: NetworkBook, routes?: RouteBook) {
+  constructor(nodeId: string, book: NetworkBook, routes?: RouteBook, shield?: ShieldBook) {
+    this.#shield = shield
     this.#routes = routes
     this.#nodeId = nodeId
     this.#networks = new SessionNetworks(nodeId, book)
@@ -170,11 +175,12 @@ export class AssignmentSet {
     // The orders come from the same state as the tasks, so no task finds outdated ones.
     const volumes = this.#areOrdersTouched ? this.#takeOrders(view) : undefined
     const router = this.#takeRoutes(view)
-    if ((volumes ?? router) === undefined && parts.every((part) => part.length === 0))
+    const shield = this.#takeShield()
+    if ((volumes ?? router ?? shield) === undefined && parts.every((part) => part.length === 0))
       return undefined
     const base = this.#mark
     this.#mark = mark
-    return { mark, full: false, base, ...tasks, ...news, volumes, router }
+    return { mark, full: false, base, ...tasks, ...news, volumes, router, shield }
   }
 
   #full(view: View, mark: AssignmentMark): Assignments {
@@ -202,6 +208,7 @@ export class AssignmentSet {
       networks,
       volumes,
       router,
+      shield: this.#takeShield(),
     }
   }
 
@@ -214,6 +221,12 @@ export class AssignmentSet {
     const sent = this.#routed
     this.#routed = this.#routes?.find(view, this.#nodeId)
     return this.#routes?.diff(sent, this.#routed)
+  }
+
+  #takeShield(): ShieldChange | undefined {
+    const sent = this.#shielded
+    this.#shielded = this.#shield?.table
+    return this.#shield?.diff(sent)
   }
 
   #touchAllOrders(view: View): void {

@@ -41,6 +41,7 @@ import {
   DATA_SAFETY_SINCE,
   FRONT_DOOR_SINCE,
   ROUTES_SINCE,
+  SAFE_DEPLOYMENTS_SINCE,
   supportsVersion,
   VOLUMES_SINCE,
 } from '../model/cluster-version.ts'
@@ -107,6 +108,7 @@ export const handleNodeRegister: Handle<NodeRegister> = (view, request, context)
     volumeSupport: reported.volumeSupport && toStoredSupport(view, reported.volumeSupport),
     isShuttingDown: reported.isShuttingDown && supportsVersion(view, DATA_SAFETY_SINCE),
     outdated: supportsVersion(view, FRONT_DOOR_SINCE) ? reported.outdated : [],
+    listeners: supportsVersion(view, SAFE_DEPLOYMENTS_SINCE) ? reported.listeners : undefined,
     warnings: reported.warnings.slice(0, WARNINGS_MAX).map(shortenText),
     closedPorts: reported.closedPorts.slice(0, CLOSED_PORTS_MAX).map(shortenReason),
     loadedImages: reported.loadedImages.slice(0, LOADED_IMAGES_MAX).map(shortenImage),

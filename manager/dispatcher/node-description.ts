@@ -16,6 +16,7 @@ import { isPathKey } from '../../rules/encryption.ts'
 import { NODE_VOLUMES_MAX } from '../../rules/node-reports.ts'
 import { APPROVED_HOSTS_MAX, isPublicName } from '../../rules/routes/route.ts'
 import { isStandaloneId } from '../../rules/standalone-id.ts'
+import { LISTENERS_MAX } from '../../rules/swarm-ports.ts'
 import { VOLUME_NAME } from '../../rules/volume-options.ts'
 
 const TEXT_LENGTH_MAX = 1_024
@@ -58,6 +59,7 @@ export function checkDescription(
   const wrong = description.routes.find((route) => !isRoute(route))
   if (wrong !== undefined) throw refusal('routes', `"${wrong}" is not an IPv4 subnet`)
   checkLists(description)
+  checkListeners(description)
   checkImages(description)
   checkVolumes(description)
   checkResources(description)
@@ -127,6 +129,17 @@ function checkLists({ router, outdated }: NodeDescription): void {
     throw refusal('approved_hosts', `must be at most ${APPROVED_HOSTS_MAX} host names`)
   if (outdated.length > ENTRIES_MAX || !outdated.every((name) => /^\w{1,32}$/.test(name)))
     throw refusal('outdated', 'must be a list of words')
+}
+
+function checkListeners({ listeners }: NodeDescription): void {
+  const { addresses = [], ports = [] } = listeners ?? {}
+  if (
+    addresses.length > LISTENERS_MAX.addresses ||
+    addresses.some((each) => findAddress(each)?.bits !== 32)
+  )
+    throw refusal('listeners', `must have at most ${LISTENERS_MAX.addresses} IPv4 addresses`)
+  if (ports.length > LISTENERS_MAX.ports || ports.some((port) => port > PORT_MAX))
+    throw refusal('listeners', `must have at most ${LISTENERS_MAX.ports} ports`)
 }
 
 function checkVolumes({ volumeSupport }: NodeDescription): void {

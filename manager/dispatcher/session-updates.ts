@@ -23,6 +23,7 @@ import { NetworkBook } from './network-book.ts'
 import { NetworkConvergence } from './network-convergence.ts'
 import { RouteBook } from './route-book.ts'
 import { listManagers, type Session, takeUpdates } from './session.ts'
+import { ShieldBook } from './shield-book.ts'
 
 /**
  * The time between two batches of changes for one node. It grows with the number of nodes that wait
@@ -59,6 +60,7 @@ export class SessionUpdates {
   readonly #unfinished = new Set<Session>()
   readonly networks: NetworkBook
   readonly routes: RouteBook
+  readonly shield: ShieldBook
   readonly convergence: NetworkConvergence = new NetworkConvergence()
   #managers: readonly ManagerAddress[]
   #sessions = new Map<string, Session>()
@@ -77,6 +79,7 @@ export class SessionUpdates {
     this.#view = view
     this.networks = new NetworkBook(view)
     this.routes = new RouteBook(view)
+    this.shield = new ShieldBook(view)
     this.#managers = listManagers(view)
   }
 
@@ -172,6 +175,8 @@ export class SessionUpdates {
     if (areRoutesChanged)
       for (const session of this.#sessions.values())
         if (session.assignments.hasOldRoutes(view)) touched.add(session)
+    if (this.shield.apply(view, changes))
+      for (const session of this.#sessions.values()) touched.add(session)
     if (isForAll || heartbeatPeriodOf(before) !== heartbeatPeriodOf(view)) this.#notifyAll()
     for (const session of touched) {
       this.#due.add(session)
@@ -193,6 +198,7 @@ export class SessionUpdates {
     const view = this.#view
     this.networks.reset(view)
     this.routes.reset(view)
+    this.shield.reset(view)
     this.#notifyAll()
     for (const session of [...this.#sessions.values()]) {
       this.#noteShutdown(session.nodeId)

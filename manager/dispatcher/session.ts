@@ -18,6 +18,7 @@ import type { View } from '../store/view.ts'
 import { AssignmentSet } from './assignments.ts'
 import type { NetworkBook } from './network-book.ts'
 import type { RouteBook } from './route-book.ts'
+import type { ShieldBook } from './shield-book.ts'
 
 /**
  * The time allotted to each node's certificate renewal during a root CA rotation, in milliseconds.
@@ -101,7 +102,11 @@ export type Session = {
 export function newSession(
   opened: { readonly session: number; readonly nodeId: string; readonly peerAddr: string },
   nowMs: number,
-  { networks, routes }: { readonly networks: NetworkBook; readonly routes: RouteBook },
+  {
+    networks,
+    routes,
+    shield,
+  }: { readonly networks: NetworkBook; readonly routes: RouteBook; readonly shield: ShieldBook },
 ): Session {
   return {
     id: opened.session,
@@ -114,7 +119,7 @@ export function newSession(
     phaseMs: nowMs,
     registeredIndex: 0,
     heardMs: nowMs,
-    assignments: new AssignmentSet(opened.nodeId, networks, routes),
+    assignments: new AssignmentSet(opened.nodeId, networks, routes, shield),
     assignedMs: Number.NEGATIVE_INFINITY,
     blockedMs: undefined,
     reporting: undefined,

@@ -51,6 +51,7 @@ export const NEW_FIELDS: Readonly<Record<string, SpecFeature>> = {
   'ServiceSpec.task.placement.rebalance': since(3, 'Placement.Rebalance'),
   'ServiceSpec.task.container.mounts.tmpfsUid': since(4, 'the uid of a tmpfs'),
   'ServiceSpec.task.container.mounts.tmpfsGid': since(4, 'the gid of a tmpfs'),
+  'ServiceSpec.task.container.reach': since(SAFE_DEPLOYMENTS_SINCE, 'ContainerSpec.Reach'),
   'ServiceSpec.volumes': since(VOLUMES_SINCE, 'Volumes'),
   'ServiceSpec.update.order=unset': since(5, 'an update without an order'),
   'ServiceSpec.rollback.order=unset': since(5, 'a rollback without an order'),

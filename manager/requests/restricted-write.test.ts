@@ -60,6 +60,8 @@ describe('a deploy token', () => {
     ['privileged', { Privileged: true }],
     ['capability=CAP_SYS_ADMIN', { CapabilityAdd: ['CAP_SYS_ADMIN'] }],
     ['device=/dev/sda', { Devices: [{ PathOnHost: '/dev/sda' }] }],
+    ['swarm-ports', { Reach: ['swarm-ports'] }],
+    ['cloud-metadata', { Reach: ['cloud-metadata'] }],
     ['oom-protection', { OomScoreAdj: -1 }],
     ['service=blog_new', {}, { Placement: { Affinities: [{ Service: 'blog_new', Anti: true }] } }],
     ['service=blog_web', {}, { Placement: { Affinities: [{ Service: 'blog_web' }] } }],

@@ -89,6 +89,7 @@ test.each<[string, Partial<ContainerSpec>, string]>([
     { seccompProfile: ' '.repeat(65_537) },
     'Privileges.Seccomp.Profile: 65537 bytes exceed the limit of 65536',
   ],
+  ['an unknown reach', { reach: ['metrics'] }, 'use swarm-ports or cloud-metadata'],
   ['a large score', { oomScoreAdj: 1_001 }, 'range for oom score adj is [-1000, 1000]'],
 ])('refuses %s', (_name, part, message) => {
   expect(() => check(part)).toThrow(message)

@@ -8,6 +8,7 @@ import { isGatewayLine } from '../../lib/docker/network-options.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { ContainerSpec, TaskSpec, Ulimit } from '../../proto/gen/specs.ts'
 import { parseSeccompProfile } from '../../rules/seccomp-profile.ts'
+import { REACHABLE } from '../../rules/swarm-ports.ts'
 import { hasUlimit, NO_LIMIT } from '../../rules/ulimit.ts'
 import { HOST_NETWORK } from '../model/networks.ts'
 
@@ -40,6 +41,9 @@ export function checkHostOptions(container: ContainerSpec, { networks }: TaskSpe
       'OomScoreAdj',
       `invalid value ${oomScoreAdj}, range for oom score adj is [-1000, 1000]`,
     )
+  for (const name of container.reach)
+    if (!REACHABLE.some((each) => each === name))
+      throw refusal('Reach', `"${name}" is unknown: use ${REACHABLE.join(' or ')}`)
   if (container.seccompProfile !== '') checkSeccompProfile(container.seccompProfile)
 }
 

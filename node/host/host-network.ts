@@ -47,6 +47,7 @@ import { DATA_PATH_PORT } from '../../rules/swarm-ports.ts'
 import { HostLans } from './host-lans.ts'
 import { KernelCache, withNetworks } from './kernel-cache.ts'
 import { createStored, findStored, type StoredNetwork } from './stored-network.ts'
+import { StoredShield } from './stored-shield.ts'
 
 export type HostNetworkOptions = {
   readonly kernel: Kernel
@@ -128,6 +129,8 @@ export async function openHostNetwork(options: HostNetworkOptions): Promise<Host
 }
 
 export class HostNetwork {
+  /** A change takes effect with the next update of the kernel. */
+  readonly shield: StoredShield
   readonly #options: HostNetworkOptions
   readonly #stored: StoredNetwork
   readonly #links: Map<string, TaskLink>
@@ -169,6 +172,7 @@ export class HostNetwork {
     const { kernel, hash, published, findConfig } = options
     this.#options = options
     this.#stored = stored
+    this.shield = new StoredShield(options.stateDirectory)
     this.#links = new Map(withNetworks(view).map((link) => [link.taskId, link]))
     this.#ports = new Map(published)
     this.#routerPorts = options.routerPorts ?? []
@@ -569,6 +573,7 @@ export class HostNetwork {
       reachedBridges: listReachedBridges(this.#bridges, view.routes),
       virtualIps: told?.virtualIps ?? new Map(),
       ingressPorts: told && withoutRouterPorts(told.ingress?.ports ?? [], this.#routerPorts),
+      shield: this.shield.value,
       dnsPort: this.#dnsPort,
       probePort: this.#probePort,
     }

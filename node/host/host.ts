@@ -56,6 +56,7 @@ import { findListener, withPortUser } from './port-users.ts'
 import { DataPathProbes } from './probes/data-path-probes.ts'
 import { Router, type RouterOptions } from './router/router.ts'
 import { installRuncProgram } from './runc-program.ts'
+import type { ToldShield } from './stored-shield.ts'
 
 /** On hosts with systemd-resolved, this file lists the real name servers. */
 const UPSTREAM_RESOLV_CONF = '/run/systemd/resolve/resolv.conf'
@@ -132,6 +133,7 @@ export async function openKeeperHost(options: KeeperHostOptions): Promise<Keeper
     hasWireGuard: probe.hasWireGuard,
     warnings: probe.warnings,
     outdated: [],
+    hasShield: network.shield.value !== undefined,
   }
   const host = new KeeperHost(options, facts, { network, configNetworks, testMs: probe.durationMs })
   await host.adoptEncryption()
@@ -314,6 +316,8 @@ export class KeeperHost implements Host {
    * WireGuard is missing, the other networks are still configured before the error is thrown.
    */
   async setNetworks(told: DesiredNetworks): Promise<void> {
+    // This comes before any wait, so that a new task has its grants when it gets its link.
+    this.#setShield(told)
     const encrypted = await Promise.allSettled([
       this.#encryption.setTables(told.tables, told.nodeId),
     ])
@@ -321,6 +325,17 @@ export class KeeperHost implements Host {
     await this.#neighbours.fit(told.tables)
     await this.#updateBackends(told)
     for (const result of encrypted) if (result.status === 'rejected') throw result.reason
+  }
+
+  #setShield(told: ToldShield): void {
+    const { shield } = this.#network
+    shield.set(told)
+    this.#changeFacts({ hasShield: shield.value !== undefined })
+    try {
+      shield.save()
+    } catch (error) {
+      this.#log.warn({ error }, 'could not save which ports are closed to containers')
+    }
   }
 
   /**
@@ -526,6 +541,7 @@ export class KeeperHost implements Host {
   async removeNetwork(kept: ReadonlySet<string> = new Set()): Promise<void> {
     this.#desired = undefined
     this.#tables = []
+    this.#setShield({ nodeId: '' })
     this.#probes.follow(undefined, [])
     await this.#router.set(undefined)
     for (const taskId of this.#network.published.keys())

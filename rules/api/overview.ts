@@ -61,6 +61,8 @@ export type ServiceRow = {
   readonly Schedule?: ScheduleRow | undefined
   /** The image of the previous spec. Empty if the service cannot be rolled back. */
   readonly PreviousImage: string
+  /** What the tasks may reach although the production settings close it. */
+  readonly Reach: readonly string[]
   readonly Ports: readonly PortRow[]
   /** The first TCP port that the image of a running task exposes. */
   readonly ExposedPort?: number | undefined

@@ -44,6 +44,9 @@ const PARTS: readonly RegExp[] = [
   `dnat ip to ip daddr (?:: ${NUMBER}|map ${setOf(`${V4} : ${V4}`)})`,
   `meta pkttype (?:${setOf('(?:host|other)')}|set host)`,
   `${PROTOCOL} dport ${oneOrSet(NUMBER)}`,
+  `tcp dport ${NUMBER}-${NUMBER}`,
+  `ip daddr \\. (?:tcp|udp) dport @${NAME}`,
+  'ct direction reply',
   'ct state (?:new|established|related)(?:,(?:new|established|related))*',
   'ct status dnat',
   `(?:ct|meta) mark (?:set )?(?:0x)?${NUMBER}`,
@@ -98,7 +101,7 @@ export function findRulesetFault(text: string): string | undefined {
 
 /** Checks that each named set exists, and that its addresses have the declared family. */
 function findSetFault(text: string): string | undefined {
-  for (const [, name] of text.matchAll(/addr @(\S+)/g))
+  for (const [, name] of text.matchAll(/(?:addr|(?:tcp|udp) dport) @(\S+)/g))
     if (!text.includes(`set ${name} {`)) return `no set "${name}"`
   for (const [, family, list = ''] of text.matchAll(/ipv([46])_addr\n +elements = \{ (.*) \}$/gm)) {
     const bits = family === '4' ? 32 : 128

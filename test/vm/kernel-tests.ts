@@ -14,6 +14,7 @@ import { SANDBOX } from '../../engine/network/ingress.ts'
 import { namespaceName, pathsName, segmentName } from '../../engine/network/names.ts'
 import type { NetworkTable } from '../../engine/network/swarm/network-table.ts'
 import { readChains } from '../../node/host/ruleset.ts'
+import type { ToldShield } from '../../node/host/stored-shield.ts'
 import { runOrThrow } from '../../node/keeper/client/command-failure.ts'
 import { formatLease, formatRemoval, formatRules } from '../../node/keeper/stand-in/diversion.ts'
 import { emptyEndpoint, emptyNetworkService } from '../../proto/gen/dispatcher.ts'
@@ -284,6 +285,26 @@ export function describeKernel(system: System): void {
 
       expect(await fetchFrom(taskOf(first), '127.0.0.11:53')).toBe('resolver')
       expect(await fetchFrom(taskOf(second), '198.18.0.254')).toBe('resolver')
+    })
+
+    test("the shield closes the swarm's ports of both nodes, except to a granted task", async () => {
+      const hosts = [first, second].map(({ name, address }) => {
+        return [name, { id: name, addresses: [address], ports: [2377] }] as const
+      })
+      const told = { nodeId: first.name, shielded: new Map(hosts) }
+      const targets = ['198.18.0.1:2377', '198.18.0.1:7950', '198.18.0.2:2377', '198.18.0.2:7950']
+      for (const [at, target] of targets.entries())
+        await serve(at < 2 ? first.name : second.name, `port${at}`, Number(target.split(':')[1]))
+      const askWith = async (shield: ToldShield): Promise<readonly string[]> => {
+        first.network.shield.set(shield)
+        expect(await first.network.reconcile()).toEqual([])
+        return Promise.all(targets.map((target) => fetchFrom(taskOf(first), target)))
+      }
+
+      expect(await askWith(told)).toEqual(targets.map(() => expect.stringContaining('refused')))
+      const granted = { 'swarm-ports': ['webh1'], 'cloud-metadata': ['webh1'] }
+      expect(await askWith({ ...told, granted })).toEqual(targets.map((_, at) => `port${at}`))
+      await askWith({ nodeId: first.name })
     })
 
     test('a stand-in gets the queries for the resolver only while it has a lease', async () => {

@@ -68,6 +68,7 @@ const SERVICE = {
   Mode: 'replicated',
   Updated: 0,
   PreviousImage: '',
+  Reach: [],
   Running: 2,
   Desired: 2,
   Completed: 0,

@@ -130,6 +130,7 @@ function listFacts(state, service) {
     ['Mode', service.Mode],
     ['Ports', portLinks(state, service)],
     ['Networks', links('networks', networks)],
+    ['May reach', service.Reach.join(', ')],
     ['Secrets', links('secrets', service.Secrets)],
     ['Configs', links('configs', service.Configs)],
     ['Volumes', links('volumes', service.Volumes)],

@@ -26,6 +26,7 @@ import {
 import { listUploadWarnings } from '../../../rules/plugins/rclone-options.ts'
 import { isStandaloneId } from '../../../rules/standalone-id.ts'
 import { listKnownNetworks } from '../../containers/container-facts.ts'
+import { checkMirrorPorts } from '../../containers/mirror-ports.ts'
 import {
   getNetwork,
   getOrAwaitNetwork,
@@ -134,8 +135,10 @@ async function createContainer(api: Api, ask: ApiRequest): Promise<Answer> {
     },
     findNetwork: (name) => withoutPull(() => getOrAwaitNetwork(api, networks, name)),
   })
+  const portWarnings = checkMirrorPorts(wanted, backend.standalone.hasSafeguards)
   const { id } = await backend.standalone.create(wanted)
   const warnings = [
+    ...portWarnings,
     ...backend.standalone.listWarnings(id),
     ...(request.kernelMemory > 0 ? [NO_KERNEL_MEMORY] : []),
     ...(platform

@@ -19,7 +19,8 @@ export function changeTable(known: NetworkTable | undefined, change: NetworkChan
   }
 }
 
-function changeMap<T extends { readonly id: string }>(
+/** Returns the entries after a change. If nothing changes, it returns the same map. */
+export function changeMap<T extends { readonly id: string }>(
   known: ReadonlyMap<string, T> | undefined,
   updates: readonly T[],
   removedIds: readonly string[],

@@ -8,6 +8,7 @@ import { SwarmError } from '../../../lib/errors.ts'
 import type { Mount, NetworkSpec, TaskSpec } from '../../../proto/gen/specs.ts'
 import { API_SOCKET } from '../../../rules/api-socket.ts'
 import { isServerDriver } from '../../../rules/log-driver.ts'
+import { REACHABLE } from '../../../rules/swarm-ports.ts'
 import { driverOf, SHARE_TYPES } from '../../../rules/volume-options.ts'
 import type { View } from '../../store/view.ts'
 import { HOST_NETWORK } from '../networks.ts'
@@ -25,6 +26,7 @@ import {
 const PLAIN_GRANTS = [
   ...['privileged', 'unconfined', 'host-namespaces', 'host-network', 'api-socket'],
   ...['remote-volumes', 'log-server', 'oom-protection'],
+  ...REACHABLE,
 ]
 /**
  * These permissions take an optional argument, as in `host-path=/data`. Without one, they are
@@ -127,6 +129,7 @@ function listHostGrants({ container, logDriver }: TaskSpec): readonly string[] {
     // A log driver that sends logs to a server requires an extra permission. The driver runs as
     // root on the node, and its options can point it at any server and any file.
     ...(isServerDriver(logDriver?.name ?? '') ? ['log-server'] : []),
+    ...container.reach,
     ...container.capabilityAdd.map((name) => `capability=${name}`),
     ...container.devices.map(({ pathOnHost }) => `device=${pathOnHost}`),
     ...container.mounts.flatMap(listMountGrants),

@@ -19,7 +19,7 @@ const CLAIMED: Readonly<Record<keyof typeof CLAIMS, string>> = {
 const EXEMPT: Readonly<Record<string, string>> = {
   'a node reports it, and it reserves nothing': `NodeDescription.hostname HostClone.hostname
     NodeDescription.closedPorts ClosedPort.publishedPort TaskStatus.hostPorts
-    ContainerStatus.exposedPorts Activity.listeningPorts`,
+    ContainerStatus.exposedPorts Activity.listeningPorts Listeners.ports`,
   'it applies only inside a container': `PortConfig.targetPort ContainerSpec.hostname
     ContainerSpec.hosts Succession.listeningPorts Succession.declaredPorts`,
   'it needs a grant': 'ContainerSpec.pidHost ContainerSpec.ipcHost Device.pathOnHost',

@@ -4,9 +4,11 @@ import type { Route } from '../../../proto/gen/routes.ts'
 import type { PortConfig } from '../../../proto/gen/types.ts'
 import { isPublicAddress } from '../../../rules/public-address.ts'
 import { endsTls, needsExposedPort } from '../../../rules/routes/route.ts'
+import { SAFE_DEPLOYMENTS_SINCE } from '../cluster-version.ts'
 import { isGlobal } from '../mode.ts'
 import { HOST_NETWORK, listPorts } from '../networks.ts'
 import { nameOfNode } from '../node.ts'
+import { hasSafeguards } from '../production.ts'
 import { getExposedPort, getRoutingSpec, listRoutes } from '../routes/routes.ts'
 import { judgeDiscovery } from './discovery.ts'
 import { type Finding, fails, nameOf, quote, toUpdate } from './finding.ts'
@@ -39,6 +41,7 @@ export function judgeExposure(survey: Survey, subject: Subject): readonly Findin
     ...judgeRoutes(survey, subject.service),
     ...ports.flatMap((port) => judgePort(survey, subject, port)),
     ...judgeHostNetwork(survey, subject),
+    ...judgeReach(survey, subject),
     ...judgeDiscovery(survey, subject),
   ]
 }
@@ -149,6 +152,20 @@ function judgeHostNetwork(survey: Survey, subject: Subject): readonly Finding[] 
     ...toUpdate(service, ['--network-rm', HOST_NETWORK], "use a network other than the host's"),
   }
   return [{ open, weakness: port === undefined ? undefined : weakness }]
+}
+
+/** Names the ways in which the tasks pass the shield of the production settings. */
+function judgeReach({ view }: Survey, { service, running }: Subject): readonly Finding[] {
+  if (!hasSafeguards(view)) return []
+  const reach = service.spec?.task?.container?.reach ?? []
+  const older = running
+    .flatMap(({ nodeId }) => view.nodes.get(nodeId) ?? [])
+    .find(({ description }) => (description?.version ?? 0) < SAFE_DEPLOYMENTS_SINCE)
+  return [
+    reach.length > 0 && `${nameOf(service)} may reach ${reach.join(' and ')}.`,
+    older &&
+      `Containers on ${nameOfNode(older)} reach the swarm's own ports until that node is upgraded.`,
+  ].flatMap((note) => (note ? { note } : []))
 }
 
 function findPublicHost({ view }: Survey, { running }: Subject): Node | undefined {

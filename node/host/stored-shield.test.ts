@@ -1,0 +1,29 @@
+/** Tests that the shield outlives its daemon. */
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { expect, onTestFinished, test } from 'vitest'
+import { StoredShield } from './stored-shield.ts'
+
+test('a new daemon has the shield of the last one, until the managers turn it off', () => {
+  const folder = mkdtempSync(join(tmpdir(), 'shield-'))
+  onTestFinished(() => rmSync(folder, { recursive: true }))
+  const shielded = new Map([['n1', { id: 'n1', addresses: ['10.0.0.1'], ports: [2377] }]])
+  const first = new StoredShield(folder)
+  first.set({ nodeId: 'n1', shielded })
+  const granted = { 'swarm-ports': ['t1'], 'cloud-metadata': ['t2'] }
+  first.set({ nodeId: 'n1', shielded, granted })
+  first.save()
+
+  const second = new StoredShield(folder)
+  expect(second.value).toEqual({
+    ownPorts: [2377],
+    addresses: ['10.0.0.1'],
+    listeners: ['10.0.0.1 . 2377'],
+    granted,
+  })
+
+  second.set({ nodeId: 'n1', granted })
+  second.save()
+  expect(new StoredShield(folder).value).toBeUndefined()
+})
