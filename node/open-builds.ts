@@ -8,10 +8,13 @@ import type { LocalBuilds } from '../engine/builds/local-builds.ts'
 import { NodeBuilds } from '../engine/builds/node-builds.ts'
 import type { Runtime } from '../engine/runtime/runtime.ts'
 import type { StandaloneContainers } from '../engine/standalone/local-containers.ts'
+import { MINUTE_MS } from '../lib/clock.ts'
 import { KeyedLock } from '../lib/io/keyed-lock.ts'
 import type { Log } from '../lib/log.ts'
 import { openHostPaths } from './keeper/host-paths.ts'
 import type { Config } from './settings/config.ts'
+
+const CLEAN_UP_MS = 10 * MINUTE_MS
 
 /** Creates the builder. Returns undefined if the node's runtime does not support builds. */
 export function openBuilds({
@@ -46,6 +49,11 @@ export function openBuilds({
     secretDirectory,
     locks: new KeyedLock(),
   })
+  const cleanUp = (): Promise<void> =>
+    builds.confined
+      .removeAbandoned(Date.now())
+      .catch((error: unknown) => log.warn({ error }, 'the cache of ended stacks was not removed'))
+  setInterval(cleanUp, CLEAN_UP_MS).unref()
   const build: LocalBuilds['build'] = (...call) => builds.build(...call)
   let buildKit: Promise<BuildKitApi> | undefined
   return {

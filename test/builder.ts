@@ -10,6 +10,7 @@ import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { onTestFinished } from 'vitest'
 import { newStepContainer } from '../api/shape/standalone/standalone-step.ts'
+import type { ConfinedLimits } from '../engine/builds/confined-builds.ts'
 import type { HostPrograms } from '../engine/builds/context.ts'
 import type { BuildKitInputs, BuildRequest } from '../engine/builds/local-builds.ts'
 import { NodeBuilds } from '../engine/builds/node-builds.ts'
@@ -83,11 +84,16 @@ export class TestBuilding implements ImageBuilding, ImageBuild {
   }
 
   async find(name: string): Promise<BuildImage | undefined> {
-    return [BASE, ...this.steps].find((image) => image.name === name)
+    const id = this.names.get(name)
+    return id ? { id, name } : [BASE, ...this.steps].find((image) => image.name === name)
   }
 
   async keep({ id }: BuildImage): Promise<boolean> {
     return !this.removed.has(id)
+  }
+
+  async isShared({ id }: BuildImage): Promise<boolean> {
+    return id === BASE.id
   }
 
   async read({ id }: BuildImage): Promise<JsonObject> {
@@ -124,21 +130,28 @@ export type TestBuilder = {
   readonly building: TestBuilding
   readonly standalone: NodeStandalone
   readonly images: TestImages
+  readonly volumes: TestVolumes
 }
 
 /** Opens an image builder for tests. `onRun` is called while a RUN instruction is executing. */
 export async function openTestBuilder(
   folder: string,
-  onRun: (containerId: string) => void = () => undefined,
+  onRun: (containerId: string) => unknown = () => undefined,
+  confinedLimits?: ConfinedLimits,
 ): Promise<TestBuilder> {
   const runtime = new TestStandaloneRuntime()
   const standalone = newTestStandalone(runtime)
   await standalone.open()
-  const parts = { building: new TestBuilding(folder), standalone, images: new TestImages() }
+  const parts = {
+    building: new TestBuilding(folder),
+    standalone,
+    images: new TestImages(),
+    volumes: new TestVolumes(),
+  }
   const builds = new NodeBuilds({
     ...parts,
     host,
-    volumes: new TestVolumes(),
+    confinedLimits,
     locks: new KeyedLock(),
     newStepContainer,
     directory: join(folder, 'loading'),
@@ -146,7 +159,7 @@ export async function openTestBuilder(
     inspection: {
       attach: async (id) => ({
         copyOutput: async () => {
-          onRun(id)
+          await onRun(id)
           runtime.end(id, 0)
         },
         close: async () => undefined,

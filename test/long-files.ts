@@ -14,6 +14,7 @@ export const LONG_FILES: readonly string[] = [
   'previews',
   'kept-logs',
   'folders',
+  'colleague',
   'succession',
   'failed-deployments',
   'first-deployment',

@@ -6,6 +6,7 @@ import {
 } from '../../lib/dockerfile/build-inputs.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { at, type Json, numberAt, parseJson, textAt } from '../../lib/json/json.ts'
+import { OWN_PATH } from '../../rules/api/operation.ts'
 import type { Invocation } from '../command.ts'
 import { lacksBuildSecrets } from '../daemon-refusal.ts'
 import { readLines } from '../frames.ts'
@@ -16,20 +17,22 @@ type Body = AsyncIterable<Uint8Array | string>
 
 /**
  * Builds with BuildKit's rules, and yields the output as parsed JSON lines. Throws if the build
- * fails.
+ * fails. With `stack`, the build is confined to that stack.
  */
 export async function* requestBuild(
   invocation: Pick<Invocation, 'world' | 'client'>,
   options: URLSearchParams,
   body: Body,
   secrets: BuildInputs['secrets'],
+  stack?: string,
 ): AsyncGenerator<Json> {
+  const path = stack === undefined ? '/build' : `${OWN_PATH}/stacks/${stack}/build`
   const query = new URLSearchParams([...options, ['version', '2']])
-  if (secrets.size === 0) return yield* send(invocation, query, body)
+  if (secrets.size === 0) return yield* send(invocation, `${path}?${query}`, body)
   const inputs = formatBuildInputs({ secrets, remote: query.get('remote') ?? '' })
   query.set('remote', INPUTS_REMOTE)
   try {
-    yield* send(invocation, query, prepend(inputs, body))
+    yield* send(invocation, `${path}?${query}`, prepend(inputs, body))
   } catch (cause) {
     if (!lacksBuildSecrets(cause)) throw cause
     throw new SwarmError('unimplemented', 'this node is too old for build secrets: upgrade it', {
@@ -45,7 +48,7 @@ async function* prepend(line: string, body: Body): Body {
 
 async function* send(
   { world, client }: Pick<Invocation, 'world' | 'client'>,
-  query: URLSearchParams,
+  url: string,
   body: Body,
 ): AsyncGenerator<Json> {
   const headers = {
@@ -53,7 +56,7 @@ async function* send(
     'X-Registry-Config': newRegistryConfig(world),
   }
   const call = { method: 'POST', headers } as const
-  for await (const { data } of readLines(client.uploadForStream(`/build?${query}`, call, body))) {
+  for await (const { data } of readLines(client.uploadForStream(url, call, body))) {
     const line = parseJson(data.toString())
     const code = at(line, 'errorDetail', 'unavailable') === true ? 'unavailable' : 'unknown'
     if (textAt(line, 'error') !== '') throw new SwarmError(code, textAt(line, 'error'))

@@ -12,6 +12,7 @@ import { formatQuota, quotaFromJson } from '../../rules/quota.ts'
 import { formatTrust, parseTrust, TRUST_FLAGS } from '../ci/trust-flags.ts'
 import { type CommandSpec, type FlagSpec, forEachArgument, type Invocation } from '../command.ts'
 import { confirm, FORCE_FLAG } from '../confirm.ts'
+import { listLoginSteps } from '../context/login-steps.ts'
 import { checkContextName, writeContext } from '../docker-context.ts'
 import { parseLabels } from '../service/label.ts'
 import { formatAgo, formatElapsed } from '../text/ago.ts'
@@ -198,12 +199,11 @@ async function createToken(invocation: Invocation): Promise<void> {
     writeContext(world.env, { ...context, description: `tsswarm token ${name}`, tls })
   }
   if (flags.has('json')) return
-  const address = created.Address
-  world.warn(
-    address === ''
-      ? 'The token is shown only once. The swarm does not accept tokens over the network yet: run "tsswarm route update --api-host HOST" with a DNS name that points to it.'
-      : `The token is shown only once. Use it with TSSWARM_HOST=${address} TSSWARM_TOKEN=<token>.`,
-  )
+  const expiry = wanted.PreviewsOnly ? '--expires 3d ' : ''
+  const [stack] = role === 'deploy' ? wanted.Stacks : []
+  const deployedStack = stack && expiry + stack.replace('*', '1')
+  const token = { name, secret: created.Token, address: created.Address, deployedStack }
+  for (const line of await listLoginSteps(invocation, token)) world.warn(line)
   if (context !== undefined) world.warn(`Use the context with "docker --context ${context.name}".`)
 }
 

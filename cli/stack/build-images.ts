@@ -4,16 +4,19 @@
  *
  * A label on each service stores a hash of the image's build inputs (files and settings). If the
  * hash is unchanged, the image is not rebuilt, and the service's tasks keep running. This holds
- * even when the user deploys from a fresh checkout or through another manager.
+ * even when the user deploys from a fresh checkout or through another manager. `stack-builder.ts`
+ * knows the names that the images of a confined caller get.
  */
 import { createHash } from 'node:crypto'
 import { statSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { mapOrRefuse } from '../../lib/compose/faults/refusal-list.ts'
 import { formatFamiliar, parseReference } from '../../lib/docker/image-reference.ts'
+import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { IMAGE, PLATFORMS } from '../../lib/docker/spec-paths.ts'
 import { isCode, messageOf, SwarmError } from '../../lib/errors.ts'
 import { at, type Json, parseJson, setAt, textAt } from '../../lib/json/json.ts'
+import { isConfinedImage, toConfinedImage } from '../../lib/stack/confined-images.ts'
 import { fullNameOf, type ServiceBuild } from '../../lib/stack/map-build.ts'
 import { BUILD_LABEL, PLANNED_DIGEST, type StackContext } from '../../lib/stack/mapping.ts'
 import {
@@ -23,7 +26,7 @@ import {
   locateDockerfile,
   packContext,
 } from '../build/pack-context.ts'
-import { formatBuildLine, requestBuild } from '../build/request-build.ts'
+import { formatBuildLine } from '../build/request-build.ts'
 import type { Invocation } from '../command.ts'
 import { isPushDenied } from '../daemon-refusal.ts'
 import { transfer } from '../image/transfer.ts'
@@ -31,7 +34,8 @@ import { pinImage } from '../service/image-digest.ts'
 import { findRegistryAuth } from '../service/registry-auth.ts'
 import { listDeployed } from './deployed-specs.ts'
 import { isWithin } from './folders/read-source.ts'
-import { type OwnImages, withOwnBases } from './preview-images.ts'
+import { listBases, type OwnImages, withOwnBases } from './preview-images.ts'
+import type { StackBuilder } from './stack-builder.ts'
 
 type CommandContext = Pick<Invocation, 'flags' | 'world' | 'client'>
 
@@ -57,9 +61,14 @@ export async function buildImages(
     isPlan,
     repository,
     ownImages,
+    builder,
+    extended,
   }: Pick<StackContext, 'stack' | 'repository'> & {
     readonly isPlan: boolean
     readonly ownImages: OwnImages
+    readonly builder: StackBuilder
+    /** The images to which a large folder is added. */
+    readonly extended: readonly string[]
   },
 ): Promise<BuiltImages> {
   const deployed = builds.length === 0 ? [] : await listDeployed(given.client, stack)
@@ -73,24 +82,44 @@ export async function buildImages(
   }).flat()
   const pins = new Map<string, Json>()
   const changed: ServiceBuild[] = []
+  const { isConfined } = builder
+  const names = sources.flatMap(({ build }) => (isConfined ? listNames(build) : []))
+  const renamed = new Map(names.map((name) => [fullNameOf(name), builder.nameOf(name)]))
+  const bases = new Set([
+    ...(isConfined ? extended.map(fullNameOf) : []),
+    ...sources.flatMap(({ build, files }) => (isConfined ? listBases(files, build) : [])),
+  ])
   for (const { build, files } of sources) {
     const hash = createHash('sha256').update(JSON.stringify([build.query, files.dockerfile]))
     // The label is public, so the hash must not depend on the values of secrets.
     hash.update([...build.secrets.keys()].join())
     await hashContext(hash, build.folder, files)
     const fingerprint = hash.digest('hex').slice(0, 32)
-    const known = deployed.find((spec) => readLabel(spec).fingerprint === fingerprint)
+    const isBase = listNames(build).some((name) => bases.has(fullNameOf(name)))
+    // A confined build can start only from a confined image. Other callers keep no such image,
+    // because their build also sets and pushes the tags in the file.
+    const isUsable = (image: string): boolean =>
+      isConfined ? !isBase || isConfinedImage(image) : !isConfinedImage(image)
+    const known = deployed.find((spec) => {
+      const label = readLabel(spec)
+      return label.fingerprint === fingerprint && isUsable(label.image)
+    })
     const isKept = known !== undefined && !build.isAlways && !given.flags.has('rebuild')
-    if (!isKept) changed.push(build)
+    if (!isKept) changed.push(isConfined ? { ...build, pushed: [] } : build)
     const pin = isKept
       ? newPin(readLabel(known).image, at(known, ...PLATFORMS))
       : isPlan
-        ? planImage(build, deployed)
-        : await buildImage(given, build, files, stack)
+        ? planImage(builder.nameOf(build.image), build, deployed)
+        : await buildImage(given, build, withOwnBases(files, build, renamed), builder)
     const label = `${fingerprint} ${textAt(pin, ...IMAGE)}`
-    pins.set(fullNameOf(build.image), setAt(pin, ['Labels', BUILD_LABEL], label))
+    for (const name of isConfined ? listNames(build) : [build.image])
+      pins.set(fullNameOf(name), setAt(pin, ['Labels', BUILD_LABEL], label))
   }
   return { pins, changed }
+}
+
+function listNames({ query }: ServiceBuild): readonly string[] {
+  return query.flatMap(([key, value]) => (key === 't' ? value : []))
 }
 
 /**
@@ -111,7 +140,11 @@ function isPulledInstead(build: ServiceBuild, deployed: readonly Json[]): boolea
 
 /** Returns a deployed service that runs an earlier build of the image. */
 function findBuilt({ image }: ServiceBuild, deployed: readonly Json[]): Json {
-  return deployed.find((spec) => readLabel(spec).image.startsWith(withDigest(image, '')))
+  return deployed.find((spec) =>
+    [image, toConfinedImage(image, textAt(spec, 'Labels', STACK_LABEL))].some((name) =>
+      readLabel(spec).image.startsWith(withDigest(name, '')),
+    ),
+  )
 }
 
 function locateFiles(
@@ -155,28 +188,28 @@ function withDigest(image: string, digest: string): string {
  * Returns placeholder image settings for `stack plan`, which builds nothing. They copy the deployed
  * service's list of platforms.
  */
-function planImage(build: ServiceBuild, deployed: readonly Json[]): Json {
+function planImage(name: string, build: ServiceBuild, deployed: readonly Json[]): Json {
   const former = findBuilt(build, deployed)
-  return newPin(withDigest(build.image, PLANNED_DIGEST), at(former, ...PLATFORMS))
+  return newPin(withDigest(name, PLANNED_DIGEST), at(former, ...PLATFORMS))
 }
 
 async function buildImage(
   given: CommandContext,
   build: ServiceBuild,
   files: ContextFiles,
-  stack: string,
+  builder: StackBuilder,
 ): Promise<Json> {
   const { flags, world } = given
   const isQuiet = flags.has('quiet') || flags.has('json')
   const secrets = new Map([...build.secrets].map(([id, read]) => [id, read()]))
-  const query = new URLSearchParams({ dockerfile: files.dockerfile, forcerm: '1', stack })
+  const query = new URLSearchParams({ dockerfile: files.dockerfile })
   for (const [name, value] of build.query) query.append(name, value)
   if (!isQuiet) world.print(`image ${build.image}: building`)
   // In quiet mode, the daemon sends the output only if the build fails.
   if (isQuiet) query.set('q', '1')
   const held: string[] = []
   try {
-    for await (const line of requestBuild(given, query, packContext(build.folder, files), secrets))
+    for await (const line of builder.build(query, packContext(build.folder, files), secrets))
       if (isQuiet) held.push(formatBuildLine(line))
       else await world.writeBytes('stdout', Buffer.from(formatBuildLine(line)))
   } catch (error) {
@@ -187,11 +220,15 @@ async function buildImage(
     throw isCode(error, 'unavailable') ? new SwarmError(error.code, failure.message) : failure
   }
   const digests = new Map<string, string | undefined>()
-  for (const name of build.pushed) {
+  for (const name of builder.isConfined ? build.pushed : [])
+    world.warn(
+      `note: ${name} is not pushed, because your token builds only for its stack: the nodes get the image from each other`,
+    )
+  for (const name of builder.isConfined ? [] : build.pushed) {
     if (!isQuiet) world.print(`image ${name}: pushing`)
-    digests.set(name, await push(given, name, stack))
+    digests.set(name, await push(given, name, builder.stack))
   }
-  return pinBuilt(given, build, digests.get(build.image))
+  return pinBuilt(given, { ...build, image: builder.nameOf(build.image) }, digests.get(build.image))
 }
 
 /**

@@ -51,6 +51,7 @@ import { readExpiry } from './previews.ts'
 import type { ShownPlan } from './print-plan.ts'
 import { loadAndNote, type ReadProject, readProjectFlags } from './project-flags.ts'
 import { prepareRoutes, readRouteFlags } from './route-edit.ts'
+import { openBuilder } from './stack-builder.ts'
 import { fetchSettings } from './stored-settings.ts'
 import { withTraefik } from './traefik-flag.ts'
 
@@ -150,12 +151,14 @@ export async function prepareDeployment(given: CommandContext, whole: Source): P
   const { objects, uploads } = files
   for (const text of formatNotes(notes)) world.warn(`note: ${text}`)
   for (const line of files.messages) world.warn(line)
+  const builder = await openBuilder(given, stack, builds.length + files.large.length > 0)
+  const extended = files.large.map(({ spec }) => textAt(spec, ...IMAGE))
   const assemble = async (stage: 'trial' | 'real') => {
     const isTrial = stage === 'trial'
     const acting = isTrial ? withoutNotes(given) : given
-    const options = { isPlan: isPlan || isTrial, isPreview, deployed: files.deployed }
+    const options = { isPlan: isPlan || isTrial, isPreview, deployed: files.deployed, builder }
     const build = (): Promise<BuiltImages> =>
-      buildImages(acting, builds, { stack, isPlan: options.isPlan, repository, ownImages })
+      buildImages(acting, builds, { ...options, stack, repository, ownImages, extended })
     const built = await (options.isPlan ? withLaterFaults(given, whole, build) : build())
     const Services = []
     const lookup = { needsAnswer: repository !== undefined, isTrial }

@@ -51,7 +51,7 @@ export async function chooseOwnImages(
     ])
     .filter(({ image }) => !image.includes('@'))
   if (built.length === 0) return new Map()
-  const hasSafeguards = await fetchSafeguards(client, stack)
+  const hasSafeguards = await fetchSafeguards(client)
   const taken = new Set(
     listAt(await client.get('/services'))
       .filter((service) => textAt(service, 'Spec', 'Labels', STACK_LABEL) !== stack)
@@ -68,17 +68,31 @@ export async function chooseOwnImages(
 /** Returns the files of a build, changed to use the preview's images where they name the file's. */
 export function withOwnBases(files: ContextFiles, build: Build, images: OwnImages): ContextFiles {
   if (images.size === 0) return files
-  const path = join(build.folder, files.dockerfile)
-  const given = files.extra?.text ?? readText(path, path)
-  const args = labelsAt(parseJson(new Map(build.query).get('buildargs') ?? '{}'))
+  const { given, args } = readDockerfile(files, build)
   const own = findFullName(build.image)
   const text = replaceImages(given, args, (image) => {
     const other = images.get(findFullName(image))
     // An image that builds on its own earlier version has no such version in a new preview.
-    return other !== undefined && findFullName(other) !== own ? other : undefined
+    return other !== undefined && ![other, image].some((each) => findFullName(each) === own)
+      ? other
+      : undefined
   })
   if (text === given) return files
   return { ...locateDockerfile(build.folder, { text }), ownRules: files.ownRules }
+}
+
+/** Returns the full names of the other images that a build starts from or copies from. */
+export function listBases(files: ContextFiles, build: Build): readonly string[] {
+  const { given, args } = readDockerfile(files, build)
+  const bases: string[] = []
+  replaceImages(given, args, (image) => void bases.push(findFullName(image)))
+  return bases.filter((base) => base !== findFullName(build.image))
+}
+
+function readDockerfile(files: ContextFiles, build: Build) {
+  const path = join(build.folder, files.dockerfile)
+  const args = labelsAt(parseJson(new Map(build.query).get('buildargs') ?? '{}'))
+  return { given: files.extra?.text ?? readText(path, path), args }
 }
 
 /** The tag `pr-42` names the preview `shop-pr-42` too, but `42` could be a version. */

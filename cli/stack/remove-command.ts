@@ -1,4 +1,5 @@
 /** Declares `tsswarm stack rm`. It asks only with safeguards and a terminal, so scripts keep working. */
+import { isCode } from '../../lib/errors.ts'
 import { type CommandSpec, forEachArgument, type Invocation } from '../command.ts'
 import { confirmIfInteractive, YES_FLAG } from '../confirm.ts'
 import { printNotes } from './print-notes.ts'
@@ -26,14 +27,17 @@ export const rmCommand: CommandSpec = {
 
 /** A name without services needs no question, because it is mistyped or only has leftovers. */
 async function confirmRemoval({ args, flags, world, client }: Invocation): Promise<void> {
-  if (!(await fetchSafeguards(client, args[0] ?? ''))) return
-  const stacks = (await client.ask('GET /stacks', {})).filter(
-    ({ Name, Services }) => args.includes(Name) && Services > 0,
-  )
-  if (stacks.length === 0) return
-  const names = stacks.map(
-    ({ Name, Services }) => `${Name} (${Services} ${Services === 1 ? 'service' : 'services'})`,
-  )
+  if (!(await fetchSafeguards(client))) return
+  const stacks = await client.ask('GET /stacks', {}).catch((error: unknown) => {
+    if (!isCode(error, 'permission-denied')) throw error
+  })
+  const names =
+    stacks
+      ?.filter(({ Name, Services }) => args.includes(Name) && Services > 0)
+      .map(
+        ({ Name, Services }) => `${Name} (${Services} ${Services === 1 ? 'service' : 'services'})`,
+      ) ?? args
+  if (names.length === 0) return
   const warning = `This will stop and remove ${names.join(', ')}, with all routes, secrets and configs. A rollback cannot undo that. The volumes stay.`
   await confirmIfInteractive(world, flags, { command: 'stack rm', warning })
 }

@@ -36,12 +36,12 @@ export async function fetchSettings(
   }
 }
 
-/** Returns whether the safeguards apply. A token with a scope cannot read the production settings. */
-export async function fetchSafeguards(client: Client, name: string): Promise<boolean> {
+/** Returns whether the safeguards apply. Every caller may ask, and an older daemon has none. */
+export async function fetchSafeguards(client: Client): Promise<boolean> {
   try {
-    return (await client.ask('GET /stacks/:name/settings', { name })).Safeguards === true
+    return (await client.ask('GET /safeguards', {})).Enabled
   } catch (error) {
-    if (isCode(error, 'not-found') || isCode(error, 'permission-denied')) return false
+    if (isCode(error, 'not-found')) return false
     throw error
   }
 }

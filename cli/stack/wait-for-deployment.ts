@@ -77,7 +77,7 @@ export async function waitForDeployment(
   const isOpen = verification?.State === 'open'
   if (watched.status === 'fulfilled' && !isOpen) return
   const isWatched = watched.status === 'fulfilled' && isOpen && !verification.HasRouteErrors
-  if (isWatched && !(await outlastOutage(world, () => fetchSafeguards(context.client, reply.Name))))
+  if (isWatched && !(await outlastOutage(world, () => fetchSafeguards(context.client))))
     return world.warn(
       `note: stack ${reply.Name} runs, but --timeout has ended the wait: the managers go on watching it without a rollback, and 'tsswarm stack history ${reply.Name}' shows the result`,
     )

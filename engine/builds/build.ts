@@ -15,7 +15,8 @@ import { expandWord, newExpansion } from '../../lib/dockerfile/words.ts'
 import { isCode, messageOf, refusal, SwarmError } from '../../lib/errors.ts'
 import type { KeyedLock } from '../../lib/io/keyed-lock.ts'
 import { systemRandom } from '../../lib/io/random.ts'
-import { textAt, textsAt } from '../../lib/json/json.ts'
+import { type JsonObject, objectAt, textAt, textsAt } from '../../lib/json/json.ts'
+import { CONFINED_LABEL } from '../../lib/stack/confined-images.ts'
 import { parseSignal } from '../../rules/signal.ts'
 import { findInRoot } from '../containerd/rootfs.ts'
 import type { BuildImage, ImageBuild, ImageBuilding, StepFiles } from '../runtime/image-building.ts'
@@ -23,6 +24,7 @@ import type { LocalImages, LocalVolumes } from '../runtime/node-stores.ts'
 import { newHexId } from '../standalone/new-container.ts'
 import { BuildArgs } from './build-args.ts'
 import type { Files } from './client-files.ts'
+import { findConfinedBase, isImageId } from './confined-base.ts'
 import type { Context, HostPrograms } from './context.ts'
 import { makeFolder, type Owner, ROOT, resolveLinks } from './copy.ts'
 import { findOwner, planCopy } from './copy-step.ts'
@@ -89,6 +91,8 @@ type Outcome = {
 /** The image without files. It belongs to no instruction, so the output does not mention it. */
 const EMPTY: Outcome = { createdBy: 'FROM scratch', files: async () => ({ kind: 'none' }) }
 
+const OWNED: Outcome = { ...EMPTY, createdBy: `LABEL ${CONFINED_LABEL}` }
+
 export class Build {
   readonly #options: BuildTools
   readonly #parts: BuildParts
@@ -128,6 +132,8 @@ export class Build {
       for (const planned of plan.stages) {
         stage = await this.#runStage(planned)
         if (!isClassic && planned === plan.stages.at(-1)) await this.#ensureImage(stage)
+        // Without a step of its own, the tag would name an image that is not the stack's.
+        if (request.confinement && planned === plan.stages.at(-1)) await this.#store(stage, OWNED)
         if (stage.image !== undefined) await report({ kind: 'image', id: stage.image.id })
       }
     } catch (error) {
@@ -151,6 +157,12 @@ export class Build {
       throw new SwarmError('invalid-argument', 'No image was generated. Is your Dockerfile empty?')
     for (const name of request.names) await images.tag(image, name)
     return image.id
+  }
+
+  /** Returns how many bytes the running command has written. */
+  async measure(): Promise<number> {
+    const [id] = this.#containers
+    return id === undefined ? 0 : this.#options.images.measure(id)
   }
 
   /**
@@ -232,8 +244,9 @@ export class Build {
   }
 
   async #store(stage: Stage, outcome: Outcome): Promise<BuildImage> {
-    const { images, isClassic } = this.#parts
-    const { image: parent, config, author } = stage
+    const { images, isClassic, request } = this.#parts
+    const { image: parent, author } = stage
+    const config = withOwner(stage.config, request.confinement?.stack)
     const { createdBy } = outcome
     // The history holds every expanded value, so this limit also bounds the sum of all variables.
     this.#historyLength += createdBy.length
@@ -245,7 +258,7 @@ export class Build {
     const key = hash('sha256', JSON.stringify(parts))
     const stored = this.#steps.get(key)
     if (stored !== undefined && (await images.keep(stored))) {
-      if (outcome !== EMPTY) await this.#parts.report({ kind: 'cached' })
+      if (outcome !== EMPTY && outcome !== OWNED) await this.#parts.report({ kind: 'cached' })
       stage.image = stored
       return stored
     }
@@ -398,6 +411,11 @@ export class Build {
     const named = request.buildKit?.contexts.get(toContextName(given))
     if (named?.kind === 'folder') throw needsBuildKit(`FROM with the folder ${given}`)
     const reference = named?.reference ?? given
+    if (request.confinement !== undefined)
+      return findConfinedBase(reference, request.confinement.stack, {
+        ...this.#parts,
+        store: images,
+      })
     const pulls = request.pulls && !isImageId(reference)
     const known = pulls ? undefined : await this.#findStored(reference)
     if (known !== undefined && (await this.#parts.images.keep(known))) return known
@@ -508,8 +526,14 @@ export class Build {
   }
 }
 
-function isImageId(reference: string): boolean {
-  return /^(?:sha256:)?[0-9a-f]{64}$/.test(reference)
+/**
+ * Labels a step with its stack, whatever the Dockerfile or the base image says. The config is a part
+ * of the cache key, so no other build finds the step.
+ */
+function withOwner(config: JsonObject, stack: string | undefined): JsonObject {
+  const { [CONFINED_LABEL]: given, ...others } = objectAt(config, 'Labels')
+  if (stack !== undefined) return { ...config, Labels: { ...others, [CONFINED_LABEL]: stack } }
+  return given === undefined ? config : { ...config, Labels: others }
 }
 
 /** Returns the short form of an image's name, which buildx uses for `--build-context`. */

@@ -13,6 +13,7 @@ import { SwarmError } from '../../lib/errors.ts'
 import { readTar, writeTar } from '../../lib/io/tar.ts'
 import { findInRoot } from '../containerd/rootfs.ts'
 import { decompress } from '../files/compression.ts'
+import { measureFiles } from '../files/measure.ts'
 import { downloadFile } from '../images/registry/download.ts'
 import { sandboxed } from '../runtime/sandbox.ts'
 import { findText } from './find-text.ts'
@@ -61,11 +62,14 @@ export class Context {
       readonly signal: AbortSignal
       /** Whether the client can send a Dockerfile instead of an archive. */
       readonly mayBeDockerfile?: boolean
+      /** Gets a function that measures the build's temporary files, before any has arrived. */
+      readonly addMeter?: (meter: () => Promise<number>) => void
     },
   ): Promise<Context> {
     const { directory, host, signal } = options
     await mkdir(directory, { recursive: true, mode: 0o700 })
     const context = new Context(await mkdtemp(join(directory, 'build-')), host)
+    options.addMeter?.(() => measureFiles(host, context.#folder))
     try {
       await mkdir(context.root)
       const path = join(context.#folder, 'context.tar')

@@ -14,13 +14,13 @@ import type { ImageBuild, StepFiles } from '../runtime/image-building.ts'
 import type { Context, HostPrograms } from './context.ts'
 import { type CopyTarget, copySources, isFolderPath, type Owner } from './copy.ts'
 import { downloadSource } from './download-source.ts'
-import type { BuildRequest } from './local-builds.ts'
+import { type BuildRequest, checkHostNetwork } from './local-builds.ts'
 import { digestSources, type ImageDigests } from './source-digests.ts'
 import { findSources, newSource, type Origin, type Source } from './sources.ts'
 
 /** An instruction needs these values to use files. */
 export type StepParts = {
-  readonly request: Pick<BuildRequest, 'buildKit' | 'args'>
+  readonly request: Pick<BuildRequest, 'buildKit' | 'args' | 'confinement'>
   readonly isClassic: boolean
   readonly expansion: Expansion
   /** The directory in the image that relative paths are resolved against. */
@@ -74,6 +74,8 @@ export async function planCopy(instruction: Instruction, parts: StepParts): Prom
   const copy = readCopy(instruction, parts.expansion)
   checkPaths(copy, isClassic)
   const { paths, chown, chmod, checksum } = copy
+  if (paths.some((path) => WEB_ADDRESS.test(path)))
+    checkHostNetwork(parts.request, 'ADD of a URL', 'download the file with RUN')
   const origin = await parts.findOrigin(copy.from)
   const folder = await parts.context.newFolder()
   const target: Omit<CopyTarget, 'owner'> = {

@@ -64,6 +64,16 @@ export type BuildKitInputs = {
   readonly findSecret: (id: string) => Promise<Uint8Array | undefined>
 }
 
+/** Keeps the build of a caller who may only deploy away from the host and from other stacks. */
+export type Confinement = {
+  readonly stack: string
+  /** The builds of one caller run one at a time. */
+  readonly caller: string
+  /** Returns whether the builds of a stack count against this caller's bounds. */
+  readonly hasStack: (stack: string) => boolean
+  readonly hasHostNetwork: boolean
+}
+
 export type BuildRequest = {
   /**
    * The build context: an archive, a folder on the client's machine, or a URL. A URL can point to
@@ -95,6 +105,7 @@ export type BuildRequest = {
   readonly findAuth: (image: string) => Promise<string>
   /** If set, the build follows BuildKit's rules. Otherwise it follows the classic builder's. */
   readonly buildKit: BuildKitInputs | undefined
+  readonly confinement?: Confinement
 }
 
 export type BuildEvent =
@@ -122,6 +133,19 @@ export class BuildFailure extends SwarmError {
     super('unknown', message)
     this.exitCode = exitCode
   }
+}
+
+/** Throws if the build is confined and may not use the host's network. `what` would use it. */
+export function checkHostNetwork(
+  { confinement }: Pick<BuildRequest, 'confinement'>,
+  what: string,
+  advice: string,
+): void {
+  if (confinement?.hasHostNetwork === false)
+    throw new SwarmError(
+      'permission-denied',
+      `${what} uses the host's network: ${advice}, or ask for a token with --grant host-network`,
+    )
 }
 
 /** Returns the fully qualified form of a user-supplied name for a new image. */

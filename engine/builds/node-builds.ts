@@ -6,6 +6,7 @@
 import { parseDockerfile } from '../../lib/dockerfile/parse.ts'
 import { Build, type BuildParts, type BuildTools } from './build.ts'
 import { ClientFiles, type Files } from './client-files.ts'
+import { ConfinedBuilds, type ConfinedLimits, type Meters } from './confined-builds.ts'
 import { Context, checkDockerfile, type HostPrograms, listSpellings } from './context.ts'
 import type { BuildEvent, BuildRequest, ClientFolder, LocalBuilds } from './local-builds.ts'
 import { planStages, withoutReplacedStages } from './plan.ts'
@@ -14,21 +15,37 @@ import { ImageDigests } from './source-digests.ts'
 export type NodeBuildsOptions = BuildTools & {
   /** The folder for the temporary files of builds in progress. */
   readonly directory: string
+  readonly confinedLimits?: ConfinedLimits | undefined
 }
 
 export class NodeBuilds implements LocalBuilds {
+  readonly confined: ConfinedBuilds
   readonly #options: NodeBuildsOptions
   readonly #digests: ImageDigests
 
   constructor(options: NodeBuildsOptions) {
     this.#options = options
+    this.confined = new ConfinedBuilds(options, options.confinedLimits)
     this.#digests = new ImageDigests(options.host)
   }
 
-  async build(
+  build(
     request: BuildRequest,
     report: (event: BuildEvent) => Promise<void>,
     signal: AbortSignal,
+  ): Promise<string> {
+    const { confinement, names } = request
+    if (confinement === undefined) return this.#build(request, report, signal)
+    return this.confined.run(confinement, { names, signal }, (bounded, meters) =>
+      this.#build(request, report, bounded, meters),
+    )
+  }
+
+  async #build(
+    request: BuildRequest,
+    report: (event: BuildEvent) => Promise<void>,
+    signal: AbortSignal,
+    meters?: Meters,
   ): Promise<string> {
     const { host, directory, building } = this.#options
     const source = typeof request.context === 'function' ? undefined : request.context
@@ -38,6 +55,7 @@ export class NodeBuilds implements LocalBuilds {
       directory,
       signal,
       mayBeDockerfile: !isClassic,
+      addMeter: (meter) => meters?.add(meter),
     })
     try {
       const { text, ...inputs } = await readInputs(request, context, host)
@@ -56,6 +74,7 @@ export class NodeBuilds implements LocalBuilds {
           isClassic,
           digests: this.#digests,
         })
+        meters?.add(() => build.measure())
         return await build.run()
       } finally {
         await images.close()

@@ -9,6 +9,7 @@ import {
 } from '../../lib/dockerfile/parse.ts'
 import { expandWord } from '../../lib/dockerfile/words.ts'
 import { refusal } from '../../lib/errors.ts'
+import { checkHostNetwork } from './local-builds.ts'
 import { type MountParts, planMount, planScript, type RunMount } from './run-mounts.ts'
 
 export type PlannedRun = {
@@ -33,6 +34,7 @@ export async function planRun(
   const [security = 'sandbox'] = valuesOf('security')
   if (!['default', 'host', 'none'].includes(network))
     throw refusal(`RUN --network=${network} is invalid: use default, host or none`)
+  if (network === 'host') checkHostNetwork(parts.request, 'RUN --network=host', 'remove the flag')
   if (security !== 'sandbox') throw needsBuildKit(`RUN --security=${security}`)
   if (valuesOf('device').length > 0) throw needsBuildKit('RUN --device')
   const options = valuesOf('mount').map((value) => parseMountOptions(value, expand))

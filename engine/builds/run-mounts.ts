@@ -12,8 +12,10 @@ import { joinPath } from '../../lib/dockerfile/settings.ts'
 import { refusal } from '../../lib/errors.ts'
 import type { KeyedLock } from '../../lib/io/keyed-lock.ts'
 import type { JsonObject } from '../../lib/json/json.ts'
+import { CONFINED_LABEL } from '../../lib/stack/confined-images.ts'
 import type { LocalVolumes } from '../runtime/node-stores.ts'
 import { sandboxed } from '../runtime/sandbox.ts'
+import { formatCachePrefix } from './confined-builds.ts'
 import { FILES_MS } from './context.ts'
 import type { Owner } from './copy.ts'
 import type { StepParts } from './copy-step.ts'
@@ -127,13 +129,15 @@ async function planCache(
     isPlain ? '' : `${uid} ${gid} ${mode}`,
     seed?.digest ?? options.source,
   ].filter((part) => part !== '')
-  const name = `build-cache-${hash('sha256', id.join(' ')).slice(0, 16)}`
+  const stack = request.confinement?.stack
+  const prefix = stack === undefined ? 'build-cache-' : formatCachePrefix(stack)
+  const name = `${prefix}${hash('sha256', id.join(' ')).slice(0, 16)}`
   const mount = { Type: 'volume', Source: name, Target: target, VolumeOptions: { NoCopy: true } }
   const prepare = async (): Promise<void> => {
     const { mountpoint } = await volumes.create({
       name,
       options: new Map(),
-      labels: new Map(),
+      labels: new Map(stack === undefined ? [] : [[CONFINED_LABEL, stack]]),
     })
     if (seed !== undefined && (await readdir(mountpoint)).length === 0)
       await seed
@@ -149,7 +153,8 @@ async function planCache(
     key: seed?.digest ?? '',
     lock: options.isShared ? '' : name,
     use: async (run) => {
-      if (!isPlain || seed !== undefined) await locks.run(`prepare ${name}`, prepare)
+      if (!isPlain || seed !== undefined || stack !== undefined)
+        await locks.run(`prepare ${name}`, prepare)
       return run({ ...mount, ReadOnly: options.isReadOnly })
     },
   }

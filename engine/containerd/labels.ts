@@ -120,6 +120,14 @@ export function isLoadedImage({ labels }: LabelledImage): boolean {
   return labels.has(AIRGAP_LABEL) && !labels.has(BUILT_LABEL)
 }
 
+/** Whether every confined build may read an image. `records` are those of all its names. */
+export function isSharedImage(records: readonly LabelledImage[]): boolean {
+  const isOfSwarm = (each: LabelledImage): boolean =>
+    isUnpublishedImage(each) || each.labels.has(BUILT_LABEL)
+  const isPulledOpenly = records.some(({ labels }) => labels.has(PUBLIC_LABEL))
+  return records.some(isLoadedImage) || (isPulledOpenly && !records.some(isOfSwarm))
+}
+
 /** Whether other nodes are allowed to fetch the image without credentials. */
 export function isPublicImage(image: LabelledImage): boolean {
   return image.labels.has(PUBLIC_LABEL) || isOwnImage(image)

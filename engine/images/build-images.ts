@@ -11,7 +11,7 @@ import { isCode, SwarmError } from '../../lib/errors.ts'
 import { type JsonObject, parseJsonObject, textsAt } from '../../lib/json/json.ts'
 import type { Mount } from '../../proto/gen/containerd/types.ts'
 import { type ContainerdClient, ignoreNotFound, inNamespace } from '../containerd/client.ts'
-import { STEP_LABEL } from '../containerd/labels.ts'
+import { isSharedImage, STEP_LABEL } from '../containerd/labels.ts'
 import { removeMountTraces } from '../containerd/mount-traces.ts'
 import { findUpperDir, type Rootfs } from '../containerd/rootfs.ts'
 import { decodeSpec } from '../containerd/spec/oci.ts'
@@ -110,6 +110,12 @@ class Build implements ImageBuild {
 
   keep({ name }: BuildImage): Promise<boolean> {
     return this.#options.images.keep(name)
+  }
+
+  async isShared({ name }: BuildImage): Promise<boolean> {
+    const { client, images } = this.#options
+    const filters = [`target.digest=="${(await images.findTarget(name))?.digest}"`]
+    return isSharedImage((await client.images.list({ filters }, inNamespace())).images)
   }
 
   async read(image: BuildImage): Promise<JsonObject> {

@@ -3,6 +3,7 @@
  * these lists the managers know the newest build of a tag, and how many copies an image has.
  */
 import { isFullName } from '../../lib/docker/image-reference.ts'
+import { isConfinedTag } from '../../lib/stack/confined-images.ts'
 import type { Image } from '../../proto/gen/containerd/images.ts'
 import type { LoadedImage } from '../../proto/gen/objects.ts'
 import type { Platform } from '../../proto/gen/types.ts'
@@ -42,7 +43,7 @@ export class HeldImages {
   /** `records` are all of containerd's image records. Each list has its newest image first. */
   async list(records: readonly Image[]): Promise<HeldImageLists> {
     const all = records.flatMap(toStored).sort((a, b) => b.changedMs - a.changedMs)
-    const tagged = all.filter(({ labels }) => labels.has(AIRGAP_LABEL)).slice(0, LOADED_IMAGES_MAX)
+    const tagged = selectTags(all.filter(({ labels }) => labels.has(AIRGAP_LABEL)))
     const copies = listCopies(all, tagged)
     const facts = new Map<string, Facts>()
     for (const each of [...tagged, ...copies]) {
@@ -78,6 +79,14 @@ export class HeldImages {
     const platforms = variants.map(({ platform: { os, architecture } }) => ({ os, architecture }))
     return { volumes, createdMs, platforms }
   }
+}
+
+/** Keeps the newest tags. Those of confined builds can displace others from only half of the list. */
+function selectTags(tags: readonly Stored[]): readonly Stored[] {
+  const confined = tags.filter(({ name }) => isConfinedTag(name))
+  const room = Math.max(LOADED_IMAGES_MAX / 2, LOADED_IMAGES_MAX - (tags.length - confined.length))
+  const excess = new Set(confined.slice(room))
+  return tags.filter((each) => !excess.has(each)).slice(0, LOADED_IMAGES_MAX)
 }
 
 /** Returns one entry for each untagged image, with the labels of all its records. */

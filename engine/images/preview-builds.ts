@@ -1,14 +1,20 @@
 /**
  * Selects the tags of the builds whose preview has ended (docs/previews.md). `pruner.ts` asks the
- * managers which of these tags a service or a revision needs, and removes the others.
+ * managers which of these tags a service or a revision needs, and removes the others. The tags of
+ * confined builds end with their stack in the same way.
  */
+import { isConfinedTag } from '../../lib/stack/confined-images.ts'
 import { isPreviewImage } from '../../lib/stack/preview-tags.ts'
 import type { Image } from '../../proto/gen/containerd/images.ts'
 import { BUILT_LABEL } from '../containerd/labels.ts'
 import { digestOf } from './old-builds.ts'
 
+export function endsWithStack(name: string): boolean {
+  return isPreviewImage(name) || isConfinedTag(name)
+}
+
 export function isPreviewBuild({ name, labels }: Image): boolean {
-  return isPreviewImage(name) && labels.has(BUILT_LABEL)
+  return endsWithStack(name) && labels.has(BUILT_LABEL)
 }
 
 export class PreviewBuilds {

@@ -13,7 +13,8 @@ import { SERVICE_ID_LABEL } from '../../lib/docker/labels.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { integerAt, objectAt, parseJsonObject } from '../../lib/json/json.ts'
 import type { Log } from '../../lib/log.ts'
-import { isPreviewImage, PREVIEW_TAG } from '../../lib/stack/preview-tags.ts'
+import { CONFINED_TAG } from '../../lib/stack/confined-images.ts'
+import { PREVIEW_TAG } from '../../lib/stack/preview-tags.ts'
 import type { Image } from '../../proto/gen/containerd/images.ts'
 import { type ContainerdClient, ignoreNotFound, inNamespace } from '../containerd/client.ts'
 import { listRecords } from '../containerd/container-records.ts'
@@ -26,7 +27,7 @@ import {
 import { makeRoom } from '../runtime/expendable-files.ts'
 import type { ListNeeded } from '../runtime/image-sharing.ts'
 import { digestOf, isHeldBy, listOldBuilds } from './old-builds.ts'
-import { isPreviewBuild, keyOf, PreviewBuilds } from './preview-builds.ts'
+import { endsWithStack, isPreviewBuild, keyOf, PreviewBuilds } from './preview-builds.ts'
 import { type ImageUse, type ImageUser, listRemovable } from './retention.ts'
 
 export type Retention = {
@@ -112,7 +113,7 @@ export class Pruner {
    */
   async markUsed(name: string, serviceId: string | undefined): Promise<void> {
     await this.#loaded
-    if (isPreviewImage(name)) this.#previewSeenMs = performance.now()
+    if (endsWithStack(name)) this.#previewSeenMs = performance.now()
     const known = this.#uses.get(name)
     const isNew = known === undefined || (serviceId !== undefined && !known.services.has(serviceId))
     const use = known ?? { usedMs: 0, services: new Map<string, number>() }
@@ -246,7 +247,7 @@ export class Pruner {
     const { settledMs } = this.#options.retention
     if (performance.now() > (this.#previewSeenMs ?? Infinity) + settledMs) return
     const list = async (): Promise<readonly Image[]> => {
-      const filters = [`name~=":${PREVIEW_TAG}"`]
+      const filters = [PREVIEW_TAG, CONFINED_TAG].map((tag) => `name~=":${tag}"`)
       const { images } = await this.#client.images.list({ filters }, inNamespace())
       return images.filter(isPreviewBuild)
     }

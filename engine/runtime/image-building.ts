@@ -24,6 +24,8 @@ export interface ImageBuild {
    * the image any more.
    */
   keep(image: BuildImage): Promise<boolean>
+  /** Returns whether the image was loaded on this node, or pulled without a login. */
+  isShared(image: BuildImage): Promise<boolean>
   /** Returns the image's JSON document, which contains its settings and history. */
   read(image: BuildImage): Promise<JsonObject>
   /** Tags the image with `name`. If another image has that name, the name moves to this one. */

@@ -3,7 +3,7 @@
  * and the node that has built the image removes the tag when no service needs it any more.
  */
 export const PREVIEW_TAG = 'tsswarm-preview'
-const TAG_LENGTH_MAX = 128
+export const TAG_LENGTH_MAX = 128
 
 /** The name of the stack keeps previews from replacing each other's tag in one repository. */
 export function toPreviewImage(image: string, stack: string): string {

@@ -30,6 +30,16 @@ export const PRODUCTION = {
     summary: 'The production settings of the swarm',
     reply: ProductionJson,
   },
+  'GET /safeguards': {
+    id: 'inspectSafeguards',
+    permission: 'authenticated',
+    summary:
+      'Whether the safeguards apply. Every caller needs this to deploy a file in the same way.',
+    reply: object({
+      Enabled: flag,
+      Supported: about(flag, 'whether all managers know the safeguards, and large folders'),
+    }),
+  },
   'POST /production': {
     id: 'enableProduction',
     permission: 'admin',

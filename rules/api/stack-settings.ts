@@ -44,7 +44,6 @@ const StackSettingsJson = object(
   },
   {
     Preview: PreviewJson,
-    Safeguards: about(flag, 'present if the safeguards of the production settings apply'),
   },
 )
 

@@ -39,6 +39,7 @@ import { NEWLINE } from '../../../lib/lines.ts'
 import { isBytes } from '../../body.ts'
 import { emitObjectEvent } from '../../containers/emit-event.ts'
 import { toHttpError } from '../../errors.ts'
+import { checkMayBuild, confineBuild } from '../../images/confine-build.ts'
 import { PullReport } from '../../images/pull-report.ts'
 import { findTransferAuth } from '../../logins/request-auth.ts'
 import { getFilters, isSet } from '../../query.ts'
@@ -52,6 +53,7 @@ import {
   type Takeover,
   type TakeoverRoute,
 } from '../../route.ts'
+import { serveRaw } from '../../serve.ts'
 import { newUntilTest } from '../../time.ts'
 import { lineOf } from './image-transfers.ts'
 
@@ -91,6 +93,12 @@ const GRPC = { protocol: 'h2c', contentType: 'application/grpc' } as const
 export const buildRoutes: readonly Route[] = [
   { method: 'POST', path: '/build', answer: build, isPatient: true, isStreamed: true },
   { method: 'POST', path: '/build/prune', answer: prune, isPatient: true },
+  serveRaw('POST /stacks/:name/build', async (api, ask, { name }) => {
+    checkMayBuild(ask.caller, name)
+    if (!api.backend.local().isManager)
+      throw new SwarmError('unavailable', 'only a manager builds for a stack: leave out --node')
+    return build(api, ask, name)
+  }),
 ]
 
 /** The routes that buildx uses to upgrade a connection to gRPC. */
@@ -101,15 +109,16 @@ export const buildTakeovers: readonly TakeoverRoute[] = [
 
 /**
  * Handles `POST /build`. As in Docker, an error before the first output sets the HTTP status, and a
- * later error is sent as a line of the output.
+ * later error is sent as a line of the output. With `stack`, the build is confined to that stack.
  */
-async function build(api: Api, ask: ApiRequest): Promise<Answer> {
+async function build(api: Api, ask: ApiRequest, stack?: string): Promise<Answer> {
   const leaving = new AbortController()
   const upload = await readUpload(ask)
   const given = await withBuildKit(api, ask, upload, leaving.signal)
-  const chooseAuth = newAuthChooser(api, ask.query.get('stack') ?? '')
+  const chooseAuth = newAuthChooser(api, stack ?? ask.query.get('stack') ?? '')
   const findAuth = async (image: string) => chooseAuth(image, await given.findAuth(image))
-  const request = { ...given, findAuth }
+  const wanted = { ...given, findAuth }
+  const request = stack === undefined ? wanted : confineBuild(wanted, ask.caller, stack)
   const isQuiet = isSet(ask.query, 'q')
   const lines = new LineQueue()
   leaving.signal.addEventListener('abort', () => lines.close(), { once: true })

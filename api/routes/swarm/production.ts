@@ -29,6 +29,13 @@ export const productionRoutes: readonly Route[] = [
       Safeguards: supportsVersion(view, SAFE_DEPLOYMENTS_SINCE) ? hasSafeguards(view) : undefined,
     }
   }),
+  serve('GET /safeguards', async (api, ask) => {
+    const view = await readView(api, ask)
+    return {
+      Enabled: hasSafeguards(view),
+      Supported: supportsVersion(view, SAFE_DEPLOYMENTS_SINCE),
+    }
+  }),
   serve('POST /production', (api, _ask, { plan = false, body }) => {
     const { BackupTo: backupTo = '', Credentials = '', Timezone: timezone = '' } = body
     const credentials = new Uint8Array(Buffer.from(Credentials, 'base64'))

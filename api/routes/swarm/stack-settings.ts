@@ -5,7 +5,6 @@ import { cleanPath } from '../../../lib/compose/host-path.ts'
 import { DEFAULT_ENV_FILE, toStoredEnv } from '../../../lib/stack/stored-env.ts'
 import { may } from '../../../manager/model/access/access.ts'
 import { findBranch } from '../../../manager/model/following/branches.ts'
-import { hasSafeguards } from '../../../manager/model/production.ts'
 import {
   describeRemoval,
   hasPreview,
@@ -55,7 +54,6 @@ export const stackSettingsRoutes: readonly Route[] = [
         Changes: changes,
       })),
       Preview: findPreviewJson(view, name),
-      Safeguards: hasSafeguards(view) || undefined,
     }
   }),
   serve('DELETE /stacks/:name/expiry', async (api, _ask, { name }) => {

@@ -130,7 +130,7 @@ async function readSwarm(client: Client, { stack, repository }: StackContext): P
     listDeployed(client, stack),
     client.ask('GET /volumes', {}).catch(unlessHidden),
     isLocal ? client.get('/info') : undefined,
-    fetchSafeguards(client, stack),
+    fetchSafeguards(client),
   ])
   const byName = new Map(volumes.map((each) => [each.Name, each]))
   return { deployed, volumes: byName, local, hasSafeguards }

@@ -14,10 +14,10 @@ import { at, type Json, objectAt, setAt, textAt } from '../../../lib/json/json.t
 import { findSubpath } from '../../../lib/linux-paths.ts'
 import { applyAll, PLANNED_DIGEST } from '../../../lib/stack/mapping.ts'
 import { toPreviewImage } from '../../../lib/stack/preview-tags.ts'
-import { requestBuild } from '../../build/request-build.ts'
 import { pinImage } from '../../service/image-digest.ts'
 import { addListing, type CommandContext, newProgress } from '../../volume/upload.ts'
 import { IMAGE_LABEL } from '../preview-images.ts'
+import type { StackBuilder } from '../stack-builder.ts'
 import { type Bind, findDeployedSpec } from './binds.ts'
 
 export type LargeSource = Bind & {
@@ -29,6 +29,7 @@ type Options = {
   readonly deployed: readonly Json[]
   readonly isPlan: boolean
   readonly isPreview: boolean
+  readonly builder: StackBuilder
 }
 
 /** A single file is copied to its target, and needs no mount. */
@@ -44,7 +45,7 @@ export async function withFolderImage(
   given: CommandContext,
   spec: Json,
   sources: readonly LargeSource[],
-  { deployed, isPlan, isPreview }: Options,
+  { deployed, isPlan, isPreview, builder }: Options,
 ): Promise<Json> {
   const [first] = sources
   if (first === undefined) return spec
@@ -74,8 +75,8 @@ export async function withFolderImage(
           [PLATFORMS, at(before, ...PLATFORMS)],
         ])
       : isPlan
-        ? setAt({}, IMAGE, `${tag}@${PLANNED_DIGEST}`)
-        : await build(given, first, { tag, pack, listings })
+        ? setAt({}, IMAGE, `${builder.nameOf(tag)}@${PLANNED_DIGEST}`)
+        : await build(given, first, { tag, pack, listings, builder })
   const image = textAt(pin, ...IMAGE)
   const Labels = { ...objectAt(spec, 'Labels'), [FILES_LABEL]: `${fingerprint} ${image}` }
   return applyAll(spec, [
@@ -114,24 +115,21 @@ async function hashFiles(pack: (writer: TarWriter) => Promise<void>): Promise<st
 
 async function build(
   given: CommandContext,
-  { spec, refuse, shown }: LargeSource,
+  { refuse, shown }: LargeSource,
   files: {
     readonly tag: string
     readonly pack: (writer: TarWriter) => Promise<void>
     readonly listings: readonly FolderListing[]
+    readonly builder: StackBuilder
   },
 ): Promise<Json> {
-  const { tag, pack, listings } = files
-  const stack = textAt(spec, 'Labels', STACK_LABEL)
-  const query = new URLSearchParams({ t: tag, forcerm: '1', q: '1', stack })
-  const production = await given.client.ask('GET /production', {}).catch((error: unknown) => {
-    if (isCode(error, 'not-found')) return undefined
-    if (!isCode(error, 'permission-denied')) throw error
-    throw refuse(
-      'is too large for configs, and your token may not add it to the image: use a Dockerfile and a registry',
-    )
+  const { pack, listings, builder } = files
+  const query = new URLSearchParams({ t: files.tag, q: '1' })
+  const tag = builder.nameOf(files.tag)
+  const safeguards = await given.client.ask('GET /safeguards', {}).catch((error: unknown) => {
+    if (!isCode(error, 'not-found')) throw error
   })
-  if (production?.Safeguards === undefined)
+  if (safeguards?.Supported !== true)
     throw refuse(
       'is too large for configs, and only an upgraded swarm can add it to the image: run tsswarm upgrade',
     )
@@ -140,7 +138,7 @@ async function build(
     pack({ add: (entry, data = []) => writer.add(entry, progress.count(data)) }),
   )
   try {
-    for await (const _line of requestBuild(given, query, joinPieces(context), new Map()));
+    for await (const _line of builder.build(query, joinPieces(context), new Map()));
   } catch (error) {
     throw refuse(
       `is too large for configs, and could not be added to the image: ${messageOf(error)}`,

@@ -443,3 +443,31 @@ test('nothing is uploaded for a deployment that the token may not make', async (
 
   expect([code, err, uploads]).toEqual([1, expect.stringContaining('--grant privileged'), []])
 })
+
+test.each(['--stack=shop', '--label=com.docker.stack.namespace=shop'])(
+  'a token with %s uploads the same folder as an administrator',
+  async (scope) => {
+    await start({
+      'data/seed.json': '{}',
+      'compose.yaml': 'services: { web: { image: x, volumes: [./data:/x] } }',
+    })
+    stateProduction(swarm, CLUSTER_VERSION)
+    const token = await run(
+      'token',
+      'create',
+      'ci',
+      '--role=deploy',
+      scope,
+      '--grant=volume=shop_*',
+    )
+    const flags = ['--resolve-image', 'never', '--detach', '--file', swarm.pathOf('compose.yaml')]
+
+    const { code, err } = await runCli(swarm.cli.host, ['stack', 'deploy', ...flags, 'shop'], {
+      env: { TSSWARM_TOKEN: token.out },
+      onSleep: () => reportJobs(swarm.cli.backend),
+    })
+
+    expect(code, err).toBe(0)
+    expect([mountsOf(), uploads.length]).toEqual([['shop_dir.data:/x'], 1])
+  },
+)
