@@ -49,3 +49,10 @@ test('a node may not ask about too many names, or after its removal', () => {
   expect(() => findNeeded(view, 'h1', { images: [], volumes })).toThrow('at most 1000')
   expect(() => findNeeded(view, 'h2', { images: [], volumes: [] })).toThrow('not part of the swarm')
 })
+
+test('a service needs the build to which its large folder was added', () => {
+  const labels = new Map([['tsswarm.build', `fingerprint app:latest@${OLD}`]])
+  const spec = { annotations: { labels }, task: { container: { image: 'app-files' } } }
+
+  expect(needed({ spec }).images).toEqual([`unnamed@${OLD}`])
+})

@@ -2,8 +2,9 @@
  * Says which of a node's images and volumes a clean-up must spare, because a service names them. It
  * does not matter whether the service has a task, or where. A volume that has a home is spared too.
  */
-import { formatReference } from '../../lib/docker/image-reference.ts'
+import { findReference, formatReference, type ImageReference } from '../../lib/docker/image-reference.ts'
 import { SwarmError } from '../../lib/errors.ts'
+import { BUILD_LABEL } from '../../lib/stack/mapping.ts'
 import type { CleanUpCandidates, NeededObjects } from '../../proto/gen/images.ts'
 import { emptyTask, type Node, type Service } from '../../proto/gen/objects.ts'
 import { emptyContainerSpec } from '../../proto/gen/specs.ts'
@@ -66,9 +67,20 @@ function listManagedNames(view: View): readonly string[] {
 /** Returns the digests or full names of the images that services run, or would roll back to. */
 function listImageKeys(view: View): readonly string[] {
   const holders = new ImageHolders(view)
-  return listUsedImages(view)
+  return [...listUsedImages(view), ...listBuilds(view)]
     .flatMap((reference) => [reference, holders.pin(reference)])
     .map((reference) => reference.digest ?? formatReference(reference))
+}
+
+/** A service with a large folder runs an image on top of its build, and the next folder needs that build. */
+function listBuilds(view: View): readonly ImageReference[] {
+  return [
+    ...[...view.services.list()].map(({ spec }) => spec),
+    ...[...view.stacks.list()].flatMap(({ services }) => services),
+  ].flatMap((spec) => {
+    const [, image] = spec?.annotations?.labels.get(BUILD_LABEL)?.split(' ') ?? []
+    return (image && findReference(image)) || []
+  })
 }
 
 /** Returns the names that the service's tasks would mount on the node. */
