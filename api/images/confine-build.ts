@@ -6,11 +6,11 @@ import { type BuildRequest, parseBuildName } from '../../engine/builds/local-bui
 import { STACK_NAME } from '../../lib/docker/names.ts'
 import { refusal } from '../../lib/errors.ts'
 import { compact, textAt } from '../../lib/json/json.ts'
-import { toConfinedImage } from '../../lib/stack/confined-images.ts'
 import { type ApiCaller, checkMay, isScoped } from '../../manager/model/access/access.ts'
 import { checkGrants, hasGrant } from '../../manager/model/access/grants.ts'
 import { includesStack } from '../../manager/model/access/stack-patterns.ts'
 import { checkNamesStack } from '../../manager/model/stack-settings/settings.ts'
+import { toConfinedImage } from '../../rules/confined-images.ts'
 
 const CPU_PERIOD_US = 100_000
 /** The kernel takes no smaller share. */

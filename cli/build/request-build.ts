@@ -6,7 +6,7 @@ import {
 } from '../../lib/dockerfile/build-inputs.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { at, type Json, numberAt, parseJson, textAt } from '../../lib/json/json.ts'
-import { OWN_PATH } from '../../rules/api/operation.ts'
+import { toRequest } from '../client.ts'
 import type { Invocation } from '../command.ts'
 import { lacksBuildSecrets } from '../daemon-refusal.ts'
 import { readLines } from '../frames.ts'
@@ -26,7 +26,8 @@ export async function* requestBuild(
   secrets: BuildInputs['secrets'],
   stack?: string,
 ): AsyncGenerator<Json> {
-  const path = stack === undefined ? '/build' : `${OWN_PATH}/stacks/${stack}/build`
+  const path =
+    stack === undefined ? '/build' : toRequest('POST /stacks/:name/build', { name: stack }).path
   const query = new URLSearchParams([...options, ['version', '2']])
   if (secrets.size === 0) return yield* send(invocation, `${path}?${query}`, body)
   const inputs = formatBuildInputs({ secrets, remote: query.get('remote') ?? '' })

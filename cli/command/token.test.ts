@@ -3,9 +3,8 @@ import { existsSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { type CliResult, runCli } from '../../test/cli-world.ts'
+import { type CliOptions, type CliResult, runCli } from '../../test/cli-world.ts'
 import { TokenWorld } from '../../test/token-world.ts'
-import type { Terminal } from '../command.ts'
 
 const folder = mkdtempSync(join(tmpdir(), 'tsswarm-token-'))
 const path = join(folder, 'api.sock')
@@ -47,16 +46,16 @@ test('a token that nobody can use over the network names the setting that is mis
 })
 
 test('the steps of a login show the token only in a terminal, and are absent from JSON', async () => {
-  const create = (name: string, terminal?: Terminal, ...flags: readonly string[]) =>
-    runCli(`unix://${path}`, ['token', 'create', name, '--role', 'deploy', ...flags], { terminal })
-  const piped = await create('a', undefined, '--stack', 'pr-*', '--previews-only')
-  const seen = await create('b', Object.create(null))
+  const create = (name: string, options: CliOptions, ...flags: readonly string[]) =>
+    runCli(`unix://${path}`, ['token', 'create', name, '--role', 'deploy', ...flags], options)
+  const piped = await create('a', {}, '--stack', 'pr-*', '--previews-only')
+  const seen = await create('b', { terminal: Object.create(null) })
 
   expect(piped.err).toContain('export TSSWARM_HOST=https://HOST\nexport TSSWARM_TOKEN=TOKEN\n')
   expect(piped.err).toContain('\ntsswarm stack deploy --expires 3d pr-1\n')
   expect(piped.err).not.toContain('TSWTKN')
   expect(seen.err).toContain(`export TSSWARM_TOKEN=${seen.out}tsswarm token whoami`)
-  expect((await create('c', undefined, '--json')).err).toBe('')
+  expect((await create('c', {}, '--json')).err).toBe('')
   await cli('token rm a b c')
 })
 

@@ -3,10 +3,10 @@
  * these lists the managers know the newest build of a tag, and how many copies an image has.
  */
 import { isFullName } from '../../lib/docker/image-reference.ts'
-import { isConfinedTag } from '../../lib/stack/confined-images.ts'
 import type { Image } from '../../proto/gen/containerd/images.ts'
 import type { LoadedImage } from '../../proto/gen/objects.ts'
 import type { Platform } from '../../proto/gen/types.ts'
+import { isConfinedTag } from '../../rules/confined-images.ts'
 import { IMAGE_COPIES_MAX, LOADED_IMAGES_MAX } from '../../rules/node-reports.ts'
 import {
   AIRGAP_LABEL,

@@ -3,9 +3,10 @@
  * managers which of these tags a service or a revision needs, and removes the others. The tags of
  * confined builds end with their stack in the same way.
  */
-import { isConfinedTag } from '../../lib/stack/confined-images.ts'
+
 import { isPreviewImage } from '../../lib/stack/preview-tags.ts'
 import type { Image } from '../../proto/gen/containerd/images.ts'
+import { isConfinedTag } from '../../rules/confined-images.ts'
 import { BUILT_LABEL } from '../containerd/labels.ts'
 import { digestOf } from './old-builds.ts'
 

@@ -2,7 +2,11 @@
  * Says which of a node's images and volumes a clean-up must spare, because a service names them. It
  * does not matter whether the service has a task, or where. A volume that has a home is spared too.
  */
-import { findReference, formatReference, type ImageReference } from '../../lib/docker/image-reference.ts'
+import {
+  findReference,
+  formatReference,
+  type ImageReference,
+} from '../../lib/docker/image-reference.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { BUILD_LABEL } from '../../lib/stack/mapping.ts'
 import type { CleanUpCandidates, NeededObjects } from '../../proto/gen/images.ts'
