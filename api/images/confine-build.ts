@@ -10,7 +10,7 @@ import { type ApiCaller, checkMay, isScoped } from '../../manager/model/access/a
 import { checkGrants, hasGrant } from '../../manager/model/access/grants.ts'
 import { includesStack } from '../../manager/model/access/stack-patterns.ts'
 import { checkNamesStack } from '../../manager/model/stack-settings/settings.ts'
-import { toConfinedImage } from '../../rules/confined-images.ts'
+import { toConfinedImage } from '../../rules/builds/confined-images.ts'
 
 const CPU_PERIOD_US = 100_000
 /** The kernel takes no smaller share. */

@@ -18,7 +18,7 @@ import { isCode, messageOf, SwarmError } from '../../lib/errors.ts'
 import { at, type Json, parseJson, setAt, textAt } from '../../lib/json/json.ts'
 import { fullNameOf, type ServiceBuild } from '../../lib/stack/map-build.ts'
 import { BUILD_LABEL, PLANNED_DIGEST, type StackContext } from '../../lib/stack/mapping.ts'
-import { isConfinedImage, toConfinedImage } from '../../rules/confined-images.ts'
+import { isConfinedImage, toConfinedImage } from '../../rules/builds/confined-images.ts'
 import {
   type ContextFiles,
   findDockerfile,

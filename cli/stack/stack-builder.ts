@@ -5,7 +5,7 @@
 import type { BuildInputs } from '../../lib/dockerfile/build-inputs.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import type { Json } from '../../lib/json/json.ts'
-import { toConfinedImage } from '../../rules/confined-images.ts'
+import { toConfinedImage } from '../../rules/builds/confined-images.ts'
 import { requestBuild } from '../build/request-build.ts'
 import type { Invocation } from '../command.ts'
 

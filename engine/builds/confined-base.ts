@@ -6,7 +6,7 @@
 import { formatReference, parseReference } from '../../lib/docker/image-reference.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
 import { textAt } from '../../lib/json/json.ts'
-import { CONFINED_LABEL, isConfinedImage } from '../../rules/confined-images.ts'
+import { CONFINED_LABEL, isConfinedImage } from '../../rules/builds/confined-images.ts'
 import type { BuildImage, ImageBuild } from '../runtime/image-building.ts'
 import { listMatchingNames } from '../runtime/node-image.ts'
 import type { LocalImages } from '../runtime/node-stores.ts'

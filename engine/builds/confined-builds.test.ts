@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { MIB } from '../../lib/amount.ts'
-import { CONFINED_LABEL, toConfinedImage } from '../../rules/confined-images.ts'
+import { CONFINED_LABEL, toConfinedImage } from '../../rules/builds/confined-images.ts'
 import {
   newBuildKitInputs,
   newBuildRequest,

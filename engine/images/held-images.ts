@@ -6,7 +6,7 @@ import { isFullName } from '../../lib/docker/image-reference.ts'
 import type { Image } from '../../proto/gen/containerd/images.ts'
 import type { LoadedImage } from '../../proto/gen/objects.ts'
 import type { Platform } from '../../proto/gen/types.ts'
-import { isConfinedTag } from '../../rules/confined-images.ts'
+import { isConfinedTag } from '../../rules/builds/confined-images.ts'
 import { IMAGE_COPIES_MAX, LOADED_IMAGES_MAX } from '../../rules/node-reports.ts'
 import {
   AIRGAP_LABEL,

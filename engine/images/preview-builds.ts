@@ -6,7 +6,7 @@
 
 import { isPreviewImage } from '../../lib/stack/preview-tags.ts'
 import type { Image } from '../../proto/gen/containerd/images.ts'
-import { isConfinedTag } from '../../rules/confined-images.ts'
+import { isConfinedTag } from '../../rules/builds/confined-images.ts'
 import { BUILT_LABEL } from '../containerd/labels.ts'
 import { digestOf } from './old-builds.ts'
 

@@ -15,7 +15,7 @@ import { integerAt, objectAt, parseJsonObject } from '../../lib/json/json.ts'
 import type { Log } from '../../lib/log.ts'
 import { PREVIEW_TAG } from '../../lib/stack/preview-tags.ts'
 import type { Image } from '../../proto/gen/containerd/images.ts'
-import { CONFINED_TAG } from '../../rules/confined-images.ts'
+import { CONFINED_TAG } from '../../rules/builds/confined-images.ts'
 import { type ContainerdClient, ignoreNotFound, inNamespace } from '../containerd/client.ts'
 import { listRecords } from '../containerd/container-records.ts'
 import {

@@ -3,8 +3,8 @@
  * (docs/builds.md#builds-with-a-token). The node renames each tag, so such a build cannot take a name
  * that anybody else uses. No registry has these repositories, and a stack's name has no dot.
  */
-import { formatFamiliar, parseReference } from '../lib/docker/image-reference.ts'
-import { PREVIEW_TAG, TAG_LENGTH_MAX } from '../lib/stack/preview-tags.ts'
+import { formatFamiliar, parseReference } from '../../lib/docker/image-reference.ts'
+import { PREVIEW_TAG, TAG_LENGTH_MAX } from '../../lib/stack/preview-tags.ts'
 
 export const CONFINED_TAG = 'tsswarm-stack'
 /** The label of each image and cache mount of a confined build. Its value is the stack. */
