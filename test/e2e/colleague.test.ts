@@ -143,5 +143,5 @@ test("the end of a preview removes its tags, and leaves the other stack's", asyn
   await run('ben', 'tsswarm stack rm shop-pr-1')
 
   await expect.poll(() => admin('image ls'), WAIT).not.toContain('tsswarm-stack.shop-pr-1')
-  expect((await admin('image ls')).match(/tsswarm-stack\.shop\s/g)).toHaveLength(3)
+  expect((await admin('image ls')).match(/tsswarm-stack\.shop[\s.]/g)).toHaveLength(3)
 })
