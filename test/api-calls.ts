@@ -563,6 +563,7 @@ export const CALLS: Readonly<Record<string, Calls>> = {
   'DELETE /tsswarm/v1/destinations/{id}': { id: 'chat' },
   'POST /tsswarm/v1/destinations/{id}/resume': { id: 'chat' },
   'POST /tsswarm/v1/destinations/{id}/test': { id: 'chat', also: { 400: { id: 'alive' } } },
+  'GET /tsswarm/v1/safeguards': {},
   'GET /tsswarm/v1/production': {},
   'POST /tsswarm/v1/production': {
     query: 'plan=1',
@@ -662,6 +663,12 @@ export const CALLS: Readonly<Record<string, Calls>> = {
   'POST /tsswarm/v1/stacks/{name}/expire': { id: 'none' },
   'DELETE /tsswarm/v1/stacks/{name}/expiry': { id: 'pr-1', also: { 404: { id: 'none' } } },
   'GET /tsswarm/v1/stacks/{name}/settings': { id: 'new' },
+  'POST /tsswarm/v1/stacks/{name}/build': {
+    id: 'shop',
+    query: 't=web&q=1',
+    body: Buffer.from('x'),
+    also: { 400: { query: 'session=other' } },
+  },
   'POST /tsswarm/v1/stacks/{name}/routes': {
     id: 'new',
     body: { Add: [{ Service: 'a', Route: 'new.example.com:80' }] },
