@@ -195,7 +195,7 @@ export const STACKS = {
       version: about(text, "2 for BuildKit's rules"),
       remote: about(text, 'tsswarm-inputs if a line with secrets comes before the archive'),
     }),
-    content: 'application/json',
+    lines: unchecked<Json>({ type: 'object' }),
     refusals: { 400: 'a parameter or the Dockerfile is invalid' },
     isPatient: true,
     isStreamed: true,
