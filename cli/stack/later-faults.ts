@@ -19,6 +19,7 @@ import { withProjectFiles } from './folders/bind-mounts.ts'
 import { MOUNTS } from './folders/binds.ts'
 import { isPreviewOf } from './preview-images.ts'
 import { readExpiry } from './previews.ts'
+import { openBuilder } from './stack-builder.ts'
 import type { StoredSettings } from './stored-settings.ts'
 
 type CommandContext = Pick<Invocation, 'flags' | 'world' | 'client'>
@@ -87,9 +88,9 @@ async function checkRest(given: CommandContext, files: Files, refusals: Refusals
     if (isOpenList(error)) refusals.add(error)
   }
   const builds = flags.has('no-build') ? [] : (refusals.attempt(() => listBuilds(context)) ?? [])
-  await buildImages(given, builds, { stack, repository, isPlan: true, ownImages: new Map() }).catch(
-    keep,
-  )
+  const builder = await openBuilder(given, stack, builds.length > 0)
+  const options = { stack, repository, isPlan: true, ownImages: new Map(), builder, extended: [] }
+  await buildImages(given, builds, options).catch(keep)
   const isPreview = isPreviewOf(flags, stored)
   const sent = await withProjectFiles(rest.objects, context, { client, isPreview }).catch(keep)
   const services = sent?.objects.Services ?? rest.objects.Services.map(withoutBinds)
