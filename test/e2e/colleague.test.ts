@@ -129,7 +129,7 @@ test("a build reads neither another stack's images nor those of an administrator
   expect(await fail(`FROM common\nCOPY --from=${other} /who /`)).toContain('is no build of stack')
   expect(await fail('FROM private')).toContain("may not read this node's image private")
   expect(await fail(`FROM ${id}`)).toContain('is an ID')
-  expect(await run('anna', '! tsswarm stack deploy shop-pr-1')).toContain('--stack shop-pr-1')
+  expect(await run('anna', '! tsswarm stack deploy shop-pr-1')).toContain('may not change')
 })
 
 test("a command has the token's quota, and no network of the host", async () => {
