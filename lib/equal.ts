@@ -42,8 +42,7 @@ function isEqualArray(left: readonly unknown[], right: readonly unknown[]): bool
 }
 
 function isEqualRecord(left: PlainObject, right: PlainObject): boolean {
-  for (const key of Object.keys(left)) if (!isEqual(left[key], right[key])) return false
-  for (const key of Object.keys(right))
-    if (right[key] !== undefined && left[key] === undefined) return false
+  for (const key in left) if (!isEqual(left[key], right[key])) return false
+  for (const key in right) if (right[key] !== undefined && left[key] === undefined) return false
   return true
 }

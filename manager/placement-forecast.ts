@@ -22,16 +22,10 @@ import type { View } from './store/view.ts'
 import { findReplacementMirror } from './volumes/mirrors.ts'
 import { MountIndex } from './volumes/mount-index.ts'
 import { reconcileUsers } from './volumes/users.ts'
+import { newVolumeReconciler } from './volumes/volumes.ts'
 
 /** The names of the control loops that create tasks and choose nodes for them. */
-const LOOPS: readonly string[] = [
-  'volumes',
-  'replicated',
-  'global',
-  'jobs',
-  'allocator',
-  'scheduler',
-]
+const LOOPS: readonly string[] = ['replicated', 'global', 'jobs', 'allocator', 'scheduler']
 /**
  * A dry run simulates the control loops to predict task placement. It stops after this many
  * iterations, so a huge service might get an incomplete prediction.
@@ -46,7 +40,10 @@ const RUNS_MAX = 500
 export function forecastTasks(view: View, serviceIds: ReadonlySet<string>): View {
   const draft = new Draft(view)
   draft.apply([...listOutdated(view, serviceIds), ...listWaiting(view, serviceIds)])
-  const loops = new ControlLoops(newLoops().filter(({ name }) => LOOPS.includes(name)))
+  const loops = new ControlLoops([
+    { name: 'volumes', reconcile: newVolumeReconciler(serviceIds) },
+    ...newLoops().filter(({ name }) => LOOPS.includes(name)),
+  ])
   const random = newSeededRandom(view.index)
   for (let count = 0; count < RUNS_MAX; count++) {
     const run = loops.runNext({ view: draft.view, now: view.timeMs, wallMs: 0, random })

@@ -31,8 +31,11 @@ const VOLUMES_MAX = 200
 const NONE: readonly VolumeMount[] = []
 /** Expanding a template is slow, and the control loops ask about the same spec very often. */
 const known = new WeakMap<readonly Mount[], Map<string, Known>>()
+const named = new WeakMap<readonly VolumeMount[], ReadonlyMap<string, readonly NamedMount[]>>()
 const KNOWN_MAX = 20_000
 
+/** `written` has the spec's writable mounts of the same source. */
+type NamedMount = { readonly mount: VolumeMount; readonly written: readonly Mount[] }
 type Known = Pick<Mounter, 'serviceAnnotations'> & { readonly mounts: readonly VolumeMount[] }
 
 export function checkVolumeCount(count: number): void {
@@ -56,6 +59,23 @@ export function listVolumeMounts(task: Mounter): readonly VolumeMount[] {
   const found = readMounts(task, mounts)
   known.set(mounts, answers.set(key, { serviceAnnotations, mounts: found }))
   return found
+}
+
+/** Returns how the task mounts one volume. Each of its volumes asks, so the answers are kept. */
+export function findMountsOf(task: Mounter, name: string): readonly NamedMount[] {
+  const mounts = listVolumeMounts(task)
+  if (mounts.length === 0) return []
+  let byName = named.get(mounts)
+  if (byName === undefined) {
+    const bySource = Map.groupBy(task.spec?.container?.mounts ?? [], ({ source }) => source)
+    const all = mounts.map((mount) => {
+      const written = (bySource.get(mount.source) ?? []).filter(({ readOnly }) => !readOnly)
+      return { mount, written }
+    })
+    byName = Map.groupBy(all, ({ mount }) => mount.name)
+    named.set(mounts, byName)
+  }
+  return byName.get(name) ?? []
 }
 
 function readMounts(task: Mounter, mounts: readonly Mount[]): readonly VolumeMount[] {

@@ -68,13 +68,23 @@ const SEARCH_STEPS: readonly Step[] = [
 /** Marks the key of a forgotten volume, whose name another volume may have taken. */
 const FORGOTTEN = '/'
 
-export function newVolumeReconciler(): Reconcile {
+/** A forecast passes the services that it is about. The volumes of the others are then left alone. */
+export function newVolumeReconciler(serviceIds?: ReadonlySet<string>): Reconcile {
   const index = new MountIndex()
   const copies = new CopyIndex()
   /** The last round that began a move or a stop. Two of one round would not know of each other. */
   let disruptedIn: Round | undefined
   return newReconciler({
-    listTouched: (round) => listTouched(round, index, copies),
+    listTouched: (round) => {
+      const keys = listTouched(round, index, copies)
+      if (serviceIds === undefined) return keys
+      const isUsed = (name: string): boolean =>
+        index.listUses(round.view, name).some(({ service }) => serviceIds.has(service.id)) ||
+        findVolume(round.view, name)?.users.some(({ serviceId }) => serviceIds.has(serviceId)) ===
+          true
+      // A volume that is not stored yet can still decide where another service's tasks go.
+      return [...keys].filter((name) => !findVolume(round.view, name) || isUsed(name))
+    },
     reconcileKey: (round, key) => {
       if (key.startsWith(FORGOTTEN)) return reconcileForgotten(round, key.slice(FORGOTTEN.length))
       const volume = findVolume(round.view, key)

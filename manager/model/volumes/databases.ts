@@ -6,7 +6,7 @@
 import type { Service } from '../../../proto/gen/objects.ts'
 import type { ContainerSpec } from '../../../proto/gen/specs.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
-import { listVolumeMounts, type Mounter } from '../../../rules/volume-mounts.ts'
+import { findMountsOf, listVolumeMounts, type Mounter } from '../../../rules/volume-mounts.ts'
 import type { View } from '../../store/view.ts'
 import { findDeclaration, findNodeVolume, findVolume, mounterOf } from './homes.ts'
 
@@ -28,10 +28,9 @@ export const DECLARED = 'is declared single-writer'
 /** Returns the database in whose data folder the task mounts the volume for writing. */
 export function findDatabaseByPath(task: Mounter, name: string): string | undefined {
   const container = task.spec?.container
-  const source = listVolumeMounts(task).find((each) => each.name === name)?.source
-  return container?.mounts
-    .filter((mount) => mount.source === source && !mount.readOnly)
-    .map(({ target }) => findDatabaseAt(container, target.replace(/\/$/, '')))
+  if (container === undefined) return undefined
+  return findMountsOf(task, name)[0]
+    ?.written.map(({ target }) => findDatabaseAt(container, target.replace(/\/$/, '')))
     .find(Boolean)
 }
 
@@ -106,12 +105,10 @@ function findDeclaredLimit(
 ): boolean | undefined {
   return tasks
     .flatMap((task) =>
-      listVolumeMounts(task)
-        .filter((mount) => mount.name === name)
-        .map(
-          (mount) =>
-            findDeclaration(view.services.get(task.serviceId), mount)?.settings?.singleWriter,
-        ),
+      findMountsOf(task, name).map(
+        ({ mount }) =>
+          findDeclaration(view.services.get(task.serviceId), mount)?.settings?.singleWriter,
+      ),
     )
     .find((each) => each !== undefined)
 }

@@ -15,12 +15,21 @@ import type { SwarmVolume, VolumeUser } from '../../../proto/gen/volumes.ts'
 import { compareTaskState } from '../../../proto/task-state.ts'
 import { listVolumeMounts, type Mounter, type VolumeMount } from '../../../rules/volume-mounts.ts'
 import { wantsMirror, wantsSnapshots } from '../../../rules/volume-settings.ts'
+import { newDerived } from '../../store/derived.ts'
 import type { View } from '../../store/view.ts'
 import { getMostReplicas } from '../autoscaling/replicas.ts'
 import { isGlobal, isScheduled } from '../mode.ts'
 import { nameOfNode } from '../node.ts'
 import { getState, isJobTask } from '../task.ts'
 import { getAskedBytes } from './size.ts'
+
+/** Each volume of a task asks for all of the task's volumes, so the answer for many is kept. */
+const MANY_MOUNTS = 8
+const getKnownVolumes = newDerived(
+  ['volumes'],
+  () =>
+    new WeakMap<object, { readonly serviceId: string; readonly volumes: readonly SwarmVolume[] }>(),
+)
 
 export function findVolume(view: Pick<View, 'volumes'>, name: string): SwarmVolume | undefined {
   const [volume] = view.volumes.by('name', name)
@@ -30,7 +39,22 @@ export function findVolume(view: Pick<View, 'volumes'>, name: string): SwarmVolu
 /** Returns the volumes at whose home the task must run, including those that have none yet. */
 export function listTaskVolumes(view: View, task: Mounter): readonly SwarmVolume[] {
   if (task.slot === 0) return []
-  const volumes = listVolumeMounts(task).flatMap(({ name, isMovable }) => {
+  const mounts = listVolumeMounts(task)
+  if (mounts.length < MANY_MOUNTS) return findVolumes(view, task, mounts)
+  const known = getKnownVolumes(view)
+  const last = known.get(mounts)
+  if (last?.serviceId === task.serviceId) return last.volumes
+  const volumes = findVolumes(view, task, mounts)
+  known.set(mounts, { serviceId: task.serviceId, volumes })
+  return volumes
+}
+
+function findVolumes(
+  view: View,
+  task: Mounter,
+  mounts: readonly VolumeMount[],
+): readonly SwarmVolume[] {
+  const volumes = mounts.flatMap(({ name, isMovable }) => {
     const volume = isMovable ? findVolume(view, name) : undefined
     return volume === undefined || isFree(volume, task) ? [] : [volume]
   })
@@ -188,9 +212,12 @@ export function listUnfencedUsers(view: View, volumes: readonly SwarmVolume[]): 
 export function listGroup(view: View, ...first: readonly SwarmVolume[]): readonly SwarmVolume[] {
   const group = new Map(first.map((volume) => [volume.id, volume]))
   const visited = new Set<string>()
+  let last: VolumeUser | undefined
   // The loop also visits the volumes that it adds.
   for (const { users } of group.values())
     for (const user of users) {
+      if (user.serviceId === last?.serviceId && user.slot === last.slot) continue
+      last = user
       const key = `${user.serviceId}/${user.slot}`
       const service = visited.has(key) ? undefined : view.services.get(user.serviceId)
       if (service === undefined) continue

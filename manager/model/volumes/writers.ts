@@ -10,7 +10,7 @@ import type { Service, Task } from '../../../proto/gen/objects.ts'
 import type { Mount } from '../../../proto/gen/specs.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { isWanted } from '../../../proto/task-state.ts'
-import { listVolumeMounts, type Mounter } from '../../../rules/volume-mounts.ts'
+import { findMountsOf, listVolumeMounts, type Mounter } from '../../../rules/volume-mounts.ts'
 import { driverOf } from '../../../rules/volume-options.ts'
 import { nameKey, slotKey } from '../../store/schema.ts'
 import type { View } from '../../store/view.ts'
@@ -269,12 +269,7 @@ function searchServices(view: View, name: string): readonly Service[] {
 }
 
 function listMounts(task: Mounter, name: string): readonly Mount[] {
-  const sources = listVolumeMounts(task).flatMap((each) =>
-    each.name === name ? [each.source] : [],
-  )
-  return (task.spec?.container?.mounts ?? []).filter(
-    ({ source, readOnly }) => sources.includes(source) && !readOnly,
-  )
+  return findMountsOf(task, name).flatMap(({ written }) => written)
 }
 
 function isBound(volume: SwarmVolume | undefined, task: Task): boolean {
