@@ -153,9 +153,9 @@ export interface Backend {
    */
   expectedNetworks(view: View): (nodeId: string) => readonly NetworkChange[]
   /**
-   * Runs the synchronous work of a plan, or of the notes on a change, under a time limit. Throws
-   * `resource-exhausted` if the work takes too long. The work can be broken off anywhere, without its
-   * `finally` blocks. So it must change nothing shared, and may cache only finished values.
+   * Runs the synchronous work of a plan, or of the notes on a change, as a step whose end the route can
+   * catch. Throws `resource-exhausted` if the work takes too long. The work can be broken off anywhere
+   * and repeated. So it must change nothing shared, and may cache only finished values.
    */
   runPlan<T>(work: (forecaster: Forecaster) => T): Promise<T>
   /** Returns why this write would be refused. Only the backend of a limited caller has it. */

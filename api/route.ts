@@ -50,6 +50,8 @@ export type Api = {
   readonly findTokenAddress: () => string | undefined
   /** Resolves once this node's HTTPS API uses a server certificate from the current API CA. */
   readonly refreshCertificates: () => Promise<void>
+  /** Imports a module between two steps (`server/steps.ts`), so that it is never left half loaded. */
+  readonly load: <T>(load: () => Promise<T>) => Promise<T>
   readonly wallMs: () => number
   /** The oldest API version that clients may use. 140 stands for 1.40. */
   readonly versionMin: number

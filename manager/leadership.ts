@@ -20,12 +20,13 @@ import type { Handled, HandlerContext, ManagerReach } from './store/handler.ts'
 import type { Outcome, Round } from './store/round.ts'
 import type { Store } from './store/store.ts'
 import type { View } from './store/view.ts'
+import type { Spender } from './store/work-budget.ts'
 import { reconcileVersions } from './versions.ts'
 import { Writer, type WriterEffect } from './writer.ts'
 
 export type LeadershipConfig = Pick<
   ManagerConfig,
-  'random' | 'log' | 'handle' | 'loops' | 'runner'
+  'random' | 'log' | 'handle' | 'loops' | 'runner' | 'budget'
 > & {
   readonly store: Store
   readonly term: number
@@ -68,7 +69,14 @@ export class Leadership {
     )
     const handle: ManagerConfig['handle'] = (view, request, context) =>
       this.#handle(view, request, context)
-    this.writer = new Writer({ store, loops: this.#loops, random, log, handle }, term, electedMs)
+    // Only a token's writes wait, because those of the nodes must keep their order.
+    const mustWait = (request: WriteRequest): boolean =>
+      request.body?.kind === 'restricted' && (config.budget?.getRestMs(spenderOf(request)) ?? 0) > 0
+    this.writer = new Writer(
+      { store, loops: this.#loops, random, log, handle, mustWait },
+      term,
+      electedMs,
+    )
   }
 
   get leavingIds(): readonly number[] {
@@ -123,7 +131,10 @@ export class Leadership {
     const from = findInstance(request)
     const refusal = from === undefined ? undefined : this.#nodeStatus.findRefusal(view, from)
     if (refusal !== undefined) throw new SwarmError('failed-precondition', refusal)
-    const handled = this.#config.handle(view, request, context)
+    const { budget, handle } = this.#config
+    const work = (): Handled => handle(view, request, context)
+    const spender = spenderOf(request)
+    const handled = budget?.needsLimit(spender) ? budget.run(spender, work) : work()
     const { body } = request
     if (body?.kind === 'nodeRegister') this.#nodeStatus.noteContact(body.nodeRegister.nodeId)
     if (body?.kind === 'statusReport') this.#nodeStatus.noteContact(body.statusReport.nodeId)
@@ -154,4 +165,11 @@ function findInstance(
 function toReach(member: MemberState): ManagerReach {
   const { nodeId, isVoter, isConnected } = member
   return { nodeId, isVoter, isReachable: isConnected }
+}
+
+function spenderOf({ caller, body }: WriteRequest): Spender {
+  if (body?.kind !== 'restricted')
+    return { caller: caller?.nodeId ?? '', action: body?.kind ?? '', isAdmin: true }
+  const { identity, request } = body.restricted
+  return { caller: identity?.tokenId ?? '', action: request?.body?.kind ?? '', isAdmin: false }
 }

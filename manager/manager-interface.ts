@@ -20,6 +20,7 @@ import type { Change } from './store/change.ts'
 import type { Handled, HandlerContext } from './store/handler.ts'
 import type { Runner } from './store/runner.ts'
 import type { View } from './store/view.ts'
+import type { WorkBudget } from './store/work-budget.ts'
 
 export type ManagerInput =
   | { readonly kind: 'event'; readonly event: MainEvent }
@@ -166,6 +167,8 @@ export type ManagerConfig = {
   readonly loops: () => readonly Loop[]
   /** Without a runner, the error of a control loop reaches the caller. */
   readonly runner?: Runner | undefined
+  /** Without a budget, a handler may take any time. */
+  readonly budget?: WorkBudget | undefined
   readonly now: ManagerNow
 }
 

@@ -336,7 +336,7 @@ export class Manager {
 
   #startLeading(): void {
     assert(this.#leadership === undefined, 'a manager leads once a term')
-    const { random, log, handle, loops, runner } = this.#config
+    const { random, log, handle, loops, runner, budget } = this.#config
     runner?.noteStart()
     this.#leadership = new Leadership({
       random,
@@ -344,6 +344,7 @@ export class Manager {
       handle,
       loops,
       runner,
+      budget,
       store: this.#replica.store,
       term: this.#term,
       electedMs: this.#now.monotonicMs,

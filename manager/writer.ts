@@ -80,6 +80,8 @@ export type WriterConfig = {
   readonly random: Random
   readonly log: Log
   readonly handle: (view: View, request: WriteRequest, context: HandlerContext) => Handled
+  /** Returns whether later requests go first, because this one's caller has just had a slow one. */
+  readonly mustWait?: (request: WriteRequest) => boolean
 }
 
 export type WriterRun = {
@@ -285,12 +287,17 @@ export class Writer {
    */
   #evaluate(now: number, options: WriterRun): readonly Answer[] {
     const answers: Answer[] = []
+    const passed: Waiting[] = []
     for (const waiting of this.#waiting) {
+      if (this.#config.mustWait?.(waiting.request)) {
+        passed.push(waiting)
+        continue
+      }
       answers.push(this.#evaluateOne(waiting, now, options))
       if (answers.length >= BATCH_REQUESTS_MAX || this.#isFull()) break
       if (options.isOver()) break
     }
-    this.#waiting.splice(0, answers.length)
+    this.#waiting.splice(0, answers.length + passed.length, ...passed)
     return answers
   }
 

@@ -45,8 +45,6 @@ import { ContainerStreams } from './agent/container-streams.ts'
 import { NodeBackups } from './backup/node-backups.ts'
 import { parseAddress } from './io/address.ts'
 import { VERSION } from './io/version.ts'
-import { PlanBudget } from './jobs/plan-budget.ts'
-import { systemStopwatch } from './jobs/stopwatch.ts'
 import { isUnified } from './keeper/cgroup.ts'
 import { readLocalLogs } from './local-logs.ts'
 import { askHelper } from './logins/credential-helper.ts'
@@ -193,7 +191,6 @@ export class NodeBackend implements Backend {
   readonly storedBackups: Backend['storedBackups']
   #options: BackendOptions
   readonly #osName = readOsName()
-  readonly #plans = new PlanBudget(systemStopwatch)
 
   constructor(options: BackendOptions) {
     this.#options = options
@@ -350,7 +347,7 @@ export class NodeBackend implements Backend {
 
   async runPlan<T>(work: (forecaster: Forecaster) => T): Promise<T> {
     const { runner } = this.#manager().shell
-    return this.#plans.run(runner, () => work({ forecastTasks, forecastVolumes }))
+    return runner.spare(() => work({ forecastTasks, forecastVolumes }))
   }
 
   expectedNetworks(view: View): (nodeId: string) => readonly NetworkChange[] {

@@ -7,6 +7,7 @@
 
 import { transportOf } from './identity/identity.ts'
 import { watchOwnAddresses } from './io/own-address.ts'
+import { systemStopwatch } from './jobs/stopwatch.ts'
 import { ApiRelay } from './manager/api-relay.ts'
 import '../lib/io/module-pack.ts'
 import { mkdirSync } from 'node:fs'
@@ -184,6 +185,7 @@ async function main(config: Config, log: Log): Promise<void> {
     backend,
     log: log.child({ component: 'api' }),
     versionMin: config.apiVersionMin,
+    stopwatch: systemStopwatch,
   })
   const paths = openHostPaths(config.stateDirectory)
   loop.add(

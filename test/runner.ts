@@ -12,18 +12,22 @@ export function spin(): never {
   for (;;) isSpinning = true
 }
 
-export function newTestRunner(view: () => View, clock: { nowMs: number } = { nowMs: 0 }): Runner {
-  const watch: Stopwatch = {
+/** Returns a stopwatch whose limits pass sooner, and whose clock only `spin` moves. */
+export function newTestStopwatch(clock: { nowMs: number }, speed: number = SPEED): Stopwatch {
+  return {
     monotonicMs: () => clock.nowMs,
     cpuMs: () => clock.nowMs,
     runFor: (limitMs, work) => {
       isSpinning = false
-      const hasEnded = systemStopwatch.runFor(limitMs / SPEED, work)
+      const hasEnded = systemStopwatch.runFor(Math.ceil(limitMs / speed), work)
       if (isSpinning) clock.nowMs += limitMs
       return hasEnded
     },
   }
-  return new Runner(watch, silentLog, view)
+}
+
+export function newTestRunner(view: () => View, clock: { nowMs: number } = { nowMs: 0 }): Runner {
+  return new Runner(newTestStopwatch(clock), silentLog, view)
 }
 
 /** Returns a runner that breaks nothing off. */

@@ -9,7 +9,6 @@
  */
 
 import type { ImageDetails, NodeImage } from '../../engine/runtime/node-image.ts'
-import type { LocalImages } from '../../engine/runtime/node-stores.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { listTaskAddresses } from '../../manager/model/networks.ts'
 import type { Network, Task } from '../../proto/gen/objects.ts'
@@ -28,7 +27,8 @@ export type FactsReader = {
  */
 type Configs = Map<string, ImageDetails>
 const CONFIGS_MAX = 500
-const CONFIGS: WeakMap<LocalImages, Configs> = new WeakMap()
+/** Each request has a backend of its own, so the server's event log stands for the server. */
+const CONFIGS: WeakMap<Api['events'], Configs> = new WeakMap()
 
 /**
  * Collects the container details that clients expect but tasks do not store, such as image
@@ -41,7 +41,7 @@ export async function readFacts(api: Api): Promise<FactsReader> {
     orNone<Volume>(backend.volumes.list()),
     listKnownNetworks(api),
   ])
-  const configs = await readConfigs(backend.images, images)
+  const configs = await readConfigs(api, images)
   const volumesByName = new Map(volumes.map((volume) => [volume.name, volume]))
   const standalone = new Map(backend.standalone.list().map((each) => [each.id, each]))
   const links = [...standalone.values()].flatMap(({ id: ownerId, name, options }) =>
@@ -74,14 +74,17 @@ export async function readFacts(api: Api): Promise<FactsReader> {
   }
 }
 
-async function readConfigs(from: LocalImages, images: readonly NodeImage[]): Promise<Configs> {
-  const known = CONFIGS.get(from) ?? new Map()
-  CONFIGS.set(from, known)
+async function readConfigs(
+  { backend, events }: Api,
+  images: readonly NodeImage[],
+): Promise<Configs> {
+  const known = CONFIGS.get(events) ?? new Map()
+  CONFIGS.set(events, known)
   const used = images.filter(({ users }) => users.length > 0)
   if (known.size > CONFIGS_MAX) known.clear()
   for (const { id } of used) {
     if (known.has(id)) continue
-    const [found] = await orNone(from.get(id).then((each) => [each]))
+    const [found] = await orNone(backend.images.get(id).then((each) => [each]))
     if (found !== undefined) known.set(id, found.details)
   }
   return known

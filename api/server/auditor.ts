@@ -11,6 +11,7 @@ import { describeLogin } from '../../manager/model/logins/logins.ts'
 import { formatTaskName } from '../../manager/model/naming.ts'
 import { nameOfNode } from '../../manager/model/node.ts'
 import type { View } from '../../manager/store/view.ts'
+import { OVER_BUDGET } from '../../manager/store/work-budget.ts'
 import type { AuditEntry } from '../../rules/api/access.ts'
 import { findDelegation } from '../access/delegation.ts'
 import { findPermission, type Guarded } from '../access/permissions.ts'
@@ -112,7 +113,8 @@ export class Auditor {
   record(attempt: Attempt, { status, message }: HttpError): void {
     const { caller, subject } = attempt
     const isDenied = status === 401 || status === 403
-    if (!isDenied && !isRecorded(attempt)) return
+    const isEnded = status === 503 && message.includes(OVER_BUDGET)
+    if (!isDenied && !isEnded && !isRecorded(attempt)) return
     const entry: AuditEntry = {
       Time: new Date(this.#api.wallMs()).toISOString(),
       Node: this.#hostname,
@@ -127,13 +129,14 @@ export class Auditor {
       Result: isDenied ? 'denied' : status < 400 ? 'ok' : 'failed',
       Status: status,
       ...(isDenied && { Reason: message.slice(0, TEXT_LENGTH_MAX) }),
+      ...(isEnded && { Reason: OVER_BUDGET }),
     }
     const key = keyOfCaller(caller)
     // A request that never reached its route has had no effect.
     const isIdle = !caller.isAdmin && !attempt.isRun
     if (isDenied) this.#limits.appendMinor(`${key} denied`, entry)
     else if (isIdle) this.#limits.appendMinor(`${key} refused`, entry)
-    else if (isMinor(attempt))
+    else if (isMinor(attempt) || !isRecorded(attempt))
       this.#limits.appendMinor(`${key} ${entry.Action} ${entry.Result}`, entry)
     else this.#limits.append(key, entry)
   }

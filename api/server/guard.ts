@@ -15,6 +15,7 @@ import {
   NOBODY,
 } from '../../manager/model/access/access.ts'
 import { checkGrants, listNeededGrants } from '../../manager/model/access/grants.ts'
+import type { WorkBudget } from '../../manager/store/work-budget.ts'
 import { findDelegation, withCommit } from '../access/delegation.ts'
 import { findPermission, type Guarded } from '../access/permissions.ts'
 import { scopeBackend, signBackend } from '../access/scoped-backend.ts'
@@ -26,10 +27,12 @@ import type { Api } from '../route.ts'
 import { findContainer } from '../routes/containers/containers.ts'
 import { type Attempt, Auditor, newAttempt } from './auditor.ts'
 import { authenticate } from './authenticate.ts'
-import { Budgets, type Take } from './budgets.ts'
+import { Budgets, keyOfCaller, type Take } from './budgets.ts'
 import { destroyLater } from './destroy-later.ts'
 import { Guests } from './guests.ts'
 import { checkSessionRequest } from './session-limits.ts'
+import { stepApi } from './stepped-api.ts'
+import { SteppedRequest, StepQueue } from './steps.ts'
 
 /** How often the credentials of open requests are checked again, in milliseconds. */
 const RECHECK_MS = 1_000
@@ -41,6 +44,8 @@ export type Admission = {
   readonly take: Take
   /** Counts bytes against the caller's budget until the request ends. Throws if there is no room. */
   readonly hold: (bytes: number) => void
+  /** Runs the route within the budget of processor time. A repeatable route may start twice. */
+  readonly run: <T>(route: () => Promise<T>, isRepeatable: boolean) => Promise<T>
 }
 
 /**
@@ -63,13 +68,15 @@ export class Guard {
    */
   readonly #execs = new Map<string, ExecTable>()
   readonly #auditor: Auditor
+  readonly #steps: StepQueue | undefined
   readonly #budgets = new Budgets()
   readonly #attempts = new WeakMap<IncomingMessage, Attempt>()
   readonly #openRequests = new Map<Closable, OpenRequest>()
   #timer: NodeJS.Timeout | undefined
 
-  constructor(api: Api) {
+  constructor(api: Api, budget?: WorkBudget) {
     this.#api = api
+    this.#steps = budget && new StepQueue(budget)
     this.#auditor = new Auditor(api)
   }
 
@@ -111,10 +118,28 @@ export class Guard {
     const hold = (bytes: number): void => {
       if (!isOver()) held.push(take('bytes', bytes))
     }
-    const scoped = this.#scope(caller, take)
+    const stepped = route && this.#newStepped(caller, socket.remoteAddress, route)
+    const own = stepped ? stepApi(this.#api, stepped) : this.#api
+    const scoped = this.#scope(own, caller, take)
     const delegation = findDelegation(socket)
     const api = delegation ? { ...scoped, backend: withCommit(scoped.backend, delegation) } : scoped
-    return { api, caller, take, hold }
+    const run: Admission['run'] = (work, isRepeatable) => stepped?.run(work, isRepeatable) ?? work()
+    return { api, caller, take, hold, run }
+  }
+
+  #newStepped(
+    caller: ApiCaller,
+    address: string | undefined,
+    route: Guarded,
+  ): SteppedRequest | undefined {
+    const spender = {
+      caller: caller === NOBODY ? (address ?? '') : keyOfCaller(caller),
+      action: `${route.method} ${route.path}`,
+      isAdmin: caller.isAdmin,
+    }
+    return this.#steps?.budget.needsLimit(spender)
+      ? new SteppedRequest(this.#steps, spender)
+      : undefined
   }
 
   /** Writes the summaries of the requests that the audit log has left out so far. */
@@ -169,16 +194,16 @@ export class Guard {
     }
   }
 
-  #scope(caller: ApiCaller, take: Take): Api {
-    if (caller.isAdmin && caller.tokenId === '') return this.#api
-    if (caller.isAdmin) return { ...this.#api, backend: signBackend(this.#api.backend, caller) }
-    const backend = scopeBackend(this.#api.backend, caller, () => take('containerStreams', 1))
+  #scope(api: Api, caller: ApiCaller, take: Take): Api {
+    if (caller.isAdmin && caller.tokenId === '') return api
+    if (caller.isAdmin) return { ...api, backend: signBackend(api.backend, caller) }
+    const backend = scopeBackend(api.backend, caller, () => take('containerStreams', 1))
     // A command that was created before the token's scope or grants changed must not start afterwards.
     const { tokenId, narrowedTo, stacks, labels, grants } = caller
     const key = JSON.stringify([tokenId, narrowedTo, stacks, [...labels], grants])
-    const execs = this.#execs.get(key) ?? new ExecTable(this.#api.wallMs)
+    const execs = this.#execs.get(key) ?? new ExecTable(api.wallMs)
     if (caller.allowed.has('container:exec')) this.#execs.set(key, execs)
-    return { ...this.#api, backend, execs }
+    return { ...api, backend, execs }
   }
 }
 

@@ -13,6 +13,8 @@ import { AssertionError, defined } from '../../lib/assert.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Log } from '../../lib/log.ts'
 import type { ApiCaller } from '../../manager/model/access/access.ts'
+import type { Stopwatch } from '../../manager/store/runner.ts'
+import { WorkBudget } from '../../manager/store/work-budget.ts'
 import type { ApiSigner } from '../access/api-signer.ts'
 import type { AuditLog } from '../access/audit-log.ts'
 import { type Delegation, delegate } from '../access/delegation.ts'
@@ -76,6 +78,8 @@ export type ApiOptions = {
    */
   readonly audit?: AuditLog
   readonly signer?: ApiSigner
+  /** Without a stopwatch, a route may take any processor time. */
+  readonly stopwatch?: Stopwatch
 }
 
 export type ApiServer = {
@@ -114,6 +118,7 @@ export function newApi({
   versionMin = API_VERSION_MIN,
   audit = NO_AUDIT,
   signer = NO_SIGNER,
+  stopwatch,
 }: ApiOptions): ApiServer {
   const events = new EventLog(backend)
   const localEvents = new LocalEvents(backend.standalone)
@@ -131,6 +136,7 @@ export function newApi({
     passes: new JobPasses(backend, wallMs),
     receiveWebhook: (stack, webhook) => receiveWebhook(backend, stack, webhook),
     serveUntrusted: (connection) => serveTunnel(relayed, connection),
+    load: (load) => load(),
     wallMs,
     headers,
     versionMin,
@@ -141,7 +147,7 @@ export function newApi({
       await Promise.all(servers.map((server) => server.refresh?.()))
     },
   }
-  const guard = new Guard(api)
+  const guard = new Guard(api, stopwatch && new WorkBudget(stopwatch))
   const app = newApp(api, guard)
   const servers: Listening[] = []
   /**
@@ -332,9 +338,9 @@ async function serve(
     reply,
   }: { readonly guard: Guard; readonly request: FastifyRequest; readonly reply: FastifyReply },
 ): Promise<FastifyReply> {
-  const { api, caller, hold } = admission
+  const { api, caller, hold, run } = admission
   const ask = await guard.prepare(request.raw, api, newApiRequest(request, caller, api.versionMin))
-  const answering = route.answer(api, ask)
+  const answering = run(() => route.answer(api, ask), !route.isStreamed)
   const answer = route.isPatient ? await answering : await withTimeout(answering)
   // A client that does not read keeps the reply in memory. The reply to a write is always sent,
   // because the write has taken effect.

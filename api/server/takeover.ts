@@ -102,7 +102,7 @@ async function find(
   for (const route of routes) {
     if (!isMatch(route.path, path)) continue
     const guarded = { ...route, method: getMethod(route) }
-    const { api, caller } = await guard.admit(request, connection, guarded)
+    const { api, caller, run } = await guard.admit(request, connection, guarded)
     const params = readParams(route.path, path)
     const body = await readBody(connection, head, headers)
     const ask = {
@@ -115,7 +115,7 @@ async function find(
     }
     const prepared = await guard.prepare(request, api, ask)
     if (route.isWebSocket) checkHandshake(headers)
-    return route.take(api, prepared)
+    return run(() => route.take(api, prepared), false)
   }
   throw new SwarmError('unimplemented', `${method} ${path}: this connection cannot be upgraded`)
 }

@@ -168,27 +168,47 @@ export async function describeDeployment(
 ): Promise<StackChanges> {
   const subjects = await lookUpImages(api.backend, request.services)
   const view = await api.backend.read('linearizable')
-  const { confirmed, described } = await api.backend
-    .runPlan((forecaster) => {
-      const plan = planDeployment(view, request, newPlanContext(view, api.wallMs()))
-      const later = forecastPlan(forecaster, plan)
-      const swaps = listSwaps({ before: view, after: plan.after }, request.name)
-      const open = swaps.filter(({ volume }) => !request.leavesVolumes.includes(volume))
-      const data = describeData(ask, { now: view, later }, withChanged(plan.outcomes, subjects))
-      const described = withSettingsNotes({ before: view, after: plan.after }, request, {
-        Name: request.name,
-        Revision: listRevisions(view, request.name)[0]?.revision ?? 0,
-        ChangedSince: listChangedSince(view, request.name),
-        Changes: describePlan(view, plan, later),
-        Notes: data.Notes,
-        Warnings: [...(open[0] ? [formatSwaps(open)] : []), ...data.Warnings],
-        Swaps: open[0] && open.map(({ volume, text }) => ({ Volume: volume, Message: text })),
-      })
-      const confirmed = { ...request, leavesVolumes: swaps.map(({ volume }) => volume) }
-      return { confirmed, described }
+  // Other callers are served between these steps.
+  const plan = await planOn(api, view, request)
+  const later = await api.backend.runPlan((forecaster) => forecastPlan(forecaster, plan))
+  const { confirmed, described } = await api.backend.runPlan(() => {
+    const swaps = listSwaps({ before: view, after: plan.after }, request.name)
+    const open = swaps.filter(({ volume }) => !request.leavesVolumes.includes(volume))
+    const data = describeData(ask, { now: view, later }, withChanged(plan.outcomes, subjects))
+    const described = withSettingsNotes({ before: view, after: plan.after }, request, {
+      Name: request.name,
+      Revision: listRevisions(view, request.name)[0]?.revision ?? 0,
+      ChangedSince: listChangedSince(view, request.name),
+      Changes: describePlan(view, plan, later),
+      Notes: data.Notes,
+      Warnings: [...(open[0] ? [formatSwaps(open)] : []), ...data.Warnings],
+      Swaps: open[0] && open.map(({ volume, text }) => ({ Volume: volume, Message: text })),
     })
-    .catch((error: unknown) => throwWithDenials(api, request, error))
+    const confirmed = { ...request, leavesVolumes: swaps.map(({ volume }) => volume) }
+    return { confirmed, described }
+  })
   return withRefusal(api, { kind: 'stackDeploy', stackDeploy: confirmed }, described)
+}
+
+/** Returns only what a deployment would change. It forecasts nothing, so it is much cheaper than a plan. */
+export async function compareDeployment(
+  api: Api,
+  request: StackDeploy,
+): Promise<Pick<StackChanges, 'Changes' | 'ChangedSince'>> {
+  const view = await api.backend.read('linearizable')
+  const plan = await planOn(api, view, request)
+  const Changes = await api.backend.runPlan(() => describePlan(view, plan, plan.after))
+  return { Changes, ChangedSince: listChangedSince(view, request.name) }
+}
+
+function planOn(
+  api: Api,
+  view: View,
+  request: StackDeploy,
+): Promise<ReturnType<typeof planDeployment>> {
+  return api.backend
+    .runPlan(() => planDeployment(view, request, newPlanContext(view, api.wallMs())))
+    .catch((error: unknown) => throwWithDenials(api, request, error))
 }
 
 function withCredentials(spec: ServiceSpec, registryAuth: string): ServiceSpec {

@@ -27,8 +27,9 @@ function take(length: number): Uint8Array {
     randomFillSync(pool)
     given = 0
   }
-  const bytes = pool.slice(given, given + length)
-  pool.fill(0, given, given + length)
+  // The position moves first, so that a caller who is broken off leaves no erased bytes to the next.
   given += length
+  const bytes = pool.slice(given - length, given)
+  pool.fill(0, given - length, given)
   return bytes
 }

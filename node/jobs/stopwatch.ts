@@ -1,4 +1,4 @@
-/** Measures and limits synchronous work on the main thread, for `manager/store/runner.ts`. */
+/** Measures and limits synchronous work on the main thread, for control loops and requests. */
 import { createContext, Script } from 'node:vm'
 import { readThreadCpuMs, systemClock } from '../../lib/io/clock.ts'
 import type { Stopwatch } from '../../manager/store/runner.ts'

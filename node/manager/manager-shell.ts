@@ -20,6 +20,7 @@ import type { Change } from '../../manager/store/change.ts'
 import { Runner } from '../../manager/store/runner.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { SubscribeOptions, Subscription } from '../../manager/store/watch.ts'
+import { WorkBudget } from '../../manager/store/work-budget.ts'
 import { findDowngrade } from '../../manager/versions.ts'
 import {
   controlService,
@@ -121,6 +122,7 @@ export class ManagerShell implements LoopPart {
       handle: handleWrite,
       loops: newLoops,
       runner: this.runner,
+      budget: new WorkBudget(systemStopwatch),
       now: time,
     })
     this.#memberLists = new MemberLists({

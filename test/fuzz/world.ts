@@ -12,6 +12,7 @@ import { type Log, silentLog } from '../../lib/log.ts'
 import { CLUSTER_VERSION } from '../../manager/model/cluster-version.ts'
 import { decodeEntry, encodeEntry, splitChanges } from '../../manager/store/entry.ts'
 import { lazyApiSigner } from '../../node/io/lazy-signer.ts'
+import { systemStopwatch } from '../../node/jobs/stopwatch.ts'
 import { emptyNodeDescription } from '../../proto/gen/objects.ts'
 import { createExecs, type Ids, newCallBackend } from '../api-calls.ts'
 import { ApiClient, member } from '../api-client.ts'
@@ -54,7 +55,7 @@ export async function newWorld(report: (fault: string) => void): Promise<World> 
   const start = async (nodeId: string) => {
     const backend = await newCallBackend({ root, hasVolumes: true })
     backend.node = { ...backend.node, nodeId, isManager: nodeId === 'node1' }
-    const api = newApi({ backend, log, signer: lazyApiSigner })
+    const api = newApi({ backend, log, signer: lazyApiSigner, stopwatch: systemStopwatch })
     const path = join(folder, nodeId)
     await api.listen({ kind: 'unix', path })
     return { backend, api, path, containers: new TestContainers(root, undefined, path) }

@@ -30,6 +30,7 @@ import { serve } from '../../serve.ts'
 import { prepareVolumes } from '../../stacks/external-volumes.ts'
 import {
   applyDeployment,
+  compareDeployment,
   describeDeployment,
   describeStack,
   readDeployment,
@@ -44,11 +45,13 @@ type Edit = Input<'POST /stacks/:name/file/deploy'>
 
 export const stackFileRoutes: readonly Route[] = [
   serve('GET /stacks/:name/file', async (api, ask, { name }) => {
-    const { exportProject, listOmissions } = await import('../../../lib/stack/export-project.ts')
+    const { exportProject, listOmissions } = await api.load(
+      () => import('../../../lib/stack/export-project.ts'),
+    )
     const view = await readView(api, ask)
     const file = exportProject(name, describeStack(view, name))
     const notices = await withFile(api, name, { File: file }, async (request) =>
-      listOmissions((await describeDeployment(api, ask, request)).Changes),
+      listOmissions((await compareDeployment(api, request)).Changes),
     ).catch((error: unknown) => {
       if (!(error instanceof SwarmError)) throw error
       return [`the file cannot be deployed as it is: ${error.message}`]
@@ -72,8 +75,7 @@ export const stackFileRoutes: readonly Route[] = [
     return {
       Revision: stack.revision,
       Files: stack.files.map((file) => ({ Name: file.name, Text: file.text })),
-      Obstacle:
-        stack === revisions[0] ? await findObstacle(api, ask, stack) : 'a newer revision exists',
+      Obstacle: stack === revisions[0] ? await findObstacle(api, stack) : 'a newer revision exists',
     }
   }),
   serve('POST /stacks/:name/file/plan', (api, ask, edit) =>
@@ -92,7 +94,7 @@ export async function deployStoredFile(
 ): Promise<StackChanges | string> {
   const [stack] = listRevisions(await api.backend.read('linearizable'), name)
   if (stack === undefined) return 'no file is stored'
-  const obstacle = await findObstacle(api, ask, stack, { isExact: true })
+  const obstacle = await findObstacle(api, stack, { isExact: true })
   if (obstacle !== '') return obstacle
   const body = { File: stack.files[0]?.text ?? '', Expect: stack.revision }
   const { Notices, ...changes } = await answerEdit(
@@ -111,7 +113,6 @@ export async function deployStoredFile(
  */
 async function findObstacle(
   api: Api,
-  ask: ApiRequest,
   { name, files }: Stack,
   { isExact }: { readonly isExact: boolean } = { isExact: false },
 ): Promise<string> {
@@ -121,7 +122,7 @@ async function findObstacle(
   const usesVariables = /\$[{a-z_]|env_file/i.test(file.text.replaceAll('$$', ''))
   const compare = async ({ variables }: EnvRevision): Promise<string> => {
     const plan = await withFile(api, name, { File: file.text, variables }, (request) =>
-      describeDeployment(api, ask, request),
+      compareDeployment(api, request),
     )
     // After an automatic rollback, the user needs this file to correct it.
     const explained = usesVariables || isExact ? [] : (plan.ChangedSince ?? [])
@@ -203,7 +204,7 @@ async function withFile<T>(
     throw refusal(
       `the file is larger than ${FILE_BYTES_MAX / 1024} KiB: deploy it with "tsswarm stack deploy"`,
     )
-  const { mapText, mapValidRest } = await import('../../../lib/stack/map-text.ts')
+  const { mapText, mapValidRest } = await api.load(() => import('../../../lib/stack/map-text.ts'))
   const hide = newValueHider(variables.map(({ value }) => value))
   const [budget, stored] = [new Budget(BUDGET_CHARACTERS), toStoredEnv(variables)]
   const withRest = async (error: unknown): Promise<unknown> => {

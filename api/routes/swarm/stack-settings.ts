@@ -119,7 +119,7 @@ async function readEnvEdit(api: Api, stack: string, body: EnvEditJson): Promise<
   const replaces = body.Replace ?? false
   const values = new Map<string, string>()
   if (body.Text !== undefined) {
-    const { parseEnvText } = await import('../../../lib/stack/env-text.ts')
+    const { parseEnvText } = await api.load(() => import('../../../lib/stack/env-text.ts'))
     const [newest] = readSettings(await api.backend.read('linearizable'), stack).revisions
     const stored = toStoredEnv(newest?.variables ?? [])
     const earlier = new Map(
