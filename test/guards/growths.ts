@@ -10,8 +10,8 @@ import { EngineDefinition } from '../engine-definition.ts'
 export type Growth = {
   readonly operation: string
   readonly name: string
-  /** Returns the request's body. The size counts items, or hundreds of characters. */
-  readonly grow: (size: number) => unknown
+  /** Grows the sample, or the given body. The size counts items, or hundreds of characters. */
+  readonly grow: (size: number, body?: unknown) => unknown
   readonly query?: string
   /** Returns the requests that make the store large before the measured one. */
   readonly prepare?: (size: number) => readonly (readonly [line: string, body: unknown])[]
@@ -184,7 +184,11 @@ function listSingles(): readonly Growth[] {
       ),
     )
     const ways = new Map([...ofSchema(findSchema(operation), []), ...ofSample(body, []), ...valid])
-    return [...ways].map(([name, grow]) => ({ operation, name, grow: (size) => grow(body, size) }))
+    return [...ways].map(([name, grow]) => ({
+      operation,
+      name,
+      grow: (size, given = body) => grow(given, size),
+    }))
   })
 }
 
