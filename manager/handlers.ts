@@ -4,6 +4,7 @@
  */
 
 import { SwarmError } from '../lib/errors.ts'
+import type { Token } from '../proto/gen/access.ts'
 import type { WriteRequest } from '../proto/gen/control.ts'
 import { newAllocator } from './allocator/allocator.ts'
 import { handleScaleVerdict } from './autoscaling/requests.ts'
@@ -22,9 +23,10 @@ import {
   withServiceRollback,
 } from './git/stack-writes.ts'
 import { handleLoginChange } from './logins/requests.ts'
+import { ADMIN } from './model/access/access.ts'
+import { listDivisions } from './model/claims/divisions.ts'
 import { withMirrorPorts } from './model/claims/port-checks.ts'
 import { fitSpecs } from './model/history/former-specs.ts'
-import { occasionOf, withRevision } from './model/history/service-history.ts'
 import { isScheduled } from './model/mode.ts'
 import { checkObjectSizes } from './model/object-size.ts'
 import { checkVolumeCounts } from './model/volumes/counts.ts'
@@ -70,6 +72,7 @@ import {
   handleServiceUpdate,
 } from './requests/services.ts'
 import { withPreviews } from './requests/stack-settings/preview-volumes.ts'
+import { checkRollback, recordRevisions } from './requests/stack-settings/rollback-authors.ts'
 import { handleClusterCreate, handleClusterUpdate } from './requests/swarm.ts'
 import {
   handleApiCaPut,
@@ -98,23 +101,22 @@ import { newVolumeReconciler } from './volumes/volumes.ts'
  * Returns the changes and the reply for a request. Throws a SwarmError if the request is refused.
  */
 export function handleWrite(view: View, request: WriteRequest, context: HandlerContext): Handled {
-  const authored = { ...context, author: findAuthor(view, request) ?? context.author }
+  const token = findToken(view, request)
+  const authored = { ...context, author: token?.name ?? context.author }
   const handled = dispatch(view, request, authored)
   const { changes: own, reply } = withTagFollowings(view, request, handled, authored)
   checkVolumeCounts(view, own)
   const changes = withPreviews(view, own, context.random)
   checkObjectSizes(view, changes)
-  const recorded = changes.map((change) =>
-    change.table === 'services' && change.kind !== 'remove'
-      ? { ...change, object: withRevision(occasionOf(view, authored), change.object) }
-      : change,
-  )
-  return { changes: fitSpecs(view, recorded), reply }
+  const recorded = recordRevisions(view, request, changes, authored)
+  const divisions = listDivisions(view, token ?? ADMIN, changes)
+  const warnings = [...(reply.warnings ?? []), ...divisions]
+  return { changes: fitSpecs(view, recorded), reply: divisions[0] ? { ...reply, warnings } : reply }
 }
 
-function findAuthor(view: View, { body }: WriteRequest): string | undefined {
+function findToken(view: View, { body }: WriteRequest): Token | undefined {
   const id = body?.kind === 'restricted' ? body.restricted.identity?.tokenId : undefined
-  return id === undefined ? undefined : view.tokens.get(id)?.name
+  return id === undefined ? undefined : view.tokens.get(id)
 }
 
 function dispatch(view: View, request: WriteRequest, context: HandlerContext): Handled {
@@ -126,7 +128,9 @@ function dispatch(view: View, request: WriteRequest, context: HandlerContext): H
       return withMirrorPorts(view, handleServiceCreate(view, body.serviceCreate, context))
     case 'serviceUpdate': {
       const updated = handleServiceUpdate(view, body.serviceUpdate, context)
-      const checked = body.serviceUpdate.rollback ? updated : withMirrorPorts(view, updated)
+      const checked = body.serviceUpdate.rollback
+        ? checkRollback(view, body, updated, context)
+        : withMirrorPorts(view, updated)
       return withServiceRollback(view, body.serviceUpdate, context, checked)
     }
     case 'servicePause':
@@ -191,7 +195,7 @@ function dispatch(view: View, request: WriteRequest, context: HandlerContext): H
         withMirrorPorts(view, deployStack(view, body.stackDeploy, context)),
       )
     case 'stackRollback':
-      return rollBackStack(view, body.stackRollback, context)
+      return checkRollback(view, body, rollBackStack(view, body.stackRollback, context), context)
     case 'stackRemove':
       return removeStack(view, body.stackRemove, context)
     case 'stackSettingsChange':

@@ -2,9 +2,11 @@
  * Foresees whether the leader would refuse a write of a caller with limited rights. A plan needs
  * this, because it sees only the caller's scope and checks no rights (docs/stacks.md).
  */
+
 import { SwarmError } from '../../lib/errors.ts'
 import { handleRestricted } from '../../manager/requests/restricted-write.ts'
 import { handleServiceCreate, handleServiceUpdate } from '../../manager/requests/services.ts'
+import { checkRollback } from '../../manager/requests/stack-settings/rollback-authors.ts'
 import { handleStackDeploy, handleStackRollback } from '../../manager/requests/stacks.ts'
 import type { Handled, HandlerContext } from '../../manager/store/handler.ts'
 import type { View } from '../../manager/store/view.ts'
@@ -25,7 +27,7 @@ export function foreseeRefusal(
   const write = { identity, request: { caller: context.caller, body } }
   try {
     handleRestricted(view, write, context, (seen, _request, inner) =>
-      handlePlanned(seen, body, inner),
+      checkRollback(seen, body, handlePlanned(seen, body, inner), inner),
     )
     return undefined
   } catch (error) {

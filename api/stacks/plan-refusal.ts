@@ -2,8 +2,9 @@
 
 import { SwarmError } from '../../lib/errors.ts'
 import { ADMIN } from '../../manager/model/access/access.ts'
+import { CLAIMS } from '../../manager/model/claims/table.ts'
+import { readSettings } from '../../manager/model/stack-settings/settings.ts'
 import { RefusedDeployment } from '../../manager/requests/faults/refused-deployment.ts'
-import { listAuthors } from '../../manager/requests/stack-settings/authors.ts'
 import type { StackDeploy } from '../../proto/gen/control.ts'
 import type { PlanJson } from '../../rules/api/stacks.ts'
 import type { Api } from '../route.ts'
@@ -35,14 +36,19 @@ export async function throwWithDenials(
   throw all?.includes('\n') ? new SwarmError(error.code, all) : error
 }
 
-/** An administrator is refused only for the rights of those who have stored variables. */
+/** An administrator is refused only for the rights of those who have stored an input. */
 async function foreseeForAdmin(
   { backend, wallMs }: Api,
   body: PlannedWrite,
 ): Promise<string | undefined> {
-  if (body.kind !== 'stackDeploy') return undefined
+  if (body.kind === 'serviceCreate') return undefined
+  if (body.kind === 'serviceUpdate' && !body.serviceUpdate.rollback) return undefined
   const view = await backend.read('stale')
-  if (listAuthors(view, body.stackDeploy).length === 0) return undefined
+  const hasNoAuthors =
+    body.kind === 'stackDeploy' &&
+    CLAIMS.inputs(view, body.stackDeploy).length === 0 &&
+    !readSettings(view, body.stackDeploy.name).routes.some(({ author }) => author)
+  if (hasNoAuthors) return undefined
   const context = newPlanContext(view, wallMs())
   return backend.runPlan(() => foreseeRefusal(view, { identity: ADMIN, body }, context))
 }

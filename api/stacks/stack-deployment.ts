@@ -9,6 +9,7 @@ import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
 import { checkStackCounts } from '../../lib/stack/counts.ts'
 import { areStorable, ORIGINAL_LIMIT } from '../../lib/stack/original-files.ts'
+import { listDivisions } from '../../manager/model/claims/divisions.ts'
 import { listVersions } from '../../manager/model/references.ts'
 import { listChangedSince, listRevisions, listStackServices } from '../../manager/model/stacks.ts'
 import { formatSwaps, listSwaps } from '../../manager/model/volumes/swaps.ts'
@@ -133,7 +134,10 @@ export function readDeployment(view: View, name: string, body: DeploymentBody): 
 }
 
 export function readRouteEdit({ Add = [], Remove = [] }: RouteEdit): StackRouteEdit {
-  return { add: Add.map((each) => ({ service: each.Service, text: each.Route })), remove: Remove }
+  return {
+    add: Add.map((each) => ({ service: each.Service, text: each.Route, author: undefined })),
+    remove: Remove,
+  }
 }
 
 /** Deploys a stack, and returns what was changed. It does not wait for the tasks. */
@@ -181,7 +185,11 @@ export async function describeDeployment(
       ChangedSince: listChangedSince(view, request.name),
       Changes: describePlan(view, plan, later),
       Notes: data.Notes,
-      Warnings: [...(open[0] ? [formatSwaps(open)] : []), ...data.Warnings],
+      Warnings: [
+        ...(open[0] ? [formatSwaps(open)] : []),
+        ...listDivisions(view, ask.caller, plan.changes),
+        ...data.Warnings,
+      ],
       Swaps: open[0] && open.map(({ volume, text }) => ({ Volume: volume, Message: text })),
     })
     const confirmed = { ...request, leavesVolumes: swaps.map(({ volume }) => volume) }

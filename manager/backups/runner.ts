@@ -17,7 +17,7 @@ import {
 import type { BackupRetention, BackupSettings } from '../../proto/gen/specs.ts'
 import type { BackupAccess } from '../../proto/gen/volumes.ts'
 import { getBackupSchedule, INTERRUPTION } from '../model/backup-schedule.ts'
-import { getBackupAccess, getCheckEveryMs, getTimeoutMs } from '../model/volumes/backups.ts'
+import { getCheckEveryMs, getClaimedAccess, getTimeoutMs } from '../model/volumes/backups.ts'
 import type { View } from '../store/view.ts'
 import { ChangeWatch } from './changes.ts'
 import { canBegin } from './requests.ts'
@@ -72,7 +72,7 @@ export class BackupRunner {
       return undefined
     if (run.runnerId !== this.#runnerId) return newEnd(run.id, INTERRUPTED)
     this.#job = { runId: run.id }
-    const access = getBackupAccess(view, settings.destination)
+    const access = getClaimedAccess(view, settings.destination)
     const everyMs = getCheckEveryMs(settings)
     const checks = everyMs > 0 && (checkedWallMs === 0 || wallMs >= checkedWallMs + everyMs)
     const order = {

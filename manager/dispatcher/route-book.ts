@@ -1,7 +1,8 @@
 /**
  * RouteBook holds what every router serves: the routes, the certificates that they use, and the
  * settings (docs/contributing/routes.md). All of a manager's sessions share it. A session remembers
- * the table that it sent last, and asks for the difference.
+ * the table that it sent last, and asks for the difference. The routes come from the table of claims,
+ * and the certificates follow from them.
  */
 
 import { isEqual } from '../../lib/equal.ts'
@@ -15,6 +16,7 @@ import {
 } from '../../proto/gen/routes.ts'
 import { HTTP_PORT, HTTPS_PORT } from '../../rules/routes/route.ts'
 import { isRouted } from '../../rules/routes/service-routes.ts'
+import { CLAIMS } from '../model/claims/table.ts'
 import { findApiService } from '../model/routes/api-host.ts'
 import { getCanaryPercent } from '../model/routes/canary.ts'
 import { listServedHosts, newCertificateFinder } from '../model/routes/certificates.ts'
@@ -24,7 +26,6 @@ import {
   getRoutingSpec,
   isRouter,
   listRoutedServices,
-  listRoutes,
 } from '../model/routes/routes.ts'
 import { isUnderWay } from '../model/update-status.ts'
 import { type Change, changedId } from '../store/change.ts'
@@ -109,7 +110,9 @@ function buildTable(view: View, before: RouterTable | undefined): RouterTable | 
         isolate('services', service.id, () => ({
           id: service.id,
           name: service.spec?.annotations?.name ?? '',
-          routes: listRoutes(view, service.spec).filter(({ host }) => host !== spec.apiHost),
+          routes: CLAIMS.routes(view, [service])
+            .map(({ route }) => route)
+            .filter(({ host }) => host !== spec.apiHost),
           canaryPercent: getCanaryPercent(service),
           isUpdating: isUnderWay(service.updateStatus) && service.canary === undefined,
         })) ?? [],

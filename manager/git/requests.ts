@@ -1,4 +1,5 @@
 /** Handles what users ask of a stack that follows a branch. `reports.ts` has the leader's writes. */
+
 import { isEqual } from '../../lib/equal.ts'
 import { refusal } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
@@ -10,10 +11,13 @@ import {
 } from '../../proto/gen/branches.ts'
 import { checkBranchSettings } from '../../rules/git-settings.ts'
 import { BRANCHES_MAX } from '../model/access/shares.ts'
+import { toClaims } from '../model/claims/inputs.ts'
 import {
   type Branch,
   checkFollower,
   findBranch,
+  findSettingsAuthor,
+  labelsOfStack,
   putBranch,
   toBranch,
   toPaused,
@@ -22,6 +26,8 @@ import {
 import { getOwnerRights, newOwner } from '../model/following/owner.ts'
 import { withCheckRequest, withResume } from '../model/following/state.ts'
 import { findPreview } from '../model/stack-settings/previews.ts'
+import { getSender } from '../model/stack-settings/writers.ts'
+import { checkAs } from '../requests/stack-settings/authors.ts'
 import { checkStackName } from '../requests/stacks.ts'
 import type { Change } from '../store/change.ts'
 import type { Handle, HandlerContext } from '../store/handler.ts'
@@ -63,7 +69,8 @@ function follow(
   const following = isSameDeployment(before.settings, settings)
     ? before.following
     : { ...before.following, deployed: '', failed: [] }
-  const object = resume(view, { ...before, settings, following }, context)
+  const settingsAuthor = getSender(view, context)
+  const object = resume(view, { ...before, settings, following, settingsAuthor }, context)
   return { kind: known === undefined ? 'create' : 'update', table: 'branches', object }
 }
 
@@ -112,10 +119,19 @@ function requestCheck(branch: Branch): Change | undefined {
   return putBranch({ ...branch, following: withCheckRequest(following) })
 }
 
-/** The sender becomes the owner. A build under way has the former owner's rights, so it ends. */
-function resume(view: View, branch: Branch, { identity, wallMs }: HandlerContext): Branch {
-  const owner = newOwner(view, identity)
-  checkFollower(view, getOwnerRights(view, owner, wallMs), branch)
+/**
+ * The sender becomes the owner, and the settings keep the rights of their author too. A build under
+ * way has the former owner's rights, so it ends.
+ */
+function resume(view: View, branch: Branch, context: HandlerContext): Branch {
+  const owner = newOwner(view, context.identity)
+  checkFollower(view, getOwnerRights(view, owner, context.wallMs), branch)
+  const settingsAuthor = findSettingsAuthor(view, branch)
+  for (const claim of toClaims('branch', settingsAuthor))
+    checkAs(view, claim, labelsOfStack(branch.stack), context, (caller, isGone) =>
+      // Otherwise nobody could resume a following after its token has expired.
+      checkFollower(view, isGone ? { ...caller, grants: ['git-server'] } : caller, branch),
+    )
   const following = withResume(branch.following, owner, false)
-  return { ...withoutBuild(branch), following, turn: branch.turn + 1 }
+  return { ...withoutBuild(branch), following, settingsAuthor, turn: branch.turn + 1 }
 }

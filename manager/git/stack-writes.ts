@@ -20,6 +20,7 @@ import {
   checkFollower,
   findActiveRun,
   findBranch,
+  findSettingsAuthor,
   isBranchInScope,
   putBranch,
   toPaused,
@@ -184,7 +185,8 @@ export const changeStackSettings: Handle<StackSettingsChange> = (view, request, 
   const takesOver = !caller.isAdmin && !isEqual(sender, branch.following.owner)
   if (takesOver) checkFollower(view, caller, branch)
   const owner = takesOver ? sender : branch.following.owner
-  const owned = { ...branch, following: { ...branch.following, owner } }
+  const settingsAuthor = findSettingsAuthor(view, branch)
+  const owned = { ...branch, settingsAuthor, following: { ...branch.following, owner } }
   const warnings = takesOver
     ? [`stack ${request.stack} now follows its branch with the rights of ${sender.name}`]
     : []

@@ -5,7 +5,6 @@
 
 import { SECOND_MS } from '../../lib/clock.ts'
 import { type BackupSchedule, emptyBackupSchedule } from '../../proto/gen/backup-schedule.ts'
-import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { type ApiCaller, checkAdmin } from './access/access.ts'
 import { CLAIMS } from './claims/table.ts'
@@ -68,7 +67,7 @@ export function isScheduleOverdue(schedule: BackupSchedule, wallMs: number): boo
 }
 
 export function isBackupSecret(view: View, name: string): boolean {
-  return CLAIMS.secrets(view).has(nameKey(name))
+  return CLAIMS.secrets(view, name)?.ofSwarm !== undefined
 }
 
 /** Returns the repository that the backup under way may be creating. */

@@ -108,57 +108,6 @@ export function listPorts({ spec, ports }: Service): readonly PortConfig[] {
   })
 }
 
-/** A port that cannot be published because another service already publishes it. */
-export type TakenPort = {
-  readonly port: PortConfig
-  readonly inWay: PortConfig
-  readonly service: Service
-}
-
-/**
- * Returns the first of these ports that conflicts with another service's published port, or
- * undefined if none does. `id` identifies the service that wants to publish them.
- */
-export function findTakenPort(
-  view: View,
-  endpoint: EndpointSpec | undefined,
-  id: string,
-): TakenPort | undefined {
-  const [first] = listTakenPorts(view, endpoint, id)
-  return first
-}
-
-/** Yields all of these conflicts. */
-export function* listTakenPorts(
-  view: View,
-  endpoint: EndpointSpec | undefined,
-  id: string,
-): Generator<TakenPort> {
-  const ports = endpoint?.ports ?? []
-  if (ports.length === 0) return
-  for (const service of view.services.list()) {
-    if (service.id === id) continue
-    const taken = listPorts(service)
-    for (const port of ports) {
-      const inWay = taken.find((each) => isConflicting(port, each))
-      if (inWay !== undefined) yield { port, inWay, service }
-    }
-  }
-}
-
-/**
- * Returns whether two services' published ports conflict. Services can share a host-mode port,
- * because the scheduler then puts their tasks on different nodes.
- */
-function isConflicting(left: PortConfig, right: PortConfig): boolean {
-  return (
-    left.publishedPort > 0 &&
-    left.publishedPort === right.publishedPort &&
-    left.protocol === right.protocol &&
-    (left.publishMode === 'ingress' || right.publishMode === 'ingress')
-  )
-}
-
 /**
  * Returns whether the published port number is assigned by the swarm because the user did not set
  * one.

@@ -10,6 +10,7 @@ import { BUILD_LABEL } from '../../lib/stack/mapping.ts'
 import type { Service, Stack } from '../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
 import type { Change } from '../store/change.ts'
+import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 
 export function findStackName({ spec }: Pick<Service, 'spec'>): string | undefined {
@@ -18,7 +19,7 @@ export function findStackName({ spec }: Pick<Service, 'spec'>): string | undefin
 
 export function listStackServices(view: View, name: string): readonly Service[] {
   const nameOf = ({ spec }: Service): string => spec?.annotations?.name ?? ''
-  return [...view.services.list()]
+  return [...view.services.by('stack', nameKey(name))]
     .filter((service) => findStackName(service) === name)
     .sort((left, right) => (nameOf(left) < nameOf(right) ? -1 : 1))
 }
@@ -66,7 +67,14 @@ export function endRevisions(view: View, name: string): readonly Change[] {
     {
       kind: 'update',
       table: 'stacks',
-      object: { ...newest, services: [], specVersions: [], history: [], files: [] },
+      object: {
+        ...newest,
+        services: [],
+        specVersions: [],
+        specAuthors: [],
+        history: [],
+        files: [],
+      },
     },
     ...[...older, ...surplus].map(({ id }) => ({ kind: 'remove', table: 'stacks', id }) as const),
   ]

@@ -11,6 +11,7 @@
  * rollback is not rolled back again. A paused update changes no tasks, and neither does one
  * whose canary runs (`canary.ts`).
  */
+
 import { isEqual } from '../../lib/equal.ts'
 import {
   emptyUpdateStatus,
@@ -20,11 +21,11 @@ import {
   type UpdateStatus,
 } from '../../proto/gen/objects.ts'
 import type { UpdateConfig } from '../../proto/gen/specs.ts'
+import { findTakenPort } from '../model/claims/ports.ts'
 import { supportsVersion } from '../model/cluster-version.ts'
 import { rollsBackOnFailure } from '../model/following/tag-failures.ts'
 import { withRevision } from '../model/history/service-history.ts'
 import { isJob } from '../model/mode.ts'
-import { findTakenPort } from '../model/networks.ts'
 import { isTaskDirty, newDirtyTest } from '../model/outdated-task.ts'
 import { listMissingReferences } from '../model/references.ts'
 import { describeCanary } from '../model/routes/canary.ts'

@@ -2,7 +2,7 @@
  * Keeps a caller with a scope from taking or blocking names that belong to others (docs/access.md).
  * A caller claims a name by creating an object, by giving a service an alias on a shared network,
  * by naming a service in an affinity, or by adding a route. `restricted-write.ts` calls these checks.
- * `model/claims/table.ts` knows the owners of hosts.
+ * They keep no list of their own: `model/claims/table.ts` knows the owners.
  */
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { isEqual } from '../../lib/equal.ts'
@@ -12,10 +12,13 @@ import type { Annotations, ServiceSpec } from '../../proto/gen/specs.ts'
 import { ANY_HOST, compareRoutes, getRouteKey, matchesPath } from '../../rules/routes/route.ts'
 import { type ApiCaller, isInScope, isScoped, newDenial } from '../model/access/access.ts'
 import { checkGrants, isOwnName, newForeignStackFinder } from '../model/access/grants.ts'
-import { includesStack } from '../model/access/stack-patterns.ts'
-import type { HostClaim, Owner } from '../model/claims/hosts.ts'
+import { isOfPrefix } from '../model/access/ownership.ts'
+import { includesStack, listStacksOfName } from '../model/access/stack-patterns.ts'
+import type { HostClaim } from '../model/claims/hosts.ts'
+import { type Owner, owns } from '../model/claims/owner.ts'
 import { checkPorts } from '../model/claims/port-checks.ts'
 import { CLAIMS } from '../model/claims/table.ts'
+import { listVolumeNames } from '../model/claims/volumes.ts'
 import { listAddedRoutes } from '../model/routes/claims.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
@@ -54,13 +57,31 @@ export function checkName(
   checkGrants(caller, [`${kind}=${name}`], action)
 }
 
-/** Refuses the new ports, affinities, aliases and routes of a service if others own them. */
+/** Refuses the new ports, affinities, aliases, routes and volumes of a service if others own them. */
 export function checkMentions(write: Write, was: ServiceSpec | undefined, is: ServiceSpec): void {
   checkPorts(write.before, write.caller, was, is)
   if (!isScoped(write.caller)) return
   checkAffinities(write, was, is)
   checkAliases(write, was, is)
   checkHosts(write, was, is)
+  checkVolumes(write, was, is)
+}
+
+/** A volume without a home has no stored owner, but a rollback of its stack would mount it again. */
+function checkVolumes(
+  { caller, before }: Write,
+  was: ServiceSpec | undefined,
+  is: ServiceSpec,
+): void {
+  const [kept, listClaims] = [listVolumeNames(was), CLAIMS.volumes(before)]
+  const needed = [...listVolumeNames(is).keys()].filter((name) => {
+    // `listNeededGrants` covers the names without the caller's prefix.
+    if (kept.has(name) || listStacksOfName(caller.stacks, name).length === 0) return false
+    const claims = listClaims(name).filter((each) => isOfPrefix(name, each))
+    return claims.length > 0 && !claims.some((claim) => owns(caller, claim))
+  })
+  const grants = needed.map((name) => `volume=${name}`)
+  checkGrants(caller, grants, `deploy service ${is.annotations?.name}`)
 }
 
 /**
@@ -76,15 +97,22 @@ function checkHosts(
   if (added.length === 0) return
   const owned = new Map<Owner, boolean>()
   const isOwn = ({ owner }: HostClaim): boolean => {
-    const isIn = owned.get(owner) ?? owner.every((labels) => isInScope(caller, labels))
+    const isIn = owned.get(owner) ?? owns(caller, { owner })
     owned.set(owner, isIn)
     return isIn
   }
   for (const route of added) {
     // A remembered route keeps others away, but gives no right to a host that they have got since.
-    const neighbours = CLAIMS.hosts(before)(route.host).filter(
+    const present = CLAIMS.hosts(before)(route.host).filter(
       (claim) => claim.kind !== 'remembered' || !isOwn(claim),
     )
+    // The same holds for a former one. If several scopes have had the route, each may take it again.
+    const former = CLAIMS.formerHosts(before)(route.host)
+    const hasHadIt = former.some(
+      (claim) =>
+        'route' in claim && isOwn(claim) && getRouteKey(claim.route) === getRouteKey(route),
+    )
+    const neighbours = [...present, ...(hasHadIt ? [] : former.filter((claim) => !isOwn(claim)))]
     if (route.host === ANY_HOST && !neighbours.some(isOwn))
       throw newDenial(
         caller,
@@ -107,10 +135,13 @@ function checkHosts(
         .sort((left, right) => compareRoutes(left.route, right.route))
       return current !== undefined && isOwn(current)
     })
+    const use = present.every(isOwn)
+      ? 'has that host in a revision for rollbacks'
+      : 'uses that host'
     if (!isBelowOwn)
       throw newDenial(
         caller,
-        `may not add route ${getRouteKey(route)}: a service outside its scope uses that host, so an administrator must add it`,
+        `may not add route ${getRouteKey(route)}: a service outside its scope ${use}, so an administrator must add it`,
       )
   }
 }

@@ -347,8 +347,19 @@ function checkSpec(write: Write, was: ServiceSpec | undefined, is: ServiceSpec):
 }
 
 function checkUse(write: Write, was: ServiceSpec | undefined, is: ServiceSpec): void {
+  checkDeclared(write.after, write.caller, was, is)
+  checkWorkload(write, was, is)
+}
+
+/** Checks what a spec takes outside of its containers. */
+export function checkNames(write: Write, was: ServiceSpec | undefined, is: ServiceSpec): void {
+  checkMentions(write, was, is)
+  checkDeclared(write.after, write.caller, was, is)
+}
+
+/** Checks what the containers of a spec run and reach. */
+export function checkWorkload(write: Write, was: ServiceSpec | undefined, is: ServiceSpec): void {
   const { caller, after } = write
-  checkDeclared(after, caller, was, is)
   // A service with privileged settings can be deployed only by a caller with special permissions
   // (grants). The caller also needs those grants to change what the containers run, because the
   // caller's code would get the service's privileges. Other changes, such as scaling or restarting,

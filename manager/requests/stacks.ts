@@ -153,13 +153,13 @@ function deploySettings(
   draft: Draft,
   { name, routeEdit, envRevision }: StackDeploy,
   preview: StackSettings['preview'],
-  { random }: HandlerContext,
+  context: HandlerContext,
 ): StackSettings {
   const stored = readSettings(draft.view, name)
   checkEnvRevision(stored, envRevision)
   const deployedRevision = envRevision === stored.revisions[0]?.number ? (envRevision ?? 0) : 0
-  const edited = routeEdit ? withRouteEdit(draft.view, stored, routeEdit) : stored
-  draft.apply(putSettings(draft.view, { ...edited, deployedRevision, preview }, random))
+  const edited = routeEdit ? withRouteEdit(draft.view, stored, routeEdit, context) : stored
+  draft.apply(putSettings(draft.view, { ...edited, deployedRevision, preview }, context.random))
   return edited
 }
 
@@ -222,7 +222,7 @@ export function planDeployment(
   context: HandlerContext,
 ): PlannedChanges {
   const { changes, reply } = deploy(view, request, context)
-  return { outcomes: reply.objectChanges ?? [], after: viewAfter(view, changes) }
+  return { outcomes: reply.objectChanges ?? [], changes, after: viewAfter(view, changes) }
 }
 
 /** Does the same for a rollback. */
@@ -232,7 +232,7 @@ export function planRollback(
   context: HandlerContext,
 ): PlannedChanges {
   const { changes, reply } = handleStackRollback(view, request, context)
-  return { outcomes: reply.objectChanges ?? [], after: viewAfter(view, changes) }
+  return { outcomes: reply.objectChanges ?? [], changes, after: viewAfter(view, changes) }
 }
 
 /**
@@ -248,7 +248,7 @@ export function planServices(view: View, changes: readonly Change[]): PlannedCha
       view.services.get(id) === undefined ? 'create' : 'update',
     ),
   )
-  return { outcomes, after: viewAfter(view, changes) }
+  return { outcomes, changes, after: viewAfter(view, changes) }
 }
 
 function viewAfter(view: View, changes: readonly Change[]): View {
@@ -263,6 +263,7 @@ function viewAfter(view: View, changes: readonly Change[]): View {
  */
 export type PlannedChanges = {
   readonly outcomes: readonly ObjectChange[]
+  readonly changes: readonly Change[]
   readonly after: View
 }
 

@@ -3,19 +3,14 @@
  * in Docker, network names are resolved to IDs. A port that another service already publishes is
  * rejected.
  */
+
 import { addressAt, findAddress, findSubnet, formatAddress, isInSubnet } from '../../lib/cidr.ts'
 import { refusal } from '../../lib/errors.ts'
 import type { Network } from '../../proto/gen/objects.ts'
 import type { NetworkAttachment, ServiceSpec } from '../../proto/gen/specs.ts'
 import { parseLinkOptions } from '../../rules/link-options.ts'
-import {
-  findIngress,
-  findTakenPort,
-  HOST_NETWORK,
-  isIngressPublished,
-  isMacvlan,
-  type TakenPort,
-} from '../model/networks.ts'
+import { findTakenPort, type TakenPort } from '../model/claims/ports.ts'
+import { findIngress, HOST_NETWORK, isIngressPublished, isMacvlan } from '../model/networks.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { ConflictError } from './hidden-services.ts'

@@ -22,7 +22,6 @@ import { listMissingVolumes } from '../model/volumes/external.ts'
 import { findDeclaration, findVolume, listMounted, mounterOf } from '../model/volumes/homes.ts'
 import { findUnfencedVolume, withKeptFence } from '../model/volumes/kept-fence.ts'
 import { findMirrorObstacle } from '../model/volumes/targets.ts'
-import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 
 /** The managers store an object for each of these volumes. */
@@ -133,7 +132,7 @@ function checkNewMirrors(view: View, before: Service | undefined, spec: ServiceS
 
 /** Returns a volume with data whose backups need the secret, even if no service mounts it now. */
 export function findBackedUpVolume(view: View, secretName: string): string | undefined {
-  return [...view.volumes.list()].find(
+  return [...(CLAIMS.secrets(view, secretName)?.volumes ?? [])].find(
     ({ settings, nodeId, isForgotten }) =>
       nodeId !== '' &&
       !isForgotten &&
@@ -169,9 +168,10 @@ export function checkBackupSecrets(view: View, spec: ServiceSpec): void {
 
 /** Throws if the backups of the swarm, or of a volume that a service mounts, need the secret. */
 export function checkUnusedByBackups(view: View, secretName: string): void {
-  if (CLAIMS.secrets(view).get(nameKey(secretName)) === 'active')
+  const { ofSwarm, volumes = [] } = CLAIMS.secrets(view, secretName) ?? {}
+  if (ofSwarm === 'active')
     throw refusal(`secret '${secretName}' is in use by the backups of the swarm`)
-  for (const { name, settings, users } of view.volumes.list()) {
+  for (const { name, settings, users } of volumes) {
     const names = listSecretNames(settings?.backup?.destination).map((each) => each.toLowerCase())
     const isMounted = users.some(({ serviceId }) => view.services.get(serviceId) !== undefined)
     if (isMounted && names.includes(secretName.toLowerCase()))

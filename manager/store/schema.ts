@@ -6,6 +6,7 @@
  */
 
 import { FOLLOW_LABEL } from '../../lib/docker/follow-label.ts'
+import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { emptyApiCa, emptyRole, emptyToken } from '../../proto/gen/access.ts'
 import { emptyFollowedBranch } from '../../proto/gen/branches.ts'
 import { emptyRegistryLogin, type LoginSpec } from '../../proto/gen/logins.ts'
@@ -32,6 +33,7 @@ import { emptySwarmVolume } from '../../proto/gen/volumes.ts'
 import { awaitsAddresses } from '../../proto/task-state.ts'
 import { isRouted } from '../../rules/routes/service-routes.ts'
 import { listVolumePlugins } from '../../rules/volume-mounts.ts'
+import { listClaimKeys, listFormerKeys, listStoredSpecs, listVolumeSecrets } from './claim-keys.ts'
 
 export type Index<T> = {
   readonly name: string
@@ -40,8 +42,8 @@ export type Index<T> = {
    * change an object. The store treats a duplicate as a bug.
    */
   readonly unique: boolean
-  /** Returns the object's key in this index, or undefined if the object is not indexed. */
-  readonly key: (object: T) => string | undefined
+  /** Returns the object's key in this index, or undefined if it has none, or its several keys. */
+  readonly key: (object: T) => string | ReadonlySet<string> | undefined
   /**
    * An optional check that avoids computing an expensive index key when an object is updated. It
    * returns true only if the old and the new version of the object are certain to have the same
@@ -86,6 +88,9 @@ const TABLES = {
     index('routed', ({ spec }) => (isRouted(spec?.annotations?.labels) ? 'routed' : undefined)),
     index('scheduled', ({ spec }) => spec?.schedule && 'scheduled'),
     index('plugins', ({ spec }) => listVolumePlugins(spec?.task)[0] && 'plugins'),
+    index('stack', ({ spec }) => spec?.annotations?.labels.get(STACK_LABEL)?.toLowerCase()),
+    index('claim', (service) => listClaimKeys(service)),
+    index('former claim', (service) => listFormerKeys(listStoredSpecs(service))),
   ]),
   tasks: table(emptyTask, (task) => ({ kind: 'task', task }), [
     index('service', (task) => textOf(task.serviceId)),
@@ -113,6 +118,7 @@ const TABLES = {
   stacks: table(emptyStack, (stack) => ({ kind: 'stack', stack }), [
     index('name', ({ name }) => textOf(name)),
     unique('revision', ({ name, revision }) => `${name}/${revision}`),
+    index('former claim', ({ services }) => listFormerKeys(services)),
   ]),
   branches: table(emptyFollowedBranch, (branch) => ({ kind: 'branch', branch }), [
     unique('stack', ({ stack }) => stack),
@@ -137,6 +143,7 @@ const TABLES = {
     index('phase', ({ operation }) => operation?.phase),
     index('preview', ({ previewId }) => textOf(previewId)),
     index('busy', ({ jobs }) => (jobs.length > 0 ? 'busy' : undefined)),
+    index('secret', (volume) => new Set(listVolumeSecrets(volume).map(nameKey))),
   ]),
   routings: table(emptyRouting, (routing) => ({ kind: 'routing', routing }), []),
   certificates: table(
@@ -153,6 +160,7 @@ const TABLES = {
     (stackSettings) => ({ kind: 'stackSettings', stackSettings }),
     [
       unique('stack', ({ stack }) => stack),
+      index('name', ({ stack }) => nameKey(stack)),
       index('preview', ({ preview }) => preview && 'preview'),
     ],
   ),
@@ -255,7 +263,7 @@ function index<T>(name: string, key: Index<T>['key']): Index<T> {
   return { name, unique: false, key }
 }
 
-function unique<T>(name: string, key: Index<T>['key']): Index<T> {
+function unique<T>(name: string, key: (object: T) => string | undefined): Index<T> {
   return { name, unique: true, key }
 }
 

@@ -230,7 +230,11 @@ function faultsOf<K extends TableName>(name: K, table: TableView<Tables[K]>): re
   const faults = objects.length === table.size ? [] : [`${name} has size ${table.size}`]
   const indexes: readonly Index<Tables[K]>[] = SCHEMA[name].indexes
   for (const index of indexes) {
-    const groups = Map.groupBy(objects, (object) => index.key(object))
+    const pairs = objects.flatMap((object) => {
+      const keys = index.key(object)
+      return (typeof keys === 'object' ? [...keys] : [keys]).map((key) => ({ key, id: object.id }))
+    })
+    const groups = Map.groupBy(pairs, ({ key }) => key)
     for (const key of [...groups.keys(), 'no such key']) {
       if (key === undefined) continue
       const ids = [...table.by(index.name, key)].map(({ id }) => id)

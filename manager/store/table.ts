@@ -16,7 +16,7 @@ import {
   withLazyLink,
   withLinks,
 } from './index-tree.ts'
-import type { TableSchema } from './schema.ts'
+import type { Index, TableSchema } from './schema.ts'
 import {
   type Edit,
   findValue,
@@ -32,6 +32,8 @@ import {
   walkValues,
 } from './tree.ts'
 import type { TableName, Tables, TableView } from './view.ts'
+
+type Keys = ReturnType<Index<never>['key']>
 
 /** V8 creates an instance much faster than an object literal with a symbol as its key. */
 class Walk<T> implements Iterable<T> {
@@ -182,8 +184,7 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
     this.#recent?.set(object.id, object)
     this.#size += 1
     this.schema.indexes.forEach((index, i) => {
-      const key = index.key(object)
-      if (key !== undefined) this.#link(i, { key, id, isLinked: true })
+      this.#relink(i, id, undefined, index.key(object))
     })
   }
 
@@ -212,11 +213,7 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
     for (let i = 0; i < indexes.length; i++) {
       const index = defined(indexes[i], 'a list has no gaps')
       if (index.isSame?.(before, after)) continue
-      const oldKey = index.key(before)
-      const newKey = index.key(after)
-      if (oldKey === newKey) continue
-      if (oldKey !== undefined) this.#link(i, { key: oldKey, id: key, isLinked: false })
-      if (newKey !== undefined) this.#link(i, { key: newKey, id: key, isLinked: true })
+      this.#relink(i, key, index.key(before), index.key(after))
     }
     return { before, after }
   }
@@ -229,8 +226,7 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
     this.#recent?.delete(id)
     this.#size -= 1
     this.schema.indexes.forEach((index, i) => {
-      const indexKey = index.key(before)
-      if (indexKey !== undefined) this.#link(i, { key: indexKey, id: key, isLinked: false })
+      this.#relink(i, key, index.key(before), undefined)
     })
     return before
   }
@@ -256,7 +252,7 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
     for (const i of this.#uniques) {
       const index = defined(this.schema.indexes[i], 'a unique index is in the schema')
       const key = index.key(object)
-      const owner = key === undefined ? undefined : findValue(this.#tree(i), hashedKey(key))
+      const owner = typeof key === 'string' ? findValue(this.#tree(i), hashedKey(key)) : undefined
       assert(owner === undefined || owner === object.id, 'a unique key is given once', {
         table: this.schema.name,
         index: index.name,
@@ -282,6 +278,19 @@ export class Table<K extends TableName> implements TableView<Tables[K]> {
       const object = rows === this.#rows ? this.get(id) : findValue(rows, orderedKey(id))
       yield defined(object, 'an index lists only existing objects')
     }
+  }
+
+  #relink(position: number, id: Link['id'], was: Keys, is: Keys): void {
+    if (was === is) return
+    this.#linkOthers(position, id, was, is, false)
+    this.#linkOthers(position, id, is, was, true)
+  }
+
+  #linkOthers(position: number, id: Link['id'], keys: Keys, kept: Keys, isLinked: boolean): void {
+    if (typeof keys === 'string') this.#link(position, { key: keys, id, isLinked })
+    else if (keys !== undefined)
+      for (const key of keys)
+        if (typeof kept !== 'object' || !kept.has(key)) this.#link(position, { key, id, isLinked })
   }
 
   #link(position: number, link: Link): void {

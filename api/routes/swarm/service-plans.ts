@@ -4,6 +4,7 @@
  * the request instead of making the change.
  */
 
+import { listDivisions } from '../../../manager/model/claims/divisions.ts'
 import { planServices } from '../../../manager/requests/stacks.ts'
 import { emptyServiceUpdate } from '../../../proto/gen/control.ts'
 import type { Route } from '../../route.ts'
@@ -39,10 +40,12 @@ export const servicePlanRoutes: readonly Route[] = [
       const later = forecastPlan(forecaster, plan)
       // The handler names a service that has no name.
       const name = spec.annotations?.name || (plan.outcomes[0]?.name ?? '')
+      const data = describeData(ask, { now: view, later }, new Map([[name, paths]]))
       return {
         Name: spec.annotations?.name ?? '',
         Changes: describePlan(view, plan, later),
-        ...describeData(ask, { now: view, later }, new Map([[name, paths]])),
+        ...data,
+        Warnings: [...listDivisions(view, ask.caller, changes), ...data.Warnings],
       }
     })
     return withRefusal(api, write, described)
@@ -70,7 +73,11 @@ export const servicePlanRoutes: readonly Route[] = [
       return {
         Name: spec?.annotations?.name ?? '',
         Changes: describePlan(view, plan, later),
-        Warnings: [...(reply.warnings ?? []), ...Warnings],
+        Warnings: [
+          ...(reply.warnings ?? []),
+          ...listDivisions(view, ask.caller, changes),
+          ...Warnings,
+        ],
         Notes,
       }
     })

@@ -15,6 +15,7 @@ import type { StackLogin } from '../../../lib/stack/map-logins.ts'
 import type { MappedText } from '../../../lib/stack/map-text.ts'
 import { newValueHider, toStoredEnv } from '../../../lib/stack/stored-env.ts'
 import { checkMay } from '../../../manager/model/access/access.ts'
+import { CLAIMS } from '../../../manager/model/claims/table.ts'
 import { readSettings } from '../../../manager/model/stack-settings/settings.ts'
 import { listRevisions, listStackServices } from '../../../manager/model/stacks.ts'
 import type { StackDeploy } from '../../../proto/gen/control.ts'
@@ -154,8 +155,8 @@ async function answerEdit(
   { isPlan, repeatsFile = false }: { readonly isPlan: boolean; readonly repeatsFile?: boolean },
 ): Promise<Reply<'POST /stacks/:name/file/deploy'>> {
   const act = isPlan ? describeDeployment : applyDeployment
-  const { revisions } = readSettings(await api.backend.read('linearizable'), name)
-  const { number: envRevision, variables } = revisions[0] ?? emptyEnvRevision
+  const view = await api.backend.read('linearizable')
+  const { revision: envRevision, variables } = CLAIMS.variables(view, name)
   return withFile(
     api,
     name,

@@ -2,8 +2,11 @@
 
 import { MINUTE_MS } from '../../../lib/clock.ts'
 import { cleanPath } from '../../../lib/compose/host-path.ts'
+import { refusal } from '../../../lib/errors.ts'
 import { DEFAULT_ENV_FILE, toStoredEnv } from '../../../lib/stack/stored-env.ts'
+import type { ApiCaller } from '../../../manager/model/access/access.ts'
 import { may } from '../../../manager/model/access/access.ts'
+import { CLAIMS } from '../../../manager/model/claims/table.ts'
 import { findBranch } from '../../../manager/model/following/branches.ts'
 import {
   describeRemoval,
@@ -80,10 +83,11 @@ export const stackSettingsRoutes: readonly Route[] = [
   serve('POST /stacks/:name/routes', async (api, _ask, { name, body }) => {
     const reply = await write(api, name, { kind: 'routes', routes: readRouteEdit(body) })
     const Notes = listRouteNotes(await api.backend.read('linearizable'), name)
-    return { Name: name, Changes: reply.objectChanges.map(changeToJson), Notes }
+    const Warnings = reply.warnings.length > 0 ? reply.warnings : undefined
+    return { Name: name, Changes: reply.objectChanges.map(changeToJson), Notes, Warnings }
   }),
-  serve('POST /stacks/:name/env', async (api, _ask, { name, body }) =>
-    changeEnv(api, name, { kind: 'env', env: await readEnvEdit(api, name, body) }),
+  serve('POST /stacks/:name/env', async (api, ask, { name, body }) =>
+    changeEnv(api, name, { kind: 'env', env: await readEnvEdit(api, ask.caller, name, body) }),
   ),
   serve('DELETE /stacks/:name/env', (api, _ask, { name }) =>
     write(api, name, { kind: 'envRemove', envRemove: {} }),
@@ -105,28 +109,47 @@ export const stackSettingsRoutes: readonly Route[] = [
   }),
   serve('POST /stacks/:name/env/values', async (api, ask, { name }) => {
     checkNamesStack(ask.caller, name, 'read the variables')
-    const [newest] = readSettings(await api.backend.read('linearizable'), name).revisions
-    const variables = newest?.variables ?? []
+    const { revision, variables } = CLAIMS.variables(await api.backend.read('linearizable'), name)
     return {
-      Revision: newest?.number ?? 0,
+      Revision: revision,
       Variables: variables.map((v) => ({ File: v.file, Name: v.name, Value: v.value })),
     }
   }),
 ]
 
-async function readEnvEdit(api: Api, stack: string, body: EnvEditJson): Promise<EnvEdit> {
+async function readEnvEdit(
+  api: Api,
+  caller: ApiCaller,
+  stack: string,
+  body: EnvEditJson,
+): Promise<EnvEdit> {
   const file = body.File ?? DEFAULT_ENV_FILE
   const replaces = body.Replace ?? false
   const values = new Map<string, string>()
   if (body.Text !== undefined) {
     const { parseEnvText } = await api.load(() => import('../../../lib/stack/env-text.ts'))
-    const [newest] = readSettings(await api.backend.read('linearizable'), stack).revisions
-    const stored = toStoredEnv(newest?.variables ?? [])
-    const earlier = new Map(
-      [DEFAULT_ENV_FILE, cleanPath(file)].flatMap((each) => [...(stored.get(each) ?? [])]),
+    const { Text, Raw: isRaw = false } = body
+    const { variables } = CLAIMS.variables(await api.backend.read('linearizable'), stack)
+    const parse = (known: typeof variables) => {
+      const stored = toStoredEnv(known)
+      const files = [DEFAULT_ENV_FILE, cleanPath(file)]
+      const earlier = new Map(files.flatMap((each) => [...(stored.get(each) ?? [])]))
+      return new Map(parseEnvText(Text, { isRaw, earlier }))
+    }
+    for (const [name, value] of parse(variables)) values.set(name, value)
+    // A copy of a token's value would get the greater rights of this caller.
+    const isForeign = ({ writers }: (typeof variables)[number]): boolean =>
+      (caller.isAdmin || caller.grants.length > 0) &&
+      writers.some(({ tokenId }) => tokenId !== caller.tokenId)
+    const marked = variables.map((each) =>
+      isForeign(each) ? { ...each, value: `${each.value}x` } : each,
     )
-    for (const [name, value] of parseEnvText(body.Text, { isRaw: body.Raw ?? false, earlier }))
-      values.set(name, value)
+    const [copy] = [...parse(marked)].find(([name, value]) => values.get(name) !== value) ?? []
+    if (copy !== undefined)
+      throw refusal(
+        `variable ${copy} refers to a stored variable that a token has written: write its value instead`,
+        'permission-denied',
+      )
   }
   for (const [name, value] of Object.entries(body.Set ?? {})) values.set(name, value.toWellFormed())
   const remove = body.Remove ?? []

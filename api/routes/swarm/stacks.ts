@@ -7,6 +7,7 @@
 
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { SwarmError } from '../../../lib/errors.ts'
+import { listDivisions } from '../../../manager/model/claims/divisions.ts'
 import { findBranch } from '../../../manager/model/following/branches.ts'
 import { listPreviews } from '../../../manager/model/stack-settings/previews.ts'
 import { readSettings } from '../../../manager/model/stack-settings/settings.ts'
@@ -89,11 +90,13 @@ export const stackRoutes: readonly Route[] = [
     const described = await api.backend.runPlan((forecaster) => {
       const plan = planRollback(view, request, newPlanContext(view, api.wallMs()))
       const later = forecastPlan(forecaster, plan)
+      const data = describeData(ask, { now: view, later }, withChanged(plan.outcomes))
       return {
         Name: request.name,
         Revision: listRevisions(view, request.name)[0]?.revision ?? 0,
         Changes: describePlan(view, plan, later),
-        ...describeData(ask, { now: view, later }, withChanged(plan.outcomes)),
+        ...data,
+        Warnings: [...listDivisions(view, ask.caller, plan.changes), ...data.Warnings],
       }
     })
     return withRefusal(api, { kind: 'stackRollback', stackRollback: request }, described)

@@ -1,5 +1,7 @@
 /** Tests that a stack's stored variables keep the rights of their authors, and stay hidden. */
-import { beforeEach, describe, expect, test } from 'vitest'
+
+import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { CLAIMS } from '../../../manager/model/claims/table.ts'
 import { readSettings } from '../../../manager/model/stack-settings/settings.ts'
 import { member } from '../../../test/api-client.ts'
 import { type Asker, specOf, TokenWorld } from '../../../test/token-world.ts'
@@ -156,3 +158,53 @@ test.each(["user: '%{NONE:?%{PASSWORD}}'", 'stop_grace_period: %PASSWORD'])(
     })
   },
 )
+
+describe('a variable that a token has removed', () => {
+  const File = fileOf("volumes: ['%{DATA:-/etc}:/data']", 'volumes: { data: {} }')
+
+  beforeEach(async () => {
+    await set(world.admin, { OTHER: '1' })
+    await set(world.admin, { DATA: 'data' })
+    await deploy(File)
+  })
+
+  test.each([
+    ['by name', `POST ${PATH}/env`, { Remove: ['DATA'] }],
+    ['by a rollback', `POST ${PATH}/env/rollback`, undefined],
+    ['with all others', `DELETE ${PATH}/env`, undefined],
+  ])('%s chooses no default, until an administrator removes it too', async (_, request, body) => {
+    expect((await ci(request, body)).status).toBeLessThan(300)
+    await set(world.admin, { OTHER: '2' })
+
+    expect((await deploy(File)).text).toMatch(/removed DATA\) from token ci.*stack env rm pr/)
+    await world.succeed(`POST ${PATH}/env`, { Remove: ['DATA'] })
+    expect((await deploy(File)).status).toBe(200)
+  })
+
+  test('keeps its author among many others', async () => {
+    const names = Array.from({ length: 30 }, (_, at) => `A${at}`)
+    await set(ci, Object.fromEntries(names.map((name) => [name, '1'])))
+    await ci(`POST ${PATH}/env`, { Remove: [...names, 'DATA'] })
+    await world.succeed(`POST ${PATH}/env`, { Remove: names.sort().slice(0, 20) })
+
+    expect((await deploy(File)).text).toContain('from token ci')
+  })
+})
+
+test("an administrator's env file does not copy a token's value", async () => {
+  await set(ci, { A: '/etc' })
+  await set(world.admin, { B: 'data' })
+
+  const copy = (name: string) => world.admin(`POST ${PATH}/env`, { Text: `DATA=$${name}` })
+
+  expect([(await copy('A')).status, (await copy('B')).status]).toEqual([403, 200])
+})
+
+test('a variable without its claim does not reach a deployment', async () => {
+  await set(ci, { A: 'stored' })
+  const spy = vi.spyOn(CLAIMS, 'variables').mockReturnValue({ revision: 1, variables: [] })
+  onTestFinished(() => spy.mockRestore())
+
+  expect((await deploy(fileOf("user: '%{A:?is missing}'"))).text).toContain('is missing')
+  expect(await world.succeed(`POST ${PATH}/env/values`)).toMatchObject({ Variables: [] })
+})

@@ -3,6 +3,7 @@
  * something that is normally off limits, such as a host path or another stack's secret. A grant has
  * the form `NAME` or `NAME=VALUE`. This file determines which grants a container spec requires.
  */
+
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Mount, NetworkSpec, TaskSpec } from '../../../proto/gen/specs.ts'
@@ -11,9 +12,11 @@ import { isServerDriver } from '../../../rules/log-driver.ts'
 import { REACHABLE } from '../../../rules/swarm-ports.ts'
 import { driverOf, SHARE_TYPES } from '../../../rules/volume-options.ts'
 import type { View } from '../../store/view.ts'
+import { owns } from '../claims/owner.ts'
+import { CLAIMS } from '../claims/table.ts'
 import { HOST_NETWORK } from '../networks.ts'
 import { listReferences, REFERENCE_TABLES } from '../references.ts'
-import { findStackName } from '../stacks.ts'
+import { listStackServices } from '../stacks.ts'
 import { type ApiCaller, isInScope, isScoped, newDenial } from './access.ts'
 import { findVolumeOwner, listOwners } from './ownership.ts'
 import {
@@ -243,9 +246,12 @@ export function newForeignStackFinder(
   caller: ApiCaller,
 ): (name: string) => string | undefined {
   let stacks: ReadonlyMap<string, string> | undefined
+  const listClaims = CLAIMS.prefixes(view)
   return (name) => {
-    stacks ??= listForeignStacks(view, caller)
     const ownLength = listStacksOfName(caller.stacks, name)[0]?.length ?? 0
+    const claim = listClaims(name, ownLength).find((each) => !owns(caller, each))
+    if (claim !== undefined) return claim.stack
+    stacks ??= listReservedStacks(view, caller)
     const [fixed = '', template] = name.toLowerCase().split(TEMPLATE)
     for (const [entry, stack] of stacks) {
       const found = findStackOfName(entry, fixed)
@@ -263,16 +269,20 @@ export function newForeignStackFinder(
   }
 }
 
-/** Returns the stacks and patterns of other users, by their lowercase forms. */
-function listForeignStacks(view: View, caller: ApiCaller): ReadonlyMap<string, string> {
-  const { own = [], other = [] } = Object.groupBy(view.services.list(), ({ spec }) =>
-    isInScope(caller, spec?.annotations?.labels) ? 'own' : 'other',
+/**
+ * Returns the stacks and patterns of other tokens, by their lowercase forms. A token reserves the
+ * names of its stacks before their first deployment.
+ */
+function listReservedStacks(view: View, caller: ApiCaller): ReadonlyMap<string, string> {
+  const isOwn = (stack: string): boolean =>
+    includesStack(caller.stacks, stack) ||
+    (caller.labels.size > 0 &&
+      listStackServices(view, stack).some(({ spec }) =>
+        isInScope(caller, spec?.annotations?.labels),
+      ))
+  const tokens = [...(caller.labels.size > 0 ? listOwners(view) : view.tokens.list())]
+  const reserved = [...new Set(tokens.flatMap(({ stacks }) => stacks))].filter(
+    (each) => !isOwn(each),
   )
-  const deployed = other.flatMap((service) => findStackName(service) ?? [])
-  const ownStacks = new Set(own.map(findStackName))
-  // A token reserves the names of its stacks before their first deployment.
-  const reserved = [...(caller.labels.size > 0 ? listOwners(view) : view.tokens.list())]
-    .flatMap(({ stacks }) => stacks)
-    .filter((stack) => !ownStacks.has(stack) && !includesStack(caller.stacks, stack))
-  return new Map([...deployed, ...reserved].map((stack) => [stack.toLowerCase(), stack]))
+  return new Map(reserved.map((stack) => [stack.toLowerCase(), stack]))
 }

@@ -10,11 +10,12 @@ import { refusal } from '../../../lib/errors.ts'
 import type { Token } from '../../../proto/gen/access.ts'
 import type { Service } from '../../../proto/gen/objects.ts'
 import type { Annotations, ServiceSpec } from '../../../proto/gen/specs.ts'
-import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
 import type { View } from '../../store/view.ts'
+import { CLAIMS } from '../claims/table.ts'
+import { listVolumeNames, type VolumeClaim } from '../claims/volumes.ts'
 import { listReferences } from '../references.ts'
 import { findStackName, listStackServices } from '../stacks.ts'
-import { findDeclaration, findVolume, mounterOf } from '../volumes/homes.ts'
+import { findVolume } from '../volumes/homes.ts'
 import { findPermissions, isInScope, isScoped, type Labels } from './access.ts'
 import { includesStack } from './stack-patterns.ts'
 
@@ -69,16 +70,24 @@ export function checkVolumeOwners(
   const added = new Set(
     listOwnNames(spec).filter((name) => !kept.has(name) && name.split('_', 3).length > 2),
   )
+  const listClaims = CLAIMS.volumes(view)
   for (const name of added) {
-    const owner = findVolumeOwner(view, name)?.get(STACK_LABEL)
-    if (owner === stack) added.delete(name)
-    else if (owner !== undefined) throw newTaken('volume', name)
+    const claims = listClaims(name).filter(
+      (each) => each.kind !== 'former' && isOfPrefix(name, each),
+    )
+    const stored = claims.filter(({ kind }) => kind === 'stored')
+    if (
+      (stored.length > 0 ? stored : claims).some(
+        ({ owner }) => owner[0]?.get(STACK_LABEL) !== stack,
+      )
+    )
+      throw newTaken('volume', name)
   }
-  for (const other of added.size === 0 ? [] : view.services.list()) {
-    const name =
-      findStackName(other) !== stack && listOwnNames(other.spec).find((each) => added.has(each))
-    if (name) throw newTaken('volume', name)
-  }
+}
+
+/** Returns whether the claim is that of a stack which has the volume as its own, under its prefix. */
+export function isOfPrefix(name: string, { owner, isExternal }: VolumeClaim): boolean {
+  return !isExternal && hasPrefix(name, owner[0]?.get(STACK_LABEL))
 }
 
 /** Returns the labels of a stored volume if it has the prefix of its stack. That stack may be gone. */
@@ -101,9 +110,9 @@ export function findSquatter(view: View, stack: string): Service | undefined {
 
 function listOwnNames(spec: ServiceSpec | undefined): readonly string[] {
   const stack = findStackName({ spec })
-  return listVolumeMounts(mounterOf({ id: 'service', spec }, 1))
-    .filter((mount) => hasPrefix(mount.name, stack) && !findDeclaration({ spec }, mount)?.external)
-    .map(({ name }) => name)
+  return [...listVolumeNames(spec)].flatMap(([name, isExternal]) =>
+    hasPrefix(name, stack) && !isExternal ? name : [],
+  )
 }
 
 function hasPrefix(name: string, stack: string | undefined): boolean {

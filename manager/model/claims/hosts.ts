@@ -1,25 +1,24 @@
-/** Derives the owners of host names for the table of claims (`table.ts`). */
-import { STACK_LABEL } from '../../../lib/docker/labels.ts'
+/** Derives the owners of host names and of the paths below them, for the table of claims (`table.ts`). */
 import { newRememberedLabels } from '../../../lib/docker/route-labels.ts'
-import type { Service } from '../../../proto/gen/objects.ts'
 import type { Route } from '../../../proto/gen/routes.ts'
 import { emptyServiceSpec, type ServiceSpec } from '../../../proto/gen/specs.ts'
 import type { StackRoute } from '../../../proto/gen/stack-settings.ts'
 import { ANY_HOST, getWildcard, isWildcard } from '../../../rules/routes/route.ts'
+import { ROUTED_KEY } from '../../store/claim-keys.ts'
 import type { View } from '../../store/view.ts'
 import { listOtherHosts } from '../routes/certificates.ts'
 import { indexByHost, listRouteClaims } from '../routes/claims.ts'
 import { getRoutingSpec, listRoutes } from '../routes/routes.ts'
 import { findRoutedService } from '../stack-settings/route-labels.ts'
-import { listStackServices } from '../stacks.ts'
-
-/** The labels of the services that share a claim. It is a caller's if all are in its scope. */
-export type Owner = readonly ReadonlyMap<string, string>[]
+import { getStackOwner, listFormer, type Owner, ownerOf, SWARM } from './owner.ts'
 
 export type HostClaim = { readonly host: string; readonly owner: Owner } & (
   | {
-      /** A `remembered` route waits in the settings of a stack for its service. */
-      readonly kind: 'route' | 'remembered'
+      /**
+       * A `remembered` route waits in the settings of a stack for its service. A `former` one
+       * returns in a rollback.
+       */
+      readonly kind: 'route' | 'remembered' | 'former'
       readonly route: Route
     }
   | { readonly kind: 'certificate' | 'api' }
@@ -28,8 +27,6 @@ export type HostClaim = { readonly host: string; readonly owner: Owner } & (
 /** Lists the claims that a new route on this host would take requests from. */
 export type HostClaims = (host: string) => readonly HostClaim[]
 
-/** No scope includes an object without labels. */
-const SWARM: Owner = [new Map()]
 const specs = new WeakMap<StackRoute, ServiceSpec>()
 
 export function newHostClaims(view: View): HostClaims {
@@ -38,7 +35,7 @@ export function newHostClaims(view: View): HostClaims {
   const isRouted = (host: string): boolean =>
     routed.has(host) || (host.includes('.') && routed.has(getWildcard(host)))
   const ofAll = routes.filter(({ route }) => route.host === ANY_HOST)
-  const owner = [...new Set(ofAll.map(({ service }) => labelsOf(service)))]
+  const owner = [...new Set(ofAll.flatMap(({ service }) => ownerOf(service.spec)))]
   const served = listOtherHosts(
     ofAll.map(({ route }) => route),
     [...view.certificates.list()],
@@ -49,14 +46,7 @@ export function newHostClaims(view: View): HostClaims {
       .map((host): HostClaim => ({ kind: 'certificate', host, owner })),
     ({ host }) => host,
   )
-  const running = routes.map(
-    ({ route, service }): HostClaim => ({
-      kind: 'route',
-      host: route.host,
-      owner: [labelsOf(service)],
-      route,
-    }),
-  )
+  const running = routes.map(({ route, service }) => toClaim('route', ownerOf(service.spec), route))
   const listRouted = indexByHost([...running, ...listRemembered(view)], ({ host }) => host)
   const { apiHost } = getRoutingSpec(view)
   return (host) => [
@@ -68,14 +58,23 @@ export function newHostClaims(view: View): HostClaims {
   ]
 }
 
+export function newFormerHostClaims(view: View): HostClaims {
+  const claims = listFormer(view, ROUTED_KEY).flatMap(({ spec, owner }) =>
+    listRoutes(view, spec).map((route) => toClaim('former', owner, route)),
+  )
+  return indexByHost(claims, ({ host }) => host)
+}
+
 /** Keeping the spec lets `listRoutes` parse each stored route only once. */
-function getSpec(route: StackRoute): ServiceSpec {
-  const spec = specs.get(route) ?? {
-    ...emptyServiceSpec,
-    annotations: { name: '', labels: newRememberedLabels([route.text]) },
-  }
-  specs.set(route, spec)
-  return spec
+export function listRememberedRoutes(view: View, stored: readonly StackRoute[]): readonly Route[] {
+  return stored.flatMap((route) => {
+    const spec = specs.get(route) ?? {
+      ...emptyServiceSpec,
+      annotations: { name: '', labels: newRememberedLabels([route.text]) },
+    }
+    specs.set(route, spec)
+    return listRoutes(view, spec)
+  })
 }
 
 /** A route that has reached its service is among that service's routes. */
@@ -83,14 +82,11 @@ function listRemembered(view: View): readonly HostClaim[] {
   return [...view.stackSettings.list()].flatMap(({ stack, routes }) => {
     const waiting = routes.filter((route) => findRoutedService(view, stack, route) === undefined)
     if (waiting.length === 0) return []
-    const services = listStackServices(view, stack)
-    const owner = services.length > 0 ? services.map(labelsOf) : [new Map([[STACK_LABEL, stack]])]
-    return waiting
-      .flatMap((route) => listRoutes(view, getSpec(route)))
-      .map((route): HostClaim => ({ kind: 'remembered', host: route.host, owner, route }))
+    const owner = getStackOwner(view, stack)
+    return listRememberedRoutes(view, waiting).map((route) => toClaim('remembered', owner, route))
   })
 }
 
-function labelsOf({ spec }: Service): ReadonlyMap<string, string> {
-  return spec?.annotations?.labels ?? new Map()
+function toClaim(kind: 'route' | 'remembered' | 'former', owner: Owner, route: Route): HostClaim {
+  return { kind, host: route.host, owner, route }
 }

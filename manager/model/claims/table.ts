@@ -1,20 +1,44 @@
 /**
- * The table of claims says who owns a host name, a port or a secret (docs/access.md). It is derived
- * from the stored objects, so it cannot fall behind them. Each part is built when a check first
- * reads it, and again after a change. `hosts.ts`, `ports.ts` and `secrets.ts` build the parts.
+ * The table of claims says who owns a host name, a path, a port, a name, a secret of backups or a
+ * stored input (docs/access.md). It is derived from the stored objects, so it cannot fall behind
+ * them. Most parts read the store's indexes (`store/claim-keys.ts`). The hosts are built when a check
+ * first reads them, and again after a change. The other files of this folder derive the parts.
+ *
+ * The guards read it, and so do those who use these things: routers get only its routes, backups
+ * only its secrets, and deployments only its variables. A feature without a claim does not work.
  */
+import type { StackDeploy } from '../../../proto/gen/control.ts'
+import type { Service } from '../../../proto/gen/objects.ts'
+import type { PortConfig } from '../../../proto/gen/types.ts'
 import { newDerived } from '../../store/derived.ts'
 import type { View } from '../../store/view.ts'
-import { type HostClaims, newHostClaims } from './hosts.ts'
-import { newPortClaims, type PortClaims } from './ports.ts'
-import { newSecretClaims, type SecretClaims } from './secrets.ts'
+import { type Claim, listRouteClaims } from '../routes/claims.ts'
+import { type HostClaims, newFormerHostClaims, newHostClaims } from './hosts.ts'
+import { type InputClaim, listInputClaims, readVariables, type Variables } from './inputs.ts'
+import { newPortClaims, type PortClaim } from './ports.ts'
+import { newPrefixClaims, type PrefixClaim } from './prefixes.ts'
+import { findSecretClaim, type SecretClaim } from './secrets.ts'
+import { newVolumeClaims, type VolumeClaim } from './volumes.ts'
 
+/** A function that a part returns is for one check. It does not follow later changes. */
 export const CLAIMS: {
+  readonly routes: (view: View, services?: Iterable<Service>) => readonly Claim[]
   readonly hosts: (view: View) => HostClaims
-  readonly ports: (view: View) => PortClaims
-  readonly secrets: (view: View) => SecretClaims
+  readonly formerHosts: (view: View) => HostClaims
+  readonly ports: (view: View) => (port: PortConfig) => readonly PortClaim[]
+  readonly prefixes: (view: View) => (name: string, longerThan?: number) => readonly PrefixClaim[]
+  readonly volumes: (view: View) => (name: string) => readonly VolumeClaim[]
+  readonly secrets: (view: View, name: string) => SecretClaim | undefined
+  readonly variables: (view: View, stack: string) => Variables
+  readonly inputs: (view: View, request: StackDeploy) => readonly InputClaim[]
 } = {
+  routes: listRouteClaims,
   hosts: newDerived(['services', 'routings', 'certificates', 'stackSettings'], newHostClaims),
-  ports: newDerived(['nodes', 'clusters'], newPortClaims),
-  secrets: newDerived(['volumes', 'clusters'], newSecretClaims),
+  formerHosts: newDerived(['services', 'routings', 'stacks'], newFormerHostClaims),
+  ports: newPortClaims,
+  prefixes: newPrefixClaims,
+  volumes: newVolumeClaims,
+  secrets: findSecretClaim,
+  variables: readVariables,
+  inputs: listInputClaims,
 }

@@ -2,6 +2,7 @@
  * Reads and changes the stored state of a stack that follows a branch, and says which rights its
  * owner needs. `manager/git` makes the decisions.
  */
+
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { refusal } from '../../../lib/errors.ts'
 import {
@@ -10,6 +11,7 @@ import {
   emptyBranchSettings,
   type FollowedBranch,
 } from '../../../proto/gen/branches.ts'
+import type { FollowOwner } from '../../../proto/gen/following.ts'
 import { emptyFollowing, type Following, type FollowPause } from '../../../proto/gen/following.ts'
 import { parseRepository, shortCommit } from '../../../rules/git-settings.ts'
 import type { Change } from '../../store/change.ts'
@@ -25,6 +27,7 @@ import {
 import { checkGrants, hasGrant } from '../access/grants.ts'
 import { includesStack } from '../access/stack-patterns.ts'
 import { checkBackupSecret } from '../backup-schedule.ts'
+import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../cluster-version.ts'
 import { listVersions } from '../references.ts'
 import { findOwnerFault } from './owner.ts'
 import { describeFollowing, withPause } from './state.ts'
@@ -151,6 +154,12 @@ export function checkFollower(
       throw refusal(`secret ${name} was not found: create it with 'tsswarm secret create'`)
     checkBackupSecret(view, caller, 'use', name)
   }
+}
+
+/** Returns the author to store. For settings that an older leader has stored, it is their owner. */
+export function findSettingsAuthor(view: View, branch: Branch): FollowOwner | undefined {
+  if (!supportsVersion(view, SAFE_DEPLOYMENTS_SINCE)) return undefined
+  return branch.settingsAuthor ?? branch.following.owner
 }
 
 /** Returns why the branch cannot be followed with the present rights of its owner. */

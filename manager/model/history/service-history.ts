@@ -10,13 +10,14 @@ import {
   type Revision,
   type RevisionResult,
   type Service,
+  type SpecAuthors,
   type Trial,
 } from '../../../proto/gen/objects.ts'
 import { emptyServiceSpec } from '../../../proto/gen/specs.ts'
 import type { HandlerContext } from '../../store/handler.ts'
 import type { View } from '../../store/view.ts'
 import { ADMIN } from '../access/access.ts'
-import { HISTORY_SINCE, supportsVersion } from '../cluster-version.ts'
+import { HISTORY_SINCE, SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../cluster-version.ts'
 import { imageOf, isFollowedUpdate } from '../following/tag-failures.ts'
 import { isJob } from '../mode.ts'
 import { hasRoomForHistory } from '../object-size.ts'
@@ -26,6 +27,7 @@ import { findCurrentStatus, isRollback } from '../update-status.ts'
 import { describeChanges, limitChanges } from './changes.ts'
 import { FORMER_SPECS_BYTES_MAX, limitSpecs } from './former-specs.ts'
 import { judgeService, type Moment } from './result.ts'
+import { readSpecAuthors } from './spec-authors.ts'
 
 /** The number of entries in a service's history. */
 const HISTORY_MAX = 10
@@ -34,7 +36,12 @@ const HISTORY_MAX = 10
 export const MANAGERS = ''
 
 /** When a change was made, and by whom. `view` is the state before the change. */
-export type Occasion = Moment & { readonly wallMs: number; readonly author: string }
+export type Occasion = Moment & {
+  readonly wallMs: number
+  readonly author: string
+  /** Returns who has chosen a new spec. Absent if the managers restore the previous one. */
+  readonly getAuthors?: (after: Service) => SpecAuthors
+}
 
 /** Returns the occasion of a request. A request without a token comes from the administrator. */
 export function occasionOf(
@@ -96,6 +103,10 @@ export function withRevision(at: Occasion, after: Service, known?: RevisionResul
     createdMs: at.wallMs,
     author: at.author,
     changes: limitChanges([...reason, ...describeChanges(before?.spec, after.spec)]),
+    authors: supportsVersion(at.view, SAFE_DEPLOYMENTS_SINCE)
+      ? (at.getAuthors?.(after) ??
+        (before && readSpecAuthors(at.view, before, before.previousSpecVersion)))
+      : undefined,
   }
   if (before === undefined)
     return { ...after, history: [entry], trial: { ...emptyTrial, startedClusterMs: at.now } }

@@ -28,8 +28,12 @@ export function listAddedRoutes(
   return listRoutes(view, is).filter((route) => !kept.has(getRouteKey(route)))
 }
 
-export function listRouteClaims(view: View): readonly Claim[] {
-  return [...listRoutedServices(view)].flatMap((service) =>
+/** Returns the routes of these services, for the table of claims (`claims/table.ts`). */
+export function listRouteClaims(
+  view: View,
+  services: Iterable<Service> = listRoutedServices(view),
+): readonly Claim[] {
+  return [...services].flatMap((service) =>
     listRoutes(view, service.spec).map((route) => ({ route, service })),
   )
 }

@@ -14,15 +14,22 @@ import type { HandlerContext } from '../../store/handler.ts'
 import type { View } from '../../store/view.ts'
 import { ADMIN, getCaller, NOBODY } from '../access/access.ts'
 
-export type Writer = Omit<EnvWriter, 'positions'>
-/** The writers by the key of a variable. An administrator's variable has none. */
+export type Writer = Omit<EnvWriter, 'positions' | 'removed'>
+/** The writers by the key of a variable, also of a removed one. An administrator's has none. */
 export type Writers = ReadonlyMap<string, readonly Writer[]>
 
+/** Stands for the removed variables of a writer that are not stored by their keys. */
+export const OTHER_KEYS = '…'
+const REMOVED_MAX = 20
 const ADMINISTRATOR: Writer = { tokenId: '', narrowedTo: '', name: '' }
 
 /** Returns the name under which messages show a variable. It is unique in a revision. */
 export function keyOf({ file, name }: Pick<StoredVariable, 'file' | 'name'>): string {
   return file === DEFAULT_ENV_FILE ? name : `${file}:${name}`
+}
+
+export function fileOf(key: string): string {
+  return key.includes(':') ? key.slice(0, key.lastIndexOf(':')) : DEFAULT_ENV_FILE
 }
 
 export function toValues(variables: readonly StoredVariable[]): ReadonlyMap<string, string> {
@@ -45,7 +52,7 @@ export function readFilesAuthor(view: View, { filesAuthor, history }: Stack): Wr
 }
 
 /** An older leader has stored only an author's name. The token that has this name now counts. */
-function inferWriter(view: View, name: string): Writer {
+export function inferWriter(view: View, name: string): Writer {
   const token = [...view.tokens.list()].find((each) => each.name === name)
   const isAdmin = token === undefined ? name === ADMIN.name : token.role === 'admin'
   return isAdmin ? ADMINISTRATOR : { tokenId: token?.id ?? NOBODY.tokenId, narrowedTo: '', name }
@@ -73,26 +80,28 @@ type Known = { readonly values: ReadonlyMap<string, string>; readonly writers: W
 function decodeWriters(variables: readonly StoredVariable[], { limited }: EnvWriters): Writers {
   const keys = variables.map(keyOf)
   const writers = new Map<string, readonly Writer[]>()
-  for (const { tokenId, narrowedTo, name, positions } of limited)
-    for (const key of positions.flatMap((at) => keys[at] ?? []))
+  for (const { tokenId, narrowedTo, name, positions, removed } of limited)
+    for (const key of [...positions.flatMap((at) => keys[at] ?? []), ...removed])
       writers.set(key, [...(writers.get(key) ?? []), { tokenId, narrowedTo, name }])
   return writers
 }
 
 /** Returns the stored form, which names each writer once. */
 export function toEnvWriters(variables: readonly StoredVariable[], writers: Writers): EnvWriters {
-  const pairs = variables.flatMap((variable, at) =>
-    (writers.get(keyOf(variable)) ?? []).map((writer) => ({ writer, at })),
-  )
+  const places = new Map(variables.map((variable, at) => [keyOf(variable), at]))
+  const pairs = [...writers].flatMap(([key, own]) => own.map((writer) => ({ writer, key })))
   const groups = Map.groupBy(
     pairs,
     ({ writer }) => `${writer.tokenId} ${writer.narrowedTo} ${writer.name}`,
   )
-  const limited = [...groups.values()].flatMap((group) =>
-    group
-      .slice(0, 1)
-      .map(({ writer }) => ({ ...writer, positions: [...new Set(group.map(({ at }) => at))] })),
-  )
+  const limited = [...groups.values()].flatMap((group) => {
+    const keys = [...new Set(group.map(({ key }) => key))]
+    const positions = keys.flatMap((key) => places.get(key) ?? []).sort((a, b) => a - b)
+    const gone = keys.filter((key) => !places.has(key) && key !== OTHER_KEYS).sort()
+    const hasOthers = gone.length > REMOVED_MAX || keys.includes(OTHER_KEYS)
+    const removed = [...gone.slice(0, REMOVED_MAX), ...(hasOthers ? [OTHER_KEYS] : [])]
+    return group.slice(0, 1).map(({ writer }) => ({ ...writer, positions, removed }))
+  })
   return { limited }
 }
 

@@ -1,4 +1,5 @@
 /** Computes when a volume's next backup is due, and finds what a backup needs. */
+
 import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../../lib/clock.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
 import type { BackupDestination, BackupSettings } from '../../../proto/gen/specs.ts'
@@ -11,6 +12,7 @@ import type {
 } from '../../../proto/gen/volumes.ts'
 import { nameKey } from '../../store/schema.ts'
 import type { View } from '../../store/view.ts'
+import { CLAIMS } from '../claims/table.ts'
 import { listVersions } from '../references.ts'
 import { getState } from '../task.ts'
 import { getNextBackupMs } from './backup-times.ts'
@@ -130,6 +132,19 @@ export function getBackupAccess(view: View, destination: BackupDestination): Bac
     password: read(destination.passwordSecret),
     credentials: read(destination.credentialsSecret),
   }
+}
+
+/**
+ * Does the same for a backup or restore that the managers order. A secret without a claim is empty
+ * too, because nothing would keep others from reading or replacing it.
+ */
+export function getClaimedAccess(view: View, destination: BackupDestination): BackupAccess {
+  const ifClaimed = (name: string): string => (CLAIMS.secrets(view, name) ? name : '')
+  return getBackupAccess(view, {
+    ...destination,
+    passwordSecret: ifClaimed(destination.passwordSecret),
+    credentialsSecret: ifClaimed(destination.credentialsSecret),
+  })
 }
 
 export function findMissingSecret(view: View, names: readonly string[]): string | undefined {

@@ -23,7 +23,7 @@ import type { View } from '../../store/view.ts'
 import { findRegistryAuth, toImageUse } from '../logins/logins.ts'
 import { getPeerAddr } from '../node.ts'
 import { findRetention, getNewBackupOwner } from './backup-series.ts'
-import { findCommandTask, getBackupAccess } from './backups.ts'
+import { findCommandTask, getClaimedAccess } from './backups.ts'
 import { getStampWallMs, isFormerSide, isInDoubt, isUpToDate } from './copies.ts'
 import { isClosed, isNodeUp, isShuttingDown, listUserServices } from './homes.ts'
 import { getAskedBytes, getGrowingBytes } from './size.ts'
@@ -180,7 +180,7 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
     keepSnapshots: holdsSnapshots ? listKeptSnapshots(volume) : [],
   }
   const { epoch = 0, snapshot = '', backup, sourceName = '' } = operation ?? {}
-  const access = backup?.destination && getBackupAccess(view, backup.destination)
+  const access = backup?.destination && getClaimedAccess(view, backup.destination)
   switch (job.kind) {
     case 'open':
     case 'measure':
@@ -220,7 +220,7 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
       return { ...order, access }
     case 'check': {
       const destination = settings?.backup?.destination
-      return { ...order, access: destination && getBackupAccess(view, destination) }
+      return { ...order, access: destination && getClaimedAccess(view, destination) }
     }
     case 'backup': {
       const command = backup === undefined || operation?.stopsTasks ? [] : backup.command

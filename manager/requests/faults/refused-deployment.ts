@@ -19,7 +19,8 @@ import {
   type ServiceSpec,
 } from '../../../proto/gen/specs.ts'
 import type { FileKind } from '../../../rules/file-target.ts'
-import { HOST_NETWORK, listTakenPorts } from '../../model/networks.ts'
+import { listTakenPorts } from '../../model/claims/ports.ts'
+import { HOST_NETWORK } from '../../model/networks.ts'
 import { listVersions } from '../../model/references.ts'
 import { type Change, changedId } from '../../store/change.ts'
 import type { HandlerContext } from '../../store/handler.ts'

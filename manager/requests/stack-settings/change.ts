@@ -6,7 +6,7 @@ import type { Handle, Handled } from '../../store/handler.ts'
 import { checkStackName } from '../stacks.ts'
 import { expirePreview, keepPreview } from './previews.ts'
 import { handleRouteEdit } from './routes.ts'
-import { withEnvEdit, withEnvRollback } from './variables.ts'
+import { withEnvEdit, withEnvRollback, withoutVariables } from './variables.ts'
 
 export const handleSettingsChange: Handle<StackSettingsChange> = (view, request, context) => {
   const { stack, body } = request
@@ -26,7 +26,7 @@ export const handleSettingsChange: Handle<StackSettingsChange> = (view, request,
     case 'envRemove':
       if (settings.revisions.length === 0)
         throw refusal(`stack ${stack} has no stored variables`, 'not-found')
-      return store({ ...settings, revisions: [], deployedRevision: 0 })
+      return store(withoutVariables(view, settings, context))
     case 'keep':
       return keepPreview(view, stack, context)
     case 'expire':

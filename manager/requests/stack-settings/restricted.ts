@@ -1,7 +1,7 @@
 /** Authorises changes to the settings of a stack. `restricted-write.ts` calls these checks. */
 import { newRememberedLabels } from '../../../lib/docker/route-labels.ts'
 import { emptyServiceSpec, type ServiceSpec } from '../../../proto/gen/specs.ts'
-import type { StackSettings, StackSettingsChange } from '../../../proto/gen/stack-settings.ts'
+import type { StackRoute, StackSettingsChange } from '../../../proto/gen/stack-settings.ts'
 import { type ApiCaller, checkMay } from '../../model/access/access.ts'
 import { checkMayKeep } from '../../model/access/previews-only.ts'
 import { checkNamesStack } from '../../model/stack-settings/settings.ts'
@@ -33,10 +33,10 @@ export function checkMayExpire(caller: ApiCaller, stack: string): void {
 /** An administrator may make the first deployment, so a route is checked when it is stored. */
 export function checkRememberedRoutes(write: Write, id: string): void {
   const [was, is] = [write.before.stackSettings.get(id), write.after.stackSettings.get(id)]
-  checkMentions(write, toSpec(was), toSpec(is))
+  checkMentions(write, toRoutedSpec(was?.routes ?? []), toRoutedSpec(is?.routes ?? []))
 }
 
-function toSpec(settings: StackSettings | undefined): ServiceSpec {
-  const labels = newRememberedLabels((settings?.routes ?? []).map(({ text }) => text))
+export function toRoutedSpec(routes: readonly StackRoute[]): ServiceSpec {
+  const labels = newRememberedLabels(routes.map(({ text }) => text))
   return { ...emptyServiceSpec, annotations: { name: '', labels } }
 }

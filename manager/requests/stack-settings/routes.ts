@@ -2,6 +2,7 @@
  * Changes the routes that a stack remembers, alone or as a part of a deployment.
  * `model/stack-settings/route-labels.ts` puts them into specs.
  */
+
 import { formatServiceName, SERVICE_NAME } from '../../../lib/docker/names.ts'
 import { isEqual } from '../../../lib/equal.ts'
 import { refusal } from '../../../lib/errors.ts'
@@ -16,6 +17,7 @@ import { isWanted } from '../../../proto/task-state.ts'
 import { findPortProblem } from '../../../rules/routes/exposed-port.ts'
 import { getRouteName } from '../../../rules/routes/parse-route.ts'
 import { getRouteKey } from '../../../rules/routes/route.ts'
+import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../../model/cluster-version.ts'
 import {
   findActiveRoute,
   findRoutedService,
@@ -24,6 +26,7 @@ import {
   withStackRoutes,
 } from '../../model/stack-settings/route-labels.ts'
 import { putSettings, readSettings } from '../../model/stack-settings/settings.ts'
+import { getSender, listLimited } from '../../model/stack-settings/writers.ts'
 import { listRevisions, listStackServices } from '../../model/stacks.ts'
 import { Draft } from '../../store/draft.ts'
 import type { Handled, HandlerContext } from '../../store/handler.ts'
@@ -41,7 +44,7 @@ export function handleRouteEdit(
   context: HandlerContext,
 ): Handled {
   const draft = new Draft(view)
-  const settings = withRouteEdit(view, readSettings(view, stack), edit)
+  const settings = withRouteEdit(view, readSettings(view, stack), edit, context)
   draft.apply(putSettings(view, settings, context.random))
   const objectChanges = updateRoutedServices(draft, settings, context)
   if (listStackServices(view, stack).length > 0) checkAddedRoutes(view, draft.view, settings)
@@ -59,6 +62,7 @@ export function withRouteEdit(
   view: View,
   settings: StackSettings,
   { add, remove }: StackRouteEdit,
+  context: HandlerContext,
 ): StackSettings {
   const { stack } = settings
   if (add.length > ROUTES_MAX) throw newTooMany()
@@ -68,11 +72,17 @@ export function withRouteEdit(
     throw refusal(
       `stack ${stack} remembers no route ${missing.slice(0, 100)}: it has ${known.join(', ') || 'none'}`,
     )
+  const [author] = supportsVersion(view, SAFE_DEPLOYMENTS_SINCE)
+    ? listLimited(getSender(view, context))
+    : []
   const added = add.map(({ service, text }): StackRoute => {
     const name = formatServiceName(stack, service)
     if (!SERVICE_NAME.test(name) || name.length > 63)
       throw refusal(`${JSON.stringify(service.slice(0, 100))} cannot be the name of a service`)
-    return { service: stripStack(name, stack), text }
+    const route = { service: stripStack(name, stack), text, author }
+    // A token that repeats an administrator's route has chosen nothing.
+    const unsigned = { ...route, author: undefined }
+    return settings.routes.some((old) => isEqual(old, unsigned)) ? unsigned : route
   })
   const names = added.map((route) => getRouteKey(parseStackRoute(view, route)))
   const twice = names.find((name, at) => names.indexOf(name) !== at)
@@ -112,7 +122,9 @@ export function checkAddedRoutes(
 ): void {
   const isFirst = listStackServices(before, stack).length === 0
   const known = isFirst ? [] : readSettings(before, stack).routes
-  for (const route of routes.filter((each) => !known.some((old) => isEqual(old, each)))) {
+  for (const route of routes.filter(
+    (each) => !known.some((old) => old.service === each.service && old.text === each.text),
+  )) {
     const service = findRoutedService(after, stack, route)
     if (service === undefined)
       throw refusal(

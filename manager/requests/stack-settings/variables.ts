@@ -1,4 +1,5 @@
 /** Makes the revisions of a stack's stored variables. No message here contains a value. */
+
 import { cleanPath, isAbsolute } from '../../../lib/compose/host-path.ts'
 import { isEqual } from '../../../lib/equal.ts'
 import { refusal } from '../../../lib/errors.ts'
@@ -9,16 +10,21 @@ import type {
   StoredVariable,
 } from '../../../proto/gen/stack-settings.ts'
 import { ADMIN } from '../../model/access/access.ts'
+import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../../model/cluster-version.ts'
+import { findBranch } from '../../model/following/branches.ts'
 import { limitChanges } from '../../model/history/changes.ts'
 import {
+  fileOf,
   getSender,
   keyOf,
   listLimited,
+  OTHER_KEYS,
   readWriters,
   toEnvWriters,
   toValues,
   type Writers,
 } from '../../model/stack-settings/writers.ts'
+import { listStackServices } from '../../model/stacks.ts'
 import type { HandlerContext } from '../../store/handler.ts'
 import type { View } from '../../store/view.ts'
 
@@ -58,7 +64,11 @@ export function withEnvEdit(
   for (const [name, value] of edit.values)
     if (value.includes('\0')) throw refusal(`variable ${name} has a NUL character: use a secret`)
   const own = new Set(before.filter((each) => each.file === file).map(({ name }) => name))
-  const missing = edit.remove.find((name) => !own.has(name))
+  const [sender, present] = [listLimited(getSender(view, context)), readWriters(view, revisions)]
+  // Removing a variable again makes the sender the author of its absence.
+  const missing = edit.remove.find(
+    (name) => !own.has(name) && !present.get(keyOf({ file, name }))?.length,
+  )
   if (missing !== undefined)
     throw refusal(
       `stack ${stack} has no variable ${missing} in ${file}: see "tsswarm stack env ls ${stack}"`,
@@ -73,9 +83,14 @@ export function withEnvEdit(
     throw refusal(
       `a stack stores at most ${VARIABLES_MAX} variables with ${BYTES_MAX / 1024} KiB together: put large values into secrets`,
     )
-  const [sender, present] = [listLimited(getSender(view, context)), readWriters(view, revisions)]
   const values = toValues(before)
   const writers = new Map(present)
+  // An absent variable can choose a default such as `${DATA:-/etc}`, so its absence has an author.
+  for (const name of [...gone, ...edit.remove])
+    if (!edit.values.has(name)) writers.set(keyOf({ file, name }), sender)
+  if (edit.replaces && sender.length === 0)
+    for (const key of present.keys())
+      if (!values.has(key) && (key === OTHER_KEYS || fileOf(key) === file)) writers.delete(key)
   for (const [name, value] of edit.values) {
     const key = keyOf({ file, name })
     // A token that repeats an administrator's value has chosen nothing.
@@ -106,9 +121,28 @@ export function withEnvRollback(
   ]
   const writers = new Map(readWriters(view, revisions))
   // One caller has chosen the value, and another may have chosen that it comes back.
-  for (const [key, value] of toValues(variables))
-    if (values.get(key) !== value) writers.set(key, [...(former.get(key) ?? []), ...sender])
+  const restored = toValues(variables)
+  for (const key of new Set([...values.keys(), ...restored.keys()]))
+    if (values.get(key) !== restored.get(key))
+      writers.set(key, [...(former.get(key) ?? []), ...sender])
   return withRevision(view, settings, { variables, writers, reasons }, context)
+}
+
+/** Removes all revisions. If a token does that to a stack in use, one without variables names it. */
+export function withoutVariables(
+  view: View,
+  settings: StackSettings,
+  context: HandlerContext,
+): StackSettings {
+  const { stack, revisions } = settings
+  const sender = listLimited(getSender(view, context))
+  const isInUse = listStackServices(view, stack).length > 0 || findBranch(view, stack) !== undefined
+  if (sender.length === 0 || !isInUse || !supportsVersion(view, SAFE_DEPLOYMENTS_SINCE))
+    return { ...settings, revisions: [], deployedRevision: 0 }
+  const writers = new Map(readWriters(view, revisions))
+  for (const variable of revisions[0]?.variables ?? []) writers.set(keyOf(variable), sender)
+  const emptied = withRevision(view, settings, { variables: [], writers, reasons: [] }, context)
+  return { ...settings, revisions: emptied.revisions.slice(0, 1), deployedRevision: 0 }
 }
 
 /** Throws if a deployment was made with other variables than those that the stack has. */
@@ -143,9 +177,9 @@ function withRevision(
 ): StackSettings {
   const { number = 0, variables: before = [] } = settings.revisions[0] ?? {}
   const present = readWriters(view, settings.revisions)
-  const confirmed = variables
-    .map(keyOf)
-    .filter((key) => !isEqual(present.get(key) ?? [], byKey.get(key) ?? []))
+  const confirmed = [...new Set([...variables.map(keyOf), ...present.keys()])].filter(
+    (key) => !isEqual(present.get(key) ?? [], byKey.get(key) ?? []),
+  )
   if (isEqual(before, variables) && confirmed.length === 0) return settings
   const changes = limitChanges([...reasons, ...describeChanges(before, variables, confirmed)])
   const writers = toEnvWriters(variables, byKey)
