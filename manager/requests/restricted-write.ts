@@ -24,6 +24,7 @@ import {
   newDenial,
   type Permission,
 } from '../model/access/access.ts'
+import { checkBuildLabels } from '../model/access/build-labels.ts'
 import {
   checkGrants,
   hasGrant,
@@ -143,6 +144,7 @@ export function handleRestricted(
     check(() => checkQuota(caller, view, write.after))
   }
   check(() => checkShares(write, handled.changes))
+  if (hasOwnSpecs(body)) check(() => checkBuildLabels(caller, view, listChanged(handled.changes)))
   refusals.throwAny()
   // A deployment also lists the services of others that restart because they depend on it.
   const objectChanges = (handled.reply.objectChanges ?? []).filter(({ kind, id }) => {
@@ -150,6 +152,12 @@ export function handleRestricted(
     return service === undefined || isInScope(caller, labelsOf(service.spec))
   })
   return { ...handled, reply: { ...handled.reply, objectChanges } }
+}
+
+/** A rollback only brings back specs that were checked when they were stored. */
+function hasOwnSpecs(body: Body): boolean {
+  if (body.kind === 'serviceUpdate') return !body.serviceUpdate.rollback
+  return body.kind === 'serviceCreate' || body.kind === 'stackDeploy'
 }
 
 /** A refused deployment adds to `refusals`, and the rights for its other parts are still checked. */

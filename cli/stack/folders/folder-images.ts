@@ -14,6 +14,7 @@ import { at, type Json, objectAt, setAt, textAt } from '../../../lib/json/json.t
 import { findSubpath } from '../../../lib/linux-paths.ts'
 import { applyAll, PLANNED_DIGEST } from '../../../lib/stack/mapping.ts'
 import { toPreviewImage } from '../../../lib/stack/preview-tags.ts'
+import { isConfinedImage } from '../../../rules/builds/confined-images.ts'
 import { pinImage } from '../../service/image-digest.ts'
 import { addListing, type CommandContext, newProgress } from '../../volume/upload.ts'
 import { IMAGE_LABEL } from '../preview-images.ts'
@@ -68,8 +69,9 @@ export async function withFolderImage(
     .replaceAll(/[\W_]+/g, '-')
     .toLowerCase()}-files`
   const tag = isPreview ? toPreviewImage(name, stack) : `${name}:latest`
+  const isUsable = builder.isConfined || !isConfinedImage(knownImage)
   const pin =
-    known === fingerprint && !given.flags.has('rebuild')
+    known === fingerprint && isUsable && !given.flags.has('rebuild')
       ? applyAll({}, [
           [IMAGE, knownImage],
           [PLATFORMS, at(before, ...PLATFORMS)],
