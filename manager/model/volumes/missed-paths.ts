@@ -32,7 +32,8 @@ export function listMissedPaths(view: View, volume: SwarmVolume): readonly Misse
 
 /**
  * Returns whether the user probably does not need the files at a `VOLUME` of the image that has no
- * mount. `declared` are all of those paths. The user has mounted another one, or runs a cache.
+ * mount. `declared` are all of those paths. The user has mounted another one, has pointed the command
+ * to a volume, or runs a cache.
  */
 export function isLeftOutOnPurpose(
   container: ContainerSpec,
@@ -43,10 +44,19 @@ export function isLeftOutOnPurpose(
   const targets = container.mounts.map(({ target }) => clean(target))
   if (targets.some((target) => path.startsWith(`${target}/`))) return false
   const database = findDatabaseAt(container, path)
-  if (database === undefined) return declared.some((each) => targets.includes(clean(each)))
+  if (database === undefined)
+    return declared.some((each) => targets.includes(clean(each))) || isRedirected(container, path)
   const line = [...container.command, ...container.args].join(' ')
   const isMeantToSave = /--appendonly yes|--save ["']?[1-9]/.test(line)
   return database === 'Redis' && !isMeantToSave && !container.mounts.some(isWritableVolume)
+}
+
+/** Returns whether the command names a volume and not the image's path, as `minio server /export` does. */
+function isRedirected({ command, args, mounts }: ContainerSpec, path: string): boolean {
+  const words = [...command, ...args]
+  if (words.some((word) => word.includes(path))) return false
+  const named = new Set(words.filter((word) => word.startsWith('/')).map(clean))
+  return mounts.some((mount) => isWritableVolume(mount) && named.has(clean(mount.target)))
 }
 
 function isWritableVolume({ type, readOnly }: Mount): boolean {
@@ -54,7 +64,8 @@ function isWritableVolume({ type, readOnly }: Mount): boolean {
 }
 
 function checkTask(task: Task, name: string): readonly MissedPath[] {
-  const mounts = task.spec?.container?.mounts ?? []
+  const container = task.spec?.container
+  const mounts = container?.mounts ?? []
   const targets = mounts.map(({ target }) => clean(target))
   const sources = listVolumeMounts(task).flatMap((each) => (each.name === name ? each.source : []))
   const own = mounts
@@ -67,7 +78,9 @@ function checkTask(task: Task, name: string): readonly MissedPath[] {
   return missed.flatMap((path): readonly MissedPath[] => {
     const above = own.find((target) => path.startsWith(`${target}/`))
     // A user who mounts one path of the image has probably left out the others on purpose.
-    const target = above ?? (missed.length === declared.length ? own[0] : undefined)
+    const isMeant =
+      missed.length < declared.length || (container !== undefined && isRedirected(container, path))
+    const target = above ?? (isMeant ? undefined : own[0])
     if (target === undefined) return []
     return [
       {
