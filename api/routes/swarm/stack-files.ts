@@ -111,6 +111,7 @@ export async function deployStoredFile(
  * Returns why the revision's file is no basis for an edit, or an empty text if it is one. The
  * deployment may have used variables, other files or flags that the managers do not have. The stored
  * variables may have changed since, so it is enough that one of their revisions explains the stack.
+ * Only a deployment (`isExact`) is audited, so other answers have no text that a value could be in.
  */
 async function findObstacle(
   api: Api,
@@ -121,7 +122,10 @@ async function findObstacle(
   if (file === undefined) return 'no file is stored'
   if (other !== undefined) return 'the stack has several files'
   const usesVariables = /\$[{a-z_]|env_file/i.test(file.text.replaceAll('$$', ''))
-  const compare = async ({ variables }: EnvRevision): Promise<string> => {
+  const mayLeak = ({ variables }: EnvRevision): boolean =>
+    usesVariables && !isExact && variables.length > 0
+  const compare = async (revision: EnvRevision): Promise<string> => {
+    const { variables } = revision
     const plan = await withFile(api, name, { File: file.text, variables }, (request) =>
       compareDeployment(api, request),
     )
@@ -130,7 +134,9 @@ async function findObstacle(
     const differing = plan.Changes.filter(({ Action, Fields }) =>
       Action === 'update' ? Fields?.[0] : Action !== 'none',
     )
-      .map(({ Name }) => Name)
+      .map(({ Action, Kind, Name }) =>
+        Action === 'create' && mayLeak(revision) ? `a new ${Kind}` : Name,
+      )
       .filter((each) => !explained.includes(each))
     if (differing.length === 0) return ''
     return `without the variables and flags of its deployment, it would change ${differing.join(', ')}`
@@ -140,7 +146,9 @@ async function findObstacle(
   for (const revision of [...revisions, emptyEnvRevision]) {
     const obstacle = await compare(revision).catch((error: unknown) => {
       if (!(error instanceof SwarmError)) throw error
-      return error.message
+      return mayLeak(revision)
+        ? 'it needs more than the stored variables, or is refused with them'
+        : error.message
     })
     if (obstacle === '') return ''
     first ??= obstacle

@@ -159,6 +159,21 @@ test.each(["user: '%{NONE:?%{PASSWORD}}'", 'stop_grace_period: %PASSWORD'])(
   },
 )
 
+test.each([
+  ['an error', fileOf('stop_grace_period: %PIN')],
+  ['a name', fileOf('networks: [n]', "networks: { n: { name: 'pr_%{PIN}' } }")],
+])('reading the original file, which is not recorded, shows no value in %s', async (_, file) => {
+  await set(world.admin, { PIN: '1s' })
+  await deploy(file)
+  await world.update(world.admin, '/services/pr_web', specOf('pr', 'web', { Image: 'other' }))
+  await set(world.admin, { PIN: 'x4711' })
+
+  const { body } = await ci(`GET ${PATH}/original`)
+
+  expect(member(body, 'Obstacle')).toMatch(/variables/)
+  expect(member(body, 'Obstacle')).not.toContain('4711')
+})
+
 describe('a variable that a token has removed', () => {
   const File = fileOf("volumes: ['%{DATA:-/etc}:/data']", 'volumes: { data: {} }')
 
