@@ -145,7 +145,7 @@ export class LargeSwarm {
 }
 
 /** Only the objects with its label are removed with a stack. */
-function withStackLabels(body: unknown): unknown {
+export function withStackLabels(body: unknown): unknown {
   if (!isObject(body) || !Array.isArray(body['Services'])) return body
   const { Labels } = inStack('new', '')
   const label = (spec: unknown): object => ({ Labels, ...Object(spec) })

@@ -29,7 +29,7 @@ export type Reading = Reply & {
 const PROBE: Ask = { line: 'GET /secrets/key' }
 const PAUSE_MS = 5
 /** After `totalCpuMs`, the next request follows even if the thread is still busy. */
-const QUIET = { cpuMs: 6, probes: 2, totalCpuMs: 4_000 }
+const QUIET = { cpuMs: 10, probes: 2, totalCpuMs: 3_000 }
 const PRINTED_CPU_MS = 400
 const TEXT_LENGTH_MAX = 200
 
@@ -68,6 +68,7 @@ export class Meter {
     const startMs = this.#readCpuMs()
     const worst = { waitMs: 0, waitCpuMs: 0 }
     let isAnswered = false
+    let isRefused = false
     const probe = async (): Promise<void> => {
       for (let quiet = 0, lastMs = startMs; quiet < QUIET.probes; await delay(PAUSE_MS)) {
         const askedMs = performance.now()
@@ -78,12 +79,18 @@ export class Meter {
         worst.waitCpuMs = Math.max(worst.waitCpuMs, cpuMs)
         const isQuiet = cpuMs < QUIET.cpuMs || lastMs - startMs > QUIET.totalCpuMs
         quiet = isAnswered && isQuiet ? quiet + 1 : 0
+        if (isRefused) return
       }
     }
     const sending = this.send({ ...ask, body }).finally(() => {
       isAnswered = true
     })
-    const [{ status, text }] = await Promise.all([sending, probe()])
+    // No control loop follows a refusal.
+    const noteStatus = (reply: Reply): Reply => {
+      isRefused = reply.status >= 400
+      return reply
+    }
+    const [{ status, text }] = await Promise.all([sending.then(noteStatus), probe()])
     const totalCpuMs = this.#readCpuMs() - startMs
     const isEnded = text.includes(OVER_BUDGET) || text.includes('the change is stored, but')
     // A slice would keep the whole reply in memory.

@@ -17,7 +17,7 @@ import { newBenchFolder, startLoopback, stopLoopback } from '../cluster/loopback
 import { drainManagers } from '../cluster/services.ts'
 import { type SimulatedAgents, startAgents } from '../cluster/simulated-agents.ts'
 import { formatTable } from '../report.ts'
-import { LargeSwarm } from './large-swarm.ts'
+import { LargeSwarm, withStackLabels } from './large-swarm.ts'
 import { Meter, type Reading } from './meter.ts'
 
 const WAIT_MS_MAX = 1_000
@@ -25,8 +25,11 @@ const AGENTS = { agents: 10, processes: 1, roundMs: 200, waitMs: 300_000, nice: 
 const SIZE_MAX = 1_000_000
 /** The search for the largest valid size ends within this factor. */
 const PRECISION = 1.25
+const LIMIT = /(?:at most|more than|larger than|longer than|limit of|limit is) (\d[\d,]*)/
+/** These operations come first. */
+const FIRST = [/\/stacks\//, /\/services\//, /./]
 /** So many of an operation's costliest dimensions are paired with each other, and with all reads. */
-const PAIRED = 4
+const PAIRED = 3
 /** These would call other hosts, or take the node out of its swarm. */
 const LEFT_OUT =
   /\/(?:auth|swarm\/(?:init|join)|reconnect|passes|registries|destinations|stored-backups|backup-schedule|follow)\b|ACME|ExternalCAs/
@@ -47,6 +50,8 @@ export async function run(args: readonly string[]): Promise<void> {
     const text = `${operation} ${name}`
     return !LEFT_OUT.test(text) && new RegExp(values.only).test(text)
   })
+  const rankOf = ({ operation }: Growth): number => FIRST.findIndex((each) => each.test(operation))
+  growths.sort((a, b) => rankOf(a) - rankOf(b))
   const state = await startLoopback(newBenchFolder('largest'), 1)
   const meter = new Meter(defined(state.hosts[0], 'the manager'), values.all)
   let agents: SimulatedAgents | undefined
@@ -56,8 +61,10 @@ export async function run(args: readonly string[]): Promise<void> {
     await swarm.slowHeartbeats()
     agents = await startAgents(state, AGENTS)
     await swarm.fill(Number(values.services))
-    for (const ways of Map.groupBy(growths, ({ operation }) => operation).values())
+    for (const [operation, ways] of Map.groupBy(growths, (each) => each.operation)) {
+      process.stdout.write(`${process.uptime().toFixed(0)} s: ${operation}, ${ways.length} ways\n`)
       await measureOperation(swarm, ways)
+    }
   } finally {
     agents?.stop()
     stopLoopback(state)
@@ -103,20 +110,38 @@ function pair(first: Largest, second: Largest): Growth {
 
 /** Begins with the largest body that the server reads. Size 0 means that no size is valid. */
 async function findLargest(swarm: LargeSwarm, growth: Growth): Promise<Largest> {
-  const lengthOf = (size: number): number => JSON.stringify(growth.grow(size)).length
-  const bytesEach = Math.max(1, (lengthOf(200) - lengthOf(100)) / 100)
-  // Later items have longer numbers in their names.
-  let refused = Math.min(SIZE_MAX, Math.floor(BODY_BYTES_MAX / (bytesEach * 1.02)))
-  const excess = (lengthOf(refused) * 1.02) / BODY_BYTES_MAX
-  if (excess > 1) refused = Math.floor(refused / excess)
+  const sizeFor = newSizeEstimate(growth)
+  let refused = Math.min(SIZE_MAX, sizeFor(BODY_BYTES_MAX))
   let largest: Largest = { growth, size: 0, cpuMs: 0 }
+  let named: number[] = []
   for (let size = refused; ; ) {
-    const { status, totalCpuMs } = await swarm.try(growth, size)
+    const { status, text, totalCpuMs } = await swarm.try(growth, size)
     if (status < 400) largest = { growth, size, cpuMs: totalCpuMs }
     else refused = size
     if (refused <= Math.max(largest.size + 1, largest.size * PRECISION)) return largest
-    size = largest.size === 0 ? 1 : Math.ceil(Math.sqrt(largest.size * refused))
+    // A refusal often names the limit, as a number of items or of bytes.
+    const limit = Number(LIMIT.exec(text)?.[1]?.replaceAll(',', '') ?? 0)
+    if (status >= 400 && limit > 0) {
+      const guess = limit > 10_000 || /characters|bytes/.test(text) ? sizeFor(limit) : limit
+      named = [guess, Math.floor(guess * PRECISION)]
+    }
+    const between = largest.size === 0 ? 1 : Math.ceil(Math.sqrt(largest.size * refused))
+    size = named.find((each) => each > largest.size && each < refused) ?? between
     if (size >= refused) return largest
+  }
+}
+
+/** Returns a function that estimates the size whose body has nearly so many bytes. */
+function newSizeEstimate(growth: Growth): (bytes: number) => number {
+  const lengthOf = (size: number): number =>
+    JSON.stringify(withStackLabels(growth.grow(size))).length
+  const eachAt = (size: number): number => (lengthOf(2 * size) - lengthOf(size)) / size
+  const each = Math.max(1, eachAt(100))
+  // Later items have longer numbers in their names.
+  const digit = Math.max(0, each - eachAt(10))
+  return (bytes) => {
+    const moreDigits = Math.max(0, Math.floor(Math.log10(bytes / each)) - 2)
+    return Math.floor((bytes * 0.95) / (each + digit * moreDigits))
   }
 }
 
