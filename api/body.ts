@@ -12,6 +12,14 @@ import { parseExactly } from '../lib/json/large-numbers.ts'
 export const BODY_BYTES_MAX = 4_194_304
 
 /**
+ * A field or an object takes far longer to read than its few bytes suggest. No stack can store so
+ * many, and a container can still expose all ports of two protocols.
+ */
+const BULK_MAX = 135_000
+/** Only a map or list with more entries than this counts as bulk. */
+const USUAL_ENTRIES_MAX = 1_000
+
+/**
  * Returns the parsed JSON. Returns undefined if the body is empty, even if its content type is not
  * JSON.
  */
@@ -22,6 +30,10 @@ export function parseBody(body: Buffer, contentType: string): unknown {
     throw refusal(`unsupported Content-Type header (${contentType}): must be 'application/json'`)
   const text = body.toString('utf8')
   if (text.trim() === '') return undefined
+  if (countBulk(text) > BULK_MAX)
+    throw refusal(
+      `the maps and lists of objects in the body have more than ${BULK_MAX} entries: send fewer`,
+    )
   try {
     return parseExactly(text)
   } catch (error) {
@@ -34,6 +46,28 @@ export function parseBody(body: Buffer, contentType: string): unknown {
       { cause: error },
     )
   }
+}
+
+/** Counts the fields of large objects and the objects of large lists, without parsing them. */
+function countBulk(text: string): number {
+  if (text.length < 2 * BULK_MAX) return 0
+  const outer: number[] = []
+  let [bulk, entries, isText, last] = [0, 0, false, '']
+  for (let at = 0; at < text.length; at++) {
+    const sign = text.charAt(at)
+    if (sign === '"') isText = !isText
+    else if (isText) at += sign === '\\' ? 1 : 0
+    else if (sign === ':') entries++
+    else if (sign === '{' || sign === '[') {
+      outer.push(last === ':' ? entries : entries + 1)
+      entries = 0
+    } else if (sign === '}' || sign === ']') {
+      if (entries > USUAL_ENTRIES_MAX) bulk += entries
+      entries = outer.pop() ?? 0
+    }
+    if (sign > ' ') last = sign
+  }
+  return bulk
 }
 
 /**

@@ -7,7 +7,6 @@ import { parse, type Schema, unwrap } from '../rules/api/schema.ts'
 import { isSet } from './query.ts'
 import type { ApiRequest } from './request.ts'
 import { type Answer, type Api, done, jsonText, type Route } from './route.ts'
-import { findMember } from './shape/shape.ts'
 
 type Handler<I, R> = (api: Api, ask: ApiRequest, input: I) => Promise<R>
 
@@ -64,14 +63,16 @@ export function readInput(key: Key, ask: ApiRequest): unknown {
 function refuseMisspelt({ query, body, misspelt }: Operation, ask: ApiRequest): void {
   const known = Object.keys((body && unwrap(body).entries) ?? {})
   const parameters = Object.keys(query?.entries ?? {}).filter((name) => !ask.query.has(name))
+  const fields = isObject(ask.body) ? Object.keys(ask.body) : []
+  const present = new Set(fields.map((field) => field.toLowerCase()))
   const hints = Object.entries({
     ...misspelt,
     ...Object.fromEntries(known.map((name) => [name, name])),
     ...Object.fromEntries(parameters.map((name) => [name, `the query parameter ${name}`])),
   })
-    .filter(([, hint]) => findMember(ask.body, hint) === undefined)
+    .filter(([, hint]) => !present.has(hint.toLowerCase()))
     .map(([name, hint]) => ({ name: name.toLowerCase(), hint }))
-  for (const field of isObject(ask.body) ? Object.keys(ask.body) : []) {
+  for (const field of fields) {
     const given = field.toLowerCase()
     if (given.length < STEM_LENGTH_MIN || known.some((name) => name.toLowerCase() === given))
       continue

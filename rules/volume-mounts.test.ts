@@ -10,6 +10,8 @@ test.each<[string, Partial<Mount>, Partial<VolumeMount> | undefined]>([
   ['data', { readOnly: true }, { isWritable: false, isMovable: true }],
   ['data', { volumeOptions: new Map([['type', 'nfs']]) }, { isMovable: false }],
   ['d-{{.Task.Slot}}', {}, { name: 'd-2', isPerSlot: true, isMovable: true }],
+  ['d-{{ .Task.Slot }}-{{.Task.Slot}}', {}, { name: 'd-2-2', isPerSlot: true }],
+  ['d-{{.Task.Slot}}', { target: '/{{.Unknown}}' }, undefined],
   ['{{.Service.Name}}-d', {}, { name: 'db-d', isPerSlot: false, isMovable: true }],
   ['d-{{.Node.Hostname}}', {}, { isMovable: false }],
   ['d-{{.Node.ID}}-{{.Task.Slot}}', {}, { isPerSlot: false, isMovable: false }],

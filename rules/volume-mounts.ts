@@ -33,6 +33,7 @@ const NONE: readonly VolumeMount[] = []
 const known = new WeakMap<readonly Mount[], Map<string, Known>>()
 const named = new WeakMap<readonly VolumeMount[], ReadonlyMap<string, readonly NamedMount[]>>()
 const KNOWN_MAX = 20_000
+const SLOT = /\{\{ *\.Task\.Slot *\}\}/g
 
 /** `written` has the spec's writable mounts of the same source. */
 type NamedMount = { readonly mount: VolumeMount; readonly written: readonly Mount[] }
@@ -100,6 +101,10 @@ function readMounts(task: Mounter, mounts: readonly Mount[]): readonly VolumeMou
 /** Returns undefined if a template fails. The agent then rejects the task with the reason. */
 function expand(mount: Mount, task: Mounter, node: string): string | undefined {
   if (!mount.source.includes('{{')) return mount.source
+  // The usual template needs no parser, unless another one in the mount could fail.
+  const withSlot = mount.source.replaceAll(SLOT, task.slot > 0 ? String(task.slot) : node)
+  const others = [mount.target, ...mount.volumeLabels.values(), ...mount.volumeOptions.values()]
+  if (!withSlot.includes('{') && !others.some((text) => text.includes('{{'))) return withSlot
   const host = { hostname: node, platform: { architecture: node, os: node } }
   const container = { ...emptyContainerSpec, mounts: [mount] }
   try {

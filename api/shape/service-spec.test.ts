@@ -41,6 +41,12 @@ describe('serviceSpec', () => {
     expect(serviceSpec.read(json, '')).toEqual(serviceSpec.read(MINIMAL, ''))
   })
 
+  test('refuses an object with thousands of unknown members', () => {
+    const Mode = Object.fromEntries(Array.from({ length: 1_001 }, (_, at) => [`a${at}`, 1]))
+
+    expect(() => serviceSpec.read({ ...MINIMAL, Mode }, '')).toThrow('Mode: has more than 1000')
+  })
+
   test('shows durations to the nanosecond, and rounds them up', () => {
     const json = {
       ...MINIMAL,

@@ -70,6 +70,8 @@ export type Outline = Readonly<
  * not empty.
  */
 const DEPTH_MAX = 16
+/** Unknown fields are ignored, but each search for a field passes all of them. */
+const FIELDS_MAX = 1_000
 
 /**
  * Builds the JSON codec for an object from the codecs of its fields. `absent` holds the default
@@ -328,8 +330,10 @@ export const bytes: Shape<Uint8Array> = {
 
 export const labels: Shape<ReadonlyMap<string, string>> = {
   read: (json, path) => {
-    const members = readMembers(json, path)
-    return new Map([...members].map(([key, value]) => [key, text.read(value, join(path, key))]))
+    const read = new Map<string, string>()
+    for (const [key, value] of readMembers(json, path))
+      read.set(key, text.read(value, join(path, key)))
+    return read
   },
   write: (value) => Object.fromEntries(value),
   isEmpty: (value) => value.size === 0,
@@ -426,7 +430,10 @@ export function isBlank(json: unknown, depth = 0): boolean {
 function readMembers(json: unknown, path: string): ReadonlyMap<string, unknown> {
   if (!isObject(json) || JSON.isRawJSON(json))
     throw refusal(path === '' ? 'the body must be a JSON object' : `${path}: must be an object`)
-  return new Map(Object.entries(json).filter(([, value]) => value !== null))
+  const members = new Map<string, unknown>()
+  // For a large object, `Object.entries` takes several times as long.
+  for (const key of Object.keys(json)) if (json[key] !== null) members.set(key, json[key])
+  return members
 }
 
 /**
@@ -439,6 +446,10 @@ function readNamed<T>(
   path: string,
   fields: Fields<T>,
 ): ReadonlyMap<string, unknown> {
+  if (isObject(json) && Object.keys(json).length > FIELDS_MAX)
+    throw refusal(
+      `${path || 'the body'}: has more than ${FIELDS_MAX} fields: omit the unknown ones`,
+    )
   const named = new Map<string, unknown>()
   for (const [name, member] of readMembers(json, path)) {
     const isKnown = Object.hasOwn(fields, name)

@@ -94,6 +94,8 @@ function withNetworkNames(view: View, spec: ServiceSpec): ServiceSpec {
 /** Validates a deployment's JSON and converts it to a request for the leader. */
 export function readDeployment(view: View, name: string, body: DeploymentBody): StackDeploy {
   const { Networks = [], Secrets = [], Configs = [], Services = [], Files = [] } = body
+  const given = { networks: Networks, secrets: Secrets, configs: Configs, services: Services }
+  checkStackCounts((kind) => given[kind].length)
   const objects = {
     networks: list(wantedNetwork)
       .read(Networks, 'Networks')
@@ -107,7 +109,6 @@ export function readDeployment(view: View, name: string, body: DeploymentBody): 
       ),
     ),
   }
-  checkStackCounts((kind) => objects[kind].length)
   if (!areStorable(Files)) throw refusal(`Files: the limit is ${ORIGINAL_LIMIT}: leave them out`)
   return {
     ...emptyStackDeploy,

@@ -83,6 +83,8 @@ export function checkServiceSpec(spec: ServiceSpec, run: RunChecks = runInTurn):
   const { annotations, task, update, rollback, endpoint } = spec
   run(
     () => checkServiceName(annotations?.name ?? ''),
+    // The size bounds the work of the other checks.
+    () => checkSize('service spec', encodeServiceSpec(spec), SERVICE_SPEC_BYTES_MAX),
     () => checkAnnotations(annotations),
     () => checkNotifyLabel(annotations?.labels),
     () => {
@@ -102,7 +104,6 @@ export function checkServiceSpec(spec: ServiceSpec, run: RunChecks = runInTurn):
     () => update && checkUpdate(update, 'UpdateConfig'),
     () => rollback && checkRollback(rollback),
     () => endpoint && checkEndpoint(endpoint),
-    () => checkSize('service spec', encodeServiceSpec(spec), SERVICE_SPEC_BYTES_MAX),
   )
 }
 

@@ -22,6 +22,7 @@ import { refuseNewFeature } from '../../../manager/model/spec-versions.ts'
 import { findStackName, withoutCredentials } from '../../../manager/model/stacks.ts'
 import { getDefaultOrder } from '../../../manager/model/update-status.ts'
 import { mergeSpecs, withScaleOf } from '../../../manager/requests/merge-spec.ts'
+import { SERVICE_SPEC_BYTES_MAX } from '../../../manager/requests/validate.ts'
 import type { View } from '../../../manager/store/view.ts'
 import {
   emptyServiceUpdate,
@@ -29,7 +30,7 @@ import {
   type WriteReply,
 } from '../../../proto/gen/control.ts'
 import type { Service } from '../../../proto/gen/objects.ts'
-import { emptyServiceSpec, type ServiceSpec } from '../../../proto/gen/specs.ts'
+import { emptyServiceSpec, encodeServiceSpec, type ServiceSpec } from '../../../proto/gen/specs.ts'
 import { listUploadWarnings } from '../../../rules/plugins/rclone-options.ts'
 import { renewCredentials } from '../../images/renew-credentials.ts'
 import {
@@ -413,7 +414,10 @@ async function readSpec(api: Api, ask: ApiRequest): Promise<ServiceSpec> {
   const [cluster] = view.clusters.list()
   const isKept = cluster === undefined || cluster.clusterVersion >= AS_GIVEN_VERSION
   const keepsValues =
-    (cluster?.clusterVersion ?? 0) >= GIVEN_VALUES_SINCE && getKnownVersion(ask) !== OWN
+    (cluster?.clusterVersion ?? 0) >= GIVEN_VALUES_SINCE &&
+    getKnownVersion(ask) !== OWN &&
+    // The leader refuses a larger spec, and the comparison would be slow.
+    encodeServiceSpec(given).length <= SERVICE_SPEC_BYTES_MAX
   const asGiven = new Map(keepsValues ? listAsGiven(ask.body, serviceSpec.write(given)) : [])
   const spec = isKept ? { ...given, asGiven } : { ...given, ...AS_STORED }
   const registryAuth = readRegistryAuth(ask.headers['x-registry-auth'])
