@@ -4,6 +4,7 @@
  * Swarm's where it has an equivalent.
  */
 import { refusal } from '../../lib/errors.ts'
+import type { Service } from '../../proto/gen/objects.ts'
 import type { ContainerSpec, FileReference, ServiceSpec } from '../../proto/gen/specs.ts'
 import { type FileKind, locateFile } from '../../rules/file-target.ts'
 import {
@@ -11,11 +12,18 @@ import {
   listReferences,
   REFERENCE_TABLES as TABLES,
 } from '../model/references.ts'
+import { newDerived } from '../store/derived.ts'
 import type { View } from '../store/view.ts'
 import { ConflictError } from './hidden-services.ts'
 
 const FIELDS = { secret: 'Secrets', config: 'Configs' } as const
 const MODE_MAX = 0o7777
+/** The removal of a stack asks about each of its secrets and configs. */
+const getUsedIds = newDerived(['services'], (view) => {
+  const of = (kind: FileKind): ReadonlySet<string> =>
+    new Set([...view.services.list()].flatMap((service) => listUsedIds(service, kind)))
+  return { secret: of('secret'), config: of('config') }
+})
 
 /**
  * Validates a container's secret and config references. Whether the referenced objects exist is
@@ -72,15 +80,10 @@ export function checkReferenced(view: View, spec: Pick<ServiceSpec, 'task'>): vo
  * these services. `ids` contains the IDs of all versions of the secret or config.
  */
 export function checkUnused(view: View, kind: FileKind, ids: readonly string[]): void {
+  if (!ids.some((id) => getUsedIds(view)[kind].has(id))) return
   const users = [...view.services.list()]
-    .filter(({ spec, previousSpec, canary }) =>
-      // During a canary, the previous spec still gets new tasks.
-      [spec, canary && previousSpec]
-        .flatMap((each) => listReferences(each, kind))
-        .some(({ id }) => ids.includes(id)),
-    )
+    .filter((service) => listUsedIds(service, kind).some((id) => ids.includes(id)))
     .map(({ spec }) => spec?.annotations)
-  if (users.length === 0) return
   const id = ids[0] ?? ''
   const name = view[TABLES[kind]].get(id)?.spec?.annotations?.name ?? id
   const which = users.length > 1 ? 'services' : 'service'
@@ -90,4 +93,11 @@ export function checkUnused(view: View, kind: FileKind, ids: readonly string[]):
     unnamed: `${kind} '${name}' is in use by another service`,
     services: users,
   })
+}
+
+/** During a canary, the previous spec still gets new tasks. */
+function listUsedIds({ spec, previousSpec, canary }: Service, kind: FileKind): readonly string[] {
+  return [spec, canary && previousSpec].flatMap((each) =>
+    listReferences(each, kind).map(({ id }) => id),
+  )
 }

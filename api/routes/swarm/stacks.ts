@@ -87,9 +87,12 @@ export const stackRoutes: readonly Route[] = [
   serve('POST /stacks/:name/rollback/plan', async (api, ask, input) => {
     const request = toRollback(input)
     const view = await api.backend.read('linearizable')
-    const described = await api.backend.runPlan((forecaster) => {
-      const plan = planRollback(view, request, newPlanContext(view, api.wallMs()))
-      const later = forecastPlan(forecaster, plan)
+    // Other callers are served between these steps.
+    const plan = await api.backend.runPlan(() =>
+      planRollback(view, request, newPlanContext(view, api.wallMs())),
+    )
+    const later = await api.backend.runPlan((forecaster) => forecastPlan(forecaster, plan))
+    const described = await api.backend.runPlan(() => {
       const data = describeData(ask, { now: view, later }, withChanged(plan.outcomes))
       return {
         Name: request.name,
