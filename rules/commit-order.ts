@@ -3,6 +3,8 @@
 export type CommitOrder = {
   /** The path of a socket that serves the API with the rights of the following's owner. */
   readonly socket: string
+  /** One with the rights of the token that stored the settings, if that is not the owner. */
+  readonly buildSocket?: string | undefined
   /** The folder with the commit's files. */
   readonly root: string
   readonly stack: string

@@ -16,15 +16,16 @@ import { fetchSettings, type StoredSettings } from '../stack/stored-settings.ts'
 import { newConfinedReader } from './confinement.ts'
 import { MissingFiles } from './missing-files.ts'
 
-type Context = Pick<Invocation, 'world' | 'client'>
+type Context = Pick<Invocation, 'world' | 'client'> & Pick<Files, 'buildClient'>
 
-export async function deployCommit({ world, client }: Context, order: CommitOrder): Promise<void> {
-  const stored = await fetchSettings({ world, client }, order.stack)
+export async function deployCommit(context: Context, order: CommitOrder): Promise<void> {
+  const { world } = context
+  const stored = await fetchSettings(context, order.stack)
   // Each reader of the stack sees its notes and errors, and those can quote a stored value.
   const hide = newValueHider([...stored.env.values()].flatMap((file) => [...file.values()]))
   const warn = (line: string): void => world.warn(hide(line))
   try {
-    await deployFiles({ world: { ...world, warn }, client }, order, stored)
+    await deployFiles({ ...context, world: { ...world, warn } }, order, stored)
   } catch (error) {
     if (error instanceof Error) error.message = hide(error.message)
     throw error
@@ -32,7 +33,7 @@ export async function deployCommit({ world, client }: Context, order: CommitOrde
 }
 
 async function deployFiles(
-  { world, client }: Context,
+  { world, client, buildClient }: Context,
   order: CommitOrder,
   stored: StoredSettings,
 ): Promise<void> {
@@ -43,8 +44,11 @@ async function deployFiles(
   const request = { folder: root, files, profiles, variableFiles, environment, stored: stored.env }
   const checkRest = newRestCheck({ stack, read, repository: root })
   const load = (options: RestOptions<Project>): Project =>
-    loadProject({ ...request, name: stack, isStack: true, ...options }, read)
-  const commit = { read, stack, isPlan: false, repository: root, stored }
+    loadProject(
+      { ...request, authors: stored.authors, name: stack, isStack: true, ...options },
+      read,
+    )
+  const commit = { read, stack, isPlan: false, repository: root, stored, buildClient }
   const source: Files = {
     ...commit,
     // A file that is not fetched yet must not count as missing.

@@ -22,10 +22,13 @@ import { newQuietWorld } from './quiet-world.ts'
 const order: CommitOrder = JSON.parse(await readAllText(process.stdin))
 // Standard error is kept for the cause of a failure.
 const world = newQuietWorld(process.env, (data) => process.stdout.write(data))
-const endpoints = [parseEndpoint(`unix://${order.socket}`, 'the order')]
-const client = new Client(new Connector({ endpoints, tls: undefined, token: undefined }, world))
+const connect = (socket: string): Client => {
+  const endpoints = [parseEndpoint(`unix://${socket}`, 'the order')]
+  return new Client(new Connector({ endpoints, tls: undefined, token: undefined }, world))
+}
+const buildClient = order.buildSocket === undefined ? undefined : connect(order.buildSocket)
 try {
-  await deployCommit({ world, client }, order)
+  await deployCommit({ world, client: connect(order.socket), buildClient }, order)
 } catch (error) {
   const needs = findNeeds(error)
   if (needs !== undefined) {

@@ -84,7 +84,7 @@ export async function deployStack(
   const request = { ...asked, isStack: args[0] !== undefined }
   const stack = args[0] ?? readProjectName(request, read)
   const stored = await fetchSettings(given, stack)
-  const named = { ...request, name: stack, stored: stored.env }
+  const named = { ...request, name: stack, stored: stored.env, authors: stored.authors }
   const files: Files = {
     read,
     stack,
@@ -151,7 +151,11 @@ export async function prepareDeployment(given: CommandContext, whole: Source): P
   const { objects, uploads } = files
   for (const text of formatNotes(notes)) world.warn(`note: ${text}`)
   for (const line of files.messages) world.warn(line)
-  const builder = await openBuilder(given, stack, builds.length + files.large.length > 0)
+  const builder = await openBuilder(given, whole, builds.length + files.large.length > 0)
+  if (builds.length > 0 && project.foreignInBuilds !== undefined)
+    world.warn(
+      `note: the builds are confined to the stack, because they use ${project.foreignInBuilds}`,
+    )
   const extended = files.large.map(({ spec }) => textAt(spec, ...IMAGE))
   const assemble = async (stage: 'trial' | 'real') => {
     const isTrial = stage === 'trial'

@@ -27,6 +27,8 @@ type CommandContext = Pick<Invocation, 'flags' | 'world' | 'client'>
 export type Files = Pick<StackContext, 'stack' | 'repository' | 'read'> & {
   readonly isPlan: boolean
   readonly stored: StoredSettings
+  /** The client for builds, if those have other rights than the deployment. */
+  readonly buildClient?: Invocation['client'] | undefined
   /** Loads the project again. */
   readonly reload: (options: RestOptions<Project>) => unknown
 }
@@ -88,7 +90,7 @@ async function checkRest(given: CommandContext, files: Files, refusals: Refusals
     if (isOpenList(error)) refusals.add(error)
   }
   const builds = flags.has('no-build') ? [] : (refusals.attempt(() => listBuilds(context)) ?? [])
-  const builder = await openBuilder(given, stack, builds.length > 0)
+  const builder = await openBuilder(given, { ...files, project }, builds.length > 0)
   const options = { stack, repository, isPlan: true, ownImages: new Map(), builder, extended: [] }
   await buildImages(given, builds, options).catch(keep)
   const isPreview = isPreviewOf(flags, stored)

@@ -2,6 +2,7 @@
  * Sends the builds of a deployment. A caller who may not use `docker build` gets confined builds,
  * whose images have other names than in the file (docs/builds.md#builds-with-a-token).
  */
+import type { Project } from '../../lib/compose/project.ts'
 import type { BuildInputs } from '../../lib/dockerfile/build-inputs.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import type { Json } from '../../lib/json/json.ts'
@@ -21,14 +22,28 @@ export type StackBuilder = {
   ): AsyncIterable<Json>
 }
 
+type Subject = {
+  readonly stack: string
+  readonly project: Project
+  readonly buildClient?: Invocation['client'] | undefined
+}
+
 /** Asks for the caller's rights only if the deployment has something to build. */
 export async function openBuilder(
-  given: Pick<Invocation, 'world' | 'client'>,
-  stack: string,
+  { world, client }: Pick<Invocation, 'world' | 'client'>,
+  { stack, project, buildClient }: Subject,
   hasBuilds: boolean,
 ): Promise<StackBuilder> {
-  const caller = hasBuilds ? await given.client.ask('GET /whoami', {}) : undefined
-  const isConfined = caller !== undefined && !caller.Allowed['container']?.includes('create')
+  const given = { world, client: buildClient ?? client }
+  const explain = (cause: unknown): never => {
+    if (buildClient === undefined || !isCode(cause, 'unauthenticated')) throw cause
+    const message = `the builds have the rights of the token that stored the settings for Git, which is no longer valid: set them again with "tsswarm stack follow ${stack}"`
+    throw new SwarmError('permission-denied', message, { cause })
+  }
+  const caller = hasBuilds ? await given.client.ask('GET /whoami', {}).catch(explain) : undefined
+  const isConfined =
+    caller !== undefined &&
+    (project.foreignInBuilds !== undefined || !caller.Allowed['container']?.includes('create'))
   return {
     stack,
     isConfined,

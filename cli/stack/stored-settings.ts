@@ -8,6 +8,8 @@ import type { Invocation } from '../command.ts'
 
 export type StoredSettings = Pick<StackSettingsJson, 'Routes' | 'Services' | 'Preview'> & {
   readonly env: StoredEnv
+  /** For the variables that another token has written, its name in place of the value. */
+  readonly authors?: StoredEnv
   /** Undefined if the daemon is too old to store settings. */
   readonly envRevision: number | undefined
 }
@@ -26,7 +28,12 @@ export async function fetchSettings(
       ? await client.ask('POST /stacks/:name/env/values', { name })
       : { Revision: shown.Revision, Variables: [] }
     const env = toStoredEnv(Variables.map((v) => ({ file: v.File, name: v.Name, value: v.Value })))
-    return { Routes, Services, env, envRevision: Revision, Preview: shown.Preview }
+    const authors = toStoredEnv(
+      Variables.flatMap((v) =>
+        v.Author === undefined ? [] : { file: v.File, name: v.Name, value: v.Author },
+      ),
+    )
+    return { Routes, Services, env, authors, envRevision: Revision, Preview: shown.Preview }
   } catch (error) {
     const isOld = isCode(error, 'not-found')
     if (!isOld && !isCode(error, 'permission-denied')) throw error

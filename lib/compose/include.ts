@@ -110,12 +110,20 @@ export function readVariables(
   for (const path of paths) {
     const stored = loading.stored.get(path)
     const isOnlyStored = stored !== undefined && loading.read(path) === undefined
-    const variables = parseDotenv(isOnlyStored ? '' : readText(path, loading), {
-      file: showPath(path, loading.shownFrom),
-      lookup: (name) => environment.get(name) ?? stored?.get(name),
-      earlier: found,
-      budget: loading.budget,
-    })
+    const text = isOnlyStored ? '' : readText(path, loading)
+    const parse = (see: (name: string, value: string) => string): Environment =>
+      parseDotenv(text, {
+        file: showPath(path, loading.shownFrom),
+        lookup: (name) => {
+          const value = environment.get(name) ?? stored?.get(name)
+          return value && see(name, value)
+        },
+        earlier: new Map([...found].map(([name, value]) => [name, value && see(name, value)])),
+        budget: loading.budget,
+      })
+    const variables = parse((_name, value) => value)
+    loading.foreign.add(loading.authors.get(path), environment)
+    loading.foreign.addDerived(parse)
     for (const [name, value] of withStored(variables, stored, loading)) found.set(name, value)
   }
   return found

@@ -4,6 +4,7 @@
  * converted. For example, a variable set to `true` works like a literal `true` in the file.
  */
 import { SwarmError } from '../errors.ts'
+import type { ForeignVariables } from './faults/foreign-variables.ts'
 import { mapChildren, type Node, newValue, type Path, refuseNode, type ValueNode } from './node.ts'
 import { newPathTable } from './path-table.ts'
 import { type Substitution, substitute } from './template.ts'
@@ -73,12 +74,22 @@ const CASTS = newPathTable<Cast>({
   'configs.*.external': parseBoolean,
 })
 
-export function interpolate(node: Node, substitution: Substitution, path: Path = []): Node {
+export type Interpolation = Substitution & { readonly foreign?: ForeignVariables }
+
+export function interpolate(node: Node, substitution: Interpolation, path: Path = []): Node {
   if (node.kind !== 'value')
     return mapChildren(node, path, (child, at) => interpolate(child, substitution, at))
-  return typeof node.value === 'string'
-    ? interpolateText(node, node.value, substitution, path)
-    : node
+  if (typeof node.value !== 'string') return node
+  const { foreign } = substitution
+  if (foreign === undefined || foreign.isEmpty)
+    return interpolateText(node, node.value, substitution, path)
+  const names: string[] = []
+  const lookup = (name: string): string | undefined => {
+    names.push(name)
+    return substitution.lookup(name)
+  }
+  const result = interpolateText(node, node.value, { ...substitution, lookup }, path)
+  return foreign.trace(result, path, names)
 }
 
 function interpolateText(
@@ -86,7 +97,7 @@ function interpolateText(
   source: string,
   substitution: Substitution,
   path: Path,
-): Node {
+): ValueNode {
   const text = replace(node, source, substitution, path)
   const cast = CASTS.find(path)
   const origin = IN_WORKING_FOLDER.test(source) ? 'project' : undefined

@@ -209,3 +209,15 @@ test('COMPOSE_ENV_FILES names files of variables, and --env-file replaces it', (
 
   expect([userOf({}), userOf({ variableFiles: ['b.env'] })]).toEqual(['12', '2'])
 })
+
+test("a token's stored variable does not choose the Compose files", () => {
+  const stored = new Map([['.env', new Map([['COMPOSE_FILE', '../other/compose.yaml']])]])
+  const authors = new Map([['.env', new Map([['COMPOSE_FILE', 'anna']])]])
+  const request = { folder: '/shop', files: [], variableFiles: [], profiles: [], name: 'shop' }
+  const read = (path: string) =>
+    path.endsWith('.yaml') ? Buffer.from('services: { web: { image: x } }') : undefined
+
+  expect(() => loadProject({ ...request, environment: new Map(), stored, authors }, read)).toThrow(
+    /variable COMPOSE_FILE from token anna/,
+  )
+})

@@ -10,6 +10,7 @@ import { listAt, textAt } from '../json/json.ts'
 import { Budget } from './budget.ts'
 import { at, checkConsistency, entriesAt } from './consistency.ts'
 import { loadOrListFaults, type RestOptions } from './faults/all-faults.ts'
+import { ForeignVariables } from './faults/foreign-variables.ts'
 import { mapOrRefuse, runOrRefuse } from './faults/refusal-list.ts'
 import { folderOf, isAbsolute, joinPath, nameOf, showPath } from './host-path.ts'
 import { readVariables } from './include.ts'
@@ -64,6 +65,8 @@ export type ProjectRequest = RestOptions<Project> & {
   readonly environment: Environment
   /** The stack's stored variables. The paths begin at the project's folder. */
   readonly stored?: StoredEnv | undefined
+  /** For those that another token has written, its name in place of the value. */
+  readonly authors?: StoredEnv | undefined
 }
 
 export type Project = {
@@ -80,6 +83,8 @@ export type Project = {
   /** The same content as `model`, as a tree that records each value's source file and line. */
   readonly source: MapNode
   readonly notices: readonly string[]
+  /** Describes a variable of another token that reaches a build, which must then be confined. */
+  readonly foreignInBuilds?: string | undefined
   /** Limits the size of the stack's objects, which repeat parts of the project. */
   readonly budget: Budget
   /**
@@ -112,6 +117,8 @@ function newLoading(request: ProjectRequest, read: FileReader): LoadContext {
   return {
     read,
     stored: new Map(),
+    authors: new Map(),
+    foreign: new ForeignVariables(),
     budget: new Budget(),
     notices: new Set(),
     shownFrom: request.folder,
@@ -122,9 +129,10 @@ function newLoading(request: ProjectRequest, read: FileReader): LoadContext {
   }
 }
 
-function inFolder(loading: LoadContext, { stored }: ProjectRequest, folder: string): LoadContext {
-  const files = [...(stored ?? [])].map(([path, own]) => [joinPath(folder, path), own] as const)
-  return { ...loading, stored: new Map(files) }
+function inFolder(loading: LoadContext, request: ProjectRequest, folder: string): LoadContext {
+  const locate = (files: StoredEnv | undefined): StoredEnv =>
+    new Map([...(files ?? [])].map(([path, own]) => [joinPath(folder, path), own]))
+  return { ...loading, stored: locate(request.stored), authors: locate(request.authors) }
 }
 
 export type TextRequest = RestOptions<Project> & {
@@ -144,6 +152,8 @@ export function loadText({ name, text, budget, stored, ...options }: TextRequest
   const loadingOf = (skipped: readonly Path[]): LoadContext => ({
     read: (asked) => (asked === path ? new TextEncoder().encode(text) : undefined),
     stored: new Map(),
+    authors: new Map(),
+    foreign: new ForeignVariables(),
     budget,
     notices: new Set(),
     shownFrom: '/',
@@ -173,6 +183,7 @@ function loadLocated(request: ProjectRequest, located: Located, given: LoadConte
   if (name === '')
     throw new SwarmError('invalid-argument', 'the project has no name: set --project-name')
   const source = normalizeProject(merged, name, variables)
+  loading.foreign.checkMounts(source)
   const profiles = chooseProfiles(request, environment)
   return buildModel({ name, folder, source, profiles, environment: variables }, loading)
 }
@@ -198,6 +209,7 @@ function locateProject(request: ProjectRequest, loading: LoadContext): Located {
   if (overridden !== '')
     loading.notices.add(`the environment overrides stored variables: ${overridden}`)
   const outside = new Map([...stored, ...request.environment]).set('PWD', request.folder)
+  loading.foreign.add(request.authors?.get('.env'), new Map(request.environment).set('PWD', ''))
   const first = folderOfProject(given, request.folder)
   const early = addVariables(request, first, outside, loading)
   const paths = given.length > 0 ? given : findFiles(request.folder, early, loading).map(toPath)
@@ -243,8 +255,10 @@ function findFiles(
   loading: LoadContext,
 ): readonly string[] {
   const named = environment.get('COMPOSE_FILE')
-  if (named !== undefined && named !== '')
+  if (named !== undefined && named !== '') {
+    loading.foreign.checkUnused('COMPOSE_FILE', 'COMPOSE_PATH_SEPARATOR')
     return named.split(environment.get('COMPOSE_PATH_SEPARATOR') || ':')
+  }
   const find = (folder: string, names: readonly string[]): readonly string[] =>
     names
       .map((name) => joinPath(folder, name))
@@ -342,7 +356,8 @@ function buildModel(project: Source, loading: LoadContext): Project {
   noteLocalCopies(model, loading)
   const budget = loading.budget.newStackBudget()
   const [paths, notices] = [[...loading.parsed.keys()], [...loading.notices]]
-  return { name, folder, paths, model, source: reduced, notices, budget, refuse }
+  const foreignInBuilds = loading.foreign.findInBuilds(reduced)
+  return { name, folder, paths, model, source: reduced, notices, foreignInBuilds, budget, refuse }
 }
 
 /** The stack stores only the variables of an env file, so its text comes from the project's folder. */

@@ -7,12 +7,13 @@ import { SwarmError } from '../errors.ts'
 import { decodeText } from '../text-file.ts'
 import { type Budget, FILE_BYTES_MAX } from './budget.ts'
 import { withoutKey } from './faults/all-faults.ts'
+import type { ForeignVariables } from './faults/foreign-variables.ts'
 import { showPath } from './host-path.ts'
+import type { Interpolation } from './interpolate.ts'
 import type { Node, Path } from './node.ts'
 import { parseYaml } from './parse-yaml.ts'
 import type { Environment } from './resolve-environment.ts'
 import { listRewritten } from './scalar.ts'
-import type { Substitution } from './template.ts'
 
 /** Returns the content of a file, or undefined if the file does not exist. */
 export type FileReader = (path: string) => Uint8Array | undefined
@@ -25,6 +26,9 @@ export type LoadContext = {
   readonly read: FileReader
   /** The paths are absolute. Each file's stored variables override its own, and it may be missing. */
   readonly stored: StoredEnv
+  /** For the stored variables that another token has written, its name in place of the value. */
+  readonly authors: StoredEnv
+  readonly foreign: ForeignVariables
   readonly budget: Budget
   /** Warnings about values that the user probably forgot to provide, such as unset variables. */
   readonly notices: Set<string>
@@ -96,8 +100,9 @@ export function listOverridden(weak: Environment, strong: Environment): string {
   return names.map(([name]) => name).join(', ')
 }
 
-export function newSubstitution(environment: Environment, loading: LoadContext): Substitution {
+export function newSubstitution(environment: Environment, loading: LoadContext): Interpolation {
   return {
+    foreign: loading.foreign,
     lookup: (name) => environment.get(name),
     budget: loading.budget,
     onMissing: (name) => {

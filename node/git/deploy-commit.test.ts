@@ -361,19 +361,19 @@ test('credentials with two lines are refused without being quoted', () => {
   expect(() => parseHttpsCredentials(Buffer.from('abc\nhost=other'))).toThrow(/one line[^=]*$/)
 })
 
-test("the program deploys a commit with the owner's present rights", async () => {
+/** Lets a token follow a new repository with the stack `app`. */
+async function followAsToken() {
   const world = await new TokenWorld().deploy()
-  const repository = new GitRepository(join(root, 'app'))
+  const repository = newRepository()
   const ci = await world.asNew({
     Name: 'ci',
     Role: 'deploy',
     Stacks: ['app'],
     Grants: ['git-server'],
   })
-  await ci('POST /tsswarm/v1/stacks/app/follow', { Repository: `${server.url}app` })
+  await ci('POST /tsswarm/v1/stacks/app/follow', { Repository: `${server.url}${repository.name}` })
   const getBranch = () => defined(findBranch(world.backend.store.view(), 'app'), 'it is followed')
-  const directory = join(root, 'commits')
-  mkdirSync(directory)
+  const directory = mkdtempSync(join(root, 'commits-'))
   const push = async (subject: string, service: string) => {
     const head = repository.commit(subject, { 'compose.yaml': `services: { web: { ${service} } }` })
     const checked = { ...emptyBranchChecked, turn: getBranch().turn, head }
@@ -391,6 +391,26 @@ test("the program deploys a commit with the owner's present rights", async () =>
       signal,
     )
   }
+  return { world, repository, ci, getBranch, directory, push }
+}
+
+test("the builds of a token's repository keep its rights after an administrator resumes it", async () => {
+  const { world, push } = await followAsToken()
+  const resume = () => world.succeed('POST /tsswarm/v1/stacks/app/follow/resume')
+  const service = 'build: { dockerfile_inline: FROM scratch, network: host }'
+
+  await resume()
+  const refused = await push('Build on the host', service)
+  await world.succeed('DELETE /tsswarm/v1/tokens/ci')
+  await resume()
+  const orphaned = await push('Build again', `${service}, init: true`)
+
+  expect(refused.error).toContain('--grant host-network')
+  expect(orphaned.error).toMatch(/no longer valid.*tsswarm stack follow app/)
+})
+
+test("the program deploys a commit with the owner's present rights", async () => {
+  const { world, repository, ci, getBranch, directory, push } = await followAsToken()
 
   const refused = await push('Take the host', 'image: web:1, privileged: true')
   await ci('POST /tsswarm/v1/stacks/app/follow/resume')

@@ -1,11 +1,12 @@
 /**
  * Downloads a commit, and runs the program that deploys it (`cli/git/main.ts`). That program reaches
  * the API through a socket of its own, on which it has the rights of the following's owner.
+ * Its builds have those of the token that chose the repository.
  * If it asks for submodules or files in Git LFS, they are fetched, and it runs again.
  */
 import { once } from 'node:events'
 import { mkdir, mkdtemp, readlink, rm } from 'node:fs/promises'
-import { createServer, type Socket } from 'node:net'
+import { createServer, type Server, type Socket } from 'node:net'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { stripVTControlCharacters } from 'node:util'
@@ -14,7 +15,7 @@ import { sandboxed } from '../../engine/runtime/sandbox.ts'
 import { MINUTE_MS } from '../../lib/clock.ts'
 import { isCode, messageOf } from '../../lib/errors.ts'
 import { LOG_LENGTH_MAX } from '../../manager/git/reports.ts'
-import type { Branch } from '../../manager/model/following/branches.ts'
+import { type Branch, findOtherAuthor } from '../../manager/model/following/branches.ts'
 import { type CommitBuilt, type CommitRun, emptyCommitBuilt } from '../../proto/gen/branches.ts'
 import type { FollowOwner } from '../../proto/gen/following.ts'
 import {
@@ -87,17 +88,25 @@ export async function deployCommit(
 
 async function runProgram(
   { programs, runDirectory, serveDelegated }: CommitHost,
-  { branch: { stack, settings }, run, owner }: CommitJob,
+  { branch, run, owner }: CommitJob,
   { root, missing, subject, late }: Attempt,
   signal: AbortSignal,
 ): Promise<Result | CommitNeeds> {
   await mkdir(runDirectory, { recursive: true, mode: 0o700 })
   const home = await mkdtemp(`${runDirectory}/`)
-  const socket = join(home, 'api')
-  const delegation = { identity: owner, commitRunId: run.id, commitSubject: subject }
-  const server = createServer((connection) => serveDelegated(connection, delegation))
+  const { stack, settings } = branch
+  const servers: Server[] = []
+  const serveAs = async (identity: FollowOwner, name: string): Promise<string> => {
+    const delegation = { identity, commitRunId: run.id, commitSubject: subject }
+    const server = createServer((connection) => serveDelegated(connection, delegation))
+    servers.push(server)
+    await once(server.listen(join(home, name)), 'listening')
+    return join(home, name)
+  }
   try {
-    await once(server.listen(socket), 'listening')
+    const socket = await serveAs(owner, 'api')
+    const author = findOtherAuthor(branch)
+    const buildSocket = author && (await serveAs(author, 'own'))
     const { NODE_COMPILE_CACHE } = process.env
     const reads = [
       ...(await listCodeFolders()),
@@ -116,6 +125,7 @@ async function runProgram(
     const variables = [...settings.variables, [COMMIT_VARIABLE, run.commit] as const]
     const order: CommitOrder = {
       socket,
+      buildSocket,
       root,
       stack,
       files,
@@ -138,7 +148,7 @@ async function runProgram(
       : explainExit(code, stderr)
     return { ...cause, log: stripVTControlCharacters(log.slice(-LOG_LENGTH_MAX)), subject }
   } finally {
-    server.close()
+    for (const server of servers) server.close()
     await rm(home, { recursive: true, force: true })
   }
 }

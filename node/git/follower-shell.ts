@@ -10,6 +10,7 @@ import { localCaller } from '../../manager/manager.ts'
 import {
   type Branch,
   checkGitServer,
+  findOtherAuthor,
   findSecretData,
 } from '../../manager/model/following/branches.ts'
 import { getOwnerRights } from '../../manager/model/following/owner.ts'
@@ -140,8 +141,10 @@ export class FollowerShell implements LoopPart {
     const credentials = findSecretData(view, settings.credentialsSecret)
     const owner = defined(following.owner, 'a following has an owner')
     const { deployCommit } = await import('./deploy-commit.ts')
-    const checkHost = (name: string): void =>
-      checkGitServer(getOwnerRights(shell.view(), owner, Date.now()), name)
+    const checkHost = (name: string): void => {
+      for (const each of [owner, findOtherAuthor(branch) ?? owner])
+        checkGitServer(getOwnerRights(shell.view(), each, Date.now()), name)
+    }
     const result = await deployCommit(host, { branch, run, owner, credentials, checkHost }, signal)
     const facts = { stack, commit: run.commit }
     if (result.error !== '' && !signal.aborted)

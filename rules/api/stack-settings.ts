@@ -21,6 +21,7 @@ import {
 import { PlanJson, PreviewJson, ROUTE_FIELDS, RouteEdit, StackChanges } from './stacks.ts'
 
 const VARIABLE = { File: about(text, 'the env file that has it, such as .env'), Name: text }
+const Author = about(text, 'another token than the caller, whose rights the value keeps')
 const Revision = about(integer, 'the newest revision of the variables, or 0')
 
 export type StackSettingsJson = Infer<typeof StackSettingsJson>
@@ -117,7 +118,11 @@ export const STACK_SETTINGS = {
   'POST /stacks/:name/env/values': {
     id: 'readStackVariables',
     permission: 'stack:update',
-    summary: 'The values, for a client that reads Compose files. The audit log records the call.',
-    reply: object({ Revision, Variables: list(object({ ...VARIABLE, Value: text })) }),
+    summary:
+      'The values, for a client that reads Compose files. The audit log records the call.',
+    reply: object({
+      Revision,
+      Variables: list(object({ ...VARIABLE, Value: text }, { Author })),
+    }),
   },
 } as const satisfies Operations

@@ -112,7 +112,12 @@ export const stackSettingsRoutes: readonly Route[] = [
     const { revision, variables } = CLAIMS.variables(await api.backend.read('linearizable'), name)
     return {
       Revision: revision,
-      Variables: variables.map((v) => ({ File: v.file, Name: v.name, Value: v.value })),
+      Variables: variables.map(({ file, name: Name, value, writers }) => {
+        const other = writers.find(
+          ({ tokenId }) => tokenId !== '' && tokenId !== ask.caller.tokenId,
+        )
+        return { File: file, Name, Value: value, ...(other && { Author: other.name }) }
+      }),
     }
   }),
 ]

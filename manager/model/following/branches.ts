@@ -162,6 +162,12 @@ export function findSettingsAuthor(view: View, branch: Branch): FollowOwner | un
   return branch.settingsAuthor ?? branch.following.owner
 }
 
+/** Returns the token that has stored the settings, if somebody else owns the following now. */
+export function findOtherAuthor({ settingsAuthor, following }: Branch): FollowOwner | undefined {
+  const isOther = settingsAuthor?.tokenId && settingsAuthor.tokenId !== following.owner?.tokenId
+  return isOther ? settingsAuthor : undefined
+}
+
 /** Returns why the branch cannot be followed with the present rights of its owner. */
 export function findBranchFault(
   at: { readonly view: View; readonly wallMs: number },

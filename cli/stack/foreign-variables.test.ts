@@ -1,0 +1,110 @@
+/** Tests that a token's stored variable takes nothing from the computer of whoever deploys next. */
+import { buffer } from 'node:stream/consumers'
+import { afterEach, beforeEach, expect, test } from 'vitest'
+import type { BuildRequest } from '../../engine/builds/local-builds.ts'
+import { formatFamiliar, parseReference } from '../../lib/docker/image-reference.ts'
+import { type CliResult, runCli } from '../../test/cli-world.ts'
+import { StackSwarm } from '../../test/stack-swarm.ts'
+
+const FILES = {
+  private: 'KEY=value',
+  'keys/Dockerfile': 'FROM x',
+  'other.yaml': 'services: { web: { image: other } }',
+  '.env': 'DERIVED=./$V',
+}
+const withWeb = (keys: string, rest = ''): string =>
+  `services: { web: { image: x, ${keys} } }\n${rest}`
+
+let swarm: StackSwarm
+let token: string
+let builds: BuildRequest[]
+
+beforeEach(async () => {
+  swarm = await StackSwarm.start({ files: FILES })
+  const flags = ['--role', 'deploy', '--stack', 'shop']
+  token = (await swarm.cli.run('token', 'create', 'anna', ...flags)).out.trim()
+  builds = []
+  const { backend } = swarm.cli
+  backend.build = async (request) => {
+    builds.push(request)
+    const { context } = request
+    if (context !== undefined && Symbol.asyncIterator in context) await buffer(context)
+    const found = { mediaType: '', digest: `sha256:${'1'.repeat(64)}`, sizeBytes: 1, platforms: [] }
+    for (const name of request.names)
+      backend.images.registry.set(
+        formatFamiliar(parseReference(name)).replace(':latest', ''),
+        found,
+      )
+    return found.digest
+  }
+})
+afterEach(() => swarm.close())
+
+async function store(TSSWARM_TOKEN: string, variable: string): Promise<void> {
+  const args = ['stack', 'env', 'update', 'shop', variable]
+  expect(await runCli(swarm.cli.host, args, { env: { TSSWARM_TOKEN } })).toMatchObject({ code: 0 })
+}
+
+function deploy(file: string, env: Readonly<Record<string, string>> = {}): Promise<CliResult> {
+  swarm.write({ 'compose.yaml': file })
+  const flags = ['--resolve-image', 'never', '--detach', '--file', swarm.pathOf('compose.yaml')]
+  return runCli(swarm.cli.host, ['stack', 'deploy', ...flags, 'shop'], { env })
+}
+
+test.each([
+  ['./private', withWeb('volumes: ["$V:/a:ro"]')],
+  ['~/.ssh', withWeb('volumes: ["$V:/a:ro"]')],
+  ['private', withWeb('volumes: [{ type: bind, source: $V, target: /a, read_only: true }]')],
+  ['private', withWeb('volumes: ["$DERIVED:/a:ro"]')],
+  ['private', withWeb('volumes: ["$PWD/$V:/a:ro"]')],
+  ['private', withWeb('env_file: $V')],
+  ['private', withWeb('label_file: $V')],
+  ['private', withWeb('security_opt: ["seccomp=$V"]')],
+  ['PASSWORD', withWeb('environment: [$V]')],
+  ['private', withWeb('secrets: [s]', 'secrets: { s: { file: $V } }')],
+  ['PASSWORD', withWeb('configs: [c]', 'configs: { c: { environment: $V } }')],
+  ['keys', withWeb('build: $V')],
+  ['host', withWeb('build: { context: keys, network: $V }')],
+  ['other.yaml', withWeb('extends: { file: $V, service: web }')],
+  ['other.yaml', withWeb('init: true', 'include: [$V]')],
+  ['https://git.test/a', withWeb('init: true', 'x-tsswarm: { follow: { repository: $V } }')],
+])("a token's value %s is refused to an administrator in %s", async (value, file) => {
+  await store(token, `V=${value}`)
+
+  const { code, err } = await deploy(file, { PASSWORD: 'secret', HOME: swarm.pathOf('keys') })
+
+  expect([code, err]).toEqual([1, expect.stringMatching(/variable V from token anna.*V=VALUE/)])
+  expect([swarm.view().services.size, builds]).toEqual([0, []])
+})
+
+test('the author, the environment and an administrator who takes the value over may choose a file', async () => {
+  const file = withWeb('volumes: ["$V:/a:ro"]')
+  await store(token, 'V=./private')
+
+  expect(await deploy(file, { TSSWARM_TOKEN: token })).toMatchObject({ code: 0 })
+  expect(await deploy(file, { V: './private' })).toMatchObject({ code: 0 })
+  await store('', 'V=./private')
+  expect(await deploy(file)).toMatchObject({ code: 0 })
+})
+
+test("a token's variable can choose what the managers check", async () => {
+  await store(token, 'V=data')
+  const keys = 'environment: [A=$V, V], volumes: ["$V:/a"], build: keys'
+
+  expect(await deploy(withWeb(keys, 'volumes: { data: {} }'))).toMatchObject({ code: 0 })
+  expect(builds.map(({ confinement }) => confinement)).toEqual([undefined])
+})
+
+test.each([
+  'image: $V, build: keys',
+  'build: { context: keys, tags: [$V] }',
+  'build: { context: keys, args: { BASE: $V } }',
+  'build: { context: keys, args: [V] }',
+])("an administrator's build is confined if a token's variable is in %s", async (keys) => {
+  await store(token, 'V=blog-web')
+
+  const { code, err } = await deploy(`services: { web: { ${keys} } }`)
+
+  expect([code, err]).toEqual([0, expect.stringMatching(/confined.*variable V from token anna/)])
+  expect(builds).toMatchObject([{ confinement: { stack: 'shop' } }])
+})

@@ -1,0 +1,146 @@
+/**
+ * Follows the stored variables that another token has written through a project's files
+ * (docs/stack-settings.md#whose-rights-apply). The managers check the finished services with that
+ * token's rights. They cannot see what the client reads from its own computer, or how it builds.
+ */
+import { refusal } from '../../errors.ts'
+import {
+  entriesOf,
+  findNode,
+  mapChildren,
+  type Node,
+  type Path,
+  refuseNode,
+  type SourceLocation,
+  type ValueNode,
+} from '../node.ts'
+import { newPathTable } from '../path-table.ts'
+import type { Environment } from '../resolve-environment.ts'
+
+type Source = { readonly name: string; readonly author: string }
+type Effect = 'refused' | 'allowed'
+
+/** The nearest key decides. The managers check what has no entry, and `findInBuilds` the rest of a build. */
+const EFFECTS = newPathTable<Effect>({
+  include: 'refused',
+  'x-tsswarm': 'refused',
+  'x-tsswarm.registries.*.username': 'allowed',
+  'configs.*.environment': 'refused',
+  'configs.*.file': 'refused',
+  'secrets.*.environment': 'refused',
+  'secrets.*.file': 'refused',
+  'services.*.build': 'refused',
+  'services.*.build.args': 'allowed',
+  'services.*.build.labels': 'allowed',
+  'services.*.build.platforms': 'allowed',
+  'services.*.build.tags': 'allowed',
+  'services.*.build.target': 'allowed',
+  'services.*.env_file': 'refused',
+  'services.*.extends': 'refused',
+  'services.*.label_file': 'refused',
+  'services.*.security_opt': 'refused',
+})
+/** An item without `=` takes its value from the environment of the client. */
+const PAIRS = newPathTable({ 'services.*.environment.*': true, 'services.*.build.args.*': true })
+const MARK = '\0'
+
+export class ForeignVariables {
+  readonly #names = new Map<string, Source>()
+  /** Later steps keep the place of a value, also when they split or move it. */
+  readonly #places = new WeakMap<SourceLocation, Source>()
+
+  get isEmpty(): boolean {
+    return this.#names.size === 0
+  }
+
+  /** Adds the variables of a stored file that have these authors, unless stronger ones replace them. */
+  add(authors: Environment | undefined, stronger: Environment): void {
+    for (const [name, author] of authors ?? [])
+      if (!stronger.has(name)) this.#names.set(name, { name, author })
+  }
+
+  /** Adds the variables of an env file that refer to one of them. `parse` sees values through `see`. */
+  addDerived(parse: (see: (name: string, value: string) => string) => Environment): void {
+    if (this.isEmpty) return
+    const see = (name: string, value: string): string =>
+      this.#names.has(name) ? `${MARK}${name}${MARK}` : value
+    for (const [name, value] of parse(see)) {
+      const source = this.#names.get(value.split(MARK)[1] ?? '')
+      if (source !== undefined && !this.#names.has(name)) this.#names.set(name, source)
+    }
+  }
+
+  /** Throws if one of these variables, which choose the Compose files, is foreign. */
+  checkUnused(...names: readonly string[]): void {
+    const source = this.#find(names)
+    if (source !== undefined) throw refusal(explain(source))
+  }
+
+  /** Takes a value in which these names were replaced. Throws if its key acts on the client. */
+  trace(node: ValueNode, path: Path, names: readonly string[]): ValueNode {
+    const source = this.#find(names)
+    if (source === undefined) return node
+    const isName = PAIRS.find(path) && path.at(-1)?.startsWith('[') && !node.text.includes('=')
+    if (isName || findEffect(path) === 'refused') throw refuseNode(node, path, explain(source))
+    const place = { ...node.place }
+    this.#places.set(place, source)
+    return { ...node, place }
+  }
+
+  /** Throws if a foreign variable has chosen a folder of the client. Only the long form tells that. */
+  checkMounts(project: Node): void {
+    if (this.isEmpty) return
+    for (const [name, service] of entriesOf(findNode(project, 'services'))) {
+      const mounts = findNode(service, 'volumes')
+      if (mounts === undefined) continue
+      mapChildren(mounts, ['services', name, 'volumes'], (mount, path) => {
+        const folder = findNode(mount, 'source')
+        const source = folder?.kind === 'value' && folder.origin && this.#places.get(folder.place)
+        if (source) throw refuseNode(mount, path, explain(source))
+        return mount
+      })
+    }
+  }
+
+  /** Describes a foreign variable that reaches a build or the name of its image. */
+  findInBuilds(project: Node): string | undefined {
+    if (this.isEmpty) return undefined
+    for (const service of entriesOf(findNode(project, 'services')).values()) {
+      const build = findNode(service, 'build')
+      if (build === undefined) continue
+      const args = findNode(build, 'args')
+      const names = args?.kind === 'list' ? args.items.map(nameOfPair) : entriesOf(args).keys()
+      const source =
+        this.#findBelow(build) ?? this.#findBelow(findNode(service, 'image')) ?? this.#find(names)
+      if (source !== undefined) return describe(source)
+    }
+    return undefined
+  }
+
+  #find(names: Iterable<string>): Source | undefined {
+    return [...names].map((name) => this.#names.get(name)).find(Boolean)
+  }
+
+  #findBelow(node: Node | undefined): Source | undefined {
+    if (node === undefined || node.kind === 'value') return node && this.#places.get(node.place)
+    const children = node.kind === 'list' ? node.items : [...node.entries.values()]
+    return children.map((child) => this.#findBelow(child)).find(Boolean)
+  }
+}
+
+function findEffect(path: Path): Effect | undefined {
+  return path.length === 0 ? undefined : (EFFECTS.find(path) ?? findEffect(path.slice(0, -1)))
+}
+
+function nameOfPair(pair: Node): string {
+  return pair.kind === 'value' ? (pair.text.split('=', 1)[0] ?? '') : ''
+}
+
+function describe({ name, author }: Source): string {
+  return `the stored variable ${name} from token ${author}`
+}
+
+function explain(source: Source): string {
+  const setting = `${source.name}=VALUE`
+  return `${describe(source)} would choose what this command reads, builds or sends with your rights: set ${setting} in your environment, or store it yourself with "tsswarm stack env update STACK ${setting}"`
+}
