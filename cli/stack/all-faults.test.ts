@@ -178,3 +178,16 @@ test('a stack that the managers refuse is not built', async () => {
 
   expectFaults(await listFaults('deploy', file), [/port '81'/, /working directory/])
 })
+
+test('a service that is refused as a whole hides no later fault of the others', async () => {
+  const file = `services:
+  web: { image: web, depends_on: [db], ports: ["81:80"], volumes: ["./none.conf:/a.conf:ro"] }
+  db: { imgae: db }`
+
+  expectFaults(await listFaults('deploy', file), [
+    /services.db: unknown key "imgae"/,
+    /services.db: the service needs an image/,
+    /none.conf/,
+    /port '81' is already in use/,
+  ])
+})

@@ -189,7 +189,7 @@ export function checkRouterPorts(
     const port = findRouterPort(view, service)
     if (port === undefined) continue
     const say = (who: string): string =>
-      `routes need port ${port.publishedPort}, and ${who} publishes it: give that service a route instead, or choose other ports with "tsswarm route update"`
+      `routes need port ${port.publishedPort}, and ${who} publishes it: give that service a route with --route instead, or let an administrator choose other ports with "tsswarm route update"`
     attempt(service, () => {
       throw new ConflictError('invalid-argument', {
         named: say(`service ${nameOf(service)}`),

@@ -107,7 +107,7 @@ export async function withProjectFiles(
   const fresh = volumes.find(({ status }) => status === undefined)
   if (fresh !== undefined && !isPreview)
     warn(
-      `note: the data of these folders lives in the swarm from now on, and no deployment overwrites it: get it out with 'tsswarm volume look ${fresh.name} -o FILE.tar'`,
+      `note: the data of these folders lives in the swarm from now on, and no deployment overwrites it: an administrator gets it out with 'tsswarm volume look ${fresh.name} -o FILE.tar'`,
     )
   const outcomes = new Map([...kept, ...decided].map(([{ mount }, outcome]) => [mount, outcome]))
   const large = [...outcomes.values()].flatMap((each) => each.large ?? [])

@@ -192,7 +192,7 @@ test('a folder is uploaded once with its modes and links, and a later change get
     ],
   ])
   expect(first.out).toContain('./db: uploading to shop_dir.db')
-  expect(first.err).toContain("get it out with 'tsswarm volume look shop_dir.db -o FILE.tar'")
+  expect(first.err).toContain("gets it out with 'tsswarm volume look shop_dir.db -o FILE.tar'")
   expect(second.err).toContain('web: ./db is kept in volume shop_dir.db')
   expect(
     [second, third, fourth].map(({ err }) => err.includes('warning: ./db has changed')),

@@ -76,7 +76,9 @@ export function withoutKey(file: Node, path: Path): Node {
   const { place } = file
   if (OBJECTS.includes(section))
     return replace(file, path, newMap([['external', newValue(true, place)]], place))
-  return replace(file, path, key === 'image' ? newValue('image', place) : undefined)
+  const image = newValue('image', place)
+  if (isService(path)) return replace(file, path, newMap([['image', image]], place))
+  return replace(file, path, key === 'image' ? image : undefined)
 }
 
 function replace(node: Node, [name = '', ...rest]: Path, value: Node | undefined): Node {
@@ -91,6 +93,7 @@ function findSkippable(refusal: SwarmError): Path | undefined {
   const [section = '', name, key] = refusal.path
   if (section.startsWith('x-')) return refusal.path.slice(0, 2)
   if (name !== undefined && OBJECTS.includes(section)) return [section, name]
+  if (isService(refusal.path)) return refusal.path
   // A service without its profiles would become active, and its dependencies would be missing.
   return key === undefined || key === 'profiles' ? undefined : refusal.path.slice(0, 3)
 }
@@ -103,8 +106,12 @@ function standsAlone(refusal: SwarmError, lost: readonly Path[]): boolean {
 }
 
 /** Returns whether a service that has lost this key can be refused for that alone. */
-export function isNeededKey([, , key = '']: Path): boolean {
-  return NEEDED_KEYS.includes(key)
+export function isNeededKey(path: Path): boolean {
+  return isService(path) || NEEDED_KEYS.includes(path[2] ?? '')
+}
+
+function isService(path: Path): boolean {
+  return path.length === 2 && path[0] === 'services'
 }
 
 function lineOf({ facts }: SwarmError): number {
