@@ -25,7 +25,7 @@ import {
 import { handleLoginChange } from './logins/requests.ts'
 import { ADMIN } from './model/access/access.ts'
 import { listDivisions } from './model/claims/divisions.ts'
-import { withMirrorPorts } from './model/claims/port-checks.ts'
+import { checkPortCount, withMirrorPorts } from './model/claims/port-checks.ts'
 import { fitSpecs } from './model/history/former-specs.ts'
 import { isScheduled } from './model/mode.ts'
 import { checkObjectSizes } from './model/object-size.ts'
@@ -106,6 +106,7 @@ export function handleWrite(view: View, request: WriteRequest, context: HandlerC
   const handled = dispatch(view, request, authored)
   const { changes: own, reply } = withTagFollowings(view, request, handled, authored)
   checkVolumeCounts(view, own)
+  checkPortCount(view, own, token === undefined || token.role === 'admin')
   const changes = withPreviews(view, own, context.random)
   checkObjectSizes(view, changes)
   const recorded = recordRevisions(view, request, changes, authored)

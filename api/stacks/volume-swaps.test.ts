@@ -130,3 +130,24 @@ test('stack rm is no way around the confirmation', async () => {
   expect([refused.code, confirmed.code]).toEqual([1, 0])
   expect(refused.err).toMatch(/without the data in volume shop_pgdata.*--leave-volume shop_pgdata/)
 })
+
+test.each([
+  ['./data', './data/mysq', false, 'swap the folder mysql of volume shop_dir.data for mysq'],
+  ['./dta', './data/mysql', false, 'shop_app would swap volume shop_dir.data for shop_dir.dta'],
+  ['./dta', './data/mysql', true, 'without the data in volume shop_dir.data'],
+])(
+  'nested folders with %s and %s are refused, after stack rm: %s',
+  async (a, b, isRemoved, text) => {
+    const nested = (outer: string, inner: string): string =>
+      `services: { app: { image: x, volumes: [${outer}:/d] }, db: { image: x, volumes: [${inner}:/d] } }`
+    const swarm = await startProduction({})
+    await deployAs(swarm, nested('./data', './data/mysql'), 'shop')
+    if (isRemoved) await swarm.cli.run('stack', 'rm', 'shop')
+
+    const refused = await deployAs(swarm, nested(a, b), 'shop')
+    const confirmed = await deployAs(swarm, nested(a, b), '--leave-volume shop_dir.data shop')
+
+    expect([refused.code, refused.err]).toEqual([1, expect.stringContaining(text)])
+    expect(confirmed.code).toBe(0)
+  },
+)

@@ -162,7 +162,8 @@ const rollbackCommand: CommandSpec = {
     ...WAIT_FLAGS,
   ],
   examples: ['tsswarm service rollback web', 'tsswarm service rollback --revision 3 web'],
-  run: ({ args, flags, world, client }) => rollBack({ flags, world, client }, args[0] ?? ''),
+  run: ({ args, flags, world, client }) =>
+    rollBack({ flags, world, client }, args[0] ?? '', flags.text('revision')),
 }
 
 const promoteCommand: CommandSpec = {
@@ -469,8 +470,8 @@ function checkRollbackFlags(flags: Flags): void {
 async function rollBack(
   { flags, world, client }: Pick<Invocation, 'flags' | 'world' | 'client'>,
   ref: string,
+  revision?: string,
 ): Promise<void> {
-  const revision = flags.text('revision')
   if (revision !== undefined && !/^[1-9]\d*$/.test(revision))
     throw usageError(
       `invalid argument "${revision}" for "--revision": use a number from "tsswarm service history"`,

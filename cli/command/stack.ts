@@ -145,13 +145,21 @@ const rollbackCommand: CommandSpec = {
   run: async ({ args, flags, world, client }) => {
     const { changeStack } = await import('../stack/change-stack.ts')
     const input = { name: args[0] ?? '', revision: readFlag(flags, 'revision', parseCount) }
-    await changeStack(
-      { flags, world, client },
-      () => client.ask('POST /stacks/:name/rollback', input),
-      {
-        isRollback: true,
-      },
-    )
+    const send = async () => {
+      // The rollback itself reports a missing stack or permission.
+      const history =
+        input.revision === undefined
+          ? await client.ask('GET /stacks/:name/history', { name: input.name }).catch(() => [])
+          : []
+      const target = history.find(({ RollbackTarget }) => RollbackTarget)
+      const reply = await client.ask('POST /stacks/:name/rollback', input)
+      if (target !== undefined)
+        world.warn(
+          `note: returning to revision ${target.Revision}, the last earlier one that has worked: --revision chooses another`,
+        )
+      return reply
+    }
+    await changeStack({ flags, world, client }, send, { isRollback: true })
   },
 }
 

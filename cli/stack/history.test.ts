@@ -177,3 +177,21 @@ test('a file that is too large or unwanted is deployed, but not stored', async (
 
   expect(await readOriginal(swarm)).toContain('has no stored Compose file')
 })
+
+test('service update --rollback returns to the last version that worked', async () => {
+  const swarm = await startScaled()
+  await swarm.deploy('services: { web: { image: "web:2" } }')
+
+  const { code, err } = await swarm.cli.run('service', 'update', '-d', '--rollback', 'shop_web')
+
+  expect([code, containerOf(swarm)?.image], err).toEqual([0, 'web:1'])
+})
+
+test('stack rollback says which revision it has chosen', async () => {
+  const swarm = await startScaled()
+  await swarm.deploy('services: { web: { image: "web:2" } }')
+
+  const { err } = await swarm.cli.run('stack', 'rollback', '--detach', 'shop')
+
+  expect(err).toContain('returning to revision 2, the last earlier one that has worked')
+})

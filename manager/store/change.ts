@@ -6,8 +6,10 @@
  * This file also converts changes to and from their log format, and rejects client updates that are
  * based on an outdated object.
  */
+
 import { SwarmError } from '../../lib/errors.ts'
 import type { Task } from '../../proto/gen/objects.ts'
+import type { ServiceSpec } from '../../proto/gen/specs.ts'
 import type { StoreChange } from '../../proto/gen/store.ts'
 import { SCHEMA, TABLE_NAMES } from './schema.ts'
 import { findTaskStep } from './task-step.ts'
@@ -128,4 +130,15 @@ function unwrap({ object: body }: StoreChange): Row {
     'unimplemented',
     'unknown kind of object in a log entry: upgrade this manager first',
   )
+}
+
+/** Returns the last spec of each changed service by its ID. A removed service has none. */
+export function listNewSpecs(
+  changes: readonly Change[],
+): ReadonlyMap<string, ServiceSpec | undefined> {
+  const specs = new Map<string, ServiceSpec | undefined>()
+  for (const change of changes)
+    if (change.table === 'services')
+      specs.set(changedId(change), change.kind === 'remove' ? undefined : change.object.spec)
+  return specs
 }

@@ -9,6 +9,7 @@ import { encodeRoute } from '../../../proto/gen/routes.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
 import type { Change } from '../../store/change.ts'
 import type { View } from '../../store/view.ts'
+import { countPorts, PORTS_MAX } from '../claims/port-checks.ts'
 import { isAutoAssigned } from '../networks.ts'
 import { listRoutes } from '../routes/routes.ts'
 import { countVolumes, VOLUMES_MAX } from '../volumes/counts.ts'
@@ -41,6 +42,7 @@ const LIMITS: readonly Limit[] = [
     DYNAMIC_PORT_MAX - DYNAMIC_PORT_MIN + 1,
     countDynamicPorts,
   ),
+  ofServices('published ports', PORTS_MAX, countPorts),
   ofServices('volumes', VOLUMES_MAX, countVolumes),
   {
     what: 'logins',

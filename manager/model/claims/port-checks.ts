@@ -6,6 +6,7 @@
 import { refusal } from '../../../lib/errors.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
 import { MIRROR_PORTS } from '../../../rules/data/mirror.ts'
+import { type Change, listNewSpecs } from '../../store/change.ts'
 import { portKey } from '../../store/claim-keys.ts'
 import type { Handled } from '../../store/handler.ts'
 import type { View } from '../../store/view.ts'
@@ -14,6 +15,26 @@ import { hasSafeguards } from '../production.ts'
 import { owns } from './owner.ts'
 import { findSwarmPart, isConflicting, listAddedPorts } from './ports.ts'
 import { CLAIMS } from './table.ts'
+
+/** Each node has a socket and a chain for each, and the kernel loads 4,000 such chains in about 3 s. */
+export const PORTS_MAX = 4_000
+
+export function countPorts(spec: ServiceSpec | undefined): number {
+  return spec?.endpoint?.ports.length ?? 0
+}
+
+/** A swarm that is above the limit may keep what it has. Without safeguards, an administrator has none. */
+export function checkPortCount(view: View, changes: readonly Change[], isAdmin: boolean): void {
+  let added = 0
+  for (const [id, spec] of listNewSpecs(changes))
+    added += countPorts(spec) - countPorts(view.services.get(id)?.spec)
+  if (added <= 0 || (isAdmin && !hasSafeguards(view))) return
+  const total = [...view.services.list()].reduce((sum, { spec }) => sum + countPorts(spec), added)
+  if (total > PORTS_MAX)
+    throw refusal(
+      `a swarm's services may publish at most ${PORTS_MAX} ports, not ${total}: use a smaller range, or run the service with network_mode: host`,
+    )
+}
 
 /** Refuses a new port of another owner to a caller with limited rights. */
 export function checkPorts(
@@ -41,12 +62,7 @@ export function checkPorts(
  */
 export function withMirrorPorts(view: View, handled: Handled): Handled {
   const { first, last } = MIRROR_PORTS
-  // A deployment can change a service twice, and only the result counts.
-  const specs = new Map<string, ServiceSpec | undefined>()
-  for (const change of handled.changes)
-    if (change.table === 'services' && change.kind !== 'remove')
-      specs.set(change.object.id, change.object.spec)
-  const added = [...specs].flatMap(([id, spec]) => {
+  const added = [...listNewSpecs(handled.changes)].flatMap(([id, spec]) => {
     const port = listAddedPorts(view.services.get(id)?.spec, spec).find(
       (each) => findSwarmPart(view, each) === 'mirrors',
     )

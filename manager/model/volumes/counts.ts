@@ -2,7 +2,7 @@
 import { refusal } from '../../../lib/errors.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
 import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
-import { type Change, changedId } from '../../store/change.ts'
+import { type Change, listNewSpecs } from '../../store/change.ts'
 import type { View } from '../../store/view.ts'
 import { getMostReplicas } from '../autoscaling/replicas.ts'
 import { mounterOf } from './homes.ts'
@@ -22,12 +22,8 @@ export function countVolumes(spec: ServiceSpec | undefined): number {
 
 /** A swarm that is above the limit already may keep what it has. */
 export function checkVolumeCounts(view: View, changes: readonly Change[]): void {
-  const specs = new Map<string, ServiceSpec | undefined>()
-  for (const change of changes)
-    if (change.table === 'services')
-      specs.set(changedId(change), change.kind === 'remove' ? undefined : change.object.spec)
   let added = 0
-  for (const [id, spec] of specs)
+  for (const [id, spec] of listNewSpecs(changes))
     added += countVolumes(spec) - countVolumes(view.services.get(id)?.spec)
   if (added <= 0) return
   const advice = 'use fewer replicas or volumes'

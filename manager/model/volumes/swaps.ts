@@ -15,7 +15,11 @@ import { findDeclaration, findNodeVolume, findVolume, listUserServices } from '.
 export type Swap = { readonly volume: string; readonly text: string }
 
 type Views = Readonly<Record<'before' | 'after', View>>
-type Use = VolumeMount & { readonly service: Service; readonly target: string }
+type Use = VolumeMount & {
+  readonly service: Service
+  readonly target: string
+  readonly part: string
+}
 
 /** Throws unless the user has confirmed each swap with the name of the volume that it leaves. */
 export function checkSwaps(views: Views, stack: string, confirmed: readonly string[]): void {
@@ -39,6 +43,15 @@ export function listSwaps({ before, after }: Views, stack: string): readonly Swa
     const service = after.services.get(old.service.id)
     const uses = service ? (byService.get(service.id) ?? []) : ofNewServices
     const successor = uses.find((use) => use.target === target)
+    if (
+      isWritable &&
+      successor?.name === name &&
+      successor.part !== old.part &&
+      existsAnywhere(before, name)
+    ) {
+      const text = `${nameOf(successor.service)} would swap the folder ${old.part || '.'} of volume ${name} for ${successor.part || '.'}`
+      return [{ volume: name, text }]
+    }
     // Fewer replicas leave the volumes of their slots, but change no mount.
     if (!isWritable || !isMovable || successor?.source === source) return []
     if (successor !== undefined && successor.name === name) return []
@@ -74,9 +87,13 @@ export function listAbandoned({ before, after }: Views, stack: string): readonly
     ({ labels, nodeId, isForgotten }) =>
       labels.get(STACK_LABEL) === stack && nodeId !== '' && !isForgotten,
   )
-  const mounted = new Set(listUses(after, stack).map(({ name }) => name))
+  const uses = listUses(after, stack)
+  // The volume of a folder is left if only a folder inside of it is still mounted.
+  const mounted = new Set(
+    uses.flatMap(({ name, isFolder, part }) => (isFolder && part ? [] : name)),
+  )
   const known = new Set(own.map(({ name }) => name))
-  const gainsVolume = [...mounted].some((name) => !known.has(name))
+  const gainsVolume = uses.some(({ name }) => !known.has(name))
   const left = own.filter(({ name, users }) => !mounted.has(name) && users.length === 0)
   return gainsVolume ? left.map(({ name }) => name) : []
 }
@@ -111,7 +128,7 @@ function listUses(view: View, stack: string): readonly Use[] {
     return listServiceMounts(service).flatMap((mount) =>
       mounts
         .filter(({ type, source }) => type === 'volume' && source === mount.source)
-        .map(({ target }) => ({ ...mount, service, target })),
+        .map(({ target, volumeSubpath: part }) => ({ ...mount, service, target, part })),
     )
   })
 }

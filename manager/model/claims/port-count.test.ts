@@ -1,0 +1,38 @@
+/** Tests the limit of published ports, each of which costs every node a socket and rules. */
+import { expect, test } from 'vitest'
+import { deployAs, startProduction } from '../../../test/production-swarm.ts'
+import { specOf, TokenWorld } from '../../../test/token-world.ts'
+
+function publishing(name: string, first: number, count: number): object {
+  const Ports = Array.from({ length: count }, (_, at) => ({
+    TargetPort: 80,
+    PublishedPort: first + at,
+    PublishMode: 'host',
+  }))
+  return { ...specOf('shop', name), EndpointSpec: { Ports } }
+}
+
+test.each([
+  [['shop'], 2_000, 'the share of its scope is 2000'],
+  [[], 4_000, 'at most 4000 ports'],
+])('a token for %j may publish %i ports', async (Stacks, count, text) => {
+  const ask = await new TokenWorld().asNew({ Name: 'ci', Role: 'deploy', Stacks })
+
+  expect((await ask('POST /services/create', publishing('a', 10_000, count))).status).toBe(201)
+  expect((await ask('POST /services/create', publishing('b', 20_000, 1))).text).toContain(text)
+})
+
+test.each([
+  [{}, 1],
+  [{ statedVersion: 5 }, 0],
+])('with the production settings %j, a large range ends with %i', async (options, code) => {
+  const many = Array.from(
+    { length: 4_001 },
+    (_, at) => `{ target: 80, published: ${9_000 + at}, mode: host }`,
+  )
+  const file = `services: { turn: { image: x, ports: [${many}] } }`
+
+  const result = await deployAs(await startProduction(options), file, 'shop')
+
+  expect([result.code, result.err.includes('network_mode: host')]).toEqual([code, code === 1])
+})
