@@ -84,7 +84,7 @@ function fail(dockerfile: string): Promise<string> {
 }
 
 beforeAll(async () => {
-  cluster = await openCluster(74, { hosts: 2, managers: 1, flags: ['--api', 'tcp://0.0.0.0:2376'] })
+  cluster = await openCluster(32, { hosts: 2, managers: 1, flags: ['--api', 'tcp://0.0.0.0:2376'] })
   execFileSync('ip', ['link', 'delete', `${cluster.state.place.net.prefix}-up`])
   await admin('swarm update --production --yes')
 })
