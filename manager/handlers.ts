@@ -28,7 +28,8 @@ import { listDivisions } from './model/claims/divisions.ts'
 import { checkPortCount, withMirrorPorts } from './model/claims/port-checks.ts'
 import { fitSpecs } from './model/history/former-specs.ts'
 import { isScheduled } from './model/mode.ts'
-import { checkObjectSizes } from './model/object-size.ts'
+import { hasSafeguards } from './model/production.ts'
+import { checkObjectSizes, checkTaskBytes } from './model/object-size.ts'
 import { checkVolumeCounts } from './model/volumes/counts.ts'
 import { handleNotifyChange } from './notify/requests.ts'
 import { handleRouteVerdict } from './notify/route-verdict.ts'
@@ -106,7 +107,11 @@ export function handleWrite(view: View, request: WriteRequest, context: HandlerC
   const handled = dispatch(view, request, authored)
   const { changes: own, reply } = withTagFollowings(view, request, handled, authored)
   checkVolumeCounts(view, own)
-  checkPortCount(view, own, token === undefined || token.role === 'admin')
+  // Earlier releases had neither limit, so an administrator gets them only with the safeguards.
+  if ((token !== undefined && token.role !== 'admin') || hasSafeguards(view)) {
+    checkPortCount(view, own)
+    checkTaskBytes(view, own)
+  }
   const changes = withPreviews(view, own, context.random)
   checkObjectSizes(view, changes)
   const recorded = recordRevisions(view, request, changes, authored)

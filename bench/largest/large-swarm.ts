@@ -92,13 +92,15 @@ export class LargeSwarm {
     const line = await this.#getLine(growth)
     const body = withStackLabels(growth.grow(size))
     let reading = await this.#meter.measure(operation, name, { line, body, token: this.#token })
-    if (reading.status === 403) reading = await this.#meter.measure(operation, name, { line, body })
+    // Without the safeguards, an administrator has no limit for ports.
+    if (reading.status === 403 && !reading.text.includes('may not publish')) reading = await this.#meter.measure(operation, name, { line, body })
     const isStored = reading.status < 400 && !line.includes('plan')
     if (isStored && readsAll && /services|stacks/.test(operation)) {
       // A second request of nearly the same size is compared with the stored one.
       const again = {
         line: await this.#getLine(growth),
         body: withStackLabels(growth.grow(size - 1)),
+        token: this.#token,
       }
       await this.#meter.measure(operation, `${name}, again`, again)
       await this.#readAll(name)

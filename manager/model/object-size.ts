@@ -3,11 +3,13 @@
  * entry (`store/entry.ts`), even after the control loops have added their addresses, ports and
  * statuses to it. `manager/handlers.ts` checks the result of every request here.
  */
+import { MIB } from '../../lib/amount.ts'
 import { refusal } from '../../lib/errors.ts'
 import type { Service } from '../../proto/gen/objects.ts'
-import { emptyEndpointSpec, encodeEndpointSpec, type ServiceSpec } from '../../proto/gen/specs.ts'
-import type { Change, Put } from '../store/change.ts'
+import { emptyEndpointSpec, encodeEndpointSpec, encodeServiceSpec, type ServiceSpec } from '../../proto/gen/specs.ts'
+import { type Change, listNewSpecs, type Put } from '../store/change.ts'
 import { CHANGES_BYTES_MAX, sizeOf } from '../store/entry.ts'
+import { getMostReplicas } from './autoscaling/replicas.ts'
 import type { TableName, Tables, TableView, View } from '../store/view.ts'
 
 /** The number of failed tasks that an update records. One more failure stops the update. */
@@ -16,6 +18,10 @@ export const FAILED_TASKS_MAX = 5_000
 const UPDATE_STATUS_BYTES = FAILED_TASKS_MAX * 27 + 16_384
 /** The room for the addresses of a service or task on one network. */
 const ADDRESS_BYTES = 128
+/** Each task stores its service's spec. What a spec has beyond this size counts for each task. */
+const USUAL_SPEC_BYTES = 4_096
+/** The leader may encode and decode all of this in one step, which takes about half a second. */
+const EXCESS_BYTES_MAX = 8 * MIB
 
 /**
  * The maximum size of an object in bytes. The rest of a log entry is room for the control loops.
@@ -59,6 +65,27 @@ export function checkObjectSizes(view: View, changes: readonly Change[]): void {
       `the ${change.table.slice(0, -1)} would take ${bytes} bytes, which is larger than ${max} bytes: use fewer or shorter labels, options and other values`,
     )
   }
+}
+
+/** Refuses many tasks with a large spec. A service that is above the limit may keep its size. */
+export function checkTaskBytes(view: View, changes: readonly Change[]): void {
+  const measureExcess = (spec: ServiceSpec | undefined): number =>
+    spec === undefined ? 0 : Math.max(0, encodeServiceSpec(spec).length - USUAL_SPEC_BYTES)
+  for (const [id, spec] of listNewSpecs(changes)) {
+    const [tasks, excess] = [countTasks(view, spec), measureExcess(spec)]
+    if (tasks * excess <= EXCESS_BYTES_MAX) continue
+    const was = view.services.get(id)?.spec
+    if (tasks * excess <= countTasks(view, was) * measureExcess(was)) continue
+    throw refusal(
+      `service ${spec?.annotations?.name} may have at most ${Math.floor(EXCESS_BYTES_MAX / excess)} tasks, because each stores its spec of ${excess + USUAL_SPEC_BYTES} bytes: move long values into a config`,
+    )
+  }
+}
+
+function countTasks(view: View, spec: ServiceSpec | undefined): number {
+  const mode = spec?.mode
+  if (mode?.kind === 'global' || mode?.kind === 'globalJob') return view.nodes.size
+  return mode?.kind === 'replicatedJob' ? mode.replicatedJob.totalCompletions : getMostReplicas(spec)
 }
 
 /** Returns whether the service fits with its history. A history is no reason to refuse a change. */

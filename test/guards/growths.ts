@@ -70,11 +70,11 @@ const OF_SERVICE: Valid = {
   'TaskTemplate.Resources.Reservations.GenericResources': list((at) => ({
     DiscreteResourceSpec: { Kind: `k${at}`, Value: 1 },
   })),
-  'EndpointSpec.Ports fixed': list((at) => ({ TargetPort: 80, PublishedPort: at + 1_000 })),
+  'EndpointSpec.Ports fixed': list((at) => ({ TargetPort: 80, PublishedPort: at + 10_000 })),
   'EndpointSpec.Ports dynamic': list((at) => ({ TargetPort: at + 1 })),
   'EndpointSpec.Ports host': list((at) => ({
     TargetPort: 80,
-    PublishedPort: at + 1_000,
+    PublishedPort: at + 10_000,
     PublishMode: 'host',
   })),
   'Labels routes': (size) =>
@@ -105,6 +105,10 @@ const VALID: Readonly<Record<string, Valid>> = {
   'POST /services/create': {
     ...OF_SERVICE,
     ' slots': (size) => specOf('new', [volume('v{{.Task.Slot}}_')(0)], size),
+    ' replicas of a large spec': (size) => ({
+      ...specOf('new', [], size),
+      TaskTemplate: { ContainerSpec: { Image: 'nginx', Args: list(() => 'a')(20_000) } },
+    }),
     ' declarations': (size) => ({
       ...specOf('new', list(volume('v'))(size)),
       Volumes: list((at) => ({ Source: `v${at}`, Settings: { Standbys: 1 } }))(size),

@@ -47,6 +47,10 @@ export function listDivisions(
   const [listPorts, listVolumes] = [CLAIMS.ports(after), CLAIMS.volumes(after)]
   const listPrefixes = CLAIMS.prefixes(after)
   const warnings = new Map<string, string>()
+  // A thousand services of one stack can share a volume or a host.
+  const seen = new Set<string>()
+  const isFirst = (stack: string | undefined, what: string): boolean =>
+    seen.size < seen.add(`${stack} ${what}`).size
   for (const { stack, routes, was, is } of listAdditions(before, after, own)) {
     const tell = (what: string, claims: readonly { readonly owner: Owner }[], effect: string) => {
       const other = claims.find(({ owner }) => owner[0]?.get(STACK_LABEL) !== stack)
@@ -55,18 +59,20 @@ export function listDivisions(
       warnings.set(what, `${what} is now divided between ${parties}: ${effect}`)
     }
     for (const { host } of routes) {
+      if (!isFirst(stack, `host ${host}`)) continue
       // A stack takes a host from the route `*` with its first route, so the state before tells.
       const certified = CLAIMS.hosts(before)(host).filter(({ kind }) => kind === 'certificate')
       const claims = [...CLAIMS.hosts(after)(host), ...certified]
       tell(`host ${host}`, claims, 'each can get requests and cookies that are meant for the other')
     }
     for (const port of listAddedPorts(was, is)) {
+      if (!isFirst(stack, `port ${portKey(port)}`)) continue
       const claims = listPorts(port).filter(({ kind }) => kind === 'published')
       tell(`port ${portKey(port)}`, claims, 'it leads to one or the other, depending on the node')
     }
     const kept = listVolumeNames(was)
     for (const name of listVolumeNames(is).keys()) {
-      if (kept.has(name)) continue
+      if (kept.has(name) || !isFirst(stack, `volume ${name}`)) continue
       const claims = listVolumes(name).filter(({ kind }) => kind === 'mounted')
       const longest = listPrefixes(name, name.startsWith(`${stack}_`) ? stack?.length : 0).slice(-1)
       tell(`volume ${name}`, [...claims, ...longest], 'both can reach its files')

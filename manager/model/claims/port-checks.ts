@@ -23,12 +23,12 @@ export function countPorts(spec: ServiceSpec | undefined): number {
   return spec?.endpoint?.ports.length ?? 0
 }
 
-/** A swarm that is above the limit may keep what it has. Without safeguards, an administrator has none. */
-export function checkPortCount(view: View, changes: readonly Change[], isAdmin: boolean): void {
+/** A swarm that is above the limit may keep what it has. */
+export function checkPortCount(view: View, changes: readonly Change[]): void {
   let added = 0
   for (const [id, spec] of listNewSpecs(changes))
     added += countPorts(spec) - countPorts(view.services.get(id)?.spec)
-  if (added <= 0 || (isAdmin && !hasSafeguards(view))) return
+  if (added <= 0) return
   const total = [...view.services.list()].reduce((sum, { spec }) => sum + countPorts(spec), added)
   if (total > PORTS_MAX)
     throw refusal(
