@@ -93,7 +93,8 @@ export class LargeSwarm {
     const body = withStackLabels(growth.grow(size))
     let reading = await this.#meter.measure(operation, name, { line, body, token: this.#token })
     // Without the safeguards, an administrator has no limit for ports.
-    if (reading.status === 403 && !reading.text.includes('may not publish')) reading = await this.#meter.measure(operation, name, { line, body })
+    if (reading.status === 403 && !reading.text.includes('may not publish'))
+      reading = await this.#meter.measure(operation, name, { line, body })
     const isStored = reading.status < 400 && !line.includes('plan')
     if (isStored && readsAll && /services|stacks/.test(operation)) {
       // A second request of nearly the same size is compared with the stored one.

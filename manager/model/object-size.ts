@@ -6,11 +6,16 @@
 import { MIB } from '../../lib/amount.ts'
 import { refusal } from '../../lib/errors.ts'
 import type { Service } from '../../proto/gen/objects.ts'
-import { emptyEndpointSpec, encodeEndpointSpec, encodeServiceSpec, type ServiceSpec } from '../../proto/gen/specs.ts'
+import {
+  emptyEndpointSpec,
+  encodeEndpointSpec,
+  encodeServiceSpec,
+  type ServiceSpec,
+} from '../../proto/gen/specs.ts'
 import { type Change, listNewSpecs, type Put } from '../store/change.ts'
 import { CHANGES_BYTES_MAX, sizeOf } from '../store/entry.ts'
-import { getMostReplicas } from './autoscaling/replicas.ts'
 import type { TableName, Tables, TableView, View } from '../store/view.ts'
+import { getMostReplicas } from './autoscaling/replicas.ts'
 
 /** The number of failed tasks that an update records. One more failure stops the update. */
 export const FAILED_TASKS_MAX = 5_000
@@ -85,7 +90,9 @@ export function checkTaskBytes(view: View, changes: readonly Change[]): void {
 function countTasks(view: View, spec: ServiceSpec | undefined): number {
   const mode = spec?.mode
   if (mode?.kind === 'global' || mode?.kind === 'globalJob') return view.nodes.size
-  return mode?.kind === 'replicatedJob' ? mode.replicatedJob.totalCompletions : getMostReplicas(spec)
+  return mode?.kind === 'replicatedJob'
+    ? mode.replicatedJob.totalCompletions
+    : getMostReplicas(spec)
 }
 
 /** Returns whether the service fits with its history. A history is no reason to refuse a change. */

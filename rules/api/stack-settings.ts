@@ -118,8 +118,7 @@ export const STACK_SETTINGS = {
   'POST /stacks/:name/env/values': {
     id: 'readStackVariables',
     permission: 'stack:update',
-    summary:
-      'The values, for a client that reads Compose files. The audit log records the call.',
+    summary: 'The values, for a client that reads Compose files. The audit log records the call.',
     reply: object({
       Revision,
       Variables: list(object({ ...VARIABLE, Value: text }, { Author })),
