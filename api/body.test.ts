@@ -1,5 +1,6 @@
 /** Tests which large bodies are refused before they are parsed. */
 import { expect, test } from 'vitest'
+import { readCpuMs } from '../test/cpu-time.ts'
 import { parseBody } from './body.ts'
 
 const list = (length: number, item: unknown): unknown[] => Array.from({ length }, () => item)
@@ -23,4 +24,14 @@ test.each<[string, () => unknown]>([
   ['signs in a text', () => ({ File: '"{:}'.repeat(200_000) })],
 ])('a body with %s is read', (_name, make) => {
   expect(() => parse(make())).not.toThrow()
+})
+
+test('one large integer does not make a long list slow', () => {
+  const text = `{"a":18446744073709551615,"b":"\\":12345678901234567890","c":[${'1,'.repeat(2e6)}1]}`
+  const startMs = readCpuMs()
+
+  const body = parseBody(Buffer.from(text), 'application/json')
+
+  expect(readCpuMs() - startMs).toBeLessThan(1_000)
+  expect(JSON.stringify(body) === text).toBe(true)
 })

@@ -52,6 +52,8 @@ export type Api = {
   readonly refreshCertificates: () => Promise<void>
   /** Imports a module between two steps (`server/steps.ts`), so that it is never left half loaded. */
   readonly load: <T>(load: () => Promise<T>) => Promise<T>
+  /** Runs a synchronous change between two steps, so that it is neither broken off nor repeated. */
+  readonly act: <T>(work: () => T) => Promise<T>
   readonly wallMs: () => number
   /** The oldest API version that clients may use. 140 stands for 1.40. */
   readonly versionMin: number

@@ -145,7 +145,7 @@ async function createNetwork(api: Api, ask: ApiRequest): Promise<Answer> {
   if ((isConfigOnly || isTaken(undefined)) && isTaken(await findStaleView(api)))
     throw new SwarmError('already-exists', `network with name ${name} already exists`)
   if (isConfigOnly) {
-    const { id } = api.backend.networks.create(newConfigNetwork(spec))
+    const { id } = await api.act(() => api.backend.networks.create(newConfigNetwork(spec)))
     return json({ Id: id, Warning: '' }, 201)
   }
   if (isLocal) return createLocal(api, { ...spec, driver })
@@ -170,7 +170,7 @@ function listWarnings(view: View, network: Network): readonly string[] {
   return overlaps.map((overlap) => formatSiteOverlaps([overlap]))
 }
 
-function createLocal(api: Api, spec: NetworkSpec): Answer {
+async function createLocal(api: Api, spec: NetworkSpec): Promise<Answer> {
   const name = spec.annotations?.name ?? ''
   checkLocalNetworkName(name)
   if (spec.ingress || spec.configFrom !== '')
@@ -179,7 +179,7 @@ function createLocal(api: Api, spec: NetworkSpec): Answer {
     )
   if (spec.driver === 'macvlan') checkMacvlan(spec)
   else checkBridgeOptions(spec)
-  const { id } = api.backend.standalone.createNetwork(spec)
+  const { id } = await api.act(() => api.backend.standalone.createNetwork(spec))
   emitObjectEvent(api, 'network', { action: 'create', id, attributes: { name, type: spec.driver } })
   return json({ Id: id, Warning: '' }, 201)
 }
@@ -201,7 +201,7 @@ async function removeNetwork(api: Api, ask: ApiRequest): Promise<Answer> {
       'permission-denied',
       `${id} is a pre-defined network and cannot be removed`,
     )
-  if (isConfigOnly(network)) api.backend.networks.remove(id)
+  if (isConfigOnly(network)) await api.act(() => api.backend.networks.remove(id))
   else if (isNodeLocal(network)) await removeLocal(api, network)
   else {
     if (view !== undefined) await untilTasksLeave(api.backend, view, id)

@@ -97,6 +97,8 @@ export type ApiServer = {
 
 const VERSION_PATH = '/v:apiVersion(^\\d+\\.\\d+$)'
 const PARAM_LENGTH_MAX = 500
+/** Parsing a body of this size counts toward the caller's budget of processor time. */
+const LARGE_BODY_BYTES = 65_536
 /**
  * The timeout for a reply, in milliseconds. If there is no leader, a write fails after 20 s with a
  * "no leader" error. This timeout is longer, so the client gets that error instead of a generic
@@ -137,6 +139,7 @@ export function newApi({
     receiveWebhook: (stack, webhook) => receiveWebhook(backend, stack, webhook),
     serveUntrusted: (connection) => serveTunnel(relayed, connection),
     load: (load) => load(),
+    act: async (work) => work(),
     wallMs,
     headers,
     versionMin,
@@ -266,7 +269,9 @@ function newApp(api: Api, guard: Guard): FastifyInstance {
   app.addContentTypeParser('*', async (request: FastifyRequest, body: IncomingMessage) => {
     const { 'content-length': length = 0, 'content-type': type = '' } = request.headers
     const admission = defined(admissions.get(request), 'the admission')
-    return parseBody(await readBody(body, Number(length), admission), type)
+    const bytes = await readBody(body, Number(length), admission)
+    if (bytes.length < LARGE_BODY_BYTES) return parseBody(bytes, type)
+    return admission.run(async () => parseBody(bytes, type), true)
   })
   const admit = async (request: FastifyRequest, reply: FastifyReply, route?: Route) => {
     reply.headers(api.headers)

@@ -79,5 +79,6 @@ export function stepApi(api: Api, request: SteppedRequest): Api {
     receiveWebhook: (...call) => request.call(() => api.receiveWebhook(...call), 'action'),
     refreshCertificates: () => request.call(api.refreshCertificates, 'read'),
     load: (load) => request.call(load, 'read'),
+    act: (work) => request.call(async () => work(), 'action'),
   }
 }

@@ -96,6 +96,18 @@ test('a write is sent outside of the time limit, and a later end says that it ma
   expect(writes).toEqual([false])
 })
 
+test('after a write, a route can catch the end of a plan, and run the next one', async () => {
+  const { ask, clock } = await plant(async ({ act, backend }) => {
+    await act(() => undefined)
+    await backend.runPlan(spin).catch(() => undefined)
+    return backend.runPlan(() => done())
+  })
+  // The caller rests after the slow plan.
+  const ticking = setInterval(() => (clock.nowMs += 100), 1)
+
+  expect((await ask(PLANTED).finally(() => clearInterval(ticking))).status).toBe(200)
+})
+
 test('a step that a busy host has kept waiting starts again with more time', async () => {
   const limits: number[] = []
   const watch = newTestStopwatch({ nowMs: 0 }, 10)

@@ -209,7 +209,7 @@ export class SteppedRequest {
     const { budget } = this.#queue
     const startMs = budget.watch.cpuMs()
     try {
-      return budget.run(this.spender, work)
+      return budget.run(this.spender, work, this.#attempt?.hasActed)
     } finally {
       this.spentMs += budget.watch.cpuMs() - startMs
     }

@@ -18,7 +18,12 @@ export async function untilState(
     if (holds(view)) resolve()
   }
   const stopWatching = backend.watch((_deliveries, view) => look(view))
-  const timer = setTimeout(resolve, Math.min(maxMs, TIMER_MS_MAX))
+  // A request that exceeds its budget is never resumed, so the timer must end the watch too.
+  const end = (): void => {
+    stopWatching()
+    resolve()
+  }
+  const timer = setTimeout(end, Math.min(maxMs, TIMER_MS_MAX))
   try {
     look(await backend.read('stale'))
     await promise

@@ -55,10 +55,10 @@ export class WorkBudget {
 
   /**
    * Runs work that changes nothing shared, and so can be broken off and repeated. Throws SwarmError
-   * `resource-exhausted` if it takes too long.
+   * `resource-exhausted` if it takes too long. A request that has written may finish its reply.
    */
-  run<T>(spender: Spender, work: () => T): T {
-    const bar = this.findBar(spender)
+  run<T>(spender: Spender, work: () => T, isAfterWrite = false): T {
+    const bar = isAfterWrite ? undefined : this.findBar(spender)
     if (bar !== undefined) throw bar
     for (let limitMs = STEP_MS; ; ) {
       const startMs = this.watch.cpuMs()
