@@ -186,7 +186,11 @@ export async function describeNode(
     volumeSupport: described.volumeSupport,
     router: described.router,
     outdated: described.outdated ?? [],
-    listeners: describeListeners(config, port, networkInterfaces()),
+    listeners: describeListeners(
+      { ...config, listen: record.listenAddr, raftListen: record.raftListenAddr },
+      port,
+      networkInterfaces(),
+    ),
     version: readReportedVersion(),
   }
 }

@@ -393,6 +393,10 @@ test.each([
     '--trust-issuer https://gitlab.com --trust-claim project_id=1 --trust-claim ref=*',
     'must limit the jobs',
   ],
+  [
+    '--trust-issuer https://token.actions.githubusercontent.com --trust-claim repository_id=1 --trust-claim ref=*',
+    'must limit the jobs',
+  ],
   ['--trust-github acme/shop --trust-branch main', 'needs a number'],
   ['--trust-github 1', 'add --trust-branch'],
   ['--trust-github 1 --trust-gitlab 1', 'either GitHub or GitLab'],
