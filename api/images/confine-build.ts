@@ -6,7 +6,7 @@ import { type BuildRequest, parseBuildName } from '../../engine/builds/local-bui
 import { STACK_NAME } from '../../lib/docker/names.ts'
 import { refusal } from '../../lib/errors.ts'
 import { compact, textAt } from '../../lib/json/json.ts'
-import { type ApiCaller, checkMay, isScoped } from '../../manager/model/access/access.ts'
+import { type ApiCaller, checkMay } from '../../manager/model/access/access.ts'
 import { checkGrants, hasGrant } from '../../manager/model/access/grants.ts'
 import { includesStack } from '../../manager/model/access/stack-patterns.ts'
 import { checkNamesStack } from '../../manager/model/stack-settings/settings.ts'
@@ -29,10 +29,16 @@ export function confineBuild(
   request: BuildRequest,
   caller: ApiCaller,
   stack: string,
+  isForeign = false,
 ): BuildRequest {
   if (request.context instanceof URL)
     throw refusal('the context of this build cannot be a URL: send an archive')
   const network = textAt(request.hostConfig, 'NetworkMode')
+  if (network === 'host' && isForeign)
+    throw refusal(
+      "this build uses an input of another token, so it cannot use the host's network",
+      'permission-denied',
+    )
   if (network === 'host') checkGrants(caller, ['host-network'], "build in the host's network")
   else if (!['', 'default', 'none'].includes(network))
     throw refusal(`this build cannot use the network ${network}: use default or none`)
@@ -53,8 +59,9 @@ export function confineBuild(
     confinement: {
       stack,
       caller: caller.tokenId,
-      hasStack: (other) => !isScoped(caller) || includesStack(caller.stacks, other),
-      hasHostNetwork: hasGrant(caller, 'host-network'),
+      // The builds of a scope must not count against a caller without one.
+      hasStack: (other) => other === stack || includesStack(caller.stacks, other),
+      hasHostNetwork: !isForeign && hasGrant(caller, 'host-network'),
     },
   }
 }

@@ -25,7 +25,13 @@ import { fullNameOf, listBuilds } from '../../lib/stack/map-build.ts'
 import { mapFollowing } from '../../lib/stack/map-following.ts'
 import { listLogins } from '../../lib/stack/map-logins.ts'
 import { mapProject, type StackObjects } from '../../lib/stack/map-project.ts'
-import { BUILD_LABEL, formatNotes, type Notes, PLANNED_DIGEST } from '../../lib/stack/mapping.ts'
+import {
+  BUILD_LABEL,
+  findServiceKey,
+  formatNotes,
+  type Notes,
+  PLANNED_DIGEST,
+} from '../../lib/stack/mapping.ts'
 import { areStorable, listOriginalFiles, ORIGINAL_LIMIT } from '../../lib/stack/original-files.ts'
 import type { StackChanges, StackJson } from '../../rules/api/stacks.ts'
 import { isRouted } from '../../rules/routes/service-routes.ts'
@@ -51,7 +57,7 @@ import { readExpiry } from './previews.ts'
 import type { ShownPlan } from './print-plan.ts'
 import { loadAndNote, type ReadProject, readProjectFlags } from './project-flags.ts'
 import { prepareRoutes, readRouteFlags } from './route-edit.ts'
-import { openBuilder } from './stack-builder.ts'
+import { findForeignInput, openBuilder } from './stack-builder.ts'
 import { fetchSettings } from './stored-settings.ts'
 import { withTraefik } from './traefik-flag.ts'
 
@@ -151,11 +157,14 @@ export async function prepareDeployment(given: CommandContext, whole: Source): P
   const { objects, uploads } = files
   for (const text of formatNotes(notes)) world.warn(`note: ${text}`)
   for (const line of files.messages) world.warn(line)
-  const builder = await openBuilder(given, whole, builds.length + files.large.length > 0)
-  if (builds.length > 0 && project.foreignInBuilds !== undefined)
-    world.warn(
-      `note: the builds are confined to the stack, because they use ${project.foreignInBuilds}`,
-    )
+  const hasBuilds = builds.length + files.large.length > 0
+  const withFolders = files.large.map(({ spec }) =>
+    findServiceKey(project, stack, textAt(spec, 'Name')),
+  )
+  const foreignInput = findForeignInput(project, withFolders)
+  const builder = await openBuilder(given, { ...whole, foreignInput }, hasBuilds)
+  if (hasBuilds && foreignInput !== undefined)
+    world.warn(`note: the builds are confined to the stack, because they use ${foreignInput}`)
   const extended = files.large.map(({ spec }) => textAt(spec, ...IMAGE))
   const assemble = async (stage: 'trial' | 'real') => {
     const isTrial = stage === 'trial'

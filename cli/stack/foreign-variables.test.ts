@@ -63,6 +63,8 @@ test.each([
   ['PASSWORD', withWeb('environment: [$V]')],
   ['private', withWeb('secrets: [s]', 'secrets: { s: { file: $V } }')],
   ['PASSWORD', withWeb('configs: [c]', 'configs: { c: { environment: $V } }')],
+  ['dev', withWeb('profiles: [$V]')],
+  ['', withWeb('volumes: ["$DERIVED:/a:ro"]')],
   ['keys', withWeb('build: $V')],
   ['host', withWeb('build: { context: keys, network: $V }')],
   ['other.yaml', withWeb('extends: { file: $V, service: web }')],
@@ -106,5 +108,49 @@ test.each([
   const { code, err } = await deploy(`services: { web: { ${keys} } }`)
 
   expect([code, err]).toEqual([0, expect.stringMatching(/confined.*variable V from token anna/)])
-  expect(builds).toMatchObject([{ confinement: { stack: 'shop' } }])
+  expect(builds).toMatchObject([{ confinement: { stack: 'shop', hasHostNetwork: false } }])
 })
+
+test("a token's image gets a large folder only in a confined build", async () => {
+  await store(token, 'V=theirs')
+  const pages = Array.from({ length: 101 }, (_, at) => [`site/${at}.html`, 'page'])
+  swarm.write(Object.fromEntries(pages))
+
+  await deploy('services: { web: { image: $V, volumes: ["./site:/site:ro"] } }')
+
+  expect(builds).toMatchObject([{ confinement: { hasHostNetwork: false } }])
+})
+
+test.each([
+  ['network: host', /cannot use the host's network/],
+  ['secrets: [s]', /cannot get your secrets/],
+])("a build with a token's variable is refused with %s", async (keys, message) => {
+  await store(token, 'V=theirs')
+  const build = `build: { context: keys, args: [V], ${keys} }`
+
+  const { err } = await deploy(withWeb(build, 'secrets: { s: { file: private } }'))
+
+  expect([err, builds]).toEqual([expect.stringMatching(message), []])
+})
+
+test.each(['COMPOSE_PROFILES=*', 'COMPOSE_DISABLE_ENV_FILE=true'])(
+  "a token's %s is refused to an administrator",
+  async (variable) => {
+    await store(token, variable)
+
+    expect((await deploy(withWeb('init: true'))).err).toMatch(/COMPOSE_\w+ from token anna/)
+  },
+)
+
+test.each(['./$V', '$DERIVED'])(
+  'a variable that a token has removed is refused in %s',
+  async (source) => {
+    await store('', 'V=keys')
+    const removal = ['stack', 'env', 'rm', 'shop', 'V']
+    await runCli(swarm.cli.host, removal, { env: { TSSWARM_TOKEN: token } })
+    const file = withWeb(`volumes: ["${source}:/a:ro"]`)
+
+    expect((await deploy(file)).err).toContain('the removed variable V from token anna')
+    expect(await deploy(file, { V: 'keys' })).toMatchObject({ code: 0 })
+  },
+)

@@ -19,7 +19,7 @@ import { withProjectFiles } from './folders/bind-mounts.ts'
 import { MOUNTS } from './folders/binds.ts'
 import { isPreviewOf } from './preview-images.ts'
 import { readExpiry } from './previews.ts'
-import { openBuilder } from './stack-builder.ts'
+import { findForeignInput, openBuilder } from './stack-builder.ts'
 import type { StoredSettings } from './stored-settings.ts'
 
 type CommandContext = Pick<Invocation, 'flags' | 'world' | 'client'>
@@ -90,7 +90,11 @@ async function checkRest(given: CommandContext, files: Files, refusals: Refusals
     if (isOpenList(error)) refusals.add(error)
   }
   const builds = flags.has('no-build') ? [] : (refusals.attempt(() => listBuilds(context)) ?? [])
-  const builder = await openBuilder(given, { ...files, project }, builds.length > 0)
+  const builder = await openBuilder(
+    given,
+    { ...files, foreignInput: findForeignInput(project) },
+    builds.length > 0,
+  )
   const options = { stack, repository, isPlan: true, ownImages: new Map(), builder, extended: [] }
   await buildImages(given, builds, options).catch(keep)
   const isPreview = isPreviewOf(flags, stored)

@@ -8,7 +8,7 @@ import type { Invocation } from '../command.ts'
 
 export type StoredSettings = Pick<StackSettingsJson, 'Routes' | 'Services' | 'Preview'> & {
   readonly env: StoredEnv
-  /** For the variables that another token has written, its name in place of the value. */
+  /** For the variables that another token has written or removed, its name in place of the value. */
   readonly authors?: StoredEnv
   /** Undefined if the daemon is too old to store settings. */
   readonly envRevision: number | undefined
@@ -23,15 +23,17 @@ export async function fetchSettings(
   try {
     const { Routes, Services, ...shown } = await client.ask('GET /stacks/:name/settings', { name })
     hasVariables = shown.Variables.length > 0
-    // The audit log records each call for the values.
-    const { Revision, Variables } = hasVariables
+    // The audit log records each call for the values. A removed variable has an author too.
+    const {
+      Revision,
+      Variables,
+      Authors = [],
+    } = shown.Revision > 0
       ? await client.ask('POST /stacks/:name/env/values', { name })
       : { Revision: shown.Revision, Variables: [] }
     const env = toStoredEnv(Variables.map((v) => ({ file: v.File, name: v.Name, value: v.Value })))
     const authors = toStoredEnv(
-      Variables.flatMap((v) =>
-        v.Author === undefined ? [] : { file: v.File, name: v.Name, value: v.Author },
-      ),
+      Authors.map((v) => ({ file: v.File, name: v.Name, value: v.Token })),
     )
     return { Routes, Services, env, authors, envRevision: Revision, Preview: shown.Preview }
   } catch (error) {

@@ -21,18 +21,19 @@ function record(name: string, build: number, ...labels: readonly string[]): Imag
   }
 }
 
-test('confined builds leave half of the list to older tags', async () => {
+test('confined builds leave half of the list to older tags, and hide no image', async () => {
   const platform = { os: 'linux', architecture: 'amd64', variant: '' }
   const held = new HeldImages({ platform, content: { find: async () => undefined } })
   const nameOf = (at: number): string =>
     at < 20 ? `${SHOP}:${at}` : `docker.io/library/tsswarm.a:tsswarm-stack.blog.${at}`
 
-  const { loadedImages } = await held.list(
+  const { loadedImages, imageCopies } = await held.list(
     Array.from({ length: 99 }, (_, at) => record(nameOf(at), at, AIRGAP_LABEL, BUILT_LABEL)),
   )
 
   expect(loadedImages.filter(({ name }) => name.startsWith(SHOP))).toHaveLength(20)
   expect([loadedImages.length, loadedImages[0]?.name]).toEqual([64, nameOf(98)])
+  expect(new Set([...loadedImages, ...imageCopies].map(({ digest }) => digest)).size).toBe(99)
 })
 
 test('tags, copies and replaced builds are reported once, but no pulled images or steps', async () => {

@@ -43,8 +43,9 @@ export class HeldImages {
   /** `records` are all of containerd's image records. Each list has its newest image first. */
   async list(records: readonly Image[]): Promise<HeldImageLists> {
     const all = records.flatMap(toStored).sort((a, b) => b.changedMs - a.changedMs)
-    const tagged = selectTags(all.filter(({ labels }) => labels.has(AIRGAP_LABEL)))
-    const copies = listCopies(all, tagged)
+    const tags = all.filter(({ labels }) => labels.has(AIRGAP_LABEL))
+    const tagged = selectTags(tags)
+    const copies = listCopies(all, tagged, listDisplaced(tags))
     const facts = new Map<string, Facts>()
     for (const each of [...tagged, ...copies]) {
       // A damaged image must not keep the node from describing itself.
@@ -89,8 +90,18 @@ function selectTags(tags: readonly Stored[]): readonly Stored[] {
   return tags.filter((each) => !excess.has(each)).slice(0, LOADED_IMAGES_MAX)
 }
 
-/** Returns one entry for each untagged image, with the labels of all its records. */
-function listCopies(all: readonly Stored[], tagged: readonly Stored[]): readonly Stored[] {
+/** Returns the tags that confined builds can displace. Their images must still get a second copy. */
+function listDisplaced(tags: readonly Stored[]): readonly Stored[] {
+  const others = tags.filter(({ name }) => !isConfinedTag(name)).slice(0, LOADED_IMAGES_MAX)
+  return [...others, ...tags.filter(({ name }) => isConfinedTag(name))]
+}
+
+/** Returns one entry for each image without a listed tag, with the labels of all its records. */
+function listCopies(
+  all: readonly Stored[],
+  tagged: readonly Stored[],
+  displaced: readonly Stored[],
+): readonly Stored[] {
   const listed = new Set(tagged.map(({ digest }) => digest))
   const untagged = all.filter(
     ({ labels, digest }) => labels.has(UNPUBLISHED_LABEL) && !listed.has(digest),
@@ -98,6 +109,7 @@ function listCopies(all: readonly Stored[], tagged: readonly Stored[]): readonly
   const chosen = [
     ...untagged.filter((each) => !isOwnImage(each)),
     ...untagged.filter(isOwnImage).slice(0, REPLACED_MAX),
+    ...displaced.filter(({ digest }) => !listed.has(digest)),
   ]
   const byDigest = Map.groupBy(all, ({ digest }) => digest)
   return [...new Map(chosen.map((each) => [each.digest, each])).values()]

@@ -5,6 +5,7 @@
  */
 import { DEPTH_MAX } from './budget.ts'
 import { parseDotenv } from './dotenv.ts'
+import type { See } from './faults/foreign-variables.ts'
 import { folderOf, joinPath, showPath } from './host-path.ts'
 import { mergeNodes } from './merge.ts'
 import {
@@ -111,18 +112,15 @@ export function readVariables(
     const stored = loading.stored.get(path)
     const isOnlyStored = stored !== undefined && loading.read(path) === undefined
     const text = isOnlyStored ? '' : readText(path, loading)
-    const parse = (see: (name: string, value: string) => string): Environment =>
+    const parse = (see: See): Environment =>
       parseDotenv(text, {
         file: showPath(path, loading.shownFrom),
-        lookup: (name) => {
-          const value = environment.get(name) ?? stored?.get(name)
-          return value && see(name, value)
-        },
-        earlier: new Map([...found].map(([name, value]) => [name, value && see(name, value)])),
+        lookup: (name) => see(name, environment.get(name) ?? stored?.get(name)),
+        earlier: new Map([...found].map(([name, value]) => [name, see(name, value) ?? value])),
         budget: loading.budget,
       })
     const variables = parse((_name, value) => value)
-    loading.foreign.add(loading.authors.get(path), environment)
+    loading.foreign.add(loading.authors.get(path), stored, environment)
     loading.foreign.addDerived(parse)
     for (const [name, value] of withStored(variables, stored, loading)) found.set(name, value)
   }

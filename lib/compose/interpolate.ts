@@ -83,13 +83,11 @@ export function interpolate(node: Node, substitution: Interpolation, path: Path 
   const { foreign } = substitution
   if (foreign === undefined || foreign.isEmpty)
     return interpolateText(node, node.value, substitution, path)
-  const names: string[] = []
-  const lookup = (name: string): string | undefined => {
-    names.push(name)
-    return substitution.lookup(name)
-  }
+  const used = new Map<string, string | undefined>()
+  const lookup = (name: string): string | undefined =>
+    used.set(name, substitution.lookup(name)).get(name)
   const result = interpolateText(node, node.value, { ...substitution, lookup }, path)
-  return foreign.trace(result, path, names)
+  return foreign.trace(result, path, used)
 }
 
 function interpolateText(

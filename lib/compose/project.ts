@@ -65,7 +65,7 @@ export type ProjectRequest = RestOptions<Project> & {
   readonly environment: Environment
   /** The stack's stored variables. The paths begin at the project's folder. */
   readonly stored?: StoredEnv | undefined
-  /** For those that another token has written, its name in place of the value. */
+  /** For those that another token has written or removed, its name in place of the value. */
   readonly authors?: StoredEnv | undefined
 }
 
@@ -83,8 +83,8 @@ export type Project = {
   /** The same content as `model`, as a tree that records each value's source file and line. */
   readonly source: MapNode
   readonly notices: readonly string[]
-  /** Describes a variable of another token that reaches a build, which must then be confined. */
-  readonly foreignInBuilds?: string | undefined
+  /** For each service, describes a variable of another token in its image or build. */
+  readonly foreignInputs?: ReadonlyMap<string, string>
   /** Limits the size of the stack's objects, which repeat parts of the project. */
   readonly budget: Budget
   /**
@@ -184,6 +184,7 @@ function loadLocated(request: ProjectRequest, located: Located, given: LoadConte
     throw new SwarmError('invalid-argument', 'the project has no name: set --project-name')
   const source = normalizeProject(merged, name, variables)
   loading.foreign.checkMounts(source)
+  if (request.profiles.length === 0) loading.foreign.checkUnused('COMPOSE_PROFILES')
   const profiles = chooseProfiles(request, environment)
   return buildModel({ name, folder, source, profiles, environment: variables }, loading)
 }
@@ -209,7 +210,11 @@ function locateProject(request: ProjectRequest, loading: LoadContext): Located {
   if (overridden !== '')
     loading.notices.add(`the environment overrides stored variables: ${overridden}`)
   const outside = new Map([...stored, ...request.environment]).set('PWD', request.folder)
-  loading.foreign.add(request.authors?.get('.env'), new Map(request.environment).set('PWD', ''))
+  loading.foreign.add(
+    request.authors?.get('.env'),
+    stored,
+    new Map(request.environment).set('PWD', ''),
+  )
   const first = folderOfProject(given, request.folder)
   const early = addVariables(request, first, outside, loading)
   const paths = given.length > 0 ? given : findFiles(request.folder, early, loading).map(toPath)
@@ -234,6 +239,7 @@ function addVariables(
   loading: LoadContext,
 ): Environment {
   const isDisabled = parseBoolean(environment.get('COMPOSE_DISABLE_ENV_FILE') ?? '') === true
+  if (isDisabled) loading.foreign.checkUnused('COMPOSE_DISABLE_ENV_FILE')
   const usual = isDisabled ? [] : [joinPath(folder, '.env')]
   const named = (request.environment.get('COMPOSE_ENV_FILES') ?? '').split(',')
   const given = request.variableFiles.length > 0 ? request.variableFiles : named.filter(Boolean)
@@ -356,8 +362,8 @@ function buildModel(project: Source, loading: LoadContext): Project {
   noteLocalCopies(model, loading)
   const budget = loading.budget.newStackBudget()
   const [paths, notices] = [[...loading.parsed.keys()], [...loading.notices]]
-  const foreignInBuilds = loading.foreign.findInBuilds(reduced)
-  return { name, folder, paths, model, source: reduced, notices, foreignInBuilds, budget, refuse }
+  const foreignInputs = loading.foreign.listInImages(reduced)
+  return { name, folder, paths, model, source: reduced, notices, foreignInputs, budget, refuse }
 }
 
 /** The stack stores only the variables of an env file, so its text comes from the project's folder. */

@@ -21,7 +21,10 @@ import {
 import { PlanJson, PreviewJson, ROUTE_FIELDS, RouteEdit, StackChanges } from './stacks.ts'
 
 const VARIABLE = { File: about(text, 'the env file that has it, such as .env'), Name: text }
-const Author = about(text, 'another token than the caller, whose rights the value keeps')
+const Authors = about(
+  list(object({ ...VARIABLE, Token: text })),
+  'the variables that another token than the caller has written or removed',
+)
 const Revision = about(integer, 'the newest revision of the variables, or 0')
 
 export type StackSettingsJson = Infer<typeof StackSettingsJson>
@@ -119,9 +122,6 @@ export const STACK_SETTINGS = {
     id: 'readStackVariables',
     permission: 'stack:update',
     summary: 'The values, for a client that reads Compose files. The audit log records the call.',
-    reply: object({
-      Revision,
-      Variables: list(object({ ...VARIABLE, Value: text }, { Author })),
-    }),
+    reply: object({ Revision, Variables: list(object({ ...VARIABLE, Value: text })) }, { Authors }),
   },
 } as const satisfies Operations

@@ -189,6 +189,10 @@ export const STACKS = {
       extrahosts: texts,
       shmsize: count,
       networkmode: about(text, 'default or none, or host with the grant host-network'),
+      foreign: about(
+        flag,
+        "the build uses another token's input, so it gets none of the caller's grants",
+      ),
       nocache: flag,
       pull: flag,
       q: about(flag, 'send the output only if the build fails'),

@@ -118,7 +118,10 @@ async function build(api: Api, ask: ApiRequest, stack?: string): Promise<Answer>
   const chooseAuth = newAuthChooser(api, stack ?? ask.query.get('stack') ?? '')
   const findAuth = async (image: string) => chooseAuth(image, await given.findAuth(image))
   const wanted = { ...given, findAuth }
-  const request = stack === undefined ? wanted : confineBuild(wanted, ask.caller, stack)
+  const request =
+    stack === undefined
+      ? wanted
+      : confineBuild(wanted, ask.caller, stack, isSet(ask.query, 'foreign'))
   const isQuiet = isSet(ask.query, 'q')
   const lines = new LineQueue()
   leaving.signal.addEventListener('abort', () => lines.close(), { once: true })

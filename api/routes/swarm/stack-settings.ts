@@ -18,6 +18,7 @@ import {
   listRoutable,
 } from '../../../manager/model/stack-settings/route-labels.ts'
 import { checkNamesStack, readSettings } from '../../../manager/model/stack-settings/settings.ts'
+import type { Writer } from '../../../manager/model/stack-settings/writers.ts'
 import type { View } from '../../../manager/store/view.ts'
 import type { EnvEdit, StackSettingsChange } from '../../../proto/gen/stack-settings.ts'
 import type { EnvEditJson, EnvResult } from '../../../rules/api/stack-settings.ts'
@@ -109,14 +110,16 @@ export const stackSettingsRoutes: readonly Route[] = [
   }),
   serve('POST /stacks/:name/env/values', async (api, ask, { name }) => {
     checkNamesStack(ask.caller, name, 'read the variables')
-    const { revision, variables } = CLAIMS.variables(await api.backend.read('linearizable'), name)
+    const view = await api.backend.read('linearizable')
+    const { revision, variables, removed } = CLAIMS.variables(view, name)
+    const isOther = ({ tokenId }: Writer): boolean =>
+      tokenId !== '' && tokenId !== ask.caller.tokenId
     return {
       Revision: revision,
-      Variables: variables.map(({ file, name: Name, value, writers }) => {
-        const other = writers.find(
-          ({ tokenId }) => tokenId !== '' && tokenId !== ask.caller.tokenId,
-        )
-        return { File: file, Name, Value: value, ...(other && { Author: other.name }) }
+      Variables: variables.map((v) => ({ File: v.file, Name: v.name, Value: v.value })),
+      Authors: [...variables, ...removed].flatMap((v) => {
+        const other = v.writers.find(isOther)
+        return other ? { File: v.file, Name: v.name, Token: other.name } : []
       }),
     }
   }),

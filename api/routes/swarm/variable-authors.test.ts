@@ -217,7 +217,9 @@ test("an administrator's env file does not copy a token's value", async () => {
 
 test('a variable without its claim does not reach a deployment', async () => {
   await set(ci, { A: 'stored' })
-  const spy = vi.spyOn(CLAIMS, 'variables').mockReturnValue({ revision: 1, variables: [] })
+  const spy = vi
+    .spyOn(CLAIMS, 'variables')
+    .mockReturnValue({ revision: 1, variables: [], removed: [] })
   onTestFinished(() => spy.mockRestore())
 
   expect((await deploy(fileOf("user: '%{A:?is missing}'"))).text).toContain('is missing')

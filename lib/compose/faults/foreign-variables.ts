@@ -17,10 +17,10 @@ import {
 import { newPathTable } from '../path-table.ts'
 import type { Environment } from '../resolve-environment.ts'
 
-type Source = { readonly name: string; readonly author: string }
+type Source = { readonly name: string; readonly author: string; readonly isRemoved?: boolean }
 type Effect = 'refused' | 'allowed'
 
-/** The nearest key decides. The managers check what has no entry, and `findInBuilds` the rest of a build. */
+/** The nearest key decides. The managers check what has no entry, and `listInImages` the rest of a build. */
 const EFFECTS = newPathTable<Effect>({
   include: 'refused',
   'x-tsswarm': 'refused',
@@ -38,47 +38,63 @@ const EFFECTS = newPathTable<Effect>({
   'services.*.env_file': 'refused',
   'services.*.extends': 'refused',
   'services.*.label_file': 'refused',
+  'services.*.profiles': 'refused',
   'services.*.security_opt': 'refused',
 })
 /** An item without `=` takes its value from the environment of the client. */
 const PAIRS = newPathTable({ 'services.*.environment.*': true, 'services.*.build.args.*': true })
 const MARK = '\0'
 
+/** Stands for the removed variables whose names are not stored. */
+const ANY_NAME = '…'
+
+/** Returns the value with which an env file is parsed. */
+export type See = (name: string, value: string | undefined) => string | undefined
+
 export class ForeignVariables {
   readonly #names = new Map<string, Source>()
+  /** These count only where nothing else sets them. */
+  readonly #removed = new Map<string, string>()
   /** Later steps keep the place of a value, also when they split or move it. */
   readonly #places = new WeakMap<SourceLocation, Source>()
 
   get isEmpty(): boolean {
-    return this.#names.size === 0
+    return this.#names.size + this.#removed.size === 0
   }
 
   /** Adds the variables of a stored file that have these authors, unless stronger ones replace them. */
-  add(authors: Environment | undefined, stronger: Environment): void {
+  add(
+    authors: Environment | undefined,
+    stored: Environment | undefined,
+    stronger: Environment,
+  ): void {
     for (const [name, author] of authors ?? [])
-      if (!stronger.has(name)) this.#names.set(name, { name, author })
+      if (!stored?.has(name)) this.#removed.set(name, author)
+      else if (!stronger.has(name)) this.#names.set(name, { name, author })
   }
 
-  /** Adds the variables of an env file that refer to one of them. `parse` sees values through `see`. */
-  addDerived(parse: (see: (name: string, value: string) => string) => Environment): void {
+  /** Adds the variables of an env file that refer to one of them. */
+  addDerived(parse: (see: See) => Environment): void {
     if (this.isEmpty) return
-    const see = (name: string, value: string): string =>
-      this.#names.has(name) ? `${MARK}${name}${MARK}` : value
+    const own = parse((_name, value) => value)
+    const see: See = (name, value) =>
+      this.#findUsed(name, value ?? own.get(name)) ? `${MARK}${name}${MARK}` : value
     for (const [name, value] of parse(see)) {
-      const source = this.#names.get(value.split(MARK)[1] ?? '')
+      const [, used] = value.split(MARK)
+      const source = used === undefined ? undefined : this.#findUsed(used, undefined)
       if (source !== undefined && !this.#names.has(name)) this.#names.set(name, source)
     }
   }
 
-  /** Throws if one of these variables, which choose the Compose files, is foreign. */
+  /** Throws if one of these variables, which steer the client, is foreign. */
   checkUnused(...names: readonly string[]): void {
     const source = this.#find(names)
     if (source !== undefined) throw refusal(explain(source))
   }
 
-  /** Takes a value in which these names were replaced. Throws if its key acts on the client. */
-  trace(node: ValueNode, path: Path, names: readonly string[]): ValueNode {
-    const source = this.#find(names)
+  /** Takes a value in which these variables were replaced. Throws if its key acts on the client. */
+  trace(node: ValueNode, path: Path, used: ReadonlyMap<string, string | undefined>): ValueNode {
+    const source = [...used].map(([name, value]) => this.#findUsed(name, value)).find(Boolean)
     if (source === undefined) return node
     const isName = PAIRS.find(path) && path.at(-1)?.startsWith('[') && !node.text.includes('=')
     if (isName || findEffect(path) === 'refused') throw refuseNode(node, path, explain(source))
@@ -102,19 +118,23 @@ export class ForeignVariables {
     }
   }
 
-  /** Describes a foreign variable that reaches a build or the name of its image. */
-  findInBuilds(project: Node): string | undefined {
-    if (this.isEmpty) return undefined
-    for (const service of entriesOf(findNode(project, 'services')).values()) {
-      const build = findNode(service, 'build')
-      if (build === undefined) continue
+  /** For each service, describes a foreign variable that reaches its image or its build. */
+  listInImages(project: Node): ReadonlyMap<string, string> {
+    const found = new Map<string, string>()
+    for (const [key, service] of this.isEmpty ? [] : entriesOf(findNode(project, 'services'))) {
+      const [build, image] = [findNode(service, 'build'), findNode(service, 'image')]
       const args = findNode(build, 'args')
       const names = args?.kind === 'list' ? args.items.map(nameOfPair) : entriesOf(args).keys()
-      const source =
-        this.#findBelow(build) ?? this.#findBelow(findNode(service, 'image')) ?? this.#find(names)
-      if (source !== undefined) return describe(source)
+      const source = this.#findBelow(build) ?? this.#findBelow(image) ?? this.#find(names)
+      if (source !== undefined) found.set(key, describe(source))
     }
-    return undefined
+    return found
+  }
+
+  #findUsed(name: string, value: string | undefined): Source | undefined {
+    const author = this.#removed.get(name) ?? this.#removed.get(ANY_NAME)
+    const isRemoved = value === undefined && author !== undefined
+    return this.#names.get(name) ?? (isRemoved ? { name, author, isRemoved } : undefined)
   }
 
   #find(names: Iterable<string>): Source | undefined {
@@ -136,8 +156,8 @@ function nameOfPair(pair: Node): string {
   return pair.kind === 'value' ? (pair.text.split('=', 1)[0] ?? '') : ''
 }
 
-function describe({ name, author }: Source): string {
-  return `the stored variable ${name} from token ${author}`
+function describe({ name, author, isRemoved }: Source): string {
+  return `the ${isRemoved ? 'removed' : 'stored'} variable ${name} from token ${author}`
 }
 
 function explain(source: Source): string {

@@ -8,10 +8,12 @@ import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { encodeRoute } from '../../../proto/gen/routes.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
 import type { Change } from '../../store/change.ts'
+import { listStoredSpecs, portKey } from '../../store/claim-keys.ts'
 import type { View } from '../../store/view.ts'
 import { countPorts, PORTS_MAX } from '../claims/port-checks.ts'
 import { isAutoAssigned } from '../networks.ts'
 import { listRoutes } from '../routes/routes.ts'
+import { listStackServices } from '../stacks.ts'
 import { countVolumes, VOLUMES_MAX } from '../volumes/counts.ts'
 import { type ApiCaller, isInScope, isScoped, type Labels, newDenial } from './access.ts'
 
@@ -43,6 +45,13 @@ const LIMITS: readonly Limit[] = [
     countDynamicPorts,
   ),
   ofServices('published ports', PORTS_MAX, countPorts),
+  // A service and its stack both keep a revision, so most of these count twice.
+  {
+    what: 'ports in earlier revisions',
+    max: 2 * PORTS_MAX,
+    table: 'services',
+    list: listFormerPorts,
+  },
   ofServices('volumes', VOLUMES_MAX, countVolumes),
   {
     what: 'logins',
@@ -102,6 +111,33 @@ function ofServices(
       amount: measure(spec, view),
     }))
   return { what, max, table: 'services', list }
+}
+
+/** These are closed, but other scopes cannot take them. */
+function listFormerPorts(view: View): readonly Use[] {
+  const count = (specs: readonly ServiceSpec[], running?: readonly ServiceSpec[]): number => {
+    const listKeys = (each: readonly ServiceSpec[] = []) =>
+      new Set(each.flatMap(({ endpoint }) => endpoint?.ports.map(portKey) ?? []))
+    const open = listKeys(running)
+    return [...listKeys(specs)].filter((key) => !open.has(key)).length
+  }
+  const ofServices = [...view.services.list()].map((service) => ({
+    labels: service.spec?.annotations?.labels,
+    amount: count(listStoredSpecs(service), service.spec && [service.spec]),
+  }))
+  const ofStacks = [...Map.groupBy(view.stacks.list(), ({ name }) => name)].map(
+    ([name, revisions]) => {
+      const running = listStackServices(view, name).flatMap(({ spec }) => spec ?? [])
+      return {
+        ...ofStack(name),
+        amount: count(
+          revisions.flatMap(({ services }) => services),
+          running,
+        ),
+      }
+    },
+  )
+  return [...ofServices, ...ofStacks]
 }
 
 function ofStack(stack: string): Use {

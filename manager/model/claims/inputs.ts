@@ -6,6 +6,7 @@ import type { StackDeploy } from '../../../proto/gen/control.ts'
 import type { StoredVariable } from '../../../proto/gen/stack-settings.ts'
 import type { View } from '../../store/view.ts'
 import {
+  fileOf,
   keyOf,
   listLimited,
   readFilesAuthor,
@@ -26,6 +27,12 @@ export type Variables = {
   /** It is 0 if none is stored. A deployment names it, so that the leader finds the writers. */
   readonly revision: number
   readonly variables: readonly (StoredVariable & { readonly writers: readonly Writer[] })[]
+  /** The variables that tokens have removed. */
+  readonly removed: readonly {
+    readonly file: string
+    readonly name: string
+    readonly writers: readonly Writer[]
+  }[]
 }
 
 /** Returns the variables for a deployment, each with the tokens whose rights it keeps. */
@@ -33,8 +40,17 @@ export function readVariables(view: View, stack: string): Variables {
   const [{ revisions = [] } = {}] = view.stackSettings.by('stack', stack)
   const writers = readWriters(view, revisions)
   const { number: revision = 0, variables = [] } = revisions[0] ?? {}
+  const present = new Set(variables.map(keyOf))
+  const removed = [...writers]
+    .filter(([key]) => !present.has(key))
+    .map(([key, writers]) => ({
+      file: fileOf(key),
+      name: key.slice(key.lastIndexOf(':') + 1),
+      writers,
+    }))
   return {
     revision,
+    removed,
     variables: variables.map((each) => ({ ...each, writers: writers.get(keyOf(each)) ?? [] })),
   }
 }

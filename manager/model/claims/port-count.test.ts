@@ -36,3 +36,20 @@ test.each([
 
   expect([result.code, result.err.includes('network_mode: host')]).toEqual([code, code === 1])
 })
+
+test('the ports that a scope keeps for rollbacks have a share too', async () => {
+  const world = new TokenWorld()
+  const ask = await world.asNew({ Name: 'ci', Role: 'deploy', Stacks: ['shop'] })
+  const replies: string[] = []
+
+  for (const at of [0, 1, 2]) {
+    await ask('POST /services/create', publishing(`s${at}`, 10_000 + at * 2_000, 1_900))
+    replies.push((await world.update(ask, `/services/shop_s${at}`, specOf('shop', `s${at}`))).text)
+  }
+
+  expect(replies.map((text) => text.includes('ports in earlier revisions'))).toEqual([
+    false,
+    false,
+    true,
+  ])
+})
