@@ -151,11 +151,14 @@ const rollbackCommand: CommandSpec = {
         input.revision === undefined
           ? await client.ask('GET /stacks/:name/history', { name: input.name }).catch(() => [])
           : []
-      const target = history.find(({ RollbackTarget }) => RollbackTarget)
+      const at = history.findIndex(({ RollbackTarget }) => RollbackTarget)
       const reply = await client.ask('POST /stacks/:name/rollback', input)
-      if (target !== undefined)
+      const skipped = history
+        .slice(1, Math.max(0, at))
+        .map((each) => `${each.Revision} (${each.Result})`)
+      if (skipped.length > 0)
         world.warn(
-          `note: returning to revision ${target.Revision}, the last earlier one that has worked: --revision chooses another`,
+          `note: this returns to revision ${history[at]?.Revision}, and skips ${skipped.join(', ')}: --revision chooses another`,
         )
       return reply
     }

@@ -1,6 +1,7 @@
 /** Tests the histories of stacks and services, and what a deployment keeps of earlier changes. */
 import { expect, onTestFinished, test } from 'vitest'
 import type { ContainerSpec } from '../../proto/gen/specs.ts'
+import { ScriptedDaemon } from '../../test/cli-world.ts'
 import { StackSwarm } from '../../test/stack-swarm.ts'
 
 const FORMAT = ['--format', '{{.Revision}}|{{.Author}}|{{.Result}}|{{.Changes}}']
@@ -187,11 +188,22 @@ test('service update --rollback returns to the last version that worked', async 
   expect([code, containerOf(swarm)?.image], err).toEqual([0, 'web:1'])
 })
 
-test('stack rollback says which revision it has chosen', async () => {
-  const swarm = await startScaled()
-  await swarm.deploy('services: { web: { image: "web:2" } }')
+test.each([
+  [1, 'this returns to revision 1, and skips 2 (unfinished)'],
+  [2, undefined],
+])('stack rollback to revision %i notes what it skips: %s', async (target, note) => {
+  const history = [3, 2, 1].map((Revision) => ({
+    Revision,
+    Result: Revision === target ? 'succeeded' : 'unfinished',
+    RollbackTarget: Revision === target,
+  }))
+  const changes = { Name: 'shop', Revision: 4, Changes: [], Warnings: [] }
+  const daemon = await ScriptedDaemon.start(({ call }) => ({
+    body: call.includes('/history') ? history : changes,
+  }))
+  onTestFinished(() => daemon.close())
 
-  const { err } = await swarm.cli.run('stack', 'rollback', '--detach', 'shop')
+  const { code, err } = await daemon.run(['stack', 'rollback', '--detach', 'shop'])
 
-  expect(err).toContain('returning to revision 2, the last earlier one that has worked')
+  expect([code, /this returns[^:]*/.exec(err)?.[0]]).toEqual([0, note])
 })

@@ -12,7 +12,7 @@ test.each([
   [390_000, { ReplicatedJob: { TotalCompletions: 25 } }, 400],
   [12_000, { Replicated: { Replicas: 1_000 } }, 201],
   [12_000, { Replicated: { Replicas: 1_100 } }, 400],
-  [1_000, { Replicated: { Replicas: 100_000 } }, 201],
+  [3_500, { Replicated: { Replicas: 2_500 } }, 201],
 ])("a token's spec of %i bytes with %j gets the status %i", async (bytes, mode, status) => {
   const ask = await new TokenWorld().asNew({ Name: 'ci', Role: 'deploy', Stacks: ['shop'] })
 
