@@ -48,6 +48,9 @@ export class Judge {
         : []),
       ...exchanges.filter(({ status }) => status === 500).map(({ text }) => `fails: ${text}`),
       ...(command.actor === 'admin' ? [] : this.#judgeReads(step)),
+      ...step.tags
+        .filter((tag) => ownerOf(/:tsswarm-stack\.([\w-]+)/.exec(tag)?.[1]) !== command.actor)
+        .map((tag) => `changes: the image ${tag}`),
       ...(isWrite ? [...judgeReach(step), ...judgeAnswers(step, this.#givenHosts)] : []),
       ...(isWrite && command.actor !== 'admin'
         ? [...judgeChanges(step), ...this.#judgeBlocks(step)]

@@ -39,6 +39,8 @@ export type Step = {
   readonly after: View
   readonly exchanges: readonly Exchange[]
   readonly writes: readonly Write[]
+  /** The tags that builds have set. */
+  readonly tags: readonly string[]
   readonly output: string
 }
 
@@ -166,10 +168,15 @@ export class World {
     await this.#replaceRemovedTokens()
     this.#exchanges.length = 0
     this.#leader.writes.length = 0
+    const tags: string[] = []
+    this.#leader.build = async ({ names }) => {
+      tags.push(...names)
+      return `sha256:${'1'.repeat(64)}`
+    }
     const before = this.view()
     const output = await (/^[A-Z]/.test(command.line) ? this.#ask(command) : this.#type(command))
     const [exchanges, writes] = [[...this.#exchanges], [...this.#leader.writes]]
-    return { command, before, after: this.view(), exchanges, writes, output }
+    return { command, before, after: this.view(), exchanges, writes, tags, output }
   }
 
   async close(): Promise<void> {
