@@ -303,15 +303,6 @@ const KINDS: readonly Kind[] = [
   [2, 2, (d) => [`service ${d.of('rollback --detach', 'rollback --detach', 'rm')} ${d.service}`]],
   [1, 0, (d) => [`POST ${API}/services/${d.service}/rollback/plan`]],
   [
-    1,
-    0,
-    (d) => {
-      const other = d.of(...ALL_STACKS)
-      const tag = d.of(`${other}-web`, 'nginx', `tsswarm.web:tsswarm-stack.${other}`)
-      return [[`POST ${d.oneIn(4) ? '' : `${API}/stacks/${d.stack}`}/build?t=${tag}`, 'archive']]
-    },
-  ],
-  [
     2,
     0,
     (d) => [
@@ -444,6 +435,15 @@ const KINDS: readonly Kind[] = [
     ],
   ],
   ...SETTINGS,
+  [
+    1,
+    0,
+    (d) => {
+      const other = d.of(...ALL_STACKS)
+      const tag = d.of(`${other}-web`, 'nginx', `tsswarm.web:tsswarm-stack.${other}`)
+      return [[`POST ${d.oneIn(4) ? '' : `${API}/stacks/${d.stack}`}/build?t=${tag}`, 'archive']]
+    },
+  ],
 ]
 
 const OF_TOKENS = KINDS.flatMap(([length, , make]) => Array.from({ length }, () => make))
