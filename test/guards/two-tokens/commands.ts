@@ -301,7 +301,14 @@ const KINDS: readonly Kind[] = [
     ],
   ],
   [2, 2, (d) => [`service ${d.of('rollback --detach', 'rollback --detach', 'rm')} ${d.service}`]],
-  [1, 0, (d) => [`POST ${API}/services/${d.service}/rollback/plan`]],
+  [
+    1,
+    0,
+    (d) => [
+      `POST ${API}/services/${d.service}/rollback/plan`,
+      `POST ${API}/services/${d.stack}_web/promote`,
+    ],
+  ],
   [
     2,
     0,
