@@ -107,11 +107,10 @@ export function handleWrite(view: View, request: WriteRequest, context: HandlerC
   const handled = dispatch(view, request, authored)
   const { changes: own, reply } = withTagFollowings(view, request, handled, authored)
   checkVolumeCounts(view, own)
-  // Earlier releases had neither limit, so an administrator gets them only with the safeguards.
-  if ((token !== undefined && token.role !== 'admin') || hasSafeguards(view)) {
-    checkPortCount(view, own)
-    checkTaskBytes(view, own)
-  }
+  // Earlier releases had neither limit, so an administrator gets them in full only with the safeguards.
+  const isStrict = (token !== undefined && token.role !== 'admin') || hasSafeguards(view)
+  if (isStrict) checkPortCount(view, own)
+  checkTaskBytes(view, own, isStrict)
   const changes = withPreviews(view, own, context.random)
   checkObjectSizes(view, changes)
   const recorded = recordRevisions(view, request, changes, authored)

@@ -64,7 +64,7 @@ test.each([
   [`${STACK}?plan=1`, 5, stackOf({})],
   [`${STACK}/rollback/plan`, 4, undefined],
   [`${STACK}/file/plan`, 4, { File: 'services: { web: { image: web } }' }],
-  ['POST /tsswarm/v1/services/plan', 3, { Spec: specOf('shop', 'new') }],
+  ['POST /tsswarm/v1/services/plan', 6, { Spec: specOf('shop', 'new') }],
   ['POST /tsswarm/v1/services/shop_web/rollback/plan', 2, undefined],
 ])('%s can be ended in each of its %i steps', async (operation, steps, body) => {
   const statuses: number[] = []

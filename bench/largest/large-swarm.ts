@@ -62,7 +62,11 @@ export class LargeSwarm {
     await this.#must('POST /services/create', { Name: 'web', TaskTemplate: IMAGE })
     await this.#must(`POST ${OWN}/roles`, { Name: 'own', Permissions: ['service:read'] })
     await this.#must(`POST ${OWN}/tokens`, { Name: 'ci', Role: 'view' })
-    const token = await this.#must(`POST ${OWN}/tokens`, { Name: 'sender', Role: 'operator' })
+    const token = await this.#must(`POST ${OWN}/tokens`, {
+      Name: 'sender',
+      Role: 'operator',
+      Grants: ['privileged'],
+    })
     this.#token = String(member(token, 'Token'))
     const workers = await this.#must(
       `GET /nodes?filters=${encodeURIComponent('{"role":["worker"]}')}`,

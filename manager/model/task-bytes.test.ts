@@ -19,6 +19,14 @@ test.each([
   expect((await ask('POST /services/create', sized(bytes, mode))).status).toBe(status)
 })
 
+test('an administrator without the safeguards has a higher limit', async () => {
+  const spec = sized(390_000, { Replicated: { Replicas: 100_000 } })
+
+  expect((await new TokenWorld().admin('POST /services/create', spec)).text).toContain(
+    'at most 173',
+  )
+})
+
 test('a service above the limit can shrink, but not grow', async () => {
   const world = new TokenWorld()
   const ask = await world.asNew({ Name: 'ci', Role: 'deploy', Stacks: ['shop'] })

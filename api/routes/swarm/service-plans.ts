@@ -34,10 +34,11 @@ export const servicePlanRoutes: readonly Route[] = [
     const write: PlannedWrite = serviceUpdate
       ? { kind: 'serviceUpdate', serviceUpdate }
       : { kind: 'serviceCreate', serviceCreate: { spec } }
-    const described = await api.backend.runPlan((forecaster) => {
-      const { changes } = handlePlanned(view, write, context)
-      const plan = planServices(view, changes)
-      const later = forecastPlan(forecaster, plan)
+    // Other callers are served between these steps.
+    const { changes } = await api.backend.runPlan(() => handlePlanned(view, write, context))
+    const plan = await api.backend.runPlan(() => planServices(view, changes))
+    const later = await api.backend.runPlan((forecaster) => forecastPlan(forecaster, plan))
+    const described = await api.backend.runPlan(() => {
       // The handler names a service that has no name.
       const name = spec.annotations?.name || (plan.outcomes[0]?.name ?? '')
       const data = describeData(ask, { now: view, later }, new Map([[name, paths]]))
