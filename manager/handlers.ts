@@ -107,7 +107,7 @@ export function handleWrite(view: View, request: WriteRequest, context: HandlerC
   const handled = dispatch(view, request, authored)
   const { changes: own, reply } = withTagFollowings(view, request, handled, authored)
   checkVolumeCounts(view, own)
-  // Earlier releases had neither limit, so an administrator gets them in full only with the safeguards.
+  // An administrator's existing deployments must keep working, so these limits wait for the safeguards.
   const isStrict = (token !== undefined && token.role !== 'admin') || hasSafeguards(view)
   if (isStrict) checkPortCount(view, own)
   checkTaskBytes(view, own, isStrict)

@@ -27,7 +27,7 @@ const ADDRESS_BYTES = 128
 const USUAL_SPEC_BYTES = 4_096
 /** The leader may encode and decode all of this in one step, which takes about half a second. */
 const EXCESS_BYTES_MAX = 8 * MIB
-/** Earlier releases had no limit, but stalled for several seconds above this one. */
+/** The limit for an administrator without the safeguards. Above it, the leader stalls for seconds. */
 const LENIENT_BYTES_MAX = 64 * MIB
 
 /**
