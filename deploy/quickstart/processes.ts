@@ -62,7 +62,9 @@ export function kill(pid: number, signal: NodeJS.Signals = 'SIGKILL'): void {
 export function isAlive(pid: number): boolean {
   if (pid === 0) return false
   if (!existsSync(`/proc/${pid}`)) return process.platform !== 'linux' && isKillable(pid)
-  return !/^State:\s+[ZX]/m.test(readText(`/proc/${pid}/status`))
+  // The state is that of the first thread. Locks and ports stay taken until the last one has ended.
+  const status = readText(`/proc/${pid}/status`)
+  return status !== '' && !/^State:\s+[ZX].*^Threads:\s+[01]$/ms.test(status)
 }
 
 /** Unmounts all file systems under these folders, deepest first. */

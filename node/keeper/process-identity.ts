@@ -39,10 +39,10 @@ export function isAlive(identity: ProcessIdentity): boolean {
     return systemCodeOf(error) === 'EPERM'
   }
   const stat = readStat(identity.pid)
-  return stat === undefined || (stat.startTime === identity.startTime && stat.state !== 'Z')
+  return stat === undefined || (stat.startTime === identity.startTime && !stat.hasEnded)
 }
 
-type Stat = { readonly state: string; readonly startTime: string }
+type Stat = { readonly hasEnded: boolean; readonly startTime: string }
 
 /**
  * Reads the state and the start time from /proc/PID/stat. Fields are counted from the last `)`,
@@ -56,7 +56,9 @@ function readStat(pid: number): Stat | undefined {
     return undefined
   }
   const fields = text.slice(text.lastIndexOf(')') + 2).split(' ')
-  return { state: fields[0] ?? '', startTime: fields[19] ?? '' }
+  // The state is that of the first thread. Locks and ports stay taken until the last one has ended.
+  const hasEnded = fields[0] === 'Z' && Number(fields[17]) <= 1
+  return { hasEnded, startTime: fields[19] ?? '' }
 }
 
 function readBootId(): string {

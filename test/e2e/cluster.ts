@@ -22,7 +22,7 @@ import {
   waitFor,
 } from '../../deploy/quickstart/cluster.ts'
 import { setLink } from '../../deploy/quickstart/hosts.ts'
-import { kill } from '../../deploy/quickstart/processes.ts'
+import { isAlive, kill } from '../../deploy/quickstart/processes.ts'
 import { namespaceName, segmentName } from '../../engine/network/names.ts'
 import { openHostPaths } from '../../node/keeper/host-paths.ts'
 
@@ -588,10 +588,5 @@ export function messageOf(body: unknown): string {
 }
 
 export function isGone(pid: number): boolean {
-  if (pid === 0 || !existsSync(`/proc/${pid}/status`)) return true
-  try {
-    return /^State:\s+[ZX]/m.test(readFileSync(`/proc/${pid}/status`, 'utf8'))
-  } catch {
-    return true
-  }
+  return !isAlive(pid)
 }
