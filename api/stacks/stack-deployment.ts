@@ -8,11 +8,12 @@ import { mapOrRefuse } from '../../lib/compose/faults/refusal-list.ts'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
 import { checkStackCounts } from '../../lib/stack/counts.ts'
+import { formatSwaps } from '../../lib/stack/faults/plan-faults.ts'
 import { areStorable, ORIGINAL_LIMIT } from '../../lib/stack/original-files.ts'
 import { listDivisions } from '../../manager/model/claims/divisions.ts'
 import { listVersions } from '../../manager/model/references.ts'
 import { listChangedSince, listRevisions, listStackServices } from '../../manager/model/stacks.ts'
-import { formatSwaps, listSwaps } from '../../manager/model/volumes/swaps.ts'
+import { listSwaps, swapToJson } from '../../manager/model/volumes/swaps.ts'
 import { planDeployment } from '../../manager/requests/stacks.ts'
 import type { View } from '../../manager/store/view.ts'
 import { emptyStackDeploy, type StackDeploy, type WriteReply } from '../../proto/gen/control.ts'
@@ -178,7 +179,9 @@ export async function describeDeployment(
   const later = await api.backend.runPlan((forecaster) => forecastPlan(forecaster, plan))
   const { confirmed, described } = await api.backend.runPlan(() => {
     const swaps = listSwaps({ before: view, after: plan.after }, request.name)
-    const open = swaps.filter(({ volume }) => !request.leavesVolumes.includes(volume))
+    const open = swaps
+      .filter(({ volume }) => !request.leavesVolumes.includes(volume))
+      .map(swapToJson)
     const data = describeData(ask, { now: view, later }, withChanged(plan.outcomes, subjects))
     const described = withSettingsNotes({ before: view, after: plan.after }, request, {
       Name: request.name,
@@ -191,7 +194,7 @@ export async function describeDeployment(
         ...listDivisions(view, ask.caller, plan.changes),
         ...data.Warnings,
       ],
-      Swaps: open[0] && open.map(({ volume, text }) => ({ Volume: volume, Message: text })),
+      Swaps: open[0] && open,
     })
     const confirmed = { ...request, leavesVolumes: swaps.map(({ volume }) => volume) }
     return { confirmed, described }

@@ -134,6 +134,7 @@ test('stack rm is no way around the confirmation', async () => {
 test.each([
   ['./data', './data/mysq', false, 'swap the folder mysql of volume shop_dir.data for mysq'],
   ['./dta', './data/mysql', false, 'shop_app would swap volume shop_dir.data for shop_dir.dta'],
+  ['./data', './data/mysq', true, 'with folder mysq of volume shop_dir.data, and without mysql'],
   ['./dta', './data/mysql', true, 'without the data in volume shop_dir.data'],
 ])(
   'nested folders with %s and %s are refused, after stack rm: %s',
@@ -151,3 +152,71 @@ test.each([
     expect(confirmed.code).toBe(0)
   },
 )
+
+test.each(['./data/mysql:/d', './data/mysql:/d, ./data/logs:/l', ''])(
+  'after stack rm, the nested folders "%s" need no confirmation',
+  async (inner) => {
+    const nested = (mounts: string): string =>
+      `services: { app: { image: x, volumes: [./data:/d] }, db: { image: x, volumes: [${mounts}] } }`
+    const swarm = await startProduction({})
+    await deployAs(swarm, nested('./data/mysql:/d'), 'shop')
+    await swarm.cli.run('stack', 'rm', 'shop')
+
+    expect(await deployAs(swarm, nested(inner), 'shop')).toMatchObject({ code: 0 })
+  },
+)
+
+function withKey(mounts: string, key: string): string {
+  return fileOf(mounts).replace('image: x', `image: x, ${key}`)
+}
+
+test.each([
+  ['a refusal of the managers', 'working_dir: here', /working directory/],
+  ['a fault of the file', 'colour: red', /unknown key "colour"/],
+])('a swap is listed with %s, unless it is confirmed', async (_case, key, fault) => {
+  const swarm = await start()
+  const File = withKey('pg_data:/d', key)
+  const post = async (more = {}): Promise<string> =>
+    Object(await swarm.postAsDocker('/tsswarm/v1/stacks/shop/file/deploy', { File, ...more }))
+      .message
+
+  const open = [(await deployAs(swarm, File, 'shop')).err, await post()]
+  const confirmed = [
+    (await deployAs(swarm, File, '--leave-volume shop_pgdata shop')).err,
+    await post({ LeaveVolumes: ['shop_pgdata'] }),
+  ]
+
+  for (const text of [...open, ...confirmed]) expect(text).toMatch(fault)
+  expect([...open, ...confirmed].map((text) => text.includes(SWAP))).toEqual([
+    true,
+    true,
+    false,
+    false,
+  ])
+})
+
+test.each([
+  ['a refused mount', withKey('"pgdata:/d:x:y"', 'working_dir: here')],
+  [
+    'a refused volume',
+    withKey('pgdata:/d', 'working_dir: here').replace('pgdata: ,', 'pgdata: 5,'),
+  ],
+  [
+    'too many replicas',
+    withKey('pgdata:/d, "s:/s"', 'deploy: { replicas: 99999999999 }').replace(
+      'pgdata: ,',
+      'pgdata: , s: { name: "s{{.Task.Slot}}" },',
+    ),
+  ],
+])('%s does not count as a swap', async (_case, File) => {
+  const swarm = await start()
+
+  const { code, err } = await deployAs(swarm, File, 'shop')
+  const reply = await swarm.postAsDocker('/tsswarm/v1/stacks/shop/file/deploy', { File })
+
+  expect(code).toBe(1)
+  for (const text of [err, Object(reply).message]) {
+    expect(text).toContain('compose.yaml:')
+    expect(text).not.toContain('--leave-volume')
+  }
+})

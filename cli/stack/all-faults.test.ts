@@ -69,7 +69,11 @@ async function listFaults(command: string, file: string, token = ''): Promise<re
   const { index } = swarm.view()
   const args = ['--resolve-image', 'never', '--file', swarm.pathOf('compose.yaml'), 'shop']
   const env = token === '' ? {} : { TSSWARM_TOKEN: token }
-  const { code, out, err } = await runCli(swarm.cli.host, ['stack', command, ...args], { env })
+  const { code, out, err } = await runCli(
+    swarm.cli.host,
+    ['stack', ...command.split(' '), ...args],
+    { env },
+  )
   expect([code, out, swarm.view().index]).toEqual([1, '', index])
   return err.split('\n').filter((line) => line !== '' && !line.startsWith('note: '))
 }
@@ -190,4 +194,32 @@ test('a service that is refused as a whole hides no later fault of the others', 
     /none.conf/,
     /port '81' is already in use/,
   ])
+})
+
+const ROUTES = '--route wbe=a.example.com --route bd=b.example.com --route web=taken.example.com:80'
+const ROUTE_FAULTS = [/has no service wbe/, /has no service bd/, /route taken.example.com/]
+
+test.each([
+  ['', []],
+  ['working_dir: here', [/working directory/]],
+  ['colour: red', [/unknown key "colour"/]],
+])('the faults of --route are listed with those of a file with "%s"', async (key, faults) => {
+  const file = `services:\n  web: { image: web }\n  db: { image: db, ${key} }`
+
+  expectFaults(await listFaults(`deploy ${ROUTES}`, file), [...ROUTE_FAULTS, ...faults])
+})
+
+test('a route that the managers cannot read is listed with the other faults', async () => {
+  const file = 'services:\n  web: { image: web, working_dir: here }'
+
+  expectFaults(await listFaults('deploy --route web=a.example.com:80,colour=red', file), [
+    /colour/,
+    /working directory/,
+  ])
+})
+
+test('the route of a service that is refused as a whole is no fault', async () => {
+  const file = 'services:\n  web: 5\n  db: { image: db }'
+
+  expectFaults(await listFaults('deploy --route web=a.example.com:80', file), [/services.web/])
 })

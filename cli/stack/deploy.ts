@@ -51,7 +51,13 @@ import { DeploymentRequest } from './deployment-request.ts'
 import { withProjectFiles } from './folders/bind-mounts.ts'
 import { withFolderImage } from './folders/folder-images.ts'
 import { uploadFolders } from './folders/folder-uploads.ts'
-import { checkAhead, type Files, withLaterFaults, withoutNotes } from './later-faults.ts'
+import {
+  checkAhead,
+  type Files,
+  throwAllFaults,
+  withLaterFaults,
+  withoutNotes,
+} from './later-faults.ts'
 import { chooseOwnImages, isPreviewOf, type OwnImages, withOwnImages } from './preview-images.ts'
 import { readExpiry } from './previews.ts'
 import type { ShownPlan } from './print-plan.ts'
@@ -149,7 +155,8 @@ export async function prepareDeployment(given: CommandContext, whole: Source): P
     throw usageError('--rebuild and --no-build cannot be used together')
   const ExpectedRevision = expectedRevision(flags.text('expect'))
   const expiry = readExpiry(flags, stored)
-  const RouteEdit = prepareRoutes(flags, { project, stack, stored })
+  const { edit: RouteEdit, faults } = prepareRoutes(flags, { project, stack, stored })
+  if (faults.length > 0) await throwAllFaults(given, whole, faults)
   const isPreview = isPreviewOf(flags, stored)
   const files = await withLaterFaults(given, whole, () =>
     withProjectFiles(mapped, context, { client, isPreview }),

@@ -1,5 +1,6 @@
 /** Sends a deployment, and gets the confirmation if it takes the data of a volume from a service. */
 import { refusal } from '../../lib/errors.ts'
+import { formatSwaps } from '../../lib/stack/faults/plan-faults.ts'
 import type { DeploymentBody, StackChanges } from '../../rules/api/stacks.ts'
 import type { Invocation } from '../command.ts'
 import { askToContinue } from '../confirm.ts'
@@ -39,10 +40,7 @@ export class DeploymentRequest {
     if (Swaps.length === 0) return
     const text = Swaps.map(({ Message }) => Message).join('; ')
     const names = [...new Set(Swaps.map(({ Volume }) => Volume))]
-    if (!world.isStdinTty)
-      throw refusal(
-        `${text}: correct the file, or confirm this once with --leave-volume ${names.join(' --leave-volume ')}, which deletes no data`,
-      )
+    if (!world.isStdinTty) throw refusal(formatSwaps(Swaps))
     const warning = `${text}. No data is deleted.`
     await askToContinue(world, { command: 'stack deploy', warning })
     this.#confirmed.push(...names)

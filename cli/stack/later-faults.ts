@@ -7,11 +7,17 @@ import { Refusals } from '../../lib/compose/faults/refusal-list.ts'
 import type { Project } from '../../lib/compose/project.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { compact, type Json, listAt, objectAt, setAt, textAt } from '../../lib/json/json.ts'
-import { findValidRest, isOpenList } from '../../lib/stack/faults/valid-rest.ts'
+import { listOpenFaults } from '../../lib/stack/faults/plan-faults.ts'
+import {
+  findValidRest,
+  isOpenList,
+  listTrueRefusals,
+  type ValidRest,
+} from '../../lib/stack/faults/valid-rest.ts'
 import { locateError, type Origin } from '../../lib/stack/locate-error.ts'
 import { listBuilds } from '../../lib/stack/map-build.ts'
-import type { StackContext } from '../../lib/stack/mapping.ts'
-import type { DeploymentBody } from '../../rules/api/stacks.ts'
+import { findServiceKey, type StackContext } from '../../lib/stack/mapping.ts'
+import type { DeploymentBody, RouteEdit } from '../../rules/api/stacks.ts'
 import type { Invocation } from '../command.ts'
 import { DaemonRefusal } from '../daemon-refusal.ts'
 import { buildImages } from './build-images.ts'
@@ -19,6 +25,7 @@ import { withProjectFiles } from './folders/bind-mounts.ts'
 import { MOUNTS } from './folders/binds.ts'
 import { isPreviewOf } from './preview-images.ts'
 import { readExpiry } from './previews.ts'
+import { prepareRoutes } from './route-edit.ts'
 import { findForeignInput, openBuilder } from './stack-builder.ts'
 import type { StoredSettings } from './stored-settings.ts'
 
@@ -46,31 +53,43 @@ export async function withLaterFaults<T>(
     return await stage()
   } catch (error) {
     if (!isOpenList(error)) throw error
-    const refusals = new Refusals()
-    refusals.add(error)
-    await checkRest(withoutNotes(given), files, refusals)
-    throw refusals.toError()
+    return throwAllFaults(given, files, [error])
   }
+}
+
+/** Throws the faults that were `found`, with those of the other stages. */
+export async function throwAllFaults(
+  given: CommandContext,
+  files: Files,
+  found: readonly SwarmError[],
+): Promise<never> {
+  const refusals = new Refusals()
+  for (const error of found) refusals.add(error)
+  await checkRest(withoutNotes(given), files, refusals)
+  throw refusals.toError()
 }
 
 /** Throws the refusals that a plan foresees. The deployment itself is checked again. */
 export async function checkAhead(
-  { client }: CommandContext,
-  body: DeploymentBody,
-  origin: Origin & { readonly isPlan: boolean },
+  { client, flags }: CommandContext,
+  deployment: DeploymentBody,
+  origin: Origin & { readonly isPlan: boolean; readonly listsSwaps?: boolean },
 ): Promise<void> {
-  const { Refusal } = await client
+  const confirmed = flags.list('leave-volume')
+  const body = compact({ ...deployment, LeaveVolumes: confirmed[0] ? confirmed : undefined })
+  const plan = await client
     .ask('POST /stacks/:name', { name: origin.stack, plan: true, body })
     .catch((error: unknown) => {
       if (!(error instanceof SwarmError)) throw error
       if (error instanceof DaemonRefusal && REFUSED.includes(error.facts['status']))
         throw locateError(error, error.refusal, origin)
-      return { Refusal: undefined }
+      return { Refusal: undefined, Swaps: undefined }
     })
-  // A token that may only plan gets this for every file.
-  if (Refusal === undefined || origin.isPlan) return
-  const error = new SwarmError('permission-denied', Refusal)
-  throw locateError(error, { message: Refusal }, origin)
+  // If nothing else is wrong, a terminal asks about the swaps later.
+  if (!origin.listsSwaps && (plan.Refusal === undefined || origin.isPlan)) return
+  const message = listOpenFaults(plan, origin.isPlan).join('\n')
+  if (message !== '')
+    throw locateError(new SwarmError('permission-denied', message), { message }, origin)
 }
 
 /** Returns a context for a trial, whose notes the real run prints. */
@@ -89,6 +108,8 @@ async function checkRest(given: CommandContext, files: Files, refusals: Refusals
     if (!(error instanceof SwarmError)) throw error
     if (isOpenList(error)) refusals.add(error)
   }
+  const routes = refusals.attempt(() => prepareRoutes(flags, { project, stack, stored }))
+  for (const fault of routes?.faults ?? []) refusals.add(fault)
   const builds = flags.has('no-build') ? [] : (refusals.attempt(() => listBuilds(context)) ?? [])
   const builder = await openBuilder(
     given,
@@ -104,12 +125,25 @@ async function checkRest(given: CommandContext, files: Files, refusals: Refusals
     ...(sent?.objects ?? rest.objects),
     Services: services.map((spec) => ({ Spec: objectAt(spec) })),
     Prune: flags.has('prune') || undefined,
+    RouteEdit: routes?.edit && withoutLostRoutes(routes.edit, rest, stack),
     ...readExpiry(flags, stored),
     EnvRevision: stored.envRevision,
   })
-  await checkAhead(given, body, { project, stack, services, isPlan }).catch((error: unknown) =>
-    refusals.add(error),
-  )
+  const origin = { project, stack, services, isPlan, listsSwaps: true }
+  await checkAhead(given, body, origin).catch((error: unknown) => {
+    for (const fault of listTrueRefusals(error, rest.hasAllMounts && sent !== undefined))
+      refusals.add(fault)
+  })
+}
+
+/** The managers would blame a route for a service that only the rest lacks. */
+function withoutLostRoutes(
+  edit: RouteEdit,
+  { project, objects }: ValidRest,
+  stack: string,
+): RouteEdit {
+  const keys = objects.Services.map((spec) => findServiceKey(project, stack, textAt(spec, 'Name')))
+  return { ...edit, Add: (edit.Add ?? []).filter(({ Service }) => keys.includes(Service)) }
 }
 
 /** A folder of the project is no path of a host, and needs no grant. */

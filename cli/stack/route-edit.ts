@@ -2,7 +2,7 @@
 import type { Project } from '../../lib/compose/project.ts'
 import { formatFields } from '../../lib/docker/csv.ts'
 import { formatServiceName } from '../../lib/docker/names.ts'
-import { refusal, withErrorContext } from '../../lib/errors.ts'
+import { refusal, type SwarmError, withErrorContext } from '../../lib/errors.ts'
 import { at, listAt, objectAt } from '../../lib/json/json.ts'
 import { splitVariable } from '../../lib/variable.ts'
 import type { RouteEdit } from '../../rules/api/stacks.ts'
@@ -15,6 +15,11 @@ import type { StoredSettings } from './stored-settings.ts'
 const SERVICE = /^[\w.-]+=/
 
 type Source = { readonly project: Project; readonly stack: string; readonly stored: StoredSettings }
+
+type PreparedRoutes = {
+  readonly edit: RouteEdit | undefined
+  readonly faults: readonly SwarmError[]
+}
 
 /** Returns undefined if neither flag is given. */
 export function readRouteFlags(flags: Flags): RouteEdit | undefined {
@@ -32,8 +37,8 @@ export function readRouteFlags(flags: Flags): RouteEdit | undefined {
   return Add.length + Remove.length === 0 ? undefined : { Add, Remove }
 }
 
-/** Returns the change of the routes for a deployment. Throws if a route lacks its service. */
-export function prepareRoutes(flags: Flags, source: Source): RouteEdit | undefined {
+/** Returns the change of the routes for a deployment. A route that lacks its service is a fault. */
+export function prepareRoutes(flags: Flags, source: Source): PreparedRoutes {
   const { project, stack, stored } = source
   const edit = readRouteFlags(flags)
   if (edit !== undefined && stored.envRevision === undefined)
@@ -46,16 +51,20 @@ export function prepareRoutes(flags: Flags, source: Source): RouteEdit | undefin
   const keys = Object.keys(objectAt(project.model, 'services'))
   const known = [...new Set([...keys, ...(flags.has('prune') ? [] : stored.Services)])]
   const nameOf = (key: string): string => formatServiceName(stack, key).toLowerCase()
-  for (const { Service, Route } of [...Add, ...waiting.filter(({ Name }) => !gone.includes(Name))])
-    if (!known.some((key) => nameOf(key) === nameOf(Service)))
-      throw refusal(
+  const isKnown = ({ Service }: { readonly Service: string }): boolean =>
+    known.some((key) => nameOf(key) === nameOf(Service))
+  const faults = [...Add, ...waiting.filter(({ Name }) => !gone.includes(Name))]
+    .filter((each) => !isKnown(each))
+    .map(({ Service, Route }) =>
+      refusal(
         `route ${getRouteName(Route)}: stack ${stack} has no service ${Service}: choose one of ${known.join(', ')}`,
-      )
-  const withPorts = Add.map(({ Service, Route }) => ({
+      ),
+    )
+  const withPorts = Add.filter(isKnown).map(({ Service, Route }) => ({
     Service,
     Route: withExposedPort(project, Service, Route),
   }))
-  return edit && { Add: withPorts, Remove }
+  return { edit: edit && { Add: withPorts, Remove }, faults }
 }
 
 /** The managers choose among a service's `ports`, but `expose` is not part of its spec. */

@@ -13,7 +13,7 @@ import { findSubject } from '../docker/refusals.ts'
 import { SwarmError } from '../errors.ts'
 import { objectAt } from '../json/json.ts'
 import { checkStackCounts } from './counts.ts'
-import { findValidRest, isOpenList } from './faults/valid-rest.ts'
+import { findValidRest, isOpenList, listTrueRefusals } from './faults/valid-rest.ts'
 import { locateError } from './locate-error.ts'
 import { mapFollowing } from './map-following.ts'
 import { listLogins, type StackLogin } from './map-logins.ts'
@@ -65,15 +65,22 @@ export function mapText(
   }
 }
 
+type MappedRest = Pick<MappedText, 'objects'> & {
+  /** Returns what the managers' error about the rest says about the text. */
+  readonly listFaults: (error: unknown) => readonly unknown[]
+}
+
 /** Converts the valid rest of a text that `mapText` has refused with `error`, if it has one. */
 export function mapValidRest(
   error: unknown,
   request: Omit<TextRequest, keyof RestOptions<Project>>,
-): Pick<MappedText, 'objects' | 'locate'> | undefined {
+): MappedRest | undefined {
   if (!isOpenList(error)) return undefined
   const context = { stack: request.name, read: (): undefined => undefined }
   const rest = findValidRest((options) => loadText({ ...request, ...options }), context)
-  return rest && toRequest(rest.project, request.name, rest.objects)
+  if (rest === undefined) return undefined
+  const { objects, locate } = toRequest(rest.project, request.name, rest.objects)
+  return { objects, listFaults: (thrown) => listTrueRefusals(locate(thrown), rest.hasAllMounts) }
 }
 
 function toRequest(

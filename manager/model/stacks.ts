@@ -12,6 +12,7 @@ import type { ServiceSpec } from '../../proto/gen/specs.ts'
 import type { Change } from '../store/change.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
+import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from './cluster-version.ts'
 
 export function findStackName({ spec }: Pick<Service, 'spec'>): string | undefined {
   return spec?.annotations?.labels.get(STACK_LABEL)
@@ -50,6 +51,9 @@ export function listTombstones(view: View, name: string): readonly Stack[] {
 
 /** The maximum number of removed stacks whose last revision number stays in the store. */
 const TOMBSTONES_MAX = 500
+/** These two keep a tombstone small. */
+const SUBPATHS_MAX = 50
+const SUBPATH_LENGTH_MAX = 300
 
 /**
  * Returns the changes that delete a stack's revision history once the stack has no services left. A
@@ -74,6 +78,7 @@ export function endRevisions(view: View, name: string): readonly Change[] {
         specAuthors: [],
         history: [],
         files: [],
+        lastSubpaths: supportsVersion(view, SAFE_DEPLOYMENTS_SINCE) ? listSubpaths(newest) : [],
       },
     },
     ...[...older, ...surplus].map(({ id }) => ({ kind: 'remove', table: 'stacks', id }) as const),
@@ -82,6 +87,16 @@ export function endRevisions(view: View, name: string): readonly Change[] {
 
 function listStored(view: View, name: string): readonly Stack[] {
   return [...view.stacks.by('name', name)].sort((left, right) => right.revision - left.revision)
+}
+
+/** `volumes/swaps.ts` compares these with the mounts of a stack that returns. */
+function listSubpaths({ services }: Stack): Stack['lastSubpaths'] {
+  return services
+    .flatMap(({ task }) => task?.container?.mounts ?? [])
+    .filter(({ readOnly, volumeSubpath }) => !readOnly && volumeSubpath !== '')
+    .map(({ source, volumeSubpath }) => ({ volume: source, subpath: volumeSubpath }))
+    .filter(({ volume, subpath }) => volume.length + subpath.length <= SUBPATH_LENGTH_MAX)
+    .slice(0, SUBPATHS_MAX)
 }
 
 function isTombstone({ services }: Stack): boolean {

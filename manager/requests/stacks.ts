@@ -24,6 +24,7 @@ import {
   type ServiceSpec,
 } from '../../proto/gen/specs.ts'
 import type { StackSettings } from '../../proto/gen/stack-settings.ts'
+import { TASKS_MAX } from '../../rules/autoscale.ts'
 import { NO_CANARY } from '../../rules/canary.ts'
 import { ENCRYPTED_OPTION } from '../../rules/encryption.ts'
 import type { FileKind } from '../../rules/file-target.ts'
@@ -39,6 +40,7 @@ import { listAttachments } from '../model/networks.ts'
 import { hasSafeguards } from '../model/production.ts'
 import { listVersions, REFERENCE_TABLES as TABLES } from '../model/references.ts'
 import { toPreviewRequest } from '../model/stack-settings/preview-isolation.ts'
+import { countSlots } from '../model/stack-settings/previews.ts'
 import { withStackRoutes } from '../model/stack-settings/route-labels.ts'
 import { putSettings, readSettings } from '../model/stack-settings/settings.ts'
 import { getSender, readFilesAuthor } from '../model/stack-settings/writers.ts'
@@ -104,9 +106,9 @@ const deploy: Handle<StackDeploy> = (view, given, context) => {
   const saved = saveOtherChanges(draft, name, context)
   const formerRevision = listRevisions(draft.view, name)[0]?.revision ?? 0
   const { preview, services: specs } = deployPreview(view, request, context)
-  const settings = deploySettings(draft, request, preview, context)
-  draft.apply(dropLostVolumes(view, request))
   const faults = new DeploymentFaults()
+  const settings = deploySettings(draft, request, { preview, refusals: faults.refusals }, context)
+  draft.apply(dropLostVolumes(view, request))
   // One refusal names all missing volumes. A single one is refused with its service.
   const lacksVolumes = listMissingVolumes(view, specs).length > 1
   if (lacksVolumes) faults.refusals.attempt(() => checkExternalVolumes(view, ...specs))
@@ -139,7 +141,7 @@ const deploy: Handle<StackDeploy> = (view, given, context) => {
       checkAddedRoutes(view, draft.view, settings)
     })
   outcomes.push(...updateOtherUsers(draft, files, context.now))
-  checkResult(view, draft, faults)
+  checkResult(view, draft, faults, request)
   const objectChanges = applyDependencies(view, draft, outcomes, context.now)
   const filesAuthor =
     request.repeatsFile && current ? readFilesAuthor(view, current) : getSender(view, context)
@@ -152,13 +154,14 @@ const deploy: Handle<StackDeploy> = (view, given, context) => {
 function deploySettings(
   draft: Draft,
   { name, routeEdit, envRevision }: StackDeploy,
-  preview: StackSettings['preview'],
+  { preview, refusals }: Pick<StackSettings, 'preview'> & Pick<DeploymentFaults, 'refusals'>,
   context: HandlerContext,
 ): StackSettings {
   const stored = readSettings(draft.view, name)
   checkEnvRevision(stored, envRevision)
   const deployedRevision = envRevision === stored.revisions[0]?.number ? (envRevision ?? 0) : 0
-  const edited = routeEdit ? withRouteEdit(draft.view, stored, routeEdit, context) : stored
+  const edit = routeEdit && (() => withRouteEdit(draft.view, stored, routeEdit, context))
+  const edited = (edit && refusals.attempt(edit)) ?? stored
   draft.apply(putSettings(draft.view, { ...edited, deployedRevision, preview }, context.random))
   return edited
 }
@@ -173,7 +176,12 @@ function keepScales(view: View, { services, keepsScale }: StackDeploy): readonly
 }
 
 /** Throws all faults of a deployment, with a cycle of dependencies and routes that cannot work. */
-function checkResult(view: View, draft: Draft, faults: DeploymentFaults): void {
+function checkResult(
+  view: View,
+  draft: Draft,
+  faults: DeploymentFaults,
+  request?: StackDeploy,
+): void {
   const changed = listChanged(draft.changes)
   faults.refusals.attempt(() => checkNoCycle(draft.view, changed))
   faults.refusals.attempt(() =>
@@ -181,6 +189,12 @@ function checkResult(view: View, draft: Draft, faults: DeploymentFaults): void {
       faults.attemptRoutes(service, check),
     ),
   )
+  // A swap alone is no fault of a plan, which shows it so that the user can confirm it.
+  const isBounded = changed.every(({ spec }) => countSlots(spec) <= TASKS_MAX)
+  if (request !== undefined && !faults.refusals.isEmpty && isBounded)
+    faults.refusals.attempt(() =>
+      checkSwaps({ before: view, after: draft.view }, request.name, request.leavesVolumes),
+    )
   faults.throwAny(draft.changes)
 }
 

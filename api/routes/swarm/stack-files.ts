@@ -11,6 +11,7 @@ import { Budget } from '../../../lib/compose/budget.ts'
 import { Refusals } from '../../../lib/compose/faults/refusal-list.ts'
 import { STACK_IMAGE_LABEL } from '../../../lib/docker/labels.ts'
 import { refusal, SwarmError } from '../../../lib/errors.ts'
+import { listOpenFaults } from '../../../lib/stack/faults/plan-faults.ts'
 import type { StackLogin } from '../../../lib/stack/map-logins.ts'
 import type { MappedText } from '../../../lib/stack/map-text.ts'
 import { newValueHider, toStoredEnv } from '../../../lib/stack/stored-env.ts'
@@ -181,8 +182,9 @@ async function answerEdit(
       }
     },
     async (rest) => {
-      const { Refusal } = await describeDeployment(api, ask, { ...rest, envRevision, repeatsFile })
-      if (Refusal !== undefined && !isPlan) throw refusal(Refusal)
+      const plan = await describeDeployment(api, ask, { ...rest, envRevision, repeatsFile })
+      const lines = listOpenFaults(plan, isPlan)
+      if (lines.length > 0) throw refusal(lines.join('\n'))
     },
   )
 }
@@ -225,9 +227,10 @@ async function withFile<T>(
       await checkRest?.({
         ...readDeployment(await api.backend.read('stale'), name, rest.objects),
         prune,
+        leavesVolumes,
       })
     } catch (thrown) {
-      refusals.add(rest.locate(thrown))
+      for (const fault of rest.listFaults(thrown)) refusals.add(fault)
     }
     return refusals.toError()
   }

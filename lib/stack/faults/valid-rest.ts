@@ -7,13 +7,19 @@ import { isNeededKey, type RestOptions } from '../../compose/faults/all-faults.t
 import { LISTED_MAX, listRefusals } from '../../compose/faults/refusal-list.ts'
 import type { Path } from '../../compose/node.ts'
 import type { Project } from '../../compose/project.ts'
+import { findReason } from '../../docker/refusals.ts'
 import { CONTAINER, NETWORKS } from '../../docker/spec-paths.ts'
 import { SwarmError } from '../../errors.ts'
 import { type Json, listAt, textAt } from '../../json/json.ts'
 import { mapProject, type StackObjects } from '../map-project.ts'
 import { applyAll, findServiceKey, type StackContext, unlessEmpty } from '../mapping.ts'
 
-export type ValidRest = { readonly project: Project; readonly objects: StackObjects }
+export type ValidRest = {
+  readonly project: Project
+  readonly objects: StackObjects
+  /** If false, the rest may seem to take a volume from a service, although the files do not. */
+  readonly hasAllMounts: boolean
+}
 
 /** Where a service's spec names the objects of each section. */
 const REFERENCES: readonly (readonly [section: string, list: Path, name: string])[] = [
@@ -39,7 +45,7 @@ export function findValidRest(
   const checkRest = (project: Project, lost: readonly Path[]): void => {
     const objects = mapProject({ ...context, project, notes: new Map() })
     const Services = withoutLost(objects.Services, lost, { project, stack: context.stack })
-    rest = { project, objects: { ...objects, Services } }
+    rest = { project, objects: { ...objects, Services }, hasAllMounts: !lost.some(holdsMounts) }
   }
   try {
     load({ checkRest, seeksRest: true })
@@ -47,6 +53,16 @@ export function findValidRest(
     if (!(error instanceof SwarmError)) throw error
   }
   return rest
+}
+
+/** Returns the refusals of a rest that are also true for the whole files. */
+export function listTrueRefusals(error: unknown, hasAllMounts: boolean): readonly unknown[] {
+  if (hasAllMounts || !(error instanceof SwarmError)) return [error]
+  return listRefusals(error).filter(({ message }) => findReason(message) !== 'leaves-volume')
+}
+
+function holdsMounts(path: Path): boolean {
+  return path[0] === 'volumes' || path[2]?.startsWith('volumes') === true || isNeededKey(path)
 }
 
 function withoutLost(

@@ -87,15 +87,17 @@ export function listServiceMounts(service: Pick<Service, 'id' | 'spec'>): readon
   const first = listVolumeMounts(mounterOf(service, 1))
   const isOfSlot = ({ isPerSlot, isMovable }: VolumeMount): boolean => isPerSlot && isMovable
   if (!first.some(isOfSlot)) return first
-  const { mode } = service.spec ?? {}
-  const slots =
-    mode?.kind === 'replicatedJob'
-      ? mode.replicatedJob.totalCompletions
-      : getMostReplicas(service.spec)
-  const others = Array.from({ length: Math.max(0, slots - 1) }, (_, at) =>
+  const others = Array.from({ length: Math.max(0, countSlots(service.spec) - 1) }, (_, at) =>
     listVolumeMounts(mounterOf(service, at + 2)).filter(isOfSlot),
   )
   return [...first, ...others.flat()]
+}
+
+export function countSlots(spec: Service['spec']): number {
+  const mode = spec?.mode
+  return mode?.kind === 'replicatedJob'
+    ? mode.replicatedJob.totalCompletions
+    : getMostReplicas(spec)
 }
 
 export function listMountedNames(view: View): ReadonlySet<string> {

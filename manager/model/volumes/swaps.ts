@@ -4,12 +4,13 @@
  */
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { refusal } from '../../../lib/errors.ts'
+import { formatSwaps } from '../../../lib/stack/faults/plan-faults.ts'
 import type { Service } from '../../../proto/gen/objects.ts'
 import type { VolumeMount } from '../../../rules/volume-mounts.ts'
 import type { View } from '../../store/view.ts'
 import { hasSafeguards } from '../production.ts'
 import { findPreview, listServiceMounts } from '../stack-settings/previews.ts'
-import { findStackName, listStackServices } from '../stacks.ts'
+import { findStackName, listStackServices, listTombstones } from '../stacks.ts'
 import { findDeclaration, findNodeVolume, findVolume, listUserServices } from './homes.ts'
 
 export type Swap = { readonly volume: string; readonly text: string }
@@ -24,12 +25,11 @@ type Use = VolumeMount & {
 /** Throws unless the user has confirmed each swap with the name of the volume that it leaves. */
 export function checkSwaps(views: Views, stack: string, confirmed: readonly string[]): void {
   const open = listSwaps(views, stack).filter(({ volume }) => !confirmed.includes(volume))
-  if (open.length > 0) throw refusal(formatSwaps(open), 'failed-precondition')
+  if (open.length > 0) throw refusal(formatSwaps(open.map(swapToJson)), 'failed-precondition')
 }
 
-export function formatSwaps(swaps: readonly Swap[]): string {
-  const flags = new Set(swaps.map(({ volume }) => `--leave-volume ${volume}`))
-  return `${swaps.map(({ text }) => text).join('; ')}: correct the file, or confirm this once with "tsswarm stack deploy ${[...flags].join(' ')}", which deletes no data`
+export function swapToJson({ volume, text }: Swap): { Volume: string; Message: string } {
+  return { Volume: volume, Message: text }
 }
 
 export function listSwaps({ before, after }: Views, stack: string): readonly Swap[] {
@@ -74,7 +74,22 @@ export function listSwaps({ before, after }: Views, stack: string): readonly Swa
     volume,
     text: `stack ${stack} would start with a new volume, and without the data in volume ${volume}`,
   }))
-  return [...new Map([...swaps, ...abandoned].map((swap) => [swap.text, swap])).values()]
+  const all = [...swaps, ...abandoned, ...listSwappedParts(before, stack, is)]
+  return [...new Map(all.map((swap) => [swap.text, swap])).values()]
+}
+
+/** Finds the subpaths that a stack has not mounted before, and mounts in place of others after `stack rm`. */
+function listSwappedParts(before: View, stack: string, uses: readonly Use[]): readonly Swap[] {
+  const former = listTombstones(before, stack).flatMap(({ lastSubpaths }) => lastSubpaths)
+  return [...Map.groupBy(former, ({ volume }) => volume)].flatMap(([volume, parts]) => {
+    const was = new Set(parts.map(({ subpath }) => subpath))
+    const is = uses.filter(({ name }) => name === volume)
+    const gained = is.find(({ part, isWritable }) => isWritable && part !== '' && !was.has(part))
+    const left = [...was].find((subpath) => !is.some(({ part }) => part === subpath))
+    if (gained === undefined || left === undefined || !existsAnywhere(before, volume)) return []
+    const text = `stack ${stack} would start with folder ${gained.part} of volume ${volume}, and without ${left}`
+    return { volume, text }
+  })
 }
 
 /**

@@ -1,0 +1,20 @@
+/** Says why the deployment that a plan describes would be refused. */
+import type { StackChanges } from '../../../rules/api/stacks.ts'
+
+type Swaps = NonNullable<StackChanges['Swaps']>
+
+/** Returns a line for each fault. A token that may only plan gets a refusal for every file. */
+export function listOpenFaults(
+  { Refusal, Swaps }: Pick<StackChanges, 'Refusal' | 'Swaps'>,
+  isPlan: boolean,
+): readonly string[] {
+  return [
+    ...(Refusal === undefined || isPlan ? [] : [Refusal]),
+    ...(Swaps?.[0] ? [formatSwaps(Swaps)] : []),
+  ]
+}
+
+export function formatSwaps(swaps: Swaps): string {
+  const flags = new Set(swaps.map(({ Volume }) => `--leave-volume ${Volume}`))
+  return `${swaps.map(({ Message }) => Message).join('; ')}: correct the file, or confirm this once with "tsswarm stack deploy ${[...flags].join(' ')}", which deletes no data`
+}
