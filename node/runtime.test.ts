@@ -6,11 +6,19 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test, vi } from 'vitest'
+import { InstantRuntime } from '../bench/load/instant-runtime.ts'
 import { silentLog } from '../lib/log.ts'
 import { versionService } from '../proto/gen/containerd/version.ts'
 import { emptyResources } from '../proto/gen/types.ts'
 import { addService, newServer } from '../proto/grpc.ts'
-import { awaitContainerd, describeListeners, offered, refusedPorts } from './runtime.ts'
+import {
+  awaitContainerd,
+  describeListeners,
+  describeNode,
+  offered,
+  refusedPorts,
+} from './runtime.ts'
+import { parseConfig } from './settings/config.ts'
 
 const machine = { ...emptyResources, nanoCpus: 2e9, memoryBytes: 4_096 }
 
@@ -65,4 +73,28 @@ test.each([
   const config = { listen: '0.0.0.0:12377', raftListen: '0.0.0.0:17946', metrics }
 
   expect(describeListeners(config, 2378, {}).ports).toEqual(ports)
+})
+
+test('a node reports the ports that it got at its join, not those of its flags', async () => {
+  const config = parseConfig(['--state-dir', tmpdir()])
+  const record = {
+    raftId: 0,
+    epoch: 0,
+    shutOutBy: 0,
+    advertiseLink: '',
+    dataPathAddr: '',
+    managers: [],
+    advertiseAddr: '10.0.0.1:1',
+    listenAddr: '0.0.0.0:2',
+    raftListenAddr: '0.0.0.0:3',
+  }
+  const runtime = new InstantRuntime(() => undefined)
+
+  const { listeners } = await describeNode(runtime, config, {
+    rootPem: '',
+    certificatePem: '',
+    record,
+  })
+
+  expect(listeners?.ports).toEqual([1, 2, 3])
 })

@@ -190,3 +190,15 @@ test("an update of a preview's service may read production's data, but not write
   expect(await mount('src=shop-data,ro')).not.toContain('must not')
   expect(await mount('src=shop-data')).toContain('a preview must not write to shop-data')
 })
+
+test('a preview must not write to the volume of a stack that was removed', async () => {
+  const swarm = await startProduction()
+  await deployAs(swarm, NAMED, 'shop')
+  await deployAs(swarm, NAMED, PREVIEW)
+  await swarm.cli.run('stack', 'rm', 'shop')
+
+  const words = ['-d', '--mount-add', 'dst=/x,src=shop-data', 'pr-1_db']
+  const { err } = await swarm.cli.run('service', 'update', ...words)
+
+  expect(err).toContain('a preview must not write to shop-data')
+})

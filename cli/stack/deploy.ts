@@ -58,6 +58,7 @@ import {
   withLaterFaults,
   withoutNotes,
 } from './later-faults.ts'
+import { checkOwnRegistries } from './own-registries.ts'
 import { chooseOwnImages, isPreviewOf, type OwnImages, withOwnImages } from './preview-images.ts'
 import { readExpiry } from './previews.ts'
 import type { ShownPlan } from './print-plan.ts'
@@ -148,6 +149,7 @@ export async function prepareDeployment(given: CommandContext, whole: Source): P
       () => mapProject(context),
       () => (flags.has('no-build') ? [] : listBuilds(context)),
       () => listLogins(context),
+      () => flags.has('with-registry-auth') && checkOwnRegistries(project, world.env),
     ),
   )
   const mapped = flags.has('traefik') ? { ...plain, Services: withTraefik(plain.Services) } : plain

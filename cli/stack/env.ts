@@ -18,11 +18,14 @@ export async function listVariables({ args, flags, world, client }: Invocation):
   const [name = ''] = args
   const settings = await client.ask('GET /stacks/:name/settings', { name })
   printListing(world, flags, {
-    rows: settings.Variables,
-    headings: { Name: 'NAME', File: 'FILE' },
+    rows: settings.Variables.map((each) => ({ ...each, Tokens: each.Tokens?.join(', ') ?? '' })),
+    headings: { Name: 'NAME', File: 'FILE', Tokens: 'RIGHTS OF' },
     columns: [
       { cell: '{{.Name}}', weight: 6 },
       { cell: '{{.File}}', weight: 3 },
+      ...(settings.Variables.some(({ Tokens }) => Tokens)
+        ? [{ cell: '{{.Tokens}}', weight: 2 }]
+        : []),
     ],
     quiet: '{{.Name}}',
     raw: { name: 'Name', file: 'File' },

@@ -3,6 +3,8 @@ import { buffer } from 'node:stream/consumers'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { BuildRequest } from '../../engine/builds/local-builds.ts'
 import { formatFamiliar, parseReference } from '../../lib/docker/image-reference.ts'
+import { newFacts } from '../../manager/problems/facts.ts'
+import { findProblems } from '../../manager/problems/sources.ts'
 import { type CliResult, runCli } from '../../test/cli-world.ts'
 import { StackSwarm } from '../../test/stack-swarm.ts'
 
@@ -152,5 +154,49 @@ test.each(['./$V', '$DERIVED'])(
 
     expect((await deploy(file)).err).toContain('the removed variable V from token anna')
     expect(await deploy(file, { V: 'keys' })).toMatchObject({ code: 0 })
+  },
+)
+
+test('the list of variables and doctor name the tokens whose rights apply', async () => {
+  await deploy(withWeb('init: true'))
+  await store('', 'A=1')
+  await store(token, 'V=1')
+
+  const { out } = await swarm.cli.run('stack', 'env', 'ls', 'shop')
+  const causes = findProblems(newFacts(swarm.view(), 0)).map(({ cause }) => cause)
+
+  expect(out).toMatch(/^NAME +FILE +RIGHTS OF\nA +\.env *\nV +\.env +anna\n$/)
+  expect(causes).toContainEqual(expect.stringContaining('keep the rights of token anna'))
+})
+
+test.each([
+  ['$V', 'private.test/team/app', true],
+  ['$V/team/app', 'private.test', true],
+  ['private.$V/team/app', 'test', true],
+  ['$V', 'public.test/team/app', false],
+  ['private.test/team/app:$V', '2', false],
+  ['$HOST/team/app:$V', '2', false],
+])(
+  "an administrator's login for image %s with a token's %s is kept back: %s",
+  async (image, value, isKept) => {
+    await store(token, `V=${value}`)
+    const auths = { 'private.test': { auth: btoa('admin:password') } }
+    swarm.write({
+      'docker/config.json': JSON.stringify({ auths }),
+      'compose.yaml': `services: { web: { image: "${image}" } }`,
+    })
+    const flags = ['--resolve-image', 'never', '-d', '--file', swarm.pathOf('compose.yaml')]
+    const env = { DOCKER_CONFIG: swarm.pathOf('docker'), HOST: 'private.test' }
+
+    const { code, err } = await runCli(
+      swarm.cli.host,
+      ['stack', 'deploy', '--with-registry-auth', ...flags, 'shop'],
+      { env },
+    )
+
+    expect([code, /variable V from token anna.*private.test/.test(err)]).toEqual([
+      Number(isKept),
+      isKept,
+    ])
   },
 )

@@ -4,7 +4,7 @@
  * converted. For example, a variable set to `true` works like a literal `true` in the file.
  */
 import { SwarmError } from '../errors.ts'
-import type { ForeignVariables } from './faults/foreign-variables.ts'
+import type { ForeignVariables, See } from './faults/foreign-variables.ts'
 import { mapChildren, type Node, newValue, type Path, refuseNode, type ValueNode } from './node.ts'
 import { newPathTable } from './path-table.ts'
 import { type Substitution, substitute } from './template.ts'
@@ -83,11 +83,16 @@ export function interpolate(node: Node, substitution: Interpolation, path: Path 
   const { foreign } = substitution
   if (foreign === undefined || foreign.isEmpty)
     return interpolateText(node, node.value, substitution, path)
+  const source = node.value
   const used = new Map<string, string | undefined>()
   const lookup = (name: string): string | undefined =>
     used.set(name, substitution.lookup(name)).get(name)
-  const result = interpolateText(node, node.value, { ...substitution, lookup }, path)
-  return foreign.trace(result, path, used)
+  const result = interpolateText(node, source, { ...substitution, lookup }, path)
+  const again = (see: See): string => {
+    const seen = (name: string): string | undefined => see(name, substitution.lookup(name))
+    return interpolateText(node, source, { ...substitution, lookup: seen }, path).text
+  }
+  return foreign.trace(result, path, used, again)
 }
 
 function interpolateText(

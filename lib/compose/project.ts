@@ -85,6 +85,8 @@ export type Project = {
   readonly notices: readonly string[]
   /** For each service, describes a variable of another token in its image or build. */
   readonly foreignInputs?: ReadonlyMap<string, string>
+  /** The same for the registry of its image. */
+  readonly foreignRegistries?: ReadonlyMap<string, string>
   /** Limits the size of the stack's objects, which repeat parts of the project. */
   readonly budget: Budget
   /**
@@ -362,8 +364,11 @@ function buildModel(project: Source, loading: LoadContext): Project {
   noteLocalCopies(model, loading)
   const budget = loading.budget.newStackBudget()
   const [paths, notices] = [[...loading.parsed.keys()], [...loading.notices]]
-  const foreignInputs = loading.foreign.listInImages(reduced)
-  return { name, folder, paths, model, source: reduced, notices, foreignInputs, budget, refuse }
+  const foreign = {
+    foreignInputs: loading.foreign.listInImages(reduced),
+    foreignRegistries: loading.foreign.listInRegistries(reduced),
+  }
+  return { name, folder, paths, model, source: reduced, notices, ...foreign, budget, refuse }
 }
 
 /** The stack stores only the variables of an env file, so its text comes from the project's folder. */

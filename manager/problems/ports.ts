@@ -1,4 +1,7 @@
-/** Finds the services with a published port that a node could not open. */
+/** Finds the services with a published port that a node could not open, or that mirrors need. */
+import { MIRROR_PORTS } from '../../rules/data/mirror.ts'
+import { listMirrorRivals } from '../model/claims/ports.ts'
+import { CLAIMS } from '../model/claims/table.ts'
 import { findClosedPorts, listClosedPorts } from '../model/closed-ports.ts'
 import { listPorts } from '../model/networks.ts'
 import { nameOfNode } from '../model/node.ts'
@@ -36,5 +39,24 @@ export function findPortProblems({ view }: Facts): readonly Problem[] {
         delayMs: DELAY_MS,
       }
     })
+  })
+}
+
+/** Only a service from before the safeguards, or from a swarm without them, can have such a port. */
+export function findMirrorPortProblems({ view }: Facts): readonly Problem[] {
+  const rivals = [...listMirrorRivals(view)]
+  if (rivals.length === 0 || ![...view.volumes.list()].some(({ mirror }) => mirror)) return []
+  const { first, last } = MIRROR_PORTS
+  return rivals.map((service) => {
+    const subject = subjectOfService(service)
+    return {
+      key: `mirror ports ${service.id}`,
+      check: 'ports',
+      severity: 'warning',
+      subject,
+      title: `"${subject.name}" publishes a port that mirrors need`,
+      cause: `each mirror on a node takes one of the ports ${first} to ${last}, and ${CLAIMS.mirrorPorts(view).length} are left`,
+      fix: 'publish a port outside of that range',
+    }
   })
 }

@@ -18,7 +18,7 @@ import { findNetworkProblems } from './networks.ts'
 import { findNodeProblems } from './nodes.ts'
 import { findNotificationProblems } from './notifications.ts'
 import { findOverlayProblems } from './overlay.ts'
-import { findPortProblems } from './ports.ts'
+import { findMirrorPortProblems, findPortProblems } from './ports.ts'
 import type { Problem } from './problem.ts'
 import { findQuotaProblems } from './quotas.ts'
 import { findDeploymentProblems } from './routing/deployments.ts'
@@ -37,6 +37,7 @@ const SOURCES: readonly FindProblems[] = [
   findOverlayProblems,
   findNameServerProblems,
   findPortProblems,
+  findMirrorPortProblems,
   findServiceProblems,
   findDeploymentProblems,
   findVariableProblems,

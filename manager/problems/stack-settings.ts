@@ -1,4 +1,5 @@
 /** Finds the stacks whose services lack the stored variables, and previews that do not end. */
+import { CLAIMS } from '../model/claims/table.ts'
 import { findBranch, labelsOfStack } from '../model/following/branches.ts'
 import { formatNames } from '../model/routes/status.ts'
 import {
@@ -29,10 +30,18 @@ export function findVariableProblems({ view }: Facts): readonly Problem[] {
       severity: 'warning',
       subject: { kind: 'stack', id: stack, name: stack, labels: labelsOfStack(stack) },
       title: `the stored variables of stack ${stack} are not deployed`,
-      cause: 'they have changed since its last deployment, or the stack was rolled back',
+      cause: `they have changed since its last deployment, or the stack was rolled back${describeAuthors(view, stack)}`,
       fix: `in the folder of its Compose file, run: tsswarm stack deploy ${stack}`,
       delayMs: WARNING_DELAY_MS,
     }))
+}
+
+function describeAuthors(view: View, stack: string): string {
+  const { variables, removed } = CLAIMS.variables(view, stack)
+  const names = [...variables, ...removed].flatMap(({ writers }) => writers.map(({ name }) => name))
+  return names.length === 0
+    ? ''
+    : `; some keep the rights of token ${formatNames([...new Set(names)])}`
 }
 
 /** Returns the keys of the previews' problems that explain why this volume has no home. */

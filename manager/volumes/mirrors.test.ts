@@ -2,10 +2,14 @@
 
 import { expect, test } from 'vitest'
 import { MINUTE_MS } from '../../lib/clock.ts'
+import { emptyEndpointSpec } from '../../proto/gen/specs.ts'
+import { emptyPortConfig } from '../../proto/gen/types.ts'
 import { emptyVolumeOrder, type LinkFault } from '../../proto/gen/volumes.ts'
 import { VolumeSwarm, volumeNode } from '../../test/volume-swarm.ts'
 import { listOverridden } from '../model/volumes/declared-settings.ts'
 import { listVolumeProblems } from '../model/volumes/problems.ts'
+import { newFacts } from '../problems/facts.ts'
+import { findProblems } from '../problems/sources.ts'
 
 const settings = { mirrors: 1 }
 
@@ -243,4 +247,26 @@ test('a size that was lowered does not make the next copy smaller', () => {
   swarm.move('n3')
 
   expect(swarm.orders('n3').orders).toMatchObject([{ kind: 'copy', sizeBytes: 2 ** 30 }])
+})
+
+test('a mirror gets the ports that no service has kept, and doctor names that service', () => {
+  const swarm = newSwarm()
+  const findTitles = (): readonly string[] =>
+    findProblems(newFacts(swarm.view, swarm.wallMs)).map(({ title }) => title)
+  const title = '"db" publishes a port that mirrors need'
+  expect(findTitles()).not.toContain(title)
+  const ports = [{ ...emptyPortConfig, publishedPort: 7_951, targetPort: 1 }]
+  const { spec, ...db } = swarm.service('db')
+  const object = { ...db, spec: spec && { ...spec, endpoint: { ...emptyEndpointSpec, ports } } }
+  swarm.write([{ kind: 'update', table: 'services', object }])
+
+  report(swarm, 'n1', 'broken')
+  swarm.pass(MINUTE_MS)
+
+  const given = swarm.answered.flatMap(({ mirrorPorts }) => mirrorPorts ?? [])
+  expect(given.map(({ numbers }) => numbers.slice(0, 2))).toEqual([
+    [7_950, 7_951],
+    [7_950, 7_952],
+  ])
+  expect(findTitles()).toContain(title)
 })

@@ -25,6 +25,7 @@ const Authors = about(
   list(object({ ...VARIABLE, Token: text })),
   'the variables that another token than the caller has written or removed',
 )
+const Tokens = about(texts, 'the tokens whose rights it keeps; absent if an administrator wrote it')
 const Revision = about(integer, 'the newest revision of the variables, or 0')
 
 export type StackSettingsJson = Infer<typeof StackSettingsJson>
@@ -32,13 +33,16 @@ const StackSettingsJson = object(
   {
     Services: about(texts, "the stack's services, as the Compose file names them"),
     Routes: list(
-      object({
-        ...ROUTE_FIELDS,
-        Name: about(text, 'the host and path, by which the route is removed'),
-        Active: about(flag, 'whether its service has it now'),
-      }),
+      object(
+        {
+          ...ROUTE_FIELDS,
+          Name: about(text, 'the host and path, by which the route is removed'),
+          Active: about(flag, 'whether its service has it now'),
+        },
+        { Tokens },
+      ),
     ),
-    Variables: about(list(object(VARIABLE)), 'without their values'),
+    Variables: about(list(object(VARIABLE, { Tokens })), 'without their values'),
     Revision,
     DeployedRevision: about(integer, 'the one that the last deployment used, or 0'),
     History: about(

@@ -7,6 +7,11 @@ import type { LinkFault, VolumeHome } from '../../proto/gen/volumes.ts'
 
 /** Each mirror on a node listens on one of these TCP ports. */
 export const MIRROR_PORTS = { first: 7_950, last: 7_999 } as const
+
+export function listMirrorRange(): readonly number[] {
+  const { first, last } = MIRROR_PORTS
+  return Array.from({ length: last - first + 1 }, (_, at) => first + at)
+}
 /** A link has stalled if a write has waited for this long, and no other has ended. */
 export const STALL_MS = 6_000
 /** A mirror reports a home whose host has not answered for this long. */

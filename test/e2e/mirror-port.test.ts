@@ -9,6 +9,7 @@ import { listen, spendKey, stopServer } from '../../engine/volumes/blocks/mirror
 import { StorageDaemon, TOP } from '../../engine/volumes/blocks/storage-daemon.ts'
 import { MIB } from '../../lib/amount.ts'
 import { raceTimeout } from '../../lib/io/timeout.ts'
+import { listMirrorRange } from '../../rules/data/mirror.ts'
 import { runProgram } from './volume-nodes.ts'
 
 const HOST = '127.0.0.1'
@@ -26,7 +27,7 @@ async function openServer() {
     rmSync(folder, { recursive: true })
   })
   writeFileSync(file.path, new Uint8Array(MIB))
-  const { port, key } = await listen(host, file, HOST)
+  const { port, key } = await listen(host, file, HOST, listMirrorRange())
   const connectWithKey = async (): Promise<StorageDaemon> => {
     const client = new StorageDaemon(join(folder, `client${clients.length}`))
     clients.push(client)

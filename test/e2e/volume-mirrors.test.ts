@@ -4,6 +4,7 @@ import { execFile } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { promisify } from 'node:util'
 import { expect, test, vi } from 'vitest'
+import { knock } from '../../engine/volumes/blocks/knock.ts'
 import { MIB } from '../../lib/amount.ts'
 import { emptyBackupFacts } from '../../proto/gen/backups.ts'
 import { emptyBackupAccess, emptyMirrorLink, emptyVolumeClaim } from '../../proto/gen/volumes.ts'
@@ -264,4 +265,13 @@ test('a plain volume gets a block file, and becomes plain again', async () => {
   await a.run({ kind: 'tidy', epoch: 3, discardEpochs: [1, 2] })
 
   expect([a.sh('cat file'), a.list('blocks/* ../run/blocks/*')]).toEqual(['one\ntwo', []])
+})
+
+test('a mirror listens only on the ports that its order names', async () => {
+  const { a, b } = await newPair()
+
+  await expect(link(a, b, 'none', { mirrorPorts: { numbers: [] } })).rejects.toThrow('all ports')
+  await link(a, b, 'one', { mirrorPorts: { numbers: [7_993] } })
+
+  expect(await knock('127.0.0.1', 7_993, 5_000)).toBe('open')
 })

@@ -50,6 +50,11 @@ function routeTable(routes, props) {
       { title: 'Route', show: ({ Route }) => Route.split(',')[0] },
       { title: 'Service', width: 20, show: ({ Service }) => Service },
       {
+        title: 'Rights of',
+        width: 14,
+        show: ({ Tokens }) => Tokens?.join(', ') ?? 'administrator',
+      },
+      {
         title: 'State',
         width: 24,
         show: ({ Active }) =>

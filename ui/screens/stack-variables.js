@@ -68,6 +68,7 @@ function variableTable({ Variables }, props) {
     columns: [
       { title: 'Name', value: ({ Name }) => Name, show: ({ Name }) => html`<code>${Name}</code>` },
       { title: 'Env file', value: ({ File }) => File },
+      { title: 'Rights of', value: ({ Tokens }) => Tokens?.join(', ') ?? 'administrator' },
       {
         title: '',
         width: 20,

@@ -47,8 +47,13 @@ export const stackSettingsRoutes: readonly Route[] = [
         Route: may(ask.caller, 'service:read') ? route.text : getRouteName(route.text),
         Name: getRouteName(route.text),
         Active: findActiveRoute(view, name, route) !== undefined,
+        Tokens: route.author && [route.author.name],
       })),
-      Variables: (revisions[0]?.variables ?? []).map((v) => ({ File: v.file, Name: v.name })),
+      Variables: CLAIMS.variables(view, name).variables.map(({ file, name, writers }) => ({
+        File: file,
+        Name: name,
+        Tokens: writers[0] && writers.map((writer) => writer.name),
+      })),
       Revision: revisions[0]?.number ?? 0,
       DeployedRevision: deployedRevision,
       History: revisions.map(({ number, createdMs, author, changes }) => ({

@@ -43,6 +43,7 @@ export async function listen(
   host: Commands,
   file: BlockFile,
   address: string,
+  ports: readonly number[],
 ): Promise<MirrorAccess> {
   const server = await startServer(host, file)
   const key = randomBytes(KEY_BYTES)
@@ -55,7 +56,7 @@ export async function listen(
     size: (await stat(file.path)).size,
   })
   await runCommand(host, ['fallocate', '--keep-size', '--length', String(OVERLAY_BYTES), filename])
-  const port = await bind(monitor, address)
+  const port = await bind(monitor, address, ports)
   await server.disableNagle(host)
   await monitor.call('block-export-add', nbdExport('overlay'))
   return { port, key }
@@ -96,9 +97,9 @@ export async function endLook(host: Commands, file: BlockFile): Promise<void> {
     await (server.hasKey ? dropBlockSnapshot(host, file, server) : stopServer(host, file))
 }
 
-async function bind(monitor: Monitor, host: string): Promise<number> {
+async function bind(monitor: Monitor, host: string, ports: readonly number[]): Promise<number> {
   const { first, last } = MIRROR_PORTS
-  for (let port: number = first; port <= last; port++)
+  for (const port of ports)
     try {
       const addr = { type: 'inet', data: { host, port: String(port) } }
       await monitor.call('nbd-server-start', {
@@ -111,7 +112,7 @@ async function bind(monitor: Monitor, host: string): Promise<number> {
       if (!messageOf(error).includes('in use')) throw error
     }
   throw refusal(
-    `all ports for mirrors (${first} to ${last}) are in use on this node: add a node`,
+    `all ports for mirrors (${first} to ${last}) are in use on this node: add a node, or move the services that publish them`,
     'resource-exhausted',
   )
 }

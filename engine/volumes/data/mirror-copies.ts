@@ -8,7 +8,7 @@ import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
 import { raceTimeout } from '../../../lib/io/timeout.ts'
 import { ignoreMissing } from '../../../lib/system-error.ts'
 import type { MirrorOrder, VolumeOrder } from '../../../proto/gen/volumes.ts'
-import { SILENCE_MS } from '../../../rules/data/mirror.ts'
+import { listMirrorRange, SILENCE_MS } from '../../../rules/data/mirror.ts'
 import { NEWEST_SNAPSHOT } from '../../../rules/volume-settings.ts'
 import type { JobOptions, JobResult, LinkReporter } from '../../runtime/volume-data.ts'
 import type { VolumeExchange } from '../../runtime/volume-sharing.ts'
@@ -73,9 +73,9 @@ export class MirrorCopies {
       const offer = await download.readOffer()
       const { base, file } = await this.#provideFile(order, offer.capacityBytes)
       try {
-        download.say({
-          access: await listen(host, file, order.source?.addr.startsWith('[') ? '::' : '0.0.0.0'),
-        })
+        const address = order.source?.addr.startsWith('[') ? '::' : '0.0.0.0'
+        const ports = order.mirrorPorts?.numbers ?? listMirrorRange()
+        download.say({ access: await listen(host, file, address, ports) })
         await download.next()
         await spendKey(file)
         await this.#giveUp(base, folder)

@@ -43,6 +43,7 @@ const EFFECTS = newPathTable<Effect>({
 })
 /** An item without `=` takes its value from the environment of the client. */
 const PAIRS = newPathTable({ 'services.*.environment.*': true, 'services.*.build.args.*': true })
+const IMAGES = newPathTable({ 'services.*.image': true })
 const MARK = '\0'
 
 /** Stands for the removed variables whose names are not stored. */
@@ -57,6 +58,9 @@ export class ForeignVariables {
   readonly #removed = new Map<string, string>()
   /** Later steps keep the place of a value, also when they split or move it. */
   readonly #places = new WeakMap<SourceLocation, Source>()
+
+  /** The places of the images whose first part has a foreign variable. That part names the registry. */
+  readonly #registries = new WeakSet<SourceLocation>()
 
   get isEmpty(): boolean {
     return this.#names.size + this.#removed.size === 0
@@ -92,14 +96,25 @@ export class ForeignVariables {
     if (source !== undefined) throw refusal(explain(source))
   }
 
-  /** Takes a value in which these variables were replaced. Throws if its key acts on the client. */
-  trace(node: ValueNode, path: Path, used: ReadonlyMap<string, string | undefined>): ValueNode {
+  /**
+   * Takes a value in which these variables were replaced. Throws if its key acts on the client.
+   * `again` replaces them once more, with other values.
+   */
+  trace(
+    node: ValueNode,
+    path: Path,
+    used: ReadonlyMap<string, string | undefined>,
+    again: (see: See) => string,
+  ): ValueNode {
     const source = [...used].map(([name, value]) => this.#findUsed(name, value)).find(Boolean)
     if (source === undefined) return node
     const isName = PAIRS.find(path) && path.at(-1)?.startsWith('[') && !node.text.includes('=')
     if (isName || findEffect(path) === 'refused') throw refuseNode(node, path, explain(source))
     const place = { ...node.place }
     this.#places.set(place, source)
+    const mark: See = (name, value) => (this.#findUsed(name, value) ? MARK : value)
+    if (IMAGES.find(path) && again(mark).split('/', 1)[0]?.includes(MARK))
+      this.#registries.add(place)
     return { ...node, place }
   }
 
@@ -126,6 +141,17 @@ export class ForeignVariables {
       const args = findNode(build, 'args')
       const names = args?.kind === 'list' ? args.items.map(nameOfPair) : entriesOf(args).keys()
       const source = this.#findBelow(build) ?? this.#findBelow(image) ?? this.#find(names)
+      if (source !== undefined) found.set(key, describe(source))
+    }
+    return found
+  }
+
+  /** For each service, describes a foreign variable that can choose the registry of its image. */
+  listInRegistries(project: Node): ReadonlyMap<string, string> {
+    const found = new Map<string, string>()
+    for (const [key, service] of this.isEmpty ? [] : entriesOf(findNode(project, 'services'))) {
+      const place = findNode(service, 'image')?.place
+      const source = place && this.#registries.has(place) ? this.#places.get(place) : undefined
       if (source !== undefined) found.set(key, describe(source))
     }
     return found

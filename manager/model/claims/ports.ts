@@ -2,7 +2,7 @@
 import type { Service } from '../../../proto/gen/objects.ts'
 import type { EndpointSpec, ServiceSpec } from '../../../proto/gen/specs.ts'
 import type { PortConfig } from '../../../proto/gen/types.ts'
-import { MIRROR_PORTS } from '../../../rules/data/mirror.ts'
+import { listMirrorRange } from '../../../rules/data/mirror.ts'
 import { CONTROL_PORT, DATA_PATH_PORT, RAFT_PORT } from '../../../rules/swarm-ports.ts'
 import { portKey } from '../../store/claim-keys.ts'
 import { newDerived } from '../../store/derived.ts'
@@ -48,6 +48,22 @@ export function newPortClaims(view: View): (port: PortConfig) => readonly PortCl
       ),
     ]
   }
+}
+
+/** Returns the ports on which a mirror may listen. A service can have kept one of their range. */
+export function listMirrorPorts(view: View): readonly number[] {
+  return [...getSwarmPorts(view)].flatMap(([key, part]) =>
+    part === 'mirrors' && listPublishers(view, key).length === 0 ? Number.parseInt(key, 10) : [],
+  )
+}
+
+/** Returns the services that have kept a port of the mirrors. */
+export function listMirrorRivals(view: View): ReadonlySet<Service> {
+  return new Set(listMirrorRange().flatMap((port) => listPublishers(view, `${port}/tcp`)))
+}
+
+function listPublishers(view: View, key: string): readonly Service[] {
+  return [...view.services.by('claim', key)]
 }
 
 export function findSwarmPart(view: View, port: PortConfig): SwarmPart | undefined {
@@ -111,8 +127,7 @@ function newLookup<T>(
 /** The keys come from `portKey`. */
 function listSwarmPorts(view: View): ReadonlyMap<string, SwarmPart> {
   const claims = new Map<string, SwarmPart>()
-  for (let port: number = MIRROR_PORTS.first; port <= MIRROR_PORTS.last; port++)
-    claims.set(`${port}/tcp`, 'mirrors')
+  for (const port of listMirrorRange()) claims.set(`${port}/tcp`, 'mirrors')
   const managerPorts = [CONTROL_PORT, RAFT_PORT]
   for (const { member, description } of view.nodes.list()) {
     if (description?.imagePort) claims.set(`${description.imagePort}/tcp`, 'agents')

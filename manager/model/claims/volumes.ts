@@ -21,7 +21,7 @@ export function listVolumeNames(spec: ServiceSpec | undefined): ReadonlyMap<stri
   return new Map(mounts.map((each) => [each.name, !!findDeclaration({ spec }, each)?.external]))
 }
 
-/** Returns a function that lists the claims on the name of a volume. */
+/** Returns a function that lists the claims on the name of a volume, or on a template for names. */
 export function newVolumeClaims(view: View): (name: string) => readonly VolumeClaim[] {
   const names = new Map<Service['spec'], ReadonlyMap<string, boolean>>()
   const list = (key: string) => [
@@ -33,6 +33,10 @@ export function newVolumeClaims(view: View): (name: string) => readonly VolumeCl
   let templated: ReturnType<typeof list> | undefined
   return (name) => {
     templated ??= list(TEMPLATED_KEY)
+    if (volumeKey(name) === TEMPLATED_KEY)
+      return templated
+        .filter(({ spec }) => spec?.task?.container?.mounts.some(({ source }) => source === name))
+        .map(({ kind, owner }) => ({ kind, owner, isExternal: false }))
     const mounted = [...list(volumeKey(name)), ...templated].flatMap(({ kind, spec, owner }) => {
       const own = names.get(spec) ?? listVolumeNames(spec)
       names.set(spec, own)

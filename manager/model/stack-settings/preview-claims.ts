@@ -1,35 +1,41 @@
 /**
- * Decides what a preview must not take from its Compose file (docs/previews.md). A claim is a text
- * for something that only one stack should have, such as `volume shop-data`, `port 80/tcp` or
- * `path /srv/data`. `preview-isolation.ts` changes the specs.
+ * Decides what a preview must not take from its Compose file (docs/previews.md), by asking the table
+ * of claims. A claim is a text such as `volume shop-data`, `port 80/tcp` or `path /srv/data`.
+ * `preview-isolation.ts` changes the specs.
  */
+import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import type { Mount, ServiceSpec } from '../../../proto/gen/specs.ts'
-import type { PortConfig } from '../../../proto/gen/types.ts'
+import { emptyPortConfig, type PortConfig } from '../../../proto/gen/types.ts'
 import { getRouteKey } from '../../../rules/routes/route.ts'
+import { portKey } from '../../store/claim-keys.ts'
 import type { View } from '../../store/view.ts'
+import type { Owner } from '../claims/owner.ts'
+import { CLAIMS } from '../claims/table.ts'
+import { findPlaceKey, listRuleKeys, listUseKeys } from '../claims/uses.ts'
 import { hasSafeguards } from '../production.ts'
 import { listRoutes } from '../routes/routes.ts'
-import { findStackName } from '../stacks.ts'
-import { isSystemPath } from '../survival/system-paths.ts'
+import { listStackServices } from '../stacks.ts'
 
-/** The engines keep the files of volumes here, below folders that hold no other data of services. */
-const VOLUME_FOLDER = /^\/var\/lib\/(?:docker|tsswarm)\/volumes\/./
+type Entry = { readonly owner: Owner; readonly kind?: string }
+
+/** The kinds of entries that a service has now. The others wait for a deployment or a rollback. */
+const IN_USE = [undefined, 'published', 'route', 'mounted']
+
+const PROTOCOLS = ['udp', 'sctp'] as const
 
 export class PreviewClaims {
   readonly stack: string
   readonly #isStrict: boolean
-  readonly #own = new Set<string>()
-  readonly #others = new Set<string>()
-  readonly #otherPaths: readonly string[]
+  /** What the preview's services have now. */
+  readonly #own: ReadonlySet<string>
+  readonly #listEntries: (claim: string) => readonly Entry[]
 
   constructor(view: View, stack: string) {
     this.stack = stack
     this.#isStrict = hasSafeguards(view)
-    for (const service of view.services.list()) {
-      const claims = findStackName(service) === stack ? this.#own : this.#others
-      for (const claim of service.spec ? listClaims(view, service.spec) : []) claims.add(claim)
-    }
-    this.#otherPaths = [...this.#others].filter((claim) => claim.startsWith('path '))
+    const specs = listStackServices(view, stack).flatMap(({ spec }) => spec ?? [])
+    this.#own = new Set(specs.flatMap((spec) => listClaims(view, spec)))
+    this.#listEntries = newLookup(view)
   }
 
   /** Returns whether the preview gets an object of its own in place of the one with this name. */
@@ -45,7 +51,7 @@ export class PreviewClaims {
   /** Returns whether the mount reaches data of others, to which the preview does not write yet. */
   isForeign(mount: Mount): boolean {
     const { type, source } = mount
-    const place = findPlaceClaim(mount)
+    const place = findPlaceKey(mount)
     if (place !== undefined && !this.#own.has(place) && this.#isTaken(place)) return true
     const isNew = type === 'volume' && source !== '' && !this.#own.has(`written ${source}`)
     return isNew && this.#isTaken(`volume ${source}`)
@@ -59,60 +65,55 @@ export class PreviewClaims {
   }
 
   #isTaken(claim: string): boolean {
-    if (!claim.startsWith('path ')) return this.#others.has(claim)
-    const contains = (outer: string, inner: string): boolean => `${inner}/`.startsWith(`${outer}/`)
-    return this.#otherPaths.some((other) => contains(other, claim) || contains(claim, other))
+    return this.#listEntries(claim).some(
+      ({ kind, owner }) =>
+        (this.#isStrict || IN_USE.includes(kind)) &&
+        owner.some((labels) => labels.get(STACK_LABEL) !== this.stack),
+    )
   }
 }
 
-/** Returns the place outside of a volume's own files that the mount reaches, if it has one. */
-export function findPlaceClaim({ type, source, volumeOptions }: Mount): string | undefined {
-  if (type === 'bind') {
-    const path = toPath(source)
-    return isSystemPath(path) && !VOLUME_FOLDER.test(path) ? undefined : `path ${path}`
-  }
-  if (volumeOptions.size === 0 || volumeOptions.get('type') === 'tmpfs') return undefined
-  const device = volumeOptions.get('device')
-  if (device !== undefined) return `path ${toPath(device)}`
-  return `options ${[...volumeOptions].map(([key, value]) => `${key}=${value}`).sort()}`
-}
-
-export function toPortClaim({ publishedPort, protocol }: PortConfig): string {
-  return `port ${publishedPort}/${protocol}`
-}
-
-export function isTraefikLabel(key: string): boolean {
-  return /^traefik\./i.test(key)
+export function toPortClaim(port: PortConfig): string {
+  return `port ${portKey(port)}`
 }
 
 /** Lists the hosts in the routes of the file, and in the rules for a Traefik that runs as a service. */
 export function listHostClaims(view: View, spec: ServiceSpec): readonly string[] {
-  const labels = [...(spec.annotations?.labels ?? []), ...(spec.task?.container?.labels ?? [])]
-  const rules = labels.filter(([key]) => isTraefikLabel(key) && key.endsWith('.rule'))
   return [
     ...listRoutes(view, spec).map((route) => `route ${getRouteKey(route)}`),
-    ...rules.map(([, rule]) => `rule ${rule}`),
+    ...listRuleKeys(spec),
   ]
 }
 
 function listClaims(view: View, spec: ServiceSpec): readonly string[] {
-  const { mounts = [], secrets = [], configs = [] } = spec.task?.container ?? {}
-  const networks = (spec.task?.networks ?? []).flatMap(
-    ({ target }) => view.networks.get(target)?.spec ?? [],
-  )
+  const mounts = spec.task?.container?.mounts ?? []
   return [
     ...mounts.flatMap(({ type, source }) => (type === 'volume' ? `volume ${source}` : [])),
     ...mounts.flatMap(({ source, readOnly }) => (readOnly ? [] : `written ${source}`)),
-    ...mounts.flatMap((mount) => (mount.readOnly ? [] : (findPlaceClaim(mount) ?? []))),
-    ...secrets.map(({ name }) => `secret ${name}`),
-    ...configs.map(({ name }) => `config ${name}`),
-    ...networks.map(({ annotations }) => `network ${annotations?.name}`),
-    ...networks.flatMap(({ ipam }) => ipam.map(({ subnet }) => `subnet ${subnet}`)),
     ...(spec.endpoint?.ports ?? []).map(toPortClaim),
     ...listHostClaims(view, spec),
+    ...listUseKeys(view, spec),
   ]
 }
 
-function toPath(text: string): string {
-  return `${text}/`.replace(/\/(?:\.?\/)+/g, '/').replace(/(.)\/$/, '$1')
+/** Returns a function that finds a claim in its part of the table. */
+function newLookup(view: View): (claim: string) => readonly Entry[] {
+  const [listPorts, listVolumes] = [CLAIMS.ports(view), CLAIMS.volumes(view)]
+  return (claim) => {
+    const [kind] = claim.split(' ', 1)
+    const subject = claim.slice(claim.indexOf(' ') + 1)
+    if (kind === 'volume') return listVolumes(subject)
+    if (kind === 'port') {
+      const protocol = PROTOCOLS.find((each) => subject.endsWith(each)) ?? 'tcp'
+      return listPorts({
+        ...emptyPortConfig,
+        publishedPort: Number.parseInt(subject, 10),
+        protocol,
+      })
+    }
+    if (kind !== 'route') return CLAIMS.uses(view)(claim)
+    return CLAIMS.hosts(view)(/^.[^/*$]*/.exec(subject)?.[0] ?? '').filter(
+      (each) => !('route' in each) || getRouteKey(each.route) === subject,
+    )
+  }
 }

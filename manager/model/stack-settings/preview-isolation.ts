@@ -20,17 +20,12 @@ import { getRouteKey } from '../../../rules/routes/route.ts'
 import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
 import { nameKey } from '../../store/schema.ts'
 import type { View } from '../../store/view.ts'
+import { findPlaceKey, isTraefikLabel } from '../claims/uses.ts'
 import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../cluster-version.ts'
 import { listRoutes } from '../routes/routes.ts'
 import { listStackServices } from '../stacks.ts'
 import { mounterOf } from '../volumes/homes.ts'
-import {
-  findPlaceClaim,
-  isTraefikLabel,
-  listHostClaims,
-  PreviewClaims,
-  toPortClaim,
-} from './preview-claims.ts'
+import { listHostClaims, PreviewClaims, toPortClaim } from './preview-claims.ts'
 import { findPreview } from './previews.ts'
 import { choosePort } from './route-labels.ts'
 
@@ -146,7 +141,7 @@ class Isolation {
     if (type === 'bind') return this.#toBind(mount)
     const isExternal = spec.volumes.some((each) => each.source === source && each.external)
     if (type !== 'volume' || source === '' || isExternal) return mount
-    const place = findPlaceClaim(mount)
+    const place = findPlaceKey(mount)
     if (place !== undefined && this.#written.has(source) && this.#mustLeave(place)) {
       // A node may know the old name, and would apply its options again.
       const own = this.#newName('volume', `${stripStack(source, this.#stack)}-local`)
@@ -167,7 +162,7 @@ class Isolation {
 
   #toBind(mount: Mount): Mount {
     const { source, target, readOnly } = mount
-    const place = findPlaceClaim(mount)
+    const place = findPlaceKey(mount)
     if (place === undefined) return mount
     const path = place.slice('path '.length)
     // A reader must see what another service of the preview writes there.

@@ -20,6 +20,7 @@ import {
 } from '../../../rules/volume-settings.ts'
 import { isolate } from '../../store/runner.ts'
 import type { View } from '../../store/view.ts'
+import { CLAIMS } from '../claims/table.ts'
 import { findRegistryAuth, toImageUse } from '../logins/logins.ts'
 import { getPeerAddr } from '../node.ts'
 import { findRetention, getNewBackupOwner } from './backup-series.ts'
@@ -207,6 +208,7 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
         images: isFinal(volume, job) && !usesLink ? [] : listImages(view, volume),
         needsImages: job.isOfOperation,
         restoreEpoch: volume.lostEpochsUntil,
+        mirrorPorts: job.id === linkId ? { numbers: CLAIMS.mirrorPorts(view) } : undefined,
       }
     case 'promote':
       return job.isOfOperation || unmade === undefined
