@@ -20,3 +20,16 @@ test.each([
 
   expect(read).toEqual(paths)
 })
+
+test('the frames of a stack trace do not push the error out of the last lines', async () => {
+  const task = { ID: 'a', Status: { State: 'failed' }, Spec: { ContainerSpec: { TTY: true } } }
+  const frames = Array.from({ length: 30 }, (_, at) => `    at load (app.js:${at})`)
+  const log = ['Error: cannot find module left-pad', ...frames, '', 'Node.js v24']
+  async function* stream(_path: string, { query = {} }: { query?: object } = {}) {
+    yield Buffer.from(`${log.slice(-Number(Object(query).tail)).join('\n')}\n`)
+  }
+
+  const lines = await readLastLines({ get: () => Promise.resolve([task]), stream }, 'web')
+
+  expect(lines).toEqual([log[0], frames[0], 'Node.js v24'])
+})

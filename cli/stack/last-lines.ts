@@ -6,6 +6,10 @@ import { readFrames, readLines } from '../frames.ts'
 import { escapeLine } from '../text/control-characters.ts'
 
 const LINES_MAX = 10
+/** A stack trace can be this long, and the error stands above it. */
+const READ_LINES_MAX = 200
+/** The frames of JavaScript, Java and .NET. */
+const FRAME = /^\s+at \S/
 const LINE_LENGTH_MAX = 500
 /** The timeout for reading the task's log. It is short, because the task's node may be down. */
 const TIMEOUT_MS = 5_000
@@ -44,16 +48,19 @@ async function readLog(
 ): Promise<readonly string[]> {
   const lines: string[] = []
   try {
-    const query = { stdout: '1', stderr: '1', tail: String(LINES_MAX) }
+    const query = { stdout: '1', stderr: '1', tail: String(READ_LINES_MAX) }
     const signal = AbortSignal.timeout(TIMEOUT_MS)
     const chunks = client.stream(`/tasks/${id}/logs`, { query, signal })
     const read = flagAt(task, 'Spec', 'ContainerSpec', 'TTY') ? readLines : readFrames
     for await (const { data } of read(chunks))
-      lines.push(escapeLine(data.toString().trimEnd().slice(0, LINE_LENGTH_MAX)))
+      lines.push(data.toString().trimEnd().slice(0, LINE_LENGTH_MAX))
   } catch (error) {
     ignoreRefusal(error)
   }
   return lines
+    .filter((line, at) => line !== '' && !(FRAME.test(line) && FRAME.test(lines[at - 1] ?? '')))
+    .slice(-LINES_MAX)
+    .map(escapeLine)
 }
 
 function ignoreRefusal(error: unknown): undefined {

@@ -136,7 +136,7 @@ function findNodeObstacle(
   if ((node.description?.version ?? 0) < SAFE_DEPLOYMENTS_SINCE)
     return `${name} is too old for imports: upgrade it`
   if (getRoomOf(node) < bytes)
-    return `the files need ${formatBytes(bytes)}, and ${name} has room for ${formatBytes(getRoomOf(node))}`
+    return `the files need ${formatBytes(bytes)}, and ${name} has room for ${formatBytes(getRoomOf(node))}, because volumes leave 5 % of its disk, or at least 1 GiB, free: free some space there`
   return (
     findUnfitness(view, [volume], node) ?? findMissingTool(node, listStorageTools(volume.settings))
   )
