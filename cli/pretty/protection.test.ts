@@ -229,6 +229,11 @@ const CASES: readonly (readonly [string, Shop, string, ...string[]])[] = [
   ],
   ['a plain volume', { volume: PLAIN }, BARE, `!${MIRROR}`, `!${BACK_UP}`],
   ['a mirror and backups', { volume: SAFE }, `${MIRRORED} | 6 days back | `],
+  [
+    'a mirror and no restarts',
+    { volume: SAFE, spec: { task: { restart: { condition: 'none' } } } },
+    MIRRORED,
+  ],
   ['Redis', { volume: REDIS }, "yes, mirror takes over | Redis's unsaved writes"],
   [
     'Redis that syncs each write',

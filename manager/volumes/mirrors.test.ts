@@ -270,3 +270,15 @@ test('a mirror gets the ports that no service has kept, and doctor names that se
   ])
   expect(findTitles()).toContain(title)
 })
+
+test('a failover also replaces a task whose restart policy is none', () => {
+  const swarm = newSwarm()
+  swarm.update('db', { settings, task: { restart: { condition: 'none' } } })
+  swarm.pass(MINUTE_MS)
+  expect(swarm.where('db')).toEqual(['n1'])
+
+  swarm.turn('n1', 'down')
+  swarm.pass(MINUTE_MS)
+
+  expect(swarm.where('db')).toEqual(['n2'])
+})

@@ -227,6 +227,25 @@ test.each([
   },
 )
 
+test.each([
+  [false, '172.28.0.2', '10.0.1.4'],
+  [false, '172.28.0.3', '10.0.1.2'],
+  [true, '172.28.0.2', '10.0.1.2'],
+])(
+  'a health check can call its own service (a task serves: %s, asker %s)',
+  (isServed, from, expected) => {
+    const tasks = [
+      task('a', 'web', '10.0.1.3', isServed),
+      { ...task('b', 'web', '10.0.1.4', false), starting: true },
+    ]
+    const services = [{ id: 'web', name: 'web', virtualIps: ['10.0.1.2'] }]
+    const askers = [named('b', '172.28.0.2', ['front-id']), named('c', '172.28.0.3', ['front-id'])]
+    const known = newNames(planNames([table('front', '10.0.1.0/24', { services, tasks })], askers))
+
+    expect(askText('A', 'web', from, known)).toBe(expected)
+  },
+)
+
 test('members of a cluster find each other before they are healthy, but other tasks do not', () => {
   const known = newNames(
     planNames(

@@ -128,8 +128,19 @@ function answerHost(
     .map(([target = '']) => findOwnFirst(networks, asker, target, 'addresses'))
     .filter((each) => each !== undefined)
   if (found === undefined) return undefined
-  const addresses = found.network.addresses.get(found.name) ?? []
+  const addresses = findStarting(found, asker) ?? found.network.addresses.get(found.name) ?? []
   return { kind: 'records', records: addresses.filter((record) => record.type === type) }
+}
+
+/** A health check that calls its own service could never pass if only healthy tasks answered. */
+function findStarting(
+  { network, name }: Found,
+  { serviceId }: DnsClient,
+): readonly AddressRecord[] | undefined {
+  const isOwn = network.services.get(name)?.every(({ id }) => id === serviceId)
+  const tasks =
+    isOwn && !network.serving.has(serviceId) ? network.started.get(serviceId) : undefined
+  return tasks?.flatMap(({ addresses }) => addresses.map(newRecord))
 }
 
 function answerHostname(

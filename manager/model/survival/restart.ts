@@ -10,7 +10,7 @@ import { nameOfNode } from '../node.ts'
 import { hostPortsOf } from '../reservations.ts'
 import { getReservations } from '../resources.ts'
 import { getState } from '../task.ts'
-import { isNodeUp } from '../volumes/homes.ts'
+import { isNodeUp, listTaskVolumes } from '../volumes/homes.ts'
 import {
   ADD_HOST,
   BEING_SET_UP,
@@ -50,7 +50,7 @@ export function judgeRestart(survey: Survey, subject: Subject): readonly Finding
   const task = { ...first, spec: service.spec?.task, endpoint: service.spec?.endpoint }
   return [
     ...quorum,
-    ...judgePolicy(service),
+    ...judgePolicy(survey, service, first),
     ...(isGlobal(service) ? [describePlacement(survey, service, task)] : []),
     ...(isGlobal(service) ? [] : judgePlace(survey, service, task)),
     ...judgeImage(survey, service, task.nodeId),
@@ -110,8 +110,11 @@ function describeQuorum(survey: Survey): Finding {
   }
 }
 
-function judgePolicy(service: Service): readonly Finding[] {
+function judgePolicy({ view }: Survey, service: Service, task: Task): readonly Finding[] {
   if (service.spec?.task?.restart?.condition !== 'none') return []
+  // A task follows its volume to the mirror, whatever the policy says.
+  const isMirrored = listTaskVolumes(view, task).some(({ mirror }) => mirror !== undefined)
+  if (isMirrored && service.spec.task.disconnect === undefined) return []
   const weakness = {
     Kind: 'restart',
     Message: `the restart policy of ${nameOf(service)} replaces no task`,
