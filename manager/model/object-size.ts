@@ -27,8 +27,8 @@ const ADDRESS_BYTES = 128
 const USUAL_SPEC_BYTES = 4_096
 /** The leader may encode and decode all of this in one step, which takes about half a second. */
 const EXCESS_BYTES_MAX = 8 * MIB
-/** The limit for an administrator without the safeguards. Above it, the leader stalls for seconds. */
-const LENIENT_BYTES_MAX = 64 * MIB
+/** The limit for an administrator without the safeguards. A manager needs nearly 2 GiB for this much. */
+const LENIENT_BYTES_MAX = 1_024 * MIB
 
 /**
  * The maximum size of an object in bytes. The rest of a log entry is room for the control loops.

@@ -23,7 +23,7 @@ test('an administrator without the safeguards has a higher limit', async () => {
   const spec = sized(390_000, { Replicated: { Replicas: 100_000 } })
 
   expect((await new TokenWorld().admin('POST /services/create', spec)).text).toContain(
-    'at most 173',
+    'at most 2781',
   )
 })
 

@@ -51,7 +51,7 @@ export const stackFileRoutes: readonly Route[] = [
       () => import('../../../lib/stack/export-project.ts'),
     )
     const view = await readView(api, ask)
-    const file = exportProject(name, describeStack(view, name))
+    const file = await api.backend.runPlan(() => exportProject(name, describeStack(view, name)))
     const notices = await withFile(api, name, { File: file }, async (request) =>
       listOmissions((await compareDeployment(api, request)).Changes),
     ).catch((error: unknown) => {

@@ -12,6 +12,9 @@ import { serve } from '../../serve.ts'
 import { type KnownVolume, volumeStatusToJson } from '../../shape/volumes/volume-status.ts'
 import { listKnownVolumes } from '../../swarm/known-volumes.ts'
 
+/** Other callers are served after each such part of a list. */
+const STEP_VOLUMES = 500
+
 export const volumeStatusRoutes: readonly Route[] = [
   serve('GET /volumes', async (api, ask) => {
     const filters = getFilters(ask.query, ['operation'])
@@ -21,7 +24,13 @@ export const volumeStatusRoutes: readonly Route[] = [
         [volume.operation, ...volume.outcomes].some((each) => each?.id === id),
       )
     const volumes = listKnownVolumes(view, ask.caller).filter(isListed)
-    return volumes.map((each) => volumeStatusToJson(view, each, api.wallMs()))
+    const parts = []
+    for (let at = 0; at < volumes.length; at += STEP_VOLUMES) {
+      const part = volumes.slice(at, at + STEP_VOLUMES)
+      const describe = (each: KnownVolume) => volumeStatusToJson(view, each, api.wallMs())
+      parts.push(await api.backend.runPlan(() => part.map(describe)))
+    }
+    return parts.flat()
   }),
   serve('GET /volumes/:name', async (api, ask, { name }) => {
     const view = await readWithNodes(api, ask)
