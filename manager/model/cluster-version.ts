@@ -35,3 +35,5 @@ export const CHANGING_NETWORKS_SINCE = 5
 export const FAILING_ROUTES_SINCE = 5
 /** The first version in which the managers judge deployments, and volumes are filled from folders. */
 export const SAFE_DEPLOYMENTS_SINCE = 6
+/** From this version on, a mirror stays complete through a switch of sides and through growth. */
+export const STEADY_LINKS_SINCE = 6

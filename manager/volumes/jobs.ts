@@ -306,6 +306,7 @@ function takeOperationReport(
       isStepDone: !isRound || rounds >= ROUNDS_MAX || now - job.startedMs <= SHORT_ROUND_MS,
       snapshot: copied || report.snapshot || operation.snapshot,
       bytes: operation.bytes + report.bytes,
+      nextLinkId: report.hasSwapped ? job.id : '',
       // A standby may be older than the volume's last conversion.
       wantsBlockFile: job.kind === 'promote' ? report.hasBlockFile : operation.wantsBlockFile,
       facts: knowsBackupMarks(view, job.nodeId) ? report.facts : undefined,

@@ -15,7 +15,7 @@ import {
   withLink,
   withoutLink,
 } from '../model/volumes/mirror-link.ts'
-import { getAskedBytes } from '../model/volumes/size.ts'
+import { isGrowing } from '../model/volumes/size.ts'
 import type { View } from '../store/view.ts'
 import { getSettledMs, newJob } from './jobs.ts'
 import { findReplacementMirror } from './mirrors.ts'
@@ -112,10 +112,4 @@ function mayCatchUp(view: View, volume: SwarmVolume): boolean {
     isNodeUp(view, mirrorId) &&
     !isShuttingDown(view, mirrorId)
   )
-}
-
-/** A home grows its file while it writes alone. */
-function isGrowing(volume: SwarmVolume): boolean {
-  const { usage, jobs } = volume
-  return usage?.askedBytes !== getAskedBytes(volume) && jobs.some(({ kind }) => kind === 'measure')
 }

@@ -1,6 +1,7 @@
 /** Tests the choice of mirrors, their links, and the switches of sides. */
 
 import { expect, test } from 'vitest'
+import { defined } from '../../lib/assert.ts'
 import { MINUTE_MS } from '../../lib/clock.ts'
 import { emptyEndpointSpec } from '../../proto/gen/specs.ts'
 import { emptyPortConfig } from '../../proto/gen/types.ts'
@@ -281,4 +282,39 @@ test('a failover also replaces a task whose restart policy is none', () => {
   swarm.pass(MINUTE_MS)
 
   expect(swarm.where('db')).toEqual(['n2'])
+})
+
+test('a switch in which the nodes have swapped their roles ends with a complete mirror', () => {
+  const swarm = newSwarm()
+  swarm.held.add('copy').add('tidy')
+  swarm.move('n2')
+  const order = defined(swarm.orders('n2').orders[0], 'the last job of the switch')
+
+  swarm.finish('n2', order, { hasSwapped: true })
+  swarm.pass(0)
+  const sides = describeSides(swarm)
+  swarm.release()
+  const { copies } = swarm.volume()
+  swarm.turn('n2', 'down')
+
+  expect([order.swapsSides, sides, copies]).toEqual([true, 'n2 n1 complete', []])
+  expect(swarm.where('db')).toEqual(['n1'])
+})
+
+test('a mirror may read its home while that grows, and only then', () => {
+  const swarm = newSwarm()
+  const describeOrders = (): readonly unknown[] => [
+    swarm.orders('n1').homes[0]?.readers.map(({ nodeId }) => nodeId),
+    swarm.orders('n2').mirrors[0]?.growth?.source?.nodeId,
+  ]
+  swarm.held.add('measure')
+
+  swarm.set({ ...settings, sizeBytes: 2 ** 35 })
+  const during = describeOrders()
+  swarm.release()
+
+  expect([during, describeOrders()]).toEqual([
+    [['n2'], 'n1'],
+    [[], undefined],
+  ])
 })

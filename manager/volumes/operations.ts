@@ -38,6 +38,7 @@ import {
   hasCompleteMirror,
   switchesSides,
   withoutLink,
+  withSwappedLink,
 } from '../model/volumes/mirror-link.ts'
 import { getStandby } from '../model/volumes/promotion.ts'
 import { countDisruptionsLeft, isServing } from '../orchestrator/disruption.ts'
@@ -264,11 +265,14 @@ function changeHome(round: Round, volume: SwarmVolume, operation: VolumeOperatio
     const form = { hasSnapshots: false, hasBlockFile: true, baseSnapshot: '' }
     const { standbys } = volume
     const isDisplaced = ['lost-home', 'drain', 'shutdown'].includes(operation.cause)
-    return withNextHome(
+    const next = withNextHome(
       volume,
       { ...form, nodeId, epoch, claim, standbys, usesMirror, isDisplaced, former: 'moved' },
       round,
     )
+    return operation.nextLinkId
+      ? withSwappedLink(round, next, volume.epoch, operation.nextLinkId)
+      : next
   }
   const hasBlockFile = kind !== 'adopt' && operation.wantsBlockFile
   const hasSnapshots =

@@ -36,6 +36,12 @@ export const SITE_FAULTS: Readonly<Record<string, Fault>> = {
     await site.restorePower(mirror)
     return () => site.restorePower(home)
   },
+  'power cut after a switch': async (site, { mirror }) => {
+    await site.database.tsswarm('volume', 'move', 'shop_data', mirror.name)
+    await site.database.untilWritten()
+    site.cutPower(mirror)
+    return () => site.restorePower(mirror)
+  },
   'home cut off': partition('home mirror', 'mirror home', 'home third', 'third home'),
   'home and mirror apart': partition('home mirror', 'mirror home'),
   'home and third apart': partition('home third', 'third home'),

@@ -27,7 +27,7 @@ async function openServer() {
     rmSync(folder, { recursive: true })
   })
   writeFileSync(file.path, new Uint8Array(MIB))
-  const { port, key } = await listen(host, file, HOST, listMirrorRange())
+  const { port, key } = await listen(host, file, { host: HOST, ports: listMirrorRange() })
   const connectWithKey = async (): Promise<StorageDaemon> => {
     const client = new StorageDaemon(join(folder, `client${clients.length}`))
     clients.push(client)
@@ -63,5 +63,5 @@ test('a spent key opens no second connection, and the first one goes on', async 
   const copy = { driver: 'null-co', 'node-name': 'copy', size: MIB }
   await monitor.call('blockdev-add', copy)
   const reading = { device: TOP, target: 'copy', sync: 'full', 'auto-dismiss': false }
-  await monitor.runJob('blockdev-backup', reading, new AbortController().signal)
+  await monitor.runJob('blockdev-backup', reading)
 })

@@ -1,8 +1,6 @@
 /** Runs PostgreSQL and SQLite with mirrors on three hosts. The tests build on each other. */
 
-import { existsSync, readdirSync } from 'node:fs'
-import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { tsswarm } from '../../deploy/quickstart/cluster.ts'
 import { findProcesses, kill } from '../../deploy/quickstart/processes.ts'
 import { readKernelFile } from '../../engine/volumes/blocks/storage-daemon.ts'
@@ -62,17 +60,8 @@ test('no task starts on a mirror that lacks writes, and the commands name the ch
   site.cutPower(mirror)
   await database.query('create table missed as select generate_series(1, 500000)')
   await expect.poll(() => ask('doctor'), slow).toContain('has only one complete copy')
-  await site.restorePower(mirror)
-  await vi.waitUntil(
-    () => {
-      const folder = join(mirror.stateDirectory, 'volumes', 'copies')
-      return readdirSync(folder).some(
-        (name) => name.endsWith('.mirror') && !existsSync(join(folder, name, 'copy.json')),
-      )
-    },
-    { ...slow, interval: 10 },
-  )
   site.cutPower(home)
+  await site.restorePower(mirror)
 
   await expect
     .poll(() => ask('service', 'ps', '--no-trunc', 'shop_db'), slow)
@@ -81,6 +70,14 @@ test('no task starts on a mirror that lacks writes, and the commands name the ch
   await site.restorePower(home)
   await site.untilProtected()
   expect(await database.listLost()).toEqual([])
+})
+
+test('no row is lost if the new home dies right after a switch of sides', async () => {
+  const { home } = await site.untilProtected()
+
+  await site.suffer(defined(SITE_FAULTS['power cut after a switch'], 'the fault exists'))
+
+  expect(await site.database.home()).toBe(home)
 })
 
 test('a move to the mirror copies nothing, and the volume grows', async () => {

@@ -7,12 +7,26 @@ import { expect, test, vi } from 'vitest'
 import { knock } from '../../engine/volumes/blocks/knock.ts'
 import { MIB } from '../../lib/amount.ts'
 import { emptyBackupFacts } from '../../proto/gen/backups.ts'
-import { emptyBackupAccess, emptyMirrorLink, emptyVolumeClaim } from '../../proto/gen/volumes.ts'
+import {
+  emptyBackupAccess,
+  emptyMirrorLink,
+  emptyMirrorOrder,
+  emptyVolumeClaim,
+} from '../../proto/gen/volumes.ts'
+import { listMirrorRange } from '../../rules/data/mirror.ts'
 import type { CopyPlan } from './volume-nodes.ts'
-import { NAME, type NodeSetup, sh, VolumeNode } from './volume-nodes.ts'
+import { NAME, type NodeSetup, runProgram, SIZE_BYTES, sh, VolumeNode } from './volume-nodes.ts'
 
 const SLOW = { timeout: 30_000, interval: 50 }
 const USER = { taskId: 'db', names: [NAME], state: 'started' } as const
+
+const SWAP: CopyPlan = {
+  epoch: 2,
+  linkId: 'first',
+  swapsSides: true,
+  mirrorPorts: { numbers: listMirrorRange() },
+  source: { nodeId: 'a', addr: '127.0.0.1:1', epoch: 1, hasSnapshots: false },
+}
 
 /** Writes and syncs a file, without blocking the nodes in this process. */
 function write({ files }: VolumeNode, name: string, megabytes = 1): Promise<unknown> {
@@ -56,6 +70,48 @@ function killStorage({ directory }: VolumeNode, role: string): void {
 async function takeOver(mirror: VolumeNode, linkId: string): Promise<void> {
   await mirror.run({ kind: 'promote', epoch: 2, linkId })
   await mirror.open(2)
+}
+
+function breakAfter(parts: number): CopyPlan {
+  return {
+    through: (exchange) =>
+      async function* (messages, signal) {
+        let count = 0
+        for await (const part of exchange(messages, signal)) {
+          yield part
+          if (++count === parts) return
+        }
+      },
+  }
+}
+
+/** Runs `work` when the home has sent everything, before the mirror hears of that. */
+function afterLast(work: () => Promise<void>): NonNullable<CopyPlan['through']> {
+  return (exchange) =>
+    async function* (messages, signal) {
+      for await (const part of exchange(messages, signal)) {
+        if (part.isLast) await work()
+        yield part
+      }
+    }
+}
+
+/** `meanwhile` runs before the new home gets its orders. */
+async function swap(from: VolumeNode, to: VolumeNode, meanwhile?: () => void): Promise<void> {
+  expect(await to.copy(from, { ...SWAP, jobId: 'swap' })).toMatchObject({ hasSwapped: true })
+  meanwhile?.()
+  const link = { ...emptyMirrorLink, id: 'swap', isComplete: true }
+  to.home = { ...to.home, link, mirrorHost: '127.0.0.1', isOpen: true }
+  await to.open(2)
+}
+
+function readPoint(home: VolumeNode): string {
+  return sh(home.directory, 'head -c 38 blocks/*/*/root/resync-point || :')
+}
+
+function expectEqualFiles(a: VolumeNode, b: VolumeNode): void {
+  const other = `${b.directory}/${b.list('blocks/db/*/image')[0]}`
+  expect(sh(a.directory, `cmp blocks/db/*/image ${other} 2>&1 || :`)).toBe('')
 }
 
 async function listKinds(node: VolumeNode): Promise<readonly string[]> {
@@ -151,40 +207,170 @@ test('a mirror that catches up under writes ends with the same blocks, and sides
   const sums = a.sh('fstrim . 2>/dev/null || :; echo unsynced >last; sha1sum *')
 
   await b.copy(a, { epoch: 2, linkId: 'second' })
-  sh(
-    a.directory,
-    `cmp blocks/db/*/image ${b.directory}/${b.list('blocks/db/*/image')[0]}; e2fsck -fn blocks/db/*/image`,
-  )
+  expectEqualFiles(a, b)
+  sh(a.directory, 'e2fsck -fn blocks/db/*/image')
   await b.open(2)
   a.data.setHomes([])
   await a.run({ kind: 'tidy' })
 
   expect(b.sh('sha1sum *')).toBe(sums)
+  // A block that has rotted at the new home must not replace the good one.
+  sh(
+    b.directory,
+    'dd if=/dev/urandom of=$(ls blocks/*/*/image) bs=1M seek=250 count=4 conv=notrunc,fsync',
+  )
   expect(await link(b, a, 'third', { baseEpoch: 1 })).toBeLessThan(MIB)
   expect([await listKinds(a), a.list('blocks/db/*').length]).toEqual([['standby'], 1])
 })
 
-test('a mirror stays whole until its home connects, and cannot be promoted halfway', async () => {
+test('the old copy stays promotable while a mirror catches up', async () => {
   const { a, b } = await newPair()
-  const breakAfter = (parts: number): CopyPlan => ({
-    through: (exchange) =>
-      async function* (messages, signal) {
-        let count = 0
-        for await (const part of exchange(messages, signal)) {
-          yield part
-          if (++count === parts) return
-        }
-      },
-  })
+  const sums = a.sh('sha1sum *')
+  a.setHome({ link: undefined })
+  await write(a, 'old', 20)
 
-  await expect(link(a, b, 'second', breakAfter(2))).rejects.toThrow('too early')
-  expect(await listKinds(b)).toEqual(['standby'])
-  await expect(link(a, b, 'third', breakAfter(4))).rejects.toThrow('too early')
+  await expect(link(a, b, 'second', breakAfter(8))).rejects.toThrow('too early')
 
   // The orders still name the link, and the home needs no others to go on.
   await write(a, 'alone')
-  expect(await listKinds(b)).toEqual([])
-  await expect(takeOver(b, '')).rejects.toThrow('is missing')
+  expect([await listKinds(b), b.list('blocks/db/*/repairs')]).toEqual([['standby'], []])
+  await takeOver(b, '')
+  expect(b.sh('sha1sum *')).toBe(sums)
+})
+
+test('a merge that a crash has interrupted is finished before a promotion', async () => {
+  const { a, b } = await newPair()
+  a.setHome({ link: undefined })
+  await write(a, 'new', 20)
+  // The file refuses the merge, and then its repetition.
+  const through = afterLast(async () => {
+    await write(a, 'last')
+    sh(b.directory, 'chattr +i blocks/*/*/image')
+  })
+
+  await expect(link(a, b, 'second', { through })).rejects.toThrow()
+  sh(b.directory, 'chattr -i blocks/*/*/image')
+  await takeOver(b, '')
+
+  expect(b.sh('sha1sum *')).toBe(a.sh('sha1sum *'))
+})
+
+test('after a cut, only the changes travel, unless the mirror was set back', async () => {
+  const { a, b } = await newPair()
+  sh(b.directory, 'cp --sparse=always blocks/*/*/image ../earlier')
+  await write(a, 'linked', 8)
+  const first = readPoint(a)
+  await expect.poll(() => readPoint(a), SLOW).not.toBe(first)
+  const relink = async (id: string, harm: string): Promise<number> => {
+    a.setHome({ link: undefined })
+    await write(a, id)
+    sh(b.directory, harm)
+    return link(a, b, id)
+  }
+
+  // A comparison would find this block, which the file system does not use.
+  const rot =
+    'dd if=/dev/urandom of=$(ls blocks/*/*/image) bs=1M seek=250 count=4 conv=notrunc,fsync'
+  expect(await relink('second', rot)).toBeLessThan(3 * MIB)
+  expect(await relink('third', 'cp ../earlier blocks/*/*/image; sync')).toBeGreaterThan(8 * MIB)
+
+  await b.copy(a, { epoch: 2, linkId: 'third' })
+  expectEqualFiles(a, b)
+})
+
+test('a switch of sides keeps the mirror complete', async () => {
+  const { a, b } = await newPair()
+  const report = vi.fn()
+  b.data.watchLinks(report)
+
+  await swap(a, b)
+  await write(b, 'new')
+  expect(report).not.toHaveBeenCalled()
+  const sums = b.sh('sha1sum *')
+  // The former home must not mount the file that is the mirror now.
+  a.data.setHomes([])
+  await expect(a.data.open(a.home)).rejects.toThrow('has moved')
+  await a.run({ kind: 'tidy', discardEpochs: [1], keepSnapshots: ['swap'] })
+  expect([await listKinds(a), a.list('blocks/db/*').length]).toEqual([['standby'], 1])
+  killStorage(b, 'front')
+  await a.run({ kind: 'promote', epoch: 3, linkId: 'swap' })
+  a.home = { ...a.home, link: undefined }
+  await a.open(3)
+
+  expect(a.sh('sha1sum *')).toBe(sums)
+})
+
+test('a new home goes on alone if the former one dies before the first mount', async () => {
+  const { a, b } = await newPair()
+  b.data.watchLinks((_id, fault) => fault === 'broken' && b.setHome({ link: undefined }))
+
+  await swap(a, b, () => killStorage(a, 'server'))
+
+  await write(b, 'new')
+  expect(b.sh('ls')).toBe('new\nold')
+})
+
+test('the former home goes on if a switch of sides is cancelled', async () => {
+  const { a, b } = await newPair()
+  await b.copy(a, { ...SWAP, jobId: 'swap' })
+
+  a.setHome({ link: undefined })
+  await a.data.open(a.home)
+  await b.run({ kind: 'tidy', discardEpochs: [2], keepSnapshots: ['first'] })
+  await write(a, 'new')
+  await link(a, b, 'second')
+
+  expect([await listKinds(a), await listKinds(b)]).toEqual([['live'], ['standby']])
+})
+
+test.for(['front', 'back'])('the mirror is not blamed if the %s hangs', async (role) => {
+  const { a, faults } = await newPair()
+  sh(a.directory, `kill -STOP $(cat ../run/blocks/*/${role}*.pid)`)
+  const writing = write(a, 'new').catch(() => undefined)
+
+  await expect.poll(() => faults[0], SLOW).toBe('failed')
+
+  a.setHome({ isCutOff: true })
+  await writing
+})
+
+test('a file system with an error is reported, checked and mounted again', async () => {
+  const { a, faults } = await newPair()
+  a.users = [USER]
+  a.sh('echo test >/sys/fs/ext4/$(basename $(findmnt -no SOURCE -T .))/trigger_fs_error')
+
+  await expect.poll(() => [faults[0], a.users], SLOW).toEqual(['failed', []])
+  a.setHome({ link: undefined })
+  await a.data.open(a.home)
+  await write(a, 'new')
+
+  expect(sh(a.directory, 'dumpe2fs -h blocks/db/*/image')).toMatch(/state: +clean$/m)
+  expect(await a.data.listWarnings()).toEqual([expect.stringContaining('had errors')])
+})
+
+test('a mirror grows with its home, and the link stays', async () => {
+  // A host in a container cannot grow a mounted ext4, so the test writes to the larger device.
+  const run = (argv: readonly string[]) => runProgram(argv[0] === 'resize2fs' ? ['true'] : argv)
+  const { a, b, faults } = await newPair({ host: { run }, growsMounted: true })
+  const reader = { jobId: 'first', nodeId: b.id, isFinal: false, momentId: '' }
+  const source = { nodeId: a.id, addr: '', epoch: 1, hasSnapshots: false }
+  const order = { ...emptyMirrorOrder, volumeId: 'v1', name: NAME, link: a.home.link }
+  a.setHome({ readers: [reader] })
+  b.data.setHomes([], [{ ...order, growth: { source, ports: listMirrorRange() } }])
+
+  const [{ capacityBytes }] = await Promise.all([
+    a.run({ kind: 'measure', epoch: 1, sizeBytes: 2 * SIZE_BYTES }),
+    write(a, 'meanwhile', 20),
+  ])
+  sh(
+    a.directory,
+    'dd if=/dev/urandom of=$(ls ../run/blocks/*/fuse) bs=1M seek=500 count=2 conv=notrunc,fsync',
+  )
+  expect(a.sh('blockdev --getsize64 $(findmnt -no SOURCE -T .)')).toBe(`${2 * SIZE_BYTES}`)
+  await b.copy(a, { epoch: 2, linkId: 'first' })
+
+  expect([capacityBytes, faults]).toEqual([2 * SIZE_BYTES, []])
+  expectEqualFiles(a, b)
 })
 
 test.for([
@@ -274,4 +460,24 @@ test('a mirror listens only on the ports that its order names', async () => {
   await link(a, b, 'one', { mirrorPorts: { numbers: [7_993] } })
 
   expect(await knock('127.0.0.1', 7_993, 5_000)).toBe('open')
+})
+
+test('a mirror whose disk cannot hold its repairs too catches up at the second attempt', async () => {
+  const [a, b] = [new VolumeNode('a'), new VolumeNode('b')]
+  sh(
+    b.directory,
+    'truncate -s 560m ../d && mkfs.ext4 -q -m 0 -T largefile ../d && mount -o loop ../d .',
+  )
+  await a.run({ kind: 'claim', epoch: 1, claim: emptyVolumeClaim, wantsBlockFile: true })
+  await a.open(1)
+  await link(a, b, 'first')
+  a.setHome({ link: undefined })
+  await write(a, 'large', 200)
+
+  await expect(link(a, b, 'second')).rejects.toThrow('the disk is full')
+  expect(await listKinds(b)).toEqual(['standby'])
+  await link(a, b, 'third')
+
+  await takeOver(b, 'third')
+  expect(b.sh('sha1sum *')).toBe(a.sh('sha1sum *'))
 })

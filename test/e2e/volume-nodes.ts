@@ -38,7 +38,9 @@ export const SIZE_BYTES: number = 256 * MIB
 /** This script leaves a volume with only the room that it had in format 3. */
 export const FILL_RESERVE = 'fallocate -l 128m filler'
 
-export type NodeSetup = Partial<Pick<NodeVolumeDataOptions, 'exec' | 'host' | 'provideImage'>> &
+export type NodeSetup = Partial<
+  Pick<NodeVolumeDataOptions, 'exec' | 'host' | 'provideImage' | 'growsMounted'>
+> &
   Pick<VolumeStoreOptions, 'engine'> & {
     readonly backups?: Partial<NodeVolumeDataOptions['backups']>
     readonly listing?: NodeVolumeDataOptions['engine']

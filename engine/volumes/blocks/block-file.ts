@@ -21,17 +21,34 @@ export type BlockFile = {
   readonly run: string
 }
 
+/**
+ * - `link`: see `readLinkId`.
+ * - `twin`: the switch of sides at which this file was equal to the other side's. It goes before the
+ *   file changes.
+ * - `merge`: the file is whole only together with its repairs and its overlay.
+ */
+type Note = 'link' | 'twin' | 'merge'
+
 export const DATA = 'data'
 
 /** Returns the link whose mirror may count as complete, or an empty text. */
-export async function readLinkId({ folder }: BlockFile): Promise<string> {
-  return (await readlink(join(folder, 'link')).catch(ignoreMissing)) ?? ''
+export function readLinkId(file: BlockFile): Promise<string> {
+  return readNote(file, 'link')
 }
 
-/** The id is the target of a symbolic link, which is written at once and needs no free block. */
-export async function writeLinkId({ folder }: BlockFile, linkId: string): Promise<void> {
-  await rm(join(folder, 'link'), { force: true })
-  if (linkId !== '') await symlink(linkId, join(folder, 'link'))
+export function writeLinkId(file: BlockFile, linkId: string): Promise<void> {
+  return writeNote(file, 'link', linkId)
+}
+
+/** Returns an empty text if the file has no such note. */
+export async function readNote({ folder }: BlockFile, note: Note): Promise<string> {
+  return (await readlink(join(folder, note)).catch(ignoreMissing)) ?? ''
+}
+
+/** A note is the target of a symbolic link, which is written at once and needs no free block. */
+export async function writeNote({ folder }: BlockFile, note: Note, text: string): Promise<void> {
+  await rm(join(folder, note), { force: true })
+  if (text !== '') await symlink(text, join(folder, note))
   await syncFolders(folder)
 }
 

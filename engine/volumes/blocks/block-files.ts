@@ -17,7 +17,8 @@ import {
 import type { BlockFile } from './block-file.ts'
 import { DATA } from './block-file.ts'
 import { BlockMount } from './block-mount.ts'
-import { stopServer } from './mirror-server.ts'
+import { describeRepair } from './file-system-check.ts'
+import { killServer } from './mirror-server.ts'
 import { SECTOR_BYTES } from './monitor.ts'
 
 export type BlockFilesOptions = {
@@ -58,6 +59,12 @@ export class BlockFiles {
     return resolve(folder, '../..') === this.#directory
       ? this.#toFile(basename(dirname(folder)), basename(folder))
       : undefined
+  }
+
+  /** Describes the repairs of file systems that a user should know of. */
+  async listWarnings(): Promise<readonly string[]> {
+    const files = await Promise.all((await this.listNames()).map((name) => this.list(name)))
+    return (await Promise.all(files.flat().map(describeRepair))).flatMap((each) => each ?? [])
   }
 
   /** Runs `work` while nothing else changes the file's mount. */
@@ -125,7 +132,7 @@ export class BlockFiles {
     const { host } = this.#options
     await this.withMount(file, async (mount) => {
       await mount.cut()
-      await stopServer(host, file)
+      await killServer(host, file)
       await eraseFolder(host, file.folder)
       await rm(file.run, { recursive: true, force: true })
     })

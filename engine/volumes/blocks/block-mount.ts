@@ -12,12 +12,16 @@ import { readlink, realpath, rename, rm, stat, symlink } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { defined } from '../../../lib/assert.ts'
+import { SECOND_MS } from '../../../lib/clock.ts'
 import { raceTimeout } from '../../../lib/io/timeout.ts'
 import { ignoreMissing } from '../../../lib/system-error.ts'
 import type { MirrorAccess } from '../../../proto/gen/volume-streams.ts'
 import type { Commands } from '../commands.ts'
 import { listEntries, runCommand, syncFolders } from '../commands.ts'
-import type { BlockFile } from './block-file.ts'
+import { type BlockFile, readNote, writeNote } from './block-file.ts'
+import { Changes } from './changes.ts'
+import { readProgress } from './device-stat.ts'
+import { readErrorWallMs } from './file-system-check.ts'
 import type { LoopMount } from './loop-mount.ts'
 import { findLoopDevice, mountLoop, prepareExport, unmount, unmountLoop } from './loop-mount.ts'
 import {
@@ -35,9 +39,11 @@ export type MirrorPeer = MirrorAccess & { readonly linkId: string; readonly host
 const PATIENT = { driver: 'nbd', export: TOP, 'reconnect-delay': 2 ** 31 - 1 }
 const BACK = /^(back\.(.*)\.\w+)\.pid$/
 const WAIT_MS = 10_000
+const RELEASE_MS = 500
 
 export class BlockMount {
   readonly front: StorageDaemon
+  readonly changes: Changes
   readonly #host: Commands
   readonly #file: BlockFile
   readonly #loop: LoopMount
@@ -50,6 +56,7 @@ export class BlockMount {
     this.#loop = { fuse: join(file.run, 'fuse'), root: file.root }
     this.#socket = join(file.run, 'nbd')
     this.front = new StorageDaemon(join(file.run, 'front'))
+    this.changes = new Changes(host, file, this.front)
   }
 
   get isMounted(): boolean {
@@ -69,22 +76,46 @@ export class BlockMount {
 
   /** Returns a text that changes with each request that ends. It is empty if no request waits. */
   readProgress(): string {
-    const [reads, , , , writes, , , , waiting] = readKernelFile(
-      `${findLoopDevice(this.#loop)}/stat`,
-    )
-      .trim()
-      .split(/\s+/)
-    return Number(waiting) > 0 ? `${reads} ${writes}` : ''
+    return readProgress(findLoopDevice(this.#loop)) ?? ''
+  }
+
+  /** Returns whether the file system has met an error since it was mounted. It is read-only then. */
+  async hasNewError(): Promise<boolean> {
+    const [device, startedWallMs] = [findLoopDevice(this.#loop), this.front.startedWallMs]
+    if (device === undefined || startedWallMs === undefined) return false
+    // The kernel records whole seconds.
+    return (await readErrorWallMs(device)) + SECOND_MS > startedWallMs
+  }
+
+  /** Returns whether a switch of sides has made this link, and the first mount is still to come. */
+  async awaitsMount(linkId: string): Promise<boolean> {
+    const isFresh = linkId !== '' && !this.isMounted && this.front.startedWallMs === undefined
+    return isFresh && (await this.findBack())?.linkId === linkId
+  }
+
+  /** Lets later catch-ups start from here. */
+  async advancePoint(): Promise<void> {
+    const { path } = (await this.findBack())?.daemon ?? {}
+    const isSameLink = async (): Promise<boolean> => (await this.findBack())?.daemon.path === path
+    await this.changes.advance(this.#loop.fuse, isSameLink)
   }
 
   /** Mounts the file without a link. */
   async mount(): Promise<void> {
     await this.cut()
     await this.connect(undefined)
+    await this.mountOnBack()
+  }
+
+  /** Mounts the file through the back that runs already. This waits for as long as its link does. */
+  async mountOnBack(): Promise<void> {
+    const twin = await readNote(this.#file, 'twin')
+    if (twin !== '') await writeNote(this.#file, 'twin', '')
     await this.front.start(this.#host, [
       ...withTop({ ...PATIENT, server: { type: 'unix', path: this.#socket } }),
       ['export', await prepareExport(this.#loop, TOP)],
     ])
+    if (twin !== '') await this.changes.begin(twin)
     await mountLoop(this.#host, this.#loop)
   }
 
@@ -118,11 +149,10 @@ export class BlockMount {
     for (const { daemon } of former) await daemon.kill()
   }
 
-  /** Lets the mounted file system take the whole file. The file must have no link. */
+  /** Lets the mounted file system take the whole file. The back must have been started since it grew. */
   async expand(): Promise<void> {
     const { size } = await stat(this.#file.path)
     const device = `/dev/${basename(await realpath(defined(findLoopDevice(this.#loop), 'it is mounted')))}`
-    await this.connect(undefined)
     // The front learns the size when a request makes it connect again.
     await runCommand(this.#host, [
       'dd',
@@ -145,6 +175,24 @@ export class BlockMount {
   async close(): Promise<void> {
     if (this.isMounted) await raceTimeout(unmount(this.#host, this.#file.root), WAIT_MS)
     await this.cut()
+  }
+
+  /** Like `close`. Returns whether the last request has ended, so that both sides are equal. */
+  async release(): Promise<boolean> {
+    const device = findLoopDevice(this.#loop)
+    if (device !== undefined) await raceTimeout(unmount(this.#host, this.#file.root), WAIT_MS)
+    // The device lets go of its file after its last user. Another mount may take the device at once.
+    const isHeld = (): boolean =>
+      readKernelFile(`${device}/loop/backing_file`).includes(basename(this.#file.run))
+    const untilMs = performance.now() + RELEASE_MS
+    while (isHeld() && performance.now() < untilMs) await delay(5)
+    const isClean =
+      device !== undefined &&
+      !isHeld() &&
+      this.front.isRunning &&
+      (await this.findBack()) !== undefined
+    await this.cut()
+    return isClean
   }
 
   /** Ends the file system as a power cut would. Afterwards, none of its users can reach the file. */

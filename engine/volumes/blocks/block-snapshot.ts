@@ -47,7 +47,11 @@ export async function takeBlockSnapshot(
     file: 'saver',
     'read-only': true,
   })
-  await monitor.addOverlay('view', { filename: join(folder, 'view'), backing: 'moment', size })
+  await monitor.addOverlay('view', {
+    file: scratchNode(join(folder, 'view')),
+    backing: 'moment',
+    size,
+  })
   await monitor.call('block-export-add', await prepareExport(loop, 'view'))
   await mountLoop(host, loop)
   return join(loop.root, DATA)

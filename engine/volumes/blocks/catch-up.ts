@@ -1,103 +1,149 @@
 /**
- * Makes a mirror's file equal to the home's. The mirror sends the hashes of a batch of blocks, and the
- * home answers with the blocks that differ. So it does not matter what a power cut has left behind.
+ * Sends a mirror the blocks that it lacks. If the home knows what has changed (`changes.ts`), it sends
+ * just that. Otherwise the mirror sends the hashes of each batch of blocks, and the home answers with
+ * those that differ. Then it does not matter what a power cut has left behind.
  */
 import { hash } from 'node:crypto'
-import { constants, open } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
+import { MIB } from '../../../lib/amount.ts'
 import { refusal } from '../../../lib/errors.ts'
+import { systemCodeOf } from '../../../lib/system-error.ts'
 import type { VolumePart, VolumeRead } from '../../../proto/gen/volume-streams.ts'
 import { emptyVolumePart } from '../../../proto/gen/volume-streams.ts'
+import type { Extent } from './bitmap-reader.ts'
+import { DirectFile } from './direct-file.ts'
+import type { Repairs } from './repairs.ts'
 
 const BLOCK_BYTES = 65_536
-const BATCH_BLOCKS = 128
+const BATCH_BYTES = 128 * BLOCK_BYTES
 const HASH_BYTES = 32
 const ZEROS = Buffer.alloc(BLOCK_BYTES)
-
-declare const WebAssembly: { Memory: new (pages: { initial: number }) => { buffer: ArrayBuffer } }
+const PART_BYTES_MAX = MIB
 
 export type Home = {
   readonly ask: (hashes: Uint8Array) => void
   readonly next: () => Promise<VolumePart>
-}
-
-type Batch = {
-  readonly offset: number
-  readonly data: Buffer
-  /** A block of zeros has a hash of zeros. */
-  readonly hashes: Buffer
-  readonly save: (from: number, to: number) => Promise<void>
+  /** Is called with the offset that was reached. */
+  readonly onProgress: (bytes: number) => void
 }
 
 /** The home's side. It rests after each batch with data, so that the database keeps half of its disk. */
-export async function* sendChanges(
+export async function* sendDifferences(
   path: string,
   input: AsyncIterator<VolumeRead>,
   signal: AbortSignal,
 ): AsyncGenerator<VolumePart, void> {
-  let beganMs = performance.now()
-  for await (const { data, hashes } of readBatches(path, constants.O_RDONLY)) {
+  await using file = await DirectFile.open(path, 'read')
+  for (let offset = 0; offset < file.size; offset += BATCH_BYTES) {
+    const beganMs = performance.now()
+    const data = await readAtHome(file, offset, Math.min(BATCH_BYTES, file.size - offset))
+    const hashes = hashBlocks(data)
     const next = await input.next()
     signal.throwIfAborted()
     if (next.done === true || next.value.data.length !== hashes.length)
       throw refusal('the mirror has stopped catching up', 'aborted')
+    const theirs = next.value.data
     for (let block = 0; block * BLOCK_BYTES < data.length; block++)
-      if (
-        Buffer.compare(
-          slice(hashes, block, HASH_BYTES),
-          slice(next.value.data, block, HASH_BYTES),
-        ) !== 0
-      )
+      if (Buffer.compare(slice(hashes, block, HASH_BYTES), slice(theirs, block, HASH_BYTES)) !== 0)
         yield { ...emptyVolumePart, block, data: Buffer.from(slice(data, block, BLOCK_BYTES)) }
     yield emptyVolumePart
     if (hashes.some(Boolean)) await delay(performance.now() - beganMs, undefined, { signal })
-    beganMs = performance.now()
   }
 }
 
 /** The mirror's side. Returns the number of bytes that have differed. */
-export async function receiveChanges(
+export async function receiveDifferences(
   path: string,
   home: Home,
-  onProgress: (bytes: number) => void,
+  repairs: Repairs,
 ): Promise<number> {
+  await using file = await DirectFile.open(path, 'read')
   let bytes = 0
-  for await (const { offset, data, hashes, save } of readBatches(path, constants.O_RDWR)) {
-    home.ask(hashes)
-    let [from, to] = [data.length, 0]
-    for (let part = await home.next(); part.data.length > 0; part = await home.next()) {
-      data.set(part.data, part.block * BLOCK_BYTES)
-      from = Math.min(from, part.block * BLOCK_BYTES)
-      to = Math.max(to, (part.block + 1) * BLOCK_BYTES)
-      bytes += part.data.length
+  for (let offset = 0; offset < file.size; offset += BATCH_BYTES) {
+    const length = Math.min(BATCH_BYTES, file.size - offset)
+    home.ask(await hashAtMirror(file, offset, length))
+    let [start, run]: [number, Uint8Array[]] = [0, []]
+    for (let isOpen = true; isOpen; ) {
+      const { block, data } = await home.next()
+      isOpen = data.length > 0
+      // Neighbours are written together.
+      if (!isOpen || block !== start + run.length) {
+        if (run.length > 0) await repairs.write(offset + start * BLOCK_BYTES, Buffer.concat(run))
+        start = block
+        run = []
+      }
+      run.push(data)
+      bytes += data.length
     }
-    if (from < to) await save(from, to)
-    onProgress(offset + data.length)
+    home.onProgress(offset + length)
   }
   return bytes
 }
 
-/** The storage daemons bypass the page cache, so it could hold outdated blocks. */
-async function* readBatches(path: string, mode: number): AsyncGenerator<Batch, void> {
-  await using file = await open(path, mode | constants.O_DIRECT)
-  // Direct I/O needs aligned memory, which only WebAssembly offers. Its pages have the size of a block.
-  const memory = Buffer.from(new WebAssembly.Memory({ initial: BATCH_BLOCKS }).buffer)
-  const { size } = await file.stat()
-  for (let offset = 0; offset < size; offset += memory.length) {
-    const data = memory.subarray(0, size - offset)
-    const { bytesRead } = await file.read(data, 0, data.length, offset)
-    if (bytesRead < data.length) throw new Error(`${path} could be read only in part`)
-    const hashes = Buffer.alloc((data.length / BLOCK_BYTES) * HASH_BYTES)
-    for (let block = 0; block * BLOCK_BYTES < data.length; block++) {
-      const bytes = slice(data, block, BLOCK_BYTES)
-      if (!ZEROS.equals(bytes)) hashes.set(hash('sha256', bytes, 'buffer'), block * HASH_BYTES)
+/** The home's side, if it knows the changes. */
+export async function* sendChanges(
+  path: string,
+  changes: readonly Extent[],
+  signal: AbortSignal,
+): AsyncGenerator<VolumePart, void> {
+  await using file = await DirectFile.open(path, 'read')
+  for (const { start, end } of changes)
+    for (let offset = start; offset < end; offset += PART_BYTES_MAX) {
+      signal.throwIfAborted()
+      const data = await readAtHome(file, offset, Math.min(PART_BYTES_MAX, end - offset))
+      yield { ...emptyVolumePart, offset, data: Buffer.from(data) }
     }
-    const save = async (from: number, to: number): Promise<void> => {
-      const { bytesWritten } = await file.write(data, from, to - from, offset + from)
-      if (bytesWritten < to - from) throw new Error(`${path} could be written only in part`)
-    }
-    yield { offset, data, hashes, save }
+  yield emptyVolumePart
+}
+
+/** The mirror's side. Returns the number of bytes that have changed. */
+export async function receiveChanges(home: Home, repairs: Repairs): Promise<number> {
+  let bytes = 0
+  for (let part = await home.next(); part.data.length > 0; part = await home.next()) {
+    await repairs.write(part.offset, part.data)
+    bytes += part.data.length
+    home.onProgress(part.offset + part.data.length)
   }
+  return bytes
+}
+
+/** Nothing says whether the mirror's old block is the right one, so the catch-up must fail. */
+function readAtHome(file: DirectFile, offset: number, length: number): Promise<Buffer> {
+  return file.read(offset, length).catch((error: unknown) => {
+    if (!isUnreadable(error)) throw error
+    throw refusal(
+      `the home's disk cannot read the volume near byte ${offset}: copy its files out, or go back to the mirror's older copy with 'tsswarm volume promote --force'`,
+      'failed-precondition',
+    )
+  })
+}
+
+/** A block that cannot be read gets a hash that no block has, so the home sends it. */
+async function hashAtMirror(file: DirectFile, offset: number, length: number): Promise<Buffer> {
+  try {
+    return hashBlocks(await file.read(offset, length))
+  } catch (error) {
+    if (!isUnreadable(error)) throw error
+    if (length === BLOCK_BYTES) return Buffer.alloc(HASH_BYTES, 0xff)
+    const hashes: Buffer[] = []
+    for (let at = offset; at < offset + length; at += BLOCK_BYTES)
+      hashes.push(await hashAtMirror(file, at, BLOCK_BYTES))
+    return Buffer.concat(hashes)
+  }
+}
+
+/** A block of zeros has a hash of zeros. */
+function hashBlocks(data: Uint8Array): Buffer {
+  const hashes = Buffer.alloc((data.length / BLOCK_BYTES) * HASH_BYTES)
+  for (let block = 0; block * BLOCK_BYTES < data.length; block++) {
+    const bytes = slice(data, block, BLOCK_BYTES)
+    if (!ZEROS.equals(bytes)) hashes.set(hash('sha256', bytes, 'buffer'), block * HASH_BYTES)
+  }
+  return hashes
+}
+
+function isUnreadable(error: unknown): boolean {
+  return systemCodeOf(error) === 'EIO'
 }
 
 function slice(bytes: Uint8Array, at: number, length: number): Uint8Array {

@@ -5,6 +5,7 @@ import { basename, dirname, join } from 'node:path'
 import type { Commands } from '../commands.ts'
 import { runCommand } from '../commands.ts'
 import { listMountPoints } from '../mount-table.ts'
+import { toDeviceFolder } from './device-stat.ts'
 import { SECTOR_BYTES } from './monitor.ts'
 
 /**
@@ -67,5 +68,5 @@ export function findLoopDevice({ root }: LoopMount): string | undefined {
     (path) => statSync(path, { throwIfNoEntry: false })?.dev,
   )
   if (inner === undefined || inner === outer) return undefined
-  return `/sys/dev/block/${(inner >>> 8) & 0xfff}:${(inner & 0xff) | ((inner >>> 12) & 0xfff00)}`
+  return toDeviceFolder(inner)
 }

@@ -12,6 +12,8 @@ const POLL_MS = 20
 /** The block size of the file system. With larger clusters, an overlay would copy outdated data. */
 export const SECTOR_BYTES = 4_096
 
+export type FileNode = { readonly filename: string; readonly [option: string]: unknown }
+
 export class Monitor implements Disposable {
   onEvent: (name: string, data: Json) => void = () => undefined
   readonly #socket: Socket
@@ -50,8 +52,18 @@ export class Monitor implements Disposable {
     throw newRefused(execute, textAt(answer, 'error', 'desc') || 'the process has ended')
   }
 
-  /** Runs a command that starts a job, and completes that job. */
-  async runJob(execute: string, args: object, signal?: AbortSignal): Promise<void> {
+  /**
+   * Runs a command that starts a job, and completes that job. `onPending` runs before a job with
+   * `auto-finalize: false` is finalized.
+   */
+  async runJob(
+    execute: string,
+    args: object,
+    {
+      signal,
+      onPending,
+    }: { readonly signal?: AbortSignal | undefined; readonly onPending?: () => Promise<void> } = {},
+  ): Promise<void> {
     const id = `job-${randomBytes(4).toString('hex')}`
     await this.call(execute, { ...args, 'job-id': id })
     for (let isCompleting = false; ; await delay(POLL_MS, undefined, { signal })) {
@@ -61,6 +73,10 @@ export class Monitor implements Disposable {
         isCompleting = true
         await this.call('job-complete', { id })
       }
+      if (status === 'pending' && onPending !== undefined) {
+        await onPending()
+        await this.call('job-finalize', { id })
+      }
       if (status !== 'concluded') continue
       await this.call('job-dismiss', { id })
       if (error !== '') throw newRefused(execute, error)
@@ -68,17 +84,16 @@ export class Monitor implements Disposable {
     }
   }
 
-  /** Adds the node `name`. It reads from the node `backing`, and keeps its writes in a scratch file. */
+  /** Adds the node `name`. It reads from the node `backing`, and keeps its writes in a file. */
   async addOverlay(
     name: string,
     {
-      filename,
+      file,
       backing,
       size,
-    }: { readonly filename: string; readonly backing: string; readonly size: number },
+    }: { readonly file: FileNode; readonly backing: string; readonly size: number },
   ): Promise<void> {
-    await writeFile(filename, '', { mode: 0o600 })
-    const file = scratchNode(filename)
+    await writeFile(file.filename, '', { mode: 0o600 })
     await this.runJob('blockdev-create', {
       options: { driver: 'qcow2', file, size, 'cluster-size': SECTOR_BYTES },
     })
@@ -91,7 +106,7 @@ export class Monitor implements Disposable {
 }
 
 /** Describes a file that nobody reads after a crash. */
-export function scratchNode(filename: string): object {
+export function scratchNode(filename: string): FileNode {
   return { driver: 'file', filename, locking: 'off', cache: { 'no-flush': true } }
 }
 

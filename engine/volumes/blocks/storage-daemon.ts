@@ -3,7 +3,7 @@
  * about it is in files whose names begin with `path`. `monitor.ts` talks to it.
  */
 import { getDiffieHellman } from 'node:crypto'
-import { existsSync, readFileSync } from 'node:fs'
+import { existsSync, readFileSync, statSync } from 'node:fs'
 import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -44,6 +44,16 @@ export class StorageDaemon {
 
   get isRunning(): boolean {
     return this.#findPid() !== undefined
+  }
+
+  /** Whether a signal or a debugger holds the process. */
+  get isStopped(): boolean {
+    return /^State:\s+[Tt]/m.test(readKernelFile(`/proc/${this.#findPid()}/status`))
+  }
+
+  /** The time of the start, or undefined if the process has never run or was killed on purpose. */
+  get startedWallMs(): number | undefined {
+    return statSync(`${this.path}.pid`, { throwIfNoEntry: false })?.mtimeMs
   }
 
   get hasKey(): boolean {

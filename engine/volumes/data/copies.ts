@@ -6,7 +6,7 @@
 import { randomUUID } from 'node:crypto'
 import { mkdir, realpath, rename, stat, symlink } from 'node:fs/promises'
 import { basename, dirname, join, relative } from 'node:path'
-import { isCode } from '../../../lib/errors.ts'
+import { isCode, refusal } from '../../../lib/errors.ts'
 import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
 import type { Log } from '../../../lib/log.ts'
 import { ignoreMissing } from '../../../lib/system-error.ts'
@@ -130,14 +130,19 @@ export class Copies {
     await this.assign(staging, order)
   }
 
-  /** Deletes the mirror that has the same file, because the file is about to change. */
-  async unshare(file: BlockFile): Promise<void> {
+  /**
+   * Deletes the mirror that has the same file, because the file is about to change. Throws if that
+   * mirror belongs to a later epoch than `epochMax`: a switch of sides has then given it the file.
+   */
+  async unshare(file: BlockFile, epochMax: number = Number.POSITIVE_INFINITY): Promise<void> {
     const { ino, nlink } = await stat(file.path)
     for (const entry of nlink > 1 ? await listEntries(this.directory) : []) {
       const folder = join(this.directory, entry)
       const other = entry.endsWith(MIRROR) ? await this.#options.blocks.find(folder) : undefined
-      if (other && (await stat(other.path).catch(ignoreMissing))?.ino === ino)
-        await this.discard(folder)
+      if (!other || (await stat(other.path).catch(ignoreMissing))?.ino !== ino) continue
+      if (((await findMarker(folder))?.epoch ?? 0) > epochMax)
+        throw refusal(`volume ${file.name} has moved to another node`, 'failed-precondition')
+      await this.discard(folder)
     }
   }
 

@@ -6,34 +6,40 @@
 import { rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { refusal, SwarmError } from '../../../lib/errors.ts'
+import { SwarmError } from '../../../lib/errors.ts'
+import { raceTimeout } from '../../../lib/io/timeout.ts'
 import { textAt } from '../../../lib/json/json.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { VolumePart, VolumeRead } from '../../../proto/gen/volume-streams.ts'
-import { emptyVolumePart } from '../../../proto/gen/volume-streams.ts'
+import { emptyVolumePart, emptyVolumeRead } from '../../../proto/gen/volume-streams.ts'
 import type { VolumeHome } from '../../../proto/gen/volumes.ts'
 import type { HomeSide } from '../../../rules/data/mirror.ts'
-import { judgeHome, MIRROR_PORTS, STALL_MS } from '../../../rules/data/mirror.ts'
+import { judgeHome, STALL_MS } from '../../../rules/data/mirror.ts'
 import type { LinkReporter } from '../../runtime/volume-data.ts'
 import type { BlockFile } from '../blocks/block-file.ts'
-import { readLinkId, writeLinkId } from '../blocks/block-file.ts'
+import { readLinkId, writeLinkId, writeNote } from '../blocks/block-file.ts'
 import type { BlockFiles } from '../blocks/block-files.ts'
-import type { BlockMount } from '../blocks/block-mount.ts'
-import { sendChanges } from '../blocks/catch-up.ts'
-import { knock } from '../blocks/knock.ts'
+import { BlockMount, type MirrorPeer } from '../blocks/block-mount.ts'
+import { sendChanges, sendDifferences } from '../blocks/catch-up.ts'
+import { hasErrors, repair } from '../blocks/file-system-check.ts'
+import { requireOpen } from '../blocks/knock.ts'
 import { stopServer } from '../blocks/mirror-server.ts'
 import type { Monitor } from '../blocks/monitor.ts'
 import type { StorageDaemon } from '../blocks/storage-daemon.ts'
 import type { Commands } from '../commands.ts'
-import { syncFileSystem } from '../commands.ts'
+import { syncFileSystem, syncFolders } from '../commands.ts'
 import type { VolumeStore } from '../volume-store.ts'
+import { HomeProbe } from './home-probe.ts'
 import { findMarker } from './marker.ts'
 import { exists } from './pools.ts'
 
 export type HomeLinksOptions = {
   readonly host: Commands
+  readonly directory: string
   readonly blocks: BlockFiles
   readonly store: VolumeStore
+  /** Returns where the home's copy lies until it is put in place. */
+  readonly folderOfCopy: (home: VolumeHome) => string
   readonly killContainer: (id: string) => Promise<void>
   readonly report: LinkReporter
   readonly log: Log
@@ -49,6 +55,12 @@ type Watch = {
   /** Whether a write has failed on one side. The file system must start again then. */
   hasFailed?: boolean
   monitor?: Promise<Monitor | undefined>
+  /** Whether the home has been well during the present wait. */
+  probe?: Promise<boolean> | undefined
+  /** When the next resync point is due. */
+  pointMs?: number
+  /** The size at which both sides have connected again. */
+  renewedBytes?: number
 }
 
 type Feed = { readonly file: BlockFile; readonly linkId: string }
@@ -58,9 +70,13 @@ const POLL_MS = 50
 /** How long a mount or a growth waits for the managers to end a link. */
 const PERMIT_MS = 15_000
 const KNOCK_MS = 5_000
+/** The home is probed in this last part of a stall. */
+const PROBE_MS = 3_000
+const POINT_MS = 15_000
 
 export class HomeLinks {
   readonly #options: HomeLinksOptions
+  readonly #probe: HomeProbe
   /** These two go by the volume's name. */
   readonly #watches = new Map<string, Watch>()
   readonly #checks = new Set<string>()
@@ -73,6 +89,7 @@ export class HomeLinks {
 
   constructor(options: HomeLinksOptions) {
     this.#options = options
+    this.#probe = new HomeProbe(options.host, options.directory)
   }
 
   setHomes(homes: readonly VolumeHome[]): void {
@@ -80,14 +97,18 @@ export class HomeLinks {
     void this.#checkAll()
   }
 
-  /** Mounts the live copy's file, once no mirror counts on its writes. */
-  async attach(file: BlockFile): Promise<void> {
+  /**
+   * Mounts the live copy's file, once no mirror counts on its writes, or through the link of a switch
+   * of sides. `prepare` runs before the file changes.
+   */
+  async attach(file: BlockFile, prepare: () => Promise<void>): Promise<void> {
     await this.#whenPermitted(file, async (mount, isAlone) => {
-      if (mount.isMounted || !isAlone) return mount.isMounted
-      await stopServer(this.#options.host, file)
-      await mount.mount()
+      if (mount.isMounted) return true
+      if (!isAlone && !(await this.#isArriving(file, mount))) return false
+      await prepare()
+      await (isAlone ? this.#mountAlone(file, mount) : this.#mountLinked(file, mount))
       void this.#checkAll()
-      return true
+      return mount.isMounted
     })
   }
 
@@ -98,61 +119,87 @@ export class HomeLinks {
     input: AsyncIterator<VolumeRead>,
     signal: AbortSignal,
   ): AsyncGenerator<VolumePart, void> {
-    const next = await input.next()
-    const access = next.done === true ? undefined : next.value.access
-    const host = this.#homes?.find(({ link }) => link?.id === linkId)?.mirrorHost
-    const { first, last } = MIRROR_PORTS
-    if (access === undefined || host === undefined || access.port < first || access.port > last)
-      throw newEnded()
-    if ((await knock(host, access.port, KNOCK_MS)) !== 'open')
-      throw refusal(
-        `the home cannot reach port ${access.port} of ${host}: open the TCP ports ${first} to ${last} between the nodes`,
-        'failed-precondition',
-      )
+    const { host, blocks, log } = this.#options
+    const { peer, points } = await this.#meet(linkId, input)
     const feed = { file, linkId }
     try {
-      await this.#options.blocks.withMount(file, async (mount) => {
+      await blocks.withMount(file, async (mount) => {
         if (!(await this.#check(file, mount)) || !mount.isMounted || signal.aborted)
           throw newEnded()
         this.#feeds.add(feed)
         await writeLinkId(file, linkId)
-        await mount.connect({ ...access, host, linkId })
+        await mount.connect(peer)
         await this.#check(file, mount)
       })
-      yield emptyVolumePart
-      yield* sendChanges(file.path, input, signal)
+      // All later writes reach the mirror through the link.
+      const changes = await new BlockMount(host, file).changes
+        .listSince(points)
+        .catch(
+          (error: unknown) =>
+            void log.warn({ volume: file.name, error }, 'could not list the changed blocks'),
+        )
+      yield { ...emptyVolumePart, hasOnlyChanges: changes !== undefined }
+      yield* changes
+        ? sendChanges(file.path, changes, signal)
+        : sendDifferences(file.path, input, signal)
       if (!this.#feeds.delete(feed)) throw newEnded()
     } finally {
       await this.#abandon(feed)
     }
   }
 
-  /** Gives the mirror the last writes, and unmounts the file for a switch of sides. */
-  async release(file: BlockFile, linkId: string): Promise<void> {
-    await syncFileSystem(this.#options.host, file.root)
+  /** Moves a working link to the mirror's new server, whose file has `sizeBytes`. Writes wait meanwhile. */
+  async renew(
+    file: BlockFile,
+    { linkId, sizeBytes }: { readonly linkId: string; readonly sizeBytes: number },
+    input: AsyncIterator<VolumeRead>,
+  ): Promise<void> {
+    const { peer } = await this.#meet(linkId, input)
     await this.#options.blocks.withMount(file, async (mount) => {
       if ((await mount.findBack())?.linkId !== linkId) throw newEnded()
-      this.#getWatch(file.name, linkId).state = 'released'
-      await mount.close()
+      if (this.#getWatch(file.name, linkId).state !== undefined) throw newEnded()
+      await mount.connect(peer)
+      this.#forget(file.name)
+      this.#getWatch(file.name, linkId).renewedBytes = sizeBytes
     })
   }
 
-  /** Grows the mounted file. The link ends for that, and the mirror grows when it catches up. */
+  /**
+   * Gives the mirror the last writes, and unmounts the file for a switch of sides. Returns whether
+   * both files are equal in every block.
+   */
+  async release(file: BlockFile, linkId: string): Promise<boolean> {
+    await syncFileSystem(this.#options.host, file.root)
+    return this.#options.blocks.withMount(file, async (mount) => {
+      if ((await mount.findBack())?.linkId !== linkId) throw newEnded()
+      const watch = this.#getWatch(file.name, linkId)
+      watch.state = 'released'
+      const isClean = await mount.release()
+      await syncFolders(file.path)
+      return isClean && !watch.hasFailed
+    })
+  }
+
+  /** Grows the mounted file. The link ends for that only if the mirror does not grow with it. */
   async grow(file: BlockFile, sizeBytes: number): Promise<void> {
-    const { blocks } = this.#options
+    const { host, blocks } = this.#options
     // The note outlasts a crash between the growth of the file and that of its file system.
     const note = join(file.root, 'growing')
     const { size } = await stat(file.path)
     if (sizeBytes <= size && !(await exists(note))) return
     await blocks.requireRoom(file, sizeBytes)
     await writeFile(note, '', { flush: true })
-    this.#getWatch(file.name, await readLinkId(file)).state ??= 'stalled'
-    await this.#whenPermitted(file, async (mount, isAlone) => {
-      if (!isAlone) return false
-      await blocks.allocate(file, Math.max(size, sizeBytes))
-      await mount.expand()
-      return true
-    })
+    if (!(await this.#growLinked(file, Math.max(size, sizeBytes)))) {
+      this.#getWatch(file.name, await readLinkId(file)).state ??= 'stalled'
+      await this.#whenPermitted(file, async (mount, isAlone) => {
+        if (!isAlone) return false
+        await blocks.allocate(file, Math.max(size, sizeBytes))
+        await mount.connect(undefined)
+        return true
+      })
+    }
+    // This may wait for the end of a link, which needs the lock.
+    await new BlockMount(host, file).expand()
     await rm(note)
   }
 
@@ -165,6 +212,65 @@ export class HomeLinks {
       ...[...this.#feeds].map((feed) => this.#abandon(feed)),
       ...this.#endings,
     ])
+  }
+
+  /** Takes the mirror's message that says where its server is. */
+  async #meet(
+    linkId: string,
+    input: AsyncIterator<VolumeRead>,
+  ): Promise<{ readonly peer: MirrorPeer; readonly points: readonly string[] }> {
+    const next = await input.next()
+    const { access, points } = next.done === true ? emptyVolumeRead : next.value
+    const host = this.#homes?.find(({ link }) => link?.id === linkId)?.mirrorHost
+    if (access === undefined || host === undefined) throw newEnded()
+    await requireOpen(host, access.port, KNOCK_MS)
+    return { peer: { ...access, host, linkId }, points }
+  }
+
+  async #isArriving(file: BlockFile, mount: BlockMount): Promise<boolean> {
+    const { link, isCutOff } = (await this.#findHome(file)) ?? {}
+    if (!link?.isComplete || isCutOff || link.id !== (await readLinkId(file))) return false
+    return mount.awaitsMount(link.id)
+  }
+
+  async #mountAlone(file: BlockFile, mount: BlockMount): Promise<void> {
+    const { host, log, store } = this.#options
+    await stopServer(host, file)
+    if (await hasErrors(host, file)) {
+      await mount.cut()
+      await writeNote(file, 'twin', '')
+      const exitCode = await repair(host, file)
+      log.warn({ volume: file.name, exitCode }, 'e2fsck has checked a file system with errors')
+      void store.reportChange()
+    }
+    await mount.mount()
+  }
+
+  /** The checks cannot run meanwhile, so this must notice a stall itself. */
+  async #mountLinked(file: BlockFile, mount: BlockMount): Promise<void> {
+    const mounting = mount.mountOnBack().then(
+      () => true,
+      () => false,
+    )
+    if (await raceTimeout(mounting, STALL_MS)) return
+    this.#getWatch(file.name, await readLinkId(file)).state = 'stalled'
+    await mount.cut()
+    await mounting
+    await mount.cut()
+  }
+
+  /** Returns whether both files have grown. The home's comes first, so the mirror's is never larger. */
+  async #growLinked(file: BlockFile, sizeBytes: number): Promise<boolean> {
+    const { link, readers = [] } = (await this.#findHome(file)) ?? {}
+    if (!link?.isComplete || !readers.some(({ jobId }) => jobId === link.id)) return false
+    await this.#options.blocks.allocate(file, sizeBytes)
+    const { size } = await stat(file.path)
+    for (const untilMs = performance.now() + PERMIT_MS; performance.now() < untilMs; ) {
+      if (this.#watches.get(file.name)?.renewedBytes === size) return true
+      if ((await readLinkId(file)) !== link.id) break
+      await delay(POLL_MS)
+    }
+    return false
   }
 
   /** A mirror that never gets the last part cannot become complete, so this needs no manager. */
@@ -221,7 +327,11 @@ export class HomeLinks {
 
   async #checkName(name: string): Promise<void> {
     const { blocks, store, report } = this.#options
-    const { link } = this.#homes?.find((home) => home.name === name) ?? {}
+    const home = this.#homes?.find((each) => each.name === name)
+    const link = home?.link
+    // After a switch of sides, the orders come before the copy is in place.
+    const next = link && (await blocks.find(this.#options.folderOfCopy(home)))
+    if (next && (await new BlockMount(this.#options.host, next).awaitsMount(link.id))) return
     const file = await blocks.find(store.folderOf(name))
     if (file !== undefined) await blocks.withMount(file, (mount) => this.#check(file, mount))
     if (link?.isComplete && !(file && (await this.#findHome(file)))) report(link.id, 'lost')
@@ -242,6 +352,8 @@ export class HomeLinks {
     if (this.#homes === undefined) return false
     const { writes, fault } = judgeHome(home, { linkId, state, isUsed })
     if (fault !== undefined && home?.link) report(home.link.id, fault)
+    if (writes === 'linked' && !fault && home?.isOpen && home.link?.isComplete && mount.isMounted)
+      this.#advancePoint(name, mount, watch)
     if (mount.isMounted && (writes === 'refused' || watch.hasFailed || !mount.front.isRunning)) {
       log.warn(
         { volume: name, writes, state },
@@ -251,6 +363,7 @@ export class HomeLinks {
       // A container may have ended by itself.
       await Promise.allSettled((await listUsers()).map(({ taskId }) => killContainer(taskId)))
       await mount.cut()
+      if (linkId === '') this.#forget(name)
     }
     if (writes !== 'alone') return false
     if (mount.isMounted && (await mount.findBack())?.linkId !== '') {
@@ -259,6 +372,19 @@ export class HomeLinks {
     }
     if (linkId !== '') await writeLinkId(file, '')
     return true
+  }
+
+  #advancePoint(volume: string, mount: BlockMount, watch: Watch): void {
+    if (performance.now() < (watch.pointMs ?? 0)) return
+    watch.pointMs = Number.POSITIVE_INFINITY
+    void mount
+      .advancePoint()
+      .catch((error: unknown) =>
+        this.#options.log.debug({ volume, error }, 'could not set a resync point'),
+      )
+      .then(() => {
+        watch.pointMs = performance.now() + POINT_MS
+      })
   }
 
   /** Returns the orders that name the copy with this file, unless the copy is unusable. */
@@ -273,7 +399,13 @@ export class HomeLinks {
     mount: BlockMount,
     watch: Watch,
   ): Promise<HomeSide['state']> {
+    if (!watch.hasFailed && (await mount.hasNewError())) {
+      this.#options.log.error({ volume: name }, 'the file system of a mirrored volume has an error')
+      watch.hasFailed = true
+      watch.state = 'failed'
+    }
     if (watch.state !== undefined) return watch.state
+    if (await mount.awaitsMount(watch.linkId)) return 'working'
     if (!mount.isMounted || !mount.front.isRunning) return 'failed'
     const back = await mount.findBack()
     if (back?.linkId !== watch.linkId) return 'stalled'
@@ -281,7 +413,16 @@ export class HomeLinks {
     const progress = mount.readProgress()
     if (progress === '' || progress !== watch.progress) watch.progressMs = performance.now()
     watch.progress = progress
-    return performance.now() - watch.progressMs < STALL_MS ? 'working' : 'stalled'
+    const waitedMs = performance.now() - watch.progressMs
+    if (waitedMs < STALL_MS - PROBE_MS || watch.linkId === '') watch.probe = undefined
+    else watch.probe ??= this.#probe.isWell(mount, watch.monitor, PROBE_MS)
+    if (waitedMs < STALL_MS) return 'working'
+    // The mirror is given up only if the home is well. Otherwise it takes over.
+    if ((await watch.probe) !== false) return 'stalled'
+    if (mount.readProgress() !== progress) return 'working'
+    this.#options.log.error({ volume: name }, 'the disk or a storage daemon of a volume hangs')
+    watch.state = 'failed'
+    return 'failed'
   }
 
   /** If one disk refuses a request, the volume goes on with the other one. */

@@ -73,8 +73,11 @@ export class LiveCopies {
     const file = await blocks.find(folder)
     if (file === undefined) return
     if (!(await exists(file.path))) throw newMissing(file.name, `${file.path} is gone`)
-    await copies.unshare(file)
-    await links.attach(file)
+    await links.attach(file, async () => {
+      const { volumeId = '', epoch = 0 } = (await findMarker(folder)) ?? {}
+      const isHome = (this.#options.findHome(volumeId)?.epoch ?? 0) >= epoch
+      await copies.unshare(file, isHome ? undefined : epoch)
+    })
   }
 
   /** Opens the copy, and keeps its files mounted while `work` runs. */

@@ -16,8 +16,7 @@ import { entryOf, fdPathOf, openInRoot } from '../../files/open-in-root.ts'
 import { pack, packContents } from '../../files/pack.ts'
 import type { BlockFile } from '../blocks/block-file.ts'
 import { BlockMount } from '../blocks/block-mount.ts'
-import { takeBlockSnapshot } from '../blocks/block-snapshot.ts'
-import { endLook, serverOf, startServer } from '../blocks/mirror-server.ts'
+import { beginLook, endLook } from '../blocks/mirror-server.ts'
 import { listEntries, runCommand } from '../commands.ts'
 import { findLocalFiles, findRecord } from '../volume-record.ts'
 import type { VolumeStore } from '../volume-store.ts'
@@ -101,11 +100,7 @@ export class Looks {
   }
 
   async #hold(source: Subvolume | BlockFile, id: string): Promise<string> {
-    if ('run' in source) {
-      const { host } = this.#options
-      if (!serverOf(source).isRunning) await startServer(host, source)
-      return takeBlockSnapshot(host, source, serverOf(source))
-    }
+    if ('run' in source) return beginLook(this.#options.host, source)
     const { pool, path } = source
     const held = getSnapshotPath(pool, id)
     await mkdir(dirname(held), { mode: 0o700 })

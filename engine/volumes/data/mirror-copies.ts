@@ -1,37 +1,46 @@
 /**
  * The mirrors on this node. Each is the folder `copies/ID.mirror`, which has a marker only while its
- * file is whole. `home-links.ts` is the other side.
+ * file is whole. `mirror-catch-ups.ts` brings one up to date, and `home-links.ts` is the other side.
  */
 import { stat } from 'node:fs/promises'
+import { defined } from '../../../lib/assert.ts'
 import { refusal } from '../../../lib/errors.ts'
 import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
-import { raceTimeout } from '../../../lib/io/timeout.ts'
-import { ignoreMissing } from '../../../lib/system-error.ts'
-import type { MirrorOrder, VolumeOrder } from '../../../proto/gen/volumes.ts'
-import { listMirrorRange, SILENCE_MS } from '../../../rules/data/mirror.ts'
+import {
+  emptyVolumeWish,
+  type MirrorAccess,
+  type MirrorSwap,
+} from '../../../proto/gen/volume-streams.ts'
+import type {
+  MirrorOrder,
+  VolumeHome,
+  VolumeOrder,
+  VolumeSource,
+} from '../../../proto/gen/volumes.ts'
+import { SILENCE_MS } from '../../../rules/data/mirror.ts'
 import { NEWEST_SNAPSHOT } from '../../../rules/volume-settings.ts'
 import type { JobOptions, JobResult, LinkReporter } from '../../runtime/volume-data.ts'
 import type { VolumeExchange } from '../../runtime/volume-sharing.ts'
-import type { BlockFile } from '../blocks/block-file.ts'
-import { receiveChanges } from '../blocks/catch-up.ts'
-import { knock } from '../blocks/knock.ts'
-import { listen, mergeOverlay, serverOf, spendKey, stopServer } from '../blocks/mirror-server.ts'
-import { syncFolders, watchRoom } from '../commands.ts'
+import { type BlockFile, readLinkId, writeLinkId, writeNote } from '../blocks/block-file.ts'
+import { knock, requireOpen } from '../blocks/knock.ts'
+import { listenInSync, serverOf, spendKey, stopServer, toPlace } from '../blocks/mirror-server.ts'
+import { syncFolders } from '../commands.ts'
 import type { VolumeRecord } from '../volume-record.ts'
 import { findShownRecord, newBlankRecord, writeRecord } from '../volume-record.ts'
-import type { VolumeStore } from '../volume-store.ts'
 import type { Copies, CopiesOptions } from './copies.ts'
 import { Download, toRecord, toWish } from './download.ts'
-import { findMarker, removeMarker, writeMarker } from './marker.ts'
+import { findMarker, writeMarker } from './marker.ts'
+import { type Base, MirrorCatchUps } from './mirror-catch-ups.ts'
 
 export type MirrorCopiesOptions = CopiesOptions & {
   readonly copies: Copies
-  readonly store: VolumeStore
   readonly report: LinkReporter
+  readonly reach: (source: VolumeSource) => VolumeExchange | undefined
 }
 
 const KNOCK_EVERY_MS = 1_000
-const LISTED_MS = 5_000
+const GROWTH_MS = 10_000
+const ADDRESS = /^\[?(.+?)\]?:([1-9]\d*)$/
 
 export class MirrorCopies {
   readonly #options: MirrorCopiesOptions
@@ -39,11 +48,14 @@ export class MirrorCopies {
   readonly #lock = new KeyedLock()
   /** When each home's address last answered. */
   #heardMs = new Map<string, number>()
+  readonly #catchUps: MirrorCatchUps
+  readonly #growing = new Set<string>()
   #orders: readonly MirrorOrder[] | undefined
   #timer: NodeJS.Timeout | undefined
 
   constructor(options: MirrorCopiesOptions) {
     this.#options = options
+    this.#catchUps = new MirrorCatchUps(options)
   }
 
   setOrders(orders: readonly MirrorOrder[]): void {
@@ -53,7 +65,11 @@ export class MirrorCopies {
       orders.map(({ homeAddr }) => [homeAddr, this.#heardMs.get(homeAddr) ?? performance.now()]),
     )
     if (orders.length === 0) this.close()
-    else this.#timer ??= setInterval(() => this.#knock(), KNOCK_EVERY_MS).unref()
+    else
+      this.#timer ??= setInterval(() => {
+        this.#knock()
+        this.#growAll()
+      }, KNOCK_EVERY_MS).unref()
     this.#stopUnordered(before).catch((error: unknown) =>
       this.#options.log.warn({ error }, 'could not stop a mirror'),
     )
@@ -61,40 +77,7 @@ export class MirrorCopies {
 
   /** Carries out the `copy` job that begins a link. */
   catchUp(order: VolumeOrder, from: VolumeExchange, options: JobOptions): Promise<JobResult> {
-    const { host, copies, directory } = this.#options
-    const folder = copies.folderOf(order.volumeId, 'mirror')
-    return this.#lock.run(order.name, async () => {
-      // The managers may have heard of the first run's success.
-      if ((await findMarker(folder))?.jobId === order.linkId) return {}
-      const full = refusal('the disk is full: free up space on the node', 'resource-exhausted')
-      using room = watchRoom(directory, full)
-      const signal = AbortSignal.any([options.signal, room.signal])
-      await using download = new Download(from, toWish(order), { ...options, signal })
-      const offer = await download.readOffer()
-      const { base, file } = await this.#provideFile(order, offer.capacityBytes)
-      try {
-        const address = order.source?.addr.startsWith('[') ? '::' : '0.0.0.0'
-        const ports = order.mirrorPorts?.numbers ?? listMirrorRange()
-        download.say({ access: await listen(host, file, address, ports) })
-        await download.next()
-        await spendKey(file)
-        await this.#giveUp(base, folder)
-        const bytes = await receiveChanges(
-          file.path,
-          { ask: (data) => download.say({ data }), next: () => download.next() },
-          (bytes) => options.onProgress({ bytes, totalBytes: offer.capacityBytes }),
-        )
-        await download.readEnd()
-        await mergeOverlay(file, signal)
-        await writeRecord(folder, toRecord(offer))
-        await writeMarker(folder, { ...order, epoch: order.source?.epoch ?? 0 })
-        await copies.pruneSnapshots({ ...order, source: undefined }, () => [])
-        return { bytes, stampWallMs: offer.stampWallMs }
-      } catch (error) {
-        await stopServer(host, file)
-        throw room.signal.aborted ? full : error
-      }
-    })
+    return this.#lock.run(order.name, () => this.#catchUps.run(order, from, options))
   }
 
   /** Carries out the last job of a move to the mirror. */
@@ -103,11 +86,52 @@ export class MirrorCopies {
     from: VolumeExchange,
     options: JobOptions,
   ): Promise<JobResult> {
-    if (await this.#options.copies.isMade(order)) return {}
-    await using download = new Download(from, toWish(order), options)
+    const { copies, blocks } = this.#options
+    const { volumeId, epoch, jobId, swapsSides, mirrorPorts } = order
+    const getFile = async (): Promise<BlockFile> =>
+      defined(await blocks.find(copies.folderOf(volumeId, epoch)), 'the copy has a block file')
+    if (await copies.isMade(order))
+      return { hasSwapped: (await readLinkId(await getFile())) === jobId }
+    const swap = swapsSides ? { epoch, ports: mirrorPorts?.numbers ?? [] } : undefined
+    await using download = new Download(from, { ...toWish(order), swap }, options)
     const offer = await download.readOffer()
+    const { isLast, isTwin, access } = await download.next()
+    if (!isLast && access === undefined) throw refusal('the home sends more than was expected')
+    const made = await this.promote(order, toRecord(offer))
+    const file = await getFile()
+    const isEqual = isTwin && (await stat(file.path)).size === offer.capacityBytes
+    if (isEqual) await writeNote(file, 'twin', jobId)
+    if (access === undefined) return made
+    const hasSwapped = isEqual && (await this.#linkBack(order, file, access))
+    download.say({})
     await download.readEnd()
-    return this.promote(order, toRecord(offer))
+    if (hasSwapped) await writeLinkId(file, jobId)
+    return { ...made, hasSwapped }
+  }
+
+  /**
+   * The home's part of a switch of sides. Its unmounted file becomes the mirror of the next home.
+   * Both have the same file until the managers decide, so a switch that fails costs nothing.
+   */
+  takeTurn(
+    { id: volumeId, name, restoreEpoch, mirrorHost }: VolumeHome,
+    former: Base & { readonly linkId: string },
+    { epoch, ports }: MirrorSwap,
+  ): Promise<{ readonly file: BlockFile; readonly access: MirrorAccess } | undefined> {
+    const { host, copies, blocks } = this.#options
+    const folder = copies.folderOf(volumeId, 'mirror')
+    return this.#lock.run(name, async () => {
+      if (await this.isWhole(volumeId)) return undefined
+      try {
+        const file = await blocks.add(await copies.clear(folder), name, former.file)
+        await writeRecord(folder, (await findShownRecord(former.folder)) ?? newBlankRecord())
+        await writeMarker(folder, { volumeId, name, epoch, restoreEpoch, jobId: former.linkId })
+        return { file, access: await listenInSync(host, file, toPlace(mirrorHost, ports)) }
+      } catch (error) {
+        await copies.discard(folder)
+        throw error
+      }
+    })
   }
 
   async isWhole(volumeId: string): Promise<boolean> {
@@ -155,36 +179,62 @@ export class MirrorCopies {
     this.#timer = undefined
   }
 
-  /** Returns the copy to build on, with a file of this size. Its data is still unchanged. */
-  async #provideFile(
-    { volumeId, name, baseEpoch }: VolumeOrder,
-    sizeBytes: number,
-  ): Promise<{ readonly base: string; readonly file: BlockFile }> {
-    const { copies, blocks } = this.#options
-    const folder = copies.folderOf(volumeId, 'mirror')
-    for (const base of [copies.folderOf(volumeId, baseEpoch), folder]) {
-      const file = await blocks.find(base)
-      const status = file && (await stat(file.path).catch(ignoreMissing))
-      if (file === undefined || status?.nlink !== 1 || status.size > sizeBytes) continue
-      await blocks.close(base)
-      await blocks.allocate(file, sizeBytes)
-      return { base, file }
+  /** Connects the next home's file to the former home. Returns whether that has worked. */
+  async #linkBack(
+    { jobId: linkId, name, source }: VolumeOrder,
+    file: BlockFile,
+    access: MirrorAccess,
+  ): Promise<boolean> {
+    const { blocks, log } = this.#options
+    const [, host = ''] = ADDRESS.exec(source?.addr ?? '') ?? []
+    try {
+      await requireOpen(host, access.port, KNOCK_EVERY_MS)
+      await blocks.withMount(file, (mount) => mount.connect({ ...access, host, linkId }))
+      return true
+    } catch (error) {
+      log.warn({ volume: name, error }, 'could not make the former home the mirror at once')
+      return false
     }
-    const file = await blocks.add(await copies.clear(folder), name)
-    await blocks.allocate(file, sizeBytes)
-    return { base: folder, file }
   }
 
-  /** The old data is given up only once the home has connected. */
-  async #giveUp(base: string, folder: string): Promise<void> {
-    const { copies, store } = this.#options
-    if (base !== folder) {
-      await copies.discard(folder)
-      await copies.rename(base, folder)
+  /** Follows a home whose file has grown. NBD tells a size only once, so the link gets a new server. */
+  async #grow({ volumeId, name, link, growth }: MirrorOrder): Promise<void> {
+    const { host, copies, blocks, reach } = this.#options
+    const { source, ports = [] } = growth ?? {}
+    const from = source && reach(source)
+    if (source === undefined || from === undefined || link === undefined) return
+    const folder = copies.folderOf(volumeId, 'mirror')
+    const ids = { volumeId, jobId: link.id, linkId: link.id, epoch: source.epoch }
+    const options = { signal: AbortSignal.timeout(GROWTH_MS), onProgress: () => undefined }
+    await using download = new Download(
+      from,
+      { ...emptyVolumeWish, ...ids, isGrowth: true },
+      options,
+    )
+    const { acceptsGrowth, capacityBytes } = await download.readOffer()
+    await this.#lock.run(name, async () => {
+      const file = await blocks.find(folder)
+      // A promotion has killed the server to cut the home off, and that must last.
+      if (!acceptsGrowth || file === undefined || !serverOf(file).isRunning) return
+      if ((await findMarker(folder))?.jobId !== link.id || !serverOf(file).hasKey) return
+      if ((await stat(file.path)).size >= capacityBytes) return
+      await blocks.allocate(file, capacityBytes)
+      download.say({ access: await listenInSync(host, file, toPlace(source.addr, ports)) })
+      await download.readEnd().finally(() => spendKey(file))
+    })
+  }
+
+  #growAll(): void {
+    for (const order of this.#orders ?? []) {
+      const { name: volume, growth } = order
+      if (growth === undefined || this.#growing.has(volume)) continue
+      this.#growing.add(volume)
+      void this.#grow(order)
+        .catch((error: unknown) =>
+          this.#options.log.warn({ volume, error }, 'could not grow a mirror'),
+        )
+        .then(() => this.#growing.delete(volume))
     }
-    await removeMarker(folder)
-    await syncFolders(copies.directory)
-    await raceTimeout(store.reportChange(), LISTED_MS)
   }
 
   /** A new daemon does not know which servers the last one has left. */
@@ -203,7 +253,7 @@ export class MirrorCopies {
   /** The managers give a home up sooner if its mirror cannot reach it either. */
   #knock(): void {
     for (const addr of this.#heardMs.keys()) {
-      const [, host = '', port] = /^\[?(.+?)\]?:([1-9]\d*)$/.exec(addr) ?? []
+      const [, host = '', port] = ADDRESS.exec(addr) ?? []
       if (port === undefined) continue
       void knock(host, Number(port), KNOCK_EVERY_MS).then((answer) => {
         if (answer !== 'silent') this.#heardMs.set(addr, performance.now())

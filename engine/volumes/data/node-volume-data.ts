@@ -51,8 +51,20 @@ export type NodeVolumeDataOptions = Omit<
     SupportOptions &
     BlockFilesOptions &
     HomeLinksOptions,
-  'copies' | 'live' | 'inventory' | 'databases' | 'filling' | 'blocks' | 'links' | 'report'
->
+  | 'copies'
+  | 'live'
+  | 'inventory'
+  | 'databases'
+  | 'filling'
+  | 'blocks'
+  | 'links'
+  | 'mirrors'
+  | 'report'
+  | 'folderOfCopy'
+> & {
+  /** Whether a mounted ext4 can grow. By default, the daemon's capabilities decide. */
+  readonly growsMounted?: boolean
+}
 
 const RELIEF_RETRY_MS = 5_000
 const DESCRIBE_WAIT_MS = 5_000
@@ -89,9 +101,10 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
   constructor(given: NodeVolumeDataOptions) {
     const report: LinkReporter = (linkId, fault) => this.#report?.(linkId, fault)
     const blocks = new BlockFiles(given)
-    const links = new HomeLinks({ ...given, blocks, report })
+    const copies = new Copies({ ...given, blocks })
+    const folderOfCopy = ({ id, epoch }: VolumeHome): string => copies.folderOf(id, epoch)
+    const links = new HomeLinks({ ...given, blocks, report, folderOfCopy })
     const options = { ...given, blocks, links, report }
-    const copies = new Copies(options)
     const inventory = new Inventory({ ...options, copies })
     const findHome = (id: string): VolumeHome | undefined => this.#homes.get(id)
     const live = new LiveCopies({ ...options, copies, inventory, findHome })
@@ -108,8 +121,12 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     this.#live = live
     this.#blocks = blocks
     this.#links = links
-    this.#mirrors = new MirrorCopies({ ...options, copies })
-    this.#sender = new Sender({ ...options, live, inventory })
+    this.#mirrors = new MirrorCopies({
+      ...options,
+      copies,
+      reach: (source) => this.#peers?.reach(source),
+    })
+    this.#sender = new Sender({ ...options, live, inventory, mirrors: this.#mirrors })
     this.#receiver = new Receiver({ ...options, copies })
     this.#backupJobs = new BackupJobs({ ...options, copies, live })
     this.#imports = new Imports({ ...options, copies })
@@ -281,8 +298,8 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
       await this.#copies.remove(folder)
   }
 
-  listWarnings(): Promise<readonly string[]> {
-    return this.#inventory.listWarnings()
+  async listWarnings(): Promise<readonly string[]> {
+    return [...(await this.#inventory.listWarnings()), ...(await this.#blocks.listWarnings())]
   }
 
   /** Finishes the deletions and the looks that the last daemon began. */
@@ -372,7 +389,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     const { host } = this.#options
     // A backup that was interrupted leaves its snapshot.
     await dropBlockSnapshot(host, file, new BlockMount(host, file).front)
-    const isSizeFixed = !hasCapability(CAP_SYS_RESOURCE)
+    const isSizeFixed = !(this.#options.growsMounted ?? hasCapability(CAP_SYS_RESOURCE))
     if (!isSizeFixed) await this.#links.grow(file, sizeBytes)
     const { size } = await stat(file.path)
     return {

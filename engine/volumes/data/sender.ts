@@ -17,12 +17,16 @@ import {
 } from '../../../proto/gen/volume-streams.ts'
 import type { VolumeHome } from '../../../proto/gen/volumes.ts'
 import type { Program, Programs } from '../../runtime/programs.ts'
+import { type BlockFile, writeNote } from '../blocks/block-file.ts'
+import { BlockMount } from '../blocks/block-mount.ts'
+import { spendKey } from '../blocks/mirror-server.ts'
 import { measureDiskUse, newFailure, readSpace, syncFileSystem } from '../commands.ts'
 import { findShownRecord, newBlankRecord } from '../volume-record.ts'
 import type { HomeLinks } from './home-links.ts'
 import type { Inventory } from './inventory.ts'
 import { type LiveCopy, refuseWriters } from './live-copies.ts'
 import type { Marker } from './marker.ts'
+import type { MirrorCopies } from './mirror-copies.ts'
 import { Moments, type MomentsOptions, newLostMoment } from './moments.ts'
 import { exists, type Pool, type Pools, readReserve } from './pools.ts'
 import { newNoRoom, RoomWatch, readRoom } from './room.ts'
@@ -43,6 +47,7 @@ export type SenderOptions = MomentsOptions & {
   readonly pools: Pools
   readonly inventory: Inventory
   readonly links: HomeLinks
+  readonly mirrors: MirrorCopies
   readonly log: Log
   /** How long a reader waits for this node to get its orders too. */
   readonly readerWaitMs?: number
@@ -228,25 +233,54 @@ export class Sender {
 
   async *#sendToMirror(
     home: VolumeHome,
-    { wish: { isFinal, linkId, jobId }, nodeId }: Transfer,
+    { wish, nodeId }: Transfer,
     input: AsyncIterator<VolumeRead>,
     signal: AbortSignal,
   ): AsyncGenerator<VolumePart, void> {
-    const { links, store } = this.#options
+    const { host, links, store } = this.#options
+    const { isFinal, isGrowth, linkId, jobId } = wish
     if (isFinal) await refuseWriters(store, home.name)
     await using live = await this.#options.live.read(home)
-    const { blockFile } = live
-    if (blockFile === undefined || linkId !== home.link?.id || (!isFinal && linkId !== jobId))
+    const { blockFile: file } = live
+    if (file === undefined || linkId !== home.link?.id || (!isFinal && linkId !== jobId))
       throw refusal(
         `node ${nodeId} is not the mirror of volume ${home.name}`,
         'failed-precondition',
       )
-    yield await this.#offer(home, live, { capacityBytes: (await stat(blockFile.path)).size })
-    if (isFinal) {
-      await links.release(blockFile, linkId)
-      await refuseWriters(store, home.name)
-    } else yield* links.feed(blockFile, linkId, input, signal)
+    const { size: capacityBytes } = await stat(file.path)
+    const isCatchUp = !isFinal && !isGrowth
+    const pointOffset = isCatchUp ? await new BlockMount(host, file).changes.locatePoint() : 0
+    yield await this.#offer(home, live, { capacityBytes, pointOffset, acceptsGrowth: isGrowth })
+    if (isFinal) return yield* this.#switchSides(home, { live, file, wish }, input)
+    if (isGrowth) await links.renew(file, { linkId, sizeBytes: capacityBytes }, input)
+    else yield* links.feed(file, linkId, input, signal)
     yield { ...emptyVolumePart, isLast: true }
+  }
+
+  /** The file becomes the next home's mirror at once if it can, and catches up later if not. */
+  async *#switchSides(
+    home: VolumeHome,
+    {
+      live,
+      file,
+      wish,
+    }: { readonly live: LiveCopy; readonly file: BlockFile; readonly wish: VolumeWish },
+    input: AsyncIterator<VolumeRead>,
+  ): AsyncGenerator<VolumePart, void> {
+    const { links, mirrors, store, log } = this.#options
+    const isTwin = await links.release(file, wish.linkId)
+    await refuseWriters(store, home.name)
+    const warn = (error: unknown): undefined =>
+      void log.warn({ volume: home.name, error }, 'could not become the mirror at once')
+    const swap = isTwin ? wish.swap : undefined
+    const former = { folder: live.folder, file, linkId: wish.jobId }
+    const next = swap && (await mirrors.takeTurn(home, former, swap).catch(warn))
+    if (next !== undefined) {
+      yield { ...emptyVolumePart, isTwin, access: next.access }
+      await input.next()
+      await spendKey(next.file)
+    } else if (isTwin) await writeNote(file, 'twin', wish.jobId)
+    yield { ...emptyVolumePart, isTwin, isLast: true }
   }
 
   async #offer(

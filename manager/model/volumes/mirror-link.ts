@@ -6,6 +6,7 @@ import type {
   VolumeFailure,
   VolumeReport,
 } from '../../../proto/gen/volumes.ts'
+import { emptyMirrorLink } from '../../../proto/gen/volumes.ts'
 import { wantsMirror } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
 import type { Stamp } from '../task.ts'
@@ -54,6 +55,34 @@ export function withoutLink(volume: SwarmVolume, { now, wallMs }: Stamp): SwarmV
       hasCompleteMirror(volume, each.nodeId)
         ? { ...each, takenMs: now, takenWallMs: wallMs }
         : each,
+    ),
+  }
+}
+
+/**
+ * Links a new home to its former one, after a switch in which both nodes have prepared that. The
+ * former copy has become the mirror, so it is not kept a second time.
+ */
+export function withSwappedLink(
+  { view, now, wallMs }: Stamp & { readonly view: View },
+  volume: SwarmVolume,
+  formerEpoch: number,
+  id: string,
+): SwarmVolume {
+  const { mirror, standbys, copies } = volume
+  if (mirror === undefined) return volume
+  const { nodeId } = mirror
+  const clusterEpoch = getClusterEpoch(view)
+  const link = { ...emptyMirrorLink, id, clusterEpoch, isComplete: true, completedMs: now }
+  const standby = { nodeId, snapshot: id, takenMs: now, takenWallMs: wallMs, momentId: '' }
+  return {
+    ...volume,
+    mirror: { ...mirror, link },
+    standbys: [...standbys.filter((each) => each.nodeId !== nodeId), standby],
+    copies: copies.map((copy) =>
+      copy.nodeId === nodeId && copy.epoch === formerEpoch
+        ? { ...copy, isFormerSide: false, isDiscarded: true, untilMs: now }
+        : copy,
     ),
   }
 }

@@ -21,13 +21,15 @@ import {
 import { isolate } from '../../store/runner.ts'
 import type { View } from '../../store/view.ts'
 import { CLAIMS } from '../claims/table.ts'
+import { STEADY_LINKS_SINCE, supportsVersion } from '../cluster-version.ts'
 import { findRegistryAuth, toImageUse } from '../logins/logins.ts'
 import { getPeerAddr } from '../node.ts'
 import { findRetention, getNewBackupOwner } from './backup-series.ts'
 import { findCommandTask, getClaimedAccess } from './backups.ts'
 import { getStampWallMs, isFormerSide, isInDoubt, isUpToDate } from './copies.ts'
 import { isClosed, isNodeUp, isShuttingDown, listUserServices } from './homes.ts'
-import { getAskedBytes, getGrowingBytes } from './size.ts'
+import { hasCompleteMirror } from './mirror-link.ts'
+import { getAskedBytes, getGrowingBytes, isGrowing } from './size.ts'
 
 /** A node repeats copies together only if they have the same interval. */
 const GROUP_INTERVAL_MS = 5_000
@@ -119,7 +121,7 @@ function toHome(view: View, volume: SwarmVolume): VolumeHome {
   const { id, name, epoch, claim, jobs, search, mirror, operation } = volume
   const access = isolate('volumes', name, () => ({
     isOpen: claim === undefined && !isClosed(volume) && !isInDoubt(volume),
-    jobs: [...jobs, ...listRepeatableJobs(view, volume)],
+    jobs: [...jobs, ...listRepeatableJobs(view, volume), ...listGrowthJobs(view, volume)],
   }))
   return {
     id,
@@ -150,8 +152,27 @@ function toHome(view: View, volume: SwarmVolume): VolumeHome {
 
 function toMirror(view: View, volume: SwarmVolume): MirrorOrder {
   const { id: volumeId, name, mirror } = volume
-  const homeAddr = toSource(view, volume)?.addr ?? ''
-  return { volumeId, name, link: mirror?.link, homeAddr, images: listImages(view, volume) }
+  const source = toSource(view, volume)
+  const growth = growsLinked(view, volume) ? { source, ports: CLAIMS.mirrorPorts(view) } : undefined
+  const images = listImages(view, volume)
+  return { volumeId, name, link: mirror?.link, homeAddr: source?.addr ?? '', images, growth }
+}
+
+/** A host that shuts down cannot be a mirror. It catches up when it is back. */
+function maySwap(view: View, { nodeId }: SwarmVolume): boolean {
+  return supportsVersion(view, STEADY_LINKS_SINCE) && !isShuttingDown(view, nodeId)
+}
+
+/** Returns whether the home is growing its file, and its mirror can follow without ending the link. */
+function growsLinked(view: View, volume: SwarmVolume): boolean {
+  return supportsVersion(view, STEADY_LINKS_SINCE) && hasCompleteMirror(volume) && isGrowing(volume)
+}
+
+/** The mirror reads for its link while it grows. */
+function listGrowthJobs(view: View, volume: SwarmVolume): readonly VolumeJob[] {
+  const { nodeId = '', link } = volume.mirror ?? {}
+  if (link === undefined || !growsLinked(view, volume)) return []
+  return [{ ...emptyVolumeJob, id: link.id, nodeId, kind: 'copy' }]
 }
 
 function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
@@ -182,6 +203,7 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
   }
   const { epoch = 0, snapshot = '', backup, sourceName = '' } = operation ?? {}
   const access = backup?.destination && getClaimedAccess(view, backup.destination)
+  const swapsSides = usesLink && isFinal(volume, job) && maySwap(view, volume)
   switch (job.kind) {
     case 'open':
     case 'measure':
@@ -208,7 +230,9 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
         images: isFinal(volume, job) && !usesLink ? [] : listImages(view, volume),
         needsImages: job.isOfOperation,
         restoreEpoch: volume.lostEpochsUntil,
-        mirrorPorts: job.id === linkId ? { numbers: CLAIMS.mirrorPorts(view) } : undefined,
+        swapsSides,
+        mirrorPorts:
+          job.id === linkId || swapsSides ? { numbers: CLAIMS.mirrorPorts(view) } : undefined,
       }
     case 'promote':
       return job.isOfOperation || unmade === undefined

@@ -19,6 +19,12 @@ export function getGrowingBytes({ settings, production, usage }: SwarmVolume): n
   return Math.max(production.sizeBytes, usage?.capacityBytes ?? 0)
 }
 
+/** Returns whether the home is carrying out a new size. */
+export function isGrowing(volume: SwarmVolume): boolean {
+  const { usage, jobs } = volume
+  return usage?.askedBytes !== getAskedBytes(volume) && jobs.some(({ kind }) => kind === 'measure')
+}
+
 /** A node of an older version reports no room, and finds out when it tries. */
 export function getRoomOf(node: Node | undefined): number {
   return node?.description?.volumeSupport?.roomBytes ?? Number.POSITIVE_INFINITY

@@ -18,8 +18,8 @@ export type Copy = {
   readonly hasBlockFile?: boolean
   /** The link that the block file names. */
   linkId?: string
-  /** The received snapshot from which the copy was made. */
-  readonly origin?: Snapshot | undefined
+  /** The received snapshot from which the copy was made, or the mirror that has its file. */
+  origin?: Snapshot | undefined
   history: History
   /** What is left after a power cut. */
   synced: History

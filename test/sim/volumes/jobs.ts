@@ -130,7 +130,9 @@ export class SimJob {
     if (this.#order.linkId) {
       if (reader.isFinal)
         this.#finish(() =>
-          from.links.release(copy, this.#order.linkId) ? this.#promote() : 'the link has ended',
+          from.links.release(copy, this.#order.linkId)
+            ? this.#switchSides(from, copy)
+            : 'the link has ended',
         )
       else this.#catchUp(from, copy)
       return
@@ -182,10 +184,6 @@ export class SimJob {
       this.#end('the link has ended')
       return
     }
-    const base = host.disk.find({ volumeId, epoch: baseEpoch })
-    if (base !== undefined) host.delete(base)
-    this.#giveUpMirror()
-    host.noteChange()
     this.#transfer(() => {
       if (this.#findSource() !== from || link.isDead || copy.linkId !== jobId) {
         if (copy.linkId === jobId) copy.linkId = ''
@@ -206,9 +204,28 @@ export class SimJob {
         isReceived: true,
       }
       host.disk.addSnapshot(link.snapshot)
+      const base = host.disk.find({ volumeId, epoch: baseEpoch })
+      if (base !== undefined) host.delete(base)
       host.keepSnapshots(volumeId, [jobId])
       return {}
     })
+  }
+
+  #switchSides(from: VolumeHost, former: Copy): Result {
+    const { jobId, name, volumeId, epoch, restoreEpoch, swapsSides } = this.#order
+    const result = this.#promote()
+    const copy = this.#findOwn()
+    const isSwapping =
+      swapsSides && !from.disk.findMirror(volumeId) && this.#host.random.integer(8) > 0
+    if (typeof result === 'string' || copy === undefined || !isSwapping) return result
+    const link = from.links.serve(volumeId, jobId)
+    const moment = { histories: new Map(), underWay: new Set<string>() }
+    const mark = { name, volumeId, epoch, jobId, restoreEpoch, history: former.history, moment }
+    link.snapshot = { ...mark, isMirror: true, isRepeat: false, isReceived: true }
+    from.disk.addSnapshot(link.snapshot)
+    former.origin = link.snapshot
+    this.#host.links.linkBack(copy, link)
+    return { ...result, hasSwapped: true }
   }
 
   #giveUpMirror(): void {

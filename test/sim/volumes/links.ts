@@ -36,6 +36,7 @@ export class SimLinks {
   readonly #world: Omit<Surroundings<never>, 'reach' | 'watcher'>
   readonly #host: Owner
   readonly #mounts = new Map<Copy, Mount>()
+  readonly #arriving = new Map<Copy, SimLink>()
   readonly #released = new Set<string | undefined>()
   /** The links whose writes this host takes, by the volume's id. */
   readonly #served = new Map<string, SimLink>()
@@ -59,7 +60,8 @@ export class SimLinks {
   tick(): void {
     const { disk, nodeId } = this.#host
     const { nowMs } = this.#world.schedule
-    for (const copy of disk.list()) if (copy.hasBlockFile) this.#check(copy)
+    for (const copy of disk.list())
+      if (copy.hasBlockFile && !this.#arriving.has(copy)) this.#check(copy)
     for (const { link, homeAddr } of this.#orders?.mirrors ?? []) {
       if (!link?.isComplete) continue
       if (this.#world.answers?.(nodeId, homeAddr)) this.#heardMs.set(link.id, nowMs)
@@ -71,9 +73,21 @@ export class SimLinks {
   /** Returns whether the copy is mounted now. */
   attach(copy: Copy): boolean {
     if (!copy.hasBlockFile) return true
-    if (copy.origin !== undefined) this.#host.disk.deleteSnapshot(copy.origin)
-    if (this.#check(copy) && !this.#mounts.has(copy)) this.#mounts.set(copy, {})
+    const link = this.#arriving.get(copy)
+    if (this.#arriving.delete(copy) && link) this.#mounts.set(copy, { link })
+    const isNamed = this.#orders?.homes.some(
+      ({ id, epoch }) => id === copy.volumeId && epoch === copy.epoch,
+    )
+    const hasMoved = (copy.origin?.epoch ?? 0) > copy.epoch && !isNamed
+    if (this.#check(copy) && !hasMoved && !this.#mounts.has(copy)) this.#mounts.set(copy, {})
+    if (copy.origin && this.#mounts.has(copy)) this.#host.disk.deleteSnapshot(copy.origin)
     return this.#mounts.has(copy)
+  }
+
+  /** Connects the next home's copy to the former home, before the managers have decided. */
+  linkBack(copy: Copy, link: SimLink): void {
+    copy.linkId = link.id
+    this.#arriving.set(copy, link)
   }
 
   serve(volumeId: string, id: string): SimLink {
@@ -121,6 +135,7 @@ export class SimLinks {
   /** Kills the storage daemons of one kind. */
   kill(role: 'front' | 'back' | 'server'): void {
     if (role === 'server') for (const id of this.#served.keys()) this.stopServer(id)
+    if (role !== 'server') this.#arriving.clear()
     for (const [copy, { link }] of this.#mounts) {
       if (role === 'back' && link !== undefined) link.isDead = true
       if (role === 'front') this.#cut(copy)

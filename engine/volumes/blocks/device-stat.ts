@@ -1,0 +1,18 @@
+/** Reads what the kernel counts for a block device. */
+import { readKernelFile } from './storage-daemon.ts'
+
+/** Returns the folder in /sys of the device with this number. Not every file system has one. */
+export function toDeviceFolder(device: number): string {
+  return `/sys/dev/block/${(device >>> 8) & 0xfff}:${(device & 0xff) | ((device >>> 12) & 0xfff00)}`
+}
+
+/**
+ * Returns a text that changes with each request that ends. It is empty if no request waits, and
+ * undefined if there is no such device.
+ */
+export function readProgress(folder: string | undefined): string | undefined {
+  const fields = readKernelFile(`${folder}/stat`).trim().split(/\s+/)
+  const [reads, , , , writes, , , , waiting] = fields
+  if (waiting === undefined) return undefined
+  return Number(waiting) > 0 ? `${reads} ${writes}` : ''
+}

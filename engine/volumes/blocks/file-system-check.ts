@@ -1,0 +1,53 @@
+/** Notices errors in the ext4 file system of a block file, and repairs it with `e2fsck`. */
+import { realpath } from 'node:fs/promises'
+import { basename, join } from 'node:path'
+import { DAY_MS, SECOND_MS } from '../../../lib/clock.ts'
+import { sandboxed } from '../../runtime/sandbox.ts'
+import { type Commands, listEntries, syncFolders } from '../commands.ts'
+import type { BlockFile } from './block-file.ts'
+import { DirectFile } from './direct-file.ts'
+import { SECTOR_BYTES } from './monitor.ts'
+import { readKernelFile } from './storage-daemon.ts'
+
+/** The field `s_state` of the superblock, and its bit for errors. */
+const STATE = { offset: 1_024 + 0x3a, hasErrors: 2 }
+/** The name of an undo file begins with its time. */
+const UNDO = '.e2undo'
+const WARNED_MS = 7 * DAY_MS
+
+/** Returns when the mounted file system last met an error, or 0. `device` is its folder in /sys. */
+export async function readErrorWallMs(device: string): Promise<number> {
+  const name = basename(await realpath(device).catch(() => ''))
+  return Number(readKernelFile(`/sys/fs/ext4/${name}/last_error_time`)) * SECOND_MS
+}
+
+/** Returns whether an unused file needs a repair. It first waits for one that an earlier daemon has begun. */
+export async function hasErrors(host: Commands, file: BlockFile): Promise<boolean> {
+  if ((await listUndoFiles(file)).length > 0)
+    await host.run(['flock', file.folder, 'true'], { timeoutMs: DAY_MS })
+  await using image = await DirectFile.open(file.path, 'read')
+  return ((await image.read(0, SECTOR_BYTES)).readUInt16LE(STATE.offset) & STATE.hasErrors) !== 0
+}
+
+/** Repairs an unused file. The former blocks stay in an undo file. Returns the exit code. */
+export async function repair(host: Commands, { folder, path }: BlockFile): Promise<number> {
+  const undo = join(folder, `${Date.now()}${UNDO}`)
+  // The page cache may be behind the storage daemons.
+  await host.run(['dd', `if=${path}`, 'iflag=nocache', 'count=0'])
+  const argv = sandboxed(['e2fsck', '-f', '-y', '-z', undo, path], { writes: [folder] })
+  const { exitCode } = await host.run(['flock', folder, ...argv], { timeoutMs: DAY_MS })
+  await syncFolders(path)
+  return exitCode
+}
+
+/** Returns a warning for a week after a repair. */
+export async function describeRepair(file: BlockFile): Promise<string | undefined> {
+  const last = (await listUndoFiles(file)).at(-1)
+  const wallMs = Number.parseInt(last ?? '0', 10)
+  if (last === undefined || Date.now() > wallMs + WARNED_MS) return undefined
+  return `the file system of volume ${file.name} had errors, and e2fsck ran on it at ${new Date(wallMs).toISOString()}: check the data, look for files in ${join(file.root, 'lost+found')}, and then delete ${join(file.folder, last)}`
+}
+
+async function listUndoFiles({ folder }: BlockFile): Promise<readonly string[]> {
+  return (await listEntries(folder)).filter((name) => name.endsWith(UNDO)).toSorted()
+}
