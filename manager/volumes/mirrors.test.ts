@@ -301,20 +301,20 @@ test('a switch in which the nodes have swapped their roles ends with a complete 
   expect(swarm.where('db')).toEqual(['n1'])
 })
 
-test('a mirror may read its home while that grows, and only then', () => {
+test('a mirror may read its home to grow or to scrub, but not during a move', () => {
   const swarm = newSwarm()
-  const describeOrders = (): readonly unknown[] => [
-    swarm.orders('n1').homes[0]?.readers.map(({ nodeId }) => nodeId),
-    swarm.orders('n2').mirrors[0]?.growth?.source?.nodeId,
-  ]
+  const describeOrders = (): readonly unknown[] => {
+    const { link, growth, scrub } = swarm.orders('n2').mirrors[0] ?? {}
+    const mayRead = swarm.orders('n1').homes[0]?.readers.some(({ jobId }) => jobId === link?.id)
+    return [mayRead, growth?.source?.nodeId, scrub?.nodeId]
+  }
+
   swarm.held.add('measure')
-
   swarm.set({ ...settings, sizeBytes: 2 ** 35 })
-  const during = describeOrders()
+  expect(describeOrders()).toEqual([true, 'n1', undefined])
   swarm.release()
-
-  expect([during, describeOrders()]).toEqual([
-    [['n2'], 'n1'],
-    [[], undefined],
-  ])
+  expect(describeOrders()).toEqual([true, undefined, 'n1'])
+  swarm.held.add('copy')
+  swarm.move('n3')
+  expect(describeOrders()).toEqual([false, undefined, undefined])
 })

@@ -20,6 +20,8 @@ import { NAME, type NodeSetup, runProgram, SIZE_BYTES, sh, VolumeNode } from './
 const SLOW = { timeout: 30_000, interval: 50 }
 const USER = { taskId: 'db', names: [NAME], state: 'started' } as const
 
+/** Overwrites blocks that the file system does not use. */
+const ROT = 'dd if=/dev/urandom of=$(ls blocks/*/*/image) bs=1M seek=250 count=4 conv=notrunc,fsync'
 const SWAP: CopyPlan = {
   epoch: 2,
   linkId: 'first',
@@ -103,6 +105,16 @@ async function swap(from: VolumeNode, to: VolumeNode, meanwhile?: () => void): P
   const link = { ...emptyMirrorLink, id: 'swap', isComplete: true }
   to.home = { ...to.home, link, mirrorHost: '127.0.0.1', isOpen: true }
   await to.open(2)
+}
+
+/** Gives the home its orders for a complete link, and returns what the mirror's need. */
+function letRead(home: VolumeNode, mirror: VolumeNode) {
+  home.setHome({ readers: [{ jobId: 'first', nodeId: mirror.id, isFinal: false, momentId: '' }] })
+  const source = { nodeId: home.id, addr: '', epoch: 1, hasSnapshots: false }
+  return {
+    source,
+    order: { ...emptyMirrorOrder, volumeId: 'v1', name: NAME, link: home.home.link },
+  }
 }
 
 function readPoint(home: VolumeNode): string {
@@ -215,10 +227,7 @@ test('a mirror that catches up under writes ends with the same blocks, and sides
 
   expect(b.sh('sha1sum *')).toBe(sums)
   // A block that has rotted at the new home must not replace the good one.
-  sh(
-    b.directory,
-    'dd if=/dev/urandom of=$(ls blocks/*/*/image) bs=1M seek=250 count=4 conv=notrunc,fsync',
-  )
+  sh(b.directory, ROT)
   expect(await link(b, a, 'third', { baseEpoch: 1 })).toBeLessThan(MIB)
   expect([await listKinds(a), a.list('blocks/db/*').length]).toEqual([['standby'], 1])
 })
@@ -268,10 +277,8 @@ test('after a cut, only the changes travel, unless the mirror was set back', asy
     return link(a, b, id)
   }
 
-  // A comparison would find this block, which the file system does not use.
-  const rot =
-    'dd if=/dev/urandom of=$(ls blocks/*/*/image) bs=1M seek=250 count=4 conv=notrunc,fsync'
-  expect(await relink('second', rot)).toBeLessThan(3 * MIB)
+  // A comparison would send these blocks too.
+  expect(await relink('second', ROT)).toBeLessThan(3 * MIB)
   expect(await relink('third', 'cp ../earlier blocks/*/*/image; sync')).toBeGreaterThan(8 * MIB)
 
   await b.copy(a, { epoch: 2, linkId: 'third' })
@@ -352,10 +359,7 @@ test('a mirror grows with its home, and the link stays', async () => {
   // A host in a container cannot grow a mounted ext4, so the test writes to the larger device.
   const run = (argv: readonly string[]) => runProgram(argv[0] === 'resize2fs' ? ['true'] : argv)
   const { a, b, faults } = await newPair({ host: { run }, growsMounted: true })
-  const reader = { jobId: 'first', nodeId: b.id, isFinal: false, momentId: '' }
-  const source = { nodeId: a.id, addr: '', epoch: 1, hasSnapshots: false }
-  const order = { ...emptyMirrorOrder, volumeId: 'v1', name: NAME, link: a.home.link }
-  a.setHome({ readers: [reader] })
+  const { source, order } = letRead(a, b)
   b.data.setHomes([], [{ ...order, growth: { source, ports: listMirrorRange() } }])
 
   const [{ capacityBytes }] = await Promise.all([
@@ -480,4 +484,38 @@ test('a mirror whose disk cannot hold its repairs too catches up at the second a
 
   await takeOver(b, 'third')
   expect(b.sh('sha1sum *')).toBe(a.sh('sha1sum *'))
+})
+
+test('a scrub under writes reports only a block that has rotted, and keeps both versions', async () => {
+  const { a, b, faults } = await newPair()
+  const { source, order } = letRead(a, b)
+  b.data.setHomes([], [{ ...order, scrub: source }])
+  const scrub = async (): Promise<readonly string[]> => {
+    await b.data.scrub()
+    sh(b.directory, 'touch -d "8 days ago" scrubs/db/last')
+    let isOver = false
+    const writing = (async () => {
+      while (!isOver) await write(a, 'busy', 3)
+    })()
+    await b.data.scrub().finally(() => {
+      isOver = true
+    })
+    await writing
+    return b.data.listWarnings()
+  }
+
+  expect(await scrub()).toEqual([])
+  sh(b.directory, ROT)
+  expect(await scrub()).toEqual([expect.stringContaining('differ in blocks that nobody')])
+  expect([b.list('scrubs/db/damage/*'), faults]).toEqual([
+    ['home', 'mirror'].map((side) => `scrubs/db/damage/${250 * MIB}.${side}`),
+    [],
+  ])
+
+  sh(b.directory, 'rm -r scrubs/db/damage')
+  await b.data.scrub()
+  a.setHome({ link: undefined })
+  await link(a, b, 'second')
+  await b.copy(a, { epoch: 2, linkId: 'second' })
+  expectEqualFiles(a, b)
 })

@@ -26,8 +26,9 @@ export type BlockFile = {
  * - `twin`: the switch of sides at which this file was equal to the other side's. It goes before the
  *   file changes.
  * - `merge`: the file is whole only together with its repairs and its overlay.
+ * - `suspect`: the file has bad blocks, so its next catch-up compares all.
  */
-type Note = 'link' | 'twin' | 'merge'
+type Note = 'link' | 'twin' | 'merge' | 'suspect'
 
 export const DATA = 'data'
 

@@ -100,6 +100,10 @@ export class BlockMount {
     await this.changes.advance(this.#loop.fuse, isSameLink)
   }
 
+  watchWrites(): ReturnType<Changes['watch']> {
+    return this.changes.watch(this.#loop.fuse)
+  }
+
   /** Mounts the file without a link. */
   async mount(): Promise<void> {
     await this.cut()

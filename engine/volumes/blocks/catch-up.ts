@@ -6,7 +6,7 @@
 import { hash } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
 import { MIB } from '../../../lib/amount.ts'
-import { refusal } from '../../../lib/errors.ts'
+import { refusal, SwarmError } from '../../../lib/errors.ts'
 import { systemCodeOf } from '../../../lib/system-error.ts'
 import type { VolumePart, VolumeRead } from '../../../proto/gen/volume-streams.ts'
 import { emptyVolumePart } from '../../../proto/gen/volume-streams.ts'
@@ -27,11 +27,15 @@ export type Home = {
   readonly onProgress: (bytes: number) => void
 }
 
-/** The home's side. It rests after each batch with data, so that the database keeps half of its disk. */
+/**
+ * The home's side. It rests after each batch with data, so that the database keeps half of its disk.
+ * A scrub passes `listExcused`, which names the parts that may differ.
+ */
 export async function* sendDifferences(
   path: string,
   input: AsyncIterator<VolumeRead>,
   signal: AbortSignal,
+  listExcused?: () => Promise<readonly Extent[]>,
 ): AsyncGenerator<VolumePart, void> {
   await using file = await DirectFile.open(path, 'read')
   for (let offset = 0; offset < file.size; offset += BATCH_BYTES) {
@@ -43,9 +47,14 @@ export async function* sendDifferences(
     if (next.done === true || next.value.data.length !== hashes.length)
       throw refusal('the mirror has stopped catching up', 'aborted')
     const theirs = next.value.data
-    for (let block = 0; block * BLOCK_BYTES < data.length; block++)
-      if (Buffer.compare(slice(hashes, block, HASH_BYTES), slice(theirs, block, HASH_BYTES)) !== 0)
-        yield { ...emptyVolumePart, block, data: Buffer.from(slice(data, block, BLOCK_BYTES)) }
+    const excused = (hashes.equals(theirs) ? undefined : await listExcused?.()) ?? []
+    for (let block = 0; block * BLOCK_BYTES < data.length; block++) {
+      const isSame =
+        Buffer.compare(slice(hashes, block, HASH_BYTES), slice(theirs, block, HASH_BYTES)) === 0
+      const at = offset + block * BLOCK_BYTES
+      if (isSame || excused.some(({ start, end }) => start < at + BLOCK_BYTES && at < end)) continue
+      yield { ...emptyVolumePart, block, data: Buffer.from(slice(data, block, BLOCK_BYTES)) }
+    }
     yield emptyVolumePart
     if (hashes.some(Boolean)) await delay(performance.now() - beganMs, undefined, { signal })
   }
@@ -55,7 +64,7 @@ export async function* sendDifferences(
 export async function receiveDifferences(
   path: string,
   home: Home,
-  repairs: Repairs,
+  repairs: Pick<Repairs, 'write'>,
 ): Promise<number> {
   await using file = await DirectFile.open(path, 'read')
   let bytes = 0
@@ -111,9 +120,10 @@ export async function receiveChanges(home: Home, repairs: Repairs): Promise<numb
 function readAtHome(file: DirectFile, offset: number, length: number): Promise<Buffer> {
   return file.read(offset, length).catch((error: unknown) => {
     if (!isUnreadable(error)) throw error
-    throw refusal(
-      `the home's disk cannot read the volume near byte ${offset}: copy its files out, or go back to the mirror's older copy with 'tsswarm volume promote --force'`,
+    throw new SwarmError(
       'failed-precondition',
+      `the home's disk cannot read the volume near byte ${offset}: copy its files out, or go back to the mirror's older copy with 'tsswarm volume promote --force'`,
+      { facts: { isUnreadable: true } },
     )
   })
 }
@@ -142,7 +152,7 @@ function hashBlocks(data: Uint8Array): Buffer {
   return hashes
 }
 
-function isUnreadable(error: unknown): boolean {
+export function isUnreadable(error: unknown): boolean {
   return systemCodeOf(error) === 'EIO'
 }
 

@@ -9,6 +9,7 @@
 import { randomBytes } from 'node:crypto'
 import { join } from 'node:path'
 import { MIB } from '../../../lib/amount.ts'
+import { refusal } from '../../../lib/errors.ts'
 import { integerAt, listAt, textAt } from '../../../lib/json/json.ts'
 import { type Commands, runCommand } from '../commands.ts'
 import { type Extent, readBitmap } from './bitmap-reader.ts'
@@ -26,6 +27,7 @@ const POINT_FILE = 'resync-point'
 const POINT = /^point-[\da-f]{32}/
 /** The name of a bitmap's copy, and of its node and export. */
 const FROZEN = 'frozen'
+const SCRUB = 'scrub'
 /** The test fails once the file system is unmounted. */
 const WRITE_POINT = `set -e
 cd "$1"
@@ -58,7 +60,7 @@ export class Changes {
    * the mirror has got the new one. This waits for as long as the link does.
    */
   async advance(fuse: string, isMirrored: () => Promise<boolean>): Promise<void> {
-    const earlier = await this.#list()
+    const earlier = (await this.#list()).filter(({ name }) => name !== SCRUB)
     const [only, other] = earlier
     if (only && !other && POINT.test(only.name) && only.bytes < CHANGED_BYTES_MIN) return
     const name = `point-${randomBytes(16).toString('hex')}`
@@ -69,6 +71,20 @@ export class Changes {
     using monitor = await this.#front.connect()
     for (const each of isWritten ? spent : [name])
       await monitor.call('block-dirty-bitmap-remove', { node: TOP, name: each })
+  }
+
+  /** Returns a function that lists all writes that have been issued from now on. */
+  async watch(fuse: string): Promise<() => Promise<readonly Extent[]>> {
+    using monitor = await this.#front.connect()
+    const bitmap = { node: TOP, name: SCRUB }
+    await monitor.call('block-dirty-bitmap-clear', bitmap).catch(() => addBitmap(monitor, bitmap))
+    return async () => {
+      // A write counts once it has ended, and the flush queues behind it.
+      await runCommand(this.#host, ['sync', fuse])
+      const extents = await this.listSince([SCRUB])
+      if (extents === undefined) throw refusal('the volume was mounted again', 'aborted')
+      return extents
+    }
   }
 
   /** Returns where the name of the last point lies in the block file, or 0 if there is none. */

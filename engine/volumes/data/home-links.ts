@@ -148,6 +148,31 @@ export class HomeLinks {
     }
   }
 
+  /** Sends the mirror the blocks that differ although nobody has written them. */
+  async *scrub(
+    file: BlockFile,
+    linkId: string,
+    input: AsyncIterator<VolumeRead>,
+    signal: AbortSignal,
+  ): AsyncGenerator<VolumePart, void> {
+    const { host, log } = this.#options
+    const mount = new BlockMount(host, file)
+    const listWritten = await mount.watchWrites()
+    if ((await mount.findBack())?.linkId !== linkId) throw newEnded()
+    yield emptyVolumePart
+    try {
+      yield* sendDifferences(file.path, input, signal, listWritten)
+    } catch (error) {
+      const watch = this.#watches.get(file.name)
+      if (!(error instanceof SwarmError && error.facts['isUnreadable']) || watch?.linkId !== linkId)
+        throw error
+      // The mirror has the block, and gives it back when this side catches up.
+      log.error({ volume: file.name, error }, 'a disk of a mirrored volume has failed')
+      watch.state ??= 'failed'
+      throw error
+    }
+  }
+
   /** Moves a working link to the mirror's new server, whose file has `sizeBytes`. Writes wait meanwhile. */
   async renew(
     file: BlockFile,

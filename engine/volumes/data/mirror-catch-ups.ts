@@ -117,7 +117,7 @@ export class MirrorCatchUps {
     offset: number,
   ): Promise<readonly string[]> {
     const marker = await findMarker(folder)
-    if (marker === undefined) return []
+    if (marker === undefined || (await readNote(file, 'suspect')) !== '') return []
     const isOwn = folder.endsWith(MIRROR) && marker.epoch === order.source?.epoch
     const point = isOwn && offset > 0 ? await findPoint(file, offset) : await readNote(file, 'twin')
     return point ? [point] : []
@@ -139,6 +139,7 @@ export class MirrorCatchUps {
     // The copy is whole, but it belongs to no link until the server writes to the file itself.
     await writeMarker(folder, { ...marker, jobId: '' })
     await merge(host, base.file, signal)
+    await writeNote(base.file, 'suspect', '')
     await writeMarker(folder, marker)
   }
 

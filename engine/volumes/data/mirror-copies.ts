@@ -27,13 +27,16 @@ import { listenInSync, serverOf, spendKey, stopServer, toPlace } from '../blocks
 import { syncFolders } from '../commands.ts'
 import type { VolumeRecord } from '../volume-record.ts'
 import { findShownRecord, newBlankRecord, writeRecord } from '../volume-record.ts'
+import type { VolumeStore } from '../volume-store.ts'
 import type { Copies, CopiesOptions } from './copies.ts'
 import { Download, toRecord, toWish } from './download.ts'
 import { findMarker, writeMarker } from './marker.ts'
 import { type Base, MirrorCatchUps } from './mirror-catch-ups.ts'
+import { MirrorScrubs } from './mirror-scrubs.ts'
 
 export type MirrorCopiesOptions = CopiesOptions & {
   readonly copies: Copies
+  readonly store: VolumeStore
   readonly report: LinkReporter
   readonly reach: (source: VolumeSource) => VolumeExchange | undefined
 }
@@ -49,6 +52,7 @@ export class MirrorCopies {
   /** When each home's address last answered. */
   #heardMs = new Map<string, number>()
   readonly #catchUps: MirrorCatchUps
+  readonly scrubs: MirrorScrubs
   readonly #growing = new Set<string>()
   #orders: readonly MirrorOrder[] | undefined
   #timer: NodeJS.Timeout | undefined
@@ -56,11 +60,13 @@ export class MirrorCopies {
   constructor(options: MirrorCopiesOptions) {
     this.#options = options
     this.#catchUps = new MirrorCatchUps(options)
+    this.scrubs = new MirrorScrubs({ ...options, distrust: (order) => this.#distrust(order) })
   }
 
   setOrders(orders: readonly MirrorOrder[]): void {
     const before = this.#orders
     this.#orders = orders
+    this.scrubs.setOrders(orders)
     this.#heardMs = new Map(
       orders.map(({ homeAddr }) => [homeAddr, this.#heardMs.get(homeAddr) ?? performance.now()]),
     )
@@ -156,6 +162,7 @@ export class MirrorCopies {
         )
       await stopServer(host, file)
       await syncFolders(file.path)
+      await this.scrubs.forget(order.name)
       await copies.share(order, file, record ?? (await findShownRecord(folder)) ?? newBlankRecord())
       return { hasBlockFile: true }
     })
@@ -177,6 +184,7 @@ export class MirrorCopies {
   close(): void {
     clearInterval(this.#timer)
     this.#timer = undefined
+    this.scrubs.setOrders([])
   }
 
   /** Connects the next home's file to the former home. Returns whether that has worked. */
@@ -211,16 +219,27 @@ export class MirrorCopies {
       { ...emptyVolumeWish, ...ids, isGrowth: true },
       options,
     )
-    const { acceptsGrowth, capacityBytes } = await download.readOffer()
+    const { isUnderstood, capacityBytes } = await download.readOffer()
     await this.#lock.run(name, async () => {
       const file = await blocks.find(folder)
       // A promotion has killed the server to cut the home off, and that must last.
-      if (!acceptsGrowth || file === undefined || !serverOf(file).isRunning) return
+      if (!isUnderstood || file === undefined || !serverOf(file).isRunning) return
       if ((await findMarker(folder))?.jobId !== link.id || !serverOf(file).hasKey) return
       if ((await stat(file.path)).size >= capacityBytes) return
       await blocks.allocate(file, capacityBytes)
       download.say({ access: await listenInSync(host, file, toPlace(source.addr, ports)) })
       await download.readEnd().finally(() => spendKey(file))
+    })
+  }
+
+  /** Ends the link, so that a full comparison replaces the mirror's bad blocks. */
+  #distrust({ volumeId, name }: MirrorOrder): Promise<void> {
+    const { host, copies, blocks } = this.#options
+    return this.#lock.run(name, async () => {
+      const file = await blocks.find(copies.folderOf(volumeId, 'mirror'))
+      if (file === undefined) return
+      await writeNote(file, 'suspect', 'yes')
+      await stopServer(host, file)
     })
   }
 

@@ -258,6 +258,11 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     }
   }
 
+  /** Compares the mirrors that are due with their homes now, as a timer does regularly. */
+  scrub(): Promise<void> {
+    return this.#mirrors.scrubs.run()
+  }
+
   /** Makes room now in the volumes that snapshots are about to fill, as a timer does regularly. */
   async relieve(): Promise<void> {
     await Promise.all(this.#reliefs.values())
@@ -299,7 +304,11 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
   }
 
   async listWarnings(): Promise<readonly string[]> {
-    return [...(await this.#inventory.listWarnings()), ...(await this.#blocks.listWarnings())]
+    return [
+      ...(await this.#inventory.listWarnings()),
+      ...(await this.#blocks.listWarnings()),
+      ...(await this.#mirrors.scrubs.listWarnings()),
+    ]
   }
 
   /** Finishes the deletions and the looks that the last daemon began. */

@@ -238,7 +238,7 @@ export class Sender {
     signal: AbortSignal,
   ): AsyncGenerator<VolumePart, void> {
     const { host, links, store } = this.#options
-    const { isFinal, isGrowth, linkId, jobId } = wish
+    const { isFinal, isGrowth, isScrub, linkId, jobId } = wish
     if (isFinal) await refuseWriters(store, home.name)
     await using live = await this.#options.live.read(home)
     const { blockFile: file } = live
@@ -248,11 +248,12 @@ export class Sender {
         'failed-precondition',
       )
     const { size: capacityBytes } = await stat(file.path)
-    const isCatchUp = !isFinal && !isGrowth
+    const isCatchUp = !isFinal && !isGrowth && !isScrub
     const pointOffset = isCatchUp ? await new BlockMount(host, file).changes.locatePoint() : 0
-    yield await this.#offer(home, live, { capacityBytes, pointOffset, acceptsGrowth: isGrowth })
+    yield await this.#offer(home, live, { capacityBytes, pointOffset, isUnderstood: true })
     if (isFinal) return yield* this.#switchSides(home, { live, file, wish }, input)
     if (isGrowth) await links.renew(file, { linkId, sizeBytes: capacityBytes }, input)
+    else if (isScrub) yield* links.scrub(file, linkId, input, signal)
     else yield* links.feed(file, linkId, input, signal)
     yield { ...emptyVolumePart, isLast: true }
   }

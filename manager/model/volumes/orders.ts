@@ -121,7 +121,7 @@ function toHome(view: View, volume: SwarmVolume): VolumeHome {
   const { id, name, epoch, claim, jobs, search, mirror, operation } = volume
   const access = isolate('volumes', name, () => ({
     isOpen: claim === undefined && !isClosed(volume) && !isInDoubt(volume),
-    jobs: [...jobs, ...listRepeatableJobs(view, volume), ...listGrowthJobs(view, volume)],
+    jobs: [...jobs, ...listRepeatableJobs(view, volume), ...listLinkJobs(view, volume)],
   }))
   return {
     id,
@@ -153,9 +153,12 @@ function toHome(view: View, volume: SwarmVolume): VolumeHome {
 function toMirror(view: View, volume: SwarmVolume): MirrorOrder {
   const { id: volumeId, name, mirror } = volume
   const source = toSource(view, volume)
-  const growth = growsLinked(view, volume) ? { source, ports: CLAIMS.mirrorPorts(view) } : undefined
+  const steady = isSteady(view, volume) ? source : undefined
+  const growth =
+    steady && isGrowing(volume) ? { source, ports: CLAIMS.mirrorPorts(view) } : undefined
+  const scrub = growth ? undefined : steady
   const images = listImages(view, volume)
-  return { volumeId, name, link: mirror?.link, homeAddr: source?.addr ?? '', images, growth }
+  return { volumeId, name, link: mirror?.link, homeAddr: source?.addr ?? '', images, growth, scrub }
 }
 
 /** A host that shuts down cannot be a mirror. It catches up when it is back. */
@@ -163,15 +166,15 @@ function maySwap(view: View, { nodeId }: SwarmVolume): boolean {
   return supportsVersion(view, STEADY_LINKS_SINCE) && !isShuttingDown(view, nodeId)
 }
 
-/** Returns whether the home is growing its file, and its mirror can follow without ending the link. */
-function growsLinked(view: View, volume: SwarmVolume): boolean {
-  return supportsVersion(view, STEADY_LINKS_SINCE) && hasCompleteMirror(volume) && isGrowing(volume)
+/** Returns whether the mirror may read its home, to grow with it or to compare their blocks. */
+function isSteady(view: View, volume: SwarmVolume): boolean {
+  const isQuiet = (volume.operation?.kind ?? 'backup') === 'backup'
+  return supportsVersion(view, STEADY_LINKS_SINCE) && hasCompleteMirror(volume) && isQuiet
 }
 
-/** The mirror reads for its link while it grows. */
-function listGrowthJobs(view: View, volume: SwarmVolume): readonly VolumeJob[] {
+function listLinkJobs(view: View, volume: SwarmVolume): readonly VolumeJob[] {
   const { nodeId = '', link } = volume.mirror ?? {}
-  if (link === undefined || !growsLinked(view, volume)) return []
+  if (link === undefined || !isSteady(view, volume)) return []
   return [{ ...emptyVolumeJob, id: link.id, nodeId, kind: 'copy' }]
 }
 
