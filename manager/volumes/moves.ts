@@ -27,6 +27,7 @@ import {
 import type { View } from '../store/view.ts'
 import { beginOperation } from './operations.ts'
 import type { Moment, Step } from './step.ts'
+import { isCrowded, mustWait } from './turns.ts'
 
 /** What hinders a move may be any object, so the volume is checked again after this time. */
 const RECHECK_MS = 2 * SECOND_MS
@@ -45,14 +46,15 @@ export const moveIfDue: Step = (round, volume) => {
   const retryMs = Math.max(...group.map(getRetryMs))
   if (now < retryMs) return { hindrance: describeFailure(group), nextMs: retryMs }
   // Ranking the targets reads all tasks, so a volume that must wait for its turn leaves that out.
-  if (isCrowded(view, [home.id])) return { nextMs: now + RECHECK_MS }
+  const likely = cause === 'snapshots' ? home : view.nodes.get(volume.mirror?.nodeId ?? '')
+  if (isCrowded(view, [home.id]) && (!likely || mustWait(view, listMoved(group, likely), likely)))
+    return { nextMs: now + RECHECK_MS }
   const targets = cause === 'snapshots' ? [home] : listTargets(view, group)
   let obstacle: string | undefined
   for (const node of targets) {
     const plan = planMove(view, group, node)
     if (typeof plan === 'string') obstacle ??= plan
-    else if (isCrowded(view, [node.id, ...plan.volumes.map(({ nodeId }) => nodeId)]))
-      return { nextMs: now + RECHECK_MS }
+    else if (mustWait(view, plan.volumes, node)) return { nextMs: now + RECHECK_MS }
     else return { volumes: beginMove(round, plan, cause) }
   }
   const what = cause === 'snapshots' ? describeConversion(volume) : 'move'
@@ -95,7 +97,7 @@ export function planMove(
   group: readonly SwarmVolume[],
   target: Node,
 ): MovePlan | string {
-  const volumes = group.filter((each) => each.nodeId !== target.id || needsConversion(each))
+  const volumes = listMoved(group, target)
   const isArriving = volumes.some(({ nodeId }) => nodeId !== target.id)
   const obstacle =
     volumes.map((each) => findSourceObstacle(view, each)).find(Boolean) ??
@@ -103,6 +105,10 @@ export function planMove(
     findCopyObstacle(view, volumes, target) ??
     findUnkeptCopy(volumes, target)
   return obstacle ?? { volumes, target }
+}
+
+function listMoved(group: readonly SwarmVolume[], target: Node): readonly SwarmVolume[] {
+  return group.filter((each) => each.nodeId !== target.id || needsConversion(each))
 }
 
 /** The move's snapshots would take the place of one that is still to be kept. */
@@ -171,15 +177,4 @@ function describeFailure(group: readonly SwarmVolume[]): string {
     ({ outcomes }) => outcomes.findLast(({ kind }) => kind === 'move')?.error,
   )
   return `its last move failed and will be repeated: ${errors.find(Boolean)}`
-}
-
-/** A node takes part in one such move at a time, which spares its disk and counts its room once. */
-function isCrowded(view: View, nodeIds: readonly string[]): boolean {
-  return ['preparing', 'stopping', 'finishing']
-    .flatMap((phase) => [...view.volumes.by('phase', phase)])
-    .some(
-      ({ nodeId, operation }) =>
-        operation?.kind === 'move' &&
-        (nodeIds.includes(nodeId) || nodeIds.includes(operation.nodeId)),
-    )
 }
