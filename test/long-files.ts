@@ -19,5 +19,6 @@ export const LONG_FILES: readonly string[] = [
   'failed-deployments',
   'first-deployment',
   'shield',
+  'volume-inodes',
   ...['machine', 'contexts', 'run-options', 'package'],
 ].map((name) => `test/e2e/${name}.test.ts`)

@@ -1,7 +1,12 @@
 /** Tests the details that `volume status NAME` prints. */
 import { expect, onTestFinished, test } from 'vitest'
 import { emptyVolumeSettings } from '../../proto/gen/specs.ts'
-import { emptyStandby, emptySwarmVolume, emptyVolumeFailure } from '../../proto/gen/volumes.ts'
+import {
+  emptyStandby,
+  emptySwarmVolume,
+  emptyVolumeFailure,
+  emptyVolumeUsage,
+} from '../../proto/gen/volumes.ts'
 import { TestBackend } from '../../test/backend.ts'
 import { CliSwarm } from '../../test/cli-world.ts'
 
@@ -34,4 +39,19 @@ test.each([
 
   expect(out.match(/no space/g)).toHaveLength(1)
   expect(out).toMatch(new RegExp(`^${heading}:.*(?:\\n\\s.*)*no space`, 'm'))
+})
+
+test.each([
+  [40, '1KiB of 4KiB\n'],
+  [99, '1KiB of 4KiB, 99% of inodes\n'],
+])('with %d of 100 inodes, the size reads %j', async (usedInodes, text) => {
+  const backend = new TestBackend()
+  const cli = await CliSwarm.start(backend)
+  onTestFinished(() => cli.close())
+  const bytes = { usedBytes: 1_024, capacityBytes: 4_096, measuredWallMs: 1 }
+  const usage = { ...emptyVolumeUsage, ...bytes, usedInodes, capacityInodes: 100 }
+  const object = { ...emptySwarmVolume, id: 'v1', name: 'db', nodeId: 'node1', usage }
+  backend.commit([{ kind: 'create', table: 'volumes', object }])
+
+  expect((await cli.run('volume', 'status', 'db')).out).toContain(text)
 })

@@ -76,7 +76,12 @@ export function describeSize(volume: VolumeStatus): string {
   if (volume.Usage === undefined) return ''
   const used = formatBytes(volume.Usage.UsedBytes)
   const capacity = volume.Usage.CapacityBytes
-  return capacity === 0 ? used : `${used} of ${formatBytes(capacity)}`
+  if (capacity === 0) return used
+  const { Inodes } = volume.Usage
+  const ratio = Inodes === undefined ? 0 : Inodes.Used / Inodes.Capacity
+  const lacksInodes = ratio > Math.max(0.5, volume.Usage.UsedBytes / capacity)
+  const inodes = lacksInodes ? `, ${Math.floor(100 * ratio)}% of inodes` : ''
+  return `${used} of ${formatBytes(capacity)}${inodes}`
 }
 
 function describePlace(place: PlaceJson): string {

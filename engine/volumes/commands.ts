@@ -78,8 +78,17 @@ export async function eraseFolder(
 }
 
 /** Returns the room that the files take on the disk. Files that vanish meanwhile do not count. */
-export async function measureDiskUse(host: Commands, folder: string): Promise<number> {
-  const argv = ['du', '--summarize', '--one-file-system', '--block-size=1', `${folder}/`]
+export function measureDiskUse(host: Commands, folder: string): Promise<number> {
+  return walk(host, folder, '--block-size=1')
+}
+
+/** Returns the number of inodes that the files take. */
+export function countFiles(host: Commands, folder: string): Promise<number> {
+  return walk(host, folder, '--inodes')
+}
+
+async function walk(host: Commands, folder: string, unit: string): Promise<number> {
+  const argv = ['du', '--summarize', '--one-file-system', unit, `${folder}/`]
   const command = sandboxed(argv, { live: folder })
   const { exitCode, stdout, stderr } = await host.run(command, { timeoutMs: HOUR_MS })
   if (exitCode > 1) throw newFailure('du', exitCode, stderr)
@@ -89,6 +98,14 @@ export async function measureDiskUse(host: Commands, folder: string): Promise<nu
 export async function readSpace(path: string): Promise<Space> {
   const { bavail, blocks, bsize } = await statfs(path)
   return { freeBytes: bavail * bsize, totalBytes: blocks * bsize }
+}
+
+/** Both numbers are 0 on btrfs, which makes inodes as it needs them. */
+export async function readInodes(
+  path: string,
+): Promise<Readonly<Record<'usedInodes' | 'capacityInodes', number>>> {
+  const { files, ffree } = await statfs(path)
+  return { usedInodes: files - ffree, capacityInodes: files }
 }
 
 /** Throws SwarmError `resource-exhausted` unless the disk of `path` has room for `bytes` more. */

@@ -32,7 +32,7 @@ import { withUntidy } from '../model/volumes/home-change.ts'
 import { isClosed, isNodeUp, nameOfNodeId } from '../model/volumes/homes.ts'
 import { withLink } from '../model/volumes/mirror-link.ts'
 import { hasEnded } from '../model/volumes/orders.ts'
-import { getAskedBytes } from '../model/volumes/size.ts'
+import { countsInodes, getAskedBytes } from '../model/volumes/size.ts'
 import { earlier } from '../orchestrator/timers.ts'
 import type { Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
@@ -314,7 +314,11 @@ function takeOperationReport(
   }
 }
 
-function takeSuccess({ now, wallMs }: Round, volume: SwarmVolume, job: VolumeJob): SwarmVolume {
+function takeSuccess(
+  { view, now, wallMs }: Round,
+  volume: SwarmVolume,
+  job: VolumeJob,
+): SwarmVolume {
   const { nodeId, report = emptyVolumeReport } = job
   const askedBytes = getAskedBytes(volume)
   const without = (epochs: readonly (number | undefined)[]): readonly KeptCopy[] =>
@@ -354,10 +358,13 @@ function takeSuccess({ now, wallMs }: Round, volume: SwarmVolume, job: VolumeJob
       }
     case 'measure': {
       const { usedBytes, capacityBytes } = report
+      const { usedInodes, capacityInodes } = countsInodes(view) ? report : emptyVolumeReport
       const nextMs = now + MEASURE_MS
       const usage = {
         usedBytes,
         capacityBytes,
+        usedInodes,
+        capacityInodes,
         measuredWallMs: wallMs,
         nextMs,
         askedBytes,

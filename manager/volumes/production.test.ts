@@ -27,6 +27,7 @@ const FIT = { mirrors: true }
 /** Its nodes make a file system of each size that they are asked for. */
 class Swarm extends VolumeSwarm {
   usedBytes = MIB
+  usedInodes = 0
 
   constructor(...supports: readonly Partial<VolumeSupport>[]) {
     super({ nodes: supports.map((support, at) => volumeNode(`n${at + 1}`, support)) })
@@ -35,7 +36,8 @@ class Swarm extends VolumeSwarm {
   override finish(nodeId: string, order: VolumeOrder, said: Partial<VolumeReport> = {}): void {
     const { hasBlockFile, hasSnapshots } = this.volume(order.name)
     const capacityBytes = hasBlockFile || hasSnapshots ? order.sizeBytes : 0
-    super.finish(nodeId, order, { usedBytes: this.usedBytes, capacityBytes, ...said })
+    const inodes = { usedInodes: this.usedInodes, capacityInodes: capacityBytes / 16_384 }
+    super.finish(nodeId, order, { usedBytes: this.usedBytes, capacityBytes, ...inodes, ...said })
   }
 
   turnOn(backupTo = '/b'): this {
@@ -192,6 +194,41 @@ test('a volume grows as soon as its home reports it, and as far as both disks ha
   expect(listVolumeProblems(swarm.view, swarm.volume(), swarm.wallMs)).toMatchObject([
     { advice: expect.stringContaining('it cannot grow') },
   ])
+})
+
+test('a volume grows when half of its inodes are used, and one that cannot is reported', () => {
+  const swarm = new Swarm(FIT, FIT).turnOn()
+  swarm.create('db')
+  swarm.pass(MINUTE_MS)
+  const { nodeId } = swarm.volume()
+  const fill = (usedInodes: number, roomGib: number): number => {
+    swarm.usedInodes = usedInodes
+    const filling = new Map([['data', swarm.orders(nodeId).homes[0]?.growingBytes ?? 0]])
+    swarm.put(volumeNode(nodeId, { ...FIT, filling, roomBytes: roomGib * GIB }))
+    swarm.pass(3_000)
+    return (swarm.volume().usage?.capacityBytes ?? 0) / GIB
+  }
+
+  expect(swarm.orders(nodeId).homes).toMatchObject([{ watchesInodes: true }])
+  expect([fill(65_000, 100), fill(66_000, 100), fill(262_144, 0)]).toEqual([2, 4, 4])
+  expect(listVolumeProblems(swarm.view, swarm.volume(), swarm.wallMs)).toMatchObject([
+    {
+      message: 'volume data is 100% full: its files take 262144 of 262144 inodes',
+      advice: expect.stringContaining('it cannot grow'),
+    },
+  ])
+})
+
+test('managers of an older version hear nothing of inodes', () => {
+  const swarm = new Swarm(FIT, FIT).turnOn()
+  swarm.create('db')
+  const object = { ...getCluster(swarm.view), clusterVersion: 5 }
+  swarm.write([{ kind: 'update', table: 'clusters', object }])
+
+  swarm.pass(10 * MINUTE_MS)
+
+  const { nodeId, usage } = swarm.volume()
+  expect([usage?.capacityInodes, swarm.orders(nodeId).homes[0]?.watchesInodes]).toEqual([0, false])
 })
 
 test('the secrets of the backups cannot be removed, and a wrong destination changes nothing', () => {

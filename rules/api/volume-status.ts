@@ -195,7 +195,15 @@ export const VolumeStatus = object(
     Home: PlaceJson,
     Outlook: OutlookJson,
     Declared: about(DeclaredSettingsJson, 'the settings that a service last declared'),
-    Usage: object({ UsedBytes: integer, CapacityBytes: integer, MeasuredAt: time }),
+    Usage: object(
+      { UsedBytes: integer, CapacityBytes: integer, MeasuredAt: time },
+      {
+        Inodes: about(
+          object({ Used: integer, Capacity: integer }),
+          'present if the volume can hold only a fixed number of files',
+        ),
+      },
+    ),
     Operation: OperationJson,
     Imported: about(
       object({

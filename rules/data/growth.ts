@@ -1,5 +1,6 @@
 /** Decides the size of a volume that grows with its data (docs/production.md). */
 import { MIB } from '../../lib/amount.ts'
+import { BYTES_PER_INODE } from './inodes.ts'
 
 const GIB = 1_024 * MIB
 const FIRST_BYTES = 2 * GIB
@@ -17,6 +18,11 @@ export function getFirstBytes(usedBytes: number): number {
 /** Returns whether a file system is due to grow. */
 export function isFilling(capacityBytes: number, freeBytes: number): boolean {
   return freeBytes < Math.min(capacityBytes / 2, FREE_BYTES_MAX)
+}
+
+/** Returns whether a file system is due to grow because of its many files. btrfs has no fixed number. */
+export function lacksInodes(capacityInodes: number, freeInodes: number): boolean {
+  return isFilling(capacityInodes * BYTES_PER_INODE, freeInodes * BYTES_PER_INODE)
 }
 
 /** Returns how much a file system grows. It leaves half of the room to others, and may return 0. */

@@ -75,8 +75,13 @@ export function Progress({ state, volume }) {
 /** @param {Volume} volume */
 export function formatSize({ Usage }) {
   if (Usage === undefined) return ''
-  const { UsedBytes: Used, CapacityBytes: Capacity } = Usage
-  return Capacity > 0 ? `${formatBytes(Used)} of ${formatBytes(Capacity)}` : formatBytes(Used)
+  const { UsedBytes: Used, CapacityBytes: Capacity, Inodes } = Usage
+  if (Capacity === 0) return formatBytes(Used)
+  const ratio = Inodes === undefined ? 0 : Inodes.Used / Inodes.Capacity
+  // The column is narrow, so what runs out first stands in front.
+  const inodes =
+    ratio > Math.max(0.5, Used / Capacity) ? `${Math.floor(100 * ratio)}% of inodes, ` : ''
+  return `${inodes}${formatBytes(Used)} of ${formatBytes(Capacity)}`
 }
 
 /** @param {ClusterState} state @param {Volume} volume */

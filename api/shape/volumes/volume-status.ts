@@ -89,6 +89,9 @@ export function describeVolume(
       ? {
           UsedBytes: usage.usedBytes,
           CapacityBytes: usage.capacityBytes,
+          Inodes: usage.capacityInodes
+            ? { Used: usage.usedInodes, Capacity: usage.capacityInodes }
+            : undefined,
           MeasuredAt: formatTime(usage.measuredWallMs),
         }
       : undefined,

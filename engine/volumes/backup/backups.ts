@@ -12,6 +12,7 @@ import type {
 import type { StoredBackup } from '../../../proto/gen/container-streams.ts'
 import type { BackupRetention } from '../../../proto/gen/specs.ts'
 import type { BackupAccess } from '../../../proto/gen/volumes.ts'
+import type { Contents } from '../../../rules/data/inodes.ts'
 import type { JobOptions } from '../../runtime/volume-data.ts'
 import type { OpenInput } from './whole-input.ts'
 
@@ -36,6 +37,8 @@ export type RestoreRequest = {
   readonly snapshot: string
   /** An empty folder. It gets the files, and the owner and mode of the volume's top folder. */
   readonly folder: string
+  /** Returns `folder`, or another one in its place if the backup has too many files for it. */
+  readonly provideFolder?: (contents: Contents) => Promise<string>
   /** A folder on a larger disk, if `folder` has a small one. A failure may leave files there. */
   readonly spareFolder?: string | undefined
   readonly terms: RestoreTerms | undefined

@@ -9,7 +9,7 @@ import type { JobOptions } from '../../runtime/volume-data.ts'
 import type { Snapshot } from './listing.ts'
 import { whileLocked } from './locks.ts'
 import type { Repository } from './repository.ts'
-import { hasSpareRoom, keepsHoles, readTotalBytes, restoreInto } from './restore.ts'
+import { hasSpareRoom, keepsHoles, readContents, restoreInto } from './restore.ts'
 
 /** Throws if the repository lacks a part of any backup. */
 export async function checkRepository(repository: Repository, signal: AbortSignal): Promise<void> {
@@ -29,7 +29,7 @@ export async function tryRestore(
   { id, path, folder }: Snapshot & { readonly folder: string },
   options: JobOptions,
 ): Promise<void> {
-  const totalBytes = await readTotalBytes(repository, id)
+  const { bytes: totalBytes } = await readContents(repository, id)
   if (await hasSpareRoom(folder, totalBytes))
     return restoreInto(programs, repository, { id, folder, totalBytes }, options)
   const { blocks, bsize } = await statfs(folder)

@@ -37,7 +37,7 @@ import { whileLocked } from './locks.ts'
 import { readPlace } from './place.ts'
 import { Removals } from './removals.ts'
 import { type Repository, type ResticHost, withRepository } from './repository.ts'
-import { readTotalBytes, restoreInto } from './restore.ts'
+import { readContents, restoreInto } from './restore.ts'
 import { type Saved, saveFolder } from './save-folder.ts'
 import { copySwarmFile, listSeriesFlags, SWARM_TAG, saveSwarmFile } from './swarm-files.ts'
 
@@ -140,8 +140,15 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
       const chosen = chooseBackup(await listBackups(repository, name), wish)
       if (typeof chosen === 'string') throw refusal(chosen, 'failed-precondition')
       const { id, owner } = chosen
-      const totalBytes = await readTotalBytes(repository, id)
-      await restoreInto(this.#host.programs, repository, { ...request, id, totalBytes }, options)
+      const contents = await readContents(repository, id)
+      const totalBytes = contents.bytes
+      const folder = (await request.provideFolder?.(contents)) ?? request.folder
+      await restoreInto(
+        this.#host.programs,
+        repository,
+        { ...request, id, folder, totalBytes },
+        options,
+      )
       const origin = getOrigin(owner, terms?.owner ?? owner)
       const facts = { ...toFacts(chosen, []), origin, isEmpty: totalBytes === 0 }
       return { snapshot: shorten(id), bytes: totalBytes, facts }

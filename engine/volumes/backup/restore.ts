@@ -5,6 +5,7 @@ import { MIB } from '../../../lib/amount.ts'
 import { SECOND_MS } from '../../../lib/clock.ts'
 import { isCode, messageOf, SwarmError } from '../../../lib/errors.ts'
 import { type Json, numberAt, textAt } from '../../../lib/json/json.ts'
+import { type Contents, NO_CONTENTS } from '../../../rules/data/inodes.ts'
 import { countExpendable } from '../../runtime/expendable-files.ts'
 import type { Programs } from '../../runtime/programs.ts'
 import { sandboxed } from '../../runtime/sandbox.ts'
@@ -26,15 +27,15 @@ export type RestorePlan = {
   readonly spareFolder?: string | undefined
 }
 
-/** Returns the size of the backup's files, with the holes of sparse ones. */
-export async function readTotalBytes(repository: Repository, id: string): Promise<number> {
-  let totalBytes = 0
+/** Returns the number of the backup's files, and their size with the holes of sparse ones. */
+export async function readContents(repository: Repository, id: string): Promise<Contents> {
+  let contents = NO_CONTENTS
   await repository.run(['stats', '--json', '--no-lock', id], {
     onJson: (json) => {
-      totalBytes = numberAt(json, 'total_size')
+      contents = { bytes: numberAt(json, 'total_size'), files: numberAt(json, 'total_file_count') }
     },
   })
-  return totalBytes
+  return contents
 }
 
 export function keepsHoles(repository: Repository): boolean {

@@ -5,6 +5,7 @@ import { link, mkdir, readlink, rm, rmdir, stat, symlink, writeFile } from 'node
 import { basename, dirname, join, relative, resolve } from 'node:path'
 import { MIB } from '../../../lib/amount.ts'
 import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
+import { INODE_BYTES, type Layout } from '../../../rules/data/inodes.ts'
 import type { Commands } from '../commands.ts'
 import {
   eraseFolder,
@@ -107,10 +108,11 @@ export class BlockFiles {
   }
 
   /** Gives an empty file its file system, and mounts it. */
-  async format(file: BlockFile, sizeBytes: number): Promise<void> {
+  async format(file: BlockFile, { sizeBytes, inodes }: Layout): Promise<void> {
     await this.allocate(file, sizeBytes)
     await runCommand(this.#options.host, [
-      ...['mkfs.ext4', '-q', '-b', String(SECTOR_BYTES), '-I', '256', '-m', '0', '-O', FEATURES],
+      ...['mkfs.ext4', '-q', '-b', String(SECTOR_BYTES), '-m', '0', '-O', FEATURES],
+      ...['-I', String(INODE_BYTES), '-N', String(inodes)],
       ...['-E', 'nodiscard,lazy_itable_init=0', file.path],
     ])
     await this.withMount(file, (mount) => mount.mount())

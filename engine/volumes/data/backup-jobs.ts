@@ -2,13 +2,14 @@
 import { messageOf, refusal, SwarmError } from '../../../lib/errors.ts'
 import { emptyBackupOwner } from '../../../proto/gen/backups.ts'
 import type { BackupAccess, VolumeOrder } from '../../../proto/gen/volumes.ts'
+import { BLOCK_BYTES, type Contents } from '../../../rules/data/inodes.ts'
 import type { Runtime } from '../../runtime/runtime.ts'
 import type { JobOptions, JobResult } from '../../runtime/volume-data.ts'
 import type { Backups } from '../backup/backups.ts'
 import type { BlockFile } from '../blocks/block-file.ts'
 import { BlockMount } from '../blocks/block-mount.ts'
 import { dropBlockSnapshot, takeBlockSnapshot } from '../blocks/block-snapshot.ts'
-import { type Commands, syncFileSystem, watchRoom } from '../commands.ts'
+import { type Commands, readInodes, syncFileSystem, watchRoom } from '../commands.ts'
 import { findShownRecord, newBlankRecord } from '../volume-record.ts'
 import type { VolumeStore } from '../volume-store.ts'
 import type { Copies } from './copies.ts'
@@ -128,7 +129,12 @@ export class BackupJobs {
     // The same job may have made a copy before a restart, but the id of its backup is lost.
     if (await copies.isMade(order))
       await copies.discard(copies.folderOf(order.volumeId, order.epoch))
-    const folder = await copies.stageEmpty(order)
+    // The data may fill the whole size, so the first file system spends no room on more inodes.
+    const folder = await copies.stageEmpty(order, { bytes: order.sizeBytes, files: 0 })
+    const provideFolder = async ({ bytes, files }: Contents): Promise<string> =>
+      order.wantsBlockFile && 2 * files > (await readInodes(folder)).capacityInodes
+        ? copies.stageEmpty(order, { bytes: bytes + files * BLOCK_BYTES, files })
+        : folder
     // Sparse files make the size unknown beforehand. A loop file has taken its room already.
     const full = refusal(FULL, 'resource-exhausted')
     const hasFileSystem = order.wantsSnapshots || order.wantsBlockFile
@@ -136,7 +142,10 @@ export class BackupJobs {
     const signal = AbortSignal.any([options.signal, room?.signal ?? options.signal])
     const spareFolder = hasFileSystem ? copies.folderOf(order.volumeId, 'staging') : undefined
     const result = await backups
-      .restore({ access, name, snapshot, terms, folder, spareFolder }, { ...options, signal })
+      .restore(
+        { access, name, snapshot, terms, folder, provideFolder, spareFolder },
+        { ...options, signal },
+      )
       .catch((error: unknown) => Promise.reject(room?.signal.aborted ? full : error))
     // A backup has no labels. The copy gets those of the volume that it replaces, and of its mount.
     const { labels = new Map() } = (await findShownRecord(store.folderOf(order.name))) ?? {}

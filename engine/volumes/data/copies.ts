@@ -11,6 +11,7 @@ import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
 import type { Log } from '../../../lib/log.ts'
 import { ignoreMissing } from '../../../lib/system-error.ts'
 import type { VolumeOrder } from '../../../proto/gen/volumes.ts'
+import { type Contents, NO_CONTENTS, planFileSystem } from '../../../rules/data/inodes.ts'
 import { NEWEST_SNAPSHOT } from '../../../rules/volume-settings.ts'
 import type { BlockFile } from '../blocks/block-file.ts'
 import type { BlockFiles } from '../blocks/block-files.ts'
@@ -95,16 +96,17 @@ export class Copies {
   }
 
   /** Replaces the staging folder with an empty one. Returns the path of its files. */
-  async stageEmpty({
-    volumeId,
-    name,
-    wantsSnapshots,
-    wantsBlockFile,
-    sizeBytes,
-  }: VolumeOrder): Promise<string> {
+  async stageEmpty(
+    { volumeId, name, wantsSnapshots, wantsBlockFile, sizeBytes }: VolumeOrder,
+    contents: Contents = NO_CONTENTS,
+  ): Promise<string> {
     const { host, pools, blocks } = this.#options
     const data = join(await this.#clearStaging(volumeId), '_data')
-    if (wantsBlockFile) await blocks.format(await blocks.add(dirname(data), name), sizeBytes)
+    if (wantsBlockFile)
+      await blocks.format(
+        await blocks.add(dirname(data), name),
+        planFileSystem(sizeBytes, contents),
+      )
     else if (!wantsSnapshots) await mkdir(data)
     else
       await pools.withNew(name, sizeBytes, async (pool) => {

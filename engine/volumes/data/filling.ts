@@ -4,8 +4,8 @@ import { SECOND_MS } from '../../../lib/clock.ts'
 import { isEqual } from '../../../lib/equal.ts'
 import { CoalescedRuns } from '../../../lib/io/coalesced-runs.ts'
 import type { VolumeHome } from '../../../proto/gen/volumes.ts'
-import { isFilling } from '../../../rules/data/growth.ts'
-import { readSpace } from '../commands.ts'
+import { isFilling, lacksInodes } from '../../../rules/data/growth.ts'
+import { readInodes, readSpace } from '../commands.ts'
 
 export class Filling {
   readonly #folderOf: (name: string) => string
@@ -38,13 +38,21 @@ export class Filling {
 
   async #look(): Promise<void> {
     const filling = new Map<string, number>()
-    for (const { name, growingBytes } of this.#homes) {
-      const space = await readSpace(join(this.#folderOf(name), '_data')).catch(() => undefined)
-      if (space && isFilling(growingBytes, space.freeBytes)) filling.set(name, growingBytes)
+    for (const home of this.#homes) {
+      const { name, growingBytes } = home
+      const isDue = await isDueToGrow(home, join(this.#folderOf(name), '_data')).catch(() => false)
+      if (isDue) filling.set(name, growingBytes)
     }
     if (this.#homes.length === 0) this.close()
     if (isEqual(filling, this.#filling)) return
     this.#filling = filling
     this.#onChange()
   }
+}
+
+async function isDueToGrow(home: VolumeHome, path: string): Promise<boolean> {
+  if (isFilling(home.growingBytes, (await readSpace(path)).freeBytes)) return true
+  if (!home.watchesInodes) return false
+  const { usedInodes, capacityInodes } = await readInodes(path)
+  return lacksInodes(capacityInodes, capacityInodes - usedInodes)
 }

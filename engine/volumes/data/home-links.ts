@@ -3,8 +3,7 @@
  * `rules/data/mirror.ts` decides. `mirror-copies.ts` is the other side.
  */
 
-import { rm, stat, writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
+import { stat } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
 import { SwarmError } from '../../../lib/errors.ts'
 import { raceTimeout } from '../../../lib/io/timeout.ts'
@@ -22,6 +21,7 @@ import type { BlockFiles } from '../blocks/block-files.ts'
 import { BlockMount, type MirrorPeer } from '../blocks/block-mount.ts'
 import { sendChanges, sendDifferences } from '../blocks/catch-up.ts'
 import { hasErrors, repair } from '../blocks/file-system-check.ts'
+import { hasGrowthNote, removeGrowthNote, writeGrowthNote } from '../blocks/growth-note.ts'
 import { requireOpen } from '../blocks/knock.ts'
 import { stopServer } from '../blocks/mirror-server.ts'
 import type { Monitor } from '../blocks/monitor.ts'
@@ -208,12 +208,10 @@ export class HomeLinks {
   /** Grows the mounted file. The link ends for that only if the mirror does not grow with it. */
   async grow(file: BlockFile, sizeBytes: number): Promise<void> {
     const { host, blocks } = this.#options
-    // The note outlasts a crash between the growth of the file and that of its file system.
-    const note = join(file.root, 'growing')
     const { size } = await stat(file.path)
-    if (sizeBytes <= size && !(await exists(note))) return
+    if (sizeBytes <= size && !(await hasGrowthNote(file))) return
     await blocks.requireRoom(file, sizeBytes)
-    await writeFile(note, '', { flush: true })
+    await writeGrowthNote(file)
     if (!(await this.#growLinked(file, Math.max(size, sizeBytes)))) {
       this.#getWatch(file.name, await readLinkId(file)).state ??= 'stalled'
       await this.#whenPermitted(file, async (mount, isAlone) => {
@@ -225,7 +223,7 @@ export class HomeLinks {
     }
     // This may wait for the end of a link, which needs the lock.
     await new BlockMount(host, file).expand()
-    await rm(note)
+    await removeGrowthNote(file)
   }
 
   /** Complete links go on without the daemon. The others would make writes wait for the next one. */

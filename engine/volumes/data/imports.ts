@@ -14,6 +14,7 @@ import { systemCodeOf } from '../../../lib/system-error.ts'
 import type { UploadToVolume } from '../../../proto/gen/container-streams.ts'
 import { emptyImportedFiles, type VolumeOrder } from '../../../proto/gen/volumes.ts'
 import { getFirstBytes } from '../../../rules/data/growth.ts'
+import { BYTES_PER_INODE } from '../../../rules/data/inodes.ts'
 import { O_PATH, toRefusal } from '../../files/open-in-root.ts'
 import { pack } from '../../files/pack.ts'
 import { unpack } from '../../files/unpack.ts'
@@ -120,7 +121,10 @@ export class Imports {
     const { archive, neededBytes, totalBytes } = source
     const fits = 2 * neededBytes <= order.sizeBytes
     const sizeBytes = fits ? order.sizeBytes : Math.max(order.sizeBytes, getFirstBytes(neededBytes))
-    const folder = await copies.stageEmpty({ ...order, sizeBytes })
+    // Each file counts with at least the bytes of one inode, so this is the most that can come.
+    const mostBytes = neededBytes || (order.files?.bytes ?? 0)
+    const contents = { bytes: mostBytes, files: Math.floor(mostBytes / BYTES_PER_INODE) }
+    const folder = await copies.stageEmpty({ ...order, sizeBytes }, contents)
     const full = refusal(FULL, 'resource-exhausted')
     using room = order.wantsSnapshots || order.wantsBlockFile ? undefined : watchRoom(folder, full)
     const signal = AbortSignal.any([options.signal, room?.signal ?? options.signal])

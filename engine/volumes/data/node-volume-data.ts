@@ -20,7 +20,7 @@ import type { BlockFilesOptions } from '../blocks/block-files.ts'
 import { BlockFiles } from '../blocks/block-files.ts'
 import { BlockMount } from '../blocks/block-mount.ts'
 import { dropBlockSnapshot } from '../blocks/block-snapshot.ts'
-import { measureDiskUse, readSpace } from '../commands.ts'
+import { measureDiskUse, readInodes, readSpace } from '../commands.ts'
 import { listMountPoints } from '../mount-table.ts'
 import { isOfPreview } from '../volume-record.ts'
 import { BackupJobs, type BackupJobsOptions } from './backup-jobs.ts'
@@ -405,6 +405,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
       usedBytes: size - (await readSpace(file.root)).freeBytes,
       capacityBytes: size,
       isSizeFixed,
+      ...(await readInodes(file.root)),
     }
   }
 

@@ -84,10 +84,13 @@ export class Receiver {
     const { host, programs, copies } = this.#options
     const isFinal = order.epoch !== 0
     const staged = await copies.findStaged(order)
-    await using download = new Download(from, { ...toWish(order), wantsTotal: !staged }, options)
+    const wantsFileCount = !staged && order.wantsBlockFile
+    const wish = { ...toWish(order), wantsTotal: !staged, wantsFileCount }
+    await using download = new Download(from, wish, options)
     const offer = await download.readOffer()
     if (staged === undefined) await this.#requireRoom(order, offer)
-    const folder = staged ?? (await copies.stageEmpty(order))
+    const contents = { bytes: offer.totalBytes, files: offer.totalFiles }
+    const folder = staged ?? (await copies.stageEmpty(order, contents))
     // Files that an earlier pass has linked may be apart now. Writing in place would mix them up.
     if (isFinal && staged !== undefined)
       await runCommand(host, ['find', folder, '!', '-type', 'd', '-links', '+1', '-delete'], {

@@ -20,7 +20,7 @@ import type { Program, Programs } from '../../runtime/programs.ts'
 import { type BlockFile, writeNote } from '../blocks/block-file.ts'
 import { BlockMount } from '../blocks/block-mount.ts'
 import { spendKey } from '../blocks/mirror-server.ts'
-import { measureDiskUse, newFailure, readSpace, syncFileSystem } from '../commands.ts'
+import { countFiles, measureDiskUse, newFailure, readSpace, syncFileSystem } from '../commands.ts'
 import { findShownRecord, newBlankRecord } from '../volume-record.ts'
 import type { HomeLinks } from './home-links.ts'
 import type { Inventory } from './inventory.ts'
@@ -304,9 +304,13 @@ export class Sender {
     return { ...emptyVolumePart, offer: whole }
   }
 
-  async #planFiles({ data }: LiveCopy, { isFinal, wantsTotal }: VolumeWish): Promise<Plan> {
+  async #planFiles(
+    { data }: LiveCopy,
+    { isFinal, wantsTotal, wantsFileCount }: VolumeWish,
+  ): Promise<Plan> {
     const totalBytes = wantsTotal ? await measureDiskUse(this.#options.host, data) : 0
-    return { argv: rsyncSender(data, isFinal), offer: { totalBytes } }
+    const totalFiles = wantsFileCount ? await countFiles(this.#options.host, data) : 0
+    return { argv: rsyncSender(data, isFinal), offer: { totalBytes, totalFiles } }
   }
 
   async #planSnapshot(

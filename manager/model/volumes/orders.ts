@@ -29,7 +29,7 @@ import { findCommandTask, getClaimedAccess } from './backups.ts'
 import { getStampWallMs, isFormerSide, isInDoubt, isUpToDate } from './copies.ts'
 import { isClosed, isNodeUp, isShuttingDown, listUserServices } from './homes.ts'
 import { hasCompleteMirror } from './mirror-link.ts'
-import { getAskedBytes, getGrowingBytes, isGrowing } from './size.ts'
+import { countsInodes, getAskedBytes, getGrowingBytes, isGrowing } from './size.ts'
 
 /** A node repeats copies together only if they have the same interval. */
 const GROUP_INTERVAL_MS = 5_000
@@ -147,6 +147,7 @@ function toHome(view: View, volume: SwarmVolume): VolumeHome {
     isCutOff: operation?.kind === 'promote' && operation.usesMirror && isClosed(volume),
     isInDoubt: volume.hasBlockFile && isInDoubt(volume),
     growingBytes: getGrowingBytes(volume),
+    watchesInodes: volume.hasBlockFile && countsInodes(view),
   }
 }
 

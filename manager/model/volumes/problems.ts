@@ -509,14 +509,19 @@ export function hasFailedBackup({ backups, settings }: SwarmVolume, wallMs: numb
 
 const checkSpace: Check = (view, volume) => {
   const { name, usage, standbys } = volume
-  const { usedBytes = 0, capacityBytes = 0 } = usage ?? {}
-  const ratio = capacityBytes === 0 ? 0 : usedBytes / capacityBytes
+  const { usedBytes = 0, capacityBytes = 0, usedInodes = 0, capacityInodes = 0 } = usage ?? {}
+  const ofBytes = capacityBytes === 0 ? 0 : usedBytes / capacityBytes
+  const ratio = Math.max(ofBytes, capacityInodes === 0 ? 0 : usedInodes / capacityInodes)
+  const amount =
+    ratio > ofBytes
+      ? `its files take ${usedInodes} of ${capacityInodes} inodes`
+      : `${formatBytes(usedBytes)} of ${formatBytes(capacityBytes)}`
   const isStuck = isDueToGrow(volume) && findGrownBytes(view, volume) === undefined
   if (ratio <= FULL_RATIO && !isStuck) return []
   const nodes = [volume, ...standbys].map(({ nodeId }) => nameOfNodeId(view, nodeId)).join(' and ')
   return [
     (ratio > CRITICAL_RATIO ? problem : warning)(
-      `volume ${name} is ${Math.floor(100 * ratio)}% full: ${formatBytes(usedBytes)} of ${formatBytes(capacityBytes)}`,
+      `volume ${name} is ${Math.floor(100 * ratio)}% full: ${amount}`,
       isStuck
         ? `it cannot grow: free up disk space on ${nodes}`
         : `give it more room with 'tsswarm volume update ${name} --size SIZE'`,

@@ -1,9 +1,10 @@
 /** Says how large a volume's own file system should be, and lets it grow with its data. */
 import type { Node } from '../../../proto/gen/objects.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
-import { getGrowthBytes, isFilling } from '../../../rules/data/growth.ts'
+import { getGrowthBytes, isFilling, lacksInodes } from '../../../rules/data/growth.ts'
 import { wantsFileSystem } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
+import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../cluster-version.ts'
 
 /** A file system is somewhat smaller than its file. */
 const GROWN_RATIO = 0.9
@@ -30,14 +31,25 @@ export function getRoomOf(node: Node | undefined): number {
   return node?.description?.volumeSupport?.roomBytes ?? Number.POSITIVE_INFINITY
 }
 
+/** Returns whether the managers can store how many inodes a volume has. */
+export function countsInodes(view: View): boolean {
+  return supportsVersion(view, SAFE_DEPLOYMENTS_SINCE)
+}
+
 /** Returns whether the last measurement asks for more room. */
 export function isDueToGrow(volume: SwarmVolume): boolean {
-  const { usedBytes = 0, capacityBytes = 0 } = volume.usage ?? {}
+  const {
+    usedBytes = 0,
+    capacityBytes = 0,
+    usedInodes = 0,
+    capacityInodes = 0,
+  } = volume.usage ?? {}
   const growingBytes = getGrowingBytes(volume)
   return (
     growingBytes > 0 &&
     capacityBytes >= GROWN_RATIO * growingBytes &&
-    isFilling(growingBytes, capacityBytes - usedBytes)
+    (isFilling(growingBytes, capacityBytes - usedBytes) ||
+      lacksInodes(capacityInodes, capacityInodes - usedInodes))
   )
 }
 
