@@ -42,3 +42,19 @@ test.each([
 
   expect([err.includes('which fits'), err]).toEqual([false, expect.stringContaining(warning)])
 })
+
+test.each([
+  ['one: , two: , three: ', true],
+  ['one: , two: , three: { x-tsswarm: { size: 256m } }', false],
+])('the volumes "%s" get advice on their first size: %s', async (volumes, isAdvised) => {
+  const swarm = await startProduction({ roomBytes: 20 * GIB })
+  const file = `
+services: { db: { image: x, volumes: ["one:/a", "two:/b", "three:/c"] } }
+volumes: { ${volumes} }
+`
+
+  const { err } = await deployAs(swarm, file, '--plan shop')
+
+  expect(err).toContain('3 volumes will reserve')
+  expect(err.includes('note: 3 of them begin with 2GiB for each copy')).toBe(isAdvised)
+})

@@ -4,13 +4,16 @@
  */
 import { formatBytes } from '../../lib/amount.ts'
 import { findVolume, listMounted, nameOfNodeId } from '../../manager/model/volumes/homes.ts'
-import { getAskedBytes, getRoomOf } from '../../manager/model/volumes/size.ts'
+import { getAskedBytes, getGrowingBytes, getRoomOf } from '../../manager/model/volumes/size.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { Service } from '../../proto/gen/objects.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
+import { getFirstBytes } from '../../rules/data/growth.ts'
 import { getSizeBytes, wantsFileSystem } from '../../rules/volume-settings.ts'
 
 const NAMED_MAX = 10
+/** From this number of empty volumes on, their first size is worth a note. */
+const ADVISED_MIN = 3
 
 /** `before` has the room that the nodes had without the volumes, and `later` has their nodes. */
 export function listDiskNotes(
@@ -45,7 +48,9 @@ export function listDiskNotes(
     (volume) => !findVolume(before, volume.name)?.nodeId && lacksRoom(before, volume),
   )
   return {
-    Notes: added[0] ? [`${subject} will reserve ${places.join(', ')}${more}${verdict}`] : [],
+    Notes: added[0]
+      ? [`${subject} will reserve ${places.join(', ')}${more}${verdict}`, ...listAdvice(added)]
+      : [],
     Warnings: [
       ...short.map(
         ({ node, bytes, roomBytes }) =>
@@ -57,6 +62,16 @@ export function listDiskNotes(
       ),
     ],
   }
+}
+
+/** Only the user can know that a volume stays small. A database can fill a small one before it grows. */
+function listAdvice(added: readonly SwarmVolume[]): readonly string[] {
+  const firstBytes = getFirstBytes(0)
+  const { length } = added.filter((volume) => getGrowingBytes(volume) === firstBytes)
+  if (length < ADVISED_MIN) return []
+  return [
+    `${length} of them begin with ${formatBytes(firstBytes)} for each copy, however little they hold: give one that will stay small a fixed size, such as "x-tsswarm: { size: 256m }", because a mirrored volume never shrinks`,
+  ]
 }
 
 function isReserved(volume: SwarmVolume | undefined): boolean {
