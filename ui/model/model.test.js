@@ -17,7 +17,7 @@ import { search } from './search.js'
 import { editEnv, formatSetting, hideVariables } from './settings.js'
 import { statusOfService } from './status.js'
 import { listSegments, listSlots } from './timeline.js'
-import { describeOperation, statusOfVolume } from './volumes.js'
+import { describeOperation, formatSize, statusOfVolume } from './volumes.js'
 
 /**
  * @import { OverviewLine } from '../../rules/api/cluster.ts'
@@ -136,6 +136,15 @@ describe('a volume', () => {
     Outcomes: [],
     Problems: [],
   }
+
+  test('that lacks inodes shows it with its size', () => {
+    const bytes = { UsedBytes: 1_024, CapacityBytes: 4_096, MeasuredAt: '' }
+    const sizes = [40, 99].map((Used) =>
+      formatSize({ ...volume, Usage: { ...bytes, Inodes: { Used, Capacity: 100 } }, ID: 'v' }),
+    )
+
+    expect(sizes).toEqual([expect.not.stringContaining('inodes'), `99% of inodes, ${sizes[0]}`])
+  })
 
   test('that stops its service is unavailable', () => {
     const Problems = /** @type {const} */ ([

@@ -38,3 +38,15 @@ export function describeOperation(state, { Operation }) {
   const steps = [copied, Phase === 'finishing' && 'the tasks are stopped'].filter(Boolean)
   return steps.length === 0 ? where : `${where}: ${steps.join(', ')}`
 }
+
+/** @param {Volume} volume */
+export function formatSize({ Usage }) {
+  if (Usage === undefined) return ''
+  const { UsedBytes: Used, CapacityBytes: Capacity, Inodes } = Usage
+  if (Capacity === 0) return formatBytes(Used)
+  const ratio = Inodes === undefined ? 0 : Inodes.Used / Inodes.Capacity
+  // The column is narrow, so what runs out first stands in front.
+  const inodes =
+    ratio > Math.max(0.5, Used / Capacity) ? `${Math.floor(100 * ratio)}% of inodes, ` : ''
+  return `${inodes}${formatBytes(Used)} of ${formatBytes(Capacity)}`
+}

@@ -1,8 +1,7 @@
 /** The table of volumes that have a home, on the screens of volumes, services and nodes. */
 import { html } from '../html.js'
 import { pathOf } from '../model/cluster-state.js'
-import { formatBytes } from '../model/format.js'
-import { describeOperation, statusOfVolume } from '../model/volumes.js'
+import { describeOperation, formatSize, statusOfVolume } from '../model/volumes.js'
 import { href } from '../router.js'
 import { Ago, Badge } from '../widgets/basics.js'
 import { nodeLink, Section } from '../widgets/details.js'
@@ -70,18 +69,6 @@ export function Progress({ state, volume }) {
   return html`
     <p class="muted">${describeOperation(state, volume)}</p>
     ${Total > 0 && html`<span class="bar"><i class="starting" style=${{ width: `${Math.min(100, (100 * Bytes) / Total)}%` }} /></span>`}`
-}
-
-/** @param {Volume} volume */
-export function formatSize({ Usage }) {
-  if (Usage === undefined) return ''
-  const { UsedBytes: Used, CapacityBytes: Capacity, Inodes } = Usage
-  if (Capacity === 0) return formatBytes(Used)
-  const ratio = Inodes === undefined ? 0 : Inodes.Used / Inodes.Capacity
-  // The column is narrow, so what runs out first stands in front.
-  const inodes =
-    ratio > Math.max(0.5, Used / Capacity) ? `${Math.floor(100 * ratio)}% of inodes, ` : ''
-  return `${inodes}${formatBytes(Used)} of ${formatBytes(Capacity)}`
 }
 
 /** @param {ClusterState} state @param {Volume} volume */

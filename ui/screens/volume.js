@@ -2,21 +2,14 @@
 import { may } from '../data/caller.js'
 import { html } from '../html.js'
 import { sortByName } from '../model/cluster-state.js'
-import { statusOfVolume } from '../model/volumes.js'
+import { formatSize, statusOfVolume } from '../model/volumes.js'
 import { Ago, Badge, Empty, Heading } from '../widgets/basics.js'
 import { Facts, nodeLink, Section, Tabs } from '../widgets/details.js'
 import { table } from '../widgets/table.js'
 import { VolumeActions } from './volume-actions.js'
 import { BackupsTab } from './volume-backups.js'
 import { VolumeCopies } from './volume-copies.js'
-import {
-  formatSize,
-  Progress,
-  showBackup,
-  showStandbys,
-  userLinks,
-  VolumeTable,
-} from './volume-table.js'
+import { Progress, showBackup, showStandbys, userLinks, VolumeTable } from './volume-table.js'
 
 /** @import { ClusterState, Volume } from '../model/cluster-state.js' */
 
