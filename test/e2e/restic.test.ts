@@ -187,6 +187,19 @@ describe('a folder', () => {
     )
   })
 
+  test('a restore names the number of its files before it chooses their folder', async () => {
+    const own = to(newFolder())
+    await backUp(own, { folder: newFolder('seq 50 | xargs touch') })
+    const [folder, larger] = [newFolder(), newFolder()]
+    const provideFolder = async ({ files }: { files: number }): Promise<string> =>
+      files >= 50 ? larger : folder
+    const request = { access: own, name: 'db', snapshot: '', folder, terms: undefined }
+
+    await backups.restore({ ...request, provideFolder }, options)
+
+    expect([readdirSync(folder).length, readdirSync(larger).length]).toEqual([0, 50])
+  })
+
   test('a wrong password and a missing repository are named, and create nothing', async () => {
     const missing = join(root, 'missing')
 
