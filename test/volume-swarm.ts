@@ -19,6 +19,7 @@ import {
   type Task,
   type VolumeSupport,
 } from '../proto/gen/objects.ts'
+import { emptyProductionUpdate } from '../proto/gen/production.ts'
 import {
   type BackupSettings,
   emptyBackupSettings,
@@ -138,6 +139,13 @@ export class VolumeSwarm extends Orchestration {
     this.write(handled.flatMap(({ changes }) => changes))
     this.pass(0)
     return handled.at(-1)?.reply ?? {}
+  }
+
+  /** States the production settings, with their safeguards. */
+  protect(backupTo = '/b', credentials: Uint8Array = new Uint8Array()): this {
+    const productionUpdate = { ...emptyProductionUpdate, isOn: true, backupTo, credentials }
+    this.send({ kind: 'productionUpdate', productionUpdate })
+    return this
   }
 
   create(name: string, wanted: Wanted = {}): void {

@@ -25,6 +25,7 @@ export function readAccess({
     repository: Repository,
     password: decode(Password),
     credentials: decode(Credentials),
+    formerPasswords: [],
   }
   const kind = findRepositoryKind(access.repository)
   // The message leaves the value out, because a URL may contain a password.

@@ -5,9 +5,11 @@
  *   spec
  * - a stack revision
  * - a task that has not started yet
+ * - a repository with backups of volumes, which may know no later password
  */
 import { SECOND_MS } from '../../lib/clock.ts'
 import { listReferences, listReplaced, listWaitedFor } from '../model/references.ts'
+import { isVolumePassword } from '../model/volumes/backups.ts'
 import type { Reconcile, Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
 import { type KeyOutcome, NOTHING, newReconciler } from './reconciler.ts'
@@ -36,7 +38,9 @@ function listTouched({ view, changed: { all, ids } }: Round): Iterable<string> {
 
 function listUnused(view: View): readonly string[] {
   return (['secret', 'config'] as const).flatMap((kind) => {
-    const replaced = listReplaced(view, kind)
+    const replaced = listReplaced(view, kind).filter(
+      ({ spec }) => kind === 'config' || !isVolumePassword(view, spec?.annotations?.name ?? ''),
+    )
     if (replaced.length === 0) return []
     const used = new Set<string>()
     for (const { spec, previousSpec } of view.services.list())

@@ -39,7 +39,11 @@ import type { View } from '../store/view.ts'
 import { referToVersions, withDependents } from './services.ts'
 import { ANNOTATIONS_BYTES_MAX, checkAnnotations, checkSize } from './validate.ts'
 import { checkUnused } from './validate-references.ts'
-import { checkUnusedByBackups } from './validate-volumes.ts'
+import {
+  checkRemovablePassword,
+  checkReplaceablePassword,
+  checkUnusedByBackups,
+} from './validate-volumes.ts'
 
 type Kind = FileKind
 type Content = {
@@ -150,6 +154,8 @@ function replace(
   context: HandlerContext,
 ): Handled {
   const [change, newest] = newVersion(kind, { object, spec, versions: [object] }, context)
+  if (kind === 'secret' && newest.id !== object.id)
+    checkReplaceablePassword(view, spec.annotations?.name ?? '')
   const users = referToVersions(view, [{ kind, object: newest }], context.now)
   return {
     changes: withDependents(view, [change, ...users], context.now),
@@ -193,9 +199,13 @@ function newVersion(
 
 function remove(view: View, kind: Kind, id: string): Handled {
   const { spec } = getObject(view, kind, id)
-  const ids = listVersions(view, kind, spec?.annotations?.name ?? '').map((version) => version.id)
+  const name = spec?.annotations?.name ?? ''
+  const ids = listVersions(view, kind, name).map((version) => version.id)
   checkUnused(view, kind, ids)
-  if (kind === 'secret') checkUnusedByBackups(view, spec?.annotations?.name ?? '')
+  if (kind === 'secret') {
+    checkUnusedByBackups(view, name)
+    checkRemovablePassword(view, name)
+  }
   return {
     changes: ids.map((each) => ({ kind: 'remove', table: TABLES[kind], id: each })),
     reply: { id },

@@ -77,6 +77,7 @@ import {
   checkExternalVolumes,
   checkUnusedByBackups,
   findBackedUpVolume,
+  findPasswordGuard,
 } from './validate-volumes.ts'
 
 export function checkStackName(name: string): void {
@@ -364,8 +365,9 @@ export const handleStackRemove: Handle<StackRemove> = (
       if (kind === 'secret') checkUnusedByBackups(draft.view, nameOf(spec))
       const volume = kind === 'secret' ? findBackedUpVolume(view, nameOf(spec)) : undefined
       if (volume !== undefined) {
+        const guard = findPasswordGuard(view, nameOf(spec))
         warnings.add(
-          `secret ${nameOf(spec)} stays, because the backups of volume ${volume} need it: remove it with "tsswarm secret rm ${nameOf(spec)}"`,
+          `secret ${nameOf(spec)} stays, because the backups of volume ${volume} need it: ${guard ? `${guard}, and then ` : ''}remove it with "tsswarm secret rm ${nameOf(spec)}"`,
         )
         continue
       }

@@ -14,14 +14,16 @@ import {
 } from '../../rules/volume-settings.ts'
 import { getMostReplicas } from '../model/autoscaling/replicas.ts'
 import { CLAIMS } from '../model/claims/table.ts'
-import { getProduction } from '../model/production.ts'
+import { findNightlyBackup, getProduction, hasSafeguards } from '../model/production.ts'
 import { listVersions } from '../model/references.ts'
 import { checkTimezone } from '../model/schedules/cron.ts'
+import { listPasswordUsers } from '../model/volumes/backups.ts'
 import { findContradiction, listLeftOut } from '../model/volumes/declared-settings.ts'
 import { listMissingVolumes } from '../model/volumes/external.ts'
 import { findDeclaration, findVolume, listMounted, mounterOf } from '../model/volumes/homes.ts'
 import { findUnfencedVolume, withKeptFence } from '../model/volumes/kept-fence.ts'
 import { findMirrorObstacle } from '../model/volumes/targets.ts'
+import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 
 /** The managers store an object for each of these volumes. */
@@ -177,4 +179,29 @@ export function checkUnusedByBackups(view: View, secretName: string): void {
     if (isMounted && names.includes(secretName.toLowerCase()))
       throw refusal(`secret '${secretName}' is in use by the backups of volume ${name}`)
   }
+}
+
+/** Returns what keeps a user from removing the password of a volume that no service mounts. */
+export function findPasswordGuard(view: View, secretName: string): string | undefined {
+  const volumes = hasSafeguards(view) ? listPasswordUsers(view, secretName) : []
+  const name = volumes.find(({ nodeId, copies }) => nodeId !== '' || copies.length > 0)?.name
+  return name && `first end them with 'tsswarm volume update ${name} --no-backup'`
+}
+
+/** With safeguards, throws if no backup of a volume could be read without the secret. */
+export function checkRemovablePassword(view: View, secretName: string): void {
+  const guard = findPasswordGuard(view, secretName)
+  if (guard !== undefined)
+    throw refusal(
+      `secret '${secretName}' is in use by the backups of a volume, which cannot be read without it: ${guard}`,
+    )
+}
+
+/** With safeguards, throws if a new value of the secret would stop the backups of the swarm. */
+export function checkReplaceablePassword(view: View, secretName: string): void {
+  const nightly = findNightlyBackup(getProduction(view), 'swarm')?.destination?.passwordSecret
+  if (hasSafeguards(view) && nameKey(secretName) === nightly)
+    throw refusal(
+      `secret '${secretName}' is the password of the swarm's backups, which the recovery file holds: to use another, create a new secret, and run 'tsswarm backup update --to NEW_REPOSITORY --password-secret NEW_SECRET'`,
+    )
 }

@@ -95,7 +95,8 @@ function newSmallDisk(): string {
 }
 
 function to(repository: string, credentials = '', password = `${PASSWORD}\r\n`): BackupAccess {
-  return { repository, password: Buffer.from(password), credentials: Buffer.from(credentials) }
+  const secrets = { password: Buffer.from(password), credentials: Buffer.from(credentials) }
+  return { repository, ...secrets, formerPasswords: [] }
 }
 
 function requestFor(access: BackupAccess, more: Partial<BackupRequest> = {}): BackupRequest {
@@ -212,6 +213,19 @@ describe('a folder', () => {
 
     expect(readdirSync(join(path, 'keys'))).toHaveLength(1)
     expect(existsSync(missing)).toBe(false)
+  })
+
+  test('a former password still restores, and the next backup adds the new one', async () => {
+    const old = to(newFolder())
+    const renewed = to(old.repository, '', 'new password')
+    const both = { ...renewed, formerPasswords: [Buffer.from('a\nb\0'), old.password] }
+    const first = await backUp(old, { folder: newFolder('echo rows >table') })
+
+    expect(readdirSync(await restore(both))).toEqual(['table'])
+    const second = await backUp(both, { folder: newFolder() })
+
+    expect(await listIds(renewed)).toEqual([first.snapshot, second.snapshot])
+    expect(readdirSync(join(old.repository, 'keys'))).toHaveLength(2)
   })
 
   test('a backup that lacks a file fails, and is not kept', async () => {

@@ -76,7 +76,11 @@ test('a task that swaps a folder for a link leads no backup, restore or move out
     runDirectory: join(root, 'run'),
     log: silentLog,
   })
-  const secrets = { password: Buffer.from('word'), credentials: Buffer.alloc(0) }
+  const secrets = {
+    password: Buffer.from('word'),
+    credentials: Buffer.alloc(0),
+    formerPasswords: [],
+  }
   const common = { name: 'db', access: { repository: newFolder('repository'), ...secrets } }
   const options = { signal: new AbortController().signal, onProgress: () => undefined }
   const settings = { owner: emptyBackupOwner, exclude: [], keep: undefined }

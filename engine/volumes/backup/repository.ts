@@ -52,6 +52,8 @@ export type RunOptions = {
   readonly allowedCode?: number
   /** Opens restic's input. If the stream throws, restic is ended before it saves. */
   readonly input?: OpenInput
+  /** What restic reads when it asks for a password. */
+  readonly answer?: string
 }
 
 type Session = {
@@ -219,7 +221,7 @@ export class Repository {
     const argv = [...shell, ...flags, ...args]
     const both = AbortSignal.any([signal, over.signal])
     const { io, ended } = await this.#start(argv, options, both)
-    if (input === undefined) io.end()
+    if (input === undefined) io.end(options.answer)
     input?.feed(io, both).catch((error) => over.abort(error))
     const complaints: string[] = []
     const isOverdue = newRetryLimit(RETRY_ANSWERS * host.answerMs)

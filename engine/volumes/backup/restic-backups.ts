@@ -34,6 +34,7 @@ import { checkRepository, newSink, tryRestore } from './check.ts'
 import { hasCause, newFailure } from './failures.ts'
 import { listBackups, listSnapshots, type Snapshot } from './listing.ts'
 import { whileLocked } from './locks.ts'
+import { addPassword, chooseAccess } from './passwords.ts'
 import { readPlace } from './place.ts'
 import { Removals } from './removals.ts'
 import { type Repository, type ResticHost, withRepository } from './repository.ts'
@@ -74,7 +75,7 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
   }
 
   list({ access, name }: ListRequest, signal: AbortSignal): Promise<readonly StoredBackup[]> {
-    return this.#use(access, signal, async (repository) => {
+    return this.#read(access, signal, async (repository) => {
       await repository.probe()
       const backups = await listBackups(repository, name)
       return backups.map(({ id, wallMs, bytes, owner, method, isEmpty }) => ({
@@ -87,7 +88,7 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
   }
 
   probe(access: BackupAccess, signal: AbortSignal): Promise<void> {
-    return this.#use(access, signal, async (repository) => {
+    return this.#write(access, signal, async (repository) => {
       await this.#createIfMissing(repository, access)
       // This command writes a lock, as a backup does.
       await whileLocked(() => repository.runUnlocking(['list', 'keys']), signal)
@@ -96,7 +97,8 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
 
   async probePlace(place: string, credentials: Uint8Array, signal: AbortSignal): Promise<void> {
     const address = `${place}/${TEST_NAME}`
-    const access = { repository: address, password: Buffer.from(TEST_NAME), credentials }
+    const password = Buffer.from(TEST_NAME)
+    const access = { repository: address, password, credentials, formerPasswords: [] }
     // restic succeeds even if it cannot delete its lock.
     const onText = (line: string): void => {
       if (/^Remove\(|error while unlocking/.test(line)) throw newFailure(address, [line])
@@ -112,7 +114,7 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
 
   backUp(request: BackupRequest, options: JobOptions): Promise<BackupResult> {
     const { access, name, owner, keep } = request
-    return this.#use(access, options.signal, async (repository) => {
+    return this.#write(access, options.signal, async (repository) => {
       const { snapshot, bytes } = await this.#saveWhole(repository, request, options)
       const backups = await listBackups(repository, name)
       const made = backups.findLast(({ id }) => id.startsWith(snapshot))
@@ -134,7 +136,7 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
 
   restore(request: RestoreRequest, options: JobOptions): Promise<BackupResult> {
     const { access, name, terms } = request
-    return this.#use(access, options.signal, async (repository) => {
+    return this.#read(access, options.signal, async (repository) => {
       await repository.probe()
       const wish = { ...request, repository: access.repository }
       const chosen = chooseBackup(await listBackups(repository, name), wish)
@@ -157,7 +159,7 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
 
   check(request: CheckRequest, options: JobOptions): Promise<BackupFacts> {
     const { access, name, volumeId, folder } = request
-    return this.#use(access, options.signal, async (repository) => {
+    return this.#read(access, options.signal, async (repository) => {
       await repository.probe()
       const backups = await listBackups(repository, name)
       const newest = backups.findLast(({ owner }) => owner.volumeId === volumeId)
@@ -229,6 +231,36 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
   /** Resolves when the old backups that earlier calls gave up have been removed. */
   settle(): Promise<void> {
     return this.#removals.settle()
+  }
+
+  /** Uses a repository of volumes, which may know only a former password. */
+  async #read<T>(
+    access: BackupAccess,
+    signal: AbortSignal,
+    use: (repository: Repository) => Promise<T>,
+  ): Promise<T> {
+    return this.#use(await this.#choose(access, signal), signal, use)
+  }
+
+  /** The user may have kept only the new password, so it must open what is written from now on. */
+  async #write<T>(
+    access: BackupAccess,
+    signal: AbortSignal,
+    use: (repository: Repository) => Promise<T>,
+  ): Promise<T> {
+    const addIfNew = async (): Promise<void> => {
+      const known = await this.#choose(access, signal)
+      if (known === access) return
+      await this.#use(known, signal, (repository) =>
+        whileLocked(() => addPassword(repository, access.password), signal),
+      )
+    }
+    if (access.formerPasswords.length > 0) await this.#creations.run(access.repository, addIfNew)
+    return this.#use(access, signal, use)
+  }
+
+  #choose(access: BackupAccess, signal: AbortSignal): Promise<BackupAccess> {
+    return chooseAccess(access, (each) => this.#use(each, signal, (opened) => opened.probe()))
   }
 
   async #use<T>(

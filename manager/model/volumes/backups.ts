@@ -13,6 +13,7 @@ import type {
 import { nameKey } from '../../store/schema.ts'
 import type { View } from '../../store/view.ts'
 import { CLAIMS } from '../claims/table.ts'
+import { findNightlyBackup, getProduction } from '../production.ts'
 import { listVersions } from '../references.ts'
 import { getState } from '../task.ts'
 import { getNextBackupMs } from './backup-times.ts'
@@ -125,13 +126,28 @@ export function findCommandTask(
 
 /** Returns the destination with the newest data of its secrets. A missing secret is empty. */
 export function getBackupAccess(view: View, destination: BackupDestination): BackupAccess {
-  const read = (name: string): Uint8Array =>
-    listVersions(view, 'secret', name).at(-1)?.spec?.data ?? new Uint8Array()
-  return {
-    repository: destination.repository,
-    password: read(destination.passwordSecret),
-    credentials: read(destination.credentialsSecret),
-  }
+  const read = (name: string): readonly Uint8Array[] =>
+    listVersions(view, 'secret', name)
+      .flatMap(({ spec }) => (spec === undefined ? [] : [spec.data]))
+      .reverse()
+  const [password = new Uint8Array(), ...formerPasswords] = read(destination.passwordSecret)
+  const [credentials = new Uint8Array()] = read(destination.credentialsSecret)
+  return { repository: destination.repository, password, credentials, formerPasswords }
+}
+
+/** Returns the volumes whose settings have this secret as the password of their backups. */
+export function listPasswordUsers(view: View, name: string): readonly SwarmVolume[] {
+  return [...(CLAIMS.secrets(view, name)?.volumes ?? [])].filter(
+    ({ settings, isForgotten }) =>
+      !isForgotten &&
+      nameKey(settings?.backup?.destination?.passwordSecret ?? '') === nameKey(name),
+  )
+}
+
+/** Returns whether a repository of volumes may need an earlier value of this secret. */
+export function isVolumePassword(view: View, name: string): boolean {
+  const nightly = findNightlyBackup(getProduction(view), 'volumes')?.destination?.passwordSecret
+  return nameKey(name) === nightly || listPasswordUsers(view, name).length > 0
 }
 
 /**
