@@ -28,6 +28,7 @@ export type BackupOrder = {
   readonly series: string
   readonly access: BackupAccess
   readonly keep: BackupRetention | undefined
+  readonly isRequested: boolean
   /** Whether the backup counts only after the repository was checked, and the file was read back. */
   readonly checks: boolean
 }
@@ -81,6 +82,7 @@ export class BackupRunner {
       series,
       access,
       keep: settings.keep,
+      isRequested: run.isRequested,
       checks,
     }
     return { kind: 'start', order }

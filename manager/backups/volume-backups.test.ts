@@ -71,6 +71,15 @@ function restore(swarm: VolumeSwarm, part: Partial<VolumeRestore> = {}): unknown
   return swarm.ask({ kind: 'restore', restore: asked }).warnings
 }
 
+test('the order says whether a user has asked for the backup', () => {
+  const swarm = new Swarm()
+  swarm.pass(10_000)
+
+  swarm.ask(BACK_UP)
+
+  expect(swarm.done('backup').map(({ isRequested }) => isRequested)).toEqual([false, true])
+})
+
 describe('the first backup', () => {
   test('is made at once, and again after a change of the destination', () => {
     const swarm = new Swarm()

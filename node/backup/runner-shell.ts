@@ -91,7 +91,8 @@ export class RunnerShell implements LoopPart {
 
   async #store(order: BackupOrder, signal: AbortSignal): Promise<BackupRunResult> {
     const { files, repositories } = this.#options
-    const { access, swarmId, series, keep, checks } = order
+    const { runId: _, keep, ...rest } = order
+    const { access, checks } = order
     // One password opens the repository and the file, so a disaster needs only one.
     const password = Buffer.from(parsePassword(access.password))
     checkNewPassword(password)
@@ -103,7 +104,7 @@ export class RunnerShell implements LoopPart {
     }
     // An earlier backup may hold the only copy of an image that is missing now.
     const findRetention = () => (missingImages === '' ? keep : undefined)
-    const request = { access, swarmId, series, findRetention, open, checks }
+    const request = { ...rest, findRetention, open }
     const { snapshot, bytes, place } = await repositories.backUpSwarm(request, signal)
     return { snapshot, bytes, error: '', missingImages, isChecked: checks, place }
   }

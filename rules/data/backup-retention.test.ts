@@ -6,9 +6,10 @@ import { type DatedBackup, listExpired } from './backup-retention.ts'
 const OWNER = { swarmId: 'ours', volumeId: 'v1', series: 0, isContinued: false }
 const ONE = { ...emptyBackupRetention, last: 1 }
 
-/** An id begins with the month and the day in 2026. */
+/** An id begins with the month and the day in 2026. That of a requested backup ends with `!`. */
 function backup(id: string, part: Partial<DatedBackup> = {}): DatedBackup {
-  const date = { dayMs: Date.parse(`2026-${id.slice(0, 5)}`), month: id.slice(0, 2) }
+  const dayMs = Date.parse(`2026-${id.slice(0, 5)}`)
+  const date = { dayMs, wallMs: dayMs, month: id.slice(0, 2), isRequested: id.endsWith('!') }
   return { id, ...date, owner: OWNER, method: 'snapshot', isEmpty: false, ...part }
 }
 
@@ -46,4 +47,18 @@ test('the new backup stays, even if the clock was set back', () => {
   const made = backup('01-01')
 
   expect(listExpired([made, backup('06-01')], made, ONE)).toEqual([])
+})
+
+test.each([
+  ['03-01 03-02 03-03!', '03-02'],
+  ['03-01 03-03a! 03-03b! 03-03c! 03-03d', '03-01 03-03a! 03-03b! 03-03c!'],
+  ['02-01 02-02 03-02! 03-03a 03-03b', '02-02 03-02!'],
+  ['02-02 03-01! 03-03', ''],
+])('a requested backup and the one before it stay for two days: %s keeps "%s"', (ids, kept) => {
+  const all = ids.split(' ').map((id) => backup(id))
+  const [older, made = backup('')] = [all.slice(0, -1), all.at(-1)]
+
+  const expired = listExpired(all, made, ONE)
+
+  expect(older.flatMap((each) => (expired.includes(each) ? [] : each.id)).join(' ')).toBe(kept)
 })

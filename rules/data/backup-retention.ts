@@ -1,9 +1,12 @@
-/** Decides which backups of a volume its retention gives up (docs/volume-backups.md). */
+/** Decides which backups a retention gives up (docs/volume-backups.md). */
 import { DAY_MS } from '../../lib/clock.ts'
 import type { BackupRetention } from '../../proto/gen/specs.ts'
 import { getOrigin, type MarkedBackup } from './backup-choice.ts'
 
 export type DatedBackup = MarkedBackup & {
+  readonly wallMs: number
+  /** Whether a user has asked for it. */
+  readonly isRequested: boolean
   /** The midnight in UTC of the date that the backup's node had. */
   readonly dayMs: number
   /** The year and month of that date. */
@@ -12,6 +15,7 @@ export type DatedBackup = MarkedBackup & {
 
 /** The first day of 1970 was a Thursday, and a week begins on Monday. */
 const WEEK_OFFSET_DAYS = 3
+const REQUESTED_MS = 2 * DAY_MS
 
 /**
  * Returns the backups that `made` displaces. `backups` include it, oldest first. A backup displaces
@@ -27,7 +31,14 @@ export function listExpired<T extends DatedBackup>(
   const alike = series.filter(({ isEmpty }) => isEmpty === made.isEmpty)
   const listLast = (count: number, getPeriod: (backup: T) => string | number): readonly T[] =>
     [...new Map(alike.map((each) => [getPeriod(each), each])).values()].reverse().slice(0, count)
+  // Users also back up damaged data before they try a repair. The good data is then in the one before.
+  const requested = alike.flatMap(({ isRequested, wallMs }, at) =>
+    isRequested && made.wallMs - wallMs < REQUESTED_MS
+      ? alike.slice(Math.max(0, at - 1), at + 1)
+      : [],
+  )
   const kept = new Set([
+    ...requested,
     // With a clock that was set back, the new backup is not the last one.
     made,
     ...listLast(keep.last, ({ id }) => id),

@@ -406,6 +406,16 @@ describe('the file of a swarm', () => {
     expect(readFileSync(join(root, 'by-hand')).equals(FILE)).toBe(true)
   })
 
+  test('that a user has asked for is not displaced, and neither is the one before it', async () => {
+    const own = to(newFolder())
+    const first = await backUpSwarm(own)
+    const asked = await backUpSwarm(own, { findRetention, isRequested: true })
+
+    const last = await backUpSwarm(own, { findRetention })
+
+    expect(await listSwarmIds(own)).toEqual([first, asked, last])
+  })
+
   test('that breaks off is not stored, even if its end reaches restic before the kill', async () => {
     const before = await listSwarmIds(access)
     let io: Duplex | undefined

@@ -16,7 +16,13 @@ import type { Contents } from '../../../rules/data/inodes.ts'
 import type { JobOptions } from '../../runtime/volume-data.ts'
 import type { OpenInput } from './whole-input.ts'
 
-export type BackupRequest = {
+/** What volumes and swarms both say about a new backup. */
+export type BackupOccasion = {
+  /** Whether a user has asked for it. The retention then spares it, and the one before, for a while. */
+  readonly isRequested?: boolean
+}
+
+export type BackupRequest = BackupOccasion & {
   readonly access: BackupAccess
   readonly name: string
   readonly owner: BackupOwner
@@ -72,7 +78,7 @@ export interface Backups {
   listWarnings(): readonly string[]
 }
 
-export type SwarmBackupRequest = {
+export type SwarmBackupRequest = BackupOccasion & {
   readonly access: BackupAccess
   readonly swarmId: string
   readonly series: string

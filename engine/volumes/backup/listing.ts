@@ -9,19 +9,22 @@ import type { DatedBackup } from '../../../rules/data/backup-retention.ts'
 import type { Repository } from './repository.ts'
 
 const TAG = 'tsswarm'
+export const REQUESTED_TAG = 'requested'
 const METHODS: readonly BackupMethod[] = ['snapshot', 'stopped', 'live']
 
 export type Snapshot = DatedBackup & {
   readonly host: string
   /** The folder that was backed up. */
   readonly path: string
-  readonly wallMs: number
   readonly bytes: number
 }
 
 /** Returns restic's flags for a new backup of a volume. */
-export function listMarkFlags(name: string, marks: BackupMarks): readonly string[] {
-  const { owner = emptyBackupOwner, method, isEmpty } = marks
+export function listMarkFlags(
+  name: string,
+  marks: BackupMarks & Pick<Snapshot, 'isRequested'>,
+): readonly string[] {
+  const { owner = emptyBackupOwner, method, isEmpty, isRequested } = marks
   const tags = [
     TAG,
     `volume=${owner.volumeId}`,
@@ -30,6 +33,7 @@ export function listMarkFlags(name: string, marks: BackupMarks): readonly string
     owner.isContinued && 'continued',
     `method=${method}`,
     isEmpty && 'empty',
+    isRequested && REQUESTED_TAG,
   ]
   return [`--host=${name}`, ...tags.filter(Boolean).map((tag) => `--tag=${tag}`)]
 }
@@ -76,5 +80,6 @@ function toSnapshot(json: Json): Snapshot {
     },
     method: METHODS.find((each) => each === read('method')) ?? guess,
     isEmpty: tags.includes('empty'),
+    isRequested: tags.includes(REQUESTED_TAG),
   }
 }

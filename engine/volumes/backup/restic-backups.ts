@@ -121,9 +121,7 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
       if (made === undefined)
         throw new SwarmError('data-loss', `${access.repository} does not list the new backup`)
       const expired = listExpired(backups, made, keep).slice(0, EXPIRED_MAX)
-      const ids = expired.map(({ id }) => id)
-      if (ids.length === 0) this.#removals.repeatFailed(access)
-      else await this.#removals.forget(repository, access, owner.volumeId, ids)
+      await this.#forget(repository, access, owner.volumeId, expired)
       const left = backups.filter((each) => !expired.includes(each))
       const place = await readPlace(access.repository, this.#host.cacheDirectory)
       return {
@@ -180,7 +178,7 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
         await checkRepository(repository, signal)
         await copySwarmFile(repository, snapshot, newSink())
       }
-      await this.#expireSwarmFiles(repository, request)
+      await this.#expireSwarmFiles(repository, request, snapshot)
       const place = await readPlace(access.repository, this.#host.cacheDirectory)
       return { snapshot: shorten(snapshot), bytes, place }
     })
@@ -312,13 +310,27 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
     })
   }
 
-  async #expireSwarmFiles(repository: Repository, request: SwarmBackupRequest): Promise<void> {
+  async #expireSwarmFiles(
+    repository: Repository,
+    request: SwarmBackupRequest,
+    snapshot: string,
+  ): Promise<void> {
     const { access, series } = request
-    const rules = Object.entries(request.findRetention() ?? {}).filter(([, count]) => count > 0)
-    const policy = rules.map(([period, count]) => `--keep-${period}=${count}`)
-    if (policy.length === 0) return this.#removals.repeatFailed(access)
-    const choice = [...listSeriesFlags(request), '--group-by=host', ...policy]
-    await this.#removals.forget(repository, access, series, choice)
+    const keep = request.findRetention()
+    const backups = keep ? await listSnapshots(repository, listSeriesFlags(request)) : []
+    const made = backups.findLast(({ id }) => id.startsWith(snapshot))
+    await this.#forget(repository, access, series, made ? listExpired(backups, made, keep) : [])
+  }
+
+  async #forget(
+    repository: Repository,
+    access: BackupAccess,
+    subject: string,
+    expired: readonly Snapshot[],
+  ): Promise<void> {
+    const ids = expired.slice(0, EXPIRED_MAX).map(({ id }) => id)
+    if (ids.length === 0) this.#removals.repeatFailed(access)
+    else await this.#removals.forget(repository, access, subject, ids)
   }
 
   async #createIfMissing(repository: Repository, access: BackupAccess): Promise<void> {

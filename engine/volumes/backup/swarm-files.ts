@@ -7,6 +7,7 @@ import type { Writable } from 'node:stream'
 import { SwarmError } from '../../../lib/errors.ts'
 import { type Json, numberAt, textAt } from '../../../lib/json/json.ts'
 import type { BackupResult, SwarmBackupRequest } from './backups.ts'
+import { REQUESTED_TAG } from './listing.ts'
 import type { Repository } from './repository.ts'
 
 export const SWARM_TAG = 'tsswarm-swarm'
@@ -20,13 +21,14 @@ export function listSeriesFlags({ swarmId, series }: SwarmBackupRequest): readon
 /** Saves the file, and returns the full id of its snapshot. A file that fails leaves none. */
 export async function saveSwarmFile(
   repository: Repository,
-  { swarmId, series, open }: SwarmBackupRequest,
+  { swarmId, series, open, isRequested }: SwarmBackupRequest,
 ): Promise<BackupResult> {
   let summary: Json
   const onJson = (json: Json): void => {
     if (textAt(json, 'message_type') === 'summary') summary = json
   }
   const marks = [`--host=${swarmId}`, `--tag=${SWARM_TAG}`, `--tag=series=${series}`]
+  if (isRequested) marks.push(`--tag=${REQUESTED_TAG}`)
   const args = ['backup', '--json', ...marks, '--stdin', `--stdin-filename=${FILE}`]
   await repository.runUnlocking(args, { onJson, input: open })
   const snapshot = textAt(summary, 'snapshot_id')

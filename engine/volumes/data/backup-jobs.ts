@@ -67,9 +67,10 @@ export class BackupJobs {
       epoch,
       keep,
       exclude,
+      isRequested,
       owner = { ...emptyBackupOwner, volumeId },
     } = order
-    const request = { access: getAccess(order), name, owner, keep, exclude }
+    const request = { access: getAccess(order), name, owner, keep, exclude, isRequested }
     await using live = await this.#options.live.read({ id: volumeId, name, epoch })
     const { data, subvolume, blockFile } = live
     if (order.command.length > 0) await this.#runCommand(order, options.signal)

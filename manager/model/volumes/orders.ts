@@ -260,6 +260,7 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
         access,
         owner: getNewBackupOwner(view, volume),
         keep: findRetention(view, volume),
+        isRequested: operation?.cause === 'request',
         exclude: backup?.exclude ?? [],
         command,
         taskId: task?.id ?? '',
