@@ -2,7 +2,13 @@
  * Declares the `tsswarm backup` commands for scheduled backups of the swarm (docs/backups.md). Their
  * code loads only when one of them runs.
  */
-import { KEEP_FLAGS, REPOSITORIES, SECRET_FLAGS, WAIT_FLAGS } from '../command/volume-data.ts'
+import {
+  KEEP_FLAGS,
+  REPOSITORIES,
+  SECRET_FLAGS,
+  START_AGAIN_FLAG,
+  WAIT_FLAGS,
+} from '../command/volume-data.ts'
 import { type CommandSpec, deriveCommand, type FlagSpec } from '../command.ts'
 import { FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_IDS_FLAG } from '../text/list.ts'
 import { newTimeoutFlag, SCHEDULE_FLAGS } from '../volume/backup-flag-specs.ts'
@@ -42,7 +48,7 @@ const runCommand: CommandSpec = {
   name: 'run',
   summary: "Back up the swarm to the schedule's destination now",
   args: '',
-  flags: WAIT_FLAGS,
+  flags: [START_AGAIN_FLAG, ...WAIT_FLAGS],
   examples: ['tsswarm backup run'],
   run: async (given) => (await import('./schedule.ts')).backUpNow(given),
 }

@@ -112,7 +112,8 @@ function describeFailure(run: BackupRunJson): string {
 /** Ctrl-C ends only the waiting. */
 export async function backUpNow(given: Invocation): Promise<void> {
   const { flags, world, client } = given
-  const id = (await client.ask('POST /backup-schedule/run', {})).ID
+  const asked = flags.has('start-again') ? { startAgain: true } : {}
+  const id = (await client.ask('POST /backup-schedule/run', asked)).ID
   const isJson = flags.has('json')
   let last = isJson
     ? JSON.stringify({ ID: id })

@@ -24,6 +24,10 @@ export const KEEP_FLAGS: readonly FlagSpec[] = [
   { flags: '--keep-weekly <COUNT>', help: 'Keep one backup a week for this many weeks' },
   { flags: '--keep-monthly <COUNT>', help: 'Keep one backup a month for this many months' },
 ]
+export const START_AGAIN_FLAG: FlagSpec = {
+  flags: '--start-again',
+  help: 'Create a new repository if the former one is gone',
+}
 export const NO_CLUSTER_VOLUMES = 'there are no cluster volumes (CSI)'
 export const REPOSITORIES = '/PATH, sftp:USER@HOST:PATH or s3:HOST/BUCKET'
 
@@ -120,6 +124,7 @@ const backupCommand: CommandSpec = {
     { flags: '--service <SERVICE>', help: 'Service in whose task the command runs' },
     newTimeoutFlag('timeout'),
     newExcludeFlag('exclude'),
+    START_AGAIN_FLAG,
     ...WAIT_FLAGS,
   ],
   examples: [

@@ -32,7 +32,8 @@ export async function backUp(given: Invocation): Promise<void> {
     Destination: destination,
     Keep: isOwn ? own?.Keep : undefined,
   }
-  await runOperation(given, 'POST /volumes/:name/backup', { name, body: { Settings: settings } })
+  const body = { Settings: settings, StartAgain: flags.has('start-again') || undefined }
+  await runOperation(given, 'POST /volumes/:name/backup', { name, body })
 }
 
 export async function restore(given: Invocation): Promise<void> {

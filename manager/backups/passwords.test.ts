@@ -30,7 +30,7 @@ test("a volume's jobs get the former passwords too, the newest first", () => {
 
   update(swarm, 'pw', 2)
   update(swarm, 'pw', 3)
-  swarm.ask({ kind: 'backup', backup: { settings: undefined } })
+  swarm.ask({ kind: 'backup', backup: { settings: undefined, startAgain: false } })
 
   expect(swarm.answered.findLast(({ kind }) => kind === 'backup')?.access).toMatchObject({
     password: toBytes(3),

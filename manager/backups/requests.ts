@@ -27,6 +27,7 @@ import { withRestoredMark } from '../model/notify/swarm-name.ts'
 import { isProduction } from '../model/production.ts'
 import { checkTimezone } from '../model/schedules/cron.ts'
 import { findMissingSecret, isCreating, isFirstBackupDue } from '../model/volumes/backups.ts'
+import { knowsRepositories } from '../model/volumes/known-repositories.ts'
 import type { Handle, HandlerContext } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
 import { getFingerprint, mayFollowChange } from './changes.ts'
@@ -69,7 +70,11 @@ function apply(
     case 'update':
       return update(view, body.update, context)
     case 'request':
-      return request(getBackupSchedule(view), context)
+      return request(
+        getBackupSchedule(view),
+        body.request.startAgain && knowsRepositories(view),
+        context,
+      )
     case 'begin':
       return begin(view, body.begin, context)
     case 'end':
@@ -122,7 +127,11 @@ function forDestination(
   return { ...begun, succeeded: undefined, checkedWallMs: 0 }
 }
 
-function request(schedule: BackupSchedule, { random }: HandlerContext): BackupSchedule {
+function request(
+  schedule: BackupSchedule,
+  startsAgain: boolean,
+  { random }: HandlerContext,
+): BackupSchedule {
   const refuse = (message: string): Error => refusal(message, 'failed-precondition')
   if (schedule.settings === undefined)
     throw refuse(
@@ -141,7 +150,7 @@ function request(schedule: BackupSchedule, { random }: HandlerContext): BackupSc
   const other = givesWay ? undefined : schedule.run
   if (other?.nodeId) throw refuse("a backup of the swarm is under way: see 'tsswarm backup status'")
   const run = other ?? { ...emptyBackupRun, id: newId(random), isRequested: true }
-  return { ...schedule, run }
+  return { ...schedule, run: { ...run, startsAgain: run.startsAgain || startsAgain } }
 }
 
 function begin(

@@ -139,7 +139,7 @@ test('the first backup gives way to a request, and a backup that hangs fails', (
   swarm.setSchedule({ timeoutMs: HOUR_MS })
   swarm.tickRunner()
 
-  swarm.changeSchedule({ kind: 'request', request: {} })
+  swarm.changeSchedule({ kind: 'request', request: { startAgain: false } })
   expect([swarm.tickRunner()?.kind, swarm.tickRunner()?.kind]).toEqual(['abort', 'start'])
   swarm.pass(HOUR_MS)
 

@@ -18,6 +18,7 @@ import type { BackupRetention, BackupSettings } from '../../proto/gen/specs.ts'
 import type { BackupAccess } from '../../proto/gen/volumes.ts'
 import { getBackupSchedule, INTERRUPTION } from '../model/backup-schedule.ts'
 import { getCheckEveryMs, getClaimedAccess, getTimeoutMs } from '../model/volumes/backups.ts'
+import { expectsSwarmRepository } from '../model/volumes/known-repositories.ts'
 import type { View } from '../store/view.ts'
 import { ChangeWatch } from './changes.ts'
 import { canBegin } from './requests.ts'
@@ -29,6 +30,7 @@ export type BackupOrder = {
   readonly access: BackupAccess
   readonly keep: BackupRetention | undefined
   readonly isRequested: boolean
+  readonly expectsRepository: boolean
   /** Whether the backup counts only after the repository was checked, and the file was read back. */
   readonly checks: boolean
 }
@@ -83,6 +85,7 @@ export class BackupRunner {
       access,
       keep: settings.keep,
       isRequested: run.isRequested,
+      expectsRepository: expectsSwarmRepository(view, getBackupSchedule(view)),
       checks,
     }
     return { kind: 'start', order }

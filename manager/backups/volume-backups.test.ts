@@ -22,7 +22,7 @@ import { Draft } from '../store/draft.ts'
 const KEEP = { last: 1, daily: 0, weekly: 0, monthly: 0 }
 const ELSEWHERE = { repository: '/other', passwordSecret: 'pw', credentialsSecret: '' }
 const ADOPT_EMPTY = { kind: 'adopt', adopt: { nodeId: 'n2', empty: true, epoch: 0 } } as const
-const BACK_UP = { kind: 'backup', backup: { settings: undefined } } as const
+const BACK_UP = { kind: 'backup', backup: { settings: undefined, startAgain: false } } as const
 
 /** Its database is backed up daily, next in 23 hours. */
 class Swarm extends ListingSwarm {
@@ -370,7 +370,10 @@ test('an older node gets no new kind of job, and the managers ask for consent in
   const swarm = new VolumeSwarm()
   swarm.create('db', { settings: { backup: backupTo({ command: ['dump'], keep: KEEP }) } })
   const backUp = (part: Partial<BackupSettings>): unknown =>
-    swarm.ask({ kind: 'backup', backup: { settings: backupTo({ stop: true, ...part }) } })
+    swarm.ask({
+      kind: 'backup',
+      backup: { settings: backupTo({ stop: true, ...part }), startAgain: false },
+    })
 
   expect(() => backUp({ exclude: ['tmp'] })).toThrow('n1 cannot leave files out')
   expect(() => restore(swarm)).toThrow('--allow-inconsistent')

@@ -72,7 +72,8 @@ export function isBackupSecret(view: View, name: string): boolean {
 
 /** Returns the repository that the backup under way may be creating. */
 export function findRepositoryInCreation({ run, succeeded }: BackupSchedule): string | undefined {
-  return run?.nodeId && run.repository !== succeeded?.repository ? run.repository : undefined
+  const isNew = run?.startsAgain || run?.repository !== succeeded?.repository
+  return run?.nodeId && isNew ? run.repository : undefined
 }
 
 /** Returns whether any volume is backed up on a schedule. A pause holds those backups too. */

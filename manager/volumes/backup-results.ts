@@ -11,6 +11,7 @@ import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../model/cluster-versio
 import { knowsBackupMarks, withNewSeries } from '../model/volumes/backup-series.ts'
 import { getCheckEveryMs, getRetryPauseMs } from '../model/volumes/backups.ts'
 import { findVolume } from '../model/volumes/homes.ts'
+import { knowsRepositories } from '../model/volumes/known-repositories.ts'
 import type { View } from '../store/view.ts'
 import type { Moment } from './step.ts'
 
@@ -41,7 +42,7 @@ export function withBackupResult(
   }
   const { method, isEmpty, place, count, oldestWallMs, isFirst } =
     operation.facts ?? emptyBackupFacts
-  const hasVanished = isFirst && backups.repository === repository
+  const hasVanished = isFirst && backups.repository === repository && !operation.startsAgain
   // The trial restore of an empty backup says nothing about the first one with data.
   const isNew = isFirst || backups.repository !== repository || (backups.isEmpty && !isEmpty)
   const before = isNew ? { ...backups, ...UNCHECKED } : backups
@@ -52,6 +53,7 @@ export function withBackupResult(
     succeededWallMs: operation.startedWallMs,
     snapshot: operation.snapshot,
     repository,
+    nodeId: knowsRepositories(view) ? operation.nodeId : '',
     vanishedWallMs: hasVanished ? wallMs : before.vanishedWallMs,
   }
   const described = { method, isEmpty, place, count, oldestWallMs }

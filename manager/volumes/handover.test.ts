@@ -66,7 +66,7 @@ test.each([
 test('a backup gives way, and does not count as failed', () => {
   const swarm = withDatabase(GUARDED)
   swarm.held.add('backup')
-  swarm.ask({ kind: 'backup', backup: { settings: undefined } })
+  swarm.ask({ kind: 'backup', backup: { settings: undefined, startAgain: false } })
 
   shutDown(swarm)
 

@@ -234,7 +234,7 @@ function findUnknownRepository({ operation, backups }: SwarmVolume): string | un
   const isDue =
     operation?.isStepDone === false && findOperationJob(operation) === getCreatingJob(operation)
   const repository = isDue ? operation.backup?.destination?.repository : undefined
-  return repository === backups?.repository ? undefined : repository
+  return repository === backups?.repository && !operation?.startsAgain ? undefined : repository
 }
 
 function takesOrders(view: View, nodeId: string): boolean {

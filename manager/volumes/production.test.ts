@@ -252,8 +252,10 @@ test("a restored swarm makes no backup by hand at the original's destination", (
   const backupSchedule = toRestoredSchedule(getBackupSchedule(swarm.view))
   swarm.write([{ kind: 'update', table: 'clusters', object: { ...cluster, backupSchedule } }])
 
-  expect(() => swarm.ask({ kind: 'backup', backup: { settings: undefined } })).toThrow('--to')
-  swarm.ask({ kind: 'backup', backup: { settings: backupTo() } })
+  expect(() =>
+    swarm.ask({ kind: 'backup', backup: { settings: undefined, startAgain: false } }),
+  ).toThrow('--to')
+  swarm.ask({ kind: 'backup', backup: { settings: backupTo(), startAgain: false } })
 })
 
 const HOST_PORT = { ...emptyPortConfig, targetPort: 80, publishMode: 'host' } as const

@@ -50,12 +50,18 @@ test.each<[string, Action]>([
   ['n2 has no such copy of volume data', adopt('n2')],
   [
     'has no destination for backups: name one with --to',
-    { kind: 'backup', backup: { settings: undefined } },
+    { kind: 'backup', backup: { settings: undefined, startAgain: false } },
   ],
-  ['its files would not be from one moment', { kind: 'backup', backup: { settings: backupTo() } }],
+  [
+    'its files would not be from one moment',
+    { kind: 'backup', backup: { settings: backupTo(), startAgain: false } },
+  ],
   [
     'is running in service web',
-    { kind: 'backup', backup: { settings: backupTo({ command: ['x'], service: 'web' }) } },
+    {
+      kind: 'backup',
+      backup: { settings: backupTo({ command: ['x'], service: 'web' }), startAgain: false },
+    },
   ],
   ['volume data exists: restore into a new name', restore({ replace: false })],
   ['name one with --from', restore({ destination: undefined })],

@@ -42,6 +42,7 @@ import {
   mayHaveVolume,
   nameOfNodeId,
 } from '../model/volumes/homes.ts'
+import { knowsRepositories } from '../model/volumes/known-repositories.ts'
 import { listUnended } from '../model/volumes/loss.ts'
 import { hasCompleteMirror } from '../model/volumes/mirror-link.ts'
 import { isOfPlugin, UNDER_WAY } from '../model/volumes/placement.ts'
@@ -253,7 +254,8 @@ function backUp(
     )
   const plan = planBackup(moment.view, volume, backup)
   if (typeof plan === 'string') throw refusal(plan, 'failed-precondition')
-  return beginOperation(moment, [volume], () => ({ ...plan, cause: 'request' }))
+  const startsAgain = request.startAgain && knowsRepositories(moment.view)
+  return beginOperation(moment, [volume], () => ({ ...plan, cause: 'request', startsAgain }))
 }
 
 function restore(moment: Moment, volume: SwarmVolume, request: VolumeRestore): Handled {

@@ -19,7 +19,7 @@ function withDatabase(wanted: Wanted = {}): VolumeSwarm {
 }
 
 function backUp(swarm: VolumeSwarm, part: Partial<BackupSettings> = {}): void {
-  swarm.ask({ kind: 'backup', backup: { settings: backupTo(part) } })
+  swarm.ask({ kind: 'backup', backup: { settings: backupTo(part), startAgain: false } })
 }
 
 function restore(swarm: VolumeSwarm, name: string, part: Partial<VolumeRestore> = {}): void {
@@ -68,7 +68,7 @@ describe('a backup', () => {
     const isOrdered = (): boolean => swarm.orders('n1').orders.some(({ kind }) => kind === 'backup')
     const version = getCluster(swarm.view).meta?.version ?? 0
     send({ kind: 'update', update: { settings: backupTo(), version, resume: false } })
-    send({ kind: 'request', request: {} })
+    send({ kind: 'request', request: { startAgain: false } })
     const id = begin()
     swarm.held.add('backup')
 
@@ -77,7 +77,7 @@ describe('a backup', () => {
 
     send({ kind: 'end', end: { id, result: { ...emptyBackupRunResult, error: 'full' } } })
     expect(isOrdered()).toBe(true)
-    send({ kind: 'request', request: {} })
+    send({ kind: 'request', request: { startAgain: false } })
     expect(begin).toThrow('no backup can begin now')
     swarm.release()
     expect(begin).not.toThrow()

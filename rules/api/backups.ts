@@ -160,6 +160,7 @@ export const BACKUPS = {
     id: 'runBackup',
     permission: 'admin',
     summary: 'Has the leader back up the swarm now',
+    query: some({ startAgain: about(flag, 'create the repository if the former one is gone') }),
     status: 202,
     reply: object({ ID: about(text, 'of the run, which the schedule shows') }),
     refusals: { 400: 'the backups are off or paused, or one is under way' },

@@ -103,7 +103,10 @@ export const VOLUMES = {
     id: 'backupVolume',
     permission: 'data:backup',
     summary: 'Backs up a volume',
-    body: some({ Settings: BackupSettingsJson }),
+    body: some({
+      Settings: BackupSettingsJson,
+      StartAgain: about(flag, 'create the repository if the former one is gone'),
+    }),
     ...CHANGE,
   },
   'POST /volumes/:name/restore': {

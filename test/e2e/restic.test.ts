@@ -215,6 +215,19 @@ describe('a folder', () => {
     expect(existsSync(missing)).toBe(false)
   })
 
+  test('a repository that is expected and gone fails the backup, and is not created', async () => {
+    const access = to(join(newFolder(), 'shop'))
+    const expected = { expectsRepository: true }
+
+    await expect(backUp(access, expected)).rejects.toThrow('volume backup db --start-again')
+    await expect(backUpSwarm(access, expected)).rejects.toThrow('backup run --start-again')
+    await expect(backups.probe(requestFor(access, expected), options.signal)).rejects.toThrow(
+      'gone',
+    )
+
+    expect(existsSync(access.repository)).toBe(false)
+  })
+
   test('a former password still restores, and the next backup adds the new one', async () => {
     const old = to(newFolder())
     const renewed = to(old.repository, '', 'new password')
@@ -311,7 +324,7 @@ describe('whether a backup can be restored', () => {
     backups.check({ access, name, volumeId: OWNER.volumeId, folder }, options)
 
   test('a probe creates the repository, and fails if it cannot write there', async () => {
-    await backups.probe(access, options.signal)
+    await backups.probe(requestFor(access), options.signal)
     const readOnly = newFolder()
     execFileSync('mount', ['-o', 'bind,ro', path, readOnly])
     mounts.push(readOnly)

@@ -78,7 +78,8 @@ class ScheduleWorld {
   run(ms: number): void {
     for (const endMs = this.wallMs + ms; this.wallMs < endMs; this.wallMs += STEP_MS) {
       if (this.#isFaulty(10)) this.elect()
-      if (this.#isFaulty(20)) this.#write({ body: { kind: 'request', request: {} } })
+      if (this.#isFaulty(20))
+        this.#write({ body: { kind: 'request', request: { startAgain: false } } })
       for (const manager of this.#managers) this.#step(manager)
       const late: BackupScheduleChange[] = []
       for (const change of this.#inFlight)

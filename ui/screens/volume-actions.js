@@ -6,7 +6,7 @@ import { html } from '../html.js'
 import { nameOfNode, sortByName } from '../model/cluster-state.js'
 import { Ago } from '../widgets/basics.js'
 import { ActionDialog, DialogButton } from '../widgets/dialog.js'
-import { Select } from '../widgets/fields.js'
+import { Checkbox, Select } from '../widgets/fields.js'
 import { notify } from '../widgets/notices.js'
 
 /** @import { Input } from '../../rules/api/operations.ts' */
@@ -68,10 +68,15 @@ function MoveDialog({ state, volume, onClose }) {
 
 /** @param {DialogProps} props */
 function BackupDialog({ volume, onClose }) {
-  const run = () => change('POST /volumes/:name/backup', { name: volume.Name, body: {} })
+  const [StartAgain, setStartAgain] = useState(false)
+  const isGone = volume.Backups.Error?.includes('--start-again')
+  const body = StartAgain ? { StartAgain } : {}
+  const run = () => change('POST /volumes/:name/backup', { name: volume.Name, body })
+  const words = ['volume', 'backup', volume.Name, ...(StartAgain ? ['--start-again'] : [])]
   return html`
-    <${ActionDialog} title=${`Back up ${volume.Name}`} verb="Back up" words=${['volume', 'backup', volume.Name]} ...${{ run, onClose }}>
+    <${ActionDialog} title=${`Back up ${volume.Name}`} verb="Back up" ...${{ words, run, onClose }}>
       <p>The backup uses the settings of the volume. ${volume.Settings.Backup?.Stop ? 'Its tasks are stopped meanwhile.' : 'Its tasks keep running.'}</p>
+      ${isGone && html`<${Checkbox} label="The former repository is lost for good, so create a new one" isOn=${StartAgain} onValue=${setStartAgain} />`}
     <//>`
 }
 

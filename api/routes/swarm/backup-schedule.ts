@@ -27,8 +27,8 @@ export const backupScheduleRoutes: readonly Route[] = [
   serve('DELETE /backup-schedule', (api, _ask, { version }) =>
     write(api, { kind: 'update', update: { ...emptyBackupScheduleUpdate, version } }),
   ),
-  serve('POST /backup-schedule/run', async (api) => ({
-    ID: await write(api, { kind: 'request', request: {} }),
+  serve('POST /backup-schedule/run', async (api, _ask, { startAgain = false }) => ({
+    ID: await write(api, { kind: 'request', request: { startAgain } }),
   })),
 ]
 

@@ -35,9 +35,12 @@ export const volumeChangeRoutes: readonly Route[] = [
     kind: 'adopt',
     adopt: { nodeId: await findId(body.Node), empty: body.Empty ?? false, epoch: body.Epoch ?? 0 },
   })),
-  newRoute('POST /volumes/:name/backup', async ({ body: { Settings } }) => ({
+  newRoute('POST /volumes/:name/backup', async ({ body: { Settings, StartAgain = false } }) => ({
     kind: 'backup',
-    backup: { settings: Settings && backupSettings.read(Settings, 'Settings') },
+    backup: {
+      settings: Settings && backupSettings.read(Settings, 'Settings'),
+      startAgain: StartAgain,
+    },
   })),
   newRoute('POST /volumes/:name/restore', async ({ name, body }, findId) => ({
     kind: 'restore',

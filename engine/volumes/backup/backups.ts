@@ -20,6 +20,8 @@ import type { OpenInput } from './whole-input.ts'
 export type BackupOccasion = {
   /** Whether a user has asked for it. The retention then spares it, and the one before, for a while. */
   readonly isRequested?: boolean
+  /** Whether a missing repository fails the backup, because there has been one. */
+  readonly expectsRepository?: boolean
 }
 
 export type BackupRequest = BackupOccasion & {
@@ -65,11 +67,13 @@ export type SwarmBackupResult = BackupResult & { readonly place: RepositoryPlace
 
 export type ListRequest = Pick<RestoreRequest, 'access' | 'name'>
 
+export type ProbeRequest = ListRequest & Pick<BackupOccasion, 'expectsRepository'>
+
 export interface Backups {
   /** Lists the backups of all volumes that had this name, oldest first. */
   list(request: ListRequest, signal: AbortSignal): Promise<readonly StoredBackup[]>
-  /** Creates the repository if it is missing. Throws unless a backup could begin there. */
-  probe(access: BackupAccess, signal: AbortSignal): Promise<void>
+  /** Creates the repository if it is missing and not expected. Throws unless a backup could begin there. */
+  probe(request: ProbeRequest, signal: AbortSignal): Promise<void>
   /** Throws unless the repository is whole, and the volume's newest backup can be restored. */
   check(request: CheckRequest, options: JobOptions): Promise<BackupFacts>
   backUp(request: BackupRequest, options: JobOptions): Promise<BackupResult>

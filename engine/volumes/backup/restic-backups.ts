@@ -24,6 +24,7 @@ import type {
   Backups,
   CheckRequest,
   ListRequest,
+  ProbeRequest,
   RestoreRequest,
   StoredSwarmBackup,
   StoredSwarmBackups,
@@ -87,9 +88,9 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
     })
   }
 
-  probe(access: BackupAccess, signal: AbortSignal): Promise<void> {
-    return this.#write(access, signal, async (repository) => {
-      await this.#createIfMissing(repository, access)
+  probe(request: ProbeRequest, signal: AbortSignal): Promise<void> {
+    return this.#write(request.access, signal, async (repository) => {
+      await this.#provide(repository, request)
       // This command writes a lock, as a backup does.
       await whileLocked(() => repository.runUnlocking(['list', 'keys']), signal)
     })
@@ -173,7 +174,7 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
     const { access } = request
     return this.#use(access, signal, async (repository) => {
       const save = (): Promise<BackupResult> => saveSwarmFile(repository, request)
-      const { snapshot, bytes } = await this.#save(repository, access, save, signal)
+      const { snapshot, bytes } = await this.#save(repository, request, save, signal)
       if (request.checks) {
         await checkRepository(repository, signal)
         await copySwarmFile(repository, snapshot, newSink())
@@ -283,7 +284,7 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
   ): Promise<BackupResult> {
     const { access } = request
     const save = (): Promise<Saved> => saveFolder(repository, request, options)
-    const first = await this.#save(repository, access, save, options.signal)
+    const first = await this.#save(repository, request, save, options.signal)
     if (first.flaw === undefined) return first
     const flawed = [first.snapshot]
     try {
@@ -298,14 +299,14 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
 
   async #save<T>(
     repository: Repository,
-    access: BackupAccess,
+    request: BackupRequest | SwarmBackupRequest,
     save: () => Promise<T>,
     signal: AbortSignal,
   ): Promise<T> {
-    await this.#createIfMissing(repository, access)
+    await this.#provide(repository, request)
     return whileLocked(save, signal).catch((error) => {
       // The data of the failed backup would keep the disk full.
-      if (hasCause(error, 'full', 'sftp-failure')) this.#removals.prune(access)
+      if (hasCause(error, 'full', 'sftp-failure')) this.#removals.prune(request.access)
       throw error
     })
   }
@@ -331,6 +332,20 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
     const ids = expired.slice(0, EXPIRED_MAX).map(({ id }) => id)
     if (ids.length === 0) this.#removals.repeatFailed(access)
     else await this.#removals.forget(repository, access, subject, ids)
+  }
+
+  async #provide(
+    repository: Repository,
+    request: ProbeRequest | SwarmBackupRequest,
+  ): Promise<void> {
+    if (!request.expectsRepository) return this.#createIfMissing(repository, request.access)
+    if (await exists(repository)) return
+    await checkNoBackups(repository.address)
+    const command = 'name' in request ? `volume backup ${request.name}` : 'backup run'
+    throw new SwarmError(
+      'data-loss',
+      `the repository at ${repository.address} is gone: bring it back, for example by mounting its share, or begin a new one with 'tsswarm ${command} --start-again'`,
+    )
   }
 
   async #createIfMissing(repository: Repository, access: BackupAccess): Promise<void> {

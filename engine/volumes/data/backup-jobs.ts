@@ -38,7 +38,7 @@ export class BackupJobs {
   }
 
   async probe(order: VolumeOrder, { signal }: JobOptions): Promise<JobResult> {
-    await this.#options.backups.probe(getAccess(order), signal)
+    await this.#options.backups.probe({ ...order, access: getAccess(order) }, signal)
     return {}
   }
 
@@ -68,9 +68,18 @@ export class BackupJobs {
       keep,
       exclude,
       isRequested,
+      expectsRepository,
       owner = { ...emptyBackupOwner, volumeId },
     } = order
-    const request = { access: getAccess(order), name, owner, keep, exclude, isRequested }
+    const request = {
+      access: getAccess(order),
+      name,
+      owner,
+      keep,
+      exclude,
+      isRequested,
+      expectsRepository,
+    }
     await using live = await this.#options.live.read({ id: volumeId, name, epoch })
     const { data, subvolume, blockFile } = live
     if (order.command.length > 0) await this.#runCommand(order, options.signal)

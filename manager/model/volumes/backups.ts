@@ -175,7 +175,7 @@ export function isCreating(view: View, repository: string): boolean {
     .some(
       ({ operation, backups, jobs }) =>
         operation?.backup?.destination?.repository === repository &&
-        backups?.repository !== repository &&
+        (backups?.repository !== repository || operation.startsAgain) &&
         jobs.some(({ kind, report }) => kind === getCreatingJob(operation) && !report?.bytes),
     )
 }

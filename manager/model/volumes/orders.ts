@@ -28,6 +28,7 @@ import { findRetention, getNewBackupOwner } from './backup-series.ts'
 import { findCommandTask, getClaimedAccess } from './backups.ts'
 import { getStampWallMs, isFormerSide, isInDoubt, isUpToDate } from './copies.ts'
 import { isClosed, isNodeUp, isShuttingDown, listUserServices } from './homes.ts'
+import { expectsRepository } from './known-repositories.ts'
 import { hasCompleteMirror } from './mirror-link.ts'
 import { countsInodes, getAskedBytes, getGrowingBytes, isGrowing } from './size.ts'
 
@@ -247,7 +248,7 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
     case 'import':
       return { ...order, epoch, files: operation?.files }
     case 'probe':
-      return { ...order, access }
+      return { ...order, access, expectsRepository: expectsRepository(view, volume) }
     case 'check': {
       const destination = settings?.backup?.destination
       return { ...order, access: destination && getClaimedAccess(view, destination) }
@@ -261,6 +262,7 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
         owner: getNewBackupOwner(view, volume),
         keep: findRetention(view, volume),
         isRequested: operation?.cause === 'request',
+        expectsRepository: expectsRepository(view, volume),
         exclude: backup?.exclude ?? [],
         command,
         taskId: task?.id ?? '',

@@ -31,7 +31,7 @@ export const SWARM_COMMANDS: Deeds = {
     (operator) =>
       operator.send({
         kind: 'backupScheduleChange',
-        backupScheduleChange: { body: { kind: 'request', request: {} } },
+        backupScheduleChange: { body: { kind: 'request', request: { startAgain: false } } },
       }),
   ],
   'notify add': [1, addDestination],

@@ -112,7 +112,7 @@ function backUp(operator: Operator): void {
     { ...BACKUP, stop: true },
     { ...BACKUP, command: ['dump'] },
   )
-  change(operator, { kind: 'backup', backup: { settings } })
+  change(operator, { kind: 'backup', backup: { settings, startAgain: false } })
 }
 
 function restore(operator: Operator): void {

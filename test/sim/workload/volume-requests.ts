@@ -71,7 +71,10 @@ export class VolumeRequests {
     const draw = drawBy(random)
     const nodeId = this.#drawNode(view)
     const move: Action = { kind: 'move', move: { nodeId } }
-    const backup: Action = { kind: 'backup', backup: { settings: drawBackup(random) } }
+    const backup: Action = {
+      kind: 'backup',
+      backup: { settings: drawBackup(random), startAgain: false },
+    }
     const { destination } = drawBackup(random)
     const restore = { sourceName: volume.name, destination, snapshot: '', allowInconsistent: true }
     const holder = draw(nodeId, ...volume.copies.map((copy) => copy.nodeId))
