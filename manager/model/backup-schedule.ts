@@ -39,6 +39,7 @@ export function toScheduled(schedule: BackupSchedule): Scheduled {
       failedWallMs: failed && failed.endedWallMs > scheduledWallMs ? failed.endedWallMs : 0,
       repository: succeeded?.repository ?? '',
       failures: schedule.failures,
+      owedWallMs: 0,
       isEmpty: false,
     },
   }

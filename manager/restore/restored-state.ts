@@ -253,6 +253,7 @@ function changeVolume(volume: SwarmVolume, { host, old, wallMs, search }: Restor
     backups: backups && {
       ...backups,
       scheduledWallMs: 0,
+      owedWallMs: 0,
       failedWallMs: 0,
       error: '',
       count: 0,

@@ -2,6 +2,7 @@
 import { DAY_MS, SECOND_MS } from '../../lib/clock.ts'
 import { emptyBackupFacts } from '../../proto/gen/backups.ts'
 import {
+  type BackupStatus,
   emptyBackupStatus,
   type SwarmVolume,
   type VolumeOperation,
@@ -9,10 +10,9 @@ import {
 } from '../../proto/gen/volumes.ts'
 import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../model/cluster-version.ts'
 import { knowsBackupMarks, withNewSeries } from '../model/volumes/backup-series.ts'
-import { getCheckEveryMs, getRetryPauseMs } from '../model/volumes/backups.ts'
+import { getCheckEveryMs, getRetryPauseMs, withOwedBackup } from '../model/volumes/backups.ts'
 import { findVolume } from '../model/volumes/homes.ts'
 import { knowsRepositories } from '../model/volumes/known-repositories.ts'
-import type { View } from '../store/view.ts'
 import type { Moment } from './step.ts'
 
 /** After a backup, its node frees the space of old ones, which would disturb a check. */
@@ -53,6 +53,7 @@ export function withBackupResult(
     succeededWallMs: operation.startedWallMs,
     snapshot: operation.snapshot,
     repository,
+    owedWallMs: settlesDebt(operation, before) ? 0 : before.owedWallMs,
     nodeId: knowsRepositories(view) ? operation.nodeId : '',
     vanishedWallMs: hasVanished ? wallMs : before.vanishedWallMs,
   }
@@ -60,6 +61,11 @@ export function withBackupResult(
   const checkDueWallMs = needsCheck ? wallMs + CHECK_DELAY_MS : before.checkDueWallMs
   const cleared = { failedWallMs: 0, error: '', failures: 0, isOfOtherData: false }
   return { ...volume, backups: { ...before, ...made, ...described, ...cleared, checkDueWallMs } }
+}
+
+/** A backup that began before the last service was removed lacks its last writes. */
+function settlesDebt({ startedWallMs }: VolumeOperation, { owedWallMs }: BackupStatus): boolean {
+  return startedWallMs >= owedWallMs
 }
 
 /** A failed restore casts doubt on its source's backups, so their check is brought forward. */
@@ -102,9 +108,17 @@ export function withCheckResult(
 }
 
 /** Begins a series of backups if the operation of `before` has replaced data that a backup holds. */
-export function withSeriesAfter(view: View, before: SwarmVolume, after: SwarmVolume): SwarmVolume {
+export function withSeriesAfter(
+  { view, wallMs }: Moment,
+  before: SwarmVolume,
+  after: SwarmVolume,
+): SwarmVolume {
   const { operation, standbys, backups } = before
-  if (operation?.kind === 'restore') return withNewSeries(view, after, !operation.facts?.isEmpty)
+  if (operation?.kind === 'restore') {
+    const begun = withNewSeries(view, after, !operation.facts?.isEmpty)
+    // Until the next backup, the newest one has the data that the user has replaced.
+    return operation.cause === 'request' ? withOwedBackup(view, begun, wallMs) : begun
+  }
   if (operation?.kind === 'import' && before.nodeId === '') return after
   if (operation?.kind === 'adopt' || operation?.kind === 'import') {
     const adopted = {

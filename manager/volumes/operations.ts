@@ -252,11 +252,7 @@ function commit(round: Round, member: Member): SwarmVolume {
   const imported = member.imported?.replacesFolder ? member.imported : (files ?? member.imported)
   const ended = { ...end(round, member, ''), imported }
   if (operation.kind === 'backup') return withBackupResult(round, ended, operation, '')
-  return withSeriesAfter(
-    round.view,
-    member,
-    changeHome(round, withoutLink(ended, round), operation),
-  )
+  return withSeriesAfter(round, member, changeHome(round, withoutLink(ended, round), operation))
 }
 
 function changeHome(round: Round, volume: SwarmVolume, operation: VolumeOperation): SwarmVolume {

@@ -20,6 +20,7 @@ import {
   findMissingSecret,
   getTimeoutMs,
   isFirstBackupDue,
+  withOwedBackup,
 } from '../model/volumes/backups.ts'
 import {
   isNodeUp,
@@ -78,7 +79,7 @@ const beginIfDue: Step = (round, volume) => {
   const backups = getScheduledStatus(round, volume)
   if (!isEqual(backups, volume.backups ?? emptyBackupStatus))
     return { volumes: [{ ...volume, backups }] }
-  const isScheduled = backups.scheduledWallMs > 0
+  const isScheduled = backups.scheduledWallMs + backups.owedWallMs > 0
   if (isScheduled && getBackupSchedule(view).isPaused)
     return { hindrance: isNodeUp(view, volume.nodeId) && !volume.operation ? PAUSED : undefined }
   const attemptWallMs = findAttemptWallMs(volume)
@@ -95,22 +96,32 @@ const beginIfDue: Step = (round, volume) => {
 }
 
 /** The schedule begins anew with another destination, whose first backup tests it at once. */
-function getScheduledStatus({ wallMs }: Moment, volume: SwarmVolume): BackupStatus {
+function getScheduledStatus({ view, wallMs }: Moment, volume: SwarmVolume): BackupStatus {
   const { backups = emptyBackupStatus, settings, nodeId, users } = volume
   const backup = settings?.backup
-  if (!backup?.everyMs || nodeId === '' || users.length === 0)
-    return { ...backups, scheduledWallMs: 0 }
+  if (!backup?.everyMs || nodeId === '') return { ...backups, scheduledWallMs: 0, owedWallMs: 0 }
+  if (users.length === 0) {
+    const isLast = backups.scheduledWallMs > 0 && !getBackupSchedule(view).isPaused
+    const owing = isLast ? withOwedBackup(view, volume, wallMs).backups : undefined
+    return { ...(owing ?? backups), scheduledWallMs: 0 }
+  }
   const { destination } = backup
   const isSame = isEqual(backups.destination ?? destination, destination)
   if (isSame && backups.scheduledWallMs > 0) return { ...backups, destination }
-  const begun = { ...backups, destination, scheduledWallMs: Math.max(wallMs, 1) }
+  // Tasks that have come back are not stopped for the backup that was to follow their removal.
+  const owedWallMs = backup.stop ? 0 : backups.owedWallMs
+  const begun = { ...backups, destination, owedWallMs, scheduledWallMs: Math.max(wallMs, 1) }
   return isSame ? begun : { ...begun, failedWallMs: 0, error: '', failures: 0 }
 }
 
 function isStarting(moment: Moment, volume: SwarmVolume, backup: BackupSettings): boolean {
   const { view, now, wallMs } = moment
-  const waitedMs = wallMs - (volume.backups?.scheduledWallMs ?? 0)
+  const { scheduledWallMs, owedWallMs } = volume.backups ?? emptyBackupStatus
+  const waitedMs = wallMs - Math.max(scheduledWallMs, owedWallMs)
   if (!isFirstBackupDue(volume) || waitedMs >= Math.min(START_MAX_MS, backup.everyMs)) return false
+  // The backup after the last service must have the writes of its shutdown.
+  if (volume.users.length === 0)
+    return waitedMs < SETTLE_MS || listVolumeTasks(view, volume).some(isHolding)
   const settleMs = backup.stop || backup.command.length > 0 ? SETTLE_MS : SETTLE_SNAPSHOT_MS
   const tasks = volume.users.flatMap((user) => [...listUserTasks(view, user)])
   return (

@@ -329,7 +329,9 @@ describe('whether a backup can be restored', () => {
     execFileSync('mount', ['-o', 'bind,ro', path, readOnly])
     mounts.push(readOnly)
 
-    await expect(backups.probe(to(readOnly), options.signal)).rejects.toThrow('or written')
+    await expect(backups.probe(requestFor(to(readOnly)), options.signal)).rejects.toThrow(
+      'or written',
+    )
   })
 
   test("an empty backup displaces none of an older version, and is on the node's disk", async () => {

@@ -39,10 +39,11 @@ export function withNewSeries(view: View, volume: SwarmVolume, isContinued: bool
 
 /** Returns the retention for the backup under way, unless it could remove the last good backups. */
 export function findRetention(view: View, volume: SwarmVolume): BackupRetention | undefined {
-  const { series, checkError, checkObstacle } = volume.backups ?? emptyBackupStatus
+  const { series, checkError, checkObstacle, owedWallMs } = volume.backups ?? emptyBackupStatus
   const mixesSeries = series > 0 && !knowsBackupMarks(view, volume.nodeId)
   const isInDoubt = checkError !== '' || checkObstacle !== ''
-  return mixesSeries || isInDoubt ? undefined : volume.operation?.backup?.keep
+  // A user may have removed the service because its data was damaged.
+  return mixesSeries || isInDoubt || owedWallMs > 0 ? undefined : volume.operation?.backup?.keep
 }
 
 /** Returns the terms for a restore on the node, none if it would not obey them, or a refusal. */

@@ -3,17 +3,18 @@
 import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../../lib/clock.ts'
 import type { Task } from '../../../proto/gen/objects.ts'
 import type { BackupDestination, BackupSettings } from '../../../proto/gen/specs.ts'
-import type {
-  BackupAccess,
-  BackupStatus,
-  SwarmVolume,
-  VolumeJobKind,
-  VolumeOperation,
+import {
+  type BackupAccess,
+  type BackupStatus,
+  emptyBackupStatus,
+  type SwarmVolume,
+  type VolumeJobKind,
+  type VolumeOperation,
 } from '../../../proto/gen/volumes.ts'
 import { nameKey } from '../../store/schema.ts'
 import type { View } from '../../store/view.ts'
 import { CLAIMS } from '../claims/table.ts'
-import { findNightlyBackup, getProduction } from '../production.ts'
+import { findNightlyBackup, getProduction, hasSafeguards } from '../production.ts'
 import { listVersions } from '../references.ts'
 import { getState } from '../task.ts'
 import { getNextBackupMs } from './backup-times.ts'
@@ -34,18 +35,22 @@ export type Scheduled = {
   readonly backups:
     | Pick<
         BackupStatus,
-        `${'scheduled' | 'succeeded' | 'failed'}WallMs` | 'repository' | 'failures' | 'isEmpty'
+        | `${'scheduled' | 'succeeded' | 'failed' | 'owed'}WallMs`
+        | 'repository'
+        | 'failures'
+        | 'isEmpty'
       >
     | undefined
 }
 
 /**
  * Returns the wall-clock time of the first scheduled backup that has not succeeded. A volume that no
- * service mounts does not change, so its schedule rests.
+ * service mounts does not change, so its schedule rests, unless a backup is owed.
  */
 export function findDueWallMs(volume: Scheduled): number | undefined {
   const backup = volume.settings?.backup
-  const { scheduledWallMs = 0, succeededWallMs = 0, isEmpty } = volume.backups ?? {}
+  const { scheduledWallMs = 0, succeededWallMs = 0, owedWallMs, isEmpty } = volume.backups ?? {}
+  if (backup?.everyMs && owedWallMs) return owedWallMs
   if (!backup?.everyMs || scheduledWallMs === 0) return undefined
   if (!hasOwnBackup(volume)) return scheduledWallMs
   const nextMs = Math.max(scheduledWallMs, getNextBackupMs(backup, succeededWallMs))
@@ -62,9 +67,17 @@ export function hasOwnBackup({ settings, backups }: Scheduled): boolean {
   return (backups.repository || own) === own
 }
 
-/** Returns whether the backup that is due is the one with which a schedule begins. */
+/** Returns whether the backup that is due is the one with which a schedule begins, or an owed one. */
 export function isFirstBackupDue(volume: Scheduled): boolean {
-  return findDueWallMs(volume) === (volume.backups?.scheduledWallMs ?? 0)
+  const { owedWallMs, scheduledWallMs = 0 } = volume.backups ?? {}
+  return findDueWallMs(volume) === (owedWallMs || scheduledWallMs)
+}
+
+/** With safeguards, makes a backup due now, beside the schedule. */
+export function withOwedBackup(view: View, volume: SwarmVolume, wallMs: number): SwarmVolume {
+  const { settings, backups = emptyBackupStatus } = volume
+  if (!hasSafeguards(view) || !settings?.backup?.everyMs) return volume
+  return { ...volume, backups: { ...backups, owedWallMs: Math.max(wallMs, 1) } }
 }
 
 /** Returns the time from which a backup of the swarm knows where those of the volume are. */
