@@ -793,12 +793,12 @@ export class Node {
   }
 
   /** Throws if the swarm may still need this node's volume of this name. */
-  async #releaseVolume(name: string): Promise<void> {
+  async #releaseVolume(name: string): ReturnType<typeof releaseVolume> {
     await this.#membershipKnown.promise
     const { identity } = this
     if (this.#barrier) throw newUnasked(name, this.#barrier)
-    if (identity !== undefined && !this.isRemoved)
-      await releaseVolume(name, this.#managersToAsk(identity), transportOf(identity))
+    if (identity === undefined || this.isRemoved) return undefined
+    return releaseVolume(name, this.#managersToAsk(identity), transportOf(identity))
   }
 
   /**

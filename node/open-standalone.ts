@@ -35,7 +35,7 @@ export async function openStandalone({
       probe: (...call) => runtime.probe(...call),
       remove: (id) => runtime.remove(id),
     },
-    removeVolume: async (name) => volumes?.remove(name),
+    removeVolume: async (name) => void (await volumes?.remove(name)),
     files: newContainerFiles(config.stateDirectory, ownLog),
     bridges: new Bridges({
       runtime: standalone,

@@ -32,7 +32,7 @@ export class TestVolumes implements LocalVolumes {
     return this.get(name)
   }
 
-  async remove(name: string): Promise<void> {
+  async remove(name: string): Promise<undefined> {
     const { taskIds } = await this.get(name)
     if (taskIds.length > 0)
       throw new SwarmError(

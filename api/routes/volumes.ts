@@ -80,8 +80,9 @@ async function removeVolume(api: Api, ask: ApiRequest): Promise<Answer> {
         'already-exists',
         `remove ${name}: a service mounts the volume, and its plugin may delete the data for all nodes: remove the service first`,
       )
-    await api.backend.volumes.remove(name)
+    const removal = await api.backend.volumes.remove(name)
     emitVolumeEvent(api, 'destroy', volume)
+    if (removal === 'kept' && getKnownVersion(ask) === OWN) return json({ IsKept: true })
   } catch (error) {
     const isGone = isCode(error, 'not-found')
     if (!(isGone && isSet(ask.query, 'force'))) throw error

@@ -57,6 +57,16 @@ test.each([
   })
 })
 
+test('a removal whose data is kept names the way back, beside the usual output', async () => {
+  const daemon = await ScriptedDaemon.start(() => ({ body: { IsKept: true } }))
+  onTestFinished(() => daemon.close())
+
+  expect(await runCli(daemon.host, '--node h2 volume rm trial'.split(' '))).toMatchObject({
+    out: 'trial\n',
+    err: expect.stringContaining("'tsswarm volume adopt trial h2' brings it back"),
+  })
+})
+
 test('a removal never leaves the node that the user has named', async () => {
   expect(await run(AT_HOME, '--node h1 volume rm trial', { answer: 'y\n' })).toMatchObject({
     code: 1,

@@ -5,7 +5,7 @@
  */
 import { SERVICE_NAME_LABEL } from '../../lib/docker/labels.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
-import { listAt, textAt } from '../../lib/json/json.ts'
+import { flagAt, listAt, textAt } from '../../lib/json/json.ts'
 import type { PlaceJson } from '../../rules/api/volume-status.ts'
 import type { Client } from '../client.ts'
 import { forEachArgument, type Invocation } from '../command.ts'
@@ -38,7 +38,7 @@ export async function removeVolumes({ args, flags, world, client }: Invocation):
   await forEachArgument(args, async (name) => {
     const place = findPlace(name)
     const asked = place === undefined ? client : client.atNode(place.NodeID)
-    await asked
+    const reply = await asked
       .delete(`/volumes/${encodeURIComponent(name)}`, isForced ? { force: '1' } : {})
       .catch(async (error: unknown) => {
         if (isCode(error, 'already-exists')) throw await withNextStep(asked, name, error)
@@ -46,6 +46,10 @@ export async function removeVolumes({ args, flags, world, client }: Invocation):
         const found = isMissing ? await findWhereabouts(client, name) : undefined
         throw found ? new SwarmError('not-found', describeWhereabouts(found, 'rm')) : error
       })
+    if (flagAt(reply, 'IsKept'))
+      world.warn(
+        `The data of ${name} is kept for 7 days. 'tsswarm volume adopt ${name} ${place?.Node ?? client.node ?? 'NODE'}' brings it back, and 'tsswarm volume discard ${name}' frees its room now.`,
+      )
     const spared = isForced ? missing.get(name) : undefined
     if (spared !== undefined) world.warn(`WARNING: ${describeWhereabouts(spared, 'rm')}`)
     world.print(flags.has('json') ? JSON.stringify({ Name: name }) : name)

@@ -20,6 +20,7 @@ import type {
   ResolvedImage,
   SearchRequest,
 } from './node-image.ts'
+import type { Removal } from './volume-sharing.ts'
 
 /**
  * The operations on a node's volumes. When they refuse a request, they use Docker's error messages.
@@ -35,7 +36,7 @@ export interface LocalVolumes {
    */
   create(wanted: VolumeRequest): Promise<Volume>
   /** Removes the volume. Throws if any container uses it, even a stopped one. */
-  remove(name: string): Promise<void>
+  remove(name: string): Promise<Removal>
   /** Returns the size of the volume's own files on disk, in bytes. */
   measure(name: string): Promise<number>
   /** Returns whether the volume has or had a home. No prune removes such a volume. */

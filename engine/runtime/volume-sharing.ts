@@ -12,11 +12,14 @@ export type VolumeExchange = (
   signal: AbortSignal,
 ) => AsyncIterable<VolumePart>
 
+/** The files of a volume that is `kept` are set aside, and deleted only later. */
+export type Removal = 'kept' | undefined
+
 export interface VolumePeers {
   /** The exchange fails soon if the source stops answering. */
   reach(source: VolumeSource): VolumeExchange
   /** Throws a SwarmError unless the managers let this node remove its volume of this name. */
-  release(name: string): Promise<void>
+  release(name: string): Promise<Removal>
   /** Names the volume's home if that is another node. Throws if no manager answers soon. */
   findHome(name: string): Promise<string>
 }

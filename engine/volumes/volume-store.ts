@@ -42,11 +42,13 @@ import { measureFiles } from '../files/measure.ts'
 import { O_PATH } from '../files/open-in-root.ts'
 import type { Host } from '../runtime/host.ts'
 import type { LocalVolumes } from '../runtime/node-stores.ts'
+import type { Removal } from '../runtime/volume-sharing.ts'
 import { eraseFolder } from './commands.ts'
 import { mountCommand, mountTimeoutMs, planDeviceMount } from './device-mount.ts'
 import { isWithin, listMountPoints } from './mount-table.ts'
 import { PluginVolume } from './plugin-volumes.ts'
 import { listPlugins } from './plugins.ts'
+import { untilSetAside } from './set-aside.ts'
 import {
   findRecord,
   findRecordDamage,
@@ -83,8 +85,8 @@ export type VolumeStoreOptions = {
   readonly isMarked?: (folder: string) => Promise<boolean>
   /** Called when a container starts with a named volume, or when its folder has come or gone. */
   readonly expectChange?: (name: string) => void
-  /** Called before an unused volume is removed. It may refuse, or delete the folder itself. */
-  readonly beforeRemove?: (name: string, folder: string) => Promise<void>
+  /** Called before an unused volume is removed. It may refuse, keep it, or delete the folder itself. */
+  readonly beforeRemove?: (name: string, folder: string) => Promise<Removal>
 }
 
 /** A named volume's folder, which may not exist, while no other operation can use it. */
@@ -389,21 +391,25 @@ export class VolumeStore implements LocalVolumes {
   }
 
   /** `isMeant` is asked while nothing else can begin to use the volume. */
-  async remove(name: string, isMeant?: (folder: string) => Promise<boolean>): Promise<void> {
+  async remove(name: string, isMeant?: (folder: string) => Promise<boolean>): Promise<Removal> {
     const { mountpoint } = await this.get(name)
     const folder = join(mountpoint, '..')
-    await this.#lock.run(folder, async () => {
-      if (isMeant !== undefined && !(await isMeant(folder))) return
+    const kept = await this.#lock.run(folder, async () => {
+      if (isMeant !== undefined && !(await isMeant(folder))) return undefined
       const users = await this.usersOf(folder)
       if (users.length > 0) {
         const taskIds = users.map(({ taskId }) => taskId).join(', ')
         throw new SwarmError('already-exists', `remove ${name}: volume is in use - [${taskIds}]`)
       }
-      if (folder === this.folderOf(name)) await this.#options.beforeRemove?.(name, folder)
+      const isNamed = folder === this.folderOf(name)
+      if (isNamed && (await this.#options.beforeRemove?.(name, folder))) return lstat(folder)
       await this.#removeFromPlugin(folder)
       await this.#delete(folder)
+      return undefined
     })
+    if (kept !== undefined) await untilSetAside(folder, kept.ino)
     await this.#onChange()
+    return kept && 'kept'
   }
 
   async measure(name: string): Promise<number> {

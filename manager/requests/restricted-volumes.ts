@@ -32,7 +32,9 @@ type Reach = {
 
 export function getVolumePermission({ action }: VolumeChange): Permission {
   if (action?.kind === 'backup') return 'data:backup'
-  return action?.kind === 'discard' || action?.kind === 'forget' ? 'data:delete' : 'data:update'
+  return ['discard', 'forget', 'remove'].includes(action?.kind ?? '')
+    ? 'data:delete'
+    : 'data:update'
 }
 
 /** Runs before the handler, whose errors would describe a volume that the caller may not see. */

@@ -135,8 +135,8 @@ function checkNewMirrors(view: View, before: Service | undefined, spec: ServiceS
 /** Returns a volume with data whose backups need the secret, even if no service mounts it now. */
 export function findBackedUpVolume(view: View, secretName: string): string | undefined {
   return [...(CLAIMS.secrets(view, secretName)?.volumes ?? [])].find(
-    ({ settings, nodeId, isForgotten }) =>
-      nodeId !== '' &&
+    ({ settings, nodeId, copies, isForgotten }) =>
+      (nodeId !== '' || copies.length > 0) &&
       !isForgotten &&
       listSecretNames(settings?.backup?.destination).some(
         (each) => each.toLowerCase() === secretName.toLowerCase(),

@@ -25,7 +25,7 @@ import { withRestoredMark } from '../model/notify/swarm-name.ts'
 import { giveUpFloating } from '../model/routes/floating.ts'
 import { listScheduledJobs, toRestoredJob } from '../model/schedules/runs.ts'
 import { getState, isJobTask, withStatus } from '../model/task.ts'
-import { newDivergedCopy } from '../model/volumes/copies.ts'
+import { isRemoved, newDivergedCopy } from '../model/volumes/copies.ts'
 import type { Change } from '../store/change.ts'
 import { slotKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
@@ -205,7 +205,9 @@ function isNeverRestarted(task: Task): boolean {
  * no copy expires. The volume keeps its lost home, whose data is then kept if it returns after all.
  */
 function changeVolume(volume: SwarmVolume, { host, old, wallMs, search }: Restore): Change {
-  if (volume.isForgotten) return { kind: 'remove', table: 'volumes', id: volume.id }
+  // The files of a removed volume are found again if their node survives.
+  if (volume.isForgotten || (isRemoved(volume) && volume.users.length === 0))
+    return { kind: 'remove', table: 'volumes', id: volume.id }
   const { survivorIds } = old
   const { nodeId, epoch, lastEpoch, settings, backups, mirror } = volume
   // The snapshot that a standby had then has long been replaced.
@@ -216,7 +218,14 @@ function changeVolume(volume: SwarmVolume, { host, old, wallMs, search }: Restor
   const isRestoreDue = hasSource && !survivorIds.has(nodeId) && !settings?.perNode
   const copies = volume.copies
     .filter(({ reason }) => reason !== 'unfinished')
-    .map((copy): KeptCopy => ({ ...copy, untilMs: undefined, isDiscarded: false }))
+    .map(
+      (copy): KeptCopy => ({
+        ...copy,
+        untilMs: undefined,
+        removedUntilMs: undefined,
+        isDiscarded: false,
+      }),
+    )
   const branchEpoch = getUnusedEpoch(lastEpoch, volume.meta?.updatedMs ?? 0)
   // A user who repeats a restore on a host gives up the data of the first attempt.
   const isRepeated = !survivorIds.has(host.id)

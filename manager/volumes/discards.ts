@@ -79,7 +79,7 @@ export function forgetVolume(
   )
 }
 
-function toDiscarded(copy: KeptCopy, now: number): KeptCopy {
+export function toDiscarded(copy: KeptCopy, now: number): KeptCopy {
   return { ...copy, isDiscarded: true, untilMs: now, snapshot: '' }
 }
 

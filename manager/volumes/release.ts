@@ -1,15 +1,26 @@
 /** Decides what must happen before a node removes its own volume of a name (`volume rm`). */
 import { refusal } from '../../lib/errors.ts'
-import type { VolumeChange } from '../../proto/gen/volumes.ts'
+import type { SwarmVolume, VolumeChange } from '../../proto/gen/volumes.ts'
+import { hasSafeguards } from '../model/production.ts'
+import { isPreviewVolume } from '../model/stack-settings/previews.ts'
+import { listRemovedCopies } from '../model/volumes/copies.ts'
 import { findVolume } from '../model/volumes/homes.ts'
 import type { View } from '../store/view.ts'
 
 /**
  * Returns the request that must succeed first, if the node is the home. Throws if the node's volume
- * is a former copy that is about to be set aside.
+ * is a former copy that is about to be set aside. After a `remove` request, the node must leave the
+ * files alone, and `canKeep` says whether it knows that.
  */
-export function planRelease(view: View, nodeId: string, name: string): VolumeChange | undefined {
+export function planRelease(
+  view: View,
+  nodeId: string,
+  name: string,
+  canKeep = false,
+): VolumeChange | undefined {
   const volume = findVolume(view, name)
+  if (canKeep && volume !== undefined && isKeptOn(view, volume, nodeId))
+    return { name, action: { kind: 'remove', remove: { nodeId } }, version: undefined }
   if (volume?.nodeId === nodeId)
     return { name, action: { kind: 'forget', forget: { force: false } }, version: undefined }
   if (
@@ -21,4 +32,12 @@ export function planRelease(view: View, nodeId: string, name: string): VolumeCha
       'failed-precondition',
     )
   return undefined
+}
+
+function isKeptOn(view: View, volume: SwarmVolume, nodeId: string): boolean {
+  const { name, claim, settings, untidyNodeIds } = volume
+  // The node may have missed the answer to its first request.
+  if (volume.nodeId !== nodeId)
+    return untidyNodeIds.includes(nodeId) && listRemovedCopies(volume).at(-1)?.nodeId === nodeId
+  return hasSafeguards(view) && !claim && !settings?.perNode && !isPreviewVolume(view, name)
 }

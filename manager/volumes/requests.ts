@@ -33,7 +33,12 @@ import { findNightlyBackup, getProduction } from '../model/production.ts'
 import { checkTimezone } from '../model/schedules/cron.ts'
 import { planRestoreTerms } from '../model/volumes/backup-series.ts'
 import { findMissingSecret } from '../model/volumes/backups.ts'
-import { findListedCopy, hasHomeCopy, listAdoptableCopies } from '../model/volumes/copies.ts'
+import {
+  findListedCopy,
+  hasHomeCopy,
+  listAdoptableCopies,
+  listRemovedCopies,
+} from '../model/volumes/copies.ts'
 import {
   findVolume,
   isNodeUp,
@@ -57,6 +62,7 @@ import { beginPromotion, findBusy, findUnfenced } from './failover.ts'
 import { beginImport } from './imports.ts'
 import { beginMove, planMove } from './moves.ts'
 import { beginOperation, CANCELLED } from './operations.ts'
+import { removeVolume } from './removal.ts'
 import { chooseRestoreNode, listRestoreNodes, warnOfPartners } from './restores.ts'
 import { planBackup } from './schedule.ts'
 import type { Moment } from './step.ts'
@@ -76,7 +82,7 @@ export const handleVolumeChange: Handle<VolumeChange> = (view, request, context)
 
 function handleAction(moment: Moment, { name, action }: VolumeChange): Handled {
   const { view } = moment
-  const isCleanUp = ['cancel', 'discard', 'forget'].includes(action?.kind ?? '')
+  const isCleanUp = ['cancel', 'discard', 'forget', 'remove'].includes(action?.kind ?? '')
   if (!isCleanUp && isOfPlugin(view, name))
     throw refusal(
       `a plugin keeps volume ${name}, so the swarm cannot set, move, back up or restore it: use another volume, and copy the files in a container`,
@@ -115,6 +121,12 @@ function handleAction(moment: Moment, { name, action }: VolumeChange): Handled {
     case 'forget':
       refuseBusy(getVolume(view, name))
       return store(view, [forgetVolume(moment, getVolume(view, name), action.forget.force)])
+    case 'remove': {
+      const volume = getVolume(view, name)
+      if (volume.nodeId === '' || volume.nodeId !== action.remove.nodeId) return store(view, [])
+      refuseBusy(volume)
+      return store(view, [removeVolume(moment, volume)])
+    }
     case undefined:
       throw refusal('this version does not know the request about a volume')
     default:
@@ -226,7 +238,9 @@ function findClaim(
     volume.search && isMeant(volume) ? findListedCopy(view, volume, volume) : undefined
   if (current !== undefined)
     return { ...claim, fromEpoch: current.kind === 'kept' ? current.epoch : 0 }
-  const kept = listAdoptableCopies(view, volume).findLast(isMeant)
+  // The files of a removed volume take the place of a later one only by their number.
+  const removed = request.epoch > 0 || volume.nodeId === '' ? listRemovedCopies(volume) : []
+  const kept = [...removed, ...listAdoptableCopies(view, volume)].findLast(isMeant)
   const isOwnFolder = node.id === volume.nodeId && request.epoch === 0
   if (kept !== undefined && !isOwnFolder) {
     if (kept.snapshot !== '')

@@ -12,7 +12,7 @@ import { type Moment, updateVolume } from './step.ts'
 
 type ActionKind = NonNullable<VolumeChange['action']>['kind']
 
-const ENDS_RESTORE: readonly ActionKind[] = ['adopt', 'restore', 'promote', 'forget']
+const ENDS_RESTORE: readonly ActionKind[] = ['adopt', 'restore', 'promote', 'forget', 'remove']
 const ENDS_BACKUP: readonly ActionKind[] = [...ENDS_RESTORE, 'move', 'backup', 'fill']
 
 /** Calls `handle` as if those operations had ended. If it refuses the request, they go on. */

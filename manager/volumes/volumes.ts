@@ -24,6 +24,7 @@ import { chooseMirror, settleMirrors } from './mirrors.ts'
 import { MountIndex } from './mount-index.ts'
 import { balance, moveIfDue } from './moves.ts'
 import { advanceOperation, waitsForTasks } from './operations.ts'
+import { expireRemoved } from './removal.ts'
 import { restoreIfDue } from './restores.ts'
 import { backUpIfDue } from './schedule.ts'
 import { searchNewest } from './search.ts'
@@ -34,6 +35,7 @@ import { reconcileUsers } from './users.ts'
 
 const STEPS: readonly Step[] = [
   distrustLink,
+  expireRemoved,
   findCopies,
   takeReports,
   takeMoments,

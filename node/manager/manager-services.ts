@@ -287,12 +287,12 @@ export function addMemberServices(server: RpcServer, host: RpcHost): void {
     server,
     volumeHomesService,
     {
-      release: async ({ name }, call) => {
+      release: async ({ name, canKeep }, call) => {
         const caller = callerOf(call, anyRole)
-        const volumeChange = planRelease(await host.read(), caller.nodeId, name)
+        const volumeChange = planRelease(await host.read(), caller.nodeId, name, canKeep)
         if (volumeChange !== undefined)
           await host.write({ caller, body: { kind: 'volumeChange', volumeChange } })
-        return {}
+        return { isKept: volumeChange?.action?.kind === 'remove' }
       },
     },
     options,

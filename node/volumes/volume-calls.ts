@@ -1,6 +1,6 @@
 /** This node's calls about volumes: it reads one from its home, or asks the managers about one. */
 
-import type { VolumeExchange } from '../../engine/runtime/volume-sharing.ts'
+import type { Removal, VolumeExchange } from '../../engine/runtime/volume-sharing.ts'
 import { MIB } from '../../lib/amount.ts'
 import { isCode, messageOf, SwarmError } from '../../lib/errors.ts'
 import { KeyedLock } from '../../lib/io/keyed-lock.ts'
@@ -70,16 +70,20 @@ export function reachHome(
   }
 }
 
-/** Throws unless the managers let this node remove its volume of this name. */
+/** Does what `VolumePeers.release` says. */
 export async function releaseVolume(
   name: string,
   managers: readonly string[],
   identity: TransportIdentity,
-): Promise<void> {
+): Promise<Removal> {
   try {
-    await askManagers(managers, identity, (channel) =>
-      newClient(channel, volumeHomesService).release({ name }, { deadlineMs: CALL_MS }),
+    const { isKept } = await askManagers(managers, identity, (channel) =>
+      newClient(channel, volumeHomesService).release(
+        { name, canKeep: true },
+        { deadlineMs: CALL_MS },
+      ),
     )
+    return isKept ? 'kept' : undefined
   } catch (cause) {
     // Docker answers with 409 Conflict if a volume is in use.
     if (isCode(cause, 'failed-precondition'))

@@ -155,7 +155,7 @@ export const VolumeStatus = object(
     Version: object({ Index: about(integer, '0 if the managers do not store it') }),
     State: choice(
       ...(['ready', 'new', 'setting-up', 'home-down', 'home-removed', 'needs-restore'] as const),
-      ...(['searching', 'per-node', 'external-storage'] as const),
+      ...(['searching', 'per-node', 'external-storage', 'removed'] as const),
       ...(['moving', 'promoting', 'restoring', 'adopting', 'backing-up', 'importing'] as const),
     ),
     Nodes: about(list(PlaceJson), 'the nodes that report a volume of this name'),

@@ -92,7 +92,7 @@ describe.each([
     await expect(node.store.remove(NAME)).rejects.toThrow('a service mounts it')
     expect(node.sh('cat file')).toBe('one')
 
-    node.release = () => Promise.resolve()
+    node.release = async () => undefined
     await node.store.remove(NAME)
     expect(node.list('named/* copies/* copies/.[a-z]* pools/*')).toEqual([])
     await expect.poll(() => sh('/', 'losetup --list')).not.toContain(node.directory)

@@ -67,7 +67,7 @@ export class VolumeNode {
   users: readonly VolumeUser[] = []
   home: VolumeHome = { ...emptyVolumeHome, id: 'v1', name: NAME, isClaimed: true }
   hasSnapshots = false
-  release: (name: string) => Promise<void> = () => Promise.resolve()
+  release: (name: string) => Promise<'kept' | undefined> = async () => undefined
   findHome: (name: string) => Promise<string> = () => Promise.resolve('')
   source: VolumeExchange | undefined
 

@@ -22,6 +22,7 @@ export function statusOfVolume({ Operation, Problems, Home, State }) {
     return { tone: 'failed', word: 'problem' }
   if (Problems.length > 0) return { tone: 'waiting', word: 'warning' }
   if (State === 'per-node') return { tone: 'running', word: 'per node' }
+  if (State === 'removed') return { tone: 'stopped', word: 'removed' }
   return Home === undefined ? { tone: 'stopped', word: 'new' } : { tone: 'running', word: 'ready' }
 }
 

@@ -6,6 +6,7 @@ import { formatLoss } from '../../../rules/data/loss.ts'
 
 export function describeOrigin(copy: KeptCopy): string {
   const { isNewer, isFound, isOfStandby, reason } = copy
+  if (copy.removedUntilMs !== undefined) return 'removed'
   if (isFormerSide(copy)) return 'overwritten if its node catches up as the mirror; moved'
   const found = isOfStandby ? 'found as a standby' : 'found'
   const kept = isOfStandby ? 'kept from a standby' : reason

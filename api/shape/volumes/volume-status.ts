@@ -1,7 +1,9 @@
 /** Converts a stored volume to JSON. `rules/api/volume-status.ts` declares the fields. */
+
 import { MILLISECOND_NS } from '../../../lib/clock.ts'
 import { findStackName } from '../../../manager/model/stacks.ts'
 import { findAttemptWallMs, isBackupOverdue } from '../../../manager/model/volumes/backups.ts'
+import { isRemoved } from '../../../manager/model/volumes/copies.ts'
 import {
   findNodeVolume,
   isHomeLost,
@@ -72,6 +74,8 @@ export function describeVolume(
   const { name, nodeId, usage, declared, imported } = volume
   const { lossMs, ...outlook } = describeOutlook(view, volume, wallMs)
   const problems = problemsToJson(view, volume, wallMs)
+  const formatUntil = (untilMs: number | undefined): string | undefined =>
+    untilMs === undefined ? undefined : formatTime(wallMs + untilMs - view.timeMs)
   return {
     Name: name,
     Version: { Index: volume.meta?.version ?? 0 },
@@ -109,8 +113,7 @@ export function describeVolume(
         IsDiscarded: copy.isDiscarded,
         Since: formatTime(copy.sinceWallMs),
         // While such a time is pending, the log's cluster time is at most a few seconds behind.
-        Until:
-          copy.untilMs === undefined ? undefined : formatTime(wallMs + copy.untilMs - view.timeMs),
+        Until: formatUntil(copy.untilMs ?? copy.removedUntilMs),
       }),
     ),
     Operation: operationToJson(view, volume),
@@ -138,6 +141,7 @@ function getState(view: View, { volume, nodeIds, services }: KnownVolume): Volum
   if (operation !== undefined) return BUSY_STATES[operation.kind]
   if (volume.search !== undefined) return 'searching'
   if (volume.needsRestore) return 'needs-restore'
+  if (isRemoved(volume) && users.length === 0) return 'removed'
   const isUnbound = users.length === 0 && (nodeId === '' ? nodeIds : services).length > 0
   if (settings?.perNode || isUnbound || volume.id === '') {
     const nodes = nodeIds.flatMap((id) => view.nodes.get(id) ?? [])

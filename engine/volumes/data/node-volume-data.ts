@@ -14,7 +14,12 @@ import type { MirrorOrder, VolumeHome, VolumeOrder } from '../../../proto/gen/vo
 import { VOLUME_NAME } from '../../../rules/volume-options.ts'
 import { hasCapability } from '../../runtime/sandbox.ts'
 import type { JobOptions, JobResult, LinkReporter, VolumeData } from '../../runtime/volume-data.ts'
-import type { VolumeExchange, VolumePeers, VolumeSharing } from '../../runtime/volume-sharing.ts'
+import type {
+  Removal,
+  VolumeExchange,
+  VolumePeers,
+  VolumeSharing,
+} from '../../runtime/volume-sharing.ts'
 import type { BlockFile } from '../blocks/block-file.ts'
 import type { BlockFilesOptions } from '../blocks/block-files.ts'
 import { BlockFiles } from '../blocks/block-files.ts'
@@ -294,13 +299,15 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
   }
 
   /** Deletes a volume that has or had its home here, if the managers allow it. */
-  async beforeRemove(name: string, folder: string): Promise<void> {
+  async beforeRemove(name: string, folder: string): Promise<Removal> {
     const isHome = [...this.#homes.values()].some((home) => home.name === name)
-    if (isHome || (await findMarker(folder)) !== undefined) await this.#peers?.release(name)
+    const isKnown = isHome || (await findMarker(folder)) !== undefined
+    if (isKnown && (await this.#peers?.release(name)) === 'kept') return 'kept'
     // A look at the files of a share could hang.
-    if ((await listMountPoints(folder)).length > 0) return
+    if ((await listMountPoints(folder)).length > 0) return undefined
     if ((await this.#options.pools.findSubvolume(folder)) ?? (await this.#blocks.find(folder)))
       await this.#copies.remove(folder)
+    return undefined
   }
 
   async listWarnings(): Promise<readonly string[]> {

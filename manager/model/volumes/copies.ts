@@ -94,11 +94,21 @@ export function listDoomedCopies(view: View, volume: SwarmVolume): readonly Kept
   return copies.filter((copy) => isForgotten || isDiscarded(copy) || hasExpired(copy))
 }
 
-/** Returns the copies that a user can switch to, the newest last. */
+/** Returns whether the volume was removed, and has had no home since. */
+export function isRemoved({ nodeId, copies }: SwarmVolume): boolean {
+  return nodeId === '' && copies.some(({ removedUntilMs }) => removedUntilMs !== undefined)
+}
+
+/** Returns the files that are left of removed volumes with this name, the newest last. */
+export function listRemovedCopies({ copies }: SwarmVolume): readonly KeptCopy[] {
+  return copies.filter((copy) => copy.removedUntilMs !== undefined && !isDiscarded(copy))
+}
+
+/** Returns the other copies that a user can switch to, the newest last. */
 export function listAdoptableCopies(view: View, volume: SwarmVolume): readonly KeptCopy[] {
   const isComplete = (copy: KeptCopy): boolean =>
     copy.reason !== 'unfinished' || findListedCopy(view, volume, copy) !== undefined
   return volume.copies
-    .filter((copy) => !isDiscarded(copy) && isComplete(copy))
+    .filter((copy) => !isDiscarded(copy) && isComplete(copy) && copy.removedUntilMs === undefined)
     .toSorted((a, b) => Number(a.isNewer) - Number(b.isNewer) || a.sinceWallMs - b.sinceWallMs)
 }

@@ -533,8 +533,11 @@ const checkDiverged: Check = (view, volume, wallMs) => {
   const { name, copies } = volume
   const reportedId = findReplacement(view, volume, wallMs)?.fromNodeId
   const kept = copies.filter(
-    ({ nodeId, reason, untilMs, isNewer }) =>
-      reason === 'diverged' && untilMs === undefined && !isNewer && nodeId !== reportedId,
+    ({ nodeId, reason, untilMs, removedUntilMs, isNewer }) =>
+      reason === 'diverged' &&
+      (untilMs ?? removedUntilMs) === undefined &&
+      !isNewer &&
+      nodeId !== reportedId,
   )
   return [
     ...kept.map((copy) => {

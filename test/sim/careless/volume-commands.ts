@@ -64,10 +64,11 @@ function remove(operator: Operator, host: Host, name: string, isMeant: boolean):
   if (!host.isUp || !host.reaches(swarm.group.leader) || !view.nodes.get(host.nodeId))
     throw refusal('the managers cannot be asked')
   const isHome = volumes.homes.some((home) => home.name === name)
-  const request = isHome || copy.epoch > 0 ? planRelease(view, host.nodeId, name) : undefined
+  const request = isHome || copy.epoch > 0 ? planRelease(view, host.nodeId, name, true) : undefined
   const finish = (): void => {
     swarm.trace(`${host.name} removes ${name}`)
     if (isMeant) swarm.watcher.remove(copy)
+    if (request?.action?.kind === 'remove') return
     volumes.delete(copy)
     volumes.keepSnapshots(copy.volumeId, [])
     volumes.noteChange()

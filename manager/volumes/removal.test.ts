@@ -1,0 +1,104 @@
+/** Tests that the safeguards keep the files of a removed volume for seven days. */
+import { expect, test } from 'vitest'
+import { defined } from '../../lib/assert.ts'
+import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
+import { ListingSwarm } from '../../test/listing-swarm.ts'
+import { findVolume } from '../model/volumes/homes.ts'
+import { listVolumeProblems } from '../model/volumes/problems.ts'
+import { planRelease } from './release.ts'
+
+const DISCARD = { kind: 'discard', discard: { nodeId: '', epoch: 0 } } as const
+const ADOPT = { kind: 'adopt', adopt: { nodeId: 'n1', empty: false, epoch: 0 } } as const
+
+/** Its volume has its home on n1 and a standby, and no service any more. */
+class Swarm extends ListingSwarm {
+  constructor() {
+    super()
+    this.protect().use()
+  }
+
+  use(): void {
+    this.create('db')
+    this.pass(2 * MINUTE_MS)
+    this.remove('db')
+  }
+
+  removeVolume(): this {
+    this.ask(defined(planRelease(this.view, this.volume().nodeId, 'data', true), 'it asks').action)
+    return this
+  }
+
+  listFiles(): readonly string[] {
+    return ['n1', 'n2', 'n3'].flatMap((id) => this.copies(id).map(({ kind }) => `${id} ${kind}`))
+  }
+}
+
+test("the home's files stay for seven days, and are no problem", () => {
+  const swarm = new Swarm().removeVolume()
+
+  swarm.pass(7 * DAY_MS - HOUR_MS)
+  expect(swarm.listFiles()).toEqual(['n1 kept'])
+  expect(listVolumeProblems(swarm.view, swarm.volume(), swarm.wallMs)).toEqual([])
+  swarm.pass(2 * HOUR_MS)
+
+  expect([swarm.listFiles(), [...swarm.view.volumes.list()]]).toEqual([[], []])
+})
+
+test('a discard frees the room at once', () => {
+  const swarm = new Swarm().removeVolume()
+
+  swarm.ask(DISCARD)
+
+  expect([swarm.listFiles(), findVolume(swarm.view, 'data')]).toEqual([[], undefined])
+})
+
+test('an adoption brings the volume back with its settings, even at the last moment', () => {
+  const swarm = new Swarm()
+  const { epoch, settings } = swarm.volume()
+  swarm.removeVolume().pass(7 * DAY_MS - HOUR_MS)
+  swarm.held.add('claim')
+
+  swarm.ask(ADOPT)
+  swarm.pass(2 * HOUR_MS)
+  expect(swarm.volume().copies).toMatchObject([{ isDiscarded: false }])
+  swarm.release()
+
+  expect(swarm.answered.findLast(({ kind }) => kind === 'claim')?.claim?.fromEpoch).toBe(epoch)
+  expect(swarm.volume()).toMatchObject({ nodeId: 'n1', copies: [], settings })
+})
+
+test('a new volume of that name begins empty, spares the earlier backups, and can be removed too', () => {
+  const swarm = new Swarm().removeVolume()
+  const former = swarm.answered.findLast(({ kind }) => kind === 'backup')?.owner
+
+  swarm.use()
+
+  expect(swarm.answered.findLast(({ kind }) => kind === 'claim')?.claim?.fromEpoch).toBe(0)
+  expect(swarm.answered.findLast(({ kind }) => kind === 'backup')?.owner).not.toEqual(former)
+  expect(listVolumeProblems(swarm.view, swarm.volume(), swarm.wallMs)).toEqual([])
+  expect(swarm.removeVolume().listFiles().join()).toMatch(/^n\d kept,n\d kept$/)
+})
+
+test('a removal that is repeated changes nothing, and one of a mounted volume is refused', () => {
+  const swarm = new Swarm()
+  swarm.held.add('tidy')
+  const before = swarm.removeVolume().volume()
+
+  swarm.ask(planRelease(swarm.view, 'n1', 'data', true)?.action)
+  expect(swarm.volume()).toEqual(before)
+
+  swarm.release()
+  swarm.create('db')
+  expect(() => swarm.removeVolume()).toThrow('a service mounts')
+})
+
+test('nothing is kept without safeguards, for a cache, or by an older node', () => {
+  const plan = (swarm: ListingSwarm, canKeep = true): string | undefined =>
+    planRelease(swarm.view, 'n1', 'data', canKeep)?.action?.kind
+  const [plain, swarm] = [new ListingSwarm(), new Swarm()]
+  plain.create('db')
+
+  expect([plan(plain), plan(swarm, false)]).toEqual(['forget', 'forget'])
+  swarm.set({ perNode: true })
+  expect(plan(swarm)).toBe('forget')
+})

@@ -1,0 +1,80 @@
+/**
+ * Keeps the files of a removed volume for a while (docs/production.md). The volume loses its home,
+ * which sets its copy aside. From then on that is a kept copy, which a user can adopt or discard.
+ * `release.ts` decides which volumes are removed in this way.
+ */
+import { DAY_MS } from '../../lib/clock.ts'
+import {
+  emptyBackupStatus,
+  emptySwarmVolume,
+  type KeptCopy,
+  type SwarmVolume,
+} from '../../proto/gen/volumes.ts'
+import { isDiscarded, isRemoved, newDivergedCopy } from '../model/volumes/copies.ts'
+import { withUntidy } from '../model/volumes/home-change.ts'
+import { forgetVolume, toDiscarded } from './discards.ts'
+import type { Moment, Step } from './step.ts'
+
+const KEEP_MS = 7 * DAY_MS
+/** Only what is known about the repository stays. */
+const NO_BACKUP = {
+  scheduledWallMs: 0,
+  owedWallMs: 0,
+  succeededWallMs: 0,
+  snapshot: '',
+  failedWallMs: 0,
+  error: '',
+  failures: 0,
+  count: 0,
+  oldestWallMs: 0,
+  isContinued: false,
+}
+
+/** Returns the volume without its home. Throws in the same cases as `forgetVolume`. */
+export function removeVolume(moment: Moment, volume: SwarmVolume): SwarmVolume {
+  const { id, meta, name, labels, settings, declared, production, nodeId, epoch, backups } = volume
+  const isEarlier = (copy: KeptCopy): boolean => copy.removedUntilMs !== undefined
+  const own = { ...volume, copies: volume.copies.filter((copy) => !isEarlier(copy)) }
+  const { copies, untidyNodeIds } = forgetVolume(moment, own, false)
+  const kept = {
+    ...newDivergedCopy(nodeId, epoch, moment.wallMs),
+    removedUntilMs: moment.now + KEEP_MS,
+  }
+  // The backups of a new volume with this name must not displace those of the removed one.
+  const series = volume.lastEpoch + 1
+  const removed: SwarmVolume = {
+    ...emptySwarmVolume,
+    id,
+    meta,
+    name,
+    labels,
+    settings,
+    declared,
+    production,
+    lastEpoch: series,
+    copies: [...volume.copies.filter(isEarlier), ...copies, kept],
+    seenCopies: volume.seenCopies,
+    untidyNodeIds,
+    backups: { ...(backups ?? emptyBackupStatus), ...NO_BACKUP, series },
+  }
+  return withUntidy(removed, [nodeId])
+}
+
+/** Discards the files whose time is over. A removed volume is forgotten with the last of them. */
+export const expireRemoved: Step = ({ now }, volume) => {
+  const { operation, claim, users, otherServiceIds } = volume
+  if (volume.copies.every(({ removedUntilMs }) => removedUntilMs === undefined)) return {}
+  const adoptedEpoch = (operation?.claim ?? claim)?.fromEpoch
+  const getUntilMs = (copy: KeptCopy): number =>
+    isDiscarded(copy) || copy.epoch === adoptedEpoch ? Infinity : (copy.removedUntilMs ?? Infinity)
+  const copies = volume.copies.map((copy) =>
+    getUntilMs(copy) <= now ? toDiscarded(copy, now) : copy,
+  )
+  const isUnused = users.length + otherServiceIds.length === 0 && operation === undefined
+  const isForgotten = isRemoved(volume) && isUnused && copies.every(isDiscarded)
+  const nextMs = Math.min(...copies.map(getUntilMs))
+  return {
+    volumes: [{ ...volume, copies, isForgotten }],
+    nextMs: nextMs === Infinity ? undefined : nextMs,
+  }
+}
