@@ -28,6 +28,7 @@ import {
   wantsMirror,
 } from '../../rules/volume-settings.ts'
 import { getBackupSchedule } from '../model/backup-schedule.ts'
+import { knowsRepositories } from '../model/known-repositories.ts'
 import { nameOfNode } from '../model/node.ts'
 import { findNightlyBackup, getProduction } from '../model/production.ts'
 import { checkTimezone } from '../model/schedules/cron.ts'
@@ -47,7 +48,6 @@ import {
   mayHaveVolume,
   nameOfNodeId,
 } from '../model/volumes/homes.ts'
-import { knowsRepositories } from '../model/volumes/known-repositories.ts'
 import { listUnended } from '../model/volumes/loss.ts'
 import { hasCompleteMirror } from '../model/volumes/mirror-link.ts'
 import { isOfPlugin, UNDER_WAY } from '../model/volumes/placement.ts'

@@ -69,14 +69,14 @@ function MoveDialog({ state, volume, onClose }) {
 /** @param {DialogProps} props */
 function BackupDialog({ volume, onClose }) {
   const [StartAgain, setStartAgain] = useState(false)
-  const isGone = volume.Backups.Error?.includes('--start-again')
+  const hasFailed = Boolean(volume.Backups.Error)
   const body = StartAgain ? { StartAgain } : {}
   const run = () => change('POST /volumes/:name/backup', { name: volume.Name, body })
   const words = ['volume', 'backup', volume.Name, ...(StartAgain ? ['--start-again'] : [])]
   return html`
     <${ActionDialog} title=${`Back up ${volume.Name}`} verb="Back up" ...${{ words, run, onClose }}>
       <p>The backup uses the settings of the volume. ${volume.Settings.Backup?.Stop ? 'Its tasks are stopped meanwhile.' : 'Its tasks keep running.'}</p>
-      ${isGone && html`<${Checkbox} label="The former repository is lost for good, so create a new one" isOn=${StartAgain} onValue=${setStartAgain} />`}
+      ${hasFailed && html`<${Checkbox} label="If the former repository is gone, create a new one" isOn=${StartAgain} onValue=${setStartAgain} />`}
     <//>`
 }
 

@@ -2,12 +2,12 @@
  * Says where a backup must find a repository. A share that is gone leaves an empty folder behind, and
  * a new repository there would hide that the earlier backups are out of reach.
  */
-import type { BackupSchedule } from '../../../proto/gen/backup-schedule.ts'
-import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
-import { findRepositoryKind } from '../../../rules/volume-settings.ts'
-import type { View } from '../../store/view.ts'
-import { CLAIMS } from '../claims/table.ts'
-import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../cluster-version.ts'
+import type { BackupSchedule } from '../../proto/gen/backup-schedule.ts'
+import type { SwarmVolume } from '../../proto/gen/volumes.ts'
+import { findRepositoryKind } from '../../rules/volume-settings.ts'
+import type { View } from '../store/view.ts'
+import { CLAIMS } from './claims/table.ts'
+import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from './cluster-version.ts'
 
 /** Returns whether all managers can store that a user lets a destination start again. */
 export function knowsRepositories(view: View): boolean {
