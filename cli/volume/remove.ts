@@ -48,7 +48,7 @@ export async function removeVolumes({ args, flags, world, client }: Invocation):
       })
     if (flagAt(reply, 'IsKept'))
       world.warn(
-        `The data of ${name} is kept for 7 days. 'tsswarm volume adopt ${name} ${place?.Node ?? client.node ?? 'NODE'}' brings it back, and 'tsswarm volume discard ${name}' frees its room now.`,
+        `Volume ${name} is kept aside for 7 days. 'tsswarm volume adopt ${name} ${place?.Node ?? client.node ?? 'NODE'}' brings it back, and 'tsswarm volume discard ${name}' frees its room now.`,
       )
     const spared = isForced ? missing.get(name) : undefined
     if (spared !== undefined) world.warn(`WARNING: ${describeWhereabouts(spared, 'rm')}`)

@@ -23,11 +23,15 @@ import {
   hasScheduledVolume,
   toScheduled,
 } from '../model/backup-schedule.ts'
-import { knowsRepositories } from '../model/known-repositories.ts'
 import { withRestoredMark } from '../model/notify/swarm-name.ts'
 import { isProduction } from '../model/production.ts'
 import { checkTimezone } from '../model/schedules/cron.ts'
-import { findMissingSecret, isCreating, isFirstBackupDue } from '../model/volumes/backups.ts'
+import {
+  findMissingSecret,
+  isCreating,
+  isFirstBackupDue,
+  knowsRepositories,
+} from '../model/volumes/backups.ts'
 import type { Handle, HandlerContext } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
 import { getFingerprint, mayFollowChange } from './changes.ts'

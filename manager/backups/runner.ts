@@ -16,8 +16,11 @@ import {
 } from '../../proto/gen/backup-schedule.ts'
 import type { BackupRetention, BackupSettings } from '../../proto/gen/specs.ts'
 import type { BackupAccess } from '../../proto/gen/volumes.ts'
-import { getBackupSchedule, INTERRUPTION } from '../model/backup-schedule.ts'
-import { expectsSwarmRepository } from '../model/known-repositories.ts'
+import {
+  expectsSwarmRepository,
+  getBackupSchedule,
+  INTERRUPTION,
+} from '../model/backup-schedule.ts'
 import { getCheckEveryMs, getClaimedAccess, getTimeoutMs } from '../model/volumes/backups.ts'
 import type { View } from '../store/view.ts'
 import { ChangeWatch } from './changes.ts'

@@ -14,6 +14,7 @@ import {
   findDueWallMs,
   getRetryPauseMs,
   isBackupOverdue,
+  knowsRepositories,
   type Scheduled,
 } from './volumes/backups.ts'
 
@@ -107,4 +108,13 @@ export function findNextBackupWallMs(view: View): number | undefined {
   if (!isProduction(view) || scheduledWallMs === 0 || !succeeded || !failed) return attemptWallMs
   if (failed.fingerprint === succeeded.fingerprint) return attemptWallMs
   return Math.min(attemptWallMs ?? Infinity, getRetryWallMs(schedule))
+}
+
+/** Returns whether the backup under way must not create its repository, because there has been one. */
+export function expectsSwarmRepository(view: View, { run, succeeded }: BackupSchedule): boolean {
+  if (run === undefined || run.startsAgain || !knowsRepositories(view)) return false
+  return (
+    succeeded?.repository === run.repository &&
+    (succeeded.nodeId === run.nodeId || succeeded.result?.place === 'remote')
+  )
 }

@@ -9,9 +9,13 @@ import {
   type VolumeReport,
 } from '../../proto/gen/volumes.ts'
 import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../model/cluster-version.ts'
-import { knowsRepositories } from '../model/known-repositories.ts'
 import { knowsBackupMarks, withNewSeries } from '../model/volumes/backup-series.ts'
-import { getCheckEveryMs, getRetryPauseMs, withOwedBackup } from '../model/volumes/backups.ts'
+import {
+  getCheckEveryMs,
+  getRetryPauseMs,
+  knowsRepositories,
+  withOwedBackup,
+} from '../model/volumes/backups.ts'
 import { findVolume } from '../model/volumes/homes.ts'
 import type { Moment } from './step.ts'
 

@@ -16,23 +16,11 @@ import { forgetVolume, toDiscarded } from './discards.ts'
 import type { Moment, Step } from './step.ts'
 
 const KEEP_MS = 7 * DAY_MS
-/** Only what is known about the repository stays. */
-const NO_BACKUP = {
-  scheduledWallMs: 0,
-  owedWallMs: 0,
-  succeededWallMs: 0,
-  snapshot: '',
-  failedWallMs: 0,
-  error: '',
-  failures: 0,
-  count: 0,
-  oldestWallMs: 0,
-  isContinued: false,
-}
 
 /** Returns the volume without its home. Throws in the same cases as `forgetVolume`. */
 export function removeVolume(moment: Moment, volume: SwarmVolume): SwarmVolume {
-  const { id, meta, name, labels, settings, declared, production, nodeId, epoch, backups } = volume
+  const { id, meta, name, labels, settings, declared, production, nodeId, epoch } = volume
+  const { backups = emptyBackupStatus } = volume
   const isEarlier = (copy: KeptCopy): boolean => copy.removedUntilMs !== undefined
   const own = { ...volume, copies: volume.copies.filter((copy) => !isEarlier(copy)) }
   const { copies, untidyNodeIds } = forgetVolume(moment, own, false)
@@ -42,6 +30,7 @@ export function removeVolume(moment: Moment, volume: SwarmVolume): SwarmVolume {
   }
   // The backups of a new volume with this name must not displace those of the removed one.
   const series = volume.lastEpoch + 1
+  const resting = { scheduledWallMs: 0, owedWallMs: 0, failedWallMs: 0, error: '', failures: 0 }
   const removed: SwarmVolume = {
     ...emptySwarmVolume,
     id,
@@ -55,7 +44,7 @@ export function removeVolume(moment: Moment, volume: SwarmVolume): SwarmVolume {
     copies: [...volume.copies.filter(isEarlier), ...copies, kept],
     seenCopies: volume.seenCopies,
     untidyNodeIds,
-    backups: { ...(backups ?? emptyBackupStatus), ...NO_BACKUP, series },
+    backups: { ...backups, ...resting, series, isContinued: false, isOfOtherData: true },
   }
   return withUntidy(removed, [nodeId])
 }

@@ -28,12 +28,11 @@ import {
   wantsMirror,
 } from '../../rules/volume-settings.ts'
 import { getBackupSchedule } from '../model/backup-schedule.ts'
-import { knowsRepositories } from '../model/known-repositories.ts'
 import { nameOfNode } from '../model/node.ts'
 import { findNightlyBackup, getProduction } from '../model/production.ts'
 import { checkTimezone } from '../model/schedules/cron.ts'
 import { planRestoreTerms } from '../model/volumes/backup-series.ts'
-import { findMissingSecret } from '../model/volumes/backups.ts'
+import { findMissingSecret, knowsRepositories } from '../model/volumes/backups.ts'
 import {
   findListedCopy,
   hasHomeCopy,

@@ -10,6 +10,7 @@ import { type BackupStatus, emptyBackupStatus, type SwarmVolume } from '../../pr
 import { isWanted } from '../../proto/task-state.ts'
 import { listSecretNames, needsSnapshots } from '../../rules/volume-settings.ts'
 import { getBackupSchedule } from '../model/backup-schedule.ts'
+import { hasSafeguards } from '../model/production.ts'
 import { isHolding } from '../model/reservations.ts'
 import { getState, isDead } from '../model/task.ts'
 import { getCheckDelayDays } from '../model/volumes/backup-checks.ts'
@@ -109,7 +110,9 @@ function getScheduledStatus({ view, wallMs }: Moment, volume: SwarmVolume): Back
   const isSame = isEqual(backups.destination ?? destination, destination)
   if (isSame && backups.scheduledWallMs > 0) return { ...backups, destination }
   // Tasks that have come back are not stopped for the backup that was to follow their removal.
-  const owedWallMs = backup.stop ? 0 : backups.owedWallMs
+  const stillWallMs = backup.stop ? 0 : backups.owedWallMs
+  // The last backup can be of a volume that was removed since.
+  const owedWallMs = backups.isOfOtherData && hasSafeguards(view) ? wallMs : stillWallMs
   const begun = { ...backups, destination, owedWallMs, scheduledWallMs: Math.max(wallMs, 1) }
   return isSame ? begun : { ...begun, failedWallMs: 0, error: '', failures: 0 }
 }

@@ -5,7 +5,7 @@
  */
 import { isPreviewVolume } from '../../../manager/model/stack-settings/previews.ts'
 import { hasOwnBackup } from '../../../manager/model/volumes/backups.ts'
-import { isInDoubt } from '../../../manager/model/volumes/copies.ts'
+import { isInDoubt, isRemoved } from '../../../manager/model/volumes/copies.ts'
 import { findNodeVolume } from '../../../manager/model/volumes/homes.ts'
 import { hasCompleteMirror } from '../../../manager/model/volumes/mirror-link.ts'
 import { listMissedPaths } from '../../../manager/model/volumes/missed-paths.ts'
@@ -61,6 +61,8 @@ function findOtherAnswer(
   const { id, name, nodeId, settings, users, otherServiceIds, copies } = volume
   const perNode = 'each node has its own files, and you lose those of the node that dies'
   if (settings?.perNode) return ['exempt', '', perNode]
+  if (isRemoved(volume))
+    return ['exempt', '', 'it was removed, and its kept files are lost with their node']
   if (isPreviewVolume(view, name))
     return ['exempt', '', 'you lose all data, which belongs to a preview and expires with it']
   // Every swarm has a node. A caller who may read none must not take the standbys for lost.

@@ -11,9 +11,11 @@ import {
   type VolumeJobKind,
   type VolumeOperation,
 } from '../../../proto/gen/volumes.ts'
+import { findRepositoryKind } from '../../../rules/volume-settings.ts'
 import { nameKey } from '../../store/schema.ts'
 import type { View } from '../../store/view.ts'
 import { CLAIMS } from '../claims/table.ts'
+import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../cluster-version.ts'
 import { findNightlyBackup, getProduction, hasSafeguards } from '../production.ts'
 import { listVersions } from '../references.ts'
 import { getState } from '../task.ts'
@@ -196,4 +198,28 @@ export function isCreating(view: View, repository: string): boolean {
 /** Returns the kind of job with which a backup creates its repository. */
 export function getCreatingJob(operation: VolumeOperation | undefined): VolumeJobKind {
   return operation?.probes ? 'probe' : 'backup'
+}
+
+/** Returns whether all managers can store that a user lets a destination start again. */
+export function knowsRepositories(view: View): boolean {
+  return supportsVersion(view, SAFE_DEPLOYMENTS_SINCE)
+}
+
+/**
+ * Returns whether the volume's backup under way must not create its repository. A share that is gone
+ * leaves an empty folder behind, and a new repository there would hide that.
+ */
+export function expectsRepository(view: View, volume: SwarmVolume): boolean {
+  const { operation, nodeId } = volume
+  const destination = operation?.backup?.destination
+  if (destination === undefined || operation?.startsAgain || !knowsRepositories(view)) return false
+  const { repository, passwordSecret } = destination
+  const isServer = findRepositoryKind(repository) !== 'folder'
+  // A folder on a node's disk says nothing about other nodes. Older versions reported no place.
+  const hasSeen = ({ backups }: SwarmVolume): boolean =>
+    backups?.repository === repository &&
+    (isServer ||
+      backups.nodeId === nodeId ||
+      (backups.method !== 'unknown' && backups.place === 'remote'))
+  return [volume, ...(CLAIMS.secrets(view, passwordSecret)?.volumes ?? [])].some(hasSeen)
 }

@@ -22,7 +22,7 @@ import { matchesPlacement } from '../outdated-task.ts'
 import { getState } from '../task.ts'
 import { BACKUP_CHECKS } from './backup-problems.ts'
 import { findDueWallMs, isBackupOverdue } from './backups.ts'
-import { isInDoubt, isSetBack, isUpToDate, listAdoptableCopies } from './copies.ts'
+import { isInDoubt, isRemoved, isSetBack, isUpToDate, listAdoptableCopies } from './copies.ts'
 import { describeDoubt, formatAdoption, referToNode } from './doubt.ts'
 import {
   findNodeVolume,
@@ -88,7 +88,8 @@ export function listVolumeTopics(
   volume: SwarmVolume,
   wallMs: number,
 ): readonly (readonly [topic: string, problems: readonly VolumeProblem[]])[] {
-  if (volume.isForgotten) return []
+  const isGone = isRemoved(volume) && volume.users.length === 0 && !volume.needsRestore
+  if (volume.isForgotten || isGone) return []
   const checks: Readonly<Record<string, Check>> = {
     doubt: checkDoubt,
     home: checkHome,
