@@ -26,7 +26,6 @@ import { withReplacedData } from './replaced-copies.ts'
 import type { Step } from './step.ts'
 
 export const adoptCopy: Step = (round, volume) => {
-  if (volume.operation !== undefined || volume.needsRestore) return {}
   const adopted =
     volume.nodeId === ''
       ? adoptFirst(round.view, volume)

@@ -40,9 +40,7 @@ export const orderMaxLoss: Step = ({ view, now }, volume) => {
 export const failOver: Step = (round, volume) => {
   const { view, now } = round
   const home = view.nodes.get(volume.nodeId)
-  const isDue = volume.settings?.maxLossMs && isHomeLost(view, volume) && volume.users.length > 0
-  if (home === undefined || !isDue || volume.operation !== undefined || volume.isRestoreDue)
-    return {}
+  if (home === undefined || !volume.settings?.maxLossMs || volume.users.length === 0) return {}
   const group = listHomeGroup(view, volume)
   if (group.some(isInDoubt)) return { nextMs: now + RECHECK_MS }
   const tasks = listUnended(view, group)
@@ -62,9 +60,8 @@ export const failOver: Step = (round, volume) => {
 
 export const failOverToMirror: Step = (round, volume) => {
   const { view, now } = round
-  const { mirror, users, operation, isRestoreDue, outcomes } = volume
-  if (mirror === undefined || users.length === 0 || operation !== undefined || isRestoreDue)
-    return {}
+  const { mirror, users, outcomes } = volume
+  if (mirror === undefined || users.length === 0) return {}
   const last = outcomes.at(-1)
   const failedMs = last?.kind === 'promote' && last.error !== '' ? last.endedMs : -RECHECK_MS
   const { fault, completedMs } = mirror.link ?? emptyMirrorLink

@@ -7,8 +7,9 @@ import { emptyVolumeReport, type SwarmVolume } from '../../proto/gen/volumes.ts'
 import { isUpToDate } from '../model/volumes/copies.ts'
 import { isNodeUp, isShuttingDown } from '../model/volumes/homes.ts'
 import { keepsQuorumWithout, listHomeGroup } from '../model/volumes/promotion.ts'
+import { awaitsMirror } from './kinds/move.ts'
 import { beginMove, listTargets, type MovePlan, planMove } from './moves.ts'
-import { awaitsMirror, CANCELLED } from './operations.ts'
+import { CANCELLED } from './operations.ts'
 import type { Moment, Step } from './step.ts'
 
 /**

@@ -38,7 +38,8 @@ import type { Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
 import { withCheckResult } from './backup-results.ts'
 import { isFillingUnmeasured } from './growth.ts'
-import { awaitsMirror, findOperationJob } from './operations.ts'
+import { awaitsMirror } from './kinds/move.ts'
+import { findOperationJob } from './operations.ts'
 import type { Step } from './step.ts'
 
 const RETRY: Backoff = { baseMs: 2 * SECOND_MS, maxMs: 30 * SECOND_MS }

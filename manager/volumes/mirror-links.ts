@@ -18,8 +18,8 @@ import {
 import { isGrowing } from '../model/volumes/size.ts'
 import type { View } from '../store/view.ts'
 import { getSettledMs, newJob } from './jobs.ts'
+import { awaitsMirror } from './kinds/move.ts'
 import { findReplacementMirror } from './mirrors.ts'
-import { awaitsMirror } from './operations.ts'
 import type { Moment, Step } from './step.ts'
 
 /** A node lists a mirror within this time after it has caught up. */

@@ -110,8 +110,8 @@ export function findReplacementMirror(
 
 /** Keeps the list of the copies beside the mirror true, and drops them once the mirror is complete. */
 export const settleMirrors: Step = ({ view, now }, volume) => {
-  const { mirror, standbys, copies, operation, untidyNodeIds } = volume
-  if (mirror === undefined || operation !== undefined) return {}
+  const { mirror, standbys, copies, untidyNodeIds } = volume
+  if (mirror === undefined) return {}
   if (hasCompleteMirror(volume) && hasHomeCopy(view, volume)) {
     const dropped = standbys.filter(({ nodeId }) => nodeId !== mirror.nodeId)
     const next = {

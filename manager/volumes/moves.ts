@@ -39,7 +39,7 @@ const RETRY_MAX_MS = 10 * MINUTE_MS
 export const moveIfDue: Step = (round, volume) => {
   const { view, now } = round
   const home = view.nodes.get(volume.nodeId)
-  if (home === undefined || !isNodeUp(view, home.id) || volume.operation || volume.claim) return {}
+  if (home === undefined || !isNodeUp(view, home.id)) return {}
   const group = listGroup(view, volume).filter(({ nodeId }) => nodeId !== '')
   const cause = findCause(view, group, home)
   if (cause === undefined) return {}

@@ -6,13 +6,15 @@
  *
  * The jobs only make a new copy beside the current one, so an operation can end at any moment.
  * Volumes that share a task have the same operation id, and go through the phases together.
+ * Each kind has its jobs, its success and its failure in a file in `kinds`.
  */
 import { MINUTE_MS } from '../../lib/clock.ts'
 import { newId } from '../../lib/id.ts'
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import {
   emptyVolumeOperation,
-  type KeptCopy,
+  emptyVolumeOutcome,
+  type OperationKind,
   type SwarmVolume,
   type VolumeJobKind,
   type VolumeOperation,
@@ -23,8 +25,8 @@ import { wantsMirror, wantsSnapshots } from '../../rules/volume-settings.ts'
 import { getStopGraceMs } from '../model/disconnect.ts'
 import { isHolding } from '../model/reservations.ts'
 import { getState, isDead, isJobTask } from '../model/task.ts'
-import { isInDoubt, newDivergedCopy } from '../model/volumes/copies.ts'
-import { withNextHome, withUntidy } from '../model/volumes/home-change.ts'
+import { isInDoubt } from '../model/volumes/copies.ts'
+import { withNextHome } from '../model/volumes/home-change.ts'
 import {
   isNodeUp,
   isShuttingDown,
@@ -32,7 +34,6 @@ import {
   mustLeaveVolume,
   nameOfNodeId,
 } from '../model/volumes/homes.ts'
-import { getLossMs, isWritingBound } from '../model/volumes/loss.ts'
 import {
   findLinkFailure,
   hasCompleteMirror,
@@ -40,14 +41,20 @@ import {
   withoutLink,
   withSwappedLink,
 } from '../model/volumes/mirror-link.ts'
-import { getStandby } from '../model/volumes/promotion.ts'
 import { countDisruptionsLeft, isServing } from '../orchestrator/disruption.ts'
 import { isDrainOver } from '../orchestrator/draining-tasks.ts'
 import { getFencedUntilMs } from '../orchestrator/lost-tasks.ts'
 import type { Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
-import { withBackupResult, withCheckAfter, withSeriesAfter } from './backup-results.ts'
-import { listHolders, withReplacedData } from './replaced-copies.ts'
+import { withCheckAfter, withSeriesAfter } from './backup-results.ts'
+import { ADOPT } from './kinds/adopt.ts'
+import { BACKUP } from './kinds/backup.ts'
+import { IMPORT } from './kinds/import.ts'
+import type { Kind, Member } from './kinds/kind.ts'
+import { awaitsMirror, MOVE } from './kinds/move.ts'
+import { PROMOTE } from './kinds/promote.ts'
+import { RESTORE } from './kinds/restore.ts'
+import { listHolders } from './replaced-copies.ts'
 import type { Moment, Step, StepResult } from './step.ts'
 
 /** The error of an operation that a user has ended. */
@@ -56,9 +63,16 @@ const ABANDONED = 'it gave way to another operation'
 const OUTCOMES_MAX = 8
 /** An operation fails if a task on a node that is up outlasts its grace period by this much. */
 const STOP_LATE_MS = MINUTE_MS
+const KINDS: Readonly<Record<OperationKind, Kind>> = {
+  move: MOVE,
+  promote: PROMOTE,
+  restore: RESTORE,
+  import: IMPORT,
+  adopt: ADOPT,
+  backup: BACKUP,
+}
 
 type Plan = Pick<VolumeOperation, 'kind' | 'cause' | 'nodeId'> & Partial<VolumeOperation>
-type Member = SwarmVolume & { readonly operation: VolumeOperation }
 
 /** Returns the volumes with one new operation. */
 export function beginOperation(
@@ -69,14 +83,12 @@ export function beginOperation(
   const id = newId(random)
   return volumes.map((volume) => {
     const plan = planFor(volume)
-    const replaced =
-      ['promote', 'restore', 'import', 'adopt'].includes(plan.kind) && !plan.usesMirror
-        ? listHolders(view, volume)
-        : []
+    const { makes } = KINDS[plan.kind]
+    const replaced = makes === 'other-data' && !plan.usesMirror ? listHolders(view, volume) : []
     const spareEpochs = replaced
       .filter(({ nodeId }) => plan.kind !== 'promote' || nodeId !== plan.nodeId)
       .map((_standby, at) => volume.lastEpoch + 1 + at)
-    const epoch = plan.kind === 'backup' ? 0 : volume.lastEpoch + spareEpochs.length + 1
+    const epoch = makes === 'no-copy' ? 0 : volume.lastEpoch + spareEpochs.length + 1
     const begun = { id, epoch, spareEpochs, stopsTasks: true, startedWallMs: wallMs, phaseMs: now }
     return {
       ...volume,
@@ -94,17 +106,7 @@ export function beginOperation(
 
 /** Returns the job that the operation's phase consists of, if it has one. */
 export function findOperationJob(operation: VolumeOperation): VolumeJobKind | undefined {
-  const { kind, phase, stopsTasks } = operation
-  if (phase === 'stopping' || kind === 'adopt') return undefined
-  if (kind === 'move') return awaitsMirror(operation) ? undefined : 'copy'
-  if (operation.probes && phase === 'preparing') return 'probe'
-  const isLate = kind === 'backup' && stopsTasks
-  return isLate === (phase === 'finishing') ? kind : undefined
-}
-
-/** Returns whether this is a switch of sides, before which the mirror may still catch up. */
-export function awaitsMirror(operation: VolumeOperation | undefined): boolean {
-  return operation?.kind === 'move' && operation.usesMirror && operation.phase === 'preparing'
+  return operation.phase === 'stopping' ? undefined : KINDS[operation.kind].findJob(operation)
 }
 
 /** Returns whether a change to any task can let the operation go on. */
@@ -181,7 +183,7 @@ function findError(view: View, member: Member): string | undefined {
 /** A planned operation stops no job halfway, and keeps to the disruption budgets. */
 function findReasonToWait(round: Round, member: Member): string | undefined {
   const { view, now } = round
-  if (member.operation.kind !== 'move' && member.operation.kind !== 'backup') return undefined
+  if (KINDS[member.operation.kind].makes === 'other-data') return undefined
   if (member.operation.usesMirror && !hasCompleteMirror(member))
     return 'its mirror must catch up first'
   // The shutdown stops the tasks anyway.
@@ -247,16 +249,15 @@ function withPhase(member: Member, phase: VolumeOperation['phase'], now: number)
 
 function commit(round: Round, member: Member): SwarmVolume {
   const { operation } = member
-  const { files } = operation
-  // The stack's files go on naming the folder, whatever fills the volume later.
-  const imported = member.imported?.replacesFolder ? member.imported : (files ?? member.imported)
-  const ended = { ...end(round, member, ''), imported }
-  if (operation.kind === 'backup') return withBackupResult(round, ended, operation, '')
+  const { makes, succeed } = KINDS[operation.kind]
+  const ended = end(round, member, '')
+  if (makes === 'no-copy') return succeed(round, ended, operation)
   return withSeriesAfter(round, member, changeHome(round, withoutLink(ended, round), operation))
 }
 
+/** A switch of sides ends in the same way for a move and for a promotion. */
 function changeHome(round: Round, volume: SwarmVolume, operation: VolumeOperation): SwarmVolume {
-  const { nodeId, epoch, kind, claim, snapshot, spareEpochs, usesMirror } = operation
+  const { nodeId, epoch, kind, claim, usesMirror } = operation
   if (usesMirror) {
     const form = { hasSnapshots: false, hasBlockFile: true, baseSnapshot: '' }
     const { standbys } = volume
@@ -270,45 +271,22 @@ function changeHome(round: Round, volume: SwarmVolume, operation: VolumeOperatio
       ? withSwappedLink(round, next, volume.epoch, operation.nextLinkId)
       : next
   }
-  const hasBlockFile = kind !== 'adopt' && operation.wantsBlockFile
-  const hasSnapshots =
-    kind === 'promote' ? !hasBlockFile : kind !== 'adopt' && operation.wantsSnapshots
-  const baseSnapshot = (kind === 'move' || kind === 'promote') && !hasBlockFile ? snapshot : ''
-  const home = { nodeId, epoch, claim, hasSnapshots, hasBlockFile, baseSnapshot }
-  if (kind === 'move')
-    return withNextHome(volume, { ...home, standbys: volume.standbys, former: 'moved' }, round)
-  const promoted = kind === 'promote' ? getStandby(volume, nodeId) : undefined
-  const replaced = withReplacedData(round, volume, { promoted, spareEpochs })
-  const isSameFiles = nodeId === volume.nodeId && claim?.mode === 'existing' && !claim.fromEpoch
-  const former = isSameFiles ? undefined : 'diverged'
-  return withNextHome(replaced, { ...home, standbys: replaced.standbys, former }, round)
+  return KINDS[kind].succeed(round, volume, operation)
 }
 
-function fail(round: Moment, member: Member, error: string): SwarmVolume {
-  const { now, wallMs } = round
-  const { kind, nodeId, epoch } = member.operation
-  const ended = end(round, member, error)
-  if (kind === 'adopt' || awaitsMirror(member.operation)) return ended
-  if (kind === 'backup') return withBackupResult(round, ended, member.operation, error)
-  const left: KeptCopy = {
-    ...newDivergedCopy(nodeId, epoch, wallMs),
-    reason: 'unfinished',
-    untilMs: now,
-    // Only the last pass of a move can have left writes that no standby or backup has.
-    isDiscarded:
-      kind !== 'move' || member.operation.usesMirror || member.operation.phase !== 'finishing',
-  }
-  return withUntidy({ ...ended, copies: [...ended.copies, left] }, [nodeId, member.nodeId])
+function fail(moment: Moment, member: Member, error: string): SwarmVolume {
+  const { operation } = member
+  return KINDS[operation.kind].fail(moment, end(moment, member, error), operation, error)
 }
 
 function end(round: Moment, member: Member, error: string): SwarmVolume {
-  const { view, now, wallMs } = round
-  const { id, kind, cause, nodeId, startedWallMs, stoppedMs, snapshot, bytes, ageMs } =
-    member.operation
+  const { now, wallMs } = round
+  const { id, kind, cause, nodeId, startedWallMs, stoppedMs, bytes, ageMs } = member.operation
   const jobs = member.jobs.filter(({ isOfOperation }) => !isOfOperation)
   return withOutcome(
     { ...member, operation: undefined, jobs },
     {
+      ...emptyVolumeOutcome,
       id,
       kind,
       cause,
@@ -319,21 +297,11 @@ function end(round: Moment, member: Member, error: string): SwarmVolume {
       endedWallMs: wallMs,
       endedMs: now,
       stoppedForMs: stoppedMs === 0 ? 0 : now - stoppedMs,
-      snapshot: kind === 'backup' || kind === 'restore' ? snapshot : '',
       facts: member.operation.facts,
       usesMirror: member.operation.usesMirror,
       bytes,
-      // Unless they were fenced before, the tasks have written on since the operation began.
-      ageMs:
-        kind === 'promote' && cause === 'request' && error === ''
-          ? Math.max(ageMs, getLossMs(view, member, getStandby(member, nodeId), round))
-          : ageMs,
-      // A task without a fence may write on at a home that is only cut off.
-      isBound:
-        kind === 'promote' &&
-        (member.operation.usesMirror ||
-          isNodeUp(view, member.nodeId) ||
-          isWritingBound(view, member, getStandby(member, nodeId))),
+      ageMs,
+      ...KINDS[kind].describe?.(round, member, error),
     },
   )
 }

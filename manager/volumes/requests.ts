@@ -66,6 +66,7 @@ import { chooseRestoreNode, listRestoreNodes, warnOfPartners } from './restores.
 import { planBackup } from './schedule.ts'
 import type { Moment } from './step.ts'
 import { withTakeover } from './takeover.ts'
+import { storeVolume } from './transitions.ts'
 
 /** The id of a backup, or enough of its beginning. */
 const BACKUP_ID = /^(?:[\da-f]{4,64})?$/
@@ -349,11 +350,7 @@ function store(
   warnings: readonly string[] = [],
 ): Handled {
   return {
-    changes: volumes.map((object) => ({
-      kind: view.volumes.get(object.id) === undefined ? 'create' : 'update',
-      table: 'volumes',
-      object,
-    })),
+    changes: volumes.map((volume) => storeVolume(view, volume)),
     reply: { id: volumes[0]?.operation?.id ?? '', warnings },
   }
 }

@@ -27,7 +27,7 @@ const RETRY_MAX_MS = 10 * MINUTE_MS
 export const restoreIfDue: Step = (round, volume) => {
   const { view, now } = round
   const { outcomes, nodeId } = volume
-  if (!volume.isRestoreDue || volume.operation !== undefined) return {}
+  if (!volume.isRestoreDue) return {}
   const last = outcomes.at(-1)
   // A user who has chosen other data, or has cancelled, must not get the latest backup after all.
   const isTakenOver = last !== undefined && (last.cause !== 'lost-home' || last.error === CANCELLED)

@@ -1,6 +1,5 @@
-/** The form of one step of the control loop in `volumes.ts`. */
+/** The form of one step of the control loop in `volumes.ts`. `steps.ts` lists them. */
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
-import type { Change } from '../store/change.ts'
 import type { Round } from '../store/round.ts'
 import type { ListedCopy } from './copy-index.ts'
 
@@ -18,7 +17,3 @@ export type Step = (round: Round, volume: SwarmVolume, listed: readonly ListedCo
 
 /** What handlers and the control loop both have. */
 export type Moment = Pick<Round, 'view' | 'now' | 'wallMs' | 'random'>
-
-export function updateVolume(object: SwarmVolume): Change {
-  return { kind: 'update', table: 'volumes', object }
-}

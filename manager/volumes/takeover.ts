@@ -8,7 +8,8 @@ import { findVolume, listGroup } from '../model/volumes/homes.ts'
 import { Draft } from '../store/draft.ts'
 import type { Handled } from '../store/handler.ts'
 import { abandonOperation } from './operations.ts'
-import { type Moment, updateVolume } from './step.ts'
+import type { Moment } from './step.ts'
+import { storeVolume } from './transitions.ts'
 
 type ActionKind = NonNullable<VolumeChange['action']>['kind']
 
@@ -26,7 +27,7 @@ export function withTakeover(
   const isOfGroup = action.kind === 'move' || action.kind === 'promote'
   const ended = (isOfGroup ? listGroup(moment.view, volume) : [volume])
     .filter((each) => givesWay(each, action.kind))
-    .map((each) => updateVolume(abandonOperation(moment, each)))
+    .map((each) => storeVolume(moment.view, abandonOperation(moment, each)))
   if (ended.length === 0) return handle(moment)
   const draft = new Draft(moment.view)
   draft.apply(ended)

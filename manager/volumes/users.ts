@@ -39,7 +39,7 @@ import type { Round } from '../store/round.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import type { Use } from './mount-index.ts'
-import { updateVolume } from './step.ts'
+import { storeVolume } from './transitions.ts'
 
 /** Returns the change that the volume of this name needs, if any. */
 export function reconcileUsers(
@@ -85,11 +85,9 @@ export function reconcileUsers(
     (isLimited && uses.length > 0 && !isShared(view, name, '')) ||
     (uses.length > 0 && settings !== undefined)
   if (stored === undefined)
-    return isNeeded
-      ? { kind: 'create', table: 'volumes', object: { ...volume, id: newId(random) } }
-      : undefined
+    return isNeeded ? storeVolume(view, { ...volume, id: newId(random) }) : undefined
   if (!isNeeded) return { kind: 'remove', table: 'volumes', id: stored.id }
-  return isEqual(volume, stored) ? undefined : updateVolume(volume)
+  return isEqual(volume, stored) ? undefined : storeVolume(view, volume)
 }
 
 /** Returns whether a user has set what no declaration and no production setting would give again. */

@@ -1,72 +1,25 @@
 /**
  * The control loop for volumes that have a home (docs/contributing/volumes.md). It checks one volume
- * at a time, and makes the first change that one of `STEPS` asks for. That change brings the volume
- * back to the loop, so each step sees a settled result of the steps before it.
+ * at a time, and makes the first change that one of its steps asks for (`steps.ts`). That change brings
+ * the volume back to the loop, so each step sees a settled result of the steps before it.
  */
 
 import { isEqual } from '../../lib/equal.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { supportsVersion, VOLUMES_SINCE } from '../model/cluster-version.ts'
-import { findVolume, isNodeUp, isShuttingDown } from '../model/volumes/homes.ts'
+import { findVolume } from '../model/volumes/homes.ts'
 import { lacksMirror } from '../model/volumes/protection.ts'
 import { type KeyOutcome, NOTHING, newReconciler } from '../orchestrator/reconciler.ts'
 import { earlier } from '../orchestrator/timers.ts'
 import type { Reconcile, Round } from '../store/round.ts'
-import { adoptCopy } from './adoption.ts'
 import { CopyIndex, type ListedCopy } from './copy-index.ts'
-import { failOver, failOverToMirror, orderMaxLoss } from './failover.ts'
-import { findCopies, findUnknownVolume } from './found-copies.ts'
-import { growIfDue } from './growth.ts'
-import { handOver } from './handover.ts'
-import { issueJobs, takeReports } from './jobs.ts'
-import { beginLink, distrustLink, endLink } from './mirror-links.ts'
-import { chooseMirror, settleMirrors } from './mirrors.ts'
+import { findUnknownVolume } from './found-copies.ts'
 import { MountIndex } from './mount-index.ts'
-import { balance, moveIfDue } from './moves.ts'
-import { advanceOperation, waitsForTasks } from './operations.ts'
-import { expireRemoved } from './removal.ts'
-import { restoreIfDue } from './restores.ts'
-import { backUpIfDue } from './schedule.ts'
-import { searchNewest } from './search.ts'
-import { copyToStandbys, takeMoments } from './standby-copies.ts'
-import { chooseStandbys } from './standbys.ts'
-import { type Step, updateVolume } from './step.ts'
+import { waitsForTasks } from './operations.ts'
+import { listSteps } from './steps.ts'
+import { storeVolume } from './transitions.ts'
 import { reconcileUsers } from './users.ts'
 
-const STEPS: readonly Step[] = [
-  distrustLink,
-  expireRemoved,
-  findCopies,
-  takeReports,
-  takeMoments,
-  advanceOperation,
-  orderMaxLoss,
-  failOverToMirror,
-  endLink,
-  handOver,
-  adoptCopy,
-  restoreIfDue,
-  failOver,
-  growIfDue,
-  moveIfDue,
-  backUpIfDue,
-  chooseStandbys,
-  chooseMirror,
-  settleMirrors,
-  issueJobs,
-  copyToStandbys,
-  beginLink,
-  balance,
-]
-/** During a search, nothing else may choose data or change a copy. */
-const SEARCH_STEPS: readonly Step[] = [
-  findCopies,
-  takeReports,
-  advanceOperation,
-  searchNewest,
-  handOver,
-  issueJobs,
-]
 /** Marks the key of a forgotten volume, whose name another volume may have taken. */
 const FORGOTTEN = '/'
 
@@ -97,9 +50,9 @@ export function newVolumeReconciler(serviceIds?: ReadonlySet<string>): Reconcile
       const listed = copies.list(key)
       if (volume === undefined) {
         const object = findUnknownVolume(round, key, listed)
-        return object ? { changes: [{ kind: 'create', table: 'volumes', object }] } : NOTHING
+        return object ? { changes: [storeVolume(round.view, object)] } : NOTHING
       }
-      const outcome = takeStep(round, volume, listSteps(round, volume), listed)
+      const outcome = takeStep(round, volume, listed)
       if (!isDisruptive(volume, outcome)) return outcome
       if (disruptedIn === round) return { changes: [], nextMs: round.now }
       disruptedIn = round
@@ -108,12 +61,6 @@ export function newVolumeReconciler(serviceIds?: ReadonlySet<string>): Reconcile
     subjectOf: (id) => ({ table: 'volumes', id }),
     keysPerRound: 100,
   })
-}
-
-function listSteps({ view }: Round, { search, nodeId }: SwarmVolume): readonly Step[] {
-  if (search !== undefined) return SEARCH_STEPS
-  const isLeaving = isShuttingDown(view, nodeId) && isNodeUp(view, nodeId)
-  return isLeaving ? STEPS.filter((step) => step !== moveIfDue && step !== backUpIfDue) : STEPS
 }
 
 function listTouched(round: Round, index: MountIndex, copies: CopyIndex): Iterable<string> {
@@ -156,24 +103,21 @@ function dependsOn(volume: SwarmVolume, nodeIds: ReadonlySet<string>): boolean {
   )
 }
 
-function takeStep(
-  round: Round,
-  volume: SwarmVolume,
-  steps: readonly Step[],
-  listed: readonly ListedCopy[] = [],
-): KeyOutcome {
+function takeStep(round: Round, volume: SwarmVolume, listed: readonly ListedCopy[]): KeyOutcome {
+  const { view } = round
   let nextMs: number | undefined
   let hindrance = ''
-  for (const step of steps) {
+  for (const step of listSteps(view, volume)) {
     const result = step(round, volume, listed)
     const changed = (result.volumes ?? []).filter(
-      (each) => !isEqual(each, round.view.volumes.get(each.id)),
+      (each) => !isEqual(each, view.volumes.get(each.id)),
     )
-    if (changed.length > 0) return { changes: changed.map(updateVolume) }
+    if (changed.length > 0) return { changes: changed.map((each) => storeVolume(view, each)) }
     nextMs = earlier(nextMs, result.nextMs)
     hindrance ||= result.hindrance ?? ''
   }
-  const changes = hindrance === volume.hindrance ? [] : [updateVolume({ ...volume, hindrance })]
+  const changes =
+    hindrance === volume.hindrance ? [] : [storeVolume(view, { ...volume, hindrance })]
   return { changes, nextMs }
 }
 
@@ -191,5 +135,5 @@ function reconcileForgotten(round: Round, id: string): KeyOutcome {
   if (volume === undefined) return NOTHING
   if (volume.copies.length + volume.untidyNodeIds.length === 0)
     return { changes: [{ kind: 'remove', table: 'volumes', id }] }
-  return takeStep(round, volume, [takeReports, issueJobs])
+  return takeStep(round, volume, [])
 }

@@ -11,6 +11,7 @@ import {
   nameOfNodeId,
   waitsForHome,
 } from '../../../manager/model/volumes/homes.ts'
+import { getHomeState, getVolumeState } from '../../../manager/model/volumes/life-cycle.ts'
 import { getCopyAgeMs, getLossMs, isWritingBound } from '../../../manager/model/volumes/loss.ts'
 import { hasCompleteMirror } from '../../../manager/model/volumes/mirror-link.ts'
 import { adviseOnLostHome, describeHome } from '../../../manager/model/volumes/placement.ts'
@@ -137,10 +138,10 @@ export function describeVolume(
 }
 
 function getState(view: View, { volume, nodeIds, services }: KnownVolume): VolumeStatus['State'] {
-  const { name, nodeId, operation, settings, users } = volume
-  if (operation !== undefined) return BUSY_STATES[operation.kind]
-  if (volume.search !== undefined) return 'searching'
-  if (volume.needsRestore) return 'needs-restore'
+  const { name, nodeId, settings, users } = volume
+  const state = getVolumeState(view, volume)
+  if ('operation' in state && state.operation) return BUSY_STATES[state.operation.kind]
+  if (state.kind === 'searching' || state.kind === 'needs-restore') return state.kind
   if (isRemoved(volume) && users.length === 0) return 'removed'
   const isUnbound = users.length === 0 && (nodeId === '' ? nodeIds : services).length > 0
   if (settings?.perNode || isUnbound || volume.id === '') {
@@ -148,9 +149,10 @@ function getState(view: View, { volume, nodeIds, services }: KnownVolume): Volum
     const hasOptions = nodes.some((node) => findNodeVolume(node, name)?.hasOptions)
     return hasOptions ? 'external-storage' : 'per-node'
   }
-  if (nodeId === '') return 'new'
-  if (isHomeLost(view, volume)) return view.nodes.get(nodeId) ? 'home-down' : 'home-removed'
-  return volume.claim === undefined && !volume.isOpening ? 'ready' : 'setting-up'
+  // A restore that is due shows as the lost home that is its reason.
+  const home = getHomeState(view, volume)
+  if (home === 'home-lost') return view.nodes.get(nodeId) ? 'home-down' : 'home-removed'
+  return home === 'claiming' || home === 'opening' ? 'setting-up' : home
 }
 
 function problemsToJson(

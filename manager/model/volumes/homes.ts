@@ -11,6 +11,7 @@ import type {
   Task,
 } from '../../../proto/gen/objects.ts'
 import type { VolumeDeclaration, VolumeSettings } from '../../../proto/gen/specs.ts'
+import type { VolumePlace } from '../../../proto/gen/volume-streams.ts'
 import type { SwarmVolume, VolumeUser } from '../../../proto/gen/volumes.ts'
 import { compareTaskState } from '../../../proto/task-state.ts'
 import { listVolumeMounts, type Mounter, type VolumeMount } from '../../../rules/volume-mounts.ts'
@@ -246,6 +247,13 @@ export function findNodeVolume({ description }: Node, name: string): NodeVolume 
 export function mayHaveVolume(node: Node, name: string): boolean {
   const support = node.description?.volumeSupport
   return support === undefined || support.isPartial || findNodeVolume(node, name) !== undefined
+}
+
+/** Tells a node that is about to create a volume whether the name has its home elsewhere. */
+export function findOtherHome(view: View, nodeId: string, name: string): VolumePlace {
+  const { nodeId: homeId = '', settings, isForgotten } = findVolume(view, name) ?? {}
+  const isFree = homeId === '' || homeId === nodeId || settings?.perNode || isForgotten
+  return { home: isFree ? '' : nameOfNodeId(view, homeId) }
 }
 
 /** Returns the hostname of a node that may have been removed. */

@@ -7,7 +7,7 @@ export const volumeMutants: readonly Mutant[] = [
     file: 'manager/volumes/operations.ts',
     search: 'lastEpoch: Math.max(epoch, volume.lastEpoch),',
     replacement: '',
-    caughtBy: 'V1',
+    caughtBy: 'V1, assertion "no epoch is given out twice"',
     why: 'the copy that a failed move left behind passes for the result of the next one',
   },
   {

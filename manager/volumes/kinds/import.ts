@@ -1,0 +1,13 @@
+/** An import makes the new copy from a folder or an upload, and the volume remembers which. */
+import { getWantedForm, type Kind, withOtherData, withoutRemains } from './kind.ts'
+
+export const IMPORT: Kind = {
+  makes: 'other-data',
+  findJob: ({ phase }) => (phase === 'preparing' ? 'import' : undefined),
+  succeed: (moment, ended, operation) => {
+    // The stack's files go on naming the folder, whatever fills the volume later.
+    const imported = ended.imported?.replacesFolder ? ended.imported : operation.files
+    return withOtherData(moment, { ...ended, imported }, operation, getWantedForm(operation))
+  },
+  fail: withoutRemains,
+}
