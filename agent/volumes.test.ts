@@ -10,7 +10,7 @@ import {
   type VolumeHome,
   type VolumeOrder,
 } from '../proto/gen/volumes.ts'
-import { change, container, full, Host } from '../test/agent-host.ts'
+import { change, container, full, Host, stateOf } from '../test/agent-host.ts'
 import { task } from '../test/build.ts'
 import { volumeMount } from '../test/volume-swarm.ts'
 import { Volumes } from './volumes.ts'
@@ -200,6 +200,17 @@ describe('a task', () => {
 
     expect(stopping).toEqual(['stop old'])
     expect(host.underway()).toContain('start new')
+  })
+
+  test('waits for a writer whose start the last daemon has begun', () => {
+    const state = stateOf(1, { old: 'starting' }, {}, user)
+    const host = new Host({ state, containers: [container('old', 'created')] })
+    host.run()
+    host.assign(full(2, [user('old', 'remove'), user('new')]))
+    host.done('prepare new')
+    host.wait(5_000)
+
+    expect(host.underway()).toEqual(['stop old'])
   })
 
   test.each<[string, TaskState, ReturnType<typeof volumeMount>]>([

@@ -2,6 +2,9 @@
  * A `VolumeSwarm` whose nodes list their copies, as those of cluster version 5 do. Each job that
  * succeeds changes its node's list.
  */
+import { MINUTE_MS } from '../lib/clock.ts'
+import { sortOldNodes } from '../manager/restore/old-nodes.ts'
+import { listRestoreChanges } from '../manager/restore/restored-state.ts'
 import { emptyNodeCopy, type NodeCopy, type NodeDescription } from '../proto/gen/objects.ts'
 import type { VolumeOrder, VolumeReport } from '../proto/gen/volumes.ts'
 import { node, type World } from './build.ts'
@@ -38,6 +41,35 @@ export class ListingSwarm extends VolumeSwarm {
   describe(nodeId: string, part: Partial<NodeDescription>): void {
     const before = this.getNode(nodeId)
     this.setNode(node({ ...before, description: { ...before.description, ...part } }))
+  }
+
+  /** Restores the present state on the node `new`, which has the copies `own`. */
+  restore(survivors: readonly string[], own: readonly NodeCopy[] = [], laterMs = 0): void {
+    const host = volumeNode('new', { listsCopies: true, mirrors: true, copies: own })
+    const { view, wallMs } = this
+    const old = sortOldNodes(view, host, survivors)
+    this.changeLeader()
+    this.write(listRestoreChanges(view, host, old, wallMs + laterMs))
+    this.answered.length = 0
+  }
+
+  /** Returns a copy of the volume `data`, as a node would list it. */
+  copyOf(kind: NodeCopy['kind'], epoch: number): NodeCopy {
+    const { id: volumeId, name } = this.volume()
+    return { ...emptyNodeCopy, volumeId, name, kind, epoch }
+  }
+
+  /** Lets a node return with this one copy, and lets a minute pass. */
+  comeBack(nodeId: string, kind: NodeCopy['kind'], epoch: number): void {
+    this.list(nodeId, [this.copyOf(kind, epoch)])
+    this.turn(nodeId, 'ready')
+    this.pass(MINUTE_MS)
+  }
+
+  /** Adopts the kept copy with this epoch, the node's own files if it is 0, or no data. */
+  adopt(nodeId: string, epoch: number | 'empty'): void {
+    const adopt = { nodeId, empty: epoch === 'empty', epoch: Number(epoch) || 0 }
+    this.ask({ kind: 'adopt', adopt })
   }
 
   /** `leaderlessMs` passes only on the wall clock, before the node is last heard. */

@@ -318,3 +318,14 @@ test('a mirror may read its home to grow or to scrub, but not during a move', ()
   swarm.move('n3')
   expect(describeOrders()).toEqual([false, undefined, undefined])
 })
+
+test('a lost mirror that no node can replace is named as a hindrance', () => {
+  const swarm = newSwarm()
+  swarm.setAvailability('n3', 'pause')
+  swarm.turn('n2', 'down')
+  report(swarm, 'n1', 'broken')
+
+  swarm.pass(6 * MINUTE_MS)
+
+  expect(swarm.volume().hindrance).toContain('its mirror is not replaced')
+})

@@ -1,11 +1,9 @@
 /** Restores an old backup of a swarm whose volume has gone on to other nodes since. */
 import { expect, test } from 'vitest'
 import { HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
-import { emptyNodeCopy, type NodeCopyKind } from '../../proto/gen/objects.ts'
+import { emptyNodeCopy } from '../../proto/gen/objects.ts'
 import { ListingSwarm } from '../../test/listing-swarm.ts'
-import { backupTo, volumeNode } from '../../test/volume-swarm.ts'
-import { sortOldNodes } from '../restore/old-nodes.ts'
-import { listRestoreChanges } from '../restore/restored-state.ts'
+import { backupTo } from '../../test/volume-swarm.ts'
 
 /** In the backup, the volume has epoch 1 on n1, a standby on n2, and no running task. */
 function withRestore(...survivors: readonly string[]): ListingSwarm {
@@ -14,26 +12,15 @@ function withRestore(...survivors: readonly string[]): ListingSwarm {
   swarm.create('db', wanted)
   swarm.update('db', { ...wanted, replicas: 0 })
   swarm.pass(MINUTE_MS)
-  const host = volumeNode('new', { listsCopies: true })
-  const { view, wallMs } = swarm
-  swarm.changeLeader()
-  swarm.write(listRestoreChanges(view, host, sortOldNodes(view, host, survivors), wallMs))
-  swarm.answered.length = 0
+  swarm.restore(survivors)
   swarm.update('db', wanted)
   return swarm
-}
-
-function comeBack(swarm: ListingSwarm, nodeId: string, kind: NodeCopyKind, epoch: number): void {
-  const { id: volumeId, name } = swarm.volume()
-  swarm.list(nodeId, [{ ...emptyNodeCopy, volumeId, name, kind, epoch }])
-  swarm.turn(nodeId, 'ready')
-  swarm.pass(MINUTE_MS)
 }
 
 test('a former standby that has become the home keeps its newer data', () => {
   const swarm = withRestore('n2')
 
-  comeBack(swarm, 'n2', 'live', 4)
+  swarm.comeBack('n2', 'live', 4)
 
   expect(swarm.answered[0]).toMatchObject({ nodeId: 'n2', kind: 'claim', claim: { fromEpoch: 4 } })
   expect(swarm.where('db')).toEqual(['n2'])
@@ -42,12 +29,12 @@ test('a former standby that has become the home keeps its newer data', () => {
 
 test('the old home starts nothing before the last survivor has listed its copies', () => {
   const swarm = withRestore('n1', 'n3')
-  comeBack(swarm, 'n1', 'live', 1)
+  swarm.comeBack('n1', 'live', 1)
   swarm.pass(HOUR_MS)
   expect(swarm.reasons('db')).toEqual([expect.stringContaining('waits for the survivor n3')])
   expect(swarm.answered).toEqual([])
 
-  comeBack(swarm, 'n3', 'live', 2)
+  swarm.comeBack('n3', 'live', 2)
 
   expect(swarm.where('db')).toEqual(['n3'])
 })
@@ -61,7 +48,7 @@ test.each(['live', 'standby'] as const)(
     swarm.list('n1', [{ ...emptyNodeCopy, volumeId, name, kind, epoch: 1, restoreEpoch }])
     swarm.turn('n1', 'ready')
 
-    comeBack(swarm, 'n3', 'live', 2)
+    swarm.comeBack('n3', 'live', 2)
 
     expect(swarm.reasons('db')).toEqual([expect.stringContaining('either n3 or n1 has it')])
   },
@@ -70,14 +57,14 @@ test.each(['live', 'standby'] as const)(
 test.each([1, 4])('an unknown standby of epoch %i is taken before a backup', (epoch) => {
   const swarm = withRestore('n3')
 
-  comeBack(swarm, 'n3', 'standby', epoch)
+  swarm.comeBack('n3', 'standby', epoch)
 
   expect([swarm.answered[0]?.kind, swarm.where('db')]).toEqual(['promote', ['n3']])
 })
 
 test('a home that has moved the volume to a lost node waits for a choice', () => {
   const swarm = withRestore('n1')
-  comeBack(swarm, 'n1', 'kept', 1)
+  swarm.comeBack('n1', 'kept', 1)
   expect(swarm.reasons('db')).toEqual([expect.stringContaining('volume adopt data n1 --copy 1')])
 
   swarm.ask({ kind: 'adopt', adopt: { nodeId: 'n1', empty: false, epoch: 1 } })
@@ -89,8 +76,8 @@ test.each(['n1', 'n3'])(
   'a newer copy that turns up late holds new tasks until %s is chosen',
   (nodeId) => {
     const swarm = withRestore('n1')
-    comeBack(swarm, 'n1', 'live', 1)
-    comeBack(swarm, 'n3', 'live', 2)
+    swarm.comeBack('n1', 'live', 1)
+    swarm.comeBack('n3', 'live', 2)
     swarm.exit('db')
     swarm.pass(MINUTE_MS)
     expect(swarm.reasons('db')).toEqual([expect.stringContaining('n3 has a newer copy')])
@@ -106,8 +93,8 @@ test.each(['n1', 'n3'])(
 
 test('the data of an earlier restore does not win over the home by its epoch alone', () => {
   const swarm = withRestore('n1', 'n3')
-  comeBack(swarm, 'n1', 'live', 1)
-  comeBack(swarm, 'n3', 'live', swarm.volume().lostEpochsUntil)
+  swarm.comeBack('n1', 'live', 1)
+  swarm.comeBack('n3', 'live', swarm.volume().lostEpochsUntil)
   expect(swarm.reasons('db')).toEqual([expect.stringContaining('volume adopt data n1 --copy 1')])
 
   swarm.ask({ kind: 'adopt', adopt: { nodeId: 'n1', empty: false, epoch: 1 } })
@@ -117,7 +104,7 @@ test('the data of an earlier restore does not win over the home by its epoch alo
 
 test('two standbys of a lost home wait for a choice', () => {
   const swarm = withRestore('n2', 'n3')
-  for (const id of ['n2', 'n3']) comeBack(swarm, id, 'standby', 1)
+  for (const id of ['n2', 'n3']) swarm.comeBack(id, 'standby', 1)
   expect(swarm.reasons('db')).toEqual([expect.stringContaining('volume promote data n3 --force')])
 
   swarm.ask({ kind: 'promote', promote: { nodeId: 'n3', force: true } })
@@ -127,10 +114,10 @@ test('two standbys of a lost home wait for a choice', () => {
 
 test('a home that has survived and then fails is not replaced without a test of the loss', () => {
   const swarm = withRestore('n1', 'n2')
-  comeBack(swarm, 'n1', 'live', 1)
+  swarm.comeBack('n1', 'live', 1)
   swarm.cutPower('n1')
 
-  comeBack(swarm, 'n2', 'standby', 1)
+  swarm.comeBack('n2', 'standby', 1)
 
   expect(swarm.reasons('db')).toEqual([expect.stringContaining('lives on n1, which is down')])
 })
