@@ -59,6 +59,16 @@ test('a larger share waits for its tasks, and a smaller one applies at once', ()
   expect(shop.count()).toEqual({ old: 4, 'new?': 1 })
 })
 
+test('a canary that shrinks and grows again starts no task beside the one that stops in its slot', () => {
+  const shop = new CanaryWorld().update('new', '50%').run(2)
+
+  const { world, web } = shop.update('new', '25%').update('new', '50%')
+
+  const added = world.wantedOf(web.id).filter(({ runningClusterMs }) => runningClusterMs === 0)
+  expect(added).toMatchObject([{ canary: true, desiredState: 'ready' }])
+  expect(shop.run(3).count()).toEqual({ old: 4, 'new?': 2 })
+})
+
 test('a promotion keeps the tasks of the canary, and replaces the others', () => {
   const shop = new CanaryWorld().update('new', '10%').run(2)
   const { id } = findUp(shop, true)

@@ -28,6 +28,7 @@ import { isServing } from './disruption.ts'
 import { CHANGES_PER_ROUND, type KeyOutcome, NOTHING, newServiceReconciler } from './reconciler.ts'
 import {
   createTask,
+  desiredInSlot,
   endTasks,
   getPlaceDeadlineMs,
   isUnplaced,
@@ -79,8 +80,10 @@ function reconcileRunning(
   const created = chooseNumbers(view, service, { kept, count })
     .slice(0, CHANGES_PER_ROUND)
     .map((slot) => {
-      const after = slots.find(({ number }) => number === slot)?.tasks.at(-1)
-      const origin = { slot, nodeId: '', desired: 'running', after, madeByUpdate: true } as const
+      // A canary that has shrunk a moment ago may still have a task that stops in this slot.
+      const others = slots.find(({ number }) => number === slot)?.tasks ?? []
+      const desired = desiredInSlot(round, service, others)
+      const origin = { slot, nodeId: '', desired, after: others.at(-1), madeByUpdate: true }
       const made = { ...newTask(service, origin, round), canary: true }
       const stable = [...view.tasks.by('slot', `${service.id}/${slot}`)].find(isUp)
       return createTask(withSuccession(view, service, made, stable))
