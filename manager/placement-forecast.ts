@@ -77,7 +77,7 @@ export function forecastVolumes(view: View, services: readonly Service[]): View 
   const none = new Set<string>()
   const ids = new Set(services.map(({ id }) => id))
   const draft = new Draft(view)
-  const round = { view, random: newSeededRandom(view.index) }
+  const round = { view, now: view.timeMs, random: newSeededRandom(view.index) }
   const former = new Set(
     services.flatMap((service) => listMounted(view, service).map(({ volume }) => volume.name)),
   )

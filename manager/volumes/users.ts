@@ -3,6 +3,7 @@
  * over declared settings, and decides which services are bound to the home.
  */
 
+import { SECOND_MS } from '../../lib/clock.ts'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { isEqual } from '../../lib/equal.ts'
 import { newId } from '../../lib/id.ts'
@@ -20,6 +21,7 @@ import { isProduction } from '../model/production.ts'
 import { hostPortsOf, isHolding } from '../model/reservations.ts'
 import { isPreviewVolume, listPrefixes } from '../model/stack-settings/previews.ts'
 import { findStackName, listStackServices } from '../model/stacks.ts'
+import { isUpToDate } from '../model/volumes/copies.ts'
 import { findReportedDatabase, findWriterLimit } from '../model/volumes/databases.ts'
 import { applyDeclared } from '../model/volumes/declared-settings.ts'
 import { findAwaitedNode } from '../model/volumes/doubt.ts'
@@ -29,6 +31,7 @@ import {
   findVolume,
   isSoleUser,
   listUserTasks,
+  listVolumeTasks,
   mounterOf,
   waitsForHome,
 } from '../model/volumes/homes.ts'
@@ -41,9 +44,12 @@ import type { View } from '../store/view.ts'
 import type { Use } from './mount-index.ts'
 import { storeVolume } from './transitions.ts'
 
+/** A database creates its files, and its node finds them, within this time after its first start. */
+const FIRST_FILES_MS = 10 * SECOND_MS
+
 /** Returns the change that the volume of this name needs, if any. */
 export function reconcileUsers(
-  { view, random }: Pick<Round, 'view' | 'random'>,
+  { view, now, random }: Pick<Round, 'view' | 'now' | 'random'>,
   name: string,
   mounted: readonly Use[],
 ): Change | undefined {
@@ -77,7 +83,9 @@ export function reconcileUsers(
     users: bound.map(({ service, slot }) => ({ serviceId: service.id, slot })),
     otherServiceIds: uses.filter((use) => !bound.includes(use)).map(({ service }) => service.id),
   }
-  const volume = protect(view, used)
+  const isFreed = known.users.length > 0 && bound.length === 0 && uses.length > 0
+  const usage = isFreed ? planLastLook(view, known, now) : known.usage
+  const volume = protect(view, { ...used, usage })
   const isNeeded =
     bound.length > 0 ||
     volume.lastEpoch > 0 ||
@@ -88,6 +96,18 @@ export function reconcileUsers(
     return isNeeded ? storeVolume(view, { ...volume, id: newId(random) }) : undefined
   if (!isNeeded) return { kind: 'remove', table: 'volumes', id: stored.id }
   return isEqual(volume, stored) ? undefined : storeVolume(view, volume)
+}
+
+/**
+ * A service that is scaled frees its volume, which may be too young to be known as a database. So
+ * the home measures it once more, and no replica starts before that (`placement.ts`).
+ */
+function planLastLook(view: View, volume: SwarmVolume, now: number): SwarmVolume['usage'] {
+  const { usage, nodeId } = volume
+  if (usage === undefined || !isUpToDate(view, nodeId)) return usage
+  const starts = listVolumeTasks(view, volume).flatMap((task) => task.runningClusterMs || [])
+  const nextMs = starts.length === 0 ? 0 : Math.min(...starts) + FIRST_FILES_MS
+  return nextMs > now || usage.measuredWallMs === 0 ? { ...usage, measuredWallMs: 0, nextMs } : usage
 }
 
 /** Returns whether a user has set what no declaration and no production setting would give again. */

@@ -1,6 +1,7 @@
 /** Tests that only one task writes to a database's volume, and that no order of events blocks it. */
 import { expect, test } from 'vitest'
 import { newSeededRandom } from '../../lib/random.ts'
+import { ListingSwarm } from '../../test/listing-swarm.ts'
 import { VolumeSwarm, volumeMount, volumeNode, type Wanted } from '../../test/volume-swarm.ts'
 import { findSharedWriters } from '../model/volumes/shared-writers.ts'
 
@@ -37,6 +38,29 @@ test.each<Wanted>([
   expect([swarm.running('db'), swarm.reasons('db')]).toEqual([first, [WAITS]])
   swarm.update('db', wanted)
   expect([swarm.running('db'), swarm.reasons('db')]).toEqual([first, []])
+})
+
+test.each([
+  ['at once', 0],
+  ['just after a late start', 60_000],
+])('a new volume that is scaled %s waits until its node could find a database', (_name, idleMs) => {
+  const [database, other] = [true, false].map((isDatabase) => {
+    const swarm = new ListingSwarm()
+    swarm.create('db')
+    if (idleMs > 0) {
+      swarm.update('db', { replicas: 0 })
+      swarm.pass(idleMs)
+      swarm.update('db', {})
+    }
+    swarm.update('db', { replicas: 2 })
+    swarm.pass(8_000)
+    expect(swarm.reasons('db')).toEqual([expect.stringContaining('volume data is new')])
+    if (isDatabase) reportDatabase(swarm)
+    swarm.pass(3_000)
+    return swarm.where('db')
+  })
+
+  expect([database, other]).toEqual([['n1'], ['n1', 'n2']])
 })
 
 test.each<Wanted>([

@@ -9,7 +9,7 @@ import type { View } from '../../store/view.ts'
 import { supportsVersion, VOLUMES_SINCE } from '../cluster-version.ts'
 import { matchesPlacement } from '../outdated-task.ts'
 import { isJobTask } from '../task.ts'
-import { isInDoubt, listAdoptableCopies } from './copies.ts'
+import { isInDoubt, isUpToDate, listAdoptableCopies } from './copies.ts'
 import { findDatabaseByPath } from './databases.ts'
 import { describeDoubt, formatAdoption, referToNode } from './doubt.ts'
 import { findFirstCopy } from './first-copy.ts'
@@ -31,8 +31,9 @@ import {
   needsConversion,
   waitsForHome,
 } from './homes.ts'
+import { getVolumeState } from './life-cycle.ts'
 import { hasCompleteMirror } from './mirror-link.ts'
-import { Writers } from './writers.ts'
+import { listWritten, Writers } from './writers.ts'
 
 export type VolumeRule =
   /** No node may get the task now. `reason` is for users. */
@@ -64,7 +65,9 @@ export function findVolumeRule(
 ): VolumeRule {
   const volumes = listTaskVolumes(view, task).map(latest)
   const reason =
-    findUnknown(view, task) ?? volumes.map((each) => findWait(view, each)).find(Boolean)
+    findUnknown(view, task) ??
+    findUnexamined(view, task) ??
+    volumes.map((each) => findWait(view, each)).find(Boolean)
   if (reason !== undefined) return { kind: 'wait', reason }
   // An operation waits for a job by itself.
   const early = isJobTask(task) ? undefined : volumes.find((each) => awaitsConversion(view, each))
@@ -155,6 +158,20 @@ function findUnknown(view: View, task: Task): string | undefined {
       !isShared(view, mount.name, ''),
   )
   return unknown && `volume ${unknown.name} is being set up`
+}
+
+/** A replica would split a database whose files the home is about to find. */
+function findUnexamined(view: View, task: Task): string | undefined {
+  const isUnexamined = (volume: SwarmVolume | undefined): boolean =>
+    volume?.usage?.measuredWallMs === 0 &&
+    volume.users.length === 0 &&
+    volume.settings?.singleWriter === undefined &&
+    !volume.settings?.perNode &&
+    !volume.failures.some(({ kind }) => kind === 'measure') &&
+    getVolumeState(view, volume).kind === 'ready' &&
+    isUpToDate(view, volume.nodeId)
+  const name = listWritten(task).find((each) => isUnexamined(findVolume(view, each)))
+  return name && `volume ${name} is new, so its node looks for a database in it for some seconds`
 }
 
 function findWait(view: View, volume: SwarmVolume): string | undefined {

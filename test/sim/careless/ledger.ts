@@ -73,10 +73,6 @@ export class Ledger implements DataWatcher<VolumeHost> {
     const [volume] = this.#swarm.group.view.volumes.by('name', name)
     const isApart = volume?.otherServiceIds.includes(task.serviceId) && copy.epoch === 0
     if (isApart && volume?.users[0]) return
-    // A database that is scaled before its files are found gets separate volumes, with a warning.
-    const young = this.#current.get(name)?.last
-    if (isApart && young && young.count <= YOUNG_WRITES && !volume?.database)
-      this.#swarm.told.perNode.add(name)
     if (this.#swarm.told.perNode.has(name)) {
       this.#ofCopy.delete(copy)
       return
