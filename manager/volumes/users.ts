@@ -107,7 +107,9 @@ function planLastLook(view: View, volume: SwarmVolume, now: number): SwarmVolume
   if (usage === undefined || !isUpToDate(view, nodeId)) return usage
   const starts = listVolumeTasks(view, volume).flatMap((task) => task.runningClusterMs || [])
   const nextMs = starts.length === 0 ? 0 : Math.min(...starts) + FIRST_FILES_MS
-  return nextMs > now || usage.measuredWallMs === 0 ? { ...usage, measuredWallMs: 0, nextMs } : usage
+  return nextMs > now || usage.measuredWallMs === 0
+    ? { ...usage, measuredWallMs: 0, nextMs }
+    : usage
 }
 
 /** Returns whether a user has set what no declaration and no production setting would give again. */
