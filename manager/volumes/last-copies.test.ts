@@ -106,7 +106,7 @@ describe('an adoption', () => {
 
   test('does not count the backups of the former data', () => {
     const swarm = withDatabase({ snapshots: true, backup: backupTo() })
-    swarm.ask({ kind: 'backup', backup: { settings: undefined } })
+    swarm.ask({ kind: 'backup', backup: { settings: undefined, startAgain: false } })
 
     swarm.adopt('n2', 'empty')
 

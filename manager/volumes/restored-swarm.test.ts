@@ -16,7 +16,7 @@ function withDatabase(settings: Wanted['settings'], task: Wanted['task'] = {}): 
   const swarm = new ListingSwarm({ nodes: ['n1', 'n2', 'n3'].map((id) => volumeNode(id, support)) })
   swarm.create('db', { settings: { snapshots: !settings?.mirrors, ...settings }, task })
   swarm.pass(MINUTE_MS)
-  swarm.ask({ kind: 'backup', backup: { settings: backupTo() } })
+  swarm.ask({ kind: 'backup', backup: { settings: backupTo(), startAgain: false } })
   swarm.pass(MINUTE_MS)
   return swarm
 }
