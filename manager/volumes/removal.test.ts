@@ -2,8 +2,18 @@
 import { expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
 import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
+import { STACK_LABEL } from '../../lib/docker/labels.ts'
+import { emptyMount } from '../../proto/gen/specs.ts'
+import {
+  emptyImportedFiles,
+  emptyVolumeImport,
+  emptyVolumeRestore,
+} from '../../proto/gen/volumes.ts'
 import { ListingSwarm } from '../../test/listing-swarm.ts'
+import { specOf } from '../../test/volume-swarm.ts'
+import { CLUSTER_VERSION } from '../model/cluster-version.ts'
 import { findVolume } from '../model/volumes/homes.ts'
+import { withMovedFolders } from '../model/volumes/moved-folders.ts'
 import { listVolumeProblems } from '../model/volumes/problems.ts'
 import { planRelease } from './release.ts'
 
@@ -101,4 +111,51 @@ test('nothing is kept without safeguards, for a cache, or by an older node', () 
   expect([plan(plain), plan(swarm, false)]).toEqual(['forget', 'forget'])
   swarm.set({ perNode: true })
   expect(plan(swarm)).toBe('forget')
+})
+
+const SHOP = new Map([[STACK_LABEL, 'shop']])
+const MOVED = { ...emptyImportedFiles, folder: '/srv/db', replacesFolder: true }
+
+function removeMovedFolder(): Swarm {
+  const swarm = new Swarm()
+  const object = { ...swarm.volume(), labels: SHOP, imported: MOVED }
+  swarm.write([{ kind: 'update', table: 'volumes', object }])
+  return swarm.removeVolume()
+}
+
+test('a volume takes the place of its folder again after an adoption, but not while it is removed', () => {
+  const swarm = removeMovedFolder()
+  const specs = [
+    specOf('shop_db', { mounts: [{ ...emptyMount, type: 'bind', source: '/srv/db' }] }),
+  ]
+  const findSource = (): string | undefined =>
+    withMovedFolders(swarm.view, 'shop', specs)[0]?.task?.container?.mounts[0]?.source
+
+  expect(findSource()).toBe('/srv/db')
+  swarm.ask(ADOPT)
+
+  expect(findSource()).toBe('data')
+})
+
+test.each<[string, (swarm: Swarm) => void]>([
+  [
+    'a service',
+    (swarm) => swarm.create('db', { spec: { annotations: { name: 'db', labels: SHOP } } }),
+  ],
+  ['an empty adoption', (swarm) => swarm.adopt('n2', 'empty')],
+  ['an upload', (swarm) => swarm.ask({ kind: 'fill', fill: emptyVolumeImport })],
+  [
+    'a restore',
+    (swarm) =>
+      swarm.ask({ kind: 'restore', restore: { ...emptyVolumeRestore, sourceName: 'data' } }),
+  ],
+])('a volume that %s begins does not replace the folder of the removed one', (_, begin) => {
+  const swarm = removeMovedFolder()
+
+  for (const id of ['n1', 'n2', 'n3']) swarm.describe(id, { version: CLUSTER_VERSION })
+  begin(swarm)
+  swarm.pass(MINUTE_MS)
+
+  expect(swarm.volume().nodeId).not.toBe('')
+  expect(swarm.volume().imported?.replacesFolder).not.toBe(true)
 })

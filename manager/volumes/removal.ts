@@ -40,6 +40,7 @@ export function removeVolume(moment: Moment, volume: SwarmVolume): SwarmVolume {
     settings,
     declared,
     production,
+    imported: volume.imported,
     lastEpoch: series,
     copies: [...volume.copies.filter(isEarlier), ...copies, kept],
     seenCopies: volume.seenCopies,

@@ -14,6 +14,7 @@ import {
 import { getHomeState, getVolumeState } from '../../../manager/model/volumes/life-cycle.ts'
 import { getCopyAgeMs, getLossMs, isWritingBound } from '../../../manager/model/volumes/loss.ts'
 import { hasCompleteMirror } from '../../../manager/model/volumes/mirror-link.ts'
+import { findImported } from '../../../manager/model/volumes/moved-folders.ts'
 import { adviseOnLostHome, describeHome } from '../../../manager/model/volumes/placement.ts'
 import { listVolumeProblems } from '../../../manager/model/volumes/problems.ts'
 import type { View } from '../../../manager/store/view.ts'
@@ -72,7 +73,8 @@ export function describeVolume(
   wallMs: number,
 ): Omit<VolumeStatus, 'Group'> {
   const { volume, nodeIds } = known
-  const { name, nodeId, usage, declared, imported } = volume
+  const { name, nodeId, usage, declared } = volume
+  const imported = findImported(volume)
   const { lossMs, ...outlook } = describeOutlook(view, volume, wallMs)
   const problems = problemsToJson(view, volume, wallMs)
   const formatUntil = (untilMs: number | undefined): string | undefined =>

@@ -19,7 +19,14 @@ export function withFirstHome(
   claim: Pick<VolumeClaim, 'mode' | 'isFirstUse'>,
 ): SwarmVolume {
   const epoch = volume.lastEpoch + 1
-  return { ...volume, nodeId, epoch, lastEpoch: epoch, claim: { ...emptyVolumeClaim, ...claim } }
+  return {
+    ...volume,
+    nodeId,
+    epoch,
+    lastEpoch: epoch,
+    claim: { ...emptyVolumeClaim, ...claim },
+    imported: undefined,
+  }
 }
 
 export type NextHome = Pick<

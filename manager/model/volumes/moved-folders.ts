@@ -5,8 +5,16 @@
 import { FOLDER_LABEL, STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { findSubpath } from '../../../lib/linux-paths.ts'
 import { emptyMount, type Mount, type ServiceSpec } from '../../../proto/gen/specs.ts'
+import type { ImportedFiles, SwarmVolume } from '../../../proto/gen/volumes.ts'
 import type { View } from '../../store/view.ts'
 import { isDead } from '../task.ts'
+
+/** Returns what was imported into the volume. A removed volume remembers that only for its adoption. */
+export function findImported(volume: SwarmVolume): ImportedFiles | undefined {
+  const { imported, nodeId, operation, isForgotten } = volume
+  const hasFiles = nodeId !== '' || operation?.claim?.mode === 'existing'
+  return hasFiles && !isForgotten ? imported : undefined
+}
 
 export function withMovedFolders(
   view: View,
@@ -14,8 +22,7 @@ export function withMovedFolders(
   specs: readonly ServiceSpec[],
 ): readonly ServiceSpec[] {
   const moved = [...view.volumes.list()].filter(
-    ({ imported, labels, isForgotten }) =>
-      imported?.replacesFolder && !isForgotten && labels.get(STACK_LABEL) === stack,
+    (volume) => findImported(volume)?.replacesFolder && volume.labels.get(STACK_LABEL) === stack,
   )
   if (moved.length === 0) return specs
   const replace = (service: string, mount: Mount): Mount => {

@@ -5,9 +5,9 @@ export const IMPORT: Kind = {
   makes: 'other-data',
   findJob: ({ phase }) => (phase === 'preparing' ? 'import' : undefined),
   succeed: (moment, ended, operation) => {
+    const filled = withOtherData(moment, ended, operation, getWantedForm(operation))
     // The stack's files go on naming the folder, whatever fills the volume later.
-    const imported = ended.imported?.replacesFolder ? ended.imported : operation.files
-    return withOtherData(moment, { ...ended, imported }, operation, getWantedForm(operation))
+    return filled.imported?.replacesFolder ? filled : { ...filled, imported: operation.files }
   },
   fail: withoutRemains,
 }

@@ -53,7 +53,13 @@ export function withOtherData(
   const { standbys } = replaced
   const isSameFiles = nodeId === volume.nodeId && claim?.mode === 'existing' && !claim.fromEpoch
   const former = isSameFiles ? undefined : 'diverged'
-  return withNextHome(replaced, { ...form, nodeId, epoch, claim, standbys, former }, moment)
+  // Only an adoption brings back the files that were imported into a removed volume.
+  const imported = volume.nodeId !== '' || claim?.mode === 'existing' ? volume.imported : undefined
+  return withNextHome(
+    { ...replaced, imported },
+    { ...form, nodeId, epoch, claim, standbys, former },
+    moment,
+  )
 }
 
 /** Discards what the jobs of a failed operation may have left on its node. */
