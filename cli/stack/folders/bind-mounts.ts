@@ -132,7 +132,9 @@ async function readSwarm(client: Client, { stack, repository }: StackContext): P
     isLocal ? client.get('/info') : undefined,
     fetchSafeguards(client),
   ])
-  const byName = new Map(volumes.map((each) => [each.Name, each]))
+  // A removed volume has no data that a service would get.
+  const present = volumes.filter(({ State }) => State !== 'removed')
+  const byName = new Map(present.map((each) => [each.Name, each]))
   return { deployed, volumes: byName, local, hasSafeguards }
 }
 

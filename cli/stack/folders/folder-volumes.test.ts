@@ -13,10 +13,12 @@ import {
 } from 'node:fs'
 import { homedir } from 'node:os'
 import { afterEach, expect, onTestFinished, test, vi } from 'vitest'
+import { defined } from '../../../lib/assert.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import { readTar } from '../../../lib/io/tar.ts'
 import { CLUSTER_VERSION } from '../../../manager/model/cluster-version.ts'
 import { findVolume } from '../../../manager/model/volumes/homes.ts'
+import { removeVolume } from '../../../manager/volumes/removal.ts'
 import type { FromContainer } from '../../../proto/gen/container-streams.ts'
 import { type CliResult, runCli } from '../../../test/cli-world.ts'
 import { stateProduction } from '../../../test/production-swarm.ts'
@@ -471,3 +473,19 @@ test.each(['--stack=shop', '--label=com.docker.stack.namespace=shop'])(
     expect([mountsOf(), uploads.length]).toEqual([['shop_dir.data:/x'], 1])
   },
 )
+
+test('a folder is uploaded again after its volume was removed', async () => {
+  await start({ 'd/PG_VERSION': '17' })
+  await deploy({ web: './d:/x' })
+  await run('stack', 'rm', '--detach', 'shop')
+  const { backend } = swarm.cli
+  reportJobs(backend)
+  const view = backend.store.view()
+  const moment = { view, now: view.timeMs, wallMs: Date.now(), random: Math.random }
+  const object = removeVolume(moment, defined(findVolume(view, 'shop_dir.d'), 'it is stored'))
+  backend.commit([{ kind: 'update', table: 'volumes', object }])
+
+  const { code, err } = await deploy({ web: './d:/x' })
+
+  expect([code, uploads.length], err).toEqual([0, 2])
+})
