@@ -37,6 +37,8 @@ test.each<[string, Partial<RestoreTerms>, string]>([
   ['own', { assumesLive: true }, 'own'],
   ['foreign own restored', { owner: RESTORED }, 'restored'],
   ['own restored', { isAutomatic: true }, 'restored'],
+  ['own', { owner: RESTORED, isAutomatic: true }, 'own'],
+  ['own', { owner: EMPTIED }, 'own'],
   ['own paused', { owner: RESTORED }, 'paused'],
   ['own emptied', { owner: EMPTIED, isAutomatic: true }, 'emptied'],
 ])('of "%s", a restore with %j takes %s', (ids, terms, id) => {
@@ -48,6 +50,7 @@ test.each<[string, Partial<RestoreTerms>, RegExp]>([
   ['foreign', { isAutomatic: true }, /no backup of its own.*foreign is of another swarm/],
   ['foreign own', {}, /own is of the present data, and foreign is of another swarm/],
   ['namesake empty', {}, /empty is empty, and namesake is of another volume/],
+  ['own', { owner: EMPTIED, isAutomatic: true }, /no backup since it began anew.*--backup ID/],
   ['own empty', { isAutomatic: true }, /not clear/],
   ['own namesake', { isAutomatic: true }, /not clear/],
   ['own emptied', { owner: EMPTIED }, /not clear/],

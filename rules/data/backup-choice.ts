@@ -82,6 +82,9 @@ function chooseNewest<T extends MarkedBackup>(
   const advice = `see 'tsswarm volume backups ${name}', and restore one with --backup ID`
   if (newestOwn === undefined && !terms.allowsForeign)
     return `volume ${name} has no backup of its own in ${repository}, and ${describe(newest)}: ${advice}`
+  // A volume keeps the id of a removed one with its name, whose data nobody has asked for.
+  if (terms.isAutomatic && !own.isContinued && newest.owner.series < own.series)
+    return `volume ${name} has no backup since it began anew, and ${describe(newest)}: ${advice}`
   const rival = findRival(backups, newest, terms)
   if (rival === undefined) return newest
   return `it is not clear which backup of volume ${name} is meant, because ${describe(newest)}, and ${describe(rival)}: ${advice}`
