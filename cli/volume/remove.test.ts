@@ -67,6 +67,18 @@ test('a removal whose data is kept names the way back, beside the usual output',
   })
 })
 
+test('the hint that frees the room of a removed volume names its copy', async () => {
+  const Copies = [1, 3].map((Epoch) => ({ ...place('h2'), Epoch, Origin: 'removed' }))
+  const daemon = await ScriptedDaemon.start(({ call }) => ({
+    body: call.startsWith('DELETE') ? { IsKept: true } : { Name: 'trial', Copies },
+  }))
+  onTestFinished(() => daemon.close())
+
+  const { err } = await runCli(daemon.host, '--node h2 volume rm trial'.split(' '))
+
+  expect(err).toContain("'tsswarm volume discard trial --copy 3' frees")
+})
+
 test('a removal never leaves the node that the user has named', async () => {
   expect(await run(AT_HOME, '--node h1 volume rm trial', { answer: 'y\n' })).toMatchObject({
     code: 1,

@@ -10,6 +10,7 @@ import type { PlaceJson } from '../../rules/api/volume-status.ts'
 import type { Client } from '../client.ts'
 import { forEachArgument, type Invocation } from '../command.ts'
 import { confirmIfInteractive, listPresent } from '../confirm.ts'
+import { findVolume } from './calls.ts'
 import { describeWhereabouts, findWhereabouts, type Whereabouts } from './elsewhere.ts'
 
 export async function removeVolumes({ args, flags, world, client }: Invocation): Promise<void> {
@@ -48,12 +49,19 @@ export async function removeVolumes({ args, flags, world, client }: Invocation):
       })
     if (flagAt(reply, 'IsKept'))
       world.warn(
-        `Volume ${name} is kept aside for 7 days. 'tsswarm volume adopt ${name} ${place?.Node ?? client.node ?? 'NODE'}' brings it back, and 'tsswarm volume discard ${name}' frees its room now.`,
+        `Volume ${name} is kept aside for 7 days. 'tsswarm volume adopt ${name} ${place?.Node ?? client.node ?? 'NODE'}' brings it back, and 'tsswarm volume discard ${name} --copy ${await findRemovedCopy(client, name)}' frees its room now.`,
       )
     const spared = isForced ? missing.get(name) : undefined
     if (spared !== undefined) world.warn(`WARNING: ${describeWhereabouts(spared, 'rm')}`)
     world.print(flags.has('json') ? JSON.stringify({ Name: name }) : name)
   })
+}
+
+/** The removal has succeeded, so a status that is hidden or behind only leaves the number open. */
+async function findRemovedCopy(client: Client, name: string): Promise<string> {
+  const volume = await findVolume(client, name).catch(() => undefined)
+  const copies = volume?.Home === undefined ? volume?.Copies : undefined
+  return String(copies?.findLast(({ Origin }) => Origin === 'removed')?.Epoch ?? 'NUMBER')
 }
 
 /** The daemon names only the IDs of containers, as Docker does, even if their tasks have ended. */

@@ -26,6 +26,13 @@ export function discardCopies(
     refuse(
       `copy ${newer.epoch} of volume ${name} is newer than the current one: to delete it anyway, add --copy ${newer.epoch}`,
     )
+  const left = meant.filter((copy) => !isDiscarded(copy))
+  const removed = left.find(({ removedUntilMs }) => removedUntilMs !== undefined)
+  const other = left.find(({ removedUntilMs }) => removedUntilMs === undefined)
+  if (epoch === 0 && removed !== undefined && other !== undefined)
+    refuse(
+      `copy ${removed.epoch} of volume ${name} has the files of a removed volume, and copy ${other.epoch} has other data: name the one to delete with --copy`,
+    )
   if (epoch === 0 && isHomeLost(view, volume))
     refuse(
       `the home of volume ${name} is not up, so its kept copies may be the last ones: name the one to delete with --copy`,
@@ -60,7 +67,7 @@ export function forgetVolume(
   const diverged = kept.find(({ reason }) => reason === 'diverged')
   if (!force && diverged !== undefined)
     refuse(
-      `${nameOfNodeId(view, diverged.nodeId)} keeps a copy of volume ${name} with writes that may exist nowhere else: first delete it with 'tsswarm volume discard ${name}'`,
+      `${nameOfNodeId(view, diverged.nodeId)} keeps a copy of volume ${name} with writes that may exist nowhere else: first delete it with 'tsswarm volume discard ${name} --copy ${diverged.epoch}'`,
     )
   const forgotten: SwarmVolume = {
     ...volume,

@@ -23,12 +23,10 @@ export function planRelease(
     return { name, action: { kind: 'remove', remove: { nodeId } }, version: undefined }
   if (volume?.nodeId === nodeId)
     return { name, action: { kind: 'forget', forget: { force: false } }, version: undefined }
-  if (
-    volume?.untidyNodeIds.includes(nodeId) &&
-    volume.copies.some((copy) => copy.nodeId === nodeId)
-  )
+  const former = volume?.copies.findLast((copy) => copy.nodeId === nodeId)
+  if (former !== undefined && volume?.untidyNodeIds.includes(nodeId))
     throw refusal(
-      `this node keeps a former copy of volume ${name}: delete it with 'tsswarm volume discard ${name}'`,
+      `this node keeps a former copy of volume ${name}: delete it with 'tsswarm volume discard ${name} --copy ${former.epoch}'`,
       'failed-precondition',
     )
   return undefined

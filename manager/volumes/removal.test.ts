@@ -159,3 +159,16 @@ test.each<[string, (swarm: Swarm) => void]>([
   expect(swarm.volume().nodeId).not.toBe('')
   expect(swarm.volume().imported?.replacesFolder).not.toBe(true)
 })
+
+test('a discard must name its copy if the files of a removed volume lie beside others', () => {
+  const swarm = new Swarm()
+  const { epoch } = swarm.volume()
+  swarm.removeVolume().use()
+  swarm.adopt('n1', 'empty')
+
+  expect(() => swarm.ask(DISCARD)).toThrow(/removed volume.*--copy/)
+  swarm.ask({ kind: 'discard', discard: { nodeId: '', epoch } })
+  swarm.ask(DISCARD)
+
+  expect(swarm.volume().copies).toEqual([])
+})
