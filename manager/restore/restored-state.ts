@@ -25,7 +25,7 @@ import { withRestoredMark } from '../model/notify/swarm-name.ts'
 import { giveUpFloating } from '../model/routes/floating.ts'
 import { listScheduledJobs, toRestoredJob } from '../model/schedules/runs.ts'
 import { getState, isJobTask, withStatus } from '../model/task.ts'
-import { isRemoved, newDivergedCopy } from '../model/volumes/copies.ts'
+import { isDiscarded, isRemoved, newDivergedCopy } from '../model/volumes/copies.ts'
 import type { Change } from '../store/change.ts'
 import { slotKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
@@ -202,12 +202,12 @@ function isNeverRestarted(task: Task): boolean {
 
 /**
  * The nodes may have gone on for days after the backup. So no order from before is carried out, and
- * no copy expires. The volume keeps its lost home, whose data is then kept if it returns after all.
+ * only the files of a removed volume expire. The volume keeps its lost home, whose data is then kept
+ * if it returns after all.
  */
 function changeVolume(volume: SwarmVolume, { host, old, wallMs, search }: Restore): Change {
-  // The files of a removed volume are found again if their node survives.
-  if (volume.isForgotten || (isRemoved(volume) && volume.users.length === 0))
-    return { kind: 'remove', table: 'volumes', id: volume.id }
+  if (volume.isForgotten) return { kind: 'remove', table: 'volumes', id: volume.id }
+  const isGone = isRemoved(volume) && volume.users.length === 0
   const { survivorIds } = old
   const { nodeId, epoch, lastEpoch, settings, backups, mirror } = volume
   // The snapshot that a standby had then has long been replaced.
@@ -215,14 +215,15 @@ function changeVolume(volume: SwarmVolume, { host, old, wallMs, search }: Restor
     .filter((standby) => survivorIds.has(standby.nodeId) && standby.snapshot !== '')
     .map((standby) => ({ ...standby, snapshot: NEWEST_SNAPSHOT, momentId: '' }))
   const hasSource = standbys.length > 0 || settings?.backup?.destination !== undefined
-  const isRestoreDue = hasSource && !survivorIds.has(nodeId) && !settings?.perNode
+  const isRestoreDue = hasSource && !isGone && !survivorIds.has(nodeId) && !settings?.perNode
   const copies = volume.copies
     .filter(({ reason }) => reason !== 'unfinished')
+    // The copies that went with a removed volume are found again if a survivor still has them.
+    .filter((copy) => !isGone || !isDiscarded(copy))
     .map(
       (copy): KeptCopy => ({
         ...copy,
         untilMs: undefined,
-        removedUntilMs: undefined,
         isDiscarded: false,
       }),
     )
@@ -237,13 +238,13 @@ function changeVolume(volume: SwarmVolume, { host, old, wallMs, search }: Restor
   const object: SwarmVolume = {
     ...volume,
     lastEpoch: unusedEpoch,
-    lostEpochsAfter: epoch,
+    lostEpochsAfter: isGone ? lastEpoch : epoch,
     lostEpochsUntil: unusedEpoch,
     search: settings?.perNode ? undefined : { ...search, branchEpoch },
     seenCopies: [],
     isRestoreDue,
     // Without a home, it may have got its first data after the backup of the swarm.
-    needsRestore: volume.needsRestore || (isRestoreDue && nodeId === ''),
+    needsRestore: !isGone && (volume.needsRestore || (isRestoreDue && nodeId === '')),
     claim: volume.claim && { ...volume.claim, isFirstUse: false },
     standbys,
     copies: [...copies, ...givenUp],

@@ -172,3 +172,24 @@ test('a discard must name its copy if the files of a removed volume lie beside o
 
   expect(swarm.volume().copies).toEqual([])
 })
+
+test.each([[['n1']], [[]]])(
+  'a restore of the swarm with the survivors %j keeps a removed volume until its time',
+  (survivors) => {
+    const swarm = new Swarm().removeVolume()
+    const { id, settings, copies } = swarm.volume()
+    const listed = swarm.copies('n1')
+
+    swarm.restore(survivors)
+    for (const nodeId of survivors) {
+      swarm.list(nodeId, listed)
+      swarm.turn(nodeId, 'ready')
+    }
+    swarm.pass(HOUR_MS)
+
+    const resting = { isRestoreDue: false, needsRestore: false, search: undefined, nodeId: '' }
+    expect(swarm.volume()).toMatchObject({ id, settings, copies, ...resting })
+    swarm.pass(7 * DAY_MS)
+    expect(findVolume(swarm.view, 'data')).toBeUndefined()
+  },
+)
