@@ -3,7 +3,7 @@ import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { isEqual } from '../../lib/equal.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { BackupDestination, BackupSettings, ServiceSpec } from '../../proto/gen/specs.ts'
-import type { SwarmVolume, VolumeChange } from '../../proto/gen/volumes.ts'
+import type { KeptCopy, SwarmVolume, VolumeChange, VolumeDiscard } from '../../proto/gen/volumes.ts'
 import { listVolumeMounts } from '../../rules/volume-mounts.ts'
 import { findRepositoryKind, listSecretNames } from '../../rules/volume-settings.ts'
 import {
@@ -18,6 +18,7 @@ import { checkGrants, isOwnName, listNeededGrants } from '../model/access/grants
 import { listStacksOfName } from '../model/access/stack-patterns.ts'
 import { checkBackupSecret } from '../model/backup-schedule.ts'
 import { listVersions } from '../model/references.ts'
+import { listRemovedCopies } from '../model/volumes/copies.ts'
 import { applyDeclared } from '../model/volumes/declared-settings.ts'
 import { findVolume, mounterOf } from '../model/volumes/homes.ts'
 import type { Change } from '../store/change.ts'
@@ -41,6 +42,7 @@ export function getVolumePermission({ action }: VolumeChange): Permission {
 export function checkVolumeRequest(view: View, caller: ApiCaller, request: VolumeChange): void {
   const { name, action } = request
   const reach = checkReachable(view, caller, name)
+  for (const volume of reach.volumes) checkRemovedCopies(caller, volume, action)
   const was = reach.volumes[0]?.settings?.backup
   if (action?.kind === 'set') checkBackup(view, caller, reach, { was, is: action.set.backup })
   if (action?.kind === 'backup')
@@ -64,6 +66,30 @@ export function checkVolumeRequest(view: View, caller: ApiCaller, request: Volum
   // Files of the caller's choice can be code that a privileged service runs.
   if (action?.kind === 'restore' || action?.kind === 'adopt' || action?.kind === 'fill')
     checkServices(view, caller, reach, `replace the data in volume ${name}`)
+}
+
+/** The files of a removed volume stay in its scope, whoever has the name by now. */
+function checkRemovedCopies(
+  caller: ApiCaller,
+  volume: SwarmVolume,
+  action: VolumeChange['action'],
+): void {
+  const isNamed = (copy: KeptCopy, { nodeId, epoch }: VolumeDiscard): boolean =>
+    (nodeId || copy.nodeId) === copy.nodeId && (epoch || copy.epoch) === copy.epoch
+  const isMeant = (copy: KeptCopy): boolean => {
+    if (action?.kind === 'discard') return isNamed(copy, action.discard)
+    if (action?.kind !== 'adopt') return action?.kind === 'forget'
+    const { empty, epoch } = action.adopt
+    return !empty && (epoch > 0 || volume.nodeId === '') && isNamed(copy, action.adopt)
+  }
+  const foreign = listRemovedCopies(volume).find(
+    (copy) => isMeant(copy) && !isInScope(caller, copy.removedLabels),
+  )
+  if (foreign !== undefined)
+    throw newDenial(
+      caller,
+      `may not adopt or delete copy ${foreign.epoch} of volume ${volume.name}: it has the files of a removed volume outside its scope`,
+    )
 }
 
 /** The volume's own destination needs no grant, because whoever chose it had one. */

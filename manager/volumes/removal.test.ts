@@ -10,7 +10,7 @@ import {
   emptyVolumeRestore,
 } from '../../proto/gen/volumes.ts'
 import { ListingSwarm } from '../../test/listing-swarm.ts'
-import { specOf } from '../../test/volume-swarm.ts'
+import { backupTo, specOf } from '../../test/volume-swarm.ts'
 import { CLUSTER_VERSION } from '../model/cluster-version.ts'
 import { findVolume } from '../model/volumes/homes.ts'
 import { withMovedFolders } from '../model/volumes/moved-folders.ts'
@@ -193,3 +193,18 @@ test.each([[['n1']], [[]]])(
     expect(findVolume(swarm.view, 'data')).toBeUndefined()
   },
 )
+
+test.each([
+  ['shop', ['dump']],
+  ['blog', []],
+])('the stack %s gets the backup command %j from a removed volume of shop', (stack, command) => {
+  const swarm = new Swarm()
+  swarm.set({ backup: backupTo({ command: ['dump'] }) })
+  swarm.write([{ kind: 'update', table: 'volumes', object: { ...swarm.volume(), labels: SHOP } }])
+  const labels = new Map([[STACK_LABEL, stack]])
+
+  swarm.removeVolume().create('db', { spec: { annotations: { name: 'db', labels } } })
+
+  expect(swarm.volume().settings?.backup?.command).toEqual(command)
+  expect(swarm.volume().copies).toMatchObject([{ removedLabels: SHOP }])
+})

@@ -4,14 +4,18 @@
  * `release.ts` decides which volumes are removed in this way.
  */
 import { DAY_MS } from '../../lib/clock.ts'
+import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import {
   emptyBackupStatus,
   emptySwarmVolume,
   type KeptCopy,
   type SwarmVolume,
 } from '../../proto/gen/volumes.ts'
+import { isInScope } from '../model/access/access.ts'
+import { listOwners } from '../model/access/ownership.ts'
 import { isDiscarded, isRemoved, newDivergedCopy } from '../model/volumes/copies.ts'
 import { withUntidy } from '../model/volumes/home-change.ts'
+import type { View } from '../store/view.ts'
 import { forgetVolume, toDiscarded } from './discards.ts'
 import type { Moment, Step } from './step.ts'
 
@@ -27,6 +31,7 @@ export function removeVolume(moment: Moment, volume: SwarmVolume): SwarmVolume {
   const kept = {
     ...newDivergedCopy(nodeId, epoch, moment.wallMs),
     removedUntilMs: moment.now + KEEP_MS,
+    removedLabels: labels,
   }
   // The backups of a new volume with this name must not displace those of the removed one.
   const series = volume.lastEpoch + 1
@@ -48,6 +53,31 @@ export function removeVolume(moment: Moment, volume: SwarmVolume): SwarmVolume {
     backups: { ...backups, ...resting, series, isContinued: false, isOfOtherData: true },
   }
   return withUntidy(removed, [nodeId])
+}
+
+/** Returns the volume with these labels. A new owner inherits nothing from a removed volume. */
+export function withLabels(
+  view: View,
+  volume: SwarmVolume,
+  labels: SwarmVolume['labels'],
+): SwarmVolume {
+  if (!isRemoved(volume) || isSameOwner(view, volume.labels, labels)) return { ...volume, labels }
+  return {
+    ...volume,
+    labels,
+    settings: undefined,
+    declared: undefined,
+    production: undefined,
+    imported: undefined,
+    backups: { ...emptyBackupStatus, series: volume.backups?.series ?? 0 },
+  }
+}
+
+/** Outside of stacks, only the scopes of tokens say which labels name an owner. */
+function isSameOwner(view: View, was: SwarmVolume['labels'], is: SwarmVolume['labels']): boolean {
+  if (was.has(STACK_LABEL) || is.has(STACK_LABEL))
+    return was.get(STACK_LABEL) === is.get(STACK_LABEL)
+  return listOwners(view).every((token) => isInScope(token, was) === isInScope(token, is))
 }
 
 /** Discards the files whose time is over. A removed volume is forgotten with the last of them. */

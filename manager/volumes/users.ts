@@ -42,6 +42,7 @@ import type { Round } from '../store/round.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import type { Use } from './mount-index.ts'
+import { withLabels } from './removal.ts'
 import { storeVolume } from './transitions.ts'
 
 /** A database creates its files, and its node finds them, within this time after its first start. */
@@ -54,8 +55,10 @@ export function reconcileUsers(
   mounted: readonly Use[],
 ): Change | undefined {
   const stored = findVolume(view, name)
-  const known = stored ?? { ...emptySwarmVolume, name }
-  const uses = sortUses(known, mounted)
+  const former = stored ?? { ...emptySwarmVolume, name }
+  const uses = sortUses(former, mounted)
+  const labels = (uses[0] && findLabels(view, former, uses[0].service)) ?? former.labels
+  const known = withLabels(view, former, labels)
   const declared = uses.length === 0 ? known.declared : findDeclared(uses)
   const settings = applyDeclared(known, declared)
   const database = findDatabase(view, known)
@@ -79,7 +82,6 @@ export function reconcileUsers(
   const bound = listBound(view, next, uses, isOneCopy || isAwaited || isMoving)
   const used: SwarmVolume = {
     ...next,
-    labels: (uses[0] && findLabels(view, known, uses[0].service)) ?? known.labels,
     users: bound.map(({ service, slot }) => ({ serviceId: service.id, slot })),
     otherServiceIds: uses.filter((use) => !bound.includes(use)).map(({ service }) => service.id),
   }

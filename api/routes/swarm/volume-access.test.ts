@@ -1,5 +1,8 @@
 /** Tests what roles, scopes and grants allow on volumes, through the API. */
 import { beforeAll, describe, expect, test } from 'vitest'
+import { STACK_LABEL } from '../../../lib/docker/labels.ts'
+import { removeVolume } from '../../../manager/volumes/removal.ts'
+import { emptySwarmVolume } from '../../../proto/gen/volumes.ts'
 import { member } from '../../../test/api-client.ts'
 import { SMALL_WORLD } from '../../../test/backend.ts'
 import { type Asker, specOf, TokenWorld } from '../../../test/token-world.ts'
@@ -273,4 +276,29 @@ test('the audit log names the volume and the action, and nothing from the body',
     { Action: `POST ${VOLUMES}/:name/discard`, Object: 'blog_data', Result: 'denied' },
   ])
   expect(JSON.stringify(world.audited)).not.toMatch(/hunter3|store\.example/)
+})
+
+test("the files of a removed volume stay out of another scope's reach", async () => {
+  const name = 'shop_left'
+  const labels = new Map([[STACK_LABEL, 'blog']])
+  const view = world.backend.store.view()
+  const [{ id: nodeId = '' } = {}] = view.nodes.list()
+  const moment = { view, now: view.timeMs, wallMs: Date.now(), random: Math.random }
+  const former = { ...emptySwarmVolume, id: 'left', name, labels, nodeId, epoch: 1, lastEpoch: 1 }
+  world.backend.commit([{ kind: 'create', table: 'volumes', object: removeVolume(moment, former) }])
+  const shop = await world.asNew(SHOP)
+  const spec = specOf('shop', 'heir', mounting(name))
+
+  await expectDenial(shop('POST /services/create', spec), `volume=${name}`)
+  await world.succeed('POST /services/create', spec)
+  reportJobs(world.backend)
+
+  for (const [action, body] of [
+    ['adopt', { Node: nodeId, Epoch: 1 }],
+    ['discard', {}],
+    ['discard', { Epoch: 1 }],
+    ['forget', { Force: true }],
+  ] as const)
+    await expectDenial(shop(`POST ${VOLUMES}/${name}/${action}`, body), 'removed volume')
+  await world.succeed(`POST ${VOLUMES}/${name}/discard`, { Epoch: 1 })
 })

@@ -17,6 +17,8 @@ import { CLAIMS } from '../claims/table.ts'
 import { HOST_NETWORK } from '../networks.ts'
 import { listReferences, REFERENCE_TABLES } from '../references.ts'
 import { listStackServices } from '../stacks.ts'
+import { listRemovedCopies } from '../volumes/copies.ts'
+import { findVolume } from '../volumes/homes.ts'
 import { type ApiCaller, isInScope, isScoped, newDenial } from './access.ts'
 import { findVolumeOwner, listOwners } from './ownership.ts'
 import {
@@ -206,7 +208,10 @@ function listForeignGrants(view: View, caller: ApiCaller, task: TaskSpec): reado
     const names =
       template === undefined ? [fixed] : [...view.volumes.list()].map(({ name }) => name)
     return names.some((name) => {
-      const owner = name.startsWith(fixed) ? findVolumeOwner(view, name) : undefined
+      const volume = name.startsWith(fixed) ? findVolume(view, name) : undefined
+      if (volume === undefined) return false
+      const owner =
+        listRemovedCopies(volume).length > 0 ? volume.labels : findVolumeOwner(view, name)
       return owner !== undefined && !isInScope(caller, owner)
     })
   }
