@@ -1,6 +1,7 @@
 /** Tests what roles, scopes and grants allow on volumes, through the API. */
 import { beforeAll, describe, expect, test } from 'vitest'
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
+import { newSeededRandom } from '../../../lib/random.ts'
 import { removeVolume } from '../../../manager/volumes/removal.ts'
 import { emptySwarmVolume } from '../../../proto/gen/volumes.ts'
 import { member } from '../../../test/api-client.ts'
@@ -283,7 +284,7 @@ test("the files of a removed volume stay out of another scope's reach", async ()
   const labels = new Map([[STACK_LABEL, 'blog']])
   const view = world.backend.store.view()
   const [{ id: nodeId = '' } = {}] = view.nodes.list()
-  const moment = { view, now: view.timeMs, wallMs: Date.now(), random: Math.random }
+  const moment = { view, now: view.timeMs, wallMs: Date.now(), random: newSeededRandom(1) }
   const former = { ...emptySwarmVolume, id: 'left', name, labels, nodeId, epoch: 1, lastEpoch: 1 }
   world.backend.commit([{ kind: 'create', table: 'volumes', object: removeVolume(moment, former) }])
   const shop = await world.asNew(SHOP)

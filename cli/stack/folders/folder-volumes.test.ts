@@ -16,6 +16,7 @@ import { afterEach, expect, onTestFinished, test, vi } from 'vitest'
 import { defined } from '../../../lib/assert.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import { readTar } from '../../../lib/io/tar.ts'
+import { newSeededRandom } from '../../../lib/random.ts'
 import { CLUSTER_VERSION } from '../../../manager/model/cluster-version.ts'
 import { findVolume } from '../../../manager/model/volumes/homes.ts'
 import { removeVolume } from '../../../manager/volumes/removal.ts'
@@ -481,7 +482,7 @@ test('a folder is uploaded again after its volume was removed', async () => {
   const { backend } = swarm.cli
   reportJobs(backend)
   const view = backend.store.view()
-  const moment = { view, now: view.timeMs, wallMs: Date.now(), random: Math.random }
+  const moment = { view, now: view.timeMs, wallMs: Date.now(), random: newSeededRandom(1) }
   const object = removeVolume(moment, defined(findVolume(view, 'shop_dir.d'), 'it is stored'))
   backend.commit([{ kind: 'update', table: 'volumes', object }])
 
