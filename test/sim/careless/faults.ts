@@ -27,6 +27,31 @@ export const MIRROR_FAULTS: Deeds = {
   ],
 }
 
+export const DISK_FAULTS: Deeds = {
+  'hung disk': [6, hangDisk],
+  'bad sector': [6, breakSector],
+}
+
+function hangDisk(operator: Operator): void {
+  const { name, volumes } = operator.pickHost()
+  const hangMs = operator.draw(...AWAY_MS)
+  operator.note(`${name} for ${hangMs} ms`)
+  volumes.disk.hangsUntilMs = operator.swarm.schedule.nowMs + hangMs
+}
+
+/** A block file loses its newest write. Its tasks read that block soon, or never. */
+function breakSector(operator: Operator): void {
+  const { name, volumes } = operator.pickHost()
+  const { disk, links } = volumes
+  const file = operator.pick([
+    ...disk.list().filter((copy) => copy.hasBlockFile),
+    ...disk.listSnapshots().filter(({ isMirror }) => isMirror),
+  ])
+  operator.note(`${file.name} with epoch ${file.epoch} on ${name}`)
+  disk.breakSector(file)
+  operator.later(operator.draw(...AWAY_MS), () => links.readAll())
+}
+
 function killStorage(operator: Operator): void {
   const role = operator.draw('front', 'back', 'server')
   const host = role === 'server' ? operator.pick(operator.swarm.hosts) : operator.pickHost()

@@ -18,7 +18,7 @@ const YOUNG_WRITES = 60
 /** An order to delete may be under way while a host is marked as down. */
 const ORDER_MS = 2_000
 
-type Data = Pick<Copy, 'name' | 'history'>
+type Data = Pick<Copy, 'name' | 'history' | 'unreadable'>
 /** The time during which the tasks of a name found one copy. `last` is their newest write. */
 type Tenure = {
   readonly host: VolumeHost
@@ -210,6 +210,18 @@ export class Ledger implements DataWatcher<VolumeHost> {
       this.#swarm.violation(
         `CO2: ${nodeId} deletes ${what} of ${name}, with ${describe(lost)} that no reachable copy has`,
       )
+    // Nobody knows of a bad sector before it is read, and the operator may give the mirror up.
+    const [volume] = this.#swarm.group.view.volumes.by('name', name)
+    if (!volume?.settings?.mirrors) return
+    for (const { unreadable } of present)
+      if (
+        unreadable &&
+        canRead(deleted, unreadable) &&
+        !others.some((each) => canRead(each, unreadable))
+      )
+        this.#swarm.violation(
+          `CO2: ${nodeId} deletes ${what} of ${name}, with a write that no other disk can read`,
+        )
   }
 
   /** Whether the host is out of reach, and `node ls` shows that. It may never come back. */
@@ -226,6 +238,10 @@ export class Ledger implements DataWatcher<VolumeHost> {
 /** Returns the copies and snapshots that the host has of a name. */
 export function listData({ volumes: { disk } }: Host, name: string): readonly (Copy | Snapshot)[] {
   return [...disk.list(), ...disk.listSnapshots()].filter((each) => each.name === name)
+}
+
+function canRead({ history, unreadable }: Data, write: Write): boolean {
+  return unreadable !== write && listMissing(write, history).length === 0
 }
 
 function findWrongLoss(

@@ -5,7 +5,7 @@
  */
 
 import { ISSUED } from './commands.ts'
-import { FAULTS, MIRROR_FAULTS } from './faults.ts'
+import { DISK_FAULTS, FAULTS, MIRROR_FAULTS } from './faults.ts'
 import { editNode, join, listOutsiders } from './node-commands.ts'
 import { Operator } from './operator.ts'
 import { PREVIEW_COMMANDS } from './preview-commands.ts'
@@ -74,6 +74,7 @@ function play(operator: Operator): void {
     ...(swarm.hasProduction && PRODUCTION_COMMANDS),
     ...(swarm.hasPreviews && PREVIEW_COMMANDS),
     ...(swarm.hasImports && IMPORT_COMMANDS),
+    ...(swarm.hasDiskFaults && DISK_FAULTS),
   })
     .filter(([name]) => ALWAYS.includes(name) || operator.random.split(name).integer(2) === 0)
     .flatMap(([name, [weight, act]]) => Array.from({ length: weight }, () => ({ name, act })))
@@ -91,6 +92,7 @@ function repair(operator: Operator): void {
   swarm.trace('all is repaired')
   swarm.network.heal()
   swarm.jobFailure = 0
+  for (const { volumes } of swarm.hosts) volumes.disk.heal()
   const run = (seconds: number): void => {
     for (let second = 0; second < seconds; second++) {
       for (const host of swarm.hosts) host.start()

@@ -29,6 +29,8 @@ export const PRODUCTION_SEEDS_FROM = 300_000
 /** The stories from this seed on also have a preview. */
 export const PREVIEW_SEEDS_FROM = 400_000
 export const IMPORT_SEEDS_FROM = 500_000
+/** In the stories from this seed on, disks hang and get bad sectors. */
+export const DISK_SEEDS_FROM = 600_000
 
 export class Swarm implements Surroundings<VolumeHost> {
   readonly schedule: Schedule = new Schedule()
@@ -52,6 +54,7 @@ export class Swarm implements Surroundings<VolumeHost> {
   readonly hasProduction: boolean
   readonly hasPreviews: boolean
   readonly hasImports: boolean
+  readonly hasDiskFaults: boolean
   group: Group
   jobFailure: number
   readonly #random: SeededRandom
@@ -65,6 +68,7 @@ export class Swarm implements Surroundings<VolumeHost> {
     this.hasProduction = seed >= PRODUCTION_SEEDS_FROM
     this.hasPreviews = seed >= PREVIEW_SEEDS_FROM
     this.hasImports = seed >= IMPORT_SEEDS_FROM
+    this.hasDiskFaults = seed >= DISK_SEEDS_FROM
     this.isTraced = onTrace !== undefined
     const draw = drawBy(this.#random)
     const rates = { loss: 0, duplication: 0, delayMeanMs: draw(1, 10), spike: 0 }

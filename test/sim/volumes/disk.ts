@@ -23,6 +23,8 @@ export type Copy = {
   history: History
   /** What is left after a power cut. */
   synced: History
+  /** The write that lies in a bad sector. */
+  unreadable?: History
 }
 
 export type Mark = { readonly volumeId: string; readonly epoch: number }
@@ -32,6 +34,7 @@ export type Snapshot = Mark & {
   readonly jobId: string
   /** Only that of a mirror changes. */
   history: History
+  unreadable?: History
   readonly isMirror?: boolean
   readonly isReceived: boolean
   /** Whether the node has fetched it without the managers. */
@@ -55,6 +58,8 @@ export class VolumeDisk {
   /** The newest snapshot comes first. */
   #snapshots: readonly Snapshot[] = []
   #made = 0
+  /** No write and no job ends before this time. */
+  hangsUntilMs = 0
   readonly moments: Map<string, Moment> = new Map()
   /** The ids of the volumes that have files in the staging area. */
   readonly staged: Set<string> = new Set()
@@ -77,7 +82,8 @@ export class VolumeDisk {
 
   /** Adds a copy that lies aside. */
   add(made: Omit<Copy, 'synced' | 'key'>): Copy {
-    const copy = { ...made, synced: made.history, key: `copy-${++this.#made}` }
+    const { history: synced, origin } = made
+    const copy = { ...made, synced, unreadable: origin?.unreadable, key: `copy-${++this.#made}` }
     this.#copies.add(copy)
     return copy
   }
@@ -95,6 +101,17 @@ export class VolumeDisk {
   delete(copy: Copy): void {
     this.setAside(copy)
     this.#copies.delete(copy)
+  }
+
+  /** A copy and the mirror from which it was made are one file. */
+  breakSector(file: Copy | Snapshot): void {
+    const copy = this.list().find((each) => each === file || each.origin === file)
+    for (const each of [file, copy, copy?.origin]) if (each) each.unreadable ??= file.history
+  }
+
+  heal(): void {
+    this.hangsUntilMs = 0
+    for (const each of [...this.#copies, ...this.#snapshots]) each.unreadable = undefined
   }
 
   /** Returns the snapshots of one volume, or of all. The newest one comes first. */

@@ -19,6 +19,7 @@ const CHORE_MS = 200
 /** The source may get its orders later than the target, so the target asks for this long. */
 const ASK_MAX_MS = 5_000
 const ASK_EVERY_MS = 250
+const UNREADABLE = "the home's disk cannot read the volume"
 
 /** A job's result, or its error. */
 type Result = JobReport | string
@@ -161,6 +162,7 @@ export class SimJob {
     if (!isRepeat) this.#pruneSnapshots()
     this.#transfer(() => {
       if (this.#findSource() !== from) return 'the connection to the home broke'
+      if (copy.unreadable) return UNREADABLE
       const isSnapshot = hasSnapshots && this.#order.wantsSnapshots
       if (isSnapshot) disk.addSnapshot(snapshot)
       if (isSnapshot) this.#giveUpMirror()
@@ -185,9 +187,10 @@ export class SimJob {
       return
     }
     this.#transfer(() => {
-      if (this.#findSource() !== from || link.isDead || copy.linkId !== jobId) {
+      const hasEnded = this.#findSource() !== from || link.isDead || copy.linkId !== jobId
+      if (hasEnded || copy.unreadable) {
         if (copy.linkId === jobId) copy.linkId = ''
-        return 'the link has ended'
+        return hasEnded ? 'the link has ended' : UNREADABLE
       }
       const { epoch, history } = copy
       const moment = { histories: new Map(), underWay: new Set<string>() }
@@ -221,7 +224,8 @@ export class SimJob {
     const link = from.links.serve(volumeId, jobId)
     const moment = { histories: new Map(), underWay: new Set<string>() }
     const mark = { name, volumeId, epoch, jobId, restoreEpoch, history: former.history, moment }
-    link.snapshot = { ...mark, isMirror: true, isRepeat: false, isReceived: true }
+    const { unreadable } = former
+    link.snapshot = { ...mark, unreadable, isMirror: true, isRepeat: false, isReceived: true }
     from.disk.addSnapshot(link.snapshot)
     former.origin = link.snapshot
     this.#host.links.linkBack(copy, link)
@@ -267,6 +271,7 @@ export class SimJob {
     }
     this.#transfer(() => {
       if (copy === undefined) return 'the copy is missing'
+      if (copy.unreadable) return UNREADABLE
       const id = Buffer.from(jobId).toString('hex')
       if (readsFiles) this.#world.watcher.readFiles?.(id, copy, history)
       const method = hasSnapshots ? 'snapshot' : readsFiles ? 'stopped' : 'live'
@@ -378,7 +383,9 @@ export class SimJob {
 
   #after(longestMs: number, work: () => void): void {
     this.#world.schedule.after(1 + this.#host.random.fraction() * longestMs, () => {
-      if (!this.#isOver) work()
+      if (this.#isOver) return
+      if (this.#world.schedule.nowMs < this.#host.disk.hangsUntilMs) this.#after(1_000, work)
+      else work()
     })
   }
 

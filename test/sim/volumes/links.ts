@@ -14,12 +14,13 @@ import type { History } from './writes.ts'
 export type SimLink = {
   readonly id: string
   readonly mirrorId: string
+  readonly mirrorDisk: VolumeDisk
   isDead: boolean
   /** Present once the mirror has caught up. */
   snapshot?: Snapshot
 }
 
-type Mount = { link?: SimLink; waitingSinceMs?: number | undefined }
+type Mount = { link?: SimLink; waitingSinceMs?: number | undefined; hasHung?: boolean }
 
 type Owner = {
   readonly nodeId: string
@@ -91,7 +92,7 @@ export class SimLinks {
   }
 
   serve(volumeId: string, id: string): SimLink {
-    const link = { id, mirrorId: this.#host.nodeId, isDead: false }
+    const link = { id, mirrorId: this.#host.nodeId, mirrorDisk: this.#host.disk, isDead: false }
     this.stopServer(volumeId)
     this.#served.set(volumeId, link)
     return link
@@ -122,14 +123,21 @@ export class SimLinks {
   /** Returns whether the write that leads to this history is acknowledged. */
   pass(copy: Copy, history: History): boolean {
     const mount = this.#mounts.get(copy)
-    if (mount?.link === undefined) return mount !== undefined || !copy.hasBlockFile
-    const { isDead, mirrorId, snapshot } = mount.link
-    const isPassed = !isDead && this.#world.answers?.(this.#host.nodeId, mirrorId) === true
+    if (mount?.link === undefined)
+      return !this.#hangs(this.#host.disk) && (mount !== undefined || !copy.hasBlockFile)
+    const { isDead, mirrorId, mirrorDisk, snapshot } = mount.link
+    const isReached = !isDead && this.#world.answers?.(this.#host.nodeId, mirrorId) === true
+    const isPassed = isReached && !this.#hangs(this.#host.disk) && !this.#hangs(mirrorDisk)
     mount.waitingSinceMs = isPassed
       ? undefined
       : (mount.waitingSinceMs ?? this.#world.schedule.nowMs)
     if (isPassed && snapshot !== undefined) snapshot.history = history
     return isPassed
+  }
+
+  /** The tasks read all their blocks. An error ends a mount that has a link. */
+  readAll(): void {
+    for (const [copy, { link }] of this.#mounts) if (link && copy.unreadable) this.#cut(copy)
   }
 
   /** Kills the storage daemons of one kind. */
@@ -164,7 +172,14 @@ export class SimLinks {
     const { nowMs } = this.#world.schedule
     const mount = this.#mounts.get(copy)
     if (mount === undefined) return this.#released.has(copy.linkId) ? 'released' : 'failed'
-    return nowMs - (mount.waitingSinceMs ?? nowMs) < STALL_MS ? 'working' : 'stalled'
+    const isStalled = nowMs - (mount.waitingSinceMs ?? nowMs) >= STALL_MS
+    mount.hasHung ||= isStalled && this.#hangs(this.#host.disk)
+    if (mount.hasHung) return 'failed'
+    return isStalled ? 'stalled' : 'working'
+  }
+
+  #hangs(disk: VolumeDisk): boolean {
+    return this.#world.schedule.nowMs < disk.hangsUntilMs
   }
 
   #cut(copy: Copy): void {
