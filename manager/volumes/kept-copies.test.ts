@@ -144,7 +144,7 @@ test('a volume is not removed together with its diverged copy', () => {
   swarm.ask(adopt('n2', 'empty'))
   swarm.remove('db')
 
-  expect(() => swarm.ask(FORGET)).toThrow("first delete it with 'tsswarm volume discard data'")
+  expect(() => swarm.ask(FORGET)).toThrow("'tsswarm volume discard data --copy 1'")
 
   swarm.ask(DISCARD)
   swarm.ask(FORGET)

@@ -483,7 +483,8 @@ test('a folder is uploaded again after its volume was removed', async () => {
   reportJobs(backend)
   const view = backend.store.view()
   const moment = { view, now: view.timeMs, wallMs: Date.now(), random: newSeededRandom(1) }
-  const object = removeVolume(moment, defined(findVolume(view, 'shop_dir.d'), 'it is stored'))
+  const stored = defined(findVolume(view, 'shop_dir.d'), 'it is stored')
+  const object = removeVolume(moment, { ...stored, users: [] })
   backend.commit([{ kind: 'update', table: 'volumes', object }])
 
   const { code, err } = await deploy({ web: './d:/x' })
