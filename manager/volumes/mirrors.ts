@@ -160,13 +160,17 @@ function withListedCopy(view: View, volume: SwarmVolume, standby: Standby): Stan
     ({ kind, volumeId, epoch }) =>
       kind === 'standby' && volumeId === volume.id && (takenWallMs > 0 || epoch === volume.epoch),
   )
-  return isListed
-    ? {
-        ...standby,
-        snapshot: NEWEST_SNAPSHOT,
-        takenWallMs: takenWallMs || (volume.meta?.createdMs ?? 0),
-      }
-    : { ...standby, snapshot: '' }
+  if (isListed)
+    return {
+      ...standby,
+      snapshot: NEWEST_SNAPSHOT,
+      takenWallMs: takenWallMs || (volume.meta?.createdMs ?? 0),
+    }
+  // A node does not list a mirror while it has a copy from it, even if that promotion has failed.
+  const mayBeHidden =
+    volume.operation?.nodeId === nodeId ||
+    volume.copies.some((copy) => copy.nodeId === nodeId && copy.reason === 'unfinished')
+  return mayBeHidden ? standby : { ...standby, snapshot: '' }
 }
 
 function isFit(view: View, volume: SwarmVolume, node: Node): boolean {

@@ -94,6 +94,21 @@ describe('an automatic restore', () => {
     expect(swarm.volume().hindrance).toContain(`n1 has a copy that ${RIVAL}`)
   })
 
+  test('takes no backup while a promotion that has failed hides the mirror', () => {
+    const swarm = withDatabase({ mirrors: 1, backup: backupTo() })
+    swarm.restore(['n2'])
+    swarm.held.add('promote').add('tidy')
+    swarm.comeBack('n2', 'standby', 1)
+    const { epoch = 0 } = swarm.volume().operation ?? {}
+    swarm.setAvailability('n2', 'drain')
+
+    swarm.list('n2', [swarm.copyOf('kept', epoch)])
+    swarm.pass(MINUTE_MS)
+
+    expect(swarm.volume().outcomes).toMatchObject([{ kind: 'promote' }])
+    expect(swarm.volume().hindrance).toContain('n2 has the availability drain')
+  })
+
   test('does not take an old copy for a new one because it was found late', () => {
     const swarm = withDatabase({ backup: backupTo() })
     swarm.move('n2')

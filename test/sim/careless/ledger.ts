@@ -210,9 +210,9 @@ export class Ledger implements DataWatcher<VolumeHost> {
       this.#swarm.violation(
         `CO2: ${nodeId} deletes ${what} of ${name}, with ${describe(lost)} that no reachable copy has`,
       )
-    // Nobody knows of a bad sector before it is read, and the operator may give the mirror up.
+    // Nobody knows of a bad sector before it is read, and the operator may remove the mirror or the volume.
     const [volume] = this.#swarm.group.view.volumes.by('name', name)
-    if (!volume?.settings?.mirrors) return
+    if (!volume?.settings?.mirrors || volume.nodeId === '') return
     for (const { unreadable } of present)
       if (
         unreadable &&

@@ -179,5 +179,10 @@ function forget(operator: Operator): void {
   change(operator, { kind: 'forget', forget: { force } }, name, () => {
     swarm.told.state(name, { kind: 'choice' })
     if (force) swarm.watcher.discard(swarm.hosts.flatMap((host) => listData(host, name)))
+    // A host that is off deletes its standby when it returns, whatever has become of the home.
+    const snapshots = swarm.hosts.flatMap(({ isUp, volumes }) =>
+      isUp ? [] : volumes.disk.listSnapshots(),
+    )
+    swarm.watcher.discard(snapshots.filter((each) => each.name === name))
   })
 }

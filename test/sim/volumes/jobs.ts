@@ -384,7 +384,9 @@ export class SimJob {
   #after(longestMs: number, work: () => void): void {
     this.#world.schedule.after(1 + this.#host.random.fraction() * longestMs, () => {
       if (this.#isOver) return
-      if (this.#world.schedule.nowMs < this.#host.disk.hangsUntilMs) this.#after(1_000, work)
+      // Nothing can call a deletion back that waits for the disk, so it counts as done.
+      const hangs = this.#world.schedule.nowMs < this.#host.disk.hangsUntilMs
+      if (hangs && this.#order.kind !== 'tidy') this.#after(1_000, work)
       else work()
     })
   }
