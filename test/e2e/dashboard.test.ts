@@ -643,7 +643,10 @@ volumes:
     await confirm('Save')
 
     await expectText(tableOf('Routes'), /^(?!.*\scafe\.test).*www\.cafe\.test\s+cafe_web/s)
-    await expectText(tableOf('Remembered routes'), /www\.cafe\.test:80\s+web\s+active/)
+    await expectText(
+      tableOf('Remembered routes'),
+      /www\.cafe\.test:80\s+web\s+administrator\s+active/,
+    )
     await lookTwice('stack-routes')
   })
 
