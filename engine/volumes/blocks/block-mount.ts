@@ -157,15 +157,8 @@ export class BlockMount {
   async expand(): Promise<void> {
     const { size } = await stat(this.#file.path)
     const device = `/dev/${basename(await realpath(defined(findLoopDevice(this.#loop), 'it is mounted')))}`
-    // The front learns the size when a request makes it connect again.
-    await runCommand(this.#host, [
-      'dd',
-      `if=${device}`,
-      'of=/dev/null',
-      'bs=4096',
-      'count=1',
-      'iflag=direct',
-    ])
+    // The front learns the size when a request makes it connect again. Opening drops FUSE's cache.
+    await runCommand(this.#host, ['head', '-c', '1', this.#loop.fuse])
     using monitor = await this.front.connect()
     await monitor.call('block_resize', { 'node-name': TOP, size })
     // The kernel caches the size of a FUSE file for a second.
