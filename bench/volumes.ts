@@ -4,6 +4,8 @@
  * - `faults`: the same move, while the leader, the source or the target loses power in each phase
  * - `failover`: how long a failover takes and what it loses, after a power cut and in a partition
  * - `mirrors`: what faults cost PostgreSQL and SQLite on volumes with mirrors
+ * - `resync`: how soon a mirror of 20 GB is in sync after its host was off
+ * - `crowd`: how long a drain and a power cut stop one and twelve mirrored databases on a host
  * - `pgbench`: the throughput on a volume with a mirror or a standby, beside a plain volume
  *
  * The arguments choose among these cases. It needs root on Linux. Option: `--rounds N`.
@@ -16,7 +18,9 @@ import { Database, loadPostgres, untilCopied } from '../test/e2e/database.ts'
 import { interruptMove, loseHome, PHASES, VICTIMS } from '../test/e2e/database-faults.ts'
 import { SQLITE } from '../test/e2e/sqlite.ts'
 import { formatTable, printFigures } from './report.ts'
+import { crowd } from './volumes/crowd.ts'
 import { mirrors } from './volumes/mirrors.ts'
+import { resync } from './volumes/resync.ts'
 
 const CLUSTER = 53
 const MUST_STOP_MS = 10_000
@@ -29,7 +33,15 @@ const GIGABYTE_SCALE = '40'
 
 type Case = (cluster: Cluster, rounds: number) => Promise<void>
 
-const CASES: Readonly<Record<string, Case>> = { move, faults, failover, mirrors, pgbench }
+const CASES: Readonly<Record<string, Case>> = {
+  move,
+  faults,
+  failover,
+  mirrors,
+  resync,
+  crowd,
+  pgbench,
+}
 
 export async function run(args: readonly string[]): Promise<void> {
   const { values, positionals } = parseArgs({
@@ -73,8 +85,7 @@ async function moveOnce(cluster: Cluster, database: Database): Promise<number> {
   await database.untilWritten()
   assert((await database.listLost()).length === 0, 'a move loses no row')
   await database.discardCopies()
-  const times = database.listRows().map(({ acknowledgedMs }) => acknowledgedMs)
-  return Math.max(...times.map((ms, at) => ms - (times[at - 1] ?? ms)))
+  return database.measurePause()
 }
 
 async function faults(cluster: Cluster): Promise<void> {
@@ -119,7 +130,7 @@ async function failover(cluster: Cluster, rounds: number): Promise<void> {
 }
 
 async function pgbench(cluster: Cluster, rounds: number): Promise<void> {
-  const sides = []
+  const databases = new Map<string, Database>()
   const kinds = {
     plain: undefined,
     'with a standby': STANDBY,
@@ -132,11 +143,26 @@ async function pgbench(cluster: Cluster, rounds: number): Promise<void> {
     await database.run('pgbench', '--initialize', '--scale', '10')
     await database.query('checkpoint')
     if (settings === STANDBY || settings === MIRROR) await untilCopied(cluster, database.volume)
-    sides.push({ database, name, unit: 'per s', samples: [] as number[] })
+    databases.set(name, database)
   }
+  for (const clients of ['4', '16']) await compare(cluster, databases, { clients, rounds })
+}
+
+/** The first database has a plain volume, and the second one a standby. */
+async function compare(
+  cluster: Cluster,
+  databases: ReadonlyMap<string, Database>,
+  { clients, rounds }: { readonly clients: string; readonly rounds: number },
+): Promise<void> {
+  const sides = [...databases].map(([name, database]) => ({
+    database,
+    name,
+    unit: 'per s',
+    samples: [] as number[],
+  }))
   for (let round = 0; round < rounds; round++)
     for (const { database, samples } of sides) {
-      const output = await database.run('pgbench', '--client', '4', '--time', '15')
+      const output = await database.run('pgbench', '--client', clients, '--time', '15')
       samples.push(Number(/^tps = (\S+)/m.exec(output)?.[1]))
       // The copy of what the standby's side has written must not slow down the next side.
       if (database === sides[1]?.database) await untilCopied(cluster, database.volume)
@@ -147,7 +173,7 @@ async function pgbench(cluster: Cluster, rounds: number): Promise<void> {
     unit: '×',
     samples: samples.map((each, round) => each / (plain[round] ?? Number.NaN)),
   }))
-  printFigures('transactions of pgbench with four clients', [...sides, ...ratios])
+  printFigures(`transactions of pgbench with ${clients} clients`, [...sides, ...ratios])
 }
 
 async function fill(

@@ -6,7 +6,7 @@ const GIB = 1_024 * MIB
 const FIRST_BYTES = 2 * GIB
 /** A large volume needs no more free room than this to outlast a burst of writes. */
 const FREE_BYTES_MAX = 10 * GIB
-/** Each growth makes a mirror catch up, so a smaller one is not worth it. */
+/** Each growth holds the writes of a mirrored volume, so a smaller one is not worth it. */
 const STEP_BYTES_MIN = 256 * MIB
 
 /** Returns the size of a new file system for this much data. */

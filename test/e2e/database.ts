@@ -139,10 +139,8 @@ export class Database {
   }
 
   /** Starts one client on each host. It goes on when its host is cut off from the others. */
-  startWriters(): void {
-    this.#writers = this.#cluster.hosts.map(
-      (host) => new RowWriter(this.url([host]), inNamespace(host.netns)),
-    )
+  startWriters(hosts: readonly Host[] = this.#cluster.hosts): void {
+    this.#writers = hosts.map((host) => new RowWriter(this.url([host]), inNamespace(host.netns)))
   }
 
   async stopWriters(): Promise<void> {
@@ -158,6 +156,12 @@ export class Database {
     return this.#writers
       .flatMap(({ rows }) => rows)
       .toSorted((a, b) => a.acknowledgedMs - b.acknowledgedMs)
+  }
+
+  /** Returns the longest time without an acknowledged row, from the last row before `sinceMs` on. */
+  measurePause(sinceMs = 0): number {
+    const times = this.listRows().map(({ acknowledgedMs }) => acknowledgedMs)
+    return Math.max(...times.map((ms, at) => (ms < sinceMs ? 0 : ms - (times[at - 1] ?? ms))))
   }
 
   /** Waits for a row that is sent after this call. It can be limited to a new server. */

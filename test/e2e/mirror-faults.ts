@@ -140,7 +140,7 @@ export class MirrorSite {
   async suffer(fault: Fault): Promise<number> {
     const { database, sqlite } = this
     const roles = await this.untilProtected()
-    const before = database.listRows().length - 1
+    const beganMs = performance.now()
     const end = await fault(this, roles)
     await database.untilWritten().finally(end)
     await this.untilProtected()
@@ -151,11 +151,7 @@ export class MirrorSite {
     )
     await database.checkIntegrity()
     assert((await sqlite.query('pragma integrity_check')) === 'ok', 'SQLite finds no damage')
-    const times = database
-      .listRows()
-      .slice(before)
-      .map(({ acknowledgedMs }) => acknowledgedMs)
-    return Math.max(...times.map((ms, at) => ms - (times[at - 1] ?? ms)))
+    return database.measurePause(beganMs)
   }
 
   cutPower(...hosts: readonly Host[]): void {
