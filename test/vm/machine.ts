@@ -8,6 +8,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { waitFor } from '../../deploy/quickstart/cluster.ts'
+import { assert } from '../../lib/assert.ts'
 import type { CommandResult } from '../../node/keeper/protocol.ts'
 import { GuestAgent } from './guest-agent.ts'
 import { getImage } from './images.ts'
@@ -100,6 +101,17 @@ export class Machine {
     await this.sh('systemd-run --on-active=2 --timer-property=AccuracySec=1s systemctl reboot')
     await waitFor('the shutdown', BOOT_MS, async () => (this.reboots > before ? true : undefined))
     await this.untilBooted()
+  }
+
+  /** Starts the machine again as after a power cut, and resolves when it has booted. */
+  async reset(): Promise<void> {
+    const bootId = await this.sh('cat /proc/sys/kernel/random/boot_id')
+    await this.sh(
+      `systemd-run --on-active=1 --timer-property=AccuracySec=1s sh -c 'echo b >/proc/sysrq-trigger'`,
+    )
+    await waitFor('the reset', BOOT_MS, async () => !(await this.#agent.answers()) || undefined)
+    await this.untilBooted()
+    assert(bootId !== (await this.sh('cat /proc/sys/kernel/random/boot_id')), 'it has booted again')
   }
 
   async untilBooted(): Promise<void> {

@@ -1,8 +1,8 @@
-/** The swarm of one test file: a manager on Debian 13, a worker on Debian 12, and a volume in use. */
+/** The swarm of one test file: a manager on Debian 13, a worker, and a volume in use. */
 
 import { expect } from 'vitest'
 import type { Server, useServers } from './server.ts'
-import { DEBIAN_13, PREPARED_12 } from './systems.ts'
+import { DEBIAN_13, PREPARED_12, type System } from './systems.ts'
 
 export const DESTINATION = '/srv/backups --password-secret password'
 export const LIST = `find . ! -name starts -printf '%p %y %U:%G %m\\n' | sort
@@ -37,8 +37,11 @@ export async function changeFiles(server: Server, script: string): Promise<void>
   files = await inVolume(server, `${script}; ${LIST}`)
 }
 
-export async function openSwarm(bootServer: ReturnType<typeof useServers>): Promise<void> {
-  servers = await Promise.all([bootServer(DEBIAN_13, 1), bootServer(PREPARED_12, 2)])
+export async function openSwarm(
+  bootServer: ReturnType<typeof useServers>,
+  worker: System = PREPARED_12,
+): Promise<void> {
+  servers = await Promise.all([bootServer(DEBIAN_13, 1), bootServer(worker, 2)])
   await servers[1].machine.sh(`date --set=@${await servers[0].machine.sh('date +%s.%N')}`)
   await Promise.all(servers.map((server) => server.install()))
   await tsswarm('init --dispatcher-heartbeat 10s')
