@@ -57,8 +57,8 @@ export function listDiskNotes(
           `the volumes may not fit on ${node}, which must reserve ${formatBytes(bytes)} and has room for ${formatBytes(roomBytes)}: free some space there, or give them a smaller "size" in x-tsswarm`,
       ),
       ...cramped.map(
-        ({ name, production }) =>
-          `volume ${name} gets no mirror, because the nodes lack the room for ${formatBytes(production?.sizeBytes ?? 0)}: free some space, or give it a smaller "size" in x-tsswarm`,
+        (volume) =>
+          `volume ${volume.name} gets no mirror, because the nodes lack the room for ${formatBytes(getNeededBytes(volume))}: free some space, or give it a smaller "size" in x-tsswarm`,
       ),
     ],
   }
@@ -90,12 +90,17 @@ function listCopies(
   return nodeIds.map((id) => ({ nodeId: id, bytes }))
 }
 
+function getNeededBytes({ declared, production }: SwarmVolume): number {
+  return declared?.sizeBytes || (production?.sizeBytes ?? 0)
+}
+
 /** Returns whether the production settings have found no two nodes with room for the volume. */
-function lacksRoom(view: View, { nodeId, settings, production }: SwarmVolume): boolean {
+function lacksRoom(view: View, volume: SwarmVolume): boolean {
+  const { nodeId, settings, production } = volume
   if (production === undefined || production.chosen.includes('mirrors')) return false
   if (settings?.mirrors || settings?.standbys) return false
   const nodes = [...view.nodes.list()]
-  const roomy = nodes.filter((node) => getRoomOf(node) >= production.sizeBytes)
-  const isHomeFull = getRoomOf(view.nodes.get(nodeId)) < production.sizeBytes
+  const roomy = nodes.filter((node) => getRoomOf(node) >= getNeededBytes(volume))
+  const isHomeFull = getRoomOf(view.nodes.get(nodeId)) < getNeededBytes(volume)
   return nodes.length > 1 && (roomy.length < 2 || isHomeFull)
 }

@@ -15,6 +15,7 @@ import {
   checkVolumeSettings,
   needsHome,
   needsSnapshots,
+  wantsFileSystem,
 } from '../../../rules/volume-settings.ts'
 
 type Stored = Pick<SwarmVolume, 'settings' | 'declared'> & Partial<Pick<SwarmVolume, 'production'>>
@@ -155,8 +156,13 @@ export function listOverridden({
   settings = emptyVolumeSettings,
   declared = emptyVolumeSettings,
 }: Stored): readonly string[] {
+  // A plain volume has no size, although nobody has changed that setting.
+  const isIdle = (key: string): boolean => key === 'size' && !wantsFileSystem(settings)
   return KEYS.filter(
     ([key, read]) =>
-      !key.startsWith('backup') && read(declared) && read(declared) !== read(settings),
+      !key.startsWith('backup') &&
+      !isIdle(key) &&
+      read(declared) &&
+      read(declared) !== read(settings),
   ).map(([key]) => key)
 }
