@@ -19,7 +19,7 @@ test.each(['--plan shop', 'shop'])(
     const { err } = await deployAs(swarm, FILE, words)
 
     expect(err).toContain(
-      'note: 2 volumes will reserve 5GiB on h1 (room for 20GiB), 5GiB on h2 (room for 20GiB), which fits\n',
+      'note: 2 volumes will reserve 4GiB on h1 (room for 20GiB), 4GiB on h2 (room for 20GiB), which fits\n',
     )
     expect(err).not.toContain('warning')
   },
@@ -33,14 +33,16 @@ test('volumes that exist reserve nothing more', async () => {
 })
 
 test.each([
-  [4, 'warning: the volumes may not fit on h1, which must reserve 5GiB and has room for 4GiB'],
-  [1, 'warning: volume shop_one gets no mirror, because the nodes lack the room for 2GiB'],
-])('room for %i GiB gets a warning', async (room, warning) => {
+  [3, 'warning: the volumes may not fit on h1, which must reserve 4GiB and has room for 3GiB'],
+  [2, 'warning: volume shop_two gets no mirror, because the nodes lack the room for 3GiB'],
+  [0.5, 'warning: volume shop_one gets no mirror, because the nodes lack the room for 1GiB'],
+])('room for %d GiB gets a warning', async (room, warning) => {
   const swarm = await startProduction({ roomBytes: room * GIB })
 
   const { err } = await deployAs(swarm, FILE, '--plan shop')
 
-  expect([err.includes('which fits'), err]).toEqual([false, expect.stringContaining(warning)])
+  expect(err).toContain(warning)
+  expect(err).not.toMatch(/4GiB .*which fits|changed later/)
 })
 
 test.each([
@@ -56,5 +58,5 @@ volumes: { ${volumes} }
   const { err } = await deployAs(swarm, file, '--plan shop')
 
   expect(err).toContain('3 volumes will reserve')
-  expect(err.includes('note: 3 of them begin with 2GiB for each copy')).toBe(isAdvised)
+  expect(err.includes('note: 3 of them begin with 1GiB for each copy')).toBe(isAdvised)
 })

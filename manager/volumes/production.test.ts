@@ -36,7 +36,7 @@ class Swarm extends VolumeSwarm {
   override finish(nodeId: string, order: VolumeOrder, said: Partial<VolumeReport> = {}): void {
     const { hasBlockFile, hasSnapshots } = this.volume(order.name)
     const capacityBytes = hasBlockFile || hasSnapshots ? order.sizeBytes : 0
-    const inodes = { usedInodes: this.usedInodes, capacityInodes: capacityBytes / 16_384 }
+    const inodes = { usedInodes: this.usedInodes, capacityInodes: capacityBytes / 8_192 }
     super.finish(nodeId, order, { usedBytes: this.usedBytes, capacityBytes, ...inodes, ...said })
   }
 
@@ -62,7 +62,11 @@ test.each<[string, readonly Partial<VolumeSupport>[], string]>([
   ['hosts without QEMU', [{}, {}], 'standby, backup to b'],
   ['one host', [FIT], 'snapshots, backup to b'],
   ['one host without btrfs', [{ btrfs: false }], 'plain, backup to b with a stop'],
-  ['full disks', [0, 0].map(() => ({ ...FIT, roomBytes: GIB })), 'plain, backup to b with a stop'],
+  [
+    'full disks',
+    [0, 0].map(() => ({ ...FIT, roomBytes: GIB / 2 })),
+    'plain, backup to b with a stop',
+  ],
 ])('a new volume gets the best protection with %s', (_hosts, supports, expected) => {
   const swarm = new Swarm(...supports).turnOn()
 
@@ -196,7 +200,7 @@ test('a volume grows as soon as its home reports it, and as far as both disks ha
   ])
 })
 
-test('a volume grows when half of its inodes are used, and one that cannot is reported', () => {
+test('a volume grows when its inodes run short, and one that cannot is reported', () => {
   const swarm = new Swarm(FIT, FIT).turnOn()
   swarm.create('db')
   swarm.pass(MINUTE_MS)
@@ -210,7 +214,7 @@ test('a volume grows when half of its inodes are used, and one that cannot is re
   }
 
   expect(swarm.orders(nodeId).homes).toMatchObject([{ watchesInodes: true }])
-  expect([fill(65_000, 100), fill(66_000, 100), fill(262_144, 0)]).toEqual([2, 4, 4])
+  expect([fill(31_000, 100), fill(32_000, 100), fill(262_144, 0)]).toEqual([1, 2, 2])
   expect(listVolumeProblems(swarm.view, swarm.volume(), swarm.wallMs)).toMatchObject([
     {
       message: 'volume data is 100% full: its files take 262144 of 262144 inodes',

@@ -3,7 +3,11 @@ import { MIB } from '../../lib/amount.ts'
 import { BYTES_PER_INODE } from './inodes.ts'
 
 const GIB = 1_024 * MIB
-const FIRST_BYTES = 2 * GIB
+/** A volume keeps at least this much free, so that a program can write on while it grows. */
+const FREE_BYTES_MIN = 700 * MIB
+const FREE_INODES_MIN = 100_000
+/** A new file system of 1 GiB needs less than this for its journal and its tables. */
+const OVERHEAD_BYTES = 128 * MIB
 /** A large volume needs no more free room than this to outlast a burst of writes. */
 const FREE_BYTES_MAX = 10 * GIB
 /** Each growth holds the writes of a mirrored volume, so a smaller one is not worth it. */
@@ -12,17 +16,18 @@ const STEP_BYTES_MIN = 256 * MIB
 /** Returns the size of a new file system for this much data. */
 export function getFirstBytes(usedBytes: number): number {
   const freeBytes = Math.min(2 * usedBytes, 2 * FREE_BYTES_MAX + usedBytes / 4)
-  return Math.max(FIRST_BYTES, Math.ceil((usedBytes + freeBytes) / GIB) * GIB)
+  return Math.ceil((usedBytes + Math.max(freeBytes, FREE_BYTES_MIN + OVERHEAD_BYTES)) / GIB) * GIB
 }
 
 /** Returns whether a file system is due to grow. */
 export function isFilling(capacityBytes: number, freeBytes: number): boolean {
-  return freeBytes < Math.min(capacityBytes / 2, FREE_BYTES_MAX)
+  return freeBytes < Math.max(FREE_BYTES_MIN, Math.min(capacityBytes / 2, FREE_BYTES_MAX))
 }
 
 /** Returns whether a file system is due to grow because of its many files. btrfs has no fixed number. */
 export function lacksInodes(capacityInodes: number, freeInodes: number): boolean {
-  return isFilling(capacityInodes * BYTES_PER_INODE, freeInodes * BYTES_PER_INODE)
+  const wanted = Math.min(capacityInodes / 2, FREE_BYTES_MAX / BYTES_PER_INODE)
+  return capacityInodes > 0 && freeInodes < Math.max(FREE_INODES_MIN, wanted)
 }
 
 /** Returns how much a file system grows. It leaves half of the room to others, and may return 0. */

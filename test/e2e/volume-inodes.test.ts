@@ -23,14 +23,14 @@ async function newVolume(sizeBytes: number): Promise<VolumeNode> {
 }
 
 test('a new volume holds many small files, and its home reports them in time', async () => {
-  const a = await newVolume(FILE.sizeBytes)
-  a.setHome({ isOpen: true, growingBytes: FILE.sizeBytes, watchesInodes: true })
+  const a = await newVolume(1_024 * MIB)
+  a.setHome({ isOpen: true, growingBytes: 1_024 * MIB, watchesInodes: true })
 
   a.sh(FILL)
 
   await expect.poll(async () => (await a.data.describe()).filling.size).toBe(1)
   const { usedInodes, capacityInodes } = await a.run({ ...FILE, kind: 'measure', epoch: 1 })
-  expect([Math.round((usedInodes ?? 0) / 100) * 100, capacityInodes]).toEqual([FILES, 65_536])
+  expect([Math.round((usedInodes ?? 0) / 100) * 100, capacityInodes]).toEqual([FILES, 131_072])
 })
 
 test('a move and an import make a block file with inodes for all files', async () => {

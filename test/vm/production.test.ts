@@ -109,9 +109,9 @@ test('with two more hosts, each stack is protected, or the table says why not', 
 })
 
 test('a volume grows with its data, and keeps its mirror', async () => {
-  await inTask('a', 'sqlite_app.1', 'fallocate -l 1100M /data/large')
+  await inTask('a', 'sqlite_app.1', 'fallocate -l 400M /data/large')
 
-  await expect.poll(() => run('tsswarm volume status'), SOON).toMatch(/^sqlite_data .* of 4GiB /m)
+  await expect.poll(() => run('tsswarm volume status'), SOON).toMatch(/^sqlite_data .* of 2GiB /m)
 
   await expect.poll(() => inTask('a', 'sqlite_app.1', 'rm /data/large'), SOON).toBe('')
   await expect.poll(() => readClaims('a'), SOON).toBe(CLAIMS)
