@@ -40,7 +40,25 @@ export function judgeDrain({ tasks, services, volumes }: Scene, nodeId: string):
   }
 }
 
-export function isStarting(task: Json): boolean {
+/** Returns the services that stop while the node's volumes move. */
+export function listPausing({ volumes }: Scene, nodeId: string): readonly string[] {
+  const users = volumes.flatMap(({ Home, Users }) => (Home?.NodeID === nodeId ? Users : []))
+  return [
+    ...new Set(users.flatMap(({ Service, RunsAtHome }) => (RunsAtHome ? Service : []))),
+  ].sort()
+}
+
+/** Returns whether a node that is back still has tasks to start, or a mirror that lacks writes. */
+export function isSettling({ tasks, volumes }: Scene, nodeId: string): boolean {
+  const mirrors = volumes
+    .flatMap(({ Standbys }) => Standbys)
+    .filter(({ NodeID }) => NodeID === nodeId)
+  return (
+    tasks.some(isStarting) || mirrors.some(({ Mirror }) => Mirror && Mirror.State !== 'in-sync')
+  )
+}
+
+function isStarting(task: Json): boolean {
   const isWanted = ['ready', 'running'].includes(textAt(task, 'DesiredState'))
   return isWanted && STARTING.includes(textAt(task, 'Status', 'State'))
 }

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest'
 import { DAY_MS } from '../../lib/clock.ts'
 import type { Json } from '../../lib/json/json.ts'
-import { judgeDrain } from './drain.ts'
+import { isSettling, judgeDrain } from './drain.ts'
 import { type Mark, planMarks, withMark } from './marks.ts'
 
 const NOW_MS = 10 * DAY_MS
@@ -47,4 +47,14 @@ test.each([
   ],
 ])('a drain knows what is left, and whether it moves (%#)', (tasks, left, isMoving) => {
   expect(judgeDrain({ tasks, services: [], volumes: [] }, 'a')).toEqual({ left, isMoving })
+})
+
+test.each([
+  ['a', 'catching-up', true],
+  ['a', 'in-sync', false],
+  ['b', 'behind', false],
+])('a mirror on %s that is %s holds the next turn up: %s', (NodeID, State, isWaiting) => {
+  const volumes = JSON.parse(JSON.stringify([{ Standbys: [{ NodeID, Mirror: { State } }] }]))
+
+  expect(isSettling({ tasks: [], services: [], volumes }, 'a')).toBe(isWaiting)
 })

@@ -10,6 +10,12 @@ import { Turn } from './turn.ts'
 
 const MARK = { startedMs: 1_000, bootId: 'first', availability: '' }
 
+const VOLUMES = [
+  { Home: { NodeID: 'a' }, Users: [{ Service: 'shop_db', RunsAtHome: true }] },
+  { Home: { NodeID: 'b' }, Users: [{ Service: 'blog_db', RunsAtHome: true }] },
+]
+const said: string[] = []
+
 function newNode(ID: string): JsonObject {
   const Spec = { Availability: 'active' }
   return { ID, Spec, Description: { Hostname: ID }, Status: { State: 'ready' } }
@@ -26,17 +32,21 @@ async function takeTurn(
     if (what === 'reading the boot ID') return MARK.bootId
     if (what === 'the reboot') throw new Error('it reboots')
     if (what.startsWith('POST')) own = { ...own, Spec: JSON.parse(JSON.parse(input).body) }
-    const reply = { 'GET /nodes/a': own, 'GET /nodes': [own, { ...newNode('b'), ...change }] }[what]
+    const reply = {
+      'GET /tsswarm/v1/volumes': VOLUMES,
+      'GET /nodes/a': own,
+      'GET /nodes': [own, { ...newNode('b'), ...change }],
+    }[what]
     return JSON.stringify({ status: 200, body: JSON.stringify(reply ?? []) })
   }
   const login = { name: 'a', address: {}, run } as Login
   const sleep: World['sleep'] = async (ms) => {
     nowMs += ms
   }
-  const world = { nowMs: () => nowMs, sleep } as World
+  const world = { nowMs: () => nowMs, sleep, warn: (line) => void said.push(line) } as World
   const job = {
     world,
-    progress: new Progress(world, new Set(['json'])),
+    progress: new Progress(world, new Set()),
     managers: new Managers([login], world),
     skipped: new Set(skipped),
     timeoutMs: 0,
@@ -56,6 +66,13 @@ test.each([
     expect(await takeTurn(change, ['b'])).toEqual(['Error: it reboots', 'drain'])
   },
 )
+
+test('a turn names the services that pause', async () => {
+  said.length = 0
+  await takeTurn({})
+
+  expect(said).toContain('a: these services pause while their volumes move: shop_db')
+})
 
 test('a node that only waits for its turn holds no reboot up', async () => {
   expect(await takeTurn({ Spec: withMark({}, MARK) })).toEqual(['Error: it reboots', 'drain'])

@@ -19,7 +19,7 @@ import {
   listIncluded,
   type Skipping,
 } from '../upgrade/plan.ts'
-import { isStarting, judgeDrain, type Scene } from './drain.ts'
+import { isSettling, judgeDrain, listPausing, type Scene } from './drain.ts'
 import { hasTurn, judgeOtherRun, type Mark, withMark } from './marks.ts'
 
 const BOOT_ID = '/proc/sys/kernel/random/boot_id'
@@ -76,12 +76,15 @@ export class Turn {
       await progress.during(this.#name, 'rebooting', () => this.#reboot())
     }
     await this.#restore({ ...this.#mark, bootId: '' })
-    await progress.during(this.#name, 'waiting for tasks to start', () => this.#settle())
+    await progress.during(this.#name, 'waiting for tasks and mirrors', () => this.#settle())
     progress.say(this.#name, 'is back')
   }
 
   async #drain(tell: (text: string) => void): Promise<void> {
     const { world, progress, isForced } = this.#job
+    const pausing = listPausing(await this.#readScene(), this.#id).join(', ')
+    if (pausing)
+      progress.say(this.#name, `these services pause while their volumes move: ${pausing}`)
     const availability = textAt(this.#node, 'Spec', 'Availability')
     if (availability !== 'drain') this.#mark = { ...this.#mark, availability }
     await this.#update((spec) => ({ ...withMark(spec, this.#mark), Availability: 'drain' }))
@@ -178,10 +181,10 @@ export class Turn {
 
   /** The next drain must not stop the last task of a global service before this node has its own. */
   async #settle(): Promise<void> {
-    const { world, managers } = this.#job
+    const { world } = this.#job
     const untilMs = world.nowMs() + SETTLE_MS
     do await this.#sleep(POLL_MS)
-    while (world.nowMs() < untilMs && listAt(await managers.get('/tasks')).some(isStarting))
+    while (world.nowMs() < untilMs && isSettling(await this.#readScene(), this.#id))
   }
 
   async #readScene(): Promise<Scene> {

@@ -23,6 +23,7 @@ import type { View } from '../store/view.ts'
 import { isCoveredByCommit } from './commits.ts'
 import { isExplained } from './deployments.ts'
 import { withOutage } from './outage.ts'
+import { isExpected } from './reboots.ts'
 import {
   abridge,
   type Findings,
@@ -43,6 +44,9 @@ export const FLAPPING_GONE_MS: number = 15 * MINUTE_MS
 /** A problem that returns within this time after its end counts as flapping. */
 export const REMEMBER_MS: number = HOUR_MS
 
+/** `machine reboot` waits this long for a host. What it causes is reported only after that. */
+const REBOOT_MS = 15 * MINUTE_MS
+
 type Entry = {
   readonly id: string
   readonly problem: Omit<ListedProblem, 'consequences'>
@@ -54,6 +58,9 @@ type Entry = {
 export function surveyProblems(survey: Survey): Findings {
   const { view, now, problems } = survey
   const entries = problems.flatMap((problem) => listEntries(view, problem))
+  const held = problems
+    .filter((each) => isExpected(view, each) && !survey.hasLasted(`reboot ${each.key}`, REBOOT_MS))
+    .flatMap((problem) => listEntries(view, problem).map(({ id }) => id))
   const present = new Set([
     ...entries.map(({ id }) => id),
     ...problems.flatMap(({ consequences }) => consequences.map(({ key }) => PREFIX + key)),
@@ -67,7 +74,9 @@ export function surveyProblems(survey: Survey): Findings {
   )
   return {
     updates: [
-      ...entries.flatMap((entry) => findStart(survey, entry) ?? []),
+      ...entries.flatMap((entry) =>
+        held.includes(entry.id) ? [] : (findStart(survey, entry) ?? []),
+      ),
       ...gone.flatMap((report) => findEnd(survey, report) ?? []),
     ],
     neededIds: kept.map(({ id }) => id),

@@ -5,7 +5,10 @@ import { toRestoredDestination } from '../../../manager/model/notify/destination
 import { SWARM } from '../../../manager/problems/problem.ts'
 import { ProblemWatch } from '../../../manager/problems/problem-watch.ts'
 import { encodeDestination } from '../../../proto/gen/notify.ts'
-import { emptySwarmVolume } from '../../../proto/gen/volumes.ts'
+import { emptyVolumeSettings } from '../../../proto/gen/specs.ts'
+import { emptySwarmVolume, emptyVolumeMirror } from '../../../proto/gen/volumes.ts'
+import { REBOOT_LABEL } from '../../../rules/node-reports.ts'
+import { node } from '../../build.ts'
 import { IN_SHOP, problemOf } from './client.ts'
 import { NotifyWorld } from './world.ts'
 
@@ -103,6 +106,61 @@ describe('problems', () => {
     world.write({ kind: 'notifyChange', notifyChange: { body } })
     world.run(5_000)
     expect(world.read()).toEqual(['failed: h3 is down'])
+  })
+})
+
+describe('a rolling reboot', () => {
+  const away = problemOf('h3 is rebooting', { key: 'node h3', subject: { ...SWARM, id: 'h3' } })
+  const oneCopy = problemOf('one copy is left', {
+    key: 'volume v mirror 0',
+    subject: { ...SWARM, id: 'v' },
+  })
+
+  function markNode(availability: 'drain' | 'active'): void {
+    const annotations = { labels: new Map([[REBOOT_LABEL, 'mark']]) }
+    const volume = {
+      ...emptySwarmVolume,
+      id: 'v',
+      name: 'data',
+      nodeId: 'h1',
+      lastEpoch: 1,
+      settings: { ...emptyVolumeSettings, mirrors: 1 },
+      mirror: { ...emptyVolumeMirror, nodeId: 'h3' },
+    }
+    world.swarm.write([
+      {
+        kind: 'create',
+        table: 'nodes',
+        object: node({ id: 'h3', spec: { availability, annotations } }),
+      },
+      { kind: 'create', table: 'volumes', object: volume },
+    ])
+  }
+
+  test('sends nothing while a host reboots and its mirror catches up', () => {
+    markNode('drain')
+    for (const problems of [[{ ...away, consequences: [oneCopy] }], [oneCopy], []]) {
+      world.problems = problems
+      world.run(5 * MINUTE_MS)
+    }
+    expect(world.read()).toEqual([])
+  })
+
+  test('reports a host that does not come back', () => {
+    markNode('drain')
+    world.problems = [away]
+    world.run(16 * MINUTE_MS)
+    expect(world.read()).toEqual(['failed: h3 is rebooting'])
+  })
+
+  test.each([
+    ['a service that is down', 'drain', [problemOf('db is down', { check: 'services' })]],
+    ['a host that fails before its turn', 'active', []],
+  ] as const)('reports %s at once', (_, availability, consequences) => {
+    markNode(availability)
+    world.problems = [{ ...away, consequences }]
+    world.run(5_000)
+    expect(world.read()).toEqual(['failed: h3 is rebooting'])
   })
 })
 
