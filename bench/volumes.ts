@@ -14,19 +14,19 @@ import { parseArgs } from 'node:util'
 import { usesContainers } from '../deploy/quickstart/cluster.ts'
 import { assert, defined } from '../lib/assert.ts'
 import { type Cluster, openCluster } from '../test/e2e/cluster.ts'
-import { Database, loadPostgres, untilCopied } from '../test/e2e/database.ts'
+import { Database, loadPostgres } from '../test/e2e/database.ts'
 import { interruptMove, loseHome, PHASES, VICTIMS } from '../test/e2e/database-faults.ts'
 import { SQLITE } from '../test/e2e/sqlite.ts'
 import { formatTable, printFigures } from './report.ts'
 import { crowd } from './volumes/crowd.ts'
 import { mirrors } from './volumes/mirrors.ts'
+import { pgbench } from './volumes/pgbench.ts'
 import { resync } from './volumes/resync.ts'
 
 const CLUSTER = 53
 const MUST_STOP_MS = 10_000
 const MUST_ANSWER_MS = 60_000
 const SNAPSHOTS = { snapshots: true, size: '3g' }
-const MIRROR = { size: '3g', mirrors: 1 }
 const STANDBY = { size: '3g', standbys: 1, interval: '5s', max_loss: '30s' }
 /** With the write-ahead log, this scale of pgbench's tables fills a little more than 1 GB. */
 const GIGABYTE_SCALE = '40'
@@ -127,53 +127,6 @@ async function failover(cluster: Cluster, rounds: number): Promise<void> {
     ])
     if (Math.max(...answers) > MUST_ANSWER_MS) process.exitCode = 1
   }
-}
-
-async function pgbench(cluster: Cluster, rounds: number): Promise<void> {
-  const databases = new Map<string, Database>()
-  const kinds = {
-    plain: undefined,
-    'with a standby': STANDBY,
-    'with snapshots only': SNAPSHOTS,
-    'with a mirror': MIRROR,
-  }
-  for (const [at, [name, settings]] of Object.entries(kinds).entries()) {
-    const database = new Database(cluster, `shop${at}`, 5432 + at)
-    await database.deploy(settings)
-    await database.run('pgbench', '--initialize', '--scale', '10')
-    await database.query('checkpoint')
-    if (settings === STANDBY || settings === MIRROR) await untilCopied(cluster, database.volume)
-    databases.set(name, database)
-  }
-  for (const clients of ['4', '16']) await compare(cluster, databases, { clients, rounds })
-}
-
-/** The first database has a plain volume, and the second one a standby. */
-async function compare(
-  cluster: Cluster,
-  databases: ReadonlyMap<string, Database>,
-  { clients, rounds }: { readonly clients: string; readonly rounds: number },
-): Promise<void> {
-  const sides = [...databases].map(([name, database]) => ({
-    database,
-    name,
-    unit: 'per s',
-    samples: [] as number[],
-  }))
-  for (let round = 0; round < rounds; round++)
-    for (const { database, samples } of sides) {
-      const output = await database.run('pgbench', '--client', clients, '--time', '15')
-      samples.push(Number(/^tps = (\S+)/m.exec(output)?.[1]))
-      // The copy of what the standby's side has written must not slow down the next side.
-      if (database === sides[1]?.database) await untilCopied(cluster, database.volume)
-    }
-  const plain = sides[0]?.samples ?? []
-  const ratios = sides.slice(1).map(({ name, samples }) => ({
-    name: `${name}, beside plain`,
-    unit: '×',
-    samples: samples.map((each, round) => each / (plain[round] ?? Number.NaN)),
-  }))
-  printFigures(`transactions of pgbench with ${clients} clients`, [...sides, ...ratios])
 }
 
 async function fill(

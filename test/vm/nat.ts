@@ -24,6 +24,16 @@ while True:
         except OSError: pass
 `
 
+/** Makes the devices `wan` and `end` in a namespace. They last as long as the returned process. */
+export async function layCable(netns: string, end: string, delayMs: number): Promise<ChildProcess> {
+  const python = ['python3', '-c', CABLE, end, String(delayMs / 1_000)]
+  const cable = spawn('ip', ['netns', 'exec', netns, ...python], {
+    stdio: ['ignore', 'pipe', 'inherit'],
+  })
+  await firstLine(cable)
+  return cable
+}
+
 /** A home router chooses random ports, and lets only SSH in. */
 export type Gateway = 'one-to-one' | 'home'
 
@@ -46,12 +56,7 @@ export async function putBehindNat(
     const inner = `172.31.0.${gateway === 'home' ? 10 + at : 5}`
     ip('netns', 'add', nat)
     // A round trip passes two cables twice.
-    const python = ['python3', '-c', CABLE, `c-${name}`, String(roundTripMs / 4_000)]
-    const cable = spawn('ip', ['netns', 'exec', nat, ...python], {
-      stdio: ['ignore', 'pipe', 'inherit'],
-    })
-    cables.push(cable)
-    await firstLine(cable)
+    cables.push(await layCable(nat, `c-${name}`, roundTripMs / 4))
     batch(internet, `link set h-${name} netns ${nat}`)
     batch(
       nat,
