@@ -3,6 +3,8 @@ import { getMostReplicas } from '../../manager/model/autoscaling/replicas.ts'
 import { supportsVersion, VOLUMES_SINCE } from '../../manager/model/cluster-version.ts'
 import { isGlobal } from '../../manager/model/mode.ts'
 import { matchesPlacement } from '../../manager/model/outdated-task.ts'
+import { listRemovedCopies } from '../../manager/model/volumes/copies.ts'
+import { formatAdoption } from '../../manager/model/volumes/doubt.ts'
 import {
   findVolume,
   listGroup,
@@ -18,7 +20,7 @@ import type { Service } from '../../proto/gen/objects.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { listVolumeMounts, type VolumeMount } from '../../rules/volume-mounts.ts'
 
-type Views = { readonly now: View; readonly later: View }
+type Views = { readonly now: View; readonly later: View; readonly before?: View }
 type Note = { readonly text: string; readonly isWarning?: boolean }
 type Use = { readonly service: Service; readonly mount: VolumeMount }
 
@@ -59,6 +61,7 @@ function describeVolume(views: Views, name: string, uses: readonly Use[]): reado
   if (isMovable && volume !== undefined && volume.users.length > 0)
     return [
       describeHome(views, volume),
+      ...describeRemoved(views.before ?? views.now, name),
       ...describeOthers(later, volume),
       ...describeWait(later, volume),
     ]
@@ -118,6 +121,15 @@ function describeHome({ now, later }: Views, volume: SwarmVolume): Note {
     return { text: `${moves}, because ${cause}` }
   const text = `volume ${name} lives on ${home} and cannot move: ${cause}, and no other node suits all of its services`
   return { text, isWarning: true }
+}
+
+/** A deployment after `volume rm` begins anew, which a user who has mistyped must hear in time. */
+function describeRemoved(view: View, name: string): readonly Note[] {
+  const volume = findVolume(view, name)
+  const copy = volume?.users.length === 0 ? listRemovedCopies(volume).at(-1) : undefined
+  if (volume === undefined || copy === undefined) return []
+  const text = `volume ${name} was removed, and begins anew: its former files are kept for seven days from then, and ${formatAdoption(view, volume, copy)} brings them back`
+  return [{ text, isWarning: true }]
 }
 
 /** Describes the services that mount the name, but are not bound to its home. */

@@ -1,5 +1,9 @@
 /** Tests which deployments need a confirmation, because a service would start without its data. */
 import { expect, test } from 'vitest'
+import { defined } from '../../lib/assert.ts'
+import { newSeededRandom } from '../../lib/random.ts'
+import { findVolume } from '../../manager/model/volumes/homes.ts'
+import { removeVolume } from '../../manager/volumes/removal.ts'
 import { deployAs, startProduction } from '../../test/production-swarm.ts'
 import type { StackSwarm } from '../../test/stack-swarm.ts'
 
@@ -219,4 +223,20 @@ test.each([
     expect(text).toContain('compose.yaml:')
     expect(text).not.toContain('--leave-volume')
   }
+})
+
+test('a deployment after volume rm says how to get the former files back', async () => {
+  const file = 'services: { db: { image: x, volumes: ["data:/d"] } }\nvolumes: { data: }'
+  const swarm = await startProduction({})
+  await deployAs(swarm, file, 'shop')
+  await swarm.cli.run('stack', 'rm', 'shop')
+  const volume = defined(findVolume(swarm.view(), 'shop_data'), 'it has a home')
+  const moment = { view: swarm.view(), now: 1, wallMs: 1, random: newSeededRandom(1) }
+  const object = removeVolume(moment, volume)
+  swarm.cli.backend.commit([{ kind: 'update', table: 'volumes', object }])
+
+  const [first, second] = [await deployAs(swarm, file, 'shop'), await deployAs(swarm, file, 'shop')]
+
+  expect(first.err).toMatch(/was removed, and begins anew.*volume adopt shop_data h1 --copy 1/)
+  expect(second.err).not.toContain('was removed')
 })

@@ -210,8 +210,8 @@ test('the status lists each kind of copy, and states only real bounds', async ()
     ' copy 3 on beta: kept from a standby T, kept until you discard it',
     ' copy 4 on beta: diverged T, being deleted',
     'History:',
-    ' T  switched to its standby on alpha, and lost an unknown amount of writes',
-    ' T  switched to its standby on alpha, and lost at most 22s of writes',
+    ' T  switched to an older copy on alpha, and lost an unknown amount of writes',
+    ' T  switched to an older copy on alpha, and lost at most 22s of writes',
     ' T  moved from beta to alpha (the host was shutting down)',
     '',
   ])

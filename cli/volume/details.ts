@@ -29,7 +29,7 @@ import {
 const CAUSES: Readonly<Record<string, string>> = {
   drain: 'drain',
   placement: 'placement',
-  snapshots: 'its settings have changed',
+  snapshots: 'its size or settings have changed',
   'lost-home': 'the home was lost',
   schedule: 'schedule',
   shutdown: 'the host was shutting down',

@@ -87,10 +87,10 @@ export function describeSuccess(outcome: OutcomeJson): string {
   if (kind === 'promote') {
     if (outcome.UsesMirror) return `switched to its mirror on ${to}, and lost no synced write`
     const amount = outcome.IsBound ? `at most ${formatBound(outcome)}` : 'an unknown amount'
-    return `switched to its standby on ${to}, and lost ${amount} of writes`
+    return `switched to an older copy on ${to}, and lost ${amount} of writes`
   }
   const isInPlace = outcome.From?.NodeID === outcome.To.NodeID
-  return isInPlace ? `was converted on ${to}` : `moved from ${from} to ${to}`
+  return isInPlace ? `got its new size or settings on ${to}` : `moved from ${from} to ${to}`
 }
 
 export function describeKeeping(copy: CopyJson): string {

@@ -48,20 +48,23 @@ export async function removeVolumes({ args, flags, world, client }: Invocation):
         throw found ? new SwarmError('not-found', describeWhereabouts(found, 'rm')) : error
       })
     if (flagAt(reply, 'IsKept'))
-      world.warn(
-        `Volume ${name} is kept aside for 7 days. 'tsswarm volume adopt ${name} ${place?.Node ?? client.node ?? 'NODE'}' brings it back, and 'tsswarm volume discard ${name} --copy ${await findRemovedCopy(client, name)}' frees its room now.`,
-      )
+      world.warn(await describeKept(client, name, place?.Node ?? client.node))
     const spared = isForced ? missing.get(name) : undefined
     if (spared !== undefined) world.warn(`WARNING: ${describeWhereabouts(spared, 'rm')}`)
     world.print(flags.has('json') ? JSON.stringify({ Name: name }) : name)
   })
 }
 
-/** The removal has succeeded, so a status that is hidden or behind only leaves the number open. */
-async function findRemovedCopy(client: Client, name: string): Promise<string> {
+/** The removal has succeeded, so a status that is hidden or behind only leaves the details open. */
+async function describeKept(
+  client: Client,
+  name: string,
+  node: string | undefined,
+): Promise<string> {
   const volume = await findVolume(client, name).catch(() => undefined)
   const copies = volume?.Home === undefined ? volume?.Copies : undefined
-  return String(copies?.findLast(({ Origin }) => Origin === 'removed')?.Epoch ?? 'NUMBER')
+  const copy = copies?.findLast(({ Origin }) => Origin === 'removed')
+  return `Volume ${name} is kept aside for 7 days, on one disk, and gets no further backup. 'tsswarm volume adopt ${name} ${node ?? copy?.Node ?? 'NODE'}' brings it back, and 'tsswarm volume discard ${name} --copy ${copy?.Epoch ?? 'NUMBER'}' frees its room now.`
 }
 
 /** The daemon names only the IDs of containers, as Docker does, even if their tasks have ended. */

@@ -1,5 +1,6 @@
 /** Tests that a backup creates no repository where there has been one, unless a user says so. */
 import { expect, test } from 'vitest'
+import { MINUTE_MS } from '../../lib/clock.ts'
 import { emptyBackupRunResult } from '../../proto/gen/backup-schedule.ts'
 import { emptyBackupFacts, type RepositoryPlace } from '../../proto/gen/backups.ts'
 import type { VolumeOrder, VolumeReport } from '../../proto/gen/volumes.ts'
@@ -12,9 +13,15 @@ const settings = { snapshots: true, backup: backupTo() }
 
 class Swarm extends ListingSwarm {
   place: RepositoryPlace = 'remote'
+  isFirst = false
 
   override finish(nodeId: string, order: VolumeOrder, said: Partial<VolumeReport> = {}): void {
-    const facts = { ...emptyBackupFacts, method: 'snapshot', place: this.place } as const
+    const facts = {
+      ...emptyBackupFacts,
+      method: 'snapshot',
+      place: this.place,
+      isFirst: this.isFirst,
+    } as const
     super.finish(nodeId, order, { facts: order.access && facts, ...said })
   }
 
@@ -78,4 +85,18 @@ test("the same holds for the swarm's own backups", () => {
   }
 
   expect([false, false, true, false].map(backUp)).toEqual([false, true, false, true])
+})
+
+test('a new repository gets a backup of each volume that the former one had', () => {
+  const swarm = new Swarm().protect()
+  swarm.create('db')
+  swarm.create('other', { mounts: ['more'] })
+  swarm.pass(2 * MINUTE_MS)
+  const { wallMs } = swarm
+
+  swarm.isFirst = true
+  swarm.backUp(true)
+  swarm.pass(2 * MINUTE_MS)
+
+  expect(swarm.volume('more').backups?.succeededWallMs).toBeGreaterThanOrEqual(wallMs)
 })

@@ -8,6 +8,7 @@ import {
   type VolumeOperation,
   type VolumeReport,
 } from '../../proto/gen/volumes.ts'
+import { CLAIMS } from '../model/claims/table.ts'
 import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../model/cluster-version.ts'
 import { knowsBackupMarks, withNewSeries } from '../model/volumes/backup-series.ts'
 import {
@@ -72,6 +73,21 @@ function settlesDebt({ startedWallMs }: VolumeOperation, { owedWallMs }: BackupS
   return startedWallMs >= owedWallMs
 }
 
+/** Adds the volumes whose backups were in the repository that this operation has begun anew. */
+export function withOthersAfter(
+  { view, wallMs }: Moment,
+  { startsAgain, facts, backup }: VolumeOperation,
+  ended: readonly SwarmVolume[],
+): readonly SwarmVolume[] {
+  if (!startsAgain || !facts?.isFirst || backup?.destination === undefined) return ended
+  const { repository, passwordSecret } = backup.destination
+  const others = [...(CLAIMS.secrets(view, passwordSecret)?.volumes ?? [])].filter(
+    ({ id, backups }) =>
+      backups?.repository === repository && !ended.some((each) => each.id === id),
+  )
+  return [...ended, ...others.map((volume) => withOwedBackup(view, volume, wallMs))]
+}
+
 /** A failed restore casts doubt on its source's backups, so their check is brought forward. */
 export function withCheckAfter(
   { view, wallMs }: Moment,
@@ -129,7 +145,9 @@ export function withSeriesAfter(
       ...after,
       backups: after.backups && { ...after.backups, isOfOtherData: true },
     }
-    return withNewSeries(view, adopted, operation.claim?.mode !== 'empty')
+    const isContinued = operation.claim?.mode !== 'empty'
+    const begun = withNewSeries(view, adopted, isContinued)
+    return isContinued ? withOwedBackup(view, begun, wallMs) : begun
   }
   if (operation?.kind !== 'promote' || operation.usesMirror || !backups?.succeededWallMs)
     return after

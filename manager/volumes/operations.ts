@@ -46,7 +46,7 @@ import { isDrainOver } from '../orchestrator/draining-tasks.ts'
 import { getFencedUntilMs } from '../orchestrator/lost-tasks.ts'
 import type { Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
-import { withCheckAfter, withSeriesAfter } from './backup-results.ts'
+import { withCheckAfter, withOthersAfter, withSeriesAfter } from './backup-results.ts'
 import { ADOPT } from './kinds/adopt.ts'
 import { BACKUP } from './kinds/backup.ts'
 import { IMPORT } from './kinds/import.ts'
@@ -135,7 +135,13 @@ export const advanceOperation: Step = (round, { operation }) => {
     operation.isStepDone || findOperationJob(operation) === undefined
   if (!members.every(isDone)) return {}
   if (operation.phase === 'finishing' || !operation.stopsTasks)
-    return { volumes: members.map((member) => commit(round, member)) }
+    return {
+      volumes: withOthersAfter(
+        round,
+        operation,
+        members.map((member) => commit(round, member)),
+      ),
+    }
   const hindrance = members.map((member) => findReasonToWait(round, member)).find(Boolean)
   if (hindrance !== undefined) return { hindrance, nextMs: round.now + MINUTE_MS }
   return { volumes: members.map((member) => withPhase(member, 'stopping', round.now)) }

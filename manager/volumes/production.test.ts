@@ -5,7 +5,7 @@ import { defined } from '../../lib/assert.ts'
 import { HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
 import type { VolumeSupport } from '../../proto/gen/objects.ts'
 import { emptyProductionUpdate } from '../../proto/gen/production.ts'
-import { emptyBackupSettings } from '../../proto/gen/specs.ts'
+import { emptyBackupSettings, emptyVolumeSettings } from '../../proto/gen/specs.ts'
 import { emptyPortConfig } from '../../proto/gen/types.ts'
 import type { VolumeOrder, VolumeReport } from '../../proto/gen/volumes.ts'
 import { DEFAULT_UPDATE } from '../../rules/default-update.ts'
@@ -214,7 +214,7 @@ test('a volume grows when its inodes run short, and one that cannot is reported'
   }
 
   expect(swarm.orders(nodeId).homes).toMatchObject([{ watchesInodes: true }])
-  expect([fill(31_000, 100), fill(32_000, 100), fill(262_144, 0)]).toEqual([1, 2, 2])
+  expect([fill(32_000, 100), fill(33_000, 100), fill(262_144, 0)]).toEqual([1, 2, 2])
   expect(listVolumeProblems(swarm.view, swarm.volume(), swarm.wallMs)).toMatchObject([
     {
       message: 'volume data is 100% full: its files take 262144 of 262144 inodes',
@@ -281,4 +281,16 @@ test.each<[string, Wanted, number]>([
   swarm.pass(1_000)
 
   expect(swarm.running('web')).toHaveLength(count)
+})
+
+test('a size that is too small says that the volume keeps its own, and stops growing', () => {
+  const swarm = new Swarm(FIT, FIT).turnOn()
+  swarm.create('db')
+  swarm.pass(MINUTE_MS)
+  const set = { ...emptyVolumeSettings, ...swarm.volume().settings, sizeBytes: GIB / 2 }
+
+  expect(swarm.ask({ kind: 'set', set }).warnings).toEqual([
+    expect.stringMatching(/keeps its 1GiB.*no longer grows/),
+  ])
+  expect(() => swarm.set({ sizeBytes: GIB }, 'dta')).toThrow('know no volume dta')
 })

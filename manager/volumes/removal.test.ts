@@ -208,3 +208,20 @@ test.each([
   expect(swarm.volume().settings?.backup?.command).toEqual(command)
   expect(swarm.volume().copies).toMatchObject([{ removedLabels: SHOP }])
 })
+
+test('an adoption on the wrong node names the right one', () => {
+  const swarm = new Swarm().removeVolume()
+
+  expect(() => swarm.ask({ ...ADOPT, adopt: { ...ADOPT.adopt, nodeId: 'n3' } })).toThrow(
+    "take the one on n1 with 'tsswarm volume adopt data n1 --copy 1'",
+  )
+})
+
+test('a backup follows an adoption', () => {
+  const swarm = new Swarm().removeVolume()
+
+  swarm.ask(ADOPT)
+  swarm.pass(2 * MINUTE_MS)
+
+  expect(swarm.volume().backups).toMatchObject({ isOfOtherData: false, owedWallMs: 0 })
+})

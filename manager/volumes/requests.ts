@@ -25,6 +25,7 @@ import {
   checkDestination,
   checkVolumeSettings,
   listSecretNames,
+  wantsFileSystem,
   wantsMirror,
 } from '../../rules/volume-settings.ts'
 import { getBackupSchedule } from '../model/backup-schedule.ts'
@@ -39,6 +40,7 @@ import {
   listAdoptableCopies,
   listRemovedCopies,
 } from '../model/volumes/copies.ts'
+import { formatAdoption } from '../model/volumes/doubt.ts'
 import {
   findVolume,
   isNodeUp,
@@ -52,6 +54,7 @@ import { hasCompleteMirror } from '../model/volumes/mirror-link.ts'
 import { isOfPlugin, UNDER_WAY } from '../model/volumes/placement.ts'
 import { findMixedMoments, listHomeGroup, planPromotion } from '../model/volumes/promotion.ts'
 import { findSharedWriters } from '../model/volumes/shared-writers.ts'
+import { getGrowingBytes } from '../model/volumes/size.ts'
 import { findMirrorObstacle, findMissingTool, findUnfitness } from '../model/volumes/targets.ts'
 import { requireVersion } from '../store/change.ts'
 import type { Handle, Handled } from '../store/handler.ts'
@@ -92,11 +95,8 @@ function handleAction(moment: Moment, { name, action }: VolumeChange): Handled {
     case 'set': {
       const volume = set(moment, name, action.set)
       const shared = findSharedWriters(view, volume)
-      return store(
-        view,
-        [volume],
-        shared?.kind === 'writing' ? [`${shared.cause}: ${shared.fix}`] : [],
-      )
+      const writers = shared?.kind === 'writing' ? [`${shared.cause}: ${shared.fix}`] : []
+      return store(view, [volume], [...writers, ...warnOfSize(findVolume(view, name), volume)])
     }
     case 'move':
       return store(view, move(moment, getVolume(view, name), getNode(view, action.move.nodeId)))
@@ -137,6 +137,10 @@ function handleAction(moment: Moment, { name, action }: VolumeChange): Handled {
 function set(moment: Moment, name: string, settings: VolumeSettings): SwarmVolume {
   const { view } = moment
   const volume = findOrMake(moment, name)
+  if (findVolume(view, name) === undefined && settings.sizeBytes > 0 && !wantsFileSystem(settings))
+    throw refusal(
+      `the managers know no volume ${name}: check the name, or add --mirrors, --standbys or --snapshots to give a new one a size`,
+    )
   checkVolumeSettings(settings)
   checkTimezone(settings.backup?.timezone)
   refuseIf(findMissingSecret(view, listSecretNames(settings.backup?.destination)))
@@ -162,6 +166,22 @@ function set(moment: Moment, name: string, settings: VolumeSettings): SwarmVolum
       `max-loss needs a fence, or two tasks could write at once: first run 'tsswarm service update --disconnect-stop-after 10s ${unfenced}'`,
     )
   return { ...volume, settings }
+}
+
+function warnOfSize(
+  before: SwarmVolume | undefined,
+  { name, settings, usage }: SwarmVolume,
+): readonly string[] {
+  const [sizeBytes, presentBytes] = [settings?.sizeBytes ?? 0, usage?.capacityBytes ?? 0]
+  if (before === undefined || sizeBytes === 0 || sizeBytes === before.settings?.sizeBytes) return []
+  if (!before.hasBlockFile || !wantsMirror(settings) || sizeBytes >= presentBytes) return []
+  const growth =
+    getGrowingBytes(before) > 0
+      ? ', and with a size it no longer grows by itself: undo that with --size 0'
+      : ''
+  return [
+    `volume ${name} keeps its ${formatBytes(presentBytes)}, because a mirrored volume never shrinks${growth}`,
+  ]
 }
 
 function move(moment: Moment, volume: SwarmVolume, target: Node): readonly SwarmVolume[] {
@@ -205,9 +225,10 @@ function adopt(moment: Moment, volume: SwarmVolume, request: VolumeAdopt): Handl
     refuseIf(
       `${nameOfNode(node)} has a standby or the mirror of volume ${volume.name}: switch to it with 'tsswarm volume promote ${volume.name} ${nameOfNode(node)}'`,
     )
+  const other = [...listAdoptableCopies(view, volume), ...listRemovedCopies(volume)].at(-1)
   if (claim === undefined)
     throw refusal(
-      `${nameOfNode(node)} has no such copy of volume ${volume.name}: name a node that has one, or begin without data with --empty`,
+      `${nameOfNode(node)} has no such copy of volume ${volume.name}: ${other ? `take the one on ${nameOfNodeId(view, other.nodeId)} with ${formatAdoption(view, volume, other)}` : 'name a node that has one'}, or begin without data with --empty`,
       'failed-precondition',
     )
   const plan = { kind: 'adopt', cause: 'request', nodeId: node.id, claim } as const

@@ -8,7 +8,7 @@ test('an empty volume has 1 GiB, and grows while it still has most of that free'
   expect(getFirstBytes(0)).toBe(GIB)
   expect([0.7, 0.65].map((free) => isFilling(GIB, free * GIB))).toEqual([false, true])
   expect([110_000, 90_000].map((free) => lacksInodes(131_072, free))).toEqual([false, true])
-  expect(lacksInodes(0, 0)).toBe(false)
+  expect([lacksInodes(0, 0), lacksInodes(65_536, 65_000)]).toEqual([false, false])
 })
 
 test.each([0, 0.18, 0.3, 0.9, 1.1, 9, 50, 1_000])(

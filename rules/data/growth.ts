@@ -26,8 +26,10 @@ export function isFilling(capacityBytes: number, freeBytes: number): boolean {
 
 /** Returns whether a file system is due to grow because of its many files. btrfs has no fixed number. */
 export function lacksInodes(capacityInodes: number, freeInodes: number): boolean {
-  const wanted = Math.min(capacityInodes / 2, FREE_BYTES_MAX / BYTES_PER_INODE)
-  return capacityInodes > 0 && freeInodes < Math.max(FREE_INODES_MIN, wanted)
+  const least = Math.min(0.75 * capacityInodes, FREE_INODES_MIN)
+  return (
+    freeInodes < Math.max(least, Math.min(capacityInodes / 2, FREE_BYTES_MAX / BYTES_PER_INODE))
+  )
 }
 
 /** Returns how much a file system grows. It leaves half of the room to others, and may return 0. */

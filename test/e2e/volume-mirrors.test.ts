@@ -378,6 +378,27 @@ test('a mirror grows with its home, and the link stays', async () => {
 })
 
 test.for([
+  [false, SIZE_BYTES, 0],
+  [true, 2 * SIZE_BYTES, 1],
+] as const)(
+  'a file system that is smaller than its file is noticed (%j)',
+  async ([growsMounted, bytes, count]) => {
+    const resized: string[] = []
+    const run = (argv: readonly string[]) =>
+      runProgram(argv[0] === 'resize2fs' && resized.push(argv[0]) ? ['true'] : argv)
+    const a = new VolumeNode('a', { host: { run }, growsMounted })
+    await a.run({ wantsBlockFile: true, kind: 'claim', epoch: 1, claim: emptyVolumeClaim })
+    await a.open(1)
+    await a.run({ kind: 'measure', epoch: 1, sizeBytes: SIZE_BYTES })
+    sh(a.directory, `fallocate -l ${2 * SIZE_BYTES} blocks/db/*/image`)
+
+    const { capacityBytes } = await a.run({ kind: 'measure', epoch: 1, sizeBytes: 2 * SIZE_BYTES })
+
+    expect([capacityBytes, resized.length]).toEqual([bytes, count])
+  },
+)
+
+test.for([
   ['back', 'broken', [USER]],
   ['front', 'failed', []],
 ] as const)('the volume works again after its %s was killed', async ([role, fault, users]) => {

@@ -11,6 +11,7 @@ import { randomBytes } from 'node:crypto'
 import { readlink, realpath, rename, rm, stat, symlink } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
+import { MIB } from '../../../lib/amount.ts'
 import { defined } from '../../../lib/assert.ts'
 import { SECOND_MS } from '../../../lib/clock.ts'
 import { raceTimeout } from '../../../lib/io/timeout.ts'
@@ -21,7 +22,7 @@ import { listEntries, runCommand, syncFolders } from '../commands.ts'
 import { type BlockFile, readNote, writeNote } from './block-file.ts'
 import { Changes } from './changes.ts'
 import { readProgress } from './device-stat.ts'
-import { readErrorWallMs } from './file-system-check.ts'
+import { readErrorWallMs, readFileSystemBytes } from './file-system-check.ts'
 import type { LoopMount } from './loop-mount.ts'
 import { findLoopDevice, mountLoop, prepareExport, unmount, unmountLoop } from './loop-mount.ts'
 import {
@@ -40,6 +41,8 @@ const PATIENT = { driver: 'nbd', export: TOP, 'reconnect-delay': 2 ** 31 - 1 }
 const BACK = /^(back\.(.*)\.\w+)\.pid$/
 const WAIT_MS = 10_000
 const RELEASE_MS = 500
+/** ext4 leaves the end of a file unused if that is too short for the tables of a group. */
+const UNUSED_BYTES_MAX = 16 * MIB
 
 export class BlockMount {
   readonly front: StorageDaemon
@@ -151,6 +154,17 @@ export class BlockMount {
     await symlink(`${back.path}.nbd`, `${this.#socket}.new`)
     await rename(`${this.#socket}.new`, this.#socket)
     for (const { daemon } of former) await daemon.kill()
+  }
+
+  /**
+   * Returns the size of the file, or of its file system if that is smaller. A mirror's file grows
+   * before its catch-up, and can be promoted with the former file system.
+   */
+  async readCapacity(): Promise<number> {
+    const { size } = await stat(this.#file.path)
+    const device = findLoopDevice(this.#loop)
+    const ownBytes = device === undefined ? size : await readFileSystemBytes(device)
+    return size - ownBytes > UNUSED_BYTES_MAX ? ownBytes : size
   }
 
   /** Lets the mounted file system take the whole file. The back must have been started since it grew. */

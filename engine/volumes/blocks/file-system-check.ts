@@ -1,5 +1,5 @@
 /** Notices errors in the ext4 file system of a block file, and repairs it with `e2fsck`. */
-import { realpath } from 'node:fs/promises'
+import { open, realpath } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { DAY_MS, SECOND_MS } from '../../../lib/clock.ts'
 import { sandboxed } from '../../runtime/sandbox.ts'
@@ -11,6 +11,8 @@ import { readKernelFile } from './storage-daemon.ts'
 
 /** The field `s_state` of the superblock, and its bit for errors. */
 const STATE = { offset: 1_024 + 0x3a, hasErrors: 2 }
+/** The two halves of the superblock's count of blocks. */
+const BLOCKS = { low: 1_024 + 0x4, high: 1_024 + 0x150 }
 /** The name of an undo file begins with its time. */
 const UNDO = '.e2undo'
 const WARNED_MS = 7 * DAY_MS
@@ -19,6 +21,15 @@ const WARNED_MS = 7 * DAY_MS
 export async function readErrorWallMs(device: string): Promise<number> {
   const name = basename(await realpath(device).catch(() => ''))
   return Number(readKernelFile(`/sys/fs/ext4/${name}/last_error_time`)) * SECOND_MS
+}
+
+/** Returns the size of the mounted file system. The kernel answers this from its memory. */
+export async function readFileSystemBytes(device: string): Promise<number> {
+  await using handle = await open(`/dev/${basename(await realpath(device))}`)
+  const { buffer } = await handle.read(Buffer.alloc(SECTOR_BYTES), 0, SECTOR_BYTES, 0)
+  return (
+    (buffer.readUInt32LE(BLOCKS.low) + buffer.readUInt32LE(BLOCKS.high) * 2 ** 32) * SECTOR_BYTES
+  )
 }
 
 /** Returns whether an unused file needs a repair. It first waits for one that an earlier daemon has begun. */

@@ -142,7 +142,8 @@ export class BackupJobs {
     // The data may fill the whole size, so the first file system spends no room on more inodes.
     const folder = await copies.stageEmpty(order, { bytes: order.sizeBytes, files: 0 })
     const provideFolder = async ({ bytes, files }: Contents): Promise<string> =>
-      order.wantsBlockFile && 2 * files > (await readInodes(folder)).capacityInodes
+      order.wantsBlockFile &&
+      (2 * bytes < order.sizeBytes || 2 * files > (await readInodes(folder)).capacityInodes)
         ? copies.stageEmpty(order, { bytes: bytes + files * BLOCK_BYTES, files })
         : folder
     // Sparse files make the size unknown beforehand. A loop file has taken its room already.

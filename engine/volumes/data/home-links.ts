@@ -209,7 +209,8 @@ export class HomeLinks {
   async grow(file: BlockFile, sizeBytes: number): Promise<void> {
     const { host, blocks } = this.#options
     const { size } = await stat(file.path)
-    if (sizeBytes <= size && !(await hasGrowthNote(file))) return
+    const isGrown = (await new BlockMount(host, file).readCapacity()) >= Math.max(size, sizeBytes)
+    if (isGrown && !(await hasGrowthNote(file))) return
     await blocks.requireRoom(file, sizeBytes)
     await writeGrowthNote(file)
     if (!(await this.#growLinked(file, Math.max(size, sizeBytes)))) {

@@ -407,7 +407,9 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     await dropBlockSnapshot(host, file, new BlockMount(host, file).front)
     const isSizeFixed = !(this.#options.growsMounted ?? hasCapability(CAP_SYS_RESOURCE))
     if (!isSizeFixed) await this.#links.grow(file, sizeBytes)
-    const { size } = await stat(file.path)
+    const size = isSizeFixed
+      ? await new BlockMount(host, file).readCapacity()
+      : (await stat(file.path)).size
     return {
       usedBytes: size - (await readSpace(file.root)).freeBytes,
       capacityBytes: size,

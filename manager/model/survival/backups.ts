@@ -72,7 +72,7 @@ function findWeakness({ view, sight }: Survey, volume: SwarmVolume): Weakness | 
   if (checkError !== '') return found(`has backups that failed their check: ${checkError}`, again)
   const obstacle = findLastingObstacle(volume)
   if (obstacle !== undefined) return found(`has backups that cannot be checked: ${obstacle}`, again)
-  if (isOfOtherData) return found('has no backup of its adopted copy', again)
+  if (isOfOtherData) return found('has no backup of its present data', again)
   if (isBackupOverdue(volume, sight.wallMs)) return found('has an overdue backup', again)
   if (!hasOwnBackup(volume) || place !== 'own-disk') return undefined
   const isGiven = isProduction(view) && declared?.backup?.destination === undefined

@@ -89,7 +89,7 @@ function describeLoss(
 
 function findFlaw({ checkError, place, isOfOtherData }: BackupStatus): string | undefined {
   if (checkError !== '') return FAILED_CHECK
-  if (isOfOtherData) return 'the adopted copy has no backup yet'
+  if (isOfOtherData) return 'the present data has no backup yet'
   return place === 'own-disk' ? 'the backups are on the same disk' : undefined
 }
 
