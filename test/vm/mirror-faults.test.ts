@@ -82,11 +82,11 @@ beforeAll(async () => {
   await tsswarm(`service create --name rows --mount source=data,target=/data --stop-signal KILL \
     --mount type=bind,source=/srv,target=/host --env HOSTNAME={{.Task.ID}} nginx:1 sh -ec '${WRITER}'`)
   await tsswarm('volume set data --mirrors 1 --size 256m')
-  await untilInSync()
 })
 
 describe.for(FAULTS)('%s loses no row', ([, ofHome, ofMirror]) => {
   test('at the home', async () => {
+    await untilInSync()
     await tsswarm('volume move data h2')
     await untilWritten(1)
     await untilInSync()
