@@ -1,9 +1,12 @@
 /** What happens to the careless operator's hosts, apart from its commands. */
+import { hasCompleteMirror } from '../../../manager/model/volumes/mirror-link.ts'
+import type { Copy, Snapshot } from '../volumes/disk.ts'
 import type { Host } from './host.ts'
 import type { Deeds, Operator } from './operator.ts'
 
 /** The last one lasts until the end of the story. */
 const AWAY_MS = [5_000, 20_000, 70_000, 70_000, 120_000, 1_000_000] as const
+const PROMOTION_MS = 15_000
 
 export const FAULTS: Deeds = {
   reboot: [8, reboot],
@@ -30,6 +33,7 @@ export const MIRROR_FAULTS: Deeds = {
 export const DISK_FAULTS: Deeds = {
   'hung disk': [6, hangDisk],
   'bad sector': [6, breakSector],
+  rot: [6, rot],
 }
 
 function hangDisk(operator: Operator): void {
@@ -50,6 +54,63 @@ function breakSector(operator: Operator): void {
   operator.note(`${file.name} with epoch ${file.epoch} on ${name}`)
   disk.breakSector(file)
   operator.later(operator.draw(...AWAY_MS), () => links.readAll())
+}
+
+function rot(operator: Operator): void {
+  const { id, name } = operator.pick(
+    [...operator.view.volumes.list()].filter((each) => hasCompleteMirror(each)),
+  )
+  const [host, file] = operator.pick(listSides(operator, id))
+  operator.note(`${name} on ${host.name}`)
+  file.isRotten = true
+  operator.later(operator.draw(...AWAY_MS), () => scrub(operator, id))
+}
+
+/** The scrub finds a block that differs, and the operator follows the advice of `doctor`. */
+function scrub(operator: Operator, volumeId: string): void {
+  const [[, own] = [], [host, mirror] = []] = listSides(operator, volumeId)
+  if (!own || !host || !mirror || Boolean(own.isRotten) === Boolean(mirror.isRotten)) return
+  if (mirror.isRotten) {
+    host.volumes.links.stopServer(volumeId)
+    mirror.isRotten = false
+    return
+  }
+  const { name, epoch } = own
+  const action = { kind: 'promote', promote: { nodeId: '', force: true } } as const
+  operator.send(
+    { kind: 'volumeChange', volumeChange: { name, action, version: undefined } },
+    () => {
+      const { id } = operator.view.volumes.get(volumeId)?.operation ?? {}
+      operator.later(PROMOTION_MS, () => {
+        const last = operator.view.volumes.get(volumeId)?.outcomes.at(-1)
+        const [[, next] = []] = listSides(operator, volumeId)
+        if (last?.id !== id || last?.error !== '' || next === undefined) return
+        operator.swarm.count('promotions that end a rot')
+        if (next.isRotten || next.epoch === epoch)
+          operator.swarm.violation(`CO2: ${name} has a rotten block after the advised promotion`)
+      })
+    },
+  )
+}
+
+/** Returns the home's file and the mirror's, while they are in sync. */
+function listSides(
+  { swarm, view }: Operator,
+  volumeId: string,
+): readonly (readonly [Host, Copy | Snapshot])[] {
+  const volume = view.volumes.get(volumeId)
+  if (volume === undefined || !hasCompleteMirror(volume)) return []
+  const [home, other] = [volume.nodeId, volume.mirror?.nodeId].map((id) =>
+    swarm.hosts.find(({ nodeId }) => nodeId === id),
+  )
+  const own = home?.volumes.disk.find({ volumeId, epoch: volume.epoch })
+  const mirror = other?.volumes.disk.findMirror(volumeId)
+  return home && own && other && mirror
+    ? [
+        [home, own],
+        [other, mirror],
+      ]
+    : []
 }
 
 function killStorage(operator: Operator): void {

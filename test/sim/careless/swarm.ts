@@ -29,7 +29,7 @@ export const PRODUCTION_SEEDS_FROM = 300_000
 /** The stories from this seed on also have a preview. */
 export const PREVIEW_SEEDS_FROM = 400_000
 export const IMPORT_SEEDS_FROM = 500_000
-/** In the stories from this seed on, disks hang and get bad sectors. */
+/** In the stories from this seed on, disks hang, get bad sectors and rot. */
 export const DISK_SEEDS_FROM = 600_000
 
 export class Swarm implements Surroundings<VolumeHost> {

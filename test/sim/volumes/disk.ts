@@ -25,6 +25,8 @@ export type Copy = {
   synced: History
   /** The write that lies in a bad sector. */
   unreadable?: History
+  /** Whether a block has changed by itself. No read fails for that. */
+  isRotten?: boolean | undefined
 }
 
 export type Mark = { readonly volumeId: string; readonly epoch: number }
@@ -35,6 +37,7 @@ export type Snapshot = Mark & {
   /** Only that of a mirror changes. */
   history: History
   unreadable?: History
+  isRotten?: boolean | undefined
   readonly isMirror?: boolean
   readonly isReceived: boolean
   /** Whether the node has fetched it without the managers. */
@@ -83,7 +86,8 @@ export class VolumeDisk {
   /** Adds a copy that lies aside. */
   add(made: Omit<Copy, 'synced' | 'key'>): Copy {
     const { history: synced, origin } = made
-    const copy = { ...made, synced, unreadable: origin?.unreadable, key: `copy-${++this.#made}` }
+    const { unreadable, isRotten } = origin ?? {}
+    const copy = { ...made, synced, unreadable, isRotten, key: `copy-${++this.#made}` }
     this.#copies.add(copy)
     return copy
   }

@@ -194,7 +194,10 @@ export class SimJob {
       }
       const { epoch, history } = copy
       const moment = { histories: new Map(), underWay: new Set<string>() }
+      // A mirror of this home gets only the changed blocks, and any other one gets all that differ.
+      const former = host.disk.findMirror(volumeId)
       link.snapshot = {
+        isRotten: (former?.epoch === epoch ? former : copy).isRotten,
         name,
         volumeId,
         epoch,
@@ -224,8 +227,15 @@ export class SimJob {
     const link = from.links.serve(volumeId, jobId)
     const moment = { histories: new Map(), underWay: new Set<string>() }
     const mark = { name, volumeId, epoch, jobId, restoreEpoch, history: former.history, moment }
-    const { unreadable } = former
-    link.snapshot = { ...mark, unreadable, isMirror: true, isRepeat: false, isReceived: true }
+    const { unreadable, isRotten } = former
+    link.snapshot = {
+      ...mark,
+      unreadable,
+      isRotten,
+      isMirror: true,
+      isRepeat: false,
+      isReceived: true,
+    }
     from.disk.addSnapshot(link.snapshot)
     former.origin = link.snapshot
     this.#host.links.linkBack(copy, link)
