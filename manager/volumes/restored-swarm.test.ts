@@ -94,6 +94,18 @@ describe('an automatic restore', () => {
     expect(swarm.volume().hindrance).toContain(`n1 has a copy that ${RIVAL}`)
   })
 
+  test('waits for a choice if the old copy of a move is in use again, although a backup is later', () => {
+    const swarm = withDatabase({ backup: backupTo() })
+    swarm.move('n2')
+    swarm.pass(MINUTE_MS)
+    swarm.ask({ kind: 'backup', backup: { settings: backupTo(), startAgain: false } })
+    swarm.restore(['n1'])
+
+    swarm.comeBack('n1', 'live', 1)
+
+    expect(swarm.volume().hindrance).toContain(`n1 has a copy that ${RIVAL}`)
+  })
+
   test('takes no backup while a promotion that has failed hides the mirror', () => {
     const swarm = withDatabase({ mirrors: 1, backup: backupTo() })
     swarm.restore(['n2'])
@@ -159,6 +171,19 @@ describe('the stated loss', () => {
     const lossMs = getLossMs(swarm.view, swarm.volume(), standby, swarm)
 
     expect(lossMs).toBe(getCopyAgeMs(standby, swarm) + 10 * SECOND_MS)
+  })
+
+  test('is no bound if a service has no fence, although the managers know no task of it', () => {
+    const swarm = withDatabase(STANDBY)
+    swarm.update('db', { settings: STANDBY, replicas: 0 })
+    swarm.restore(['n1', 'n2'])
+    swarm.comeBack('n1', 'live', 1)
+    swarm.comeBack('n2', 'standby', 1)
+    swarm.cutPower('n1')
+
+    swarm.ask({ kind: 'promote', promote: { nodeId: 'n2', force: false } })
+
+    expect(swarm.volume().outcomes).toMatchObject([{ kind: 'promote', error: '', isBound: false }])
   })
 
   test('is no bound if the home was never seen, whatever fence the backup knows', () => {
