@@ -146,7 +146,10 @@ describe('the copy of an earlier volume', () => {
 
     swarm.remove('db')
 
-    expect(findVolumeRule(swarm.view, task).kind).toBe('wait')
+    expect(swarm.volume().nodeId).toBe('')
+    expect(findVolumeRule(swarm.view, task)).toMatchObject({
+      reason: expect.stringContaining('n2 has a copy of an earlier volume'),
+    })
   })
 
   test('holds back the replicas of a service that is scaled', () => {
