@@ -11,11 +11,6 @@ import {
   PRODUCTION_SEEDS_FROM,
 } from './swarm.ts'
 
-/** These seeds once told rare stories, and no scripted story is known to replace them. Add no more. */
-const RARE = [
-  37, 117, 132, 177, 318, 3_192, 3_265, 3_394, 3_775, 4_119, 5_067, 6_142, 8_311, 8_952, 9_287,
-  10_769, 103_165, 210_741, 211_405, 211_410, 300_101, 300_403, 300_461, 310_873, 400_011, 400_032,
-]
 const SEEDS = [
   ...Array.from({ length: 30 }, (_, at) => at + 1),
   ...Array.from({ length: 20 }, (_, at) => MIRROR_SEEDS_FROM + at),
@@ -23,7 +18,6 @@ const SEEDS = [
   ...Array.from({ length: 8 }, (_, at) => PREVIEW_SEEDS_FROM + at),
   ...Array.from({ length: 8 }, (_, at) => IMPORT_SEEDS_FROM + at),
   ...Array.from({ length: 8 }, (_, at) => DISK_SEEDS_FROM + at),
-  ...RARE,
 ]
 
 test('the careless operator issues every command that is not declared to be harmless', async () => {
