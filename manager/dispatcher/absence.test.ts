@@ -3,7 +3,12 @@ import { expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
 import { silentLog } from '../../lib/log.ts'
 import { newSeededRandom } from '../../lib/random.ts'
-import { emptyNodeLeave, emptyNodeRegister, type NodeLeave } from '../../proto/gen/control.ts'
+import {
+  emptyCaller,
+  emptyNodeLeave,
+  emptyNodeRegister,
+  type NodeLeave,
+} from '../../proto/gen/control.ts'
 import {
   emptyNodeCopy,
   emptyNodeDescription,
@@ -13,8 +18,11 @@ import {
   type NodeCopy,
   type NodeDescription,
 } from '../../proto/gen/objects.ts'
+import { decodeStoreEntry } from '../../proto/gen/store.ts'
 import { applyTo, cluster, node, storeWith } from '../../test/build.ts'
 import { ControlLoops } from '../control-loops.ts'
+import { handleWrite } from '../handlers.ts'
+import { Leadership } from '../leadership.ts'
 import { findNodeProblems } from '../problems/nodes.ts'
 import { ENTRY_BYTES_MAX } from '../store/entry.ts'
 import type { Handle } from '../store/handler.ts'
@@ -149,6 +157,36 @@ test.each<[(keyof typeof STEPS)[], number, boolean]>([
   swarm.register()
   for (const { node } of [swarm, older])
     expect([node.lastContact, node.isAbsencePlanned]).toEqual([undefined, false])
+})
+
+test('a report counts as contact, because a task that it reports as ended has written until then', () => {
+  const clusters = [cluster({ clusterVersion: 5, rootCa: {} })]
+  const store = storeWith({ timeMs: 0, clusters, nodes: [node({ id: 'n1' })] })
+  const leader = new Leadership({
+    store,
+    term: 1,
+    electedMs: 0,
+    members: () => [],
+    random: newSeededRandom(1),
+    log: silentLog,
+    handle: handleWrite,
+    loops: () => [],
+  })
+  const caller = { ...emptyCaller, nodeId: 'n1' }
+  const statusReport = { nodeId: 'n1', instance: '', updates: [], volumeReports: [] }
+  const request = { caller, body: { kind: 'statusReport', statusReport } } as const
+
+  for (let monotonicMs = 0; monotonicMs < 70_000; monotonicMs += 250) {
+    leader.tick(monotonicMs, true)
+    if (monotonicMs === 5_000) leader.writer.submit({ from: 'shell', id: 1 }, request)
+    const effects = leader.run({ monotonicMs, wallMs: WALL_MS + monotonicMs, isOver: () => false })
+    for (const effect of effects.filter((each) => each.kind === 'propose')) {
+      store.apply(store.view().index + 1, decodeStoreEntry(effect.data))
+      leader.writer.committed(store.view().index)
+    }
+  }
+
+  expect(store.view().nodes.get('n1')?.lastContact?.clusterMs).toBe(5_250)
 })
 
 test('a shutdown is reported as that, without advice to remove the node', () => {
