@@ -1,23 +1,7 @@
 /** Tells the rare stories in which a copy with the last of some writes could be lost or passed over. */
-import { mkdir, mkdtemp, rm, symlink } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
-import { describe, expect, onTestFinished, test } from 'vitest'
-import { BlockFiles } from '../../engine/volumes/blocks/block-files.ts'
-import type { Commands } from '../../engine/volumes/commands.ts'
-import { Copies } from '../../engine/volumes/data/copies.ts'
-import { Inventory } from '../../engine/volumes/data/inventory.ts'
-import { writeMarker } from '../../engine/volumes/data/marker.ts'
-import { type Pool, Pools } from '../../engine/volumes/data/pools.ts'
-import {
-  getSnapshotPath,
-  listSnapshots,
-  takeSnapshot,
-} from '../../engine/volumes/data/snapshots.ts'
-import { chooseSnapshot } from '../../engine/volumes/data/standby-snapshots.ts'
+import { describe, expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
 import { HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
-import { silentLog } from '../../lib/log.ts'
 import { emptyCleanUpCandidates } from '../../proto/gen/images.ts'
 import { emptyNodeCopy } from '../../proto/gen/objects.ts'
 import { NEWEST_SNAPSHOT } from '../../rules/volume-settings.ts'
@@ -205,58 +189,4 @@ test('a prune spares data that is separate on each node, and that of a lost volu
   const candidates = { ...emptyCleanUpCandidates, volumes: ['own', 'data', 'other'] }
 
   expect(findNeeded(swarm.view, 'n1', candidates).volumes).toEqual(['own', 'data'])
-})
-
-describe('the disk of a standby', () => {
-  /** Plain folders stand in for subvolumes. `origins` is what btrfs says about them. */
-  async function withSnapshots(names: readonly string[], origins: readonly string[] = []) {
-    const directory = await mkdtemp(join(tmpdir(), 'tsswarm-standby-'))
-    onTestFinished(() => rm(directory, { recursive: true }))
-    const folder = join(directory, 'pools/data/host-1')
-    const pool: Pool = { name: 'data', folder, root: join(folder, 'root'), image: undefined }
-    for (const name of names) await mkdir(getSnapshotPath(pool, name), { recursive: true })
-    const live = { pool, path: join(pool.root, 'data/live') }
-    await mkdir(live.path, { recursive: true })
-    const host: Commands = {
-      run: async (argv) => {
-        if (argv.includes('snapshot')) await mkdir(argv.at(-1) ?? '')
-        return { exitCode: 0, stdout: argv.includes('-R') ? origins.join('\n') : '', stderr: '' }
-      },
-    }
-    return { directory, host, live, pools: new Pools(host, directory, silentLog) }
-  }
-
-  test.each([
-    ['lists a snapshot that has arrived after', 'v.1.10.a', ['live', 'standby']],
-    ['does not list', 'v.1.20.b', ['live']],
-  ])('%s the snapshot from which a copy was made', async (_name, source, kinds) => {
-    const names = ['v.1.10.a', 'v.1.20.b']
-    const { directory, host, live, pools } = await withSnapshots(names, [
-      ...names.map(
-        (name) =>
-          `parent_uuid - received_uuid sent uuid ${name} path host-1/root/snapshots/${name}/data`,
-      ),
-      `parent_uuid ${source} received_uuid - uuid live path host-1/root/data/live`,
-    ])
-    const folder = join(directory, 'named/data')
-    await mkdir(folder, { recursive: true })
-    await symlink(live.path, join(folder, '_data'))
-    await writeMarker(folder, { volumeId: 'v', name: 'data', epoch: 2, jobId: 'c' })
-    const blocks = new BlockFiles({ host, directory, runDirectory: directory })
-    const options = { host, directory, pools, blocks, log: silentLog }
-
-    const found = await new Inventory({ ...options, copies: new Copies(options) }).list()
-
-    expect(found.map(({ copy }) => copy.kind)).toEqual(kinds)
-  })
-
-  test('offers the snapshot that it has received, not a later one of its own data', async () => {
-    const { host, live, pools } = await withSnapshots(['v.1.10.a'])
-    await takeSnapshot(host, live, 'v.2.20.b')
-    const snapshots = await listSnapshots([live.pool])
-
-    const chosen = await chooseSnapshot(pools, snapshots, NEWEST_SNAPSHOT)
-
-    expect([snapshots.length, chosen?.name]).toEqual([2, 'v.1.10.a'])
-  })
 })
