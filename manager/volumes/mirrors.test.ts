@@ -329,3 +329,21 @@ test('a lost mirror that no node can replace is named as a hindrance', () => {
 
   expect(swarm.volume().hindrance).toContain('its mirror is not replaced')
 })
+
+test('the copy from before a conversion stays until the mirror is whole', () => {
+  const swarm = new VolumeSwarm({
+    nodes: ['n1', 'n2'].map((id) => volumeNode(id, { mirrors: true })),
+  })
+  swarm.create('db')
+  const { nodeId } = swarm.volume()
+  const finish = swarm.finish.bind(swarm)
+  swarm.finish = (id, order, said) => (id === nodeId ? finish(id, order, said) : undefined)
+
+  swarm.set({ mirrors: 1, keepOldMs: 0 })
+  swarm.pass(MINUTE_MS)
+  expect(swarm.volume().copies).toMatchObject([{ nodeId, reason: 'moved' }])
+  swarm.finish = finish
+  swarm.pass(MINUTE_MS)
+
+  expect(swarm.volume().copies).toEqual([])
+})

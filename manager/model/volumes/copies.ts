@@ -88,9 +88,12 @@ export function isDiscarded({ isDiscarded, reason, untilMs }: KeptCopy): boolean
  * has the current one, because a dead home counts as up for some seconds.
  */
 export function listDoomedCopies(view: View, volume: SwarmVolume): readonly KeptCopy[] {
-  const { copies, usage, isForgotten } = volume
-  const hasExpired = ({ untilMs }: KeptCopy): boolean =>
-    untilMs !== undefined && untilMs <= (usage?.confirmedMs ?? 0) && hasHomeCopy(view, volume)
+  const { copies, usage, isForgotten, mirror } = volume
+  // An old copy is the second one until the mirror is whole. The mirror's node may need its room.
+  const awaitsMirror = (nodeId: string): boolean =>
+    mirror !== undefined && mirror.nodeId !== nodeId && !mirror.link?.isComplete
+  const hasExpired = ({ untilMs = Infinity, nodeId }: KeptCopy): boolean =>
+    untilMs <= (usage?.confirmedMs ?? 0) && hasHomeCopy(view, volume) && !awaitsMirror(nodeId)
   return copies.filter((copy) => isForgotten || isDiscarded(copy) || hasExpired(copy))
 }
 

@@ -54,7 +54,11 @@ export function checkMirrors(swarm: Swarm): void {
   }
   const findStuck = (): SwarmVolume | undefined =>
     [...swarm.group.view.volumes.list()].find(
-      (each) => isStuck(each) && !each.copies.some(({ isNewer }) => isNewer) && !each.search,
+      (each) =>
+        !each.isForgotten &&
+        isStuck(each) &&
+        !each.copies.some(({ isNewer }) => isNewer) &&
+        !each.search,
     )
   for (let rounds = 0; rounds < 40 && findStuck(); rounds++) swarm.run(10_000)
   const stuck = swarm.group.leader && findStuck()

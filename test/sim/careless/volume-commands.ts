@@ -65,9 +65,13 @@ function remove(operator: Operator, host: Host, name: string, isMeant: boolean):
     throw refusal('the managers cannot be asked')
   const isHome = volumes.homes.some((home) => home.name === name)
   const request = isHome || copy.epoch > 0 ? planRelease(view, host.nodeId, name, true) : undefined
+  const isPerNode = [...view.volumes.by('name', name)].some(({ settings }) => settings?.perNode)
   const finish = (): void => {
     swarm.trace(`${host.name} removes ${name}`)
     if (isMeant) swarm.watcher.remove(copy)
+    // Without its setting, the other nodes' data is that of unused volumes, which a prune may take.
+    if (isMeant && isPerNode && request?.action?.kind === 'forget')
+      swarm.watcher.discard(swarm.hosts.flatMap((each) => listData(each, name)))
     if (request?.action?.kind === 'remove') return
     volumes.delete(copy)
     volumes.keepSnapshots(copy.volumeId, [])
