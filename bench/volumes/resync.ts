@@ -2,6 +2,7 @@
  * The case `resync` of `../volumes.ts`. A volume has 20 GB of data, and 100 MB change while the
  * mirror's host is off. The time runs from the start of that host's daemon. It needs 45 GB of disk.
  */
+import { setTimeout as delay } from 'node:timers/promises'
 import { defined } from '../../lib/assert.ts'
 import type { Cluster } from '../../test/e2e/cluster.ts'
 import { Database, untilCopied } from '../../test/e2e/database.ts'
@@ -9,6 +10,8 @@ import { printFigures } from '../report.ts'
 
 const MUST_SYNC_MS = 10_000
 const FILES = 20
+/** Without this pause, the blocks since the last resync point would count as changed too. */
+const QUIET_MS = 20_000
 
 export async function resync(cluster: Cluster, rounds: number): Promise<void> {
   const database = new Database(cluster, 'shop', 5432)
@@ -22,6 +25,7 @@ export async function resync(cluster: Cluster, rounds: number): Promise<void> {
       cluster.hosts.find((host) => host.name === name),
       'the mirror is a host',
     )
+    await delay(QUIET_MS)
     await cluster.end(mirror, 'SIGTERM')
     cluster.cutPower(mirror)
     await write(database, `file${round % FILES}`, 100)
