@@ -372,6 +372,10 @@ function reconcileHeld(round: Round, { service, tasks }: SlotView): SlotOutcome 
   const running = tasks.filter((task) => task.desiredState === 'running' && !isMissing(task))
   if (running.some((task) => !isDirty(task) && !isLeaving(round.view, service, task)))
     return { changes: endTasks([held], 'shutdown', round.now) }
+  const isAbandoned = isDirty(held) && mayHaveAbandonedTasks(service)
+  // After the next change of the service, nothing would show that this task may never start.
+  if (isAbandoned && running.length === 0)
+    return { changes: replaceUnstarted(round, { service, tasks }, held) }
   if (waitsForRoom(round.view, held)) return NOTHING
   // A run is not repeated once it may have started. After an outage, the scheduler may choose a node
   // that is dead, so the node must answer first.
@@ -400,8 +404,7 @@ function reconcileHeld(round: Round, { service, tasks }: SlotView): SlotOutcome 
       nextMs: absences.map(({ untilMs }) => untilMs).reduce(earlier),
       awaitedIds: absences.map(({ serviceId }) => serviceId),
     }
-  if (isDirty(held) && mayHaveAbandonedTasks(service))
-    return { changes: replaceUnstarted(round, { service, tasks }, held) }
+  if (isAbandoned) return { changes: replaceUnstarted(round, { service, tasks }, held) }
   return { changes: [updateTask(withDesired(held, 'running', round.now))] }
 }
 

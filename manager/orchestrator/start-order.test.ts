@@ -292,6 +292,26 @@ describe('an update with dependencies', () => {
     expect(wanted.map((task) => task.spec?.container?.image)).toEqual(['v0', 'v0', 'v0'])
     expect(desiredOf(world, 'web')).toEqual(['running', 'running', 'running'])
   })
+
+  test('starts no task of an abandoned version during the wait of a later one', () => {
+    const mode: ServiceSpec['mode'] = { kind: 'replicated', replicated: { replicas: 3 } }
+    const world = newWorld({
+      db: {},
+      web: { mode, update: { parallelism: 1 }, dependencies: [on('db')] },
+    })
+    // Their replacements have a restart delay, so the update gets to only one of them.
+    for (const { id } of world.wantedOf('web')) world.report(id, 'rejected')
+    const before = world.getService('web')
+    const spec = { ...before.spec, task: { container: { image: 'v0' } } }
+    const object = service({ ...before, specVersion: 2, waitsFor: [], spec })
+    world.write([{ kind: 'update', table: 'services', object }])
+
+    change(world, 'web', 'later')
+    world.advance(10_000)
+
+    const wanted = world.wantedOf('web')
+    expect(wanted.map((task) => task.spec?.container?.image)).toEqual(['v0', 'v0', 'v0'])
+  })
 })
 
 type Specs = Readonly<Record<string, Part<ServiceSpec>>>
