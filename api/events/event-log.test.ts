@@ -9,7 +9,8 @@ import { decodeEntry, encodeEntry } from '../../manager/store/entry.ts'
 import { SnapshotReader, saveSnapshot } from '../../manager/store/snapshot.ts'
 import { Store } from '../../manager/store/store.ts'
 import type { TaskStatus } from '../../proto/gen/objects.ts'
-import { applyTo, cluster, config, type Part, storeWith, task } from '../../test/build.ts'
+import { emptyJobRun, emptyScheduleStatus } from '../../proto/gen/schedules.ts'
+import { applyTo, cluster, config, type Part, service, storeWith, task } from '../../test/build.ts'
 import { changeFor, wish } from '../../test/changes.ts'
 import { compareEventIds, type EventId, EventLog, type LoggedEvent } from './event-log.ts'
 
@@ -268,3 +269,20 @@ function fittingChanges(
   working.drop()
   return changes
 }
+
+test('a change with many events shares no id with the next change', () => {
+  const manager = new Follower()
+  const runs = [1, 2, 3, 4, 5].map(
+    (number) => ({ ...emptyJobRun, number, result: 'failed' }) as const,
+  )
+  const job = { ...service(), scheduleStatus: { ...emptyScheduleStatus, runs } }
+
+  manager.change(
+    { kind: 'create', table: 'services', object: job },
+    { kind: 'create', table: 'configs', object: config() },
+  )
+
+  expect(manager.all().map(({ eventId }) => eventId.position)).toEqual(
+    Array.from({ length: 12 }, (_, at) => at + 1),
+  )
+})

@@ -24,7 +24,7 @@ const EVENT_BASE_BYTES = 450
 /**
  * The number of event IDs reserved for each change to an object. The first ID is for the event
  * about the object. If the object is a task, the other IDs are for events about its container. A
- * volume can have several events too.
+ * volume or a scheduled job can have several events too, and takes more IDs if it needs them.
  */
 const IDS_PER_CHANGE = 8
 
@@ -147,11 +147,13 @@ export class EventLog {
     for (const event of events)
       if (event.table === 'clusters') this.#epoch = event.after?.epoch ?? this.#epoch
     const moment = { epoch: this.#epoch, index, wallMs }
-    events.forEach((change, at) => {
-      let position = at * IDS_PER_CHANGE
-      for (const news of this.#translator.toEvents(change))
-        this.#keep(new StoredEvent(news, moment, ++position))
-    })
+    let position = 0
+    for (const change of events) {
+      const found = this.#translator.toEvents(change)
+      for (const [at, news] of found.entries())
+        this.#keep(new StoredEvent(news, moment, position + at + 1))
+      position += Math.max(IDS_PER_CHANGE, found.length)
+    }
   }
 
   #keep(event: StoredEvent): void {
