@@ -16,6 +16,7 @@ import { findVolume } from '../model/volumes/homes.ts'
 import { withMovedFolders } from '../model/volumes/moved-folders.ts'
 import { listVolumeProblems } from '../model/volumes/problems.ts'
 import { planRelease } from './release.ts'
+import { withLabels } from './removal.ts'
 
 const DISCARD = { kind: 'discard', discard: { nodeId: '', epoch: 0 } } as const
 const ADOPT = { kind: 'adopt', adopt: { nodeId: 'n1', empty: false, epoch: 0 } } as const
@@ -224,4 +225,15 @@ test('a backup follows an adoption', () => {
   swarm.pass(2 * MINUTE_MS)
 
   expect(swarm.volume().backups).toMatchObject({ isOfOtherData: false, owedWallMs: 0 })
+})
+
+test('a second owner takes no settings from a service that waits for the restore', () => {
+  const swarm = new Swarm().removeVolume()
+  swarm.held.add('restore')
+  swarm.ask({ kind: 'restore', restore: { ...emptyVolumeRestore, sourceName: 'data' } })
+  swarm.create('db')
+
+  const labelled = withLabels(swarm.view, swarm.volume(), new Map([[STACK_LABEL, 'other']]))
+
+  expect([labelled.nodeId, labelled.settings?.backup]).toEqual(['', expect.anything()])
 })

@@ -61,7 +61,9 @@ export function withLabels(
   volume: SwarmVolume,
   labels: SwarmVolume['labels'],
 ): SwarmVolume {
-  if (!isRemoved(volume) || isSameOwner(view, volume.labels, labels)) return { ...volume, labels }
+  // Its first new service has settled what it inherits, even if it still waits for a home.
+  const isUnclaimed = isRemoved(volume) && volume.users.length === 0
+  if (!isUnclaimed || isSameOwner(view, volume.labels, labels)) return { ...volume, labels }
   return {
     ...volume,
     labels,

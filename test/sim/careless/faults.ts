@@ -81,10 +81,12 @@ function scrub(operator: Operator, volumeId: string): void {
     { kind: 'volumeChange', volumeChange: { name, action, version: undefined } },
     () => {
       const { id } = operator.view.volumes.get(volumeId)?.operation ?? {}
+      const rots = operator.swarm.counts.get('rot')
       operator.later(PROMOTION_MS, () => {
         const last = operator.view.volumes.get(volumeId)?.outcomes.at(-1)
         const [[, next] = []] = listSides(operator, volumeId)
         if (last?.id !== id || last?.error !== '' || next === undefined) return
+        if (rots !== operator.swarm.counts.get('rot')) return
         operator.swarm.count('promotions that end a rot')
         if (next.isRotten || next.epoch === epoch)
           operator.swarm.violation(`CO2: ${name} has a rotten block after the advised promotion`)
