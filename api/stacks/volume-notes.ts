@@ -128,7 +128,7 @@ function describeRemoved(view: View, name: string): readonly Note[] {
   const volume = findVolume(view, name)
   const copy = volume?.users.length === 0 ? listRemovedCopies(volume).at(-1) : undefined
   if (volume === undefined || copy === undefined) return []
-  const text = `volume ${name} was removed, and begins anew: its former files are kept for seven days from then, and ${formatAdoption(view, volume, copy)} brings them back`
+  const text = `volume ${name} was removed within the last seven days, and this deployment does not use its files from before: ${formatAdoption(view, volume, copy)} brings them back`
   return [{ text, isWarning: true }]
 }
 

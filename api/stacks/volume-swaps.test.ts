@@ -237,6 +237,8 @@ test('a deployment after volume rm says how to get the former files back', async
 
   const [first, second] = [await deployAs(swarm, file, 'shop'), await deployAs(swarm, file, 'shop')]
 
-  expect(first.err).toMatch(/was removed, and begins anew.*volume adopt shop_data h1 --copy 1/)
+  expect(first.err).toMatch(
+    /does not use its files from before.*volume adopt shop_data h1 --copy 1/,
+  )
   expect(second.err).not.toContain('was removed')
 })
