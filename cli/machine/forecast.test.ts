@@ -11,8 +11,13 @@ test.each([
   ['ubuntu 22.04', 'apt-get,module:btrfs', [/routes.*older than 2.6/, /mirrors.*older than 7.2/]],
   ['ubuntu 22.04', 'apt-get,module:btrfs,haproxy 2.8', [/mirrors/]],
   ['debian 12', 'apt-get,module:btrfs,haproxy 2.4', [/routes/]],
-  ['rocky 9.7', 'dnf', [/snapshots.*no btrfs.*mirror instead/, /backups.*epel-release/]],
-  ['rocky 9.7', 'dnf,epel', [/no btrfs/]],
+  [
+    'rocky 9.7',
+    'dnf',
+    [/mirrors.*without FUSE/, /snapshots.*no btrfs: install/, /backups.*epel-release/],
+  ],
+  ['rocky 9.7', 'dnf,epel', [/mirrors/, /no btrfs/]],
+  ['fedora 44', 'dnf', [/no btrfs.*mirror instead/]],
   ['fedora 44', 'dnf,module:btrfs', []],
   ['arch ', `module:btrfs,${TOOLS}`, [/Git.*install it yourself/]],
 ])('%s with %s lacks %s', (distribution, has, gaps) => {

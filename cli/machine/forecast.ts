@@ -37,11 +37,17 @@ export function forecastGaps({
     const version = abilities.get(program)
     return version ? !isAtLeast(version, least) : systems.test(distribution)
   }
+  const isEnterprise = ENTERPRISE.test(distribution)
+  if (isEnterprise)
+    add(
+      'mirrors of volumes',
+      'its QEMU is built without FUSE: rely on backups, or use Debian, Ubuntu or Fedora',
+    )
   for (const [name, feature] of Object.entries(MODULES))
     if (!abilities.has(`module:${name}`))
       add(
         feature,
-        `its kernel has no ${name}: ${name === 'btrfs' ? 'give volumes a mirror instead, or ' : ''}install a kernel with that module`,
+        `its kernel has no ${name}: ${name === 'btrfs' && !isEnterprise ? 'give volumes a mirror instead, or ' : ''}install a kernel with that module`,
       )
   if (isOld('haproxy', [2, 6], OLD_HAPROXY))
     add(
@@ -57,11 +63,7 @@ export function forecastGaps({
     if (abilities.has(name)) continue
     if (!abilities.has('apt-get') && !abilities.has('dnf'))
       add(feature, `it has no ${name}, and neither apt nor dnf: install it yourself`)
-    else if (
-      ENTERPRISE.test(distribution) &&
-      !abilities.has('epel') &&
-      ['restic', 'btrfs'].includes(name)
-    )
+    else if (isEnterprise && !abilities.has('epel') && ['restic', 'btrfs'].includes(name))
       add(
         feature,
         `only EPEL has ${name}: run 'dnf install epel-release' and 'dnf install ${name === 'btrfs' ? 'btrfs-progs' : name}'`,
