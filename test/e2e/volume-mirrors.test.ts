@@ -540,3 +540,19 @@ test('a scrub under writes reports only a block that has rotted, and keeps both 
   await b.copy(a, { epoch: 2, linkId: 'second' })
   expectEqualFiles(a, b)
 })
+
+test('a dead storage daemon keeps no other volume from getting snapshots', async () => {
+  const a = new VolumeNode('a')
+  await a.run({ wantsBlockFile: true, kind: 'claim', epoch: 1, claim: emptyVolumeClaim })
+  await a.open(1)
+  await a.data.close()
+  killStorage(a, 'front')
+  // The kernel knows the attributes of a FUSE file for a second.
+  await expect
+    .poll(() => sh(a.directory, 'stat $(echo ../run/blocks/*)/fuse 2>&1 || :'))
+    .toContain('not connected')
+
+  const b = await new VolumeNode('b').create(true)
+
+  expect(b.sh('stat -f -c %T .')).toBe('btrfs')
+})

@@ -2,6 +2,7 @@
  * The volume stores of several nodes on one host, with the real programs. Their streams are direct
  * calls, and the test plays the managers.
  */
+
 import { execFile, execFileSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -15,7 +16,7 @@ import {
   NodeVolumeData,
   type NodeVolumeDataOptions,
 } from '../../engine/volumes/data/node-volume-data.ts'
-import { Pools } from '../../engine/volumes/data/pools.ts'
+import { Pools, WITHOUT_MOUNTS } from '../../engine/volumes/data/pools.ts'
 import { Freezer } from '../../engine/volumes/freezer.ts'
 import {
   VolumeStore,
@@ -82,7 +83,11 @@ export class VolumeNode {
     })
     mkdirSync(directory)
     if (disk === 'tmpfs') sh(root, 'mount -t tmpfs -o size=160m tmpfs volumes')
-    if (disk === 'btrfs') sh(root, 'truncate -s 1g d && mkfs.btrfs -q d && mount -o loop d volumes')
+    if (disk === 'btrfs') {
+      sh(root, 'truncate -s 1g d')
+      execFileSync('env', [...WITHOUT_MOUNTS, 'mkfs.btrfs', '-q', 'd'], { cwd: root })
+      sh(root, 'mount -o loop d volumes')
+    }
     const run = (argv: readonly string[]): Promise<RunResult> => {
       this.commands.push(argv)
       return runProgram(argv)

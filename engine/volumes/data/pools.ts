@@ -47,6 +47,14 @@ export type Pool = {
 export type Subvolume = { readonly pool: Pool; readonly path: string }
 
 const BTRFS_MAGIC = 0x9123683e
+/**
+ * Runs a program that sees an empty table of mounts. `mkfs.btrfs` looks at the file behind each loop
+ * device, and would fail on a mirrored volume whose storage daemon is dead.
+ */
+export const WITHOUT_MOUNTS: readonly string[] = [
+  ...['unshare', '--mount', 'sh', '-c'],
+  'mount -n -t tmpfs none /proc && mkdir /proc/self && : >/proc/self/mounts && exec "$0" "$@"',
+]
 /** A discard would punch holes into the file, and a later write could then find the disk full. */
 const MOUNT_OPTIONS = 'loop,noatime,nodiscard'
 const BLOCK_BYTES = 512
@@ -193,7 +201,7 @@ export class Pools {
       // Without -K, mkfs would give the allocated room back.
       const format = ['mkfs.btrfs', '-q', '-K', '-d', 'single', '-m', 'single']
       const mixed = sizeBytes <= MIXED_BYTES_MAX ? ['--mixed'] : []
-      await runCommand(this.#host, [...format, ...mixed, unfinished])
+      await runCommand(this.#host, [...WITHOUT_MOUNTS, ...format, ...mixed, unfinished])
       await rename(unfinished, image)
       await this.mount(pool)
     }
