@@ -4,6 +4,7 @@ import { HOUR_MS, MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import { emptyStandby } from '../../proto/gen/volumes.ts'
 import { ListingSwarm } from '../../test/listing-swarm.ts'
 import { backupTo, volumeNode, type Wanted } from '../../test/volume-swarm.ts'
+import { newDivergedCopy } from '../model/volumes/copies.ts'
 import { getCopyAgeMs, getLossMs } from '../model/volumes/loss.ts'
 import { getOutlook } from '../model/volumes/outlook.ts'
 
@@ -92,6 +93,24 @@ describe('an automatic restore', () => {
     swarm.comeBack('n1', 'kept', 1)
 
     expect(swarm.volume().hindrance).toContain(`n1 has a copy that ${RIVAL}`)
+  })
+
+  test('waits for a choice if the copy of a standby has no known age', () => {
+    const swarm = withDatabase({ backup: backupTo() })
+    const volume = swarm.volume()
+    const undated = newDivergedCopy('n2', 2, volume.meta?.createdMs ?? 0)
+    const object = {
+      ...volume,
+      epoch: 3,
+      lastEpoch: 3,
+      copies: [{ ...undated, isOfStandby: true }],
+    }
+    swarm.write([{ kind: 'update', table: 'volumes', object }])
+    swarm.restore(['n2'])
+
+    swarm.comeBack('n2', 'kept', 2)
+
+    expect(swarm.volume().hindrance).toContain(`n2 has a copy that ${RIVAL}`)
   })
 
   test('waits for a choice if the old copy of a move is in use again, although a backup is later', () => {

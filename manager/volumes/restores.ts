@@ -77,7 +77,9 @@ function mayBeNewer(view: View, volume: SwarmVolume, copy: KeptCopy): boolean {
   // A survivor lists the copy from a standby's snapshot only after it has made it.
   const isComing = copy.isOfStandby && isNodeUp(view, copy.nodeId)
   if (listed === undefined && !isComing) return false
-  const isLater = copy.sinceWallMs > (volume.backups?.succeededWallMs ?? 0)
+  // A standby of unknown age has the time of the volume's creation.
+  const isUndated = copy.isOfStandby && copy.sinceWallMs <= (volume.meta?.createdMs ?? 0)
+  const isLater = isUndated || copy.sinceWallMs > (volume.backups?.succeededWallMs ?? 0)
   if (copy.reason === 'moved') return isLater || listed?.kind === 'live'
   // The time of a found copy is that of its discovery. One of an earlier restore was given up.
   return isLater && copy.reason === 'diverged' && !copy.isFound && copy.epoch < volume.epoch
