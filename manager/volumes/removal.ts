@@ -61,7 +61,7 @@ export function withLabels(
   volume: SwarmVolume,
   labels: SwarmVolume['labels'],
 ): SwarmVolume {
-  // Its first new service has settled what it inherits, even if it still waits for a home.
+  // A service that mounts the volume again needs its settings, even before it has a new home.
   const isUnclaimed = isRemoved(volume) && volume.users.length === 0
   if (!isUnclaimed || isSameOwner(view, volume.labels, labels)) return { ...volume, labels }
   return {

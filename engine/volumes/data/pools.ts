@@ -18,6 +18,7 @@ import {
 } from 'node:fs/promises'
 import { basename, dirname, join, resolve } from 'node:path'
 import { MIB } from '../../../lib/amount.ts'
+import { HOUR_MS } from '../../../lib/clock.ts'
 import { isCode, messageOf, SwarmError } from '../../../lib/errors.ts'
 import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
 import type { Log } from '../../../lib/log.ts'
@@ -27,6 +28,7 @@ import {
   type Commands,
   eraseFolder,
   listEntries,
+  newFailure,
   readSpace,
   requireRoom,
   runCommand,
@@ -201,7 +203,9 @@ export class Pools {
       // Without -K, mkfs would give the allocated room back.
       const format = ['mkfs.btrfs', '-q', '-K', '-d', 'single', '-m', 'single']
       const mixed = sizeBytes <= MIXED_BYTES_MAX ? ['--mixed'] : []
-      await runCommand(this.#host, [...WITHOUT_MOUNTS, ...format, ...mixed, unfinished])
+      const argv = [...WITHOUT_MOUNTS, ...format, ...mixed, unfinished]
+      const { exitCode, stderr } = await this.#host.run(argv, { timeoutMs: HOUR_MS })
+      if (exitCode !== 0) throw newFailure('mkfs.btrfs', exitCode, stderr)
       await rename(unfinished, image)
       await this.mount(pool)
     }
