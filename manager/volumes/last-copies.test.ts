@@ -190,3 +190,14 @@ test('a prune spares data that is separate on each node, and that of a lost volu
 
   expect(findNeeded(swarm.view, 'n1', candidates).volumes).toEqual(['own', 'data'])
 })
+
+test('a second service waits for a home that was removed, and starts on no empty volume', () => {
+  const swarm = new ListingSwarm()
+  swarm.create('tool', { on: 'n1' })
+  swarm.turn('n1', 'down')
+  swarm.removeNode('n1')
+
+  swarm.create('db', { on: 'n2' })
+
+  expect(swarm.where('db')).toEqual([])
+})

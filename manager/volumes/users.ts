@@ -237,8 +237,11 @@ function listBound(
       nodes ??= listHomes(view, volume).filter((node) => matchesPlacement(first.service, node))
       const common = nodes.filter((node) => matchesPlacement(use.service, node))
       const isElsewhere = [...view.nodes.list()].some((node) => matchesPlacement(use.service, node))
+      // The first service may name only a home that was removed. That host can join again.
+      const isNew = !volume.otherServiceIds.includes(use.service.id)
+      const isUndecided = isNew && nodes.length === 0 && nodeId !== '' && home === undefined
       if (common.length > 0) nodes = common
-      else if (isElsewhere) continue
+      else if (isElsewhere && !isUndecided) continue
     }
     bound.push(use)
   }

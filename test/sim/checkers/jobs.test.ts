@@ -46,6 +46,18 @@ describe('the checker of jobs', () => {
       ],
     ],
     [
+      'a retry of a run whose job has lost its restart policy since',
+      [
+        { services: [job(1)], tasks: [of('t1', 1, { ...once, scheduled: true })] },
+        {
+          tasks: [
+            of('t1', 1, { ...once, ...failed, scheduled: true }),
+            retry('t2', 't1', { scheduled: true }),
+          ],
+        },
+      ],
+    ],
+    [
       'all allowed attempts',
       [
         { services: [job(1)], tasks: [of('t1', 1, once)] },

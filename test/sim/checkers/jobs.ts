@@ -97,11 +97,13 @@ export class JobChecker implements StepChecker {
     if (isUnbegun && listBound(after, old).some(hasFailingClaim)) return
     const isUnstarted = old !== undefined && !this.#started.has(old.id)
     if (task.scheduled && isUnstarted && !hasFailedBefore([after, before], task)) return
+    // A run of a scheduled job goes on through an update. The policy of the failed task counts then.
+    const policy = (task.scheduled && old ? old : task).spec?.restart
     const {
       condition = task.scheduled ? 'none' : 'any',
       maxAttempts = 0,
       windowMs = 0,
-    } = task.spec?.restart ?? {}
+    } = policy ?? {}
     if (condition !== 'none' && !hasFailedBefore([after, before], task)) return
     const count = this.#count(task)
     if (condition === 'none' || (maxAttempts > 0 && windowMs === 0 && count > maxAttempts))
