@@ -348,6 +348,20 @@ describe('a restore', () => {
     expect(swarm.volume().outcomes.at(-1)?.facts).toMatchObject(swarm.facts)
   })
 
+  test('up to a time needs an upgraded node, and excludes an id', () => {
+    const swarm = new Swarm()
+    const upgrade = (version: number): void =>
+      swarm.describe('n1', { ...swarm.view.nodes.get('n1')?.description, version })
+
+    upgrade(5)
+    expect(() => restore(swarm, { untilWallMs: 7 })).toThrow('upgrade them')
+    upgrade(6)
+    expect(() => restore(swarm, { untilWallMs: 7, snapshot: 'abcd' })).toThrow('not both')
+    restore(swarm, { untilWallMs: 7 })
+
+    expect(swarm.done('restore')).toMatchObject([{ terms: { untilWallMs: 7 } }])
+  })
+
   test('that the managers repeat has no consent, and gives way to an empty volume', () => {
     const swarm = new Swarm()
     swarm.turn('n1', 'down')

@@ -24,6 +24,7 @@ const restore = (part: Partial<VolumeRestore>): Action => ({
     destination: backupTo().destination,
     snapshot: '',
     allowInconsistent: false,
+    untilWallMs: 0,
     nodeId: '',
     replace: true,
     ...part,

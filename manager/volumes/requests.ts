@@ -295,7 +295,7 @@ function backUp(
 
 function restore(moment: Moment, volume: SwarmVolume, request: VolumeRestore): Handled {
   const { view } = moment
-  const { sourceName, snapshot, replace } = request
+  const { sourceName, snapshot, replace, untilWallMs } = request
   const source = findVolume(view, sourceName)
   checkVolume({ name: sourceName, labels: new Map(), options: new Map() })
   const destination = request.destination ?? source?.settings?.backup?.destination
@@ -303,6 +303,7 @@ function restore(moment: Moment, volume: SwarmVolume, request: VolumeRestore): H
     throw refusal(`volume ${sourceName} has no destination for backups: name one with --from`)
   checkDestination(destination)
   if (!BACKUP_ID.test(snapshot)) throw refusal(`"${snapshot}" is not the id of a backup`)
+  if (snapshot !== '' && untilWallMs > 0) throw refusal('name either a backup or a time, not both')
   refuseBusy(volume)
   refuseIf(findMissingSecret(view, listSecretNames(destination)))
   if (volume.nodeId !== '' && !replace)
@@ -317,6 +318,7 @@ function restore(moment: Moment, volume: SwarmVolume, request: VolumeRestore): H
     throw refusal(`volume ${volume.name} cannot be restored: ${target}`, 'failed-precondition')
   const terms = planRestoreTerms(view, source, target.id, {
     isAutomatic: false,
+    untilWallMs,
     allowsForeign: request.destination !== undefined || !source?.nodeId,
     // No task starts on a copy beside the original, which is how users get at a dump.
     allowsLive:

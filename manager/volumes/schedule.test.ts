@@ -25,7 +25,10 @@ function backUp(swarm: VolumeSwarm, part: Partial<BackupSettings> = {}): void {
 function restore(swarm: VolumeSwarm, name: string, part: Partial<VolumeRestore> = {}): void {
   const { destination } = backupTo()
   const asked = { sourceName: 'data', destination, snapshot: '', nodeId: '', replace: false }
-  swarm.ask({ kind: 'restore', restore: { ...asked, allowInconsistent: false, ...part } }, name)
+  swarm.ask(
+    { kind: 'restore', restore: { ...asked, allowInconsistent: false, untilWallMs: 0, ...part } },
+    name,
+  )
 }
 
 describe('a backup', () => {

@@ -19,7 +19,14 @@ const KINDS: Readonly<Record<string, Partial<MarkedBackup>>> = {
 
 function choose(ids: string, terms: Partial<RestoreTerms>, snapshot = ''): string {
   const backups = (ids.match(/\w+/g) ?? []).map(
-    (id): MarkedBackup => ({ id, owner: OWNER, method: 'snapshot', isEmpty: false, ...KINDS[id] }),
+    (id, at): MarkedBackup => ({
+      id,
+      wallMs: (at + 1) * 1_000,
+      owner: OWNER,
+      method: 'snapshot',
+      isEmpty: false,
+      ...KINDS[id],
+    }),
   )
   const all = { ...emptyRestoreTerms, owner: OWNER, ...terms }
   const chosen = chooseBackup(backups, { repository: '/b', name: 'db', snapshot, terms: all })
@@ -68,4 +75,22 @@ test('an id selects any backup, but is no consent to files that were changing', 
   expect(choose('foreign own', {}, 'fore')).toBe('foreign')
   expect(choose('live own', {}, 'live')).toContain('--allow-inconsistent')
   expect(choose('empty emptied', {}, 'empt')).toContain('give more of the id')
+})
+
+// The backups began at 1 s, 2 s and so on.
+test.each<[string, number, Partial<RestoreTerms>, string]>([
+  ['a b c', 2_000, {}, 'b'],
+  ['a b c', 1_999, {}, 'a'],
+  ['a b restored', 2_500, { owner: RESTORED }, 'b'],
+  ['a b restored', 9_000, { owner: RESTORED }, 'restored'],
+  ['a restored b', 9_000, { owner: RESTORED }, 'restored'],
+  ['a paused foreign b', 3_000, {}, 'a'],
+  ['a b c', 2_000, { owner: undefined, allowsForeign: true }, 'b'],
+  ['foreign a', 1_000, { allowsForeign: true }, 'or before, because the oldest began 1s later'],
+  ['foreign', 1_000, {}, 'no backup of its own'],
+  ['live a', 1_000, {}, '--allow-inconsistent'],
+])('of "%s", a restore until %d ms with %j gives %s', (ids, untilWallMs, terms, result) => {
+  expect(choose(ids, { ...terms, untilWallMs })).toMatch(
+    /^\w+$/.test(result) ? new RegExp(`^${result}$`) : result,
+  )
 })

@@ -2,6 +2,8 @@
  * Chooses the backup that a restore takes (docs/volume-backups.md). Volumes of several swarms and times can
  * have one name, so the newest backup may be the wrong one. In doubt, the user must name an id.
  */
+import { formatMilliseconds } from '../../lib/amount.ts'
+import { SECOND_MS } from '../../lib/clock.ts'
 import {
   type BackupMarks,
   type BackupOrigin,
@@ -10,7 +12,12 @@ import {
   type RestoreTerms,
 } from '../../proto/gen/backups.ts'
 
-export type MarkedBackup = BackupMarks & { readonly id: string; readonly owner: BackupOwner }
+export type MarkedBackup = BackupMarks & {
+  readonly id: string
+  readonly owner: BackupOwner
+  /** When the backup began. */
+  readonly wallMs: number
+}
 
 export type BackupWish = {
   readonly repository: string
@@ -36,7 +43,7 @@ export function chooseBackup<T extends MarkedBackup>(
   wish: BackupWish,
 ): T | string {
   const { name, snapshot, terms } = wish
-  const chosen = snapshot === '' ? chooseNewest(backups, wish) : chooseById(backups, wish)
+  const chosen = snapshot === '' ? chooseByTime(backups, wish) : chooseById(backups, wish)
   if (typeof chosen === 'string' || terms === undefined || terms.allowsLive) return chosen
   const isLive = chosen.method === 'live' || (chosen.method === 'unknown' && terms.assumesLive)
   return isLive ? describeLiveRefusal(`backup ${shorten(chosen)}`, name) : chosen
@@ -65,6 +72,26 @@ function chooseById<T extends MarkedBackup>(
     matches[0] ??
     `${repository} has no backup ${snapshot} of volume ${name}: see 'tsswarm volume backups ${name}'`
   )
+}
+
+/**
+ * Series only rise, so the highest one with a backup until then was the volume's data. One that the
+ * managers do not know is from another swarm that was restored from the same backup.
+ */
+function chooseByTime<T extends MarkedBackup>(backups: readonly T[], wish: BackupWish): T | string {
+  const { repository, name, terms } = wish
+  if (!terms?.untilWallMs || backups.length === 0) return chooseNewest(backups, wish)
+  const { untilWallMs, owner: own = emptyBackupOwner } = terms
+  const known = backups.filter(
+    ({ owner }) => owner.volumeId === own.volumeId && owner.series <= own.series,
+  )
+  const candidates = known.length > 0 ? known : backups
+  const earlier = candidates.filter(({ wallMs }) => wallMs <= untilWallMs)
+  const lateMs = Math.ceil(((candidates[0]?.wallMs ?? 0) - untilWallMs) / SECOND_MS) * SECOND_MS
+  if (earlier.length === 0)
+    return `${repository} has no backup of volume ${name} from that time or before, because the oldest began ${formatMilliseconds(lateMs)} later: name a later time, or see 'tsswarm volume backups ${name}'`
+  if (known.length === 0) return chooseNewest(earlier, wish)
+  return earlier.reduce((best, each) => (each.owner.series >= best.owner.series ? each : best))
 }
 
 function chooseNewest<T extends MarkedBackup>(

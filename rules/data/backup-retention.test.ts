@@ -62,3 +62,9 @@ test.each([
 
   expect(older.flatMap((each) => (expired.includes(each) ? [] : each.id)).join(' ')).toBe(kept)
 })
+
+test('a named backup stays, also if only the beginning of its id is named', () => {
+  const [named, other, made] = [backup('01-01abc'), backup('01-02'), backup('01-03')]
+
+  expect(listExpired([named, other, made], made, ONE, ['01-01a', ''])).toEqual([other])
+})

@@ -4,7 +4,6 @@ import type { BackupRetention } from '../../proto/gen/specs.ts'
 import { getOrigin, type MarkedBackup } from './backup-choice.ts'
 
 export type DatedBackup = MarkedBackup & {
-  readonly wallMs: number
   /** Whether a user has asked for it. */
   readonly isRequested: boolean
   /** The midnight in UTC of the date that the backup's node had. */
@@ -19,12 +18,14 @@ const REQUESTED_MS = 2 * DAY_MS
 
 /**
  * Returns the backups that `made` displaces. `backups` include it, oldest first. A backup displaces
- * only those of its own series, and an empty one displaces only empty ones.
+ * only those of its own series, and an empty one displaces only empty ones. `keepIds` are the ids,
+ * or their beginnings, of backups that stay in any case.
  */
 export function listExpired<T extends DatedBackup>(
   backups: readonly T[],
   made: T,
   keep: BackupRetention | undefined,
+  keepIds: readonly string[] = [],
 ): readonly T[] {
   if (keep === undefined || keep.last + keep.daily + keep.weekly + keep.monthly === 0) return []
   const series = backups.filter(({ owner }) => getOrigin(owner, made.owner) === 'this-volume')
@@ -39,6 +40,7 @@ export function listExpired<T extends DatedBackup>(
   )
   const kept = new Set([
     ...requested,
+    ...series.filter(({ id }) => keepIds.some((each) => each !== '' && id.startsWith(each))),
     // With a clock that was set back, the new backup is not the last one.
     made,
     ...listLast(keep.last, ({ id }) => id),

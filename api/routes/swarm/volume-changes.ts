@@ -51,6 +51,7 @@ export const volumeChangeRoutes: readonly Route[] = [
       nodeId: await findId(body.Node),
       replace: body.Replace ?? false,
       allowInconsistent: body.AllowInconsistent ?? false,
+      untilWallMs: 0,
     },
   })),
   newRoute('POST /volumes/:name/import', async ({ body }, findId) => ({

@@ -35,6 +35,8 @@ export type BackupRequest = BackupOccasion & {
   readonly folder: string
   /** Applies to the owner's series after the new backup has succeeded. Undefined keeps all. */
   readonly keep: BackupRetention | undefined
+  /** The ids, or their beginnings, of the backups that `keep` spares. */
+  readonly keepBackupIds?: readonly string[]
 }
 
 export type RestoreRequest = {

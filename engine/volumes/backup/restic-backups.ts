@@ -114,14 +114,14 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
   }
 
   backUp(request: BackupRequest, options: JobOptions): Promise<BackupResult> {
-    const { access, name, owner, keep } = request
+    const { access, name, owner, keep, keepBackupIds } = request
     return this.#write(access, options.signal, async (repository) => {
       const { snapshot, bytes } = await this.#saveWhole(repository, request, options)
       const backups = await listBackups(repository, name)
       const made = backups.findLast(({ id }) => id.startsWith(snapshot))
       if (made === undefined)
         throw new SwarmError('data-loss', `${access.repository} does not list the new backup`)
-      const expired = listExpired(backups, made, keep).slice(0, EXPIRED_MAX)
+      const expired = listExpired(backups, made, keep, keepBackupIds).slice(0, EXPIRED_MAX)
       await this.#forget(repository, access, owner.volumeId, expired)
       const left = backups.filter((each) => !expired.includes(each))
       const place = await readPlace(access.repository, this.#host.cacheDirectory)

@@ -8,14 +8,21 @@ import { emptyBackupStatus, type SwarmVolume } from '../../../proto/gen/volumes.
 import { describeLiveRefusal } from '../../../rules/data/backup-choice.ts'
 import type { View } from '../../store/view.ts'
 import { getBackupSchedule } from '../backup-schedule.ts'
-import { DATA_SAFETY_SINCE, supportsVersion } from '../cluster-version.ts'
+import { DATA_SAFETY_SINCE, SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../cluster-version.ts'
 
-type Consent = Pick<RestoreTerms, 'isAutomatic' | 'allowsForeign' | 'allowsLive'>
+type Consent = Pick<RestoreTerms, 'isAutomatic' | 'allowsForeign' | 'allowsLive'> &
+  Partial<Pick<RestoreTerms, 'untilWallMs'>>
 
 /** Returns whether the node and all managers know the marks, probes and checks of backups. */
 export function knowsBackupMarks(view: View, nodeId: string): boolean {
   const support = view.nodes.get(nodeId)?.description?.volumeSupport
   return support?.listsCopies === true && supportsVersion(view, DATA_SAFETY_SINCE)
+}
+
+/** Returns whether the node and all managers know hourly retention, and restores up to a time. */
+export function knowsBackupTimes(view: View, nodeId: string): boolean {
+  const version = view.nodes.get(nodeId)?.description?.version ?? 0
+  return version >= SAFE_DEPLOYMENTS_SINCE && supportsVersion(view, SAFE_DEPLOYMENTS_SINCE)
 }
 
 export function getBackupOwner(view: View, volume: SwarmVolume | undefined): BackupOwner {
@@ -54,8 +61,11 @@ export function planRestoreTerms(
   consent: Consent,
 ): RestoreTerms | string | undefined {
   const assumesLive = readsLiveFiles(source)
+  const { untilWallMs = 0 } = consent
+  if (untilWallMs > 0 && !(knowsBackupMarks(view, nodeId) && knowsBackupTimes(view, nodeId)))
+    return 'a backup is chosen by its time only if the node and all managers are upgraded: upgrade them, or name one with --backup ID'
   if (knowsBackupMarks(view, nodeId))
-    return { ...consent, owner: getBackupOwner(view, source), assumesLive }
+    return { ...consent, untilWallMs, owner: getBackupOwner(view, source), assumesLive }
   if (source === undefined || !expectsLiveBackup(source) || consent.allowsLive) return undefined
   return describeLiveRefusal('its backup', source.name)
 }

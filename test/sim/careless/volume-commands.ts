@@ -134,6 +134,7 @@ function restore(operator: Operator): void {
     nodeId: draw('', '', pickNodeId(operator)),
     replace: draw(true, true, true, false),
     allowInconsistent: draw(true, false),
+    untilWallMs: 0,
   }
   change(operator, { kind: 'restore', restore }, name)
 }

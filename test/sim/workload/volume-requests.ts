@@ -76,7 +76,13 @@ export class VolumeRequests {
       backup: { settings: drawBackup(random), startAgain: false },
     }
     const { destination } = drawBackup(random)
-    const restore = { sourceName: volume.name, destination, snapshot: '', allowInconsistent: true }
+    const restore = {
+      sourceName: volume.name,
+      destination,
+      snapshot: '',
+      allowInconsistent: true,
+      untilWallMs: 0,
+    }
     const holder = draw(nodeId, ...volume.copies.map((copy) => copy.nodeId))
     if (volume.operation !== undefined && random.integer(3) === 0)
       return { kind: 'cancel', cancel: {} }
