@@ -38,7 +38,7 @@ test.each<[string, Partial<VolumeSettings>]>([
   ['before 24:00', { backup: backupTo({ everyMs: DAY_MS, atMs: DAY_MS }) }],
   [
     'would keep no backup',
-    { backup: backupTo({ keep: { last: 0, daily: 0, weekly: 0, monthly: 0 } }) },
+    { backup: backupTo({ keep: { last: 0, hourly: 0, daily: 0, weekly: 0, monthly: 0 } }) },
   ],
   ['cannot be combined with "stop"', { backup: backupTo({ stop: true, command: ['dump'] }) }],
   ['a service needs a command', { backup: backupTo({ service: 'db' }) }],

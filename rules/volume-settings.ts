@@ -125,7 +125,7 @@ export function checkBackupSettings(backup: BackupSettings): void {
   if (timeoutMs > 0) checkDuration('the timeout of a backup', timeoutMs, SECOND_MS)
   if (checkEveryMs) checkDuration('the time between checks', checkEveryMs, BACKUP_EVERY_MIN_MS)
   checkExclude(backup.exclude)
-  if (keep !== undefined && keep.last + keep.daily + keep.weekly + keep.monthly === 0)
+  if (keep !== undefined && !Object.values(keep).some(Boolean))
     throw refusal('the retention would keep no backup: raise one of its numbers, or leave it out')
   if (stop && command.length > 0)
     throw refusal('a command needs a running task, so it cannot be combined with "stop"')

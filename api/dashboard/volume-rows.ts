@@ -31,7 +31,7 @@ function listSettings(settings: VolumeSettings): VolumeRow['SettingTexts'] {
   const duration = (ms = 0): string =>
     ms === 0 ? '' : formatMilliseconds(ms).replace(/(?<=[hm])(?:0m)?0s$/, '')
   const time = `${new Date(atMs).toISOString().slice(11, 16)} ${timezone || 'UTC'}`
-  const kept = (['last', 'daily', 'weekly', 'monthly'] as const).flatMap((rule) =>
+  const kept = (['last', 'hourly', 'daily', 'weekly', 'monthly'] as const).flatMap((rule) =>
     keep?.[rule] ? [`${keep[rule]} ${rule}`] : [],
   )
   return Object.entries({

@@ -1,5 +1,6 @@
 /** Says in words what a change of the production settings does to the swarm. */
 import { formatBytes } from '../../lib/amount.ts'
+import { DAY_MS, HOUR_MS } from '../../lib/clock.ts'
 import { getBackupSchedule } from '../../manager/model/backup-schedule.ts'
 import { getProduction, hasSafeguards } from '../../manager/model/production.ts'
 import { getUpdateConfig } from '../../manager/model/update-status.ts'
@@ -19,6 +20,11 @@ import { newPlanContext } from '../stacks/plan-context.ts'
 
 type Line = string | false | undefined
 type Lines = { readonly changes: readonly Line[]; readonly warnings: readonly Line[] }
+
+const PERIODS = new Map([
+  [HOUR_MS, 'hourly backups'],
+  [DAY_MS, 'nightly backups'],
+])
 
 /** Throws if the request is invalid. */
 export function describeProduction(
@@ -48,11 +54,13 @@ function describeSwarm(view: View, later: View, isScheduled: boolean): Lines {
   const own = getBackupSchedule(view).settings?.destination?.repository
   const obstacle = findMirrorObstacle(later, '')
   const nodes = [...later.nodes.list()]
+  const hourly = hasSafeguards(later) ? 'every hour, or if that would stop their tasks, ' : ''
   const managers = nodes.filter(({ member }) => member !== undefined).length
   return {
     changes: [
       !obstacle && 'each new volume gets a mirror on a second host, and grows with its data',
-      backupTo && `volumes are backed up to ${backupTo} every night at 03:00 ${timezone || 'UTC'}`,
+      backupTo &&
+        `volumes are backed up to ${backupTo} ${hourly}every night at 03:00 ${timezone || 'UTC'}`,
       isScheduled && 'the swarm is backed up there too, every night and after each change',
       !isScheduled &&
         own &&
@@ -100,7 +108,10 @@ function describeVolume(view: View, later: View, volume: SwarmVolume): Lines {
     is.mirrors > was.mirrors && `a mirror ${size}`,
     is.standbys > was.standbys && `a standby ${size}`,
     is.snapshots && !was.snapshots && `snapshots in a file system ${size}`,
-    isNewPlace && (was.backup ? 'its backups at the new destination' : 'nightly backups'),
+    isNewPlace && was.backup && 'its backups at the new destination',
+    is.backup &&
+      is.backup.everyMs !== was.backup?.everyMs &&
+      (PERIODS.get(is.backup.everyMs) ?? 'backups'),
   ].filter(Boolean)
   const isCopied = nodeId !== '' && needsConversion(volume) && !(stored && needsConversion(stored))
   return {

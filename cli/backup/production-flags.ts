@@ -5,7 +5,7 @@ import { usageError } from '../usage-error.ts'
 export const PRODUCTION_FLAGS: readonly FlagSpec[] = [
   {
     flags: '--production',
-    help: 'Give volumes mirrors and nightly backups, and start new tasks before old ones stop',
+    help: 'Give volumes mirrors and hourly backups, and start new tasks before old ones stop',
   },
   {
     flags: '--backup-to <DESTINATION>',

@@ -20,6 +20,7 @@ export const SECRET_FLAGS: readonly FlagSpec[] = [
 ]
 export const KEEP_FLAGS: readonly FlagSpec[] = [
   { flags: '--keep-last <COUNT>', help: 'Keep this many of the newest backups' },
+  { flags: '--keep-hourly <COUNT>', help: 'Keep one backup an hour for this many hours' },
   { flags: '--keep-daily <COUNT>', help: 'Keep one backup a day for this many days' },
   { flags: '--keep-weekly <COUNT>', help: 'Keep one backup a week for this many weeks' },
   { flags: '--keep-monthly <COUNT>', help: 'Keep one backup a month for this many months' },

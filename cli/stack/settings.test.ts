@@ -184,6 +184,7 @@ const VOLUME_CASES = [
     ['keep-last 2', 'backup.keep.last', 2],
     ['keep-daily 2', 'backup.keep.daily', 2],
     ['keep-weekly 2', 'backup.keep.weekly', 2],
+    ['keep-hourly 2', 'backup.keep.hourly', 2],
     ['keep-monthly 2', 'backup.keep.monthly', 2],
     ['backup-command ["dump"]', 'backup.command', ['dump']],
     ['backup-stop', 'backup.stop', true],

@@ -18,7 +18,7 @@ function withSettings(settings: string): string {
 describe('x-tsswarm on a volume', () => {
   const ALL = `snapshots: true, size: 2g, standbys: 1, interval: 5s, max_loss: 30s, keep_old: 0s, single_writer: true,
       backup: { to: "s3:host/bucket", password_secret: key, credentials_secret: login, every: 1d,
-        at: 03:30, keep: { last: 1, daily: 2, weekly: 3, monthly: 4 }, command: dump -f /d/all, service: db,
+        at: 03:30, keep: { last: 1, hourly: 5, daily: 2, weekly: 3, monthly: 4 }, command: dump -f /d/all, service: db,
         timezone: Europe/Berlin, timeout: 2h, exclude: [tmp], check_interval: 0 }`
 
   test('reaches the service, its hook and the volume, and comes back in an export', async () => {
@@ -47,7 +47,7 @@ describe('x-tsswarm on a volume', () => {
         },
         everyMs: 86_400_000,
         atMs: 12_600_000,
-        keep: { last: 1, daily: 2, weekly: 3, monthly: 4 },
+        keep: { last: 1, hourly: 5, daily: 2, weekly: 3, monthly: 4 },
         command: ['dump', '-f', '/d/all'],
         service: 'shop_db',
         stop: false,

@@ -12,6 +12,7 @@ type Edited = Omit<BackupSettingsJson, 'Destination'>
 
 export const KEEP_NAMES: readonly string[] = [
   'keep-last',
+  'keep-hourly',
   'keep-daily',
   'keep-weekly',
   'keep-monthly',
@@ -81,6 +82,7 @@ export function withSchedule(
     ...stored.Keep,
     ...compact({
       Last: readFlag(flags, 'keep-last', parseCount),
+      Hourly: readFlag(flags, 'keep-hourly', parseCount),
       Daily: readFlag(flags, 'keep-daily', parseCount),
       Weekly: readFlag(flags, 'keep-weekly', parseCount),
       Monthly: readFlag(flags, 'keep-monthly', parseCount),

@@ -362,7 +362,10 @@ const backupKeys = object(
     interval: durationOrZero,
     at: timeOfDay,
     keep: orFalse(
-      object({ last: copies, daily: copies, weekly: copies, monthly: copies }, { isClosed: true }),
+      object(
+        { last: copies, hourly: copies, daily: copies, weekly: copies, monthly: copies },
+        { isClosed: true },
+      ),
     ),
     command: { check: command.check, print: command.print },
     service: text(),

@@ -50,6 +50,7 @@ function exportBackup(backup: Json, { stack, services, keyOf }: Names): Json {
       unlessEmpty(
         compact({
           last: at(backup, 'Keep', 'Last'),
+          hourly: at(backup, 'Keep', 'Hourly'),
           daily: at(backup, 'Keep', 'Daily'),
           weekly: at(backup, 'Keep', 'Weekly'),
           monthly: at(backup, 'Keep', 'Monthly'),

@@ -102,6 +102,7 @@ function mapBackup(key: string, backup: Json, context: StackContext): Json {
       at(backup, 'keep') &&
       compact({
         Last: keep['last'],
+        Hourly: keep['hourly'],
         Daily: keep['daily'],
         Weekly: keep['weekly'],
         Monthly: keep['monthly'],

@@ -110,7 +110,7 @@ test("one backup follows a volume's first data, if the volume was empty at its f
 
   const sight = { wallMs: swarm.wallMs, isScoped: false, seesSwarmBackups: true }
   const { Services } = judgeServices(swarm.view, [swarm.service('db')], sight)
-  expect([made, Services[0]?.Backups]).toEqual([1, expect.stringMatching(/ back$/)])
+  expect([made, Services[0]?.Backups]).toEqual([1, expect.stringMatching(/ back, daily$/)])
 })
 
 test.each<[string, (swarm: Swarm) => unknown]>([

@@ -19,7 +19,7 @@ import { judgeServices } from '../model/survival/survival.ts'
 import { listVolumeProblems } from '../model/volumes/problems.ts'
 import { Draft } from '../store/draft.ts'
 
-const KEEP = { last: 1, daily: 0, weekly: 0, monthly: 0 }
+const KEEP = { last: 1, hourly: 0, daily: 0, weekly: 0, monthly: 0 }
 const ELSEWHERE = { repository: '/other', passwordSecret: 'pw', credentialsSecret: '' }
 const ADOPT_EMPTY = { kind: 'adopt', adopt: { nodeId: 'n2', empty: true, epoch: 0 } } as const
 const BACK_UP = { kind: 'backup', backup: { settings: undefined, startAgain: false } } as const

@@ -37,6 +37,7 @@ export function hasSafeguards(view: Pick<View, 'clusters'>): boolean {
 /**
  * Returns the nightly backups of the volumes or of the swarm. Each has its own repository and
  * password, because workers get those of the volumes, and the swarm's backups hold every key.
+ * `backups/hourly.ts` makes those of most volumes hourly.
  */
 export function findNightlyBackup(
   { id, backupTo, timezone }: Production,
@@ -48,7 +49,7 @@ export function findNightlyBackup(
     passwordSecret: `tsswarm-${id}-${subject}-password`,
     credentialsSecret: findRepositoryKind(backupTo) === 'folder' ? '' : `tsswarm-${id}-keys`,
   }
-  const keep = { last: 3, daily: 7, weekly: 4, monthly: 6 }
+  const keep = { last: 3, hourly: 0, daily: 7, weekly: 4, monthly: 6 }
   return {
     ...emptyBackupSettings,
     destination,

@@ -150,6 +150,7 @@ export function findNewSetting({
   backup,
   mirrors,
 }: Partial<VolumeSettings> = {}): SpecFeature | undefined {
+  if (backup?.keep?.hourly) return since(SAFE_DEPLOYMENTS_SINCE, 'keeping hourly backups')
   const name =
     (mirrors && 'a mirror') ||
     (singleWriter !== undefined && 'single-writer') ||

@@ -9,6 +9,7 @@ import type { Service } from '../../proto/gen/objects.ts'
 import type { SwarmVolume, VolumeOutcome } from '../../proto/gen/volumes.ts'
 import type { Labels } from '../model/access/access.ts'
 import { getBackupSchedule } from '../model/backup-schedule.ts'
+import { isBackedUpHourly, isPassingFailure } from '../model/backups/hourly.ts'
 import { isolate } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
 import {
@@ -29,6 +30,8 @@ type Run = {
   readonly endedWallMs: number
   readonly isFailed: boolean
   readonly text: string
+  /** Whether its success is told only to those who have heard of a failure. */
+  readonly isQuiet?: boolean
 }
 
 type Series = {
@@ -68,7 +71,9 @@ function findUpdate({ view, destinations }: Survey, series: Series): ReportUpdat
       (each) =>
         wants(each, { kind, stack }) &&
         run.endedWallMs >= each.sinceWallMs &&
-        (isFailed ? !wasTold(stored, each) : wantsSuccess(each, stored, hasQuietLabel(labels))),
+        (isFailed
+          ? !wasTold(stored, each)
+          : wantsSuccess(each, stored, run.isQuiet || hasQuietLabel(labels))),
     )
     if (recipients.length === 0 && (isFailed || !stored?.isFailed)) continue
     const runIds = runs
@@ -103,12 +108,25 @@ function ofJob({ id, spec, scheduleStatus }: Service): Series {
   return { id: `job/${id}`, kind: 'job', subject: `job ${name}`, labels, command, runs }
 }
 
-function ofVolume({ id, name, labels, outcomes, backups }: SwarmVolume): Series {
-  const runs = outcomes.filter(({ kind }) => kind === 'backup').map(toBackupRun)
+function ofVolume(volume: SwarmVolume): Series {
+  const { id, name, labels, outcomes, backups } = volume
+  const isHourly = isBackedUpHourly(volume)
+  const all = outcomes
+    .filter(({ kind }) => kind === 'backup')
+    .map((each): Run => ({ ...toBackupRun(each), isQuiet: isHourly && each.cause === 'schedule' }))
   // A backup that could not even begin has no outcome.
   const { failedWallMs: endedWallMs = 0, error = '' } = backups ?? {}
-  if (error !== '' && runs.every((run) => run.endedWallMs < endedWallMs))
-    runs.push({ id: String(endedWallMs), endedWallMs, isFailed: true, text: error })
+  if (error !== '' && all.every((run) => run.endedWallMs < endedWallMs))
+    all.push({
+      id: String(endedWallMs),
+      endedWallMs,
+      isFailed: true,
+      text: error,
+      isQuiet: isHourly,
+    })
+  // The failure of an hourly backup is told only while it lasts, and not at its first attempts.
+  const lasting = error === '' || isPassingFailure(volume) ? undefined : all.at(-1)
+  const runs = all.filter((run) => !run.isFailed || !run.isQuiet || run === lasting)
   const subject = `the backup of volume ${name}`
   const command = `tsswarm volume status ${name}`
   // The labels are those of the first service, whose own results may be meant.

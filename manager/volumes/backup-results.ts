@@ -50,7 +50,8 @@ export function withBackupResult(
   const hasVanished = isFirst && backups.repository === repository && !operation.startsAgain
   // The trial restore of an empty backup says nothing about the first one with data.
   const isNew = isFirst || backups.repository !== repository || (backups.isEmpty && !isEmpty)
-  const before = isNew ? { ...backups, ...UNCHECKED } : backups
+  const isMoved = isFirst || backups.repository !== repository
+  const before = { ...backups, ...(isNew && UNCHECKED), ...(isMoved && { allCheckedWallMs: 0 }) }
   const isUnchecked = before.checkedWallMs + before.checkDueWallMs === 0
   const isRepair = before.checkFailures > 0 && operation.cause === 'request'
   const needsCheck = (isUnchecked || isRepair) && knowsBackupMarks(view, volume.nodeId)

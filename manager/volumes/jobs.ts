@@ -17,6 +17,8 @@ import {
 } from '../../proto/gen/volumes.ts'
 import { NEWEST_SNAPSHOT } from '../../rules/volume-settings.ts'
 import { findRepositoryInCreation, getBackupSchedule } from '../model/backup-schedule.ts'
+import { findCheckTurnMs } from '../model/backups/queue.ts'
+import { chooseCare, withCareDone } from '../model/backups/shared-repository.ts'
 import { findCheckWallMs } from '../model/volumes/backup-checks.ts'
 import { knowsBackupMarks } from '../model/volumes/backup-series.ts'
 import { getCreatingJob } from '../model/volumes/backups.ts'
@@ -102,12 +104,14 @@ export const issueJobs: Step = (round, stored) => {
       kind === getCreatingJob(volume.operation) && waitsForRepository(view, volume)
         ? now + SECOND_MS
         : dueMs
-    if (atMs > now) {
-      nextMs = earlier(nextMs, atMs)
+    const turnMs = kind === 'check' && atMs <= now ? findCheckTurnMs(view, volume, now) : undefined
+    if (atMs > now || turnMs !== undefined) {
+      nextMs = earlier(nextMs, turnMs ?? atMs)
       continue
     }
     const discardEpochs = kind === 'tidy' ? listDoomedEpochs(nodeId) : []
-    jobs.push({ ...newJob(round, nodeId, kind), isOfOperation, discardEpochs })
+    const care = chooseCare(view, volume, kind, round.wallMs)
+    jobs.push({ ...newJob(round, nodeId, kind), isOfOperation, discardEpochs, care })
   }
   return { volumes: [{ ...volume, jobs }], nextMs }
 }
@@ -267,7 +271,7 @@ export function takeReport(round: Round, stored: SwarmVolume, job: VolumeJob): S
   const { nodeId, kind, report = emptyVolumeReport } = job
   const last = stored.failures.find((each) => each.nodeId === nodeId && each.kind === kind)
   const volume = {
-    ...stored,
+    ...withCareDone(stored, job, round.wallMs),
     jobs: stored.jobs.filter(({ id }) => id !== job.id),
     failures: stored.failures.filter((each) => each !== last),
     stamp:

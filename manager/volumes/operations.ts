@@ -8,7 +8,7 @@
  * Volumes that share a task have the same operation id, and go through the phases together.
  * Each kind has its jobs, its success and its failure in a file in `kinds`.
  */
-import { MINUTE_MS } from '../../lib/clock.ts'
+import { DAY_MS, MINUTE_MS } from '../../lib/clock.ts'
 import { newId } from '../../lib/id.ts'
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import {
@@ -61,6 +61,7 @@ import type { Moment, Step, StepResult } from './step.ts'
 export const CANCELLED = 'it was cancelled'
 const ABANDONED = 'it gave way to another operation'
 const OUTCOMES_MAX = 8
+const OUTCOME_KEPT_MS = 7 * DAY_MS
 /** An operation fails if a task on a node that is up outlasts its grace period by this much. */
 const STOP_LATE_MS = MINUTE_MS
 const KINDS: Readonly<Record<OperationKind, Kind>> = {
@@ -116,7 +117,12 @@ export function waitsForTasks({ operation }: SwarmVolume): boolean {
 }
 
 export function withOutcome(volume: SwarmVolume, outcome: VolumeOutcome): SwarmVolume {
-  return { ...volume, outcomes: [...volume.outcomes, outcome].slice(-OUTCOMES_MAX) }
+  const all = [...volume.outcomes, outcome]
+  // Hourly backups would push a move or a failover out within hours.
+  const routine = all.filter(({ kind, cause }) => kind === 'backup' && cause === 'schedule')
+  const isRecent = outcome.endedMs < (all[0]?.endedMs ?? 0) + OUTCOME_KEPT_MS
+  const spare = all.length > OUTCOMES_MAX && isRecent && routine.length > 1 ? routine[0] : undefined
+  return { ...volume, outcomes: all.filter((each) => each !== spare).slice(-OUTCOMES_MAX) }
 }
 
 export const advanceOperation: Step = (round, { operation }) => {

@@ -8,7 +8,7 @@ import { backupTo, VolumeSwarm, type Wanted } from '../../test/volume-swarm.ts'
 import { getCluster } from '../ca/ca.ts'
 import { isBackupOverdue } from '../model/volumes/backups.ts'
 
-const KEEP = { last: 3, daily: 7, weekly: 0, monthly: 0 }
+const KEEP = { last: 3, hourly: 0, daily: 7, weekly: 0, monthly: 0 }
 const NIGHTLY = backupTo({ everyMs: DAY_MS, atMs: 3 * HOUR_MS, keep: KEEP })
 const HOURLY = { snapshots: true, backup: backupTo({ everyMs: HOUR_MS }) }
 

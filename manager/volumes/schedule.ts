@@ -10,6 +10,7 @@ import { type BackupStatus, emptyBackupStatus, type SwarmVolume } from '../../pr
 import { isWanted } from '../../proto/task-state.ts'
 import { listSecretNames, needsSnapshots } from '../../rules/volume-settings.ts'
 import { getBackupSchedule } from '../model/backup-schedule.ts'
+import { findBackupTurnMs } from '../model/backups/queue.ts'
 import { hasSafeguards } from '../model/production.ts'
 import { isHolding } from '../model/reservations.ts'
 import { getState, isDead } from '../model/task.ts'
@@ -93,6 +94,8 @@ const beginIfDue: Step = (round, volume) => {
   const plan = planBackup(view, volume, backup)
   if (typeof plan === 'string')
     return { volumes: [{ ...volume, backups: { ...backups, failedWallMs: wallMs, error: plan } }] }
+  const turnMs = findBackupTurnMs(view, volume, round)
+  if (turnMs !== undefined) return { nextMs: turnMs }
   return { volumes: beginOperation(round, [volume], () => ({ ...plan, cause: 'schedule' })) }
 }
 

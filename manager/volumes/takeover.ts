@@ -1,8 +1,9 @@
 /**
- * Lets a user's request end an operation that would be in its way by surprise: the first backup of a
- * schedule, which is made again afterwards, or a restore that the managers have begun by themselves.
+ * Lets a user's request end an operation that would be in its way by surprise: a first or an hourly
+ * backup, which is made again afterwards, or a restore that the managers have begun by themselves.
  */
 import type { SwarmVolume, VolumeChange } from '../../proto/gen/volumes.ts'
+import { isBackedUpHourly } from '../model/backups/hourly.ts'
 import { isFirstBackupDue } from '../model/volumes/backups.ts'
 import { findVolume, listGroup } from '../model/volumes/homes.ts'
 import { Draft } from '../store/draft.ts'
@@ -38,5 +39,9 @@ export function withTakeover(
 function givesWay(volume: SwarmVolume, action: ActionKind): boolean {
   const { kind, cause } = volume.operation ?? {}
   if (kind === 'restore') return cause === 'lost-home' && ENDS_RESTORE.includes(action)
-  return cause === 'schedule' && isFirstBackupDue(volume) && ENDS_BACKUP.includes(action)
+  return (
+    cause === 'schedule' &&
+    (isFirstBackupDue(volume) || isBackedUpHourly(volume)) &&
+    ENDS_BACKUP.includes(action)
+  )
 }

@@ -6,6 +6,7 @@
 
 import { isEqual } from '../../lib/equal.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
+import { takesTurn } from '../model/backups/queue.ts'
 import { supportsVersion, VOLUMES_SINCE } from '../model/cluster-version.ts'
 import { findVolume } from '../model/volumes/homes.ts'
 import { lacksMirror } from '../model/volumes/protection.ts'
@@ -27,7 +28,7 @@ const FORGOTTEN = '/'
 export function newVolumeReconciler(serviceIds?: ReadonlySet<string>): Reconcile {
   const index = new MountIndex()
   const copies = new CopyIndex()
-  /** The last round that began a move or a stop. Two of one round would not know of each other. */
+  /** The last round that began a move, a stop or a backup. Two would not know of each other. */
   let disruptedIn: Round | undefined
   return newReconciler({
     listTouched: (round) => {
@@ -121,9 +122,12 @@ function takeStep(round: Round, volume: SwarmVolume, listed: readonly ListedCopy
   return { changes, nextMs }
 }
 
-function isDisruptive({ operation: before }: SwarmVolume, { changes }: KeyOutcome): boolean {
+function isDisruptive(volume: SwarmVolume, { changes }: KeyOutcome): boolean {
+  const before = volume.operation
   return changes.some((change) => {
-    const after = change.kind === 'update' && change.table === 'volumes' && change.object.operation
+    if (change.kind !== 'update' || change.table !== 'volumes') return false
+    if (change.object.id === volume.id && takesTurn(volume, change.object)) return true
+    const after = change.object.operation
     if (!after) return false
     if (before === undefined) return after.kind === 'move'
     return before.phase === 'preparing' && after.phase === 'stopping'

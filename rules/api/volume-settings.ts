@@ -8,7 +8,13 @@ export const DestinationJson = object(
 )
 
 export type RetentionJson = Infer<typeof RetentionJson>
-const RetentionJson = some({ Last: count, Daily: count, Weekly: count, Monthly: count })
+const RetentionJson = some({
+  Last: count,
+  Hourly: count,
+  Daily: count,
+  Weekly: count,
+  Monthly: count,
+})
 
 const SCHEDULE = {
   Every: duration,

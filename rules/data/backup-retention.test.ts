@@ -68,3 +68,12 @@ test('a named backup stays, also if only the beginning of its id is named', () =
 
   expect(listExpired([named, other, made], made, ONE, ['01-01a', ''])).toEqual([other])
 })
+
+test('an hourly retention keeps the last backup of each of the latest hours', () => {
+  const all = [10, 70, 80, 130, 140].map((at) => backup(`01-01/${at}`, { wallMs: at * 60_000 }))
+  const made = backup('01-01/190', { wallMs: 190 * 60_000 })
+
+  const expired = listExpired([...all, made], made, { ...emptyBackupRetention, hourly: 3 })
+
+  expect(expired.map(({ id }) => id)).toEqual(['01-01/10', '01-01/70', '01-01/130'])
+})

@@ -1,5 +1,5 @@
 /** Decides which backups a retention gives up (docs/volume-backups.md). */
-import { DAY_MS } from '../../lib/clock.ts'
+import { DAY_MS, HOUR_MS } from '../../lib/clock.ts'
 import type { BackupRetention } from '../../proto/gen/specs.ts'
 import { getOrigin, type MarkedBackup } from './backup-choice.ts'
 
@@ -27,7 +27,7 @@ export function listExpired<T extends DatedBackup>(
   keep: BackupRetention | undefined,
   keepIds: readonly string[] = [],
 ): readonly T[] {
-  if (keep === undefined || keep.last + keep.daily + keep.weekly + keep.monthly === 0) return []
+  if (keep === undefined || !Object.values(keep).some(Boolean)) return []
   const series = backups.filter(({ owner }) => getOrigin(owner, made.owner) === 'this-volume')
   const alike = series.filter(({ isEmpty }) => isEmpty === made.isEmpty)
   const listLast = (count: number, getPeriod: (backup: T) => string | number): readonly T[] =>
@@ -44,6 +44,7 @@ export function listExpired<T extends DatedBackup>(
     // With a clock that was set back, the new backup is not the last one.
     made,
     ...listLast(keep.last, ({ id }) => id),
+    ...listLast(keep.hourly, ({ wallMs }) => Math.floor(wallMs / HOUR_MS)),
     ...listLast(keep.daily, ({ dayMs }) => dayMs),
     ...listLast(keep.weekly, ({ dayMs }) => Math.floor((dayMs / DAY_MS + WEEK_OFFSET_DAYS) / 7)),
     ...listLast(keep.monthly, ({ month }) => month),

@@ -313,6 +313,56 @@ describe('a folder', () => {
   })
 })
 
+describe('hourly backups', () => {
+  const access = to(join(root, 'hourly'))
+  const keep = { ...emptyBackupRetention, hourly: 1 }
+  const listRuns = (word: string): readonly string[] =>
+    commandLines.filter((line) => line.includes(access.repository) && line.includes(word))
+
+  test('of unchanged files store nothing, and run at a low priority', async () => {
+    const folder = newFolder('echo one >file')
+    const save = async (more = {}): Promise<string> =>
+      (await backUp(access, { folder, keep, method: 'snapshot', ...more })).snapshot
+    const first = await save()
+    const stored = sh(access.repository, 'find . -type f')
+
+    expect(await save()).toBe(first)
+    expect(sh(access.repository, 'find . -type f')).toBe(stored)
+    sh(folder, 'touch -r file ../time; echo two >file; touch -r ../time file')
+    const changed = await save()
+    const requested = await save({ isRequested: true, keep: undefined })
+
+    expect(await listIds(access)).toEqual([first, changed, requested])
+    expect(listRuns(' backup --json').map((line) => line.includes('nice -n 10 ionice'))).toEqual([
+      true,
+      true,
+      false,
+    ])
+  })
+
+  test('leave the prune and the check of the structure to the job that does them for all', async () => {
+    const request = { name: 'shared', folder: newFolder('echo one >file'), keep: KEEP_ONE }
+    const count = async (more: Partial<BackupRequest>): Promise<number> => {
+      await backUp(access, { ...request, ...more })
+      await backups.settle()
+      return listRuns(' prune').length
+    }
+    const { snapshot } = await backUp(access, request)
+    await count({ care: 'none', keepBackupIds: [snapshot] })
+    expect(await listIds(access, 'shared')).toContain(snapshot)
+
+    expect(await count({ care: 'none' })).toBe(0)
+    expect(await listIds(access, 'shared')).toHaveLength(1)
+    expect(await count({ care: 'for-all', keep: undefined })).toBe(1)
+    const { volumeId } = OWNER
+    await backups.check(
+      { access, name: 'shared', volumeId, folder: newFolder(), care: 'none' },
+      options,
+    )
+    expect(listRuns(' check --no-lock')).toEqual([])
+  })
+})
+
 describe('whether a backup can be restored', () => {
   const path = join(root, 'marks')
   const access = to(path)

@@ -10,7 +10,7 @@ import { joinParts } from './secrets.js'
 
 const MINUTE_NS = 60e9
 export const HOUR_NS = 60 * MINUTE_NS
-export const KEEP_KEYS = /** @type {const} */ (['Last', 'Daily', 'Weekly', 'Monthly'])
+export const KEEP_KEYS = /** @type {const} */ (['Last', 'Hourly', 'Daily', 'Weekly', 'Monthly'])
 /** @type {BackupSettingsJson} */
 const NIGHTLY = {
   Destination: { Repository: '' },
@@ -43,6 +43,7 @@ export function toBackupForm(settings, { timezone, password, mayDelete }) {
     method: Stop || (!Command && !hasFileSystem(settings)) ? 'stop' : method,
     command: formatBackupCommand(Command),
     Last: kept('Last'),
+    Hourly: kept('Hourly'),
     Daily: kept('Daily'),
     Weekly: kept('Weekly'),
     Monthly: kept('Monthly'),

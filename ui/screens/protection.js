@@ -135,7 +135,7 @@ function ProductionSettings({ isOn }) {
     <details class="more-fields">
       <summary>Production settings and the recovery file</summary>
       <div class="card padded section">
-        <p>${isOn ? 'Each volume gets a mirror, or the best that the hosts allow.' : 'With production settings, each volume gets a mirror, or the best that the hosts allow, and nightly backups.'} ${isOn && value && (destination ? html`The nightly backups go to <code>${destination}</code>.` : 'They have no destination for backups yet.')}</p>
+        <p>${isOn ? 'Each volume gets a mirror, or the best that the hosts allow.' : 'With production settings, each volume gets a mirror, or the best that the hosts allow, and hourly backups.'} ${isOn && value && (destination ? html`The nightly backups go to <code>${destination}</code>.` : 'They have no destination for backups yet.')}</p>
         <p>The backups of the swarm hold all of its secrets. ${isAdmin() ? 'You' : 'An administrator'} can therefore choose their destination only on the command line:</p>
         <${Command} words=${['swarm', 'update', '--production', '--backup-to', 'DESTINATION']} />
         <p>That writes the recovery file, which brings everything back after the loss of all hosts. To write it again:</p>

@@ -21,7 +21,7 @@ test('a plan names each volume and service and changes nothing, and no file has 
   expect(swarm.view().index).toBe(index)
   expect(plan).toMatchObject({
     Changes: expect.arrayContaining([
-      'volume shop_data gets a mirror of 1GiB and nightly backups',
+      'volume shop_data gets a mirror of 1GiB and hourly backups',
       'updates of shop_web start the new task first',
     ]),
   })

@@ -49,6 +49,7 @@ export const backupDestination: Shape<BackupDestination, DestinationJson> = decl
 const ofRetention = fieldsOf<BackupRetention>()
 const retention: Shape<BackupRetention, RetentionJson> = declared(emptyBackupRetention, {
   Last: ofRetention.some('last', count32),
+  Hourly: ofRetention.some('hourly', count32),
   Daily: ofRetention.some('daily', count32),
   Weekly: ofRetention.some('weekly', count32),
   Monthly: ofRetention.some('monthly', count32),

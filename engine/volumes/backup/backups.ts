@@ -11,7 +11,7 @@ import type {
 } from '../../../proto/gen/backups.ts'
 import type { StoredBackup } from '../../../proto/gen/container-streams.ts'
 import type { BackupRetention } from '../../../proto/gen/specs.ts'
-import type { BackupAccess } from '../../../proto/gen/volumes.ts'
+import type { BackupAccess, RepositoryCare } from '../../../proto/gen/volumes.ts'
 import type { Contents } from '../../../rules/data/inodes.ts'
 import type { JobOptions } from '../../runtime/volume-data.ts'
 import type { OpenInput } from './whole-input.ts'
@@ -37,6 +37,8 @@ export type BackupRequest = BackupOccasion & {
   readonly keep: BackupRetention | undefined
   /** The ids, or their beginnings, of the backups that `keep` spares. */
   readonly keepBackupIds?: readonly string[]
+  /** Whether the space of removed backups is freed afterwards. */
+  readonly care?: RepositoryCare
 }
 
 export type RestoreRequest = {
@@ -57,6 +59,8 @@ export type RestoreRequest = {
 /** `folder` is for the trial restore. The caller deletes it. */
 export type CheckRequest = Pick<RestoreRequest, 'access' | 'name' | 'folder'> & {
   readonly volumeId: string
+  /** With `none`, only the trial restore is made. */
+  readonly care?: RepositoryCare
 }
 
 export type BackupResult = {

@@ -8,6 +8,8 @@ import { hasCause } from './failures.ts'
 const RETRY: Backoff = { baseMs: SECOND_MS, maxMs: 20 * SECOND_MS }
 /** The attempts last for about two minutes, because a volume's tasks may be stopped meanwhile. */
 const ATTEMPTS_MAX = 10
+/** A backup that nobody waits for outlasts a prune of about half an hour. */
+export const PATIENT_ATTEMPTS = 120
 
 export async function whileLocked<T>(
   run: () => Promise<T>,

@@ -14,7 +14,7 @@ import { type Json, listAt } from '../../../lib/json/json.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { BackupAccess } from '../../../proto/gen/volumes.ts'
 import { hasCause } from './failures.ts'
-import { type Repository, type ResticHost, withRepository } from './repository.ts'
+import { type Repository, type ResticHost, withLowPriority, withRepository } from './repository.ts'
 
 const RETRY: Backoff = { baseMs: 2 * SECOND_MS, maxMs: 10 * MINUTE_MS }
 /** The attempts last for about six hours. */
@@ -31,16 +31,20 @@ export class Removals {
   readonly #failures = new Map<string, string>()
 
   constructor(host: ResticHost, log: Log) {
-    this.#host = host
+    this.#host = withLowPriority(host)
     this.#log = log
   }
 
-  /** Runs `restic forget` with `choice` now if it can, and otherwise later. It never throws. */
+  /**
+   * Runs `restic forget` with `choice` now if it can, and otherwise later. It never throws. Without
+   * `frees`, the space stays in use until a prune.
+   */
   async forget(
     repository: Repository,
     access: BackupAccess,
     subject: string,
     choice: readonly string[],
+    frees = true,
   ): Promise<void> {
     let isAnyRemoved = true
     const onJson = (groups: Json): void => {
@@ -49,10 +53,10 @@ export class Removals {
     this.#wanted.delete(keyOf(access, subject))
     try {
       await repository.run(['forget', '--json', ...choice], { onJson })
-      if (isAnyRemoved) this.prune(access)
+      if (isAnyRemoved && frees) this.prune(access)
       else this.repeatFailed(access)
     } catch {
-      this.#runLater(access, subject, ['forget', '--prune', ...choice])
+      this.#runLater(access, subject, ['forget', ...(frees ? ['--prune'] : []), ...choice])
     }
   }
 

@@ -27,6 +27,8 @@ const PROBE_RETRIES_MAX = 3
 /** A request may fail for this many times `answerMs`. */
 const RETRY_ANSWERS = 3
 const CLEAN_CACHE = '--cleanup-cache'
+/** The idle class of I/O could starve a backup for good. */
+const LOW_PRIORITY = ['nice', '-n', '10', 'ionice', '-t', '-c', '2', '-n', '7']
 const PROXY_VARIABLES = /^(?:https?|no)_proxy$/i
 
 export type ResticHost = {
@@ -37,6 +39,13 @@ export type ResticHost = {
   readonly sshDirectory: string
   /** How long a server may take to show the repository, and the pause between two such checks. */
   readonly answerMs: number
+  /** The command that sets the priority of a program, and then starts it. */
+  readonly prefix: readonly string[]
+}
+
+/** Returns a host whose programs leave the processor and the disk to others. */
+export function withLowPriority(host: ResticHost): ResticHost {
+  return { ...host, prefix: LOW_PRIORITY }
 }
 
 export type RunOptions = {
@@ -257,7 +266,7 @@ export class Repository {
     const cwd = dirname(source ?? '/')
     const writes = target === undefined ? folders : [...folders, target]
     const sandbox = { program: 'restic', live: source, writes, isClient: true, cwd }
-    return host.programs.start(sandboxed(argv, sandbox), { signal, env, cwd })
+    return host.programs.start(sandboxed([...host.prefix, ...argv], sandbox), { signal, env, cwd })
   }
 }
 

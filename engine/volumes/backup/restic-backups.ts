@@ -34,17 +34,20 @@ import type {
 import { checkRepository, newSink, tryRestore } from './check.ts'
 import { hasCause, newFailure } from './failures.ts'
 import { listBackups, listSnapshots, type Snapshot } from './listing.ts'
-import { whileLocked } from './locks.ts'
+import { PATIENT_ATTEMPTS, whileLocked } from './locks.ts'
 import { addPassword, chooseAccess } from './passwords.ts'
 import { readPlace } from './place.ts'
 import { Removals } from './removals.ts'
-import { type Repository, type ResticHost, withRepository } from './repository.ts'
+import { type Repository, type ResticHost, withLowPriority, withRepository } from './repository.ts'
 import { readContents, restoreInto } from './restore.ts'
 import { type Saved, saveFolder } from './save-folder.ts'
 import { copySwarmFile, listSeriesFlags, SWARM_TAG, saveSwarmFile } from './swarm-files.ts'
+import { LastBackups, readDigest } from './unchanged.ts'
 
 /** A command line has a limit. The next backups remove the rest. */
 const EXPIRED_MAX = 500
+/** A removal locks all other backups out, so hourly ones are removed this many at a time. */
+const HOURLY_BATCH = 12
 /** The repository for tests never holds a backup, so its password is no secret. */
 const TEST_NAME = 'tsswarm-test'
 
@@ -61,6 +64,7 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
   readonly #host: ResticHost
   readonly #removals: Removals
   readonly #creations = new KeyedLock()
+  readonly #lastBackups = new LastBackups()
   #cleaned: Promise<void> | undefined
 
   constructor({
@@ -71,7 +75,13 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
     answerMs = MINUTE_MS,
   }: ResticOptions) {
     const cacheDirectory = join(stateDirectory, 'restic')
-    this.#host = { programs, cacheDirectory, sshDirectory: join(runDirectory, 'ssh'), answerMs }
+    this.#host = {
+      programs,
+      cacheDirectory,
+      sshDirectory: join(runDirectory, 'ssh'),
+      answerMs,
+      prefix: [],
+    }
     this.#removals = new Removals(this.#host, log)
   }
 
@@ -114,23 +124,32 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
   }
 
   backUp(request: BackupRequest, options: JobOptions): Promise<BackupResult> {
-    const { access, name, owner, keep, keepBackupIds } = request
-    return this.#write(access, options.signal, async (repository) => {
-      const { snapshot, bytes } = await this.#saveWhole(repository, request, options)
-      const backups = await listBackups(repository, name)
+    const { access, name, owner, care } = request
+    const host = isInBackground(request) ? withLowPriority(this.#host) : this.#host
+    const backUp = async (repository: Repository): Promise<BackupResult> => {
+      const mayReuse = isHourly(request) && request.method === 'snapshot'
+      const digest = mayReuse ? await readDigest(host, request, options.signal) : undefined
+      const last = this.#lastBackups.find(owner.volumeId, digest)
+      const reused = last && (await findIfNewest(repository, name, last))
+      const { snapshot, bytes } = reused ?? (await this.#saveWhole(repository, request, options))
+      const backups = reused?.backups ?? (await listBackups(repository, name))
       const made = backups.findLast(({ id }) => id.startsWith(snapshot))
       if (made === undefined)
         throw new SwarmError('data-loss', `${access.repository} does not list the new backup`)
-      const expired = listExpired(backups, made, keep, keepBackupIds).slice(0, EXPIRED_MAX)
-      await this.#forget(repository, access, owner.volumeId, expired)
+      if (!reused) this.#lastBackups.note(owner.volumeId, digest, { snapshot, bytes })
+      const expired = listDue(backups, made, request)
+      const frees = (care ?? 'as-needed') === 'as-needed'
+      await this.#forget(repository, access, owner.volumeId, expired, frees)
+      if (care === 'for-all') this.#removals.prune(access)
       const left = backups.filter((each) => !expired.includes(each))
       const place = await readPlace(access.repository, this.#host.cacheDirectory)
       return {
         snapshot,
         bytes,
-        facts: { ...toFacts(made, left), place, isFirst: backups.length === 1 },
+        facts: { ...toFacts(made, left), place, isFirst: !reused && backups.length === 1 },
       }
-    })
+    }
+    return this.#write(access, options.signal, backUp, host)
   }
 
   restore(request: RestoreRequest, options: JobOptions): Promise<BackupResult> {
@@ -156,18 +175,20 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
     })
   }
 
-  check(request: CheckRequest, options: JobOptions): Promise<BackupFacts> {
-    const { access, name, volumeId, folder } = request
-    return this.#read(access, options.signal, async (repository) => {
+  async check(request: CheckRequest, options: JobOptions): Promise<BackupFacts> {
+    const { access, name, volumeId, folder, care } = request
+    const host = withLowPriority(this.#host)
+    const check = async (repository: Repository): Promise<BackupFacts> => {
       await repository.probe()
       const backups = await listBackups(repository, name)
       const newest = backups.findLast(({ owner }) => owner.volumeId === volumeId)
       if (newest === undefined)
         throw new SwarmError('data-loss', `${access.repository} has no backup of volume ${name}`)
-      await checkRepository(repository, options.signal)
-      await tryRestore(this.#host.programs, repository, { ...newest, folder }, options)
+      if (care !== 'none') await checkRepository(repository, options.signal)
+      await tryRestore(host.programs, repository, { ...newest, folder }, options)
       return toFacts(newest, backups)
-    })
+    }
+    return this.#use(await this.#choose(access, options.signal), options.signal, check, host)
   }
 
   backUpSwarm(request: SwarmBackupRequest, signal: AbortSignal): Promise<SwarmBackupResult> {
@@ -246,6 +267,7 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
     access: BackupAccess,
     signal: AbortSignal,
     use: (repository: Repository) => Promise<T>,
+    host: ResticHost = this.#host,
   ): Promise<T> {
     const addIfNew = async (): Promise<void> => {
       const known = await this.#choose(access, signal)
@@ -255,7 +277,7 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
       )
     }
     if (access.formerPasswords.length > 0) await this.#creations.run(access.repository, addIfNew)
-    return this.#use(access, signal, use)
+    return this.#use(access, signal, use, host)
   }
 
   #choose(access: BackupAccess, signal: AbortSignal): Promise<BackupAccess> {
@@ -266,11 +288,12 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
     access: BackupAccess,
     signal: AbortSignal,
     use: (repository: Repository) => Promise<T>,
+    host: ResticHost = this.#host,
   ): Promise<T> {
     // A daemon that was killed may have left the sockets of agents behind.
     this.#cleaned ??= rm(this.#host.sshDirectory, { recursive: true, force: true })
     await this.#cleaned
-    return withRepository(this.#host, access, signal, use)
+    return withRepository(host, access, signal, use)
   }
 
   /**
@@ -304,7 +327,8 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
     signal: AbortSignal,
   ): Promise<T> {
     await this.#provide(repository, request)
-    return whileLocked(save, signal).catch((error) => {
+    const attempts = 'method' in request && isInBackground(request) ? PATIENT_ATTEMPTS : undefined
+    return whileLocked(save, signal, attempts).catch((error) => {
       // The data of the failed backup would keep the disk full.
       if (hasCause(error, 'full', 'sftp-failure')) this.#removals.prune(request.access)
       throw error
@@ -328,10 +352,11 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
     access: BackupAccess,
     subject: string,
     expired: readonly Snapshot[],
+    frees = true,
   ): Promise<void> {
     const ids = expired.slice(0, EXPIRED_MAX).map(({ id }) => id)
     if (ids.length === 0) this.#removals.repeatFailed(access)
-    else await this.#removals.forget(repository, access, subject, ids)
+    else await this.#removals.forget(repository, access, subject, ids, frees)
   }
 
   async #provide(
@@ -360,6 +385,35 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
       await this.#use(access, limit, (uncancelled) => uncancelled.create())
     })
   }
+}
+
+/** No user and no stopped task waits for such a backup. */
+function isInBackground({ isRequested, method }: BackupRequest): boolean {
+  return !isRequested && method !== 'stopped'
+}
+
+function isHourly({ isRequested, keep }: BackupRequest): boolean {
+  return !isRequested && Boolean(keep?.hourly)
+}
+
+/** Returns the backups to remove now. */
+function listDue(
+  backups: readonly Snapshot[],
+  made: Snapshot,
+  request: BackupRequest,
+): readonly Snapshot[] {
+  const expired = listExpired(backups, made, request.keep, request.keepBackupIds)
+  return isHourly(request) && expired.length < HOURLY_BATCH ? [] : expired.slice(0, EXPIRED_MAX)
+}
+
+/** Adds the volume's backups to `last`, if a restore would take it. A real backup names any fault. */
+async function findIfNewest(
+  repository: Repository,
+  name: string,
+  last: BackupResult,
+): Promise<(BackupResult & { readonly backups: readonly Snapshot[] }) | undefined> {
+  const backups = await listBackups(repository, name).catch(() => [])
+  return backups.at(-1)?.id.startsWith(last.snapshot) ? { ...last, backups } : undefined
 }
 
 async function exists(repository: Repository): Promise<boolean> {

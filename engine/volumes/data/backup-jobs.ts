@@ -45,7 +45,7 @@ export class BackupJobs {
   /** The scratch volume is a plain folder, because it would take the room of a volume's own file. */
   async check(order: VolumeOrder, options: JobOptions): Promise<JobResult> {
     const { backups, copies } = this.#options
-    const { volumeId, name } = order
+    const { volumeId, name, care } = order
     const access = getAccess(order)
     try {
       const folder = await copies.stageEmpty({ ...order, wantsSnapshots: false })
@@ -53,7 +53,7 @@ export class BackupJobs {
       const signal = AbortSignal.any([options.signal, room.signal])
       // Nobody watches the progress, and each report is a write to the Raft log.
       const quiet = { signal, onProgress: () => undefined }
-      return { facts: await backups.check({ access, name, volumeId, folder }, quiet) }
+      return { facts: await backups.check({ access, name, volumeId, folder, care }, quiet) }
     } finally {
       await copies.discard(copies.folderOf(volumeId, 'staging'))
     }
@@ -67,6 +67,7 @@ export class BackupJobs {
       epoch,
       keep,
       keepBackupIds,
+      care,
       exclude,
       isRequested,
       expectsRepository,
@@ -78,6 +79,7 @@ export class BackupJobs {
       owner,
       keep,
       keepBackupIds,
+      care,
       exclude,
       isRequested,
       expectsRepository,

@@ -1,9 +1,11 @@
 /** Judges the backups of a volume, and the swarm's own backup that a restore of them needs. */
-import { MINUTE_MS } from '../../../lib/clock.ts'
+import { formatMilliseconds } from '../../../lib/amount.ts'
+import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../../lib/clock.ts'
 import { emptyBackupStatus, type SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { wantsFileSystem } from '../../../rules/volume-settings.ts'
 import { getBackupSchedule, isScheduleOverdue } from '../backup-schedule.ts'
-import { isProduction } from '../production.ts'
+import { isPassingFailure } from '../backups/hourly.ts'
+import { hasSafeguards, isProduction } from '../production.ts'
 import { findLastingObstacle } from '../volumes/backup-checks.ts'
 import { FOLLOW_MS, getKnownWallMs, hasOwnBackup, isBackupOverdue } from '../volumes/backups.ts'
 import { formatReach, type Outlook } from '../volumes/outlook.ts'
@@ -11,6 +13,10 @@ import type { Finding, Weakness } from './finding.ts'
 import type { Survey } from './survey.ts'
 
 const SET_DESTINATION = 'tsswarm swarm update --production --backup-to DESTINATION'
+const PERIODS = new Map([
+  [HOUR_MS, 'hourly'],
+  [DAY_MS, 'daily'],
+])
 const RESUME = {
   Kind: 'backup',
   Message:
@@ -36,12 +42,24 @@ export function judgeBackups(survey: Survey, volume: SwarmVolume, { reachMs }: O
   }
   if (reachMs !== undefined) {
     const text = reachMs < 2 * MINUTE_MS ? 'just begun' : `${formatReach(reachMs)} back`
-    return { backups: { ms: reachMs, text }, weakness, pending }
+    const everyMs = hasSafeguards(survey.view) ? volume.settings?.backup?.everyMs : undefined
+    return { backups: { ms: reachMs, text, everyMs }, weakness, pending }
   }
   if (pending !== undefined) return { backups: { ms: -1, text: 'being set up' }, pending }
   // A volume without data loses nothing, so it does not hide the backups of the others.
   if (isEmpty && weakness === undefined) return { backups: { ms: Infinity, text: 'no data yet' } }
   return { backups: { ms: -2, text: checkError === '' ? 'none' : 'damaged' }, weakness }
+}
+
+/** Says how far back the backups of all volumes go, and how often the rarest of them are made. */
+export function describeBackups(findings: readonly Finding[]): string {
+  const all = findings.flatMap((each) => each.backups ?? []).sort((a, b) => a.ms - b.ms || 0)
+  const [least] = all
+  const periods = all.flatMap(({ everyMs }) => everyMs ?? [])
+  if (least?.everyMs === undefined || periods.includes(0)) return least?.text ?? ''
+  const everyMs = Math.max(...periods)
+  const period = formatMilliseconds(everyMs).replace(/(?<=[hm])(?:0m)?0s$/, '')
+  return `${least.text}, ${PERIODS.get(everyMs) ?? `every ${period}`}`
 }
 
 function findWeakness({ view, sight }: Survey, volume: SwarmVolume): Weakness | undefined {
@@ -68,7 +86,8 @@ function findWeakness({ view, sight }: Survey, volume: SwarmVolume): Weakness | 
   if (settings.backup.everyMs === 0)
     return found('has no scheduled backups', `${update} --backup-interval 24h`)
   if (getBackupSchedule(view).isPaused) return RESUME
-  if (error !== '') return found(`could not be backed up: ${error}`, again)
+  if (error !== '' && !isPassingFailure(volume))
+    return found(`could not be backed up: ${error}`, again)
   if (checkError !== '') return found(`has backups that failed their check: ${checkError}`, again)
   const obstacle = findLastingObstacle(volume)
   if (obstacle !== undefined) return found(`has backups that cannot be checked: ${obstacle}`, again)

@@ -24,8 +24,12 @@ export type Finding = {
     readonly text: string
     readonly ms?: number
   }
-  /** `ms` is how far they go back, and negative if there is none. */
-  readonly backups?: { readonly ms: number; readonly text: string }
+  /** `ms` is how far they go back, and negative if there is none. `everyMs` is their period. */
+  readonly backups?: {
+    readonly ms: number
+    readonly text: string
+    readonly everyMs?: number | undefined
+  }
   readonly open?: string
   readonly weakness?: Weakness | undefined
   readonly pending?: string | undefined

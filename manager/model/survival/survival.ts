@@ -18,6 +18,7 @@ import { isProduction } from '../production.ts'
 import { findStackName } from '../stacks.ts'
 import { getState } from '../task.ts'
 import { isNodeLost } from '../volumes/homes.ts'
+import { describeBackups } from './backups.ts'
 import { judgeExposure } from './exposure.ts'
 import { type Finding, isUnsure, keyOf, nameOf, type Survival } from './finding.ts'
 import { judgeMounts } from './mounts.ts'
@@ -164,7 +165,6 @@ function toRow({ service, findings }: Judged): ServiceProtectionJson {
   const [loss] = findings
     .flatMap((each) => each.loss ?? [])
     .sort((a, b) => LOSSES.indexOf(a.level) - LOSSES.indexOf(b.level) || (b.ms ?? 0) - (a.ms ?? 0))
-  const [backups] = findings.flatMap((each) => each.backups ?? []).sort((a, b) => a.ms - b.ms || 0)
   return {
     ID: service.id,
     Name: nameOf(service),
@@ -173,7 +173,7 @@ function toRow({ service, findings }: Judged): ServiceProtectionJson {
     Survival: [text, ...caveats].join(', '),
     Loses: loss?.level ?? 'nothing',
     Loss: loss?.text ?? 'nothing',
-    Backups: backups?.text ?? '',
+    Backups: describeBackups(findings),
     Open: [...new Set(findings.flatMap(({ open }) => open ?? []))],
   }
 }

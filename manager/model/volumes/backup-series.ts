@@ -49,8 +49,10 @@ export function findRetention(view: View, volume: SwarmVolume): BackupRetention 
   const { series, checkError, checkObstacle, owedWallMs } = volume.backups ?? emptyBackupStatus
   const mixesSeries = series > 0 && !knowsBackupMarks(view, volume.nodeId)
   const isInDoubt = checkError !== '' || checkObstacle !== ''
+  const keep = volume.operation?.backup?.keep
+  const missesHours = Boolean(keep?.hourly) && !knowsBackupTimes(view, volume.nodeId)
   // A user may have removed the service because its data was damaged.
-  return mixesSeries || isInDoubt || owedWallMs > 0 ? undefined : volume.operation?.backup?.keep
+  return mixesSeries || missesHours || isInDoubt || owedWallMs > 0 ? undefined : keep
 }
 
 /** Returns the terms for a restore on the node, none if it would not obey them, or a refusal. */

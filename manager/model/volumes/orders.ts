@@ -194,6 +194,7 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
     volumeId: volume.id,
     name: volume.name,
     kind: job.kind,
+    care: job.care,
     epoch: isHome ? volume.epoch : 0,
     wantsSnapshots: job.isOfOperation
       ? operation?.wantsSnapshots === true

@@ -16,6 +16,7 @@ import {
   wantsSnapshots,
 } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
+import { isPassingFailure } from '../backups/hourly.ts'
 import { isJob } from '../mode.ts'
 import { nameOfNode } from '../node.ts'
 import { matchesPlacement } from '../outdated-task.ts'
@@ -503,8 +504,9 @@ const checkBackups: Check = (_view, volume, wallMs) => {
 }
 
 /** Without settings for backups, nobody has to repeat a failed one, so it counts only for a day. */
-export function hasFailedBackup({ backups, settings }: SwarmVolume, wallMs: number): boolean {
-  if (backups === undefined || backups.error === '') return false
+export function hasFailedBackup(volume: SwarmVolume, wallMs: number): boolean {
+  const { backups, settings } = volume
+  if (backups === undefined || backups.error === '' || isPassingFailure(volume)) return false
   return settings?.backup !== undefined || wallMs < backups.failedWallMs + DAY_MS
 }
 

@@ -16,6 +16,7 @@ import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { getFirstBytes } from '../../../rules/data/growth.ts'
 import { needsSnapshots, wantsFileSystem } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
+import { type GivenBackup, withGivenSchedule } from '../backups/hourly.ts'
 import { matchesPlacement } from '../outdated-task.ts'
 import { findNightlyBackup, getProduction } from '../production.ts'
 import { isPreviewVolume } from '../stack-settings/previews.ts'
@@ -52,7 +53,8 @@ export function protect(
   const isBackedUp = settings.backup !== undefined || (nightly !== undefined && !isEnded)
   const form = { ...best, snapshots: best.snapshots && (isBackedUp || settings.snapshots) }
   const formed = { ...settings, ...form }
-  const backup = chooseBackup(volume, formed, isEnded ? undefined : nightly)
+  const completed = chooseBackup(volume, formed, isEnded ? undefined : nightly)
+  const backup = withGivenSchedule(view, { ...volume, settings: formed }, completed)
   const next: VolumeSettings = {
     ...formed,
     sizeBytes: wantsFileSystem(formed) ? ownBytes : 0,
@@ -172,7 +174,7 @@ function chooseBackup(
   { production, declared }: SwarmVolume,
   formed: VolumeSettings,
   nightly: BackupSettings | undefined,
-): Readonly<Record<'settings' | 'given', BackupSettings | undefined>> {
+): GivenBackup {
   const given = production?.given?.backup
   const own = formed.backup
   const isOurs = [undefined, given?.destination, nightly?.destination].some((each) =>

@@ -1,7 +1,7 @@
 /** Tests which messages deployments, jobs and backups give, with the real control loops. */
 import { beforeEach, describe, expect, test } from 'vitest'
 import { defined } from '../../../lib/assert.ts'
-import { MINUTE_MS } from '../../../lib/clock.ts'
+import { HOUR_MS, MINUTE_MS } from '../../../lib/clock.ts'
 import { getCluster } from '../../../manager/ca/ca.ts'
 import { subjectOfService } from '../../../manager/problems/problem.ts'
 import {
@@ -13,6 +13,7 @@ import { emptyServiceUpdate, emptyStackRollback } from '../../../proto/gen/contr
 import type { Service } from '../../../proto/gen/objects.ts'
 import { emptyJobSchedule } from '../../../proto/gen/schedules.ts'
 import {
+  emptyBackupRetention,
   emptyRestartPolicy,
   emptyVolumeSettings,
   type ServiceSpec,
@@ -21,8 +22,10 @@ import {
   emptyBackupStatus,
   emptySwarmVolume,
   emptyVolumeOutcome,
+  type SwarmVolume,
 } from '../../../proto/gen/volumes.ts'
 import { DEFAULT_UPDATE } from '../../../rules/default-update.ts'
+import { backupTo } from '../../volume-swarm.ts'
 import { deploy, IN_SHOP, problemOf, specOf } from './client.ts'
 import { NotifyWorld } from './world.ts'
 
@@ -280,6 +283,43 @@ describe('backups', () => {
     expect(world.read('shop')).toEqual([
       'succeeded: the backup of volume shop_data has succeeded',
       'failed: the backup of volume shop_data has failed',
+    ])
+  })
+
+  test('that are hourly give a message only for a lasting failure, and for its end', () => {
+    const keep = { ...emptyBackupRetention, hourly: 48 }
+    const settings = { ...emptyVolumeSettings, backup: backupTo({ everyMs: HOUR_MS, keep }) }
+    const volume = {
+      ...emptySwarmVolume,
+      id: 'data',
+      name: 'data',
+      nodeId: 'm1',
+      epoch: 1,
+      settings,
+    }
+    const get = (): SwarmVolume => defined(world.swarm.view.volumes.get('data'), 'it is stored')
+    world.swarm.write([{ kind: 'create', table: 'volumes', object: volume }])
+    const succeededWallMs = world.swarm.wallMs
+    for (const [at, failures] of [0, 1, 0, 1, 2, 3, 4, 0, 0].entries()) {
+      const [endedWallMs, error] = [world.swarm.wallMs, failures > 0 ? 'no answer' : '']
+      const ended = {
+        id: `run${at}`,
+        kind: 'backup',
+        cause: 'schedule',
+        endedWallMs,
+        error,
+      } as const
+      const failedWallMs = failures && endedWallMs
+      const backups = { ...emptyBackupStatus, succeededWallMs, failedWallMs, error, failures }
+      const outcomes = [...get().outcomes, { ...emptyVolumeOutcome, ...ended }]
+      world.swarm.write([
+        { kind: 'update', table: 'volumes', object: { ...get(), outcomes, backups } },
+      ])
+      world.run(5_000)
+    }
+    expect(world.read()).toEqual([
+      'failed: the backup of volume data has failed',
+      'succeeded: the backup of volume data has succeeded',
     ])
   })
 })

@@ -1,0 +1,286 @@
+/** Tests the hourly backups of the production settings, their turns, and their shared repository. */
+import { describe, expect, test } from 'vitest'
+import { defined } from '../../../lib/assert.ts'
+import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../../lib/clock.ts'
+import { STACK_LABEL } from '../../../lib/docker/labels.ts'
+import { emptyBackupFacts } from '../../../proto/gen/backups.ts'
+import type { VolumeSupport } from '../../../proto/gen/objects.ts'
+import {
+  type BackupSettings,
+  emptyBackupRetention,
+  emptyBackupSettings,
+} from '../../../proto/gen/specs.ts'
+import {
+  emptyVolumeRestore,
+  type VolumeJobKind,
+  type VolumeOrder,
+  type VolumeReport,
+} from '../../../proto/gen/volumes.ts'
+import { VolumeSwarm, volumeNode, type Wanted } from '../../../test/volume-swarm.ts'
+import { getFingerprint } from '../../backups/changes.ts'
+import { getCluster } from '../../ca/ca.ts'
+import { CLUSTER_VERSION } from '../cluster-version.ts'
+import { getProduction } from '../production.ts'
+import { judgeServices } from '../survival/survival.ts'
+import { getKnownWallMs } from '../volumes/backups.ts'
+import { listVolumeProblems } from '../volumes/problems.ts'
+
+const BACK_UP = { kind: 'backup', backup: { settings: undefined, startAgain: false } } as const
+const RESTORE = {
+  kind: 'restore',
+  restore: { ...emptyVolumeRestore, sourceName: 'data', replace: true },
+} as const
+const LAST_FIVE = { ...emptyBackupRetention, last: 5 }
+
+class Swarm extends VolumeSwarm {
+  constructor(count = 1, support: Partial<VolumeSupport> = {}, version = CLUSTER_VERSION) {
+    const nodes = Array.from({ length: count }, (_, at) => {
+      const node = volumeNode(`n${at + 1}`, { listsCopies: true, ...support })
+      return { ...node, description: node.description && { ...node.description, version } }
+    })
+    super({ nodes })
+    this.protect()
+  }
+
+  override finish(nodeId: string, order: VolumeOrder, said: Partial<VolumeReport> = {}): void {
+    super.finish(nodeId, order, { facts: order.access && emptyBackupFacts, ...said })
+  }
+
+  /** Adds services of one stack, each with a volume of its name. `count` of them run on each node. */
+  fill(count: number, stack = 'shop'): void {
+    for (const { id } of [...this.view.nodes.list()])
+      for (let at = 0; at < count; at++) {
+        const name = `${stack}_${id}_${at}`
+        const annotations = { name, labels: new Map([[STACK_LABEL, stack]]) }
+        this.create(name, { on: id, mounts: [name], spec: { annotations } })
+      }
+  }
+
+  backup(name = 'data'): BackupSettings {
+    return defined(this.volume(name).settings?.backup, 'the volume has backups')
+  }
+
+  edit(part: Partial<BackupSettings>): void {
+    this.set({ ...this.volume().settings, backup: { ...this.backup(), ...part } })
+  }
+
+  done(kind: VolumeJobKind): readonly VolumeOrder[] {
+    return this.answered.filter((order) => order.kind === kind)
+  }
+
+  /** Counts the jobs of this kind on each node. */
+  count(kind: VolumeJobKind): readonly number[] {
+    return [...this.view.nodes.list()].map(
+      ({ id }) => this.orders(id).orders.filter((order) => order.kind === kind).length,
+    )
+  }
+
+  problems(): string {
+    return listVolumeProblems(this.view, this.volume(), this.wallMs)
+      .map(({ message }) => message)
+      .join()
+  }
+
+  readTable(): string | undefined {
+    const sight = { wallMs: this.wallMs, isScoped: false, seesSwarmBackups: false }
+    return judgeServices(this.view, [this.service('db')], sight).Services[0]?.Backups
+  }
+}
+
+function withDatabase(swarm = new Swarm(), wanted: Wanted = {}): Swarm {
+  swarm.create('db', wanted)
+  swarm.pass(5 * MINUTE_MS)
+  return swarm
+}
+
+function declare(part: Partial<BackupSettings>): Wanted {
+  return { settings: { backup: { ...emptyBackupSettings, ...part } } }
+}
+
+describe('the schedule', () => {
+  test('is hourly, and its results are no change for the backup of the swarm', () => {
+    const swarm = withDatabase()
+    swarm.pass(HOUR_MS)
+    const read = (): unknown => [getFingerprint(swarm.view), getKnownWallMs(swarm.volume())]
+    const [before, count] = [read(), swarm.done('backup').length]
+
+    swarm.pass(5 * HOUR_MS)
+
+    expect(swarm.done('backup')).toHaveLength(count + 5)
+    expect(swarm.done('backup').at(-1)?.keep).toEqual({
+      last: 3,
+      hourly: 48,
+      daily: 7,
+      weekly: 4,
+      monthly: 6,
+    })
+    expect(read()).toEqual(before)
+    expect(swarm.readTable()).toMatch(/, hourly$/)
+  })
+
+  test.each<[string, () => Swarm]>([
+    ['a plain volume', () => withDatabase(new Swarm(1, { btrfs: false }))],
+    ['an older home', () => withDatabase(new Swarm(1, {}, 5))],
+    ['a declared stop', () => withDatabase(new Swarm(), declare({ stop: true }))],
+    ['a retention of the last five', () => withDatabase(new Swarm(), declare({ keep: LAST_FIVE }))],
+  ])('stays nightly for %s', (_, make) => {
+    const swarm = make()
+
+    expect(swarm.backup()).toMatchObject({
+      everyMs: DAY_MS,
+      atMs: 3 * HOUR_MS,
+      keep: { hourly: 0 },
+    })
+    expect(swarm.readTable()).toMatch(/, daily$/)
+  })
+
+  test('is nightly while the backups stop the tasks', () => {
+    const swarm = withDatabase()
+
+    swarm.edit({ stop: true })
+    expect(swarm.backup().everyMs).toBe(DAY_MS)
+    swarm.edit({ stop: false })
+
+    expect(swarm.backup().everyMs).toBe(HOUR_MS)
+  })
+
+  test('becomes hourly only when the settings of an upgraded swarm are stated again', () => {
+    const swarm = new Swarm()
+    const production = { ...getProduction(swarm.view), statedVersion: 0 }
+    swarm.write([
+      { kind: 'update', table: 'clusters', object: { ...getCluster(swarm.view), production } },
+    ])
+    swarm.create('own', { mounts: ['own'], ...declare({ everyMs: DAY_MS }) })
+    expect(withDatabase(swarm).backup().everyMs).toBe(DAY_MS)
+
+    swarm.protect().update('own', { mounts: ['own'] })
+
+    expect([swarm.backup().everyMs, swarm.backup('own').everyMs]).toEqual([HOUR_MS, DAY_MS])
+  })
+
+  test.each<Partial<BackupSettings>>([
+    { everyMs: DAY_MS, atMs: 3 * HOUR_MS },
+    { everyMs: 0, atMs: 0 },
+    { keep: undefined },
+    { keep: LAST_FIVE },
+  ])('keeps the choice %j', (part) => {
+    const swarm = withDatabase()
+
+    swarm.edit(part)
+    swarm.protect().pass(HOUR_MS)
+
+    expect(swarm.backup()).toMatchObject(part)
+  })
+
+  test('is daily if a file names only a time of day', () => {
+    const swarm = withDatabase()
+
+    swarm.update('db', declare({ atMs: 2 * HOUR_MS }))
+
+    expect(swarm.backup()).toMatchObject({ everyMs: DAY_MS, atMs: 2 * HOUR_MS })
+  })
+
+  test('gives each stack a minute of its own', () => {
+    const swarm = new Swarm()
+    for (const stack of ['a', 'b', 'c']) swarm.fill(2, stack)
+    const list = (at: number): readonly number[] =>
+      ['a', 'b', 'c'].map((stack) => swarm.backup(`${stack}_n1_${at}`).atMs)
+
+    expect(list(0)).toEqual(list(1))
+    expect(new Set(list(0)).size).toBe(3)
+  })
+
+  test('gives an older home no retention that it would misread', () => {
+    const swarm = withDatabase(new Swarm(1, {}, 5), declare({ keep: { ...LAST_FIVE, hourly: 9 } }))
+
+    expect(swarm.done('backup')).toMatchObject([{ keep: undefined }])
+  })
+})
+
+describe('an hourly backup', () => {
+  test('is a problem at its third failure in a row, and a requested one at once', () => {
+    const [swarm, asked] = [withDatabase(), withDatabase()]
+    for (const each of [swarm, asked]) each.failing.set('backup', 'no answer')
+    const seen = [1, 2, 3].map((failures) => {
+      while (swarm.volume().backups?.failures !== failures) swarm.pass(MINUTE_MS)
+      return swarm.problems().includes('no answer')
+    })
+    asked.ask(BACK_UP)
+
+    expect(seen).toEqual([false, false, true])
+    expect(asked.problems()).toContain('no answer')
+  })
+
+  test("gives way to a user's restore, and does not push that out of the history", () => {
+    const swarm = withDatabase()
+    swarm.held.add('backup')
+    while (swarm.volume().operation === undefined) swarm.pass(MINUTE_MS)
+
+    swarm.ask(RESTORE)
+    swarm.release()
+    swarm.pass(12 * HOUR_MS)
+
+    expect(swarm.volume().outcomes).toContainEqual(
+      expect.objectContaining({ kind: 'restore', error: '' }),
+    )
+  })
+})
+
+describe('turns', () => {
+  test('a node runs two scheduled backups, beside an owed and a requested one', () => {
+    const swarm = new Swarm()
+    swarm.fill(6)
+    withDatabase(swarm).held.add('backup')
+    while ((swarm.count('backup')[0] ?? 0) < 2) swarm.pass(MINUTE_MS)
+    swarm.pass(MINUTE_MS)
+    const [one, other] = [...swarm.view.volumes.list()].filter(({ operation }) => !operation)
+    expect(swarm.count('backup')).toEqual([2])
+
+    swarm.remove(one?.name ?? '')
+    swarm.pass(MINUTE_MS)
+    swarm.ask(BACK_UP, other?.name)
+
+    expect(swarm.count('backup')).toEqual([4])
+  })
+
+  test('a repository takes four of 30 backups at once, and all get their turn', () => {
+    const swarm = new Swarm(3)
+    swarm.fill(10)
+    swarm.pass(5 * MINUTE_MS)
+    swarm.held.add('backup')
+    while (!swarm.count('backup').some(Boolean)) swarm.pass(MINUTE_MS)
+    expect(swarm.count('backup').reduce((sum, each) => sum + each)).toBe(4)
+    const before = swarm.done('backup').length
+
+    swarm.release()
+    swarm.pass(MINUTE_MS)
+
+    expect(swarm.done('backup')).toHaveLength(before + 30)
+  })
+
+  test('a node runs one check at a time', () => {
+    const swarm = new Swarm()
+    swarm.held.add('check')
+    swarm.fill(3)
+
+    swarm.pass(2 * MINUTE_MS)
+
+    expect(swarm.count('check')).toEqual([1])
+  })
+})
+
+test('a shared repository is pruned once a day, and its structure is checked once a week', () => {
+  const swarm = new Swarm()
+  swarm.fill(3)
+  const list = (kind: VolumeJobKind): readonly string[] => swarm.done(kind).map(({ care }) => care)
+
+  swarm.pass(30 * HOUR_MS)
+
+  expect(
+    list('backup')
+      .filter((care) => care !== 'none')
+      .slice(-2),
+  ).toEqual(['for-all', 'for-all'])
+  expect(list('backup').filter((care) => care === 'for-all')).toHaveLength(2)
+  expect(list('check')).toEqual(['for-all', 'none', 'none'])
+})
