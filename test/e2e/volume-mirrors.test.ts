@@ -2,8 +2,10 @@
 
 import { execFile } from 'node:child_process'
 import { existsSync } from 'node:fs'
+import { tmpdir } from 'node:os'
 import { promisify } from 'node:util'
 import { expect, test, vi } from 'vitest'
+import { readDigest } from '../../engine/volumes/backup/unchanged.ts'
 import { knock } from '../../engine/volumes/blocks/knock.ts'
 import { MIB } from '../../lib/amount.ts'
 import { emptyBackupFacts } from '../../proto/gen/backups.ts'
@@ -14,6 +16,7 @@ import {
   emptyVolumeClaim,
 } from '../../proto/gen/volumes.ts'
 import { listMirrorRange } from '../../rules/data/mirror.ts'
+import { newLocalPrograms } from '../local-programs.ts'
 import type { CopyPlan } from './volume-nodes.ts'
 import { NAME, type NodeSetup, runProgram, SIZE_BYTES, sh, VolumeNode } from './volume-nodes.ts'
 
@@ -442,6 +445,27 @@ test('a backup reads one moment while writes go on and the link ends', async () 
     expect(seen[at]).toBe(sums)
   }
   expect(a.list('blocks/db/*/snapshot')).toEqual([])
+})
+
+test('the snapshots of a mirrored volume have one digest until a file changes', async () => {
+  const digests: unknown[] = []
+  const host = { programs: newLocalPrograms(tmpdir()), prefix: [] }
+  const { a } = await newPair({
+    backups: {
+      backUp: async (request, { signal }) => {
+        digests.push(await readDigest(host, request, signal))
+        return { snapshot: '', bytes: 0, facts: emptyBackupFacts }
+      },
+    },
+  })
+
+  for (const script of [':', 'cat old >/dev/null', 'echo more >>old']) {
+    a.sh(script)
+    await a.run({ kind: 'backup', epoch: 1, access: emptyBackupAccess })
+  }
+
+  expect(digests).toEqual([expect.any(String), digests[0], expect.any(String)])
+  expect(digests[2]).not.toBe(digests[0])
 })
 
 test('a look shows the files of a mirror with and without its link', async () => {

@@ -16,7 +16,7 @@ type Last = BackupResult & { readonly digest: string; readonly madeMs: number }
 
 /** Returns a digest of all that the backup depends on, or undefined if the files cannot be listed. */
 export async function readDigest(
-  { programs, prefix }: ResticHost,
+  { programs, prefix }: Pick<ResticHost, 'programs' | 'prefix'>,
   { folder, access, owner, exclude }: BackupRequest,
   signal: AbortSignal,
 ): Promise<string | undefined> {

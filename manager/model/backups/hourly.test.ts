@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest'
 import { defined } from '../../../lib/assert.ts'
 import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../../lib/clock.ts'
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
-import { emptyBackupFacts } from '../../../proto/gen/backups.ts'
+import { emptyBackupFacts, emptyBackupOwner } from '../../../proto/gen/backups.ts'
 import type { VolumeSupport } from '../../../proto/gen/objects.ts'
 import {
   type BackupSettings,
@@ -16,11 +16,14 @@ import {
   type VolumeOrder,
   type VolumeReport,
 } from '../../../proto/gen/volumes.ts'
+import { chooseBackup, type MarkedBackup } from '../../../rules/data/backup-choice.ts'
+import { ListingSwarm } from '../../../test/listing-swarm.ts'
 import { VolumeSwarm, volumeNode, type Wanted } from '../../../test/volume-swarm.ts'
 import { getFingerprint } from '../../backups/changes.ts'
 import { getCluster } from '../../ca/ca.ts'
 import { CLUSTER_VERSION } from '../cluster-version.ts'
 import { getProduction } from '../production.ts'
+import { findNewSetting } from '../spec-versions.ts'
 import { judgeServices } from '../survival/survival.ts'
 import { getKnownWallMs } from '../volumes/backups.ts'
 import { listVolumeProblems } from '../volumes/problems.ts'
@@ -224,6 +227,37 @@ describe('an hourly backup', () => {
       expect.objectContaining({ kind: 'restore', error: '' }),
     )
   })
+})
+
+test('a restored swarm takes the newest hourly backup, although it has never heard of it', () => {
+  const swarm = new ListingSwarm().protect()
+  swarm.create('db', { settings: { off: ['mirrors'] } })
+  swarm.pass(5 * MINUTE_MS)
+  const { owner = emptyBackupOwner } = swarm.answered.find(({ kind }) => kind === 'backup') ?? {}
+  const backups = [0, 1, 2].map(
+    (at): MarkedBackup => ({
+      id: `hour${at}`,
+      wallMs: swarm.wallMs + at * HOUR_MS,
+      owner,
+      method: 'snapshot',
+      isEmpty: false,
+    }),
+  )
+
+  swarm.restore([], [], 3 * HOUR_MS)
+  swarm.pass(HOUR_MS)
+
+  const order = defined(
+    swarm.answered.find(({ kind }) => kind === 'restore'),
+    'it is restored',
+  )
+  expect(chooseBackup(backups, { ...order, repository: '/b' })).toMatchObject({ id: 'hour2' })
+})
+
+test('a retention of hours needs upgraded managers', () => {
+  const backup = { ...emptyBackupSettings, keep: { ...emptyBackupRetention, hourly: 1 } }
+
+  expect(findNewSetting({ backup })).toEqual({ since: 6, name: 'keeping hourly backups' })
 })
 
 describe('turns', () => {
