@@ -19,13 +19,14 @@ import type { ListedProblem } from '../manager/problems/problem.ts'
 import type { View } from '../manager/store/view.ts'
 import type { Delivery } from '../manager/store/watch.ts'
 import type { FromContainer, StoredBackup, ToContainer } from '../proto/gen/container-streams.ts'
-import type { WriteReply, WriteRequest } from '../proto/gen/control.ts'
+import type { StackDeploy, WriteReply, WriteRequest } from '../proto/gen/control.ts'
 import type { KeptSelector, NetworkChange } from '../proto/gen/dispatcher.ts'
 import type { LoginCredentials, LoginSpec } from '../proto/gen/logins.ts'
 import type { KeptOrigin, LogLine } from '../proto/gen/logs.ts'
 import type { DeliveryResult, DestinationSpec, Notice } from '../proto/gen/notify.ts'
 import type { Health, Network, NextRoot, RootCa, Service, Task } from '../proto/gen/objects.ts'
 import type { BackupDestination, ClusterSpec } from '../proto/gen/specs.ts'
+import type { PreviewData } from '../proto/gen/stack-settings.ts'
 import type { Availability } from '../proto/gen/types.ts'
 import type { SwarmBackups } from './backup/swarm-backups.ts'
 import type { RouteFigures } from './route-usage.ts'
@@ -160,6 +161,8 @@ export interface Backend {
   runPlan<T>(work: (forecaster: Forecaster) => T): Promise<T>
   /** Returns why this write would be refused. Only the backend of a limited caller has it. */
   foreseeRefusal?(body: PlannedWrite, wallMs: number): Promise<string | undefined>
+  /** Returns the data that a preview would get. Only the backend of a limited caller has it. */
+  foreseeData?(request: StackDeploy, wallMs: number): Promise<PreviewData | undefined>
   /**
    * Returns the CPU and memory usage history of nodes and services, as collected by this manager.
    * `nowMs` is the current time, from the same clock as the reports' timestamps. `untilFilled` gives

@@ -72,6 +72,7 @@ import {
   handleServiceRemove,
   handleServiceUpdate,
 } from './requests/services.ts'
+import { checkPreviewData } from './requests/stack-settings/preview-data.ts'
 import { withPreviews } from './requests/stack-settings/preview-volumes.ts'
 import { checkRollback, recordRevisions } from './requests/stack-settings/rollback-authors.ts'
 import { handleClusterCreate, handleClusterUpdate } from './requests/swarm.ts'
@@ -112,6 +113,7 @@ export function handleWrite(view: View, request: WriteRequest, context: HandlerC
   if (isStrict) checkPortCount(view, own)
   checkTaskBytes(view, own, isStrict)
   const changes = withPreviews(view, own, context.random)
+  checkPreviewData(view, changes)
   checkObjectSizes(view, changes)
   const recorded = recordRevisions(view, request, changes, authored)
   const divisions = listDivisions(view, token ?? ADMIN, changes)

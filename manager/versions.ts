@@ -4,6 +4,7 @@
  * them. The cluster version never decreases, so after it is raised, managers running older software
  * can no longer join.
  */
+
 import { SwarmError } from '../lib/errors.ts'
 import type { Token } from '../proto/gen/access.ts'
 import type { WriteRequest } from '../proto/gen/control.ts'
@@ -26,6 +27,7 @@ import {
   type Spec,
   type SpecFeature,
 } from './model/spec-versions.ts'
+import { PREVIEW_DATA_SINCE } from './model/stack-settings/preview-data.ts'
 import { PREVIEWS_SINCE } from './model/stack-settings/previews.ts'
 import { STACK_SETTINGS_SINCE } from './model/stack-settings/settings.ts'
 import type { Outcome, Round } from './store/round.ts'
@@ -86,6 +88,9 @@ export function refuseUnsupported(view: View, { body }: WriteRequest): SwarmErro
   const name = findPreviewFeature(body)
   const tooNew = name && refuseNewFeature(view, { name, since: PREVIEWS_SINCE })
   if (tooNew) return tooNew
+  const data = isAboutPreviewData(body) && { name: '--data-from', since: PREVIEW_DATA_SINCE }
+  const tooEarly = data && refuseNewFeature(view, data)
+  if (tooEarly) return tooEarly
   const setting = findNewSetting(findSettings(body))
   if (setting !== undefined) return refuseNewFeature(view, setting)
   if (
@@ -168,6 +173,14 @@ function findPreviewFeature(body: WriteRequest['body']): string | undefined {
   const routing = body?.kind === 'routingChange' ? body.routingChange.body : undefined
   const hasWildcard = routing?.kind === 'update' && routing.update.spec?.acme?.wildcards[0]
   return hasWildcard ? 'a shared wildcard certificate' : undefined
+}
+
+function isAboutPreviewData(body: WriteRequest['body']): boolean {
+  const hasGrant = ({ token }: { readonly token: Token | undefined }): boolean =>
+    token?.grants.some((grant) => grant.startsWith('data-from=')) === true
+  if (body?.kind === 'tokenCreate') return hasGrant(body.tokenCreate)
+  if (body?.kind === 'tokenUpdate') return hasGrant(body.tokenUpdate)
+  return body?.kind === 'stackDeploy' && body.stackDeploy.data !== undefined
 }
 
 function isAboutStacks(body: WriteRequest['body']): boolean {

@@ -28,7 +28,7 @@ import { cluster, config, login, network, secret, service, stack, task } from '.
 import { TestContainers } from './container-processes.ts'
 import { newNodeImage } from './images.ts'
 import { MEASURED_SCHEDULE } from './leader-metrics.ts'
-import { withImport, withVolumes } from './volume-world.ts'
+import { withBackedUpStack, withImport, withVolumes } from './volume-world.ts'
 
 const running = { state: 'running', container: { containerId: 'here', pid: 7 } } as const
 const ended = { state: 'complete', container: { containerId: 'ended' } } as const
@@ -175,6 +175,8 @@ export type Call = {
   readonly hasVolumes?: boolean
   /** As with `hasVolumes`, but the busy volumes wait for an upload. */
   readonly hasImport?: boolean
+  /** Whether the swarm has the stack `blog`, whose volume has a backup. */
+  readonly hasBackedUpStack?: boolean
   /** Whether the swarm has no settings for routes, and no local CA. */
   readonly lacksRouting?: boolean
   /** Whether the swarm has a destination for its own backups. */
@@ -660,6 +662,12 @@ export const CALLS: Readonly<Record<string, Calls>> = {
       },
     ]),
   ),
+  'POST /tsswarm/v1/stacks/{name}/preview': {
+    id: 'new',
+    body: { DataFrom: 'blog', ExpiresSeconds: 3_600, AllowOutbound: true },
+    hasBackedUpStack: true,
+    also: { 400: { body: {} }, 404: { body: { DataFrom: 'none', ExpiresSeconds: 3_600 } } },
+  },
   'POST /tsswarm/v1/stacks/{name}/expire': { id: 'none' },
   'DELETE /tsswarm/v1/stacks/{name}/expiry': { id: 'pr-1', also: { 404: { id: 'none' } } },
   'GET /tsswarm/v1/stacks/{name}/settings': { id: 'new' },
@@ -746,6 +754,7 @@ export async function newCallBackend({
   keys = 0,
   hasVolumes = false,
   hasImport = false,
+  hasBackedUpStack = false,
   lacksRouting = false,
   hasSchedule = false,
   hasDestination = false,
@@ -753,7 +762,8 @@ export async function newCallBackend({
   const front = network({ id: 'front', keyGeneration: keys, ...named('front') })
   const backupSchedule = hasSchedule ? MEASURED_SCHEDULE : undefined
   const clusters = WORLD.clusters.map((each) => ({ ...each, backupSchedule }))
-  const world = { ...WORLD, clusters, networks: [front], routings: lacksRouting ? [] : [ROUTING] }
+  const plain = { ...WORLD, clusters, networks: [front], routings: lacksRouting ? [] : [ROUTING] }
+  const world = hasBackedUpStack ? withBackedUpStack(plain) : plain
   const backend = new TestBackend(
     hasImport ? withImport(world) : hasVolumes ? withVolumes(world) : world,
   )

@@ -6,19 +6,22 @@ import { emptyVolumeSupport } from '../proto/gen/objects.ts'
 import {
   emptyBackupDestination,
   emptyBackupSettings,
+  emptyMount,
   emptyVolumeSettings,
 } from '../proto/gen/specs.ts'
 import {
+  emptyBackupStatus,
   emptyImportedFiles,
   emptySwarmVolume,
   emptyVolumeOperation,
   emptyVolumeReport,
+  emptyVolumeUsage,
   type SwarmVolume,
   type VolumeJob,
   type VolumeReport,
 } from '../proto/gen/volumes.ts'
 import { type TestBackend, WALL_MS } from './backend.ts'
-import { cluster, node, type World } from './build.ts'
+import { cluster, node, service, type World } from './build.ts'
 
 export const BACKUP_ID: string = '1a2b3c4d'.repeat(8)
 
@@ -125,6 +128,51 @@ export function withImport(world: World): World {
       ...volume,
       operation: operation && { ...operation, ...importing },
     })),
+  }
+}
+
+/** Adds the stack `blog`, whose volume `blog_data` on `node1` has a backup of 3 MiB. */
+export function withBackedUpStack(world: World): World {
+  const labels = new Map([['com.docker.stack.namespace', 'blog']])
+  const mounts = [{ ...emptyMount, type: 'volume', source: 'blog_data', target: '/data' } as const]
+  const annotations = { name: 'blog_db', labels }
+  const db = service({
+    id: 'db',
+    spec: { annotations, task: { container: { image: 'db:1', mounts } } },
+  })
+  const volumes = [newBackedUpVolume('blog')]
+  return { ...withVolumeSupport(world), services: [...(world.services ?? []), db], volumes }
+}
+
+/** Gives the backend's nodes all programs, and stores the volume `STACK_data` with a backup of 3 MiB. */
+export function addBackedUpVolume(backend: TestBackend, stack: string): void {
+  const nodes = [...backend.store.view().nodes.list()].map(({ description, ...rest }) => {
+    const volumeSupport = { ...emptyVolumeSupport, restic: true, listsCopies: true }
+    return node({
+      ...rest,
+      description: { ...description, version: CLUSTER_VERSION, volumeSupport },
+    })
+  })
+  backend.commit([
+    ...nodes.map((object) => ({ kind: 'update', table: 'nodes', object }) as const),
+    { kind: 'create', table: 'volumes', object: newBackedUpVolume(stack) },
+  ])
+}
+
+function newBackedUpVolume(stack: string): SwarmVolume {
+  const repository = repositoryOf(stack)
+  const destination = { ...emptyBackupDestination, repository, passwordSecret: 'key' }
+  return {
+    ...emptySwarmVolume,
+    id: `${stack}4`,
+    name: `${stack}_data`,
+    labels: new Map([['com.docker.stack.namespace', stack]]),
+    nodeId: 'node1',
+    epoch: 1,
+    lastEpoch: 1,
+    settings: { ...emptyVolumeSettings, backup: { ...emptyBackupSettings, destination } },
+    usage: { ...emptyVolumeUsage, usedBytes: 3 * 2 ** 20, measuredWallMs: WALL_MS, nextMs: 1e12 },
+    backups: { ...emptyBackupStatus, repository, snapshot: BACKUP_ID, succeededWallMs: WALL_MS },
   }
 }
 

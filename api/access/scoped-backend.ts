@@ -23,6 +23,7 @@ import { emptyCaller } from '../../proto/gen/control.ts'
 import type { Backend } from '../backend.ts'
 import { foreseeRefusal } from '../stacks/foreseen-refusal.ts'
 import { newPlanContext } from '../stacks/plan-context.ts'
+import { foreseeData } from '../stacks/preview-data.ts'
 
 type Body = Parameters<Backend['write']>[0]
 
@@ -59,6 +60,10 @@ export function scopeBackend(
       return backend.runPlan(() =>
         foreseeRefusal(view, { identity, body }, newPlanContext(view, wallMs)),
       )
+    },
+    foreseeData: async (request, wallMs) => {
+      const view = await backend.read('stale')
+      return backend.runPlan(() => foreseeData(view, caller, request, newPlanContext(view, wallMs)))
     },
     watch: (onDeliveries) =>
       backend.watch((deliveries, view) =>

@@ -27,6 +27,9 @@ import { findForwarded } from './forwarded-caller.ts'
 import { isTrusted } from './listen.ts'
 
 const TEXT_LENGTH_MAX = 300
+const DEPLOYMENT = /^\/tsswarm\/v1\/stacks\/:name(?:\/preview)?$/
+
+type PreviewDetails = Pick<AuditEntry, 'Expires' | 'DataFrom' | 'Outbound'>
 /** The query parameters that can hold the name of the object that a request affects. */
 const NAME_PARAMETERS = ['name', 'fromImage', 'repo', 't']
 /**
@@ -45,7 +48,7 @@ export type Attempt = {
   caller: ApiCaller
   /** Whether the request was admitted and read, so that its route may have run. */
   isRun: boolean
-  subject: Pick<AuditEntry, 'Object' | 'Command' | 'Port' | 'Quota' | 'Expires'>
+  subject: Pick<AuditEntry, 'Object' | 'Command' | 'Port' | 'Quota' | keyof PreviewDetails>
 }
 
 export function newAttempt(
@@ -94,7 +97,7 @@ export class Auditor {
       Object: (view && findName(view, reference)) || reference || findNewName(ask),
       ...(Number.isSafeInteger(port) && { Port: port }),
       ...(path.startsWith('/tsswarm/v1/tokens') && describeQuota(ask.body)),
-      ...(path === '/tsswarm/v1/stacks/:name' && describeLifetime(ask.body)),
+      ...(DEPLOYMENT.test(path) && describePreview(ask.body)),
       ...(typeof program === 'string' && {
         Command: program.split(/\s/)[0]?.slice(0, TEXT_LENGTH_MAX) ?? '',
       }),
@@ -178,10 +181,15 @@ function isPlan({ request, route }: Attempt): boolean {
   )
 }
 
-function describeLifetime(body: unknown): Pick<AuditEntry, 'Expires'> {
+function describePreview(body: unknown): PreviewDetails {
   const seconds = findMember(body, 'ExpiresSeconds')
   const isGiven = typeof seconds === 'number' && seconds > 0 && seconds < 2 ** 32
-  return isGiven ? { Expires: formatLifetime(seconds) } : {}
+  const source = findMember(body, 'DataFrom')
+  return {
+    ...(isGiven && { Expires: formatLifetime(seconds) }),
+    ...(typeof source === 'string' && { DataFrom: source.slice(0, TEXT_LENGTH_MAX) }),
+    ...(findMember(body, 'AllowOutbound') === true && { Outbound: true }),
+  }
 }
 
 function findSavedImage({ route, params }: Attempt): string | undefined {

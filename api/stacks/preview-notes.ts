@@ -1,4 +1,5 @@
 /** Describes a preview, and what a deployment means for it (docs/previews.md). */
+
 import { formatLifetime } from '../../lib/amount.ts'
 import { SECOND_MS } from '../../lib/clock.ts'
 import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../../manager/model/cluster-version.ts'
@@ -17,6 +18,7 @@ import type { StackDeploy } from '../../proto/gen/control.ts'
 import type { PreviewJson } from '../../rules/api/stacks.ts'
 import { needsHome } from '../../rules/volume-settings.ts'
 import { formatTime } from '../shape/objects.ts'
+import { dataToJson } from './preview-data.ts'
 
 type Texts = Readonly<Record<'Notes' | 'Warnings', readonly string[]>>
 
@@ -31,6 +33,7 @@ export function findPreviewJson(view: View, stack: string): PreviewJson | undefi
     ExpiresAt: formatTime(preview.untilWallMs),
     LifetimeSeconds: Math.floor(preview.lifetimeMs / SECOND_MS),
     Volumes: State === 'held' ? [] : preview.volumes,
+    Data: preview.data && dataToJson(view, preview.data),
   }
 }
 
@@ -96,8 +99,17 @@ export function describeStaying(view: View, stack: string): readonly string[] {
 /** Says what happens to the volumes of a preview that becomes an ordinary stack. */
 export function describeKeeping(view: View, stack: string): readonly string[] {
   const names = findPreviewJson(view, stack)?.Volumes ?? []
-  if (names.length === 0 || !isProduction(view)) return []
-  return [`production settings now apply to ${formatVolumes(names)}, which stops the tasks once`]
+  const isClosed = findPreview(view, stack)?.data?.allowsOutbound === false
+  return [
+    ...(names.length > 0 && isProduction(view)
+      ? [`production settings now apply to ${formatVolumes(names)}, which stops the tasks once`]
+      : []),
+    ...(isClosed
+      ? [
+          `its networks stay internal: before its next deployment, run "tsswarm stack rm ${stack}", which keeps its volumes`,
+        ]
+      : []),
+  ]
 }
 
 function listStaying(view: View, stack: string, isUndeclared: boolean): readonly string[] {

@@ -11,9 +11,10 @@ import { readSettings } from '../../manager/model/stack-settings/settings.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { StackDeploy } from '../../proto/gen/control.ts'
 import type { EnvResult } from '../../rules/api/stack-settings.ts'
-import type { PlanJson } from '../../rules/api/stacks.ts'
+import type { PlanJson, StackChanges } from '../../rules/api/stacks.ts'
 import { getRouteName } from '../../rules/routes/parse-route.ts'
 import { describeFormerData } from './former-data-notes.ts'
+import { describeDataEffect } from './preview-data.ts'
 import { describePreview } from './preview-notes.ts'
 
 /** Returns a note for each route. It leaves the options out, because they can hold passwords. */
@@ -30,13 +31,14 @@ export function listRouteNotes(after: View, stack: string): readonly string[] {
 }
 
 /** Adds the notes and warnings about the settings to a deployment's plan or result. */
-export function withSettingsNotes<T extends PlanJson>(
+export function withSettingsNotes<T extends PlanJson & Pick<StackChanges, 'Data'>>(
   { before, after }: Readonly<Record<'before' | 'after', View>>,
   request: StackDeploy,
   reply: T,
 ): T {
   const { name, envRevision } = request
   const preview = describePreview(before, after, request)
+  const data = describeDataEffect({ before, after }, name, reply.Data)
   const former = describeFormerData(before, after, name)
   const ignores =
     envRevision === undefined && readSettings(after, name).revisions[0]?.variables[0] !== undefined
@@ -48,12 +50,14 @@ export function withSettingsNotes<T extends PlanJson>(
       ...(reply.Notes ?? []),
       ...former.Notes,
       ...preview.Notes,
+      ...data.Notes,
     ],
     Warnings: [
       ...(ignores ? [warning] : []),
       ...(reply.Warnings ?? []),
       ...former.Warnings,
       ...preview.Warnings,
+      ...data.Warnings,
     ],
   }
 }

@@ -10,6 +10,7 @@ import { refusal, SwarmError } from '../../lib/errors.ts'
 import { checkStackCounts } from '../../lib/stack/counts.ts'
 import { formatSwaps } from '../../lib/stack/faults/plan-faults.ts'
 import { areStorable, ORIGINAL_LIMIT } from '../../lib/stack/original-files.ts'
+import { ADMIN } from '../../manager/model/access/access.ts'
 import { listDivisions } from '../../manager/model/claims/divisions.ts'
 import { listVersions } from '../../manager/model/references.ts'
 import { listChangedSince, listRevisions, listStackServices } from '../../manager/model/stacks.ts'
@@ -40,6 +41,8 @@ import { withUnsetOrder } from './omitted-order.ts'
 import { omitsScale } from './omitted-scale.ts'
 import { newPlanContext } from './plan-context.ts'
 import { throwWithDenials, withRefusal } from './plan-refusal.ts'
+import { dataToJson, foreseeData, readDataRequest } from './preview-data.ts'
+import { findPreviewJson } from './preview-notes.ts'
 import { withSettingsNotes } from './settings-notes.ts'
 import { changeToJson, describePlan, forecastPlan } from './stack-plan.ts'
 import { statesNoRollback } from './stated-failure-action.ts'
@@ -122,6 +125,7 @@ export function readDeployment(view: View, name: string, body: DeploymentBody): 
     envRevision: body.EnvRevision,
     expiresMs: Math.min(body.ExpiresSeconds ?? 0, 2 ** 32) * SECOND_MS,
     makesPreview: body.MakePreview ?? false,
+    data: readDataRequest(body),
     files: Files.map(({ Name, Text }) => ({
       name: Name.toWellFormed(),
       text: Text.toWellFormed(),
@@ -177,6 +181,7 @@ export async function describeDeployment(
   // Other callers are served between these steps.
   const plan = await planOn(api, view, request)
   const later = await api.backend.runPlan((forecaster) => forecastPlan(forecaster, plan))
+  const Data = await planData(api, view, request)
   const { confirmed, described } = await api.backend.runPlan(() => {
     const swaps = listSwaps({ before: view, after: plan.after }, request.name)
     const open = swaps
@@ -195,11 +200,26 @@ export async function describeDeployment(
         ...data.Warnings,
       ],
       Swaps: open[0] && open,
+      Data,
     })
-    const confirmed = { ...request, leavesVolumes: swaps.map(({ volume }) => volume) }
+    const leavesVolumes = [...request.leavesVolumes, ...swaps.map(({ volume }) => volume)]
+    const confirmed = { ...request, leavesVolumes }
     return { confirmed, described }
   })
   return withRefusal(api, { kind: 'stackDeploy', stackDeploy: confirmed }, described)
+}
+
+/** The view of a token lacks the source stack, so its backend looks at the copies. */
+async function planData(
+  { backend, wallMs }: Api,
+  view: View,
+  request: StackDeploy,
+): Promise<StackChanges['Data']> {
+  const known = findPreviewJson(view, request.name)?.Data
+  if (request.data === undefined || (known && known.State !== 'failed')) return known
+  const data = await (backend.foreseeData?.(request, wallMs()) ??
+    backend.runPlan(() => foreseeData(view, ADMIN, request, newPlanContext(view, wallMs()))))
+  return data && dataToJson(view, data)
 }
 
 /** Returns only what a deployment would change. It forecasts nothing, so it is much cheaper than a plan. */
@@ -243,6 +263,7 @@ export async function describeReply(
     Revision: listRevisions(view, name)[0]?.revision ?? 0,
     FormerRevision: reply.formerRevision,
     Changes: reply.objectChanges.map(changeToJson),
+    Data: findPreviewJson(view, name)?.Data,
     Warnings: reply.warnings.length > 0 ? reply.warnings : undefined,
   }
 }

@@ -56,6 +56,8 @@ function formatEntry(entry: AuditEntry): string {
     entry.Quota && `quota: ${entry.Quota}`,
     entry.Job && `job: ${entry.Job}`,
     entry.Expires && `expires in ${entry.Expires}`,
+    entry.DataFrom && `data from ${entry.DataFrom}`,
+    entry.Outbound && 'may reach the outside',
     entry.Reason,
     skipped > 0 && `${skipped} similar requests were left out`,
   ]

@@ -33,6 +33,8 @@ import {
 import { parseCount } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
 
+const PREVIEW_FLAGS = 'expires make-preview data-* allow-outbound'
+
 const DEPLOY_FLAGS: readonly FlagSpec[] = [
   ...STACK_ROUTE_FLAGS,
   { flags: '--rebuild', help: 'Build images even if their files have not changed' },
@@ -48,6 +50,11 @@ const DEPLOY_FLAGS: readonly FlagSpec[] = [
     flags: '--expires <DURATION>',
     help: 'Make a preview, which removes itself and its new volumes after this time, such as 3d',
   },
+  {
+    flags: '--data-from <STACK>',
+    help: "Give a new preview copies of this stack's volumes, and no way to the outside",
+  },
+  { flags: '--allow-outbound', help: 'Let a new preview with data reach the outside' },
   { flags: '--make-preview', help: 'Let --expires apply to a stack that exists' },
   {
     flags: '--expect <REVISION>',
@@ -95,19 +102,23 @@ const deployCommand: CommandSpec = {
   aliases: ['up'],
   summary: 'Create or update a stack from Compose files',
   args: '[STACK]',
-  flags: inGroups({ Routes: 'route* traefik', Failures: 'atomic no-rollback timeout' }, [
-    ...PROJECT_FLAGS,
-    ...DEPLOY_FLAGS,
-    { flags: '--plan', help: 'Only show what would change, like tsswarm stack plan' },
-    { flags: '--no-store-files', help: 'Do not store the Compose files with the revision' },
-    { flags: '--atomic', help: 'Roll back the whole stack if a service fails' },
-    { flags: '--no-rollback', help: 'Keep a failed deployment, even with production settings' },
-    ...WAIT_FLAGS,
-  ]),
+  flags: inGroups(
+    { Routes: 'route* traefik', Previews: PREVIEW_FLAGS, Failures: 'atomic no-rollback timeout' },
+    [
+      ...PROJECT_FLAGS,
+      ...DEPLOY_FLAGS,
+      { flags: '--plan', help: 'Only show what would change, like tsswarm stack plan' },
+      { flags: '--no-store-files', help: 'Do not store the Compose files with the revision' },
+      { flags: '--atomic', help: 'Roll back the whole stack if a service fails' },
+      { flags: '--no-rollback', help: 'Keep a failed deployment, even with production settings' },
+      ...WAIT_FLAGS,
+    ],
+  ),
   examples: [
     'tsswarm stack deploy',
     'tsswarm stack deploy --route web=shop.example.com shop',
     'tsswarm stack deploy --expires 3d --route web=pr-42.preview.example.com shop-pr-42',
+    'tsswarm stack deploy --expires 3d --data-from shop shop-pr-42',
     'tsswarm stack deploy -f compose.yaml --prune shop',
     'tsswarm stack deploy -f compose.yaml --timeout 10m --expect 3 shop',
     'tsswarm stack deploy -f compose.yaml --atomic --timeout 10m shop',
@@ -122,7 +133,7 @@ const planCommand: CommandSpec = {
   name: 'plan',
   summary: 'Show what a deployment would change (exit code 2 if there are changes)',
   args: '[STACK]',
-  flags: [...PROJECT_FLAGS, ...DEPLOY_FLAGS],
+  flags: inGroups({ Previews: PREVIEW_FLAGS }, [...PROJECT_FLAGS, ...DEPLOY_FLAGS]),
   examples: ['tsswarm stack plan', 'tsswarm stack plan -f compose.yaml --prune shop'],
   run: async (invocation) => {
     const { deployStack } = await import('../stack/deploy.ts')

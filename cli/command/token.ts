@@ -48,6 +48,11 @@ const LIMIT_FLAGS: readonly FlagSpec[] = [
     isList: true,
   },
   {
+    flags: '--data-from <STACK>',
+    help: "Let the token's previews get the data of this stack (the grant data-from=STACK)",
+    isList: true,
+  },
+  {
     flags: '--max-tasks <COUNT>',
     help: "Most tasks that the token's services may have in total",
   },
@@ -70,6 +75,7 @@ const CLEARED: Readonly<Record<string, TokenChange & QuotaJson>> = {
   stack: { Stacks: [] },
   label: { Labels: {} },
   grant: { Grants: [] },
+  'data-from': {},
   'max-tasks': { Tasks: 0 },
   'max-cpu': { NanoCPUs: 0 },
   'max-memory': { MemoryBytes: 0 },
@@ -181,7 +187,7 @@ async function createToken(invocation: Invocation): Promise<void> {
     Name: name,
     Role: role,
     Stacks: flags.list('stack'),
-    Grants: flags.list('grant'),
+    Grants: [...flags.list('grant'), ...listDataGrants(flags)],
     Labels: parseLabels(flags.list('label'), 'label'),
     Quota: parseQuota(invocation),
     PreviewsOnly: flags.has('previews-only') || undefined,
@@ -205,6 +211,10 @@ async function createToken(invocation: Invocation): Promise<void> {
   const token = { name, secret: created.Token, address: created.Address, deployedStack }
   for (const line of await listLoginSteps(invocation, token)) world.warn(line)
   if (context !== undefined) world.warn(`Use the context with "docker --context ${context.name}".`)
+}
+
+function listDataGrants(flags: Invocation['flags']): readonly string[] {
+  return flags.list('data-from').map((stack) => `data-from=${stack}`)
 }
 
 async function createTrustingToken(
@@ -263,9 +273,16 @@ async function updateToken(invocation: Invocation): Promise<void> {
   // The API replaces a quota as a whole, so the amounts without a flag are sent again.
   const Quota =
     Object.keys(amounts).length === 0 ? undefined : { ...(await readToken()).Quota, ...amounts }
-  if (Quota === undefined && Object.keys(body).length === 0)
+  // The API replaces the grants as a whole too.
+  const changesData = flags.isGiven('data-from') || flags.list('clear').includes('data-from')
+  const Grants = changesData
+    ? (body.Grants ?? (await readToken()).Grants)
+        .filter((grant) => !grant.startsWith('data-from='))
+        .concat(listDataGrants(flags))
+    : body.Grants
+  if (Quota === undefined && Grants === undefined && Object.keys(body).length === 0)
     throw usageError('nothing would change: give a flag, such as --role or --expires')
-  await client.ask('POST /tokens/:name', { name, body: { ...body, Quota } })
+  await client.ask('POST /tokens/:name', { name, body: { ...body, Grants, Quota } })
   world.print(flags.has('json') ? JSON.stringify({ Name: name }) : name)
 }
 

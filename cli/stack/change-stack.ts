@@ -1,12 +1,14 @@
 /**
  * Sends a stack change to the daemon, prints the result, and waits for all services to converge.
  */
+
 import { isCode, messageOf, refusal } from '../../lib/errors.ts'
 import type { ProtectionJson } from '../../rules/api/protection.ts'
 import type { StackChanges } from '../../rules/api/stacks.ts'
 import type { Invocation } from '../command.ts'
 import { parseDuration } from '../text/units.ts'
 import { awaitProtection } from './announce-protection.ts'
+import { waitForData } from './preview-data.ts'
 import { printNotes } from './print-notes.ts'
 import { RolledBackError, waitForDeployment } from './wait-for-deployment.ts'
 import { waitForStack } from './wait-for-stack.ts'
@@ -38,10 +40,14 @@ export async function changeStack(
   const isQuiet = flags.has('json') || flags.has('quiet')
   let Protection: ProtectionJson | undefined
   try {
+    const startMs = world.nowMs()
+    if (reply.Data !== undefined && reply.Data.State !== 'ready' && !flags.has('detach'))
+      await waitForData({ world, client }, reply.Name, { isQuiet, timeoutMs })
+    const rest = { isQuiet, timeoutMs: timeoutMs - (world.nowMs() - startMs) }
     if (isRollback && !flags.has('detach'))
       await waitForStack({ world, client }, services, { isQuiet, timeoutMs, isRollback })
     else if (!flags.has('detach'))
-      await waitForDeployment({ world, client }, reply, { isQuiet, timeoutMs }).catch((error) => {
+      await waitForDeployment({ world, client }, reply, rest).catch((error) => {
         throw isAtomic ? error : withAdvice(error, reply)
       })
     if (flags.has('json') && !isRollback)

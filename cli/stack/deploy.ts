@@ -59,6 +59,7 @@ import {
   withoutNotes,
 } from './later-faults.ts'
 import { checkOwnRegistries } from './own-registries.ts'
+import { readDataFlags } from './preview-data.ts'
 import { chooseOwnImages, isPreviewOf, type OwnImages, withOwnImages } from './preview-images.ts'
 import { readExpiry } from './previews.ts'
 import type { ShownPlan } from './print-plan.ts'
@@ -156,7 +157,7 @@ export async function prepareDeployment(given: CommandContext, whole: Source): P
   if (flags.has('rebuild') && flags.has('no-build'))
     throw usageError('--rebuild and --no-build cannot be used together')
   const ExpectedRevision = expectedRevision(flags.text('expect'))
-  const expiry = readExpiry(flags, stored)
+  const expiry = { ...readExpiry(flags, stored), ...readDataFlags(flags, stored) }
   const { edit: RouteEdit, faults } = prepareRoutes(flags, { project, stack, stored })
   if (faults.length > 0) await throwAllFaults(given, whole, faults)
   const isPreview = isPreviewOf(flags, stored)

@@ -12,6 +12,8 @@ export type StoredSettings = Pick<StackSettingsJson, 'Routes' | 'Services' | 'Pr
   readonly authors?: StoredEnv
   /** Undefined if the daemon is too old to store settings. */
   readonly envRevision: number | undefined
+  /** Whether the daemon is too old to give a preview data. */
+  readonly ignoresData?: boolean
 }
 
 /** A caller who may not read them gets none. The leader refuses its deployment if there are any. */
@@ -20,9 +22,11 @@ export async function fetchSettings(
   name: string,
 ): Promise<StoredSettings> {
   let hasVariables = false
+  let ignoresData = true
   try {
     const { Routes, Services, ...shown } = await client.ask('GET /stacks/:name/settings', { name })
     hasVariables = shown.Variables.length > 0
+    ignoresData = !shown.KnowsDataFrom
     // The audit log records each call for the values. A removed variable has an author too.
     const {
       Revision,
@@ -35,13 +39,15 @@ export async function fetchSettings(
     const authors = toStoredEnv(
       Authors.map((v) => ({ file: v.File, name: v.Name, value: v.Token })),
     )
-    return { Routes, Services, env, authors, envRevision: Revision, Preview: shown.Preview }
+    const { Preview } = shown
+    return { Routes, Services, env, authors, envRevision: Revision, Preview, ignoresData }
   } catch (error) {
     const isOld = isCode(error, 'not-found')
     if (!isOld && !isCode(error, 'permission-denied')) throw error
     if (hasVariables)
       world.warn(`note: the stack's stored variables are left out: ${messageOf(error)}`)
-    return { Routes: [], Services: [], env: new Map(), envRevision: isOld ? undefined : 0 }
+    const envRevision = isOld ? undefined : 0
+    return { Routes: [], Services: [], env: new Map(), envRevision, ignoresData }
   }
 }
 

@@ -3,10 +3,12 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { PREVIEW_LABEL } from '../../lib/docker/labels.ts'
+import { PREVIEW_LABEL, SEALED_LABEL } from '../../lib/docker/labels.ts'
 import {
+  findRecord,
   isOfPreview,
   newBlankRecord,
+  removeSeal,
   toUsedRecord,
   type VolumeRecord,
   writeRecord,
@@ -46,4 +48,23 @@ test.each<[string, VolumeRecord, boolean, readonly string[], boolean]>([
   await writeRecord(folder, record)
 
   expect(await isOfPreview(folder, 'a')).toBe(isDeleted)
+})
+
+test('only the cleaning job mounts a sealed copy, and only a copy with its seal is erased for it', async () => {
+  const folder = mkdtempSync(join(tmpdir(), 'preview-label-'))
+  onTestFinished(() => rmSync(folder, { recursive: true }))
+  const sealed = (id: string) => ({
+    ...made('a'),
+    labels: new Map([...labelsOf('a'), [SEALED_LABEL, id]]),
+  })
+  const mount = async (wanted: VolumeRecord) =>
+    toUsedRecord(folder, (await findRecord(folder)) ?? made(''), wanted)
+  await writeRecord(folder, sealed('s'))
+  await removeSeal(folder, 'other')
+
+  for (const other of [made(''), made('a'), sealed('other')])
+    await expect(mount(other)).rejects.toThrow(/has not been cleaned/)
+  expect([await mount(sealed('s')), await isOfPreview(folder, 's')]).toEqual([sealed('s'), true])
+  await removeSeal(folder, 's')
+  expect([await mount(made('a')), await isOfPreview(folder, 's')]).toEqual([made('a'), false])
 })

@@ -4,8 +4,8 @@
  */
 
 import { readdir, readFile, rename, stat, writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
-import { PREVIEW_LABEL } from '../../lib/docker/labels.ts'
+import { basename, join } from 'node:path'
+import { PREVIEW_LABEL, SEALED_LABEL } from '../../lib/docker/labels.ts'
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import { at, flagAt, integerAt, isObject, labelsAt, parseJson } from '../../lib/json/json.ts'
 import { ignoreMissing } from '../../lib/system-error.ts'
@@ -43,6 +43,8 @@ export async function toUsedRecord(
   known: VolumeRecord,
   mount: Pick<VolumeRecord, 'labels' | 'options'>,
 ): Promise<VolumeRecord> {
+  if (known.labels.get(SEALED_LABEL) !== mount.labels.get(SEALED_LABEL))
+    refuseSealed(basename(folder), known)
   const isFirst = mount.options.size === 0 && known.awaitsLabels === true
   const labels = new Map([...known.labels, ...(isFirst ? mount.labels : [])])
   const previewId = labels.get(PREVIEW_LABEL)
@@ -54,10 +56,28 @@ export async function toUsedRecord(
   return isShared ? { ...known, labels } : known
 }
 
+/** Throws if the volume is a preview's copy that its cleaning job has not released. */
+export function refuseSealed(name: string, record: VolumeRecord | undefined): void {
+  if (record?.labels.has(SEALED_LABEL))
+    throw new SwarmError(
+      'failed-precondition',
+      `volume ${name} is a preview's copy that has not been cleaned, so nothing may read it: wait for the preview, or remove the volume if that is gone`,
+    )
+}
+
+/** Lets all containers mount the volume, if it has this seal. */
+export async function removeSeal(folder: string, seal: string): Promise<void> {
+  const record = await findRecord(folder)
+  if (record?.labels.get(SEALED_LABEL) !== seal) return
+  const labels = new Map([...record.labels].filter(([key]) => key !== SEALED_LABEL))
+  await writeRecord(folder, { ...record, labels })
+}
+
 /** Returns whether the end of this preview may delete the volume. One that was never used may go too. */
 export async function isOfPreview(folder: string, previewId: string): Promise<boolean> {
   const record = await findShownRecord(folder)
   if (record === undefined || record.options.size > 0 || record.engineOptions) return false
+  if (record.labels.get(SEALED_LABEL) === previewId) return true
   return record.awaitsLabels ? isEmpty(folder) : record.labels.get(PREVIEW_LABEL) === previewId
 }
 

@@ -300,6 +300,7 @@ const extensionKeys = object(
       },
       { isClosed: true, required: ['share'] },
     ),
+    cleans_previews: flag({ types: ['boolean'] }),
     disconnect: object(
       {
         lost_after: duration(),

@@ -15,6 +15,14 @@ export const TASK_NAME_LABEL = 'com.docker.swarm.task.name'
 
 /** Marks a volume that a preview has created, and that nothing else has used (docs/previews.md). */
 export const PREVIEW_LABEL = 'tsswarm.preview'
+/** Marks a preview's copy that only its cleaning job may mount, and that job's mounts (docs/rehearse.md). */
+export const SEALED_LABEL = 'tsswarm.sealed'
+/** Marks the service with which a stack cleans the copies that previews get. */
+export const CLEANER_LABEL = 'tsswarm.cleans-previews'
+/** Marks the job that the managers make of that service. The value is the preview's name. */
+export const CLEANING_LABEL = 'tsswarm.cleaning'
+/** Marks an internal network whose tasks get no way out through the ingress network either. */
+export const CLOSED_LABEL = 'tsswarm.closed'
 /** Marks a removed stack's network that the managers remove once its last task has ended. */
 export const LEFTOVER_LABEL = 'tsswarm.leftover'
 /** Marks a volume mount that stands in for the folder in its value (docs/folders.md). */

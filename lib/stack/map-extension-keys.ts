@@ -9,6 +9,7 @@ import {
 } from '../docker/autoscale-label.ts'
 import { CANARY_LABEL, formatCanaryParts } from '../docker/canary-label.ts'
 import { FOLLOW_LABEL, formatFollowParts } from '../docker/follow-label.ts'
+import { CLEANER_LABEL } from '../docker/labels.ts'
 import { formatServiceName } from '../docker/names.ts'
 import { NOTIFY_LABEL } from '../docker/notify-label.ts'
 import { CONTAINER, PLACEMENT } from '../docker/spec-paths.ts'
@@ -51,6 +52,12 @@ export function mapAutoscale(context: ServiceContext): JsonObject {
 /** Returns the label for `x-tsswarm.notify`, if the service has that key. */
 export function mapNotify(context: ServiceContext): JsonObject {
   return compact({ [NOTIFY_LABEL]: findLabelled(context, 'notify', NOTIFY_LABEL) })
+}
+
+/** Returns the label for `x-tsswarm.cleans_previews`, if the service has that key. */
+export function mapCleaner(context: ServiceContext): JsonObject {
+  const isCleaner = findLabelled(context, 'cleans_previews', CLEANER_LABEL) === true
+  return isCleaner ? { [CLEANER_LABEL]: 'true' } : {}
 }
 
 /** Returns the label for `x-tsswarm.canary`, if the service has that key. */

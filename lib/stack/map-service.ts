@@ -31,6 +31,7 @@ import { mapNetworkMode, mapNetworks, mapPorts } from './map-endpoint.ts'
 import {
   mapAutoscale,
   mapCanary,
+  mapCleaner,
   mapExtensionKeys,
   mapFollow,
   mapNotify,
@@ -291,6 +292,7 @@ export function mapService(context: ServiceContext): Json {
       ...mapAutoscale(context),
       ...mapCanary(context),
       ...mapNotify(context),
+      ...mapCleaner(context),
       ...mapFollow(context),
       [STACK_IMAGE_LABEL]: textAt(service, 'image'),
     }),

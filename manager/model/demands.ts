@@ -7,6 +7,7 @@
 
 import type { Network, Node } from '../../proto/gen/objects.ts'
 import type { Platform } from '../../proto/gen/types.ts'
+import { isClosedNetwork } from '../../rules/data/closed-network.ts'
 import { isEncrypted } from '../../rules/encryption.ts'
 import { SAFE_DEPLOYMENTS_SINCE } from './cluster-version.ts'
 import { type Constraint, matchesConstraints } from './constraint.ts'
@@ -18,6 +19,8 @@ export type NetworkDemand = {
   readonly isEncrypted: boolean
   /** The MTU that the node must support, in bytes. 0 means any MTU. */
   readonly mtu: number
+  /** Whether the node must know the networks of previews with data. */
+  readonly isClosed?: boolean
 }
 
 export type Demands = {
@@ -37,6 +40,7 @@ export type UnmetDemand =
   | 'network'
   | 'volume-plugin'
   | 'version'
+  | 'closed-network'
   | 'encryption'
   | 'mtu'
   | 'platform'
@@ -52,7 +56,9 @@ export function listNetworkDemands(networks: readonly Network[]): readonly Netwo
     const demand = isMacvlan(network)
       ? { driver, isEncrypted: false, mtu: 0 }
       : { driver, isEncrypted: isEncrypted(network), mtu: network.mtu }
-    demands.set(`${driver}/${demand.isEncrypted}/${demand.mtu}`, demand)
+    const key = `${driver}/${demand.isEncrypted}/${demand.mtu}`
+    if (isClosedNetwork(network)) demands.set(`${key}/closed`, { ...demand, isClosed: true })
+    else demands.set(key, demand)
   }
   if (demands.size < 2) return [...demands.values()]
   return [...demands].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, demand]) => demand)
@@ -63,7 +69,9 @@ export function listNetworkDemands(networks: readonly Network[]): readonly Netwo
  */
 export function findUnmetDemand(wanted: Demands, node: Node): UnmetDemand | undefined {
   if (!matchesConstraints(wanted.constraints, node)) return 'constraints'
-  for (const { driver, isEncrypted: isSecret, mtu } of wanted.networks) {
+  for (const { driver, isEncrypted: isSecret, mtu, isClosed } of wanted.networks) {
+    if (isClosed && (node.description?.version ?? 0) < SAFE_DEPLOYMENTS_SINCE)
+      return 'closed-network'
     if (!hasNetworkDriver(node, driver)) return 'network'
     if (isSecret && !hasNetworkDriver(node, 'wireguard')) return 'encryption'
     if (mtu > 0 && getNetworkMtu(node, isSecret) < mtu) return 'mtu'

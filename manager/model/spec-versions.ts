@@ -6,6 +6,7 @@
  * The fields that every manager supports are listed in `test/released-specs.ts`. They make up the
  * base feature level, cluster version 2. A test fails if a field is listed neither here nor there.
  */
+import { CLEANER_LABEL } from '../../lib/docker/labels.ts'
 import { isGatewayLine } from '../../lib/docker/network-options.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { isObject } from '../../lib/json/json.ts'
@@ -69,6 +70,7 @@ const LOG_DRIVERS_SINCE = 3
 const PLUGINS = since(5, 'a volume plugin')
 const PORT_ZERO = since(5, 'the target port 0')
 const GATEWAY = since(SAFE_DEPLOYMENTS_SINCE, 'host-gateway as the address of an extra host')
+const CLEANER = since(SAFE_DEPLOYMENTS_SINCE, 'a service that cleans previews')
 const SLOW_HEARTBEAT = since(5, 'a heartbeat period above one minute')
 
 /** A spec that users can change: a service spec, a node spec or the cluster spec. */
@@ -125,6 +127,8 @@ export function findTooNew({ kind, spec }: Spec, version: number): SpecFeature |
   const ports = kind === 'ServiceSpec' ? (spec.endpoint?.ports ?? []) : []
   if (version < PORT_ZERO.since && ports.some(({ targetPort }) => targetPort === 0))
     return PORT_ZERO
+  const labels = kind === 'ServiceSpec' ? spec.annotations?.labels : undefined
+  if (version < CLEANER.since && labels?.has(CLEANER_LABEL)) return CLEANER
   const hosts = kind === 'ServiceSpec' ? (spec.task?.container?.hosts ?? []) : []
   if (version < GATEWAY.since && hosts.some(isGatewayLine)) return GATEWAY
   if (

@@ -65,7 +65,7 @@ export function newReaper(): Reconcile {
 function listTouched({ view, changed }: Round): Iterable<string> {
   if (changed.all || changed.ids.clusters.size > 0)
     return [...listIds(view.tasks.list()), ...listLeftoverKeys(view, listIds(view.networks.list()))]
-  const ids = new Set(changed.ids.tasks)
+  const ids = new Set([...changed.ids.tasks, ...listLeftoverKeys(view, [...changed.ids.networks])])
   for (const nodeId of changed.ids.nodes)
     for (const id of listIds(view.tasks.by('node', nodeId))) ids.add(id)
   for (const serviceId of changed.ids.services)

@@ -1,8 +1,10 @@
 /**
  * The control loop that removes previews (docs/previews.md). It measures in cluster time, so no
  * host's clock can bring an expiry forward. Each step follows from the store alone, and the preview
- * goes last, so a new leader goes on where the old one stopped. `erasure.ts` deletes the volumes.
+ * goes last, so a new leader goes on where the old one stopped. `erasure.ts` deletes the volumes,
+ * and `data.ts` gives a preview its data.
  */
+
 import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -12,6 +14,7 @@ import type { StackSettings } from '../../proto/gen/stack-settings.ts'
 import {
   getPreviewState,
   hasPreview,
+  listErasedVolumes,
   listLingeringTasks,
   listPreviews,
   type PreviewSettings,
@@ -28,6 +31,7 @@ import { Draft } from '../store/draft.ts'
 import type { Handle } from '../store/handler.ts'
 import type { Reconcile, Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
+import { advanceData } from './data.ts'
 import { eraseVolumes } from './erasure.ts'
 
 /** A removal that takes longer than a minute waits for a node, and is checked less often. */
@@ -57,6 +61,9 @@ function reconcilePreview(round: Round, settings: PreviewSettings): KeyOutcome {
   const { view, now, random } = round
   const { preview } = settings
   const state = getPreviewState(view, preview)
+  const ofData = advanceData(round, settings)
+  if (ofData !== undefined && (state !== 'waiting' || now < preview.untilMs))
+    return { changes: ofData, nextMs: now + POLL_MS.early }
   if (state === 'held') return NOTHING
   if (state === 'ending') {
     const pollMs = now < preview.untilMs + MINUTE_MS ? POLL_MS.early : POLL_MS.late
@@ -83,8 +90,7 @@ function takeStep(round: Round, settings: PreviewSettings): readonly Change[] {
   if (preview.volumes.length > 0) return eraseVolumes(round, settings, tasks)
   const draft = new Draft(view)
   removeUnused(round, draft, stack)
-  if (tasks.length > 0 || [...view.volumes.by('preview', preview.id)].length > 0)
-    return draft.changes
+  if (tasks.length > 0 || listErasedVolumes(view, preview).length > 0) return draft.changes
   // The database in a volume that stays may need the stored passwords.
   const revisions = preview.keepsVariables || hasVolume(view, stack) ? settings.revisions : []
   const rest = { ...settings, preview: undefined, routes: [], revisions, deployedRevision: 0 }

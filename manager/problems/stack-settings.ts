@@ -1,4 +1,5 @@
-/** Finds the stacks whose services lack the stored variables, and previews that do not end. */
+/** Finds the stacks whose services lack the stored variables, and previews that are stuck. */
+import { MINUTE_MS } from '../../lib/clock.ts'
 import { CLAIMS } from '../model/claims/table.ts'
 import { findBranch, labelsOfStack } from '../model/following/branches.ts'
 import { formatNames } from '../model/routes/status.ts'
@@ -8,11 +9,14 @@ import {
   listLostVolumes,
   listPrefixes,
   listPreviews,
+  type PreviewSettings,
 } from '../model/stack-settings/previews.ts'
 import { findStackName } from '../model/stacks.ts'
 import type { View } from '../store/view.ts'
 import type { Facts } from './facts.ts'
 import { type Problem, WARNING_DELAY_MS } from './problem.ts'
+
+const DATA_DELAY_MS = 30 * MINUTE_MS
 
 /** A stack that follows a branch is deployed by itself, and `branches.ts` reports its failures. */
 export function findVariableProblems({ view }: Facts): readonly Problem[] {
@@ -51,11 +55,47 @@ export function listLosingPreviews(view: View, name: string): readonly string[] 
     .map((stack) => `preview ${stack} held`)
 }
 
+function findDataProblems(view: View, { stack, preview }: PreviewSettings): readonly Problem[] {
+  const { data } = preview
+  if (data === undefined || data.state === 'ready') return []
+  const common = {
+    key: `preview ${stack} data ${data.state === 'failed' ? 'failed' : 'late'}`,
+    check: 'services',
+    severity: 'warning',
+    subject: { kind: 'stack', id: stack, name: stack, labels: labelsOfStack(stack) },
+  } as const
+  const expire = `run 'tsswarm stack expire ${stack}'`
+  if (data.state === 'failed')
+    return [
+      {
+        ...common,
+        title: `preview ${stack} has got no data from stack ${data.source}`,
+        cause: data.error,
+        fix: `remove the cause and deploy it again with --data-from, or ${expire}`,
+      },
+    ]
+  const task = [...view.tasks.by('service', data.jobServiceId)].at(-1)
+  const causes = {
+    copying: 'its copies are still being made',
+    cleaning: `the cleaning job ${data.job} has not ended${task?.status?.error ? `: ${task.status.error}` : ''}`,
+    cleaned: 'a node has yet to delete a copy from before the cleaning',
+  }
+  return [
+    {
+      ...common,
+      title: `preview ${stack} still waits for its data`,
+      cause: causes[data.state],
+      fix: `wait if there is much data, or ${expire}`,
+      delayMs: DATA_DELAY_MS,
+    },
+  ]
+}
+
 export function findPreviewProblems({ view }: Facts): readonly Problem[] {
   return listPreviews(view).flatMap((settings): readonly Problem[] => {
     const { stack, preview } = settings
     const state = getPreviewState(view, preview)
-    if (state === 'waiting') return []
+    if (state === 'waiting') return findDataProblems(view, settings)
     const common = {
       key: `preview ${stack} ${state}`,
       check: 'services',

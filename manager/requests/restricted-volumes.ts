@@ -1,4 +1,5 @@
 /** Authorises what callers with limited rights do with volumes, for `restricted-write.ts`. */
+
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { isEqual } from '../../lib/equal.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -18,6 +19,7 @@ import { checkGrants, isOwnName, listNeededGrants } from '../model/access/grants
 import { listStacksOfName } from '../model/access/stack-patterns.ts'
 import { checkBackupSecret } from '../model/backup-schedule.ts'
 import { listVersions } from '../model/references.ts'
+import { listCopyGrants } from '../model/stack-settings/preview-data.ts'
 import { listRemovedCopies } from '../model/volumes/copies.ts'
 import { applyDeclared } from '../model/volumes/declared-settings.ts'
 import { findVolume, mounterOf } from '../model/volumes/homes.ts'
@@ -170,6 +172,7 @@ function checkReachable(view: View, caller: ApiCaller, name: string): Reach {
     throw new SwarmError('not-found', `volume ${name} has no home`)
   if (volume === undefined && isScoped(caller) && !isOwnName(view, caller, name))
     checkGrants(caller, [`volume=${name}`], `use volume ${name}`)
+  checkGrants(caller, listCopyGrants(view, name), `use volume ${name}`)
   checkUnshared(caller, reach)
   return reach
 }

@@ -3,6 +3,7 @@
  * request as usual, and then checks each resulting change. As a result, the same rules cover every
  * way of changing an object, including rollbacks, stack deployments and new secret versions.
  */
+
 import { Refusals, runOrRefuse } from '../../lib/compose/faults/refusal-list.ts'
 import { parseReference } from '../../lib/docker/image-reference.ts'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
@@ -41,6 +42,7 @@ import { checkBranchScope } from '../model/following/branches.ts'
 import { findBuilderMark } from '../model/images/builders.ts'
 import { checkLoginChange } from '../model/logins/rights.ts'
 import { listReferences, listVersions, REFERENCE_TABLES } from '../model/references.ts'
+import { findPreviewData } from '../model/stack-settings/preview-data.ts'
 import { toPreviewRequest } from '../model/stack-settings/preview-isolation.ts'
 import { readSettings } from '../model/stack-settings/settings.ts'
 import { listStackServices } from '../model/stacks.ts'
@@ -200,6 +202,8 @@ function checkRequest(view: View, caller: ApiCaller, body: Body): void {
     checkSettingsRequest(view, caller, body.stackSettingsChange)
   if (body.kind === 'stackDeploy' && body.stackDeploy.expiresMs > 0)
     checkMayExpire(caller, body.stackDeploy.name)
+  const asked = body.kind === 'stackDeploy' ? body.stackDeploy.data?.source : undefined
+  if (asked) checkGrants(caller, [`data-from=${asked}`], `copy the data of stack ${asked}`)
   const stack = findStack(body)
   if (stack !== undefined) checkStack(view, caller, stack)
 }
@@ -355,6 +359,9 @@ function checkSpec(write: Write, was: ServiceSpec | undefined, is: ServiceSpec):
 }
 
 function checkUse(write: Write, was: ServiceSpec | undefined, is: ServiceSpec): void {
+  // A route or a port would show the data, although the containers stay as they are.
+  const data = findPreviewData(write.after, labelsOf(is).get(STACK_LABEL))
+  if (data) checkGrants(write.caller, [`data-from=${data.source}`], `deploy service ${nameOf(is)}`)
   checkDeclared(write.after, write.caller, was, is)
   checkWorkload(write, was, is)
 }

@@ -8,6 +8,7 @@
  * - An autoscaled service keeps the number of replicas in its spec.
  * - A service keeps the fence that the `max-loss` of its volumes needs.
  */
+
 import { newRandomName } from '../../lib/docker/random-name.ts'
 import { isEqual } from '../../lib/equal.ts'
 import { SwarmError } from '../../lib/errors.ts'
@@ -40,6 +41,7 @@ import { listVersions } from '../model/references.ts'
 import { readCanaryLabel } from '../model/routes/canary-obstacles.ts'
 import { checkScheduleKept } from '../model/schedules/validate.ts'
 import { keepEquivalent } from '../model/specs/equivalent-specs.ts'
+import { isCleaning } from '../model/stack-settings/preview-data.ts'
 import {
   endRevisions,
   findStackName,
@@ -261,7 +263,7 @@ export function referToVersions(
   return [...view.services.list()].flatMap((service): readonly Put<'services'>[] => {
     const { spec } = service
     const container = spec?.task?.container
-    if (spec?.task === undefined || container === undefined) return []
+    if (spec?.task === undefined || container === undefined || isCleaning(service)) return []
     const { secrets, configs } = container
     if (![...secrets, ...configs].some(({ id }) => idsByOld.has(id))) return []
     const renewed = { ...container, secrets: renew(secrets), configs: renew(configs) }

@@ -68,6 +68,7 @@ import {
   saveOtherChanges,
 } from './stack-revisions.ts'
 import { checkAuthors } from './stack-settings/authors.ts'
+import { checkPreviewData, withCopies } from './stack-settings/preview-data.ts'
 import { deployPreview, dropLostVolumes } from './stack-settings/previews.ts'
 import { checkAddedRoutes, updateRoutedServices, withRouteEdit } from './stack-settings/routes.ts'
 import { checkEnvRevision } from './stack-settings/variables.ts'
@@ -86,7 +87,7 @@ export function checkStackName(name: string): void {
 }
 
 export const handleStackDeploy: Handle<StackDeploy> = (view, given, context) => {
-  const handled = deploy(view, given, context)
+  const handled = withCopies(view, given, deploy(view, given, context))
   checkAuthors(view, given, handled.changes, context)
   if (!hasSafeguards(view)) return handled
   const after = viewAfter(view, handled.changes)
@@ -148,6 +149,7 @@ const deploy: Handle<StackDeploy> = (view, given, context) => {
     request.repeatsFile && current ? readFilesAuthor(view, current) : getSender(view, context)
   const revision = { name, reason: context.reason ?? '', files: request.files, filesAuthor }
   addRevision(draft, revision, occasionOf(saved, context), context.random)
+  checkPreviewData(view, draft.changes)
   return { changes: draft.changes, reply: { id: name, objectChanges, formerRevision } }
 }
 

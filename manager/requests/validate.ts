@@ -4,6 +4,7 @@
  * file looks only at the spec itself. Conflicts with other objects, such as a duplicate name, are
  * detected elsewhere.
  */
+
 import { RESTART_DELAY_MS } from '../../lib/docker/defaults.ts'
 import { parseReference } from '../../lib/docker/image-reference.ts'
 import { checkNotifyLabel } from '../../lib/docker/notify-label.ts'
@@ -33,6 +34,7 @@ import { checkVolumeCount } from '../../rules/volume-mounts.ts'
 import { VOLUME_NAME } from '../../rules/volume-options.ts'
 import { checkServiceName } from '../model/naming.ts'
 import { checkSchedule } from '../model/schedules/validate.ts'
+import { checkCleaner } from '../model/stack-settings/cleaning-job.ts'
 import { checkDependencies } from './dependencies.ts'
 import { checkHostOptions } from './validate-container.ts'
 import { checkDisconnect } from './validate-disconnect.ts'
@@ -97,6 +99,7 @@ export function checkServiceSpec(spec: ServiceSpec, run: RunChecks = runInTurn):
     () => checkDependencies(spec),
     () => checkReplicas(spec),
     () => checkJob(spec),
+    () => checkCleaner(spec),
     () => checkSchedule(spec),
     () => checkDisconnect(spec),
     () => checkSlotVolumes(spec),

@@ -40,6 +40,7 @@ export const REASONS: readonly Reason[] = [
   'network',
   'volume-plugin',
   'version',
+  'closed-network',
   'encryption',
   'mtu',
   'platform',
@@ -102,7 +103,7 @@ export function requirementKey(task: Task, demands: readonly NetworkDemand[]): s
     ? JSON.stringify([reserved?.generic, placement?.constraints, placement?.platforms])
     : ''
   const networks = demands
-    .map(({ driver, isEncrypted, mtu }) => `${driver}/${isEncrypted ? 1 : 0}/${mtu}`)
+    .map(({ driver, isEncrypted, mtu, isClosed }) => `${driver}/${+isEncrypted}/${mtu}/${isClosed}`)
     .join()
   return `${placement?.strategy ?? 'spread'} ${amounts} ${hostPortsOf(task).join()} ${networks} ${listVolumePlugins(task.spec)} ${mountsImageFiles(task.spec)} ${lists}`
 }
@@ -165,6 +166,8 @@ export function explainReason(reason: Reason, count: number): string {
       return `missing plugin on ${nodes}: start the service that provides the volume's driver`
     case 'version':
       return `a large folder of the project needs a newer tsswarm on ${nodes}: run tsswarm upgrade`
+    case 'closed-network':
+      return `a preview with data needs a newer tsswarm on ${nodes}: run tsswarm upgrade`
     case 'encryption':
       return `encrypted networks need WireGuard, which is missing on ${nodes}: install wireguard-tools`
     case 'mtu':

@@ -2,6 +2,7 @@
  * Chooses the node for a task that mounts volumes with a home. The task goes to that home or waits.
  * The first task of a new volume makes its node the home, in the same log entry.
  */
+
 import type { Task } from '../../proto/gen/objects.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { listVolumeMounts } from '../../rules/volume-mounts.ts'
@@ -10,6 +11,7 @@ import { supportsVersion, VOLUMES_SINCE } from '../model/cluster-version.ts'
 import { matchesPlacement } from '../model/outdated-task.ts'
 import { isHolding } from '../model/reservations.ts'
 import { couldAllRunOn, couldRunOn } from '../model/room.ts'
+import { findSealWait } from '../model/stack-settings/preview-data.ts'
 import { withFirstHome } from '../model/volumes/home-change.ts'
 import {
   listGroup,
@@ -78,7 +80,7 @@ export class VolumeHomes {
       rule.kind === 'place' && rule.external.find((name) => !mayHaveVolume(node, name))
     const reason = missing
       ? `the external volume ${missing} does not exist on its node`
-      : this.#writers.newTest(task)(node.id)
+      : (findSealWait(this.#view, task) ?? this.#writers.newTest(task)(node.id))
     if (reason === undefined) this.#writers.place(task, node.id)
     return reason && refusalOf(reason)
   }

@@ -142,6 +142,7 @@ const TABLES = {
     index('operation', ({ operation }) => operation?.id),
     index('phase', ({ operation }) => operation?.phase),
     index('preview', ({ previewId }) => textOf(previewId)),
+    index('copied', ({ previewCopy }) => previewCopy && 'copied'),
     index('busy', ({ jobs }) => (jobs.length > 0 ? 'busy' : undefined)),
     index('secret', (volume) => new Set(listVolumeSecrets(volume).map(nameKey))),
   ]),

@@ -32,6 +32,7 @@ import { getBackupSchedule } from '../model/backup-schedule.ts'
 import { nameOfNode } from '../model/node.ts'
 import { findNightlyBackup, getProduction } from '../model/production.ts'
 import { checkTimezone } from '../model/schedules/cron.ts'
+import { describeSeal } from '../model/stack-settings/preview-data.ts'
 import { planRestoreTerms } from '../model/volumes/backup-series.ts'
 import { findMissingSecret, knowsRepositories } from '../model/volumes/backups.ts'
 import {
@@ -77,6 +78,8 @@ const BACKUP_ID = /^(?:[\da-f]{4,64})?$/
 export const handleVolumeChange: Handle<VolumeChange> = (view, request, context) => {
   const { name, version } = request
   checkVolume({ name, labels: new Map(), options: new Map() })
+  const seal = describeSeal(view, name)
+  refuseIf(seal && `${seal}: wait for its preview, or end that with 'tsswarm stack expire'`)
   const stored = findVolume(view, name)
   if (version !== undefined && (stored !== undefined || version !== 0))
     requireVersion(stored ?? emptySwarmVolume, version)

@@ -19,6 +19,7 @@ import { isGlobal, isJob } from '../model/mode.ts'
 import { matchesPlacement } from '../model/outdated-task.ts'
 import { isProduction } from '../model/production.ts'
 import { hostPortsOf, isHolding } from '../model/reservations.ts'
+import { isSealed } from '../model/stack-settings/preview-data.ts'
 import { isPreviewVolume, listPrefixes } from '../model/stack-settings/previews.ts'
 import { findStackName, listStackServices } from '../model/stacks.ts'
 import { isUpToDate } from '../model/volumes/copies.ts'
@@ -59,7 +60,7 @@ export function reconcileUsers(
   const uses = sortUses(former, mounted)
   const labels = (uses[0] && findLabels(view, former, uses[0].service)) ?? former.labels
   const known = withLabels(view, former, labels)
-  const declared = uses.length === 0 ? known.declared : findDeclared(uses)
+  const declared = uses.length === 0 || isSealed(known) ? known.declared : findDeclared(uses)
   const settings = applyDeclared(known, declared)
   const database = findDatabase(view, known)
   const next = { ...known, declared, settings, database }
@@ -69,8 +70,9 @@ export function reconcileUsers(
   const isProtected =
     isProduction(view) && !isPreviewVolume(view, name) && uses.some(({ mount }) => mount.isWritable)
   const isFolder = uses.some(({ mount }) => mount.isFolder)
+  const isCopy = known.previewCopy !== undefined
   const isOneCopy =
-    (isLimited || isProtected || isFolder || settings?.singleWriter === false) &&
+    (isLimited || isProtected || isFolder || isCopy || settings?.singleWriter === false) &&
     canStayOne(view, next, uses)
   // A survivor of a restore may yet report a database in this volume, so scaling must not free it.
   const isAwaited =
@@ -87,7 +89,7 @@ export function reconcileUsers(
   }
   const isFreed = known.users.length > 0 && bound.length === 0 && uses.length > 0
   const usage = isFreed ? planLastLook(view, known, now) : known.usage
-  const volume = protect(view, { ...used, usage })
+  const volume = isSealed(used) ? used : protect(view, { ...used, usage })
   const isNeeded =
     bound.length > 0 ||
     volume.lastEpoch > 0 ||

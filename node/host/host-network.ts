@@ -8,6 +8,7 @@
  * ports from the keeper (the daemon's helper process). Tasks might have exited in the meantime.
  * `retain()` removes the interfaces and ports of those tasks.
  */
+
 import { formatMark } from '../../engine/network/commands/commands.ts'
 import { MARK_LENGTH_MAX } from '../../engine/network/commands/lan-commands.ts'
 import { type ConfigNetwork, parseMacvlanOptions } from '../../engine/network/config-network.ts'
@@ -41,6 +42,7 @@ import type { BridgeAddresses, DesiredNetworks } from '../../engine/runtime/runt
 import { SwarmError } from '../../lib/errors.ts'
 import { CoalescedRuns } from '../../lib/io/coalesced-runs.ts'
 import type { Network, NetworkAddress } from '../../proto/gen/objects.ts'
+import { areAllInternal } from '../../rules/data/closed-network.ts'
 import type { LinkOptions } from '../../rules/link-options.ts'
 import { isStandaloneId } from '../../rules/standalone-id.ts'
 import { DATA_PATH_PORT } from '../../rules/swarm-ports.ts'
@@ -640,9 +642,8 @@ export class HostNetwork {
   }
 
   #isInternalOnly(networks: readonly NetworkAddress[]): boolean {
-    const internal = this.#listTables().filter(({ network }) => network.spec?.internal === true)
-    const ids = new Set(internal.map(({ network }) => network.id))
-    return networks.length > 0 && networks.every(({ networkId }) => ids.has(networkId))
+    const known = new Map(this.#listTables().map(({ network }) => [network.id, network]))
+    return networks.length > 0 && areAllInternal(networks.map((each) => known.get(each.networkId)))
   }
 
   #newNetworkLink(

@@ -89,6 +89,8 @@ const AuditEntry = object(
     Port: about(integer, 'for a forwarded connection: the port of the task'),
     Quota: about(text, 'the quota that a token gets'),
     Expires: about(text, 'the lifetime that a deployment gives to a preview'),
+    DataFrom: about(text, 'the stack whose data a preview has asked for'),
+    Outbound: about(flag, 'whether that preview may reach the outside'),
     Reason: about(text, 'why the request was denied or ended'),
     Skipped: about(integer, "the caller's similar requests that were left out before this one"),
   },

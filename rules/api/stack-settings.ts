@@ -52,6 +52,7 @@ const StackSettingsJson = object(
   },
   {
     Preview: PreviewJson,
+    KnowsDataFrom: about(flag, 'absent if the daemon would ignore DataFrom in a deployment'),
   },
 )
 

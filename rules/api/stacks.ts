@@ -47,6 +47,29 @@ const ChangeJson = object(
   },
 )
 
+export type PreviewDataJson = Infer<typeof PreviewDataJson>
+const PreviewDataJson = object(
+  {
+    Source: about(text, 'the stack whose data it is'),
+    State: about(
+      choice('copying', 'cleaning', 'ready', 'failed'),
+      'only ready copies can be read. After a failure, they are erased',
+    ),
+    AllowsOutbound: about(flag, 'whether the tasks may reach the outside'),
+    Copies: list(
+      object(
+        { Volume: text, SourceVolume: text, Node: text, Bytes: integer, CopiedBytes: integer },
+        { Time: about(time, 'the time of the data, once it is known') },
+      ),
+    ),
+  },
+  {
+    Job: about(text, "the source's service that cleans the copies"),
+    Error: about(text, 'why the preview has got no data'),
+  },
+)
+const Data = about(PreviewDataJson, "for a preview with copies of another stack's data")
+
 const PLAN = { Name: text, Changes: list(ChangeJson) }
 const NOTES = {
   Warnings: about(texts, 'dangers to data, and surprises'),
@@ -57,6 +80,7 @@ const Refusal = about(text, 'for a plan: why the caller may not carry it out')
 const DETAILS = {
   ...NOTES,
   Refusal,
+  Data,
   FormerRevision: about(integer, 'for a deployment: the revision with the previous state, or 0'),
   Swaps: about(
     list(object({ Volume: text, Message: text })),
@@ -77,15 +101,18 @@ const LeaveVolumes = about(
 const Files = about(list(object({ Name: text, Text: text })), 'the original Compose files')
 
 export type PreviewJson = Infer<typeof PreviewJson>
-export const PreviewJson = object({
-  State: about(
-    choice('waiting', 'held', 'ending'),
-    'it expires at that time, a restore of the swarm has stopped its time, or it is being removed',
-  ),
-  ExpiresAt: time,
-  LifetimeSeconds: about(integer, 'the time that each deployment gives it'),
-  Volumes: about(texts, 'the volumes that are deleted with it'),
-})
+export const PreviewJson = object(
+  {
+    State: about(
+      choice('waiting', 'held', 'ending'),
+      'it expires at that time, a restore of the swarm has stopped its time, or it is being removed',
+    ),
+    ExpiresAt: time,
+    LifetimeSeconds: about(integer, 'the time that each deployment gives it'),
+    Volumes: about(texts, 'the volumes that are deleted with it'),
+  },
+  { Data },
+)
 
 export type PlanJson = Infer<typeof PlanJson>
 export const PlanJson = object(PLAN, { ...NOTES, Refusal })
@@ -107,6 +134,16 @@ export const RouteEdit = some({
   Remove: about(texts, 'the names of routes'),
 })
 
+const ExpiresSeconds = about(
+  count,
+  'makes the stack a preview, which removes itself after this time',
+)
+const DataFrom = about(text, 'the stack of whose volumes a new preview gets copies')
+const DATA_OPTIONS = {
+  DataAtMs: about(count, 'take the data from this time or before it, in milliseconds since 1970'),
+  AllowOutbound: about(flag, 'lets a preview with data reach the outside'),
+}
+
 export type DeploymentBody = Infer<typeof DeploymentBody>
 export const DeploymentBody = some({
   ...OBJECTS,
@@ -116,7 +153,9 @@ export const DeploymentBody = some({
   NoRollback: about(flag, 'keeps the managers from rolling the deployment back if it fails'),
   ExpectedRevision: integer,
   RouteEdit: about(RouteEdit, 'changes the routes that the stack remembers'),
-  ExpiresSeconds: about(count, 'makes the stack a preview, which removes itself after this time'),
+  ExpiresSeconds,
+  DataFrom,
+  ...DATA_OPTIONS,
   MakePreview: about(flag, 'lets a stack that exists become a preview'),
   EnvRevision: about(count, 'the revision of the stored variables that the specs were made with'),
 })
@@ -214,6 +253,24 @@ export const STACKS = {
     ignoresUnknownFields: true,
     reply: StackChanges,
     refusals: { 400: 'an object is invalid, and nothing was changed' },
+  },
+  'POST /stacks/:name/preview': {
+    id: 'previewStackRevision',
+    permission: 'stack:update',
+    summary:
+      'Creates this preview from the services, secrets and data of the stack DataFrom, without a Compose file',
+    query: some({ plan: about(flag, 'only return what would change') }),
+    body: object(
+      { DataFrom, ExpiresSeconds },
+      {
+        Revision: about(count, 'the revision of that stack; its present services if absent'),
+        ...DATA_OPTIONS,
+        RouteEdit: about(RouteEdit, "the preview's routes; it gets none of the source's"),
+        LeaveVolumes: about(texts, 'the volumes that begin without a copy'),
+      },
+    ),
+    reply: StackChanges,
+    refusals: { 400: 'the preview cannot get its data', 404: 'there is no such stack or revision' },
   },
   'DELETE /stacks/:name': {
     id: 'removeStack',

@@ -35,6 +35,11 @@ export class Guide {
     })
   }
 
+  /** Forwards a port of this machine until the test ends. */
+  forward(service: string, ports: string): Promise<string> {
+    return this.#run(`tsswarm service forward ${service} ${ports}`)
+  }
+
   async #run(script: string): Promise<string> {
     const options = { cwd: this.folder, env: this.#env }
     if (script.startsWith('tsswarm service forward')) {

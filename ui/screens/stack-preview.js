@@ -4,13 +4,14 @@ import { may } from '../data/caller.js'
 import { html } from '../html.js'
 import { STACK_LABEL } from '../model/cluster-state.js'
 import { formatDuration } from '../model/format.js'
+import { describeData } from '../model/preview-data.js'
 import { ActionDialog, DialogButton } from '../widgets/dialog.js'
 import { usePolled } from '../widgets/loading.js'
 import { notify } from '../widgets/notices.js'
 
 /** @import { PreviewJson } from '../../rules/api/stacks.ts' */
 
-const POLL_MS = 10_000
+const POLL_MS = 5_000
 
 /** Returns the previews by the names of their stacks. @param {number} updatedMs */
 export function usePreviews(updatedMs) {
@@ -41,8 +42,9 @@ export function PreviewBox({ stack, updatedMs }) {
       ? 'It does not expire, because the swarm was restored.'
       : `It removes itself ${formatExpiry(preview)}. ${describeVolumes(preview)}`
   return html`
-    <div class="box waiting" role="status">
+    <div class="box ${preview.Data?.State === 'failed' ? 'failed' : 'waiting'}" role="status">
       <p><strong>This stack is a preview.</strong> ${text}</p>
+      ${preview.Data && html`<p>${describeData(preview.Data)}</p>`}
       ${may('stack:update', labels) && html`<${DialogButton} label="Keep" dialog=${KeepDialog} ...${{ stack, reload }} />`}
       ${' '}
       ${may('stack:delete', labels) && html`<${DialogButton} label="Expire now" look="risky" dialog=${ExpireDialog} ...${{ stack, preview }} />`}

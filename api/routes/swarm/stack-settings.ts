@@ -63,6 +63,7 @@ export const stackSettingsRoutes: readonly Route[] = [
         Changes: changes,
       })),
       Preview: findPreviewJson(view, name),
+      KnowsDataFrom: true,
     }
   }),
   serve('DELETE /stacks/:name/expiry', async (api, _ask, { name }) => {

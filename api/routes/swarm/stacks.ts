@@ -27,6 +27,7 @@ import { prepareVolumes } from '../../stacks/external-volumes.ts'
 import { newPlanContext } from '../../stacks/plan-context.ts'
 import { withRefusal } from '../../stacks/plan-refusal.ts'
 import { findPreviewJson } from '../../stacks/preview-notes.ts'
+import { readRevisionObjects } from '../../stacks/revision-preview.ts'
 import {
   applyDeployment,
   describeDeployment,
@@ -68,6 +69,15 @@ export const stackRoutes: readonly Route[] = [
     const view = await api.backend.read('stale')
     const given = await api.backend.runPlan(() => readDeployment(view, name, body))
     const request = await prepareVolumes(api.backend, given)
+    return (plan ? describeDeployment : applyDeployment)(api, ask, request)
+  }),
+  serve('POST /stacks/:name/preview', async (api, ask, { name, plan, body }) => {
+    const view = await api.backend.read('linearizable')
+    const { Revision: revision = 0, ...options } = body
+    const request = await api.backend.runPlan(() => ({
+      ...readDeployment(view, name, options),
+      ...readRevisionObjects(view, ask.caller, { source: body.DataFrom, name, revision }),
+    }))
     return (plan ? describeDeployment : applyDeployment)(api, ask, request)
   }),
   serve('POST /stacks/:name/rollback', async (api, ask, input) => {

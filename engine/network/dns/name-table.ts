@@ -8,6 +8,7 @@
 import { SHORT_ID_LENGTH } from '../../../lib/docker/short-id.ts'
 import type { Endpoint, NetworkService } from '../../../proto/gen/dispatcher.ts'
 import type { PortProtocol } from '../../../proto/gen/types.ts'
+import { areAllInternal } from '../../../rules/data/closed-network.ts'
 import type { NetworkTable } from '../swarm/network-table.ts'
 
 export type NameTable = {
@@ -118,7 +119,7 @@ export function planNames(tables: readonly NetworkTable[], tasks: readonly Named
         ...networkIds.filter((id) => specs.get(id)?.ingress !== true),
         ...networkIds.filter((id) => specs.get(id)?.ingress === true),
       ],
-      isInternal: networkIds.every((id) => specs.get(id)?.internal === true),
+      isInternal: areAllInternal(networkIds.map((id) => ({ spec: specs.get(id) }))),
       nameServers,
       ...(links.length === 0 ? {} : { links }),
     })),

@@ -162,6 +162,12 @@ export class Copies {
   /** Makes a folder the copy with the order's epoch. */
   async assign(folder: string, order: VolumeOrder): Promise<void> {
     const to = this.folderOf(order.volumeId, order.epoch)
+    if (order.sealedLabels.size > 0)
+      await writeRecord(folder, {
+        ...newBlankRecord(),
+        labels: order.sealedLabels,
+        awaitsLabels: false,
+      })
     await writeMarker(folder, order)
     if (folder !== to) await this.#moveTo(folder, to)
     await syncFolders(this.#options.directory)

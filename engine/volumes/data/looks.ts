@@ -18,7 +18,7 @@ import type { BlockFile } from '../blocks/block-file.ts'
 import { BlockMount } from '../blocks/block-mount.ts'
 import { beginLook, endLook } from '../blocks/mirror-server.ts'
 import { listEntries, runCommand } from '../commands.ts'
-import { findLocalFiles, findRecord } from '../volume-record.ts'
+import { findLocalFiles, findRecord, refuseSealed } from '../volume-record.ts'
 import type { VolumeStore } from '../volume-store.ts'
 import type { CopiesOptions } from './copies.ts'
 import type { Inventory } from './inventory.ts'
@@ -91,6 +91,7 @@ export class Looks {
     const record = folder === undefined ? undefined : await findRecord(folder)
     if (folder === undefined || record === undefined)
       throw refusal(`the node no longer has this copy of volume ${name}`, 'not-found')
+    refuseSealed(name, record)
     const file = await this.#options.blocks.find(folder)
     if (file !== undefined && !new BlockMount(this.#options.host, file).isMounted) return file
     await pools.attach(folder)

@@ -27,7 +27,7 @@ import { BlockMount } from '../blocks/block-mount.ts'
 import { dropBlockSnapshot } from '../blocks/block-snapshot.ts'
 import { measureDiskUse, readInodes, readSpace } from '../commands.ts'
 import { listMountPoints } from '../mount-table.ts'
-import { isOfPreview } from '../volume-record.ts'
+import { findShownRecord, isOfPreview, refuseSealed, removeSeal } from '../volume-record.ts'
 import { BackupJobs, type BackupJobsOptions } from './backup-jobs.ts'
 import { Copies, type CopiesOptions } from './copies.ts'
 import { Databases } from './databases.ts'
@@ -209,7 +209,8 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
           .catch((error: unknown) =>
             this.#options.log.warn({ volume: home.name, error }, 'could not delete a snapshot'),
           )
-      if (home.isClaimed && (known?.epoch !== home.epoch || !known.isClaimed))
+      const isSame = known?.epoch === home.epoch && known.releasedSeal === home.releasedSeal
+      if (home.isClaimed && !(isSame && known.isClaimed))
         this.open(home).catch((error: unknown) =>
           this.#options.log.warn({ volume: home.name, error }, 'could not open a volume'),
         )
@@ -220,6 +221,10 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     checkNames(home.name, [home.id])
     await this.#live.open(home)
     await this.#live.noteRestore(home)
+    if (home.releasedSeal !== '')
+      await this.#options.store.withLock(home.name, ({ folder }) =>
+        removeSeal(folder, home.releasedSeal),
+      )
   }
 
   async run(order: VolumeOrder, options: JobOptions): Promise<JobResult> {
@@ -372,6 +377,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
 
   async #backUp(order: VolumeOrder, options: JobOptions): Promise<JobResult> {
     const { host, pools, store } = this.#options
+    refuseSealed(order.name, await findShownRecord(store.folderOf(order.name)))
     const pool = (await pools.findSubvolume(store.folderOf(order.name)))?.pool
     if (pool === undefined) return this.#backupJobs.backUp(order, options)
     const path = getSnapshotPath(pool, `${order.volumeId}.backup`)
@@ -445,12 +451,15 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     return {}
   }
 
-  async #erase({ name, volumeId, previewId }: VolumeOrder): Promise<void> {
+  async #erase({ name, volumeId, epoch, previewId }: VolumeOrder): Promise<void> {
     const { store } = this.#options
     const isMeant = async (folder: string): Promise<boolean> =>
       ((await findMarker(folder))?.volumeId ?? volumeId) === volumeId &&
       (await isOfPreview(folder, previewId))
     if (await isMeant(store.folderOf(name))) await store.remove(name, isMeant)
+    // A preview can end before its new copy is in place.
+    const made = this.#copies.folderOf(volumeId, epoch)
+    if (await isMeant(made)) await this.#copies.discard(made)
   }
 
   async #pruneSnapshots(order: VolumeOrder): Promise<void> {

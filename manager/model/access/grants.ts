@@ -5,6 +5,7 @@
  */
 
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
+import { STACK_NAME } from '../../../lib/docker/names.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Mount, NetworkSpec, TaskSpec } from '../../../proto/gen/specs.ts'
 import { API_SOCKET } from '../../../rules/api-socket.ts'
@@ -16,6 +17,7 @@ import { owns } from '../claims/owner.ts'
 import { CLAIMS } from '../claims/table.ts'
 import { HOST_NETWORK } from '../networks.ts'
 import { listReferences, REFERENCE_TABLES } from '../references.ts'
+import { listDataGrants } from '../stack-settings/preview-data.ts'
 import { listStackServices } from '../stacks.ts'
 import { listRemovedCopies } from '../volumes/copies.ts'
 import { findVolume } from '../volumes/homes.ts'
@@ -47,12 +49,13 @@ const VALUE_GRANTS = [
   'config',
   'network',
   'volume',
+  'data-from',
 ]
 /**
  * Matches the permissions that name an object, such as `secret=db`. Only these can end with `*`.
  * In a host path, `*` could match a symlink that leads anywhere on the host.
  */
-const NAME_GRANTS = /^(?:service|secret|config|network|volume)=/
+const NAME_GRANTS = /^(?:service|secret|config|network|volume|data-from)=/
 
 const API_SOCKETS = ['/var/run/docker.sock', '/run/docker.sock', API_SOCKET]
 /** The options with which mount(8) or its helpers open a file or device of the host. */
@@ -68,6 +71,7 @@ export function checkGrant(grant: string): void {
   }
   if (!PLAIN_GRANTS.includes(name) && !VALUE_GRANTS.includes(name))
     refuse(`use ${[...PLAIN_GRANTS, ...VALUE_GRANTS.map((each) => `${each}=…`)].join(', ')}`)
+  if (name === 'data-from' && !STACK_NAME.test(value ?? '')) refuse('name one stack')
   if (value === undefined) return
   if (PLAIN_GRANTS.includes(name)) refuse(`${name} takes no value`)
   if (value === '') refuse('the value is empty')
@@ -115,6 +119,7 @@ export function listNeededGrants(
   if (task === undefined) return []
   return [
     ...listHostGrants(task),
+    ...listDataGrants(view, task),
     ...task.networks.flatMap(({ target }) => listAttachmentGrants(view, caller, target)),
     ...(isScoped(caller) ? listForeignGrants(view, caller, task) : []),
   ]

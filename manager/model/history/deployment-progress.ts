@@ -2,10 +2,12 @@
  * Says how far the services that a deployment created or changed have got. It reads only the store,
  * so a new leader goes on. `verification.ts` and `following/commit-verdict.ts` build on it.
  */
+
 import { MINUTE_MS, SECOND_MS } from '../../../lib/clock.ts'
 import type { Canary, Service, Stack, Task } from '../../../proto/gen/objects.ts'
 import { isWanted } from '../../../proto/task-state.ts'
 import { isJob, isScheduled } from '../mode.ts'
+import { findPreviewData, isDataUnderWay } from '../stack-settings/preview-data.ts'
 import { isWaiting, replacesTasks } from '../start-order.ts'
 import { getState } from '../task.ts'
 import {
@@ -47,6 +49,8 @@ type Finding = {
 const DONE: Finding = { kind: 'done', text: '' }
 
 export function judgeProgress(at: Moment, revision: Stack, run: Deployment): Progress {
+  const data = findPreviewData(at.view, revision.name)
+  if (isDataUnderWay(data)) return { kind: 'busy', reason: 'the preview waits for its data' }
   const services = [...run.specVersions.keys()].flatMap((id) => at.view.services.get(id) ?? [])
   const findings = services.map((service) => {
     const { kind, text } = isReplaced(revision, service)
@@ -58,7 +62,7 @@ export function judgeProgress(at: Moment, revision: Stack, run: Deployment): Pro
     (kind) => findings.find((each) => each.kind === kind) ?? [],
   )
   const movedMs = services.reduce((ms, each) => Math.max(ms, getMovedMs(at, each)), 0)
-  const isLate = at.now >= Math.max(run.deployedClusterMs, movedMs) + START_MS
+  const isLate = at.now >= Math.max(run.deployedClusterMs, movedMs, data?.endedMs ?? 0) + START_MS
   if (worst !== undefined)
     return worst.kind === 'starting' && isLate ? { ...worst, kind: 'late' } : worst
   const isEarly = services.length > 0 && at.now < run.deployedClusterMs + SETTLE_MS

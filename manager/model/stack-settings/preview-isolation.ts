@@ -4,7 +4,7 @@
  * `preview-claims.ts` says which of those it may keep.
  */
 import { sha256 } from '../../../lib/crypto.ts'
-import { STACK_LABEL } from '../../../lib/docker/labels.ts'
+import { CLOSED_LABEL, STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { isRouteLabel, ROUTE_PORT_LABEL, TRAEFIK_LABEL } from '../../../lib/docker/route-labels.ts'
 import { stripStack } from '../../../lib/stack/export-names.ts'
 import type { StackDeploy } from '../../../proto/gen/control.ts'
@@ -13,6 +13,7 @@ import {
   emptyMount,
   type FileReference,
   type Mount,
+  type NetworkSpec,
   type ServiceSpec,
   type VolumeDeclaration,
 } from '../../../proto/gen/specs.ts'
@@ -48,14 +49,20 @@ export function toPreviewRequest(
   if ((expiresMs === 0 && !isRunning) || !supportsVersion(view, SAFE_DEPLOYMENTS_SINCE))
     return { request, notes: [] }
   const isolation = new Isolation(view, request)
+  const isClosed = (findPreview(view, name)?.data ?? request.data)?.allowsOutbound === false
   const isolated = {
     ...request,
-    networks: isolation.toNetworks(request.networks),
+    networks: isolation.toNetworks(request.networks).map((spec) => (isClosed ? close(spec) : spec)),
     secrets: request.secrets.map((spec) => isolation.rename('secret', spec)),
     configs: request.configs.map((spec) => isolation.rename('config', spec)),
     services: request.services.map((spec) => isolation.toService(spec)),
   }
   return { request: isolated, notes: [...isolation.notes] }
+}
+
+function close(spec: NetworkSpec): NetworkSpec {
+  const labels = new Map([...(spec.annotations?.labels ?? []), [CLOSED_LABEL, '']])
+  return { ...spec, internal: true, annotations: { name: nameOf(spec), labels } }
 }
 
 class Isolation {

@@ -114,6 +114,11 @@ export function listLingeringTasks(view: View, stack: string): readonly Task[] {
   )
 }
 
+/** Returns the forgotten volumes whose files the nodes have yet to delete for the preview. */
+export function listErasedVolumes(view: View, { id, data }: Preview): readonly SwarmVolume[] {
+  return [id, ...(data ? [data.id] : [])].flatMap((each) => [...view.volumes.by('preview', each)])
+}
+
 /** Returns whether all of a removal is done that does not need a node which is down. */
 export function waitsOnlyForNodes(view: View, settings: PreviewSettings): boolean {
   if (settings.preview.volumes.length > 0) return false
@@ -126,7 +131,7 @@ export function describeRemoval(view: View, settings: PreviewSettings): string {
   const away = listAwaitedNodes(view, settings).find((id) => isNodeLost(view, id))
   if (away !== undefined)
     return `it waits until node ${nameOfNodeId(view, away)} returns or is removed`
-  const failure = [...view.volumes.by('preview', settings.preview.id)]
+  const failure = listErasedVolumes(view, settings.preview)
     .flatMap(({ failures }) => failures)
     .find(({ kind }) => kind === 'tidy')
   return failure === undefined
@@ -135,9 +140,10 @@ export function describeRemoval(view: View, settings: PreviewSettings): string {
 }
 
 function listAwaitedNodes(view: View, { stack, preview }: PreviewSettings): readonly string[] {
-  const ofVolumes = [...view.volumes.by('preview', preview.id)].flatMap(
-    ({ untidyNodeIds, copies }) => [...untidyNodeIds, ...copies.map(({ nodeId }) => nodeId)],
-  )
+  const ofVolumes = listErasedVolumes(view, preview).flatMap(({ untidyNodeIds, copies }) => [
+    ...untidyNodeIds,
+    ...copies.map(({ nodeId }) => nodeId),
+  ])
   const ofTasks = listLingeringTasks(view, stack).map(({ nodeId }) => nodeId)
   return [...ofVolumes, ...ofTasks].filter((id) => view.nodes.get(id) !== undefined)
 }

@@ -103,10 +103,11 @@ export function isSoleUser({ spec }: Pick<Service, 'spec'>, mount: VolumeMount):
 }
 
 /** Returns whether the volume's tasks wait if its home is down, rather than run elsewhere. */
-export function waitsForHome(view: View, { settings }: SwarmVolume): boolean {
+export function waitsForHome(view: View, { settings, previewCopy }: SwarmVolume): boolean {
   const [cluster] = view.clusters.list()
   return (
     cluster?.spec?.waitsForVolumes === true ||
+    previewCopy !== undefined ||
     (settings?.standbys ?? 0) > 0 ||
     wantsMirror(settings)
   )

@@ -24,6 +24,7 @@ import { CLAIMS } from '../claims/table.ts'
 import { STEADY_LINKS_SINCE, supportsVersion } from '../cluster-version.ts'
 import { findRegistryAuth, toImageUse } from '../logins/logins.ts'
 import { getPeerAddr } from '../node.ts'
+import { isSealed } from '../stack-settings/preview-data.ts'
 import { findRetention, getNewBackupOwner } from './backup-series.ts'
 import { expectsRepository, findCommandTask, getClaimedAccess } from './backups.ts'
 import { getStampWallMs, isFormerSide, isInDoubt, isUpToDate } from './copies.ts'
@@ -133,6 +134,7 @@ function toHome(view: View, volume: SwarmVolume): VolumeHome {
     maxLossMs: volume.orderedMaxLossMs,
     stampWallMs: getStampWallMs(volume),
     restoreEpoch: volume.lostEpochsUntil,
+    releasedSeal: volume.previewCopy?.isReleased ? volume.previewCopy.dataId : '',
     readers: (access?.jobs ?? [])
       .filter(({ kind }) => kind === 'copy')
       .map((job) => ({
@@ -203,6 +205,7 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
       ? operation?.wantsBlockFile === true
       : job.kind === 'claim' && wantsMirror(settings),
     linkId: usesLink ? linkId : '',
+    sealedLabels: (isSealed(volume) && volume.previewCopy?.labels) || emptyVolumeOrder.sealedLabels,
     sizeBytes: getOrderedBytes(volume, job),
     keepSnapshots: holdsSnapshots ? listKeptSnapshots(volume) : [],
   }

@@ -1,4 +1,5 @@
 /** Says where its volumes allow a task to run. The scheduler and rolling updates obey it. */
+
 import { MIB } from '../../../lib/amount.ts'
 import type { Node, Task } from '../../../proto/gen/objects.ts'
 import type { OperationKind, SwarmVolume } from '../../../proto/gen/volumes.ts'
@@ -8,6 +9,7 @@ import { wantsMirror } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
 import { supportsVersion, VOLUMES_SINCE } from '../cluster-version.ts'
 import { matchesPlacement } from '../outdated-task.ts'
+import { findSealWait } from '../stack-settings/preview-data.ts'
 import { isJobTask } from '../task.ts'
 import { isInDoubt, isUpToDate, listAdoptableCopies } from './copies.ts'
 import { findDatabaseByPath } from './databases.ts'
@@ -65,6 +67,7 @@ export function findVolumeRule(
 ): VolumeRule {
   const volumes = listTaskVolumes(view, task).map(latest)
   const reason =
+    findSealWait(view, task) ??
     findUnknown(view, task) ??
     findUnexamined(view, task) ??
     volumes.map((each) => findWait(view, each)).find(Boolean)

@@ -3,6 +3,7 @@
  * only if nothing in the swarm has it yet. It leaves for good with the first write that gives it
  * another user or other data. The nodes check the same for their own containers.
  */
+
 import { PREVIEW_LABEL } from '../../../lib/docker/labels.ts'
 import { refusal } from '../../../lib/errors.ts'
 import type { Random } from '../../../lib/random.ts'
@@ -12,6 +13,7 @@ import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import type { VolumeMount } from '../../../rules/volume-mounts.ts'
 import { hasSafeguards } from '../../model/production.ts'
 import { PreviewClaims } from '../../model/stack-settings/preview-claims.ts'
+import { isSealed } from '../../model/stack-settings/preview-data.ts'
 import {
   describeRemoval,
   getPreviewState,
@@ -158,6 +160,7 @@ function isTakenOver(volume: SwarmVolume): boolean {
   const kind = volume.operation?.kind
   return (
     !volume.isForgotten &&
+    !isSealed(volume) &&
     (isProtectedByUser(volume) || kind === 'restore' || kind === 'import' || kind === 'adopt')
   )
 }

@@ -2,6 +2,7 @@
  * Handles the requests that give a stack an expiry, renew it, end it, or bring it forward
  * (docs/previews.md). `preview-volumes.ts` decides which volumes go with the stack.
  */
+
 import { DAY_MS, SECOND_MS } from '../../../lib/clock.ts'
 import { PREVIEW_LABEL } from '../../../lib/docker/labels.ts'
 import { refusal } from '../../../lib/errors.ts'
@@ -30,6 +31,7 @@ import { getClusterEpoch } from '../../model/volumes/mirror-link.ts'
 import type { Change } from '../../store/change.ts'
 import type { Handled, HandlerContext } from '../../store/handler.ts'
 import type { View } from '../../store/view.ts'
+import { withData } from './preview-data.ts'
 import { checkNotEnding, checkPreviewVolumes, trackVolumes } from './preview-volumes.ts'
 
 const LIFETIME_MAX_DAYS = 365
@@ -40,7 +42,7 @@ export function deployPreview(
   request: StackDeploy,
   context: HandlerContext,
 ): { readonly preview: Preview | undefined; readonly services: readonly ServiceSpec[] } {
-  const renewed = renew(view, request, context)
+  const renewed = withData(view, request, renew(view, request, context), context)
   const services = request.services.map((spec) => withMarks(spec, request.name, renewed))
   if (renewed === undefined) return { preview: undefined, services }
   // The specs are not validated yet, and each replica can have its own volumes.
@@ -114,6 +116,7 @@ function toCurrent(view: View, settings: StackSettings, { random }: HandlerConte
     clusterEpoch: getClusterEpoch(view),
     volumes: listLostVolumes(view, stack).map(({ name }) => name),
     wasOrdinary: known === undefined && listStackServices(view, stack).length > 0,
+    data: known?.data,
     keepsVariables: revisions.length > 0 && getLastNumber(view, stack) > 0,
   }
 }

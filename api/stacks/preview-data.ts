@@ -1,0 +1,113 @@
+/** Describes the data of a preview, and what a deployment means for it (docs/rehearse.md). */
+import { formatBytes } from '../../lib/amount.ts'
+import { isCode, refusal } from '../../lib/errors.ts'
+import { findPreviewData } from '../../manager/model/stack-settings/preview-data.ts'
+import { findPreview } from '../../manager/model/stack-settings/previews.ts'
+import { findVolume, nameOfNodeId } from '../../manager/model/volumes/homes.ts'
+import { handleRestricted } from '../../manager/requests/restricted-write.ts'
+import { handleStackDeploy } from '../../manager/requests/stacks.ts'
+import { Draft } from '../../manager/store/draft.ts'
+import type { HandlerContext } from '../../manager/store/handler.ts'
+import type { View } from '../../manager/store/view.ts'
+import type { Identity } from '../../proto/gen/access.ts'
+import type { StackDeploy } from '../../proto/gen/control.ts'
+import type { DataRequest, PreviewData } from '../../proto/gen/stack-settings.ts'
+import type { DeploymentBody, PreviewDataJson } from '../../rules/api/stacks.ts'
+import { formatTime } from '../shape/objects.ts'
+
+type Texts = Readonly<Record<'Notes' | 'Warnings', readonly string[]>>
+type Asked = Pick<DeploymentBody, 'DataFrom' | 'DataAtMs' | 'AllowOutbound'>
+
+export function readDataRequest(body: Asked): DataRequest | undefined {
+  const { DataFrom: source, DataAtMs: atWallMs = 0, AllowOutbound: allowsOutbound = false } = body
+  if (source) return { source, atWallMs, allowsOutbound }
+  if (source === undefined && atWallMs === 0 && !allowsOutbound) return undefined
+  throw refusal('DataFrom must name the stack whose data the preview gets')
+}
+
+/**
+ * Returns the data that the preview would get, or undefined if the caller lacks a right. Throws if
+ * the copies cannot be made.
+ */
+export function foreseeData(
+  view: View,
+  identity: Identity,
+  stackDeploy: StackDeploy,
+  context: HandlerContext,
+): PreviewData | undefined {
+  const request = { caller: context.caller, body: { kind: 'stackDeploy', stackDeploy } } as const
+  const draft = new Draft(view)
+  try {
+    const { changes } = handleRestricted(view, { identity, request }, context, (seen, _, inner) =>
+      handleStackDeploy(seen, stackDeploy, inner),
+    )
+    draft.apply(changes)
+  } catch (error) {
+    if (!isCode(error, 'permission-denied')) throw error
+    return undefined
+  }
+  return findPreviewData(draft.view, stackDeploy.name)
+}
+
+export function dataToJson(view: View, data: PreviewData): PreviewDataJson {
+  const { source, state, job, error, allowsOutbound, copies } = data
+  return {
+    Source: source,
+    State: state !== 'cleaned' ? state : job === '' ? 'copying' : 'cleaning',
+    AllowsOutbound: allowsOutbound,
+    Job: job || undefined,
+    Error: error || undefined,
+    Copies: copies.map(({ name, sourceName, nodeId, bytes, wallMs }) => {
+      const { jobs = [], nodeId: homeId } = findVolume(view, name) ?? {}
+      const report = jobs.find(({ isOfOperation }) => isOfOperation)?.report
+      const Bytes = report?.totalBytes || bytes
+      return {
+        Volume: name,
+        SourceVolume: sourceName,
+        Node: nameOfNodeId(view, homeId || nodeId),
+        Bytes,
+        CopiedBytes: homeId ? Bytes : (report?.bytes ?? 0),
+        Time: wallMs === 0 ? undefined : formatTime(wallMs),
+      }
+    }),
+  }
+}
+
+/** `data` is what the preview has after the deployment. */
+export function describeDataEffect(
+  { before, after }: Readonly<Record<'before' | 'after', View>>,
+  name: string,
+  data: PreviewDataJson | undefined,
+): Texts {
+  if (data === undefined) return { Notes: [], Warnings: [] }
+  const { Source, Copies, Job, AllowsOutbound } = data
+  const known = findPreview(before, name)
+  const isKept = known?.data !== undefined && known.data.state !== 'failed'
+  const empty = (findPreview(after, name)?.volumes ?? []).filter(
+    (volume) =>
+      !Copies.some(({ Volume }) => Volume === volume) &&
+      !(isKept && known.volumes.includes(volume)),
+  )
+  const beginning = empty.map((volume) => `volume ${volume} gets no copy, and begins empty`)
+  if (isKept)
+    return { Notes: [`the preview keeps its data from stack ${Source}`], Warnings: beginning }
+  const copies = Copies.map(({ Volume, SourceVolume, Node, Bytes, Time }) => {
+    const time = Time ? ` as of ${Time.slice(0, 19).replace('T', ' ')} UTC` : ''
+    const size = Bytes === 0 ? 'size unknown' : formatBytes(Bytes)
+    return `volume ${Volume} gets a copy of ${SourceVolume}${time} (${size}, on ${Node})`
+  })
+  return {
+    Notes: [
+      ...copies,
+      ...beginning,
+      ...(Job ? [`${Job} cleans the copies before anything else can read them`] : []),
+      ...(AllowsOutbound ? [] : ['the preview cannot reach the outside']),
+    ],
+    Warnings: [
+      ...(Job ? [] : [`stack ${Source} has no cleaning job, so the preview gets all of its data`]),
+      ...(AllowsOutbound
+        ? ['the preview can reach the outside, so it may send what the copied queues hold']
+        : []),
+    ],
+  }
+}

@@ -1,0 +1,84 @@
+/** The flags that give a preview data, and the wait for its copies (docs/rehearse.md). */
+import { formatBytes } from '../../lib/amount.ts'
+import { refusal, SwarmError } from '../../lib/errors.ts'
+import type { DeploymentBody, PreviewDataJson } from '../../rules/api/stacks.ts'
+import type { Invocation } from '../command.ts'
+import { newDisplay, outlastOutage } from '../service/wait.ts'
+import { escapeLine } from '../text/control-characters.ts'
+import { usageError } from '../usage-error.ts'
+import type { StoredSettings } from './stored-settings.ts'
+import { RolledBackError } from './wait-for-deployment.ts'
+
+const POLL_MS = 500
+
+type Context = Pick<Invocation, 'world' | 'client'>
+type Options = { readonly isQuiet: boolean; readonly timeoutMs: number }
+
+/** Returns the fields of a deployment for `--data-from` and `--allow-outbound`. */
+export function readDataFlags(
+  flags: Invocation['flags'],
+  stored: StoredSettings,
+): Pick<DeploymentBody, 'DataFrom' | 'AllowOutbound'> {
+  const DataFrom = flags.text('data-from')
+  if (DataFrom === undefined) {
+    const other = ['allow-outbound'].find((flag) => flags.isGiven(flag))
+    if (other !== undefined) throw usageError(`--${other} needs --data-from`)
+    return {}
+  }
+  if (!flags.isGiven('expires') && stored.Preview === undefined)
+    throw usageError('--data-from needs --expires, because only a preview can get data')
+  // Such a daemon would ignore the fields.
+  if (stored.ignoresData)
+    throw refusal('--data-from needs a newer daemon, and the permission stack:read')
+  return { DataFrom, AllowOutbound: flags.has('allow-outbound') || undefined }
+}
+
+/** Shows the progress until the preview has its data. Throws if it gets none, or if the wait ends. */
+export async function waitForData(
+  { world, client }: Context,
+  name: string,
+  { isQuiet, timeoutMs }: Options,
+): Promise<void> {
+  const endMs = world.nowMs() + timeoutMs
+  const interrupted = new AbortController()
+  const release = world.onInterrupt(() => interrupted.abort())
+  const display = isQuiet ? () => undefined : newDisplay(world)
+  const look = () => client.ask('GET /stacks/:name/settings', { name })
+  try {
+    while (!interrupted.signal.aborted) {
+      const data = (await outlastOutage(world, look)).Preview?.Data
+      if (data === undefined) throw newFailure(name, 'it was removed')
+      if (data.State === 'failed') throw newFailure(name, data.Error ?? '')
+      display(formatProgress(data))
+      if (data.State === 'ready') return
+      if (world.nowMs() > endMs)
+        throw refusal(`preview ${name} has not got its data in time`, 'failed-precondition')
+      await world.sleep(POLL_MS, interrupted.signal)
+    }
+  } finally {
+    release()
+  }
+  throw new SwarmError('cancelled', `preview ${name} has no data yet: the managers go on copying`)
+}
+
+/** The managers have removed the services already, so `--atomic` has nothing to undo. */
+function newFailure(name: string, reason: string): SwarmError {
+  return new RolledBackError(
+    'failed-precondition',
+    `preview ${name} has got no data, because ${escapeLine(reason)}\nthe managers remove its services, and erase its copies`,
+  )
+}
+
+function formatProgress({ State, Copies, Job }: PreviewDataJson): ReadonlyMap<string, string> {
+  const lines = new Map(
+    Copies.map(({ Volume, SourceVolume, Bytes, CopiedBytes }) => {
+      const isCopied = State !== 'copying' || (Bytes > 0 && CopiedBytes >= Bytes)
+      const part = CopiedBytes > 0 ? `, ${formatBytes(CopiedBytes)} of ${formatBytes(Bytes)}` : ''
+      const text = isCopied ? `copied from ${SourceVolume}` : `copying ${SourceVolume}${part}`
+      return [Volume, `volume ${Volume}: ${text}`]
+    }),
+  )
+  if (Job !== undefined && State !== 'copying')
+    lines.set('', `${Job}: ${State === 'ready' ? 'has cleaned' : 'cleaning'} the copies`)
+  return lines
+}

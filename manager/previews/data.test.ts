@@ -1,0 +1,453 @@
+/** Tests how a preview gets its data, and above all who can read it before its cleaning. */
+import { expect, test } from 'vitest'
+import { defined } from '../../lib/assert.ts'
+import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
+import { CLEANER_LABEL, SEALED_LABEL, STACK_LABEL } from '../../lib/docker/labels.ts'
+import {
+  emptyServiceUpdate,
+  emptyStackDeploy,
+  emptyStackRemove,
+  type StackDeploy,
+} from '../../proto/gen/control.ts'
+import {
+  emptyMount,
+  emptyNetworkAttachment,
+  emptyNetworkSpec,
+  type ServiceSpec,
+} from '../../proto/gen/specs.ts'
+import { emptyDataRequest } from '../../proto/gen/stack-settings.ts'
+import { emptyVolumeBackup, emptyVolumeRestore } from '../../proto/gen/volumes.ts'
+import { ListingSwarm } from '../../test/listing-swarm.ts'
+import { listNow } from '../../test/problems.ts'
+import { backupTo, specOf, volumeMount, type Wanted } from '../../test/volume-swarm.ts'
+import { getCluster } from '../ca/ca.ts'
+import { CLUSTER_VERSION } from '../model/cluster-version.ts'
+import { formatJobName } from '../model/stack-settings/cleaning-job.ts'
+import { findPreviewData } from '../model/stack-settings/preview-data.ts'
+import { listRevisions, listStackServices } from '../model/stacks.ts'
+import { findVolume } from '../model/volumes/homes.ts'
+
+type Services = Readonly<Record<string, Wanted>>
+
+const DESTINATION = { repository: 'sftp:h:/b', passwordSecret: 'pw', credentialsSecret: 'pw' }
+const BACKED_UP = { settings: { backup: backupTo({ destination: DESTINATION, stop: true }) } }
+const CLEANER: Wanted = { replicas: 0, image: 'clean:1', on: 'n1' }
+const GIB = 2 ** 30
+const FROM_SHOP = { ...emptyDataRequest, source: 'shop' }
+const onNetworks = (...targets: readonly string[]): Wanted => ({
+  task: { networks: targets.map((target) => ({ ...emptyNetworkAttachment, target })) },
+})
+
+function toSpec(stack: string, key: string, wanted: Wanted): ServiceSpec {
+  const labels = new Map([[STACK_LABEL, stack]])
+  if (key === 'clean') labels.set(CLEANER_LABEL, 'true')
+  const spec = specOf(key, { mounts: [`${stack}_data`], ...onNetworks(`${stack}_net`), ...wanted })
+  return { ...spec, annotations: { name: `${stack}_${key}`, labels } }
+}
+
+class Swarm extends ListingSwarm {
+  /** The volumes of the services that declare backups get one. */
+  constructor(shop: Services = { db: { on: 'n1', ...BACKED_UP }, clean: CLEANER }) {
+    super()
+    for (const id of ['n1', 'n2', 'n3']) this.describe(id, { version: CLUSTER_VERSION })
+    this.deploy('shop', shop)
+    for (const { name, settings } of [...this.view.volumes.list()])
+      if (settings?.backup) this.ask({ kind: 'backup', backup: emptyVolumeBackup }, name)
+    this.answered.length = 0
+  }
+
+  deploy(name: string, services: Services, request: Partial<StackDeploy> = {}): this {
+    const annotations = { name: `${name}_net`, labels: new Map([[STACK_LABEL, name]]) }
+    const stackDeploy = {
+      ...emptyStackDeploy,
+      name,
+      services: Object.entries(services).map(([key, wanted]) => toSpec(name, key, wanted)),
+      networks: [{ ...emptyNetworkSpec, annotations, driver: 'overlay' }],
+      ...request,
+    }
+    this.send({ kind: 'stackDeploy', stackDeploy })
+    this.pass(2_000)
+    return this
+  }
+
+  preview(services: Services = { db: {} }, request: Partial<StackDeploy> = {}): this {
+    return this.deploy('pr', services, { expiresMs: DAY_MS, data: FROM_SHOP, ...request })
+  }
+
+  change(kind: 'keep' | 'expire'): void {
+    const body = kind === 'keep' ? { kind, keep: {} } : { kind, expire: {} }
+    this.send({ kind: 'stackSettingsChange', stackSettingsChange: { stack: 'pr', body } })
+    this.pass(5_000)
+  }
+
+  replace(name: string, spec: ServiceSpec | undefined): void {
+    const { id, meta } = this.service(name)
+    const serviceUpdate = { ...emptyServiceUpdate, id, version: meta?.version ?? 0, spec }
+    this.send({ kind: 'serviceUpdate', serviceUpdate })
+  }
+
+  endJob(state: 'complete' | 'failed' = 'complete'): this {
+    this.exit(this.job, state)
+    this.pass(5_000)
+    return this
+  }
+
+  get data() {
+    return defined(findPreviewData(this.view, 'pr'), 'the preview has asked for data')
+  }
+
+  get job(): string {
+    return formatJobName(this.data)
+  }
+
+  listOrdered(kind: string): readonly string[] {
+    return this.answered.filter((each) => each.kind === kind).map((o) => `${o.nodeId} ${o.name}`)
+  }
+
+  listTitles(): readonly string[] {
+    const problems = listNow(this.view, this.wallMs).filter(({ key }) => key.startsWith('preview'))
+    return problems.map(({ title, cause }) => `${title}: ${cause}`)
+  }
+}
+
+test("only the source's job runs on a copy until it has succeeded, also with a new leader", () => {
+  const own = { replicas: 0, image: 'true:1' }
+  const swarm = new Swarm().preview({ db: {}, clean: own, agent: { mode: 'global' } })
+  swarm.changeLeader()
+  swarm.pass(HOUR_MS)
+
+  const { nodeId } = swarm.volume('pr_data')
+  const { annotations, task } = defined(swarm.service(swarm.job).spec, 'the job has a spec')
+  expect(nodeId).not.toBe('n1')
+  expect(swarm.answered.find(({ kind }) => kind === 'restore')).toMatchObject({
+    sourceName: 'shop_data',
+    snapshot: 'abcd1234',
+  })
+  expect(swarm.answered[0]?.sealedLabels.get(SEALED_LABEL)).toBe(swarm.data.id)
+  expect(task?.container).toMatchObject({ image: 'clean:1', mounts: [{ source: 'pr_data' }] })
+  expect(annotations?.labels.has(STACK_LABEL)).toBe(false)
+  expect(task?.networks.map(({ target }) => swarm.view.networks.get(target)?.spec)).toMatchObject([
+    { internal: true, annotations: { name: swarm.job } },
+  ])
+  expect([swarm.job, 'pr_db', 'pr_agent'].map((name) => swarm.where(name))).toEqual([
+    [nodeId],
+    [],
+    [],
+  ])
+  expect(swarm.reasons('pr_db')).toEqual(['volume pr_data is being cleaned'])
+  expect(swarm.orders(nodeId).homes).toMatchObject([{ releasedSeal: '' }])
+  expect(swarm.listTitles()).toEqual([expect.stringContaining('shop_clean has not ended')])
+
+  swarm.endJob()
+
+  expect([swarm.where('pr_db'), swarm.where('pr_agent').length]).toEqual([[nodeId], 3])
+  expect(swarm.orders(nodeId).homes).toMatchObject([{ releasedSeal: swarm.data.id }])
+  expect([...swarm.view.services.by('name', swarm.job)]).toEqual([])
+  expect([...swarm.view.networks.by('name', swarm.job)]).toEqual([])
+  expect(swarm.listTitles()).toEqual([])
+})
+
+test('a long cleaning does not fail the watch of the deployment', () => {
+  const swarm = new Swarm().protect().preview()
+  swarm.pass(HOUR_MS)
+  swarm.endJob().pass(MINUTE_MS)
+
+  expect(listRevisions(swarm.view, 'pr')[0]?.verification?.state).toBe('passed')
+})
+
+test('later deployments keep the data, and the copy expires with the preview', () => {
+  const swarm = new Swarm().preview().endJob()
+  const { nodeId } = swarm.volume('pr_data')
+
+  swarm.preview({ db: { image: 'db:2' } }).preview({ db: { image: 'db:3' } }, { data: undefined })
+  expect(swarm.listOrdered('restore')).toEqual([`${nodeId} pr_data`])
+  swarm.change('expire')
+
+  expect(swarm.listOrdered('tidy')).toEqual([`${nodeId} pr_data`])
+  expect([...swarm.view.volumes.list()].map(({ name }) => name)).toEqual(['shop_data'])
+})
+
+test('all replicas of a preview use its one copy', () => {
+  const swarm = new Swarm({ db: BACKED_UP }).preview({ db: { replicas: 3 } })
+
+  expect(swarm.where('pr_db')).toEqual(Array(3).fill(swarm.volume('pr_data').nodeId))
+})
+
+const sealedMount = volumeMount('x', { volumeLabels: new Map([[SEALED_LABEL, 'a']]) })
+const restoreAs = { ...emptyVolumeRestore, sourceName: 'shop_data', replace: true }
+
+test.each<[string, (swarm: Swarm) => unknown, RegExp]>([
+  ['stack keep', (swarm) => swarm.change('keep'), /must stay a preview/],
+  [
+    'a deployment as an ordinary stack',
+    (swarm) => {
+      swarm.send({ kind: 'stackRemove', stackRemove: { ...emptyStackRemove, name: 'pr' } })
+      swarm.deploy('pr', { db: {} })
+    },
+    /must stay a preview|cannot be changed/,
+  ],
+  ['another service', (swarm) => swarm.create('tool', { mounts: ['pr_data'] }), /may mount volume/],
+  ['a move', (swarm) => swarm.move('n1', 'pr_data'), /is being cleaned/],
+  ['settings', (swarm) => swarm.set(BACKED_UP.settings, 'pr_data'), /is being cleaned/],
+  [
+    'a restore',
+    (swarm) => swarm.ask({ kind: 'restore', restore: restoreAs }, 'pr_data'),
+    /cleaned/,
+  ],
+  [
+    'an update of the job',
+    (swarm) => swarm.replace(swarm.job, swarm.service(swarm.job).spec),
+    /only the managers/,
+  ],
+  [
+    "a mount with the job's label",
+    (swarm) => swarm.create('tool', { mounts: [sealedMount] }),
+    /only the managers/,
+  ],
+])('%s is refused before the cleaning has ended', (_case, act, error) => {
+  const swarm = new Swarm().preview()
+
+  expect(() => act(swarm)).toThrow(error)
+})
+
+test('backups that a service declares wait for the cleaning', () => {
+  const swarm = new Swarm().preview()
+  const { spec } = swarm.service('pr_db')
+  const { volumes } = toSpec('pr', 'db', BACKED_UP)
+
+  swarm.replace('pr_db', spec && { ...spec, volumes })
+
+  expect(swarm.volume('pr_data').settings).toBeUndefined()
+})
+
+test('a copy that has moved before its cleaning is released only after the old one is gone', () => {
+  const swarm = new Swarm()
+  swarm.held.add('restore')
+  swarm.preview()
+  const [{ nodeId = '' } = {}] = swarm.data.copies
+  swarm.preview({ db: { on: 'n1' } })
+  swarm.release('restore')
+  swarm.pass(MINUTE_MS)
+  swarm.held.add('tidy')
+  swarm.endJob()
+  expect([swarm.volume('pr_data').nodeId, swarm.data.state]).toEqual(['n1', 'cleaned'])
+
+  swarm.release()
+  swarm.pass(MINUTE_MS)
+
+  expect([swarm.copies(nodeId), swarm.where('pr_db')]).toEqual([[], ['n1']])
+})
+
+test.each<[string, (swarm: Swarm) => unknown, RegExp]>([
+  [
+    'the job fails',
+    (swarm) => swarm.endJob('failed'),
+    /shop_clean has failed.*service logs cleaning-/,
+  ],
+  ['the job is removed', (swarm) => swarm.remove(swarm.job), /was removed before its end/],
+  [
+    "the copy's node is lost",
+    (swarm) => {
+      const { nodeId } = swarm.volume('pr_data')
+      swarm.turn(nodeId, 'down')
+      swarm.pass(1_000)
+      swarm.turn(nodeId, 'ready')
+    },
+    /was lost with the copy/,
+  ],
+  [
+    'the swarm is restored',
+    (swarm) => {
+      const cluster = getCluster(swarm.view)
+      const object = { ...cluster, epoch: cluster.epoch + 1 }
+      swarm.write([{ kind: 'update', table: 'clusters', object }])
+    },
+    /was restored/,
+  ],
+])('the copies are erased and no task starts if %s', (_case, act, error) => {
+  const swarm = new Swarm().preview()
+  const { nodeId } = swarm.volume('pr_data')
+
+  act(swarm)
+  swarm.pass(MINUTE_MS)
+
+  expect(swarm.data).toMatchObject({ state: 'failed', error: expect.stringMatching(error) })
+  expect(swarm.answered).toContainEqual(
+    expect.objectContaining({ nodeId, kind: 'tidy', previewId: swarm.data.id }),
+  )
+  expect([...swarm.view.volumes.list()].map(({ name }) => name)).toEqual(['shop_data'])
+  expect(swarm.view.services.size).toBe(listStackServices(swarm.view, 'shop').length)
+})
+
+test('a preview whose copy has failed says why, and begins again only with data', () => {
+  const swarm = new Swarm()
+  swarm.failing.set('restore', 'the repository is gone')
+  swarm.preview().pass(MINUTE_MS)
+  swarm.failing.clear()
+
+  expect(swarm.listTitles()).toEqual([expect.stringMatching(/got no data.*repository is gone/)])
+  expect(() => swarm.preview({ db: {} }, { data: undefined })).toThrow(/has not got its data/)
+  expect(() => swarm.change('keep')).toThrow(/has not got its data/)
+  expect(swarm.preview().endJob().where('pr_db')).toHaveLength(1)
+})
+
+test.each(['restore', 'open'] as const)('an expiry during the job %s leaves nothing', (kind) => {
+  const swarm = new Swarm()
+  swarm.held.add(kind)
+  swarm.preview().change('expire')
+  swarm.release()
+  swarm.pass(MINUTE_MS)
+
+  expect([...swarm.view.volumes.list()].map(({ name }) => name)).toEqual(['shop_data'])
+  expect([...swarm.view.stackSettings.list()]).toEqual([])
+})
+
+const DB = { db: BACKED_UP }
+const TWO = { mounts: ['shop_data', 'shop_files'] }
+const bind = { ...emptyMount, type: 'bind', source: '/srv', target: '/srv' } as const
+
+test.each<[string, Services, Services, Partial<StackDeploy>, RegExp]>([
+  [
+    'without a backup',
+    { db: {} },
+    { db: {} },
+    {},
+    /shop_data has no point.*--leave-volume pr_data/,
+  ],
+  ['without a namesake', DB, { db: { mounts: ['pr_other'] } }, {}, /no volume that has a namesake/],
+  ['of an unknown stack', DB, { db: {} }, { data: { ...FROM_SHOP, source: 'x' } }, /no stack x/],
+  ['without an expiry', DB, { db: {} }, { expiresMs: 0 }, /only a new preview/],
+  ['for a global service', DB, { db: { mode: 'global' } }, {}, /each node has its own/],
+  [
+    'into two volumes',
+    DB,
+    { db: { mounts: ['pr_data', 'pr_shop_data'] } },
+    {},
+    /would get one too/,
+  ],
+  [
+    'whose job mounts a volume that the preview lacks',
+    { db: { ...BACKED_UP, ...TWO }, clean: { ...CLEANER, ...TWO } },
+    { db: {} },
+    {},
+    /mounts shop_files, of which the preview gets no copy/,
+  ],
+  [
+    'whose job writes to the host',
+    { ...DB, clean: { ...CLEANER, mounts: ['shop_data', bind] } },
+    { db: {} },
+    {},
+    /mounts \/srv/,
+  ],
+])('a copy %s is refused', (_case, shop, services, request, error) => {
+  expect(() => new Swarm(shop).preview(services, request)).toThrow(error)
+})
+
+test("a preview gets no copy of another stack's volume that its source mounts", () => {
+  const swarm = new Swarm(DB).deploy('blog', DB)
+  swarm.ask({ kind: 'backup', backup: emptyVolumeBackup }, 'blog_data')
+  swarm.deploy('shop', { reader: { mounts: ['blog_data'], external: true } })
+
+  swarm.preview({ db: { mounts: ['pr_data', 'pr_blog_data'] } })
+
+  expect(swarm.data.copies.map(({ sourceName }) => sourceName)).toEqual(['shop_data'])
+})
+
+test('a volume without a point begins empty if the user says so', () => {
+  const swarm = new Swarm({ ...DB, cache: { mounts: ['shop_cache'] } })
+
+  swarm.preview({ db: {}, cache: { mounts: ['pr_cache'] } }, { leavesVolumes: ['pr_cache'] })
+
+  expect(findVolume(swarm.view, 'pr_cache')?.previewCopy).toBeUndefined()
+  expect([swarm.where('pr_db').length, swarm.where('pr_cache').length]).toEqual([1, 1])
+})
+
+test('a copy goes to a node with room, and is refused if there is none', () => {
+  const swarm = new Swarm()
+  const setRoom = (id: string, roomBytes: number): void => {
+    const support = swarm.getNode(id).description?.volumeSupport
+    swarm.describe(id, { volumeSupport: support && { ...support, roomBytes } })
+  }
+  const source = swarm.volume('shop_data')
+  const usage = source.usage && { ...source.usage, usedBytes: 2 * GIB }
+  swarm.write([{ kind: 'update', table: 'volumes', object: { ...source, usage } }])
+  for (const id of ['n1', 'n2', 'n3']) setRoom(id, GIB)
+
+  expect(() => swarm.preview()).toThrow(/it needs 2.*has room for 1/)
+  setRoom('n3', 3 * GIB)
+  expect(swarm.preview().listOrdered('restore')).toEqual(['n3 pr_data'])
+})
+
+test('an earlier time lets the node choose the backup', () => {
+  const swarm = new Swarm()
+  const atWallMs = (swarm.volume('shop_data').backups?.succeededWallMs ?? 0) - 1
+
+  swarm.preview({ db: {} }, { data: { ...FROM_SHOP, atWallMs } })
+
+  expect(swarm.answered[0]).toMatchObject({ snapshot: '', terms: { untilWallMs: atWallMs } })
+})
+
+test.each<[string, Partial<StackDeploy['data']>, RegExp]>([
+  ['another source', { source: 'blog' }, /has its data from stack shop/],
+  ['another time', { atWallMs: 5 }, /keeps the data/],
+  ['outbound traffic', { allowsOutbound: true }, /allow no outbound traffic/],
+])('a later deployment cannot ask for %s', (_case, part, error) => {
+  const swarm = new Swarm().preview().endJob()
+
+  expect(() => swarm.preview({ db: {} }, { data: { ...FROM_SHOP, ...part } })).toThrow(error)
+})
+
+test('a preview that has begun empty gets no data', () => {
+  const swarm = new Swarm().preview({ db: {} }, { data: undefined })
+
+  expect(() => swarm.preview()).toThrow(/has begun without data/)
+})
+
+test.each([[[]], [['host']], [['pr_net', 'shop_net']]])(
+  'a service of the preview may use the networks %j only with outbound traffic',
+  (networks) => {
+    const web = { mounts: [], ...onNetworks(...networks) }
+    const swarm = new Swarm().preview().endJob()
+    const unlabelled = { name: 'pr_db', labels: new Map() }
+
+    expect([...swarm.view.networks.by('name', 'pr_net')]).toMatchObject([
+      { spec: { internal: true } },
+    ])
+    for (const act of [
+      () => swarm.preview({ db: {}, web }, { data: undefined }),
+      () => swarm.replace('pr_db', toSpec('pr', 'db', web)),
+      () => swarm.replace('pr_db', { ...toSpec('pr', 'db', web), annotations: unlabelled }),
+    ])
+      expect(act).toThrow(/must not reach the outside/)
+    const open = new Swarm().preview(
+      { db: {}, web },
+      { data: { ...FROM_SHOP, allowsOutbound: true } },
+    )
+    expect(open.where('pr_web')).toHaveLength(1)
+  },
+)
+
+test.each<Wanted>([{ replicas: 1 }, { mode: 'job' }, { mode: 'global' }])(
+  "a service that cleans previews cannot run on its own stack's data as %o",
+  (wanted) => {
+    expect(() => new Swarm({ ...DB, clean: wanted })).toThrow(/must never run/)
+  },
+)
+
+test('an older swarm refuses data, and an older node that joins later gets no task of the preview', () => {
+  const swarm = new Swarm()
+  swarm.describe('n1', { version: CLUSTER_VERSION - 1 })
+  expect(() => swarm.preview()).toThrow(/node n1 could not guard/)
+
+  swarm.describe('n1', { version: CLUSTER_VERSION })
+  swarm
+    .preview()
+    .endJob()
+    .describe('n1', { version: CLUSTER_VERSION - 1 })
+  swarm.preview({ db: {}, web: { mounts: [], on: 'n1' } })
+  expect(swarm.reasons('pr_web')).toEqual([expect.stringContaining('needs a newer tsswarm')])
+
+  const object = { ...getCluster(swarm.view), clusterVersion: 5 }
+  swarm.write([{ kind: 'update', table: 'clusters', object }])
+  expect(() => swarm.preview()).toThrow(/--data-from needs cluster version 6/)
+})

@@ -1,0 +1,17 @@
+/** Tests what the page of a preview says about its data. */
+import { expect, test } from 'vitest'
+import { describeData } from './preview-data.js'
+
+const COPY = { Volume: 'pr_data', SourceVolume: 'shop_data', Node: 'h1', Bytes: 2048 }
+const DATA = { Source: 'shop', AllowsOutbound: false, Copies: [{ ...COPY, CopiedBytes: 1024 }] }
+
+test.each(
+  /** @type {const} */ ([
+    [{ State: 'copying' }, 'is from shop. It is being copied (1 KiB of 2 KiB). The preview cannot'],
+    [{ State: 'cleaning', Job: 'shop_clean' }, 'shop_clean is cleaning it'],
+    [{ State: 'ready', AllowsOutbound: true }, 'No job has cleaned it. The preview can reach'],
+    [{ State: 'failed', Error: 'the job has failed' }, 'no data from shop, because the job has'],
+  ]),
+)('the data %o is described', (part, text) => {
+  expect(describeData({ ...DATA, ...part })).toContain(text)
+})
