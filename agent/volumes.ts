@@ -5,6 +5,7 @@
  * It saves nothing: a restarted agent starts no task before it has its orders again.
  */
 import { isEqual } from '../lib/equal.ts'
+import type { CheckpointReader } from '../proto/gen/checkpoints.ts'
 import type { Assignments } from '../proto/gen/dispatcher.ts'
 import type { Task } from '../proto/gen/objects.ts'
 import type { LinkFault, MirrorOrder } from '../proto/gen/volumes.ts'
@@ -31,6 +32,7 @@ export type VolumeEffect =
       readonly kind: 'volume-homes'
       readonly homes: readonly VolumeHome[]
       readonly mirrors: readonly MirrorOrder[]
+      readonly readers?: readonly CheckpointReader[]
     }
 
 /** A job's result or progress, without the ids. */
@@ -48,7 +50,7 @@ export class Volumes {
   #homes: ReadonlyMap<string, VolumeHome> = new Map()
   #told: VolumeEffect | undefined
   #isDue = false
-  /** The job under way for each volume, by the volume's id. */
+  /** The job under way for each volume, by `laneOf`. */
   readonly #running = new Map<string, Running>()
   /** The last reports of jobs that are still ordered, by job id. */
   readonly #ended = new Map<string, VolumeReport>()
@@ -75,7 +77,7 @@ export class Volumes {
     const report = { ...emptyVolumeReport, ...said, volumeId: job.order.volumeId, jobId }
     const isSilent = job.isCancelled || job.isRepeat
     if (report.state !== 'running') {
-      this.#running.delete(job.order.volumeId)
+      this.#running.delete(laneOf(job.order))
       this.#isDue = true
       if (!isSilent) this.#ended.set(jobId, report)
     } else if (nowMs - job.reportedMs < PROGRESS_MS) return undefined
@@ -122,9 +124,14 @@ export class Volumes {
     if (!this.#isDue) return NO_EFFECTS
     this.#isDue = false
     const effects: VolumeEffect[] = []
-    const { homes, mirrors, orders } = this.#orders
+    const { homes, mirrors, orders, checkpointReaders: readers } = this.#orders
     // Empty lists are news too, because links outlive the daemon.
-    const places: VolumeEffect = { kind: 'volume-homes', homes, mirrors }
+    const places: VolumeEffect = {
+      kind: 'volume-homes',
+      homes,
+      mirrors,
+      ...(readers[0] && { readers }),
+    }
     if (!isEqual(places, this.#told)) effects.push(places)
     this.#told = places
     for (const job of this.#running.values()) {
@@ -134,7 +141,7 @@ export class Volumes {
       effects.push({ kind: 'volume-cancel', jobId })
     }
     for (const order of orders) {
-      if (this.#running.has(order.volumeId) || this.#ended.has(order.jobId)) continue
+      if (this.#running.has(laneOf(order)) || this.#ended.has(order.jobId)) continue
       // A snapshot that arrived between the promotions of two volumes could give them two moments.
       if (order.kind === 'promote' && [...this.#running.values()].some((job) => job.isRepeat))
         continue
@@ -177,7 +184,7 @@ export class Volumes {
   }
 
   #begin(order: VolumeOrder, isRepeat: boolean, nowMs: number): void {
-    this.#running.set(order.volumeId, { order, isRepeat, isCancelled: false, reportedMs: nowMs })
+    this.#running.set(laneOf(order), { order, isRepeat, isCancelled: false, reportedMs: nowMs })
     if (order.kind === 'copy') this.#copiedMs.set(order.volumeId, nowMs)
   }
 
@@ -191,6 +198,11 @@ export class Volumes {
     const ordered = new Set(orders.orders.map(({ jobId }) => jobId))
     for (const jobId of this.#ended.keys()) if (!ordered.has(jobId)) this.#ended.delete(jobId)
   }
+}
+
+/** Checkpoints go on during a long job, such as a backup. */
+function laneOf({ volumeId, kind }: VolumeOrder): string {
+  return kind === 'checkpoint' ? `${volumeId}/checkpoint` : volumeId
 }
 
 const NO_HOMES: readonly VolumeHome[] = []

@@ -10,6 +10,9 @@ import { newAllocator } from './allocator/allocator.ts'
 import { handleScaleVerdict } from './autoscaling/requests.ts'
 import { handleBackupScheduleChange } from './backups/requests.ts'
 import { handleCertificateIssue } from './ca/ca.ts'
+import { withCheckpoints } from './checkpoints/deployments.ts'
+import { newCheckpointReconciler } from './checkpoints/loop.ts'
+import { handleCheckpointChange } from './checkpoints/requests.ts'
 import type { Loop } from './control-loops.ts'
 import { handleNodeLeave, handleNodeRegister, handleStatusReport } from './dispatcher/handlers.ts'
 import { handleCloneReport } from './dispatcher/reported-clones.ts'
@@ -116,9 +119,10 @@ export function handleWrite(view: View, request: WriteRequest, context: HandlerC
   checkPreviewData(view, changes)
   checkObjectSizes(view, changes)
   const recorded = recordRevisions(view, request, changes, authored)
+  const gated = withCheckpoints(view, request, recorded, authored)
   const divisions = listDivisions(view, token ?? ADMIN, changes)
   const warnings = [...(reply.warnings ?? []), ...divisions]
-  return { changes: fitSpecs(view, recorded), reply: divisions[0] ? { ...reply, warnings } : reply }
+  return { changes: fitSpecs(view, gated), reply: divisions[0] ? { ...reply, warnings } : reply }
 }
 
 function findToken(view: View, { body }: WriteRequest): Token | undefined {
@@ -241,6 +245,8 @@ function dispatch(view: View, request: WriteRequest, context: HandlerContext): H
       return handleApiCaPut(view, body.apiCaPut, context)
     case 'volumeChange':
       return handleVolumeChange(view, body.volumeChange, context)
+    case 'checkpointChange':
+      return handleCheckpointChange(view, body.checkpointChange, context, handleWrite)
     case 'notifyChange':
       return handleNotifyChange(view, body.notifyChange, context)
     case 'routingChange':
@@ -264,9 +270,14 @@ export function newLoops(): readonly Loop[] {
     // This loop is first, so that a service's volumes are stored before it gets tasks.
     { name: 'volumes', reconcile: newVolumeReconciler() },
     {
+      name: 'checkpoints',
+      reconcile: newCheckpointReconciler(handleWrite),
+      tables: ['volumes', 'tasks', 'clusters'],
+    },
+    {
       name: 'start-order',
       reconcile: newStartOrderReconciler(),
-      tables: ['services', 'tasks', 'nodes'],
+      tables: ['services', 'tasks', 'nodes', 'volumes'],
     },
     // This loop comes before those that would restart a failed canary, or overlook a promoted one.
     { name: 'canary', reconcile: newCanaryReconciler(), tables: ['services', 'tasks'] },

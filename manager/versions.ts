@@ -133,6 +133,8 @@ export function refuseUnsupported(view: View, { body }: WriteRequest): SwarmErro
     return refuseNewFeature(view, { name: 'a scheduled job', since: 4 })
   if (body?.kind === 'serviceFollow')
     return refuseNewFeature(view, { name: 'following a tag', since: 4 })
+  if (body?.kind === 'checkpointChange')
+    return refuseNewFeature(view, { name: 'a checkpoint', since: 6 })
   if (body?.kind === 'volumeChange')
     return refuseNewFeature(view, { name: 'managing volumes', since: VOLUMES_SINCE })
   if (body?.kind === 'notifyChange')

@@ -41,6 +41,7 @@ function listSettings(settings: VolumeSettings): VolumeRow['SettingTexts'] {
     Interval: duration(intervalMs),
     'Max loss': duration(maxLossMs),
     'Single writer': String(singleWriter ?? ''),
+    Checkpoints: String(settings.checkpoints ?? ''),
     'Backup to': backup?.destination?.repository ?? '',
     'Backup interval': everyMs === 0 ? '' : `${duration(everyMs)}, from ${time}`,
     'Backups kept': backup === undefined ? '' : kept.join(', ') || 'all',

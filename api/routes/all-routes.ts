@@ -52,6 +52,7 @@ import { storedSwarmBackupRoutes } from './swarm/stored-swarm-backups.ts'
 import { swarmRoutes } from './swarm/swarm.ts'
 import { swarmBackupRoutes } from './swarm/swarm-backups.ts'
 import { taskRoutes } from './swarm/tasks.ts'
+import { timelineRoutes } from './swarm/timelines.ts'
 import { volumeBackupRoutes } from './swarm/volume-backups.ts'
 import { volumeChangeRoutes } from './swarm/volume-changes.ts'
 import { volumeLookRoutes } from './swarm/volume-looks.ts'
@@ -78,6 +79,7 @@ export const ROUTES: readonly Route[] = [
   ...volumeStatusRoutes,
   ...volumeChangeRoutes,
   ...volumeBackupRoutes,
+  ...timelineRoutes,
   ...volumeLookRoutes,
   ...volumeUploadRoutes,
   ...imageTransferRoutes,

@@ -13,7 +13,7 @@ import {
   describeCanary,
   findCanaryEnd,
 } from '../../manager/model/routes/canary.ts'
-import { isWaiting, listAwaited } from '../../manager/model/start-order.ts'
+import { isWaiting, listShownWaits } from '../../manager/model/start-order.ts'
 import { isJobTask } from '../../manager/model/task.ts'
 import type {
   Cluster,
@@ -33,9 +33,9 @@ import {
   emptySecretSpec,
   emptyServiceSpec,
   emptyTaskSpec,
-  type ServiceDependency,
 } from '../../proto/gen/specs.ts'
 import { emptyResources, type GenericResource, type TaskState } from '../../proto/gen/types.ts'
+import type { Awaited } from '../../rules/dependency-goal.ts'
 import { DATA_PATH_PORT } from '../../rules/swarm-ports.ts'
 import type { KnownManager } from '../backend.ts'
 import { autoscalingToJson } from '../swarm/autoscaling-status.ts'
@@ -84,7 +84,7 @@ function serviceWith(service: Service, spec: unknown): JsonObject {
     Endpoint: endpointToJson(service),
     UpdateStatus: updateStatusToJson(service),
     JobStatus: service.jobStatus && jobStatusToJson(service.jobStatus),
-    WaitsFor: isWaiting(service) ? listAwaited(service).map(awaitedToJson) : undefined,
+    WaitsFor: isWaiting(service) ? listShownWaits(service).map(awaitedToJson) : undefined,
     Canary: canaryToJson(service),
     Following: followingToJson(service),
     ScheduleStatus: scheduleStatusToJson(service),
@@ -109,7 +109,7 @@ export function canaryToJson(service: Service): JsonObject | undefined {
   }
 }
 
-function awaitedToJson({ service, condition }: ServiceDependency): JsonObject {
+function awaitedToJson({ service, condition }: Awaited): JsonObject {
   return { Service: service, Condition: condition }
 }
 

@@ -124,6 +124,7 @@ function describeSettings(view: View, before: SwarmVolume, after: SwarmVolume): 
       `its mirror${nodes && ` on ${nodes}`} is deleted, and its automatic failover ends`,
     wantsFileSystem(was) && !wantsFileSystem(is) && 'its snapshots end',
     was.singleWriter === true && !is.singleWriter && 'its limit of one writer ends',
+    was.checkpoints !== false && is.checkpoints === false && 'it gets no more checkpoints',
     !was.perNode && is.perNode && 'its tasks no longer stay with its data',
   ]
 }

@@ -7,6 +7,7 @@ import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { type Json, listAt } from '../../lib/json/json.ts'
 import { encodeFilters } from '../client.ts'
 import { type CommandSpec, type FlagSpec, type Flags, readFlag } from '../command.ts'
+import { YES_FLAG } from '../confirm.ts'
 import { filterFlag, readFilters } from '../filters.ts'
 import { withActions } from '../follow/action-commands.ts'
 import { noteBranches } from '../git/branches.ts'
@@ -31,6 +32,7 @@ import {
   TASK_LIST_FLAGS,
 } from '../text/list.ts'
 import { parseCount } from '../text/units.ts'
+import { AT_FLAG, newTimelineCommands } from '../timeline/commands.ts'
 import { usageError } from '../usage-error.ts'
 
 const PREVIEW_FLAGS = 'expires make-preview data-* allow-outbound'
@@ -143,19 +145,33 @@ const planCommand: CommandSpec = {
 
 const rollbackCommand: CommandSpec = {
   name: 'rollback',
-  summary: 'Redeploy an earlier revision of a stack',
+  summary: 'Redeploy an earlier revision of a stack, or go back with its data',
   args: '<stack>',
   flags: [
     {
       flags: '--revision <REVISION>',
       help: 'Revision to roll back to (default: the last one that worked)',
     },
+    { flags: '--with-data', help: 'Return the volumes too, to just before the last deployment' },
+    AT_FLAG,
+    YES_FLAG,
     ...WAIT_FLAGS,
   ],
-  examples: ['tsswarm stack rollback shop', 'tsswarm stack rollback --revision 3 shop'],
-  run: async ({ args, flags, world, client }) => {
-    const { changeStack } = await import('../stack/change-stack.ts')
+  examples: [
+    'tsswarm stack rollback shop',
+    'tsswarm stack rollback --revision 3 shop',
+    'tsswarm stack rollback --with-data shop',
+    "tsswarm stack rollback --with-data --at '10 minutes ago' shop",
+  ],
+  run: async (given) => {
+    const { args, flags, world, client } = given
     const input = { name: args[0] ?? '', revision: readFlag(flags, 'revision', parseCount) }
+    if (flags.has('with-data')) {
+      const { goBack } = await import('../timeline/go-back.ts')
+      return goBack(given, { kind: 'stack', name: input.name }, input.revision)
+    }
+    if (flags.isGiven('at')) throw usageError('--at needs --with-data: without it, use --revision')
+    const { changeStack } = await import('../stack/change-stack.ts')
     const send = async () => {
       // The rollback itself reports a missing stack or permission.
       const history =
@@ -296,6 +312,7 @@ export const stackCommands: readonly CommandSpec[] = [
   rmCommand,
   rollbackCommand,
   servicesCommand,
+  ...newTimelineCommands('stack', 'shop'),
   ...envCommands,
 ]
 

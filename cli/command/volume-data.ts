@@ -7,6 +7,7 @@ import type { CommandSpec, FlagSpec } from '../command.ts'
 import { YES_FLAG } from '../confirm.ts'
 import { inGroups } from '../help-groups.ts'
 import { FORMAT_FLAG, NO_TRUNC_FLAG, QUIET_IDS_FLAG, QUIET_NAMES_FLAG } from '../text/list.ts'
+import { AT_FLAG, newTimelineCommands } from '../timeline/commands.ts'
 import { newExcludeFlag, newTimeoutFlag, SCHEDULE_FLAGS } from '../volume/backup-flag-specs.ts'
 
 const DETACH_FLAG: FlagSpec = { flags: '-d, --detach', help: 'Do not wait for the operation' }
@@ -47,7 +48,7 @@ const statusCommand: CommandSpec = {
 
 const UPDATE_GROUPS = {
   Storage: 'per-node single-writer snapshots size keep-old',
-  Copies: 'mirrors standbys interval max-loss',
+  Copies: 'mirrors standbys interval max-loss checkpoints',
   Backups: 'backup-* *-secret timezone check-interval keep-* no-backup',
 }
 
@@ -64,6 +65,7 @@ const updateCommand: CommandSpec = {
     { flags: '--standbys <COUNT>', help: 'Number of other nodes that keep a copy' },
     { flags: '--interval <DURATION>', help: 'Time between copies (0 for the default, 1m)' },
     { flags: '--max-loss <DURATION>', help: 'Fail over if at most this is lost (0 for never)' },
+    { flags: '--checkpoints', help: 'With =false, production settings give it no checkpoints' },
     { flags: '--keep-old <DURATION>', help: 'How long a move keeps the old copy (default 24h)' },
     { flags: '--backup-to <REPOSITORY>', help: `Destination of backups: ${REPOSITORIES}` },
     ...SECRET_FLAGS,
@@ -154,9 +156,10 @@ const backupsCommand: CommandSpec = {
 
 const restoreCommand: CommandSpec = {
   name: 'restore',
-  summary: 'Restore a backup of a volume',
+  summary: 'Return a volume to an earlier time or a backup, in place or as a copy',
   args: '<volume>',
   flags: [
+    AT_FLAG,
     { flags: '--as <NAME>', help: 'Restore into a volume of this name' },
     { flags: '--from <REPOSITORY>', help: `Another repository than the volume's: ${REPOSITORIES}` },
     ...SECRET_FLAGS,
@@ -164,9 +167,12 @@ const restoreCommand: CommandSpec = {
     { flags: '--node <NODE>', help: 'Node that becomes the home' },
     { flags: '--replace', help: 'Restore into a volume that has data, and keep that data aside' },
     { flags: '--allow-inconsistent', help: 'Accept files that were changing during the backup' },
+    YES_FLAG,
     ...WAIT_FLAGS,
   ],
   examples: [
+    "tsswarm volume restore shop_data --at '10 minutes ago' --as before",
+    'tsswarm volume restore shop_data --at 14:30 --replace',
     'tsswarm volume restore shop_data --as shop_data_copy',
     'tsswarm volume restore shop_data --from /mnt/backups --password-secret pw --node node2',
   ],
@@ -244,4 +250,5 @@ const forgetCommand: CommandSpec = {
 export const volumeDataCommands: readonly CommandSpec[] = [
   ...[statusCommand, updateCommand, moveCommand, promoteCommand, backupCommand, backupsCommand],
   ...[restoreCommand, importCommand, adoptCommand, cancelCommand, discardCommand, forgetCommand],
+  ...newTimelineCommands('volume', 'shop_data'),
 ].map((spec) => ({ ...spec, isSwarmWide: true }))

@@ -28,6 +28,7 @@ export function listSettingLines(settings: Declared): readonly Line[] {
     ['Max loss', show(formatDuration, settings.MaxLoss)],
     ['Keep old', show(formatDuration, settings.KeepOld)],
     ['Single writer', String(settings.SingleWriter ?? '')],
+    ['Checkpoints', String(settings.Checkpoints ?? '')],
     ['Backup', settings.Backup === false ? 'false' : listBackupLines(settings.Backup)],
   ]
 }

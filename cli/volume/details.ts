@@ -52,6 +52,7 @@ export function formatDetails(volume: VolumeStatus, nowMs: number): string {
     [home === undefined ? 'Nodes' : 'Same name on', others.map(describePlace).join(', ')],
     ['Size', describeSize(volume)],
     ['Snapshots', volume.HasSnapshots ? 'true' : ''],
+    ['Points', volume.Checkpoints ? `it ${volume.Checkpoints}` : ''],
     ['Users', volume.Users.map(describeUser).join(', ') || 'none'],
     ['Moves with', volume.Group.join(', ')],
     ['Operation', describeOperation(volume)],

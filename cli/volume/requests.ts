@@ -5,6 +5,7 @@ import type { PlaceJson } from '../../rules/api/volume-status.ts'
 import type { Invocation } from '../command.ts'
 import { confirmIfInteractive } from '../confirm.ts'
 import { parseCount } from '../text/units.ts'
+import { goBack, planRewind } from '../timeline/go-back.ts'
 import { usageError } from '../usage-error.ts'
 import { readDestination, readLimits, withMethod } from './backup-flags.ts'
 import { findVolume, getNodeId, getVolume, readNamedDestination, sendChange } from './calls.ts'
@@ -39,8 +40,10 @@ export async function backUp(given: Invocation): Promise<void> {
 export async function restore(given: Invocation): Promise<void> {
   const { args, flags, client } = given
   const source = args[0] ?? ''
+  const name = readName(flags.text('as'), '--as') ?? source
+  if (flags.isGiven('at')) return restoreAt(given, source, name)
   await runOperation(given, 'POST /volumes/:name/restore', {
-    name: readName(flags.text('as'), '--as') ?? source,
+    name,
     body: {
       Source: source,
       Destination: await readNamedDestination(client, flags, source),
@@ -50,6 +53,29 @@ export async function restore(given: Invocation): Promise<void> {
       AllowInconsistent: flags.has('allow-inconsistent') || undefined,
     },
   })
+}
+
+async function restoreAt(given: Invocation, source: string, name: string): Promise<void> {
+  const { flags, world } = given
+  const subject = { kind: 'volume', name: source } as const
+  const others = ['from', 'password-secret', 'credentials-secret', 'backup', 'allow-inconsistent']
+  const clash = [...others, ...(name === source ? ['node'] : [])].find(flags.isGiven)
+  if (clash !== undefined) throw usageError(`--at cannot be combined with --${clash}`)
+  if (name === source && !flags.has('replace'))
+    throw usageError(
+      `add --as NAME to get a copy beside volume ${source}, or --replace to return the volume itself`,
+    )
+  if (name === source) return goBack(given, subject)
+  const {
+    Checkpoint,
+    Backup,
+    At = '',
+  } = (await planRewind(given, subject)).Request.Sources[0] ?? {}
+  if (!flags.has('quiet'))
+    world.warn(`This copies the data that volume ${source} had at ${At.replace(/\.\d+Z$/, 'Z')}.`)
+  const Node = readName(flags.text('node'), '--node')
+  const body = { Source: source, Checkpoint, Backup, Node, Replace: flags.has('replace') }
+  await runOperation(given, 'POST /volumes/:name/restore', { name, body })
 }
 
 export async function adopt(given: Invocation): Promise<void> {
@@ -87,7 +113,8 @@ export async function cancel(given: Invocation): Promise<void> {
   const { args, flags } = given
   const name = args[0] ?? ''
   const id = await sendChange(given, 'POST /volumes/:name/cancel', { name, body: {} })
-  const hasEnded = !flags.has('detach') && (await waitForEnd(given, id))
+  // A rewind is no operation, and may have changed the data already.
+  const hasEnded = id !== '' && !flags.has('detach') && (await waitForEnd(given, id))
   const text = hasEnded
     ? `The operation was cancelled, and volume ${name} is as it was.`
     : `The operation on volume ${name} is being cancelled.`

@@ -28,6 +28,7 @@ const BACKUP_FLAGS = [
 const OTHER_FLAGS = [
   ...['per-node', 'snapshots', 'size', 'standbys', 'interval', 'max-loss', 'keep-old', 'no-backup'],
   'single-writer',
+  'checkpoints',
   'mirrors',
 ]
 
@@ -87,6 +88,7 @@ function editSettings(stored: VolumeSettingsJson, flags: Flags): VolumeSettingsJ
   const named = compact({
     PerNode: flags.choice('per-node'),
     SingleWriter: flags.choice('single-writer'),
+    Checkpoints: flags.choice('checkpoints'),
     Snapshots: flags.choice('snapshots'),
     Size: readFlag(flags, 'size', parseBytes),
     Mirrors: readFlag(flags, 'mirrors', parseCount),

@@ -2,6 +2,7 @@
  * `VolumeData` is the agent's interface to the data of volumes that have a home. The managers
  * decide, and `proto/volumes.proto` describes each order. The simulator has its own implementation.
  */
+import type { CheckpointReader } from '../../proto/gen/checkpoints.ts'
 import type {
   LinkFault,
   MirrorOrder,
@@ -27,7 +28,11 @@ export interface VolumeData {
    * Names the volumes whose home is this node, and who may read them. The node puts each claimed
    * one in place, and leaves a failure to the next call of `open`.
    */
-  setHomes(homes: readonly VolumeHome[], mirrors?: readonly MirrorOrder[]): void
+  setHomes(
+    homes: readonly VolumeHome[],
+    mirrors?: readonly MirrorOrder[],
+    readers?: readonly CheckpointReader[],
+  ): void
   /** The node calls `report` about once a second for as long as it has something to say. */
   watchLinks(report: LinkReporter): void
   /** Syncs and unmounts the mirrored volumes, because the host shuts down and its network will end. */

@@ -391,6 +391,7 @@ const volumeExtensionKeys = object(
     keep_old: durationOrZero,
     backup: orFalse(backupKeys),
     single_writer: flag({}),
+    checkpoints: flag({}),
   },
   { isClosed: true },
 )

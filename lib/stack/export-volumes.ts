@@ -28,6 +28,7 @@ export function exportVolumeSettings(settings: Json, names: Names): JsonObject |
       keep_old: exportDuration(at(settings, 'KeepOld')),
       backup: exportBackup(at(settings, 'Backup'), names),
       single_writer: at(settings, 'SingleWriter'),
+      checkpoints: at(settings, 'Checkpoints'),
     }),
   )
 }

@@ -61,6 +61,7 @@ function declare(key: string, context: StackContext): readonly JsonObject[] {
     KeepOld: nanoseconds(at(given, 'keep_old')),
     Backup: mapBackup(key, at(given, 'backup'), context),
     SingleWriter: at(given, 'single_writer'),
+    Checkpoints: at(given, 'checkpoints'),
   })
   const declared = compact({ External: at(volume, 'external'), Settings: unlessEmpty(settings) })
   const Source = nameOfObject(context, 'volumes', key)

@@ -37,6 +37,7 @@ import {
   LOADED_IMAGES_MAX,
 } from '../../rules/node-reports.ts'
 import { AWAITED, SHUT_DOWN, toDownNode } from '../model/absence.ts'
+import { withCheckpointReport } from '../model/checkpoints/orders.ts'
 import {
   DATA_SAFETY_SINCE,
   FRONT_DOOR_SINCE,
@@ -199,10 +200,15 @@ function storeVolumeReports(
       if (!isEqual(next, volume)) changed.set(volume.id, next)
       continue
     }
-    const job = volume?.jobs.find(({ id }) => id === said.jobId)
-    if (volume === undefined || job?.nodeId !== nodeId || hasEnded(job)) continue
+    if (volume === undefined) continue
     const report = { ...said, error: shortenText(said.error), snapshot: shortenText(said.snapshot) }
-    if (isEqual(report, job.report)) continue
+    const job = volume.jobs.find(({ id }) => id === said.jobId)
+    if (job === undefined) {
+      const next = withCheckpointReport(volume, nodeId, report)
+      if (!isEqual(next, volume)) changed.set(volume.id, next)
+      continue
+    }
+    if (job.nodeId !== nodeId || hasEnded(job) || isEqual(report, job.report)) continue
     const jobs = volume.jobs.map((each) => (each === job ? { ...job, report } : each))
     changed.set(volume.id, { ...volume, jobs })
   }

@@ -153,7 +153,9 @@ export function findNewSetting({
   singleWriter,
   backup,
   mirrors,
+  checkpoints,
 }: Partial<VolumeSettings> = {}): SpecFeature | undefined {
+  if (checkpoints !== undefined) return since(6, 'the setting for checkpoints')
   if (backup?.keep?.hourly) return since(SAFE_DEPLOYMENTS_SINCE, 'keeping hourly backups')
   const name =
     (mirrors && 'a mirror') ||

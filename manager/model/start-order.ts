@@ -8,13 +8,16 @@ import { isEqual } from '../../lib/equal.ts'
 import type { Service, Task, UpdateStatus } from '../../proto/gen/objects.ts'
 import type { ServiceDependency } from '../../proto/gen/specs.ts'
 import { isTerminal } from '../../proto/task-state.ts'
-import { describeAwaited } from '../../rules/dependency-goal.ts'
+import { type Awaited, describeAwaited } from '../../rules/dependency-goal.ts'
 import type { View } from '../store/view.ts'
 import { isJob, isScheduled } from './mode.ts'
 import { listAbsences } from './returning-dependencies.ts'
 import { withoutCredentials } from './stacks.ts'
 import { getState } from './task.ts'
 import { findCurrentStatus } from './update-status.ts'
+
+/** Stands in `waitsFor` while the service's data gets a checkpoint. No service can have this name. */
+export const CHECKPOINT_WAIT = 'a checkpoint'
 
 /**
  * Returns whether the service is waiting for other services, so that tasks with its current spec
@@ -115,7 +118,14 @@ export function listAwaited({ spec, waitsFor }: Service): readonly ServiceDepend
  * Returns a string such as `waits for shop_db to be healthy`, or '' if the service is not waiting.
  */
 export function describeWait(service: Service): string {
-  return describeAwaited(listAwaited(service))
+  return describeAwaited(listShownWaits(service))
+}
+
+/** Returns what users are told that the service is waiting for. */
+export function listShownWaits(service: Service): readonly Awaited[] {
+  return service.waitsFor.includes(CHECKPOINT_WAIT)
+    ? [{ service: CHECKPOINT_WAIT, condition: '' }, ...listAwaited(service)]
+    : listAwaited(service)
 }
 
 /** Does the same for one task, which may also wait for a dependency to return. */

@@ -20,12 +20,15 @@
 
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import { compareTaskState, isTerminal } from '../../proto/task-state.ts'
+import { isRewinding } from '../model/checkpoints/rewinding.ts'
+import { waitsForData } from '../model/checkpoints/sets.ts'
 import { isKept, wasFenced } from '../model/disconnect.ts'
 import { isGlobal } from '../model/mode.ts'
 import { isTaskDirty } from '../model/outdated-task.ts'
 import { countRestarts, getRestartDelayMs } from '../model/restart-delay.ts'
 import { listAbsences } from '../model/returning-dependencies.ts'
 import { toVersionOf } from '../model/routes/canary.ts'
+import { listStackServices } from '../model/stacks.ts'
 import { isHeldBack, isWaiting, mayHaveAbandonedTasks, versionFor } from '../model/start-order.ts'
 import { withSuccession } from '../model/succession/succession.ts'
 import {
@@ -127,8 +130,17 @@ function listTouched({ view, changed }: Round): Iterable<string> {
   const changedVolumes = [...volumes].flatMap((id) => view.volumes.get(id) ?? [])
   for (const volume of clusters.size > 0 ? view.volumes.list() : changedVolumes) {
     for (const user of volume.users) for (const task of listUserTasks(view, user)) touch(task)
-    if (isClosed(volume)) for (const task of listVolumeTasks(view, volume)) touch(task)
+    if (isClosed(volume) || isRewinding(volume))
+      for (const task of listVolumeTasks(view, volume)) touch(task)
   }
+  for (const stack of new Set(
+    changedVolumes.flatMap((each) => each.checkpoints?.rewind?.stack || []),
+  ))
+    for (const { id } of listStackServices(view, stack))
+      for (const task of view.tasks.by('service', id)) touch(task)
+  // The end of a checkpoint or of a rewind lets tasks start that mount no volume themselves.
+  if (changedVolumes.some(({ checkpoints }) => checkpoints !== undefined))
+    for (const task of view.tasks.by('desired', 'ready')) touch(task)
   // A change to a service or a node can allow a waiting task to start, so check the waiting tasks
   // again. For example, a new task no longer waits for its predecessor to stop once the
   // predecessor's node is down.
@@ -376,7 +388,7 @@ function reconcileHeld(round: Round, { service, tasks }: SlotView): SlotOutcome 
   // After the next change of the service, nothing would show that this task may never start.
   if (isAbandoned && running.length === 0)
     return { changes: replaceUnstarted(round, { service, tasks }, held) }
-  if (waitsForRoom(round.view, held)) return NOTHING
+  if (waitsForRoom(round.view, held) || waitsForData(round.view, held)) return NOTHING
   // A run is not repeated once it may have started. After an outage, the scheduler may choose a node
   // that is dead, so the node must answer first.
   if (held.scheduled && !isPrepared(held)) return NOTHING

@@ -9,9 +9,11 @@
 import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import { compareTaskState, isWanted } from '../../proto/task-state.ts'
+import { isStackRewinding } from '../model/checkpoints/rewinding.ts'
 import { getStopGraceMs, isFenced, STOP_MARGIN_MS } from '../model/disconnect.ts'
 import { isScheduled } from '../model/mode.ts'
 import { getVersion, type Version } from '../model/routes/canary.ts'
+import { findStackName } from '../model/stacks.ts'
 import { isWaiting } from '../model/start-order.ts'
 import { compareAge, getState, isDead, withDesired } from '../model/task.ts'
 import type { Change } from '../store/change.ts'
@@ -197,6 +199,7 @@ export function desiredInSlot(
   others: readonly Task[],
 ): 'ready' | 'running' {
   if (isWaiting(service) || isScheduled(service)) return 'ready'
+  if (isStackRewinding(view, findStackName(service))) return 'ready'
   const freeMs = getFreeMs(view, others)
   return freeMs !== undefined && freeMs <= now ? 'running' : 'ready'
 }

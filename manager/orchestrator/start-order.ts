@@ -10,9 +10,10 @@ import type { Service, Task } from '../../proto/gen/objects.ts'
 import type { ServiceDependency } from '../../proto/gen/specs.ts'
 import { isTerminal, isWanted } from '../../proto/task-state.ts'
 import { getReplicas } from '../model/autoscaling/replicas.ts'
+import { isAwaited, listReachable } from '../model/checkpoints/sets.ts'
 import { isGlobal, isJob, isScheduled } from '../model/mode.ts'
 import { matchesPlacement, newDirtyTest } from '../model/outdated-task.ts'
-import { isWaiting, listAwaited } from '../model/start-order.ts'
+import { CHECKPOINT_WAIT, isWaiting, listAwaited } from '../model/start-order.ts'
 import { getState, isOfOldIteration } from '../model/task.ts'
 import type { Reconcile, Round } from '../store/round.ts'
 import { nameKey } from '../store/schema.ts'
@@ -67,24 +68,31 @@ export function listAffected(
   // After any service or node change, recheck every service that has unmet dependencies. A narrower
   // choice is hard. The name of a removed service is no longer known, so its dependents cannot be
   // looked up. A node change can affect any global service.
-  const isVague = changed.ids.services.size + changed.ids.nodes.size > 0
+  const { services, nodes, volumes } = changed.ids
+  const isVague = services.size + nodes.size + volumes.size > 0
   const changedIds = new Set([...changed.ids.tasks].map((id) => view.tasks.get(id)?.serviceId))
-  const isAwaited = (id: string): boolean =>
+  const isAffected = (id: string): boolean =>
     (view.services.get(id)?.waitsFor ?? []).some((name) =>
       changedIds.has(findByName(view, name)?.id),
     )
   // If a task of any dependency has changed, recheck all of `waiting`, because dependencies can
   // form chains.
-  return isVague || [...waiting].some(isAwaited) ? waiting : []
+  return isVague || [...waiting].some(isAffected) ? waiting : []
 }
 
 function reconcileKey(round: Round, service: Service): KeyOutcome {
   const { spec, waitsFor } = service
   // Recheck all of the service's dependencies, even those that were already met. One dependency
   // might fail while the service is waiting for another.
-  const names = (spec?.dependencies ?? [])
+  // A rollback waits for its checkpoint, but for no service.
+  const unmet = (
+    waitsFor.some((name) => name !== CHECKPOINT_WAIT) ? (spec?.dependencies ?? []) : []
+  )
     .filter((dependency) => !isMet(round, dependency, waitsFor))
     .map((dependency) => dependency.service)
+  const isSaving =
+    waitsFor.includes(CHECKPOINT_WAIT) && listReachable(round.view, service).some(isAwaited)
+  const names = isSaving ? [...unmet, CHECKPOINT_WAIT] : unmet
   if (String(names) === String(waitsFor)) return NOTHING
   const object = { ...service, waitsFor: names }
   return { changes: [{ kind: 'update', table: 'services', object }] }

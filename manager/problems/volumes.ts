@@ -2,7 +2,10 @@
  * Finds the problems of volumes. `manager/model/volumes/problems.ts` judges each volume, and this
  * file adds what concerns the whole swarm.
  */
+
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
+import { describeRewinding, isRewinding } from '../model/checkpoints/rewinding.ts'
+import { listStackServices } from '../model/stacks.ts'
 import { isClosed, isShuttingDown, waitsForHome } from '../model/volumes/homes.ts'
 import { UNDER_WAY } from '../model/volumes/placement.ts'
 import {
@@ -68,11 +71,13 @@ export function checkVolumes({ view, wallMs, suspects }: Facts): VolumeProblems 
         if (each.stopsTasks) key ??= own
       }
     const isBusy = operation !== undefined && (isClosed(volume) || nodeId === '')
-    const text = isBusy
-      ? `volume ${name} is ${UNDER_WAY[operation.kind]}`
-      : `it waits for volume ${name}`
-    if (isBusy || key !== undefined)
+    const idle = isRewinding(volume) ? describeRewinding(volume) : `it waits for volume ${name}`
+    const text = isBusy ? `volume ${name} is ${UNDER_WAY[operation.kind]}` : idle
+    if (isBusy || isRewinding(volume) || key !== undefined)
       for (const { serviceId } of volume.users) waits.set(serviceId, { text, key })
+    const { stack } = volume.checkpoints?.rewind ?? {}
+    for (const service of stack ? listStackServices(view, stack) : [])
+      waits.set(service.id, { text, key })
   }
   // The managers store no volume for a service that keeps a copy on each node.
   for (const service of suspects)

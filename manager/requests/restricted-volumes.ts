@@ -3,6 +3,7 @@
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { isEqual } from '../../lib/equal.ts'
 import { SwarmError } from '../../lib/errors.ts'
+import type { CheckpointChange } from '../../proto/gen/checkpoints.ts'
 import type { BackupDestination, BackupSettings, ServiceSpec } from '../../proto/gen/specs.ts'
 import type { KeptCopy, SwarmVolume, VolumeChange, VolumeDiscard } from '../../proto/gen/volumes.ts'
 import { listVolumeMounts } from '../../rules/volume-mounts.ts'
@@ -68,6 +69,23 @@ export function checkVolumeRequest(view: View, caller: ApiCaller, request: Volum
   // Files of the caller's choice can be code that a privileged service runs.
   if (action?.kind === 'restore' || action?.kind === 'adopt' || action?.kind === 'fill')
     checkServices(view, caller, reach, `replace the data in volume ${name}`)
+}
+
+/** A rewind of a stack is also checked as the rollback that it contains. */
+export function checkCheckpointRequest(
+  view: View,
+  caller: ApiCaller,
+  { volume, action }: CheckpointChange,
+): void {
+  checkMay(caller, action?.kind === 'rewind' ? 'data:update' : 'data:backup')
+  if (volume !== '') checkReachable(view, caller, volume)
+  for (const { volume: name } of action?.kind === 'rewind' ? action.rewind.sources : [])
+    checkServices(
+      view,
+      caller,
+      checkReachable(view, caller, name),
+      `replace the data in volume ${name}`,
+    )
 }
 
 /** The files of a removed volume stay in its scope, whoever has the name by now. */

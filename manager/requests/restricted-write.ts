@@ -58,6 +58,7 @@ import { RefusedDeployment } from './faults/refused-deployment.ts'
 import { withoutHiddenNames } from './hidden-services.ts'
 import { listCopies } from './registry-auth.ts'
 import {
+  checkCheckpointRequest,
   checkDeclared,
   checkVolumeRequest,
   getVolumePermission,
@@ -192,6 +193,11 @@ export function checkInfluence(write: Write, changes: readonly Change[]): void {
 
 function checkRequest(view: View, caller: ApiCaller, body: Body): void {
   const isVolume = body.kind === 'volumeChange'
+  if (body.kind === 'checkpointChange') {
+    checkCheckpointRequest(view, caller, body.checkpointChange)
+    if (body.checkpointChange.stack !== '') checkStack(view, caller, body.checkpointChange.stack)
+    return
+  }
   const permission = isVolume ? getVolumePermission(body.volumeChange) : PERMISSIONS[body.kind]
   if (permission === undefined) checkAdmin(caller, 'send this request')
   else checkMay(caller, permission)

@@ -142,3 +142,15 @@ export function listNewSpecs(
       specs.set(changedId(change), change.kind === 'remove' ? undefined : change.object.spec)
   return specs
 }
+
+/** A handler may change an object several times, but a control loop only once. */
+export function mergeChanges(changes: readonly Change[]): readonly Change[] {
+  const merged = new Map<string, Change>()
+  for (const change of changes) {
+    const key = `${change.table} ${changedId(change)}`
+    const isNew = merged.get(key)?.kind === 'create'
+    if (isNew && change.kind === 'remove') merged.delete(key)
+    else merged.set(key, isNew && change.kind !== 'remove' ? { ...change, kind: 'create' } : change)
+  }
+  return [...merged.values()]
+}

@@ -27,6 +27,8 @@ export type HandlerContext = {
   readonly identity?: Identity | undefined
   /** Why a stack changes, if its history is to say so. */
   readonly reason?: string
+  /** Set for the rollback with which the services of a stack follow its data. */
+  readonly isOfRewind?: boolean
   /** The members of the Raft group, and whether this manager can reach each of them. */
   readonly managers: readonly ManagerReach[]
 }

@@ -31,6 +31,7 @@ import { emptyStackSettings } from '../../proto/gen/stack-settings.ts'
 import type { StoreChange } from '../../proto/gen/store.ts'
 import { emptySwarmVolume } from '../../proto/gen/volumes.ts'
 import { awaitsAddresses } from '../../proto/task-state.ts'
+import { getSetKey } from '../../rules/data/checkpoints.ts'
 import { isRouted } from '../../rules/routes/service-routes.ts'
 import { listVolumePlugins } from '../../rules/volume-mounts.ts'
 import { listClaimKeys, listFormerKeys, listStoredSpecs, listVolumeSecrets } from './claim-keys.ts'
@@ -144,6 +145,8 @@ const TABLES = {
     index('preview', ({ previewId }) => textOf(previewId)),
     index('copied', ({ previewCopy }) => previewCopy && 'copied'),
     index('busy', ({ jobs }) => (jobs.length > 0 ? 'busy' : undefined)),
+    index('set', getSetKey),
+    index('rewind', ({ checkpoints }) => checkpoints?.rewind?.stack),
     index('secret', (volume) => new Set(listVolumeSecrets(volume).map(nameKey))),
   ]),
   routings: table(emptyRouting, (routing) => ({ kind: 'routing', routing }), []),

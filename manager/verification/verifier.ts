@@ -13,7 +13,7 @@ import { planUndo } from '../model/history/undo.ts'
 import { isRollbackDue, judgeVerification } from '../model/history/verification.ts'
 import { listRevisions } from '../model/stacks.ts'
 import { type KeyOutcome, NOTHING, newReconciler } from '../orchestrator/reconciler.ts'
-import { type Change, changedId } from '../store/change.ts'
+import { type Change, changedId, mergeChanges } from '../store/change.ts'
 import type { Handle } from '../store/handler.ts'
 import type { Reconcile, Round } from '../store/round.ts'
 
@@ -116,18 +116,6 @@ function rollBack(
     ...changes.filter((each) => changedId(each) !== stack.id),
     put(stack, { ...verification, rollbackRevision, notes }),
   ]
-}
-
-/** A handler may change an object several times, but a control loop only once. */
-function mergeChanges(changes: readonly Change[]): readonly Change[] {
-  const merged = new Map<string, Change>()
-  for (const change of changes) {
-    const key = `${change.table} ${changedId(change)}`
-    const isNew = merged.get(key)?.kind === 'create'
-    if (isNew && change.kind === 'remove') merged.delete(key)
-    else merged.set(key, isNew && change.kind !== 'remove' ? { ...change, kind: 'create' } : change)
-  }
-  return [...merged.values()]
 }
 
 function put(stack: Stack, verification: Verification): Change {

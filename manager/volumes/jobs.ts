@@ -19,6 +19,7 @@ import { NEWEST_SNAPSHOT } from '../../rules/volume-settings.ts'
 import { findRepositoryInCreation, getBackupSchedule } from '../model/backup-schedule.ts'
 import { findCheckTurnMs } from '../model/backups/queue.ts'
 import { chooseCare, withCareDone } from '../model/backups/shared-repository.ts'
+import { isRewinding } from '../model/checkpoints/rewinding.ts'
 import { findCheckWallMs } from '../model/volumes/backup-checks.ts'
 import { knowsBackupMarks } from '../model/volumes/backup-series.ts'
 import { getCreatingJob } from '../model/volumes/backups.ts'
@@ -164,6 +165,8 @@ function listWishes(view: View, volume: SwarmVolume): readonly Wish[] {
   const check: Wish = volume.isOpening
     ? { nodeId: homeId, kind: 'open', atMs: 0 }
     : wishMeasurement(view, volume)
+  // A rewind unmounts the volume.
+  const isSpared = isRewinding(volume) && !volume.isOpening
   const chores: readonly Wish[] = [
     ...copies
       .filter(({ snapshot }) => snapshot !== '')
@@ -172,7 +175,7 @@ function listWishes(view: View, volume: SwarmVolume): readonly Wish[] {
     ...listDoomedCopies(view, volume).map(
       ({ nodeId }): Wish => ({ nodeId, kind: 'tidy', atMs: 0 }),
     ),
-    ...(isLive && operation === undefined && !settings?.perNode ? [check] : []),
+    ...(isLive && operation === undefined && !settings?.perNode && !isSpared ? [check] : []),
   ]
   // A chore would delete what the operation has copied so far, or the copy that is to be claimed.
   const reserved = [!awaitsMirror(operation) && operation?.nodeId, claim && homeId]
@@ -388,6 +391,7 @@ function takeSuccess(
     case 'check':
     case 'restore':
     case 'import':
+    case 'checkpoint':
       return volume
     default:
       return job.kind satisfies never

@@ -7,6 +7,7 @@ import { MINUTE_MS } from '../../lib/clock.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { emptyMirrorLink } from '../../proto/gen/volumes.ts'
 import { wantsMirror } from '../../rules/volume-settings.ts'
+import { isRewinding } from '../model/checkpoints/rewinding.ts'
 import { isInDoubt, isSetBack, listsAllCopies } from '../model/volumes/copies.ts'
 import { isClosed, isNodeLost, isNodeUp, isShuttingDown } from '../model/volumes/homes.ts'
 import {
@@ -105,6 +106,7 @@ function mayCatchUp(view: View, volume: SwarmVolume): boolean {
     wantsMirror(settings) &&
     hasBlockFile &&
     claim === undefined &&
+    !isRewinding(volume) &&
     ((operation?.kind ?? 'backup') === 'backup' || awaitsMirror(operation)) &&
     !isInDoubt(volume) &&
     !isSetBack(view, volume) &&

@@ -63,7 +63,7 @@ const ABANDONED = 'it gave way to another operation'
 const OUTCOMES_MAX = 8
 const OUTCOME_KEPT_MS = 7 * DAY_MS
 /** An operation fails if a task on a node that is up outlasts its grace period by this much. */
-const STOP_LATE_MS = MINUTE_MS
+export const STOP_LATE_MS = MINUTE_MS
 const KINDS: Readonly<Record<OperationKind, Kind>> = {
   move: MOVE,
   promote: PROMOTE,
@@ -148,6 +148,7 @@ export const advanceOperation: Step = (round, { operation }) => {
         members.map((member) => commit(round, member)),
       ),
     }
+  if (members.some(awaitsRewind)) return {}
   const hindrance = members.map((member) => findReasonToWait(round, member)).find(Boolean)
   if (hindrance !== undefined) return { hindrance, nextMs: round.now + MINUTE_MS }
   return { volumes: members.map((member) => withPhase(member, 'stopping', round.now)) }
@@ -161,6 +162,12 @@ export function abandonOperation(moment: Moment, volume: SwarmVolume): SwarmVolu
   // The schedule repeats its own backup, but a user must learn what became of a request.
   const { stoppedMs, cause } = volume.operation
   return stoppedMs > 0 || cause === 'request' ? ended : { ...ended, outcomes: volume.outcomes }
+}
+
+/** A restore that is part of a rewind replaces no data until all volumes of the rewind are ready. */
+function awaitsRewind({ operation, checkpoints }: Member): boolean {
+  const { operationId, phase } = checkpoints?.rewind ?? {}
+  return operationId === operation.id && phase !== 'writing'
 }
 
 function isMember(volume: SwarmVolume): volume is Member {
@@ -246,7 +253,7 @@ function awaitStop(round: Round, members: readonly Member[]): StepResult {
  * Returns the time from which the task no longer writes, or undefined if that is not known. A task
  * without a fence on a lost node counts as ended. Only a user can ask to go on beside such a task.
  */
-function findQuietMs(view: View, task: Task): number | undefined {
+export function findQuietMs(view: View, task: Task): number | undefined {
   if (compareTaskState(getState(task), 'assigned') < 0) return 0
   if (isDead(task)) return getFencedUntilMs(view, task)
   const isLost = (view.nodes.get(task.nodeId)?.status?.state ?? 'down') === 'down'

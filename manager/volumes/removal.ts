@@ -46,6 +46,7 @@ export function removeVolume(moment: Moment, volume: SwarmVolume): SwarmVolume {
     declared,
     production,
     imported: volume.imported,
+    checkpoints: volume.checkpoints,
     lastEpoch: series,
     copies: [...volume.copies.filter(isEarlier), ...copies, kept],
     seenCopies: volume.seenCopies,

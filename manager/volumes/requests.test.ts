@@ -25,6 +25,7 @@ const restore = (part: Partial<VolumeRestore>): Action => ({
     snapshot: '',
     allowInconsistent: false,
     untilWallMs: 0,
+    checkpointId: '',
     nodeId: '',
     replace: true,
     ...part,

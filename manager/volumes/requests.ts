@@ -29,6 +29,10 @@ import {
   wantsMirror,
 } from '../../rules/volume-settings.ts'
 import { getBackupSchedule } from '../model/backup-schedule.ts'
+import { findPointById } from '../model/checkpoints/points.ts'
+import { planCheckpointRestore } from '../model/checkpoints/restore-plan.ts'
+import { describeRewinding, isRewinding } from '../model/checkpoints/rewinding.ts'
+import { stateOf, withState } from '../model/checkpoints/sets.ts'
 import { nameOfNode } from '../model/node.ts'
 import { findNightlyBackup, getProduction } from '../model/production.ts'
 import { checkTimezone } from '../model/schedules/cron.ts'
@@ -110,7 +114,9 @@ function handleAction(moment: Moment, { name, action }: VolumeChange): Handled {
     case 'backup':
       return store(view, backUp(moment, getVolume(view, name), action.backup))
     case 'restore':
-      return restore(moment, findOrMake(moment, name), action.restore)
+      return action.restore.checkpointId === ''
+        ? restore(moment, findOrMake(moment, name), action.restore)
+        : copyCheckpoint(moment, findOrMake(moment, name), action.restore)
     case 'fill': {
       const volume = findOrMake(moment, name)
       refuseBusy(volume)
@@ -118,7 +124,7 @@ function handleAction(moment: Moment, { name, action }: VolumeChange): Handled {
       return store(view, beginImport(moment, volume, action.fill), warnings)
     }
     case 'cancel':
-      return store(view, [cancel(getVolume(view, name))])
+      return cancel(view, getVolume(view, name))
     case 'discard':
       return store(view, [discardCopies(moment, getVolume(view, name), action.discard)])
     case 'forget':
@@ -309,11 +315,7 @@ function restore(moment: Moment, volume: SwarmVolume, request: VolumeRestore): H
   if (snapshot !== '' && untilWallMs > 0) throw refusal('name either a backup or a time, not both')
   refuseBusy(volume)
   refuseIf(findMissingSecret(view, listSecretNames(destination)))
-  if (volume.nodeId !== '' && !replace)
-    throw refusal(
-      `volume ${volume.name} exists: restore into a new name, or add --replace, which keeps the present data aside`,
-      'already-exists',
-    )
+  refuseExisting(volume, replace)
   const nodes =
     request.nodeId === '' ? listRestoreNodes(view, volume, source) : [getNode(view, request.nodeId)]
   const target = chooseRestoreNode(view, volume, nodes)
@@ -345,10 +347,48 @@ function restore(moment: Moment, volume: SwarmVolume, request: VolumeRestore): H
   ])
 }
 
-function cancel(volume: SwarmVolume): SwarmVolume {
+function copyCheckpoint(moment: Moment, volume: SwarmVolume, request: VolumeRestore): Handled {
+  const { view } = moment
+  const { sourceName, checkpointId, replace, nodeId } = request
+  const source = getVolume(view, sourceName)
+  if (request.snapshot !== '' || request.destination !== undefined)
+    throw refusal('name a checkpoint or a backup, not both')
+  refuseBusy(volume)
+  refuseExisting(volume, replace)
+  const point = findPointById(source, checkpointId)
+  if (point === undefined) refuseIf(`volume ${sourceName} has no checkpoint ${checkpointId}`)
+  const wanted = nodeId === '' ? undefined : getNode(view, nodeId).id
+  const plan = point && planCheckpointRestore(view, source, point, { volume, nodeId: wanted })
+  if (typeof plan !== 'object')
+    throw refusal(`volume ${volume.name} cannot be restored: ${plan}`, 'failed-precondition')
+  const labels = volume.labels.size > 0 ? volume.labels : source.labels
+  const begun = beginOperation(
+    moment,
+    [{ ...volume, labels, needsRestore: !volume.nodeId }],
+    () => plan,
+  )
+  return store(view, begun, [...warnOfWriters(view, volume), ...warnOfPartners(view, volume)])
+}
+
+function refuseExisting({ name, nodeId }: SwarmVolume, mayReplace: boolean): void {
+  if (nodeId !== '' && !mayReplace)
+    throw refusal(
+      `volume ${name} exists: restore into a new name, or add --replace, which keeps the present data aside`,
+      'already-exists',
+    )
+}
+
+function cancel(view: View, volume: SwarmVolume): Handled {
+  const { rewind } = stateOf(volume)
+  if (rewind !== undefined) {
+    const warning = `some data may have gone back already: see 'tsswarm volume timeline ${volume.name}'`
+    const cancelled = withState(volume, { rewind: { ...rewind, error: CANCELLED } })
+    const warnings = rewind.phase === 'writing' ? [warning] : []
+    return { changes: [storeVolume(view, cancelled)], reply: { warnings } }
+  }
   if (volume.operation === undefined)
     throw refusal(`no operation on volume ${volume.name} is under way`, 'failed-precondition')
-  return { ...volume, operation: { ...volume.operation, error: CANCELLED } }
+  return store(view, [{ ...volume, operation: { ...volume.operation, error: CANCELLED } }])
 }
 
 function warnOfStandby(view: View, volume: SwarmVolume): readonly string[] {
@@ -397,7 +437,10 @@ function getNode(view: View, id: string): Node {
   return node
 }
 
-function refuseBusy({ name, operation }: SwarmVolume): void {
+function refuseBusy(volume: SwarmVolume): void {
+  const { name, operation } = volume
+  if (isRewinding(volume))
+    refuseIf(`${describeRewinding(volume)}: wait, or run 'tsswarm volume cancel ${name}'`)
   refuseIf(
     operation &&
       `volume ${name} is ${UNDER_WAY[operation.kind]}: wait, or run 'tsswarm volume cancel ${name}'`,

@@ -26,7 +26,10 @@ function restore(swarm: VolumeSwarm, name: string, part: Partial<VolumeRestore> 
   const { destination } = backupTo()
   const asked = { sourceName: 'data', destination, snapshot: '', nodeId: '', replace: false }
   swarm.ask(
-    { kind: 'restore', restore: { ...asked, allowInconsistent: false, untilWallMs: 0, ...part } },
+    {
+      kind: 'restore',
+      restore: { ...asked, allowInconsistent: false, untilWallMs: 0, checkpointId: '', ...part },
+    },
     name,
   )
 }

@@ -3,6 +3,7 @@
  * for a change wins, so the order is their priority. `transitions.ts` checks the results.
  */
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
+import { isRewinding } from '../model/checkpoints/rewinding.ts'
 import { isNodeUp, isShuttingDown } from '../model/volumes/homes.ts'
 import { getVolumeState, type StateKind } from '../model/volumes/life-cycle.ts'
 import type { View } from '../store/view.ts'
@@ -53,15 +54,15 @@ const STEPS: readonly (readonly [Step, States])[] = [
   [endLink, KNOWN],
   // These steps find a home for tasks that have none, or soon will have none. The one that loses the
   // least comes first.
-  [handOver, NAMED],
+  [unlessRewinding(handOver), NAMED],
   [adoptCopy, [...HOMED, 'new', 'restore-due']],
   [restoreIfDue, ['needs-restore', 'restore-due']],
   [failOver, ['home-lost']],
   // Planned work can wait. A move gives its copy the grown size, and a backup may need the form that
   // a move makes.
   [growIfDue, IDLE],
-  [unlessLeaving(moveIfDue), USABLE],
-  [unlessLeaving(backUpIfDue), KNOWN],
+  [unlessRewinding(unlessLeaving(moveIfDue)), USABLE],
+  [unlessRewinding(unlessLeaving(backUpIfDue)), KNOWN],
   // Jobs follow from all of the above, and from where the other copies belong.
   [chooseStandbys, KNOWN],
   [chooseMirror, [...USABLE, 'operating']],
@@ -71,13 +72,18 @@ const STEPS: readonly (readonly [Step, States])[] = [
   [copyToStandbys, [...USABLE, 'operating']],
   [beginLink, [...USABLE, 'operating']],
   // Only a volume that needs nothing else moves to relieve its home.
-  [balance, USABLE],
+  [unlessRewinding(balance), USABLE],
 ]
 
 /** Returns the steps that the volume's state allows, in their order. */
 export function listSteps(view: View, volume: SwarmVolume): readonly Step[] {
   const { kind } = getVolumeState(view, volume)
   return STEPS.filter(([, states]) => states.includes(kind)).map(([step]) => step)
+}
+
+/** A volume that goes back to an earlier point changes its home only in a failover. */
+function unlessRewinding(step: Step): Step {
+  return (round, volume, listed) => (isRewinding(volume) ? {} : step(round, volume, listed))
 }
 
 /** Only `handOver` begins an operation at a home that is shutting down. */

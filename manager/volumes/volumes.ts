@@ -137,7 +137,8 @@ function isDisruptive(volume: SwarmVolume, { changes }: KeyOutcome): boolean {
 function reconcileForgotten(round: Round, id: string): KeyOutcome {
   const volume = round.view.volumes.get(id)
   if (volume === undefined) return NOTHING
-  if (volume.copies.length + volume.untidyNodeIds.length === 0)
+  const { copies, untidyNodeIds, checkpoints } = volume
+  if (copies.length + untidyNodeIds.length + (checkpoints?.points.length ?? 0) === 0)
     return { changes: [{ kind: 'remove', table: 'volumes', id }] }
   return takeStep(round, volume, [])
 }

@@ -32,7 +32,8 @@ export class VolumeJobs {
   }
 
   apply(effect: VolumeEffect): void {
-    if (effect.kind === 'volume-homes') this.#options.data?.setHomes(effect.homes, effect.mirrors)
+    if (effect.kind === 'volume-homes')
+      this.#options.data?.setHomes(effect.homes, effect.mirrors, effect.readers)
     else if (effect.kind === 'volume-cancel') this.#running.get(effect.jobId)?.abort()
     else void this.#run(effect.order, effect.round)
   }
@@ -56,7 +57,12 @@ export class VolumeJobs {
       })
     }
     const result = await run().then(
-      (done): JobReport => ({ ...done, state: 'done' }),
+      (done): JobReport => {
+        const error = done.checkpoints?.error ?? ''
+        if (error !== '' && !abort.signal.aborted)
+          log.warn({ volume, job, error }, 'a job for a volume failed')
+        return { ...done, state: error === '' ? 'done' : 'failed', error }
+      },
       (error: unknown): JobReport => {
         if (!abort.signal.aborted) log.warn({ volume, job, error }, 'a job for a volume failed')
         const isDamage = isCode(error, 'data-loss') || isCode(error, 'not-found')

@@ -1,7 +1,7 @@
 /** Opens the node's logs of removed tasks, and makes them give way when the disk fills. */
 import { join } from 'node:path'
 import { KeptLogs } from '../../engine/logs/kept/kept-logs.ts'
-import { setExpendableFiles } from '../../engine/runtime/expendable-files.ts'
+import { addExpendableFiles } from '../../engine/runtime/expendable-files.ts'
 import type { Log } from '../../lib/log.ts'
 
 const TRIM_MS = 2_000
@@ -13,7 +13,7 @@ export function openKeptLogs(
 ): KeptLogs {
   const directory = join(config.stateDirectory, 'kept-logs')
   const logs = new KeptLogs({ logDirectory, directory, bytesMax: config.keptLogsBytesMax, log })
-  setExpendableFiles(logDirectory, logs)
+  addExpendableFiles(logDirectory, logs)
   const trim = (): void => void logs.trim().then(() => setTimeout(trim, TRIM_MS).unref())
   trim()
   return logs

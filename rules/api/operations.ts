@@ -21,6 +21,7 @@ import type { Infer } from './schema.ts'
 import { SERVICES } from './services.ts'
 import { STACK_SETTINGS } from './stack-settings.ts'
 import { STACKS } from './stacks.ts'
+import { TIMELINES } from './timeline.ts'
 import { VOLUMES } from './volumes.ts'
 
 export const OPERATIONS = {
@@ -38,6 +39,7 @@ export const OPERATIONS = {
   ...SERVICES,
   ...STACKS,
   ...STACK_SETTINGS,
+  ...TIMELINES,
   ...VOLUMES,
 }
 

@@ -44,6 +44,7 @@ const SETTINGS = {
   KeepOld: duration,
   Backup: BackupSettingsJson,
   SingleWriter: flag,
+  Checkpoints: about(flag, 'false turns off those that production settings give'),
 }
 
 export type VolumeSettingsJson = Infer<typeof VolumeSettingsJson>

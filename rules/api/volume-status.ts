@@ -205,6 +205,7 @@ export const VolumeStatus = object(
       },
     ),
     Operation: OperationJson,
+    Checkpoints: about(text, 'which ones the volume gets, in words that follow its name'),
     Imported: about(
       object({
         Folder: about(text, 'empty after an upload'),

@@ -112,11 +112,12 @@ export const VOLUMES = {
   'POST /volumes/:name/restore': {
     id: 'restoreVolume',
     permission: 'data:update',
-    summary: 'Restores a backup',
+    summary: 'Restores a backup, or copies a checkpoint',
     body: some({
       Source: text,
       Destination: DestinationJson,
       Backup: text,
+      Checkpoint: about(text, 'of the source, to take in place of a backup'),
       Node: text,
       Replace: flag,
       AllowInconsistent: flag,

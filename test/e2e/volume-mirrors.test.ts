@@ -1,9 +1,7 @@
 /** Runs the real storage daemons of two nodes on one host. The test plays the managers. */
 
-import { execFile } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { promisify } from 'node:util'
 import { expect, test, vi } from 'vitest'
 import { readDigest } from '../../engine/volumes/backup/unchanged.ts'
 import { knock } from '../../engine/volumes/blocks/knock.ts'
@@ -17,8 +15,9 @@ import {
 } from '../../proto/gen/volumes.ts'
 import { listMirrorRange } from '../../rules/data/mirror.ts'
 import { newLocalPrograms } from '../local-programs.ts'
+import { expectEqualFiles, killStorage, link, newPair, takeOver, write } from './mirror-pair.ts'
 import type { CopyPlan } from './volume-nodes.ts'
-import { NAME, type NodeSetup, runProgram, SIZE_BYTES, sh, VolumeNode } from './volume-nodes.ts'
+import { NAME, runProgram, SIZE_BYTES, sh, VolumeNode } from './volume-nodes.ts'
 
 const SLOW = { timeout: 30_000, interval: 50 }
 const USER = { taskId: 'db', names: [NAME], state: 'started' } as const
@@ -31,50 +30,6 @@ const SWAP: CopyPlan = {
   swapsSides: true,
   mirrorPorts: { numbers: listMirrorRange() },
   source: { nodeId: 'a', addr: '127.0.0.1:1', epoch: 1, hasSnapshots: false },
-}
-
-/** Writes and syncs a file, without blocking the nodes in this process. */
-function write({ files }: VolumeNode, name: string, megabytes = 1): Promise<unknown> {
-  return promisify(execFile)('dd', [
-    'if=/dev/urandom',
-    `of=${files}/${name}`,
-    'bs=1M',
-    `count=${megabytes}`,
-    'conv=fsync',
-  ])
-}
-
-async function link(
-  home: VolumeNode,
-  mirror: VolumeNode,
-  id: string,
-  plan: CopyPlan = {},
-): Promise<number> {
-  const link = { ...emptyMirrorLink, id }
-  home.setHome({ link, mirrorHost: '127.0.0.1', isOpen: true })
-  const { bytes = 0 } = await mirror.copy(home, { ...plan, jobId: id, linkId: id })
-  home.setHome({ link: { ...link, isComplete: true } })
-  return bytes
-}
-
-async function newPair(setup?: NodeSetup) {
-  const [a, b] = [new VolumeNode('a', setup), new VolumeNode('b')]
-  const faults: string[] = []
-  a.data.watchLinks((_id, fault) => faults.push(fault))
-  await a.run({ kind: 'claim', epoch: 1, claim: emptyVolumeClaim, wantsBlockFile: true })
-  await a.open(1)
-  await write(a, 'old', 20)
-  await link(a, b, 'first')
-  return { a, b, faults }
-}
-
-function killStorage({ directory }: VolumeNode, role: string): void {
-  sh(directory, `kill -KILL $(cat ../run/blocks/*/${role}*.pid)`)
-}
-
-async function takeOver(mirror: VolumeNode, linkId: string): Promise<void> {
-  await mirror.run({ kind: 'promote', epoch: 2, linkId })
-  await mirror.open(2)
 }
 
 function breakAfter(parts: number): CopyPlan {
@@ -122,11 +77,6 @@ function letRead(home: VolumeNode, mirror: VolumeNode) {
 
 function readPoint(home: VolumeNode): string {
   return sh(home.directory, 'head -c 38 blocks/*/*/root/resync-point || :')
-}
-
-function expectEqualFiles(a: VolumeNode, b: VolumeNode): void {
-  const other = `${b.directory}/${b.list('blocks/db/*/image')[0]}`
-  expect(sh(a.directory, `cmp blocks/db/*/image ${other} 2>&1 || :`)).toBe('')
 }
 
 async function listKinds(node: VolumeNode): Promise<readonly string[]> {

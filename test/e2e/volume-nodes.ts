@@ -40,13 +40,13 @@ export const SIZE_BYTES: number = 256 * MIB
 export const FILL_RESERVE = 'fallocate -l 128m filler'
 
 export type NodeSetup = Partial<
-  Pick<NodeVolumeDataOptions, 'exec' | 'host' | 'provideImage' | 'growsMounted'>
+  Pick<NodeVolumeDataOptions, 'exec' | 'host' | 'provideImage' | 'growsMounted' | 'reserveBytes'>
 > &
   Pick<VolumeStoreOptions, 'engine'> & {
     readonly backups?: Partial<NodeVolumeDataOptions['backups']>
     readonly listing?: NodeVolumeDataOptions['engine']
     /** Gives the node a disk of its own with this file system. */
-    readonly disk?: 'btrfs' | 'tmpfs'
+    readonly disk?: 'btrfs' | 'tmpfs' | 'ext4'
   }
 
 export type CopyPlan = Partial<VolumeOrder> & {
@@ -83,6 +83,7 @@ export class VolumeNode {
     })
     mkdirSync(directory)
     if (disk === 'tmpfs') sh(root, 'mount -t tmpfs -o size=160m tmpfs volumes')
+    if (disk === 'ext4') sh(root, 'truncate -s 1g d; mkfs.ext4 -q d; mount -o loop d volumes')
     if (disk === 'btrfs') {
       sh(root, 'truncate -s 1g d')
       execFileSync('env', [...WITHOUT_MOUNTS, 'mkfs.btrfs', '-q', 'd'], { cwd: root })

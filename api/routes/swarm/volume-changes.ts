@@ -52,6 +52,7 @@ export const volumeChangeRoutes: readonly Route[] = [
       replace: body.Replace ?? false,
       allowInconsistent: body.AllowInconsistent ?? false,
       untilWallMs: 0,
+      checkpointId: body.Checkpoint ?? '',
     },
   })),
   newRoute('POST /volumes/:name/import', async ({ body }, findId) => ({

@@ -87,6 +87,7 @@ export const volumeSettings: Shape<VolumeSettings, VolumeSettingsJson> = declare
     KeepOld: ofSettings.always('keepOldMs', maybe(durationMs)),
     Backup: ofSettings.some('backup', orFalse(backupSettings)),
     SingleWriter: ofSettings.some('singleWriter', maybe(flag)),
+    Checkpoints: ofSettings.some('checkpoints', maybe(flag)),
   },
 )
 

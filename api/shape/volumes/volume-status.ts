@@ -1,6 +1,7 @@
 /** Converts a stored volume to JSON. `rules/api/volume-status.ts` declares the fields. */
 
 import { MILLISECOND_NS } from '../../../lib/clock.ts'
+import { describePoints } from '../../../manager/model/checkpoints/reach.ts'
 import { findStackName } from '../../../manager/model/stacks.ts'
 import { findAttemptWallMs, isBackupOverdue } from '../../../manager/model/volumes/backups.ts'
 import { isRemoved } from '../../../manager/model/volumes/copies.ts'
@@ -120,6 +121,8 @@ export function describeVolume(
       }),
     ),
     Operation: operationToJson(view, volume),
+    Checkpoints:
+      nodeId !== '' && volume.production ? describePoints(view, volume, wallMs) : undefined,
     Imported: imported && {
       Folder: imported.folder,
       Fingerprint: imported.fingerprint,
@@ -143,6 +146,7 @@ function getState(view: View, { volume, nodeIds, services }: KnownVolume): Volum
   const { name, nodeId, settings, users } = volume
   const state = getVolumeState(view, volume)
   if ('operation' in state && state.operation) return BUSY_STATES[state.operation.kind]
+  if (volume.checkpoints?.rewind) return 'restoring'
   if (state.kind === 'searching' || state.kind === 'needs-restore') return state.kind
   if (isRemoved(volume) && users.length === 0) return 'removed'
   const isUnbound = users.length === 0 && (nodeId === '' ? nodeIds : services).length > 0

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { DAY_MS } from '../../../lib/clock.ts'
 import { DISK_BYTES, KeptWorld } from '../../../test/kept-logs.ts'
-import { setExpendableFiles } from '../../runtime/expendable-files.ts'
+import { addExpendableFiles } from '../../runtime/expendable-files.ts'
 import { requireRoom } from '../../volumes/commands.ts'
 
 const LARGE = `${'x'.repeat(60_000)}\n`
@@ -136,7 +136,7 @@ test('a volume asks for the space of the logs before it is refused', async () =>
   const { folder } = new KeptWorld()
   const { blocks, bsize } = statfsSync(folder)
   const asked: number[] = []
-  using _ = setExpendableFiles(folder, { bytes: 1, trim: async (bytes) => void asked.push(bytes) })
+  using _ = addExpendableFiles(folder, { bytes: 1, trim: async (bytes) => void asked.push(bytes) })
 
   await expect(requireRoom(folder, blocks * bsize, 'data')).rejects.toThrow('volume data needs')
 

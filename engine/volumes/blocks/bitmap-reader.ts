@@ -79,7 +79,8 @@ function newRequest(offset: number, length: number): Buffer {
   return request
 }
 
-function newReader(chunks: AsyncIterator<Buffer>): Read {
+/** Returns a function that takes exactly as many bytes from the stream as it is asked for. */
+export function newReader(chunks: AsyncIterator<Buffer>): Read {
   let rest = Buffer.alloc(0)
   return async (length) => {
     while (rest.length < length) {

@@ -14,6 +14,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { MIB } from '../../../lib/amount.ts'
 import { defined } from '../../../lib/assert.ts'
 import { SECOND_MS } from '../../../lib/clock.ts'
+import { refusal } from '../../../lib/errors.ts'
 import { raceTimeout } from '../../../lib/io/timeout.ts'
 import { ignoreMissing } from '../../../lib/system-error.ts'
 import type { MirrorAccess } from '../../../proto/gen/volume-streams.ts'
@@ -24,7 +25,14 @@ import { Changes } from './changes.ts'
 import { readProgress } from './device-stat.ts'
 import { readErrorWallMs, readFileSystemBytes } from './file-system-check.ts'
 import type { LoopMount } from './loop-mount.ts'
-import { findLoopDevice, mountLoop, prepareExport, unmount, unmountLoop } from './loop-mount.ts'
+import {
+  findLoopDevice,
+  mountLoop,
+  prepareExport,
+  unmount,
+  unmountIfMounted,
+  unmountLoop,
+} from './loop-mount.ts'
 import {
   fileNode,
   nbdExport,
@@ -41,8 +49,18 @@ const PATIENT = { driver: 'nbd', export: TOP, 'reconnect-delay': 2 ** 31 - 1 }
 const BACK = /^(back\.(.*)\.\w+)\.pid$/
 const WAIT_MS = 10_000
 const RELEASE_MS = 500
+/** This is shorter than a stall. */
+const BUSY_MS = 2_000
 /** ext4 leaves the end of a file unused if that is too short for the tables of a group. */
 const UNUSED_BYTES_MAX = 16 * MIB
+
+const BUSY_POLL_MS = 50
+
+/** The requests of the files that are being rewritten, by their folders. */
+const rewrites = new Map<string, { ended: number; waiting: number }>()
+
+/** Counts a request to the front, so that a stall is noticed. */
+export type WatchRequest = <T>(request: Promise<T>) => Promise<T>
 
 export class BlockMount {
   readonly front: StorageDaemon
@@ -66,6 +84,11 @@ export class BlockMount {
     return findLoopDevice(this.#loop) !== undefined
   }
 
+  /** Whether the file is mounted, or is being rewritten through its front. */
+  get isInUse(): boolean {
+    return rewrites.has(this.#file.folder) || this.isMounted
+  }
+
   /** Returns the back in use and its link. Undefined if it has ended, or was being replaced. */
   async findBack(): Promise<
     { readonly daemon: StorageDaemon; readonly linkId: string } | undefined
@@ -79,7 +102,9 @@ export class BlockMount {
 
   /** Returns a text that changes with each request that ends. It is empty if no request waits. */
   readProgress(): string {
-    return readProgress(findLoopDevice(this.#loop)) ?? ''
+    const rewrite = rewrites.get(this.#file.folder)
+    const own = rewrite?.waiting ? `rewrite ${rewrite.ended} ` : ''
+    return own + (readProgress(findLoopDevice(this.#loop)) ?? '')
   }
 
   /** Returns whether the file system has met an error since it was mounted. It is read-only then. */
@@ -105,6 +130,46 @@ export class BlockMount {
 
   watchWrites(): ReturnType<Changes['watch']> {
     return this.changes.watch(this.#loop.fuse)
+  }
+
+  listWritesSince(checkpointId: string): ReturnType<Changes['listSince']> {
+    return this.changes.listSinceCheckpoint(this.#loop.fuse, checkpointId)
+  }
+
+  /**
+   * Unmounts the file system, lets `work` change its blocks through the front, and mounts it again. The
+   * link goes on meanwhile. If `work` fails, the file stays unmounted.
+   */
+  async rewrite(work: (path: string, watch: WatchRequest) => Promise<void>): Promise<void> {
+    const { folder, root } = this.#file
+    const device = defined(findLoopDevice(this.#loop), 'it is mounted')
+    const counts = { ended: 0, waiting: 0 }
+    const watch: WatchRequest = (request) => {
+      counts.waiting++
+      return request.finally(() => {
+        counts.waiting--
+        counts.ended++
+      })
+    }
+    rewrites.set(folder, counts)
+    try {
+      await watch(this.#unmountWhenIdle(root))
+      try {
+        // Another mount namespace could keep the file system alive, and its writes with it.
+        if (!(await this.#awaitRelease(device, WAIT_MS)))
+          throw refusal('a process still has the volume mounted', 'unavailable')
+        await work(this.#loop.fuse, watch)
+        await watch(mountLoop(this.#host, this.#loop))
+      } catch (error) {
+        await this.front.kill()
+        throw error
+      }
+      // The earlier file system may be smaller. Where it cannot grow while mounted, a copy grows it.
+      if ((await this.readCapacity()) < (await stat(this.#file.path)).size)
+        await this.expand().catch(() => undefined)
+    } finally {
+      rewrites.delete(folder)
+    }
   }
 
   /** Mounts the file without a link. */
@@ -192,14 +257,9 @@ export class BlockMount {
   async release(): Promise<boolean> {
     const device = findLoopDevice(this.#loop)
     if (device !== undefined) await raceTimeout(unmount(this.#host, this.#file.root), WAIT_MS)
-    // The device lets go of its file after its last user. Another mount may take the device at once.
-    const isHeld = (): boolean =>
-      readKernelFile(`${device}/loop/backing_file`).includes(basename(this.#file.run))
-    const untilMs = performance.now() + RELEASE_MS
-    while (isHeld() && performance.now() < untilMs) await delay(5)
     const isClean =
       device !== undefined &&
-      !isHeld() &&
+      (await this.#awaitRelease(device, RELEASE_MS)) &&
       this.front.isRunning &&
       (await this.findBack()) !== undefined
     await this.cut()
@@ -211,6 +271,26 @@ export class BlockMount {
     await this.front.kill()
     for (const { daemon } of await this.#listBacks()) await daemon.kill()
     await unmountLoop(this.#host, this.#loop)
+    await unmountIfMounted(this.#host, join(this.#file.run, 'instant'))
+  }
+
+  /** The device lets go of its file after its last user. Another mount may take the device at once. */
+  async #awaitRelease(device: string, limitMs: number): Promise<boolean> {
+    const isHeld = (): boolean =>
+      readKernelFile(`${device}/loop/backing_file`).includes(basename(this.#file.run))
+    const untilMs = performance.now() + limitMs
+    while (isHeld() && performance.now() < untilMs) await delay(5)
+    return !isHeld()
+  }
+
+  async #unmountWhenIdle(root: string): Promise<void> {
+    for (const untilMs = performance.now() + BUSY_MS; ; await delay(BUSY_POLL_MS))
+      try {
+        await runCommand(this.#host, ['umount', root])
+        return
+      } catch (error) {
+        if (performance.now() > untilMs) throw error
+      }
   }
 
   async #listBacks(): Promise<

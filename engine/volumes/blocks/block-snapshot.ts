@@ -4,20 +4,14 @@
  */
 import { mkdir, stat, truncate, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
-import { setTimeout as delay } from 'node:timers/promises'
-import { listAt, textAt } from '../../../lib/json/json.ts'
 import type { Commands } from '../commands.ts'
 import { eraseFolder, listEntries } from '../commands.ts'
 import type { BlockFile } from './block-file.ts'
 import { DATA } from './block-file.ts'
 import type { LoopMount } from './loop-mount.ts'
 import { mountLoop, prepareExport, unmountLoop } from './loop-mount.ts'
-import { type Monitor, scratchNode } from './monitor.ts'
-import { type StorageDaemon, TOP } from './storage-daemon.ts'
-
-/** The snapshot's nodes, the upper ones first. The view takes the writes that replay the journal. */
-const NODES = ['view', 'moment', 'saver']
-const RELEASE_MS = 5_000
+import { scratchNode } from './monitor.ts'
+import { MIDDLE, provideMiddle, putUnder, type StorageDaemon, TOP } from './storage-daemon.ts'
 
 /** Returns the path of the files. A block file has one snapshot at a time. */
 export async function takeBlockSnapshot(
@@ -33,20 +27,22 @@ export async function takeBlockSnapshot(
   await writeFile(saved, '')
   await truncate(saved, size)
   using monitor = await daemon.connect()
+  await provideMiddle(monitor)
   await monitor.call('blockdev-add', {
     driver: 'copy-before-write',
     'node-name': 'saver',
-    file: 'base',
+    file: MIDDLE,
     target: scratchNode(saved),
     'on-cbw-error': 'break-snapshot',
   })
-  await putUnderTop(monitor, 'saver')
+  await putUnder(monitor, TOP, 'saver')
   await monitor.call('blockdev-add', {
     driver: 'snapshot-access',
     'node-name': 'moment',
     file: 'saver',
     'read-only': true,
   })
+  // The view takes the writes that replay the journal.
   await monitor.addOverlay('view', {
     file: scratchNode(join(folder, 'view')),
     backing: 'moment',
@@ -68,24 +64,13 @@ export async function dropBlockSnapshot(
   await unmountLoop(host, loop)
   if (daemon.isRunning) {
     using monitor = await daemon.connect()
-    const has = async (query: string, key: string, name: string): Promise<boolean> =>
-      listAt(await monitor.call(query)).some((each) => textAt(each, key) === name)
-    // The export may be gone already, and it ends only after its last request.
-    await monitor.call('block-export-del', { id: 'fuse-view', mode: 'hard' }).catch(() => undefined)
-    const signal = AbortSignal.timeout(RELEASE_MS)
-    while (await has('query-block-exports', 'id', 'fuse-view'))
-      await delay(10, undefined, { signal })
-    for (const node of NODES) {
-      if (node === 'saver') await putUnderTop(monitor, 'base')
-      if (await has('query-named-block-nodes', 'node-name', node))
-        await monitor.call('blockdev-del', { 'node-name': node })
-    }
+    await monitor.dropExport('fuse-view')
+    for (const node of ['view', 'moment']) await monitor.dropNode(node)
+    // An older release has made the snapshot without a middle.
+    await putUnder(monitor, TOP, (await monitor.hasNode(MIDDLE)) ? MIDDLE : 'base')
+    await monitor.dropNode('saver')
   }
   await eraseFolder(host, folder)
-}
-
-function putUnderTop(monitor: Monitor, file: string): Promise<unknown> {
-  return monitor.call('blockdev-reopen', { options: [{ driver: 'raw', 'node-name': TOP, file }] })
 }
 
 function locate(file: BlockFile): { readonly loop: LoopMount; readonly folder: string } {

@@ -28,6 +28,8 @@ const POINT = /^point-[\da-f]{32}/
 /** The name of a bitmap's copy, and of its node and export. */
 const FROZEN = 'frozen'
 const SCRUB = 'scrub'
+/** The bitmap of a checkpoint has this prefix before its id. */
+const CHECKPOINT = 'checkpoint-'
 /** The test fails once the file system is unmounted. */
 const WRITE_POINT = `set -e
 cd "$1"
@@ -60,7 +62,9 @@ export class Changes {
    * the mirror has got the new one. This waits for as long as the link does.
    */
   async advance(fuse: string, isMirrored: () => Promise<boolean>): Promise<void> {
-    const earlier = (await this.#list()).filter(({ name }) => name !== SCRUB)
+    const earlier = (await this.#list()).filter(
+      ({ name }) => name !== SCRUB && !name.startsWith(CHECKPOINT),
+    )
     const [only, other] = earlier
     if (only && !other && POINT.test(only.name) && only.bytes < CHANGED_BYTES_MIN) return
     const name = `point-${randomBytes(16).toString('hex')}`
@@ -85,6 +89,33 @@ export class Changes {
       if (extents === undefined) throw refusal('the volume was mounted again', 'aborted')
       return extents
     }
+  }
+
+  beginCheckpoint(id: string): Promise<void> {
+    return this.begin(CHECKPOINT + id)
+  }
+
+  /** Returns the ids of the checkpoints since which all writes are known. */
+  async listCheckpoints(): Promise<readonly string[]> {
+    const names = (await this.#list()).map(({ name }) => name)
+    return names
+      .filter((name) => name.startsWith(CHECKPOINT))
+      .map((name) => name.slice(CHECKPOINT.length))
+  }
+
+  /** Forgets the writes since all other checkpoints. */
+  async keepCheckpoints(ids: readonly string[]): Promise<void> {
+    const spent = (await this.listCheckpoints()).filter((id) => !ids.includes(id))
+    using monitor = await this.#front.connect()
+    for (const id of spent)
+      await monitor.call('block-dirty-bitmap-remove', { node: TOP, name: CHECKPOINT + id })
+  }
+
+  /** Lists all writes that have been issued since a checkpoint, or undefined if they are not known. */
+  async listSinceCheckpoint(fuse: string, id: string): Promise<readonly Extent[] | undefined> {
+    // A write counts once it has ended, and the flush queues behind it.
+    await runCommand(this.#host, ['sync', fuse])
+    return this.listSince([CHECKPOINT + id])
   }
 
   /** Returns where the name of the last point lies in the block file, or 0 if there is none. */

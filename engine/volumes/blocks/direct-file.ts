@@ -1,6 +1,7 @@
 /** Reads and writes a block file past the page cache, which the storage daemons bypass too. */
 import { constants, type FileHandle, open } from 'node:fs/promises'
 import { MIB } from '../../../lib/amount.ts'
+import type { Extent } from './bitmap-reader.ts'
 
 declare const WebAssembly: { Memory: new (pages: { initial: number }) => { buffer: ArrayBuffer } }
 
@@ -34,6 +35,21 @@ export class DirectFile implements AsyncDisposable {
     const { bytesRead } = await this.#handle.read(this.#memory, 0, length, offset)
     if (bytesRead < length) throw new Error(`${this.#path} could be read only in part`)
     return this.#memory.subarray(0, length)
+  }
+
+  /** Returns these parts in one buffer, which is valid until the next call. A few are read at a time. */
+  async readAll(extents: readonly Extent[]): Promise<Buffer> {
+    let [next, bytes] = [0, 0]
+    const work = async (): Promise<void> => {
+      for (let extent = extents[next++]; extent !== undefined; extent = extents[next++]) {
+        const [at, length] = [bytes, extent.end - extent.start]
+        bytes += length
+        const { bytesRead } = await this.#handle.read(this.#memory, at, length, extent.start)
+        if (bytesRead < length) throw new Error(`${this.#path} could be read only in part`)
+      }
+    }
+    await Promise.all([work(), work(), work()])
+    return this.#memory.subarray(0, bytes)
   }
 
   async write(offset: number, data: Uint8Array): Promise<void> {

@@ -49,8 +49,11 @@ export async function mountLoop(host: Commands, { fuse, root }: LoopMount): Prom
 
 /** The table is read, because a look at the files could hang. */
 export async function unmountLoop(host: Commands, { fuse, root }: LoopMount): Promise<void> {
-  for (const point of [root, fuse])
-    if ((await listMountPoints(dirname(point))).includes(point)) await unmount(host, point)
+  for (const point of [root, fuse]) await unmountIfMounted(host, point)
+}
+
+export async function unmountIfMounted(host: Commands, point: string): Promise<void> {
+  if ((await listMountPoints(dirname(point))).includes(point)) await unmount(host, point)
 }
 
 export async function unmount(host: Commands, point: string): Promise<void> {

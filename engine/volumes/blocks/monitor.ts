@@ -9,6 +9,7 @@ import { SwarmError } from '../../../lib/errors.ts'
 import { at, type Json, listAt, parseJson, textAt } from '../../../lib/json/json.ts'
 
 const POLL_MS = 20
+const RELEASE_MS = 5_000
 /** The block size of the file system. With larger clusters, an overlay would copy outdated data. */
 export const SECTOR_BYTES = 4_096
 
@@ -82,6 +83,23 @@ export class Monitor implements Disposable {
       if (error !== '') throw newRefused(execute, error)
       return
     }
+  }
+
+  async hasNode(name: string): Promise<boolean> {
+    const nodes = listAt(await this.call('query-named-block-nodes', { flat: true }))
+    return nodes.some((each) => textAt(each, 'node-name') === name)
+  }
+
+  async dropNode(name: string): Promise<void> {
+    if (await this.hasNode(name)) await this.call('blockdev-del', { 'node-name': name })
+  }
+
+  /** The export may be gone already, and it ends only after its last request. */
+  async dropExport(id: string): Promise<void> {
+    await this.call('block-export-del', { id, mode: 'hard' }).catch(() => undefined)
+    const signal = AbortSignal.timeout(RELEASE_MS)
+    while (listAt(await this.call('query-block-exports')).some((each) => textAt(each, 'id') === id))
+      await delay(10, undefined, { signal })
   }
 
   /** Adds the node `name`. It reads from the node `backing`, and keeps its writes in a file. */

@@ -15,6 +15,8 @@ import { Monitor } from './monitor.ts'
 export const PROGRAM = 'qemu-storage-daemon'
 /** The name of each NBD export, and of the node that is exported. */
 export const TOP = 'top'
+/** The filter of a snapshot comes above this node, and that of a checkpoint below it. */
+export const MIDDLE = 'middle'
 
 /** An option of the program, and its value. */
 export type Option = readonly ['blockdev' | 'export' | 'object' | 'nbd-server', object]
@@ -159,6 +161,17 @@ export function withTop(base: object): readonly Option[] {
     ['blockdev', { ...base, 'node-name': 'base' }],
     ['blockdev', { driver: 'raw', 'node-name': TOP, file: 'base' }],
   ]
+}
+
+/** Adds the node `MIDDLE` under `TOP`, unless it is there. No filter may be in place before that. */
+export async function provideMiddle(monitor: Monitor): Promise<void> {
+  if (await monitor.hasNode(MIDDLE)) return
+  await monitor.call('blockdev-add', { driver: 'raw', 'node-name': MIDDLE, file: 'base' })
+  await putUnder(monitor, TOP, MIDDLE)
+}
+
+export async function putUnder(monitor: Monitor, node: string, file: string): Promise<void> {
+  await monitor.call('blockdev-reopen', { options: [{ driver: 'raw', 'node-name': node, file }] })
 }
 
 export function nbdExport(node: string): object {

@@ -9,6 +9,7 @@ import type { Backups } from '../backup/backups.ts'
 import type { BlockFile } from '../blocks/block-file.ts'
 import { BlockMount } from '../blocks/block-mount.ts'
 import { dropBlockSnapshot, takeBlockSnapshot } from '../blocks/block-snapshot.ts'
+import type { NodeCheckpoints } from '../checkpoints/node-checkpoints.ts'
 import { type Commands, readInodes, syncFileSystem, watchRoom } from '../commands.ts'
 import { findShownRecord, newBlankRecord } from '../volume-record.ts'
 import type { VolumeStore } from '../volume-store.ts'
@@ -24,6 +25,7 @@ export type BackupJobsOptions = {
   readonly store: VolumeStore
   readonly copies: Copies
   readonly live: LiveCopies
+  readonly checkpoints: Pick<NodeCheckpoints, 'extract'>
 }
 
 const OUTPUT_BYTES_MAX = 500
@@ -137,12 +139,30 @@ export class BackupJobs {
   }
 
   async restore(order: VolumeOrder, options: JobOptions): Promise<JobResult> {
-    const { backups, copies, store } = this.#options
-    const { sourceName: name, snapshot, terms } = order
-    const access = getAccess(order)
+    const { copies, store } = this.#options
     // The same job may have made a copy before a restart, but the id of its backup is lost.
     if (await copies.isMade(order))
       await copies.discard(copies.folderOf(order.volumeId, order.epoch))
+    const result = await (order.checkpointVolumeId === ''
+      ? this.#stageBackup(order, options)
+      : this.#stageCheckpoint(order, options))
+    // A backup has no labels. The copy gets those of the volume that it replaces, and of its mount.
+    const { labels = new Map() } = (await findShownRecord(store.folderOf(order.name))) ?? {}
+    await copies.seal(order, { ...newBlankRecord(), labels })
+    return result
+  }
+
+  async #stageCheckpoint(order: VolumeOrder, options: JobOptions): Promise<JobResult> {
+    const { checkpoints, copies } = this.#options
+    const provideFolder = (contents: Contents): Promise<string> =>
+      copies.stageEmpty(order, contents)
+    return { bytes: await checkpoints.extract(order, provideFolder, options) }
+  }
+
+  async #stageBackup(order: VolumeOrder, options: JobOptions): Promise<JobResult> {
+    const { backups, copies } = this.#options
+    const { sourceName: name, snapshot, terms } = order
+    const access = getAccess(order)
     // The data may fill the whole size, so the first file system spends no room on more inodes.
     const folder = await copies.stageEmpty(order, { bytes: order.sizeBytes, files: 0 })
     const provideFolder = async ({ bytes, files }: Contents): Promise<string> =>
@@ -156,16 +176,12 @@ export class BackupJobs {
     using room = hasFileSystem ? undefined : watchRoom(folder, full)
     const signal = AbortSignal.any([options.signal, room?.signal ?? options.signal])
     const spareFolder = hasFileSystem ? copies.folderOf(order.volumeId, 'staging') : undefined
-    const result = await backups
+    return await backups
       .restore(
         { access, name, snapshot, terms, folder, provideFolder, spareFolder },
         { ...options, signal },
       )
       .catch((error: unknown) => Promise.reject(room?.signal.aborted ? full : error))
-    // A backup has no labels. The copy gets those of the volume that it replaces, and of its mount.
-    const { labels = new Map() } = (await findShownRecord(store.folderOf(order.name))) ?? {}
-    await copies.seal(order, { ...newBlankRecord(), labels })
-    return result
   }
 
   async #runCommand({ command, taskId }: VolumeOrder, signal: AbortSignal): Promise<void> {

@@ -41,6 +41,7 @@ export type HomeLinksOptions = {
   /** Returns where the home's copy lies until it is put in place. */
   readonly folderOfCopy: (home: VolumeHome) => string
   readonly killContainer: (id: string) => Promise<void>
+  readonly finishRewind: (file: BlockFile) => Promise<void>
   readonly report: LinkReporter
   readonly log: Log
 }
@@ -260,8 +261,9 @@ export class HomeLinks {
   async #mountAlone(file: BlockFile, mount: BlockMount): Promise<void> {
     const { host, log, store } = this.#options
     await stopServer(host, file)
+    await mount.cut()
+    await this.#options.finishRewind(file)
     if (await hasErrors(host, file)) {
-      await mount.cut()
       await writeNote(file, 'twin', '')
       const exitCode = await repair(host, file)
       log.warn({ volume: file.name, exitCode }, 'e2fsck has checked a file system with errors')
@@ -304,7 +306,7 @@ export class HomeLinks {
     const ending = this.#options.blocks.withMount(file, async (mount) => {
       if ((await readLinkId(file)) !== linkId) return
       await writeLinkId(file, '')
-      if (mount.isMounted) await mount.connect(undefined)
+      if (mount.isInUse) await mount.connect(undefined)
     })
     this.#endings.add(ending)
     await ending.finally(() => this.#endings.delete(ending))
@@ -378,7 +380,7 @@ export class HomeLinks {
     if (fault !== undefined && home?.link) report(home.link.id, fault)
     if (writes === 'linked' && !fault && home?.isOpen && home.link?.isComplete && mount.isMounted)
       this.#advancePoint(name, mount, watch)
-    if (mount.isMounted && (writes === 'refused' || watch.hasFailed || !mount.front.isRunning)) {
+    if (mount.isInUse && (writes === 'refused' || watch.hasFailed || !mount.front.isRunning)) {
       log.warn(
         { volume: name, writes, state },
         'ending the file system of a mirrored volume, and its containers',
@@ -390,7 +392,7 @@ export class HomeLinks {
       if (linkId === '') this.#forget(name)
     }
     if (writes !== 'alone') return false
-    if (mount.isMounted && (await mount.findBack())?.linkId !== '') {
+    if (mount.isInUse && (await mount.findBack())?.linkId !== '') {
       await mount.connect(undefined)
       log.info({ volume: name }, 'a volume goes on without its mirror')
     }
@@ -430,7 +432,7 @@ export class HomeLinks {
     }
     if (watch.state !== undefined) return watch.state
     if (await mount.awaitsMount(watch.linkId)) return 'working'
-    if (!mount.isMounted || !mount.front.isRunning) return 'failed'
+    if (!mount.isInUse || !mount.front.isRunning) return 'failed'
     const back = await mount.findBack()
     if (back?.linkId !== watch.linkId) return 'stalled'
     watch.monitor ??= this.#listen(name, back.daemon, watch)

@@ -8,8 +8,10 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { refusal } from '../../../lib/errors.ts'
 import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
 import { raceTimeout } from '../../../lib/io/timeout.ts'
+import type { CheckpointReader } from '../../../proto/gen/checkpoints.ts'
 import type { LookAtCopy, UploadToVolume } from '../../../proto/gen/container-streams.ts'
 import type { VolumeSupport } from '../../../proto/gen/objects.ts'
+import type { VolumeWish } from '../../../proto/gen/volume-streams.ts'
 import type { MirrorOrder, VolumeHome, VolumeOrder } from '../../../proto/gen/volumes.ts'
 import { VOLUME_NAME } from '../../../rules/volume-options.ts'
 import { hasCapability } from '../../runtime/sandbox.ts'
@@ -25,18 +27,21 @@ import type { BlockFilesOptions } from '../blocks/block-files.ts'
 import { BlockFiles } from '../blocks/block-files.ts'
 import { BlockMount } from '../blocks/block-mount.ts'
 import { dropBlockSnapshot } from '../blocks/block-snapshot.ts'
+import type { HistoriesOptions } from '../checkpoints/histories.ts'
+import { NodeCheckpoints } from '../checkpoints/node-checkpoints.ts'
 import { measureDiskUse, readInodes, readSpace } from '../commands.ts'
 import { listMountPoints } from '../mount-table.ts'
 import { findShownRecord, isOfPreview, refuseSealed, removeSeal } from '../volume-record.ts'
 import { BackupJobs, type BackupJobsOptions } from './backup-jobs.ts'
 import { Copies, type CopiesOptions } from './copies.ts'
 import { Databases } from './databases.ts'
+import { Download, toWish } from './download.ts'
 import { Filling } from './filling.ts'
 import type { HomeLinksOptions } from './home-links.ts'
 import { HomeLinks } from './home-links.ts'
 import { Imports } from './imports.ts'
 import { Inventory } from './inventory.ts'
-import { LiveCopies } from './live-copies.ts'
+import { LiveCopies, refuseWriters } from './live-copies.ts'
 import { Looks } from './looks.ts'
 import { findMarker, ID } from './marker.ts'
 import { MirrorCopies } from './mirror-copies.ts'
@@ -55,7 +60,8 @@ export type NodeVolumeDataOptions = Omit<
     WantedImagesOptions &
     SupportOptions &
     BlockFilesOptions &
-    HomeLinksOptions,
+    HomeLinksOptions &
+    HistoriesOptions,
   | 'copies'
   | 'live'
   | 'inventory'
@@ -66,6 +72,8 @@ export type NodeVolumeDataOptions = Omit<
   | 'mirrors'
   | 'report'
   | 'folderOfCopy'
+  | 'finishRewind'
+  | 'checkpoints'
 > & {
   /** Whether a mounted ext4 can grow. By default, the daemon's capabilities decide. */
   readonly growsMounted?: boolean
@@ -94,6 +102,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
   readonly #blocks: BlockFiles
   readonly #links: HomeLinks
   readonly #mirrors: MirrorCopies
+  readonly #checkpoints: NodeCheckpoints
   /** The checks for room that are under way. One slow volume must not delay the others. */
   readonly #reliefs = new Map<string, Promise<void>>()
   /** A walk through a large volume takes long, and the keeper runs only a few commands at once. */
@@ -108,8 +117,17 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     const blocks = new BlockFiles(given)
     const copies = new Copies({ ...given, blocks })
     const folderOfCopy = ({ id, epoch }: VolumeHome): string => copies.folderOf(id, epoch)
-    const links = new HomeLinks({ ...given, blocks, report, folderOfCopy })
-    const options = { ...given, blocks, links, report }
+    const checkpoints = new NodeCheckpoints({
+      ...given,
+      blocks,
+      openFile: (order) => this.#openFile(order),
+      refuseWriters: (name) => refuseWriters(given.store, name),
+      connect: (order, wish, signal) => this.#connect(order, wish, signal),
+    })
+    const finishRewind = (file: BlockFile): Promise<void> => checkpoints.finishRewind(file)
+    const links = new HomeLinks({ ...given, blocks, report, folderOfCopy, finishRewind })
+    const options = { ...given, blocks, links, report, checkpoints }
+    this.#checkpoints = checkpoints
     const inventory = new Inventory({ ...options, copies })
     const findHome = (id: string): VolumeHome | undefined => this.#homes.get(id)
     const live = new LiveCopies({ ...options, copies, inventory, findHome })
@@ -188,7 +206,12 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
         await blocks.withMount(file, (mount) => mount.cut())
   }
 
-  setHomes(homes: readonly VolumeHome[], mirrors: readonly MirrorOrder[] = []): void {
+  setHomes(
+    homes: readonly VolumeHome[],
+    mirrors: readonly MirrorOrder[] = [],
+    readers: readonly CheckpointReader[] = [],
+  ): void {
+    this.#checkpoints.setReaders(readers)
     this.#links.setHomes(homes)
     this.#filling.setHomes(homes)
     this.#mirrors.setOrders(mirrors)
@@ -228,7 +251,11 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
   }
 
   async run(order: VolumeOrder, options: JobOptions): Promise<JobResult> {
-    checkNames(order.name, [order.volumeId, order.jobId])
+    checkNames(order.name, [
+      order.volumeId,
+      order.jobId,
+      order.checkpointVolumeId || order.volumeId,
+    ])
     try {
       return await this.#run(order, options)
     } finally {
@@ -263,6 +290,8 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
         return this.#backupJobs.probe(order, options)
       case 'check':
         return this.#backupJobs.check(order, options)
+      case 'checkpoint':
+        return { checkpoints: await this.#checkpoints.run(order, options) }
       default:
         return order.kind satisfies never
     }
@@ -328,6 +357,9 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     await this.#looks.clean().catch((error: unknown) => {
       this.#options.log.warn({ error }, 'could not unmount a copy of a volume')
     })
+    await this.#checkpoints.clean().catch((error: unknown) => {
+      this.#options.log.warn({ error }, 'could not clean up after a checkpoint')
+    })
     await this.#copies.sweep().catch((error: unknown) => {
       this.#options.log.warn({ error }, 'could not delete a copy of a volume')
     })
@@ -338,6 +370,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     this.#sender.setHomes([])
     this.#images.close()
     this.#mirrors.close()
+    this.#checkpoints.close()
     this.#databases.close()
     this.#filling.close()
     await this.#links.close()
@@ -347,7 +380,8 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     const isListed = this.#support.copies
       .filter((copy) => copy.kind === 'standby' && copy.volumeId === volumeId)
       .some((copy) => copy.epoch === source?.epoch && copy.restoreEpoch === restoreEpoch)
-    if (kind === 'measure' || (kind === 'copy' && epoch === 0 && isListed)) return
+    if (kind === 'measure' || kind === 'checkpoint' || (kind === 'copy' && epoch === 0 && isListed))
+      return
     const reporting = this.#options.store.reportChange()
     // The managers would find a deleted or adopted copy again in an older list.
     if (kind === 'tidy' || kind === 'claim') await raceTimeout(reporting, DESCRIBE_WAIT_MS)
@@ -375,6 +409,22 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
       : this.#mirrors.switchSides(order, from, options)
   }
 
+  async #openFile({ volumeId: id, name, epoch }: VolumeOrder): Promise<BlockFile> {
+    await using live = await this.#live.read({ id, name, epoch })
+    if (live.blockFile === undefined) throw refusal(`volume ${name} has no block file`)
+    return live.blockFile
+  }
+
+  #connect(order: VolumeOrder, wish: Partial<VolumeWish>, signal: AbortSignal): Download {
+    const from = order.source && this.#peers?.reach(order.source)
+    if (from === undefined) throw refusal('this node is in no swarm', 'failed-precondition')
+    return new Download(
+      from,
+      { ...toWish(order), ...wish },
+      { signal, onProgress: () => undefined },
+    )
+  }
+
   async #backUp(order: VolumeOrder, options: JobOptions): Promise<JobResult> {
     const { host, pools, store } = this.#options
     refuseSealed(order.name, await findShownRecord(store.folderOf(order.name)))
@@ -393,7 +443,7 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     const { volumeId: id, name, epoch, sizeBytes } = order
     const { host, pools } = this.#options
     await using live = await this.#live.read({ id, name, epoch })
-    if (live.blockFile !== undefined) return await this.#measureFile(live.blockFile, sizeBytes)
+    if (live.blockFile !== undefined) return await this.#measureFile(live.blockFile, order)
     const pool = live.subvolume?.pool
     // A copy or a backup that was interrupted leaves a snapshot, which holds on to deleted data.
     if (pool !== undefined) await this.#pruneSnapshots(order)
@@ -407,11 +457,13 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
     }
   }
 
-  async #measureFile(file: BlockFile, sizeBytes: number): Promise<JobResult> {
+  async #measureFile(file: BlockFile, { volumeId, sizeBytes }: VolumeOrder): Promise<JobResult> {
     const { host } = this.#options
     // A backup that was interrupted leaves its snapshot.
     await dropBlockSnapshot(host, file, new BlockMount(host, file).front)
     const isSizeFixed = !(this.#options.growsMounted ?? hasCapability(CAP_SYS_RESOURCE))
+    if (!isSizeFixed && (await stat(file.path)).size < sizeBytes)
+      await this.#checkpoints.interrupt(volumeId)
     if (!isSizeFixed) await this.#links.grow(file, sizeBytes)
     const size = isSizeFixed
       ? await new BlockMount(host, file).readCapacity()

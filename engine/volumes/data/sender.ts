@@ -20,6 +20,7 @@ import type { Program, Programs } from '../../runtime/programs.ts'
 import { type BlockFile, writeNote } from '../blocks/block-file.ts'
 import { BlockMount } from '../blocks/block-mount.ts'
 import { spendKey } from '../blocks/mirror-server.ts'
+import type { NodeCheckpoints } from '../checkpoints/node-checkpoints.ts'
 import { countFiles, measureDiskUse, newFailure, readSpace, syncFileSystem } from '../commands.ts'
 import { findShownRecord, newBlankRecord } from '../volume-record.ts'
 import type { HomeLinks } from './home-links.ts'
@@ -48,6 +49,7 @@ export type SenderOptions = MomentsOptions & {
   readonly inventory: Inventory
   readonly links: HomeLinks
   readonly mirrors: MirrorCopies
+  readonly checkpoints: NodeCheckpoints
   readonly log: Log
   /** How long a reader waits for this node to get its orders too. */
   readonly readerWaitMs?: number
@@ -111,6 +113,8 @@ export class Sender {
     const wish = first.done === true ? undefined : first.value.wish
     if (wish === undefined) throw refusal('the first message must name the volume')
     yield emptyVolumePart
+    if (wish.checkpointId !== '')
+      return yield* this.#options.checkpoints.serve(nodeId, wish, signal)
     const transfer: Transfer = { nodeId, wish, abort: new AbortController(), snapshots: [] }
     const home = await this.#awaitHome(transfer, signal)
     // A reader that has restarted may have left a transfer behind.

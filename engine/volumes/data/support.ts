@@ -87,6 +87,7 @@ export class Support {
       mirrors: await this.#canMirror(),
       roomBytes: await this.#readRoom(),
       filling: filling.list(),
+      checkpoints: true,
     }
   }
 

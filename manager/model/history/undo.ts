@@ -1,8 +1,11 @@
 /** Says what the managers' rollback of a failed deployment leaves as it is, for the sake of data. */
+
 import type { Service, Stack } from '../../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
 import { Draft } from '../../store/draft.ts'
 import type { View } from '../../store/view.ts'
+import { findPoint } from '../checkpoints/points.ts'
+import { listSet } from '../checkpoints/sets.ts'
 import { isJob, isScheduled } from '../mode.ts'
 import { isSameProgram } from '../outdated-task.ts'
 import { hasSafeguards } from '../production.ts'
@@ -31,14 +34,22 @@ export function planUndo(view: View, name: string, number: number, culpritId: st
   )
   const draft = new Draft(view)
   draft.apply([{ kind: 'update', table: 'stacks', object: { ...target, services: specs } }])
+  const jobs = services.filter((each) => hasRun(view, each, revisions[0]))
+  const replacedWallMs = revisions[0]?.history.find((each) => each.number === number + 1)?.createdMs
+  const point = listSet(view, name)
+    .flatMap((volume) => findPoint(view, volume, replacedWallMs) ?? [])
+    .find(({ asOfWallMs }) => asOfWallMs === replacedWallMs)
+  // The command alone goes back behind only the last one of several deployments.
+  const at = revisions[0]?.revision === number + 1 ? '' : ` --at ${point?.id}`
   const notes = [
-    ...services
-      .filter((each) => hasRun(view, each, revisions[0]))
-      .map(({ spec }) => `job ${nameOf(spec)} has run, and its changes to the data stay`),
+    ...jobs.map(({ spec }) => `job ${nameOf(spec)} has run, and its changes to the data stay`),
     ...kept.map(
       ({ spec }) =>
         `service ${nameOf(spec)} keeps its new version, which may have converted the database's files`,
     ),
+    ...(point && jobs.length + kept.length > 0
+      ? [`to return the data too, run: tsswarm stack rollback --with-data${at} ${name}`]
+      : []),
   ]
   return { view: draft.view, notes }
 }

@@ -1,4 +1,5 @@
 /** Judges a volume that has a home, by its mirror or standbys. `backups.ts` judges its backups. */
+
 import { MIB } from '../../../lib/amount.ts'
 import { MINUTE_MS } from '../../../lib/clock.ts'
 import { emptyVolumeSettings } from '../../../proto/gen/specs.ts'
@@ -31,6 +32,7 @@ import {
   toConstraintRemoval,
   type Weakness,
 } from './finding.ts'
+import { judgePoints } from './points.ts'
 import type { Survey } from './survey.ts'
 
 const GIB = 1_024 * MIB
@@ -69,6 +71,7 @@ export function judgeHome(
       weakness: weakness && { ...weakness, IsSerious },
     })),
     { loss: isLost ? lost : describeLoss(outlook) },
+    judgePoints(survey, volume),
   ]
 }
 

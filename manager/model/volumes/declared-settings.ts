@@ -77,6 +77,7 @@ function merge(volume: Stored, declared: VolumeSettings | undefined): VolumeSett
     keepOldMs: declared.keepOldMs ?? was.keepOldMs,
     backup,
     singleWriter: declared.singleWriter ?? was.singleWriter,
+    checkpoints: declared.checkpoints ?? was.checkpoints,
     off: [],
   }
   return isEqual(settings, emptyVolumeSettings) ? undefined : settings
@@ -123,6 +124,7 @@ const KEYS: readonly (readonly [string, (settings: VolumeSettings) => unknown, s
   ['keep_old', (each) => each.keepOldMs !== undefined, '24h'],
   ['single_writer', (each) => each.singleWriter === true, 'false'],
   ['single_writer', (each) => each.singleWriter === false, 'true'],
+  ['checkpoints', (each) => each.checkpoints === false, 'true'],
   ['backup', (each) => each.backup, 'false'],
   ['backup.every', ({ backup }) => backup?.everyMs, '0'],
   ['backup.at', ({ backup }) => backup?.atMs, '00:00'],

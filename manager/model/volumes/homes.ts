@@ -19,6 +19,7 @@ import { wantsMirror, wantsSnapshots } from '../../../rules/volume-settings.ts'
 import { newDerived } from '../../store/derived.ts'
 import type { View } from '../../store/view.ts'
 import { getMostReplicas } from '../autoscaling/replicas.ts'
+import { isOfRewindingStack, isRewinding } from '../checkpoints/rewinding.ts'
 import { isGlobal, isScheduled } from '../mode.ts'
 import { nameOfNode } from '../node.ts'
 import { getState, isJobTask } from '../task.ts'
@@ -156,7 +157,9 @@ export function findClaimError({ claim, failures, nodeId }: SwarmVolume): string
  */
 export function mustLeaveVolume(view: View, task: Task): boolean {
   if (task.nodeId === '') return false
+  if (task.desiredState === 'running' && isOfRewindingStack(view, task)) return true
   return listTaskVolumes(view, task).some((volume) => {
+    if (isRewinding(volume)) return true
     const hasStarted = compareTaskState(getState(task), 'starting') >= 0
     if (volume.nodeId === task.nodeId)
       return isClosed(volume) || (!hasStarted && findClaimError(volume) !== undefined)

@@ -20,6 +20,9 @@ import {
 } from '../../../rules/volume-settings.ts'
 import { isolate } from '../../store/runner.ts'
 import type { View } from '../../store/view.ts'
+import { listCheckpointOrders, listReaders } from '../checkpoints/orders.ts'
+import { listPinnedBackups } from '../checkpoints/points.ts'
+import { isRewinding } from '../checkpoints/rewinding.ts'
 import { CLAIMS } from '../claims/table.ts'
 import { STEADY_LINKS_SINCE, supportsVersion } from '../cluster-version.ts'
 import { findRegistryAuth, toImageUse } from '../logins/logins.ts'
@@ -58,11 +61,13 @@ export function listOrders(
         ({ claim, settings, mirror }) => (!claim || takesOrders) && (!settings?.perNode || mirror),
       )
       .map((volume) => toHome(view, volume)),
-    orders: collect((volume) =>
-      volume.jobs
+    orders: collect((volume) => [
+      ...volume.jobs
         .filter((job) => job.nodeId === nodeId && !hasEnded(job))
         .map((job) => toOrder(view, volume, job)),
-    ),
+      ...listCheckpointOrders(view, volume, nodeId),
+    ]),
+    checkpointReaders: collect((volume) => listReaders(volume, nodeId)),
     mayShutDown: isShuttingDown(view, nodeId) && isSettled,
     isHandingOver: isShuttingDown(view, nodeId) && !isSettled,
     mirrors: collect((volume) => (mirrored.includes(volume) ? [toMirror(view, volume)] : [])),
@@ -80,7 +85,11 @@ export function listOrders(
 /** Returns the nodes whose orders depend on the volume. */
 export function listConcerned(volume: SwarmVolume | undefined): readonly string[] {
   if (volume === undefined) return []
-  return [volume, ...volume.jobs, ...volume.standbys].map(({ nodeId }) => nodeId)
+  const { jobs = [] } = volume.checkpoints ?? {}
+  return [
+    ...[volume, ...volume.jobs, ...volume.standbys, ...jobs].map(({ nodeId }) => nodeId),
+    ...jobs.flatMap(({ sourceNodeId }) => sourceNodeId || []),
+  ]
 }
 
 export function hasEnded({ report }: VolumeJob): boolean {
@@ -121,7 +130,7 @@ function listRepeatableJobs(view: View, volume: SwarmVolume): readonly VolumeJob
 function toHome(view: View, volume: SwarmVolume): VolumeHome {
   const { id, name, epoch, claim, jobs, search, mirror, operation } = volume
   const access = isolate('volumes', name, () => ({
-    isOpen: claim === undefined && !isClosed(volume) && !isInDoubt(volume),
+    isOpen: claim === undefined && !isClosed(volume) && !isInDoubt(volume) && !isRewinding(volume),
     jobs: [...jobs, ...listRepeatableJobs(view, volume), ...listLinkJobs(view, volume)],
   }))
   return {
@@ -210,10 +219,12 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
     keepSnapshots: holdsSnapshots ? listKeptSnapshots(volume) : [],
   }
   const { epoch = 0, snapshot = '', backup, sourceName = '' } = operation ?? {}
+  const { checkpointVolumeId = '', terms } = operation ?? {}
   const access = backup?.destination && getClaimedAccess(view, backup.destination)
   const swapsSides = usesLink && isFinal(volume, job) && maySwap(view, volume)
   switch (job.kind) {
     case 'open':
+    case 'checkpoint':
     case 'measure':
       return order
     case 'claim':
@@ -247,7 +258,7 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
         ? { ...order, epoch, snapshot }
         : { ...order, epoch: unmade.epoch, snapshot: unmade.snapshot }
     case 'restore':
-      return { ...order, epoch, snapshot, sourceName, access, terms: operation?.terms }
+      return { ...order, epoch, snapshot, sourceName, access, terms, checkpointVolumeId }
     case 'import':
       return { ...order, epoch, files: operation?.files }
     case 'probe':
@@ -264,6 +275,7 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
         access,
         owner: getNewBackupOwner(view, volume),
         keep: findRetention(view, volume),
+        keepBackupIds: listPinnedBackups(volume),
         isRequested: operation?.cause === 'request',
         expectsRepository: expectsRepository(view, volume),
         exclude: backup?.exclude ?? [],

@@ -7,6 +7,7 @@ import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
 import { driverOf } from '../../../rules/volume-options.ts'
 import { wantsMirror } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
+import { describeRewinding, isOfRewindingStack, isRewinding } from '../checkpoints/rewinding.ts'
 import { supportsVersion, VOLUMES_SINCE } from '../cluster-version.ts'
 import { matchesPlacement } from '../outdated-task.ts'
 import { findSealWait } from '../stack-settings/preview-data.ts'
@@ -109,9 +110,10 @@ export function mayUseVolumes(view: View, task: Task, node: Node): boolean {
 
 /** Returns whether the task has no node only until an operation on one of its volumes has ended. */
 export function waitsForOperation(view: View, task: Task): boolean {
+  if (isOfRewindingStack(view, task)) return true
   const service = view.services.get(task.serviceId)
   return listTaskVolumes(view, task).some((volume) => {
-    if (volume.operation?.kind === 'move' || isClosed(volume)) return true
+    if (volume.operation?.kind === 'move' || isClosed(volume) || isRewinding(volume)) return true
     // The move that the constraints ask for may wait for its turn.
     const home = isNodeUp(view, volume.nodeId) ? view.nodes.get(volume.nodeId) : undefined
     const isDue = home && service && !matchesPlacement(service, home)
@@ -179,6 +181,7 @@ function findUnexamined(view: View, task: Task): string | undefined {
 
 function findWait(view: View, volume: SwarmVolume): string | undefined {
   const { name, operation, needsRestore, nodeId } = volume
+  if (isRewinding(volume)) return describeRewinding(volume)
   if (operation !== undefined && (isClosed(volume) || nodeId === ''))
     return `volume ${name} is ${UNDER_WAY[operation.kind]}`
   const doubt = describeDoubt(view, volume, true)

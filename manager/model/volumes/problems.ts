@@ -17,6 +17,7 @@ import {
 } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
 import { isPassingFailure } from '../backups/hourly.ts'
+import { listCheckpointProblems } from '../checkpoints/reach.ts'
 import { isJob } from '../mode.ts'
 import { nameOfNode } from '../node.ts'
 import { matchesPlacement } from '../outdated-task.ts'
@@ -106,6 +107,7 @@ export function listVolumeTopics(
     takeover: checkTakeover,
     [hasFailedBackup(volume, wallMs) ? 'failed-backup' : 'overdue-backup']: checkBackups,
     ...BACKUP_CHECKS,
+    checkpoints: listCheckpointProblems,
     mounts: listMissedPaths,
     space: checkSpace,
     diverged: checkDiverged,

@@ -6,6 +6,7 @@ import { compareTaskState } from '../../../proto/task-state.ts'
 import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
 import { wantsMirror, wantsSnapshots } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
+import { describeRewinding } from '../checkpoints/rewinding.ts'
 import { nameOfNode } from '../node.ts'
 import { matchesPlacement } from '../outdated-task.ts'
 import { isHolding } from '../reservations.ts'
@@ -65,6 +66,7 @@ export function findSourceObstacle(view: View, volume: SwarmVolume): string | un
   const { name, nodeId, operation, claim } = volume
   const home = view.nodes.get(nodeId)
   if (operation !== undefined) return `volume ${name} is ${UNDER_WAY[operation.kind]}`
+  if (volume.checkpoints?.rewind) return describeRewinding(volume)
   if (nodeId === '') return `volume ${name} has no home yet, because no task has used it`
   if (home === undefined || !isNodeUp(view, nodeId))
     return `the home of volume ${name}, ${nameOfNodeId(view, nodeId)}, is not up`

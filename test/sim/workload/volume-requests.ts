@@ -82,6 +82,7 @@ export class VolumeRequests {
       snapshot: '',
       allowInconsistent: true,
       untilWallMs: 0,
+      checkpointId: '',
     }
     const holder = draw(nodeId, ...volume.copies.map((copy) => copy.nodeId))
     if (volume.operation !== undefined && random.integer(3) === 0)

@@ -1,0 +1,240 @@
+/** Chooses the point to which each volume goes back, and says what that costs. */
+import { MINUTE_MS } from '../../lib/clock.ts'
+import { refusal } from '../../lib/errors.ts'
+import { findPoint, listPoints } from '../../manager/model/checkpoints/points.ts'
+import {
+  describeLostRevision,
+  findRevisionAt,
+  getDeployedWallMs,
+} from '../../manager/model/checkpoints/revisions.ts'
+import { getMethod } from '../../manager/model/checkpoints/sets.ts'
+import { findStackName, listRevisions } from '../../manager/model/stacks.ts'
+import { listGroup, listUserServices } from '../../manager/model/volumes/homes.ts'
+import { saveOtherChanges } from '../../manager/requests/stack-revisions.ts'
+import { Draft } from '../../manager/store/draft.ts'
+import type { View } from '../../manager/store/view.ts'
+import type { SwarmVolume } from '../../proto/gen/volumes.ts'
+import type { RewindPlan, RewindSourceJson } from '../../rules/api/timeline.ts'
+import { CHECKPOINT_EVERY_MS, CHECKPOINT_ID } from '../../rules/data/checkpoints.ts'
+import { formatLoss } from '../../rules/data/loss.ts'
+import type { Backend } from '../backend.ts'
+import { formatTime } from '../shape/objects.ts'
+import { newPlanContext } from '../stacks/plan-context.ts'
+import { backupsOf, type Listings, listBackups, listTroubles, type Subject } from './subject.ts'
+
+export type RewindWish = {
+  readonly Point?: string | undefined
+  readonly Revision?: number | undefined
+}
+
+type Choice = {
+  readonly volume: SwarmVolume
+  readonly ids: Pick<RewindSourceJson, 'Checkpoint' | 'Backup'>
+  readonly wallMs: number
+  readonly asOfWallMs: number
+  /** Choices with the same one are from one instant. */
+  readonly instant: string
+}
+
+const BACKUP_ID = /^[\da-f]{8,64}$/
+const TIME = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)$/
+/** If a checkpoint is this close to the wanted time, no backup can be much closer. */
+const NEAR_MS = CHECKPOINT_EVERY_MS + MINUTE_MS
+
+export async function planRewind(
+  backend: Pick<Backend, 'listBackups'>,
+  { view: stored, wallMs }: { readonly view: View; readonly wallMs: number },
+  subject: Subject,
+  wish: RewindWish,
+): Promise<RewindPlan> {
+  const { kind, name, volumes } = subject
+  const view =
+    kind === 'stack'
+      ? saveOtherChanges(new Draft(stored), name, newPlanContext(stored, wallMs))
+      : stored
+  const known = findWallMs(view, subject, wish)
+  if (known !== undefined && known > wallMs)
+    throw refusal(`${formatSecond(known)} is in the future`)
+  const isNear = (volume: SwarmVolume): boolean =>
+    known !== undefined && known - (findPoint(view, volume, known)?.asOfWallMs ?? 0) <= NEAR_MS
+  const listings = await listBackups(
+    backend,
+    volumes.filter((volume) => !isNear(volume)),
+  )
+  const atMs = known ?? getBackupWallMs(subject, listings, wish.Point ?? '')
+  const choices = volumes.flatMap((volume) => choose(view, volume, listings, atMs) ?? [])
+  const left = volumes.filter((volume) => !choices.some((each) => each.volume === volume))
+  const unread = left
+    .map((each) => listings.get(each.name))
+    .find((each) => typeof each === 'string')
+  if (unread !== undefined) throw refusal(unread, 'failed-precondition')
+  if (choices.length === 0)
+    throw refusal(
+      `${kind} ${name} has no checkpoint or backup from before ${formatSecond(atMs)}: see 'tsswarm ${kind} timeline ${name}'`,
+      'failed-precondition',
+    )
+  const asOfMs = Math.max(...choices.map(({ asOfWallMs }) => asOfWallMs))
+  const Revision = kind === 'stack' ? findRevisionAt(view, name, asOfMs) : undefined
+  if (kind === 'stack' && Revision === undefined)
+    throw refusal(describeLostRevision(name), 'failed-precondition')
+  if ((wish.Revision ?? Revision) !== Revision)
+    throw refusal(
+      `no checkpoint or backup was made while stack ${name} had revision ${wish.Revision}: see 'tsswarm stack timeline ${name}'`,
+      'failed-precondition',
+    )
+  return {
+    Name: name,
+    Revision,
+    Request: {
+      Sources: choices.map((each) => ({
+        Volume: each.volume.name,
+        At: formatTime(each.wallMs),
+        ...each.ids,
+      })),
+      AsOf: formatTime(asOfMs),
+      ExpectedRevision:
+        kind === 'stack' ? (listRevisions(stored, name)[0]?.revision ?? 0) : undefined,
+    },
+    Effects: [
+      describeServices(view, subject, Revision),
+      ...choices.map((each) => describeChoice(each, wallMs)),
+      describeUndo(view, choices),
+    ],
+    Warnings: [
+      ...listTroubles(listings),
+      ...left.map(
+        (each) => `volume ${each.name} has no point from that time, and keeps its present data`,
+      ),
+      ...(new Set(choices.map(({ instant }) => instant)).size > 1
+        ? ['the volumes are not from one instant, so one may name data that another one lacks']
+        : []),
+      ...warnOfOthers(view, subject, choices),
+    ],
+  }
+}
+
+/** Returns undefined for the id of a backup, whose time only its repository knows. */
+function findWallMs(
+  view: View,
+  subject: Subject,
+  { Point, Revision }: RewindWish,
+): number | undefined {
+  const { kind, name, volumes } = subject
+  if (Point !== undefined && Revision !== undefined)
+    throw refusal('name a point or a revision, not both')
+  if (Point === undefined) {
+    if (kind === 'volume') throw refusal(`name the point to which volume ${name} goes back`)
+    return Revision === undefined
+      ? getDeployedWallMs(view, name)
+      : getReplacedWallMs(view, name, Revision)
+  }
+  const found = volumes.flatMap((each) => listPoints(view, each)).find(({ id }) => id === Point)
+  if (found !== undefined) return found.asOfWallMs
+  if (TIME.test(Point) && Date.parse(Point) > 0) return Date.parse(Point)
+  if (BACKUP_ID.test(Point)) return undefined
+  throw CHECKPOINT_ID.test(Point)
+    ? newUnknown(subject, Point)
+    : refusal(`"${Point.slice(0, 80)}" is no point and no time`)
+}
+
+function getReplacedWallMs(view: View, stack: string, number: number): number {
+  const history = listRevisions(view, stack)[0]?.history ?? []
+  const next = history.find((each) => each.number === number + 1)
+  if (next !== undefined && history.some((each) => each.number === number)) return next.createdMs
+  throw refusal(
+    `stack ${stack} has no earlier revision ${number} whose end is known: see 'tsswarm stack timeline ${stack}', and name a point with --at`,
+    'failed-precondition',
+  )
+}
+
+function getBackupWallMs(subject: Subject, listings: Listings, id: string): number {
+  const all = subject.volumes.flatMap((volume) => backupsOf(listings, volume))
+  const found = all.find((backup) => backup.id.startsWith(id))
+  if (found !== undefined) return found.wallMs
+  const [trouble] = listTroubles(listings)
+  throw trouble ? refusal(trouble, 'failed-precondition') : newUnknown(subject, id)
+}
+
+function newUnknown({ kind, name }: Subject, id: string): Error {
+  return refusal(
+    `${kind} ${name} has no point ${id} on a node that is up: see 'tsswarm ${kind} timeline ${name}'`,
+    'failed-precondition',
+  )
+}
+
+function choose(
+  view: View,
+  volume: SwarmVolume,
+  listings: Listings,
+  atMs: number,
+): Choice | undefined {
+  const point = findPoint(view, volume, atMs)
+  const backup = backupsOf(listings, volume).findLast(({ wallMs }) => wallMs <= atMs)
+  if (backup !== undefined && backup.wallMs > (point?.wallMs ?? 0)) {
+    const { id, wallMs } = backup
+    return { volume, ids: { Backup: id }, wallMs, asOfWallMs: wallMs, instant: id }
+  }
+  if (point === undefined) return undefined
+  const { id, backupId, wallMs, asOfWallMs, isApart } = point
+  const ids = backupId === '' ? { Checkpoint: id } : { Backup: backupId }
+  return { volume, ids, wallMs, asOfWallMs, instant: isApart ? volume.id : id }
+}
+
+function describeServices(
+  view: View,
+  { name, volumes }: Subject,
+  revision: number | undefined,
+): string {
+  if (revision !== undefined) {
+    const isSame = revision === listRevisions(view, name)[0]?.revision
+    return `The services of stack ${name} stop, and start again with ${isSame ? 'the present ' : ''}revision ${revision}.`
+  }
+  const names = listUserServices(view, volumes).map(({ spec }) => spec?.annotations?.name)
+  return names.length === 0
+    ? 'No service has to stop.'
+    : `The tasks of ${names.join(', ')} stop, and start again.`
+}
+
+function describeChoice({ volume, ids, wallMs }: Choice, nowMs: number): string {
+  const source = ids.Backup === undefined ? 'checkpoint' : 'backup'
+  return `Volume ${volume.name} goes back to its ${source} of ${formatSecond(wallMs)}. It loses the writes of the last ${formatLoss(Math.max(0, nowMs - wallMs))}.`
+}
+
+function describeUndo(view: View, choices: readonly Choice[]): string {
+  const unsaved = choices.filter(({ volume }) => getMethod(view, volume) === 'none')
+  if (unsaved.length === 0)
+    return 'The present data is saved first, so this can be undone for two days.'
+  const names = unsaved.map(({ volume }) => volume.name).join(', ')
+  return `The present data of ${names} is kept aside, and 'tsswarm volume status' shows it.`
+}
+
+function warnOfOthers(
+  view: View,
+  { kind, name, volumes }: Subject,
+  choices: readonly Choice[],
+): readonly string[] {
+  if (kind === 'volume') {
+    const partners = listGroup(view, ...volumes).filter((each) => each.name !== name)
+    const names = partners.map((each) => each.name).join(', ')
+    return names === ''
+      ? []
+      : [
+          `its tasks also use ${names}, which stay as they are: 'tsswarm stack rollback --with-data --at TIME' returns a whole stack`,
+        ]
+  }
+  return listUserServices(
+    view,
+    choices.map(({ volume }) => volume),
+  )
+    .filter((service) => findStackName(service) !== name)
+    .map(
+      ({ spec }) =>
+        `service ${spec?.annotations?.name} is not part of the stack, but stops too, and gets the earlier data`,
+    )
+}
+
+function formatSecond(wallMs: number): string {
+  return formatTime(wallMs)
+    .replace('T', ' ')
+    .replace(/(?:\.\d+)?Z$/, ' UTC')
+}

@@ -1,0 +1,65 @@
+/** Finds the volumes that a timeline or a rewind is about, and reads their backups. */
+import { messageOf, SwarmError } from '../../lib/errors.ts'
+import { listSet } from '../../manager/model/checkpoints/sets.ts'
+import { listRevisions, listStackServices } from '../../manager/model/stacks.ts'
+import { findVolume } from '../../manager/model/volumes/homes.ts'
+import type { View } from '../../manager/store/view.ts'
+import type { SwarmVolume } from '../../proto/gen/volumes.ts'
+import type { Backend } from '../backend.ts'
+
+export type Subject = {
+  readonly kind: 'stack' | 'volume'
+  readonly name: string
+  readonly volumes: readonly SwarmVolume[]
+}
+
+export type StoredBackup = { readonly id: string; readonly wallMs: number }
+
+/** The backups that can be restored, oldest first, or why they cannot be read. The keys are names. */
+export type Listings = ReadonlyMap<string, readonly StoredBackup[] | string>
+
+/** Each listing starts restic on a node. */
+const LISTINGS_AT_ONCE = 3
+
+export function getSubject(view: View, kind: Subject['kind'], name: string): Subject {
+  const found = kind === 'stack' ? listSet(view, name) : [findVolume(view, name) ?? []].flat()
+  const volumes = found.filter(({ nodeId }) => nodeId !== '')
+  if (kind === 'volume' && volumes.length === 0)
+    throw new SwarmError('not-found', `volume ${name} has no home`)
+  const known =
+    volumes.length + listRevisions(view, name).length + listStackServices(view, name).length
+  if (known === 0) throw new SwarmError('not-found', `nothing found in stack: ${name}`)
+  return { kind, name, volumes }
+}
+
+export async function listBackups(
+  backend: Pick<Backend, 'listBackups'>,
+  volumes: readonly SwarmVolume[],
+): Promise<Listings> {
+  const listings = new Map<string, readonly StoredBackup[] | string>()
+  const waiting = volumes.filter(({ backups }) => backups?.succeededWallMs).values()
+  const work = async (): Promise<void> => {
+    for (const { id, name } of waiting)
+      try {
+        const { backups } = await backend.listBackups({ name, destination: undefined, nodeId: '' })
+        const own = backups.filter(
+          ({ marks }) => marks?.owner?.volumeId === id && !marks.isEmpty && marks.method !== 'live',
+        )
+        listings.set(name, own)
+      } catch (error) {
+        if (!(error instanceof SwarmError)) throw error
+        listings.set(name, `the backups of volume ${name} cannot be read: ${messageOf(error)}`)
+      }
+  }
+  await Promise.all(Array.from({ length: LISTINGS_AT_ONCE }, work))
+  return listings
+}
+
+export function backupsOf(listings: Listings, { name }: SwarmVolume): readonly StoredBackup[] {
+  const listing = listings.get(name) ?? []
+  return typeof listing === 'string' ? [] : listing
+}
+
+export function listTroubles(listings: Listings): readonly string[] {
+  return [...listings.values()].filter((each) => typeof each === 'string')
+}

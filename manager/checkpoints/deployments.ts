@@ -1,0 +1,124 @@
+/**
+ * Lets the new tasks of any write wait until the data that they can change has a checkpoint. The
+ * write itself stores the wish, and `rounds.ts` fulfils it or gives it up.
+ */
+import { SECOND_MS } from '../../lib/clock.ts'
+import { refusal, SwarmError } from '../../lib/errors.ts'
+import type { CheckpointCause } from '../../proto/gen/checkpoints.ts'
+import type { WriteRequest } from '../../proto/gen/control.ts'
+import type { Service } from '../../proto/gen/objects.ts'
+import type { SwarmVolume } from '../../proto/gen/volumes.ts'
+import { isStackRewinding } from '../model/checkpoints/rewinding.ts'
+import {
+  getMethod,
+  isAwaited,
+  listReachable,
+  stateOf,
+  withState,
+} from '../model/checkpoints/sets.ts'
+import { isScheduled } from '../model/mode.ts'
+import { hasSafeguards } from '../model/production.ts'
+import { findStackName } from '../model/stacks.ts'
+import { CHECKPOINT_WAIT, isWaiting, replacesTasks } from '../model/start-order.ts'
+import { listChanged } from '../requests/dependencies.ts'
+import { saveOtherChanges } from '../requests/stack-revisions.ts'
+import type { Change } from '../store/change.ts'
+import { Draft } from '../store/draft.ts'
+import type { HandlerContext } from '../store/handler.ts'
+import type { View } from '../store/view.ts'
+import { withWish } from './rounds.ts'
+
+/** Docker's client deploys a stack service by service. Such updates count as one deployment. */
+const SERIES_MS = 10 * SECOND_MS
+
+/** Returns the changes of a write, with the waits and the wishes that they need. */
+export function withCheckpoints(
+  view: View,
+  request: WriteRequest,
+  changes: readonly Change[],
+  context: HandlerContext,
+): readonly Change[] {
+  const isAboutServices = changes.some(({ table }) => table === 'services')
+  if (!isAboutServices || view.volumes.size === 0 || context.isOfRewind) return changes
+  const changed = [...new Map(listChanged(changes).map((each) => [each.id, each])).values()]
+  const renewed = changed.filter((service) => startsNewTasks(view, service))
+  for (const stack of new Set(renewed.map(findStackName))) refuseRewinding(view, stack)
+  if (!hasSafeguards(view)) return changes
+  const draft = new Draft(view)
+  draft.apply(changes)
+  const body =
+    request.body?.kind === 'restricted' ? request.body.restricted.request?.body : request.body
+  const cause = getCause(body)
+  const reached = new Map(
+    renewed.flatMap((each) => listReachable(draft.view, each)).map((each) => [each.id, each]),
+  )
+  const volumes = [...reached.values()].filter(({ nodeId, production }) => nodeId && production)
+  const isOfSeries = (volume: SwarmVolume): boolean =>
+    body?.kind !== 'stackDeploy' && context.wallMs - stateOf(volume).deployedWallMs < SERIES_MS
+  const isNew = cause === 'deployment' && !volumes.every(isOfSeries)
+  const wished = volumes.map((volume): Change => {
+    const noted = isNew ? withState(volume, { deployedWallMs: context.wallMs }) : volume
+    const object = getMethod(view, volume) === 'none' ? noted : withWish(noted, cause, context)
+    return { kind: 'update', table: 'volumes', object }
+  })
+  draft.apply(wished)
+  const waits = changed
+    .filter((each) => renewed.includes(each) || isGated(view.services.get(each.id)))
+    .filter((each) => !isGated(each) && listReachable(draft.view, each).some(isAwaited))
+  const held = new Map(waits.map((each) => [each.id, withWait(view, each)]))
+  const stacks = isNew && body?.kind !== 'stackDeploy' ? renewed.map(findStackName) : []
+  return [
+    ...[...new Set(stacks)].flatMap((stack) => (stack ? saveRevision(view, stack, context) : [])),
+    // The wishes come first, because a large write takes several log entries.
+    ...wished,
+    ...changes.map((change) =>
+      change.table === 'services' && change.kind !== 'remove' && changed.includes(change.object)
+        ? { ...change, object: held.get(change.object.id) ?? change.object }
+        : change,
+    ),
+  ]
+}
+
+function startsNewTasks(view: View, service: Service): boolean {
+  const before = view.services.get(service.id)
+  return !isScheduled(service) && (before === undefined || replacesTasks(before, service))
+}
+
+function refuseRewinding(view: View, stack: string | undefined): void {
+  if (isStackRewinding(view, stack))
+    throw refusal(
+      `stack ${stack} is going back to an earlier point: wait until 'tsswarm stack timeline ${stack}' shows the result`,
+      'failed-precondition',
+    )
+}
+
+function getCause(body: WriteRequest['body']): CheckpointCause {
+  const isRollback =
+    body?.kind === 'stackRollback' ||
+    (body?.kind === 'serviceUpdate' && body.serviceUpdate.rollback)
+  return isRollback ? 'rollback' : 'deployment'
+}
+
+function isGated(service: Service | undefined): boolean {
+  return service?.waitsFor.includes(CHECKPOINT_WAIT) === true
+}
+
+function withWait(view: View, service: Service): Service {
+  const before = view.services.get(service.id)
+  const startedSpecVersion =
+    before && !isWaiting(before) ? before.specVersion : (before?.startedSpecVersion ?? 0)
+  return { ...service, waitsFor: [...service.waitsFor, CHECKPOINT_WAIT], startedSpecVersion }
+}
+
+/** Stores the code that belongs to the checkpoint, if earlier updates have left no revision. */
+function saveRevision(view: View, stack: string, context: HandlerContext): readonly Change[] {
+  const draft = new Draft(view)
+  try {
+    saveOtherChanges(draft, stack, context)
+    return draft.changes
+  } catch (error) {
+    // A stack that is too large for a revision can still be updated.
+    if (error instanceof SwarmError) return []
+    throw error
+  }
+}

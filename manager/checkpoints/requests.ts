@@ -1,0 +1,157 @@
+/** Handles the requests for a checkpoint now, and for going back to an earlier point. */
+import { refusal, SwarmError } from '../../lib/errors.ts'
+import { newId } from '../../lib/id.ts'
+import {
+  type CheckpointChange,
+  emptyRewind,
+  type Rewind,
+  type RewindBegin,
+  type RewindSource,
+} from '../../proto/gen/checkpoints.ts'
+import type { WriteRequest } from '../../proto/gen/control.ts'
+import type { SwarmVolume } from '../../proto/gen/volumes.ts'
+import { getSetKey } from '../../rules/data/checkpoints.ts'
+import { findPointById } from '../model/checkpoints/points.ts'
+import { describeLostRevision, findRevisionAt } from '../model/checkpoints/revisions.ts'
+import { describeRewinding, isRewinding } from '../model/checkpoints/rewinding.ts'
+import {
+  findObstacle,
+  getMethod,
+  listSet,
+  wantsCheckpoints,
+  withState,
+} from '../model/checkpoints/sets.ts'
+import { hasSafeguards } from '../model/production.ts'
+import { listRevisions } from '../model/stacks.ts'
+import { isInDoubt } from '../model/volumes/copies.ts'
+import { findVolume } from '../model/volumes/homes.ts'
+import { hasCompleteMirror } from '../model/volumes/mirror-link.ts'
+import { UNDER_WAY } from '../model/volumes/placement.ts'
+import { saveOtherChanges } from '../requests/stack-revisions.ts'
+import { Draft } from '../store/draft.ts'
+import type { Handle, Handled, HandlerContext } from '../store/handler.ts'
+import type { View } from '../store/view.ts'
+import { abandonOperation } from '../volumes/operations.ts'
+import { storeVolume } from '../volumes/transitions.ts'
+import { planRestore } from './rewind-steps.ts'
+import { rollBack } from './rewinds.ts'
+import { withWish } from './rounds.ts'
+
+const BACKUP_ID = /^[\da-f]{8,64}$/
+
+export function handleCheckpointChange(
+  view: View,
+  request: CheckpointChange,
+  context: HandlerContext,
+  handleWrite: Handle<WriteRequest>,
+): Handled {
+  const { stack, volume, action } = request
+  if (action === undefined || (stack === '') === (volume === ''))
+    throw refusal('the request must name one stack or one volume, and what to do')
+  if (action.kind === 'take') return take(view, request, context)
+  return beginRewind(view, { ...action.rewind, stack, volume }, context, handleWrite)
+}
+
+function take(view: View, { stack, volume }: CheckpointChange, context: HandlerContext): Handled {
+  const key = stack || getSetKey(getVolume(view, volume))
+  const volumes = listSet(view, key).filter((each) => getMethod(view, each) !== 'none')
+  const subject = stack ? `stack ${stack} has no volume that gets` : `volume ${volume} gets no`
+  if (!volumes.some(({ name }) => (volume || name) === name))
+    refuse(
+      hasSafeguards(view)
+        ? `${subject} checkpoints, which need a mirror, or snapshots and backups: see 'tsswarm doctor'`
+        : "checkpoints need the production settings of this version: run 'tsswarm swarm update --production'",
+    )
+  for (const each of volumes.filter(isRewinding)) refuse(`${describeRewinding(each)}: wait for it`)
+  const changes = volumes.map((each) => storeVolume(view, withWish(each, 'request', context)))
+  return { changes, reply: {} }
+}
+
+function beginRewind(
+  view: View,
+  request: RewindBegin & Pick<CheckpointChange, 'stack' | 'volume'>,
+  context: HandlerContext,
+  handleWrite: Handle<WriteRequest>,
+): Handled {
+  const { stack, sources } = request
+  const { now, random, identity, author = '' } = context
+  if (sources.length === 0 || new Set(sources.map(({ volume }) => volume)).size < sources.length)
+    throw refusal('the request must name one point for each volume')
+  const draft = new Draft(view)
+  const revision = stack === '' ? 0 : getRevision(draft, request, context)
+  const begun = { id: newId(random), stack, revision, identity, author }
+  const rewind: Rewind = { ...emptyRewind, ...begun, startedMs: now, phaseMs: now }
+  for (const each of stack ? listSet(view, stack) : []) refuseRewinding(each)
+  const moment = { ...context, view: draft.view }
+  const trial = rollBack(moment, rewind, handleWrite)
+  if (typeof trial === 'string') refuse(trial)
+  const volumes = sources.map((source) => {
+    const stored = getVolume(view, source.volume)
+    if (stack ? getSetKey(stored) !== stack : stored.name !== request.volume)
+      throw refusal(`volume ${stored.name} does not belong to ${stack || request.volume}`)
+    refuseRewinding(stored)
+    const volume = stored.operation?.kind === 'backup' ? abandonOperation(moment, stored) : stored
+    const isInPlace = goesBackInPlace(view, volume, source)
+    const obstacle =
+      findHindrance(volume, source) ?? (isInPlace || planRestore(view, volume, { source }))
+    if (typeof obstacle === 'string') refuse(`volume ${volume.name} cannot go back: ${obstacle}`)
+    return withState(volume, { rewind: { ...rewind, source, isInPlace } })
+  })
+  const changes = [...draft.changes, ...volumes.map((volume) => storeVolume(view, volume))]
+  return { changes, reply: { id: rewind.id } }
+}
+
+function getRevision(
+  draft: Draft,
+  { stack, asOfWallMs, expectedRevision }: RewindBegin & { readonly stack: string },
+  context: HandlerContext,
+): number {
+  const present = listRevisions(draft.view, stack)[0]?.revision ?? 0
+  if ((expectedRevision ?? present) !== present)
+    throw new SwarmError(
+      'aborted',
+      `stack ${stack} has revision ${present}, not ${expectedRevision}: somebody else has deployed it in the meantime`,
+    )
+  return (
+    findRevisionAt(saveOtherChanges(draft, stack, context), stack, asOfWallMs) ??
+    refuse(describeLostRevision(stack))
+  )
+}
+
+/** Both sides need the checkpoint, because the mirror must finish if the home is lost half-way. */
+function goesBackInPlace(view: View, volume: SwarmVolume, { checkpointId }: RewindSource): boolean {
+  const { nodeId, mirror, usage } = volume
+  const { nodeIds = [], sizeBytes = 0 } = findPointById(volume, checkpointId) ?? {}
+  const sides = mirror && hasCompleteMirror(volume) ? [nodeId, mirror.nodeId] : [nodeId]
+  const newest = volume.checkpoints?.points.findLast((each) => each.nodeIds.includes(nodeId))
+  return (
+    wantsCheckpoints(view, volume) &&
+    findObstacle(view, volume) === undefined &&
+    sides.every((id) => nodeIds.includes(id)) &&
+    sizeBytes <= Math.max(usage?.capacityBytes ?? 0, newest?.sizeBytes ?? 0)
+  )
+}
+
+function findHindrance(volume: SwarmVolume, source: RewindSource): string | undefined {
+  const { name, operation, nodeId } = volume
+  if (source.checkpointId === '' && !BACKUP_ID.test(source.backupId)) return 'no point is named'
+  if (operation !== undefined)
+    return `it is ${UNDER_WAY[operation.kind]}: wait, or run 'tsswarm volume cancel ${name}'`
+  if (isInDoubt(volume)) return `its newest copy is not known: see 'tsswarm volume status ${name}'`
+  return nodeId === '' ? 'it has no home' : undefined
+}
+
+function refuseRewinding(volume: SwarmVolume): void {
+  if (isRewinding(volume))
+    refuse(`${describeRewinding(volume)}: wait, or run 'tsswarm volume cancel ${volume.name}'`)
+}
+
+function getVolume(view: View, name: string): SwarmVolume {
+  const volume = findVolume(view, name)
+  if (volume === undefined) throw new SwarmError('not-found', `volume ${name} has no home`)
+  return volume
+}
+
+function refuse(reason: string): never {
+  throw refusal(reason, 'failed-precondition')
+}

@@ -1,0 +1,255 @@
+/**
+ * Makes the checkpoints of one set of volumes (docs/contributing/checkpoints.md):
+ *
+ *     prepare ──▶ hold ──▶ save ──▶ fetch
+ *
+ * The volumes go through the first two steps together, so at some instant all of their writes are
+ * held. A volume that fails leaves the round, and the others go on. `jobs.ts` gives out the jobs.
+ */
+import { SECOND_MS } from '../../lib/clock.ts'
+import {
+  type Checkpoint,
+  type CheckpointCause,
+  type CheckpointResult,
+  type CheckpointRound,
+  type CheckpointStep,
+  emptyCheckpoint,
+  emptyCheckpointRound,
+} from '../../proto/gen/checkpoints.ts'
+import type { SwarmVolume } from '../../proto/gen/volumes.ts'
+import { CHECKPOINT_EVERY_MS, newCheckpointId } from '../../rules/data/checkpoints.ts'
+import { hasPoint } from '../model/checkpoints/points.ts'
+import { isRewinding } from '../model/checkpoints/rewinding.ts'
+import {
+  findObstacle,
+  getMethod,
+  keepsCheckpoints,
+  stateOf,
+  wantsCheckpoints,
+  withState,
+} from '../model/checkpoints/sets.ts'
+import { isHomeLost, isNodeUp } from '../model/volumes/homes.ts'
+import type { View } from '../store/view.ts'
+import { abandonOperation, beginOperation } from '../volumes/operations.ts'
+import { planBackup } from '../volumes/schedule.ts'
+import type { Moment } from '../volumes/step.ts'
+
+type Volumes = readonly SwarmVolume[]
+
+/** A new volume gets its first checkpoint after this time, when its first task has filled it. */
+const FIRST_MS = 60 * SECOND_MS
+/** A wish waits this long for a volume that is busy. */
+const BUSY_MS = 10 * SECOND_MS
+/** A step fails after this time. The others take as long as their data needs. */
+const LIMITS_MS: Partial<Record<CheckpointStep, number>> = {
+  prepare: 30 * SECOND_MS,
+  hold: 10 * SECOND_MS,
+}
+/** Once the instant is fixed, tasks wait only this long for the checkpoint to reach both nodes. */
+const SAVE_MS = 15 * SECOND_MS
+/** Tasks wait this long for a backup to take its snapshot. */
+const SNAPSHOT_MS = 60 * SECOND_MS
+
+/** Asks for a checkpoint. One will do for all that is asked before its tasks may start. */
+export function withWish(
+  volume: SwarmVolume,
+  cause: CheckpointCause,
+  { now, wallMs }: Pick<Moment, 'now' | 'wallMs'>,
+): SwarmVolume {
+  const { wish, round } = stateOf(volume)
+  if (cause === 'deployment' && round?.isAwaited && round.point?.cause === cause) return volume
+  const isStronger = cause === 'deployment' || cause === 'rewind'
+  const next = wish ?? { cause, sinceMs: now, asOfWallMs: wallMs }
+  return withState(volume, { wish: isStronger ? { ...next, cause } : next })
+}
+
+export function advanceRounds(moment: Moment, volumes: Volumes): Volumes {
+  const checked = volumes.map((volume) => endIfOver(moment, volume))
+  const lagging = new Set(
+    checked
+      .flatMap((volume) => stateOf(volume).round ?? [])
+      .filter(({ step, isStepDone }) => !isStepDone && LIMITS_MS[step] !== undefined)
+      .map(({ point }) => point?.id),
+  )
+  const advanced = checked.map((volume) => {
+    const { round } = stateOf(volume)
+    if (!round?.isStepDone || lagging.has(round.point?.id) || !round.point) return volume
+    if (round.step === 'hold') return withStep(volume, round, 'save', moment.now)
+    const { wallMs } = moment
+    const asOfWallMs = round.isAwaited ? round.point.asOfWallMs : wallMs
+    const point = { ...round.point, wallMs, asOfWallMs }
+    return withStep(volume, { ...round, point }, 'hold', moment.now)
+  })
+  const isWished = advanced.some((volume) => stateOf(volume).wish !== undefined)
+  return isWished ? beginForWish(moment, advanced) : beginIfDue(moment, advanced)
+}
+
+/** Takes in the result of the home's job for the round's step. */
+export function withRoundResult(
+  { now }: Moment,
+  volume: SwarmVolume,
+  { error, isApart }: CheckpointResult,
+): SwarmVolume {
+  const { round, points } = stateOf(volume)
+  if (round?.point === undefined) return volume
+  if (error !== '') return end(volume, error)
+  if (round.step !== 'save') return withState(volume, { round: { ...round, isStepDone: true } })
+  const point = { ...round.point, isApart, nodeIds: [volume.nodeId] }
+  const saved = withState(volume, { points: [...points, point], failures: [], error: '' })
+  return withStep(saved, round, 'fetch', round.point.cause === 'rewind' ? now : round.stepMs)
+}
+
+function withStep(
+  volume: SwarmVolume,
+  round: CheckpointRound,
+  step: CheckpointStep,
+  stepMs: number,
+): SwarmVolume {
+  return withState(volume, { round: { ...round, step, stepMs, isStepDone: false } })
+}
+
+function end(volume: SwarmVolume, error: string = stateOf(volume).error): SwarmVolume {
+  return withState(release(volume), { round: undefined, error })
+}
+
+/** Lets the tasks that wait for the round start. */
+function release(volume: SwarmVolume): SwarmVolume {
+  const { round } = stateOf(volume)
+  if (!round?.isAwaited) return volume
+  const coveredMs = round.point?.takenMs ?? 0
+  return withState(volume, { coveredMs, round: { ...round, isAwaited: false } })
+}
+
+function endIfOver(moment: Moment, volume: SwarmVolume): SwarmVolume {
+  const { view, now } = moment
+  const { round, wish } = stateOf(volume)
+  if (round?.point === undefined) return volume
+  const { step, stepMs, point } = round
+  if (step === 'backup') return followBackup(moment, volume, round, point)
+  // A rewind needs its checkpoint whole, however long that takes.
+  const isLate = point.cause !== 'rewind' && now >= stepMs + SAVE_MS
+  if (step === 'fetch')
+    return !round.isAwaited || isLate || !awaitsMirror(view, volume, point) ? end(volume) : volume
+  const obstacle = volume.epoch === round.epoch ? findObstacle(view, volume) : 'it has moved'
+  if (obstacle !== undefined || !wantsCheckpoints(view, volume)) return end(volume, obstacle)
+  if (now >= stepMs + (LIMITS_MS[step] ?? Infinity)) return end(volume, 'its home was too slow')
+  // A regular checkpoint from after a deployment's request would be taken for that of the new code.
+  const isInWay = step !== 'save' || now >= (wish?.sinceMs ?? 0) + BUSY_MS / 2
+  if (wish !== undefined && point.cause === 'period' && isInWay) return end(volume)
+  return step === 'save' && isLate ? release(volume) : volume
+}
+
+function awaitsMirror(view: View, volume: SwarmVolume, { id }: Checkpoint): boolean {
+  const mirrorId = volume.mirror?.link?.isComplete ? volume.mirror.nodeId : ''
+  return (
+    isNodeUp(view, mirrorId) &&
+    isNodeUp(view, volume.nodeId) &&
+    keepsCheckpoints(view, mirrorId) &&
+    hasPoint(volume, id, volume.nodeId) &&
+    !hasPoint(volume, id, mirrorId) &&
+    !stateOf(volume).failures.some(({ nodeId }) => nodeId === mirrorId)
+  )
+}
+
+/** A backup has taken its snapshot once it reads files. A later snapshot would have the new writes. */
+function followBackup(
+  { now }: Moment,
+  volume: SwarmVolume,
+  round: CheckpointRound,
+  point: Checkpoint,
+): SwarmVolume {
+  if (volume.operation?.id === round.operationId) {
+    if (!round.isAwaited || point.cause === 'rewind') return volume
+    if (volume.jobs.some(({ kind, report }) => kind === 'backup' && report?.bytes))
+      return release(volume)
+    return now < round.stepMs + SNAPSHOT_MS ? volume : end(volume, 'its backup was too slow')
+  }
+  const outcome = volume.outcomes.find(({ id }) => id === round.operationId)
+  if (!outcome?.snapshot || outcome.error) return end(volume, outcome?.error || 'it was busy')
+  const points = [...stateOf(volume).points, { ...point, backupId: outcome.snapshot }]
+  return end(withState(volume, { points }), volume.hasBlockFile ? undefined : '')
+}
+
+function beginForWish(moment: Moment, volumes: Volumes): Volumes {
+  const { view, now } = moment
+  const findDelay = (volume: SwarmVolume): string | undefined => {
+    const { operation } = volume
+    const isInWay = getMethod(view, volume) === 'backup' && operation?.cause === 'request'
+    return (
+      findObstacle(view, volume) ?? (stateOf(volume).round || isInWay ? 'it was busy' : undefined)
+    )
+  }
+  const wished = volumes.filter((volume) => stateOf(volume).wish !== undefined)
+  const mayWait = (volume: SwarmVolume): boolean =>
+    now < (stateOf(volume).wish?.sinceMs ?? 0) + BUSY_MS && !isHomeLost(view, volume)
+  if (wished.some((volume) => findDelay(volume) !== undefined && mayWait(volume))) return volumes
+  const takers = wished.filter((each) => !findDelay(each) && getMethod(view, each) === 'checkpoint')
+  const id = newCheckpointId(moment.wallMs, moment.random)
+  return volumes.map((stored) => {
+    const { wish } = stateOf(stored)
+    if (wish === undefined) return stored
+    const volume = withState(stored, { wish: undefined })
+    const point = { ...newPoint(moment, id), cause: wish.cause, asOfWallMs: wish.asOfWallMs }
+    if (takers.includes(stored)) return begin(moment, volume, point, takers.length === 1)
+    const delay = findDelay(stored)
+    const begun = delay ?? (getMethod(view, volume) === 'none' ? '' : backUp(moment, volume, point))
+    return typeof begun === 'string' ? withState(volume, { error: begun, coveredMs: now }) : begun
+  })
+}
+
+function beginIfDue(moment: Moment, volumes: Volumes): Volumes {
+  const { view, now } = moment
+  const used = volumes.filter((each) => each.users.length > 0 && wantsCheckpoints(view, each))
+  const known = used.flatMap((volume) => stateOf(volume).nextMs || [])
+  const dueMs = known.length === 0 ? now + FIRST_MS : Math.min(...known)
+  const isDue = now >= dueMs && !volumes.some(isRewinding)
+  const takers = used.filter((each) => isDue && !stateOf(each).round && !findObstacle(view, each))
+  const point = takers[0] && newPoint(moment, newCheckpointId(moment.wallMs, moment.random))
+  const nextMs = isDue ? now + CHECKPOINT_EVERY_MS : dueMs
+  return volumes.map((volume) => {
+    if (point && takers.includes(volume)) return begin(moment, volume, point, takers.length === 1)
+    const ownMs = used.includes(volume) ? nextMs : 0
+    return stateOf(volume).nextMs === ownMs ? volume : withState(volume, { nextMs: ownMs })
+  })
+}
+
+function newPoint({ now, wallMs }: Moment, id: string): Checkpoint {
+  return { ...emptyCheckpoint, id, wallMs, asOfWallMs: wallMs, takenMs: now }
+}
+
+function begin(
+  { now }: Moment,
+  volume: SwarmVolume,
+  point: Checkpoint,
+  isAlone: boolean,
+): SwarmVolume {
+  const { epoch } = volume
+  const isAwaited = point.cause !== 'period'
+  const round = { ...emptyCheckpointRound, point, stepMs: now, epoch, isAlone, isAwaited }
+  return withState(volume, { round, nextMs: now + CHECKPOINT_EVERY_MS })
+}
+
+/** A scheduled backup that is under way gives way, because its snapshot is older. */
+function backUp(moment: Moment, stored: SwarmVolume, point: Checkpoint): SwarmVolume | string {
+  const { view, now } = moment
+  const backup = stored.settings?.backup
+  if (backup === undefined) return 'it has no backups'
+  // An operation cannot take the place of another one in the same change.
+  if (stored.operation?.kind === 'backup') {
+    const { cause, asOfWallMs } = point
+    const wish = { cause, sinceMs: now, asOfWallMs }
+    return withState(abandonOperation(moment, stored), { wish })
+  }
+  const plan = planBackup(view, withState(stored, { rewind: undefined }), backup)
+  if (typeof plan === 'string') return plan
+  const [volume = stored] = beginOperation(moment, [stored], () => ({ ...plan, cause: 'schedule' }))
+  const round: CheckpointRound = {
+    ...emptyCheckpointRound,
+    point: { ...point, isApart: true },
+    step: 'backup',
+    stepMs: now,
+    isAwaited: true,
+    operationId: volume.operation?.id ?? '',
+  }
+  return withState(volume, { round })
+}

@@ -1,0 +1,44 @@
+/** Finds the points to which a volume can go back now. */
+import type { Checkpoint } from '../../../proto/gen/checkpoints.ts'
+import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
+import type { View } from '../../store/view.ts'
+import { isNodeUp } from '../volumes/homes.ts'
+import { stateOf } from './sets.ts'
+
+/** Returns the checkpoints on nodes that are up, and the backups that stand in for one, oldest first. */
+export function listPoints(view: View, volume: SwarmVolume): readonly Checkpoint[] {
+  return stateOf(volume).points.filter(
+    ({ isDropped, backupId, nodeIds }) =>
+      !isDropped && (backupId !== '' || nodeIds.some((id) => isNodeUp(view, id))),
+  )
+}
+
+/** Returns the newest point that has nothing of what began at this time or later. */
+export function findPoint(
+  view: View,
+  volume: SwarmVolume,
+  atWallMs: number = Number.POSITIVE_INFINITY,
+): Checkpoint | undefined {
+  const points = listPoints(view, volume).filter(({ asOfWallMs }) => asOfWallMs <= atWallMs)
+  return points.toSorted((a, b) => a.asOfWallMs - b.asOfWallMs).at(-1)
+}
+
+export function findPointById(volume: SwarmVolume, id: string): Checkpoint | undefined {
+  return stateOf(volume).points.find((point) => point.id === id && !point.isDropped)
+}
+
+export function hasPoint(volume: SwarmVolume, id: string, nodeId: string): boolean {
+  return findPointById(volume, id)?.nodeIds.includes(nodeId) === true
+}
+
+/** Returns the backups that retention must spare. */
+export function listPinnedBackups(volume: SwarmVolume): readonly string[] {
+  const { points, rewind } = stateOf(volume)
+  return [...points, rewind?.source].flatMap((each) => each?.backupId || [])
+}
+
+/** Returns the checkpoints that a rewind needs. */
+export function listPinned(volume: SwarmVolume): readonly string[] {
+  const { source, undoId } = stateOf(volume).rewind ?? {}
+  return [source?.checkpointId, undoId].flatMap((id) => id || [])
+}

@@ -1,0 +1,25 @@
+/** Finds the code that belongs to a stack's data of some time. */
+import type { View } from '../../store/view.ts'
+import { listRevisions } from '../stacks.ts'
+import { listSet, stateOf } from './sets.ts'
+
+/** Returns the revision that the stack had just before this time, unless it is not stored any more. */
+export function findRevisionAt(view: View, stack: string, wallMs: number): number | undefined {
+  const revisions = listRevisions(view, stack)
+  const history = revisions[0]?.history ?? []
+  const at = history.findIndex(({ createdMs }) => createdMs < wallMs)
+  const { number } = history[at] ?? {}
+  // The last good revision outlives those after it, and one of them may have run at that time.
+  const hasGap = at > 0 && history[at - 1]?.number !== (number ?? 0) + 1
+  return hasGap ? undefined : number
+}
+
+/** Returns when the stack's last deployment was asked for, or 0 if that is not known. */
+export function getDeployedWallMs(view: View, stack: string): number {
+  const noted = Math.max(0, ...listSet(view, stack).map((each) => stateOf(each).deployedWallMs))
+  return noted || (listRevisions(view, stack)[0]?.history[0]?.createdMs ?? 0)
+}
+
+export function describeLostRevision(stack: string): string {
+  return `stack ${stack} has no stored revision from that time: return its volumes with 'tsswarm volume restore VOLUME --at TIME --replace', and deploy the Compose file of that time`
+}
