@@ -279,6 +279,19 @@ test.each<[string, (swarm: Swarm) => unknown, RegExp]>([
   expect(swarm.view.services.size).toBe(listStackServices(swarm.view, 'shop').length)
 })
 
+test('a job that has never found a node leaves no network', () => {
+  const task = { resources: { reservations: { memoryBytes: 2 ** 50 } } }
+  const swarm = new Swarm({ db: BACKED_UP, clean: { ...CLEANER, task } }).preview()
+  swarm.pass(HOUR_MS)
+  expect(swarm.listTitles()).toEqual([expect.stringContaining('insufficient resources')])
+
+  swarm.change('expire')
+
+  expect([...swarm.view.networks.list()].map(({ spec }) => spec?.annotations?.name)).toEqual([
+    'shop_net',
+  ])
+})
+
 test('a preview whose copy has failed says why, and begins again only with data', () => {
   const swarm = new Swarm()
   swarm.failing.set('restore', 'the repository is gone')
