@@ -12,6 +12,7 @@ export const LONG_FILES: readonly string[] = [
   'failing-sites',
   'charts',
   'previews',
+  'preview-checkpoints',
   'kept-logs',
   'folders',
   'colleague',

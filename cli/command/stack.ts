@@ -56,6 +56,10 @@ const DEPLOY_FLAGS: readonly FlagSpec[] = [
     flags: '--data-from <STACK>',
     help: "Give a new preview copies of this stack's volumes, and no way to the outside",
   },
+  {
+    flags: '--data-at <TIME|POINT>',
+    help: "Copy the data as it was then, such as '2 hours ago' (default: the newest point)",
+  },
   { flags: '--allow-outbound', help: 'Let a new preview with data reach the outside' },
   { flags: '--make-preview', help: 'Let --expires apply to a stack that exists' },
   {

@@ -74,6 +74,9 @@ test('a deployment shows the copy, and fails with its cause', async () => {
 test.each([
   [['--data-from', 'shop'], '--data-from needs --expires'],
   [['--expires', '1d', '--allow-outbound'], '--allow-outbound needs --data-from'],
+  [['--expires', '1d', '--data-at', '1 hour ago'], '--data-at needs --data-from'],
+  [[...WITH_DATA, '--data-at', 'soon'], 'invalid value "soon" for --data-at'],
+  [[...WITH_DATA, '--data-at', 'abcdef123456'], 'stack shop has no point abcdef123456'],
 ])('the flags %j are refused', async (flags, error) => {
   expect((await run(await start(), 'deploy', ...flags)).err).toContain(error)
 })

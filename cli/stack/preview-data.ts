@@ -1,11 +1,13 @@
 /** The flags that give a preview data, and the wait for its copies (docs/rehearse.md). */
+
 import { formatBytes } from '../../lib/amount.ts'
-import { refusal, SwarmError } from '../../lib/errors.ts'
+import { isCode, refusal, SwarmError } from '../../lib/errors.ts'
 import type { DeploymentBody, PreviewDataJson } from '../../rules/api/stacks.ts'
 import type { Invocation } from '../command.ts'
 import { newDisplay, outlastOutage } from '../service/wait.ts'
 import { escapeLine } from '../text/control-characters.ts'
 import { usageError } from '../usage-error.ts'
+import { parseMoment } from '../volume/moment.ts'
 import type { StoredSettings } from './stored-settings.ts'
 import { RolledBackError } from './wait-for-deployment.ts'
 
@@ -14,14 +16,14 @@ const POLL_MS = 500
 type Context = Pick<Invocation, 'world' | 'client'>
 type Options = { readonly isQuiet: boolean; readonly timeoutMs: number }
 
-/** Returns the fields of a deployment for `--data-from` and `--allow-outbound`. */
-export function readDataFlags(
-  flags: Invocation['flags'],
+/** Returns the fields of a deployment for `--data-from`, `--data-at` and `--allow-outbound`. */
+export async function readDataFlags(
+  { flags, world, client }: Context & Pick<Invocation, 'flags'>,
   stored: StoredSettings,
-): Pick<DeploymentBody, 'DataFrom' | 'AllowOutbound'> {
+): Promise<Pick<DeploymentBody, 'DataFrom' | 'DataAtMs' | 'AllowOutbound'>> {
   const DataFrom = flags.text('data-from')
   if (DataFrom === undefined) {
-    const other = ['allow-outbound'].find((flag) => flags.isGiven(flag))
+    const other = ['data-at', 'allow-outbound'].find((flag) => flags.isGiven(flag))
     if (other !== undefined) throw usageError(`--${other} needs --data-from`)
     return {}
   }
@@ -30,7 +32,29 @@ export function readDataFlags(
   // Such a daemon would ignore the fields.
   if (stored.ignoresData)
     throw refusal('--data-from needs a newer daemon, and the permission stack:read')
-  return { DataFrom, AllowOutbound: flags.has('allow-outbound') || undefined }
+  const at = flags.text('data-at')
+  const DataAtMs = at === undefined ? undefined : await readTime({ world, client }, DataFrom, at)
+  return { DataFrom, DataAtMs, AllowOutbound: flags.has('allow-outbound') || undefined }
+}
+
+async function readTime({ world, client }: Context, name: string, text: string): Promise<number> {
+  const moment = parseMoment(text, 'data-at', world.nowMs())
+  if (moment.kind === 'time') return moment.wallMs
+  // Only the ids of backups need the repositories, which are slow to read.
+  for (const backups of [false, true]) {
+    const { Entries } = await client
+      .ask('GET /stacks/:name/timeline', { name, backups })
+      .catch((error: unknown) => {
+        if (isCode(error, 'not-found') || isCode(error, 'permission-denied')) return { Entries: [] }
+        throw error
+      })
+    const entry = Entries.find(({ Point }) => Point?.startsWith(moment.id))
+    if (entry?.AsOf !== undefined) return Date.parse(entry.AsOf)
+  }
+  throw refusal(
+    `stack ${name} has no point ${moment.id} that you may see: see 'tsswarm stack timeline ${name}', or give a time`,
+    'not-found',
+  )
 }
 
 /** Shows the progress until the preview has its data. Throws if it gets none, or if the wait ends. */

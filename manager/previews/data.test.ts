@@ -1,8 +1,10 @@
 /** Tests how a preview gets its data, and above all who can read it before its cleaning. */
+
 import { expect, test } from 'vitest'
 import { defined } from '../../lib/assert.ts'
 import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../lib/clock.ts'
 import { CLEANER_LABEL, SEALED_LABEL, STACK_LABEL } from '../../lib/docker/labels.ts'
+import { emptyCheckpoint, emptyVolumeCheckpoints } from '../../proto/gen/checkpoints.ts'
 import {
   emptyServiceUpdate,
   emptyStackDeploy,
@@ -89,6 +91,23 @@ class Swarm extends ListingSwarm {
   endJob(state: 'complete' | 'failed' = 'complete'): this {
     this.exit(this.job, state)
     this.pass(5_000)
+    return this
+  }
+
+  /** Gives the volume checkpoints on n1 and n3, each with its age in minutes as its id. */
+  addPoints(name: string, ...ages: readonly number[]): this {
+    const points = ages.map((age) => {
+      const wallMs = this.wallMs - age * MINUTE_MS
+      return {
+        ...emptyCheckpoint,
+        id: `c${age}`,
+        wallMs,
+        asOfWallMs: wallMs,
+        nodeIds: ['n1', 'n3'],
+      }
+    })
+    const object = { ...this.volume(name), checkpoints: { ...emptyVolumeCheckpoints, points } }
+    this.write([{ kind: 'update', table: 'volumes', object }])
     return this
   }
 
@@ -389,6 +408,25 @@ test('a copy goes to a node with room, and is refused if there is none', () => {
   expect(() => swarm.preview()).toThrow(/it needs 2.*has room for 1/)
   setRoom('n3', 3 * GIB)
   expect(swarm.preview().listOrdered('restore')).toEqual(['n3 pr_data'])
+})
+
+test.each<[string, readonly number[], readonly number[], number, readonly string[]]>([
+  ['the newest checkpoint that both have', [10, 5, 1], [10, 5], 0, ['n3 c5', 'n3 c5']],
+  ['the last one before a time', [10, 5, 1], [10, 5, 1], 7, ['n3 c10', 'n3 c10']],
+  ['their own newest if they share none', [4, 2], [3], 0, ['n3 c2', 'n3 c3']],
+  ['a backup for a volume without any', [5], [], 0, ['n3 c5', 'n3 abcd1234']],
+  ['backups that are much newer', [60], [60], 0, ['n2 abcd1234', 'n2 abcd1234']],
+])('two copies take %s', (_case, ofData, ofFiles, age, expected) => {
+  const swarm = new Swarm({ db: { on: 'n1', ...BACKED_UP, ...TWO } })
+  swarm.addPoints('shop_data', ...ofData).addPoints('shop_files', ...ofFiles)
+  const data = { ...FROM_SHOP, atWallMs: age && swarm.wallMs - age * MINUTE_MS }
+
+  swarm.preview({ db: { mounts: ['pr_data', 'pr_files'] } }, { data })
+
+  const restores = swarm.answered.filter(({ kind }) => kind === 'restore')
+  const sorted = restores.toSorted((a, b) => (a.name < b.name ? -1 : 1))
+  expect(sorted.map(({ nodeId, snapshot }) => `${nodeId} ${snapshot}`)).toEqual(expected)
+  expect(swarm.where('pr_db')).toHaveLength(1)
 })
 
 test('an earlier time lets the node choose the backup', () => {

@@ -1,10 +1,13 @@
 /** Begins the restores that give a preview its copies. `data.ts` waits for them. */
+
 import { PREVIEW_LABEL, SEALED_LABEL, STACK_LABEL } from '../../lib/docker/labels.ts'
 import { refusal } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
 import { emptyBackupSettings } from '../../proto/gen/specs.ts'
 import type { DataCopy, PreviewData } from '../../proto/gen/stack-settings.ts'
 import { emptySwarmVolume, type SwarmVolume } from '../../proto/gen/volumes.ts'
+import { findPointById } from '../model/checkpoints/points.ts'
+import { planCheckpointRestore } from '../model/checkpoints/restore-plan.ts'
 import type { PreviewSettings } from '../model/stack-settings/previews.ts'
 import { listStackServices } from '../model/stacks.ts'
 import { planRestoreTerms } from '../model/volumes/backup-series.ts'
@@ -60,8 +63,14 @@ function newSealedVolume(
 }
 
 function planCopy(view: View, copy: DataCopy, atWallMs: number): Plan | string {
-  const { sourceName, nodeId, backupId } = copy
+  const { sourceName, nodeId, backupId, checkpointId } = copy
   const source = findVolume(view, sourceName)
+  if (checkpointId !== '') {
+    const point = source && findPointById(source, checkpointId)
+    return source && point
+      ? planCheckpointRestore(view, source, point, { nodeId })
+      : `checkpoint ${checkpointId} of volume ${sourceName} is gone`
+  }
   const destination = source?.settings?.backup?.destination
   if (destination === undefined) return `volume ${sourceName} no longer has backups`
   const consent = { isAutomatic: false, allowsForeign: false, allowsLive: false }

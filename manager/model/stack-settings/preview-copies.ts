@@ -2,20 +2,24 @@
  * Chooses what a preview with data copies, from which point, and to which node (docs/rehearse.md).
  * It throws a refusal rather than let a volume begin empty that the source stack has data for.
  */
+
 import { formatBytes } from '../../../lib/amount.ts'
+import { MINUTE_MS } from '../../../lib/clock.ts'
 import { Refusals } from '../../../lib/compose/faults/refusal-list.ts'
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { refusal } from '../../../lib/errors.ts'
 import { sortByRank } from '../../../lib/sort-by-rank.ts'
+import type { Checkpoint } from '../../../proto/gen/checkpoints.ts'
 import type { Node, Service } from '../../../proto/gen/objects.ts'
 import {
   type DataCopy,
   emptyDataCopy,
   type PreviewData,
 } from '../../../proto/gen/stack-settings.ts'
-import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
+import { emptySwarmVolume, type SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { findRepositoryKind } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
+import { findPoint, listPoints } from '../checkpoints/points.ts'
 import { isGlobal } from '../mode.ts'
 import { nameOfNode } from '../node.ts'
 import { matchesPlacement } from '../outdated-task.ts'
@@ -33,10 +37,13 @@ type Namesake = {
   readonly users: readonly Service[]
 }
 
-type Wish = Namesake & { readonly source: SwarmVolume; readonly point: Point }
-type Point = Pick<DataCopy, 'wallMs' | 'backupId'>
+/** `points` are the ways to get the data, the best one first. */
+type Wish = Namesake & { readonly source: SwarmVolume; readonly points: readonly Point[] }
+type Point = Pick<DataCopy, 'wallMs' | 'backupId'> & { readonly checkpoint?: Checkpoint }
 
 const COPIES_MAX = 100
+/** A checkpoint is faster and shares its instant with others, so a backup must be this much newer. */
+const CHECKPOINT_LEAD_MS = 15 * MINUTE_MS
 
 /** `view` has the preview's services. `left` names the volumes that may begin empty. */
 export function chooseCopies(
@@ -55,22 +62,19 @@ export function chooseCopies(
     )
   if (namesakes.length > COPIES_MAX)
     throw refusal(`a preview may copy at most ${COPIES_MAX} volumes, not ${namesakes.length}`)
+  const sources = namesakes.flatMap(({ sourceName }) => findVolume(view, sourceName) ?? [])
+  const sharedId = findSharedPoint(view, sources, data.atWallMs || Infinity)
   const refusals = new Refusals()
   const wishes = namesakes.flatMap(
     (each) =>
       refusals.attempt(() => {
         checkTarget(view, settings, each, namesakes)
-        return toWish(view, each, data.atWallMs)
+        return toWish(view, each, data.atWallMs, sharedId)
       }) ?? [],
   )
   refusals.throwAny()
   const copies: DataCopy[] = []
-  for (const wish of wishes) {
-    const { name, sourceName, source, point } = wish
-    const copy = { ...emptyDataCopy, ...point, name, sourceName }
-    const bytes = source.usage?.usedBytes ?? 0
-    copies.push({ ...copy, bytes, nodeId: chooseNode(view, wish, bytes, copies).id })
-  }
+  for (const wish of wishes) copies.push(chooseCopy(view, wish, copies))
   return copies
 }
 
@@ -119,76 +123,117 @@ function checkTarget(
   if (users.every(isGlobal) || users.some(isPerNode)) refuse('each node has its own')
 }
 
-function toWish(view: View, namesake: Namesake, atWallMs: number): Wish {
+/** Returns the id of the newest checkpoint that all volumes with checkpoints have. */
+function findSharedPoint(
+  view: View,
+  sources: readonly SwarmVolume[],
+  atWallMs: number,
+): string | undefined {
+  const lists = sources
+    .map((source) => listPoints(view, source))
+    .map((points) => points.filter((each) => each.asOfWallMs <= atWallMs && each.backupId === ''))
+    .filter((points) => points.length > 0)
+  return lists[0]
+    ?.toSorted((a, b) => a.asOfWallMs - b.asOfWallMs)
+    .findLast(({ id }) => lists.every((points) => points.some((each) => each.id === id)))?.id
+}
+
+function toWish(
+  view: View,
+  namesake: Namesake,
+  atWallMs: number,
+  sharedId: string | undefined,
+): Wish {
   const { name, sourceName } = namesake
-  const source = findVolume(view, sourceName)
-  const point = source === undefined ? 'it has no home' : findBackup(source, atWallMs)
-  if (source === undefined || typeof point === 'string')
+  const refuse = (reason: string): never => {
     throw refusal(
-      `volume ${sourceName} has no point to copy from, because ${point}: see 'tsswarm volume status ${sourceName}', or let the preview begin without its data with --leave-volume ${name}`,
+      `volume ${sourceName} has no point to copy from, because ${reason}: see 'tsswarm volume status ${sourceName}', or let the preview begin without its data with --leave-volume ${name}`,
       'failed-precondition',
     )
-  return { ...namesake, source, point }
+  }
+  const source = findVolume(view, sourceName) ?? refuse('it has no home')
+  const backup = findBackup(source, atWallMs)
+  const found =
+    listPoints(view, source).find(({ id }) => id === sharedId) ??
+    findPoint(view, source, atWallMs || Infinity)
+  const backups = typeof backup === 'string' ? [] : [backup]
+  if (found === undefined)
+    return typeof backup === 'string' ? refuse(backup) : { ...namesake, source, points: backups }
+  const { wallMs, backupId } = found
+  const point = backupId === '' ? { wallMs, backupId, checkpoint: found } : { wallMs, backupId }
+  const leadMs = backupId === '' ? CHECKPOINT_LEAD_MS : 0
+  const isOutdated = backups.some((each) => each.wallMs > wallMs + leadMs)
+  return { ...namesake, source, points: isOutdated ? backups : [point, ...backups] }
 }
 
 /** Only the node can tell which backup an earlier time means, so that point has no id and no time. */
 function findBackup(source: SwarmVolume, atWallMs: number): Point | string {
   const { backups, settings } = source
   if (!backups?.snapshot || backups.repository !== settings?.backup?.destination?.repository)
-    return 'it has no backup yet'
+    return 'it has no checkpoint and no backup yet'
   if (expectsLiveBackup(source)) return 'its backups read the files while tasks change them'
   if (atWallMs === 0 || atWallMs >= backups.succeededWallMs)
     return { backupId: backups.snapshot, wallMs: backups.succeededWallMs }
-  if (atWallMs < backups.oldestWallMs) return 'all of its backups are from after that time'
+  if (atWallMs < backups.oldestWallMs)
+    return 'all of its checkpoints and backups are from after that time'
   return { backupId: '', wallMs: 0 }
 }
 
-function chooseNode(view: View, wish: Wish, bytes: number, chosen: readonly DataCopy[]): Node {
+function chooseCopy(view: View, wish: Wish, chosen: readonly DataCopy[]): DataCopy {
+  const { name, sourceName, source } = wish
+  const bytes = source.usage?.usedBytes ?? 0
   const promised = [
     ...chosen,
     ...listPreviews(view).flatMap(({ preview: { data } }) =>
       data?.state === 'copying' ? data.copies : [],
     ),
   ]
-  const findObstacle = (node: Node): string | undefined => {
-    const name = nameOfNode(node)
+  const findObstacle = (node: Node, { checkpoint }: Point): string | undefined => {
+    const host = nameOfNode(node)
     const roomBytes = promised
       .filter(({ nodeId }) => nodeId === node.id)
       .reduce((rest, copy) => rest - copy.bytes, getRoomOf(node))
-    const { availability } = node.spec ?? {}
+    // A checkpoint becomes a file system of its own first, from which the files are copied.
+    const neededBytes = checkpoint ? 2 * bytes : bytes
     return (
-      findUnfitness(view, [], node) ??
-      (availability === 'active' ? undefined : `${name} has the availability ${availability}`) ??
-      findMissingTool(node, ['restic']) ??
-      (bytes > roomBytes
-        ? `it needs ${formatBytes(bytes)}, and ${name} has room for ${formatBytes(Math.max(0, roomBytes))}`
+      findUnfitness(view, [emptySwarmVolume], node) ??
+      findMissingTool(node, [checkpoint ? 'rsync' : 'restic']) ??
+      (neededBytes > roomBytes
+        ? `it needs ${formatBytes(neededBytes)}, and ${host} has room for ${formatBytes(Math.max(0, roomBytes))}`
         : undefined)
     )
   }
-  const nodes = listNodes(view, wish, chosen)
-  const node = nodes.find((each) => findObstacle(each) === undefined)
-  if (node !== undefined) return node
-  throw refusal(
-    `volume ${wish.name} cannot get a copy of ${wish.sourceName}: ${(nodes[0] && findObstacle(nodes[0])) ?? 'the node that has its backups is gone'}`,
-    'failed-precondition',
+  const ways = wish.points.flatMap((point) =>
+    listNodes(view, wish, point, chosen).map((node) => ({ point, node })),
   )
+  const way = ways.find(({ node, point }) => findObstacle(node, point) === undefined)
+  if (way === undefined)
+    throw refusal(
+      `volume ${name} cannot get a copy of ${sourceName}: ${ways[0] ? findObstacle(ways[0].node, ways[0].point) : 'the node that has its backups is gone'}`,
+      'failed-precondition',
+    )
+  const { wallMs, backupId, checkpoint } = way.point
+  const copy = { ...emptyDataCopy, name, sourceName, bytes, wallMs, backupId }
+  return { ...copy, checkpointId: checkpoint?.id ?? '', nodeId: way.node.id }
 }
 
 /** The best node suits the services, has the other copies, and does not run production's tasks. */
 function listNodes(
   view: View,
   { source, users }: Wish,
+  { checkpoint }: Point,
   chosen: readonly DataCopy[],
 ): readonly Node[] {
-  const nodes = [...view.nodes.list()]
   const { repository = '', nodeId = '' } = source.backups ?? {}
   // Only the node that has made a backup to a folder is sure to have that folder.
-  if (findRepositoryKind(repository) === 'folder')
-    return nodes.filter(({ id }) => id === (nodeId || source.nodeId))
+  const ofBackup =
+    findRepositoryKind(repository) === 'folder' ? [nodeId || source.nodeId] : undefined
+  const holders = checkpoint?.nodeIds ?? ofBackup
+  const nodes = [...view.nodes.list()].filter(({ id }) => holders?.includes(id) ?? true)
   return sortByRank(nodes, (node) => [
     Number(!users.every((service) => matchesPlacement(service, node))),
-    Number(!chosen.some((copy) => copy.nodeId === node.id)),
     Number(node.id === source.nodeId),
+    Number(!chosen.some((copy) => copy.nodeId === node.id)),
     countTasks(view, node),
   ])
 }
