@@ -202,3 +202,16 @@ test.each([
     expect(found).toBe(problem)
   },
 )
+
+test.each([
+  ['is used up', 1, 599_000, undefined],
+  ['allows a stop', 2, 599_000, 'L3: the update of service web is updating'],
+  ['has been used up for ten minutes', 1, 600_000, 'L3: the update of service web is updating'],
+])('an update may wait only for a time, if its budget %s', (_, maxUnavailable, timeMs, problem) => {
+  const spec = { ...two.spec, ...updated.spec, disruptionBudget: { maxUnavailable } }
+  const services = [web({ specVersion: 2, spec, updateStatus: { state: 'updating' } })]
+  const tasks = [running('t1'), dead('t2', { ...once, slot: 2 })]
+  const world = { clusters: [cluster()], nodes: [node({ id: 'n1' })], services, tasks, timeMs }
+
+  expect(findUnrest(storeWith(world).view())).toBe(problem)
+})

@@ -4,6 +4,7 @@
  * - An update is paused, which may leave tasks with two different specs.
  * - A task fits on no node, and its status says so.
  * - A task cannot move to another node, because its service's disruption budget is used up.
+ * - An update waits for that budget, and its ten minutes are not over.
  *
  * `converge.ts` also compares the state with the containers on the hosts.
  */
@@ -15,6 +16,9 @@ import { isReady, satisfiesAll } from './places.ts'
 import { findScheduleUnrest } from './schedules.ts'
 import { slotOf } from './slots.ts'
 import { hasEnded, isMissing, isUpToDate, isWanted, keepMsOf, stateOf } from './task-facts.ts'
+
+/** An update fails after it has waited this long for replicas that are down (docs/updates.md). */
+const STALL_MS = 600_000
 
 type Survey = {
   readonly view: View
@@ -159,20 +163,37 @@ function findProblem(tasks: readonly Task[], isBlocked: boolean): string | undef
  * Whether the service's disruption budget keeps the slot's running task from moving to another
  * node. The task needs to move if its node violates the service's placement constraints.
  */
-function waitsForBudget(
-  { view, slots }: Survey,
-  { spec }: Service,
-  tasks: readonly Task[],
-): boolean {
+function waitsForBudget(survey: Survey, service: Service, tasks: readonly Task[]): boolean {
+  const { view } = survey
+  const node = view.nodes.get(tasks.find((task) => runs(view, task))?.nodeId ?? '')
+  const constraints = service.spec?.task?.placement?.constraints ?? []
+  return node !== undefined && !satisfiesAll(node, constraints) && isBudgetUsedUp(survey, service)
+}
+
+function isBudgetUsedUp({ view, slots }: Survey, { spec }: Service): boolean {
   const max = spec?.disruptionBudget?.maxUnavailable
   if (max === undefined || spec?.mode?.kind !== 'replicated') return false
-  const runs = (task: Task): boolean =>
-    isWanted(task) && stateOf(task) === 'running' && !isAway(view, task)
-  const node = view.nodes.get(tasks.find(runs)?.nodeId ?? '')
-  if (node === undefined || satisfiesAll(node, spec.task?.placement?.constraints ?? []))
-    return false
-  const available = [...slots.values()].filter((slot) => slot.some(runs)).length
-  return spec.mode.replicated.replicas - available >= max
+  const available = [...slots.values()].filter((slot) => slot.some((task) => runs(view, task)))
+  return spec.mode.replicated.replicas - available.length >= max
+}
+
+function runs(view: View, task: Task): boolean {
+  return isWanted(task) && stateOf(task) === 'running' && !isAway(view, task)
+}
+
+/** Whether the budget forbids the stop of an outdated task, and the update may still wait for it. */
+function isStalled(survey: Survey, service: Service): boolean {
+  const { view, slots } = survey
+  const tasks = [...slots.values()].flat()
+  const progressMs = Math.max(
+    service.updateStatus?.startedClusterMs ?? 0,
+    ...tasks.flatMap(({ runningClusterMs, endedClusterMs }) => [runningClusterMs, endedClusterMs]),
+  )
+  return (
+    view.timeMs < progressMs + STALL_MS &&
+    isBudgetUsedUp(survey, service) &&
+    tasks.some((task) => runs(view, task) && !isUpToDate(task, service))
+  )
 }
 
 function isFilled(view: View, tasks: readonly Task[]): boolean {
@@ -218,7 +239,9 @@ function findUnfinishedUpdate(survey: Survey, service: Service): string | undefi
     .flat()
     .some((task) => isWanted(task) && stateOf(task) === 'pending')
   if (isUpdating(service))
-    return waits ? undefined : `L3: the update of service ${service.id} is ${state}`
+    return waits || isStalled(survey, service)
+      ? undefined
+      : `L3: the update of service ${service.id} is ${state}`
   // An update of a scheduled job leaves the tasks of its runs alone.
   if (isPaused(service) || waits || service.spec?.schedule !== undefined) return undefined
   for (const [slot, tasks] of survey.slots) {
