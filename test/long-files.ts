@@ -19,6 +19,7 @@ export const LONG_FILES: readonly string[] = [
   'succession',
   'failed-deployments',
   'first-deployment',
+  'timeline-page',
   'shield',
   'volume-inodes',
   ...['machine', 'contexts', 'run-options', 'package'],

@@ -51,6 +51,11 @@ export function mayBeRoot() {
   return isAdmin() || caller.value?.Grants.includes('privileged') === true
 }
 
+/** Returns whether the user may give a preview the data of this stack. @param {string} stack */
+export function mayCopyData(stack) {
+  return isAdmin() || caller.value?.Grants.includes(`data-from=${stack}`) === true
+}
+
 /**
  * Returns whether the user may list the objects of this kind that only their node knows.
  * @param {'container' | 'image'} kind

@@ -33,6 +33,18 @@ export function formatDuration(ms) {
   return `${Math.floor(seconds / 86_400)} days`
 }
 
+/** @param {string} time */
+export function formatTime(time) {
+  return new Date(time).toLocaleString('en-GB', { dateStyle: 'medium', timeStyle: 'long' })
+}
+
+/** Like `formatTime`, but without the year and the zone. @param {string} time */
+export function formatShortTime(time) {
+  const date = new Date(time)
+  const day = date.toLocaleDateString('en-GB', { day: 'numeric', month: 'short' })
+  return `${day}, ${date.toLocaleTimeString('en-GB')}`
+}
+
 /** @param {number} count @param {string} noun */
 export function plural(count, noun) {
   return `${count.toLocaleString('en')} ${noun}${count === 1 ? '' : 's'}`

@@ -17,6 +17,7 @@ const BUSY = {
 /** @param {Volume} volume @returns {Status} */
 export function statusOfVolume({ Operation, Problems, Home, State }) {
   if (Operation) return { tone: 'starting', word: BUSY[Operation.Kind] }
+  if (State === 'restoring' && Problems.length === 0) return { tone: 'starting', word: State }
   if (Problems.some(({ StopsTasks }) => StopsTasks)) return { tone: 'failed', word: 'unavailable' }
   if (Problems.some(({ Severity }) => Severity === 'problem'))
     return { tone: 'failed', word: 'problem' }

@@ -1,4 +1,7 @@
-/** The History tab of a service or a stack. It lists the revisions, and rolls back to any of them. */
+/**
+ * The History tab of a service or a stack. It lists the revisions, and rolls back to any of them. A
+ * stack with volumes shows its revisions among the points of `points.js`.
+ */
 import { useRef } from 'preact/hooks'
 import { call } from '../data/api.js'
 import { may } from '../data/caller.js'
@@ -11,9 +14,10 @@ import { usePolled } from '../widgets/loading.js'
 import { notify } from '../widgets/notices.js'
 import { Preview } from '../widgets/plan.js'
 import { table } from '../widgets/table.js'
+import { Points } from './points.js'
 import { RollbackDialog } from './service-actions.js'
 
-/** @import { Service } from '../model/cluster-state.js' */
+/** @import { ClusterState, Service, Volume } from '../model/cluster-state.js' */
 /** @import { StackChanges } from '../../rules/api/stacks.ts' */
 /** @typedef {import('../../rules/api/stacks.ts').RevisionJson} Revision */
 
@@ -22,6 +26,7 @@ const TONES = { succeeded: 'running', failed: 'failed', unfinished: 'starting' }
 
 /** @param {{ service: Service }} props */
 export function ServiceHistoryTab({ service }) {
+  const revisions = useRevisions('service', service.ID, service.Updated)
   // The rollback of a job without a schedule would run it again.
   const wouldRun = isJob(service) && !service.Schedule
   const mayRollBack = may('service:update', service.Labels) && !wouldRun
@@ -30,11 +35,13 @@ export function ServiceHistoryTab({ service }) {
     mayRollBack &&
     Restorable &&
     rowButton('Roll back', `to revision ${revision}`, RollbackDialog, { service, revision })
-  return html`<${History} kind="service" name=${service.ID} updatedMs=${service.Updated} actions=${actions} />`
+  return html`<${History} ...${revisions} actions=${actions} />`
 }
 
-/** @param {{ name: string, updatedMs: number, isEditable: boolean }} props */
-export function StackHistoryTab({ name, updatedMs, isEditable }) {
+/** @param {{ state: ClusterState, name: string, labels: Readonly<Record<string, string>>, volumes: readonly Volume[], updatedMs: number, isEditable: boolean }} props */
+export function StackHistoryTab({ state, name, labels, volumes, updatedMs, isEditable }) {
+  const revisions = useRevisions('stack', name, updatedMs)
+  const hasPoints = volumes.length > 0
   /** @param {Revision} row */
   const actions = ({ Revision: revision, Restorable, Files = 0 }) =>
     isEditable && [
@@ -44,21 +51,44 @@ export function StackHistoryTab({ name, updatedMs, isEditable }) {
         rowButton('Roll back', `to revision ${revision}`, StackRollbackDialog, {
           stack: name,
           revision,
+          ...(hasPoints && {
+            label: 'Roll back to it without data',
+            name: `Roll back to revision ${revision} without data`,
+          }),
         }),
     ]
-  return html`<${History} kind="stack" name=${name} ...${{ updatedMs, actions }} />`
+  const fallback = html`<${History} ...${revisions} actions=${actions} />`
+  if (!hasPoints) return fallback
+  /** @param {number} number */
+  const showRevision = (number) => {
+    const row = revisions.value?.find(({ Revision }) => Revision === number)
+    return (
+      row &&
+      html`
+        <div class="revision">
+          <div class="row"><span>${showNumber(row, revisions.value)}${row.Author && `by ${row.Author}`}</span>${showResult(row)}</div>
+          <div class="muted">${showChanges(row)}</div>
+          <div class="row">${actions(row)}</div>
+        </div>`
+    )
+  }
+  return html`<${Points} subject=${{ kind: 'stack', name }} ...${{ state, labels, volumes, showRevision, fallback }} />`
 }
 
-/** @param {{ kind: 'service' | 'stack', name: string, updatedMs: number, actions: (row: Revision) => unknown }} props */
-function History({ kind, name, updatedMs, actions }) {
+/** @param {'service' | 'stack'} kind @param {string} name @param {number} updatedMs */
+function useRevisions(kind, name, updatedMs) {
   // The result of a revision changes with its tasks, which do not count as an update.
-  const { value, error } = usePolled(
+  return usePolled(
     (signal) =>
       kind === 'stack'
         ? call('GET /stacks/:name/history', { name }, { signal })
         : call('GET /services/:id/history', { id: name }, { signal }),
     [kind, name, updatedMs],
   )
+}
+
+/** @param {{ value: readonly Revision[] | undefined, error: string, actions: (row: Revision) => unknown }} props */
+function History({ value, error, actions }) {
   if (value === undefined)
     return error ? html`<${ErrorBox} error=${error} />` : html`<${Loading} />`
   if (value.length === 0)
@@ -73,19 +103,13 @@ function History({ kind, name, updatedMs, actions }) {
           title: 'Revision',
           width: 20,
           value: (row) => row.Revision,
-          show: ({ Revision, RollbackTarget }) => {
-            const note = RollbackTarget
-              ? 'rollback target'
-              : Revision === value[0]?.Revision && 'newest'
-            return html`Revision ${Revision} ${note && html`<span class="tag">${note}</span>`}`
-          },
+          show: (row) => showNumber(row, value),
         },
         {
           title: 'Result',
           width: 12,
           value: (row) => row.Result,
-          show: ({ Result }) =>
-            html`<${Badge} tone=${TONES[Result] ?? 'stopped'} word=${Result} />`,
+          show: showResult,
         },
         {
           title: 'Created',
@@ -93,16 +117,28 @@ function History({ kind, name, updatedMs, actions }) {
           show: ({ CreatedAt }) => CreatedAt && html`<${Ago} ms=${Date.parse(CreatedAt)} />`,
         },
         { title: 'Author', width: 12, value: (row) => row.Author },
-        {
-          title: 'Changes',
-          show: (row) =>
-            [...describeVerification(row), ...row.Changes].map(
-              (change) => html`<div class="change">${change}</div>`,
-            ),
-        },
+        { title: 'Changes', show: showChanges },
         { title: '', width: 13, show: actions },
       ],
     })}`
+}
+
+/** @param {Revision} revision @param {readonly Revision[]} [all] */
+function showNumber({ Revision, RollbackTarget }, all) {
+  const note = RollbackTarget ? 'rollback target' : Revision === all?.[0]?.Revision && 'newest'
+  return html`Revision ${Revision} ${note && html`<span class="tag">${note}</span>`}`
+}
+
+/** @param {Revision} revision */
+function showResult({ Result }) {
+  return html`<${Badge} tone=${TONES[Result] ?? 'stopped'} word=${Result} />`
+}
+
+/** @param {Revision} revision */
+function showChanges(revision) {
+  return [...describeVerification(revision), ...revision.Changes].map(
+    (change) => html`<div class="change">${change}</div>`,
+  )
 }
 
 /** @param {Revision} revision */

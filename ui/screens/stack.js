@@ -54,6 +54,10 @@ export function StackScreen({ state, name, tab }) {
   const volumes = sortByName(state.volumes).filter(({ Users }) =>
     Users.some(({ ServiceID }) => ids.has(ServiceID)),
   )
+  // A deployment can leave a volume behind, and going back then needs it.
+  const ownVolumes = sortByName(state.volumes).filter(
+    (each) => each.Home && (each.Labels[STACK_LABEL] === name || volumes.includes(each)),
+  )
   const overview = html`
     ${isDeployed && serviceTable(state, services)}
     ${branch && html`<${StackBranch} ...${{ state, branch, reload }} />`}
@@ -79,7 +83,7 @@ export function StackScreen({ state, name, tab }) {
     ${tab === 'file' && html`<${FileTab} ...${{ name, isEditable }} />`}
     ${tab === 'variables' && html`<${VariablesTab} stack=${name} ...${{ updatedMs, branch }} />`}
     ${tab === 'routes' && html`<${RoutesTab} stack=${name} ...${{ state, services, updatedMs, isEditable }} />`}
-    ${tab === 'history' && html`<${StackHistoryTab} ...${{ name, updatedMs, isEditable }} />`}`
+    ${tab === 'history' && html`<${StackHistoryTab} key=${name} ...${{ state, name, labels, updatedMs, isEditable }} volumes=${ownVolumes} />`}`
 }
 
 /** The variables of a stack stay after its removal, and can be stored before its first deployment. @param {{ state: ClusterState, name: string, tab: string }} props */

@@ -151,7 +151,7 @@ function ScheduleFields({ form, bind, volume }) {
       may('data:delete', volume.Labels) &&
       html`<fieldset class="section">
         <legend class="muted">Older backups are deleted. With all five fields empty, every backup stays.</legend>
-        <div class="columns-of-fields">
+        <div class="columns-of-fields counts">
           ${KEEP_KEYS.map((key) => html`<${Field} label=${`Keep ${key.toLowerCase()}`} type="number" min="0" ...${bind(key)} />`)}
         </div>
       </fieldset>`

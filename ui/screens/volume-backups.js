@@ -3,7 +3,7 @@ import { useState } from 'preact/hooks'
 import { call } from '../data/api.js'
 import { may } from '../data/caller.js'
 import { html } from '../html.js'
-import { formatBytes } from '../model/format.js'
+import { formatBytes, formatTime } from '../model/format.js'
 import { href } from '../router.js'
 import { Ago, Empty, ErrorBox, Loading } from '../widgets/basics.js'
 import { Facts, Section } from '../widgets/details.js'
@@ -100,11 +100,6 @@ function BackupList({ state, volume }) {
       ${isFirst ? html`<p class="card none muted">${Operation?.Kind === 'backup' ? 'The first backup is under way.' : `The volume has made no backup yet: ${error}`}</p>` : html`<${ErrorBox} error=${error} />`}
       ${list ?? (!error && html`<${Loading} />`)}
     <//>`
-}
-
-/** @param {string} time */
-function formatTime(time) {
-  return new Date(time).toLocaleString('en-GB', { dateStyle: 'medium', timeStyle: 'long' })
 }
 
 /** @param {VolumeBackupJson} backup */

@@ -6,12 +6,18 @@ import { formatSize, statusOfVolume } from '../model/volumes.js'
 import { Ago, Badge, Empty, Heading } from '../widgets/basics.js'
 import { Facts, nodeLink, Section, Tabs } from '../widgets/details.js'
 import { table } from '../widgets/table.js'
+import { Points } from './points.js'
 import { VolumeActions } from './volume-actions.js'
 import { BackupsTab } from './volume-backups.js'
 import { VolumeCopies } from './volume-copies.js'
 import { Progress, showBackup, showStandbys, userLinks, VolumeTable } from './volume-table.js'
 
 /** @import { ClusterState, Volume } from '../model/cluster-state.js' */
+
+const TABS = new Map([
+  ['history', HistoryTab],
+  ['backups', BackupsTab],
+])
 
 /** @param {{ state: ClusterState }} props */
 export function VolumesScreen({ state }) {
@@ -41,8 +47,14 @@ export function VolumeScreen({ state, name, tab }) {
         html`<p class="box ${Severity === 'warning' ? 'waiting' : 'failed'}"><strong>${Message}</strong>${Advice && `\n${Advice}`}</p>`,
     )}
     ${volume.Operation && html`<section class="card rollout" aria-label="Operation" role="status"><${Progress} state=${state} volume=${volume} /></section>`}
-    <${Tabs} path=${['volumes', name]} current=${tab} tabs=${[['', 'Overview'], ['backups', 'Backups']]} />
-    <${tab === 'backups' ? BackupsTab : Overview} ...${{ state, volume }} />`
+    <${Tabs} path=${['volumes', name]} current=${tab} tabs=${[['', 'Overview'], volume.Home !== undefined && ['history', 'History'], ['backups', 'Backups']]} />
+    <${TABS.get(tab) ?? Overview} ...${{ state, volume }} />`
+}
+
+/** @param {{ state: ClusterState, volume: Volume }} props */
+function HistoryTab({ state, volume }) {
+  const { Name: name, Labels: labels } = volume
+  return html`<${Points} key=${name} subject=${{ kind: 'volume', name }} volumes=${[volume]} ...${{ state, labels }} />`
 }
 
 /** @param {{ state: ClusterState, volume: Volume }} props */
@@ -62,6 +74,7 @@ function Overview({ state, volume }) {
   const outlook = [
     ['If the home dies now', volume.Outlook?.IfHomeDies],
     ['Going back', volume.Outlook?.GoingBack],
+    ['Checkpoints', volume.Checkpoints && `it ${volume.Checkpoints}`],
   ]
   return html`
     <${Facts} facts=${facts} />

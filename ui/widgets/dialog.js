@@ -32,9 +32,9 @@ export function Dialog({ onClose, children, ...rest }) {
  * @param {object} props
  * @param {string} props.title
  * @param {string} props.verb the text of the button that runs the action
- * @param {readonly string[]} props.words the arguments of the equivalent command
+ * @param {readonly string[]} [props.words] the arguments of the equivalent command, if there is one
  * @param {boolean} [props.isDestructive]
- * @param {Run} props.run
+ * @param {Run | undefined} props.run is undefined until the user can see what it would do
  * @param {() => void} props.onClose
  * @param {ComponentChildren} props.children
  */
@@ -47,7 +47,7 @@ export function ActionDialog({ title, verb, words, isDestructive, run, onClose, 
   /** @param {Event} event */
   const submit = (event) => {
     event.preventDefault()
-    if (isBusy) return
+    if (isBusy || run === undefined) return
     setProgress({ isBusy: true, error: '' })
     setStep('')
     run(closing.signal, setStep).then(onClose, (failure) =>
@@ -59,13 +59,13 @@ export function ActionDialog({ title, verb, words, isDestructive, run, onClose, 
       <form onSubmit=${submit}>
         <h2 id=${titleId}>${title}</h2>
         ${children}
-        <${Command} words=${words} />
+        ${words && html`<${Command} words=${words} />`}
         <footer>
           ${isBusy && step && html`<p class="box starting" role="status">${step}</p>`}
           <${ErrorBox} error=${error} />
           <div class="row end">
             <button type="button" autofocus=${isDestructive} onClick=${onClose}>Cancel</button>
-            <button class=${isDestructive ? 'danger' : 'primary'} aria-disabled=${isBusy}>${isBusy ? 'Working…' : verb}</button>
+            <button class=${isDestructive ? 'danger' : 'primary'} aria-disabled=${isBusy || run === undefined}>${isBusy ? 'Working…' : verb}</button>
           </div>
         </footer>
       </form>

@@ -15,6 +15,11 @@ const NODES_SHOWN = 12
 /** The debounce delay: the preview is requested once the user stops typing for this long. */
 const TYPING_MS = 250
 
+/** Waits until the user may have stopped typing. */
+export function afterTyping() {
+  return new Promise((resolve) => setTimeout(resolve, TYPING_MS))
+}
+
 /**
  * Previews what a change to a service would do. `words` holds the arguments of the equivalent
  * `tsswarm` command. The preview is requested again whenever they change.
@@ -23,10 +28,7 @@ const TYPING_MS = 250
 export function ServicePlan({ words, request }) {
   /** @param {AbortSignal} signal */
   const load = async (signal) => {
-    const [body] = await Promise.all([
-      request(),
-      new Promise((resolve) => setTimeout(resolve, TYPING_MS)),
-    ])
+    const [body] = await Promise.all([request(), afterTyping()])
     return call('POST /services/plan', { body }, { signal })
   }
   return html`<${Preview} load=${load} inputs=${[JSON.stringify(words)]} />`
