@@ -128,9 +128,9 @@ function listTidies(moment: Moment, volume: SwarmVolume): readonly Wish[] {
     .map((nodeId) => ({ nodeId, step: 'tidy' }))
 }
 
-/** A former home or mirror keeps each checkpoint until two other nodes have it. */
+/** A former home or mirror keeps each checkpoint until two other nodes that are up have it. */
 function listDrops(view: View, volume: SwarmVolume, nodeId: string): readonly string[] {
-  const keepers = listKeepers(view, volume)
+  const keepers = listKeepers(view, volume).filter((id) => isNodeUp(view, id))
   const isSpare = ({ nodeIds }: Checkpoint): boolean =>
     keepers.length > 1 && keepers.every((id) => id !== nodeId && nodeIds.includes(id))
   return stateOf(volume)

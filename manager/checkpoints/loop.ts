@@ -82,9 +82,7 @@ function reconcileSet(
 function withRunWishes(round: Round, volumes: readonly SwarmVolume[]): readonly SwarmVolume[] {
   const { view } = round
   const uncovered = new Set(
-    [...view.tasks.by('desired', 'ready')].flatMap((task) =>
-      task.scheduled ? listUncovered(view, task) : [],
-    ),
+    [...view.tasks.by('run', 'held')].flatMap((task) => listUncovered(view, task)),
   )
   const isDue = !volumes.some((volume) => isAwaited(volume) || isRewinding(volume))
   return volumes.map((each) => (isDue && uncovered.has(each) ? withWish(each, 'job', round) : each))

@@ -25,7 +25,7 @@ import { hasSafeguards } from '../model/production.ts'
 import { listRevisions } from '../model/stacks.ts'
 import { isInDoubt } from '../model/volumes/copies.ts'
 import { findVolume } from '../model/volumes/homes.ts'
-import { hasCompleteMirror } from '../model/volumes/mirror-link.ts'
+import { getClusterEpoch, hasCompleteMirror } from '../model/volumes/mirror-link.ts'
 import { UNDER_WAY } from '../model/volumes/placement.ts'
 import { saveOtherChanges } from '../requests/stack-revisions.ts'
 import { Draft } from '../store/draft.ts'
@@ -79,7 +79,14 @@ function beginRewind(
     throw refusal('the request must name one point for each volume')
   const draft = new Draft(view)
   const revision = stack === '' ? 0 : getRevision(draft, request, context)
-  const begun = { id: newId(random), stack, revision, identity, author }
+  const begun = {
+    id: newId(random),
+    stack,
+    revision,
+    identity,
+    author,
+    clusterEpoch: getClusterEpoch(view),
+  }
   const rewind: Rewind = { ...emptyRewind, ...begun, startedMs: now, phaseMs: now }
   for (const each of stack ? listSet(view, stack) : []) refuseRewinding(each)
   const moment = { ...context, view: draft.view }

@@ -6,7 +6,7 @@
  * Until `writing` begins, a failure changes nothing. That phase begins in the write that rolls the
  * services back. From then on each volume tries until it succeeds, on whichever node is its home.
  */
-import { MINUTE_MS } from '../../lib/clock.ts'
+import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Rewind, RewindPhase } from '../../proto/gen/checkpoints.ts'
 import { emptyCaller, emptyStackRollback, type WriteRequest } from '../../proto/gen/control.ts'
@@ -14,11 +14,12 @@ import type { Task } from '../../proto/gen/objects.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { isWanted } from '../../proto/task-state.ts'
 import { hasPoint } from '../model/checkpoints/points.ts'
+import { hasVoidRewind } from '../model/checkpoints/rewinding.ts'
 import { findObstacle, getMethod, stateOf, withState } from '../model/checkpoints/sets.ts'
 import { getStopGraceMs } from '../model/disconnect.ts'
 import { listStackServices } from '../model/stacks.ts'
 import { isJobTask } from '../model/task.ts'
-import { withOwedBackup } from '../model/volumes/backups.ts'
+import { withOutdatedBackups, withOwedBackup } from '../model/volumes/backups.ts'
 import { listVolumeTasks, nameOfNodeId } from '../model/volumes/homes.ts'
 import { endTasks } from '../orchestrator/slots.ts'
 import { type Change, mergeChanges } from '../store/change.ts'
@@ -34,6 +35,8 @@ type Volumes = readonly SwarmVolume[]
 
 /** A rewind that has changed nothing gives up if a node keeps it waiting for this long. */
 const PATIENCE_MS = 2 * MINUTE_MS
+/** The tasks have started again after this time. */
+const RESUME_MS = 10 * SECOND_MS
 const OUTCOMES_MAX = 5
 
 /** `members` are the volumes of one rewind. */
@@ -50,6 +53,8 @@ export function advanceRewind(
     volumes: members.map((volume) => withEnd(moment, volume, error)),
   })
   if (failed !== undefined) return end(`volume ${failed.name}: ${stateOf(failed).rewind?.error}`)
+  if (members.some((volume) => hasVoidRewind(moment.view, volume)))
+    return end('the managers have lost their latest state')
   switch (rewind.phase) {
     case 'stopping': {
       const next = awaitStop(moment, members, rewind)
@@ -227,7 +232,7 @@ function isWritten(volume: SwarmVolume): boolean {
   return isInPlace ? writtenEpoch === volume.epoch : writtenEpoch > 0
 }
 
-function withEnd({ view, wallMs }: Moment, volume: SwarmVolume, error: string): SwarmVolume {
+function withEnd({ view, now, wallMs }: Moment, volume: SwarmVolume, error: string): SwarmVolume {
   const { rewind, outcomes, wish } = stateOf(volume)
   if (rewind === undefined) return volume
   const { id, undoId, author, source, phase, operationId } = rewind
@@ -247,6 +252,8 @@ function withEnd({ view, wallMs }: Moment, volume: SwarmVolume, error: string): 
       outcomes: [...outcomes, outcome].slice(-OUTCOMES_MAX),
     },
   )
-  // Until the next backup, the newest one has the data that the user has given up.
-  return hasBegun && rewind.isInPlace ? withOwedBackup(view, ended, wallMs) : ended
+  if (!hasBegun) return ended
+  // Until the next checkpoint and the next backup, the newest ones have the data that was given up.
+  const due = withState(ended, { nextMs: now + RESUME_MS })
+  return rewind.isInPlace ? withOwedBackup(view, withOutdatedBackups(due), wallMs) : due
 }

@@ -29,6 +29,7 @@ import {
   withState,
 } from '../model/checkpoints/sets.ts'
 import { isHomeLost, isNodeUp } from '../model/volumes/homes.ts'
+import { hasCompleteMirror } from '../model/volumes/mirror-link.ts'
 import type { View } from '../store/view.ts'
 import { abandonOperation, beginOperation } from '../volumes/operations.ts'
 import { planBackup } from '../volumes/schedule.ts'
@@ -38,7 +39,7 @@ type Volumes = readonly SwarmVolume[]
 
 /** A new volume gets its first checkpoint after this time, when its first task has filled it. */
 const FIRST_MS = 60 * SECOND_MS
-/** A wish waits this long for a volume that is busy. */
+/** A wish waits this long for a volume that is busy, or whose mirror is about to take over. */
 const BUSY_MS = 10 * SECOND_MS
 /** A step fails after this time. The others take as long as their data needs. */
 const LIMITS_MS: Partial<Record<CheckpointStep, number>> = {
@@ -58,7 +59,7 @@ export function withWish(
 ): SwarmVolume {
   const { wish, round } = stateOf(volume)
   if (cause === 'deployment' && round?.isAwaited && round.point?.cause === cause) return volume
-  const isStronger = cause === 'deployment' || cause === 'rewind'
+  const isStronger = cause === 'rewind' || (cause === 'deployment' && wish?.cause !== 'rewind')
   const next = wish ?? { cause, sinceMs: now, asOfWallMs: wallMs }
   return withState(volume, { wish: isStronger ? { ...next, cause } : next })
 }
@@ -127,16 +128,21 @@ function endIfOver(moment: Moment, volume: SwarmVolume): SwarmVolume {
   const { step, stepMs, point } = round
   if (step === 'backup') return followBackup(moment, volume, round, point)
   // A rewind needs its checkpoint whole, however long that takes.
-  const isLate = point.cause !== 'rewind' && now >= stepMs + SAVE_MS
+  const isLate = !isForRewind(volume, point) && now >= stepMs + SAVE_MS
   if (step === 'fetch')
     return !round.isAwaited || isLate || !awaitsMirror(view, volume, point) ? end(volume) : volume
   const obstacle = volume.epoch === round.epoch ? findObstacle(view, volume) : 'it has moved'
   if (obstacle !== undefined || !wantsCheckpoints(view, volume)) return end(volume, obstacle)
-  if (now >= stepMs + (LIMITS_MS[step] ?? Infinity)) return end(volume, 'its home was too slow')
+  if (!round.isStepDone && now >= stepMs + (LIMITS_MS[step] ?? Infinity))
+    return end(volume, 'its home was too slow')
   // A regular checkpoint from after a deployment's request would be taken for that of the new code.
   const isInWay = step !== 'save' || now >= (wish?.sinceMs ?? 0) + BUSY_MS / 2
   if (wish !== undefined && point.cause === 'period' && isInWay) return end(volume)
   return step === 'save' && isLate ? release(volume) : volume
+}
+
+function isForRewind(volume: SwarmVolume, { cause }: Checkpoint): boolean {
+  return cause === 'rewind' && isRewinding(volume)
 }
 
 function awaitsMirror(view: View, volume: SwarmVolume, { id }: Checkpoint): boolean {
@@ -159,7 +165,7 @@ function followBackup(
   point: Checkpoint,
 ): SwarmVolume {
   if (volume.operation?.id === round.operationId) {
-    if (!round.isAwaited || point.cause === 'rewind') return volume
+    if (!round.isAwaited || isForRewind(volume, point)) return volume
     if (volume.jobs.some(({ kind, report }) => kind === 'backup' && report?.bytes))
       return release(volume)
     return now < round.stepMs + SNAPSHOT_MS ? volume : end(volume, 'its backup was too slow')
@@ -174,14 +180,17 @@ function beginForWish(moment: Moment, volumes: Volumes): Volumes {
   const { view, now } = moment
   const findDelay = (volume: SwarmVolume): string | undefined => {
     const { operation } = volume
-    const isInWay = getMethod(view, volume) === 'backup' && operation?.cause === 'request'
-    return (
-      findObstacle(view, volume) ?? (stateOf(volume).round || isInWay ? 'it was busy' : undefined)
-    )
+    const { round, wish } = stateOf(volume)
+    const isBusy =
+      round !== undefined ||
+      (isRewinding(volume) && wish?.cause !== 'rewind') ||
+      (getMethod(view, volume) === 'backup' && operation?.cause === 'request')
+    return findObstacle(view, volume) ?? (isBusy ? 'it was busy' : undefined)
   }
   const wished = volumes.filter((volume) => stateOf(volume).wish !== undefined)
   const mayWait = (volume: SwarmVolume): boolean =>
-    now < (stateOf(volume).wish?.sinceMs ?? 0) + BUSY_MS && !isHomeLost(view, volume)
+    now < (stateOf(volume).wish?.sinceMs ?? 0) + BUSY_MS &&
+    (!isHomeLost(view, volume) || hasCompleteMirror(volume))
   if (wished.some((volume) => findDelay(volume) !== undefined && mayWait(volume))) return volumes
   const takers = wished.filter((each) => !findDelay(each) && getMethod(view, each) === 'checkpoint')
   const id = newCheckpointId(moment.wallMs, moment.random)

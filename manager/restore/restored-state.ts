@@ -255,6 +255,13 @@ function changeVolume(volume: SwarmVolume, { host, old, wallMs, search }: Restor
         ? { ...mirror, link: undefined, unfitSinceMs: undefined }
         : undefined,
     operation: undefined,
+    // A checkpoint that was begun then would get the present data, and the time of the backup.
+    checkpoints: volume.checkpoints && {
+      ...volume.checkpoints,
+      wish: undefined,
+      round: undefined,
+      jobs: [],
+    },
     outcomes: [],
     jobs: [],
     failures: [],

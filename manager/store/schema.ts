@@ -98,6 +98,10 @@ const TABLES = {
     { ...index('node', (task: Task) => textOf(task.nodeId)), isLate: true },
     { name: 'slot', unique: false, key: slotKey, isSame: isSameSlot },
     index('desired', (task) => task.desiredState),
+    // The tasks of scheduled runs that may not start yet.
+    index('run', ({ scheduled, desiredState }) =>
+      scheduled && desiredState === 'ready' ? 'held' : undefined,
+    ),
     // Index only the tasks that wait for the allocator. Other states change too often to index
     // cheaply.
     index('unallocated', (task) => (awaitsAddresses(task) ? 'new' : undefined)),

@@ -15,6 +15,7 @@ import {
   getCheckEveryMs,
   getRetryPauseMs,
   knowsRepositories,
+  withOutdatedBackups,
   withOwedBackup,
 } from '../model/volumes/backups.ts'
 import { findVolume } from '../model/volumes/homes.ts'
@@ -136,18 +137,15 @@ export function withSeriesAfter(
 ): SwarmVolume {
   const { operation, standbys, backups } = before
   if (operation?.kind === 'restore') {
-    const begun = withNewSeries(view, after, !operation.facts?.isEmpty)
+    const restored = operation.checkpointVolumeId ? withOutdatedBackups(after) : after
+    const begun = withNewSeries(view, restored, !operation.facts?.isEmpty)
     // Until the next backup, the newest one has the data that the user has replaced.
     return operation.cause === 'request' ? withOwedBackup(view, begun, wallMs) : begun
   }
   if (operation?.kind === 'import' && before.nodeId === '') return after
   if (operation?.kind === 'adopt' || operation?.kind === 'import') {
-    const adopted = {
-      ...after,
-      backups: after.backups && { ...after.backups, isOfOtherData: true },
-    }
     const isContinued = operation.claim?.mode !== 'empty'
-    const begun = withNewSeries(view, adopted, isContinued)
+    const begun = withNewSeries(view, withOutdatedBackups(after), isContinued)
     return isContinued ? withOwedBackup(view, begun, wallMs) : begun
   }
   if (operation?.kind !== 'promote' || operation.usesMirror || !backups?.succeededWallMs)

@@ -5,9 +5,9 @@ import { emptyVolumeSettings } from '../../proto/gen/specs.ts'
 import { emptySwarmVolume, emptyVolumeUsage, type SwarmVolume } from '../../proto/gen/volumes.ts'
 import { service, storeWith, task } from '../../test/build.ts'
 import { changedTasks, lookAtAll } from '../../test/orchestration.ts'
+import { counting } from '../../test/read-count.ts'
 import { specOf, volumeNode } from '../../test/volume-swarm.ts'
 import type { Changed } from '../store/round.ts'
-import type { View } from '../store/view.ts'
 import { newVolumeReconciler } from './volumes.ts'
 
 const COUNT = 1_000
@@ -46,27 +46,6 @@ const VIEW = storeWith({
   ),
 }).view()
 
-/** Returns a view that counts the nodes, services and tasks that are read from it. */
-function counting(view: View, counter: { reads: number }): View {
-  const count = <T extends object>(table: T): T =>
-    new Proxy(table, {
-      get:
-        (_table, key) =>
-        (...values: unknown[]) => {
-          const found = Reflect.apply(Reflect.get(table, key) as () => unknown, table, values)
-          const all = key === 'get' ? [found] : [...(found as Iterable<unknown>)]
-          counter.reads += all.length
-          return key === 'get' ? found : all
-        },
-    })
-  return {
-    ...view,
-    nodes: count(view.nodes),
-    services: count(view.services),
-    tasks: count(view.tasks),
-  }
-}
-
 test.each<[keyof Changed['ids'], string, number]>([
   ['tasks', 't', 1],
   ['services', 'web0', 1],
@@ -79,7 +58,7 @@ test.each<[keyof Changed['ids'], string, number]>([
   const changed = { all: false, ids: { ...changedTasks([]).ids, [table]: new Set([id]) } }
 
   reconcile({
-    view: counting(VIEW, counter),
+    view: counting(VIEW, counter, ['nodes', 'services', 'tasks']),
     changed,
     now: 1_000,
     wallMs: 1,

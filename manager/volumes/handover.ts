@@ -28,7 +28,10 @@ export const handOver: Step = (round, volume) => {
   if (!isShuttingDown(view, volume.nodeId) || !isNodeUp(view, volume.nodeId))
     return volume.isStaying ? { volumes: [{ ...volume, isStaying: false }] } : {}
   if (volume.isStaying) return {}
-  const { operation } = volume
+  const { operation, checkpoints } = volume
+  // The host waits for a rewind, unless that is stuck. It may be stuck because of this shutdown.
+  if (checkpoints?.rewind)
+    return checkpoints.rewind.obstacle ? { volumes: [{ ...volume, isStaying: true }] } : {}
   if (operation?.kind === 'move' && isTooSlow(volume, now))
     return { volumes: [{ ...volume, operation: { ...operation, error: TOO_SLOW } }] }
   const group = listHomeGroup(view, volume)

@@ -54,7 +54,7 @@ const STEPS: readonly (readonly [Step, States])[] = [
   [endLink, KNOWN],
   // These steps find a home for tasks that have none, or soon will have none. The one that loses the
   // least comes first.
-  [unlessRewinding(handOver), NAMED],
+  [handOver, NAMED],
   [adoptCopy, [...HOMED, 'new', 'restore-due']],
   [restoreIfDue, ['needs-restore', 'restore-due']],
   [failOver, ['home-lost']],
@@ -62,7 +62,7 @@ const STEPS: readonly (readonly [Step, States])[] = [
   // a move makes.
   [growIfDue, IDLE],
   [unlessRewinding(unlessLeaving(moveIfDue)), USABLE],
-  [unlessRewinding(unlessLeaving(backUpIfDue)), KNOWN],
+  [unlessRewinding(unlessWished(unlessLeaving(backUpIfDue))), KNOWN],
   // Jobs follow from all of the above, and from where the other copies belong.
   [chooseStandbys, KNOWN],
   [chooseMirror, [...USABLE, 'operating']],
@@ -84,6 +84,11 @@ export function listSteps(view: View, volume: SwarmVolume): readonly Step[] {
 /** A volume that goes back to an earlier point changes its home only in a failover. */
 function unlessRewinding(step: Step): Step {
   return (round, volume, listed) => (isRewinding(volume) ? {} : step(round, volume, listed))
+}
+
+/** A scheduled backup has made way for the one that takes the place of a checkpoint. */
+function unlessWished(step: Step): Step {
+  return (round, volume, listed) => (volume.checkpoints?.wish ? {} : step(round, volume, listed))
 }
 
 /** Only `handOver` begins an operation at a home that is shutting down. */

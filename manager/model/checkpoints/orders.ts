@@ -14,6 +14,7 @@ import { CHECKPOINT_ID, CHECKPOINTS_MAX } from '../../../rules/data/checkpoints.
 import type { View } from '../../store/view.ts'
 import { getPeerAddr } from '../node.ts'
 import { listPinned } from './points.ts'
+import { hasVoidRewind } from './rewinding.ts'
 import { stateOf, withState } from './sets.ts'
 
 export function listCheckpointOrders(
@@ -21,6 +22,7 @@ export function listCheckpointOrders(
   volume: SwarmVolume,
   nodeId: string,
 ): readonly VolumeOrder[] {
+  if (hasVoidRewind(view, volume)) return []
   return stateOf(volume)
     .jobs.filter((job) => job.nodeId === nodeId && job.result === undefined)
     .map((job) => toOrder(view, volume, job))

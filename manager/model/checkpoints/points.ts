@@ -37,8 +37,12 @@ export function listPinnedBackups(volume: SwarmVolume): readonly string[] {
   return [...points, rewind?.source].flatMap((each) => each?.backupId || [])
 }
 
-/** Returns the checkpoints that a rewind needs. */
+/** Returns the checkpoints that a rewind needs. That of the present data counts before it is made. */
 export function listPinned(volume: SwarmVolume): readonly string[] {
-  const { source, undoId } = stateOf(volume).rewind ?? {}
-  return [source?.checkpointId, undoId].flatMap((id) => id || [])
+  const { rewind, round, points } = stateOf(volume)
+  if (rewind === undefined) return []
+  const own = [...points, round?.point].flatMap((point) =>
+    point?.cause === 'rewind' && point.takenMs >= rewind.startedMs ? point.id : [],
+  )
+  return [...new Set([rewind.source?.checkpointId ?? '', ...own])].filter(Boolean)
 }

@@ -8,6 +8,13 @@ export function isRewinding({ checkpoints }: SwarmVolume): boolean {
   return checkpoints?.rewind !== undefined
 }
 
+/** A restore of the swarm, or `--force-new-cluster`, may have lost the entry that ended the rewind. */
+export function hasVoidRewind(view: View, { checkpoints }: SwarmVolume): boolean {
+  const [cluster] = view.clusters.list()
+  const epoch = cluster?.epoch ?? 0
+  return (checkpoints?.rewind?.clusterEpoch ?? epoch) !== epoch
+}
+
 export function isStackRewinding(view: View, stack: string | undefined): boolean {
   if (stack === undefined) return false
   const [volume] = view.volumes.by('rewind', stack)

@@ -82,6 +82,11 @@ export function withOwedBackup(view: View, volume: SwarmVolume, wallMs: number):
   return { ...volume, backups: { ...backups, owedWallMs: Math.max(wallMs, 1) } }
 }
 
+/** Notes that the backups are of other data than the volume has now. */
+export function withOutdatedBackups(volume: SwarmVolume): SwarmVolume {
+  return { ...volume, backups: volume.backups && { ...volume.backups, isOfOtherData: true } }
+}
+
 /** Returns the time from which a backup of the swarm knows where those of the volume are. */
 export function getKnownWallMs({ backups }: SwarmVolume): number {
   if (backups === undefined) return 0

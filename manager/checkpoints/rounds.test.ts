@@ -1,0 +1,304 @@
+/** Tests when checkpoints are made, which tasks wait for them, and which nodes keep them. */
+import { describe, expect, test } from 'vitest'
+import { DAY_MS, HOUR_MS, MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
+import { emptyStackRollback } from '../../proto/gen/control.ts'
+import { emptyJobSchedule } from '../../proto/gen/schedules.ts'
+import { CheckpointSwarm, type Services, type Step } from '../../test/checkpoint-swarm.ts'
+import { listVolumeProblems } from '../model/volumes/problems.ts'
+import { sortOldNodes } from '../restore/old-nodes.ts'
+import { listRestoreChanges } from '../restore/restored-state.ts'
+
+const TWO: Services = { db: {}, files: { mounts: ['files'] } }
+const WEB: Services = { db: { image: 'v1' }, web: { mounts: [] } }
+
+function newSwarm(services?: Services): CheckpointSwarm {
+  return new CheckpointSwarm().protect().open(services)
+}
+
+/** Returns a swarm in which the volume `files` lives on n3. */
+function newSpreadSwarm(): CheckpointSwarm {
+  const swarm = newSwarm(TWO)
+  swarm.move('n3', 'files')
+  swarm.pass(MINUTE_MS)
+  expect([swarm.volume().nodeId, swarm.volume('files').nodeId]).toEqual(['n1', 'n3'])
+  swarm.starts.length = 0
+  return swarm
+}
+
+function listCauses(swarm: CheckpointSwarm, name = 'data'): readonly string[] {
+  return swarm.state(name).points.flatMap(({ cause }) => (cause === 'period' ? [] : cause))
+}
+
+function listHolders(swarm: CheckpointSwarm, id = ''): readonly string[] {
+  return ['n1', 'n2', 'n3'].filter((nodeId) => swarm.kept(nodeId).has(id))
+}
+
+describe('regular checkpoints', () => {
+  test('come every five minutes without a stop, and thin out on both sides until two days are over', () => {
+    const swarm = newSwarm()
+
+    swarm.pass(HOUR_MS)
+    expect(swarm.answered.filter(({ checkpoint }) => checkpoint?.step === 'save')).toHaveLength(12)
+    swarm.pass(HOUR_MS)
+    const ids = swarm.state().points.map(({ id }) => id)
+    expect([ids.length, swarm.starts]).toEqual([15, []])
+    expect([[...swarm.kept('n1')], [...swarm.kept('n2')]]).toEqual([ids, ids])
+    swarm.now += 2 * DAY_MS
+    swarm.pass(MINUTE_MS)
+
+    expect([swarm.kept('n1').size, swarm.kept('n2').size]).toEqual([1, 1])
+  })
+
+  test('hold all volumes of a stack before any of them goes on', () => {
+    const swarm = newSpreadSwarm()
+    const listSteps = (): readonly unknown[] =>
+      swarm.answered.flatMap(({ checkpoint, name }) => (name === 'data' && checkpoint?.step) || [])
+    swarm.answered.length = 0
+
+    swarm.slow.add('prepare on n3')
+    swarm.take()
+    expect(listSteps()).toEqual(['prepare'])
+    swarm.slow.add('hold on n3').delete('prepare on n3')
+    swarm.pass(0)
+    expect(listSteps()).toEqual(['prepare', 'hold'])
+    swarm.mend()
+
+    expect(swarm.state('files').points.at(-1)?.id).toBe(swarm.state().points.at(-1)?.id)
+    expect(swarm.answered.some(({ checkpoint }) => checkpoint?.isAlone)).toBe(false)
+  })
+
+  test('become a warning if they fail for long', () => {
+    const swarm = newSwarm()
+    const listProblems = (): readonly string[] =>
+      listVolumeProblems(swarm.view, swarm.volume(), swarm.wallMs).map(({ message }) => message)
+
+    swarm.broken.add('save')
+    swarm.pass(6 * MINUTE_MS)
+    expect(listProblems()).toEqual([])
+    swarm.pass(6 * MINUTE_MS)
+    expect(listProblems()).toEqual(['volume data gets no new checkpoints: n1: no room'])
+    swarm.mend(5 * MINUTE_MS)
+    expect(listProblems()).toEqual([])
+  })
+
+  test('need the safeguards', () => {
+    const services = { db: { settings: { mirrors: 1 } } }
+    const swarm = new CheckpointSwarm().open(services)
+
+    swarm.deploy('v2', services)
+    swarm.pass(HOUR_MS)
+
+    expect([swarm.volume().hasBlockFile, swarm.starts]).toEqual([true, ['db v2 on v1']])
+    expect(swarm.answered.filter(({ kind }) => kind === 'checkpoint')).toEqual([])
+    expect(() => swarm.take()).toThrow('checkpoints need the production settings')
+  })
+})
+
+describe('new tasks', () => {
+  const rollBack = (swarm: CheckpointSwarm): unknown =>
+    swarm.send({ kind: 'stackRollback', stackRollback: { ...emptyStackRollback, name: 'shop' } })
+  const updateWeb = (swarm: CheckpointSwarm): void => {
+    const { annotations } = swarm.service('shop_web').spec ?? {}
+    swarm.update('shop_web', { image: 'v3', mounts: [], spec: { annotations } })
+  }
+  const job = { mode: 'job', mounts: [] } as const
+  const addJob = (swarm: CheckpointSwarm): void =>
+    swarm.deploy('v2', { ...WEB, migrate: { ...job, image: 'v3' } })
+
+  test.each<[string, (swarm: CheckpointSwarm) => void, string, string]>([
+    ['a deployment', (swarm) => swarm.deploy('v3', WEB), 'deployment', 'web v3 on v1'],
+    ['a service update', updateWeb, 'deployment', 'web v3 on v1'],
+    ['a stack rollback', rollBack, 'rollback', 'web v1 on v1'],
+    [
+      'a service rollback',
+      (each) => each.update('shop_web', 'rollback'),
+      'rollback',
+      'web v1 on v1',
+    ],
+    ['a job', addJob, 'deployment', 'migrate v3 on v1'],
+  ])('of %s wait until both sides have a checkpoint', (_, act, cause, start) => {
+    const swarm = newSwarm(WEB)
+    swarm.deploy('v2', WEB)
+    swarm.pass(MINUTE_MS)
+    swarm.starts.length = 0
+
+    swarm.slow.add('fetch')
+    act(swarm)
+    swarm.changeLeader()
+    swarm.pass(5 * SECOND_MS)
+    expect([swarm.starts, swarm.running('shop_web').length]).toEqual([[], 1])
+    swarm.mend()
+
+    expect([swarm.starts, listCauses(swarm)]).toEqual([[start], ['deployment', cause]])
+  })
+
+  test('of each scheduled run wait for a checkpoint', () => {
+    const schedule = { ...emptyJobSchedule, cron: '0 * * * *' }
+    const swarm = newSwarm({ db: {}, report: { ...job, spec: { schedule } } })
+
+    for (const count of [1, 2]) {
+      swarm.pass(HOUR_MS - (swarm.wallMs % HOUR_MS) - SECOND_MS)
+      swarm.slow.add('prepare')
+      swarm.pass(5 * SECOND_MS)
+      expect(swarm.starts).toHaveLength(count - 1)
+      swarm.mend()
+      expect([swarm.starts.length, listCauses(swarm).length]).toEqual([count, count])
+      swarm.exit('shop_report', 'complete')
+    }
+  })
+
+  test('do not wait if a service is only scaled', () => {
+    const swarm = newSwarm(WEB)
+
+    swarm.slow.add('prepare')
+    swarm.deploy('v1', { ...WEB, web: { mounts: [], replicas: 2 } })
+
+    expect(swarm.starts).toEqual(['web v1 on v1'])
+  })
+
+  test.each<['slow' | 'broken', Step, number]>([
+    ['slow', 'prepare on n1', 31],
+    ['slow', 'hold on n1', 11],
+    ['slow', 'save on n1', 16],
+    ['broken', 'prepare on n1', 0],
+    ['broken', 'save on n1', 0],
+  ])('start in spite of a %s %s after %i s, and other volumes get theirs', (how, step, seconds) => {
+    const swarm = newSpreadSwarm()
+
+    swarm[how].add(step)
+    swarm.deploy('v2', TWO)
+    swarm.pass(seconds * SECOND_MS)
+
+    expect(swarm.starts).toHaveLength(2)
+    expect([listCauses(swarm), listCauses(swarm, 'files')]).toEqual([[], ['deployment']])
+  })
+
+  test('do not wait for a home that is down, if no mirror can take over', () => {
+    const swarm = newSwarm(WEB)
+    swarm.turn('n2', 'down')
+    swarm.turn('n1', 'down')
+
+    swarm.deploy('v2', WEB)
+    swarm.pass(11 * SECOND_MS)
+
+    expect(swarm.starts.at(-1)).toBe('web v2 on v1')
+    expect(swarm.state().error).toBe('its home n1 is not up')
+  })
+
+  test('wait for a checkpoint from the mirror that is taking over', () => {
+    const swarm = newSwarm()
+    swarm.held.add('promote')
+    swarm.turn('n1', 'down')
+
+    swarm.deploy('v2')
+    swarm.pass(3 * SECOND_MS)
+    swarm.mend(MINUTE_MS)
+
+    const point = swarm.state().points.find(({ cause }) => cause === 'deployment')
+    expect([swarm.read(point?.id), swarm.data.get('data')]).toEqual(['v1', 'v2'])
+  })
+
+  test('do not take an earlier backup that is still under way for theirs', () => {
+    const swarm = new CheckpointSwarm({ checkpoints: true }).protect()
+    swarm.held.add('backup')
+    const { id, kind } = swarm.open().volume().operation ?? {}
+
+    swarm.deploy('v2')
+    swarm.mend()
+
+    expect([kind, listCauses(swarm)]).toEqual(['backup', ['deployment']])
+    expect(swarm.volume().outcomes.map((each) => each.id)).not.toContain(id)
+  })
+
+  test('wait for a backup, where the volume has snapshots but no mirror', () => {
+    const swarm = new CheckpointSwarm({ checkpoints: true }).protect().open()
+
+    swarm.held.add('backup')
+    swarm.deploy('v2')
+    swarm.pass(30 * SECOND_MS)
+    expect(swarm.starts).toEqual([])
+    swarm.mend()
+
+    const [point] = swarm.state().points
+    expect([swarm.read(point?.backupId), swarm.starts]).toEqual(['v1', ['db v2 on v1']])
+    swarm.ask({ kind: 'backup', backup: { settings: undefined, startAgain: false } })
+    const newest = swarm.answered.findLast(({ kind }) => kind === 'backup')
+    expect(newest?.keepBackupIds).toEqual([point?.backupId])
+  })
+})
+
+describe('the copies of a checkpoint', () => {
+  test('stay on both sides through a switch and a failover, and follow to a new mirror', () => {
+    const swarm = newSwarm()
+    const id = swarm.state().points[0]?.id
+
+    swarm.move('n2')
+    swarm.pass(MINUTE_MS)
+    expect([swarm.volume().nodeId, listHolders(swarm, id)]).toEqual(['n2', ['n1', 'n2']])
+    swarm.turn('n2', 'down')
+    swarm.pass(10 * MINUTE_MS)
+    expect([swarm.volume().nodeId, listHolders(swarm, id)]).toEqual(['n1', ['n1', 'n2', 'n3']])
+    swarm.turn('n2', 'ready')
+    swarm.pass(5 * MINUTE_MS)
+
+    expect([listHolders(swarm, id), swarm.kept('n2').size]).toEqual([['n1', 'n3'], 0])
+  })
+
+  test('stay on a former home while the mirror is down', () => {
+    const swarm = newSwarm()
+    const id = swarm.state().points[0]?.id
+
+    swarm.slow.add('fetch')
+    swarm.move('n3')
+    swarm.pass(MINUTE_MS)
+    swarm.turn(swarm.volume().mirror?.nodeId ?? '', 'down')
+    swarm.mend(MINUTE_MS)
+
+    expect(listHolders(swarm, id)).toEqual(['n1', 'n2', 'n3'])
+  })
+
+  test('are forgotten once both nodes have deleted them for lack of room', () => {
+    const swarm = newSwarm()
+
+    for (const nodeId of ['n1', 'n2']) swarm.kept(nodeId).clear()
+    swarm.take()
+    swarm.pass(6 * MINUTE_MS)
+
+    expect(swarm.state().points.map(({ cause }) => cause)).toEqual(['request', 'period'])
+  })
+
+  test.each<[string, (swarm: CheckpointSwarm) => void]>([
+    ['is removed', (swarm) => swarm.ask({ kind: 'remove', remove: { nodeId: 'n1' } })],
+    ['is forgotten', (swarm) => swarm.ask({ kind: 'forget', forget: { force: true } })],
+    ['turns them off', (swarm) => swarm.set({ ...swarm.volume().settings, checkpoints: false })],
+  ])('are deleted if the volume %s, also on a node that returns later', (_, act) => {
+    const swarm = newSwarm()
+    swarm.remove('shop_db')
+    swarm.turn('n2', 'disconnected')
+
+    act(swarm)
+    expect([swarm.kept('n1').size, swarm.kept('n2').size]).toEqual([0, 1])
+    swarm.turn('n2', 'ready')
+    swarm.pass(5 * MINUTE_MS)
+
+    expect(swarm.kept('n2').size).toBe(0)
+    expect([...swarm.view.volumes.list()].flatMap((each) => each.checkpoints?.points)).toEqual([])
+  })
+})
+
+test('a restored swarm does not give the present data the time of an old deployment', () => {
+  const swarm = newSwarm()
+  swarm.slow.add('prepare')
+  swarm.take()
+  swarm.deploy('v2')
+  const { view } = swarm
+  const host = swarm.getNode('n1')
+
+  const changes = listRestoreChanges(view, host, sortOldNodes(view, host, ['n1']), swarm.wallMs)
+
+  const restored = changes.find(({ table }) => table === 'volumes')
+  expect(swarm.state()).toMatchObject({ wish: {}, round: {}, jobs: [{}] })
+  expect(restored).toMatchObject({
+    object: { checkpoints: { wish: undefined, round: undefined, jobs: [] } },
+  })
+})
