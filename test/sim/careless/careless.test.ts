@@ -4,6 +4,7 @@ import { ENTRIES, loadEntry } from '../../../cli/command-list.ts'
 import { HARMLESS, ISSUED, ISSUED_AS, ISSUED_LATER, PRESENT_NAMES } from './commands.ts'
 import { runCareless } from './story.ts'
 import {
+  CHECKPOINT_SEEDS_FROM,
   DISK_SEEDS_FROM,
   IMPORT_SEEDS_FROM,
   MIRROR_SEEDS_FROM,
@@ -18,6 +19,7 @@ const SEEDS = [
   ...Array.from({ length: 8 }, (_, at) => PREVIEW_SEEDS_FROM + at),
   ...Array.from({ length: 8 }, (_, at) => IMPORT_SEEDS_FROM + at),
   ...Array.from({ length: 8 }, (_, at) => DISK_SEEDS_FROM + at),
+  ...Array.from({ length: 8 }, (_, at) => CHECKPOINT_SEEDS_FROM + at),
 ]
 
 test('the careless operator issues every command that is not declared to be harmless', async () => {

@@ -3,6 +3,7 @@
  * in none of these lists. A command that can touch volumes, services, stacks, nodes or backups
  * belongs in one of the first two.
  */
+import { CHECKPOINT_COMMANDS } from './checkpoint-commands.ts'
 import { NODE_COMMANDS } from './node-commands.ts'
 import type { Deeds } from './operator.ts'
 import { PREVIEW_COMMANDS } from './preview-commands.ts'
@@ -23,6 +24,7 @@ export const ISSUED: Deeds = {
 export const ISSUED_LATER: readonly string[] = Object.keys({
   ...PREVIEW_COMMANDS,
   ...IMPORT_COMMANDS,
+  ...CHECKPOINT_COMMANDS,
 }).filter((name) => !name.includes('--'))
 
 /** A deed's name seeds its random draws, so it stays when its command gets another name. */
@@ -58,11 +60,11 @@ export const HARMLESS: Lists = {
     ...of('backup', 'verify ls fetch status recovery-file'),
     ...of('node', 'ls inspect ps reservations'),
     ...of('service', 'history inspect logs ls ps runs'),
-    ...of('stack', 'config export history logs ls plan ps services'),
+    ...of('stack', 'config export history logs ls plan ps services timeline'),
     ...of('stack env', 'ls history'),
     'stack env',
     ...of('task', 'stats top'),
-    ...of('volume', 'inspect ls status backups look'),
+    ...of('volume', 'inspect ls status backups look timeline'),
     ...of('secret', 'ls inspect'),
     ...of('config', 'ls inspect'),
     ...of('system', 'df events info'),

@@ -36,6 +36,19 @@ export const DISK_FAULTS: Deeds = {
   rot: [6, rot],
 }
 
+export const CHECKPOINT_FAULTS: Deeds = { 'full disk': [5, fillDisk] }
+
+/** Checkpoints give way to other files, and new ones may find no room for some time. */
+export function fillDisk(operator: Operator): void {
+  const { swarm, draw } = operator
+  const { name, volumes } = draw(operator.pickHost(), operator.pick(swarm.hosts))
+  const fullMs = draw(0, 0, 0, ...AWAY_MS)
+  const evicted = volumes.checkpoints.evict(draw(1, 3, Infinity))
+  operator.note(`${name} for ${fullMs} ms, without ${evicted.map(({ id }) => id)}`)
+  swarm.points.evicted(evicted)
+  volumes.disk.fullUntilMs = swarm.schedule.nowMs + fullMs
+}
+
 function hangDisk(operator: Operator): void {
   const { name, volumes } = operator.pickHost()
   const hangMs = operator.draw(...AWAY_MS)

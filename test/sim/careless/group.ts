@@ -186,6 +186,7 @@ export class Group {
     this.view = this.#leader?.manager.view() ?? before
     this.#step()
     this.#swarm.told.look(before, this.view)
+    this.#swarm.checkpointWatcher?.look(before, this.view)
   }
 
   #event(event: MainEvent): void {

@@ -65,6 +65,7 @@ export class Ledger implements DataWatcher<VolumeHost> {
   starts(host: VolumeHost, { task, copy, isWritable }: Mounted): void {
     const { name, history } = copy
     if (this.#swarm.hasPreviews) this.#swarm.expiries.starts(task)
+    this.#swarm.points.starts(task, copy)
     const atMs = this.#swarm.schedule.nowMs
     this.#swarm.trace(
       `${host.nodeId} runs ${task.id} on ${name} epoch ${copy.epoch} with ${history?.count ?? 0} writes`,
@@ -99,6 +100,15 @@ export class Ledger implements DataWatcher<VolumeHost> {
     this.#ofCopy.set(copy, tenure)
   }
 
+  /** Records that a rewind has succeeded, so that the next task must find this history. */
+  settle(host: VolumeHost, copy: Copy, last: History): void {
+    if (this.#swarm.told.perNode.has(copy.name)) return
+    const mark = `${copy.volumeId}/${copy.epoch}`
+    const tenure = { host, copy, mark, sinceMs: this.#swarm.schedule.nowMs, last }
+    this.#current.set(copy.name, tenure)
+    this.#ofCopy.set(copy, tenure)
+  }
+
   /** A database syncs each write, and then acknowledges it. */
   wrote(host: VolumeHost, mounted: Mounted): void {
     const { copy } = mounted
@@ -117,7 +127,9 @@ export class Ledger implements DataWatcher<VolumeHost> {
   deletes(host: VolumeHost, copy: Copy): void {
     // A preview's global service has volumes without a home, which `volume prune` may remove.
     if (copy.epoch === 0 && this.#swarm.hasPreviews && !copy.name.startsWith(STACK)) return
-    this.#checkDeletion(host, copy, 'a copy')
+    // A copy of a checkpoint has no write of its own until a task has used it.
+    if (copy.extracted === undefined || copy.extracted !== copy.history)
+      this.#checkDeletion(host, copy, 'a copy')
   }
 
   /** A transfer that was never shown as complete is no copy, if the standby before it is kept. */
@@ -262,7 +274,9 @@ function findWrongLoss(
         : listNowhere(from.last, [...held.values()].flat().filter(isKept)),
     ),
   )
-  const owed = lost.filter((write) => !givenUp.has(write))
+  const replaced = said.flatMap((each) => (each.kind === 'rewind' ? [each.replaced] : []))
+  const kept = new Set(listNowhere(from.last, replaced))
+  const owed = lost.filter((write) => !givenUp.has(write) && kept.has(write))
   if (owed.length === 0) return undefined
   if (promotions.length === 0)
     return restores.length > 0
@@ -287,8 +301,10 @@ export function listNowhere(history: History, others: readonly History[]): reado
   return fewest ?? listMissing(history, undefined)
 }
 
+/** The writes that a rewind has brought back count as made by it. */
 export function getSpanMs(writes: readonly Write[]): number {
-  return (writes[0]?.atMs ?? 0) - (writes.at(-1)?.atMs ?? 0)
+  const oldest = writes.find(({ rewoundTo }) => rewoundTo !== undefined) ?? writes.at(-1)
+  return (writes[0]?.atMs ?? 0) - (oldest?.atMs ?? 0)
 }
 
 function describe(writes: readonly Write[]): string {

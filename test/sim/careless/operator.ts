@@ -2,7 +2,7 @@
 import { SwarmError } from '../../../lib/errors.ts'
 import type { SeededRandom } from '../../../lib/random.ts'
 import type { View } from '../../../manager/store/view.ts'
-import type { WriteRequest } from '../../../proto/gen/control.ts'
+import type { WriteReply, WriteRequest } from '../../../proto/gen/control.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { findNamed } from '../checkers/volume-facts.ts'
 import { type Draw, drawBy } from '../workload/draw.ts'
@@ -50,7 +50,7 @@ export class Operator {
   }
 
   /** Sends a request to the managers. `then` runs if they accept it. */
-  send(body: WriteRequest['body'], then?: () => void): void {
+  send(body: WriteRequest['body'], then?: (reply: WriteReply) => void): void {
     const deed = this.#deed
     this.swarm.group.write(body, (reply) => {
       const isRefused = reply instanceof SwarmError
@@ -61,7 +61,7 @@ export class Operator {
       if (reply.warnings.some((each) => each.endsWith('not from one moment')))
         this.swarm.told.mixedMs.push(this.swarm.schedule.nowMs)
       this.swarm.count(deed)
-      then?.()
+      then?.(reply)
     })
   }
 

@@ -4,8 +4,9 @@
  * all hosts return, and a new deployment shows which data the database gets.
  */
 
+import { CHECKPOINT_COMMANDS, checkRewindsEnd, takeCheckpoint } from './checkpoint-commands.ts'
 import { ISSUED } from './commands.ts'
-import { DISK_FAULTS, FAULTS, MIRROR_FAULTS } from './faults.ts'
+import { CHECKPOINT_FAULTS, DISK_FAULTS, FAULTS, MIRROR_FAULTS } from './faults.ts'
 import { editNode, join, listOutsiders } from './node-commands.ts'
 import { Operator } from './operator.ts'
 import { PREVIEW_COMMANDS } from './preview-commands.ts'
@@ -20,7 +21,7 @@ import {
 } from './swarm-commands.ts'
 import { IMPORT_COMMANDS } from './volume-commands.ts'
 
-const ALWAYS = ['stack deploy', 'stack deploy --expires']
+const ALWAYS = ['stack deploy', 'stack deploy --expires', 'stack rollback --with-data --at']
 const STORY_MS = 240_000
 const PAUSES_MS = [250, 250, 1_000, 3_000, 8_000, 15_000] as const
 /** The operator often comes to a fault only when the swarm has dealt with it. */
@@ -38,6 +39,7 @@ export function runCareless(seed: number, onTrace?: (line: string) => void): Car
     setUp(operator)
     play(operator)
     repair(operator)
+    if (swarm.checkpointWatcher) checkRewindsEnd(operator)
     if (swarm.hasMirrors) checkMirrors(swarm)
     if (swarm.hasPreviews) swarm.expiries.checkEnded()
     swarm.watcher.checkSwitches()
@@ -61,6 +63,7 @@ function setUp(operator: Operator): void {
   if (operator.random.integer(8) === 0) operator.do('backup create', backUpSwarm)
   operator.do('stack deploy', deploy)
   swarm.run(22_000)
+  if (swarm.checkpointWatcher) operator.do('stack checkpoint', takeCheckpoint)
   operator.do('backup create', backUpSwarm)
 }
 
@@ -75,6 +78,7 @@ function play(operator: Operator): void {
     ...(swarm.hasPreviews && PREVIEW_COMMANDS),
     ...(swarm.hasImports && IMPORT_COMMANDS),
     ...(swarm.hasDiskFaults && DISK_FAULTS),
+    ...(swarm.checkpointWatcher && { ...CHECKPOINT_COMMANDS, ...CHECKPOINT_FAULTS }),
   })
     .filter(([name]) => ALWAYS.includes(name) || operator.random.split(name).integer(2) === 0)
     .flatMap(([name, [weight, act]]) => Array.from({ length: weight }, () => ({ name, act })))

@@ -134,6 +134,7 @@ function restore(operator: Operator): void {
   endGroup(operator, host)
   host.kill()
   swarm.told.loseState()
+  swarm.points.loseState()
   for (const name of shop.names) {
     // The operator has set such a copy aside, and a survivor has the data that it chose instead.
     const isReplaced = ({

@@ -17,6 +17,7 @@ import { Expiries } from './expiries.ts'
 import { Group } from './group.ts'
 import { Host } from './host.ts'
 import { Ledger } from './ledger.ts'
+import { Points } from './points.ts'
 import { Told } from './told.ts'
 
 const START_WALL_MS = 1_900_000_000_000
@@ -31,6 +32,8 @@ export const PREVIEW_SEEDS_FROM = 400_000
 export const IMPORT_SEEDS_FROM = 500_000
 /** In the stories from this seed on, disks hang, get bad sectors and rot. */
 export const DISK_SEEDS_FROM = 600_000
+/** In the stories from this seed on, hosts keep checkpoints, and the operator goes back to them. */
+export const CHECKPOINT_SEEDS_FROM = 700_000
 
 export class Swarm implements Surroundings<VolumeHost> {
   readonly schedule: Schedule = new Schedule()
@@ -40,6 +43,9 @@ export class Swarm implements Surroundings<VolumeHost> {
   readonly backups: Backup[] = []
   readonly told: Told = new Told(this)
   readonly watcher: Ledger = new Ledger(this)
+  readonly points: Points = new Points(this)
+  /** Present only in the stories with checkpoints. */
+  readonly checkpointWatcher: Points | undefined
   readonly expiries: Expiries = new Expiries(this)
   readonly violations: Set<string> = new Set()
   /** How often each command, fault and operation has occurred. */
@@ -69,6 +75,7 @@ export class Swarm implements Surroundings<VolumeHost> {
     this.hasPreviews = seed >= PREVIEW_SEEDS_FROM
     this.hasImports = seed >= IMPORT_SEEDS_FROM
     this.hasDiskFaults = seed >= DISK_SEEDS_FROM
+    this.checkpointWatcher = seed >= CHECKPOINT_SEEDS_FROM ? this.points : undefined
     this.isTraced = onTrace !== undefined
     const draw = drawBy(this.#random)
     const rates = { loss: 0, duplication: 0, delayMeanMs: draw(1, 10), spike: 0 }

@@ -20,6 +20,8 @@ type Reason =
   /** The operator has chosen other data, or has deleted the volume. */
   | { readonly kind: 'choice' }
   | { readonly kind: 'promotion'; readonly lossMs: number; readonly isAfterGoodbye: boolean }
+  /** A rewind has begun to overwrite these writes. */
+  | { readonly kind: 'rewind'; readonly replaced: History }
   /** The swarm was restored. The hosts that were named as survivors held these data. */
   | { readonly kind: 'restore'; readonly held: Map<Host, readonly History[]> }
 

@@ -21,6 +21,8 @@ export type Copy = {
   /** The received snapshot from which the copy was made, or the mirror that has its file. */
   origin?: Snapshot | undefined
   history: History
+  /** The history of the checkpoint from which the copy was made. */
+  extracted?: History
   /** What is left after a power cut. */
   synced: History
   /** The write that lies in a bad sector. */
@@ -46,6 +48,17 @@ export type Snapshot = Mark & {
   readonly moment: Moment
 }
 
+/** A checkpoint. The nodes that have it share this object. */
+export type Point = {
+  readonly volumeId: string
+  readonly name: string
+  readonly id: string
+  readonly history: History
+  /** The time during which the writes were held. */
+  readonly heldMs: number
+  releasedMs: number
+}
+
 /** The snapshots that a home has taken together. Both fields go by the ids of the readers' jobs. */
 export type Moment = {
   readonly histories: ReadonlyMap<string, History>
@@ -63,6 +76,11 @@ export class VolumeDisk {
   #made = 0
   /** No write and no job ends before this time. */
   hangsUntilMs = 0
+  /** No checkpoint finds room before this time. */
+  fullUntilMs = 0
+  readonly points: Set<Point> = new Set()
+  /** The checkpoints that must not give way, by the volume's id. */
+  readonly pins: Map<string, readonly string[]> = new Map()
   readonly moments: Map<string, Moment> = new Map()
   /** The ids of the volumes that have files in the staging area. */
   readonly staged: Set<string> = new Set()
@@ -115,6 +133,7 @@ export class VolumeDisk {
 
   heal(): void {
     this.hangsUntilMs = 0
+    this.fullUntilMs = 0
     for (const each of [...this.#copies, ...this.#snapshots]) each.unreadable = undefined
   }
 

@@ -11,6 +11,7 @@ import { emptyVolumeSupport, type Task, type VolumeSupport } from '../../../prot
 import type { VolumeHome, VolumeReader } from '../../../proto/gen/volumes.ts'
 import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
 import type { RuntimeVolumes } from '../runtime.ts'
+import { SimCheckpoints } from './checkpoints.ts'
 import { type Copy, type Mark, type Moment, VolumeDisk } from './disk.ts'
 import { SimJob } from './jobs.ts'
 import { SimLinks } from './links.ts'
@@ -37,6 +38,7 @@ export class VolumeHost implements RuntimeVolumes {
   onChange: (() => void) | undefined
   onKill: ((taskId: string) => void) | undefined
   readonly links: SimLinks
+  readonly checkpoints: SimCheckpoints
   #described: VolumeSupport | undefined
   readonly #world: Surroundings<VolumeHost>
   /** What each running container has mounted, by its task's id. */
@@ -48,6 +50,7 @@ export class VolumeHost implements RuntimeVolumes {
     this.nodeId = nodeId
     this.random = random
     this.links = new SimLinks(world, this)
+    this.checkpoints = new SimCheckpoints(world, this)
     this.hasBtrfs = random.integer(6) > 0
   }
 
@@ -62,6 +65,7 @@ export class VolumeHost implements RuntimeVolumes {
       btrfs: this.hasBtrfs,
       restic: true,
       mirrors: this.#world.answers !== undefined,
+      checkpoints: this.#world.checkpointWatcher !== undefined,
     }
     this.#described = { ...emptyVolumeSupport, ...tools, volumes, listsCopies: true, copies }
     return this.#described
@@ -129,6 +133,7 @@ export class VolumeHost implements RuntimeVolumes {
     if (effect.kind === 'volume-cancel') this.#jobs.get(effect.jobId)?.cancel()
     else if (effect.kind === 'volume-homes') {
       this.homes = effect.homes
+      this.checkpoints.readers = effect.readers ?? []
       this.links.setOrders({ ...effect, report })
       for (const home of effect.homes) if (home.isClaimed) this.open(home)
     } else {
@@ -147,6 +152,7 @@ export class VolumeHost implements RuntimeVolumes {
     for (const job of this.#jobs.values()) job.abandon()
     this.#jobs.clear()
     this.homes = []
+    this.checkpoints.abandon()
     this.links.setOrders(undefined)
   }
 
@@ -170,6 +176,7 @@ export class VolumeHost implements RuntimeVolumes {
       return 'this node has a newer copy than the managers know'
     if (other !== undefined && other !== copy && this.isUsed(other))
       return 'a container uses another copy'
+    if (this.checkpoints.isRewriting(copy)) return 'a rewind has its lock'
     return this.links.attach(this.disk.putInPlace(copy)) ? copy : 'it waits for the managers'
   }
 
@@ -237,7 +244,7 @@ export class VolumeHost implements RuntimeVolumes {
   #write(mounted: Mounted): void {
     const { task, copy, isWritable } = mounted
     const history = withWrite(copy.history, task.id, this.#world.schedule.nowMs)
-    if (!isWritable || !this.links.pass(copy, history)) return
+    if (!isWritable || this.checkpoints.isHeld(copy) || !this.links.pass(copy, history)) return
     copy.synced = copy.history
     copy.history = history
     this.#world.watcher.wrote(this, mounted)

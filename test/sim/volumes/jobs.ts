@@ -16,6 +16,8 @@ import type { History } from './writes.ts'
 /** The longest times of jobs that transfer data. A move copies again after a long round. */
 const TRANSFER_MS = [300, 300, 1_500, 6_000] as const
 const CHORE_MS = 200
+const REWRITE_MS = 6_000
+const HALF_WRITTEN = 'the volume was going back to a checkpoint that this node lacks'
 /** The source may get its orders later than the target, so the target asks for this long. */
 const ASK_MAX_MS = 5_000
 const ASK_EVERY_MS = 250
@@ -32,6 +34,10 @@ export class SimJob {
   /** Numbers the copies that a standby repeats by itself. It is 0 for an ordered job. */
   readonly #round: number
   #isOver = false
+  #isCancelled = false
+  #isApart = false
+  /** A rewind that has begun to write cannot be cancelled. */
+  #isRewriting = false
 
   constructor(
     world: Surroundings<VolumeHost>,
@@ -50,7 +56,8 @@ export class SimJob {
 
   /** The job may still succeed before it notices this. */
   cancel(): void {
-    this.#after(CHORE_MS, () => this.#end('it was cancelled'))
+    this.#isCancelled = true
+    if (!this.#isRewriting) this.#after(CHORE_MS, () => this.#end('it was cancelled'))
   }
 
   abandon(): void {
@@ -61,6 +68,7 @@ export class SimJob {
     const { kind } = this.#order
     if (this.#host.isClone) this.#end('the disk is broken')
     else if (kind === 'copy') this.#copy(this.#world.schedule.nowMs + ASK_MAX_MS)
+    else if (kind === 'checkpoint') this.#runCheckpointStep()
     else if (kind === 'backup') this.#backUp()
     else if (kind === 'restore') this.#transfer(() => this.#restore())
     else if (kind === 'import') this.#transfer(() => this.#import())
@@ -70,6 +78,55 @@ export class SimJob {
     else if (kind === 'promote') this.#finish(() => this.#promote())
     else if (kind === 'tidy') this.#finish(() => this.#tidy())
     else this.#finish(() => (this.#findOwn() ? { usedBytes: 1 } : 'the copy is missing'))
+  }
+
+  #runCheckpointStep(): void {
+    const [order, { checkpoints }] = [this.#order, this.#host]
+    const { step, checkpointId: id = '', isAlone } = order.checkpoint ?? {}
+    if (step !== 'hold' && step !== 'save') checkpoints.reset(order)
+    if (step === 'prepare') this.#finish(() => checkpoints.prepare(order, id) ?? {})
+    else if (step === 'hold') this.#finish(() => checkpoints.hold(order, id) ?? {})
+    else if (step === 'save') {
+      this.#isApart = !checkpoints.release(order.volumeId) && !isAlone
+      this.#transfer(() => checkpoints.save(order, id) ?? this.#drop())
+    } else if (step === 'fetch') this.#transfer(() => this.#fetch(id) ?? this.#drop())
+    else if (step === 'verify') this.#transfer(() => checkpoints.verify(order, id) ?? this.#drop())
+    else if (step === 'tidy') this.#finish(() => this.#drop())
+    else if (!this.#isCancelled) {
+      const begun = checkpoints.beginRewind(order, id)
+      this.#isRewriting = typeof begun !== 'string'
+      if (typeof begun === 'string') this.#end(begun)
+      else this.#rewrite(...begun)
+    }
+  }
+
+  #drop(): Result {
+    this.#host.checkpoints.drop(this.#order)
+    return {}
+  }
+
+  #fetch(id: string): string | undefined {
+    const from = this.#findSource()?.checkpoints
+    if (!from?.readers.some(({ jobId }) => jobId === this.#order.jobId))
+      return 'the other node does not answer'
+    return this.#host.checkpoints.store(from.find(this.#order.volumeId, id))
+  }
+
+  /** Each write reaches the home's own file, and then waits for the link. */
+  #rewrite(copy: Copy, ...writes: readonly History[]): void {
+    const { links, checkpoints, random } = this.#host
+    const [history, ...rest] = writes
+    const hasFailed = !links.isMounted(copy) || random.fraction() < this.#world.jobFailure
+    if (hasFailed || history === undefined) {
+      checkpoints.endRewind(copy, hasFailed)
+      this.#end(hasFailed ? 'input/output error' : this.#drop())
+      return
+    }
+    Object.assign(copy, { history, synced: history })
+    const left = links.pass(copy, history) ? rest : writes
+    this.#after(left === rest && rest[0] ? REWRITE_MS : CHORE_MS, () =>
+      this.#rewrite(copy, ...left),
+    )
   }
 
   #claim(): Result {
@@ -136,6 +193,10 @@ export class SimJob {
             : 'the link has ended',
         )
       else this.#catchUp(from, copy)
+      return
+    }
+    if (!from.checkpoints.finishRewind(copy)) {
+      this.#end(HALF_WRITTEN)
       return
     }
     const { hasSnapshots } = copy
@@ -270,6 +331,10 @@ export class SimJob {
     const { jobId, name, command, owner = emptyBackupOwner } = this.#order
     const wallMs = this.#world.wallMs()
     const copy = this.#findOwn()
+    if (copy && !this.#host.checkpoints.finishRewind(copy)) {
+      this.#end(HALF_WRITTEN)
+      return
+    }
     const history = copy?.history
     const hasSnapshots = copy?.hasSnapshots || copy?.hasBlockFile
     const readsFiles = copy !== undefined && !hasSnapshots && command.length === 0
@@ -293,11 +358,22 @@ export class SimJob {
 
   #restore(): Result {
     const { sourceName: name, snapshot, terms, wantsSnapshots } = this.#order
+    if (this.#order.checkpointVolumeId) return this.#extract()
     const backups = this.#world.backups.filter((each) => each.name === name)
     const backup = chooseBackup(backups, { repository: '/backups', name, snapshot, terms })
     if (typeof backup === 'string') return backup
     const stored = this.#store(backup.history, wantsSnapshots)
     return typeof stored === 'string' ? stored : { snapshot: backup.id, facts: toFacts(backup) }
+  }
+
+  #extract(): Result {
+    const { checkpointVolumeId, snapshot, wantsSnapshots } = this.#order
+    const point = this.#host.checkpoints.find(checkpointVolumeId, snapshot)
+    if (point === undefined) return 'the checkpoint is gone'
+    const stored = this.#store(point.history, wantsSnapshots)
+    const copy = this.#findOwn()
+    if (copy !== undefined) copy.extracted = point.history
+    return stored
   }
 
   /** The files of a folder hold no write of a task. */
@@ -388,7 +464,18 @@ export class SimJob {
     this.#isOver = true
     const isFailed = typeof result === 'string'
     this.#trace(isFailed ? `fails: ${result}` : 'is done')
-    this.#report(isFailed ? { state: 'failed', error: result } : { ...result, state: 'done' })
+    const report: JobReport = isFailed
+      ? { state: 'failed', error: result }
+      : { ...result, state: 'done' }
+    this.#report(this.#order.kind === 'checkpoint' ? this.#withList(report) : report)
+  }
+
+  #withList(report: JobReport): JobReport {
+    const [{ volumeId }, { checkpoints }] = [this.#order, this.#host]
+    const { error = '' } = report
+    if (error !== '') checkpoints.giveUp(volumeId)
+    const listed = { ...checkpoints.describe(volumeId), error, isApart: this.#isApart }
+    return { ...report, checkpoints: listed }
   }
 
   #after(longestMs: number, work: () => void): void {
@@ -402,7 +489,8 @@ export class SimJob {
   }
 
   #trace(what: string): void {
-    const { kind, name, volumeId, epoch } = this.#order
+    const { name, volumeId, epoch, checkpoint } = this.#order
+    const kind = checkpoint ? `${checkpoint.step} ${checkpoint.checkpointId}` : this.#order.kind
     this.#world.trace(`${this.#host.nodeId} ${kind} of ${name} ${volumeId} epoch ${epoch} ${what}`)
   }
 }

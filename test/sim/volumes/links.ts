@@ -25,6 +25,7 @@ type Mount = { link?: SimLink; waitingSinceMs?: number | undefined; hasHung?: bo
 type Owner = {
   readonly nodeId: string
   readonly disk: VolumeDisk
+  readonly checkpoints: { finishRewind(copy: Copy): boolean }
   isUsed(copy: Copy): boolean
   killUsers(copy: Copy): void
 }
@@ -80,7 +81,8 @@ export class SimLinks {
       ({ id, epoch }) => id === copy.volumeId && epoch === copy.epoch,
     )
     const hasMoved = (copy.origin?.epoch ?? 0) > copy.epoch && !isNamed
-    if (this.#check(copy) && !hasMoved && !this.#mounts.has(copy)) this.#mounts.set(copy, {})
+    const isDue = this.#check(copy) && !hasMoved && !this.#mounts.has(copy)
+    if (isDue && this.#host.checkpoints.finishRewind(copy)) this.#mounts.set(copy, {})
     if (copy.origin && this.#mounts.has(copy)) this.#host.disk.deleteSnapshot(copy.origin)
     return this.#mounts.has(copy)
   }
@@ -137,7 +139,7 @@ export class SimLinks {
 
   /** The tasks read all their blocks. An error ends a mount that has a link. */
   readAll(): void {
-    for (const [copy, { link }] of this.#mounts) if (link && copy.unreadable) this.#cut(copy)
+    for (const [copy, { link }] of this.#mounts) if (link && copy.unreadable) this.cut(copy)
   }
 
   /** Kills the storage daemons of one kind. */
@@ -146,8 +148,16 @@ export class SimLinks {
     if (role !== 'server') this.#arriving.clear()
     for (const [copy, { link }] of this.#mounts) {
       if (role === 'back' && link !== undefined) link.isDead = true
-      if (role === 'front') this.#cut(copy)
+      if (role === 'front') this.cut(copy)
     }
+  }
+
+  cut(copy: Copy): void {
+    if (this.#mounts.delete(copy)) this.#host.killUsers(copy)
+  }
+
+  isMounted(copy: Copy): boolean {
+    return this.#mounts.has(copy)
   }
 
   #check(copy: Copy): boolean {
@@ -161,7 +171,7 @@ export class SimLinks {
       isUsed: this.#host.isUsed(copy),
     })
     if (fault !== undefined && home?.link) report(home.link.id, { linkFault: fault })
-    if (writes === 'refused') this.#cut(copy)
+    if (writes === 'refused') this.cut(copy)
     if (writes !== 'alone') return false
     if (this.#mounts.has(copy)) this.#mounts.set(copy, {})
     copy.linkId = ''
@@ -180,9 +190,5 @@ export class SimLinks {
 
   #hangs(disk: VolumeDisk): boolean {
     return this.#world.schedule.nowMs < disk.hangsUntilMs
-  }
-
-  #cut(copy: Copy): void {
-    if (this.#mounts.delete(copy)) this.#host.killUsers(copy)
   }
 }

@@ -3,8 +3,8 @@ import type { Task } from '../../../proto/gen/objects.ts'
 import type { VolumeOrder } from '../../../proto/gen/volumes.ts'
 import type { MarkedBackup } from '../../../rules/data/backup-choice.ts'
 import type { Schedule } from '../schedule.ts'
-import type { Copy, Snapshot } from './disk.ts'
-import type { History } from './writes.ts'
+import type { Copy, Point, Snapshot } from './disk.ts'
+import type { History, Write } from './writes.ts'
 
 export type Mounted = { readonly task: Task; readonly copy: Copy; readonly isWritable: boolean }
 
@@ -27,9 +27,19 @@ export interface DataWatcher<H> {
   readFiles?(backupId: string, copy: Copy, history: History): void
 }
 
+export interface CheckpointWatcher {
+  saved(point: Point): void
+  /** The managers have ordered this deletion. */
+  dropped(nodeId: string, point: Point): void
+  /** A rewind is about to write its note. */
+  overwrites(copy: Copy, point: Point, note: Write): void
+}
+
 export interface Surroundings<H> {
   readonly schedule: Schedule
   readonly watcher: DataWatcher<H>
+  /** Present if the hosts keep checkpoints. */
+  readonly checkpointWatcher?: CheckpointWatcher | undefined
   /** The backups of volumes, the oldest one first. */
   readonly backups: Backup[]
   /** The probability that a job fails now. */

@@ -8,6 +8,10 @@ export type Write = {
   readonly count: number
   readonly atMs: number
   readonly taskId: string
+  /** Set if this write has ended a rewind to that checkpoint, whose history comes before it. */
+  readonly rewoundTo?: string
+  /** Set if this is the note of a rewind that is half-way. It is the write that will end it. */
+  readonly pending?: Write
 }
 
 /** The newest write, or undefined for an empty volume. */

@@ -1,0 +1,187 @@
+/**
+ * Judges the checkpoints and the rewinds in the careless operator's swarm. It compares what the
+ * timeline says with the disks. `ledger.ts` learns from here which writes the operator has given up.
+ */
+import { isEqual } from '../../../lib/equal.ts'
+import type { View } from '../../../manager/store/view.ts'
+import type { Checkpoint, RewindOutcome, RewindSource } from '../../../proto/gen/checkpoints.ts'
+import type { Task } from '../../../proto/gen/objects.ts'
+import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
+import type { Copy, Point } from '../volumes/disk.ts'
+import type { CheckpointWatcher } from '../volumes/surroundings.ts'
+import { type History, listMissing, type Write } from '../volumes/writes.ts'
+import type { Swarm } from './swarm.ts'
+
+/** In the first hour, at least this many checkpoints of a volume stay. */
+const KEPT_MIN = 10
+/** An order may be under way while a rewind is cancelled. */
+const ORDER_MS = 2_000
+
+/** A rewind of one volume that the managers have accepted. */
+type Asked = {
+  readonly id: string
+  readonly volumeId: string
+  readonly source: RewindSource
+  /** The time at which the managers have reported its end, or have lost their state. */
+  endedMs?: number
+  /** What the volume held when it was first overwritten. */
+  replaced?: { readonly history: History }
+}
+
+export class Points implements CheckpointWatcher {
+  readonly #swarm: Swarm
+  readonly #saved = new Map<string, Point>()
+  /** The checkpoints that may be on fewer than two nodes. */
+  readonly #expendable = new Set<Point | undefined>()
+  readonly #shared = new Map<string, Point>()
+  readonly #asked: Asked[] = []
+  readonly #tasks = new Map<string, Task>()
+  /** The changes that have given a service other tasks. */
+  readonly #updates: { serviceId: string; specVersion: number; wallMs: number }[] = []
+
+  constructor(swarm: Swarm) {
+    this.#swarm = swarm
+  }
+
+  saved(point: Point): void {
+    this.#saved.set(`${point.volumeId} ${point.id}`, point)
+    if (point.history?.pending) this.#swarm.violation(`CO12: ${point.name} is saved half-written`)
+  }
+
+  /** A node has deleted these for lack of room. */
+  evicted(points: readonly Point[]): void {
+    for (const point of points) this.#expendable.add(point)
+  }
+
+  dropped(nodeId: string, point: Point): void {
+    const holders = this.#swarm.hosts.filter(({ volumes }) => volumes.disk.points.has(point))
+    if (holders.length < 2 && !this.#expendable.has(point))
+      this.#swarm.violation(
+        `CO10: ${nodeId} deletes checkpoint ${point.id} of ${point.name}, which only ${holders.length} other nodes have`,
+      )
+  }
+
+  starts(task: Task, { name, history }: Copy): void {
+    this.#tasks.set(task.id, task)
+    if (history?.pending) this.#swarm.violation(`CO12: a task starts on a half-written ${name}`)
+  }
+
+  overwrites(copy: Copy, point: Point, note: Write): void {
+    const { name, volumeId, history } = copy
+    const { schedule, hosts, watcher } = this.#swarm
+    const asked = this.#asked.findLast((each) => each.volumeId === volumeId)
+    const isOver = schedule.nowMs > (asked?.endedMs ?? Infinity) + ORDER_MS
+    if (asked?.source.checkpointId !== point.id || (isOver && !history?.rewoundTo)) {
+      this.#swarm.violation(`CO11: ${name} goes back to ${point.id}, and nobody has asked for that`)
+      return
+    }
+    const saved = hosts.flatMap(({ volumes }) => [...volumes.disk.points])
+    const isWritten = history?.pending !== undefined || history?.rewoundTo === point.id
+    if (!isWritten && !saved.some((each) => listMissing(history, each.history).length === 0))
+      this.#swarm.violation(`CO11: ${name} goes back, but no checkpoint has its present data`)
+    asked.replaced ??= { history }
+    this.#swarm.count('copies that are overwritten')
+    watcher.discard([history, note, note.pending].map((each) => ({ name, history: each })))
+    this.#swarm.told.state(name, { kind: 'rewind', replaced: history })
+  }
+
+  /** The managers' state is gone, and with it the operator's wishes. */
+  loseState(): void {
+    for (const each of this.#asked) each.endedMs ??= this.#swarm.schedule.nowMs
+    this.#updates.length = 0
+    // The restored managers may remember holders that have let go since.
+    this.evicted([...this.#saved.values()])
+  }
+
+  asks(id: string, sources: readonly RewindSource[]): void {
+    for (const source of sources)
+      for (const volume of this.#swarm.group.view.volumes.by('name', source.volume))
+        if (!volume.isForgotten) this.#asked.push({ id, volumeId: volume.id, source })
+  }
+
+  look(before: View, view: View): void {
+    for (const { id: serviceId, spec, specVersion } of view.services.list()) {
+      const was = before.services.get(serviceId)
+      if (was !== undefined && !isEqual(was.spec?.task?.container, spec?.task?.container))
+        this.#updates.push({ serviceId, specVersion, wallMs: this.#swarm.wallMs() })
+    }
+    for (const volume of view.volumes.list()) {
+      const was = before.volumes.get(volume.id)?.checkpoints
+      const { points = [], outcomes = [], rewind } = volume.checkpoints ?? {}
+      if (was === volume.checkpoints) continue
+      if (rewind?.phase !== was?.rewind?.phase || rewind?.obstacle !== was?.rewind?.obstacle)
+        this.#swarm.trace(`${volume.name}: rewind ${rewind?.phase} ${rewind?.obstacle}`)
+      for (const point of points) {
+        const known = was?.points.find(({ id }) => id === point.id)
+        if (known === undefined && was?.round?.point?.id === point.id) this.#checkNew(volume, point)
+        if (point.isDropped && !known?.isDropped) this.#checkThinned(volume, point)
+      }
+      for (const outcome of outcomes)
+        if (!was?.outcomes.some(({ id }) => id === outcome.id)) this.#checkEnd(volume, outcome)
+    }
+  }
+
+  #find({ id: volumeId }: SwarmVolume, id: string): Point | undefined {
+    return this.#saved.get(`${volumeId} ${id}`)
+  }
+
+  #checkNew(volume: SwarmVolume, { id, cause, wallMs, asOfWallMs, isApart }: Checkpoint): void {
+    const swarm = this.#swarm
+    const point = this.#find(volume, id)
+    swarm.trace(`${volume.name}: checkpoint ${id} for ${cause}, ${point?.history?.count} writes`)
+    swarm.count(point ? `checkpoints for ${cause}` : 'backups in the place of a checkpoint')
+    if (point === undefined) return
+    const wrong = (what: string): void => swarm.violation(`CO10: checkpoint ${id} ${what}`)
+    if (swarm.wallMs() - (swarm.schedule.nowMs - point.heldMs) < wallMs - 1)
+      wrong('is older than it says')
+    const task = this.#tasks.get(point.history?.taskId ?? '')
+    const isTooNew = this.#updates.some(
+      (each) =>
+        each.serviceId === task?.serviceId &&
+        each.specVersion <= task.specVersion &&
+        each.wallMs >= asOfWallMs,
+    )
+    if (isTooNew) wrong('has writes of a later deployment')
+    if (isApart) return
+    const twin = this.#shared.get(id) ?? point
+    this.#shared.set(id, point)
+    if (Math.max(twin.heldMs, point.heldMs) > Math.min(twin.releasedMs, point.releasedMs))
+      wrong('is not from one instant')
+  }
+
+  #checkThinned(volume: SwarmVolume, { id }: Checkpoint): void {
+    const { isForgotten, nodeId, settings, name } = volume
+    const point = this.#find(volume, id)
+    const isOff = isForgotten || nodeId === '' || settings?.checkpoints === false
+    const newer = [...this.#saved.values()].filter((each) => each.name === name && each.id > id)
+    if (point && !isOff && newer.length < KEPT_MIN && !this.#expendable.has(point))
+      this.#swarm.violation(`CO10: checkpoint ${id} of ${name} is given up too early`)
+    this.#expendable.add(point)
+  }
+
+  #checkEnd(volume: SwarmVolume, { id, error, hasBegun, undoId }: RewindOutcome): void {
+    const swarm = this.#swarm
+    const { name, nodeId, epoch } = volume
+    const asked = this.#asked.find((each) => each.id === id && each.volumeId === volume.id)
+    swarm.trace(`${name}: the rewind ends: ${error || 'done'}`)
+    if (asked === undefined || asked.endedMs !== undefined) return
+    asked.endedMs = swarm.schedule.nowMs
+    const { source, replaced } = asked
+    swarm.count(`rewinds that ${error ? 'fail' : replaced ? 'succeed in place' : 'succeed'}`)
+    if (replaced && !hasBegun) swarm.violation(`CO11: ${name} has changed, but is said not to`)
+    if (replaced && listMissing(replaced.history, this.#find(volume, undoId)?.history).length > 0)
+      swarm.violation(`CO11: the undo point of ${name} lacks data that was replaced`)
+    if (error !== '') return
+    const host = swarm.findHost(nodeId)?.volumes
+    const copy = host?.disk.find({ volumeId: volume.id, epoch })
+    const wanted =
+      this.#find(volume, source.checkpointId) ??
+      swarm.backups.find((each) => each.id === source.backupId)
+    // The operator may have removed the node's volume meanwhile.
+    if (host === undefined || copy === undefined) return
+    const found = copy.history?.pending ?? copy.history
+    if (found !== wanted?.history && !(found?.rewoundTo && found.before === wanted?.history))
+      swarm.violation(`CO11: ${name} has gone back, but lacks the data of its point`)
+    swarm.watcher.settle(host, copy, found)
+  }
+}
