@@ -122,19 +122,25 @@ function listFetches(moment: Moment, volume: SwarmVolume): readonly Wish[] {
 }
 
 function listTidies(moment: Moment, volume: SwarmVolume): readonly Wish[] {
-  const holders = new Set(stateOf(volume).points.flatMap(({ nodeIds }) => nodeIds))
-  return [...holders]
-    .filter((id) => !isResting(moment, volume, id) && listDrops(moment.view, volume, id).length > 0)
-    .map((nodeId) => ({ nodeId, step: 'tidy' }))
+  const { points, jobs } = stateOf(volume)
+  const due = [...new Set(points.flatMap(({ nodeIds }) => nodeIds))].filter(
+    (id) => !isResting(moment, volume, id) && listDrops(moment.view, volume, id).length > 0,
+  )
+  // Only the result of a deletion that has begun says what its node still has.
+  const begun = jobs.filter(({ step }) => step === 'tidy').map(({ nodeId }) => nodeId)
+  return [...due, ...begun].map((nodeId) => ({ nodeId, step: 'tidy' }))
 }
 
 /** A former home or mirror keeps each checkpoint until two other nodes that are up have it. */
 function listDrops(view: View, volume: SwarmVolume, nodeId: string): readonly string[] {
-  const keepers = listKeepers(view, volume).filter((id) => isNodeUp(view, id))
+  const { points, jobs } = stateOf(volume)
+  const isDeleting = (id: string): boolean =>
+    jobs.some((job) => job.nodeId === id && job.step === 'tidy')
+  const keepers = listKeepers(view, volume).filter((id) => isNodeUp(view, id) && !isDeleting(id))
   const isSpare = ({ nodeIds }: Checkpoint): boolean =>
     keepers.length > 1 && keepers.every((id) => id !== nodeId && nodeIds.includes(id))
-  return stateOf(volume)
-    .points.filter((point) => point.nodeIds.includes(nodeId) && (point.isDropped || isSpare(point)))
+  return points
+    .filter((point) => point.nodeIds.includes(nodeId) && (point.isDropped || isSpare(point)))
     .map(({ id }) => id)
 }
 

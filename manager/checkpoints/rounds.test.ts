@@ -257,6 +257,22 @@ describe('the copies of a checkpoint', () => {
     expect(listHolders(swarm, id)).toEqual(['n1', 'n2', 'n3'])
   })
 
+  test('do not count on a node that is deleting them, even if it becomes the home again', () => {
+    const swarm = newSwarm()
+    const id = swarm.state().points[0]?.id ?? ''
+    swarm.slow.add('tidy on n1')
+    swarm.move('n3')
+    swarm.pass(MINUTE_MS)
+    expect(swarm.orders('n1').orders[0]?.checkpoint?.dropIds).toEqual([id])
+    swarm.kept('n1').delete(id)
+
+    swarm.move('n1')
+    expect(listHolders(swarm, id)).toEqual(['n2', 'n3'])
+    swarm.mend(MINUTE_MS)
+
+    expect(listHolders(swarm, id)).toEqual(['n1', 'n2'])
+  })
+
   test('are forgotten once both nodes have deleted them for lack of room', () => {
     const swarm = newSwarm()
 
