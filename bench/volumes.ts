@@ -6,6 +6,8 @@
  * - `mirrors`: what faults cost PostgreSQL and SQLite on volumes with mirrors
  * - `resync`: how soon a mirror of 20 GB is in sync after its host was off
  * - `crowd`: how long a drain and a power cut stop one and twelve mirrored databases on a host
+ * - `checkpoints`: how long a checkpoint of 10 GB delays writes and a deployment, and how long going back takes
+ * - `history`: the throughput on a volume with a day's checkpoints, beside one without
  * - `pgbench`: the throughput on a volume with a mirror or a standby, beside a plain volume
  *
  * The arguments choose among these cases. It needs root on Linux. Option: `--rounds N`.
@@ -18,6 +20,7 @@ import { Database, loadPostgres } from '../test/e2e/database.ts'
 import { interruptMove, loseHome, PHASES, VICTIMS } from '../test/e2e/database-faults.ts'
 import { SQLITE } from '../test/e2e/sqlite.ts'
 import { formatTable, printFigures } from './report.ts'
+import { checkpoints, history } from './volumes/checkpoints.ts'
 import { crowd } from './volumes/crowd.ts'
 import { mirrors } from './volumes/mirrors.ts'
 import { pgbench } from './volumes/pgbench.ts'
@@ -41,6 +44,8 @@ const CASES: Readonly<Record<string, Case>> = {
   resync,
   crowd,
   pgbench,
+  checkpoints,
+  history,
 }
 
 export async function run(args: readonly string[]): Promise<void> {

@@ -66,8 +66,14 @@ async function compare(
   printFigures(`transactions of pgbench with ${clients} clients`, [...figures, ...ratios])
 }
 
-async function measure(database: Database, clients: string): Promise<number> {
-  const words = ['--client', clients, '--time', '15', database.url([await database.home()])]
+export async function measure(database: Database, clients: string, seconds = 15): Promise<number> {
+  const words = [
+    '--client',
+    clients,
+    '--time',
+    String(seconds),
+    database.url([await database.home()]),
+  ]
   const { stdout } = await promisify(execFile)(postgresProgram('pgbench'), words)
   return Number(/^tps = (\S+)/m.exec(stdout)?.[1])
 }

@@ -19,10 +19,9 @@ let guide: Guide
 
 beforeAll(async () => {
   cluster = await openCluster(52, { hosts: 3, managers: 1 })
-  await loadPostgres(cluster, '/usr/bin/pgbackrest')
+  await loadPostgres(cluster)
   guide = new Guide(GUIDE, cluster, {
     BACKUPS: join(cluster.state.place.folder, 'backups'),
-    ARCHIVE: join(cluster.state.place.folder, 'archive'),
   })
 })
 
@@ -105,12 +104,9 @@ test('Undo a mistake', async ({ task }) => {
   await untilVolume(cluster, 'shop_data', 'to have one copy', ({ Copies }) => !asList(Copies)[0])
 })
 
-test('Go back to a point in time', async ({ task }) => {
-  expect(await guide.follow(task.name)).toMatch(/^DROP TABLE$.*^ tea\n milk$/ms)
-})
-
 test('When the home dies', async ({ task }) => {
   const { id } = await cluster.nodeOf(cluster.host(1), cluster.host(2))
+  await query("insert into orders values ('milk')")
   const standby = await untilCopied(cluster, 'shop_data')
   await run('volume', 'backup', 'shop_data')
   await run('backup', 'create', join(guide.folder, 'swarm.backup'))

@@ -17,10 +17,11 @@ import {
 export const POSTGRES_IMAGE = 'postgres:17'
 export const POSTGRES_DATA = '/var/lib/postgresql/data'
 
-const PROGRAMS = ['postgres', 'initdb', 'psql', 'pg_isready', 'pg_dump']
+const PROGRAMS = ['postgres', 'initdb', 'psql', 'pg_isready', 'pg_dump', 'pg_dumpall']
 const MODULES = ['plpgsql', 'amcheck', 'dict_snowball']
 const ENTRYPOINT = `#!/bin/sh
 set -e
+mkdir -p "$PGDATA"
 chown postgres:postgres "$PGDATA"
 chmod 700 "$PGDATA"
 if [ ! -s "$PGDATA/PG_VERSION" ]; then
@@ -79,8 +80,6 @@ export function describePostgresImage(
         ),
         imageFile('etc/passwd', 'root:x:0:0::/root:/bin/sh\npostgres:x:999:999::/tmp:/bin/sh\n'),
         imageFile('etc/group', 'root:x:0:\npostgres:x:999:\n'),
-        // A build has no network, so this only checks that the image has what it is to install.
-        imageFile('usr/bin/apt-get', '#!/bin/sh\n[ $1 = update ] || command -v $3\n', 0o755),
         imageFile('entrypoint', ENTRYPOINT, 0o755),
         ownFolder('/var/run/postgresql'),
         ownFolder(POSTGRES_DATA),

@@ -187,7 +187,7 @@ test('a checkpoint is made during a backup, and neither disturbs the other', asy
         await write(a, 'between')
         await take(a, FIRST, () => write(a, 'later'))
         seen.push(sh(folder, 'ls'))
-        return { snapshot: 'abcd', facts: emptyBackupFacts }
+        return { snapshot: 'abcd', bytes: 0, facts: emptyBackupFacts }
       },
     },
   })
