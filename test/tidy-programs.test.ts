@@ -12,6 +12,8 @@ const UNGUARDED_RUN = /(?:\.run\(|runCommand\([\w.#]+,)\s*\[\s*'(?:restic|rsync|
 const EXCEPTIONS: Readonly<Record<string, string>> = {
   'engine/builds/sources.ts': 'its callers put the command into a sandbox',
   'engine/containers/forward/task-ports.ts': 'its worker opens no file of a user',
+  'engine/volumes/checkpoints/remote-file.ts': 'it moves blocks, and opens no file of a user',
+  'engine/volumes/checkpoints/write-hold.ts': 'it opens only the top folder of a volume',
   'engine/volumes/data/download.ts': 'transfer-programs.ts puts the command into a sandbox',
   'engine/volumes/data/sender.ts': 'the same holds here',
   'node/host/kernel-view.ts': "it reads only the kernel's settings",

@@ -2,7 +2,7 @@
 import { refusal } from '../../lib/errors.ts'
 import type { TimelineJson } from '../../rules/api/timeline.ts'
 import type { Invocation } from '../command.ts'
-import type { SubjectKind } from './commands.ts'
+import type { SubjectKind } from './follow.ts'
 import { followTimeline } from './follow.ts'
 
 export async function takeCheckpoint(given: Invocation, kind: SubjectKind): Promise<void> {

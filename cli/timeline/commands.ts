@@ -1,8 +1,7 @@
 /** The commands `timeline` and `checkpoint`, which stacks and volumes both have. */
 import type { CommandSpec, FlagSpec } from '../command.ts'
 import { FORMAT_FLAG, NO_TRUNC_FLAG } from '../text/list.ts'
-
-export type SubjectKind = 'stack' | 'volume'
+import type { SubjectKind } from './follow.ts'
 
 export const AT_FLAG: FlagSpec = {
   flags: '--at <TIME>',

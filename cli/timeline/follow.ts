@@ -5,7 +5,8 @@ import type { Invocation } from '../command.ts'
 import { untilInterrupted } from '../interrupt.ts'
 import { newDisplay, UNAVAILABLE_MAX_MS } from '../service/wait.ts'
 import { canRedraw } from '../text/colour.ts'
-import type { SubjectKind } from './commands.ts'
+
+export type SubjectKind = 'stack' | 'volume'
 
 const POLL_MS = 200
 

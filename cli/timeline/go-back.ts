@@ -10,7 +10,7 @@ import { waitForStack } from '../stack/wait-for-stack.ts'
 import { parseDuration } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
 import { formatMoment, parseMoment } from '../volume/moment.ts'
-import type { SubjectKind } from './commands.ts'
+import type { SubjectKind } from './follow.ts'
 import { followTimeline } from './follow.ts'
 
 type Subject = { readonly kind: SubjectKind; readonly name: string }

@@ -3,7 +3,7 @@ import { timeAt } from '../../lib/json/json.ts'
 import type { Invocation } from '../command.ts'
 import { formatAgo } from '../text/ago.ts'
 import { printListing } from '../text/list.ts'
-import type { SubjectKind } from './commands.ts'
+import type { SubjectKind } from './follow.ts'
 
 export async function listTimeline(given: Invocation, kind: SubjectKind): Promise<void> {
   const { args, flags, world, client } = given

@@ -22,8 +22,8 @@ const SLOW = { timeout: 120_000, interval: 200 }
 const VOLUMES = ['shop_pg', 'shop_maria', 'shop_lite', 'shop_uploads']
 /** Runs one statement in all three databases, and prints a line for each. */
 const SQL = `sql() {
-  psql -h pg -U postgres -qAtXc "$1" | xargs echo
-  mariadb --no-defaults -h maria -Nse "create database if not exists shop; use shop; $1" | xargs echo
+  psql -h pg -U postgres -qAtXc "$1" | xargs echo &&
+  mariadb --no-defaults -h maria -Nse "create database if not exists shop; use shop; $1" | xargs echo &&
   sqlite3 -cmd '.timeout 3000' /lite/db "$1" | xargs echo
 }
 set -eo pipefail; export PGPASSWORD=test PGCONNECT_TIMEOUT=2`
@@ -55,7 +55,7 @@ async function deploy(version: number, migration: string): Promise<void> {
       ...common,
       stop_signal: 'SIGTERM',
       command:
-        'mariadbd --no-defaults --user=root --datadir=/db --socket=/tmp/s --skip-grant-tables --innodb-log-file-size=8m --innodb-buffer-pool-size=32m',
+        '/usr/sbin/mariadbd --no-defaults --user=root --datadir=/db --socket=/tmp/s --skip-grant-tables --innodb-log-file-size=8m --innodb-buffer-pool-size=32m',
       volumes: ['maria:/db'],
     },
     migrate: {
