@@ -53,7 +53,7 @@ async function isSigned({ headers, body }: Webhook, secret: string): Promise<boo
   const ofMessage = createHmac('sha256', key)
   ofMessage.update(`${header('webhook-id')}.${header('webhook-timestamp')}.`)
   let bytes = 0
-  for await (const piece of isBytes(body) ? body : []) {
+  for await (const piece of readPieces(body)) {
     bytes += piece.length
     if (bytes > BODY_BYTES_MAX)
       throw newHttpError(413, `the body exceeds ${BODY_BYTES_MAX / MIB} MiB`)
@@ -70,6 +70,14 @@ async function isSigned({ headers, body }: Webhook, secret: string): Promise<boo
         .split(' ', 10)
         .some((each) => isSame(each, signed)))
   )
+}
+
+async function* readPieces(body: Webhook['body']): AsyncIterable<Uint8Array> {
+  try {
+    if (isBytes(body)) yield* body
+  } catch {
+    throw newHttpError(400, 'the body of the request is incomplete')
+  }
 }
 
 function isSame(given: string, expected: string): boolean {

@@ -165,6 +165,7 @@ const VOLUME_CASES = [
     ['snapshots', 'snapshots', true],
     ['standbys 1', 'standbys', 1],
     ['mirrors 1', 'mirrors', 1],
+    ['checkpoints', 'checkpoints', true],
     ['keep-old 2d', 'keep_old', '2d'],
   ]),
   ...given({ standbys: 1 }, [

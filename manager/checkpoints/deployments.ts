@@ -6,7 +6,7 @@ import { SECOND_MS } from '../../lib/clock.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
 import type { CheckpointCause } from '../../proto/gen/checkpoints.ts'
 import type { WriteRequest } from '../../proto/gen/control.ts'
-import type { Service } from '../../proto/gen/objects.ts'
+import type { Service, Task } from '../../proto/gen/objects.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { isStackRewinding } from '../model/checkpoints/rewinding.ts'
 import {
@@ -16,10 +16,12 @@ import {
   stateOf,
   withState,
 } from '../model/checkpoints/sets.ts'
-import { isScheduled } from '../model/mode.ts'
+import { isJob, isScheduled } from '../model/mode.ts'
+import { newDirtyTest } from '../model/outdated-task.ts'
 import { hasSafeguards } from '../model/production.ts'
 import { findStackName } from '../model/stacks.ts'
 import { CHECKPOINT_WAIT, isWaiting, replacesTasks } from '../model/start-order.ts'
+import { isDead } from '../model/task.ts'
 import { listChanged } from '../requests/dependencies.ts'
 import { saveOtherChanges } from '../requests/stack-revisions.ts'
 import type { Change } from '../store/change.ts'
@@ -81,7 +83,20 @@ export function withCheckpoints(
 
 function startsNewTasks(view: View, service: Service): boolean {
   const before = view.services.get(service.id)
-  return !isScheduled(service) && (before === undefined || replacesTasks(before, service))
+  if (isScheduled(service)) return false
+  if (before === undefined) return true
+  return replacesTasks(before, service) && (isJob(service) || !runsAlready(view, service))
+}
+
+/** A rollback needs no new task if the update has not got as far as replacing one. */
+function runsAlready(view: View, service: Service): boolean {
+  const wanted = [...view.tasks.by('service', service.id)].filter((task) => !isDead(task))
+  const slotOf = ({ slot, nodeId }: Task) => slot || nodeId
+  const isDirty = newDirtyTest(service, (id) => view.nodes.get(id))
+  const served = new Set(
+    wanted.filter((task) => task.desiredState === 'running' && !isDirty(task)).map(slotOf),
+  )
+  return served.size > 0 && wanted.every((task) => served.has(slotOf(task)))
 }
 
 function refuseRewinding(view: View, stack: string | undefined): void {

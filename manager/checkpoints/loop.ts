@@ -35,7 +35,7 @@ export function newCheckpointReconciler(handleWrite: Handle<WriteRequest>): Reco
       else rewinding.delete(key)
       return reconcileSet(round, volumes, handleWrite)
     },
-    subjectOf: (key) => ({ table: 'volumes', id: `of ${key}` }),
+    subjectOf: (key) => ({ table: 'stacks', id: key }),
     keysPerRound: 50,
   })
 }

@@ -388,7 +388,8 @@ function reconcileHeld(round: Round, { service, tasks }: SlotView): SlotOutcome 
   // After the next change of the service, nothing would show that this task may never start.
   if (isAbandoned && running.length === 0)
     return { changes: replaceUnstarted(round, { service, tasks }, held) }
-  if (waitsForRoom(round.view, held) || waitsForData(round.view, held)) return NOTHING
+  if (waitsForRoom(round.view, held)) return NOTHING
+  if (waitsForData(round.view, held)) return NOTHING
   // A run is not repeated once it may have started. After an outage, the scheduler may choose a node
   // that is dead, so the node must answer first.
   if (held.scheduled && !isPrepared(held)) return NOTHING

@@ -95,6 +95,7 @@ async function newWorld(): Promise<TokenWorld> {
       table: 'logins',
       object: login('r.example', { helper: 'ecr', renewEveryMs: 60_000 }),
     },
+    { kind: 'create', table: 'volumes', object: { ...emptySwarmVolume, id: 'v', name: 'v' } },
     { kind: 'create', table: 'secrets', object: version(0) },
     { kind: 'create', table: 'secrets', object: version(1) },
     {

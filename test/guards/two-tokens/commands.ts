@@ -407,6 +407,30 @@ const KINDS: readonly Kind[] = [
     ],
   ],
   [
+    3,
+    0,
+    (d) => {
+      const path = `POST ${API}/${d.of(`stacks/${d.stack}`, `volumes/${d.volume}`)}`
+      const At = '2020-01-01T00:00:00Z'
+      const Sources = [{ Volume: d.volume, At, Backup: 'abcdef12' }]
+      return [
+        `${path}/checkpoint`,
+        [`${path}/rewind/plan`, {}],
+        [`${path}/rewind`, { Sources, AsOf: At }],
+      ]
+    },
+  ],
+  [
+    1,
+    0,
+    (d) => [
+      [
+        `POST ${API}/stacks/${d.stack}/preview`,
+        { DataFrom: d.of(...ALL_STACKS), ExpiresSeconds: 86_400 },
+      ],
+    ],
+  ],
+  [
     2,
     1,
     (d) => [
