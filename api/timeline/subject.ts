@@ -22,7 +22,10 @@ export type Listings = ReadonlyMap<string, readonly StoredBackup[] | string>
 const LISTINGS_AT_ONCE = 3
 
 export function getSubject(view: View, kind: Subject['kind'], name: string): Subject {
-  const found = kind === 'stack' ? listSet(view, name) : [findVolume(view, name) ?? []].flat()
+  const found =
+    kind === 'stack'
+      ? listSet(view, name).filter(hasHistory)
+      : [findVolume(view, name) ?? []].flat()
   const volumes = found.filter(({ nodeId }) => nodeId !== '')
   if (kind === 'volume' && volumes.length === 0)
     throw new SwarmError('not-found', `volume ${name} has no home`)
@@ -30,6 +33,11 @@ export function getSubject(view: View, kind: Subject['kind'], name: string): Sub
     volumes.length + listRevisions(view, name).length + listStackServices(view, name).length
   if (known === 0) throw new SwarmError('not-found', `nothing found in stack: ${name}`)
   return { kind, name, volumes }
+}
+
+/** A copy that was restored beside a stack's volume has the stack's label, but is no part of it. */
+function hasHistory({ users, checkpoints, backups }: SwarmVolume): boolean {
+  return Boolean(users.length || checkpoints?.points.length || backups?.succeededWallMs)
 }
 
 export async function listBackups(

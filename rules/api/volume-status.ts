@@ -131,7 +131,7 @@ const OutlookJson = object(
     ),
     AtRisk: about(text, 'IfHomeDies in a few words'),
     IfHomeDies: about(text, 'what is lost if the home dies now'),
-    GoingBack: about(text, 'how far back the backups go'),
+    GoingBack: about(text, 'how far back the checkpoints and backups go'),
   },
   { Loss: about(integer, 'the upper bound of the nanoseconds whose writes are lost') },
 )

@@ -33,6 +33,8 @@ read word
 if [ $word = list ]; then sql 'select id from orders'; ls /uploads | xargs echo
 else echo $word >/uploads/$word; sql "insert into orders values ($word)" >/dev/null; fi
 echo done`
+const MARIADB =
+  '/usr/sbin/mariadbd --no-defaults --user=root --datadir=/db --socket=/tmp/s --skip-grant-tables --innodb-log-file-size=8m --innodb-buffer-pool-size=32m'
 const TABLE = 'create table if not exists orders (id int)'
 
 let cluster: Cluster
@@ -54,8 +56,8 @@ async function deploy(version: number, migration: string): Promise<void> {
     maria: {
       ...common,
       stop_signal: 'SIGTERM',
-      command:
-        '/usr/sbin/mariadbd --no-defaults --user=root --datadir=/db --socket=/tmp/s --skip-grant-tables --innodb-log-file-size=8m --innodb-buffer-pool-size=32m',
+      // As in its official image. MariaDB survives a crash only after one clean shutdown.
+      command: ['sh', '-c', `[ -e /db/ibdata1 ] || ${MARIADB} --bootstrap; exec ${MARIADB}`],
       volumes: ['maria:/db'],
     },
     migrate: {

@@ -25,7 +25,7 @@ volumes:
 `
 
 test("previews copy the newest checkpoint or an earlier one, on the mirror's node", async () => {
-  const cluster = await openCluster(85, { hosts: 2, managers: 1 })
+  const cluster = await openCluster(28, { hosts: 2, managers: 1 })
   onTestFinished(() => cluster.close())
   const run = (...args: readonly string[]): Promise<string> => mustTsswarm(cluster.host(1), ...args)
   const file = join(cluster.state.place.folder, 'compose.yaml')

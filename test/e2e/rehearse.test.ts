@@ -34,7 +34,7 @@ let cluster: Cluster
 let guide: Guide
 
 beforeAll(async () => {
-  cluster = await openCluster(74, { hosts: 1, managers: 1 })
+  cluster = await openCluster(4, { hosts: 1, managers: 1 })
   await loadPostgres(cluster, postgresProgram('pg_resetwal'))
   guide = new Guide(PAGE, cluster, {})
   writeFileSync(join(guide.folder, 'web.yaml'), WEB)

@@ -95,7 +95,6 @@ async function newWorld(): Promise<TokenWorld> {
       table: 'logins',
       object: login('r.example', { helper: 'ecr', renewEveryMs: 60_000 }),
     },
-    { kind: 'create', table: 'volumes', object: { ...emptySwarmVolume, id: 'v', name: 'v' } },
     { kind: 'create', table: 'secrets', object: version(0) },
     { kind: 'create', table: 'secrets', object: version(1) },
     {
@@ -192,7 +191,17 @@ describe.each(HARMS)('%s for one object', (_, harm) => {
   test.each(['node-status', ...newLoops().map(({ name }) => name)])(
     'in the control loop %s',
     async (name) => {
-      const { store } = (await newWorld()).backend
+      const world = await newWorld()
+      const ContainerSpec = {
+        Image: 'db:1',
+        Mounts: [{ Type: 'volume', Source: 'v', Target: '/v' }],
+      }
+      if (name === 'checkpoints')
+        await world.succeed('POST /services/create', {
+          Name: 'db',
+          TaskTemplate: { ContainerSpec },
+        })
+      const { store } = world.backend
       const clock = { nowMs: 0 }
       const runner: Runner = newTestRunner(() => leader.writer.view(), clock)
       const random = newSeededRandom(name)

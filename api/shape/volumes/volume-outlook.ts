@@ -3,13 +3,15 @@
  * `manager/model/volumes/outlook.ts` judges the standbys and backups. This file adds the volumes
  * without a home, and the data that is not in the volume.
  */
+
+import { findReachMs } from '../../../manager/model/checkpoints/reach.ts'
 import { isPreviewVolume } from '../../../manager/model/stack-settings/previews.ts'
 import { hasOwnBackup } from '../../../manager/model/volumes/backups.ts'
 import { isInDoubt, isRemoved } from '../../../manager/model/volumes/copies.ts'
 import { findNodeVolume } from '../../../manager/model/volumes/homes.ts'
 import { hasCompleteMirror } from '../../../manager/model/volumes/mirror-link.ts'
 import { listMissedPaths } from '../../../manager/model/volumes/missed-paths.ts'
-import { getOutlook } from '../../../manager/model/volumes/outlook.ts'
+import { formatReach, getOutlook } from '../../../manager/model/volumes/outlook.ts'
 import type { View } from '../../../manager/store/view.ts'
 import { emptyBackupStatus, type SwarmVolume } from '../../../proto/gen/volumes.ts'
 import type { OutlookJson } from '../../../rules/api/volume-status.ts'
@@ -19,7 +21,10 @@ export type ShownOutlook = OutlookJson & { readonly lossMs?: number | undefined 
 
 export function describeOutlook(view: View, volume: SwarmVolume, wallMs: number): ShownOutlook {
   const outlook = getOutlook(view, volume, { now: view.timeMs, wallMs })
-  const { rescue, lossMs, reachMs, loss, reach: GoingBack } = outlook
+  const { rescue, lossMs, reachMs, loss, reach } = outlook
+  const pointsMs = findReachMs(view, volume, wallMs)
+  const GoingBack =
+    pointsMs === undefined ? reach : `checkpoints from ${formatReach(pointsMs)} ago on; ${reach}`
   const other = findOtherAnswer(view, volume)
   if (other !== undefined) {
     const [Protection, AtRisk, IfHomeDies] = other

@@ -1,0 +1,94 @@
+/** Asks for the timeline of a stack with two volumes, and for the plans that go back in it. */
+import { beforeEach, expect, test } from 'vitest'
+import { MINUTE_MS } from '../../lib/clock.ts'
+import { STACK_LABEL } from '../../lib/docker/labels.ts'
+import { withState } from '../../manager/model/checkpoints/sets.ts'
+import { emptyCheckpoint } from '../../proto/gen/checkpoints.ts'
+import { emptySwarmVolume } from '../../proto/gen/volumes.ts'
+import { member } from '../../test/api-client.ts'
+import { TokenWorld } from '../../test/token-world.ts'
+
+const API = '/tsswarm/v1'
+let world: TokenWorld
+let startMs: number
+
+const timeAt = (minutes: number): string => new Date(startMs + minutes * MINUTE_MS).toISOString()
+const idAt = (minutes: number): string => String(minutes).padStart(12, 'z')
+
+function addVolume(name: string, minutes: readonly number[]): void {
+  const points = minutes.map((each) => {
+    const wallMs = startMs + each * MINUTE_MS
+    return { ...emptyCheckpoint, id: idAt(each), wallMs, asOfWallMs: wallMs, nodeIds: ['node1'] }
+  })
+  const labels = new Map([[STACK_LABEL, 'shop']])
+  const volume = { ...emptySwarmVolume, id: name, name, labels, nodeId: 'node1' }
+  world.backend.commit([
+    { kind: 'create', table: 'volumes', object: withState(volume, { points }) },
+  ])
+}
+
+beforeEach(async () => {
+  world = await new TokenWorld().deploy()
+  startMs = Date.now()
+  world.aheadMs = 60 * MINUTE_MS
+  addVolume('shop_db', [5, 10, 15])
+  addVolume('shop_files', [10])
+  addVolume('copy', [])
+})
+
+test('the timeline shows a shared checkpoint once, and leaves out a restored copy', async () => {
+  expect(await world.succeed(`GET ${API}/stacks/shop/timeline`)).toMatchObject({
+    Entries: [
+      { Point: idAt(15), Volumes: ['shop_db'] },
+      { Point: idAt(10), Volumes: ['shop_db', 'shop_files'] },
+      { Point: idAt(5), Volumes: ['shop_db'] },
+      { Kind: 'deployment', Revision: 1 },
+    ],
+    Volumes: [{ Name: 'shop_db' }, { Name: 'shop_files' }],
+  })
+})
+
+test.each([
+  [14, [10, 10], []],
+  [16, [15, 10], [expect.stringContaining('not from one instant')]],
+  [9, [5], [expect.stringContaining('shop_files has no point from that time')]],
+])('minute %i takes the newest points before it', async (minute, chosen, Warnings) => {
+  const plan = await world.succeed(`POST ${API}/stacks/shop/rewind/plan`, { Point: timeAt(minute) })
+
+  expect(plan).toMatchObject({
+    Request: { Sources: chosen.map((each) => ({ Checkpoint: idAt(each) })) },
+    Warnings,
+  })
+  expect(member(plan, 'Effects')).toContainEqual(expect.stringContaining('It loses the writes'))
+})
+
+test.each([
+  [() => timeAt(1), 'has no checkpoint or backup from before'],
+  [() => timeAt(90), 'is in the future'],
+  [() => idAt(7), 'has no point'],
+  [() => 'soon', 'is no point and no time'],
+])('a point that does not exist is refused (%#)', async (point, cause) => {
+  const reply = await world.admin(`POST ${API}/stacks/shop/rewind/plan`, { Point: point() })
+
+  expect([reply.status, reply.text]).toEqual([400, expect.stringContaining(cause)])
+})
+
+test('a token of another stack neither sees nor returns the data, and its attempt is audited', async () => {
+  const ask = await world.asNew({ Role: 'operator', Stacks: ['blog'] })
+  const body = {
+    Sources: [{ Volume: 'shop_db', At: timeAt(5), Checkpoint: idAt(5) }],
+    AsOf: timeAt(5),
+  }
+
+  const replies = [
+    await ask(`GET ${API}/stacks/shop/timeline`),
+    await ask(`GET ${API}/volumes/shop_db/timeline`),
+    await ask(`POST ${API}/stacks/shop/rewind`, body),
+    await ask(`POST ${API}/volumes/shop_db/rewind`, body),
+    await ask(`POST ${API}/stacks/blog/rewind`, body),
+  ]
+
+  expect(replies.map(({ status }) => status).filter((each) => each < 400)).toEqual([])
+  expect(world.backend.store.view().volumes.get('shop_db')?.checkpoints?.rewind).toBeUndefined()
+  expect(world.audited.at(-1)).toMatchObject({ Object: 'blog', Result: 'denied' })
+})
