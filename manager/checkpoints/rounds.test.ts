@@ -132,6 +132,17 @@ describe('new tasks', () => {
     expect([swarm.starts, listCauses(swarm)]).toEqual([[start], ['deployment', cause]])
   })
 
+  test('of a service rollback still belong to a rollback after their wait', () => {
+    const swarm = newSwarm(WEB)
+    swarm.deploy('v2', WEB)
+    swarm.pass(MINUTE_MS)
+
+    swarm.update('shop_web', 'rollback')
+    swarm.pass(MINUTE_MS)
+
+    expect(swarm.service('shop_web').updateStatus?.state).toBe('rollback-completed')
+  })
+
   test('of each scheduled run wait for a checkpoint', () => {
     const schedule = { ...emptyJobSchedule, cron: '0 * * * *' }
     const swarm = newSwarm({ db: {}, report: { ...job, spec: { schedule } } })

@@ -178,6 +178,8 @@ function reconcileWaiting(round: Round, update: Update): KeyOutcome {
   // The timeout for unmet dependencies applies only to updates. A service that has never started
   // waits for its dependencies without a time limit.
   if (changes.length > 0 || service.startedSpecVersion === 0) return { changes }
+  // A rollback waits only for a checkpoint. The end of a noted wait would make it an ordinary update.
+  if (isRollback(status)) return NOTHING
   const wait = assessWait(round, service, status)
   if (wait.kind === 'failed') return abortUpdate(round, update, { status, cause: wait.cause })
   const nextMs = wait.kind === 'waiting' ? wait.untilMs : undefined
