@@ -14,6 +14,8 @@ import type { Swarm } from './swarm.ts'
 const LOSSES = ['swarm init', 'swarm leave', 'node rm']
 
 export class Expiries {
+  /** The volumes of previews that begin with another stack's writes. */
+  readonly copiedNames: Set<string> = new Set()
   readonly #swarm: Swarm
   /** The first writes of the data that no expiry may delete, each with the reason. */
   readonly #spared = new Map<Write, string>()
@@ -52,6 +54,7 @@ export class Expiries {
     const history = host.disk.findInPlace(name)?.history
     const first = findFirst(history)
     const isOwn = (data: { readonly history: History }): boolean =>
+      this.copiedNames.has(name) ||
       listMissing(data.history, undefined).every(
         ({ taskId }) => this.#marks.get(`${taskId} ${name}`) === previewId,
       )

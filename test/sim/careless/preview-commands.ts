@@ -6,6 +6,7 @@ import type { Deeds, Operator } from './operator.ts'
 import { newDatabase, STACK } from './shop.ts'
 
 const PREVIEW = 'pr'
+const REHEARSAL = 'try'
 const NAMES = ['pr_a', 'pr_b', 'pr_c', 'pr_d']
 const LIFETIMES_MS = [5_000, 15_000, 15_000, 40_000]
 
@@ -39,6 +40,9 @@ export const PREVIEW_COMMANDS: Deeds = {
   ],
 }
 
+/** The preview gets a copy of the shop's first volume. */
+export const PREVIEW_DATA_COMMANDS: Deeds = { 'stack deploy --data-from': [6, rehearse] }
+
 function newService(
   stack: string,
   names: readonly string[],
@@ -68,6 +72,22 @@ function deploy(operator: Operator, expiresMs: number): void {
   )
   if (expiresMs > 0) swarm.expiries.giveUp(PREVIEW, sentMs + expiresMs)
   operator.send({ kind: 'stackDeploy', stackDeploy })
+}
+
+function rehearse(operator: Operator): void {
+  const { swarm, draw } = operator
+  const name = `${REHEARSAL}_data`
+  const expiresMs = draw(...LIFETIMES_MS)
+  const atWallMs = draw(0, swarm.wallMs() - 30_000)
+  const data = { source: STACK, atWallMs, allowsOutbound: true }
+  const services = [newService(REHEARSAL, [name])]
+  swarm.told.perNode.add(name)
+  swarm.expiries.giveUp(REHEARSAL, 0)
+  swarm.expiries.copiedNames.add(name)
+  operator.send({
+    kind: 'stackDeploy',
+    stackDeploy: { ...emptyStackDeploy, name: REHEARSAL, services, expiresMs, data },
+  })
 }
 
 /** The operator gives production's name, and may even add the flag that the refusal names. */

@@ -9,7 +9,7 @@ import { ISSUED } from './commands.ts'
 import { CHECKPOINT_FAULTS, DISK_FAULTS, FAULTS, MIRROR_FAULTS } from './faults.ts'
 import { editNode, join, listOutsiders } from './node-commands.ts'
 import { Operator } from './operator.ts'
-import { PREVIEW_COMMANDS } from './preview-commands.ts'
+import { PREVIEW_COMMANDS, PREVIEW_DATA_COMMANDS } from './preview-commands.ts'
 import { checkListing, checkMirrors, checkOutlooks } from './reports.ts'
 import { createSecret, deploy } from './service-commands.ts'
 import { Swarm } from './swarm.ts'
@@ -78,7 +78,11 @@ function play(operator: Operator): void {
     ...(swarm.hasPreviews && PREVIEW_COMMANDS),
     ...(swarm.hasImports && IMPORT_COMMANDS),
     ...(swarm.hasDiskFaults && DISK_FAULTS),
-    ...(swarm.checkpointWatcher && { ...CHECKPOINT_COMMANDS, ...CHECKPOINT_FAULTS }),
+    ...(swarm.checkpointWatcher && {
+      ...CHECKPOINT_COMMANDS,
+      ...CHECKPOINT_FAULTS,
+      ...PREVIEW_DATA_COMMANDS,
+    }),
   })
     .filter(([name]) => ALWAYS.includes(name) || operator.random.split(name).integer(2) === 0)
     .flatMap(([name, [weight, act]]) => Array.from({ length: weight }, () => ({ name, act })))
