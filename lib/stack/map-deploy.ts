@@ -57,8 +57,10 @@ export function modeOf(context: ServiceContext): JsonObject {
     throw refuse(context, ['x-tsswarm', 'max_concurrent'], 'it needs the mode replicated-job')
   if (mode === 'replicated')
     return { Replicated: replicas === undefined ? {} : { Replicas: count } }
+  // `replicas: 0` turns a job off.
+  const MaxConcurrent = concurrent ?? (count === 0 ? 1 : count)
   if (mode === 'replicated-job')
-    return { ReplicatedJob: { MaxConcurrent: concurrent ?? count, TotalCompletions: count } }
+    return { ReplicatedJob: { MaxConcurrent, TotalCompletions: count } }
   if (mode !== 'global' && mode !== 'global-job')
     throw refuse(
       context,
