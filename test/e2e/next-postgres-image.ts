@@ -42,7 +42,12 @@ export function writeNextPostgresImage(path: string): void {
   const bin = join(HOME, 'bin')
   const config = {
     Cmd: ['/entrypoint'],
-    Env: [`PATH=${bin}:/bin:/usr/bin`, `BIN=${bin}`, `PGDATA=${VOLUME}/18/docker`],
+    Env: [
+      `PATH=${bin}:/bin:/usr/bin`,
+      `BIN=${bin}`,
+      'PGHOST=/var/run/postgresql',
+      `PGDATA=${VOLUME}/18/docker`,
+    ],
     StopSignal: 'SIGINT',
     Volumes: { [VOLUME]: {} },
   }
