@@ -79,8 +79,9 @@ export function describeTimeline(
         }
       }),
     Volumes: volumes.map((volume) => describeVolume(view, volume, wallMs)),
-    Rewinds: outcomes.map(({ id, error, hasBegun, endedWallMs, targetWallMs }) => ({
+    Rewinds: outcomes.map(({ id, error, hasBegun, endedWallMs, targetWallMs, stack }) => ({
       ID: id,
+      Stack: stack || undefined,
       EndedAt: formatTime(endedWallMs),
       TargetAt: formatTime(targetWallMs),
       Error: error || undefined,

@@ -235,10 +235,10 @@ function isWritten(volume: SwarmVolume): boolean {
 function withEnd({ view, now, wallMs }: Moment, volume: SwarmVolume, error: string): SwarmVolume {
   const { rewind, outcomes, wish } = stateOf(volume)
   if (rewind === undefined) return volume
-  const { id, undoId, author, source, phase, operationId } = rewind
+  const { id, undoId, author, stack, source, phase, operationId } = rewind
   const hasBegun = phase === 'writing'
   const targetWallMs = source?.wallMs ?? 0
-  const outcome = { id, error, hasBegun, endedWallMs: wallMs, targetWallMs, undoId, author }
+  const outcome = { id, error, hasBegun, endedWallMs: wallMs, targetWallMs, undoId, author, stack }
   const { operation, usage } = volume
   const ended = withState(
     {

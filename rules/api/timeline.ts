@@ -37,6 +37,7 @@ const RewindOutcomeJson = object(
   {
     Error: text,
     HasBegun: about(flag, 'with Error: whether services or data have changed'),
+    Stack: about(text, 'absent if only one volume went back'),
     Undo: about(text, 'the point with the data that was replaced'),
   },
 )

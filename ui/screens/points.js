@@ -94,7 +94,7 @@ export function Points(props) {
   return html`
     <${ErrorBox} error=${error} />
     ${!isIdle && html`<${Progress} ...${{ subject, returning, mayChange, opens }} />`}
-    ${outcome && html`<${Outcome} name=${returned.length < timeline.Volumes.length ? returned.join(', ') : subject.name} ...${{ outcome, mayGoBack, opens }} />`}
+    ${outcome && html`<${Outcome} subject=${outcome.Stack ? { kind: 'stack', name: outcome.Stack } : { kind: 'volume', name: returned[0] ?? subject.name }} ...${{ outcome, mayGoBack, opens }} />`}
     <${Section} title="Points to go back to" tools=${tools}>
       <div class="card reach">
         <p>
@@ -106,7 +106,7 @@ export function Points(props) {
       ${warnings.map((warning) => html`<p class="box waiting">${warning} <button class="link" onClick=${backups.reload}>Try again</button></p>`)}
       <${Entries} ...${props} volumeCount=${timeline.Volumes.length} ...${{ entries, mayGoBack, opens }} />
     <//>
-    ${open && html`<${open.dialog} ...${open.props} ...${{ state, subject, onClose }} />`}`
+    ${open && html`<${open.dialog} ...${{ state, subject, onClose }} ...${open.props} />`}`
 }
 
 /** A node has to read the repositories, so the backups are listed only when they have changed. @param {Subject} subject @param {readonly Volume[]} volumes */
@@ -163,11 +163,16 @@ function Progress({ subject, returning, mayChange, opens }) {
     </div>`
 }
 
-/** @param {{ name: string, outcome: RewindOutcomeJson, mayGoBack: boolean, opens: Opens }} props */
-function Outcome({ name, outcome, mayGoBack, opens }) {
+/** `subject` is what went back, which may not be that of the page. @param {{ subject: Subject, outcome: RewindOutcomeJson, mayGoBack: boolean, opens: Opens }} props */
+function Outcome({ subject, outcome, mayGoBack, opens }) {
+  const { name } = subject
   const { Error: error, HasBegun, Undo, TargetAt, EndedAt } = outcome
   const failure = HasBegun ? 'may have gone back only in part' : 'did not go back, and is as it was'
-  const undo = { point: Undo, target: describeTarget({ Kind: 'rewind' }, formatTime(EndedAt)) }
+  const undo = {
+    subject,
+    point: Undo,
+    target: describeTarget({ Kind: 'rewind' }, formatTime(EndedAt)),
+  }
   return html`
     <div class="box ${error ? 'failed' : 'running'} outcome" role="status">
       ${
