@@ -1,0 +1,35 @@
+/** Deploys a version that fails after its migration has run. */
+import { expect, test } from 'vitest'
+import { MINUTE_MS } from '../../lib/clock.ts'
+import { CheckpointSwarm } from '../../test/checkpoint-swarm.ts'
+import { listRevisions } from '../model/stacks.ts'
+
+const SHOP = { web: { mounts: [] }, migrate: { mode: 'job' } } as const
+
+test('an automatic rollback leaves the data, and names the command that returns it', () => {
+  const swarm = new CheckpointSwarm().protect().open(SHOP)
+  swarm.exit('shop_migrate', 'complete')
+  swarm.pass(MINUTE_MS)
+
+  swarm.deploy('v2', SHOP)
+  swarm.pass(1_000)
+  swarm.exit('shop_migrate', 'complete')
+  const isNew = (): boolean => swarm.service('shop_web').spec?.task?.container?.image === 'v2'
+  for (let crashes = 0; crashes < 20 && isNew(); crashes++) {
+    swarm.exit('shop_web')
+    swarm.pass(6_000)
+  }
+  swarm.pass(MINUTE_MS)
+
+  const failed = listRevisions(swarm.view, 'shop').find(({ revision }) => revision === 2)
+  expect(failed?.verification?.notes).toEqual([
+    'job shop_migrate has run, and its changes to the data stay',
+    'to return the data too, run: tsswarm stack rollback --with-data shop',
+  ])
+  expect(swarm.data.get('data')).toBe('v2')
+
+  swarm.rewind()
+  swarm.pass(MINUTE_MS)
+
+  expect(swarm.data.get('data')).toBe('v1')
+})
