@@ -1,6 +1,7 @@
 /** Tests when checkpoints are made, which tasks wait for them, and which nodes keep them. */
 import { describe, expect, test } from 'vitest'
 import { DAY_MS, HOUR_MS, MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
+import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { emptyStackRollback } from '../../proto/gen/control.ts'
 import { emptyJobSchedule } from '../../proto/gen/schedules.ts'
 import { CheckpointSwarm, type Services, type Step } from '../../test/checkpoint-swarm.ts'
@@ -65,6 +66,21 @@ describe('regular checkpoints', () => {
 
     expect(swarm.state('files').points.at(-1)?.id).toBe(swarm.state().points.at(-1)?.id)
     expect(swarm.answered.some(({ checkpoint }) => checkpoint?.isAlone)).toBe(false)
+  })
+
+  test('claim no common instant for a volume that has gone to another stack meanwhile', () => {
+    const swarm = newSpreadSwarm()
+    swarm.slow.add('prepare on n3')
+    swarm.take()
+
+    const object = { ...swarm.volume('files'), labels: new Map([[STACK_LABEL, 'blog']]), users: [] }
+    swarm.remove('shop_files')
+    swarm.write([{ kind: 'update', table: 'volumes', object }])
+    swarm.pass(2 * SECOND_MS)
+    swarm.mend()
+
+    const points = ['data', 'files'].map((name) => swarm.state(name).points.at(-1))
+    expect(points).toMatchObject([{ isApart: false }, { id: points[0]?.id, isApart: true }])
   })
 
   test('become a warning if they fail for long', () => {

@@ -17,7 +17,7 @@ import {
   emptyCheckpointRound,
 } from '../../proto/gen/checkpoints.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
-import { CHECKPOINT_EVERY_MS, newCheckpointId } from '../../rules/data/checkpoints.ts'
+import { CHECKPOINT_EVERY_MS, getSetKey, newCheckpointId } from '../../rules/data/checkpoints.ts'
 import { hasPoint } from '../model/checkpoints/points.ts'
 import { isRewinding } from '../model/checkpoints/rewinding.ts'
 import {
@@ -65,7 +65,7 @@ export function withWish(
 }
 
 export function advanceRounds(moment: Moment, volumes: Volumes): Volumes {
-  const checked = volumes.map((volume) => endIfOver(moment, volume))
+  const checked = volumes.map((volume) => endIfOver(moment, noteOtherSet(volume)))
   const lagging = new Set(
     checked
       .flatMap((volume) => stateOf(volume).round ?? [])
@@ -95,7 +95,11 @@ export function withRoundResult(
   if (round?.point === undefined) return volume
   if (error !== '') return end(volume, error)
   if (round.step !== 'save') return withState(volume, { round: { ...round, isStepDone: true } })
-  const point = { ...round.point, isApart, nodeIds: [volume.nodeId] }
+  const point = {
+    ...round.point,
+    isApart: isApart || round.point.isApart,
+    nodeIds: [volume.nodeId],
+  }
   const saved = withState(volume, { points: [...points, point], failures: [], error: '' })
   return withStep(saved, round, 'fetch', round.point.cause === 'rewind' ? now : round.stepMs)
 }
@@ -119,6 +123,13 @@ function release(volume: SwarmVolume): SwarmVolume {
   if (!round?.isAwaited) return volume
   const coveredMs = round.point?.takenMs ?? 0
   return withState(volume, { coveredMs, round: { ...round, isAwaited: false } })
+}
+
+/** The other volumes of the round no longer wait for one that has left their set. */
+function noteOtherSet(volume: SwarmVolume): SwarmVolume {
+  const { round } = stateOf(volume)
+  if (round?.point === undefined || round.setKey === getSetKey(volume)) return volume
+  return withState(volume, { round: { ...round, point: { ...round.point, isApart: true } } })
 }
 
 function endIfOver(moment: Moment, volume: SwarmVolume): SwarmVolume {
@@ -234,7 +245,8 @@ function begin(
 ): SwarmVolume {
   const { epoch } = volume
   const isAwaited = point.cause !== 'period'
-  const round = { ...emptyCheckpointRound, point, stepMs: now, epoch, isAlone, isAwaited }
+  const begun = { point, stepMs: now, epoch, isAlone, isAwaited, setKey: getSetKey(volume) }
+  const round = { ...emptyCheckpointRound, ...begun }
   return withState(volume, { round, nextMs: now + CHECKPOINT_EVERY_MS })
 }
 
