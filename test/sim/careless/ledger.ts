@@ -274,6 +274,9 @@ function findWrongLoss(
         : listNowhere(from.last, [...held.values()].flat().filter(isKept)),
     ),
   )
+  // The writes that a rewind has brought back go with it, even if a copy that was set aside has them.
+  const rewind = [...givenUp].find(({ rewoundTo }) => rewoundTo !== undefined)
+  for (const write of listMissing(rewind, undefined)) givenUp.add(write)
   const replaced = said.flatMap((each) => (each.kind === 'rewind' ? [each.replaced] : []))
   const kept = new Set(listNowhere(from.last, replaced))
   const owed = lost.filter((write) => !givenUp.has(write) && kept.has(write))

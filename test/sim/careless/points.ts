@@ -88,7 +88,9 @@ export class Points implements CheckpointWatcher {
   /** The managers' state is gone, and with it the operator's wishes. */
   loseState(): void {
     for (const each of this.#asked) each.endedMs ??= this.#swarm.schedule.nowMs
+    // The restored managers give out the versions of specs again.
     this.#updates.length = 0
+    this.#tasks.clear()
     // The restored managers may remember holders that have let go since.
     this.evicted([...this.#saved.values()])
   }
