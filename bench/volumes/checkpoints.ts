@@ -1,6 +1,6 @@
 /**
  * The cases `checkpoints` and `history` of `../volumes.ts`. The first has 10 GB of data, of which
- * 100 MB change in scattered pages. It needs 45 GB of disk. The second runs pgbench beside a day's
+ * 100 MB change in scattered pages. It needs 60 GB of disk. The second runs pgbench beside a day's
  * number of checkpoints.
  */
 import { setTimeout as delay } from 'node:timers/promises'
@@ -21,7 +21,7 @@ const DAY_CHECKPOINTS = 31
 const RUN_SECONDS = 30
 
 export async function checkpoints(cluster: Cluster, rounds: number): Promise<void> {
-  const database = await deploy(cluster, 'shop', 5432, { size: '11g' })
+  const database = await deploy(cluster, 'shop', 5432, { size: '13g' })
   for (let file = 0; file < FILES; file++)
     await runInVolume(database, `dd if=/dev/urandom of=file${file} bs=1M count=954 conv=fsync`)
   await untilOnBoth(database)

@@ -7,8 +7,9 @@ import { expectStartOn, inVolume, openSwarm, servers, status, tsswarm } from './
 const bootServer = useServers({ prefix: 'tsvk', number: 71 })
 const SUM = 'sha1sum <kept'
 
-beforeAll(async () => {
-  await openSwarm(bootServer)
+beforeAll(() => openSwarm(bootServer))
+
+test('the volume gets a mirror and production settings', async () => {
   await tsswarm('volume set data --mirrors 1 --size 256m')
   await expectStartOn(servers[0])
   await tsswarm('swarm update --production --yes --backup-to /srv/backups')

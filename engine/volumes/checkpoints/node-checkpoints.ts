@@ -218,6 +218,7 @@ export class NodeCheckpoints {
     }
     await store.withLock(name, async (volume) => {
       await refuseWriters(name)
+      options.signal.throwIfAborted()
       await rewindMounted(programs, target, mount, options)
       volume.changed()
     })

@@ -49,12 +49,12 @@ export async function verifyRewind(
   }
 }
 
-/** Writes through the front, so the mirror stays complete. It cannot be cancelled. */
+/** Writes through the front, so the mirror stays complete. Once it writes, it cannot be cancelled. */
 export function rewindMounted(
   programs: Programs,
   target: Target,
   mount: BlockMount,
-  progress: Progress,
+  options: JobOptions,
 ): Promise<void> {
   return mount.rewrite(async (path, watch) => {
     await using remote = await RemoteFile.open(programs, path, 'write')
@@ -62,7 +62,9 @@ export function rewindMounted(
       write: (at, data) => watch(remote.write(at, data)),
       sync: () => watch(remote.sync()),
     }
-    await writeImage(target, device, await watch(findCandidates(target, mount)), progress)
+    const isWanted = await watch(findCandidates(target, mount))
+    options.signal.throwIfAborted()
+    await writeImage(target, device, isWanted, options)
   })
 }
 

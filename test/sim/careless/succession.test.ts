@@ -115,8 +115,7 @@ test.each([1, 2, 3, 4, 5, 6])('no version takes over before it listens (seed %i)
     site.deploy({ ...GOOD, listensMs, exitsMs }, { killsDaemon: draw(true, false) })
 
     expect(site.hasNewestVersion).toBe(listensMs !== NEVER)
-    // A rollback has no status if the failed task has ended while it waited for its checkpoint.
-    expect(site.service?.updateStatus?.state ?? 'completed').toBe('completed')
+    expect(site.service?.updateStatus?.state).toBe('completed')
     expect(site).toMatchObject({ outageMs: 0, hasServedEarly: false })
   }
 })
