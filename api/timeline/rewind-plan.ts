@@ -1,4 +1,5 @@
 /** Chooses the point to which each volume goes back, and says what that costs. */
+
 import { MINUTE_MS } from '../../lib/clock.ts'
 import { refusal } from '../../lib/errors.ts'
 import { findPoint, listPoints } from '../../manager/model/checkpoints/points.ts'
@@ -7,9 +8,10 @@ import {
   findRevisionAt,
   getDeployedWallMs,
 } from '../../manager/model/checkpoints/revisions.ts'
-import { getMethod } from '../../manager/model/checkpoints/sets.ts'
+import { getMethod, stateOf } from '../../manager/model/checkpoints/sets.ts'
 import { findStackName, listRevisions } from '../../manager/model/stacks.ts'
-import { listGroup, listUserServices } from '../../manager/model/volumes/homes.ts'
+import { isDiscarded } from '../../manager/model/volumes/copies.ts'
+import { listGroup, listUserServices, nameOfNodeId } from '../../manager/model/volumes/homes.ts'
 import { saveOtherChanges } from '../../manager/requests/stack-revisions.ts'
 import { Draft } from '../../manager/store/draft.ts'
 import type { View } from '../../manager/store/view.ts'
@@ -36,6 +38,9 @@ type Choice = {
   readonly instant: string
 }
 
+/** `saved` are the volumes that have the point which a rewind has made of the data that it replaced. */
+type Undo = { readonly saved: readonly SwarmVolume[]; readonly rewindId: string | undefined }
+
 const BACKUP_ID = /^[\da-f]{8,64}$/
 const TIME = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)$/
 /** If a checkpoint is this close to the wanted time, no backup can be much closer. */
@@ -52,17 +57,25 @@ export async function planRewind(
     kind === 'stack'
       ? saveOtherChanges(new Draft(stored), name, newPlanContext(stored, wallMs))
       : stored
+  if (volumes.length === 0)
+    throw refusal(
+      `stack ${name} has no volume with data: leave out --with-data`,
+      'failed-precondition',
+    )
   const known = findWallMs(view, subject, wish)
+  const undo = findUndo(view, volumes, wish.Point)
   if (known !== undefined && known > wallMs)
     throw refusal(`${formatSecond(known)} is in the future`)
   const isNear = (volume: SwarmVolume): boolean =>
     known !== undefined && known - (findPoint(view, volume, known)?.asOfWallMs ?? 0) <= NEAR_MS
   const listings = await listBackups(
     backend,
-    volumes.filter((volume) => !isNear(volume)),
+    undo ? [] : volumes.filter((volume) => !isNear(volume)),
   )
   const atMs = known ?? getBackupWallMs(subject, listings, wish.Point ?? '')
-  const choices = volumes.flatMap((volume) => choose(view, volume, listings, atMs) ?? [])
+  const choices = (undo?.saved ?? volumes).flatMap(
+    (volume) => choose(view, volume, listings, atMs) ?? [],
+  )
   const left = volumes.filter((volume) => !choices.some((each) => each.volume === volume))
   const unread = left
     .map((each) => listings.get(each.name))
@@ -85,6 +98,7 @@ export async function planRewind(
   return {
     Name: name,
     Revision,
+    Left: left.map((each) => each.name),
     Request: {
       Sources: choices.map((each) => ({
         Volume: each.volume.name,
@@ -102,15 +116,37 @@ export async function planRewind(
     ],
     Warnings: [
       ...listTroubles(listings),
-      ...left.map(
-        (each) => `volume ${each.name} has no point from that time, and keeps its present data`,
-      ),
+      ...left.map((each) => describeLeft(view, each, undo)),
       ...(new Set(choices.map(({ instant }) => instant)).size > 1
         ? ['the volumes are not from one instant, so one may name data that another one lacks']
         : []),
+      ...choices.flatMap(warnOfGrowth),
       ...warnOfOthers(view, subject, choices),
     ],
   }
+}
+
+/** An undo must not take an older point for a volume that the rewind has left alone, or not saved. */
+function findUndo(
+  view: View,
+  volumes: readonly SwarmVolume[],
+  point: string | undefined,
+): Undo | undefined {
+  const saved = volumes.filter((volume) =>
+    listPoints(view, volume).some(({ id, cause }) => id === point && cause === 'rewind'),
+  )
+  const outcomes = saved.flatMap((volume) => stateOf(volume).outcomes)
+  const rewindId = outcomes.find(({ undoId }) => undoId === point)?.id
+  return saved.length > 0 ? { saved, rewindId } : undefined
+}
+
+function describeLeft(view: View, volume: SwarmVolume, undo: Undo | undefined): string {
+  const { name, copies } = volume
+  const { epoch } = stateOf(volume).outcomes.find(({ id }) => id === undo?.rewindId) ?? {}
+  const copy = copies.find((each) => epoch && each.epoch === epoch && !isDiscarded(each))
+  return copy
+    ? `volume ${name} keeps its present data, because that of this time is kept aside: run 'tsswarm volume adopt ${name} ${nameOfNodeId(view, copy.nodeId)} --copy ${epoch}' too`
+    : `volume ${name} has no point from that time, and keeps its present data`
 }
 
 /** Returns undefined for the id of a backup, whose time only its repository knows. */
@@ -203,9 +239,20 @@ function describeChoice({ volume, ids, wallMs }: Choice, nowMs: number): string 
 function describeUndo(view: View, choices: readonly Choice[]): string {
   const unsaved = choices.filter(({ volume }) => getMethod(view, volume) === 'none')
   if (unsaved.length === 0)
-    return 'The present data is saved first, so this can be undone for two days.'
+    return 'The present data is saved first. If the disks have room, this can be undone for two days.'
   const names = unsaved.map(({ volume }) => volume.name).join(', ')
   return `The present data of ${names} is kept aside, and 'tsswarm volume status' shows it.`
+}
+
+function warnOfGrowth({ volume, ids }: Choice): readonly string[] {
+  const { points } = stateOf(volume)
+  const { sizeBytes = Infinity } = points.find(({ id }) => id === ids.Checkpoint) ?? {}
+  return sizeBytes <
+    Math.max(...points.map((each) => each.sizeBytes), volume.usage?.capacityBytes ?? 0)
+    ? [
+        `volume ${volume.name} was smaller then, and grows again afterwards: on some hosts that takes a new copy and a new mirror`,
+      ]
+    : []
 }
 
 function warnOfOthers(

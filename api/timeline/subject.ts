@@ -28,7 +28,10 @@ export function getSubject(view: View, kind: Subject['kind'], name: string): Sub
       : [findVolume(view, name) ?? []].flat()
   const volumes = found.filter(({ nodeId }) => nodeId !== '')
   if (kind === 'volume' && volumes.length === 0)
-    throw new SwarmError('not-found', `volume ${name} has no home`)
+    throw new SwarmError(
+      'not-found',
+      `no service has used a volume ${name}, or it was removed: see 'tsswarm volume status'`,
+    )
   const known =
     volumes.length + listRevisions(view, name).length + listStackServices(view, name).length
   if (known === 0) throw new SwarmError('not-found', `nothing found in stack: ${name}`)

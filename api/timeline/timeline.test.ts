@@ -1,10 +1,12 @@
 /** Asks for the timeline of a stack with two volumes, and for the plans that go back in it. */
+
 import { beforeEach, expect, test } from 'vitest'
+import { defined } from '../../lib/assert.ts'
 import { MINUTE_MS } from '../../lib/clock.ts'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
-import { withState } from '../../manager/model/checkpoints/sets.ts'
-import { emptyCheckpoint } from '../../proto/gen/checkpoints.ts'
-import { emptySwarmVolume } from '../../proto/gen/volumes.ts'
+import { stateOf, withState } from '../../manager/model/checkpoints/sets.ts'
+import { emptyCheckpoint, emptyRewindOutcome } from '../../proto/gen/checkpoints.ts'
+import { emptyKeptCopy, emptySwarmVolume } from '../../proto/gen/volumes.ts'
 import { member } from '../../test/api-client.ts'
 import { TokenWorld } from '../../test/token-world.ts'
 
@@ -71,6 +73,30 @@ test.each([
   const reply = await world.admin(`POST ${API}/stacks/shop/rewind/plan`, { Point: point() })
 
   expect([reply.status, reply.text]).toEqual([400, expect.stringContaining(cause)])
+})
+
+test('an undo takes no older point for a volume that it has not saved', async () => {
+  const { volumes } = world.backend.store.view()
+  const [db, files] = [
+    defined(volumes.get('shop_db'), 'db'),
+    defined(volumes.get('shop_files'), 'files'),
+  ]
+  const points = stateOf(db).points.map((each) => ({ ...each, cause: 'rewind' }) as const)
+  const outcome = { ...emptyRewindOutcome, id: 'r', epoch: 3 }
+  const copies = [{ ...emptyKeptCopy, nodeId: 'node1', epoch: 3 }]
+  const objects = [
+    withState(db, { points, outcomes: [{ ...outcome, undoId: idAt(15) }] }),
+    withState({ ...files, copies }, { outcomes: [outcome] }),
+  ]
+  world.backend.commit(objects.map((object) => ({ kind: 'update', table: 'volumes', object })))
+
+  const plan = await world.succeed(`POST ${API}/stacks/shop/rewind/plan`, { Point: idAt(15) })
+
+  expect(plan).toMatchObject({
+    Request: { Sources: [{ Volume: 'shop_db' }] },
+    Left: ['shop_files'],
+    Warnings: [expect.stringContaining('tsswarm volume adopt shop_files alpha --copy 3')],
+  })
 })
 
 test('a token of another stack neither sees nor returns the data, and its attempt is audited', async () => {

@@ -86,9 +86,7 @@ export function describeTimeline(
       TargetAt: formatTime(targetWallMs),
       Error: error || undefined,
       HasBegun: error ? hasBegun : undefined,
-      Undo: volumes
-        .flatMap((each) => stateOf(each).outcomes)
-        .find((each) => each.id === id && each.undoId !== '')?.undoId,
+      Undo: findUndoId(volumes, id),
     })),
     Warnings: listTroubles(listings),
   }
@@ -158,20 +156,27 @@ function listFailovers(view: View, volumes: readonly SwarmVolume[]): readonly Ev
 
 function listRewinds(volumes: readonly SwarmVolume[]): readonly Event[] {
   return groupById(volumes, (volume) => stateOf(volume).outcomes).map(([outcome, Volumes]) => {
-    const { error, author, targetWallMs, endedWallMs, undoId } = outcome
+    const { id, error, hasBegun, author, targetWallMs, endedWallMs } = outcome
+    const undoId = findUndoId(volumes, id)
+    const failure = hasBegun ? 'may have gone back only in part' : 'did not go back'
     const target = formatTime(targetWallMs).replace(/\.\d+Z$/, 'Z')
-    const undo = volumes.flatMap((each) => stateOf(each).points).find(({ id }) => id === undoId)
+    const undo = volumes.flatMap((each) => stateOf(each).points).find((each) => each.id === undoId)
     return {
       Kind: 'rewind',
       Text: error
-        ? `did not go back to ${target}: ${error}`
+        ? `${failure} to ${target}: ${error}`
         : `went back to ${target}${author && `, by ${author}`}`,
       Volumes,
       wallMs: endedWallMs,
       asOfWallMs: undo?.asOfWallMs ?? 0,
-      id: undoId,
+      id: undoId ?? '',
     }
   })
+}
+
+function findUndoId(volumes: readonly SwarmVolume[], rewindId: string): string | undefined {
+  const outcomes = volumes.flatMap((each) => stateOf(each).outcomes)
+  return outcomes.find(({ id, undoId }) => id === rewindId && undoId !== '')?.undoId
 }
 
 function groupById<T extends { readonly id: string }>(

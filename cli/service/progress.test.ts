@@ -37,7 +37,7 @@ function play(
 ): Progress {
   let progress: Progress = { watch: { ...newWatch, ...from }, lines: new Map(), end: undefined }
   for (const [second, tasks] of scenes.entries()) {
-    const sight = { service, tasks, nodes: NODES, nowMs: second * 1_000 }
+    const sight = { service, tasks, nodes: NODES, nowMs: (1 + second) * 1_000 }
     progress = progressOf(progress.watch, sight, 'web')
   }
   return progress

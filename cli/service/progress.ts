@@ -104,7 +104,8 @@ export function progressOf(watch: WatchState, sight: PollResult, ref: string): P
   if (status === 'completed' && (count.isConverged || !(hasFailed || isStuck)))
     return converged(next, lines, ref)
   if (convergedAtMs === undefined) {
-    if (watch.convergedAtMs !== undefined) lines.set('verify', 'verify: Detected task failure')
+    // 0 means that an unchanged service was only assumed to run.
+    if (watch.convergedAtMs) lines.set('verify', 'verify: Detected task failure')
     const reason = findGiveUpReason(attempts, { nowMs: sight.nowMs, isUpdating })
     if (reason === undefined) return { watch: next, lines, end: undefined }
     return { watch: next, lines, end: { kind: 'failed', message: `${nameOf(sight)}: ${reason}` } }

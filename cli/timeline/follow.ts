@@ -24,7 +24,7 @@ export async function followTimeline(
   await untilInterrupted(world, async (signal) => {
     for (
       let seenMs = world.nowMs();
-      last === undefined;
+      last === undefined && !signal.aborted;
       await world.sleep(last ? 0 : POLL_MS, signal)
     ) {
       const timeline = await client

@@ -67,7 +67,7 @@ export async function goBack(
     world.print(
       outcome
         ? describeSuccess(subject, plan, outcome)
-        : `The ${kind} goes back in the background: ${advice}.`,
+        : `The ${kind} goes back in the background: ${advice}, and 'tsswarm volume cancel ${plan.Request.Sources[0]?.Volume}' ends it.`,
     )
   if (outcome === undefined) return
   const options = {
@@ -102,13 +102,13 @@ async function confirmPlan(
 
 function describeSuccess(
   subject: Subject,
-  { Revision }: RewindPlan,
+  { Revision, Left = [] }: RewindPlan,
   { Undo }: RewindOutcomeJson,
 ): string {
   const { kind, name } = subject
   const what =
     kind === 'stack'
-      ? `Stack ${name} has revision ${Revision} and its data again.`
+      ? `Stack ${name} has revision ${Revision} and its data again${Left.length > 0 ? `, except in ${Left.join(', ')}` : ''}.`
       : `Volume ${name} has its earlier data again.`
   return Undo === undefined ? what : `${what}\nTo undo this, run: ${formatUndo(subject, Undo)}`
 }

@@ -1,4 +1,5 @@
 /** Puts the operations and copies of a volume into words, for progress lines and `volume status`. */
+
 import { formatBytes, formatDuration } from '../../lib/amount.ts'
 import { MILLISECOND_NS } from '../../lib/clock.ts'
 import { timeAt } from '../../lib/json/json.ts'
@@ -9,6 +10,7 @@ import type {
   StandbyJson,
   VolumeStatus,
 } from '../../rules/api/volume-status.ts'
+import { CHECKPOINT_ID } from '../../rules/data/checkpoints.ts'
 import { formatLoss } from '../../rules/data/loss.ts'
 import { describeEmptiness, describeRestored } from './backup-phrases.ts'
 
@@ -80,6 +82,8 @@ export function describeSuccess(outcome: OutcomeJson): string {
   const kind = outcome.Kind
   const facts = outcome.BackupFacts
   if (kind === 'backup') return `was backed up as ${backup}${describeEmptiness(facts)}`
+  if (kind === 'restore' && CHECKPOINT_ID.test(outcome.Backup ?? ''))
+    return `was restored on ${to} from checkpoint ${outcome.Backup}`
   if (kind === 'restore')
     return `was restored on ${to} from backup ${backup}${describeRestored(facts, formatMinute(facts?.CreatedAt))}`
   if (kind === 'import') return `was filled on ${to}`

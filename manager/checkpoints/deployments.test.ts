@@ -1,4 +1,4 @@
-/** Deploys a version that fails after its migration has run. */
+/** Tests that the way back is named after a failed deployment, and outlasts later ones. */
 import { expect, test } from 'vitest'
 import { MINUTE_MS } from '../../lib/clock.ts'
 import { CheckpointSwarm } from '../../test/checkpoint-swarm.ts'
@@ -32,4 +32,22 @@ test('an automatic rollback leaves the data, and names the command that returns 
   swarm.pass(MINUTE_MS)
 
   expect(swarm.data.get('data')).toBe('v1')
+})
+
+test('a rewind can be undone after more deployments than a stack keeps revisions for', () => {
+  const swarm = new CheckpointSwarm().protect().open()
+  const deploy = (image: string): void => {
+    swarm.deploy(image)
+    swarm.pass(MINUTE_MS)
+  }
+  deploy('v2')
+  swarm.rewind()
+  swarm.pass(MINUTE_MS)
+  const undo = swarm.state().points.find(({ cause }) => cause === 'rewind')
+  for (let number = 3; number < 15; number++) deploy(`v${number}`)
+
+  swarm.rewind(undo?.asOfWallMs)
+  swarm.pass(MINUTE_MS)
+
+  expect(swarm.starts.at(-1)).toBe('db v2 on v2')
 })

@@ -237,8 +237,19 @@ function withEnd({ view, now, wallMs }: Moment, volume: SwarmVolume, error: stri
   if (rewind === undefined) return volume
   const { id, undoId, author, stack, source, phase, operationId } = rewind
   const hasBegun = phase === 'writing'
+  const epoch = rewind.isInPlace ? 0 : rewind.epoch
   const targetWallMs = source?.wallMs ?? 0
-  const outcome = { id, error, hasBegun, endedWallMs: wallMs, targetWallMs, undoId, author, stack }
+  const outcome = {
+    id,
+    error,
+    hasBegun,
+    endedWallMs: wallMs,
+    targetWallMs,
+    undoId,
+    author,
+    stack,
+    epoch,
+  }
   const { operation, usage } = volume
   const ended = withState(
     {

@@ -19,6 +19,7 @@ import {
   type Stack,
 } from '../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
+import { listUndoRevisions } from '../model/checkpoints/revisions.ts'
 import { HISTORY_SINCE, SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../model/cluster-version.ts'
 import { describeChanges, limitChanges } from '../model/history/changes.ts'
 import type { Occasion } from '../model/history/service-history.ts'
@@ -41,7 +42,7 @@ import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { withRegistryAuth } from './merge-spec.ts'
 
-/** The number of revisions that are stored for each stack. The last good one stays in addition. */
+/** The number of revisions that are stored for each stack. The last good one stays in addition, as do those that undo a rewind. */
 export const REVISIONS_MAX = 10
 /** The maximum size of a revision. It must fit into one log entry. */
 const REVISION_BYTES_MAX = 900_000
@@ -129,7 +130,10 @@ export function addRevision(
   checkStackSize(stack)
   const earlier = listStackHistory(at, name)
   const good = findLastGood(earlier)
-  const kept = earlier.filter((each, index) => index < REVISIONS_MAX - 1 || each === good)
+  const needed = listUndoRevisions(view, name)
+  const kept = earlier.filter(
+    (each, index) => index < REVISIONS_MAX - 1 || each === good || needed.includes(each.number),
+  )
   const changes = limitChanges([...(reason ? [reason] : []), ...describeServices(current, stack)])
   const entry = {
     ...emptyRevision,

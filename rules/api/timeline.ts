@@ -90,7 +90,10 @@ const RewindPlan = object(
     Effects: about(texts, 'what happens, and what is lost, in sentences'),
     Warnings: texts,
   },
-  { Revision: about(integer, 'the one that the services get') },
+  {
+    Revision: about(integer, 'the one that the services get'),
+    Left: about(texts, 'the volumes that keep their present data'),
+  },
 )
 
 const NOT_FOUND = { 404: 'there is no such stack or volume' }

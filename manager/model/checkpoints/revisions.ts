@@ -14,6 +14,17 @@ export function findRevisionAt(view: View, stack: string, wallMs: number): numbe
   return hasGap ? undefined : number
 }
 
+/** Returns the revisions that undo a rewind, each with the next one, which shows when it has ended. */
+export function listUndoRevisions(view: View, stack: string): readonly number[] {
+  const points = listSet(view, stack).flatMap((volume) => stateOf(volume).points)
+  const times = points.flatMap((each) =>
+    each.cause === 'rewind' && !each.isDropped ? each.asOfWallMs : [],
+  )
+  return [...new Set(times)]
+    .flatMap((wallMs) => findRevisionAt(view, stack, wallMs) ?? [])
+    .flatMap((number) => [number, number + 1])
+}
+
 /** Returns when the stack's last deployment was asked for, or 0 if that is not known. */
 export function getDeployedWallMs(view: View, stack: string): number {
   const noted = Math.max(0, ...listSet(view, stack).map((each) => stateOf(each).deployedWallMs))
