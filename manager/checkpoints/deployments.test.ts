@@ -1,7 +1,9 @@
 /** Tests that the way back is named after a failed deployment, and outlasts later ones. */
+
 import { expect, test } from 'vitest'
 import { MINUTE_MS } from '../../lib/clock.ts'
 import { CheckpointSwarm } from '../../test/checkpoint-swarm.ts'
+import { getMethod } from '../model/checkpoints/sets.ts'
 import { listRevisions } from '../model/stacks.ts'
 
 const SHOP = { web: { mounts: [] }, migrate: { mode: 'job' } } as const
@@ -50,4 +52,17 @@ test('a rewind can be undone after more deployments than a stack keeps revisions
   swarm.pass(MINUTE_MS)
 
   expect(swarm.starts.at(-1)).toBe('db v2 on v2')
+})
+
+test('a request tries a checkpoint again after backups have taken its place', () => {
+  const swarm = new CheckpointSwarm().protect()
+  swarm.broken.add('prepare')
+  swarm.open().pass(10 * MINUTE_MS)
+  expect(getMethod(swarm.view, swarm.volume())).toBe('backup')
+  swarm.mend()
+
+  swarm.take()
+  swarm.pass(1_000)
+
+  expect(swarm.state().points.at(-1)).toMatchObject({ cause: 'request', backupId: '' })
 })

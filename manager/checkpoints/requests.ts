@@ -63,7 +63,10 @@ function take(view: View, { stack, volume }: CheckpointChange, context: HandlerC
         : "checkpoints need the production settings of this version: run 'tsswarm swarm update --production'",
     )
   for (const each of volumes.filter(isRewinding)) refuse(`${describeRewinding(each)}: wait for it`)
-  const changes = volumes.map((each) => storeVolume(view, withWish(each, 'request', context)))
+  // Without its error, a volume whose checkpoints have failed tries again, and takes no backup instead.
+  const changes = volumes.map((each) =>
+    storeVolume(view, withWish(withState(each, { error: '' }), 'request', context)),
+  )
   return { changes, reply: {} }
 }
 
