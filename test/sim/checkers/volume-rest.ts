@@ -167,7 +167,7 @@ function suitsUsers(view: View, volumes: readonly SwarmVolume[], node: Node): bo
 function findLitter(world: World, view: View, { nodeId, disk }: VolumeHost): string | undefined {
   const isOn = (each: { readonly nodeId: string }): boolean => each.nodeId === nodeId
   for (const volume of view.volumes.list()) {
-    const { id, copies, standbys } = volume
+    const { id, copies, standbys, operation } = volume
     if (world.checkers.volumes.isSetBack(id) || (isOn(volume) && volume.claim)) continue
     const epochs = [volume, ...copies].filter(isOn).map(({ epoch }) => epoch)
     const copy = disk
@@ -175,7 +175,8 @@ function findLitter(world: World, view: View, { nodeId, disk }: VolumeHost): str
       .filter((each) => each.volumeId === id && !world.checkers.volumes.isUnconfirmed(each))
       .find(({ epoch, history }) => history !== undefined && !epochs.includes(epoch))
     if (copy !== undefined) return `epoch ${copy.epoch} of volume ${id}`
-    if (standbys.some(isOn)) continue
+    // A move that waits for its disruption budget keeps what it has copied so far.
+    if (standbys.some(isOn) || (operation && isOn(operation))) continue
     if (disk.staged.has(id)) return `staged files of volume ${id}`
     if (!isOn(volume) && disk.listSnapshots(id).length > 0) return `snapshots of volume ${id}`
   }
