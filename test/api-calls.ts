@@ -28,7 +28,7 @@ import { cluster, config, login, network, secret, service, stack, task } from '.
 import { TestContainers } from './container-processes.ts'
 import { newNodeImage } from './images.ts'
 import { MEASURED_SCHEDULE } from './leader-metrics.ts'
-import { withBackedUpStack, withImport, withVolumes } from './volume-world.ts'
+import { addCheckpoint, POINT, withBackedUpStack, withImport, withVolumes } from './volume-world.ts'
 
 const running = { state: 'running', container: { containerId: 'here', pid: 7 } } as const
 const ended = { state: 'complete', container: { containerId: 'ended' } } as const
@@ -177,6 +177,8 @@ export type Call = {
   readonly hasImport?: boolean
   /** Whether the swarm has the stack `blog`, whose volume has a backup. */
   readonly hasBackedUpStack?: boolean
+  /** With `hasBackedUpStack`: whether that volume also has a checkpoint. */
+  readonly hasCheckpoint?: boolean
   /** Whether the swarm has no settings for routes, and no local CA. */
   readonly lacksRouting?: boolean
   /** Whether the swarm has a destination for its own backups. */
@@ -668,6 +670,8 @@ export const CALLS: Readonly<Record<string, Calls>> = {
     hasBackedUpStack: true,
     also: { 400: { body: {} }, 404: { body: { DataFrom: 'none', ExpiresSeconds: 3_600 } } },
   },
+  ...listTimelineCalls('stacks', 'blog'),
+  ...listTimelineCalls('volumes', 'blog_data'),
   'POST /tsswarm/v1/stacks/{name}/expire': { id: 'none' },
   'DELETE /tsswarm/v1/stacks/{name}/expiry': { id: 'pr-1', also: { 404: { id: 'none' } } },
   'GET /tsswarm/v1/stacks/{name}/settings': { id: 'new' },
@@ -755,6 +759,7 @@ export async function newCallBackend({
   hasVolumes = false,
   hasImport = false,
   hasBackedUpStack = false,
+  hasCheckpoint = false,
   lacksRouting = false,
   hasSchedule = false,
   hasDestination = false,
@@ -786,7 +791,31 @@ export async function newCallBackend({
     const productionUpdate = { ...emptyProductionUpdate, isOn: true, backupTo: '/backups' }
     await backend.write({ kind: 'productionUpdate', productionUpdate })
   }
+  if (hasCheckpoint) addCheckpoint(backend)
   return backend
+}
+
+function listTimelineCalls(kind: string, id: string): Readonly<Record<string, Calls>> {
+  const path = `/tsswarm/v1/${kind}/{name}`
+  const common = { id, hasBackedUpStack: true, hasCheckpoint: true, hasDestination: true }
+  const body = { Sources: [{ Volume: 'blog_data', ...POINT }], AsOf: POINT.At }
+  return {
+    [`GET ${path}/timeline`]: { ...common, also: { 400: { query: 'other=1' } } },
+    [`POST ${path}/checkpoint`]: { ...common, also: { 400: { hasDestination: false } } },
+    [`POST ${path}/rewind/plan`]: {
+      ...common,
+      body: { Point: POINT.Checkpoint },
+      also: { 400: { body: { Point: 'soon' } } },
+    },
+    [`POST ${path}/rewind`]: {
+      ...common,
+      body,
+      also: {
+        400: { body: { ...body, Sources: [] } },
+        404: { body: { ...body, Sources: [{ Volume: 'nothing', ...POINT }] } },
+      },
+    },
+  }
 }
 
 /** Adds standalone containers in different states, and a network for them. */

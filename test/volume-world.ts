@@ -1,8 +1,11 @@
 /** Gives the swarm of a TestBackend volumes, and plays the nodes' part in their jobs. */
 
+import { defined } from '../lib/assert.ts'
+import { withState } from '../manager/model/checkpoints/sets.ts'
 import { CLUSTER_VERSION } from '../manager/model/cluster-version.ts'
 import { newDivergedCopy } from '../manager/model/volumes/copies.ts'
-import { emptyVolumeSupport } from '../proto/gen/objects.ts'
+import { emptyCheckpoint } from '../proto/gen/checkpoints.ts'
+import { emptyRevision, emptyVolumeSupport } from '../proto/gen/objects.ts'
 import {
   emptyBackupDestination,
   emptyBackupSettings,
@@ -142,6 +145,29 @@ export function withBackedUpStack(world: World): World {
   })
   const volumes = [newBackedUpVolume('blog')]
   return { ...withVolumeSupport(world), services: [...(world.services ?? []), db], volumes }
+}
+
+export const POINT = { Checkpoint: 'z00000000001', At: new Date(WALL_MS - 1_000).toISOString() }
+
+/** Gives the volume of `withBackedUpStack` a checkpoint, and its service a time before that. */
+export function addCheckpoint(backend: TestBackend): void {
+  const view = backend.store.view()
+  const wallMs = Date.parse(POINT.At)
+  const point = { id: POINT.Checkpoint, wallMs, asOfWallMs: wallMs, nodeIds: ['node1'] }
+  const points = [{ ...emptyCheckpoint, ...point }]
+  const volume = withState({ ...newBackedUpVolume('blog'), hasBlockFile: true }, { points })
+  const { description, ...home } = defined(view.nodes.get('node1'), 'the home exists')
+  const volumeSupport = { ...description?.volumeSupport, checkpoints: true }
+  const db = defined(view.services.get('db'), 'the service exists')
+  backend.commit([
+    { kind: 'update', table: 'volumes', object: volume },
+    {
+      kind: 'update',
+      table: 'nodes',
+      object: node({ ...home, description: { ...description, volumeSupport } }),
+    },
+    { kind: 'update', table: 'services', object: { ...db, history: [emptyRevision] } },
+  ])
 }
 
 /** Gives the backend's nodes all programs, and stores the volume `STACK_data` with a backup of 3 MiB. */

@@ -58,7 +58,8 @@ test('a keeper that systemd runs stays for a daemon that starts slowly', () => {
 })
 
 test('a connected daemon resets the idle timer', () => {
-  const nowMs = performance.now()
+  // Fractions would be rounded in the sums.
+  const nowMs = Math.ceil(performance.now())
   let isConnected = true
   const idle = watch({ isConnected: () => isConnected })
   const connected = idle.check(nowMs + 10 * MINUTE_MS)
