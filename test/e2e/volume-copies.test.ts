@@ -334,6 +334,7 @@ test('the description lists programs and named volumes, and says if the list is 
     btrfs: true,
     restic: true,
     mirrors: true,
+    checkpoints: true,
     roomBytes: expect.any(Number),
     filling: new Map(),
     isPartial: false,
