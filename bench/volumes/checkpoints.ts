@@ -17,7 +17,7 @@ const FILES = 10
 const CHANGE = `for i in $(seq 1600); do dd if=/dev/urandom of=file$((i % ${FILES})) bs=64k count=1 seek=$((RANDOM % 15000)) conv=notrunc 2>/dev/null; done; sync`
 /** Thinning leaves this many after a day. */
 const DAY_CHECKPOINTS = 31
-/** Such a run has one checkpoint, where production has one in 300 s. */
+/** Each run includes one checkpoint, so checkpoints are ten times as frequent as in production. */
 const RUN_SECONDS = 30
 
 export async function checkpoints(cluster: Cluster, rounds: number): Promise<void> {

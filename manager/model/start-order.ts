@@ -121,7 +121,7 @@ export function describeWait(service: Service): string {
   return describeAwaited(listShownWaits(service))
 }
 
-/** Returns what users are told that the service is waiting for. */
+/** Returns the waits that the API shows: a pending checkpoint, and the unmet dependencies. */
 export function listShownWaits(service: Service): readonly Awaited[] {
   return service.waitsFor.includes(CHECKPOINT_WAIT)
     ? [{ service: CHECKPOINT_WAIT, condition: '' }, ...listAwaited(service)]

@@ -30,7 +30,7 @@ type Run = {
   readonly endedWallMs: number
   readonly isFailed: boolean
   readonly text: string
-  /** Whether its success is told only to those who have heard of a failure. */
+  /** If true, a success is reported only after a reported failure. */
   readonly isQuiet?: boolean
 }
 
@@ -124,7 +124,7 @@ function ofVolume(volume: SwarmVolume): Series {
       text: error,
       isQuiet: isHourly,
     })
-  // The failure of an hourly backup is told only while it lasts, and not at its first attempts.
+  // A failed hourly backup is reported only if it is the newest, and its first retries have failed too.
   const lasting = error === '' || isPassingFailure(volume) ? undefined : all.at(-1)
   const runs = all.filter((run) => !run.isFailed || !run.isQuiet || run === lasting)
   const subject = `the backup of volume ${name}`

@@ -8,7 +8,7 @@ import { hasCause } from './failures.ts'
 const RETRY: Backoff = { baseMs: SECOND_MS, maxMs: 20 * SECOND_MS }
 /** The attempts last for about two minutes, because a volume's tasks may be stopped meanwhile. */
 const ATTEMPTS_MAX = 10
-/** A backup that nobody waits for outlasts a prune of about half an hour. */
+/** A scheduled backup retries a locked repository for about half an hour, so that a prune can end. */
 export const PATIENT_ATTEMPTS = 120
 
 export async function whileLocked<T>(

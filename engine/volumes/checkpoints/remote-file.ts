@@ -7,7 +7,13 @@ import type { Program, Programs } from '../../runtime/programs.ts'
 import { type Extent, newReader } from '../blocks/bitmap-reader.ts'
 import { CHUNK_BYTES, listRuns } from './chunks.ts'
 
-const [FSYNC, FALLOCATE] = process.arch === 'arm64' ? [82, 47] : [74, 285]
+/** Each processor has its own numbers for system calls. */
+const CALLS: Readonly<Record<string, readonly [fsync: number, fallocate: number]>> = {
+  x64: [74, 285],
+  arm64: [82, 47],
+}
+export const KNOWS_SYSTEM_CALLS: boolean = process.arch in CALLS
+const [FSYNC, FALLOCATE] = CALLS[process.arch] ?? [-1, -1]
 /**
  * A request is a letter, an offset and a length. `h` calls fallocate(PUNCH_HOLE | KEEP_SIZE), which
  * Node.js lacks. Each answer ends with a dot.

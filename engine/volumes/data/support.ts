@@ -10,6 +10,7 @@ import { ANONYMOUS_LABEL, driverOf, VOLUME_NAME } from '../../../rules/volume-op
 import type { DockerEngine } from '../../containerd/docker-engine.ts'
 import { countExpendable } from '../../runtime/expendable-files.ts'
 import { isStorageDaemonFit, PROGRAM } from '../blocks/storage-daemon.ts'
+import { KNOWS_SYSTEM_CALLS } from '../checkpoints/remote-file.ts'
 import { type Commands, listEntries, readSpace } from '../commands.ts'
 import { findLocalFiles, findShownRecord } from '../volume-record.ts'
 import type { Databases } from './databases.ts'
@@ -87,7 +88,7 @@ export class Support {
       mirrors: await this.#canMirror(),
       roomBytes: await this.#readRoom(),
       filling: filling.list(),
-      checkpoints: true,
+      checkpoints: KNOWS_SYSTEM_CALLS,
     }
   }
 

@@ -80,6 +80,7 @@ function findLack(view: View, volume: SwarmVolume): string {
   if (isPreviewVolume(view, name)) return 'it belongs to a preview'
   if (settings?.checkpoints === false) return 'they are turned off'
   if (!hasBlockFile) return 'it has no mirror'
-  if (!keepsCheckpoints(view, nodeId)) return `${nameOfNodeId(view, nodeId)} is not upgraded`
+  if (!keepsCheckpoints(view, nodeId))
+    return `${nameOfNodeId(view, nodeId)} is not upgraded, or has neither x64 nor arm64`
   return `the last one has failed (${stateOf(volume).error})`
 }

@@ -20,7 +20,7 @@ import { backUpSwarm } from './swarm-commands.ts'
 type Subject = Pick<CheckpointChange, 'stack' | 'volume'>
 
 const SHOP: Subject = { stack: STACK, volume: '' }
-/** What may happen while a rewind is under way. */
+/** The operator injects these faults during a rewind. */
 const MISHAPS = Object.entries({ ...FAULTS, ...MIRROR_FAULTS, ...DISK_FAULTS })
 
 export const CHECKPOINT_COMMANDS: Deeds = {

@@ -24,7 +24,7 @@ type Asked = {
   readonly source: RewindSource
   /** The time at which the managers have reported its end, or have lost their state. */
   endedMs?: number
-  /** What the volume held when it was first overwritten. */
+  /** The volume had this data just before the rewind first wrote to it. */
   replaced?: { readonly history: History }
 }
 
