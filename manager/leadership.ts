@@ -16,6 +16,7 @@ import { ControlLoops } from './control-loops.ts'
 import { NodeStatus } from './dispatcher/node-status.ts'
 import type { ManagerConfig, ManagerNow } from './manager-interface.ts'
 import { LEAVING_RETRY_MS } from './member-requests.ts'
+import { reconcileRouters } from './model/routes/default-routers.ts'
 import type { Handled, HandlerContext, ManagerReach } from './store/handler.ts'
 import type { Outcome, Round } from './store/round.ts'
 import type { Store } from './store/store.ts'
@@ -63,6 +64,7 @@ export class Leadership {
         { name: 'versions', reconcile: reconcileVersions, tables: ['clusters', 'nodes'] },
         { name: 'root', reconcile: reconcileRoot, tables: ['clusters', 'nodes'] },
         { name: 'node-status', reconcile: (round) => this.#nodeStatus.reconcile(round) },
+        { name: 'routers', reconcile: reconcileRouters, tables: ['nodes', 'routings'] },
         ...config.loops(),
       ],
       config.runner,

@@ -10,6 +10,7 @@ import {
   type PortClosedOn,
 } from '../../manager/model/closed-ports.ts'
 import { isNewest, REFERENCE_TABLES } from '../../manager/model/references.ts'
+import { getRoutingSpec } from '../../manager/model/routes/routes.ts'
 import { listRouteStatuses } from '../../manager/model/routes/status.ts'
 import { getState } from '../../manager/model/task.ts'
 import { isReplacement } from '../../manager/model/volumes/replaced-data.ts'
@@ -125,6 +126,7 @@ export class OverviewFeed {
   readonly #changedServices = new Set<string>()
   readonly #pendingTasks = new Set<string>()
   #closedPorts: ReadonlyMap<string, readonly PortClosedOn[]> = new Map()
+  #routerLabel = ''
   #isReset = true
   #sentMs = 0
   #explainedMs = 0
@@ -202,6 +204,10 @@ export class OverviewFeed {
    */
   #markDependents(view: View, local: LocalNode, wallMs: number): void {
     const { nodes, services, tasks, secrets, configs, volumes } = this.#rows
+    // Only an administrator's watch reports a change of the settings.
+    const { nodeLabel } = getRoutingSpec(view)
+    if (nodeLabel !== this.#routerLabel) nodes.markAll(view.nodes.list())
+    this.#routerLabel = nodeLabel
     if (nodes.stale.size + this.#changedServices.size > 0) volumes.markAll(view.volumes.list())
     // A task warns of replaced data until its volume changes.
     for (const id of volumes.stale) {
@@ -260,7 +266,7 @@ export class OverviewFeed {
       Nodes: nodes.take((id) => {
         const node = view.nodes.get(id)
         const manager = local.managers.find(({ nodeId }) => nodeId === id)
-        return node && nodeToRow(node, manager)
+        return node && nodeToRow(view, node, manager)
       }),
       Services: services.take((id) => {
         const service = view.services.get(id)

@@ -13,6 +13,7 @@ import { listReferences } from '../../manager/model/references.ts'
 import { getReservations } from '../../manager/model/resources.ts'
 import { countCanaryTasks } from '../../manager/model/routes/canary.ts'
 import { holdsFloating } from '../../manager/model/routes/floating.ts'
+import { getRoutingSpec, isRouter } from '../../manager/model/routes/routes.ts'
 import { findStackName, listRevisions } from '../../manager/model/stacks.ts'
 import { getState, isOfOldIteration } from '../../manager/model/task.ts'
 import { findCurrentStatus } from '../../manager/model/update-status.ts'
@@ -56,7 +57,7 @@ const MODES = {
   globalJob: 'global job',
 } as const
 
-export function nodeToRow(node: Node, manager: KnownManager | undefined): NodeRow {
+export function nodeToRow(view: View, node: Node, manager: KnownManager | undefined): NodeRow {
   const { spec, status, description, meta } = node
   const { platform, resources, warnings = [], closedPorts = [] } = description ?? {}
   const reachability = manager?.isReachable === true ? 'reachable' : 'unreachable'
@@ -76,6 +77,7 @@ export function nodeToRow(node: Node, manager: KnownManager | undefined): NodeRo
     Memory: resources?.memoryBytes ?? 0,
     Labels: labelsOf(spec),
     IsDiskFull: description?.diskFull ?? false,
+    IsRouter: isRouter(getRoutingSpec(view), node) || undefined,
     HoldsFloating: holdsFloating(node) || undefined,
     Warnings: [...warnings, ...closedPorts.map(describeClosedPort)],
   }

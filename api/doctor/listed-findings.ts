@@ -5,7 +5,7 @@
  */
 import type { ApiCaller } from '../../manager/model/access/access.ts'
 import { getBackupSchedule } from '../../manager/model/backup-schedule.ts'
-import { listRoutedServices } from '../../manager/model/routes/routes.ts'
+import { listRoutedServices, listRouters } from '../../manager/model/routes/routes.ts'
 import { type Facts, type Host, newFacts, type Reports } from '../../manager/problems/facts.ts'
 import { type Check, describeProblem, type Problem } from '../../manager/problems/problem.ts'
 import { arrangeProblems } from '../../manager/problems/problem-list.ts'
@@ -104,6 +104,7 @@ function refresh(reports: Reports, examination: Examination): Reports {
 /** Returns an `ok` for each area that the swarm uses and that has no problem. */
 function listPassed(view: View, problems: readonly Problem[]): readonly Finding[] {
   const [routed] = listRoutedServices(view)
+  const routers = listRouters(view)
   const hasHomes = [...view.volumes.list()].some((each) => each.nodeId !== '' && !each.isForgotten)
   const areas: readonly (readonly [Check, boolean, string])[] = [
     ['subnets', true, 'do not overlap with any route'],
@@ -113,6 +114,11 @@ function listPassed(view: View, problems: readonly Problem[]): readonly Finding[
       'routes',
       routed !== undefined && !problems.some(({ title }) => title.endsWith('no healthy task')),
       'all routes have their tasks, and no certificate has a problem',
+    ],
+    [
+      'routes',
+      routed !== undefined && routers.length < view.nodes.size,
+      `${routers.length} of ${view.nodes.size} nodes answer for routes: "tsswarm route ls" names them, and says how to choose others`,
     ],
     [
       'backups',

@@ -63,7 +63,12 @@ async function listRoutes({ flags, world, client }: Invocation): Promise<void> {
     objects: routes,
   })
   const { Address, Holders = [] } = reply.Floating ?? {}
-  if (Address !== undefined && !['quiet', 'json', 'format'].some(flags.isGiven))
+  const isPlain = !['quiet', 'json', 'format'].some(flags.isGiven)
+  if (reply.Routers?.[0] !== undefined && routes.length > 0 && isPlain)
+    world.print(
+      `\nOnly these nodes answer for routes: ${reply.Routers.join(', ')}.\nChoose others with "tsswarm route update --node-label KEY", or all with --node-label '*'.`,
+    )
+  if (Address !== undefined && isPlain)
     world.print(`\nThe floating address ${Address} is on ${Holders.join(' and ') || 'no node'}.`)
   for (const warning of listRouteWarnings(reply, routes, nowMs)) world.warn(warning)
 }

@@ -9,7 +9,9 @@ import { getRoutingSpec } from '../../manager/model/routes/routes.ts'
 import { lazyApiSigner } from '../../node/io/lazy-signer.ts'
 import { emptyFailure, emptyHostCertificate } from '../../proto/gen/routes.ts'
 import { WALL_MS } from '../../test/backend.ts'
+import { applyTo } from '../../test/build.ts'
 import { CliSwarm } from '../../test/cli-world.ts'
+import { routerNode } from '../../test/routed-objects.ts'
 import { savedForms } from '../../test/saved-texts.ts'
 import { TokenWorld } from '../../test/token-world.ts'
 
@@ -209,4 +211,19 @@ test('route update warns of a label that no node has', async () => {
   const { err } = await swarm.run('route', 'update', '--node-label', 'typo')
 
   expect(err).toContain('no node answers for routes')
+})
+
+test('route ls names the routers if some nodes are none', async () => {
+  await create('shop.example.com')
+  const { store } = swarm.backend
+  const nodes = [routerNode('edge'), { ...routerNode('spare'), isSpareRouter: true }]
+  applyTo(
+    store,
+    nodes.map((object) => ({ kind: 'create', table: 'nodes', object })),
+  )
+
+  expect((await swarm.run('route', 'ls')).out).toContain('answer for routes: edge.')
+  await swarm.run('route', 'update', '--node-label', '*')
+  expect(at(await swarm.json('route', 'settings'), 'Spec', 'NodeLabel')).toBe('*')
+  expect((await swarm.run('route', 'ls')).out).toContain('answer for routes: edge, spare.')
 })

@@ -3,7 +3,7 @@
 import { at, type Json, objectAt, setAt } from '../../lib/json/json.ts'
 import type { AcmeJson, RoutingJson } from '../../rules/api/routes.ts'
 import { parseHost } from '../../rules/routes/parse-route.ts'
-import { HEADER_BYTES } from '../../rules/routes/route.ts'
+import { DEFAULT_ROUTERS, HEADER_BYTES } from '../../rules/routes/route.ts'
 import { parseClients } from '../../rules/routes/route-options.ts'
 import type { CommandSpec, Flags, Invocation } from '../command.ts'
 import { editLabels } from '../service/label.ts'
@@ -34,9 +34,9 @@ const SETTINGS: readonly Setting[] = [
   {
     name: 'node-label',
     value: 'KEY[=VALUE]',
-    help: 'Route only on the nodes with this label',
+    help: "Route only on the nodes with this label, or on all with '*'",
     path: ['NodeLabel'],
-    unset: '(all nodes)',
+    unset: `(the first ${DEFAULT_ROUTERS} nodes)`,
   },
   {
     name: 'http-port',

@@ -253,3 +253,15 @@ test('a manager that does not know the cluster yet returns a retriable error', (
   expect(codeOf(() => getCluster(empty))).toBe('unavailable, again')
   expect(codeOf(() => getRootCa(unfinished))).toBe('unavailable, again')
 })
+
+test.each([
+  [19, false],
+  [20, true],
+])('whether a node that joins %i others is a spare router', (length, isSpareRouter) => {
+  const nodes = Array.from({ length }, (_, at) => node({ id: `n${at}` }))
+  const at = storeWith({ clusters: [fresh], nodes }).view()
+
+  const { changes } = issue({ nodeId: 'new', token: tokens?.workerToken ?? '' }, '', at)
+
+  expect(changes).toMatchObject([{ object: { id: 'new', isSpareRouter } }])
+})

@@ -27,6 +27,7 @@ import type { Availability, NodeRole } from '../../proto/gen/types.ts'
 import { CLUSTER_VERSION } from '../model/cluster-version.ts'
 import { signingRoot } from '../model/keys/root-ca.ts'
 import { newUnlockKey } from '../model/keys/unlock-key.ts'
+import { hasEnoughRouters } from '../model/routes/default-routers.ts'
 import type { Handle } from '../store/handler.ts'
 import type { View } from '../store/view.ts'
 import { NODE_CERT_EXPIRY_MS } from './certificate-life.ts'
@@ -207,7 +208,8 @@ export const handleCertificateIssue: Handle<CertificateIssue> = (view, request, 
       certificatePem,
       expiresMs,
     })
-    return { changes: [{ kind: 'create', table: 'nodes', object: created }], reply: { id: nodeId } }
+    const object = { ...created, isSpareRouter: hasEnoughRouters(view) }
+    return { changes: [{ kind: 'create', table: 'nodes', object }], reply: { id: nodeId } }
   }
   if (node === undefined) throw new SwarmError('not-found', `node ${nodeId} not found`)
   const renewed: Node = {

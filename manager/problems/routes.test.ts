@@ -63,6 +63,17 @@ test("the API's host needs a certificate, and routers of this version", () => {
   expect(on(5, [failedCertificate(HOST, 'no address')])).toContain(`no certificate for ${HOST}`)
 })
 
+test('very many routers are a warning, unless the settings ask for them', () => {
+  const judgeWith = (count: number, nodeLabel: string): string =>
+    judge({
+      nodes: Array.from({ length: count }, (_, at) => routerNode(`n${at}`)),
+      routings: [{ ...emptyRouting, id: 'r', spec: { ...emptyRoutingSpec, nodeLabel } }],
+    }).join()
+
+  expect(judgeWith(101, '')).toMatch(/^warning 101 nodes answer for routes.*--node-label/)
+  expect([judgeWith(100, ''), judgeWith(101, '*')]).toEqual(['', ''])
+})
+
 describe('a certificate', () => {
   const failed = failedCertificate(HOST, 'no address')
   const lasting = (days: number) => issuedCertificate(HOST, NOW_MS + days * DAY_MS)

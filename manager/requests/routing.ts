@@ -16,15 +16,18 @@ import {
   type RoutingChange,
   type RoutingUpdate,
 } from '../../proto/gen/routes.ts'
+import { ALL_NODES } from '../../rules/routes/route.ts'
 import { parseRoutingSpec } from '../../rules/routes/routing-spec.ts'
 import { getDataPathAddr, nameOfNode } from '../model/node.ts'
 import { findAccount, getNextOrderMs, ORDERS_PERIOD_MS } from '../model/routes/acme.ts'
+import { SPARE_ROUTERS_SINCE } from '../model/routes/default-routers.ts'
 import {
   findRouting,
   getRoutingSpec,
   listRoutedServices,
   readRoutes,
 } from '../model/routes/routes.ts'
+import { refuseNewFeature } from '../model/spec-versions.ts'
 import type { Change } from '../store/change.ts'
 import { Draft } from '../store/draft.ts'
 import type { Handle, Handled, HandlerContext } from '../store/handler.ts'
@@ -77,6 +80,9 @@ function updateSettings(
       (options) => /\b(?:approve|preflight|idempotent)\b/i.test(options),
     ),
   })
+  const feature = { name: `the node label ${ALL_NODES}`, since: SPARE_ROUTERS_SINCE }
+  const unsupported = spec.nodeLabel === ALL_NODES && refuseNewFeature(view, feature)
+  if (unsupported) throw unsupported
   const owner = [...view.nodes.list()].find((node) =>
     [node.status?.addr, getDataPathAddr(node)].includes(spec.floatingAddress),
   )

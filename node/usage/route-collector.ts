@@ -6,7 +6,7 @@
 import { RouteUsageBook } from '../../api/route-usage.ts'
 import { CanaryJudge } from '../../manager/model/routes/canary-judge.ts'
 import { listCheckedCounts } from '../../manager/model/routes/route-counts.ts'
-import { getRoutingSpec, isRouter, listRoutedServices } from '../../manager/model/routes/routes.ts'
+import { listRoutedServices, listRouters } from '../../manager/model/routes/routes.ts'
 import type { ListTime } from '../../manager/problems/problem-list.ts'
 import type { Listing } from '../../manager/problems/routing/failure-causes.ts'
 import { FailureJudge } from '../../manager/problems/routing/failure-judge.ts'
@@ -55,7 +55,7 @@ export class RouteCollector {
       silenceMs: 15_000,
       // A canary is judged by these reports, so a router must not be missed for long.
       retry: { baseMs: 1_000, maxMs: 10_000 },
-      listNodes: listRouters,
+      listNodes: listActiveRouters,
       take: (nodeId, body, nowMs) => {
         if (body.kind !== 'routeUsage') return false
         const counts = listCheckedCounts(options.view(), body.routeUsage)
@@ -117,7 +117,7 @@ export class RouteCollector {
     const { runner, view, isLeading } = this.#options
     runJob(runner, 'probes of routes', {
       tick: () => {
-        const nodeId = isLeading() ? this.#prober.findRouter(listRouters(view())) : undefined
+        const nodeId = isLeading() ? this.#prober.findRouter(listActiveRouters(view())) : undefined
         const sent = nodeId === undefined ? [] : this.#watch.planProbes(view(), nowMs)
         return nodeId === undefined || sent.length === 0 ? [] : [{ nodeId, sent }]
       },
@@ -141,8 +141,7 @@ export class RouteCollector {
   }
 }
 
-function listRouters(view: View): readonly Node[] {
+function listActiveRouters(view: View): readonly Node[] {
   const [routed] = listRoutedServices(view)
-  const spec = getRoutingSpec(view)
-  return routed === undefined ? [] : [...view.nodes.list()].filter((node) => isRouter(spec, node))
+  return routed === undefined ? [] : listRouters(view)
 }

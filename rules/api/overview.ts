@@ -30,6 +30,8 @@ export type NodeRow = {
   readonly Memory: number
   readonly Labels: Labels
   readonly IsDiskFull: boolean
+  /** Whether the node answers for routes, if the swarm has any. */
+  readonly IsRouter?: boolean | undefined
   readonly HoldsFloating?: boolean | undefined
   readonly Warnings: readonly string[]
 }

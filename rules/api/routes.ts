@@ -64,7 +64,7 @@ const AcmeJson = some({
 
 export type RoutingJson = Infer<typeof RoutingJson>
 const RoutingJson = some({
-  NodeLabel: text,
+  NodeLabel: about(text, 'KEY or KEY=VALUE; * for all nodes; without it, the first 20 nodes route'),
   HTTPPort: count,
   HTTPSPort: count,
   TrustedProxies: texts,
@@ -87,6 +87,7 @@ export const ROUTING = {
     reply: object(
       { Routes: list(RouteJson), Warnings: texts },
       {
+        Routers: about(texts, 'the nodes that answer for routes; absent if all nodes do'),
         Floating: object({
           Address: text,
           Holders: about(texts, 'the nodes that say that they have it'),

@@ -100,12 +100,22 @@ export function compareRoutes(left: Route, right: Route): number {
   )
 }
 
-/** Returns whether the setting `nodeLabel` chooses a node as a router. */
+/** Without a label for routers, a node that joins becomes one only while there are fewer. */
+export const DEFAULT_ROUTERS = 20
+/** The value of the setting `nodeLabel` that makes every node a router. */
+export const ALL_NODES = '*'
+
+/** Returns whether the setting `nodeLabel` lets any node be a router, whatever its labels. */
+export function isAnyNode(nodeLabel: string): boolean {
+  return nodeLabel === '' || nodeLabel === ALL_NODES
+}
+
+/** Returns whether the setting `nodeLabel` lets a node be a router. */
 export function matchesNodeLabel(
   nodeLabel: string,
   findLabel: (key: string) => string | undefined,
 ): boolean {
-  if (nodeLabel === '') return true
+  if (isAnyNode(nodeLabel)) return true
   const [key = '', ...rest] = nodeLabel.split('=')
   return rest.length === 0 ? findLabel(key) !== undefined : findLabel(key) === rest.join('=')
 }

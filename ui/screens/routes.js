@@ -30,11 +30,19 @@ export function RoutesScreen({ state }) {
   return html`
     <${Heading} title="Routes" summary=${plural(routes.length, 'route') + floating} />
     <${ProblemBoxes} problems=${problems} />
+    ${routes.length > 0 && showRouters(state)}
     ${
       routes.length > 0
         ? routeTable(state, routes, 'routes')
         : html`<${Empty} title="No routes" words=${words}>A route sends the requests for a host name to a service, and gets its certificate.<//>`
     }`
+}
+
+/** Shows nothing if all nodes route, or none. @param {ClusterState} state */
+function showRouters({ nodes }) {
+  const names = sortByName(nodes).flatMap(({ IsRouter, Name }) => (IsRouter ? Name : []))
+  if (names.length === 0 || names.length === nodes.size) return undefined
+  return html`<p class="muted">Only these nodes answer for routes: ${names.join(', ')}. Choose others with <code>tsswarm route update --node-label KEY</code>, or all with <code>--node-label '*'</code>.</p>`
 }
 
 /** Shows nothing if the service has no routes. @param {{ state: ClusterState, service: Service }} props */

@@ -6,7 +6,7 @@
 import { refusal } from '../../../lib/errors.ts'
 import { nameOfNode } from '../../../manager/model/node.ts'
 import { holdsFloating } from '../../../manager/model/routes/floating.ts'
-import { findRouting, getRoutingSpec } from '../../../manager/model/routes/routes.ts'
+import { findRouting, getRoutingSpec, listRouters } from '../../../manager/model/routes/routes.ts'
 import { listRouteStatuses, listRoutingProblems } from '../../../manager/model/routes/status.ts'
 import { type Route, readView } from '../../route.ts'
 import { serve } from '../../serve.ts'
@@ -17,7 +17,9 @@ export const routingRoutes: readonly Route[] = [
     const view = await readView(api, ask)
     const { floatingAddress: Address } = getRoutingSpec(view)
     const Holders = [...view.nodes.list()].filter(holdsFloating).map(nameOfNode)
+    const Routers = listRouters(view).map(nameOfNode).sort()
     return {
+      ...(Routers.length < view.nodes.size && { Routers }),
       ...(Address !== '' && view.nodes.size > 0 && { Floating: { Address, Holders } }),
       Routes: listRouteStatuses(view, api.wallMs()).map(routeToJson),
       Warnings: listRoutingProblems(view).map(({ message }) => message),

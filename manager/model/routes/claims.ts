@@ -1,4 +1,5 @@
 /** Finds the routes and published ports that a service's new spec would collide with. */
+
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import type { Service } from '../../../proto/gen/objects.ts'
 import type { Route } from '../../../proto/gen/routes.ts'
@@ -9,6 +10,7 @@ import {
   getWildcard,
   HTTP_PORT,
   HTTPS_PORT,
+  isAnyNode,
   isStream,
   isWildcard,
 } from '../../../rules/routes/route.ts'
@@ -82,7 +84,7 @@ export function isRouterPort(view: View, port: PortConfig): boolean {
     port.protocol === 'tcp' &&
     [httpPort || HTTP_PORT, httpsPort || HTTPS_PORT].includes(port.publishedPort) &&
     // A port in host mode may be on a node that is no router.
-    (port.publishMode === 'ingress' || nodeLabel === '')
+    (port.publishMode === 'ingress' || isAnyNode(nodeLabel))
   )
 }
 

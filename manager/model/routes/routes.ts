@@ -59,13 +59,19 @@ export function listRoutes(view: View, spec: ServiceSpec | undefined): readonly 
 }
 
 /** Returns whether the settings choose this node to answer for routes. */
-export function isChosenRouter({ nodeLabel }: RoutingSpec, { spec }: Node): boolean {
-  return matchesNodeLabel(nodeLabel, (key) => spec?.annotations?.labels.get(key))
+export function isChosenRouter({ nodeLabel }: RoutingSpec, node: Node): boolean {
+  if (nodeLabel === '') return !node.isSpareRouter
+  return matchesNodeLabel(nodeLabel, (key) => node.spec?.annotations?.labels.get(key))
 }
 
 /** Returns whether the node is chosen to answer for routes, and its daemon can do so. */
 export function isRouter(spec: RoutingSpec, node: Node): boolean {
   return node.description?.router !== undefined && isChosenRouter(spec, node)
+}
+
+export function listRouters(view: View): readonly Node[] {
+  const spec = getRoutingSpec(view)
+  return [...view.nodes.list()].filter((node) => isRouter(spec, node))
 }
 
 /** Returns the only TCP port that the task's image exposes, or 0. */

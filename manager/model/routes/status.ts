@@ -12,6 +12,7 @@ import {
   getRouteKey,
   HTTP_PORT,
   HTTPS_PORT,
+  isAnyNode,
   isStream,
   needsCertificate,
 } from '../../../rules/routes/route.ts'
@@ -226,7 +227,7 @@ export function listRoutingProblems(view: View): readonly RoutingProblem[] {
   const isDown = [...view.nodes.list()].some((node) => isChosenRouter(spec, node))
   const advice = [
     ...(isDown ? ['all routers are down, so start one'] : []),
-    ...(spec.nodeLabel === ''
+    ...(isAnyNode(spec.nodeLabel)
       ? []
       : [`add the label with "tsswarm node update --label-add ${spec.nodeLabel} NODE"`]),
   ]

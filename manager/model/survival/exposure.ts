@@ -3,7 +3,7 @@ import type { Node, Service } from '../../../proto/gen/objects.ts'
 import type { Route } from '../../../proto/gen/routes.ts'
 import type { PortConfig } from '../../../proto/gen/types.ts'
 import { isPublicAddress } from '../../../rules/public-address.ts'
-import { endsTls, needsExposedPort } from '../../../rules/routes/route.ts'
+import { endsTls, isAnyNode, needsExposedPort } from '../../../rules/routes/route.ts'
 import { SAFE_DEPLOYMENTS_SINCE } from '../cluster-version.ts'
 import { isGlobal } from '../mode.ts'
 import { HOST_NETWORK, listPorts } from '../networks.ts'
@@ -54,7 +54,9 @@ function judgeRoutes({ view, nodes, routers }: Survey, service: Service): readon
     const weakness = {
       Kind: 'route',
       Message: 'fewer than two nodes answer for routes',
-      Command: nodeLabel && `tsswarm node update --label-add ${quote(nodeLabel)} NODE`,
+      Command: isAnyNode(nodeLabel)
+        ? ''
+        : `tsswarm node update --label-add ${quote(nodeLabel)} NODE`,
     }
     return [...open, { survival: { ...fails('no second router'), isRunning: true }, weakness }]
   }

@@ -10,7 +10,12 @@ import { findAccount } from '../../model/routes/acme.ts'
 import { describeCanary } from '../../model/routes/canary.ts'
 import { getOrderedName, newCertificateFinder } from '../../model/routes/certificates.ts'
 import { findDemand, ON_DEMAND_MAX } from '../../model/routes/on-demand.ts'
-import { getRoutingSpec, isChosenRouter, listRoutedServices } from '../../model/routes/routes.ts'
+import {
+  getRoutingSpec,
+  isChosenRouter,
+  listRoutedServices,
+  listRouters,
+} from '../../model/routes/routes.ts'
 import {
   type CertificateStatus,
   formatNames,
@@ -39,6 +44,7 @@ import { checkFailure, keyOfFailure } from './failures.ts'
 
 /** A router starts, and a new task joins the ingress network, within this time. */
 const DELAY_MS = 15_000
+const MANY_ROUTERS = 100
 
 export type RouteProblems = {
   readonly problems: readonly Problem[]
@@ -66,6 +72,7 @@ export function checkRoutes({ view, wallMs }: Facts): RouteProblems {
     ...general.map((problem) => toProblem(view, problem)),
     ...checkCertificates(view, statuses, hasNoRouter, wallMs),
     ...checkDemand(view, wallMs),
+    ...(statuses.length > 0 ? checkRouterCount(view) : []),
     ...ofTasks,
     ...[...listRoutedServices(view)].flatMap(checkCanary),
     ...[...listRoutedServices(view)].flatMap(checkFailure),
@@ -123,6 +130,15 @@ function checkCertificates(
       adviseRetry(view, first, group),
     )
   })
+}
+
+/** Only a swarm that has grown under an older release has this many routers without asking for them. */
+function checkRouterCount(view: View): readonly Problem[] {
+  const count = listRouters(view).filter(({ status }) => status?.state !== 'down').length
+  if (count <= MANY_ROUTERS || getRoutingSpec(view).nodeLabel !== '') return []
+  const message = `${count} nodes answer for routes: each one gets all keys, and reports to every manager`
+  const fix = `label the nodes that DNS or a load balancer points to, and run tsswarm route update --node-label KEY; or keep all with --node-label '*'`
+  return [{ ...newProblem('routing size', 'warning', message, fix), subject: ADMINISTRATORS }]
 }
 
 function checkDemand(view: View, wallMs: number): readonly Problem[] {
