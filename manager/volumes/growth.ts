@@ -1,14 +1,44 @@
 /** Raises the size of a volume that grows with its data. The next measurement carries that out. */
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
-import { findGrownBytes, getGrowingBytes, isDueToGrow } from '../model/volumes/size.ts'
+import { isNodeUp } from '../model/volumes/homes.ts'
+import {
+  findGrownBytes,
+  getAskedBytes,
+  getGrowingBytes,
+  hasGrown,
+  isDueToGrow,
+} from '../model/volumes/size.ts'
 import type { View } from '../store/view.ts'
 import type { Step } from './step.ts'
 
 export const growIfDue: Step = ({ view }, volume) => {
-  const { production, operation } = volume
-  const sizeBytes = findGrownBytes(view, volume)
-  if (production === undefined || sizeBytes === undefined || operation !== undefined) return {}
+  const { production, operation, usage } = volume
+  // Nothing is measured during a backup, so the home's word must do.
+  const hasItsSize = hasGrown(volume) || (hasFileSystem(volume) && usage?.measuredWallMs === 0)
+  const isDue =
+    operation === undefined
+      ? isDueToGrow(volume)
+      : yieldsToGrowth(volume) && hasItsSize && isFillingUnmeasured(view, volume)
+  const sizeBytes = isDue ? findGrownBytes(view, volume) : undefined
+  if (production === undefined || sizeBytes === undefined) return {}
   return { volumes: [{ ...volume, production: { ...production, sizeBytes } }] }
+}
+
+/** A backup can take hours. Only one that is a deployment's way back goes before a growth. */
+export function yieldsToGrowth({ operation, checkpoints }: SwarmVolume): boolean {
+  return operation?.kind === 'backup' && !operation.stopsTasks && !checkpoints?.round?.operationId
+}
+
+/** Returns whether the home has not tried a larger size yet. */
+export function awaitsGrowth(view: View, volume: SwarmVolume): boolean {
+  const { usage, failures, nodeId } = volume
+  return (
+    usage !== undefined &&
+    hasFileSystem(volume) &&
+    getAskedBytes(volume) > usage.askedBytes &&
+    isNodeUp(view, nodeId) &&
+    failures.every(({ kind }) => kind !== 'measure')
+  )
 }
 
 /** Returns whether the home has seen the volume fill up since the last measurement. */
@@ -21,4 +51,8 @@ export function isFillingUnmeasured(view: View, volume: SwarmVolume): boolean {
     (measuredWallMs === 0 || capacityBytes > 0) &&
     !isDueToGrow(volume)
   )
+}
+
+function hasFileSystem({ hasBlockFile, hasSnapshots }: SwarmVolume): boolean {
+  return hasBlockFile || hasSnapshots
 }

@@ -28,6 +28,8 @@ const FIT = { mirrors: true }
 class Swarm extends VolumeSwarm {
   usedBytes = MIB
   usedInodes = 0
+  isSizeFixed = false
+  #sizeBytes = 0
 
   constructor(...supports: readonly Partial<VolumeSupport>[]) {
     super({ nodes: supports.map((support, at) => volumeNode(`n${at + 1}`, support)) })
@@ -35,9 +37,34 @@ class Swarm extends VolumeSwarm {
 
   override finish(nodeId: string, order: VolumeOrder, said: Partial<VolumeReport> = {}): void {
     const { hasBlockFile, hasSnapshots } = this.volume(order.name)
-    const capacityBytes = hasBlockFile || hasSnapshots ? order.sizeBytes : 0
+    const { isSizeFixed } = this
+    const isNewFile = order.kind === 'claim' || (order.kind === 'copy' && order.linkId === '')
+    if (isNewFile || !isSizeFixed) this.#sizeBytes = order.sizeBytes || this.#sizeBytes
+    const capacityBytes = hasBlockFile || hasSnapshots ? this.#sizeBytes : 0
     const inodes = { usedInodes: this.usedInodes, capacityInodes: capacityBytes / 8_192 }
-    super.finish(nodeId, order, { usedBytes: this.usedBytes, capacityBytes, ...inodes, ...said })
+    const usage = { usedBytes: this.usedBytes, capacityBytes, isSizeFixed, ...inodes }
+    super.finish(nodeId, order, { ...usage, ...said })
+  }
+
+  /** Lets the home say that the volume is filling up. */
+  fill(usedBytes: number): void {
+    const { nodeId } = this.volume()
+    const filling = new Map([['data', this.orders(nodeId).homes[0]?.growingBytes ?? 0]])
+    this.usedBytes = usedBytes
+    this.put(volumeNode(nodeId, { ...FIT, filling }))
+    this.pass(3_000)
+  }
+
+  /** Grows the volume by a copy, and stops before the mirror has caught up. */
+  growByCopy(): void {
+    const { nodeId, epoch } = this.volume()
+    this.held.add('copy')
+    this.fill(900 * MIB)
+    while (this.volume().epoch === epoch) {
+      this.finish(nodeId, defined(this.orders(nodeId).orders[0], 'the home copies'))
+      this.pass(100)
+    }
+    this.pass(MINUTE_MS)
   }
 
   turnOn(backupTo = '/b'): this {
@@ -221,6 +248,60 @@ test('a volume grows when its inodes run short, and one that cannot is reported'
       advice: expect.stringContaining('it cannot grow'),
     },
   ])
+})
+
+test('a backup that is under way gives way to a growth, and is repeated', () => {
+  const swarm = new Swarm(FIT, FIT).turnOn()
+  swarm.held.add('backup')
+  swarm.create('db')
+  swarm.pass(MINUTE_MS)
+  const first = swarm.volume().operation
+
+  swarm.fill(900 * MIB)
+
+  const { usage, operation, backups } = swarm.volume()
+  expect([first?.kind, operation?.kind]).toEqual(['backup', 'backup'])
+  expect([usage?.capacityBytes, backups?.error]).toEqual([2 * GIB, ''])
+  expect(operation?.id).not.toBe(first?.id)
+})
+
+test('a growth that fails does not keep backups from running', () => {
+  const swarm = new Swarm(FIT, FIT).turnOn()
+  swarm.held.add('backup')
+  swarm.create('db')
+  swarm.pass(MINUTE_MS)
+  swarm.failing.set('measure', 'no space left')
+  swarm.fill(900 * MIB)
+  const { operation } = swarm.volume()
+
+  swarm.pass(MINUTE_MS)
+
+  expect(swarm.volume().operation).toMatchObject({ kind: 'backup', id: operation?.id })
+})
+
+test.each<[string, (swarm: Swarm, mirrorId: string) => void]>([
+  ['has caught up', (swarm) => swarm.release()],
+  ['is down', (swarm, mirrorId) => swarm.turn(mirrorId, 'down')],
+  [
+    'cannot catch up',
+    (swarm) => {
+      swarm.failing.set('copy', 'no space left')
+      swarm.release()
+    },
+  ],
+])('after a growth by a copy, no task writes until the mirror %s', (_case, happen) => {
+  const swarm = new Swarm(FIT, FIT).turnOn()
+  swarm.isSizeFixed = true
+  swarm.create('db')
+  swarm.pass(MINUTE_MS)
+
+  swarm.growByCopy()
+  const reasons = swarm.reasons('db')
+  happen(swarm, swarm.volume().mirror?.nodeId ?? '')
+  swarm.pass(MINUTE_MS)
+
+  expect(reasons).toEqual(['volume data has grown, and its mirror catches up'])
+  expect([swarm.running('db').length, swarm.volume().usage?.capacityBytes]).toEqual([1, 2 * GIB])
 })
 
 test('managers of an older version hear nothing of inodes', () => {

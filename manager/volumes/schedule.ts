@@ -35,7 +35,8 @@ import { findMissingTool, findSourceObstacle } from '../model/volumes/targets.ts
 import { earlier } from '../orchestrator/timers.ts'
 import type { View } from '../store/view.ts'
 import { withCheckResult } from './backup-results.ts'
-import { beginOperation } from './operations.ts'
+import { awaitsGrowth, yieldsToGrowth } from './growth.ts'
+import { abandonOperation, beginOperation } from './operations.ts'
 import type { Moment, Step } from './step.ts'
 
 /** The wall clock may jump, so the schedule is checked at least this often. */
@@ -51,6 +52,11 @@ const PAUSED =
   "its scheduled backups are paused, because the swarm was restored: if it replaces the original, run 'tsswarm backup resume'"
 
 export const backUpIfDue: Step = (round, volume, listed) => {
+  // A full volume stops its tasks' work. The next backup uses what this one has stored.
+  if (awaitsGrowth(round.view, volume)) {
+    if (yieldsToGrowth(volume)) return { volumes: [abandonOperation(round, volume)] }
+    if (volume.operation === undefined) return {}
+  }
   const limit = endIfLate(round, volume, listed)
   if (limit.volumes !== undefined) return limit
   const result = beginIfDue(round, volume, listed)

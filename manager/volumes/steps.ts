@@ -60,7 +60,7 @@ const STEPS: readonly (readonly [Step, States])[] = [
   [failOver, ['home-lost']],
   // Planned work can wait. A move gives its copy the grown size, and a backup may need the form that
   // a move makes.
-  [growIfDue, IDLE],
+  [growIfDue, KNOWN],
   [unlessRewinding(unlessLeaving(moveIfDue)), USABLE],
   [unlessRewinding(unlessWished(unlessLeaving(backUpIfDue))), KNOWN],
   // Jobs follow from all of the above, and from where the other copies belong.

@@ -99,3 +99,25 @@ test('a move to the mirror copies nothing, and the volume grows', async () => {
   expect(moved).toMatchObject({ UsesMirror: true, Bytes: 0 })
   expect([await database.listLost(), await site.sqlite.listLost()]).toEqual([[], []])
 })
+
+test('no row is lost if the home dies as soon as the volume has grown', async () => {
+  const { cluster, database } = site
+
+  await site.suffer(async (_site, { home, third }) => {
+    await database.tsswarm('volume', 'set', 'shop_data', '--size', '900m')
+    await untilVolume(
+      cluster,
+      'shop_data',
+      'to grow',
+      ({ Usage }) => asJson(Usage)['CapacityBytes'] === 900 * MIB,
+    )
+    site.cutPower(home)
+    // After a growth by a copy, the mirror may still catch up. It does not take over by itself then.
+    const promote = async () =>
+      (await tsswarm(third, ['volume', 'promote', '--yes', 'shop_data'])).stderr
+    await expect.poll(promote, { timeout: 120_000, interval: 2_000 }).not.toMatch(/error/i)
+    return () => site.restorePower(home)
+  })
+
+  expect(await database.listLost()).toEqual([])
+})

@@ -24,6 +24,7 @@ import {
   isClosed,
   isHomeLost,
   isNodeUp,
+  isShuttingDown,
   isSoleUser,
   listGroup,
   listTaskVolumes,
@@ -114,6 +115,7 @@ export function waitsForOperation(view: View, task: Task): boolean {
   const service = view.services.get(task.serviceId)
   return listTaskVolumes(view, task).some((volume) => {
     if (volume.operation?.kind === 'move' || isClosed(volume) || isRewinding(volume)) return true
+    if (awaitsGrownMirror(view, volume)) return true
     // The move that the constraints ask for may wait for its turn.
     const home = isNodeUp(view, volume.nodeId) ? view.nodes.get(volume.nodeId) : undefined
     const isDue = home && service && !matchesPlacement(service, home)
@@ -191,6 +193,7 @@ function findWait(view: View, volume: SwarmVolume): string | undefined {
   if (needsRestore)
     return `the ${nameFailedFilling(volume)} of volume ${name} failed: repeat it, or begin without data with 'tsswarm volume adopt ${name} NODE --empty'`
   if (nodeId === '') return findFirstCopy(view, volume) && `volume ${name} is being set up`
+  if (awaitsGrownMirror(view, volume)) return `volume ${name} has grown, and its mirror catches up`
   if (!isHomeLost(view, volume)) {
     const error = findClaimError(volume)
     return error && `${describeHome(view, volume)}, which cannot set it up: ${error}`
@@ -199,6 +202,23 @@ function findWait(view: View, volume: SwarmVolume): string | undefined {
   const state = view.nodes.get(nodeId) === undefined ? 'was removed' : 'is down'
   const hindrance = volume.hindrance && `; ${volume.hindrance}`
   return `${describeHome(view, volume)}, which ${state}${hindrance}: ${adviseOnLostHome(view, volume)}`
+}
+
+/**
+ * A growth by a copy ends the link. The mirror's former copy lacks nothing until a task writes again,
+ * so the tasks wait for as long as the mirror can catch up.
+ */
+function awaitsGrownMirror(view: View, volume: SwarmVolume): boolean {
+  const { mirror, nodeId, outcomes, standbys, failures, settings } = volume
+  if (mirror === undefined || hasCompleteMirror(volume) || !wantsMirror(settings)) return false
+  const move = outcomes.findLast(({ kind }) => kind === 'move')
+  return (
+    move?.fromNodeId === nodeId &&
+    move.error === '' &&
+    standbys.some((each) => each.nodeId === mirror.nodeId && each.takenMs === move.endedMs) &&
+    failures.length === 0 &&
+    [nodeId, mirror.nodeId].every((id) => isNodeUp(view, id) && !isShuttingDown(view, id))
+  )
 }
 
 /**

@@ -36,6 +36,11 @@ export function countsInodes(view: View): boolean {
   return supportsVersion(view, SAFE_DEPLOYMENTS_SINCE)
 }
 
+/** Returns whether the last measurement has found the present size. */
+export function hasGrown(volume: SwarmVolume): boolean {
+  return (volume.usage?.capacityBytes ?? 0) >= GROWN_RATIO * getGrowingBytes(volume)
+}
+
 /** Returns whether the last measurement asks for more room. */
 export function isDueToGrow(volume: SwarmVolume): boolean {
   const {
@@ -47,7 +52,7 @@ export function isDueToGrow(volume: SwarmVolume): boolean {
   const growingBytes = getGrowingBytes(volume)
   return (
     growingBytes > 0 &&
-    capacityBytes >= GROWN_RATIO * growingBytes &&
+    hasGrown(volume) &&
     (isFilling(growingBytes, capacityBytes - usedBytes) ||
       lacksInodes(capacityInodes, capacityInodes - usedInodes))
   )
@@ -55,7 +60,6 @@ export function isDueToGrow(volume: SwarmVolume): boolean {
 
 /** Returns the next size. Each node with a copy must have room for it, or that copy would end. */
 export function findGrownBytes(view: View, volume: SwarmVolume): number | undefined {
-  if (!isDueToGrow(volume)) return undefined
   const { usage, standbys } = volume
   const presentBytes = getGrowingBytes(volume)
   const rooms = [volume, ...standbys].map(({ nodeId }) => getRoomOf(view.nodes.get(nodeId)))
