@@ -526,6 +526,7 @@ export class Agent {
       description: this.#description,
       taskIds: this.#worker.listTaskIds(),
       seen: this.#worker.mark,
+      digests: this.#networks.digests,
     }
     if (!this.#session.connected(session, hello)) return
     this.#worker.restart()

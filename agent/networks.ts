@@ -10,7 +10,7 @@ import type { NetworkTable } from '../engine/network/swarm/network-table.ts'
 import { changeRouteTable, type RouteTable } from '../engine/network/swarm/route-table.ts'
 import { changeMap, changeTable } from '../engine/network/swarm/table-changes.ts'
 import type { DesiredNetworks } from '../engine/runtime/runtime.ts'
-import { ZERO_MARK } from '../proto/assignment-mark.ts'
+import { ROUTES_TABLE, SHIELD_TABLE, ZERO_MARK } from '../proto/assignment-mark.ts'
 import type { AssignmentMark, Assignments, ShieldedHost } from '../proto/gen/dispatcher.ts'
 import type { Network, Task } from '../proto/gen/objects.ts'
 import { type LinkOptions, parseStoredLinkOptions } from '../rules/link-options.ts'
@@ -27,6 +27,7 @@ export class Networks {
   #tables: ReadonlyMap<string, NetworkTable> = new Map()
   #routes: RouteTable | undefined
   #shielded: ReadonlyMap<string, ShieldedHost> | undefined
+  #digests = new Map<string, string>()
   /**
    * The sequence number of the last manager message that changed a network. Undefined once the
    * change is handed to the runtime.
@@ -37,6 +38,11 @@ export class Networks {
     this.#nodeId = nodeId
   }
 
+  /** What the managers call the present tables. With these, the next session sends only changes. */
+  get digests(): ReadonlyMap<string, string> {
+    return new Map(this.#digests)
+  }
+
   /** Applies the changes of networks and routes that the managers sent along with the node's tasks. */
   accept(message: Assignments): void {
     const { full, networks, removedNetworkIds, router, shield, mark = ZERO_MARK } = message
@@ -45,7 +51,9 @@ export class Networks {
       networks.length + removedNetworkIds.length > 0 ||
       message.updates.some(({ spec }) => spec?.container?.reach.length)
     if (!full && !isChanged) return
-    if (full) [this.#routes, this.#shielded] = [undefined, undefined]
+    this.#noteDigests(message)
+    if (full && router === undefined) this.#routes = undefined
+    if (full && !shield?.isPartial) this.#shielded = undefined
     if (shield !== undefined)
       this.#shielded = shield.isOn
         ? changeMap(this.#shielded, shield.hosts, shield.removedIds)
@@ -55,7 +63,7 @@ export class Networks {
     for (const id of removedNetworkIds) tables.delete(id)
     for (const change of networks) {
       const id = change.network?.id ?? ''
-      tables.set(id, changeTable(tables.get(id), change))
+      tables.set(id, changeTable(tables.get(id) ?? this.#tables.get(id), change))
     }
     this.#tables = tables
     this.#pendingMark = mark
@@ -69,6 +77,7 @@ export class Networks {
     this.#tables = new Map()
     this.#routes = undefined
     this.#shielded = undefined
+    this.#digests.clear()
     this.#pendingMark = ZERO_MARK
   }
 
@@ -109,5 +118,14 @@ export class Networks {
       },
       mark,
     }
+  }
+
+  #noteDigests({ full, networks, removedNetworkIds, router, shield }: Assignments): void {
+    const digests = this.#digests
+    if (full) digests.clear()
+    for (const id of removedNetworkIds) digests.delete(id)
+    for (const { network, digest } of networks) digests.set(network?.id ?? '', digest)
+    if (router !== undefined) digests.set(ROUTES_TABLE, router.digest)
+    if (shield !== undefined) digests.set(SHIELD_TABLE, shield.digest)
   }
 }

@@ -6,6 +6,7 @@
 import type { NetworkChange } from '../proto/gen/dispatcher.ts'
 import { AssignmentSet } from './dispatcher/assignments.ts'
 import { NetworkBook } from './dispatcher/network-book.ts'
+import { RouteBook } from './dispatcher/route-book.ts'
 import type { View } from './store/view.ts'
 
 /**
@@ -14,5 +15,15 @@ import type { View } from './store/view.ts'
  */
 export function expectedNetworks(view: View): (nodeId: string) => readonly NetworkChange[] {
   const book = new NetworkBook(view)
-  return (nodeId) => new AssignmentSet(nodeId, book).next(view)?.networks ?? []
+  const routes = new RouteBook(view)
+  return (nodeId) => {
+    const changes = new AssignmentSet(nodeId, book, routes).next(view)?.networks ?? []
+    // A node's own endpoints can follow the shared ones in a second change.
+    return changes
+      .filter(({ full }) => full)
+      .map((whole) => {
+        const parts = changes.filter(({ network }) => network === whole.network)
+        return { ...whole, endpoints: parts.flatMap(({ endpoints }) => endpoints) }
+      })
+  }
 }

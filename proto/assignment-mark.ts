@@ -14,6 +14,10 @@ import type { AssignmentMark } from './gen/dispatcher.ts'
  */
 export const ZERO_MARK: AssignmentMark = { epoch: 0, index: 0 }
 
+/** The keys in `Hello.digests` that are no ids of networks. */
+export const ROUTES_TABLE = 'routes'
+export const SHIELD_TABLE = 'shield'
+
 /**
  * Orders two task assignment messages, first by cluster generation (epoch) and then by Raft log
  * index. Returns a negative number if `a` is older than `b`, 0 if they are equal, and a positive

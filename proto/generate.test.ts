@@ -348,7 +348,7 @@ describe('generate()', () => {
     [
       'a shared field that is no message',
       `${head} message A { string x = 1 [(shared) = true]; }`,
-      /p.A.x: option \(shared\) but for a single message/,
+      /p.A.x: option \(shared\) but for messages/,
     ],
     ['a service option', `${head} service S { option (x) = 1; }`, /p.S: option \(x\)/],
     ['extend', `${head} message A {} extend A { int32 x = 1; }`, /p.x: extend is not supported/],

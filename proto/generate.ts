@@ -214,8 +214,8 @@ function fieldOf(field: protobuf.Field, names: Names): Field {
   const type = valueTypeOf(field, names)
   const shape = shapeOf(field, names)
   const isShared = field.options?.['(shared)'] === true
-  if (isShared && (type.kind !== 'message' || shape.kind !== 'single'))
-    throw unsupported(field, 'option (shared) but for a single message')
+  if (isShared && (type.kind !== 'message' || !['single', 'list'].includes(shape.kind)))
+    throw unsupported(field, 'option (shared) but for messages')
   return {
     name: field.name,
     number: field.id,

@@ -181,14 +181,33 @@ test('equal values of a shared field decode to the same object, and different on
 })
 
 test('a shared field is not reused at a different depth', () => {
-  const shared = new Shared<string>()
+  const shared = new Shared<object>()
+  const made = {}
   const bytes = { buf: new Uint8Array([1, 2, 3]), start: 1, end: 3 }
-  shared.keep(bytes, 2, 'made')
+  shared.keep(bytes, 2, made)
 
-  expect(shared.find(bytes, 2)).toBe('made')
-  expect(shared.find({ buf: new Uint8Array([2, 3]), start: 0, end: 2 }, 2)).toBe('made')
+  expect(shared.find(bytes, 2)).toBe(made)
+  expect(shared.find({ buf: new Uint8Array([2, 3]), start: 0, end: 2 }, 2)).toBe(made)
   expect(shared.find(bytes, 3)).toBeUndefined()
   expect(shared.find({ ...bytes, end: 2 }, 2)).toBeUndefined()
+})
+
+test('a large shared message is encoded once, also between others', () => {
+  const shared = new Shared<Uint8Array>()
+  const [large, other] = [new Uint8Array(2 ** 16), new Uint8Array(2 ** 16).fill(1)]
+  const written: Uint8Array[] = []
+  const encodeShared = (value: Uint8Array): Uint8Array => {
+    const writer = new Writer()
+    writer.shared(shared, value, (bytes, to) => {
+      written.push(bytes)
+      to.bytes(bytes)
+    })
+    return writer.finish()
+  }
+
+  const [first, , again] = [large, other, large].map(encodeShared)
+
+  expect([written.length, again]).toEqual([2, first])
 })
 
 test('a shared field is always written in the same way', () => {

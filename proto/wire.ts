@@ -24,6 +24,7 @@ const SHORT_BYTES_MAX = 64
  * `SHARED_BYTES_MAX` is the maximum size of a cached message.
  */
 const SHARED_SLOTS = 256
+const LARGE_BYTES = 2 ** 15
 const SHARED_BYTES_MAX = 4_096
 /**
  * The largest scratch buffer that the encoder keeps for reuse. A buffer that has grown beyond this
@@ -78,7 +79,7 @@ type CacheEntry<T> = { readonly bytes: Uint8Array; readonly depth: number; reado
  * tasks of a service have the same spec. With the cache, the decoder returns one shared object for
  * equal values, and the encoder can reuse the bytes of the previous value.
  */
-export class Shared<T> {
+export class Shared<T extends object> {
   /**
    * Recently decoded messages, indexed by the hash of their bytes. The decoder reuses them for
    * equal input.
@@ -90,6 +91,8 @@ export class Shared<T> {
    * when a message is encoded twice in a row.
    */
   #writtenBytes: Uint8Array | undefined
+  /** The encodings of large messages, for as long as those exist. */
+  readonly #large = new WeakMap<T, Uint8Array>()
 
   find(bytes: Bytes, depth: number): T | undefined {
     const kept = this.#entries[hashOf(bytes) % SHARED_SLOTS]
@@ -110,15 +113,16 @@ export class Shared<T> {
    * be encoded.
    */
   findWritten(value: T): Uint8Array | undefined {
-    return this.#written === value ? this.#writtenBytes : undefined
+    return (this.#written === value && this.#writtenBytes) || this.#large.get(value)
   }
 
   /**
-   * Records that the message `value` was just encoded. If a message is encoded twice in a row, its
-   * bytes are cached.
+   * Records that the message `value` was just encoded. If a message is encoded twice in a row, or is
+   * large, its bytes are cached.
    */
-  noteWritten(value: T, bytes: () => Uint8Array): void {
-    if (this.#written === value) this.#writtenBytes = bytes()
+  noteWritten(value: T, length: number, bytes: () => Uint8Array): void {
+    if (length >= LARGE_BYTES) this.#large.set(value, bytes())
+    else if (this.#written === value) this.#writtenBytes = bytes()
     else {
       this.#written = value
       this.#writtenBytes = undefined
@@ -170,7 +174,11 @@ export class Writer {
    * Writes a message with a length prefix. `shared` is a cache that avoids encoding the same object
    * repeatedly.
    */
-  shared<T>(shared: Shared<T>, value: T, write: (value: T, writer: Writer) => void): void {
+  shared<T extends object>(
+    shared: Shared<T>,
+    value: T,
+    write: (value: T, writer: Writer) => void,
+  ): void {
     const known = shared.findWritten(value)
     if (known !== undefined) {
       this.#out.raw(known)
@@ -180,7 +188,9 @@ export class Writer {
     this.open()
     write(value, this)
     this.close()
-    shared.noteWritten(value, () => this.#out.buf.slice(start, this.#out.pos))
+    shared.noteWritten(value, this.#out.pos - start, () =>
+      this.#out.buf.slice(start, this.#out.pos),
+    )
   }
 
   int32(value: number): void {
@@ -336,7 +346,7 @@ export class Reader {
    * Reads a length-prefixed message. If the cache `shared` has its bytes, returns the cached
    * object.
    */
-  shared<T>(shared: Shared<T>, read: (reader: Reader, end: number) => T): T {
+  shared<T extends object>(shared: Shared<T>, read: (reader: Reader, end: number) => T): T {
     const end = this.open()
     const depth = this.#depth
     const bytes = { buf: this.#in.buf, start: this.#in.pos, end }

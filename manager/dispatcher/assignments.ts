@@ -13,7 +13,7 @@
 
 import { assert } from '../../lib/assert.ts'
 import { isEqual } from '../../lib/equal.ts'
-import { compareMarks } from '../../proto/assignment-mark.ts'
+import { compareMarks, ROUTES_TABLE, SHIELD_TABLE } from '../../proto/assignment-mark.ts'
 import {
   type AssignmentMark,
   type Assignments,
@@ -30,9 +30,10 @@ import { listConcerned, listOrders } from '../model/volumes/orders.ts'
 import { isolate } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
 import { Dependencies } from './dependencies.ts'
-import type { NetworkBook, Touched } from './network-book.ts'
+import type { NetworkBook } from './network-book.ts'
+import type { Touch } from './network-table.ts'
 import type { RouteBook, RouterTable } from './route-book.ts'
-import { SessionNetworks } from './session-networks.ts'
+import { type NetworkUpdate, SessionNetworks } from './session-networks.ts'
 import type { ShieldBook, ShieldTable } from './shield-book.ts'
 
 export class AssignmentSet {
@@ -107,8 +108,8 @@ export class AssignmentSet {
   }
 
   /** Queues a network change for this agent. Returns false if the agent does not need it. */
-  touchNetwork(networkId: string, ids: Touched): boolean {
-    return this.#networks.touch(networkId, ids)
+  touchNetwork(networkId: string, touches: readonly Touch[]): boolean {
+    return this.#networks.touch(networkId, touches)
   }
 
   /**
@@ -142,12 +143,13 @@ export class AssignmentSet {
 
   /**
    * Returns the next message with the node's tasks, and records its contents as sent. Returns
-   * undefined if nothing has changed since the last message.
+   * undefined if nothing has changed since the last message. `held` are the digests in the
+   * agent's hello.
    */
-  next(view: View): Assignments | undefined {
+  next(view: View, held?: ReadonlyMap<string, string>): Assignments | undefined {
     assert(!this.isBehind(view), 'assignments never go back', { index: view.index })
     const mark = markOf(view)
-    if (this.#mark === undefined) return this.#full(view, mark)
+    if (this.#mark === undefined) return this.#full(view, mark, held)
     const updates: Task[] = []
     const removedIds: string[] = []
     for (const taskId of this.#touched) {
@@ -168,7 +170,7 @@ export class AssignmentSet {
     }
     this.#touched.clear()
     const { added: dependencyIds, removed: removedDependencyIds } = this.#dependencies.next(view)
-    const news = this.#networks.next(this.#networked.values())
+    const news = this.#takeNetworks(view)
     const { networks, removedNetworkIds } = news
     const tasks = { updates, removedIds, dependencyIds, removedDependencyIds }
     const parts = [...Object.values(tasks), networks, removedNetworkIds]
@@ -183,7 +185,7 @@ export class AssignmentSet {
     return { mark, full: false, base, ...tasks, ...news, volumes, router, shield }
   }
 
-  #full(view: View, mark: AssignmentMark): Assignments {
+  #full(view: View, mark: AssignmentMark, held?: ReadonlyMap<string, string>): Assignments {
     const updates = [...view.tasks.by('node', this.#nodeId)]
       .filter((task) => this.#isOurs(task))
       .map((task) => toAssignment(view, task))
@@ -194,11 +196,10 @@ export class AssignmentSet {
     this.#dependencies.reset()
     for (const task of updates) this.#dependencies.note(task.id, task)
     const { added: dependencyIds } = this.#dependencies.next(view)
-    this.#networks.reset()
-    const { networks } = this.#networks.next(updates)
+    const { networks } = this.#takeNetworks(view, held)
     this.#touchAllOrders(view)
     const volumes = this.#takeOrders(view)
-    const router = this.#takeRoutes(view)
+    const router = this.#takeRoutes(view, held?.get(ROUTES_TABLE))
     return {
       ...emptyAssignments,
       mark,
@@ -208,7 +209,7 @@ export class AssignmentSet {
       networks,
       volumes,
       router,
-      shield: this.#takeShield(),
+      shield: this.#takeShield(held?.get(SHIELD_TABLE)),
     }
   }
 
@@ -217,16 +218,23 @@ export class AssignmentSet {
     return this.#routes?.find(view, this.#nodeId) !== this.#routed
   }
 
-  #takeRoutes(view: View): RouterChange | undefined {
-    const sent = this.#routed
-    this.#routed = this.#routes?.find(view, this.#nodeId)
-    return this.#routes?.diff(sent, this.#routed)
+  #takeNetworks(view: View, held?: ReadonlyMap<string, string>): NetworkUpdate {
+    const routed = !this.#routes?.hasRoutes || this.#routes.find(view, this.#nodeId) !== undefined
+    return this.#networks.next({ tasks: [...this.#networked.values()], routed, held })
   }
 
-  #takeShield(): ShieldChange | undefined {
+  #takeRoutes(view: View, digest?: string): RouterChange | undefined {
+    const sent = this.#routed
+    this.#routed = this.#routes?.find(view, this.#nodeId)
+    if (sent === this.#routed) return undefined
+    return this.#routes?.diff(sent ?? this.#routes.findVersion(digest), this.#routed)
+  }
+
+  #takeShield(digest?: string): ShieldChange | undefined {
     const sent = this.#shielded
     this.#shielded = this.#shield?.table
-    return this.#shield?.diff(sent)
+    if (sent === this.#shielded) return undefined
+    return this.#shield?.diff(sent ?? this.#shield.findVersion(digest))
   }
 
   #touchAllOrders(view: View): void {

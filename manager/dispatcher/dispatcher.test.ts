@@ -21,6 +21,7 @@ import { Dispatcher, type DispatcherInput, type DispatcherOutput } from './dispa
 import { NodeStatus } from './node-status.ts'
 
 const HELLO: Hello = {
+  digests: new Map(),
   bootMs: 0,
   bootId: 'b',
   instance: 'i1',

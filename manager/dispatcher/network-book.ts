@@ -9,7 +9,6 @@
  */
 import { withoutPrefixLength } from '../../lib/cidr.ts'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
-import { isEqual } from '../../lib/equal.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Endpoint, NetworkService, NodePath } from '../../proto/gen/dispatcher.ts'
 import type {
@@ -42,19 +41,7 @@ import { getState } from '../model/task.ts'
 import { type Change, changedId } from '../store/change.ts'
 import { isolate } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
-
-export type NetworkTable = {
-  network: Network
-  /** The network's endpoints, keyed by the id of their task, standalone container or node. */
-  readonly endpoints: Map<string, Endpoint>
-  readonly services: Map<string, NetworkService>
-}
-
-/**
- * The ids of the services and endpoints that an update changed in one network. An endpoint is a
- * task, standalone container or node on the network.
- */
-export type Touched = ReadonlySet<string>
+import { NetworkTable, type Touch } from './network-table.ts'
 
 type Attached = {
   readonly containerIds: ReadonlySet<string>
@@ -72,12 +59,9 @@ export class NetworkBook {
   #networkIds: Map<string, readonly string[]> = new Map()
   /** For each node, two sets of ids: its standalone containers, and those containers' networks. */
   #attached: Map<string, Attached> = new Map()
-  /**
-   * For each network, the ids of the endpoints and services that have changed since the last call
-   * to `apply`. An endpoint is a task, a standalone container, or a node's own address on the
-   * ingress network.
-   */
-  #touched: Map<string, Set<string>> = new Map()
+  /** For each network, the entries that have changed since the last call to `apply`. */
+  #touched: Map<string, Touch[]> = new Map()
+  #ingressIds: readonly string[] = []
 
   constructor(view: View) {
     this.reset(view)
@@ -91,7 +75,8 @@ export class NetworkBook {
     const networks = [...view.networks.list()].flatMap(
       ({ id }) => findAllocated(view, id, this.#tables.get(id)) ?? [],
     )
-    this.#tables = new Map(networks.map((network) => [network.id, newTable(network)]))
+    this.#tables = new Map(networks.map((network) => [network.id, new NetworkTable(network)]))
+    this.#findIngress()
     this.#networkIds = new Map()
     this.#attached = new Map()
     if (this.#tables.size > 0) {
@@ -106,8 +91,8 @@ export class NetworkBook {
     return this.#tables.get(networkId)
   }
 
-  list(): Iterable<NetworkTable> {
-    return this.#tables.values()
+  get ingressIds(): readonly string[] {
+    return this.#ingressIds
   }
 
   /** Returns the ids of the networks that the node's standalone containers are attached to. */
@@ -116,11 +101,9 @@ export class NetworkBook {
   }
 
   /**
-   * Updates the network data after the store changes. Returns, for each network, the ids of the
-   * services and endpoints that may have changed. An endpoint is a task, a standalone container, or
-   * a node's own address on the ingress network.
+   * Updates the network data after the store changes. Returns the changed entries of each network.
    */
-  apply(view: View, changes: readonly Change[]): ReadonlyMap<string, Touched> {
+  apply(view: View, changes: readonly Change[]): ReadonlyMap<string, readonly Touch[]> {
     for (const change of changes)
       if (change.table === 'networks') this.#noteNetwork(view, changedId(change))
     if (this.#tables.size > 0) for (const change of changes) this.#note(view, change)
@@ -154,7 +137,8 @@ export class NetworkBook {
     if (network !== undefined) {
       if (known !== undefined) this.#replaceNetwork(view, known, network)
       else {
-        this.#tables.set(id, newTable(network))
+        this.#tables.set(id, new NetworkTable(network))
+        this.#findIngress()
         // A network is tracked only once it has a subnet. Services can refer to the network before
         // then, so add those services now.
         const isAttached = ({ spec }: Service): boolean =>
@@ -163,8 +147,9 @@ export class NetworkBook {
           if (isolate('services', service.id, () => isAttached(service)))
             this.#noteService(view, service.id)
       }
-    } else if (!this.#tables.delete(id)) return
-    this.#touch(id, id)
+    } else if (this.#tables.delete(id)) this.#findIngress()
+    else return
+    this.#touch(id, { id, onlyNodeId: undefined })
   }
 
   /**
@@ -174,16 +159,16 @@ export class NetworkBook {
   #noteTask(view: View, id: string, task: Task | undefined): void {
     const networks = task !== undefined && mayHaveInterfaces(task) ? listTaskAddresses(task) : []
     if (networks.length === 0 && !this.#networkIds.has(id)) return
-    this.#put(
-      id,
-      networks,
-      'endpoints',
-      (on, network) =>
-        task &&
-        isolate('services', task.serviceId, () =>
-          endpointOf(task, { on, network, node: view.nodes.get(task.nodeId) }),
-        ),
-    )
+    this.#put(id, networks, (table, on) => {
+      if (task === undefined || on === undefined) return table.putEndpoint(id, undefined)
+      const { network } = table
+      const { endpoint, routedOn } =
+        isolate('services', task.serviceId, () => ({
+          endpoint: endpointOf(task, { on, network, node: view.nodes.get(task.nodeId) }),
+          routedOn: isOnlyRouted(table, task) ? task.nodeId : undefined,
+        })) ?? {}
+      return table.putEndpoint(id, endpoint, routedOn)
+    })
   }
 
   #noteNode(view: View, id: string): void {
@@ -196,7 +181,9 @@ export class NetworkBook {
   #noteNodeEndpoint(view: View, id: string): void {
     const node = view.nodes.get(id)
     const ends = node?.ingressAddress === undefined ? [] : [node.ingressAddress]
-    this.#put(id, ends, 'endpoints', (on, network) => node && nodeEndpointOf(node, on, network))
+    this.#put(id, ends, (table, on) =>
+      table.putEndpoint(id, node && on && nodeEndpointOf(node, on, table.network)),
+    )
   }
 
   #noteAttached(view: View, nodeId: string): void {
@@ -214,18 +201,13 @@ export class NetworkBook {
       const places = attached
         .filter(({ containerId }) => containerId === id)
         .flatMap(({ address }) => address ?? [])
-      this.#put(
-        id,
-        places,
-        'endpoints',
-        (on, network) => node && standaloneEndpointOf(node, id, { on, network }),
-      )
+      this.#put(id, places, (table, on) => {
+        const { network } = table
+        return table.putEndpoint(id, node && on && standaloneEndpointOf(node, id, { on, network }))
+      })
       const named = places.map(({ networkId }) => ({ networkId, addresses: [] }))
-      this.#put(
-        aliasId(id),
-        named,
-        'services',
-        (_, network) => node && aliasesOf(node, id, network),
+      this.#put(aliasId(id), named, (table, on) =>
+        table.putService(aliasId(id), node && on && aliasesOf(node, id, table.network)),
       )
     }
     if (containerIds.size === 0) this.#attached.delete(nodeId)
@@ -243,47 +225,34 @@ export class NetworkBook {
     const networks =
       (service && isolate('services', id, () => listServiceNetworks(view, service))) ?? []
     if (networks.length === 0 && !this.#networkIds.has(id)) return
-    this.#put(
-      id,
-      networks,
-      'services',
-      (on) => service && isolate('services', id, () => serviceOf(service, on)),
+    const isPublished = (): boolean =>
+      this.#ingressIds.some((each) => this.#tables.get(each)?.hasService(id))
+    const wasPublished = isPublished()
+    this.#put(id, networks, (table, on) =>
+      table.putService(id, service && on && isolate('services', id, () => serviceOf(service, on))),
     )
+    if (isPublished() !== wasPublished)
+      for (const task of view.tasks.by('service', id)) this.#noteTask(view, task.id, task)
   }
 
   /**
    * Records a service, task, container or node as a member of the given networks, and removes it
    * from all other networks.
    */
-  #put<K extends 'endpoints' | 'services'>(
+  #put(
     id: string,
     networks: readonly NetworkAddress[],
-    kind: K,
-    make: (
-      on: NetworkAddress,
-      network: Network,
-    ) => (K extends 'endpoints' ? Endpoint : NetworkService) | undefined,
+    put: (table: NetworkTable, on: NetworkAddress | undefined) => Touch | undefined,
   ): void {
-    for (const networkId of this.#networkIds.get(id) ?? [])
-      if (!networks.some((each) => each.networkId === networkId)) {
-        this.#tables.get(networkId)?.[kind].delete(id)
-        this.#touch(networkId, id)
-      }
-    for (const on of networks) {
-      const page = this.#tables.get(on.networkId)
-      const entry = page && make(on, page.network)
-      if (page === undefined || isEqual(page[kind].get(id), entry)) continue
-      const entries: Map<string, Endpoint | NetworkService> = page[kind]
-      if (entry === undefined) entries.delete(id)
-      else entries.set(id, entry)
-      this.#touch(on.networkId, id)
+    const networkIds = networks.map(({ networkId }) => networkId)
+    const left = (this.#networkIds.get(id) ?? []).filter((each) => !networkIds.includes(each))
+    for (const [at, networkId] of [...networkIds, ...left].entries()) {
+      const table = this.#tables.get(networkId)
+      const touch = table && put(table, networks[at])
+      if (touch !== undefined) this.#touch(networkId, touch)
     }
     if (networks.length === 0) this.#networkIds.delete(id)
-    else
-      this.#networkIds.set(
-        id,
-        networks.map(({ networkId }) => networkId),
-      )
+    else this.#networkIds.set(id, networkIds)
   }
 
   /** The endpoints of an encrypted network carry their nodes' keys. */
@@ -291,22 +260,24 @@ export class NetworkBook {
     const wasEncrypted = isEncrypted(table.network)
     table.network = network
     if (isEncrypted(network) === wasEncrypted) return
-    for (const id of [...table.endpoints.keys()]) {
+    for (const id of table.listEndpointIds()) {
       const task = view.tasks.get(id)
       if (task !== undefined) this.#noteTask(view, id, task)
     }
     for (const { id } of view.nodes.list()) this.#noteNode(view, id)
   }
 
-  #touch(networkId: string, id: string): void {
-    const ids = this.#touched.get(networkId)
-    if (ids === undefined) this.#touched.set(networkId, new Set([id]))
-    else ids.add(id)
+  #touch(networkId: string, touch: Touch): void {
+    const touches = this.#touched.get(networkId)
+    if (touches === undefined) this.#touched.set(networkId, [touch])
+    else touches.push(touch)
   }
-}
 
-function newTable(network: Network): NetworkTable {
-  return { network, endpoints: new Map(), services: new Map() }
+  #findIngress(): void {
+    this.#ingressIds = [...this.#tables]
+      .filter(([id, { network }]) => isolate('networks', id, () => network.spec?.ingress))
+      .map(([id]) => id)
+  }
 }
 
 /** A network that is set aside stays as it is known, because the nodes would otherwise delete it. */
@@ -325,6 +296,12 @@ function findAllocated(view: View, id: string, known?: NetworkTable): Network | 
 function mayHaveInterfaces(task: Task): boolean {
   if (task.lacksAddresses) return false
   return compareTaskState(getState(task), 'assigned') >= 0 && !hasLeftNetworks(task)
+}
+
+/** A task keeps its open connections through other nodes after its service has closed the port. */
+function isOnlyRouted(table: NetworkTable, { serviceId, endpoint }: Task): boolean {
+  const isIngress = table.network.spec?.ingress === true
+  return isIngress && !table.hasService(serviceId) && !isIngressPublished(endpoint)
 }
 
 /**

@@ -13,6 +13,9 @@ import {
   type RouterCertificate,
   type RouterChange,
   type RouterSettings,
+  writeRoutedService,
+  writeRouterCertificate,
+  writeRouterSettings,
 } from '../../proto/gen/routes.ts'
 import { HTTP_PORT, HTTPS_PORT } from '../../rules/routes/route.ts'
 import { isRouted } from '../../rules/routes/service-routes.ts'
@@ -31,6 +34,7 @@ import { isUnderWay } from '../model/update-status.ts'
 import { type Change, changedId } from '../store/change.ts'
 import { isolate } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
+import { hashEntry, newEntrySum, TableVersions } from './table-digests.ts'
 
 /** An immutable table. An entry that has not changed keeps its identity in the next one. */
 export type RouterTable = {
@@ -39,13 +43,17 @@ export type RouterTable = {
   readonly certificates: ReadonlyMap<string, RouterCertificate>
 }
 
+/** Stands for the table of a node that has none. */
+const NOTHING = {}
+
 export class RouteBook {
   /** Undefined while the swarm has no routes. */
   #table: RouterTable | undefined
   /** The same table for the routers that are drained. */
   #leaving: RouterTable | undefined
   /** The differences to `#table`. Most sessions ask for the same one. */
-  #differences = new WeakMap<RouterTable, RouterChange>()
+  #differences = new WeakMap<object, RouterChange>()
+  readonly #versions = new TableVersions(newTableDigest())
 
   constructor(view: View) {
     this.reset(view)
@@ -59,6 +67,7 @@ export class RouteBook {
       this.#differences = new WeakMap()
       this.#table = table
       this.#leaving = table && { ...table, settings: { ...table.settings, isLeaving: true } }
+      if (table !== undefined) this.#versions.add(table)
     })
   }
 
@@ -82,13 +91,22 @@ export class RouteBook {
     return node.spec?.availability === 'drain' ? this.#leaving : this.#table
   }
 
+  get hasRoutes(): boolean {
+    return this.#table !== undefined
+  }
+
+  /** Returns the recent table that has this digest. */
+  findVersion(digest: string | undefined): RouterTable | undefined {
+    return this.#versions.find(digest)
+  }
+
   /** Returns the message for a node that has `sent`. `wanted` must be the result of `find`. */
-  diff(sent: RouterTable | undefined, wanted: RouterTable | undefined): RouterChange | undefined {
-    if (sent === wanted) return undefined
+  diff(sent: RouterTable | undefined, wanted: RouterTable | undefined): RouterChange {
     if (wanted === undefined) return { ...emptyRouterChange, full: true }
-    if (sent === undefined || wanted !== this.#table) return diffTables(sent, wanted)
-    const change = this.#differences.get(sent) ?? diffTables(sent, wanted)
-    this.#differences.set(sent, change)
+    const digest = this.#versions.digestOf(wanted)
+    if (wanted !== this.#table) return diffTables(sent, wanted, digest)
+    const change = this.#differences.get(sent ?? NOTHING) ?? diffTables(sent, wanted, digest)
+    this.#differences.set(sent ?? NOTHING, change)
     return change
   }
 
@@ -180,9 +198,24 @@ function keepEqual<T extends { readonly id: string }>(
   return isSame ? before : new Map(kept.map((entry) => [entry.id, entry]))
 }
 
-function diffTables(sent: RouterTable | undefined, wanted: RouterTable): RouterChange {
-  const { settings, services, certificates } = wanted
+function newTableDigest(): (table: RouterTable) => string {
+  const sumServices = newEntrySum(writeRoutedService)
+  const sumCertificates = newEntrySum(writeRouterCertificate)
+  return ({ settings, services, certificates }) =>
+    [
+      hashEntry(settings, writeRouterSettings),
+      sumServices(services.values()),
+      sumCertificates(certificates.values()),
+    ].join(' ')
+}
+
+function diffTables(
+  sent: RouterTable | undefined,
+  { settings, services, certificates }: RouterTable,
+  digest: string,
+): RouterChange {
   return {
+    digest,
     full: sent === undefined,
     settings,
     services: [...services.values()].filter((each) => sent?.services.get(each.id) !== each),

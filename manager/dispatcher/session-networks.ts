@@ -5,30 +5,31 @@
  *
  * Each node has its own address on the ingress network. These addresses are sent only to nodes that
  * run a task on that network. Such a task needs them to send replies back to whichever node
- * accepted the client's connection.
+ * accepted the client's connection. A task that is there only for its routes is sent only to the
+ * routers and to its own node.
  */
-import {
-  type Endpoint,
-  emptyNetworkChange,
-  type NetworkChange,
-} from '../../proto/gen/dispatcher.ts'
+import type { NetworkChange } from '../../proto/gen/dispatcher.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import { hasLeftNetworks } from '../model/networks.ts'
 import { isolate } from '../store/runner.ts'
-import type { NetworkBook, NetworkTable, Touched } from './network-book.ts'
-
-/**
- * The addresses that a node receives for a network. Both tasks and nodes have addresses on the
- * ingress network. `without-ends` omits those of the other nodes.
- */
-type Part = 'all' | 'without-ends'
+import type { NetworkBook } from './network-book.ts'
+import { type NetworkTable, nameOf, type Part, type Touch } from './network-table.ts'
 
 export type NetworkUpdate = {
   readonly networks: readonly NetworkChange[]
   readonly removedNetworkIds: readonly string[]
 }
 
+export type NetworkNeeds = {
+  readonly tasks: readonly Task[]
+  /** Whether the node needs the tasks that are on the ingress network only for their routes. */
+  readonly routed: boolean
+  /** The digests of the tables that the agent has from an earlier session, by network id. */
+  readonly held?: ReadonlyMap<string, string> | undefined
+}
+
 const NO_UPDATE: NetworkUpdate = { networks: [], removedNetworkIds: [] }
+const ALL: Part = { ends: true, routed: true }
 
 export class SessionNetworks {
   readonly #nodeId: string
@@ -50,14 +51,16 @@ export class SessionNetworks {
 
   /**
    * Marks endpoints and services of a network as possibly changed, so that the next message to this
-   * session's agent covers them. Returns false if the agent does not need that network.
+   * session's agent covers them. Returns false if the agent needs none of them.
    */
-  touch(networkId: string, ids: Touched): boolean {
+  touch(networkId: string, touches: readonly Touch[]): boolean {
     if (!this.#sent.has(networkId))
       return (
         this.#book.find(networkId)?.network.spec?.ingress === true ||
         this.#book.attachedTo(this.#nodeId).has(networkId)
       )
+    const ids = this.#listNeeded(touches, this.#sent.get(networkId) ?? ALL)
+    if (ids.length === 0) return false
     const touched = this.#touched.get(networkId)
     if (touched === undefined) this.#touched.set(networkId, new Set(ids))
     else for (const id of ids) touched.add(id)
@@ -69,26 +72,17 @@ export class SessionNetworks {
     for (const id of this.#sent.keys()) this.#sent.set(id, undefined)
   }
 
-  /**
-   * Forgets which network data was sent to the node, so that the next message contains all of it
-   * again.
-   */
-  reset(): void {
-    this.#sent.clear()
-    this.#touched.clear()
-  }
-
-  /**
-   * Returns the network changes to send to a node that runs these tasks, and records them as sent.
-   */
-  next(tasks: Iterable<Task>): NetworkUpdate {
-    const parts = this.#listParts(tasks)
+  /** Returns the network changes to send to the node, and records them as sent. */
+  next(needs: NetworkNeeds): NetworkUpdate {
+    const parts = this.#listParts(needs)
     if (parts.size === 0 && this.#sent.size === 0) return NO_UPDATE
     const removedNetworkIds = [...this.#sent.keys()].filter((id) => !parts.has(id))
     const sent = new Map<string, Part | undefined>(parts)
     const networks = [...parts].flatMap(([id, part]) => {
-      const page = this.#book.find(id)
-      const changes = page ? isolate('networks', id, () => this.#listChanges(page, part)) : []
+      const table = this.#book.find(id)
+      const changes = table
+        ? isolate('networks', id, () => this.#listChanges(table, part, needs))
+        : []
       if (changes === undefined) sent.set(id, undefined)
       return changes ?? []
     })
@@ -97,38 +91,39 @@ export class SessionNetworks {
     return { networks, removedNetworkIds }
   }
 
-  #listParts(tasks: Iterable<Task>): Map<string, Part> {
+  #listParts({ tasks, routed }: NetworkNeeds): Map<string, Part> {
     const parts = new Map<string, Part>()
-    for (const { network } of this.#book.list())
-      if (network.spec?.ingress === true) parts.set(network.id, 'without-ends')
+    const { ingressIds } = this.#book
+    const join = (id: string): unknown =>
+      parts.set(id, ingressIds.includes(id) ? { ends: true, routed } : ALL)
+    for (const id of ingressIds) parts.set(id, { ends: false, routed })
     for (const task of tasks)
-      if (task.networks.length > 0 && !hasLeftNetworks(task))
+      if (!hasLeftNetworks(task))
         for (const { networkId } of task.networks)
-          if (this.#book.find(networkId) !== undefined) parts.set(networkId, 'all')
-    for (const id of this.#book.attachedTo(this.#nodeId)) parts.set(id, 'all')
+          if (this.#book.find(networkId) !== undefined) join(networkId)
+    for (const id of this.#book.attachedTo(this.#nodeId)) join(id)
     return parts
   }
 
-  #listChanges(
-    { network, endpoints, services }: NetworkTable,
-    part: Part,
-  ): readonly NetworkChange[] {
-    const isKnown = (endpoint: Endpoint): boolean =>
-      part === 'all' || endpoint.serviceId !== '' || endpoint.id === this.#nodeId
-    if (this.#sent.get(network.id) !== part) {
-      const known = [...endpoints.values()].filter(isKnown)
-      const all = { endpoints: known, services: [...services.values()] }
-      return [{ ...emptyNetworkChange, network, full: true, ...all }]
+  #listChanges(table: NetworkTable, part: Part, needs: NetworkNeeds): readonly NetworkChange[] {
+    const { id } = table.network
+    const sent = this.#sent.get(id)
+    if (sent !== undefined && nameOf(sent) === nameOf(part)) {
+      const ids = this.#touched.get(id)
+      return ids === undefined ? [] : [table.describeChanges(part, this.#nodeId, [...ids])]
     }
-    const ids = [...(this.#touched.get(network.id) ?? [])]
-    const change = {
-      endpoints: ids
-        .map((id) => endpoints.get(id))
-        .filter((each) => each !== undefined)
-        .filter(isKnown),
-      services: ids.map((id) => services.get(id)).filter((each) => each !== undefined),
-      removedIds: ids.filter((id) => !endpoints.has(id) && !services.has(id)),
-    }
-    return ids.length === 0 ? [] : [{ ...emptyNetworkChange, network, ...change }]
+    const missed = table.findChangesSince(needs.held?.get(id), part)
+    if (missed !== undefined)
+      return [
+        table.describeChanges(part, this.#nodeId, [...new Set(this.#listNeeded(missed, part))]),
+      ]
+    const taskIds = needs.tasks.map((task) => task.id)
+    return table.describeAll(part, this.#nodeId, taskIds)
+  }
+
+  #listNeeded(touches: readonly Touch[], { routed }: Part): readonly string[] {
+    return touches
+      .filter(({ onlyNodeId = this.#nodeId }) => routed || onlyNodeId === this.#nodeId)
+      .map(({ id }) => id)
   }
 }

@@ -161,10 +161,10 @@ export class SessionUpdates {
       } else if (change.table === 'clusters') isForAll = true
     }
     for (const nodeId of this.#shuttingDown) touchOrders(nodeId)
-    for (const [networkId, ids] of this.networks.apply(view, changes)) {
+    for (const [networkId, touches] of this.networks.apply(view, changes)) {
       this.convergence.changed(view.index)
       for (const session of this.#sessions.values())
-        if (session.assignments.touchNetwork(networkId, ids)) {
+        if (session.assignments.touchNetwork(networkId, touches)) {
           touched.add(session)
           this.convergence.noteChange(session, view.index)
         }
@@ -274,7 +274,7 @@ export class SessionUpdates {
     }
     if (!this.#tryReserve(session)) return
     this.#due.delete(session)
-    const message = assignments.next(this.#view)
+    const message = assignments.next(this.#view, session.hello?.digests)
     if (message === undefined) return
     // The end of a pause brings changes without a new index, and an agent ignores those.
     if (!message.full && isEqual(message.mark, message.base)) {

@@ -4,7 +4,12 @@
  * session remembers the table that it sent last, and asks for the difference.
  */
 import { isEqual } from '../../lib/equal.ts'
-import type { ShieldChange, ShieldedHost } from '../../proto/gen/dispatcher.ts'
+import {
+  emptyShieldChange,
+  type ShieldChange,
+  type ShieldedHost,
+  writeShieldedHost,
+} from '../../proto/gen/dispatcher.ts'
 import type { Node } from '../../proto/gen/objects.ts'
 import { CONTROL_PORT, RAFT_PORT } from '../../rules/swarm-ports.ts'
 import { hasSafeguards } from '../model/production.ts'
@@ -12,16 +17,20 @@ import { findRouting, getRoutingSpec } from '../model/routes/routes.ts'
 import { type Change, changedId } from '../store/change.ts'
 import { isolate } from '../store/runner.ts'
 import type { View } from '../store/view.ts'
+import { newEntrySum, TableVersions } from './table-digests.ts'
 
 /** An immutable table. An entry that has not changed keeps its identity in the next one. */
 export type ShieldTable = ReadonlyMap<string, ShieldedHost>
 
 const FLOATING_ID = 'floating'
+const NOTHING: ShieldTable = new Map()
 
 export class ShieldBook {
   #table: ShieldTable | undefined
   /** The differences to `#table`. Most sessions ask for the same one. */
   #differences = new WeakMap<ShieldTable, ShieldChange>()
+  readonly #sum = newEntrySum(writeShieldedHost)
+  readonly #versions = new TableVersions((table: ShieldTable) => `${this.#sum(table.values())}`)
 
   constructor(view: View) {
     this.reset(view)
@@ -52,14 +61,19 @@ export class ShieldBook {
     return this.#table !== before
   }
 
+  /** Returns the recent table that has this digest. */
+  findVersion(digest: string | undefined): ShieldTable | undefined {
+    return this.#versions.find(digest)
+  }
+
   /** Returns the message for a node that has `sent`. */
-  diff(sent: ShieldTable | undefined): ShieldChange | undefined {
+  diff(sent: ShieldTable = NOTHING): ShieldChange {
     const wanted = this.#table
-    if (sent === wanted) return undefined
-    if (wanted === undefined) return { isOn: false, hosts: [], removedIds: [] }
-    if (sent === undefined) return { isOn: true, hosts: [...wanted.values()], removedIds: [] }
+    if (wanted === undefined) return emptyShieldChange
     const change = this.#differences.get(sent) ?? {
       isOn: true,
+      isPartial: sent !== NOTHING,
+      digest: this.#versions.digestOf(wanted),
       hosts: [...wanted.values()].filter((host) => sent.get(host.id) !== host),
       removedIds: [...sent.keys()].filter((id) => !wanted.has(id)),
     }
@@ -93,6 +107,7 @@ export class ShieldBook {
     if (before?.size === table.size && [...table].every(([id, host]) => before.get(id) === host))
       return
     this.#table = table
+    this.#versions.add(table)
     this.#differences = new WeakMap()
   }
 }

@@ -9,7 +9,7 @@ import { emptyPortConfig } from '../../proto/gen/types.ts'
 import { node } from '../../test/build.ts'
 import { CanaryWorld } from '../../test/canary-world.ts'
 import { lookAtAll } from '../../test/orchestration.ts'
-import { NetworkBook } from '../dispatcher/network-book.ts'
+import { expectedNetworks } from '../expected-networks.ts'
 import { ADMIN } from '../model/access/access.ts'
 import { listServiceHistory } from '../model/history/service-history.ts'
 import { getCanaryPercent } from '../model/routes/canary.ts'
@@ -91,7 +91,7 @@ test.each([4, 2])(
     const seen = new Set<string>()
     const look = (): void => {
       const { view } = shop.world
-      const endpoints = [...(new NetworkBook(view).find('ingress')?.endpoints.values() ?? [])]
+      const endpoints = expectedNetworks(view)('').flatMap((change) => change.endpoints)
       const list = (key: 'serving' | 'canary') =>
         endpoints
           .filter((each) => each[key])

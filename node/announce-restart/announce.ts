@@ -70,6 +70,7 @@ function sayGoodbye(identity: Identity, { mark }: AgentState, returnMs: number):
     instance: newId(systemRandom),
     description: emptyNodeDescription,
     taskIds: [],
+    digests: new Map(),
     // No manager has this index, so none registers the node.
     seen: { epoch: mark?.epoch ?? 0, index: Number.MAX_SAFE_INTEGER },
   }

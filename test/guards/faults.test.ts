@@ -324,7 +324,7 @@ describe.each(HARMS)('%s for one object', (_, harm) => {
     for (const nowMs of [1_000, 2_000]) agents.updates.reset(view, nowMs)
 
     expect(runner.listFaults()).toMatchObject([{ table: 'networks', id: 'a' }])
-    expect([...agents.updates.networks.list()].map(({ network }) => network.id)).toEqual(IDS)
+    expect(IDS.map((id) => agents.updates.networks.find(id)?.network.id)).toEqual(IDS)
   })
 
   test.each([

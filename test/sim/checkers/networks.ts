@@ -8,6 +8,8 @@
  */
 
 import type { NetworkTable } from '../../../engine/network/swarm/network-table.ts'
+import { RouteBook } from '../../../manager/dispatcher/route-book.ts'
+import { isIngressPublished } from '../../../manager/model/networks.ts'
 import type { View } from '../../../manager/store/view.ts'
 import type { Network, NetworkAddress, Task } from '../../../proto/gen/objects.ts'
 import { type PortConfig, TaskStateNumber } from '../../../proto/gen/types.ts'
@@ -142,6 +144,14 @@ export function findWrongTable(
     task.networks.some((on) => on.networkId === id)
   const there = [...view.tasks.list()].filter(isThere)
   const found = new Map(held.map((table) => [table.network.id, table]))
+  const routes = new RouteBook(view)
+  const isNeeded = (task: Task): boolean =>
+    task.nodeId === nodeId ||
+    !routes.hasRoutes ||
+    routes.find(view, nodeId) !== undefined ||
+    [task, view.services.get(task.serviceId)?.spec].some((each) =>
+      isIngressPublished(each?.endpoint),
+    )
   for (const network of view.networks.list()) {
     const table = found.get(network.id)
     found.delete(network.id)
@@ -160,7 +170,9 @@ export function findWrongTable(
         )
       : []
     const expected = [
-      ...on.map((task) => lineOf(view, task.id, task.nodeId, { task, network })),
+      ...on
+        .filter((task) => !isIngress || isNeeded(task))
+        .map((task) => lineOf(view, task.id, task.nodeId, { task, network })),
       ...ends.map(({ id }) => lineOf(view, id, id, { task: undefined, network })),
       ...listNames(view, network),
     ].sort()

@@ -39,6 +39,7 @@ class Watch {
       instance,
       description: undefined,
       taskIds: [],
+      digests: new Map(),
       seen: undefined,
     }
     this.checker.happened(held, { kind: 'received', body: { kind: 'hello', hello } })

@@ -24,9 +24,9 @@ export const networkMutants: readonly Mutant[] = [
   },
   {
     name: 'stale-peer-kept',
-    file: 'manager/dispatcher/session-networks.ts',
-    search: 'removedIds: ids.filter((id) => !endpoints.has(id) && !services.has(id)),',
-    replacement: 'removedIds: [],',
+    file: 'manager/dispatcher/network-table.ts',
+    search: 'const removedIds = ids.filter((id) => !kept.has(id))',
+    replacement: 'const removedIds = ids.filter(() => kept.size < 0)',
     caughtBy: 'W4',
     why: 'nodes send packets to the former node of a task',
   },
