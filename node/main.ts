@@ -41,7 +41,7 @@ import { VERSION } from './io/version.ts'
 import { openHostPaths } from './keeper/host-paths.ts'
 import { protectFromOomKiller } from './keeper/oom-score.ts'
 import { RenewerShell } from './logins/renewer-shell.ts'
-import { openKeptLogs } from './logs/open-kept-logs.ts'
+import { openKeptLogs, watchEndedLogs } from './logs/open-kept-logs.ts'
 import { Node, type NodeOptions } from './node.ts'
 import { openBuilds } from './open-builds.ts'
 import { openStandalone } from './open-standalone.ts'
@@ -131,6 +131,7 @@ async function main(config: Config, log: Log): Promise<void> {
     },
     listStandalone: () => standalone?.listRunning() ?? [],
   })
+  watchEndedLogs(keptLogs, () => node.agent?.listContainers() ?? [])
   watchOwnAddresses(() => node.identity?.record)
   const builds = openBuilds({ runtime, standalone, host: keeper, config, log })
   runtime.sharing?.askBeforeCleanUp(

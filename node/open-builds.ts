@@ -1,14 +1,16 @@
 /** Creates this node's image builder, which requires the `containerd` runtime. */
 import { rmSync } from 'node:fs'
+import { statfs } from 'node:fs/promises'
 import { join } from 'node:path'
 import { newStepContainer } from '../api/shape/standalone/standalone-step.ts'
 import type { BuildKitApi } from '../engine/builds/buildkit-api.ts'
+import { trimCaches } from '../engine/builds/cache-mounts.ts'
 import type { HostPrograms } from '../engine/builds/context.ts'
 import type { LocalBuilds } from '../engine/builds/local-builds.ts'
 import { NodeBuilds } from '../engine/builds/node-builds.ts'
 import type { Runtime } from '../engine/runtime/runtime.ts'
 import type { StandaloneContainers } from '../engine/standalone/local-containers.ts'
-import { MINUTE_MS } from '../lib/clock.ts'
+import { HOUR_MS, MINUTE_MS } from '../lib/clock.ts'
 import { KeyedLock } from '../lib/io/keyed-lock.ts'
 import type { Log } from '../lib/log.ts'
 import { openHostPaths } from './keeper/host-paths.ts'
@@ -54,6 +56,13 @@ export function openBuilds({
       .removeAbandoned(Date.now())
       .catch((error: unknown) => log.warn({ error }, 'the cache of ended stacks was not removed'))
   setInterval(cleanUp, CLEAN_UP_MS).unref()
+  const trim = async (): Promise<void> => {
+    const { blocks, bsize } = await statfs(config.stateDirectory)
+    await trimCaches(volumes, blocks * bsize, Date.now())
+  }
+  const warn = (error: unknown): void => log.warn({ error }, 'old cache mounts were not removed')
+  // Measuring a cache reads all of its folders, so this is rare.
+  setInterval(() => trim().catch(warn), HOUR_MS).unref()
   const build: LocalBuilds['build'] = (...call) => builds.build(...call)
   let buildKit: Promise<BuildKitApi> | undefined
   return {

@@ -5,7 +5,7 @@
  */
 
 import type { Socket } from 'node:net'
-import { availableParallelism, hostname, networkInterfaces, totalmem } from 'node:os'
+import { availableParallelism, hostname, networkInterfaces } from 'node:os'
 import type { LocalNetworks } from '../api/backend.ts'
 import { untilContainerdAnswers } from '../engine/containerd/client.ts'
 import { openContainerd } from '../engine/containers/containerd.ts'
@@ -23,6 +23,7 @@ import { isStandaloneId } from '../rules/standalone-id.ts'
 import { CONTROL_PORT, DATA_PATH_PORT, LISTENERS_MAX, RAFT_PORT } from '../rules/swarm-ports.ts'
 import { readReportedVersion } from './held-version.ts'
 import { openKeeperHost } from './host/host.ts'
+import { readHostMemoryBytes } from './host/memory.ts'
 import { startRepairLoop } from './host/repair-loop.ts'
 import type { Identity } from './identity/identity.ts'
 import { parseAddress } from './io/address.ts'
@@ -168,6 +169,7 @@ export async function describeNode(
     hostname: hostname(),
     platform: described.platform,
     resources: { ...offered(described.resources, config), generic: config.genericResources },
+    hostMemoryBytes: readHostMemoryBytes(),
     engineVersion: VERSION,
     engineLabels: config.labels,
     plugins: described.plugins,
@@ -246,7 +248,7 @@ export function offered(has: Resources, { reserved }: Pick<Config, 'reserved'>):
  * a cluster.
  */
 export function machineResources(): { readonly nanoCpus: number; readonly memoryBytes: number } {
-  return { nanoCpus: availableParallelism() * 1e9, memoryBytes: totalmem() }
+  return { nanoCpus: availableParallelism() * 1e9, memoryBytes: readHostMemoryBytes() }
 }
 
 /**

@@ -7,16 +7,25 @@ import { cluster, node } from './build.ts'
 import { type CliOptions, type CliResult, runCli } from './cli-world.ts'
 import { StackSwarm } from './stack-swarm.ts'
 
-type Options = { readonly statedVersion?: number; readonly roomBytes?: number }
+type Options = {
+  readonly statedVersion?: number
+  readonly roomBytes?: number
+  readonly hostMemoryBytes?: number
+}
 
 export async function startProduction(options: Options = {}): Promise<StackSwarm> {
-  const { statedVersion = CLUSTER_VERSION, roomBytes } = options
+  const { statedVersion = CLUSTER_VERSION, roomBytes, hostMemoryBytes = 0 } = options
   const swarm = await StackSwarm.start()
   onTestFinished(() => swarm.close())
   for (const known of swarm.view().nodes.list()) {
     const support = known.description?.volumeSupport ?? emptyVolumeSupport
     const volumeSupport = { ...support, roomBytes }
-    const description = { ...known.description, version: CLUSTER_VERSION, volumeSupport }
+    const description = {
+      ...known.description,
+      version: CLUSTER_VERSION,
+      volumeSupport,
+      hostMemoryBytes,
+    }
     swarm.cli.backend.commit([
       { kind: 'update', table: 'nodes', object: node({ ...known, description }) },
     ])

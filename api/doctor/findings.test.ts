@@ -42,6 +42,7 @@ test.each<readonly [Partial<HostReport>, string]>([
   [{ freeInodes: 3 }, 'only has room for 3 more files'],
   [{ warnings: ['install conntrack'] }, 'install conntrack'],
   [{ volumeWarnings: ['a copy was set aside'] }, 'a copy was set aside'],
+  [{ diskWarnings: ['images are unused'] }, 'images are unused'],
   [{ damagedFiles: ['/s/containers/1'] }, '/s/containers/1 cannot be read'],
   [
     { damagedRecords: [{ name: 'volume db', reason: 'why', advice: '' }] },

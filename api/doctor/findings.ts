@@ -90,6 +90,9 @@ export function checkHost(report: HostReport): readonly Finding[] {
     ...report.damagedRecords.map(({ name, reason, advice }) =>
       problem('disk', `the record of ${name} is damaged: ${reason}`, advice),
     ),
+    ...report.diskWarnings.map(
+      (message): Finding => ({ check: 'disk', result: 'warning', message, advice: '' }),
+    ),
     ...report.volumeWarnings.map(
       (message): Finding => ({ check: 'volumes', result: 'warning', message, advice: '' }),
     ),

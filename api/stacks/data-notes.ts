@@ -26,6 +26,7 @@ import type { Backend } from '../backend.ts'
 import type { ApiRequest } from '../request.ts'
 import { untilState } from '../swarm/await-state.ts'
 import { listDiskNotes } from './disk-notes.ts'
+import { listMemoryWarnings } from './memory-notes.ts'
 import { listMountWarnings } from './mount-warnings.ts'
 import { listPauses } from './pause-notes.ts'
 import {
@@ -112,6 +113,8 @@ export function describeData(
       ...(seesData ? listEndingProtection(caller, before, later) : []),
       ...Warnings,
       ...disk.Warnings,
+      // Only a plan knows the nodes of all new tasks.
+      ...(views.before ? [] : listMemoryWarnings(views.later, services)),
       ...listMountWarnings(views.later, services, pathsOf, view),
     ],
     Notes: [

@@ -4,7 +4,15 @@ import { once } from 'node:events'
 import { createServer } from 'node:net'
 import { hostname } from 'node:os'
 import { expect, onTestFinished, test } from 'vitest'
-import { type Candidate, chooseAddress, formatProblems, judgeHosts, type Plan } from './checks.ts'
+import { readHostMemoryBytes } from '../../node/host/memory.ts'
+import {
+  type Candidate,
+  chooseAddress,
+  formatProblems,
+  judgeHosts,
+  listMemoryWarnings,
+  type Plan,
+} from './checks.ts'
 import { FACTS_SCRIPT, parseFacts } from './facts.ts'
 import { judgePaths, listPaths, listPorts, type Peer } from './port-checks.ts'
 
@@ -47,6 +55,7 @@ test.each([
   'seconds=1012',
   'seconds=989',
   'firewall=ufw',
+  'memory=470000\nmemory-limit=max\nmemory-limit=',
   'info={"Swarm":{"LocalNodeState":"inactive","NodeID":""}}',
   `${inSwarm('active', 'n1')}\nhostname=old`,
 ])('a host with %j passes', (lines) => {
@@ -65,6 +74,8 @@ test.each([
   ['seconds=1013', '11 s ahead of', 'timedatectl'],
   ['seconds=988', '11 s behind', 'timedatectl'],
   ['disk=/var/lib/tsswarm /dev/vdb 900000 1000 512000 90% /var', '/var/lib/tsswarm', 'enlarge'],
+  ['memory=204800', 'it has only 200MiB of memory', 'give it 1 GB'],
+  ['memory=8000000\nmemory-limit=268435456', 'cgroup allows only 256MiB', 'raise that limit'],
   ['tcp=1F0A', '7946/tcp', 'ss -lnp --tcp sport = :7946'],
   ['udp=12B5', '4789/udp', 'ss -lnp --udp sport = :4789'],
   ['docker-swarm=yes\ntcp=0949', 'Docker swarm', 'docker swarm leave'],
@@ -77,6 +88,18 @@ test.each([
   expect(judgeHosts([hostWith(lines)], PLAN)).toEqual([
     { host: 'root@a', cause: expect.stringContaining(cause), fix: expect.stringContaining(fix) },
   ])
+})
+
+test.each([
+  ['', undefined],
+  ['memory=868000\nmemory-limit=9223372036854771712', undefined],
+  ['memory=8000000\nmemory-limit=1000000000', undefined],
+  ['memory=471040', 'it has only 460MiB of memory'],
+  ['memory=8000000\nmemory-limit=536870912', 'its cgroup allows only 512MiB of memory'],
+])('a host with %j gets the warning %j', (lines, cause) => {
+  expect(listMemoryWarnings(hostWith(lines).facts)).toEqual(
+    cause === undefined ? [] : [expect.stringContaining(cause)],
+  )
 })
 
 test('two hosts cannot have one name', () => {
@@ -117,6 +140,7 @@ test('the script reports the facts of this machine', async () => {
 
   expect(facts).toMatchObject({ hostname: hostname(), clockAheadMs: 0, info: 'a\nb' })
   expect(facts.disks.map(({ folder }) => folder)).toEqual(['/opt', '/var/lib/tsswarm'])
+  if (process.platform === 'linux') expect(facts.memory.bytes).toBe(readHostMemoryBytes())
   if (process.platform === 'linux' && typeof address === 'object')
     expect(facts.usedPorts).toContain(`${address?.port}/tcp`)
 })

@@ -6,6 +6,7 @@ import { BlockList, isIPv4 } from 'node:net'
 import { formatBytes } from '../../lib/amount.ts'
 import { NTP_FIX } from '../../lib/clock.ts'
 import { type Json, textAt } from '../../lib/json/json.ts'
+import { ADVISED_BYTES, BASE_BYTES } from '../../rules/host/memory.ts'
 import type { Architecture } from '../release/archive.ts'
 import type { Facts } from './facts.ts'
 
@@ -60,6 +61,7 @@ export function judgeHosts(hosts: readonly Candidate[], plan: Plan): readonly Pr
             ...judgeSystem(facts),
             ...judgeClock(facts),
             ...judgeDisks(facts),
+            ...judgeMemory(facts),
             ...judgeOccupants(facts, plan),
             ...judgeName(facts, hosts.slice(0, index), plan),
             ...judgeAddress(host, plan),
@@ -110,6 +112,29 @@ export function* judgeDisks({ disks }: Facts): Generator<Finding> {
         cause: `only ${formatBytes(freeBytes)} are free for ${folder}`,
         fix: `delete files or enlarge the disk, until ${formatBytes(FREE_BYTES_MIN)} are free`,
       }
+}
+
+function* judgeMemory({ memory }: Facts): Generator<Finding> {
+  if (memory.bytes >= BASE_BYTES) return
+  const { cause, fix } = describeMemory(memory)
+  yield {
+    cause: `${cause}, and Linux and tsswarm alone need about ${formatBytes(BASE_BYTES)}`,
+    fix,
+  }
+}
+
+/** Returns the warning for a host that can be a node, but has little memory left for its work. */
+export function listMemoryWarnings({ memory }: Facts): readonly string[] {
+  if (memory.bytes >= ADVISED_BYTES) return []
+  const { cause, fix } = describeMemory(memory)
+  return [`WARNING: ${cause}, so the kernel may kill containers during a backup or a build: ${fix}`]
+}
+
+function describeMemory({ bytes, isLimited }: Facts['memory']): Finding {
+  const amount = `only ${formatBytes(bytes)} of memory`
+  return isLimited
+    ? { cause: `its cgroup allows ${amount}`, fix: 'raise that limit to 1 GB or more' }
+    : { cause: `it has ${amount}`, fix: 'give it 1 GB or more' }
 }
 
 /** Looks for another swarm, and for other programs on the swarm's ports. */

@@ -3,7 +3,9 @@
  * its output. The script changes nothing, and needs only a POSIX shell and the basic tools.
  */
 import { type Json, parseJson } from '../../lib/json/json.ts'
+import { CGROUP_ROOT } from '../../lib/linux-paths.ts'
 import { quote } from '../../lib/shell/quote.ts'
+import { LIMIT_FILES } from '../../rules/host/memory.ts'
 import type { World } from '../command.ts'
 import type { Login } from './login.ts'
 import { socketOf } from './remote-daemon.ts'
@@ -35,6 +37,8 @@ for folder in /opt /var/lib/tsswarm; do
   while [ ! -d "$there" ]; do there=$(dirname "$there"); done
   echo "disk=$folder $(df -Pk "$there" | tail -n 1)"
 done
+sed -n 's/^MemTotal: *\([0-9]*\) kB/memory=\1/p' /proc/meminfo 2>/dev/null
+for file in ${LIMIT_FILES.join(' ')}; do echo "memory-limit=$(cat ${CGROUP_ROOT}/$file 2>/dev/null)"; done
 ip -o -4 address show scope global 2>/dev/null | sed 's/^/address=/'
 socket_line='^ *[0-9]*: [0-9A-F]*:\([0-9A-F]*\) [0-9A-F:]*'
 cat /proc/net/tcp /proc/net/tcp6 2>/dev/null | sed -n "s/$socket_line 0A .*/tcp=\1/p"
@@ -64,6 +68,8 @@ export type Facts = {
   /** How far the host's clock is certainly ahead of this computer's. It is negative if it is behind. */
   readonly clockAheadMs: number
   readonly disks: readonly { readonly folder: string; readonly freeBytes: number }[]
+  /** It is Infinity if the host does not say. `isLimited` means that a cgroup allows no more. */
+  readonly memory: { readonly bytes: number; readonly isLimited: boolean }
   readonly addresses: readonly { readonly device: string; readonly ip: string }[]
   /** The ports on which programs listen, such as `2377/tcp`. */
   readonly usedPorts: readonly string[]
@@ -97,6 +103,8 @@ export function readKeys(output: string): {
 export function parseFacts(output: string, ran: { fromMs: number; untilMs: number }): Facts {
   const { all, one } = readKeys(output)
   const hostMs = Number(one('seconds')) * 1_000
+  const totalBytes = Number(one('memory')) * 1_024 || Infinity
+  const limitBytes = Math.min(...all('memory-limit').map((text) => Number(text) || Infinity))
   return {
     system: one('system'),
     processor: one('processor'),
@@ -116,6 +124,7 @@ export function parseFacts(output: string, ran: { fromMs: number; untilMs: numbe
       const [, folder, kibibytes] = /^(\S+) .* (\d+) +\d+% /.exec(line) ?? []
       return folder === undefined ? [] : [{ folder, freeBytes: Number(kibibytes) * 1_024 }]
     }),
+    memory: { bytes: Math.min(totalBytes, limitBytes), isLimited: limitBytes < totalBytes },
     addresses: all('address').flatMap((line) => {
       const [, device, ip] = /^\d+: (\S+) +inet ([\d.]+)/.exec(line) ?? []
       return device === undefined || ip === undefined ? [] : [{ device, ip }]

@@ -13,6 +13,7 @@ import {
   chooseAddress,
   findArchitecture,
   formatProblems,
+  listMemoryWarnings,
   type Problem,
 } from './checks.ts'
 import { readFacts } from './facts.ts'
@@ -61,7 +62,8 @@ export async function prepareHosts(
 ): Promise<readonly NewHost[]> {
   const { progress } = job
   for (const { name, facts } of hosts)
-    for (const gap of forecastGaps(facts)) progress.say(name, gap)
+    for (const gap of [...forecastGaps(facts), ...listMemoryWarnings(facts)])
+      progress.say(name, gap)
   const releases = await findReleases(hosts, job)
   const lacking = [...releases].filter(
     ([{ facts }, { version }]) => textAt(facts.info, 'ServerVersion') !== version,

@@ -1,6 +1,6 @@
 /**
  * Turns `RUN --mount=…` flags into mounts for the container that runs the command. Cache mounts
- * are backed by volumes on this node, so they outlive the build.
+ * are backed by volumes on this node, so they outlive the build. `cache-mounts.ts` bounds them.
  */
 import { hash, randomUUID } from 'node:crypto'
 import { chmod, chown, mkdir, readdir, rm, writeFile } from 'node:fs/promises'
@@ -15,6 +15,7 @@ import type { JsonObject } from '../../lib/json/json.ts'
 import { CONFINED_LABEL } from '../../rules/builds/confined-images.ts'
 import type { LocalVolumes } from '../runtime/node-stores.ts'
 import { sandboxed } from '../runtime/sandbox.ts'
+import { markCacheUsed } from './cache-mounts.ts'
 import { formatCachePrefix } from './confined-builds.ts'
 import { FILES_MS } from './context.ts'
 import type { Owner } from './copy.ts'
@@ -153,6 +154,7 @@ async function planCache(
     key: seed?.digest ?? '',
     lock: options.isShared ? '' : name,
     use: async (run) => {
+      await markCacheUsed(volumes, name)
       if (!isPlain || seed !== undefined || stack !== undefined)
         await locks.run(`prepare ${name}`, prepare)
       return run({ ...mount, ReadOnly: options.isReadOnly })

@@ -8,10 +8,12 @@ import { mkdir, rm } from 'node:fs/promises'
 import { constants, hostname } from 'node:os'
 import { dirname, join } from 'node:path'
 import { isCode, SwarmError } from '../../lib/errors.ts'
+import { raceTimeout } from '../../lib/io/timeout.ts'
 import { CGROUP_ROOT } from '../../lib/linux-paths.ts'
 import type { Log } from '../../lib/log.ts'
 import type { DamagedRecord } from '../../proto/gen/container-streams.ts'
 import type { Task } from '../../proto/gen/objects.ts'
+import { MEASURE_MS } from '../../rules/data/leftovers.ts'
 import { LOG_DRIVERS } from '../../rules/log-driver.ts'
 import { cleanRecords } from '../containerd/clean-records.ts'
 import {
@@ -30,6 +32,7 @@ import type { MountHost } from '../containerd/spec/mounts.ts'
 import { AirgapFolder } from '../images/airgap.ts'
 import { BuildImages } from '../images/build-images.ts'
 import { EngineImages } from '../images/engine-images.ts'
+import { describeIdleImages } from '../images/idle-images.ts'
 import { ContainerdImageStore } from '../images/image-store.ts'
 import { Images } from '../images/images.ts'
 import { Pruner, type Retention } from '../images/pruner.ts'
@@ -471,6 +474,15 @@ export class ContainerdRuntime implements Runtime {
   async listVolumeWarnings(): Promise<readonly string[]> {
     const ofBackups = this.#options.backups?.listWarnings() ?? []
     return [...((await this.volumeData?.listWarnings()) ?? []), ...ofBackups]
+  }
+
+  async listImageWarnings(): Promise<readonly string[]> {
+    const describe = async (): Promise<string | undefined> => {
+      const idle = await this.#pruner.listIdleTags(Date.now())
+      return idle.size === 0 ? undefined : describeIdleImages(await this.images.list(), idle)
+    }
+    const warning = await raceTimeout(describe(), MEASURE_MS)
+    return warning === undefined ? [] : [warning]
   }
 
   async listDamaged(): Promise<readonly DamagedRecord[]> {

@@ -108,6 +108,19 @@ test('without image exchange, a loaded image cannot be resolved to a digest', as
   })
 })
 
+test('a loaded tag is idle if no task has used it for a month, and no service names it', async () => {
+  const loaded = ['idle:1', 'used:1', 'named:1'].map((name) => record(name, OLD, AIRGAP_LABEL))
+  const { pruner } = newImages([...loaded, record('pulled:1', NEW)])
+  pruner.askBeforeCleanUp(async () => ['named:1'])
+  await pruner.markUsed('used:1', 'web')
+  const listAfter = async (days: number): Promise<readonly string[]> => [
+    ...(await pruner.listIdleTags(Date.now() + days * 24 * HOUR_MS)).keys(),
+  ]
+
+  expect(await listAfter(29)).toEqual(['idle:1'])
+  expect(await listAfter(31)).toEqual(['idle:1', 'used:1'])
+})
+
 test('tasks that start together share one check of their image, unless its tag has moved', async () => {
   const name = 'docker.io/library/shop:7'
   const { images, pruner, known } = newImages([record(name, OLD, AIRGAP_LABEL)])

@@ -16,6 +16,7 @@ import type { Log } from '../../lib/log.ts'
 import { PREVIEW_TAG } from '../../lib/stack/preview-tags.ts'
 import type { Image } from '../../proto/gen/containerd/images.ts'
 import { CONFINED_TAG } from '../../rules/builds/confined-images.ts'
+import { IDLE_MS } from '../../rules/data/leftovers.ts'
 import { type ContainerdClient, ignoreNotFound, inNamespace } from '../containerd/client.ts'
 import { listRecords } from '../containerd/container-records.ts'
 import {
@@ -26,6 +27,7 @@ import {
 } from '../containerd/labels.ts'
 import { makeRoom } from '../runtime/expendable-files.ts'
 import type { ListNeeded } from '../runtime/image-sharing.ts'
+import { changedMsOf } from './held-images.ts'
 import { digestOf, isHeldBy, listOldBuilds } from './old-builds.ts'
 import { endsWithStack, isPreviewBuild, keyOf, PreviewBuilds } from './preview-builds.ts'
 import { type ImageUse, type ImageUser, listRemovable } from './retention.ts'
@@ -183,6 +185,21 @@ export class Pruner {
     const spare = new Set(listRemovable(prunable, users).map(({ name }) => name))
     const { images } = await this.#client.images.list({ filters: [] }, inNamespace())
     return new Set(images.map(({ name }) => name).filter((name) => !spare.has(name)))
+  }
+
+  /** Returns the tags that only a user may remove and that nothing needs, with their time without use. */
+  async listIdleTags(nowMs: number): Promise<ReadonlyMap<string, number>> {
+    await this.#loaded
+    const { images } = await this.#client.images.list({ filters: [] }, inNamespace())
+    const idle = new Map<string, number>()
+    for (const image of images) {
+      const { name, labels } = image
+      const idleMs = nowMs - Math.max(changedMsOf(image), this.#uses.get(name)?.usedMs ?? 0)
+      if (labels.has(AIRGAP_LABEL) && !name.includes('@') && idleMs > IDLE_MS)
+        idle.set(name, idleMs)
+    }
+    for (const name of await this.listNeeded([...idle.keys()])) idle.delete(name)
+    return idle
   }
 
   /** Sets the function that is called after a clean-up has removed images. */

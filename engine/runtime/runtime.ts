@@ -113,6 +113,8 @@ export interface Runtime {
   listDamaged?(): Promise<readonly DamagedRecord[]>
   /** Returns what is wrong with volumes and backups, as far as the managers cannot know it. */
   listVolumeWarnings?(): Promise<readonly string[]>
+  /** Describes the unused images that only a user may remove. */
+  listImageWarnings?(): Promise<readonly string[]>
   /**
    * Pulls the image and creates the volumes and the container, but starts nothing. Throws a
    * SwarmError on failure. If the error is `retriable`, the same call may succeed later. Any other

@@ -30,6 +30,7 @@ import type { Store } from '../store/store.ts'
 import { handleNodeLeave, handleNodeRegister } from './handlers.ts'
 import { NodeStatus } from './node-status.ts'
 import { handleCloneReport } from './reported-clones.ts'
+import { canStoreMore } from './volume-support.ts'
 
 const WALL_MS = 1_700_000_000_000
 const RESTART = { announceReturn: true, returnMs: 60_000, hello: { bootId: 'b', bootMs: 50 } }
@@ -238,6 +239,24 @@ test('a node returns with as many copies as fit, and an older swarm stores none'
     isShuttingDown: false,
     volumeSupport: { listsCopies: false, copies: [], volumes: [{ database: '' }] },
   })
+})
+
+test.each([
+  [6, 1e9],
+  [5, 0],
+])('a swarm of version %d stores the memory of a host as %d', (version, bytes) => {
+  const swarm = new Swarm(version)
+  swarm.register({ hostMemoryBytes: 1e9 })
+
+  expect(swarm.node.description?.hostMemoryBytes).toBe(bytes)
+  const stored = emptyNodeDescription
+  expect(
+    canStoreMore(
+      storeWith({ clusters: [cluster({ clusterVersion: version })] }).view(),
+      { ...stored, hostMemoryBytes: 1e9 },
+      stored,
+    ),
+  ).toBe(bytes > 0)
 })
 
 test('a clone is a problem while it reports, and does not keep its node up', () => {

@@ -110,6 +110,7 @@ export const handleNodeRegister: Handle<NodeRegister> = (view, request, context)
     isShuttingDown: reported.isShuttingDown && supportsVersion(view, DATA_SAFETY_SINCE),
     outdated: supportsVersion(view, FRONT_DOOR_SINCE) ? reported.outdated : [],
     listeners: supportsVersion(view, SAFE_DEPLOYMENTS_SINCE) ? reported.listeners : undefined,
+    hostMemoryBytes: supportsVersion(view, SAFE_DEPLOYMENTS_SINCE) ? reported.hostMemoryBytes : 0,
     warnings: reported.warnings.slice(0, WARNINGS_MAX).map(shortenText),
     closedPorts: reported.closedPorts.slice(0, CLOSED_PORTS_MAX).map(shortenReason),
     loadedImages: reported.loadedImages.slice(0, LOADED_IMAGES_MAX).map(shortenImage),

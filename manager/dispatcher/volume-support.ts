@@ -7,7 +7,12 @@ import {
   type VolumeSupport,
 } from '../../proto/gen/objects.ts'
 import { VOLUME_NAME } from '../../rules/volume-options.ts'
-import { DATA_SAFETY_SINCE, supportsVersion, VOLUMES_SINCE } from '../model/cluster-version.ts'
+import {
+  DATA_SAFETY_SINCE,
+  SAFE_DEPLOYMENTS_SINCE,
+  supportsVersion,
+  VOLUMES_SINCE,
+} from '../model/cluster-version.ts'
 import type { View } from '../store/view.ts'
 
 /** A node must fit into one log entry, also with the most volumes and the longest names. */
@@ -38,6 +43,8 @@ export function canStoreMore(
   said?: NodeDescription,
   stored?: NodeDescription,
 ): boolean {
+  const lacksMemory = Boolean(said?.hostMemoryBytes) && stored?.hostMemoryBytes === 0
+  if (lacksMemory && supportsVersion(view, SAFE_DEPLOYMENTS_SINCE)) return true
   if (said?.volumeSupport === undefined) return false
   if (stored?.volumeSupport === undefined) return supportsVersion(view, VOLUMES_SINCE)
   const isDropped = said.volumeSupport.listsCopies && !stored.volumeSupport.listsCopies

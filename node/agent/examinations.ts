@@ -22,11 +22,12 @@ import type { BidiStream } from '../../proto/rpc.ts'
 import { parseAddress } from '../io/address.ts'
 import { toDialAddress } from '../io/own-address.ts'
 import { listDamagedFiles } from './damaged-files.ts'
+import { listOldRaftLogs } from './old-raft-logs.ts'
 
 export type ExamineOptions = {
   readonly runtime: Pick<
     Runtime,
-    'describe' | 'diagnosis' | 'ping' | 'listDamaged' | 'listVolumeWarnings'
+    'describe' | 'diagnosis' | 'ping' | 'listDamaged' | 'listVolumeWarnings' | 'listImageWarnings'
   >
   readonly stateDirectory: string
   readonly keptLogs?: { readonly warnings: readonly string[] } | undefined
@@ -92,11 +93,13 @@ async function reportHost(
     isPingAnswered(runtime),
     runtime.diagnosis?.testFeatures(),
   ])
-  const [described, disk, connections, barriers] = await Promise.all([
+  const [described, disk, connections, barriers, ofVolumes, ofImages] = await Promise.all([
     isAnswering ? runtime.describe() : undefined,
     statfs(stateDirectory),
     Promise.all(addrs.map(tryToConnect)),
     runtime.diagnosis?.listBarriers() ?? [],
+    runtime.listVolumeWarnings?.() ?? [],
+    (isAnswering && runtime.listImageWarnings?.()) || [],
   ])
   return {
     warnings: [...(described?.warnings ?? []), ...(keptLogs?.warnings ?? [])],
@@ -107,7 +110,8 @@ async function reportHost(
     silentRuntime: isAnswering ? undefined : runtime.diagnosis?.describeContainerd(),
     damagedFiles: listDamagedFiles(stateDirectory),
     damagedRecords: (isAnswering && (await runtime.listDamaged?.())) || [],
-    volumeWarnings: (await runtime.listVolumeWarnings?.()) ?? [],
+    volumeWarnings: ofVolumes,
+    diskWarnings: [...ofImages, ...(await listOldRaftLogs(stateDirectory, systemClock.wallMs()))],
     freeBytes: disk.bavail * disk.bsize,
     totalBytes: disk.blocks * disk.bsize,
     freeInodes: disk.ffree,

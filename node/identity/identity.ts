@@ -12,7 +12,7 @@ import { removeFileSafely, writeFileSafely } from '../../lib/io/safe-file.ts'
 import { Fields } from '../../lib/json/json-fields.ts'
 import type { CertificateClaims } from '../../manager/ca/claims.ts'
 import { isIssuedBy, isKeyOf, readClaims } from '../io/certificate.ts'
-import { LOG_FOLDER } from '../io/log-folder.ts'
+import { LOG_FOLDER, SET_ASIDE_PREFIX } from '../io/log-folder.ts'
 import { IDENTITY_FOLDER, type KeyVault } from './key-vault.ts'
 
 export type Identity = {
@@ -74,9 +74,6 @@ export const LOG_MARK = 'identity/log.mark'
  * the group and increments the epoch.
  */
 export const EPOCH_FIRST = 1
-
-/** The name prefix of folders with old Raft logs that were set aside instead of deleted. */
-export const SET_ASIDE_PREFIX = 'raft.set-aside-'
 
 /** The folder in the state directory with a manager's usage history. */
 export const USAGE_FOLDER = 'usage'

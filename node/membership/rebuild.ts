@@ -13,8 +13,8 @@ import { join } from 'node:path'
 import { messageOf, SwarmError } from '../../lib/errors.ts'
 import { syncFolder } from '../../lib/io/safe-file.ts'
 import type { Log } from '../../lib/log.ts'
-import { type Identity, SET_ASIDE_PREFIX } from '../identity/identity.ts'
-import { LOG_FOLDER } from '../io/log-folder.ts'
+import type { Identity } from '../identity/identity.ts'
+import { LOG_FOLDER, SET_ASIDE_PREFIX } from '../io/log-folder.ts'
 
 /**
  * Returns the addresses of the managers to copy the Raft log from. Throws if this node is not a

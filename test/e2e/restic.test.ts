@@ -363,6 +363,26 @@ describe('hourly backups', () => {
   })
 })
 
+test('a check names the series that get no new backups, and its command deletes only those', async () => {
+  const own = newBackups()
+  const path = join(root, 'series')
+  const access = to(path)
+  const restic = `RESTIC_PASSWORD='${PASSWORD}' restic --no-cache -q -r ${path}`
+  const { snapshot } = await backUp(access, { owner: { ...OWNER, series: 2 } })
+  for (const marks of ['--tag=tsswarm,volume=first', '--tag=tsswarm-swarm,series=old --host=ours'])
+    sh(source, `${restic} backup --host=db ${marks} --time='2020-01-01 00:00:00' sub`)
+
+  await own.check({ access, name: 'db', volumeId: OWNER.volumeId, folder: newFolder() }, options)
+
+  const [ofVolume = '', ...others] = own.listWarnings().toSorted()
+  expect(ofVolume).toMatch(
+    /1 backup of an earlier series of volume db, .* \d+ days old.* up to [1-9]/,
+  )
+  expect(others).toEqual([expect.stringContaining('1 backup of swarm ours, which has no newer')])
+  sh(root, `${restic} ${/'restic (.*?)'/.exec(ofVolume)?.[1]}`)
+  expect(await listIds(access)).toEqual([snapshot])
+})
+
 describe('whether a backup can be restored', () => {
   const path = join(root, 'marks')
   const access = to(path)

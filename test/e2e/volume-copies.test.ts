@@ -2,10 +2,11 @@
 import { once } from 'node:events'
 import { existsSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-import { describe, expect, test, vi } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { Session } from '../../engine/runtime/runtime.ts'
 import type { Backups } from '../../engine/volumes/backup/backups.ts'
 import { MIB } from '../../lib/amount.ts'
+import { DAY_MS } from '../../lib/clock.ts'
 import { refusal } from '../../lib/errors.ts'
 import { emptyBackupAccess, emptyVolumeHome, type VolumeClaim } from '../../proto/gen/volumes.ts'
 import { NODE_VOLUMES_MAX } from '../../rules/node-reports.ts'
@@ -220,6 +221,17 @@ test('copies that the managers cannot know are kept and reported', async () => {
   expect(folders).toHaveLength(2)
   expect(await node.data.listWarnings()).toEqual(folders.map((f) => expect.stringContaining(f)))
   expect(sh(node.directory, 'cat copies/db.unknown.*/_data/file')).toBe('one')
+
+  // The managers know this copy, so the node names it only once it has stayed for long.
+  vi.setSystemTime(Date.now() + 9.5 * DAY_MS)
+  onTestFinished(() => void vi.useRealTimers())
+  const later = await node.data.listWarnings()
+  expect(later[0]).toContain('(4B, set aside 9 days ago)')
+  expect(later).toContainEqual(
+    expect.stringMatching(
+      /copy 1 of volume db \(0B, set aside 9 days ago.*discard db NODE --copy 1/,
+    ),
+  )
 })
 
 test('a loop file is preallocated, has direct I/O, grows, and must exist', async () => {

@@ -15,6 +15,7 @@ import { isUnreadable } from '../../../rules/log-driver.ts'
 import { type LogPiece, parseLogFileName } from '../log-file.ts'
 import type { LogOptions } from '../log-files.ts'
 import { findFirstMs, readLogs } from '../logs.ts'
+import { trimEndedLogs } from './ended-logs.ts'
 import { chooseEvicted } from './eviction.ts'
 import { type LogOwner, OWNER_FILE, readOwner, toOwner, writeOwner } from './log-owner.ts'
 
@@ -26,6 +27,7 @@ const FREE_RATIO_MIN = 0.15
 const FREE_BYTES_MIN: number = 1_024 * MIB
 /** Deleting so little would not help, so this much stays while `FREE_BYTES_MIN` are free. */
 const SPARED_BYTES: number = 64 * MIB
+const ENDED_BYTES_MIN: number = 1_024 * MIB
 /** A file or a folder takes whole blocks of about this size. */
 const BLOCK_BYTES = 4_096
 
@@ -101,6 +103,14 @@ export class KeptLogs {
   /** Deletes the logs that are too old, and more until the disk has room and `freeBytes` free. */
   trim(freeBytes = 0): Promise<void> {
     return this.#change(() => this.#trim(freeBytes))
+  }
+
+  /** Bounds the logs that are not here yet. A lower limit for the kept ones does not shorten them. */
+  trimEnded(tasks: readonly Task[]): Promise<void> {
+    const { logDirectory, bytesMax } = this.#options
+    return this.#change(() =>
+      trimEndedLogs(logDirectory, tasks, Math.max(bytesMax, ENDED_BYTES_MIN)),
+    )
   }
 
   clear(): Promise<void> {

@@ -84,7 +84,7 @@ export interface Backups {
   check(request: CheckRequest, options: JobOptions): Promise<BackupFacts>
   backUp(request: BackupRequest, options: JobOptions): Promise<BackupResult>
   restore(request: RestoreRequest, options: JobOptions): Promise<BackupResult>
-  /** Describes the removals of old backups that have failed after their jobs had ended. */
+  /** Describes the removals of old backups that have failed, and the backups that never expire. */
   listWarnings(): readonly string[]
 }
 

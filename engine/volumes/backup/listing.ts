@@ -8,7 +8,7 @@ import {
 import type { DatedBackup } from '../../../rules/data/backup-retention.ts'
 import type { Repository } from './repository.ts'
 
-const TAG = 'tsswarm'
+export const VOLUME_TAG = 'tsswarm'
 export const REQUESTED_TAG = 'requested'
 const METHODS: readonly BackupMethod[] = ['snapshot', 'stopped', 'live']
 
@@ -17,6 +17,9 @@ export type Snapshot = DatedBackup & {
   /** The folder that was backed up. */
   readonly path: string
   readonly bytes: number
+  readonly isOfSwarm: boolean
+  /** The series as its tag has it. That of a swarm is no number. */
+  readonly seriesTag: string
 }
 
 /** Returns restic's flags for a new backup of a volume. */
@@ -26,7 +29,7 @@ export function listMarkFlags(
 ): readonly string[] {
   const { owner = emptyBackupOwner, method, isEmpty, isRequested } = marks
   const tags = [
-    TAG,
+    VOLUME_TAG,
     `volume=${owner.volumeId}`,
     owner.swarmId && `swarm=${owner.swarmId}`,
     owner.series && `series=${owner.series}`,
@@ -40,7 +43,7 @@ export function listMarkFlags(
 
 /** Returns the backups of all volumes that had this name. */
 export function listBackups(repository: Repository, name: string): Promise<readonly Snapshot[]> {
-  return listSnapshots(repository, [`--host=${name}`, `--tag=${TAG}`])
+  return listSnapshots(repository, [`--host=${name}`, `--tag=${VOLUME_TAG}`])
 }
 
 /** Returns the backups that the flags select, with their full ids, oldest first. */
@@ -72,6 +75,8 @@ function toSnapshot(json: Json): Snapshot {
     dayMs: Date.parse(date),
     month: date.slice(0, date.lastIndexOf('-')),
     bytes: numberAt(json, 'summary', 'total_bytes_processed'),
+    isOfSwarm: !tags.includes(VOLUME_TAG),
+    seriesTag: read('series'),
     owner: {
       swarmId: read('swarm'),
       volumeId: read('volume'),

@@ -33,6 +33,7 @@ import type {
 } from './backups.ts'
 import { checkRepository, newSink, tryRestore } from './check.ts'
 import { hasCause, newFailure } from './failures.ts'
+import { IdleSeriesBook } from './idle-series.ts'
 import { listBackups, listSnapshots, type Snapshot } from './listing.ts'
 import { PATIENT_ATTEMPTS, whileLocked } from './locks.ts'
 import { addPassword, chooseAccess } from './passwords.ts'
@@ -63,6 +64,7 @@ export type ResticOptions = {
 export class ResticBackups implements Backups, StoredSwarmBackups {
   readonly #host: ResticHost
   readonly #removals: Removals
+  readonly #idle: IdleSeriesBook
   readonly #creations = new KeyedLock()
   readonly #lastBackups = new LastBackups()
   #cleaned: Promise<void> | undefined
@@ -82,6 +84,7 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
       answerMs,
       prefix: [],
     }
+    this.#idle = new IdleSeriesBook(log)
     this.#removals = new Removals(this.#host, log)
   }
 
@@ -186,6 +189,7 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
         throw new SwarmError('data-loss', `${access.repository} has no backup of volume ${name}`)
       if (care !== 'none') await checkRepository(repository, options.signal)
       await tryRestore(host.programs, repository, { ...newest, folder }, options)
+      if (care !== 'none') await this.#idle.search(repository)
       return toFacts(newest, backups)
     }
     return this.#use(await this.#choose(access, options.signal), options.signal, check, host)
@@ -199,6 +203,7 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
       if (request.checks) {
         await checkRepository(repository, signal)
         await copySwarmFile(repository, snapshot, newSink())
+        await this.#idle.search(repository)
       }
       await this.#expireSwarmFiles(repository, request, snapshot)
       const place = await readPlace(access.repository, this.#host.cacheDirectory)
@@ -245,7 +250,7 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
   }
 
   listWarnings(): readonly string[] {
-    return this.#removals.listWarnings()
+    return [...this.#removals.listWarnings(), ...this.#idle.listWarnings()]
   }
 
   /** Resolves when the old backups that earlier calls gave up have been removed. */

@@ -4,10 +4,14 @@
  */
 import { stat } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
+import { DAY_MS } from '../../../lib/clock.ts'
 import { messageOf } from '../../../lib/errors.ts'
+import { raceTimeout } from '../../../lib/io/timeout.ts'
 import { emptyNodeCopy, type NodeCopy } from '../../../proto/gen/objects.ts'
+import { describeSetAside, MEASURE_MS } from '../../../rules/data/leftovers.ts'
 import { VOLUME_NAME } from '../../../rules/volume-options.ts'
 import { NEWEST_SNAPSHOT } from '../../../rules/volume-settings.ts'
+import { measureFiles } from '../../files/measure.ts'
 import { isShared } from '../blocks/block-file.ts'
 import { listEntries, runCommand } from '../commands.ts'
 import { type Copies, type CopiesOptions, MIRROR, UNKNOWN } from './copies.ts'
@@ -36,6 +40,9 @@ export type FoundCopy = InFolder | InSnapshot
 /** Describes the origin of a subvolume, as btrfs records it. */
 type Origin = Readonly<Record<'parent' | 'received' | 'uuid' | 'path', string>>
 
+/** With the default settings, the copies that the managers delete are gone after this time. */
+const EXPIRED_MS = 8 * DAY_MS
+const STAT_BLOCK_BYTES = 512
 const ORIGIN = /parent_uuid (\S+) +received_uuid (\S+) +uuid (\S+) +path (.+)$/gm
 
 export class Inventory {
@@ -89,16 +96,27 @@ export class Inventory {
     )
   }
 
-  /** Describes the data that the managers may not be able to show as a copy of a volume. */
+  /** Describes the data that the managers may not be able to show, and the copies that have stayed long. */
   async listWarnings(): Promise<readonly string[]> {
+    const wallMs = Date.now()
     const { pools, copies } = this.#options
     const folders = withNames(await copies.withoutRenames(() => this.#readFolders(undefined)))
-    const warnings = folders
-      .filter(({ copy }) => copy.volumeId === '')
-      .map(
-        ({ folder }) =>
-          `${folder} holds files that were in the way of a volume, and no task uses them: save what you need from its folder _data, and then delete it`,
-      )
+    const isOld = ({ kind, sinceWallMs }: NodeCopy): boolean =>
+      kind === 'kept' && wallMs - sinceWallMs > EXPIRED_MS
+    const warnings = await Promise.all(
+      folders
+        .filter(({ copy }) => copy.volumeId === '' || isOld(copy))
+        .map(async ({ folder, copy: { volumeId, name, epoch, sinceWallMs } }) => {
+          const measured = this.#measure(folder).catch(() => undefined)
+          const facts = describeSetAside(
+            await raceTimeout(measured, MEASURE_MS),
+            wallMs - sinceWallMs,
+          )
+          return volumeId === ''
+            ? `${folder} holds files that were in the way of a volume (${facts}), and no task uses them: save what you need from its folder _data, and then delete it`
+            : `this node keeps copy ${epoch} of volume ${name} (${facts}): if you do not need it, run 'tsswarm volume discard ${name} NODE --copy ${epoch}' with this node's name`
+        }),
+    )
     for (const name of await pools.listNames())
       for (const pool of await pools.list(name))
         if (await exists(pool.image ?? pool.root))
@@ -108,6 +126,13 @@ export class Inventory {
             )
           })
     return warnings
+  }
+
+  async #measure(folder: string): Promise<number> {
+    const file = await this.#options.blocks.find(folder)
+    if (file !== undefined) return (await stat(file.path)).blocks * STAT_BLOCK_BYTES
+    await this.#options.pools.attach(folder)
+    return measureFiles(this.#options.host, `${folder}/_data/`)
   }
 
   async #readFolders(name: string | undefined): Promise<readonly InFolder[]> {
