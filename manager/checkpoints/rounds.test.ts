@@ -251,6 +251,8 @@ describe('new tasks', () => {
     swarm.ask({ kind: 'backup', backup: { settings: undefined, startAgain: false } })
     const newest = swarm.answered.findLast(({ kind }) => kind === 'backup')
     expect(newest?.keepBackupIds).toEqual([point?.backupId])
+    const backups = swarm.answered.filter(({ kind }) => kind === 'backup')
+    expect(backups.slice(-2).map(({ isAwaited }) => isAwaited)).toEqual([true, false])
   })
 })
 

@@ -149,6 +149,9 @@ const TABLES = {
     index('preview', ({ previewId }) => textOf(previewId)),
     index('copied', ({ previewCopy }) => previewCopy && 'copied'),
     index('busy', ({ jobs }) => (jobs.length > 0 ? 'busy' : undefined)),
+    index('pruning', ({ backups, isForgotten }) =>
+      backups?.prune?.reservedUntilMs && !isForgotten ? backups.repository : undefined,
+    ),
     index('set', getSetKey),
     index('rewind', ({ checkpoints }) => checkpoints?.rewind?.stack),
     index('secret', (volume) => new Set(listVolumeSecrets(volume).map(nameKey))),

@@ -8,6 +8,7 @@ import {
   type VolumeOperation,
   type VolumeReport,
 } from '../../proto/gen/volumes.ts'
+import { EXPIRED_MAX, toExpiredId } from '../../rules/data/backup-retention.ts'
 import { CLAIMS } from '../model/claims/table.ts'
 import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../model/cluster-version.ts'
 import { knowsBackupMarks, withNewSeries } from '../model/volumes/backup-series.ts'
@@ -30,6 +31,7 @@ const UNCHECKED = {
   checkObstacle: '',
   checkFailures: 0,
 }
+const UNCARED = { allCheckedWallMs: 0, prune: undefined }
 
 /** `error` is empty if the backup has succeeded. */
 export function withBackupResult(
@@ -46,13 +48,13 @@ export function withBackupResult(
     const failures = backups.failures + 1
     return { ...volume, backups: { ...backups, failedWallMs: wallMs, error, failures } }
   }
-  const { method, isEmpty, place, count, oldestWallMs, isFirst } =
+  const { method, isEmpty, place, count, oldestWallMs, isFirst, expiredIds } =
     operation.facts ?? emptyBackupFacts
   const hasVanished = isFirst && backups.repository === repository && !operation.startsAgain
   // The trial restore of an empty backup says nothing about the first one with data.
   const isNew = isFirst || backups.repository !== repository || (backups.isEmpty && !isEmpty)
   const isMoved = isFirst || backups.repository !== repository
-  const before = { ...backups, ...(isNew && UNCHECKED), ...(isMoved && { allCheckedWallMs: 0 }) }
+  const before = { ...backups, ...(isNew && UNCHECKED), ...(isMoved && UNCARED) }
   const isUnchecked = before.checkedWallMs + before.checkDueWallMs === 0
   const isRepair = before.checkFailures > 0 && operation.cause === 'request'
   const needsCheck = (isUnchecked || isRepair) && knowsBackupMarks(view, volume.nodeId)
@@ -62,6 +64,7 @@ export function withBackupResult(
     repository,
     owedWallMs: settlesDebt(operation, before) ? 0 : before.owedWallMs,
     nodeId: knowsRepositories(view) ? operation.nodeId : '',
+    expiredIds: expiredIds.slice(0, EXPIRED_MAX).map(toExpiredId),
     vanishedWallMs: hasVanished ? wallMs : before.vanishedWallMs,
   }
   const described = { method, isEmpty, place, count, oldestWallMs }

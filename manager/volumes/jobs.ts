@@ -17,7 +17,8 @@ import {
 } from '../../proto/gen/volumes.ts'
 import { NEWEST_SNAPSHOT } from '../../rules/volume-settings.ts'
 import { findRepositoryInCreation, getBackupSchedule } from '../model/backup-schedule.ts'
-import { findCheckTurnMs } from '../model/backups/queue.ts'
+import { isPruneReady, planPrune, withPruneResult } from '../model/backups/prune.ts'
+import { findCheckTurnMs, hasReserved } from '../model/backups/queue.ts'
 import { chooseCare, withCareDone } from '../model/backups/shared-repository.ts'
 import { isRewinding } from '../model/checkpoints/rewinding.ts'
 import { findCheckWallMs } from '../model/volumes/backup-checks.ts'
@@ -75,10 +76,19 @@ export const takeReports: Step = (round, volume) => ({
   ],
 })
 
+export const reserveForPrune: Step = (round, volume) => {
+  if (!volume.backups?.expiredIds.length && !hasReserved(volume)) return {}
+  const isIdle = isHomeIdle(round, volume, listWishes(round.view, volume))
+  const planned = planPrune(round, volume, isIdle)
+  return { volumes: [planned.volume], nextMs: planned.nextMs }
+}
+
 export const issueJobs: Step = (round, stored) => {
   const { view, now } = round
   const volume = withoutRemovedNodes(view, stored)
-  const wishes = withCheck(round, volume, listWishes(view, volume)).filter(({ nodeId }) =>
+  const needed = listWishes(view, volume)
+  const isIdle = isHomeIdle(round, volume, needed)
+  const wishes = [...needed, ...(isIdle ? wishCare(round, volume) : [])].filter(({ nodeId }) =>
     takesOrders(view, nodeId),
   )
   const listDoomedEpochs = (nodeId: string): readonly number[] =>
@@ -105,7 +115,8 @@ export const issueJobs: Step = (round, stored) => {
       kind === getCreatingJob(volume.operation) && waitsForRepository(view, volume)
         ? now + SECOND_MS
         : dueMs
-    const turnMs = kind === 'check' && atMs <= now ? findCheckTurnMs(view, volume, now) : undefined
+    const turnMs =
+      kind === 'check' && atMs <= now ? findCheckTurnMs(view, volume, round) : undefined
     if (atMs > now || turnMs !== undefined) {
       nextMs = earlier(nextMs, turnMs ?? atMs)
       continue
@@ -203,18 +214,28 @@ function wishMeasurement(view: View, volume: SwarmVolume): Wish {
   return { ...wish, atMs: Math.min(dueMs, soonMs), isUrgent: true }
 }
 
-/** A check can take long, so it gives way to each job at the home except a routine measurement. */
-function withCheck(round: Round, volume: SwarmVolume, wishes: readonly Wish[]): readonly Wish[] {
-  const { view, now, wallMs } = round
-  const { nodeId } = volume
-  const dueWallMs = findCheckWallMs(view, volume)
-  if (dueWallMs === undefined || !knowsBackupMarks(view, nodeId)) return wishes
+/** A check or prune can take long, so it gives way to each job at the home except a routine measurement. */
+function isHomeIdle(
+  { view, now }: Round,
+  { nodeId }: SwarmVolume,
+  wishes: readonly Wish[],
+): boolean {
   const atHome = wishes.filter((wish) => wish.nodeId === nodeId)
   const isRoutine = ({ kind, atMs, isUrgent }: Wish): boolean =>
     kind === 'measure' && atMs > 0 && !isUrgent
   const isIdle =
     atHome.some(isRoutine) && atHome.every((each) => isRoutine(each) || each.atMs > now)
-  return isIdle ? [...wishes, { nodeId, kind: 'check', atMs: now + dueWallMs - wallMs }] : wishes
+  return isIdle && takesOrders(view, nodeId)
+}
+
+/** Lists the jobs that look after the volume's repository. */
+function wishCare(round: Round, volume: SwarmVolume): readonly Wish[] {
+  const { view, now, wallMs } = round
+  const { nodeId } = volume
+  if (isPruneReady(round, volume)) return [{ nodeId, kind: 'prune', atMs: 0 }]
+  const dueWallMs = findCheckWallMs(view, volume)
+  if (dueWallMs === undefined || !knowsBackupMarks(view, nodeId)) return []
+  return [{ nodeId, kind: 'check', atMs: now + dueWallMs - wallMs }]
 }
 
 /**
@@ -284,6 +305,7 @@ export function takeReport(round: Round, stored: SwarmVolume, job: VolumeJob): S
   }
   if (job.isOfOperation) return takeOperationReport(round, volume, job)
   if (kind === 'check') return withCheckResult(round, volume, report)
+  if (kind === 'prune') return withPruneResult(round, volume, report)
   if (report.state === 'done') return takeSuccess(round, volume, job)
   const count = (last?.count ?? 0) + 1
   const retryMs = round.now + backoffMs(count, round.random, RETRY)
@@ -389,6 +411,7 @@ function takeSuccess(
     case 'backup':
     case 'probe':
     case 'check':
+    case 'prune':
     case 'restore':
     case 'import':
     case 'checkpoint':

@@ -12,7 +12,7 @@ import { failOver, failOverToMirror, orderMaxLoss } from './failover.ts'
 import { findCopies } from './found-copies.ts'
 import { growIfDue } from './growth.ts'
 import { handOver } from './handover.ts'
-import { issueJobs, takeReports } from './jobs.ts'
+import { issueJobs, reserveForPrune, takeReports } from './jobs.ts'
 import { beginLink, distrustLink, endLink } from './mirror-links.ts'
 import { chooseMirror, settleMirrors } from './mirrors.ts'
 import { balance, moveIfDue } from './moves.ts'
@@ -62,6 +62,8 @@ const STEPS: readonly (readonly [Step, States])[] = [
   // a move makes.
   [growIfDue, KNOWN],
   [unlessRewinding(unlessLeaving(moveIfDue)), USABLE],
+  // A volume that is always due for a backup would otherwise never come to prune.
+  [reserveForPrune, ALL],
   [unlessRewinding(unlessWished(unlessLeaving(backUpIfDue))), KNOWN],
   // Jobs follow from all of the above, and from where the other copies belong.
   [chooseStandbys, KNOWN],

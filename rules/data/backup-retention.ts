@@ -15,6 +15,15 @@ export type DatedBackup = MarkedBackup & {
 /** The first day of 1970 was a Thursday, and a week begins on Monday. */
 const WEEK_OFFSET_DAYS = 3
 const REQUESTED_MS = 2 * DAY_MS
+/** A command line has a limit. The next backups remove the rest. */
+export const EXPIRED_MAX = 500
+/** With the usual eight digits, two of a repository's 100,000 backups would probably be confused. */
+const EXPIRED_ID_LENGTH = 16
+
+/** Returns the form in which the managers keep the id of an expired backup. */
+export function toExpiredId(id: string): string {
+  return id.slice(0, EXPIRED_ID_LENGTH)
+}
 
 /**
  * Returns the backups that `made` displaces. `backups` include it, oldest first. A backup displaces

@@ -331,29 +331,31 @@ describe('hourly backups', () => {
     sh(folder, 'touch -r file ../time; echo two >file; touch -r ../time file')
     const changed = await save()
     const requested = await save({ isRequested: true, keep: undefined })
+    const awaited = await save({ isAwaited: true, method: 'live', keep: undefined })
 
-    expect(await listIds(access)).toEqual([first, changed, requested])
+    expect(await listIds(access)).toEqual([first, changed, requested, awaited])
     expect(listRuns(' backup --json').map((line) => line.includes('nice -n 10 ionice'))).toEqual([
       true,
       true,
+      false,
       false,
     ])
   })
 
   test('leave the prune and the check of the structure to the job that does them for all', async () => {
     const request = { name: 'shared', folder: newFolder('echo one >file'), keep: KEEP_ONE }
-    const count = async (more: Partial<BackupRequest>): Promise<number> => {
-      await backUp(access, { ...request, ...more })
-      await backups.settle()
-      return listRuns(' prune').length
-    }
-    const { snapshot } = await backUp(access, request)
-    await count({ care: 'none', keepBackupIds: [snapshot] })
-    expect(await listIds(access, 'shared')).toContain(snapshot)
+    const save = (more = {}): Promise<BackupResult> =>
+      backUp(access, { ...request, care: 'none', ...more })
+    const [pinned, old] = [await save(), await save()]
+    const made = await save({ keepBackupIds: [pinned.snapshot] })
+    await backups.settle()
+    expect([listRuns(' forget'), listRuns(' prune')]).toEqual([[], []])
+    expect(await listIds(access, 'shared')).toContain(old.snapshot)
 
-    expect(await count({ care: 'none' })).toBe(0)
-    expect(await listIds(access, 'shared')).toHaveLength(1)
-    expect(await count({ care: 'for-all', keep: undefined })).toBe(1)
+    await backups.prune(access, [...(made.facts?.expiredIds ?? []), 'gone'], options.signal)
+
+    expect(await listIds(access, 'shared')).toEqual([pinned.snapshot, made.snapshot])
+    expect(listRuns(' prune')).toHaveLength(1)
     const { volumeId } = OWNER
     await backups.check(
       { access, name: 'shared', volumeId, folder: newFolder(), care: 'none' },

@@ -126,7 +126,14 @@ export class VolumeNode {
       killContainer: async (id) => {
         this.users = this.users.filter(({ taskId }) => taskId !== id)
       },
-      backups: { backUp: unused, restore: unused, probe: unused, check: unused, ...backups },
+      backups: {
+        backUp: unused,
+        restore: unused,
+        probe: unused,
+        check: unused,
+        prune: unused,
+        ...backups,
+      },
       exec: unused,
       provideImage: unused,
       ...others,

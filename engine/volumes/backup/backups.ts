@@ -37,8 +37,10 @@ export type BackupRequest = BackupOccasion & {
   readonly keep: BackupRetention | undefined
   /** The ids, or their beginnings, of the backups that `keep` spares. */
   readonly keepBackupIds?: readonly string[]
-  /** Whether the space of removed backups is freed afterwards. */
+  /** With `none`, the result only names the backups that `keep` gives up, for a later `prune`. */
   readonly care?: RepositoryCare
+  /** Whether a deployment waits for it. */
+  readonly isAwaited?: boolean
 }
 
 export type RestoreRequest = {
@@ -83,6 +85,8 @@ export interface Backups {
   /** Throws unless the repository is whole, and the volume's newest backup can be restored. */
   check(request: CheckRequest, options: JobOptions): Promise<BackupFacts>
   backUp(request: BackupRequest, options: JobOptions): Promise<BackupResult>
+  /** Removes the backups whose ids begin so, and frees their space. The signal ends only the wait for that. */
+  prune(access: BackupAccess, expiredIds: readonly string[], signal: AbortSignal): Promise<void>
   restore(request: RestoreRequest, options: JobOptions): Promise<BackupResult>
   /** Describes the removals of old backups that have failed, and the backups that never expire. */
   listWarnings(): readonly string[]

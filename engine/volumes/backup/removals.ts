@@ -3,6 +3,7 @@
  * not get while any node backs up, and freeing the space can take long. The volume's tasks may be
  * stopped for the backup, so a job makes only one quick attempt, and the rest happens after the job.
  * A failure is a warning: it leaves more backups than were asked for, and the next job tries again.
+ * In a repository that volumes share, the managers order one job that removes the backups of all.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { type Backoff, backoffMs } from '../../../lib/backoff.ts'
@@ -13,12 +14,33 @@ import { systemRandom } from '../../../lib/io/random.ts'
 import { type Json, listAt } from '../../../lib/json/json.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { BackupAccess } from '../../../proto/gen/volumes.ts'
+import { EXPIRED_MAX, toExpiredId } from '../../../rules/data/backup-retention.ts'
 import { hasCause } from './failures.ts'
+import { whileLocked } from './locks.ts'
 import { type Repository, type ResticHost, withLowPriority, withRepository } from './repository.ts'
 
 const RETRY: Backoff = { baseMs: 2 * SECOND_MS, maxMs: 10 * MINUTE_MS }
 /** The attempts last for about six hours. */
 const ATTEMPTS_MAX = 56
+
+/** Removes those of the backups that are still there, and frees their space. */
+export async function pruneNow(
+  repository: Repository,
+  expiredIds: readonly string[],
+  signal: AbortSignal,
+): Promise<void> {
+  const expired = new Set(expiredIds)
+  const ids: string[] = []
+  const onText = (id: string): void => {
+    if (expired.has(toExpiredId(id))) ids.push(id)
+  }
+  const run = (...args: readonly string[]): Promise<number> =>
+    whileLocked(() => repository.runUnlocking(args), signal)
+  await repository.run(['list', 'snapshots', '--no-lock'], { onText })
+  for (let at = 0; at < ids.length; at += EXPIRED_MAX)
+    await run('forget', ...ids.slice(at, at + EXPIRED_MAX))
+  await run('prune')
+}
 
 export class Removals {
   readonly #host: ResticHost
@@ -35,16 +57,12 @@ export class Removals {
     this.#log = log
   }
 
-  /**
-   * Runs `restic forget` with `choice` now if it can, and otherwise later. It never throws. Without
-   * `frees`, the space stays in use until a prune.
-   */
+  /** Runs `restic forget` with `choice` now if it can, and otherwise later. It never throws. */
   async forget(
     repository: Repository,
     access: BackupAccess,
     subject: string,
     choice: readonly string[],
-    frees = true,
   ): Promise<void> {
     let isAnyRemoved = true
     const onJson = (groups: Json): void => {
@@ -53,10 +71,10 @@ export class Removals {
     this.#wanted.delete(keyOf(access, subject))
     try {
       await repository.run(['forget', '--json', ...choice], { onJson })
-      if (isAnyRemoved && frees) this.prune(access)
+      if (isAnyRemoved) this.prune(access)
       else this.repeatFailed(access)
     } catch {
-      this.#runLater(access, subject, ['forget', ...(frees ? ['--prune'] : []), ...choice])
+      this.#runLater(access, subject, ['forget', '--prune', ...choice])
     }
   }
 

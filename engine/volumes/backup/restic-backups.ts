@@ -4,6 +4,7 @@
  * restore, and `rules/data/backup-retention.ts` those that expire.
  * `swarm-files.ts` has what differs for the backups of swarms.
  */
+import { once } from 'node:events'
 import { readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { PassThrough } from 'node:stream'
@@ -15,7 +16,7 @@ import { type BackupFacts, emptyBackupFacts } from '../../../proto/gen/backups.t
 import type { StoredBackup } from '../../../proto/gen/container-streams.ts'
 import type { BackupAccess } from '../../../proto/gen/volumes.ts'
 import { BACKUP_ID_LENGTH, chooseBackup, getOrigin } from '../../../rules/data/backup-choice.ts'
-import { listExpired } from '../../../rules/data/backup-retention.ts'
+import { EXPIRED_MAX, listExpired, toExpiredId } from '../../../rules/data/backup-retention.ts'
 import type { Programs } from '../../runtime/programs.ts'
 import type { JobOptions } from '../../runtime/volume-data.ts'
 import type {
@@ -38,15 +39,13 @@ import { listBackups, listSnapshots, type Snapshot } from './listing.ts'
 import { PATIENT_ATTEMPTS, whileLocked } from './locks.ts'
 import { addPassword, chooseAccess } from './passwords.ts'
 import { readPlace } from './place.ts'
-import { Removals } from './removals.ts'
+import { pruneNow, Removals } from './removals.ts'
 import { type Repository, type ResticHost, withLowPriority, withRepository } from './repository.ts'
 import { readContents, restoreInto } from './restore.ts'
 import { type Saved, saveFolder } from './save-folder.ts'
 import { copySwarmFile, listSeriesFlags, SWARM_TAG, saveSwarmFile } from './swarm-files.ts'
 import { LastBackups, readDigest } from './unchanged.ts'
 
-/** A command line has a limit. The next backups remove the rest. */
-const EXPIRED_MAX = 500
 /** A removal locks all other backups out, so hourly ones are removed this many at a time. */
 const HOURLY_BATCH = 12
 /** The repository for tests never holds a backup, so its password is no secret. */
@@ -141,18 +140,28 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
         throw new SwarmError('data-loss', `${access.repository} does not list the new backup`)
       if (!reused) this.#lastBackups.note(owner.volumeId, digest, { snapshot, bytes })
       const expired = listDue(backups, made, request)
-      const frees = (care ?? 'as-needed') === 'as-needed'
-      await this.#forget(repository, access, owner.volumeId, expired, frees)
-      if (care === 'for-all') this.#removals.prune(access)
+      const expiredIds = care === 'none' ? expired.map(({ id }) => toExpiredId(id)) : []
+      await this.#forget(repository, access, owner.volumeId, care === 'none' ? [] : expired)
       const left = backups.filter((each) => !expired.includes(each))
       const place = await readPlace(access.repository, this.#host.cacheDirectory)
-      return {
-        snapshot,
-        bytes,
-        facts: { ...toFacts(made, left), place, isFirst: !reused && backups.length === 1 },
-      }
+      const isFirst = !reused && backups.length === 1
+      return { snapshot, bytes, facts: { ...toFacts(made, left), place, isFirst, expiredIds } }
     }
     return this.#write(access, options.signal, backUp, host)
+  }
+
+  async prune(access: BackupAccess, ids: readonly string[], signal: AbortSignal): Promise<void> {
+    const known = await this.#choose(access, signal)
+    signal.throwIfAborted()
+    // A restic that is killed leaves its lock, which would keep all other nodes out for half an hour.
+    const pruned = this.#use(
+      known,
+      new AbortController().signal,
+      (repository) => pruneNow(repository, ids, signal),
+      withLowPriority(this.#host),
+    )
+    await Promise.race([pruned, once(signal, 'abort')])
+    signal.throwIfAborted()
   }
 
   restore(request: RestoreRequest, options: JobOptions): Promise<BackupResult> {
@@ -332,7 +341,8 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
     signal: AbortSignal,
   ): Promise<T> {
     await this.#provide(repository, request)
-    const attempts = 'method' in request && isInBackground(request) ? PATIENT_ATTEMPTS : undefined
+    const isPatient = !request.isRequested && !('method' in request && request.method === 'stopped')
+    const attempts = isPatient ? PATIENT_ATTEMPTS : undefined
     return whileLocked(save, signal, attempts).catch((error) => {
       // The data of the failed backup would keep the disk full.
       if (hasCause(error, 'full', 'sftp-failure')) this.#removals.prune(request.access)
@@ -357,11 +367,10 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
     access: BackupAccess,
     subject: string,
     expired: readonly Snapshot[],
-    frees = true,
   ): Promise<void> {
     const ids = expired.slice(0, EXPIRED_MAX).map(({ id }) => id)
     if (ids.length === 0) this.#removals.repeatFailed(access)
-    else await this.#removals.forget(repository, access, subject, ids, frees)
+    else await this.#removals.forget(repository, access, subject, ids)
   }
 
   async #provide(
@@ -392,23 +401,24 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
   }
 }
 
-/** No user and no stopped task waits for such a backup. */
-function isInBackground({ isRequested, method }: BackupRequest): boolean {
-  return !isRequested && method !== 'stopped'
+/** No user, no deployment and no stopped task waits for such a backup. */
+function isInBackground({ isRequested, isAwaited, method }: BackupRequest): boolean {
+  return !isRequested && !isAwaited && method !== 'stopped'
 }
 
 function isHourly({ isRequested, keep }: BackupRequest): boolean {
   return !isRequested && Boolean(keep?.hourly)
 }
 
-/** Returns the backups to remove now. */
+/** Returns the backups to give up now. */
 function listDue(
   backups: readonly Snapshot[],
   made: Snapshot,
   request: BackupRequest,
 ): readonly Snapshot[] {
   const expired = listExpired(backups, made, request.keep, request.keepBackupIds)
-  return isHourly(request) && expired.length < HOURLY_BATCH ? [] : expired.slice(0, EXPIRED_MAX)
+  const isBatched = isHourly(request) && request.care !== 'none'
+  return isBatched && expired.length < HOURLY_BATCH ? [] : expired.slice(0, EXPIRED_MAX)
 }
 
 /** Adds the volume's backups to `last`, if a restore would take it. A real backup names any fault. */

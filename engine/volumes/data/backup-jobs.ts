@@ -20,7 +20,7 @@ import { deleteSnapshots, takeSnapshot } from './snapshots.ts'
 
 export type BackupJobsOptions = {
   readonly host: Commands
-  readonly backups: Pick<Backups, 'probe' | 'backUp' | 'check' | 'restore'>
+  readonly backups: Pick<Backups, 'probe' | 'backUp' | 'check' | 'prune' | 'restore'>
   readonly exec: Runtime['exec']
   readonly store: VolumeStore
   readonly copies: Copies
@@ -41,6 +41,11 @@ export class BackupJobs {
 
   async probe(order: VolumeOrder, { signal }: JobOptions): Promise<JobResult> {
     await this.#options.backups.probe({ ...order, access: getAccess(order) }, signal)
+    return {}
+  }
+
+  async prune(order: VolumeOrder, { signal }: JobOptions): Promise<JobResult> {
+    await this.#options.backups.prune(getAccess(order), order.expiredIds, signal)
     return {}
   }
 
@@ -72,6 +77,7 @@ export class BackupJobs {
       care,
       exclude,
       isRequested,
+      isAwaited,
       expectsRepository,
       owner = { ...emptyBackupOwner, volumeId },
     } = order
@@ -84,6 +90,7 @@ export class BackupJobs {
       care,
       exclude,
       isRequested,
+      isAwaited,
       expectsRepository,
     }
     await using live = await this.#options.live.read({ id: volumeId, name, epoch })

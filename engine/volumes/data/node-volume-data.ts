@@ -290,6 +290,8 @@ export class NodeVolumeData implements VolumeData, VolumeSharing {
         return this.#backupJobs.probe(order, options)
       case 'check':
         return this.#backupJobs.check(order, options)
+      case 'prune':
+        return this.#backupJobs.prune(order, options)
       case 'checkpoint':
         return { checkpoints: await this.#checkpoints.run(order, options) }
       default:

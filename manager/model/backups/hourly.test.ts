@@ -1,6 +1,6 @@
 /** Tests the hourly backups of the production settings, their turns, and their shared repository. */
 import { describe, expect, test } from 'vitest'
-import { defined } from '../../../lib/assert.ts'
+import { assert, defined } from '../../../lib/assert.ts'
 import { DAY_MS, HOUR_MS, MINUTE_MS } from '../../../lib/clock.ts'
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { emptyBackupFacts, emptyBackupOwner } from '../../../proto/gen/backups.ts'
@@ -10,6 +10,7 @@ import {
   emptyBackupRetention,
   emptyBackupSettings,
 } from '../../../proto/gen/specs.ts'
+import { emptyResources } from '../../../proto/gen/types.ts'
 import {
   emptyVolumeRestore,
   type VolumeJobKind,
@@ -27,6 +28,7 @@ import { findNewSetting } from '../spec-versions.ts'
 import { judgeServices } from '../survival/survival.ts'
 import { getKnownWallMs } from '../volumes/backups.ts'
 import { listVolumeProblems } from '../volumes/problems.ts'
+import { listExpiredIds } from './prune.ts'
 
 const BACK_UP = { kind: 'backup', backup: { settings: undefined, startAgain: false } } as const
 const RESTORE = {
@@ -36,6 +38,9 @@ const RESTORE = {
 const LAST_FIVE = { ...emptyBackupRetention, last: 5 }
 
 class Swarm extends VolumeSwarm {
+  /** Whether each backup gives up an old one, whose id is the volume's name. */
+  expires = false
+
   constructor(count = 1, support: Partial<VolumeSupport> = {}, version = CLUSTER_VERSION) {
     const nodes = Array.from({ length: count }, (_, at) => {
       const node = volumeNode(`n${at + 1}`, { listsCopies: true, ...support })
@@ -46,7 +51,9 @@ class Swarm extends VolumeSwarm {
   }
 
   override finish(nodeId: string, order: VolumeOrder, said: Partial<VolumeReport> = {}): void {
-    super.finish(nodeId, order, { facts: order.access && emptyBackupFacts, ...said })
+    const expiredIds = this.expires && order.care === 'none' ? [order.name] : []
+    const facts = order.access && { ...emptyBackupFacts, expiredIds }
+    super.finish(nodeId, order, { facts, ...said })
   }
 
   /** Adds services of one stack, each with a volume of its name. `count` of them run on each node. */
@@ -63,8 +70,15 @@ class Swarm extends VolumeSwarm {
     return defined(this.volume(name).settings?.backup, 'the volume has backups')
   }
 
-  edit(part: Partial<BackupSettings>): void {
-    this.set({ ...this.volume().settings, backup: { ...this.backup(), ...part } })
+  edit(part: Partial<BackupSettings>, name = 'data'): void {
+    this.set({ ...this.volume(name).settings, backup: { ...this.backup(name), ...part } }, name)
+  }
+
+  until(holds: () => boolean): void {
+    for (let minutes = 0; !holds(); minutes++) {
+      assert(minutes < 300, 'it happens within five hours')
+      this.pass(MINUTE_MS)
+    }
   }
 
   done(kind: VolumeJobKind): readonly VolumeOrder[] {
@@ -78,8 +92,19 @@ class Swarm extends VolumeSwarm {
     )
   }
 
+  /** Ends the job of this kind that began first. */
+  finishOldest(kind: VolumeJobKind): void {
+    const [oldest] = [...this.view.volumes.list()]
+      .flatMap(({ jobs }) => jobs.filter((job) => job.kind === kind))
+      .toSorted((one, other) => one.startedMs - other.startedMs)
+    if (oldest === undefined) return
+    const order = this.orders(oldest.nodeId).orders.find(({ jobId }) => jobId === oldest.id)
+    this.finish(oldest.nodeId, defined(order, 'a job has an order'))
+  }
+
   problems(): string {
-    return listVolumeProblems(this.view, this.volume(), this.wallMs)
+    return [...this.view.volumes.list()]
+      .flatMap((volume) => listVolumeProblems(this.view, volume, this.wallMs))
       .map(({ message }) => message)
       .join()
   }
@@ -94,6 +119,10 @@ function withDatabase(swarm = new Swarm(), wanted: Wanted = {}): Swarm {
   swarm.create('db', wanted)
   swarm.pass(5 * MINUTE_MS)
   return swarm
+}
+
+function add(one: number, other: number): number {
+  return one + other
 }
 
 function declare(part: Partial<BackupSettings>): Wanted {
@@ -283,7 +312,7 @@ describe('turns', () => {
     swarm.pass(5 * MINUTE_MS)
     swarm.held.add('backup')
     while (!swarm.count('backup').some(Boolean)) swarm.pass(MINUTE_MS)
-    expect(swarm.count('backup').reduce((sum, each) => sum + each)).toBe(4)
+    expect(swarm.count('backup').reduce(add)).toBe(4)
     const before = swarm.done('backup').length
 
     swarm.release()
@@ -301,20 +330,154 @@ describe('turns', () => {
 
     expect(swarm.count('check')).toEqual([1])
   })
+
+  test("a check takes one of its node's two turns", () => {
+    const swarm = new Swarm()
+    swarm.held.add('check')
+    swarm.fill(4)
+    swarm.pass(2 * MINUTE_MS)
+    swarm.held.add('backup')
+
+    swarm.until(() => swarm.count('backup')[0] !== 0)
+    swarm.pass(MINUTE_MS)
+
+    expect(swarm.count('backup').concat(swarm.count('check')).reduce(add)).toBe(2)
+  })
+
+  test("so does the swarm's own backup", () => {
+    const swarm = new Swarm()
+    swarm.fill(3)
+    swarm.pass(5 * MINUTE_MS)
+    swarm.held.add('backup')
+    const begin = { nodeId: 'n1', runnerId: 'r', followsChange: false }
+    swarm.send({
+      kind: 'backupScheduleChange',
+      backupScheduleChange: { body: { kind: 'begin', begin } },
+    })
+
+    swarm.until(() => swarm.count('backup')[0] !== 0)
+    swarm.pass(MINUTE_MS)
+
+    expect(swarm.count('backup')).toEqual([1])
+  })
+
+  test('a node with 1 GB runs one backup, and a second one only beside a long one', () => {
+    const swarm = new Swarm()
+    const node = defined(swarm.view.nodes.get('n1'), 'there is a node')
+    const resources = { ...emptyResources, memoryBytes: 2 ** 30 }
+    swarm.put({ ...node, description: node.description && { ...node.description, resources } })
+    swarm.fill(4)
+    swarm.pass(5 * MINUTE_MS)
+    swarm.held.add('backup')
+    swarm.until(() => swarm.count('backup')[0] !== 0)
+
+    const counts = [5, 6].map((minutes) => {
+      swarm.pass(minutes * MINUTE_MS)
+      return swarm.count('backup')[0]
+    })
+
+    expect(counts).toEqual([1, 2])
+  })
 })
 
-test('a shared repository is pruned once a day, and its structure is checked once a week', () => {
-  const swarm = new Swarm()
-  swarm.fill(3)
-  const list = (kind: VolumeJobKind): readonly string[] => swarm.done(kind).map(({ care }) => care)
+describe('a shared repository', () => {
+  /** Returns a swarm whose volumes have had their first backups and checks, and nothing to prune. */
+  function newShared(nodes: number, count: number): Swarm {
+    const swarm = new Swarm(nodes)
+    swarm.fill(count)
+    swarm.pass(10 * MINUTE_MS)
+    swarm.expires = true
+    return swarm
+  }
 
-  swarm.pass(30 * HOUR_MS)
+  test('is pruned once a day for all volumes, and its structure is checked once a week', () => {
+    const swarm = newShared(1, 3)
 
-  expect(
-    list('backup')
-      .filter((care) => care !== 'none')
-      .slice(-2),
-  ).toEqual(['for-all', 'for-all'])
-  expect(list('backup').filter((care) => care === 'for-all')).toHaveLength(2)
-  expect(list('check')).toEqual(['for-all', 'none', 'none'])
+    swarm.pass(30 * HOUR_MS)
+
+    expect(swarm.done('prune')).toHaveLength(2)
+    expect(swarm.done('prune')[1]?.expiredIds.toSorted()).toEqual(
+      [0, 1, 2].map((at) => `shop_n1_${at}`),
+    )
+    expect(swarm.done('backup').at(-1)?.care).toBe('none')
+    expect(swarm.done('check').map(({ care }) => care)).toEqual(['for-all', 'none', 'none'])
+  })
+
+  test.each([
+    { minutes: 2, withinMs: 10 * MINUTE_MS },
+    { minutes: 15, withinMs: DAY_MS },
+  ])(
+    'is pruned alone, although a backup always runs, and one ends every $minutes minutes',
+    (each) => {
+      const swarm = newShared(2, 1)
+      swarm.held.add('backup').add('prune')
+      for (const name of ['shop_n1_0', 'shop_n2_0']) swarm.edit({ everyMs: MINUTE_MS }, name)
+      const count = (kind: VolumeJobKind): number => swarm.count(kind).reduce(add)
+      const endMs = swarm.wallMs + each.withinMs
+
+      while (count('prune') === 0 && swarm.wallMs < endMs) {
+        swarm.pass(each.minutes * MINUTE_MS)
+        swarm.finishOldest('backup')
+        swarm.pass(2_000)
+      }
+      swarm.pass(10 * MINUTE_MS)
+      const during = [count('prune'), count('backup')]
+      swarm.finishOldest('prune')
+      swarm.pass(MINUTE_MS)
+
+      expect([during, [count('prune'), count('backup')]]).toEqual([
+        [1, 0],
+        [0, 2],
+      ])
+    },
+  )
+
+  test.each<[string, (swarm: Swarm, nodeId: string) => void]>([
+    [
+      'its node is lost',
+      (swarm, nodeId) => {
+        swarm.turn(nodeId, 'down')
+        swarm.held.clear()
+        swarm.pass(HOUR_MS)
+      },
+    ],
+    ['it hangs', (swarm) => swarm.pass(3 * HOUR_MS + 20 * MINUTE_MS)],
+  ])('takes backups again after a prune if %s', (_, happen) => {
+    const swarm = newShared(2, 1)
+    swarm.held.add('prune')
+    swarm.until(() => swarm.count('prune').includes(1))
+    const before = swarm.done('backup').length
+
+    happen(swarm, `n${swarm.count('prune').indexOf(1) + 1}`)
+    swarm.pass(MINUTE_MS)
+
+    expect(swarm.done('backup').length).toBeGreaterThan(before)
+  })
+
+  test('keeps the expired backups of a volume whose check has failed since', () => {
+    const swarm = newShared(1, 2)
+    swarm.pass(2 * HOUR_MS)
+    const [one, other] = [swarm.volume('shop_n1_0'), swarm.volume('shop_n1_1')]
+    const backups = other.backups && { ...other.backups, checkError: 'lost data' }
+    const before = listExpiredIds(swarm.view, one)
+
+    swarm.write([{ kind: 'update', table: 'volumes', object: { ...other, backups } }])
+
+    expect([before.length, listExpiredIds(swarm.view, one)]).toEqual([2, ['shop_n1_0']])
+  })
+
+  test('has one problem from the third failed prune on, until one succeeds', () => {
+    const swarm = newShared(1, 3)
+    swarm.failing.set('prune', 'no right to delete')
+    const seen = [2, 3, 5].map((failures) => {
+      swarm.until(() => swarm.done('prune').length >= failures)
+      return swarm.problems().split('no right to delete').length - 1
+    })
+
+    swarm.failing.clear()
+    swarm.pass(DAY_MS)
+
+    expect(seen).toEqual([0, 1, 1])
+    expect(swarm.problems()).not.toContain('no right to delete')
+  })
 })

@@ -1,8 +1,7 @@
 /**
- * Chooses the jobs that prune and check a repository for all volumes that share it. Both read the
- * whole repository, and a prune also locks all backups out, so each happens once in a period.
+ * Says which jobs leave the prune and the check of a repository to another one. Both read the whole
+ * repository, so each happens once in a period for all volumes that share it. `prune.ts` orders the prune.
  */
-import { HOUR_MS } from '../../../lib/clock.ts'
 import {
   emptyBackupStatus,
   type RepositoryCare,
@@ -12,11 +11,8 @@ import {
 } from '../../../proto/gen/volumes.ts'
 import { findRepositoryKind } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
-import { findRetention, knowsBackupTimes } from '../volumes/backup-series.ts'
-import { getCheckEveryMs, hasOwnBackup, listPasswordUsers } from '../volumes/backups.ts'
-
-/** This is less than a day, so that each night's backups prune once. */
-const PRUNE_EVERY_MS = 23 * HOUR_MS
+import { knowsBackupTimes } from '../volumes/backup-series.ts'
+import { getCheckEveryMs, listPasswordUsers } from '../volumes/backups.ts'
 
 /** Returns what a new job of the volume does for its repository. */
 export function chooseCare(
@@ -29,28 +25,23 @@ export function chooseCare(
     kind === 'check' || (kind === 'backup' && volume.operation?.cause === 'schedule')
   if (!isRoutine || !knowsBackupTimes(view, volume.nodeId)) return 'as-needed'
   const sharers = listSharers(view, volume)
-  const isDone = (key: 'prunedWallMs' | 'allCheckedWallMs', everyMs: number): boolean =>
-    sharers.some(({ backups = emptyBackupStatus, jobs }) => {
-      // A time in the future is from a clock that was set back since.
-      const isRecent = backups[key] > 0 && backups[key] <= wallMs && wallMs < backups[key] + everyMs
-      return isRecent || jobs.some((job) => job.kind === kind && job.care === 'for-all')
-    })
-  if (kind === 'check') {
-    const isInDoubt = isSuspect(volume) || sharers.some(({ backups }) => backups?.checkError)
-    const everyMs = getCheckEveryMs(volume.settings?.backup)
-    return !isInDoubt && isDone('allCheckedWallMs', everyMs) ? 'none' : 'for-all'
-  }
-  if (sharers.every(({ id }) => id === volume.id)) return 'as-needed'
-  const mayPrune = hasOwnBackup(volume) && findRetention(view, volume) !== undefined
-  return mayPrune && !isDone('prunedWallMs', PRUNE_EVERY_MS) ? 'for-all' : 'none'
+  if (kind === 'backup') return sharers.every(({ id }) => id === volume.id) ? 'as-needed' : 'none'
+  const everyMs = getCheckEveryMs(volume.settings?.backup)
+  const isDone = sharers.some(({ backups = emptyBackupStatus, jobs }) => {
+    const doneMs = backups.allCheckedWallMs
+    // A time in the future is from a clock that was set back since.
+    const isRecent = doneMs > 0 && doneMs <= wallMs && wallMs < doneMs + everyMs
+    return isRecent || jobs.some(({ care }) => care === 'for-all')
+  })
+  const isInDoubt = isSuspect(volume) || sharers.some(({ backups }) => backups?.checkError)
+  return isDone && !isInDoubt ? 'none' : 'for-all'
 }
 
-/** Notes that a job has ended which did the work for all. */
+/** Notes that a check has ended which did the work for all. */
 export function withCareDone(volume: SwarmVolume, job: VolumeJob, wallMs: number): SwarmVolume {
   const { backups } = volume
   if (job.care !== 'for-all' || job.report?.state !== 'done' || backups === undefined) return volume
-  const done = job.kind === 'check' ? { allCheckedWallMs: wallMs } : { prunedWallMs: wallMs }
-  return { ...volume, backups: { ...backups, ...done } }
+  return { ...volume, backups: { ...backups, allCheckedWallMs: wallMs } }
 }
 
 /** A check is repeated or brought forward after a failed check or restore. */
@@ -59,7 +50,7 @@ function isSuspect({ backups = emptyBackupStatus }: SwarmVolume): boolean {
 }
 
 /** Lists the volumes with a backup in this volume's repository. A node's own folder is its alone. */
-function listSharers(view: View, { settings, nodeId }: SwarmVolume): readonly SwarmVolume[] {
+export function listSharers(view: View, { settings, nodeId }: SwarmVolume): readonly SwarmVolume[] {
   const { repository = '', passwordSecret = '' } = settings?.backup?.destination ?? {}
   const isServer = findRepositoryKind(repository) !== 'folder'
   return listPasswordUsers(view, passwordSecret).filter(

@@ -6,6 +6,7 @@ import { DAY_MS, HOUR_MS } from '../../../lib/clock.ts'
 import type { RepositoryPlace } from '../../../proto/gen/backups.ts'
 import { emptyBackupStatus, type SwarmVolume } from '../../../proto/gen/volumes.ts'
 import type { View } from '../../store/view.ts'
+import { findPruneError } from '../backups/prune.ts'
 import { findCheckWallMs, findLastingObstacle, getCheckDelayDays } from './backup-checks.ts'
 import { hasOwnBackup, isBackupOverdue } from './backups.ts'
 import { findUsersDatabase } from './databases.ts'
@@ -91,12 +92,23 @@ const checkTrial: Check = (view, volume, wallMs) => {
   return [{ ...problem(message, 'check that its home is up and upgraded'), severity: 'warning' }]
 }
 
+const checkPrune: Check = (view, volume, wallMs) => {
+  const error = findPruneError(view, volume, wallMs)
+  if (error === undefined) return []
+  const found = problem(
+    `old backups could not be removed from the repository of volume ${volume.name}: ${error}`,
+    'remove the cause, and the swarm tries again within a day; the repository grows meanwhile',
+  )
+  return [{ ...found, severity: 'warning' }]
+}
+
 export const BACKUP_CHECKS: Readonly<Record<string, Check>> = {
   'hanging-backup': checkHanging,
   'empty-backup': checkEmpty,
   'vanished-backups': checkVanished,
   'misplaced-backup': checkPlace,
   'backup-check': checkTrial,
+  'backup-prune': checkPrune,
 }
 
 /** Another disk may outlive its host, or be attached over the network, so it is only a warning. */

@@ -20,6 +20,7 @@ import {
 } from '../../../rules/volume-settings.ts'
 import { isolate } from '../../store/runner.ts'
 import type { View } from '../../store/view.ts'
+import { listExpiredIds } from '../backups/prune.ts'
 import { listCheckpointOrders, listReaders } from '../checkpoints/orders.ts'
 import { listPinnedBackups } from '../checkpoints/points.ts'
 import { isRewinding } from '../checkpoints/rewinding.ts'
@@ -263,9 +264,11 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
       return { ...order, epoch, files: operation?.files }
     case 'probe':
       return { ...order, access, expectsRepository: expectsRepository(view, volume) }
+    case 'prune':
     case 'check': {
       const destination = settings?.backup?.destination
-      return { ...order, access: destination && getClaimedAccess(view, destination) }
+      const expiredIds = job.kind === 'prune' ? listExpiredIds(view, volume) : []
+      return { ...order, access: destination && getClaimedAccess(view, destination), expiredIds }
     }
     case 'backup': {
       const command = backup === undefined || operation?.stopsTasks ? [] : backup.command
@@ -277,6 +280,7 @@ function toOrder(view: View, volume: SwarmVolume, job: VolumeJob): VolumeOrder {
         keep: findRetention(view, volume),
         keepBackupIds: listPinnedBackups(volume),
         isRequested: operation?.cause === 'request',
+        isAwaited: volume.checkpoints?.round?.step === 'backup',
         expectsRepository: expectsRepository(view, volume),
         exclude: backup?.exclude ?? [],
         command,

@@ -72,7 +72,7 @@ export class SimJob {
     else if (kind === 'backup') this.#backUp()
     else if (kind === 'restore') this.#transfer(() => this.#restore())
     else if (kind === 'import') this.#transfer(() => this.#import())
-    else if (kind === 'probe' || kind === 'check') this.#transfer(() => ({}))
+    else if (['probe', 'check', 'prune'].includes(kind)) this.#transfer(() => ({}))
     else if (kind === 'claim') this.#finish(() => this.#claim())
     else if (kind === 'open') this.#finish(() => this.#open())
     else if (kind === 'promote') this.#finish(() => this.#promote())
@@ -352,7 +352,9 @@ export class SimJob {
       const method = hasSnapshots ? 'snapshot' : readsFiles ? 'stopped' : 'live'
       const backup: Backup = { id, name, history, owner, method, wallMs, isEmpty: !history }
       this.#world.backups.push(backup)
-      return { snapshot: id, facts: toFacts(backup) }
+      // No backup is ever removed here, but the managers are to order prunes.
+      const expiredIds = this.#order.care === 'none' ? ['gone'] : []
+      return { snapshot: id, facts: { ...toFacts(backup), expiredIds } }
     })
   }
 
