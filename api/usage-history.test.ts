@@ -102,14 +102,15 @@ test.each([
   },
 )
 
-test('an idle route has no requests, and a silent router leaves a gap', () => {
-  const nodes = ['n1', 'n2'].map((id) => node({ id, description: { router: {} } }))
+test('an idle route has no requests, and only a silent majority of routers leaves a gap', () => {
+  const followedIds = ['n1', 'n2', 'n3']
+  const nodes = followedIds.map((id) => node({ id, description: { router: {} } }))
   const state = new CanaryWorld({}, { nodes }).world.view
   const [{ id } = service()] = state.services.list()
   const count = { serviceId: id, route: ROUTE, hasTask: true, latencyMs: 1, periodMs: 2_000 }
   const [history, book] = [new UsageHistory(), new RouteUsageBook()]
   const sample = (ms: number) =>
-    history.sample(state, at(ms, { followedIds: ['n1', 'n2'], routes: book.list(ms) }))
+    history.sample(state, at(ms, { followedIds, routes: book.list(ms) }))
   history.report('n1', usage(1), 0)
   sample(0)
   history.report('n2', usage(1), 0)

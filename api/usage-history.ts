@@ -90,7 +90,12 @@ export class UsageHistory {
     const partialIds = new Set(silentIds.flatMap((id) => listRunningServices(view, id)))
     for (const [id, load] of this.listServices(view, monotonicMs))
       if (!partialIds.has(id)) add('service', id, toPair(load))
-    if (!hasRouter(view, followedIds) || hasRouter(view, silentIds)) return
+    // One silent router must not blank the charts of all routes.
+    const heard = countRouters(
+      view,
+      followedIds.filter((id) => nodes.has(id)),
+    )
+    if (heard === 0 || heard < countRouters(view, [...new Set(silentIds)])) return
     for (const [id, rates] of sumRequests(view, routes)) add('requests', id, rates)
   }
 
@@ -183,9 +188,10 @@ function addMarks(entry: Entry, marks: readonly UsageMark[], wallMs: number): vo
   entry.marks = limitMarks([...distinct.values()], wallMs)
 }
 
-function hasRouter(view: View, nodeIds: readonly string[]): boolean {
+function countRouters(view: View, nodeIds: readonly string[]): number {
   const spec = getRoutingSpec(view)
-  return nodeIds.flatMap((id) => view.nodes.get(id) ?? []).some((node) => isRouter(spec, node))
+  return nodeIds.flatMap((id) => view.nodes.get(id) ?? []).filter((node) => isRouter(spec, node))
+    .length
 }
 
 /** Returns the requests and errors per second of each service that has a route. */

@@ -11,7 +11,6 @@ import {
 } from '../../manager/model/closed-ports.ts'
 import { isNewest, REFERENCE_TABLES } from '../../manager/model/references.ts'
 import { getRoutingSpec } from '../../manager/model/routes/routes.ts'
-import { listRouteStatuses } from '../../manager/model/routes/status.ts'
 import { getState } from '../../manager/model/task.ts'
 import { isReplacement } from '../../manager/model/volumes/replaced-data.ts'
 import type { ListedProblem } from '../../manager/problems/problem.ts'
@@ -19,9 +18,7 @@ import type { View } from '../../manager/store/view.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import type { TaskRow } from '../../rules/api/overview.ts'
 import type { FileKind } from '../../rules/file-target.ts'
-import { isRouted } from '../../rules/routes/service-routes.ts'
 import type { Backend, LocalNode } from '../backend.ts'
-import { routeToJson } from '../shape/routes.ts'
 import { listBackupRows } from './backup-rows.ts'
 import {
   fileToRow,
@@ -34,6 +31,7 @@ import {
   taskToRow,
 } from './overview-rows.ts'
 import { problemToRow } from './problem-rows.ts'
+import { RouteRows } from './route-rows.ts'
 import { volumeToRow } from './volume-rows.ts'
 
 type Deliveries = Parameters<Parameters<Backend['watch']>[0]>[0]
@@ -113,12 +111,12 @@ class ComputedRows {
 export class OverviewFeed {
   readonly #history: string
   #rows = newTables()
-  #routes = new ComputedRows()
+  #routes = new RouteRows()
+  #sentRoutes = new SentRows()
   #problems = new ComputedRows()
   #listed: readonly ListedProblem[] = []
   #hasStaleProblems = true
   #backups = new ComputedRows()
-  #hasStaleRoutes = true
   /**
    * The IDs of services that changed. Their task rows must be recomputed, because the tasks may no
    * longer match the spec.
@@ -158,7 +156,8 @@ export class OverviewFeed {
     this.#isReset = false
     if (isComplete) this.#markEverything(context.view)
     this.#markDependents(context.view, local, wallMs)
-    if (this.#hasStaleRoutes) this.#markRoutes(context.view, wallMs)
+    for (const id of this.#routes.update(context.view, this.#rows.services.stale, wallMs))
+      this.#sentRoutes.stale.add(id)
     this.#backups.set(listBackupRows(context.view))
     if (this.#hasStaleProblems)
       this.#problems.set(
@@ -178,24 +177,17 @@ export class OverviewFeed {
     if (event.table === 'tasks')
       this.#rows.services.stale.add((event.after ?? event.before).serviceId)
     if (table === 'services') this.#changedServices.add(id)
-    this.#hasStaleRoutes ||= affectsRoutes(event)
     if (isShown(table)) this.#rows[table].stale.add(id)
   }
 
   #markEverything(view: View): void {
     this.#rows = newTables()
     for (const table of TABLES) this.#rows[table].markAll(view[table].list())
-    this.#routes = new ComputedRows()
+    this.#routes = new RouteRows()
+    this.#sentRoutes = new SentRows()
     this.#problems = new ComputedRows()
     this.#hasStaleProblems = true
     this.#backups = new ComputedRows()
-    this.#hasStaleRoutes = true
-  }
-
-  #markRoutes(view: View, wallMs: number): void {
-    const rows = listRouteStatuses(view, wallMs).map(routeToJson)
-    this.#routes.set(new Map(rows.map((row) => [`${row.ServiceID} ${row.Name}`, row])))
-    this.#hasStaleRoutes = false
   }
 
   /**
@@ -243,8 +235,6 @@ export class OverviewFeed {
     this.#explainedMs = wallMs
     // The problems of a volume depend on the time and on its tasks.
     volumes.markAll(view.volumes.list())
-    // Certificates expire, and only an administrator's watch reports their changes.
-    this.#hasStaleRoutes = true
     for (const id of this.#pendingTasks) {
       tasks.stale.add(id)
       services.stale.add(view.tasks.get(id)?.serviceId ?? '')
@@ -285,7 +275,7 @@ export class OverviewFeed {
         const volume = view.volumes.get(id)
         return volume?.isForgotten === false ? volumeToRow(view, volume, wallMs) : undefined
       }),
-      Routes: this.#routes.take(),
+      Routes: this.#sentRoutes.take((id) => this.#routes.find(id)),
       Problems: this.#problems.take(),
       Backups: this.#backups.take(),
     }
@@ -320,12 +310,6 @@ function newTables(): Readonly<Record<Table, SentRows>> {
     configs: new SentRows(),
     volumes: new SentRows(),
   }
-}
-
-function affectsRoutes(event: StoreEvent): boolean {
-  if (event.table === 'tasks')
-    return isRouted((event.after ?? event.before).serviceAnnotations?.labels)
-  return ['services', 'nodes', 'certificates', 'routings'].includes(event.table)
 }
 
 function isShown(table: string): table is Table {

@@ -20,6 +20,8 @@ export const FOLLOWED_NODES_MAX = 1_000
  * already open do not count.
  */
 export const OPENING_MAX = 8
+/** A stream that has opened makes room for the next one, but only this many times between two checks. */
+export const OPENED_PER_CHECK_MAX = 64
 const CHECK_MS = 1_000
 
 export type CollectorOptions = {
@@ -64,6 +66,8 @@ export class NodeFollowers {
   readonly #followers = new Map<string, Follower>()
   #nowMs = 0
   #checkedMs = -Infinity
+  /** How many more streams may be opened before the next check. */
+  #allowance = 0
 
   constructor(options: CollectorOptions, subject: Subject) {
     this.#options = options
@@ -74,6 +78,7 @@ export class NodeFollowers {
     this.#nowMs = monotonicMs
     if (monotonicMs - this.#checkedMs < CHECK_MS) return
     this.#checkedMs = monotonicMs
+    this.#allowance = OPENED_PER_CHECK_MAX
     this.#chooseNodes(this.#options.view())
     this.#openDueStreams()
   }
@@ -111,8 +116,9 @@ export class NodeFollowers {
     // Start with the connection attempts that are most overdue, so that repeated attempts to reach
     // unresponsive nodes cannot starve the other nodes.
     due.sort(([, left], [, right]) => left.dueMs - right.dueMs)
-    for (const [id, follower] of due.slice(0, Math.max(0, OPENING_MAX - opening)))
-      void this.#follow(id, follower)
+    const next = due.slice(0, Math.max(0, Math.min(OPENING_MAX - opening, this.#allowance)))
+    this.#allowance -= next.length
+    for (const [id, follower] of next) void this.#follow(id, follower)
   }
 
   async #follow(nodeId: string, follower: Follower): Promise<void> {
@@ -125,6 +131,7 @@ export class NodeFollowers {
       follower.stream = stream
       follower.state = 'open'
       follower.dueMs = this.#nowMs + silenceMs
+      if (this.#allowance > 0) this.#openDueStreams()
       if (!isWanted()) return
       await stream.send({ body: request })
       for await (const { body } of stream) {

@@ -14,7 +14,7 @@ import type { Node } from '../../proto/gen/objects.ts'
 import type { ClientStream } from '../../proto/rpc.ts'
 import { node, storeWith } from '../../test/build.ts'
 import { newStreamPair } from '../io/stream-pair.ts'
-import { OPENING_MAX } from './node-followers.ts'
+import { OPENED_PER_CHECK_MAX, OPENING_MAX } from './node-followers.ts'
 import { UsageCollector } from './usage-collector.ts'
 
 const ready = (id: string): Node => node({ id, description: { version: 3 } })
@@ -94,4 +94,13 @@ test('only a few streams are opened at once', async () => {
   await round(1_000)
 
   expect(asked).toHaveLength(OPENING_MAX)
+})
+
+test('a stream that has opened makes room for the next one, up to a limit for each second', async () => {
+  const { asked, round } = newWorld(Array.from({ length: 100 }, (_, at) => ready(`n${at}`)))
+
+  await round(0)
+  expect(asked).toHaveLength(OPENED_PER_CHECK_MAX)
+  await round(1_000)
+  expect(asked).toHaveLength(100)
 })

@@ -72,18 +72,24 @@ const EXPIRING_MS = 21 * DAY_MS
 /** A message names at most this many nodes or hosts. */
 export const NAMED_MAX = 3
 
-/** Returns all routes, sorted by their keys. */
-export function listRouteStatuses(view: View, wallMs: number): readonly RouteStatus[] {
+/** Returns the routes of these services, sorted by their keys. */
+export function listRouteStatuses(
+  view: View,
+  wallMs: number,
+  services: Iterable<Service> = listRoutedServices(view),
+): readonly RouteStatus[] {
   const { middlewares } = getRoutingSpec(view)
   const findCertificate = newCertificateFinder(view)
-  const statuses = [...listRoutedServices(view)].flatMap((service) => {
+  const statuses = [...services].flatMap((service) => {
+    const { routes } = readRoutes(service.spec, middlewares)
+    if (routes.length === 0) return []
     const tasks = [...view.tasks.by('service', service.id)].filter(
       (task) => task.desiredState === 'running' && !task.canary,
     )
     const serving = tasks.filter((task) => isServing(view, task))
     const mode = service.spec?.mode
     const replicas = mode?.kind === 'replicated' ? getReplicas(service) : tasks.length
-    return readRoutes(service.spec, middlewares).routes.map((route) => {
+    return routes.map((route) => {
       const problems = serving.map(({ status }) =>
         findPortProblem(route, status?.container?.exposedPorts ?? []),
       )
