@@ -248,6 +248,7 @@ function diffEndpoints(
   before: Segment | undefined,
   { forwards, neighbours }: Segment,
 ): readonly EndpointsChange[] {
+  if (before?.forwards === forwards && before.neighbours === neighbours) return []
   const change: EndpointsChange = {
     kind: 'set-endpoints',
     namespace,

@@ -12,9 +12,10 @@ import type { SegmentLink, TaskLink } from './task-link.ts'
 export interface Kernel {
   /**
    * Reads the current state of the host's network, including objects that an earlier daemon
-   * created.
+   * created. The segments of the networks in `unread` come without their neighbors, forwarding
+   * entries and nftables digest.
    */
-  read(): Promise<KernelView>
+  read(unread?: ReadonlySet<string>): Promise<KernelView>
   /** Returns only the host's routes, in the same form as `KernelView.routes`. */
   readRoutes(): Promise<readonly string[]>
   /**

@@ -24,6 +24,8 @@ export class HostNames {
    * unchanged table is not sent again.
    */
   #lastSent = ''
+  /** What `#lastSent` was computed from. The table of a large network is slow to compute. */
+  #source: readonly unknown[] = []
 
   constructor(options: HostNamesOptions) {
     this.#options = options
@@ -75,10 +77,16 @@ export class HostNames {
       nameServers: nameServers.get(taskId) ?? [],
       links: this.#bridges.links?.get(taskId) ?? [],
     }))
+    const source = [JSON.stringify(tasks), ...tables]
+    if (
+      source.length === this.#source.length &&
+      source.every((each, at) => each === this.#source[at])
+    )
+      return
     const table = planNames(tables, tasks)
     const text = JSON.stringify(table)
-    if (text === this.#lastSent) return
-    await keeper.setNames(table)
+    if (text !== this.#lastSent) await keeper.setNames(table)
     this.#lastSent = text
+    this.#source = source
   }
 }

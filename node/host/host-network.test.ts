@@ -18,6 +18,7 @@ import { network as newNetwork, publishedPort } from '../../test/build.ts'
 import { SimKernel } from '../../test/sim/kernel.ts'
 import { strangeTables } from '../../test/strange-networks.ts'
 import { type HostNetwork, openHostNetwork } from './host-network.ts'
+import { ADDRESSES_PER_READING } from './kernel-cache.ts'
 
 let folder = ''
 
@@ -291,6 +292,32 @@ test('removed parts are restored, and the task keeps its namespace', async () =>
   const done = kernel.done.length
   await network.repair()
   expect(kernel.done).toHaveLength(done)
+})
+
+test('the tables of a large network are checked in turns, and at once after an examination', async () => {
+  const kernel = new SimKernel()
+  const network = await open(kernel)
+  const small = table([1])
+  const others = Array.from({ length: 3.5 * ADDRESSES_PER_READING }, (_, at) => {
+    const addresses = [`10.0.${2 + (at >> 7)}.${1 + (at & 127)}`]
+    return [`o${at}`, { ...emptyEndpoint, id: `o${at}`, addresses, nodeAddr: '192.0.2.2' }] as const
+  })
+  await network.setTables([{ ...small, endpoints: new Map([...small.endpoints, ...others]) }], 'n1')
+  await network.attach('t1', on(1))
+  const state = kernel.state()
+  const repairs = async (): Promise<number> => {
+    const done = kernel.done.length
+    kernel.flush('ts-abc1234-net-front')
+    let count = 0
+    for (; kernel.done.length === done && count < 10; count++) await network.repair()
+    expect([kernel.state(), kernel.done.length]).toEqual([state, done + 1])
+    return count
+  }
+  await repairs()
+
+  expect(await repairs()).toBe(4)
+  await network.observe()
+  expect(await repairs()).toBe(1)
 })
 
 /**

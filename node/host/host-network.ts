@@ -374,6 +374,8 @@ export class HostNetwork {
   /** Returns this host's desired and actual network configuration, for comparison. */
   async observe(): Promise<NetworkState> {
     await this.#runs.untilIdle()
+    // The next repair must find whatever difference the caller reports.
+    this.#kernel.doubt()
     const view = await this.#options.kernel.read()
     return {
       tables: this.#desired?.tables ?? [],

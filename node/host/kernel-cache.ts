@@ -36,7 +36,15 @@ const READINGS_PER_TABLE = 6
  */
 const READS_MAX = 2
 
+/**
+ * A read fetches about this many of a network's addresses on average. So the tables of a larger
+ * network are read only every few times.
+ */
+export const ADDRESSES_PER_READING = 500
+
 type Reading = {
+  /** The networks whose tables were not read. */
+  readonly unread: ReadonlySet<string>
   readonly view: KernelView
   readonly taskTables: ReadonlyMap<string, string>
   /**
@@ -76,6 +84,7 @@ export class KernelCache {
    */
   #reading: Reading | undefined
   #readings = 0
+  #isDoubted = false
   #inFlight: readonly NetworkChange[] = []
   /**
    * One list per unfinished read of the kernel's state. Each list holds the network changes made
@@ -110,6 +119,11 @@ export class KernelCache {
    */
   async refresh(): Promise<void> {
     this.#view = await this.#kernel.read()
+  }
+
+  /** Makes the next check read the tables of all networks. */
+  doubt(): void {
+    this.#isDoubted = true
   }
 
   /**
@@ -156,7 +170,11 @@ export class KernelCache {
   ): Promise<readonly FailedChange[]> {
     const due = this.#leftovers.filter((part) => this.#canRemove(part, plan, live))
     const changes = [...due, ...diffNetwork(this.#known, plan)]
-    if (changes.length === 0) return []
+    if (changes.length === 0) {
+      // The next plan reuses parts of this one.
+      this.#known = { ...this.#known, last: plan }
+      return []
+    }
     this.#isCacheStale = true
     const failed = await this.#apply(changes.filter(({ kind }) => kind !== 'flush-backends'))
     this.#flushes.push(...changes.filter(({ kind }) => kind === 'flush-backends'))
@@ -206,18 +224,26 @@ export class KernelCache {
     const taskIds = [...this.#known.taskTables.keys()].filter(
       (_, at) => at % READINGS_PER_TABLE === this.#readings % READINGS_PER_TABLE,
     )
+    // The cache also counts as stale while changes run. If one of them fails, `begin` reads again.
+    const isTrusted = !this.#isDoubted && (!this.#isCacheStale || this.#inFlight.length > 0)
+    this.#isDoubted = false
+    const skipped = this.#known.segments.filter(
+      ({ neighbours }) =>
+        isTrusted && this.#readings % Math.ceil(neighbours.size / ADDRESSES_PER_READING) > 0,
+    )
+    const unread = new Set(skipped.map(({ networkId }) => networkId))
     const [view, found] = await Promise.all([
-      this.#kernel.read(),
+      this.#kernel.read(unread),
       this.#kernel.readTaskTables(taskIds),
     ])
-    return { view, taskTables: new Map(taskIds.map((id) => [id, found.get(id) ?? ''])) }
+    return { view, unread, taskTables: new Map(taskIds.map((id) => [id, found.get(id) ?? ''])) }
   }
 
-  #mergeReading({ view, taskTables, missed }: Reading): void {
+  #mergeReading({ view, unread, taskTables, missed }: Reading): void {
     this.#readings++
     this.#view = view
     const touched = listTouched(missed)
-    const read = this.#buildCache(view, {
+    const read = this.#buildCache(withKnownTables(view, this.#known, unread), {
       ...this.#known,
       taskTables: new Map([...this.#known.taskTables, ...taskTables]),
     })
@@ -274,6 +300,24 @@ export class KernelCache {
     if (part.kind !== 'remove-link' || part.namespace === '') return false
     return [...taskIds].some((id) => namespaceName(this.#hash, id) === part.namespace)
   }
+}
+
+/** Fills the tables that were not read with those from the cache. */
+function withKnownTables(
+  view: KernelView,
+  known: KnownNetwork,
+  unread: ReadonlySet<string>,
+): KernelView {
+  const segmentTables = new Map(view.segmentTables)
+  const segments = view.segments.map((segment) => {
+    const { networkId } = segment
+    const last =
+      unread.has(networkId) && known.segments.find((each) => each.networkId === networkId)
+    if (!last) return segment
+    segmentTables.set(networkId, known.segmentTables.get(networkId) ?? '')
+    return { ...segment, forwards: last.forwards, neighbours: last.neighbours }
+  })
+  return { ...view, segments, segmentTables }
 }
 
 /**

@@ -91,7 +91,11 @@ function newReader(keeper: Runner): Runner {
   return { run: (argv) => keeper.run(argv, { key: `read-${count++ % READERS}` }) }
 }
 
-export async function readKernel(client: Runner, hash: string): Promise<KernelView> {
+export async function readKernel(
+  client: Runner,
+  hash: string,
+  unread?: ReadonlySet<string>,
+): Promise<KernelView> {
   const keeper = newReader(client)
   const [links, routes, namespaces, firewalls, hostTable, forwarding] = await Promise.all([
     // `ip` prints interface aliases only with `-details`.
@@ -107,7 +111,15 @@ export async function readKernel(client: Runner, hash: string): Promise<KernelVi
   const own = links.filter((link) => isTaskLink(hash, link.name))
   const superseded = listSuperseded(own)
   const segments = await Promise.all(
-    networkIds.map((networkId) => readSegment(keeper, { hash, networkId, taskIds, superseded })),
+    networkIds.map((networkId) =>
+      readSegment(keeper, {
+        hash,
+        networkId,
+        taskIds,
+        superseded,
+        isUnread: unread?.has(networkId) === true,
+      }),
+    ),
   )
   const uplink = routes.find((route) => route.destination === '0.0.0.0/0')?.link
   const mtu = links.find((link) => link.name === uplink)?.mtu ?? MTU_DEFAULT
@@ -249,20 +261,23 @@ async function readSegment(
     networkId,
     taskIds,
     superseded,
+    isUnread,
   }: {
     readonly hash: string
     readonly networkId: string
     readonly taskIds: ReadonlySet<string>
     readonly superseded: ReadonlySet<string>
+    readonly isUnread: boolean
   },
 ): Promise<FoundSegment | { readonly remains: readonly NetworkChange[] }> {
   const namespace = segmentName(hash, networkId)
   const ip = ['ip', '-json', '-n', namespace]
-  const [links, neighbours, forwards, tableVersion] = await Promise.all([
+  const reader = isUnread ? undefined : keeper
+  const [links, neighbours, forwards, tableVersion = ''] = await Promise.all([
     listLinks(keeper, [...ip, 'link', 'show']),
-    keeper.run([...ip, 'neighbour', 'show', 'nud', 'permanent']),
-    keeper.run(['bridge', '-json', '-n', namespace, 'fdb', 'show', 'dev', TUNNEL]),
-    readTableVersion(keeper, namespace, NAMESPACE_TABLE),
+    reader?.run([...ip, 'neighbour', 'show', 'nud', 'permanent']),
+    reader?.run(['bridge', '-json', '-n', namespace, 'fdb', 'show', 'dev', TUNNEL]),
+    reader && readTableVersion(reader, namespace, NAMESPACE_TABLE),
   ])
   const bridge = links.find((link) => link.name === BRIDGE)
   if (bridge === undefined) return { remains: [{ kind: 'remove-segment', namespace }] }
@@ -279,8 +294,8 @@ async function readSegment(
       networkId,
       mtu: links.find((link) => link.name === TUNNEL)?.mtu ?? 0,
       tunnel: findTunnelMark(tunnel?.alias ?? ''),
-      forwards: readPairs(forwards.stdout, ['mac', 'dst']),
-      neighbours: readNeighbours(neighbours.stdout),
+      forwards: readPairs(forwards?.stdout ?? '', ['mac', 'dst']),
+      neighbours: readNeighbours(neighbours?.stdout ?? ''),
       setup: bridge.alias,
       subnets: [],
     },

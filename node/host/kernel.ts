@@ -26,7 +26,7 @@ import { readKernel, readSiteRoutes, readTaskTables } from './kernel-view.ts'
 
 export function newKernel(keeper: HostCommands, hash: string): Kernel {
   return {
-    read: () => readKernel(keeper, hash),
+    read: (unread) => readKernel(keeper, hash, unread),
     readRoutes: () => readSiteRoutes(keeper, hash),
     readTaskTables: (taskIds) => readTaskTables(keeper, hash, taskIds),
     claimGateway: (address) => claimGateway(keeper, address),

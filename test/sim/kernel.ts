@@ -145,7 +145,9 @@ export class SimKernel implements Kernel {
     return Promise.resolve([...this.#routes, ...this.gateways.map((address) => `${address}/32`)])
   }
 
-  async read(): Promise<KernelView> {
+  async read(unread?: ReadonlySet<string>): Promise<KernelView> {
+    const idOf = (namespace: string): string => namespace.split('-net-')[1] ?? ''
+    const isRead = (namespace: string): boolean => !unread?.has(idOf(namespace))
     const links = [...this.#tasks.values()].flatMap(({ link }) => link ?? [])
     const bare = [...this.#tasks].filter(([, { link }]) => link === undefined)
     const segmentLinks = [...this.#segments.values()]
@@ -184,18 +186,18 @@ export class SimKernel implements Kernel {
       bridgeNames: [],
       remains: bare.map(([namespace]) => ({ kind: 'remove-link', link: '', namespace })),
       segments: [...this.#segments].map(([namespace, segment]) => ({
-        networkId: namespace.split('-net-')[1] ?? '',
+        networkId: idOf(namespace),
         mtu: segment.mtu,
         tunnel: segment.tunnel,
-        forwards: new Map(segment.forwards),
-        neighbours: new Map(segment.neighbours),
+        forwards: new Map(isRead(namespace) ? segment.forwards : []),
+        neighbours: new Map(isRead(namespace) ? segment.neighbours : []),
         setup: segment.setup,
         subnets: [],
       })),
       segmentTables: new Map(
         [...this.#segments].map(([namespace, { tables }]) => {
           const [table] = tables.values()
-          return [namespace.split('-net-')[1] ?? '', table?.version ?? '']
+          return [idOf(namespace), (isRead(namespace) && table?.version) || '']
         }),
       ),
       hostTable: [...this.#tables.values()][0]?.version ?? '',
