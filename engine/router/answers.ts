@@ -12,12 +12,14 @@ export type Processes = {
   readonly old: readonly number[]
 }
 
+const SERVERS_COMMAND = 'show servers state'
+const MAP_COMMAND = `show map ${LIVE_MAP}`
 /** The commands whose answers `findWorkerState` reads. */
 export const STATE_COMMANDS: readonly string[] = [
   'show info',
   'show backend',
-  'show servers state',
-  `show map ${LIVE_MAP}`,
+  SERVERS_COMMAND,
+  MAP_COMMAND,
 ]
 export const CERTIFICATES_COMMAND: string = `show ssl crt-list ${CERTIFICATE_LIST}`
 
@@ -41,16 +43,46 @@ export function findWorkerState(answers: readonly string[]): WorkerState | undef
   const [info = '', names = '', servers = '', map = ''] = answers
   const version = /^description: (\S+)$/im.exec(info)?.[1]
   if (version === undefined || !servers.includes('# be_id')) return undefined
-  const backends = new Map<string, Map<string, ServerState>>()
   // Only the backends of routes have `_` in their names.
-  for (const [name] of names.matchAll(/^[^\s#][^\s#_]*_\S+$/gm)) backends.set(name, new Map())
-  for (const line of servers.split('\n')) {
+  const routed = [...names.matchAll(/^[^\s#][^\s#_]*_\S+$/gm)].map(([name]) => name)
+  const isBeforeVersion3 = /^Version: 2\./m.test(info)
+  return {
+    version,
+    isBeforeVersion3,
+    backends: parseServers(routed, servers),
+    values: parseValues(map),
+  }
+}
+
+/** Returns the commands that read the live map and these backends again. */
+export function listRereadCommands(names: readonly string[]): readonly string[] {
+  return [MAP_COMMAND, ...names.map((name) => `${SERVERS_COMMAND} ${name}`)]
+}
+
+/** Returns `before` with the answers to `listRereadCommands`, or undefined if the worker has ended. */
+export function findRereadState(
+  before: WorkerState,
+  names: readonly string[],
+  [map = '', ...servers]: readonly string[],
+): WorkerState | undefined {
+  if (!servers.every((answer) => answer.includes('# be_id'))) return undefined
+  const backends = new Map(before.backends)
+  for (const [name, read] of parseServers(names, servers.join('\n'))) backends.set(name, read)
+  return { ...before, backends, values: parseValues(map) }
+}
+
+function parseServers(names: readonly string[], answer: string): WorkerState['backends'] {
+  const backends = new Map(names.map((name) => [name, new Map<string, ServerState>()]))
+  for (const line of answer.split('\n')) {
     const [, backend = '', , taskId = '', , , adminState, weight] = line.split(' ')
     backends.get(backend)?.set(taskId, { weight: Number(weight), isReady: adminState === '0' })
   }
-  const entries = [...map.matchAll(/^0x\S+ (\S+) (\S+)$/gm)]
-  const values = new Map(entries.map(([, key = '', value = '']) => [key, value]))
-  return { version, isBeforeVersion3: /^Version: 2\./m.test(info), backends, values }
+  return backends
+}
+
+function parseValues(answer: string): WorkerState['values'] {
+  const entries = [...answer.matchAll(/^0x\S+ (\S+) (\S+)$/gm)]
+  return new Map(entries.map(([, key = '', value = '']) => [key, value]))
 }
 
 /** Reads the answer to `show sess`, in which the commands themselves are sessions too. */

@@ -15,7 +15,7 @@ import { formatMap, formatMaps } from './maps.ts'
 import { CONFIG_FILE, WORKER_SOCKET } from './process.ts'
 import type { RoutePlan } from './route-plan.ts'
 import { SCRIPT, SCRIPT_FILE } from './script.ts'
-import { LIVE_MAP, type ServerPlan } from './servers.ts'
+import { type Backend, LIVE_MAP, type ServerPlan } from './servers.ts'
 import { SPARES } from './spares.ts'
 import { formatSection } from './syntax.ts'
 
@@ -35,6 +35,9 @@ export type RouterConfig = {
   /** The maps and the script, by file name. */
   readonly files: ReadonlyMap<string, string>
 }
+
+/** A planned backend belongs to one plan of routes, so its settings never change. */
+const backendTexts: WeakMap<Backend, string> = new WeakMap()
 
 const FAST_START = [
   'ssl-load-extra-files none',
@@ -107,15 +110,25 @@ export function newConfig(plan: RoutePlan, id: string): RouterConfig {
   return { plan, version, frame, head, files }
 }
 
-/** Returns the files from which a new worker starts, apart from the certificates. */
+/**
+ * Returns the files from which a new worker starts, apart from the certificates. Each file is a list
+ * of pieces, and only the piece of a backend that has changed is formatted again.
+ */
 export function formatFiles(
-  config: RouterConfig,
-  servers: ServerPlan,
-): ReadonlyMap<string, string> {
-  return new Map([
-    ...config.files,
-    [LIVE_MAP, formatMap(servers.values)],
-    [CONFIG_FILE, config.head + formatBackends(config.plan, servers)],
+  { plan, head, files }: RouterConfig,
+  { backends, values }: ServerPlan,
+): ReadonlyMap<string, readonly string[]> {
+  const pieces = plan.routes.map((each) => {
+    const backend = backends.get(each.name)
+    if (backend === undefined) return formatBackend(each, [], plan.settings)
+    const text = backendTexts.get(backend) ?? formatBackend(each, backend.servers, plan.settings)
+    backendTexts.set(backend, text)
+    return text
+  })
+  return new Map<string, readonly string[]>([
+    ...[...files].map(([name, text]) => [name, [text]] as const),
+    [LIVE_MAP, [formatMap(values)]],
+    [CONFIG_FILE, [head, ...pieces]],
   ])
 }
 
@@ -128,8 +141,6 @@ function formatBuffers({ routes, settings }: RoutePlan): readonly string[] {
   return [`tune.bufsize ${settings.maxHeaderBytes + spare}`, `tune.maxrewrite ${spare}`]
 }
 
-function formatBackends({ routes, settings }: RoutePlan, servers?: ServerPlan): string {
-  return routes
-    .map((each) => formatBackend(each, servers?.backends.get(each.name)?.servers ?? [], settings))
-    .join('')
+function formatBackends({ routes, settings }: RoutePlan): string {
+  return routes.map((each) => formatBackend(each, [], settings)).join('')
 }

@@ -16,11 +16,13 @@ import { planRoutes } from './route-plan.ts'
 import {
   listCertificateCommands,
   listTaskCommands,
+  narrowWorker,
   needsReload,
   slowsHttp2,
   type WorkerState,
 } from './runtime-commands.ts'
 import { planServers, type ServerPlan } from './servers.ts'
+import { groupTasks } from './service-tasks.ts'
 import { quote } from './syntax.ts'
 import { type Counters, compareCounters, findCounters } from './usage.ts'
 
@@ -28,7 +30,7 @@ const SERVICES = { web: ['a.test'] }
 
 function plan(world: RouteWorld, tasks: readonly Endpoint[]): ServerPlan {
   const table = routeTable(world)
-  return planServers(planRoutes(table), table, tasks)
+  return planServers(planRoutes(table), table, groupTasks(tasks))
 }
 
 /** Returns the state of a worker that has started with this plan. */
@@ -165,6 +167,34 @@ describe('tasks', () => {
       expect.stringMatching(/web-2 state ready$/),
       expect.stringMatching(/web-1 state maint$/),
     ])
+  })
+
+  test('a changed task has only its own backend planned and compared again', () => {
+    const table = routeTable({ services: { web: ['a.test'], app: ['b.test'] } })
+    const [routes, app] = [planRoutes(table), endpoint('app-1')]
+    const tasks = groupTasks([endpoint('web-1'), app])
+    const before = planServers(routes, table, tasks)
+
+    const after = planServers(routes, table, groupTasks([app, endpoint('web-2')], tasks))
+
+    const { backends } = narrowWorker(workerOf(before), after, before)
+    expect([...backends.keys()]).toEqual([expect.stringMatching(/^web_/)])
+  })
+
+  test('tasks that are grouped change by change end up as if grouped at once', () => {
+    const pool = ['a-1', 'a-2', 'a-3', 'b-1', 'b-2'].flatMap((id) =>
+      [{}, { serving: false }, { canary: true }].map((part) => endpoint(id, part)),
+    )
+    const lists = fc.uniqueArray(fc.constantFrom(...pool), { selector: ({ id }) => id })
+    fc.assert(
+      fc.property(fc.array(lists), (steps) => {
+        let last = groupTasks([])
+        for (const step of steps) {
+          last = groupTasks(step, last)
+          expect(last.byService).toEqual(groupTasks(step).byService)
+        }
+      }),
+    )
   })
 
   test('a route that waits for its reload keeps only the tasks that still serve', () => {

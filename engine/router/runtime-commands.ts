@@ -25,17 +25,40 @@ export type WorkerState = {
   readonly values: ReadonlyMap<string, string>
 }
 
+const retiredCounts: WeakMap<object, number> = new WeakMap()
+
+/** Returns the worker with only the backends that may differ from `plan`, although it had `last`. */
+export function narrowWorker(
+  worker: WorkerState,
+  plan: ServerPlan,
+  last: ServerPlan | undefined,
+): WorkerState {
+  const backends = new Map<string, ReadonlyMap<string, ServerState>>()
+  for (const [name, servers] of worker.backends) {
+    const backend = plan.backends.get(name)
+    const isSettled = backend
+      ? backend === last?.backends.get(name)
+      : servers.size === countRetired(servers)
+    if (!isSettled) backends.set(name, servers)
+  }
+  return { ...worker, backends }
+}
+
 /** Returns the commands for the current worker. New tasks come before removals. */
 export function listTaskCommands(worker: WorkerState, plan: ServerPlan): readonly string[] {
   const commands: string[] = []
   const removals: string[] = []
+  let all: ReadonlySet<string> | undefined
+  const listAll = (): ReadonlySet<string> =>
+    (all ??= new Set([...plan.tasks.byService.values()].flat().map(({ id }) => id)))
   for (const [name, present] of worker.backends) {
     const backend = plan.backends.get(name)
     if (backend !== undefined) commands.push(...listAdditions(name, backend, present))
     // A route that has changed or gone keeps its tasks until the reload.
-    const kept = backend ? new Set(backend.servers.map(({ taskId }) => taskId)) : plan.taskIds
+    const kept = backend && new Set(backend.servers.map(({ taskId }) => taskId))
     for (const [taskId, { isReady }] of present)
-      if (isReady && !kept.has(taskId)) removals.push(`set server ${name}/${taskId} state maint`)
+      if (isReady && !(kept ?? listAll()).has(taskId))
+        removals.push(`set server ${name}/${taskId} state maint`)
   }
   for (const [key, value] of plan.values) {
     const verb = worker.values.has(key) ? 'set' : 'add'
@@ -74,10 +97,16 @@ export function listCertificateCommands(
 
 /** Returns whether the current worker must be replaced to serve the configuration of `version`. */
 export function needsReload(worker: WorkerState, version: string): boolean {
-  const servers = [...worker.backends.values()].flatMap((backend) => [...backend.values()])
-  return (
-    worker.version !== version || servers.filter(({ isReady }) => !isReady).length > RETIRED_MAX
-  )
+  let retired = 0
+  for (const servers of worker.backends.values()) retired += countRetired(servers)
+  return worker.version !== version || retired > RETIRED_MAX
+}
+
+function countRetired(servers: ReadonlyMap<string, ServerState>): number {
+  const count =
+    retiredCounts.get(servers) ?? [...servers.values()].filter(({ isReady }) => !isReady).length
+  retiredCounts.set(servers, count)
+  return count
 }
 
 /**

@@ -6,12 +6,13 @@
 import { findAddress } from '../../lib/cidr.ts'
 import { PORT_MAX } from '../../lib/port.ts'
 import type { Endpoint } from '../../proto/gen/dispatcher.ts'
-import type { Route } from '../../proto/gen/routes.ts'
+import type { Route, RoutedService } from '../../proto/gen/routes.ts'
 import { UPDATE_HOLD_MS } from '../../rules/routes/route.ts'
 import type { RouteTable } from '../network/swarm/route-table.ts'
 import { findApprover, listRenewals } from './on-demand.ts'
-import { isPlainId, type PlannedRoute, type RoutePlan } from './route-plan.ts'
+import type { PlannedRoute, RoutePlan } from './route-plan.ts'
 import { HOLD_MS } from './script.ts'
+import type { ServiceTasks } from './service-tasks.ts'
 
 export const LIVE_MAP = 'live.map'
 /** A request that asks for the canary picks one of this many entries, which name its tasks. */
@@ -28,40 +29,58 @@ export type Server = {
 }
 
 export type ServerPlan = {
-  /** By the name of the backend. */
+  /** By name. A backend keeps its identity for as long as its route and its tasks do. */
   readonly backends: ReadonlyMap<string, Backend>
-  /** All tasks that may get requests. */
-  readonly taskIds: ReadonlySet<string>
+  readonly tasks: ServiceTasks
   /** The entries of `LIVE_MAP`. */
   readonly values: ReadonlyMap<string, string>
 }
 
 export type Backend = { readonly route: Route; readonly servers: readonly Server[] }
 
+type PlannedBackend = {
+  readonly service: RoutedService | undefined
+  readonly tasks: readonly Endpoint[] | undefined
+  readonly backend: Backend
+  readonly values: readonly (readonly [string, string])[]
+}
+
+const plannedBackends: WeakMap<PlannedRoute, PlannedBackend> = new WeakMap()
+
 export function planServers(
   plan: RoutePlan,
   { settings, services, certificates }: RouteTable,
-  endpoints: Iterable<Endpoint>,
+  tasks: ServiceTasks,
 ): ServerPlan {
-  const ready = [...endpoints]
-    .filter(({ id, serving, canary }) => (serving || canary) && isPlainId(id))
-    .sort((a, b) => (a.id < b.id ? -1 : 1))
-  const byService = Map.groupBy(ready, ({ serviceId }) => serviceId)
   const values = new Map(findApprover(plan) ? listRenewals(certificates.values()) : [])
   if (/^[\w-]+$/.test(settings.thumbprint)) values.set('thumbprint', settings.thumbprint)
   if (settings.isLeaving) values.set('leaving', 'yes')
   const backends = new Map<string, Backend>()
   for (const planned of plan.routes) {
-    const { name, serviceId, route } = planned
-    const tasks = byService.get(serviceId) ?? []
-    const percent = Math.min(services.get(serviceId)?.canaryPercent ?? 0, 100)
-    backends.set(name, { route, servers: listServers(planned, tasks, percent) })
-    if (services.get(serviceId)?.isUpdating) values.set(`${name.split('_')[0]}/updating`, 'yes')
-    const canaries = tasks.filter(({ canary }) => canary)
-    for (let slot = 0; slot < CANARY_SLOTS && canaries.length > 0; slot++)
-      values.set(`${name.split('_')[0]}/${slot}`, canaries[slot % canaries.length]?.id ?? '')
+    const { name, serviceId } = planned
+    const own = planBackend(planned, services.get(serviceId), tasks.byService.get(serviceId))
+    backends.set(name, own.backend)
+    for (const [key, value] of own.values) values.set(key, value)
   }
-  return { backends, taskIds: new Set(ready.map(({ id }) => id)), values }
+  return { backends, tasks, values }
+}
+
+function planBackend(
+  planned: PlannedRoute,
+  service: RoutedService | undefined,
+  tasks: readonly Endpoint[] | undefined,
+): PlannedBackend {
+  const known = plannedBackends.get(planned)
+  if (known !== undefined && known.service === service && known.tasks === tasks) return known
+  const servers = listServers(planned, tasks ?? [], Math.min(service?.canaryPercent ?? 0, 100))
+  const [key] = planned.name.split('_')
+  const values: [string, string][] = service?.isUpdating ? [[`${key}/updating`, 'yes']] : []
+  const canaries = tasks?.filter(({ canary }) => canary) ?? []
+  for (let slot = 0; slot < CANARY_SLOTS && canaries.length > 0; slot++)
+    values.push([`${key}/${slot}`, canaries[slot % canaries.length]?.id ?? ''])
+  const result = { service, tasks, backend: { route: planned.route, servers }, values }
+  plannedBackends.set(planned, result)
+  return result
 }
 
 /** Returns the actions that hold a request if `condition` holds, and go on for as long as an update does. */

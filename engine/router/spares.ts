@@ -60,7 +60,10 @@ export function lendSpares(served: Served, wanted: RoutePlan): Loan | undefined 
 /** Returns the plan with the names of the backends that really serve its routes. */
 export function renameLent({ plan, lent }: Served): RoutePlan {
   if (lent.size === 0) return plan
-  const routes = plan.routes.map((each) => ({ ...each, name: lent.get(each.name) ?? each.name }))
+  const routes = plan.routes.map((each) => {
+    const name = lent.get(each.name)
+    return name === undefined ? each : { ...each, name }
+  })
   return { ...plan, routes }
 }
 

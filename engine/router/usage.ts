@@ -10,9 +10,8 @@
 import type { RouteCount } from '../../proto/gen/routes.ts'
 import type { PlannedRoute } from './route-plan.ts'
 
-/** Asks for the counters of all backends and servers. */
-export const STAT_COMMAND = 'show stat -1 6 -1'
-const BACKEND = 'BACKEND'
+/** The name of a backend's own row. */
+export const BACKEND = 'BACKEND'
 
 type Count = {
   readonly requests: number
@@ -23,13 +22,13 @@ type Count = {
 }
 type TaskCount = Omit<RouteCount, 'serviceId' | 'route'>
 /** The counts of a backend's servers by task ID, and its own as `BACKEND`. */
-type Rows = ReadonlyMap<string, Count>
+export type Rows = ReadonlyMap<string, Count>
 /** By the name of the backend. */
 export type Counters = ReadonlyMap<string, Rows>
 
 const ZERO: Count = { requests: 0, errors: 0, broken: 0, latencyMs: 0 }
 
-/** Reads the answer to `STAT_COMMAND`. Returns undefined if the worker has not answered. */
+/** Reads the rows of backends and their servers. Returns undefined if the worker has not answered. */
 export function findCounters(answer: string): Counters | undefined {
   const [head = '', ...lines] = answer.split('\n')
   if (!head.startsWith('# pxname')) return undefined
@@ -55,6 +54,7 @@ export function compareCounters(
   routes: ReadonlyMap<string, PlannedRoute>,
 ): { readonly counts: readonly RouteCount[]; readonly next: Counters } {
   const counts: RouteCount[] = []
+  if (now.size === 0) return { counts, next: before }
   const next = new Map(before)
   for (const [backend, rows] of now) {
     // An answer that was cut off may lack the backend's row, which comes last.

@@ -1,9 +1,11 @@
 /** Tests new routes without a reload, and the route for all hosts, with the real HAProxy. */
 import http from 'node:http'
 import tls from 'node:tls'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { mergeCounts } from '../../engine/router/usage.ts'
+import { defined } from '../../lib/assert.ts'
 import type { Endpoint } from '../../proto/gen/dispatcher.ts'
-import type { RouterCertificate } from '../../proto/gen/routes.ts'
+import type { RouteCount, RouterCertificate } from '../../proto/gen/routes.ts'
 import { echo, LoopbackRouter, newCertificate } from './loopback-router.ts'
 
 let world: LoopbackRouter
@@ -74,6 +76,37 @@ describe('a new route without options', () => {
       'new-2',
     ])
   })
+})
+
+test('among many routes, each request is counted once, and a changed task survives a crash', async () => {
+  const idle = Array.from({ length: 20 }, (_, at) => `idle${at}.test`)
+  await world.serve({ services: { app: idle, web: ['web.test'] } }, tasks.slice(0, 2))
+  const abort = new AbortController()
+  onTestFinished(() => abort.abort())
+  const reports = world.router.followUsage(abort.signal)[Symbol.asyncIterator]()
+  await reports.next()
+  const next = await world.startTask('web-3')
+
+  for (const host of ['web', 'web', 'idle7']) await findTask(`https://${host}.test/`)
+  await world.setTasks([...tasks.slice(0, 1), next])
+  await findTask('https://web.test/')
+
+  const counts: RouteCount[] = []
+  while (counts.reduce((sum, { requests }) => sum + requests, 0) < 4)
+    counts.push(...(await reports.next()).value.counts)
+  expect(
+    mergeCounts(counts)
+      .map(({ taskId, requests }) => `${taskId} ${requests}`)
+      .sort(),
+  ).toEqual(['app-1 1', 'web-1 2', 'web-3 1'])
+  const findPid = async () => (await world.master.findProcesses())?.current
+  const pid = defined(await findPid(), 'a worker runs')
+  process.kill(pid, 'SIGKILL')
+  await expect.poll(findPid).not.toBeOneOf([pid, undefined])
+  expect([await findTask('https://web.test/'), await findTask('https://idle3.test/')]).toEqual([
+    'web-3',
+    'app-1',
+  ])
 })
 
 describe('the route for all hosts', () => {

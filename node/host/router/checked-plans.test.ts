@@ -31,3 +31,14 @@ test('a refused route is set aside with its own reason, and the others are serve
 test('a refusal outside of the routes is an error with HAProxy’s reason', async () => {
   await expect(refusing('chroot').checkRoutes(TABLE)).rejects.toThrow(/configuration.*: no chroot$/)
 })
+
+test('only a change of routes or settings makes a new plan', async () => {
+  const plans = refusing('gzip')
+  const services = { web: ['a.test', 'b.test,compress', 'c.test,sticky'] }
+  const config = plans.plan(TABLE)
+  const updating = routeTable({ services, isUpdating: true })
+
+  expect(plans.plan(updating)).toBe(config)
+  expect((await plans.checkRoutes(updating)).plan.faults).toHaveLength(1)
+  expect(plans.plan(routeTable({ services: { web: ['a.test'] } })).plan.routes).toHaveLength(1)
+})

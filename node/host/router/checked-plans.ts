@@ -15,6 +15,8 @@ import {
 import { CONFIG_FILE } from '../../../engine/router/process.ts'
 import { planRoutes } from '../../../engine/router/route-plan.ts'
 import { planServers } from '../../../engine/router/servers.ts'
+import { NO_TASKS } from '../../../engine/router/service-tasks.ts'
+import { isEqual } from '../../../lib/equal.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import type { Route } from '../../../proto/gen/routes.ts'
 import type { RouterFiles } from './router-files.ts'
@@ -32,6 +34,9 @@ export class CheckedPlans {
   #verdicts = new Map<string, string>()
   #planned: { readonly table: RouteTable; readonly config: RouterConfig } | undefined
   #checkedVersion = ''
+  #checked:
+    | (Pick<RouteTable, 'certificates'> & { readonly result: CheckedCertificates })
+    | undefined
 
   constructor(files: Pick<RouterFiles, 'check'>, id: string) {
     this.#files = files
@@ -40,16 +45,21 @@ export class CheckedPlans {
 
   /** Returns the configuration for the table, which may not have been checked yet. */
   plan(table: RouteTable): RouterConfig {
-    if (this.#planned?.table !== table)
-      this.#planned = { table, config: newConfig(planRoutes(table, this.#refusedRoutes), this.#id) }
-    return this.#planned.config
+    const last = this.#planned
+    const config =
+      last !== undefined && hasSameRoutes(last.table, table)
+        ? last.config
+        : newConfig(planRoutes(table, this.#refusedRoutes), this.#id)
+    this.#planned = { table, config }
+    return config
   }
 
   /** Returns a configuration that HAProxy accepts. Throws a SwarmError if there is none. */
   async checkRoutes(table: RouteTable): Promise<RouterConfig> {
     const config = this.plan(table)
     if (config.version === this.#checkedVersion) return config
-    const files = formatFiles(config, planServers(config.plan, table, []))
+    const pieces = formatFiles(config, planServers(config.plan, table, NO_TASKS))
+    const files = new Map([...pieces].map(([name, own]) => [name, own.join('')]))
     const output = await this.#files.check(files, [])
     if (output === undefined) {
       this.#checkedVersion = config.version
@@ -58,8 +68,11 @@ export class CheckedPlans {
     const reasons = parseRefusedBackends(output, files.get(CONFIG_FILE) ?? '')
     const refused = config.plan.routes.filter(({ name, fault }) => !fault && reasons.has(name))
     if (refused.length === 0) throw newRefusal(output)
-    for (const { name, route } of refused)
-      this.#refusedRoutes.set(route, `HAProxy refuses it (${reasons.get(name)})`)
+    // The plan may be that of an earlier table, whose routes are equal but other objects.
+    for (const { name, serviceId, route } of refused)
+      for (const own of table.services.get(serviceId)?.routes ?? [])
+        if (isEqual(own, route))
+          this.#refusedRoutes.set(own, `HAProxy refuses it (${reasons.get(name)})`)
     this.#planned = undefined
     return this.checkRoutes(table)
   }
@@ -69,6 +82,7 @@ export class CheckedPlans {
     table: RouteTable,
     loaded: ReadonlySet<string>,
   ): Promise<CheckedCertificates> {
+    if (this.#checked?.certificates === table.certificates) return this.#checked.result
     const all = planCertificates(table.certificates.values())
     let open = all.filter(({ name }) => !loaded.has(name) && !this.#verdicts.has(name))
     while (open.length > 0) {
@@ -81,7 +95,7 @@ export class CheckedPlans {
       open = open.slice(at + 1)
     }
     this.#verdicts = new Map(all.map(({ name }) => [name, this.#verdicts.get(name) ?? '']))
-    return {
+    const result = {
       files: all.filter(({ name }) => !this.#verdicts.get(name)),
       faults: all.flatMap(({ name, hosts }) => {
         const reason = this.#verdicts.get(name)
@@ -90,7 +104,18 @@ export class CheckedPlans {
           : []
       }),
     }
+    this.#checked = { certificates: table.certificates, result }
+    return result
   }
+}
+
+/** The state of an update, a canary's share and the certificates are no part of a configuration. */
+function hasSameRoutes(before: RouteTable, { settings, services }: RouteTable): boolean {
+  if (!isEqual(before.settings, settings) || before.services.size !== services.size) return false
+  return (
+    before.services === services ||
+    [...services].every(([id, { routes }]) => isEqual(before.services.get(id)?.routes, routes))
+  )
 }
 
 function newRefusal(output: string): SwarmError {

@@ -1,13 +1,15 @@
 /**
  * Keeps the tasks, routes and certificates of HAProxy's current worker up to date. HAProxy reports
- * errors as free text, so this file reads the worker's state again after each change, instead of
- * its answers. Old workers need no changes, because they pass new requests on
+ * errors as free text, so this file reads the changed backends again after each change, instead of
+ * the answers. Old workers need no changes, because they pass new requests on
  * (`engine/router/frontends.ts`).
  */
 
 import {
   CERTIFICATES_COMMAND,
+  findRereadState,
   findWorkerState,
+  listRereadCommands,
   parseCertificateNames,
   STATE_COMMANDS,
 } from '../../../engine/router/answers.ts'
@@ -17,6 +19,7 @@ import type { RoutePlan } from '../../../engine/router/route-plan.ts'
 import {
   listCertificateCommands,
   listTaskCommands,
+  narrowWorker,
   needsReload,
   slowsHttp2,
   type WorkerState,
@@ -27,14 +30,21 @@ import type { Log } from '../../../lib/log.ts'
 import { runsOldCode } from '../../io/old-code.ts'
 import type { MasterSocket } from './master-socket.ts'
 
+/** For more backends than this, one command for all of them is faster. */
+const REREAD_MAX = 50
+
 export class CurrentWorker {
   readonly pid: number
   readonly #master: MasterSocket
   readonly #log: Log
   #state: WorkerState | undefined
+  /** The plan that `#state` is known to match. */
+  #settled: ServerPlan | undefined
   /** Undefined until the worker's version has matched a configuration. */
   #served: (Served & Pick<RouterConfig, 'version' | 'frame'>) | undefined
+  #renamed: (Served & { readonly result: RoutePlan }) | undefined
   #certificates: ReadonlySet<string> | undefined
+  #givenCertificates: readonly CertificateFile[] | undefined
   /** Whether runtime commands were not enough to bring the worker up to date. */
   #isOutdated = false
 
@@ -46,21 +56,36 @@ export class CurrentWorker {
 
   async setTasks(plan: ServerPlan): Promise<void> {
     const before = await this.#findState()
-    const commands = before === undefined ? [] : listTaskCommands(before, plan)
-    if (before === undefined || commands.length === 0) return
+    if (before === undefined) return
+    const settled = this.#settled
+    const open = narrowWorker(before, plan, settled)
+    const commands = listTaskCommands(open, plan)
+    this.#settled = commands.length === 0 ? plan : undefined
+    if (commands.length === 0) return
     this.#state = undefined
     const answers = await this.#master.tell(this.pid, commands)
     this.#isOutdated ||= slowsHttp2(before, commands)
+    const names = [...open.backends.keys()]
+    if (names.length <= REREAD_MAX) {
+      const read = await this.#master.tell(this.pid, listRereadCommands(names))
+      this.#state = findRereadState(before, names, read)
+    }
     const after = await this.#findState()
-    const [command] = after === undefined ? [] : listTaskCommands(after, plan)
-    if (command === undefined) return
+    if (after === undefined) return
+    const [command] = listTaskCommands(narrowWorker(after, plan, settled), plan)
+    if (command === undefined) {
+      this.#settled = plan
+      return
+    }
     const answer = answers[commands.indexOf(command)]
     this.#log.warn({ command, answer }, 'HAProxy did not carry out a command')
     this.#isOutdated = true
   }
 
   async setCertificates(wanted: readonly CertificateFile[]): Promise<void> {
+    if (wanted === this.#givenCertificates) return
     const commands = listCertificateCommands(await this.listCertificates(), wanted)
+    this.#givenCertificates = commands?.length === 0 ? wanted : undefined
     if (commands?.length === 0) return
     this.#certificates = undefined
     await this.#master.tell(this.pid, commands ?? [])
@@ -82,7 +107,11 @@ export class CurrentWorker {
 
   /** Returns the plan with the names of the backends that serve its routes in this worker. */
   rename(plan: RoutePlan): RoutePlan {
-    return renameLent({ plan, lent: this.#served?.lent ?? new Map() })
+    const lent = this.#served?.lent
+    if (lent === undefined) return plan
+    if (this.#renamed?.plan !== plan || this.#renamed.lent !== lent)
+      this.#renamed = { plan, lent, result: renameLent({ plan, lent }) }
+    return this.#renamed.result
   }
 
   /**
@@ -95,7 +124,7 @@ export class CurrentWorker {
     const loan = served.frame === config.frame ? lendSpares(served, config.plan) : undefined
     if (loan === undefined || this.#isOutdated) return false
     this.#served = { ...loan, version: config.version, frame: config.frame }
-    await this.setTasks(plan(renameLent(loan)))
+    await this.setTasks(plan(this.rename(loan.plan)))
     const answers = await this.#master.tell(this.pid, loan.commands)
     // HAProxy does not know a map that no rule uses.
     this.#isOutdated ||= answers.some((each) => !/^\s*$|^Unknown map/.test(each))

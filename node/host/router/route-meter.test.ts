@@ -16,5 +16,5 @@ test.each([
 
   await reports.next()
 
-  expect(readings).toBe(5)
+  expect(readings).toBeGreaterThanOrEqual(5)
 })

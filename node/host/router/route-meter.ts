@@ -1,16 +1,11 @@
 /**
  * Reads HAProxy's counters every 2 s while a manager follows them. All managers share the readings.
- * `engine/router/usage.ts` turns the counters into requests and errors.
+ * `engine/router/stat-reader.ts` chooses the counters, and `usage.ts` turns them into requests.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { PlannedRoute, RoutePlan } from '../../../engine/router/route-plan.ts'
-import {
-  type Counters,
-  compareCounters,
-  findCounters,
-  mergeCounts,
-  STAT_COMMAND,
-} from '../../../engine/router/usage.ts'
+import { StatReader } from '../../../engine/router/stat-reader.ts'
+import { type Counters, compareCounters, mergeCounts } from '../../../engine/router/usage.ts'
 import { CoalescedRuns } from '../../../lib/io/coalesced-runs.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { RouteCount, RouteUsage } from '../../../proto/gen/routes.ts'
@@ -23,15 +18,18 @@ type Master = Pick<MasterSocket, 'findProcesses' | 'tell'>
 /** The counts that this router has not yet reported to a manager. */
 type Follower = { counts: readonly RouteCount[] }
 
+type Worker = { readonly reader: StatReader; readonly counters: Counters }
+
 export class RouteMeter {
   readonly #master: Master
   readonly #log: Log
   readonly #reportMs: number
   readonly #followers = new Set<Follower>()
   readonly #readings = new CoalescedRuns(() => this.#read())
+  #plans: readonly RoutePlan[] = []
   #routes: ReadonlyMap<string, PlannedRoute> = new Map()
   /** The last counters of each worker. Undefined before the first reading for a follower. */
-  #last: ReadonlyMap<number, Counters> | undefined
+  #last: ReadonlyMap<number, Worker> | undefined
   /** Whether the last reading has failed. A report would then look like a time without requests. */
   #isBlind = false
   #round: Promise<void> | undefined
@@ -42,8 +40,10 @@ export class RouteMeter {
     this.#reportMs = reportMs
   }
 
-  setRoutes({ routes }: RoutePlan): void {
-    this.#routes = new Map(routes.map((route) => [route.name, route]))
+  setRoutes(...plans: readonly RoutePlan[]): void {
+    if (plans.every((plan, at) => plan === this.#plans[at])) return
+    this.#plans = plans
+    this.#routes = new Map(plans.flatMap(({ routes }) => routes).map((each) => [each.name, each]))
   }
 
   /** Yields what the router has counted since the last report, until the signal aborts. */
@@ -91,19 +91,39 @@ export class RouteMeter {
       this.#isBlind = false
       return
     }
-    const last = new Map<number, Counters>()
+    const known = this.#last
+    const workers = new Map<number, Worker>()
     const counts: RouteCount[] = []
     for (const pid of [processes.current, ...processes.old]) {
-      const [answer = ''] = await this.#master.tell(pid, [STAT_COMMAND])
-      const before = this.#last?.get(pid) ?? new Map()
-      const counters = findCounters(answer)
+      const { reader, counters: before } = known?.get(pid) ?? newWorker()
+      const counters = await this.#readWorker(pid, reader)
       if (pid === processes.current) this.#isBlind = counters === undefined
-      const compared = compareCounters(before, counters ?? before, this.#routes)
-      last.set(pid, compared.next)
-      if (this.#last !== undefined) counts.push(...compared.counts)
+      const compared = compareCounters(before, counters ?? new Map(), this.#routes)
+      workers.set(pid, { reader, counters: compared.next })
+      if (known !== undefined) counts.push(...compared.counts)
     }
-    this.#last = last
+    // Without any counters of the first reading, a later one would report all earlier requests.
+    if (known !== undefined || !this.#isBlind) this.#last = workers
     for (const follower of this.#followers)
       follower.counts = mergeCounts([...follower.counts, ...counts])
   }
+
+  /** It never throws, because the readers of the other workers have moved on already. */
+  async #readWorker(pid: number, reader: StatReader): Promise<Counters | undefined> {
+    const reading = reader.read()
+    try {
+      for (let step = reading.next(); ; ) {
+        if (step.done) return step.value
+        const [answer = ''] = await this.#master.tell(pid, [step.value])
+        step = reading.next(answer)
+      }
+    } catch (error) {
+      this.#log.warn({ error }, 'could not read the counters of HAProxy')
+      return undefined
+    }
+  }
+}
+
+function newWorker(): Worker {
+  return { reader: new StatReader(), counters: new Map() }
 }

@@ -18,10 +18,14 @@ import type { KeeperClient } from '../../keeper/client/keeper-client.ts'
 
 const CHECKED = 'check'
 
+type Written = { readonly pieces: readonly string[]; readonly encoded: readonly Buffer[] }
+
 export class RouterFiles {
   readonly #directory: string
   readonly #keeper: Pick<KeeperClient, 'run'>
-  readonly #written = new Map<string, string>()
+  readonly #written = new Map<string, Written>()
+  /** The certificates that the directory has, and no others. */
+  #listed: readonly CertificateFile[] | undefined
 
   constructor(directory: string, keeper: Pick<KeeperClient, 'run'>) {
     this.#directory = directory
@@ -32,6 +36,7 @@ export class RouterFiles {
   async open(): Promise<void> {
     if (existsSync(join(this.#directory, FALLBACK_FILE))) return
     this.#written.clear()
+    this.#listed = undefined
     for (const name of [JAIL, CHECKED])
       mkdirSync(join(this.#directory, name), { recursive: true, mode: 0o700 })
     const nowMs = Date.now()
@@ -63,12 +68,14 @@ export class RouterFiles {
     return exitCode === 0 ? undefined : `${stderr}${stdout}`
   }
 
-  write(files: ReadonlyMap<string, string>): void {
-    for (const [name, text] of files) this.#write(name, text)
+  write(files: ReadonlyMap<string, readonly string[]>): void {
+    for (const [name, pieces] of files) this.#writePieces(name, pieces)
   }
 
   /** Lists these certificates for HAProxy, and removes all others. */
   writeCertificates(certificates: readonly CertificateFile[]): void {
+    if (certificates === this.#listed) return
+    this.#listed = undefined
     for (const { name, pem } of certificates) this.#write(name, pem)
     this.#write(CERTIFICATE_LIST, formatCertificateList(certificates))
     const kept = new Set([FALLBACK_FILE, ...certificates.map(({ name }) => name)])
@@ -77,13 +84,23 @@ export class RouterFiles {
       rmSync(join(this.#directory, name))
       this.#written.delete(name)
     }
+    this.#listed = certificates
   }
 
   #write(name: string, text: string): void {
-    if (this.#written.get(name) === text) return
+    this.#writePieces(name, [text])
+  }
+
+  #writePieces(name: string, pieces: readonly string[]): void {
+    const last = this.#written.get(name)
+    const isKept = (piece: string, at: number): boolean => last?.pieces[at] === piece
+    if (last?.pieces.length === pieces.length && pieces.every(isKept)) return
+    const encoded = pieces.map(
+      (piece, at) => (isKept(piece, at) ? last?.encoded[at] : undefined) ?? Buffer.from(piece),
+    )
     const path = join(this.#directory, name)
-    writeFileSync(`${path}.new`, text, { mode: 0o600 })
+    writeFileSync(`${path}.new`, Buffer.concat(encoded), { mode: 0o600 })
     renameSync(`${path}.new`, path)
-    this.#written.set(name, text)
+    this.#written.set(name, { pieces, encoded })
   }
 }

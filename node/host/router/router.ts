@@ -8,17 +8,25 @@
  */
 
 import type { Socket } from 'node:net'
+import { totalmem } from 'node:os'
 import type { RouteTable } from '../../../engine/network/swarm/route-table.ts'
 import { findProgramFault, type Processes } from '../../../engine/router/answers.ts'
 import type { CertificateFile } from '../../../engine/router/certificates.ts'
 import { formatFiles, type RouterConfig } from '../../../engine/router/config.ts'
+import {
+  getReloadPauseMs,
+  listSurplus,
+  RELOAD_PAUSE_MS,
+} from '../../../engine/router/old-workers.ts'
 import { findApprover } from '../../../engine/router/on-demand.ts'
 import type { RoutePlan } from '../../../engine/router/route-plan.ts'
 import { planServers, type ServerPlan } from '../../../engine/router/servers.ts'
+import { groupTasks, NO_TASKS, type ServiceTasks } from '../../../engine/router/service-tasks.ts'
 import { when } from '../../../engine/router/syntax.ts'
 import { isEqual } from '../../../lib/equal.ts'
 import { isCode, messageOf, SwarmError } from '../../../lib/errors.ts'
 import { CoalescedRuns } from '../../../lib/io/coalesced-runs.ts'
+import { readText } from '../../../lib/io/read-text.ts'
 import { raceTimeout } from '../../../lib/io/timeout.ts'
 import type { Log } from '../../../lib/log.ts'
 import type { Endpoint } from '../../../proto/gen/dispatcher.ts'
@@ -41,12 +49,8 @@ import { probeRoutes } from './probes.ts'
 import { RouteMeter } from './route-meter.ts'
 import { RouterFiles } from './router-files.ts'
 
-/** The shortest time between the starts of two reloads. Each one leaves an old worker behind. */
-const RELOAD_PAUSE_MS = 2_000
 /** An HAProxy that hangs delays the node's networks for no longer than this. */
 const WAIT_MS_MAX = 5_000
-/** Each old worker holds a copy of all certificates in memory. */
-const OLD_WORKERS_MAX = 32
 const WATCH_MS = 500
 const ERROR_LENGTH_MAX = 900
 const NO_SANDBOX =
@@ -91,6 +95,9 @@ export class Router {
   #wanted: { readonly input: RouterInput | undefined } | undefined
   /** The configuration in HAProxy's files. */
   #written: RouterConfig | undefined
+  #tasks: ServiceTasks = NO_TASKS
+  /** The last plan of servers, with all that it was computed from. */
+  #planned: { readonly key: readonly unknown[]; readonly servers: ServerPlan } | undefined
   #worker: CurrentWorker | undefined
   #ports: readonly number[]
   #isStopped = false
@@ -282,10 +289,7 @@ export class Router {
     else await running?.setTasks(this.#planServers(running.rename(plan), input))
     if (this.#written !== undefined) this.#write(this.#written, input)
     const { httpPort, httpsPort } = plan.settings
-    this.#meter.setRoutes({
-      ...plan,
-      routes: [...plan.routes, ...(running?.rename(plan).routes ?? [])],
-    })
+    this.#meter.setRoutes(plan, running?.rename(plan) ?? plan)
     if (namespace === undefined) throw new SwarmError('failed-precondition', NO_SANDBOX)
     if (running === undefined) await this.#checkProgram()
     await this.#checkPorts([httpPort, httpsPort])
@@ -295,20 +299,24 @@ export class Router {
     const loaded = (await running?.listCertificates()) ?? new Set()
     const certificates = await this.#plans.checkCertificates(table, loaded)
     this.#files.writeCertificates(certificates.files)
-    const isDue = running === undefined || performance.now() >= this.#reloadDueMs
+    const sinceMs = performance.now()
+    const isDue = running === undefined || sinceMs >= this.#reloadDueMs
     if (isDue && this.#written?.version !== version)
       this.#write(await this.#plans.checkRoutes(table), input)
     await this.#options.keeper.startRouter({ namespace, httpPort, httpsPort })
     await this.#setPorts([httpPort, httpsPort])
-    await this.#update(input, certificates.files, isDue)
+    await this.#update(input, certificates.files, isDue ? sinceMs : undefined)
     return [...this.#plans.plan(table).plan.faults, ...certificates.faults]
   }
 
-  /** Brings the running HAProxy in line with its files. */
+  /**
+   * Brings the running HAProxy in line with its files. `sinceMs` is when the work for a reload has
+   * begun. It is undefined if no reload is due.
+   */
   async #update(
     input: RouterInput,
     certificates: readonly CertificateFile[],
-    mayReload: boolean,
+    sinceMs: number | undefined,
   ): Promise<void> {
     const config = this.#plans.plan(input.table)
     const processes = await this.#master.awaitProcesses()
@@ -322,16 +330,20 @@ export class Router {
       if (await worker.runsOldCode()) await this.#checkProgram()
       else if (this.#written?.version === config.version) return
     }
-    if (!mayReload) {
+    if (sinceMs === undefined) {
       const waitMs = Math.max(0, this.#reloadDueMs - performance.now())
       this.#timer = setTimeout(() => this.repair(), waitMs)
       return
     }
-    this.#reloadDueMs = performance.now() + RELOAD_PAUSE_MS
-    const after = await this.#master.reload(processes, () => this.#meter.read())
+    const after = await this.#master
+      .reload(processes, () => this.#meter.read())
+      .finally(() => {
+        this.#reloadDueMs = performance.now() + getReloadPauseMs(performance.now() - sinceMs)
+      })
     if (after === undefined || after.current === worker.pid)
       throw this.#newFailure('could not reload')
-    for (const pid of after.old.slice(OLD_WORKERS_MAX)) this.#endOldWorker(pid)
+    const old = after.old.map((pid) => ({ pid, bytes: readOwnBytes(pid) }))
+    for (const { pid } of listSurplus(old, totalmem())) this.#endOldWorker(pid)
     // The new worker must learn what it serves before a route can be added to it.
     await this.#findWorker(after)?.needsReload(config)
     this.#loaded = input.table.certificates
@@ -352,7 +364,12 @@ export class Router {
 
   #planServers(plan: RoutePlan, input: RouterInput): ServerPlan {
     const settings = { ...input.table.settings, ...this.#leaving(input) }
-    return planServers(plan, { ...input.table, settings }, input.endpoints)
+    const key = [plan, input, settings.isLeaving]
+    if (this.#planned?.key.every((each, at) => each === key[at])) return this.#planned.servers
+    this.#tasks = groupTasks(input.endpoints, this.#tasks)
+    const servers = planServers(plan, { ...input.table, settings }, this.#tasks)
+    this.#planned = { key, servers }
+    return servers
   }
 
   #endOldWorker(pid: number): void {
@@ -413,6 +430,11 @@ export class Router {
     this.#status = status
     this.#options.onChange()
   }
+}
+
+/** Returns the memory of a process without its programs and libraries, or 0 if it has ended. */
+function readOwnBytes(pid: number): number {
+  return 1_024 * Number(/^RssAnon:\s+(\d+) kB/m.exec(readText(`/proc/${pid}/status`))?.[1] ?? 0)
 }
 
 /** The managers refuse a description with a long text or with control characters. */
