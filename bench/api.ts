@@ -10,7 +10,7 @@
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
-import type { State } from '../deploy/quickstart/cluster.ts'
+import { type State, sleep } from '../deploy/quickstart/cluster.ts'
 import { removeFolder } from '../deploy/quickstart/processes.ts'
 import { startDockerEngine } from './cluster/docker-engine.ts'
 import { findLeader, newBenchFolder, startLoopback, stopLoopback } from './cluster/loopback.ts'
@@ -19,6 +19,8 @@ import { type LoadResult, runLoad } from './load/order.ts'
 import { medianOf } from './report.ts'
 
 const WARM_UP_SECONDS = 3
+/** A new leader gives each run of a control loop a time limit for this long, which slows it down. */
+const SETTLE_MS = 20_000
 const MUST_RATIO = 1
 
 type Side = { readonly name: string; readonly target: string; readonly pids: readonly number[] }
@@ -54,6 +56,7 @@ export async function run(args: readonly string[]): Promise<void> {
       sides.push({ name: 'docker, 1', target: engine.socket, pids: [engine.pid] })
     else process.stdout.write('no Docker Engine (apt-get install docker.io, as root)\n')
     raisePriority(Number(values.nice), [process.pid, ...sides.flatMap(({ pids }) => pids)])
+    await sleep(SETTLE_MS)
     await measure(sides, values.clients.split(',').map(Number), {
       seconds: Number(values.seconds),
       rounds: Number(values.rounds),

@@ -10,6 +10,7 @@
  * on a busy machine.
  */
 import { parseArgs } from 'node:util'
+import { sleep } from '../deploy/quickstart/cluster.ts'
 import { removeFolder } from '../deploy/quickstart/processes.ts'
 import { startEtcd } from './cluster/etcd.ts'
 import { findLeader, newBenchFolder, startLoopback, stopLoopback } from './cluster/loopback.ts'
@@ -20,6 +21,8 @@ import { medianOf } from './report.ts'
 const MEMBERS = 3
 const WARM_UP_CLIENTS = 64
 const WARM_UP_SECONDS = 5
+/** A new leader gives each run of a control loop a time limit for this long, which slows it down. */
+const SETTLE_MS = 20_000
 
 type Side = { readonly kind: LoadOrder['kind']; readonly target: string | number }
 
@@ -53,6 +56,7 @@ export async function run(args: readonly string[]): Promise<void> {
     if (etcd !== undefined) sides.push({ kind: 'etcd', target: await etcd.findLeader() })
     else if (values.only !== 'tsswarm')
       process.stdout.write('etcd is not installed (apt-get install etcd-server): no comparison\n')
+    await sleep(SETTLE_MS)
     await measure(sides, clients, {
       seconds: Number(values.seconds),
       rounds: Number(values.rounds),

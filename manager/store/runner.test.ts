@@ -60,3 +60,23 @@ test.each([
 
   expect([limits, runner.listFaults().length]).toEqual([expected, faults])
 })
+
+test.each([
+  [40, 40],
+  [100, 45],
+  [1_000, 0],
+])('of %d runs a second, about %d get a time limit in the long run', (perSecond, expected) => {
+  let [nowMs, limited] = [0, 0]
+  const runFor = (): boolean => ++limited > 0
+  const runner = new Runner({ monotonicMs: () => nowMs, cpuMs: () => 0, runFor }, silentLog, () =>
+    storeWith().view(),
+  )
+
+  for (; nowMs < 40_000; nowMs += 1_000 / perSecond) {
+    if (nowMs < 39_000) limited = 0
+    runner.noteChange()
+    runner.run('part', () => 1)
+  }
+
+  expect(Math.abs(limited - expected)).toBeLessThanOrEqual(2)
+})

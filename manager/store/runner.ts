@@ -39,6 +39,8 @@ const LIMITED = {
   afterStartMs: 20 * SECOND_MS,
   perMs: 0.05,
   atOnce: 200,
+  /** What a run without a limit counts. In a flood, a few limits would protect little. */
+  unlimited: 0.1,
 }
 const REASON_LENGTH_MAX = 200
 
@@ -235,11 +237,14 @@ export class Runner {
     if (nowMs < this.#startedMs + LIMITED.afterStartMs) return true
     if ([...this.#entries.values()].some(({ kind }) => kind === 'stall')) return true
     const isIdle = nowMs > this.#changedMs + LIMITED.afterChangeMs
+    if (isIdle) return false
     const { runs, atMs } = this.#budget
     const left = Math.min(LIMITED.atOnce, runs + (nowMs - atMs) * LIMITED.perMs)
-    if (isIdle || left < 1) return false
-    this.#budget = { runs: left - 1, atMs: nowMs }
-    return true
+    this.#budget = {
+      runs: left >= 1 ? left - 1 : Math.max(0, left - LIMITED.unlimited),
+      atMs: nowMs,
+    }
+    return left >= 1
   }
 
   #noteStall(name: string, limitMs: number, cpuMs: number): void {

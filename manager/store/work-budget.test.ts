@@ -54,6 +54,20 @@ test("only an administrator's flood of one kind runs without a time limit", () =
   expect([admin, SPENDER, { ...admin, action: 'plan' }].map(count)).toEqual([20, 100, 20])
 })
 
+test('a flood that lasts gets one limit a second, and the limits return after it', () => {
+  const clock = { nowMs: 0 }
+  const budget = new WorkBudget(newTestStopwatch(clock))
+  const count = (nowMs: number): number => {
+    clock.nowMs = nowMs
+    const limits = Array.from({ length: 200 }, () =>
+      budget.needsLimit({ ...SPENDER, isAdmin: true }),
+    )
+    return limits.filter(Boolean).length
+  }
+
+  expect([0, 1_000, 2_000, 4_000].map(count)).toEqual([20, 1, 1, 20])
+})
+
 function writeOf(tokenId: string, id: string): WriteRequest {
   const request: WriteRequest = {
     caller: undefined,

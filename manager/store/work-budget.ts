@@ -17,6 +17,8 @@ const SLOW_MS = 20
 const BAR_MS = 20 * SECOND_MS
 /** A time limit starts a thread, which costs as much as a small write. */
 const LIMITED_PER_SECOND = 20
+/** In such a flood, the few limits would protect little and slow all requests down. */
+const FLOOD_PER_SECOND = 100
 /** A usual processor copies a list of this length in less than this time. */
 const PROBE = { length: 20_000, usualMs: 25 }
 
@@ -36,7 +38,7 @@ type Debt = { readonly restsUntilMs: number; readonly barredUntilMs: number }
 export class WorkBudget {
   readonly watch: Stopwatch
   readonly #debts = new Map<string, Debt>()
-  #second = { startMs: 0, counts: new Map<string, number>() }
+  #second = { startMs: 0, counts: new Map<string, number>(), before: new Map<string, number>() }
 
   constructor(watch: Stopwatch) {
     this.watch = watch
@@ -46,11 +48,15 @@ export class WorkBudget {
   needsLimit(spender: Spender): boolean {
     if (!spender.isAdmin || this.findBar(spender) !== undefined) return true
     const nowMs = this.watch.monotonicMs()
-    if (nowMs >= this.#second.startMs + SECOND_MS)
-      this.#second = { startMs: nowMs, counts: new Map() }
+    const { startMs, counts } = this.#second
+    if (nowMs >= startMs + SECOND_MS) {
+      const before = nowMs < startMs + 2 * SECOND_MS ? counts : new Map()
+      this.#second = { startMs: nowMs, counts: new Map(), before }
+    }
     const count = (this.#second.counts.get(spender.action) ?? 0) + 1
     this.#second.counts.set(spender.action, count)
-    return count <= LIMITED_PER_SECOND
+    const isFlood = (this.#second.before.get(spender.action) ?? 0) > FLOOD_PER_SECOND
+    return count <= (isFlood ? 1 : LIMITED_PER_SECOND)
   }
 
   /**
