@@ -16,15 +16,9 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { parseArgs } from 'node:util'
-import { callApi } from '../deploy/quickstart/api.ts'
 import { type Host, sleep, stopDaemon, waitFor } from '../deploy/quickstart/cluster.ts'
-import {
-  findLeader,
-  listNodes,
-  newBenchFolder,
-  startLoopback,
-  stopLoopback,
-} from './cluster/loopback.ts'
+import { findLeader, newBenchFolder, startLoopback, stopLoopback } from './cluster/loopback.ts'
+import { countLosses, watchLoss } from './cluster/lost-sessions.ts'
 import { raisePriority } from './cluster/priority.ts'
 import { cpuSince, cpuTimeOf, residentMb } from './cluster/processes.ts'
 import { countRunning, createServices, drainManagers } from './cluster/services.ts'
@@ -38,7 +32,6 @@ const MANAGERS = 3
  */
 const JOIN_MS_EACH = 500
 const WAIT_MS = 600_000
-const POLL_MS = 500
 /**
  * The polling interval for counting running tasks. It is long, because each request makes the
  * leader scan all tasks.
@@ -117,11 +110,16 @@ export async function run(args: readonly string[]): Promise<void> {
       ],
     )
     const { losses: before, started } = agents.total()
+    const lostBefore = countLosses(agents)
     const isKill = values.starve === undefined
     if (isKill) await stopDaemon(state, leader)
     else loops = await starve(Number(values.starve))
     const others = state.hosts.filter((host) => host !== leader)
-    const loss = await watchLoss(others, agents, { count, afterMs: Number(values.after) * 1_000 })
+    const loss = await watchLoss(others, agents, {
+      count,
+      lostBefore,
+      afterMs: Number(values.after) * 1_000,
+    })
     printFigures(`${isKill ? 'the leader was killed' : 'the CPU was taken'}; must: none down`, [
       { name: 'all agents have a session again', unit: 's', samples: [loss.backMs / 1_000] },
       { name: 'most simulated nodes down at any look', unit: '', samples: [loss.downMax] },
@@ -164,56 +162,6 @@ async function measureSteady(
     const { allMs } = cpuSince(pid, before[at] ?? { allMs: 0, mainMs: 0 })
     return { cores: allMs / passedMs }
   })
-}
-
-type Watch = { readonly count: number; readonly afterMs: number }
-
-/**
- * Polls the node list after the benchmark has caused its fault. Returns once all agents have
- * reconnected, but not before `afterMs` milliseconds have passed.
- */
-async function watchLoss(
-  managers: readonly Host[],
-  agents: SimulatedAgents,
-  { count, afterMs }: Watch,
-): Promise<{ readonly backMs: number; readonly downMax: number; readonly looks: number }> {
-  const from = performance.now()
-  let backMs: number | undefined
-  let wasCut = false
-  let downMax = 0
-  let looks = 0
-  for (let passedMs = 0; passedMs < afterMs || backMs === undefined; ) {
-    await sleep(POLL_MS)
-    passedMs = performance.now() - from
-    const ready = agents.total().ready
-    wasCut ||= ready < count
-    if (wasCut && ready >= count) backMs ??= passedMs
-    if (passedMs > WAIT_MS) throw new Error(`only ${ready} of ${count} agents came back`)
-    const [asked] = managers
-    const down = asked === undefined ? undefined : await countDown(asked).catch(() => undefined)
-    if (down === undefined) continue
-    looks += 1
-    downMax = Math.max(downMax, down)
-    const [seconds, ends] = [Math.round(passedMs / 1_000), Object.values(agents.total().losses)]
-    const lost = ends.reduce((all, each) => all + each, 0)
-    process.stdout.write(`${seconds} s: ${ready} with a session, ${down} down, ${lost} losses\n`)
-  }
-  return { backMs: backMs ?? 0, downMax, looks }
-}
-
-/**
- * Returns how many simulated nodes are marked down. The killed manager's node is not counted,
- * because it really is down.
- */
-async function countDown(host: Host): Promise<number> {
-  const { status } = await callApi({ socket: host.socket, path: '/_ping' })
-  if (status !== 200) throw new Error('no answer')
-  const nodes = await listNodes(host)
-  if (nodes.length === 0) throw new Error('no answer')
-  return nodes.filter(
-    ({ Description, Status }) =>
-      /^p\d+n\d+$/.test(Description?.Hostname ?? '') && Status?.State === 'down',
-  ).length
 }
 
 function nameOf(host: Host, leader: Host): string {

@@ -15,6 +15,7 @@ const CREATORS = 16
 const CONNECTIONS = new Agent({ keepAlive: false })
 
 export type Services = { readonly tasks: number; readonly services: number }
+type Extension = Partial<Record<'Labels' | 'Networks' | 'Mounts', object>>
 
 /**
  * Drains the manager nodes, so that all tasks go to the simulated agents. The agents on the manager
@@ -31,6 +32,7 @@ export async function createServices(
   leader: Host,
   { tasks, services }: Services,
   prefix: string,
+  extend: (at: number) => Extension = () => ({}),
 ): Promise<readonly string[]> {
   const ids: string[] = []
   let next = 0
@@ -38,9 +40,11 @@ export async function createServices(
     for (let at = next++; at < services; at = next++) {
       const Replicas =
         Math.floor((tasks * (at + 1)) / services) - Math.floor((tasks * at) / services)
+      const { Labels, Networks, Mounts } = extend(at)
       const body = {
         Name: `${prefix}${at}`,
-        TaskTemplate: { ContainerSpec: { Image: 'bench:1', Args: ['run'] } },
+        Labels,
+        TaskTemplate: { ContainerSpec: { Image: 'bench:1', Args: ['run'], Mounts }, Networks },
         Mode: { Replicated: { Replicas } },
       }
       const path = '/services/create'

@@ -20,6 +20,8 @@ export type AgentsOptions = {
   readonly waitMs: number
   /** The nice value for the processes that simulate agents (see `priority.ts`). */
   readonly nice: number
+  /** Whether the nodes have a router, volumes and the usage of tasks. */
+  readonly isComplete?: boolean
 }
 
 export type SimulatedAgents = {
@@ -50,6 +52,7 @@ export async function startAgents(state: State, options: AgentsOptions): Promise
       managers,
       token,
       roundMs: options.roundMs,
+      isComplete: options.isComplete ?? false,
     }
     return spawnAgents(order, (report) => {
       reports[at] = report
@@ -65,6 +68,7 @@ export async function startAgents(state: State, options: AgentsOptions): Promise
       ready: sum(({ ready }) => ready),
       started: sum(({ started }) => started),
       rssMb: sum(({ rssMb }) => rssMb),
+      routers: sum(({ routers }) => routers),
       losses: addUp(reports.flatMap((report) => (report === undefined ? [] : [report.losses]))),
     }
   }

@@ -15,6 +15,7 @@ import { MainLoop } from '../../node/io/main-loop.ts'
 import { newSigner } from '../../node/io/signer.ts'
 import type { StateFile } from '../../node/io/state-file.ts'
 import { emptyNodeDescription } from '../../proto/gen/objects.ts'
+import { CompleteRuntime } from './complete-runtime.ts'
 import { InstantRuntime } from './instant-runtime.ts'
 
 export type AgentsOrder = {
@@ -25,6 +26,7 @@ export type AgentsOrder = {
   readonly managers: readonly string[]
   readonly token: string
   readonly roundMs: number
+  readonly isComplete: boolean
 }
 
 export type AgentsReport = {
@@ -33,6 +35,8 @@ export type AgentsReport = {
   readonly ready: number
   readonly started: number
   readonly rssMb: number
+  /** The number of nodes that have got routes. */
+  readonly routers: number
   /** The number of ended sessions, grouped by reason. */
   readonly losses: Readonly<Record<string, number>>
 }
@@ -49,6 +53,8 @@ const JOINS_MAX = 2
 const TRIES_MAX = 3_000
 const RETRY_MS = 200
 const REPORT_MS = 50
+/** A node needs this port to get a mirror. Nobody connects to it. */
+const IMAGE_PORT = 2_378
 /**
  * The report groups lost sessions by error message, comparing only this many leading characters.
  * The rest of the message differs from node to node.
@@ -63,6 +69,7 @@ const signer = newSigner()
  */
 const noFile: StateFile = { path: '', load: () => undefined, save: () => undefined }
 const shells: AgentShell[] = []
+const runtimes: InstantRuntime[] = []
 let joined = 0
 let started = 0
 const losses: Record<string, number> = {}
@@ -99,9 +106,10 @@ async function addAgent(number: number): Promise<void> {
     progress: new SharedArrayBuffer(4),
   })
   loop.start()
-  const runtime = new InstantRuntime(() => {
+  const runtime = new (order.isComplete ? CompleteRuntime : InstantRuntime)(() => {
     started += 1
   })
+  runtimes.push(runtime)
   const shell = new AgentShell({
     onRemoved: () => undefined,
     nodeId: readClaims(certificatePem).nodeId,
@@ -116,13 +124,18 @@ async function addAgent(number: number): Promise<void> {
     onNodeChange: () => undefined,
     onManagers: () => undefined,
   })
-  const { platform, resources, engineVersion } = await runtime.describe()
+  const { platform, resources, engineVersion, plugins, router, volumeSupport } =
+    await runtime.describe()
   await shell.start({
     ...emptyNodeDescription,
     hostname: `${order.prefix}${number}`,
     platform,
     resources,
     engineVersion,
+    plugins,
+    router,
+    volumeSupport,
+    imagePort: volumeSupport ? IMAGE_PORT : 0,
     runtime: runtime.name,
     trustRootPem: rootPem,
     version: CLUSTER_VERSION,
@@ -159,6 +172,7 @@ setInterval(() => {
     joined,
     started,
     losses,
+    routers: runtimes.filter((each) => each instanceof CompleteRuntime && each.isRouter).length,
     rssMb: process.memoryUsage.rss() / 2 ** 20,
     ready: shells.filter((shell) => shell.status().session === 'running').length,
   }
