@@ -103,7 +103,7 @@ test('a move to the mirror copies nothing, and the volume grows', async () => {
 test('no row is lost if the home dies as soon as the volume has grown', async () => {
   const { cluster, database } = site
 
-  await site.suffer(async (_site, { home, third }) => {
+  await site.suffer(async (_site, { home, mirror, third }) => {
     await database.tsswarm('volume', 'set', 'shop_data', '--size', '900m')
     await untilVolume(
       cluster,
@@ -113,9 +113,13 @@ test('no row is lost if the home dies as soon as the volume has grown', async ()
     )
     site.cutPower(home)
     // After a growth by a copy, the mirror may still catch up. It does not take over by itself then.
-    const promote = async () =>
-      (await tsswarm(third, ['volume', 'promote', '--yes', 'shop_data'])).stderr
-    await expect.poll(promote, { timeout: 120_000, interval: 2_000 }).not.toMatch(/error/i)
+    const promote = async (): Promise<string> => {
+      const status = ['volume', 'status', '--format', '{{.Home}}', 'shop_data']
+      const name = (await tsswarm(third, status)).stdout.trim()
+      if (name === home.name) await tsswarm(third, ['volume', 'promote', '--yes', 'shop_data'])
+      return name
+    }
+    await expect.poll(promote, { timeout: 120_000, interval: 2_000 }).toBe(mirror.name)
     return () => site.restorePower(home)
   })
 
