@@ -5,7 +5,8 @@
  * generator. The clusters take turns, so that background load affects them equally. The results are
  * the medians of the rounds.
  *
- * Options: `--seconds N --rounds N --clients 1,8 --managers 1,3 --nice=-10`.
+ * Options: `--seconds N --rounds N --clients 1,8 --managers 1,3 --nice=-10 --beside CHECKOUT`.
+ * `--beside` adds the managers of another checkout.
  */
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
@@ -13,7 +14,13 @@ import { parseArgs } from 'node:util'
 import { type State, sleep } from '../deploy/quickstart/cluster.ts'
 import { removeFolder } from '../deploy/quickstart/processes.ts'
 import { startDockerEngine } from './cluster/docker-engine.ts'
-import { findLeader, newBenchFolder, startLoopback, stopLoopback } from './cluster/loopback.ts'
+import {
+  findLeader,
+  newBenchFolder,
+  startLoopback,
+  startLoopbackOf,
+  stopLoopback,
+} from './cluster/loopback.ts'
 import { raisePriority } from './cluster/priority.ts'
 import { type LoadResult, runLoad } from './load/order.ts'
 import { medianOf } from './report.ts'
@@ -33,6 +40,7 @@ export async function run(args: readonly string[]): Promise<void> {
       rounds: { type: 'string', default: '3' },
       clients: { type: 'string', default: '1,8,32' },
       managers: { type: 'string', default: '1,3' },
+      beside: { type: 'string' },
       nice: { type: 'string', default: '0' },
     },
   })
@@ -41,15 +49,21 @@ export async function run(args: readonly string[]): Promise<void> {
   const engine = await startDockerEngine(folder)
   try {
     const sides: Side[] = []
-    for (const managers of values.managers.split(',').map(Number)) {
-      const place = join(folder, `m${managers}`)
+    const checkouts = values.beside ? ['', values.beside] : ['']
+    const plans = values.managers
+      .split(',')
+      .flatMap((managers) => checkouts.map((checkout) => [checkout, Number(managers)] as const))
+    for (const [at, [checkout, managers]] of plans.entries()) {
+      const place = join(folder, `c${at}`)
       mkdirSync(place)
-      const state = await startLoopback(place, managers)
+      const state = await (checkout
+        ? startLoopbackOf(checkout, place, managers)
+        : startLoopback(place, managers))
       clusters.push(state)
       const [first] = state.hosts
       const leader = first && (await findLeader(state, first))
       if (leader === undefined) throw new Error('no manager leads')
-      const name = `tsswarm, ${managers}`
+      const name = `${checkout ? 'beside' : 'tsswarm'}, ${managers}`
       sides.push({ name, target: leader.socket, pids: state.hosts.map(({ pid }) => pid) })
     }
     if (engine !== undefined)

@@ -6,14 +6,20 @@
  * For 1, 16, 64 and 256 clients, it reports writes per second, latency, and the ratios between the
  * systems. Each result is the median over all rounds.
  *
- * Options: `--seconds N --rounds N --clients 1,16 --only tsswarm|etcd --nice=-10`. `--nice` helps
- * on a busy machine.
+ * Options: `--seconds N --rounds N --clients 1,16 --only tsswarm|etcd --nice=-10 --beside CHECKOUT`.
+ * `--nice` helps on a busy machine. `--beside` adds the managers of another checkout.
  */
 import { parseArgs } from 'node:util'
 import { sleep } from '../deploy/quickstart/cluster.ts'
 import { removeFolder } from '../deploy/quickstart/processes.ts'
 import { startEtcd } from './cluster/etcd.ts'
-import { findLeader, newBenchFolder, startLoopback, stopLoopback } from './cluster/loopback.ts'
+import {
+  findLeader,
+  newBenchFolder,
+  startLoopback,
+  startLoopbackOf,
+  stopLoopback,
+} from './cluster/loopback.ts'
 import { raisePriority } from './cluster/priority.ts'
 import { type LoadOrder, type LoadResult, runLoad } from './load/order.ts'
 import { medianOf } from './report.ts'
@@ -24,7 +30,7 @@ const WARM_UP_SECONDS = 5
 /** A new leader gives each run of a control loop a time limit for this long, which slows it down. */
 const SETTLE_MS = 20_000
 
-type Side = { readonly kind: LoadOrder['kind']; readonly target: string | number }
+type Side = Pick<LoadOrder, 'kind' | 'target'> & { readonly name: string }
 
 export async function run(args: readonly string[]): Promise<void> {
   const { values } = parseArgs({
@@ -34,26 +40,32 @@ export async function run(args: readonly string[]): Promise<void> {
       rounds: { type: 'string', default: '3' },
       clients: { type: 'string', default: '1,16,64,256' },
       only: { type: 'string' },
+      beside: { type: 'string' },
       nice: { type: 'string', default: '0' },
     },
   })
   const clients = values.clients.split(',').map(Number)
   const folder = newBenchFolder('write')
   const state = values.only === 'etcd' ? undefined : await startLoopback(folder, MEMBERS)
+  const other = values.beside
+    ? await startLoopbackOf(values.beside, newBenchFolder('beside'), MEMBERS)
+    : undefined
   const etcd = values.only === 'tsswarm' ? undefined : await startEtcd(folder, MEMBERS)
   raisePriority(Number(values.nice), [
     process.pid,
-    ...(state?.hosts ?? []).map((host) => host.pid),
+    ...[state, other].flatMap((each) => each?.hosts ?? []).map((host) => host.pid),
     ...(etcd?.pids ?? []),
   ])
   try {
     const sides: Side[] = []
-    const first = state?.hosts[0]
-    if (state !== undefined && first !== undefined) {
-      const leader = await findLeader(state, first)
-      sides.push({ kind: 'tsswarm', target: (leader ?? first).socket })
+    for (const [name, each] of Object.entries({ tsswarm: state, beside: other })) {
+      const first = each?.hosts[0]
+      if (each === undefined || first === undefined) continue
+      const leader = await findLeader(each, first)
+      sides.push({ name, kind: 'tsswarm', target: (leader ?? first).socket })
     }
-    if (etcd !== undefined) sides.push({ kind: 'etcd', target: await etcd.findLeader() })
+    if (etcd !== undefined)
+      sides.push({ name: 'etcd', kind: 'etcd', target: await etcd.findLeader() })
     else if (values.only !== 'tsswarm')
       process.stdout.write('etcd is not installed (apt-get install etcd-server): no comparison\n')
     await sleep(SETTLE_MS)
@@ -63,7 +75,7 @@ export async function run(args: readonly string[]): Promise<void> {
     })
   } finally {
     etcd?.stop()
-    if (state !== undefined) stopLoopback(state)
+    for (const each of [state, other]) if (each !== undefined) stopLoopback(each)
     removeFolder(folder)
   }
 }
@@ -87,10 +99,10 @@ async function measure(
     for (const [at, side] of sides.entries()) {
       const list = results.get(side) ?? []
       const median = (pick: (result: LoadResult) => number): number => medianOf(list.map(pick))
-      const other = side.kind === 'tsswarm' ? rates[at + 1] : undefined
+      const other = at < sides.length - 1 ? rates.at(-1) : undefined
       print([
         String(count),
-        side.kind,
+        side.name,
         (rates[at] ?? 0).toFixed(0),
         median((result) => result.p50Ms).toFixed(2),
         median((result) => result.p99Ms).toFixed(2),

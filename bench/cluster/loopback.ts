@@ -7,7 +7,8 @@
 import { mkdirSync, mkdtempSync, realpathSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { join, resolve as resolvePath } from 'node:path'
+import { pathToFileURL } from 'node:url'
 import { callApi } from '../../deploy/quickstart/api.ts'
 import {
   cutPower,
@@ -60,6 +61,18 @@ export async function startLoopback(
     throw error
   }
   return state
+}
+
+/** Like `startLoopback`, but with the daemons of another checkout, such as that of a release. */
+export async function startLoopbackOf(
+  checkout: string,
+  folder: string,
+  managers: number,
+): Promise<State> {
+  const other: { readonly startLoopback: typeof startLoopback } = await import(
+    pathToFileURL(resolvePath(checkout, 'bench/cluster/loopback.ts')).href
+  )
+  return other.startLoopback(folder, managers)
 }
 
 /**
