@@ -19,7 +19,9 @@ export function newTestBackups(backend: Pick<Backend, 'read' | 'local'>): SwarmB
   return {
     create: async () => {
       await backend.read('linearizable')
-      return { catalog: CATALOG, sizeBytes: FILE.length, file: Readable.from([FILE]) }
+      const read = (): Readable => Readable.from([FILE])
+      const halves = { readStart: read, readBlobs: () => Readable.from([]) }
+      return { catalog: CATALOG, sizeBytes: FILE.length, file: read(), ...halves }
     },
     check: async () => ({
       catalog: CATALOG,

@@ -8,7 +8,7 @@ import type { Availability } from '../../proto/gen/types.ts'
 
 export interface SwarmBackups {
   /** Reads the swarm's state, and finds its images. Throws unless this node is a manager. */
-  create(password: Uint8Array, signal: AbortSignal, form?: BackupForm): Promise<NewBackup>
+  create(password: Uint8Array, signal: AbortSignal): Promise<NewBackup>
   /**
    * Reads a whole file, and says what its restore would do. Without `host`, it assumes a new host
    * about which nothing is known. With `host`, it means this one, which must be in no swarm.
@@ -50,20 +50,19 @@ export type OldNode = {
   readonly addrs: readonly string[]
 }
 
-export type BackupForm = {
-  /**
-   * Leaves the images unencrypted, for a repository that encrypts them itself and can then store
-   * each of them once. Their digests in the encrypted catalog still protect them from changes.
-   */
-  readonly hasPlainImages?: boolean
-}
-
 export type NewBackup = {
   readonly catalog: BackupCatalog
   /** The exact size of the file. */
   readonly sizeBytes: number
   /** The bytes of the file, which can be read once. Reading throws if an image breaks off. */
   readonly file: AsyncIterable<Uint8Array>
+  /**
+   * Return the two halves of a file whose images are not encrypted, for a repository that encrypts
+   * them itself and stores each of them once. Their digests in the encrypted catalog still protect
+   * them from changes. `readStart` gets all blobs that follow, which may be more than the images need.
+   */
+  readonly readStart: (blobs: readonly SavedBlob[]) => AsyncIterable<Uint8Array>
+  readonly readBlobs: (blobs: readonly SavedBlob[]) => AsyncIterable<Uint8Array>
 }
 
 /** The table of contents of a backup. The file holds it as JSON, so its names must not change. */

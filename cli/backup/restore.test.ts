@@ -37,6 +37,7 @@ import { findBackupReader } from '../../manager/model/images/unpublished.ts'
 import { createBackup } from '../../node/backup/create.ts'
 import type { OpenPart } from '../../node/backup/image-blobs.ts'
 import { checkBackup, prepareRestore } from '../../node/backup/restore.ts'
+import { toSwarmFile } from '../../node/backup/runner-shell.ts'
 import { digestOf as digestOfRoot } from '../../node/io/certificate.ts'
 import { newSigner } from '../../node/io/signer.ts'
 import type { KeyAndCertificate } from '../../node/io/signing.ts'
@@ -133,7 +134,7 @@ const load: LocalImages['load'] = async (archive, _signal, options) => {
   return []
 }
 
-function create(password: Uint8Array, hasPlainImages = false): ReturnType<typeof createBackup> {
+function create(password: Uint8Array): ReturnType<typeof createBackup> {
   const { signal } = new AbortController()
   const cost = { N: 2, r: 1, p: 1 }
   return createBackup(view, {
@@ -141,7 +142,6 @@ function create(password: Uint8Array, hasPlainImages = false): ReturnType<typeof
     openPart,
     signal,
     cost,
-    hasPlainImages,
     wallMs: 1,
     identity,
   })
@@ -335,7 +335,10 @@ describe('backup restore, and its former spelling', () => {
     'loads no image from a file whose end is faulty (plain images: %s)',
     async (isPlain) => {
       const password = Buffer.from(PASSWORD)
-      const good = await buffer((await create(password, isPlain)).file)
+      const made = await create(password)
+      // This is the form that the managers of older versions read from a repository.
+      const old = toSwarmFile({ ...made, catalog: { ...made.catalog, clusterVersion: 5 } })
+      const good = await buffer(isPlain ? old.readStart(old.blobs) : made.file)
       const changed = Buffer.concat([
         good.subarray(0, -1),
         Buffer.from([good.readUInt8(good.length - 1) ^ 1]),

@@ -1,6 +1,6 @@
 /** Makes the backup file of one state of the swarm, as a stream. */
 import { setImmediate as pause } from 'node:timers/promises'
-import type { BackupForm, NewBackup } from '../../api/backup/swarm-backups.ts'
+import type { NewBackup, SavedBlob } from '../../api/backup/swarm-backups.ts'
 import { refusal } from '../../lib/errors.ts'
 import { getCluster, getRootCa } from '../../manager/ca/ca.ts'
 import { supportsVersion, VOLUMES_SINCE } from '../../manager/model/cluster-version.ts'
@@ -8,13 +8,14 @@ import { listUnpublishedImages } from '../../manager/model/images/unpublished.ts
 import { signingRoot } from '../../manager/model/keys/root-ca.ts'
 import { saveView } from '../../manager/store/snapshot.ts'
 import type { View } from '../../manager/store/view.ts'
+import { sumBytes } from '../../rules/data/backup-parts.ts'
 import type { KeyAndCertificate } from '../io/signing.ts'
 import { VERSION } from '../io/version.ts'
 import { encodeCatalog } from './contents.ts'
 import { type Cost, getSealedBytes, seal } from './envelope.ts'
 import { ImageBlobs, type OpenPart } from './image-blobs.ts'
 
-export type CreateOptions = BackupForm & {
+export type CreateOptions = {
   readonly password: Uint8Array
   readonly openPart: OpenPart
   readonly identity: KeyAndCertificate | undefined
@@ -48,18 +49,23 @@ export async function createBackup(view: View, options: CreateOptions): Promise<
   }
   const { keyPem = '', certificatePem = '' } = options.identity ?? {}
   const hasRootKey = signingRoot(getRootCa(view)).keyPem !== ''
-  const start = encodeCatalog(catalog, hasRootKey ? undefined : { keyPem, certificatePem })
-  const blobBytes = catalog.blobs.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0)
-  const plainBytes = options.hasPlainImages ? blobBytes : 0
-  async function* readContents(): AsyncGenerator<Uint8Array, void> {
-    yield start
+  const encode = (blobs: readonly SavedBlob[]): Uint8Array =>
+    encodeCatalog({ ...catalog, blobs }, hasRootKey ? undefined : { keyPem, certificatePem })
+  async function* readContents(
+    listed: readonly SavedBlob[],
+    included: readonly SavedBlob[],
+  ): AsyncGenerator<Uint8Array, void> {
+    yield encode(listed)
     yield* store
-    if (plainBytes === 0) yield* found.read()
+    yield* found.read(included)
   }
-  async function* readFile(): AsyncGenerator<Uint8Array, void> {
-    yield* seal(readContents(), options.password, options.cost, plainBytes)
-    if (plainBytes > 0) yield* found.read()
+  const { password, cost } = options
+  const { blobs, storeBytes } = catalog
+  return {
+    catalog,
+    sizeBytes: getSealedBytes(encode(blobs).length + storeBytes + sumBytes(blobs)),
+    file: seal(readContents(blobs, blobs), password, cost),
+    readStart: (listed) => seal(readContents(listed, []), password, cost, sumBytes(listed)),
+    readBlobs: (listed) => found.read(listed),
   }
-  const sealedBytes = getSealedBytes(start.length + catalog.storeBytes + blobBytes - plainBytes)
-  return { catalog, sizeBytes: sealedBytes + plainBytes, file: readFile() }
 }

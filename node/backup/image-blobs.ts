@@ -11,6 +11,7 @@ import {
   parseManifest,
 } from '../../engine/images/format/manifest.ts'
 import type { ImagePartRequest, ImagePartStream } from '../../engine/runtime/image-sharing.ts'
+import { defined } from '../../lib/assert.ts'
 import { isCode, messageOf, SwarmError } from '../../lib/errors.ts'
 import { throwIfAborted } from '../../lib/io/single-flight.ts'
 import type { UnpublishedImage } from '../../manager/model/images/unpublished.ts'
@@ -58,9 +59,10 @@ export class ImageBlobs {
     }
   }
 
-  /** Yields the bytes of all blobs, in the order of `blobs`. */
-  async *read(): AsyncGenerator<Uint8Array, void> {
-    for (const blob of this.#blobs.values()) {
+  /** Yields the bytes of some of `blobs`. */
+  async *read(wanted: readonly SavedBlob[]): AsyncGenerator<Uint8Array, void> {
+    for (const { digest } of wanted) {
+      const blob = defined(this.#blobs.get(digest), 'only the blobs of the images are read')
       const newError = (reason: string): Error =>
         new SwarmError('unavailable', `image ${blob.image} cannot be saved: ${reason}`)
       yield* checkBlob(blob, this.#readBlob(blob, newError), newError)

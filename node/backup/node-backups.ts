@@ -1,6 +1,5 @@
 /** Connects the backups of the swarm to this node: to its manager, and to the images of all nodes. */
 import type {
-  BackupForm,
   BackupReport,
   BackupUpload,
   HostRequest,
@@ -42,11 +41,7 @@ export class NodeBackups implements SwarmBackups {
     this.#options = options
   }
 
-  async create(
-    password: Uint8Array,
-    signal: AbortSignal,
-    form: BackupForm = {},
-  ): Promise<NewBackup> {
+  async create(password: Uint8Array, signal: AbortSignal): Promise<NewBackup> {
     const { read, node, log } = this.#options
     const view = await read()
     const peers = new ImageReader({
@@ -65,7 +60,6 @@ export class NodeBackups implements SwarmBackups {
     }
     const { createBackup } = await import('./create.ts')
     return createBackup(view, {
-      ...form,
       password,
       openPart,
       identity: node.identity,

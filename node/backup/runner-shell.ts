@@ -1,6 +1,6 @@
 /** Runs the `BackupRunner` while this node is a manager, and carries out its writes and backups. */
-import type { SwarmBackups } from '../../api/backup/swarm-backups.ts'
-import type { StoredSwarmBackups } from '../../engine/volumes/backup/backups.ts'
+import type { NewBackup, SwarmBackups } from '../../api/backup/swarm-backups.ts'
+import type { StoredSwarmBackups, SwarmFile } from '../../engine/volumes/backup/backups.ts'
 import { parsePassword } from '../../engine/volumes/backup/credentials.ts'
 import { messageOf } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
@@ -8,6 +8,7 @@ import { systemRandom } from '../../lib/io/random.ts'
 import type { Log } from '../../lib/log.ts'
 import { type BackupOrder, BackupRunner } from '../../manager/backups/runner.ts'
 import { localCaller } from '../../manager/manager.ts'
+import { SAFE_DEPLOYMENTS_SINCE } from '../../manager/model/cluster-version.ts'
 import {
   type BackupRunResult,
   type BackupScheduleChange,
@@ -97,15 +98,29 @@ export class RunnerShell implements LoopPart {
     const password = Buffer.from(parsePassword(access.password))
     checkNewPassword(password)
     let missingImages = ''
-    async function* open(over: AbortSignal): AsyncGenerator<Uint8Array, void> {
-      const { catalog, file } = await files.create(password, over, { hasPlainImages: true })
-      missingImages = catalog.missingImages.map(({ name }) => name).join(', ')
-      yield* file
+    const over = new AbortController()
+    const open = async (): Promise<SwarmFile> => {
+      const made = await files.create(password, AbortSignal.any([signal, over.signal]))
+      missingImages = made.catalog.missingImages.map(({ name }) => name).join(', ')
+      return toSwarmFile(made)
     }
     // An earlier backup may hold the only copy of an image that is missing now.
     const findRetention = () => (missingImages === '' ? keep : undefined)
     const request = { ...rest, findRetention, open }
-    const { snapshot, bytes, place } = await repositories.backUpSwarm(request, signal)
+    const { snapshot, bytes, place } = await repositories
+      .backUpSwarm(request, signal)
+      .finally(() => over.abort())
     return { snapshot, bytes, error: '', missingImages, isChecked: checks, place }
   }
+}
+
+/** While the swarm has managers of an older version, they must find the whole file in one snapshot. */
+export function toSwarmFile({ catalog, readStart, readBlobs }: NewBackup): SwarmFile {
+  const { blobs, clusterVersion } = catalog
+  if (clusterVersion >= SAFE_DEPLOYMENTS_SINCE) return { blobs, readStart, readBlobs }
+  async function* readWhole(): AsyncGenerator<Uint8Array, void> {
+    yield* readStart(blobs)
+    yield* readBlobs(blobs)
+  }
+  return { blobs: [], readStart: readWhole, readBlobs }
 }

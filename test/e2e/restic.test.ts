@@ -25,6 +25,7 @@ import type {
   BackupResult,
   RestoreRequest,
   SwarmBackupRequest,
+  SwarmFile,
 } from '../../engine/volumes/backup/backups.ts'
 import { ResticBackups } from '../../engine/volumes/backup/restic-backups.ts'
 import { MIB } from '../../lib/amount.ts'
@@ -125,17 +126,21 @@ async function listIds(access: BackupAccess, name = 'db'): Promise<readonly stri
   return (await backups.list({ access, name }, options.signal)).map(({ id }) => id)
 }
 
+/** Returns a file that has no blobs. */
+function toOpen(read: () => AsyncIterable<Uint8Array>): SwarmBackupRequest['open'] {
+  return async () => ({ blobs: [], readStart: read, readBlobs: read })
+}
+
 function swarmRequest(
   access: BackupAccess,
   more: Partial<SwarmBackupRequest> = {},
 ): SwarmBackupRequest {
-  const open = (): Readable => Readable.from([FILE])
   return {
     access,
     swarmId: 'db',
     series: 'first',
     findRetention: () => undefined,
-    open,
+    open: toOpen(() => Readable.from([FILE])),
     checks: false,
     ...more,
   }
@@ -152,8 +157,8 @@ async function listSwarmIds(access: BackupAccess): Promise<readonly string[]> {
   return (await backups.listSwarmBackups(access, options.signal)).map(({ id }) => id)
 }
 
-async function expectSwarmFile(access: BackupAccess, id: string): Promise<void> {
-  expect((await buffer(backups.readSwarmBackup(access, id, options.signal))).equals(FILE)).toBe(
+async function expectSwarmFile(access: BackupAccess, id: string, file = FILE): Promise<void> {
+  expect((await buffer(backups.readSwarmBackup(access, id, options.signal))).equals(file)).toBe(
     true,
   )
 }
@@ -524,15 +529,17 @@ describe('the file of a swarm', () => {
       throw new Error('an image broke off')
     }
     // A daemon that dies closes the program's input like this.
-    async function* die(signal: AbortSignal): AsyncGenerator<Uint8Array> {
+    async function* die(): AsyncGenerator<Uint8Array> {
       yield FILE
       io?.end()
-      await once(signal, 'abort')
+      await Promise.withResolvers().promise
     }
 
-    await expect(backUpSwarm(access, { open: fail, findRetention })).rejects.toThrow('broke off')
+    await expect(backUpSwarm(access, { open: toOpen(fail), findRetention })).rejects.toThrow(
+      'broke off',
+    )
     await expect(
-      dying.backUpSwarm(swarmRequest(access, { open: die, findRetention }), options.signal),
+      dying.backUpSwarm(swarmRequest(access, { open: toOpen(die), findRetention }), options.signal),
     ).rejects.toThrow('it was killed')
 
     expect(await listSwarmIds(access)).toEqual(before)
@@ -542,7 +549,92 @@ describe('the file of a swarm', () => {
     const disk = newSmallDisk()
 
     await expect(backUpSwarm(to(disk))).rejects.toThrow(`there is no space left for ${disk}`)
-    await expect(expectSwarmFile(access, 'abcdef01')).rejects.toThrow('cannot be used')
+    await expect(expectSwarmFile(access, 'abcdef01')).rejects.toThrow('has no backup abcdef01')
+  })
+})
+
+describe('the images of a swarm', () => {
+  const access = to(join(root, 'images'))
+  const restic = `RESTIC_PASSWORD='${PASSWORD}' restic --no-cache -q -r ${access.repository}`
+  const layers = new Map([...'abc'].map((name) => [name, randomBytes(MIB)]))
+  const toBytes = (names: string): Buffer =>
+    Buffer.concat([...names].flatMap((name) => layers.get(name) ?? []))
+
+  /** Backs up a file that consists of the names of its blobs, and then those. Returns what was sent. */
+  async function save(names: string, more: Partial<SwarmBackupRequest> = {}): Promise<string> {
+    let sent = ''
+    const toNames = (blobs: SwarmFile['blobs']): string =>
+      blobs.map(({ digest }) => digest).join('')
+    const file: SwarmFile = {
+      blobs: [...names].map((digest) => ({ digest, sizeBytes: MIB })),
+      readStart: (blobs) => Readable.from([Buffer.from(toNames(blobs))]),
+      readBlobs: (blobs) => {
+        sent += toNames(blobs)
+        return Readable.from([toBytes(toNames(blobs))])
+      },
+    }
+    const findRetention = () => ({ ...KEEP_ONE, last: 2 })
+    await backUpSwarm(access, { open: async () => file, findRetention, ...more })
+    await backups.settle()
+    return sent
+  }
+
+  async function expectFiles(...wanted: readonly string[]): Promise<void> {
+    const files = []
+    for (const id of await listSwarmIds(access))
+      files.push(await buffer(backups.readSwarmBackup(access, id, options.signal)))
+    const whole = wanted.map((names) => Buffer.concat([Buffer.from(names), toBytes(names)]))
+    expect(files.map((file, at) => whole[at]?.equals(file))).toEqual(wanted.map(() => true))
+  }
+
+  test('are sent once, stay while a kept backup needs them, and then go', async () => {
+    expect([await save('a'), await save('ab'), await save('b')]).toEqual(['a', 'b', ''])
+    await expectFiles('ab', 'b')
+    // The only backup that needs the first part cannot be read for a while.
+    const [id] = await listSwarmIds(access)
+    const path = join(access.repository, sh(access.repository, `ls snapshots/${id}*`).trim())
+    const bytes = readFileSync(path)
+    writeFileSync(path, randomBytes(bytes.length))
+    await save('b', { findRetention: () => undefined })
+    writeFileSync(path, bytes)
+    await expectSwarmFile(access, id ?? '', Buffer.concat([Buffer.from('ab'), toBytes('ab')]))
+
+    await save('b')
+    await save('b')
+
+    await expectFiles('b', 'b')
+    expect(Number(sh(access.repository, 'cat data/*/* | wc -c'))).toBeLessThan(1.5 * MIB)
+  })
+
+  test('can be read by hand, and survive a retention that a user applies', async () => {
+    await save('bc')
+    const page = readFileSync(
+      join(import.meta.dirname, '../../docs/backup-repositories.md'),
+      'utf8',
+    )
+    const script = /^restic snapshots --tag tsswarm-swarm.*?(?=^```)/ms.exec(page)?.[0] ?? 'false'
+    const [id] = (await listSwarmIds(access)).toReversed()
+    const folder = newFolder()
+
+    sh(root, `${restic} forget --keep-last 1`)
+    sh(
+      folder,
+      `export RESTIC_PASSWORD='${PASSWORD}' RESTIC_REPOSITORY=${access.repository} RESTIC_CACHE_DIR=${folder}
+      ${script.replaceAll('e07b9d41', id ?? '')}`,
+    )
+
+    const whole = Buffer.concat([Buffer.from('bc'), toBytes('bc')])
+    expect(readFileSync(join(folder, 'swarm.backup')).equals(whole)).toBe(true)
+  })
+
+  test('that a user has removed are missed, and the next backup sends them again', async () => {
+    sh(
+      root,
+      `${restic} forget $(${restic} snapshots --tag blobs=c@${MIB} | cut -c-8 | grep '^[0-9a-f]\\{8\\}$')`,
+    )
+    await expect(expectFiles('bc')).rejects.toThrow('lacks images')
+
+    expect([await save('bc'), await save('bc', { checks: true })]).toEqual(['c', 'bc'])
   })
 })
 

@@ -12,9 +12,9 @@ import type {
 import type { StoredBackup } from '../../../proto/gen/container-streams.ts'
 import type { BackupRetention } from '../../../proto/gen/specs.ts'
 import type { BackupAccess, RepositoryCare } from '../../../proto/gen/volumes.ts'
+import type { Blob } from '../../../rules/data/backup-parts.ts'
 import type { Contents } from '../../../rules/data/inodes.ts'
 import type { JobOptions } from '../../runtime/volume-data.ts'
-import type { OpenInput } from './whole-input.ts'
 
 /** What volumes and swarms both say about a new backup. */
 export type BackupOccasion = {
@@ -100,8 +100,17 @@ export type SwarmBackupRequest = BackupOccasion & {
   readonly findRetention: () => BackupRetention | undefined
   /** Whether to check the repository and read the file back, before the retention applies. */
   readonly checks: boolean
-  /** Opens the backup file. Each attempt calls it anew. */
-  readonly open: OpenInput
+  /** Reads the swarm's state. It is called once, when the repository is known to be there. */
+  readonly open: () => Promise<SwarmFile>
+}
+
+/** A backup file is its start, followed by blobs. Each attempt to store a piece reads it anew. */
+export type SwarmFile = {
+  /** The blobs that the file must have. */
+  readonly blobs: readonly Blob[]
+  /** Returns the start of a file that goes on with these blobs. They may be more than it must have. */
+  readonly readStart: (blobs: readonly Blob[]) => AsyncIterable<Uint8Array>
+  readonly readBlobs: (blobs: readonly Blob[]) => AsyncIterable<Uint8Array>
 }
 
 export type StoredSwarmBackup = Omit<StoredBackup, 'marks'> & { readonly swarmId: string }

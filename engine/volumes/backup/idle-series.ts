@@ -10,7 +10,7 @@ import { BACKUP_ID_LENGTH } from '../../../rules/data/backup-choice.ts'
 import { formatDays, IDLE_MS } from '../../../rules/data/leftovers.ts'
 import { listSnapshots, type Snapshot, VOLUME_TAG } from './listing.ts'
 import type { Repository } from './repository.ts'
-import { SWARM_TAG } from './swarm-files.ts'
+import { PART_TAG, SWARM_TAG } from './swarm-files.ts'
 
 const SERIES_MAX = 5
 const IDS_MAX = 60
@@ -60,7 +60,8 @@ export class IdleSeriesBook {
 
   async #search(repository: Repository): Promise<void> {
     const wallMs = Date.now()
-    const all = await listSnapshots(repository, [`--tag=${VOLUME_TAG}`, `--tag=${SWARM_TAG}`])
+    const tags = [VOLUME_TAG, SWARM_TAG, PART_TAG].map((tag) => `--tag=${tag}`)
+    const all = await listSnapshots(repository, tags)
     const idle = listIdleSeries(all, wallMs)
     const lines: string[] = []
     for (const series of idle.slice(0, SERIES_MAX)) lines.push(await describe(repository, series))
@@ -79,19 +80,23 @@ export class IdleSeriesBook {
 }
 
 async function describe(repository: Repository, series: IdleSeries): Promise<string> {
-  const { backups, idleMs, isReplaced } = series
-  const ids = backups.slice(0, IDS_MAX).map(({ id }) => id.slice(0, BACKUP_ID_LENGTH))
+  const { idleMs, isReplaced } = series
+  const isPart = ({ tags }: Snapshot): boolean => tags.includes(PART_TAG)
+  const backups = series.backups.filter((each) => !isPart(each))
+  // The images go last, because each backup that stays may need them.
+  const all = [...backups, ...series.backups.filter(isPart)]
+  const ids = all.slice(0, IDS_MAX).map(({ id }) => id.slice(0, BACKUP_ID_LENGTH))
   let bytes = 0
   await repository.run(['stats', '--json', '--no-lock', '--mode=raw-data', ...ids], {
     onJson: (json) => {
       bytes = numberAt(json, 'total_size')
     },
   })
-  const subject = `${backups[0]?.isOfSwarm ? 'swarm' : 'volume'} ${backups[0]?.host}`
+  const subject = `${all[0]?.isOfSwarm ? 'swarm' : 'volume'} ${all[0]?.host}`
   const count = `${backups.length} ${backups.length === 1 ? 'backup' : 'backups'}`
   const what = isReplaced
     ? `${count} of an earlier series of ${subject}`
     : `${count} of ${subject}, which has no newer ones`
-  const which = ids.length < backups.length ? `the oldest ${ids.length}` : 'them'
+  const which = ids.length < all.length ? `the oldest ${ids.length}` : 'them'
   return `${repository.address} keeps ${what}, and the last is ${formatDays(idleMs)} old: if you do not need them, 'restic forget --prune ${ids.join(' ')}' deletes ${which} and frees up to ${formatBytes(bytes)}; the next check of the backups updates this line`
 }

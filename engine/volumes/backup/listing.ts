@@ -17,6 +17,7 @@ export type Snapshot = DatedBackup & {
   /** The folder that was backed up. */
   readonly path: string
   readonly bytes: number
+  readonly tags: readonly string[]
   readonly isOfSwarm: boolean
   /** The series as its tag has it. That of a swarm is no number. */
   readonly seriesTag: string
@@ -59,10 +60,24 @@ export async function listSnapshots(
   return backups.toSorted((one, other) => one.wallMs - other.wallMs)
 }
 
+/** Returns the ids of all snapshots. It reads none of them. */
+export async function listSnapshotIds(repository: Repository): Promise<readonly string[]> {
+  const ids: string[] = []
+  const onText = (line: string): void => {
+    if (/^[0-9a-f]{64}$/.test(line)) ids.push(line)
+  }
+  await repository.run(['list', 'snapshots', '--no-lock'], { onText })
+  return ids
+}
+
+/** Returns the value of the tag `key=VALUE`, or an empty string. */
+export function readTag(tags: readonly string[], key: string): string {
+  return tags.find((tag) => tag.startsWith(`${key}=`))?.slice(key.length + 1) ?? ''
+}
+
 function toSnapshot(json: Json): Snapshot {
   const tags = textsAt(json, 'tags')
-  const read = (key: string): string =>
-    tags.find((tag) => tag.startsWith(`${key}=`))?.slice(key.length + 1) ?? ''
+  const read = (key: string): string => readTag(tags, key)
   const [path = ''] = textsAt(json, 'paths')
   const [date = ''] = textAt(json, 'time').split('T')
   // Older versions recorded no method, but the name of the folder shows a snapshot.
@@ -75,6 +90,7 @@ function toSnapshot(json: Json): Snapshot {
     dayMs: Date.parse(date),
     month: date.slice(0, date.lastIndexOf('-')),
     bytes: numberAt(json, 'summary', 'total_bytes_processed'),
+    tags,
     isOfSwarm: !tags.includes(VOLUME_TAG),
     seriesTag: read('series'),
     owner: {

@@ -16,6 +16,7 @@ import type { Log } from '../../../lib/log.ts'
 import type { BackupAccess } from '../../../proto/gen/volumes.ts'
 import { EXPIRED_MAX, toExpiredId } from '../../../rules/data/backup-retention.ts'
 import { hasCause } from './failures.ts'
+import { listSnapshotIds } from './listing.ts'
 import { whileLocked } from './locks.ts'
 import { type Repository, type ResticHost, withLowPriority, withRepository } from './repository.ts'
 
@@ -30,13 +31,9 @@ export async function pruneNow(
   signal: AbortSignal,
 ): Promise<void> {
   const expired = new Set(expiredIds)
-  const ids: string[] = []
-  const onText = (id: string): void => {
-    if (expired.has(toExpiredId(id))) ids.push(id)
-  }
+  const ids = (await listSnapshotIds(repository)).filter((id) => expired.has(toExpiredId(id)))
   const run = (...args: readonly string[]): Promise<number> =>
     whileLocked(() => repository.runUnlocking(args), signal)
-  await repository.run(['list', 'snapshots', '--no-lock'], { onText })
   for (let at = 0; at < ids.length; at += EXPIRED_MAX)
     await run('forget', ...ids.slice(at, at + EXPIRED_MAX))
   await run('prune')

@@ -16,6 +16,7 @@ import { type BackupFacts, emptyBackupFacts } from '../../../proto/gen/backups.t
 import type { StoredBackup } from '../../../proto/gen/container-streams.ts'
 import type { BackupAccess } from '../../../proto/gen/volumes.ts'
 import { BACKUP_ID_LENGTH, chooseBackup, getOrigin } from '../../../rules/data/backup-choice.ts'
+import { type Part, planParts } from '../../../rules/data/backup-parts.ts'
 import { EXPIRED_MAX, listExpired, toExpiredId } from '../../../rules/data/backup-retention.ts'
 import type { Programs } from '../../runtime/programs.ts'
 import type { JobOptions } from '../../runtime/volume-data.ts'
@@ -35,7 +36,7 @@ import type {
 import { checkRepository, newSink, tryRestore } from './check.ts'
 import { hasCause, newFailure } from './failures.ts'
 import { IdleSeriesBook } from './idle-series.ts'
-import { listBackups, listSnapshots, type Snapshot } from './listing.ts'
+import { listBackups, type Snapshot } from './listing.ts'
 import { PATIENT_ATTEMPTS, whileLocked } from './locks.ts'
 import { addPassword, chooseAccess } from './passwords.ts'
 import { readPlace } from './place.ts'
@@ -43,7 +44,16 @@ import { pruneNow, Removals } from './removals.ts'
 import { type Repository, type ResticHost, withLowPriority, withRepository } from './repository.ts'
 import { readContents, restoreInto } from './restore.ts'
 import { type Saved, saveFolder } from './save-folder.ts'
-import { copySwarmFile, listSeriesFlags, SWARM_TAG, saveSwarmFile } from './swarm-files.ts'
+import {
+  copySwarmFile,
+  countPartBytes,
+  getWhole,
+  listParts,
+  listRemovableParts,
+  listSwarmFiles,
+  savePart,
+  saveStart,
+} from './swarm-files.ts'
 import { LastBackups, readDigest } from './unchanged.ts'
 
 /** A removal locks all other backups out, so hourly ones are removed this many at a time. */
@@ -205,19 +215,24 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
   }
 
   backUpSwarm(request: SwarmBackupRequest, signal: AbortSignal): Promise<SwarmBackupResult> {
-    const { access } = request
-    return this.#use(access, signal, async (repository) => {
-      const save = (): Promise<BackupResult> => saveSwarmFile(repository, request)
-      const { snapshot, bytes } = await this.#save(repository, request, save, signal)
+    const { access, series } = request
+    const backUp = async (repository: Repository): Promise<SwarmBackupResult> => {
+      const { snapshot, bytes } = await this.#saveSwarm(repository, request, signal)
+      const listing = await listSwarmFiles(repository, request)
+      const made = getWhole(listing, repository, snapshot)
       if (request.checks) {
         await checkRepository(repository, signal)
-        await copySwarmFile(repository, snapshot, newSink())
+        await copySwarmFile(repository, made, newSink())
         await this.#idle.search(repository)
       }
-      await this.#expireSwarmFiles(repository, request, snapshot)
+      const expired = listExpired(listing.files, made.file, request.findRetention())
+      const unused = await listRemovableParts(repository, listing)
+      await this.#forget(repository, access, series, [...expired, ...unused])
       const place = await readPlace(access.repository, this.#host.cacheDirectory)
-      return { snapshot: shorten(snapshot), bytes, place }
-    })
+      return { snapshot: shorten(snapshot), bytes: bytes + countPartBytes(made.parts), place }
+    }
+    const host = request.isRequested ? this.#host : withLowPriority(this.#host)
+    return this.#use(access, signal, backUp, host)
   }
 
   listSwarmBackups(
@@ -226,12 +241,13 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
   ): Promise<readonly StoredSwarmBackup[]> {
     return this.#use(access, signal, async (repository) => {
       await repository.probe()
-      const backups = await listSnapshots(repository, [`--tag=${SWARM_TAG}`])
-      return backups.map(({ id, host, wallMs, bytes }) => ({
-        id: shorten(id),
-        wallMs,
-        bytes,
-        swarmId: host,
+      const listing = await listSwarmFiles(repository)
+      return listing.files.map((file) => ({
+        id: shorten(file.id),
+        wallMs: file.wallMs,
+        // An old restic records no size.
+        bytes: file.bytes && file.bytes + countPartBytes(listParts(listing, file)),
+        swarmId: file.host,
       }))
     })
   }
@@ -244,8 +260,8 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
     const file = new PassThrough()
     const over = new AbortController()
     const both = AbortSignal.any([signal, over.signal])
-    const copied = this.#use(access, both, (repository) =>
-      copySwarmFile(repository, id, file),
+    const copied = this.#use(access, both, async (repository) =>
+      copySwarmFile(repository, getWhole(await listSwarmFiles(repository), repository, id), file),
     ).then(
       () => file.end(),
       (error) => file.destroy(error),
@@ -321,7 +337,8 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
   ): Promise<BackupResult> {
     const { access } = request
     const save = (): Promise<Saved> => saveFolder(repository, request, options)
-    const first = await this.#save(repository, request, save, options.signal)
+    await this.#provide(repository, request)
+    const first = await this.#save(request, save, options.signal)
     if (first.flaw === undefined) return first
     const flawed = [first.snapshot]
     try {
@@ -334,13 +351,11 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
     }
   }
 
-  async #save<T>(
-    repository: Repository,
+  #save<T>(
     request: BackupRequest | SwarmBackupRequest,
     save: () => Promise<T>,
     signal: AbortSignal,
   ): Promise<T> {
-    await this.#provide(repository, request)
     const isPatient = !request.isRequested && !('method' in request && request.method === 'stopped')
     const attempts = isPatient ? PATIENT_ATTEMPTS : undefined
     return whileLocked(save, signal, attempts).catch((error) => {
@@ -350,16 +365,34 @@ export class ResticBackups implements Backups, StoredSwarmBackups {
     })
   }
 
-  async #expireSwarmFiles(
+  /** A backup that is checked or asked for sends all images, and so repairs what the repository has lost. */
+  async #saveSwarm(
     repository: Repository,
     request: SwarmBackupRequest,
-    snapshot: string,
-  ): Promise<void> {
-    const { access, series } = request
-    const keep = request.findRetention()
-    const backups = keep ? await listSnapshots(repository, listSeriesFlags(request)) : []
-    const made = backups.findLast(({ id }) => id.startsWith(snapshot))
-    await this.#forget(repository, access, series, made ? listExpired(backups, made, keep) : [])
+    signal: AbortSignal,
+  ): Promise<BackupResult> {
+    await this.#provide(repository, request)
+    const { blobs, readBlobs, readStart } = await request.open()
+    const mayKeep = blobs.length > 0 && !request.checks && !request.isRequested
+    const listing = mayKeep ? await listSwarmFiles(repository, request) : { files: [], parts: [] }
+    const { kept, fresh } = planParts(blobs, listParts(listing, listing.files.at(-1)))
+    const added: (Part & BackupResult)[] = []
+    try {
+      for (const each of fresh) {
+        const save = (): Promise<Part & BackupResult> =>
+          savePart(repository, request, each, () => readBlobs(each))
+        added.push(await this.#save(request, save, signal))
+      }
+      const parts = [...kept, ...added]
+      const open = (): AsyncIterable<Uint8Array> => readStart(parts.flatMap((part) => part.blobs))
+      return await this.#save(request, () => saveStart(repository, request, parts, open), signal)
+    } catch (error) {
+      // After another failure the start may be stored, so later backups decide about the parts.
+      const ids = added.map(({ snapshot }) => snapshot)
+      if (ids.length > 0 && hasCause(error, 'full', 'sftp-failure'))
+        await this.#removals.forget(repository, request.access, ids.join(), ids)
+      throw error
+    }
   }
 
   async #forget(
