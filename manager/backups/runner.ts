@@ -21,6 +21,7 @@ import {
   getBackupSchedule,
   INTERRUPTION,
 } from '../model/backup-schedule.ts'
+import { awaitsTurn } from '../model/backups/queue.ts'
 import { getCheckEveryMs, getClaimedAccess, getTimeoutMs } from '../model/volumes/backups.ts'
 import type { View } from '../store/view.ts'
 import { ChangeWatch } from './changes.ts'
@@ -77,6 +78,7 @@ export class BackupRunner {
     if (!run?.nodeId || cluster === undefined || settings?.destination === undefined)
       return undefined
     if (run.runnerId !== this.#runnerId) return newEnd(run.id, INTERRUPTED)
+    if (awaitsTurn(view, run, wallMs)) return undefined
     this.#job = { runId: run.id }
     const access = getClaimedAccess(view, settings.destination)
     const everyMs = getCheckEveryMs(settings)

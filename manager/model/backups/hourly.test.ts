@@ -21,6 +21,7 @@ import { chooseBackup, type MarkedBackup } from '../../../rules/data/backup-choi
 import { ListingSwarm } from '../../../test/listing-swarm.ts'
 import { VolumeSwarm, volumeNode, type Wanted } from '../../../test/volume-swarm.ts'
 import { getFingerprint } from '../../backups/changes.ts'
+import { BackupRunner } from '../../backups/runner.ts'
 import { getCluster } from '../../ca/ca.ts'
 import { CLUSTER_VERSION } from '../cluster-version.ts'
 import { getProduction } from '../production.ts'
@@ -359,6 +360,24 @@ describe('turns', () => {
     swarm.pass(MINUTE_MS)
 
     expect(swarm.count('backup')).toEqual([1])
+  })
+
+  test("the swarm's backup waits for the next turn of its node, for a minute at most", () => {
+    const swarm = new Swarm()
+    swarm.fill(3)
+    swarm.pass(5 * MINUTE_MS)
+    swarm.held.add('backup')
+    swarm.until(() => swarm.count('backup')[0] === 2)
+    const begin = { nodeId: 'n1', runnerId: 'r', followsChange: false }
+    swarm.send({ kind: 'backupScheduleChange', backupScheduleChange: { body: { kind: 'begin', begin } } })
+    const starts = (afterMs: number): boolean =>
+      new BackupRunner('n1', 'r').tick(swarm.view, true, swarm.wallMs + afterMs)?.kind === 'start'
+    const whileBusy = [starts(0), starts(MINUTE_MS)]
+
+    swarm.finishOldest('backup')
+    swarm.pass(10_000)
+
+    expect([whileBusy, starts(0), swarm.count('backup')]).toEqual([[false, true], true, [1]])
   })
 
   test('a node with 1 GB runs one backup, and a second one only beside a long one', () => {

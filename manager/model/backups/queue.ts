@@ -1,11 +1,12 @@
 /**
  * Lets scheduled backups, checks and prunes take turns, so that they spare the memory of a node and
  * the repository that they share. No queue is stored: a volume that must wait asks again a moment
- * later. The swarm's own backup, a stack's way back and a backup that a user has asked for take a
- * turn too, but never wait for one.
+ * later. A stack's way back and a volume's backup that a user has asked for take a turn too, but
+ * never wait for one.
  */
 import { MIB } from '../../../lib/amount.ts'
 import { MINUTE_MS, SECOND_MS } from '../../../lib/clock.ts'
+import type { BackupRun } from '../../../proto/gen/backup-schedule.ts'
 import type { SwarmVolume, VolumeJob } from '../../../proto/gen/volumes.ts'
 import type { View } from '../../store/view.ts'
 import { getBackupSchedule } from '../backup-schedule.ts'
@@ -45,6 +46,13 @@ export function findCheckTurnMs(view: View, volume: SwarmVolume, at: Stamp): num
   return isTaken || !hasTurn(view, volume, at, 0) ? at.now + ASK_MS.routine : undefined
 }
 
+/** The swarm's backup has the leader's next turn, and takes an extra one if that does not come soon. */
+export function awaitsTurn(view: View, run: BackupRun, wallMs: number): boolean {
+  const waitedMs = wallMs - run.startedWallMs
+  const wish = { nodeId: run.nodeId, now: view.timeMs, extra: 0 }
+  return waitedMs >= 0 && waitedMs < MINUTE_MS && !hasNodeTurn(view, listVolumeTurns(view), wish)
+}
+
 /** Returns whether this change takes a turn. Two of one round would not know of each other. */
 export function takesTurn(before: SwarmVolume, after: SwarmVolume): boolean {
   const beginsBackup = before.operation === undefined && after.operation?.kind === 'backup'
@@ -65,6 +73,13 @@ export function isReserved(view: View, repository: string, now: number): boolean
 }
 
 export function listTurns(view: View, { now, wallMs }: Stamp): readonly Turn[] {
+  const { run } = getBackupSchedule(view)
+  const sinceMs = now - (wallMs - (run?.startedWallMs ?? 0))
+  const own = run?.nodeId ? [{ nodeId: run.nodeId, repository: run.repository, sinceMs }] : []
+  return [...listVolumeTurns(view), ...own]
+}
+
+function listVolumeTurns(view: View): readonly Turn[] {
   const backups = ['preparing', 'stopping', 'finishing']
     .flatMap((phase) => [...view.volumes.by('phase', phase)])
     .filter(holdsTurn)
@@ -80,10 +95,7 @@ export function listTurns(view: View, { now, wallMs }: Stamp): readonly Turn[] {
       sinceMs: startedMs,
     })),
   )
-  const { run } = getBackupSchedule(view)
-  const sinceMs = now - (wallMs - (run?.startedWallMs ?? 0))
-  const own = run?.nodeId ? [{ nodeId: run.nodeId, repository: run.repository, sinceMs }] : []
-  return [...backups, ...cares, ...own]
+  return [...backups, ...cares]
 }
 
 /** Returns whether the node may run one more restic. */
