@@ -38,7 +38,10 @@ export async function images(cluster: Cluster): Promise<void> {
     return ((read() - before) / MIB).toFixed(1)
   }
   const base = await build('base', IMAGE, BASE_BYTES)
-  const [one, two] = [await build('one', 'base', RELEASE_BYTES), await build('two', 'base', RELEASE_BYTES)]
+  const [one, two] = [
+    await build('one', 'base', RELEASE_BYTES),
+    await build('two', 'base', RELEASE_BYTES),
+  ]
   await build('gone', IMAGE, MIB)
   await run('service', 'create', ...DETACHED, '--name', 'app', 'one', 'sleep', '9999')
   await run('service', 'create', ...DETACHED, '--name', 'gone', 'gone', 'sleep', '9999')
@@ -58,13 +61,18 @@ export async function images(cluster: Cluster): Promise<void> {
   process.stdout.write(formatTable('the MB that the leader writes', rows, [0]))
 
   for (const host of [leader, builder]) cluster.cutPower(host)
-  const { repository, password } = parseRecoveryFile(readFileSync(join(folder, 'recovery'), 'utf8'), 'recovery')
+  const { repository, password } = parseRecoveryFile(
+    readFileSync(join(folder, 'recovery'), 'utf8'),
+    'recovery',
+  )
   const file = join(folder, 'swarm.backup')
   for (const args of [
     ['fetch', file, '--from', repository, '--credentials-file', join(folder, 'keys')],
     ['restore', file, '--yes'],
   ]) {
-    const { exitCode, stderr } = await tsswarm(fresh, ['backup', ...args], { TSSWARM_BACKUP_PASSWORD: password })
+    const { exitCode, stderr } = await tsswarm(fresh, ['backup', ...args], {
+      TSSWARM_BACKUP_PASSWORD: password,
+    })
     assert(exitCode === 0, stderr)
   }
   for (const [name, sum] of Object.entries({ two, one })) {

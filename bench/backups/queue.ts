@@ -97,9 +97,11 @@ async function deploy(
   ])
   const settings = names.map((name, at) => {
     const given =
-      at % PER_SERVICE === 0 && at < SHORT_LIVED.count * PER_SERVICE
-        ? SHORT_LIVED.backup : HOURLY
-    return [name, { 'x-tsswarm': { size: `${Math.max(256, 2 * megabytes)}m`, backup: hasBackups && given } }]
+      at % PER_SERVICE === 0 && at < SHORT_LIVED.count * PER_SERVICE ? SHORT_LIVED.backup : HOURLY
+    return [
+      name,
+      { 'x-tsswarm': { size: `${Math.max(256, 2 * megabytes)}m`, backup: hasBackups && given } },
+    ]
   })
   const file = join(cluster.state.place.folder, 'compose.json')
   const project = { services: Object.fromEntries(services), volumes: Object.fromEntries(settings) }

@@ -29,6 +29,8 @@ const RETRY_ANSWERS = 3
 const CLEAN_CACHE = '--cleanup-cache'
 /** The idle class of I/O could starve a backup for good. */
 const LOW_PRIORITY = ['nice', '-n', '10', 'ionice', '-t', '-c', '2', '-n', '7']
+/** restic has buffers for each core. From version 0.16 on, it collects its garbage this early by itself. */
+const LOW_MEMORY = ['env', 'GOMAXPROCS=2', 'GOGC=50']
 const PROXY_VARIABLES = /^(?:https?|no)_proxy$/i
 
 export type ResticHost = {
@@ -45,7 +47,7 @@ export type ResticHost = {
 
 /** Returns a host whose programs leave the processor and the disk to others. */
 export function withLowPriority(host: ResticHost): ResticHost {
-  return { ...host, prefix: LOW_PRIORITY }
+  return { ...host, prefix: [...LOW_MEMORY, ...LOW_PRIORITY] }
 }
 
 export type RunOptions = {

@@ -369,7 +369,10 @@ describe('turns', () => {
     swarm.held.add('backup')
     swarm.until(() => swarm.count('backup')[0] === 2)
     const begin = { nodeId: 'n1', runnerId: 'r', followsChange: false }
-    swarm.send({ kind: 'backupScheduleChange', backupScheduleChange: { body: { kind: 'begin', begin } } })
+    swarm.send({
+      kind: 'backupScheduleChange',
+      backupScheduleChange: { body: { kind: 'begin', begin } },
+    })
     const starts = (afterMs: number): boolean =>
       new BackupRunner('n1', 'r').tick(swarm.view, true, swarm.wallMs + afterMs)?.kind === 'start'
     const whileBusy = [starts(0), starts(MINUTE_MS)]
