@@ -1,12 +1,13 @@
 /**
  * Measures the processor time of one router in a large swarm, with the real HAProxy and kernel:
  * 1. while nothing changes, three managers follow its counters, and old workers keep WebSockets;
- * 2. for the replacement of one task, in the node's networks and the router together;
- * 3. for the same change in the router alone.
+ * 2. for the costliest of a series of repairs, because a large network is checked only in some;
+ * 3. for the replacement of one task, in the node's networks and the router together;
+ * 4. for the same change in the router alone.
  *
  * The node sends no probes to other nodes, because they do not exist. The benchmark needs root on
  * Linux. Options: `--routes N` (each has a certificate), `--tasks N` (for each route), `--old N`
- * (reloads), `--seconds S` (of idleness), `--changes N`.
+ * (reloads), `--seconds S` (of idleness), `--changes N`, `--repairs N`.
  */
 import { once } from 'node:events'
 import { rmSync } from 'node:fs'
@@ -34,12 +35,14 @@ const NET = { prefix: 'tsbr', number: 67 }
 const MUST_IDLE_PERCENT = 2
 const MANAGERS = 3
 const REPAIR_MS = 10_000
+/** V8 collects the garbage of the setup once a process has become idle. */
+const SETTLE_MS = 20_000
 const WAIT_MS = 180_000
 const WEBSOCKETS = `require('http').createServer().on('upgrade', (_, socket) =>
   socket.on('error', () => {}).write('HTTP/1.1 101 OK\\r\\nconnection: upgrade\\r\\nupgrade: chat\\r\\n\\r\\n'),
 ).listen(80, () => console.log('ready'))`
 
-type Size = Readonly<Record<'routes' | 'tasks' | 'old' | 'seconds' | 'changes', number>>
+type Size = Readonly<Record<'routes' | 'tasks' | 'old' | 'seconds' | 'repairs' | 'changes', number>>
 type Swarm = { readonly world: RouteWorld; readonly tasks: readonly Endpoint[] }
 /** The processor time in milliseconds, by process. */
 type Times = Readonly<Record<'daemon' | 'keeper' | 'commands' | 'haproxy', number>>
@@ -53,6 +56,7 @@ export async function run(args: readonly string[]): Promise<void> {
       tasks: option(15),
       old: option(2),
       seconds: option(60),
+      repairs: option(60),
       changes: option(20),
     },
   })
@@ -61,6 +65,7 @@ export async function run(args: readonly string[]): Promise<void> {
     tasks: Number(values.tasks),
     old: Number(values.old),
     seconds: Number(values.seconds),
+    repairs: Number(values.repairs),
     changes: Number(values.changes),
   }
   const swarm = await newSwarm(size)
@@ -163,10 +168,16 @@ async function measureNode(told: ToldHost, swarm: Swarm, size: Size): Promise<st
     await waitFor('the first reports', WAIT_MS, async () => reports >= 2 * MANAGERS || undefined)
     const workers = await awaitWorkers(size.old)
     const read = newReader(await told.keeper.pid(), workers)
+    await delay(SETTLE_MS)
     const idle = await measure(read, async () => {
       for (let ms = 0; ms < size.seconds * 1_000; ms += REPAIR_MS)
         await Promise.all([host.repairNetwork(), delay(REPAIR_MS)])
     })
+    let costliest: readonly number[] = [0]
+    for (let count = 0; count < size.repairs; count++) {
+      const { times } = await measure(read, () => host.repairNetwork())
+      if (sum(times) > sum(costliest)) costliest = times
+    }
     const change = await measure(read, async () => {
       for (let at = 0; at < size.changes; at++) {
         table = replaceTask(table, swarm, at)
@@ -176,11 +187,16 @@ async function measureNode(told: ToldHost, swarm: Swarm, size: Size): Promise<st
     const { error } = host.describeRouter()
     if (error !== '') throw new Error(error)
     const idleRow = toRow('idle, % of a core', idle.times, idle.tookMs / 100)
-    if (Number(idleRow.at(-1)) >= MUST_IDLE_PERCENT) process.exitCode = 1
+    const share = sum(idle.times) / idle.tookMs + sum(costliest) / (size.repairs * REPAIR_MS)
+    if (100 * share >= MUST_IDLE_PERCENT) process.exitCode = 1
     process.stdout.write(
       `workers: ${workers.map((pid) => Math.round(residentMb(pid))).join(', ')} MB\n`,
     )
-    return [idleRow, toRow('a task changes, ms, whole node', change.times, size.changes)]
+    return [
+      idleRow,
+      toRow(`the costliest of ${size.repairs} repairs, ms`, costliest, 1),
+      toRow('a task changes, ms, whole node', change.times, size.changes),
+    ]
   } finally {
     managers.abort()
     for (const socket of sockets) socket.destroy()
@@ -256,6 +272,9 @@ async function measure(read: () => Times, work: () => Promise<void>) {
 }
 
 function toRow(name: string, times: readonly number[], unit: number): string[] {
-  const all = times.reduce((sum, each) => sum + each)
-  return [name, ...[...times, all].map((each) => formatNumber(each / unit))]
+  return [name, ...[...times, sum(times)].map((each) => formatNumber(each / unit))]
+}
+
+function sum(times: readonly number[]): number {
+  return times.reduce((all, each) => all + each, 0)
 }

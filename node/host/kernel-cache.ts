@@ -40,7 +40,7 @@ const READS_MAX = 2
  * A read fetches about this many of a network's addresses on average. So the tables of a larger
  * network are read only every few times.
  */
-export const ADDRESSES_PER_READING = 500
+export const ADDRESSES_PER_READING = 256
 
 type Reading = {
   /** The networks whose tables were not read. */
