@@ -6,6 +6,7 @@
  * - `--released` measures the last release instead of this checkout.
  * - `--floating` sends all requests through a floating address (`day/floating-steps.ts`).
  * - `--production` sets the swarm up with the README's two commands (`day/production-steps.ts`).
+ * - `--saturate all` adds containers that use up each host, or only its `cpu,memory,disk`.
  * - `--logs FOLDER` saves the daemons' logs, the requests, the notifications and the last state.
  */
 import { copyFileSync, existsSync, mkdirSync, writeFileSync } from 'node:fs'
@@ -19,6 +20,7 @@ import { FLOATING_STEPS } from './day/floating-steps.ts'
 import { installPackages } from './day/images.ts'
 import { ProductionSite } from './day/production-site.ts'
 import { PRODUCTION_STEPS } from './day/production-steps.ts'
+import { HOST_BYTES, parseLoads, saturate } from './day/saturation.ts'
 import { FLOATING, NODES, Site } from './day/site.ts'
 import { type Day, STEPS, type Tallies } from './day/steps.ts'
 import { type Call, TABLES, type Tally, tally } from './day/tally.ts'
@@ -35,6 +37,7 @@ export async function run(args: readonly string[]): Promise<void> {
       released: { type: 'boolean' },
       floating: { type: 'boolean' },
       production: { type: 'boolean' },
+      saturate: { type: 'string' },
       logs: { type: 'string' },
     },
   })
@@ -42,6 +45,9 @@ export async function run(args: readonly string[]): Promise<void> {
     throw new Error('the last release has no floating address')
   if (values.production && (values.floating || values.released))
     throw new Error('--production excludes --floating and --released')
+  if (values.saturate !== undefined && !values.production)
+    throw new Error('--saturate needs --production')
+  const loads = values.saturate === undefined ? undefined : parseLoads(values.saturate)
   const steps = values.floating ? FLOATING_STEPS : values.production ? PRODUCTION_STEPS : STEPS
   const known = Object.keys(steps).filter(
     (name) => !values.released || !['upgrade', 'mirror'].includes(name),
@@ -57,6 +63,7 @@ export async function run(args: readonly string[]): Promise<void> {
   const first =
     names.includes('upgrade') && !values.floating ? makeReleasedArchive(LAST_RELEASE) : archive
   const site = values.production ? new ProductionSite() : new Site()
+  if (loads !== undefined) site.hosts.memoryBytes = HOST_BYTES
   const client = new Client(
     values.floating
       ? [`${FLOATING}:80`]
@@ -70,7 +77,8 @@ export async function run(args: readonly string[]): Promise<void> {
     await client.start()
     await site.untilSettled()
     await client.untilSteady()
-    const day = newDay(site, client, archive, rows)
+    const idle = newDay(site, client, archive, rows)
+    const day = loads === undefined ? idle : await saturate(idle, loads)
     for (const name of names) await steps[name]?.(day)
   }
   try {

@@ -17,6 +17,7 @@ import {
   setLink,
 } from '../../deploy/quickstart/hosts.ts'
 import { defined } from '../../lib/assert.ts'
+import { limitHost, listV1Folders } from './host-cgroups.ts'
 import { firstLine, ip } from './namespaces.ts'
 import { newCgroup, removeCgroupTree, SYSTEMD_HOST } from './systemd-host.ts'
 
@@ -112,6 +113,8 @@ type Storage = 'memory' | 'disk'
 export class BareHosts {
   readonly folder: string = mkdtempSync('/var/tmp/tsswarm-machines-')
   readonly home: string = join(this.folder, 'home')
+  /** If it is set before the start, each host has this much memory, and all cgroup controllers. */
+  memoryBytes: number | undefined
   readonly #net: Net
   readonly #names: readonly Name[]
   readonly #storage: Storage
@@ -156,13 +159,15 @@ export class BareHosts {
     // The other hosts remember the hardware address across a reboot.
     const hardware = `02:00:00:00:00:1${this.#names.indexOf(name)}`
     ip('-n', netnsOf(this.#net, `h-${name}`), 'link', 'set', 'eth0', 'address', hardware)
-    this.#cgroups.set(name, newCgroup())
+    const cgroup = newCgroup()
+    this.#cgroups.set(name, cgroup)
     return this.#hold(name, HOST, {
       PATH: '/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin',
       FOLDER: this.folder,
       DISK: this.#storage === 'disk' ? join(this.folder, `${name}.disk`) : '',
       NAME: name,
-      CGROUP: this.#cgroups.get(name),
+      CGROUP: cgroup,
+      V1_CGROUPS: this.memoryBytes === undefined ? '' : limitHost(cgroup, this.memoryBytes),
       USERS: this.#names.includes('gate') && name === 'c' ? `*@${this.addressOf('gate')}` : '*',
       PASSWORD,
     })
@@ -265,7 +270,7 @@ export class BareHosts {
       async () =>
         readFileSync(`${cgroup}/cgroup.events`, 'utf8').includes('populated 0') || undefined,
     )
-    removeCgroupTree(cgroup)
+    for (const each of [cgroup, ...listV1Folders(cgroup).filter(existsSync)]) removeCgroupTree(each)
     this.#cgroups.delete(name)
   }
 

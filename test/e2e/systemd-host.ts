@@ -10,6 +10,7 @@ import { join } from 'node:path'
  * Defines two shell functions: `boot` starts systemd in the cgroup `$CGROUP`, and `inside` runs a
  * command in systemd's namespaces. `boot` modifies /etc and /run, so the calling script must run in
  * a mount namespace with private versions of both. `boot again` keeps the installed units.
+ * With `$V1_CGROUPS` (`host-cgroups.ts`), the host has the controllers of cgroup v1.
  *
  * At the end of a reboot, systemd only creates the file /run/halted, and the caller then kills it.
  * Its last step on a real host would detach loop devices, which all namespaces share.
@@ -27,10 +28,20 @@ boot() {
   printf '%s\\n' '[Unit]' DefaultDependencies=no Requires=shutdown.target After=shutdown.target \\
     '[Service]' 'ExecStart=/bin/touch /run/halted' >/run/units/halted.service
   cat /proc/sys/kernel/random/uuid >/run/boot-id
-  sh -c 'echo $$ >$CGROUP/cgroup.procs; exec "$@"' sh \\
+  sh -c 'for each in $CGROUP $V1_CGROUPS; do echo $$ >$each/cgroup.procs; done; exec "$@"' sh \\
     unshare --mount --pid --cgroup --uts --ipc --fork --mount-proc --kill-child sh -ec '
       mount -t sysfs -o ro sysfs /sys
-      mount -t cgroup2 cgroup2 /sys/fs/cgroup
+      unified=/sys/fs/cgroup
+      if [ -n "$V1_CGROUPS" ]; then
+        mount -t tmpfs -o mode=755 tmpfs /sys/fs/cgroup
+        for each in $V1_CGROUPS; do
+          options=$(basename $(dirname $each) | sed s/^systemd/none,name=systemd/)
+          mount --mkdir -t cgroup -o $options cgroup $(dirname $each)
+        done
+        unified=/sys/fs/cgroup/unified
+        mkdir $unified
+      fi
+      mount -t cgroup2 cgroup2 $unified
       for folder in /proc/sys/*; do
         [ $folder = /proc/sys/net ] || mount --bind -o ro $folder $folder
       done
