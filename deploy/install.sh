@@ -278,8 +278,8 @@ if [ "$uninstall" = yes ]; then
       systemctl disable --now "$unit" 2>/dev/null || true
       rm -f "/etc/systemd/system/$unit"
     done
-    # Remove tsswarm.slice without stopping it, because stopping it would kill the containers.
-    rm -f /etc/systemd/system/tsswarm.slice
+    # Remove the slices without stopping them, because that would kill the containers.
+    rm -f /etc/systemd/system/tsswarm.slice /etc/systemd/system/tsswarmd.slice
     systemctl daemon-reload
   fi
   # Stop the daemon before its helper process, the keeper, or the daemon would start a new keeper.
@@ -406,7 +406,7 @@ put_docker
 remove_old_versions
 
 if has_systemd; then
-  for unit in $units tsswarm.slice; do
+  for unit in $units tsswarm.slice tsswarmd.slice; do
     install -m 0644 "$here/deploy/systemd/$unit" "/etc/systemd/system/$unit"
     # After a power cut, systemd would take an empty file for a masked unit.
     sync "/etc/systemd/system/$unit"

@@ -18,9 +18,19 @@ const KILLED_CODE: number = 128 + constants.signals.SIGKILL
 
 type Keeper = Pick<KeeperClient, 'startProgram'>
 
-/** Returns the programs of this host. Only the daemon's user may have access to `runDirectory`. */
-export function newPrograms(keeper: Keeper, runDirectory: string): Programs {
-  return { start: (argv, options) => start(keeper, runDirectory, argv, options) }
+/**
+ * Returns the programs of this host. Only the daemon's user may have access to `runDirectory`.
+ * `lowering` is the command that starts a program in the background.
+ */
+export function newPrograms(
+  keeper: Keeper,
+  runDirectory: string,
+  lowering: readonly string[] = [],
+): Programs {
+  const behind = (prefix: readonly string[]): Programs => ({
+    start: (argv, options) => start(keeper, runDirectory, [...prefix, ...argv], options),
+  })
+  return { ...behind([]), background: behind(lowering) }
 }
 
 async function start(

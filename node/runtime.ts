@@ -33,6 +33,7 @@ import { VERSION } from './io/version.ts'
 import { KeeperClient } from './keeper/client/keeper-client.ts'
 import { openHostPaths } from './keeper/host-paths.ts'
 import { pauseSince, reportWait } from './keeper/waiting.ts'
+import { claimPriority } from './priority.ts'
 import { newPrograms } from './programs.ts'
 import type { Config } from './settings/config.ts'
 
@@ -63,11 +64,12 @@ export async function openRuntime(
   onApiClient: (client: Socket) => void,
 ): Promise<OpenedRuntime> {
   const paths = openHostPaths(config.stateDirectory)
+  const priority = config.runtime === 'process' ? undefined : claimPriority(paths)
   const keeper = new KeeperClient({ paths, log: log.child({ component: 'keeper' }) })
   const logShipping = new NodeLogShipping(paths.logDirectory, log.child({ component: 'logs' }))
   await reportWait(log, { program: 'keeper', socket: paths.keeperSocket }, keeper.pid())
   const { stateDirectory, runDirectory } = paths
-  const programs = newPrograms(keeper, runDirectory)
+  const programs = newPrograms(keeper, runDirectory, priority?.formatBackground())
   const backups = new ResticBackups({
     programs,
     stateDirectory,
@@ -104,6 +106,7 @@ export async function openRuntime(
     programs,
     backups,
     logShipping,
+    priority,
     stateDirectory,
     log: log.child({ component: 'containerd' }),
     mirrors: new Map(

@@ -5,7 +5,7 @@
  * pager that only mentions such a directory does not.
  */
 import { execFileSync } from 'node:child_process'
-import { existsSync, readdirSync, readFileSync, rmdirSync, rmSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync, rmdirSync, rmSync, writeFileSync } from 'node:fs'
 
 type Process = { readonly pid: number; readonly parent: number; readonly args: readonly string[] }
 
@@ -92,6 +92,19 @@ export function removeCgroups(hash: string): void {
     // the last simulated host's cgroups are gone.
     removeIfEmpty(`${root}/tsswarm`)
   }
+  removeDaemonsCgroup()
+}
+
+/** All daemons share this cgroup. The kernel frees its real-time budget late, unless it is reset. */
+function removeDaemonsCgroup(): void {
+  const folder = '/sys/fs/cgroup/cpu/tsswarmd'
+  if (readText(`${folder}/cgroup.procs`) !== '') return
+  try {
+    writeFileSync(`${folder}/cpu.rt_runtime_us`, '0')
+  } catch {
+    // The cgroup does not exist, or this kernel has no such budgets.
+  }
+  removeIfEmpty(folder)
 }
 
 /** Removes the network namespaces of all tasks on the simulated host that `hash` identifies. */

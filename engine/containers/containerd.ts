@@ -85,6 +85,7 @@ import { ContainerPorts, checkOwnNetwork } from './forward/task-ports.ts'
 import { type AppArmor, loadAppArmor } from './host/apparmor.ts'
 import { Cgroups } from './host/cgroup.ts'
 import { type Machine, readMachine } from './host/machine.ts'
+import type { Priority } from './host/priority.ts'
 import { isAlive, Lifecycle, notRunning } from './lifecycle.ts'
 import { Preparation } from './preparation.ts'
 import { Probes } from './probes.ts'
@@ -96,6 +97,7 @@ import { listTaskFiles } from './task-files.ts'
 
 export type ContainerdOptions = {
   readonly host: Host
+  readonly priority?: Priority | undefined
   /** The node's state directory. It contains the volumes and the tasks' files. */
   readonly stateDirectory: string
   readonly log: Log
@@ -469,6 +471,10 @@ export class ContainerdRuntime implements Runtime {
 
   list(): Promise<readonly Container[]> {
     return withRetriableErrors('list containers', () => this.#lifecycle.list())
+  }
+
+  listPriorityWarnings(): readonly string[] {
+    return this.#options.priority?.listWarnings() ?? []
   }
 
   async listVolumeWarnings(): Promise<readonly string[]> {

@@ -29,4 +29,6 @@ export type Program = {
 export interface Programs {
   /** Starts a program from the host's PATH. Throws a SwarmError if it is not installed. */
   start(argv: readonly string[], options: ProgramOptions): Promise<Program>
+  /** Starts programs that yield to containers. The others come before containers. */
+  readonly background?: Programs
 }

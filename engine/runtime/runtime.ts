@@ -115,6 +115,8 @@ export interface Runtime {
   listVolumeWarnings?(): Promise<readonly string[]>
   /** Describes the unused images that only a user may remove. */
   listImageWarnings?(): Promise<readonly string[]>
+  /** Returns the resources that containers can take from the node's own processes. */
+  listPriorityWarnings?(): readonly string[]
   /**
    * Pulls the image and creates the volumes and the container, but starts nothing. Throws a
    * SwarmError on failure. If the error is `retriable`, the same call may succeed later. Any other

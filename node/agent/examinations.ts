@@ -27,7 +27,13 @@ import { listOldRaftLogs } from './old-raft-logs.ts'
 export type ExamineOptions = {
   readonly runtime: Pick<
     Runtime,
-    'describe' | 'diagnosis' | 'ping' | 'listDamaged' | 'listVolumeWarnings' | 'listImageWarnings'
+    | 'describe'
+    | 'diagnosis'
+    | 'ping'
+    | 'listDamaged'
+    | 'listVolumeWarnings'
+    | 'listImageWarnings'
+    | 'listPriorityWarnings'
   >
   readonly stateDirectory: string
   readonly keptLogs?: { readonly warnings: readonly string[] } | undefined
@@ -102,7 +108,11 @@ async function reportHost(
     (isAnswering && runtime.listImageWarnings?.()) || [],
   ])
   return {
-    warnings: [...(described?.warnings ?? []), ...(keptLogs?.warnings ?? [])],
+    warnings: [
+      ...(described?.warnings ?? []),
+      ...(keptLogs?.warnings ?? []),
+      ...(runtime.listPriorityWarnings?.() ?? []),
+    ],
     stateDirectory,
     connections,
     barriers,

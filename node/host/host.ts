@@ -38,7 +38,7 @@ import type { RouteProbe } from '../../proto/gen/verification.ts'
 import type { LogLimits } from '../../rules/log-driver.ts'
 import { OUTDATED } from '../../rules/node-reports.ts'
 import { isRebootPending, runsOldCode } from '../io/old-code.ts'
-import { hasSystemd } from '../keeper/cgroup.ts'
+import { formatCgroupParent, hasSystemd } from '../keeper/cgroup.ts'
 import type { KeeperClient } from '../keeper/client/keeper-client.ts'
 import { findContainerdPid } from '../keeper/containerd.ts'
 import { readFailingServers } from '../keeper/dns/failing-servers.ts'
@@ -117,7 +117,6 @@ export async function openKeeperHost(options: KeeperHostOptions): Promise<Keeper
     openResolver: (gateway) => keeper.openResolver(gateway),
     findConfig: (name) => configNetworks.find(name),
   })
-  const isSystemd = probe.cgroupDriver === 'systemd'
   const facts: HostFacts = {
     containerdAddress: options.containerd ?? `unix://${paths.containerdSocket}`,
     runtimeRoot: paths.runtimeRoot,
@@ -125,7 +124,7 @@ export async function openKeeperHost(options: KeeperHostOptions): Promise<Keeper
     logDirectory: paths.logDirectory,
     snapshotter: probe.snapshotter,
     cgroupDriver: probe.cgroupDriver,
-    cgroupParent: isSystemd ? `tsswarm.slice:tsswarm-${paths.hash}` : `/tsswarm/${paths.hash}`,
+    cgroupParent: formatCgroupParent(probe.cgroupDriver, paths.hash),
     bridge: network.bridge,
     mtu: network.mtu,
     otherMtus: network.otherMtus,

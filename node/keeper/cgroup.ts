@@ -22,6 +22,21 @@ export function isUnified(): boolean {
   return existsSync(join(CGROUP_ROOT, 'cgroup.controllers'))
 }
 
+/** Returns how runc creates the cgroups of containers. */
+export function findCgroupDriver(): 'cgroupfs' | 'systemd' {
+  return hasSystemd() && isUnified() ? 'systemd' : 'cgroupfs'
+}
+
+/** Returns the parent of a host's containers, as `HostFacts.cgroupParent` has it. */
+export function formatCgroupParent(driver: 'cgroupfs' | 'systemd', hash: string): string {
+  return driver === 'systemd' ? `tsswarm.slice:tsswarm-${hash}` : `/tsswarm/${hash}`
+}
+
+/** Returns the cgroups of a host's containerd and keeper. */
+export function listHelperCgroups(hash: string): readonly string[] {
+  return ['containerd', 'keeper'].map((name) => `tsswarm/${name}-${hash}`)
+}
+
 /**
  * Moves the process into the cgroup `name` in each hierarchy. Returns false if the host has no
  * cgroups or this user is not allowed to change them.

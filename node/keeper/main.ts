@@ -14,7 +14,7 @@ import { FenceFiles } from '../io/fence-files.ts'
 import { watchIdleMemory } from '../io/idle-memory.ts'
 import { tryConnect } from '../io/try-connect.ts'
 import { ApiRelay } from './api-relay.ts'
-import { enterCgroup, leaveCgroup, removeCgroup } from './cgroup.ts'
+import { enterCgroup, leaveCgroup, listHelperCgroups, removeCgroup } from './cgroup.ts'
 import { CommandRunner } from './command-runner.ts'
 import { findContainer } from './container-processes.ts'
 import { Containerd } from './containerd.ts'
@@ -219,7 +219,7 @@ async function runKeeper(paths: HostPaths): Promise<void> {
       await containerd.stop()
       removeRunFiles(paths)
       for (const pid of ownPids) leaveCgroup(pid)
-      for (const name of ['containerd', 'keeper']) removeCgroup(`tsswarm/${name}-${paths.hash}`)
+      for (const name of listHelperCgroups(paths.hash)) removeCgroup(name)
     } else {
       processes.end()
       containerd.end()

@@ -17,7 +17,7 @@ import {
 import { extname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { NO_TASK_NETWORK } from '../../rules/test-network-warning.ts'
-import { hasSystemd, isUnified } from './cgroup.ts'
+import { findCgroupDriver } from './cgroup.ts'
 import type { CommandRunner } from './command-runner.ts'
 import type { HostPaths } from './host-paths.ts'
 import type { CommandResult } from './protocol.ts'
@@ -54,7 +54,7 @@ type Attempts = (argv: readonly string[]) => Promise<CommandResult>
  */
 export async function probeHost(paths: HostPaths, commands: CommandRunner): Promise<ProbeResult> {
   const attempt = newAttempts(commands)
-  const cgroupDriver = hasSystemd() && isUnified() ? 'systemd' : 'cgroupfs'
+  const cgroupDriver = findCgroupDriver()
   if (process.getuid?.() !== 0)
     return { snapshotter: 'native', cgroupDriver, hasWireGuard: false, warnings: [] }
   const warnings = [...raiseInotifyLimit(), ...findSelinux(), ...(await tryNetwork(attempt))]

@@ -6,7 +6,10 @@
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
 import { type Host, mustTsswarm, tsswarm } from '../../deploy/quickstart/cluster.ts'
 import { defined } from '../../lib/assert.ts'
+import { readText } from '../../lib/io/read-text.ts'
+import { findContainerdPid } from '../../node/keeper/containerd.ts'
 import { openHostPaths } from '../../node/keeper/host-paths.ts'
+import { findKeeperPid } from '../../node/keeper/launch.ts'
 import type { Cluster } from './cluster.ts'
 import { ip, outputIn } from './namespaces.ts'
 import { block, type FaultName, FaultySwarm, SERVICE_FAULTS } from './planted-faults.ts'
@@ -60,12 +63,19 @@ afterEach(() => {
 
 afterAll(() => swarm?.close())
 
-test('a healthy cluster has no problem', async () => {
+test('a healthy cluster has no problem, and `doctor` knows whether its processes come first', async () => {
   const { exitCode, stdout } = await tsswarm(first, ['doctor'])
 
   expect(stdout).toContain('3 nodes, no problem')
   expect(exitCode).toBe(0)
   expect(await observer.list()).toEqual([])
+  const paths = openHostPaths(first.stateDirectory)
+  const pids = [first.pid, findKeeperPid(paths), findContainerdPid(paths)]
+  const cgroups = pids.map((pid) => /:cpu(?:,cpuacct)?:(.*)/.exec(readText(`/proc/${pid}/cgroup`)))
+  // Only with cgroup v1 does a daemon without the systemd units get a cgroup of its own.
+  const isAhead = /:cpu(?:,cpuacct)?:\/$/m.test(readText('/proc/self/cgroup'))
+  expect(cgroups.map((found) => found?.[1] === '/tsswarmd')).toEqual(Array(3).fill(isAhead))
+  expect(/containers that use all (?:processor time|memory)/.test(stdout)).toBe(!isAhead)
 }, 120_000)
 
 test('a small MTU, a dead name server, a taken port and ten broken services', async () => {

@@ -262,7 +262,7 @@ echo scopes: $(ls -d $CGROUP/tsswarm.slice/*.scope | wc -l)
 cat /run/notes/*
 echo ====
 inside systemctl start shutdown.target
-until_true sh -c '! test -e $CGROUP/system.slice/tsswarm.service'
+until_true sh -c '! test -e $CGROUP/tsswarmd.slice/tsswarm.service'
 cat /run/notes/*
 `,
     { CGROUP: cgroup, POLITE },

@@ -5,8 +5,10 @@
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
+import { totalmem } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
+import { MIB } from '../../../lib/amount.ts'
 import { SwarmError } from '../../../lib/errors.ts'
 import { readText } from '../../../lib/io/read-text.ts'
 import { systemCodeOf } from '../../../lib/system-error.ts'
@@ -24,6 +26,8 @@ export type CgroupOptions = {
   readonly parent: string
 }
 
+/** With cgroup v1, containers leave this much memory to the host, or a third if that is less. */
+const HOST_BYTES: number = 768 * MIB
 const KILL_ROUNDS = 50
 const ROUND_MS = 20
 /** The paths that show each feature with cgroup v1. */
@@ -66,19 +70,49 @@ export class Cgroups {
     return driver === 'systemd' ? `${parent}:${taskId}` : `${parent}/${taskId}`
   }
 
+  /** The path of the cgroup that holds all containers. */
+  get parentPath(): string {
+    const { driver, parent } = this.#options
+    return driver === 'systemd' ? (parent.split(':')[0] ?? '') : parent
+  }
+
+  /** Returns the mount point of the hierarchy that has the controller. */
+  rootOf(controller: string): string {
+    return join(this.#options.root, this.version === 2 ? '' : controller)
+  }
+
+  listRoots(): readonly string[] {
+    return this.version === 2 ? [this.#options.root] : listChildren(this.#options.root)
+  }
+
   /**
    * Returns the CPU and memory limits that all containers share. They are set on the parent
    * cgroups, such as `tsswarm.slice`. A value is Infinity if there is no limit.
    */
   findLimits(): { readonly nanoCpus: number; readonly memoryBytes: number } {
-    const { driver, parent } = this.#options
-    const path = driver === 'systemd' ? (parent.split(':')[0] ?? '') : parent
-    const names = path.split('/').filter(Boolean)
-    const folders = ['', ...names.map((_, at) => names.slice(0, at + 1).join('/'))]
+    const folders = this.#listAncestors()
+    const limits = folders.map((folder) => this.#readMemoryLimit(folder))
+    // The node's own ceiling does not count, so that reservations that fitted without it still fit.
+    if (this.version === 1 && limits.at(-1) === this.findMemoryCeiling().bytes) limits.pop()
     return {
       nanoCpus: Math.min(...folders.map((folder) => this.#readCpuLimit(folder))),
-      memoryBytes: Math.min(...folders.map((folder) => this.#readMemoryLimit(folder))),
+      memoryBytes: Math.min(...limits),
     }
+  }
+
+  /** Returns how much memory all containers together may use with cgroup v1 (`priority.ts`). */
+  findMemoryCeiling(): { readonly bytes: number; readonly isInEffect: boolean } {
+    const limits = this.#listAncestors().map((folder) => this.#readMemoryLimit(folder))
+    const hostBytes = Math.min(totalmem(), ...limits.slice(0, -1))
+    // The kernel would round to whole pages.
+    const bytes = Math.floor((hostBytes - Math.min(HOST_BYTES, hostBytes / 3)) / MIB) * MIB
+    return { bytes, isInEffect: Math.min(...limits) <= bytes }
+  }
+
+  /** Returns the cgroups from the root down to the containers' parent. */
+  #listAncestors(): readonly string[] {
+    const names = this.parentPath.split('/').filter(Boolean)
+    return ['', ...names.map((_, at) => names.slice(0, at + 1).join('/'))]
   }
 
   /**

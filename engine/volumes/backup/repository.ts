@@ -47,7 +47,8 @@ export type ResticHost = {
 
 /** Returns a host whose programs leave the processor and the disk to others. */
 export function withLowPriority(host: ResticHost): ResticHost {
-  return { ...host, prefix: [...LOW_MEMORY, ...LOW_PRIORITY] }
+  const programs = host.programs.background ?? host.programs
+  return { ...host, programs, prefix: [...LOW_MEMORY, ...LOW_PRIORITY] }
 }
 
 export type RunOptions = {
