@@ -47,7 +47,9 @@ export async function saturate(day: Day, loads: readonly string[]): Promise<Day>
     const script = loads.map(
       (load) => `tsswarm run ${flags} --name ${load} redis:7 sh -c '${LOADS[load]}'`,
     )
-    return Promise.all(NODES.map((name) => site.hosts.runBeside(name, script.join('\n'))))
+    // A restored host has only the images of its tasks.
+    const all = [`tsswarm load --input ${site.hosts.folder}/redis:7.tar`, ...script].join('\n')
+    return Promise.all(NODES.map((name) => site.hosts.runBeside(name, all)))
   }
   let before = await readUpsets(site)
   await start()
