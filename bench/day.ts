@@ -7,6 +7,7 @@
  * - `--floating` sends all requests through a floating address (`day/floating-steps.ts`).
  * - `--production` sets the swarm up with the README's two commands (`day/production-steps.ts`).
  * - `--saturate all` adds containers that use up each host, or only its `cpu,memory,disk`.
+ * - `--shares N` gives them fewer CPU shares than the 1024 of the shop's containers.
  * - `--logs FOLDER` saves the daemons' logs, the requests, the notifications and the last state.
  */
 import { copyFileSync, existsSync, mkdirSync, writeFileSync } from 'node:fs'
@@ -38,6 +39,7 @@ export async function run(args: readonly string[]): Promise<void> {
       floating: { type: 'boolean' },
       production: { type: 'boolean' },
       saturate: { type: 'string' },
+      shares: { type: 'string' },
       logs: { type: 'string' },
     },
   })
@@ -47,6 +49,11 @@ export async function run(args: readonly string[]): Promise<void> {
     throw new Error('--production excludes --floating and --released')
   if (values.saturate !== undefined && !values.production)
     throw new Error('--saturate needs --production')
+  if (values.shares !== undefined && values.saturate === undefined)
+    throw new Error('--shares needs --saturate')
+  const shares = Number(values.shares ?? 1_024)
+  if (!Number.isInteger(shares) || shares < 2)
+    throw new Error(`--shares ${values.shares} is not a whole number of 2 or more`)
   const loads = values.saturate === undefined ? undefined : parseLoads(values.saturate)
   const steps = values.floating ? FLOATING_STEPS : values.production ? PRODUCTION_STEPS : STEPS
   const known = Object.keys(steps).filter(
@@ -78,7 +85,7 @@ export async function run(args: readonly string[]): Promise<void> {
     await site.untilSettled()
     await client.untilSteady()
     const idle = newDay(site, client, archive, rows)
-    const day = loads === undefined ? idle : await saturate(idle, loads)
+    const day = loads === undefined ? idle : await saturate(idle, loads, shares)
     for (const name of names) await steps[name]?.(day)
   }
   try {

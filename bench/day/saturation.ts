@@ -5,7 +5,6 @@
 import { availableParallelism } from 'node:os'
 import { sleep } from '../../deploy/quickstart/cluster.ts'
 import { MIB } from '../../lib/amount.ts'
-import { MINUTE_MS } from '../../lib/clock.ts'
 import { readText } from '../../lib/io/read-text.ts'
 import { asJson, asList } from '../../test/e2e/cluster.ts'
 import { NODES, type Site } from './site.ts'
@@ -30,6 +29,7 @@ const IDLE_PAUSES: readonly (readonly [RegExp, number])[] = [
   [/loss of all hosts/, 96],
 ]
 const SLOWDOWN_MAX = 3
+const ALONE_MS = 30_000
 
 export function parseLoads(text: string): readonly string[] {
   const known = Object.keys(LOADS)
@@ -40,10 +40,10 @@ export function parseLoads(text: string): readonly string[] {
 }
 
 /** Starts the containers on each host, and returns a day whose steps check more. */
-export async function saturate(day: Day, loads: readonly string[]): Promise<Day> {
+export async function saturate(day: Day, loads: readonly string[], shares: number): Promise<Day> {
   const { site, check } = day
   const start = (): Promise<unknown> => {
-    const flags = '--detach --restart always --stop-signal KILL --network none'
+    const flags = `--detach --restart always --stop-signal KILL --network none --cpu-shares ${shares}`
     const script = loads.map(
       (load) => `tsswarm run ${flags} --name ${load} redis:7 sh -c '${LOADS[load]}'`,
     )
@@ -75,7 +75,7 @@ export async function saturate(day: Day, loads: readonly string[]): Promise<Day>
     check('each host still has its load', await hasLoads(site, loads))
     return tallies
   }
-  checkRows(day, await measure('load alone', () => sleep(MINUTE_MS)))
+  checkRows(day, await measure('load alone', () => sleep(ALONE_MS)))
   return { ...day, measure }
 }
 
