@@ -23,7 +23,8 @@ export class ProductionSite extends Site {
   override readonly isProduction = true
   /** The time from the first command until all is protected, without the loading of base images. */
   setUpMs = 0
-  protected override readonly tasks = 3
+  protected override readonly tasks: number = 3
+  protected readonly composeFile: string = join(import.meta.dirname, 'production', 'compose.yaml')
   readonly #project = join(this.hosts.home, 'shop')
   #s3: S3Server | undefined
   #dns: TestDns | undefined
@@ -40,10 +41,7 @@ export class ProductionSite extends Site {
     this.#dns = new TestDns(place, hosts.addressOf('a'))
     this.#pebble = await Pebble.start(place, this.#dns, ACME_PORT)
     mkdirSync(this.#project)
-    copyFileSync(
-      join(import.meta.dirname, 'production', 'compose.yaml'),
-      join(this.#project, 'compose.yaml'),
-    )
+    copyFileSync(this.composeFile, join(this.#project, 'compose.yaml'))
     mkdirSync(join(this.#project, 'uploads'))
     writeFileSync(join(this.#project, 'uploads', FIRST_UPLOAD), FIRST_UPLOAD)
     writeFileSync(join(this.#project, '.env'), 'POSTGRES_PASSWORD=throwaway\n')
