@@ -11,15 +11,21 @@
 import { readFileSync } from 'node:fs'
 import { get } from 'node:http'
 import { parseArgs } from 'node:util'
-import { callApi } from '../deploy/quickstart/api.ts'
-import { cutPower, type Host, sleep, startDaemon, waitFor } from '../deploy/quickstart/cluster.ts'
-import { defined } from '../lib/assert.ts'
-import { findLeader, newBenchFolder, startLoopback, stopLoopback } from './cluster/loopback.ts'
-import { countLosses, watchLoss } from './cluster/lost-sessions.ts'
-import { cpuTimeOf, residentMb } from './cluster/processes.ts'
-import { countRunning, createServices, drainManagers } from './cluster/services.ts'
-import { type SimulatedAgents, startAgents } from './cluster/simulated-agents.ts'
-import { printFigures } from './report.ts'
+import { callApi } from '../../deploy/quickstart/api.ts'
+import {
+  cutPower,
+  type Host,
+  sleep,
+  startDaemon,
+  waitFor,
+} from '../../deploy/quickstart/cluster.ts'
+import { defined } from '../../lib/assert.ts'
+import { findLeader, newBenchFolder, startLoopback, stopLoopback } from '../cluster/loopback.ts'
+import { countLosses, watchLoss } from '../cluster/lost-sessions.ts'
+import { cpuTimeOf, residentMb } from '../cluster/processes.ts'
+import { countRunning, createServices, drainManagers } from '../cluster/services.ts'
+import { type SimulatedAgents, startAgents } from '../cluster/simulated-agents.ts'
+import { printFigures } from '../report.ts'
 
 const WAIT_MS = 900_000
 const TASKS_EACH = 30
