@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest'
 import { emptyTaskStatus, type TaskStatus } from '../proto/gen/objects.ts'
 import type { TaskState } from '../proto/gen/types.ts'
+import { emptyVolumeReport, type VolumeReport } from '../proto/gen/volumes.ts'
 import { BATCH_UPDATES_MAX, Reporter } from './reporter.ts'
 
 function status(state: TaskState): TaskStatus {
@@ -83,4 +84,23 @@ test('a batch has a limited size, and the rest follows', () => {
 
   expect(first?.updates).toHaveLength(BATCH_UPDATES_MAX)
   expect(reporter.take(0, 2_000)?.updates).toHaveLength(1)
+})
+
+test("the report of a volume's job replaces only earlier reports of the same job", () => {
+  const reporter = new Reporter()
+  const ofVolume = { ...emptyVolumeReport, volumeId: 'v1' }
+  const newest: readonly VolumeReport[] = [
+    { ...ofVolume, jobId: 'copy', state: 'done' },
+    { ...ofVolume, jobId: 'checkpoint', state: 'done' },
+    // A link has the id of the job that has begun it.
+    { ...ofVolume, jobId: 'copy', linkFault: 'silent' },
+  ]
+  reporter.enqueueReport({ ...ofVolume, jobId: 'copy', state: 'running' })
+  for (const report of newest) reporter.enqueueReport(report)
+
+  const batch = reporter.take(0, 2_000)
+  reporter.acknowledge(1)
+
+  expect(batch?.volumeReports).toEqual(newest)
+  expect(reporter.take(2_000, 2_000)).toBeUndefined()
 })

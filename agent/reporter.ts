@@ -17,7 +17,7 @@ export class Reporter {
    * The newest unacknowledged status of each task. The status that has waited longest comes first.
    */
   #waiting = new Map<string, TaskStatus>()
-  /** The newest unacknowledged report about each volume's job and link. */
+  /** The newest unacknowledged report about each job, and about each volume's link. */
   readonly #reports = new Map<string, VolumeReport>()
   #sent:
     | {
@@ -87,6 +87,7 @@ export class Reporter {
   }
 }
 
-function keyOf({ volumeId, linkFault }: VolumeReport): string {
-  return linkFault === undefined ? volumeId : `${volumeId} link`
+/** A checkpoint's job runs beside the volume's other job, and must not replace that one's result. */
+function keyOf({ volumeId, jobId, linkFault }: VolumeReport): string {
+  return `${volumeId} ${linkFault === undefined ? jobId : 'link'}`
 }
