@@ -95,7 +95,7 @@ function change(operator: Operator, name: string, action: VolumeChange['action']
 }
 
 /** Chooses the points as api/timeline/rewind-plan.ts does, and agrees to the loss. */
-function goBack(operator: Operator, subject: Subject, atWallMs: number): void {
+export function goBack(operator: Operator, subject: Subject, atWallMs: number): void {
   const { view, swarm, draw } = operator
   const volumes = listSet(view, STACK).filter(({ name }) => (subject.volume || name) === name)
   const choices = volumes.flatMap((volume) => {

@@ -18,6 +18,7 @@ import { RESTART_RETURN_MS } from '../../../rules/data/fence.ts'
 import { describeHost } from '../host.ts'
 import { CALM_RATES, SimRuntime } from '../runtime.ts'
 import { VolumeHost } from '../volumes/host.ts'
+import type { Group } from './group.ts'
 import { getKillBootMs, IS_OLD, OLD_RETURN_MS } from './old-daemon.ts'
 import type { Swarm } from './swarm.ts'
 
@@ -44,6 +45,8 @@ export class Host {
   /** Whether the host is in a swarm. */
   isJoined = true
   hasPower = true
+  /** The managers from whom the host has its latest orders. */
+  orderedBy: Group | undefined
   readonly #swarm: Swarm
   readonly #number: number
   readonly #hardware: NodeDescription
@@ -342,7 +345,10 @@ export class Host {
           if (this.#sessions.get(id) !== session) return
           if (message === undefined || message instanceof SwarmError)
             step({ kind: 'disconnected', session: id, error: message })
-          else step({ kind: 'received', session: id, message })
+          else {
+            if (message.body?.kind === 'assignments') this.orderedBy = group
+            step({ kind: 'received', session: id, message })
+          }
         }),
     }
     const receive = group.accept(this, session)

@@ -10,6 +10,7 @@ import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import type { Copy, Point } from '../volumes/disk.ts'
 import type { CheckpointWatcher } from '../volumes/surroundings.ts'
 import { type History, listMissing, type Write } from '../volumes/writes.ts'
+import type { Group } from './group.ts'
 import type { Swarm } from './swarm.ts'
 
 /** In the first hour, at least this many checkpoints of a volume stay. */
@@ -24,6 +25,8 @@ type Asked = {
   readonly source: RewindSource
   /** The time at which the managers have reported its end, or have lost their state. */
   endedMs?: number
+  /** The managers who were carrying it out when the swarm was restored. */
+  lostWith?: Group
   /** The volume had this data just before the rewind first wrote to it. */
   replaced?: { readonly history: History }
 }
@@ -70,7 +73,10 @@ export class Points implements CheckpointWatcher {
     const { name, volumeId, history } = copy
     const { schedule, hosts, watcher } = this.#swarm
     const asked = this.#asked.findLast((each) => each.volumeId === volumeId)
-    const isOver = schedule.nowMs > (asked?.endedMs ?? Infinity) + ORDER_MS
+    const host = hosts.find(({ volumes }) => volumes.disk.list().includes(copy))
+    // A restore cannot take an order back before the host has reconnected.
+    const isStillOrdered = asked?.lostWith !== undefined && asked.lostWith === host?.orderedBy
+    const isOver = !isStillOrdered && schedule.nowMs > (asked?.endedMs ?? Infinity) + ORDER_MS
     if (asked?.source.checkpointId !== point.id || (isOver && !history?.rewoundTo)) {
       this.#swarm.violation(`CO11: ${name} goes back to ${point.id}, and nobody has asked for that`)
       return
@@ -87,7 +93,10 @@ export class Points implements CheckpointWatcher {
 
   /** The managers' state is gone, and with it the operator's wishes. */
   loseState(): void {
-    for (const each of this.#asked) each.endedMs ??= this.#swarm.schedule.nowMs
+    for (const each of this.#asked.filter(({ endedMs }) => endedMs === undefined)) {
+      each.endedMs = this.#swarm.schedule.nowMs
+      each.lostWith = this.#swarm.group
+    }
     // The restored managers give out the versions of specs again.
     this.#updates.length = 0
     this.#tasks.clear()

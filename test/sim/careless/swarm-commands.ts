@@ -112,15 +112,20 @@ function forceNewCluster(operator: Operator): void {
 
 /** Restores any backup of the swarm. The operator may forget to name a host that has survived. */
 function restore(operator: Operator): void {
-  const { swarm, shop, random } = operator
-  const wallMs = swarm.wallMs()
+  const { swarm, random } = operator
   const host = operator.pick(swarm.hosts.filter(({ isSteady }) => isSteady))
+  restoreOn(operator, host, ({ isUp }) => random.integer(8) < (isUp ? 7 : 2))
+}
+
+/** Restores any backup of the swarm on this host. `isNamed` chooses the survivors. */
+export function restoreOn(operator: Operator, host: Host, isNamed: (host: Host) => boolean): void {
+  const { swarm, shop } = operator
+  const wallMs = swarm.wallMs()
   const file = operator.pick(operator.files)
   const store = restoreStore(file.index, file.store)
   const view = store.view()
   const survivors = swarm.hosts.filter(
-    (each) =>
-      each.isJoined && view.nodes.get(each.nodeId) && random.integer(8) < (each.isUp ? 7 : 2),
+    (each) => each.isJoined && view.nodes.get(each.nodeId) && isNamed(each),
   )
   const status = { ...emptyNodeStatus, addr: host.addr }
   const fresh = { ...newHostNode('', 'manager'), description: host.description, status }

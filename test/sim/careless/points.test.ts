@@ -1,0 +1,91 @@
+/** Tells scripted stories about a rewind that is under way when the swarm is restored. */
+import { expect, test } from 'vitest'
+import { defined } from '../../../lib/assert.ts'
+import { CHECKPOINT_EVERY_MS } from '../../../rules/data/checkpoints.ts'
+import { withWrite } from '../volumes/writes.ts'
+import { goBack, takeCheckpoint } from './checkpoint-commands.ts'
+import { Operator } from './operator.ts'
+import { deploy } from './service-commands.ts'
+import { CHECKPOINT_SEEDS_FROM, Swarm } from './swarm.ts'
+import { backUpSwarm, restoreOn, setProduction } from './swarm-commands.ts'
+
+const NAME = 'shop_data'
+
+/** The home has the order to go back, but its disk hangs. It does not reach the restored swarm. */
+function restoreDuringRewind() {
+  const swarm = new Swarm(CHECKPOINT_SEEDS_FROM, undefined)
+  const operator = new Operator(swarm)
+  const getVolume = () => defined(operator.findVolume(NAME), 'it is deployed')
+  // The story has no random faults.
+  operator.isDone = true
+  swarm.jobFailure = 0
+  for (const host of swarm.hosts) host.start()
+  swarm.run(2_000)
+  setProduction(operator)
+  swarm.run(1_000)
+  deploy(operator, { names: [NAME], settings: undefined, stopAfterMs: 0, constraints: [] })
+  swarm.run(30_000)
+  takeCheckpoint(operator)
+  swarm.run(30_000)
+  backUpSwarm(operator)
+  const home = defined(swarm.findHost(getVolume().nodeId), 'it has a home')
+  const copy = defined(home.volumes.disk.findInPlace(NAME), 'the home has it')
+  goBack(operator, { stack: '', volume: NAME }, swarm.wallMs())
+  const findRewind = () => getVolume().checkpoints?.rewind
+  const isOrdered = () => getVolume().checkpoints?.jobs.some(({ step }) => step === 'rewind')
+  for (let left = 400; left > 0 && !isOrdered(); left--) {
+    const tickMs = swarm.schedule.nowMs + 250
+    while (!isOrdered() && swarm.schedule.step(tickMs));
+    swarm.group.tick()
+    for (const host of swarm.hosts) host.tick()
+  }
+  const { undoId, source } = defined(findRewind(), 'it is under way')
+  const point = defined(
+    home.volumes.checkpoints.find(copy.volumeId, source?.checkpointId ?? ''),
+    'the home has checked it',
+  )
+  home.volumes.disk.hangsUntilMs = Infinity
+  swarm.run(1_000)
+  const others = swarm.hosts.filter((host) => host !== home)
+  for (const { name } of others) {
+    swarm.network.cut(home.name, name)
+    swarm.network.cut(name, home.name)
+  }
+  restoreOn(operator, defined(others[0], 'there are three hosts'), () => true)
+  swarm.run(10_000)
+  return { swarm, home, copy, point, undoId, getVolume }
+}
+
+test('a home that has not heard of a restore carries out its rewind, and keeps the undo point', () => {
+  const { swarm, home, copy, point, undoId, getVolume } = restoreDuringRewind()
+  const replaced = copy.history
+
+  home.volumes.disk.heal()
+  swarm.run(1_000)
+  swarm.network.heal()
+  swarm.run(30_000)
+  // The restored managers learn of the later checkpoints with the next one.
+  swarm.run(CHECKPOINT_EVERY_MS)
+  swarm.watcher.checkSwitches()
+
+  expect([...swarm.violations]).toEqual([])
+  expect(swarm.counts.get('copies that are overwritten')).toBe(1)
+  expect(getVolume().checkpoints?.points.map(({ id }) => id)).toContain(undoId)
+  expect(home.volumes.checkpoints.find(point.volumeId, undoId)?.history).toBe(replaced)
+})
+
+test('a home that has heard of a restore must not begin its rewind', () => {
+  const { swarm, home, copy, point } = restoreDuringRewind()
+
+  swarm.network.heal()
+  swarm.run(30_000)
+  home.volumes.disk.heal()
+  swarm.run(30_000)
+
+  expect([...swarm.violations]).toEqual([])
+  expect(swarm.counts.get('copies that are overwritten')).toBeUndefined()
+
+  swarm.points.overwrites(copy, point, withWrite(undefined, '', swarm.schedule.nowMs))
+
+  expect([...swarm.violations]).toEqual([expect.stringContaining('nobody has asked for that')])
+})
