@@ -124,11 +124,27 @@ function isKnown(volume: SwarmVolume, listed: ListedCopy): boolean {
   if (kind === 'standby') {
     if (isLostEpoch(volume, epoch))
       return nodeId === volume.nodeId && volume.baseSnapshot === NEWEST_SNAPSHOT
+    if (mayBeReplaced(volume, listed)) return false
     const holders = [volume, operation, ...standbys].map((each) => each?.nodeId)
     return [...holders, ...untidyNodeIds].includes(nodeId)
   }
   if (operation?.nodeId === nodeId && operation.epoch === epoch) return true
   return isOfHome(volume, listed)
+}
+
+/**
+ * A node can finish a copy and go down before the managers hear of it. If the volume has got other
+ * data since then, `replaced-copies.ts` has not kept that snapshot, and the next copy would overwrite it.
+ */
+function mayBeReplaced(volume: SwarmVolume, { nodeId, epoch }: ListedCopy): boolean {
+  const { operation, mirror, standbys, copies } = volume
+  const standby = standbys.find((each) => each.nodeId === nodeId)
+  const inUse = [volume.nodeId, operation?.nodeId, mirror?.link && mirror.nodeId]
+  if (epoch >= volume.epoch || standby?.snapshot || inUse.includes(nodeId)) return false
+  const source = copies.find((copy) => copy.epoch === epoch)
+  // The managers forget the former home's copy when its node is removed.
+  if (source === undefined) return standby !== undefined
+  return source.reason !== 'moved' || source.untilMs === undefined
 }
 
 function isOfHome(volume: SwarmVolume, { nodeId, volumeId, epoch, kind }: ListedCopy): boolean {

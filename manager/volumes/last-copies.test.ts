@@ -114,6 +114,46 @@ describe('an adoption', () => {
   })
 })
 
+describe.each([{ standbys: 1 }, { mirrors: 1 }])('a late first copy with %o', (settings) => {
+  /** The node n2 goes down before it has reported or listed its first copy. */
+  function withSilentStandby(): ListingSwarm {
+    const support = { listsCopies: true, mirrors: true }
+    const swarm = new ListingSwarm({ nodes: ['n1', 'n2'].map((id) => volumeNode(id, support)) })
+    swarm.held.add('copy')
+    swarm.create('db', { settings })
+    swarm.pass(MINUTE_MS)
+    expect(swarm.volume().standbys).toMatchObject([{ nodeId: 'n2', snapshot: '' }])
+    swarm.turn('n2', 'down')
+    swarm.put(volumeNode('n3', support))
+    swarm.release('copy')
+    return swarm
+  }
+
+  test.each(['down', 'removed'])('is kept if the data was replaced, and its home is %s', (fate) => {
+    const swarm = withSilentStandby()
+    swarm.turn('n1', 'down')
+    swarm.adopt('n3', 'empty')
+    if (fate === 'removed') swarm.removeNode('n1')
+
+    swarm.comeBack('n2', 'standby', 1)
+
+    expect(listKept(swarm).filter((each) => each.startsWith('n2'))).toEqual(['n2 standby'])
+    expect(swarm.volume().standbys).toMatchObject([
+      { nodeId: 'n2', snapshot: expect.stringMatching(/./) },
+    ])
+  })
+
+  test('is not kept if the volume has only moved', () => {
+    const swarm = withSilentStandby()
+    swarm.move('n3')
+    expect(swarm.volume().nodeId).toBe('n3')
+
+    swarm.comeBack('n2', 'standby', 1)
+
+    expect(listKept(swarm)).not.toContain('n2 standby')
+  })
+})
+
 describe('the copy of an earlier volume', () => {
   function withEarlier(): ListingSwarm {
     const swarm = new ListingSwarm()
