@@ -149,7 +149,7 @@ export class NetworkBook {
       }
     } else if (this.#tables.delete(id)) this.#findIngress()
     else return
-    this.#touch(id, { id, onlyNodeId: undefined })
+    this.#touch(id, { id })
   }
 
   /**

@@ -22,8 +22,11 @@ export type Part = {
   readonly routed: boolean
 }
 
-/** A changed entry. With `onlyNodeId`, only that node and the routers need it. */
-export type Touch = { readonly id: string; readonly onlyNodeId: string | undefined }
+/** A changed entry. With `only`, just that node and the nodes with that part need it. */
+export type Touch = {
+  readonly id: string
+  readonly only?: { readonly nodeId: string; readonly part: keyof Part } | undefined
+}
 
 export class NetworkTable {
   #network: Network
@@ -63,16 +66,18 @@ export class NetworkTable {
     if (isEqual(known, endpoint) && (!endpoint || knownOn === routedOn)) return undefined
     put(this.#endpoints, id, endpoint)
     put(this.#routedOn, id, endpoint && routedOn)
-    const onlyNodeId = known && endpoint ? knownOn && routedOn : known ? knownOn : routedOn
+    const isEnd = (endpoint ?? known)?.serviceId === ''
+    const nodeId = isEnd ? id : known && endpoint ? knownOn && routedOn : (knownOn ?? routedOn)
+    const only = nodeId ? ({ nodeId, part: isEnd ? 'ends' : 'routed' } as const) : undefined
     const hash = endpoint && hashEntry(endpoint, writeEndpoint, Number(routedOn !== undefined))
-    return this.#note({ id, onlyNodeId }, hash)
+    return this.#note({ id, only }, hash)
   }
 
   putService(id: string, service: NetworkService | undefined): Touch | undefined {
     if (isEqual(this.#services.get(id), service)) return undefined
     put(this.#services, id, service)
     const hash = service && hashEntry(service, writeNetworkService)
-    return this.#note({ id, onlyNodeId: undefined }, hash)
+    return this.#note({ id }, hash)
   }
 
   /** Returns what has changed since a message with this digest, or undefined if that is not known. */

@@ -121,9 +121,9 @@ export class SessionNetworks {
     return table.describeAll(part, this.#nodeId, taskIds)
   }
 
-  #listNeeded(touches: readonly Touch[], { routed }: Part): readonly string[] {
+  #listNeeded(touches: readonly Touch[], part: Part): readonly string[] {
     return touches
-      .filter(({ onlyNodeId = this.#nodeId }) => routed || onlyNodeId === this.#nodeId)
+      .filter(({ only }) => only === undefined || part[only.part] || only.nodeId === this.#nodeId)
       .map(({ id }) => id)
   }
 }

@@ -150,6 +150,20 @@ test('only routers hear of the tasks of other nodes that have just a route', () 
   expect([own, heard, countTasks()]).toEqual([100, [false, true], 200])
 })
 
+test('a node without tasks on the ingress network does not hear of a node that joins', () => {
+  const store = newStore()
+  const manager = new Manager(store.view())
+  manager.connect(store.view(), new Networks('n1'))
+
+  const heard = [2, 1].map((number) => {
+    const changes = [putNode(store.view(), number, false)]
+    applyTo(store, changes)
+    return manager.apply(store.view(), changes)
+  })
+
+  expect(heard).toEqual([false, true])
+})
+
 test('an agent has the right tables after any changes and any reconnections', () => {
   const step = fc.tuple(
     fc.constantFrom('node', 'service', 'task', 'remove', 'tell', 'switch', 'restart'),
