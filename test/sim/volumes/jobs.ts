@@ -124,6 +124,8 @@ export class SimJob {
     }
     Object.assign(copy, { history, synced: history })
     const left = links.pass(copy, history) ? rest : writes
+    // Like any write, the result dates from when it is acknowledged.
+    if (left.length === 0) Object.assign(history, { atMs: this.#world.schedule.nowMs })
     this.#after(left === rest && rest[0] ? REWRITE_MS : CHORE_MS, () =>
       this.#rewrite(copy, ...left),
     )
