@@ -5,6 +5,7 @@ import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import { emptyToken } from '../../proto/gen/access.ts'
 import type { RewindPhase } from '../../proto/gen/checkpoints.ts'
 import { emptyCaller } from '../../proto/gen/control.ts'
+import { emptyVolumeSettings } from '../../proto/gen/specs.ts'
 import { emptyVolumeOrder } from '../../proto/gen/volumes.ts'
 import { node } from '../../test/build.ts'
 import { CheckpointSwarm, type Services } from '../../test/checkpoint-swarm.ts'
@@ -248,6 +249,32 @@ describe('a rewind that writes', () => {
     shutDown(swarm, 'n1')
 
     expect(swarm.orders('n1').mayShutDown).toBe(true)
+  })
+
+  test.each([
+    ['has caught up', 'ready'],
+    ['is promoted and open', 'down'],
+  ] as const)('keeps its checkpoint until a half-written mirror %s', (_, home) => {
+    const swarm = newSwarm()
+    rewindUntil(swarm, 'writing')
+    const id = swarm.state().rewind?.source?.checkpointId ?? ''
+    swarm.turn('n2', 'down')
+    breakLink(swarm)
+    swarm.mend(SECOND_MS)
+    expect(swarm.state().rewind).toBeUndefined()
+    const { settings = emptyVolumeSettings } = swarm.volume()
+    swarm.ask({ kind: 'set', set: { ...settings, checkpoints: false } })
+
+    swarm.held.add('copy').add('open')
+    swarm.turn('n1', home)
+    swarm.turn('n2', 'ready')
+    if (home === 'down') swarm.ask({ kind: 'promote', promote: { nodeId: 'n2', force: true } })
+    swarm.pass(MINUTE_MS)
+    expect(swarm.volume().nodeId).toBe(home === 'down' ? 'n2' : 'n1')
+    expect([...swarm.kept('n2')]).toEqual([id])
+    swarm.mend(MINUTE_MS)
+
+    expect([...swarm.kept('n2')]).toEqual([])
   })
 
   test('warns at a cancel that data may have changed', () => {

@@ -3,6 +3,7 @@ import type { Checkpoint } from '../../../proto/gen/checkpoints.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import type { View } from '../../store/view.ts'
 import { isNodeUp } from '../volumes/homes.ts'
+import { hasCompleteMirror } from '../volumes/mirror-link.ts'
 import { stateOf } from './sets.ts'
 
 /** Returns the checkpoints on nodes that are up, and the backups that stand in for one, oldest first. */
@@ -40,9 +41,31 @@ export function listPinnedBackups(volume: SwarmVolume): readonly string[] {
 /** Returns the checkpoints that a rewind needs. That of the present data counts before it is made. */
 export function listPinned(volume: SwarmVolume): readonly string[] {
   const { rewind, round, points } = stateOf(volume)
-  if (rewind === undefined) return []
+  const unfinished = listUnfinished(volume)
+  if (rewind === undefined) return unfinished
   const own = [...points, round?.point].flatMap((point) =>
     point?.cause === 'rewind' && point.takenMs >= rewind.startedMs ? point.id : [],
   )
-  return [...new Set([rewind.source?.checkpointId ?? '', ...own])].filter(Boolean)
+  return [...new Set([rewind.source?.checkpointId ?? '', ...own, ...unfinished])].filter(Boolean)
+}
+
+/**
+ * A mirror whose link has ended during a rewind may be half-written. It can be mounted only with that
+ * checkpoint, so the checkpoint stays until the copy is renewed, or is promoted and open.
+ */
+function listUnfinished(volume: SwarmVolume): readonly string[] {
+  const { standbys, isOpening, isForgotten } = volume
+  const { points, outcomes } = stateOf(volume)
+  const isBehind = (endedWallMs: number): boolean =>
+    standbys.some(
+      ({ nodeId, takenWallMs }) =>
+        takenWallMs > 0 && takenWallMs <= endedWallMs && !hasCompleteMirror(volume, nodeId),
+    )
+  const targets = outcomes
+    .filter(({ hasBegun, epoch }) => hasBegun && epoch === 0 && !isForgotten)
+    .filter(({ endedWallMs }) => isOpening || isBehind(endedWallMs))
+    .map(({ targetWallMs }) => targetWallMs)
+  return points
+    .filter(({ wallMs, isDropped }) => !isDropped && targets.includes(wallMs))
+    .map(({ id }) => id)
 }
