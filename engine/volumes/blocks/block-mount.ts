@@ -261,7 +261,8 @@ export class BlockMount {
       device !== undefined &&
       (await this.#awaitRelease(device, RELEASE_MS)) &&
       this.front.isRunning &&
-      (await this.findBack()) !== undefined
+      (await this.findBack()) !== undefined &&
+      !rewrites.has(this.#file.folder)
     await this.cut()
     return isClean
   }

@@ -1,6 +1,7 @@
-/** Tells scripted stories about a rewind that is under way when the swarm is restored. */
+/** Tells scripted stories about a rewind that is under way when something else happens. */
 import { expect, test } from 'vitest'
 import { defined } from '../../../lib/assert.ts'
+import type { VolumeChange } from '../../../proto/gen/volumes.ts'
 import { CHECKPOINT_EVERY_MS } from '../../../rules/data/checkpoints.ts'
 import { withWrite } from '../volumes/writes.ts'
 import { goBack, takeCheckpoint } from './checkpoint-commands.ts'
@@ -11,8 +12,8 @@ import { backUpSwarm, restoreOn, setProduction } from './swarm-commands.ts'
 
 const NAME = 'shop_data'
 
-/** The home has the order to go back, but its disk hangs. It does not reach the restored swarm. */
-function restoreDuringRewind() {
+/** Runs until the home has the order to go back. */
+function orderRewind() {
   const swarm = new Swarm(CHECKPOINT_SEEDS_FROM, undefined)
   const operator = new Operator(swarm)
   const getVolume = () => defined(operator.findVolume(NAME), 'it is deployed')
@@ -31,7 +32,6 @@ function restoreDuringRewind() {
   const home = defined(swarm.findHost(getVolume().nodeId), 'it has a home')
   const copy = defined(home.volumes.disk.findInPlace(NAME), 'the home has it')
   goBack(operator, { stack: '', volume: NAME }, swarm.wallMs())
-  const findRewind = () => getVolume().checkpoints?.rewind
   const isOrdered = () => getVolume().checkpoints?.jobs.some(({ step }) => step === 'rewind')
   for (let left = 400; left > 0 && !isOrdered(); left--) {
     const tickMs = swarm.schedule.nowMs + 250
@@ -39,7 +39,13 @@ function restoreDuringRewind() {
     swarm.group.tick()
     for (const host of swarm.hosts) host.tick()
   }
-  const { undoId, source } = defined(findRewind(), 'it is under way')
+  return { swarm, operator, home, copy, getVolume }
+}
+
+/** The home has the order to go back, but its disk hangs. It does not reach the restored swarm. */
+function restoreDuringRewind() {
+  const { swarm, operator, home, copy, getVolume } = orderRewind()
+  const { undoId, source } = defined(getVolume().checkpoints?.rewind, 'it is under way')
   const point = defined(
     home.volumes.checkpoints.find(copy.volumeId, source?.checkpointId ?? ''),
     'the home has checked it',
@@ -88,4 +94,24 @@ test('a home that has heard of a restore must not begin its rewind', () => {
   swarm.points.overwrites(copy, point, withWrite(undefined, '', swarm.schedule.nowMs))
 
   expect([...swarm.violations]).toEqual([expect.stringContaining('nobody has asked for that')])
+})
+
+test('a switch of sides right after a cancelled rewind starts no task on a half-written file', () => {
+  const { swarm, operator, home, copy, getVolume } = orderRewind()
+  const nodeId = defined(getVolume().mirror?.nodeId, 'it has a mirror')
+  const ask = (action: VolumeChange['action']): void =>
+    operator.send({
+      kind: 'volumeChange',
+      volumeChange: { name: NAME, action, version: undefined },
+    })
+  const untilMs = swarm.schedule.nowMs + 10_000
+  while (copy.history?.pending === undefined && swarm.schedule.step(untilMs));
+  const isHalfWritten = copy.history?.pending !== undefined
+  home.volumes.disk.hangsUntilMs = swarm.schedule.nowMs + 3_000
+
+  ask({ kind: 'cancel', cancel: {} })
+  ask({ kind: 'move', move: { nodeId } })
+  swarm.run(60_000)
+
+  expect([isHalfWritten, getVolume().nodeId, ...swarm.violations]).toEqual([true, nodeId])
 })

@@ -287,6 +287,8 @@ export class SimJob {
     const isSwapping =
       swapsSides && !from.disk.findMirror(volumeId) && this.#host.random.integer(8) > 0
     if (typeof result === 'string' || copy === undefined || !isSwapping) return result
+    // A file that is half-written is not mounted, so the home cannot say that both sides are equal.
+    if (former.history?.pending) return result
     const link = from.links.serve(volumeId, jobId)
     const moment = { histories: new Map(), underWay: new Set<string>() }
     const mark = { name, volumeId, epoch, jobId, restoreEpoch, history: former.history, moment }
