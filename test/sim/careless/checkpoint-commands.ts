@@ -49,7 +49,13 @@ export function checkRewindsEnd(operator: Operator): void {
   const { swarm } = operator
   const isBusy = ({ checkpoints }: SwarmVolume): boolean =>
     Boolean(checkpoints?.rewind ?? checkpoints?.wish ?? checkpoints?.round?.isAwaited)
-  const findBusy = (): SwarmVolume | undefined => [...operator.view.volumes.list()].find(isBusy)
+  // A volume that has gone back waits for the others of its rewind, which must name the obstacle.
+  const isWritten = ({ checkpoints, epoch }: SwarmVolume): boolean =>
+    checkpoints?.rewind?.obstacle === '' && checkpoints.rewind.writtenEpoch === epoch
+  const findBusy = (): SwarmVolume | undefined => {
+    const busy = [...operator.view.volumes.list()].filter(isBusy)
+    return busy.find((volume) => !isWritten(volume)) ?? busy[0]
+  }
   for (let rounds = 0; rounds < 30 && findBusy(); rounds++) swarm.run(10_000)
   const busy = swarm.group.leader && findBusy()
   if (busy) {
