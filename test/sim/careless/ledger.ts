@@ -43,6 +43,8 @@ export class Ledger implements DataWatcher<VolumeHost> {
   readonly #ofCopy = new Map<Copy, Tenure>()
   readonly #switches: Switch[] = []
   readonly #blocked = new Set<Copy>()
+  /** The service that has used each copy as data of its own. */
+  readonly #apart = new Map<Copy, string>()
   readonly discarded: Data[] = []
 
   constructor(swarm: Swarm) {
@@ -73,7 +75,9 @@ export class Ledger implements DataWatcher<VolumeHost> {
     // `volume status` shows a service that cannot run beside the database, and has data of its own.
     const [volume] = this.#swarm.group.view.volumes.by('name', name)
     const isApart = volume?.otherServiceIds.includes(task.serviceId) && copy.epoch === 0
-    if (isApart && volume?.users[0]) return
+    if (isApart && volume?.users[0]) this.#apart.set(copy, task.serviceId)
+    // Such a service keeps its own data after the database is removed.
+    if (isApart && this.#apart.get(copy) === task.serviceId) return
     if (this.#swarm.told.perNode.has(name)) {
       this.#ofCopy.delete(copy)
       return
