@@ -232,7 +232,9 @@ test('after a cut, only the changes travel, unless the mirror was set back', asy
 
   // A comparison would send these blocks too.
   expect(await relink('second', ROT)).toBeLessThan(3 * MIB)
-  expect(await relink('third', 'cp ../earlier blocks/*/*/image; sync')).toBeGreaterThan(8 * MIB)
+  expect(
+    await relink('third', 'cp ../earlier blocks/*/*/image; sync blocks/*/*/image'),
+  ).toBeGreaterThan(8 * MIB)
 
   await b.copy(a, { epoch: 2, linkId: 'third' })
   expectEqualFiles(a, b)
