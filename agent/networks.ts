@@ -38,7 +38,7 @@ export class Networks {
     this.#nodeId = nodeId
   }
 
-  /** What the managers call the present tables. With these, the next session sends only changes. */
+  /** Returns the digests of the tables. The agent sends them in `hello`, and then gets only changes. */
   get digests(): ReadonlyMap<string, string> {
     return new Map(this.#digests)
   }

@@ -13,6 +13,7 @@ import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { type State, sleep } from '../deploy/quickstart/cluster.ts'
 import { removeFolder } from '../deploy/quickstart/processes.ts'
+import { AFTER_START_MS } from '../manager/store/runner.ts'
 import { startDockerEngine } from './cluster/docker-engine.ts'
 import {
   findLeader,
@@ -26,8 +27,6 @@ import { type LoadResult, runLoad } from './load/order.ts'
 import { medianOf } from './report.ts'
 
 const WARM_UP_SECONDS = 3
-/** A new leader gives each run of a control loop a time limit for this long, which slows it down. */
-const SETTLE_MS = 20_000
 const MUST_RATIO = 1
 
 type Side = { readonly name: string; readonly target: string; readonly pids: readonly number[] }
@@ -70,7 +69,8 @@ export async function run(args: readonly string[]): Promise<void> {
       sides.push({ name: 'docker, 1', target: engine.socket, pids: [engine.pid] })
     else process.stdout.write('no Docker Engine (apt-get install docker.io, as root)\n')
     raisePriority(Number(values.nice), [process.pid, ...sides.flatMap(({ pids }) => pids)])
-    await sleep(SETTLE_MS)
+    // The time limits of a new leader slow it down.
+    await sleep(AFTER_START_MS)
     await measure(sides, values.clients.split(',').map(Number), {
       seconds: Number(values.seconds),
       rounds: Number(values.rounds),

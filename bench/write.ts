@@ -12,6 +12,7 @@
 import { parseArgs } from 'node:util'
 import { sleep } from '../deploy/quickstart/cluster.ts'
 import { removeFolder } from '../deploy/quickstart/processes.ts'
+import { AFTER_START_MS } from '../manager/store/runner.ts'
 import { startEtcd } from './cluster/etcd.ts'
 import {
   findLeader,
@@ -27,8 +28,6 @@ import { medianOf } from './report.ts'
 const MEMBERS = 3
 const WARM_UP_CLIENTS = 64
 const WARM_UP_SECONDS = 5
-/** A new leader gives each run of a control loop a time limit for this long, which slows it down. */
-const SETTLE_MS = 20_000
 
 type Side = Pick<LoadOrder, 'kind' | 'target'> & { readonly name: string }
 
@@ -68,7 +67,8 @@ export async function run(args: readonly string[]): Promise<void> {
       sides.push({ name: 'etcd', kind: 'etcd', target: await etcd.findLeader() })
     else if (values.only !== 'tsswarm')
       process.stdout.write('etcd is not installed (apt-get install etcd-server): no comparison\n')
-    await sleep(SETTLE_MS)
+    // The time limits of a new leader slow it down.
+    await sleep(AFTER_START_MS)
     await measure(sides, clients, {
       seconds: Number(values.seconds),
       rounds: Number(values.rounds),

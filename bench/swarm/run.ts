@@ -31,7 +31,7 @@ const WAIT_MS = 900_000
 const TASKS_EACH = 30
 const POLL_MS = 2_000
 
-/** What the managers' main threads have spent, and what the agents have read. */
+/** Holds the CPU time of the managers' main threads, and the bytes that the agents have read. */
 type Cost = { readonly mainMs: number; readonly bytes: number; readonly atMs: number }
 
 export async function run(args: readonly string[]): Promise<void> {

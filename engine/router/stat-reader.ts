@@ -14,7 +14,7 @@ const WATCHED = /^(?:scur|stot|req_tot|hrsp_\w+)$/
 /** A command for a single backend costs about as much as the rows of this many more. */
 const COMMAND_COST = 4
 
-/** What a row showed, and in which readings it has changed and is due again. */
+/** Holds a row's last text. The numbers say in which reading it changed, and in which it is due. */
 type Mark = { readonly text: string; readonly changedAt: number; readonly dueAt: number }
 type Row = {
   readonly name: string

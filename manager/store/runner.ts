@@ -27,6 +27,8 @@ export interface Stopwatch {
 export const STALL_MS = 2_500
 /** A part that is slow on all objects together gets more time. After 30 s the daemon would end. */
 const LIMIT_MAX_MS = 20 * SECOND_MS
+/** After a start or an election, every run gets a time limit for this long. */
+export const AFTER_START_MS: number = 20 * SECOND_MS
 const PAUSE_MS = 5 * SECOND_MS
 const PAUSE_MAX_MS = { error: 5 * MINUTE_MS, stall: DAY_MS } as const
 const FORGET_MS = 5 * MINUTE_MS
@@ -36,10 +38,9 @@ const FORGET_MS = 5 * MINUTE_MS
  */
 const LIMITED = {
   afterChangeMs: 3 * SECOND_MS,
-  afterStartMs: 20 * SECOND_MS,
   perMs: 0.05,
   atOnce: 200,
-  /** What a run without a limit counts. In a flood, a few limits would protect little. */
+  /** A run without a time limit uses this share of one from the budget, so a flood gets no limits. */
   unlimited: 0.1,
 }
 const REASON_LENGTH_MAX = 200
@@ -234,7 +235,7 @@ export class Runner {
 
   #needsLimit(): boolean {
     const nowMs = this.#watch.monotonicMs()
-    if (nowMs < this.#startedMs + LIMITED.afterStartMs) return true
+    if (nowMs < this.#startedMs + AFTER_START_MS) return true
     if ([...this.#entries.values()].some(({ kind }) => kind === 'stall')) return true
     const isIdle = nowMs > this.#changedMs + LIMITED.afterChangeMs
     if (isIdle) return false

@@ -133,8 +133,9 @@ function isKnown(volume: SwarmVolume, listed: ListedCopy): boolean {
 }
 
 /**
- * A node can finish a copy and go down before the managers hear of it. If the volume has got other
- * data since then, `replaced-copies.ts` has not kept that snapshot, and the next copy would overwrite it.
+ * Returns whether a standby's snapshot may hold data that a restore or an import has replaced. A node
+ * can fail before it reports a new snapshot. `replaced-copies.ts` then does not know that snapshot,
+ * so it must be kept here, or the next copy would overwrite it.
  */
 function mayBeReplaced(volume: SwarmVolume, { nodeId, epoch }: ListedCopy): boolean {
   const { operation, mirror, standbys, copies } = volume

@@ -24,7 +24,7 @@ export class HostNames {
    * unchanged table is not sent again.
    */
   #lastSent = ''
-  /** What `#lastSent` was computed from. The table of a large network is slow to compute. */
+  /** These inputs produced `#lastSent`. If they are unchanged, the slow computation is skipped. */
   #source: readonly unknown[] = []
 
   constructor(options: HostNamesOptions) {

@@ -59,7 +59,7 @@ export class Priority {
     for (const name of helpers) moveAll(join(this.#cgroups.rootOf('pids'), name), join(cpu, OWN))
   }
 
-  /** Returns the command that starts a program among the containers, where it yields to them. */
+  /** Returns a command prefix that runs a program with a low CPU weight in the containers' cgroup. */
   formatBackground(): readonly string[] {
     const folder = join(this.#cgroups.rootOf('cpu'), this.#cgroups.parentPath, 'background')
     return ['sh', '-c', JOIN_CONTAINERS, folder]
@@ -124,7 +124,7 @@ export class Priority {
     return this.#readTop(controller, this.#findOwn(controller), file) > theirs
   }
 
-  /** Reads a number of the cgroup's topmost ancestor, where the daemon and the containers compete. */
+  /** Reads a setting of the top-level cgroup above `path`. The kernel compares weights at that level. */
   #readTop(controller: string, path: string, file: string): number {
     const top = path.split('/').find((name) => name !== '') ?? ''
     const text = readText(join(this.#cgroups.rootOf(controller), top, file))
