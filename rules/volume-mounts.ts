@@ -116,6 +116,17 @@ function expand(mount: Mount, task: Mounter, node: string): string | undefined {
   }
 }
 
+/** Returns whether a mount with this source can have that name, in any task and on any node. */
+export function mayExpandTo(source: string, name: string): boolean {
+  if (!source.includes('{{')) return source === name
+  const [start, end] = [source.indexOf('{{'), source.lastIndexOf('}}') + 2]
+  const [prefix, suffix] = [source.slice(0, start).trimEnd(), source.slice(end).trimStart()]
+  if (!name.startsWith(prefix) || !name.endsWith(suffix)) return false
+  // A slot is a number, or the id of a node.
+  const isSlot = source.slice(start, end).replace(SLOT, '') === ''
+  return !isSlot || /^[0-9a-z]+$/.test(name.slice(prefix.length, name.length - suffix.length))
+}
+
 /** Returns the volume plugins that a node needs for these tasks. */
 export function listVolumePlugins(spec: Task['spec']): readonly string[] {
   const drivers = spec?.container?.mounts.map(({ volumeOptions }) => driverOf(volumeOptions)) ?? []

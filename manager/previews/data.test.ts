@@ -375,6 +375,20 @@ test.each<[string, Services, Services, Partial<StackDeploy>, RegExp]>([
   expect(() => new Swarm(shop).preview(services, request)).toThrow(error)
 })
 
+test.each([
+  ['p{{.Task.Slot}}_data', true],
+  ['p{{.Node.Hostname}}_data', true],
+  ['pr_{{.Node.Hostname}}', true],
+  ['p{{.Task.Slot}}', false],
+  ['p{{.Node.Hostname}}_files', false],
+])('a service that already mounts %s stands in the way of a copy: %s', (source, isRefused) => {
+  const swarm = new Swarm().deploy('other', { idle: { replicas: 0, mounts: [source] } })
+  const preview = expect(() => swarm.preview())
+
+  if (isRefused) preview.toThrow(/service other_idle could mount it/)
+  else preview.not.toThrow()
+})
+
 test("a preview gets no copy of another stack's volume that its source mounts", () => {
   const swarm = new Swarm(DB).deploy('blog', DB)
   swarm.ask({ kind: 'backup', backup: emptyVolumeBackup }, 'blog_data')

@@ -17,13 +17,14 @@ import {
   type PreviewData,
 } from '../../../proto/gen/stack-settings.ts'
 import { emptySwarmVolume, type SwarmVolume } from '../../../proto/gen/volumes.ts'
+import { mayExpandTo } from '../../../rules/volume-mounts.ts'
 import { findRepositoryKind } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
 import { findPoint, listPoints } from '../checkpoints/points.ts'
 import { isGlobal } from '../mode.ts'
 import { nameOfNode } from '../node.ts'
 import { matchesPlacement } from '../outdated-task.ts'
-import { listStackServices } from '../stacks.ts'
+import { findStackName, listStackServices } from '../stacks.ts'
 import { expectsLiveBackup } from '../volumes/backup-series.ts'
 import { findDeclaration, findVolume } from '../volumes/homes.ts'
 import { getRoomOf } from '../volumes/size.ts'
@@ -101,7 +102,7 @@ export function listNamesakes(view: View, stack: string, source: string): readon
 
 function checkTarget(
   view: View,
-  { preview }: PreviewSettings,
+  { stack, preview }: PreviewSettings,
   { name, sourceName, users }: Namesake,
   all: readonly Namesake[],
 ): void {
@@ -116,11 +117,28 @@ function checkTarget(
   if (twin !== undefined) refuse(`${twin.name} would get one too`)
   if (!preview.volumes.includes(name) || findVolume(view, name)?.lastEpoch)
     refuse('it is not a new volume that only the preview uses')
+  const outsider = [...view.services.list()].find(
+    (service) => mayMount(service, name) && findStackName(service) !== stack,
+  )
+  if (outsider !== undefined) refuse(`service ${outsider.spec?.annotations?.name} could mount it`)
   const isPerNode = (service: Service): boolean =>
     listServiceMounts(service).some(
       (mount) => mount.name === name && findDeclaration(service, mount)?.settings?.perNode,
     )
   if (users.every(isGlobal) || users.some(isPerNode)) refuse('each node has its own')
+}
+
+/**
+ * Nobody has checked the grants of such a service for this copy, and scaling it or rolling it back
+ * needs none. A source that begins with a template has needed the right to any volume.
+ */
+function mayMount({ spec, previousSpec }: Service, name: string): boolean {
+  return [spec, previousSpec]
+    .flatMap((each) => each?.task?.container?.mounts ?? [])
+    .some(
+      ({ type, source }) =>
+        type === 'volume' && !source.startsWith('{{') && mayExpandTo(source, name),
+    )
 }
 
 /** Returns the id of the newest checkpoint that all volumes with checkpoints have. */

@@ -7,10 +7,10 @@ import type { Service, Task } from '../../../proto/gen/objects.ts'
 import type { TaskSpec } from '../../../proto/gen/specs.ts'
 import type { PreviewData } from '../../../proto/gen/stack-settings.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
-import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
+import { listVolumeMounts, mayExpandTo } from '../../../rules/volume-mounts.ts'
 import type { View } from '../../store/view.ts'
 import { findVolume } from '../volumes/homes.ts'
-import { findPreview, listPrefixes } from './previews.ts'
+import { findPreview, listPrefixes, listPreviews } from './previews.ts'
 
 /** The cluster version that previews with data need, on all nodes. */
 export const PREVIEW_DATA_SINCE = 6
@@ -79,9 +79,10 @@ export function listDataGrants(view: View, task: TaskSpec): readonly string[] {
     // A template can yield any name that begins with its fixed part. Without one, a token with a
     // scope needs a grant for the mount, and any other token could mount the source's volume.
     if (fixed === '') return []
-    return [...view.volumes.by('copied', 'copied')]
+    const planned = listPreviews(view).flatMap(({ preview }) => preview.data?.copies ?? [])
+    return [...view.volumes.by('copied', 'copied'), ...planned]
       .map(({ name }) => name)
-      .filter((name) => name.startsWith(fixed))
+      .filter((name) => mayExpandTo(source, name))
   })
   return [...ofNetworks, ...names.flatMap((name) => listCopyGrants(view, name))]
 }
