@@ -184,7 +184,9 @@ export class Volumes {
   }
 
   #begin(order: VolumeOrder, isRepeat: boolean, nowMs: number): void {
-    this.#running.set(laneOf(order), { order, isRepeat, isCancelled: false, reportedMs: nowMs })
+    // A deployment waits for the first report of its backup.
+    const reportedMs = order.isAwaited ? -Infinity : nowMs
+    this.#running.set(laneOf(order), { order, isRepeat, isCancelled: false, reportedMs })
     if (order.kind === 'copy') this.#copiedMs.set(order.volumeId, nowMs)
   }
 

@@ -11,7 +11,8 @@ import type {
   VolumeReport,
 } from '../../proto/gen/volumes.ts'
 
-export type JobProgress = Pick<VolumeReport, 'bytes' | 'totalBytes'>
+export type JobProgress = Pick<VolumeReport, 'bytes' | 'totalBytes'> &
+  Partial<Pick<VolumeReport, 'hasInstant'>>
 export type JobResult = Partial<Omit<VolumeReport, 'volumeId' | 'jobId' | 'state' | 'error'>>
 
 export type JobOptions = {

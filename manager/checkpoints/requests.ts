@@ -59,7 +59,7 @@ function take(view: View, { stack, volume }: CheckpointChange, context: HandlerC
   if (!volumes.some(({ name }) => (volume || name) === name))
     refuse(
       hasSafeguards(view)
-        ? `${subject} checkpoints, which need a mirror, or snapshots and backups: see 'tsswarm doctor'`
+        ? `${subject} checkpoints, which need a mirror, or backups of one instant: see 'tsswarm doctor'`
         : "checkpoints need the production settings of this version: run 'tsswarm swarm update --production'",
     )
   for (const each of volumes.filter(isRewinding)) refuse(`${describeRewinding(each)}: wait for it`)

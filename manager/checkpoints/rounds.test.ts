@@ -1,5 +1,6 @@
 /** Tests when checkpoints are made, which tasks wait for them, and which nodes keep them. */
 import { describe, expect, test } from 'vitest'
+import { defined } from '../../lib/assert.ts'
 import { DAY_MS, HOUR_MS, MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { emptyStackRollback } from '../../proto/gen/control.ts'
@@ -253,6 +254,77 @@ describe('new tasks', () => {
     expect(newest?.keepBackupIds).toEqual([point?.backupId])
     const backups = swarm.answered.filter(({ kind }) => kind === 'backup')
     expect(backups.slice(-2).map(({ isAwaited }) => isAwaited)).toEqual([true, false])
+  })
+
+  test('start once that backup has its snapshot, even if its repository stays locked', () => {
+    const swarm = new CheckpointSwarm({ checkpoints: true }).protect().open()
+    swarm.held.add('backup')
+    swarm.deploy('v2')
+    swarm.pass(SECOND_MS)
+    const [order] = swarm.orders('n1').orders.filter(({ kind }) => kind === 'backup')
+
+    swarm.finish('n1', defined(order, 'the backup'), { state: 'running', hasInstant: true })
+    swarm.pass(SECOND_MS)
+    expect(swarm.starts).toEqual(['db v2 on v1'])
+    swarm.pass(10 * MINUTE_MS)
+    swarm.mend()
+
+    expect(listCauses(swarm)).toEqual(['deployment'])
+  })
+})
+
+describe('a volume whose backup stops its tasks', () => {
+  const MIGRATED: Services = { db: { image: 'v1' }, migrate: { mode: 'job', mounts: [] } }
+  const open = (services?: Services): CheckpointSwarm =>
+    new CheckpointSwarm({ btrfs: false, listsCopies: true }).protect().open(services)
+
+  test('gets one before a deployment, and goes back to it and forward again', () => {
+    const swarm = open()
+
+    swarm.deploy('v2')
+    swarm.pass(MINUTE_MS)
+    expect(swarm.read(swarm.state().points[0]?.backupId)).toBe('v1')
+    expect(swarm.starts.at(-1)).toBe('db v2 on v1')
+    swarm.rewind()
+    swarm.pass(MINUTE_MS)
+    expect(swarm.starts.at(-1)).toBe('db v1 on v1')
+    swarm.rewind(swarm.state().points.find(({ cause }) => cause === 'rewind')?.asOfWallMs)
+    swarm.pass(MINUTE_MS)
+
+    expect(swarm.starts.at(-1)).toBe('db v2 on v2')
+  })
+
+  test('runs again before a migration starts, however long the backup takes', () => {
+    const swarm = open(MIGRATED)
+    swarm.exit('shop_migrate', 'complete')
+    swarm.held.add('backup')
+
+    swarm.deploy('v2', MIGRATED)
+    swarm.pass(10 * MINUTE_MS)
+    expect(swarm.starts).toEqual([])
+    swarm.mend(5 * SECOND_MS)
+
+    expect(swarm.starts).toEqual(['db v1 on v1', 'migrate v2 on v1'])
+  })
+
+  test.each(['held', 'failing'] as const)('runs on if the test of its repository is %s', (how) => {
+    const swarm = open(WEB)
+    if (how === 'held') swarm.held.add('probe')
+    else swarm.failing.set('probe', 'no route')
+
+    swarm.deploy('v2', WEB)
+    swarm.pass(4 * MINUTE_MS)
+
+    expect([swarm.starts, listCauses(swarm)]).toEqual([['web v2 on v1'], []])
+  })
+
+  test('does not stop for the runs of a scheduled job', () => {
+    const schedule = { ...emptyJobSchedule, cron: '0 * * * *' }
+    const swarm = open({ db: {}, mail: { mode: 'job', mounts: [], spec: { schedule } } })
+
+    swarm.pass(HOUR_MS)
+
+    expect(swarm.starts).toEqual(['mail v1 on v1'])
   })
 })
 

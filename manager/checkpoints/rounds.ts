@@ -16,7 +16,8 @@ import {
   emptyCheckpoint,
   emptyCheckpointRound,
 } from '../../proto/gen/checkpoints.ts'
-import type { SwarmVolume } from '../../proto/gen/volumes.ts'
+import type { SwarmVolume, VolumeOutcome } from '../../proto/gen/volumes.ts'
+import { isWanted } from '../../proto/task-state.ts'
 import { CHECKPOINT_EVERY_MS, getSetKey, newCheckpointId } from '../../rules/data/checkpoints.ts'
 import { hasPoint } from '../model/checkpoints/points.ts'
 import { isRewinding } from '../model/checkpoints/rewinding.ts'
@@ -28,8 +29,10 @@ import {
   wantsCheckpoints,
   withState,
 } from '../model/checkpoints/sets.ts'
-import { isHomeLost, isNodeUp } from '../model/volumes/homes.ts'
+import { getState } from '../model/task.ts'
+import { isHomeLost, isNodeUp, listVolumeTasks } from '../model/volumes/homes.ts'
 import { hasCompleteMirror } from '../model/volumes/mirror-link.ts'
+import { slotKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'
 import { abandonOperation, beginOperation } from '../volumes/operations.ts'
 import { planBackup } from '../volumes/schedule.ts'
@@ -50,6 +53,10 @@ const LIMITS_MS: Partial<Record<CheckpointStep, number>> = {
 const SAVE_MS = 15 * SECOND_MS
 /** Tasks wait this long for a backup to take its snapshot. */
 const SNAPSHOT_MS = 60 * SECOND_MS
+/** A backup that stops tasks first tests its repository, which a prune can lock for minutes. */
+const PROBE_MS = 180 * SECOND_MS
+/** After such a backup, new tasks wait this long for the stopped ones to run again. */
+const RESUME_MS = 60 * SECOND_MS
 
 /** Asks for a checkpoint. One will do for all that is asked before its tasks may start. */
 export function withWish(
@@ -168,23 +175,49 @@ function awaitsMirror(view: View, volume: SwarmVolume, { id }: Checkpoint): bool
   )
 }
 
-/** A backup has taken its snapshot once it reads files. A later snapshot would have the new writes. */
+/** Tasks wait for a backup's snapshot, because a later one would have their writes. */
 function followBackup(
-  { now }: Moment,
+  moment: Moment,
   volume: SwarmVolume,
   round: CheckpointRound,
   point: Checkpoint,
 ): SwarmVolume {
-  if (volume.operation?.id === round.operationId) {
+  const { now } = moment
+  const { operation, jobs, hindrance } = volume
+  if (operation?.id === round.operationId) {
     if (!round.isAwaited || isForRewind(volume, point)) return volume
-    if (volume.jobs.some(({ kind, report }) => kind === 'backup' && report?.bytes))
-      return release(volume)
+    if (operation.stopsTasks) {
+      // A migration would fail while its database is stopped, so it waits for the whole backup.
+      const limitMs = hindrance === '' ? PROBE_MS : SNAPSHOT_MS
+      return operation.phase !== 'preparing' || now < round.stepMs + limitMs
+        ? volume
+        : end(abandonOperation(moment, volume), hindrance || 'its backup was too slow')
+    }
+    // An older node says nothing until it reads files.
+    const isTaken = jobs.some(
+      ({ kind, report }) => kind === 'backup' && (report?.hasInstant || report?.bytes),
+    )
+    if (isTaken) return release(volume)
     return now < round.stepMs + SNAPSHOT_MS ? volume : end(volume, 'its backup was too slow')
   }
   const outcome = volume.outcomes.find(({ id }) => id === round.operationId)
+  if (outcome && !isRewinding(volume) && isResuming(moment, volume, outcome)) return volume
   if (!outcome?.snapshot || outcome.error) return end(volume, outcome?.error || 'it was busy')
   const points = [...stateOf(volume).points, { ...point, backupId: outcome.snapshot }]
   return end(withState(volume, { points }), volume.hasBlockFile ? undefined : '')
+}
+
+/** Returns whether a task that the backup has stopped is still on its way back. */
+function isResuming({ view, now }: Moment, volume: SwarmVolume, outcome: VolumeOutcome): boolean {
+  if (outcome.stoppedForMs === 0 || now >= outcome.endedMs + RESUME_MS) return false
+  const stoppedMs = outcome.endedMs - outcome.stoppedForMs
+  const slots = Map.groupBy(listVolumeTasks(view, volume), slotKey)
+  return [...slots.values()].some(
+    (tasks) =>
+      tasks.some((task) => task.runningClusterMs > 0 && task.endedClusterMs >= stoppedMs) &&
+      tasks.some(({ desiredState }) => isWanted(desiredState)) &&
+      !tasks.some((task) => getState(task) === 'running'),
+  )
 }
 
 function beginForWish(moment: Moment, volumes: Volumes): Volumes {

@@ -4,7 +4,7 @@ import { emptyBackupOwner } from '../../../proto/gen/backups.ts'
 import type { BackupAccess, VolumeOrder } from '../../../proto/gen/volumes.ts'
 import { BLOCK_BYTES, type Contents } from '../../../rules/data/inodes.ts'
 import type { Runtime } from '../../runtime/runtime.ts'
-import type { JobOptions, JobResult } from '../../runtime/volume-data.ts'
+import type { JobOptions, JobProgress, JobResult } from '../../runtime/volume-data.ts'
 import type { Backups } from '../backup/backups.ts'
 import type { BlockFile } from '../blocks/block-file.ts'
 import { BlockMount } from '../blocks/block-mount.ts'
@@ -98,12 +98,16 @@ export class BackupJobs {
     if (order.command.length > 0) await this.#runCommand(order, options.signal)
     // The managers have stopped the volume's tasks, but they cannot stop other containers.
     else if ((subvolume ?? blockFile) === undefined) await refuseWriters(store, name)
+    const saveSnapshot = (folder: string, signal: AbortSignal): Promise<JobResult> => {
+      const onProgress = (progress: JobProgress): void =>
+        options.onProgress({ ...progress, hasInstant: isAwaited })
+      // The deployment can go on now, even if a prune has locked the repository.
+      if (isAwaited) onProgress({ bytes: 0, totalBytes: 0 })
+      return backups.backUp({ ...request, folder, method: 'snapshot' }, { signal, onProgress })
+    }
     if (blockFile !== undefined)
       return await this.#withBlockSnapshot(blockFile, (folder, full) =>
-        backups.backUp(
-          { ...request, folder, method: 'snapshot' },
-          { ...options, signal: AbortSignal.any([options.signal, full]) },
-        ),
+        saveSnapshot(folder, AbortSignal.any([options.signal, full])),
       )
     if (subvolume === undefined) {
       const method = order.command.length > 0 ? 'live' : 'stopped'
@@ -112,7 +116,7 @@ export class BackupJobs {
     await this.#deleteSnapshot(volumeId, subvolume.pool)
     try {
       const folder = await takeSnapshot(host, subvolume, nameSnapshot(volumeId))
-      return await backups.backUp({ ...request, folder, method: 'snapshot' }, options)
+      return await saveSnapshot(folder, options.signal)
     } finally {
       await this.#deleteSnapshot(volumeId, subvolume.pool)
     }

@@ -9,7 +9,7 @@ import { nameOfNodeId } from '../volumes/homes.ts'
 import { formatReach } from '../volumes/outlook.ts'
 import { listPoints } from './points.ts'
 import { describeRewinding } from './rewinding.ts'
-import { getMethod, keepsCheckpoints, stateOf, wantsCheckpoints } from './sets.ts'
+import { getMethod, keepsCheckpoints, stateOf, stopsForPoints, wantsCheckpoints } from './sets.ts'
 
 export type CheckpointProblem = {
   readonly severity: 'problem' | 'warning'
@@ -37,6 +37,8 @@ export function describePoints(view: View, volume: SwarmVolume, wallMs: number):
     return `gets a checkpoint every 5 minutes and before each deployment, and ${reach}`
   }
   const lack = `gets no checkpoints, because ${findLack(view, volume)}`
+  if (stopsForPoints(view, volume))
+    return `${lack}; its tasks stop for a backup before each deployment`
   if (method === 'backup') return `${lack}; a backup before each deployment takes their place`
   return `${lack}; ${volume.settings?.backup ? 'only its backups go back' : 'it has no backups either'}`
 }

@@ -52,7 +52,12 @@ export function getMethod(view: View, volume: SwarmVolume): CheckpointMethod {
   const isLive = (hasBlockFile || hasSnapshots) && Boolean(everyMs) && !stop
   const hasFailed = error !== '' && !points.some(({ nodeIds }) => nodeIds.includes(volume.nodeId))
   if (wantsCheckpoints(view, volume) && !(hasFailed && isLive)) return 'checkpoint'
-  return isGuarded(view, volume) && isLive ? 'backup' : 'none'
+  return isGuarded(view, volume) && (isLive || (everyMs && stop)) ? 'backup' : 'none'
+}
+
+/** Returns whether the volume's tasks stop for each of its points. */
+export function stopsForPoints(view: View, volume: SwarmVolume): boolean {
+  return volume.settings?.backup?.stop === true && getMethod(view, volume) === 'backup'
 }
 
 /** Returns why the volume's home cannot work on its checkpoints now. */
@@ -68,13 +73,18 @@ export function isAwaited({ checkpoints }: SwarmVolume): boolean {
   return checkpoints?.wish !== undefined || checkpoints?.round?.isAwaited === true
 }
 
-/** Returns the volumes that still need a checkpoint before this run of a scheduled job. */
+/**
+ * Returns the volumes that still need a checkpoint before this run of a scheduled job. A job may run
+ * every minute, so no task stops for it.
+ */
 export function listUncovered(view: View, task: Task): readonly SwarmVolume[] {
   const isFirstAttempt = task.scheduled && task.desiredState === 'ready' && task.replaces === ''
   const service = isFirstAttempt && hasSafeguards(view) && view.services.get(task.serviceId)
   return (service ? listReachable(view, service) : []).filter(
     (volume) =>
-      stateOf(volume).coveredMs < task.createdClusterMs && getMethod(view, volume) !== 'none',
+      stateOf(volume).coveredMs < task.createdClusterMs &&
+      getMethod(view, volume) !== 'none' &&
+      !stopsForPoints(view, volume),
   )
 }
 
