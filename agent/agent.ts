@@ -698,7 +698,9 @@ export class Agent {
     if (news !== undefined) this.#outbox.push({ kind: 'networks', ...news })
     const contactAgeMs = this.#contact.ageMs(this.#now.bootMs)
     const isCutOff = this.#session.kind !== 'running' || contactAgeMs > 2 * this.#session.periodMs
-    for (const effect of this.#volumes.pump(this.#now.nowMs, isCutOff)) this.#outbox.push(effect)
+    const isWritten = (name: string): boolean => this.#worker.hasLateWriter([name])
+    for (const effect of this.#volumes.pump(this.#now.nowMs, isCutOff, isWritten))
+      this.#outbox.push(effect)
     const fenceAgeMs = this.#contact.fenceAgeMs(this.#now.bootMs)
     for (const effect of this.#worker.pump(this.#now, fenceAgeMs)) {
       if (effect.kind === 'report') this.#reporter.enqueue(effect.taskId, effect.status)

@@ -1,5 +1,6 @@
 /** Tests how the agent runs jobs for volumes, and when it lets a task use a volume. */
 import { describe, expect, test } from 'vitest'
+import { emptyCheckpointOrder } from '../proto/gen/checkpoints.ts'
 import type { Assignments } from '../proto/gen/dispatcher.ts'
 import type { Task } from '../proto/gen/objects.ts'
 import type { TaskState } from '../proto/gen/types.ts'
@@ -53,6 +54,13 @@ function told(volumes: Volumes, said?: Assignments): readonly string[] {
 }
 
 describe('a job', () => {
+  test.each([true, false])('reports at once only if a deployment waits: %s', (isAwaited) => {
+    const volumes = new Volumes()
+    told(volumes, message([order('a', { kind: 'backup', isAwaited })], [HOME]))
+
+    expect(volumes.report('a', { state: 'running' }, 10) !== undefined).toBe(isAwaited)
+  })
+
   test('runs once, and its result is repeated in a new session', () => {
     const volumes = new Volumes()
     const first = told(volumes, message([order('a')], [HOME]))
@@ -185,6 +193,19 @@ describe('a task', () => {
 
     expect(stopping).toEqual(['stop old'])
     expect(host.underway()).toContain('start new')
+  })
+
+  test('that the managers have lost stops before the checkpoint that undoes a rewind', () => {
+    const checkpoint = { ...emptyCheckpointOrder, awaitsStops: true }
+    const { volumes } = message([order('a', { kind: 'checkpoint', checkpoint })])
+    const host = withSuccessor(user('old'), { removedIds: ['old'], volumes })
+    host.wait(5_000)
+    expect(host.log).not.toContain('volume-job')
+
+    host.done('stop old')
+    host.wait(50)
+
+    expect(host.log).toContain('volume-job')
   })
 
   test('waits until a container of which nothing is known has stopped', () => {

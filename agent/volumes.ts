@@ -38,6 +38,8 @@ export type VolumeEffect =
 /** A job's result or progress, without the ids. */
 export type JobReport = Partial<Omit<VolumeReport, 'volumeId' | 'jobId'>>
 
+type NameTest = (name: string) => boolean
+
 type Running = {
   readonly order: VolumeOrder
   readonly isRepeat: boolean
@@ -103,9 +105,16 @@ export class Volumes {
     return homes.every(isReady) ? homes : undefined
   }
 
-  /** `isCutOff` says that the node has no contact with a leader, and so gets no new jobs. */
-  pump(nowMs: number, isCutOff = false): readonly VolumeEffect[] {
-    const effects = this.#obey(nowMs)
+  /**
+   * `isCutOff` says that the node has no contact with a leader, and so gets no new jobs. `isWritten`
+   * says whether a task that should have ended can still write to a volume.
+   */
+  pump(
+    nowMs: number,
+    isCutOff = false,
+    isWritten: NameTest = () => false,
+  ): readonly VolumeEffect[] {
+    const effects = this.#obey(nowMs, isWritten)
     return isCutOff ? [...effects, ...this.#repeat(nowMs)] : effects
   }
 
@@ -120,7 +129,7 @@ export class Volumes {
     return volumeId === undefined ? undefined : { ...emptyVolumeReport, volumeId, jobId, linkFault }
   }
 
-  #obey(nowMs: number): readonly VolumeEffect[] {
+  #obey(nowMs: number, isWritten: NameTest): readonly VolumeEffect[] {
     if (!this.#isDue) return NO_EFFECTS
     this.#isDue = false
     const effects: VolumeEffect[] = []
@@ -145,6 +154,10 @@ export class Volumes {
       // A snapshot that arrived between the promotions of two volumes could give them two moments.
       if (order.kind === 'promote' && [...this.#running.values()].some((job) => job.isRepeat))
         continue
+      if (order.checkpoint?.awaitsStops && isWritten(order.name)) {
+        this.#isDue = true
+        continue
+      }
       this.#begin(order, false, nowMs)
       effects.push({ kind: 'volume-job', order })
     }

@@ -691,13 +691,19 @@ export class Worker {
   #mayWrite({ record: { task } }: Entry): boolean {
     const names = listVolumeMounts(task).map(({ name }) => name)
     if (names.length === 0) return true
-    const isInTheWay = ({ record }: Entry): boolean =>
-      isOverstaying(record) &&
-      (record.task.spec === undefined ||
-        listVolumeMounts(record.task).some(
-          ({ name, isWritable }) => isWritable && names.includes(name),
-        ))
-    return this.#volumes.findHomes(task) !== undefined && ![...this.#busy].some(isInTheWay)
+    return this.#volumes.findHomes(task) !== undefined && !this.hasLateWriter(names)
+  }
+
+  /** Returns whether a task that should have ended can still write to one of these volumes. */
+  hasLateWriter(names: readonly string[]): boolean {
+    return [...this.#busy].some(
+      ({ record }) =>
+        isOverstaying(record) &&
+        (record.task.spec === undefined ||
+          listVolumeMounts(record.task).some(
+            ({ name, isWritable }) => isWritable && names.includes(name),
+          )),
+    )
   }
 
   /**

@@ -68,6 +68,8 @@ function toOrder(view: View, volume: SwarmVolume, job: CheckpointJob): VolumeOrd
       dropIds,
       pinnedIds: listPinned(volume),
       isAlone: round?.isAlone ?? false,
+      // After a restore of the managers, a task that they do not know may still be stopping.
+      awaitsStops: step === 'prepare' && round?.point?.cause === 'rewind',
     },
   }
 }
