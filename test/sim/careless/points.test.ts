@@ -5,6 +5,7 @@ import type { VolumeChange } from '../../../proto/gen/volumes.ts'
 import { CHECKPOINT_EVERY_MS } from '../../../rules/data/checkpoints.ts'
 import { withWrite } from '../volumes/writes.ts'
 import { goBack, takeCheckpoint } from './checkpoint-commands.ts'
+import type { Host } from './host.ts'
 import { Operator } from './operator.ts'
 import { deploy } from './service-commands.ts'
 import { CHECKPOINT_SEEDS_FROM, Swarm } from './swarm.ts'
@@ -13,8 +14,8 @@ import { backUpSwarm, restoreOn, setProduction } from './swarm-commands.ts'
 const NAME = 'shop_data'
 
 /** Runs until the home has the order to go back. */
-function orderRewind() {
-  const swarm = new Swarm(CHECKPOINT_SEEDS_FROM, undefined)
+function orderRewind(seed = CHECKPOINT_SEEDS_FROM) {
+  const swarm = new Swarm(seed, undefined)
   const operator = new Operator(swarm)
   const getVolume = () => defined(operator.findVolume(NAME), 'it is deployed')
   // The story has no random faults.
@@ -42,6 +43,16 @@ function orderRewind() {
   return { swarm, operator, home, copy, getVolume }
 }
 
+/** Returns the other hosts. */
+function cutOff(swarm: Swarm, host: Host): readonly Host[] {
+  const others = swarm.hosts.filter((each) => each !== host)
+  for (const { name } of others) {
+    swarm.network.cut(host.name, name)
+    swarm.network.cut(name, host.name)
+  }
+  return others
+}
+
 /** The home has the order to go back, but its disk hangs. It does not reach the restored swarm. */
 function restoreDuringRewind() {
   const { swarm, operator, home, copy, getVolume } = orderRewind()
@@ -52,11 +63,7 @@ function restoreDuringRewind() {
   )
   home.volumes.disk.hangsUntilMs = Infinity
   swarm.run(1_000)
-  const others = swarm.hosts.filter((host) => host !== home)
-  for (const { name } of others) {
-    swarm.network.cut(home.name, name)
-    swarm.network.cut(name, home.name)
-  }
+  const others = cutOff(swarm, home)
   restoreOn(operator, defined(others[0], 'there are three hosts'), () => true)
   swarm.run(10_000)
   return { swarm, home, copy, point, undoId, getVolume }
@@ -94,6 +101,22 @@ test('a home that has heard of a restore must not begin its rewind', () => {
   swarm.points.overwrites(copy, point, withWrite(undefined, '', swarm.schedule.nowMs))
 
   expect([...swarm.violations]).toEqual([expect.stringContaining('nobody has asked for that')])
+})
+
+test('a lost home carries out its rewind once its disk works again', () => {
+  // This swarm has three managers.
+  const { swarm, home, getVolume } = orderRewind(CHECKPOINT_SEEDS_FROM + 1)
+  home.volumes.disk.hangsUntilMs = Infinity
+  swarm.run(1_000)
+  cutOff(swarm, home)
+  swarm.run(120_000)
+  expect(getVolume().checkpoints?.outcomes).toMatchObject([{ error: '' }])
+
+  home.volumes.disk.heal()
+  swarm.run(10_000)
+
+  expect([...swarm.violations]).toEqual([])
+  expect(swarm.counts.get('copies that are overwritten')).toBe(2)
 })
 
 test('a switch of sides right after a cancelled rewind starts no task on a half-written file', () => {

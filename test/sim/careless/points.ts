@@ -75,7 +75,10 @@ export class Points implements CheckpointWatcher {
     const asked = this.#asked.findLast((each) => each.volumeId === volumeId)
     const host = hosts.find(({ volumes }) => volumes.disk.list().includes(copy))
     // A restore cannot take an order back before the host has reconnected.
-    const isStillOrdered = asked?.lostWith !== undefined && asked.lostWith === host?.orderedBy
+    const isUnheard = asked?.lostWith === host?.orderedBy
+    // Nor can a failover, which leaves the former home's copy behind.
+    const isLeft = copy.epoch < (this.#swarm.group.view.volumes.get(volumeId)?.epoch ?? 0)
+    const isStillOrdered = asked?.lostWith === undefined ? isLeft : isUnheard
     const isOver = !isStillOrdered && schedule.nowMs > (asked?.endedMs ?? Infinity) + ORDER_MS
     if (asked?.source.checkpointId !== point.id || (isOver && !history?.rewoundTo)) {
       this.#swarm.violation(`CO11: ${name} goes back to ${point.id}, and nobody has asked for that`)
