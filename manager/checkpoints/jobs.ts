@@ -69,11 +69,14 @@ export function issueJobs(moment: Moment, volume: SwarmVolume): SwarmVolume {
     ...own,
     ...listFetches(moment, volume),
     ...(isTaking ? [] : listTidies(moment, volume)),
+    // Only the result of a deletion that has begun says what its node still has.
+    ...present.filter(({ step }) => step === 'tidy'),
   ]
   const jobs = [...Map.groupBy(wishes, ({ nodeId }) => nodeId)].flatMap(
     ([nodeId, [first, ...rest]]) => {
-      if (first === undefined || !isNodeUp(view, nodeId) || !keepsCheckpoints(view, nodeId))
-        return []
+      if (first === undefined || !keepsCheckpoints(view, nodeId)) return []
+      if (!isNodeUp(view, nodeId))
+        return present.filter((job) => job.nodeId === nodeId && job.step === 'tidy')
       if (own.includes(first) && round?.isStepDone) return []
       // A copy that has begun gives way only to a round or a rewind.
       const tolerated = own.includes(first) ? [first] : [first, ...rest]
@@ -122,13 +125,11 @@ function listFetches(moment: Moment, volume: SwarmVolume): readonly Wish[] {
 }
 
 function listTidies(moment: Moment, volume: SwarmVolume): readonly Wish[] {
-  const { points, jobs } = stateOf(volume)
+  const { points } = stateOf(volume)
   const due = [...new Set(points.flatMap(({ nodeIds }) => nodeIds))].filter(
     (id) => !isResting(moment, volume, id) && listDrops(moment.view, volume, id).length > 0,
   )
-  // Only the result of a deletion that has begun says what its node still has.
-  const begun = jobs.filter(({ step }) => step === 'tidy').map(({ nodeId }) => nodeId)
-  return [...due, ...begun].map((nodeId) => ({ nodeId, step: 'tidy' }))
+  return due.map((nodeId) => ({ nodeId, step: 'tidy' }))
 }
 
 /** A former home or mirror keeps each checkpoint until two other nodes that are up have it. */

@@ -201,8 +201,8 @@ function check(moment: Moment, volume: SwarmVolume): SwarmVolume {
   const { view, now } = moment
   const { rewind, jobs, failures } = stateOf(volume)
   if (!rewind?.isInPlace) return followRestore(moment, volume)
-  if (isChecked(view, volume) || jobs.length > 0 || now < rewind.phaseMs + PATIENCE_MS)
-    return volume
+  const isWorking = jobs.some(({ step }) => step !== 'tidy')
+  if (isChecked(view, volume) || isWorking || now < rewind.phaseMs + PATIENCE_MS) return volume
   const error = findObstacle(view, volume) ?? failures[0]?.error ?? 'its checkpoint is gone'
   return withRewind(volume, { error })
 }
@@ -220,7 +220,8 @@ function write(moment: Moment, volume: SwarmVolume): SwarmVolume {
   const { rewind, jobs } = stateOf(volume)
   if (!rewind?.isInPlace) return followRestore(moment, volume)
   const { checkpointId = '' } = rewind.source ?? {}
-  const isLacking = jobs.length === 0 && !hasPoint(volume, checkpointId, volume.nodeId)
+  const isIdle = jobs.every(({ step }) => step === 'tidy')
+  const isLacking = isIdle && !hasPoint(volume, checkpointId, volume.nodeId)
   const obstacle =
     findObstacle(moment.view, volume) ?? (isLacking ? 'its home lacks the checkpoint' : undefined)
   return obstacle && !isWritten(volume) ? withRewind(volume, { obstacle }) : volume

@@ -374,6 +374,24 @@ describe('the copies of a checkpoint', () => {
     expect(listHolders(swarm, id)).toEqual(['n1', 'n2'])
   })
 
+  test.each<[string, (swarm: CheckpointSwarm) => void]>([
+    ['a checkpoint is made', (swarm) => swarm.take()],
+    ['the node is away', (swarm) => swarm.turn('n1', 'down')],
+  ])('await the result of a deletion, also if %s meanwhile', (_, happen) => {
+    const swarm = newSwarm()
+    swarm.slow.add('tidy on n1')
+    swarm.move('n3')
+    swarm.pass(MINUTE_MS)
+    const [tidy] = swarm.state().jobs
+
+    swarm.slow.add('prepare')
+    happen(swarm)
+    swarm.pass(5 * SECOND_MS)
+
+    expect(tidy?.step).toBe('tidy')
+    expect(swarm.state().jobs).toContainEqual(tidy)
+  })
+
   test('are forgotten once both nodes have deleted them for lack of room', () => {
     const swarm = newSwarm()
 
