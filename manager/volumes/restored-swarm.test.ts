@@ -95,6 +95,17 @@ describe('an automatic restore', () => {
     expect(swarm.volume().hindrance).toContain(`n1 has a copy that ${RIVAL}`)
   })
 
+  test('waits for a choice if a former home comes back that the backup of the swarm has missed', () => {
+    const swarm = withDatabase({ backup: backupTo() })
+    const object = { ...swarm.volume(), epoch: 3, lastEpoch: 3 }
+    swarm.write([{ kind: 'update', table: 'volumes', object }])
+    swarm.restore(['n2'])
+
+    swarm.comeBack('n2', 'live', 2)
+
+    expect(swarm.volume().hindrance).toContain(`n2 has a copy that ${RIVAL}`)
+  })
+
   test('waits for a choice if the copy of a standby has no known age', () => {
     const swarm = withDatabase({ backup: backupTo() })
     const volume = swarm.volume()
@@ -146,7 +157,10 @@ describe('an automatic restore', () => {
     swarm.ask({ kind: 'discard', discard: { nodeId: 'n1', epoch: 1 } })
     swarm.restore(['n1'])
 
-    swarm.comeBack('n1', 'kept', 1)
+    const sinceWallMs = (swarm.volume().backups?.succeededWallMs ?? 0) - 1
+    swarm.list('n1', [{ ...swarm.copyOf('kept', 1), sinceWallMs }])
+    swarm.turn('n1', 'ready')
+    swarm.pass(MINUTE_MS)
 
     expect(swarm.volume().outcomes).toMatchObject([{ kind: 'restore', error: '' }])
   })

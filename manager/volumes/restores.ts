@@ -81,8 +81,8 @@ function mayBeNewer(view: View, volume: SwarmVolume, copy: KeptCopy): boolean {
   const isUndated = copy.isOfStandby && copy.sinceWallMs <= (volume.meta?.createdMs ?? 0)
   const isLater = isUndated || copy.sinceWallMs > (volume.backups?.succeededWallMs ?? 0)
   if (copy.reason === 'moved') return isLater || listed?.kind === 'live'
-  // The time of a found copy is that of its discovery. One of an earlier restore was given up.
-  return isLater && copy.reason === 'diverged' && !copy.isFound && copy.epoch < volume.epoch
+  // A copy of an earlier restore has a later epoch, and was given up.
+  return isLater && copy.reason === 'diverged' && copy.epoch < volume.epoch
 }
 
 function isDown({ status }: Node): boolean {
