@@ -1,5 +1,7 @@
 /** Finds the volumes that a timeline or a rewind is about, and reads their backups. */
+import { SECOND_MS } from '../../lib/clock.ts'
 import { messageOf, SwarmError } from '../../lib/errors.ts'
+import { raceTimeout } from '../../lib/io/timeout.ts'
 import { listSet } from '../../manager/model/checkpoints/sets.ts'
 import { listRevisions, listStackServices } from '../../manager/model/stacks.ts'
 import { findVolume } from '../../manager/model/volumes/homes.ts'
@@ -20,6 +22,8 @@ export type Listings = ReadonlyMap<string, readonly StoredBackup[] | string>
 
 /** Each listing starts restic on a node. */
 const LISTINGS_AT_ONCE = 3
+/** A request must be answered within 22 s, and the checkpoints serve without any backup. */
+const LISTINGS_MS = 18 * SECOND_MS
 
 export function getSubject(view: View, kind: Subject['kind'], name: string): Subject {
   const found =
@@ -48,9 +52,13 @@ export async function listBackups(
   volumes: readonly SwarmVolume[],
 ): Promise<Listings> {
   const listings = new Map<string, readonly StoredBackup[] | string>()
-  const waiting = volumes.filter(({ backups }) => backups?.succeededWallMs).values()
+  const fail = (name: string, cause: string): void =>
+    void listings.set(name, `the backups of volume ${name} cannot be read: ${cause}`)
+  const waiting = volumes.filter(({ backups }) => backups?.succeededWallMs)
+  for (const { name } of waiting) fail(name, 'their repository has not answered in time')
   const work = async (): Promise<void> => {
-    for (const { id, name } of waiting)
+    for (let next = waiting.shift(); next !== undefined; next = waiting.shift()) {
+      const { id, name } = next
       try {
         const { backups } = await backend.listBackups({ name, destination: undefined, nodeId: '' })
         const own = backups.filter(
@@ -59,11 +67,13 @@ export async function listBackups(
         listings.set(name, own)
       } catch (error) {
         if (!(error instanceof SwarmError)) throw error
-        listings.set(name, `the backups of volume ${name} cannot be read: ${messageOf(error)}`)
+        fail(name, messageOf(error))
       }
+    }
   }
-  await Promise.all(Array.from({ length: LISTINGS_AT_ONCE }, work))
-  return listings
+  await raceTimeout(Promise.all(Array.from({ length: LISTINGS_AT_ONCE }, work)), LISTINGS_MS)
+  waiting.length = 0
+  return new Map(listings)
 }
 
 export function backupsOf(listings: Listings, { name }: SwarmVolume): readonly StoredBackup[] {
