@@ -371,3 +371,32 @@ describe('a token', () => {
     expectVersion(swarm, image)
   })
 })
+
+test('the checkpoint for a service that was created during a rewind claims no earlier time', () => {
+  const swarm = newSwarm()
+  rewindUntil(swarm, 'writing')
+  swarm.create('report')
+  swarm.pass(SECOND_MS)
+
+  swarm.mend(MINUTE_MS)
+
+  const { points, outcomes } = swarm.state()
+  const point = points.findLast(({ cause }) => cause === 'deployment')
+  expect(point?.asOfWallMs).toBe(outcomes[0]?.endedWallMs)
+})
+
+test('the backups after a rewind do not count for a mirror that has missed it', () => {
+  const swarm = newSwarm()
+  swarm.turn('n2', 'down')
+  breakLink(swarm)
+  swarm.rewind()
+  swarm.pass(MINUTE_MS)
+  expect(swarm.volume().backups?.isOfOtherData).toBe(false)
+  swarm.held.add('backup').add('copy')
+  swarm.turn('n1', 'down')
+  swarm.turn('n2', 'ready')
+
+  swarm.ask({ kind: 'promote', promote: { nodeId: 'n2', force: true } })
+
+  expect(swarm.volume()).toMatchObject({ nodeId: 'n2', backups: { isOfOtherData: true } })
+})

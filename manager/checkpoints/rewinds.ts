@@ -252,6 +252,8 @@ function withEnd({ view, now, wallMs }: Moment, volume: SwarmVolume, error: stri
     epoch,
   }
   const { operation, usage } = volume
+  // A checkpoint that has waited gets the data from after the rewind.
+  const renewed = hasBegun && { asOfWallMs: wallMs }
   const ended = withState(
     {
       ...volume,
@@ -260,7 +262,7 @@ function withEnd({ view, now, wallMs }: Moment, volume: SwarmVolume, error: stri
     },
     {
       rewind: undefined,
-      wish: wish?.cause === 'rewind' ? undefined : wish,
+      wish: wish?.cause === 'rewind' ? undefined : wish && { ...wish, ...renewed },
       outcomes: [...outcomes, outcome].slice(-OUTCOMES_MAX),
     },
   )

@@ -157,5 +157,11 @@ export function withSeriesAfter(
   // Managers that were restored do not know the latest backups.
   const isBehind =
     before.isRestoreDue || before.search !== undefined || takenWallMs < backups.succeededWallMs
-  return isBehind ? withNewSeries(view, after, true) : after
+  if (!isBehind) return after
+  const begun = withNewSeries(view, after, true)
+  // The standby still has the writes that a rewind has given up, and no backup has them.
+  const hasMissedRewind = before.checkpoints?.outcomes.some(
+    ({ hasBegun, endedWallMs }) => hasBegun && endedWallMs > takenWallMs,
+  )
+  return hasMissedRewind ? withOwedBackup(view, withOutdatedBackups(begun), wallMs) : begun
 }
