@@ -66,6 +66,7 @@ export async function planRewind(
   const undo = findUndo(view, volumes, wish.Point)
   if (known !== undefined && known > wallMs)
     throw refusal(`${formatSecond(known)} is in the future`)
+  for (const volume of volumes) refuseUnsaved(volume, known)
   const isNear = (volume: SwarmVolume): boolean =>
     known !== undefined && known - (findPoint(view, volume, known)?.asOfWallMs ?? 0) <= NEAR_MS
   const listings = await listBackups(
@@ -195,6 +196,20 @@ function newUnknown({ kind, name }: Subject, id: string): Error {
   return refusal(
     `${kind} ${name} has no point ${id} on a node that is up: see 'tsswarm ${kind} timeline ${name}'`,
     'failed-precondition',
+  )
+}
+
+/** An older point would be chosen in silence, and going back would end the backup of the right one. */
+function refuseUnsaved(volume: SwarmVolume, atMs: number | undefined): void {
+  const { name } = volume
+  const { wish, round, rewind } = stateOf(volume)
+  const isSaved = round?.step === 'fetch' || round?.point?.cause === 'period'
+  const asOfMs = (isSaved ? undefined : round?.point?.asOfWallMs) ?? wish?.asOfWallMs
+  if (rewind !== undefined || asOfMs === undefined || atMs === undefined || asOfMs > atMs) return
+  const way = round?.step === 'backup' ? `, or give it up with 'tsswarm volume cancel ${name}'` : ''
+  throw refusal(
+    `volume ${name} is still saving its point of ${formatSecond(asOfMs)}: wait for that${way}`,
+    'already-exists',
   )
 }
 

@@ -5,8 +5,12 @@ import { defined } from '../../lib/assert.ts'
 import { MINUTE_MS } from '../../lib/clock.ts'
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { stateOf, withState } from '../../manager/model/checkpoints/sets.ts'
-import { emptyCheckpoint, emptyRewindOutcome } from '../../proto/gen/checkpoints.ts'
-import { emptyKeptCopy, emptySwarmVolume } from '../../proto/gen/volumes.ts'
+import {
+  emptyCheckpoint,
+  emptyCheckpointRound,
+  emptyRewindOutcome,
+} from '../../proto/gen/checkpoints.ts'
+import { emptyKeptCopy, emptySwarmVolume, emptyVolumeUser } from '../../proto/gen/volumes.ts'
 import { member } from '../../test/api-client.ts'
 import { TokenWorld } from '../../test/token-world.ts'
 
@@ -117,4 +121,27 @@ test('a token of another stack neither sees nor returns the data, and its attemp
   expect(replies.map(({ status }) => status).filter((each) => each < 400)).toEqual([])
   expect(world.backend.store.view().volumes.get('shop_db')?.checkpoints?.rewind).toBeUndefined()
   expect(world.audited.at(-1)).toMatchObject({ Object: 'blog', Result: 'denied' })
+})
+
+test.each([
+  [20, 409],
+  [19, 200],
+])('minute %i gets the status %i while the point of minute 20 is saved', async (minute, status) => {
+  const point = {
+    ...emptyCheckpoint,
+    cause: 'deployment',
+    asOfWallMs: Date.parse(timeAt(20)),
+  } as const
+  const round = { ...emptyCheckpointRound, point, step: 'backup' } as const
+  const object = withState(
+    { ...emptySwarmVolume, id: 'shop_up', name: 'shop_up', nodeId: 'node1' },
+    { round },
+  )
+  const labels = new Map([[STACK_LABEL, 'shop']])
+  const users = [emptyVolumeUser]
+  world.backend.commit([{ kind: 'create', table: 'volumes', object: { ...object, labels, users } }])
+
+  const reply = await world.admin(`POST ${API}/stacks/shop/rewind/plan`, { Point: timeAt(minute) })
+
+  expect([reply.status, reply.text.includes('still saving')]).toEqual([status, status !== 200])
 })

@@ -1,6 +1,6 @@
 /** Returns a stack or a volume to an earlier point. It says what will be lost, and asks first. */
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
-import { messageOf, refusal } from '../../lib/errors.ts'
+import { isCode, messageOf, refusal } from '../../lib/errors.ts'
 import { at, listAt, textAt } from '../../lib/json/json.ts'
 import type { RewindOutcomeJson, RewindPlan } from '../../rules/api/timeline.ts'
 import { encodeFilters } from '../client.ts'
@@ -15,17 +15,28 @@ import { followTimeline } from './follow.ts'
 
 type Subject = { readonly kind: SubjectKind; readonly name: string }
 
-export function planRewind(
-  { flags, world, client }: Invocation,
-  { kind, name }: Subject,
+/** Waits if the wanted point is still being saved. */
+export async function planRewind(
+  given: Invocation,
+  subject: Subject,
   Revision?: number,
 ): Promise<RewindPlan> {
+  const { flags, world, client } = given
+  const { kind, name } = subject
   const Point = readFlag(flags, 'at', (text, flag) =>
     formatMoment(parseMoment(text, flag, world.nowMs())),
   )
   if (Point !== undefined && Revision !== undefined)
     throw usageError('--at cannot be combined with --revision')
-  return client.ask(`POST /${kind}s/:name/rewind/plan`, { name, body: { Point, Revision } })
+  const plan = (): Promise<RewindPlan> =>
+    client.ask(`POST /${kind}s/:name/rewind/plan`, { name, body: { Point, Revision } })
+  return plan().catch(async (error: unknown) => {
+    // This is the status 409, which a plan has for no other reason.
+    if (!isCode(error, 'already-exists')) throw error
+    world.warn(messageOf(error))
+    await followTimeline(given, subject, ({ Volumes }) => !Volumes.some(({ IsSaving }) => IsSaving))
+    return plan()
+  })
 }
 
 export async function goBack(
