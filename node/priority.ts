@@ -1,5 +1,6 @@
 /** Applies `engine/containers/host/priority.ts` to this daemon and its host. */
 import { statSync } from 'node:fs'
+import { join } from 'node:path'
 import { Cgroups } from '../engine/containers/host/cgroup.ts'
 import { Priority } from '../engine/containers/host/priority.ts'
 import { toDeviceFolder } from '../engine/volumes/blocks/device-stat.ts'
@@ -15,6 +16,7 @@ export function claimPriority({ hash, stateDirectory }: HostPaths): Priority {
     cgroups: new Cgroups({ root: CGROUP_ROOT, driver, parent: formatCgroupParent(driver, hash) }),
     readMemberships: () => readText('/proc/self/cgroup'),
     device: toDeviceFolder(statSync(stateDirectory).dev),
+    exemptionPath: join(stateDirectory, 'no-memory-limit'),
   })
   priority.claim(process.pid, listHelperCgroups(hash))
   return priority

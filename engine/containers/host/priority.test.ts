@@ -25,7 +25,8 @@ function newHost(files: Files, memberships: string, device = 'none') {
       ? new Cgroups({ root, driver: 'systemd', parent: 'tsswarm.slice:tsswarm-h' })
       : new Cgroups({ root, driver: 'cgroupfs', parent: '/tsswarm/h' })
   const readMemberships = (): string => memberships
-  const priority = new Priority({ cgroups, readMemberships, device: join(root, device) })
+  const paths = { device: join(root, device), exemptionPath: join(root, 'exempt') }
+  const priority = new Priority({ cgroups, readMemberships, ...paths })
   return { root, cgroups, priority, read: (path: string) => readText(join(root, path)) }
 }
 
@@ -75,6 +76,25 @@ test.each([
   expect(Number(read(CEILING))).toBe(mib * MIB)
   expect(cgroups.findLimits().memoryBytes).toBe(hostMib * MIB)
 })
+
+test.each([
+  [200, String(600 * MIB), false],
+  [300, '', true],
+])(
+  'containers with 200 and %i MiB get the limit "%s", also after a reboot',
+  (mib, limit, isTold) => {
+    const stat = 'memory/tsswarm/h/memory.stat'
+    const used = `total_cache ${800 * MIB}\ntotal_rss ${200 * MIB}\ntotal_shmem ${mib * MIB}\n`
+    const { root, priority, read } = newHost({ ...v1(900), [stat]: used }, '')
+
+    priority.claim(7, [])
+    rmSync(join(root, stat))
+    priority.claim(7, [])
+
+    expect(read(CEILING)).toBe(limit)
+    expect(priority.listWarnings().some((each) => each.includes('exempt and reboot'))).toBe(isTold)
+  },
+)
 
 test("an operator's lower limit stays, and the node offers no more", () => {
   const { priority, cgroups, read } = newHost({ ...v1(900), [CEILING]: String(MIB) }, '')

@@ -5,7 +5,7 @@
  * effect, for `tsswarm doctor`.
  */
 import { existsSync, mkdirSync, readdirSync, realpathSync, writeFileSync } from 'node:fs'
-import { dirname, join } from 'node:path'
+import { basename, dirname, join } from 'node:path'
 import { readText } from '../../../lib/io/read-text.ts'
 import type { Cgroups } from './cgroup.ts'
 
@@ -15,6 +15,8 @@ export type PriorityHost = {
   readonly readMemberships: () => string
   /** The folder in sysfs of the device that holds the state directory. */
   readonly device: string
+  /** While this file exists, the containers get no common memory limit. */
+  readonly exemptionPath: string
 }
 
 const SLICE = 'tsswarmd.slice'
@@ -23,6 +25,8 @@ const UNITS = ['tsswarm-keeper.service', 'tsswarm.service']
 const OWN = 'tsswarmd'
 /** Ten times the default, as in the slice. */
 const OWN_SHARES = 10_240
+/** Containers that need this share of the common limit already could be killed by it. */
+const CROWDED = 0.75
 const USE_UNITS = "run the daemon with the installer's systemd units, on a host with cgroup v2"
 
 /** The weight is that of `nice -n 10`. The arguments after the folder are the command. */
@@ -70,13 +74,18 @@ export class Priority {
     const hasMemory = isUnified
       ? this.#readTop('memory', this.#findOwn('memory'), 'memory.min') > 0
       : this.#cgroups.findMemoryCeiling().isInEffect
+    const { exemptionPath } = this.#host
+    const isExempt = !isUnified && !hasMemory && existsSync(exemptionPath)
     const lacking = [
       ...(this.#isAhead('cpu', isUnified ? 'cpu.weight' : 'cpu.shares') ? [] : ['processor time']),
-      ...(hasMemory ? [] : ['memory']),
+      ...(hasMemory || isExempt ? [] : ['memory']),
     ]
     const disk = this.#findDiskFix()
     return [
       ...(lacking.length > 0 ? [formatWarning(lacking.join(' or '), USE_UNITS)] : []),
+      ...(isExempt
+        ? [formatWarning('memory', `to limit the containers, delete ${exemptionPath} and reboot`)]
+        : []),
       ...(disk === undefined ? [] : [formatWarning('disk bandwidth', disk)]),
     ]
   }
@@ -97,6 +106,12 @@ export class Priority {
     const root = this.#cgroups.rootOf('memory')
     if (isInEffect || !existsSync(join(root, 'cgroup.procs'))) return
     const folder = join(root, this.#cgroups.parentPath)
+    const { exemptionPath } = this.#host
+    const usages = readText(join(folder, 'memory.stat')).matchAll(/^total_(?:rss|shmem) (\d+)$/gm)
+    const usedBytes = [...usages].reduce((sum, [, amount]) => sum + Number(amount), 0)
+    // What ran before an upgrade must also run after the next reboot.
+    if (usedBytes > CROWDED * bytes) write(dirname(exemptionPath), basename(exemptionPath), '')
+    if (usedBytes > CROWDED * bytes || existsSync(exemptionPath)) return
     // Before Linux 5.11, a limit may leave the cgroups below out.
     write(folder, 'memory.use_hierarchy', 1)
     write(folder, 'memory.limit_in_bytes', bytes)
