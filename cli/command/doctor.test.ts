@@ -174,6 +174,19 @@ test.each([
     expect(out.includes(text), text).toBe(result !== undefined)
 })
 
+test('a VOLUME that a job leaves unused does not put its volume at risk', async () => {
+  const spec = { container: { mounts: [volumeMount('data', { target: '/m' })] } }
+  const container = { startedMs: 1, imageVolumes: ['/lib/data'] }
+  const status = { state: 'complete', container } as const
+  await start({
+    services: [service({ id: 'db', spec: { task: spec } })],
+    tasks: [task({ serviceId: 'db', nodeId: 'node1', spec, status, jobIteration: 1 })],
+    volumes: [{ ...DATA, ...STANDBY, ...saved(), users: [{ serviceId: 'db', slot: 0 }] }],
+  })
+
+  expect((await swarm.run('volume', 'status')).out).not.toContain('all data')
+})
+
 test('the status lists each kind of copy, and states only real bounds', async () => {
   const copies = [
     { isFound: true, isNewer: true },

@@ -8,6 +8,7 @@ import type { ContainerSpec, Mount } from '../../../proto/gen/specs.ts'
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
 import type { View } from '../../store/view.ts'
+import { isJobTask } from '../task.ts'
 import { findDatabaseAt } from './databases.ts'
 import { listUserTasks } from './homes.ts'
 
@@ -78,8 +79,11 @@ function checkTask(task: Task, name: string): readonly MissedPath[] {
   return missed.flatMap((path): readonly MissedPath[] => {
     const above = own.find((target) => path.startsWith(`${target}/`))
     // A user who mounts one path of the image has probably left out the others on purpose.
+    // A job often takes only a tool from its image, such as `psql`.
     const isMeant =
-      missed.length < declared.length || (container !== undefined && isRedirected(container, path))
+      isJobTask(task) ||
+      missed.length < declared.length ||
+      (container !== undefined && isRedirected(container, path))
     const target = above ?? (isMeant ? undefined : own[0])
     if (target === undefined) return []
     return [
