@@ -21,12 +21,21 @@ const CLOCK =
   /^(?:(today|yesterday|\d{4}-\d\d-\d\d)[ t])?([01]?\d|2[0-3]):([0-5]\d)(?::([0-5]\d)(\.\d+)?)? ?(z|utc|[+-]\d\d:\d\d)?$/
 const POINT = /^(?:[\da-z]{12}|[\da-f]{8,64})$/
 
-/** A time without a zone is local. A time of day alone means the last time that the clock showed it. */
+/**
+ * A time without a zone is local. A time of day alone means the last time that the clock showed it.
+ * A time without a fraction covers its whole second, because points are printed without one.
+ */
 export function parseMoment(given: string, flag: string, nowMs: number): Moment {
   const text = given.trim().toLowerCase().replace(/\s+/g, ' ')
   const agoMs = text === 'now' ? 0 : findSpanMs(text.replace(/ ago$/, ''))
   const wallMs = agoMs === undefined ? findClockMs(text, nowMs) : nowMs - agoMs
-  if (wallMs !== undefined && wallMs > 0) return { kind: 'time', wallMs: Math.floor(wallMs) }
+  const restMs = agoMs === undefined && !text.includes('.') ? SECOND_MS - 1 : 0
+  if (wallMs !== undefined && wallMs > 0)
+    return { kind: 'time', wallMs: Math.floor(wallMs) + restMs }
+  if (/^\d{4}-\d\d-\d\d$/.test(text))
+    throw usageError(
+      `invalid value "${given}" for --${flag}: add a time of day, such as '${text} 00:00' for the start of that day, or '${text} 23:59:59' for its end`,
+    )
   if (POINT.test(text) && /\d/.test(text)) return { kind: 'point', id: text }
   throw usageError(
     `invalid value "${given}" for --${flag}: use a time such as '10 minutes ago', 14:30 or '2026-01-02 14:30', or a point of the timeline`,
