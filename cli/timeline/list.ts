@@ -13,16 +13,16 @@ export async function listTimeline(given: Invocation, kind: SubjectKind): Promis
     name,
     backups,
   })
-  const entries = Entries.filter(
-    ({ Point }) => Point !== undefined || !flags.has('quiet'),
-  ).toReversed()
+  // The other entries name one of these points again.
+  const points = Entries.filter(({ Kind }) => Kind === 'checkpoint' || Kind === 'backup')
+  const entries = (flags.has('quiet') ? points.filter(({ Point }) => Point) : Entries).toReversed()
   printListing(world, flags, {
     rows: entries.map(({ At, Kind, Text, Point = '-', Volumes: names }) => ({
       At: At.replace(/\.\d+Z$/, 'Z'),
       Ago: formatAgo(timeAt(At), world.nowMs()),
       Kind,
       // A time names the same data as the checkpoint above it.
-      Point: Point.includes(':') && !flags.has('quiet') ? '' : Point,
+      Point: Point.includes(':') ? '' : Point,
       Text:
         names.length > 0 && names.length < Volumes.length ? `${Text} (${names.join(', ')})` : Text,
     })),
@@ -44,6 +44,10 @@ export async function listTimeline(given: Invocation, kind: SubjectKind): Promis
   for (const { Name, Text, Progress, RewindID } of Volumes)
     world.warn(
       RewindID ? `Volume ${Name} is on its way back: ${Progress}.` : `Volume ${Name} ${Text}.`,
+    )
+  if (points.some(({ Point }) => Point === undefined))
+    world.warn(
+      "An entry with - has no stored revision, so only its volumes can go back: 'tsswarm volume timeline VOLUME' shows its point.",
     )
   const command =
     kind === 'stack'
