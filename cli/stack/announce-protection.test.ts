@@ -116,6 +116,25 @@ test.each<[string, (asked: number) => Told, readonly string[], number, RegExp]>(
   expect(err).toMatch(ending)
 })
 
+test.each([[[]], [['--quiet']], [['--json']]])(
+  'a deployment with %j warns of a volume that got no point, and succeeds',
+  async (flags) => {
+    const Changes = [{ Kind: 'config', Name: 'app_c', ID: 'c', Action: 'create' }]
+    const daemon = await ScriptedDaemon.start(({ call }) =>
+      call.includes('/protection')
+        ? { body: { ...SETTLED, Warnings: ['volume d got no point'] } }
+        : call === 'POST /tsswarm/v1/stacks/app'
+          ? { body: { Name: 'app', Revision: 2, Changes } }
+          : { status: 404, body: { message: 'page not found' } },
+    )
+    onTestFinished(() => daemon.close())
+
+    const { code, err } = await daemon.run(toDeploy(...flags))
+
+    expect([code, err.match(/^WARNING: volume d got no point$/gm)?.length]).toEqual([0, 1])
+  },
+)
+
 test.each<[string, Shop, number, RegExp]>([
   [
     'without production settings',

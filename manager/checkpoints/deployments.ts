@@ -8,7 +8,6 @@ import type { CheckpointCause } from '../../proto/gen/checkpoints.ts'
 import type { WriteRequest } from '../../proto/gen/control.ts'
 import type { Service, Task } from '../../proto/gen/objects.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
-import { isStackRewinding } from '../model/checkpoints/rewinding.ts'
 import {
   getMethod,
   isAwaited,
@@ -40,6 +39,9 @@ export function withCheckpoints(
   changes: readonly Change[],
   context: HandlerContext,
 ): readonly Change[] {
+  const body =
+    request.body?.kind === 'restricted' ? request.body.restricted.request?.body : request.body
+  if (body?.kind === 'stackRemove') refuseRewinding(view, body.stackRemove.name)
   const isAboutServices = changes.some(({ table }) => table === 'services')
   if (!isAboutServices || view.volumes.size === 0 || context.isOfRewind) return changes
   const changed = [...new Map(listChanged(changes).map((each) => [each.id, each])).values()]
@@ -48,8 +50,6 @@ export function withCheckpoints(
   if (!hasSafeguards(view)) return changes
   const draft = new Draft(view)
   draft.apply(changes)
-  const body =
-    request.body?.kind === 'restricted' ? request.body.restricted.request?.body : request.body
   const cause = getCause(body)
   const reached = new Map(
     renewed.flatMap((each) => listReachable(draft.view, each)).map((each) => [each.id, each]),
@@ -100,9 +100,10 @@ function runsAlready(view: View, service: Service): boolean {
 }
 
 function refuseRewinding(view: View, stack: string | undefined): void {
-  if (isStackRewinding(view, stack))
+  const [volume] = stack === undefined ? [] : view.volumes.by('rewind', stack)
+  if (volume !== undefined)
     throw refusal(
-      `stack ${stack} is going back to an earlier point: wait until 'tsswarm stack timeline ${stack}' shows the result`,
+      `stack ${stack} is going back to an earlier point: wait until 'tsswarm stack timeline ${stack}' shows the result, or end it with 'tsswarm volume cancel ${volume.name}'`,
       'failed-precondition',
     )
 }

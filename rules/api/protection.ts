@@ -57,7 +57,10 @@ const ProtectionJson = object(
     Pending: about(texts, 'the mirrors and first backups that are being set up'),
     Notes: about(texts, 'the limits of the table that no command removes'),
   },
-  { API: about(text, 'the URL at which the API is open to the internet; absent for one stack') },
+  {
+    API: about(text, 'the URL at which the API is open to the internet; absent for one stack'),
+    Warnings: about(texts, 'the volumes that have no point from before their last deployment'),
+  },
 )
 
 export const PROTECTION = {

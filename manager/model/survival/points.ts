@@ -1,8 +1,9 @@
 /** Says in the table of protection how far back the checkpoints reach, or why a volume has none. */
 import type { SwarmVolume } from '../../../proto/gen/volumes.ts'
 import { getSetKey } from '../../../rules/data/checkpoints.ts'
+import { describeMissedPoint } from '../checkpoints/missed.ts'
 import { describePoints, findReachMs } from '../checkpoints/reach.ts'
-import { getMethod, listSet } from '../checkpoints/sets.ts'
+import { getMethod, listSet, stateOf } from '../checkpoints/sets.ts'
 import { hasSafeguards } from '../production.ts'
 import { formatReach } from '../volumes/outlook.ts'
 import type { Finding } from './finding.ts'
@@ -13,11 +14,18 @@ export function judgePoints(survey: Survey, volume: SwarmVolume): Finding {
   const { view, sight } = survey
   if (!hasSafeguards(view) || volume.nodeId === '') return {}
   const key = getSetKey(volume)
+  const set = listSet(view, key)
+  survey.spend(set.length)
+  const warnings = set.flatMap((each) => {
+    const times = { atWallMs: stateOf(each).deployedWallMs, wallMs: sight.wallMs }
+    return describeMissedPoint(view, each, { ...times, subject: 'the last deployment' }) ?? []
+  })
+  if (warnings.length > 0 && getMethod(view, volume) !== 'none')
+    return { warnings, note: warnings.map((text) => `V${text.slice(1)}.`).join(' ') }
   const isCovered = (each: SwarmVolume): boolean => getMethod(view, each) === 'checkpoint'
   if (!isCovered(volume) || key.startsWith('/'))
     return { note: `Volume ${volume.name} ${describePoints(view, volume, sight.wallMs)}.` }
-  const covered = listSet(view, key).filter(isCovered)
-  survey.spend(covered.length)
+  const covered = set.filter(isCovered)
   const reachMs = Math.min(...covered.map((each) => findReachMs(view, each, sight.wallMs) ?? -1))
   const reach =
     reachMs < 0 ? 'The first is being made' : `The oldest is from ${formatReach(reachMs)} ago`
