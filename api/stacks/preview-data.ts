@@ -1,6 +1,7 @@
 /** Describes the data of a preview, and what a deployment means for it (docs/rehearse.md). */
 import { formatBytes } from '../../lib/amount.ts'
 import { isCode, refusal } from '../../lib/errors.ts'
+import { getShownWallMs } from '../../manager/model/checkpoints/points.ts'
 import { findPreviewData } from '../../manager/model/stack-settings/preview-data.ts'
 import { findPreview } from '../../manager/model/stack-settings/previews.ts'
 import { findVolume, nameOfNodeId } from '../../manager/model/volumes/homes.ts'
@@ -61,13 +62,14 @@ export function dataToJson(view: View, data: PreviewData): PreviewDataJson {
       const { jobs = [], nodeId: homeId } = findVolume(view, name) ?? {}
       const report = jobs.find(({ isOfOperation }) => isOfOperation)?.report
       const Bytes = report?.totalBytes || bytes
+      const shownMs = getShownWallMs([findVolume(view, sourceName) ?? []].flat(), wallMs)
       return {
         Volume: name,
         SourceVolume: sourceName,
         Node: nameOfNodeId(view, homeId || nodeId),
         Bytes,
         CopiedBytes: homeId ? Bytes : (report?.bytes ?? 0),
-        Time: wallMs === 0 ? undefined : formatTime(wallMs),
+        Time: wallMs === 0 ? undefined : formatTime(shownMs),
       }
     }),
   }

@@ -1,7 +1,8 @@
 /** Chooses the point to which each volume goes back, and says what that costs. */
 
-import { MINUTE_MS } from '../../lib/clock.ts'
+import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
 import { refusal } from '../../lib/errors.ts'
+import { describeMissedPoint } from '../../manager/model/checkpoints/missed.ts'
 import { findPoint, listPoints } from '../../manager/model/checkpoints/points.ts'
 import {
   describeLostRevision,
@@ -9,14 +10,15 @@ import {
   getDeployedWallMs,
 } from '../../manager/model/checkpoints/revisions.ts'
 import { getMethod, stateOf } from '../../manager/model/checkpoints/sets.ts'
-import { findStackName, listRevisions } from '../../manager/model/stacks.ts'
+import { findStackName, listRevisions, listStackServices } from '../../manager/model/stacks.ts'
 import { isDiscarded } from '../../manager/model/volumes/copies.ts'
 import { listGroup, listUserServices, nameOfNodeId } from '../../manager/model/volumes/homes.ts'
-import { saveOtherChanges } from '../../manager/requests/stack-revisions.ts'
+import { listFormerSpecs, saveOtherChanges } from '../../manager/requests/stack-revisions.ts'
 import { Draft } from '../../manager/store/draft.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import type { RewindPlan, RewindSourceJson } from '../../rules/api/timeline.ts'
+import { BACKUP_ID_LENGTH } from '../../rules/data/backup-choice.ts'
 import { CHECKPOINT_EVERY_MS, CHECKPOINT_ID } from '../../rules/data/checkpoints.ts'
 import { formatLoss } from '../../rules/data/loss.ts'
 import type { Backend } from '../backend.ts'
@@ -64,7 +66,7 @@ export async function planRewind(
     )
   const known = findWallMs(view, subject, wish)
   const undo = findUndo(view, volumes, wish.Point)
-  if (known !== undefined && known > wallMs)
+  if (known !== undefined && known - (known % SECOND_MS) > wallMs)
     throw refusal(`${formatSecond(known)} is in the future`)
   for (const volume of volumes) refuseUnsaved(volume, known)
   const isNear = (volume: SwarmVolume): boolean =>
@@ -90,15 +92,17 @@ export async function planRewind(
   const asOfMs = Math.max(...choices.map(({ asOfWallMs }) => asOfWallMs))
   const Revision = kind === 'stack' ? findRevisionAt(view, name, asOfMs) : undefined
   if (kind === 'stack' && Revision === undefined)
-    throw refusal(describeLostRevision(name), 'failed-precondition')
+    throw refusal(describeLostRevision(name, choices.map(formatRestore)), 'failed-precondition')
   if ((wish.Revision ?? Revision) !== Revision)
     throw refusal(
       `no checkpoint or backup was made while stack ${name} had revision ${wish.Revision}: see 'tsswarm stack timeline ${name}'`,
       'failed-precondition',
     )
+  const LeftJobs = listLeftJobs(view, name, Revision)
   return {
     Name: name,
     Revision,
+    LeftJobs,
     Left: left.map((each) => each.name),
     Request: {
       Sources: choices.map((each) => ({
@@ -117,7 +121,12 @@ export async function planRewind(
     ],
     Warnings: [
       ...listTroubles(listings),
+      ...warnOfMissed(view, subject, listings, { atMs, wallMs }),
       ...left.map((each) => describeLeft(view, each, undo)),
+      ...LeftJobs.map(
+        (job) =>
+          `job ${job} of revision ${Revision} does not come back, because it would run again: the next deployment of a file with it runs it`,
+      ),
       ...(new Set(choices.map(({ instant }) => instant)).size > 1
         ? ['the volumes are not from one instant, so one may name data that another one lacks']
         : []),
@@ -125,6 +134,41 @@ export async function planRewind(
       ...warnOfOthers(view, subject, choices),
     ],
   }
+}
+
+function formatRestore({ volume, ids }: Choice): string {
+  const id = ids.Checkpoint ?? ids.Backup?.slice(0, BACKUP_ID_LENGTH)
+  return `tsswarm volume restore ${volume.name} --at ${id} --replace`
+}
+
+/** Returns the jobs of the revision that the stack has lost since. */
+function listLeftJobs(view: View, stack: string, number: number | undefined): readonly string[] {
+  const revision = listRevisions(view, stack).find((each) => each.revision === number)
+  if (revision === undefined) return []
+  const present = listStackServices(view, stack).map(({ spec }) => spec)
+  const names = [...present, ...listFormerSpecs(view, revision)].map(
+    (spec) => spec?.annotations?.name,
+  )
+  return revision.services
+    .map(({ annotations }) => annotations?.name ?? '')
+    .filter((name) => !names.includes(name))
+}
+
+/** Names the volumes without a point from the deployment that was asked for in this second. */
+function warnOfMissed(
+  view: View,
+  { name, kind, volumes }: Subject,
+  listings: Listings,
+  { atMs, wallMs }: { readonly atMs: number; readonly wallMs: number },
+): readonly string[] {
+  const history = (kind === 'stack' && listRevisions(view, name)[0]?.history) || []
+  return volumes.flatMap((volume) => {
+    const times = [stateOf(volume).deployedWallMs, ...history.map(({ createdMs }) => createdMs)]
+    const atWallMs = times.find((ms) => ms <= atMs && atMs < ms + SECOND_MS)
+    if (atWallMs === undefined) return []
+    const question = { atWallMs, wallMs, backups: backupsOf(listings, volume) }
+    return describeMissedPoint(view, volume, { ...question, subject: 'that deployment' }) ?? []
+  })
 }
 
 /** An undo must not take an older point for a volume that the rewind has left alone, or not saved. */
@@ -167,7 +211,9 @@ function findWallMs(
   }
   const found = volumes.flatMap((each) => listPoints(view, each)).find(({ id }) => id === Point)
   if (found !== undefined) return found.asOfWallMs
-  if (TIME.test(Point) && Date.parse(Point) > 0) return Date.parse(Point)
+  // Points are printed without a fraction, so such a time covers its whole second.
+  if (TIME.test(Point) && Date.parse(Point) > 0)
+    return Date.parse(Point) + (Point.includes('.') ? 0 : SECOND_MS - 1)
   if (BACKUP_ID.test(Point)) return undefined
   throw CHECKPOINT_ID.test(Point)
     ? newUnknown(subject, Point)
@@ -220,7 +266,12 @@ function choose(
   atMs: number,
 ): Choice | undefined {
   const point = findPoint(view, volume, atMs)
-  const backup = backupsOf(listings, volume).findLast(({ wallMs }) => wallMs <= atMs)
+  // A backup in the place of a checkpoint begins after its deployment, but has the data from before.
+  const isPoint = (id: string): boolean =>
+    listPoints(view, volume).some(({ backupId }) => backupId !== '' && id.startsWith(backupId))
+  const backup = backupsOf(listings, volume).findLast(
+    ({ id, wallMs }) => wallMs <= atMs && !isPoint(id),
+  )
   if (backup !== undefined && backup.wallMs > (point?.wallMs ?? 0)) {
     const { id, wallMs } = backup
     return { volume, ids: { Backup: id }, wallMs, asOfWallMs: wallMs, instant: id }
@@ -246,9 +297,9 @@ function describeServices(
     : `The tasks of ${names.join(', ')} stop, and start again.`
 }
 
-function describeChoice({ volume, ids, wallMs }: Choice, nowMs: number): string {
+function describeChoice({ volume, ids, wallMs, asOfWallMs }: Choice, nowMs: number): string {
   const source = ids.Backup === undefined ? 'checkpoint' : 'backup'
-  return `Volume ${volume.name} goes back to its ${source} of ${formatSecond(wallMs)}. It loses the writes of the last ${formatLoss(Math.max(0, nowMs - wallMs))}.`
+  return `Volume ${volume.name} goes back to its ${source} of ${formatSecond(asOfWallMs)}. It loses the writes of the last ${formatLoss(Math.max(0, nowMs - wallMs))}.`
 }
 
 function describeUndo(view: View, choices: readonly Choice[]): string {

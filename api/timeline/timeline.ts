@@ -1,7 +1,8 @@
 /** Puts the deployments, checkpoints, backups and failovers of a stack or a volume in order. */
 import { formatBytes } from '../../lib/amount.ts'
 import { MINUTE_MS } from '../../lib/clock.ts'
-import { findPoint, listPoints } from '../../manager/model/checkpoints/points.ts'
+import { describeMissedPoint } from '../../manager/model/checkpoints/missed.ts'
+import { findPoint, getShownWallMs, listPoints } from '../../manager/model/checkpoints/points.ts'
 import { describePoints } from '../../manager/model/checkpoints/reach.ts'
 import { findRevisionAt } from '../../manager/model/checkpoints/revisions.ts'
 import { getMethod, stateOf } from '../../manager/model/checkpoints/sets.ts'
@@ -52,7 +53,7 @@ export function describeTimeline(
     ).values(),
   ].sort((a, b) => b.endedWallMs - a.endedWallMs)
   const events: readonly Event[] = [
-    ...(kind === 'stack' ? listDeployments(view, name) : []),
+    ...(kind === 'stack' ? listDeployments(view, subject, listings, wallMs) : []),
     ...listRewinds(volumes),
     ...listCheckpoints(view, volumes),
     ...listBackupEvents(volumes, listings),
@@ -83,7 +84,7 @@ export function describeTimeline(
       ID: id,
       Stack: stack || undefined,
       EndedAt: formatTime(endedWallMs),
-      TargetAt: formatTime(targetWallMs),
+      TargetAt: formatTime(getShownWallMs(volumes, targetWallMs)),
       Error: error || undefined,
       HasBegun: error ? hasBegun : undefined,
       Undo: findUndoId(volumes, id),
@@ -92,11 +93,23 @@ export function describeTimeline(
   }
 }
 
-function listDeployments(view: View, stack: string): readonly Event[] {
-  const history = listRevisions(view, stack)[0]?.history ?? []
+function listDeployments(
+  view: View,
+  { name, volumes }: Subject,
+  listings: Listings,
+  wallMs: number,
+): readonly Event[] {
+  const history = listRevisions(view, name)[0]?.history ?? []
+  // They come before the changes, because a narrow terminal cuts the text.
+  const listMissed = (atWallMs: number): readonly string[] =>
+    volumes.flatMap((volume) => {
+      const question = { atWallMs, wallMs, backups: backupsOf(listings, volume) }
+      return describeMissedPoint(view, volume, { ...question, subject: 'this deployment' }) ?? []
+    })
+  const join = (texts: readonly string[]): string => (texts[0] ? `: ${texts.join('; ')}` : '')
   return history.map(({ number, createdMs, author, changes }) => ({
     Kind: 'deployment',
-    Text: `revision ${number}${author && ` by ${author}`}${changes[0] ? `: ${changes.join('; ')}` : ''}`,
+    Text: `revision ${number}${author && ` by ${author}`}${join([...listMissed(createdMs), ...changes])}`,
     Volumes: [],
     Revision: number,
     wallMs: createdMs,
@@ -104,17 +117,14 @@ function listDeployments(view: View, stack: string): readonly Event[] {
   }))
 }
 
-/** A checkpoint is made just after its deployment was asked for, but holds the data from before it. */
+/** A checkpoint has the time of its deployment, and the stable sort puts it before that. */
 function listCheckpoints(view: View, volumes: readonly SwarmVolume[]): readonly Event[] {
   return groupById(volumes, (volume) => listPoints(view, volume)).map(([point, Volumes]) => ({
     Kind: point.backupId === '' ? 'checkpoint' : 'backup',
     Text: CAUSES[point.cause],
     Volumes,
     IsRegular: point.cause === 'period',
-    wallMs:
-      point.cause === 'deployment' || point.cause === 'rollback'
-        ? point.asOfWallMs - 1
-        : point.wallMs,
+    wallMs: point.asOfWallMs,
     asOfWallMs: point.asOfWallMs,
     id: point.id,
   }))
@@ -159,7 +169,7 @@ function listRewinds(volumes: readonly SwarmVolume[]): readonly Event[] {
     const { id, error, hasBegun, author, targetWallMs, endedWallMs } = outcome
     const undoId = findUndoId(volumes, id)
     const failure = hasBegun ? 'may have gone back only in part' : 'did not go back'
-    const target = formatTime(targetWallMs).replace(/\.\d+Z$/, 'Z')
+    const target = formatTime(getShownWallMs(volumes, targetWallMs)).replace(/\.\d+Z$/, 'Z')
     const undo = volumes.flatMap((each) => stateOf(each).points).find((each) => each.id === undoId)
     return {
       Kind: 'rewind',

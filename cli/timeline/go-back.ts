@@ -113,13 +113,14 @@ async function confirmPlan(
 
 function describeSuccess(
   subject: Subject,
-  { Revision, Left = [] }: RewindPlan,
+  { Revision, Left = [], LeftJobs = [] }: RewindPlan,
   { Undo }: RewindOutcomeJson,
 ): string {
   const { kind, name } = subject
+  const jobs = LeftJobs.map((job) => ` Job ${job} has not come back.`).join('')
   const what =
     kind === 'stack'
-      ? `Stack ${name} has revision ${Revision} and its data again${Left.length > 0 ? `, except in ${Left.join(', ')}` : ''}.`
+      ? `Stack ${name} has revision ${Revision} and its data again${Left.length > 0 ? `, except in ${Left.join(', ')}` : ''}.${jobs}`
       : `Volume ${name} has its earlier data again.`
   return Undo === undefined ? what : `${what}\nTo undo this, run: ${formatUndo(subject, Undo)}`
 }

@@ -66,13 +66,10 @@ async function restoreAt(given: Invocation, source: string, name: string): Promi
       `add --as NAME to get a copy beside volume ${source}, or --replace to return the volume itself`,
     )
   if (name === source) return goBack(given, subject)
-  const {
-    Checkpoint,
-    Backup,
-    At = '',
-  } = (await planRewind(given, subject)).Request.Sources[0] ?? {}
+  const { Sources, AsOf } = (await planRewind(given, subject)).Request
+  const { Checkpoint, Backup } = Sources[0] ?? {}
   if (!flags.has('quiet'))
-    world.warn(`This copies the data that volume ${source} had at ${At.replace(/\.\d+Z$/, 'Z')}.`)
+    world.warn(`This copies the data that volume ${source} had at ${AsOf.replace(/\.\d+Z$/, 'Z')}.`)
   const Node = readName(flags.text('node'), '--node')
   const body = { Source: source, Checkpoint, Backup, Node, Replace: flags.has('replace') }
   await runOperation(given, 'POST /volumes/:name/restore', { name, body })

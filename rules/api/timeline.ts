@@ -93,6 +93,10 @@ const RewindPlan = object(
   {
     Revision: about(integer, 'the one that the services get'),
     Left: about(texts, 'the volumes that keep their present data'),
+    LeftJobs: about(
+      texts,
+      'the jobs of the revision that do not come back, because they would run',
+    ),
   },
 )
 

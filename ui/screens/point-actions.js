@@ -139,7 +139,7 @@ export function CopyDialog({ state, subject, point, asOf, onClose }) {
   return html`
     <${ActionDialog} title=${`Restore a copy of ${Source}`} verb="Restore" words=${['volume', 'restore', Source, '--at', point, '--as', name]} run=${source && run} onClose=${onClose}>
       <${ErrorBox} error=${error} />
-      ${source ? html`<p>The new volume gets the data of ${formatTime(source.At)}. ${Source} and its tasks stay as they are.</p>` : !error && html`<${Loading} />`}
+      ${plan ? html`<p>The new volume gets the data of ${formatTime(plan.Request.AsOf)}. ${Source} and its tasks stay as they are.</p>` : !error && html`<${Loading} />`}
       <${Field} label="Name of the new volume" required ...${bind('name')} />
     <//>`
 }

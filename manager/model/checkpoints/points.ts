@@ -24,6 +24,12 @@ export function findPoint(
   return points.toSorted((a, b) => a.asOfWallMs - b.asOfWallMs).at(-1)
 }
 
+/** Returns the time under which users know the point whose data is from this instant. */
+export function getShownWallMs(volumes: readonly SwarmVolume[], wallMs: number): number {
+  const points = volumes.flatMap((volume) => stateOf(volume).points)
+  return points.find((point) => point.wallMs === wallMs)?.asOfWallMs ?? wallMs
+}
+
 export function findPointById(volume: SwarmVolume, id: string): Checkpoint | undefined {
   return stateOf(volume).points.find((point) => point.id === id && !point.isDropped)
 }

@@ -31,6 +31,9 @@ export function getDeployedWallMs(view: View, stack: string): number {
   return noted || (listRevisions(view, stack)[0]?.history[0]?.createdMs ?? 0)
 }
 
-export function describeLostRevision(stack: string): string {
-  return `stack ${stack} has no stored revision from that time: return its volumes with 'tsswarm volume restore VOLUME --at TIME --replace', and deploy the Compose file of that time`
+export function describeLostRevision(
+  stack: string,
+  commands: readonly string[] = ['tsswarm volume restore VOLUME --at POINT --replace'],
+): string {
+  return `stack ${stack} has no stored revision from that time: return its volumes with '${commands.join("' and '")}', and deploy the Compose file of that time; 'tsswarm volume timeline VOLUME' lists the points`
 }

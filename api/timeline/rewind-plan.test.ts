@@ -1,0 +1,121 @@
+/** Tests what the timeline and the question say about the points of a stack that the managers run. */
+import { expect, test } from 'vitest'
+import { defined } from '../../lib/assert.ts'
+import { MINUTE_MS, SECOND_MS } from '../../lib/clock.ts'
+import { getDeployedWallMs } from '../../manager/model/checkpoints/revisions.ts'
+import { CheckpointSwarm } from '../../test/checkpoint-swarm.ts'
+import type { Backend } from '../backend.ts'
+import { planRewind, type RewindWish } from './rewind-plan.ts'
+import { getSubject } from './subject.ts'
+import { describeTimeline } from './timeline.ts'
+
+const nowOf = ({ view }: CheckpointSwarm): number => getDeployedWallMs(view, 'shop') + 9 * MINUTE_MS
+
+function plan(swarm: CheckpointSwarm, wish: RewindWish = {}, backups: readonly object[] = []) {
+  const { view } = swarm
+  const backend = { listBackups: async () => ({ backups }) } as unknown as Backend
+  return planRewind(
+    backend,
+    { view, wallMs: nowOf(swarm) },
+    getSubject(view, 'stack', 'shop'),
+    wish,
+  )
+}
+
+function listEntries(swarm: CheckpointSwarm) {
+  const { view } = swarm
+  return describeTimeline(view, getSubject(view, 'stack', 'shop'), new Map(), nowOf(swarm)).Entries
+}
+
+function deploy(swarm: CheckpointSwarm, ...wanted: Parameters<CheckpointSwarm['deploy']>): void {
+  swarm.deploy(...wanted)
+  swarm.pass(MINUTE_MS)
+}
+
+test('the timeline and the question name a volume that got no point before a deployment', async () => {
+  const swarm = new CheckpointSwarm().protect().open()
+  const textOf = (number: number) => listEntries(swarm).find((e) => e.Revision === number)?.Text
+  swarm.broken.add('prepare')
+  deploy(swarm, 'v2')
+
+  const fact = /volume data got no point before this deployment \(n1: no room\): its newest earlier/
+  expect(textOf(2)).toMatch(fact)
+  expect((await plan(swarm)).Warnings).toEqual([expect.stringContaining('(n1: no room)')])
+
+  swarm.mend()
+  deploy(swarm, 'v3')
+
+  expect([1, 2, 3].map((number) => textOf(number)?.includes('no point'))).toEqual([
+    false,
+    true,
+    false,
+  ])
+  expect((await plan(swarm)).Warnings).toEqual([])
+  expect((await plan(swarm, { Revision: 1 })).Warnings).toEqual([
+    expect.stringContaining('no point'),
+  ])
+})
+
+test.each([0, 456])('a point at %i ms has one time, which selects it', async (fractionMs) => {
+  const swarm = new CheckpointSwarm().protect().open()
+  swarm.pass(SECOND_MS + fractionMs)
+  swarm.slow.add('prepare')
+  swarm.deploy('v2')
+  swarm.pass(6 * SECOND_MS)
+  swarm.mend(MINUTE_MS)
+  const { At, Point } = defined(
+    listEntries(swarm).find(({ Text }) => Text === 'before a deployment'),
+    'entry',
+  )
+  const shown = At.replace(/\.\d+Z$/, 'Z')
+
+  const { Request, Effects } = await plan(swarm, { Point: shown })
+  swarm.rewind()
+  swarm.pass(MINUTE_MS)
+
+  expect(Request.Sources).toMatchObject([{ Checkpoint: Point }])
+  expect(Effects.join()).toContain(`checkpoint of ${shown.replace('T', ' ').replace('Z', ' UTC')}`)
+  expect(listEntries(swarm).map(({ Text }) => Text)).toContain(`went back to ${shown}`)
+})
+
+test('the present second is not in the future', async () => {
+  const swarm = new CheckpointSwarm().protect().open()
+  deploy(swarm, 'v2')
+  const Point = new Date(nowOf(swarm)).toISOString().replace(/\.\d+Z$/, '.999Z')
+
+  await expect(plan(swarm, { Point })).resolves.toBeDefined()
+})
+
+test('the backup before a deployment belongs to the earlier revision, whenever it began', async () => {
+  const swarm = new CheckpointSwarm({ checkpoints: true }).protect().open()
+  deploy(swarm, 'v2')
+  const { backupId: id, wallMs } = defined(swarm.state().points.at(-1), 'point')
+  const backup = { id, wallMs: wallMs + 300, marks: { owner: { volumeId: swarm.volume().id } } }
+  const Point = new Date(wallMs + 8 * MINUTE_MS).toISOString()
+
+  expect(await plan(swarm, { Point }, [backup])).toMatchObject({ Revision: 1 })
+})
+
+test('without the revision of a point, the advice has the command with its id', async () => {
+  const swarm = new CheckpointSwarm().protect().open()
+  swarm.send({ kind: 'stackRemove', stackRemove: { name: 'shop', expectedRevision: undefined } })
+  swarm.pass(MINUTE_MS)
+  deploy(swarm, 'v2')
+  const id = swarm.state().points.findLast(({ cause }) => cause === 'deployment')?.id
+
+  await expect(plan(swarm)).rejects.toThrow(
+    new RegExp(`'tsswarm volume restore data --at ${id} --replace'.*'tsswarm volume timeline`),
+  )
+})
+
+test('the question names a job that does not come back', async () => {
+  const swarm = new CheckpointSwarm()
+    .protect()
+    .open({ db: {}, migrate: { mode: 'job', mounts: [] } })
+  deploy(swarm, 'v2')
+
+  expect(await plan(swarm)).toMatchObject({
+    LeftJobs: ['shop_migrate'],
+    Warnings: [expect.stringContaining('job shop_migrate of revision 1 does not come back')],
+  })
+})
