@@ -54,3 +54,22 @@ test('the standby may repeat its last copies without a leader', () => {
     expect(follows.map(({ order }) => order?.jobId)).toContain(jobId)
   }
 })
+
+test('copies count although a partner of the volume has lost its last user', () => {
+  const swarm = new ListingSwarm()
+  for (const name of ['data', 'log1']) swarm.set({ standbys: 1, intervalMs: 5_000 }, name)
+  const mounts = ['data', 'log{{.Task.Slot}}']
+  swarm.create('db', { mounts })
+  swarm.pass(MINUTE_MS)
+  swarm.update('db', { mounts, replicas: 0 })
+  swarm.held.add('copy')
+  swarm.pass(MINUTE_MS)
+  const { orders } = swarm.orders('n2')
+  const [before] = swarm.volume().standbys
+
+  for (const order of orders.toSorted((a, b) => b.name.localeCompare(a.name)))
+    swarm.finish('n2', order)
+
+  expect([swarm.volume('log1').users, swarm.volume().users.length]).toEqual([[], 1])
+  expect(swarm.volume().standbys[0]?.takenMs).toBeGreaterThan(before?.takenMs ?? 0)
+})

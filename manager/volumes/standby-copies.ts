@@ -47,7 +47,12 @@ export const takeMoments: Step = (round, volume) => {
   for (const { nodeId, momentId } of ended) {
     const findJob = ({ jobs }: SwarmVolume): VolumeJob | undefined =>
       jobs.find((job) => job.momentId === momentId)
-    const members = listMembers(round.view, volume, nodeId)
+    const own = listMembers(round.view, volume, nodeId)
+    // A volume without users does not know the partners that have taken it along.
+    const others = [...round.view.volumes.by('home', volume.nodeId)].filter(
+      (each) => findJob(each) !== undefined && !own.some(({ id }) => id === each.id),
+    )
+    const members = [...own, ...others]
     const jobs = members.map(findJob)
     if (jobs.some((job) => job !== undefined && !hasEnded(job))) continue
     const isWhole = jobs.every((job) => job?.report?.state === 'done')
