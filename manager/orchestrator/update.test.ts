@@ -10,6 +10,7 @@ import type { TaskState } from '../../proto/gen/types.ts'
 import { node, service } from '../../test/build.ts'
 import { Orchestration } from '../../test/orchestration.ts'
 import { type UpdateShape, UpdateStory } from '../../test/update-story.ts'
+import { VolumeSwarm } from '../../test/volume-swarm.ts'
 import { getState } from '../model/task.ts'
 
 describe.each([
@@ -809,4 +810,22 @@ test('a paused node is not updated until it is active again', () => {
       .filter(isNew)
       .map((task) => task.nodeId),
   ).toEqual(['n1', 'n2'])
+})
+
+test('a global task that finds room only after its update has ended replaces the old one', () => {
+  const withCpus = (nanoCpus: number) =>
+    node({ id: 'n1', description: { resources: { nanoCpus } } })
+  const swarm = new VolumeSwarm({ nodes: [withCpus(1e9)] })
+  const global = { mode: 'global', mounts: [] } as const
+  swarm.create('web', global)
+  const [old] = swarm.running('web')
+  swarm.update('web', { ...global, task: { resources: { reservations: { nanoCpus: 2e9 } } } })
+  swarm.pass(120_000)
+  expect(swarm.service('web').updateStatus?.message).toContain('1 old task keeps running')
+
+  swarm.isPreparing = false
+  swarm.put(withCpus(4e9))
+  swarm.pass(60_000)
+
+  expect(swarm.running('web').map(({ id }) => id === old?.id)).toEqual([false])
 })

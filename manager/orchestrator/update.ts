@@ -102,6 +102,7 @@ export function newUpdateReconciler(): Reconcile {
  * - The service has changed.
  * - The service is being updated, and one of its tasks has changed.
  * - One of its outdated tasks has changed.
+ * - A replacement that an update has left waiting has changed, for example because it has found room.
  *
  * A change to a task's node counts as a change to the task.
  */
@@ -113,7 +114,8 @@ function listTouched({ view, changed }: Round): Iterable<string> {
     if (!service) return
     const node = view.nodes.get(task.nodeId)
     const isDirty = (): boolean => isTaskDirty(task, service, node)
-    if (isUnderWay(service.updateStatus) || isolate('services', service.id, isDirty))
+    const isLeft = task.madeByUpdate && task.desiredState === 'ready'
+    if (isUnderWay(service.updateStatus) || isLeft || isolate('services', service.id, isDirty))
       ids.add(service.id)
   }
   for (const id of changed.ids.tasks) touch(view.tasks.get(id))
