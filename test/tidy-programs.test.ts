@@ -12,6 +12,7 @@ const UNGUARDED_RUN = /(?:\.run\(|runCommand\([\w.#]+,)\s*\[\s*'(?:restic|rsync|
 const EXCEPTIONS: Readonly<Record<string, string>> = {
   'engine/builds/sources.ts': 'its callers put the command into a sandbox',
   'engine/containers/forward/task-ports.ts': 'its worker opens no file of a user',
+  'engine/volumes/blocks/link-connection.ts': 'it watches a socket, and opens no file of a user',
   'engine/volumes/checkpoints/remote-file.ts': 'it moves blocks, and opens no file of a user',
   'engine/volumes/checkpoints/write-hold.ts': 'it opens only the top folder of a volume',
   'engine/volumes/data/download.ts': 'transfer-programs.ts puts the command into a sandbox',

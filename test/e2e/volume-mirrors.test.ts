@@ -79,6 +79,21 @@ function readPoint(home: VolumeNode): string {
   return sh(home.directory, 'head -c 38 blocks/*/*/root/resync-point || :')
 }
 
+/** After its first resync point, a home writes nothing by itself. */
+async function untilIdle(home: VolumeNode): Promise<void> {
+  await expect.poll(() => readPoint(home), SLOW).toMatch(/^point-/)
+  home.sh('fsfreeze -f .. && fsfreeze -u ..')
+}
+
+/** Gives the server's sockets a filter that drops each packet, as if its host had lost power. */
+function silenceServer({ directory }: VolumeNode): void {
+  const script = `$process = syscall(434, $ARGV[0] + 0, 0); opendir D, "/proc/$ARGV[0]/fd";
+$drop = pack "SCCL", 6, 0, 0, 0;
+open S, "<&=", syscall(438, $process, $_ + 0, 0) and getsockopt S, 6, 1
+  and setsockopt S, 1, 26, pack "S x6 P", 1, $drop for readdir D`
+  sh(directory, `perl -e '${script}' $(cat ../run/blocks/*/server*.pid)`)
+}
+
 async function listKinds(node: VolumeNode): Promise<readonly string[]> {
   return (await node.data.describe()).copies.map(({ kind }) => kind)
 }
@@ -120,6 +135,20 @@ test('writes wait for a dead mirror until the link ends, and the mirror gets onl
 
   expect(await link(a, b, 'second')).toBeLessThan(3 * MIB)
   await expect(takeOver(b, 'first')).rejects.toThrow('was set back')
+})
+
+test.for([
+  ['has ended', (mirror: VolumeNode) => killStorage(mirror, 'server')],
+  ['is silent', silenceServer],
+] as const)('an idle link ends if its mirror %s, and the mirror catches up', async ([, harm]) => {
+  const { a, b, faults } = await newPair()
+  await untilIdle(a)
+
+  harm(b)
+
+  await expect.poll(() => faults, SLOW).toContain('broken')
+  a.setHome({ link: undefined })
+  expect(await link(a, b, 'second')).toBeLessThan(3 * MIB)
 })
 
 test('the mirror holds no reply back, as the algorithm of Nagle would', async () => {

@@ -45,12 +45,12 @@ export class StorageDaemon {
   }
 
   get isRunning(): boolean {
-    return this.#findPid() !== undefined
+    return this.findPid() !== undefined
   }
 
   /** Whether a signal or a debugger holds the process. */
   get isStopped(): boolean {
-    return /^State:\s+[Tt]/m.test(readKernelFile(`/proc/${this.#findPid()}/status`))
+    return /^State:\s+[Tt]/m.test(readKernelFile(`/proc/${this.findPid()}/status`))
   }
 
   /** The time of the start, or undefined if the process has never run or was killed on purpose. */
@@ -60,6 +60,12 @@ export class StorageDaemon {
 
   get hasKey(): boolean {
     return existsSync(`${this.path}.tls`)
+  }
+
+  /** The kernel reuses PIDs, so the process must name this file. */
+  findPid(): number | undefined {
+    const pid = Number.parseInt(readKernelFile(`${this.path}.pid`), 10)
+    return readKernelFile(`/proc/${pid}/cmdline`).includes(`${this.path}.pid`) ? pid : undefined
   }
 
   async start(host: Commands, options: readonly Option[]): Promise<void> {
@@ -85,7 +91,7 @@ export class StorageDaemon {
    * this setting from the listening socket. If the kernel refuses, only speed is lost.
    */
   async disableNagle(host: Commands): Promise<void> {
-    await host.run(['perl', '-e', NO_DELAY, String(this.#findPid())])
+    await host.run(['perl', '-e', NO_DELAY, String(this.findPid())])
   }
 
   /** Resolves when the process answers no more requests. */
@@ -113,7 +119,7 @@ export class StorageDaemon {
   }
 
   async #signal(signal: NodeJS.Signals, done: RegExp): Promise<void> {
-    const pid = this.#findPid()
+    const pid = this.findPid()
     if (pid === undefined) return
     process.kill(pid, signal)
     for (const untilMs = performance.now() + END_MS; performance.now() < untilMs; ) {
@@ -125,12 +131,6 @@ export class StorageDaemon {
       `process ${pid} of ${PROGRAM} does not stop: check the node's disk`,
       'unavailable',
     )
-  }
-
-  /** The kernel reuses PIDs, so the process must name this file. */
-  #findPid(): number | undefined {
-    const pid = Number.parseInt(readKernelFile(`${this.path}.pid`), 10)
-    return readKernelFile(`/proc/${pid}/cmdline`).includes(`${this.path}.pid`) ? pid : undefined
   }
 }
 

@@ -14,6 +14,7 @@ import { emptyVolumePart, emptyVolumeRead } from '../../../proto/gen/volume-stre
 import type { VolumeHome } from '../../../proto/gen/volumes.ts'
 import type { HomeSide } from '../../../rules/data/mirror.ts'
 import { judgeHome, STALL_MS } from '../../../rules/data/mirror.ts'
+import type { Programs } from '../../runtime/programs.ts'
 import type { LinkReporter } from '../../runtime/volume-data.ts'
 import type { BlockFile } from '../blocks/block-file.ts'
 import { readLinkId, writeLinkId, writeNote } from '../blocks/block-file.ts'
@@ -23,6 +24,7 @@ import { sendChanges, sendDifferences } from '../blocks/catch-up.ts'
 import { hasErrors, repair } from '../blocks/file-system-check.ts'
 import { hasGrowthNote, removeGrowthNote, writeGrowthNote } from '../blocks/growth-note.ts'
 import { requireOpen } from '../blocks/knock.ts'
+import { LinkConnection } from '../blocks/link-connection.ts'
 import { stopServer } from '../blocks/mirror-server.ts'
 import type { Monitor } from '../blocks/monitor.ts'
 import type { StorageDaemon } from '../blocks/storage-daemon.ts'
@@ -35,6 +37,7 @@ import { exists } from './pools.ts'
 
 export type HomeLinksOptions = {
   readonly host: Commands
+  readonly programs: Programs
   readonly directory: string
   readonly blocks: BlockFiles
   readonly store: VolumeStore
@@ -56,6 +59,7 @@ type Watch = {
   /** Whether a write has failed on one side. The file system must start again then. */
   hasFailed?: boolean
   monitor?: Promise<Monitor | undefined>
+  connection?: LinkConnection
   /** Whether the home has been well during the present wait. */
   probe?: Promise<boolean> | undefined
   /** When the next resync point is due. */
@@ -78,9 +82,10 @@ const POINT_MS = 15_000
 export class HomeLinks {
   readonly #options: HomeLinksOptions
   readonly #probe: HomeProbe
-  /** These two go by the volume's name. */
+  /** These three go by the volume's name. */
   readonly #watches = new Map<string, Watch>()
   readonly #checks = new Set<string>()
+  readonly #growing = new Set<string>()
   /** The links whose mirrors have not got all changes yet. */
   readonly #feeds = new Set<Feed>()
   readonly #endings = new Set<Promise<void>>()
@@ -214,7 +219,11 @@ export class HomeLinks {
     if (isGrown && !(await hasGrowthNote(file))) return
     await blocks.requireRoom(file, sizeBytes)
     await writeGrowthNote(file)
-    if (!(await this.#growLinked(file, Math.max(size, sizeBytes)))) {
+    this.#growing.add(file.name)
+    const isLinked = await this.#growLinked(file, Math.max(size, sizeBytes)).finally(() =>
+      this.#growing.delete(file.name),
+    )
+    if (!isLinked) {
       this.#getWatch(file.name, await readLinkId(file)).state ??= 'stalled'
       await this.#whenPermitted(file, async (mount, isAlone) => {
         if (!isAlone) return false
@@ -436,6 +445,7 @@ export class HomeLinks {
     const back = await mount.findBack()
     if (back?.linkId !== watch.linkId) return 'stalled'
     watch.monitor ??= this.#listen(name, back.daemon, watch)
+    if (this.#isDisconnected(name, back.daemon, watch)) return 'stalled'
     const progress = mount.readProgress()
     if (progress === '' || progress !== watch.progress) watch.progressMs = performance.now()
     watch.progress = progress
@@ -449,6 +459,18 @@ export class HomeLinks {
     this.#options.log.error({ volume: name }, 'the disk or a storage daemon of a volume hangs')
     watch.state = 'failed'
     return 'failed'
+  }
+
+  /** A catch-up reports its own failure, and a growth moves the link to another connection. */
+  #isDisconnected(volume: string, back: StorageDaemon, watch: Watch): boolean {
+    const { programs, log } = this.#options
+    if (!this.#homes?.some(({ link }) => link?.isComplete && link.id === watch.linkId)) return false
+    // After an await, the watch may have been forgotten, and nothing would end its program.
+    if (this.#watches.get(volume) !== watch) return false
+    watch.connection ??= new LinkConnection(programs, back, (reason) =>
+      log.warn({ volume, reason }, 'could not watch the connection to a mirror'),
+    )
+    return watch.connection.hasEnded && !this.#growing.has(volume)
   }
 
   /** If one disk refuses a request, the volume goes on with the other one. */
@@ -475,6 +497,7 @@ export class HomeLinks {
 
   #forget(name: string): void {
     void this.#watches.get(name)?.monitor?.then((monitor) => monitor?.[Symbol.dispose]())
+    this.#watches.get(name)?.connection?.[Symbol.dispose]()
     this.#watches.delete(name)
   }
 }

@@ -167,7 +167,7 @@ export class SimLinks {
     const home = homes.find(({ id, epoch }) => id === copy.volumeId && epoch === copy.epoch)
     const { writes, fault } = judgeHome(home, {
       linkId,
-      state: this.#getState(copy),
+      state: this.#getState(copy, home?.link?.isComplete === true),
       isUsed: this.#host.isUsed(copy),
     })
     if (fault !== undefined && home?.link) report(home.link.id, { linkFault: fault })
@@ -178,14 +178,15 @@ export class SimLinks {
     return true
   }
 
-  #getState(copy: Copy): HomeSide['state'] {
+  #getState(copy: Copy, isComplete: boolean): HomeSide['state'] {
     const { nowMs } = this.#world.schedule
     const mount = this.#mounts.get(copy)
     if (mount === undefined) return this.#released.has(copy.linkId) ? 'released' : 'failed'
     const isStalled = nowMs - (mount.waitingSinceMs ?? nowMs) >= STALL_MS
     mount.hasHung ||= isStalled && this.#hangs(this.#host.disk)
     if (mount.hasHung) return 'failed'
-    return isStalled ? 'stalled' : 'working'
+    const isDisconnected = isComplete && mount.link?.isDead === true
+    return isStalled || isDisconnected ? 'stalled' : 'working'
   }
 
   #hangs(disk: VolumeDisk): boolean {
