@@ -85,12 +85,18 @@ async function untilIdle(home: VolumeNode): Promise<void> {
   home.sh('fsfreeze -f .. && fsfreeze -u ..')
 }
 
-/** Gives the server's sockets a filter that drops each packet, as if its host had lost power. */
+/**
+ * Gives the server's sockets a filter that drops each packet, as if its host had lost power. Their
+ * replies must be acknowledged first, or they would go on sending them.
+ */
 function silenceServer({ directory }: VolumeNode): void {
   const script = `$process = syscall(434, $ARGV[0] + 0, 0); opendir D, "/proc/$ARGV[0]/fd";
 $drop = pack "SCCL", 6, 0, 0, 0;
-open S, "<&=", syscall(438, $process, $_ + 0, 0) and getsockopt S, 6, 1
-  and setsockopt S, 1, 26, pack "S x6 P", 1, $drop for readdir D`
+for (readdir D) {
+  open S, "<&=", syscall(438, $process, $_ + 0, 0) and getsockopt S, 6, 1 or next;
+  select undef, undef, undef, 0.01 while ioctl S, 0x5411, $unsent = "" and unpack "i", $unsent;
+  setsockopt S, 1, 26, pack "S x6 P", 1, $drop
+}`
   sh(directory, `perl -e '${script}' $(cat ../run/blocks/*/server*.pid)`)
 }
 
