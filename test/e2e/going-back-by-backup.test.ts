@@ -13,7 +13,7 @@ test.for([
   [true, 'a backup before each deployment takes their place'],
   [false, 'its tasks stop for a backup before each deployment'],
 ] as const)('a volume with snapshots: %s', { timeout: 300_000 }, async ([snapshots, note]) => {
-  const cluster = await openCluster(72, { hosts: 1, managers: 1 })
+  const cluster = await openCluster(7, { hosts: 1, managers: 1 })
   onTestFinished(() => cluster.close())
   await loadPostgres(cluster)
   const destination = join(cluster.state.place.folder, 'backups')

@@ -47,10 +47,10 @@ test('a rewind that outlasts its link counts as a write from its end', () => {
     for (let left = 240; left > 0 && volume().checkpoints?.rewind?.phase !== phase; left--)
       swarm.run(250)
   }
-  runUntil('saving')
-  // The rewind's first write now waits until the link ends.
-  swarm.findHost(volume().mirror?.nodeId)?.volumes.links.kill('server')
   runUntil('writing')
+  // The rewind's next write now waits until the link ends.
+  const { disk } = defined(swarm.findHost(volume().mirror?.nodeId), 'the mirror').volumes
+  disk.hangsUntilMs = Infinity
   swarm.run(3_000)
   expect(volume().checkpoints?.rewind?.phase).toBe('writing')
 

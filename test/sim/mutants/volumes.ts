@@ -29,7 +29,7 @@ export const volumeMutants: readonly Mutant[] = [
   {
     name: 'old-writer-not-waited-for',
     file: 'agent/worker.ts',
-    search: ' && ![...this.#busy].some(isInTheWay)',
+    search: ' && !this.hasLateWriter(names)',
     replacement: '',
     caughtBy: 'V3',
     why: 'the task of a new service starts while that of a removed one still writes',
