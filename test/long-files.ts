@@ -22,7 +22,6 @@ export const LONG_FILES: readonly string[] = [
   'timeline-page',
   'shield',
   'going-back-guides',
-  'going-back-by-backup',
   'volume-inodes',
   ...['machine', 'contexts', 'run-options', 'package'],
 ].map((name) => `test/e2e/${name}.test.ts`)
