@@ -40,7 +40,7 @@ export function listDivisions(
   // A caller with a scope must not learn who else uses a host or a volume.
   if (isScoped(caller)) return []
   const own = changes.filter(({ table }) => table === 'services' || table === 'stackSettings')
-  if (own.length === 0) return []
+  if (!own.some((change) => mayDivide(before, change))) return []
   const draft = new Draft(before)
   draft.apply(own)
   const after = draft.view
@@ -80,6 +80,13 @@ export function listDivisions(
     if (warnings.size >= WARNINGS_MAX) break
   }
   return [...warnings.values()].slice(0, WARNINGS_MAX)
+}
+
+function mayDivide(view: View, change: Change): boolean {
+  if (change.table !== 'services') return true
+  const spec = change.kind === 'remove' ? undefined : change.object.spec
+  const { length } = listAddedRoutes(view, undefined, spec)
+  return length + listAddedPorts(undefined, spec).length + listVolumeNames(spec).size > 0
 }
 
 function listAdditions(before: View, after: View, changes: readonly Change[]): readonly Addition[] {
