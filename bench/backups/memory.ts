@@ -12,6 +12,8 @@ export type HostPeaks = {
   programsMb: number
   /** The same, and what the daemon and the storage daemons have grown by at that moment. */
   allMb: number
+  /** The daemon's share of that. */
+  daemonMb: number
   restics: number
 }
 
@@ -23,13 +25,16 @@ export class BackupMemory implements Disposable {
   readonly #members = new Map<string, Member | undefined>()
   readonly #firstMs = new Map<string, number>()
   readonly #baseMb = new Map<Host, number>()
+  readonly #daemonBaseMb = new Map<Host, number>()
   readonly #timer = setInterval(() => this.#sample(), PERIOD_MS)
 
   constructor(hosts: readonly Host[]) {
     this.#hosts = new Map(
       hosts.map((each) => [`net:[${statSync(`/run/netns/${each.netns}`).ino}]`, each]),
     )
-    this.peaks = new Map(hosts.map((host) => [host, { programsMb: 0, allMb: 0, restics: 0 }]))
+    this.peaks = new Map(
+      hosts.map((host) => [host, { programsMb: 0, allMb: 0, daemonMb: 0, restics: 0 }]),
+    )
     this.#sample()
   }
 
@@ -61,7 +66,12 @@ export class BackupMemory implements Disposable {
       if (!this.#baseMb.has(host)) this.#baseMb.set(host, residentMb)
       const grownMb = Math.max(0, residentMb - (this.#baseMb.get(host) ?? 0))
       peaks.programsMb = Math.max(peaks.programsMb, programsMb)
-      peaks.allMb = Math.max(peaks.allMb, programsMb + grownMb)
+      const daemonMb = readMb(readProc(String(host.pid), 'status'), 'RssAnon')
+      if (!this.#daemonBaseMb.has(host)) this.#daemonBaseMb.set(host, daemonMb)
+      if (programsMb + grownMb > peaks.allMb) {
+        peaks.allMb = programsMb + grownMb
+        peaks.daemonMb = daemonMb - (this.#daemonBaseMb.get(host) ?? 0)
+      }
       peaks.restics = Math.max(peaks.restics, restics.length)
     }
   }

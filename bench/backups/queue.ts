@@ -52,11 +52,18 @@ export async function queue(cluster: Cluster, size: Size): Promise<void> {
         /"job":"(?:backup|check|prune)"|swarm failed|could not be removed/.test(line),
       ),
   )
-  const peaks = [...memory.peaks].map(([{ name }, { restics, programsMb, allMb }]) =>
-    [name, restics, programsMb.toFixed(0), allMb.toFixed(0)].map(String),
-  )
+  const peaks = [...memory.peaks].map(([{ name }, { restics, programsMb, allMb, daemonMb }]) => [
+    name,
+    ...[restics, programsMb, allMb, daemonMb].map((each) => each.toFixed(0)),
+  ])
   const commands = [...new Set(memory.commands.values())].sort()
-  const head = ['', 'restics at once', 'their MB', 'MB with the growth of the daemons']
+  const head = [
+    '',
+    'restics at once',
+    'their MB',
+    'MB with the growth of the daemons',
+    'of tsswarm',
+  ]
   const lines = [
     formatTable('the peaks of each host', [head, ...peaks], [0]),
     formatTable(
