@@ -3,6 +3,7 @@ import { EventEmitter, once } from 'node:events'
 import { join } from 'node:path'
 import { messageOf, refusal } from '../../../lib/errors.ts'
 import { KeyedLock } from '../../../lib/io/keyed-lock.ts'
+import { Turns } from '../../../lib/io/turns.ts'
 import {
   type CheckpointOrder,
   type CheckpointReader,
@@ -49,6 +50,9 @@ type Begun = { readonly capture: Capture; readonly abort: AbortController; timer
 /** A checkpoint whose next step does not come in this time is given up. */
 const STEP_MS = 45_000
 const READER_WAIT_MS = 10_000
+/** Each save or fetch has up to 30 MB of buffers, and all volumes of a stack are due at once. */
+const AT_ONCE = 2
+const TURN_MS = 5_000
 
 export class NodeCheckpoints {
   readonly #options: NodeCheckpointsOptions
@@ -58,6 +62,8 @@ export class NodeCheckpoints {
   /** The removals of what the last daemon has left, by the volume's name. */
   readonly #cleanings = new Map<string, Promise<void>>()
   readonly #lock = new KeyedLock()
+  readonly #saves = new Turns(AT_ONCE, TURN_MS)
+  readonly #fetches = new Turns(AT_ONCE, TURN_MS)
   readonly #changes = new EventEmitter().setMaxListeners(0)
   #readers: readonly CheckpointReader[] = []
 
@@ -172,7 +178,8 @@ export class NodeCheckpoints {
       const { capture, abort, timer } = this.#getBegun(volumeId, id)
       clearTimeout(timer)
       const wasHeld = await capture.release()
-      await capture.save({ ...options, signal: AbortSignal.any([options.signal, abort.signal]) })
+      const signal = AbortSignal.any([options.signal, abort.signal])
+      await this.#saves.run(signal, () => capture.save({ ...options, signal }))
       await this.#end(volumeId)
       if (dropIds.length > 0) await history.drop(dropIds)
       return { isApart: !wasHeld && !isAlone }
@@ -198,9 +205,11 @@ export class NodeCheckpoints {
     const common = { histories, history, id, isUrgent: pinnedIds.length > 0 }
     if (step === 'tidy') return
     if (step === 'fetch')
-      return fetchCheckpoint(
-        { ...common, connect: (wish) => connect(order, wish, options.signal) },
-        options,
+      return this.#fetches.run(options.signal, () =>
+        fetchCheckpoint(
+          { ...common, connect: (wish) => connect(order, wish, options.signal) },
+          options,
+        ),
       )
     if (step === 'prepare')
       return this.#begin(
