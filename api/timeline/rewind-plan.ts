@@ -69,8 +69,10 @@ export async function planRewind(
   if (known !== undefined && known - (known % SECOND_MS) > wallMs)
     throw refusal(`${formatSecond(known)} is in the future`)
   for (const volume of volumes) refuseUnsaved(volume, known)
+  // A time of a whole second may have been copied from the entry of a backup.
+  const nearMs = (known ?? 0) % SECOND_MS === SECOND_MS - 1 ? SECOND_MS : NEAR_MS
   const isNear = (volume: SwarmVolume): boolean =>
-    known !== undefined && known - (findPoint(view, volume, known)?.asOfWallMs ?? 0) <= NEAR_MS
+    known !== undefined && known - (findPoint(view, volume, known)?.asOfWallMs ?? 0) <= nearMs
   const listings = await listBackups(
     backend,
     undo ? [] : volumes.filter((volume) => !isNear(volume)),

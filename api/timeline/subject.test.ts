@@ -1,7 +1,12 @@
-/** Tests that a silent repository does not keep a user from the checkpoints. */
+/** Tests how the backups of a repository enter timelines and plans. */
 import { expect, onTestFinished, test, vi } from 'vitest'
+import { MINUTE_MS } from '../../lib/clock.ts'
+import { emptyBackupOwner } from '../../proto/gen/backups.ts'
 import { emptyBackupStatus, emptySwarmVolume } from '../../proto/gen/volumes.ts'
-import { listBackups, listTroubles } from './subject.ts'
+import { CheckpointSwarm } from '../../test/checkpoint-swarm.ts'
+import { planRewind } from './rewind-plan.ts'
+import { getSubject, listBackups, listTroubles } from './subject.ts'
+import { describeTimeline } from './timeline.ts'
 
 test('a repository that does not answer becomes a warning before the request is late', async () => {
   vi.useFakeTimers()
@@ -15,4 +20,31 @@ test('a repository that does not answer becomes a warning before the request is 
   expect(listTroubles(await listings)).toEqual([
     'the backups of volume db cannot be read: their repository has not answered in time',
   ])
+})
+
+test('each backup has an entry near its time, and that time selects it', async () => {
+  const swarm = new CheckpointSwarm().protect().open({ db: { mounts: ['a', 'b', 'c'] } })
+  swarm.take()
+  swarm.pass(4 * MINUTE_MS)
+  const toWallMs = (name: string): number => swarm.wallMs - 10_000 - 50_000 * 'abc'.indexOf(name)
+  const listStored = async ({ name }: { readonly name: string }) => {
+    const owner = { ...emptyBackupOwner, volumeId: swarm.volume(name).id }
+    const marks = { owner, method: 'snapshot', isEmpty: false } as const
+    return {
+      nodeId: '',
+      repository: '',
+      backups: [{ id: name.repeat(8), wallMs: toWallMs(name), bytes: 1, marks }],
+    }
+  }
+  const backend = { listBackups: listStored }
+  const subject = getSubject(swarm.view, 'stack', 'shop')
+  const listings = await listBackups(backend, subject.volumes)
+
+  const { Entries } = describeTimeline(swarm.view, subject, listings, swarm.wallMs)
+  const Point = new Date(toWallMs('a')).toISOString().replace(/\.\d+/, '')
+  const { Request } = await planRewind(backend, swarm, subject, { Point })
+
+  const backups = Entries.filter(({ Kind }) => Kind === 'backup')
+  expect(backups.map(({ Volumes }) => Volumes)).toEqual([['a'], ['b', 'c']])
+  expect(Request.Sources.map(({ Backup }) => Backup?.[0])).toEqual(['a', 'b', 'c'])
 })

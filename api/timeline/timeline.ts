@@ -38,7 +38,7 @@ const PHASES: Readonly<Record<RewindPhase, string>> = {
   writing: 'going back',
 }
 /** The backups of a stack's volumes begin one after another, and count as one entry. */
-const BACKUP_SPREAD_MS = 10 * MINUTE_MS
+const BACKUP_SPREAD_MS = MINUTE_MS
 
 export function describeTimeline(
   view: View,
@@ -142,9 +142,11 @@ function listBackupEvents(volumes: readonly SwarmVolume[], listings: Listings): 
     )
     .sort((a, b) => a.wallMs - b.wallMs)
   const events: Event[] = []
+  let firstMs = 0
   for (const { id, wallMs, name } of backups) {
     const last = events.at(-1)
-    const isSame = last && wallMs < last.wallMs + BACKUP_SPREAD_MS && !last.Volumes.includes(name)
+    const isSame = last && wallMs < firstMs + BACKUP_SPREAD_MS && !last.Volumes.includes(name)
+    if (!isSame) firstMs = wallMs
     const Volumes = [...(isSame ? (events.pop()?.Volumes ?? []) : []), name].sort()
     const times = { wallMs, asOfWallMs: wallMs, id: id.slice(0, BACKUP_ID_LENGTH) }
     events.push({ Kind: 'backup', Text: 'in the repository', Volumes, IsRegular: true, ...times })

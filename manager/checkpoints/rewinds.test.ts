@@ -400,3 +400,15 @@ test('the backups after a rewind do not count for a mirror that has missed it', 
 
   expect(swarm.volume()).toMatchObject({ nodeId: 'n2', backups: { isOfOtherData: true } })
 })
+
+test('a backup follows a rewind at once, although the one before it has just failed', () => {
+  const swarm = newSwarm()
+  swarm.failing.set('backup', 'the command has failed')
+  swarm.ask({ kind: 'backup', backup: { settings: undefined, startAgain: false } })
+  swarm.mend(SECOND_MS)
+
+  swarm.rewind()
+  swarm.pass(MINUTE_MS)
+
+  expect(swarm.volume().backups).toMatchObject({ error: '', isOfOtherData: false })
+})

@@ -99,8 +99,9 @@ export function getKnownWallMs({ backups }: SwarmVolume): number {
 export function findAttemptWallMs(volume: Scheduled): number | undefined {
   const dueMs = findDueWallMs(volume)
   const backup = volume.settings?.backup
-  const { failedWallMs = 0, failures = 0 } = volume.backups ?? {}
-  if (dueMs === undefined || backup === undefined || failedWallMs === 0) return dueMs
+  const { failedWallMs = 0, failures = 0, owedWallMs = 0 } = volume.backups ?? {}
+  // An earlier failure does not delay the first attempt for data that has no backup.
+  if (dueMs === undefined || backup === undefined || failedWallMs <= owedWallMs) return dueMs
   const retryMs = failedWallMs + getRetryPauseMs(failures)
   const earliestMs = failedWallMs + Math.min(backup.everyMs, RETRY_MS)
   return Math.max(dueMs, earliestMs, Math.min(retryMs, getNextBackupMs(backup, failedWallMs)))

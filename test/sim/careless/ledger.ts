@@ -214,8 +214,9 @@ export class Ledger implements DataWatcher<VolumeHost> {
   #checkDeletion({ nodeId }: VolumeHost, deleted: Data, what: string): void {
     const { hosts, backups } = this.#swarm
     const { name, history } = deleted
+    // Another copy on the same disk is as reachable as the deleted one.
     const present = hosts
-      .filter((host) => !this.#isGone(host))
+      .filter((host) => host.nodeId === nodeId || !this.#isGone(host))
       .flatMap((host) => listData(host, name))
     const others = [...present.filter((each) => each !== deleted), ...backups, ...this.discarded]
     const lost = listNowhere(
