@@ -60,7 +60,11 @@ test.for([
     const update = ['swarm', 'update', '--production', '--yes', '--backup-to', destination]
     await mustTsswarm(cluster.host(1), ...update)
     const declared = `\n  data:\n    x-tsswarm: { snapshots: ${snapshots} }\n`
-    const guide = new Guide(readPage('going-back').replace('\n  data:\n', declared), cluster, {})
+    // The first backup, and the one after going back, may stop the database for a moment.
+    const page = readPage('going-back')
+      .replace('\n  data:\n', declared)
+      .replace(/^tsswarm task exec .*/gm, 'until $&; do sleep 1; done')
+    const guide = new Guide(page, cluster, {})
 
     expect((await guide.follow('An example')).replace(/\s+/g, ' ')).toContain(note)
     expect(await guide.follow('Undo a bad migration')).toMatch(/goes back to its backup.*^ tea$/ms)
