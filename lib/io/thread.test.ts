@@ -18,7 +18,9 @@ function traceCollections(start: string): string {
     const { startThread } = require(${JSON.stringify(THREAD)})
     ${start}(new URL(${JSON.stringify(LARGE_MODULE)}), { execArgv: [] })`
   const flags = ['--trace-wasm-code-gc', '--stress-wasm-code-gc']
-  return execFileSync(process.execPath, [...flags, '-e', program], { encoding: 'utf8' })
+  // With a warm cache, no types would be stripped.
+  const env = { ...process.env, NODE_DISABLE_COMPILE_CACHE: '1' }
+  return execFileSync(process.execPath, [...flags, '-e', program], { encoding: 'utf8', env })
 }
 
 test('V8 collects WebAssembly code while a plain worker loads TypeScript', () => {
