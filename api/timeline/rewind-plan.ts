@@ -247,7 +247,7 @@ function newUnknown({ kind, name }: Subject, id: string): Error {
   )
 }
 
-/** An older point would be chosen in silence, and going back would end the backup of the right one. */
+/** Refuses a time whose point is still being saved. The plan would otherwise take an older point. */
 function refuseUnsaved(volume: SwarmVolume, atMs: number | undefined): void {
   const { name } = volume
   const { wish, round, rewind } = stateOf(volume)

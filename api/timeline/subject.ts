@@ -22,7 +22,7 @@ export type Listings = ReadonlyMap<string, readonly StoredBackup[] | string>
 
 /** Each listing starts restic on a node. */
 const LISTINGS_AT_ONCE = 3
-/** A request must be answered within 22 s, and the checkpoints serve without any backup. */
+/** The API answers within 22 s, so it shows only the checkpoints if a repository takes longer. */
 const LISTINGS_MS = 18 * SECOND_MS
 
 export function getSubject(view: View, kind: Subject['kind'], name: string): Subject {

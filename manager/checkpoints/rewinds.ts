@@ -252,7 +252,7 @@ function withEnd({ view, now, wallMs }: Moment, volume: SwarmVolume, error: stri
     epoch,
   }
   const { operation, usage } = volume
-  // A checkpoint that has waited gets the data from after the rewind.
+  // A checkpoint that has waited for the rewind holds the rewound data, so it gets the present time.
   const renewed = hasBegun && { asOfWallMs: wallMs }
   const ended = withState(
     {

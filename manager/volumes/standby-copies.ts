@@ -48,7 +48,7 @@ export const takeMoments: Step = (round, volume) => {
     const findJob = ({ jobs }: SwarmVolume): VolumeJob | undefined =>
       jobs.find((job) => job.momentId === momentId)
     const own = listMembers(round.view, volume, nodeId)
-    // A volume without users does not know the partners that have taken it along.
+    // A volume without users has no group, but can still be copied with another volume's group.
     const others = [...round.view.volumes.by('home', volume.nodeId)].filter(
       (each) => findJob(each) !== undefined && !own.some(({ id }) => id === each.id),
     )

@@ -25,7 +25,7 @@ const UNITS = ['tsswarm-keeper.service', 'tsswarm.service']
 const OWN = 'tsswarmd'
 /** Ten times the default, as in the slice. */
 const OWN_SHARES = 10_240
-/** Containers that need this share of the common limit already could be killed by it. */
+/** If the containers already use this share of the common limit, the limit could kill one of them. */
 const CROWDED = 0.75
 const USE_UNITS = "run the daemon with the installer's systemd units, on a host with cgroup v2"
 
@@ -109,7 +109,7 @@ export class Priority {
     const { exemptionPath } = this.#host
     const usages = readText(join(folder, 'memory.stat')).matchAll(/^total_(?:rss|shmem) (\d+)$/gm)
     const usedBytes = [...usages].reduce((sum, [, amount]) => sum + Number(amount), 0)
-    // What ran before an upgrade must also run after the next reboot.
+    // The file keeps the limit off after a reboot, when the containers have not started yet.
     if (usedBytes > CROWDED * bytes) write(dirname(exemptionPath), basename(exemptionPath), '')
     if (usedBytes > CROWDED * bytes || existsSync(exemptionPath)) return
     // Before Linux 5.11, a limit may leave the cgroups below out.

@@ -10,7 +10,8 @@ import type { StorageDaemon } from './storage-daemon.ts'
 const RETRY_MS = 30_000
 /** The kernel probes an idle connection after 2 s, and then 6 times with 1 s between them. */
 const KEEP_ALIVE = 'setsockopt S, 6, 4, 2; setsockopt S, 6, 5, 1; setsockopt S, 6, 6, 6'
-const PPOLL = process.arch === 'arm64' ? 73 : 271
+/** The number of the system call ppoll. On other processors, -1 makes the program fail with ENOSYS. */
+const PPOLL = { x64: 271, arm64: 73 }[String(process.arch)] ?? -1
 /**
  * Borrows the back's only TCP socket with pidfd_getfd(), and sleeps until its other end or the back
  * has gone. A back without such a socket has closed it already.
@@ -29,7 +30,7 @@ export class LinkConnection implements Disposable {
   readonly #abort = new AbortController()
   #hasEnded = false
 
-  /** `warn` hears why the connection cannot be watched. A write still finds a dead link then. */
+  /** Calls `warn` if the connection cannot be watched. A write still finds a dead link then. */
   constructor(programs: Programs, back: StorageDaemon, warn: (reason: string) => void) {
     this.#follow(programs, back, warn).catch(() => undefined)
   }

@@ -129,8 +129,8 @@ function checkTarget(
 }
 
 /**
- * Nobody has checked the grants of such a service for this copy, and scaling it or rolling it back
- * needs none. A source that begins with a template has needed the right to any volume.
+ * Returns whether the service could mount the copy after a scaling or a rollback, which need no grant.
+ * A source that begins with a template does not count, because its author could mount any volume.
  */
 function mayMount({ spec, previousSpec }: Service, name: string): boolean {
   return [spec, previousSpec]

@@ -76,7 +76,7 @@ export class Points implements CheckpointWatcher {
     const host = hosts.find(({ volumes }) => volumes.disk.list().includes(copy))
     // A restore cannot take an order back before the host has reconnected.
     const isUnheard = asked?.lostWith === host?.orderedBy
-    // Nor can a failover, which leaves the former home's copy behind.
+    // After a failover, the former home may still carry out its order on the old copy.
     const isLeft = copy.epoch < (this.#swarm.group.view.volumes.get(volumeId)?.epoch ?? 0)
     const isStillOrdered = asked?.lostWith === undefined ? isLeft : isUnheard
     const isOver = !isStillOrdered && schedule.nowMs > (asked?.endedMs ?? Infinity) + ORDER_MS
