@@ -412,3 +412,16 @@ test('a backup follows a rewind at once, although the one before it has just fai
 
   expect(swarm.volume().backups).toMatchObject({ error: '', isOfOtherData: false })
 })
+
+test('only the checkpoint that undoes a rewind waits for tasks that the managers do not know', () => {
+  const swarm = newSwarm()
+  swarm.answered.length = 0
+
+  swarm.take()
+  swarm.pass(SECOND_MS)
+  swarm.rewind()
+  swarm.pass(SECOND_MS)
+
+  const prepared = swarm.answered.filter(({ checkpoint }) => checkpoint?.step === 'prepare')
+  expect(prepared.map(({ checkpoint }) => checkpoint?.awaitsStops)).toEqual([false, true])
+})
