@@ -33,7 +33,7 @@ const productEdges = edges.filter(([from]) => !isUnder(from, 'test') && !isUnder
 
 test.each<Edge>([
   ['lib/x.ts', 'proto/y.ts'],
-  ['lib/stack/x.ts', 'rules/api/y.ts'],
+  ['lib/compose/x.ts', 'rules/api/y.ts'],
   ['proto/x.ts', 'rules/y.ts'],
   ['agent/x.ts', 'manager/y.ts'],
   ['manager/scheduler/x.ts', 'manager/allocator/y.ts'],

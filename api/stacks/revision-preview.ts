@@ -7,7 +7,6 @@ import { FOLLOW_LABEL } from '../../lib/docker/follow-label.ts'
 import { FILES_LABEL, PREVIEW_LABEL, STACK_LABEL } from '../../lib/docker/labels.ts'
 import { isRememberedLabel } from '../../lib/docker/route-labels.ts'
 import { refusal } from '../../lib/errors.ts'
-import { BUILD_LABEL } from '../../lib/stack/mapping.ts'
 import { type ApiCaller, checkMay } from '../../manager/model/access/access.ts'
 import { listReferences, REFERENCE_TABLES } from '../../manager/model/references.ts'
 import { checkNamesStack } from '../../manager/model/stack-settings/settings.ts'
@@ -15,6 +14,7 @@ import { listRevisions, listStackServices } from '../../manager/model/stacks.ts'
 import type { View } from '../../manager/store/view.ts'
 import type { StackDeploy } from '../../proto/gen/control.ts'
 import type { Annotations, FileReference, ServiceSpec } from '../../proto/gen/specs.ts'
+import { BUILD_LABEL } from '../../rules/stack/mapping.ts'
 
 type Labels = ReadonlyMap<string, string>
 type Annotated = { readonly annotations: Annotations | undefined }

@@ -1,6 +1,6 @@
 /**
  * The `tsswarm stack …` commands. A stack is an application described by a Compose file.
- * `lib/compose` reads the files, and `lib/stack` converts them to cluster objects.
+ * `lib/compose` reads the files, and `rules/stack` converts them to cluster objects.
  */
 
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
@@ -98,7 +98,7 @@ const configCommand: CommandSpec = {
       throw usageError(`invalid argument "${format}" for "--format": use yaml or json`)
     const { project } = await readProject({ flags, world }, flags.text('project-name'))
     if (flags.has('quiet')) return
-    const { formatModel } = await import('../../lib/stack/format-model.ts')
+    const { formatModel } = await import('../../rules/stack/format-model.ts')
     world.print(formatModel(project.model, format))
   },
 }

@@ -4,7 +4,6 @@
  */
 import { isCode, messageOf, refusal } from '../../lib/errors.ts'
 import type { Json } from '../../lib/json/json.ts'
-import { areStorable } from '../../lib/stack/original-files.ts'
 import { OPERATIONS } from '../../rules/api/operations.ts'
 import { about, extend, flag, type Infer, omit } from '../../rules/api/schema.ts'
 import {
@@ -14,6 +13,7 @@ import {
   type StackChanges,
 } from '../../rules/api/stacks.ts'
 import { mapText } from '../../rules/stack/map-text.ts'
+import { areStorable } from '../../rules/stack/original-files.ts'
 import type { Client } from '../client.ts'
 import type { Flags } from '../command.ts'
 import { changeStack } from '../stack/change-stack.ts'

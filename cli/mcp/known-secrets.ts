@@ -5,8 +5,8 @@
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { isCode } from '../../lib/errors.ts'
 import { at, type Json, listAt, textAt, textsAt } from '../../lib/json/json.ts'
-import { newValueHider } from '../../lib/stack/stored-env.ts'
 import { splitVariable } from '../../lib/variable.ts'
+import { newValueHider } from '../../rules/stack/stored-env.ts'
 import { type Client, encodeFilters } from '../client.ts'
 import { hideMissingArguments, listCommandSecrets } from './command-secrets.ts'
 

@@ -5,7 +5,7 @@
 
 import { chooseCapabilities } from '../../lib/docker/capability-lists.ts'
 import { compact, type Json, type JsonObject } from '../../lib/json/json.ts'
-import { unlessEmpty } from '../../lib/stack/mapping.ts'
+import { unlessEmpty } from '../../rules/stack/mapping.ts'
 import { type Flags, nameOfFlag, type World } from '../command.ts'
 import { applyFollow } from '../follow/tag-flags.ts'
 import { applyRoutes } from '../route/route-flags.ts'

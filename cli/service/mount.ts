@@ -14,7 +14,7 @@ import {
   setAt,
   textAt,
 } from '../../lib/json/json.ts'
-import { RECURSIVE_MODES } from '../../lib/stack/map-mounts.ts'
+import { RECURSIVE_MODES } from '../../rules/stack/map-mounts.ts'
 import { parseBytes, parseChoice } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
 import { parseFields } from './csv.ts'

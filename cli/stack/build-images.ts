@@ -16,9 +16,9 @@ import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { IMAGE, PLATFORMS } from '../../lib/docker/spec-paths.ts'
 import { isCode, messageOf, SwarmError } from '../../lib/errors.ts'
 import { at, type Json, parseJson, setAt, textAt } from '../../lib/json/json.ts'
-import { fullNameOf, type ServiceBuild } from '../../lib/stack/map-build.ts'
-import { BUILD_LABEL, PLANNED_DIGEST, type StackContext } from '../../lib/stack/mapping.ts'
 import { isConfinedImage, toConfinedImage } from '../../rules/builds/confined-images.ts'
+import { fullNameOf, type ServiceBuild } from '../../rules/stack/map-build.ts'
+import { BUILD_LABEL, PLANNED_DIGEST, type StackContext } from '../../rules/stack/mapping.ts'
 import {
   type ContextFiles,
   findDockerfile,

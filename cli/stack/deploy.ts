@@ -20,21 +20,21 @@ import {
   setAt,
   textAt,
 } from '../../lib/json/json.ts'
-import { locateError } from '../../lib/stack/locate-error.ts'
-import { fullNameOf, listBuilds } from '../../lib/stack/map-build.ts'
-import { mapProject, type StackObjects } from '../../lib/stack/map-project.ts'
+import type { StackChanges, StackJson } from '../../rules/api/stacks.ts'
+import { isRouted } from '../../rules/routes/service-routes.ts'
+import { locateError } from '../../rules/stack/locate-error.ts'
+import { fullNameOf, listBuilds } from '../../rules/stack/map-build.ts'
+import { mapFollowing } from '../../rules/stack/map-following.ts'
+import { listLogins } from '../../rules/stack/map-logins.ts'
+import { mapProject, type StackObjects } from '../../rules/stack/map-project.ts'
 import {
   BUILD_LABEL,
   findServiceKey,
   formatNotes,
   type Notes,
   PLANNED_DIGEST,
-} from '../../lib/stack/mapping.ts'
-import { areStorable, listOriginalFiles, ORIGINAL_LIMIT } from '../../lib/stack/original-files.ts'
-import type { StackChanges, StackJson } from '../../rules/api/stacks.ts'
-import { isRouted } from '../../rules/routes/service-routes.ts'
-import { mapFollowing } from '../../rules/stack/map-following.ts'
-import { listLogins } from '../../rules/stack/map-logins.ts'
+} from '../../rules/stack/mapping.ts'
+import { areStorable, listOriginalFiles, ORIGINAL_LIMIT } from '../../rules/stack/original-files.ts'
 import type { Client } from '../client.ts'
 import type { Invocation } from '../command.ts'
 import { DaemonRefusal } from '../daemon-refusal.ts'

@@ -5,7 +5,7 @@
  */
 import { isCode, SwarmError } from '../../lib/errors.ts'
 import type { Reply } from '../../rules/api/operations.ts'
-import { exportProject, listOmissions } from '../../rules/stack/export-project.ts'
+import { exportProject, listOmissions } from '../../rules/stack/export/project.ts'
 import { mapText } from '../../rules/stack/map-text.ts'
 import type { Invocation } from '../command.ts'
 import { readFlag } from '../command.ts'

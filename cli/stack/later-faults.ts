@@ -7,17 +7,17 @@ import { Refusals } from '../../lib/compose/faults/refusal-list.ts'
 import type { Project } from '../../lib/compose/project.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { compact, type Json, listAt, objectAt, setAt, textAt } from '../../lib/json/json.ts'
+import type { DeploymentBody, RouteEdit } from '../../rules/api/stacks.ts'
+import { locateError, type Origin } from '../../rules/stack/locate-error.ts'
+import { listBuilds } from '../../rules/stack/map-build.ts'
+import { findServiceKey, type StackContext } from '../../rules/stack/mapping.ts'
+import { listOpenFaults } from '../../rules/stack/plan-faults.ts'
 import {
   findValidRest,
   isOpenList,
   listTrueRefusals,
   type ValidRest,
-} from '../../lib/stack/faults/valid-rest.ts'
-import { locateError, type Origin } from '../../lib/stack/locate-error.ts'
-import { listBuilds } from '../../lib/stack/map-build.ts'
-import { findServiceKey, type StackContext } from '../../lib/stack/mapping.ts'
-import type { DeploymentBody, RouteEdit } from '../../rules/api/stacks.ts'
-import { listOpenFaults } from '../../rules/stack/plan-faults.ts'
+} from '../../rules/stack/valid-rest.ts'
 import type { Invocation } from '../command.ts'
 import { DaemonRefusal } from '../daemon-refusal.ts'
 import { buildImages } from './build-images.ts'

@@ -19,8 +19,8 @@ import {
   textAt,
   textsAt,
 } from '../../lib/json/json.ts'
-import { type Build, fullNameOf, imageOf } from '../../lib/stack/map-build.ts'
-import { toPreviewImage } from '../../lib/stack/preview-tags.ts'
+import { type Build, fullNameOf, imageOf } from '../../rules/stack/map-build.ts'
+import { toPreviewImage } from '../../rules/stack/preview-tags.ts'
 import { type ContextFiles, locateDockerfile } from '../build/pack-context.ts'
 import type { Flags, Invocation } from '../command.ts'
 import { readText } from '../text/read-text.ts'

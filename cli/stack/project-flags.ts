@@ -1,7 +1,7 @@
 /** The flags that select a Compose project's files, and a function that loads the project. */
 import { loadProject, type Project, type ProjectRequest } from '../../lib/compose/project.ts'
 import type { FileReader } from '../../lib/compose/read-file.ts'
-import { newRestCheck } from '../../lib/stack/map-project.ts'
+import { newRestCheck } from '../../rules/stack/map-project.ts'
 import type { FlagSpec, Invocation, World } from '../command.ts'
 import { withSlashes } from '../local-files.ts'
 import { readAll } from '../read-all.ts'

@@ -1,8 +1,8 @@
 /** Fetches what a stack keeps beside its Compose files, for a deployment (docs/stack-settings.md). */
 import type { StoredEnv } from '../../lib/compose/read-file.ts'
 import { isCode, messageOf } from '../../lib/errors.ts'
-import { toStoredEnv } from '../../lib/stack/stored-env.ts'
 import type { StackSettingsJson } from '../../rules/api/stack-settings.ts'
+import { toStoredEnv } from '../../rules/stack/stored-env.ts'
 import type { Client } from '../client.ts'
 import type { Invocation } from '../command.ts'
 

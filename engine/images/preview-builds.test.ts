@@ -1,7 +1,7 @@
 /** Tests when the tag of a preview's build goes. */
 import { expect, test } from 'vitest'
-import { toPreviewImage } from '../../lib/stack/preview-tags.ts'
 import { emptyImage, type Image } from '../../proto/gen/containerd/images.ts'
+import { toPreviewImage } from '../../rules/stack/preview-tags.ts'
 import { BUILT_LABEL } from '../containerd/labels.ts'
 import { isPreviewBuild, PreviewBuilds } from './preview-builds.ts'
 

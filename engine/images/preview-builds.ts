@@ -4,9 +4,9 @@
  * confined builds end with their stack in the same way.
  */
 
-import { isPreviewImage } from '../../lib/stack/preview-tags.ts'
 import type { Image } from '../../proto/gen/containerd/images.ts'
 import { isConfinedTag } from '../../rules/builds/confined-images.ts'
+import { isPreviewImage } from '../../rules/stack/preview-tags.ts'
 import { BUILT_LABEL } from '../containerd/labels.ts'
 import { digestOf } from './old-builds.ts'
 

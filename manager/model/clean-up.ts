@@ -8,12 +8,12 @@ import {
   type ImageReference,
 } from '../../lib/docker/image-reference.ts'
 import { SwarmError } from '../../lib/errors.ts'
-import { BUILD_LABEL } from '../../lib/stack/mapping.ts'
 import type { CleanUpCandidates, NeededObjects } from '../../proto/gen/images.ts'
 import { emptyTask, type Node, type Service } from '../../proto/gen/objects.ts'
 import { emptyContainerSpec } from '../../proto/gen/specs.ts'
 import { emptyPlatform } from '../../proto/gen/types.ts'
 import { CLEAN_UP_CANDIDATES_MAX } from '../../rules/node-reports.ts'
+import { BUILD_LABEL } from '../../rules/stack/mapping.ts'
 import { expandContainer } from '../../rules/task-template.ts'
 import type { View } from '../store/view.ts'
 import { listUsedImages } from './images/copies.ts'

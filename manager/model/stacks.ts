@@ -6,9 +6,9 @@
 
 import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { isEqual } from '../../lib/equal.ts'
-import { BUILD_LABEL } from '../../lib/stack/mapping.ts'
 import type { Service, Stack } from '../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
+import { BUILD_LABEL } from '../../rules/stack/mapping.ts'
 import type { Change } from '../store/change.ts'
 import { nameKey } from '../store/schema.ts'
 import type { View } from '../store/view.ts'

@@ -8,7 +8,6 @@ import { isEqual } from '../../lib/equal.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
 import type { Random } from '../../lib/random.ts'
-import { stripStack } from '../../lib/stack/export-names.ts'
 import {
   type ComposeFile,
   emptyRevision,
@@ -20,6 +19,7 @@ import {
 } from '../../proto/gen/objects.ts'
 import type { ServiceSpec } from '../../proto/gen/specs.ts'
 import { newChanges } from '../../rules/reasons/codes.ts'
+import { stripStack } from '../../rules/stack/export/names.ts'
 import { listUndoRevisions } from '../model/checkpoints/revisions.ts'
 import { HISTORY_SINCE, SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../model/cluster-version.ts'
 import { describeChanges, limitChanges } from '../model/history/changes.ts'

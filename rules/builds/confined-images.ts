@@ -4,7 +4,7 @@
  * that anybody else uses. No registry has these repositories, and a stack's name has no dot.
  */
 import { formatFamiliar, parseReference } from '../../lib/docker/image-reference.ts'
-import { PREVIEW_TAG, TAG_LENGTH_MAX } from '../../lib/stack/preview-tags.ts'
+import { PREVIEW_TAG, TAG_LENGTH_MAX } from '../stack/preview-tags.ts'
 
 export const CONFINED_TAG = 'tsswarm-stack'
 /** The label of each image and cache mount of a confined build. Its value is the stack. */

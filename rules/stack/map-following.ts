@@ -4,8 +4,8 @@
  */
 
 import { at, compact, type Json, type JsonObject } from '../../lib/json/json.ts'
-import { nanoseconds } from '../../lib/stack/mapping.ts'
 import type { BranchSettingsJson } from '../api/following.ts'
+import { nanoseconds } from './mapping.ts'
 
 const FIELDS = Object.entries({
   repository: 'Repository',

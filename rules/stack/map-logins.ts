@@ -8,9 +8,9 @@ import { parseRegistry } from '../../lib/docker/image-reference.ts'
 import { parsePassword } from '../../lib/docker/registry-auth.ts'
 import { messageOf, type SwarmError } from '../../lib/errors.ts'
 import { at, compact, type Json, type JsonObject, objectAt, textAt } from '../../lib/json/json.ts'
-import { readData } from '../../lib/stack/file-data.ts'
-import { nameOfObject, nanoseconds, note, type StackContext } from '../../lib/stack/mapping.ts'
 import type { LoginJson } from '../api/logins.ts'
+import { readData } from './file-data.ts'
+import { nameOfObject, nanoseconds, note, type StackContext } from './mapping.ts'
 
 export type StackLogin = {
   readonly registry: string

@@ -7,8 +7,8 @@ import { PROJECT_SHAPE } from '../../lib/compose/schema.ts'
 import { command, type Form, pairs, type Shape } from '../../lib/compose/shape.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import type { Json } from '../../lib/json/json.ts'
-import { SERVICE_RULES } from '../../lib/stack/map-service.ts'
-import type { Notes, Rule } from '../../lib/stack/mapping.ts'
+import { SERVICE_RULES } from '../../rules/stack/map-service.ts'
+import type { Notes, Rule } from '../../rules/stack/mapping.ts'
 import { formatCode, formatPage, formatTable, formatText, type Row } from '../markdown.ts'
 
 type Key = { readonly path: string; readonly value: string }

@@ -11,7 +11,6 @@ import { Budget } from '../../../lib/compose/budget.ts'
 import { Refusals } from '../../../lib/compose/faults/refusal-list.ts'
 import { STACK_IMAGE_LABEL } from '../../../lib/docker/labels.ts'
 import { refusal, SwarmError } from '../../../lib/errors.ts'
-import { newValueHider, toStoredEnv } from '../../../lib/stack/stored-env.ts'
 import { checkMay } from '../../../manager/model/access/access.ts'
 import { CLAIMS } from '../../../manager/model/claims/table.ts'
 import { readSettings } from '../../../manager/model/stack-settings/settings.ts'
@@ -25,6 +24,7 @@ import type { StackChanges } from '../../../rules/api/stacks.ts'
 import type { StackLogin } from '../../../rules/stack/map-logins.ts'
 import type { MappedText } from '../../../rules/stack/map-text.ts'
 import { listOpenFaults } from '../../../rules/stack/plan-faults.ts'
+import { newValueHider, toStoredEnv } from '../../../rules/stack/stored-env.ts'
 import { logInStack } from '../../logins/log-in.ts'
 import type { ApiRequest } from '../../request.ts'
 import { type Api, type Route, readView } from '../../route.ts'
@@ -48,7 +48,7 @@ type Edit = Input<'POST /stacks/:name/file/deploy'>
 export const stackFileRoutes: readonly Route[] = [
   serve('GET /stacks/:name/file', async (api, ask, { name }) => {
     const { exportProject, listOmissions } = await api.load(
-      () => import('../../../rules/stack/export-project.ts'),
+      () => import('../../../rules/stack/export/project.ts'),
     )
     const view = await readView(api, ask)
     const file = await api.backend.runPlan(() => exportProject(name, describeStack(view, name)))

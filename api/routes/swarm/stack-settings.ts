@@ -3,7 +3,6 @@
 import { MINUTE_MS } from '../../../lib/clock.ts'
 import { cleanPath } from '../../../lib/compose/host-path.ts'
 import { refusal } from '../../../lib/errors.ts'
-import { DEFAULT_ENV_FILE, toStoredEnv } from '../../../lib/stack/stored-env.ts'
 import type { ApiCaller } from '../../../manager/model/access/access.ts'
 import { may } from '../../../manager/model/access/access.ts'
 import { CLAIMS } from '../../../manager/model/claims/table.ts'
@@ -23,6 +22,7 @@ import type { View } from '../../../manager/store/view.ts'
 import type { EnvEdit, StackSettingsChange } from '../../../proto/gen/stack-settings.ts'
 import type { EnvEditJson, EnvResult } from '../../../rules/api/stack-settings.ts'
 import { getRouteName } from '../../../rules/routes/parse-route.ts'
+import { DEFAULT_ENV_FILE, toStoredEnv } from '../../../rules/stack/stored-env.ts'
 import { type Api, type Route, readView } from '../../route.ts'
 import { serve } from '../../serve.ts'
 import { formatTime } from '../../shape/objects.ts'
@@ -150,7 +150,7 @@ async function readEnvEdit(
   const replaces = body.Replace ?? false
   const values = new Map<string, string>()
   if (body.Text !== undefined) {
-    const { parseEnvText } = await api.load(() => import('../../../lib/stack/env-text.ts'))
+    const { parseEnvText } = await api.load(() => import('../../../rules/stack/env-text.ts'))
     const { Text, Raw: isRaw = false } = body
     const { variables } = CLAIMS.variables(await api.backend.read('linearizable'), stack)
     const parse = (known: typeof variables) => {

@@ -1,6 +1,6 @@
 /** Reads and writes a volume's driver and options, which are stored in one map (`rules/volume-options.ts`). */
 
-import { unlessEmpty } from '../../../lib/stack/mapping.ts'
+import { unlessEmpty } from '../../../rules/stack/mapping.ts'
 import { driverOf, withDriver } from '../../../rules/volume-options.ts'
 import { type Field, labels, text } from '../shape.ts'
 

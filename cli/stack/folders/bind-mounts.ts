@@ -21,9 +21,9 @@ import {
   textsAt,
 } from '../../../lib/json/json.ts'
 import { findSubpath } from '../../../lib/linux-paths.ts'
-import type { StackObjects } from '../../../lib/stack/map-project.ts'
-import { applyAll, type StackContext, unlessEmpty } from '../../../lib/stack/mapping.ts'
 import type { VolumeStatus } from '../../../rules/api/volume-status.ts'
+import type { StackObjects } from '../../../rules/stack/map-project.ts'
+import { applyAll, type StackContext, unlessEmpty } from '../../../rules/stack/mapping.ts'
 import type { Client } from '../../client.ts'
 import { listDeployed } from '../deployed-specs.ts'
 import { fetchSafeguards } from '../stored-settings.ts'

@@ -5,8 +5,8 @@ import { PLACEMENT } from '../../../lib/docker/spec-paths.ts'
 import { isCode, messageOf, SwarmError } from '../../../lib/errors.ts'
 import { listFolder } from '../../../lib/io/folder-listing.ts'
 import { type Json, listAt, textAt, textsAt } from '../../../lib/json/json.ts'
-import type { StackContext } from '../../../lib/stack/mapping.ts'
 import type { VolumeStatus } from '../../../rules/api/volume-status.ts'
+import type { StackContext } from '../../../rules/stack/mapping.ts'
 import {
   type CommandContext,
   compareFolder,

@@ -8,8 +8,8 @@ import { posix } from 'node:path'
 import { FOLDER_LABEL, STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { at, compact, type Json } from '../../../lib/json/json.ts'
 import { findSubpath } from '../../../lib/linux-paths.ts'
-import type { StackContext } from '../../../lib/stack/mapping.ts'
 import type { VolumeStatus } from '../../../rules/api/volume-status.ts'
+import type { StackContext } from '../../../rules/stack/mapping.ts'
 import { type Bind, listTargets, locate, wasSent } from './binds.ts'
 import {
   type Glance,

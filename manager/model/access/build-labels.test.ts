@@ -1,7 +1,7 @@
 /** Tests that a token cannot choose the image that an administrator's deployment takes for a build. */
 import { expect, test } from 'vitest'
 import { FILES_LABEL, STACK_LABEL } from '../../../lib/docker/labels.ts'
-import { BUILD_LABEL } from '../../../lib/stack/mapping.ts'
+import { BUILD_LABEL } from '../../../rules/stack/mapping.ts'
 import { specOf, TokenWorld } from '../../../test/token-world.ts'
 
 const DEPLOY = 'POST /tsswarm/v1/stacks/store'

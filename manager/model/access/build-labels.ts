@@ -3,9 +3,9 @@
  * next deployment takes that image instead of building, also with an administrator's rights.
  */
 import { FILES_LABEL } from '../../../lib/docker/labels.ts'
-import { BUILD_LABEL } from '../../../lib/stack/mapping.ts'
 import type { Service } from '../../../proto/gen/objects.ts'
 import { isConfinedImage } from '../../../rules/builds/confined-images.ts'
+import { BUILD_LABEL } from '../../../rules/stack/mapping.ts'
 import type { View } from '../../store/view.ts'
 import { findStackName, listStackServices } from '../stacks.ts'
 import { type ApiCaller, may, newDenial } from './access.ts'

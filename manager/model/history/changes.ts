@@ -6,10 +6,10 @@
 import { AUTOSCALE_LABEL } from '../../../lib/docker/autoscale-label.ts'
 import { STACK_IMAGE_LABEL } from '../../../lib/docker/labels.ts'
 import { isEqual } from '../../../lib/equal.ts'
-import { BUILD_LABEL } from '../../../lib/stack/mapping.ts'
 import type { Revision } from '../../../proto/gen/objects.ts'
 import { emptyContainerSpec, emptyTaskSpec, type ServiceSpec } from '../../../proto/gen/specs.ts'
 import { hasReason } from '../../../rules/reasons/codes.ts'
+import { BUILD_LABEL } from '../../../rules/stack/mapping.ts'
 
 const CHANGES_MAX = 10
 const CHANGE_LENGTH_MAX = 200

@@ -1,7 +1,8 @@
 /** Says why routes with a login answer 503, for `route ls`, `doctor` and the dashboard. */
-import { stripStack } from '../../../lib/stack/export-names.ts'
+
 import type { Service } from '../../../proto/gen/objects.ts'
 import type { RouteLogin } from '../../../proto/gen/routes.ts'
+import { stripStack } from '../../../rules/stack/export/names.ts'
 import type { View } from '../../store/view.ts'
 import { nameOfNode } from '../node.ts'
 import { findLoginService, ROUTE_LOGINS_SINCE } from './logins.ts'

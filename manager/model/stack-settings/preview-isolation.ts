@@ -6,7 +6,6 @@
 import { sha256 } from '../../../lib/crypto.ts'
 import { CLOSED_LABEL, STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { isRouteLabel, ROUTE_PORT_LABEL, TRAEFIK_LABEL } from '../../../lib/docker/route-labels.ts'
-import { stripStack } from '../../../lib/stack/export-names.ts'
 import type { StackDeploy } from '../../../proto/gen/control.ts'
 import {
   type Annotations,
@@ -19,6 +18,7 @@ import {
 } from '../../../proto/gen/specs.ts'
 import { findNetworkPlugin } from '../../../rules/plugins/drivers.ts'
 import { getRouteKey } from '../../../rules/routes/route.ts'
+import { stripStack } from '../../../rules/stack/export/names.ts'
 import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
 import { nameKey } from '../../store/schema.ts'
 import type { View } from '../../store/view.ts'

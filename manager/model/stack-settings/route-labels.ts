@@ -10,7 +10,6 @@ import {
   ROUTE_PORT_LABEL,
 } from '../../../lib/docker/route-labels.ts'
 import { refusal, withErrorContext } from '../../../lib/errors.ts'
-import { stripStack } from '../../../lib/stack/export-names.ts'
 import type { Service } from '../../../proto/gen/objects.ts'
 import type { Route } from '../../../proto/gen/routes.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
@@ -18,6 +17,7 @@ import type { StackRoute, StackSettings } from '../../../proto/gen/stack-setting
 import type { PortConfig } from '../../../proto/gen/types.ts'
 import { getRouteName, parseRoute, parseRouteFields } from '../../../rules/routes/parse-route.ts'
 import { getRouteKey, HTTP_PORT, needsExposedPort } from '../../../rules/routes/route.ts'
+import { stripStack } from '../../../rules/stack/export/names.ts'
 import { nameKey } from '../../store/schema.ts'
 import type { View } from '../../store/view.ts'
 import { isJob } from '../mode.ts'

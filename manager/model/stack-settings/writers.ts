@@ -2,7 +2,7 @@
  * Tells who has written each stored variable of a stack, and its stored Compose file.
  * `requests/stack-settings/authors.ts` checks deployments with their rights.
  */
-import { DEFAULT_ENV_FILE } from '../../../lib/stack/stored-env.ts'
+
 import type { Stack } from '../../../proto/gen/objects.ts'
 import type {
   EnvRevision,
@@ -10,6 +10,7 @@ import type {
   EnvWriters,
   StoredVariable,
 } from '../../../proto/gen/stack-settings.ts'
+import { DEFAULT_ENV_FILE } from '../../../rules/stack/stored-env.ts'
 import type { HandlerContext } from '../../store/handler.ts'
 import type { View } from '../../store/view.ts'
 import { ADMIN, getCaller, NOBODY } from '../access/access.ts'

@@ -7,11 +7,11 @@
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { isEqual } from '../../../lib/equal.ts'
 import { SwarmError } from '../../../lib/errors.ts'
-import { newValueHider } from '../../../lib/stack/stored-env.ts'
 import type { StackDeploy } from '../../../proto/gen/control.ts'
 import type { ServiceSpec } from '../../../proto/gen/specs.ts'
 import { emptyStackSettings } from '../../../proto/gen/stack-settings.ts'
 import { getRouteName } from '../../../rules/routes/parse-route.ts'
+import { newValueHider } from '../../../rules/stack/stored-env.ts'
 import {
   ADMIN,
   type ApiCaller,

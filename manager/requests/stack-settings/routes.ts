@@ -6,7 +6,6 @@
 import { formatServiceName, SERVICE_NAME } from '../../../lib/docker/names.ts'
 import { isEqual } from '../../../lib/equal.ts'
 import { refusal } from '../../../lib/errors.ts'
-import { stripStack } from '../../../lib/stack/export-names.ts'
 import type { ObjectChange } from '../../../proto/gen/control.ts'
 import type {
   StackRoute,
@@ -17,6 +16,7 @@ import { isWanted } from '../../../proto/task-state.ts'
 import { findPortProblem } from '../../../rules/routes/exposed-port.ts'
 import { getRouteName } from '../../../rules/routes/parse-route.ts'
 import { getRouteKey } from '../../../rules/routes/route.ts'
+import { stripStack } from '../../../rules/stack/export/names.ts'
 import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../../model/cluster-version.ts'
 import {
   findActiveRoute,

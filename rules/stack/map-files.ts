@@ -1,7 +1,7 @@
 /** Converts the secrets and configs of a Compose service to files in its containers. */
 
-import { DEFAULT_FILE_MODE } from '../docker/defaults.ts'
-import { compact, type Json, type JsonObject, listAt, textAt } from '../json/json.ts'
+import { DEFAULT_FILE_MODE } from '../../lib/docker/defaults.ts'
+import { compact, type Json, type JsonObject, listAt, textAt } from '../../lib/json/json.ts'
 import { nameOfObject, type Rule, type ServiceContext } from './mapping.ts'
 
 const KINDS = { secrets: 'Secret', configs: 'Config' } as const

@@ -1,9 +1,9 @@
 /** Converts the networks and the published ports of a Compose service to the API's format. */
 
-import { mapOrRefuse } from '../compose/faults/refusal-list.ts'
-import { formatServiceName } from '../docker/names.ts'
-import { INTERFACE_NAME_OPTION } from '../docker/network-options.ts'
-import { NETWORKS } from '../docker/spec-paths.ts'
+import { mapOrRefuse } from '../../lib/compose/faults/refusal-list.ts'
+import { formatServiceName } from '../../lib/docker/names.ts'
+import { INTERFACE_NAME_OPTION } from '../../lib/docker/network-options.ts'
+import { NETWORKS } from '../../lib/docker/spec-paths.ts'
 import {
   at,
   compact,
@@ -13,8 +13,8 @@ import {
   objectAt,
   textAt,
   textsAt,
-} from '../json/json.ts'
-import { stripStack } from './export-names.ts'
+} from '../../lib/json/json.ts'
+import { stripStack } from './export/names.ts'
 import {
   nameOfObject,
   note,

@@ -1,5 +1,5 @@
 /** Formats names and durations for exported Compose files. */
-import type { Json } from '../json/json.ts'
+import type { Json } from '../../../lib/json/json.ts'
 
 export type Names = {
   readonly stack: string

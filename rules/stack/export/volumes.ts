@@ -1,10 +1,10 @@
-/** Converts the declarations of volumes back to Compose. This is the inverse of `lib/stack/map-volumes.ts`. */
+/** Converts the declarations of volumes back to Compose. This is the inverse of `rules/stack/map-volumes.ts`. */
 
-import { formatDuration } from '../../lib/amount.ts'
-import { compact, type Json, type JsonObject } from '../../lib/json/json.ts'
-import { type Names, stripStack } from '../../lib/stack/export-names.ts'
-import { unlessEmpty } from '../../lib/stack/mapping.ts'
-import { type DeclaredSettings, extensionsOf } from '../docker/extensions.ts'
+import { formatDuration } from '../../../lib/amount.ts'
+import { compact, type Json, type JsonObject } from '../../../lib/json/json.ts'
+import { type DeclaredSettings, extensionsOf } from '../../docker/extensions.ts'
+import { unlessEmpty } from '../mapping.ts'
+import { type Names, stripStack } from './names.ts'
 
 const MINUTE_NS = 60e9
 

@@ -2,7 +2,7 @@
  * Lists the names that Docker Compose resolves to a service apart from its key, its container name
  * and its aliases. `map-endpoint.ts` adds them to the service's networks.
  */
-import { at, type Json, objectAt, textAt, textsAt } from '../json/json.ts'
+import { at, type Json, objectAt, textAt, textsAt } from '../../lib/json/json.ts'
 import { note, type Rule, refuse, type ServiceContext } from './mapping.ts'
 
 type Link = { readonly service: string; readonly alias: string }

@@ -3,11 +3,11 @@
  * some values that the Compose loader accepts, such as invalid constraints. It cannot give the line
  * itself, because it receives only the specs.
  */
-import { RefusalList } from '../compose/faults/refusal-list.ts'
-import type { Project } from '../compose/project.ts'
-import { findSubject, type Subject } from '../docker/refusals.ts'
-import { SwarmError } from '../errors.ts'
-import { type Json, objectAt, textAt } from '../json/json.ts'
+import { RefusalList } from '../../lib/compose/faults/refusal-list.ts'
+import type { Project } from '../../lib/compose/project.ts'
+import { findSubject, type Subject } from '../../lib/docker/refusals.ts'
+import { SwarmError } from '../../lib/errors.ts'
+import { type Json, objectAt, textAt } from '../../lib/json/json.ts'
 import { findServiceKey } from './mapping.ts'
 
 export type Origin = {

@@ -3,8 +3,8 @@
  * This is the inverse of `map-project.ts`.
  */
 
-import { STACK_LABEL } from '../../lib/docker/labels.ts'
-import { PROJECT_NAME } from '../../lib/docker/names.ts'
+import { STACK_LABEL } from '../../../lib/docker/labels.ts'
+import { PROJECT_NAME } from '../../../lib/docker/names.ts'
 import {
   at,
   compact,
@@ -13,18 +13,18 @@ import {
   listAt,
   objectAt,
   textAt,
-} from '../../lib/json/json.ts'
-import type { VolumeSections } from '../../lib/stack/export-mounts.ts'
-import { stripStack } from '../../lib/stack/export-names.ts'
-import { formatModel } from '../../lib/stack/format-model.ts'
-import { unlessEmpty } from '../../lib/stack/mapping.ts'
-import type { BranchSettingsJson } from '../api/following.ts'
-import type { ChangeJson, Difference, StackJson } from '../api/stacks.ts'
-import { extensionsOf } from '../docker/extensions.ts'
-import { exportService } from './export-service.ts'
-import { exportVolumeSettings, listBackupSecrets } from './export-volumes.ts'
-import { exportFollowing } from './map-following.ts'
-import { exportLogins } from './map-logins.ts'
+} from '../../../lib/json/json.ts'
+import type { BranchSettingsJson } from '../../api/following.ts'
+import type { ChangeJson, Difference, StackJson } from '../../api/stacks.ts'
+import { extensionsOf } from '../../docker/extensions.ts'
+import { formatModel } from '../format-model.ts'
+import { exportFollowing } from '../map-following.ts'
+import { exportLogins } from '../map-logins.ts'
+import { unlessEmpty } from '../mapping.ts'
+import type { VolumeSections } from './mounts.ts'
+import { stripStack } from './names.ts'
+import { exportService } from './service.ts'
+import { exportVolumeSettings, listBackupSecrets } from './volumes.ts'
 
 /**
  * Returns a Compose file for a stack. `objects` lists its services, networks, secrets, configs and

@@ -3,13 +3,21 @@
  * External objects are only referenced, not created.
  */
 
-import { mapOrRefuse, runOrRefuse } from '../compose/faults/refusal-list.ts'
-import type { Project } from '../compose/project.ts'
-import { STACK_LABEL } from '../docker/labels.ts'
-import { CONFIG_BYTES_MAX, SECRET_BYTES_MAX } from '../docker/limits.ts'
-import { formatServiceName } from '../docker/names.ts'
-import { SwarmError } from '../errors.ts'
-import { at, compact, type Json, type JsonObject, listAt, objectAt, textAt } from '../json/json.ts'
+import { mapOrRefuse, runOrRefuse } from '../../lib/compose/faults/refusal-list.ts'
+import type { Project } from '../../lib/compose/project.ts'
+import { STACK_LABEL } from '../../lib/docker/labels.ts'
+import { CONFIG_BYTES_MAX, SECRET_BYTES_MAX } from '../../lib/docker/limits.ts'
+import { formatServiceName } from '../../lib/docker/names.ts'
+import { SwarmError } from '../../lib/errors.ts'
+import {
+  at,
+  compact,
+  type Json,
+  type JsonObject,
+  listAt,
+  objectAt,
+  textAt,
+} from '../../lib/json/json.ts'
 import { readData } from './file-data.ts'
 import { imageOf, listBuildOnlySecrets } from './map-build.ts'
 import { listAwaited } from './map-deploy.ts'

@@ -1,9 +1,9 @@
 /** Converts a Compose service's `security_opt`, which takes the same options as `docker run`. */
-import { isAbsolute, joinPath } from '../compose/host-path.ts'
-import { PRIVILEGES } from '../docker/spec-paths.ts'
-import { type Json, textsAt } from '../json/json.ts'
-import { parseJsonText } from '../json/json-text.ts'
-import { decodeText } from '../text-file.ts'
+import { isAbsolute, joinPath } from '../../lib/compose/host-path.ts'
+import { PRIVILEGES } from '../../lib/docker/spec-paths.ts'
+import { type Json, textsAt } from '../../lib/json/json.ts'
+import { parseJsonText } from '../../lib/json/json-text.ts'
+import { decodeText } from '../../lib/text-file.ts'
 import { note, type Rule, refuse, type ServiceContext, type Setting } from './mapping.ts'
 
 const LABELS: Readonly<Record<string, string>> = {

@@ -6,14 +6,14 @@ import {
   AUTOSCALE_KEYS,
   AUTOSCALE_LABEL,
   formatAutoscaleFields,
-} from '../docker/autoscale-label.ts'
-import { CANARY_LABEL, formatCanaryParts } from '../docker/canary-label.ts'
-import { FOLLOW_LABEL, formatFollowParts } from '../docker/follow-label.ts'
-import { CLEANER_LABEL } from '../docker/labels.ts'
-import { formatServiceName } from '../docker/names.ts'
-import { NOTIFY_LABEL } from '../docker/notify-label.ts'
-import { CONTAINER, PLACEMENT } from '../docker/spec-paths.ts'
-import { at, compact, type Json, type JsonObject, textsAt } from '../json/json.ts'
+} from '../../lib/docker/autoscale-label.ts'
+import { CANARY_LABEL, formatCanaryParts } from '../../lib/docker/canary-label.ts'
+import { FOLLOW_LABEL, formatFollowParts } from '../../lib/docker/follow-label.ts'
+import { CLEANER_LABEL } from '../../lib/docker/labels.ts'
+import { formatServiceName } from '../../lib/docker/names.ts'
+import { NOTIFY_LABEL } from '../../lib/docker/notify-label.ts'
+import { CONTAINER, PLACEMENT } from '../../lib/docker/spec-paths.ts'
+import { at, compact, type Json, type JsonObject, textsAt } from '../../lib/json/json.ts'
 import { nanoseconds, type Rule, refuse, type ServiceContext, unlessEmpty } from './mapping.ts'
 
 export const mapExtensionKeys: Rule = (value, context) => {

@@ -4,13 +4,13 @@
  * `cli/stack/build-images.ts` builds the images.
  */
 
-import { mapOrRefuse } from '../compose/faults/refusal-list.ts'
-import { isAbsolute, isWindowsAbsolute } from '../compose/host-path.ts'
-import { formatReference, parseReference } from '../docker/image-reference.ts'
-import { BUILDKIT_HINT } from '../dockerfile/needs-buildkit.ts'
-import { isEqual } from '../equal.ts'
-import type { SwarmError } from '../errors.ts'
-import { at, type Json, listAt, objectAt, textAt, textsAt } from '../json/json.ts'
+import { mapOrRefuse } from '../../lib/compose/faults/refusal-list.ts'
+import { isAbsolute, isWindowsAbsolute } from '../../lib/compose/host-path.ts'
+import { formatReference, parseReference } from '../../lib/docker/image-reference.ts'
+import { BUILDKIT_HINT } from '../../lib/dockerfile/needs-buildkit.ts'
+import { isEqual } from '../../lib/equal.ts'
+import type { SwarmError } from '../../lib/errors.ts'
+import { at, type Json, listAt, objectAt, textAt, textsAt } from '../../lib/json/json.ts'
 import { readData } from './file-data.ts'
 import { note, type StackContext, toUlimits } from './mapping.ts'
 

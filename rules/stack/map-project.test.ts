@@ -3,9 +3,9 @@
  * gives its line.
  */
 import { describe, expect, test } from 'vitest'
-import { loadProject } from '../compose/project.ts'
-import { SERVICE_KEYS } from '../compose/schema.ts'
-import { at, type Json, textAt } from '../json/json.ts'
+import { loadProject } from '../../lib/compose/project.ts'
+import { SERVICE_KEYS } from '../../lib/compose/schema.ts'
+import { at, type Json, textAt } from '../../lib/json/json.ts'
 import { mapProject, type StackObjects } from './map-project.ts'
 import { SERVICE_RULES } from './map-service.ts'
 import { formatNotes, type Notes } from './mapping.ts'

@@ -1,6 +1,6 @@
 /** Converts a service's mounts back to Compose format. */
 
-import { PREVIEW_LABEL, STACK_LABEL } from '../docker/labels.ts'
+import { PREVIEW_LABEL, STACK_LABEL } from '../../../lib/docker/labels.ts'
 import {
   at,
   compact,
@@ -10,9 +10,9 @@ import {
   numberAt,
   objectAt,
   textAt,
-} from '../json/json.ts'
-import type { Names } from './export-names.ts'
-import { unlessEmpty } from './mapping.ts'
+} from '../../../lib/json/json.ts'
+import { unlessEmpty } from '../mapping.ts'
+import type { Names } from './names.ts'
 
 /** The entries of the exported Compose file's `volumes` section, by key. */
 export type VolumeSections = Map<string, JsonObject>

@@ -1,12 +1,12 @@
 /**
  * Converts a service's API spec back to a Compose service. This is the inverse of
- * `lib/stack/map-service.ts`. Settings that Compose cannot express are left out. They show up as changes if you run `stack
+ * `rules/stack/map-service.ts`. Settings that Compose cannot express are left out. They show up as changes if you run `stack
  * plan` on the exported file.
  */
 
-import { STACK_IMAGE_LABEL, STACK_LABEL } from '../../lib/docker/labels.ts'
-import { isRememberedLabel } from '../../lib/docker/route-labels.ts'
-import { CONTAINER, PLACEMENT, RESOURCES } from '../../lib/docker/spec-paths.ts'
+import { STACK_IMAGE_LABEL, STACK_LABEL } from '../../../lib/docker/labels.ts'
+import { isRememberedLabel } from '../../../lib/docker/route-labels.ts'
+import { CONTAINER, PLACEMENT, RESOURCES } from '../../../lib/docker/spec-paths.ts'
 import {
   at,
   compact,
@@ -17,11 +17,11 @@ import {
   objectAt,
   textAt,
   textsAt,
-} from '../../lib/json/json.ts'
-import { exportMounts, type VolumeSections } from '../../lib/stack/export-mounts.ts'
-import { formatDuration, type Names, stripStack } from '../../lib/stack/export-names.ts'
-import { unlessEmpty } from '../../lib/stack/mapping.ts'
-import { extensionsOf } from '../docker/extensions.ts'
+} from '../../../lib/json/json.ts'
+import { extensionsOf } from '../../docker/extensions.ts'
+import { unlessEmpty } from '../mapping.ts'
+import { exportMounts, type VolumeSections } from './mounts.ts'
+import { formatDuration, type Names, stripStack } from './names.ts'
 
 const CONDITIONS: Readonly<Record<string, string>> = {
   started: 'service_started',

@@ -1,5 +1,5 @@
 /** Limits the objects of one deployment, which the leader handles in one step. */
-import { refusal } from '../errors.ts'
+import { refusal } from '../../lib/errors.ts'
 
 const COUNTS_MAX = { services: 1_000, networks: 250, secrets: 1_000, configs: 1_000 } as const
 

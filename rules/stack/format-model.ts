@@ -4,8 +4,8 @@
  * and empty commands are omitted.
  */
 
-import { formatYaml } from '../compose/parse-yaml.ts'
-import type { Json, JsonObject } from '../json/json.ts'
+import { formatYaml } from '../../lib/compose/parse-yaml.ts'
+import type { Json, JsonObject } from '../../lib/json/json.ts'
 
 const COMMANDS = ['command', 'entrypoint']
 

@@ -2,10 +2,10 @@
  * Collects the Compose files that a deployment stores with its revision (docs/stacks.md). They are
  * stored as they were written, so the values from the environment and from env files stay out.
  */
-import { nameOf, showPath } from '../compose/host-path.ts'
-import type { Project } from '../compose/project.ts'
-import type { FileReader } from '../compose/read-file.ts'
-import { decodeText } from '../text-file.ts'
+import { nameOf, showPath } from '../../lib/compose/host-path.ts'
+import type { Project } from '../../lib/compose/project.ts'
+import type { FileReader } from '../../lib/compose/read-file.ts'
+import { decodeText } from '../../lib/text-file.ts'
 
 export type OriginalFile = { readonly Name: string; readonly Text: string }
 

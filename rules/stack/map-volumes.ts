@@ -1,11 +1,19 @@
 /**
  * Converts what a Compose file says about its named volumes, `external` and `x-tsswarm`, to
- * declarations of the services that mount them. `rules/stack/export-volumes.ts` does the opposite.
+ * declarations of the services that mount them. `rules/stack/export/volumes.ts` does the opposite.
  */
 
-import { entriesOf, findNode } from '../compose/node.ts'
-import { formatServiceName } from '../docker/names.ts'
-import { at, compact, type Json, type JsonObject, listAt, objectAt, textAt } from '../json/json.ts'
+import { entriesOf, findNode } from '../../lib/compose/node.ts'
+import { formatServiceName } from '../../lib/docker/names.ts'
+import {
+  at,
+  compact,
+  type Json,
+  type JsonObject,
+  listAt,
+  objectAt,
+  textAt,
+} from '../../lib/json/json.ts'
 import {
   applyAll,
   nameOfObject,

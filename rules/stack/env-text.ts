@@ -1,8 +1,8 @@
 /** Reads the text of an env file whose variables a stack is to store. */
-import { Budget } from '../compose/budget.ts'
-import { parseDotenv, parseRawVariables } from '../compose/dotenv.ts'
-import { refusal } from '../errors.ts'
-import { decodeText } from '../text-file.ts'
+import { Budget } from '../../lib/compose/budget.ts'
+import { parseDotenv, parseRawVariables } from '../../lib/compose/dotenv.ts'
+import { refusal } from '../../lib/errors.ts'
+import { decodeText } from '../../lib/text-file.ts'
 
 const TEXT_BYTES_MAX = 256 * 1024
 const FILE = 'the env file'

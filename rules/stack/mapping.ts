@@ -3,12 +3,12 @@
  * about keys that have no effect on a cluster, and create errors that give the file and line.
  */
 
-import { findNanoseconds } from '../compose/amounts.ts'
-import type { Project } from '../compose/project.ts'
-import type { FileReader } from '../compose/read-file.ts'
-import { formatServiceName } from '../docker/names.ts'
-import type { SwarmError } from '../errors.ts'
-import { at, type Json, type JsonObject, numberAt, objectAt, setAt } from '../json/json.ts'
+import { findNanoseconds } from '../../lib/compose/amounts.ts'
+import type { Project } from '../../lib/compose/project.ts'
+import type { FileReader } from '../../lib/compose/read-file.ts'
+import { formatServiceName } from '../../lib/docker/names.ts'
+import type { SwarmError } from '../../lib/errors.ts'
+import { at, type Json, type JsonObject, numberAt, objectAt, setAt } from '../../lib/json/json.ts'
 
 /** A field to set in a service's spec: its path and its value. */
 export type Setting = readonly [path: readonly string[], value: Json]

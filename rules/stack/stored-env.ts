@@ -1,6 +1,6 @@
 /** Helpers for the variables that a stack stores (docs/stack-settings.md). */
-import type { StoredEnv } from '../compose/read-file.ts'
-import { newWordFinder } from '../text/word-finder.ts'
+import type { StoredEnv } from '../../lib/compose/read-file.ts'
+import { newWordFinder } from '../../lib/text/word-finder.ts'
 import { escapeTemplates } from './env-templates.ts'
 
 /** The variables of this env file also fill in `${NAME}`. */

@@ -1,9 +1,9 @@
 /** Converts the volumes and the tmpfs mounts of a Compose service to the API's format. */
 
-import { findSize } from '../compose/amounts.ts'
-import { mapOrRefuse } from '../compose/faults/refusal-list.ts'
-import { DOCKER_SOCKETS } from '../docker/defaults.ts'
-import { STACK_LABEL } from '../docker/labels.ts'
+import { findSize } from '../../lib/compose/amounts.ts'
+import { mapOrRefuse } from '../../lib/compose/faults/refusal-list.ts'
+import { DOCKER_SOCKETS } from '../../lib/docker/defaults.ts'
+import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import {
   at,
   compact,
@@ -13,7 +13,7 @@ import {
   objectAt,
   textAt,
   textsAt,
-} from '../json/json.ts'
+} from '../../lib/json/json.ts'
 import {
   nameOfObject,
   note,

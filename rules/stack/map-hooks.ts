@@ -5,8 +5,16 @@
  * A new version of the service starts only after all of its hooks have completed. If a hook fails,
  * the old version therefore keeps running.
  */
-import { formatServiceName } from '../docker/names.ts'
-import { at, compact, type Json, type JsonObject, listAt, objectAt, setAt } from '../json/json.ts'
+import { formatServiceName } from '../../lib/docker/names.ts'
+import {
+  at,
+  compact,
+  type Json,
+  type JsonObject,
+  listAt,
+  objectAt,
+  setAt,
+} from '../../lib/json/json.ts'
 import { mapService } from './map-service.ts'
 import { withVolumes } from './map-volumes.ts'
 import type { ServiceContext } from './mapping.ts'

@@ -3,7 +3,7 @@
  * and placement.
  */
 
-import { PLACEMENT, RESOURCES } from '../docker/spec-paths.ts'
+import { PLACEMENT, RESOURCES } from '../../lib/docker/spec-paths.ts'
 import {
   at,
   compact,
@@ -13,7 +13,7 @@ import {
   numberAt,
   objectAt,
   textAt,
-} from '../json/json.ts'
+} from '../../lib/json/json.ts'
 import { listGpus } from './map-gpus.ts'
 import { hasSchedule } from './map-schedule.ts'
 import { nanoseconds, refuse, type ServiceContext, type Setting, unlessEmpty } from './mapping.ts'

@@ -3,8 +3,16 @@
  * as `nvidia.com/gpu=0`.
  */
 
-import { GPU } from '../docker/gpu.ts'
-import { at, type Json, type JsonObject, listAt, numberAt, textAt, textsAt } from '../json/json.ts'
+import { GPU } from '../../lib/docker/gpu.ts'
+import {
+  at,
+  type Json,
+  type JsonObject,
+  listAt,
+  numberAt,
+  textAt,
+  textsAt,
+} from '../../lib/json/json.ts'
 import { type Rule, refuse } from './mapping.ts'
 
 const COUNT_MAX = 128

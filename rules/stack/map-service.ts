@@ -6,14 +6,14 @@
  * - It refuses the key with an error that gives the line number.
  */
 
-import { mapOrRefuse } from '../compose/faults/refusal-list.ts'
-import { chooseCapabilities } from '../docker/capability-lists.ts'
-import { STACK_IMAGE_LABEL, STACK_LABEL } from '../docker/labels.ts'
-import { formatServiceName, SERVICE_NAME } from '../docker/names.ts'
-import { parsePlatform } from '../docker/platform.ts'
-import { newRouteLabels } from '../docker/route-labels.ts'
-import { CONTAINER, RESOURCES, RESTART } from '../docker/spec-paths.ts'
-import { messageOf } from '../errors.ts'
+import { mapOrRefuse } from '../../lib/compose/faults/refusal-list.ts'
+import { chooseCapabilities } from '../../lib/docker/capability-lists.ts'
+import { STACK_IMAGE_LABEL, STACK_LABEL } from '../../lib/docker/labels.ts'
+import { formatServiceName, SERVICE_NAME } from '../../lib/docker/names.ts'
+import { parsePlatform } from '../../lib/docker/platform.ts'
+import { newRouteLabels } from '../../lib/docker/route-labels.ts'
+import { CONTAINER, RESOURCES, RESTART } from '../../lib/docker/spec-paths.ts'
+import { messageOf } from '../../lib/errors.ts'
 import {
   at,
   compact,
@@ -24,7 +24,7 @@ import {
   objectAt,
   textAt,
   textsAt,
-} from '../json/json.ts'
+} from '../../lib/json/json.ts'
 import { toEnvValue } from './env-templates.ts'
 import { isImplicitJob, mapDeploy, modeOf } from './map-deploy.ts'
 import { mapNetworkMode, mapNetworks, mapPorts } from './map-endpoint.ts'

@@ -3,16 +3,16 @@
  * refusals too. The rest is only ever planned. It lacks whatever could be refused only because
  * another part is missing.
  */
-import { isNeededKey, type RestOptions } from '../../compose/faults/all-faults.ts'
-import { LISTED_MAX, listRefusals } from '../../compose/faults/refusal-list.ts'
-import type { Path } from '../../compose/node.ts'
-import type { Project } from '../../compose/project.ts'
-import { findReason } from '../../docker/refusals.ts'
-import { CONTAINER, NETWORKS } from '../../docker/spec-paths.ts'
-import { SwarmError } from '../../errors.ts'
-import { type Json, listAt, textAt } from '../../json/json.ts'
-import { mapProject, type StackObjects } from '../map-project.ts'
-import { applyAll, findServiceKey, type StackContext, unlessEmpty } from '../mapping.ts'
+import { isNeededKey, type RestOptions } from '../../lib/compose/faults/all-faults.ts'
+import { LISTED_MAX, listRefusals } from '../../lib/compose/faults/refusal-list.ts'
+import type { Path } from '../../lib/compose/node.ts'
+import type { Project } from '../../lib/compose/project.ts'
+import { findReason } from '../../lib/docker/refusals.ts'
+import { CONTAINER, NETWORKS } from '../../lib/docker/spec-paths.ts'
+import { SwarmError } from '../../lib/errors.ts'
+import { type Json, listAt, textAt } from '../../lib/json/json.ts'
+import { mapProject, type StackObjects } from './map-project.ts'
+import { applyAll, findServiceKey, type StackContext, unlessEmpty } from './mapping.ts'
 
 export type ValidRest = {
   readonly project: Project

@@ -1,7 +1,7 @@
 /** Tests how stored values are hidden in texts. */
 import { expect, test } from 'vitest'
+import { newWordFinder } from '../../lib/text/word-finder.ts'
 import { readCpuMs } from '../../test/cpu-time.ts'
-import { newWordFinder } from '../text/word-finder.ts'
 import { newValueHider } from './stored-env.ts'
 
 test.each([

@@ -1,6 +1,6 @@
 /** Converts `x-tsswarm.schedule` of a Compose service to the schedule of a job. */
-import { adviseOnCronjob } from '../docker/cronjob-labels.ts'
-import { at, compact, type Json, labelsAt, objectAt, textAt } from '../json/json.ts'
+import { adviseOnCronjob } from '../../lib/docker/cronjob-labels.ts'
+import { at, compact, type Json, labelsAt, objectAt, textAt } from '../../lib/json/json.ts'
 import { nanoseconds, note, refuse, type ServiceContext } from './mapping.ts'
 
 export function hasSchedule(service: Json): boolean {

@@ -1,7 +1,7 @@
 /** Reads the data of a Compose project's secrets and configs. */
-import { findNode, findText } from '../compose/node.ts'
-import { VALUE_KEY } from '../compose/resolve-environment.ts'
-import { type Json, textAt } from '../json/json.ts'
+import { findNode, findText } from '../../lib/compose/node.ts'
+import { VALUE_KEY } from '../../lib/compose/resolve-environment.ts'
+import { type Json, textAt } from '../../lib/json/json.ts'
 import type { StackContext } from './mapping.ts'
 
 /**
