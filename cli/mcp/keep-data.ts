@@ -1,8 +1,9 @@
 /** Refuses the deployments and rollbacks of an agent that would make the swarm give up data. */
 import { CONTAINER } from '../../lib/docker/spec-paths.ts'
 import { refusal } from '../../lib/errors.ts'
-import { type Json, listAt, objectAt, textAt } from '../../lib/json/json.ts'
+import { type Json, listAt, textAt } from '../../lib/json/json.ts'
 import type { ChangeJson, StackChanges } from '../../rules/api/stacks.ts'
+import { extensionsOf } from '../../rules/docker/extensions.ts'
 import type { Client } from '../client.ts'
 
 const ADVICE = 'ask a person to do this with "tsswarm stack"'
@@ -74,11 +75,12 @@ export async function checkVolumes(
   const changed = [
     ...Changes.flatMap(({ Fields = [] }) => Fields)
       .filter(({ Path }) => Path === 'Volumes')
-      .flatMap(({ Before, After }) => [Before, After]),
-    ...specs.filter(isNew).flatMap((spec) => listAt(spec, 'Volumes')),
+      .flatMap(({ Before, After }) => [Before, After])
+      .map((side) => extensionsOf<'declaration'>(side)),
+    ...specs.filter(isNew).flatMap((spec) => extensionsOf<'spec'>(spec).Volumes ?? []),
   ]
-    .filter((declaration) => Object.keys(objectAt(declaration, 'Settings')).length > 0)
-    .map((declaration) => textAt(declaration, 'Source'))
+    .filter(({ Settings = {} }) => Object.keys(Settings).length > 0)
+    .map(({ Source }) => Source)
   if (changed.length === 0) return
   const volume = (await client.ask('GET /volumes', {})).find(({ Name }) => changed.includes(Name))
   if (volume !== undefined)

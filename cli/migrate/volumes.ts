@@ -14,6 +14,7 @@ import {
   textAt,
 } from '../../lib/json/json.ts'
 import { emptyContainerSpec, emptyMount, emptyTaskSpec } from '../../proto/gen/specs.ts'
+import { extensionPath } from '../../rules/docker/extensions.ts'
 import { listVolumeMounts } from '../../rules/volume-mounts.ts'
 import { blocker, type Finding, note, warning } from './finding.ts'
 import { hasSlotVolumes, isGlobal } from './record.ts'
@@ -87,7 +88,9 @@ export function withExternalVolumes(
   const declared = [...uses]
     .filter(([, slots]) => slots.every(({ name }) => copies.some((copy) => copy.name === name)))
     .map(([Source]) => ({ Source, External: true }))
-  return declared.length === 0 || isGlobal(spec) ? spec : setAt(spec, ['Volumes'], declared)
+  return declared.length === 0 || isGlobal(spec)
+    ? spec
+    : setAt(spec, extensionPath('Volumes'), declared)
 }
 
 /** Returns the names that `--skip-volume` and `--replace-volume` can mean. */

@@ -1,7 +1,7 @@
 /** The flags for a job's schedule, and their conversion to its spec. The managers check the values. */
 
 import { type Json, setAt } from '../../lib/json/json.ts'
-import { extensionsOf } from '../../rules/docker/extensions.ts'
+import { extensionPath, extensionsOf } from '../../rules/docker/extensions.ts'
 import type { FlagSpec, Flags } from '../command.ts'
 import { parseChoice, parseDuration } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
@@ -26,15 +26,19 @@ export const SCHEDULE_FLAGS: readonly FlagSpec[] = [
   { flags: '--schedule-timeout <DURATION>', help: 'Stop a run after this long (0: no limit)' },
 ]
 
-const SETTINGS: readonly (readonly [string, string, (text: string, flag: string) => Json])[] = [
-  ['timezone', 'Timezone', (text) => text],
+const SETTINGS: readonly (readonly [
+  string,
+  readonly string[],
+  (text: string, flag: string) => Json,
+])[] = [
+  ['timezone', extensionPath('Schedule', 'Timezone'), (text) => text],
   [
     'schedule-overlap',
-    'Overlap',
+    extensionPath('Schedule', 'Overlap'),
     (text, flag) => parseChoice(text, flag, ['skip', 'replace', 'allow']),
   ],
-  ['schedule-deadline', 'Deadline', parseDuration],
-  ['schedule-timeout', 'Timeout', parseDuration],
+  ['schedule-deadline', extensionPath('Schedule', 'Deadline'), parseDuration],
+  ['schedule-timeout', extensionPath('Schedule', 'Timeout'), parseDuration],
 ]
 
 export function applySchedule(before: Json, flags: Flags): Json {
@@ -43,13 +47,13 @@ export function applySchedule(before: Json, flags: Flags): Json {
     throw usageError(
       "--schedule needs times, such as '0 3 * * *': to stop the runs, use 'tsswarm service pause'",
     )
-  let spec = cron === undefined ? before : setAt(before, ['Schedule', 'Cron'], cron)
-  for (const [flag, field, parse] of SETTINGS) {
+  let spec = cron === undefined ? before : setAt(before, extensionPath('Schedule', 'Cron'), cron)
+  for (const [flag, path, parse] of SETTINGS) {
     const text = flags.text(flag)
     if (text === undefined) continue
     if (extensionsOf<'spec'>(spec).Schedule === undefined)
       throw usageError(`--${flag} needs --schedule`)
-    spec = setAt(spec, ['Schedule', field], parse(text, flag))
+    spec = setAt(spec, path, parse(text, flag))
   }
   return spec
 }

@@ -15,60 +15,69 @@ import {
   textsAt,
   at as valueAt,
 } from '../../lib/json/json.ts'
+import { extensionPath, extensionsOf } from '../../rules/docker/extensions.ts'
 import type { Flags } from '../command.ts'
 import { usageError } from '../usage-error.ts'
 import { parseLabels } from './label.ts'
 import { type ListEdit, readListEdit, type Verb } from './list-edit.ts'
 
-const LIST_FLAGS = [
-  ['dns', ['DNSConfig', 'Nameservers']],
-  ['dns-search', ['DNSConfig', 'Search']],
-  ['dns-option', ['DNSConfig', 'Options']],
-  ['group', ['Groups']],
-  ['reach', ['Reach']],
-] as const
+const LIST_FLAGS: readonly (readonly [flag: string, path: readonly string[]])[] = [
+  ['dns', [...CONTAINER, 'DNSConfig', 'Nameservers']],
+  ['dns-search', [...CONTAINER, 'DNSConfig', 'Search']],
+  ['dns-option', [...CONTAINER, 'DNSConfig', 'Options']],
+  ['group', [...CONTAINER, 'Groups']],
+  ['reach', extensionPath(...CONTAINER, 'Reach')],
+]
 
 export function applyHostOptions(spec: Json, flags: Flags, verb: Verb): Json {
   let changed = spec
   const edit = (
     name: string,
-    member: readonly string[],
+    path: readonly string[],
     change: (before: Json, by: ListEdit) => Json,
   ): void => {
     const by = readListEdit(flags, verb, name)
     if (by.add.length + by.remove.length === 0) return
-    const path = [...CONTAINER, ...member]
     changed = setAt(changed, path, change(valueAt(changed, ...path), by))
   }
-  for (const [name, member] of LIST_FLAGS)
-    edit(name, member, (words, { add, remove }) => [
+  for (const [name, path] of LIST_FLAGS)
+    edit(name, path, (words, { add, remove }) => [
       ...new Set([...textsAt(words).filter((word) => !remove.includes(word)), ...add]),
     ])
-  edit('host', ['Hosts'], (lines, { add, remove }) => [
+  edit('host', [...CONTAINER, 'Hosts'], (lines, { add, remove }) => [
     ...new Set([
       ...textsAt(lines).filter((line) => !remove.some((host) => matchesHost(line, host))),
       ...add.map(parseHost),
     ]),
   ])
-  edit('sysctl', ['Sysctls'], (sysctls, { add, remove }) => ({
+  edit('sysctl', [...CONTAINER, 'Sysctls'], (sysctls, { add, remove }) => ({
     ...Object.fromEntries([...labelsAt(sysctls)].filter(([name]) => !remove.includes(name))),
     ...parseLabels(add, 'sysctl'),
   }))
-  edit('ulimit', ['Ulimits'], (ulimits, by) => editByKey(ulimits, by, 'Name', parseUlimit))
-  edit('device', ['Devices'], (devices, by) => editByKey(devices, by, 'PathOnHost', parseDevice))
+  edit('ulimit', [...CONTAINER, 'Ulimits'], (ulimits, by) =>
+    editByKey(ulimits, by, (ulimit) => textAt(ulimit, 'Name'), parseUlimit),
+  )
+  edit('device', extensionPath(...CONTAINER, 'Devices'), (devices, by) =>
+    editByKey(
+      devices,
+      by,
+      (device) => extensionsOf<'device'>(device).PathOnHost ?? '',
+      parseDevice,
+    ),
+  )
   return changed
 }
 
-/** Edits a list of objects that the field `key` identifies. Added objects go to the end. */
+/** Edits a list of objects that `keyOf` identifies. Added objects go to the end. */
 function editByKey(
   items: Json,
   { add, remove }: ListEdit,
-  key: string,
+  keyOf: (item: Json) => string,
   parse: (text: string) => Json,
 ): Json {
-  const added = new Map(add.map(parse).map((item) => [textAt(item, key), item]))
+  const added = new Map(add.map(parse).map((item) => [keyOf(item), item]))
   const kept = listAt(items).filter((item) => {
-    const name = textAt(item, key)
+    const name = keyOf(item)
     return !remove.includes(name) && !added.has(name)
   })
   return [...kept, ...added.values()]

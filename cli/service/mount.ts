@@ -5,15 +5,8 @@
  */
 
 import { PROPAGATIONS } from '../../lib/docker/propagation.ts'
-import {
-  compact,
-  type Json,
-  type JsonObject,
-  listAt,
-  objectAt,
-  setAt,
-  textAt,
-} from '../../lib/json/json.ts'
+import { compact, type Json, type JsonObject, setAt, textAt } from '../../lib/json/json.ts'
+import { extensionPath, extensionsOf } from '../../rules/docker/extensions.ts'
 import { RECURSIVE_MODES } from '../../rules/stack/map-mounts.ts'
 import { parseBytes, parseChoice } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
@@ -97,10 +90,11 @@ export function editMounts(mounts: readonly Json[], edit: ListEdit): readonly Js
  * that it names. The server drops the declarations of volumes that are no longer mounted.
  */
 export function applyDeclarations(spec: Json, mounts: readonly string[], flag: string): Json {
-  const declared = new Map(listAt(spec, 'Volumes').map((each) => [textAt(each, 'Source'), each]))
+  const { Volumes = [] } = extensionsOf<'spec'>(spec)
+  const declared = new Map(Volumes.map((each) => [each.Source, each]))
   for (const text of mounts) {
     const values = readValues(text, flag)
-    const read = (key: string, stored: Json): Json =>
+    const read = (key: string, stored: boolean | undefined): boolean | undefined =>
       values.has(key) ? readSwitch(values, key) : stored
     if (!values.has('volume-per-node') && !values.has('volume-external')) continue
     const source = values.get('source')
@@ -108,16 +102,19 @@ export function applyDeclarations(spec: Json, mounts: readonly string[], flag: s
       throw usageError(
         `only a named volume can be per node or external: add a source to "--${flag} ${text}"`,
       )
-    const stored = objectAt(declared.get(source))
-    const settings = objectAt(stored, 'Settings')
+    const { External, Settings } = declared.get(source) ?? {}
     const declaration = unlessEmpty({
-      External: read('volume-external', stored['External']) || undefined,
-      Settings: unlessEmpty({ ...settings, PerNode: read('volume-per-node', settings['PerNode']) }),
+      External: read('volume-external', External) || undefined,
+      Settings: unlessEmpty({ ...Settings, PerNode: read('volume-per-node', Settings?.PerNode) }),
     })
     if (declaration === undefined) declared.delete(source)
     else declared.set(source, { Source: source, ...declaration })
   }
-  return setAt(spec, ['Volumes'], declared.size === 0 ? undefined : [...declared.values()])
+  return setAt(
+    spec,
+    extensionPath('Volumes'),
+    declared.size === 0 ? undefined : [...declared.values()],
+  )
 }
 
 function readValues(text: string, flag: string): ReadonlyMap<string, string> {
@@ -187,7 +184,7 @@ function volumeOptions(
   }
 }
 
-function unlessEmpty(options: JsonObject): JsonObject | undefined {
+function unlessEmpty<T extends JsonObject>(options: T): T | undefined {
   const given = compact(options)
   return Object.keys(given).length === 0 ? undefined : given
 }

@@ -9,15 +9,8 @@
  */
 
 import { PLACEMENT } from '../../lib/docker/spec-paths.ts'
-import {
-  compact,
-  flagAt,
-  type Json,
-  type JsonObject,
-  listAt,
-  setAt,
-  textAt,
-} from '../../lib/json/json.ts'
+import { compact, type Json, type JsonObject, listAt, setAt, textAt } from '../../lib/json/json.ts'
+import { extensionPath, extensionsOf } from '../../rules/docker/extensions.ts'
 import type { Flags } from '../command.ts'
 import { parseChoice, parseCount } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
@@ -25,7 +18,7 @@ import { splitPair } from './label.ts'
 import { readListEdit, type Verb } from './list-edit.ts'
 
 const PREFERENCES = [...PLACEMENT, 'Preferences']
-const AFFINITIES = [...PLACEMENT, 'Affinities']
+const AFFINITIES = extensionPath(...PLACEMENT, 'Affinities')
 const GENERIC = ['TaskTemplate', 'Resources', 'Reservations', 'GenericResources']
 
 export function applyPlacement(before: Json, flags: Flags, verb: Verb): Json {
@@ -33,12 +26,16 @@ export function applyPlacement(before: Json, flags: Flags, verb: Verb): Json {
   const strategy = flags.text('placement-strategy')
   if (strategy !== undefined) {
     const parsed = parseChoice(strategy, 'placement-strategy', ['spread', 'binpack'])
-    spec = setAt(spec, [...PLACEMENT, 'Strategy'], parsed)
+    spec = setAt(spec, extensionPath(...PLACEMENT, 'Strategy'), parsed)
   }
   const max = flags.text('max-unavailable')
   if (max !== undefined) {
     const count = parseCount(max, 'max-unavailable')
-    spec = setAt(spec, ['DisruptionBudget'], count === 0 ? undefined : { MaxUnavailable: count })
+    spec = setAt(
+      spec,
+      extensionPath('DisruptionBudget'),
+      count === 0 ? undefined : { MaxUnavailable: count },
+    )
   }
   spec = editList(spec, flags, verb, {
     flag: 'placement-pref',
@@ -120,5 +117,6 @@ function parseAffinity(text: string, flag: string, isAnti: boolean): JsonObject 
 }
 
 function affinityKey(item: Json): string {
-  return `${flagAt(item, 'Anti')} ${textAt(item, 'Service')}`
+  const { Anti = false, Service } = extensionsOf<'affinity'>(item)
+  return `${Anti} ${Service}`
 }

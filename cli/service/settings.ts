@@ -10,6 +10,7 @@ import { MILLISECOND_NS } from '../../lib/clock.ts'
 import { DEFAULT_MONITOR_MS, RESTART_DELAY_MS } from '../../lib/docker/defaults.ts'
 import { CONTAINER, RESOURCES, RESTART } from '../../lib/docker/spec-paths.ts'
 import { at, flagAt, type Json, type JsonObject, objectAt, setAt } from '../../lib/json/json.ts'
+import { extensionPath } from '../../rules/docker/extensions.ts'
 import type { Flags } from '../command.ts'
 import { applySchedule } from '../schedule/flags.ts'
 import {
@@ -34,7 +35,7 @@ type Setting = {
 
 const LIMITS = [...RESOURCES, 'Limits']
 const RESERVATIONS = [...RESOURCES, 'Reservations']
-const DISCONNECT = ['TaskTemplate', 'Disconnect']
+const DISCONNECT = ['TaskTemplate', 'Disconnect'] as const
 const UPDATE = ['UpdateConfig']
 const ROLLBACK = ['RollbackConfig']
 
@@ -83,11 +84,15 @@ const SETTINGS: readonly Setting[] = [
   { flag: 'stop-grace-period', path: [...CONTAINER, 'StopGracePeriod'], parse: parseDuration },
   { flag: 'entrypoint', path: [...CONTAINER, 'Command'], parse: splitWords },
   { flag: 'oom-score-adj', path: [...CONTAINER, 'OomScoreAdj'], parse: parseInteger },
-  { flag: 'pid', path: [...CONTAINER, 'PidMode'], parse: parseNamespace },
-  { flag: 'ipc', path: [...CONTAINER, 'IpcMode'], parse: parseNamespace },
-  { flag: 'shm-size', path: [...CONTAINER, 'ShmSize'], parse: parseBytes },
-  { flag: 'storage-opt', path: [...CONTAINER, 'StorageOpt'], parse: parseStorageOption },
-  { flag: 'cpuset-cpus', path: [...RESOURCES, 'CpusetCpus'], parse: asText },
+  { flag: 'pid', path: extensionPath(...CONTAINER, 'PidMode'), parse: parseNamespace },
+  { flag: 'ipc', path: extensionPath(...CONTAINER, 'IpcMode'), parse: parseNamespace },
+  { flag: 'shm-size', path: extensionPath(...CONTAINER, 'ShmSize'), parse: parseBytes },
+  {
+    flag: 'storage-opt',
+    path: extensionPath(...CONTAINER, 'StorageOpt'),
+    parse: parseStorageOption,
+  },
+  { flag: 'cpuset-cpus', path: extensionPath(...RESOURCES, 'CpusetCpus'), parse: asText },
   { flag: 'limit-cpu', path: [...LIMITS, 'NanoCPUs'], parse: parseCpus },
   { flag: 'limit-memory', path: [...LIMITS, 'MemoryBytes'], parse: parseBytes },
   { flag: 'memory-swap', path: [...RESOURCES, 'SwapBytes'], parse: parseSwap },
@@ -107,13 +112,21 @@ const SETTINGS: readonly Setting[] = [
   },
   { flag: 'restart-delay', path: [...RESTART, 'Delay'], parse: parseDuration },
   { flag: 'restart-max-attempts', path: [...RESTART, 'MaxAttempts'], parse: parseCount },
-  { flag: 'restart-max-delay', path: [...RESTART, 'MaxDelay'], parse: parseDuration },
+  { flag: 'restart-max-delay', path: extensionPath(...RESTART, 'MaxDelay'), parse: parseDuration },
   { flag: 'restart-window', path: [...RESTART, 'Window'], parse: parseDuration },
-  { flag: 'disconnect-lost-after', path: [...DISCONNECT, 'LostAfter'], parse: parseDuration },
-  { flag: 'disconnect-stop-after', path: [...DISCONNECT, 'StopAfter'], parse: parseDuration },
+  {
+    flag: 'disconnect-lost-after',
+    path: extensionPath(...DISCONNECT, 'LostAfter'),
+    parse: parseDuration,
+  },
+  {
+    flag: 'disconnect-stop-after',
+    path: extensionPath(...DISCONNECT, 'StopAfter'),
+    parse: parseDuration,
+  },
   {
     flag: 'disconnect-keep',
-    path: [...DISCONNECT, 'Keep'],
+    path: extensionPath(...DISCONNECT, 'Keep'),
     parse: oneOf(['replacement', 'original']),
   },
   ...rolloutSettings('update', UPDATE, ['pause', 'continue', 'rollback']),
@@ -128,10 +141,10 @@ const SETTINGS: readonly Setting[] = [
 const SWITCHES: readonly (readonly [string, readonly string[]])[] = [
   ['read-only', [...CONTAINER, 'ReadOnly']],
   ['init', [...CONTAINER, 'Init']],
-  ['privileged', [...CONTAINER, 'Privileged']],
+  ['privileged', extensionPath(...CONTAINER, 'Privileged')],
   ['tty', [...CONTAINER, 'TTY']],
   ['interactive', [...CONTAINER, 'OpenStdin']],
-  ['rebalance', ['TaskTemplate', 'Placement', 'Rebalance']],
+  ['rebalance', extensionPath('TaskTemplate', 'Placement', 'Rebalance')],
 ]
 
 export function applySettings(spec: Json, flags: Flags): Json {

@@ -123,12 +123,14 @@ export type TemplateExtensions = Some<{
 
 type AffinityJson = { readonly Service: string } & Some<{ Anti: boolean }>
 
+type DeviceJson = { readonly PathOnHost: string } & Some<{
+  PathInContainer: string
+  CgroupPermissions: string
+}>
+
 type ContainerExtensions = Some<{
   Privileged: boolean
-  Devices: readonly ({ readonly PathOnHost: string } & Some<{
-    PathInContainer: string
-    CgroupPermissions: string
-  }>)[]
+  Devices: readonly DeviceJson[]
   ShmSize: number
   PidMode: string
   IpcMode: string
@@ -174,6 +176,8 @@ export type Extensions = {
   readonly port: PortExtensions
   readonly attachment: Some<{ Addresses: readonly string[] }>
   readonly declaration: DeclarationJson
+  readonly affinity: Some<AffinityJson>
+  readonly device: Some<DeviceJson>
   readonly task: TaskExtensions
   readonly node: Some<{ Description: Some<{ Outdated: readonly string[] }> }>
   readonly swarm: SwarmExtensions
@@ -187,4 +191,17 @@ export type Extensions = {
 export function extensionsOf<K extends keyof Extensions>(json: Json): Extensions[K]
 export function extensionsOf(json: Json): unknown {
   return objectAt(json)
+}
+
+/** The paths to all members of `T`. A path ends at a list. */
+type PathIn<T> = T extends string | number | boolean | undefined | readonly unknown[]
+  ? never
+  : { [K in keyof T]-?: readonly [K] | readonly [K, ...PathIn<T[K]>] }[keyof T]
+
+/**
+ * Returns the path of an extension in a service's spec, for code that edits specs by their paths.
+ * The compiler refuses a path that is not declared.
+ */
+export function extensionPath(...path: PathIn<SpecExtensions>): readonly string[] {
+  return path
 }

@@ -14,6 +14,7 @@ import {
   objectAt,
   textAt,
 } from '../../lib/json/json.ts'
+import { extensionPath } from '../docker/extensions.ts'
 import { listGpus } from './map-gpus.ts'
 import { hasSchedule } from './map-schedule.ts'
 import { nanoseconds, refuse, type ServiceContext, type Setting, unlessEmpty } from './mapping.ts'
@@ -135,7 +136,7 @@ function mapReserved(reservations: Json, context: ServiceContext): readonly Sett
     },
   }))
   return [
-    [['TaskTemplate', 'ContainerSpec', 'Devices'], unlessEmpty(devices)],
+    [extensionPath('TaskTemplate', 'ContainerSpec', 'Devices'), unlessEmpty(devices)],
     [[...RESOURCES, 'Reservations', 'GenericResources'], unlessEmpty(generic)],
   ]
 }

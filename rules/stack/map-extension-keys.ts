@@ -14,6 +14,7 @@ import { formatServiceName } from '../../lib/docker/names.ts'
 import { NOTIFY_LABEL } from '../../lib/docker/notify-label.ts'
 import { CONTAINER, PLACEMENT } from '../../lib/docker/spec-paths.ts'
 import { at, compact, type Json, type JsonObject, textsAt } from '../../lib/json/json.ts'
+import { extensionPath } from '../docker/extensions.ts'
 import { nanoseconds, type Rule, refuse, type ServiceContext, unlessEmpty } from './mapping.ts'
 
 export const mapExtensionKeys: Rule = (value, context) => {
@@ -28,13 +29,19 @@ export const mapExtensionKeys: Rule = (value, context) => {
     ...textsAt(value, 'placement', 'anti_affinity').map((name) => toAffinity(name, true, context)),
   ]
   return [
-    [['DisruptionBudget'], unavailable === undefined ? undefined : { MaxUnavailable: unavailable }],
-    [['TaskTemplate', 'Disconnect'], unlessEmpty(disconnect)],
-    [[...PLACEMENT, 'Strategy'], at(value, 'placement', 'strategy')],
-    [[...PLACEMENT, 'Rebalance'], at(value, 'placement', 'rebalance')],
-    [[...PLACEMENT, 'Affinities'], unlessEmpty(affinities)],
-    [[...CONTAINER, 'Reach'], unlessEmpty(textsAt(value, 'reach'))],
-    [['TaskTemplate', 'RestartPolicy', 'MaxDelay'], nanoseconds(at(value, 'restart_max_delay'))],
+    [
+      extensionPath('DisruptionBudget'),
+      unavailable === undefined ? undefined : { MaxUnavailable: unavailable },
+    ],
+    [extensionPath('TaskTemplate', 'Disconnect'), unlessEmpty(disconnect)],
+    [extensionPath(...PLACEMENT, 'Strategy'), at(value, 'placement', 'strategy')],
+    [extensionPath(...PLACEMENT, 'Rebalance'), at(value, 'placement', 'rebalance')],
+    [extensionPath(...PLACEMENT, 'Affinities'), unlessEmpty(affinities)],
+    [extensionPath(...CONTAINER, 'Reach'), unlessEmpty(textsAt(value, 'reach'))],
+    [
+      extensionPath('TaskTemplate', 'RestartPolicy', 'MaxDelay'),
+      nanoseconds(at(value, 'restart_max_delay')),
+    ],
   ]
 }
 

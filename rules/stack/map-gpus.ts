@@ -13,6 +13,7 @@ import {
   textAt,
   textsAt,
 } from '../../lib/json/json.ts'
+import { extensionPath } from '../docker/extensions.ts'
 import { type Rule, refuse } from './mapping.ts'
 
 const COUNT_MAX = 128
@@ -22,7 +23,7 @@ export const mapGpus: Rule = (value, context) => {
   const devices = listAt(value).flatMap((request, index) =>
     listGpus(request, (reason) => refuse(context, ['gpus', String(index)], reason)),
   )
-  return [[['TaskTemplate', 'ContainerSpec', 'Devices'], devices]]
+  return [[extensionPath('TaskTemplate', 'ContainerSpec', 'Devices'), devices]]
 }
 
 /**

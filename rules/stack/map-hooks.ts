@@ -15,6 +15,7 @@ import {
   objectAt,
   setAt,
 } from '../../lib/json/json.ts'
+import { extensionPath, extensionsOf } from '../docker/extensions.ts'
 import { mapService } from './map-service.ts'
 import { withVolumes } from './map-volumes.ts'
 import type { ServiceContext } from './mapping.ts'
@@ -91,5 +92,6 @@ function toService(service: Json, hook: Json): JsonObject {
 function withDependency(spec: Json, stack: string, job: string | undefined): Json {
   if (job === undefined) return spec
   const dependency = { Service: formatServiceName(stack, job), Condition: 'completed' }
-  return setAt(spec, ['Dependencies'], [...listAt(spec, 'Dependencies'), dependency])
+  const { Dependencies = [] } = extensionsOf<'spec'>(spec)
+  return setAt(spec, extensionPath('Dependencies'), [...Dependencies, dependency])
 }

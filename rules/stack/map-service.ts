@@ -25,6 +25,7 @@ import {
   textAt,
   textsAt,
 } from '../../lib/json/json.ts'
+import { extensionPath } from '../docker/extensions.ts'
 import { toEnvValue } from './env-templates.ts'
 import { isImplicitJob, mapDeploy, modeOf } from './map-deploy.ts'
 import { mapNetworkMode, mapNetworks, mapPorts } from './map-endpoint.ts'
@@ -143,13 +144,13 @@ export const SERVICE_RULES: Readonly<Record<string, Rule>> = {
   cpu_rt_runtime: notSupported('cpu_rt_runtime', NO_CGROUP),
   cpu_shares: notSupported('cpu_shares', `${NO_CGROUP}: use cpus`),
   cpus: (value) => [[[...RESOURCES, 'Limits', 'NanoCPUs'], Math.round(Number(value) * 1e9)]],
-  cpuset: to(...RESOURCES, 'CpusetCpus'),
+  cpuset: to(...extensionPath(...RESOURCES, 'CpusetCpus')),
   credential_spec: notSupported('credential_spec', WINDOWS),
   depends_on: mapDependencies,
   deploy: mapDeploy,
   develop: ignoreWithNote('develop', 'is for docker compose watch'),
   device_cgroup_rules: notSupported('device_cgroup_rules', 'name the devices in devices'),
-  devices: (value) => [[[...CONTAINER, 'Devices'], listAt(value).map(toDevice)]],
+  devices: (value) => [[extensionPath(...CONTAINER, 'Devices'), listAt(value).map(toDevice)]],
   dns: toWords('dns', ...CONTAINER, 'DNSConfig', 'Nameservers'),
   dns_opt: toWords('dns_opt', ...CONTAINER, 'DNSConfig', 'Options'),
   dns_search: toWords('dns_search', ...CONTAINER, 'DNSConfig', 'Search'),
@@ -167,7 +168,7 @@ export const SERVICE_RULES: Readonly<Record<string, Rule>> = {
   hostname: to(...CONTAINER, 'Hostname'),
   image: to(...CONTAINER, 'Image'),
   init: to(...CONTAINER, 'Init'),
-  ipc: mapNamespace('ipc', 'IpcMode'),
+  ipc: mapNamespace('ipc', extensionPath(...CONTAINER, 'IpcMode')),
   isolation: onlyDefault('isolation', ['default'], WINDOWS),
   label_file: ignoreSilently,
   labels: to(...CONTAINER, 'Labels'),
@@ -192,7 +193,7 @@ export const SERVICE_RULES: Readonly<Record<string, Rule>> = {
     return []
   },
   oom_score_adj: to(...CONTAINER, 'OomScoreAdj'),
-  pid: mapNamespace('pid', 'PidMode'),
+  pid: mapNamespace('pid', extensionPath(...CONTAINER, 'PidMode')),
   pids_limit: (value) => [
     [[...RESOURCES, 'Limits', 'Pids'], Number(value) > 0 ? Number(value) : undefined],
   ],
@@ -201,7 +202,7 @@ export const SERVICE_RULES: Readonly<Record<string, Rule>> = {
   post_start: notSupported('post_start', 'hooks are not run yet'),
   pre_start: checkHooks,
   pre_stop: notSupported('pre_stop', 'hooks are not run yet'),
-  privileged: to(...CONTAINER, 'Privileged'),
+  privileged: to(...extensionPath(...CONTAINER, 'Privileged')),
   profiles: ignoreSilently,
   provider: notSupported('provider', 'providers run on the machine that has the Compose file'),
   pull_policy: mapPullPolicy,
@@ -217,11 +218,11 @@ export const SERVICE_RULES: Readonly<Record<string, Rule>> = {
   scale: ignoreSilently,
   secrets: mapReferences('secrets'),
   security_opt: mapSecurityOptions,
-  shm_size: toNumber(...CONTAINER, 'ShmSize'),
+  shm_size: toNumber(...extensionPath(...CONTAINER, 'ShmSize')),
   stdin_open: to(...CONTAINER, 'OpenStdin'),
   stop_grace_period: toNanoseconds(...CONTAINER, 'StopGracePeriod'),
   stop_signal: to(...CONTAINER, 'StopSignal'),
-  storage_opt: to(...CONTAINER, 'StorageOpt'),
+  storage_opt: to(...extensionPath(...CONTAINER, 'StorageOpt')),
   sysctls: to(...CONTAINER, 'Sysctls'),
   tmpfs: mapTmpfs,
   tty: to(...CONTAINER, 'TTY'),
@@ -286,7 +287,7 @@ export function mapService(context: ServiceContext): Json {
     (key) => at(spec, 'Labels', key) !== undefined,
   )
   return applyAll(spec, [
-    [['Schedule'], mapSchedule(context)],
+    [extensionPath('Schedule'), mapSchedule(context)],
     withLabels([], {
       ...routes,
       ...mapAutoscale(context),
@@ -385,7 +386,7 @@ function mapDependencies(value: Json, context: ServiceContext): readonly Setting
         Optional: at(dependency, 'required') === false || undefined,
       }),
     )
-  return [[['Dependencies'], unlessEmpty(dependencies)]]
+  return [[extensionPath('Dependencies'), unlessEmpty(dependencies)]]
 }
 
 function toDevice(device: Json): JsonObject {
@@ -422,10 +423,10 @@ function mapHealthcheck(value: Json): readonly Setting[] {
   return [[path, unlessEmpty(check)]]
 }
 
-function mapNamespace(key: string, member: string): Rule {
+function mapNamespace(key: string, path: readonly string[]): Rule {
   return (value, context) => {
     if (value === 'private') return []
-    if (value === 'host') return [[[...CONTAINER, member], 'host']]
+    if (value === 'host') return [[path, 'host']]
     throw refuse(context, [key], `"${value}" is not supported: ${NAMESPACE}`)
   }
 }

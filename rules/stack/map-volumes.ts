@@ -5,15 +5,8 @@
 
 import { entriesOf, findNode } from '../../lib/compose/node.ts'
 import { formatServiceName } from '../../lib/docker/names.ts'
-import {
-  at,
-  compact,
-  type Json,
-  type JsonObject,
-  listAt,
-  objectAt,
-  textAt,
-} from '../../lib/json/json.ts'
+import { at, compact, type Json, listAt, objectAt, textAt } from '../../lib/json/json.ts'
+import { type DeclarationJson, extensionPath, extensionsOf } from '../docker/extensions.ts'
 import {
   applyAll,
   nameOfObject,
@@ -31,14 +24,20 @@ const STOP_AFTER = '10s'
 export function withVolumes(spec: Json, context: ServiceContext): Json {
   const declarations = listVolumeKeys(context.service).flatMap((key) => declare(key, context))
   // Two keys of the file can name the same volume.
-  const bySource = new Map<string, JsonObject>()
+  const bySource = new Map<string | undefined, DeclarationJson>()
   for (const each of declarations)
-    bySource.set(textAt(each, 'Source'), { ...bySource.get(textAt(each, 'Source')), ...each })
-  const failsOver = declarations.some((each) => at(each, 'Settings', 'MaxLoss'))
+    bySource.set(each.Source, { ...bySource.get(each.Source), ...each })
+  const failsOver = declarations.some((each) => each.Settings?.MaxLoss)
   const stopAfter = at(context.service, 'x-tsswarm', 'disconnect', 'stop_after') ?? STOP_AFTER
   return applyAll(spec, [
-    [['Volumes'], unlessEmpty(context.project.budget.spendJson([...bySource.values()]))],
-    [['TaskTemplate', 'Disconnect', 'StopAfter'], failsOver ? nanoseconds(stopAfter) : undefined],
+    [
+      extensionPath('Volumes'),
+      unlessEmpty(context.project.budget.spendJson([...bySource.values()])),
+    ],
+    [
+      extensionPath('TaskTemplate', 'Disconnect', 'StopAfter'),
+      failsOver ? nanoseconds(stopAfter) : undefined,
+    ],
   ])
 }
 
@@ -54,7 +53,7 @@ function listVolumeKeys(service: Json): readonly string[] {
   return [...new Set(mounts.map((mount) => textAt(mount, 'source')))].filter(Boolean).sort()
 }
 
-function declare(key: string, context: StackContext): readonly JsonObject[] {
+function declare(key: string, context: StackContext): readonly DeclarationJson[] {
   const volume = at(context.project.model, 'volumes', key)
   const given = at(volume, 'x-tsswarm')
   const size = at(given, 'size')
@@ -73,7 +72,9 @@ function declare(key: string, context: StackContext): readonly JsonObject[] {
   })
   const declared = compact({ External: at(volume, 'external'), Settings: unlessEmpty(settings) })
   const Source = nameOfObject(context, 'volumes', key)
-  return unlessEmpty(declared) === undefined ? [] : [{ Source, ...declared }]
+  return unlessEmpty(declared) === undefined
+    ? []
+    : [extensionsOf<'declaration'>({ Source, ...declared })]
 }
 
 function mapBackup(key: string, backup: Json, context: StackContext): Json {

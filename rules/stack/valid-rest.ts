@@ -11,6 +11,7 @@ import { findReason } from '../../lib/docker/refusals.ts'
 import { CONTAINER, NETWORKS } from '../../lib/docker/spec-paths.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { type Json, listAt, textAt } from '../../lib/json/json.ts'
+import { extensionPath, extensionsOf } from '../docker/extensions.ts'
 import { mapProject, type StackObjects } from './map-project.ts'
 import { applyAll, findServiceKey, type StackContext, unlessEmpty } from './mapping.ts'
 
@@ -22,12 +23,16 @@ export type ValidRest = {
 }
 
 /** Where a service's spec names the objects of each section. */
-const REFERENCES: readonly (readonly [section: string, list: Path, name: string])[] = [
-  ['networks', NETWORKS, 'Target'],
-  ['secrets', [...CONTAINER, 'Secrets'], 'SecretName'],
-  ['configs', [...CONTAINER, 'Configs'], 'ConfigName'],
-  ['volumes', [...CONTAINER, 'Mounts'], 'Source'],
-  ['volumes', ['Volumes'], 'Source'],
+const REFERENCES: readonly (readonly [
+  section: string,
+  list: Path,
+  nameOf: (item: Json) => string | undefined,
+])[] = [
+  ['networks', NETWORKS, (item) => textAt(item, 'Target')],
+  ['secrets', [...CONTAINER, 'Secrets'], (item) => textAt(item, 'SecretName')],
+  ['configs', [...CONTAINER, 'Configs'], (item) => textAt(item, 'ConfigName')],
+  ['volumes', [...CONTAINER, 'Mounts'], (item) => textAt(item, 'Source')],
+  ['volumes', extensionPath('Volumes'), (item) => extensionsOf<'declaration'>(item).Source],
 ]
 
 /** Returns whether the error is about a place in the files, and can list more. */
@@ -82,9 +87,9 @@ function withoutLost(
       applyAll(
         spec,
         REFERENCES.filter(([, list]) => unlessEmpty(listAt(spec, ...list))).map(
-          ([section, list, name]) => [
+          ([section, list, nameOf]) => [
             list,
-            listAt(spec, ...list).filter((each) => !names.has(`${section} ${textAt(each, name)}`)),
+            listAt(spec, ...list).filter((each) => !names.has(`${section} ${nameOf(each)}`)),
           ],
         ),
       ),
