@@ -55,8 +55,23 @@ with_a_manager() {
   fail "the $1 has failed: check that this server reaches $managers"
 }
 
+lacks() { ! command -v "$1" >/dev/null && ! dnf -y -q list "$2" >/dev/null 2>&1; }
+
+# Rocky Linux and its relatives have containerd only in Docker's repository, and restic only in EPEL.
+add_repositories() {
+  [ -n "$(rpm --eval '%{?rhel}' 2>/dev/null)" ] || return 0
+  if lacks containerd containerd.io; then
+    dnf install -y -q dnf-plugins-core &&
+      dnf config-manager --add-repo https://download.docker.com/linux/centos/docker-ce.repo ||
+      fail "Docker's repository for containerd could not be added: check that this server reaches its own repositories and download.docker.com"
+  fi
+  # The installer says what the server lacks without EPEL.
+  ! lacks restic restic || dnf install -y -q epel-release || true
+}
+
 with_a_manager download
 tar -xzf reply --no-same-owner
+add_repositories
 ./tsswarm-*/deploy/install.sh
 with_a_manager join
 echo 'tsswarm: this server has joined the swarm'`
