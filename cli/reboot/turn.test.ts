@@ -21,16 +21,22 @@ function newNode(ID: string): JsonObject {
   return { ID, Spec, Description: { Hostname: ID }, Status: { State: 'ready' } }
 }
 
-/** Gives `a` its turn, while `b` changes. Returns the error, and the availability of `a`. */
+/**
+ * Gives `a` its turn, while `b` changes. The manager is silent for `silenceMs` after the drain has
+ * begun. Returns the error, and the availability of `a`.
+ */
 async function takeTurn(
   change: JsonObject,
   skipped: readonly string[] = [],
+  silenceMs = 0,
 ): Promise<readonly string[]> {
   let own = newNode('a')
   let nowMs = MARK.startedMs
   const run = async (what: string, _script: string, input = ''): Promise<string> => {
     if (what === 'reading the boot ID') return MARK.bootId
     if (what === 'the reboot') throw new Error('it reboots')
+    if (textAt(own, 'Spec', 'Availability') === 'drain' && nowMs < MARK.startedMs + silenceMs)
+      throw new Error('the daemon does not answer')
     if (what.startsWith('POST')) own = { ...own, Spec: JSON.parse(JSON.parse(input).body) }
     const reply = {
       'GET /tsswarm/v1/volumes': VOLUMES,
@@ -66,6 +72,13 @@ test.each([
     expect(await takeTurn(change, ['b'])).toEqual(['Error: it reboots', 'drain'])
   },
 )
+
+test.each([
+  [50_000, 'it reboots'],
+  [70_000, 'the daemon does not answer'],
+])('a drain waits for a minute for a busy manager: %d ms', async (silenceMs, end) => {
+  expect(await takeTurn({}, [], silenceMs)).toEqual([expect.stringContaining(end), 'drain'])
+})
 
 test('a turn names the services that pause', async () => {
   said.length = 0

@@ -132,7 +132,7 @@ export class Turn {
 
   async #reboot(): Promise<void> {
     const { world, managers, timeoutMs } = this.#job
-    const reply = isManager(this.#node) ? await managers.get('/swarm/unlockkey') : undefined
+    const reply = isManager(this.#node) ? await this.#get('/swarm/unlockkey') : undefined
     const script = `[ "$(cat ${BOOT_ID})" != ${quote(this.#mark.bootId)} ] || systemctl --no-block reboot`
     await this.#login.run('the reboot', script).catch((error: unknown) => {
       // The host can be faster than its answer.
@@ -190,10 +190,14 @@ export class Turn {
   async #readScene(): Promise<Scene> {
     const { managers } = this.#job
     return {
-      tasks: listAt(await managers.get('/tasks')),
-      services: listAt(await managers.get('/services')),
-      volumes: await managers.ask((login) => readOperation(login, 'GET /volumes')),
+      tasks: listAt(await this.#get('/tasks')),
+      services: listAt(await this.#get('/services')),
+      volumes: await managers.awaitAnswer((login) => readOperation(login, 'GET /volumes')),
     }
+  }
+
+  #get(path: string): Promise<Json> {
+    return this.#job.managers.awaitAnswer((login) => askDaemon(login, path))
   }
 
   async #update(edit: (spec: JsonObject) => JsonObject): Promise<void> {

@@ -11,6 +11,7 @@ import { judgeSwarm, type Plan } from './plan.ts'
 const POLL_MS = 500
 const POLL_MAX_MS = 10_000
 const HEALTHY_WAIT_MS = 60_000
+const ANSWER_WAIT_MS = 60_000
 
 export class Managers {
   readonly #world: World
@@ -50,17 +51,28 @@ export class Managers {
   }
 
   /** Returns the nodes once they have no problem. Throws the last ones after `waitMs`. */
-  async awaitNodes(
+  awaitNodes(
     judge: (nodes: readonly Json[]) => readonly Problem[],
     waitMs: number,
   ): Promise<readonly Json[]> {
+    return this.#retry(waitMs, async () => {
+      const nodes = listAt(await this.get('/nodes'))
+      const problems = judge(nodes)
+      if (problems.length === 0) return nodes
+      throw new SwarmError('failed-precondition', formatProblems(problems))
+    })
+  }
+
+  /** Does the same as `ask`, but waits for managers that are too busy to answer. */
+  awaitAnswer<T>(read: (login: Login) => Promise<T>): Promise<T> {
+    return this.#retry(ANSWER_WAIT_MS, () => this.ask(read))
+  }
+
+  async #retry<T>(waitMs: number, attempt: () => Promise<T>): Promise<T> {
     const untilMs = this.#world.nowMs() + waitMs
     for (;;) {
       try {
-        const nodes = listAt(await this.get('/nodes'))
-        const problems = judge(nodes)
-        if (problems.length === 0) return nodes
-        throw new SwarmError('failed-precondition', formatProblems(problems))
+        return await attempt()
       } catch (error) {
         if (this.#world.nowMs() >= untilMs) throw error
       }
