@@ -33,18 +33,24 @@ const WAIT_MS = 180_000
 const DEMOTION_MS = 60_000
 const ANSWER_MS = 7_000
 
+/**
+ * The time limit begins when the request has been sent. On a busy host, the daemon has priority, so
+ * this program can need longer for its start than the daemon for its reply.
+ */
 const PROGRAM = `
 const { text } = require('stream/consumers')
+const fail = (cause) => {
+  console.error('the daemon does not answer (' + cause + '): see "systemctl status tsswarm"')
+  process.exit(1)
+}
 text(process.stdin).then((input) => {
   const { body, timeoutMs, ...options } = JSON.parse(input)
-  if (timeoutMs) options.signal = AbortSignal.timeout(timeoutMs)
   const headers = { 'User-Agent': 'tsswarm', 'Content-Type': 'application/json' }
   require('http').request({ ...options, headers, agent: false }, async (reply) =>
     console.log('\\n' + JSON.stringify({ status: reply.statusCode, body: await text(reply) })),
-  ).on('error', (error) => {
-    console.error('the daemon does not answer (' + error.message + '): see "systemctl status tsswarm"')
-    process.exit(1)
-  }).end(body)
+  ).on('error', (error) => fail(error.message)).end(body, () => {
+    if (timeoutMs) setTimeout(fail, timeoutMs, 'no reply within ' + timeoutMs / 1000 + ' s').unref()
+  })
 })`
 
 export function socketOf(login: Login): string {

@@ -11,7 +11,7 @@ import type { Login } from '../machine/login.ts'
 import type { Progress } from '../machine/progress.ts'
 import { askDaemon, callDaemon, readOperation, updateNode } from '../machine/remote-daemon.ts'
 import { nameOfNode } from '../machine/removal-checks.ts'
-import type { Managers } from '../upgrade/managers.ts'
+import { type Managers, pause } from '../upgrade/managers.ts'
 import {
   isManager,
   isReachable,
@@ -29,7 +29,6 @@ const STALL_MS = 45 * SECOND_MS
 const DRAIN_MS = 50 * MINUTE_MS
 const SETTLE_MS = 2 * MINUTE_MS
 const ANSWER_MS = 15 * SECOND_MS
-const POLL_MS = SECOND_MS
 const LOGIN_PAUSE_MS = 3 * SECOND_MS
 
 export type Reboot = Skipping & {
@@ -52,6 +51,7 @@ export class Turn {
   readonly #name: string
   readonly #job: Reboot
   #mark: Mark
+  #lookMs = 0
 
   constructor(login: Login, node: Json, mark: Mark, job: Reboot) {
     this.#login = login
@@ -89,7 +89,7 @@ export class Turn {
     if (availability !== 'drain') this.#mark = { ...this.#mark, availability }
     await this.#update((spec) => ({ ...withMark(spec, this.#mark), Availability: 'drain' }))
     const untilMs = world.nowMs() + DRAIN_MS
-    for (let movedMs = world.nowMs(); ; await this.#sleep(POLL_MS)) {
+    for (let movedMs = world.nowMs(); ; await pause(world, this.#lookMs)) {
       const { left, isMoving } = judgeDrain(await this.#readScene(), this.#id)
       if (left.length === 0) return
       tell(`${left.length} left`)
@@ -183,17 +183,21 @@ export class Turn {
   async #settle(): Promise<void> {
     const { world } = this.#job
     const untilMs = world.nowMs() + SETTLE_MS
-    do await this.#sleep(POLL_MS)
+    await this.#sleep(SECOND_MS)
     while (world.nowMs() < untilMs && isSettling(await this.#readScene(), this.#id))
+      await pause(world, this.#lookMs)
   }
 
   async #readScene(): Promise<Scene> {
-    const { managers } = this.#job
-    return {
+    const { world, managers } = this.#job
+    const startMs = world.nowMs()
+    const scene = {
       tasks: listAt(await this.#get('/tasks')),
       services: listAt(await this.#get('/services')),
       volumes: await managers.awaitAnswer((login) => readOperation(login, 'GET /volumes')),
     }
+    this.#lookMs = world.nowMs() - startMs
+    return scene
   }
 
   #get(path: string): Promise<Json> {
