@@ -8,9 +8,10 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import type { Json } from '../../lib/json/json.ts'
+import { quote } from '../../lib/shell/quote.ts'
 import { ScriptedDaemon } from '../../test/cli-world.ts'
 
-const PACKAGES = join(import.meta.dirname, '../../deploy/packages.sh')
+const PACKAGES = quote(join(import.meta.dirname, '../../deploy/packages.sh'))
 const REPLIES: Readonly<Record<string, Json>> = {
   'GET /swarm': { JoinTokens: { Worker: `SWMTKN-1-${'a'.repeat(50)}-${'b'.repeat(25)}` } },
   'GET /info': { SystemTime: '2027-01-01T00:00:00Z' },
@@ -37,7 +38,7 @@ done`
 
 const INSTALLER = `${PACKAGES} --dnf x-containerd:containerd && { ${PACKAGES} --dnf x-restic:restic || :; }`
 
-/** They let the download and the join succeed. */
+/** With these stand-ins, the download and the join succeed. */
 const PROGRAMS = {
   dnf: DNF,
   rpm: 'case $2 in *"$SYSTEM"*) echo 9 ;; esac',

@@ -55,6 +55,7 @@ with_a_manager() {
   fail "the $1 has failed: check that this server reaches $managers"
 }
 
+# Succeeds if the command $1 is missing, and no repository has its package $2.
 lacks() { ! command -v "$1" >/dev/null && ! dnf -y -q list "$2" >/dev/null 2>&1; }
 
 # Rocky Linux and its relatives have containerd only in Docker's repository, and restic only in EPEL.

@@ -63,7 +63,7 @@ export class Managers {
     })
   }
 
-  /** Does the same as `ask`, but waits for managers that are too busy to answer. */
+  /** Repeats `ask` for up to a minute, because a busy manager may not answer. Use it only to read. */
   awaitAnswer<T>(read: (login: Login) => Promise<T>): Promise<T> {
     return this.#retry(ANSWER_WAIT_MS, () => this.ask(read))
   }

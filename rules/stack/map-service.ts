@@ -241,7 +241,7 @@ export const SERVICE_RULES: Readonly<Record<string, Rule>> = {
  * These fields of a service's spec are lists. Several Compose keys can contribute to the same list,
  * so the contributions are concatenated.
  */
-const MERGED_LISTS = ['Mounts', 'Devices']
+const MERGED_LISTS = [[...CONTAINER, 'Mounts'], extensionPath(...CONTAINER, 'Devices')]
 
 export function mapService(context: ServiceContext): Json {
   const { name, service, stack } = context
@@ -264,10 +264,11 @@ export function mapService(context: ServiceContext): Json {
     if (rule === undefined) throw refuse(context, [key], 'is not supported')
     return rule(value, context)
   }).flat()
-  const isJoined = ([path]: Setting): boolean => MERGED_LISTS.includes(path.at(-1) ?? '')
+  const isFor = (list: readonly string[], [path]: Setting): boolean => path.at(-1) === list.at(-1)
+  const isJoined = (setting: Setting): boolean => MERGED_LISTS.some((list) => isFor(list, setting))
   const joined = MERGED_LISTS.map((list): Setting => {
-    const parts = settings.filter(([path]) => path.at(-1) === list)
-    return [[...CONTAINER, list], unlessEmpty(parts.flatMap(([, value]) => listAt(value)))]
+    const parts = settings.filter((setting) => isFor(list, setting))
+    return [list, unlessEmpty(parts.flatMap(([, value]) => listAt(value)))]
   })
   // A service that has no `deploy.mode` runs as a job if another service waits for it to complete.
   // Such a job is not restarted after a failure, unless the Compose file sets `restart`.
