@@ -101,8 +101,8 @@ test.for([
   await delay(delayMs)
   await mustTsswarm(asked, 'node', 'promote', target.name)
 
-  await untilManager(target, target.name)
-  await untilManager(asked, target.name)
+  // The next demotion needs a quorum in the view of whichever manager leads then.
+  for (const host of [leader, ...managers]) await untilManager(host, target.name)
 })
 
 /** Greets the host's Raft port with an unused Raft ID, and waits until the connection is closed. */

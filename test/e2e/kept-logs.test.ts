@@ -73,7 +73,11 @@ test('a line is found after ten deployments, a scale to 0, the removal and a res
     await untilFound('shop_web', `release ${release}.`)
   }
   const all = Array.from({ length: 11 }, (_, at) => `release ${at}.\n`).join('')
-  expect((await cluster.listTasks(manager, 'shop_web')).length).toBeLessThan(5)
+  // The deployments can overlap, and old tasks are only removed when the last update has ended.
+  await until(
+    'the removal of old tasks',
+    async () => (await cluster.listTasks(manager, 'shop_web')).length < 5,
+  )
   expect(await run('service', 'logs', '--raw', '--grep', 'release', 'shop_web')).toBe(all)
   const docker = await promisify(execFile)('docker', [
     '-H',

@@ -24,7 +24,7 @@ beforeAll(async () => {
   await cluster.call(hostAt(0), 'POST', '/swarm/init', {})
   for (const at of [1, 2]) await cluster.join(hostAt(at), hostAt(0), 'Manager')
   await cluster.join(hostAt(3), hostAt(0), 'Worker')
-  await cluster.untilManagers(hostAt(0), 3).catch(() => undefined)
+  await cluster.untilManagers(hostAt(0), 3)
   const service = {
     Name: 'sleep',
     Mode: { Replicated: { Replicas: 4 } },

@@ -250,12 +250,20 @@ export class ProcessCluster {
     })
   }
 
-  /** Waits until the host reports `count` ready managers, including a leader. */
-  untilManagers(host: ProcessHost, count: number): Promise<readonly ManagerView[]> {
-    return this.untilNodes(host, `${count} managers`, (nodes) => {
-      const managers = nodes.filter((node) => node.isReachable && node.state === 'ready')
-      return managers.length === count && managers.some((node) => node.isLeader)
-    })
+  /**
+   * Waits until the host reports `count` ready managers, including a leader, and each of those
+   * reports the same. A manager knows only its own connections, so the leader can still miss a
+   * restarted manager that already reaches all others.
+   */
+  async untilManagers(host: ProcessHost, count: number): Promise<void> {
+    const isReady = (node: ManagerView): boolean => node.isReachable && node.state === 'ready'
+    const untilSeenBy = (asked: ProcessHost): Promise<readonly ManagerView[]> =>
+      this.untilNodes(asked, `${count} managers on ${asked.name}`, (nodes) => {
+        const managers = nodes.filter(isReady)
+        return managers.length === count && managers.some((node) => node.isLeader)
+      })
+    const addresses = (await untilSeenBy(host)).filter(isReady).map(({ address }) => address)
+    for (const other of this.hosts) if (addresses.includes(other.address)) await untilSeenBy(other)
   }
 
   async leader(asked: ProcessHost = this.host(1)): Promise<ProcessHost> {
