@@ -4,7 +4,7 @@
  */
 import { describe, expect, test } from 'vitest'
 import type { Json } from '../../lib/json/json.ts'
-import { newWatch, progressOf } from './progress.ts'
+import { newWatch, progressOf, unchangedWatch } from './progress.ts'
 import type { Progress, WatchState } from './watch-state.ts'
 
 const NODES: readonly Json[] = [
@@ -181,10 +181,23 @@ describe('progress', () => {
   test('an unchanged service that is rolled back during the wait has failed', () => {
     const updating = replicated(2, { UpdateStatus: { State: 'updating' } })
     const completed = replicated(2, { UpdateStatus: { State: 'rollback_completed' } })
-    const { watch } = play(updating, [RUNNING], { wantsRollback: true, convergedAtMs: 0 })
+    const { watch } = play(updating, [RUNNING], unchangedWatch)
 
     expect(play(completed, [RUNNING], watch).end).toMatchObject({ kind: 'failed' })
   })
+
+  test.each(['completed', 'rollback_completed'])(
+    'the status %s of an earlier update does not show that an unchanged service runs',
+    (State) => {
+      const service = replicated(2, { UpdateStatus: { State } })
+      const starting = [task(1, 'running'), task(2, 'starting')]
+
+      expect(play(service, [starting], unchangedWatch).end).toBeUndefined()
+      expect(play(service, [starting, ...Array(6).fill(RUNNING)], unchangedWatch).end).toEqual({
+        kind: 'converged',
+      })
+    },
+  )
 
   test('a service without replicas converges immediately', () => {
     expect(texts(play(replicated(0), [[]]))[0]).toBe('overall progress: 0 out of 0 tasks')

@@ -43,7 +43,16 @@ export const newWatch: WatchState = {
   convergedAtMs: undefined,
   places: new Map(),
   wantsRollback: false,
+  hasOldStatus: false,
   attempts: noAttempts,
+}
+
+/** The wait for an unchanged service skips the monitor period if all its tasks run already. */
+export const unchangedWatch: WatchState = {
+  ...newWatch,
+  convergedAtMs: 0,
+  wantsRollback: true,
+  hasOldStatus: true,
 }
 
 /**
@@ -76,8 +85,10 @@ export function progressOf(watch: WatchState, sight: PollResult, ref: string): P
   // Once the service is `updating`, treat any later rollback as a failed update, not as a rollback
   // that the user requested.
   const wantsRollback = watch.wantsRollback && status !== 'updating'
+  const hasOldStatus = watch.hasOldStatus && !isUpdating
   const next: WatchState = {
     ...watch,
+    hasOldStatus,
     attempts,
     convergedAtMs,
     wantsRollback,
@@ -90,19 +101,17 @@ export function progressOf(watch: WatchState, sight: PollResult, ref: string): P
   if (status.startsWith('rollback_')) lines.set('rollback', `rollback: ${reason}`)
   const cause = canary?.Cause ?? ''
   const message = cause === '' ? ROLLED_BACK : `${ROLLED_BACK} (${cause})`
-  if (status === 'rollback_completed')
+  if (status === 'rollback_completed' && !hasOldStatus)
     return watch.wantsRollback
       ? converged(next, lines, ref)
       : { watch: next, lines, end: { kind: 'failed', message } }
   // An update with the failure action `continue` reaches `completed` even if all tasks fail. So
   // after a task failure, keep waiting until all tasks run.
-  //
-  // The status always belongs to the current update, because each update resets it.
   const hasFailed = attempts.failures.size + attempts.overSinceMs.size > 0
   // An update also completes if it only replaces tasks that no node can take.
   const states = sight.tasks.filter((task) => desired(task) === 'running').map(state)
   const isStuck = states.includes('pending') && !states.includes('running')
-  if (status === 'completed' && (count.isConverged || !(hasFailed || isStuck)))
+  if (status === 'completed' && !hasOldStatus && (count.isConverged || !(hasFailed || isStuck)))
     return converged(next, lines, ref)
   if (convergedAtMs === undefined) {
     // 0 means that an unchanged service was only assumed to run.

@@ -35,5 +35,10 @@ export type WatchState = {
    * automatic one, which means that the update failed.
    */
   readonly wantsRollback: boolean
+  /**
+   * True if the status belongs to an update that ended before the wait. Its tasks may have been
+   * restarted since, so only the tasks themselves show whether the service runs.
+   */
+  readonly hasOldStatus: boolean
   readonly attempts: Attempts
 }

@@ -10,10 +10,9 @@ import type { ChangeJson } from '../../rules/api/stacks.ts'
 import type { Client } from '../client.ts'
 import type { World } from '../command.ts'
 import { formatNextSteps } from '../service/canary-progress.ts'
-import { newWatch } from '../service/progress.ts'
+import { newWatch, unchangedWatch } from '../service/progress.ts'
 import { newDisplay, outlastOutage, watchService } from '../service/wait.ts'
 import { listAwaitedNames } from '../service/waits.ts'
-import type { WatchState } from '../service/watch-state.ts'
 import { readLastLines } from './last-lines.ts'
 
 type Options = {
@@ -66,7 +65,7 @@ export async function waitForStack(
       id: change.ID,
       ref: name,
       signal: ended.signal,
-      first: firstWatch(change),
+      first: change.Action === 'none' ? unchangedWatch : newWatch,
       show: (progress: ReadonlyMap<string, string>, hasConverged: boolean) =>
         show(name, summaryOf(progress, hasConverged)),
       isOver: (service: Json) => {
@@ -133,16 +132,6 @@ async function findSettled(
     )
   })
   return new Set(services.map((service) => textAt(service, 'Spec', 'Name')))
-}
-
-/**
- * Returns the initial state for tracking a service's progress. If the deployment did not change the
- * service, the CLI skips the usual monitoring period, and stops waiting as soon as all of the
- * service's tasks are running.
- */
-function firstWatch(change: Change): WatchState {
-  if (change.Action !== 'none') return newWatch
-  return { ...newWatch, convergedAtMs: 0, wantsRollback: true }
 }
 
 /**
