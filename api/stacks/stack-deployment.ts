@@ -9,7 +9,7 @@ import { STACK_LABEL } from '../../lib/docker/labels.ts'
 import { refusal, SwarmError } from '../../lib/errors.ts'
 import { ADMIN } from '../../manager/model/access/access.ts'
 import { listDivisions } from '../../manager/model/claims/divisions.ts'
-import { listVersions } from '../../manager/model/references.ts'
+import { listReferences, listVersions } from '../../manager/model/references.ts'
 import { listChangedSince, listRevisions, listStackServices } from '../../manager/model/stacks.ts'
 import { listSwaps, swapToJson } from '../../manager/model/volumes/swaps.ts'
 import { planDeployment } from '../../manager/requests/stacks.ts'
@@ -55,8 +55,16 @@ export function describeStack(view: View, name: string): StackJson {
   if (services.length === 0) throw new SwarmError('not-found', `nothing found in stack: ${name}`)
   const isOwn = (spec: Labelled | undefined): boolean =>
     spec?.annotations?.labels.get(STACK_LABEL) === name
-  const newest = (kind: 'secret' | 'config', id: string, spec: Labelled): boolean =>
-    isOwn(spec) && listVersions(view, kind, spec.annotations?.name ?? '').at(-1)?.id === id
+  const usedIds = new Set(
+    services
+      .flatMap(({ spec }) => [...listReferences(spec, 'secret'), ...listReferences(spec, 'config')])
+      .map(({ id }) => id),
+  )
+  // After a rollback, the services use an older version than the newest.
+  const isCurrent = (kind: 'secret' | 'config', id: string, spec: Labelled): boolean => {
+    const versions = isOwn(spec) ? listVersions(view, kind, spec.annotations?.name ?? '') : []
+    return (versions.findLast((each) => usedIds.has(each.id)) ?? versions.at(-1))?.id === id
+  }
   // A Compose file cannot describe a login that has a password of its own.
   const logins = [...view.logins.list()].filter(
     ({ spec }) => spec?.stack === name && spec.helper + spec.passwordSecret !== '',
@@ -70,10 +78,10 @@ export function describeStack(view: View, name: string): StackJson {
         : [],
     ),
     Secrets: [...view.secrets.list()].flatMap(({ id, spec }) =>
-      spec !== undefined && newest('secret', id, spec) ? [toJson(secretSpec, spec)] : [],
+      spec !== undefined && isCurrent('secret', id, spec) ? [toJson(secretSpec, spec)] : [],
     ),
     Configs: [...view.configs.list()].flatMap(({ id, spec }) =>
-      spec !== undefined && newest('config', id, spec) ? [toJson(configSpec, spec)] : [],
+      spec !== undefined && isCurrent('config', id, spec) ? [toJson(configSpec, spec)] : [],
     ),
     Services: services.flatMap(({ spec }) =>
       spec === undefined ? [] : [{ Spec: toJson(serviceSpec, withNetworkNames(view, spec)) }],

@@ -98,3 +98,17 @@ test('a key with dots, a container name and the owner of a tmpfs survive an expo
   expect(out).toContain('/d:uid=5,gid=6,ro')
   expect((await own.deploy(out)).out).toContain('nothing has changed')
 })
+
+test('after a rollback, the file has the config that the service uses', async () => {
+  const own = await StackSwarm.start()
+  onTestFinished(() => own.close())
+  for (const content of ['good', 'broken'])
+    await own.deploy(
+      `{ services: { web: { image: x, configs: [app] } }, configs: { app: { content: ${content} } } }`,
+    )
+  await own.cli.run('stack', 'rollback', '--detach', 'shop')
+
+  const { out } = await own.cli.run('stack', 'export', 'shop')
+
+  expect(out).toContain('content: good')
+})
