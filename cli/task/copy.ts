@@ -31,6 +31,7 @@ import type { Client } from '../client.ts'
 import type { Invocation } from '../command.ts'
 import { IS_WINDOWS, permissionsOf, withSlashes } from '../local-files.ts'
 import { usageError } from '../usage-error.ts'
+import { explainBreak } from './download.ts'
 import { findContainer } from './relay-stdio.ts'
 
 type CopyLocation = { readonly task: string | undefined; readonly path: string }
@@ -46,9 +47,10 @@ export async function copy({ args, flags, world, client }: Invocation): Promise<
   const isOwnerKept = flags.has('archive')
   if (from.task !== undefined) {
     const container = encodeURIComponent(await findContainer(client, from.task))
-    const received = client.stream(`/containers/${container}/archive`, {
-      query: { path: from.path, links: '1' },
-    })
+    const query = { path: from.path, links: '1' }
+    const received = explainBreak((onBegin) =>
+      client.stream(`/containers/${container}/archive`, { query, onBegin }),
+    )
     if (to.path === '-') for await (const data of received) await world.writeBytes('stdout', data)
     else {
       const isMerged = isContents(from.path)

@@ -87,7 +87,9 @@ test.each([
 test.each([0, 2])('a failure after %i messages of an archive fails the command', async (at) => {
   answers.splice(at, 3, { kind: 'refusal', refusal: { code: 'not-found', message: 'it is gone' } })
 
-  expect((await look('db node2 -o /dev/null')).code).toBe(1)
+  const { code, err } = await look('db node2 -o /dev/null')
+
+  expect([code, err]).toEqual([1, expect.stringContaining(at ? 'its log names' : 'it is gone')])
   expect(asked).toMatchObject([{ mode: 'archive' }])
 })
 

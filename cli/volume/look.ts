@@ -6,6 +6,7 @@ import type { Input } from '../../rules/api/operations.ts'
 import type { Invocation } from '../command.ts'
 import { writeAtomically } from '../image/archive.ts'
 import { untilInterrupted } from '../interrupt.ts'
+import { explainBreak } from '../task/download.ts'
 import { printListing, sortByName } from '../text/list.ts'
 import { parseCount } from '../text/units.ts'
 import { usageError } from '../usage-error.ts'
@@ -25,7 +26,9 @@ export async function look(asked: Invocation): Promise<void> {
   if (output === undefined) return list(given)
   if (output === '' || (output === '-' && world.columns !== undefined))
     throw usageError('--output must name a file, or be - with a redirected standard output')
-  const archive = given.client.askForBytes(LOOK, toInput(given, 'archive'))
+  const archive = explainBreak((onBegin) =>
+    given.client.askForBytes(LOOK, toInput(given, 'archive'), { onBegin }),
+  )
   if (output !== '-') return writeAtomically(output, archive)
   for await (const data of archive) await world.writeBytes('stdout', data)
 }

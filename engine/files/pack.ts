@@ -105,14 +105,14 @@ async function packFolder(
   writer: TarWriter,
 ): Promise<void> {
   for await (const { name } of await opendir(fdPathOf(folder))) {
+    const inner = posix.join(entry.path, name)
     if (name.includes('\uFFFD'))
-      throw new SwarmError('invalid-argument', `a name in ${entry.name} is not UTF-8: ${name}`)
+      throw new SwarmError('invalid-argument', `the name ${inner} is not UTF-8: rename the file`)
     const path = entryOf(folder, name)
     // Skip the file if it was removed or replaced after its folder was listed.
     let child = await open(path, O_PATH | constants.O_NOFOLLOW).catch(() => undefined)
     if (child === undefined) continue
     try {
-      const inner = posix.join(entry.path, name)
       const mounted = await entry.findMounted?.(inner)
       if (mounted !== undefined) {
         await child.close()

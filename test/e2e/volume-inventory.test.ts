@@ -65,6 +65,15 @@ test.each([false, true])(
   },
 )
 
+test('a name that is not UTF-8 is listed, and an archive names it', async () => {
+  const node = await new VolumeNode('a').create(false, 'printf x > "$(printf "caf\\351")"')
+
+  const listing = (await buffer(look(node, '', 'list'))).toString()
+
+  expect(JSON.parse(listing)).toMatchObject({ Name: 'caf\uFFFD', Size: 1 })
+  await expect(buffer(look(node, '', 'archive'))).rejects.toThrow('/caf\uFFFD is not UTF-8')
+})
+
 test('copies whose markers have no name are listed, and unfinished ones are not', async () => {
   const node = new VolumeNode('a')
   sh(

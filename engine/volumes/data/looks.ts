@@ -157,11 +157,12 @@ async function* list(handle: FileHandle, name: string): AsyncGenerator<Uint8Arra
       Target,
     })
   if (!own.isDirectory()) return yield describe(name, own)
-  for await (const entry of await opendir(fdPathOf(handle))) {
-    const path = entryOf(handle, entry.name)
+  // Latin-1 keeps the bytes of a name that is not UTF-8, so that the file is found.
+  for await (const entry of await opendir(fdPathOf(handle), { encoding: 'latin1' })) {
+    const path = Buffer.from(entryOf(handle, entry.name), 'latin1')
     const status = await lstat(path).catch(ignoreMissing)
     const target = status?.isSymbolicLink() ? await readlink(path).catch(ignoreMissing) : undefined
-    if (status !== undefined) yield describe(entry.name, status, target)
+    if (status !== undefined) yield describe(basename(path.toString()), status, target)
   }
 }
 
