@@ -1,5 +1,6 @@
 /** Uploads a backup file, and prints the daemon's report of what its restore would do. */
 import { statSync } from 'node:fs'
+import { toOwnVersion } from '../../lib/docker/engine-version.ts'
 import { timeAt } from '../../lib/json/json.ts'
 import type { BackupReportJson } from '../../rules/api/backups.ts'
 import type { Input, Key, Reply } from '../../rules/api/operations.ts'
@@ -46,7 +47,7 @@ export function printReport(world: World, report: BackupReportJson): void {
     count(report.Images.length, 'image'),
   ]
   world.print(
-    `The backup is intact. tsswarm ${report.Version} made it of swarm ${report.ClusterID} at ${formatMinute(report.CreatedAt)}, ${age}.`,
+    `The backup is intact. tsswarm ${toOwnVersion(report.Version)} made it of swarm ${report.ClusterID} at ${formatMinute(report.CreatedAt)}, ${age}.`,
   )
   world.print(`It holds ${held.join(', ')}.`)
   for (const kind of ['Node', 'Volume', 'Service'] as const) {

@@ -26,6 +26,7 @@ import {
   newManifest,
 } from '../../engine/images/format/manifest.ts'
 import type { LocalImages } from '../../engine/runtime/node-stores.ts'
+import { toOwnVersion } from '../../lib/docker/engine-version.ts'
 import { SwarmError } from '../../lib/errors.ts'
 import { systemRandom } from '../../lib/io/random.ts'
 import { readTar } from '../../lib/io/tar.ts'
@@ -41,6 +42,7 @@ import { toSwarmFile } from '../../node/backup/runner-shell.ts'
 import { digestOf as digestOfRoot } from '../../node/io/certificate.ts'
 import { newSigner } from '../../node/io/signer.ts'
 import type { KeyAndCertificate } from '../../node/io/signing.ts'
+import { VERSION } from '../../node/io/version.ts'
 import type { RestoredCluster } from '../../node/membership/cluster-creation.ts'
 import { emptyImageOrigin, emptyLoadedImage } from '../../proto/gen/objects.ts'
 import { emptyExternalCa } from '../../proto/gen/specs.ts'
@@ -194,7 +196,9 @@ describe('backup create', () => {
     )
     expect(existsSync(file)).toBe(false)
     expect((await type(`${PASSWORD}\n${PASSWORD}\n`)).code).toBe(0)
-    expect((await run('backup verify FILE')).out).toContain('It holds 1 secret,')
+    const { out } = await run('backup verify FILE')
+    expect(out).toContain('It holds 1 secret,')
+    expect(out).toContain(`tsswarm ${toOwnVersion(VERSION)} made it`)
     expect(readFileSync(file).includes('top secret')).toBe(false)
   })
 

@@ -243,10 +243,10 @@ describe('an update with dependencies', () => {
     world.isPreparing = false
     for (const id of ['db', 'api', 'web']) change(world, id, 'v2')
 
-    world.report(newest(world, 'db').id, 'rejected')
+    world.report(newest(world, 'db').id, 'rejected', { error: 'no such program' })
 
     expect(messageOf(world, 'web')).toBe(
-      'update paused due to its dependencies: the update of service db is paused',
+      'update paused due to its dependencies: the update of service db is paused: no such program',
     )
   })
 

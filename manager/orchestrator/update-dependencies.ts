@@ -88,8 +88,11 @@ function findOwnFailure(round: Round, service: Service, name: string): string | 
   const status = findCurrentStatus(service)
   // A paused update counts as failed only if it has failed tasks. A pause without failed tasks does
   // not count, because a user might have paused the update by hand and could resume it.
-  if (isPaused(status) && (status?.failedTaskIds.length ?? 0) > 0)
-    return `the update of service ${name} is paused`
+  const failedId = status?.failedTaskIds.at(-1)
+  if (isPaused(status) && failedId !== undefined) {
+    const error = round.view.tasks.get(failedId)?.status?.error
+    return `the update of service ${name} is paused${error ? `: ${error}` : ''}`
+  }
   const isCurrent = newCurrentTest(round, service)
   for (const { tasks } of listSlots(round.view, service)) {
     const last = findFinished(tasks, round.now)

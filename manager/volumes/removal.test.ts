@@ -218,6 +218,17 @@ test('an adoption on the wrong node names the right one', () => {
   )
 })
 
+test("an adoption names the removed copy on a node that has the new volume's standby", () => {
+  const swarm = new Swarm().removeVolume()
+  swarm.setAvailability('n3', 'drain')
+  swarm.setAvailability('n1', 'pause')
+  swarm.create('db')
+  swarm.setAvailability('n1', 'active')
+  swarm.pass(2 * MINUTE_MS)
+
+  expect(() => swarm.ask(ADOPT)).toThrow(/promote data n1', or .*adopt data n1 --copy 1'/)
+})
+
 test('a backup follows an adoption', () => {
   const swarm = new Swarm().removeVolume()
 

@@ -226,15 +226,17 @@ function adopt(moment: Moment, volume: SwarmVolume, request: VolumeAdopt): Handl
   refuseBusy(volume)
   refuseIf(findMissingTool(node, []) ?? findUnfitness(view, [volume], node))
   const claim = findClaim(view, volume, node, request)
+  const copies = [...listAdoptableCopies(view, volume), ...listRemovedCopies(volume)]
+  const old = copies.findLast(({ nodeId }) => nodeId === node.id)
   if (
     claim === undefined &&
     !request.epoch &&
     volume.standbys.some((each) => each.nodeId === node.id && each.snapshot !== '')
   )
     refuseIf(
-      `${nameOfNode(node)} has a standby or the mirror of volume ${volume.name}: switch to it with 'tsswarm volume promote ${volume.name} ${nameOfNode(node)}'`,
+      `${nameOfNode(node)} has a standby or the mirror of volume ${volume.name}: switch to it with 'tsswarm volume promote ${volume.name} ${nameOfNode(node)}'${old ? `, or take its old copy with ${formatAdoption(view, volume, old)}` : ''}`,
     )
-  const other = [...listAdoptableCopies(view, volume), ...listRemovedCopies(volume)].at(-1)
+  const other = copies.at(-1)
   if (claim === undefined)
     throw refusal(
       `${nameOfNode(node)} has no such copy of volume ${volume.name}: ${other ? `take the one on ${nameOfNodeId(view, other.nodeId)} with ${formatAdoption(view, volume, other)}` : 'name a node that has one'}, or begin without data with --empty`,
