@@ -5,6 +5,7 @@
 
 import { SECOND_MS } from '../../lib/clock.ts'
 import { type BackupSchedule, emptyBackupSchedule } from '../../proto/gen/backup-schedule.ts'
+import type { SwarmVolume } from '../../proto/gen/volumes.ts'
 import { hasReason } from '../../rules/reasons/codes.ts'
 import type { View } from '../store/view.ts'
 import { type ApiCaller, checkAdmin } from './access/access.ts'
@@ -25,6 +26,12 @@ const INTERRUPTED_PAUSE_MS = 10 * SECOND_MS
 export function getBackupSchedule(view: View): BackupSchedule {
   const [cluster] = view.clusters.list()
   return cluster?.backupSchedule ?? emptyBackupSchedule
+}
+
+/** Returns whether the volume would be backed up if the swarm had not been restored. */
+export function hasPausedBackups(view: View, { backups }: SwarmVolume): boolean {
+  const isScheduled = backups !== undefined && backups.scheduledWallMs + backups.owedWallMs > 0
+  return isScheduled && getBackupSchedule(view).isPaused
 }
 
 /** Returns the schedule in the form that `volumes/backups.ts` reads. */

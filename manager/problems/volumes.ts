@@ -109,7 +109,7 @@ function describeTopic(
     return { follows: ids.map(keyOfNode) }
   }
   if (topic === 'home') return { follows: [keyOfNode(nodeId), ...listLosingPreviews(view, name)] }
-  const isOfHome = ['hindrance', 'automatic', 'overdue-backup'].includes(topic)
+  const isOfHome = ['hindrance', 'paused', 'automatic', 'overdue-backup'].includes(topic)
   return isOfHome ? { follows: [keyOfNode(nodeId)] } : {}
 }
 

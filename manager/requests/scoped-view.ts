@@ -3,6 +3,7 @@
  * so objects that the caller may not read appear not to exist. The view contains no join tokens,
  * keys, API tokens or roles.
  */
+import { emptyBackupSchedule } from '../../proto/gen/backup-schedule.ts'
 import { type Cluster, emptyCluster, type Secret, type Stack } from '../../proto/gen/objects.ts'
 import type { Annotations } from '../../proto/gen/specs.ts'
 import { type ApiCaller, isInScope, isScoped, may } from '../model/access/access.ts'
@@ -165,7 +166,10 @@ function showSecret(view: View, caller: ApiCaller, secret: Secret): Secret | und
 function showCluster(caller: ApiCaller, { rootCa, ...cluster }: Cluster): Cluster {
   return {
     ...cluster,
-    backupSchedule: may(caller, 'cluster:read', NO_LABELS) ? cluster.backupSchedule : undefined,
+    // A pause also stops the backups of the caller's own volumes.
+    backupSchedule: may(caller, 'cluster:read', NO_LABELS)
+      ? cluster.backupSchedule
+      : { ...emptyBackupSchedule, isPaused: cluster.backupSchedule?.isPaused === true },
     production: may(caller, 'cluster:read', NO_LABELS)
       ? cluster.production
       : cluster.production && { ...cluster.production, backupTo: '' },

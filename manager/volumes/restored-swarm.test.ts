@@ -7,6 +7,7 @@ import { backupTo, volumeNode, type Wanted } from '../../test/volume-swarm.ts'
 import { newDivergedCopy } from '../model/volumes/copies.ts'
 import { getCopyAgeMs, getLossMs } from '../model/volumes/loss.ts'
 import { getOutlook } from '../model/volumes/outlook.ts'
+import { listVolumeProblems } from '../model/volumes/problems.ts'
 
 const STANDBY = { standbys: 1, backup: backupTo() }
 const RIVAL = 'may be newer than the backups'
@@ -247,4 +248,19 @@ test('a service that is scaled while a survivor is awaited starts no replica on 
   swarm.update('blog', { mounts: ['posts'], replicas: 2 })
 
   expect(swarm.where('blog')).toEqual([])
+})
+
+test('paused backups do not hide why a volume has no mirror', () => {
+  const swarm = withDatabase({ mirrors: 1, backup: backupTo({ everyMs: HOUR_MS }) })
+  swarm.restore([])
+  swarm.pass(MINUTE_MS)
+
+  expect(swarm.volume().hindrance).toMatch(/^it has no mirror/)
+  const problems = listVolumeProblems(swarm.view, swarm.volume(), swarm.wallMs)
+  expect(problems.map(({ message }) => message)).toEqual(
+    expect.arrayContaining([
+      expect.stringContaining('it has no mirror'),
+      expect.stringContaining('backups are paused'),
+    ]),
+  )
 })

@@ -11,7 +11,7 @@ import { type BackupStatus, emptyBackupStatus, type SwarmVolume } from '../../pr
 import { isWanted } from '../../proto/task-state.ts'
 import { newError } from '../../rules/reasons/codes.ts'
 import { listSecretNames, needsSnapshots } from '../../rules/volume-settings.ts'
-import { getBackupSchedule } from '../model/backup-schedule.ts'
+import { getBackupSchedule, hasPausedBackups } from '../model/backup-schedule.ts'
 import { findBackupTurnMs } from '../model/backups/queue.ts'
 import { hasSafeguards } from '../model/production.ts'
 import { isHolding } from '../model/reservations.ts'
@@ -27,7 +27,6 @@ import {
   withOwedBackup,
 } from '../model/volumes/backups.ts'
 import {
-  isNodeUp,
   listUserTasks,
   listVolumeTasks,
   nameOfNodeId,
@@ -50,8 +49,6 @@ const RECHECK_MS = 10 * MINUTE_MS
 const SETTLE_MS = 30 * SECOND_MS
 const SETTLE_SNAPSHOT_MS = 5 * SECOND_MS
 const START_MAX_MS = 10 * MINUTE_MS
-const PAUSED =
-  "its scheduled backups are paused, because the swarm was restored: if it replaces the original, run 'tsswarm backup resume'"
 
 export const backUpIfDue: Step = (round, volume, listed) => {
   // A full volume stops its tasks' work. The next backup uses what this one has stored.
@@ -89,9 +86,7 @@ const beginIfDue: Step = (round, volume) => {
   const backups = getScheduledStatus(round, volume)
   if (!isEqual(backups, volume.backups ?? emptyBackupStatus))
     return { volumes: [{ ...volume, backups }] }
-  const isScheduled = backups.scheduledWallMs + backups.owedWallMs > 0
-  if (isScheduled && getBackupSchedule(view).isPaused)
-    return { hindrance: isNodeUp(view, volume.nodeId) && !volume.operation ? PAUSED : undefined }
+  if (hasPausedBackups(view, volume)) return {}
   const attemptWallMs = findAttemptWallMs(volume)
   if (backup === undefined || attemptWallMs === undefined || volume.operation) return {}
   if (wallMs < attemptWallMs) return { nextMs: now + Math.min(attemptWallMs - wallMs, RECHECK_MS) }

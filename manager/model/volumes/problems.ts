@@ -17,6 +17,7 @@ import {
   wantsSnapshots,
 } from '../../../rules/volume-settings.ts'
 import type { View } from '../../store/view.ts'
+import { hasPausedBackups } from '../backup-schedule.ts'
 import { isPassingFailure } from '../backups/hourly.ts'
 import { listCheckpointProblems } from '../checkpoints/reach.ts'
 import { isJob } from '../mode.ts'
@@ -101,6 +102,7 @@ export function listVolumeTopics(
     restore: checkRestore,
     programs: checkPrograms,
     hindrance: checkHindrance,
+    paused: checkPaused,
     automatic: checkAutomatic,
     failover: checkFailover,
     standbys: checkStandbys,
@@ -122,6 +124,7 @@ export function listVolumeTopics(
     checkCopy,
     checkRestore,
     checkHindrance,
+    checkPaused,
     checkBackups,
     listMissedPaths,
     checkSpace,
@@ -279,6 +282,16 @@ const checkPrograms: Check = (view, volume) => {
     )
   return found
 }
+
+const checkPaused: Check = (view, volume) =>
+  hasPausedBackups(view, volume)
+    ? [
+        problem(
+          `volume ${volume.name}: its scheduled backups are paused, because the swarm was restored`,
+          "if it replaces the original, run 'tsswarm backup resume'",
+        ),
+      ]
+    : []
 
 const checkHindrance: Check = (_view, { name, hindrance, operation, search }) => {
   if (hindrance === '' || search !== undefined) return []
