@@ -186,11 +186,10 @@ function listDestinationGrants(
 function checkReachable(view: View, caller: ApiCaller, name: string): Reach {
   const reach = findReach(view, name, (each) => each === name)
   const volume = findVolume(view, name)
-  const isHidden = volume !== undefined && !isInScope(caller, volume.labels)
-  // A volume of another scope gets the same refusals as a missing one.
-  if ((volume === undefined || isHidden) && isScoped(caller) && !isOwnName(view, caller, name))
+  if (volume !== undefined && !isInScope(caller, volume.labels))
+    throw new SwarmError('not-found', `volume ${name} has no home`)
+  if (volume === undefined && isScoped(caller) && !isOwnName(view, caller, name))
     checkGrants(caller, [`volume=${name}`], `use volume ${name}`)
-  if (isHidden) throw new SwarmError('not-found', `volume ${name} has no home`)
   checkGrants(caller, listCopyGrants(view, name), `use volume ${name}`)
   checkUnshared(caller, reach)
   return reach
