@@ -21,6 +21,7 @@ import { getCluster } from '../ca/ca.ts'
 import { identifySwarm } from '../model/notify/swarm-name.ts'
 import { findFloating } from '../model/routes/floating.ts'
 import { getState } from '../model/task.ts'
+import { listVolumeProblems } from '../model/volumes/problems.ts'
 import { findFloatingProblems } from '../problems/routing/floating.ts'
 import { type Forecast, forecastRestore } from './forecast.ts'
 import { sortOldNodes } from './old-nodes.ts'
@@ -225,10 +226,10 @@ test('the scheduled backups of volumes rest until an administrator resumes them'
   const swarm = withDatabase()
   restore(swarm)
   swarm.pass(3 * HOUR_MS)
-  expect([count(swarm, 'backup'), swarm.volume().hindrance]).toEqual([
-    0,
-    expect.stringContaining('backup resume'),
-  ])
+  const listAdvice = (): readonly string[] =>
+    listVolumeProblems(swarm.view, swarm.volume(), swarm.wallMs).map(({ advice }) => advice)
+  expect(count(swarm, 'backup')).toBe(0)
+  expect(listAdvice()).toContainEqual(expect.stringContaining('backup resume'))
 
   const update = {
     settings: undefined,
@@ -240,7 +241,8 @@ test('the scheduled backups of volumes rest until an administrator resumes them'
     backupScheduleChange: { body: { kind: 'update', update } },
   })
 
-  expect([count(swarm, 'backup'), swarm.volume().hindrance]).toEqual([1, ''])
+  expect(count(swarm, 'backup')).toBe(1)
+  expect(listAdvice()).not.toContainEqual(expect.stringContaining('backup resume'))
 })
 
 test('notifications are paused, and the forecast says so', () => {
