@@ -10,6 +10,8 @@ import type { Progress, WatchState } from './watch-state.ts'
 const NODES: readonly Json[] = [
   { ID: 'n1', Status: { State: 'ready' }, Description: { Hostname: 'h1' } },
   { ID: 'n2', Status: { State: 'down' } },
+  { ID: 'n3', Status: { State: 'ready' }, Spec: { Availability: 'active' } },
+  { ID: 'n4', Status: { State: 'ready' }, Spec: { Availability: 'pause' } },
 ]
 
 function replicated(replicas: number, more: Json = {}): Json {
@@ -229,6 +231,18 @@ describe('progress', () => {
       'h1: running   [==================================================>]',
       'verify: Waiting 5 seconds to verify that tasks are stable...',
     ])
+  })
+
+  test('an unchanged global service is not awaited on nodes that get no task of it', () => {
+    const global = { Spec: { Mode: { Global: {} } }, UpdateStatus: { State: 'completed' } }
+    const excluded = task(0, 'shutdown', { desired: 'shutdown', node: 'n3' })
+    const failed = task(0, 'failed', { desired: 'shutdown', node: 'n4' })
+    const endOf = (...tasks: readonly Json[]) =>
+      play(global, Array(6).fill(tasks), unchangedWatch).end?.kind
+
+    expect(endOf(task(0, 'running'), excluded, failed)).toBe('converged')
+    expect(endOf(excluded)).toBe('converged')
+    expect(endOf(task(0, 'starting'), excluded)).toBeUndefined()
   })
 })
 

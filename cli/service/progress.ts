@@ -158,8 +158,20 @@ function countTasks(watch: WatchState, sight: PollResult): Count {
       .map((node) => textAt(node, 'ID')),
   )
   const isGlobal = at(service, 'Spec', 'Mode', 'Global') !== undefined
+  const resting = new Set(
+    sight.nodes
+      .filter((node) => ['pause', 'drain'].includes(textAt(node, 'Spec', 'Availability')))
+      .map((node) => textAt(node, 'ID')),
+  )
+  // A global service gets no new task on a node that rests, or that its constraints exclude.
+  const isLeft = (task: Json): boolean =>
+    isGlobal &&
+    !LIVE_STATES.includes(desired(task)) &&
+    (state(task) === 'shutdown' || resting.has(textAt(task, 'NodeID')))
   const holders = pickTaskPerSlot(
-    tasks.filter((task) => textAt(task, 'NodeID') === '' || active.has(textAt(task, 'NodeID'))),
+    tasks
+      .filter((task) => textAt(task, 'NodeID') === '' || active.has(textAt(task, 'NodeID')))
+      .filter((task) => !isLeft(task)),
     isGlobal,
   )
   const places = new Map(watch.places)
@@ -169,7 +181,9 @@ function countTasks(watch: WatchState, sight: PollResult): Count {
     : numberAt(service, 'Spec', 'Mode', 'Replicated', 'Replicas')
   if (isGlobal && wanted === 0)
     return {
-      isConverged: false,
+      // A service that has been through an update has had the time to get its tasks.
+      isConverged:
+        watch.hasOldStatus && textAt(service, 'UpdateStatus', 'State').endsWith('completed'),
       lines: new Map([['overall', 'overall progress: waiting for new tasks']]),
       places,
     }
