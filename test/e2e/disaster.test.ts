@@ -44,6 +44,12 @@ test('without a quorum, info, ping and stale reads work, and errors of writes na
   const ls = { ...survivor, netns: '', metrics: '', flags: [] }
   expect(await mustTsswarm(ls, '--consistency', 'stale', 'config', 'ls')).toContain('before-4')
 
+  // The survivor can win an election between the two deaths. A write that it accepts before it
+  // steps down has an unknown outcome.
+  await expect
+    .poll(() => mustTsswarm(ls, '--consistency', 'stale', 'node', 'ls'))
+    .not.toContain('Leader')
+
   // Both requests wait for a leader until their deadline.
   const [answer, read] = await Promise.all([
     cluster.ask(survivor, 'POST', '/configs/create', { Name: 'x', Data: '' }),
