@@ -60,7 +60,6 @@ const SECONDS = {
   transcripts: 180,
   'volume-checkpoints': 80,
   'volume-inodes': 50,
-  'volume-mirrors': 150,
   'volume-plugins': 70,
 }
 /** These files run without other load, so they take the place of two. */
@@ -69,6 +68,8 @@ const ALONE_SECONDS = {
   'no-gap': 80,
   'silent-node': 60,
   'upgrade-guide': 340,
+  // Another test's mount namespace would keep a volume mounted, and so spoil a switch of sides.
+  'volume-mirrors': 120,
 }
 /** A share adds about ten minutes to a run, on each of the two cores. */
 const SHARE_SECONDS_MAX = 2 * 11 * 60
