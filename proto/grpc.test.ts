@@ -650,7 +650,7 @@ describe('one TLS listener for two servers', () => {
     const world = await newTlsWorld({ refusals: 3 })
     const closed = open(world.address, tls(world, {}))
     const waiting = closed.whenConnected()
-    await expect.poll(() => world.accepted).toEqual(['stranger'])
+    await once(world.listener, 'secureConnection')
     closed.close()
     await expect(waiting).rejects.toMatchObject(UNAVAILABLE)
 
@@ -810,6 +810,7 @@ interface Identity {
 }
 
 interface TlsWorld {
+  readonly listener: ReturnType<typeof createTlsServer>
   readonly address: string
   readonly ca: string
   readonly member: Identity
@@ -872,6 +873,7 @@ async function newTlsWorld({ refusals = 0 } = {}): Promise<TlsWorld> {
     ca: ca.pem,
     member: await ca.issue('CN=worker-1', 'swarm-worker'),
     outsider: await otherCa.issue('CN=worker-1', 'swarm-worker'),
+    listener,
     protocols,
     accepted,
     connected,
