@@ -7,7 +7,7 @@ import { newFacts } from '../../rules/reasons/codes.ts'
 /** containerd and runc say this if the container's first process has died before its start. */
 const DIED_EARLY = /cannot start a (?:stopped process|container that has stopped)/
 /** runc says this if the image lacks the program. */
-const NO_PROGRAM = /exec: ".*(?:executable file not found|no such file)/
+const NO_PROGRAM = /^(?=.*exec: ").*(?:executable file not found|no such file)/m
 
 /**
  * Returns the error to report. runc's own start-up counts against the container's memory limit, so
