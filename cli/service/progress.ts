@@ -163,7 +163,8 @@ function countTasks(watch: WatchState, sight: PollResult): Count {
       .filter((node) => ['pause', 'drain'].includes(textAt(node, 'Spec', 'Availability')))
       .map((node) => textAt(node, 'ID')),
   )
-  // A global service gets no new task on a node that rests, or that its constraints exclude.
+  // A global service's task is not replaced on a paused or drained node, or on one that its
+  // constraints exclude.
   const isLeft = (task: Json): boolean =>
     isGlobal &&
     !LIVE_STATES.includes(desired(task)) &&

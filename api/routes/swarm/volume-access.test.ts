@@ -2,8 +2,10 @@
 import { beforeAll, describe, expect, test } from 'vitest'
 import { STACK_LABEL } from '../../../lib/docker/labels.ts'
 import { newSeededRandom } from '../../../lib/random.ts'
+import { getCluster } from '../../../manager/ca/ca.ts'
 import { removeVolume } from '../../../manager/volumes/removal.ts'
-import { emptySwarmVolume } from '../../../proto/gen/volumes.ts'
+import { emptyBackupSchedule } from '../../../proto/gen/backup-schedule.ts'
+import { emptyBackupStatus, emptySwarmVolume } from '../../../proto/gen/volumes.ts'
 import { member } from '../../../test/api-client.ts'
 import { SMALL_WORLD } from '../../../test/backend.ts'
 import { type Asker, specOf, TokenWorld } from '../../../test/token-world.ts'
@@ -302,4 +304,25 @@ test("the files of a removed volume stay out of another scope's reach", async ()
   ] as const)
     await expectDenial(shop(`POST ${VOLUMES}/${name}/${action}`, body), 'removed volume')
   await world.succeed(`POST ${VOLUMES}/${name}/discard`, { Epoch: 1 })
+})
+
+test("a token for one stack sees that its volume's backups are paused", async () => {
+  const own = await new TokenWorld().deploy()
+  const shop = await own.asNew(SHOP)
+  const view = own.backend.store.view()
+  const backupSchedule = { ...emptyBackupSchedule, isPaused: true }
+  const volume = {
+    ...emptySwarmVolume,
+    id: 'v',
+    name: 'shop_old',
+    nodeId: 'node1',
+    labels: new Map([[STACK_LABEL, 'shop']]),
+    backups: { ...emptyBackupStatus, owedWallMs: 1 },
+  }
+  own.backend.commit([
+    { kind: 'update', table: 'clusters', object: { ...getCluster(view), backupSchedule } },
+    { kind: 'create', table: 'volumes', object: volume },
+  ])
+
+  expect((await shop(`GET ${VOLUMES}/shop_old`)).text).toContain('backups are paused')
 })
