@@ -4,6 +4,7 @@
  * same time.
  */
 import { execFileSync, spawn } from 'node:child_process'
+import { once } from 'node:events'
 import {
   mkdirSync,
   mkdtempSync,
@@ -122,12 +123,14 @@ describe('start-up cache', () => {
     )
   })
 
-  test('refreshStartCache() removes old generations, except used ones', () => {
+  test('refreshStartCache() removes old generations, except used ones', async () => {
     refreshStartCache(root, cache)
     const used = current()
     const script = join(cache, used, 'sleep.js')
-    writeFileSync(script, 'setInterval(() => {}, 1000)')
+    writeFileSync(script, 'console.log("started"); setInterval(() => {}, 1000)')
     const child = spawn(process.execPath, [script])
+    // Until the child runs, its command line does not name the generation.
+    await once(child.stdout, 'data')
     put('lib/greeting.ts', 'export const greeting = "unused"')
     refreshStartCache(root, cache)
     const unused = current()
