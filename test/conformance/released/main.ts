@@ -29,7 +29,7 @@ import { MINUTE_MS } from '../../../lib/clock.ts'
 import { messageOf } from '../../../lib/errors.ts'
 import { ROOT } from '../../tools.ts'
 import { FILES, FILL_PRODUCTION, FILL_SWARM } from './recorded-swarms.ts'
-import { FOLDER, LISTS, listObjects, RECORDED_FOLDER } from './released.ts'
+import { FOLDER, LISTS, listObjects, PRODUCTION, RECORDED_FOLDER } from './released.ts'
 
 const PACKAGES = [
   'restic:restic',
@@ -66,9 +66,12 @@ async function main(): Promise<void> {
   execFileSync(join(ROOT, 'deploy', 'packages.sh'), PACKAGES, { stdio: 'inherit' })
   const out = mkdtempSync(join(tmpdir(), 'tsswarm-recording-'))
   try {
-    await recordSwarm(out)
+    await recordSwarm(formSwarm(FILL_SWARM, out), out)
+    writeFileSync(join(out, 'expected', 'shop.yaml'), defined(FILES['shop.yaml'], 'it has a stack'))
+    pack('backups', join(out, 'backups.tar.xz'))
     removeAll(QUICKSTART)
-    cutAllPower(formSwarm(FILL_PRODUCTION, out))
+    await recordSwarm(formSwarm(FILL_PRODUCTION, out), join(out, PRODUCTION))
+    rmSync(join(out, PRODUCTION, 'openapi.json'))
     pack('store', join(out, 'production-backups.tar.xz'))
     writeFileSync(join(out, 'cli.txt'), await formatCommands())
     mkdirSync(target)
@@ -80,8 +83,7 @@ async function main(): Promise<void> {
   process.stdout.write(`recorded ${target}\ncheck it with: npm test -- released\n`)
 }
 
-async function recordSwarm(out: string): Promise<void> {
-  const state = formSwarm(FILL_SWARM, out)
+async function recordSwarm(state: State, out: string): Promise<void> {
   const first = defined(state.hosts[0], 'the swarm has a host')
   const openapi = await get(first, '/tsswarm/v1/openapi.json')
   const replies = await waitFor('an idle swarm', SCRIPT_MS_MAX, async () => {
@@ -91,13 +93,11 @@ async function recordSwarm(out: string): Promise<void> {
     return isDeepStrictEqual(before, await get(first, LISTS.tasks)) ? read : undefined
   })
   cutAllPower(state)
-  mkdirSync(join(out, 'expected'))
+  mkdirSync(join(out, 'expected'), { recursive: true })
   for (const [name, reply] of replies) writeJson(join(out, 'expected', `${name}.json`), reply)
   writeJson(join(out, 'openapi.json'), openapi)
   writeJson(join(out, 'hosts.json'), state)
-  writeFileSync(join(out, 'expected', 'shop.yaml'), defined(FILES['shop.yaml'], 'it has a stack'))
-  for (const name of [...state.hosts.map((host) => host.name), 'backups'])
-    pack(name, join(out, `${name}.tar.xz`))
+  for (const { name } of state.hosts) pack(name, join(out, `${name}.tar.xz`))
 }
 
 /** Starts the quickstart's swarm, and runs the script against its first host. */

@@ -45,7 +45,14 @@ const SAFE = `services:
     image: hello:1
     stop_grace_period: 1s
     volumes: ["rows:/rows"]
-    command: ["sh", "-c", "test -f /rows/a || echo first-row >/rows/a; sync; exec sleep 1000000"]
+    environment: { VERSION: "\${V}" }
+    command: ["sh", "-c", "test -f /rows/a || echo first-row >/rows/a; echo $$VERSION >/rows/version; sync; exec sleep 1000000"]
+  clean:
+    image: hello:1
+    volumes: ["rows:/rows"]
+    command: ["sh", "-c", "echo cleaned-row >/rows/a"]
+    deploy: { replicas: 0 }
+    x-tsswarm: { cleans_previews: true }
 volumes: { rows: { x-tsswarm: { size: 256m } } }
 `
 
@@ -106,12 +113,19 @@ until_status shop_rows CheckedAt
 TSSWARM_BACKUP_PASSWORD=throwaway tsswarm backup create "$OUT/swarm.backup"
 `
 
-/** This script backs up a swarm with production settings, and writes its recovery file to `$OUT`. */
+/**
+ * This script gives a stack checkpoints and a preview with its data. It then backs the swarm up, and
+ * writes the recovery file to `$OUT`.
+ */
 export const FILL_PRODUCTION: string = `${UNTIL_STATUS}
 tsswarm swarm update --production --yes --backup-to ${RECORDED_FOLDER}/store \\
   --recovery-file "$OUT/production-recovery.txt"
-tsswarm stack deploy --quiet --file safe.yaml safe
+V=1 tsswarm stack deploy --quiet --file safe.yaml safe
 until_status safe_rows LastID
+until_status safe_rows in-sync
+V=2 tsswarm stack deploy --quiet --file safe.yaml safe
+V=3 tsswarm stack deploy --quiet --file safe.yaml --expires 365d --data-from safe safe-pr-1
+tsswarm stack timeline --json safe >"$OUT/production-timeline.json"
 until tsswarm volume backup --quiet safe_rows; do sleep 2; done
 until tsswarm backup run --quiet; do sleep 2; done
 `

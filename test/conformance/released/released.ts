@@ -11,6 +11,8 @@ import { SHARED } from '../../outside-inputs.ts'
 export const FOLDER: string = join(import.meta.dirname, 'testdata')
 /** The folder in which the state directories were recorded. */
 export const RECORDED_FOLDER = '/var/lib/tsswarm-quickstart'
+/** The subfolder of a release with the hosts of a second swarm, which has checkpoints and backups. */
+export const PRODUCTION = 'production'
 /**
  * The paths of the API listings that are identical on every host in a cluster, by the name of their
  * recording. All other recorded data is that of h1.
