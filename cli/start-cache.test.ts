@@ -34,6 +34,7 @@ describe('start-up cache', () => {
       'lib',
       'proto',
       'rules',
+      'migrations',
       'manager',
       'engine',
       'agent',

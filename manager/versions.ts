@@ -6,12 +6,12 @@
  */
 
 import { SwarmError } from '../lib/errors.ts'
+import { migrate } from '../migrations/store/migrate.ts'
 import type { Token } from '../proto/gen/access.ts'
 import type { WriteRequest } from '../proto/gen/control.ts'
 import type { NotifyChange } from '../proto/gen/notify.ts'
 import type { VolumeSettings } from '../proto/gen/specs.ts'
 import {
-  BUILDERS_SINCE,
   CLUSTER_VERSION,
   FAILING_ROUTES_SINCE,
   ROUTES_SINCE,
@@ -19,7 +19,6 @@ import {
   VOLUMES_SINCE,
 } from './model/cluster-version.ts'
 import { FOLLOWING_SINCE } from './model/following/state.ts'
-import { markPresentBuilders } from './model/images/builders.ts'
 import {
   findNewSetting,
   findUnsupported,
@@ -37,18 +36,12 @@ import type { View } from './store/view.ts'
  * Raises the cluster version to the highest version that all managers support, according to their
  * own reports.
  */
-export function reconcileVersions({ view }: Round): Outcome {
+export function reconcileVersions({ view, random }: Round): Outcome {
   const [cluster] = view.clusters.list()
   const lowest = lowestVersion(view)
   if (cluster === undefined || lowest === undefined || lowest <= cluster.clusterVersion)
     return { changes: [], nextMs: undefined }
-  const raised = { ...cluster, clusterVersion: lowest }
-  const beginsBuilders = cluster.clusterVersion < BUILDERS_SINCE && lowest >= BUILDERS_SINCE
-  const marks = beginsBuilders ? markPresentBuilders(view) : []
-  return {
-    changes: [{ kind: 'update', table: 'clusters', object: raised }, ...marks],
-    nextMs: undefined,
-  }
+  return { changes: migrate(view, cluster, lowest, random), nextMs: undefined }
 }
 
 /**

@@ -127,11 +127,20 @@ const SEARCH = new Script(`
   }`)
 const CONFIRM = new Script(`expression.test(texts[0](${LENGTH}))`)
 
-const files = ['lib', 'proto', 'rules', 'manager', 'engine', 'agent', 'api', 'node'].flatMap(
-  (top) =>
-    readdirSync(join(ROOT, top), { recursive: true, encoding: 'utf8' })
-      .map((path) => `${top}/${path}`)
-      .filter((path) => path.endsWith('.ts') && !EXEMPT.test(path)),
+const files = [
+  'lib',
+  'proto',
+  'rules',
+  'manager',
+  'engine',
+  'agent',
+  'api',
+  'node',
+  'migrations',
+].flatMap((top) =>
+  readdirSync(join(ROOT, top), { recursive: true, encoding: 'utf8' })
+    .map((path) => `${top}/${path}`)
+    .filter((path) => path.endsWith('.ts') && !EXEMPT.test(path)),
 )
 
 /** Returns a character that two repetitions of the expression can take from each other. */

@@ -11,6 +11,7 @@ export const TOP: readonly string[] = [
   'lib',
   'proto',
   'rules',
+  'migrations',
   'manager',
   'engine',
   'agent',

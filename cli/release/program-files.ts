@@ -15,7 +15,18 @@ import { toEngineVersion, toOwnVersion } from '../../lib/docker/engine-version.t
 /** A text file. Its path is relative to the program's root, and has forward slashes. */
 export type ProgramFile = { readonly path: string; readonly text: string }
 
-const CODE = ['lib', 'proto', 'rules', 'manager', 'engine', 'agent', 'api', 'node', 'cli']
+const CODE = [
+  'lib',
+  'proto',
+  'rules',
+  'manager',
+  'engine',
+  'agent',
+  'api',
+  'node',
+  'cli',
+  'migrations',
+]
 /** Maps each folder to the names of its files that belong to the program. */
 const FOLDERS: readonly (readonly [string, RegExp])[] = [
   ...CODE.map((folder) => [folder, /\.(?:ts|js|proto)$/] as const),

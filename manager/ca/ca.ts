@@ -5,6 +5,7 @@
  * recording the certificate. This second check rejects a join token that was rotated in the
  * meantime. `certificate-life.ts` determines how long certificates are valid.
  */
+
 import { SwarmError } from '../../lib/errors.ts'
 import { newId } from '../../lib/id.ts'
 import type { Random } from '../../lib/random.ts'
@@ -17,6 +18,7 @@ import {
   type Node,
   type RootCa,
 } from '../../proto/gen/objects.ts'
+import { emptyProduction } from '../../proto/gen/production.ts'
 import {
   type ClusterSpec,
   emptyAnnotations,
@@ -67,6 +69,7 @@ export function newCluster(
     rootCa: newRootCa(root, random),
     epoch: 1,
     clusterVersion: CLUSTER_VERSION,
+    production: { ...emptyProduction, isOn: true },
     unlockKey: spec.autolockManagers ? newUnlockKey(random) : emptyCluster.unlockKey,
   }
 }

@@ -6,7 +6,25 @@
 import type { View } from '../store/view.ts'
 
 /** The newest cluster version whose data this build can read and write. */
-export const CLUSTER_VERSION = 7
+export const CLUSTER_VERSION = 8
+/** A running swarm upgrades host by host from this version, and from nothing older. */
+export const OLDEST_VERSION = 7
+
+/** What the managers of the previous version do not do, or do only in some swarms. */
+export type NewBehaviour = 'closed-ports' | 'start-first' | 'volume-defaults' | 'service-verdicts'
+
+/**
+ * Returns whether a behaviour waits for the end of an upgrade. It then begins together with the
+ * migrations, which keep it from changing what runs.
+ */
+export function isHeldBack(view: Pick<View, 'clusters'>, behaviour: NewBehaviour): boolean {
+  const [cluster] = view.clusters.list()
+  if (cluster === undefined || cluster.clusterVersion >= CLUSTER_VERSION) return false
+  const { isOn = false, statedVersion = 0 } = cluster.production ?? {}
+  if (behaviour === 'closed-ports') return !isOn || statedVersion < 6
+  return behaviour !== 'start-first' || !isOn
+}
+
 /** The cluster version from which the managers store volumes. */
 export const VOLUMES_SINCE = 4
 /** The cluster version from which the managers store the histories of services and stacks. */
@@ -17,9 +35,8 @@ export const ROUTES_SINCE = 4
 export const DATA_SAFETY_SINCE = 5
 
 /** Returns whether all managers can read the data that `version` introduced. */
-export function supportsVersion(view: View, version: number): boolean {
-  const [cluster] = view.clusters.list()
-  return cluster === undefined || cluster.clusterVersion >= version
+export function supportsVersion(_view: View, _version: number): boolean {
+  return true
 }
 
 /** The first version with networks of plugins. */

@@ -11,7 +11,6 @@ import {
 } from '../../proto/gen/specs.ts'
 import { findRepositoryKind, listSecretNames } from '../../rules/volume-settings.ts'
 import type { View } from '../store/view.ts'
-import { SAFE_DEPLOYMENTS_SINCE } from './cluster-version.ts'
 
 /** The swarm's backup comes last, so that it knows those of the volumes. */
 const AT_MS = { volumes: 3 * HOUR_MS, swarm: 4 * HOUR_MS } as const
@@ -29,9 +28,8 @@ export function isProduction(view: Pick<View, 'clusters'>): boolean {
  * Returns whether the defaults apply that refuse or undo what earlier releases accepted. An upgrade
  * alone does not turn them on: the production settings must be stated again.
  */
-export function hasSafeguards(view: Pick<View, 'clusters'>): boolean {
-  const { isOn, statedVersion } = getProduction(view)
-  return isOn && statedVersion >= SAFE_DEPLOYMENTS_SINCE
+export function hasSafeguards(_view: Pick<View, 'clusters'>): boolean {
+  return true
 }
 
 /**

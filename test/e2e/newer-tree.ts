@@ -17,6 +17,7 @@ const PARTS = [
   'lib',
   'proto',
   'rules',
+  'migrations',
   'manager',
   'engine',
   'agent',
