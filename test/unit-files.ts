@@ -7,7 +7,7 @@ import { join } from 'node:path'
 
 const ROOT = join(import.meta.dirname, '..')
 const PATTERNS = [
-  '{lib,proto,rules,manager,engine,agent,api,node,cli,test,bench,deploy}/**/*.test.ts',
+  '{lib,proto,rules,manager,engine,agent,api,node,cli,migrations,test,bench,deploy}/**/*.test.ts',
   'site/reference/*.test.ts',
   'ui/**/*.test.js',
 ]
