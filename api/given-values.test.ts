@@ -3,15 +3,13 @@ import { expect, test } from 'vitest'
 import { rawNumber } from '../lib/json/large-numbers.ts'
 import { ApiClient, member } from '../test/api-client.ts'
 import { SMALL_WORLD, TestBackend } from '../test/backend.ts'
-import { cluster } from '../test/build.ts'
 
 const LONGEST = '9223372036854775807'
 const OWN = { 'user-agent': 'tsswarm' }
 const ContainerSpec = { Image: 'web:1' }
 
-function newClient(clusterVersion = 5): ApiClient {
-  const clusters = [{ ...cluster(), clusterVersion }]
-  return new ApiClient(new TestBackend({ ...SMALL_WORLD, clusters }))
+function newClient(): ApiClient {
+  return new ApiClient(new TestBackend(SMALL_WORLD))
 }
 
 async function update(client: ApiClient, path: string, spec: unknown, headers = {}) {
@@ -78,19 +76,4 @@ test('a service may have the target port 0 and spaces in its host names', async 
 
   expect(body).toMatchObject({ Warnings: [expect.stringContaining('no TargetPort')] })
   expect((await client.ask('GET /services/a')).body).toMatchObject({ Spec: spec })
-})
-
-test('older managers get no values that they would pass on to their agents', async () => {
-  const client = newClient(4)
-  const EndpointSpec = { Ports: [{ PublishMode: 'host' }] }
-
-  const reply = await update(client, '/swarm', { Dispatcher: { HeartbeatPeriod: 61e9 } })
-  const created = await client.ask('POST /services/create', {
-    Name: 'a',
-    TaskTemplate: { ContainerSpec },
-    EndpointSpec,
-  })
-
-  expect(reply.text).toContain('a heartbeat period above one minute needs cluster version 5')
-  expect(created.text).toContain('the target port 0 needs cluster version 5')
 })

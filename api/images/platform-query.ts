@@ -8,7 +8,7 @@ import type { Api } from '../route.ts'
 /** The API version that gave each request the parameter. As in Docker, it is ignored before. */
 const SINCE = { create: 132, push: 146, history: 148, archive: 148, inspect: 149 } as const
 /** The first API version in which an archive can be saved or loaded for several platforms. */
-const SEVERAL_SINCE = 152
+const SEVERAL_API_VERSION = 152
 
 /** Returns the platforms that a request asks for. Each is `OS/ARCH[/VARIANT]` or an OCI object. */
 export function listPlatforms(
@@ -18,7 +18,7 @@ export function listPlatforms(
 ): readonly ImagePlatform[] {
   if (version < SINCE[request]) return []
   const values = query.getAll('platform').filter((value) => value !== '')
-  if (values.length > 1 && (request !== 'archive' || version < SEVERAL_SINCE))
+  if (values.length > 1 && (request !== 'archive' || version < SEVERAL_API_VERSION))
     throw refusal('platform: only save and load take several platforms, since API version 1.52')
   return values.map((value) =>
     parsePlatform(value.startsWith('{') ? formatObject(value) : value, backend.local().platform),

@@ -6,7 +6,6 @@
 import { expect, test } from 'vitest'
 import { ApiClient, member } from '../../test/api-client.ts'
 import { SMALL_WORLD, TestBackend } from '../../test/backend.ts'
-import { cluster } from '../../test/build.ts'
 
 const login = (name: string, password: string): string =>
   Buffer.from(JSON.stringify({ username: name, password })).toString('base64url')
@@ -110,20 +109,14 @@ test('nothing else changes: not the tasks, the update, nor the spec for a rollba
   expect(listLogins(client)['web']).toBe(NEW)
 })
 
-test('an update without other changes renews credentials, once all managers support it', async () => {
-  const isRenewed = async (clusterVersion: number): Promise<boolean> => {
-    const clusters = [cluster({ clusterVersion })]
-    const client = new ApiClient(new TestBackend({ ...SMALL_WORLD, clusters }))
-    await create(client, 'web', {})
-    await create(client, 'api', {})
-    const version = member((await client.ask('GET /services/api')).body, 'Version.Index')
-    const update = `POST /services/api/update?version=${version}&registryAuthFrom=spec`
-    const headers = { 'x-registry-auth': NEW }
-    expect((await client.ask(update, specOf('api', 'r.example/api:1'), headers)).status).toBe(200)
-    expect(listLogins(client)['api']).toBe(NEW)
-    return listLogins(client)['web'] === NEW
-  }
+test('an update without other changes renews credentials', async () => {
+  const client = new ApiClient(new TestBackend(SMALL_WORLD))
+  await create(client, 'web', {})
+  await create(client, 'api', {})
+  const version = member((await client.ask('GET /services/api')).body, 'Version.Index')
+  const update = `POST /services/api/update?version=${version}&registryAuthFrom=spec`
+  const headers = { 'x-registry-auth': NEW }
 
-  expect(await isRenewed(2)).toBe(false)
-  expect(await isRenewed(3)).toBe(true)
+  expect((await client.ask(update, specOf('api', 'r.example/api:1'), headers)).status).toBe(200)
+  expect(listLogins(client)).toMatchObject({ api: NEW, web: NEW })
 })

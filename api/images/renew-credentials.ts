@@ -19,11 +19,6 @@ import { toHttpError } from '../errors.ts'
 import type { Api } from '../route.ts'
 
 /**
- * The cluster version that introduced the renewal of registry credentials. If the cluster's version
- * is lower, the leader might not understand the request.
- */
-const VERSION = 3
-/**
  * How long a client waits for credential renewal, in milliseconds. After that, the renewal
  * continues in the background.
  */
@@ -63,8 +58,6 @@ type Login = {
 
 async function renew({ backend }: Api, { registry, registryAuth, given }: Login): Promise<void> {
   const view = await backend.read('linearizable')
-  const [cluster] = view.clusters.list()
-  if ((cluster?.clusterVersion ?? 0) < VERSION) return
   const holders = new ImageHolders(view)
   const others = listCopies(view, registry).filter((copy) => !isEqual(findOwner(copy), given))
   if (others.length === 0) return

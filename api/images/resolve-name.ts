@@ -20,8 +20,6 @@ import { untilState } from '../swarm/await-state.ts'
  * cluster state, in milliseconds.
  */
 const ADVERTISE_WAIT_MS = 3_000
-/** The first version in which a node can find a loaded image by its digest, here or on a peer. */
-const EXCHANGE_SINCE = 3
 
 type NamedImage = ResolvedImage & { readonly isOnlyOnNodes?: boolean }
 
@@ -44,7 +42,7 @@ export async function resolveName(backend: Backend, request: PullRequest): Promi
   const isDated = typeof newest === 'object' && newest.image.origin !== undefined
   if (own !== undefined && !(isAdvertised && isDated)) return own
   const preferred = holders.findPreferred(reference)
-  if (preferred !== undefined) return toResolved(view, name, preferred)
+  if (preferred !== undefined) return toResolved(preferred)
   const contested = holders.findContested(reference)
   if (contested !== undefined) throw newStrayBuild(name, contested)
   try {
@@ -56,8 +54,7 @@ export async function resolveName(backend: Backend, request: PullRequest): Promi
     // A registry that is down, or wants a login, may well have the name.
     if (found !== 'ambiguous' && holders.isStray(found) && !isCode(cause, 'not-found'))
       throw newStrayBuild(name, found, `, and its registry failed (${messageOf(cause)})`)
-    if (found !== 'ambiguous') return toResolved(view, name, found)
-    checkExchange(view, name)
+    if (found !== 'ambiguous') return toResolved(found)
     throw new SwarmError(
       'failed-precondition',
       `different images were loaded into the nodes as ${name}: give one of them another tag`,
@@ -73,8 +70,7 @@ function newStrayBuild(name: string, { node }: HeldImage, detail = ''): SwarmErr
   )
 }
 
-function toResolved(view: View, name: string, { image, node }: HeldImage): NamedImage {
-  checkExchange(view, name)
+function toResolved({ image, node }: HeldImage): NamedImage {
   const { mediaType, digest, sizeBytes, origin } = image
   const platforms = origin?.platforms ?? [node.description?.platform ?? []].flat()
   return {
@@ -89,14 +85,13 @@ function toResolved(view: View, name: string, { image, node }: HeldImage): Named
 /**
  * Waits until the cluster state shows that this node has the image, so that other nodes can fetch
  * the image from here, and returns whether it does. Throws SwarmError `already-exists` if this
- * node cannot serve it, for example while a manager runs an older version.
+ * node cannot serve it.
  */
 async function untilAdvertised(
   backend: Backend,
   view: View,
   { name, digest, taggedMs }: OwnImage & { readonly name: string },
 ): Promise<boolean> {
-  checkExchange(view, name)
   const { nodeId } = backend.local()
   if ((view.nodes.get(nodeId)?.description?.imagePort ?? 0) === 0)
     throw new SwarmError(
@@ -113,17 +108,4 @@ async function untilAdvertised(
     nodes.get(nodeId)?.description?.loadedImages.some(isCurrent) === true
   await untilState(backend, isOffered, ADVERTISE_WAIT_MS)
   return isOffered(await backend.read('stale'))
-}
-
-/**
- * Throws SwarmError `already-exists` during an upgrade, so that a loaded image is not pinned. An
- * older node would look for the digest in a registry, even if it has the image.
- */
-function checkExchange({ nodes }: View, name: string): void {
-  for (const { status, description } of nodes.list())
-    if (status?.state !== 'down' && (description?.version ?? EXCHANGE_SINCE) < EXCHANGE_SINCE)
-      throw new SwarmError(
-        'already-exists',
-        `image ${name} was loaded on a node, and it is not shared until all nodes are upgraded`,
-      )
 }

@@ -9,7 +9,7 @@ import type { NotifyBody, NotifyJson } from '../../rules/api/notifications.ts'
 import { formatTime } from './objects.ts'
 
 /** Anybody who guesses a topic of ntfy can read it, so it gets log lines only on request. */
-export function destinationFromJson(json: NotifyBody, canSendLogs: boolean): DestinationSpec {
+export function destinationFromJson(json: NotifyBody): DestinationSpec {
   return {
     name: json.Name,
     type: json.Type || 'webhook',
@@ -22,7 +22,7 @@ export function destinationFromJson(json: NotifyBody, canSendLogs: boolean): Des
     kinds: json.Kinds ?? [],
     stacks: json.Stacks ?? [],
     failuresOnly: json.FailuresOnly ?? false,
-    getsLogs: json.Logs ?? (canSendLogs && json.Type !== 'ntfy' && json.Type !== 'heartbeat'),
+    getsLogs: json.Logs ?? (json.Type !== 'ntfy' && json.Type !== 'heartbeat'),
   }
 }
 

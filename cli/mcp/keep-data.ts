@@ -24,8 +24,8 @@ export async function checkLifetime(client: Client, name: string, seconds: numbe
 }
 
 /**
- * Throws unless each service keeps its volumes where they are. The managers list swaps only with the
- * safeguards, and neither for a preview nor for a rollback.
+ * Throws unless each service keeps its volumes where they are. The managers list swaps neither for
+ * a preview nor for a rollback.
  */
 export function checkMounts(changes: readonly ChangeJson[], current: readonly Json[]): void {
   const services = changes.filter(({ Kind }) => Kind === 'service')

@@ -3,10 +3,8 @@ import { buffer } from 'node:stream/consumers'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { BuildRequest } from '../../engine/builds/local-builds.ts'
 import { formatFamiliar, parseReference } from '../../lib/docker/image-reference.ts'
-import { CLUSTER_VERSION } from '../../manager/model/cluster-version.ts'
 import { ApiClient } from '../../test/api-client.ts'
 import { type CliResult, runCli } from '../../test/cli-world.ts'
-import { stateProduction } from '../../test/production-swarm.ts'
 import { StackSwarm } from '../../test/stack-swarm.ts'
 
 const OWN = 'docker.io/library/tsswarm.'
@@ -85,8 +83,7 @@ test("a colleague keeps an administrator's images, except for those that a build
   expect(await listBuilt('')).toHaveLength(2)
 })
 
-test('the safeguards also hold for a token that may not read the stack', async () => {
-  stateProduction(swarm, CLUSTER_VERSION)
+test('a token that may not read the stack is asked before a removal, and cannot deploy a folder', async () => {
   await deploy('', 'web: { image: x }')
   await swarm.cli.run('role', 'create', 'blind', '--allow=stack:update,delete', '--allow=service:*')
   const env = { TSSWARM_TOKEN: await createToken('--role blind --stack shop') }

@@ -7,7 +7,6 @@ import { X509Certificate } from 'node:crypto'
 import { refusal } from '../../../lib/errors.ts'
 import { newId } from '../../../lib/id.ts'
 import { systemRandom } from '../../../lib/io/random.ts'
-import { FAILING_ROUTES_SINCE, supportsVersion } from '../../../manager/model/cluster-version.ts'
 import { nameKey } from '../../../manager/store/schema.ts'
 import {
   type Destination,
@@ -25,10 +24,9 @@ export const notificationRoutes: readonly Route[] = [
     const all = [...(await readView(api, ask)).destinations.list()]
     return all.sort((a, b) => (nameOf(a) < nameOf(b) ? -1 : 1)).map(destinationToJson)
   }),
-  serve('POST /destinations', async (api, ask, { body }) => {
+  serve('POST /destinations', async (api, _ask, { body }) => {
     if (body.CA) checkCa(body.CA)
-    const canSendLogs = supportsVersion(await readView(api, ask), FAILING_ROUTES_SINCE)
-    const add = destinationFromJson(body, canSendLogs)
+    const add = destinationFromJson(body)
     return { ID: await write(api, { kind: 'add', add }), Logs: add.getsLogs }
   }),
   serve('DELETE /destinations/:id', async (api, ask) =>

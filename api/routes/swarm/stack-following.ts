@@ -1,6 +1,5 @@
 /** Lets stacks follow the branches of Git repositories (docs/deploy-from-git.md). */
 
-import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../../../manager/model/cluster-version.ts'
 import { findBranch, toBranch } from '../../../manager/model/following/branches.ts'
 import type { View } from '../../../manager/store/view.ts'
 import type { BranchAction, BranchChange } from '../../../proto/gen/branches.ts'
@@ -40,7 +39,7 @@ function chooseBranch(view: View, stack: string, repository: string): string {
   const { settings, head } = findBranch(view, stack) ?? {}
   if (settings !== undefined && settings.repository !== repository) return settings.branch
   const staysOnMain = settings?.branch === FORMER_DEFAULT_BRANCH && head !== ''
-  return staysOnMain || !supportsVersion(view, SAFE_DEPLOYMENTS_SINCE)
+  return staysOnMain
     ? FORMER_DEFAULT_BRANCH
     : DEFAULT_BRANCH
 }
