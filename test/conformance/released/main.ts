@@ -5,6 +5,7 @@
  */
 import { execFileSync } from 'node:child_process'
 import { cpSync, existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { globalAgent } from 'node:http'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
@@ -137,6 +138,8 @@ async function get({ socket }: Host, path: string): Promise<unknown> {
 function cutAllPower(state: State): void {
   for (const { pid } of state.hosts) kill(pid)
   for (const host of state.hosts) cutPower(state, host)
+  // The next swarm has sockets at the same paths, so no idle connection may be used again.
+  globalAgent.destroy()
 }
 
 /** Packs a folder of the swarm, without containerd's data. */
