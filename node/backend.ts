@@ -155,7 +155,7 @@ async function refuseStandalone(): Promise<never> {
 const noStandalone: StandaloneContainers = {
   listWarnings: () => [],
   bridge: { subnet: '', gateway: '' },
-  hasSafeguards: false,
+  hasShield: false,
   plugins: [],
   list: () => [],
   create: refuseStandalone,

@@ -6,10 +6,10 @@ import type { WantedStandalone } from '../../engine/standalone/model/requests.ts
 import { refusal } from '../../lib/errors.ts'
 import { MIRROR_PORTS } from '../../rules/data/mirror.ts'
 
-/** Refuses a port or range that has a port of mirrors if the swarm has safeguards, or else warns. */
+/** Refuses a port or range that has a port of mirrors on a node with a shield. A host outside a swarm only warns. */
 export function checkMirrorPorts(
   { ports, options }: Pick<WantedStandalone, 'ports' | 'options'>,
-  hasSafeguards: boolean,
+  hasShield: boolean,
 ): readonly string[] {
   const { first, last } = MIRROR_PORTS
   const port = ports.find(
@@ -20,6 +20,6 @@ export function checkMirrorPorts(
   )
   if (port === undefined) return []
   const message = `the container publishes port ${Math.max(port.publishedPort, first)}/tcp, which mirrors of volumes need: choose a port outside ${first} to ${last}`
-  if (hasSafeguards) throw refusal(message)
+  if (hasShield) throw refusal(message)
   return [message]
 }

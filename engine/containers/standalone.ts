@@ -91,7 +91,7 @@ export class ContainerdStandalone implements StandaloneRuntime {
     return this.#options.host.facts.bridge
   }
 
-  get hasSafeguards(): boolean {
+  get hasShield(): boolean {
     return this.#options.host.facts.hasShield === true
   }
 

@@ -187,8 +187,8 @@ export interface StandaloneRuntime {
    * them.
    */
   readonly routes: readonly string[]
-  /** Whether the node is in a swarm whose production settings have their safeguards. */
-  readonly hasSafeguards: boolean
+  /** Whether the node is in a swarm that has closed its ports (`engine/network/shield.ts`). */
+  readonly hasShield: boolean
   readonly plugins: Omit<NetworkPlugins, 'join' | 'listWarnings'>
   /** Creates the container from an image that is already on this node, but starts nothing. */
   prepare(task: Task, options: StandaloneOptions): Promise<void>
@@ -331,7 +331,7 @@ export type DesiredNetworks = {
    * network. Interfaces without options have no entry.
    */
   readonly linkOptions?: ReadonlyMap<string, ReadonlyMap<string, LinkOptions>>
-  /** The hosts whose ports containers must not reach. Absent if the swarm has no safeguards. */
+  /** The hosts whose ports containers must not reach. Absent while the ports are open. */
   readonly shielded?: ReadonlyMap<string, ShieldedHost> | undefined
   /** The ids of the tasks that pass the shield. */
   readonly granted?: Shield['granted']

@@ -63,8 +63,8 @@ export class NodeStandalone implements StandaloneContainers {
     return this.#options.runtime.standalone.plugins.available
   }
 
-  get hasSafeguards(): boolean {
-    return this.#options.runtime.standalone.hasSafeguards
+  get hasShield(): boolean {
+    return this.#options.runtime.standalone.hasShield
   }
 
   /**

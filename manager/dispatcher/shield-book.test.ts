@@ -1,10 +1,9 @@
 /** Tests what a node learns about the shield, from the store to its agent. */
 import { expect, test } from 'vitest'
 import { Networks } from '../../agent/networks.ts'
-import { emptyProduction } from '../../proto/gen/production.ts'
 import { emptyRouting, emptyRoutingSpec } from '../../proto/gen/routes.ts'
 import { applyTo, cluster, node, storeWith } from '../../test/build.ts'
-import { SAFE_DEPLOYMENTS_SINCE } from '../model/cluster-version.ts'
+import { CLUSTER_VERSION, OLDEST_VERSION } from '../model/cluster-version.ts'
 import type { Change } from '../store/change.ts'
 import { AssignmentSet } from './assignments.ts'
 import { NetworkBook } from './network-book.ts'
@@ -12,16 +11,20 @@ import { ShieldBook } from './shield-book.ts'
 
 const listeners = { addresses: ['10.0.0.1', '203.0.113.1'], ports: [12377, 9323] }
 const N1 = node({ id: 'n1', status: { addr: '10.0.0.1' }, description: { listeners } })
-/** An older node reports no listeners. */
+/** This node has not reported its listeners yet. */
 const N2 = node({ id: 'n2', status: { addr: '10.0.0.2' }, description: { imagePort: 2378 } })
 
-function production(isOn: boolean, statedVersion = SAFE_DEPLOYMENTS_SINCE): Change {
-  const object = { ...cluster({}), production: { ...emptyProduction, isOn, statedVersion } }
-  return { kind: 'update', table: 'clusters', object }
+const UPGRADE: Change = {
+  kind: 'update',
+  table: 'clusters',
+  object: cluster({ clusterVersion: CLUSTER_VERSION }),
 }
 
 function newNode() {
-  const store = storeWith({ clusters: [cluster({})], nodes: [N1, N2] })
+  const store = storeWith({
+    clusters: [cluster({ clusterVersion: OLDEST_VERSION })],
+    nodes: [N1, N2],
+  })
   const book = new ShieldBook(store.view())
   const set = new AssignmentSet('n1', new NetworkBook(store.view()), undefined, book)
   const agent = new Networks('n1')
@@ -35,21 +38,19 @@ function newNode() {
   }
 }
 
-test('only production settings that were stated with safeguards turn the shield on', () => {
+test('a swarm with open ports gets the shield at the end of its upgrade', () => {
   const change = newNode()
-  expect(change(production(true, SAFE_DEPLOYMENTS_SINCE - 1)).hosts).toBeUndefined()
+  expect(change().hosts).toBeUndefined()
 
-  expect(change(production(true)).hosts).toEqual([
+  expect(change(UPGRADE).hosts).toEqual([
     { id: 'n1', addresses: ['10.0.0.1', '203.0.113.1'], ports: [9323, 12377] },
     { id: 'n2', addresses: ['10.0.0.2'], ports: [2377, 2378, 7946] },
   ])
-
-  expect(change(production(false))).toMatchObject({ sent: { isOn: false }, hosts: undefined })
 })
 
 test('a node gets only the hosts that have changed', () => {
   const change = newNode()
-  change(production(true))
+  change(UPGRADE)
   const update = (status: object): Change => {
     const object = node({ id: 'n2', status, description: { imagePort: 2378 } })
     return { kind: 'update', table: 'nodes', object }
@@ -66,7 +67,7 @@ test('a node gets only the hosts that have changed', () => {
 
 test('the floating address has the ports of all nodes', () => {
   const change = newNode()
-  change(production(true))
+  change(UPGRADE)
   const spec = { ...emptyRoutingSpec, floatingAddress: '10.0.0.100' }
 
   const { sent } = change({

@@ -1,6 +1,6 @@
 /**
- * ShieldBook holds the addresses and ports that every node keeps its containers from, while the
- * swarm has safeguards (docs/contributing/networks.md). All of a manager's sessions share it. A
+ * ShieldBook holds the addresses and ports that every node keeps its containers from
+ * (docs/contributing/networks.md). All of a manager's sessions share it. A
  * session remembers the table that it sent last, and asks for the difference.
  */
 import { isEqual } from '../../lib/equal.ts'
@@ -12,7 +12,7 @@ import {
 } from '../../proto/gen/dispatcher.ts'
 import type { Node } from '../../proto/gen/objects.ts'
 import { CONTROL_PORT, RAFT_PORT } from '../../rules/swarm-ports.ts'
-import { hasSafeguards } from '../model/production.ts'
+import { isHeldBack } from '../model/cluster-version.ts'
 import { findRouting, getRoutingSpec } from '../model/routes/routes.ts'
 import { type Change, changedId } from '../store/change.ts'
 import { isolate } from '../store/runner.ts'
@@ -36,7 +36,7 @@ export class ShieldBook {
     this.reset(view)
   }
 
-  /** Undefined while the swarm has no safeguards. */
+  /** Undefined until the upgrade of a swarm with open ports has ended. */
   get table(): ShieldTable | undefined {
     return this.#table
   }
@@ -83,7 +83,7 @@ export class ShieldBook {
 
   #update(view: View, nodeIds: readonly string[]): void {
     const before = this.#table
-    if (!hasSafeguards(view)) {
+    if (isHeldBack(view, 'closed-ports')) {
       this.#table = undefined
       return
     }

@@ -8,10 +8,8 @@ import {
   decodeAssignments,
   encodeAssignments,
 } from '../../proto/gen/dispatcher.ts'
-import { emptyProduction } from '../../proto/gen/production.ts'
 import { emptyPortConfig } from '../../proto/gen/types.ts'
 import { applyTo, cluster, network, node, service, storeWith, task } from '../../test/build.ts'
-import { SAFE_DEPLOYMENTS_SINCE } from '../model/cluster-version.ts'
 import { type Change, changedId } from '../store/change.ts'
 import type { Store } from '../store/store.ts'
 import type { View } from '../store/view.ts'
@@ -23,9 +21,8 @@ import { ShieldBook } from './shield-book.ts'
 const PORT = { ...emptyPortConfig, targetPort: 80, publishedPort: 8080 }
 
 function newStore(): Store {
-  const production = { ...emptyProduction, isOn: true, statedVersion: SAFE_DEPLOYMENTS_SINCE }
   return storeWith({
-    clusters: [{ ...cluster({}), production }],
+    clusters: [cluster({})],
     networks: [network({ id: 'in', spec: { ingress: true } }), network({ id: 'back', vni: 5 })],
   })
 }

@@ -9,7 +9,7 @@ import type { Node, Task } from '../../proto/gen/objects.ts'
 import type { ServiceSpec, TaskSpec } from '../../proto/gen/specs.ts'
 import { emptyGenericResource, emptyPortConfig, type TaskState } from '../../proto/gen/types.ts'
 import { newMessage } from '../../rules/reasons/codes.ts'
-import { cluster, node, type Part, service } from '../../test/build.ts'
+import { node, type Part, service } from '../../test/build.ts'
 import { Orchestration } from '../../test/orchestration.ts'
 import { newLoops } from '../handlers.ts'
 import { getState } from '../model/task.ts'
@@ -187,17 +187,6 @@ test.each([
   world.setNode(host(gib))
 
   expect([old, made].map(({ id }) => getState(world.getTask(id)))).toEqual(['running', state])
-})
-
-test('before all managers are upgraded, the old task ends before its successor is placed', () => {
-  const world = newWorld({ web: HOST_PORT })
-  world.write([{ kind: 'create', table: 'clusters', object: cluster({ clusterVersion: 2 }) }])
-  const old = newest(world)
-
-  update(world, 'web')
-
-  expect(desiredOf(world, old)).toEqual(['shutdown'])
-  expect(newest(world)).toMatchObject({ nodeId: '', takesRoomOf: '' })
 })
 
 function host(gib: number, gpus: readonly string[] = ['a']): Node {

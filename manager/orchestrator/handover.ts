@@ -13,7 +13,6 @@
 import { defined } from '../../lib/assert.ts'
 import type { Task } from '../../proto/gen/objects.ts'
 import type { GenericResource } from '../../proto/gen/types.ts'
-import { supportsVersion } from '../model/cluster-version.ts'
 import { claimGeneric } from '../model/generic-resources.ts'
 import { getReservations } from '../model/resources.ts'
 import { listClaims, listOthers } from '../model/room.ts'
@@ -23,14 +22,8 @@ import type { Round } from '../store/round.ts'
 import type { View } from '../store/view.ts'
 import { needsRoomOf } from './overlap.ts'
 import type { SlotWork } from './slot-work.ts'
-import { endTasks, isUnplaced, updateTask } from './slots.ts'
+import { isUnplaced, updateTask } from './slots.ts'
 
-/**
- * The cluster version that introduced `Task.takesRoomOf`. That field makes a new task wait until an
- * old task releases its ports and resources. An older leader would ignore the field and start the
- * new task too early.
- */
-const HANDOVER_SINCE = 3
 const MESSAGE = 'assigned to the node of the old task, which has to stop first'
 
 /**
@@ -58,8 +51,7 @@ export class Handovers {
 
   /**
    * Lets a new task take over the ports and reserved resources of the old task that it replaces.
-   * Returns the store changes that assign the new task to the old task's node. If some managers are
-   * too old for this feature, the changes just stop the old task.
+   * Returns the store changes that assign the new task to the old task's node.
    *
    * Returns undefined if the node's free resources are unknown because it has just received another
    * task. The caller must retry later.
@@ -68,8 +60,6 @@ export class Handovers {
     const after = { ...defined(keep, 'the slot has a new task'), madeByUpdate: true }
     const before = old.find((task) => needsRoomOf(view, task, after))
     if (before === undefined) return []
-    if (!supportsVersion(view, HANDOVER_SINCE))
-      return [...endTasks([before], 'shutdown', now), updateTask(after)]
     const { nodeId } = before
     if (this.#nodeIds.has(nodeId)) return undefined
     this.#nodeIds.add(nodeId)

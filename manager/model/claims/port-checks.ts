@@ -11,7 +11,6 @@ import { portKey } from '../../store/claim-keys.ts'
 import type { Handled } from '../../store/handler.ts'
 import type { View } from '../../store/view.ts'
 import { type ApiCaller, newDenial } from '../access/access.ts'
-import { hasSafeguards } from '../production.ts'
 import { owns } from './owner.ts'
 import { findSwarmPart, isConflicting, listAddedPorts } from './ports.ts'
 import { CLAIMS } from './table.ts'
@@ -56,22 +55,17 @@ export function checkPorts(
   }
 }
 
-/**
- * Refuses a new use of the mirrors' ports if the swarm has safeguards, and otherwise adds a warning.
- * Each node refuses the ports of its own listeners.
- */
+/** Refuses a new use of the mirrors' ports. Each node refuses the ports of its own listeners. */
 export function withMirrorPorts(view: View, handled: Handled): Handled {
   const { first, last } = MIRROR_PORTS
-  const added = [...listNewSpecs(handled.changes)].flatMap(([id, spec]) => {
+  for (const [id, spec] of listNewSpecs(handled.changes)) {
     const port = listAddedPorts(view.services.get(id)?.spec, spec).find(
       (each) => findSwarmPart(view, each) === 'mirrors',
     )
-    return port === undefined
-      ? []
-      : `service ${spec?.annotations?.name} publishes port ${portKey(port)}, which mirrors of volumes need: choose a port outside ${first} to ${last}`
-  })
-  if (added[0] === undefined) return handled
-  if (hasSafeguards(view)) throw refusal(added[0])
-  const warnings = [...(handled.reply.warnings ?? []), ...added]
-  return { ...handled, reply: { ...handled.reply, warnings } }
+    if (port !== undefined)
+      throw refusal(
+        `service ${spec?.annotations?.name} publishes port ${portKey(port)}, which mirrors of volumes need: choose a port outside ${first} to ${last}`,
+      )
+  }
+  return handled
 }

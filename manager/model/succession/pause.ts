@@ -10,7 +10,6 @@ import { isRouted } from '../../../rules/routes/service-routes.ts'
 import { listVolumeMounts } from '../../../rules/volume-mounts.ts'
 import type { View } from '../../store/view.ts'
 import { getReplicas } from '../autoscaling/replicas.ts'
-import { hasSafeguards } from '../production.ts'
 import { getState } from '../task.ts'
 import { choosesOrder, findExclusiveUse, listWrittenMounts } from '../update-status.ts'
 import { mounterOf } from '../volumes/homes.ts'
@@ -29,7 +28,7 @@ export type Pause = {
 /** `tasks` are the service's present ones. Returns undefined if no client would notice a pause. */
 export function findPause(view: View, service: Service, tasks: Iterable<Task>): Pause | undefined {
   const { spec } = service
-  if (!hasSafeguards(view) || !choosesOrder(view, spec)) return undefined
+  if (!choosesOrder(view, spec)) return undefined
   if (spec?.mode?.kind !== 'replicated' || getReplicas(service) !== 1) return undefined
   const task = [...tasks].find(
     (each) => each.desiredState === 'running' && getState(each) === 'running',

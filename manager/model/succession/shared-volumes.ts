@@ -10,7 +10,6 @@ import type { Service, Task } from '../../../proto/gen/objects.ts'
 import { compareTaskState } from '../../../proto/task-state.ts'
 import { listVolumeMounts, type VolumeMount } from '../../../rules/volume-mounts.ts'
 import type { View } from '../../store/view.ts'
-import { hasSafeguards } from '../production.ts'
 import { getState } from '../task.ts'
 import {
   choosesOrder,
@@ -26,7 +25,6 @@ export const NOT_LISTENING = 'its task was not seen to listen'
 /** Returns whether only the use of its volumes decides about the service's order. */
 export function sharesIfFree(view: View, service: Service): boolean {
   return (
-    hasSafeguards(view) &&
     listWrittenMounts(service.spec).length > 0 &&
     choosesOrder(view, service.spec) &&
     (findUpdateConfig(service)?.order ?? 'unset') === 'unset' &&

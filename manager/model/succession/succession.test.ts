@@ -1,8 +1,7 @@
 /** Tests that a replacement task inherits the old task's ports, and when it gets a deadline to listen on them. */
 import { expect, test } from 'vitest'
 import { emptyTaskStatus, emptyUpdateStatus, type Task } from '../../../proto/gen/objects.ts'
-import { emptyProduction } from '../../../proto/gen/production.ts'
-import { cluster, service, storeWith, task } from '../../../test/build.ts'
+import { service, storeWith, task } from '../../../test/build.ts'
 import { LISTEN_WITHIN_MS, withSuccession } from './succession.ts'
 
 const activity = { listeningPorts: [80], volumeUse: '' }
@@ -16,9 +15,8 @@ const OLD: Task = {
 }
 const ROLLBACK = { ...emptyUpdateStatus, state: 'rollback-started', targetSpecVersion: 2 } as const
 
-function follow(before: Task, { clusterVersion = 6, statedVersion = 6, subject = WEB } = {}): Task {
-  const production = { ...emptyProduction, isOn: true, statedVersion }
-  const view = storeWith({ clusters: [{ ...cluster({ clusterVersion }), production }] }).view()
+function follow(before: Task, subject = WEB): Task {
+  const view = storeWith({}).view()
   return withSuccession(view, subject, task({ id: 'new', serviceId: 'web' }), before)
 }
 
@@ -26,12 +24,7 @@ test.each([
   ['a new version', LISTEN_WITHIN_MS, follow(OLD)],
   ['the next attempt of a new version', LISTEN_WITHIN_MS, follow(follow(OLD))],
   ['a restart', 0, follow({ ...OLD, specVersion: 2 })],
-  ['a rollback', 0, follow(OLD, { subject: { ...WEB, updateStatus: ROLLBACK } })],
-  ['a new version under the settings of an earlier release', 0, follow(OLD, { statedVersion: 0 })],
+  ['a rollback', 0, follow(OLD, { ...WEB, updateStatus: ROLLBACK })],
 ])('%s waits for the old port, with the limit %i', (_, listenWithinMs, { succession }) => {
   expect(succession).toMatchObject({ listeningPorts: [80], listenWithinMs })
-})
-
-test('older managers store no succession', () => {
-  expect(follow(OLD, { clusterVersion: 5 }).succession).toBeUndefined()
 })

@@ -7,9 +7,7 @@ import { isEqual } from '../../../lib/equal.ts'
 import { emptySuccession, type Service, type Task } from '../../../proto/gen/objects.ts'
 import { listDeclaredPorts } from '../../../rules/routes/declared-ports.ts'
 import type { View } from '../../store/view.ts'
-import { SAFE_DEPLOYMENTS_SINCE, supportsVersion } from '../cluster-version.ts'
 import { isSameProgram } from '../outdated-task.ts'
-import { hasSafeguards } from '../production.ts'
 import { isJobTask } from '../task.ts'
 import { findCurrentStatus, isRollback, listWrittenMounts } from '../update-status.ts'
 import { findSharingObstacle, sharesIfFree } from './shared-volumes.ts'
@@ -25,8 +23,7 @@ export function withSuccession(
   task: Task,
   before: Task | undefined,
 ): Task {
-  if (before === undefined || isJobTask(task) || !supportsVersion(view, SAFE_DEPLOYMENTS_SINCE))
-    return task
+  if (before === undefined || isJobTask(task)) return task
   const hasRun = before.runningClusterMs > 0
   const { listeningPorts = [] } = (hasRun ? before.status?.activity : before.succession) ?? {}
   const declaredPorts = hasRun
@@ -35,15 +32,15 @@ export function withSuccession(
   const succession = {
     listeningPorts,
     declaredPorts: listeningPorts.length > 0 ? declaredPorts : [],
-    listenWithinMs: mustListen(view, service, task, before) ? getLimitMs(view, service, before) : 0,
+    listenWithinMs: mustListen(service, task, before) ? getLimitMs(view, service, before) : 0,
     needsFreeVolumes: !task.canary && sharesIfFree(view, service),
   }
   return isEqual(succession, emptySuccession) ? task : { ...task, succession }
 }
 
 /** A restart or a rollback has no better version to fall back on, so it never fails for this. */
-function mustListen(view: View, service: Service, task: Task, before: Task): boolean {
-  if (!hasSafeguards(view) || isRollback(findCurrentStatus(service))) return false
+function mustListen(service: Service, task: Task, before: Task): boolean {
+  if (isRollback(findCurrentStatus(service))) return false
   if (before.runningClusterMs > 0) return !isSameProgram(before, service)
   return task.madeByUpdate || (before.succession?.listenWithinMs ?? 0) > 0
 }
